@@ -7,7 +7,7 @@ TOOLS := $(CURDIR)/bin
 SEEDS ?= 500000
 FUZZ ?= 20000x
 
-.PHONY: help build test race lint generate generate-check promises fuzz sim chaos benchmarks bench bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test e2e race lint generate generate-check promises fuzz sim chaos benchmarks bench bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -18,11 +18,14 @@ build: ## build the binary into ./bin
 test: ## everything that has to pass
 	go test ./...
 
+e2e: ## the tests with real processes, signals, sockets and the largest sizes
+	scripts/e2e.sh
+
 race: ## the same under the race detector, with fewer seeds
 	scripts/race.sh
 
 lint: ## vet and the linters, in their pinned version
-	go vet ./...
+	go vet -tags e2e ./...
 	test -x $(TOOLS)/golangci-lint || GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	$(TOOLS)/golangci-lint run
 

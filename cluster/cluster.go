@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -37,6 +38,9 @@ type Options struct {
 	Admin bool
 	// ForRestore: only `viewline restore` is served, until it has ended.
 	ForRestore bool
+	// Network carries all connections of the cluster. The default is TCP on loopback; clustertest.Run sets an in-memory network.
+	// Clients must connect with Cluster.ClerkOptions or Cluster.DialOptions.
+	Network Network
 }
 
 // ErrOptions matches every error of Options.Validate.
@@ -75,12 +79,12 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// Cluster is a whole cluster inside this process, with real listeners on loopback, real disks and real time.
+// Cluster is a whole cluster inside this process, with real files, and listeners on loopback or on Options.Network.
 type Cluster struct {
 	options Options
 	layout  *Layout
 	faults  faults
-	// identity is the directory of the first user's certificate, and dial has the credentials; empty without TLS.
+	// identity is the directory of the first user's certificate, or empty without TLS. dial has its credentials and the dialer.
 	identity string
 	dial     []grpc.DialOption
 
@@ -101,7 +105,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 		return nil, err
 	}
 	options.setDefaults()
-	layout, err := LocalLayout(options.Directory, options.Coordinators, options.Shards, options.Replicas)
+	layout, err := server.LayoutOn(options.Network, options.Directory, options.Coordinators, options.Shards, options.Replicas)
 	if err != nil {
 		return nil, err
 	}
@@ -121,6 +125,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 			return nil, err
 		}
 	}
+	c.dial = append(c.dial, server.DialThrough(options.Network, "")...)
 	for _, group := range layout.Groups() {
 		for _, member := range group.Members {
 			if err := c.Restart(group.ID, member.Replica); err != nil {
@@ -146,7 +151,7 @@ func (c *Cluster) Restart(group, replica uint32) error {
 	if err != nil {
 		return err
 	}
-	listener, err := net.Listen("tcp", config.Address())
+	listener, err := c.listen(config.Address())
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
@@ -156,6 +161,7 @@ func (c *Cluster) Restart(group, replica uint32) error {
 	node := &localNode{gate: newGate()}
 	node.RunningNode, err = StartNode(config, NodeOptions{
 		Listener: &gatedListener{Listener: listener, gate: node.gate}, Logger: c.options.Logger, Tuning: c.options.Tuning, Pass: c.faults.pass,
+		Network: c.options.Network,
 	})
 	if err != nil {
 		_ = listener.Close() // the node may already have closed it
@@ -163,6 +169,13 @@ func (c *Cluster) Restart(group, replica uint32) error {
 	}
 	c.nodes[name] = node
 	return nil
+}
+
+func (c *Cluster) listen(address string) (net.Listener, error) {
+	if c.options.Network != nil {
+		return c.options.Network.Listen(address)
+	}
+	return net.Listen("tcp", address)
 }
 
 // Kill stops a node at once. Requests in progress get no answer.
@@ -241,8 +254,21 @@ func (c *Cluster) Identity() string { return c.identity }
 
 // Clerk connects a new clerk. The caller must close it.
 func (c *Cluster) Clerk(ctx context.Context) (*clerk.Clerk, error) {
-	return clerk.Dial(ctx, clerk.Options{Coordinators: c.Endpoints(), Identity: c.identity, Logger: c.options.Logger})
+	options := c.ClerkOptions()
+	options.Logger = c.options.Logger
+	return clerk.Dial(ctx, options)
 }
+
+// ClerkOptions returns the options with which clerk.Dial reaches the cluster: its addresses, identity and network.
+func (c *Cluster) ClerkOptions() clerk.Options {
+	return clerk.Options{Coordinators: c.Endpoints(), Identity: c.identity, DialOptions: server.DialThrough(c.options.Network, "")}
+}
+
+// DialOptions returns the options for a gRPC connection to a node: the cluster's network and, with TLS, the credentials of Identity.
+func (c *Cluster) DialOptions() []grpc.DialOption { return slices.Clone(c.dial) }
+
+// Network returns Options.Network.
+func (c *Cluster) Network() Network { return c.options.Network }
 
 // Replica is the status of one replica. Group, Replica and Address identify it. Error says why its node did not
 // answer; if it is set, the other fields are empty. Serving, Role and Status describe the replica's state; View,

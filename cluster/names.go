@@ -73,6 +73,8 @@ type (
 	NodeConfig = server.NodeConfig
 	// NodeOptions are the options of a node that are not in its configuration file. The zero value is valid.
 	NodeOptions = server.NodeOptions
+	// Network replaces TCP, for tests. It has the methods Listen(address) and Dial(ctx, from, to).
+	Network = server.Network
 	// Tuning holds the times and sizes that tests and experiments change, such as ViewChangeTimeoutMin, CheckpointEvery and
 	// InDoubtAge. Zero means the default.
 	Tuning = server.Tuning

@@ -1,8 +1,13 @@
 // Package clustertest starts a whole cluster for a test, in the test's own process and directory, and ends it with
 // the test.
 //
-//	c := clustertest.Start(t, cluster.Options{})
-//	connected := clustertest.Clerk(t, c)
+//	clustertest.Run(t, cluster.Options{}, func(t *testing.T, c *cluster.Cluster) {
+//		connected := clustertest.Clerk(t, c)
+//		...
+//	})
+//
+// Run uses virtual time and an in-memory network, so timeouts cost no time and do not depend on the speed of the machine. Start
+// uses real time and loopback ports, for tests that involve sockets or other processes.
 //
 // A test can kill the replica that serves a key, and start it again:
 //
@@ -33,14 +38,30 @@ package clustertest
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/memnet"
 )
 
 // startTimeout limits how long a cluster may take to start.
 const startTimeout = 2 * time.Minute
+
+// Run starts a cluster as Start does, but on an in-memory network in a testing/synctest bubble, and calls test in that bubble.
+// Time is virtual: it advances only while all goroutines of the test and the cluster are blocked. A message takes 1 ms.
+//
+// The rules of testing/synctest apply. Call t.Run and t.Parallel outside of test, do not wait for sockets or processes in it, and
+// stop every goroutine that it starts. Connect with Clerk, ClerkWith or Cluster.ClerkOptions: the addresses are not real ports.
+func Run(t *testing.T, options cluster.Options, test func(t *testing.T, c *cluster.Cluster)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		t.Helper()
+		options.Network = memnet.New()
+		test(t, Start(t, options))
+	})
+}
 
 // Start starts a cluster and stops it when the test ends. By default it has 3 coordinator replicas and 2 shards
 // with 3 replicas each, in the test's temporary directory. If the cluster does not start, the test fails.
@@ -66,10 +87,11 @@ func Start(t testing.TB, options cluster.Options) *cluster.Cluster {
 // Clerk connects a clerk and closes it when the test ends.
 func Clerk(t testing.TB, c *cluster.Cluster) *clerk.Clerk { return ClerkWith(t, c, clerk.Options{}) }
 
-// ClerkWith is Clerk with additional options. It sets the coordinator's addresses and, if there is none, the identity.
+// ClerkWith is Clerk with additional options. It sets the coordinator's addresses, the network and, if there is none, the identity.
 func ClerkWith(t testing.TB, c *cluster.Cluster, options clerk.Options) *clerk.Clerk {
 	t.Helper()
 	options.Coordinators = c.Endpoints()
+	options.DialOptions = append(c.ClerkOptions().DialOptions, options.DialOptions...)
 	if options.Identity == "" {
 		options.Identity = c.Identity()
 	}

@@ -64,7 +64,9 @@ func NewFaults(t testing.TB, c *cluster.Cluster) *Faults {
 
 // Options returns the options for the program's clerk, for ClerkWith or clerk.Dial.
 func (f *Faults) Options() clerk.Options {
-	return clerk.Options{Coordinators: f.cluster.Endpoints(), Identity: f.cluster.Identity(), DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(f.intercept)}}
+	options := f.cluster.ClerkOptions()
+	options.DialOptions = append(options.DialOptions, grpc.WithChainStreamInterceptor(f.intercept))
+	return options
 }
 
 // NextCommitConflicts makes the next commit fail as if another transaction had written what it has read, so that Update runs the

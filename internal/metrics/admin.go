@@ -43,6 +43,8 @@ var (
 type Options struct {
 	// Listen is the host and port to listen on; port 0 means any free port, see Addr.
 	Listen string
+	// ListenFunc opens the listener, for tests. The default is TCP.
+	ListenFunc func(address string) (net.Listener, error)
 	// Insecure allows an address that other machines can reach.
 	Insecure bool
 	// TLS makes the port speak HTTPS, at any address. Then MayRead and MayProfile return an error that says why a caller may not
@@ -103,8 +105,11 @@ func Open(options Options) (*Admin, error) {
 	if err != nil {
 		return nil, err
 	}
-	var listener net.Listener
-	if listener, err = net.ListenTCP("tcp", address); err != nil {
+	if options.ListenFunc == nil {
+		options.ListenFunc = func(string) (net.Listener, error) { return net.ListenTCP("tcp", address) }
+	}
+	listener, err := options.ListenFunc(address.String())
+	if err != nil {
 		return nil, fmt.Errorf("metrics: listening on %s: %w", options.Listen, err)
 	}
 	listener = netutil.LimitListener(listener, connectionsMax)

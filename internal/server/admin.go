@@ -37,6 +37,9 @@ func (n *RunningNode) openAdmin() (err error) {
 	if n.secureAdmin() {
 		options.TLS, options.MayRead, options.MayProfile = n.certificates.HTTP(), n.mayRead, n.mayProfile
 	}
+	if n.options.Network != nil {
+		options.ListenFunc = n.options.Network.Listen
+	}
 	n.admin, err = metrics.Open(options)
 	if err != nil {
 		return fmt.Errorf("cluster: admin port: %w", err)

@@ -23,6 +23,11 @@ const (
 // LocalLayout returns the layout of a cluster on free loopback ports. The ports are free when it returns, but are
 // not reserved.
 func LocalLayout(directory string, coordinators, shards, replicas int) (layout *Layout, err error) {
+	return LayoutOn(nil, directory, coordinators, shards, replicas)
+}
+
+// LayoutOn is LocalLayout on a network. A nil network is TCP.
+func LayoutOn(network Network, directory string, coordinators, shards, replicas int) (layout *Layout, err error) {
 	var held []net.Listener
 	defer func() {
 		for _, listener := range held {
@@ -32,7 +37,7 @@ func LocalLayout(directory string, coordinators, shards, replicas int) (layout *
 	members := func(count int) ([]Member, error) {
 		result := make([]Member, count)
 		for i := range result {
-			listener, err := listenLocally()
+			listener, err := listenLocally(network)
 			if err != nil {
 				return nil, err
 			}
@@ -90,8 +95,11 @@ func (l *Layout) ShareNodes() {
 }
 
 // FreeAddress returns a free loopback address for another node of a local cluster. The address is not reserved.
-func FreeAddress() (string, error) {
-	listener, err := listenLocally()
+func FreeAddress() (string, error) { return FreeAddressOn(nil) }
+
+// FreeAddressOn is FreeAddress on a network. A nil network is TCP.
+func FreeAddressOn(network Network) (string, error) {
+	listener, err := listenLocally(network)
 	if err != nil {
 		return "", err
 	}
@@ -101,7 +109,10 @@ func FreeAddress() (string, error) {
 	return listener.Addr().String(), nil
 }
 
-func listenLocally() (net.Listener, error) {
+func listenLocally(network Network) (net.Listener, error) {
+	if network != nil {
+		return network.Listen("127.0.0.1:0")
+	}
 	var last error
 	for range portTriesMax {
 		now := time.Now()

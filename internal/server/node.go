@@ -27,6 +27,8 @@ type NodeOptions struct {
 	Insecure bool
 	// Listener is used instead of the configured address.
 	Listener net.Listener
+	// Network carries all connections of the node, those of its admin port included. The default is TCP.
+	Network Network
 	// RefuseDamage: a node with a damaged log or checkpoint does not start, instead of repairing it from the other
 	// replicas.
 	RefuseDamage bool
@@ -72,7 +74,7 @@ type RunningNode struct {
 	admin    *metrics.Admin // nil if none is configured
 	guard    *node.Guard
 	audit    *auditFile // nil if none is configured
-	// certificates are the node's own, and dial the options for its connections to other nodes; nil: it speaks plaintext.
+	// certificates are the node's own, or nil for plaintext. dial has the options for its connections to other nodes.
 	certificates *certs.Source
 	dial         []grpc.DialOption
 	done         chan struct{} // closed when Serve has returned
@@ -121,6 +123,7 @@ func (n *RunningNode) start() error {
 	if err := n.openCertificates(); err != nil {
 		return err
 	}
+	n.dial = append(n.dial, DialThrough(n.options.Network, n.process.address)...)
 	if err := n.checkAdmin(); err != nil {
 		return err
 	}
@@ -178,18 +181,25 @@ func (n *RunningNode) openNode() (err error) {
 	wanted := node.Options{
 		Guard:    n.guard,
 		Listener: n.options.Listener, Advertise: n.process.address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
-		Version: n.options.Version, SessionsMax: n.process.sessionsMax, Transport: transport.Options{Pass: n.options.Pass},
+		Version: n.options.Version, SessionsMax: n.process.sessionsMax,
+		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.address)},
 		EndRestore: n.restoring(), Restored: n.restored(),
 		Certificates: n.certificates, PreferTLS: n.process.tls.prefers(),
-	}
-	if n.options.Listener == nil {
-		wanted.Listen = n.process.listen
 	}
 	if n.process.audit != "" {
 		if n.audit, err = openAudit(n.process.audit, auditBytesMax, n.options.Logger); err != nil {
 			return err
 		}
 		wanted.Audit = slog.New(slog.NewJSONHandler(n.audit, nil))
+	}
+	switch {
+	case wanted.Listener != nil:
+	case n.options.Network == nil:
+		wanted.Listen = n.process.listen
+	default:
+		if wanted.Listener, err = n.options.Network.Listen(n.process.listen); err != nil {
+			return fmt.Errorf("cluster: %w", err)
+		}
 	}
 	if n.node, err = node.Open(wanted); err != nil {
 		return fmt.Errorf("cluster: %w", err)
