@@ -22,6 +22,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server"
 )
 
 // metricsDocument lists every metric.
@@ -121,9 +122,8 @@ type scraped struct {
 func scrape(t *testing.T, c *cluster.Cluster) scraped {
 	t.Helper()
 	all := scraped{map[string]*dto.MetricFamily{}, map[string]map[string]float64{}}
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}} // goleak would see kept connections
 	for node, address := range c.AdminAddrs() {
-		response, err := client.Get("http://" + address + "/metrics")
+		response, err := web.Get("http://" + address + "/metrics")
 		require.NoError(t, err, node)
 		text, err := io.ReadAll(response.Body)
 		require.NoError(t, errors.Join(err, response.Body.Close()))
@@ -180,8 +180,11 @@ func (s scraped) rows() (rows []string) {
 // TestEveryMetricIsDocumentedAndMoves: a real cluster exports exactly the metrics in docs/METRICS.md, and work and
 // faults change them.
 func TestEveryMetricIsDocumentedAndMoves(t *testing.T) {
-	t.Parallel()
-	c := clustertest.Start(t, cluster.Options{Admin: true, Tuning: cluster.Tuning{CheckpointEvery: 50, InDoubtAge: time.Second}})
+	inVirtualTime(t, testEveryMetricIsDocumentedAndMoves)
+}
+
+func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
+	c := startCluster(t, cluster.Options{Admin: true, Tuning: cluster.Tuning{CheckpointEvery: 50, InDoubtAge: time.Second}})
 	before := scrape(t, c)
 	text, err := os.ReadFile(metricsDocument)
 	require.NoError(t, err)
@@ -328,8 +331,9 @@ func awaitMoved(t *testing.T, c *cluster.Cluster, names ...string) {
 }
 
 // TestMetricsOfRaft: Raft exports some of the documented metrics, and they change.
-func TestMetricsOfRaft(t *testing.T) {
-	t.Parallel()
+func TestMetricsOfRaft(t *testing.T) { inVirtualTime(t, testMetricsOfRaft) }
+
+func testMetricsOfRaft(t *testing.T) {
 	c := startOn(t, cluster.BackendRaft, cluster.Options{Admin: true, Coordinators: 1, Shards: 1})
 	connected := clustertest.Clerk(t, c)
 	for n := range 20 {
@@ -352,8 +356,10 @@ func TestMetricsOfRaft(t *testing.T) {
 }
 
 // TestAdminAddressIsGuarded: the admin address is checked like the node's own.
-func TestAdminAddressIsGuarded(t *testing.T) {
-	layout, err := cluster.LocalLayout(t.TempDir(), 1, 1, 1)
+func TestAdminAddressIsGuarded(t *testing.T) { inVirtualTime(t, testAdminAddressIsGuarded) }
+
+func testAdminAddressIsGuarded(t *testing.T) {
+	layout, err := server.LayoutOn(network, t.TempDir(), 1, 1, 1)
 	require.NoError(t, err)
 	set, err := cluster.Initialise(layout)
 	require.NoError(t, err)
@@ -363,16 +369,16 @@ func TestAdminAddressIsGuarded(t *testing.T) {
 	data := config.Data
 	config.Data = "nowhere" // the address is checked before the data is touched
 	config.Admin = "0.0.0.0:0"
-	_, err = cluster.StartNode(config, cluster.NodeOptions{})
+	_, err = cluster.StartNode(config, cluster.NodeOptions{Network: network})
 	var insecure *node.InsecureListenError
 	require.ErrorAs(t, err, &insecure)
 
 	config.Admin = "nowhere"
-	_, err = cluster.StartNode(config, cluster.NodeOptions{})
+	_, err = cluster.StartNode(config, cluster.NodeOptions{Network: network})
 	require.ErrorIs(t, err, cluster.ErrConfig)
 
 	config.Data, config.Admin = data, ""
-	off, err := cluster.StartNode(config, cluster.NodeOptions{})
+	off, err := cluster.StartNode(config, cluster.NodeOptions{Network: network})
 	require.NoError(t, err)
 	require.Empty(t, off.AdminAddr())
 	require.NoError(t, off.Close())

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
 )
 
@@ -46,22 +45,19 @@ func (r *records) primaries(t *testing.T, group uint32) (replicas []uint32) {
 }
 
 // TestANewPrimaryIsRecorded: the log for audits says who became primary, also when the one before has failed.
-func TestANewPrimaryIsRecorded(t *testing.T) {
-	t.Parallel()
-	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			log := &records{}
-			c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Backend: backend, Logger: slog.New(slog.NewJSONHandler(log, nil))})
-			first, err := c.Primary(within(t), 1)
-			require.NoError(t, err)
-			require.Equal(t, []uint32{1}, log.primaries(t, cluster.CoordinatorGroup))
-			require.NoError(t, c.Kill(1, first))
-			require.NoError(t, operator.Poll(within(t), func() error {
-				if all := log.primaries(t, 1); len(all) < 2 || all[len(all)-1] == first {
-					return errors.New(fmt.Sprint("the primaries were ", all))
-				}
-				return nil
-			}))
-		})
-	}
+func TestANewPrimaryIsRecorded(t *testing.T) { onBackends(t, testANewPrimaryIsRecorded) }
+
+func testANewPrimaryIsRecorded(t *testing.T, backend string) {
+	log := &records{}
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Backend: backend, Logger: slog.New(slog.NewJSONHandler(log, nil))})
+	first, err := c.Primary(within(t), 1)
+	require.NoError(t, err)
+	require.Equal(t, []uint32{1}, log.primaries(t, cluster.CoordinatorGroup))
+	require.NoError(t, c.Kill(1, first))
+	require.NoError(t, operator.Poll(within(t), func() error {
+		if all := log.primaries(t, 1); len(all) < 2 || all[len(all)-1] == first {
+			return errors.New(fmt.Sprint("the primaries were ", all))
+		}
+		return nil
+	}))
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
@@ -21,7 +23,7 @@ import (
 // initialised sets up a cluster with one coordinator and this many shards of three, and reads the nodes' files.
 func initialised(t *testing.T, shards int, change func(*cluster.Layout)) (*cluster.Layout, []*cluster.NodeConfig) {
 	t.Helper()
-	layout, err := cluster.LocalLayout(t.TempDir(), 1, shards, 3)
+	layout, err := server.LayoutOn(network, t.TempDir(), 1, shards, 3)
 	require.NoError(t, err)
 	change(layout)
 	return layout, initialise(t, layout)
@@ -39,11 +41,6 @@ func initialise(t *testing.T, layout *cluster.Layout) (configs []*cluster.NodeCo
 	return configs
 }
 
-// slowly returns the same timeouts as startOn.
-func slowly() cluster.NodeOptions {
-	return cluster.NodeOptions{Tuning: cluster.Tuning{ViewChangeTimeoutMin: time.Second, ViewChangeTimeoutMax: 2 * time.Second}}
-}
-
 // startNodes starts nodes, which end with the test.
 func startNodes(t *testing.T, options cluster.NodeOptions, configs ...*cluster.NodeConfig) {
 	t.Helper()
@@ -55,21 +52,22 @@ func startNodes(t *testing.T, options cluster.NodeOptions, configs ...*cluster.N
 }
 
 // TestABackendForEachGroup: transactions work across shards and a coordinator with different backends.
-func TestABackendForEachGroup(t *testing.T) {
-	t.Parallel()
+func TestABackendForEachGroup(t *testing.T) { inVirtualTime(t, testABackendForEachGroup) }
+
+func testABackendForEachGroup(t *testing.T) {
 	layout, configs := initialised(t, 2, func(l *cluster.Layout) {
 		l.Backend, l.CoordinatorBackend, l.Shards[0].Backend = cluster.BackendVR, cluster.BackendRaft, cluster.BackendRaft
 	})
-	startNodes(t, slowly(), configs...)
-	require.NoError(t, operator.AwaitWhole(within(t), layout.Groups()))
-	for _, r := range operator.Ask(within(t), layout.Groups()) {
+	startNodes(t, cluster.NodeOptions{Network: network}, configs...)
+	require.NoError(t, operator.AwaitWhole(within(t), layout.Groups(), onNetwork...))
+	for _, r := range operator.Ask(within(t), layout.Groups(), onNetwork...) {
 		want := []string{"raft", "raft-boltdb"}
 		if r.Group == 2 {
 			want = []string{"vr", "wal"}
 		}
 		require.Equal(t, want, []string{r.Backend, r.Log})
 	}
-	connected, err := clerk.Dial(within(t), clerk.Options{Coordinators: []string{layout.Coordinator[0].Address}})
+	connected, err := clerk.Dial(within(t), clerk.Options{DialOptions: onNetwork, Coordinators: []string{layout.Coordinator[0].Address}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, connected.Close()) }()
 	oids := []string{onShard(connected, 1, "one"), onShard(connected, 2, "two")}
@@ -82,14 +80,16 @@ func TestABackendForEachGroup(t *testing.T) {
 
 // TestADirectoryIsOfOneBackend: neither a node nor init accepts a data directory of the other backend, whatever the
 // configuration says, and nothing in the directory is changed.
-func TestADirectoryIsOfOneBackend(t *testing.T) {
+func TestADirectoryIsOfOneBackend(t *testing.T) { inVirtualTime(t, testADirectoryIsOfOneBackend) }
+
+func testADirectoryIsOfOneBackend(t *testing.T) {
 	for made, other := range map[string]string{cluster.BackendVR: cluster.BackendRaft, cluster.BackendRaft: cluster.BackendVR} {
-		t.Run(made, func(t *testing.T) {
+		testutil.Step(t, made, func(t *testing.T) {
 			layout, configs := initialised(t, 1, func(l *cluster.Layout) { l.Backend = made })
 			before := tree(t, layout.Directory)
 			config := *configs[1]
 			config.Backend = other
-			_, err := cluster.StartNode(&config, cluster.NodeOptions{})
+			_, err := cluster.StartNode(&config, cluster.NodeOptions{Network: network})
 			require.ErrorIs(t, err, cluster.ErrBackend)
 			require.ErrorContains(t, err, config.Data+" was made for backend "+made)
 			require.ErrorContains(t, err, `set backend = "`+made+`" there again`)
@@ -110,7 +110,7 @@ func TestADirectoryIsOfOneBackend(t *testing.T) {
 			require.ErrorIs(t, err, cluster.ErrBackend)
 			require.Equal(t, before, tree(t, layout.Directory))
 			require.Equal(t, configs, initialise(t, layout), "the one that it was begun with finishes it")
-			startNodes(t, cluster.NodeOptions{}, configs[1])
+			startNodes(t, cluster.NodeOptions{Network: network}, configs[1])
 		})
 	}
 }
@@ -141,9 +141,12 @@ func TestStoragesKnowEachOther(t *testing.T) {
 // other, for which its directory was created. The two continue to work, the third takes part in nothing, and the
 // log and the status describe the problem.
 func TestMixedBackendsDoNotHearEachOther(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testMixedBackendsDoNotHearEachOther)
+}
+
+func testMixedBackendsDoNotHearEachOther(t *testing.T) {
 	for most, odd := range map[string]string{cluster.BackendVR: cluster.BackendRaft, cluster.BackendRaft: cluster.BackendVR} {
-		t.Run(most, func(t *testing.T) {
+		testutil.Step(t, most, func(t *testing.T) {
 			layout, configs := initialised(t, 1, func(l *cluster.Layout) { l.Backend = most })
 			twin := *layout
 			twin.Backend, twin.Directory = odd, t.TempDir()
@@ -151,18 +154,18 @@ func TestMixedBackendsDoNotHearEachOther(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, os.WriteFile(filepath.Join(twin.Directory, "cluster-id"), id, 0o600))
 			configs[3] = initialise(t, &twin)[3]
-			said, options := &lines{}, slowly()
+			said, options := &lines{}, cluster.NodeOptions{Network: network}
 			options.Logger = said.logger()
 			startNodes(t, options, configs...)
 
-			connected, err := clerk.Dial(within(t), clerk.Options{Coordinators: []string{layout.Coordinator[0].Address}})
+			connected, err := clerk.Dial(within(t), clerk.Options{DialOptions: onNetwork, Coordinators: []string{layout.Coordinator[0].Address}})
 			require.NoError(t, err)
 			defer func() { require.NoError(t, connected.Close()) }()
 			put(t, connected, "a", "1")
 			requireValue(t, connected, "a", "1")
 			var replicas []operator.Replica
 			require.NoError(t, operator.Poll(within(t), func() error {
-				replicas = operator.Ask(within(t), layout.Groups())[1:]
+				replicas = operator.Ask(within(t), layout.Groups(), onNetwork...)[1:]
 				for i := range replicas {
 					if r := &replicas[i]; r.Error != "" || r.NodeCounters["peers_dropped_other_backend"] == 0 && r.Replica == 3 {
 						return errors.New("not all have met yet")
@@ -196,7 +199,7 @@ func TestWhatRaftDoesNotHave(t *testing.T) {
 		{"hope", func(l *cluster.Layout) { l.Durability = "hope" }, "sync and memory"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			layout, err := cluster.LocalLayout(filepath.Join(t.TempDir(), "cluster"), 3, 1, 3)
+			layout, err := server.LayoutOn(network, filepath.Join(t.TempDir(), "cluster"), 3, 1, 3)
 			require.NoError(t, err)
 			layout.Shards[0].Backend = cluster.BackendRaft
 			c.change(layout)
@@ -211,10 +214,10 @@ func TestWhatRaftDoesNotHave(t *testing.T) {
 			}
 		})
 	}
-	_, err := cluster.Start(t.Context(), cluster.Options{Directory: t.TempDir(), Backend: cluster.BackendRaft, Witnesses: true})
+	_, err := cluster.Start(t.Context(), cluster.Options{Network: network, Directory: t.TempDir(), Backend: cluster.BackendRaft, Witnesses: true})
 	require.ErrorIs(t, err, cluster.ErrConfig)
 	_, err = cluster.Start(t.Context(), cluster.Options{
-		Directory: t.TempDir(), Backend: cluster.BackendRaft, Tuning: cluster.Tuning{ViewChangeTimeoutMin: time.Second, ViewChangeTimeoutMax: 3 * time.Second},
+		Network: network, Directory: t.TempDir(), Backend: cluster.BackendRaft, Tuning: cluster.Tuning{ViewChangeTimeoutMin: time.Second, ViewChangeTimeoutMax: 3 * time.Second},
 	})
 	require.ErrorIs(t, err, cluster.ErrConfig)
 	require.ErrorContains(t, err, "3s is not twice 1s")
@@ -235,15 +238,18 @@ func TestRaftIsNotForced(t *testing.T) {
 // TestNewcomersHaveTheBackendOfTheirGroup: Join uses the backend of the group, and a replica that is configured
 // with another one takes part in nothing.
 func TestNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testNewcomersHaveTheBackendOfTheirGroup)
+}
+
+func testNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
 	c := startOn(t, cluster.BackendRaft, cluster.Options{Coordinators: 1, Shards: 1})
-	options := cluster.JoinOptions{Groups: c.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: t.TempDir(), Witness: true}
+	options := cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: t.TempDir(), Witness: true}
 	_, err := cluster.Join(within(t), options)
 	require.ErrorIs(t, err, cluster.ErrConfig)
 	require.ErrorContains(t, err, "no witnesses")
 	require.Empty(t, tree(t, options.Parent))
 	options.Witness = false
-	options.Address, err = cluster.FreeAddress()
+	options.Address, err = server.FreeAddressOn(network)
 	require.NoError(t, err)
 	joined, err := cluster.Join(within(t), options)
 	require.NoError(t, err)
@@ -267,8 +273,8 @@ func TestNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, node.FormatDirectory(config.Data, node.Identity{Cluster: id, Group: 1, Replica: 4, Incarnation: config.Incarnation}))
 	require.NoError(t, storage.Create(config.Data))
-	startNodes(t, slowly(), config)
-	_, err = operator.ChangeMembers(within(t), c.Groups()[1], operator.Changing{Add: []string{config.Address()}}, operator.ChangeOptions{})
+	startNodes(t, cluster.NodeOptions{Network: network}, config)
+	_, err = operator.ChangeMembers(within(t), c.Groups()[1], operator.Changing{Add: []string{config.Address()}}, operator.ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, operator.ErrChange)
 	require.ErrorContains(t, err, "set up with backend vr, and group 1 has raft")
 	require.NoError(t, c.AwaitMembers(within(t), 1))

@@ -7,13 +7,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 )
 
 // TestCoordinatorsHearEachOthersClocks: each coordinator finds out the clock readings of the others' machines.
 // Otherwise it could not know that its own clock is wrong.
 func TestCoordinatorsHearEachOthersClocks(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1})
+	inVirtualTime(t, testCoordinatorsHearEachOthersClocks)
+}
+
+func testCoordinatorsHearEachOthersClocks(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1})
 	require.Eventually(t, func() bool {
 		heard := 0
 		for _, replica := range c.Survey(within(t)) {

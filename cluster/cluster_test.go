@@ -3,26 +3,50 @@ package cluster_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
+	"net"
+	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// testsAtOnce is how many of the parallel tests run at the same time, unless -parallel is given: mostly they wait.
-const testsAtOnce = "3"
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", testsAtOnce) // the command line is parsed later, and takes precedence
-	goleak.VerifyTestMain(m)
+// network connects the nodes and clients of all tests that run in virtual time. The variables below reach it.
+var (
+	network   = memnet.New()
+	onNetwork = []grpc.DialOption{network.DialOption("")}
+	// web keeps no connections, which would outlive a test.
+	web = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialHTTP}}
+)
+
+func dialHTTP(ctx context.Context, _, address string) (net.Conn, error) {
+	return network.Dial(ctx, "", address)
+}
+
+// inVirtualTime runs a test in a synctest bubble, in parallel with others.
+func inVirtualTime(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, test)
+}
+
+// startCluster starts a cluster on the in-memory network. The test must run in virtual time.
+func startCluster(t *testing.T, options cluster.Options) *cluster.Cluster {
+	t.Helper()
+	options.Network = network
+	return clustertest.Start(t, options)
 }
 
 // patience is the timeout for operations that normally take much less time.
@@ -47,35 +71,29 @@ func requireValue(t *testing.T, c *clerk.Clerk, oid, want string) {
 	require.Equal(t, want, string(value))
 }
 
-// onBackends runs a test of features that every backend has, with each backend.
+// onBackends runs a test of features that every backend has, with each backend, in virtual time.
 func onBackends(t *testing.T, test func(t *testing.T, backend string)) {
 	t.Helper()
 	t.Parallel()
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {
-			t.Parallel()
-			test(t, backend)
+			inVirtualTime(t, func(t *testing.T) { test(t, backend) })
 		})
 	}
 }
 
-// startOn starts a cluster with a backend. A Raft election writes to one disk after another before there is a
-// leader; even on a slow machine this must not take longer than the timeout.
+// startOn is startCluster with a backend.
 func startOn(t *testing.T, backend string, options cluster.Options) *cluster.Cluster {
 	t.Helper()
 	options.Backend = backend
-	if backend == cluster.BackendRaft {
-		options.Tuning.ViewChangeTimeoutMin, options.Tuning.ViewChangeTimeoutMax = time.Second, 2*time.Second
-	}
-	return clustertest.Start(t, options)
+	return startCluster(t, options)
 }
 
 // onBackendsInFull is onBackends for a test that runs with only one backend in short mode.
 func onBackendsInFull(t *testing.T, test func(t *testing.T, backend string)) {
 	t.Helper()
 	if testing.Short() {
-		t.Parallel()
-		test(t, cluster.BackendVR)
+		inVirtualTime(t, func(t *testing.T) { test(t, cluster.BackendVR) })
 		return
 	}
 	onBackends(t, test)
@@ -182,8 +200,10 @@ func testPausedPrimaryIsReplaced(t *testing.T, backend string) {
 
 // TestPausedGroupAnswersNothing: while every replica of a shard is paused, reads get no answer; after Resume they
 // work again.
-func TestPausedGroupAnswersNothing(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Shards: 1, Replicas: 1, Coordinators: 1})
+func TestPausedGroupAnswersNothing(t *testing.T) { inVirtualTime(t, testPausedGroupAnswersNothing) }
+
+func testPausedGroupAnswersNothing(t *testing.T) {
+	c := startCluster(t, cluster.Options{Shards: 1, Replicas: 1, Coordinators: 1})
 	connected := clustertest.Clerk(t, c)
 	put(t, connected, "a", "1")
 	require.NoError(t, c.Pause(1, 1))

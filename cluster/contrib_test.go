@@ -1,3 +1,5 @@
+//go:build e2e
+
 package cluster_test
 
 import (
@@ -19,7 +21,6 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/certs"
 )
 
 // contrib has the files for those who run clusters.
@@ -102,31 +103,6 @@ func testAlerts(t *testing.T, backend string) {
 	output(t, promtool, "test", "rules", file)
 }
 
-// TestAdminPortWithCertificates: supervisors need no certificate, and the metrics say when that of the node ends.
-func TestAdminPortWithCertificates(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, Admin: true, TLS: true})
-	directory := t.TempDir()
-	authorities, err := os.ReadFile(filepath.Join(c.Identity(), certs.AuthoritiesFile))
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(directory, certs.AuthoritiesFile), authorities, 0o600))
-	nobody, administrator := visit(t, "nobody", directory), visit(t, "the administrator", c.Identity())
-	for _, address := range c.AdminAddrs() {
-		url := "https://" + address
-		require.NoError(t, nobody.read(t, url+"/healthz"))
-		require.NoError(t, nobody.read(t, url+"/readyz"))
-		require.ErrorContains(t, nobody.read(t, url+"/metrics"), "403 Forbidden")
-		response, err := administrator.http.Get(url + "/metrics")
-		require.NoError(t, err)
-		text, err := io.ReadAll(response.Body)
-		require.NoError(t, errors.Join(err, response.Body.Close()))
-		found := regexp.MustCompile(`(?m)^viewline_node_certificate_ends_seconds (\S+)$`).FindSubmatch(text)
-		require.NotNil(t, found, "%s", text)
-		ends, err := strconv.ParseFloat(string(found[1]), 64)
-		require.NoError(t, err)
-		require.Greater(t, ends, float64(time.Now().Unix()))
-	}
-}
-
 // awaitReady waits until /readyz answers with this code.
 func awaitReady(t *testing.T, address string, want int, why string) {
 	t.Helper()
@@ -139,10 +115,9 @@ func awaitReady(t *testing.T, address string, want int, why string) {
 // ask gets a page of an admin port. The code is 0 if there is no answer.
 func ask(t *testing.T, address, path string) (code int, text string) {
 	t.Helper()
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}} // goleak would see kept connections
 	request, err := http.NewRequestWithContext(within(t), http.MethodGet, "http://"+address+path, nil)
 	require.NoError(t, err)
-	response, err := client.Do(request)
+	response, err := web.Do(request)
 	if err != nil {
 		require.NotErrorIs(t, err, context.DeadlineExceeded)
 		return 0, ""

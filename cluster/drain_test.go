@@ -100,8 +100,12 @@ func (l *load) end() {
 // other, while callers run. The timeouts are too long for another replica to take over by itself, so any
 // interruption that the callers notice is that of the handover.
 func TestDrainedPrimaryCausesNoFailedRequest(t *testing.T) {
+	inVirtualTime(t, testDrainedPrimaryCausesNoFailedRequest)
+}
+
+func testDrainedPrimaryCausesNoFailedRequest(t *testing.T) {
 	const timeout = 10 * time.Second
-	c := clustertest.Start(t, cluster.Options{Tuning: cluster.Tuning{ViewChangeTimeoutMin: timeout, ViewChangeTimeoutMax: 2 * timeout}})
+	c := startCluster(t, cluster.Options{Tuning: cluster.Tuning{ViewChangeTimeoutMin: timeout, ViewChangeTimeoutMax: 2 * timeout}})
 	connected := clustertest.Clerk(t, c)
 	l := startLoad(t, connected, 16)
 	l.progress(t, 200)
@@ -132,7 +136,10 @@ func TestDrainedPrimaryCausesNoFailedRequest(t *testing.T) {
 // timeout has passed, so the timeouts cannot be long. On a slow machine a handover may take longer than a drain
 // waits for it; a call of Transfer shows that the role can be handed over while callers run.
 func TestDrainedLeaderCausesNoFailedRequest(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testDrainedLeaderCausesNoFailedRequest)
+}
+
+func testDrainedLeaderCausesNoFailedRequest(t *testing.T) {
 	c := startOn(t, cluster.BackendRaft, cluster.Options{})
 	connected := clustertest.Clerk(t, c)
 	l := startLoad(t, connected, 16)

@@ -14,7 +14,11 @@ import (
 // TestNodesGetIntoAFullCoordinator: a shard cannot serve without the coordinator. So clients that use up all
 // sessions there must not keep the shard out.
 func TestNodesGetIntoAFullCoordinator(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+	inVirtualTime(t, testNodesGetIntoAFullCoordinator)
+}
+
+func testNodesGetIntoAFullCoordinator(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	require.NoError(t, c.Kill(1, 1))
 	require.NoError(t, c.Kill(cluster.CoordinatorGroup, 1))
 	path := filepath.Join(c.NodeDirectory(cluster.CoordinatorGroup, 1), cluster.NodeFile)

@@ -89,7 +89,7 @@ func testChangesAtOnce(t *testing.T, backend string) {
 	var changing sync.WaitGroup
 	for i := range errs {
 		changing.Go(func() {
-			_, errs[i] = operator.ChangeMembers(within(t), group, operator.Changing{Remove: []uint32{uint32(i + 1)}}, operator.ChangeOptions{})
+			_, errs[i] = operator.ChangeMembers(within(t), group, operator.Changing{Remove: []uint32{uint32(i + 1)}}, operator.ChangeOptions{Dial: onNetwork})
 		})
 	}
 	changing.Wait()
@@ -103,7 +103,7 @@ func testChangesAtOnce(t *testing.T, backend string) {
 		require.ErrorIs(t, err, operator.ErrNotChanged)
 	}
 	require.Positive(t, happened)
-	found, err := operator.AwaitMembers(within(t), group)
+	found, err := operator.AwaitMembers(within(t), group, onNetwork...)
 	require.NoError(t, err)
 	require.EqualValues(t, happened, found.Epoch)
 	require.Len(t, found.Members, 5-happened)

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // tree returns the contents of all files below a directory.
@@ -36,7 +36,7 @@ func testJoin(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{Coordinators: 1, Shards: 1})
 	for _, group := range []uint32{cluster.CoordinatorGroup, 1} {
 		members := uint32(len(c.Groups()[group].Members))
-		options := cluster.JoinOptions{Groups: c.Groups(), Group: group, Address: "127.0.0.1:9", Parent: t.TempDir()}
+		options := cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: group, Address: "127.0.0.1:9", Parent: t.TempDir()}
 		first, err := cluster.Join(within(t), options)
 		require.NoError(t, err)
 		require.Equal(t, []any{true, false, false, members + 1}, []any{first.Changed, first.Member, first.Returns, first.Replica})
@@ -63,16 +63,18 @@ func testJoin(t *testing.T, backend string) {
 		require.NoError(t, err)
 		require.Equal(t, first, again, "the life that its data directory has")
 
-		other, err := cluster.Join(within(t), cluster.JoinOptions{Groups: c.Groups(), Group: group, Address: "127.0.0.1:10", Parent: t.TempDir()})
+		other, err := cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: group, Address: "127.0.0.1:10", Parent: t.TempDir()})
 		require.NoError(t, err)
 		require.Equal(t, first.Replica, other.Replica, "neither is a member")
 		require.NotEqual(t, first.Incarnation, other.Incarnation)
 	}
 }
 
-func TestJoinRefuses(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1})
-	standing, err := cluster.Join(within(t), cluster.JoinOptions{Groups: c.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: t.TempDir()})
+func TestJoinRefuses(t *testing.T) { inVirtualTime(t, testJoinRefuses) }
+
+func testJoinRefuses(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1})
+	standing, err := cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: t.TempDir()})
 	require.NoError(t, err)
 	address := func(group, place int) string { return c.Groups()[group].Members[place].Address }
 	for _, r := range []struct {
@@ -95,8 +97,8 @@ func TestJoinRefuses(t *testing.T) {
 			o.Address, o.Directory = "127.0.0.1:10", filepath.Dir(standing.Node)
 		}, cluster.ErrJoin, "127.0.0.1:9"},
 	} {
-		t.Run(r.name, func(t *testing.T) {
-			options := cluster.JoinOptions{Groups: c.Groups(), Group: 1, Address: "127.0.0.1:11", Parent: t.TempDir()}
+		testutil.Step(t, r.name, func(t *testing.T) {
+			options := cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Address: "127.0.0.1:11", Parent: t.TempDir()}
 			r.change(&options)
 			_, err := cluster.Join(within(t), options)
 			require.ErrorIs(t, err, r.is)
@@ -107,18 +109,20 @@ func TestJoinRefuses(t *testing.T) {
 }
 
 // A directory of another cluster is not used, whatever its name.
-func TestJoinRefusesAnotherCluster(t *testing.T) {
-	one := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
-	other := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+func TestJoinRefusesAnotherCluster(t *testing.T) { inVirtualTime(t, testJoinRefusesAnotherCluster) }
+
+func testJoinRefusesAnotherCluster(t *testing.T) {
+	one := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+	other := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	parent := t.TempDir()
-	_, err := cluster.Join(within(t), cluster.JoinOptions{Groups: one.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: parent})
+	_, err := cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: one.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: parent})
 	require.NoError(t, err)
-	_, err = cluster.Join(within(t), cluster.JoinOptions{Groups: other.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: parent})
+	_, err = cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: other.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: parent})
 	require.ErrorIs(t, err, cluster.ErrJoin)
 	require.ErrorContains(t, err, "choose another")
 
 	mixed := one.Groups()
 	mixed[1].Members = append(mixed[1].Members, cluster.GroupMember{Replica: 2, Address: other.Groups()[1].Members[0].Address})
-	_, err = cluster.Join(within(t), cluster.JoinOptions{Groups: mixed, Group: 1, Address: "127.0.0.1:9", Parent: t.TempDir()})
+	_, err = cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: mixed, Group: 1, Address: "127.0.0.1:9", Parent: t.TempDir()})
 	require.ErrorIs(t, err, operator.ErrClusters)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/trials/registers"
 )
 
@@ -47,14 +48,12 @@ func testObjectsAreLinearizable(t *testing.T, backend string) {
 	require.NoError(t, h.Check(time.Minute))
 }
 
-// goOn waits until this many more puts and gets are answered. How long that takes depends on the machine, so patience is for each.
+// goOn waits until this many more puts and gets are answered.
 func goOn(t *testing.T, h *registers.History, more int) {
 	t.Helper()
 	answered := func() int { return min(h.Counts().Puts, h.Counts().Gets) }
-	for until := answered() + more; answered() < until; {
-		before := answered()
-		require.Eventually(t, func() bool { return answered() > before }, patience, 10*time.Millisecond)
-	}
+	until := answered() + more
+	testutil.Eventually(t, "more operations", func() bool { return answered() >= until })
 }
 
 // faultsOf returns faults of a primary, each with the function that ends it.

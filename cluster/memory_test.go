@@ -16,9 +16,10 @@ import (
 
 // TestAFullShardSaysSo: a client learns at once that a shard's memory is full, by its limit, and that nothing happened. It can still
 // read and delete. After a restart with a higher limit it can write.
-func TestAFullShardSaysSo(t *testing.T) {
-	t.Parallel()
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+func TestAFullShardSaysSo(t *testing.T) { inVirtualTime(t, testAFullShardSaysSo) }
+
+func testAFullShardSaysSo(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	path := filepath.Join(c.NodeDirectory(1, 1), cluster.NodeFile)
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)

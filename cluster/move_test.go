@@ -13,6 +13,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server"
 )
 
 // readdress replaces addresses in a node's file, like an operator whose machines have new addresses.
@@ -30,7 +31,7 @@ func readdress(t *testing.T, c *cluster.Cluster, group, replica uint32, moved ma
 
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	address, err := cluster.FreeAddress()
+	address, err := server.FreeAddressOn(network)
 	require.NoError(t, err)
 	return address
 }
@@ -80,13 +81,13 @@ func testAllNodesMove(t *testing.T, backend string) {
 		}
 	}
 	for _, group := range c.Groups() { // as the cluster knows them, at addresses that are no longer used
-		done, err := operator.ChangeMembers(within(t), group, operator.Changing{Add: []string{moved[group.Members[0].Address]}, Remove: []uint32{1}, Return: true}, operator.ChangeOptions{})
+		done, err := operator.ChangeMembers(within(t), group, operator.Changing{Add: []string{moved[group.Members[0].Address]}, Remove: []uint32{1}, Return: true}, operator.ChangeOptions{Dial: onNetwork})
 		require.NoError(t, err)
 		for i, member := range group.Members {
 			require.Equal(t, moved[member.Address], done.Members[i].Address)
 		}
 	}
-	found, err := clerk.Dial(within(t), clerk.Options{Coordinators: []string{moved[c.Endpoints()[1]]}})
+	found, err := clerk.Dial(within(t), clerk.Options{DialOptions: onNetwork, Coordinators: []string{moved[c.Endpoints()[1]]}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, found.Close()) }()
 	requireValue(t, found, "before", "1")
@@ -106,7 +107,7 @@ func testALostMemberComesBack(t *testing.T, backend string) {
 	require.NoError(t, c.Kill(1, 3))
 	directory, to := c.NodeDirectory(1, 3), freeAddress(t)
 	require.NoError(t, os.RemoveAll(directory))
-	_, err := cluster.Join(within(t), cluster.JoinOptions{Groups: c.Groups(), Group: 1, Replica: 3, Address: to, Parent: filepath.Dir(directory)})
+	_, err := cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Replica: 3, Address: to, Parent: filepath.Dir(directory)})
 	require.NoError(t, err)
 	require.NoError(t, c.Restart(1, 3))
 	require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{3}, []uint32{3}))

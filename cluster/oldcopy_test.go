@@ -44,9 +44,10 @@ func awaitFailure(t *testing.T, c *cluster.Cluster, shard, replica uint32, why s
 // An old copy of a replica's directory is restored. While the other replicas are running, the replica is kept out.
 // While the only other replica with the newest write is away, the old copy cannot be detected: the group continues
 // without that write, until the replica with it returns. Then those stop, and say so, that were in the earlier view.
-func TestAnOldCopyOfADirectory(t *testing.T) {
-	t.Parallel()
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3})
+func TestAnOldCopyOfADirectory(t *testing.T) { inVirtualTime(t, testAnOldCopyOfADirectory) }
+
+func testAnOldCopyOfADirectory(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3})
 	connected := clustertest.Clerk(t, c)
 	put(t, connected, "k", "old")
 	require.NoError(t, c.Drain(within(t), 1, 3))

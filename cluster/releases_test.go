@@ -1,3 +1,5 @@
+//go:build e2e
+
 package cluster_test
 
 import (
@@ -11,14 +13,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 )
@@ -27,9 +29,6 @@ import (
 // testdata/releases has the directories of some clusters (both backends, both log formats, checkpoints, a replaced
 // member, interrupted transactions). The file with the same name has all their objects, as read by that version.
 func TestReleasedDirectoriesOpen(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the race detector has nothing to find here that the other tests do not show")
-	}
 	t.Parallel()
 	archives, err := filepath.Glob(filepath.Join("testdata", "releases", "*.tar.gz"))
 	require.NoError(t, err)
@@ -40,9 +39,9 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 		require.NoError(t, err)
 		var clusters map[string]map[string][]byte
 		require.NoError(t, json.Unmarshal(text, &clusters))
-		directory := t.TempDir()
-		unpack(t, archive, directory)
-		t.Run(filepath.Base(release), func(t *testing.T) { // one after the other, since two releases may have the same ports
+		t.Run(filepath.Base(release), func(t *testing.T) {
+			directory := t.TempDir()
+			unpack(t, archive, directory)
 			for name, objects := range clusters {
 				t.Run(name, func(t *testing.T) {
 					t.Parallel()
@@ -59,18 +58,22 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 	require.Greater(t, len(objects), 100)
 	identity, err := node.ReadIdentity(filepath.Join(directory, "data", "shard-1-1", "data"))
 	require.NoError(t, err)
+	// The files fix the addresses, so each cluster gets its own network. Time is real, as the stored timestamps are.
+	own := memnet.New()
+	own.SetLatency(0)
+	dial := []grpc.DialOption{own.DialOption("")}
 	for run := range 3 {
-		groups, coordinators, stop := startReleased(t, filepath.Join(directory, "data"))
-		require.NoError(t, operator.AwaitWhole(within(t), groups))
+		groups, coordinators, stop := startReleased(t, own, filepath.Join(directory, "data"))
+		require.NoError(t, operator.AwaitWhole(within(t), groups, dial...))
 		if run < 2 {
-			requireFormat(t, groups, identity.Format)
+			requireFormat(t, groups, identity.Format, dial)
 		}
 		if run > 0 {
-			_, err := operator.Upgrade(within(t), groups, operator.UpgradeOptions{})
+			_, err := operator.Upgrade(within(t), groups, operator.UpgradeOptions{Dial: dial})
 			require.NoError(t, err)
-			requireFormat(t, groups, node.FormatNewest)
+			requireFormat(t, groups, node.FormatNewest, dial)
 		}
-		c, err := clerk.Dial(within(t), clerk.Options{Coordinators: coordinators})
+		c, err := clerk.Dial(within(t), clerk.Options{Coordinators: coordinators, DialOptions: dial})
 		require.NoError(t, err)
 		for oids := range slices.Chunk(slices.Sorted(maps.Keys(objects)), 100) {
 			values, err := c.GetMulti(within(t), oids...)
@@ -94,16 +97,8 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 	}
 }
 
-// requireFormat checks the format of the shards' logs.
-func requireFormat(t *testing.T, groups []cluster.Group, format uint32) {
-	t.Helper()
-	for _, group := range operator.Assess(operator.Ask(within(t), groups)).Groups {
-		require.True(t, group.Group == cluster.CoordinatorGroup || group.Format == format, "shard %d has format %d", group.Group, group.Format)
-	}
-}
-
 // startReleased starts every node below a directory, at the address in its file.
-func startReleased(t *testing.T, directory string) (groups []cluster.Group, coordinators []string, stop func()) {
+func startReleased(t *testing.T, network cluster.Network, directory string) (groups []cluster.Group, coordinators []string, stop func()) {
 	files, err := filepath.Glob(filepath.Join(directory, "*", "node.toml"))
 	require.NoError(t, err)
 	members := map[uint32][]cluster.GroupMember{}
@@ -111,7 +106,8 @@ func startReleased(t *testing.T, directory string) (groups []cluster.Group, coor
 	for _, file := range files {
 		config, err := cluster.ReadNodeConfig(file)
 		require.NoError(t, err)
-		node := startWhenFree(t, config)
+		node, err := cluster.StartNode(config, cluster.NodeOptions{Network: network})
+		require.NoError(t, err)
 		nodes = append(nodes, node)
 		members[config.Group] = append(members[config.Group], cluster.GroupMember{Replica: config.Replica, Address: config.Address()})
 		if config.Group == 0 {
@@ -125,23 +121,6 @@ func startReleased(t *testing.T, directory string) (groups []cluster.Group, coor
 	return groups, coordinators, func() {
 		for _, node := range nodes {
 			require.NoError(t, node.Close())
-		}
-	}
-}
-
-// startWhenFree waits for a node's port. The port is fixed in the directory, and the test of another process may be
-// using it.
-func startWhenFree(t *testing.T, config *cluster.NodeConfig) *cluster.RunningNode {
-	for ctx := within(t); ; {
-		node, err := cluster.StartNode(config, cluster.NodeOptions{})
-		if !errors.Is(err, syscall.EADDRINUSE) {
-			require.NoError(t, err)
-			return node
-		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
-			require.NoError(t, err)
 		}
 	}
 }

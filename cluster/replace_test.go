@@ -22,8 +22,7 @@ func TestEveryMemberIsReplaced(t *testing.T) { onBackendsInFull(t, testEveryMemb
 
 func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	const accounts = 30
-	// No node fails in this test, so views must not change for other reasons, however slow the machine is.
-	c := clustertest.Start(t, cluster.Options{Backend: backend, Tuning: cluster.Tuning{ViewChangeTimeoutMin: time.Second, ViewChangeTimeoutMax: 2 * time.Second}})
+	c := startOn(t, backend, cluster.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 8*patience)
 	defer cancel()
 	first := c.Endpoints()
@@ -57,7 +56,7 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	require.NoError(t, c.Kill(1, 3))
 	require.NoError(t, c.AwaitWhole(ctx))
 
-	newcomer, err := clerk.Dial(ctx, clerk.Options{Coordinators: first})
+	newcomer, err := clerk.Dial(ctx, clerk.Options{DialOptions: onNetwork, Coordinators: first})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, newcomer.Close()) }()
 	total, err := bank.Total(ctx, newcomer, accounts)

@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -62,15 +63,14 @@ func testRoles(t *testing.T, backend string) {
 	root := clustertest.Clerk(t, c)
 	put(t, root, "a/1", "1")
 	put(t, root, "b/1", "1")
-	dial, err := server.DialWith(c.Identity())
-	require.NoError(t, err)
+	dial := c.DialOptions()
 	changeUsers(t, c, dial, roleUsers()...)
 
 	authority, err := certs.ReadAuthority(filepath.Join(directory, "authority"))
 	require.NoError(t, err)
 	last := t.TempDir() // of the last one who was added: who knows her knows all
 	require.NoError(t, authority.Issue(last, certs.Names{Cluster: authority.Cluster, User: "dora"}, false))
-	awaitReads(t, dialWhenKnown(t, clerk.Options{Coordinators: c.Endpoints(), Identity: last}), "a/1", "b/1")
+	awaitReads(t, dialWhenKnown(t, clerk.Options{DialOptions: onNetwork, Coordinators: c.Endpoints(), Identity: last}), "a/1", "b/1")
 	foreign := txn.Attempt{ID: txn.TxnID{Clerk: txn.ClerkID{1}, Sequence: 1, Home: 1}, Number: 1, TS: 1 << 40}
 	for _, row := range []struct {
 		user                         string
@@ -83,8 +83,8 @@ func testRoles(t *testing.T, backend string) {
 		{"nobody", false, false, false, false},
 		{"admin", true, true, true, true},
 	} {
-		t.Run(row.user, func(t *testing.T) {
-			options := clerk.Options{Coordinators: c.Endpoints(), Identity: t.TempDir()}
+		testutil.Step(t, row.user, func(t *testing.T) {
+			options := clerk.Options{DialOptions: onNetwork, Coordinators: c.Endpoints(), Identity: t.TempDir()}
 			if row.user == "carol" { // she has only a token, and the authority's certificate
 				trusted, err := os.ReadFile(filepath.Join(directory, "authority", certs.AuthoritiesFile))
 				require.NoError(t, err)
@@ -157,6 +157,7 @@ func requireOperator(t *testing.T, c *cluster.Cluster, identity string, may bool
 	t.Helper()
 	dial, err := server.DialWith(identity)
 	require.NoError(t, err)
+	dial = append(dial, onNetwork...)
 	for _, replica := range operator.Ask(within(t), c.Groups(), dial...) {
 		require.Empty(t, replica.Error, "everybody who is known may see the status")
 	}
@@ -171,18 +172,19 @@ func requireOperator(t *testing.T, c *cluster.Cluster, identity string, may bool
 }
 
 // TestARevokedGrantEndsWhatWaits: ten seconds after a grant is gone, its user reads nothing more, and an open watch has ended.
-func TestARevokedGrantEndsWhatWaits(t *testing.T) {
+func TestARevokedGrantEndsWhatWaits(t *testing.T) { inVirtualTime(t, testARevokedGrantEndsWhatWaits) }
+
+func testARevokedGrantEndsWhatWaits(t *testing.T) {
 	directory := t.TempDir()
-	c := clustertest.Start(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1, TLS: true})
-	dial, err := server.DialWith(c.Identity())
-	require.NoError(t, err)
+	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1, TLS: true})
+	dial := c.DialOptions()
 	alice := roleUsers()[0]
 	changeUsers(t, c, dial, alice)
 	authority, err := certs.ReadAuthority(filepath.Join(directory, "authority"))
 	require.NoError(t, err)
 	identity := t.TempDir()
 	require.NoError(t, authority.Issue(identity, certs.Names{Cluster: authority.Cluster, User: "alice"}, false))
-	connected := dialWhenKnown(t, clerk.Options{Coordinators: c.Endpoints(), Identity: identity})
+	connected := dialWhenKnown(t, clerk.Options{DialOptions: onNetwork, Coordinators: c.Endpoints(), Identity: identity})
 	awaitReads(t, connected, "a/1")
 	ended := make(chan error, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -59,11 +59,7 @@ func testReplicaIsBack(t *testing.T, backend string) {
 	config.Data = data
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	tuning := cluster.Tuning{}
-	if backend == cluster.BackendRaft {
-		tuning.ViewChangeTimeoutMin, tuning.ViewChangeTimeoutMax = time.Second, 2*time.Second
-	}
-	go func() { ended <- cluster.Run(ctx, config, cluster.NodeOptions{Tuning: tuning}, time.Second) }()
+	go func() { ended <- cluster.Run(ctx, config, cluster.NodeOptions{Network: network}, time.Second) }()
 	defer func() {
 		cancel()
 		require.NoError(t, <-ended)

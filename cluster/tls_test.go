@@ -16,6 +16,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"testing"
 	"time"
 
@@ -28,6 +30,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/transport"
 )
@@ -95,7 +98,7 @@ func visit(t *testing.T, who, directory string) visitor {
 	}
 	return visitor{
 		who: who, dial: credentials.NewTLS(config), scheme: "https",
-		http: &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}},
+		http: &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true, DialContext: dialHTTP}},
 	}
 }
 
@@ -115,7 +118,7 @@ func visitors(t *testing.T, c *cluster.Cluster, directory, address string) []vis
 		visit(t, "another cluster's user", issued(t, other, certs.Names{User: "admin"}, trusted)),
 		visit(t, "another cluster's node", issued(t, other, certs.Names{Addresses: []string{address}}, trusted)),
 		visit(t, "an expired certificate", expired(t, filepath.Join(directory, "authority"), &url.URL{Scheme: "viewline", Host: authority.Cluster, Path: "/user/admin"})),
-		{who: "plaintext", dial: insecure.NewCredentials(), http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, scheme: "http", refused: "TLS only"},
+		{who: "plaintext", dial: insecure.NewCredentials(), http: web, scheme: "http", refused: "TLS only"},
 		visit(t, "the administrator", c.Identity()),
 		visit(t, "a node of another address", issued(t, authority, certs.Names{Addresses: []string{"127.0.0.1:1"}}, trusted)),
 	}
@@ -132,23 +135,20 @@ func visitors(t *testing.T, c *cluster.Cluster, directory, address string) []vis
 }
 
 // TestWhoGetsNowhere tries every port of every node with every kind of certificate that does not count there.
-func TestWhoGetsNowhere(t *testing.T) {
-	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			t.Parallel()
-			directory := t.TempDir()
-			c := clustertest.Start(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 3, Backend: backend, Admin: true, TLS: true})
-			require.NoError(t, clustertest.Clerk(t, c).Put(t.Context(), "a", []byte("1")))
-			groups := c.Groups()
-			for _, v := range visitors(t, c, directory, groups[1].Members[0].Address) {
-				t.Run(v.who, func(t *testing.T) {
-					for _, group := range groups {
-						for _, member := range group.Members {
-							v.tryNode(t, group.ID, member.Replica, member.Address)
-							v.tryAdmin(t, c.AdminAddrs()[cluster.NodeName(group.ID, member.Replica)])
-						}
-					}
-				})
+func TestWhoGetsNowhere(t *testing.T) { onBackends(t, testWhoGetsNowhere) }
+
+func testWhoGetsNowhere(t *testing.T, backend string) {
+	directory := t.TempDir()
+	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 3, Backend: backend, Admin: true, TLS: true})
+	require.NoError(t, clustertest.Clerk(t, c).Put(t.Context(), "a", []byte("1")))
+	groups := c.Groups()
+	for _, v := range visitors(t, c, directory, groups[1].Members[0].Address) {
+		testutil.Step(t, v.who, func(t *testing.T) {
+			for _, group := range groups {
+				for _, member := range group.Members {
+					v.tryNode(t, group.ID, member.Replica, member.Address)
+					v.tryAdmin(t, c.AdminAddrs()[cluster.NodeName(group.ID, member.Replica)])
+				}
 			}
 		})
 	}
@@ -166,7 +166,7 @@ func (v *visitor) requireAnswer(t *testing.T, where, want string, err error) {
 // tryNode calls every service of a node.
 func (v *visitor) tryNode(t *testing.T, group, replica uint32, address string) {
 	t.Helper()
-	connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(v.dial), grpc.WithNoProxy())
+	connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(v.dial), grpc.WithNoProxy(), onNetwork[0])
 	require.NoError(t, err)
 	defer func() { require.NoError(t, connection.Close()) }()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -229,8 +229,10 @@ func (v *visitor) read(t *testing.T, url string) error {
 }
 
 // TestClientsWithoutAnIdentity: a clerk learns at once why it is refused, and refuses a node that it does not trust.
-func TestClientsWithoutAnIdentity(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, TLS: true})
+func TestClientsWithoutAnIdentity(t *testing.T) { inVirtualTime(t, testClientsWithoutAnIdentity) }
+
+func testClientsWithoutAnIdentity(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, TLS: true})
 	other, err := certs.NewAuthority("ffeeddccbbaa99887766554433221100")
 	require.NoError(t, err)
 	for identity, want := range map[string]string{
@@ -238,18 +240,20 @@ func TestClientsWithoutAnIdentity(t *testing.T) {
 		issued(t, other, certs.Names{User: "ann"}, nil): "the node that answers is not trusted",
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		_, err := clerk.Dial(ctx, clerk.Options{Coordinators: c.Endpoints(), Identity: identity, RefusedTimeout: time.Millisecond})
+		_, err := clerk.Dial(ctx, clerk.Options{DialOptions: onNetwork, Coordinators: c.Endpoints(), Identity: identity, RefusedTimeout: time.Millisecond})
 		cancel()
 		require.ErrorContains(t, err, want)
 	}
-	_, err = clerk.Dial(t.Context(), clerk.Options{Coordinators: c.Endpoints(), Identity: t.TempDir()})
+	_, err = clerk.Dial(t.Context(), clerk.Options{DialOptions: onNetwork, Coordinators: c.Endpoints(), Identity: t.TempDir()})
 	require.ErrorIs(t, err, clerk.ErrOptions)
 	require.ErrorContains(t, err, "ca.crt: there is no such file")
 }
 
 // TestMembersChangeWithTLS: a new node gets its certificate from the authority, and one that lost its disk keeps its own.
-func TestMembersChangeWithTLS(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3, TLS: true})
+func TestMembersChangeWithTLS(t *testing.T) { inVirtualTime(t, testMembersChangeWithTLS) }
+
+func testMembersChangeWithTLS(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3, TLS: true})
 	added, err := c.AddNode(t.Context(), 1)
 	require.NoError(t, err)
 	require.NoError(t, c.ChangeMembers(t.Context(), 1, []uint32{added}, []uint32{1}))
@@ -261,4 +265,31 @@ func TestMembersChangeWithTLS(t *testing.T) {
 		require.WithinDuration(t, time.Now().AddDate(1, 0, 0), *replica.CertificateEnds, time.Hour)
 	}
 	require.NoError(t, clustertest.Clerk(t, c).Put(t.Context(), "a", []byte("1")))
+}
+
+// TestAdminPortWithCertificates: supervisors need no certificate, and the metrics say when that of the node ends.
+func TestAdminPortWithCertificates(t *testing.T) { inVirtualTime(t, testAdminPortWithCertificates) }
+
+func testAdminPortWithCertificates(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, Admin: true, TLS: true})
+	directory := t.TempDir()
+	authorities, err := os.ReadFile(filepath.Join(c.Identity(), certs.AuthoritiesFile))
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(directory, certs.AuthoritiesFile), authorities, 0o600))
+	nobody, administrator := visit(t, "nobody", directory), visit(t, "the administrator", c.Identity())
+	for _, address := range c.AdminAddrs() {
+		url := "https://" + address
+		require.NoError(t, nobody.read(t, url+"/healthz"))
+		require.NoError(t, nobody.read(t, url+"/readyz"))
+		require.ErrorContains(t, nobody.read(t, url+"/metrics"), "403 Forbidden")
+		response, err := administrator.http.Get(url + "/metrics")
+		require.NoError(t, err)
+		text, err := io.ReadAll(response.Body)
+		require.NoError(t, errors.Join(err, response.Body.Close()))
+		found := regexp.MustCompile(`(?m)^viewline_node_certificate_ends_seconds (\S+)$`).FindSubmatch(text)
+		require.NotNil(t, found, "%s", text)
+		ends, err := strconv.ParseFloat(string(found[1]), 64)
+		require.NoError(t, err)
+		require.Greater(t, ends, float64(time.Now().Unix()))
+	}
 }

@@ -10,17 +10,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
 )
 
 // TestTwoNewcomers: two new replicas that are set up on one machine get different numbers. If two got the same
 // number on different machines, both are reported when one of them should become a member.
-func TestTwoNewcomers(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1})
+func TestTwoNewcomers(t *testing.T) { inVirtualTime(t, testTwoNewcomers) }
+
+func testTwoNewcomers(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1})
 	join := func(parent string) (*cluster.Joined, string) {
 		address := freeAddress(t)
-		joined, err := cluster.Join(within(t), cluster.JoinOptions{Groups: c.Groups(), Group: 1, Address: address, Parent: parent})
+		joined, err := cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Address: address, Parent: parent})
 		require.NoError(t, err)
 		return joined, address
 	}
@@ -33,7 +34,7 @@ func TestTwoNewcomers(t *testing.T) {
 	for _, joined := range []*cluster.Joined{first, twin} {
 		config, err := cluster.ReadNodeConfig(joined.Node)
 		require.NoError(t, err)
-		node, err := cluster.StartNode(config, cluster.NodeOptions{})
+		node, err := cluster.StartNode(config, cluster.NodeOptions{Network: network})
 		require.NoError(t, err, filepath.Dir(joined.Node))
 		defer func() { require.NoError(t, node.Close()) }()
 	}
@@ -42,7 +43,7 @@ func TestTwoNewcomers(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		for _, address := range []string{one, other} {
-			_, err := operator.ChangeMembers(ctx, c.Groups()[1], operator.Changing{Add: []string{address}}, operator.ChangeOptions{DryRun: true})
+			_, err := operator.ChangeMembers(ctx, c.Groups()[1], operator.Changing{Add: []string{address}}, operator.ChangeOptions{Dial: onNetwork, DryRun: true})
 			if err != nil && contains(err, one, other, "were all set up as replica 4") {
 				return true
 			}

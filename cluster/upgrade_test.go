@@ -36,7 +36,7 @@ func askForFormat(t *testing.T, c *cluster.Cluster) pb.Code {
 	primary, err := c.Primary(within(t), 1)
 	require.NoError(t, err)
 	connection, err := grpc.NewClient("passthrough:///"+c.Groups()[1].Members[primary-1].Address,
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(), onNetwork[0])
 	require.NoError(t, err)
 	response, err := pb.NewAdminServiceClient(connection).RaiseFormat(within(t), &pb.RaiseFormatRequest{Group: 1, Format: node.FormatNewest})
 	require.NoError(t, err)
@@ -58,7 +58,7 @@ func testUpgrade(t *testing.T, backend string) {
 			put(t, connected, fmt.Sprint("object/", wrote), fmt.Sprint(wrote))
 			wrote++
 		}
-		requireFormat(t, c.Groups(), format)
+		requireFormat(t, c.Groups(), format, onNetwork)
 	}
 	restart := func() {
 		for replica := uint32(1); replica <= 3; replica++ {
@@ -74,7 +74,7 @@ func testUpgrade(t *testing.T, backend string) {
 	require.NoError(t, err)
 
 	require.NoError(t, c.Kill(1, 3))
-	_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{})
+	_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, operator.ErrHindered)
 	require.Equal(t, pb.Code_CODE_UNAVAILABLE, askForFormat(t, c), "two have confirmed by now")
 	write(1)
@@ -83,7 +83,7 @@ func testUpgrade(t *testing.T, backend string) {
 	write(1)
 
 	for range 2 {
-		_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{})
+		_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 		require.NoError(t, err)
 		write(node.FormatNewest)
 	}
@@ -103,7 +103,9 @@ func testUpgrade(t *testing.T, backend string) {
 }
 
 // TestChangesNeedAnUpgrade: shards with an older format change nothing halfway, and the same clerk goes on after the upgrade.
-func TestChangesNeedAnUpgrade(t *testing.T) {
+func TestChangesNeedAnUpgrade(t *testing.T) { inVirtualTime(t, testChangesNeedAnUpgrade) }
+
+func testChangesNeedAnUpgrade(t *testing.T) {
 	c := startOlder(t, cluster.BackendVR, cluster.Options{Coordinators: 1, Shards: 1})
 	connected := clustertest.Clerk(t, c)
 	put(t, connected, "a", "1")
@@ -118,7 +120,7 @@ func TestChangesNeedAnUpgrade(t *testing.T) {
 	requireValue(t, connected, "a", "1")
 	_, err := connected.Get(within(t), "lease")
 	require.ErrorIs(t, err, clerk.ErrNotFound)
-	_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{})
+	_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 	require.NoError(t, err)
 	for name, call := range calls {
 		require.NoError(t, call(), name)
@@ -127,17 +129,27 @@ func TestChangesNeedAnUpgrade(t *testing.T) {
 }
 
 // A witness holds the log too, and has to confirm.
-func TestUpgradeWithAWitness(t *testing.T) {
+func TestUpgradeWithAWitness(t *testing.T) { inVirtualTime(t, testUpgradeWithAWitness) }
+
+func testUpgradeWithAWitness(t *testing.T) {
 	c := startOlder(t, cluster.BackendVR, cluster.Options{Coordinators: 1, Shards: 1, Witnesses: true})
 	require.NoError(t, c.Kill(1, 3))
 	require.Equal(t, pb.Code_CODE_UNAVAILABLE, askForFormat(t, c))
-	requireFormat(t, c.Groups(), 1)
+	requireFormat(t, c.Groups(), 1, onNetwork)
 	require.NoError(t, c.Restart(1, 3))
 	require.NoError(t, c.AwaitWhole(within(t)))
-	_, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{})
+	_, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 	require.NoError(t, err)
-	requireFormat(t, c.Groups(), node.FormatNewest)
+	requireFormat(t, c.Groups(), node.FormatNewest, onNetwork)
 	witness, err := node.ReadIdentity(dataOf(t, c, 1, 3))
 	require.NoError(t, err)
 	require.EqualValues(t, node.FormatNewest, witness.Format)
+}
+
+// requireFormat checks the format of the shards' logs.
+func requireFormat(t *testing.T, groups []cluster.Group, format uint32, dial []grpc.DialOption) {
+	t.Helper()
+	for _, group := range operator.Assess(operator.Ask(within(t), groups, dial...)).Groups {
+		require.True(t, group.Group == cluster.CoordinatorGroup || group.Format == format, "shard %d has format %d", group.Group, group.Format)
+	}
 }

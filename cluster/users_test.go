@@ -37,12 +37,12 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 	require.Equal(t, []uint32{1, 1, 1}, formats())
 
 	require.NoError(t, c.Kill(0, 3))
-	_, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{})
+	_, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, operator.ErrHindered)
 	require.NoError(t, c.Restart(0, 3))
 	require.NoError(t, c.AwaitWhole(within(t)))
 	for range 2 {
-		done, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{})
+		done, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 		require.NoError(t, err)
 		require.EqualValues(t, node.FormatUsers, done.Groups[0].Format)
 		require.Equal(t, []uint32{node.FormatUsers, node.FormatUsers, node.FormatUsers}, formats())
@@ -57,7 +57,7 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 	for n := range 10 {
 		put(t, connected, fmt.Sprint("b", n), "2")
 	}
-	for _, replica := range operator.Ask(within(t), c.Groups()[:1]) {
+	for _, replica := range operator.Ask(within(t), c.Groups()[:1], onNetwork...) {
 		require.EqualValues(t, node.FormatUsers, replica.Format, "replica %d", replica.Replica)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -26,9 +25,10 @@ import (
 
 // A shard with two states and a witness survives the loss of either state. The other one and the witness continue,
 // and the lost replica gets what was committed meanwhile when it returns.
-func TestAStateAndAWitnessGoOn(t *testing.T) {
-	t.Parallel()
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 2, Witnesses: true, Tuning: cluster.Tuning{CheckpointEvery: 20}})
+func TestAStateAndAWitnessGoOn(t *testing.T) { inVirtualTime(t, testAStateAndAWitnessGoOn) }
+
+func testAStateAndAWitnessGoOn(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Witnesses: true, Tuning: cluster.Tuning{CheckpointEvery: 20}})
 	connected := clustertest.Clerk(t, c)
 	committed := 0
 	more := func() {
@@ -85,12 +85,13 @@ func requireTwoStates(t *testing.T, c *cluster.Cluster) {
 
 // The size of a witness's storage does not depend on the size of the state: it has a part of the log, and positions
 // instead of states.
-func TestAWitnessStaysSmall(t *testing.T) {
+func TestAWitnessStaysSmall(t *testing.T) { inVirtualTime(t, testAWitnessStaysSmall) }
+
+func testAWitnessStaysSmall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it looks at the sizes of files, and TestAStateAndAWitnessGoOn runs the same code under the race detector")
 	}
-	t.Parallel()
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Witnesses: true, Tuning: cluster.Tuning{CheckpointEvery: 20}})
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Witnesses: true, Tuning: cluster.Tuning{CheckpointEvery: 20}})
 	connected := clustertest.Clerk(t, c)
 	const objects, size = 400, 64 << 10 // the log alone is up to 8 MiB more than it needs
 	value := make([]byte, size)
@@ -149,8 +150,10 @@ func bytesOf(t *testing.T, directory string) (s stored) {
 }
 
 // A witness redirects clients to the primary, can never become primary itself, and reports its role.
-func TestAWitnessSendsOn(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 3, Shards: 1, Witnesses: true, Admin: true})
+func TestAWitnessSendsOn(t *testing.T) { inVirtualTime(t, testAWitnessSendsOn) }
+
+func testAWitnessSendsOn(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 3, Shards: 1, Witnesses: true, Admin: true})
 	for group := range uint32(2) {
 		primary, err := c.Primary(within(t), group)
 		require.NoError(t, err)
@@ -164,7 +167,7 @@ func TestAWitnessSendsOn(t *testing.T) {
 				addresses[r.Replica] = r.Address
 			}
 		}
-		connection, err := grpc.NewClient(addresses[3], grpc.WithTransportCredentials(insecure.NewCredentials()))
+		connection, err := grpc.NewClient("passthrough:///"+addresses[3], grpc.WithTransportCredentials(insecure.NewCredentials()), onNetwork[0])
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, connection.Close()) })
 		for _, request := range []*pb.Request{
@@ -182,11 +185,11 @@ func TestAWitnessSendsOn(t *testing.T) {
 		require.Equal(t, map[uint32]codes.Code{0: codes.Unavailable, 1: codes.Unimplemented}[group], status.Code(err))
 	}
 	// A clerk that knows only the witness cannot connect; one that also knows another replica is not delayed.
-	connected, err := clerk.Dial(within(t), clerk.Options{Coordinators: []string{c.Endpoints()[2], c.Endpoints()[0]}})
+	connected, err := clerk.Dial(within(t), clerk.Options{DialOptions: onNetwork, Coordinators: []string{c.Endpoints()[2], c.Endpoints()[0]}})
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(connected.Put(within(t), "a", []byte("x")), connected.Close()))
 
-	response, err := http.Get("http://" + c.AdminAddrs()[cluster.NodeName(1, 3)] + "/metrics")
+	response, err := web.Get("http://" + c.AdminAddrs()[cluster.NodeName(1, 3)] + "/metrics")
 	require.NoError(t, err)
 	text, err := io.ReadAll(response.Body)
 	require.NoError(t, errors.Join(err, response.Body.Close()))

@@ -57,6 +57,7 @@ var arrows = map[string][]string{
 	"internal/certs":         {"internal/access", "internal/access/grants"},
 	"internal/omit":          {},
 	"internal/memnet":        {},
+	"internal/testutil":      {},
 	"internal/threads":       {},
 	"internal/env":           {},
 	"internal/service":       {"internal/env", "replication"},

@@ -7,6 +7,8 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -22,7 +24,12 @@ const anyOrder = "// any order: "
 // a map, whose order is random, unless a comment on the line explains why the order makes no difference.
 func TestPurePackagesAreDeterministic(t *testing.T) {
 	set := token.NewFileSet()
-	imports := importer.ForCompiler(set, "source", nil)
+	var paths []string
+	for _, pkg := range pure {
+		paths = append(paths, module+pkg)
+	}
+	exports := exportData(t, paths...)
+	imports := importer.ForCompiler(set, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) })
 	for _, pkg := range pure {
 		for _, found := range nondeterminism(t, set, imports, pkg, parsePackage(t, set, pkg)) {
 			t.Error(found)

@@ -87,9 +87,9 @@ func eachType(of *types.Package, each func(name string, named types.Type)) {
 	}
 }
 
-// exportData returns the files with the types of a package and all that it needs, by import path.
-func exportData(t *testing.T, name string) map[string]string {
-	command := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Export", name)
+// exportData returns the files with the types of packages and all that they need, by import path.
+func exportData(t *testing.T, names ...string) map[string]string {
+	command := exec.Command("go", append([]string{"list", "-export", "-deps", "-json=ImportPath,Export"}, names...)...)
 	command.Dir = root(t)
 	output, err := command.Output()
 	require.NoError(t, err)
