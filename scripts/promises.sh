@@ -1,67 +1,96 @@
 #!/usr/bin/env bash
-# Checks that this tree is compatible with the released versions. Each archive in cluster/testdata/releases has the commit of one.
-# - Programs: the exported API of the public packages has no incompatible change, except new methods of generated
-#   interfaces, the names of rules that tests disable, and check.Read.Bytes, with which 0d62cec broke programs for 80e8a3a.
-# - Wire: clients of the release and of this tree work with a cluster that has nodes of both, whichever is primary.
-# - Upgrades, and back: the nodes of one machine after the other are replaced by this tree's and later by the release's, under load
-#   from clients of both. No transaction fails or is lost, their history is strictly serializable, and the replicas' states are equal.
-# - The newest format: the same, when `viewline upgrade` runs under load after all nodes were replaced. Then the release's nodes
-#   refuse the directories.
-# TestReleasedDirectoriesOpen checks that the directories of a release can be opened.
+# usage: promises.sh [RELEASE...] [STEP...]
+#
+# Checks that this tree is compatible with the released versions: by default every step, for every archive in cluster/testdata/releases.
+#   api      The exported API has no incompatible change, except new methods of generated interfaces and the names of rules that tests
+#            disable. This covers every package outside internal; for 80e8a3a and 0d62cec, the packages that they declared public.
+#   wire     Clients of the release and of this tree work with a cluster that has nodes of both, whichever is primary.
+#   rolling  A rolling upgrade and a rollback, under load from clients of both. No transaction fails or is lost, the history is strictly
+#            serializable, and the replicas' states are equal.
+#   upgrade  The same, with `viewline upgrade` after all nodes were replaced. The release then refuses each directory whose format changed.
+#   backup   Both versions add to one backup destination, and each restores it into nodes of the other.
+# Scenarios mostly wait, so JOBS of them run at a time (default: the number of cores plus one).
+# TestReleasedDirectoriesOpen and TestReleasedFeatures check the data that a release wrote.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export GOFLAGS=${GOFLAGS:--buildvcs=false}
 module=github.com/viewline/viewline
-public='clerk|check|cluster|cluster/clustertest|txn|replication|replication/.*|proto/.*'
 apidiff=$PWD/bin/apidiff
-test -x "$apidiff" || GOBIN=$PWD/bin go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
-work=$(mktemp -d)
-declare -A nodes=() # process ids by machine: 1 to 3, each with a replica of every group
-loads=()
-export VIEWLINE_COORDINATORS=127.0.0.1:25001,127.0.0.1:25002,127.0.0.1:25003
-stop() {
-  local all=(${nodes[*]} "${loads[@]}") # a machine may have several
-  if [ ${#all[@]} -gt 0 ]; then kill "${all[@]}" 2>/dev/null || true; wait "${all[@]}" 2>/dev/null || true; fi
-  nodes=() loads=()
+jobs=${JOBS:-$(($(getconf _NPROCESSORS_ONLN) + 1))}
+ports_each=9 # the most that a scenario needs
+
+known=$(basename -s .tar.gz cluster/testdata/releases/*.tar.gz | xargs)
+releases=() steps=()
+for argument in "$@"; do
+  if [[ " api wire rolling upgrade backup " = *" $argument "* ]]; then
+    steps+=("$argument")
+  elif [[ " $known " = *" $argument "* ]]; then
+    releases+=("$argument")
+  else
+    echo "usage: $0 [RELEASE...] [STEP...]; releases: $known; steps: api wire rolling upgrade backup" >&2
+    exit 64
+  fi
+done
+if [ ${#releases[@]} = 0 ]; then read -ra releases <<<"$known"; fi
+if [ ${#steps[@]} = 0 ]; then steps=(api wire rolling upgrade backup); fi
+
+stop() { # stops the background jobs of this shell
+  local all
+  all=$(jobs -p)
+  if [ -n "$all" ]; then kill $all 2>/dev/null || true; fi
+  wait
 }
+work=$(mktemp -d)
 trap 'stop; rm -rf "$work"' EXIT
 
-compatible() { # compatible RELEASE SOURCE
-  local server=internal/server survey=internal/operator offered
-  if [ -d "$2/internal/survey" ]; then server=cluster survey=internal/survey; fi # where the first release had them
-  offered=$(grep -ohE 'server\.[A-Z][A-Za-z]+' cluster/*.go | sed 's/server\.//' | sort -u | paste -sd'|')
-  (cd "$2" && "$apidiff" -m -w "$work/api" "$module" && "$apidiff" -allow-internal -w "$work/api-cluster" "$module/$server" &&
-    "$apidiff" -allow-internal -w "$work/api-survey" "$module/$survey") 2>/dev/null
+export_api() { # export_api SOURCE PREFIX: writes PREFIX.module, and the internal packages whose types package cluster has aliases for
+  local server=internal/server operator=internal/operator
+  if [ -d "$1/internal/survey" ]; then server=cluster operator=internal/survey; fi # where 80e8a3a had them
+  (cd "$1" && "$apidiff" -m -w "$2.module" "$module" && "$apidiff" -allow-internal -w "$2.server" "$module/$server" &&
+    "$apidiff" -allow-internal -w "$2.operator" "$module/$operator") 2>"$work/errors" || { cat "$work/errors"; exit 1; }
+}
+
+api() { # api RELEASE
+  local old=$work/$1-api new=$work/today-api public='[a-z0-9/]+' aliased
+  local exempt='^- \./proto/[^:]*(Client|Server)\.[A-Za-z]+: added$|\.Rule[A-Z][A-Za-z]*: '
+  if [[ $1 = 80e8a3a || $1 = 0d62cec ]]; then public='clerk|check|cluster|cluster/clustertest|txn|replication(/[a-z/]+)?|proto/[a-z0-9/]+'; fi
+  if [[ $1 = 80e8a3a ]]; then exempt+='|^- \./check\.Read\.Bytes: '; fi # 0d62cec changed it
+  aliased=$(grep -ohE 'server\.[A-Z][A-Za-z]+' cluster/*.go | sed 's/server\.//' | sort -u | paste -sd'|')
+  if [ ! -e "$new.module" ]; then export_api . "$new"; fi
+  export_api "$work/$1" "$old"
   {
-    "$apidiff" -m -incompatible "$work/api" "$module" | grep -E "^- \./($public)\.[A-Z]" |
-      grep -vE '^- \./proto/[^:]*(Client|Server)\.[A-Za-z]+: added$|\.Rule[A-Z][A-Za-z]*: |^- \./check\.Read\.Bytes: '
-    # Package cluster has aliases for types of internal packages. What they offer is compared here.
-    "$apidiff" -allow-internal -incompatible "$work/api-cluster" "$module/internal/server" | grep -E "^- ($offered)\b" | grep -vE '^- [A-Za-z]+: removed$'
-    "$apidiff" -allow-internal -incompatible "$work/api-survey" "$module/internal/operator" | grep -E '^- (Group|Member|Replica)\b'
+    "$apidiff" -m -incompatible "$old.module" "$new.module" | grep -E "^- (\./|package $module/)($public)[.:]" | grep -vE "$exempt"
+    "$apidiff" -allow-internal -incompatible "$old.server" "$new.server" | grep -E "^- (\(\*)?($aliased)\b" | grep -vE '^- [A-Za-z]+: removed$'
+    "$apidiff" -allow-internal -incompatible "$old.operator" "$new.operator" | grep -E '^- (\(\*)?(Group|Member|Replica)\b'
   } 2>"$work/errors" | sed "s#$module/internal/server\.##g; s#internal/survey\.#internal/operator.#g" |
     grep -vE ': changed from (.*) to \1$' >"$work/changes" || true # a type in another package is the same to programs, not to apidiff
   if grep -v '^Ignoring internal package' "$work/errors" || grep . "$work/changes"; then
     echo "incompatible with $1: programs written for it no longer build"
     exit 1
   fi
-  echo "the API of $1 is whole"
+  echo "the API is compatible with $1"
 }
 
-set_up() { # set_up RELEASE BINARY BACKEND [LOG]: makes a cluster's directories, in $directory, and says in $everybody where its nodes listen
-  local log=bbolt
+set_up() { # set_up RELEASE BINARY BACKEND [LOG [FLAG...]]: initializes a cluster in $directory; $everybody has its nodes' addresses
+  local log=bbolt edits= fixed next=0 file=$directory/cluster.toml
   if [[ $3 = vr && $1 != 80e8a3a ]]; then log=wal; fi
-  directory=$work/$1-$3
-  rm -rf "$directory"
-  mkdir "$directory"
-  sed -E "s/127\.0\.0\.1:7/127.0.0.1:25/; s/^(# )?log = .*/log = \"${4:-$log}\"/" "$work/$1/examples/cluster.toml" >"$directory/cluster.toml"
-  "$2" init --backend "$3" "$directory/cluster.toml" >/dev/null
-  everybody=$(grep -o '127\.0\.0\.1:[0-9]*' "$directory/cluster.toml" | sort -u | paste -sd,)
+  mkdir -p "$directory"
+  for fixed in $(grep -oE '127\.0\.0\.1:[0-9]+' "$work/$1/examples/cluster.toml" | sort -u); do
+    edits+="s/\"$fixed\"/\"127.0.0.1:${ports[next++]}\"/;"
+  done
+  sed -E "$edits s/^(# )?log = .*/log = \"${4:-$log}\"/" "$work/$1/examples/cluster.toml" >"$file"
+  "$2" init --backend "$3" "${@:5}" "$file" >/dev/null
+  everybody=$(addresses <"$file")
+  VIEWLINE_COORDINATORS=$(grep -A2 '^\[\[coordinator' "$file" | addresses)
+  export VIEWLINE_COORDINATORS
 }
+
+addresses() { grep '^address' | cut -d'"' -f2 | sort -u | paste -sd,; }
 
 start() { # start BINARY MACHINE: runs the nodes of that machine
   local files=("$directory"/viewline-data/*-"$2"/node.toml) file
   nodes[$2]=
-  if [[ $everybody = *:25101,* ]]; then # each replica has an address of its own
+  if [[ $everybody != "$VIEWLINE_COORDINATORS" ]]; then # each replica has an address of its own
     for file in "${files[@]}"; do run "$1" "$2" "$(command_of "$file")" --config "$file"; done
   else
     run "$1" "$2" node "${files[@]/#/--config=}"
@@ -77,7 +106,7 @@ command_of() { # command_of FILE: what runs the replica of this file alone
   if [[ $1 = */coordinator-* ]]; then echo coordinator; else echo shardserver; fi
 }
 
-together() { # together RELEASE OLD-BINARY NEW-BINARY BACKEND
+wire() { # wire RELEASE OLD-BINARY NEW-BINARY BACKEND
   local client group replica
   set_up "$1" "$2" "$4"
   start "$2" 1
@@ -95,7 +124,6 @@ together() { # together RELEASE OLD-BINARY NEW-BINARY BACKEND
       "$client" bench --coordinators "$VIEWLINE_COORDINATORS" --duration 1s --keys 500 --callers 8 | grep SERIALIZABLE
     done
   done
-  stop
   echo "nodes and clients of $1 and of today work together on $4"
 }
 
@@ -123,9 +151,8 @@ replace() { # replace BINARY MACHINE: runs the nodes of that machine with anothe
   whole
 }
 
-replaced() { # replaced RELEASE OLD-BINARY NEW-BINARY BACKEND [LOG]
+rolling() { # rolling RELEASE OLD-BINARY NEW-BINARY BACKEND [LOG]
   local machine binary
-  histories=()
   set_up "$1" "$2" "${@:4}"
   for machine in 1 2 3; do start "$2" "$machine"; done
   whole
@@ -134,68 +161,141 @@ replaced() { # replaced RELEASE OLD-BINARY NEW-BINARY BACKEND [LOG]
     for machine in 1 2 3; do replace "$binary" "$machine"; done
     judge
   done
-  stop
   echo "nodes of $1 were replaced by today's, and back, under load on ${*:4}"
 }
 
-upgraded() { # upgraded RELEASE OLD-BINARY NEW-BINARY BACKEND
-  local machine file
-  histories=()
+upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
+  local machine replica before newest
   set_up "$1" "$2" "$4"
+  before=$(formats "$directory")
+  mkdir "$directory/fresh"
+  cp "$directory/cluster.toml" "$directory/fresh"
+  "$3" init --backend "$4" "$directory/fresh/cluster.toml" >/dev/null
+  newest=$(formats "$directory/fresh")
   for machine in 1 2 3; do start "$2" "$machine"; done
   whole
   load "$2" "$3"
   replace "$3" 1
-  if "$3" upgrade 2>"$work/upgrade"; then exit 1; fi
-  grep 'replica 2 of the coordinator .* runs an older program' "$work/upgrade"
+  if [ "$before" != "$newest" ]; then
+    if "$3" upgrade 2>"$directory/upgrade"; then exit 1; fi
+    grep 'replica 2 of .* runs an older program' "$directory/upgrade"
+    diff <(formats "$directory") - <<<"$before"
+  fi
   for machine in 2 3; do replace "$3" "$machine"; done
   "$3" upgrade
   "$3" upgrade | grep 'nothing to do'
   for machine in 1 2 3; do replace "$3" "$machine"; done
   judge
   stop
-  for file in "$directory"/viewline-data/*/node.toml; do # every directory has a format now that the release does not know
-    if [[ $1 != 80e8a3a && $file = */shard-* ]]; then continue; fi # but for its shards
-    if "$2" "$(command_of "$file")" --config "$file" >"$work/refused" 2>&1; then exit 1; fi
-    grep -E 'format [45], (only 1 is known|the newest that this program knows)' "$work/refused"
+  diff <(formats "$directory") - <<<"$newest"
+  for replica in $(comm -13 <(echo "$before") <(echo "$newest") | cut -d/ -f1); do
+    replica=$directory/viewline-data/$replica/node.toml
+    if timeout 30 "$2" "$(command_of "$replica")" --config "$replica" >"$directory/refused" 2>&1; then exit 1; fi
+    grep -E 'format [0-9]+, (only 1 is known|the newest that this program knows)' "$directory/refused"
   done
   echo "a cluster of $1 was upgraded to the newest formats under load on $4"
 }
 
+formats() { # formats DIRECTORY: prints the format of each replica's data directory
+  (cd "$1/viewline-data" && grep '^format ' -- */data/IDENTITY | sort)
+}
+
+backup() { # backup RELEASE NODE-BINARY CLIENT-BINARY
+  local destination=$directory/backups machine
+  set_up "$1" "$work/$1-viewline" vr
+  for machine in 1 2 3; do start "$2" "$machine"; done
+  "$2" put --timeout 30s first 1
+  "$2" backup "$destination"
+  "$2" put second 2
+  "$3" backup --incremental "$destination"
+  "$2" backup verify "$destination"
+  stop
+  directory+=/restored
+  set_up "$1" "$2" vr wal --for-restore
+  for machine in 1 2 3; do start "$2" "$machine"; done
+  "$3" restore --timeout 30s "$destination"
+  test "$("$2" get first) $("$2" get second)" = "1 2"
+  echo "$(basename "$3") restored a backup that both versions wrote into nodes of $(basename "$2")"
+}
+
 whole() { # waits until every replica has caught up
-  for _ in $(seq 150); do
-    "$work/today" status >"$work/status" 2>&1 && grep -q '^Every group can lose' "$work/status" && return
-    sleep 0.2
+  for _ in $(seq 300); do
+    "$work/today" status >"$directory/status" 2>&1 && grep -q '^Every group can lose' "$directory/status" && return
+    sleep 0.1
   done
-  cat "$work/status"
+  cat "$directory/status"
   return 1
 }
 
 moved() { # moved BINARY GROUP REPLICA: makes the replica the group's primary
-  for _ in $(seq 30); do
-    "$1" transfer "$2" "$3" >/dev/null 2>"$work/transfer" && return
-    grep -q 'is the primary' "$work/transfer" && return
-    sleep 1
+  for _ in $(seq 150); do
+    "$1" transfer "$2" "$3" >/dev/null 2>"$directory/transfer" && return
+    grep -q 'is the primary' "$directory/transfer" && return
+    sleep 0.2
   done
-  cat "$work/transfer"
+  cat "$directory/transfer"
   return 1
 }
 
-go build -o "$work/today" ./cmd/viewline
-go build -o "$work/today-load" ./internal/trials/releases
-for archive in cluster/testdata/releases/*.tar.gz; do
-  release=$(basename "$archive" .tar.gz)
+scenario() { # scenario NUMBER STEP ARGUMENT...: runs in a subshell. It prints its last line, or all output if it fails.
+  directory=$work/scenario-$1 ports=("${free[@]:$1*ports_each:ports_each}") loads=() histories=() SECONDS=0
+  declare -gA nodes=() # process ids by machine: 1 to 3, each with a replica of every group
+  output=$directory/output name="${*:2}"
+  mkdir "$directory"
+  exec 3>&1 >"$output" 2>&1
+  trap 'report $?' EXIT
+  "${@:2}"
+}
+
+report() { # report EXIT-CODE
+  stop
+  if [ "$1" = 0 ]; then
+    echo "$(tail -n 1 "$output") ($SECONDS s)" >&3
+  else
+    { echo "FAILED: $name" && cat "$output" && tail -n 40 "$directory/log"; } >&3 || true
+    touch "$work/failed"
+  fi
+}
+
+scenarios=()
+for release in "${releases[@]}"; do
   git cat-file -e "$release^{commit}" || { echo "this clone lacks commit $release: fetch the whole history"; exit 1; }
   mkdir "$work/$release"
   git archive "$release" | tar x -C "$work/$release"
-  compatible "$release" "$work/$release"
-  mkdir -p "$work/$release/internal/trials"
-  cp -r internal/trials/releases "$work/$release/internal/trials"
-  (cd "$work/$release" && go build -trimpath -o "$work/released" ./cmd/viewline && go build -trimpath -o "$work/released-load" ./internal/trials/releases)
-  for backend in vr raft; do
-    together "$release" "$work/released" "$work/today" "$backend"
-    replaced "$release" "$work/released" "$work/today" "$backend"
-    upgraded "$release" "$work/released" "$work/today" "$backend"
+  old=$work/$release-viewline
+  for step in "${steps[@]}"; do
+    case $step in
+    api)
+      test -x "$apidiff" || GOBIN=$PWD/bin go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
+      api "$release"
+      ;;
+    backup)
+      if [ -d "$work/$release/internal/backup" ]; then scenarios+=("backup $release $old $work/today" "backup $release $work/today $old"); fi
+      ;;
+    *)
+      for backend in vr raft; do scenarios+=("$step $release $old $work/today $backend"); done
+      if [[ $step = rolling && $release = 80e8a3a ]]; then scenarios+=("rolling $release $old $work/today vr wal"); fi
+      ;;
+    esac
   done
-  if [ "$release" = 80e8a3a ]; then replaced "$release" "$work/released" "$work/today" vr wal; fi
 done
+if [ ${#scenarios[@]} = 0 ]; then exit; fi
+
+build() { # build SOURCE BINARY; without debug information, which takes most of the linker's time
+  (cd "$1" && go build -ldflags=-w -o "$2" ./cmd/viewline && go build -ldflags=-w -o "$2-load" ./internal/trials/releases)
+}
+build . "$work/today"
+for release in "${releases[@]}"; do
+  mkdir -p "$work/$release/internal/trials"
+  rm -rf "$work/$release/internal/trials/releases"
+  cp -r internal/trials/releases "$work/$release/internal/trials"
+  build "$work/$release" "$work/$release-viewline"
+done
+
+mapfile -t free < <("$work/today-load" ports $((${#scenarios[@]} * ports_each)))
+for number in "${!scenarios[@]}"; do
+  while [ "$(jobs -rp | wc -l)" -ge "$jobs" ]; do wait -n || true; done
+  scenario "$number" ${scenarios[number]} &
+done
+wait
+test ! -e "$work/failed"

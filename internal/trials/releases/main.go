@@ -3,6 +3,7 @@
 //
 //	releases load NAME HISTORY         make transactions until SIGTERM, and write their history into a file
 //	releases judge NODES HISTORY...    read all objects, check all histories as one, and compare the replicas' states
+//	releases ports COUNT               print free loopback ports, one per line
 //
 // NODES are the addresses of all nodes, with commas between them; VIEWLINE_COORDINATORS has those of the coordinator.
 package main
@@ -23,7 +24,7 @@ import (
 // patience bounds each transaction. While a quorum of every group runs, none may need more.
 const patience = 15 * time.Second
 
-var errUsage = errors.New("usage: releases load NAME HISTORY, or releases judge NODES HISTORY, with one HISTORY or several")
+var errUsage = errors.New("usage: releases load NAME HISTORY | judge NODES HISTORY... | ports COUNT")
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -41,6 +42,8 @@ func run(ctx context.Context, arguments []string) error {
 		return load(ctx, arguments[1], arguments[2])
 	case len(arguments) > 2 && arguments[0] == "judge":
 		return judge(ctx, strings.Split(arguments[1], ","), arguments[2:])
+	case len(arguments) == 2 && arguments[0] == "ports":
+		return printPorts(arguments[1])
 	default:
 		return errUsage
 	}

@@ -1,0 +1,113 @@
+package backup
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// TestReleasedFeatures reads what 9fa2822 wrote: a one-node cluster (d) with range placement, a pinned key, a user, a counter and a
+// key with a ten-year TTL, and a full and an incremental backup of it (b).
+func TestReleasedFeatures(t *testing.T) {
+	directory := t.TempDir()
+	unpack(t, filepath.Join("testdata", "9fa2822-features.tar.gz"), directory)
+	for name, test := range map[string]func(*testing.T, string){"d": testReleasedDirectories, "b": testReleasedBackup} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // a week after the archive was made
+				test(t, filepath.Join(directory, name))
+			})
+		})
+	}
+}
+
+// testReleasedDirectories opens the directories twice, so that what this version wrote into them is read too.
+func testReleasedDirectories(t *testing.T, directory string) {
+	files, err := filepath.Glob(filepath.Join(directory, "*", "node.toml"))
+	require.NoError(t, err)
+	for range 2 {
+		var configs []*server.NodeConfig
+		for _, file := range files {
+			config, err := server.ReadNodeConfig(file)
+			require.NoError(t, err)
+			configs = append(configs, config)
+		}
+		network := memnet.New()
+		running, err := server.StartReplicas(configs, server.NodeOptions{Network: network})
+		require.NoError(t, err)
+		addresses, dial := []string{configs[0].Address()}, server.DialThrough(network, "")
+		c, err := clerk.Dial(within(t), clerk.Options{Coordinators: addresses, DialOptions: dial})
+		require.NoError(t, err)
+		requireReleasedKeys(t, c)
+		require.Equal(t, []uint32{1, 2, 1}, []uint32{c.ShardOf("apple"), c.ShardOf("session"), c.ShardOf("settings")}, "ranges and the pin")
+		require.NoError(t, c.Put(within(t), "apple", []byte("1")))
+		router, err := route.Open(within(t), route.Options{Coordinators: addresses, Dial: dial})
+		require.NoError(t, err)
+		response, err := router.Do(within(t), route.Call{Request: &pb.Request{Body: &pb.Request_Users{Users: &pb.UsersRequest{}}}, Resend: true})
+		require.NoError(t, err)
+		require.Len(t, response.GetUsers().GetUsers(), 1)
+		require.Equal(t, "alice", response.GetUsers().GetUsers()[0].GetName())
+		require.NoError(t, errors.Join(router.Close(), c.Close(), running.Close()))
+	}
+}
+
+func testReleasedBackup(t *testing.T, directory string) {
+	_, into := target(t, cluster.Options{Coordinators: 1, Replicas: 1, Network: memnet.New()})
+	_, err := Restore(within(t), into, NewDirectory(directory), math.MaxUint64, quiet)
+	require.NoError(t, err)
+	requireReleasedKeys(t, into)
+}
+
+func requireReleasedKeys(t *testing.T, c *clerk.Clerk) {
+	t.Helper()
+	values, expiries := map[string]string{}, map[string]int{}
+	require.NoError(t, scan(within(t), c, clerk.Range{}, false, func(object clerk.Object) error {
+		values[object.OID] = string(object.Value)
+		if object.Expires != 0 {
+			expiries[object.OID] = time.UnixMilli(int64(object.Expires.Millis())).UTC().Year()
+		}
+		return nil
+	}))
+	require.Equal(t, map[string]string{"apple": "1", "zebra": "2", "count": "12", "settings": "4", "late": "l", "session": "s"}, values)
+	require.Equal(t, map[string]int{"session": 2036}, expiries)
+}
+
+func unpack(t *testing.T, archive, directory string) {
+	t.Helper()
+	file, err := os.Open(archive)
+	require.NoError(t, err)
+	defer file.Close()
+	unzipped, err := gzip.NewReader(file)
+	require.NoError(t, err)
+	for reader := tar.NewReader(unzipped); ; {
+		header, err := reader.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		require.NoError(t, err)
+		path := filepath.Join(directory, filepath.FromSlash(header.Name))
+		if header.Typeflag == tar.TypeDir {
+			require.NoError(t, os.MkdirAll(path, 0o700))
+			continue
+		}
+		content, err := io.ReadAll(reader)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(path, content, 0o600))
+	}
+}
