@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -45,13 +46,18 @@ func (r *Router) listen(w *watch, address string) (moved bool, err error) {
 	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	defer cancel(nil)
-	silence := r.env.AfterFunc(r.options.ConnectTimeout, func() { cancel(errStalled) })
+	began, timeout, connected := r.now(), r.connecting.of(address), false
+	silence := r.env.AfterFunc(timeout, func() { cancel(errStalled) })
 	defer silence.Stop()
 	stream, err := pb.NewMapServiceClient(connection).WatchMap(ctx, &pb.WatchMapRequest{Version: version, Cluster: r.clusterBytes(), Placement: w.names})
 	for err == nil {
 		var news *pb.WatchMapResponse
 		if news, err = stream.Recv(); err != nil {
 			break
+		}
+		if !connected {
+			connected = true
+			r.connecting.observe(address, time.Duration(r.now()-began), true)
 		}
 		silence.Reset(r.options.StallTimeout)
 		if err = r.take(w, news); err == nil && w.heard(address, r.coordinatorPrimary(news), !news.GetNotMember(), time.Duration(r.now())) {
@@ -60,6 +66,9 @@ func (r *Router) listen(w *watch, address string) (moved bool, err error) {
 	}
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
+	}
+	if !connected && errors.Is(err, errStalled) {
+		r.connecting.observe(address, timeout, false)
 	}
 	return false, err
 }

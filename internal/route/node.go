@@ -99,7 +99,7 @@ func (r *Router) connect(address string) (Connection, error) {
 		grpc.WithWriteBufferSize(bufferBytes),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(txn.MessageBytesMax), grpc.MaxCallSendMsgSize(txn.MessageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
-		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: r.options.ConnectTimeout}),
+		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 2 * r.connecting.of(address)}), // the caller's timer expires first
 	}, r.options.Dial...)...)
 }
 
@@ -130,7 +130,7 @@ func (r *Router) session(n *node) (lived bool, err error) {
 	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
 	ctx, end := context.WithCancelCause(r.ctx)
 	defer end(nil)
-	stream, err := r.greet(ctx, end, connection)
+	stream, err := r.greet(ctx, end, n.address, connection)
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
@@ -168,8 +168,12 @@ func (r *Router) session(n *node) (lived bool, err error) {
 // greet opens a stream, sends the client's handshake and waits for the server's, within the connection timeout.
 // Requests sent before that to a server of another cluster, or to one without room for another session, would have
 // an unknown outcome.
-func (r *Router) greet(ctx context.Context, end context.CancelCauseFunc, connection Connection) (pb.SessionService_SessionClient, error) {
-	late := r.env.AfterFunc(r.options.ConnectTimeout, func() { end(context.DeadlineExceeded) })
+func (r *Router) greet(ctx context.Context, end context.CancelCauseFunc, address string, connection Connection) (pb.SessionService_SessionClient, error) {
+	began, timeout := r.now(), r.connecting.of(address)
+	late := r.env.AfterFunc(timeout, func() {
+		r.connecting.observe(address, timeout, false)
+		end(context.DeadlineExceeded)
+	})
 	defer late.Stop()
 	stream, err := pb.NewSessionServiceClient(connection).Session(ctx, grpc.ForceCodecV2(wire.NewCodec()))
 	if err != nil {
@@ -193,6 +197,7 @@ func (r *Router) greet(ctx context.Context, end context.CancelCauseFunc, connect
 	case !late.Stop():
 		return nil, context.DeadlineExceeded
 	default:
+		r.connecting.observe(address, time.Duration(r.now()-began), true)
 		return stream, nil
 	}
 }

@@ -46,7 +46,7 @@ func (r *Router) whoIs(address string) string {
 		return stranger
 	}
 	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
-	ctx, cancel := env.WithTimeout(r.ctx, r.env, r.options.ConnectTimeout)
+	ctx, cancel := env.WithTimeout(r.ctx, r.env, r.connecting.of(address))
 	defer cancel()
 	node, err := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{})
 	if err != nil {

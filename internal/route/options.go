@@ -69,7 +69,8 @@ type Options struct {
 	// other, and half of it is random. 5 ms and 100 ms.
 	BackoffMin time.Duration
 	BackoffMax time.Duration
-	// ConnectTimeout limits one attempt to connect to a node. 1 s.
+	// ConnectTimeout limits the first attempt to connect to a node. It doubles whenever it expires, up to four times as
+	// much. 1 s.
 	ConnectTimeout time.Duration
 	// RefusedTimeout is how long Open keeps trying while every coordinator address refuses connections, as happens
 	// while a cluster starts. 0 means until the context ends.

@@ -42,11 +42,12 @@ type Primary struct {
 
 // Router sends requests to a cluster. Create it with Open and release it with Close.
 type Router struct {
-	options Options
-	env     env.Env
-	start   time.Time
-	pause   backoff // between copies of a request
-	redial  backoff // between attempts to connect
+	options    Options
+	env        env.Env
+	start      time.Time
+	pause      backoff // between copies of a request
+	redial     backoff // between attempts to connect
+	connecting *connectTimeouts
 
 	current atomic.Pointer[Map]
 	bound   atomic.Uint64
@@ -96,9 +97,10 @@ func Open(ctx context.Context, options Options) (*Router, error) {
 	options = options.withDefaults()
 	r := &Router{
 		options: options, env: options.Env, start: options.Env.Now(), cluster: options.Cluster,
-		pause:   backoff{min: options.BackoffMin, max: options.BackoffMax},
-		redial:  backoff{min: options.BackoffMin, max: options.ReconnectMax},
-		arrived: make(chan struct{}),
+		pause:      backoff{min: options.BackoffMin, max: options.BackoffMax},
+		redial:     backoff{min: options.BackoffMin, max: options.ReconnectMax},
+		connecting: newConnectTimeouts(options.ConnectTimeout),
+		arrived:    make(chan struct{}),
 		groups: map[uint32]*group{CoordinatorGroup: {
 			epoch: options.CoordinatorsEpoch, members: slices.Clone(options.Coordinators),
 		}},
