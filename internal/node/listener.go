@@ -97,6 +97,7 @@ func (c *connections) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		if accepted := c.add(raw); accepted != nil {
+			setUserTimeout(raw, keepaliveTimeout)
 			return accepted, nil
 		}
 		_ = raw.Close() // nothing was sent on it
