@@ -123,7 +123,8 @@ func memoryOf(root fs.FS) int64 {
 		switch fields := strings.SplitN(strings.TrimSpace(line), ":", 3); {
 		case len(fields) < 3:
 		case fields[1] == "": // version 2
-			limit = limitOf(root, "sys/fs/cgroup", fields[2], "memory.max")
+			// Above memory.high (MemoryHigh= of systemd) the kernel throttles the process.
+			limit = smaller(limitOf(root, "sys/fs/cgroup", fields[2], "memory.max"), limitOf(root, "sys/fs/cgroup", fields[2], "memory.high"))
 		case fields[1] == "memory":
 			limit = limitOf(root, "sys/fs/cgroup/memory", fields[2], "memory.limit_in_bytes")
 		}

@@ -87,6 +87,10 @@ func TestMemoryOfAProcess(t *testing.T) {
 			"proc/meminfo": machine, "proc/self/cgroup": file("0::/system.slice/viewline.service\n"),
 			"sys/fs/cgroup/system.slice/viewline.service/memory.max": file("max\n"), "sys/fs/cgroup/system.slice/memory.max": file("2147483648\n"),
 		}, 2 << 30},
+		"memory.high": {fstest.MapFS{
+			"proc/meminfo": machine, "proc/self/cgroup": file("0::/viewline.service\n"),
+			"sys/fs/cgroup/viewline.service/memory.max": file("2147483648\n"), "sys/fs/cgroup/viewline.service/memory.high": file("1073741824\n"),
+		}, 1 << 30},
 		"version 1": {fstest.MapFS{
 			"proc/meminfo": machine, "proc/self/cgroup": file("5:cpu:/\n4:memory:/a\n0::/\n"),
 			"sys/fs/cgroup/memory/a/memory.limit_in_bytes": file("3221225472\n"), "sys/fs/cgroup/memory/memory.limit_in_bytes": file("9223372036854771712\n"),
