@@ -102,7 +102,7 @@ func (f *certFlags) add(command *cobra.Command) {
 	flags.StringVar(&f.authority, "authority", "", "the directory of the authority, with ca.crt and ca.key (VIEWLINE_AUTHORITY)")
 	flags.StringVar(&f.out, "out", "", "the identity directory to write (VIEWLINE_OUT)")
 	flags.StringVar(&f.cluster, "cluster", "", "the cluster's id; default: that of the authority (VIEWLINE_CLUSTER)")
-	flags.BoolVar(&f.renew, "renew", false, "replace the certificate that is there; it keeps its key (VIEWLINE_RENEW)")
+	flags.BoolVar(&f.renew, "renew", false, "replace the existing certificate; a different CA also replaces its key (VIEWLINE_RENEW)")
 }
 
 func (a *app) issue(chosen *certFlags, names certs.Names) error {
@@ -146,13 +146,20 @@ func (a *app) showIdentity(directory string) error {
 		if !found.Ends.IsZero() {
 			said["ends"] = found.Ends.UTC().Format(time.RFC3339)
 		}
+		if found.EndsWithCA {
+			said["ends_with_ca"] = true
+		}
 		return a.json(said)
 	}
 	if found.Ends.IsZero() {
 		_, err = fmt.Fprintf(a.out, "%s has authorities, and no certificate: a caller with a token needs no more\n", directory)
 		return err
 	}
-	_, err = fmt.Fprintf(a.out, "%s: %v of cluster %s, until %s\n", directory, found.Names, found.Cluster, found.Ends.UTC().Format(time.DateOnly))
+	until := found.Ends.UTC().Format(time.DateOnly)
+	if found.EndsWithCA {
+		until += ", when its CA expires"
+	}
+	_, err = fmt.Fprintf(a.out, "%s: %v of cluster %s, until %s\n", directory, found.Names, found.Cluster, until)
 	return err
 }
 
@@ -190,8 +197,8 @@ func (a *app) authenticateFor(least time.Duration) error {
 	}
 	own := source.Identity()
 	if left := time.Until(own.Ends); !own.Ends.IsZero() && left < least {
-		fmt.Fprintf(a.err, "viewline: the certificate in %s ends at %s; renew it with: viewline cert ... --renew\n",
-			a.identity, own.Ends.UTC().Format("2006-01-02 15:04 MST"))
+		fmt.Fprintf(a.err, "viewline: the certificate in %s ends at %s; %s\n",
+			a.identity, own.Ends.UTC().Format("2006-01-02 15:04 MST"), own.Remedy())
 	}
 	return nil
 }
@@ -212,6 +219,8 @@ func certificateError(err error) (code int, hint string) {
 		return exitUsage, "see what is in the directory: viewline cert show " + filepath.Dir(file.File)
 	case errors.Is(err, certs.ErrName):
 		return exitUsage, ""
+	case errors.Is(err, errNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeerExpired.Error()):
+		return exitUnavailable, "renew the node's certificate and copy it to the node: viewline cert node HOST:PORT --renew; if its CA has expired, see docs/SECURITY.md"
 	case errors.Is(err, errNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeer.Error()): // gRPC keeps only the text
 		return exitUnavailable, "give an identity directory of that cluster: --identity; ca.crt in it has the authorities that are trusted"
 	}

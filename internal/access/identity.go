@@ -44,3 +44,13 @@ func Of(ctx context.Context) Identity {
 	}
 	return Identity{}
 }
+
+// Reject ends the caller's connection shortly, because its certificate does not name what the caller claims to be. The caller then
+// reconnects, with a corrected certificate if it has one by now.
+func Reject(ctx context.Context) {
+	if caller, ok := peer.FromContext(ctx); ok {
+		if info, ok := caller.AuthInfo.(interface{ Reject() }); ok {
+			info.Reject()
+		}
+	}
+}

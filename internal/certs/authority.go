@@ -137,8 +137,9 @@ func (a *Authority) Write(directory string) error {
 	return syncDirectory(parent)
 }
 
-// Issue makes a certificate and writes an identity directory. One that is there is replaced only with renew, and keeps its key,
-// so that what is on disk is whole at every moment. Likewise ca.crt stays as it is, but has to contain this authority.
+// Issue signs a certificate and writes an identity directory. An existing certificate is replaced only with renew. It keeps its key
+// only if this CA signed it: a CA is replaced to revoke leaked keys, so a new CA must not certify them. An existing ca.crt is not
+// changed, and must contain this CA. The directory is usable after a crash at any step.
 func (a *Authority) Issue(directory string, names Names, renew bool) error {
 	if err := names.validate(); err != nil {
 		return err
@@ -157,13 +158,82 @@ func (a *Authority) Issue(directory string, names Names, renew bool) error {
 	if err := a.shareAuthorities(filepath.Join(directory, AuthoritiesFile)); err != nil {
 		return err
 	}
-	key, err := ownKey(filepath.Join(directory, KeyFile))
+	old, _ := parseCertificates(certificate, there) // a missing or damaged file has none
+	key, err := a.certifiedKey(filepath.Join(directory, KeyFile), old)
 	if err != nil {
 		return err
 	}
-	template, err := newTemplate(names.String(), leafYears)
+	if key == nil {
+		return a.issueWithNewKey(directory, names, old)
+	}
+	signed, err := a.leaf(names, key.Public())
 	if err != nil {
 		return err
+	}
+	return writeFile(certificate, signed)
+}
+
+// certifiedKey returns the key in a file if this CA has signed one of the certificates for it, and otherwise nil.
+func (a *Authority) certifiedKey(path string, certificates []*x509.Certificate) (crypto.Signer, error) {
+	there, err := readFile(path)
+	if err != nil || there == nil {
+		return nil, err
+	}
+	key, err := parseKey(path, there)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.ContainsFunc(certificates, func(c *x509.Certificate) bool { return belongs(key, c) && c.CheckSignatureFrom(a.own) == nil }) {
+		key = nil
+	}
+	return key, nil
+}
+
+// issueWithNewKey replaces both the key and the certificate. Two files cannot be replaced atomically, so tls.crt holds the old and
+// the new certificate while the key changes: readers use the one that matches the key.
+func (a *Authority) issueWithNewKey(directory string, names Names, old []*x509.Certificate) error {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return fmt.Errorf("certs: %w", err)
+	}
+	secret, err := encodeKey(key)
+	if err != nil {
+		return err
+	}
+	signed, err := a.leaf(names, key.Public())
+	if err != nil {
+		return err
+	}
+	for _, write := range keyChange(old, signed, secret) {
+		if err := writeFile(filepath.Join(directory, write.name), write.data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+type fileWrite struct {
+	name string
+	data []byte
+}
+
+// keyChange returns the writes of issueWithNewKey, in order.
+func keyChange(old []*x509.Certificate, certificate, key []byte) (writes []fileWrite) {
+	if len(old) > 0 {
+		both := bytes.Clone(certificate)
+		for _, c := range old {
+			both = append(both, encode("CERTIFICATE", c.Raw)...)
+		}
+		writes = append(writes, fileWrite{CertificateFile, both})
+	}
+	return append(writes, fileWrite{KeyFile, key}, fileWrite{CertificateFile, certificate})
+}
+
+// leaf returns the certificate of a node or a user, in PEM.
+func (a *Authority) leaf(names Names, public crypto.PublicKey) ([]byte, error) {
+	template, err := newTemplate(names.String(), leafYears)
+	if err != nil {
+		return nil, err
 	}
 	template.KeyUsage, template.URIs = x509.KeyUsageDigitalSignature, names.uris()
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -174,11 +244,11 @@ func (a *Authority) Issue(directory string, names Names, renew bool) error {
 	if template.NotAfter.After(a.own.NotAfter) {
 		template.NotAfter = a.own.NotAfter
 	}
-	signed, err := a.sign(template, key.Public())
+	signed, err := a.sign(template, public)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return writeFile(certificate, encode("CERTIFICATE", signed.Raw))
+	return encode("CERTIFICATE", signed.Raw), nil
 }
 
 // checkOwner refuses to renew a certificate for another user, or that of a user for a node: a node may do everything. What cannot be read,
@@ -213,26 +283,6 @@ func (a *Authority) shareAuthorities(path string) error {
 	return nil
 }
 
-// ownKey returns the key in a file, and makes one if there is no file.
-func ownKey(path string) (crypto.Signer, error) {
-	there, err := readFile(path)
-	if err != nil {
-		return nil, err
-	}
-	if there != nil {
-		return parseKey(path, there)
-	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, fmt.Errorf("certs: %w", err)
-	}
-	secret, err := encodeKey(key)
-	if err != nil {
-		return nil, err
-	}
-	return key, writeFile(path, secret)
-}
-
 func (a *Authority) sign(template *x509.Certificate, public crypto.PublicKey) (*x509.Certificate, error) {
 	data, err := x509.CreateCertificate(rand.Reader, template, a.own, public, a.key)
 	if err != nil {
@@ -260,10 +310,15 @@ func newTemplate(name string, years int) (*x509.Certificate, error) {
 	}, nil
 }
 
-// addHosts adds the hosts of a node's addresses as the names that other TLS clients look for.
+// addHosts adds the names that standard TLS clients verify: the hosts of a node's addresses, and the loopback names at which health
+// checks on its machine reach the admin port.
 func addHosts(template *x509.Certificate, addresses []string) {
+	var hosts []string
 	for _, address := range addresses {
 		host, _, _ := net.SplitHostPort(address) // it is valid
+		hosts = append(hosts, host)
+	}
+	for _, host := range append(hosts, "localhost", "127.0.0.1", "::1") {
 		ip := net.ParseIP(host)
 		switch {
 		case ip == nil && !slices.Contains(template.DNSNames, host):

@@ -27,6 +27,9 @@ const (
 // ErrPeer means that the other end of a connection has no valid certificate for its address.
 var ErrPeer = errors.New("the node that answers is not trusted")
 
+// ErrPeerExpired is an ErrPeer for a node whose certificate, or a CA above it, has expired.
+var ErrPeerExpired = errors.New("the node's certificate needs to be renewed")
+
 // ClientOptions say whom a client trusts.
 type ClientOptions struct {
 	// Cluster is that of the nodes. If it is zero, it is the cluster of the client's own certificate; without one, any cluster
@@ -62,7 +65,7 @@ func (s *Source) DialNodes(cluster [16]byte, prefer bool) grpc.DialOption {
 // ClientHandshake ends with its context. It closes the connection if it fails.
 func (c *client) ClientHandshake(ctx context.Context, address string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if c.options.Prefer && c.isPlain(address) {
-		return raw, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, access.Identity{}}, nil
+		return raw, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, access.Identity{}, nil}, nil
 	}
 	connection := tls.Client(raw, c.source.Identity().clientConfig(address, &c.options, protocol))
 	err := connection.HandshakeContext(ctx)
@@ -70,7 +73,7 @@ func (c *client) ClientHandshake(ctx context.Context, address string, raw net.Co
 		err = fmt.Errorf("%w: %s does not speak HTTP/2", ErrPeer, address)
 	}
 	if err == nil {
-		return connection, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, access.Identity{Kind: access.Node}}, nil
+		return connection, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, access.Identity{Kind: access.Node}, nil}, nil
 	}
 	if plaintext := (tls.RecordHeaderError{}); errors.As(err, &plaintext) {
 		c.setPlain(address)
@@ -114,7 +117,10 @@ func (i *Identity) clientConfig(address string, options *ClientOptions, protocol
 }
 
 func (i *Identity) checkServer(chain []*x509.Certificate, address, host string, options *ClientOptions) error {
-	names, err := i.verify(chain, x509.ExtKeyUsageServerAuth, time.Now())
+	names, _, err := i.verify(chain, x509.ExtKeyUsageServerAuth, time.Now())
+	if errors.Is(err, ErrExpired) {
+		err = fmt.Errorf("%w: %w", ErrPeerExpired, err)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrPeer, address, err)
 	}

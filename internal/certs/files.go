@@ -142,6 +142,10 @@ func parseCertificates(path string, data []byte) ([]*x509.Certificate, error) {
 			continue
 		}
 		certificate, err := x509.ParseCertificate(block.Bytes)
+		if err != nil && block.Type == "TRUSTED CERTIFICATE" {
+			return nil, wrong(path, "it has a TRUSTED CERTIFICATE, whose OpenSSL trust settings are not supported; "+
+				"to convert each such certificate: openssl x509 -in %s -out CERTIFICATE.pem", filepath.Base(path))
+		}
 		if err != nil {
 			return nil, wrong(path, "a certificate in it is damaged: %w", err)
 		}

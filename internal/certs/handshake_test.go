@@ -134,7 +134,7 @@ func TestAuthorityOfSeveralClusters(t *testing.T) {
 	a := newAuthority(t, ours)
 	directory := t.TempDir()
 	require.NoError(t, a.Issue(directory, Names{Cluster: theirs, User: "ann"}, false))
-	who := open(t, issue(t, a, Names{Addresses: []string{"x:1"}})).Identity().judge([]*x509.Certificate{open(t, directory).current.certificate.Leaf}, idOf(t, ours))
+	who, _ := open(t, issue(t, a, Names{Addresses: []string{"x:1"}})).Identity().judge([]*x509.Certificate{open(t, directory).current.certificate.Leaf}, idOf(t, ours))
 	require.Equal(t, access.Stranger, who.Kind)
 	require.Contains(t, who.Refusal, "is for cluster "+theirs)
 }
@@ -148,7 +148,7 @@ func TestClientTrustsOnlyTheRightNode(t *testing.T) {
 	}{
 		"its host":         {Names{Addresses: []string{"127.0.0.1:1"}}, ClientOptions{}, ""},
 		"its address":      {Names{Addresses: []string{"127.0.0.1:1"}}, ClientOptions{Exact: true}, "shows the certificate of node 127.0.0.1:1"},
-		"another host":     {Names{Addresses: []string{"10.0.0.1:1"}}, ClientOptions{}, "shows the certificate of node 10.0.0.1:1"},
+		"over loopback":    {Names{Addresses: []string{"10.0.0.1:1"}}, ClientOptions{}, ""},
 		"a user":           {Names{User: "ann"}, ClientOptions{}, "is not made for this use"},
 		"of which cluster": {Names{Addresses: []string{"127.0.0.1:1"}}, ClientOptions{Cluster: idOf(t, theirs)}, "is a node of cluster " + ours},
 	} {
@@ -244,7 +244,7 @@ func TestAUsersConnectionEndsWithItsCertificate(t *testing.T) {
 		for _, test := range []struct {
 			names Names
 			want  error
-		}{{Names{User: "ann"}, errExpired}, {Names{Addresses: []string{"b:1"}}, nil}} {
+		}{{Names{User: "ann"}, errReconnect}, {Names{Addresses: []string{"b:1"}}, nil}} {
 			near, far := net.Pipe()
 			node := open(t, issue(t, a, Names{Addresses: []string{"a:1"}}))
 			client := open(t, issue(t, a, test.names))

@@ -15,25 +15,59 @@ import (
 type Identity struct {
 	// Names say whose certificate it is. They are empty if there is none, but only ca.crt.
 	Names
-	// Ends is when the certificate ends; zero if there is none.
-	Ends time.Time
+	Validity
 
 	certificate *tls.Certificate // nil: there is none
 	authorities *x509.CertPool
 }
 
-// errExpired and errEarly: a certificate is not in force.
+// Validity says how long a certificate can be used. It is zero if there is none.
+type Validity struct {
+	// Ends is the earliest expiry of the certificate and the CAs above it.
+	Ends time.Time
+	// EndsWithCA: a CA expires then, so renewing the certificate alone does not help.
+	EndsWithCA bool
+	// Lifetime is the validity period of the certificate, or that of the expiring CA if it is longer.
+	Lifetime time.Duration
+}
+
+// validityOf returns the validity of the chain that lasts longest. ca.crt may hold a CA both before and after its renewal.
+func validityOf(chains [][]*x509.Certificate) (best Validity) {
+	lifetime := func(c *x509.Certificate) time.Duration { return c.NotAfter.Sub(c.NotBefore) }
+	for _, chain := range chains {
+		v := Validity{Ends: chain[0].NotAfter, Lifetime: lifetime(chain[0])}
+		for _, ca := range chain[1:] {
+			if !ca.NotAfter.After(v.Ends) {
+				v = Validity{Ends: ca.NotAfter, EndsWithCA: true, Lifetime: max(lifetime(chain[0]), lifetime(ca))}
+			}
+		}
+		if v.Ends.After(best.Ends) {
+			best = v
+		}
+	}
+	return best
+}
+
+// Remedy says how to get an identity that lasts longer.
+func (v Validity) Remedy() string {
+	if v.EndsWithCA {
+		return "its CA expires then: replace the CA (docs/SECURITY.md)"
+	}
+	return "renew it with: viewline cert ... --renew"
+}
+
+// Errors for a certificate, or a CA above it, outside its validity period.
 var (
-	errExpired = errors.New("the certificate has ended")
-	errEarly   = errors.New("the certificate is not valid yet")
+	ErrExpired     = errors.New("the certificate has ended")
+	ErrNotYetValid = errors.New("the certificate is not valid yet")
 )
 
 func inForce(certificate *x509.Certificate, now time.Time) error {
 	switch { // with the time here, because others read it too, and either clock may be wrong
 	case now.After(certificate.NotAfter):
-		return fmt.Errorf("%w, at %s; the clock here says %s", errExpired, moment(certificate.NotAfter), moment(now))
+		return fmt.Errorf("%w, at %s; the clock here says %s", ErrExpired, moment(certificate.NotAfter), moment(now))
 	case now.Before(certificate.NotBefore):
-		return fmt.Errorf("%w, but from %s; the clock here says %s", errEarly, moment(certificate.NotBefore), moment(now))
+		return fmt.Errorf("%w, but from %s; the clock here says %s", ErrNotYetValid, moment(certificate.NotBefore), moment(now))
 	}
 	return nil
 }
@@ -134,43 +168,42 @@ func wrongNode(directory string, found *Identity, address string) error {
 
 // own checks the certificate as others will, and takes its names.
 func (i *Identity) own(chain []*x509.Certificate, now time.Time) (err error) {
-	if i.Names, err = i.verify(chain, x509.ExtKeyUsageClientAuth, now); err != nil {
+	if i.Names, i.Validity, err = i.verify(chain, x509.ExtKeyUsageClientAuth, now); err != nil {
 		return err
 	}
-	i.Ends = chain[0].NotAfter
 	if i.User == "" {
-		_, err = i.verify(chain, x509.ExtKeyUsageServerAuth, now)
+		_, _, err = i.verify(chain, x509.ExtKeyUsageServerAuth, now)
 	}
 	return err
 }
 
 // verify checks a chain of certificates, the first of which is that of its owner, and returns whose it is. Whoever shows a
 // certificate has to know why it does not count, so the likely causes come first.
-func (i *Identity) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (Names, error) {
+func (i *Identity) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (Names, Validity, error) {
 	if err := inForce(chain[0], now); err != nil {
-		return Names{}, err
+		return Names{}, Validity{}, err
 	}
 	names, err := namesOf(chain[0])
 	if err != nil {
-		return Names{}, err
+		return Names{}, Validity{}, err
 	}
 	options := x509.VerifyOptions{Roots: i.authorities, Intermediates: x509.NewCertPool(), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}}
 	for _, between := range chain[1:] {
 		options.Intermediates.AddCert(between)
 	}
-	_, err = chain[0].Verify(options)
+	chains, err := chain[0].Verify(options)
 	var unknown x509.UnknownAuthorityError
 	var invalid x509.CertificateInvalidError
 	switch {
 	case err == nil:
-		return names, nil
+		return names, validityOf(chains), nil
 	case errors.As(err, &unknown):
-		return Names{}, fmt.Errorf("the certificate of %v, cluster %s, was not signed by an authority in %s", names, names.Cluster, AuthoritiesFile)
+		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was not signed by an authority in %s", names, names.Cluster, AuthoritiesFile)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return Names{}, fmt.Errorf("an authority of the certificate has ended, or is not valid yet: %w", err)
+		return Names{}, Validity{}, fmt.Errorf("the CA %q: %w", invalid.Cert.Subject, inForce(invalid.Cert, now))
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
-		return Names{}, fmt.Errorf("the certificate of %v is not made for this use: a user's is for clients, a node's for clients and servers", names)
+		return Names{}, Validity{}, fmt.Errorf("the certificate of %v is not made for this use: a user's is for clients, a node's for clients and servers", names)
 	default:
-		return Names{}, fmt.Errorf("the certificate of %v: %w", names, err)
+		return Names{}, Validity{}, fmt.Errorf("the certificate of %v: %w", names, err)
 	}
 }

@@ -50,8 +50,8 @@ func TestReadsWhatItWrote(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, addresses, node.Addresses)
 	leaf := node.certificate.Leaf
-	require.Equal(t, []string{"db-1.example.org"}, leaf.DNSNames)
-	require.Len(t, leaf.IPAddresses, 2)
+	require.Equal(t, []string{"db-1.example.org", "localhost"}, leaf.DNSNames)
+	require.Len(t, leaf.IPAddresses, 3)
 	for _, name := range []string{AuthoritiesFile, CertificateFile, KeyFile} {
 		info, err := os.Stat(filepath.Join(directory, name))
 		require.NoError(t, err)

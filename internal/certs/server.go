@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -28,7 +29,8 @@ var errEnd = errors.New("certs: these credentials are for the other end of a con
 // Caller is what credentials say about the other end of a connection.
 type Caller struct {
 	credentials.CommonAuthInfo
-	identity access.Identity
+	identity   access.Identity
+	connection *endingConn // nil unless a server has accepted it with TLS
 }
 
 // AuthType returns "tls" or "plaintext".
@@ -41,6 +43,13 @@ func (c Caller) AuthType() string {
 
 // Identity returns who it is; see access.Of.
 func (c Caller) Identity() access.Identity { return c.identity }
+
+// Reject ends the connection soon; see access.Reject.
+func (c Caller) Reject() {
+	if c.connection != nil {
+		c.connection.reject()
+	}
+}
 
 // ServerOptions say whom a server takes.
 type ServerOptions struct {
@@ -91,7 +100,7 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 		if !s.options.Prefer {
 			who = access.Identity{Kind: access.Stranger, Refusal: plaintextRefusal}
 		}
-		return begun, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, who}, nil
+		return begun, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, who, nil}, nil
 	}
 	identity := s.source.Identity()
 	connection := tls.Server(begun, identity.serverConfig(protocol))
@@ -102,26 +111,41 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 	if state.NegotiatedProtocol != protocol {
 		return nil, nil, errors.Join(errors.New("certs: the caller does not speak HTTP/2"), connection.Close())
 	}
-	who := identity.judge(state.PeerCertificates, s.options.Cluster)
-	caller := Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, who}
-	if who.Kind == access.User {
-		return &endingConn{connection, state.PeerCertificates[0].NotAfter}, caller, nil
+	who, validity := identity.judge(state.PeerCertificates, s.options.Cluster)
+	ending := &endingConn{Conn: connection}
+	switch {
+	case who.Kind == access.User:
+		ending.ends.Store(&validity.Ends)
+	case who.Kind == access.Stranger && len(state.PeerCertificates) > 0:
+		ending.reject()
 	}
-	return connection, caller, nil
+	return ending, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, who, ending}, nil
 }
 
-// endingConn is a user's connection. It ends with the certificate, and its client comes back with a new one, if it has one. Those of nodes stay
-// open, so that a cluster goes on whose certificates were forgotten.
+// rejectionGrace is how long a connection with a rejected certificate stays open, so that its calls can be told the reason.
+const rejectionGrace = 3 * time.Second
+
+// errReconnect ends a connection whose certificate has expired or was rejected.
+var errReconnect = errors.New("certs: the caller's certificate has to be verified again")
+
+// endingConn is a connection that may have an end, after which the client reconnects with its current certificate. Certificates are
+// verified once per connection, so a user's connection ends when its certificate expires, and a rejected one ends soon: the files
+// on either side may have been corrected. An accepted node's connection has no end, so that replication survives a missed renewal.
 type endingConn struct {
 	net.Conn
-	ends time.Time
+	ends atomic.Pointer[time.Time] // nil: never
 }
 
-// Read returns what has come while the certificate was valid. Even a client that wants nothing answers a ping every few seconds.
+func (c *endingConn) reject() {
+	ends := time.Now().Add(rejectionGrace)
+	c.ends.CompareAndSwap(nil, &ends)
+}
+
+// Read fails after the connection's end. Even an idle client answers a ping every few seconds.
 func (c *endingConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if time.Now().After(c.ends) {
-		return 0, errExpired
+	if ends := c.ends.Load(); ends != nil && time.Now().After(*ends) {
+		return 0, errReconnect
 	}
 	return n, err
 }
@@ -143,25 +167,26 @@ func (s *Source) HTTP() *tls.Config {
 
 // Judge says who is at the other end of an HTTPS connection to a node of a cluster.
 func (s *Source) Judge(state *tls.ConnectionState, cluster [16]byte) access.Identity {
-	return s.Identity().judge(state.PeerCertificates, cluster)
+	who, _ := s.Identity().judge(state.PeerCertificates, cluster)
+	return who
 }
 
 // judge says whom a client's certificates make it. TLS has checked that it has the key of the first.
-func (i *Identity) judge(chain []*x509.Certificate, cluster [16]byte) access.Identity {
+func (i *Identity) judge(chain []*x509.Certificate, cluster [16]byte) (access.Identity, Validity) {
 	if len(chain) == 0 {
-		return access.Identity{Kind: access.Stranger, Refusal: "the caller has shown no certificate"}
+		return access.Identity{Kind: access.Stranger, Refusal: "the caller has shown no certificate"}, Validity{}
 	}
-	names, err := i.verify(chain, x509.ExtKeyUsageClientAuth, time.Now())
+	names, validity, err := i.verify(chain, x509.ExtKeyUsageClientAuth, time.Now())
 	if err == nil && names.Cluster != hex.EncodeToString(cluster[:]) {
 		err = fmt.Errorf("the certificate of %v is for cluster %s, and this is %x", names, names.Cluster, cluster)
 	}
 	switch {
 	case err != nil:
-		return access.Identity{Kind: access.Stranger, Refusal: err.Error()}
+		return access.Identity{Kind: access.Stranger, Refusal: err.Error()}, Validity{}
 	case names.User != "":
-		return access.Identity{Kind: access.User, Name: names.User}
+		return access.Identity{Kind: access.User, Name: names.User}, validity
 	default:
-		return access.Identity{Kind: access.Node, Addresses: names.Addresses}
+		return access.Identity{Kind: access.Node, Addresses: names.Addresses}, validity
 	}
 }
 

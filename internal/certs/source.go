@@ -2,6 +2,7 @@ package certs
 
 import (
 	"crypto/sha256"
+	"fmt"
 	"log/slog"
 	"path/filepath"
 	"sync"
@@ -16,12 +17,14 @@ type Source struct {
 	directory string
 	logger    *slog.Logger
 
-	mu      sync.Mutex // guards what follows
-	current *Identity
-	looked  time.Time
-	seen    [sha256.Size]byte // of the files at the last look
-	useless bool              // what was there then
-	address string            // at which this node is reached, as CheckNode was told; "": it is no node
+	mu            sync.Mutex // guards what follows
+	current       *Identity
+	looked        time.Time
+	seen          [sha256.Size]byte // of the files at the last look
+	useless       bool              // what was there then
+	logged        time.Time         // when LogExpiry last logged
+	loggedExpired bool              // that the identity had expired
+	address       string            // at which this node is reached, as CheckNode was told; "": it is no node
 }
 
 // Open reads an identity directory. Errors are *FileError. The logger, which may be nil, hears of later changes.
@@ -95,4 +98,33 @@ func (s *Source) replacement(read files, now time.Time) (*Identity, error) {
 		err = wrongNode(s.directory, found, s.address)
 	}
 	return found, err
+}
+
+// Expired returns an ErrExpired if new connections fail because the certificate, or a CA above it, has expired.
+func (s *Source) Expired() error {
+	i := s.Identity()
+	if i.Ends.IsZero() || !time.Now().After(i.Ends) {
+		return nil
+	}
+	return fmt.Errorf("%w, at %s, and new connections fail; %s", ErrExpired, moment(i.Ends), i.Remedy())
+}
+
+// LogExpiry logs an error once the identity has expired, and a warning before: in the last quarter of its lifetime, for 30 days at
+// most. It may be called often, and repeats each message once an hour.
+func (s *Source) LogExpiry() {
+	i, expired := s.Identity(), s.Expired()
+	if i.Ends.IsZero() || time.Until(i.Ends) > min(30*24*time.Hour, i.Lifetime/4) {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.logged) < time.Hour && s.loggedExpired == (expired != nil) {
+		return
+	}
+	s.logged, s.loggedExpired = time.Now(), expired != nil
+	if expired != nil {
+		s.logger.Error("the certificate has expired", "directory", s.directory, "error", expired)
+		return
+	}
+	s.logger.Warn("the certificate expires soon", "directory", s.directory, "expires", i.Ends, "remedy", i.Remedy())
 }

@@ -59,6 +59,8 @@ type Options struct {
 	Replicas func() []Replica
 	// Restoring reports whether the node refuses its clients until a restore has ended. nil: it does not.
 	Restoring func() bool
+	// Expired returns an error while the node's certificate has expired. nil: the node has none.
+	Expired func() error
 }
 
 // Validate returns an ErrOptions for the first invalid option, or nil.
@@ -167,7 +169,7 @@ func handler(options Options) http.Handler {
 		ErrorLog: slog.NewLogLogger(options.Logger.Handler(), slog.LevelWarn), Registry: nil,
 	})))
 	mux.HandleFunc("GET /healthz", probe(options.Replicas, (*report).failed, nil))
-	mux.HandleFunc("GET /readyz", probe(options.Replicas, (*report).unready, options.Restoring))
+	mux.HandleFunc("GET /readyz", probe(options.Replicas, (*report).unready, options.unready))
 	for path, profile := range map[string]http.HandlerFunc{
 		"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 	} {

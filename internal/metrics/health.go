@@ -54,8 +54,21 @@ func (r *report) unready() string {
 	}
 }
 
-// probe answers 200 when no replica has trouble, and otherwise 503 with a line for each that has, and one for a restore.
-func probe(replicas func() []Replica, trouble func(*report) string, restoring func() bool) http.HandlerFunc {
+// unready returns why the node refuses clients although its replicas may be ready. It does not affect viewline_ready and its alerts.
+func (o *Options) unready() (lines []string) {
+	if o.Restoring != nil && o.Restoring() {
+		lines = append(lines, "the cluster is being restored, and serves when that has ended: viewline restore")
+	}
+	if o.Expired != nil {
+		if err := o.Expired(); err != nil {
+			lines = append(lines, err.Error())
+		}
+	}
+	return lines
+}
+
+// probe answers 200 if neither a replica nor the node has a problem, and otherwise 503 with a line for each.
+func probe(replicas func() []Replica, trouble func(*report) string, ofNode func() []string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		var lines []string
 		if replicas != nil {
@@ -65,8 +78,8 @@ func probe(replicas func() []Replica, trouble func(*report) string, restoring fu
 				}
 			}
 		}
-		if restoring != nil && restoring() { // the replicas are as ready as others: the metric and its alerts are about them
-			lines = append(lines, "the cluster is being restored, and serves when that has ended: viewline restore")
+		if ofNode != nil {
+			lines = append(lines, ofNode()...)
 		}
 		if len(lines) > 0 {
 			http.Error(w, strings.Join(lines, "\n"), http.StatusServiceUnavailable)

@@ -76,3 +76,13 @@ func TestProbes(t *testing.T) {
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, ok, text)
 }
+
+// A restart does not renew a certificate, so only /readyz fails.
+func TestAnExpiredCertificateFailsReadiness(t *testing.T) {
+	admin := open(t, metrics.Options{Expired: func() error { return errors.New("the certificate has ended") }})
+	code, text := get(t, "http://"+admin.Addr()+"/readyz")
+	require.Equal(t, http.StatusServiceUnavailable, code)
+	require.Equal(t, "the certificate has ended\n", text)
+	code, _ = get(t, "http://"+admin.Addr()+"/healthz")
+	require.Equal(t, http.StatusOK, code)
+}

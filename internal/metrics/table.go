@@ -32,6 +32,12 @@ func gauge(name, source, help string) metric {
 	return metric{name: namespace + name, help: help, kind: prometheus.GaugeValue, source: source}
 }
 
+// alias returns the metric under a released name that does not follow the conventions of Prometheus.
+func (m metric) alias(name string) metric {
+	m.name, m.help = namespace+name, "Older name of "+m.name+"."
+	return m
+}
+
 // conditions are the metrics of every replica that say whether it works.
 func conditions() []metric {
 	return []metric{
@@ -177,17 +183,21 @@ func ofCoordinators() []metric {
 func ofNodes() []metric {
 	clones := gauge("peers_clones", "peers_clones.", "1 for each replica, as GROUP.REPLICA, for which two processes speak: a copy of its directory was started beside it.")
 	clones.label = "replica"
-	clock := gauge("node_clock_seconds", "clock_microseconds", "The machine's clock, since 1970.")
+	clock := gauge("node_clock_timestamp_seconds", "clock_microseconds", "The machine's clock, as Unix time.")
 	clock.unit = 1e-6
+	expiry := gauge("node_certificate_expiry_timestamp_seconds", "certificate_ends", "When the node's certificate or its CA expires, as Unix time; missing without TLS.")
+	sessions := gauge("node_open_sessions", "sessions_open", "Open sessions of clients, not counting those of other nodes.")
+	opened := counter("node_sessions_opened_total", "sessions", "Sessions opened.")
 	return []metric{
-		clock,
-		gauge("node_certificate_ends_seconds", "certificate_ends", "When the node's certificate ends, since 1970; missing without one."),
+		clock, clock.alias("node_clock_seconds"),
+		expiry, expiry.alias("node_certificate_ends_seconds"),
+		gauge("node_certificate_lifetime_seconds", "certificate_lifetime", "Validity period of the node's certificate, or of its CA if that is longer and expires first; missing without TLS."),
+		sessions, sessions.alias("node_sessions"),
+		opened, opened.alias("node_sessions_total"),
 		gauge("node_connections", "connections_open", "Open connections."),
 		counter("node_connections_turned_away_total", "connections_turned_away", "Connections closed for being too many."),
-		gauge("node_sessions", "sessions_open", "Open sessions of clients, those of other nodes not among them."),
 		gauge("node_sessions_max", "sessions_max", "Sessions of clients that are taken at most; more are refused."),
 		counter("node_sessions_refused_total", "sessions_refused", "Sessions refused for being too many."),
-		counter("node_sessions_total", "sessions", "Sessions opened."),
 		counter("node_requests_total", "requests", "Requests of all sessions."),
 		counter("node_request_frames_total", "request_frames", "Frames in which requests came."),
 		counter("node_response_frames_total", "response_frames", "Frames in which answers left."),

@@ -40,7 +40,7 @@ func (h *health) List(ctx context.Context, request *pb.HealthListRequest) (*pb.H
 	return h.Server.List(ctx, request)
 }
 
-// run updates the watchers until the node stops.
+// run updates the watchers, and logs the expiry of the node's certificate, until the node stops.
 func (h *health) run() {
 	ticker := time.NewTicker(healthInterval)
 	defer ticker.Stop()
@@ -48,6 +48,9 @@ func (h *health) run() {
 		select {
 		case <-ticker.C:
 			h.refresh()
+			if certificates := h.node.options.Certificates; certificates != nil {
+				certificates.LogExpiry()
+			}
 		case <-h.node.stopping.Done():
 			return
 		}

@@ -34,6 +34,9 @@ func (n *RunningNode) openAdmin() (err error) {
 		Listen: n.process.admin, Insecure: n.options.Insecure, Logger: n.options.Logger, Node: n.counted, Replicas: n.measured,
 		Restoring: n.node.Restoring,
 	}
+	if n.certificates != nil {
+		options.Expired = n.certificates.Expired
+	}
 	if n.secureAdmin() {
 		options.TLS, options.MayRead, options.MayProfile = n.certificates.HTTP(), n.mayRead, n.mayProfile
 	}
@@ -51,7 +54,8 @@ func (n *RunningNode) openAdmin() (err error) {
 func (n *RunningNode) counted() map[string]uint64 {
 	counted := n.node.Counters()
 	if n.certificates != nil {
-		counted["certificate_ends"] = uint64(n.certificates.Identity().Ends.Unix())
+		identity := n.certificates.Identity()
+		counted["certificate_ends"], counted["certificate_lifetime"] = uint64(identity.Ends.Unix()), uint64(identity.Lifetime.Seconds())
 	}
 	return counted
 }

@@ -13,6 +13,7 @@ import (
 	peers "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/access"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -112,6 +113,9 @@ func (t *Transport) turnAway(stream pb.PeerService_ExchangeServer, from *caller,
 	var refused refusal
 	if errors.As(err, &refused) {
 		t.complain(from, refused)
+		if refused.reason == refusedIdentity {
+			access.Reject(stream.Context())
+		}
 		return stream.Send(&pb.ExchangeResponse{Refused: refused.Error()})
 	}
 	t.complainOfMessage(from, err)
