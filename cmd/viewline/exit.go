@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"slices"
 	"syscall"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
+	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
@@ -259,6 +261,14 @@ func denied(err error) bool {
 	return errors.As(err, &file) && errors.Is(file, fs.ErrPermission)
 }
 
+// transient reports whether a node cannot start for a reason that is common at boot. Its exit code must not be exitUsage, after
+// which a service manager gives up.
+func transient(err error) bool {
+	var lookup *net.DNSError
+	starting := errors.Is(err, server.ErrConfig) || errors.Is(err, node.ErrOptions)
+	return starting && (errors.As(err, &lookup) || errors.Is(err, certs.ErrNotYetValid))
+}
+
 // judge returns an error's exit code and, if something can be done, a hint. command is the name by which the
 // program was called.
 func judge(err error, command string) (code int, hint string) {
@@ -285,6 +295,8 @@ func judge(err error, command string) (code int, hint string) {
 		return exitRefused, "replicas with one address run in one process: stop the other one, then: " + apart.command
 	case errors.As(err, &identity):
 		return exitRefused, "point --data at this replica's own directory"
+	case transient(err):
+		return exitServer, "this may pass once the machine's clock is set and its network is up: start the node again"
 	case denied(err) && errors.Is(err, server.ErrConfig):
 		return exitUsage, deniedHint
 	}

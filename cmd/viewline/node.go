@@ -213,7 +213,8 @@ type nodeFlags struct {
 }
 
 const nodeHelp = `A flag goes before its variable, that before
-the file, that before the default. Interrupt or SIGTERM finishes what is under way and ends in order.
+the file, that before the default. Interrupt or SIGTERM finishes what is under way and ends in order. SIGHUP is ignored:
+new certificates are loaded without a signal.
 
 A replica whose disk is full stops, and is opened again when there is room; viewline status says so meanwhile.
 
@@ -273,7 +274,8 @@ the same in all, or in one only. ` + nodeHelp,
 // add adds the flags for any number of replicas.
 func (f *nodeFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.listen, "listen", "", "listen here instead of the replica's address (VIEWLINE_LISTEN)")
-	flags.StringVar(&f.admin, "admin", "", "serve /metrics and /debug/pprof/ here: a loopback address, port 0 for a free one (VIEWLINE_ADMIN)")
+	flags.StringVar(&f.admin, "admin", "", "serve /metrics, /healthz, /readyz and /debug/pprof/ here: a loopback address, or any address with TLS or --insecure; "+
+		"port 0 picks a free port (VIEWLINE_ADMIN)")
 	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error (VIEWLINE_LOG_LEVEL)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "text or json (VIEWLINE_LOG_FORMAT)")
 	flags.DurationVar(&f.drain, "drain", 10*time.Second, "how long SIGTERM waits for what is under way (VIEWLINE_DRAIN)")

@@ -30,9 +30,15 @@ groups:
           summary: "Group {{ $labels.group }} stops when it loses one more replica."
           description: "`viewline status` says which replicas are missing."
 
+      # A group whose nodes are all down has no series, so the alert's own series keeps it firing. It resolves when the group serves
+      # again, or when the cluster's targets are removed.
       - alert: ViewlineNoPrimary
         expr: |
-          count by (cluster, group) (last_over_time(viewline_replication_members[1h]))
+          (
+            group by (cluster, group) (last_over_time(viewline_replication_members[1h]))
+            or group by (cluster, group) (last_over_time(ALERTS{alertname="ViewlineNoPrimary", alertstate="firing"}[1h]))
+          )
+          and on (cluster) up{job="viewline"}
           unless sum by (cluster, group) (viewline_serving) > 0
         for: 30s
         labels: {severity: critical}
@@ -77,13 +83,16 @@ groups:
           summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} away from those of the others."
           description: "Set it. The cluster goes by the majority of its coordinators meanwhile."
 
+      # In the last quarter of a certificate's lifetime, and for 30 days at most. Nodes of older releases do not export the lifetime.
       - alert: ViewlineCertificateEnds
-        expr: viewline_node_certificate_ends_seconds - time() < 30 * 86400
+        expr: |
+          viewline_node_certificate_ends_seconds - time() < 30 * 86400
+          unless viewline_node_certificate_ends_seconds - time() >= viewline_node_certificate_lifetime_seconds / 4
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
-          description: "Put a new one into its identity directory. The node needs no restart."
+          description: "Put a new one into its identity directory; the node needs no restart. `viewline cert show` says if it is the CA that expires."
 
       - alert: ViewlineInDoubt
         expr: max by (cluster, group) (viewline_oldest_prepared_seconds) > 60

@@ -97,3 +97,33 @@ tests:
         eval_time: 10m
         exp_samples:
           - {labels: '{alertname="ViewlineCertificateEnds", instance="a"}', value: 1}
+
+  - name: of two certificates that last a day, one was not renewed
+    interval: 15s
+    input_series:
+      - {series: 'viewline_node_certificate_ends_seconds{instance="a"}', values: 30000+0x60}
+      - {series: 'viewline_node_certificate_lifetime_seconds{instance="a"}', values: 86400+0x60}
+      - {series: 'viewline_node_certificate_ends_seconds{instance="b"}', values: 20000+0x60}
+      - {series: 'viewline_node_certificate_lifetime_seconds{instance="b"}', values: 86400+0x60}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ViewlineCertificateEnds", instance="b"}', value: 1}
+
+  - name: two clusters are down for three hours; then one returns, and the targets of the other are removed
+    interval: 1m
+    input_series:
+      - {series: 'up{job="viewline", cluster="x", instance="a"}', values: 1+0x5 0+0x179 1+0x20}
+      - {series: 'viewline_serving{cluster="x", instance="a", group="1", replica="1"}', values: 1+0x5 stale _x179 1+0x20}
+      - {series: 'viewline_replication_members{cluster="x", instance="a", group="1", replica="1"}', values: 1+0x5 stale _x179 1+0x20}
+      - {series: 'up{job="viewline", cluster="y", instance="b"}', values: 1+0x5 0+0x179 stale}
+      - {series: 'viewline_serving{cluster="y", instance="b", group="1", replica="1"}', values: 1+0x5 stale}
+      - {series: 'viewline_replication_members{cluster="y", instance="b", group="1", replica="1"}', values: 1+0x5 stale}
+    promql_expr_test:
+      - expr: count by (cluster) (ALERTS{alertname="ViewlineNoPrimary", alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{cluster="x"}', value: 1}
+          - {labels: '{cluster="y"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 3h20m, exp_samples: []}
