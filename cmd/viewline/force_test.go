@@ -32,6 +32,7 @@ func crashed(t *testing.T) []string {
 			continue
 		}
 		directories = append(directories, filepath.Dir(file))
+		require.NoError(t, storage.CreateLog(config.Data, storage.LogWAL))
 		disk, err := storage.Open(config.Data, storage.Options{Durability: vr.DurabilityAsync})
 		require.NoError(t, err)
 		_, err = disk.Load()

@@ -19,6 +19,9 @@ const (
 	lockFile     = "LOCK"
 	// temporaryFile is an identity file that was not completed.
 	temporaryFile = "IDENTITY.new"
+	// formatPrefix and a number are the name of an empty file that records a raised format. It outlasts a copy of the
+	// original identity file over the directory.
+	formatPrefix = "FORMAT-"
 	// lostAndFound exists in the root directory of a file system.
 	lostAndFound = "lost+found"
 )
@@ -58,10 +61,27 @@ func (d *Directory) RaiseFormat(format uint32) error {
 	if d.closed { // another process may have it by now
 		return ErrClosed
 	}
+	if err := os.WriteFile(formatPath(d.path, format), nil, 0o600); err != nil { // writeIdentity syncs the directory
+		return fmt.Errorf("node: recording a format: %w", err)
+	}
 	if err := writeIdentity(d.path, next); err != nil {
 		return err
 	}
 	d.identity = next
+	return nil
+}
+
+func formatPath(directory string, format uint32) string {
+	return filepath.Join(directory, formatPrefix+strconv.FormatUint(uint64(format), 10))
+}
+
+// restoreFormat raises the format again if the identity file was replaced by a copy from before RaiseFormat.
+func (d *Directory) restoreFormat() error {
+	for format := newestFormat(d.identity.Group); format > d.identity.Format; format-- {
+		if _, err := os.Stat(formatPath(d.path, format)); err == nil {
+			return d.RaiseFormat(format)
+		}
+	}
 	return nil
 }
 
@@ -158,11 +178,15 @@ func OpenDirectory(path string, want Identity) (*Directory, error) {
 	if err == nil {
 		err = have.differs(path, want, want.Incarnation != 0)
 	}
+	directory := &Directory{path: path, identity: have, lock: lock}
+	if err == nil {
+		err = directory.restoreFormat()
+	}
 	if err != nil {
 		_ = lock.Close() // the first error is the one that counts
 		return nil, err
 	}
-	return &Directory{path: path, identity: have, lock: lock}, nil
+	return directory, nil
 }
 
 // differs returns an *IdentityError for the first field that is not as expected.

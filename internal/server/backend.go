@@ -95,6 +95,10 @@ func CheckBackend(name string) error {
 
 // checkHolder returns an error if a data directory was created for another backend.
 func checkHolder(own backend, data string) error {
+	intended, _, err := readUnstarted(data)
+	if err != nil {
+		return err
+	}
 	for _, other := range backends() {
 		if other.name() == own.name() {
 			continue
@@ -102,7 +106,7 @@ func checkHolder(own backend, data string) error {
 		switch holds, err := other.holds(data); {
 		case err != nil:
 			return fmt.Errorf("cluster: %w", err)
-		case holds:
+		case holds, intended == other.name():
 			return fmt.Errorf("%w: %s was made for backend %s, and this node's file says %s: a group keeps the backend it began with, so set "+
 				"backend = %q there again; for a group with another, set up a new cluster and copy what is stored", ErrBackend, data, other.name(), own.name(), other.name())
 		}

@@ -146,6 +146,9 @@ func (f *Forcing) examine(config *NodeConfig) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	f.locks = append(f.locks, lock)
+	if err := createStorage(config); err != nil { // a replica that never started counts as one with an empty log
+		return err
+	}
 	r := ForcedReplica{Replica: config.Replica, Incarnation: identity.Incarnation, Directory: config.Data, Witness: config.isWitness()}
 	// The first incarnation is 1 for a directory, but 0 in a membership.
 	r.remains = force.Nothing(config.Replica, identity.Incarnation-1)

@@ -109,6 +109,7 @@ func (g *storedGroup) start(clean bool, replicas ...uint32) {
 		require.NoError(g.t, err)
 		durability, err := vr.ParseDurability(config.Durability)
 		require.NoError(g.t, err)
+		require.NoError(g.t, createStorage(config))
 		disk, err := storage.Open(config.Data, storage.Options{Durability: durability})
 		require.NoError(g.t, err)
 		id, err := config.ClusterID()

@@ -260,7 +260,7 @@ func checkReplica(data string, config *NodeConfig) error {
 	return directory.Close()
 }
 
-// formatReplica creates a replica's data directory: its identity, with a format, and then its empty log. It keeps what an
+// formatReplica creates a replica's data directory: its identity, with a format, and then unstartedFile. It keeps what an
 // interrupted run has already created.
 func formatReplica(data string, config *NodeConfig, format uint32) error {
 	identity, err := config.identity()
@@ -278,12 +278,7 @@ func formatReplica(data string, config *NodeConfig, format uint32) error {
 	if err := checkHolder(backend, data); err != nil {
 		return err
 	}
-	made := *config
-	made.Data, made.Log = data, cmp.Or(config.Log, backend.newLog())
-	if err := backend.create(&made); err != nil {
-		return fmt.Errorf("cluster: init: %w", err)
-	}
-	return nil
+	return markUnstarted(data, backend, config.Log)
 }
 
 // writeDurably writes a file atomically.

@@ -134,7 +134,8 @@ func TestWipedDirectoryIsRefused(t *testing.T) {
 	config, err := ReadNodeConfig(done.Nodes[2])
 	require.NoError(t, err)
 
-	// Only the log is missing: the identity proves that there was one.
+	// Only the log is missing: the first start has removed the permission to create one.
+	require.NoError(t, createStorage(config))
 	require.NoError(t, os.Remove(filepath.Join(config.Data, "replica.db")))
 	_, err = StartNode(config, NodeOptions{})
 	require.ErrorIs(t, err, storage.ErrNotFormatted)

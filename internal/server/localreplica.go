@@ -73,7 +73,7 @@ func (r *localReplica) openDisk() error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	r.onClose(r.directory.Close)
-	if err := checkHolder(backend, r.config.Data); err != nil {
+	if err := createStorage(r.config); err != nil {
 		return err
 	}
 	if err := awaitLeases(r.config.Data, r.config.Timeouts.ViewChange, r.options.Logger); err != nil {

@@ -15,7 +15,12 @@ const restoreFile = "RESTORING"
 // restoredFile takes its place when the restore has ended.
 const restoredFile = "RESTORED"
 
-func isForRestore(data string) bool { return has(data, restoreFile) }
+// isForRestore reports whether a replica waits for a restore. Copying init's output again brings restoreFile back, so
+// restoredFile takes precedence.
+func isForRestore(data string) bool {
+	_, err := os.Stat(filepath.Join(data, restoredFile))
+	return err != nil && has(data, restoreFile)
+}
 
 // has reports whether a file exists. If in doubt it does, so that nobody takes a part of a cluster for the whole.
 func has(data, name string) bool {

@@ -78,6 +78,11 @@ func examine(path string) error {
 	case err != nil:
 		return fmt.Errorf("raft: open %s: %w", path, err)
 	}
+	if err := boltfile.CheckGeneration(path); errors.Is(err, boltfile.ErrOldCopy) {
+		return fmt.Errorf("%w: %s was overwritten: %w", ErrDamaged, path, err)
+	} else if err != nil {
+		return fmt.Errorf("raft: open %s: %w", path, err)
+	}
 	return nil
 }
 
@@ -175,6 +180,9 @@ func (s *Storage) load(disk *fileKeeper) error {
 	if err = errors.Join(err, disk.remove(parts, "")); err != nil {
 		return fmt.Errorf("raft: snapshots that are not whole: %w", err)
 	}
+	if s.inMemory && s.mark.life == lifeFresh {
+		return s.checkUnused(disk)
+	}
 	if s.inMemory && s.mark.life != lifeClean {
 		return nil
 	}
@@ -185,6 +193,23 @@ func (s *Storage) load(disk *fileKeeper) error {
 	s.snapshots.newest = newest
 	if s.inMemory {
 		return s.loadClean(disk)
+	}
+	return nil
+}
+
+// checkUnused returns an error if a storage with DurabilityMemory that is marked as fresh has the data of a clean end.
+// Then the mark is an old copy, and the next clean end would delete that data.
+func (s *Storage) checkUnused(disk *fileKeeper) error {
+	whole, _, err := disk.names()
+	if err != nil {
+		return fmt.Errorf("raft: snapshots: %w", err)
+	}
+	last, err := s.bolt.LastIndex()
+	if err != nil {
+		return fmt.Errorf("raft: read the log: %w", err)
+	}
+	if last > 0 || len(whole) > 0 {
+		return fmt.Errorf("%w: %s is an old copy: it says that the log was never used", ErrDamaged, filepath.Join(s.directory, markName))
 	}
 	return nil
 }
@@ -272,6 +297,9 @@ func (s *Storage) begin(o Options) (lost uint64, err error) {
 	last, err := s.logs.LastIndex()
 	if err != nil {
 		return 0, fmt.Errorf("raft: read the log: %w", err)
+	}
+	if s.bolt != nil { // opening it was a transaction, so every copy from before this start is refused from now on
+		boltfile.RecordGeneration(filepath.Join(s.directory, databaseName))
 	}
 	blank := last == 0 && s.snapshots.newest == nil
 	switch {

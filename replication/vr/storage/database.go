@@ -53,6 +53,13 @@ func openDatabase(path string, options Options, syncs *atomic.Uint64) (*database
 	if err := examine(path, options); err != nil {
 		return nil, err
 	}
+	if err := boltfile.CheckGeneration(path); errors.Is(err, boltfile.ErrOldCopy) {
+		damage := damaged(path, 0, "it was overwritten")
+		damage.Err = err
+		return nil, damage
+	} else if err != nil {
+		return nil, cannotOpen(err)
+	}
 	bolt, err := bbolt.Open(path, 0o600, boltOptions(options))
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, fmt.Errorf("%w: %s", ErrInUse, path)
@@ -79,6 +86,9 @@ func (d *database) update(change func(tx *bbolt.Tx) error) error {
 		return tx.Commit()
 	})
 }
+
+// recordGeneration makes Open refuse every earlier state of the file. No transaction may be in progress.
+func (d *database) recordGeneration() { boltfile.RecordGeneration(d.path) }
 
 // view runs a read-only transaction.
 func (d *database) view(read func(tx *bbolt.Tx) error) error {

@@ -6,8 +6,8 @@
 // *DamageError that names the file and the op-number. Damaged log entries and a damaged checkpoint are listed in
 // Loaded.Damage, for the group to repair, and stay on disk until a Batch with Replace is durable. With any other
 // damage the replica cannot start. An empty directory never counts as an empty log: Create makes the log, once, and
-// Open refuses a directory without one. The storage cannot detect an old copy of a whole directory; only the group
-// can.
+// Open refuses a directory without one. It also refuses an older replica.db that was copied into the directory,
+// and then removes nothing. It cannot detect an old copy of a whole directory; only the group can.
 //
 // CreateLog with LogWAL makes a directory whose log is in separate files, called segments; the kind cannot be changed
 // later. A batch of entries costs one fsync there, and two in replica.db. There is one exception to the rule about

@@ -134,6 +134,7 @@ func (d *Disk) persistLoaded(state core.HardState) error {
 	if err := d.write(&c); err != nil {
 		return err
 	}
+	d.database.recordGeneration()
 	d.syncs.Add(1)
 	if err := syncDirectory(d.directory); err != nil {
 		return d.fail(err)

@@ -54,7 +54,8 @@ func testCrashDuringCreateLeavesNoLog(t *testing.T, log Log) {
 	data, err := os.ReadFile(path)
 	require.NoError(t, err)
 	for _, length := range []int{0, 1, 5000, len(data)} {
-		require.NoError(t, os.RemoveAll(path))
+		directory = t.TempDir()
+		path = filepath.Join(directory, databaseName)
 		require.NoError(t, os.WriteFile(path+temporaryName, data[:length], 0o600))
 		_, err = Open(directory, Options{})
 		require.ErrorIs(t, err, ErrNotFormatted)

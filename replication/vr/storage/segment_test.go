@@ -270,6 +270,7 @@ func TestFilesThatDoNotBelong(t *testing.T) {
 		refused(swapped, name)
 	}
 	require.NoError(t, os.WriteFile(filepath.Join(directory, databaseName), old, 0o600))
+	removeGenerations(t, directory)
 	_, err = notLoaded(t, directory).Load()
 	require.ErrorIs(t, err, ErrDamaged)
 	require.ErrorContains(t, err, "of a later time")

@@ -254,11 +254,39 @@ func (l *segmentLog) checkAge() error {
 		return fmt.Errorf("storage: load: %w", err)
 	}
 	for _, name := range names {
-		if id, _ := segmentID(name); id > l.list.next {
-			return damaged(filepath.Join(l.directory, name), 0, "it is of a later time than %s, whose next segment would be %d", databaseName, l.list.next)
+		path := filepath.Join(l.directory, name)
+		id, _ := segmentID(name)
+		newer := id > l.list.next
+		if id == l.list.next { // a crash may have left it before it was listed
+			if newer, err = wasAppendedTo(path); err != nil {
+				return fmt.Errorf("storage: load: %w", err)
+			}
+		}
+		if newer {
+			return damaged(path, 0, "it is of a later time than %s, whose next segment would be %d", databaseName, l.list.next)
 		}
 	}
 	return nil
+}
+
+// wasAppendedTo reports whether a segment has batches of more than one write, which proves that it was listed. One
+// write has several batches only if they do not fit into one frame.
+func wasAppendedTo(path string) (bool, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return false, err
+	}
+	header, err := decodeSegmentHeader(data)
+	if err != nil {
+		return false, nil //nolint:nilerr // a crash tore its first write
+	}
+	batches, _, _ := scanBatches(data, header.salt, int64(len(data)))
+	for i := 1; i < len(batches); i++ {
+		if batches[i].end-batches[i-1].at <= frameBytesMax {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // sweep removes what a crash has left: segments that were not added to the list yet, or had been removed from it.

@@ -241,6 +241,9 @@ func (l *segmentLog) commit(next *successor, state core.HardState, put func(stat
 	if err != nil {
 		return errors.Join(err, closeFile(tail))
 	}
+	if tail != nil {
+		l.base.recordGeneration() // an earlier replica.db does not list the new segment, and would have it removed
+	}
 	before := l.list
 	if tail != nil || !next.list.open {
 		if err := closeFile(l.tail); err != nil {

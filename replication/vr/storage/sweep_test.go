@@ -41,6 +41,7 @@ func newSweep(t *testing.T, log Log) *sweep {
 	scenario(t, storage, func() {})
 	require.NoError(t, storage.MarkClean())
 	require.NoError(t, storage.Close())
+	removeGenerations(t, s.directory) // they are empty
 	s.files = readFiles(t, s.directory)
 	if log == LogBolt {
 		require.Len(t, s.files, 2)

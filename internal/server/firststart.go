@@ -1,0 +1,61 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// unstartedFile is in a data directory from init until the replica's first start, which creates the storage. It has
+// the names of the backend and of the log.
+//
+// init does not create the storage itself, because operators copy its output to the machines, and may do so again
+// later: an empty log in that copy would overwrite the real one. This file is harmless next to an existing storage.
+const unstartedFile = "UNSTARTED"
+
+// markUnstarted allows the first start of a replica to create its storage.
+func markUnstarted(data string, backend backend, log string) error {
+	return writeDurably(filepath.Join(data, unstartedFile), []byte(strings.TrimSpace(backend.name()+" "+cmp.Or(log, backend.newLog()))+"\n"))
+}
+
+// readUnstarted returns the content of unstartedFile. backend is empty if there is no such file.
+func readUnstarted(data string) (backend, log string, err error) {
+	text, err := readText(filepath.Join(data, unstartedFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", "", nil
+	} else if err != nil {
+		return "", "", fmt.Errorf("cluster: %w", err)
+	}
+	backend, log, _ = strings.Cut(strings.TrimSpace(text), " ")
+	return backend, log, nil
+}
+
+// createStorage creates the storage of a replica that has never started, and otherwise changes no data. The caller
+// holds the directory's lock. Without unstartedFile nothing is created: a replica that has lost its log must not start
+// with an empty one.
+func createStorage(config *NodeConfig) error {
+	backend, err := backendOf(config.Backend)
+	if err != nil {
+		return err
+	}
+	if err := checkHolder(backend, config.Data); err != nil {
+		return err
+	}
+	intended, log, err := readUnstarted(config.Data)
+	if err != nil || intended == "" {
+		return err
+	}
+	initial := *config
+	initial.Log = log
+	if err := backend.create(&initial); err != nil {
+		return fmt.Errorf("cluster: creating the log: %w", err)
+	}
+	if err := os.Remove(filepath.Join(config.Data, unstartedFile)); err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	return syncDirectory(config.Data)
+}

@@ -1,0 +1,33 @@
+package raft
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestOlderFilesCopiedOverADirectoryAreRefused(t *testing.T) {
+	for _, c := range []struct {
+		durability Durability
+		files      []string
+	}{
+		{DurabilitySync, []string{databaseName, markName}},
+		{DurabilityMemory, []string{databaseName, markName}},
+		{DurabilityMemory, []string{markName}},
+	} {
+		directory, old := t.TempDir(), t.TempDir()
+		require.NoError(t, Create(directory, c.durability))
+		require.NoError(t, os.CopyFS(old, os.DirFS(directory)))
+		replica, view := lone(t, reopened(t, directory, c.durability), &notes{}, nil)
+		mustPropose(t, replica, view, "a")
+		require.NoError(t, replica.Close())
+		for _, name := range c.files {
+			require.NoError(t, os.Rename(filepath.Join(old, name), filepath.Join(directory, name)))
+		}
+		_, err := OpenStorage(directory, c.durability)
+		require.ErrorIs(t, err, ErrDamaged, c)
+		require.ErrorContains(t, err, "old copy")
+	}
+}
