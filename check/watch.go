@@ -46,8 +46,8 @@ type Watch struct {
 	Events      []Event // in the order in which they came
 }
 
-// Watches compares what watchers were told with a history: every change once, in the order of timestamps, and for one timestamp in
-// that of the names. The error is an ErrWatch.
+// Watches compares what watchers were told with a history: every change once, in the order of timestamps; for one timestamp,
+// expiries before writes, each in the order of the names. The error is an ErrWatch.
 func Watches(history []Transaction, watches ...Watch) error {
 	happened := events(history)
 	for i := range watches {
@@ -87,7 +87,16 @@ func events(history []Transaction) (happened []Event) {
 	return happened
 }
 
-func compareEvents(a, b Event) int { return cmp.Or(cmp.Compare(a.TS, b.TS), cmp.Compare(a.OID, b.OID)) }
+func compareEvents(a, b Event) int {
+	switch {
+	case a.TS != b.TS || a.Expired == b.Expired:
+		return cmp.Or(cmp.Compare(a.TS, b.TS), cmp.Compare(a.OID, b.OID))
+	case a.Expired:
+		return -1
+	default:
+		return 1
+	}
+}
 
 func (w *Watch) concerns(e Event) bool {
 	return e.TS > w.After && e.TS <= w.UpTo && slices.ContainsFunc(w.Ranges, func(r txn.Range) bool { return r.Holds(e.OID) })
@@ -103,7 +112,7 @@ func (w *Watch) compare(happened []Event) error {
 		if next == len(w.Events) {
 			return fmt.Errorf("it missed %v", want)
 		}
-		if got := w.Events[next]; compareEvents(got, want) != 0 {
+		if got := w.Events[next]; got.TS != want.TS || got.OID != want.OID {
 			return w.explain(happened, next, want)
 		} else if !got.is(want) {
 			return fmt.Errorf("it was told %v, and what happened is %v", got, want)

@@ -33,6 +33,7 @@ type Clerk struct {
 	upgraded            sync.Map // the shards that have answered a scan: see ensureKnown
 	ways                sync.Map // *ways, by shard
 	earlier             earlierStamps
+	watches             watchCounts
 	closed              atomic.Bool
 }
 

@@ -46,6 +46,7 @@ func (s *changing) answer(request *pb.Request) *pb.Response {
 		s.change()
 	}
 	watch, mark := request.GetWatch(), &s.marks[request.GetGroup()]
+	s.last = max(s.last, watch.GetReach()) // nothing changes at a closed timestamp
 	*mark = max(*mark, watch.GetReach(), s.last-min(s.last, s.random.Uint64N(20)))
 	page := &pb.WatchResponse{Mark: max(*mark, watch.GetAfter())}
 	for _, change := range s.changes[request.GetGroup()] {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -13,8 +14,8 @@ const (
 	// watchWait is how long a watch waits for changes before it is answered without any. It is less than the time after which a
 	// client gives up a connection that has not answered (route.DefaultStallTimeout).
 	watchWait = 2 * time.Second
-	// watchesMax and watchBytesMax limit the watches that wait, and the size of their requests.
-	watchesMax    = 4096
+	// watchesMax and watchBytesMax limit the watch requests that wait, and their size. A watch of several shards can have two.
+	watchesMax    = 4 * txn.WatchesMax
 	watchBytesMax = 32 << 20
 	// watchSteps is how many changes watches look at in a turn, and watchPause the time until the next one goes on.
 	watchSteps = 4096
@@ -29,14 +30,22 @@ type watching struct {
 	until time.Time     // when it is answered without changes
 	place int           // among those that wait
 	alarm alarm
+	// undecided is the prepared transaction that holds its mark back, or zero.
+	undecided txn.Attempt
 }
 
 // watches are the requests that wait for changes.
+//
+// Invariant: nothing in the ranges of a parked request has changed, or can change, above its After up to seen, unless the request
+// waits for an undecided transaction. So the changes of the shard are examined once, and not by each idle watch.
 type watches struct {
 	server *Server
 	parked []*watching
 	bytes  int
-	seen   txn.Timestamp // up to here no watch waits for a change
+	seen   txn.Timestamp
+	// undecided are the transactions for which parked requests wait or have waited.
+	undecided []txn.Attempt
+	steps     int // the changes that single requests have examined
 	// woken are those for which there may be something.
 	woken []*watching
 	alarm alarm
@@ -45,7 +54,9 @@ type watches struct {
 func (c *call) parseWatch(request *pb.WatchRequest) (*watching, error) {
 	w := &watching{call: c, reach: txn.Timestamp(request.GetReach()), watch: history.Watch{
 		After: txn.Timestamp(request.GetAfter()), NamesOnly: request.GetNamesOnly(), Bytes: c.server.options.PageBytesMax,
+		Split: request.GetSplit(), Last: wire.ChangePosition(request.GetLast()),
 	}}
+	c.bytes += len(w.watch.Last.OID)
 	if err := txn.CheckWatch(len(request.GetRanges())); err != nil {
 		return nil, err
 	}
@@ -100,14 +111,18 @@ func (w *watching) look(late bool) (steps int) {
 	case late || len(page.Found) > 0 || page.More || w.reach > 0 && page.Mark >= w.reach:
 		w.answerWith(func() *pb.Response { return changesOf(page, w.watch.NamesOnly) })
 	default:
-		w.watch.After = page.Mark
+		w.watch.After, w.undecided = page.Mark, page.Undecided
 		s.watches.park(w)
 	}
+	s.watches.steps += page.Steps
 	return page.Steps
 }
 
 func changesOf(page history.Changes, namesOnly bool) *pb.Response {
 	response := &pb.WatchResponse{Mark: uint64(page.Mark)}
+	if page.Undecided != (txn.Attempt{}) {
+		response.Undecided = wire.Attempt(page.Undecided)
+	}
 	for _, found := range page.Found {
 		change := &pb.Change{Timestamp: uint64(found.Version), Oid: []byte(found.OID), Present: found.Present, Expired: found.Expired}
 		if !namesOnly {
@@ -125,11 +140,14 @@ func (l *watches) park(w *watching) {
 	s := l.server
 	if l.count() >= watchesMax || l.bytes+w.bytes > watchBytesMax {
 		s.counts.overloaded++
-		w.fail(pb.Code_CODE_OVERLOADED, "%d watches of %d bytes wait for changes", l.count(), l.bytes)
+		w.answer(errorResponse(l.overloaded(w)))
 		return
 	}
-	if l.count() == 0 {
-		l.seen = w.watch.After
+	if len(l.parked) == 0 {
+		l.seen, l.undecided = s.state.Closed(), nil
+	}
+	if w.undecided != (txn.Attempt{}) && !slices.Contains(l.undecided, w.undecided) {
+		l.undecided = append(l.undecided, w.undecided)
 	}
 	w.place, l.parked, l.bytes = len(l.parked), append(l.parked, w), l.bytes+w.bytes
 	w.alarm.ring = func() {
@@ -140,7 +158,23 @@ func (l *watches) park(w *watching) {
 	s.marks.soon()
 }
 
+// overloaded names the limit that another request would exceed.
+func (l *watches) overloaded(w *watching) *pb.Error {
+	refusal := &pb.Error{
+		Code: pb.Code_CODE_OVERLOADED, Message: "too many watches wait for changes",
+		LimitName: wire.WatchLimit + " of a shard", Limit: watchesMax, Actual: uint64(l.count() + 1),
+	}
+	if l.count() < watchesMax {
+		refusal.LimitName, refusal.Limit, refusal.Actual = refusal.GetLimitName()+" in bytes", watchBytesMax, uint64(l.bytes+w.bytes)
+	}
+	return refusal
+}
+
+// unpark removes a request from those that wait, and moves it past the changes that are known not to concern it.
 func (l *watches) unpark(w *watching) {
+	if w.undecided == (txn.Attempt{}) {
+		w.watch.After = max(w.watch.After, l.seen)
+	}
 	last := l.parked[len(l.parked)-1]
 	l.parked[w.place], last.place = last, w.place
 	l.parked[len(l.parked)-1] = nil
@@ -158,33 +192,40 @@ func (l *watches) reach(above txn.Timestamp) (least txn.Timestamp) {
 	return least
 }
 
-// follow is called when operations were applied. It wakes the watches that they concern. To find these, it sorts the names of
-// what has changed, once for all.
+// follow is called when operations were applied. It wakes the watches that they concern.
 func (l *watches) follow() {
 	s := l.server
 	if l.count() == 0 {
 		return
 	}
 	s.marks.soon()
-	if s.state.Resolved() <= l.seen && len(l.woken) == 0 {
-		return
+	before := len(l.undecided)
+	l.undecided = slices.DeleteFunc(l.undecided, func(attempt txn.Attempt) bool { return !s.state.IsPrepared(attempt) })
+	if len(l.undecided) < before {
+		l.wake(func(w *watching) bool { return w.undecided != txn.Attempt{} && !s.state.IsPrepared(w.undecided) })
 	}
-	page, err := s.state.Changes(history.Watch{After: l.seen, Ranges: []txn.Range{{}}, NamesOnly: true, Bytes: DefaultPageBytesMax})
-	names := make([]string, len(page.Found))
-	for i := range page.Found {
-		names[i] = page.Found[i].OID
+	if s.state.Closed() > l.seen && len(l.parked) > 0 {
+		names, upTo, err := s.state.Touched(l.seen)
+		l.wake(func(w *watching) bool {
+			return w.undecided == txn.Attempt{} && (err != nil || w.reach > 0 && w.reach <= upTo || w.concerns(names))
+		})
+		if l.seen = upTo; upTo < s.state.Closed() {
+			s.ringAt(&l.alarm, s.turns.Now().Add(watchPause))
+		}
 	}
-	slices.Sort(names)
-	for _, w := range slices.Clone(l.parked) {
-		if err != nil || w.reach > 0 && w.reach <= page.Mark || w.concerns(names) {
-			l.unpark(w)
+	l.serve()
+}
+
+// wake moves the parked requests that match to those that are served next.
+func (l *watches) wake(matches func(*watching) bool) {
+	first := len(l.woken)
+	for _, w := range l.parked {
+		if matches(w) {
 			l.woken = append(l.woken, w)
 		}
 	}
-	l.seen = max(l.seen, page.Mark)
-	l.serve()
-	if page.More {
-		s.ringAt(&l.alarm, s.turns.Now().Add(watchPause))
+	for _, w := range l.woken[first:] {
+		l.unpark(w)
 	}
 }
 
@@ -218,5 +259,5 @@ func (l *watches) end() {
 		l.server.silence(&w.alarm)
 		w.failNotServing()
 	}
-	l.woken, l.parked, l.bytes, l.seen = nil, nil, 0, 0
+	l.woken, l.parked, l.undecided, l.bytes, l.seen = nil, nil, nil, 0, 0
 }

@@ -13,6 +13,7 @@ const (
 	KeysMax          = 10_000
 	RangesMax        = 1000
 	WatchRangesMax   = 64
+	WatchesMax       = 4096 // of one clerk on one shard
 	TxnBytesMax      = 16 << 20
 	MessageBytesMax  = 20 << 20
 	ParticipantsMax  = 1024

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,6 +20,7 @@ func (a *app) watchCommand() *cobra.Command {
 		Use: "watch [PREFIX...]", GroupID: "use", Short: "Print what changes, as it changes",
 		Long: `Print each change of the objects whose names begin with a prefix, in the order of all transactions, until it is interrupted:
 the name and the new value, (deleted) or (expired). The prefix "" is that of all objects. --timeout limits only connecting.
+While the watch cannot advance, a warning on standard error gives the reason every 10 seconds.
 
 After an interrupt, the exit code 130, the last line says with which --from to go on without a gap. --from also takes the timestamp
 of a transaction, which viewline put -o json writes, or of a program's Snapshot.Timestamp. How long shards know what has changed
@@ -59,11 +61,21 @@ is for --from.`,
 	return command
 }
 
+// watchStallWarning is how long a watch may make no progress before the command warns.
+const watchStallWarning = 10 * time.Second
+
+// watchCursor is how far the command has come.
+type watchCursor struct {
+	mark    txn.Timestamp
+	printed txn.ChangePosition
+}
+
 func (a *app) watch(ctx context.Context, from txn.Timestamp, ranges []clerk.Range) (err error) {
+	at := watchCursor{mark: from}
 	defer func() {
 		hint := nothingElse
-		if from > 0 {
-			hint = fmt.Sprintf("to go on from here: --from %d", from)
+		if at.mark > 0 {
+			hint = fmt.Sprintf("to go on from here: --from %d", at.mark)
 		}
 		err = interrupted(ctx, err, hint)
 	}()
@@ -72,14 +84,27 @@ func (a *app) watch(ctx context.Context, from txn.Timestamp, ranges []clerk.Rang
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	for event, err := range c.Watch(ctx, from, clerk.WatchOptions{Marks: true}, ranges...) {
-		if err == nil && event.OID != "" {
-			err = a.writeChange(&event)
+	for {
+		var stalled *clerk.WatchStalledError
+		if err := a.printChanges(ctx, c, &at, ranges); ctx.Err() != nil || !errors.As(err, &stalled) {
+			return err
+		}
+		at.mark = stalled.Mark
+		fmt.Fprintf(a.err, "warning: no progress for %v, still watching: %s\n", watchStallWarning, stalled.Reason)
+	}
+}
+
+// printChanges runs one watch, until its error. It skips what was printed before a stall in the middle of a transaction.
+func (a *app) printChanges(ctx context.Context, c *clerk.Clerk, at *watchCursor, ranges []clerk.Range) error {
+	for event, err := range c.Watch(ctx, at.mark, clerk.WatchOptions{Marks: true, StallTimeout: watchStallWarning}, ranges...) {
+		position := txn.ChangePosition{TS: event.Timestamp, Expired: event.Expired, OID: event.OID}
+		if err == nil && position.Compare(at.printed) > 0 {
+			at.printed, err = position, a.writeChange(&event)
 		}
 		if err != nil {
 			return err
 		}
-		from = event.Mark
+		at.mark = event.Mark
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ type call struct {
 	session  *session
 	host     *Replica
 	id       uint64
+	watch    bool
 	answered atomic.Bool
 }
 
@@ -40,6 +41,9 @@ func (c *call) respond(response *pb.Response) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.pending, c.id)
+	if c.watch {
+		s.watches--
+	}
 	s.put(response)
 	s.signalIdle()
 }
@@ -69,6 +73,9 @@ func (s *session) queue(response *pb.Response) bool {
 	k, size, most := kindOf(response), responseBytes(response), s.node.options.AnswerBytesMax
 	if k == values {
 		most -= s.node.options.verdictsBytes()
+	}
+	if response.GetWatch() != nil { // one change can answer thousands of watches: leave room for reads, and for refusing the rest
+		most = max(most/2, MessageBytesMax)
 	}
 	if s.held[values]+s.held[verdicts]+size > most || !s.node.answers[k].take(s.held[k], size) {
 		return false

@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/frame"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -28,6 +29,9 @@ const (
 	// creditBytes is how much gRPC buffers for a stream before it has sent anything. It accepts a message as long as
 	// any of this is free, even a longer one.
 	creditBytes = 64 << 10
+	// sessionWatchesMax limits the unanswered watch requests of a session. They wait for seconds, so they do not count against
+	// RequestsMax. Each shard has a limit of its own.
+	sessionWatchesMax = 1 << 16
 )
 
 // sessionServer is the SessionService.
@@ -58,8 +62,9 @@ type session struct {
 	mute, late env.Timer
 
 	mu      sync.Mutex
-	pending map[uint64]struct{} // ids of unanswered requests; guarded by mu. Invariant: at most RequestsMax.
-	owed    int                 // requests whose answers are not on the stream yet; guarded by mu. Invariant: at most answersMax.
+	pending map[uint64]struct{} // ids of unanswered requests; guarded by mu. Invariant: at most RequestsMax that are no watches.
+	watches int                 // how many of them are watches; guarded by mu. Invariant: at most sessionWatchesMax.
+	owed    int                 // requests whose answers are not on the stream yet; guarded by mu. Invariant: at most answersMax+sessionWatchesMax.
 	held    [kinds]int          // size of these answers by kind; guarded by mu. Invariant: at most AnswerBytesMax in total.
 	room    chan struct{}       // closed when owed falls; nil when nothing waits for that; guarded by mu
 	idle    chan struct{}       // closed when pending becomes empty; nil when nothing waits for that; guarded by mu
@@ -139,7 +144,8 @@ func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session
 	s.late = n.options.Env.AfterFunc(n.options.AnswerTimeout, s.cutOff)
 	s.late.Stop()
 	s.writer = frame.NewWriter(frame.Options[*pb.Response]{
-		Env: n.options.Env, ItemsMax: n.options.answersMax(), BytesMax: n.options.AnswerBytesMax, FlushBytesMax: flushBytesMax, Size: responseBytes,
+		Env: n.options.Env, ItemsMax: n.options.answersMax() + sessionWatchesMax, BytesMax: n.options.AnswerBytesMax,
+		FlushBytesMax: flushBytesMax, Size: responseBytes,
 	}, s.flush)
 	// Recv returns only when the stream ends, and the stream ends only when its handler returns. Reading therefore has
 	// its own goroutine, so that the node can end both when it closes.
@@ -217,7 +223,8 @@ func (s *session) receive() error {
 // greet sends the server's handshake before anything else, and refuses a client that meant to reach another
 // cluster.
 func (s *session) greet(first *pb.SessionRequest) error {
-	if err := s.stream.Send(&pb.SessionResponse{Version: SessionVersion, Cluster: s.node.options.Cluster[:]}); err != nil {
+	greeting := &pb.SessionResponse{Version: SessionVersion, Cluster: s.node.options.Cluster[:], WatchesMax: sessionWatchesMax}
+	if err := s.stream.Send(greeting); err != nil {
 		return err
 	}
 	bad := s.node.checkHandshake(first)
@@ -265,7 +272,7 @@ func (s *session) handle(requests []*pb.Request) {
 		if len(calls) == cap(calls) {
 			calls = make([]call, 0, s.node.options.RequestsMax)
 		}
-		calls = append(calls, call{session: s, host: host, id: request.GetId()})
+		calls = append(calls, call{session: s, host: host, id: request.GetId(), watch: request.GetWatch() != nil})
 		var deadline time.Time
 		if millis := request.GetRemainingMillis(); millis > 0 {
 			deadline = now.Add(time.Duration(millis) * time.Millisecond)
@@ -286,13 +293,19 @@ func (s *session) admit(request *pb.Request) *Replica {
 		return nil
 	}
 	s.pending[request.GetId()] = struct{}{}
+	if request.GetWatch() != nil {
+		s.watches++
+	}
 	return host
 }
 
 // fault returns the reason to refuse a request, or nil. The caller holds the lock.
 func (s *session) fault(request *pb.Request, host *Replica) *pb.Error {
 	_, repeated := s.pending[request.GetId()]
-	most := s.node.options.RequestsMax
+	limit, pending, most := "requests_in_flight", len(s.pending)-s.watches, s.node.options.RequestsMax
+	if request.GetWatch() != nil {
+		limit, pending, most = wire.WatchLimit+" of a session", s.watches, sessionWatchesMax
+	}
 	switch {
 	case repeated:
 		return &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "a request with that id is not answered yet"}
@@ -302,10 +315,10 @@ func (s *session) fault(request *pb.Request, host *Replica) *pb.Error {
 		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "node is closing"}
 	case host == nil:
 		return &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP, Message: fmt.Sprintf("group %d is not here", request.GetGroup())}
-	case len(s.pending) >= most:
+	case pending >= most:
 		return &pb.Error{
 			Code: pb.Code_CODE_OVERLOADED, Message: "too many unanswered requests on one session",
-			LimitName: "requests_in_flight", Limit: uint64(most), Actual: uint64(len(s.pending)) + 1,
+			LimitName: limit, Limit: uint64(most), Actual: uint64(pending) + 1,
 		}
 	}
 	return s.outside(request)
@@ -315,7 +328,7 @@ func (s *session) fault(request *pb.Request, host *Replica) *pb.Error {
 // sends requests but does not read answers. When the session is over, it takes the lock at once.
 func (s *session) lockWithRoom() {
 	s.mu.Lock()
-	for s.owed >= s.node.options.answersMax() && s.over.Err() == nil {
+	for s.owed-s.watches >= s.node.options.answersMax() && s.over.Err() == nil {
 		if s.room == nil {
 			s.room = make(chan struct{})
 		}

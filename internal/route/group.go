@@ -32,8 +32,8 @@ type group struct {
 
 	// calls and bytes are the number and the size of its requests in the Router's table.
 	calls, bytes int
-	// ends are the waiting requests that end transactions, and others the rest.
-	ends, others queue
+	// ends are the waiting requests that end transactions, watches those that ask for changes, and others the rest.
+	ends, watches, others queue
 	// reading counts the unanswered reads of each object. held are the reads that are held back, by the object that
 	// had too many. Invariant: a read of that object is unanswered or in others, and its end releases them.
 	reading map[string]int
@@ -192,7 +192,7 @@ func (g *group) away(now int64) bool { return g.mute != 0 && now-g.mute >= int64
 // waits reports whether a request can be sent as soon as its node has room.
 func (g *group) waits() bool { return g.first() != nil }
 
-func (g *group) first() *request { return cmp.Or(g.ends.first, g.others.first) }
+func (g *group) first() *request { return cmp.Or(g.ends.first, g.others.first, g.watches.first) }
 
 // pick returns the request to send next, or nil. Of the free places at the node, only those that are open may be
 // used by requests that do not end a transaction.

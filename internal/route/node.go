@@ -65,10 +65,28 @@ type node struct {
 	end context.CancelCauseFunc
 	// heard is when the stream last received something, or began.
 	heard int64
-	// sent holds the unanswered requests by id. Invariant: others is the number of them that do not end a
-	// transaction.
-	sent   map[uint64]*request
-	others int
+	// sent holds the unanswered requests by id. Invariant: watches is the number of them that wait for changes, and
+	// others the number of the rest that do not end a transaction.
+	sent            map[uint64]*request
+	watches, others int
+	// watchesMax is the node's separate limit for watches; 0 for a node of an older release, which has none.
+	watchesMax int
+}
+
+// pick returns the next request of a group for which the node has room, or nil. Where watches have no separate limit, they get
+// at most half of the places.
+func (n *node) pick(g *group, most, reserved int) *request {
+	free, open := most-len(n.sent), most-reserved-n.others-n.watches
+	watch := n.watches < n.watchesMax
+	if n.watchesMax > 0 {
+		free, open = free+n.watches, open+n.watches
+	} else {
+		watch = free > 0 && n.watches < open
+	}
+	if q := g.pick(free, open); q != nil || !watch {
+		return q
+	}
+	return g.watches.first
 }
 
 // poke makes the node look for waiting requests.
@@ -130,7 +148,7 @@ func (r *Router) session(n *node) (lived bool, err error) {
 	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
 	ctx, end := context.WithCancelCause(r.ctx)
 	defer end(nil)
-	stream, err := r.greet(ctx, end, n.address, connection)
+	stream, greeting, err := r.greet(ctx, end, n.address, connection)
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
@@ -138,7 +156,7 @@ func (r *Router) session(n *node) (lived bool, err error) {
 		return false, err
 	}
 	r.mu.Lock()
-	n.end, n.heard, n.trouble = end, r.now(), event{}
+	n.end, n.heard, n.trouble, n.watchesMax = end, r.now(), event{}, int(greeting.GetWatchesMax())
 	for _, g := range n.groups {
 		g.moved = n.heard
 	}
@@ -168,7 +186,9 @@ func (r *Router) session(n *node) (lived bool, err error) {
 // greet opens a stream, sends the client's handshake and waits for the server's, within the connection timeout.
 // Requests sent before that to a server of another cluster, or to one without room for another session, would have
 // an unknown outcome.
-func (r *Router) greet(ctx context.Context, end context.CancelCauseFunc, address string, connection Connection) (pb.SessionService_SessionClient, error) {
+func (r *Router) greet(
+	ctx context.Context, end context.CancelCauseFunc, address string, connection Connection,
+) (pb.SessionService_SessionClient, *pb.SessionResponse, error) {
 	began, timeout := r.now(), r.connecting.of(address)
 	late := r.env.AfterFunc(timeout, func() {
 		r.connecting.observe(address, timeout, false)
@@ -177,7 +197,7 @@ func (r *Router) greet(ctx context.Context, end context.CancelCauseFunc, address
 	defer late.Stop()
 	stream, err := pb.NewSessionServiceClient(connection).Session(ctx, grpc.ForceCodecV2(wire.NewCodec()))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	cluster := r.clusterBytes()
 	// After an error of Send, Recv returns the reason for which the server has ended the stream.
@@ -185,20 +205,20 @@ func (r *Router) greet(ctx context.Context, end context.CancelCauseFunc, address
 	greeting, err := stream.Recv()
 	switch {
 	case status.Code(err) == codes.ResourceExhausted:
-		return nil, fmt.Errorf("%w: %s", ErrFull, status.Convert(err).Message())
+		return nil, nil, fmt.Errorf("%w: %s", ErrFull, status.Convert(err).Message())
 	case status.Code(err) == codes.Unauthenticated, status.Code(err) == codes.PermissionDenied:
-		return nil, &Error{Code: pb.Code_CODE_DENIED, Message: status.Convert(err).Message()}
+		return nil, nil, &Error{Code: pb.Code_CODE_DENIED, Message: status.Convert(err).Message()}
 	case err != nil:
-		return nil, err
+		return nil, nil, err
 	case greeting.GetVersion() != version:
-		return nil, fmt.Errorf("%w: the server answers in version %d", ErrVersion, greeting.GetVersion())
+		return nil, nil, fmt.Errorf("%w: the server answers in version %d", ErrVersion, greeting.GetVersion())
 	case len(cluster) > 0 && string(greeting.GetCluster()) != string(cluster):
-		return nil, fmt.Errorf("%w: %x", ErrWrongCluster, greeting.GetCluster())
+		return nil, nil, fmt.Errorf("%w: %x", ErrWrongCluster, greeting.GetCluster())
 	case !late.Stop():
-		return nil, context.DeadlineExceeded
+		return nil, nil, context.DeadlineExceeded
 	default:
 		r.connecting.observe(address, time.Duration(r.now()-began), true)
-		return stream, nil
+		return stream, greeting, nil
 	}
 }
 
@@ -234,7 +254,7 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 	for i := range n.groups {
 		g := n.groups[(n.turn+i)%len(n.groups)]
 		for {
-			q := g.pick(most-len(n.sent), most-r.options.ReservedForEnd-n.others)
+			q := n.pick(g, most, r.options.ReservedForEnd)
 			if q == nil || size > 0 && size+q.size > frameBytesMax {
 				break
 			}
@@ -258,27 +278,32 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 // take gives a request a place at the node.
 func (n *node) take(q *request) {
 	n.sent[q.id] = q
-	if !q.ends {
-		n.others++
+	n.count(q, 1)
+}
+
+// count changes the numbers of unanswered requests, by 1 or -1.
+func (n *node) count(q *request, change int) {
+	switch {
+	case q.watch:
+		n.watches += change
+	case !q.ends:
+		n.others += change
 	}
-	q.group.read(q.objects, 1)
+	q.group.read(q.objects, change)
 }
 
 // free ends a request's place at its node.
 func (r *Router) free(q *request) {
 	delete(q.at.sent, q.id)
-	if !q.ends {
-		q.at.others--
-	}
+	q.at.count(q, -1)
 	q.at = nil
-	q.group.read(q.objects, -1)
 	q.group.release(q.objects)
 	r.direct(q.group)
 }
 
 // abandon separates a request from its copy at a node, where that still takes a place.
 func (r *Router) abandon(q *request) {
-	rest := &request{group: q.group, ends: q.ends, objects: q.objects, at: q.at, id: q.id, written: q.written, deadline: never}
+	rest := &request{group: q.group, ends: q.ends, watch: q.watch, objects: q.objects, at: q.at, id: q.id, written: q.written, deadline: never}
 	rest.at.sent[rest.id], q.at = rest, nil
 	r.add(rest, stalledAt(rest.written, rest.at.heard, int64(r.options.StallTimeout)))
 }

@@ -54,7 +54,8 @@ type Options struct {
 	Logger *slog.Logger
 
 	// OutstandingMax limits the unanswered requests on the stream to one node; further requests wait. Reads of one
-	// object get at most half of it. It must not exceed the limit of the servers. 256.
+	// object get at most half of it. Watches have a separate limit, which the node announces. It must not exceed the
+	// limit of the servers. 256.
 	OutstandingMax int
 	// ReservedForEnd is the part of OutstandingMax that is reserved for requests that decide or end a transaction
 	// (CommitTxn, AbortTxn, Fence, EndTxn), so that these never wait behind requests that depend on them. 64.

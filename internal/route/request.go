@@ -22,9 +22,6 @@ const messageBytesMax = txn.MessageBytesMax - 4096
 // name.
 const manyObjects = 64
 
-// watched is counted as the object that all watches read. So they leave places for others, although each waits for long.
-const watched = "\x00watch"
-
 // request is in the Router's table from Send until its end. Meanwhile it is in a queue of its group, or at a node,
 // or pauses. The Router's lock guards it.
 type request struct {
@@ -35,6 +32,8 @@ type request struct {
 	size  int
 	// ends: it decides or ends a transaction, so others may be waiting for it.
 	ends bool
+	// watch: it waits for changes, so a group may leave it unanswered for a while although it is as fast as ever.
+	watch bool
 	// anywhere: any replica may answer it.
 	anywhere bool
 	// objects are the objects that it reads. Mostly there is one, in first.
@@ -67,6 +66,7 @@ func newRequest(call Call, deadline int64, done func(*pb.Response, error)) *requ
 	q := &request{
 		body: call.Request, done: done, paced: call.Paced, size: wire.RequestBytes(call.Request), ends: endsTransaction(call.Request),
 		deadline: deadline, tries: tries{resend: call.Resend}, slot: -1, anywhere: answeredAnywhere(call.Request),
+		watch: call.Request.GetWatch() != nil,
 	}
 	q.objects = appendObjects(q.first[:0], call.Request)
 	return q
@@ -92,8 +92,6 @@ func appendObjects(objects []string, request *pb.Request) []string {
 		oids = body.Snapshot.GetOids()
 	case *pb.Request_Scan:
 		return append(objects, "")
-	case *pb.Request_Watch:
-		return append(objects, watched)
 	}
 	if len(oids) > manyObjects {
 		return append(objects, "")
@@ -136,12 +134,6 @@ func onlyAsks(request *pb.Request) bool {
 	default:
 		return false
 	}
-}
-
-// waitsForChanges reports whether a group may leave a request unanswered for a while although it is as fast as ever.
-func waitsForChanges(request *pb.Request) bool {
-	_, watches := request.GetBody().(*pb.Request_Watch)
-	return watches
 }
 
 // groupName returns the name of a group for error messages.

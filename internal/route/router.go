@@ -181,10 +181,19 @@ func (r *Router) Send(call Call, done func(*pb.Response, error)) Sent {
 		}
 		return Sent{router: r, request: q}
 	}
-	r.calls, r.bytes, q.group.calls, q.group.bytes = r.calls+1, r.bytes+q.size, q.group.calls+1, q.group.bytes+q.size
+	r.count(q, 1)
 	r.add(q, q.deadline)
 	r.enqueue(q)
 	return Sent{router: r, request: q}
+}
+
+// count changes the number of requests that callers wait for, by 1 or -1. Watches do not count against CallsMax and CallBytesMax:
+// they wait all the time, and their callers limit them.
+func (r *Router) count(q *request, change int) {
+	if !q.watch {
+		r.calls, r.bytes = r.calls+change, r.bytes+change*q.size
+		q.group.calls, q.group.bytes = q.group.calls+change, q.group.bytes+change*q.size
+	}
 }
 
 // refuse returns an error for a request that is not accepted at all. All groups that are away may together use half of
@@ -199,6 +208,8 @@ func (r *Router) refuse(q *request, group uint32, now int64) error {
 		return fmt.Errorf("%s: %w: the map has no group %d", groupName(group), ErrUnknownGroup, group)
 	case q.deadline <= now:
 		return ErrDeadline
+	case q.watch:
+		return nil
 	}
 	calls, bytes, mostCalls, mostBytes := q.group.calls+1, q.group.bytes+q.size, r.options.CallsMax, r.options.CallBytesMax
 	allCalls, allBytes, groups := r.calls+1, r.bytes+q.size, len(r.groups)

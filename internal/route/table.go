@@ -95,10 +95,10 @@ func (r *Router) look(q *request, now int64) {
 		if q.at != nil && q.paced && !onlyAsks(q.body) { // a read may wait for a transaction while its group is as fast as ever
 			q.group.pace.expired(q.asked, now, q.size)
 		}
-		r.happened(q, event{kind: expired, address: q.address(), err: ErrDeadline, written: q.at != nil, silent: quiet && !waitsForChanges(q.body)})
+		r.happened(q, event{kind: expired, address: q.address(), err: ErrDeadline, written: q.at != nil, silent: quiet && !q.watch})
 	case q.at == nil && q.queue == nil: // its pause is over
 		r.enqueue(q)
-	case q.at != nil && (now-q.written >= q.lasts || (quiet || waitsForChanges(q.body)) && q.at.address != q.group.choose()):
+	case q.at != nil && (now-q.written >= q.lasts || (quiet || q.watch) && q.at.address != q.group.choose()):
 		if q.group.mute != 0 && q.group.mute <= q.asked {
 			q.tries.silences++
 		}
@@ -169,7 +169,7 @@ func (r *Router) happened(q *request, e event) {
 // finish ends a request.
 func (r *Router) finish(q *request) {
 	r.remove(q)
-	r.calls, r.bytes, q.group.calls, q.group.bytes = r.calls-1, r.bytes-q.size, q.group.calls-1, q.group.bytes-q.size
+	r.count(q, -1)
 	r.over.push(q)
 }
 
@@ -214,11 +214,13 @@ func (r *Router) enqueue(q *request) {
 		return
 	case q.ends:
 		g.ends.push(q)
+	case q.watch:
+		g.watches.push(q)
 	default:
 		g.others.push(q)
 	}
 	q.asked = now
-	if g.mute == 0 && !waitsForChanges(q.body) {
+	if g.mute == 0 && !q.watch {
 		g.mute = now
 	}
 	if q.lasts = never; q.paced && q.tries.resend {

@@ -14,9 +14,10 @@ import (
 
 // The numbers of the fields of SessionRequest and SessionResponse.
 const (
-	frameVersion protowire.Number = 1
-	frameCluster protowire.Number = 2
-	frameItems   protowire.Number = 3
+	frameVersion    protowire.Number = 1
+	frameCluster    protowire.Number = 2
+	frameItems      protowire.Number = 3
+	frameWatchesMax protowire.Number = 4
 )
 
 // The numbers of the fields of Request, and of its frequent bodies.
@@ -98,6 +99,7 @@ func Unmarshal(data []byte, frame any) error {
 	case *pb.SessionResponse:
 		frame.Version, frame.Cluster = version, cluster
 		frame.Responses, err = readItems(&fields, readResponse)
+		frame.WatchesMax = fields.Number32(frameWatchesMax)
 	}
 	if err != nil || fields.Complete() {
 		return err

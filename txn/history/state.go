@@ -139,7 +139,7 @@ func (s *State) Threshold() txn.Timestamp { return s.threshold }
 // Resolved returns the largest timestamp at or below which no transaction can commit any more, as far as this replica has applied
 // the log. What lies between it and VersionHorizon can be read here, primary or not.
 func (s *State) Resolved() txn.Timestamp {
-	resolved := max(s.threshold, s.floor)
+	resolved := s.Closed()
 	if smallest, ok := s.line.smallest(); ok && smallest <= resolved && !s.omits(RuleResolvedBelowPrepared) {
 		return smallest - 1
 	}

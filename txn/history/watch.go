@@ -12,23 +12,33 @@ type Watch struct {
 	After     txn.Timestamp
 	Ranges    []txn.Range
 	NamesOnly bool
-	// Bytes limits the names and values in a page. It has at least one whole transaction, if there is any.
+	// Bytes limits the names and values in a page. A page has at least one change, if there is any; without Split, all changes
+	// of that timestamp.
 	Bytes int
+	// Split lets a page end among the changes of one timestamp, if these alone exceed Bytes. The next page begins behind Last.
+	Split bool
+	Last  txn.ChangePosition
 }
 
-// Changes are all changes above a Watch's After up to a mark. Nothing that lies at or below the mark can come any more, and the
-// next page begins behind it.
+// Changes are all changes above a Watch's After up to a mark. No other change in its ranges can commit at or below the mark. A
+// split page has the first changes of the timestamp Mark+1 instead.
 type Changes struct {
 	Mark  txn.Timestamp
 	More  bool     // there is another page already
-	Found []Change // ascending by Version, which is the timestamp of the change, and then by name
-	Steps int      // how many changes were looked at, in all ranges
+	Found []Change // ascending by position; Version is the timestamp of the change
+	Steps int      // how many changes and prepared transactions were looked at, in all ranges
+	// Undecided is the prepared transaction that holds Mark back, or zero.
+	Undecided txn.Attempt
 }
 
 // Change is what an object has become.
 type Change struct {
 	Found
 	Expired bool
+}
+
+func (c *Change) position() txn.ChangePosition {
+	return txn.ChangePosition{TS: c.Version, Expired: c.Expired, OID: c.OID}
 }
 
 // changes is a page that is being made.
@@ -43,12 +53,20 @@ func (s *State) Changes(w Watch) (Changes, error) {
 	if w.After < s.versions.horizon && !s.omits(RuleSnapshotHorizon) {
 		return Changes{}, ErrSnapshotTooOld
 	}
-	c := changes{Changes: Changes{Mark: max(w.After, s.Resolved())}, state: s, watch: w}
+	c := changes{Changes: Changes{Mark: max(w.After, s.Closed())}, state: s, watch: w}
+	c.stopBelowPrepared()
 	c.addWritten()
 	c.addExpired()
-	slices.SortFunc(c.Found, func(a, b Change) int { return cmp.Or(cmp.Compare(a.Version, b.Version), cmp.Compare(a.OID, b.OID)) })
+	c.Found = slices.DeleteFunc(c.Found, func(change Change) bool {
+		return change.Version > c.Mark || change.position().Compare(w.Last) <= 0
+	})
+	slices.SortFunc(c.Found, func(a, b Change) int { return a.position().Compare(b.position()) })
+	c.cutToSize()
 	return c.Changes, nil
 }
+
+// Closed returns the timestamp at or below which no other transaction can prepare, as far as this replica has applied the log.
+func (s *State) Closed() txn.Timestamp { return max(s.threshold, s.floor) }
 
 func (c *changes) concerns(oid string) bool {
 	return slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool { return r.Holds(oid) })
@@ -56,57 +74,66 @@ func (c *changes) concerns(oid string) bool {
 
 // end ends the page at a timestamp.
 func (c *changes) end(at txn.Timestamp) bool {
-	c.More, c.Mark = true, at
+	c.More, c.Mark, c.Undecided = true, at, txn.Attempt{}
 	return false
 }
 
-// addWritten adds what transactions have changed.
-func (c *changes) addWritten() {
-	s, most := c.state, c.watch.Bytes
-	// The transaction at current is looked at now. Those up to before are complete, and have the first whole changes.
-	before, current, whole, size := c.watch.After, c.watch.After, 0, 0
-	s.versions.between(c.watch.After, c.Mark, func(v recentVersion) bool {
-		if v.ts != current {
-			if c.Steps >= scanSteps || size > most {
-				return c.end(current)
-			}
-			before, current, whole = current, v.ts, len(c.Found)
-		}
+// stopBelowPrepared keeps the mark below the first prepared transaction that writes in the ranges. Other prepared transactions
+// cannot change a watched object.
+func (c *changes) stopBelowPrepared() {
+	if c.state.omits(RuleResolvedBelowPrepared) {
+		return
+	}
+	c.state.preparedBetween(c.watch.After, c.Mark, func(t *txn.Transaction) bool {
 		c.Steps++
-		o := s.objects.pages.at(v.number)
-		if !c.concerns(o.oid) {
-			return true
+		writes := slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool {
+			first, _ := slices.BinarySearchFunc(t.Writes, r.From, func(w txn.WriteEntry, from string) int { return cmp.Compare(w.OID, from) })
+			return first < len(t.Writes) && r.Holds(t.Writes[first].OID)
+		})
+		if writes {
+			c.Mark, c.Undecided = t.TS-1, t.Attempt
 		}
-		found := Found{OID: o.oid, Value: s.versions.of(o, v.ts).read(v.ts)}
-		if c.watch.NamesOnly {
-			found.Value.Value = nil
-		}
-		size += len(found.OID) + len(found.Value.Value)
-		switch {
-		case size <= most || len(c.Found) == 0:
-		case s.omits(RuleWholeTransactions):
+		return !writes
+	})
+}
+
+// preparedBetween calls fn for the prepared transactions above one timestamp up to another, ascending, until it returns false.
+func (s *State) preparedBetween(after, upTo txn.Timestamp, fn func(*txn.Transaction) bool) {
+	s.line.byTS.Ascend(entry{ts: after + 1}, func(e entry) bool { return e.ts <= upTo && fn(e.member.txn) })
+}
+
+// addWritten adds what transactions have changed. If there are many, the page ends earlier.
+func (c *changes) addWritten() {
+	s, current, steps := c.state, c.watch.After, 0
+	s.versions.between(c.watch.After, c.Mark, func(v recentVersion) bool {
+		if v.ts != current && steps >= scanSteps {
 			return c.end(current)
-		case whole > 0: // this transaction is for the next page
-			c.Found = c.Found[:whole]
-			return c.end(before)
 		}
-		c.Found = append(c.Found, Change{Found: found})
+		current = v.ts
+		steps++
+		if o := s.objects.pages.at(v.number); c.concerns(o.oid) {
+			found := Found{OID: o.oid, Value: s.versions.of(o, v.ts).read(v.ts)}
+			if c.watch.NamesOnly {
+				found.Value.Value = nil
+			}
+			c.Found = append(c.Found, Change{Found: found})
+		}
 		return true
 	})
+	c.Steps += steps
 }
 
 // addExpired adds the objects that have expired up to the mark. If there are many, the page ends earlier.
 func (c *changes) addExpired() {
-	last, steps, size := timed{ts: c.watch.After}, 0, 0
+	last, steps := timed{ts: c.watch.After}, 0
 	c.state.versions.expiries.ascend(c.watch.After+1, func(t timed) bool {
 		switch {
 		case t.ts > c.Mark:
 			return false
-		case t.ts != last.ts && (steps >= scanSteps || size > c.watch.Bytes):
+		case t.ts != last.ts && steps >= scanSteps:
 			return c.end(last.ts)
 		case t != last && c.state.versions.hasExpired(t):
 			if oid := c.state.objects.pages.at(t.number).oid; c.concerns(oid) {
-				size += len(oid)
 				c.Found = append(c.Found, Change{Found: Found{OID: oid, Value: Value{Version: t.ts}}, Expired: true})
 			}
 		}
@@ -115,7 +142,56 @@ func (c *changes) addExpired() {
 		return true
 	})
 	c.Steps += steps
-	c.Found = slices.DeleteFunc(c.Found, func(change Change) bool { return change.Version > c.Mark })
+}
+
+// cutToSize ends the page before the timestamp whose changes exceed the size limit. If that is the page's first timestamp, the
+// page is split or, without Split, ends behind that timestamp.
+func (c *changes) cutToSize() {
+	size, first := 0, 0 // first is the first change with the timestamp of change i
+	for i := range c.Found {
+		change := &c.Found[i]
+		if change.Version != c.Found[first].Version {
+			first = i
+		}
+		switch size += len(change.OID) + len(change.Value.Value); {
+		case size <= c.watch.Bytes || i == 0:
+			continue
+		case c.state.omits(RuleWholeTransactions):
+			c.Found = c.Found[:i]
+			c.end(c.Found[i-1].Version)
+		case first > 0:
+			c.Found = c.Found[:first]
+			c.end(c.Found[first-1].Version)
+		case c.watch.Split:
+			c.Found = c.Found[:i]
+			c.end(change.Version - 1)
+		default:
+			continue
+		}
+		return
+	}
+}
+
+// Touched returns the sorted names of all objects that have changed above a timestamp up to upTo, or that prepared transactions
+// may change there. upTo is Closed, or less if much has changed.
+func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp, err error) {
+	if after < s.versions.horizon {
+		return nil, s.Closed(), ErrSnapshotTooOld
+	}
+	c := changes{Changes: Changes{Mark: max(after, s.Closed())}, state: s, watch: Watch{After: after, Ranges: []txn.Range{{}}, NamesOnly: true}}
+	c.addWritten()
+	c.addExpired()
+	for i := range c.Found {
+		names = append(names, c.Found[i].OID)
+	}
+	s.preparedBetween(after, c.Mark, func(t *txn.Transaction) bool {
+		for i := range t.Writes {
+			names = append(names, t.Writes[i].OID)
+		}
+		return true
+	})
+	slices.Sort(names)
+	return names, c.Mark, nil
 }
 
 // FirstExpiry returns the first timestamp above another one at which an object may expire, or 0.

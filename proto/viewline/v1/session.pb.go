@@ -82,10 +82,13 @@ func (x *SessionRequest) GetRequests() []*Request {
 }
 
 type SessionResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // in the first frame
-	Cluster       []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`  // in the first frame
-	Responses     []*Response            `protobuf:"bytes,3,rep,name=responses,proto3" json:"responses,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Version   uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // in the first frame
+	Cluster   []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`  // in the first frame
+	Responses []*Response            `protobuf:"bytes,3,rep,name=responses,proto3" json:"responses,omitempty"`
+	// In the first frame: how many watch requests may be in flight, in addition to the other requests. 0, from older servers:
+	// they count as other requests.
+	WatchesMax    uint32 `protobuf:"varint,4,opt,name=watches_max,json=watchesMax,proto3" json:"watches_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,6 +142,13 @@ func (x *SessionResponse) GetResponses() []*Response {
 		return x.Responses
 	}
 	return nil
+}
+
+func (x *SessionResponse) GetWatchesMax() uint32 {
+	if x != nil {
+		return x.WatchesMax
+	}
+	return 0
 }
 
 type Request struct {
@@ -804,11 +814,13 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x0eSessionRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x120\n" +
-	"\brequests\x18\x03 \x03(\v2\x14.viewline.v1.RequestR\brequests\"z\n" +
+	"\brequests\x18\x03 \x03(\v2\x14.viewline.v1.RequestR\brequests\"\x9b\x01\n" +
 	"\x0fSessionResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
-	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\"\xfc\t\n" +
+	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
+	"\vwatches_max\x18\x04 \x01(\rR\n" +
+	"watchesMax\"\xfc\t\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +

@@ -557,7 +557,11 @@ type WatchRequest struct {
 	Ranges    []*NameRange           `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`                         // 1 to 64
 	NamesOnly bool                   `protobuf:"varint,3,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"` // without the values
 	// Another shard has changes up to this timestamp, which can only be passed on when this one has come as far. 0: none.
-	Reach         uint64 `protobuf:"varint,4,opt,name=reach,proto3" json:"reach,omitempty"`
+	Reach uint64 `protobuf:"varint,4,opt,name=reach,proto3" json:"reach,omitempty"`
+	// The response may end among the changes of one timestamp. Older servers ignore this and `last`.
+	Split bool `protobuf:"varint,5,opt,name=split,proto3" json:"split,omitempty"`
+	// The last change received, without its value, if it is above `after`. The response continues behind it.
+	Last          *Change `protobuf:"bytes,6,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -620,11 +624,28 @@ func (x *WatchRequest) GetReach() uint64 {
 	return 0
 }
 
+func (x *WatchRequest) GetSplit() bool {
+	if x != nil {
+		return x.Split
+	}
+	return false
+}
+
+func (x *WatchRequest) GetLast() *Change {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
 // WatchResponse has all changes above `after` up to the mark. The next request's `after` is the mark.
 type WatchResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mark          uint64                 `protobuf:"varint,1,opt,name=mark,proto3" json:"mark,omitempty"`
-	Changes       []*Change              `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"` // ascending by timestamp, and then by oid
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Mark  uint64                 `protobuf:"varint,1,opt,name=mark,proto3" json:"mark,omitempty"`
+	// Ascending by timestamp; within one, expiries before writes, each by oid. Older servers sort by timestamp and oid only.
+	// With `split`, they may be the first changes of the timestamp mark + 1, of which more follow.
+	Changes       []*Change `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
+	Undecided     *Attempt  `protobuf:"bytes,3,opt,name=undecided,proto3" json:"undecided,omitempty"` // the prepared transaction that writes in the ranges and holds the mark back, if there is one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -669,6 +690,13 @@ func (x *WatchResponse) GetMark() uint64 {
 func (x *WatchResponse) GetChanges() []*Change {
 	if x != nil {
 		return x.Changes
+	}
+	return nil
+}
+
+func (x *WatchResponse) GetUndecided() *Attempt {
+	if x != nil {
+		return x.Undecided
 	}
 	return nil
 }
@@ -2378,16 +2406,19 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x04oids\x18\x01 \x03(\fR\x04oids\x12*\n" +
 	"\x06values\x18\x02 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
-	"\x04next\x18\x04 \x01(\fR\x04next\"\x89\x01\n" +
+	"\x04next\x18\x04 \x01(\fR\x04next\"\xc8\x01\n" +
 	"\fWatchRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12.\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x16.viewline.v1.NameRangeR\x06ranges\x12\x1d\n" +
 	"\n" +
 	"names_only\x18\x03 \x01(\bR\tnamesOnly\x12\x14\n" +
-	"\x05reach\x18\x04 \x01(\x04R\x05reach\"R\n" +
+	"\x05reach\x18\x04 \x01(\x04R\x05reach\x12\x14\n" +
+	"\x05split\x18\x05 \x01(\bR\x05split\x12'\n" +
+	"\x04last\x18\x06 \x01(\v2\x13.viewline.v1.ChangeR\x04last\"\x86\x01\n" +
 	"\rWatchResponse\x12\x12\n" +
 	"\x04mark\x18\x01 \x01(\x04R\x04mark\x12-\n" +
-	"\achanges\x18\x02 \x03(\v2\x13.viewline.v1.ChangeR\achanges\"\x82\x01\n" +
+	"\achanges\x18\x02 \x03(\v2\x13.viewline.v1.ChangeR\achanges\x122\n" +
+	"\tundecided\x18\x03 \x01(\v2\x14.viewline.v1.AttemptR\tundecided\"\x82\x01\n" +
 	"\x06Change\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x10\n" +
 	"\x03oid\x18\x02 \x01(\fR\x03oid\x12\x18\n" +
@@ -2564,8 +2595,8 @@ var file_viewline_v1_shard_proto_goTypes = []any{
 	(*CheckpointReadStamp)(nil),   // 30: viewline.v1.CheckpointReadStamp
 	(*CheckpointEnd)(nil),         // 31: viewline.v1.CheckpointEnd
 	(*NameRange)(nil),             // 32: viewline.v1.NameRange
-	(*Transaction)(nil),           // 33: viewline.v1.Transaction
-	(*Attempt)(nil),               // 34: viewline.v1.Attempt
+	(*Attempt)(nil),               // 33: viewline.v1.Attempt
+	(*Transaction)(nil),           // 34: viewline.v1.Transaction
 	(*TxnID)(nil),                 // 35: viewline.v1.TxnID
 	(*Placement)(nil),             // 36: viewline.v1.Placement
 	(*Verdict)(nil),               // 37: viewline.v1.Verdict
@@ -2579,45 +2610,47 @@ var file_viewline_v1_shard_proto_depIdxs = []int32{
 	2,  // 2: viewline.v1.SnapshotResponse.values:type_name -> viewline.v1.Value
 	2,  // 3: viewline.v1.ScanResponse.values:type_name -> viewline.v1.Value
 	32, // 4: viewline.v1.WatchRequest.ranges:type_name -> viewline.v1.NameRange
-	10, // 5: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
-	33, // 6: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
-	33, // 7: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
-	34, // 8: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	34, // 9: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
-	34, // 10: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
-	34, // 11: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
-	35, // 12: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
-	14, // 13: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
-	20, // 14: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
-	33, // 15: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
-	33, // 16: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
-	34, // 17: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
-	34, // 18: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
-	16, // 19: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
-	17, // 20: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
-	21, // 21: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
-	22, // 22: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
-	36, // 23: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
-	37, // 24: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
-	23, // 25: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
-	25, // 26: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
-	27, // 27: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
-	28, // 28: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
-	29, // 29: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
-	30, // 30: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
-	31, // 31: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
-	36, // 32: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
-	38, // 33: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
-	26, // 34: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
-	33, // 35: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
-	34, // 36: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
-	39, // 37: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
-	40, // 38: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	10, // 5: viewline.v1.WatchRequest.last:type_name -> viewline.v1.Change
+	10, // 6: viewline.v1.WatchResponse.changes:type_name -> viewline.v1.Change
+	33, // 7: viewline.v1.WatchResponse.undecided:type_name -> viewline.v1.Attempt
+	34, // 8: viewline.v1.PrepareTxnRequest.transaction:type_name -> viewline.v1.Transaction
+	34, // 9: viewline.v1.CommitOnePhaseRequest.transaction:type_name -> viewline.v1.Transaction
+	33, // 10: viewline.v1.CommitTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	33, // 11: viewline.v1.CommitManyRequest.attempts:type_name -> viewline.v1.Attempt
+	33, // 12: viewline.v1.AbortTxnRequest.attempt:type_name -> viewline.v1.Attempt
+	33, // 13: viewline.v1.FenceRequest.attempt:type_name -> viewline.v1.Attempt
+	35, // 14: viewline.v1.EndTxnRequest.ids:type_name -> viewline.v1.TxnID
+	14, // 15: viewline.v1.ShardOperation.commit_many:type_name -> viewline.v1.CommitManyRequest
+	20, // 16: viewline.v1.ShardOperation.lead_operation:type_name -> viewline.v1.LeadOperation
+	34, // 17: viewline.v1.ShardOperation.prepare_txn:type_name -> viewline.v1.Transaction
+	34, // 18: viewline.v1.ShardOperation.commit_one_phase:type_name -> viewline.v1.Transaction
+	33, // 19: viewline.v1.ShardOperation.commit_txn:type_name -> viewline.v1.Attempt
+	33, // 20: viewline.v1.ShardOperation.abort_txn:type_name -> viewline.v1.Attempt
+	16, // 21: viewline.v1.ShardOperation.fence:type_name -> viewline.v1.FenceRequest
+	17, // 22: viewline.v1.ShardOperation.end_txn:type_name -> viewline.v1.EndTxnRequest
+	21, // 23: viewline.v1.ShardOperation.advance:type_name -> viewline.v1.AdvanceOperation
+	22, // 24: viewline.v1.ShardOperation.own:type_name -> viewline.v1.OwnOperation
+	36, // 25: viewline.v1.OwnOperation.placement:type_name -> viewline.v1.Placement
+	37, // 26: viewline.v1.OperationResult.verdict:type_name -> viewline.v1.Verdict
+	23, // 27: viewline.v1.OperationResult.each:type_name -> viewline.v1.OperationResult
+	25, // 28: viewline.v1.CheckpointRecord.header:type_name -> viewline.v1.CheckpointHeader
+	27, // 29: viewline.v1.CheckpointRecord.object:type_name -> viewline.v1.CheckpointObject
+	28, // 30: viewline.v1.CheckpointRecord.prepared:type_name -> viewline.v1.CheckpointPrepared
+	29, // 31: viewline.v1.CheckpointRecord.decision:type_name -> viewline.v1.CheckpointDecision
+	30, // 32: viewline.v1.CheckpointRecord.read_stamp:type_name -> viewline.v1.CheckpointReadStamp
+	31, // 33: viewline.v1.CheckpointRecord.end:type_name -> viewline.v1.CheckpointEnd
+	36, // 34: viewline.v1.CheckpointHeader.placement:type_name -> viewline.v1.Placement
+	38, // 35: viewline.v1.CheckpointVersion.kind:type_name -> viewline.v1.WriteKind
+	26, // 36: viewline.v1.CheckpointObject.versions:type_name -> viewline.v1.CheckpointVersion
+	34, // 37: viewline.v1.CheckpointPrepared.transaction:type_name -> viewline.v1.Transaction
+	33, // 38: viewline.v1.CheckpointDecision.attempt:type_name -> viewline.v1.Attempt
+	39, // 39: viewline.v1.CheckpointDecision.status:type_name -> viewline.v1.Status
+	40, // 40: viewline.v1.CheckpointDecision.reason:type_name -> viewline.v1.Reason
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_shard_proto_init() }

@@ -1,0 +1,101 @@
+package clerk_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/txn"
+)
+
+// watchFirst returns the first result of a watch without marks.
+func watchFirst(ctx context.Context, k *clerk.Clerk, after txn.Timestamp, stall time.Duration, key string) (event clerk.Event, err error) {
+	for event, err = range k.Watch(ctx, after, clerk.WatchOptions{StallTimeout: stall}, clerk.Key(key)) {
+		break
+	}
+	return event, err
+}
+
+// TestUndecidedTransactionStallsOnlyWatchesOfItsKeys, and those can report it and resume.
+func TestUndecidedTransactionStallsOnlyWatchesOfItsKeys(t *testing.T) {
+	watchCluster(t, 2, func(t *testing.T, c *cluster.Cluster) {
+		k, ctx := clustertest.Clerk(t, c), watchContext(t, 2*time.Minute)
+		config, held, away := watchKeyOn(k, 1, "config"), watchKeyOn(k, 1, "held"), watchKeyOn(k, 2, "away")
+		require.NoError(t, watchPutAll(ctx, k, []byte("1"), held, away))
+		var before txn.Timestamp
+		require.NoError(t, k.View(ctx, func(s *clerk.Snapshot) error { before = s.Timestamp(); return nil }))
+		unrelated, waiting := watchInBackground(t, k, clerk.Key(config)), watchInBackground(t, k, clerk.Key(held))
+		<-unrelated.started
+		<-waiting.started
+		heal := clustertest.Unreachable(t, c, 2)
+		require.ErrorIs(t, watchPutAll(watchContext(t, time.Second), k, []byte("2"), held, away), clerk.ErrOutcomeUnknown)
+		require.NoError(t, k.Put(ctx, config, []byte("new")))
+		require.Equal(t, "new", string(unrelated.next(t, 100*time.Millisecond).Bytes))
+
+		_, err := watchFirst(ctx, k, before, 5*time.Second, held)
+		var stalled *clerk.WatchStalledError
+		require.ErrorAs(t, err, &stalled)
+		require.ErrorContains(t, err, "is undecided on shard 1")
+		_, err = watchFirst(watchContext(t, 6*time.Second), k, before, 0, away)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.ErrorIs(t, err, clerk.ErrWatchStalled)
+		require.ErrorContains(t, err, "shard 2")
+
+		heal()
+		require.NoError(t, k.Put(ctx, held, []byte("3")))
+		event, err := watchFirst(ctx, k, stalled.Mark, 5*time.Second, held)
+		require.NoError(t, err)
+		require.Equal(t, event.Timestamp, waiting.next(t, 100*time.Millisecond).Timestamp)
+	})
+}
+
+// TestIdleWatchIsNotStalled, but one without a coordinator is.
+func TestIdleWatchIsNotStalled(t *testing.T) {
+	watchCluster(t, 1, func(t *testing.T, c *cluster.Cluster) {
+		k := clustertest.Clerk(t, c)
+		_, err := watchFirst(watchContext(t, 12*time.Second), k, 0, time.Nanosecond, "a")
+		require.Equal(t, context.DeadlineExceeded, err)
+		time.AfterFunc(time.Second, func() { _ = c.Kill(0, 1) })
+		for range 2 { // while it runs, and before it starts
+			_, err = watchFirst(watchContext(t, 12*time.Second), k, 0, 5*time.Second, "a")
+			require.ErrorIs(t, err, clerk.ErrWatchStalled)
+			require.NotErrorIs(t, err, context.DeadlineExceeded)
+			require.ErrorContains(t, err, "coordinator")
+		}
+	})
+}
+
+// TestClerkHoldsTheMaximumOfWatches: each has two shards. Events are prompt, other requests have room, and one more is an error.
+func TestClerkHoldsTheMaximumOfWatches(t *testing.T) {
+	watchCluster(t, 2, func(t *testing.T, c *cluster.Cluster) {
+		k, ctx := clustertest.Clerk(t, c), watchContext(t, time.Minute)
+		streams := make([]*watchStream, txn.WatchesMax)
+		for i := range streams {
+			streams[i] = watchInBackground(t, k, clerk.Prefix(fmt.Sprint(i, "/")))
+		}
+		for _, stream := range streams {
+			<-stream.started
+		}
+		for i := 0; i < len(streams); i += 500 {
+			time.Sleep(250 * time.Millisecond)
+			require.NoError(t, k.Put(watchContext(t, 100*time.Millisecond), fmt.Sprint(i, "/"), []byte("v")))
+			streams[i].next(t, 100*time.Millisecond)
+		}
+		_, err := watchFirst(ctx, k, 0, 0, "a")
+		var limit *txn.LimitError
+		require.ErrorAs(t, err, &limit)
+		require.Equal(t, []uint64{4096, 4097}, []uint64{limit.Limit, limit.Actual})
+
+		streams[0].stop()
+		replacement := watchInBackground(t, k, clerk.Key("a"))
+		<-replacement.started
+		require.NoError(t, k.Put(ctx, "a", []byte("v")))
+		replacement.next(t, 100*time.Millisecond)
+	})
+}
