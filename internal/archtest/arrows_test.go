@@ -121,7 +121,7 @@ var arrows = map[string][]string{
 	},
 	"examples/visits":          {"clerk"},
 	"examples/metadata":        {"replication", "replication/sessions"},
-	"recipes/lease":            {"clerk", "txn"},
+	"recipes/lease":            {"clerk", "keys", "txn"},
 	"recipes/election":         {"clerk", "recipes/lease"},
 	"recipes/counter":          {"clerk", "txn"},
 	"recipes/queue":            {"clerk", "keys", "txn"},

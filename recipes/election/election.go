@@ -6,7 +6,8 @@
 //	...
 //	defer term.Release(ctx) // resigns
 //
-// A leader that dies is replaced after lease.Options.Lasts. Everybody can ask who leads, or observe it:
+// Candidates lead in the order of their arrival, and a leader that dies is replaced after lease.Options.Lasts.
+// Everybody can ask who leads, or observe it:
 //
 //	for leader, err := range e.Observe(ctx) {
 //		...

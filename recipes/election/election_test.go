@@ -20,56 +20,57 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // TestElection: candidates lead one after the other, also when a leader dies, and an observer learns about each of them.
 func TestElection(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	candidate := func(name string) (*election.Election, *clerk.Clerk) {
-		connected := clustertest.Clerk(t, c)
-		e, err := election.New(connected, "leader", lease.Options{Owner: name, Lasts: 500 * time.Millisecond})
-		require.NoError(t, err)
-		return e, connected
-	}
-	observer, _ := candidate("nobody")
-	_, err := observer.Leader(ctx)
-	require.ErrorIs(t, err, lease.ErrFree)
-	leaders := make(chan string)
-	go func() {
-		defer close(leaders)
-		for leader, err := range observer.Observe(ctx) {
-			if err != nil {
-				assert.ErrorIs(t, err, context.Canceled)
-				return
-			}
-			leaders <- leader
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		candidate := func(name string) (*election.Election, *clerk.Clerk) {
+			connected := clustertest.Clerk(t, c)
+			e, err := election.New(connected, "leader", lease.Options{Owner: name, Lasts: 500 * time.Millisecond})
+			require.NoError(t, err)
+			return e, connected
 		}
-	}()
-	require.Empty(t, <-leaders)
+		observer, _ := candidate("nobody")
+		_, err := observer.Leader(ctx)
+		require.ErrorIs(t, err, lease.ErrFree)
+		leaders := make(chan string)
+		go func() {
+			defer close(leaders)
+			for leader, err := range observer.Observe(ctx) {
+				if err != nil {
+					assert.ErrorIs(t, err, context.Canceled)
+					return
+				}
+				leaders <- leader
+			}
+		}()
+		require.Empty(t, <-leaders)
 
-	first, _ := candidate("first")
-	term, err := first.Campaign(ctx)
-	require.NoError(t, err)
-	require.Equal(t, "first", <-leaders)
-	require.NoError(t, term.Release(ctx))
-	require.Empty(t, <-leaders)
+		first, _ := candidate("first")
+		term, err := first.Campaign(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "first", <-leaders)
+		require.NoError(t, term.Release(ctx))
+		require.Empty(t, <-leaders)
 
-	second, dies := candidate("second")
-	term, err = second.Campaign(ctx)
-	require.NoError(t, err)
-	require.Equal(t, "second", <-leaders)
-	require.NoError(t, dies.Close())
-	<-term.Context().Done()
-	require.Empty(t, <-leaders)
+		second, dies := candidate("second")
+		term, err = second.Campaign(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "second", <-leaders)
+		require.NoError(t, dies.Close())
+		<-term.Context().Done()
+		require.Empty(t, <-leaders)
 
-	third, _ := candidate("third")
-	term, err = third.Campaign(ctx)
-	require.NoError(t, err)
-	require.Equal(t, "third", <-leaders)
-	leader, err := observer.Leader(ctx)
-	require.NoError(t, err)
-	require.Equal(t, "third", leader)
-	require.NoError(t, term.Release(ctx))
-	require.Empty(t, <-leaders)
-	cancel()
-	_, more := <-leaders
-	require.False(t, more)
+		third, _ := candidate("third")
+		term, err = third.Campaign(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "third", <-leaders)
+		leader, err := observer.Leader(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "third", leader)
+		require.NoError(t, term.Release(ctx))
+		require.Empty(t, <-leaders)
+		cancel()
+		_, more := <-leaders
+		require.False(t, more)
+	})
 }

@@ -18,6 +18,13 @@
 //	})
 //
 // For what the holder changes elsewhere there is Term.Token, a number that grows with each term.
+//
+// # Order
+//
+// Callers of Acquire get the lease in the order of their arrival. A waiter that dies delays the others by at most 5 s, however many
+// die. Clients of release 9fa2822 do not queue and may go first, but there is never more than one holder.
+//
+// While callers wait, the queue is stored in keys that begin with the lease's name and a zero byte, on the shard of the lease.
 package lease
 
 import (
@@ -37,12 +44,12 @@ const (
 	DefaultLasts = 10 * time.Second
 	// LastsMin is the least value of Options.Lasts.
 	LastsMin = 100 * time.Millisecond
-	// pauseMin and pauseMax are for the pauses between looks whether the lease is still held: see await.
-	pauseMin, pauseMax = time.Millisecond, 64 * time.Millisecond
+	// callersMax is how many callers of one Lease are in the stored queue. It bounds the polls and watches of a process.
+	callersMax = 64
 )
 
 var (
-	// ErrHeld is the error of TryAcquire if the lease is held.
+	// ErrHeld is the error of TryAcquire if the lease is held, or other callers are waiting for it.
 	ErrHeld = errors.New("lease: it is held")
 	// ErrFree is the error of Owner if the lease is free.
 	ErrFree = errors.New("lease: it is free")
@@ -58,17 +65,18 @@ var (
 type Options struct {
 	// Owner is what others learn about the holder. By default it is the name of the host and the number of the process.
 	Owner string
-	// Lasts is how long others have to wait after the holder has died. A holder that cannot reach the cluster loses the lease after
-	// this time. Default 10 s.
+	// Lasts is how long others have to wait after the holder has died. The term of a holder that cannot reach the cluster ends a
+	// tenth earlier. It should be at least ten round trips to the cluster. Default 10 s.
 	Lasts time.Duration
 }
 
-// Lease is safe for concurrent use. The callers of one process get it in turn too.
+// Lease is safe for concurrent use, and its callers exclude each other as those of different processes do. If more than 64 of them
+// wait at once, the others join the queue as places become free.
 type Lease struct {
 	clerk   *clerk.Clerk
 	name    string
 	options Options
-	turn    chan struct{} // full while a caller in this process has the lease, or tries to get it
+	callers chan struct{} // a semaphore for the calls of Acquire
 }
 
 // New returns the lease with a name, which is that of its object. All who use it need the same name, and may have different
@@ -87,7 +95,7 @@ func New(c *clerk.Clerk, name string, options Options) (*Lease, error) {
 		host, _ := os.Hostname() // empty if it is unknown
 		options.Owner = fmt.Sprintf("%s/%d", host, os.Getpid())
 	}
-	l := &Lease{clerk: c, name: name, options: options, turn: make(chan struct{}, 1)}
+	l := &Lease{clerk: c, name: name, options: options, callers: make(chan struct{}, callersMax)}
 	if err := txn.CheckValue(l.newValue()); err != nil {
 		return nil, err
 	}
@@ -97,60 +105,80 @@ func New(c *clerk.Clerk, name string, options Options) (*Lease, error) {
 // newValue returns the object's value for one term: the owner, and what no other term writes.
 func (l *Lease) newValue() []byte { return []byte(l.options.Owner + " " + rand.Text()) }
 
-// Acquire waits until the lease is free, and takes it. The Term is renewed in the background until it is released, also after
-// ctx has ended. If ctx ends first, the error wraps its cause; if the lease was taken at that very moment, it is free again after
-// Options.Lasts.
+// Acquire waits for the callers that came before it and for the lease to be free, and takes it. The Term has not ended when Acquire
+// returns, and is renewed in the background until it is released, also after ctx has ended.
+//
+// If ctx ends first, the error wraps its cause. Acquire then waits up to 100 ms to leave the queue; that, and the release of a lease
+// that was taken at that very moment, continue in the background.
 func (l *Lease) Acquire(ctx context.Context) (*Term, error) {
 	select {
-	case l.turn <- struct{}{}:
+	case l.callers <- struct{}{}:
+		defer func() { <-l.callers }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	term, err := l.take(ctx)
-	for errors.Is(err, ErrHeld) {
-		if err = l.await(ctx); err == nil {
-			term, err = l.take(ctx)
+	w := l.newWaiter()
+	term, err := l.take(ctx, w.expectNobody)
+	for errors.Is(err, ErrHeld) || errors.Is(err, ErrLost) {
+		if err = w.awaitTurn(ctx); err == nil {
+			term, err = l.take(ctx, w.dequeue)
 		}
 	}
 	if err != nil {
-		<-l.turn
+		w.leave(ctx)
 	}
 	return term, err
 }
 
-// TryAcquire is Acquire without waiting. It returns ErrHeld if it is held.
+// TryAcquire is Acquire without waiting. It returns ErrHeld if the lease is held or others wait for it, and ErrLost if the cluster
+// responds too slowly to keep a term of Options.Lasts.
 func (l *Lease) TryAcquire(ctx context.Context) (*Term, error) {
-	select {
-	case l.turn <- struct{}{}:
-	default:
+	w := l.newWaiter()
+	term, err := l.take(ctx, w.expectNobody)
+	if !errors.Is(err, ErrHeld) {
+		return term, err
+	}
+	state, err := w.inspect(ctx) // the waiters may all be dead
+	if err != nil {
+		return nil, err
+	}
+	if state.held || state.ahead > 0 {
 		return nil, ErrHeld
 	}
-	term, err := l.take(ctx)
-	if err != nil {
-		<-l.turn
-	}
-	return term, err
+	return l.take(ctx, w.dequeue)
 }
 
-// await waits until the lease is free. It looks often at first, and then leaves it to a watch, which is later but costs little.
-func (l *Lease) await(ctx context.Context) error {
-	for pause := pauseMin; pause < pauseMax; pause *= 2 {
-		if err := sleep(ctx, pause); err != nil {
-			return err
+// take starts a term if the lease is free and isFirst succeeds in the same transaction. Mutual exclusion rests only on the
+// condition on the lease's key, which every release checks; the queue decides only the order.
+func (l *Lease) take(ctx context.Context, isFirst func(context.Context, *clerk.Txn) error) (*Term, error) {
+	t := &Term{lease: l, value: l.newValue(), done: make(chan struct{})}
+	var began time.Time
+	taken, err := clerk.Do(ctx, l.clerk, func(tx *clerk.Txn) (*clerk.Txn, error) {
+		began = time.Now()
+		if err := isFirst(ctx, tx); err != nil {
+			return nil, err
 		}
-		if value, _, err := l.now(ctx); err != nil || value == nil {
-			return err
-		}
+		return tx, errors.Join(tx.Expect(l.name, nil), tx.PutFor(l.name, t.value, l.options.Lasts))
+	})
+	committed := err == nil
+	if committed {
+		began, err = t.confirm(ctx, began)
 	}
-	err := l.observe(ctx, func(value []byte) bool { return value != nil })
-	if errors.Is(err, clerk.ErrSnapshotTooOld) {
-		return nil // look again
+	switch {
+	case err == nil:
+		t.token = taken.Timestamp()
+		t.start(ctx, began)
+		return t, nil
+	case errors.Is(err, clerk.ErrCondition):
+		return nil, ErrHeld
+	case committed || errors.Is(err, clerk.ErrOutcomeUnknown):
+		go t.abandon(err)
 	}
-	return err
+	return nil, err
 }
 
-func sleep(ctx context.Context, pause time.Duration) error {
-	timer := time.NewTimer(pause)
+func sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -158,25 +186,4 @@ func sleep(ctx context.Context, pause time.Duration) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-}
-
-// take takes the lease if it is free.
-func (l *Lease) take(ctx context.Context) (*Term, error) {
-	t := &Term{lease: l, value: l.newValue(), kept: make(chan struct{})}
-	began := time.Now() // the coordinator's clock counts from later on
-	var taken *clerk.Txn
-	err := l.clerk.Update(ctx, func(tx *clerk.Txn) error {
-		taken = tx
-		return errors.Join(tx.Expect(l.name, nil), tx.PutFor(l.name, t.value, l.options.Lasts))
-	})
-	if errors.Is(err, clerk.ErrCondition) {
-		return nil, ErrHeld
-	}
-	if err != nil {
-		return nil, err
-	}
-	t.token = taken.Timestamp()
-	t.ctx, t.end = context.WithCancelCause(context.WithoutCancel(ctx))
-	go t.keep(began)
-	return t, nil
 }

@@ -4,33 +4,52 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/txn"
 )
 
-// renewals is how many times a term is renewed in the time that it lasts without.
+// renewals is how many times a key is renewed within its time to live.
 const renewals = 3
 
 // Term is the time for which a caller has a lease. It is safe for concurrent use.
 type Term struct {
 	lease *Lease
-	value []byte // that the object has as long as the term lasts
+	value []byte // of the lease's key during this term
 	token txn.Timestamp
-	ctx   context.Context // of what the holder does
-	end   context.CancelCauseFunc
-	kept  chan struct{} // closed when others can have the lease
-	// failure says why the term was not released, once kept is closed.
-	failure error
+
+	ctx      context.Context
+	end      context.CancelCauseFunc
+	deadline atomic.Pointer[time.Time] // when the term ends unless it is renewed
+
+	done    chan struct{} // closed when the term is released or lost
+	failure error         // the result of Release, once done is closed
 }
 
-// Context returns a context that ends with the term. Its cause is an ErrLost or ErrReleased then. It has the values of the context
-// that was passed to Acquire.
-func (t *Term) Context() context.Context { return t.ctx }
+// Context returns a context that ends with the term, before another caller can acquire the lease. Its cause is an ErrLost or
+// ErrReleased then. It has the values of the context that was passed to Acquire.
+func (t *Term) Context() context.Context { return termContext{t.ctx, t} }
 
-// Token returns a number that is larger than that of every earlier term of the lease: the timestamp of the transaction that has
-// begun it. Whatever else the holder changes can refuse those who come with a smaller number than the largest one seen.
+// termContext checks the clock on every use: in a process that was suspended, the holder may run before the term's timer does.
+type termContext struct {
+	context.Context
+	term *Term
+}
+
+func (c termContext) Done() <-chan struct{} {
+	c.term.endIfOverdue()
+	return c.Context.Done()
+}
+
+func (c termContext) Err() error {
+	c.term.endIfOverdue()
+	return c.Context.Err()
+}
+
+// Token returns a fencing token, which is larger than that of every earlier term of the lease: the timestamp of the transaction that
+// began the term. Other systems that the holder changes can refuse requests with a smaller token than the largest they have seen.
 func (t *Term) Token() txn.Timestamp { return t.token }
 
 // Guard lets a transaction commit only if the term has not ended then. Otherwise the error of Update or Commit is a
@@ -40,44 +59,106 @@ func (t *Term) Guard(tx *clerk.Txn) error { return tx.Expect(t.lease.name, t.val
 // Release ends the term, and returns when others can have the lease. If the term was lost before that, the error is an ErrLost.
 // If ctx ends, the lease becomes free in the background.
 func (t *Term) Release(ctx context.Context) error {
+	t.endIfOverdue()
 	t.end(ErrReleased)
 	select {
-	case <-t.kept:
-		return t.failure
+	case <-t.done:
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		if cause := context.Cause(ctx); !errors.Is(cause, context.Cause(t.ctx)) {
+			return cause
+		}
+		<-t.done // ctx is the term's own context
 	}
+	return t.failure
 }
 
-// keep renews the term until it ends. began is when it was renewed last, or before that.
-func (t *Term) keep(began time.Time) {
-	defer close(t.kept)
-	defer func() { <-t.lease.turn }()
-	lasts := t.lease.options.Lasts
-	pause := time.Until(began.Add(lasts / renewals))
-	for sleep(t.ctx, min(pause, time.Until(began.Add(lasts)))) == nil {
-		now := time.Now()
-		err := t.write(t.ctx, began.Add(lasts), func(tx *clerk.Txn) error { return tx.PutFor(t.lease.name, t.value, lasts) })
+// validity is how long the holder trusts a write of the key, from the start of the transaction's function. The key lives at least
+// Lasts from then; the margin is for clock drift and late timers.
+func (t *Term) validity() time.Duration { return t.lease.options.Lasts - t.lease.options.Lasts/10 }
+
+// confirm checks that a write which began at the given time leaves enough time for the first renewal, and renews at once if it does
+// not. It returns when the last write began.
+func (t *Term) confirm(ctx context.Context, began time.Time) (time.Time, error) {
+	if time.Since(began) < t.validity()/2 {
+		return began, nil
+	}
+	began, err := t.renew(ctx)
+	if took := time.Since(began); err == nil && took >= t.validity()/2 {
+		err = fmt.Errorf("%w: a renewal took %v, too long for Lasts of %v", ErrLost, took, t.lease.options.Lasts)
+	}
+	return began, err
+}
+
+// start starts the term after a write that began at the given time.
+func (t *Term) start(ctx context.Context, began time.Time) {
+	t.ctx, t.end = context.WithCancelCause(context.WithoutCancel(ctx))
+	t.deadline.Store(new(began.Add(t.validity())))
+	go func() {
+		t.keepAlive(began)
+		if t.failure = context.Cause(t.ctx); !errors.Is(t.failure, ErrReleased) {
+			close(t.done)
+			t.abandon(nil) // a renewal may have committed without a response
+			return
+		}
+		defer close(t.done)
+		if t.failure = t.deleteKey(); errors.Is(t.failure, clerk.ErrCondition) {
+			t.failure = fmt.Errorf("%w: %w", ErrLost, t.failure)
+		}
+	}()
+}
+
+// keepAlive renews the term until it ends.
+func (t *Term) keepAlive(began time.Time) {
+	expiry := time.AfterFunc(time.Until(*t.deadline.Load()), t.endIfOverdue)
+	defer expiry.Stop()
+	interval := t.lease.options.Lasts / renewals
+	for next := began.Add(interval); sleep(t.ctx, time.Until(next)) == nil; {
+		began, err := t.renew(t.ctx)
 		switch {
 		case err == nil:
-			began, pause = now, lasts/renewals
-		case errors.Is(err, clerk.ErrCondition), errors.Is(err, clerk.ErrClosed), !time.Now().Before(began.Add(lasts)):
+			t.deadline.Store(new(began.Add(t.validity())))
+			expiry.Reset(time.Until(*t.deadline.Load()))
+			next = began.Add(interval)
+		case errors.Is(err, clerk.ErrCondition), errors.Is(err, clerk.ErrClosed):
 			t.end(fmt.Errorf("%w: %w", ErrLost, err))
 		default:
-			pause = lasts / renewals / 10
+			next = time.Now().Add(interval / 10)
+			if !next.Before(*t.deadline.Load()) { // no time for a retry
+				t.end(fmt.Errorf("%w: %w", ErrLost, err))
+			}
 		}
-	}
-	if t.failure = context.Cause(t.ctx); errors.Is(t.failure, ErrReleased) {
-		t.failure = t.write(context.Background(), began.Add(lasts), func(tx *clerk.Txn) error { return tx.Delete(t.lease.name) })
-	}
-	if errors.Is(t.failure, clerk.ErrCondition) {
-		t.failure = fmt.Errorf("%w: %w", ErrLost, t.failure)
 	}
 }
 
-// write changes the lease's object, if the term has not ended, until a time at which it has ended in any case.
-func (t *Term) write(ctx context.Context, until time.Time, change func(*clerk.Txn) error) error {
-	ctx, cancel := context.WithDeadline(ctx, until)
+func (t *Term) endIfOverdue() {
+	if !time.Now().Before(*t.deadline.Load()) {
+		t.end(fmt.Errorf("%w: no renewal succeeded within %v", ErrLost, t.validity()))
+	}
+}
+
+// renew rewrites the key if it still belongs to the term, and returns when that write began.
+func (t *Term) renew(ctx context.Context) (began time.Time, err error) {
+	err = t.lease.clerk.Update(ctx, func(tx *clerk.Txn) error {
+		began = time.Now()
+		return errors.Join(t.Guard(tx), tx.PutFor(t.lease.name, t.value, t.lease.options.Lasts))
+	})
+	return began, err
+}
+
+// deleteKey deletes the key if it belongs to the term. It gives up when the key has expired anyway.
+func (t *Term) deleteKey() error {
+	ctx, cancel := context.WithTimeout(context.Background(), t.lease.options.Lasts)
 	defer cancel()
-	return t.lease.clerk.Update(ctx, func(tx *clerk.Txn) error { return errors.Join(t.Guard(tx), change(tx)) })
+	return t.lease.clerk.CompareAndSet(ctx, t.lease.name, t.value, nil)
+}
+
+// abandon frees the lease of a term that no caller holds. If cause names a transaction in doubt, that is decided first, so that it
+// cannot commit after the delete. Errors do not matter, because the key expires.
+func (t *Term) abandon(cause error) {
+	if unknown, ok := errors.AsType[*clerk.UnknownError](cause); ok {
+		ctx, cancel := context.WithTimeout(context.Background(), t.lease.options.Lasts)
+		defer cancel()
+		_, _ = t.lease.clerk.Outcome(ctx, unknown.Attempt)
+	}
+	_ = t.deleteKey()
 }

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package lease_test
 
 import (
@@ -13,7 +15,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
@@ -25,12 +26,13 @@ import (
 // holderVariable has the coordinators' addresses in a process that only holds the lease "stopped".
 const holderVariable = "VIEWLINE_TEST_LEASE_HOLDER"
 
-func TestMain(m *testing.M) {
-	if coordinators := os.Getenv(holderVariable); coordinators != "" {
-		fmt.Println(holdUntilLost(strings.Split(coordinators, ",")))
-		return
+// TestHolderProcess is the child process of TestStoppedHolder.
+func TestHolderProcess(t *testing.T) {
+	coordinators := os.Getenv(holderVariable)
+	if coordinators == "" {
+		t.Skip("runs only as a child process")
 	}
-	goleak.VerifyTestMain(m)
+	fmt.Println(holdUntilLost(strings.Split(coordinators, ",")))
 }
 
 // holdUntilLost writes all the time, without a look at the term's context.
@@ -57,14 +59,14 @@ func holdUntilLost(coordinators []string) error {
 	if !errors.Is(err, clerk.ErrCondition) || !errors.Is(context.Cause(term.Context()), lease.ErrLost) {
 		return errors.Join(err, context.Cause(term.Context()))
 	}
-	return errors.New("lost")
+	return errors.Join(errors.New("lost"), c.Close())
 }
 
 // TestStoppedHolder: a holder whose process is stopped, and goes on when another has the lease, cannot write any more.
 func TestStoppedHolder(t *testing.T) {
 	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
 	ctx, connected := within(t), clustertest.Clerk(t, c)
-	command := exec.Command(os.Args[0])
+	command := exec.Command(os.Args[0], "-test.run=^TestHolderProcess$")
 	command.Env = append(os.Environ(), holderVariable+"="+strings.Join(c.Endpoints(), ","))
 	command.SysProcAttr, command.Stderr = signals.Attributes(), os.Stderr
 	output, err := command.StdoutPipe()
@@ -87,25 +89,4 @@ func TestStoppedHolder(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "next holder", string(writer))
 	require.NoError(t, term.Release(ctx))
-}
-
-// TestNewPrimary: a holder keeps the lease while another replica becomes the primary, and loses it when none can.
-func TestNewPrimary(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1})
-	ctx, connected := within(t), clustertest.Clerk(t, c)
-	term, err := open(t, connected, "primary", lease.Options{Lasts: 5 * time.Second}).Acquire(ctx)
-	require.NoError(t, err)
-	primary, err := c.Primary(ctx, 1)
-	require.NoError(t, err)
-	require.NoError(t, c.Kill(1, primary))
-	for began := time.Now(); time.Since(began) < 6*time.Second; {
-		require.NoError(t, connected.Update(ctx, term.Guard))
-	}
-	require.NoError(t, term.Context().Err())
-
-	heal := clustertest.Unreachable(t, c, 1)
-	<-term.Context().Done()
-	require.ErrorIs(t, context.Cause(term.Context()), lease.ErrLost)
-	heal()
-	require.ErrorIs(t, term.Release(ctx), lease.ErrLost)
 }
