@@ -33,35 +33,37 @@ func open(t testing.TB, c *clerk.Clerk, name string) *counter.Counter {
 	return opened
 }
 
-// TestOneCluster has the tests that need no faults.
-func TestOneCluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
-	t.Run("add", func(t *testing.T) { testAdd(t, c) })
-	t.Run("next", func(t *testing.T) { testNext(t, c, func() {}) })
-	t.Run("bad input", func(t *testing.T) { testBadInput(t, clustertest.Clerk(t, c)) })
-	t.Run("ended context", func(t *testing.T) { testEndedContext(t, clustertest.Clerk(t, c)) })
+// onCluster runs a test in virtual time on a cluster without replication.
+func onCluster(t *testing.T, test func(*testing.T, *cluster.Cluster)) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, test)
 }
 
-// testAdd: what many add at once is all there.
-func testAdd(t *testing.T, c *cluster.Cluster) {
-	ctx, connected := within(t), clustertest.Clerk(t, c)
-	visits := open(t, connected, "visits")
-	value, err := visits.Value(ctx)
-	require.NoError(t, err)
-	require.Zero(t, value)
-	var all sync.WaitGroup
-	for range 8 {
-		all.Go(func() {
-			for range 20 {
-				assert.NoError(t, visits.Add(ctx, 3))
-				assert.NoError(t, connected.Update(ctx, func(tx *clerk.Txn) error { return visits.AddIn(tx, -1) }))
-			}
-		})
-	}
-	all.Wait()
-	value, err = visits.Value(ctx)
-	require.NoError(t, err)
-	require.Equal(t, int64(8*20*2), value)
+// TestAdd: what many add at once is all there.
+func TestAdd(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		ctx, connected := within(t), clustertest.Clerk(t, c)
+		visits := open(t, connected, "visits")
+		value, err := visits.Value(ctx)
+		require.NoError(t, err)
+		require.Zero(t, value)
+		var all sync.WaitGroup
+		for range 8 {
+			all.Go(func() {
+				for range 20 {
+					assert.NoError(t, visits.Add(ctx, 3))
+					assert.NoError(t, connected.Update(ctx, func(tx *clerk.Txn) error { return visits.AddIn(tx, -1) }))
+				}
+			})
+		}
+		all.Wait()
+		value, err = visits.Value(ctx)
+		require.NoError(t, err)
+		require.Equal(t, int64(8*20*2), value)
+	})
+}
+
+func TestNext(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) { testNext(t, c, func() {}) })
 }
 
 // testNext: callers in several processes get all numbers once, and each caller gets them ascending.
@@ -104,57 +106,64 @@ func testNext(t *testing.T, c *cluster.Cluster, fault func()) {
 
 // TestNewPrimary: the replica that serves the counter is killed while many take numbers. None is taken twice, and none is missing.
 func TestNewPrimary(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1})
-	testNext(t, c, func() {
-		primary, err := c.Primary(t.Context(), 1)
-		require.NoError(t, err)
-		require.NoError(t, c.Kill(1, primary))
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1}, func(t *testing.T, c *cluster.Cluster) {
+		testNext(t, c, func() {
+			primary, err := c.Primary(t.Context(), 1)
+			require.NoError(t, err)
+			require.NoError(t, c.Kill(1, primary))
+		})
 	})
 }
 
-func testBadInput(t *testing.T, c *clerk.Clerk) {
-	for _, name := range []string{"", strings.Repeat("x", txn.OIDBytesMax+1)} {
-		_, err := counter.New(c, name)
+func TestBadInput(t *testing.T) {
+	onCluster(t, func(t *testing.T, nodes *cluster.Cluster) {
+		c := clustertest.Clerk(t, nodes)
+		for _, name := range []string{"", strings.Repeat("x", txn.OIDBytesMax+1)} {
+			_, err := counter.New(c, name)
+			require.ErrorIs(t, err, txn.ErrLimit)
+		}
+		ctx, word := within(t), open(t, c, "word")
+		_, err := word.NextBlock(ctx, 0)
+		require.ErrorIs(t, err, counter.ErrBlock)
+		_, err = word.NextBlock(ctx, counter.BlockMax+1)
 		require.ErrorIs(t, err, txn.ErrLimit)
-	}
-	ctx, word := within(t), open(t, c, "word")
-	_, err := word.NextBlock(ctx, 0)
-	require.ErrorIs(t, err, counter.ErrBlock)
-	_, err = word.NextBlock(ctx, counter.BlockMax+1)
-	require.ErrorIs(t, err, txn.ErrLimit)
 
-	require.NoError(t, c.Put(ctx, "word", []byte("forty")))
-	_, err = word.Value(ctx)
-	require.ErrorIs(t, err, clerk.ErrUnfit)
-	_, err = word.Next(ctx)
-	require.ErrorIs(t, err, clerk.ErrUnfit)
-	require.ErrorIs(t, word.Add(ctx, 1), clerk.ErrUnfit)
+		require.NoError(t, c.Put(ctx, "word", []byte("forty")))
+		_, err = word.Value(ctx)
+		require.ErrorIs(t, err, clerk.ErrUnfit)
+		_, err = word.Next(ctx)
+		require.ErrorIs(t, err, clerk.ErrUnfit)
+		require.ErrorIs(t, word.Add(ctx, 1), clerk.ErrUnfit)
 
-	full := open(t, c, "full")
-	require.NoError(t, full.Add(ctx, math.MaxInt64-1))
-	last, err := full.Next(ctx)
-	require.NoError(t, err)
-	require.Equal(t, int64(math.MaxInt64), last)
-	_, err = full.Next(ctx)
-	require.ErrorIs(t, err, clerk.ErrUnfit)
+		full := open(t, c, "full")
+		require.NoError(t, full.Add(ctx, math.MaxInt64-1))
+		last, err := full.Next(ctx)
+		require.NoError(t, err)
+		require.Equal(t, int64(math.MaxInt64), last)
+		_, err = full.Next(ctx)
+		require.ErrorIs(t, err, clerk.ErrUnfit)
+	})
 }
 
-// testEndedContext: a caller whose context ends does not stop the others.
-func testEndedContext(t *testing.T, c *clerk.Clerk) {
-	ids := open(t, c, "ended")
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	var all sync.WaitGroup
-	for i := range 40 {
-		all.Go(func() {
-			if i%2 == 0 {
-				_, err := ids.Next(ended)
-				assert.ErrorIs(t, err, context.Canceled)
-				return
-			}
-			_, err := ids.Next(within(t))
-			assert.NoError(t, err)
-		})
-	}
-	all.Wait()
+// TestEndedContext: a caller whose context ends does not stop the others.
+func TestEndedContext(t *testing.T) {
+	onCluster(t, func(t *testing.T, nodes *cluster.Cluster) {
+		c := clustertest.Clerk(t, nodes)
+		ids := open(t, c, "ended")
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		var all sync.WaitGroup
+		for i := range 40 {
+			all.Go(func() {
+				if i%2 == 0 {
+					_, err := ids.Next(ended)
+					assert.ErrorIs(t, err, context.Canceled)
+					return
+				}
+				_, err := ids.Next(within(t))
+				assert.NoError(t, err)
+			})
+		}
+		all.Wait()
+	})
 }

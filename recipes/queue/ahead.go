@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -13,6 +14,8 @@ const (
 	aheadMax, aheadFew = 256, 64
 	// spreadMax takes the place of aheadMax for some time after an item was lost to another process.
 	spreadMax, spreadTime = 1024, 5 * time.Second
+	// skipTime is how long an item that another process has reserved is left alone.
+	skipTime = 500 * time.Millisecond
 )
 
 // ahead is what the workers of a process know about the front of the queue.
@@ -22,9 +25,11 @@ type ahead struct {
 	place int    // of the next one
 	more  bool   // there are more behind them, or were
 	// held has the items that workers here have, and those that they have taken since the last look began, which it may find.
-	held   map[string]outcome
-	from   string // where the next look begins, if there is nothing left
-	number int    // of the last look
+	held map[string]outcome
+	// skipped has the items that other processes have reserved, and when to try them again.
+	skipped map[string]time.Time
+	from    string // where the next look begins, if there is nothing left
+	number  int    // of the last look
 	// returned is called when a worker here gives an item back. It may be nil.
 	returned func()
 	// spread is until when other processes are believed to take items too. Their workers and those here begin at
@@ -41,10 +46,11 @@ type item struct {
 type outcome int
 
 const (
-	held  outcome = iota
-	left          // it is still in the queue, or may be
-	taken         // a worker here has taken it
-	lost          // it was gone
+	held     outcome = iota
+	left             // it is still in the queue, or may be
+	taken            // a worker here has taken it
+	lost             // it was gone
+	reserved         // another process works on it
 )
 
 // take returns the next item, if there is one, and whether there are enough others.
@@ -76,6 +82,8 @@ func (a *ahead) end(had item, what outcome) {
 		if a.returned != nil {
 			a.returned()
 		}
+	case what == reserved:
+		a.skipped[had.name] = time.Now().Add(skipTime)
 	case had.look == a.number: // so others are gone too, probably
 		a.spread = time.Now().Add(spreadTime)
 		a.from, a.found, a.more = a.first(), nil, true
@@ -112,6 +120,7 @@ func (a *ahead) onReturn(call func()) bool {
 }
 
 // begin begins a look. It returns where, if there is no reason to begin earlier, and how many items to look for at most.
+// That includes those which fill leaves out, so that they cannot hide the items behind them.
 func (a *ahead) begin() (from string, most int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -120,10 +129,12 @@ func (a *ahead) begin() (from string, most int) {
 			delete(a.held, name)
 		}
 	}
-	if time.Now().Before(a.spread) {
-		return a.first(), spreadMax
+	now := time.Now()
+	maps.DeleteFunc(a.skipped, func(_ string, until time.Time) bool { return now.After(until) })
+	if most = aheadMax; now.Before(a.spread) {
+		most = spreadMax
 	}
-	return a.first(), aheadMax
+	return a.first(), most + len(a.held) + len(a.skipped)
 }
 
 // fill ends a look that began at a name. It has found these items, and maybe there are more behind them. What was handed back
@@ -134,7 +145,8 @@ func (a *ahead) fill(from string, names []string, more bool) {
 	a.number++
 	a.found, a.place = a.found[:a.before(from)], 0
 	for _, name := range names {
-		if _, here := a.held[name]; !here {
+		_, skipped := a.skipped[name]
+		if _, here := a.held[name]; !here && !skipped {
 			a.found = append(a.found, item{name: name, look: a.number})
 		}
 	}

@@ -1,16 +1,18 @@
 package queue_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log"
+	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/recipes/internal/example"
 	"github.com/viewline/viewline/recipes/queue"
 )
 
-// A worker takes jobs and writes what comes of them. Each job is done once, also with many workers.
+// A worker takes jobs and writes what comes of them. Each job commits once, also with many workers.
 func Example() {
 	ctx, c, end := example.Cluster()
 	defer end()
@@ -66,4 +68,99 @@ func ExampleQueue_AddIn() {
 	}
 	fmt.Println(jobs.Len(ctx))
 	// Output: 1 <nil>
+}
+
+// A worker with side effects. The address that fails is retried later, and does not block the next one.
+func ExampleQueue_Claim() {
+	ctx, c, end := example.Cluster()
+	defer end()
+	mail, err := queue.New(c, "mail/")
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := errors.Join(mail.Add(ctx, []byte("nobody")), mail.Add(ctx, []byte("alice@example.com"))); err != nil {
+		log.Fatal(err)
+	}
+	send := func(address []byte) error {
+		if !bytes.Contains(address, []byte("@")) {
+			return fmt.Errorf("bad address %q", address)
+		}
+		fmt.Printf("sent to %s\n", address)
+		return nil
+	}
+	for range 2 {
+		job, err := mail.Claim(ctx, queue.ClaimOptions{Timeout: time.Minute, MaxAttempts: 5})
+		if err != nil {
+			log.Fatal(err)
+		}
+		if failure := send(job.Item); failure != nil {
+			fmt.Println("attempt", job.Attempt, "failed:", failure)
+			err = job.Retry(ctx, time.Duration(job.Attempt)*time.Hour, failure)
+		} else {
+			err = job.Ack(ctx)
+		}
+		if err != nil {
+			log.Fatal(err)
+		}
+	}
+	// Output:
+	// attempt 1 failed: bad address "nobody"
+	// sent to alice@example.com
+}
+
+// The receipt is written if and only if the job is acknowledged.
+func ExampleJob_AckIn() {
+	ctx, c, end := example.Cluster()
+	defer end()
+	mail, err := queue.New(c, "mail/")
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := mail.Add(ctx, []byte("alice@example.com")); err != nil {
+		log.Fatal(err)
+	}
+	job, err := mail.Claim(ctx, queue.ClaimOptions{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(c.Update(ctx, func(tx *clerk.Txn) error {
+		return errors.Join(job.AckIn(ctx, tx), tx.Put("receipt/"+string(job.Item), nil))
+	}))
+	fmt.Println(mail.Len(ctx))
+	// Output:
+	// <nil>
+	// 0 <nil>
+}
+
+// After the cause of their failure is fixed, dead items go back into the queue.
+func ExampleQueue_Dead() {
+	ctx, c, end := example.Cluster()
+	defer end()
+	mail, err := queue.New(c, "mail/")
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := mail.Add(ctx, []byte("alice@example.com")); err != nil {
+		log.Fatal(err)
+	}
+	job, err := mail.Claim(ctx, queue.ClaimOptions{MaxAttempts: 1})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := job.Retry(ctx, 0, errors.New("mailbox full")); err != nil {
+		log.Fatal(err)
+	}
+	for dead, err := range mail.Dead(ctx) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Printf("%s: %s\n", dead.Item, dead.LastError)
+		if err := mail.Requeue(ctx, dead.ID); err != nil {
+			log.Fatal(err)
+		}
+	}
+	fmt.Println(mail.Len(ctx))
+	// Output:
+	// alice@example.com: mailbox full
+	// 1 <nil>
 }

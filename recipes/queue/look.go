@@ -15,17 +15,17 @@ const (
 	pauseMin, pauseMax = time.Millisecond, 32 * time.Millisecond
 	// late is how much later an item may appear than its name says, and be in its place in the order nevertheless.
 	late = 200 * time.Millisecond
-	// wholeShare: the time between looks at the whole queue is this many times that of the last one.
-	wholeShare = 20
+	// The interval between looks at the whole queue is wholeShare times the duration of the last one, within these bounds.
+	wholeShare, wholeIntervalMin, wholeIntervalMax = 20, time.Second, 5 * time.Second
 )
 
 // looks says when to look, and where. A look has to pass all that was deleted in the last minutes where it looks. So most looks
-// begin behind what was taken. Items that appear before that, long after the time in their names, wait for a look at the whole
-// queue.
+// begin behind what was taken. Only a look at the whole queue finds the rest: items that committed long after the time in their
+// names, claimed items that are due again, and items whose reservation has ended. It is repeated while any worker waits.
 type looks struct {
 	pause time.Duration // after the last look
 	ended time.Time     // when that was
-	at    txn.Timestamp // it has seen everything up to here
+	at    txn.Timestamp // of the last look at the whole queue; a watch must begin there
 	whole time.Time     // when to look at the whole queue again
 }
 
@@ -64,52 +64,67 @@ func (q *Queue) await(ctx context.Context) error {
 		return nil
 	}
 	if q.looks.pause == pauseMax {
-		if err := q.watch(ctx); err != nil {
-			return err
-		}
-	} else if wait := time.Until(q.looks.ended.Add(q.looks.pause)); wait > 0 {
-		timer := time.NewTimer(wait)
+		q.watch(ctx)
+	}
+	if err := sleep(ctx, time.Until(q.looks.ended.Add(q.looks.pause))); err != nil {
+		return err
+	}
+	if err := q.look(ctx); !errors.Is(err, clerk.ErrSnapshotTooOld) { // else a shard was unreachable for minutes
+		return err
+	}
+	return nil
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	if d > 0 {
+		timer := time.NewTimer(d)
 		defer timer.Stop()
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
-			return context.Cause(ctx)
 		}
 	}
-	return q.look(ctx)
+	return context.Cause(ctx)
 }
 
-// watch waits until an item is added, or a worker here gives one back.
-func (q *Queue) watch(ctx context.Context) error {
-	watching, stop := context.WithCancel(ctx)
+// watch waits until an item is added or scheduled, a worker here gives one back, or a look at the whole queue is due. If the watch
+// fails, those looks remain, and report errors that persist.
+func (q *Queue) watch(ctx context.Context) {
+	watching, stop := context.WithDeadline(ctx, q.looks.whole)
 	defer stop()
-	if !q.ahead.onReturn(stop) {
-		return nil
+	if watching.Err() != nil || !q.ahead.onReturn(stop) {
+		return
 	}
-	for event, err := range q.clerk.Watch(watching, q.looks.at, clerk.WatchOptions{KeysOnly: true}, q.all) {
-		switch {
-		case ctx.Err() == nil && watching.Err() != nil, errors.Is(err, clerk.ErrSnapshotTooOld):
-			return nil
-		case err != nil:
-			return err
-		case event.Present:
+	for event, err := range q.clerk.Watch(watching, q.looks.at, clerk.WatchOptions{KeysOnly: true}, q.live()) {
+		if err != nil {
+			if !errors.Is(err, clerk.ErrClosed) {
+				<-watching.Done()
+			}
+			return
+		}
+		if event.Present {
 			q.looks.whole = time.Time{} // it may lie before where the next look would begin
-			return nil
+			return
 		}
 	}
-	return nil
 }
 
 // look reads the names of the next items.
 func (q *Queue) look(ctx context.Context) error {
 	began := time.Now()
-	within, whole := q.all, !began.Before(q.looks.whole)
 	from, most := q.ahead.begin()
-	var names []string
-	err := q.clerk.View(ctx, func(s *clerk.Snapshot) error {
-		q.looks.at = s.Timestamp()
-		if !whole {
-			now := time.UnixMilli(int64(s.Timestamp().Millis()))
+	within, whole := q.all, !began.Before(q.looks.whole) || from < q.all.From
+	var due, names []string
+	var at txn.Timestamp
+	var nextDue time.Duration
+	err := q.clerk.View(ctx, func(s *clerk.Snapshot) (err error) {
+		at = s.Timestamp()
+		if whole {
+			if due, nextDue, err = q.scanDue(ctx, s, most); err != nil {
+				return err
+			}
+		} else {
+			now := time.UnixMilli(int64(at.Millis()))
 			within.From = max(within.From, min(from, q.since(now.Add(-late).UnixNano())))
 		}
 		for object, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: most, KeysOnly: true}) {
@@ -123,15 +138,41 @@ func (q *Queue) look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	q.ahead.fill(within.From, names, len(names) == most)
+	q.firstLook.CompareAndSwap(0, uint64(at))
 	q.looks.ended = time.Now()
 	if whole {
-		q.looks.whole = q.looks.ended.Add(max(time.Second, wholeShare*q.looks.ended.Sub(began)))
+		took := q.looks.ended.Sub(began)
+		interval := min(max(wholeShare*took, wholeIntervalMin), wholeIntervalMax, max(nextDue, took))
+		q.looks.at, q.looks.whole, within = at, q.looks.ended.Add(interval), q.live()
 	}
+	q.ahead.fill(within.From, append(due, names...), len(names) == most)
 	if q.ahead.some() {
 		q.looks.pause = 0
 	} else {
 		q.looks.pause = min(max(pauseMin, 2*q.looks.pause), pauseMax)
 	}
 	return nil
+}
+
+// scanDue returns the schedule keys of the items whose claim or retry delay is over, and the time until the next one's is.
+func (q *Queue) scanDue(ctx context.Context, s *clerk.Snapshot, most int) (due []string, next time.Duration, err error) {
+	now := s.Timestamp().Millis()
+	soon := clerk.Range{From: q.key(kindSchedule), To: q.key(kindSchedule, now+millis(wholeIntervalMax))}
+	for object, err := range s.Scan(ctx, soon, clerk.ScanOptions{Limit: most, KeysOnly: true}) {
+		if err != nil {
+			return nil, 0, err
+		}
+		at, _, err := q.parseIndexKey(object.OID)
+		if err != nil {
+			return nil, 0, err
+		}
+		if at > now {
+			return due, time.Duration(at-now) * time.Millisecond, nil
+		}
+		due = append(due, object.OID)
+	}
+	if len(due) == most {
+		return due, 0, nil
+	}
+	return due, wholeIntervalMax, nil
 }

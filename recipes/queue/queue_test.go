@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
@@ -19,6 +20,8 @@ import (
 	"github.com/viewline/viewline/recipes/queue"
 	"github.com/viewline/viewline/txn"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func within(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -37,67 +40,65 @@ func next(ctx context.Context, q *queue.Queue) (string, error) {
 	return queue.Do(ctx, q, func(_ *clerk.Txn, item []byte) (string, error) { return string(item), nil })
 }
 
-// TestOneCluster has the tests that need no faults.
-func TestOneCluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
-	t.Run("order", func(t *testing.T) { testOrder(t, c) })
-	t.Run("each once", func(t *testing.T) { testEachOnce(t, c) })
-	t.Run("failing function", func(t *testing.T) { testFailingFunction(t, c) })
-	t.Run("given back", func(t *testing.T) { testGivenBack(t, c) })
-	t.Run("empty", func(t *testing.T) { testEmpty(t, c) })
-	t.Run("bad input", func(t *testing.T) { testBadInput(t, c) })
+// onCluster runs a test in virtual time on a cluster without replication.
+func onCluster(t *testing.T, test func(*testing.T, *cluster.Cluster)) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, test)
 }
 
-// testOrder: one worker gets the items in their order, also when there are more than it reads at once and some come late.
-func testOrder(t *testing.T, c *cluster.Cluster) {
-	ctx, connected := within(t), clustertest.Clerk(t, c)
-	producer, worker := open(t, connected, "order/"), open(t, connected, "order/")
-	const items = 400
-	add := func(from, to int) {
-		require.NoError(t, connected.Update(ctx, func(tx *clerk.Txn) (err error) {
-			for i := from; i < to; i++ {
-				err = errors.Join(err, producer.AddIn(tx, fmt.Append(nil, i)))
+// TestOrder: one worker gets the items in their order, also when there are more than it reads at once and some come late.
+func TestOrder(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		ctx, connected := within(t), clustertest.Clerk(t, c)
+		producer, worker := open(t, connected, "order/"), open(t, connected, "order/")
+		const items = 400
+		add := func(from, to int) {
+			require.NoError(t, connected.Update(ctx, func(tx *clerk.Txn) (err error) {
+				for i := from; i < to; i++ {
+					err = errors.Join(err, producer.AddIn(tx, fmt.Append(nil, i)))
+				}
+				return err
+			}))
+		}
+		add(0, items/2)
+		for i := range items {
+			if i == 100 {
+				add(items/2, items)
 			}
-			return err
-		}))
-	}
-	add(0, items/2)
-	for i := range items {
-		if i == 100 {
-			add(items/2, items)
+			item, err := next(ctx, worker)
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprint(i), item)
 		}
-		item, err := next(ctx, worker)
+		left, err := worker.Len(ctx)
 		require.NoError(t, err)
-		require.Equal(t, fmt.Sprint(i), item)
-	}
-	left, err := worker.Len(ctx)
-	require.NoError(t, err)
-	require.Zero(t, left)
+		require.Zero(t, left)
+	})
 }
 
-// testEachOnce: many producers and workers with queues of their own, as in many processes.
-func testEachOnce(t *testing.T, c *cluster.Cluster) {
-	const processes, callers, items = 3, 4, 100
-	ctx := within(t)
-	var all sync.WaitGroup
-	var done atomic.Int32
-	for process := range processes {
-		q := open(t, clustertest.Clerk(t, c), "once/")
-		for caller := range callers {
-			all.Go(func() {
-				for i := range items {
-					assert.NoError(t, q.Add(ctx, fmt.Appendf(nil, "%d-%d-%d", process, caller, i)))
-				}
-			})
-			all.Go(func() {
-				for done.Add(1) <= processes*callers*items {
-					assert.NoError(t, q.Take(ctx, markDone(ctx)))
-				}
-			})
+// TestEachOnce: many producers and workers with queues of their own, as in many processes.
+func TestEachOnce(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		const processes, callers, items = 3, 4, 100
+		ctx := within(t)
+		var all sync.WaitGroup
+		var done atomic.Int32
+		for process := range processes {
+			q := open(t, clustertest.Clerk(t, c), "once/")
+			for caller := range callers {
+				all.Go(func() {
+					for i := range items {
+						assert.NoError(t, q.Add(ctx, fmt.Appendf(nil, "%d-%d-%d", process, caller, i)))
+					}
+				})
+				all.Go(func() {
+					for done.Add(1) <= processes*callers*items {
+						assert.NoError(t, q.Take(ctx, markDone(ctx)))
+					}
+				})
+			}
 		}
-	}
-	all.Wait()
-	requireDone(t, clustertest.Clerk(t, c), processes*callers*items)
+		all.Wait()
+		requireDone(t, clustertest.Clerk(t, c), processes*callers*items)
+	})
 }
 
 // markDone returns a function for Take that writes "done/" and the item, and fails if that is there already.
@@ -125,85 +126,93 @@ func requireDone(t *testing.T, c *clerk.Clerk, items int) {
 	require.Equal(t, items, done)
 }
 
-// testFailingFunction: an item stays the next one until a function has returned nil, and nothing of the others is written.
-func testFailingFunction(t *testing.T, c *cluster.Cluster) {
-	ctx, connected, failure := within(t), clustertest.Clerk(t, c), errors.New("no")
-	q := open(t, connected, "failing/")
-	for _, item := range []string{"a", "b", "c"} {
-		require.NoError(t, q.Add(ctx, []byte(item)))
-	}
-	require.ErrorIs(t, q.Take(ctx, func(tx *clerk.Txn, _ []byte) error { return errors.Join(tx.Put("failed", nil), failure) }), failure)
-	require.Panics(t, func() { _ = q.Take(ctx, func(*clerk.Txn, []byte) error { panic("no") }) })
-	require.ErrorIs(t, q.Take(ctx, func(tx *clerk.Txn, _ []byte) error { return tx.Put("", nil) }), txn.ErrLimit)
-	for _, want := range []string{"a", "b", "c"} {
-		item, err := next(ctx, q)
-		require.NoError(t, err)
-		require.Equal(t, want, item)
-	}
-	_, err := connected.Get(ctx, "failed")
-	require.ErrorIs(t, err, clerk.ErrNotFound)
+// TestFailingFunction: an item stays the next one until a function has returned nil, and nothing of the others is written.
+func TestFailingFunction(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		ctx, connected, failure := within(t), clustertest.Clerk(t, c), errors.New("no")
+		q := open(t, connected, "failing/")
+		for _, item := range []string{"a", "b", "c"} {
+			require.NoError(t, q.Add(ctx, []byte(item)))
+		}
+		require.ErrorIs(t, q.Take(ctx, func(tx *clerk.Txn, _ []byte) error { return errors.Join(tx.Put("failed", nil), failure) }), failure)
+		require.Panics(t, func() { _ = q.Take(ctx, func(*clerk.Txn, []byte) error { panic("no") }) })
+		require.ErrorIs(t, q.Take(ctx, func(tx *clerk.Txn, _ []byte) error { return tx.Put("", nil) }), txn.ErrLimit)
+		for _, want := range []string{"a", "b", "c"} {
+			item, err := next(ctx, q)
+			require.NoError(t, err)
+			require.Equal(t, want, item)
+		}
+		_, err := connected.Get(ctx, "failed")
+		require.ErrorIs(t, err, clerk.ErrNotFound)
+	})
 }
 
-// testGivenBack: a worker that waits gets the item at which another one fails.
-func testGivenBack(t *testing.T, c *cluster.Cluster) {
-	ctx, q, failure := within(t), open(t, clustertest.Clerk(t, c), "back/"), errors.New("no")
-	require.NoError(t, q.Add(ctx, []byte("item")))
-	took, wait, failed := make(chan struct{}), make(chan struct{}), make(chan error)
-	go func() {
-		failed <- q.Take(ctx, func(*clerk.Txn, []byte) error {
-			close(took)
-			<-wait
-			return failure
-		})
-	}()
-	<-took
-	waits, cancel := context.WithTimeout(ctx, 200*time.Millisecond) // until it has begun to watch
-	defer cancel()
-	_, err := next(waits, q)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-	found := make(chan string)
-	go func() {
-		item, err := next(ctx, q)
-		assert.NoError(t, err)
-		found <- item
-	}()
-	close(wait)
-	require.ErrorIs(t, <-failed, failure)
-	require.Equal(t, "item", <-found)
-}
-
-// testEmpty: a worker waits until there is an item, or its context ends.
-func testEmpty(t *testing.T, c *cluster.Cluster) {
-	q, other := open(t, clustertest.Clerk(t, c), "empty/"), open(t, clustertest.Clerk(t, c), "empty/")
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	_, err := next(ctx, q)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-
-	found := make(chan string, 2)
-	for range 2 {
+// TestGivenBack: a worker that waits gets the item at which another one fails.
+func TestGivenBack(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		ctx, q, failure := within(t), open(t, clustertest.Clerk(t, c), "back/"), errors.New("no")
+		require.NoError(t, q.Add(ctx, []byte("item")))
+		took, wait, failed := make(chan struct{}), make(chan struct{}), make(chan error)
 		go func() {
-			item, err := next(within(t), q)
+			failed <- q.Take(ctx, func(*clerk.Txn, []byte) error {
+				close(took)
+				<-wait
+				return failure
+			})
+		}()
+		<-took
+		waits, cancel := context.WithTimeout(ctx, 200*time.Millisecond) // until it has begun to watch
+		defer cancel()
+		_, err := next(waits, q)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		found := make(chan string)
+		go func() {
+			item, err := next(ctx, q)
 			assert.NoError(t, err)
 			found <- item
 		}()
-	}
-	require.NoError(t, other.Add(within(t), []byte("first")))
-	require.Equal(t, "first", <-found)
-	require.NoError(t, other.Add(within(t), nil))
-	require.Empty(t, <-found)
+		close(wait)
+		require.ErrorIs(t, <-failed, failure)
+		require.Equal(t, "item", <-found)
+	})
 }
 
-func testBadInput(t *testing.T, c *cluster.Cluster) {
-	connected := clustertest.Clerk(t, c)
-	_, err := queue.New(connected, "")
-	require.ErrorIs(t, err, queue.ErrPrefix)
-	_, err = queue.New(connected, strings.Repeat("x", txn.OIDBytesMax-17))
-	require.ErrorIs(t, err, txn.ErrLimit)
-	q := open(t, connected, strings.Repeat("x", txn.OIDBytesMax-18))
-	require.ErrorIs(t, q.Add(within(t), make([]byte, txn.ValueBytesMax+1)), txn.ErrLimit)
-	require.NoError(t, q.Add(within(t), make([]byte, txn.ValueBytesMax)))
-	item, err := next(within(t), q)
-	require.NoError(t, err)
-	require.Len(t, item, txn.ValueBytesMax)
+// TestEmpty: a worker waits until there is an item, or its context ends.
+func TestEmpty(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		q, other := open(t, clustertest.Clerk(t, c), "empty/"), open(t, clustertest.Clerk(t, c), "empty/")
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		_, err := next(ctx, q)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+
+		found := make(chan string, 2)
+		for range 2 {
+			go func() {
+				item, err := next(within(t), q)
+				assert.NoError(t, err)
+				found <- item
+			}()
+		}
+		require.NoError(t, other.Add(within(t), []byte("first")))
+		require.Equal(t, "first", <-found)
+		require.NoError(t, other.Add(within(t), nil))
+		require.Empty(t, <-found)
+	})
+}
+
+func TestBadInput(t *testing.T) {
+	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
+		connected := clustertest.Clerk(t, c)
+		_, err := queue.New(connected, "")
+		require.ErrorIs(t, err, queue.ErrPrefix)
+		_, err = queue.New(connected, strings.Repeat("x", txn.OIDBytesMax-17))
+		require.ErrorIs(t, err, txn.ErrLimit)
+		q := open(t, connected, strings.Repeat("x", txn.OIDBytesMax-18))
+		require.ErrorIs(t, q.Add(within(t), make([]byte, txn.ValueBytesMax+1)), txn.ErrLimit)
+		require.NoError(t, q.Add(within(t), make([]byte, txn.ValueBytesMax)))
+		item, err := next(within(t), q)
+		require.NoError(t, err)
+		require.Len(t, item, txn.ValueBytesMax)
+	})
 }

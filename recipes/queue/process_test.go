@@ -1,3 +1,5 @@
+//go:build e2e
+
 package queue_test
 
 import (
@@ -11,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
@@ -23,12 +24,13 @@ import (
 // workerVariable has the coordinators' addresses in a process that only works, until it is killed.
 const workerVariable = "VIEWLINE_TEST_QUEUE_WORKER"
 
-func TestMain(m *testing.M) {
-	if coordinators := os.Getenv(workerVariable); coordinators != "" {
-		fmt.Println(workUntilKilled(strings.Split(coordinators, ",")))
-		os.Exit(1)
+// TestWorkerProcess is the child process of TestFaults.
+func TestWorkerProcess(t *testing.T) {
+	coordinators := os.Getenv(workerVariable)
+	if coordinators == "" {
+		t.Skip("runs only as a child process")
 	}
-	goleak.VerifyTestMain(m)
+	t.Fatal(workUntilKilled(strings.Split(coordinators, ",")))
 }
 
 func workUntilKilled(coordinators []string) error {
@@ -57,7 +59,7 @@ func workUntilKilled(coordinators []string) error {
 
 // startWorker starts a process that works. The result kills it, and checks that nothing has failed there before.
 func startWorker(t *testing.T, c *cluster.Cluster) (kill func()) {
-	command := exec.Command(os.Args[0])
+	command := exec.Command(os.Args[0], "-test.run=^TestWorkerProcess$")
 	command.Env = append(os.Environ(), workerVariable+"="+strings.Join(c.Endpoints(), ","))
 	command.SysProcAttr = signals.Attributes()
 	var output strings.Builder

@@ -1,0 +1,154 @@
+package queue
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/keys"
+)
+
+// A key is the queue's prefix followed by a tuple. An item that was never claimed is at (nanoseconds, producer), the only layout
+// that release 9fa2822 knows. The other keys begin with a negative number, so they lie outside the range that it reads, and none is
+// longer than an item's key. Times are milliseconds of the cluster's clock.
+const (
+	kindSchedule    = -1 // (kind, time, id), empty: the item is claimed or delayed until then
+	kindDead        = -2 // (kind, time, id), empty: the item has been dead since then
+	kindRecord      = -3 // (kind, id): the record, as JSON
+	kindBody        = -4 // (kind, id): the item, apart from the record so that it is written only once
+	kindReservation = -5 // (kind, hash of an item's key or schedule key): who runs Take on it; it expires
+)
+
+// record is the state of an item from its first claim on. Each record has a body and one index key, of kindSchedule or kindDead.
+type record struct {
+	id       uint64
+	Time     uint64 `json:"time"` // in the index key
+	Dead     bool   `json:"dead,omitempty"`
+	Attempts int    `json:"attempts"`
+	Final    bool   `json:"final,omitempty"` // no attempt follows the current one
+	Claim    string `json:"claim,omitempty"` // identifies the current claim, if there is one
+	Error    string `json:"error,omitempty"` // why the last attempt failed
+}
+
+// delivery is an item that a transaction has removed from the front of the queue.
+type delivery struct {
+	item   []byte
+	record *record // nil if it was never claimed
+}
+
+func (q *Queue) key(elements ...any) string {
+	key, _ := keys.Append(q.prefix, elements...) // New has checked the prefix
+	return key
+}
+
+// live returns the range with one key for each item that is not dead: the schedule, and then the unclaimed items.
+func (q *Queue) live() clerk.Range { return clerk.Range{From: q.key(kindSchedule), To: q.all.To} }
+
+func (q *Queue) reservationKey(name string) string {
+	sum := sha256.Sum256([]byte(name))
+	return q.key(kindReservation, binary.BigEndian.Uint64(sum[:]))
+}
+
+func (q *Queue) indexKey(r *record) string {
+	if r.Dead {
+		return q.key(kindDead, r.Time, r.id)
+	}
+	return q.key(kindSchedule, r.Time, r.id)
+}
+
+func (q *Queue) parseIndexKey(key string) (at, id uint64, err error) {
+	if tuple, err := keys.Unpack(key[len(q.prefix):]); err == nil && len(tuple) == 3 {
+		at, isTime := tuple[1].(int64)
+		if id, isID := tuple[2].(int64); isTime && isID {
+			return uint64(at), uint64(id), nil
+		}
+	}
+	return 0, 0, fmt.Errorf("queue: key %.100q has the queue's prefix but does not belong to it; delete it", key)
+}
+
+// millis rounds up to milliseconds.
+func millis(d time.Duration) uint64 {
+	if d <= 0 {
+		return 0
+	}
+	return uint64((d-1)/time.Millisecond) + 1
+}
+
+// clusterTime returns the cluster's time in milliseconds, so that workers' clocks do not matter.
+func clusterTime(ctx context.Context, tx *clerk.Txn) (uint64, error) {
+	s, err := tx.Snapshot(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return s.Timestamp().Millis(), nil
+}
+
+// reader is a *clerk.Txn or a *clerk.Snapshot.
+type reader interface {
+	Get(ctx context.Context, key string) ([]byte, error)
+}
+
+// load returns an item's record, or clerk.ErrNotFound.
+func (q *Queue) load(ctx context.Context, from reader, id uint64) (*record, error) {
+	value, err := from.Get(ctx, q.key(kindRecord, id))
+	if err != nil {
+		return nil, err
+	}
+	r := &record{id: id}
+	if err := json.Unmarshal(value, r); err != nil {
+		return nil, fmt.Errorf("queue: the record of item %d is corrupt: %w", id, err)
+	}
+	return r, nil
+}
+
+// save writes a record and its index key, with the time this far in the future. The caller has deleted the previous index key.
+func (q *Queue) save(ctx context.Context, tx *clerk.Txn, r *record, after time.Duration) error {
+	now, err := clusterTime(ctx, tx)
+	if err != nil {
+		return err
+	}
+	r.Time = now + millis(after)
+	value, err := json.Marshal(r)
+	return errors.Join(err, tx.Put(q.key(kindRecord, r.id), value), tx.Put(q.indexKey(r), nil))
+}
+
+// erase deletes a record and its body. The caller has deleted the index key.
+func (q *Queue) erase(tx *clerk.Txn, r *record) error {
+	return errors.Join(tx.Delete(q.key(kindRecord, r.id)), tx.Delete(q.key(kindBody, r.id)))
+}
+
+// remove deletes a key that a look has found, and returns its item. It returns nil if the key is gone, or if the item's last attempt
+// has timed out, in which case the item is dead now.
+func (q *Queue) remove(ctx context.Context, tx *clerk.Txn, name string) (*delivery, error) {
+	values, err := tx.GetMulti(ctx, name)
+	if err != nil || !values[0].Present {
+		return nil, err
+	}
+	if err := tx.Delete(name); err != nil || q.all.Holds(name) {
+		return &delivery{item: values[0].Bytes}, err
+	}
+	_, id, err := q.parseIndexKey(name)
+	if err != nil {
+		return nil, err
+	}
+	r, err := q.load(ctx, tx, id)
+	if errors.Is(err, clerk.ErrNotFound) { // a conflict, or the rest of the item was deleted by hand
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	if r.Claim != "" {
+		r.Claim, r.Error = "", "the claim timed out"
+	}
+	if r.Final {
+		r.Dead = true
+		return nil, q.save(ctx, tx, r, 0)
+	}
+	item, err := tx.Get(ctx, q.key(kindBody, id))
+	return &delivery{item: item, record: r}, err
+}
