@@ -37,12 +37,12 @@ func Example_index() {
 	if err := errors.Join(settle(ctx, c, "ann", "Rome"), settle(ctx, c, "bob", "Rome"), settle(ctx, c, "ann", "Oslo")); err != nil {
 		log.Fatal(err)
 	}
-	from, to, err := keys.Range("by city", "Rome")
+	rome, err := keys.Prefix("by city", "Rome")
 	if err != nil {
 		log.Fatal(err)
 	}
 	err = c.View(ctx, func(s *clerk.Snapshot) error {
-		for object, err := range s.Scan(ctx, clerk.Range{From: from, To: to}, clerk.ScanOptions{KeysOnly: true}) {
+		for object, err := range s.Scan(ctx, rome, clerk.ScanOptions{KeysOnly: true}) {
 			if err != nil {
 				return err
 			}

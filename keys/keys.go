@@ -5,14 +5,14 @@
 //	...
 //	err = tx.Put(key, value)
 //
-// Range is for scans. So an index by city is an object for each person, with the city before the name in its key, which is written
+// Prefix is for scans and watches. So an index by city is an object for each person, with the city before the name in its key, which is written
 // and deleted in the same transaction as the person:
 //
 //	key, err := keys.Pack("by city", city, name)
 //	...
-//	from, to, err := keys.Range("by city", "Rome")
+//	rome, err := keys.Prefix("by city", "Rome")
 //	...
-//	for object, err := range s.Scan(ctx, clerk.Range{From: from, To: to}, clerk.ScanOptions{KeysOnly: true}) {
+//	for object, err := range s.Scan(ctx, rome, clerk.ScanOptions{KeysOnly: true}) {
 //		tuple, err := keys.Unpack(object.OID) // "by city", "Rome", and the name
 //		...
 //	}
@@ -28,6 +28,14 @@
 //   - float32, then float64. Negative zero is before zero, and a NaN at one of the ends.
 //   - false, then true
 //   - UUID
+//
+// Pack converts some other types, and Unpack returns what they were converted to:
+//
+//   - A named type, such as `type ID int64` or time.Duration, has the key of its underlying type.
+//   - A byte array is a UUID if it has 16 bytes, and otherwise a []byte.
+//   - A time.Time is the integer number of nanoseconds since the Unix epoch, whatever its location: time.Unix(0, n) converts it back.
+//
+// `viewline --key-format text` prints and accepts these keys as tuples, such as ("seat",12,true).
 package keys
 
 import (
@@ -45,7 +53,7 @@ type UUID [16]byte
 // DepthMax is how deep tuples may be nested in a key.
 const DepthMax = 32
 
-// Errors of Pack, Append, Range and Unpack. For a key that is longer than an object's may be, the error is a
+// Errors of Pack, Append, Prefix, Range and Unpack. For a key that is longer than an object's may be, the error is a
 // *txn.LimitError.
 var (
 	// ErrType: a tuple has an element of a type that keys cannot have, or a key has one that is not known here.

@@ -56,14 +56,14 @@ func TestFormat(t *testing.T) {
 }
 
 func TestTuplesWithoutAKey(t *testing.T) {
-	type named int
+	type named struct{}
 	itself := keys.Tuple{nil, nil}
 	itself[0], itself[1] = itself, itself
 	for name, c := range map[string]struct {
 		element any
 		is      error
 	}{
-		"another type":               {named(1), keys.ErrType},
+		"another type":               {named{}, keys.ErrType},
 		"a pointer to nothing":       {(*big.Int)(nil), keys.ErrType},
 		"text that is not UTF-8":     {"\xff", keys.ErrText},
 		"a deep tuple":               {nested(keys.DepthMax + 1), keys.ErrDepth},
@@ -71,7 +71,7 @@ func TestTuplesWithoutAKey(t *testing.T) {
 		"more than a key can have":   {strings.Repeat("x", txn.OIDBytesMax-1), txn.ErrLimit},
 		"many small elements":        {keys.Tuple(make([]any, txn.OIDBytesMax)), txn.ErrLimit},
 		"an integer of 256 bytes":    {new(big.Int).Lsh(big.NewInt(1), 255*8), txn.ErrLimit},
-		"an error within the tuples": {keys.Tuple{1, keys.Tuple{named(1)}}, keys.ErrType},
+		"an error within the tuples": {keys.Tuple{1, keys.Tuple{named{}}}, keys.ErrType},
 	} {
 		t.Run(name, func(t *testing.T) {
 			key, err := keys.Pack("first", c.element)

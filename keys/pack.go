@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math"
 	"math/big"
+	"reflect"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/viewline/viewline/txn"
@@ -38,6 +40,17 @@ func Range(elements ...any) (from, to string, err error) {
 		return "", "", err
 	}
 	return key + "\x00", key + "\xff", nil
+}
+
+// Prefix returns the keys of all tuples that begin with these elements, including the key of the elements themselves. The result is a
+// clerk.Range, for scans and watches. Unlike clerk.Prefix of the packed key, it matches whole elements: the range of ("a") does not
+// include ("a\x00").
+func Prefix(elements ...any) (txn.Range, error) {
+	key, err := Pack(elements...)
+	if err != nil {
+		return txn.Range{}, err
+	}
+	return txn.Range{From: key, To: key + "\xff"}, nil
 }
 
 // appendTuple stops as soon as the key is too long, so that a tuple that contains itself does no harm.
@@ -78,10 +91,20 @@ func appendElement(key []byte, element any, depth int) ([]byte, error) {
 			return append(key, codeTrue), nil
 		}
 		return append(key, codeFalse), nil
+	case float32: // not by reflection, which would convert it and could change the bits of a NaN
+		return binary.BigEndian.AppendUint32(append(key, codeFloat32), flip32(math.Float32bits(element))), nil
 	case UUID:
 		return append(append(key, codeUUID), element[:]...), nil
+	case time.Time:
+		nanos := new(big.Int).Mul(big.NewInt(element.Unix()), big.NewInt(int64(time.Second))) // UnixNano overflows after 2262
+		return appendLarge(key, nanos.Add(nanos, big.NewInt(int64(element.Nanosecond()))))
+	case *big.Int:
+		if element == nil {
+			return nil, fmt.Errorf("%w: a nil %T", ErrType, element)
+		}
+		return appendLarge(key, element)
 	default:
-		return appendNumber(key, element)
+		return appendByKind(key, reflect.ValueOf(element), depth)
 	}
 }
 
@@ -89,38 +112,31 @@ func appendText(key []byte, code byte, text string) []byte {
 	return append(append(append(key, code), strings.ReplaceAll(text, "\x00", "\x00\xff")...), end)
 }
 
-func appendNumber(key []byte, number any) ([]byte, error) {
-	switch number := number.(type) {
-	case int:
-		return appendSigned(key, int64(number)), nil
-	case int8:
-		return appendSigned(key, int64(number)), nil
-	case int16:
-		return appendSigned(key, int64(number)), nil
-	case int32:
-		return appendSigned(key, int64(number)), nil
-	case int64:
-		return appendSigned(key, number), nil
-	case uint:
-		return appendInteger(key, false, uint64(number)), nil
-	case uint8:
-		return appendInteger(key, false, uint64(number)), nil
-	case uint16:
-		return appendInteger(key, false, uint64(number)), nil
-	case uint32:
-		return appendInteger(key, false, uint64(number)), nil
-	case uint64:
-		return appendInteger(key, false, number), nil
-	case float32:
-		return binary.BigEndian.AppendUint32(append(key, codeFloat32), flip32(math.Float32bits(number))), nil
-	case float64:
-		return binary.BigEndian.AppendUint64(append(key, codeFloat64), flip64(math.Float64bits(number))), nil
-	case *big.Int:
-		if number != nil {
-			return appendLarge(key, number)
+// appendByKind appends numbers, byte arrays, and values of named types, which have the key of their underlying type.
+func appendByKind(key []byte, value reflect.Value, depth int) ([]byte, error) {
+	switch kind := value.Kind(); {
+	case value.CanInt():
+		return appendSigned(key, value.Int()), nil
+	case value.CanUint() && kind != reflect.Uintptr:
+		return appendInteger(key, false, value.Uint()), nil
+	case kind == reflect.Float64:
+		return binary.BigEndian.AppendUint64(append(key, codeFloat64), flip64(math.Float64bits(value.Float()))), nil
+	case kind == reflect.Float32:
+		return appendElement(key, float32(value.Float()), depth)
+	case kind == reflect.String:
+		return appendElement(key, value.String(), depth)
+	case kind == reflect.Bool:
+		return appendElement(key, value.Bool(), depth)
+	case (kind == reflect.Slice || kind == reflect.Array) && value.Type().Elem() == reflect.TypeFor[byte]():
+		data := make([]byte, value.Len())
+		reflect.Copy(reflect.ValueOf(data), value)
+		if kind == reflect.Array && len(data) == len(UUID{}) {
+			return appendElement(key, UUID(data), depth)
 		}
+		return appendElement(key, data, depth)
+	default:
+		return nil, fmt.Errorf("%w: %v", ErrType, value.Type())
 	}
-	return nil, fmt.Errorf("%w: %T", ErrType, number)
 }
 
 func appendSigned(key []byte, number int64) []byte {
