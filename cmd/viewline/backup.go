@@ -84,7 +84,7 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	options.Progress = func(p backup.Progress) {
 		where := "what has changed meanwhile"
 		if p.Name != "" {
-			where = "at " + word(p.Name)
+			where = "at " + a.keyFormat.word(p.Name)
 		}
 		shown.show("%d objects, %s; %s", p.Objects, size(p.Bytes), where)
 	}

@@ -100,7 +100,7 @@ func (a *app) writeTxns(txns []operator.UndecidedTxn, more []operator.More, unse
 		for i, t := range txns {
 			shown[i] = txnRow{t.ID, t.Attempt, t.Age.Seconds(), t.Shard, t.Participants, t.Writes, make([]name, len(t.OIDs)), t.WaitsFor}
 			for j, oid := range t.OIDs {
-				shown[i].Objects[j] = newName(oid)
+				shown[i].Objects[j] = a.keyFormat.name(oid)
 			}
 		}
 		return a.json(map[string]any{"transactions": shown, "more": more, "unseen": unseen})
@@ -112,7 +112,7 @@ func (a *app) writeTxns(txns []operator.UndecidedTxn, more []operator.More, unse
 	for i, t := range txns {
 		first := make([]string, len(t.OIDs))
 		for j, oid := range t.OIDs {
-			first[j] = word(oid)
+			first[j] = a.keyFormat.word(oid)
 		}
 		waitsFor := "its client"
 		if len(t.WaitsFor) > 0 {
@@ -157,7 +157,7 @@ func (a *app) writeHot(objects []operator.HotObject, unseen []operator.Unseen) e
 	if a.output == "json" {
 		shown := make([]hotRow, len(objects))
 		for i, o := range objects {
-			shown[i] = hotRow{newName(o.OID), o.Shard, o.Refusals, o.Waits}
+			shown[i] = hotRow{a.keyFormat.name(o.OID), o.Shard, o.Refusals, o.Waits}
 		}
 		return a.json(map[string]any{"objects": shown, "unseen": unseen})
 	}
@@ -166,7 +166,7 @@ func (a *app) writeHot(objects []operator.HotObject, unseen []operator.Unseen) e
 	}
 	rows := make([][]any, len(objects))
 	for i, o := range objects {
-		rows[i] = []any{word(o.OID), o.Shard, perSecond(o.Refusals), perSecond(o.Waits)}
+		rows[i] = []any{a.keyFormat.word(o.OID), o.Shard, perSecond(o.Refusals), perSecond(o.Waits)}
 	}
 	return a.table([]string{"oid", "shard", "refusals/s", "waits/s"}, rows)
 }

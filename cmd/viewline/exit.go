@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/backup/bucket"
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
@@ -225,6 +226,7 @@ func usages() []verdict {
 			exitUsage,
 			"for a whole cluster's file see: viewline init --help; a node's file is as init wrote it",
 		},
+		{[]error{keytext.ErrSyntax}, exitUsage, "the forms of --key-format text are in: viewline get --help"},
 		{[]error{clerk.ErrFutureTimestamp}, exitUsage, ""},
 		{
 			[]error{txn.ErrMalformedID},

@@ -20,13 +20,16 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// name is an oid in JSON output. An oid that is not valid UTF-8 is in OIDBase64 instead.
+// name is an oid in JSON output. A raw oid that is not valid UTF-8 is in OIDBase64 instead.
 type name struct {
 	OID       string `json:"oid,omitempty"`
 	OIDBase64 []byte `json:"oid_base64,omitempty"`
 }
 
-func newName(oid string) name {
+func (f keyFormat) name(oid string) name {
+	if f == textKeys {
+		return name{OID: f.word(oid)}
+	}
 	if utf8.ValidString(oid) {
 		return name{OID: oid}
 	}
@@ -42,8 +45,8 @@ type object struct {
 	ValueBase64 *string `json:"value_base64,omitempty"`
 }
 
-func newObject(oid string, value clerk.Value) object {
-	o := object{name: newName(oid), Present: value.Present}
+func (f keyFormat) object(oid string, value clerk.Value) object {
+	o := object{name: f.name(oid), Present: value.Present}
 	if !value.Present {
 		return o
 	}
@@ -79,14 +82,20 @@ nothing, whatever the value is. Several objects are written as a table.
 ` + pastHelp + `
 
 With -o json each object has the fields oid, present and, when it is there, value_base64: the bytes of its value.
-Where they are UTF-8 text, value has that text too. An oid that is not UTF-8 is in oid_base64 in place of oid.`,
+Where they are UTF-8 text, value has that text too. An oid that is not UTF-8 is in oid_base64 in place of oid.
+
+` + keyFormatHelp,
 		Example: `  viewline get alice
   viewline get alice bob -o json
   viewline get alice --age 5s                 # from the nearest replica
   viewline get picture --raw >picture.png     # what "viewline put picture - <picture.png" stored
   viewline get picture -o json | jq -r '.[0].value_base64' | base64 -d >picture.png`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, oids []string) error {
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			oids, err := a.keyFormat.parseKeys(arguments...)
+			if err != nil {
+				return err
+			}
 			if latest && len(oids) > 1 {
 				return usagef("--latest reads one object")
 			}
@@ -113,7 +122,7 @@ Where they are UTF-8 text, value has that text too. An oid that is not UTF-8 is 
 				if err != nil {
 					return err
 				}
-				return errors.Join(a.writeFound(oids, values, raw), allPresent(oids, values))
+				return errors.Join(a.writeFound(oids, values, raw), a.allPresent(oids, values))
 			})
 		},
 	}
@@ -162,7 +171,7 @@ func (a *app) writeObjects(oids []string, values []clerk.Value) error {
 	if a.output == "json" {
 		objects := make([]object, len(oids))
 		for i, value := range values {
-			objects[i] = newObject(oids[i], value)
+			objects[i] = a.keyFormat.object(oids[i], value)
 		}
 		return a.json(objects)
 	}
@@ -172,15 +181,15 @@ func (a *app) writeObjects(oids []string, values []clerk.Value) error {
 		if value.Present {
 			shown = fmt.Sprintf("%q", value.Bytes)
 		}
-		rows[i] = []any{word(oids[i]), shown}
+		rows[i] = []any{a.keyFormat.word(oids[i]), shown}
 	}
 	return a.table([]string{"oid", "value"}, rows)
 }
 
-func allPresent(oids []string, values []clerk.Value) error {
+func (a *app) allPresent(oids []string, values []clerk.Value) error {
 	for i, value := range values {
 		if !value.Present {
-			return fmt.Errorf("%w: %.100q", clerk.ErrNotFound, oids[i])
+			return fmt.Errorf("%w: %s", clerk.ErrNotFound, a.keyFormat.inError(oids[i]))
 		}
 	}
 	return nil
@@ -203,7 +212,7 @@ func (a *app) writeCommitted(timestamp txn.Timestamp, oids []string) error {
 	}
 	names := make([]name, len(oids))
 	for i, oid := range oids {
-		names[i] = newName(oid)
+		names[i] = a.keyFormat.name(oid)
 	}
 	return unsaid(a.json(struct {
 		Committed bool          `json:"committed"`
@@ -235,10 +244,13 @@ end too. Nothing is written to standard output, but with -o json:
   viewline get picture --raw >picture.png     # and back`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
+			oids, err := a.keyFormat.parseKeys(arguments[0])
+			if err != nil {
+				return err
+			}
 			value := []byte(arguments[1])
 			if arguments[1] == "-" {
 				a.sayReading("the value")
-				var err error
 				value, err = await(cmd.Context(), a.readValue)
 				if err != nil {
 					return err
@@ -246,10 +258,10 @@ end too. Nothing is written to standard output, but with -o json:
 			}
 			return a.write(cmd.Context(), func(t *clerk.Txn) error {
 				if cmd.Flags().Changed("for") {
-					return t.PutFor(arguments[0], value, lasts)
+					return t.PutFor(oids[0], value, lasts)
 				}
-				return t.Put(arguments[0], value)
-			}, arguments[0])
+				return t.Put(oids[0], value)
+			}, oids...)
 		},
 	}
 	command.Flags().DurationVar(&lasts, "for", 0, "let the object expire so long after it is written; without it, it stays")
@@ -266,11 +278,15 @@ can add to one object at the same time. Nothing is written to standard output, b
   viewline add -- stock -3                    # -- goes before a number that begins with -`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
+			oids, err := a.keyFormat.parseKeys(arguments[0])
+			if err != nil {
+				return err
+			}
 			n, err := strconv.ParseInt(arguments[1], 10, 64)
 			if err != nil {
 				return usagef("%.100q is no whole number from -2^63 to 2^63-1", arguments[1])
 			}
-			return a.write(cmd.Context(), func(t *clerk.Txn) error { return t.Add(arguments[0], n) }, arguments[0])
+			return a.write(cmd.Context(), func(t *clerk.Txn) error { return t.Add(oids[0], n) }, oids...)
 		},
 	}
 }
@@ -293,7 +309,11 @@ func (a *app) deleteCommand() *cobra.Command {
 		Long: `Delete objects in one transaction. It is no error if one of them is not there. Nothing is written to standard output,
 but with -o json: {"committed": true, "timestamp": "...", "objects": [{"oid": ...}, ...]}.`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, oids []string) error {
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			oids, err := a.keyFormat.parseKeys(arguments...)
+			if err != nil {
+				return err
+			}
 			return a.write(cmd.Context(), func(t *clerk.Txn) error {
 				var err error
 				for _, oid := range oids {

@@ -103,8 +103,8 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 		if done.TLS != nil {
 			said["tls"] = done.TLS
 		}
-		if by := placedBy(layout); by.text() != "" {
-			said["placement"] = by
+		if by := placedBy(layout); by.text(a.keyFormat) != "" {
+			said["placement"] = by.json(a.keyFormat)
 		}
 		return a.json(said)
 	}
@@ -112,7 +112,7 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 	if !done.Changed {
 		said = "cluster %s was set up in %s before; nothing is changed. Its nodes:\n"
 	}
-	text := placedBy(layout).text() + fmt.Sprintf(said, done.Cluster, layout.Directory)
+	text := placedBy(layout).text(a.keyFormat) + fmt.Sprintf(said, done.Cluster, layout.Directory)
 	if layout.ForRestore && !done.Changed {
 		text = "A cluster that exists does not become one for a restore. For a new one, write another directory into the file.\n" + text
 	}

@@ -55,19 +55,31 @@ func placedIn(m *route.Map) *placed {
 }
 
 // text returns lines about the placement, or "" if the hash decides.
-func (p *placed) text() string {
+func (p *placed) text(format keyFormat) string {
 	var ranges, pins []string
 	for i, r := range p.Ranges {
-		from := "from " + word(r.From)
+		from := "from " + format.word(r.From)
 		if r.From == "" {
-			from = "below " + word(p.Ranges[i+1].From)
+			from = "below " + format.word(p.Ranges[i+1].From)
 		}
 		ranges = append(ranges, fmt.Sprintf("%s on shard %d", from, r.Shard))
 	}
 	for _, pin := range p.Pins {
-		pins = append(pins, fmt.Sprintf("%s to shard %d", word(pin.OID), pin.Shard))
+		pins = append(pins, fmt.Sprintf("%s to shard %d", format.word(pin.OID), pin.Shard))
 	}
 	return listed("Objects are placed by range: ", ranges) + listed("Pinned: ", pins)
+}
+
+// json returns the placement for JSON output.
+func (p *placed) json(format keyFormat) *placed {
+	shown := &placed{Ranges: slices.Clone(p.Ranges), Pins: slices.Clone(p.Pins)}
+	for i := range shown.Ranges {
+		shown.Ranges[i].From = format.bound(shown.Ranges[i].From)
+	}
+	for i := range shown.Pins {
+		shown.Pins[i].OID = format.bound(shown.Pins[i].OID)
+	}
+	return shown
 }
 
 // listed returns a line with the first parts, or "" if there are none.

@@ -59,6 +59,7 @@ type app struct {
 	coordinatorsNamed bool
 	output            string
 	outputNamed       bool // on the command line, like coordinatorsNamed
+	keyFormat         keyFormat
 	timeout           time.Duration
 	insecure          bool
 	token             string            // of a user
@@ -129,6 +130,7 @@ See it work, with nothing set up:   viewline demo
 	flags.StringSliceVar(&a.coordinators, "coordinators", defaultCoordinators(),
 		"addresses of the coordinator's replicas; one that answers is enough (VIEWLINE_COORDINATORS)")
 	flags.StringVarP(&a.output, "output", "o", "table", "how to write results: table or json (VIEWLINE_OUTPUT)")
+	flags.Var(&a.keyFormat, "key-format", "raw, or text to accept and print binary and tuple keys: see viewline get --help (VIEWLINE_KEY_FORMAT)")
 	flags.DurationVar(&a.timeout, "timeout", 10*time.Second, "give up after this time; 0: never (VIEWLINE_TIMEOUT)")
 	flags.BoolVar(&a.insecure, "insecure", false, "allow plaintext on addresses that other machines reach (VIEWLINE_INSECURE)")
 	flags.StringVar(&a.token, "token", "", "what viewline user token has printed, to act as that user; of --identity only ca.crt counts then (VIEWLINE_TOKEN)")

@@ -18,20 +18,27 @@ acknowledged before. The prefix "" is that of all objects. It is no error if the
 
 ` + pastHelp + `
 
-With -o json the objects are as those of viewline get, and with --keys-only they have only their names.`,
+With -o json the objects are as those of viewline get, and with --keys-only they have only their names.
+
+` + keyFormatHelp,
 		Example: `  viewline scan user/
   viewline scan user/ --limit 10 --reverse     # the last ten
   viewline scan user/ --age 5s                 # from the nearest replicas
-  viewline scan "" --keys-only -o json | jq -r '.[].oid'`,
+  viewline scan --key-format text '("order")'  # tuples whose first element is "order"
+  viewline scan "" --keys-only --key-format text -o json | jq -r '.[].oid'`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if err := from.check(); err != nil {
 				return err
 			}
+			prefix, err := a.keyFormat.parsePrefix(arguments[0])
+			if err != nil {
+				return err
+			}
 			return a.withClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
 				oids, values := []string{}, []clerk.Value{}
 				err := from.view(ctx, c, func(s *clerk.Snapshot) error {
-					for object, err := range s.Scan(ctx, clerk.Prefix(arguments[0]), options) {
+					for object, err := range s.Scan(ctx, prefix, options) {
 						if err != nil {
 							return err
 						}
@@ -61,13 +68,13 @@ func (a *app) writeNames(oids []string) error {
 	if a.output == "json" {
 		names := make([]name, len(oids))
 		for i, oid := range oids {
-			names[i] = newName(oid)
+			names[i] = a.keyFormat.name(oid)
 		}
 		return a.json(names)
 	}
 	rows := make([][]any, len(oids))
 	for i, oid := range oids {
-		rows[i] = []any{word(oid)}
+		rows[i] = []any{a.keyFormat.word(oid)}
 	}
 	return a.table([]string{"oid"}, rows)
 }

@@ -91,8 +91,8 @@ func (a *app) layout(ctx context.Context) (groups []operator.Group, by *placed, 
 func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Assessment, by *placed) error {
 	if a.output == "json" {
 		said := map[string]any{"replicas": replicas, "assessment": assessment, "machines": operator.Machines(replicas)}
-		if by.text() != "" {
-			said["placement"] = by
+		if by.text(a.keyFormat) != "" {
+			said["placement"] = by.json(a.keyFormat)
 		}
 		return a.json(said)
 	}
@@ -124,7 +124,7 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 			text = line + "\n" + text
 		}
 	}
-	_, err := fmt.Fprintf(a.out, "\n%s\n", by.text()+a.here(text))
+	_, err := fmt.Fprintf(a.out, "\n%s\n", by.text(a.keyFormat)+a.here(text))
 	return err
 }
 

@@ -27,7 +27,7 @@ func (a *app) txnCommand() *cobra.Command {
 
 A word with spaces stands in double quotes, as in Go: "two words", "a \"quote\"", "\x00"; or in back quotes, where a
 backslash is a backslash. Other quotes are part of the word. # begins a comment. The file is text in UTF-8, or in UTF-16
-as Windows writes it.
+as Windows writes it. With --key-format text, an OID or a PREFIX may also be a tuple: get ("order", 12).
 
 A read sees the script's own earlier writes. When another transaction is in the way the whole script runs again; what it
 read is written only once it has committed: as a table, or with -o json with the fields of viewline get.`,
@@ -70,7 +70,11 @@ func (a *app) readScript(arguments []string) (script.Script, error) {
 	} else {
 		a.sayReading("the script")
 	}
-	parsed, err := script.Parse(source)
+	parse := script.Parse
+	if a.keyFormat == textKeys {
+		parse = script.ParseTextKeys
+	}
+	parsed, err := parse(source)
 	if err != nil && !errors.Is(err, script.ErrSyntax) {
 		err = usagef("the script cannot be read: %w", err)
 	}
@@ -89,7 +93,7 @@ func runScript(ctx context.Context, t *clerk.Txn, steps []script.Step) (oids []s
 			}
 			oids, values = append(oids, step.OID), append(values, found[0])
 		case script.Scan:
-			for object, err := range t.Scan(ctx, clerk.Prefix(step.OID), clerk.ScanOptions{}) {
+			for object, err := range t.Scan(ctx, step.Range(), clerk.ScanOptions{}) {
 				if err != nil {
 					return nil, nil, named(step, err)
 				}

@@ -2,11 +2,15 @@ package main
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/viewline/viewline/internal/keytext"
 )
 
 // knownCommand returns an error for an unknown command, with suggestions.
@@ -87,16 +91,28 @@ func (a *app) flagError(cmd *cobra.Command, err error) error {
 
 // withDashes returns the command line as it was probably meant, or else its general form.
 func (a *app) withDashes(cmd *cobra.Command) string {
-	pattern := strings.Replace(cmd.UseLine(), cmd.CommandPath(), cmd.CommandPath()+" --", 1)
-	if len(a.arguments) == 0 || a.arguments[0] != cmd.Name() || cmd.Args(cmd, a.arguments[1:]) != nil {
-		return strings.TrimSuffix(pattern, " [flags]")
-	}
-	words := []string{cmd.CommandPath(), "--"}
-	for _, argument := range a.arguments[1:] {
-		if strings.HasPrefix(argument, "--") {
-			return strings.TrimSuffix(pattern, " [flags]")
+	words := []string{cmd.CommandPath()}
+	var arguments []string
+	for rest := a.arguments; len(rest) > 0; rest = rest[1:] {
+		switch {
+		case rest[0] == "--key-format" && len(rest) > 1:
+			rest = rest[1:]
+			words = append(words, "--key-format", keytext.ShellQuote(rest[0]))
+		case strings.HasPrefix(rest[0], "--key-format="):
+			words = append(words, keytext.ShellQuote(rest[0]))
+		default:
+			arguments = append(arguments, rest[0])
 		}
-		words = append(words, word(argument))
+	}
+	words = append(words, "--")
+	unclear := func(argument string) bool {
+		return strings.HasPrefix(argument, "--") || !utf8.ValidString(argument) || strings.ContainsFunc(argument, unicode.IsControl)
+	}
+	if len(arguments) == 0 || arguments[0] != cmd.Name() || cmd.Args(cmd, arguments[1:]) != nil || slices.ContainsFunc(arguments, unclear) {
+		return strings.TrimSuffix(strings.Replace(cmd.UseLine(), cmd.CommandPath(), strings.Join(words, " "), 1), " [flags]")
+	}
+	for _, argument := range arguments[1:] {
+		words = append(words, keytext.ShellQuote(argument))
 	}
 	return strings.Join(words, " ")
 }

@@ -35,11 +35,12 @@ everything. A grant is one of these; PREFIX is how the names of objects begin, a
   administer      everything, also change users and members
 
   viewline user add alice read: write:accounts/    # read everything, write below accounts/
+  viewline user grant alice --key-format text 'write:("tenant","acme")'
   viewline user token alice                        # prints a token, for programs without a certificate
 
 Each change is in force on all nodes within 10 seconds.
 
-With -o json, a grant whose prefix is not UTF-8 is in grants_base64 in place of grants.`,
+With -o json and without --key-format text, a grant whose prefix is not UTF-8 is in grants_base64 in place of grants.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -63,10 +64,10 @@ type tokenRow struct {
 	Ends *time.Time `json:"ends,omitempty"`
 }
 
-func rowOf(user *grants.User) userRow {
+func (f keyFormat) rowOf(user *grants.User) userRow {
 	row := userRow{Name: user.Name, Grants: []string{}, Tokens: []tokenRow{}}
 	for _, grant := range user.Grants {
-		if text := grant.String(); utf8.ValidString(text) {
+		if text := f.grant(grant); utf8.ValidString(text) {
 			row.Grants = append(row.Grants, text)
 		} else {
 			row.GrantsBase64 = append(row.GrantsBase64, []byte(text))
@@ -98,9 +99,9 @@ func (a *app) userListCommand() *cobra.Command {
 				all := []userRow{}
 				rows := [][]any{}
 				for i := range table.Users() {
-					row := rowOf(&table.Users()[i])
+					row := a.keyFormat.rowOf(&table.Users()[i])
 					all = append(all, row)
-					rows = append(rows, []any{row.Name, orDash(shown(&table.Users()[i])), len(row.Tokens)})
+					rows = append(rows, []any{row.Name, orDash(a.keyFormat.shown(&table.Users()[i])), len(row.Tokens)})
 				}
 				if a.output == "json" {
 					return a.json(all)
@@ -112,11 +113,11 @@ func (a *app) userListCommand() *cobra.Command {
 }
 
 // shown returns a user's grants in one line. Prefixes may have any bytes.
-func shown(user *grants.User) string {
+func (f keyFormat) shown(user *grants.User) string {
 	quoted := make([]string, len(user.Grants))
 	for i, grant := range user.Grants {
-		text := grant.String()
-		if quoted[i] = text; strings.ContainsAny(text, " ,\"") || fmt.Sprintf("%q", text) != `"`+text+`"` {
+		text := f.grant(grant)
+		if quoted[i] = text; f == rawKeys && (strings.ContainsAny(text, " ,\"") || fmt.Sprintf("%q", text) != `"`+text+`"`) {
 			quoted[i] = fmt.Sprintf("%q", text)
 		}
 	}
@@ -143,11 +144,11 @@ func (a *app) userShowCommand() *cobra.Command {
 }
 
 func (a *app) writeUser(user *grants.User) error {
-	row := rowOf(user)
+	row := a.keyFormat.rowOf(user)
 	if a.output == "json" {
 		return a.json(row)
 	}
-	fmt.Fprintf(a.out, "%s: %s\n", row.Name, orNothing(shown(user)))
+	fmt.Fprintf(a.out, "%s: %s\n", row.Name, orNothing(a.keyFormat.shown(user)))
 	for _, token := range row.Tokens {
 		ends := "never ends"
 		if token.Ends != nil {
@@ -175,9 +176,12 @@ func (a *app) userChange(use, short string, args cobra.PositionalArgs, change ch
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			var given []grants.Grant
 			for _, text := range arguments[1:] {
-				grant, err := grants.Parse(text)
+				grant, err := a.keyFormat.parseGrant(text)
 				if err != nil {
 					return usageError{err}
+				}
+				if a.keyFormat.suspicious(grant.Prefix) {
+					fmt.Fprintf(a.err, "viewline: the prefix %q is taken byte for byte; for binary and tuple keys use --key-format text\n", grant.Prefix)
 				}
 				given = append(given, grant)
 			}
@@ -222,7 +226,7 @@ func (a *app) userRevokeCommand() *cobra.Command {
 		}
 		for _, grant := range given {
 			if !slices.Contains(user.Grants, grant) {
-				return nil, fmt.Errorf("%w: %s has no grant %s, but: %s", errUser, user.Name, grant, orNothing(shown(user)))
+				return nil, fmt.Errorf("%w: %s has no grant %s, but: %s", errUser, user.Name, a.keyFormat.grant(grant), orNothing(a.keyFormat.shown(user)))
 			}
 		}
 		changed := user.Revoke(given...)

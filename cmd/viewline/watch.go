@@ -44,10 +44,18 @@ is for --from.`,
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			defer a.untilOutputCloses(cmd)()
 			var ranges []clerk.Range
-			for _, prefix := range arguments {
-				ranges = append(ranges, clerk.Prefix(prefix))
+			for _, argument := range arguments {
+				prefix, err := a.keyFormat.parsePrefix(argument)
+				if err != nil {
+					return err
+				}
+				ranges = append(ranges, prefix)
 			}
-			for _, key := range keys {
+			oids, err := a.keyFormat.parseKeys(keys...)
+			if err != nil {
+				return err
+			}
+			for _, key := range oids {
 				if err := txn.CheckOID(key); err != nil {
 					return err
 				}
@@ -122,7 +130,7 @@ func (a *app) writeChange(event *clerk.Event) error {
 	if a.output == "json" {
 		encoder := json.NewEncoder(a.out)
 		encoder.SetEscapeHTML(false)
-		return encoder.Encode(change{newObject(event.OID, event.Value), event.Expired, event.Timestamp, event.Mark})
+		return encoder.Encode(change{a.keyFormat.object(event.OID, event.Value), event.Expired, event.Timestamp, event.Mark})
 	}
 	shown := fmt.Sprintf("%q", event.Bytes)
 	switch {
@@ -131,6 +139,6 @@ func (a *app) writeChange(event *clerk.Event) error {
 	case !event.Present:
 		shown = "(deleted)"
 	}
-	_, err := fmt.Fprintf(a.out, "%s  %s\n", word(event.OID), shown)
+	_, err := fmt.Fprintf(a.out, "%s  %s\n", a.keyFormat.word(event.OID), shown)
 	return err
 }

@@ -15,7 +15,11 @@ func (a *app) whereCommand() *cobra.Command {
 		Long: `Ask the coordinator for the shard that serves an object, and for the shard's replicas. The object need not exist. While the
 coordinator knows no primary of the shard, the replicas have no role.`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, oids []string) error {
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			oids, err := a.keyFormat.parseKeys(arguments...)
+			if err != nil {
+				return err
+			}
 			return a.withClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
 				place, err := c.WhoServes(ctx, oids[0])
 				if err != nil {
@@ -62,7 +66,7 @@ func (a *app) writePlace(oid string, place clerk.Place) error {
 			Pinned     bool            `json:"pinned,omitempty"`
 			From       string          `json:"from,omitempty"`
 			To         string          `json:"to,omitempty"`
-		}{newName(oid), place.Slot, place.Shard, place.MapVersion, replicas, place.Pinned, place.From, place.To})
+		}{a.keyFormat.name(oid), place.Slot, place.Shard, place.MapVersion, replicas, place.Pinned, a.keyFormat.bound(place.From), a.keyFormat.bound(place.To)})
 	}
 	rows := make([][]any, len(replicas))
 	for i, r := range replicas {
@@ -76,20 +80,20 @@ func (a *app) writePlace(oid string, place clerk.Place) error {
 		how = "pinned to"
 	}
 	_, err := fmt.Fprintf(a.out, "\n%s is %s slot %d%s, which shard %d serves by version %d of the map.\n",
-		word(oid), how, place.Slot, rangeOf(place), place.Shard, place.MapVersion)
+		a.keyFormat.word(oid), how, place.Slot, a.rangeOf(place), place.Shard, place.MapVersion)
 	return err
 }
 
 // rangeOf names the range of an object, if that has decided where it lies.
-func rangeOf(place clerk.Place) string {
+func (a *app) rangeOf(place clerk.Place) string {
 	switch {
 	case place.From+place.To == "":
 		return ""
 	case place.From == "":
-		return fmt.Sprintf(" (names below %s)", word(place.To))
+		return fmt.Sprintf(" (names below %s)", a.keyFormat.word(place.To))
 	case place.To == "":
-		return fmt.Sprintf(" (names from %s)", word(place.From))
+		return fmt.Sprintf(" (names from %s)", a.keyFormat.word(place.From))
 	default:
-		return fmt.Sprintf(" (names from %s and below %s)", word(place.From), word(place.To))
+		return fmt.Sprintf(" (names from %s and below %s)", a.keyFormat.word(place.From), a.keyFormat.word(place.To))
 	}
 }

@@ -1,7 +1,7 @@
 // Package script parses the language of `viewline txn`. Each line has one step, such as `get OID` or `put OID VALUE`. Words with
 // special characters are written as Go string literals, and `#` begins a comment.
 //
-// It does no I/O of its own and imports no other package of viewline.
+// It does no I/O of its own.
 package script
 
 import (
@@ -13,6 +13,9 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/txn"
 )
 
 // Limits of a script.
@@ -71,8 +74,17 @@ type Step struct {
 	Line   int // from 1
 	Verb   Verb
 	OID    string // of a scan: the prefix
+	Tuple  bool   // OID was written as a tuple
 	Value  string // of a put or append
 	Number int64  // of an add
+}
+
+// Range returns the keys that a scan reads.
+func (s Step) Range() txn.Range {
+	if s.Tuple {
+		return keytext.TuplePrefix(s.OID)
+	}
+	return txn.Prefix(s.OID)
 }
 
 // Script is the result of Parse. Warnings are about words that are valid but were perhaps meant differently.
@@ -83,7 +95,12 @@ type Script struct {
 
 // Parse parses a whole script, in UTF-8, or in UTF-16 with a byte-order mark. The error is a *SyntaxError or that
 // of the reader.
-func Parse(r io.Reader) (Script, error) {
+func Parse(r io.Reader) (Script, error) { return parse(r, false) }
+
+// ParseTextKeys is Parse for a script whose keys are in the text form of package keytext.
+func ParseTextKeys(r io.Reader) (Script, error) { return parse(r, true) }
+
+func parse(r io.Reader, textKeys bool) (Script, error) {
 	var s Script
 	lines := bufio.NewScanner(decoded(r))
 	lines.Buffer(nil, LineBytesMax)
@@ -92,7 +109,7 @@ func Parse(r io.Reader) (Script, error) {
 	for lines.Scan() {
 		number++
 		// Concatenated files may have a byte-order mark in the middle.
-		if err := s.add(number, strings.TrimPrefix(lines.Text(), "\ufeff")); err != nil {
+		if err := s.add(number, strings.TrimPrefix(lines.Text(), "\ufeff"), textKeys); err != nil {
 			return Script{}, &SyntaxError{Line: number, What: err.Error()}
 		}
 	}
@@ -102,8 +119,8 @@ func Parse(r io.Reader) (Script, error) {
 	return s, lines.Err()
 }
 
-func (s *Script) add(number int, line string) error {
-	words, err := split(line)
+func (s *Script) add(number int, line string, textKeys bool) error {
+	words, err := split(line, textKeys)
 	if err != nil || len(words) == 0 {
 		return err
 	}
@@ -138,7 +155,7 @@ func parseStep(words []word) (Step, error) {
 		}
 		return Step{}, fmt.Errorf("%s takes %d %s, not %d%s", verb, want, noun, len(words)-1, quotingHint(words))
 	}
-	step := Step{Verb: verb, OID: words[1].text}
+	step := Step{Verb: verb, OID: words[1].text, Tuple: words[1].tuple}
 	switch verb {
 	case Put, Append:
 		step.Value = words[2].text

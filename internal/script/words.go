@@ -7,12 +7,15 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/viewline/viewline/internal/keytext"
 )
 
 // word is one word of a line, without its quotes.
 type word struct {
-	text string
-	bare bool // it had no quotes
+	text  string
+	bare  bool // it had no quotes
+	tuple bool // it was a tuple, and text is the packed key
 }
 
 // otherQuotes are quotation marks of shells and word processors, which this language does not use.
@@ -34,28 +37,43 @@ func quotingHint(words []word) string {
 	return ""
 }
 
-// split divides a line into words. A word that begins with a quote is a Go string literal.
-func split(line string) ([]word, error) {
-	var words []word
+// split divides a line into words. A word that begins with a quote is a Go string literal. With textKeys, the second word is a key
+// in text form.
+func split(line string, textKeys bool) (words []word, err error) {
 	for {
 		line = strings.TrimLeftFunc(line, unicode.IsSpace)
 		if line == "" || line[0] == '#' {
 			return words, nil
 		}
-		if line[0] == '"' || line[0] == '`' {
-			text, rest, err := unquote(line)
-			if err != nil {
-				return nil, err
-			}
-			words, line = append(words, word{text: text}), rest
-			continue
+		var w word
+		if w, line, err = cutWord(line, textKeys && len(words) == 1); err != nil {
+			return nil, err
 		}
-		end := strings.IndexFunc(line, unicode.IsSpace)
-		if end < 0 {
-			end = len(line)
+		if next, _ := utf8.DecodeRuneInString(line); line != "" && !unicode.IsSpace(next) {
+			return nil, fmt.Errorf("no space after a quoted string or a tuple, at %.40q", line)
 		}
-		words, line = append(words, word{text: line[:end], bare: true}), line[end:]
+		words = append(words, w)
 	}
+}
+
+func cutWord(line string, textKey bool) (w word, rest string, err error) {
+	switch {
+	case textKey && (line[0] == '(' || line[0] == '"'):
+		w.tuple = line[0] == '('
+		w.text, rest, err = keytext.Cut(line)
+		return w, rest, err
+	case line[0] == '"' || line[0] == '`':
+		w.text, rest, err = unquote(line)
+		return w, rest, err
+	}
+	end := strings.IndexFunc(line, unicode.IsSpace)
+	if end < 0 {
+		end = len(line)
+	}
+	if w = (word{text: line[:end], bare: true}); textKey {
+		w.text, err = keytext.Parse(w.text)
+	}
+	return w, line[end:], err
 }
 
 // unquote removes a Go string literal from the beginning of a line.
@@ -70,9 +88,5 @@ func unquote(line string) (text, rest string, err error) {
 	case err != nil:
 		return "", "", fmt.Errorf("bad quoted string at %.40q", line)
 	}
-	rest = line[len(quoted):]
-	if next, _ := utf8.DecodeRuneInString(rest); rest != "" && !unicode.IsSpace(next) {
-		return "", "", fmt.Errorf("no space after a quoted string, at %.40q", rest)
-	}
-	return text, rest, nil
+	return text, line[len(quoted):], nil
 }

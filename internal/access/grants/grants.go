@@ -10,6 +10,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/viewline/viewline/keys"
+	"github.com/viewline/viewline/txn"
 )
 
 // Right is what a Grant allows.
@@ -87,24 +90,24 @@ func (g Grant) compare(other Grant) int {
 // Rights is what one user may do, prepared for many questions. It is immutable; nil allows nothing.
 type Rights struct {
 	administers bool
-	read, write prefixes
+	read, write ranges
 }
 
 // NewRights returns the rights of these grants.
 func NewRights(grants []Grant) *Rights {
 	r := &Rights{}
-	var read, write []string
+	var read, write []txn.Range
 	for _, grant := range grants {
 		switch grant.Right {
 		case Administer:
 			r.administers = true
 		case Write:
-			read, write = append(read, grant.Prefix), append(write, grant.Prefix)
+			read, write = append(read, grant.Range()), append(write, grant.Range())
 		case Read:
-			read = append(read, grant.Prefix)
+			read = append(read, grant.Range())
 		}
 	}
-	r.read, r.write = newPrefixes(read), newPrefixes(write)
+	r.read, r.write = merge(read), merge(write)
 	return r
 }
 
@@ -123,59 +126,57 @@ func (r *Rights) ReadsRange(from, to []byte) bool {
 	return r != nil && (r.administers || r.read.coverRange(string(from), string(to)))
 }
 
-// prefixes are ascending, and none begins with another one. So only the last one that is not above a name can cover it.
-type prefixes []string
-
-func newPrefixes(all []string) (kept prefixes) {
-	slices.Sort(all)
-	for _, prefix := range all {
-		if len(kept) == 0 || !strings.HasPrefix(prefix, kept[len(kept)-1]) {
-			kept = append(kept, prefix)
+// Range returns the keys that the grant covers: those that begin with its prefix. A prefix that is a tuple of package keys matches by
+// whole elements. That differs from matching bytes if its last element has a terminator, which followed by 0xff is an escaped NUL: the
+// grant for ("acme") must not cover ("acme\x00x").
+func (g Grant) Range() txn.Range {
+	if tuple, err := keys.Unpack(g.Prefix); err == nil && len(tuple) > 0 {
+		switch tuple[len(tuple)-1].(type) {
+		case string, []byte, keys.Tuple:
+			return txn.Range{From: g.Prefix, To: g.Prefix + "\xff"}
 		}
 	}
-	return kept
+	return txn.Prefix(g.Prefix)
 }
 
-// at returns the index of the prefix that covers a name, or -1.
-func (p prefixes) at(oid string) int {
-	at, found := slices.BinarySearch(p, oid)
-	if found {
-		return at
+// ranges are ascending, and neither overlap nor touch. So only the last one that begins at or before a key can hold it.
+type ranges []txn.Range
+
+func merge(all []txn.Range) (merged ranges) {
+	slices.SortFunc(all, func(a, b txn.Range) int { return strings.Compare(a.From, b.From) })
+	for _, next := range all {
+		last := len(merged) - 1
+		switch {
+		case last < 0 || merged[last].To != "" && merged[last].To < next.From:
+			merged = append(merged, next)
+		case merged[last].To != "" && (next.To == "" || next.To > merged[last].To):
+			merged[last].To = next.To
+		}
 	}
-	if at == 0 || !strings.HasPrefix(oid, p[at-1]) {
-		return -1
-	}
-	return at - 1
+	return merged
 }
 
-func (p prefixes) cover(oid []byte) bool { return p.at(string(oid)) >= 0 }
-
-// coverRange follows prefixes that join each other, such as a and b for the range from a to c.
-func (p prefixes) coverRange(from, to string) bool {
-	for at := p.at(from); at >= 0; {
-		end := after(p[at])
-		if end == "" || to != "" && to <= end {
-			return true
-		}
-		if at++; at == len(p) || p[at] != end {
-			return false
-		}
+// around returns the range that holds a key, or nil.
+func (r ranges) around(key string) *txn.Range {
+	at, found := slices.BinarySearchFunc(r, key, func(r txn.Range, key string) int { return strings.Compare(r.From, key) })
+	if !found {
+		at--
 	}
-	return false
+	if at < 0 || !r[at].Holds(key) {
+		return nil
+	}
+	return &r[at]
 }
 
-// after returns the first name above all that begin with a prefix, or "" if there is none.
-func after(prefix string) string {
-	for last := len(prefix) - 1; last >= 0; last-- {
-		if prefix[last] < 0xff {
-			return prefix[:last] + string([]byte{prefix[last] + 1})
-		}
-	}
-	return ""
+func (r ranges) cover(oid []byte) bool { return r.around(string(oid)) != nil }
+
+func (r ranges) coverRange(from, to string) bool {
+	around := r.around(from)
+	return around != nil && (around.To == "" || to != "" && to <= around.To)
 }
 
 // IsPrefix reports whether a range of names is that of all names which begin with from.
-func IsPrefix(from, to string) bool { return from != "" && after(from) == to }
+func IsPrefix(from, to string) bool { return from != "" && txn.Prefix(from).To == to }
 
 // Mark stands for a user in the ids of the transactions that belong to it.
 type Mark [8]byte

@@ -6,15 +6,18 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/wire"
+	"github.com/viewline/viewline/keys"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
 // DeniedError says who may not do what, and which grant would allow it.
 type DeniedError struct {
-	User, What, Grant string
-	Unknown           bool // the cluster has no such user yet
+	User, What string
+	Grant      string // the arguments of `viewline user grant USER`, quoted for a shell
+	Unknown    bool   // the cluster has no such user yet
 }
 
 // Error has the command that an administrator needs.
@@ -112,18 +115,25 @@ func (c *check) readsRange(from, to []byte) error {
 	for common < min(len(from), len(to)) && from[common] == to[common] {
 		common++
 	}
-	prefix, what := string(from[:common]), fmt.Sprintf("read all names from %.100q to %.100q", from, to)
+	prefix, what := string(from[:common]), fmt.Sprintf("read all names from %s to %s", describe(string(from)), describe(string(to)))
 	switch {
 	case txn.Behind(string(from)) == string(to):
 		return c.denied(grants.Read, string(from))
 	case grants.IsPrefix(string(from), string(to)):
-		prefix, what = string(from), fmt.Sprintf("read all names that begin with %.100q", from)
+		prefix, what = string(from), "read all names that begin with "+describe(string(from))
+	case common > 0 && len(from) <= common+1 && string(to[common:]) == "\xff" && strings.Trim(string(from[common:]), "\x00") == "": // keys.Prefix, keys.Range
+		what = "read all names that begin with " + describe(prefix)
 	case len(from)+len(to) == 0:
 		what = "read all names"
 	case len(to) == 0:
-		what = fmt.Sprintf("read all names from %.100q on", from)
+		what = fmt.Sprintf("read all names from %s on", describe(string(from)))
 	}
-	return &DeniedError{User: c.user, What: what, Grant: grantText(grants.Grant{Right: grants.Read, Prefix: prefix})}
+	needed := []grants.Grant{{Right: grants.Read, Prefix: prefix}}
+	if !grants.NewRights(needed).ReadsRange(from, to) { // the prefix is a tuple, and the range is not limited to whole elements
+		what += ", byte for byte; a grant for a tuple covers the range of keys.Prefix"
+		needed = append(needed, grants.Grant{Right: grants.Read, Prefix: prefix + "\xff"})
+	}
+	return &DeniedError{User: c.user, What: what, Grant: grantText(needed...)}
 }
 
 // transaction parses the message as the shard does: mostly it is still encoded.
@@ -181,21 +191,40 @@ func (c *check) denied(right grants.Right, oid string) error {
 	if right == grants.Write {
 		verb = "write"
 	}
-	prefix := oid
-	if at := strings.LastIndexByte(oid, '/'); at >= 0 {
-		prefix = oid[:at+1]
-	}
-	return &DeniedError{User: c.user, What: fmt.Sprintf("%s %.100q", verb, oid), Grant: grantText(grants.Grant{Right: right, Prefix: prefix})}
+	return &DeniedError{User: c.user, What: verb + " " + describe(oid), Grant: grantText(grants.Grant{Right: right, Prefix: parent(oid)})}
 }
 
-// grantText returns a grant as a word for a shell.
-func grantText(grant grants.Grant) string {
-	text := grant.String()
-	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(":/._-@,+=", r)
+// parent returns the prefix to suggest for a key: a tuple without its last element, or a path up to its last slash. If there is no such
+// part, it is the key itself.
+func parent(key string) string {
+	if _, is := keytext.Tuple(key); is {
+		tuple, _ := keys.Unpack(key) // neither this nor Pack fails for a tuple
+		prefix, _ := keys.Pack(tuple[:max(1, len(tuple)-1)]...)
+		return prefix
 	}
-	if strings.IndexFunc(text, func(r rune) bool { return !plain(r) }) < 0 {
+	if at := strings.LastIndexByte(key, '/'); at >= 0 {
+		return key[:at+1]
+	}
+	return key
+}
+
+// describe returns the beginning of a key for a message.
+func describe(key string) string {
+	if text, is := keytext.Tuple(key); is && len(text) <= 200 {
 		return text
 	}
-	return fmt.Sprintf("%.100q", text)
+	return fmt.Sprintf("%.100q", key)
+}
+
+// grantText returns the arguments that give these grants, for a shell. They mean the same whatever VIEWLINE_KEY_FORMAT says.
+func grantText(needed ...grants.Grant) string {
+	flag, words := "", make([]string, len(needed))
+	for i, grant := range needed {
+		grant.Prefix = grant.Prefix[:min(len(grant.Prefix), grants.PrefixBytesMax)]
+		if !keytext.IsLiteral(grant.Prefix) {
+			flag, grant.Prefix = "--key-format text ", keytext.Format(grant.Prefix)
+		}
+		words[i] = keytext.ShellQuote(grant.String())
+	}
+	return flag + strings.Join(words, " ")
 }

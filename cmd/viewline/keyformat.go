@@ -1,0 +1,118 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/keys"
+)
+
+// keyFormat is the value of --key-format: how commands accept and print keys.
+type keyFormat int
+
+const (
+	// rawKeys: an argument is the key's bytes, and keys are printed in quotes or base64 where necessary.
+	rawKeys keyFormat = iota
+	// textKeys: the form of package keytext, everywhere.
+	textKeys
+)
+
+const keyFormatHelp = `With --key-format text, all commands accept and print keys, prefixes and grants in one form, also with -o json:
+  user/7          printable text
+  "a b\x00"       any bytes, as a Go string literal
+  ("order",12)    a tuple of package keys: "text", b"bytes", 12, 1.5, float32(1.5), true, false, nil, uuid(...), (nested)
+Quote them for the shell: viewline get --key-format text '("order",12)'`
+
+// String implements pflag.Value.
+func (f keyFormat) String() string { return []string{"raw", "text"}[f] }
+
+// Type implements pflag.Value.
+func (keyFormat) Type() string { return "format" }
+
+// Set implements pflag.Value.
+func (f *keyFormat) Set(text string) error {
+	for _, format := range []keyFormat{rawKeys, textKeys} {
+		if strings.EqualFold(text, format.String()) {
+			*f = format
+			return nil
+		}
+	}
+	return errors.New("need raw or text")
+}
+
+// parseKeys returns the keys that arguments name.
+func (f keyFormat) parseKeys(arguments ...string) ([]string, error) {
+	if f == rawKeys {
+		return arguments, nil
+	}
+	parsed := make([]string, len(arguments))
+	for i, argument := range arguments {
+		var err error
+		if parsed[i], err = keytext.Parse(argument); err != nil {
+			return nil, err
+		}
+	}
+	return parsed, nil
+}
+
+// parsePrefix returns the keys that begin with an argument.
+func (f keyFormat) parsePrefix(argument string) (clerk.Range, error) {
+	if f == rawKeys {
+		return clerk.Prefix(argument), nil
+	}
+	return keytext.ParsePrefix(argument)
+}
+
+// parseGrant returns the grant that an argument names.
+func (f keyFormat) parseGrant(argument string) (grants.Grant, error) {
+	if right, prefix, found := strings.Cut(argument, ":"); found {
+		parsed, err := f.parseKeys(prefix)
+		if err != nil {
+			return grants.Grant{}, err
+		}
+		argument = right + ":" + parsed[0]
+	}
+	return grants.Parse(argument)
+}
+
+// suspicious reports whether a raw prefix was probably meant as a binary one: it has the look of an escape or of a tuple, or it is a
+// packed tuple that a shell has cut at its first NUL.
+func (f keyFormat) suspicious(prefix string) bool {
+	_, err := keys.Unpack(prefix)
+	cut := errors.Is(err, keys.ErrTruncated) && prefix[0] < ' '
+	return f == rawKeys && (cut || strings.Contains(prefix, `\x`) || strings.HasPrefix(prefix, "("))
+}
+
+// word returns a key for a table or a line of text.
+func (f keyFormat) word(key string) string {
+	if f == rawKeys {
+		return word(key)
+	}
+	return keytext.Format(key)
+}
+
+// inError returns a key for an error message.
+func (f keyFormat) inError(key string) string {
+	if f == rawKeys {
+		return fmt.Sprintf("%.100q", key)
+	}
+	return keytext.Format(key)
+}
+
+// bound returns a prefix or the end of a range, for JSON. An empty one, which means no bound, stays empty.
+func (f keyFormat) bound(key string) string {
+	if f == rawKeys || key == "" {
+		return key
+	}
+	return keytext.Format(key)
+}
+
+// grant returns a grant as parseGrant accepts it.
+func (f keyFormat) grant(grant grants.Grant) string {
+	grant.Prefix = f.bound(grant.Prefix)
+	return grant.String()
+}

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/keys"
+)
+
+func TestCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
+	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+	text := func(arguments ...string) string {
+		t.Helper()
+		got := execute(t, "", append(arguments, "--key-format", "text")...)
+		require.Equal(t, exitOK, got.code, got.err)
+		return got.out
+	}
+	order, err := keys.Pack("order", 200)
+	require.NoError(t, err)
+	stored := []string{order, "\x02order\x00\xffs\x00", "(1)", "-x", "a b", `a\x00`, "plain", strings.Repeat("\xff", 4096)}
+	connected := clustertest.Clerk(t, c)
+	for i, key := range stored {
+		require.NoError(t, connected.Put(t.Context(), key, fmt.Append(nil, i)))
+	}
+	var listed []name
+	require.NoError(t, json.Unmarshal([]byte(text("scan", "", "--keys-only", "-o", "json")), &listed))
+	require.Len(t, listed, len(stored))
+	table := strings.Split(text("scan", "", "--keys-only"), "\n")[1:]
+	for i, key := range listed {
+		require.Equal(t, name{OID: table[i]}, key)
+		require.Equal(t, fmt.Sprintln(i), text("get", key.OID))
+		require.Contains(t, text("where", key.OID), "\n"+key.OID+" is in slot")
+		require.Equal(t, exitOK, execute(t, "add "+key.OID+" 10", "txn", "--key-format=text").code)
+		text("add", key.OID, "10")
+		value, err := connected.Get(t.Context(), stored[i])
+		require.NoError(t, err)
+		require.Equal(t, fmt.Sprint(i+20), string(value))
+	}
+
+	const orders = "OID            VALUE\n(\"order\",200)  \"20\"\n"
+	require.Equal(t, orders, text("scan", `("order")`))
+	require.Equal(t, result{out: orders}, execute(t, `scan ( "order" ) # whole elements`, "txn", "--key-format=text"))
+	require.Contains(t, text("scan", `"\x02order\x00"`), `("order\x00s")`, "a string is a prefix of bytes")
+
+	var put struct {
+		Timestamp string
+		Objects   []name
+	}
+	require.NoError(t, json.Unmarshal([]byte(text("put", `("order\x00s", 1)`, "v", "-o", "json")), &put))
+	require.Equal(t, []name{{OID: `("order\x00s",1)`}}, put.Objects)
+	text("put", `("order\x00s",2)`, "v")
+	text("delete", `("order",200)`)
+	text("put", `"\xff"`, "v")
+	out, _ := watchLines(t, 2, `("order")`, "--key", `"\xff"`, "--from", put.Timestamp, "--key-format=text")
+	require.Equal(t, "(\"order\",200)  (deleted)\n\"\\xff\"  \"v\"\n", out)
+	got := execute(t, "", "get", `("order",200)`, "--key-format=text")
+	require.Equal(t, exitNotFound, got.code)
+	require.Contains(t, got.err, `not found: ("order",200)`)
+
+	require.Equal(t, "shop: read:, write:(\"order\",200)\n", text("user", "add", "shop", `write:("order", 200)`, "read:()"))
+	var raw, printed userRow
+	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "user", "show", "shop", "-o", "json").out), &raw))
+	require.Equal(t, [][]byte{[]byte("write:" + order)}, raw.GrantsBase64)
+	require.NoError(t, json.Unmarshal([]byte(text("user", "show", "shop", "-o", "json")), &printed))
+	require.Equal(t, "shop: no grants\n", text(append([]string{"user", "revoke", "shop"}, printed.Grants...)...))
+
+	require.Equal(t, result{out: "22\n"}, execute(t, "", "get", "(1)"), "without the flag, an argument is the key")
+	for _, grant := range []string{`read:\x02order\x00`, "read:\x02tenant", `read:("order")`} {
+		got = execute(t, "", "user", "grant", "shop", grant)
+		require.Equal(t, exitOK, got.code)
+		require.Contains(t, got.err, "use --key-format text")
+	}
+}
+
+func TestReportsPrintKeysInTextForm(t *testing.T) {
+	const key = "\x02order\x00\x15\x07"
+	by := &placed{Ranges: []placedRange{{Shard: 1}, {From: key, Shard: 2}}, Pins: []server.Pin{{OID: key, Shard: 1}}}
+	for output, want := range map[string]string{"table": `("order",7)`, "json": `"(\"order\",7)"`} {
+		var out strings.Builder
+		a := &app{streams: streams{out: &out}, output: output, keyFormat: textKeys}
+		require.NoError(t, a.writeHot([]operator.HotObject{{OID: key}}, nil))
+		require.NoError(t, a.writeTxns([]operator.UndecidedTxn{{OIDs: []string{key}}}, nil, nil))
+		require.NoError(t, a.writeStatus(nil, operator.Assessment{}, by))
+		require.GreaterOrEqual(t, strings.Count(out.String(), want), 4, out.String())
+		require.NotContains(t, out.String(), `order\`+"u0000")
+		require.NotContains(t, out.String(), `\x02`)
+	}
+}
+
+func TestThePrefixLimitOfAGrantCountsDecodedBytes(t *testing.T) {
+	grant := func(bytes int) string { return `read:"` + strings.Repeat(`\xff`, bytes) + `"` }
+	_, err := textKeys.parseGrant(grant(grants.PrefixBytesMax))
+	require.NoError(t, err)
+	_, err = textKeys.parseGrant(grant(grants.PrefixBytesMax + 1))
+	require.ErrorIs(t, err, grants.ErrGrant)
+}
+
+func TestUsageErrorsOfKeyFormat(t *testing.T) {
+	t.Setenv("VIEWLINE_COORDINATORS", "none") // nothing may connect
+	t.Setenv("VIEWLINE_KEY_FORMAT", "text")
+	requireUsageErrors(t, []wrongLine{
+		{"get a --key-format hex", "need raw or text"},
+		{"get (order)", "viewline get --help"},
+		{`put a\x00 v`, "need double quotes"},
+		{"add (1 1", "invalid key"},
+		{`delete a "b`, "invalid key"},
+		{"scan (", "invalid key"},
+		{"watch --key (", "invalid key"},
+		{"where (", "invalid key"},
+		{`user grant shop read:\x02order\x00`, "need double quotes"},
+		{`add --key-format text ("n") -1`, `viewline add --key-format text -- '("n")' -1`},
+	})
+	require.Contains(t, execute(t, "get a\nget (1)x", "txn").err, "line 2: no space after")
+}

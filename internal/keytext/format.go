@@ -1,0 +1,104 @@
+// Package keytext is the text form of keys, as `viewline --key-format text` prints and accepts it. Every byte string has exactly one
+// printed form, which is a single line of printable UTF-8:
+//
+//	user/7              printable text
+//	"a b\x00"           any bytes, as a Go string literal
+//	("order",12)        a key of package keys
+//
+// The elements of a tuple are nil, true, false, "text", b"bytes", 12, 1.5, float32(1.5), uuid(...) and nested tuples.
+package keytext
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/viewline/viewline/keys"
+)
+
+// Format returns the text form of a key. Parse is its inverse.
+func Format(key string) string {
+	if text, is := Tuple(key); is {
+		return text
+	}
+	// Spaces, # and backquotes are special in scripts, and a leading - on a command line.
+	if key == "" || !IsLiteral(key) || strings.ContainsAny(key, " #`\"") || key[0] == '-' {
+		return strconv.Quote(key)
+	}
+	return key
+}
+
+// IsLiteral reports whether a key is its own text form, so that it means the same with and without --key-format text.
+func IsLiteral(key string) bool {
+	return printable(key) && !strings.Contains(key, `\`) && strings.Trim(key, " ") == key && !strings.HasPrefix(key, "(") && !strings.HasPrefix(key, `"`)
+}
+
+func printable(text string) bool {
+	return utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) })
+}
+
+// Tuple returns the text form of a key if that is a tuple. Printable text is never one, although some, such as "&", can be unpacked.
+func Tuple(key string) (text string, is bool) {
+	if printable(key) {
+		return "", false
+	}
+	tuple, err := keys.Unpack(key)
+	if err != nil {
+		return "", false
+	}
+	text = formatElement(tuple)
+	if back, err := Parse(text); err != nil || back != key { // the text of a NaN lacks its sign and payload
+		return "", false
+	}
+	return text, true
+}
+
+func formatElement(element any) string {
+	switch element := element.(type) {
+	case nil:
+		return "nil"
+	case string:
+		return strconv.Quote(element)
+	case []byte:
+		return "b" + strconv.Quote(string(element))
+	case float32:
+		return "float32(" + formatFloat(float64(element), 32) + ")"
+	case float64:
+		return formatFloat(element, 64)
+	case keys.UUID:
+		return fmt.Sprintf("uuid(%x-%x-%x-%x-%x)", element[:4], element[4:6], element[6:8], element[8:10], element[10:])
+	case keys.Tuple:
+		texts := make([]string, len(element))
+		for i, inner := range element {
+			texts[i] = formatElement(inner)
+		}
+		return "(" + strings.Join(texts, ",") + ")"
+	default: // a bool or an integer
+		return fmt.Sprint(element)
+	}
+}
+
+// formatFloat never returns the text of an integer, which has a different key.
+func formatFloat(number float64, bits int) string {
+	text := strconv.FormatFloat(number, 'g', -1, bits)
+	if isInteger(text) {
+		text += ".0"
+	}
+	return text
+}
+
+// ShellQuote returns printable text as one word of a POSIX shell.
+func ShellQuote(text string) string {
+	special := func(r rune) bool {
+		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(":/._-@,+=", r))
+	}
+	switch {
+	case text != "" && !strings.ContainsFunc(text, special):
+		return text
+	case !strings.ContainsAny(text, "\"$`\\!"):
+		return `"` + text + `"`
+	default:
+		return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	}
+}
