@@ -222,6 +222,8 @@ type Replica struct {
 	Formats Formats
 	// Transactions describes those of a shard. nil: it is no shard, or a witness.
 	Transactions Transactions
+	// History is what a restore resets. nil: it is a witness.
+	History History
 	// Common is the configuration that the nodes of all members share.
 	Common Common
 }

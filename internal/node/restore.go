@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
 )
 
 // restoreKey is in the metadata of the sessions of a restore.
@@ -49,6 +50,40 @@ func (s *session) outside(request *pb.Request) *pb.Error {
 
 // Restoring reports whether the node serves only a restore.
 func (n *Node) Restoring() bool { return n.restoring.Load() }
+
+// History is the server of the coordinator or of a shard, as a restore sees it.
+type History interface {
+	// ResetHistory calls done, at most once, with the timestamp at which the group's history begins now.
+	ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp, err error))
+}
+
+// ResetHistory resets the history of a group during a restore. Refusals are reported in the response.
+func (a *adminServer) ResetHistory(ctx context.Context, request *pb.ResetHistoryRequest) (*pb.ResetHistoryResponse, error) {
+	refusal := func(code pb.Code, message string) *pb.ResetHistoryResponse {
+		return &pb.ResetHistoryResponse{Error: &pb.Error{Code: code, Message: message}}
+	}
+	hosted := a.node.replica(request.GetGroup())
+	switch {
+	case !a.node.restoring.Load():
+		return refusal(pb.Code_CODE_INVALID_ARGUMENT, "this cluster is not being restored"), nil
+	case hosted == nil || hosted.History == nil:
+		return refusal(pb.Code_CODE_NOT_PRIMARY, "this node does not have the group's state"), nil
+	}
+	result := make(chan *pb.ResetHistoryResponse, 1)
+	hosted.History.ResetHistory(txn.Timestamp(request.GetFloor()), func(start txn.Timestamp, err error) {
+		if err != nil {
+			result <- refusal(pb.Code_CODE_UNAVAILABLE, err.Error())
+			return
+		}
+		result <- &pb.ResetHistoryResponse{Start: uint64(start)}
+	})
+	select {
+	case response := <-result:
+		return response, nil
+	case <-ctx.Done():
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+}
 
 // EndRestore makes the node serve everybody.
 func (a *adminServer) EndRestore(_ context.Context, request *pb.EndRestoreRequest) (*pb.EndRestoreResponse, error) {

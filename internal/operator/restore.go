@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -18,7 +21,14 @@ var (
 	ErrNotForRestore = errors.New("the cluster was not set up for a restore")
 	// ErrRestoreNotEnded means that everything was restored, but not all nodes know it yet.
 	ErrRestoreNotEnded = errors.New("everything is restored, but not all nodes know that they may serve")
+	// ErrRestoreBlocked means that a replica does not answer or is behind.
+	ErrRestoreBlocked = errors.New("a restore needs every replica")
+	// ErrNoReset means that a node runs a release without ResetHistory.
+	ErrNoReset = errors.New("an older release cannot reset its history")
 )
+
+// resetTimeout bounds one attempt to reset a group's history, which includes the coordinator's wait for its clock.
+const resetTimeout = 10 * time.Second
 
 // Restoring reports whether a restore may write. If it returns false without an error, some nodes know already that it has ended, and
 // the others have to be told: EndRestore. All nodes have to answer.
@@ -27,7 +37,7 @@ func Restoring(replicas []Replica) (bool, error) {
 	for i := range replicas {
 		switch r := &replicas[i]; {
 		case r.Error != "":
-			return false, fmt.Errorf("%w: replica %d of group %d at %s: %s", ErrHindered, r.Replica, r.Group, r.Address, r.Error)
+			return false, fmt.Errorf("%w: replica %d of group %d at %s: %s", ErrRestoreBlocked, r.Replica, r.Group, r.Address, r.Error)
 		case r.Restored:
 			ended++
 		case !r.Restoring:
@@ -38,6 +48,56 @@ func Restoring(replicas []Replica) (bool, error) {
 		return false, fmt.Errorf("%w, or that has ended", ErrNotForRestore)
 	}
 	return ended == 0, nil
+}
+
+// ResetHistory makes a cluster that is being restored issue only timestamps above floor, and refuse every snapshot and watch position
+// from before the call. It returns when all replicas have applied that.
+func ResetHistory(ctx context.Context, groups []Group, floor uint64, dial ...grpc.DialOption) error {
+	starts := map[uint32]uint64{} // by shard
+	return Poll(ctx, func() error {
+		replicas := Ask(ctx, groups, dial...)
+		assessed := Assess(replicas).Groups // the coordinator is first; a new primary of it may need the floor again
+		for _, group := range assessed {
+			if starts[group.Group] != 0 {
+				continue
+			}
+			start, err := resetGroup(ctx, replicas, &group, floor, dial)
+			if err != nil {
+				return err
+			}
+			starts[group.Group] = start
+		}
+		for i := range replicas {
+			if r := &replicas[i]; !r.Witness && r.Counters["version_horizon"] < starts[r.Group] {
+				return fmt.Errorf("%w: replica %d of shard %d at %s has not discarded its history", ErrRestoreBlocked, r.Replica, r.Group, r.Address)
+			}
+		}
+		return nil
+	})
+}
+
+func resetGroup(ctx context.Context, replicas []Replica, group *GroupHealth, floor uint64, dial []grpc.DialOption) (uint64, error) {
+	at := slices.IndexFunc(replicas, func(r Replica) bool { return r.Group == group.Group && r.Replica == group.Primary })
+	if at < 0 {
+		return 0, fmt.Errorf("%w: group %d has no serving primary", ErrRestoreBlocked, group.Group)
+	}
+	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
+	defer cancel()
+	address := replicas[at].Address
+	response, err := askAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.ResetHistoryResponse, error) {
+		return client.ResetHistory(ctx, &pb.ResetHistoryRequest{Group: group.Group, Floor: floor})
+	})
+	switch refusal := response.GetError(); {
+	case status.Code(err) == codes.Unimplemented:
+		return 0, Final{fmt.Errorf("the node at %s: %w", address, ErrNoReset)}
+	case errors.Is(err, ErrDenied):
+		return 0, Final{err}
+	case refusal.GetCode() == pb.Code_CODE_INVALID_ARGUMENT:
+		return 0, Final{fmt.Errorf("%w: the node at %s: %s", ErrNotForRestore, address, refusal.GetMessage())}
+	case refusal != nil:
+		return 0, fmt.Errorf("%w: the node at %s: %s", ErrRestoreBlocked, address, refusal.GetMessage())
+	}
+	return response.GetStart(), err
 }
 
 // EndRestore makes all nodes of a cluster that was set up for a restore serve everybody. It may be repeated.

@@ -115,6 +115,7 @@ func (r *localReplica) open() (*node.Replica, error) {
 	}
 	formats := r.formats(serving)
 	transactions, _ := serving.(node.Transactions) // only a shard has them
+	history, _ := serving.(node.History)           // a witness has none
 	if machine != nil {
 		hashed := statehash.New(machine, r.options.Tuning.StateHashEvery)
 		r.onClose(hashed.Close)
@@ -138,7 +139,7 @@ func (r *localReplica) open() (*node.Replica, error) {
 	serving.Attach(replica)
 	hosted := &node.Replica{
 		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.of, Handler: serving, Replicator: replica,
-		Common: r.config.common(), Transactions: transactions,
+		Common: r.config.common(), Transactions: transactions, History: history,
 	}
 	if formats != nil && formats.follow(replica) {
 		hosted.Formats = formats

@@ -84,9 +84,9 @@ func validateMemory(memory Size) error {
 	return nil
 }
 
-// memoryMax returns the limit for the replica's shard, or 0 for none. With MemoryAuto all shards of the process share half of
+// configuredMemory returns the limit for the replica's shard, or 0 for none. With MemoryAuto all shards of the process share half of
 // its memory: Go's collector needs room too, and so do the log, requests and checkpoints.
-func (r *localReplica) memoryMax() int64 {
+func (r *localReplica) configuredMemory() int64 {
 	if r.config.Memory != MemoryAuto {
 		return int64(r.config.Memory)
 	}

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/viewline/viewline/shardserver"
 )
 
 // restoreFile is in the data directory of a replica that was set up for a restore which has not ended.
@@ -45,6 +47,16 @@ func (n *RunningNode) restored() bool {
 	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return has(r.config.Data, restoredFile) })
 }
 
+// memoryMax returns the shard's memory limit, with a margin during a restore. The limit is checked against an estimate before each
+// commit, so the shard that was backed up may have been slightly above it.
+func (r *localReplica) memoryMax() int64 {
+	limit := r.configuredMemory()
+	if limit > 0 && isForRestore(r.config.Data) {
+		return max(limit, limit+limit/16+8<<20) // without overflow
+	}
+	return limit
+}
+
 // restoring returns the function that ends the restore for which the node was set up, or nil.
 func (n *RunningNode) restoring() (end func() error) {
 	if !slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return isForRestore(r.config.Data) }) {
@@ -55,6 +67,11 @@ func (n *RunningNode) restoring() (end func() error) {
 			err := os.Rename(filepath.Join(r.config.Data, restoreFile), filepath.Join(r.config.Data, restoredFile))
 			if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("cluster: %w", err)
+			}
+			if hosted := r.hosted.Load(); hosted != nil {
+				if shard, ok := hosted.History.(*shardserver.Server); ok {
+					shard.SetMemoryMax(r.configuredMemory())
+				}
 			}
 			return syncDirectory(r.config.Data)
 		})

@@ -24,6 +24,9 @@ func (f *Front) Bytes() int64 {
 	return f.state.Bytes() + f.snapStamps.objects.bytes() + int64(f.inFlight.all.bytes)
 }
 
+// SetMemoryMax changes FrontOptions.MemoryMax.
+func (f *Front) SetMemoryMax(bytes int64) { f.options.MemoryMax = bytes }
+
 // exceeded returns an error if there is no memory for a transaction. Only the primary applies this limit, so it may
 // differ between replicas. One that makes no object larger always passes: otherwise there would be no way to make room.
 func (f *Front) exceeded(t *txn.Transaction) *txn.LimitError {

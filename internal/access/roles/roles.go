@@ -34,7 +34,7 @@ func OfMethod(name string) Role {
 		pb.MapService_WatchMap_FullMethodName, pb.AdminService_NodeStatus_FullMethodName, pb.AdminService_Membership_FullMethodName:
 		return Known
 	case pb.AdminService_TransferPrimary_FullMethodName, pb.AdminService_Reconfigure_FullMethodName, pb.AdminService_RaiseFormat_FullMethodName,
-		pb.AdminService_EndRestore_FullMethodName,
+		pb.AdminService_EndRestore_FullMethodName, pb.AdminService_ResetHistory_FullMethodName,
 		pb.AdminService_UndecidedTxns_FullMethodName, pb.AdminService_HotObjects_FullMethodName: // these two name objects of everybody
 		return Administrator
 	case pb.PeerService_Exchange_FullMethodName, pb.PeerService_FetchCheckpoint_FullMethodName, pb.AdminService_ConfirmFormat_FullMethodName:
@@ -63,6 +63,8 @@ func Deed(method string) string {
 		return "upgrade a group"
 	case pb.AdminService_EndRestore_FullMethodName:
 		return "end a restore"
+	case pb.AdminService_ResetHistory_FullMethodName:
+		return "restore a backup"
 	case pb.AdminService_UndecidedTxns_FullMethodName:
 		return "see the transactions of others"
 	case pb.AdminService_HotObjects_FullMethodName:

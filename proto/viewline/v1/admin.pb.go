@@ -101,6 +101,110 @@ func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
 	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{1}
 }
 
+type ResetHistoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	Floor         uint64                 `protobuf:"varint,2,opt,name=floor,proto3" json:"floor,omitempty"` // the timestamp of the backup
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetHistoryRequest) Reset() {
+	*x = ResetHistoryRequest{}
+	mi := &file_viewline_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetHistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetHistoryRequest) ProtoMessage() {}
+
+func (x *ResetHistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetHistoryRequest.ProtoReflect.Descriptor instead.
+func (*ResetHistoryRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ResetHistoryRequest) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *ResetHistoryRequest) GetFloor() uint64 {
+	if x != nil {
+		return x.Floor
+	}
+	return 0
+}
+
+type ResetHistoryResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Error         *Error                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	Start         uint64                 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"` // of a shard: its new version horizon, above the floor
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetHistoryResponse) Reset() {
+	*x = ResetHistoryResponse{}
+	mi := &file_viewline_v1_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetHistoryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetHistoryResponse) ProtoMessage() {}
+
+func (x *ResetHistoryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetHistoryResponse.ProtoReflect.Descriptor instead.
+func (*ResetHistoryResponse) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ResetHistoryResponse) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *ResetHistoryResponse) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
 type NodeStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StateHash     bool                   `protobuf:"varint,1,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"` // include each replica's state hash, which requires reading its whole state
@@ -110,7 +214,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[2]
+	mi := &file_viewline_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -122,7 +226,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[2]
+	mi := &file_viewline_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -135,7 +239,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *NodeStatusRequest) GetStateHash() bool {
@@ -177,7 +281,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[3]
+	mi := &file_viewline_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -189,7 +293,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[3]
+	mi := &file_viewline_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -202,7 +306,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReplicaStatus) GetGroup() uint32 {
@@ -377,7 +481,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[4]
+	mi := &file_viewline_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -389,7 +493,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[4]
+	mi := &file_viewline_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -402,7 +506,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *NodeStatusResponse) GetCluster() []byte {
@@ -485,7 +589,7 @@ type TransferPrimaryRequest struct {
 
 func (x *TransferPrimaryRequest) Reset() {
 	*x = TransferPrimaryRequest{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[5]
+	mi := &file_viewline_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +601,7 @@ func (x *TransferPrimaryRequest) String() string {
 func (*TransferPrimaryRequest) ProtoMessage() {}
 
 func (x *TransferPrimaryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[5]
+	mi := &file_viewline_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +614,7 @@ func (x *TransferPrimaryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferPrimaryRequest.ProtoReflect.Descriptor instead.
 func (*TransferPrimaryRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TransferPrimaryRequest) GetGroup() uint32 {
@@ -541,7 +645,7 @@ type TransferPrimaryResponse struct {
 
 func (x *TransferPrimaryResponse) Reset() {
 	*x = TransferPrimaryResponse{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[6]
+	mi := &file_viewline_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -553,7 +657,7 @@ func (x *TransferPrimaryResponse) String() string {
 func (*TransferPrimaryResponse) ProtoMessage() {}
 
 func (x *TransferPrimaryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[6]
+	mi := &file_viewline_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -566,7 +670,7 @@ func (x *TransferPrimaryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferPrimaryResponse.ProtoReflect.Descriptor instead.
 func (*TransferPrimaryResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TransferPrimaryResponse) GetError() *Error {
@@ -603,7 +707,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[7]
+	mi := &file_viewline_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +719,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[7]
+	mi := &file_viewline_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +732,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GroupMember) GetReplica() uint32 {
@@ -668,7 +772,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[8]
+	mi := &file_viewline_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +784,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[8]
+	mi := &file_viewline_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +797,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MembershipRequest) GetGroup() uint32 {
@@ -726,7 +830,7 @@ type MembershipResponse struct {
 
 func (x *MembershipResponse) Reset() {
 	*x = MembershipResponse{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[9]
+	mi := &file_viewline_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +842,7 @@ func (x *MembershipResponse) String() string {
 func (*MembershipResponse) ProtoMessage() {}
 
 func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[9]
+	mi := &file_viewline_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +855,7 @@ func (x *MembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipResponse.ProtoReflect.Descriptor instead.
 func (*MembershipResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MembershipResponse) GetError() *Error {
@@ -851,7 +955,7 @@ type ReconfigureRequest struct {
 
 func (x *ReconfigureRequest) Reset() {
 	*x = ReconfigureRequest{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[10]
+	mi := &file_viewline_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +967,7 @@ func (x *ReconfigureRequest) String() string {
 func (*ReconfigureRequest) ProtoMessage() {}
 
 func (x *ReconfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[10]
+	mi := &file_viewline_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +980,7 @@ func (x *ReconfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReconfigureRequest.ProtoReflect.Descriptor instead.
 func (*ReconfigureRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReconfigureRequest) GetGroup() uint32 {
@@ -923,7 +1027,7 @@ type ReconfigureResponse struct {
 
 func (x *ReconfigureResponse) Reset() {
 	*x = ReconfigureResponse{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[11]
+	mi := &file_viewline_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1039,7 @@ func (x *ReconfigureResponse) String() string {
 func (*ReconfigureResponse) ProtoMessage() {}
 
 func (x *ReconfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[11]
+	mi := &file_viewline_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1052,7 @@ func (x *ReconfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReconfigureResponse.ProtoReflect.Descriptor instead.
 func (*ReconfigureResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReconfigureResponse) GetError() *Error {
@@ -988,7 +1092,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[12]
+	mi := &file_viewline_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1104,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[12]
+	mi := &file_viewline_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1117,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReplicaReport) GetMember() *GroupMember {
@@ -1075,7 +1179,7 @@ type RaiseFormatRequest struct {
 
 func (x *RaiseFormatRequest) Reset() {
 	*x = RaiseFormatRequest{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[13]
+	mi := &file_viewline_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1087,7 +1191,7 @@ func (x *RaiseFormatRequest) String() string {
 func (*RaiseFormatRequest) ProtoMessage() {}
 
 func (x *RaiseFormatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[13]
+	mi := &file_viewline_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1100,7 +1204,7 @@ func (x *RaiseFormatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFormatRequest.ProtoReflect.Descriptor instead.
 func (*RaiseFormatRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RaiseFormatRequest) GetGroup() uint32 {
@@ -1129,7 +1233,7 @@ type RaiseFormatResponse struct {
 
 func (x *RaiseFormatResponse) Reset() {
 	*x = RaiseFormatResponse{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[14]
+	mi := &file_viewline_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1141,7 +1245,7 @@ func (x *RaiseFormatResponse) String() string {
 func (*RaiseFormatResponse) ProtoMessage() {}
 
 func (x *RaiseFormatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[14]
+	mi := &file_viewline_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1154,7 +1258,7 @@ func (x *RaiseFormatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFormatResponse.ProtoReflect.Descriptor instead.
 func (*RaiseFormatResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RaiseFormatResponse) GetError() *Error {
@@ -1177,7 +1281,7 @@ type ConfirmFormatRequest struct {
 
 func (x *ConfirmFormatRequest) Reset() {
 	*x = ConfirmFormatRequest{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[15]
+	mi := &file_viewline_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1293,7 @@ func (x *ConfirmFormatRequest) String() string {
 func (*ConfirmFormatRequest) ProtoMessage() {}
 
 func (x *ConfirmFormatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[15]
+	mi := &file_viewline_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1306,7 @@ func (x *ConfirmFormatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmFormatRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmFormatRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ConfirmFormatRequest) GetCluster() []byte {
@@ -1250,7 +1354,7 @@ type ConfirmFormatResponse struct {
 
 func (x *ConfirmFormatResponse) Reset() {
 	*x = ConfirmFormatResponse{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[16]
+	mi := &file_viewline_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1262,7 +1366,7 @@ func (x *ConfirmFormatResponse) String() string {
 func (*ConfirmFormatResponse) ProtoMessage() {}
 
 func (x *ConfirmFormatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[16]
+	mi := &file_viewline_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1275,7 +1379,7 @@ func (x *ConfirmFormatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmFormatResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmFormatResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ConfirmFormatResponse) GetError() *Error {
@@ -1294,7 +1398,7 @@ type UndecidedTxnsRequest struct {
 
 func (x *UndecidedTxnsRequest) Reset() {
 	*x = UndecidedTxnsRequest{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[17]
+	mi := &file_viewline_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1306,7 +1410,7 @@ func (x *UndecidedTxnsRequest) String() string {
 func (*UndecidedTxnsRequest) ProtoMessage() {}
 
 func (x *UndecidedTxnsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[17]
+	mi := &file_viewline_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1319,7 +1423,7 @@ func (x *UndecidedTxnsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndecidedTxnsRequest.ProtoReflect.Descriptor instead.
 func (*UndecidedTxnsRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UndecidedTxnsRequest) GetGroup() uint32 {
@@ -1342,7 +1446,7 @@ type UndecidedTxnsResponse struct {
 
 func (x *UndecidedTxnsResponse) Reset() {
 	*x = UndecidedTxnsResponse{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[18]
+	mi := &file_viewline_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1458,7 @@ func (x *UndecidedTxnsResponse) String() string {
 func (*UndecidedTxnsResponse) ProtoMessage() {}
 
 func (x *UndecidedTxnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[18]
+	mi := &file_viewline_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1471,7 @@ func (x *UndecidedTxnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndecidedTxnsResponse.ProtoReflect.Descriptor instead.
 func (*UndecidedTxnsResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UndecidedTxnsResponse) GetError() *Error {
@@ -1408,7 +1512,7 @@ type UndecidedTxn struct {
 
 func (x *UndecidedTxn) Reset() {
 	*x = UndecidedTxn{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[19]
+	mi := &file_viewline_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1524,7 @@ func (x *UndecidedTxn) String() string {
 func (*UndecidedTxn) ProtoMessage() {}
 
 func (x *UndecidedTxn) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[19]
+	mi := &file_viewline_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1537,7 @@ func (x *UndecidedTxn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndecidedTxn.ProtoReflect.Descriptor instead.
 func (*UndecidedTxn) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UndecidedTxn) GetId() string {
@@ -1501,7 +1605,7 @@ type HotObjectsRequest struct {
 
 func (x *HotObjectsRequest) Reset() {
 	*x = HotObjectsRequest{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[20]
+	mi := &file_viewline_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1617,7 @@ func (x *HotObjectsRequest) String() string {
 func (*HotObjectsRequest) ProtoMessage() {}
 
 func (x *HotObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[20]
+	mi := &file_viewline_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1630,7 @@ func (x *HotObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotObjectsRequest.ProtoReflect.Descriptor instead.
 func (*HotObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HotObjectsRequest) GetGroup() uint32 {
@@ -1548,7 +1652,7 @@ type HotObjectsResponse struct {
 
 func (x *HotObjectsResponse) Reset() {
 	*x = HotObjectsResponse{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[21]
+	mi := &file_viewline_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1664,7 @@ func (x *HotObjectsResponse) String() string {
 func (*HotObjectsResponse) ProtoMessage() {}
 
 func (x *HotObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[21]
+	mi := &file_viewline_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1677,7 @@ func (x *HotObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotObjectsResponse.ProtoReflect.Descriptor instead.
 func (*HotObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HotObjectsResponse) GetError() *Error {
@@ -1608,7 +1712,7 @@ type HotObject struct {
 
 func (x *HotObject) Reset() {
 	*x = HotObject{}
-	mi := &file_viewline_v1_admin_proto_msgTypes[22]
+	mi := &file_viewline_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1724,7 @@ func (x *HotObject) String() string {
 func (*HotObject) ProtoMessage() {}
 
 func (x *HotObject) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_admin_proto_msgTypes[22]
+	mi := &file_viewline_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1737,7 @@ func (x *HotObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotObject.ProtoReflect.Descriptor instead.
 func (*HotObject) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_viewline_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HotObject) GetOid() []byte {
@@ -1664,7 +1768,13 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x17viewline/v1/admin.proto\x12\vviewline.v1\x1a\x17viewline/v1/types.proto\"-\n" +
 	"\x11EndRestoreRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\"\x14\n" +
-	"\x12EndRestoreResponse\"2\n" +
+	"\x12EndRestoreResponse\"A\n" +
+	"\x13ResetHistoryRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x14\n" +
+	"\x05floor\x18\x02 \x01(\x04R\x05floor\"V\n" +
+	"\x14ResetHistoryResponse\x12(\n" +
+	"\x05error\x18\x01 \x01(\v2\x12.viewline.v1.ErrorR\x05error\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x04R\x05start\"2\n" +
 	"\x11NodeStatusRequest\x12\x1d\n" +
 	"\n" +
 	"state_hash\x18\x01 \x01(\bR\tstateHash\"\xb3\x05\n" +
@@ -1801,7 +1911,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\tHotObject\x12\x10\n" +
 	"\x03oid\x18\x01 \x01(\fR\x03oid\x12\x1a\n" +
 	"\brefusals\x18\x02 \x01(\x04R\brefusals\x12\x14\n" +
-	"\x05waits\x18\x03 \x01(\x04R\x05waits2\xfc\x05\n" +
+	"\x05waits\x18\x03 \x01(\x04R\x05waits2\xd1\x06\n" +
 	"\fAdminService\x12M\n" +
 	"\n" +
 	"NodeStatus\x12\x1e.viewline.v1.NodeStatusRequest\x1a\x1f.viewline.v1.NodeStatusResponse\x12\\\n" +
@@ -1815,7 +1925,8 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"HotObjects\x12\x1e.viewline.v1.HotObjectsRequest\x1a\x1f.viewline.v1.HotObjectsResponse\x12M\n" +
 	"\n" +
-	"EndRestore\x12\x1e.viewline.v1.EndRestoreRequest\x1a\x1f.viewline.v1.EndRestoreResponseB;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
+	"EndRestore\x12\x1e.viewline.v1.EndRestoreRequest\x1a\x1f.viewline.v1.EndRestoreResponse\x12S\n" +
+	"\fResetHistory\x12 .viewline.v1.ResetHistoryRequest\x1a!.viewline.v1.ResetHistoryResponseB;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
 
 var (
 	file_viewline_v1_admin_proto_rawDescOnce sync.Once
@@ -1829,76 +1940,81 @@ func file_viewline_v1_admin_proto_rawDescGZIP() []byte {
 	return file_viewline_v1_admin_proto_rawDescData
 }
 
-var file_viewline_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_viewline_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_viewline_v1_admin_proto_goTypes = []any{
 	(*EndRestoreRequest)(nil),       // 0: viewline.v1.EndRestoreRequest
 	(*EndRestoreResponse)(nil),      // 1: viewline.v1.EndRestoreResponse
-	(*NodeStatusRequest)(nil),       // 2: viewline.v1.NodeStatusRequest
-	(*ReplicaStatus)(nil),           // 3: viewline.v1.ReplicaStatus
-	(*NodeStatusResponse)(nil),      // 4: viewline.v1.NodeStatusResponse
-	(*TransferPrimaryRequest)(nil),  // 5: viewline.v1.TransferPrimaryRequest
-	(*TransferPrimaryResponse)(nil), // 6: viewline.v1.TransferPrimaryResponse
-	(*GroupMember)(nil),             // 7: viewline.v1.GroupMember
-	(*MembershipRequest)(nil),       // 8: viewline.v1.MembershipRequest
-	(*MembershipResponse)(nil),      // 9: viewline.v1.MembershipResponse
-	(*ReconfigureRequest)(nil),      // 10: viewline.v1.ReconfigureRequest
-	(*ReconfigureResponse)(nil),     // 11: viewline.v1.ReconfigureResponse
-	(*ReplicaReport)(nil),           // 12: viewline.v1.ReplicaReport
-	(*RaiseFormatRequest)(nil),      // 13: viewline.v1.RaiseFormatRequest
-	(*RaiseFormatResponse)(nil),     // 14: viewline.v1.RaiseFormatResponse
-	(*ConfirmFormatRequest)(nil),    // 15: viewline.v1.ConfirmFormatRequest
-	(*ConfirmFormatResponse)(nil),   // 16: viewline.v1.ConfirmFormatResponse
-	(*UndecidedTxnsRequest)(nil),    // 17: viewline.v1.UndecidedTxnsRequest
-	(*UndecidedTxnsResponse)(nil),   // 18: viewline.v1.UndecidedTxnsResponse
-	(*UndecidedTxn)(nil),            // 19: viewline.v1.UndecidedTxn
-	(*HotObjectsRequest)(nil),       // 20: viewline.v1.HotObjectsRequest
-	(*HotObjectsResponse)(nil),      // 21: viewline.v1.HotObjectsResponse
-	(*HotObject)(nil),               // 22: viewline.v1.HotObject
-	nil,                             // 23: viewline.v1.ReplicaStatus.CountersEntry
-	nil,                             // 24: viewline.v1.NodeStatusResponse.CountersEntry
-	(*Error)(nil),                   // 25: viewline.v1.Error
+	(*ResetHistoryRequest)(nil),     // 2: viewline.v1.ResetHistoryRequest
+	(*ResetHistoryResponse)(nil),    // 3: viewline.v1.ResetHistoryResponse
+	(*NodeStatusRequest)(nil),       // 4: viewline.v1.NodeStatusRequest
+	(*ReplicaStatus)(nil),           // 5: viewline.v1.ReplicaStatus
+	(*NodeStatusResponse)(nil),      // 6: viewline.v1.NodeStatusResponse
+	(*TransferPrimaryRequest)(nil),  // 7: viewline.v1.TransferPrimaryRequest
+	(*TransferPrimaryResponse)(nil), // 8: viewline.v1.TransferPrimaryResponse
+	(*GroupMember)(nil),             // 9: viewline.v1.GroupMember
+	(*MembershipRequest)(nil),       // 10: viewline.v1.MembershipRequest
+	(*MembershipResponse)(nil),      // 11: viewline.v1.MembershipResponse
+	(*ReconfigureRequest)(nil),      // 12: viewline.v1.ReconfigureRequest
+	(*ReconfigureResponse)(nil),     // 13: viewline.v1.ReconfigureResponse
+	(*ReplicaReport)(nil),           // 14: viewline.v1.ReplicaReport
+	(*RaiseFormatRequest)(nil),      // 15: viewline.v1.RaiseFormatRequest
+	(*RaiseFormatResponse)(nil),     // 16: viewline.v1.RaiseFormatResponse
+	(*ConfirmFormatRequest)(nil),    // 17: viewline.v1.ConfirmFormatRequest
+	(*ConfirmFormatResponse)(nil),   // 18: viewline.v1.ConfirmFormatResponse
+	(*UndecidedTxnsRequest)(nil),    // 19: viewline.v1.UndecidedTxnsRequest
+	(*UndecidedTxnsResponse)(nil),   // 20: viewline.v1.UndecidedTxnsResponse
+	(*UndecidedTxn)(nil),            // 21: viewline.v1.UndecidedTxn
+	(*HotObjectsRequest)(nil),       // 22: viewline.v1.HotObjectsRequest
+	(*HotObjectsResponse)(nil),      // 23: viewline.v1.HotObjectsResponse
+	(*HotObject)(nil),               // 24: viewline.v1.HotObject
+	nil,                             // 25: viewline.v1.ReplicaStatus.CountersEntry
+	nil,                             // 26: viewline.v1.NodeStatusResponse.CountersEntry
+	(*Error)(nil),                   // 27: viewline.v1.Error
 }
 var file_viewline_v1_admin_proto_depIdxs = []int32{
-	23, // 0: viewline.v1.ReplicaStatus.counters:type_name -> viewline.v1.ReplicaStatus.CountersEntry
-	3,  // 1: viewline.v1.NodeStatusResponse.replicas:type_name -> viewline.v1.ReplicaStatus
-	24, // 2: viewline.v1.NodeStatusResponse.counters:type_name -> viewline.v1.NodeStatusResponse.CountersEntry
-	25, // 3: viewline.v1.TransferPrimaryResponse.error:type_name -> viewline.v1.Error
-	25, // 4: viewline.v1.MembershipResponse.error:type_name -> viewline.v1.Error
-	7,  // 5: viewline.v1.MembershipResponse.members:type_name -> viewline.v1.GroupMember
-	7,  // 6: viewline.v1.MembershipResponse.self:type_name -> viewline.v1.GroupMember
-	7,  // 7: viewline.v1.ReconfigureRequest.members:type_name -> viewline.v1.GroupMember
-	25, // 8: viewline.v1.ReconfigureResponse.error:type_name -> viewline.v1.Error
-	12, // 9: viewline.v1.ReconfigureResponse.replicas:type_name -> viewline.v1.ReplicaReport
-	7,  // 10: viewline.v1.ReplicaReport.member:type_name -> viewline.v1.GroupMember
-	25, // 11: viewline.v1.RaiseFormatResponse.error:type_name -> viewline.v1.Error
-	25, // 12: viewline.v1.ConfirmFormatResponse.error:type_name -> viewline.v1.Error
-	25, // 13: viewline.v1.UndecidedTxnsResponse.error:type_name -> viewline.v1.Error
-	19, // 14: viewline.v1.UndecidedTxnsResponse.txns:type_name -> viewline.v1.UndecidedTxn
-	25, // 15: viewline.v1.HotObjectsResponse.error:type_name -> viewline.v1.Error
-	22, // 16: viewline.v1.HotObjectsResponse.objects:type_name -> viewline.v1.HotObject
-	2,  // 17: viewline.v1.AdminService.NodeStatus:input_type -> viewline.v1.NodeStatusRequest
-	5,  // 18: viewline.v1.AdminService.TransferPrimary:input_type -> viewline.v1.TransferPrimaryRequest
-	8,  // 19: viewline.v1.AdminService.Membership:input_type -> viewline.v1.MembershipRequest
-	10, // 20: viewline.v1.AdminService.Reconfigure:input_type -> viewline.v1.ReconfigureRequest
-	13, // 21: viewline.v1.AdminService.RaiseFormat:input_type -> viewline.v1.RaiseFormatRequest
-	15, // 22: viewline.v1.AdminService.ConfirmFormat:input_type -> viewline.v1.ConfirmFormatRequest
-	17, // 23: viewline.v1.AdminService.UndecidedTxns:input_type -> viewline.v1.UndecidedTxnsRequest
-	20, // 24: viewline.v1.AdminService.HotObjects:input_type -> viewline.v1.HotObjectsRequest
-	0,  // 25: viewline.v1.AdminService.EndRestore:input_type -> viewline.v1.EndRestoreRequest
-	4,  // 26: viewline.v1.AdminService.NodeStatus:output_type -> viewline.v1.NodeStatusResponse
-	6,  // 27: viewline.v1.AdminService.TransferPrimary:output_type -> viewline.v1.TransferPrimaryResponse
-	9,  // 28: viewline.v1.AdminService.Membership:output_type -> viewline.v1.MembershipResponse
-	11, // 29: viewline.v1.AdminService.Reconfigure:output_type -> viewline.v1.ReconfigureResponse
-	14, // 30: viewline.v1.AdminService.RaiseFormat:output_type -> viewline.v1.RaiseFormatResponse
-	16, // 31: viewline.v1.AdminService.ConfirmFormat:output_type -> viewline.v1.ConfirmFormatResponse
-	18, // 32: viewline.v1.AdminService.UndecidedTxns:output_type -> viewline.v1.UndecidedTxnsResponse
-	21, // 33: viewline.v1.AdminService.HotObjects:output_type -> viewline.v1.HotObjectsResponse
-	1,  // 34: viewline.v1.AdminService.EndRestore:output_type -> viewline.v1.EndRestoreResponse
-	26, // [26:35] is the sub-list for method output_type
-	17, // [17:26] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	27, // 0: viewline.v1.ResetHistoryResponse.error:type_name -> viewline.v1.Error
+	25, // 1: viewline.v1.ReplicaStatus.counters:type_name -> viewline.v1.ReplicaStatus.CountersEntry
+	5,  // 2: viewline.v1.NodeStatusResponse.replicas:type_name -> viewline.v1.ReplicaStatus
+	26, // 3: viewline.v1.NodeStatusResponse.counters:type_name -> viewline.v1.NodeStatusResponse.CountersEntry
+	27, // 4: viewline.v1.TransferPrimaryResponse.error:type_name -> viewline.v1.Error
+	27, // 5: viewline.v1.MembershipResponse.error:type_name -> viewline.v1.Error
+	9,  // 6: viewline.v1.MembershipResponse.members:type_name -> viewline.v1.GroupMember
+	9,  // 7: viewline.v1.MembershipResponse.self:type_name -> viewline.v1.GroupMember
+	9,  // 8: viewline.v1.ReconfigureRequest.members:type_name -> viewline.v1.GroupMember
+	27, // 9: viewline.v1.ReconfigureResponse.error:type_name -> viewline.v1.Error
+	14, // 10: viewline.v1.ReconfigureResponse.replicas:type_name -> viewline.v1.ReplicaReport
+	9,  // 11: viewline.v1.ReplicaReport.member:type_name -> viewline.v1.GroupMember
+	27, // 12: viewline.v1.RaiseFormatResponse.error:type_name -> viewline.v1.Error
+	27, // 13: viewline.v1.ConfirmFormatResponse.error:type_name -> viewline.v1.Error
+	27, // 14: viewline.v1.UndecidedTxnsResponse.error:type_name -> viewline.v1.Error
+	21, // 15: viewline.v1.UndecidedTxnsResponse.txns:type_name -> viewline.v1.UndecidedTxn
+	27, // 16: viewline.v1.HotObjectsResponse.error:type_name -> viewline.v1.Error
+	24, // 17: viewline.v1.HotObjectsResponse.objects:type_name -> viewline.v1.HotObject
+	4,  // 18: viewline.v1.AdminService.NodeStatus:input_type -> viewline.v1.NodeStatusRequest
+	7,  // 19: viewline.v1.AdminService.TransferPrimary:input_type -> viewline.v1.TransferPrimaryRequest
+	10, // 20: viewline.v1.AdminService.Membership:input_type -> viewline.v1.MembershipRequest
+	12, // 21: viewline.v1.AdminService.Reconfigure:input_type -> viewline.v1.ReconfigureRequest
+	15, // 22: viewline.v1.AdminService.RaiseFormat:input_type -> viewline.v1.RaiseFormatRequest
+	17, // 23: viewline.v1.AdminService.ConfirmFormat:input_type -> viewline.v1.ConfirmFormatRequest
+	19, // 24: viewline.v1.AdminService.UndecidedTxns:input_type -> viewline.v1.UndecidedTxnsRequest
+	22, // 25: viewline.v1.AdminService.HotObjects:input_type -> viewline.v1.HotObjectsRequest
+	0,  // 26: viewline.v1.AdminService.EndRestore:input_type -> viewline.v1.EndRestoreRequest
+	2,  // 27: viewline.v1.AdminService.ResetHistory:input_type -> viewline.v1.ResetHistoryRequest
+	6,  // 28: viewline.v1.AdminService.NodeStatus:output_type -> viewline.v1.NodeStatusResponse
+	8,  // 29: viewline.v1.AdminService.TransferPrimary:output_type -> viewline.v1.TransferPrimaryResponse
+	11, // 30: viewline.v1.AdminService.Membership:output_type -> viewline.v1.MembershipResponse
+	13, // 31: viewline.v1.AdminService.Reconfigure:output_type -> viewline.v1.ReconfigureResponse
+	16, // 32: viewline.v1.AdminService.RaiseFormat:output_type -> viewline.v1.RaiseFormatResponse
+	18, // 33: viewline.v1.AdminService.ConfirmFormat:output_type -> viewline.v1.ConfirmFormatResponse
+	20, // 34: viewline.v1.AdminService.UndecidedTxns:output_type -> viewline.v1.UndecidedTxnsResponse
+	23, // 35: viewline.v1.AdminService.HotObjects:output_type -> viewline.v1.HotObjectsResponse
+	1,  // 36: viewline.v1.AdminService.EndRestore:output_type -> viewline.v1.EndRestoreResponse
+	3,  // 37: viewline.v1.AdminService.ResetHistory:output_type -> viewline.v1.ResetHistoryResponse
+	28, // [28:38] is the sub-list for method output_type
+	18, // [18:28] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_admin_proto_init() }
@@ -1913,7 +2029,7 @@ func file_viewline_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_admin_proto_rawDesc), len(file_viewline_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,7 @@ const (
 	AdminService_UndecidedTxns_FullMethodName   = "/viewline.v1.AdminService/UndecidedTxns"
 	AdminService_HotObjects_FullMethodName      = "/viewline.v1.AdminService/HotObjects"
 	AdminService_EndRestore_FullMethodName      = "/viewline.v1.AdminService/EndRestore"
+	AdminService_ResetHistory_FullMethodName    = "/viewline.v1.AdminService/ResetHistory"
 )
 
 // AdminServiceClient is the client API for AdminService service.
@@ -60,6 +61,9 @@ type AdminServiceClient interface {
 	HotObjects(ctx context.Context, in *HotObjectsRequest, opts ...grpc.CallOption) (*HotObjectsResponse, error)
 	// EndRestore makes a node that was set up for a restore serve everybody, for good. On any other node it changes nothing.
 	EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error)
+	// ResetHistory makes the coordinator issue only timestamps above a floor, or a shard discard all old versions. The local replica must
+	// be the primary, and its node must be set up for a restore that has not ended.
+	ResetHistory(ctx context.Context, in *ResetHistoryRequest, opts ...grpc.CallOption) (*ResetHistoryResponse, error)
 }
 
 type adminServiceClient struct {
@@ -160,6 +164,16 @@ func (c *adminServiceClient) EndRestore(ctx context.Context, in *EndRestoreReque
 	return out, nil
 }
 
+func (c *adminServiceClient) ResetHistory(ctx context.Context, in *ResetHistoryRequest, opts ...grpc.CallOption) (*ResetHistoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResetHistoryResponse)
+	err := c.cc.Invoke(ctx, AdminService_ResetHistory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServiceServer is the server API for AdminService service.
 // All implementations must embed UnimplementedAdminServiceServer
 // for forward compatibility.
@@ -190,6 +204,9 @@ type AdminServiceServer interface {
 	HotObjects(context.Context, *HotObjectsRequest) (*HotObjectsResponse, error)
 	// EndRestore makes a node that was set up for a restore serve everybody, for good. On any other node it changes nothing.
 	EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error)
+	// ResetHistory makes the coordinator issue only timestamps above a floor, or a shard discard all old versions. The local replica must
+	// be the primary, and its node must be set up for a restore that has not ended.
+	ResetHistory(context.Context, *ResetHistoryRequest) (*ResetHistoryResponse, error)
 	mustEmbedUnimplementedAdminServiceServer()
 }
 
@@ -226,6 +243,9 @@ func (UnimplementedAdminServiceServer) HotObjects(context.Context, *HotObjectsRe
 }
 func (UnimplementedAdminServiceServer) EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EndRestore not implemented")
+}
+func (UnimplementedAdminServiceServer) ResetHistory(context.Context, *ResetHistoryRequest) (*ResetHistoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResetHistory not implemented")
 }
 func (UnimplementedAdminServiceServer) mustEmbedUnimplementedAdminServiceServer() {}
 func (UnimplementedAdminServiceServer) testEmbeddedByValue()                      {}
@@ -410,6 +430,24 @@ func _AdminService_EndRestore_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ResetHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResetHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ResetHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ResetHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ResetHistory(ctx, req.(*ResetHistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AdminService_ServiceDesc is the grpc.ServiceDesc for AdminService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -452,6 +490,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "EndRestore",
 			Handler:    _AdminService_EndRestore_Handler,
+		},
+		{
+			MethodName: "ResetHistory",
+			Handler:    _AdminService_ResetHistory_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
