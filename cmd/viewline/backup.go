@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -18,9 +19,12 @@ import (
 )
 
 // placeHelp is the part of a command's help about where backups are.
-const placeHelp = `PLACE is a directory, or s3://BUCKET/PREFIX for an object store that speaks the protocol of Amazon S3. Of that the usual variables
-say more: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE; or the address itself:
-s3://BUCKET/PREFIX?endpoint=https://HOST:PORT&region=NAME.`
+const placeHelp = `PLACE is a directory, or s3://BUCKET/PREFIX for an S3-compatible object store. That is configured by AWS_ACCESS_KEY_ID,
+AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE, or by the address:
+s3://BUCKET/PREFIX?endpoint=https://HOST:PORT&region=NAME&credentials=env|profile|role.`
+
+// urlPattern matches an argument that looks like a URL or like HOST:/PATH. One letter before the colon is a Windows drive.
+const urlPattern = `^\s*[A-Za-z0-9][A-Za-z0-9+.@_-]+:/|^(?i:s3):`
 
 // megabyte is the unit of --rate.
 const megabyte = 1e6
@@ -28,10 +32,12 @@ const megabyte = 1e6
 func (a *app) backupCommand() *cobra.Command {
 	var incremental bool
 	var rate float64
+	var metricsFile string
 	command := &cobra.Command{
 		Use: "backup PLACE", GroupID: "run", Short: "Save all objects of a cluster, as of one timestamp, while it serves",
 		Long: `Save all objects of a cluster as of one timestamp, while it serves, however long it takes. With --incremental save only what has
-changed since the last backup in the same place. If the command is cut short, the place has the backups that it had before.
+changed since the last backup in the same place; if a file of that one is missing or truncated, a full backup is made instead. If the
+command is interrupted, the place has the backups that it had before. A second command on the same place is refused.
 
 ` + placeHelp + `
 
@@ -48,12 +54,13 @@ changed since the last backup in the same place. If the command is cut short, th
 			if err != nil {
 				return err
 			}
-			return a.backup(cmd.Context(), store, backup.Options{Incremental: incremental, Rate: int64(rate * megabyte)})
+			return a.backup(cmd.Context(), store, backup.Options{Incremental: incremental, Rate: int64(rate * megabyte)}, metricsFile)
 		},
 	}
 	command.Flags().BoolVar(&incremental, "incremental", false, "save only what has changed since the last backup there (VIEWLINE_INCREMENTAL)")
 	command.Flags().Float64Var(&rate, "rate", 12, "read at most so many MB in a second, each object counted with 1000 bytes more; 0: no limit (VIEWLINE_RATE)")
-	command.AddCommand(a.backupListCommand(), a.backupVerifyCommand())
+	command.Flags().StringVar(&metricsFile, "metrics-file", "", "after a successful backup, write Prometheus metrics to this file (VIEWLINE_METRICS_FILE)")
+	command.AddCommand(a.backupListCommand(), a.backupVerifyCommand(), a.backupPruneCommand())
 	return command
 }
 
@@ -61,7 +68,11 @@ changed since the last backup in the same place. If the command is cut short, th
 func (a *app) place(argument string) (backup.Store, error) {
 	switch {
 	case strings.HasPrefix(argument, bucket.Scheme):
-		return bucket.Open(argument, a.insecure)
+		return bucket.Open(argument, bucket.Options{Insecure: a.insecure, Retrying: func(err error, delay time.Duration) {
+			fmt.Fprintf(a.err, "warning: retrying in %v: %q\n", delay.Round(time.Millisecond), err)
+		}})
+	case regexp.MustCompile(urlPattern).MatchString(argument):
+		return nil, usagef("%q is not a directory or %sBUCKET/PREFIX; for a directory of that name, begin with ./", argument, bucket.Scheme)
 	case argument == "":
 		return nil, usagef("the place is empty: need a directory, or %sBUCKET/PREFIX", bucket.Scheme)
 	default:
@@ -69,7 +80,7 @@ func (a *app) place(argument string) (backup.Store, error) {
 	}
 }
 
-func (a *app) backup(ctx context.Context, store backup.Store, options backup.Options) (err error) {
+func (a *app) backup(ctx context.Context, store backup.Store, options backup.Options, metricsFile string) (err error) {
 	defer func() { err = interrupted(ctx, err, "the place has the backups that it had before") }()
 	c, err := a.dial(ctx)
 	if err != nil {
@@ -81,6 +92,9 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	}
 	shown := a.progress()
 	options.Program = buildVersion().Version
+	options.BrokenChain = func(err error) {
+		fmt.Fprintf(a.err, "warning: making a full backup, because the last one cannot be restored: %v\n", err)
+	}
 	options.Progress = func(p backup.Progress) {
 		where := "what has changed meanwhile"
 		if p.Name != "" {
@@ -93,6 +107,11 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	if err != nil {
 		return err
 	}
+	if metricsFile != "" {
+		if err := backup.WriteMetrics(metricsFile, c.Cluster(), done); err != nil {
+			return fmt.Errorf("the backup is saved, but --metrics-file was not written: %w", err)
+		}
+	}
 	if a.output == "json" {
 		return a.json(done)
 	}
@@ -104,40 +123,82 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 func (a *app) served(ctx context.Context, c *clerk.Clerk) error {
 	limited, cancel := a.limited(ctx)
 	defer cancel()
-	return c.ViewAgo(limited, time.Second, func(s *clerk.Snapshot) error { // one of now would refuse transactions that are under way
+	err := c.ViewAgo(limited, time.Second, func(s *clerk.Snapshot) error { // one of now would refuse transactions that are under way
 		for _, err := range s.Scan(limited, clerk.Range{}, clerk.ScanOptions{KeysOnly: true, Limit: 1}) {
 			return err
 		}
 		return nil
 	})
+	if errors.Is(err, clerk.ErrSnapshotTooOld) { // a restore has just ended
+		return nil
+	}
+	return err
 }
 
 func moment(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z07:00") }
 
+// errBackupAge means that the newest backup is older than --max-age.
+var errBackupAge = errors.New("the newest backup is too old")
+
 func (a *app) backupListCommand() *cobra.Command {
-	return &cobra.Command{
+	var maxAge time.Duration
+	command := &cobra.Command{
 		Use: "list PLACE", Short: "List the backups in a place",
-		Long: "List the backups in a place, oldest first. An incremental one needs those before it, back to a full one.\n\n" + placeHelp,
+		Long: `List the backups in a place, oldest first. An incremental one needs those before it, back to a full one. With --max-age the command
+fails if the newest backup is older than that, or if a file that it needs is missing or truncated.
+
+` + placeHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, places []string) error {
+			if maxAge < 0 {
+				return usagef("--max-age is %v, need a positive duration", maxAge)
+			}
 			store, err := a.place(places[0])
 			if err != nil {
 				return err
 			}
-			manifest, err := backup.ReadManifest(cmd.Context(), store)
-			if err != nil {
-				return interrupted(cmd.Context(), err, nothingElse)
-			}
-			if a.output == "json" {
-				return a.json(manifest)
-			}
-			rows := make([][]any, len(manifest.Backups))
-			for i, b := range manifest.Backups {
-				rows[i] = []any{moment(b.Time), strconv.FormatUint(uint64(b.Timestamp), 10), kindOf(b), b.Objects, size(b.Bytes)}
-			}
-			return a.table([]string{"time", "timestamp", "kind", "objects", "size"}, rows)
+			return interrupted(cmd.Context(), a.listBackups(cmd.Context(), store, maxAge), nothingElse)
 		},
 	}
+	command.Flags().DurationVar(&maxAge, "max-age", 0, "exit with 8 unless the newest backup is complete and at most this old (VIEWLINE_MAX_AGE)")
+	return command
+}
+
+func (a *app) listBackups(ctx context.Context, store backup.Store, maxAge time.Duration) error {
+	manifest, err := backup.ReadManifest(ctx, store)
+	if err != nil {
+		return err
+	}
+	if a.output == "json" {
+		err = a.json(manifest)
+	} else {
+		err = a.writeBackups(manifest.Backups)
+	}
+	if err != nil {
+		return err
+	}
+	chain, err := manifest.Until(math.MaxUint64)
+	if err == nil {
+		err = backup.CheckListed(ctx, store, chain)
+	}
+	age := time.Since(manifest.Backups[len(manifest.Backups)-1].Time)
+	switch {
+	case maxAge == 0 && errors.Is(err, backup.ErrDamaged):
+		fmt.Fprintf(a.err, "warning: the newest backup cannot be restored: %v\n", err)
+	case maxAge > 0 && err != nil:
+		return err
+	case maxAge > 0 && age > maxAge:
+		return fmt.Errorf("%w: its age is %v, and --max-age is %v", errBackupAge, age.Round(time.Second), maxAge)
+	}
+	return nil
+}
+
+func (a *app) writeBackups(backups []backup.Backup) error {
+	rows := make([][]any, len(backups))
+	for i, b := range backups {
+		rows[i] = []any{moment(b.Time), strconv.FormatUint(uint64(b.Timestamp), 10), kindOf(b), b.Objects, size(b.Bytes)}
+	}
+	return a.table([]string{"time", "timestamp", "kind", "objects", "size"}, rows)
 }
 
 func kindOf(b backup.Backup) string {

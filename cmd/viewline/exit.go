@@ -89,7 +89,7 @@ func outcomes() []verdict {
 		{
 			[]error{
 				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrHeldUp, registers.ErrNotLinearizable, registers.ErrUndecided, variety.ErrWrong,
-				backup.ErrDamaged, backup.ErrDiffers,
+				backup.ErrDamaged, backup.ErrDiffers, errBackupAge,
 				tree.ErrDiffers, tree.ErrFormat, bank.ErrBooks, errSimulation, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
 			},
 			exitVerification, "",
@@ -101,6 +101,7 @@ func outcomes() []verdict {
 		{[]error{clerk.ErrDenied, operator.ErrDenied}, exitRefused, "ask an administrator of the cluster; a new grant counts after 10 seconds at most"},
 		{[]error{backup.ErrNone}, exitNotFound, "make one: viewline backup PLACE, without --incremental; or give the place that has them"},
 		{[]error{backup.ErrEarlier}, exitNotFound, "see what there is: viewline backup list PLACE"},
+		{[]error{operator.ErrRestoreBlocked}, exitUnavailable, "start the nodes that do not answer, and run it again"},
 		{[]error{operator.ErrRestoreNotEnded}, exitUnavailable, "start the nodes that do not answer, and run it again: it only tells them"},
 		{[]error{errNotServing}, exitUnavailable, ""},
 		{[]error{clerk.ErrCondition, clerk.ErrUnfit}, exitRefused, ""},
@@ -159,6 +160,7 @@ func refusals() []verdict {
 		{[]error{errUser}, exitRefused, ""},
 		{[]error{clerk.ErrUpgrade}, exitRefused, "when all nodes run this release: viewline upgrade"},
 		{[]error{operator.ErrNotForRestore}, exitRefused, "nothing is changed; set up a new cluster with: viewline init --for-restore CLUSTER.toml"},
+		{[]error{backup.ErrClock}, exitRefused, "run this release on all nodes, or correct their clocks, and run it again"},
 		{[]error{backup.ErrFormat}, exitRefused, "use the release that has made the backup, or a later one"},
 		{[]error{backup.ErrOther}, exitRefused, "nothing was changed; choose another place"},
 		{[]error{backup.ErrCluster}, exitRefused, "choose another place, one for each cluster"},

@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +25,8 @@ any backend and any placement. It must be set up for this, and all of its nodes 
   viewline init --for-restore CLUSTER.toml
 
 Such a cluster serves nobody else until everything is written and compared. If the command is cut short, run it again: it starts afresh.
-Objects that have expired meanwhile stay away.
+Keys that have expired since the backup are not restored. Afterwards timestamps are above those of the backup, and older snapshots and
+watch positions are refused.
 
 ` + placeHelp + `
 
@@ -61,14 +65,15 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 	var done *backup.Restored
 	if may {
 		shown := a.progress()
+		options := backup.RestoreOptions{ResetHistory: a.historyReset(groups), Progress: func(p backup.RestoreProgress) {
+			what := "verified"
+			if p.Writing {
+				what = "written"
+			}
+			shown.show("%d of %d files %s", p.Files, p.Of, what)
+		}}
 		err = a.restoring(ctx, func(c *clerk.Clerk) (err error) {
-			done, err = backup.Restore(ctx, c, store, at, func(p backup.RestoreProgress) {
-				what := "written"
-				if p.Comparing {
-					what = "compared"
-				}
-				shown.show("%d of %d files %s", p.Files, p.Of, what)
-			})
+			done, err = backup.Restore(ctx, c, store, at, options)
 			return err
 		})
 		shown.clear()
@@ -82,6 +87,24 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 		return err
 	}
 	return a.writeRestored(done)
+}
+
+// resetTimeout bounds each reset of the history, which may have to wait for a failover.
+const resetTimeout = time.Minute
+
+// historyReset returns RestoreOptions.ResetHistory. Nodes of older releases are restored without it, and with a warning.
+func (a *app) historyReset(groups []operator.Group) func(context.Context, txn.Timestamp) error {
+	var warn sync.Once
+	return func(ctx context.Context, floor txn.Timestamp) error {
+		ctx, cancel := context.WithTimeout(ctx, resetTimeout)
+		defer cancel()
+		err := operator.ResetHistory(ctx, groups, uint64(floor), a.dialing...)
+		if !errors.Is(err, operator.ErrNoReset) {
+			return err
+		}
+		warn.Do(func() { fmt.Fprintf(a.err, "warning: %v; do not resume watches from before the restore\n", err) })
+		return nil
+	}
 }
 
 // writeRestored says what was restored; nothing, if only some nodes had to be told that the restore has ended.

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,8 +23,10 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -32,13 +37,11 @@ const (
 	twoFiles = fileBytes/txn.ValueBytesMax + 1
 )
 
-// some is how many of the largest values there are where one file is enough: they take most of the time.
-func some() int {
-	if testing.Short() {
-		return 3
-	}
-	return twoFiles
-}
+// some is how many of the largest values a test writes if one file is enough.
+const some = 3
+
+// small is the least cluster.
+func small() cluster.Options { return cluster.Options{Shards: 1, Replicas: 1, Coordinators: 1} }
 
 func within(t *testing.T) context.Context {
 	t.Helper()
@@ -85,6 +88,7 @@ func busy(t *testing.T, c *clerk.Clerk) (stop func()) {
 					return errors.Join(tx.Add(from, -1), tx.Add(to, 1), tx.Put(fmt.Sprintf("log/%d/%d", caller, n%300), []byte(strconv.Itoa(n))),
 						tx.Delete(fmt.Sprintf("log/%d/%d", caller, (n+100)%300)))
 				})
+				time.Sleep(50 * time.Millisecond)
 			}
 		})
 	}
@@ -102,7 +106,7 @@ func state(t *testing.T, s *clerk.Snapshot) (objects map[string]string, sum int)
 	objects = map[string]string{}
 	for object, err := range s.Scan(within(t), clerk.Range{}, clerk.ScanOptions{}) {
 		require.NoError(t, err)
-		objects[object.OID] = fmt.Sprintf("%x until %d", object.Value, object.Expires.Millis())
+		objects[object.OID] = fmt.Sprintf("%.20q, CRC %x, until %d", object.Value, crc32.ChecksumIEEE(object.Value), object.Expires.Millis())
 		if strings.HasPrefix(object.OID, "account/") {
 			n, err := strconv.Atoi(string(object.Value))
 			require.NoError(t, err)
@@ -121,22 +125,52 @@ func stateAt(t *testing.T, c *clerk.Clerk, at txn.Timestamp) (objects map[string
 	return objects, sum
 }
 
-// target returns a new cluster, and a clerk that may restore into it.
-func target(t *testing.T, options cluster.Options) (*cluster.Cluster, *clerk.Clerk) {
-	t.Helper()
-	options.ForRestore = true
-	c := clustertest.Start(t, options)
-	return c, clustertest.ClerkWith(t, c, clerk.Options{DialOptions: []grpc.DialOption{node.AsRestore()}})
+// restoreTarget is a cluster that is set up for a restore.
+type restoreTarget struct {
+	*cluster.Cluster
+	clerk *clerk.Clerk // that of the restore
 }
 
-func quiet(RestoreProgress) {}
+// target starts a cluster in the caller's synctest bubble.
+func target(t *testing.T, options cluster.Options) restoreTarget {
+	t.Helper()
+	options.ForRestore, options.Network = true, memnet.New()
+	c := clustertest.Start(t, options)
+	return restoreTarget{c, clustertest.ClerkWith(t, c, clerk.Options{DialOptions: []grpc.DialOption{node.AsRestore()}})}
+}
+
+func (r restoreTarget) options() RestoreOptions {
+	return RestoreOptions{ResetHistory: func(ctx context.Context, floor txn.Timestamp) error {
+		return operator.ResetHistory(ctx, r.Groups(), uint64(floor), r.DialOptions()...)
+	}}
+}
+
+// restore restores the newest backup.
+func (r restoreTarget) restore(t *testing.T, store Store) (*Restored, error) {
+	return Restore(within(t), r.clerk, store, math.MaxUint64, r.options())
+}
+
+// end makes the groups serve everybody.
+func (r restoreTarget) end(t *testing.T, groups []cluster.Group) {
+	t.Helper()
+	require.NoError(t, operator.EndRestore(within(t), fmt.Sprintf("%x", r.clerk.Cluster()), groups, r.DialOptions()...))
+}
+
+func stateNow(t *testing.T, c *clerk.Clerk) map[string]string {
+	t.Helper()
+	now, err := timestamp(within(t), c)
+	require.NoError(t, err)
+	objects, _ := stateAt(t, c, now)
+	return objects
+}
 
 // TestBackupAndRestore makes a backup and increments while others write, and restores them into a cluster with another number of shards
 // and the other backend: byte for byte what there was at the timestamp of each.
-func TestBackupAndRestore(t *testing.T) {
-	source := clustertest.Start(t, cluster.Options{})
+func TestBackupAndRestore(t *testing.T) { clustertest.Run(t, cluster.Options{}, testBackupAndRestore) }
+
+func testBackupAndRestore(t *testing.T, source *cluster.Cluster) {
 	connected := clustertest.Clerk(t, source)
-	fill(t, connected, some())
+	fill(t, connected, some)
 	stop, store := busy(t, connected), NewDirectory(t.TempDir())
 	var states []map[string]string
 	for i := range 3 {
@@ -153,22 +187,18 @@ func TestBackupAndRestore(t *testing.T) {
 	require.Len(t, manifest.Backups, 3)
 	require.Less(t, manifest.Backups[1].Bytes, manifest.Backups[0].Bytes/4, "an increment has only what has changed")
 
-	restored, into := target(t, cluster.Options{Backend: cluster.BackendRaft, Shards: 5, Replicas: 1, Coordinators: 1})
+	into := target(t, cluster.Options{Backend: cluster.BackendRaft, Shards: 5, Replicas: 1, Coordinators: 1})
 	for _, i := range []int{0, 2, 1} { // each begins afresh, whatever the one before has left
-		_, err := Restore(within(t), into, store, manifest.Backups[i].Timestamp, quiet)
+		_, err := Restore(within(t), into.clerk, store, manifest.Backups[i].Timestamp, into.options())
 		require.NoError(t, err)
-		require.NoError(t, into.View(within(t), func(s *clerk.Snapshot) error {
-			objects, _ := state(t, s)
-			require.Equal(t, states[i], objects, "backup %d", i)
-			return nil
-		}))
+		require.Equal(t, states[i], stateNow(t, into.clerk), "backup %d", i)
 	}
-	testMark(t, restored, into)
+	testMark(t, into)
 }
 
 // testMark: until the restore has ended, also after a restart, the cluster serves nobody else; and afterwards, no restore.
-func testMark(t *testing.T, c *cluster.Cluster, restoring *clerk.Clerk) {
-	other := clustertest.Clerk(t, c)
+func testMark(t *testing.T, c restoreTarget) {
+	other := clustertest.Clerk(t, c.Cluster)
 	refused := func() {
 		require.Eventually(t, func() bool { // a slow node may say nothing within the second
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -187,13 +217,12 @@ func testMark(t *testing.T, c *cluster.Cluster, restoring *clerk.Clerk) {
 	may, err := operator.Restoring(c.Survey(within(t)))
 	require.NoError(t, err)
 	require.True(t, may)
-	id := other.Cluster()
-	require.NoError(t, operator.EndRestore(within(t), fmt.Sprintf("%x", id), c.Groups()[:1])) // as if it was cut short there
+	c.end(t, c.Groups()[:1]) // as if it was cut short there
 	may, err = operator.Restoring(c.Survey(within(t)))
 	require.NoError(t, err)
 	require.False(t, may, "it is only to go on")
 	refused()
-	require.NoError(t, operator.EndRestore(within(t), fmt.Sprintf("%x", id), c.Groups()))
+	c.end(t, c.Groups())
 	require.NoError(t, c.Kill(shard, 1))
 	require.NoError(t, c.Restart(shard, 1))
 	_, err = other.Get(within(t), account(0))
@@ -202,17 +231,21 @@ func testMark(t *testing.T, c *cluster.Cluster, restoring *clerk.Clerk) {
 	require.ErrorIs(t, err, operator.ErrNotForRestore)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	require.ErrorContains(t, restoring.Put(ctx, "x", nil), "this cluster is not being restored")
+	require.ErrorContains(t, c.clerk.Put(ctx, "x", nil), "this cluster is not being restored")
+	require.ErrorIs(t, c.options().ResetHistory(within(t), 1), operator.ErrNotForRestore)
 }
 
 // TestIncrementAfterTheHistory: the shards have forgotten the changes since the last backup, so the increment looks at all names. And a
 // backup goes on when its watch comes too late.
 func TestIncrementAfterTheHistory(t *testing.T) {
-	source := clustertest.Start(t, cluster.Options{
+	clustertest.Run(t, cluster.Options{
 		Replicas: 1, Coordinators: 1, Tuning: cluster.Tuning{VersionHorizonLag: 8 * time.Second, ThresholdLag: time.Second},
-	})
+	}, testIncrementAfterTheHistory)
+}
+
+func testIncrementAfterTheHistory(t *testing.T, source *cluster.Cluster) {
 	connected := clustertest.Clerk(t, source)
-	fill(t, connected, some())
+	fill(t, connected, some)
 	store := NewDirectory(t.TempDir())
 	first, err := Run(within(t), connected, store, Options{})
 	require.NoError(t, err)
@@ -228,27 +261,21 @@ func TestIncrementAfterTheHistory(t *testing.T) {
 	second, err := Run(within(t), connected, store, Options{Incremental: true})
 	require.NoError(t, err)
 	require.Less(t, second.Objects, int64(10), "the values of what has not changed are not in it")
-	_, into := target(t, cluster.Options{Shards: 1, Replicas: 1, Coordinators: 1})
-	_, err = Restore(within(t), into, store, math.MaxUint64, quiet)
+	into := target(t, small())
+	_, err = into.restore(t, store)
 	require.NoError(t, err)
-	objects := func(c *clerk.Clerk) (found []string) { // on a slow machine, from several snapshots; nothing writes any more
-		require.NoError(t, scan(within(t), c, clerk.Range{}, false, func(object clerk.Object) error {
-			found = append(found, fmt.Sprintf("%x: %x until %d", object.OID, object.Value, object.Expires.Millis()))
-			return nil
-		}))
-		return found
-	}
-	require.Equal(t, objects(connected), objects(into))
+	require.Equal(t, stateNow(t, connected), stateNow(t, into.clerk))
 }
 
 // TestBackupGoesOn: primaries change and a node dies while a backup is being made, from one snapshot after another.
-func TestBackupGoesOn(t *testing.T) {
-	source := clustertest.Start(t, cluster.Options{})
+func TestBackupGoesOn(t *testing.T) { clustertest.Run(t, cluster.Options{}, testBackupGoesOn) }
+
+func testBackupGoesOn(t *testing.T, source *cluster.Cluster) {
 	connected := clustertest.Clerk(t, source)
-	fill(t, connected, some())
+	fill(t, connected, some)
 	stop, store := busy(t, connected), NewDirectory(t.TempDir())
 	var faults sync.Once
-	rate := int64(some() * txn.ValueBytesMax / 4) // it takes some four seconds
+	rate := int64(some * txn.ValueBytesMax / 4) // it takes some four seconds
 	done, err := Run(within(t), connected, store, Options{Rate: rate, hold: time.Second / 2, Progress: func(Progress) {
 		faults.Do(func() {
 			primary, err := source.Primary(within(t), 1)
@@ -264,15 +291,11 @@ func TestBackupGoesOn(t *testing.T) {
 	_, sum := stateAt(t, connected, done.Timestamp)
 	require.Equal(t, accounts*balance, sum)
 	stop()
-	_, into := target(t, cluster.Options{Shards: 1, Replicas: 1, Coordinators: 1})
-	_, err = Restore(within(t), into, store, math.MaxUint64, quiet)
+	into := target(t, small())
+	_, err = into.restore(t, store)
 	require.NoError(t, err)
 	want, _ := stateAt(t, connected, done.Timestamp)
-	require.NoError(t, into.View(within(t), func(s *clerk.Snapshot) error {
-		got, _ := state(t, s)
-		require.Equal(t, want, got)
-		return nil
-	}))
+	require.Equal(t, want, stateNow(t, into.clerk))
 }
 
 // fullStore has no room after some files.
@@ -291,19 +314,19 @@ func (f *fullStore) Write(ctx context.Context, name string, data []byte) error {
 }
 
 // TestBadBackups: each is named, and nothing is half done.
-func TestBadBackups(t *testing.T) {
-	small := cluster.Options{Shards: 1, Replicas: 1, Coordinators: 1}
-	connected := clustertest.Clerk(t, clustertest.Start(t, small))
+func TestBadBackups(t *testing.T) { clustertest.Run(t, small(), testBadBackups) }
+
+func testBadBackups(t *testing.T, source *cluster.Cluster) {
+	connected := clustertest.Clerk(t, source)
 	fill(t, connected, twoFiles)
 	directory := t.TempDir()
 	store := NewDirectory(directory)
 	_, err := Run(within(t), connected, store, Options{Incremental: true})
 	require.ErrorIs(t, err, ErrNone)
 	require.ErrorContains(t, err, directory)
-	_, err = Run(within(t), connected, &fullStore{store, 2}, Options{})
+	_, err = Run(within(t), connected, &fullStore{store, 1}, Options{})
 	require.ErrorIs(t, err, errFull)
-	left, err := store.List(within(t))
-	require.NoError(t, err)
+	left := names(t, store)
 	require.Equal(t, []string{ManifestFile}, left, "a backup that failed leaves no part of itself")
 	_, err = ReadManifest(within(t), store)
 	require.ErrorIs(t, err, ErrNone)
@@ -314,8 +337,7 @@ func TestBadBackups(t *testing.T) {
 	}
 	done, err := Run(within(t), connected, store, Options{})
 	require.NoError(t, err)
-	left, err = store.List(within(t))
-	require.NoError(t, err)
+	left = names(t, store)
 	require.Len(t, left, len(done.Files)+1+len(others))
 	require.Subset(t, left, others)
 
@@ -326,10 +348,10 @@ func TestBadBackups(t *testing.T) {
 	require.ErrorContains(t, err, "put that back")
 	require.NoError(t, os.Rename(manifest+".lost", manifest))
 
-	_, into := target(t, small)
-	_, err = Run(within(t), into, store, Options{})
+	into := target(t, small())
+	_, err = Run(within(t), into.clerk, store, Options{})
 	require.ErrorIs(t, err, ErrCluster)
-	_, err = Restore(within(t), into, store, done.Timestamp-1, quiet)
+	_, err = Restore(within(t), into.clerk, store, done.Timestamp-1, into.options())
 	require.ErrorIs(t, err, ErrEarlier)
 	unlock, err := store.Lock()
 	require.NoError(t, err)
@@ -338,12 +360,12 @@ func TestBadBackups(t *testing.T) {
 	require.NoError(t, unlock())
 
 	testDamage(t, directory, done.Files[0].Name, into)
-	_, err = Restore(within(t), into, store, math.MaxUint64, quiet)
+	_, err = into.restore(t, store)
 	require.NoError(t, err)
 }
 
 // testDamage: what is wrong with a file is said, and nothing of it is restored.
-func testDamage(t *testing.T, directory, name string, into *clerk.Clerk) {
+func testDamage(t *testing.T, directory, name string, into restoreTarget) {
 	store, file, manifest := NewDirectory(directory), filepath.Join(directory, name), filepath.Join(directory, ManifestFile)
 	for _, bad := range []struct {
 		name, path string
@@ -363,23 +385,82 @@ func testDamage(t *testing.T, directory, name string, into *clerk.Clerk) {
 			return []byte(strings.Replace(string(data), `"format": 1`, `"format": 2`, 1))
 		}, ErrFormat, "format 2, and this release knows 1"},
 	} {
-		t.Run(bad.name, func(t *testing.T) {
-			good, err := os.ReadFile(bad.path)
-			require.NoError(t, err)
-			require.NoError(t, os.Remove(bad.path))
-			if bad.change != nil {
-				require.NoError(t, os.WriteFile(bad.path, bad.change([]byte(string(good))), 0o600))
-			}
-			_, wrong, err := Verify(within(t), store, nil)
-			err = errors.Join(append(wrong, err)...)
-			require.ErrorIs(t, err, bad.want)
-			require.ErrorContains(t, err, bad.says)
-			_, err = Restore(within(t), into, store, math.MaxUint64, quiet)
-			require.ErrorIs(t, err, bad.want)
-			objects, err := count(within(t), into)
-			require.NoError(t, err)
-			require.Zero(t, objects, "nothing was written")
-			require.NoError(t, os.WriteFile(bad.path, good, 0o600))
-		})
+		good, err := os.ReadFile(bad.path)
+		require.NoError(t, err)
+		require.NoError(t, os.Remove(bad.path))
+		if bad.change != nil {
+			require.NoError(t, os.WriteFile(bad.path, bad.change([]byte(string(good))), 0o600))
+		}
+		_, wrong, err := Verify(within(t), store, nil)
+		err = errors.Join(append(wrong, err)...)
+		require.ErrorIs(t, err, bad.want, bad.name)
+		require.ErrorContains(t, err, bad.says, bad.name)
+		_, err = into.restore(t, store)
+		require.ErrorIs(t, err, bad.want, bad.name)
+		require.Empty(t, stateNow(t, into.clerk), "%s: nothing was written", bad.name)
+		require.NoError(t, os.WriteFile(bad.path, good, 0o600))
 	}
+}
+
+func names(t *testing.T, store Store) []string {
+	t.Helper()
+	sizes, err := store.List(t.Context())
+	require.NoError(t, err)
+	return slices.Sorted(maps.Keys(sizes))
+}
+
+// TestBrokenChain: an incremental backup whose base cannot be restored becomes a full one.
+func TestBrokenChain(t *testing.T) {
+	clustertest.Run(t, small(), func(t *testing.T, source *cluster.Cluster) {
+		c, into := clustertest.Clerk(t, source), target(t, small())
+		for says, damage := range map[string]func(string) error{"is missing": os.Remove, "has 3 bytes": func(path string) error { return os.Truncate(path, 3) }} {
+			for damaged := range 2 {
+				store := NewDirectory(t.TempDir())
+				var files []File
+				for i := range 2 {
+					require.NoError(t, c.Put(within(t), account(i), []byte("1")))
+					done, err := Run(within(t), c, store, Options{Incremental: i > 0})
+					require.NoError(t, err)
+					require.Equal(t, i > 0, done.Incremental)
+					files = append(files, done.Files...)
+				}
+				require.NoError(t, damage(filepath.Join(store.String(), files[damaged].Name)))
+				var reason error
+				done, err := Run(within(t), c, store, Options{Incremental: true, BrokenChain: func(err error) { reason = err }})
+				require.NoError(t, err)
+				require.False(t, done.Incremental)
+				require.ErrorContains(t, reason, files[damaged].Name+" "+says)
+				_, err = into.restore(t, store)
+				require.NoError(t, err)
+				require.Equal(t, stateNow(t, c), stateNow(t, into.clerk))
+
+				require.NoError(t, c.Put(within(t), "next", nil))
+				_, err = Run(within(t), c, store, Options{Incremental: true, Progress: func(Progress) {
+					require.NoError(t, damage(filepath.Join(store.String(), done.Files[0].Name)))
+				}})
+				require.ErrorIs(t, err, ErrDamaged, "the chain broke during the backup")
+			}
+		}
+	})
+}
+
+// TestRate: each key counts with 1,000 bytes more than its size.
+func TestRate(t *testing.T) {
+	require.Equal(t, 90*time.Second, holdMost)
+	require.Less(t, holdMost+age, shardserver.DefaultVersionHorizonLag)
+	clustertest.Run(t, small(), func(t *testing.T, source *cluster.Cluster) {
+		c := clustertest.Clerk(t, source)
+		require.NoError(t, c.Update(within(t), func(tx *clerk.Txn) (err error) {
+			for n := range 2000 {
+				err = errors.Join(err, tx.Put(account(n), make([]byte, 1000-len(account(n)))))
+			}
+			return err
+		}))
+		for rate, want := range map[int64]time.Duration{0: 0, 500_000: 8 * time.Second} {
+			began := time.Now()
+			_, err := Run(within(t), c, NewDirectory(t.TempDir()), Options{Rate: rate})
+			require.NoError(t, err)
+			require.InDelta(t, (want + age).Seconds(), time.Since(began).Seconds(), 0.6, "there is no pause after the last record")
+		}
+	})
 }

@@ -104,6 +104,8 @@ func (w *writer) flush(ctx context.Context) error {
 
 // discard removes what was written, as far as the store allows. The next backup removes the rest.
 func (w *writer) discard(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
 	for _, file := range w.files {
 		_ = w.store.Remove(ctx, file.Name)
 	}

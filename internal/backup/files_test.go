@@ -1,13 +1,16 @@
 package backup
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/hex"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -71,4 +74,21 @@ func TestBadFiles(t *testing.T) {
 	} {
 		require.ErrorIs(t, check(part), ErrDamaged, part)
 	}
+}
+
+// TestSizeLimits: a record has at most 4 MiB, and a file 20 MiB and 8 bytes.
+func TestSizeLimits(t *testing.T) {
+	for size, want := range map[int]error{4 << 20: nil, 4<<20 + 1: ErrDamaged} {
+		record := protowire.AppendBytes(protowire.AppendTag(nil, 15, protowire.BytesType), make([]byte, size-5)) // an unknown field
+		require.Len(t, record, size)
+		header := binary.LittleEndian.AppendUint32(nil, uint32(size))
+		header = binary.LittleEndian.AppendUint32(header, crc32.Checksum(record, crc32.MakeTable(crc32.Castagnoli)))
+		_, _, err := nextPart(append(header, record...))
+		require.ErrorIs(t, err, want)
+	}
+	data := make([]byte, 20<<20+9)
+	_, err := ReadLimited(bytes.NewReader(data[1:]), "x", fileMax)
+	require.NoError(t, err)
+	_, err = ReadLimited(bytes.NewReader(data), "x", fileMax)
+	require.ErrorIs(t, err, ErrDamaged)
 }

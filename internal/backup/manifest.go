@@ -42,8 +42,10 @@ type Manifest struct {
 	Cluster string `json:"cluster"`
 	// Backups are ascending by their Timestamp. An incremental one needs those before it, back to one that is not.
 	Backups []Backup `json:"backups"`
-	// Sum is the SHA-256 of this file with an empty Sum.
+	// Sum is the SHA-256 of this file with an empty Sum and no Lease.
 	Sum string `json:"sha256"`
+	// Lease is set while a command changes the store.
+	Lease *Lease `json:"lease,omitempty"`
 }
 
 // Backup is the state of a cluster at a timestamp.
@@ -66,22 +68,27 @@ type File struct {
 
 // ReadManifest returns an ErrNone, ErrOther, ErrDamaged or ErrFormat, or an error of the store.
 func ReadManifest(ctx context.Context, store Store) (*Manifest, error) {
-	m, err := readManifest(ctx, store)
+	m, _, err := readManifest(ctx, store)
 	if err == nil && len(m.Backups) == 0 {
 		return nil, fmt.Errorf("%w in %s: the first one did not end", ErrNone, store)
 	}
 	return m, err
 }
 
-// readManifest is ReadManifest for one that may have no backup yet.
-func readManifest(ctx context.Context, store Store) (*Manifest, error) {
+// readManifest is ReadManifest for one that may have no backup yet. It also returns the file's bytes.
+func readManifest(ctx context.Context, store Store) (*Manifest, []byte, error) {
 	data, err := store.Read(ctx, ManifestFile, manifestMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w in %s: it has no %s", ErrNone, store, ManifestFile)
+		return nil, nil, fmt.Errorf("%w in %s: it has no %s", ErrNone, store, ManifestFile)
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	m, err := decodeManifest(data, store)
+	return m, data, err
+}
+
+func decodeManifest(data []byte, store Store) (*Manifest, error) {
 	var format struct {
 		Format  int             `json:"format"`
 		Backups json.RawMessage `json:"backups"`
@@ -108,7 +115,7 @@ func readManifest(ctx context.Context, store Store) (*Manifest, error) {
 // sum returns what Sum has to be.
 func (m *Manifest) sum() (string, error) {
 	bare := *m
-	bare.Sum = ""
+	bare.Sum, bare.Lease = "", nil
 	data, err := json.Marshal(&bare)
 	if err != nil {
 		return "", fmt.Errorf("backup: %w", err)
@@ -121,15 +128,15 @@ func sumOf(data []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func (m *Manifest) write(ctx context.Context, store Store) (err error) {
+// encode sets Sum and returns the file's bytes.
+func (m *Manifest) encode() (data []byte, err error) {
 	if m.Sum, err = m.sum(); err != nil {
-		return err
+		return nil, err
 	}
-	data, err := json.MarshalIndent(m, "", "  ")
-	if err != nil {
-		return fmt.Errorf("backup: %w", err)
+	if data, err = json.MarshalIndent(m, "", "  "); err != nil {
+		return nil, fmt.Errorf("backup: %w", err)
 	}
-	return store.Write(ctx, ManifestFile, append(data, '\n'))
+	return append(data, '\n'), nil
 }
 
 // Until returns the backups that together are the state of the newest one at or before a timestamp.
@@ -155,13 +162,26 @@ func (m *Manifest) Until(at txn.Timestamp) ([]Backup, error) {
 	}
 }
 
-// names returns the names of all files.
-func (m *Manifest) names() map[string]bool {
-	names := map[string]bool{ManifestFile: true}
-	for _, b := range m.Backups {
-		for _, file := range b.Files {
-			names[file.Name] = true
+func filesOf(backups []Backup) (files []File) {
+	for _, b := range backups {
+		files = append(files, b.Files...)
+	}
+	return files
+}
+
+// CheckListed returns an ErrDamaged for the first file of the backups that the store lacks or has with another size. It reads no file.
+func CheckListed(ctx context.Context, store Store, backups []Backup) error {
+	sizes, err := store.List(ctx)
+	if err != nil {
+		return err
+	}
+	for _, file := range filesOf(backups) {
+		switch size, found := sizes[file.Name]; {
+		case !found:
+			return fmt.Errorf("%w: %s is missing", ErrDamaged, file.Name)
+		case size != file.Bytes:
+			return fmt.Errorf("%w: %s has %d bytes of %d", ErrDamaged, file.Name, size, file.Bytes)
 		}
 	}
-	return names
+	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"compress/gzip"
 	"errors"
 	"io"
-	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -68,10 +67,10 @@ func testReleasedDirectories(t *testing.T, directory string) {
 }
 
 func testReleasedBackup(t *testing.T, directory string) {
-	_, into := target(t, cluster.Options{Coordinators: 1, Replicas: 1, Network: memnet.New()})
-	_, err := Restore(within(t), into, NewDirectory(directory), math.MaxUint64, quiet)
+	into := target(t, cluster.Options{Coordinators: 1, Replicas: 1})
+	_, err := into.restore(t, NewDirectory(directory))
 	require.NoError(t, err)
-	requireReleasedKeys(t, into)
+	requireReleasedKeys(t, into.clerk)
 }
 
 func requireReleasedKeys(t *testing.T, c *clerk.Clerk) {

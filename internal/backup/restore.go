@@ -1,10 +1,10 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
@@ -12,33 +12,50 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-const (
-	// A transaction of a restore has at most so many objects, and ends with the one that makes it larger than this.
-	loadObjects = 500
-	loadBytes   = 256 << 10
-	// loadsMax is how many objects all transactions may have together that are not sent yet, in bytes.
-	loadsMax = 32 << 20
-	// patience is how long a restore waits for a shard without a primary.
-	patience = time.Minute
+var (
+	// ErrDiffers means that the restored cluster does not match the backup.
+	ErrDiffers = errors.New("backup: the cluster differs from the backup")
+	// ErrClock means that the cluster issues timestamps below the backup's, and could not be moved past it.
+	ErrClock = errors.New("backup: the coordinator's clock is behind the backup")
 )
 
-// Restored says what a restore has written and compared.
+// RestoreOptions configure Restore.
+type RestoreOptions struct {
+	// ResetHistory makes the cluster issue only timestamps above a floor, and discard all old versions. Restore calls it before the
+	// first write and after the last. nil: the cluster keeps its history.
+	ResetHistory func(ctx context.Context, floor txn.Timestamp) error
+	// Progress is called after each file, if it is not nil. It must not block.
+	Progress func(RestoreProgress)
+	// indexBytes replaces indexBytesMax in tests.
+	indexBytes int
+}
+
+// RestoreProgress says how many files of how many were verified or written.
+type RestoreProgress struct {
+	Files, Of int
+	Writing   bool
+}
+
+// Restored describes the result of a restore.
 type Restored struct {
 	Timestamp txn.Timestamp `json:"timestamp,string"`
 	Time      time.Time     `json:"time"`
 	Objects   int64         `json:"objects"` // that are there now
 }
 
-// RestoreProgress says how many files of how many were written, or compared.
-type RestoreProgress struct {
-	Files, Of int
-	Comparing bool
+// restore is a call of Restore.
+type restore struct {
+	options RestoreOptions
+	clerk   *clerk.Clerk
+	store   Store
+	files   []File
+	loader  *loader
+	result  Restored
 }
 
-// Restore makes a cluster what it was at the newest backup at or before a timestamp, and compares. Whatever the cluster had before is
-// gone, also what a restore has left that was cut short. Nobody else may write there meanwhile. It returns an ErrDiffers if the cluster is
-// not what the backup says. progress is called after each file, and must not block.
-func Restore(ctx context.Context, c *clerk.Clerk, store Store, at txn.Timestamp, progress func(RestoreProgress)) (*Restored, error) {
+// Restore replaces the contents of a cluster by the newest backup at or before a timestamp, and compares the two. It changes nothing
+// unless all files of that backup are intact. No other client may write meanwhile.
+func Restore(ctx context.Context, c *clerk.Clerk, store Store, at txn.Timestamp, options RestoreOptions) (*Restored, error) {
 	manifest, err := ReadManifest(ctx, store)
 	if err != nil {
 		return nil, err
@@ -47,49 +64,123 @@ func Restore(ctx context.Context, c *clerk.Clerk, store Store, at txn.Timestamp,
 	if err != nil {
 		return nil, err
 	}
-	var files []File
-	for _, b := range chain {
-		files = append(files, b.Files...)
-	}
-	for _, file := range files { // before anything is changed
-		if err := intact(ctx, store, file); err != nil {
-			return nil, err
-		}
-	}
-	l := newLoader(ctx, c)
-	err = l.begin()
-	for i := 0; i < len(files) && err == nil; i++ {
-		err = each(ctx, store, files[i], l.write)
-		progress(RestoreProgress{Files: i + 1, Of: len(files)})
-	}
-	if ended := l.end(); err == nil {
-		err = ended
-	}
-	if err != nil {
-		return nil, err
-	}
-	compared := newComparison(c)
-	for i, file := range files {
-		if err := each(ctx, store, file, func(p *pb.BackupPart) error { return compared.part(ctx, p) }); err != nil {
-			return nil, err
-		}
-		progress(RestoreProgress{Files: i + 1, Of: len(files), Comparing: true})
-	}
 	newest := chain[len(chain)-1]
-	done := &Restored{Timestamp: newest.Timestamp, Time: newest.Time}
-	if err := compared.result(); err != nil {
+	r := &restore{
+		options: options, clerk: c, store: store, files: filesOf(chain), loader: newLoader(ctx, c),
+		result: Restored{Timestamp: newest.Timestamp, Time: newest.Time},
+	}
+	err = r.run(ctx)
+	if err = cmp.Or(err, r.loader.end()); err != nil {
 		return nil, err
 	}
-	done.Objects, err = count(ctx, c)
-	return done, err
+	if err := r.resetHistory(ctx); err != nil {
+		return nil, err
+	}
+	return &r.result, nil
 }
 
-func count(ctx context.Context, c *clerk.Clerk) (objects int64, err error) {
-	err = scan(ctx, c, clerk.Range{}, true, func(clerk.Object) error {
-		objects++
+// run restores one key range after the other, each as large as an index can hold.
+func (r *restore) run(ctx context.Context) error {
+	for from := ""; ; {
+		x, err := readIndex(ctx, r.store, r.files, from, cmp.Or(r.options.indexBytes, indexBytesMax), r.progress(false))
+		if err != nil {
+			return err
+		}
+		if from == "" { // all files are verified now
+			if err := r.clear(ctx); err != nil {
+				return err
+			}
+		}
+		if err := r.write(ctx, x); err != nil {
+			return err
+		}
+		if err := r.compare(ctx, x); err != nil || x.within.To == "" {
+			return err
+		}
+		from = x.within.To
+	}
+}
+
+func (r *restore) progress(writing bool) func(files int) {
+	return func(files int) {
+		if r.options.Progress != nil {
+			r.options.Progress(RestoreProgress{Files: files, Of: len(r.files), Writing: writing})
+		}
+	}
+}
+
+// clear deletes what an interrupted restore has left, and frees its memory.
+func (r *restore) clear(ctx context.Context) error {
+	err := scan(ctx, r.clerk, clerk.Range{}, true, func(object clerk.Object) error { return r.loader.delete(object.OID) })
+	if err = cmp.Or(err, r.loader.settle()); err != nil {
+		return err
+	}
+	return r.resetHistory(ctx)
+}
+
+// resetHistory also checks that the cluster's timestamps are above the backup's: restored values may contain those, as fencing tokens.
+func (r *restore) resetHistory(ctx context.Context) error {
+	if r.options.ResetHistory != nil {
+		if err := r.options.ResetHistory(ctx, r.result.Timestamp); err != nil {
+			return err
+		}
+	}
+	now, err := timestamp(ctx, r.clerk)
+	if err == nil && now <= r.result.Timestamp {
+		behind := time.Duration(r.result.Timestamp.Millis()-now.Millis()) * time.Millisecond
+		return fmt.Errorf("%w by %v", ErrClock, behind)
+	}
+	return err
+}
+
+func (r *restore) write(ctx context.Context, x *index) error {
+	now, err := timestamp(ctx, r.clerk)
+	if err != nil {
+		return err
+	}
+	err = x.values(ctx, r.store, r.files, r.progress(true), func(object *pb.BackupObject, e entry) error {
+		if e.expired(now) {
+			return nil
+		}
+		return r.loader.add(object)
+	})
+	return cmp.Or(err, r.loader.settle())
+}
+
+// compare checks that the cluster has exactly the unexpired keys of the index in its range. It consumes the index.
+func (r *restore) compare(ctx context.Context, x *index) error {
+	var first string
+	differences := 0
+	differs := func(oid string) { first, differences = cmp.Or(first, oid), differences+1 }
+	err := scan(ctx, r.clerk, x.within, false, func(object clerk.Object) error {
+		e, found := x.entries.Delete(object.OID)
+		switch {
+		case e.expired(object.Version): // it expired while it was in flight, so PutUntil gave it another millisecond
+			return r.loader.delete(object.OID)
+		case found && e.hash == x.hash(object.Value) && e.expires.Millis() == object.Expires.Millis():
+			r.result.Objects++
+		default:
+			differs(object.OID)
+		}
 		return nil
 	})
-	return objects, err
+	if err = cmp.Or(err, r.loader.settle()); err != nil {
+		return err
+	}
+	now, err := timestamp(ctx, r.clerk)
+	if err != nil {
+		return err
+	}
+	x.entries.Scan(func(oid string, e entry) bool {
+		if !e.expired(now) {
+			differs(oid)
+		}
+		return true
+	})
+	if differences > 0 {
+		return fmt.Errorf("%w in %d objects; the first is %.100q", ErrDiffers, differences, first)
+	}
+	return nil
 }
 
 // scan calls fn for all objects of a range.
@@ -111,177 +202,4 @@ func scan(ctx context.Context, c *clerk.Clerk, within clerk.Range, keysOnly bool
 			return err
 		}
 	}
-}
-
-// loader writes records into a cluster. The writes of each shard are in order, because of each object the last record counts.
-type loader struct {
-	ctx     context.Context // ends when a transaction has failed
-	fail    context.CancelCauseFunc
-	clerk   *clerk.Clerk
-	loads   map[uint32]*load // by shard
-	waiting int              // bytes in all loads
-	sending sync.WaitGroup
-	dirty   bool   // the cluster had objects before
-	written string // the last name that was written, in the order of names
-}
-
-// load is what is to be written to one shard.
-type load struct {
-	objects []*pb.BackupObject
-	bytes   int
-	queue   chan []*pb.BackupObject
-	under   sync.WaitGroup // transactions that are under way
-}
-
-func newLoader(ctx context.Context, c *clerk.Clerk) *loader {
-	l := &loader{clerk: c, loads: map[uint32]*load{}}
-	l.ctx, l.fail = context.WithCancelCause(ctx)
-	return l
-}
-
-// begin looks whether the cluster is empty, which spares a look at each part of it.
-func (l *loader) begin() error {
-	err := l.clerk.View(l.ctx, func(s *clerk.Snapshot) error {
-		for _, err := range s.Scan(l.ctx, clerk.Range{}, clerk.ScanOptions{KeysOnly: true, Limit: 1}) {
-			l.dirty = err == nil
-			return err
-		}
-		return nil
-	})
-	return err
-}
-
-func (l *loader) write(p *pb.BackupPart) error {
-	if p.GetCovers() && (l.dirty || string(p.GetFrom()) <= l.written) {
-		if err := l.clear(p); err != nil {
-			return err
-		}
-	}
-	for _, object := range p.GetObjects() {
-		if object.GetState() == pb.BackupState_BACKUP_STATE_UNCHANGED {
-			continue
-		}
-		l.written = max(l.written, string(object.GetOid()))
-		if err := l.add(object); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// clear deletes what is in the range of a part, and not in the part.
-func (l *loader) clear(p *pb.BackupPart) error {
-	if err := l.settle(); err != nil {
-		return err
-	}
-	named := map[string]bool{}
-	for _, object := range p.GetObjects() {
-		named[string(object.GetOid())] = true
-	}
-	return scan(l.ctx, l.clerk, clerk.Range{From: string(p.GetFrom()), To: string(p.GetTo())}, true, func(object clerk.Object) error {
-		if named[object.OID] {
-			return nil
-		}
-		return l.add(&pb.BackupObject{Oid: []byte(object.OID), State: pb.BackupState_BACKUP_STATE_ABSENT})
-	})
-}
-
-func (l *loader) add(object *pb.BackupObject) error {
-	shard := l.clerk.ShardOf(string(object.GetOid()))
-	to := l.loads[shard]
-	if to == nil {
-		to = &load{queue: make(chan []*pb.BackupObject, 1)}
-		l.loads[shard] = to
-		l.sending.Go(func() { l.send(to) })
-	}
-	size := len(object.GetOid()) + len(object.GetValue()) + objectBytes
-	to.objects, to.bytes, l.waiting = append(to.objects, object), to.bytes+size, l.waiting+size
-	if len(to.objects) >= loadObjects || to.bytes >= loadBytes {
-		return l.pass(to)
-	}
-	if l.waiting < loadsMax {
-		return nil
-	}
-	return l.passAll()
-}
-
-// pass gives what there is for a shard to its goroutine.
-func (l *loader) pass(to *load) error {
-	if len(to.objects) == 0 {
-		return context.Cause(l.ctx)
-	}
-	to.under.Add(1)
-	select {
-	case to.queue <- to.objects:
-	case <-l.ctx.Done():
-		to.under.Done()
-		return context.Cause(l.ctx)
-	}
-	l.waiting -= to.bytes
-	to.objects, to.bytes = nil, 0
-	return nil
-}
-
-func (l *loader) passAll() error {
-	for _, to := range l.loads {
-		if err := l.pass(to); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// settle waits until everything was written.
-func (l *loader) settle() error {
-	err := l.passAll()
-	for _, to := range l.loads {
-		to.under.Wait()
-	}
-	return errors.Join(err, context.Cause(l.ctx))
-}
-
-// end is settle, and ends the goroutines.
-func (l *loader) end() error {
-	err := l.settle()
-	for _, to := range l.loads {
-		close(to.queue)
-	}
-	l.sending.Wait()
-	l.fail(nil)
-	return err
-}
-
-// send writes the transactions of a shard, one after the other.
-func (l *loader) send(to *load) {
-	for objects := range to.queue {
-		if l.ctx.Err() == nil {
-			if err := l.commit(objects); err != nil {
-				l.fail(err)
-			}
-		}
-		to.under.Done()
-	}
-}
-
-func (l *loader) commit(objects []*pb.BackupObject) error {
-	limited, cancel := context.WithTimeout(l.ctx, patience)
-	defer cancel()
-	err := l.clerk.Update(limited, func(tx *clerk.Txn) (err error) {
-		for _, object := range objects {
-			oid := string(object.GetOid())
-			switch {
-			case object.GetState() == pb.BackupState_BACKUP_STATE_ABSENT:
-				err = errors.Join(err, tx.Delete(oid))
-			case object.GetExpires() != 0:
-				err = errors.Join(err, tx.PutUntil(oid, object.GetValue(), txn.Timestamp(object.GetExpires())))
-			default:
-				err = errors.Join(err, tx.Put(oid, object.GetValue()))
-			}
-		}
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("backup: writing %.100q and %d more: %w", objects[0].GetOid(), len(objects)-1, err)
-	}
-	return nil
 }

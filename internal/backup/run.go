@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -38,8 +39,10 @@ const (
 
 // Options say what Run does.
 type Options struct {
-	// Incremental reads only what has changed since the last backup in the store.
+	// Incremental reads only what has changed since the last backup in the store. If a file that this backup needs is missing or
+	// truncated, Run makes a full backup instead, and calls BrokenChain, if set, with the reason.
 	Incremental bool
+	BrokenChain func(error)
 	// Rate is how many bytes of names and values are read in a second, each object counted with 1,000 more; 0: no limit. The least
 	// is RateMin.
 	Rate int64
@@ -77,32 +80,69 @@ var errWatch = errors.New("backup: others write faster than it reads")
 // Run makes a backup of a whole cluster. When it returns an error, the store has the backups that it had before. Errors are those of this
 // package, of the store and of the clerk.
 func Run(ctx context.Context, c *clerk.Clerk, store Store, options Options) (done *Backup, err error) {
-	if lockable, ok := store.(interface{ Lock() (func() error, error) }); ok {
-		unlock, err := lockable.Lock()
+	id := c.Cluster()
+	cluster := hex.EncodeToString(id[:])
+	admit := func(found *Manifest) (*Manifest, error) {
+		switch {
+		case found != nil && found.Cluster != cluster:
+			return nil, fmt.Errorf("%w: they are of %s, and this is %s", ErrCluster, found.Cluster, cluster)
+		case options.Incremental && (found == nil || len(found.Backups) == 0):
+			return nil, fmt.Errorf("%w in %s: an incremental backup needs a full one", ErrNone, store)
+		case found == nil:
+			return &Manifest{Format: FormatNewest, Cluster: cluster, Backups: []Backup{}}, nil
+		default:
+			return found, nil
+		}
+	}
+	err = editManifest(ctx, store, admit, func(ctx context.Context, m Manifest) ([]Backup, error) {
+		base, err := baseOf(ctx, store, &m, &options)
 		if err != nil {
 			return nil, err
 		}
-		defer func() { err = errors.Join(err, unlock()) }()
-	}
-	manifest, err := begin(ctx, c, store, options.Incremental)
+		if done, err = save(ctx, c, store, base, options); err != nil {
+			return nil, err
+		}
+		return append(slices.Clip(m.Backups), *done), nil
+	})
 	if err != nil {
 		return nil, err
 	}
+	return done, nil
+}
+
+// baseOf returns the chain of backups that the new one builds on, or none for a full backup.
+func baseOf(ctx context.Context, store Store, m *Manifest, options *Options) ([]Backup, error) {
+	if !options.Incremental {
+		return nil, nil
+	}
+	chain, err := m.Until(math.MaxUint64)
+	if err == nil {
+		err = CheckListed(ctx, store, chain)
+	}
+	if !errors.Is(err, ErrDamaged) {
+		return chain, err
+	}
+	if options.BrokenChain != nil {
+		options.BrokenChain(err)
+	}
+	return nil, nil
+}
+
+// save writes the files of a backup. If it fails, it removes them.
+func save(ctx context.Context, c *clerk.Clerk, store Store, base []Backup, options Options) (done *Backup, err error) {
 	now, err := timestamp(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	r := &running{options: options, clerk: c, out: newWriter(store, now), hold: cmp.Or(options.hold, holdMost)}
+	r := &running{options: options, clerk: c, copy: order.New(now, 0), out: newWriter(store, now), hold: cmp.Or(options.hold, holdMost)}
+	if len(base) > 0 {
+		r.copy = order.Since(base[len(base)-1].Timestamp, now, 0)
+	}
 	defer func() {
 		if err != nil {
-			r.out.discard(context.WithoutCancel(ctx))
+			r.out.discard(ctx)
 		}
 	}()
-	if options.Incremental {
-		r.copy = order.Since(manifest.Backups[len(manifest.Backups)-1].Timestamp, now, 0)
-	} else {
-		r.copy = order.New(now, 0)
-	}
 	at, err := r.run(ctx)
 	if err != nil {
 		return nil, err
@@ -111,15 +151,11 @@ func Run(ctx context.Context, c *clerk.Clerk, store Store, options Options) (don
 		return nil, err
 	}
 	done = &Backup{
-		Timestamp: at, Time: time.UnixMilli(int64(at.Millis())).UTC(), Incremental: options.Incremental, Program: options.Program,
+		Timestamp: at, Time: time.UnixMilli(int64(at.Millis())).UTC(), Incremental: len(base) > 0, Program: options.Program,
 		Objects: r.out.objects, Bytes: r.out.bytes, Files: append([]File{}, r.out.files...), // never null in JSON
 	}
-	if err := alone(ctx, store, manifest, done); err != nil {
-		return nil, err
-	}
-	manifest.Backups = append(manifest.Backups, *done)
-	r.out.files = nil // after an error the manifest may be there all the same, so the files stay; the next backup removes them if not
-	return done, manifest.write(ctx, store)
+	// A lifecycle rule, or a release without leases, may have removed files meanwhile.
+	return done, CheckListed(ctx, store, append(slices.Clip(base), *done))
 }
 
 // timestamp returns a new timestamp.
@@ -129,58 +165,6 @@ func timestamp(ctx context.Context, c *clerk.Clerk) (now txn.Timestamp, err erro
 		return nil
 	})
 	return now, err
-}
-
-// begin returns the manifest, and removes what backups that did not end have left.
-func begin(ctx context.Context, c *clerk.Clerk, store Store, incremental bool) (*Manifest, error) {
-	id := c.Cluster()
-	cluster := hex.EncodeToString(id[:])
-	files, err := store.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	manifest, err := readManifest(ctx, store)
-	switch {
-	case errors.Is(err, ErrNone) && slices.ContainsFunc(files, isPart): // they are not those of a first backup that did not end
-		return nil, fmt.Errorf("%w: %s has files of backups, and no %s: put that back, or give another place", ErrDamaged, store, ManifestFile)
-	case errors.Is(err, ErrNone) && !incremental:
-		manifest = &Manifest{Format: FormatNewest, Cluster: cluster, Backups: []Backup{}}
-		if err := manifest.write(ctx, store); err != nil {
-			return nil, err
-		}
-	case err != nil:
-		return nil, err
-	case manifest.Cluster != cluster:
-		return nil, fmt.Errorf("%w: they are of %s, and this is %s", ErrCluster, manifest.Cluster, cluster)
-	case incremental && len(manifest.Backups) == 0:
-		return nil, fmt.Errorf("%w in %s", ErrNone, store)
-	}
-	known := manifest.names()
-	for _, name := range files {
-		if !known[name] && isOurs(name) {
-			if err := store.Remove(ctx, name); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return manifest, nil
-}
-
-// alone returns an ErrBusy if another backup was made in the same place meanwhile.
-func alone(ctx context.Context, store Store, before *Manifest, done *Backup) error {
-	now, err := readManifest(ctx, store)
-	if err != nil && !errors.Is(err, ErrNone) {
-		return err
-	}
-	files, err := store.List(ctx)
-	if err != nil {
-		return err
-	}
-	lost := slices.ContainsFunc(done.Files, func(file File) bool { return !slices.Contains(files, file.Name) })
-	if lost || now == nil || now.Sum != before.Sum {
-		return ErrBusy
-	}
-	return nil
 }
 
 // run reads until the backup is complete, and returns its timestamp.

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -17,16 +18,19 @@ import (
 type Store interface {
 	// Write writes a whole file, or nothing. When it returns, the file is durable.
 	Write(ctx context.Context, name string, data []byte) error
+	// Replace is Write if the file still holds old; nil: if it does not exist. Otherwise it returns ErrBusy.
+	Replace(ctx context.Context, name string, old, data []byte) error
 	// Read returns a file. The error is an fs.ErrNotExist if there is none, and an ErrDamaged if it is longer than most.
 	Read(ctx context.Context, name string, most int64) ([]byte, error)
-	// List returns the names of all files.
-	List(ctx context.Context) ([]string, error)
+	// List returns the size of every file, by name.
+	List(ctx context.Context) (map[string]int64, error)
+	// Remove removes a file, if it exists.
 	Remove(ctx context.Context, name string) error
 	// String says where the store is.
 	String() string
 }
 
-// ErrBusy means that another process makes a backup in the same directory.
+// ErrBusy means that another command is changing the same store.
 var ErrBusy = errors.New("backup: another backup is being made there")
 
 // temporary is the end of the name of a file that is not complete.
@@ -61,8 +65,12 @@ func (d *Directory) Lock() (unlock func() error, err error) {
 
 // Write is part of Store.
 func (d *Directory) Write(_ context.Context, name string, data []byte) error {
+	return d.write(name, data, 0o600)
+}
+
+func (d *Directory) write(name string, data []byte, mode fs.FileMode) error {
 	path := filepath.Join(d.path, name)
-	file, err := os.OpenFile(path+temporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	file, err := os.OpenFile(path+temporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, mode)
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
@@ -77,6 +85,18 @@ func (d *Directory) Write(_ context.Context, name string, data []byte) error {
 		return errors.Join(fmt.Errorf("backup: %w", err), os.Remove(path+temporary))
 	}
 	return d.sync()
+}
+
+// Replace is part of Store. It is atomic among the holders of Lock.
+func (d *Directory) Replace(ctx context.Context, name string, old, data []byte) error {
+	found, err := d.Read(ctx, name, manifestMax)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if !bytes.Equal(found, old) {
+		return fmt.Errorf("%w: %s has changed in %s", ErrBusy, name, d)
+	}
+	return d.Write(ctx, name, data)
 }
 
 func (d *Directory) sync() error {
@@ -114,7 +134,7 @@ func ReadLimited(file io.Reader, name string, most int64) ([]byte, error) {
 }
 
 // List is part of Store.
-func (d *Directory) List(context.Context) ([]string, error) {
+func (d *Directory) List(context.Context) (map[string]int64, error) {
 	entries, err := os.ReadDir(d.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -122,18 +142,18 @@ func (d *Directory) List(context.Context) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
-	var names []string
+	sizes := map[string]int64{}
 	for _, entry := range entries {
-		if entry.Type().IsRegular() {
-			names = append(names, entry.Name())
+		if info, err := os.Stat(filepath.Join(d.path, entry.Name())); err == nil && info.Mode().IsRegular() {
+			sizes[entry.Name()] = info.Size()
 		}
 	}
-	return names, nil
+	return sizes, nil
 }
 
 // Remove is part of Store.
 func (d *Directory) Remove(_ context.Context, name string) error {
-	if err := os.Remove(filepath.Join(d.path, name)); err != nil {
+	if err := os.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("backup: %w", err)
 	}
 	return nil

@@ -1,135 +1,44 @@
-// Package bucket keeps backups in a bucket of an object store that speaks the protocol of Amazon S3.
+// Package bucket keeps backups in a bucket of an S3-compatible object store.
 package bucket
 
 import (
 	"bytes"
 	"context"
-	"crypto/x509"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
+	"math/rand/v2"
 	"net/http"
-	"net/url"
-	"os"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/viewline/viewline/internal/backup"
 )
 
-// Scheme begins the address of a bucket.
-const Scheme = "s3://"
-
-// ErrAddress means that an address is not s3://BUCKET/PREFIX?endpoint=URL&region=NAME, or a variable that it needs is missing or wrong.
-var ErrAddress = errors.New("backup: bad address of a bucket")
-
-// ErrInsecure means that the connection would be plaintext, and not on loopback.
-var ErrInsecure = errors.New("backup: refusing plaintext")
+const (
+	// retryTimeout is how long an operation is retried after its first failure. Until the store has responded once, the address is
+	// more likely wrong than the store down, and connectTimeout applies.
+	retryTimeout   = 5 * time.Minute
+	connectTimeout = 10 * time.Second
+	backoffMin     = 250 * time.Millisecond
+	backoffMax     = 15 * time.Second
+	// requestTimeout bounds an attempt without a large body, and transferTimeout one with it: 20 MiB at 70 kB/s.
+	requestTimeout  = time.Minute
+	transferTimeout = 5 * time.Minute
+)
 
 // Bucket is a backup.Store.
 type Bucket struct {
-	client       *minio.Client
 	name, prefix string
-}
-
-// Open returns the store at an address. It connects to nothing yet. What the address does not say comes from the variables AWS_ENDPOINT_URL
-// and AWS_REGION, and the rest from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_CA_BUNDLE.
-func Open(address string, insecure bool) (*Bucket, error) {
-	parsed, err := url.Parse(address)
-	if err != nil || !strings.HasPrefix(address, Scheme) || parsed.Host == "" {
-		return nil, fmt.Errorf("%w: %q, need s3://BUCKET/PREFIX", ErrAddress, address)
-	}
-	for key := range parsed.Query() {
-		if key != "endpoint" && key != "region" {
-			return nil, fmt.Errorf("%w: it has %q, and there are endpoint and region", ErrAddress, key)
-		}
-	}
-	key, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	if key == "" || secret == "" {
-		return nil, fmt.Errorf("%w: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", ErrAddress)
-	}
-	endpoint, err := endpointOf(parsed.Query().Get("endpoint"), insecure)
-	if err != nil {
-		return nil, err
-	}
-	transport, err := transportOf(endpoint.Scheme == "https")
-	if err != nil {
-		return nil, err
-	}
-	client, err := minio.New(endpoint.Host, &minio.Options{
-		Creds: credentials.NewStaticV4(key, secret, os.Getenv("AWS_SESSION_TOKEN")), Secure: endpoint.Scheme == "https", Transport: transport,
-		Region: first(parsed.Query().Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1"),
-	})
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrAddress, err)
-	}
-	prefix := strings.Trim(parsed.Path, "/")
-	if prefix != "" {
-		prefix += "/"
-	}
-	return &Bucket{client: client, name: parsed.Host, prefix: prefix}, nil
-}
-
-func first(texts ...string) string {
-	for _, text := range texts {
-		if text != "" {
-			return text
-		}
-	}
-	return ""
-}
-
-func endpointOf(text string, insecure bool) (*url.URL, error) {
-	text = first(text, os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
-	if !strings.Contains(text, "://") {
-		text = "https://" + text
-	}
-	endpoint, err := url.Parse(text)
-	if err != nil || endpoint.Host == "" || endpoint.Scheme != "https" && endpoint.Scheme != "http" || strings.Trim(endpoint.Path, "/") != "" {
-		return nil, fmt.Errorf("%w: its endpoint is %q, need https://HOST:PORT", ErrAddress, text)
-	}
-	host := endpoint.Hostname()
-	if ip := net.ParseIP(host); endpoint.Scheme == "http" && !insecure && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return nil, fmt.Errorf("%w to %s: it is not on loopback", ErrInsecure, text)
-	}
-	return endpoint, nil
-}
-
-// transportOf returns a transport that also trusts the authorities in AWS_CA_BUNDLE.
-func transportOf(secure bool) (*http.Transport, error) {
-	transport, err := minio.DefaultTransport(secure)
-	if err != nil {
-		return nil, fmt.Errorf("backup: %w", err)
-	}
-	file := os.Getenv("AWS_CA_BUNDLE")
-	if file == "" || !secure {
-		return transport, nil
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, fmt.Errorf("%w: AWS_CA_BUNDLE: %w", ErrAddress, err)
-	}
-	roots, err := x509.SystemCertPool()
-	if err != nil {
-		roots = x509.NewCertPool()
-	}
-	if !roots.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%w: AWS_CA_BUNDLE: there is no certificate in %s", ErrAddress, file)
-	}
-	transport.TLSClientConfig.RootCAs = roots
-	return transport, nil
-}
-
-func (b *Bucket) failed(err error) error {
-	switch minio.ToErrorResponse(err).Code {
-	case minio.NoSuchKey:
-		return fmt.Errorf("backup: bucket %s: %w: %w", b.name, fs.ErrNotExist, err)
-	default:
-		return fmt.Errorf("backup: bucket %s: %w", b.name, err)
-	}
+	retrying     func(error, time.Duration)
+	// located asks the store for the bucket's region, unless one was given. fallback is for stores that cannot answer that.
+	located, fallback *minio.Client
+	chosen            atomic.Pointer[minio.Client]
+	responded         atomic.Bool
 }
 
 // String is part of backup.Store.
@@ -137,51 +46,160 @@ func (b *Bucket) String() string { return Scheme + b.name + "/" + b.prefix }
 
 // Write is part of backup.Store.
 func (b *Bucket) Write(ctx context.Context, name string, data []byte) error {
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{DisableMultipart: true})
-	if err != nil {
-		return b.failed(err)
-	}
-	return nil
+	return b.retry(ctx, transferTimeout, func(ctx context.Context, client *minio.Client) error {
+		return b.put(ctx, client, name, data, minio.PutObjectOptions{})
+	})
+}
+
+func (b *Bucket) put(ctx context.Context, client *minio.Client, name string, data []byte, options minio.PutObjectOptions) error {
+	options.DisableMultipart = true
+	options.SendContentMd5 = true // Object Lock requires a checksum
+	_, err := client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)), options)
+	return err
+}
+
+// Replace is part of backup.Store. It reads the object, and writes on the condition that the ETag is still the same. It is not atomic
+// on a store that ignores or rejects conditions.
+func (b *Bucket) Replace(ctx context.Context, name string, old, data []byte) error {
+	return b.retry(ctx, transferTimeout, func(ctx context.Context, client *minio.Client) error {
+		for conditional := true; ; conditional = false {
+			found, etag, err := b.get(ctx, client, name, int64(max(len(old), len(data))))
+			switch {
+			case err == nil && bytes.Equal(found, data): // the response to an earlier attempt was lost
+				return nil
+			case err != nil && !errors.Is(err, backup.ErrDamaged) && responseOf(err).Code != minio.NoSuchKey:
+				return err
+			case errors.Is(err, backup.ErrDamaged) || !bytes.Equal(found, old):
+				return fmt.Errorf("%w: %s has changed in %s", backup.ErrBusy, name, b)
+			}
+			var options minio.PutObjectOptions
+			if conditional && old == nil {
+				options.SetMatchETagExcept("*")
+			} else if conditional {
+				options.SetMatchETag(etag)
+			}
+			// If the condition fails and the next read shows no change, the store does not implement it.
+			err = b.put(ctx, client, name, data, options)
+			if code := responseOf(err).StatusCode; !conditional || code != http.StatusPreconditionFailed && code != http.StatusNotImplemented {
+				return err
+			}
+		}
+	})
 }
 
 // Read is part of backup.Store.
-func (b *Bucket) Read(ctx context.Context, name string, most int64) ([]byte, error) {
-	object, err := b.client.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+func (b *Bucket) Read(ctx context.Context, name string, most int64) (data []byte, err error) {
+	err = b.retry(ctx, transferTimeout, func(ctx context.Context, client *minio.Client) (err error) {
+		data, _, err = b.get(ctx, client, name, most)
+		return err
+	})
+	return data, err
+}
+
+func (b *Bucket) get(ctx context.Context, client *minio.Client, name string, most int64) (data []byte, etag string, err error) {
+	body, info, _, err := minio.Core{Client: client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
 	if err != nil {
-		return nil, b.failed(err)
+		return nil, "", err
 	}
-	data, err := backup.ReadLimited(object, name, most)
-	closed := object.Close()
-	if err != nil && !errors.Is(err, backup.ErrDamaged) {
-		var refusal minio.ErrorResponse
-		if errors.As(err, &refusal) {
-			err = refusal
-		}
-		return nil, b.failed(err)
-	}
-	return data, errors.Join(err, closed)
+	b.responded.Store(true)
+	data, err = backup.ReadLimited(body, name, most)
+	return data, info.ETag, errors.Join(err, body.Close())
 }
 
 // List is part of backup.Store.
-func (b *Bucket) List(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithCancel(ctx) // ends the listing if it is not read to its end
-	defer cancel()
-	var names []string
-	for object := range b.client.ListObjects(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
-		if object.Err != nil {
-			return nil, b.failed(object.Err)
+func (b *Bucket) List(ctx context.Context) (sizes map[string]int64, err error) {
+	err = b.retry(ctx, transferTimeout, func(ctx context.Context, client *minio.Client) error {
+		sizes = map[string]int64{}
+		for object := range client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
+			if object.Err != nil {
+				return object.Err
+			}
+			if name := strings.TrimPrefix(object.Key, b.prefix); name != "" && !strings.HasSuffix(name, "/") {
+				sizes[name] = object.Size
+			}
 		}
-		if name := strings.TrimPrefix(object.Key, b.prefix); name != "" && !strings.HasSuffix(name, "/") {
-			names = append(names, name)
-		}
-	}
-	return names, nil
+		return ctx.Err() // the iterator ends silently when its context does
+	})
+	return sizes, err
 }
 
 // Remove is part of backup.Store.
 func (b *Bucket) Remove(ctx context.Context, name string) error {
-	if err := b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}); err != nil {
-		return b.failed(err)
+	return b.retry(ctx, requestTimeout, func(ctx context.Context, client *minio.Client) error {
+		return client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
+	})
+}
+
+// retry repeats an idempotent operation with exponential backoff while it fails transiently. Each attempt has a timeout.
+func (b *Bucket) retry(ctx context.Context, timeout time.Duration, operation func(context.Context, *minio.Client) error) error {
+	var failingSince time.Time
+	for backoff := backoffMin; ; backoff = min(2*backoff, backoffMax) {
+		err := b.attempt(ctx, timeout, operation)
+		if err == nil || responseOf(err).StatusCode != 0 {
+			b.responded.Store(true)
+		}
+		if failingSince.IsZero() {
+			failingSince = time.Now()
+		}
+		limit := connectTimeout
+		if b.responded.Load() {
+			limit = retryTimeout
+		}
+		switch {
+		case err == nil || errors.Is(err, backup.ErrDamaged) || errors.Is(err, backup.ErrBusy):
+			return err
+		case responseOf(err).Code == minio.NoSuchKey:
+			return fmt.Errorf("backup: bucket %s: %w: %w", b.name, fs.ErrNotExist, err)
+		case ctx.Err() != nil || !transient(err):
+			return fmt.Errorf("backup: bucket %s: %w", b.name, err)
+		case time.Since(failingSince) >= limit:
+			return fmt.Errorf("backup: bucket %s: retried for %v: %w", b.name, limit, err)
+		}
+		delay := backoff/2 + rand.N(backoff/2)
+		if b.retrying != nil {
+			b.retrying(err, delay)
+		}
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return fmt.Errorf("backup: bucket %s: %w, after: %w", b.name, ctx.Err(), err)
+		}
 	}
-	return nil
+}
+
+func (b *Bucket) attempt(ctx context.Context, timeout time.Duration, operation func(context.Context, *minio.Client) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if b.chosen.Load() == nil {
+		_, err := b.located.GetBucketLocation(ctx, b.name)
+		switch {
+		case err == nil:
+			b.chosen.Store(b.located)
+		case transient(err):
+			return err
+		default: // if the cause is another one, the operation reports it
+			b.chosen.Store(b.fallback)
+		}
+	}
+	return operation(ctx, b.chosen.Load())
+}
+
+// responseOf returns the store's error response, or the zero value.
+func responseOf(err error) (response minio.ErrorResponse) {
+	_ = errors.As(err, &response)
+	return response
+}
+
+// transient reports whether a retry may succeed.
+func transient(err error) bool {
+	var untrusted *tls.CertificateVerificationError
+	switch response := responseOf(err); {
+	case response.Code == "RequestTimeout", response.Code == "ConditionalRequestConflict", response.Code == "BadDigest":
+		return true
+	case response.StatusCode == 0: // the connection failed, possibly within the body
+		return !errors.As(err, &untrusted) && !errors.Is(err, http.ErrSchemeMismatch)
+	default:
+		code := response.StatusCode
+		return code == http.StatusRequestTimeout || code == http.StatusTooManyRequests || code >= 500 && code != http.StatusNotImplemented
+	}
 }

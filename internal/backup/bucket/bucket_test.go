@@ -34,9 +34,9 @@ func TestBucket(t *testing.T) {
 	memory := s3mem.New()
 	require.NoError(t, memory.CreateBucket("backups"))
 	endpoint := serve(t, gofakes3.New(memory).Server())
-	b, err := Open("s3://backups/one/two?endpoint="+endpoint, false)
+	b, err := Open("s3://backups/one/two?endpoint="+endpoint, Options{})
 	require.NoError(t, err)
-	other, err := Open("s3://backups/one?endpoint="+endpoint, false)
+	other, err := Open("s3://backups/one?endpoint="+endpoint, Options{})
 	require.NoError(t, err)
 	large := []byte(strings.Repeat("0123456789abcdef", 20<<16)) // more than one part of an upload
 	for name, data := range map[string][]byte{"small": []byte("small"), "large": large, "empty": {}} {
@@ -48,10 +48,10 @@ func TestBucket(t *testing.T) {
 	require.NoError(t, other.Write(t.Context(), "else", nil))
 	names, err := b.List(t.Context())
 	require.NoError(t, err)
-	require.ElementsMatch(t, []string{"small", "large", "empty"}, names)
+	require.Equal(t, map[string]int64{"small": 5, "large": int64(len(large)), "empty": 0}, names)
 	names, err = other.List(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, []string{"else"}, names)
+	require.Equal(t, map[string]int64{"else": 0}, names)
 	_, err = b.Read(t.Context(), "small", 4)
 	require.ErrorIs(t, err, backup.ErrDamaged)
 	require.NoError(t, b.Remove(t.Context(), "small"))
@@ -60,7 +60,7 @@ func TestBucket(t *testing.T) {
 	_, err = backup.ReadManifest(t.Context(), b)
 	require.ErrorIs(t, err, backup.ErrNone)
 	require.ErrorContains(t, err, b.String())
-	missing, err := Open("s3://missing/one?endpoint="+endpoint, false)
+	missing, err := Open("s3://missing/one?endpoint="+endpoint, Options{})
 	require.NoError(t, err)
 	require.ErrorContains(t, missing.Write(t.Context(), "x", nil), "bucket missing")
 }
@@ -72,7 +72,7 @@ func TestRefused(t *testing.T) {
 		w.WriteHeader(http.StatusForbidden)
 		_, _ = w.Write([]byte(`<Error><Code>SignatureDoesNotMatch</Code><Message>the secret key is wrong</Message></Error>`))
 	}))
-	b, err := Open("s3://backups?endpoint="+endpoint, false)
+	b, err := Open("s3://backups?endpoint="+endpoint, Options{})
 	require.NoError(t, err)
 	_, err = b.Read(t.Context(), "x", 1)
 	require.ErrorContains(t, err, "the secret key is wrong")
@@ -87,15 +87,15 @@ func TestAddresses(t *testing.T) {
 		t.Setenv(variable, "")
 	}
 	t.Setenv("AWS_ACCESS_KEY_ID", "key")
-	_, err := Open("s3://backups", false)
+	_, err := Open("s3://backups", Options{})
 	require.ErrorIs(t, err, ErrAddress)
 	require.ErrorContains(t, err, "AWS_SECRET_ACCESS_KEY")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	for address, says := range map[string]string{
-		"s3:///x": "need s3://BUCKET/PREFIX", "s3://b?bucket=x": "there are endpoint and region", "s3://b?endpoint=ftp://x": "need https://HOST:PORT",
-		"s3://b": "",
+		"s3:///x": "need s3://BUCKET/PREFIX", "s3://b?bucket=x": "the parameters are", "s3://b?endpoint=ftp://x": "need https://HOST:PORT",
+		"s3://b/a#1": "fragment", "s3://b?credentials=any": "need env, profile or role", "s3://b": "",
 	} {
-		_, err := Open(address, false)
+		_, err := Open(address, Options{})
 		if says == "" {
 			require.NoError(t, err, address)
 			continue
@@ -103,10 +103,10 @@ func TestAddresses(t *testing.T) {
 		require.ErrorIs(t, err, ErrAddress)
 		require.ErrorContains(t, err, says)
 	}
-	_, err = Open("s3://backups?endpoint=http://store.example:9000", false)
+	_, err = Open("s3://backups?endpoint=http://store.example:9000", Options{})
 	require.ErrorIs(t, err, ErrInsecure)
 	for address, insecure := range map[string]bool{"http://store.example:9000": true, "http://127.0.0.1:9000": false} {
-		_, err = Open("s3://backups?endpoint="+address, insecure)
+		_, err = Open("s3://backups?endpoint="+address, Options{Insecure: insecure})
 		require.NoError(t, err)
 	}
 }

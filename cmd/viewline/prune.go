@@ -1,0 +1,73 @@
+package main
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/internal/backup"
+)
+
+func (a *app) backupPruneCommand() *cobra.Command {
+	var options backup.PruneOptions
+	var within time.Duration
+	command := &cobra.Command{
+		Use: "prune PLACE", Short: "Remove old backups",
+		Long: `Remove old full backups together with their incremental backups. A backup stays if --keep-full or --keep-within needs it, and the
+newest intact full backup always stays. Full backups count only after their checksums are verified. This needs no cluster.
+
+` + placeHelp,
+		Example: `  viewline backup prune /mnt/backups --keep-full 4
+  viewline backup prune /mnt/backups --keep-within 720h --dry-run`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, places []string) error {
+			if options.KeepFull < 0 || within < 0 || options.KeepFull == 0 && within == 0 {
+				return usagef("say what to keep: --keep-full with 1 or more, --keep-within with a positive duration, or both")
+			}
+			store, err := a.place(places[0])
+			if err != nil {
+				return err
+			}
+			if within > 0 {
+				options.KeepSince = time.Now().Add(-within)
+			}
+			verified, shown := int64(0), a.progress()
+			options.Progress = func(file backup.File) {
+				verified += file.Bytes
+				shown.show("%s verified", size(verified))
+			}
+			pruned, err := backup.Prune(cmd.Context(), store, options)
+			shown.clear()
+			if err != nil {
+				return interrupted(cmd.Context(), err, "every listed backup is complete; run it again")
+			}
+			return a.writePruned(pruned, options.DryRun)
+		},
+	}
+	command.Flags().IntVar(&options.KeepFull, "keep-full", 0, "keep this many full backups, and all later backups (VIEWLINE_KEEP_FULL)")
+	command.Flags().DurationVar(&within, "keep-within", 0, "keep what is needed to restore any time within this duration (VIEWLINE_KEEP_WITHIN)")
+	command.Flags().BoolVar(&options.DryRun, "dry-run", false, "show what would be removed, and change nothing (VIEWLINE_DRY_RUN)")
+	return command
+}
+
+func (a *app) writePruned(pruned *backup.Pruned, dryRun bool) error {
+	if a.output == "json" {
+		return a.json(pruned)
+	}
+	verb, bytes := "removed", int64(0)
+	if dryRun {
+		verb = "would remove"
+	}
+	for _, b := range pruned.Removed {
+		bytes += b.Bytes
+	}
+	if len(pruned.Removed) > 0 {
+		if err := a.writeBackups(pruned.Removed); err != nil {
+			return err
+		}
+	}
+	_, err := fmt.Fprintf(a.out, "%s %d backups, %s; %d remain, the oldest of %s\n",
+		verb, len(pruned.Removed), size(bytes), len(pruned.Kept), moment(pruned.Kept[0].Time))
+	return err
+}

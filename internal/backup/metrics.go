@@ -1,0 +1,22 @@
+package backup
+
+import (
+	"fmt"
+	"path/filepath"
+	"time"
+)
+
+// WriteMetrics atomically replaces a file by metrics about a backup that has just succeeded, for node_exporter's textfile collector.
+func WriteMetrics(path string, cluster [16]byte, done *Backup) error {
+	text := ""
+	for _, metric := range []struct {
+		name, help string
+		value      int64
+	}{
+		{"viewline_backup_last_success_timestamp_seconds", "When the last successful backup ended.", time.Now().Unix()},
+		{"viewline_backup_last_size_bytes", "The size of the last successful backup.", done.Bytes},
+	} {
+		text += fmt.Sprintf("# HELP %[1]s %[2]s\n# TYPE %[1]s gauge\n%[1]s{cluster=\"%[3]x\"} %[4]d\n", metric.name, metric.help, cluster, metric.value)
+	}
+	return NewDirectory(filepath.Dir(path)).write(filepath.Base(path), []byte(text), 0o644) // the collector runs as another user
+}

@@ -1,0 +1,71 @@
+package backup
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// history returns a store with a backup for each letter, made at 1 ms, 2 ms and so on: F is full, i incremental, and X and M are full
+// ones with an altered and a missing file.
+func history(t *testing.T, kinds string) memoryStore {
+	store := newMemoryStore()
+	store.files["notes"] = []byte("of somebody else")
+	for i, kind := range kinds {
+		at := txn.TimestampAt(uint64(i + 1))
+		require.NoError(t, addBackup(t.Context(), store, at, kind == 'i', puts(nil, 0, "a")))
+		switch name := fmt.Sprintf("backup-%d-000001.part", at); kind {
+		case 'X':
+			store.files[name][headerBytes]++
+		case 'M':
+			delete(store.files, name)
+		}
+	}
+	return store
+}
+
+func TestPrune(t *testing.T) {
+	for _, c := range []struct {
+		kinds   string
+		full    int
+		since   int64
+		removed int
+	}{
+		{"F", 1, 0, 0},
+		{"FiFiFi", 1, 0, 4},
+		{"FiFiFi", 2, 0, 2},
+		{"FiFiFi", 3, 0, 0},
+		{"FiFiFi", 4, 0, 0},
+		{"FiFiFi", 0, 100, 4}, // backups have stopped long ago
+		{"FiFiFi", 0, 5, 4},
+		{"FiFiFi", 0, 4, 2}, // in the middle of a chain
+		{"FiFiFi", 2, 5, 2},
+		{"FiFiFi", 1, 2, 0},
+		{"FiFiXi", 1, 0, 2},
+		{"FiFiMi", 0, 100, 2},
+		{"FiXiFi", 0, 4, 0},
+		{"XiXi", 1, 0, 0},
+	} {
+		store, options := history(t, c.kinds), PruneOptions{KeepFull: c.full, DryRun: true}
+		if c.since != 0 {
+			options.KeepSince = time.UnixMilli(c.since)
+		}
+		before := names(t, store)
+		for _, removedFiles := range []int{0, c.removed} {
+			pruned, err := Prune(t.Context(), store, options)
+			require.NoError(t, err)
+			require.Len(t, pruned.Removed, c.removed, c)
+			require.Len(t, pruned.Kept, len(c.kinds)-c.removed, c)
+			require.Len(t, names(t, store), len(before)-removedFiles, c)
+			require.Subset(t, names(t, store), []string{"notes", pruned.Kept[len(pruned.Kept)-1].Files[0].Name})
+			manifest, err := ReadManifest(t.Context(), store)
+			require.NoError(t, err)
+			require.Len(t, manifest.Backups, len(c.kinds)-removedFiles)
+			options.DryRun = false
+		}
+	}
+}
