@@ -2,9 +2,11 @@ package coordinator
 
 import (
 	"bytes"
+	"context"
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -104,26 +106,52 @@ func (s *Server) tend() {
 		l.bootstrapping = true
 		s.propose(l, state.Bootstrap{Map: s.layout, Format: s.options.Format}, func(bool) { l.bootstrapping = false })
 	}
-	if mark, need := s.oracle.NeedMark(now); need && !l.raising {
-		l.raising = true
-		s.propose(l, state.RaiseMark{Mark: mark}, func(took bool) {
-			l.raising = false
-			// This lead may use the mark only when the group confirms that its own operation took effect: a mark that
-			// was merely applied here may be that of a later primary.
-			if took && s.lead == l {
-				s.oracle.Raised(mark)
-			}
-		})
-	}
 	s.changeOwn(l)
+	if early := time.Duration(s.time.Early(s.reading())) * time.Microsecond; early > 0 {
+		s.lookIn(min(early, s.options.TickInterval))
+		return
+	}
+	s.raiseMark(l, now)
 	l.serving = l.serving || s.state.Map() != nil && s.oracle.Ready(now)
 	s.advance(l)
-	switch {
-	case len(l.waiting)+len(l.round)+len(l.changing) > 0, s.own.View != uint64(l.view), s.own.Address == "":
+	if len(l.waiting)+len(l.round)+len(l.changing) > 0 || s.own.View != uint64(l.view) || s.own.Address == "" {
 		s.lookIn(s.options.TickInterval) // the group's status may be a little older than its event
-	case !l.raising:
-		s.lookIn(max(s.options.TickInterval, time.Duration(s.oracle.Rest(now))*time.Millisecond))
 	}
+	if !l.raising {
+		s.lookIn(time.Duration(s.oracle.Rest(now)) * time.Millisecond)
+	}
+}
+
+// raiseMark proposes the next mark if one is needed.
+func (s *Server) raiseMark(l *lead, nowMillis uint64) {
+	mark, need := s.oracle.NeedMark(nowMillis)
+	if !need || l.raising {
+		return
+	}
+	l.raising = true
+	proposed := s.run.Now()
+	s.propose(l, state.RaiseMark{Mark: mark}, func(took bool) {
+		l.raising = false
+		// This lead may use the mark only when the group confirms that its own operation took effect: a mark that
+		// was merely applied here may be that of a later primary.
+		if took && s.lead == l {
+			s.oracle.Raised(mark)
+			s.oracle.Replicated(uint64(s.run.Now().Sub(proposed).Milliseconds()))
+		}
+	})
+}
+
+// PrepareHandover returns when the primary's role can move without an interruption of timestamps, or when ctx ends. A new
+// primary waits until its clock reaches the mark, so this one first lets the clock get close to it, and serves meanwhile. That
+// usually takes less than 600 ms. A replica that does not lead returns at once.
+func (s *Server) PrepareHandover(ctx context.Context) {
+	var wait time.Duration
+	s.run.Turn(func() {
+		if s.lead != nil {
+			wait = time.Duration(s.oracle.BeginHandover(s.nowMillis())) * time.Millisecond
+		}
+	})
+	_ = env.Sleep(ctx, s.options.Env, wait) // the caller finds out itself that ctx has ended
 }
 
 // lookIn asks for a look after some time at the latest.

@@ -52,7 +52,7 @@ type Options struct {
 	Clocks func() []time.Time
 	// TickInterval is how often the deadlines of waiting requests are checked, how often a backup with watchers looks
 	// for another primary, and how long the primary waits before it repeats an operation that failed. 100 ms; at most
-	// one second, because the mark is raised one and a half seconds ahead.
+	// one second.
 	TickInterval time.Duration
 	// HeartbeatInterval is how often a watcher gets a heartbeat when there are no changes. 1 s.
 	HeartbeatInterval time.Duration
@@ -65,7 +65,7 @@ type Options struct {
 // ErrOptions matches every error of Validate.
 var ErrOptions = errors.New("coordinator: bad options")
 
-// tickIntervalMax is small enough for several attempts to raise the mark before the timestamps run out.
+// tickIntervalMax bounds how long timestamps are unavailable after a failed attempt to raise the mark.
 const tickIntervalMax = time.Second
 
 // Validate returns an error for the first invalid option, or nil.

@@ -111,6 +111,7 @@ func TestDeposedPrimaryHandsOutNothing(t *testing.T) {
 		require.NotNil(t, (<-old.ask(timestamps(1), time.Time{})).GetError(), "deaf to the change of view")
 
 		g.lead(old, false)
+		time.Sleep(time.Second) // until the clock has reached the inherited mark
 		old.holds(true)
 		pending := old.ask(timestamps(1), time.Time{})
 		old.mu.Lock()
@@ -168,7 +169,7 @@ func TestMarkIsRaisedInTheBackground(t *testing.T) {
 		}
 		require.Zero(t, m.server.counts.lowMarks)
 		_, submits := m.asked()
-		require.Less(t, submits, 2600, "about one in a second and a half")
+		require.Less(t, submits, 12_100, "about one in 300 ms")
 	})
 }
 
@@ -187,7 +188,7 @@ func TestAnIdleCoordinatorRests(t *testing.T) {
 		time.Sleep(time.Hour)
 		_, submits := g.members[0].asked()
 		require.InDelta(t, submits, looks(g.members[0])-primary, 2)
-		require.InDelta(t, time.Hour/(1500*time.Millisecond), submits, 10)
+		require.InDelta(t, time.Hour/(301*time.Millisecond), submits, 10)
 		require.Equal(t, backup, looks(g.members[1]))
 	})
 }

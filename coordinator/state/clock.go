@@ -10,8 +10,7 @@ import (
 // In microseconds, like all times in this file.
 const (
 	// nearby is a harmless difference. The primary's own clock is used if it is this close to the range that the
-	// other clocks allow. Timestamps that are ahead of the clock by this much wait for it, as after every change of
-	// primary.
+	// other clocks allow. Timestamps that are ahead of the clock by this much stand still until it catches up.
 	nearby = 10_000_000
 	// stepMin is the smallest step of Time, so that rounding errors do not matter.
 	stepMin = 1000
@@ -46,15 +45,24 @@ func Read(steady, own int64, others []int64, members int) Reading {
 // rules.
 type Time struct {
 	now, steady int64
+	// reached is the steady time at which the clock reaches the inherited mark.
+	reached int64
 }
 
 // Begin starts from the inherited mark, or from the clocks if there is no mark yet.
 func (t *Time) Begin(mark txn.Timestamp, r Reading) {
+	clock := max(min(max(r.Own, r.Earliest), r.Latest), 0)
 	t.now, t.steady = int64(mark.Millis())*1000, r.Steady
 	if mark == 0 {
-		t.now = max(min(max(r.Own, r.Earliest), r.Latest), 0)
+		t.now = clock
 	}
+	t.reached = r.Steady + min(t.now-clock, aheadMillisMax*1000)
 }
+
+// Early returns for how many more microseconds the inherited mark is in the future. Until then the primary must not issue a
+// timestamp, which would expire keys early, nor raise the mark, which would lengthen the wait of its successor. A mark that is
+// further ahead than any primary sets it comes from a wrong clock, and is not waited for in full.
+func (t *Time) Early(r Reading) int64 { return max(t.reached-r.Steady, 0) }
 
 // Millis returns the time in milliseconds since the Unix epoch.
 func (t *Time) Millis(r Reading) uint64 {

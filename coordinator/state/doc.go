@@ -4,6 +4,7 @@
 // State is replicated: every replica applies the same operations in the same order. Oracle is volatile and used
 // only by the primary. It never issues a timestamp above the replicated mark, and a new primary starts above the
 // mark that it inherited. So timestamps increase across changes of primary, although no single timestamp is logged.
+// The new primary first waits until its clock reaches that mark, so with correct clocks no timestamp is ahead of real time.
 //
 // Timestamps must follow real time, because shards use them to decide what to forget. Time advances from the
 // inherited mark with a monotonic clock, and stays between two bounds: a majority of the members' clocks has

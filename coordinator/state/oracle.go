@@ -7,11 +7,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// How far the mark runs ahead of the clock, in milliseconds. It is raised to aheadMillis ahead when less than
-// needMillis is left, so that normally no request waits for a replication round.
+// How far the mark is set ahead of the clock, in milliseconds. It is raised again when half of that is left, so that normally no
+// request waits for a replication round. The next primary waits until its clock reaches the mark, so the distance is short.
 const (
-	aheadMillis = 3000
-	needMillis  = 1500
+	aheadMillis = 600
+	// aheadMillisHandover applies for handoverMillis after BeginHandover.
+	aheadMillisHandover, handoverMillis = 20, 5000
+	// A slow group sets the mark aheadRounds replication rounds ahead, up to aheadMillisMax.
+	aheadRounds, aheadMillisMax = 4, 3000
 )
 
 // millisMax is the last millisecond that a Timestamp can hold.
@@ -29,6 +32,8 @@ type Oracle struct {
 	applied txn.Timestamp
 	// last is the largest timestamp that any primary may have issued.
 	last txn.Timestamp
+	// roundMillis is how long the last mark took to replicate. handoverUntil is when an announced handover counts as failed.
+	roundMillis, handoverUntil uint64
 }
 
 // NewOracle returns an oracle that does not lead.
@@ -37,7 +42,7 @@ func NewOracle(options Options) *Oracle { return &Oracle{omit: options.Omit} }
 // Lead begins to lead. mark is the replicated mark after all inherited operations are applied: earlier primaries
 // may have issued every timestamp up to it, and none above it.
 func (o *Oracle) Lead(mark txn.Timestamp) {
-	o.leading, o.mark, o.applied = true, mark, mark
+	o.leading, o.mark, o.applied, o.handoverUntil = true, mark, mark, 0
 	if o.omit.Has(RuleAboveInherited) {
 		o.last = 0
 		return
@@ -59,6 +64,31 @@ func (o *Oracle) Applied(mark txn.Timestamp) {
 // Raised records that a mark proposed by this lead took effect in its own view, so that a later lead starts above
 // it.
 func (o *Oracle) Raised(mark txn.Timestamp) { o.mark = max(o.mark, mark) }
+
+// Replicated records how long the last mark took from its proposal to its result.
+func (o *Oracle) Replicated(millis uint64) { o.roundMillis = millis }
+
+// BeginHandover keeps the mark close to the clock for a while, so that the next primary can serve at once. It returns after how
+// many milliseconds the present mark is that close.
+func (o *Oracle) BeginHandover(nowMillis uint64) (waitMillis uint64) {
+	o.handoverUntil = nowMillis + handoverMillis
+	left := o.left(nowMillis)
+	return min(left-min(left, o.ahead(nowMillis)), aheadMillisMax)
+}
+
+// ahead returns how far ahead of the clock the next mark is set.
+func (o *Oracle) ahead(nowMillis uint64) uint64 {
+	least := uint64(aheadMillis)
+	if nowMillis < o.handoverUntil {
+		least = aheadMillisHandover
+	}
+	return min(max(least, aheadRounds*o.roundMillis), aheadMillisMax)
+}
+
+// left returns the milliseconds until the mark is reached.
+func (o *Oracle) left(nowMillis uint64) uint64 {
+	return (o.mark - min(o.mark, max(at(nowMillis), o.last))).Millis()
+}
 
 // Allocate issues count consecutive timestamps, starting at first. They correspond to the clock's time; or, if that
 // time was already reached or passed, they directly follow the last timestamps. If a clock stops, jumps back or is
@@ -98,11 +128,11 @@ func (o *Oracle) NeedMark(nowMillis uint64) (mark txn.Timestamp, need bool) {
 	if !o.leading {
 		return 0, false
 	}
-	base := max(at(nowMillis), o.last)
-	if left := base + at(needMillis); left >= base && left <= o.mark {
+	base, ahead := max(at(nowMillis), o.last), o.ahead(nowMillis)
+	if left := base + at(ahead/2); left >= base && left <= o.mark {
 		return 0, false
 	}
-	mark = base + at(aheadMillis)
+	mark = base + at(ahead)
 	if mark < base {
 		mark = math.MaxUint64
 	}
@@ -114,8 +144,8 @@ func (o *Oracle) NeedMark(nowMillis uint64) (mark txn.Timestamp, need bool) {
 
 // Rest returns after how many milliseconds a new mark is needed, if few timestamps are issued until then.
 func (o *Oracle) Rest(nowMillis uint64) uint64 {
-	left := (o.mark - min(o.mark, max(at(nowMillis), o.last))).Millis()
-	return min(left-min(left, needMillis)+1, aheadMillis)
+	left := o.left(nowMillis)
+	return min(left-min(left, o.ahead(nowMillis)/2)+1, aheadMillis)
 }
 
 // at returns the first timestamp of a millisecond, or of the last possible millisecond if the clock is beyond it.

@@ -21,8 +21,6 @@ const (
 
 // handOver makes all replicas of this node that are primaries hand over that role, in parallel.
 func (n *Node) handOver(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
-	defer cancel()
 	var handing sync.WaitGroup
 	defer handing.Wait()
 	for group, hosted := range *n.replicas.Load() {
@@ -32,6 +30,9 @@ func (n *Node) handOver(ctx context.Context) {
 		}
 		handing.Go(func() {
 			began := time.Now()
+			hosted.prepareHandover(ctx)
+			ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
+			defer cancel()
 			switch err := primary.TransferPrimary(ctx, 0); {
 			case err == nil:
 				n.options.Logger.Info("handed the primary's role over", "group", group, "after", time.Since(began))
@@ -53,9 +54,17 @@ func (a *adminServer) TransferPrimary(ctx context.Context, request *pb.TransferP
 	defer cancel()
 	err := errNoTransfers
 	if primary, can := hosted.Replicator.(replication.PrimaryTransferer); can {
+		hosted.prepareHandover(ctx)
 		err = primary.TransferPrimary(ctx, replication.ReplicaID(request.GetTo()))
 	}
 	return hosted.transferred(err), nil
+}
+
+// prepareHandover lets the replica's service get ready for another primary, if it needs that and the group has another member.
+func (r *Replica) prepareHandover(ctx context.Context) {
+	if service, needs := r.Handler.(interface{ PrepareHandover(context.Context) }); needs && len(r.Replicator.Status().Members) > 1 {
+		service.PrepareHandover(ctx)
+	}
 }
 
 // errNoTransfers: the backend does not support it.
