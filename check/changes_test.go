@@ -188,3 +188,30 @@ func storeHistory(random *rand.Rand) (history []Transaction, some *Read) {
 	}
 	return history, nil
 }
+
+// TestACommittedWriteMustFit: a transaction takes effect entirely or not at all.
+func TestACommittedWriteMustFit(t *testing.T) {
+	for _, c := range []struct {
+		value   string
+		kind    txn.WriteKind
+		operand string
+		fits    bool
+	}{
+		{"closed", txn.Add, "30", false},
+		{"", txn.Max, "1", false},
+		{"9223372036854775808", txn.Min, "1", false},
+		{"9223372036854775806", txn.Add, "1", true},
+		{"9223372036854775807", txn.Add, "1", false},
+		{"-9223372036854775807", txn.Add, "-1", true},
+		{"-9223372036854775808", txn.Add, "-1", false},
+		{string(make([]byte, 1<<20-1)), txn.Append, "x", true},
+		{string(make([]byte, 1<<20)), txn.Append, "x", false},
+	} {
+		err := Serializable(historyOf(at(10).does(txn.Put, "x", c.value, 0), at(20).does(c.kind, "x", c.operand, 0)))
+		if c.fits {
+			require.NoError(t, err)
+		} else {
+			require.ErrorContains(t, err, "does not fit", "%v %s to %.20q", c.kind, c.operand, c.value)
+		}
+	}
+}

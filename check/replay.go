@@ -3,6 +3,7 @@ package check
 import (
 	"bytes"
 
+	"github.com/viewline/viewline/internal/spec"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -26,31 +27,30 @@ func (n *newest) at(ts txn.Timestamp) newest {
 	return now
 }
 
-// write applies a write.
-func (n *newest) write(w *Write, ts txn.Timestamp, writer int32) {
+// write applies a write, and reports whether it fits the value before it.
+func (n *newest) write(w *Write, ts txn.Timestamp, writer int32) (fits bool) {
 	before, e := n.at(ts), w.Entry
 	*n = newest{writer: writer, version: ts, present: !w.Delete, value: w.Value}
 	if e == nil {
-		return
+		return true
 	}
 	if before.present && e.Kind != txn.Put && e.Kind != txn.Delete { // it keeps the expiry
 		n.expires = before.expires
 	} else {
-		n.expires = e.Expires(ts)
+		n.expires = spec.Expiry(ts, e.Lasts)
 	}
 	if before.present && before.bytes == nil && e.Kind != txn.Put && e.Kind != txn.Delete { // of something unknown
 		n.present = true
-		return
+		return true
 	}
-	n.bytes, n.present, _ = e.Change(before.bytes, before.present)
-	if n.present && n.bytes == nil {
-		n.bytes = []byte{}
-	}
+	n.bytes, fits = spec.Apply(before.bytes, e)
+	n.present = n.bytes != nil
+	return fits
 }
 
 // Serializable replays the history in timestamp order. It returns a *Counterexample for the first read that does
-// not match the writes before it, or for the second of two transactions with the same timestamp. The history need
-// not be sorted. All objects must be absent at its beginning.
+// not match the writes before it, for an atomic operation that does not fit, or for the second of two transactions with
+// the same timestamp. The history need not be sorted. All objects must be absent at its beginning.
 func Serializable(history []Transaction) error {
 	objects := names{numbers: make(map[string]int32)}
 	var state []newest
@@ -91,7 +91,9 @@ func Serializable(history []Transaction) error {
 		for k := range t.Writes {
 			object := find(t.Writes[k].OID)
 			before := object.present
-			object.write(&t.Writes[k], t.TS, i)
+			if !object.write(&t.Writes[k], t.TS, i) {
+				return &Counterexample{Transaction: *t, OID: t.Writes[k].OID, Why: "it committed a write that does not fit the value before it"}
+			}
 			if there != nil && object.present != before {
 				there.change(numbered{oid: t.Writes[k].OID, number: objects.number(t.Writes[k].OID)}, object.present)
 			}

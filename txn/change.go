@@ -9,8 +9,8 @@ import (
 )
 
 // Change returns what a write makes of the value below it, which is nil and not present if there is none, and whether it fits.
-// One that does not fit leaves the value as it is: a number of a value that is not one, a sum beyond 64 bits, or a value that would
-// be too long. Numbers are decimal text. The result may share the memory of the write and of a value with no spare capacity.
+// Arithmetic on a value that is not a number, a sum beyond 64 bits and a value that would be too long do not fit; the result is
+// then the unchanged value. Numbers are decimal text. The result may share the memory of the write and of a value with no spare capacity.
 func (w *WriteEntry) Change(value []byte, present bool) (result []byte, exists, fits bool) {
 	switch w.Kind {
 	case Put:
@@ -67,6 +67,9 @@ var ErrWrite = errors.New("txn: malformed write")
 
 // Check returns an ErrWrite if its kind does not exist, or cannot have this value or expiry.
 func (w *WriteEntry) Check() error {
+	if w.Until != 0 && (w.Kind != Put || w.Lasts != 0) {
+		return fmt.Errorf("%w: only a put without a duration can expire at a timestamp", ErrWrite)
+	}
 	switch w.Kind {
 	case Put, SetIfAbsent:
 		return nil
@@ -94,4 +97,33 @@ func (w *WriteEntry) Expires(ts Timestamp) Timestamp {
 		return 0
 	}
 	return ts + TimestampAt(w.Lasts)
+}
+
+// WritesAt returns the writes of a transaction with timestamp ts. A write with Until gets the remaining milliseconds as Lasts, or
+// becomes a Delete if none remain. If there is no such write, the result is the argument itself.
+func WritesAt(writes []WriteEntry, ts Timestamp) []WriteEntry {
+	if !HasUntil(writes) {
+		return writes
+	}
+	writes = slices.Clone(writes)
+	for i := range writes {
+		switch w := &writes[i]; {
+		case w.Until == 0:
+		case w.Until.Millis() > ts.Millis():
+			w.Lasts, w.Until = w.Until.Millis()-ts.Millis(), 0
+		default:
+			*w = WriteEntry{OID: w.OID, Kind: Delete}
+		}
+	}
+	return writes
+}
+
+// HasUntil reports whether one of the writes has an Until.
+func HasUntil(writes []WriteEntry) bool {
+	for i := range writes {
+		if writes[i].Until != 0 {
+			return true
+		}
+	}
+	return false
 }

@@ -175,6 +175,9 @@ type WriteEntry struct {
 	Value []byte
 	// Lasts is how many milliseconds after the transaction's timestamp the object expires, after a Put or SetIfAbsent; 0: never.
 	Lasts uint64
+	// Until is the timestamp at which the object expires, for a Put whose own timestamp is not known yet; 0: see Lasts. WritesAt
+	// replaces it, so a committed write never has one.
+	Until Timestamp
 }
 
 // Transaction is one participant's part of an attempt: its own reads and writes, and the names of all participants.

@@ -19,7 +19,8 @@ var arrows = map[string][]string{
 	"txn/commit":                  {"txn", "internal/omit"},
 	"txn/terminate":               {"txn", "internal/omit"},
 	"txn/history":                 {"txn", "internal/omit", "internal/placement"},
-	"check":                       {"txn"},
+	"check":                       {"txn", "internal/spec"},
+	"internal/spec":               {"txn"},
 	"keys":                        {"txn"},
 	"replication":                 {},
 	"replication/vr/core":         {"internal/omit"},
@@ -133,7 +134,7 @@ var arrows = map[string][]string{
 	},
 	"sim/cluster": {
 		"txn", "txn/commit", "txn/history", "check", "clerk", "coordinator", "shardserver", "replication", "replication/vr", "replication/vr/core", "replication/vr/storage",
-		"proto/viewline/v1", "internal/env", "internal/node", "internal/omit", "internal/placement", "internal/route", "internal/wire", "sim/virtual",
+		"proto/viewline/v1", "internal/env", "internal/node", "internal/omit", "internal/placement", "internal/route", "internal/spec", "internal/wire", "sim/virtual",
 	},
 }
 
@@ -141,7 +142,7 @@ var arrows = map[string][]string{
 var pure = []string{
 	"txn", "txn/commit", "txn/terminate", "txn/history", "check", "keys", "replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "internal/access/grants",
-	"internal/omit", "internal/placement",
+	"internal/omit", "internal/placement", "internal/spec",
 }
 
 // impure lists what a pure package may not import, with the reason for the error message.

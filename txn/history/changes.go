@@ -111,6 +111,9 @@ func (v *version) read(at txn.Timestamp) Value {
 }
 
 // over returns what a write makes of what is below it. The memory behind both values must be free: what is appended goes there.
+//
+// An atomic operation that does not fit leaves the value unchanged. That lasts only until an earlier write that it relies on is
+// installed (see fits.go), except in logs of release 9fa2822, which must replay to the same state.
 func over(below content, w *Version, omitted omit.Set) content {
 	print := txn.PrintOfWrite(w.TS)
 	switch w.Kind {

@@ -180,7 +180,9 @@ func TestChangesAgainstAModel(t *testing.T) {
 				w.Lasts = uint64(random.IntN(30))
 			}
 			writes[ts] = w
-			require.Equal(t, "committed", f.told(f.txn(i+1, ts).write(w)), "seed %d", seed)
+			// The primary is bypassed: logs of release 9fa2822 have operations that do not fit.
+			logged := CommitOnePhase{Lead: f.LeadNumber(), Txn: f.txn(i+1, ts).write(w).Transaction, Decided: true, After: f.commits}
+			require.Equal(t, "committed", brief(f.apply(logged).Verdict), "seed %d", seed)
 			if i%25 == 24 {
 				if snapshot != nil {
 					require.Equal(t, hash, snapshot.Hash())

@@ -99,6 +99,10 @@ func (f *Front) LeadNumber() uint64 { return f.lead }
 //
 // Several copies of one attempt may be in flight; the log answers each of them.
 func (f *Front) Admit(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
+	return f.admit(t, onePhase, false)
+}
+
+func (f *Front) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict txn.Verdict, admitted bool) {
 	s := f.state
 	switch {
 	case !s.wellFormedTxn(t) || onePhase && !t.OnePhase():
@@ -121,7 +125,9 @@ func (f *Front) Admit(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, a
 	}
 	found := s.unserved(t)
 	if found.reason == txn.ReasonNone && !f.isCopy(t) {
-		found = s.validate(t, f)
+		if found = s.validate(t, f); found.reason == txn.ReasonNone && prefetched {
+			found = f.overtaken(t)
+		}
 	}
 	if found.reason != txn.ReasonNone {
 		verdict = s.refuse(found.reason, t.Attempt)
@@ -142,6 +148,7 @@ func (f *Front) enter(t *txn.Transaction, onePhase bool) {
 	o := f.operation(t)
 	m := &member{txn: o.Txn, order: f.admitted, commits: onePhase, after: o.After}
 	f.inFlight.add(m)
+	m.widenEnvelopes()
 	f.copies[t.Attempt] = append(f.copies[t.Attempt], m)
 	if !onePhase {
 		f.next = o

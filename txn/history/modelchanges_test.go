@@ -3,12 +3,12 @@ package history
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/spec"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -97,11 +97,18 @@ func (w *world) judgeChanges() string {
 		for _, oid := range t.writes {
 			write, before := t.how[oid], at(oid, ts)
 			o := objects[oid]
-			value, exists, _ := write.Change([]byte(strings.TrimPrefix(before, "-")), before != "-")
-			if write.Kind == txn.Put || before == "-" {
-				o.expires = write.Expires(ts)
+			var below []byte
+			if before != "-" {
+				below = []byte(before)
 			}
-			if o.text = string(value); exists {
+			value, fits := spec.Apply(below, &write)
+			if !fits {
+				return fmt.Sprintf("%v committed %v of %s, which is %s", t.attempt, write.Kind, oid, before)
+			}
+			if write.Kind == txn.Put || before == "-" {
+				o.expires = spec.Expiry(ts, write.Lasts)
+			}
+			if o.text = string(value); value != nil {
 				objects[oid] = o
 			} else {
 				delete(objects, oid)

@@ -21,7 +21,7 @@ const latest = ^txn.Timestamp(0)
 // proposed calls fn for the writers of an object in the proposed state, each line descending by timestamp, until it returns
 // false for one of that line.
 func (u *users) proposed(fn func(*member) bool) {
-	for _, writers := range [2][]*member{u.prepared.writers, u.inFlight.writers} {
+	for _, writers := range u.writers() {
 		for i := len(writers) - 1; i >= 0; i-- {
 			if writers[i].commits && !fn(writers[i]) {
 				break
@@ -139,6 +139,9 @@ func (f *Front) ReadApplied(oid string) Value { return f.state.read(oid, f.Met()
 // Met returns the largest timestamp that this primary has met. Objects that have expired at it are absent in the newest state. So
 // who was refused because of that sees it when it reads again.
 func (f *Front) Met() txn.Timestamp { return max(f.met, f.state.floor, f.state.threshold) }
+
+// Meet raises Met to a timestamp that the coordinator has issued.
+func (f *Front) Meet(ts txn.Timestamp) { f.met = max(f.met, ts) }
 
 // Undecided returns the transactions that write one of the objects and may still abort, in ascending timestamp order.
 func (f *Front) Undecided(oids []string) []txn.Attempt {

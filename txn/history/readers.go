@@ -73,21 +73,3 @@ func (v *validation) checkCondition(c *txn.Condition) {
 		v.found.add(txn.ConditionFailed, c.OID, txn.Attempt{})
 	}
 }
-
-// checkFits refuses a change that does not fit the newest value. This is only a service to the caller: a change of another value may be
-// on its way, and the change would have no effect then.
-func (v *validation) checkFits(w *txn.WriteEntry) {
-	if !isChange(w.Kind) || w.Kind == txn.SetIfAbsent {
-		return
-	}
-	var fits bool
-	value := v.front.ReadApplied(w.OID)
-	if w.Kind == txn.Append {
-		fits = len(value.Value)+len(w.Value) <= txn.ValueBytesMax
-	} else {
-		_, _, fits = w.Change(value.Value, value.Present)
-	}
-	if !fits {
-		v.found.add(txn.Unfit, w.OID, txn.Attempt{})
-	}
-}

@@ -158,7 +158,7 @@ func needsChanges(w *txn.WriteEntry) bool {
 
 // wellFormedWrite reports whether the log may have a write of this kind.
 func (s *State) wellFormedWrite(w *txn.WriteEntry) bool {
-	return !needsChanges(w) || s.format >= FormatChanges && w.Check() == nil
+	return w.Until == 0 && (!needsChanges(w) || s.format >= FormatChanges && w.Check() == nil)
 }
 
 func contains(ascending []txn.ShardID, shard txn.ShardID) bool {

@@ -16,6 +16,7 @@ type users struct {
 	number   uint32 // of the object
 	prepared usersOfLine
 	inFlight usersOfLine
+	envelope *envelope // covers all writers; nil until a validation needs it
 }
 
 // usersOfLine are those on one line.
@@ -23,6 +24,18 @@ type usersOfLine struct{ writers, readers []*member }
 
 func (u *users) none() bool {
 	return len(u.prepared.writers)+len(u.prepared.readers)+len(u.inFlight.writers)+len(u.inFlight.readers) == 0
+}
+
+// writers returns the lists of both lines.
+func (u *users) writers() [2][]*member { return [2][]*member{u.prepared.writers, u.inFlight.writers} }
+
+// eachWriterAbove calls fn for the writers on both lines with a timestamp above ts.
+func (u *users) eachWriterAbove(ts txn.Timestamp, fn func(*member)) {
+	for _, writers := range u.writers() {
+		for i := len(writers) - 1; i >= 0 && writers[i].txn.TS > ts; i-- {
+			fn(writers[i])
+		}
+	}
 }
 
 // on returns those on the line in flight, or on that of what is prepared.
@@ -65,7 +78,7 @@ func (t *objectTable) left(u *users) {
 	if !u.none() || t.users[u.number] != u {
 		return
 	}
-	t.users[u.number] = nil
+	t.users[u.number], u.envelope = nil, nil
 	t.forget(u.number)
 	if len(t.spare) < spareMax {
 		t.spare = append(t.spare, u)

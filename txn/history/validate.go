@@ -86,7 +86,7 @@ func (s *State) validate(t *txn.Transaction, front *Front) obstacle {
 	}
 	for i := range t.Writes {
 		v.checkWrite(t.Writes[i].OID)
-		if front != nil {
+		if front != nil && s.format >= FormatChanges {
 			v.checkFits(&t.Writes[i])
 		}
 	}
@@ -210,7 +210,7 @@ func (v *validation) writerUpTo(users *users, ts txn.Timestamp) (found *member) 
 	if !v.looksInFlight() {
 		return firstOther(users.prepared.writers, 0, ts, v.self())
 	}
-	for _, writers := range [][]*member{users.prepared.writers, users.inFlight.writers} {
+	for _, writers := range users.writers() {
 		each(writers, 0, ts, func(m *member) bool {
 			if m.txn.ID != v.txn.ID && !m.commits && !v.front.isCommitting(m.txn.Attempt) {
 				found = m

@@ -1,0 +1,200 @@
+package history
+
+import (
+	"math"
+	"math/bits"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// An Add, Max, Min or Append can fail on the value below it, and a replica cannot abort a transaction that it applies. So the
+// primary keeps this invariant when it admits a write:
+//
+//	Whichever undecided transactions commit, every atomic operation fits the value below it in timestamp order.
+//
+// A write can break the invariant for itself, or for an atomic operation with a later timestamp. An envelope proves that neither
+// happens in any order, and then the write conflicts with nothing. Without that proof the order matters, and the operation is
+// validated like a read of the key.
+
+// checkFits refuses a write that could break the invariant.
+func (v *validation) checkFits(entry *txn.WriteEntry) {
+	if !canFail(entry.Kind) && !v.front.hasWriteAbove(v.txn, entry.OID, canFail) {
+		return
+	}
+	ts, users := v.txn.TS, v.state.line.usersOf(entry.OID)
+	write := Version{TS: ts, Kind: entry.Kind, Value: entry.Value, Expires: entry.Expires(ts)}
+	if cached := users.envelope; cached != nil && ts > cached.from && cached.admits(&write) {
+		return
+	}
+	fresh := envelopeOf(entry.OID, users, v.state.objects.get(entry.OID), ts)
+	if !users.none() {
+		users.envelope = new(fresh)
+	}
+	if fresh.admits(&write) {
+		return
+	}
+	if canFail(entry.Kind) {
+		if v.waitsFor(users, entry.OID) {
+			return
+		}
+		version := v.front.proposedFor(users, entry.OID, ts, v.txn.ID, true)
+		below := version.read(ts)
+		if _, _, fits := entry.Change(below.Value, below.Present); !fits {
+			v.found.add(txn.Unfit, entry.OID, txn.Attempt{})
+		}
+	}
+	if v.front.hasWriteAbove(v.txn, entry.OID, canFail) {
+		v.found.add(txn.ReadByLater, entry.OID, txn.Attempt{})
+	}
+}
+
+// canFail reports whether there are values that a write of this kind does not fit.
+func canFail(kind txn.WriteKind) bool { return isChange(kind) && kind != txn.SetIfAbsent }
+
+// hasWriteAbove reports whether another transaction writes a key above t's timestamp, applied or undecided, with a matching kind.
+func (f *Front) hasWriteAbove(t *txn.Transaction, oid string, matches func(txn.WriteKind) bool) (found bool) {
+	f.state.objects.get(oid).each(latest, func(v *version) bool {
+		found = v.ts > t.TS && matches(v.write().Kind)
+		return v.ts > t.TS && !found
+	})
+	f.state.line.usersOf(oid).eachWriterAbove(t.TS, func(m *member) {
+		found = found || m.txn.ID != t.ID && matches(m.writeOf(oid).Kind)
+	})
+	return found
+}
+
+// envelope bounds the values that a key can have above a timestamp, if any subset of its writes is applied in any order. A write
+// that aborts need not be removed: the bounds only become wider than necessary.
+type envelope struct {
+	from txn.Timestamp
+
+	set     valueBounds // the value at from, and those that later writes set
+	initial valueBounds // the values that writes give an absent key; they count only if absent is true
+	absent  bool        // the key may be absent at some point
+
+	arithmetic bool   // there is an Add, Max or Min
+	up, down   uint64 // the sums of the positive and of the negative Adds
+	appended   int    // the bytes of all Appends
+}
+
+// valueBounds describes a set of values.
+type valueBounds struct {
+	least, most int64 // of the numbers; least > most if there are none
+	text        bool  // a value may not be a number
+	length      int   // of the longest value
+}
+
+// numberBytesMax is the length of the longest number without leading zeros.
+const numberBytesMax = len("-9223372036854775808")
+
+func (b *valueBounds) include(value []byte) {
+	b.length = max(b.length, len(value))
+	if len(value) > numberBytesMax {
+		b.text = true
+	} else if n, ok := txn.Number(value); ok {
+		b.includeNumber(n)
+	} else {
+		b.text = true
+	}
+}
+
+func (b *valueBounds) includeNumber(n int64) { b.least, b.most = min(b.least, n), max(b.most, n) }
+
+// envelopeOf returns the envelope of all writes on whose order the key's values from ts on depend.
+func envelopeOf(oid string, users *users, object *object, ts txn.Timestamp) envelope {
+	none := valueBounds{least: math.MaxInt64, most: math.MinInt64}
+	e := envelope{from: ts - 1, set: none, initial: none}
+	for _, writers := range users.writers() {
+		if len(writers) > 0 {
+			e.from = min(e.from, writers[0].txn.TS-1)
+		}
+	}
+	base := content{}
+	object.each(latest, func(applied *version) bool {
+		if applied.ts < ts && !applied.isChange() { // a put or delete hides everything below it
+			e.from = max(e.from, applied.ts)
+		}
+		if applied.ts <= e.from {
+			base = applied.content()
+			return false
+		}
+		write := applied.write()
+		e.include(&write)
+		return true
+	})
+	if base.present {
+		e.set.include(base.value)
+	}
+	e.absent = e.absent || !base.present || base.expires != 0
+	users.eachWriterAbove(e.from, func(m *member) {
+		write := m.writeOf(oid)
+		e.include(&write)
+	})
+	return e
+}
+
+func (e *envelope) include(w *Version) {
+	e.absent = e.absent || w.Kind == txn.Delete || w.Expires != 0
+	switch w.Kind {
+	case txn.Put:
+		e.set.include(w.Value)
+	case txn.SetIfAbsent:
+		e.initial.include(w.Value)
+	case txn.Append:
+		e.set.text = true
+		e.appended += len(w.Value)
+	case txn.Add, txn.Max, txn.Min:
+		n, _ := txn.Number(w.Value)
+		e.includeArithmetic(w.Kind, n)
+	default:
+	}
+}
+
+func (e *envelope) includeArithmetic(kind txn.WriteKind, n int64) {
+	e.arithmetic = true
+	var carry uint64
+	switch {
+	case kind == txn.Max:
+		e.set.most = max(e.set.most, n)
+	case kind == txn.Min:
+		e.set.least = min(e.set.least, n)
+	case n > 0:
+		e.up, carry = bits.Add64(e.up, uint64(n), 0)
+	default:
+		e.down, carry = bits.Add64(e.down, -uint64(n), 0)
+	}
+	if kind == txn.Add {
+		n = 0 // an absent key counts as 0
+	}
+	e.initial.includeNumber(n)
+	e.set.text = e.set.text || carry != 0 // no 64-bit number can hold such a sum
+}
+
+// admits reports whether all atomic operations fit in any order, with one more write. It works on a copy of the envelope.
+func (e envelope) admits(w *Version) bool {
+	e.include(w)
+	all := e.set
+	if e.absent {
+		all.least, all.most = min(all.least, e.initial.least), max(all.most, e.initial.most)
+		all.text, all.length = all.text || e.initial.text, max(all.length, e.initial.length)
+	}
+	if !e.arithmetic {
+		return all.length+e.appended <= txn.ValueBytesMax
+	}
+	return !all.text && e.up <= math.MaxInt64-uint64(all.most) && e.down <= uint64(all.least)+1<<63
+}
+
+// widenEnvelopes adds the writes of an admitted transaction to the cached envelopes of their keys. The cache makes the check of a
+// hot key independent of the number of its undecided writers.
+func (m *member) widenEnvelopes() {
+	for i := range m.txn.Writes {
+		switch u := m.objects[i]; {
+		case u.envelope == nil:
+		case m.txn.TS > u.envelope.from:
+			write := m.writeOf(m.txn.Writes[i].OID)
+			u.envelope.include(&write)
+		default:
+			u.envelope = nil
+		}
+	}
+}

@@ -1,0 +1,33 @@
+package history
+
+import "github.com/viewline/viewline/txn"
+
+// AdmitPrefetched is Admit for an attempt whose timestamp was issued before its caller asked to commit. Transactions with later
+// timestamps may have finished in between. The attempt is refused if one of them writes a key that it reads or writes, so that it
+// has the same effect as with a timestamp issued at the commit.
+func (f *Front) AdmitPrefetched(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
+	return f.admit(t, onePhase, true)
+}
+
+// overtaken finds the keys of a transaction that another one writes with a later timestamp. An Add, Max or Min is not overtaken by
+// operations of its own kind, because their order makes no difference.
+func (f *Front) overtaken(t *txn.Transaction) (found obstacle) {
+	for i := range t.Reads {
+		if f.hasWriteAbove(t, t.Reads[i].OID, func(txn.WriteKind) bool { return true }) {
+			found.add(txn.NeedsNewerTimestamp, t.Reads[i].OID, txn.Attempt{})
+		}
+	}
+	if found.reason != txn.ReasonNone {
+		return found
+	}
+	for i := range t.Writes {
+		own := t.Writes[i].Kind
+		ordered := func(other txn.WriteKind) bool {
+			return other != own || own != txn.Add && own != txn.Max && own != txn.Min
+		}
+		if f.hasWriteAbove(t, t.Writes[i].OID, ordered) {
+			found.add(txn.NeedsNewerTimestamp, t.Writes[i].OID, txn.Attempt{})
+		}
+	}
+	return found
+}

@@ -1,0 +1,40 @@
+package history
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// TestAPrefetchedTimestampIsRefusedBelowALaterWrite: with a timestamp that was issued at the commit, each of these is admitted.
+func TestAPrefetchedTimestampIsRefusedBelowALaterWrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		later    txn.WriteKind
+		own      func(*builder) *builder
+		admitted bool
+	}{
+		"a put":                   {txn.Put, func(b *builder) *builder { return b.put("x", "2") }, false},
+		"a read":                  {txn.Put, func(b *builder) *builder { return b.look("x").put("y", "2") }, false},
+		"an add below a put":      {txn.Put, func(b *builder) *builder { return b.change(txn.Add, "x", "2") }, false},
+		"an append below another": {txn.Append, func(b *builder) *builder { return b.change(txn.Append, "x", "2") }, false},
+		"an add below another":    {txn.Add, func(b *builder) *builder { return b.change(txn.Add, "x", "2") }, true},
+		"other keys":              {txn.Put, func(b *builder) *builder { return b.look("y").put("z", "2") }, true},
+	} {
+		for _, state := range []string{"applied", "in flight", "prepared"} {
+			t.Run(name+", "+state, func(t *testing.T) {
+				f := newShard(t).upgraded(2)
+				own := c.own(f.txn(1, 10))
+				f.play(2, step{20, c.later, "1", state})
+				verdict, admitted := f.front.AdmitPrefetched(own.Transaction, true)
+				require.Equal(t, c.admitted, admitted)
+				if !admitted {
+					require.Equal(t, "refused: needs newer timestamp", brief(verdict))
+					_, admitted = f.admit(own)
+					require.True(t, admitted)
+				}
+			})
+		}
+	}
+}
