@@ -19,9 +19,8 @@ import (
 // all of them commit, and each change counts. They conflict only with transactions that read it. A Get after them reads the
 // object, and returns what they make of it.
 //
-// A change that does not fit the object, such as an Add to a word, is refused at the latest by Commit or Update, as an
-// *UnfitError. If others write the object at that very moment, it may be found out too late: then that change alone has no
-// effect. If that matters, read the object, or Expect its value.
+// If a change does not fit the object, such as an Add to a word or beyond 64 bits, nothing of the transaction takes effect: Commit
+// and Update return an *UnfitError. Concurrent changes that fit only in some orders conflict like reads.
 func (t *Txn) Add(oid string, n int64) error { return t.number(oid, txn.Add, n) }
 
 // ErrBounds means that a sum would be out of its bounds. Nothing was added.
@@ -77,8 +76,8 @@ func (t *Txn) SetIfAbsentFor(oid string, value []byte, lasts time.Duration) erro
 	return t.writeFor(txn.WriteEntry{OID: oid, Kind: txn.SetIfAbsent, Value: value}, lasts)
 }
 
-// PutUntil is PutFor for an object that expires at a timestamp, such as the Expires of an Object, to the millisecond. If that is over when
-// the transaction commits, the object is gone a millisecond later.
+// PutUntil is PutFor for an object that expires at a timestamp, such as the Expires of an Object, to the millisecond. If that has passed
+// when the transaction commits, the object is deleted.
 func (t *Txn) PutUntil(oid string, value []byte, expires txn.Timestamp) error {
 	if err := t.enter(); err != nil {
 		return err
@@ -87,19 +86,7 @@ func (t *Txn) PutUntil(oid string, value []byte, expires txn.Timestamp) error {
 	if expires == 0 {
 		return t.refuse(fmt.Errorf("%w: %.100q would last until timestamp 0", ErrExpiry, oid))
 	}
-	if err := t.add(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value}); err != nil {
-		return err
-	}
-	t.expire(oid, expires)
-	return nil
-}
-
-// expire notes that an object which the transaction puts expires at a timestamp.
-func (t *Txn) expire(oid string, expires txn.Timestamp) {
-	if t.until == nil {
-		t.until = map[string]txn.Timestamp{}
-	}
-	t.until[oid] = expires
+	return t.add(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value, Until: expires})
 }
 
 func (t *Txn) writeFor(entry txn.WriteEntry, lasts time.Duration) error {
@@ -143,7 +130,7 @@ func join(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err e
 	case first.Kind == txn.Put || first.Kind == txn.Delete:
 		value, _, fits := second.Change(first.Value, first.Kind == txn.Put)
 		if !fits {
-			return second, false, &UnfitError{OID: second.OID, Change: second, Found: first.Value}
+			return second, false, &UnfitError{OID: second.OID, Change: second, Found: valueOf(true, first.Value).Bytes}
 		}
 		if first.Kind == txn.Delete {
 			first.Lasts = second.Lasts
@@ -193,27 +180,11 @@ func (t *Txn) settle(ctx context.Context) error {
 		if err != nil {
 			return t.sure(ctx, err)
 		}
+		write.Until = read.expires // changes keep the expiry
 		t.writes[oid] = write
-		if read.expires != 0 { // a put would end that, and changes do not
-			t.expire(oid, read.expires)
-		}
 	}
 	t.more = nil
 	return nil
-}
-
-// lasting returns the writes, with the rest of its time for each object that expires at a timestamp.
-func lasting(writes []txn.WriteEntry, until map[string]txn.Timestamp, at txn.Timestamp) []txn.WriteEntry {
-	if len(until) == 0 {
-		return writes
-	}
-	writes = slices.Clone(writes)
-	for i := range writes {
-		if end := until[writes[i].OID]; end != 0 {
-			writes[i].Lasts = max(end.Millis(), at.Millis()+1) - at.Millis()
-		}
-	}
-	return writes
 }
 
 // sure returns an error that is based on what the transaction has read; or the conflict, if that was not true.

@@ -39,18 +39,16 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		return 0, err
 	}
 	defer t.course.spend(stageCommit, t.course.now())
-	d, err := t.clerk.commit(ctx, t.claim, all)
+	d, outcome, err := t.decide(ctx, all)
 	if err != nil {
 		return 0, err
 	}
-	outcome := d.wait(ctx, t)
 	cause, last := d.why(ctx, outcome)
-	t.course.tried(outcome, d.lastRefusal())
 	hooks := t.clerk.options.Hooks
 	switch outcome.Kind {
 	case commit.Committed:
 		d.learn(outcome.Attempt)
-		writes := lasting(all.writes, all.until, outcome.Attempt.TS)
+		writes := txn.WritesAt(all.writes, outcome.Attempt.TS)
 		t.clerk.cache.served(t.reads)
 		t.clerk.cache.wrote(outcome.Attempt.TS, writes)
 		if t.early.used {
@@ -81,6 +79,24 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 	}
 }
 
+// decide runs the commit protocol until it has an outcome. Only the first attempt of a transaction can have a shard-assigned
+// timestamp. So a commit that needs one later is aborted and restarted under a new id, with the same reads and writes.
+func (t *Txn) decide(ctx context.Context, all content) (*committing, commit.Outcome, error) {
+	t.dropUnusable()
+	for restarts := 0; ; restarts++ {
+		d, err := t.clerk.commit(ctx, t.claim, all)
+		if err != nil {
+			return nil, commit.Outcome{}, err
+		}
+		d.restarts = restarts
+		outcome := d.wait(ctx, t)
+		t.course.tried(outcome, d.lastRefusal())
+		if !d.restarting || outcome.Kind != commit.Aborted || !d.awaitAborts(ctx) {
+			return d, outcome, nil
+		}
+	}
+}
+
 // commit starts the state machine of one transaction. What it has to do after its answer continues in the background.
 func (c *Clerk) commit(ctx context.Context, claim uint64, all content) (*committing, error) {
 	current := c.router.Map()
@@ -101,7 +117,7 @@ func (c *Clerk) commit(ctx context.Context, claim uint64, all content) (*committ
 		}
 		return nil, err
 	}
-	d := &committing{clerk: c, machine: machine, parts: parts, stay: stay, claim: claim, until: all.until}
+	d := &committing{clerk: c, machine: machine, parts: parts, stay: stay, claim: claim}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.perform(machine.Start())
@@ -152,25 +168,29 @@ func splitParts(current *route.Map, all content) []commit.Part {
 type committing struct {
 	clerk *Clerk
 	claim uint64
-	until map[string]txn.Timestamp // see lasting
+	// restarts counts the earlier ids of this commit. restarting: this one was aborted for another. See Txn.decide.
+	restarts   int
+	restarting bool
 	// ways are of the shards. first is when the first attempt was begun, and sent when the last one with a timestamp was sent. undated: for
 	// the first one the shards get the timestamp. See learn.
 	ways        *ways
 	first, sent time.Time
 	undated     bool
 
-	mu       sync.Mutex // guards all that follows
-	machine  *commit.Machine
-	parts    []commit.Part
-	stay     *stay
-	wanted   bool                  // the machine waits for a timestamp, which the caller has to fetch
-	newest   map[string]*readValue // see refusedBy
-	outcome  commit.Outcome        // the machine's answer; its Kind is 0 before that
-	prepares []prepare             // those that have not ended
-	hopeless error                 // an error that every other attempt would meet too
-	untimed  error                 // the error of the wait for a timestamp, when the caller's context ended it
-	last     error                 // the error of the last request that got no verdict
-	refusal  *txn.Verdict          // the last one of any attempt
+	mu         sync.Mutex // guards all that follows
+	machine    *commit.Machine
+	parts      []commit.Part
+	stay       *stay
+	wanted     bool                  // the machine waits for a timestamp, which the caller has to fetch
+	newest     map[string]*readValue // see refusedBy
+	outcome    commit.Outcome        // the machine's answer; its Kind is 0 before that
+	prepares   []prepare             // those that have not ended
+	hopeless   error                 // an error that every other attempt would meet too
+	untimed    error                 // the error of the wait for a timestamp, when the caller's context ended it
+	last       error                 // the error of the last request that got no verdict
+	refusal    *txn.Verdict          // the last one of any attempt
+	prefetched bool                  // the timestamp of the present attempt was issued before Commit was called
+	done       bool                  // the machine has nothing left to send
 }
 
 // wait fetches the timestamps that the machine asks for, within the caller's context, until the machine has an
@@ -195,17 +215,27 @@ func (d *committing) wait(ctx context.Context, t *Txn) commit.Outcome {
 
 // fetch gets the timestamp that the machine asks for, or cancels. If the shards are to get one, it needs only an earlier one.
 func (d *committing) fetch(ctx context.Context, t *Txn) {
+	if d.restarting = d.needsShardTimestamp(); d.restarting {
+		d.cancel(nil, nil)
+		return
+	}
 	if earlier := d.earlier(t); earlier != 0 {
 		d.post(commit.Timestamp{TS: earlier, Earlier: true})
 		return
 	}
 	began := t.course.now()
-	timestamp, err := t.timestamp(ctx)
+	timestamp, prefetched, err := t.timestamp(ctx)
 	t.course.spend(stageTimestamp, began)
 	switch {
+	case err == nil && d.restarts > 0 && d.sent.IsZero() && !d.undated: // the restart had no recent timestamp to send along
+		d.undated = true
+		d.post(commit.Timestamp{TS: timestamp, Earlier: true})
 	case err == nil:
 		d.sent = d.clerk.env.Now()
-		d.post(commit.Timestamp{TS: timestamp})
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.prefetched = prefetched
+		d.step(commit.Timestamp{TS: timestamp})
 	case ctx.Err() == nil:
 		d.cancel(&d.hopeless, d.clerk.unavailable(ctx, err))
 	default:
@@ -313,6 +343,8 @@ func (d *committing) perform(actions []commit.Action) {
 			if action.Contradiction {
 				d.clerk.options.Logger.Error("shards contradict each other about a transaction", "attempt", d.machine.Attempt().String())
 			}
+			d.done = true
+			d.stay.wake()
 			d.stay.end()
 		}
 	}

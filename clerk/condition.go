@@ -24,7 +24,7 @@ func (t *Txn) Expect(oid string, value []byte) error {
 	if err := checkSizes(oid, value); err != nil {
 		return t.refuse(err)
 	}
-	condition := txn.Condition{OID: oid, Present: value != nil, Value: value}
+	condition := txn.Condition{OID: oid, Present: value != nil, Value: bytes.Clone(value)}
 	if old, again := t.conditions[oid]; again {
 		if !holds(old, Value{Present: condition.Present, Bytes: value}) {
 			return t.refuse(fmt.Errorf("%w: %.100q is expected to have two different values", ErrCondition, oid))
@@ -118,7 +118,7 @@ func (c *Clerk) ensureKnown(ctx context.Context, all content) error {
 		ask(all.conditions[i].OID)
 	}
 	for i := range all.writes {
-		if write := &all.writes[i]; write.Kind > txn.Delete || write.Lasts > 0 {
+		if write := &all.writes[i]; write.Kind > txn.Delete || write.Lasts > 0 || write.Until > 0 {
 			ask(write.OID)
 		}
 	}

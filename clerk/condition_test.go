@@ -28,7 +28,7 @@ func TestExpect(t *testing.T) {
 		"another":         {oid: "a", value: []byte("2"), found: &Value{Present: true, Bytes: []byte("1")}, text: `"a" is "1"`},
 		"absent":          {oid: "none", value: []byte("2"), found: &Value{}, text: `"none" is not there`},
 		"present":         {oid: "a", found: &Value{Present: true, Bytes: []byte("1")}, text: `"a" is "1"`},
-		"empty is not no": {oid: "empty", found: &Value{Present: true}, text: `"empty" is ""`},
+		"empty is not no": {oid: "empty", found: &Value{Present: true, Bytes: []byte{}}, text: `"empty" is ""`},
 		"no is not empty": {oid: "none", value: []byte{}, found: &Value{}, text: `"none" is not there`},
 		"a large one":     {oid: "large", found: &Value{Present: true, Bytes: make([]byte, 1000)}, text: `"large" is "\x00`},
 	} {

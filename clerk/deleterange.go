@@ -18,7 +18,7 @@ func (t *Txn) DeleteRange(ctx context.Context, within Range) (deleted int, err e
 func (t *Txn) deleteFirst(ctx context.Context, within Range, limit int) (deleted int, last string, err error) {
 	for object, err := range t.Scan(ctx, within, ScanOptions{Limit: limit, KeysOnly: true}) {
 		if err == nil {
-			err = t.deleteFound(object.OID)
+			err = t.Delete(object.OID)
 		}
 		if err != nil {
 			return 0, "", err
@@ -26,19 +26,6 @@ func (t *Txn) deleteFirst(ctx context.Context, within Range, limit int) (deleted
 		deleted, last = deleted+1, object.OID
 	}
 	return deleted, last, nil
-}
-
-// deleteFound deletes an object that a scan has found, and counts it once.
-func (t *Txn) deleteFound(oid string) error {
-	if err := t.enter(); err != nil {
-		return err
-	}
-	defer t.leave()
-	if _, own := t.writes[oid]; !own { // otherwise the shards may not have it
-		t.keys--
-		t.bytes -= len(oid)
-	}
-	return t.add(txn.WriteEntry{OID: oid, Kind: txn.Delete})
 }
 
 // deletesMax is how many objects one transaction of Clerk.DeleteRange deletes.

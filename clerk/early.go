@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// earlyMax is the longest time from a transaction's beginning to its commit for which an early timestamp is used.
+// earlyMax is the age up to which a prefetched timestamp is used.
 const earlyMax = 100 * time.Millisecond
 
 // early is the timestamp that a transaction asks for together with its first read, so that the commit need not wait for it. It
@@ -33,33 +33,63 @@ func (t *Txn) ask(oids []string) {
 	}
 }
 
-// timestamp returns the timestamp for the next attempt. Only the first attempt can use the early one.
-func (t *Txn) timestamp(ctx context.Context) (txn.Timestamp, error) {
-	if given := t.given; given != 0 {
+// dropUnusable gives up the prefetched timestamps that the commit cannot use.
+//
+// Such a timestamp is older than the call of Commit. The shards refuse it if a later transaction has written one of the keys that
+// this one reads or writes, so the caller cannot tell the difference. That check covers neither expiry nor scans, conditions and
+// snapshots, so a transaction with one of these needs a new timestamp.
+func (t *Txn) dropUnusable() {
+	if t.given == 0 && t.early.asked == (route.Asked{}) {
+		return
+	}
+	now, plain := t.clerk.env.Now(), len(t.scans)+len(t.conditions) == 0 && !t.snapshotted && !t.expires()
+	if !plain || now.Sub(t.began) > earlyMax {
+		t.early.leave()
+	}
+	if !plain || now.Sub(t.givenAt) > earlyMax || !t.readBelow(t.given) {
 		t.given = 0
-		if t.readBelow(given) {
-			if t.early.asked != (route.Asked{}) {
-				t.early.leave()
-				t.clerk.contended.refused(t.reads)
-			}
-			return given, nil
+	}
+}
+
+// expires reports whether the transaction reads or writes a value that expires.
+func (t *Txn) expires() bool {
+	for _, read := range t.reads {
+		if read.expires != 0 {
+			return true
 		}
 	}
-	if t.clerk.env.Now().Sub(t.began) > earlyMax {
-		t.early.leave()
+	for _, write := range t.writes {
+		if write.Lasts != 0 || write.Until != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// timestamp returns the timestamp for the next attempt, and whether it was issued before Commit was called. Only the first attempt
+// can use such a timestamp.
+func (t *Txn) timestamp(ctx context.Context) (timestamp txn.Timestamp, prefetched bool, err error) {
+	if given := t.given; given != 0 {
+		t.given = 0
+		if t.early.asked != (route.Asked{}) {
+			t.early.leave()
+			t.clerk.contended.refused(t.reads)
+		}
+		return given, true, nil
 	}
 	if asked := t.early.asked; asked != (route.Asked{}) {
 		t.early = early{used: true}
-		timestamp, err := asked.Take(ctx)
+		timestamp, err = asked.Take(ctx)
 		if err == nil && t.readBelow(timestamp) || ctx.Err() != nil {
-			return timestamp, err
+			return timestamp, true, err
 		}
 	}
 	if t.early.used {
 		t.early.used = false
 		t.clerk.contended.refused(t.reads)
 	}
-	return t.clerk.router.Timestamp(ctx)
+	timestamp, err = t.clerk.router.Timestamp(ctx)
+	return timestamp, false, err
 }
 
 // readBelow reports whether all versions that were read are older than a timestamp. A shard would refuse it otherwise.
@@ -69,7 +99,7 @@ func (t *Txn) readBelow(timestamp txn.Timestamp) bool {
 			return false
 		}
 	}
-	return t.scanned < timestamp
+	return true
 }
 
 // contended says how often the early timestamps of transactions over an object had to be replaced, because others used the

@@ -26,7 +26,7 @@ var (
 	ErrSnapshotTooOld = errors.New("clerk: snapshot too old")
 	// ErrFutureTimestamp: ViewAt was given a timestamp that was not issued yet, or ViewAgo a negative age.
 	ErrFutureTimestamp = errors.New("clerk: timestamp was not issued yet")
-	// ErrScan: no name can lie in the range of a scan, or its Limit is negative.
+	// ErrScan: the range of a scan ends before it begins, or its Limit is negative.
 	ErrScan = errors.New("clerk: bad scan")
 	// ErrUpgrade: the cluster cannot do this yet. When all its nodes have a release that can, `viewline upgrade` allows it.
 	ErrUpgrade = errors.New("clerk: the cluster needs an upgrade")

@@ -83,7 +83,7 @@ func TestOwnWritesAreVisible(t *testing.T) {
 	require.NoError(t, tx.Delete("gone"))
 	values, err := tx.GetMulti(t.Context(), "empty", "a", "gone", "a")
 	require.NoError(t, err)
-	require.Equal(t, []Value{{Present: true}, {Present: true, Bytes: []byte("1")}, {}, {Present: true, Bytes: []byte("1")}}, values)
+	require.Equal(t, []Value{{Present: true, Bytes: []byte{}}, {Present: true, Bytes: []byte("1")}, {}, {Present: true, Bytes: []byte("1")}}, values)
 	_, err = tx.Get(t.Context(), "gone")
 	require.ErrorIs(t, err, ErrNotFound)
 }

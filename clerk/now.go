@@ -1,10 +1,12 @@
 package clerk
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"
@@ -12,6 +14,9 @@ import (
 
 // A transaction can get its timestamp at its shards: then its commit takes one message to each and its answer, and no question to the
 // coordinator before that. The shards ask instead. That saves time if the coordinator is nearer to them than to the clerk.
+//
+// It also keeps a distant or slow writer from starving. A timestamp that the clerk fetches is a round trip old when it reaches the
+// shard, and readers or watches may always have passed it by then.
 
 const (
 	// earlierMax is the age up to which a timestamp may stand for the one that a shard gives. It leaves time for the way to the shard,
@@ -25,6 +30,10 @@ const (
 	fasterBy = 200 * time.Microsecond
 	// undatedPause is how long a shard is not asked for timestamps after it did not know how to give one. It may be upgraded.
 	undatedPause = 10 * time.Second
+	// restartsMax limits how often one commit is restarted for a shard-assigned timestamp.
+	restartsMax = 4
+	// abortWait limits how long a restart waits for the shards to drop the previous attempt.
+	abortWait = time.Second
 )
 
 // severalShards stands for them among the ways.
@@ -77,8 +86,8 @@ func (d *committing) earlier(t *Txn) txn.Timestamp {
 		return 0
 	}
 	d.ways, d.first = d.clerk.waysTo(shard), d.clerk.env.Now()
-	early := t.early.asked != (route.Asked{}) && t.early.asked.Ready() && d.first.Sub(t.began) <= earlyMax
-	if early || t.given != 0 || len(d.until) > 0 || !d.ways.undatedIsFaster(d.first, d.clerk.router.Question()) {
+	prefetched := t.given != 0 || t.early.asked != (route.Asked{}) && t.early.asked.Ready()
+	if d.restarts == 0 && (prefetched || !d.ways.undatedIsFaster(d.first, d.clerk.router.Question())) {
 		return 0
 	}
 	last, since := d.clerk.router.LastTimestamp()
@@ -88,6 +97,34 @@ func (d *committing) earlier(t *Txn) txn.Timestamp {
 	t.early.leave()
 	d.undated = true
 	return last
+}
+
+// needsShardTimestamp reports whether the last attempt had a newly fetched timestamp that was too old when it arrived, and the
+// shards can assign a newer one.
+func (d *committing) needsShardTimestamp() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	refusal := d.refusal
+	if refusal == nil || refusal.Attempt.Number != d.machine.Attempt().Number || d.prefetched || d.sent.IsZero() {
+		return false
+	}
+	late := refusal.Reason == txn.ReadByLater || refusal.Reason == txn.TooOld || refusal.Reason == txn.NeedsNewerTimestamp
+	return late && d.restarts < restartsMax && !d.ways.refusedAt(d.clerk.env.Now())
+}
+
+// awaitAborts waits until the shards have dropped the aborted attempt, which would conflict with the restarted commit. It reports
+// whether the commit may go on.
+func (d *committing) awaitAborts(ctx context.Context) bool {
+	bounded, cancel := env.WithTimeout(ctx, d.clerk.env, abortWait)
+	defer cancel()
+	for {
+		d.mu.Lock()
+		done := d.done
+		d.mu.Unlock()
+		if done || !d.stay.wait(bounded) {
+			return ctx.Err() == nil && !d.clerk.closed.Load()
+		}
+	}
 }
 
 // learn is called with the outcome of a commit. It notes how long that took, and keeps a timestamp that the shard has given as an earlier

@@ -67,7 +67,7 @@ func TestCommitInOneTrip(t *testing.T) {
 		require.Zero(t, takes(put), "it keeps a timestamp")
 		time.Sleep(2 * earlierWanted)
 		require.Equal(t, far, takes(put), "after a long time")
-		require.Equal(t, far, takes(func(tx *Txn) error { return tx.PutUntil("a", nil, last+txn.TimestampAt(1000)) }), "that depends on the timestamp")
+		require.Zero(t, takes(func(tx *Txn) error { return tx.PutUntil("a", nil, last+txn.TimestampAt(1000)) }), "the shard computes the duration")
 	})
 }
 

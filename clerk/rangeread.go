@@ -100,7 +100,6 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		}
 	}
 	slices.SortFunc(s.writes, func(a, b txn.WriteEntry) int { return options.compare(a.OID, b.OID) })
-	t.ask(nil)
 	s.shards = t.clerk.merge(ctx, 0, false, within, options)
 	for _, p := range s.shards.shards {
 		s.read.prints[p.shard] = 0
@@ -163,18 +162,19 @@ func (s *overlay) own(below Value) (*Object, error) {
 	if err != nil || write.Kind == txn.Delete {
 		return nil, err
 	}
-	return &Object{OID: write.OID, Value: write.Value}, nil
+	return &Object{OID: write.OID, Value: valueOf(true, write.Value).Bytes}, nil
 }
 
 // take adds an object to what the transaction has read.
 func (s *overlay) take(found *scanned) error {
 	t := s.txn
-	if err := t.check(1, len(found.OID)); err != nil {
-		return t.refuse(err)
+	if err := t.count(found.OID, 0); err != nil { // the commit sends only a fingerprint
+		return err
 	}
-	t.keys++
-	t.bytes += len(found.OID)
-	t.scanned = max(t.scanned, found.Version)
+	if t.scanned == nil {
+		t.scanned = map[string]struct{}{}
+	}
+	t.scanned[found.OID] = struct{}{}
 	s.read.prints[found.shard] += txn.PrintOf(found.OID, found.print)
 	if t.clerk.options.Hooks.Committed != nil {
 		s.read.reads = append(s.read.reads, Read{OID: found.OID, Version: found.Version, Value: Value{Present: true, Bytes: found.Value}})
@@ -195,7 +195,7 @@ func (s *overlay) coverTo(oid string) {
 
 // cover notes how far the scan has come.
 func (s *overlay) cover(part Range) {
-	if s.read.covers = part; !slices.Contains(s.txn.scans, s.read) {
+	if s.read.covers = part; !isEmpty(part) && !slices.Contains(s.txn.scans, s.read) {
 		s.txn.scans = append(s.txn.scans, s.read)
 	}
 }

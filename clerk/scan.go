@@ -22,7 +22,8 @@ func Prefix(prefix string) Range { return txn.Prefix(prefix) }
 
 // ScanOptions say what a scan returns. The zero value returns all objects of the range with their values.
 type ScanOptions struct {
-	// Limit is the most objects that are returned; 0: all. The next page begins behind the last name: Range.From = name + "\x00".
+	// Limit is the most objects that are returned; 0: all. The next page begins behind the last name: Range.From = name + "\x00";
+	// with Reverse, it ends before the last name: Range.To = name.
 	Limit int
 	// Reverse begins with the last name of the range.
 	Reverse bool
@@ -36,7 +37,7 @@ type ScanOptions struct {
 // Object is an object that a scan has found.
 type Object struct {
 	OID string
-	// Value must not be changed.
+	// Value must not be changed. It is nil only if KeysOnly or ChangedSince left it out.
 	Value []byte
 	// Version is the timestamp of the newest write, and Expires the one from which on the object is gone, or 0. Scans with KeysOnly
 	// return neither.
@@ -52,7 +53,7 @@ type Object struct {
 //		...
 //	}
 //
-// An error is the last thing that it returns. It is an ErrScan, or a *txn.LimitError, if no name can lie in the range or an
+// An error is the last thing that it returns. It is an ErrScan, or a *txn.LimitError, if the range ends before it begins or an
 // option makes no sense; an ErrUpgrade if the cluster cannot scan yet; and otherwise one of those of Get.
 //
 // The objects arrive in pages of about 1 MiB from all shards of the range at once, each one page ahead. The loop may do anything meanwhile,
@@ -84,7 +85,10 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 
 // check returns an error for a scan that makes no sense.
 func (o ScanOptions) check(within Range) error {
-	err := checkRange(within)
+	if isEmpty(within) {
+		within.To = "" // only the length of its ends can be wrong
+	}
+	err := within.Check()
 	switch {
 	case errors.Is(err, txn.ErrRange):
 		return fmt.Errorf("%w: %w", ErrScan, err)
@@ -94,6 +98,9 @@ func (o ScanOptions) check(within Range) error {
 		return err
 	}
 }
+
+// isEmpty reports whether a range ends where it begins, as it does after the last page of a scan. The first name is "\x00".
+func isEmpty(within Range) bool { return within.To == max(within.From, "\x00") }
 
 // checkRange is Range.Check, and also refuses a range that ends before the first name, such as Key("").
 func checkRange(within Range) error {
@@ -145,6 +152,9 @@ func (c *Clerk) merge(ctx context.Context, timestamp txn.Timestamp, anywhere boo
 	m := &merge{clerk: c, timestamp: timestamp, anywhere: anywhere, within: within, options: options, wanted: options.Limit}
 	if m.wanted == 0 {
 		m.wanted = math.MaxInt
+	}
+	if isEmpty(within) {
+		return m
 	}
 	for _, shard := range c.router.Map().Holding(within.From, within.To) {
 		p := &pages{merge: m, shard: shard, rest: within}
@@ -239,7 +249,9 @@ func (m *merge) changedSince() uint64 {
 }
 
 func objectOf(oid string, value *pb.Value) Object {
-	return Object{OID: oid, Value: value.GetValue(), Version: txn.Timestamp(value.GetVersion()), Expires: txn.Timestamp(value.GetExpires())}
+	return Object{
+		OID: oid, Value: valueOf(true, value.GetValue()).Bytes, Version: txn.Timestamp(value.GetVersion()), Expires: txn.Timestamp(value.GetExpires()),
+	}
 }
 
 // turn waits for the next page, and asks for the one after it. If the primary of the shard has changed, turn asks again until

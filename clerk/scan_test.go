@@ -297,8 +297,6 @@ func TestScanErrors(t *testing.T) {
 		text    string
 	}{
 		"inverted":      {within: Range{From: "b", To: "a"}, want: ErrScan, text: `begins at "b" and ends before "a"`},
-		"empty":         {within: Range{From: "b", To: "b"}, want: ErrScan, text: `begins at "b" and ends before "b"`},
-		"no name":       {within: Key(""), want: ErrScan, text: "a name has at least one byte"},
 		"too long":      {within: Prefix(long), want: txn.ErrLimit, text: "4098, the limit is 4097"},
 		"limit":         {options: ScanOptions{Limit: -1}, want: ErrScan, text: "Limit is -1, the least is 0"},
 		"too old":       {code: pb.Code_CODE_SNAPSHOT_TOO_OLD, want: ErrSnapshotTooOld},

@@ -23,21 +23,21 @@ func (d *committing) send(send commit.Send) {
 		d.clerk.endings.add(send.Shard, send.Attempt.ID)
 		return
 	}
-	if send.Txn != nil && len(d.until) > 0 {
+	if send.Txn != nil && !send.Undated && txn.HasUntil(send.Txn.Writes) {
 		part := *send.Txn
-		part.Writes = lasting(part.Writes, d.until, part.TS)
+		part.Writes = txn.WritesAt(part.Writes, part.TS)
 		send.Txn = &part
 	}
 	request := commitRequest(send)
 	switch body := request.GetBody().(type) {
 	case *pb.Request_PrepareTxn:
 		d.tell(body.PrepareTxn)
-		body.PrepareTxn.Claim = d.claim
+		body.PrepareTxn.Claim, body.PrepareTxn.Prefetched = d.claim, d.prefetched
 	case *pb.Request_PrepareNow:
 		d.tell(body.PrepareNow)
 		body.PrepareNow.Claim = d.claim
 	case *pb.Request_CommitOnePhase:
-		body.CommitOnePhase.Claim = d.claim
+		body.CommitOnePhase.Claim, body.CommitOnePhase.Prefetched = d.claim, d.prefetched
 	case *pb.Request_CommitNow:
 		body.CommitNow.Claim = d.claim
 	}

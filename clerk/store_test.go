@@ -143,13 +143,17 @@ func (s *store) commit(part *pb.Transaction) (reason pb.Reason, oids [][]byte) {
 		oid := string(write.GetOid())
 		object, present := objects[oid]
 		entry := txn.WriteEntry{Kind: txn.WriteKind(write.GetKind()), Value: write.GetValue()}
+		lasts := write.GetLastsMillis()
+		if write.GetKind() == pb.WriteKind_WRITE_KIND_PUT_UNTIL {
+			entry.Kind, lasts = txn.Put, txn.Timestamp(write.GetUntil()).Millis()-now.Millis()
+		}
 		value, exists, fits := entry.Change(object.value, present)
 		if !fits {
 			return pb.Reason_REASON_UNFIT, [][]byte{write.GetOid()}
 		}
 		if entry.Kind <= txn.Delete || !present {
 			object.expires = 0
-			if lasts := write.GetLastsMillis(); lasts > 0 {
+			if lasts > 0 {
 				object.expires = now.Millis() + lasts
 			}
 		}

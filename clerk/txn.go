@@ -19,27 +19,27 @@ import (
 // A Txn must be used by one goroutine at a time. A call during another call returns ErrConcurrentUse, and Commit
 // then fails with the same error, because the transaction lacks the refused call.
 type Txn struct {
-	clerk  *Clerk
-	began  time.Time
-	early  early
-	given  txn.Timestamp // by a shard, for the first attempt; or 0
-	reads  map[string]readValue
-	writes map[string]txn.WriteEntry
+	clerk   *Clerk
+	began   time.Time
+	early   early
+	given   txn.Timestamp // by a shard, for the first attempt; or 0
+	givenAt time.Time
+	reads   map[string]readValue
+	writes  map[string]txn.WriteEntry
 	// more are the writes of an object that follow the one in writes, if join cannot make one of them.
-	more       map[string][]txn.WriteEntry
-	until      map[string]txn.Timestamp // when objects expire that PutUntil has written, or that were in more
-	conditions map[string]txn.Condition
-	scans      []*rangeRead
-	// scanned is the newest version that a scan has found, or the timestamp of a later Snapshot.
-	scanned   txn.Timestamp
-	snapshots []func() // tell the hook what was read in them
+	more        map[string][]txn.WriteEntry
+	conditions  map[string]txn.Condition
+	scans       []*rangeRead
+	scanned     map[string]struct{} // the keys that scans have returned
+	snapshotted bool                // Snapshot was called
+	snapshots   []func()            // tell the hook what was read in them
 	// claim is the number of the call of Update, or 0. known is what this run of the function need not read again, newest
 	// what the next one need not.
 	claim         uint64
 	known, newest map[string]readValue
 	cache         *cache  // that of the clerk, if this run may read from it; or nil
 	course        *course // of the call of Update, or nil
-	keys          int     // different oids in reads, writes and conditions
+	keys          int     // different oids in reads, scans, writes and conditions
 	bytes         int     // oids in reads, oids and values in writes and conditions, ends of ranges
 	done          bool
 	// refused is the first limit error of a read or write. Commit returns it.
@@ -64,8 +64,16 @@ type readValue struct {
 // Value is what GetMulti found for one object.
 type Value struct {
 	Present bool
-	// Bytes must not be changed.
+	// Bytes must not be changed. It is nil only if the object is absent: an empty value is not nil.
 	Bytes []byte
+}
+
+// valueOf converts a value from a shard. The wire format does not distinguish an empty value from none.
+func valueOf(present bool, bytes []byte) Value {
+	if present && bytes == nil {
+		bytes = []byte{}
+	}
+	return Value{Present: present, Bytes: bytes}
 }
 
 // Begin starts a transaction that the caller ends with Commit or Abort. Most programs should use Update, which also
@@ -115,13 +123,13 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 	values := make([]Value, len(oids))
 	for i, oid := range oids {
 		read := t.reads[oid]
-		values[i] = Value{Present: read.present, Bytes: read.value}
+		values[i] = valueOf(read.present, read.value)
 		if write, written := t.writes[oid]; written {
 			write, err := made(values[i], write, t.more[oid])
 			if err != nil {
 				return nil, err
 			}
-			values[i] = Value{Present: write.Kind == txn.Put, Bytes: write.Value}
+			values[i] = valueOf(write.Kind == txn.Put, write.Value)
 		}
 	}
 	return values, nil
@@ -164,7 +172,9 @@ func (t *Txn) readOnce(ctx context.Context, oids []string) (parts []*part, err e
 			return fmt.Errorf("%w: %d values for %d objects", ErrRefused, len(response.GetValues()), len(p.oids))
 		}
 		parts = append(parts, p)
-		t.given = max(t.given, txn.Timestamp(response.GetTimestamp()))
+		if given := txn.Timestamp(response.GetTimestamp()); given > t.given {
+			t.given, t.givenAt = given, t.clerk.env.Now()
+		}
 		for i, value := range response.GetValues() {
 			if _, again := t.reads[p.oids[i]]; !again {
 				t.keys += t.new(p.oids[i])
@@ -179,8 +189,8 @@ func (t *Txn) readOnce(ctx context.Context, oids []string) (parts []*part, err e
 	return parts, err
 }
 
-// Put writes an object when the transaction commits. The object need not have been read before. The value must not
-// be changed afterwards. Put returns a *txn.LimitError if the oid, the value or the transaction would be too large.
+// Put writes an object when the transaction commits. The object need not have been read before. The value is
+// copied. Put returns a *txn.LimitError if the oid, the value or the transaction would be too large.
 //
 // After such an error of Put, Delete or Get, the transaction cannot commit: Commit and Update return the first such
 // error. A program that ignores the error therefore never writes half of a transaction.
@@ -207,6 +217,9 @@ func (t *Txn) add(entry txn.WriteEntry) (err error) {
 	if err := checkSizes(entry.OID, entry.Value); err != nil {
 		return t.refuse(err)
 	}
+	if entry.Kind != txn.Delete {
+		entry.Value = append([]byte{}, entry.Value...) // the caller may reuse its buffer
+	}
 	old, again := t.writes[entry.OID]
 	replaces := entry.Kind <= txn.Delete
 	more, joined := t.more[entry.OID], !again
@@ -226,9 +239,6 @@ func (t *Txn) add(entry txn.WriteEntry) (err error) {
 		return err
 	}
 	if joined {
-		if replaces {
-			delete(t.until, entry.OID)
-		}
 		delete(t.more, entry.OID)
 		t.writes[entry.OID] = entry
 		return nil
@@ -252,7 +262,8 @@ func (t *Txn) new(oid string) int {
 	_, read := t.reads[oid]
 	_, written := t.writes[oid]
 	_, expected := t.conditions[oid]
-	if read || written || expected {
+	_, scanned := t.scanned[oid]
+	if read || written || expected || scanned {
 		return 0
 	}
 	return 1
@@ -332,7 +343,6 @@ type content struct {
 	writes     []txn.WriteEntry
 	conditions []txn.Condition
 	scans      []*rangeRead
-	until      map[string]txn.Timestamp // see lasting
 }
 
 // content returns an error if the transaction cannot commit.
@@ -343,7 +353,7 @@ func (t *Txn) content(ctx context.Context) (content, error) {
 	if err := t.settle(ctx); err != nil {
 		return content{}, err
 	}
-	all := content{reads: make([]txn.ReadEntry, 0, len(t.reads)), scans: t.scans, until: t.until}
+	all := content{reads: make([]txn.ReadEntry, 0, len(t.reads)), scans: t.scans}
 	for _, read := range t.reads {
 		all.reads = append(all.reads, read.entry)
 	}
@@ -370,7 +380,7 @@ func (t *Txn) seen(reads []txn.ReadEntry) []Read {
 	found := make([]Read, len(reads))
 	for i, entry := range reads {
 		read := t.reads[entry.OID]
-		found[i] = Read{OID: entry.OID, Version: entry.Version, Value: Value{Present: read.present, Bytes: read.value}}
+		found[i] = Read{OID: entry.OID, Version: entry.Version, Value: valueOf(read.present, read.value)}
 	}
 	return found
 }

@@ -64,7 +64,7 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.scanned = max(t.scanned, timestamp) // so that an earlier timestamp is not used for the commit
+	t.snapshotted = true
 	s := &Snapshot{clerk: t.clerk, timestamp: timestamp}
 	if t.clerk.options.Hooks.Viewed != nil {
 		t.snapshots = append(t.snapshots, func() { s.viewed(began) })
@@ -119,7 +119,7 @@ func (s *Snapshot) GetMulti(ctx context.Context, oids ...string) ([]Value, error
 	}
 	found := make([]Value, len(different))
 	if err := s.fetch(ctx, different, func(oid string, value *pb.Value) {
-		found[places[oid]] = Value{Present: value.GetPresent(), Bytes: value.GetValue()}
+		found[places[oid]] = valueOf(value.GetPresent(), value.GetValue())
 	}); err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid strin
 			take(part[i], value)
 			if s.clerk.options.Hooks.Viewed != nil {
 				s.reads = append(s.reads, Read{
-					OID: part[i], Version: txn.Timestamp(value.GetVersion()), Value: Value{Present: value.GetPresent(), Bytes: value.GetValue()},
+					OID: part[i], Version: txn.Timestamp(value.GetVersion()), Value: valueOf(value.GetPresent(), value.GetValue()),
 				})
 			}
 		}
@@ -219,5 +219,5 @@ func (c *Clerk) GetLatest(ctx context.Context, oid string) ([]byte, error) {
 	if !found.GetPresent() {
 		return nil, fmt.Errorf("%w: %.100q", ErrNotFound, oid)
 	}
-	return found.GetValue(), nil
+	return valueOf(true, found.GetValue()).Bytes, nil
 }

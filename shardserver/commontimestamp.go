@@ -6,7 +6,6 @@ import (
 
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
-	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -14,12 +13,6 @@ import (
 // transaction gets none.
 type commonTimestamps interface {
 	CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.Timestamp) (txn.Timestamp, error)
-}
-
-// parsePrepareNow parses a prepare that has no timestamp.
-func (c *call) parsePrepareNow(request *pb.PrepareTxnRequest) (*preparing, error) {
-	p, err := c.parsePrepare(request)
-	return p.undated(err)
 }
 
 // askForCommon gets the timestamp of a transaction with other shards.

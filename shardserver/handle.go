@@ -40,13 +40,13 @@ func (c *call) parse(request *pb.Request) (work, error) {
 	case *pb.Request_Watch: // watch.go
 		return c.parseWatch(body.Watch)
 	case *pb.Request_PrepareTxn: // prepare.go
-		return c.parsePrepare(body.PrepareTxn)
+		return c.parsePrepare(body.PrepareTxn, false)
 	case *pb.Request_PrepareNow: // commontimestamp.go
-		return c.parsePrepareNow(body.PrepareNow)
+		return c.parsePrepare(body.PrepareNow, true)
 	case *pb.Request_CommitOnePhase:
-		return c.parseOnePhase(body.CommitOnePhase)
+		return c.parseOnePhase(body.CommitOnePhase, false)
 	case *pb.Request_CommitNow: // now.go
-		return c.parseNow(body.CommitNow)
+		return c.parseOnePhase(body.CommitNow, true)
 	case *pb.Request_CommitTxn: // decide.go
 		return c.parseDecision(commitOperation(body.CommitTxn.GetAttempt()))
 	case *pb.Request_AbortTxn:

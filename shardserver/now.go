@@ -2,9 +2,7 @@ package shardserver
 
 import (
 	"context"
-	"fmt"
 
-	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -25,25 +23,6 @@ type manyTimestamps interface {
 	Timestamps(ctx context.Context, count int) (txn.Timestamp, error)
 }
 
-// parseNow parses a commit that needs no other shard, and has no timestamp.
-func (c *call) parseNow(request *pb.CommitOnePhaseRequest) (*preparing, error) {
-	p, err := c.parseOnePhase(request)
-	return p.undated(err)
-}
-
-// undated is called with what was parsed of a transaction that has no timestamp.
-func (p *preparing) undated(err error) (*preparing, error) {
-	switch {
-	case err != nil:
-		return p, err
-	case p.format < 2:
-		return nil, fmt.Errorf("%w: shard %d logs the timestamps of clerks only, until viewline upgrade", wire.ErrMalformed, p.server.options.Shard)
-	default:
-		p.before = p.txn.TS
-		return p, nil
-	}
-}
-
 // date gets a timestamp for a transaction, and then admits it.
 func (p *preparing) date() {
 	s := p.server
@@ -51,7 +30,7 @@ func (p *preparing) date() {
 	case s.serving() == nil:
 		p.failNotServing()
 	case len(s.undated.waiting)+s.undated.common >= s.options.WaitsMax:
-		p.failWaits()
+		p.failWaits(forCoordinator)
 	case !p.onePhase:
 		p.askForCommon()
 	default:
@@ -107,7 +86,7 @@ func (s *Server) timestamps(ctx context.Context, count int) ([]txn.Timestamp, er
 // dated gives the transaction its timestamp, outside the turn.
 func (p *preparing) dated(ts txn.Timestamp) {
 	dated := *p.txn
-	dated.TS = ts
+	dated.TS, dated.Writes = ts, txn.WritesAt(p.writes, ts)
 	p.txn, p.encoded = &dated, encodeDecided(&dated, p.onePhase)
 }
 

@@ -25,23 +25,29 @@ type preparing struct {
 	patient  bool   // it has waited for undecided transactions
 	// before stands for the attempt's timestamp if it came without one; or 0. See undated.
 	before txn.Timestamp
+	// writes are those of the request. The ones in txn depend on the timestamp: see txn.WritesAt.
+	writes []txn.WriteEntry
+	// prefetched: the timestamp was issued before the caller asked to commit.
+	prefetched bool
 }
 
-func (c *call) parsePrepare(request *pb.PrepareTxnRequest) (*preparing, error) {
-	p := &preparing{contender: contender{call: c, claim: request.GetClaim()}, told: held{
+// parsePrepare parses one shard's part of a commit. undated: the shard is to fetch the timestamp.
+func (c *call) parsePrepare(request *pb.PrepareTxnRequest, undated bool) (*preparing, error) {
+	p := &preparing{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), told: held{
 		bytes: request.GetWholeBytes(), patience: time.Duration(request.GetPatienceMillis()) * time.Millisecond,
 	}}
-	return p, p.parse(request.GetTransaction(), prepareOperation)
+	return p, p.parse(request.GetTransaction(), prepareOperation, undated)
 }
 
 // parseOnePhase parses a commit that needs no other shard.
-func (c *call) parseOnePhase(request *pb.CommitOnePhaseRequest) (*preparing, error) {
-	p := &preparing{contender: contender{call: c, claim: request.GetClaim()}, onePhase: true}
-	return p, p.parse(request.GetTransaction(), onePhaseOperation)
+func (c *call) parseOnePhase(request *pb.CommitOnePhaseRequest, undated bool) (*preparing, error) {
+	p := &preparing{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), onePhase: true}
+	return p, p.parse(request.GetTransaction(), onePhaseOperation, undated)
 }
 
-func (p *preparing) parse(message *pb.Transaction, operation func(uint64, *pb.Transaction) *pb.ShardOperation) error {
+func (p *preparing) parse(message *pb.Transaction, operation func(uint64, *pb.Transaction) *pb.ShardOperation, undated bool) error {
 	t, err := wire.ParseTransaction(message)
+	p.format = p.server.format.Load()
 	switch {
 	case err != nil:
 		return err
@@ -50,6 +56,12 @@ func (p *preparing) parse(message *pb.Transaction, operation func(uint64, *pb.Tr
 	case p.onePhase && !t.OnePhase():
 		return fmt.Errorf("%w: transaction %v has %d participants and cannot commit in one phase",
 			wire.ErrMalformed, t.Attempt, len(t.Participants))
+	case undated && p.format < 2:
+		return fmt.Errorf("%w: shard %d logs the timestamps of clerks only, until viewline upgrade", wire.ErrMalformed, p.server.options.Shard)
+	case undated:
+		p.before, p.writes, t.Writes = t.TS, t.Writes, txn.WritesAt(t.Writes, t.TS)
+	case txn.HasUntil(t.Writes):
+		return fmt.Errorf("%w: transaction %v has a timestamp, so its writes must expire after a duration", wire.ErrMalformed, t.Attempt)
 	}
 	for i := range t.Reads {
 		p.bytes += entryBytes + len(t.Reads[i].OID)
@@ -67,7 +79,7 @@ func (p *preparing) parse(message *pb.Transaction, operation func(uint64, *pb.Tr
 	if p.claim == 0 {
 		p.claim, p.older = claimFor(t), true
 	}
-	if p.format = p.server.format.Load(); p.format > 1 {
+	if p.format > 1 {
 		p.encoded = encodeDecided(t, p.onePhase)
 	} else {
 		p.encoded, err = encodeForLead(operation(0, message))
@@ -136,10 +148,14 @@ func (p *preparing) admit() {
 }
 
 func (p *preparing) enter() (verdict txn.Verdict, admitted bool) {
-	if p.before != 0 {
-		return p.server.front.AdmitNow(p.txn, p.before, p.onePhase)
+	switch front := p.server.front; {
+	case p.before != 0:
+		return front.AdmitNow(p.txn, p.before, p.onePhase)
+	case p.prefetched:
+		return front.AdmitPrefetched(p.txn, p.onePhase)
+	default:
+		return front.Admit(p.txn, p.onePhase)
 	}
-	return p.server.front.Admit(p.txn, p.onePhase)
 }
 
 // propose proposes the operation of a transaction that was admitted just now.

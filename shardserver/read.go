@@ -48,6 +48,7 @@ type reading struct {
 	since     time.Time     // when it began to wait for undecided transactions
 	met       txn.Timestamp // the largest that the primary had met when it began, if it is not an asOf read
 	settled   bool          // it reads as of ts, too; see settle
+	timed     bool          // it has fetched a timestamp to decide what has expired; see expiry.go
 	// lead is the one under which the read began. The snapshot stamps and the in-flight list belong to it, so the
 	// read may not be answered under another lead.
 	lead *lead
@@ -258,7 +259,7 @@ func (r *reading) finish() {
 	if r.needsTimestamp() {
 		return
 	}
-	values, size, composed := make([]*pb.Value, len(r.oids)), 0, false
+	values, size, composed, expires := make([]*pb.Value, len(r.oids)), 0, false, txn.Timestamp(0)
 	for i, oid := range r.oids {
 		value, err := r.value(oid)
 		if err != nil {
@@ -269,7 +270,11 @@ func (r *reading) finish() {
 			r.failArgument(&txn.LimitError{Name: "bytes of a read's values", Limit: uint64(s.options.ReplyBytesMax), Actual: uint64(size)})
 			return
 		}
-		values[i], composed = valueOf(value), composed || value.Composed
+		values[i], composed, expires = valueOf(value), composed || value.Composed, least(expires, value.Expires)
+	}
+	if r.mayHaveExpired(expires) {
+		r.readAtCurrentTime()
+		return
 	}
 	if composed && r.needsToSettle() {
 		r.settle()

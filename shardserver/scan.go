@@ -2,6 +2,7 @@ package shardserver
 
 import (
 	"errors"
+	"slices"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -75,6 +76,10 @@ func (r *reading) readNewestPage(waited bool) {
 	if len(writers) > 0 && !waited {
 		again := func() { r.readNewestPage(true) }
 		s.parkIn(s.front.WaitForNewest, r.call, writers, s.options.ReadWait, again, again)
+		return
+	}
+	if slices.ContainsFunc(page.Found, func(found history.Found) bool { return r.mayHaveExpired(found.Expires) }) {
+		r.readAtCurrentTime()
 		return
 	}
 	r.answerWith(func() *pb.Response { return pageOf(page, r.scan) })

@@ -45,6 +45,7 @@ type Server struct {
 	lastParked       uint64 // the last number of a parked request
 	unissued         unissued
 	undated          undated
+	expiryChecks     int // reads that wait for a timestamp; see expiry.go
 	claims           claims
 	hot              hotObjects
 	stock            stock

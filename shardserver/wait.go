@@ -35,7 +35,7 @@ func (s *Server) parkIn(
 	s.lastParked++
 	id, now := s.lastParked, s.turns.Now()
 	if !wait(id, blockers) {
-		c.failWaits()
+		c.failWaits(forDecisions)
 		return
 	}
 	s.counts.waits++
@@ -117,7 +117,7 @@ func (c *call) awaitIssue(ts txn.Timestamp, resume func()) {
 		c.failNotServing()
 		return
 	case before >= s.options.WaitsMax:
-		c.failWaits()
+		c.failWaits(forCoordinator)
 		return
 	case c.ends:
 		s.unissued.ends++

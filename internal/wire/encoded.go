@@ -71,7 +71,8 @@ func holding(encoded []byte) *pb.Transaction {
 // encodedIn returns the encoded fields that a message holds, or nil if it has other fields. A message that the generated
 // code has read has an attempt, unless it is invalid in any case.
 func encodedIn(message *pb.Transaction) []byte {
-	others := len(message.GetParticipants()) + len(message.GetReads()) + len(message.GetWrites())
+	others := len(message.GetParticipants()) + len(message.GetReads()) + len(message.GetWrites()) +
+		len(message.GetRanges()) + len(message.GetConditions())
 	if message.GetAttempt() != nil || others > 0 || message.GetMapVersion() != 0 {
 		return nil
 	}
@@ -79,7 +80,7 @@ func encodedIn(message *pb.Transaction) []byte {
 }
 
 func encodeTransaction(t *txn.Transaction) []byte {
-	if len(t.Ranges)+len(t.Conditions) > 0 { // the generated code knows them
+	if len(t.Ranges)+len(t.Conditions) > 0 || txn.HasUntil(t.Writes) { // the generated code knows them
 		encoded, _ := proto.Marshal(Transaction(t)) // it fails only for text that is not UTF-8, of which there is none
 		return encoded
 	}

@@ -45,8 +45,10 @@ const (
 	prepareWholeBytes     protowire.Number = 2
 	preparePatienceMillis protowire.Number = 3
 	prepareClaim          protowire.Number = 4
+	preparePrefetched     protowire.Number = 5
 	onePhaseTransaction   protowire.Number = 1
 	onePhaseClaim         protowire.Number = 2
+	onePhasePrefetched    protowire.Number = 3
 	commitAttempt         protowire.Number = 1
 	endIDs                protowire.Number = 1
 	timestampsCount       protowire.Number = 1
@@ -157,11 +159,11 @@ func readRequest(data []byte, request *pb.Request) bool {
 		field.PrepareNow, request.Body = prepare, field
 	case requestCommitOnePhase:
 		field, commit := together[pb.Request_CommitOnePhase, pb.CommitOnePhaseRequest]()
-		*commit = pb.CommitOnePhaseRequest{Transaction: holding(body.Bytes(onePhaseTransaction)), Claim: body.Number(onePhaseClaim)}
+		readOnePhase(&body, commit)
 		field.CommitOnePhase, request.Body = commit, field
 	case requestCommitNow:
 		field, commit := together[pb.Request_CommitNow, pb.CommitOnePhaseRequest]()
-		*commit = pb.CommitOnePhaseRequest{Transaction: holding(body.Bytes(onePhaseTransaction)), Claim: body.Number(onePhaseClaim)}
+		readOnePhase(&body, commit)
 		field.CommitNow, request.Body = commit, field
 	case requestCommitTxn:
 		field, commit := together[pb.Request_CommitTxn, pb.CommitTxnRequest]()
@@ -184,7 +186,13 @@ func readRequest(data []byte, request *pb.Request) bool {
 func readPrepare(body *Fields, prepare *pb.PrepareTxnRequest) {
 	*prepare = pb.PrepareTxnRequest{
 		Transaction: holding(body.Bytes(prepareTransaction)), WholeBytes: body.Number(prepareWholeBytes),
-		PatienceMillis: body.Number32(preparePatienceMillis), Claim: body.Number(prepareClaim),
+		PatienceMillis: body.Number32(preparePatienceMillis), Claim: body.Number(prepareClaim), Prefetched: body.boolean(preparePrefetched),
+	}
+}
+
+func readOnePhase(body *Fields, commit *pb.CommitOnePhaseRequest) {
+	*commit = pb.CommitOnePhaseRequest{
+		Transaction: holding(body.Bytes(onePhaseTransaction)), Claim: body.Number(onePhaseClaim), Prefetched: body.boolean(onePhasePrefetched),
 	}
 }
 

@@ -24,6 +24,9 @@ func Transaction(t *txn.Transaction) *pb.Transaction {
 	}
 	for i, write := range t.Writes {
 		message.Writes[i] = &pb.WriteEntry{Oid: []byte(write.OID), Kind: pb.WriteKind(write.Kind), Value: write.Value, LastsMillis: write.Lasts}
+		if write.Until != 0 {
+			message.Writes[i].Kind, message.Writes[i].Until = pb.WriteKind_WRITE_KIND_PUT_UNTIL, uint64(write.Until)
+		}
 	}
 	for _, read := range t.Ranges {
 		message.Ranges = append(message.Ranges, &pb.RangeEntry{
@@ -85,11 +88,8 @@ func ParseDecided(message *pb.Transaction) (*txn.Transaction, error) {
 		})
 	}
 	for i, entry := range message.GetWrites() {
-		if kind := entry.GetKind(); kind < 0 || kind > pb.WriteKind_WRITE_KIND_SET_IF_ABSENT {
-			return nil, malformed("a write has kind %d", kind)
-		}
-		t.Writes[i] = txn.WriteEntry{
-			OID: string(entry.GetOid()), Kind: txn.WriteKind(entry.GetKind()), Value: entry.GetValue(), Lasts: entry.GetLastsMillis(),
+		if t.Writes[i], err = parseWrite(entry); err != nil {
+			return nil, err
 		}
 	}
 	if conditions := len(message.GetConditions()); conditions > txn.KeysMax {
@@ -99,6 +99,19 @@ func ParseDecided(message *pb.Transaction) (*txn.Transaction, error) {
 		t.Conditions = append(t.Conditions, txn.Condition{OID: string(entry.GetOid()), Present: entry.GetPresent(), Value: entry.GetValue()})
 	}
 	return t, nil
+}
+
+func parseWrite(entry *pb.WriteEntry) (txn.WriteEntry, error) {
+	write := txn.WriteEntry{OID: string(entry.GetOid()), Value: entry.GetValue(), Lasts: entry.GetLastsMillis()}
+	switch kind := entry.GetKind(); {
+	case kind == pb.WriteKind_WRITE_KIND_PUT_UNTIL && entry.GetUntil() != 0:
+		write.Kind, write.Until = txn.Put, txn.Timestamp(entry.GetUntil())
+	case kind >= 0 && kind <= pb.WriteKind_WRITE_KIND_SET_IF_ABSENT:
+		write.Kind = txn.WriteKind(kind)
+	default:
+		return write, malformed("a write has kind %d", kind)
+	}
+	return write, nil
 }
 
 // checked returns the transaction, or the first reason why it is invalid. Its attempt must be valid.

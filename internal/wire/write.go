@@ -152,6 +152,7 @@ func (w *writer) request(request *pb.Request) {
 
 func (w *writer) prepare(prepare *pb.PrepareTxnRequest) {
 	w.unknown(prepare)
+	w.number(preparePrefetched, protowire.EncodeBool(prepare.GetPrefetched()))
 	w.number(prepareClaim, prepare.GetClaim())
 	w.number(preparePatienceMillis, uint64(prepare.GetPatienceMillis()))
 	w.number(prepareWholeBytes, prepare.GetWholeBytes())
@@ -160,6 +161,7 @@ func (w *writer) prepare(prepare *pb.PrepareTxnRequest) {
 
 func (w *writer) onePhase(commit *pb.CommitOnePhaseRequest) {
 	w.unknown(commit)
+	w.number(onePhasePrefetched, protowire.EncodeBool(commit.GetPrefetched()))
 	w.number(onePhaseClaim, commit.GetClaim())
 	w.transaction(onePhaseTransaction, commit.GetTransaction())
 }

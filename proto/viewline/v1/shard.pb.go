@@ -785,7 +785,8 @@ type PrepareTxnRequest struct {
 	// waits for the slowest part. Not logged. 0: unknown.
 	WholeBytes     uint64 `protobuf:"varint,2,opt,name=whole_bytes,json=wholeBytes,proto3" json:"whole_bytes,omitempty"`
 	PatienceMillis uint32 `protobuf:"varint,3,opt,name=patience_millis,json=patienceMillis,proto3" json:"patience_millis,omitempty"`
-	Claim          uint64 `protobuf:"varint,4,opt,name=claim,proto3" json:"claim,omitempty"` // see CommitOnePhaseRequest
+	Claim          uint64 `protobuf:"varint,4,opt,name=claim,proto3" json:"claim,omitempty"`           // see CommitOnePhaseRequest
+	Prefetched     bool   `protobuf:"varint,5,opt,name=prefetched,proto3" json:"prefetched,omitempty"` // see CommitOnePhaseRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -848,12 +849,22 @@ func (x *PrepareTxnRequest) GetClaim() uint64 {
 	return 0
 }
 
+func (x *PrepareTxnRequest) GetPrefetched() bool {
+	if x != nil {
+		return x.Prefetched
+	}
+	return false
+}
+
 type CommitOnePhaseRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Transaction *Transaction           `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
 	// As in ReadRequest. A transaction that is refused because of what it read gets the newest values with the refusal, and
 	// others that want its objects wait for its next run.
-	Claim         uint64 `protobuf:"varint,2,opt,name=claim,proto3" json:"claim,omitempty"`
+	Claim uint64 `protobuf:"varint,2,opt,name=claim,proto3" json:"claim,omitempty"`
+	// The timestamp was issued before the caller asked to commit. The shard refuses the attempt if another transaction writes one
+	// of its keys with a later timestamp. Not logged.
+	Prefetched    bool `protobuf:"varint,3,opt,name=prefetched,proto3" json:"prefetched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -900,6 +911,13 @@ func (x *CommitOnePhaseRequest) GetClaim() uint64 {
 		return x.Claim
 	}
 	return 0
+}
+
+func (x *CommitOnePhaseRequest) GetPrefetched() bool {
+	if x != nil {
+		return x.Prefetched
+	}
+	return false
 }
 
 type CommitTxnRequest struct {
@@ -2424,16 +2442,22 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\x03oid\x18\x02 \x01(\fR\x03oid\x12\x18\n" +
 	"\apresent\x18\x03 \x01(\bR\apresent\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x18\n" +
-	"\aexpired\x18\x05 \x01(\bR\aexpired\"\xaf\x01\n" +
+	"\aexpired\x18\x05 \x01(\bR\aexpired\"\xcf\x01\n" +
 	"\x11PrepareTxnRequest\x12:\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x18.viewline.v1.TransactionR\vtransaction\x12\x1f\n" +
 	"\vwhole_bytes\x18\x02 \x01(\x04R\n" +
 	"wholeBytes\x12'\n" +
 	"\x0fpatience_millis\x18\x03 \x01(\rR\x0epatienceMillis\x12\x14\n" +
-	"\x05claim\x18\x04 \x01(\x04R\x05claim\"i\n" +
+	"\x05claim\x18\x04 \x01(\x04R\x05claim\x12\x1e\n" +
+	"\n" +
+	"prefetched\x18\x05 \x01(\bR\n" +
+	"prefetched\"\x89\x01\n" +
 	"\x15CommitOnePhaseRequest\x12:\n" +
 	"\vtransaction\x18\x01 \x01(\v2\x18.viewline.v1.TransactionR\vtransaction\x12\x14\n" +
-	"\x05claim\x18\x02 \x01(\x04R\x05claim\"B\n" +
+	"\x05claim\x18\x02 \x01(\x04R\x05claim\x12\x1e\n" +
+	"\n" +
+	"prefetched\x18\x03 \x01(\bR\n" +
+	"prefetched\"B\n" +
 	"\x10CommitTxnRequest\x12.\n" +
 	"\aattempt\x18\x01 \x01(\v2\x14.viewline.v1.AttemptR\aattempt\"E\n" +
 	"\x11CommitManyRequest\x120\n" +

@@ -29,13 +29,16 @@ const (
 	WriteKind_WRITE_KIND_UNSPECIFIED WriteKind = 0
 	WriteKind_WRITE_KIND_PUT         WriteKind = 1
 	WriteKind_WRITE_KIND_DELETE      WriteKind = 2
-	// From format 4 of the log on there are changes, which make a new value of the one below them in the order of timestamps. One
-	// that does not fit that value leaves it as it is. Numbers are decimal text, from -2^63 to 2^63-1.
+	// From format 4 of the log on there are changes, which make a new value of the one below them in the order of timestamps. The
+	// primary refuses a transaction with one that does not fit. Numbers are decimal text, from -2^63 to 2^63-1.
 	WriteKind_WRITE_KIND_ADD           WriteKind = 3 // value is the number to add; an absent object counts as 0
 	WriteKind_WRITE_KIND_MAX           WriteKind = 4
 	WriteKind_WRITE_KIND_MIN           WriteKind = 5
 	WriteKind_WRITE_KIND_APPEND        WriteKind = 6
 	WriteKind_WRITE_KIND_SET_IF_ABSENT WriteKind = 7
+	// A put that expires at the timestamp in until. Only in commit_now and prepare_now, whose clerk cannot compute lasts_millis;
+	// never in the log. It is a kind of its own so that a node that does not know until refuses it.
+	WriteKind_WRITE_KIND_PUT_UNTIL WriteKind = 8
 )
 
 // Enum value maps for WriteKind.
@@ -49,6 +52,7 @@ var (
 		5: "WRITE_KIND_MIN",
 		6: "WRITE_KIND_APPEND",
 		7: "WRITE_KIND_SET_IF_ABSENT",
+		8: "WRITE_KIND_PUT_UNTIL",
 	}
 	WriteKind_value = map[string]int32{
 		"WRITE_KIND_UNSPECIFIED":   0,
@@ -59,6 +63,7 @@ var (
 		"WRITE_KIND_MIN":           5,
 		"WRITE_KIND_APPEND":        6,
 		"WRITE_KIND_SET_IF_ABSENT": 7,
+		"WRITE_KIND_PUT_UNTIL":     8,
 	}
 )
 
@@ -662,6 +667,7 @@ type WriteEntry struct {
 	Value []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"` // empty for a delete
 	// Of a put or set_if_absent: how long after the transaction's timestamp the object expires; 0: never. From format 4 on.
 	LastsMillis   uint64 `protobuf:"varint,4,opt,name=lasts_millis,json=lastsMillis,proto3" json:"lasts_millis,omitempty"`
+	Until         uint64 `protobuf:"varint,5,opt,name=until,proto3" json:"until,omitempty"` // of a put_until
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -720,6 +726,13 @@ func (x *WriteEntry) GetValue() []byte {
 func (x *WriteEntry) GetLastsMillis() uint64 {
 	if x != nil {
 		return x.LastsMillis
+	}
+	return 0
+}
+
+func (x *WriteEntry) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
 	}
 	return 0
 }
@@ -1235,13 +1248,14 @@ const file_viewline_v1_types_proto_rawDesc = "" +
 	"\x02to\x18\x02 \x01(\fR\x02to\x12\x14\n" +
 	"\x05print\x18\x03 \x01(\x04R\x05print\x12\x1d\n" +
 	"\n" +
-	"names_only\x18\x04 \x01(\bR\tnamesOnly\"\x83\x01\n" +
+	"names_only\x18\x04 \x01(\bR\tnamesOnly\"\x99\x01\n" +
 	"\n" +
 	"WriteEntry\x12\x10\n" +
 	"\x03oid\x18\x01 \x01(\fR\x03oid\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.viewline.v1.WriteKindR\x04kind\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12!\n" +
-	"\flasts_millis\x18\x04 \x01(\x04R\vlastsMillis\"/\n" +
+	"\flasts_millis\x18\x04 \x01(\x04R\vlastsMillis\x12\x14\n" +
+	"\x05until\x18\x05 \x01(\x04R\x05until\"/\n" +
 	"\tNameRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\fR\x02to\"\xca\x02\n" +
@@ -1285,7 +1299,7 @@ const file_viewline_v1_types_proto_rawDesc = "" +
 	"\x04pins\x18\x02 \x03(\v2\x10.viewline.v1.PinR\x04pins\"+\n" +
 	"\x03Pin\x12\x10\n" +
 	"\x03oid\x18\x01 \x01(\fR\x03oid\x12\x12\n" +
-	"\x04slot\x18\x02 \x01(\rR\x04slot*\xc3\x01\n" +
+	"\x04slot\x18\x02 \x01(\rR\x04slot*\xdd\x01\n" +
 	"\tWriteKind\x12\x1a\n" +
 	"\x16WRITE_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eWRITE_KIND_PUT\x10\x01\x12\x15\n" +
@@ -1294,7 +1308,8 @@ const file_viewline_v1_types_proto_rawDesc = "" +
 	"\x0eWRITE_KIND_MAX\x10\x04\x12\x12\n" +
 	"\x0eWRITE_KIND_MIN\x10\x05\x12\x15\n" +
 	"\x11WRITE_KIND_APPEND\x10\x06\x12\x1c\n" +
-	"\x18WRITE_KIND_SET_IF_ABSENT\x10\a*\x89\x01\n" +
+	"\x18WRITE_KIND_SET_IF_ABSENT\x10\a\x12\x18\n" +
+	"\x14WRITE_KIND_PUT_UNTIL\x10\b*\x89\x01\n" +
 	"\x06Status\x12\x16\n" +
 	"\x12STATUS_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSTATUS_PREPARED\x10\x01\x12\x14\n" +
