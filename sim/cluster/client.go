@@ -166,10 +166,10 @@ func (c *cluster) some(most int) (oids []string) {
 // moment is the present time, never 0.
 func (c *cluster) moment() uint64 { return uint64(c.world.Now()) + 1 }
 
-// momentAgo is the moment up to which a snapshot of that age must have everything. Clocks may be a little wrong. After a change of the
-// coordinator's primary, a snapshot may be much older, so that then nothing is sure.
+// momentAgo is the moment up to which a snapshot of that age must have everything. Clocks may be a little wrong. If they are, a
+// snapshot may be much older after a change of the coordinator's primary, so that then nothing is sure.
 func (c *cluster) momentAgo(age time.Duration) uint64 {
-	if c.groups[0].lives > 1 {
+	if c.groups[0].lives > 1 && (c.params.ClockOffset != 0 || c.params.ClockPPM != 0) {
 		return 0
 	}
 	return uint64(max(0, c.world.Now()-age-age/16-time.Millisecond))

@@ -84,6 +84,7 @@ func (c *cluster) judge() {
 	r.judgeAttempts()
 	r.judgeCalls()
 	r.judgeInquiries()
+	c.checkTime()
 	recorded := r.history()
 	if err := check.Strict(recorded); err != nil {
 		c.problem("%v", err)

@@ -41,6 +41,10 @@ func Drawn(seed uint64) Params {
 	case 31:
 		mixtures := rare()
 		mixtures[seed/64%uint64(len(mixtures))](&p)
+	case 33:
+		limits(&p)
+	case 35:
+		expiry(&p)
 	}
 	return p
 }
@@ -103,7 +107,22 @@ func changes(p *Params) {
 	p.Views, p.Latest, p.Scans, p.Ago = 200, 200, 300, 0
 }
 
-// watches: the same while others watch, and connections and primaries change.
+// limits: atomic operations overflow, and appends exceed the size of a value, in some orders.
+func limits(p *Params) {
+	changes(p)
+	p.Limits, p.Blind, p.Views, p.Latest, p.Scans, p.PauseMax = 700, 900, 100, 50, 0, 5*time.Millisecond
+}
+
+// expiry: keys expire while the coordinator's primary changes, and all clocks are correct.
+func expiry(p *Params) {
+	changes(p)
+	p.Shards, p.Replicas, p.Steady, p.ClockOffset, p.ClockPPM = 1, [4]int{3, 1, 1, 1}, false, 0, 0
+	p.Calls, p.PauseMax, p.Latest, p.Patience = 12, 300*time.Millisecond, 400, 3*time.Second
+	p.Trouble, p.FaultEvery = 2*time.Second, 200*time.Millisecond
+	p.Faults = [faultCount]int{faultHandover: 20, faultCrash: 10}
+}
+
+// watches: as changes, while others watch, and connections and primaries change.
 func watches(p *Params) {
 	changes(p)
 	p.Watchers, p.Replicas, p.Objects, p.WritesMax, p.PageBytesMax = 2, [4]int{1, 3, 3, 3}, 4, 3, 20

@@ -31,6 +31,8 @@ type Params struct {
 	Changes int
 	// Within are the additions to numbers that must leave them within bounds.
 	Within int
+	// Limits are the writes of numbers that come near the limits of 64 bits and of a value's size.
+	Limits int
 	// Patience is the longest time that a caller waits. Impatient is how many have much less.
 	Patience  time.Duration
 	Impatient int

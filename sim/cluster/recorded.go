@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/viewline/viewline/check"
+	"github.com/viewline/viewline/internal/spec"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -117,12 +119,13 @@ func lives(recorded []check.Transaction) map[string][]become {
 			if before.expires <= t.TS {
 				before.present, before.value = false, ""
 			}
+			below := sight{present: before.present, value: before.value}
 			next := become{from: t.TS, expires: before.expires, writer: t}
 			if !before.present || w.Entry.Kind == txn.Put {
-				next.expires = cmp.Or(w.Entry.Expires(t.TS), forever)
+				next.expires = cmp.Or(spec.Expiry(t.TS, w.Entry.Lasts), forever)
 			}
-			value, present, _ := w.Entry.Change([]byte(before.value), before.present)
-			if next.value, next.present = string(value), present; !present {
+			value, _ := spec.Apply(below.bytes(), w.Entry) // check.Strict reports one that does not fit
+			if next.value, next.present = string(value), value != nil; !next.present {
 				next.expires = forever
 			}
 			all[w.OID] = append(all[w.OID], next)
@@ -150,7 +153,7 @@ func (r *record) judgeLatest(recorded []check.Transaction) {
 		if len(life) == 0 {
 			life = []become{{expires: forever}}
 		}
-		if !l.fits(life, low) {
+		if earliest, latest := r.cluster.timestampsBetween(l.start, l.end); !l.fits(life, low, earliest, latest) {
 			r.cluster.problem("a read of the latest %s found %v, which it was not after %v", l.seen.oid, l.seen, last)
 		}
 	}
@@ -161,8 +164,9 @@ func concerns(t *check.Transaction, oid string) bool {
 		slices.ContainsFunc(t.Reads, func(r check.Read) bool { return r.OID == oid })
 }
 
-// fits reports whether the object was like this at some timestamp from low on, by writes that had begun when the read ended.
-func (l *latest) fits(life []become, low txn.Timestamp) bool {
+// fits reports whether the object was like this at some timestamp from low on, by writes that had begun when the read ended. The
+// time of the read is between two timestamps: what expires before them is gone, and what expires after them is not.
+func (l *latest) fits(life []become, low, earliest, latest txn.Timestamp) bool {
 	for i, b := range life {
 		until := forever
 		if i+1 < len(life) {
@@ -170,10 +174,34 @@ func (l *latest) fits(life []become, low txn.Timestamp) bool {
 		}
 		switch {
 		case b.writer != nil && b.writer.Start > l.end:
-		case b.present && l.seen.present && b.value == l.seen.value && min(until, b.expires) > low,
-			!l.seen.present && (!b.present || b.expires < until) && until > low:
+		case b.present && l.seen.present && b.value == l.seen.value && min(until, b.expires) > low && b.expires > earliest,
+			!l.seen.present && (!b.present || b.expires < until && b.expires <= latest) && until > low:
 			return true
 		}
 	}
 	return false
+}
+
+// timestampsBetween returns the range of the timestamps that may be issued between two moments. They follow real time only if all
+// clocks are correct, and to the millisecond.
+func (c *cluster) timestampsBetween(start, end uint64) (earliest, latest txn.Timestamp) {
+	if c.params.ClockOffset != 0 || c.params.ClockPPM != 0 {
+		return 0, forever
+	}
+	at := func(moment uint64, slack time.Duration) txn.Timestamp {
+		return txn.TimestampAt(uint64(c.operator.Now().Add(time.Duration(moment) - c.world.Now() + slack).UnixMilli()))
+	}
+	return at(start, -2*time.Millisecond), at(end, time.Millisecond)
+}
+
+// checkTime checks that the timestamp of each acknowledged update lies within its call, so that no key expires early or late.
+func (c *cluster) checkTime() {
+	for _, r := range c.runs {
+		if r.ts == 0 || r.end == 0 {
+			continue
+		}
+		if earliest, latest := c.timestampsBetween(r.call.runs[0].start, r.end); r.ts < earliest || r.ts > latest {
+			c.problem("run %d has timestamp %d ms, and its call lasted from %d to %d", r.number, r.ts.Millis(), earliest.Millis(), latest.Millis())
+		}
+	}
 }

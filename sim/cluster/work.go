@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -37,6 +39,7 @@ type write struct {
 	oid    string
 	number int64
 	lasts  time.Duration // 0: for ever
+	large  bool          // the value is a third of the largest one, and not the number
 	within bool          // the sum must be from -boundMost to boundMost
 }
 
@@ -123,9 +126,22 @@ func (c *cluster) someNumbers() (writes []write) {
 		}
 		does.lasts = c.someTime(does.kind)
 		does.within = does.kind == txn.Add && c.random.Chance(c.params.Within)
+		if c.params.Limits > 0 && c.random.Chance(c.params.Limits) {
+			c.nearLimit(&does)
+		}
 		writes = append(writes, does)
 	}
 	return writes
+}
+
+// nearLimit turns a write into one of which few fit together. The first number overflows, and the second becomes too long.
+func (c *cluster) nearLimit(w *write) {
+	w.within = false
+	if w.oid == c.numbers[0] {
+		w.number = []int64{math.MaxInt64, math.MinInt64}[c.random.Below(2)] / int64(c.random.Between(1, 3))
+	} else if w.kind > txn.Delete && w.kind != txn.SetIfAbsent {
+		w.kind, w.large = txn.Append, true
+	}
 }
 
 // run does the work of an update once.
@@ -191,7 +207,7 @@ func (c *cluster) write(ctx context.Context, tx *clerk.Txn, r *run, does *work, 
 		}
 		r.beyond = seen[0]
 		before, _ := txn.Number(seen[0].bytes())
-		if sum = before + w.number; max(sum, -sum) <= boundMost {
+		if sum = before + w.number; sum >= -boundMost && sum <= boundMost {
 			c.problem("AddWithin refused to make %d of %s: %v", sum, w.oid, err)
 		}
 		c.covered[EventBeyond]++
@@ -222,6 +238,9 @@ func (w *write) do(tx *clerk.Txn, run int) error {
 	value := binary.BigEndian.AppendUint32(nil, uint32(run))
 	if isNumber(w.oid) {
 		value = strconv.AppendInt(nil, w.number, 10)
+	}
+	if w.large {
+		value = bytes.Repeat([]byte{'x'}, txn.ValueBytesMax/3)
 	}
 	switch {
 	case w.kind == txn.Delete:
@@ -300,7 +319,7 @@ func (s sight) String() string {
 	case s.nameOnly:
 		return s.oid
 	case isNumber(s.oid):
-		return s.oid + ":" + s.value
+		return fmt.Sprintf("%s:%.40s", s.oid, s.value)
 	}
 	text, sign := s.oid, ":"
 	for rest := []byte(s.value); len(rest) >= 4; rest = rest[4:] {

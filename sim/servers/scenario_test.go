@@ -1,0 +1,120 @@
+package servers_test
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/shardserver"
+)
+
+// shardFormat is the log format of new clusters.
+const shardFormat = 4
+
+// scenario runs a test in virtual time on a new cluster with default options.
+func scenario(t *testing.T, shards int, test func(*testing.T, *world)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, *firstSeed, shards)
+		w.raft, w.byte = *onRaft, time.Nanosecond
+		w.tune = func(o *shardserver.Options) { o.Format = shardFormat }
+		w.start()
+		t.Cleanup(w.close)
+		time.Sleep(time.Second)
+		test(t, w)
+	})
+}
+
+// client returns a clerk that is closed at the end of the test.
+func (w *world) client(t *testing.T, tune ...func(*clerk.Options)) *clerk.Clerk {
+	c := w.clerk(t, "client", tune...)
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// limit returns a context that ends after a time, or with the test.
+func limit(t *testing.T, most time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), most)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// background runs a function until the end of the test.
+func background(t *testing.T, run func(context.Context)) {
+	var running sync.WaitGroup
+	running.Go(func() { run(t.Context()) })
+	t.Cleanup(running.Wait)
+}
+
+// handOver makes the next replica of a group its primary.
+func (w *world) handOver(t *testing.T, group uint32) {
+	old := w.primary(group)
+	require.NoError(t, old.replica.TransferPrimary(t.Context(), replication.ReplicaID(old.id%3+1)))
+	for next := w.primary(group); next == nil || next == old; next = w.primary(group) {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// over gives a clerk a link with this round trip, on which each byte that it sends takes perByte.
+func (w *world) over(roundTrip, perByte time.Duration) func(*clerk.Options) {
+	return func(o *clerk.Options) {
+		o.DialOptions = append(o.DialOptions, grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
+			w.mu.Lock()
+			host := w.hosts[to]
+			w.mu.Unlock()
+			if host == nil {
+				return nil, errDown
+			}
+			conn, err := host.DialContext(ctx)
+			if err != nil {
+				return nil, err
+			}
+			l := &slowLink{Conn: conn, delay: roundTrip, perByte: perByte, queue: make(chan parcel, 1<<12), closed: make(chan struct{})}
+			go l.carry()
+			return l, nil
+		}))
+	}
+}
+
+type slowLink struct {
+	net.Conn
+	delay, perByte time.Duration
+	queue          chan parcel
+	closed         chan struct{}
+	once           sync.Once
+}
+
+func (l *slowLink) Write(b []byte) (int, error) {
+	time.Sleep(time.Duration(len(b)) * l.perByte)
+	select {
+	case l.queue <- parcel{at: time.Now().Add(l.delay), payload: bytes.Clone(b)}:
+		return len(b), nil
+	case <-l.closed:
+		return 0, net.ErrClosed
+	}
+}
+
+func (l *slowLink) carry() {
+	for {
+		select {
+		case p := <-l.queue:
+			time.Sleep(time.Until(p.at))
+			_, _ = l.Conn.Write(p.payload)
+		case <-l.closed:
+			return
+		}
+	}
+}
+
+func (l *slowLink) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return l.Conn.Close()
+}
