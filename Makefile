@@ -7,7 +7,7 @@ TOOLS := $(CURDIR)/bin
 SEEDS ?= 500000
 FUZZ ?= 20000x
 
-.PHONY: help build test e2e race lint generate generate-check promises fuzz sim chaos benchmarks bench bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test e2e race lint cross generate generate-check promises fuzz sim chaos benchmarks bench bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -28,6 +28,11 @@ lint: ## vet and the linters, in their pinned version
 	go vet -tags e2e ./...
 	test -x $(TOOLS)/golangci-lint || GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	$(TOOLS)/golangci-lint run
+
+cross: ## compile everything for macOS and Windows, and vet the code that is specific to them
+	for target in darwin/arm64 windows/amd64; do \
+		export GOOS=$${target%/*} GOARCH=$${target#*/}; go build ./... && go vet ./internal/platform ./internal/signals || exit 1; \
+	done
 
 generate: ## regenerate the protobuf code (needs npm)
 	test -x $(TOOLS)/protoc-gen-go || GOBIN=$(TOOLS) go install google.golang.org/protobuf/cmd/protoc-gen-go@$(PROTOC_GEN_GO_VERSION)

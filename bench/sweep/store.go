@@ -9,7 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
+
+	"github.com/viewline/viewline/internal/platform"
 )
 
 // ErrOther means that a directory has results that cannot be compared with those of this sweep, or that another process adds some.
@@ -42,7 +43,7 @@ func open(directory string, header *Header) (_ *store, err error) {
 			err = errors.Join(err, file.Close())
 		}
 	}()
-	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := platform.Lock(file); err != nil {
 		return nil, fmt.Errorf("%w: another process is measuring in %s (%w)", ErrOther, directory, err)
 	}
 	s := &store{file: file}
@@ -112,11 +113,7 @@ func (s *store) add(value any) error {
 
 // syncDirectory makes a new file survive a power failure.
 func syncDirectory(path string) error {
-	directory, err := os.Open(path)
-	if err != nil {
-		return fmt.Errorf("sweep: %w", err)
-	}
-	if err := errors.Join(directory.Sync(), directory.Close()); err != nil {
+	if err := platform.SyncDirectory(path); err != nil {
 		return fmt.Errorf("sweep: %w", err)
 	}
 	return nil

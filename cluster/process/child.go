@@ -74,7 +74,7 @@ func (c *child) signal(s syscall.Signal) error {
 	if c.running == nil {
 		return fmt.Errorf("%w: %v", ErrNotRunning, c.nodes[0])
 	}
-	if err := syscall.Kill(-c.running.Process.Pid, s); err != nil {
+	if err := signals.Send(c.running.Process.Pid, s); err != nil {
 		return fmt.Errorf("process: %v to %v: %w", s, c.nodes[0], err)
 	}
 	return nil

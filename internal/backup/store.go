@@ -11,7 +11,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
+
+	"github.com/viewline/viewline/internal/platform"
 )
 
 // Store keeps the files of backups.
@@ -50,17 +51,13 @@ func (d *Directory) Lock() (unlock func() error, err error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
-	opened, err := os.Open(d.path)
-	if err != nil {
+	lock, err := platform.LockDirectory(d.path)
+	if errors.Is(err, platform.ErrLocked) {
+		return nil, fmt.Errorf("%w: %s", ErrBusy, d.path)
+	} else if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
-	if err := syscall.Flock(int(opened.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		if errors.Is(err, syscall.EWOULDBLOCK) {
-			err = ErrBusy
-		}
-		return nil, errors.Join(fmt.Errorf("%w: %s", err, d.path), opened.Close())
-	}
-	return opened.Close, nil
+	return lock.Close, nil
 }
 
 // Write is part of Store.
@@ -100,11 +97,7 @@ func (d *Directory) Replace(ctx context.Context, name string, old, data []byte) 
 }
 
 func (d *Directory) sync() error {
-	opened, err := os.Open(d.path)
-	if err != nil {
-		return fmt.Errorf("backup: %w", err)
-	}
-	if err := errors.Join(opened.Sync(), opened.Close()); err != nil {
+	if err := platform.SyncDirectory(d.path); err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
 	return nil

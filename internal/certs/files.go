@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 	"unicode/utf16"
+
+	"github.com/viewline/viewline/internal/platform"
 )
 
 // The files of an identity directory, and the key of an authority.
@@ -219,11 +221,7 @@ func writeFile(path string, data []byte) error {
 }
 
 func syncDirectory(path string) error {
-	directory, err := os.Open(path)
-	if err == nil {
-		err = errors.Join(directory.Sync(), directory.Close())
-	}
-	if err != nil {
+	if err := platform.SyncDirectory(path); err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
 	return nil

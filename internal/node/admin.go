@@ -4,12 +4,12 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/platform"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -22,12 +22,12 @@ type adminServer struct {
 // NodeStatus describes every replica, in ascending order of groups, and the process.
 func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusRequest) (*pb.NodeStatusResponse, error) {
 	n := a.node
-	seconds, err := cpuSeconds()
+	used, err := platform.CPUTime()
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "reading the CPU time: %v", err)
 	}
 	response := &pb.NodeStatusResponse{
-		Cluster: n.options.Cluster[:], Version: n.options.Version, CpuSeconds: seconds, Counters: n.Counters(),
+		Cluster: n.options.Cluster[:], Version: n.options.Version, CpuSeconds: used.Seconds(), Counters: n.Counters(),
 		Clock: time.Now().UnixMicro(), NewestFormat: FormatNewest, Restoring: n.restoring.Load(),
 		Restored: !n.restoring.Load() && (n.options.Restored || n.options.EndRestore != nil),
 	}
@@ -59,13 +59,4 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	maps.Copy(described.Counters, s.Counters)
 	r.Handler.Describe(described, stateHash)
 	return described
-}
-
-// cpuSeconds returns the CPU time that the process has used so far, in user and kernel mode.
-func cpuSeconds() (float64, error) {
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		return 0, err
-	}
-	return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e9, nil
 }

@@ -10,7 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
-	"syscall"
+
+	"github.com/viewline/viewline/internal/platform"
 )
 
 // The files of this package in a data directory.
@@ -105,7 +106,7 @@ func FormatDirectory(path string, identity Identity) error {
 	if err := identity.validate(); err != nil {
 		return err
 	}
-	if err := makeDirectories(path); err != nil {
+	if err := MakeDirectories(path); err != nil {
 		return fmt.Errorf("node: creating a data directory: %w", err)
 	}
 	have, err := ReadIdentity(path)
@@ -133,9 +134,9 @@ func FormatDirectory(path string, identity Identity) error {
 	return writeIdentity(path, identity)
 }
 
-// makeDirectories is a durable os.MkdirAll: it syncs every directory that got a new entry. Otherwise a power
+// MakeDirectories is a durable os.MkdirAll: it syncs every directory that got a new entry. Otherwise a power
 // failure could remove the path to an identity file that is itself durable.
-func makeDirectories(path string) error {
+func MakeDirectories(path string) error {
 	grown, err := parentsOfMissing(path)
 	if err != nil {
 		return err
@@ -144,7 +145,7 @@ func makeDirectories(path string) error {
 		return err
 	}
 	for _, parent := range grown {
-		if err := syncDirectory(parent); err != nil {
+		if err := platform.SyncDirectory(parent); err != nil {
 			return err
 		}
 	}
@@ -205,19 +206,18 @@ func (i Identity) differs(path string, want Identity, incarnationToo bool) error
 	return nil
 }
 
-// acquire locks the directory. The lock ends when the file descriptor is closed, at the latest with the process. It
-// is an flock: it also works between two descriptors of the same process, and child processes do not inherit it.
+// acquire locks the directory until the returned file is closed.
 func acquire(path string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("node: locking a data directory: %w", err)
 	}
-	err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	err = platform.Lock(lock)
 	if err == nil {
 		return lock, nil
 	}
 	_ = lock.Close() // nothing was written to it
-	if errors.Is(err, syscall.EWOULDBLOCK) {
+	if errors.Is(err, platform.ErrLocked) {
 		return nil, fmt.Errorf("%w: %s", ErrInUse, path)
 	}
 	return nil, fmt.Errorf("node: locking %s: %w", path, err)
@@ -280,25 +280,13 @@ func writeIdentity(path string, identity Identity) error {
 		err = os.Rename(name, filepath.Join(path, identityFile))
 	}
 	if err == nil {
-		err = syncDirectory(path)
+		err = platform.SyncDirectory(path)
 	}
 	if err == nil {
-		err = syncDirectory(filepath.Dir(path))
+		err = platform.SyncDirectory(filepath.Dir(path))
 	}
 	if err != nil {
 		return fmt.Errorf("node: writing an identity: %w", err)
 	}
 	return nil
-}
-
-func syncDirectory(path string) error {
-	directory, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	err = directory.Sync()
-	if closing := directory.Close(); err == nil {
-		err = closing
-	}
-	return err
 }

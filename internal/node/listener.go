@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/viewline/viewline/internal/platform"
 )
 
 const (
@@ -15,6 +17,11 @@ const (
 	listenPatience = time.Second
 	listenPause    = 10 * time.Millisecond
 )
+
+// Listen opens a TCP address for Options.Listener, with the checks that Open makes for Options.Listen.
+func Listen(address string, insecure bool) (net.Listener, error) {
+	return listen(Options{Listen: address, Insecure: insecure})
+}
 
 // listen opens the address in the options, or uses their listener. It refuses an address that other machines can
 // reach, unless that is allowed.
@@ -53,11 +60,11 @@ func allowed(options Options, address net.Addr) error {
 // file descriptors. The rest is reserved for data files: a replica that cannot open a file for its checkpoint
 // stops, and clients must not be able to cause that.
 func connectionsMax(wanted int) (int, error) {
-	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+	files, err := platform.OpenFilesMax()
+	if err != nil {
 		return 0, fmt.Errorf("node: reading the limit of open files: %w", err)
 	}
-	return within(wanted, limit.Cur), nil
+	return within(wanted, files), nil
 }
 
 func within(wanted int, files uint64) int {

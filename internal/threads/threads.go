@@ -9,8 +9,9 @@ import (
 	"context"
 	"os"
 	"runtime"
-	"syscall"
 	"time"
+
+	"github.com/viewline/viewline/internal/platform"
 )
 
 const (
@@ -49,11 +50,8 @@ func Adapt(ctx context.Context) {
 
 // used returns the CPU time of this process.
 func used() time.Duration {
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		return 0
-	}
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+	spent, _ := platform.CPUTime() // 0 if it is not known
+	return spent
 }
 
 // need decides how many threads there should be.

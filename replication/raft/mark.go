@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -120,5 +121,5 @@ func writeMark(directory string, m mark) error {
 	if err != nil {
 		return err
 	}
-	return syncDirectory(directory)
+	return platform.SyncDirectory(directory)
 }

@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	hraft "github.com/hashicorp/raft"
+
+	"github.com/viewline/viewline/internal/platform"
 )
 
 // The format of a snapshot file: the magic; a header, preceded by its length and checksum; blocks of the state, each
@@ -127,7 +129,7 @@ func (d *fileDraft) commit() error {
 		return err
 	}
 	d.keeper.storage.syncs.Add(2)
-	if err := syncDirectory(d.keeper.directory); err != nil {
+	if err := platform.SyncDirectory(d.keeper.directory); err != nil {
 		return err
 	}
 	whole, _, err := d.keeper.names()
@@ -295,13 +297,4 @@ func (r *snapshotReader) Close() error { return r.file.Close() }
 
 func isNoSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
-// syncDirectory makes the names in a directory durable.
-func syncDirectory(path string) error {
-	directory, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(directory.Sync(), directory.Close())
 }

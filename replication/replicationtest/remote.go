@@ -196,7 +196,7 @@ func (r *remote) halt() error {
 	r.mu.Lock()
 	close(r.halted)
 	r.mu.Unlock()
-	if err := r.signal(syscall.SIGSTOP); err != nil {
+	if err := r.signal(signals.Stop); err != nil {
 		return err
 	}
 	pause := time.NewTicker(time.Millisecond)
@@ -214,11 +214,11 @@ func (r *remote) goOn() error {
 	r.mu.Lock()
 	r.halted = make(chan struct{})
 	r.mu.Unlock()
-	return r.signal(syscall.SIGCONT)
+	return r.signal(signals.Continue)
 }
 
 func (r *remote) signal(s syscall.Signal) error {
-	if err := syscall.Kill(-r.command.Process.Pid, s); err != nil {
+	if err := signals.Send(r.command.Process.Pid, s); err != nil {
 		return fmt.Errorf("replicationtest: %v to replica %d: %w", s, r.id, err)
 	}
 	return nil

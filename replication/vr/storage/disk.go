@@ -3,12 +3,12 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -192,11 +192,7 @@ func (d *Disk) Close() error {
 }
 
 func syncDirectory(directory string) error {
-	handle, err := os.Open(directory)
-	if err != nil {
-		return fmt.Errorf("storage: %w", err)
-	}
-	if err := errors.Join(handle.Sync(), handle.Close()); err != nil {
+	if err := platform.SyncDirectory(directory); err != nil {
 		return fmt.Errorf("storage: directory: %w", err)
 	}
 	return nil
