@@ -99,7 +99,8 @@ type localNode struct {
 	gate *gate
 }
 
-// Start sets up a cluster and returns when all replicas of every group serve, or when ctx ends.
+// Start sets up a new cluster and returns when all replicas of every group serve, or when ctx ends. It cannot reopen a
+// directory: for a store that keeps its data, use Open.
 func Start(ctx context.Context, options Options) (*Cluster, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err

@@ -1,5 +1,6 @@
-// Package cluster sets up a cluster's directories from a layout, starts one node from its configuration, and runs a whole cluster
-// inside one process, for tests.
+// Package cluster runs viewline inside a Go program. Open creates or reopens a persistent single-node store and gives the
+// program a clerk. Start runs a whole new cluster in one process, for tests. The other functions set up a cluster's directories
+// from a layout, and start one node from its configuration.
 //
 // Tests of programs that use viewline usually need only package cluster/clustertest, but may import this package too. Within viewline,
 // only the benchmark and tests import it.

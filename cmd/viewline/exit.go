@@ -134,7 +134,7 @@ func absences() []verdict {
 		{
 			[]error{errNoCoordinator},
 			exitUnavailable,
-			"start the coordinator's nodes, or give their addresses: --coordinators HOST:PORT,...",
+			"start the coordinator's nodes, or give their addresses: --coordinators HOST:PORT,...; to run a store on this machine: viewline start",
 		},
 		{
 			[]error{clerk.ErrUnavailable, route.ErrUnavailable, route.ErrNotPrimary, route.ErrNotConnected},
@@ -273,6 +273,15 @@ func transient(err error) bool {
 	return starting && (errors.As(err, &lookup) || errors.Is(err, certs.ErrNotYetValid))
 }
 
+// errAdvised is an error with its own hint. It has the exit code of the wrapped error.
+type errAdvised struct {
+	error
+	hint string
+}
+
+// Unwrap returns the wrapped error.
+func (e errAdvised) Unwrap() error { return e.error }
+
 // judge returns an error's exit code and, if something can be done, a hint. command is the name by which the
 // program was called.
 func judge(err error, command string) (code int, hint string) {
@@ -280,6 +289,8 @@ func judge(err error, command string) (code int, hint string) {
 	var insecure *node.InsecureListenError
 	var identity *node.IdentityError
 	var stopped errInterrupted
+	var advised errAdvised
+	var made *server.InitDirectoryError
 	var apart errApart
 	var unknown *clerk.UnknownError
 	switch {
@@ -287,6 +298,11 @@ func judge(err error, command string) (code int, hint string) {
 		return exitOK, ""
 	case errors.As(err, &stopped):
 		return exitInterrupted, stopped.hint
+	case errors.As(err, &advised):
+		code, _ = judge(advised.error, command)
+		return code, advised.hint
+	case errors.As(err, &made), errors.Is(err, server.ErrJoined):
+		return exitRefused, ""
 	case errors.Is(err, bench.ErrNotSerializable), errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable):
 		return exitVerification, ""
 	case errors.As(err, &unknown) && !errors.Is(err, clerk.ErrOutcomeForgotten):

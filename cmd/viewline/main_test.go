@@ -22,7 +22,7 @@ import (
 
 // TestMain makes this test binary run as a node if it was started by a demo in a test.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && slices.Contains([]string{"coordinator", "shardserver", "node", "bench", "demo"}, os.Args[1]) {
+	if len(os.Args) > 1 && slices.Contains([]string{"start", "coordinator", "shardserver", "node", "bench", "demo"}, os.Args[1]) {
 		main()
 	}
 	os.Exit(m.Run())

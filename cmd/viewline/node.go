@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,6 +19,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/threads"
 )
@@ -99,14 +102,7 @@ func (a *app) initialise(file, backend string, secured, forRestore bool) error {
 
 func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) error {
 	if a.output == "json" {
-		said := map[string]any{"cluster": done.Cluster, "changed": done.Changed, "nodes": done.Nodes, "missing": done.Missing}
-		if done.TLS != nil {
-			said["tls"] = done.TLS
-		}
-		if by := placedBy(layout); by.text(a.keyFormat) != "" {
-			said["placement"] = by.json(a.keyFormat)
-		}
-		return a.json(said)
+		return a.json(a.initialisedJSON(layout, done))
 	}
 	said := "cluster %s is set up in %s; start its nodes, each in a terminal or service of its own:\n"
 	if !done.Changed {
@@ -131,12 +127,9 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 	if !secured {
 		insecure, why = plaintext(addresses...)
 	}
-	for _, process := range processes {
-		command := runCommand(insecure, process.Configs[0].Group, process.Files...)
-		if insecure == "" { // otherwise it is for another machine
-			command = a.here(command)
-		}
-		text += "  " + command + "\n"
+	text += a.runCommands(processes)
+	for _, edit := range done.Ignored {
+		text += "Ignored: " + edit + ".\n"
 	}
 	if !done.Changed {
 		text += a.here(fmt.Sprintf("If the members of a group were changed since, viewline member list%s shows them. "+
@@ -155,7 +148,11 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 		text += fmt.Sprintf("  export VIEWLINE_COORDINATORS=%s\n", strings.Join(coordinators, ","))
 	}
 	if secured {
-		text += "  export VIEWLINE_IDENTITY=" + filepath.Join(layout.Directory, "users", server.FirstUser) + "\n"
+		identity, err := filepath.Abs(filepath.Join(layout.Directory, "users", server.FirstUser))
+		if err != nil {
+			return err
+		}
+		text += "  export VIEWLINE_IDENTITY=" + keytext.ShellQuote(identity) + "\n"
 	}
 	text += a.here("  viewline status") + insecure + "\n"
 	if layout.ForRestore && done.Changed {
@@ -164,6 +161,20 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 	text += why + identitiesText(done, secured)
 	_, err = fmt.Fprint(a.out, text)
 	return err
+}
+
+func (a *app) initialisedJSON(layout *server.Layout, done *server.Initialised) map[string]any {
+	said := map[string]any{"cluster": done.Cluster, "changed": done.Changed, "nodes": done.Nodes, "missing": done.Missing}
+	if len(done.Ignored) > 0 {
+		said["ignored"] = done.Ignored
+	}
+	if done.TLS != nil {
+		said["tls"] = done.TLS
+	}
+	if by := placedBy(layout); by.text(a.keyFormat) != "" {
+		said["placement"] = by.json(a.keyFormat)
+	}
+	return said
 }
 
 // identitiesText says what to do with the certificates of a cluster.
@@ -182,13 +193,36 @@ func identitiesText(done *server.Initialised, secured bool) string {
 		"move that directory to a safe place off this machine. It is needed for new certificates only (viewline cert).\n", made.Nodes, made.Authority)
 }
 
+// runCommands returns a line with the command for each process. A comment names the host of each that is not on loopback.
+func (a *app) runCommands(processes []*server.Process) (text string) {
+	for _, process := range processes {
+		config := process.Configs[0]
+		insecure, _ := plaintext(config.Address())
+		remote := insecure != ""
+		if config.TLS != nil {
+			insecure = ""
+		}
+		command := runCommand(insecure, config.Group, process.Files...)
+		if host, _, _ := net.SplitHostPort(config.Address()); remote {
+			text += fmt.Sprintf("  %s    # on %s\n", command, keytext.ShellQuote(host))
+		} else {
+			text += "  " + a.here(command) + "\n"
+		}
+	}
+	return text
+}
+
 // runCommand returns the command that runs the replicas of these files in one process. group is that of the first.
 func runCommand(insecure string, group uint32, files ...string) string {
 	verb := "node"
 	if len(files) == 1 {
 		verb = verbOf(group)
 	}
-	return fmt.Sprintf("viewline %s%s --config %s", verb, insecure, strings.Join(files, " --config "))
+	command := "viewline " + verb + insecure
+	for _, file := range files {
+		command += " --config " + keytext.ShellQuote(file)
+	}
+	return command
 }
 
 // plaintext returns the additional flags for commands that talk to these addresses, and a line that explains them;
@@ -249,15 +283,21 @@ func (a *app) replicaCommand(verb string) *cobra.Command {
 func (a *app) nodeCommand() *cobra.Command {
 	var chosen nodeFlags
 	command := &cobra.Command{
-		Use: "node --config FILE...", GroupID: "run", Short: "Run replicas of several groups in one process",
-		Long: `Run one node in the foreground, with the replicas of several groups, from the node.toml files that init wrote:
+		Use: "node DIRECTORY... | --config FILE...", GroupID: "run", Short: "Run replicas of several groups in one process",
+		Long: `Run one node in the foreground, with the replicas of several groups, from the directories that init made. Give the directory of
+each replica, the directory that contains them, or their node.toml files:
 
+  viewline node /var/lib/viewline
+  viewline node coordinator-1 shard-1-1 shard-2-1
   viewline node --config coordinator-1/node.toml --config shard-1-1/node.toml --config shard-2-1/node.toml
 
 They have the same address, and share its connections. What the files say of the process (listen, admin, sessions_max) has to be
 the same in all, or in one only. ` + nodeHelp,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, arguments []string) (err error) {
+			if chosen.configs, err = a.nodeFiles(append(chosen.configs, arguments...)); err != nil {
+				return err
+			}
 			configs, err := chosen.readAll()
 			if err != nil {
 				return err
@@ -274,13 +314,18 @@ the same in all, or in one only. ` + nodeHelp,
 // add adds the flags for any number of replicas.
 func (f *nodeFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.listen, "listen", "", "listen here instead of the replica's address (VIEWLINE_LISTEN)")
-	flags.StringVar(&f.admin, "admin", "", "serve /metrics, /healthz, /readyz and /debug/pprof/ here: a loopback address, or any address with TLS or --insecure; "+
-		"port 0 picks a free port (VIEWLINE_ADMIN)")
-	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error (VIEWLINE_LOG_LEVEL)")
-	flags.StringVar(&f.logFormat, "log-format", "text", "text or json (VIEWLINE_LOG_FORMAT)")
-	flags.DurationVar(&f.drain, "drain", 10*time.Second, "how long SIGTERM waits for what is under way (VIEWLINE_DRAIN)")
 	flags.BoolVar(&f.refuseDamage, "refuse-damage", false,
 		"do not start with a damaged log or checkpoint, instead of repairing it from the other replicas (VIEWLINE_REFUSE_DAMAGE)")
+	f.addProcess(flags, "info")
+}
+
+// addProcess adds the flags that start has too.
+func (f *nodeFlags) addProcess(flags *pflag.FlagSet, logLevel string) {
+	flags.StringVar(&f.admin, "admin", "", "serve /metrics, /healthz, /readyz and /debug/pprof/ here: a loopback address, or any address with TLS or --insecure; "+
+		"port 0 picks a free port (VIEWLINE_ADMIN)")
+	flags.StringVar(&f.logLevel, "log-level", logLevel, "debug, info, warn or error (VIEWLINE_LOG_LEVEL)")
+	flags.StringVar(&f.logFormat, "log-format", "text", "text or json (VIEWLINE_LOG_FORMAT)")
+	flags.DurationVar(&f.drain, "drain", 10*time.Second, "how long SIGTERM waits for what is under way (VIEWLINE_DRAIN)")
 }
 
 // runNode runs a node until the context ends. files are those of the replicas.
@@ -337,10 +382,32 @@ func (f *nodeFlags) read(verb string) (*server.NodeConfig, error) {
 	return config, f.readPeers(config)
 }
 
+// nodeFiles replaces each directory among the paths by the node files in it, which must be those of one process.
+func (a *app) nodeFiles(paths []string) (files []string, err error) {
+	for _, path := range paths {
+		if info, err := os.Stat(path); err != nil || !info.IsDir() {
+			files = append(files, path)
+			continue
+		}
+		switch processes, err := server.ProcessesIn(path); {
+		case err != nil:
+			return nil, err
+		case len(processes) == 0:
+			return nil, usagef("there is no %s in %s or its subdirectories: viewline init makes them, and viewline start needs none", server.NodeFile, path)
+		case len(processes) > 1:
+			several := fmt.Errorf("%w: %s has the replicas of %d nodes", server.ErrConfig, path, len(processes))
+			return nil, errAdvised{several, "run each in a terminal or service of its own:\n" + strings.TrimRight(a.runCommands(processes), "\n")}
+		default:
+			files = append(files, processes[0].Files...)
+		}
+	}
+	return files, nil
+}
+
 // readAll reads the files of command node.
 func (f *nodeFlags) readAll() ([]*server.NodeConfig, error) {
 	if len(f.configs) == 0 {
-		return nil, usagef("--config is missing: the node.toml that `viewline init` wrote for each replica of this node")
+		return nil, usagef("a directory or --config is missing: the node.toml that `viewline init` wrote for each replica of this node")
 	}
 	configs := make([]*server.NodeConfig, len(f.configs))
 	for i, file := range f.configs {

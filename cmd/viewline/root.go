@@ -21,7 +21,7 @@ import (
 	"github.com/viewline/viewline/internal/node"
 )
 
-// defaultCoordinators is the default coordinator address: that of examples/cluster.toml.
+// defaultCoordinators is the default coordinator address: that of examples/cluster.toml. The first is that of start.
 func defaultCoordinators() []string {
 	return []string{"127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"}
 }
@@ -100,7 +100,8 @@ func (a *app) root() *cobra.Command {
 		Long: `viewline is a replicated, sharded key-value store with strictly serializable transactions over any
 number of keys and shards. Every group of replicas runs Viewstamped Replication, or Raft where it was set up so.
 
-See it work, with nothing set up:   viewline demo
+Run a store on this machine:        viewline start
+See a cluster survive failures:     viewline demo
 
 ` + exitCodesHelp,
 		SilenceErrors: true,
@@ -138,7 +139,7 @@ See it work, with nothing set up:   viewline demo
 	root.AddGroup(
 		&cobra.Group{ID: "use", Title: "Use a cluster:"}, &cobra.Group{ID: "run", Title: "Run a cluster:"},
 		&cobra.Group{ID: "try", Title: "Try it:"})
-	root.AddCommand(a.initCommand(), a.nodeCommand(), a.replicaCommand("coordinator"), a.replicaCommand("shardserver"), a.transferCommand(), a.memberCommand(), a.userCommand(), a.upgradeCommand(), a.forceCommand(), a.certCommand(), a.backupCommand(), a.restoreCommand(), a.statusCommand(), a.txnsCommand(), a.hotCommand(),
+	root.AddCommand(a.startCommand(), a.initCommand(), a.nodeCommand(), a.replicaCommand("coordinator"), a.replicaCommand("shardserver"), a.transferCommand(), a.memberCommand(), a.userCommand(), a.upgradeCommand(), a.forceCommand(), a.certCommand(), a.backupCommand(), a.restoreCommand(), a.statusCommand(), a.txnsCommand(), a.hotCommand(),
 		a.getCommand(), a.scanCommand(), a.watchCommand(), a.putCommand(), a.addCommand(), a.deleteCommand(), a.txnCommand(), a.outcomeCommand(), a.whereCommand(),
 		a.loadCommand(), a.verifyCommand(), a.demoCommand(), a.chaosCommand(), a.benchCommand(), a.simCommand(), a.versionCommand())
 	root.SetHelpCommand(helpCommand())

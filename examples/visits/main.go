@@ -1,5 +1,4 @@
-// Command visits counts its own runs in a viewline cluster. It is the program in README.md. Like the command line,
-// it finds the cluster through VIEWLINE_COORDINATORS.
+// Command visits counts its own runs in an embedded store. It is the program in README.md.
 package main
 
 import (
@@ -9,25 +8,22 @@ import (
 	"log"
 	"os"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
 )
 
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	c, err := clerk.Dial(ctx, clerk.Options{
-		Coordinators: strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","),
-		Identity:     os.Getenv("VIEWLINE_IDENTITY"), // for an encrypted cluster; empty otherwise
-	})
+	store, err := cluster.Open(ctx, "visits-data", cluster.OpenOptions{}) // creates the directory, or reopens it
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer c.Close()
+	defer store.Close()
 	var visits int
-	err = c.Update(ctx, func(tx *clerk.Txn) error { // runs again when another transaction was in the way
+	err = store.Clerk().Update(ctx, func(tx *clerk.Txn) error { // runs again after a conflict
 		value, err := tx.Get(ctx, "visits")
 		if err != nil && !errors.Is(err, clerk.ErrNotFound) {
 			return err

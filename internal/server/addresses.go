@@ -23,6 +23,14 @@ func (a *addresses) follow(group replication.Replicator) {
 	}
 }
 
+// membership returns the group's members, or none before the replica is open.
+func (a *addresses) membership() replication.Membership {
+	if group := a.group.Load(); group != nil {
+		return (*group).Membership()
+	}
+	return replication.Membership{}
+}
+
 // of returns the address of a member, or "" if the replica is not a member. It is safe for concurrent use.
 func (a *addresses) of(replica replication.ReplicaID) string {
 	configured := a.configured[uint32(replica)]

@@ -16,6 +16,7 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/platform"
 )
 
 // Names of the files that init writes.
@@ -54,6 +55,8 @@ type Initialised struct {
 	// Missing lists nodes, by NodeName, whose directories existed before but are missing now: their members were
 	// removed or moved to another machine, or the directories were lost.
 	Missing []string
+	// Ignored describes the settings of the layout that differ from those in existing node files, which are not changed.
+	Ignored []string
 }
 
 // Initialise creates a cluster's id and one directory for each node. Running it again with the same layout changes
@@ -108,6 +111,7 @@ func Initialise(layout *Layout) (*Initialised, error) {
 		result.Nodes = append(result.Nodes, filepath.Join(directory, NodeFile))
 	}
 	if done {
+		result.Ignored = layout.ignored(id)
 		return result, nil
 	}
 	return result, writeDurably(filepath.Join(layout.Directory, doneFile), []byte(id+"\n"))
@@ -133,6 +137,27 @@ func (l *Layout) formats(id string) (shards, coordinators uint32, err error) {
 		}
 	}
 	return cmp.Or(shards, newFormat), cmp.Or(coordinators, newCoordinatorFormat), nil
+}
+
+// ignored describes each setting of the layout that an existing node file does not have.
+func (l *Layout) ignored(id string) (edits []string) {
+	seen := map[string]bool{}
+	for _, wanted := range l.nodes(id) {
+		file := filepath.Join(l.Directory, NodeName(wanted.Group, wanted.Replica), NodeFile)
+		existing, err := ReadNodeConfig(file)
+		if err != nil {
+			continue // it is reported as missing
+		}
+		have := existing.settings()
+		for _, setting := range settingsTable() {
+			if want := wanted.settings()[setting.key]; setting.key != settingAdministrators && want != have[setting.key] && !seen[setting.key] {
+				seen[setting.key] = true
+				edits = append(edits, fmt.Sprintf("%s is %s in the layout, but %s in %s; to change it, edit each node.toml and restart the nodes",
+					setting.key, want, have[setting.key], file))
+			}
+		}
+	}
+	return edits
 }
 
 // standsIn reports whether a coordinator node exists that was set up from this layout.
@@ -303,11 +328,7 @@ func writeDurably(path string, text []byte) error {
 }
 
 func syncDirectory(path string) error {
-	directory, err := os.Open(path)
-	if err != nil {
-		return fmt.Errorf("cluster: init: %w", err)
-	}
-	if err := errors.Join(directory.Sync(), directory.Close()); err != nil {
+	if err := platform.SyncDirectory(path); err != nil {
 		return fmt.Errorf("cluster: init: %w", err)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/node"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/statehash"
 	"github.com/viewline/viewline/replication/transport"
@@ -139,13 +140,20 @@ func (r *localReplica) open() (*node.Replica, error) {
 	serving.Attach(replica)
 	hosted := &node.Replica{
 		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.of, Handler: serving, Replicator: replica,
-		Common: r.config.common(), Transactions: transactions, History: history,
+		Common: r.common(), Transactions: transactions, History: history,
 	}
 	if formats != nil && formats.follow(replica) {
 		hosted.Formats = formats
 	}
 	r.hosted.Store(hosted)
 	return hosted, nil
+}
+
+// describe returns what the server of an open replica adds to its status.
+func (r *localReplica) describe() *pb.ReplicaStatus {
+	status := &pb.ReplicaStatus{Counters: map[string]uint64{}}
+	r.hosted.Load().Handler.Describe(status, false)
+	return status
 }
 
 // auditPrimary records that the replica has become primary, also after a failure.

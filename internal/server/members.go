@@ -9,8 +9,14 @@ import (
 )
 
 // common returns the settings that a new node shares with this one.
-func (c *NodeConfig) common() node.Common {
-	return node.Common{Placement: c.Placement, Leases: c.leaseDuration() >= 0, Check: c.checkMembers}
+func (r *localReplica) common() node.Common {
+	check := func(members []replication.Member) error {
+		if err := r.config.checkMembers(members); err != nil || r.of.standalone == nil {
+			return err
+		}
+		return r.of.standalone.checkMembers(r.config.Replica, members)
+	}
+	return node.Common{Placement: r.config.Placement, Leases: r.config.leaseDuration() >= 0, Check: check}
 }
 
 // checkMembers checks a group's members by the rules of a layout. All of them need addresses, so that a replica

@@ -74,6 +74,8 @@ type RunningNode struct {
 	admin    *metrics.Admin // nil if none is configured
 	guard    *node.Guard
 	audit    *auditFile // nil if none is configured
+	// standalone is the store that this node runs, or nil.
+	standalone *Standalone
 	// certificates are the node's own, or nil for plaintext. dial has the options for its connections to other nodes.
 	certificates *certs.Source
 	dial         []grpc.DialOption
@@ -94,10 +96,15 @@ func StartNode(config *NodeConfig, options NodeOptions) (*RunningNode, error) {
 // StartReplicas is StartNode for several replicas, which share the node's address and connections. CheckTogether says
 // which replicas can do so. Each serves as soon as it is open. If one cannot be opened, none is left running.
 func StartReplicas(configs []*NodeConfig, options NodeOptions) (*RunningNode, error) {
+	return startReplicas(configs, options, nil)
+}
+
+// startReplicas starts the node of a standalone store, or an ordinary one if that is nil.
+func startReplicas(configs []*NodeConfig, options NodeOptions, standalone *Standalone) (*RunningNode, error) {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
-	n := &RunningNode{options: options, done: make(chan struct{})}
+	n := &RunningNode{options: options, standalone: standalone, done: make(chan struct{})}
 	names := make([]string, len(configs))
 	for i, config := range configs {
 		if err := config.Validate(); err != nil {

@@ -83,6 +83,18 @@ type NodeConfig struct {
 
 // ReadNodeConfig reads and validates a node's configuration file. Unknown keys are errors.
 func ReadNodeConfig(path string) (*NodeConfig, error) {
+	config, err := readNodeConfig(path)
+	if err == nil {
+		return config, nil
+	}
+	if layout, failed := ReadLayout(path); failed == nil {
+		return nil, fmt.Errorf("%w: %s describes a whole cluster, not a node: run `viewline init %[2]s`, which makes the nodes' directories in %s and prints their commands",
+			ErrConfig, path, layout.Directory)
+	}
+	return config, err
+}
+
+func readNodeConfig(path string) (*NodeConfig, error) {
 	config := &NodeConfig{}
 	if err := readStrictly(path, config); err != nil {
 		return nil, err

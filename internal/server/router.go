@@ -56,9 +56,12 @@ func (n *RunningNode) openRouter() error {
 	if len(memories) > 0 {
 		epoch, addresses = latestCoordinators(memories)
 	}
+	dial := append([]grpc.DialOption{grpc.WithUserAgent(node.AgentOfNodes)}, n.dial...)
+	if n.standalone != nil {
+		dial = append(dial, n.dialSelf())
+	}
 	n.router = openLateRouter(route.Options{
-		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger,
-		Dial: append([]grpc.DialOption{grpc.WithUserAgent(node.AgentOfNodes)}, n.dial...),
+		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger, Dial: dial,
 		KeepCoordinators: func(epoch uint64, addresses []string) {
 			for _, memory := range memories {
 				memory.remember(epoch, addresses)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -37,19 +36,21 @@ func Run(ctx context.Context, config *NodeConfig, options NodeOptions, drain tim
 // RunReplicas is Run for several replicas in one process; see StartReplicas. While one is closed and reopened, the
 // others go on.
 func RunReplicas(ctx context.Context, configs []*NodeConfig, options NodeOptions, drain time.Duration) error {
-	if options.Logger == nil {
-		options.Logger = slog.New(slog.DiscardHandler)
-	}
 	node, err := StartReplicas(configs, options)
 	if err != nil {
 		return err
 	}
+	return node.run(ctx, drain)
+}
+
+// run keeps the replicas open until ctx ends, and then drains and closes the node.
+func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) {
 	watch, stop := context.WithCancel(ctx)
 	defer stop()
-	failed := make(chan error, len(node.replicas))
+	failed := make(chan error, len(n.replicas))
 	var watching sync.WaitGroup
-	for _, r := range node.replicas {
-		r.options.Logger.Info("serving", "address", node.Addr())
+	for _, r := range n.replicas {
+		r.options.Logger.Info("serving", "address", n.Addr())
 		watching.Go(func() {
 			if err := r.keepOpen(watch); err != nil {
 				failed <- err
@@ -57,7 +58,7 @@ func RunReplicas(ctx context.Context, configs []*NodeConfig, options NodeOptions
 		})
 	}
 	select {
-	case <-node.Done():
+	case <-n.Done():
 		err = errStopped
 	case err = <-failed:
 	case <-ctx.Done():
@@ -65,12 +66,12 @@ func RunReplicas(ctx context.Context, configs []*NodeConfig, options NodeOptions
 	stop()
 	watching.Wait()
 	if err != nil {
-		return errors.Join(err, node.Close())
+		return errors.Join(err, n.Close())
 	}
-	options.Logger.Info("draining")
+	n.options.Logger.Info("draining")
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), drain)
 	defer cancel()
-	return node.Drain(limited)
+	return n.Drain(limited)
 }
 
 // keepOpen reopens the replica, until ctx ends, whenever it has stopped because its disk was full and there is space

@@ -116,6 +116,43 @@ func Processes(files ...string) ([]*Process, error) {
 	return processes, nil
 }
 
+// ProcessesIn returns the processes for a replica's directory, or for a directory that contains such directories; none
+// if there is no node file. If a group had several replicas at one address, only the last can be a member, and is returned.
+func ProcessesIn(directory string) ([]*Process, error) {
+	if has(directory, NodeFile) {
+		return Processes(filepath.Join(directory, NodeFile))
+	}
+	entries, err := os.ReadDir(directory)
+	if err != nil {
+		return nil, fmt.Errorf("cluster: %w", err)
+	}
+	var files []string
+	for _, entry := range entries {
+		file := filepath.Join(directory, entry.Name(), NodeFile)
+		if _, err := os.Stat(file); err == nil {
+			files = append(files, file)
+		}
+	}
+	processes, err := Processes(files...)
+	for _, p := range processes {
+		p.dropReplaced()
+	}
+	return processes, err
+}
+
+// dropReplaced keeps the replica with the highest id of each group.
+func (p *Process) dropReplaced() {
+	var kept Process
+	for i, config := range p.Configs {
+		if !slices.ContainsFunc(p.Configs, func(c *NodeConfig) bool {
+			return c.Cluster == config.Cluster && c.Group == config.Group && c.Replica > config.Replica
+		}) {
+			kept.Files, kept.Configs = append(kept.Files, p.Files[i]), append(kept.Configs, config)
+		}
+	}
+	*p = kept
+}
+
 // FilesOfProcess returns the files of all replicas that run in one process with that of the given node file, this one included,
 // ascending by group. It finds those whose directories are next to its own.
 func FilesOfProcess(file string) ([]string, error) {

@@ -1,0 +1,315 @@
+package cluster_test
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server"
+)
+
+// storeTest opens stores on one in-memory network.
+type storeTest struct {
+	*testing.T
+	ctx       context.Context
+	network   *memnet.Network
+	directory string
+}
+
+func withStores(t *testing.T, test func(s *storeTest)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		test(&storeTest{T: t, ctx: ctx, network: memnet.New(), directory: filepath.Join(t.TempDir(), "a store")})
+	})
+}
+
+func (s *storeTest) tryOpen(listen string) (*cluster.Store, error) {
+	store, err := cluster.Open(s.ctx, s.directory, cluster.OpenOptions{Listen: listen, Network: s.network})
+	if err == nil {
+		s.Cleanup(func() { require.NoError(s, store.Close()) })
+	}
+	return store, err
+}
+
+func (s *storeTest) open(listen string) *cluster.Store {
+	s.Helper()
+	store, err := s.tryOpen(listen)
+	require.NoError(s, err)
+	return store
+}
+
+// count opens the store, writes its n-th key, reads the earlier ones, and closes it.
+func (s *storeTest) count(listen string, n byte) {
+	s.Helper()
+	began := time.Now()
+	store := s.open(listen)
+	require.NoError(s, store.Clerk().Put(s.ctx, string([]byte{'k', n}), []byte("v")))
+	require.Less(s, time.Since(began), 1500*time.Millisecond, "until the first write")
+	for i := byte(1); i < n; i++ {
+		_, err := store.Clerk().Get(s.ctx, string([]byte{'k', i}))
+		require.NoError(s, err)
+	}
+	require.NoError(s, store.Close())
+}
+
+// files returns the content of every file in the store's directory.
+func (s *storeTest) files() map[string]string {
+	files := map[string]string{}
+	require.NoError(s, filepath.WalkDir(s.directory, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		files[path] = string(content)
+		return err
+	}))
+	return files
+}
+
+func TestOpenReopensAtAnyAddress(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		for i, listen := range []string{"", "", "127.0.0.1:9001", "127.0.0.1:9001", "127.0.0.1:9002", "127.0.0.1:9001"} {
+			s.count(listen, byte(i+1))
+		}
+		config, err := cluster.ReadNodeConfig(filepath.Join(s.directory, "shard-1-1", cluster.NodeFile))
+		require.NoError(s, err)
+		require.Equal(s, "127.0.0.1:9001", config.Address(), "viewline node can run it")
+	})
+}
+
+func TestOpenNeverConnectsToAFormerAddress(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		s.count("127.0.0.1:9001", 1)
+		s.count("127.0.0.1:9002", 2)
+		var connections atomic.Int32
+		for _, former := range []string{"127.0.0.1:9001", "127.0.0.1:9002"} {
+			listener, err := s.network.Listen(former)
+			require.NoError(s, err)
+			defer listener.Close()
+			go func() {
+				for connection, err := listener.Accept(); err == nil; connection, err = listener.Accept() {
+					connections.Add(1)
+					connection.Close()
+				}
+			}()
+		}
+		s.count("127.0.0.1:9003", 3)
+		require.Zero(s, connections.Load())
+	})
+}
+
+// A context that ends stops Open at any stage of a creation or of a move to another address.
+func TestOpenContinuesAfterAnInterruption(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		interrupted := 0
+		for i, after := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond, 400 * time.Millisecond} {
+			ctx, cancel := context.WithTimeout(s.ctx, after)
+			store, err := cluster.Open(ctx, s.directory, cluster.OpenOptions{Network: s.network})
+			cancel()
+			if err == nil {
+				require.NoError(s, store.Clerk().Put(s.ctx, "outlives", []byte("its context")))
+				require.NoError(s, store.Close())
+			} else {
+				require.ErrorIs(s, err, context.DeadlineExceeded)
+				interrupted++
+			}
+			s.count("", byte(i+1))
+		}
+		require.Greater(s, interrupted, 2)
+	})
+}
+
+// Each prefix of the files that a creation writes is what a crash leaves.
+func TestOpenCompletesAnInterruptedCreation(t *testing.T) {
+	written := []string{
+		"STANDALONE", "cluster-id", "coordinator-1/data/LOCK", "coordinator-1/data/IDENTITY", "coordinator-1/data/UNSTARTED", "coordinator-1/node.toml",
+		"shard-1-1/data/LOCK", "shard-1-1/data/IDENTITY", "shard-1-1/data/UNSTARTED", "shard-1-1/node.toml", "cluster-initialised",
+	}
+	for next := range written {
+		withStores(t, func(s *storeTest) {
+			layout, err := server.LayoutOn(s.network, s.directory, 1, 1, 1)
+			require.NoError(s, err)
+			layout.ShareNodes()
+			layout.Memory = server.MemoryAuto
+			_, err = cluster.Initialise(layout)
+			require.NoError(s, err)
+			require.NoError(s, os.WriteFile(filepath.Join(s.directory, written[0]), nil, 0o600))
+			require.Len(s, s.files(), len(written))
+			for _, name := range written[next:] {
+				require.NoError(s, os.Remove(filepath.Join(s.directory, name)))
+			}
+			if next == 0 {
+				require.NoError(s, os.RemoveAll(s.directory))
+				require.NoError(s, os.Mkdir(s.directory, 0o700))
+			}
+			if filepath.Base(written[next]) != "LOCK" {
+				require.NoError(s, os.WriteFile(filepath.Join(s.directory, written[next]+".new"), []byte("torn"), 0o600))
+			}
+			s.count("127.0.0.1:9001", 1)
+		})
+	}
+}
+
+func TestOpenRefusesAndChangesNothing(t *testing.T) {
+	remove := func(names ...string) func(s *storeTest) {
+		return func(s *storeTest) {
+			s.count("", 1)
+			for _, name := range names {
+				require.NoError(s, os.RemoveAll(filepath.Join(s.directory, name)))
+			}
+		}
+	}
+	for name, c := range map[string]struct {
+		prepare func(s *storeTest)
+		want    string
+	}{
+		"a replica is missing":        {remove("shard-1-1"), "data directory is missing"},
+		"and the record of creation":  {remove("shard-1-1", "cluster-initialised"), "data directory is missing"},
+		"a data directory is missing": {remove("shard-1-1/data"), "IDENTITY does not exist"},
+		"a log is missing":            {remove("shard-1-1/data/replica.db"), "the directory has no log"},
+		"foreign files": {func(s *storeTest) {
+			require.NoError(s, os.MkdirAll(s.directory, 0o700))
+			require.NoError(s, os.WriteFile(filepath.Join(s.directory, "notes.txt"), nil, 0o600))
+		}, "has notes.txt"},
+		"made by init": {func(s *storeTest) {
+			layout, err := server.LayoutOn(s.network, s.directory, 1, 1, 1)
+			require.NoError(s, err)
+			_, err = cluster.Initialise(layout)
+			require.NoError(s, err)
+		}, "was made by viewline init"},
+		"the address is in use": {func(s *storeTest) {
+			s.count("", 1)
+			listener, err := s.network.Listen("127.0.0.1:9001")
+			require.NoError(s, err)
+			s.Cleanup(func() { listener.Close() })
+		}, "in use"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withStores(t, func(s *storeTest) {
+				c.prepare(s)
+				before := s.files()
+				_, err := s.tryOpen("127.0.0.1:9001")
+				require.ErrorContains(s, err, c.want)
+				require.True(s, maps.Equal(before, s.files()), "a file has changed")
+			})
+		})
+	}
+}
+
+func TestOpenReportsADamagedLog(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		s.count("", 1)
+		segments, err := filepath.Glob(filepath.Join(s.directory, "shard-1-1", "data", "segment-*"))
+		require.NoError(s, err)
+		require.NoError(s, os.Truncate(segments[0], 600))
+		_, err = s.tryOpen("")
+		require.ErrorContains(s, err, "damaged")
+		require.NoError(s, s.ctx.Err(), "it does not wait for other replicas")
+	})
+}
+
+func TestADirectoryIsOpenedOnce(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		require.NoError(s, os.MkdirAll(filepath.Join(s.directory, "lost+found"), 0o700))
+		require.NoError(s, os.WriteFile(filepath.Join(s.directory, ".DS_Store"), nil, 0o600))
+		first := s.open("")
+		link := filepath.Join(s.TempDir(), "link")
+		require.NoError(s, os.Symlink(s.directory, link))
+		s.directory = link
+		_, err := s.tryOpen("")
+		require.ErrorIs(s, err, cluster.ErrInUse)
+		require.NoError(s, first.Clerk().Put(s.ctx, "k\x01", nil))
+		require.NoError(s, first.Close())
+		s.count("", 2)
+	})
+}
+
+// grow adds two nodes to both groups of the store at an address. It returns the error of the first refused change.
+func (s *storeTest) grow(address string) error {
+	dial := server.DialThrough(s.network, "")
+	members := []cluster.GroupMember{{Replica: 1, Address: address}}
+	groups := []cluster.Group{{ID: 0, Members: members}, {ID: 1, Members: members}}
+	host, _, _ := net.SplitHostPort(address)
+	var added []string
+	for i, port := range []string{"9102", "9103"} {
+		var configs []*cluster.NodeConfig
+		added = append(added, net.JoinHostPort(host, port))
+		for _, group := range groups {
+			joined, err := cluster.Join(s.ctx, cluster.JoinOptions{
+				Groups: groups, Group: group.ID, Replica: uint32(i + 2), Address: added[i], Parent: s.TempDir(), Dial: dial,
+			})
+			require.NoError(s, err)
+			config, err := cluster.ReadNodeConfig(joined.Node)
+			require.NoError(s, err)
+			configs = append(configs, config)
+		}
+		running, err := server.StartReplicas(configs, cluster.NodeOptions{Network: s.network, Insecure: true})
+		require.NoError(s, err)
+		s.Cleanup(func() { require.NoError(s, running.Close()) })
+	}
+	for _, group := range groups {
+		if _, err := operator.ChangeMembers(s.ctx, group, operator.Changing{Add: added}, operator.ChangeOptions{Dial: dial}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestOtherNodesJoinAStoreOnLoopback(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		s.count("", 1)
+		store := s.open("127.0.0.1:9101")
+		require.NoError(s, s.grow(store.Addr()))
+		require.NoError(s, store.Close())
+		_, err := s.tryOpen("127.0.0.1:9001")
+		require.ErrorIs(s, err, server.ErrJoined, "the others would not find it")
+		_, err = s.open("127.0.0.1:9101").Clerk().Get(s.ctx, "k\x01")
+		require.NoError(s, err)
+	})
+}
+
+func TestAStoreThatOtherMachinesReachIsNeverAMemberAmongOthers(t *testing.T) {
+	withStores(t, func(s *storeTest) {
+		const address = "192.0.2.1:9101" // on the in-memory network only
+		_, err := s.tryOpen(address)
+		var insecure *node.InsecureListenError
+		require.ErrorAs(s, err, &insecure)
+
+		options := server.StandaloneOptions{Directory: s.directory, Listen: address, Node: cluster.NodeOptions{Network: s.network, Insecure: true}}
+		standalone, err := server.OpenStandalone(s.ctx, options)
+		require.NoError(s, err)
+		refusal := s.grow(address)
+		stopped, stop := context.WithCancel(s.ctx)
+		stop()
+		require.NoError(s, standalone.Run(stopped, time.Second))
+		require.ErrorContains(s, refusal, "admits no other member")
+
+		processes, err := server.ProcessesIn(s.directory) // what viewline node DIRECTORY runs
+		require.NoError(s, err)
+		running, err := server.StartReplicas(processes[0].Configs, options.Node)
+		require.NoError(s, err)
+		group := cluster.Group{ID: 1, Members: []cluster.GroupMember{{Replica: 1, Address: address}}}
+		_, err = operator.ChangeMembers(s.ctx, group, operator.Changing{Add: []string{"192.0.2.1:9102", "192.0.2.1:9103"}},
+			operator.ChangeOptions{Dial: server.DialThrough(s.network, "")})
+		require.NoError(s, errors.Join(err, running.Close()))
+
+		_, err = server.OpenStandalone(s.ctx, options)
+		require.ErrorIs(s, err, server.ErrJoined)
+	})
+}

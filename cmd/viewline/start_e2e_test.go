@@ -1,0 +1,119 @@
+//go:build e2e && unix
+
+package main
+
+import (
+	"encoding/json"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// startedStore is a process of viewline start, and what it has printed.
+type startedStore struct {
+	command          *exec.Cmd
+	Cluster, Address string
+	Created          bool
+}
+
+// startStore runs viewline start in the working directory, and returns when it is ready.
+func startStore(t *testing.T, listen string) *startedStore {
+	t.Helper()
+	binary, err := os.Executable()
+	require.NoError(t, err)
+	s := &startedStore{command: exec.CommandContext(t.Context(), binary, "start", "--listen", listen, "-o", "json")}
+	s.command.Stderr = os.Stderr
+	out, err := s.command.StdoutPipe()
+	require.NoError(t, err)
+	began := time.Now()
+	require.NoError(t, s.command.Start())
+	t.Cleanup(func() { s.command.Wait() })
+	require.NoError(t, json.NewDecoder(out).Decode(s))
+	t.Logf("ready after %v", time.Since(began)) // TestOpenReopensAtAnyAddress checks the limit, in virtual time
+	return s
+}
+
+func (s *startedStore) run(t *testing.T, arguments ...string) string {
+	t.Helper()
+	got := execute(t, "", append(arguments, "--coordinators", s.Address)...)
+	require.Equal(t, exitOK, got.code, got.err)
+	return got.out
+}
+
+func TestStartKeepsItsDataAcrossKills(t *testing.T) {
+	t.Chdir(t.TempDir())
+	first := startStore(t, "127.0.0.1:0")
+	require.True(t, first.Created)
+	first.run(t, "put", "greeting", "hello")
+
+	got := execute(t, "", "start", "--listen", first.Address)
+	require.Equal(t, exitRefused, got.code)
+	require.Contains(t, got.err, "another process runs this store")
+
+	store := first
+	for _, listen := range []string{first.Address, "localhost:0", "127.0.0.1:0"} {
+		require.NoError(t, store.command.Process.Kill()) // and does not wait for its end
+		store = startStore(t, listen)
+		require.False(t, store.Created)
+		require.Equal(t, first.Cluster, store.Cluster)
+		require.Contains(t, store.run(t, "get", "greeting"), "hello")
+		require.Contains(t, store.run(t, "status"), store.Address)
+	}
+	require.NoError(t, store.command.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, store.command.Wait())
+
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer taken.Close()
+	got = execute(t, "", "start", "--listen", taken.Addr().String())
+	require.Equal(t, exitRefused, got.code)
+	require.Contains(t, got.err, "give another address with --listen")
+	require.Contains(t, startStore(t, "127.0.0.1:0").run(t, "get", "greeting"), "hello")
+}
+
+func TestStartSurvivesAKillAtAnyTime(t *testing.T) {
+	binary, err := os.Executable()
+	require.NoError(t, err)
+	for after := time.Duration(0); after < 200*time.Millisecond; after += 20 * time.Millisecond {
+		t.Chdir(t.TempDir())
+		for range 2 { // while it creates the store, and while it moves to another port
+			killed := exec.Command(binary, "start", "--listen", "127.0.0.1:0")
+			require.NoError(t, killed.Start())
+			time.Sleep(after)
+			require.NoError(t, killed.Process.Kill())
+			require.Error(t, killed.Wait())
+		}
+		store := startStore(t, "127.0.0.1:0")
+		store.run(t, "put", "k", "v")
+		require.NoError(t, store.command.Process.Kill())
+	}
+}
+
+func TestStartInAnUnwritableDirectory(t *testing.T) {
+	directory := t.TempDir()
+	binary, err := os.Executable()
+	require.NoError(t, err)
+	program, err := os.ReadFile(binary) // copied to where every user may run it
+	require.NoError(t, err)
+	binary = filepath.Join(directory, "viewline")
+	require.NoError(t, os.WriteFile(binary, program, 0o755))
+	data := filepath.Join(directory, "data")
+	require.NoError(t, os.Mkdir(data, 0o555))
+	require.NoError(t, os.Chmod(filepath.Dir(directory), 0o755))
+	for _, path := range []string{data, filepath.Join(data, "new")} {
+		command := exec.CommandContext(t.Context(), binary, "start", "--dir", path, "--listen", "127.0.0.1:0")
+		if os.Getuid() == 0 { // root may write anywhere
+			command.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+		}
+		out, _ := command.CombinedOutput()
+		require.Contains(t, string(out), "permission denied")
+		require.Contains(t, string(out), deniedHint)
+		require.Equal(t, exitServer, command.ProcessState.ExitCode())
+	}
+}

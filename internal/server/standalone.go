@@ -1,0 +1,260 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/replication"
+)
+
+// ErrJoined means that other nodes have joined a standalone store, and that it cannot be opened as asked.
+var ErrJoined = errors.New("cluster: other nodes have joined this store")
+
+// StandaloneOptions configure OpenStandalone. Directory and Listen are required.
+type StandaloneOptions struct {
+	Directory string
+	// Listen is HOST:PORT; port 0 selects a free port. It may differ from that of the previous run.
+	Listen string
+	// Advertise is the address that clients use. The default is Listen, which then must name a host.
+	Advertise string
+	// Admin replaces the admin address in the store's files, unless it is empty.
+	Admin string
+	// Node must have no Listener.
+	Node NodeOptions
+}
+
+// Standalone is a cluster of one node, with the coordinator and one shard, that OpenStandalone creates on demand. Its
+// directories are those that Initialise makes, so its groups can get more members later.
+//
+// The same call founds a new cluster if the directory is lost. That must never happen to a node among others, which
+// would then serve an empty store at a member's address. So a standalone node that other machines can reach admits no
+// other member, and refuses a directory that has some.
+type Standalone struct {
+	// Cluster is the cluster's id, and Address is where clients reach it.
+	Cluster, Address string
+	// Created: the store did not exist before.
+	Created bool
+
+	lock     io.Closer
+	loopback bool
+	node     *RunningNode
+}
+
+// OpenStandalone creates or reopens the store in a directory, and returns when it serves. ctx limits only this call;
+// the caller must call Run next. Errors are *InitDirectoryError, ErrJoined, ErrDataMissing, node.ErrInUse,
+// node.ErrNotEmpty, and those of StartReplicas.
+func OpenStandalone(ctx context.Context, options StandaloneOptions) (_ *Standalone, err error) {
+	if err := options.validate(); err != nil {
+		return nil, err
+	}
+	s := &Standalone{}
+	if s.lock, err = lockStandalone(ctx, options.Directory); err != nil {
+		return nil, err
+	}
+	if err := s.open(ctx, &options); err != nil {
+		if s.node != nil {
+			err = errors.Join(err, s.node.Close())
+		}
+		return nil, errors.Join(err, s.lock.Close())
+	}
+	return s, nil
+}
+
+func (o *StandaloneOptions) validate() error {
+	host, _, err := net.SplitHostPort(o.Listen)
+	switch {
+	case o.Directory == "":
+		return fmt.Errorf("%w: no directory", node.ErrOptions)
+	case err != nil:
+		return fmt.Errorf("%w: the address to listen on is %q, need HOST:PORT", node.ErrOptions, o.Listen)
+	case o.Advertise != "" && (checkAddress(o.Advertise) != nil || isWildcard(o.Advertise)):
+		return fmt.Errorf("%w: the address to advertise is %q, need the HOST:PORT that clients use", node.ErrOptions, o.Advertise)
+	case isWildcard(o.Listen) && !o.Node.Insecure:
+		return &node.InsecureListenError{Address: net.JoinHostPort(cmp.Or(host, "0.0.0.0"), portOf(o.Listen))}
+	case isWildcard(o.Listen) && o.Advertise == "":
+		return fmt.Errorf("%w: %s is every address of this machine: listen on one of them, or give the one that clients use with --advertise",
+			node.ErrOptions, o.Listen)
+	}
+	return nil
+}
+
+func isWildcard(address string) bool {
+	host, _, _ := net.SplitHostPort(address) // the caller has checked it
+	return host == "" || net.ParseIP(host).IsUnspecified()
+}
+
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address) // the caller has checked it
+	return port
+}
+
+// open listens before it writes anything, so that an address in use changes nothing.
+func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) error {
+	listener, err := o.listen()
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	defer func() {
+		if s.node == nil {
+			_ = listener.Close() // a node that failed to start may have closed it already
+		}
+	}()
+	bound := listener.Addr().String()
+	host, _, _ := net.SplitHostPort(o.Listen)
+	boundHost, _, _ := net.SplitHostPort(bound)
+	s.Address, s.loopback = cmp.Or(o.Advertise, net.JoinHostPort(host, portOf(bound))), net.ParseIP(boundHost).IsLoopback()
+	if s.Created, err = createStandalone(o.Directory, s.Address); err != nil {
+		return err
+	}
+	files := standaloneFiles(o.Directory)
+	configs, stored := make([]*NodeConfig, len(files)), make([]string, len(files))
+	for i, file := range files {
+		if configs[i], err = ReadNodeConfig(file); err != nil {
+			return err
+		}
+		// The first map keeps the stored address even if it is created only now, so that the files say what it contains.
+		stored[i] = configs[i].Address()
+		configs[i].Members = []Member{{Replica: configs[i].Replica, Address: s.Address}}
+		configs[i].Listen, configs[i].Admin = "", cmp.Or(o.Admin, configs[i].Admin)
+	}
+	s.Cluster, o.Node.Listener = configs[0].Cluster, listener
+	if s.node, err = startReplicas(configs, o.Node, s); err != nil {
+		return err
+	}
+	if !s.node.alone() {
+		return s.checkJoined(stored)
+	}
+	if err := s.awaitServing(ctx, stored); err != nil {
+		return err
+	}
+	for i, file := range files {
+		if err := replaceAddress(file, stored[i], s.Address); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (o *StandaloneOptions) listen() (net.Listener, error) {
+	if o.Node.Network != nil {
+		return o.Node.Network.Listen(o.Listen)
+	}
+	return node.Listen(o.Listen, o.Node.Insecure)
+}
+
+// checkJoined returns an error if a node whose groups have other members may not run as a standalone one. It does not
+// wait for a majority, which may be started later.
+func (s *Standalone) checkJoined(stored []string) error {
+	switch {
+	case !s.loopback:
+		return fmt.Errorf("%w, and a command that would found a new cluster if the directory were lost must not run it", ErrJoined)
+	case slices.ContainsFunc(stored, func(address string) bool { return address != s.Address }):
+		return fmt.Errorf("%w: they know it at %s, and it cannot move to %s by itself", ErrJoined, stored[0], s.Address)
+	}
+	return nil
+}
+
+// checkMembers returns an error for a change of members that a standalone node must not make.
+func (s *Standalone) checkMembers(self uint32, members []replication.Member) error {
+	if s.loopback || !slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
+		return nil
+	}
+	return errors.New("viewline start would found a new cluster at this address if the directory were lost, so this node admits no other member: " +
+		"stop it, and run it from now on with: viewline node --insecure DIRECTORY")
+}
+
+// awaitServing moves each group to the node's address, and waits until all serve and the map has that address. stored
+// are the addresses in the replicas' files, which the first members of a group have.
+func (s *Standalone) awaitServing(ctx context.Context, stored []string) error {
+	return operator.Poll(ctx, func() error {
+		for i, r := range s.node.replicas {
+			if err := s.move(ctx, r, stored[i]); err != nil {
+				return err
+			}
+		}
+		for _, r := range s.node.replicas {
+			router := s.node.router.connected()
+			if router == nil || !r.describe().GetServing() || router.Map().Members(r.config.Group)[0].Address != s.Address {
+				return fmt.Errorf("cluster: %s does not serve yet", groupName(r.config.Group))
+			}
+		}
+		return nil
+	})
+}
+
+// move gives the only member of a group the node's address, unless it has it.
+func (s *Standalone) move(ctx context.Context, r *localReplica, stored string) error {
+	hosted := r.hosted.Load()
+	if failure := hosted.Replicator.Status().Failure; failure != nil {
+		return operator.Final{Err: fmt.Errorf("cluster: %s: %w", groupName(r.config.Group), failure)}
+	}
+	membership := r.addresses.membership()
+	member := membership.Members[0]
+	if cmp.Or(member.Address, stored) == s.Address {
+		return nil
+	}
+	if !r.describe().GetServing() {
+		return fmt.Errorf("cluster: %s does not serve yet", groupName(r.config.Group))
+	}
+	member.Address = s.Address
+	_, err := hosted.Formats.Reconfigure(ctx, replication.Change{Members: []replication.Member{member}, Epoch: membership.Epoch + 1})
+	return err
+}
+
+// dialSelf makes the node's router connect to the node itself while it is the only one. Until a move is complete, the
+// map has the former address, where another program may listen by now.
+func (n *RunningNode) dialSelf() grpc.DialOption {
+	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		if n.alone() {
+			address = n.Addr()
+		}
+		if n.options.Network != nil {
+			return n.options.Network.Dial(ctx, n.process.address, address)
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	})
+}
+
+// alone reports whether no open replica of the node knows another member.
+func (n *RunningNode) alone() bool {
+	return !slices.ContainsFunc(n.replicas, func(r *localReplica) bool {
+		return slices.ContainsFunc(r.addresses.membership().Members, func(m replication.Member) bool { return uint32(m.ID) != r.config.Replica })
+	})
+}
+
+// replaceAddress replaces an address in a node's file, and keeps everything else as the operator has written it.
+func replaceAddress(file, old, next string) error {
+	if old == next {
+		return nil
+	}
+	text, err := readText(file)
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	return writeDurably(file, []byte(strings.NewReplacer(strconv.Quote(old), strconv.Quote(next), "'"+old+"'", strconv.Quote(next)).Replace(text)))
+}
+
+// Configs returns the configurations of the store's replicas.
+func (s *Standalone) Configs() (configs []*NodeConfig) {
+	for _, r := range s.node.replicas {
+		configs = append(configs, r.config)
+	}
+	return configs
+}
+
+// Run serves until ctx ends, as RunReplicas does, and then unlocks the directory. It must be called once.
+func (s *Standalone) Run(ctx context.Context, drain time.Duration) error {
+	return errors.Join(s.node.run(ctx, drain), s.lock.Close())
+}

@@ -1,0 +1,122 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/platform"
+)
+
+// standaloneFile marks the directory of a Standalone. It is written first, so that an interrupted creation is not taken
+// for a directory of init.
+const standaloneFile = "STANDALONE"
+
+// lockPatience is how long a directory may be locked at a start: a process that was just killed holds it for a moment.
+const (
+	lockPatience = time.Second
+	lockPause    = 10 * time.Millisecond
+)
+
+// InitDirectoryError means that a directory was made by init, so it is not opened as a standalone store.
+type InitDirectoryError struct {
+	Directory string
+	// Processes run the replicas in it.
+	Processes []*Process
+}
+
+// Error names the directory.
+func (e *InitDirectoryError) Error() string {
+	return fmt.Sprintf("cluster: %s was made by viewline init; nothing was changed", e.Directory)
+}
+
+// standaloneFiles returns the node files of a standalone store, the coordinator's first.
+func standaloneFiles(directory string) []string {
+	return []string{
+		filepath.Join(directory, NodeName(CoordinatorGroup, 1), NodeFile), filepath.Join(directory, NodeName(1, 1), NodeFile),
+	}
+}
+
+// lockStandalone creates a directory if necessary, locks it, and checks that it is empty or has a standalone store.
+func lockStandalone(ctx context.Context, directory string) (io.Closer, error) {
+	if err := node.MakeDirectories(directory); err != nil {
+		return nil, fmt.Errorf("cluster: %w", err)
+	}
+	lock, err := platform.LockDirectory(directory)
+	for began := time.Now(); errors.Is(err, platform.ErrLocked); lock, err = platform.LockDirectory(directory) {
+		if time.Since(began) > lockPatience || ctx.Err() != nil {
+			return nil, fmt.Errorf("%w: %s", node.ErrInUse, directory)
+		}
+		wait(ctx, lockPause)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cluster: %w", err)
+	}
+	if err := checkStandalone(directory); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	return lock, nil
+}
+
+func checkStandalone(directory string) error {
+	if _, err := os.Stat(filepath.Join(directory, standaloneFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	processes, err := ProcessesIn(directory)
+	if err != nil {
+		return err
+	}
+	if len(processes) > 0 || has(directory, idFile) {
+		return &InitDirectoryError{Directory: directory, Processes: processes}
+	}
+	entries, err := os.ReadDir(directory)
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	for _, entry := range entries {
+		if name := entry.Name(); name != "lost+found" && name != standaloneFile+".new" && !strings.HasPrefix(name, ".") {
+			return fmt.Errorf("%w: %s has %s; a new store needs an empty directory or a new one", node.ErrNotEmpty, directory, name)
+		}
+	}
+	return nil
+}
+
+// createStandalone creates the store in a locked directory, or completes an interrupted creation. It changes nothing in
+// a store that has ever been started: what is missing there is lost, and must not be replaced by something empty.
+func createStandalone(directory, address string) (created bool, err error) {
+	files := standaloneFiles(directory)
+	exists := has(directory, doneFile)
+	for _, file := range files {
+		started, err := vrBackend{}.holds(filepath.Join(filepath.Dir(file), dataDirectory))
+		if err != nil {
+			return false, fmt.Errorf("cluster: %w", err)
+		}
+		exists = exists || started
+	}
+	if exists {
+		for _, file := range files {
+			if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+				return false, fmt.Errorf("%w: %s does not exist; put it back, or restore a backup into another directory", ErrDataMissing, file)
+			}
+		}
+		return false, nil
+	}
+	if begun, err := ReadNodeConfig(files[0]); err == nil {
+		address = begun.Address()
+	}
+	if err := writeDurably(filepath.Join(directory, standaloneFile), []byte("viewline start and cluster.Open run this directory\n")); err != nil {
+		return false, err
+	}
+	members := []Member{{Replica: 1, Address: address}}
+	layout := &Layout{Directory: directory, Memory: MemoryAuto, Coordinator: members, Shards: []ShardLayout{{ID: 1, Replicas: members}}}
+	layout.setDefaults()
+	_, err = Initialise(layout)
+	return err == nil, err
+}
