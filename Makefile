@@ -7,7 +7,7 @@ TOOLS := $(CURDIR)/bin
 SEEDS ?= 500000
 FUZZ ?= 20000x
 
-.PHONY: help build test e2e race lint cross generate generate-check promises fuzz sim chaos benchmarks bench bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full e2e race lint cross generate generate-check promises fuzz sim chaos benchmarks bench bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -15,8 +15,11 @@ help: ## list the targets
 build: ## build the binary into ./bin
 	go build -o $(TOOLS)/viewline ./cmd/viewline
 
-test: ## everything that has to pass
+test: ## unit tests, clusters in virtual time, and a sample of the seeds
 	go test ./...
+
+full: ## the packages whose tests have more seeds, larger sizes and mutants, at full size
+	VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 20m $$(grep -rlE --include='*_test.go' 'testutil\.(Full|Size|SkipUnlessFull)\b' . | sed 's|/[^/]*$$||' | sort -u)
 
 e2e: ## the tests with real processes, signals, sockets and the largest sizes
 	scripts/e2e.sh

@@ -29,7 +29,7 @@ func testObjectsAreLinearizable(t *testing.T, backend string) {
 	for client := range 6 {
 		connected := clustertest.Clerk(t, c)
 		callers.Go(func() {
-			h.Run(running, registers.Client{ID: client, Clerk: connected, Object: func(r *rand.Rand) string { return oids[r.IntN(len(oids))] }})
+			h.Run(running, registers.Client{ID: client, Clerk: connected, Pause: 20 * time.Millisecond, Object: func(r *rand.Rand) string { return oids[r.IntN(len(oids))] }})
 		})
 	}
 	for round, fault := range faultsOf(t, c) {

@@ -33,7 +33,7 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	defer stop()
 	var moving sync.WaitGroup
 	moving.Go(func() {
-		ledger.Run(running, []*clerk.Clerk{connected}, bank.RunOptions{Callers: 4, Timeout: 8 * patience, Prefix: "r"})
+		ledger.Run(running, []*clerk.Clerk{connected}, bank.RunOptions{Callers: 4, Pause: 50 * time.Millisecond, Timeout: 8 * patience, Prefix: "r"})
 	})
 	replace := func(group uint32, gone ...uint32) {
 		t.Helper()

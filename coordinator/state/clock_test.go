@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -80,7 +81,7 @@ func (m *machines) ahead() int64 { return 1000*int64(m.last.Millis()) - m.real }
 // timestamps to decide what to forget, these must advance roughly at the pace of real time: at least seven and at
 // most fourteen minutes in every ten.
 func TestTimestampsGoOnWithRealTime(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range testutil.Size[uint64](20, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, seed))
 			m := newMachines(t, 3)

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"google.golang.org/grpc"
 )
 
-// pollInterval is the pause between two requests while waiting.
-const pollInterval = 20 * time.Millisecond
+// The interval between two attempts of Poll is a fifth of the time waited so far, within these bounds: every attempt connects to
+// the nodes again.
+const (
+	pollInterval    = 20 * time.Millisecond
+	pollIntervalMax = 250 * time.Millisecond
+)
 
 // answerTimeout is how long AwaitPrimary waits for nodes that do not answer at once, such as stopped processes.
 const answerTimeout = 500 * time.Millisecond
@@ -49,11 +51,10 @@ func (f Final) Error() string { return f.Err.Error() }
 // Unwrap returns the wrapped error.
 func (f Final) Unwrap() error { return f.Err }
 
-// Poll repeats a function every 20 ms until it succeeds, returns a Final, or ctx ends. In the last case it returns
+// Poll repeats a function, with backoff, until it succeeds, returns a Final, or ctx ends. In the last case it returns
 // the context's error and the last error that the context did not cause.
 func Poll(ctx context.Context, try func() error) error {
-	ticks := time.NewTicker(pollInterval)
-	defer ticks.Stop()
+	began := time.Now()
 	var last error
 	for {
 		err := try()
@@ -65,7 +66,7 @@ func Poll(ctx context.Context, try func() error) error {
 			last = err
 		}
 		select {
-		case <-ticks.C:
+		case <-time.After(min(max(time.Since(began)/5, pollInterval), pollIntervalMax)):
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", context.Cause(ctx), last)
 		}

@@ -2,7 +2,11 @@
 package testutil
 
 import (
+	"flag"
+	"os"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -14,6 +18,26 @@ const (
 	pollMin, pollMax = time.Millisecond, 20 * time.Millisecond
 )
 
+// Full reports whether tests run at full size, as they do under `make full`, which sets VIEWLINE_TEST_FULL.
+func Full() bool { return os.Getenv("VIEWLINE_TEST_FULL") != "" }
+
+// Size returns a number of seeds or operations: quick for `go test`, and full for `make full`.
+func Size[N any](quick, full N) N {
+	if Full() {
+		return full
+	}
+	return quick
+}
+
+// SkipUnlessFull leaves a test that takes seconds of CPU time to `make full`, unless -run names it.
+func SkipUnlessFull(t testing.TB) {
+	t.Helper()
+	name, _, _ := strings.Cut(t.Name(), "/")
+	if !Full() && !strings.Contains(flag.Lookup("test.run").Value.String(), name) {
+		t.Skip("set VIEWLINE_TEST_FULL=1, or name this test with -run")
+	}
+}
+
 // Eventually waits until a condition holds, and fails the test after Timeout. Unlike require.Eventually, it calls the condition
 // on the test's goroutine, so the condition may use require.
 func Eventually(t testing.TB, what string, condition func() bool) {
@@ -24,6 +48,21 @@ func Eventually(t testing.TB, what string, condition func() bool) {
 		}
 		time.Sleep(interval)
 	}
+}
+
+// RunVirtual runs a subtest in a testing/synctest bubble.
+func RunVirtual(t *testing.T, name string, test func(t *testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+}
+
+// RunVirtualParallel is RunVirtual for a parallel subtest.
+func RunVirtualParallel(t *testing.T, name string, test func(t *testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		synctest.Test(t, test)
+	})
 }
 
 // Step runs a named part of a test, and logs the name if it fails. It replaces t.Run in a testing/synctest bubble, which does not

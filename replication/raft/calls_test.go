@@ -5,10 +5,12 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -50,7 +52,7 @@ func TestFunctionsThatDoNotReturn(t *testing.T) {
 		"WriteTo of a Snapshot did not return":              {write: true},
 		"Snapshot returned neither a snapshot nor an error": {nothing: true},
 	} {
-		t.Run(says, func(t *testing.T) {
+		testutil.RunVirtual(t, says, func(t *testing.T) {
 			replica, view := lone(t, NewMemoryStorage(), machine, nil)
 			result := replication.Propose(t.Context(), replica, view, []byte("x"))
 			if machine.apply {
@@ -65,6 +67,10 @@ func TestFunctionsThatDoNotReturn(t *testing.T) {
 
 // TestAnAnswerThatEndsItsGoroutine is the caller's own loss: the others have theirs, and Close returns.
 func TestAnAnswerThatEndsItsGoroutine(t *testing.T) {
+	synctest.Test(t, testAnAnswerThatEndsItsGoroutine)
+}
+
+func testAnAnswerThatEndsItsGoroutine(t *testing.T) {
 	replica, view := lone(t, NewMemoryStorage(), &notes{}, nil)
 	for range 3 {
 		replica.Submit(view, []byte("a"), func(replication.Result) { runtime.Goexit() })
@@ -100,6 +106,10 @@ func (s *slow) Restore(r io.Reader) error {
 
 // TestCloseDoesNotWaitForAllThatIsCommitted: what waits has an unknown outcome, and is applied when the replica is opened again.
 func TestCloseDoesNotWaitForAllThatIsCommitted(t *testing.T) {
+	synctest.Test(t, testCloseDoesNotWaitForAllThatIsCommitted)
+}
+
+func testCloseDoesNotWaitForAllThatIsCommitted(t *testing.T) {
 	storage, machine := NewMemoryStorage(), &slow{each: 200 * time.Millisecond, started: make(chan struct{})}
 	replica, view := lone(t, storage, machine, func(o *Options) { o.BatchEntriesMax = 1 })
 	const count = 100 // 20 seconds
@@ -121,7 +131,9 @@ func TestCloseDoesNotWaitForAllThatIsCommitted(t *testing.T) {
 }
 
 // TestCloseDoesNotWaitForRestore: the state that it reads ends with an error.
-func TestCloseDoesNotWaitForRestore(t *testing.T) {
+func TestCloseDoesNotWaitForRestore(t *testing.T) { synctest.Test(t, testCloseDoesNotWaitForRestore) }
+
+func testCloseDoesNotWaitForRestore(t *testing.T) {
 	machine, p := &slow{each: 20 * time.Millisecond, started: make(chan struct{})}, newPuppet(t)
 	replica, err := Open(Options{
 		Self: 2, Members: three(), Storage: left(t), StateMachine: machine, Transport: p, ViewChangeTimeout: time.Hour,

@@ -275,6 +275,7 @@ func (g *changing) underLoad(name string, callers int) *load {
 		l.callers.Go(func() {
 			for n := 0; !l.stop.Load(); n++ {
 				l.one(g.ctx, replicas, fmt.Sprintf("%s, caller %d operation %d", name, caller, n))
+				time.Sleep(2 * time.Millisecond) // the network has no latency, so the virtual clock would stand still
 			}
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -21,6 +22,10 @@ import (
 // rounds.
 func TestMembersChangeWhileReplicasDie(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testMembersChangeWhileReplicasDie)
+}
+
+func testMembersChangeWhileReplicasDie(t *testing.T) {
 	rounds, seed := 6, uint64(3)
 	if given, err := strconv.ParseUint(os.Getenv("VIEWLINE_SEED"), 10, 64); err == nil {
 		rounds, seed = 15, given

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/raft/streams"
@@ -23,12 +24,12 @@ func TestMain(m *testing.M) {
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	for i, backend := range backends() {
-		if testing.Short() && i > 0 {
+		if !testutil.Full() && i > 0 {
 			continue // what differs is tested by itself too
 		}
 		t.Run(durabilities()[i].String(), func(t *testing.T) {
 			t.Parallel() // so that nothing waits for the last case of another one
-			replicationtest.Run(t, backend)
+			replicationtest.RunVirtual(t, backend)
 		})
 	}
 }

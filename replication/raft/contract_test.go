@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -56,7 +58,7 @@ func TestDurabilitiesByName(t *testing.T) {
 
 func TestStateMachineThatBreaksItsContractStopsTheReplica(t *testing.T) {
 	for i, machine := range []*notes{{shortApply: true}, {failSnapshot: true}, {failWrite: true}} {
-		t.Run(fmt.Sprint(i), func(t *testing.T) {
+		testutil.RunVirtual(t, fmt.Sprint(i), func(t *testing.T) {
 			replica, view := lone(t, NewMemoryStorage(), machine, nil)
 			result := replication.Propose(t.Context(), replica, view, []byte("x"))
 			if machine.shortApply {
@@ -74,6 +76,10 @@ func TestStateMachineThatBreaksItsContractStopsTheReplica(t *testing.T) {
 }
 
 func TestRestoreThatLeavesBytesFailsOpen(t *testing.T) {
+	synctest.Test(t, testRestoreThatLeavesBytesFailsOpen)
+}
+
+func testRestoreThatLeavesBytesFailsOpen(t *testing.T) {
 	storage := NewMemoryStorage()
 	replica, view := lone(t, storage, &notes{}, nil)
 	mustPropose(t, replica, view, "xyz")
@@ -85,7 +91,9 @@ func TestRestoreThatLeavesBytesFailsOpen(t *testing.T) {
 
 // TestFailedWriteStopsTheReplica: an operation whose entry could not be written has no certain outcome, and the replica
 // says why it stopped; the process goes on.
-func TestFailedWriteStopsTheReplica(t *testing.T) {
+func TestFailedWriteStopsTheReplica(t *testing.T) { synctest.Test(t, testFailedWriteStopsTheReplica) }
+
+func testFailedWriteStopsTheReplica(t *testing.T) {
 	storage := NewMemoryStorage()
 	logs := &failingLogs{LogStore: storage.logs}
 	storage.logs = logs
@@ -109,6 +117,10 @@ func TestFailedWriteStopsTheReplica(t *testing.T) {
 
 // TestATermThatCannotBeKeptStopsTheReplica, and not the process.
 func TestATermThatCannotBeKeptStopsTheReplica(t *testing.T) {
+	synctest.Test(t, testATermThatCannotBeKeptStopsTheReplica)
+}
+
+func testATermThatCannotBeKeptStopsTheReplica(t *testing.T) {
 	storage := NewMemoryStorage()
 	replica, _ := lone(t, storage, &notes{}, nil)
 	require.NoError(t, replica.Close())
@@ -132,6 +144,10 @@ func TestATermThatCannotBeKeptStopsTheReplica(t *testing.T) {
 
 // TestAnEntryThatCannotBeReadStopsTheReplica: a follower that has it, and does not get it back when it is committed.
 func TestAnEntryThatCannotBeReadStopsTheReplica(t *testing.T) {
+	synctest.Test(t, testAnEntryThatCannotBeReadStopsTheReplica)
+}
+
+func testAnEntryThatCannotBeReadStopsTheReplica(t *testing.T) {
 	storage := NewMemoryStorage()
 	replica, view := lone(t, storage, &notes{}, nil)
 	mustPropose(t, replica, view, "a", "b")
@@ -155,7 +171,9 @@ func TestAnEntryThatCannotBeReadStopsTheReplica(t *testing.T) {
 }
 
 // TestTheLogIsBounded: with each snapshot it goes back to the one before.
-func TestTheLogIsBounded(t *testing.T) {
+func TestTheLogIsBounded(t *testing.T) { synctest.Test(t, testTheLogIsBounded) }
+
+func testTheLogIsBounded(t *testing.T) {
 	storage := NewMemoryStorage()
 	replica, view := lone(t, storage, &notes{}, nil)
 	before, proposed := uint64(0), 0
@@ -177,14 +195,18 @@ func TestTheLogIsBounded(t *testing.T) {
 }
 
 // TestOperationsMakeASnapshotDue, so many of them.
-func TestOperationsMakeASnapshotDue(t *testing.T) {
+func TestOperationsMakeASnapshotDue(t *testing.T) { synctest.Test(t, testOperationsMakeASnapshotDue) }
+
+func testOperationsMakeASnapshotDue(t *testing.T) {
 	replica, view := lone(t, NewMemoryStorage(), &notes{}, func(o *Options) { o.CheckpointEvery = 3 })
 	mustPropose(t, replica, view, "a", "b", "c")
 	require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, patience, time.Millisecond)
 }
 
 // TestBytesMakeASnapshotDue, where operations are few and large.
-func TestBytesMakeASnapshotDue(t *testing.T) {
+func TestBytesMakeASnapshotDue(t *testing.T) { synctest.Test(t, testBytesMakeASnapshotDue) }
+
+func testBytesMakeASnapshotDue(t *testing.T) {
 	replica, view := lone(t, NewMemoryStorage(), &notes{}, func(o *Options) { o.CheckpointBytes = 1000 })
 	mustPropose(t, replica, view, string(make([]byte, 2000)))
 	require.Eventually(t, func() bool { return replica.Status().Checkpoint > 0 }, patience, time.Millisecond)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/boltfile"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // metaAt is where a meta page of bbolt has the number of its transaction, and then its checksum.
@@ -47,7 +48,7 @@ func TestADamagedDatabase(t *testing.T) {
 				return data
 			},
 		} {
-			t.Run(durability.String()+", "+name, func(t *testing.T) {
+			testutil.RunVirtual(t, durability.String()+", "+name, func(t *testing.T) {
 				require.NoError(t, os.WriteFile(path, damage(bytes.Clone(good)), 0o600))
 				_, err := OpenStorage(directory, durability)
 				require.ErrorIs(t, err, ErrDamaged)

@@ -3,6 +3,7 @@ package raft
 import (
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
@@ -24,7 +25,9 @@ func (follower1) follows(p peer, term uint64) bool         { return p.id == 1 &&
 // TestHeartbeatsAreTheMainLoops: the library's main loop handles heartbeats, in order with all other messages. Only
 // while it is busy, those of the present leader are answered without it, and change nothing. Handled concurrently,
 // they could leave a candidate that believes in a leader, or replace the term by an older one.
-func TestHeartbeatsAreTheMainLoops(t *testing.T) {
+func TestHeartbeatsAreTheMainLoops(t *testing.T) { synctest.Test(t, testHeartbeatsAreTheMainLoops) }
+
+func testHeartbeatsAreTheMainLoops(t *testing.T) {
 	p := newPuppet(t)
 	r := newRPC(Options{Self: 2, Members: three(), Transport: p, StateMachine: &notes{}, Storage: NewMemoryStorage()}.withDefaults(),
 		newRounds(1), &forgotten{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})

@@ -4,12 +4,14 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -62,7 +64,7 @@ func (o *obedient) newest() (uint64, *pb.RaftMessage) {
 // that is refused, the primary goes on to take operations, and it can lead in a later view.
 func TestVainTransfersStopNothing(t *testing.T) {
 	for name, beats := range map[string]bool{"to one that is down": false, "to one that answers heartbeats only": true} {
-		t.Run(name, func(t *testing.T) {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
 			transport := &obedient{puppet: newPuppet(t), thirdBeats: beats}
 			replica, err := Open(Options{
 				Self: 2, Members: three(), Storage: left(t), StateMachine: &notes{}, Transport: transport,
@@ -81,6 +83,7 @@ func TestVainTransfersStopNothing(t *testing.T) {
 					}
 					require.ErrorIs(t, result.Err, replication.ErrNotPrimary)
 					require.NoError(t, ctx.Err(), "no operation is taken any more")
+					time.Sleep(time.Millisecond)
 				}
 			}
 			view := propose()
@@ -110,6 +113,10 @@ func (o *obedient) FetchCheckpoint(ctx context.Context, from replication.Replica
 // TestALeaderThatIsSentASnapshotCommitsNoMore: it has lost its place, and does not know that yet. What it would commit until the
 // snapshot is there would be acknowledged, and then be gone from its state.
 func TestALeaderThatIsSentASnapshotCommitsNoMore(t *testing.T) {
+	synctest.Test(t, testALeaderThatIsSentASnapshotCommitsNoMore)
+}
+
+func testALeaderThatIsSentASnapshotCommitsNoMore(t *testing.T) {
 	transport, machine := &obedient{puppet: newPuppet(t)}, &notes{}
 	replica, err := Open(Options{
 		Self: 2, Members: three(), Storage: left(t), StateMachine: machine, Transport: transport, ViewChangeTimeout: 100 * time.Millisecond,
@@ -142,6 +149,10 @@ func TestALeaderThatIsSentASnapshotCommitsNoMore(t *testing.T) {
 
 // TestWhoIsToTakeOverMayAnswerLate: it may stand for election all the while, so that nothing is taken here meanwhile.
 func TestWhoIsToTakeOverMayAnswerLate(t *testing.T) {
+	synctest.Test(t, testWhoIsToTakeOverMayAnswerLate)
+}
+
+func testWhoIsToTakeOverMayAnswerLate(t *testing.T) {
 	transport := &obedient{puppet: newPuppet(t)}
 	replica, err := Open(Options{
 		Self: 2, Members: three(), Storage: left(t), StateMachine: &notes{}, Transport: transport,

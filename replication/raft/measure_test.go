@@ -3,6 +3,7 @@ package raft_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -11,7 +12,9 @@ import (
 )
 
 // TestMeasures: what replicas that work, checkpoint, catch up, lose their leader and hand over have measured.
-func TestMeasures(t *testing.T) {
+func TestMeasures(t *testing.T) { synctest.Test(t, testMeasures) }
+
+func testMeasures(t *testing.T) {
 	g := newChanging(t, 3, func(o *raft.Options) { o.CheckpointEvery = 20 })
 	g.commit("first")
 	value := func(place int, name string) uint64 {
@@ -80,7 +83,9 @@ func TestMeasures(t *testing.T) {
 }
 
 // TestWhatWaitsIsMeasured, at a leader that gets no answers.
-func TestWhatWaitsIsMeasured(t *testing.T) {
+func TestWhatWaitsIsMeasured(t *testing.T) { synctest.Test(t, testWhatWaitsIsMeasured) }
+
+func testWhatWaitsIsMeasured(t *testing.T) {
 	g := newChanging(t, 3, nil)
 	g.commit("a")
 	g.eventually("three wait", func() bool {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -137,6 +138,10 @@ func (g *forgetful) commit(word byte, among ...int) int {
 // it, the other is cut off. The third and the one that forgot are a majority, and must not continue without the
 // operation.
 func TestWhoHasForgottenNeitherVotesNorLeads(t *testing.T) {
+	synctest.Test(t, testWhoHasForgottenNeitherVotesNorLeads)
+}
+
+func testWhoHasForgottenNeitherVotesNorLeads(t *testing.T) {
 	g := newForgetful(t)
 	g.commit('a', 0, 1, 2)
 	require.Eventually(t, func() bool { // one that is cut off too early never begins
@@ -177,7 +182,9 @@ func TestWhoHasForgottenNeitherVotesNorLeads(t *testing.T) {
 }
 
 // TestWhenAMajorityHasForgotten: there is no leader, and no replica starts a new log.
-func TestWhenAMajorityHasForgotten(t *testing.T) {
+func TestWhenAMajorityHasForgotten(t *testing.T) { synctest.Test(t, testWhenAMajorityHasForgotten) }
+
+func testWhenAMajorityHasForgotten(t *testing.T) {
 	g := newForgetful(t)
 	g.commit('a', 0, 1, 2)
 	for i := range 3 {

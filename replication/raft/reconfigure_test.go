@@ -3,13 +3,16 @@ package raft_test
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
 
 // TestWhoRestarts knows its part again, by its log and by its snapshot: a member, a newcomer that is none yet, and one that
 // has left.
-func TestWhoRestarts(t *testing.T) {
+func TestWhoRestarts(t *testing.T) { synctest.Test(t, testWhoRestarts) }
+
+func testWhoRestarts(t *testing.T) {
 	g := newChanging(t, 3, nil)
 	g.commit("a")
 	fresh, waits := g.join(), g.join()
@@ -51,6 +54,10 @@ func TestWhoRestarts(t *testing.T) {
 
 // TestWhoIsBehindVotesForOneItDoesNotKnow: it was away while the others were replaced, and now its vote is needed.
 func TestWhoIsBehindVotesForOneItDoesNotKnow(t *testing.T) {
+	synctest.Test(t, testWhoIsBehindVotesForOneItDoesNotKnow)
+}
+
+func testWhoIsBehindVotesForOneItDoesNotKnow(t *testing.T) {
 	g := newChanging(t, 3, nil)
 	g.commit("a")
 	leader, _ := g.primary()

@@ -62,6 +62,10 @@ func catchUp(t *testing.T, retained int) uint64 {
 // TestAFollowerThatRestoresForLong gets the log above its snapshot, and not another snapshot that would be too old again when it is
 // restored: under load it would never catch up. There is a bound to that.
 func TestAFollowerThatRestoresForLong(t *testing.T) {
+	synctest.Test(t, testAFollowerThatRestoresForLong)
+}
+
+func testAFollowerThatRestoresForLong(t *testing.T) {
 	require.EqualValues(t, 1, catchUp(t, 0))
 	require.Greater(t, catchUp(t, 1), uint64(1), "the log was kept beyond the bound")
 }

@@ -3,10 +3,12 @@ package raft
 import (
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	hraft "github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -36,7 +38,7 @@ func ends() map[string]struct {
 func TestAFollowerWithAnEndOfItsOwnGoesOn(t *testing.T) {
 	for name, end := range ends() {
 		for _, restarts := range []bool{false, true} {
-			t.Run(name, func(t *testing.T) {
+			testutil.RunVirtual(t, name, func(t *testing.T) {
 				storage := left(t, end.terms...)
 				replica, p, machine := follower(t, storage)
 				require.True(t, p.install(end.index, end.term, "a", "b").GetAgree())
@@ -76,7 +78,7 @@ func requireAligned(t *testing.T, r *Replica, index uint64, wrong bool) {
 // TestAReplicaThatEndedBeforeItsLogFollowed the snapshot has it follow when it is opened.
 func TestAReplicaThatEndedBeforeItsLogFollowed(t *testing.T) {
 	for name, end := range ends() {
-		t.Run(name, func(t *testing.T) {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
 			storage := left(t, end.terms...)
 			storage.snapshots.newest = &hraft.SnapshotMeta{
 				ID: snapshotID(end.index, end.term), Index: end.index, Term: end.term, Configuration: bootstrap(three()), ConfigurationIndex: 1,
@@ -94,6 +96,10 @@ func TestAReplicaThatEndedBeforeItsLogFollowed(t *testing.T) {
 // TestWhatTheSnapshotHasIsNotCompared: entries in a message that the snapshot includes are skipped, and a message
 // with a different entry at the end of the snapshot is not believed.
 func TestWhatTheSnapshotHasIsNotCompared(t *testing.T) {
+	synctest.Test(t, testWhatTheSnapshotHasIsNotCompared)
+}
+
+func testWhatTheSnapshotHasIsNotCompared(t *testing.T) {
 	_, p, machine := follower(t, left(t, 1, 1, 2, 2))
 	require.True(t, p.install(8, 3, "a").GetAgree())
 	require.True(t, p.extend(5, 1, 6, "old").GetAgree())
@@ -104,7 +110,9 @@ func TestWhatTheSnapshotHasIsNotCompared(t *testing.T) {
 }
 
 // TestASnapshotThatItHas is not fetched again, and the leader is told that it has it.
-func TestASnapshotThatItHas(t *testing.T) {
+func TestASnapshotThatItHas(t *testing.T) { synctest.Test(t, testASnapshotThatItHas) }
+
+func testASnapshotThatItHas(t *testing.T) {
 	replica, p, machine := follower(t, left(t, 1, 2))
 	require.True(t, p.install(8, 3, "a").GetAgree())
 	require.True(t, p.extend(8, 3, 9, "b").GetAgree())
@@ -121,6 +129,10 @@ func TestASnapshotThatItHas(t *testing.T) {
 // TestAnOlderSnapshotIsNotRestored: a leader that has missed a follower's answers may send it a snapshot of what it has applied
 // already, with more after it. The state may not go back: ReadStale would answer from one that lacks what was acknowledged.
 func TestAnOlderSnapshotIsNotRestored(t *testing.T) {
+	synctest.Test(t, testAnOlderSnapshotIsNotRestored)
+}
+
+func testAnOlderSnapshotIsNotRestored(t *testing.T) {
 	replica, p, machine := follower(t, left(t))
 	require.True(t, p.extend(1, 1, 4, "a", "b", "c").GetAgree())
 	requireNotes(t, machine, "a", "b", "c")
@@ -133,7 +145,9 @@ func TestAnOlderSnapshotIsNotRestored(t *testing.T) {
 }
 
 // TestALaterSnapshotStays: one that is written while a later one is installed takes nothing away, and is no failure.
-func TestALaterSnapshotStays(t *testing.T) {
+func TestALaterSnapshotStays(t *testing.T) { synctest.Test(t, testALaterSnapshotStays) }
+
+func testALaterSnapshotStays(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
 	g, err := newGuard(storage, 1000, &forgotten{}, &counters{}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
@@ -167,6 +181,10 @@ func TestALaterSnapshotStays(t *testing.T) {
 // TestTheLogIsKeptToTheSnapshotBefore, however much it grows while one is written; and of what is committed nothing is
 // given up for another leader's.
 func TestTheLogIsKeptToTheSnapshotBefore(t *testing.T) {
+	synctest.Test(t, testTheLogIsKeptToTheSnapshotBefore)
+}
+
+func testTheLogIsKeptToTheSnapshotBefore(t *testing.T) {
 	storage := NewMemoryStorage()
 	var failure error
 	g, err := newGuard(storage, 1000, &forgotten{}, &counters{}, func(err error) { failure = err })
@@ -191,6 +209,10 @@ func TestTheLogIsKeptToTheSnapshotBefore(t *testing.T) {
 
 // TestCommitGoesNoFurtherThanTheMessage: what is above may be the follower's own.
 func TestCommitGoesNoFurtherThanTheMessage(t *testing.T) {
+	synctest.Test(t, testCommitGoesNoFurtherThanTheMessage)
+}
+
+func testCommitGoesNoFurtherThanTheMessage(t *testing.T) {
 	_, p, machine := follower(t, left(t, 1, 1, 2, 2))
 	require.True(t, p.extend(3, 1, 5).GetAgree())
 	require.True(t, p.extend(3, 1, 5, "a").GetAgree())

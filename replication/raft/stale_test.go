@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
@@ -65,6 +66,10 @@ func (p *puppet) tell(question *pb.RaftMessage, index uint64, refusal string) {
 
 // TestAStaleReadWaitsForItsStateMachine, and not for what that is never told of.
 func TestAStaleReadWaitsForItsStateMachine(t *testing.T) {
+	synctest.Test(t, testAStaleReadWaitsForItsStateMachine)
+}
+
+func testAStaleReadWaitsForItsStateMachine(t *testing.T) {
 	replica, p, machine := follower(t, left(t))
 	p.extend(1, 1, 1, "a", "b") // 2 and 3
 	read := askStale(t, replica, 0)
@@ -83,7 +88,9 @@ func TestAStaleReadWaitsForItsStateMachine(t *testing.T) {
 }
 
 // TestAStaleReadAfterASnapshot: its end may be an entry that no state machine is told of, and nothing need come after it.
-func TestAStaleReadAfterASnapshot(t *testing.T) {
+func TestAStaleReadAfterASnapshot(t *testing.T) { synctest.Test(t, testAStaleReadAfterASnapshot) }
+
+func testAStaleReadAfterASnapshot(t *testing.T) {
 	replica, p, machine := follower(t, left(t))
 	require.True(t, p.install(9, 2, "a", "b").GetAgree())
 	p.extend(9, 2, 9)
@@ -96,6 +103,10 @@ func TestAStaleReadAfterASnapshot(t *testing.T) {
 // TestAnAnswerIsForThoseWhoWaitedBeforeItsQuestion: the leader's answer may be too old for reads that came after the
 // question.
 func TestAnAnswerIsForThoseWhoWaitedBeforeItsQuestion(t *testing.T) {
+	synctest.Test(t, testAnAnswerIsForThoseWhoWaitedBeforeItsQuestion)
+}
+
+func testAnAnswerIsForThoseWhoWaitedBeforeItsQuestion(t *testing.T) {
 	replica, p, _ := follower(t, left(t))
 	p.extend(1, 1, 2, "a")
 	first := askStale(t, replica, 0)
@@ -115,7 +126,9 @@ func TestAnAnswerIsForThoseWhoWaitedBeforeItsQuestion(t *testing.T) {
 }
 
 // TestAQuestionIsAskedAgain if the replica that was asked no longer leads.
-func TestAQuestionIsAskedAgain(t *testing.T) {
+func TestAQuestionIsAskedAgain(t *testing.T) { synctest.Test(t, testAQuestionIsAskedAgain) }
+
+func testAQuestionIsAskedAgain(t *testing.T) {
 	replica, p, _ := follower(t, left(t))
 	p.extend(1, 1, 2, "a")
 	read := askStale(t, replica, 0)
@@ -129,6 +142,10 @@ func TestAQuestionIsAskedAgain(t *testing.T) {
 
 // TestStaleReadsThatWaitAreBounded, and a read that does not wait asks no other replica.
 func TestStaleReadsThatWaitAreBounded(t *testing.T) {
+	synctest.Test(t, testStaleReadsThatWaitAreBounded)
+}
+
+func testStaleReadsThatWaitAreBounded(t *testing.T) {
 	replica, p, _ := follower(t, left(t))
 	ended, end := context.WithCancel(t.Context())
 	end()
@@ -165,7 +182,9 @@ func (h *held) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 
 // TestALeaderTellsWhatIsCommitted, even before it has applied it: another replica may have applied it, and a client
 // may have read it there.
-func TestALeaderTellsWhatIsCommitted(t *testing.T) {
+func TestALeaderTellsWhatIsCommitted(t *testing.T) { synctest.Test(t, testALeaderTellsWhatIsCommitted) }
+
+func testALeaderTellsWhatIsCommitted(t *testing.T) {
 	machine := &held{gate: make(chan struct{})}
 	replica, view := lone(t, NewMemoryStorage(), machine, nil)
 	open := sync.OnceFunc(func() { close(machine.gate) })
@@ -191,6 +210,10 @@ func TestALeaderTellsWhatIsCommitted(t *testing.T) {
 
 // TestAgesAllowForClocksThatAreApart: this one may be the slowest of the group by the margin.
 func TestAgesAllowForClocksThatAreApart(t *testing.T) {
+	synctest.Test(t, testAgesAllowForClocksThatAreApart)
+}
+
+func testAgesAllowForClocksThatAreApart(t *testing.T) {
 	s := newStaleReads(1)
 	_, known := s.age(time.Hour)
 	require.False(t, known)
@@ -208,7 +231,9 @@ func TestAgesAllowForClocksThatAreApart(t *testing.T) {
 }
 
 // TestAStaleReadAfterARestart from a snapshot: the log below it is still there, and is not told to the state machine again.
-func TestAStaleReadAfterARestart(t *testing.T) {
+func TestAStaleReadAfterARestart(t *testing.T) { synctest.Test(t, testAStaleReadAfterARestart) }
+
+func testAStaleReadAfterARestart(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
 	replica, view := lone(t, storage, &notes{}, nil)
 	mustPropose(t, replica, view, "a", "b")

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
@@ -168,6 +169,10 @@ func TestEpochsFollowEachOther(t *testing.T) {
 // TestWhoWasOpenedAgainDoesNotAnswer: calls from before a restart are given up. Otherwise, if a follower died after
 // fetching a snapshot, the leader would send it nothing for a minute.
 func TestWhoWasOpenedAgainDoesNotAnswer(t *testing.T) {
+	synctest.Test(t, testWhoWasOpenedAgainDoesNotAnswer)
+}
+
+func testWhoWasOpenedAgainDoesNotAnswer(t *testing.T) {
 	p := newPuppet(t)
 	o := Options{Self: 1, Members: three(), Transport: p}.withDefaults()
 	r := newRPC(o, newRounds(1), &forgotten{}, telemetry.NewNotices(slog.New(slog.DiscardHandler)), &counters{})

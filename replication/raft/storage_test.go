@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -40,7 +41,9 @@ func TestADirectoryOfTheOtherBackend(t *testing.T) {
 	}
 }
 
-func TestAStorageHasAnOwnerAndALock(t *testing.T) {
+func TestAStorageHasAnOwnerAndALock(t *testing.T) { synctest.Test(t, testAStorageHasAnOwnerAndALock) }
+
+func testAStorageHasAnOwnerAndALock(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
 	_, err := OpenStorage(directory, DurabilitySync)
 	require.ErrorIs(t, err, ErrLocked)
@@ -183,6 +186,10 @@ func TestDamagedSnapshots(t *testing.T) {
 
 // TestMemoryAfterCloseAndAfterACrash: everything is there after Close; a group of one that did not end so is not opened.
 func TestMemoryAfterCloseAndAfterACrash(t *testing.T) {
+	synctest.Test(t, testMemoryAfterCloseAndAfterACrash)
+}
+
+func testMemoryAfterCloseAndAfterACrash(t *testing.T) {
 	directory, storage := created(t, DurabilityMemory)
 	replica, view := lone(t, storage, &notes{}, nil)
 	mustPropose(t, replica, view, "a", "b")
@@ -227,6 +234,10 @@ func TestBoltDeletesWhatItIsTold(t *testing.T) {
 
 // TestADatabaseThatIsHeldIsWaitedFor a little, and not for ever.
 func TestADatabaseThatIsHeldIsWaitedFor(t *testing.T) {
+	synctest.Test(t, testADatabaseThatIsHeldIsWaitedFor)
+}
+
+func testADatabaseThatIsHeldIsWaitedFor(t *testing.T) {
 	directory, storage := created(t, DurabilitySync)
 	defer time.AfterFunc(lockTimeout/4, func() { _ = storage.Close() }).Stop()
 	again := reopened(t, directory, DurabilitySync)

@@ -158,10 +158,9 @@ func readBarrierSees(t T, b Backend) {
 	var readers sync.WaitGroup
 	for i, replica := range g.running() {
 		readers.Go(func() {
-			for ctx.Err() == nil {
+			for pause := time.NewTicker(time.Millisecond); ctx.Err() == nil; <-pause.C {
 				status := replica.Status()
 				if !status.Leading {
-					<-time.After(time.Millisecond) // try again
 					continue
 				}
 				mu.Lock()

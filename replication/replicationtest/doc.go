@@ -12,6 +12,8 @@
 //		}
 //	}
 //
+// Run uses real time. RunVirtual and RunProcesses together run the same cases, the first in virtual time.
+//
 // The backend supplies replicas and their storage. The suite supplies the state machine, and the network between the
 // replicas, in which it cuts, delays and counts messages. The suite does not depend on any backend. No case is
 // skipped silently: optional interfaces that a backend lacks are named in Backend.Lacks, and the case

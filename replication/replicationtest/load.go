@@ -34,7 +34,7 @@ func (g *group) underLoad(callers int) *load {
 
 // call proposes a new operation each time, until it is stopped.
 func (l *load) call(ctx context.Context, caller int) {
-	pause := time.NewTicker(time.Millisecond)
+	pause := time.NewTicker(5 * time.Millisecond)
 	defer pause.Stop()
 	for n := 0; ctx.Err() == nil; <-pause.C {
 		replica, view := l.g.leading()

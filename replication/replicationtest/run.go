@@ -3,6 +3,7 @@ package replicationtest
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,7 +18,12 @@ type testCase struct {
 
 // cases returns all cases for a backend.
 func (b Backend) cases() []testCase {
-	all := slices.Concat(processes(), inBothForms(tapir()), goVR(), duke(), contract()) // those that take longest begin first
+	return append(processes(), b.inProcess()...) // those that take longest begin first
+}
+
+// inProcess returns the cases that start no process.
+func (b Backend) inProcess() []testCase {
+	all := slices.Concat(inBothForms(tapir()), goVR(), duke(), contract())
 	if !b.lacks(Reconfigurer) {
 		all = append(all, reconfigurer()...)
 	}
@@ -163,12 +169,23 @@ func staleReader() []testCase {
 	}
 }
 
-// Run runs every test of the suite for a backend.
-func Run(t *testing.T, b Backend) {
-	for _, c := range b.cases() {
+// Run runs every case of the suite for a backend, in real time.
+func Run(t *testing.T, b Backend) { b.run(t, b.cases(), inRealTime) }
+
+// RunVirtual runs the cases that start no process, each in a testing/synctest bubble, so that their timeouts do not depend on
+// the speed of the machine. The backend must not wait for sockets or other processes.
+func RunVirtual(t *testing.T, b Backend) { b.run(t, b.inProcess(), synctest.Test) }
+
+// RunProcesses runs the cases that RunVirtual leaves out.
+func RunProcesses(t *testing.T, b Backend) { b.run(t, processes(), inRealTime) }
+
+func inRealTime(t *testing.T, test func(*testing.T)) { test(t) }
+
+func (b Backend) run(t *testing.T, cases []testCase, clock func(*testing.T, func(*testing.T))) {
+	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			t.Parallel() // most of the time they wait for time-outs
-			c.run(t, b)
+			t.Parallel()
+			clock(t, func(t *testing.T) { c.run(t, b) })
 		})
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/sessions/table"
 )
@@ -29,10 +30,7 @@ type outcome struct {
 // TestEveryOutcomeIsTrue: everything that a client reports about a request agrees with the state machine, with any
 // behaviour of the network, and even if sessions are dropped meanwhile.
 func TestEveryOutcomeIsTrue(t *testing.T) {
-	seeds := uint64(60)
-	if testing.Short() {
-		seeds /= 6
-	}
+	seeds := testutil.Size[uint64](10, 60)
 	all := map[string]int{}
 	for seed := range seeds {
 		synctest.Test(t, func(t *testing.T) {

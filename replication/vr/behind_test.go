@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -87,6 +88,10 @@ func newGatedGroup(t *testing.T) (*group, *vr.Replica, replication.ViewNumber, *
 // two backups have them on disk. When the writes that the primary's disk owes reach their limit, the next operation
 // waits, and nothing is lost.
 func TestAPrimaryDoesNotWaitForItsOwnDisk(t *testing.T) {
+	synctest.Test(t, testAPrimaryDoesNotWaitForItsOwnDisk)
+}
+
+func testAPrimaryDoesNotWaitForItsOwnDisk(t *testing.T) {
 	g, primary, view, gate := newGatedGroup(t)
 	before := primary.Status().Counters["entries_persisted"]
 	for range vr.BehindMax {
@@ -109,6 +114,10 @@ func TestAPrimaryDoesNotWaitForItsOwnDisk(t *testing.T) {
 
 // TestAFailedWriteBehindStopsThePrimary, though what it had written so was answered.
 func TestAFailedWriteBehindStopsThePrimary(t *testing.T) {
+	synctest.Test(t, testAFailedWriteBehindStopsThePrimary)
+}
+
+func testAFailedWriteBehindStopsThePrimary(t *testing.T) {
 	g, primary, view, gate := newGatedGroup(t)
 	require.NoError(t, replication.Propose(t.Context(), primary, view, []byte("answered")).Err)
 	gate.open(errDisk)
@@ -118,7 +127,9 @@ func TestAFailedWriteBehindStopsThePrimary(t *testing.T) {
 }
 
 // TestCloseWritesWhatIsBehind: what a primary has applied is in its log when it has been closed.
-func TestCloseWritesWhatIsBehind(t *testing.T) {
+func TestCloseWritesWhatIsBehind(t *testing.T) { synctest.Test(t, testCloseWritesWhatIsBehind) }
+
+func testCloseWritesWhatIsBehind(t *testing.T) {
 	g, primary, view, gate := newGatedGroup(t)
 	for range 3 {
 		require.NoError(t, replication.Propose(t.Context(), primary, view, []byte("answered")).Err)

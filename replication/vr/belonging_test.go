@@ -2,6 +2,7 @@ package vr_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -11,7 +12,9 @@ import (
 )
 
 // A replica is opened over its own storage only, and in the life that this storage is of, or a later one.
-func TestAStorageHasAnOwner(t *testing.T) {
+func TestAStorageHasAnOwner(t *testing.T) { synctest.Test(t, testAStorageHasAnOwner) }
+
+func testAStorageHasAnOwner(t *testing.T) {
 	directory := t.TempDir()
 	require.NoError(t, storage.Create(directory))
 	open := func(change func(options *vr.Options)) error {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr"
 )
 
@@ -14,7 +15,7 @@ func TestCheckpointsOfALargeState(t *testing.T) {
 	for name, test := range map[string]struct {
 		most, want uint64
 	}{"no other limit": {0, 10}, "a later one": {60, 4}} { // after 20, 80, 140 and 200 operations
-		t.Run(name, func(t *testing.T) {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
 			g := newGroup(t, 1, func(o *vr.Options) { o.CheckpointEvery, o.CheckpointEveryMax = 20, test.most })
 			g.machines[0].pad(1 << 20)
 			for n := range 10 {

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -41,7 +43,9 @@ func TestOptionsAreValidated(t *testing.T) {
 	}
 }
 
-func TestGroupOfOneNeedsNoTransport(t *testing.T) {
+func TestGroupOfOneNeedsNoTransport(t *testing.T) { synctest.Test(t, testGroupOfOneNeedsNoTransport) }
+
+func testGroupOfOneNeedsNoTransport(t *testing.T) {
 	replica, err := vr.Open(vr.Options{Self: 4, Members: []replication.ReplicaID{4}, Storage: storage.NewMemory(), StateMachine: &journal{}})
 	require.NoError(t, err)
 	event := <-replica.Events()
@@ -92,7 +96,7 @@ func (f *faulty) Restore(r io.Reader) error {
 
 func TestStateMachineThatBreaksItsContractStopsTheReplica(t *testing.T) {
 	for i, machine := range []*faulty{{shortApply: true}, {failSnapshot: true}, {failWrite: true}} {
-		t.Run(fmt.Sprint(i), func(t *testing.T) {
+		testutil.RunVirtual(t, fmt.Sprint(i), func(t *testing.T) {
 			replica, err := vr.Open(vr.Options{
 				Self: 1, Members: []replication.ReplicaID{1}, Storage: storage.NewMemory(), StateMachine: machine,
 			})
@@ -113,6 +117,10 @@ func TestStateMachineThatBreaksItsContractStopsTheReplica(t *testing.T) {
 }
 
 func TestRestoreThatLeavesBytesFailsOpen(t *testing.T) {
+	synctest.Test(t, testRestoreThatLeavesBytesFailsOpen)
+}
+
+func testRestoreThatLeavesBytesFailsOpen(t *testing.T) {
 	options := vr.Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage.NewMemory(), StateMachine: &journal{}}
 	replica, err := vr.Open(options)
 	require.NoError(t, err)

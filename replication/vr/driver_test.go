@@ -8,9 +8,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -19,7 +21,7 @@ import (
 func TestCommitInGroupsOfEverySize(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{1, 3, 5} {
-		t.Run(fmt.Sprint(n), func(t *testing.T) {
+		testutil.RunVirtual(t, fmt.Sprint(n), func(t *testing.T) {
 			g := newGroup(t, n, nil)
 			g.mustCommit(1, 5)
 			leader, view := g.primary()
@@ -59,7 +61,9 @@ func TestCommitInGroupsOfEverySize(t *testing.T) {
 	}
 }
 
-func TestEventsKeepTheNewest(t *testing.T) {
+func TestEventsKeepTheNewest(t *testing.T) { synctest.Test(t, testEventsKeepTheNewest) }
+
+func testEventsKeepTheNewest(t *testing.T) {
 	g := newMemoryGroup(t, 3, nil)
 	leader, view := g.primary()
 	require.Equal(t, replication.Event{Leading: true, View: view}, <-g.replicas[leader].Events())
@@ -73,7 +77,9 @@ func TestEventsKeepTheNewest(t *testing.T) {
 	require.False(t, g.replicas[leader].Status().Leading)
 }
 
-func TestCheckpointNow(t *testing.T) {
+func TestCheckpointNow(t *testing.T) { synctest.Test(t, testCheckpointNow) }
+
+func testCheckpointNow(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	require.NoError(t, g.replicas[0].Checkpoint(t.Context()), "nothing to write")
 	g.mustCommit(1, 10)
@@ -102,6 +108,10 @@ func TestCheckpointNow(t *testing.T) {
 // there: the next life goes on. (The log that it had is left out; the others are a quorum without its promises.)
 func TestACheckpointThatTheLogDoesNotKnowOf(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testACheckpointThatTheLogDoesNotKnowOf)
+}
+
+func testACheckpointThatTheLogDoesNotKnowOf(t *testing.T) {
 	g := newGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 20 })
 	g.mustCommit(1, 10)
 	leader, _ := g.primary()

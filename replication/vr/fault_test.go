@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
@@ -59,7 +60,9 @@ func (a *answers) wait(t *testing.T, n int) []replication.Result {
 	return results
 }
 
-func TestOverload(t *testing.T) {
+func TestOverload(t *testing.T) { synctest.Test(t, testOverload) }
+
+func testOverload(t *testing.T) {
 	g := newMemoryGroup(t, 3, func(o *vr.Options) {
 		o.QueueMax, o.QueueBytesMax, o.OperationBytesMax, o.ReadsMax = 10, 1000, 500, 3
 		o.ViewChangeTimeoutMin, o.LeaseDuration = time.Minute, -1
@@ -102,7 +105,9 @@ func TestOverload(t *testing.T) {
 	require.NoError(t, waiting.wait(t, 1)[0].Err, "what was answered makes room")
 }
 
-func TestWipedLogIsRefused(t *testing.T) {
+func TestWipedLogIsRefused(t *testing.T) { synctest.Test(t, testWipedLogIsRefused) }
+
+func testWipedLogIsRefused(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.mustCommit(1, 10)
 	leader, _ := g.primary()
@@ -114,7 +119,9 @@ func TestWipedLogIsRefused(t *testing.T) {
 	g.mustCommit(11, 12)
 }
 
-func TestDamagedEntryIsRefusedAtOpen(t *testing.T) {
+func TestDamagedEntryIsRefusedAtOpen(t *testing.T) { synctest.Test(t, testDamagedEntryIsRefusedAtOpen) }
+
+func testDamagedEntryIsRefusedAtOpen(t *testing.T) {
 	g := newGroup(t, 3, func(options *vr.Options) { options.RefuseDamage = true })
 	g.mustCommit(1, 10)
 	leader, _ := g.primary()
@@ -141,7 +148,7 @@ func TestDamagedEntryIsRefusedAtOpen(t *testing.T) {
 func TestFailedWriteStopsTheReplica(t *testing.T) {
 	t.Parallel()
 	for _, torn := range []bool{false, true} {
-		t.Run(fmt.Sprintf("torn %v", torn), func(t *testing.T) {
+		testutil.RunVirtual(t, fmt.Sprintf("torn %v", torn), func(t *testing.T) {
 			var storages []vr.Storage
 			for range 3 {
 				storages = append(storages, storage.NewFailing(storage.NewMemory()))
@@ -184,7 +191,9 @@ func TestFailedWriteStopsTheReplica(t *testing.T) {
 }
 
 // TestDone: a backup that stops by itself tells its program, which would not notice it otherwise.
-func TestDone(t *testing.T) {
+func TestDone(t *testing.T) { synctest.Test(t, testDone) }
+
+func testDone(t *testing.T) {
 	failing := storage.NewFailing(storage.NewMemory())
 	g := newGroupOver(t, []vr.Storage{storage.NewMemory(), storage.NewMemory(), failing}, func(o *vr.Options) { o.FirstView = 3 })
 	g.mustCommit(1, 5)
@@ -211,6 +220,10 @@ func (g *group) mustCommitSomething(except ...int) {
 }
 
 func TestFailedCheckpointStopsTheReplica(t *testing.T) {
+	synctest.Test(t, testFailedCheckpointStopsTheReplica)
+}
+
+func testFailedCheckpointStopsTheReplica(t *testing.T) {
 	for _, call := range []storage.Call{storage.CallCreateCheckpoint, storage.CallCheckpointWrite, storage.CallCheckpointCommit} {
 		g := newMemoryGroup(t, 1, nil)
 		g.stop(0)
@@ -226,7 +239,9 @@ func TestFailedCheckpointStopsTheReplica(t *testing.T) {
 
 // TestNoSpaceForACheckpoint: the log continues without checkpoints, which are tried again only after a pause, or at
 // once when Checkpoint is called.
-func TestNoSpaceForACheckpoint(t *testing.T) {
+func TestNoSpaceForACheckpoint(t *testing.T) { synctest.Test(t, testNoSpaceForACheckpoint) }
+
+func testNoSpaceForACheckpoint(t *testing.T) {
 	for _, call := range []storage.Call{storage.CallCreateCheckpoint, storage.CallCheckpointWrite, storage.CallCheckpointCommit} {
 		full := storage.Fault{Call: call, Nth: 1, Err: syscall.ENOSPC}
 		g := newMemoryGroup(t, 1, func(o *vr.Options) { o.CheckpointEvery = 5 })
@@ -275,7 +290,9 @@ func testNoSpaceForAFetchedCheckpoint(t *testing.T, call storage.Call) {
 	g.closeAll()
 }
 
-func TestFailuresOfOpen(t *testing.T) {
+func TestFailuresOfOpen(t *testing.T) { synctest.Test(t, testFailuresOfOpen) }
+
+func testFailuresOfOpen(t *testing.T) {
 	memory := storage.NewMemory()
 	options := vr.Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: memory, StateMachine: &journal{}}
 	replica, err := vr.Open(options)
@@ -298,6 +315,10 @@ func TestFailuresOfOpen(t *testing.T) {
 // TestFetchedCheckpointThatIsNotWhatWasAsked is not installed; the replica asks again.
 func TestFetchedCheckpointThatIsNotWhatWasAsked(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testFetchedCheckpointThatIsNotWhatWasAsked)
+}
+
+func testFetchedCheckpointThatIsNotWhatWasAsked(t *testing.T) {
 	g := newMemoryGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 10 })
 	g.mustCommit(1, 5)
 	leader, _ := g.primary()
@@ -339,6 +360,10 @@ func TestFetchedCheckpointThatIsNotWhatWasAsked(t *testing.T) {
 // TestDamagedCheckpointIsWrittenAnew by the replica that serves it, from its state: nothing of the damaged one is
 // sent, and the next request gets the new one.
 func TestDamagedCheckpointIsWrittenAnew(t *testing.T) {
+	synctest.Test(t, testDamagedCheckpointIsWrittenAnew)
+}
+
+func testDamagedCheckpointIsWrittenAnew(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.mustCommit(1, 40)
 	leader, _ := g.primary()

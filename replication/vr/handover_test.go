@@ -26,7 +26,9 @@ func (g *group) transfer(to replication.ReplicaID) (from int, view replication.V
 	return from, view, g.replicas[from].TransferPrimary(ctx, to)
 }
 
-func TestTransferPrimaryToEachOther(t *testing.T) {
+func TestTransferPrimaryToEachOther(t *testing.T) { synctest.Test(t, testTransferPrimaryToEachOther) }
+
+func testTransferPrimaryToEachOther(t *testing.T) {
 	for _, n := range []int{2, 3, 5} {
 		g := newMemoryGroup(t, n, nil)
 		g.mustCommit(1, 5)
@@ -49,7 +51,9 @@ func TestTransferPrimaryToEachOther(t *testing.T) {
 	}
 }
 
-func TestTransferPrimaryIsRefused(t *testing.T) {
+func TestTransferPrimaryIsRefused(t *testing.T) { synctest.Test(t, testTransferPrimaryIsRefused) }
+
+func testTransferPrimaryIsRefused(t *testing.T) {
 	g := newMemoryGroup(t, 3, nil)
 	leader, view := g.primary()
 	backup := g.backups(leader)[0]
@@ -103,6 +107,10 @@ func TestTransferPrimaryToADeadReplica(t *testing.T) {
 
 // TestTransferPrimaryEndsWithItsContext: in time it is given up, and later its outcome is unknown, and says so.
 func TestTransferPrimaryEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, testTransferPrimaryEndsWithItsContext)
+}
+
+func testTransferPrimaryEndsWithItsContext(t *testing.T) {
 	var cutting atomic.Bool
 	network := make(chan *network, 1)
 	g := newMemoryGroup(t, 3, func(o *vr.Options) {

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,6 +16,10 @@ import (
 // A replica whose directory is gone comes back in a later life, from nothing, and what is left of the earlier one does not.
 func TestAWipedReplicaComesBackInALaterLife(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testAWipedReplicaComesBackInALaterLife)
+}
+
+func testAWipedReplicaComesBackInALaterLife(t *testing.T) {
 	lost := -1
 	g := newGroup(t, 3, func(options *vr.Options) {
 		options.CheckpointEvery, options.StateMachine.(*journal).gaps = 20, true
@@ -63,7 +68,9 @@ func TestAWipedReplicaComesBackInALaterLife(t *testing.T) {
 }
 
 // A group of three gets a witness in the place of a replica, and it is as good as one.
-func TestAWitnessTakesAPlace(t *testing.T) {
+func TestAWitnessTakesAPlace(t *testing.T) { synctest.Test(t, testAWitnessTakesAPlace) }
+
+func testAWitnessTakesAPlace(t *testing.T) {
 	g := newChangingGroup(t, 3, func(options *vr.Options) {
 		if options.CheckpointEvery = 20; options.Self == 4 {
 			options.Witness, options.StateMachine = 4, nil

@@ -2,6 +2,7 @@ package vr_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -24,7 +25,9 @@ func (g *group) value(i int, name string) uint64 {
 }
 
 // TestViewChangesByReason: each reason is counted where it applies, and the total is their sum.
-func TestViewChangesByReason(t *testing.T) {
+func TestViewChangesByReason(t *testing.T) { synctest.Test(t, testViewChangesByReason) }
+
+func testViewChangesByReason(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.mustCommit(1, 3)
 	first := uint64(0)
@@ -101,7 +104,9 @@ func TestMeasures(t *testing.T) {
 }
 
 // TestWhatWaitsIsMeasured at a primary whose backups do not reach it.
-func TestWhatWaitsIsMeasured(t *testing.T) {
+func TestWhatWaitsIsMeasured(t *testing.T) { synctest.Test(t, testWhatWaitsIsMeasured) }
+
+func testWhatWaitsIsMeasured(t *testing.T) {
 	g := newMemoryGroup(t, 3, nil)
 	g.mustCommit(1, 5)
 	g.converged(5)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/replicationtest"
 	"github.com/viewline/viewline/replication/vr"
@@ -235,8 +236,7 @@ func mistakesOfStates() []seen {
 func TestTheSuiteSeesMistakes(t *testing.T) {
 	for _, test := range append(mistakesOfReplicas(), mistakesOfStates()...) {
 		for name, says := range test.fails {
-			t.Run(fmt.Sprintf("%s/%s", test.mistake, name), func(t *testing.T) {
-				t.Parallel()
+			testutil.RunVirtualParallel(t, fmt.Sprintf("%s/%s", test.mistake, name), func(t *testing.T) {
 				require.Regexp(t, says, replicationtest.Try(t, test.wrong(backends()[0]), name))
 			})
 		}
@@ -246,8 +246,7 @@ func TestTheSuiteSeesMistakes(t *testing.T) {
 // TestTheSuiteSeesNoMistakeWhereNoneIs: a wrapper that gets nothing wrong passes what the others fail.
 func TestTheSuiteSeesNoMistakeWhereNoneIs(t *testing.T) {
 	for _, name := range []string{"PartitionedPrimary", "OperationsAreBoundToTheirView", "FailedReplica/batched", "DryRun"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		testutil.RunVirtualParallel(t, name, func(t *testing.T) {
 			require.Empty(t, replicationtest.Try(t, making(mistake{})(backends()[0]), name))
 		})
 	}

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"os"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -16,7 +18,7 @@ import (
 func TestTheReplicaWithTheNewerHistoryStops(t *testing.T) {
 	t.Parallel()
 	for name, more := range map[string]int{"the others have less": 0, "the others have other operations": 5} {
-		t.Run(name, func(t *testing.T) {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
 			g := newGroup(t, 3, nil)
 			g.mustCommit(1, 3)
 			g.stop(2)
@@ -49,6 +51,10 @@ func TestTheReplicaWithTheNewerHistoryStops(t *testing.T) {
 // An old copy of a directory is put back while the others run: they remember what its replica has told them, and it stops with
 // the first that it hears, though it could catch up.
 func TestAnOldCopyStopsWhereTheOthersRun(t *testing.T) {
+	synctest.Test(t, testAnOldCopyStopsWhereTheOthersRun)
+}
+
+func testAnOldCopyStopsWhereTheOthersRun(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.mustCommit(1, 3)
 	g.converged(3)

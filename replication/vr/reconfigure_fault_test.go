@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -18,7 +19,9 @@ import (
 
 // TestAMemberThatWasAway for two epochs comes back with messages of its own, which count for nothing; it is told, and
 // enters the newest one.
-func TestAMemberThatWasAway(t *testing.T) {
+func TestAMemberThatWasAway(t *testing.T) { synctest.Test(t, testAMemberThatWasAway) }
+
+func testAMemberThatWasAway(t *testing.T) {
 	entered := make(chan core.EpochNumber, 8)
 	g := newChangingGroup(t, 3, func(o *vr.Options) {
 		o.Trace = func(event vr.TraceEvent) {
@@ -61,6 +64,10 @@ func TestAMemberThatWasAway(t *testing.T) {
 // TestRestartsFindTheNewestEpoch: with options as they were, all at once and each alone, newcomers and leavers too.
 func TestRestartsFindTheNewestEpoch(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testRestartsFindTheNewestEpoch)
+}
+
+func testRestartsFindTheNewestEpoch(t *testing.T) {
 	g := newChangingGroup(t, 3, nil)
 	g.mustCommit(1, 10)
 	leader, _ := g.primary()
@@ -90,7 +97,9 @@ func TestRestartsFindTheNewestEpoch(t *testing.T) {
 }
 
 // TestANewcomerFarBehind fetches a checkpoint in many chunks, from backups too, while the group continues.
-func TestANewcomerFarBehind(t *testing.T) {
+func TestANewcomerFarBehind(t *testing.T) { synctest.Test(t, testANewcomerFarBehind) }
+
+func testANewcomerFarBehind(t *testing.T) {
 	g := newChangingGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 20 })
 	for _, machine := range g.machines {
 		machine.pad(3 << 20)
@@ -157,7 +166,9 @@ func TestANewcomerThatIsNeverReady(t *testing.T) {
 }
 
 // TestStrangersAreRefused: messages from a replica that is neither joining nor a member do not count.
-func TestStrangersAreRefused(t *testing.T) {
+func TestStrangersAreRefused(t *testing.T) { synctest.Test(t, testStrangersAreRefused) }
+
+func testStrangersAreRefused(t *testing.T) {
 	g := newChangingGroup(t, 3, nil)
 	g.mustCommit(1, 5)
 	g.primary()
@@ -197,6 +208,10 @@ func isolated(t *testing.T) (g *group, leader int, cancel context.CancelCauseFun
 // TestReconfigureEndsWithItsContext: what is proposed cannot be taken back, and what was not certainly never happens.
 func TestReconfigureEndsWithItsContext(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testReconfigureEndsWithItsContext)
+}
+
+func testReconfigureEndsWithItsContext(t *testing.T) {
 	g, leader, cancel, ended := isolated(t)
 	cause := errors.New("no more patience")
 	cancel(cause)
@@ -221,6 +236,10 @@ func TestReconfigureEndsWithItsContext(t *testing.T) {
 // TestAReconfigurationThatIsOvertaken: another log has something else in its place, and that is certain.
 func TestAReconfigurationThatIsOvertaken(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testAReconfigurationThatIsOvertaken)
+}
+
+func testAReconfigurationThatIsOvertaken(t *testing.T) {
 	g, leader, _, ended := isolated(t)
 	g.mustCommit(6, 10, leader)
 	next, _ := g.primary(leader)
@@ -238,6 +257,10 @@ func TestAReconfigurationThatIsOvertaken(t *testing.T) {
 // TestAReconfigurationThatIsInherited: the primary dies, its successor finds the change in its log and completes it.
 func TestAReconfigurationThatIsInherited(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testAReconfigurationThatIsInherited)
+}
+
+func testAReconfigurationThatIsInherited(t *testing.T) {
 	g := newChangingGroup(t, 3, steady)
 	g.mustCommit(1, 5)
 	g.converged(5)
@@ -269,7 +292,9 @@ func TestAReconfigurationThatIsInherited(t *testing.T) {
 }
 
 // TestCloseWhileReconfiguring answers the caller.
-func TestCloseWhileReconfiguring(t *testing.T) {
+func TestCloseWhileReconfiguring(t *testing.T) { synctest.Test(t, testCloseWhileReconfiguring) }
+
+func testCloseWhileReconfiguring(t *testing.T) {
 	g, leader, _, ended := isolated(t)
 	g.stop(leader)
 	err := <-ended
@@ -311,6 +336,10 @@ func TestThoseWhoLeftAreDropped(t *testing.T) {
 // TestAWipedReplicaComesBack in a later life of its id, once the group has committed that, and serves like any other.
 func TestAWipedReplicaComesBack(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testAWipedReplicaComesBack)
+}
+
+func testAWipedReplicaComesBack(t *testing.T) {
 	incarnations := map[replication.ReplicaID]uint64{}
 	g := newChangingGroup(t, 3, func(o *vr.Options) {
 		steady(o)
@@ -348,7 +377,7 @@ func TestAWipedReplicaComesBack(t *testing.T) {
 func TestGrowingOnDisks(t *testing.T) {
 	t.Parallel()
 	for _, durability := range []vr.Durability{vr.DurabilitySync, vr.DurabilityAsync} {
-		t.Run(durability.String(), func(t *testing.T) {
+		testutil.RunVirtual(t, durability.String(), func(t *testing.T) {
 			g := newMemoryGroup(t, 0, nil)
 			g.first, g.gaps = 1, true
 			for i := range 3 {
@@ -391,6 +420,10 @@ func TestGrowingOnDisks(t *testing.T) {
 // TestALeaverWithoutTheEndOfItsLog writes no checkpoint of an epoch that is over: who its members were it cannot tell. It
 // waits for what it has lost.
 func TestALeaverWithoutTheEndOfItsLog(t *testing.T) {
+	synctest.Test(t, testALeaverWithoutTheEndOfItsLog)
+}
+
+func testALeaverWithoutTheEndOfItsLog(t *testing.T) {
 	next := core.Membership{
 		Epoch: 1, Op: 10, View: 2, Hash: 7, Members: []core.Member{{ID: 2}, {ID: 3}}, Previous: []core.ReplicaID{1, 2, 3}, LargestID: 3,
 	}

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -83,7 +85,7 @@ func (g *lossyGroup) protocol(i int) string { return g.replicas[i].Status().Prot
 // All stop cleanly and start again: no replica has to recover, and nothing is missing.
 func TestCleanStopNeedsNoRecovery(t *testing.T) {
 	for _, durability := range []vr.Durability{vr.DurabilityAsync, vr.DurabilityMemory} {
-		t.Run(durability.String(), func(t *testing.T) {
+		testutil.RunVirtual(t, durability.String(), func(t *testing.T) {
 			g := newLossyGroup(t, 3, durability)
 			g.mustCommit(1, 120)
 			for i := range 3 {
@@ -105,6 +107,10 @@ func TestCleanStopNeedsNoRecovery(t *testing.T) {
 // More than f have lost something at once: the group stays stopped and says why.
 func TestTooManyRecovering(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testTooManyRecovering)
+}
+
+func testTooManyRecovering(t *testing.T) {
 	g := newLossyGroup(t, 3, vr.DurabilityMemory)
 	g.mustCommit(1, 10)
 	g.converged(10) // a replica that was never normal has acknowledged nothing, and would not have to recover
@@ -130,7 +136,9 @@ func TestTooManyRecovering(t *testing.T) {
 }
 
 // TestStorageThatKeepsLess: a replica does not promise what its storage does not keep, and the mistake costs nothing.
-func TestStorageThatKeepsLess(t *testing.T) {
+func TestStorageThatKeepsLess(t *testing.T) { synctest.Test(t, testStorageThatKeepsLess) }
+
+func testStorageThatKeepsLess(t *testing.T) {
 	for _, wrong := range []struct{ promised, kept vr.Durability }{
 		{vr.DurabilitySync, vr.DurabilityAsync}, {vr.DurabilitySync, vr.DurabilityMemory}, {vr.DurabilityAsync, vr.DurabilityMemory},
 	} {
@@ -167,6 +175,10 @@ func TestParseDurability(t *testing.T) {
 // others.
 func TestRecoveryAfterAPowerCut(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testRecoveryAfterAPowerCut)
+}
+
+func testRecoveryAfterAPowerCut(t *testing.T) {
 	memories := make([]*storage.Memory, 3)
 	mortals := make([]*mortal, 3)
 	storages := make([]vr.Storage, 3)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
@@ -39,6 +40,10 @@ func (w *warnings) count(text string) int {
 // reason, so a flood of them makes one line. Messages of other epochs are not logged. The group continues, and no
 // replica follows an impossible view.
 func TestWhatIsRefusedIsCountedAndToldOnce(t *testing.T) {
+	synctest.Test(t, testWhatIsRefusedIsCountedAndToldOnce)
+}
+
+func testWhatIsRefusedIsCountedAndToldOnce(t *testing.T) {
 	log := &warnings{}
 	g := newMemoryGroup(t, 3, func(o *vr.Options) {
 		o.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))

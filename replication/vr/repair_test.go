@@ -7,17 +7,19 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
 // groupFlips: go test ./replication/vr -run TestSweepOverAGroup -v -group.flips 5000
-var groupFlips = flag.Int("group.flips", 150, "how many bytes TestSweepOverAGroup flips")
+var groupFlips = flag.Int("group.flips", testutil.Size(50, 150), "how many bytes TestSweepOverAGroup flips")
 
 // spoilEntry changes operation 7 wherever it stands in a replica's log.
 func spoilEntry(t *testing.T, directory string) {
@@ -50,8 +52,7 @@ func TestDamageIsRepaired(t *testing.T) {
 		for name, spoil := range map[string][]func(*testing.T, string){
 			"entry": {spoilEntry}, "checkpoint": {spoilCheckpoint}, "both": {spoilEntry, spoilCheckpoint},
 		} {
-			t.Run(durability.String()+" "+name, func(t *testing.T) {
-				t.Parallel()
+			testutil.RunVirtualParallel(t, durability.String()+" "+name, func(t *testing.T) {
 				g := newLossyGroup(t, 3, durability)
 				g.mustCommit(1, 30)
 				leader, _ := g.primary()
@@ -90,7 +91,9 @@ func TestDamageIsRepaired(t *testing.T) {
 }
 
 // While too few others are there to repair from, the status says what is damaged, and a crash begins again.
-func TestDamageWaitsForTheOthers(t *testing.T) {
+func TestDamageWaitsForTheOthers(t *testing.T) { synctest.Test(t, testDamageWaitsForTheOthers) }
+
+func testDamageWaitsForTheOthers(t *testing.T) {
 	g := newLossyGroup(t, 3, vr.DurabilitySync)
 	g.mustCommit(1, 30)
 	g.converged(30)
@@ -120,6 +123,10 @@ func TestDamageWaitsForTheOthers(t *testing.T) {
 // Damage on more replicas than the group can lose keeps it stopped, and each says why.
 func TestDamageOfAMajorityStops(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testDamageOfAMajorityStops)
+}
+
+func testDamageOfAMajorityStops(t *testing.T) {
 	g := newLossyGroup(t, 3, vr.DurabilitySync)
 	g.mustCommit(1, 30)
 	g.converged(30)
@@ -142,7 +149,9 @@ func TestDamageOfAMajorityStops(t *testing.T) {
 
 // With RefuseDamage a damaged replica is refused, and so is a group of one, which cannot repair from others. In both
 // cases the disk is unchanged.
-func TestDamageIsRefused(t *testing.T) {
+func TestDamageIsRefused(t *testing.T) { synctest.Test(t, testDamageIsRefused) }
+
+func testDamageIsRefused(t *testing.T) {
 	for _, refuse := range []bool{true, false} {
 		directory := t.TempDir()
 		require.NoError(t, storage.Create(directory))
@@ -187,6 +196,10 @@ func TestDamageIsRefused(t *testing.T) {
 // intact replicas. Either it is refused, or it ends with exactly the same data as they have.
 func TestSweepOverAGroup(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testSweepOverAGroup)
+}
+
+func testSweepOverAGroup(t *testing.T) {
 	g := newLossyGroup(t, 3, vr.DurabilitySync)
 	random := rand.New(rand.NewPCG(1, 2))
 	last := 30
@@ -195,9 +208,6 @@ func TestSweepOverAGroup(t *testing.T) {
 	const victim = 0
 	require.NoError(t, g.replicas[victim].Checkpoint(t.Context()))
 	refused, repaired, exact := 0, 0, 0
-	if testing.Short() {
-		*groupFlips = min(*groupFlips, 50)
-	}
 	for range *groupFlips {
 		g.stop(victim)
 		last++

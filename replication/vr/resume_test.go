@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -81,6 +82,10 @@ func (g *group) tamper(how func(header []byte, chunks replication.ChunkReader) (
 // TestABrokenFetchGoesOn at the chunk where it stopped: no chunk travels twice.
 func TestABrokenFetchGoesOn(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testABrokenFetchGoesOn)
+}
+
+func testABrokenFetchGoesOn(t *testing.T) {
 	g, late := lateGroup(t, nil)
 	var taken, streams atomic.Int64
 	g.tamper(func(header []byte, chunks replication.ChunkReader) ([]byte, replication.ChunkReader, error) {
@@ -100,6 +105,10 @@ func TestABrokenFetchGoesOn(t *testing.T) {
 // TestAFetchGoesOnAfterARestart of the replica that fetches.
 func TestAFetchGoesOnAfterARestart(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testAFetchGoesOnAfterARestart)
+}
+
+func testAFetchGoesOnAfterARestart(t *testing.T) {
 	g, late := lateGroup(t, nil)
 	var taken atomic.Int64
 	g.tamper(func(header []byte, chunks replication.ChunkReader) ([]byte, replication.ChunkReader, error) {
@@ -124,7 +133,7 @@ func TestAFetchGoesOnAfterARestart(t *testing.T) {
 func TestADamagedChunkIsFetchedAgain(t *testing.T) {
 	t.Parallel()
 	for name, times := range map[string]int64{"once": 1, "as long as that member is asked": 4} {
-		t.Run(name, func(t *testing.T) {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
 			g, late := lateGroup(t, nil)
 			var damaged atomic.Int64
 			g.tamper(func(header []byte, chunks replication.ChunkReader) ([]byte, replication.ChunkReader, error) {
@@ -174,6 +183,10 @@ func fetchWhileNewerAreWritten(t *testing.T, held int) (values map[string]uint64
 // continues with the log above it.
 func TestACheckpointIsHeldWhileItIsFetched(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testACheckpointIsHeldWhileItIsFetched)
+}
+
+func testACheckpointIsHeldWhileItIsFetched(t *testing.T) {
 	values, chunks := fetchWhileNewerAreWritten(t, 1000)
 	require.EqualValues(t, 9, chunks)
 	require.Zero(t, values["checkpoint_fetches_replaced"])
@@ -184,6 +197,10 @@ func TestACheckpointIsHeldWhileItIsFetched(t *testing.T) {
 // TestACheckpointIsNotHeldForEver: after so many newer ones it is gone, and the newest is fetched instead.
 func TestACheckpointIsNotHeldForEver(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testACheckpointIsNotHeldForEver)
+}
+
+func testACheckpointIsNotHeldForEver(t *testing.T) {
 	values, _ := fetchWhileNewerAreWritten(t, 1)
 	require.EqualValues(t, 1, values["checkpoint_fetches_replaced"])
 }
@@ -240,7 +257,9 @@ func TestThePaceOfServing(t *testing.T) {
 
 // TestCheckpointsAreServedToFew: a request for a third checkpoint, while two are being fetched, has to go to another
 // replica.
-func TestCheckpointsAreServedToFew(t *testing.T) {
+func TestCheckpointsAreServedToFew(t *testing.T) { synctest.Test(t, testCheckpointsAreServedToFew) }
+
+func testCheckpointsAreServedToFew(t *testing.T) {
 	g := newMemoryGroup(t, 1, nil)
 	asking := g.network.join(99)
 	fetch := func() (replication.ChunkReader, error) {

@@ -18,7 +18,9 @@ import (
 // The disk of one replica after the other fills up. A primary without room refuses operations, which certainly did not happen,
 // and hands over to one that has room; a backup without room lags. When all are full nothing is written, and what was is read.
 // When there is room again, all go on by themselves.
-func TestDisksThatFillUp(t *testing.T) {
+func TestDisksThatFillUp(t *testing.T) { synctest.Test(t, testDisksThatFillUp) }
+
+func testDisksThatFillUp(t *testing.T) {
 	disks := make([]*storage.Failing, 3)
 	storages := make([]vr.Storage, 3)
 	for i := range disks {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -134,7 +135,9 @@ func story(events []vr.TraceEvent) (story string) {
 
 // TestTraceMissesNothing: every received message was sent before, by one common clock; the traced changes lead to the
 // replica's actual state; and the fetch of a checkpoint, a refused message and a stop are traced.
-func TestTraceMissesNothing(t *testing.T) {
+func TestTraceMissesNothing(t *testing.T) { synctest.Test(t, testTraceMissesNothing) }
+
+func testTraceMissesNothing(t *testing.T) {
 	var mu sync.Mutex // one clock
 	traces := []*trace{newTrace(), newTrace(), newTrace()}
 	sent := map[string]int{}
@@ -194,7 +197,9 @@ func checkTrace(t *testing.T, events []vr.TraceEvent) {
 }
 
 // TestTraceTellsRefusalAndStop: a member that sends what no correct one does, and a disk that fails.
-func TestTraceTellsRefusalAndStop(t *testing.T) {
+func TestTraceTellsRefusalAndStop(t *testing.T) { synctest.Test(t, testTraceTellsRefusalAndStop) }
+
+func testTraceTellsRefusalAndStop(t *testing.T) {
 	told, broken := newTrace(), storage.NewFailing(storage.NewMemory())
 	g := newGroupOver(t, []vr.Storage{storage.NewMemory(), broken, storage.NewMemory()}, func(o *vr.Options) {
 		if o.Self == 2 {

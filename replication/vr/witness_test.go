@@ -2,9 +2,11 @@ package vr_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -39,7 +41,7 @@ func TestAWitnessKeepsWhatAnActiveMemberLacks(t *testing.T) {
 		"disk":   func(t *testing.T) *group { return newGroup(t, 3, withWitness) },
 		"memory": func(t *testing.T) *group { return newMemoryGroup(t, 3, withWitness) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
 			g := make(t)
 			g.mustCommit(1, 50)
 			g.applied(50, 0, 1)
@@ -78,6 +80,10 @@ func TestAWitnessKeepsWhatAnActiveMemberLacks(t *testing.T) {
 // A witness that was away for long goes on from a checkpoint's place in the log, without the state.
 func TestAWitnessThatWasAwayGoesOn(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testAWitnessThatWasAwayGoesOn)
+}
+
+func testAWitnessThatWasAwayGoesOn(t *testing.T) {
 	g := newGroup(t, 3, withWitness)
 	g.mustCommit(1, 5)
 	g.stop(2)
@@ -98,7 +104,9 @@ func TestAWitnessThatWasAwayGoesOn(t *testing.T) {
 
 // A witness's storage has no state: no other replica can be opened with it, and a witness cannot be opened with
 // another replica's storage.
-func TestAWitnessHasItsOwnStorage(t *testing.T) {
+func TestAWitnessHasItsOwnStorage(t *testing.T) { synctest.Test(t, testAWitnessHasItsOwnStorage) }
+
+func testAWitnessHasItsOwnStorage(t *testing.T) {
 	g := newGroup(t, 3, withWitness)
 	g.mustCommit(1, 1)
 	g.stop(2)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn/commit"
 	"github.com/viewline/viewline/txn/history"
@@ -178,9 +179,7 @@ func findRow(name string) row {
 // TestEveryRuleIsMissed leaves out one rule at a time, until a seed fails. It begins with the seed in the table. Where that does not
 // fail any more, it searches, which takes long: -update then writes the seed that it finds into the table. With -v it searches for all.
 func TestEveryRuleIsMissed(t *testing.T) {
-	if testing.Short() {
-		t.Skip("some hundred seeds")
-	}
+	testutil.SkipUnlessFull(t)
 	for _, r := range rows() {
 		if *without != "" && r.name != *without {
 			continue
@@ -226,7 +225,7 @@ func TestMixtures(t *testing.T) {
 	for _, mix := range append(rare(), primaries, behind, doubt, away, old, others, scans, changes, ago, marks) {
 		t.Run(nameOf(mix), func(t *testing.T) {
 			r := row{mix: mix}
-			totals := Play{Start: *start, Count: max(5, *seeds/50), Params: r.params}.Run(t.Context())
+			totals := Play{Start: *start, Count: max(testutil.Size[uint64](1, 5), *seeds/50), Params: r.params}.Run(t.Context())
 			require.Empty(t, totals.TwoWays)
 			for _, failure := range totals.Failures {
 				t.Errorf("seed %d: %q", failure.Seed, failure.Problems)

@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // The flags play other seeds than those of an ordinary test run.
 var (
-	seeds = flag.Uint64("seeds", 300, "how many seeds TestSeeds plays")
+	seeds = flag.Uint64("seeds", testutil.Size[uint64](60, 300), "how many seeds TestSeeds plays")
 	start = flag.Uint64("start", 1, "the first of them")
 	seed  = flag.Uint64("seed", 1, "the seed that TestReplay plays, with what happens in it under -v")
 )

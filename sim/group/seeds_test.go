@@ -12,10 +12,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 var (
-	seedsFlag      = flag.Uint64("seeds", 5_000, "how many seeds TestSeeds plays")
+	seedsFlag      = flag.Uint64("seeds", testutil.Size[uint64](500, 5_000), "how many seeds TestSeeds plays")
 	startFlag      = flag.Uint64("start", 1, "the first of them")
 	seedFlag       = flag.Uint64("seed", 0, "the seed that TestSeed replays, with a trace when -v is given")
 	durabilityFlag = flag.Uint("durability", 0, "0: as each seed draws it; 1 sync, 2 async, 3 memory, 4 async or memory")
@@ -77,9 +78,6 @@ func playSeeds(t *testing.T, start, count uint64, options Options) (*Totals, []s
 
 func TestSeeds(t *testing.T) {
 	count := *seedsFlag
-	if testing.Short() {
-		count = min(count, 1000)
-	}
 	began := time.Now()
 	totals, failures := playSeeds(t, *startFlag, count, Options{
 		Durability: Choice(*durabilityFlag), BeyondF: *beyondFlag, Leases: LeaseChoice(*leasesFlag), ClocksApart: *apartFlag,
@@ -127,10 +125,7 @@ func flagsOf(options Options) string {
 // It does nothing wrong, and it does not go on as if nothing were missing. Forced by an operator it does, and loses nothing
 // that is on a disk which starts from what it has.
 func TestBeyondWhatADurabilitySurvives(t *testing.T) {
-	count := uint64(1000)
-	if testing.Short() {
-		count = 200
-	}
+	count := testutil.Size[uint64](200, 1000)
 	totals, failures := playSeeds(t, 1, count, Options{Durability: ChoiceLossy, BeyondF: true})
 	require.Empty(t, failures, strings.Join(failures, "\n"))
 	stopped := totals.Coverage[EventStayedStopped]

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -97,6 +98,7 @@ func TestReadersDoNotStarveALargeWriter(t *testing.T) {
 // A transaction of two shards commits however long its line needs for it: the shard that has it at once does not take it for left
 // behind while the other part is on its way.
 func TestALargeTransactionCommitsOverASlowLine(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	for name, clerks := range map[string]struct {
 		tune  func(*clerk.Options)
 		lines []time.Duration // megabits a second

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // freeze stops a node's process for a time: it takes connections, breaks none, and answers nothing.
@@ -23,7 +24,7 @@ func (w *world) freeze(address string, lasts time.Duration) {
 func TestAFrozenPrimaryIsLeft(t *testing.T) {
 	for _, raft := range []bool{false, true} {
 		for _, frozen := range [][]uint32{{0}, {1}, {0, 1}} {
-			if testing.Short() && len(frozen) == 1 {
+			if !testutil.Full() && len(frozen) == 1 {
 				continue // both include each
 			}
 			t.Run(fmt.Sprintf("raft=%t,groups%v", raft, frozen), func(t *testing.T) {

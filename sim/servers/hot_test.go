@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // TestManyAddToOneCounter: most functions run once, whether the counter is all that they want or
@@ -145,9 +146,7 @@ func add(ctx context.Context, tx *clerk.Txn, oids ...string) error {
 // TestHotObjectsOfTwoShards: most functions want one object that many want, and another one on another shard. A transaction
 // that has waited for its turn commits then, and does not wait twice.
 func TestHotObjectsOfTwoShards(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it plays minutes of a cluster")
-	}
+	testutil.SkipUnlessFull(t)
 	const callers, lasts = 48, 2 * time.Second
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
@@ -192,6 +191,7 @@ func TestHotObjectsOfTwoShards(t *testing.T) {
 
 // TestASlowFunctionBesideFastOnes: who takes much longer than the others that want an object has its turn too.
 func TestASlowFunctionBesideFastOnes(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	for shards := 1; shards <= 2; shards++ {
 		for _, takes := range []time.Duration{20 * time.Millisecond, 300 * time.Millisecond} {
 			synctest.Test(t, func(t *testing.T) {

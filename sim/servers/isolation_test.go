@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/shardserver"
 )
@@ -41,9 +42,7 @@ func (w *world) isolate(shard uint32) {
 // together with shard 1, by many more callers than BackgroundMax. It writes to shard 1 as fast as before. Who finds no room
 // at a shard that is away learns which one that is, and that nothing happened.
 func TestAShardThatIsAwayTakesNothingFromOthers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it plays minutes of a cluster")
-	}
+	testutil.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 3)
 		w.start()

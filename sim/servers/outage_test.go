@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/shardserver"
 )
@@ -19,9 +20,7 @@ import (
 // Shard 3 has no quorum for a while, and very many go on with transactions of shards 1 and 3. The line of shard 1 is short. Meanwhile
 // another clerk writes to shards 1 and 2 as before, and when shard 3 is back everything that waited for it goes through.
 func TestAnOutageStaysWithItsShard(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it plays minutes of a cluster")
-	}
+	testutil.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 3)
 		w.tune = func(o *shardserver.Options) { o.PreparedMax, o.TerminationsMax = 64, 8 }

@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
 	shard "github.com/viewline/viewline/txn/history"
@@ -91,10 +92,10 @@ func TestScansMissRules(t *testing.T) {
 		"none": 0, "RuleWritersOfRange": omit.Of(shard.RuleWritersOfRange), "RuleRangeStamp": omit.Of(shard.RuleRangeStamp),
 		"RuleRangePrint": omit.Of(shard.RuleRangePrint),
 	} {
-		if testing.Short() && rule != 0 {
-			continue // a rule that is left out adds nothing that could race
-		}
 		t.Run(name, func(t *testing.T) {
+			if rule != 0 {
+				testutil.SkipUnlessFull(t)
+			}
 			synctest.Test(t, func(t *testing.T) {
 				for seed := uint64(1); ; seed++ {
 					scanned, wrong := scans(t, seed, rule)

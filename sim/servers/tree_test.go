@@ -10,15 +10,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/trials/tree"
 )
 
 // TestVerifyOutlivesItsSnapshot: a verification that takes longer than the shards keep what one snapshot needs, two
 // minutes, goes on at newer ones, and still finds what differs.
 func TestVerifyOutlivesItsSnapshot(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it plays minutes of a cluster")
-	}
+	testutil.SkipUnlessFull(t)
 	root := t.TempDir()
 	file := func(n int) string { return filepath.Join(root, strconv.Itoa(n), "file") }
 	for n := range 3 {

@@ -10,15 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
 )
 
 // TestHowLongAViewMayLast: just under the time for which the shards keep versions, and with the writes of others all the while.
 func TestHowLongAViewMayLast(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it plays minutes of a cluster")
-	}
+	testutil.SkipUnlessFull(t)
 	for keeps, lasts := range map[time.Duration]time.Duration{0: 115 * time.Second, 3 * time.Minute: 175 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, 1, 2)

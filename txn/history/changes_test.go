@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -134,7 +135,8 @@ func boundRules() []ruleTest {
 // TestChangesAgainstAModel writes an object in all ways at timestamps in any order, folds now and then, and compares every version
 // with the writes in the order of their timestamps. Copies keep what they had.
 func TestChangesAgainstAModel(t *testing.T) {
-	for seed := range uint64(400) {
+	seeds := testutil.Size(40, 400)
+	for seed := range uint64(seeds) {
 		random := rand.New(rand.NewPCG(seed, 5))
 		f := newShard(t).upgraded(2)
 		writes := map[txn.Timestamp]txn.WriteEntry{}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -294,7 +295,8 @@ func newestWorld(t testing.TB, seed uint64, omitted ...omit.Rule) *world {
 
 func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 	commits, upgrades := 0, 0
-	for seed := range uint64(5_000) {
+	seeds := testutil.Size(500, 5_000)
+	for seed := range uint64(seeds) {
 		w := newestWorld(t, seed)
 		require.Empty(t, w.run(), "seed %d", seed)
 		require.Zero(t, w.broken, "seed %d", seed)
@@ -312,8 +314,8 @@ func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 		commits += len(w.done)
 	}
 	t.Logf("%d commits, %d shards in the newest format", commits, upgrades)
-	require.Greater(t, commits, 5_000)
-	require.Greater(t, upgrades, 5_000)
+	require.Greater(t, commits, seeds)
+	require.Greater(t, upgrades, seeds)
 }
 
 func TestRandomHistoriesOfTheNewestFormatMissTheRules(t *testing.T) {

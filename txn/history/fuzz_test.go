@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -297,7 +298,8 @@ func randomBytes(seed uint64, n int) []byte {
 func TestApplyIsTotalAndDeterministic(t *testing.T) {
 	var sum Counters
 	answered := map[string]int{}
-	for seed := range uint64(150) {
+	seeds := testutil.Size(40, 150)
+	for seed := range uint64(seeds) {
 		c, answers := playBytes(t, randomBytes(seed, 1500))
 		for answer, n := range answers {
 			answered[answer] += n

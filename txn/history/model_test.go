@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -250,7 +251,8 @@ func (w *world) judge() string {
 // schedule can miss; in that case it must find an error.
 func TestRandomHistoriesAreSerializable(t *testing.T) {
 	commits, attempts := 0, uint32(0)
-	for seed := range uint64(3_000) {
+	seeds := testutil.Size(300, 3_000)
+	for seed := range uint64(seeds) {
 		w := newWorld(t, seed)
 		require.Empty(t, w.run(), "seed %d", seed)
 		require.Zero(t, w.broken, "seed %d", seed)
@@ -266,7 +268,7 @@ func TestRandomHistoriesAreSerializable(t *testing.T) {
 		}
 	}
 	t.Logf("%d commits, up to attempt %d", commits, attempts)
-	require.Greater(t, commits, 3_000)
+	require.Greater(t, commits, seeds)
 	require.Greater(t, attempts, uint32(1))
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/spec"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -120,7 +121,8 @@ func (w *world) judgeChanges() string {
 
 func TestRandomHistoriesWithChanges(t *testing.T) {
 	commits := 0
-	for seed := range uint64(6_000) {
+	seeds := testutil.Size(600, 6_000)
+	for seed := range uint64(seeds) {
 		w := changingWorld(t, seed)
 		require.Empty(t, w.run(), "seed %d", seed)
 		require.Zero(t, w.broken, "seed %d", seed)
@@ -134,7 +136,7 @@ func TestRandomHistoriesWithChanges(t *testing.T) {
 		commits += len(w.done)
 	}
 	t.Logf("%d commits", commits)
-	require.Greater(t, commits, 6_000)
+	require.Greater(t, commits, seeds)
 }
 
 func TestRandomHistoriesWithChangesMissTheRules(t *testing.T) {

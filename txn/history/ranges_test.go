@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -40,7 +41,8 @@ func TestRangeStampsAgainstAList(t *testing.T) {
 	for _, a := range "abcdefgh" {
 		names = append(names, string(a), string(a)+"\x00", string(a)+"a", string(a)+"d", string(a)+"h", string(a)+"zz")
 	}
-	for seed := range uint64(200) {
+	seeds := testutil.Size(20, 200)
+	for seed := range uint64(seeds) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		room := []int{3, 8, 20, 1000}[seed%4]
 		stamps, readers := newRangeStamps(room), []reader(nil)

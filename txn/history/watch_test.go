@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -89,7 +90,8 @@ func watchRules() []ruleTest {
 // TestChanges: however the pages fall, and with commits meanwhile, a watcher gets every change once, whole transactions, in the
 // order of their timestamps.
 func TestChanges(t *testing.T) {
-	for seed := range uint64(300) {
+	seeds := testutil.Size(30, 300)
+	for seed := range uint64(seeds) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		f := newShard(t)
 		var want, got []string

@@ -61,6 +61,8 @@ type RunOptions struct {
 	// HurriedTimeout is the timeout of every fifth transfer; 0 means that these use Timeout too. If it ends during
 	// the commit, the outcome is unknown, and the audit asks for it.
 	HurriedTimeout time.Duration
+	// Pause is the time that a caller waits after each transfer.
+	Pause time.Duration
 	// Seed determines the accounts and amounts.
 	Seed uint64
 	// Prefix distinguishes the ids of this run from those of other runs.
@@ -90,6 +92,7 @@ func (l *Ledger) Run(ctx context.Context, clerks []*clerk.Clerk, options RunOpti
 					timeout = options.HurriedTimeout
 				}
 				l.one(ctx, c, NewTransfer(c, id, from, to, 1+random.Int64N(100)), timeout)
+				time.Sleep(options.Pause)
 			}
 		})
 	}

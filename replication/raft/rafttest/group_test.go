@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -93,7 +94,9 @@ func await(t *testing.T, g *rafttest.Group, id replication.ReplicaID, sum uint64
 }
 
 // TestEveryReplicaDiesOnce: what was acknowledged is there under every primary, and in the end on every replica.
-func TestEveryReplicaDiesOnce(t *testing.T) {
+func TestEveryReplicaDiesOnce(t *testing.T) { synctest.Test(t, testEveryReplicaDiesOnce) }
+
+func testEveryReplicaDiesOnce(t *testing.T) {
 	g, ctx := start(t, 3)
 	sum := uint64(0)
 	for range 3 {
@@ -116,7 +119,9 @@ func TestEveryReplicaDiesOnce(t *testing.T) {
 }
 
 // TestAPrimaryThatIsCutOff acknowledges nothing, and another one takes its place.
-func TestAPrimaryThatIsCutOff(t *testing.T) {
+func TestAPrimaryThatIsCutOff(t *testing.T) { synctest.Test(t, testAPrimaryThatIsCutOff) }
+
+func testAPrimaryThatIsCutOff(t *testing.T) {
 	g, ctx := start(t, 3)
 	sum := propose(ctx, t, g)
 	old, view, err := g.Primary(ctx)
@@ -134,7 +139,9 @@ func TestAPrimaryThatIsCutOff(t *testing.T) {
 	await(t, g, old, sum2)
 }
 
-func TestAGroupThatIsClosed(t *testing.T) {
+func TestAGroupThatIsClosed(t *testing.T) { synctest.Test(t, testAGroupThatIsClosed) }
+
+func testAGroupThatIsClosed(t *testing.T) {
 	g, ctx := start(t, 1)
 	require.EqualValues(t, 1, propose(ctx, t, g))
 	require.NoError(t, g.Close())
@@ -144,7 +151,9 @@ func TestAGroupThatIsClosed(t *testing.T) {
 	require.ErrorIs(t, g.Restart(1), rafttest.ErrClosed)
 }
 
-func TestOptionsAreRefused(t *testing.T) {
+func TestOptionsAreRefused(t *testing.T) { synctest.Test(t, testOptionsAreRefused) }
+
+func testOptionsAreRefused(t *testing.T) {
 	_, err := rafttest.Start(0, func() replication.StateMachine { return &ledger{} })
 	require.Error(t, err)
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // Scenarios with a whole group that every implementation of the protocol should pass, in addition to the scripts.
@@ -91,8 +93,8 @@ func TestFailedViewChangeIsAbortedAndTheNextOneStarts(t *testing.T) {
 func TestPutsAndDeletesOfOneKey(t *testing.T) {
 	for _, count := range []int{500, 500_000} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
-			if count > 500 && testing.Short() {
-				t.Skip("takes some seconds")
+			if count > 500 {
+				testutil.SkipUnlessFull(t)
 			}
 			s := begun(t, "3")
 			memory := map[ReplicaID]map[string]string{1: {}, 2: {}, 3: {}}

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/boltfile"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -187,10 +188,7 @@ func testSweepFlips(t *testing.T, log Log) {
 			s.repairable-before.repairable, s.exact-before.exact)
 	}
 	t.Logf("0 wrong answers in %d flips, %v", s.exact+s.damaged, time.Since(begun).Round(time.Second))
-	least := 1000
-	if testing.Short() {
-		least = 100
-	}
+	least := testutil.Size(100, 1000)
 	require.Greater(t, s.damaged, 2*least)
 	require.Greater(t, s.repairable, least)
 	require.Greater(t, s.damaged, s.repairable)
@@ -213,7 +211,7 @@ func bitsToFlip(data string, at int, live map[uint64]bool) []byte {
 	nothing := len(bytes.Trim([]byte(data[max(at-16, 0):min(at+16, len(data))]), "\x00")) == 0
 	stride := 1
 	switch {
-	case testing.Short() && at%7 != 0:
+	case !testutil.Full() && !*sweepAll && at%7 != 0:
 		return nil
 	case live[page] && at%os.Getpagesize() < 16, *sweepAll && live[page] && at%os.Getpagesize() < 96:
 		return all
@@ -275,7 +273,7 @@ func testSweepCuts(t *testing.T, log Log) {
 		} else if live == nil {
 			step = 1 + len(data)/50
 		}
-		if testing.Short() {
+		if !testutil.Full() && !*sweepAll {
 			step *= 3
 		}
 		for length := 0; length < len(data); length += step {

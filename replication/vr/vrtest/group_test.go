@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -80,7 +81,9 @@ func await(t *testing.T, g *vrtest.Group, id replication.ReplicaID, sum uint64) 
 }
 
 // TestEveryReplicaDiesOnce: what was acknowledged is there under every primary, and in the end on every replica.
-func TestEveryReplicaDiesOnce(t *testing.T) {
+func TestEveryReplicaDiesOnce(t *testing.T) { synctest.Test(t, testEveryReplicaDiesOnce) }
+
+func testEveryReplicaDiesOnce(t *testing.T) {
 	g, ctx := start(t, 3)
 	sum := uint64(0)
 	for range 3 {
@@ -106,7 +109,9 @@ func TestEveryReplicaDiesOnce(t *testing.T) {
 }
 
 // TestAPrimaryThatIsCutOff acknowledges nothing, and another one takes its place.
-func TestAPrimaryThatIsCutOff(t *testing.T) {
+func TestAPrimaryThatIsCutOff(t *testing.T) { synctest.Test(t, testAPrimaryThatIsCutOff) }
+
+func testAPrimaryThatIsCutOff(t *testing.T) {
 	g, ctx := start(t, 3)
 	require.EqualValues(t, 1, propose(ctx, t, g))
 	old, view, err := g.Primary(ctx)
@@ -125,7 +130,9 @@ func TestAPrimaryThatIsCutOff(t *testing.T) {
 }
 
 // TestACutIsOneWay: a backup that can hear and not speak still applies what the others commit.
-func TestACutIsOneWay(t *testing.T) {
+func TestACutIsOneWay(t *testing.T) { synctest.Test(t, testACutIsOneWay) }
+
+func testACutIsOneWay(t *testing.T) {
 	g, ctx := start(t, 3)
 	require.EqualValues(t, 1, propose(ctx, t, g))
 	primary, _, err := g.Primary(ctx)
@@ -139,7 +146,9 @@ func TestACutIsOneWay(t *testing.T) {
 	await(t, g, mute, 2)
 }
 
-func TestAGroupThatIsClosed(t *testing.T) {
+func TestAGroupThatIsClosed(t *testing.T) { synctest.Test(t, testAGroupThatIsClosed) }
+
+func testAGroupThatIsClosed(t *testing.T) {
 	g, ctx := start(t, 1)
 	require.EqualValues(t, 1, propose(ctx, t, g))
 	require.NoError(t, g.Close())
@@ -150,7 +159,9 @@ func TestAGroupThatIsClosed(t *testing.T) {
 }
 
 // TestWithoutAQuorum: who waits is told so when the context ends, and the operation certainly did not happen.
-func TestWithoutAQuorum(t *testing.T) {
+func TestWithoutAQuorum(t *testing.T) { synctest.Test(t, testWithoutAQuorum) }
+
+func testWithoutAQuorum(t *testing.T) {
 	g, ctx := start(t, 3)
 	require.NoError(t, g.Kill(1))
 	require.NoError(t, g.Kill(2))
@@ -160,13 +171,17 @@ func TestWithoutAQuorum(t *testing.T) {
 	require.ErrorIs(t, result.Err, context.DeadlineExceeded)
 }
 
-func TestOptionsAreRefused(t *testing.T) {
+func TestOptionsAreRefused(t *testing.T) { synctest.Test(t, testOptionsAreRefused) }
+
+func testOptionsAreRefused(t *testing.T) {
 	_, err := vrtest.Start(0, func() replication.StateMachine { return &ledger{} })
 	require.Error(t, err)
 }
 
 // TestStaleReads at every replica, and none of one that does not run.
-func TestStaleReads(t *testing.T) {
+func TestStaleReads(t *testing.T) { synctest.Test(t, testStaleReads) }
+
+func testStaleReads(t *testing.T) {
 	g, ctx := start(t, 3)
 	require.EqualValues(t, 1, propose(ctx, t, g))
 	for id := replication.ReplicaID(1); id <= 3; id++ {
