@@ -11,15 +11,19 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // TestRunsAreSerializable runs every kind of load on a real cluster, hot enough that transactions get in each
 // other's way, and holds the recorded histories against the verdict.
 func TestRunsAreSerializable(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{})
+	clustertest.Run(t, cluster.Options{}, testRunsAreSerializable)
+}
+
+func testRunsAreSerializable(t *testing.T, c *cluster.Cluster) {
 	target := bench.Target{
 		Dial: func(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error) {
-			return clerk.Dial(ctx, clerk.Options{Coordinators: c.Endpoints(), Hooks: hooks})
+			return clerk.Dial(ctx, clerk.Options{Coordinators: c.Endpoints(), DialOptions: c.DialOptions(), Hooks: hooks})
 		},
 		Meter: func(ctx context.Context) (bench.Cost, error) { return bench.MeterOf(c.Survey(ctx)) },
 	}
@@ -40,7 +44,7 @@ func TestRunsAreSerializable(t *testing.T) {
 		{Kind: bench.RunYCSB, YCSB: &newest},
 		{Kind: bench.RunYCSB, YCSB: &scans},
 	} {
-		t.Run(string(options.Kind), func(t *testing.T) {
+		testutil.Step(t, string(options.Kind), func(t *testing.T) {
 			options.Callers, options.Duration = 8, 300*time.Millisecond
 			if options.Keys == 0 {
 				options.Keys = 64
@@ -81,9 +85,12 @@ func TestRunsAreSerializable(t *testing.T) {
 
 // TestAReplicaIsAwayAtTheEnd: what a commit costs is not known then, and the verdict is.
 func TestAReplicaIsAwayAtTheEnd(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3}, testAReplicaIsAwayAtTheEnd)
+}
+
+func testAReplicaIsAwayAtTheEnd(t *testing.T, c *cluster.Cluster) {
 	asked := 0
-	target := bench.TargetOf(clerk.Options{Coordinators: c.Endpoints()}, nil)
+	target := bench.TargetOf(c.ClerkOptions(), nil)
 	target.Meter = func(ctx context.Context) (bench.Cost, error) {
 		if asked++; asked == 2 {
 			require.NoError(t, c.Kill(1, 3))

@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -39,7 +40,10 @@ func onShard(c *clerk.Clerk, shard uint32, stem string) string {
 
 // TestOnACluster shares one cluster between all tests that do not damage it.
 func TestOnACluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{})
+	clustertest.Run(t, cluster.Options{}, testOnACluster)
+}
+
+func testOnACluster(t *testing.T, c *cluster.Cluster) {
 	for _, part := range []struct {
 		name string
 		test func(*testing.T, *cluster.Cluster)
@@ -70,7 +74,7 @@ func TestOnACluster(t *testing.T) {
 		{"outcomes", testOutcomes},
 		{"close", testClose},
 	} {
-		t.Run(part.name, func(t *testing.T) { part.test(t, c) })
+		testutil.Step(t, part.name, func(t *testing.T) { part.test(t, c) })
 	}
 }
 

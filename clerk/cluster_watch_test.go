@@ -21,7 +21,10 @@ import (
 // TestWatchOfACluster: writers change objects of two shards while both get new primaries, one of them because the old one is
 // killed. The watcher gets exactly what they have committed, each change once and in order.
 func TestWatchOfACluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{})
+	clustertest.Run(t, cluster.Options{}, testWatchOfACluster)
+}
+
+func testWatchOfACluster(t *testing.T, c *cluster.Cluster) {
 	var mu sync.Mutex
 	var want []string
 	connected := clustertest.ClerkWith(t, c, clerk.Options{Hooks: clerk.Hooks{Committed: func(committed clerk.Committed) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,13 +14,17 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
 )
 
 // TestUnknownOutcomes: the caller's context ends while a shard has lost its quorum. The outcome is unknown at that
 // time; later the id alone is enough to find out.
 func TestUnknownOutcomes(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1}, testUnknownOutcomes)
+}
+
+func testUnknownOutcomes(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	one, two := onShard(connected, 1, "unknown/a"), onShard(connected, 2, "unknown/b")
 	primary, err := c.Primary(within(t), 2)
@@ -64,9 +69,11 @@ func TestUnknownOutcomes(t *testing.T) {
 }
 
 // TestForgottenOutcomes uses shards that forget quickly.
-func TestForgottenOutcomes(t *testing.T) {
+func TestForgottenOutcomes(t *testing.T) { synctest.Test(t, testForgottenOutcomes) }
+
+func testForgottenOutcomes(t *testing.T) {
 	var committed clerk.Committed
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, Tuning: cluster.Tuning{
+	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, Network: memnet.New(), Tuning: cluster.Tuning{
 		ThresholdLag: 100 * time.Millisecond, RecordHorizonLag: 200 * time.Millisecond,
 	}})
 	connected := clustertest.ClerkWith(t, c, clerk.Options{Hooks: clerk.Hooks{Committed: func(c clerk.Committed) { committed = c }}})
@@ -89,7 +96,10 @@ func TestForgottenOutcomes(t *testing.T) {
 
 // TestCountingWhilePrimariesChange: an Add whose answer is lost counts once, whichever primary gets it in the end.
 func TestCountingWhilePrimariesChange(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1}, testCountingWhilePrimariesChange)
+}
+
+func testCountingWhilePrimariesChange(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	one, two := onShard(connected, 1, "count/a"), onShard(connected, 2, "count/b")
 	var done atomic.Bool

@@ -19,7 +19,10 @@ import (
 // of a later reader, the next attempt begins immediately with a new timestamp, and views do not wait for each
 // other.
 func TestWritersDoNotStarveUnderViews(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{})
+	clustertest.Run(t, cluster.Options{}, testWritersDoNotStarveUnderViews)
+}
+
+func testWritersDoNotStarveUnderViews(t *testing.T, c *cluster.Cluster) {
 	var passedOver, viewed atomic.Int64
 	writer := clustertest.ClerkWith(t, c, clerk.Options{Hooks: clerk.Hooks{Committed: func(committed clerk.Committed) {
 		passedOver.Add(int64(committed.Attempt.Number) - 1)

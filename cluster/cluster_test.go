@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -25,15 +24,11 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // network connects the nodes and clients of all tests that run in virtual time. The variables below reach it.
 var (
-	network   = memnet.New()
-	onNetwork = []grpc.DialOption{network.DialOption("")}
+	network   = memnet.NewHybrid()
+	onNetwork = []grpc.DialOption{network.DialOption()}
 	// web keeps no connections, which would outlive a test.
-	web = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialHTTP}}
+	web = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: network.DialContext}}
 )
-
-func dialHTTP(ctx context.Context, _, address string) (net.Conn, error) {
-	return network.Dial(ctx, "", address)
-}
 
 // inVirtualTime runs a test in a synctest bubble, in parallel with others.
 func inVirtualTime(t *testing.T, test func(t *testing.T)) {

@@ -98,7 +98,7 @@ func visit(t *testing.T, who, directory string) visitor {
 	}
 	return visitor{
 		who: who, dial: credentials.NewTLS(config), scheme: "https",
-		http: &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true, DialContext: dialHTTP}},
+		http: &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true, DialContext: network.DialContext}},
 	}
 }
 

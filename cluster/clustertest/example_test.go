@@ -15,7 +15,10 @@ import (
 // TestProgramThroughFaults is an example of a test for a program that uses viewline: a whole cluster, a clerk, and
 // faults while the program works.
 func TestProgramThroughFaults(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1}, testProgramThroughFaults)
+}
+
+func testProgramThroughFaults(t *testing.T, c *cluster.Cluster) {
 	program := clustertest.Clerk(t, c)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -41,16 +44,15 @@ func TestProgramThroughFaults(t *testing.T) {
 			end:   func(primary uint32) error { return c.Restart(shard, primary) },
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			require.NoError(t, c.AwaitWhole(ctx))
-			primary, err := c.Primary(ctx, shard)
-			require.NoError(t, err)
-			require.NoError(t, fault.begin(primary))
-			require.NoError(t, program.Update(ctx, func(tx *clerk.Txn) error { return tx.Put("last fault", []byte(name)) }))
-			require.NoError(t, fault.end(primary))
-			value, err := program.Get(ctx, "last fault")
-			require.NoError(t, err)
-			require.Equal(t, name, string(value))
-		})
+		t.Log(name)
+		require.NoError(t, c.AwaitWhole(ctx))
+		primary, err := c.Primary(ctx, shard)
+		require.NoError(t, err)
+		require.NoError(t, fault.begin(primary))
+		require.NoError(t, program.Update(ctx, func(tx *clerk.Txn) error { return tx.Put("last fault", []byte(name)) }))
+		require.NoError(t, fault.end(primary))
+		value, err := program.Get(ctx, "last fault")
+		require.NoError(t, err)
+		require.Equal(t, name, string(value))
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -52,7 +53,10 @@ func get(t *testing.T, c *clerk.Clerk, oid string) string {
 
 // TestProgramMeetsConflict: another program takes the seat between the program's reads and its commit.
 func TestProgramMeetsConflict(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testProgramMeetsConflict)
+}
+
+func testProgramMeetsConflict(t *testing.T, c *cluster.Cluster) {
 	faults := clustertest.NewFaults(t, c)
 	program := clustertest.ClerkWith(t, c, faults.Options())
 
@@ -64,9 +68,12 @@ func TestProgramMeetsConflict(t *testing.T) {
 // TestProgramMeetsUnknownOutcome: the program loses the answer to its commit, or the commit itself. In both cases the
 // guest has the seat, and it was counted once.
 func TestProgramMeetsUnknownOutcome(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testProgramMeetsUnknownOutcome)
+}
+
+func testProgramMeetsUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 	for name, committed := range map[string]bool{"committed": true, "not committed": false} {
-		t.Run(name, func(t *testing.T) {
+		testutil.Step(t, name, func(t *testing.T) {
 			faults := clustertest.NewFaults(t, c)
 			program := clustertest.ClerkWith(t, c, faults.Options())
 			require.NoError(t, program.Put(t.Context(), "taken", []byte("41")))
@@ -84,7 +91,10 @@ func TestProgramMeetsUnknownOutcome(t *testing.T) {
 
 // TestProgramMeetsNewPrimary: another replica serves the seat's shard while the program works.
 func TestProgramMeetsNewPrimary(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1}, testProgramMeetsNewPrimary)
+}
+
+func testProgramMeetsNewPrimary(t *testing.T, c *cluster.Cluster) {
 	program := clustertest.Clerk(t, c)
 	require.NoError(t, reserve(t.Context(), program, "seat 1", "alice"))
 
@@ -98,7 +108,10 @@ func TestProgramMeetsNewPrimary(t *testing.T) {
 
 // TestProgramMeetsSilentShard: the seat's shard does not answer, and later it does.
 func TestProgramMeetsSilentShard(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1}, testProgramMeetsSilentShard)
+}
+
+func testProgramMeetsSilentShard(t *testing.T, c *cluster.Cluster) {
 	program := clustertest.Clerk(t, c)
 
 	heal := clustertest.Unreachable(t, c, program.ShardOf("seat 1"))
@@ -124,7 +137,10 @@ func onShards(c *clerk.Clerk) (one, two string) {
 // TestConflicts: each fault makes the function run once more, because of what it has read, wherever the objects lie and
 // whether or not the transaction writes what it reads.
 func TestConflicts(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testConflicts)
+}
+
+func testConflicts(t *testing.T, c *cluster.Cluster) {
 	one, two := onShards(clustertest.Clerk(t, c))
 	for name, objects := range map[string]struct{ read, written string }{
 		"the same":       {one, one},
@@ -133,7 +149,7 @@ func TestConflicts(t *testing.T) {
 		"shards 2 and 1": {two, one},
 		"read only":      {one, ""},
 	} {
-		t.Run(name, func(t *testing.T) {
+		testutil.Step(t, name, func(t *testing.T) {
 			faults := clustertest.NewFaults(t, c)
 			options, reasons, runs := faults.Options(), []txn.Reason(nil), 0
 			options.Hooks.Aborted = func(verdict txn.Verdict) { reasons = append(reasons, verdict.Reason) }
@@ -161,12 +177,15 @@ func TestConflicts(t *testing.T) {
 
 // TestUnknownOutcomes: the error is that of the clerk, and Outcome has the final answer, for the program and for others.
 func TestUnknownOutcomes(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testUnknownOutcomes)
+}
+
+func testUnknownOutcomes(t *testing.T, c *cluster.Cluster) {
 	others := clustertest.Clerk(t, c)
 	one, two := onShards(others)
 	for name, committed := range map[string]bool{"committed": true, "not committed": false} {
 		for shards, oids := range map[string][]string{"one shard": {one}, "two shards": {one, two}} {
-			t.Run(name+" on "+shards, func(t *testing.T) {
+			testutil.Step(t, name+" on "+shards, func(t *testing.T) {
 				faults := clustertest.NewFaults(t, c)
 				program := clustertest.ClerkWith(t, c, faults.Options())
 				for _, asks := range []*clerk.Clerk{program, others} {
@@ -207,9 +226,8 @@ func (r *report) Errorf(string, ...any) { r.errors++ }
 
 // TestUnusedFaults: a test fails if its program has not met the faults.
 func TestUnusedFaults(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	var failing *report
-	t.Run("without a commit", func(t *testing.T) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
 		failing = &report{TB: t}
 		clustertest.NewFaults(failing, c).NextCommitConflicts(nil)
 	})

@@ -79,11 +79,6 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
-func startIn(t *testing.T, durability, log string, coordinators int) (*process.Cluster, *cluster.Layout) {
-	t.Helper()
-	return startOn(t, cluster.BackendVR, durability, log, coordinators)
-}
-
 func startOn(t *testing.T, backend, durability, log string, coordinators int) (*process.Cluster, *cluster.Layout) {
 	t.Helper()
 	binary, err := os.Executable()
@@ -97,13 +92,8 @@ func startOn(t *testing.T, backend, durability, log string, coordinators int) (*
 	return c, layout
 }
 
-func TestProcesses(t *testing.T) {
-	t.Parallel()
-	for _, log := range []string{"bbolt", "wal"} {
-		t.Run(log, func(t *testing.T) { testProcesses(t, cluster.BackendVR, log, log) })
-	}
-	t.Run("raft", func(t *testing.T) { testProcesses(t, cluster.BackendRaft, "", "raft-boltdb") })
-}
+// TestProcesses is the smoke test with real processes and signals. All others need the build tag e2e.
+func TestProcesses(t *testing.T) { testProcesses(t, cluster.BackendVR, "wal", "wal") }
 
 func testProcesses(t *testing.T, backend, log, kept string) {
 	t.Parallel()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 )
 
 // refusing is a network without a server.
@@ -50,3 +51,5 @@ func TestHelpIsNoFailure(t *testing.T) {
 		require.NotContains(t, string(taken), address)
 	}
 }
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package main
 
 import (
@@ -15,13 +17,10 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr/storage"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // service is a group of three nodes in this process, connected over loopback.
 type service struct {
@@ -315,4 +314,42 @@ func TestEverythingStops(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, found)
 	require.Equal(t, "kept", string(value))
+}
+
+// TestCommandLine runs the program's own main as a server and as a client, in one process.
+func TestCommandLine(t *testing.T) {
+	for _, arguments := range [][]string{
+		{"-replica", "4", "-directory", t.TempDir()},
+		{"-replica", "1"},
+		{"-peers", "127.0.0.1:1"},
+		{"-no-such-flag"},
+		{"put", "a"},
+		{"list"},
+		{"-replica", "1", "-directory", t.TempDir()},
+	} {
+		require.Error(t, run(t.Context(), arguments, io.Discard), "%v", arguments)
+	}
+	addresses := func() string {
+		var all []string
+		for range 3 {
+			listener := listen(t, "127.0.0.1:0")
+			all = append(all, listener.Addr().String())
+			defer func() { require.NoError(t, listener.Close()) }()
+		}
+		return strings.Join(all, ",")
+	}
+	flags := []string{"-peers", addresses(), "-http", addresses()}
+	ctx, stop := context.WithCancel(t.Context())
+	served := make(chan error, 1)
+	go func() { served <- run(ctx, flags, io.Discard) }()
+	var out strings.Builder
+	ask := func(command ...string) error { return run(t.Context(), append(flags, command...), &out) }
+	require.NoError(t, ask("put", "greeting", "hello"))
+	require.NoError(t, ask("get", "greeting"))
+	require.NoError(t, ask("delete", "greeting"))
+	require.ErrorContains(t, ask("get", "greeting"), "there is no key")
+	require.ErrorContains(t, ask("delete", "greeting"), "there is no key")
+	require.Equal(t, "hello\n", out.String())
+	stop()
+	require.NoError(t, <-served)
 }

@@ -2,8 +2,6 @@ package main
 
 import (
 	"bytes"
-	"context"
-	"io"
 	"strings"
 	"testing"
 
@@ -82,42 +80,4 @@ func TestExisted(t *testing.T) {
 	}
 	_, err := existed(sessions.Reply{Value: []byte{resultMalformed}})
 	require.ErrorIs(t, err, errBounds)
-}
-
-// TestCommandLine runs the program's own main as a server and as a client, in one process.
-func TestCommandLine(t *testing.T) {
-	for _, arguments := range [][]string{
-		{"-replica", "4", "-directory", t.TempDir()},
-		{"-replica", "1"},
-		{"-peers", "127.0.0.1:1"},
-		{"-no-such-flag"},
-		{"put", "a"},
-		{"list"},
-		{"-replica", "1", "-directory", t.TempDir()},
-	} {
-		require.Error(t, run(t.Context(), arguments, io.Discard), "%v", arguments)
-	}
-	addresses := func() string {
-		var all []string
-		for range 3 {
-			listener := listen(t, "127.0.0.1:0")
-			all = append(all, listener.Addr().String())
-			defer func() { require.NoError(t, listener.Close()) }()
-		}
-		return strings.Join(all, ",")
-	}
-	flags := []string{"-peers", addresses(), "-http", addresses()}
-	ctx, stop := context.WithCancel(t.Context())
-	served := make(chan error, 1)
-	go func() { served <- run(ctx, flags, io.Discard) }()
-	var out strings.Builder
-	ask := func(command ...string) error { return run(t.Context(), append(flags, command...), &out) }
-	require.NoError(t, ask("put", "greeting", "hello"))
-	require.NoError(t, ask("get", "greeting"))
-	require.NoError(t, ask("delete", "greeting"))
-	require.ErrorContains(t, ask("get", "greeting"), "there is no key")
-	require.ErrorContains(t, ask("delete", "greeting"), "there is no key")
-	require.Equal(t, "hello\n", out.String())
-	stop()
-	require.NoError(t, <-served)
 }

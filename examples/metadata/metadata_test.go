@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/viewline/viewline/examples/metadata"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft/rafttest"
 	"github.com/viewline/viewline/replication/sessions"
@@ -58,7 +59,7 @@ func onBoth(t *testing.T, test func(t *testing.T, s *service)) {
 		"vr":   func() (group, error) { g, err := vrtest.Start(5, machine); return vrGroup{g}, err },
 		"raft": func() (group, error) { g, err := rafttest.Start(5, machine); return raftGroup{g}, err },
 	} {
-		t.Run(name, func(t *testing.T) {
+		testutil.RunVirtual(t, name, func(t *testing.T) {
 			group, err := start()
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, group.Close()) })

@@ -1,8 +1,7 @@
 // Package memnet is an in-memory network for tests, with latency, partitions and pauses.
 //
 // Its connections block only on channels, timers and condition variables, so they work in a testing/synctest bubble, where
-// a socket would stop the virtual clock. Both ends of a connection must be in one bubble. Parallel tests may
-// share a Network if they use distinct addresses and inject no faults.
+// a socket would stop the virtual clock. Both ends of a connection must be in one bubble.
 package memnet
 
 import (

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -24,6 +26,10 @@ func insecureCredentials() grpc.DialOption {
 }
 
 func TestDrainAnswersWhatIsUnderWayAndRefusesTheRest(t *testing.T) {
+	synctest.Test(t, testDrainAnswersWhatIsUnderWayAndRefusesTheRest)
+}
+
+func testDrainAnswersWhatIsUnderWayAndRefusesTheRest(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1), bound(2))
@@ -50,6 +56,10 @@ func TestDrainAnswersWhatIsUnderWayAndRefusesTheRest(t *testing.T) {
 
 // TestDrainHandsTheLastAnswersToTheNetwork: many answers are given at the last moment, and none is lost.
 func TestDrainHandsTheLastAnswersToTheNetwork(t *testing.T) {
+	synctest.Test(t, testDrainHandsTheLastAnswersToTheNetwork)
+}
+
+func testDrainHandsTheLastAnswersToTheNetwork(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	for i := range uint64(200) {
@@ -67,7 +77,9 @@ func TestDrainHandsTheLastAnswersToTheNetwork(t *testing.T) {
 	require.NoError(t, <-drained)
 }
 
-func TestDrainEndsWithItsContext(t *testing.T) {
+func TestDrainEndsWithItsContext(t *testing.T) { synctest.Test(t, testDrainEndsWithItsContext) }
+
+func testDrainEndsWithItsContext(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1))
@@ -81,14 +93,18 @@ func TestDrainEndsWithItsContext(t *testing.T) {
 	request.respond(boundAnswer(1)) // late, but harmless
 }
 
-func TestDrainOfANodeWithNothingToDo(t *testing.T) {
+func TestDrainOfANodeWithNothingToDo(t *testing.T) { synctest.Test(t, testDrainOfANodeWithNothingToDo) }
+
+func testDrainOfANodeWithNothingToDo(t *testing.T) {
 	h := start(t, nil)
 	h.session(t)
 	require.NoError(t, h.Drain(t.Context()))
 	require.NoError(t, h.Drain(t.Context()))
 }
 
-func TestCloseDoesNotWaitForAnswers(t *testing.T) {
+func TestCloseDoesNotWaitForAnswers(t *testing.T) { synctest.Test(t, testCloseDoesNotWaitForAnswers) }
+
+func testCloseDoesNotWaitForAnswers(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1))
@@ -102,6 +118,10 @@ func TestCloseDoesNotWaitForAnswers(t *testing.T) {
 
 // TestCloseWhileAClientDoesNotRead: the session's writer is blocked until the connection is closed.
 func TestCloseWhileAClientDoesNotRead(t *testing.T) {
+	synctest.Test(t, testCloseWhileAClientDoesNotRead)
+}
+
+func testCloseWhileAClientDoesNotRead(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	for i := range uint64(10) {
@@ -154,7 +174,7 @@ func TestDrainWritesACheckpoint(t *testing.T) {
 		{"little", replication.Status{Applied: 9000, Checkpoint: 8500}, 0},
 		{"stopped", replication.Status{Applied: 9000, Failure: errors.New("broken")}, 0},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		testutil.RunVirtual(t, c.name, func(t *testing.T) {
 			h := start(t, nil)
 			written := 0
 			h.replicator.checkpoint = func(context.Context) error { written++; return nil }
@@ -163,7 +183,7 @@ func TestDrainWritesACheckpoint(t *testing.T) {
 			require.Equal(t, c.written, written)
 		})
 	}
-	t.Run("without an end", func(t *testing.T) {
+	testutil.RunVirtual(t, "without an end", func(t *testing.T) {
 		h := start(t, nil)
 		h.replicator.checkpoint = func(ctx context.Context) error { <-ctx.Done(); return context.Cause(ctx) }
 		h.replicator.set(replication.Status{Applied: 9000})

@@ -14,10 +14,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/node"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
+
+// network is in memory for the tests that run in virtual time.
+var network = memnet.NewHybrid()
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -133,6 +137,12 @@ func start(t *testing.T, change func(*node.Options)) *host {
 	if change != nil {
 		change(&options)
 	}
+	if options.Listener == nil {
+		listener, err := network.Listen(options.Listen)
+		require.NoError(t, err)
+		options.Listen, options.Listener = "", listener
+	}
+	options.Transport.Dial = append(options.Transport.Dial, network.DialOption())
 	n, err := node.Open(options)
 	require.NoError(t, err)
 	h := &host{Node: n, handler: newKeeper(), replicator: &replicator{}, served: make(chan error, 1)}
@@ -150,7 +160,7 @@ func start(t *testing.T, change func(*node.Options)) *host {
 
 func connect(t testing.TB, address string) *grpc.ClientConn {
 	t.Helper()
-	connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	connection, err := grpc.NewClient("passthrough:///"+address, network.DialOption(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)), grpc.WithInitialWindowSize(1<<20), grpc.WithInitialConnWindowSize(1<<20))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, connection.Close()) })

@@ -6,9 +6,9 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -43,7 +43,9 @@ func (c *lineCount) Write(text []byte) (int, error) {
 
 func (c *lineCount) lines() int { return int(c.Load()) }
 
-func TestRandomBytesOnThePort(t *testing.T) {
+func TestRandomBytesOnThePort(t *testing.T) { synctest.Test(t, testRandomBytesOnThePort) }
+
+func testRandomBytesOnThePort(t *testing.T) {
 	log := &lineCount{}
 	h := start(t, func(o *node.Options) { o.Logger = slog.New(slog.NewTextHandler(log, nil)) })
 	c := h.session(t)
@@ -55,7 +57,7 @@ func TestRandomBytesOnThePort(t *testing.T) {
 		if i%2 == 0 {
 			junk = append(bytes.Clone(preface), junk...) // the rest looks like HTTP/2 frames
 		}
-		connection, err := net.Dial("tcp", h.Addr())
+		connection, err := network.Dial(t.Context(), "", h.Addr())
 		require.NoError(t, err)
 		_, err = connection.Write(junk)
 		require.NoError(t, err)
@@ -72,9 +74,13 @@ func TestRandomBytesOnThePort(t *testing.T) {
 
 // TestSilentConnectionsDoNotDelayClose: gRPC itself waits for them.
 func TestSilentConnectionsDoNotDelayClose(t *testing.T) {
+	synctest.Test(t, testSilentConnectionsDoNotDelayClose)
+}
+
+func testSilentConnectionsDoNotDelayClose(t *testing.T) {
 	h := start(t, nil)
 	for range 3 {
-		connection, err := net.Dial("tcp", h.Addr())
+		connection, err := network.Dial(t.Context(), "", h.Addr())
 		require.NoError(t, err)
 		defer connection.Close()
 	}
@@ -85,7 +91,9 @@ func TestSilentConnectionsDoNotDelayClose(t *testing.T) {
 }
 
 // TestConnectionsWithoutAStream: connections without streams are closed after a while; an idle session is not.
-func TestConnectionsWithoutAStream(t *testing.T) {
+func TestConnectionsWithoutAStream(t *testing.T) { synctest.Test(t, testConnectionsWithoutAStream) }
+
+func testConnectionsWithoutAStream(t *testing.T) {
 	h := start(t, func(o *node.Options) { o.IdleTimeout = 50 * time.Millisecond })
 	c, idle := h.session(t), connect(t, h.Addr())
 	idle.Connect()
@@ -94,16 +102,18 @@ func TestConnectionsWithoutAStream(t *testing.T) {
 	stillServes(t, h, c)
 }
 
-func TestTooManyConnections(t *testing.T) {
+func TestTooManyConnections(t *testing.T) { synctest.Test(t, testTooManyConnections) }
+
+func testTooManyConnections(t *testing.T) {
 	h := start(t, func(o *node.Options) { o.ConnectionsMax = 2 })
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
 	c := h.session(t)
 	c.send(bound(1))
 	require.NotNil(t, c.next().GetBound())
-	idle, err := net.Dial("tcp", h.Addr())
+	idle, err := network.Dial(t.Context(), "", h.Addr())
 	require.NoError(t, err)
 	refused := func() bool {
-		connection, err := net.Dial("tcp", h.Addr())
+		connection, err := network.Dial(t.Context(), "", h.Addr())
 		require.NoError(t, err)
 		defer connection.Close()
 		require.NoError(t, connection.SetDeadline(time.Now().Add(100*time.Millisecond)))
@@ -126,7 +136,9 @@ func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
 func (rawCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
 func (rawCodec) Name() string                         { return "proto" }
 
-func TestMalformedMessages(t *testing.T) {
+func TestMalformedMessages(t *testing.T) { synctest.Test(t, testMalformedMessages) }
+
+func testMalformedMessages(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	connection := connect(t, h.Addr())
@@ -143,7 +155,9 @@ func TestMalformedMessages(t *testing.T) {
 	stillServes(t, h, c)
 }
 
-func TestAnOversizedMessage(t *testing.T) {
+func TestAnOversizedMessage(t *testing.T) { synctest.Test(t, testAnOversizedMessage) }
+
+func testAnOversizedMessage(t *testing.T) {
 	h := start(t, nil)
 	c, big := h.session(t), h.session(t)
 	request := &pb.Request{Id: 1, Group: 5, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{make([]byte, 21<<20)}}}}
@@ -153,7 +167,9 @@ func TestAnOversizedMessage(t *testing.T) {
 	stillServes(t, h, c)
 }
 
-func TestALargestMessageIsTaken(t *testing.T) {
+func TestALargestMessageIsTaken(t *testing.T) { synctest.Test(t, testALargestMessageIsTaken) }
+
+func testALargestMessageIsTaken(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(r *pb.Request) *pb.Response {
 		values := []*pb.Value{{Present: true, Value: r.GetRead().GetOids()[0]}}
@@ -173,7 +189,9 @@ func verdict(size int) *pb.Response {
 	return &pb.Response{Body: &pb.Response_Verdict{Verdict: &pb.Verdict{Oids: [][]byte{make([]byte, size)}}}}
 }
 
-func TestAnAnswerThatIsTooLarge(t *testing.T) {
+func TestAnAnswerThatIsTooLarge(t *testing.T) { synctest.Test(t, testAnAnswerThatIsTooLarge) }
+
+func testAnAnswerThatIsTooLarge(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1), bound(2))
@@ -187,6 +205,10 @@ func TestAnAnswerThatIsTooLarge(t *testing.T) {
 // TestAClientThatDoesNotReadItsAnswers: its reads are refused, and when there is no room for another verdict, the
 // session ends.
 func TestAClientThatDoesNotReadItsAnswers(t *testing.T) {
+	synctest.Test(t, testAClientThatDoesNotReadItsAnswers)
+}
+
+func testAClientThatDoesNotReadItsAnswers(t *testing.T) {
 	h := start(t, func(o *node.Options) { o.AnswerBytesMax = 24 << 20 })
 	c, other := h.session(t), h.session(t)
 	for i := range uint64(100) {

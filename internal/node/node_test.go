@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -99,7 +100,9 @@ func TestANodeOverAnotherListener(t *testing.T) {
 	require.Equal(t, clusterOne[:], response.GetCluster())
 }
 
-func TestNodeStatus(t *testing.T) {
+func TestNodeStatus(t *testing.T) { synctest.Test(t, testNodeStatus) }
+
+func testNodeStatus(t *testing.T) {
 	h := start(t, nil)
 	h.replicator.set(replication.Status{
 		Group: 5, Replica: 1, Role: replication.RolePrimary, Protocol: "normal", Epoch: 1, View: 2, Op: 3, Commit: 4, Applied: 5,
@@ -128,7 +131,9 @@ func TestNodeStatus(t *testing.T) {
 	require.Equal(t, []byte{1, 2, 3}, r.GetStateHash())
 }
 
-func TestHealth(t *testing.T) {
+func TestHealth(t *testing.T) { synctest.Test(t, testHealth) }
+
+func testHealth(t *testing.T) {
 	h := start(t, nil)
 	client := grpc_health_v1.NewHealthClient(connect(t, h.Addr()))
 	check := func(service string) grpc_health_v1.HealthCheckResponse_ServingStatus {
@@ -178,7 +183,9 @@ func TestReflectionNamesTheServices(t *testing.T) {
 }
 
 // TestNodesTalk: the transport of one node reaches the replicas of another through its listener.
-func TestNodesTalk(t *testing.T) {
+func TestNodesTalk(t *testing.T) { synctest.Test(t, testNodesTalk) }
+
+func testNodesTalk(t *testing.T) {
 	a, b := start(t, nil), start(t, nil)
 	peers := map[uint32]string{1: a.Addr(), 2: b.Addr()}
 	one, err := a.Transport().Group(transport.Local{Group: 5, Replica: 1}, peers)

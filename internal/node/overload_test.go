@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -24,7 +25,9 @@ func heap() int64 {
 
 // TestClientsThatReadNothing request far more data than the node may hold for all clients. The node's memory stays
 // bounded, other clients are served, and a client that finally reads gets an answer to every request.
-func TestClientsThatReadNothing(t *testing.T) {
+func TestClientsThatReadNothing(t *testing.T) { synctest.Test(t, testClientsThatReadNothing) }
+
+func testClientsThatReadNothing(t *testing.T) {
 	const hogs, requests, size, most = 32, 60, 1 << 20, 360 << 20
 	h := start(t, func(o *node.Options) { o.AnswerBytesTotal = most })
 	var highest atomic.Uint64 // written by one handler at a time
@@ -80,6 +83,10 @@ func TestClientsThatReadNothing(t *testing.T) {
 // TestAClientThatNeverTakesAnAnswer: such a client loses its session, whether it continues to send requests or has
 // finished.
 func TestAClientThatNeverTakesAnAnswer(t *testing.T) {
+	synctest.Test(t, testAClientThatNeverTakesAnAnswer)
+}
+
+func testAClientThatNeverTakesAnAnswer(t *testing.T) {
 	for _, last := range []bool{false, true} {
 		h := start(t, func(o *node.Options) { o.AnswerTimeout = 50 * time.Millisecond })
 		h.handler.answer(func(*pb.Request) *pb.Response { return reading(1 << 20) })
@@ -104,6 +111,10 @@ func TestAClientThatNeverTakesAnAnswer(t *testing.T) {
 
 // TestAClientThatTakesItsAnswersSlowly: in total, the client needs many times the timeout of a single frame.
 func TestAClientThatTakesItsAnswersSlowly(t *testing.T) {
+	synctest.Test(t, testAClientThatTakesItsAnswersSlowly)
+}
+
+func testAClientThatTakesItsAnswersSlowly(t *testing.T) {
 	const pause, answers = 10 * time.Millisecond, 200
 	h := start(t, func(o *node.Options) { o.AnswerTimeout = answers * pause / 2 })
 	h.handler.answer(func(*pb.Request) *pb.Response { return reading(100 << 10) })

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
@@ -60,7 +61,9 @@ func changing(t *testing.T) (pb.AdminServiceClient, *changer, *host) {
 	return pb.NewAdminServiceClient(connect(t, h.Addr())), r, h
 }
 
-func TestMembership(t *testing.T) {
+func TestMembership(t *testing.T) { synctest.Test(t, testMembership) }
+
+func testMembership(t *testing.T) {
 	admin, r, h := changing(t)
 	r.set(replication.Status{Backend: "vr", Durability: "async", Log: "wal"})
 	response, err := admin.Membership(t.Context(), &pb.MembershipRequest{Group: 6})
@@ -90,7 +93,9 @@ func TestMembership(t *testing.T) {
 	}
 }
 
-func TestReconfigureAnswers(t *testing.T) {
+func TestReconfigureAnswers(t *testing.T) { synctest.Test(t, testReconfigureAnswers) }
+
+func testReconfigureAnswers(t *testing.T) {
 	admin, r, _ := changing(t)
 	notPrimary := replication.NotPrimaryError{View: 7, Primary: 7}
 	r.report = replication.Report{Epoch: 5, Replicas: []replication.ReplicaReport{
@@ -138,6 +143,10 @@ func TestReconfigureAnswers(t *testing.T) {
 
 // Invalid requests never reach the replica.
 func TestReconfigureRefusesWhatNobodyMeans(t *testing.T) {
+	synctest.Test(t, testReconfigureRefusesWhatNobodyMeans)
+}
+
+func testReconfigureRefusesWhatNobodyMeans(t *testing.T) {
 	admin, r, _ := changing(t)
 	member := func(replica uint32) *pb.GroupMember { return &pb.GroupMember{Replica: replica, Incarnation: 1} }
 	crowd := make([]*pb.GroupMember, 100)
@@ -157,6 +166,10 @@ func TestReconfigureRefusesWhatNobodyMeans(t *testing.T) {
 
 // When a caller gives up, its call ends, and the replica is informed.
 func TestReconfigureEndsWithItsCaller(t *testing.T) {
+	synctest.Test(t, testReconfigureEndsWithItsCaller)
+}
+
+func testReconfigureEndsWithItsCaller(t *testing.T) {
 	admin, r, _ := changing(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	answered := make(chan error, 1)

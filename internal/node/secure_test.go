@@ -3,8 +3,8 @@ package node_test
 import (
 	"context"
 	"encoding/hex"
-	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -41,7 +42,7 @@ func newAuthority(t *testing.T) *certs.Authority {
 // startTLS starts a node that speaks TLS.
 func startTLS(t *testing.T, authority *certs.Authority, change func(*node.Options)) *host {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	return start(t, func(o *node.Options) {
 		o.Listen, o.Listener, o.Advertise = "", listener, listener.Addr().String()
@@ -51,6 +52,10 @@ func startTLS(t *testing.T, authority *certs.Authority, change func(*node.Option
 }
 
 func TestNothingButHealthChecksAnswersStrangers(t *testing.T) {
+	synctest.Test(t, testNothingButHealthChecksAnswersStrangers)
+}
+
+func testNothingButHealthChecksAnswersStrangers(t *testing.T) {
 	authority := newAuthority(t)
 	h := startTLS(t, authority, func(*node.Options) {})
 	for _, test := range []struct {
@@ -61,8 +66,8 @@ func TestNothingButHealthChecksAnswersStrangers(t *testing.T) {
 		{"plaintext", insecure.NewCredentials(), "this node speaks TLS only"},
 		{"a user", identity(t, authority, certs.Names{User: "ann"}).Client(certs.ClientOptions{}), ""},
 	} {
-		t.Run(test.who, func(t *testing.T) {
-			connection, err := grpc.NewClient("passthrough:///"+h.Addr(), grpc.WithTransportCredentials(test.with), grpc.WithNoProxy())
+		testutil.Step(t, test.who, func(t *testing.T) {
+			connection, err := grpc.NewClient("passthrough:///"+h.Addr(), network.DialOption(), grpc.WithTransportCredentials(test.with), grpc.WithNoProxy())
 			require.NoError(t, err)
 			defer func() { require.NoError(t, connection.Close()) }()
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -86,7 +91,9 @@ func TestNothingButHealthChecksAnswersStrangers(t *testing.T) {
 	}
 }
 
-func TestANodeNeedsItsOwnCertificate(t *testing.T) {
+func TestANodeNeedsItsOwnCertificate(t *testing.T) { synctest.Test(t, testANodeNeedsItsOwnCertificate) }
+
+func testANodeNeedsItsOwnCertificate(t *testing.T) {
 	authority := newAuthority(t)
 	for _, test := range []struct {
 		names certs.Names

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,11 +14,16 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
 
 func TestRequestsComeInOrderAndAnswersInAny(t *testing.T) {
+	synctest.Test(t, testRequestsComeInOrderAndAnswersInAny)
+}
+
+func testRequestsComeInOrderAndAnswersInAny(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(10), bound(11))
@@ -37,7 +43,9 @@ func TestRequestsComeInOrderAndAnswersInAny(t *testing.T) {
 
 // TestTheFirstFrameSaysWhoAnswers: the server's handshake is sent immediately, so that a client that waits for it
 // never sends requests to a wrong server. It is sent only once.
-func TestTheFirstFrameSaysWhoAnswers(t *testing.T) {
+func TestTheFirstFrameSaysWhoAnswers(t *testing.T) { synctest.Test(t, testTheFirstFrameSaysWhoAnswers) }
+
+func testTheFirstFrameSaysWhoAnswers(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
 	c := h.session(t)
@@ -52,6 +60,10 @@ func TestTheFirstFrameSaysWhoAnswers(t *testing.T) {
 }
 
 func TestTheRemainingTimeBecomesADeadline(t *testing.T) {
+	synctest.Test(t, testTheRemainingTimeBecomesADeadline)
+}
+
+func testTheRemainingTimeBecomesADeadline(t *testing.T) {
 	h := start(t, nil)
 	request := bound(1)
 	request.RemainingMillis = 60_000
@@ -63,6 +75,10 @@ func TestTheRemainingTimeBecomesADeadline(t *testing.T) {
 }
 
 func TestAnIDMayBeUsedAgainOnceItIsAnswered(t *testing.T) {
+	synctest.Test(t, testAnIDMayBeUsedAgainOnceItIsAnswered)
+}
+
+func testAnIDMayBeUsedAgainOnceItIsAnswered(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
 	c := h.session(t)
@@ -72,7 +88,9 @@ func TestAnIDMayBeUsedAgainOnceItIsAnswered(t *testing.T) {
 	}
 }
 
-func TestRequestsThatAreRefused(t *testing.T) {
+func TestRequestsThatAreRefused(t *testing.T) { synctest.Test(t, testRequestsThatAreRefused) }
+
+func testRequestsThatAreRefused(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(&pb.Request{Id: 1, Group: 5})
@@ -89,7 +107,9 @@ func TestRequestsThatAreRefused(t *testing.T) {
 	require.EqualValues(t, 1, h.counter("refused_unknown_group"))
 }
 
-func TestTooManyUnansweredRequests(t *testing.T) {
+func TestTooManyUnansweredRequests(t *testing.T) { synctest.Test(t, testTooManyUnansweredRequests) }
+
+func testTooManyUnansweredRequests(t *testing.T) {
 	h := start(t, func(o *node.Options) { o.RequestsMax = 4 })
 	c := h.session(t)
 	for i := range uint64(6) {
@@ -106,7 +126,9 @@ func TestTooManyUnansweredRequests(t *testing.T) {
 
 // TestAClientThatOnlySends: when too many answers wait, the node stops reading from the client, which does not
 // affect other clients.
-func TestAClientThatOnlySends(t *testing.T) {
+func TestAClientThatOnlySends(t *testing.T) { synctest.Test(t, testAClientThatOnlySends) }
+
+func testAClientThatOnlySends(t *testing.T) {
 	h := start(t, func(o *node.Options) { o.RequestsMax = 4 })
 	ctx, cancel := context.WithCancel(t.Context())
 	stream, err := pb.NewSessionServiceClient(connect(t, h.Addr())).Session(ctx)
@@ -145,7 +167,9 @@ func TestAClientThatOnlySends(t *testing.T) {
 	<-stopped
 }
 
-func TestARespondCountsOnce(t *testing.T) {
+func TestARespondCountsOnce(t *testing.T) { synctest.Test(t, testARespondCountsOnce) }
+
+func testARespondCountsOnce(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1))
@@ -162,7 +186,9 @@ func TestARespondCountsOnce(t *testing.T) {
 	require.EqualValues(t, 2, c.next().GetId(), "no second answer came")
 }
 
-func TestAHandlerWithoutAnAnswer(t *testing.T) {
+func TestAHandlerWithoutAnAnswer(t *testing.T) { synctest.Test(t, testAHandlerWithoutAnAnswer) }
+
+func testAHandlerWithoutAnAnswer(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	for i, response := range []*pb.Response{nil, {}} {
@@ -173,6 +199,10 @@ func TestAHandlerWithoutAnAnswer(t *testing.T) {
 }
 
 func TestAnswersToADeadSessionAreDropped(t *testing.T) {
+	synctest.Test(t, testAnswersToADeadSessionAreDropped)
+}
+
+func testAnswersToADeadSessionAreDropped(t *testing.T) {
 	h := start(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	stream, err := pb.NewSessionServiceClient(connect(t, h.Addr())).Session(ctx)
@@ -187,6 +217,10 @@ func TestAnswersToADeadSessionAreDropped(t *testing.T) {
 }
 
 func TestAClientThatHasSentItsLastRequestStillGetsItsAnswers(t *testing.T) {
+	synctest.Test(t, testAClientThatHasSentItsLastRequestStillGetsItsAnswers)
+}
+
+func testAClientThatHasSentItsLastRequestStillGetsItsAnswers(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1))
@@ -197,7 +231,9 @@ func TestAClientThatHasSentItsLastRequestStillGetsItsAnswers(t *testing.T) {
 	require.ErrorIs(t, err, io.EOF)
 }
 
-func TestSessionsOfOthersAreRefused(t *testing.T) {
+func TestSessionsOfOthersAreRefused(t *testing.T) { synctest.Test(t, testSessionsOfOthersAreRefused) }
+
+func testSessionsOfOthersAreRefused(t *testing.T) {
 	h := start(t, nil)
 	other := [16]byte{2}
 	for _, test := range []struct {
@@ -210,7 +246,7 @@ func TestSessionsOfOthersAreRefused(t *testing.T) {
 		{"cluster", &pb.SessionRequest{Version: 1, Cluster: other[:]}, pb.Code_CODE_WRONG_CLUSTER},
 		{"a short cluster", &pb.SessionRequest{Version: 1, Cluster: clusterOne[:15]}, pb.Code_CODE_WRONG_CLUSTER},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		testutil.Step(t, test.name, func(t *testing.T) {
 			c := h.bare(t)
 			test.first.Requests = []*pb.Request{bound(1), bound(2)}
 			require.NoError(t, c.Send(test.first))
@@ -225,6 +261,10 @@ func TestSessionsOfOthersAreRefused(t *testing.T) {
 }
 
 func TestAClientThatDoesNotKnowTheClusterYet(t *testing.T) {
+	synctest.Test(t, testAClientThatDoesNotKnowTheClusterYet)
+}
+
+func testAClientThatDoesNotKnowTheClusterYet(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
 	c := h.bare(t)
@@ -234,7 +274,9 @@ func TestAClientThatDoesNotKnowTheClusterYet(t *testing.T) {
 }
 
 // TestSessionsThatSayNothing: silent sessions do not use up the places of others.
-func TestSessionsThatSayNothing(t *testing.T) {
+func TestSessionsThatSayNothing(t *testing.T) { synctest.Test(t, testSessionsThatSayNothing) }
+
+func testSessionsThatSayNothing(t *testing.T) {
 	h := start(t, func(o *node.Options) { o.SessionsMax = 2; o.HandshakeTimeout = 50 * time.Millisecond })
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
 	c, mute := h.session(t), h.bare(t)
@@ -250,7 +292,9 @@ func TestSessionsThatSayNothing(t *testing.T) {
 
 // TestTooManySessions: if there is no room for a client, it is refused immediately, with a text and with details
 // that a program can read; and the node counts it.
-func TestTooManySessions(t *testing.T) {
+func TestTooManySessions(t *testing.T) { synctest.Test(t, testTooManySessions) }
+
+func testTooManySessions(t *testing.T) {
 	h := start(t, func(o *node.Options) { o.SessionsMax = 1 })
 	c := h.session(t)
 	c.send(bound(1))
@@ -267,6 +311,10 @@ func TestTooManySessions(t *testing.T) {
 }
 
 func TestARefusalGetsThePrimarysAddress(t *testing.T) {
+	synctest.Test(t, testARefusalGetsThePrimarysAddress)
+}
+
+func testARefusalGetsThePrimarysAddress(t *testing.T) {
 	h := start(t, nil)
 	refusal := &pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: 3} // the handler uses it again
 	h.handler.answer(func(*pb.Request) *pb.Response { return &pb.Response{Body: &pb.Response_Error{Error: refusal}} })

@@ -3,6 +3,7 @@ package node_test
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,7 +16,9 @@ const munich = "storage: damaged: /srv/m\xfcnchen/replica.db"
 
 // TestFailureWithForeignBytes: if a replica has stopped because of a file with such a name, its node still reports
 // its status, including the name.
-func TestFailureWithForeignBytes(t *testing.T) {
+func TestFailureWithForeignBytes(t *testing.T) { synctest.Test(t, testFailureWithForeignBytes) }
+
+func testFailureWithForeignBytes(t *testing.T) {
 	h := start(t, nil)
 	client := pb.NewAdminServiceClient(connect(t, h.Addr()))
 	h.replicator.set(replication.Status{Failure: errors.New(munich), Reason: "caf\xe9"})
@@ -27,7 +30,9 @@ func TestFailureWithForeignBytes(t *testing.T) {
 
 // TestRefusalWithForeignBytes: if a request is refused because of such an error, the client gets the refusal and
 // keeps its session.
-func TestRefusalWithForeignBytes(t *testing.T) {
+func TestRefusalWithForeignBytes(t *testing.T) { synctest.Test(t, testRefusalWithForeignBytes) }
+
+func testRefusalWithForeignBytes(t *testing.T) {
 	h := start(t, nil)
 	again := &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: munich}
 	h.handler.answer(func(*pb.Request) *pb.Response { return &pb.Response{Body: &pb.Response_Error{Error: again}} })

@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -27,7 +28,9 @@ func (c conflicting) HotObjects() *pb.HotObjectsResponse {
 	return &pb.HotObjectsResponse{Objects: []*pb.HotObject{{Oid: []byte{0xff}, Waits: 3}}}
 }
 
-func TestTransactionsOfAShard(t *testing.T) {
+func TestTransactionsOfAShard(t *testing.T) { synctest.Test(t, testTransactionsOfAShard) }
+
+func testTransactionsOfAShard(t *testing.T) {
 	h := start(t, nil) // its group 5 has none
 	for group, serves := range map[uint32]bool{6: true, 7: false} {
 		backup := &replicator{}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -45,7 +46,9 @@ func transferring(t *testing.T) (*host, *giver) {
 	return h, r
 }
 
-func TestTransferPrimaryAnswers(t *testing.T) {
+func TestTransferPrimaryAnswers(t *testing.T) { synctest.Test(t, testTransferPrimaryAnswers) }
+
+func testTransferPrimaryAnswers(t *testing.T) {
 	h, r := transferring(t)
 	admin := pb.NewAdminServiceClient(connect(t, h.Addr()))
 	for _, test := range []struct {
@@ -82,7 +85,9 @@ func TestTransferPrimaryAnswers(t *testing.T) {
 
 // TestDrainHandsOverFirst: during the handover, requests are still accepted, because clients are then redirected to
 // the new primary.
-func TestDrainHandsOverFirst(t *testing.T) {
+func TestDrainHandsOverFirst(t *testing.T) { synctest.Test(t, testDrainHandsOverFirst) }
+
+func testDrainHandsOverFirst(t *testing.T) {
 	h, r := transferring(t)
 	r.set(replication.Status{View: 7, Primary: 1, Leading: true})
 	c := h.session(t)
@@ -98,7 +103,9 @@ func TestDrainHandsOverFirst(t *testing.T) {
 }
 
 // TestDrainGoesOnWithoutAHandover: Drain continues if the handover fails or takes longer than the drain's own time.
-func TestDrainGoesOnWithoutAHandover(t *testing.T) {
+func TestDrainGoesOnWithoutAHandover(t *testing.T) { synctest.Test(t, testDrainGoesOnWithoutAHandover) }
+
+func testDrainGoesOnWithoutAHandover(t *testing.T) {
 	h, r := transferring(t)
 	r.set(replication.Status{Leading: true})
 	r.ends <- replication.ErrBehind

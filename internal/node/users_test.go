@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -44,7 +45,9 @@ func (r *records) String() string {
 }
 
 // TestAUserInASession: over TLS a user gets what its grants cover, what waits ends with its grant, and who wants to change the users is recorded.
-func TestAUserInASession(t *testing.T) {
+func TestAUserInASession(t *testing.T) { synctest.Test(t, testAUserInASession) }
+
+func testAUserInASession(t *testing.T) {
 	authority := newAuthority(t)
 	guard := node.NewGuard(nil, nil)
 	alice := grants.User{Name: "alice"}.Grant(grants.Grant{Right: grants.Read, Prefix: "a/"})
@@ -59,7 +62,7 @@ func TestAUserInASession(t *testing.T) {
 		o.Guard, o.Audit = guard, slog.New(slog.NewJSONHandler(&audit, nil))
 	})
 	with := identity(t, authority, certs.Names{User: "alice"}).Client(certs.ClientOptions{})
-	connection, err := grpc.NewClient("passthrough:///"+h.Addr(), grpc.WithTransportCredentials(with), grpc.WithNoProxy())
+	connection, err := grpc.NewClient("passthrough:///"+h.Addr(), network.DialOption(), grpc.WithTransportCredentials(with), grpc.WithNoProxy())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, connection.Close()) }()
 	stream, err := pb.NewSessionServiceClient(connection).Session(t.Context())
@@ -106,7 +109,9 @@ func TestAUserInASession(t *testing.T) {
 }
 
 // TestAdministrationIsRecorded: who asked for a change, from where, and what came of it, whether it was allowed or not.
-func TestAdministrationIsRecorded(t *testing.T) {
+func TestAdministrationIsRecorded(t *testing.T) { synctest.Test(t, testAdministrationIsRecorded) }
+
+func testAdministrationIsRecorded(t *testing.T) {
 	authority := newAuthority(t)
 	var audit records
 	guard := node.NewGuard([]string{"root"}, nil)
@@ -114,7 +119,7 @@ func TestAdministrationIsRecorded(t *testing.T) {
 	h := startTLS(t, authority, func(o *node.Options) { o.Guard, o.Audit = guard, slog.New(slog.NewJSONHandler(&audit, nil)) })
 	for _, user := range []string{"root", "alice"} {
 		with := identity(t, authority, certs.Names{User: user}).Client(certs.ClientOptions{})
-		connection, err := grpc.NewClient("passthrough:///"+h.Addr(), grpc.WithTransportCredentials(with), grpc.WithNoProxy())
+		connection, err := grpc.NewClient("passthrough:///"+h.Addr(), network.DialOption(), grpc.WithTransportCredentials(with), grpc.WithNoProxy())
 		require.NoError(t, err)
 		admin := pb.NewAdminServiceClient(connection)
 		_, _ = admin.TransferPrimary(t.Context(), &pb.TransferPrimaryRequest{Group: 5, To: 2})
@@ -137,7 +142,9 @@ func TestAdministrationIsRecorded(t *testing.T) {
 }
 
 // TestAStreamEndsWithItsToken: news of the cluster, which a stream may bring for months, are for those only whose token still counts.
-func TestAStreamEndsWithItsToken(t *testing.T) {
+func TestAStreamEndsWithItsToken(t *testing.T) { synctest.Test(t, testAStreamEndsWithItsToken) }
+
+func testAStreamEndsWithItsToken(t *testing.T) {
 	authority := newAuthority(t)
 	guard := node.NewGuard(nil, nil)
 	alice := grants.User{Name: "alice", Tokens: []grants.Token{{Hash: sha256.Sum256([]byte("5ec4e7"))}}}
@@ -153,7 +160,7 @@ func TestAStreamEndsWithItsToken(t *testing.T) {
 	require.NoError(t, errors.Join(os.Remove(filepath.Join(directory, certs.CertificateFile)), os.Remove(filepath.Join(directory, certs.KeyFile))))
 	source, err := certs.Open(directory, nil)
 	require.NoError(t, err)
-	connection, err := grpc.NewClient("passthrough:///"+h.Addr(), grpc.WithTransportCredentials(source.Client(certs.ClientOptions{})), grpc.WithNoProxy(),
+	connection, err := grpc.NewClient("passthrough:///"+h.Addr(), network.DialOption(), grpc.WithTransportCredentials(source.Client(certs.ClientOptions{})), grpc.WithNoProxy(),
 		grpc.WithPerRPCCredentials(access.Bearer(grants.TokenText("alice", "5ec4e7"))))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, connection.Close()) }()
@@ -170,11 +177,13 @@ func TestAStreamEndsWithItsToken(t *testing.T) {
 }
 
 // TestUsersTakeNoPlacesOfNodes: a client that calls itself a node is still a client, and ends at their limit.
-func TestUsersTakeNoPlacesOfNodes(t *testing.T) {
+func TestUsersTakeNoPlacesOfNodes(t *testing.T) { synctest.Test(t, testUsersTakeNoPlacesOfNodes) }
+
+func testUsersTakeNoPlacesOfNodes(t *testing.T) {
 	authority := newAuthority(t)
 	h := startTLS(t, authority, func(o *node.Options) { o.SessionsMax = 1 })
 	with := identity(t, authority, certs.Names{User: "alice"}).Client(certs.ClientOptions{})
-	connection, err := grpc.NewClient("passthrough:///"+h.Addr(), grpc.WithTransportCredentials(with), grpc.WithNoProxy(),
+	connection, err := grpc.NewClient("passthrough:///"+h.Addr(), network.DialOption(), grpc.WithTransportCredentials(with), grpc.WithNoProxy(),
 		grpc.WithUserAgent(node.AgentOfNodes))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, connection.Close()) }()

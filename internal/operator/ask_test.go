@@ -2,15 +2,21 @@ package operator
 
 import (
 	"context"
-	"net"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/memnet"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
+
+// network is in memory for the tests that run in virtual time.
+var network = memnet.NewHybrid()
+
+var onNetwork = []grpc.DialOption{network.DialOption()}
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -43,7 +49,7 @@ func (a *admin) serve(t *testing.T) string {
 
 func serveAdmin(t *testing.T, a pb.AdminServiceServer) string {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	server := grpc.NewServer()
 	pb.RegisterAdminServiceServer(server, a)
@@ -56,7 +62,9 @@ func serveAdmin(t *testing.T, a pb.AdminServiceServer) string {
 	return listener.Addr().String()
 }
 
-func TestAsk(t *testing.T) {
+func TestAsk(t *testing.T) { synctest.Test(t, testAsk) }
+
+func testAsk(t *testing.T) {
 	first := serve(t, &pb.ReplicaStatus{
 		Group: 1, Replica: 1, Role: "primary", Status: "normal", Serving: true, View: 3, Op: 12, Commit: 11, Applied: 10,
 		StateHash: []byte{1}, Counters: map[string]uint64{"fsyncs": 4},
@@ -64,7 +72,7 @@ func TestAsk(t *testing.T) {
 	second := serve(t, &pb.ReplicaStatus{Group: 1, Replica: 2, Role: "backup", Status: "normal", View: 3, Op: 11, Commit: 4, Applied: 4})
 	nobody := unused(t)
 
-	replicas := Ask(t.Context(), []Group{{ID: 1, Members: []Member{{Replica: 1, Address: first}, {Replica: 2, Address: second}, {Replica: 3, Address: nobody}, {Replica: 4, Address: second}}}})
+	replicas := Ask(t.Context(), []Group{{ID: 1, Members: []Member{{Replica: 1, Address: first}, {Replica: 2, Address: second}, {Replica: 3, Address: nobody}, {Replica: 4, Address: second}}}}, onNetwork...)
 	require.Equal(t, Replica{
 		Group: 1, Replica: 1, Address: first, Cluster: "ab01", Version: "1.2", Role: "primary", Status: "normal", Serving: true,
 		View: 3, Op: 12, Commit: 11, Applied: 10, StateHash: "01", Counters: map[string]uint64{"fsyncs": 4}, CPUSeconds: 3,
@@ -77,11 +85,15 @@ func TestAsk(t *testing.T) {
 
 // TestANodeOfAnotherClusterIsNoMember: it does not count as the replica whose address it has.
 func TestANodeOfAnotherClusterIsNoMember(t *testing.T) {
+	synctest.Test(t, testANodeOfAnotherClusterIsNoMember)
+}
+
+func testANodeOfAnotherClusterIsNoMember(t *testing.T) {
 	address := serve(t, &pb.ReplicaStatus{Group: 1, Replica: 1, Role: "primary", Status: "normal", Serving: true})
 	group := Group{ID: 1, Members: []Member{{Replica: 1, Address: address}}, Cluster: "ab01"}
-	require.Equal(t, Whole, Assess(Ask(t.Context(), []Group{group})).Health)
+	require.Equal(t, Whole, Assess(Ask(t.Context(), []Group{group}, onNetwork...)).Health)
 	group.Cluster = "cd02"
-	assessment := Assess(Ask(t.Context(), []Group{group}))
+	assessment := Assess(Ask(t.Context(), []Group{group}, onNetwork...))
 	require.Equal(t, Down, assessment.Health)
 	require.Contains(t, assessment.Sentence, "replica 1 does not answer: a node of another cluster has its address, stop that one")
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"google.golang.org/grpc"
 )
 
 // The interval between two attempts of Poll is a fifth of the time waited so far, within these bounds: every attempt connects to

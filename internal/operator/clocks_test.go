@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -40,13 +41,13 @@ func TestStatusNamesAClockThatIsOff(t *testing.T) {
 		{"the asker's own is off", []*time.Duration{ahead(time.Hour), ahead(time.Hour), ahead(time.Hour)}, ""},
 		{"nodes that tell no clock", []*time.Duration{nil, ahead(time.Hour), nil}, ""},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		testutil.RunVirtual(t, c.name, func(t *testing.T) {
 			group := Group{}
 			for i, clock := range c.clocks {
 				status := &pb.ReplicaStatus{Replica: uint32(i + 1), Status: "normal", Serving: i == 0}
 				group.Members = append(group.Members, Member{Replica: status.Replica, Address: serveAdmin(t, &offClock{status: status, ahead: clock})})
 			}
-			require.Equal(t, "Every group can lose 1 replica and go on."+c.sentence, Assess(Ask(t.Context(), []Group{group})).Sentence)
+			require.Equal(t, "Every group can lose 1 replica and go on."+c.sentence, Assess(Ask(t.Context(), []Group{group}, onNetwork...)).Sentence)
 		})
 	}
 }

@@ -2,14 +2,15 @@ package operator
 
 import (
 	"context"
-	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -159,11 +160,12 @@ func TestChangeMembers(t *testing.T) {
 		{"since somebody was faster in the end", []step{dryOK, {before: (*group).others, code: pb.Code_CODE_INVALID_ARGUMENT}}, ErrMoved, 1},
 		{"since somebody was faster, after an attempt", []step{dryOK, {before: (*group).others, broken: true}}, ErrMoved, 1},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		testutil.RunVirtual(t, c.name, func(t *testing.T) {
 			g, newcomer := serveGroup(t, c.script...)
 			g.leaving = 2
 			asked := 0
 			done, err := ChangeMembers(t.Context(), g.original, Changing{Add: []string{newcomer}, Remove: []uint32{3}}, ChangeOptions{
+				Dial:     onNetwork,
 				Progress: func([]ReplicaReport, error) { asked++ },
 			})
 			require.Empty(t, g.script)
@@ -183,16 +185,18 @@ func TestChangeMembers(t *testing.T) {
 }
 
 // A dry run changes nothing, and waits only for a primary.
-func TestDryRun(t *testing.T) {
+func TestDryRun(t *testing.T) { synctest.Test(t, testDryRun) }
+
+func testDryRun(t *testing.T) {
 	g, newcomer := serveGroup(t)
 	changing := Changing{Add: []string{newcomer}}
-	done, err := ChangeMembers(t.Context(), g.original, changing, ChangeOptions{DryRun: true})
+	done, err := ChangeMembers(t.Context(), g.original, changing, ChangeOptions{Dial: onNetwork, DryRun: true})
 	require.NoError(t, err)
 	require.True(t, done.DryRun)
 	require.Len(t, done.Members, 4)
 	require.NotEmpty(t, done.Advice)
 	g.script = []step{{dry: true, code: pb.Code_CODE_UNAVAILABLE}}
-	_, err = ChangeMembers(t.Context(), g.original, changing, ChangeOptions{DryRun: true})
+	_, err = ChangeMembers(t.Context(), g.original, changing, ChangeOptions{Dial: onNetwork, DryRun: true})
 	require.ErrorIs(t, err, ErrNotChanged)
 	require.ErrorContains(t, err, "because")
 	for _, request := range g.asked {
@@ -202,7 +206,9 @@ func TestDryRun(t *testing.T) {
 }
 
 // If there is no answer, and no replica can be asked afterwards, the outcome is unknown.
-func TestChangeThatNobodyTellsOf(t *testing.T) {
+func TestChangeThatNobodyTellsOf(t *testing.T) { synctest.Test(t, testChangeThatNobodyTellsOf) }
+
+func testChangeThatNobodyTellsOf(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	silence := func(g *group, _ *pb.ReconfigureRequest) {
@@ -210,7 +216,7 @@ func TestChangeThatNobodyTellsOf(t *testing.T) {
 		g.primary = 0
 	}
 	g, newcomer := serveGroup(t, step{dry: true}, step{before: silence, broken: true})
-	_, err := ChangeMembers(ctx, g.original, Changing{Add: []string{newcomer}}, ChangeOptions{})
+	_, err := ChangeMembers(ctx, g.original, Changing{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrChangeUnknown)
 	require.NotErrorIs(t, err, ErrNotChanged)
 
@@ -220,12 +226,14 @@ func TestChangeThatNobodyTellsOf(t *testing.T) {
 		g.others(request)
 	}
 	g, newcomer = serveGroup(t, step{dry: true}, step{before: twice, broken: true})
-	_, err = ChangeMembers(t.Context(), g.original, Changing{Add: []string{newcomer}}, ChangeOptions{})
+	_, err = ChangeMembers(t.Context(), g.original, Changing{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrChangeUnknown)
 	require.ErrorIs(t, err, ErrMoved)
 }
 
-func TestChangesThatAreNotAskedFor(t *testing.T) {
+func TestChangesThatAreNotAskedFor(t *testing.T) { synctest.Test(t, testChangesThatAreNotAskedFor) }
+
+func testChangesThatAreNotAskedFor(t *testing.T) {
 	g, newcomer := serveGroup(t)
 	other := &groupNode{group: g, self: &pb.GroupMember{Replica: 5, Incarnation: 9}, cluster: []byte{2}}
 	foreign := serveAdmin(t, other)
@@ -236,31 +244,34 @@ func TestChangesThatAreNotAskedFor(t *testing.T) {
 		"of another cluster": {foreign}, "two with one id": {newcomer, twin.self.GetAddress()}, "a member": {g.members[0].GetAddress()},
 		"of other groups": {serve(t)},
 	} {
-		_, err := ChangeMembers(t.Context(), g.original, Changing{Add: add}, ChangeOptions{})
+		_, err := ChangeMembers(t.Context(), g.original, Changing{Add: add}, ChangeOptions{Dial: onNetwork})
 		require.ErrorIs(t, err, ErrChange, name)
 	}
 	for _, dryRun := range []bool{true, false} {
 		ctx, cancel := context.WithCancel(t.Context())
 		_, err := ChangeMembers(ctx, g.original, Changing{Add: []string{unused(t)}}, ChangeOptions{
+			Dial:   onNetwork,
 			DryRun: dryRun, Progress: func([]ReplicaReport, error) { cancel() }, // waits until the change is possible
 		})
 		cancel()
 		require.ErrorIs(t, err, ErrNotChanged)
 		require.ErrorContains(t, err, "has to run")
 	}
-	_, err := ChangeMembers(t.Context(), Group{ID: 2, Members: g.original.Members}, Changing{Add: []string{newcomer}}, ChangeOptions{})
+	_, err := ChangeMembers(t.Context(), Group{ID: 2, Members: g.original.Members}, Changing{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrNoReplica)
 	require.Empty(t, g.asked)
 }
 
 // The members are found through very old ones, as long as one of these answers. If only the caller knows an
 // address, it is added.
-func TestFindMembers(t *testing.T) {
+func TestFindMembers(t *testing.T) { synctest.Test(t, testFindMembers) }
+
+func testFindMembers(t *testing.T) {
 	g, newcomer := serveGroup(t)
 	g.apply(&pb.ReconfigureRequest{Epoch: 1, Members: []*pb.GroupMember{
 		{Replica: 2, Incarnation: 1}, {Replica: 4, Incarnation: 9, Address: newcomer},
 	}})
-	found, err := FindMembers(t.Context(), Group{ID: 1, Members: g.original.Members[1:2]})
+	found, err := FindMembers(t.Context(), Group{ID: 1, Members: g.original.Members[1:2]}, onNetwork...)
 	require.NoError(t, err)
 	require.Equal(t, []EpochMember{
 		{Replica: 2, Incarnation: 1, Address: g.original.Members[1].Address}, {Replica: 4, Incarnation: 9, Address: newcomer},
@@ -272,9 +283,9 @@ func TestFindMembers(t *testing.T) {
 	g.primary = 0
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err = AwaitMembers(ctx, g.original)
+	_, err = AwaitMembers(ctx, g.original, onNetwork...)
 	require.ErrorIs(t, err, ErrNoPrimary)
-	_, err = FindMembers(t.Context(), Group{ID: 1, Members: []Member{{Replica: 1, Address: unused(t)}}})
+	_, err = FindMembers(t.Context(), Group{ID: 1, Members: []Member{{Replica: 1, Address: unused(t)}}}, onNetwork...)
 	require.ErrorIs(t, err, ErrNoPrimary)
 	require.ErrorContains(t, err, "nobody of group 1 answers")
 }
@@ -282,7 +293,7 @@ func TestFindMembers(t *testing.T) {
 // unused returns an address at which nothing listens.
 func unused(t *testing.T) string {
 	t.Helper()
-	nobody, err := net.Listen("tcp", "127.0.0.1:0")
+	nobody, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	require.NoError(t, nobody.Close())
 	return nobody.Addr().String()

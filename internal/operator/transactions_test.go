@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -26,7 +27,9 @@ func (c *conflicting) HotObjects(context.Context, *pb.HotObjectsRequest) (*pb.Ho
 }
 
 // TestTransactionsOfAllShards: a node of an older release, a shard without a primary and a refusal are named, and the rest is returned.
-func TestTransactionsOfAllShards(t *testing.T) {
+func TestTransactionsOfAllShards(t *testing.T) { synctest.Test(t, testTransactionsOfAllShards) }
+
+func testTransactionsOfAllShards(t *testing.T) {
 	serving := func(shard uint32) []*pb.ReplicaStatus {
 		return []*pb.ReplicaStatus{{Group: shard, Replica: 1, Status: "normal", Serving: true}}
 	}
@@ -63,7 +66,7 @@ func TestTransactionsOfAllShards(t *testing.T) {
 		{5, "the node at " + addresses[5] + ": it is a backup now", false},
 	}
 
-	txns, more, unseen := UndecidedTxns(t.Context(), groups)
+	txns, more, unseen := UndecidedTxns(t.Context(), groups, onNetwork...)
 	require.Equal(t, missing, unseen)
 	require.Equal(t, []More{{1, 5}}, more)
 	require.Len(t, txns, 3)
@@ -73,7 +76,7 @@ func TestTransactionsOfAllShards(t *testing.T) {
 		WaitsFor: []uint32{2}, timestamp: 10,
 	}, txns[0])
 
-	objects, unseen := HotObjects(t.Context(), groups)
+	objects, unseen := HotObjects(t.Context(), groups, onNetwork...)
 	require.Equal(t, missing, unseen)
 	require.Equal(t, []HotObject{{"b", 2, 3, 0}, {"a", 1, 0.5, 2}}, objects)
 }

@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,7 +21,9 @@ func (a *admin) TransferPrimary(ctx context.Context, request *pb.TransferPrimary
 	}
 }
 
-func TestTransfer(t *testing.T) {
+func TestTransfer(t *testing.T) { synctest.Test(t, testTransfer) }
+
+func testTransfer(t *testing.T) {
 	a := &admin{
 		replicas: []*pb.ReplicaStatus{
 			{Group: 1, Replica: 1, Role: "primary", Status: "normal", Serving: true, View: 3},
@@ -37,7 +40,7 @@ func TestTransfer(t *testing.T) {
 	// The primary had already changed when the first answer arrived.
 	a.transfers <- refusal(pb.Code_CODE_NOT_PRIMARY)
 	a.transfers <- &pb.TransferPrimaryResponse{View: 5}
-	done, err := Transfer(t.Context(), group, 2)
+	done, err := Transfer(t.Context(), group, 2, onNetwork...)
 	require.NoError(t, err)
 	require.Equal(t, Transferred{Group: 1, From: 1, Primary: 2, View: 5}, done)
 
@@ -46,14 +49,14 @@ func TestTransfer(t *testing.T) {
 		pb.Code_CODE_DEADLINE: ErrNotTransferred, pb.Code_CODE_OUTCOME_UNKNOWN: ErrTransferUnknown, pb.Code_CODE_INTERNAL: ErrTransferUnknown,
 	} {
 		a.transfers <- refusal(code)
-		_, err = Transfer(t.Context(), group, 0)
+		_, err = Transfer(t.Context(), group, 0, onNetwork...)
 		require.ErrorIs(t, err, want, "%v", code)
 		require.ErrorContains(t, err, "because")
 	}
-	_, err = Transfer(t.Context(), group, 9)
+	_, err = Transfer(t.Context(), group, 9, onNetwork...)
 	require.ErrorIs(t, err, ErrNoReplica)
 	short, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	_, err = Transfer(short, group, 2)
+	_, err = Transfer(short, group, 2, onNetwork...)
 	require.ErrorIs(t, err, ErrTransferUnknown, "the node did not answer in time")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -57,18 +58,20 @@ func newUpgrading(t *testing.T) *upgrading {
 	return u
 }
 
-func TestUpgrade(t *testing.T) {
+func TestUpgrade(t *testing.T) { synctest.Test(t, testUpgrade) }
+
+func testUpgrade(t *testing.T) {
 	u := newUpgrading(t)
 	u.format[2] = 2
-	rehearsed, err := Upgrade(t.Context(), u.groups, UpgradeOptions{DryRun: true})
+	rehearsed, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork, DryRun: true})
 	require.NoError(t, err)
 	require.Equal(t, Upgraded{Format: 2, DryRun: true, Groups: []GroupFormat{{1, 1, 1}, {2, 2, 2}, {3, 1, 1}}, Hindrances: []Hindrance{}}, rehearsed)
 	require.Equal(t, "2 shards have format 1, and all nodes know format 2, which older releases cannot read. To use it: viewline upgrade.",
-		Upgradable(Assess(Ask(t.Context(), u.groups)).Groups))
+		Upgradable(Assess(Ask(t.Context(), u.groups, onNetwork...)).Groups))
 
 	u.refuse = []pb.Code{pb.Code_CODE_NOT_PRIMARY, pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_OUTCOME_UNKNOWN}
 	var reasons []string
-	done, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Progress: func(_ GroupFormat, why error) {
+	done, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork, Progress: func(_ GroupFormat, why error) {
 		if why != nil {
 			reasons = append(reasons, why.Error())
 		}
@@ -78,34 +81,38 @@ func TestUpgrade(t *testing.T) {
 	require.Equal(t, []uint32{1, 3}, u.raised, "not the coordinator, and not the one that has it")
 	require.Equal(t, []string{"because", "because", "because", "because"}, reasons)
 
-	again, err := Upgrade(t.Context(), u.groups, UpgradeOptions{})
+	again, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork})
 	require.NoError(t, err)
 	require.Equal(t, []GroupFormat{{1, 2, 2}, {2, 2, 2}, {3, 2, 2}}, again.Groups)
 	require.Len(t, u.raised, 2)
-	require.Empty(t, Upgradable(Assess(Ask(t.Context(), u.groups)).Groups))
+	require.Empty(t, Upgradable(Assess(Ask(t.Context(), u.groups, onNetwork...)).Groups))
 }
 
 // As long as one replica is missing, in whichever group, nothing is changed.
-func TestUpgradeNeedsEveryReplica(t *testing.T) {
+func TestUpgradeNeedsEveryReplica(t *testing.T) { synctest.Test(t, testUpgradeNeedsEveryReplica) }
+
+func testUpgradeNeedsEveryReplica(t *testing.T) {
 	u := newUpgrading(t)
 	u.knows[2] = 0
 	u.groups[3].Members = append(u.groups[3].Members, Member{Replica: 2, Address: unused(t)})
-	done, err := Upgrade(t.Context(), u.groups, UpgradeOptions{})
+	done, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrHindered)
 	require.ErrorContains(t, err, "replica 1 of shard 2 at "+u.groups[2].Members[0].Address+" runs an older program")
 	require.ErrorContains(t, err, "replica 2 of shard 3 at "+u.groups[3].Members[1].Address+" does not answer")
 	require.Len(t, done.Hindrances, 2)
 	require.Empty(t, u.raised)
-	require.Empty(t, Upgradable(Assess(Ask(t.Context(), u.groups)).Groups), "a node has to be replaced first")
+	require.Empty(t, Upgradable(Assess(Ask(t.Context(), u.groups, onNetwork...)).Groups), "a node has to be replaced first")
 
 	u.format[2], u.format[3] = 2, 2 // such groups need nobody
-	_, err = Upgrade(t.Context(), u.groups, UpgradeOptions{})
+	_, err = Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork})
 	require.NoError(t, err)
 	require.Equal(t, []uint32{1}, u.raised)
 }
 
 // status offers an upgrade only when it would be accepted, and not for a new shard, which gets its format when it first serves.
-func TestUpgradableWhenWhole(t *testing.T) {
+func TestUpgradableWhenWhole(t *testing.T) { synctest.Test(t, testUpgradableWhenWhole) }
+
+func testUpgradableWhenWhole(t *testing.T) {
 	of := func(health Health) []GroupHealth {
 		return []GroupHealth{{Health: Whole, Format: 1, NewestFormat: 1}, {Group: 1, Health: Whole, Format: 1, NewestFormat: 2}, {Group: 2, Health: health, Format: 1, NewestFormat: 2}}
 	}
@@ -116,11 +123,13 @@ func TestUpgradableWhenWhole(t *testing.T) {
 }
 
 // An upgrade that a group refuses for good, or that takes too long, leaves the groups before it upgraded.
-func TestUpgradeThatEndsEarly(t *testing.T) {
+func TestUpgradeThatEndsEarly(t *testing.T) { synctest.Test(t, testUpgradeThatEndsEarly) }
+
+func testUpgradeThatEndsEarly(t *testing.T) {
 	for _, code := range []pb.Code{pb.Code_CODE_INVALID_ARGUMENT, pb.Code_CODE_UNAVAILABLE} {
 		u := newUpgrading(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		done, err := Upgrade(ctx, u.groups, UpgradeOptions{Progress: func(group GroupFormat, why error) {
+		done, err := Upgrade(ctx, u.groups, UpgradeOptions{Dial: onNetwork, Progress: func(group GroupFormat, why error) {
 			if group.Group == 2 && why == nil {
 				u.mu.Lock()
 				u.refuse = []pb.Code{code}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/raft/rafttest"
@@ -43,6 +44,7 @@ func (s *slowLine) carry(to replication.ReplicaID) {
 // still succeed, one after the other, and the leader stays: heartbeats overtake them, and no replica gives up a
 // message that is still in flight.
 func TestLargeOperationsKeepTheLeader(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		members, network := []replication.ReplicaID{1, 2, 3}, rafttest.NewNetwork()
 		var carrying, watching, writing sync.WaitGroup

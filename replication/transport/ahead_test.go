@@ -5,11 +5,13 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/transport"
 )
 
@@ -23,9 +25,13 @@ func (s slowLine) Write(data []byte) (int, error) {
 
 // TestASignOfLifeGoesPastLargeFrames: what SendAhead sends arrives while a frame is on its way that takes seconds.
 func TestASignOfLifeGoesPastLargeFrames(t *testing.T) {
-	t.Parallel() // mostly it waits
+	t.Parallel()
+	synctest.Test(t, testASignOfLifeGoesPastLargeFrames)
+}
+
+func testASignOfLifeGoesPastLargeFrames(t *testing.T) {
 	a, _, one, two := pair(t, transport.Options{Dial: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		connection, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		connection, err := network.DialContext(ctx, "tcp", address)
 		return slowLine{connection}, err
 	})}})
 	in := &inbox{}
@@ -33,16 +39,16 @@ func TestASignOfLifeGoesPastLargeFrames(t *testing.T) {
 	sendUntil(t, one, 2, "there is a way", in)
 	large := strings.Repeat("x", 12<<20)
 	one.Send(2, []byte(large))
-	eventually(t, func() bool {
+	testutil.Eventually(t, "a sign of life", func() bool {
 		one.SendAhead(2, []byte("here"))
 		return in.has("here")
-	}, "a sign of life")
+	})
 	require.False(t, in.has(large))
-	eventually(t, func() bool { return in.has(large) }, "the large frame")
+	testutil.Eventually(t, "the large frame", func() bool { return in.has(large) })
 	require.Zero(t, a.Counters()["dropped_oversized"])
 	one.SendAhead(2, []byte("first"))
 	one.Send(2, []byte("last"))
-	eventually(t, func() bool { return in.has("first") && in.has("last") }, "both")
+	testutil.Eventually(t, "both", func() bool { return in.has("first") && in.has("last") })
 	require.Equal(t, 1, strings.Count(strings.Join(in.all(), " "), "first"), "the ordinary way has nothing of it")
 	one.Close()
 	one.SendAhead(2, []byte("harmless"))
@@ -50,16 +56,20 @@ func TestASignOfLifeGoesPastLargeFrames(t *testing.T) {
 
 // TestASignOfLifeNeedsNoWayOfItsOwn: where a peer takes no second stream, all messages go by the first.
 func TestASignOfLifeNeedsNoWayOfItsOwn(t *testing.T) {
+	synctest.Test(t, testASignOfLifeNeedsNoWayOfItsOwn)
+}
+
+func testASignOfLifeNeedsNoWayOfItsOwn(t *testing.T) {
 	_, b, one, two := pair(t, transport.Options{StreamsMax: 1})
 	in := &inbox{}
 	two.Receive(in.receive)
-	eventually(t, func() bool {
+	testutil.Eventually(t, "the first sign of life", func() bool {
 		one.SendAhead(2, []byte("it has only this to say"))
 		return in.has("it has only this to say")
-	}, "the first sign of life")
+	})
 	sendUntil(t, one, 2, "an operation", in)
-	eventually(t, func() bool {
+	testutil.Eventually(t, "a sign of life", func() bool {
 		one.SendAhead(2, []byte("here"))
 		return b.Counters()["refused_here.too_many_streams"] > 0 && in.has("here")
-	}, "a sign of life")
+	})
 }

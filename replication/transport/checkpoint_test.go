@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"net"
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
@@ -79,7 +80,9 @@ func readAll(chunks replication.ChunkReader) (all []byte, err error) {
 
 var newest = replication.CheckpointRequest{}
 
-func TestCheckpointsArriveWhole(t *testing.T) {
+func TestCheckpointsArriveWhole(t *testing.T) { synctest.Test(t, testCheckpointsArriveWhole) }
+
+func testCheckpointsArriveWhole(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
 	for _, size := range []int{0, 1, 256<<10 - 1, 256 << 10, 256<<10 + 1, 3 << 20} {
 		var closed atomic.Int32
@@ -98,7 +101,7 @@ func TestCheckpointsArriveWhole(t *testing.T) {
 		_, err = chunks.Next()
 		require.ErrorIs(t, err, io.EOF, "and again")
 		require.NoError(t, chunks.Close())
-		eventually(t, func() bool { return closed.Load() == 1 }, "the source is closed")
+		testutil.Eventually(t, "the source is closed", func() bool { return closed.Load() == 1 })
 	}
 	require.EqualValues(t, 6, a.Counters()["checkpoints_fetched"])
 	require.EqualValues(t, 6, b.Counters()["checkpoints_sent"])
@@ -106,7 +109,9 @@ func TestCheckpointsArriveWhole(t *testing.T) {
 }
 
 // TestCheckpointsAreGoneOnWith from the chunk that is asked for, and say so when they are gone, at once or on the way.
-func TestCheckpointsAreGoneOnWith(t *testing.T) {
+func TestCheckpointsAreGoneOnWith(t *testing.T) { synctest.Test(t, testCheckpointsAreGoneOnWith) }
+
+func testCheckpointsAreGoneOnWith(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
 	request := replication.CheckpointRequest{Resume: []byte("that one"), First: 3}
 	gone := replication.ErrCheckpointGone
@@ -133,7 +138,9 @@ func TestCheckpointsAreGoneOnWith(t *testing.T) {
 	require.Zero(t, a.Counters()["checkpoints_fetched"]+b.Counters()["checkpoints_sent"], "no whole one")
 }
 
-func TestCheckpointsThatAreNotServed(t *testing.T) {
+func TestCheckpointsThatAreNotServed(t *testing.T) { synctest.Test(t, testCheckpointsThatAreNotServed) }
+
+func testCheckpointsThatAreNotServed(t *testing.T) {
 	a, _, one, two := pair(t, transport.Options{})
 	fetch := func(from uint32) error {
 		_, _, err := one.FetchCheckpoint(t.Context(), from, newest)
@@ -156,6 +163,10 @@ func TestCheckpointsThatAreNotServed(t *testing.T) {
 }
 
 func TestCheckpointRequestsThatAreRefused(t *testing.T) {
+	synctest.Test(t, testCheckpointRequestsThatAreRefused)
+}
+
+func testCheckpointRequestsThatAreRefused(t *testing.T) {
 	_, b, _, two := pair(t, transport.Options{})
 	two.ServeCheckpoints(serve("", func() io.Reader { return bytes.NewReader(nil) }))
 	id, other := cluster(1), cluster(2)
@@ -171,7 +182,7 @@ func TestCheckpointRequestsThatAreRefused(t *testing.T) {
 		{"sender", codes.PermissionDenied, func(r *pb.FetchCheckpointRequest) { r.From = 3 }},
 		{"none", codes.OK, func(*pb.FetchCheckpointRequest) {}},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		testutil.Step(t, test.name, func(t *testing.T) {
 			request := &pb.FetchCheckpointRequest{Version: transport.Version, Cluster: id[:], Group: 5, From: 1, To: 2}
 			test.bad(request)
 			stream, err := dial(t, b.address).FetchCheckpoint(t.Context(), request)
@@ -182,7 +193,9 @@ func TestCheckpointRequestsThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestACheckpointWhoseSourceFails(t *testing.T) {
+func TestACheckpointWhoseSourceFails(t *testing.T) { synctest.Test(t, testACheckpointWhoseSourceFails) }
+
+func testACheckpointWhoseSourceFails(t *testing.T) {
 	_, _, one, two := pair(t, transport.Options{})
 	for _, failure := range []error{errors.New("disk"), io.ErrUnexpectedEOF} {
 		two.ServeCheckpoints(serve("", func() io.Reader {
@@ -197,7 +210,9 @@ func TestACheckpointWhoseSourceFails(t *testing.T) {
 	}
 }
 
-func TestTooManyCheckpointsAtOnce(t *testing.T) {
+func TestTooManyCheckpointsAtOnce(t *testing.T) { synctest.Test(t, testTooManyCheckpointsAtOnce) }
+
+func testTooManyCheckpointsAtOnce(t *testing.T) {
 	_, _, one, two := pair(t, transport.Options{CheckpointsMax: 1})
 	two.ServeCheckpoints(serve("", func() io.Reader { return bytes.NewReader(make([]byte, 16<<20)) }))
 	_, first, err := one.FetchCheckpoint(t.Context(), 2, newest)
@@ -211,7 +226,11 @@ func TestTooManyCheckpointsAtOnce(t *testing.T) {
 
 // TestAMemberThatStopsReadingItsCheckpoint keeps its connection and answers pings: it may not keep its place.
 func TestAMemberThatStopsReadingItsCheckpoint(t *testing.T) {
-	t.Parallel() // mostly it waits
+	t.Parallel()
+	synctest.Test(t, testAMemberThatStopsReadingItsCheckpoint)
+}
+
+func testAMemberThatStopsReadingItsCheckpoint(t *testing.T) {
 	_, b, one, two := pair(t, transport.Options{CheckpointsMax: 1, CheckpointTimeout: 3 * time.Second})
 	var closed atomic.Int32
 	two.ServeCheckpoints(func(uint32, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
@@ -222,12 +241,12 @@ func TestAMemberThatStopsReadingItsCheckpoint(t *testing.T) {
 	defer stopped.Close()
 	_, err = stopped.Next()
 	require.NoError(t, err)
-	eventually(t, func() bool { return closed.Load() == 1 }, "the checkpoint is given up")
+	testutil.Eventually(t, "the checkpoint is given up", func() bool { return closed.Load() == 1 })
 	var second replication.ChunkReader
-	eventually(t, func() bool {
+	testutil.Eventually(t, "another member has the place", func() bool {
 		_, second, err = one.FetchCheckpoint(t.Context(), 2, newest)
 		return err == nil
-	}, "another member has the place")
+	})
 	read := 0
 	for chunk := (replication.Chunk{}); err == nil; read += len(chunk.Data) {
 		chunk, err = second.Next()
@@ -242,7 +261,11 @@ func TestAMemberThatStopsReadingItsCheckpoint(t *testing.T) {
 
 // TestAMemberThatReadsItsCheckpointSlowly takes many times as long as it may pause.
 func TestAMemberThatReadsItsCheckpointSlowly(t *testing.T) {
-	t.Parallel() // mostly it waits
+	t.Parallel()
+	synctest.Test(t, testAMemberThatReadsItsCheckpointSlowly)
+}
+
+func testAMemberThatReadsItsCheckpointSlowly(t *testing.T) {
 	const pause = 250 * time.Millisecond
 	_, _, one, two := pair(t, transport.Options{CheckpointTimeout: 8 * pause})
 	two.ServeCheckpoints(serve("", func() io.Reader { return bytes.NewReader(make([]byte, 32<<20)) }))
@@ -265,6 +288,10 @@ func TestAMemberThatReadsItsCheckpointSlowly(t *testing.T) {
 }
 
 func TestACheckpointIsCutByContextPartitionAndClose(t *testing.T) {
+	synctest.Test(t, testACheckpointIsCutByContextPartitionAndClose)
+}
+
+func testACheckpointIsCutByContextPartitionAndClose(t *testing.T) {
 	var cut atomic.Bool
 	large := make([]byte, 16<<20) // more than the windows hold
 	a, _, one, two := pair(t, transport.Options{Pass: func(uint32, uint32, uint32) bool { return !cut.Load() }})
@@ -313,7 +340,9 @@ func (f *forger) FetchCheckpoint(_ *pb.FetchCheckpointRequest, stream pb.PeerSer
 
 // TestCheckpointsThatAreAltered: if any part of a checkpoint is missing, altered or out of order, its body never ends
 // with io.EOF.
-func TestCheckpointsThatAreAltered(t *testing.T) {
+func TestCheckpointsThatAreAltered(t *testing.T) { synctest.Test(t, testCheckpointsThatAreAltered) }
+
+func testCheckpointsThatAreAltered(t *testing.T) {
 	whole := func() []*pb.FetchCheckpointResponse {
 		sum := crc32.Checksum([]byte("header"), crc32.MakeTable(crc32.Castagnoli))
 		script := []*pb.FetchCheckpointResponse{
@@ -328,7 +357,7 @@ func TestCheckpointsThatAreAltered(t *testing.T) {
 	f := &forger{}
 	server := grpc.NewServer()
 	pb.RegisterPeerServiceServer(server, f)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	go server.Serve(listener)
 	defer server.Stop()
@@ -351,7 +380,7 @@ func TestCheckpointsThatAreAltered(t *testing.T) {
 		{"the index", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { s[1].Index = 2; return s }},
 		{"ended early", func(s []*pb.FetchCheckpointResponse) []*pb.FetchCheckpointResponse { s[1].Last = true; return s }},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		testutil.Step(t, test.name, func(t *testing.T) {
 			f.script = test.alter(whole())
 			_, body, err := one.FetchCheckpoint(t.Context(), 2, newest)
 			if err == nil {

@@ -2,6 +2,7 @@ package transport_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,7 +13,11 @@ import (
 // A copy of a node's directory is started while the original runs: both speak for replica 2. A node that hears both
 // reports it, for as long as they run. A restarted node that speaks for the same replica is not a clone.
 func TestACloneIsReported(t *testing.T) {
-	t.Parallel() // mostly it waits
+	t.Parallel()
+	synctest.Test(t, testACloneIsReported)
+}
+
+func testACloneIsReported(t *testing.T) {
 	hears := open(t, transport.Options{})
 	in := &inbox{}
 	hears.join(t, 5, 1, map[uint32]string{2: "127.0.0.1:1"}).Receive(in.receive)

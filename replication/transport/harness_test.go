@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -15,9 +14,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/transport"
 )
+
+// network is in memory for the tests that run in virtual time.
+var network = memnet.NewHybrid()
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -81,10 +85,11 @@ func openAt(t *testing.T, options transport.Options, address string) *site {
 	s := &site{log: &lines{}, server: grpc.NewServer(grpc.MaxRecvMsgSize(32<<20), grpc.WaitForHandlers(true))}
 	options.Logger = slog.New(slog.NewTextHandler(s.log, nil))
 	var err error
+	options.Dial = append([]grpc.DialOption{network.DialOption()}, options.Dial...)
 	s.Transport, err = transport.New(options)
 	require.NoError(t, err)
 	s.RegisterServer(s.server)
-	listener, err := net.Listen("tcp", address)
+	listener, err := network.Listen(address)
 	require.NoError(t, err)
 	s.address = listener.Addr().String()
 	served := make(chan error, 1)
@@ -154,24 +159,19 @@ func (i *inbox) has(payload string) bool {
 	return false
 }
 
-func eventually(t *testing.T, condition func() bool, what string) {
-	t.Helper()
-	require.Eventually(t, condition, patience, 2*time.Millisecond, what)
-}
-
 // sendUntil repeats a payload, as backends do, until it has arrived.
 func sendUntil(t *testing.T, from *transport.Group, to uint32, payload string, in *inbox) {
 	t.Helper()
-	eventually(t, func() bool {
+	testutil.Eventually(t, payload, func() bool {
 		from.Send(to, []byte(payload))
 		return in.has(payload)
-	}, payload)
+	})
 }
 
 // dial opens a bare stream, as a confused or hostile peer would.
 func dial(t *testing.T, address string) pb.PeerServiceClient {
 	t.Helper()
-	connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	connection, err := grpc.NewClient("passthrough:///"+address, network.DialOption(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, connection.Close()) })
 	return pb.NewPeerServiceClient(connection)

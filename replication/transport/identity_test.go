@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/hex"
 	"log/slog"
-	"net"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/transport"
 )
@@ -48,7 +49,7 @@ func (i identities) client(t testing.TB, names certs.Names) credentials.Transpor
 // secured opens a site with a certificate for its address.
 func secured(t *testing.T, with identities) *site {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	s := &site{log: &lines{}, address: listener.Addr().String()}
 	options := transport.Options{
@@ -56,6 +57,7 @@ func secured(t *testing.T, with identities) *site {
 		Logger: slog.New(slog.NewTextHandler(s.log, nil)),
 	}
 	s.server = grpc.NewServer(options.ServerOptions()...)
+	options.Dial = append([]grpc.DialOption{network.DialOption()}, options.Dial...)
 	s.Transport, err = transport.New(options)
 	require.NoError(t, err)
 	s.RegisterServer(s.server)
@@ -65,6 +67,10 @@ func secured(t *testing.T, with identities) *site {
 }
 
 func TestNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
+	synctest.Test(t, testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly)
+}
+
+func testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
 	with := newIdentities(t)
 	a, b := secured(t, with), secured(t, with)
 	peers := map[uint32]string{1: a.address, 2: b.address}
@@ -90,9 +96,9 @@ func TestNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
 		{"one that joins", with.client(t, certs.Names{Addresses: []string{other}}), other, 9, 7, ""},
 		{"one that has lost its disk", with.client(t, certs.Names{Addresses: []string{other}}), other, 1, 8, ""},
 	} {
-		t.Run(test.what, func(t *testing.T) {
+		testutil.Step(t, test.what, func(t *testing.T) {
 			two.Lives(map[uint32]uint64{1: 7, 2: 7})
-			connection, err := grpc.NewClient("passthrough:///"+b.address, grpc.WithTransportCredentials(test.with), grpc.WithNoProxy())
+			connection, err := grpc.NewClient("passthrough:///"+b.address, network.DialOption(), grpc.WithTransportCredentials(test.with), grpc.WithNoProxy())
 			require.NoError(t, err)
 			defer func() { require.NoError(t, connection.Close()) }()
 			client := pb.NewPeerServiceClient(connection)
@@ -105,7 +111,7 @@ func TestNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
 			f := seal(&pb.PeerFrame{Group: 5, From: test.replica, To: 2, Incarnation: test.life, Payload: []byte(test.what)})
 			_ = stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: []*pb.PeerFrame{f}}) // the answer says why it failed
 			if test.want == "" {
-				eventually(t, func() bool { return in.has(test.what) }, "the frame arrives")
+				testutil.Eventually(t, "the frame arrives", func() bool { return in.has(test.what) })
 				return
 			}
 			refused, err := stream.Recv()
@@ -124,6 +130,10 @@ func TestNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
 
 // TestAMemberThatWasReplacedIsNotHeardAnyMore: the stream was accepted before the group had another member in its place.
 func TestAMemberThatWasReplacedIsNotHeardAnyMore(t *testing.T) {
+	synctest.Test(t, testAMemberThatWasReplacedIsNotHeardAnyMore)
+}
+
+func testAMemberThatWasReplacedIsNotHeardAnyMore(t *testing.T) {
 	with := newIdentities(t)
 	a, b := secured(t, with), secured(t, with)
 	peers := map[uint32]string{1: a.address, 2: b.address}
@@ -132,10 +142,10 @@ func TestAMemberThatWasReplacedIsNotHeardAnyMore(t *testing.T) {
 	two.Receive(in.receive)
 	sendUntil(t, one, 2, "good", &in)
 	two.Reach(map[uint32]string{1: "127.0.0.1:1", 2: b.address})
-	eventually(t, func() bool {
+	testutil.Eventually(t, "its frames are dropped", func() bool {
 		one.Send(2, []byte("late"))
 		return b.Counters()["dropped_identity"] > 0
-	}, "its frames are dropped")
+	})
 	require.False(t, in.has("late"))
 }
 

@@ -2,9 +2,11 @@ package transport_test
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/transport"
 )
 
@@ -12,6 +14,10 @@ import (
 // does not know, until that is the member's address. A process with the member's own incarnation is answered at the
 // member's address only: it may be a clone.
 func TestALaterLifeIsAnsweredElsewhere(t *testing.T) {
+	synctest.Test(t, testALaterLifeIsAnsweredElsewhere)
+}
+
+func testALaterLifeIsAnsweredElsewhere(t *testing.T) {
 	a, b, later, clone := open(t, transport.Options{}), open(t, transport.Options{}), openNamed(t), openNamed(t)
 	one := a.join(t, 5, 1, map[uint32]string{2: b.address})
 	var atOne, atB, atLater, atClone inbox
@@ -45,5 +51,5 @@ func TestALaterLifeIsAnsweredElsewhere(t *testing.T) {
 	sendUntil(t, returns, 1, "one more life", &atOne)
 	require.Equal(t, ways, a.Counters()["ways"])
 	again.stop(t)
-	eventually(t, func() bool { return a.Counters()["ways"] == ways-1 }, "it is not heard any more")
+	testutil.Eventually(t, "it is not heard any more", func() bool { return a.Counters()["ways"] == ways-1 })
 }

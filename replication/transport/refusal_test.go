@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"io"
-	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/transport"
 )
@@ -46,7 +47,9 @@ func peerFrame(change func(*pb.PeerFrame)) *pb.PeerFrame {
 
 // TestFramesThatAreDropped sends one bad frame and then a good one on the same stream: the bad one is counted
 // and the stream goes on.
-func TestFramesThatAreDropped(t *testing.T) {
+func TestFramesThatAreDropped(t *testing.T) { synctest.Test(t, testFramesThatAreDropped) }
+
+func testFramesThatAreDropped(t *testing.T) {
 	_, b, _, two := pair(t, transport.Options{PayloadBytesMax: 100, Pass: func(_, from, _ uint32) bool { return from != 3 }})
 	var in inbox
 	two.Receive(in.receive)
@@ -64,14 +67,14 @@ func TestFramesThatAreDropped(t *testing.T) {
 		{"dropped_checksum", func(f *pb.PeerFrame) { f.Checksum = 0 }},
 		{"dropped_oversized", func(f *pb.PeerFrame) { f.Payload = []byte(large); seal(f) }},
 	} {
-		t.Run(test.counter, func(t *testing.T) {
+		testutil.Step(t, test.counter, func(t *testing.T) {
 			before, arrived := b.Counters()[test.counter], len(in.all())
 			reason := "reason=" + test.counter
 			stream, err := dial(t, b.address).Exchange(t.Context())
 			require.NoError(t, err)
 			good := peerFrame(func(*pb.PeerFrame) {})
 			require.NoError(t, stream.Send(&pb.ExchangeRequest{Hello: hello(), Frames: []*pb.PeerFrame{peerFrame(test.change), good}}))
-			eventually(t, func() bool { return len(in.all()) == arrived+1 }, "the good frame")
+			testutil.Eventually(t, "the good frame", func() bool { return len(in.all()) == arrived+1 })
 			require.Equal(t, before+1, b.Counters()[test.counter])
 			if test.counter == "dropped_unknown_receiver" {
 				require.Zero(t, b.log.count(reason))
@@ -86,6 +89,10 @@ func TestFramesThatAreDropped(t *testing.T) {
 }
 
 func TestTheFaultHookIsAskedByTheReceiverToo(t *testing.T) {
+	synctest.Test(t, testTheFaultHookIsAskedByTheReceiverToo)
+}
+
+func testTheFaultHookIsAskedByTheReceiverToo(t *testing.T) {
 	_, b, _, two := pair(t, transport.Options{Pass: func(_, from, to uint32) bool { return from != 1 || to != 2 }})
 	var in inbox
 	two.Receive(in.receive)
@@ -93,11 +100,13 @@ func TestTheFaultHookIsAskedByTheReceiverToo(t *testing.T) {
 	require.NoError(t, err)
 	frames := []*pb.PeerFrame{peerFrame(func(*pb.PeerFrame) {})}
 	require.NoError(t, stream.Send(&pb.ExchangeRequest{Hello: hello(), Frames: frames}))
-	eventually(t, func() bool { return b.Counters()["dropped_fault"] == 1 }, "the frame is dropped")
+	testutil.Eventually(t, "the frame is dropped", func() bool { return b.Counters()["dropped_fault"] == 1 })
 	require.Empty(t, in.all())
 }
 
-func TestHandshakesThatAreRefused(t *testing.T) {
+func TestHandshakesThatAreRefused(t *testing.T) { synctest.Test(t, testHandshakesThatAreRefused) }
+
+func testHandshakesThatAreRefused(t *testing.T) {
 	_, b, _, _ := pair(t, transport.Options{})
 	many := hello()
 	many.Replicas = make([]*pb.PeerReplica, 5000)
@@ -120,7 +129,7 @@ func TestHandshakesThatAreRefused(t *testing.T) {
 		{"no address", []*pb.ExchangeRequest{{Hello: nowhere}}, "not HOST:PORT", "address"},
 		{"a second one", []*pb.ExchangeRequest{{Hello: hello()}, {Hello: hello()}}, "second handshake", "second_handshake"},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		testutil.Step(t, test.name, func(t *testing.T) {
 			counter := "refused_here." + test.counter
 			before := b.Counters()[counter]
 			stream, err := dial(t, b.address).Exchange(t.Context())
@@ -141,23 +150,29 @@ func TestHandshakesThatAreRefused(t *testing.T) {
 
 // TestAnotherClusterIsRefusedQuietly: both sides go on trying and refusing, and say so once.
 func TestAnotherClusterIsRefusedQuietly(t *testing.T) {
+	synctest.Test(t, testAnotherClusterIsRefusedQuietly)
+}
+
+func testAnotherClusterIsRefusedQuietly(t *testing.T) {
 	a := open(t, transport.Options{Cluster: cluster(1)})
 	b := open(t, transport.Options{Cluster: cluster(2)})
 	peers := map[uint32]string{1: a.address, 2: b.address}
 	one, two := a.join(t, 5, 1, peers), b.join(t, 5, 2, peers)
 	var in inbox
 	two.Receive(in.receive)
-	eventually(t, func() bool {
+	testutil.Eventually(t, "refusals", func() bool {
 		one.Send(2, []byte("x"))
 		return a.Counters()["refused_by_peer"] >= 3
-	}, "refusals")
+	})
 	require.Equal(t, 1, a.log.count("peer refuses our frames"))
 	require.Equal(t, 1, a.log.count("this is cluster 02"))
 	require.Equal(t, 1, b.log.count("peer refused"))
 	require.Empty(t, in.all())
 }
 
-func TestTooManyStreams(t *testing.T) {
+func TestTooManyStreams(t *testing.T) { synctest.Test(t, testTooManyStreams) }
+
+func testTooManyStreams(t *testing.T) {
 	_, b, _, _ := pair(t, transport.Options{StreamsMax: 1})
 	client := dial(t, b.address)
 	first, err := client.Exchange(t.Context())
@@ -183,11 +198,13 @@ func (rawCodec) Unmarshal(mem.BufferSlice, any) error { return nil }
 func (rawCodec) Name() string                         { return "proto" }
 
 // TestMessagesThatCannotBeRead: the stream ends, others go on, and a flood of them is one line.
-func TestMessagesThatCannotBeRead(t *testing.T) {
+func TestMessagesThatCannotBeRead(t *testing.T) { synctest.Test(t, testMessagesThatCannotBeRead) }
+
+func testMessagesThatCannotBeRead(t *testing.T) {
 	_, b, one, two := pair(t, transport.Options{})
 	var in inbox
 	two.Receive(in.receive)
-	connection, err := grpc.NewClient("passthrough:///"+b.address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	connection, err := grpc.NewClient("passthrough:///"+b.address, network.DialOption(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, connection.Close()) })
 	for range 50 {
@@ -205,7 +222,7 @@ func TestMessagesThatCannotBeRead(t *testing.T) {
 			_ = stream.SendMsg(bad.message) // it may be refused before all of it is sent
 			var answer []byte
 			require.Error(t, stream.RecvMsg(&answer))
-			eventually(t, func() bool { return b.Counters()["refused_here."+bad.reason] == before+1 }, bad.reason)
+			testutil.Eventually(t, bad.reason, func() bool { return b.Counters()["refused_here."+bad.reason] == before+1 })
 			require.Equal(t, 1, b.log.count("reason="+bad.reason))
 		}
 	}
@@ -214,7 +231,9 @@ func TestMessagesThatCannotBeRead(t *testing.T) {
 }
 
 // TestAFloodOfBadFramesIsOneLine: and the next minute tells how many were held back.
-func TestAFloodOfBadFramesIsOneLine(t *testing.T) {
+func TestAFloodOfBadFramesIsOneLine(t *testing.T) { synctest.Test(t, testAFloodOfBadFramesIsOneLine) }
+
+func testAFloodOfBadFramesIsOneLine(t *testing.T) {
 	_, b, _, two := pair(t, transport.Options{})
 	var in inbox
 	two.Receive(in.receive)
@@ -226,7 +245,7 @@ func TestAFloodOfBadFramesIsOneLine(t *testing.T) {
 	}
 	good := peerFrame(func(*pb.PeerFrame) {})
 	require.NoError(t, stream.Send(&pb.ExchangeRequest{Hello: hello(), Frames: append(frames, good)}))
-	eventually(t, func() bool { return len(in.all()) == 1 }, "the good frame")
+	testutil.Eventually(t, "the good frame", func() bool { return len(in.all()) == 1 })
 	require.EqualValues(t, len(frames), b.Counters()["dropped_checksum"])
 	require.Equal(t, 1, b.log.count("frame dropped"))
 	require.Equal(t, 1, b.log.count("peer=127.0.0.1"))
@@ -235,6 +254,10 @@ func TestAFloodOfBadFramesIsOneLine(t *testing.T) {
 // TestAFrameForAnotherGroupIsNoticed: both nodes have a second group with the same replicas, so that nothing but
 // the checksum tells a frame whose group was altered on its way.
 func TestAFrameForAnotherGroupIsNoticed(t *testing.T) {
+	synctest.Test(t, testAFrameForAnotherGroupIsNoticed)
+}
+
+func testAFrameForAnotherGroupIsNoticed(t *testing.T) {
 	a, b, _, two := pair(t, transport.Options{})
 	peers := map[uint32]string{1: a.address, 2: b.address}
 	a.join(t, 6, 1, peers)
@@ -249,13 +272,17 @@ func TestAFrameForAnotherGroupIsNoticed(t *testing.T) {
 	altered := peerFrame(func(f *pb.PeerFrame) { f.Group = 6 })
 	good := peerFrame(func(*pb.PeerFrame) {})
 	require.NoError(t, stream.Send(&pb.ExchangeRequest{Hello: both, Frames: []*pb.PeerFrame{altered, good}}))
-	eventually(t, func() bool { return len(in.all()) == 1 }, "the good frame")
+	testutil.Eventually(t, "the good frame", func() bool { return len(in.all()) == 1 })
 	require.Empty(t, wrong.all())
 	require.EqualValues(t, 1, b.Counters()["dropped_checksum"])
 }
 
 // TestAMuteStreamGivesItsPlaceBack: a stream without a handshake ends, and another takes its place.
 func TestAMuteStreamGivesItsPlaceBack(t *testing.T) {
+	synctest.Test(t, testAMuteStreamGivesItsPlaceBack)
+}
+
+func testAMuteStreamGivesItsPlaceBack(t *testing.T) {
 	_, b, _, _ := pair(t, transport.Options{StreamsMax: 1, HandshakeTimeout: 20 * time.Millisecond})
 	client := dial(t, b.address)
 	mute, err := client.Exchange(t.Context())
@@ -266,7 +293,7 @@ func TestAMuteStreamGivesItsPlaceBack(t *testing.T) {
 	require.EqualValues(t, 1, b.Counters()["refused_here.silent"])
 	_, err = mute.Recv()
 	require.ErrorIs(t, err, io.EOF)
-	eventually(t, func() bool {
+	testutil.Eventually(t, "a stream that speaks", func() bool {
 		next, err := client.Exchange(t.Context())
 		require.NoError(t, err)
 		if next.Send(&pb.ExchangeRequest{Hello: hello()}) != nil {
@@ -274,7 +301,7 @@ func TestAMuteStreamGivesItsPlaceBack(t *testing.T) {
 		}
 		_, err = next.Header()
 		return err == nil
-	}, "a stream that speaks")
+	})
 }
 
 // talker refuses every stream at length.
@@ -287,8 +314,10 @@ func (talker) Exchange(stream pb.PeerService_ExchangeServer) error {
 }
 
 // TestALongReasonIsCut: what a peer says of us is remembered for a minute, and so has a bound.
-func TestALongReasonIsCut(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+func TestALongReasonIsCut(t *testing.T) { synctest.Test(t, testALongReasonIsCut) }
+
+func testALongReasonIsCut(t *testing.T) {
+	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	server := grpc.NewServer()
 	pb.RegisterPeerServiceServer(server, talker{})
@@ -300,15 +329,19 @@ func TestALongReasonIsCut(t *testing.T) {
 	})
 	a := open(t, transport.Options{})
 	one := a.join(t, 5, 1, map[uint32]string{1: a.address, 2: listener.Addr().String()})
-	eventually(t, func() bool {
+	testutil.Eventually(t, "the refusal", func() bool {
 		one.Send(2, []byte("x"))
 		return a.log.count("peer refuses our frames") == 1
-	}, "the refusal")
+	})
 	require.Less(t, a.log.size(), 1<<10)
 }
 
 // TestReplicasOfAnotherBackendAreNotHeard: a group keeps the backend that it began with.
 func TestReplicasOfAnotherBackendAreNotHeard(t *testing.T) {
+	synctest.Test(t, testReplicasOfAnotherBackendAreNotHeard)
+}
+
+func testReplicasOfAnotherBackendAreNotHeard(t *testing.T) {
 	a, b := open(t, transport.Options{}), open(t, transport.Options{})
 	peers := map[uint32]string{1: a.address, 2: b.address}
 	join := func(s *site, replica uint32, backend string) *transport.Group {
@@ -320,19 +353,19 @@ func TestReplicasOfAnotherBackendAreNotHeard(t *testing.T) {
 	one, two := join(a, 1, "raft"), join(b, 2, "")
 	var in inbox
 	two.Receive(in.receive)
-	eventually(t, func() bool {
+	testutil.Eventually(t, "it is dropped", func() bool {
 		one.Send(2, []byte("of another kind"))
 		return b.Counters()["dropped_other_backend"] > 0
-	}, "it is dropped")
+	})
 	require.Empty(t, in.all())
 	require.NotZero(t, b.log.count("there=raft here=vr"))
 	two.Close()
 	two = join(b, 2, "raft")
 	two.Receive(in.receive)
-	eventually(t, func() bool {
+	testutil.Eventually(t, "it is heard", func() bool {
 		one.Send(2, []byte("of its own kind"))
 		return len(in.all()) > 0
-	}, "it is heard")
+	})
 	_, err := a.Group(transport.Local{Group: 6, Replica: 1, Backend: strings.Repeat("x", 256)}, peers)
 	require.ErrorIs(t, err, transport.ErrOptions)
 }

@@ -4,15 +4,19 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
 )
 
-func TestFramesArriveInOrderBothWays(t *testing.T) {
+func TestFramesArriveInOrderBothWays(t *testing.T) { synctest.Test(t, testFramesArriveInOrderBothWays) }
+
+func testFramesArriveInOrderBothWays(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
 	var atOne, atTwo inbox
 	one.Receive(atOne.receive)
@@ -25,7 +29,7 @@ func TestFramesArriveInOrderBothWays(t *testing.T) {
 		expected = append(expected, fmt.Sprint(i))
 		one.Send(2, []byte(expected[i]))
 	}
-	eventually(t, func() bool { return len(atTwo.all()) == before+1000 }, "all frames")
+	testutil.Eventually(t, "all frames", func() bool { return len(atTwo.all()) == before+1000 })
 	require.Equal(t, expected, atTwo.all()[before:])
 	require.NotContains(t, atTwo.from, uint32(2))
 	sent, received := a.Counters(), b.Counters()
@@ -35,6 +39,10 @@ func TestFramesArriveInOrderBothWays(t *testing.T) {
 }
 
 func TestGroupsShareOneStreamToAnAddress(t *testing.T) {
+	synctest.Test(t, testGroupsShareOneStreamToAnAddress)
+}
+
+func testGroupsShareOneStreamToAnAddress(t *testing.T) {
 	a, b := open(t, transport.Options{}), open(t, transport.Options{})
 	peers := map[uint32]string{1: a.address, 2: b.address}
 	var senders []*transport.Group
@@ -57,6 +65,10 @@ func TestGroupsShareOneStreamToAnAddress(t *testing.T) {
 
 // TestAReplicaThatComesLaterIsAnnounced: peers know the replicas of a stream from its handshake.
 func TestAReplicaThatComesLaterIsAnnounced(t *testing.T) {
+	synctest.Test(t, testAReplicaThatComesLaterIsAnnounced)
+}
+
+func testAReplicaThatComesLaterIsAnnounced(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
 	var in, later inbox
 	two.Receive(in.receive)
@@ -69,23 +81,26 @@ func TestAReplicaThatComesLaterIsAnnounced(t *testing.T) {
 	require.Zero(t, b.Counters()["dropped_unknown_sender"])
 }
 
-func TestAReplicaThatLeft(t *testing.T) {
+func TestAReplicaThatLeft(t *testing.T) { synctest.Test(t, testAReplicaThatLeft) }
+
+func testAReplicaThatLeft(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
 	var in inbox
 	two.Receive(in.receive)
 	sendUntil(t, one, 2, "before", &in)
 	two.Close()
 	two.Close()
-	eventually(t, func() bool {
+	testutil.Eventually(t, "the frame is dropped", func() bool {
 		one.Send(2, []byte("after"))
 		return b.Counters()["dropped_unknown_receiver"] > 0
-	}, "the frame is dropped")
+	})
 	require.False(t, in.has("after"))
 	again := b.join(t, 5, 2, map[uint32]string{1: a.address})
 	again.Receive(in.receive)
 	sendUntil(t, one, 2, "again", &in)
 }
 
+// This test uses real time, because a goroutine that waits for a mutex stops the virtual clock.
 func TestReceiveNilWaitsForTheCallUnderWay(t *testing.T) {
 	_, _, one, two := pair(t, transport.Options{})
 	entered, leave := make(chan struct{}), make(chan struct{})
@@ -97,7 +112,7 @@ func TestReceiveNilWaitsForTheCallUnderWay(t *testing.T) {
 		}
 		finished.Add(1)
 	})
-	eventually(t, func() bool {
+	testutil.Eventually(t, "the call", func() bool {
 		one.Send(2, []byte("x"))
 		select {
 		case <-entered:
@@ -105,7 +120,7 @@ func TestReceiveNilWaitsForTheCallUnderWay(t *testing.T) {
 		default:
 			return false
 		}
-	}, "the call")
+	})
 	stopped := make(chan struct{})
 	go func() {
 		two.Receive(nil)
@@ -121,7 +136,9 @@ func TestReceiveNilWaitsForTheCallUnderWay(t *testing.T) {
 	require.Equal(t, calls.Load(), finished.Load())
 }
 
-func TestSendToStrangers(t *testing.T) {
+func TestSendToStrangers(t *testing.T) { synctest.Test(t, testSendToStrangers) }
+
+func testSendToStrangers(t *testing.T) {
 	a, _, one, _ := pair(t, transport.Options{PayloadBytesMax: 100})
 	one.Send(1, []byte("to oneself"))
 	one.Send(3, []byte("to nobody"))
@@ -131,14 +148,16 @@ func TestSendToStrangers(t *testing.T) {
 	require.Zero(t, a.Counters()["frames_sent"])
 }
 
-func TestALargestPayloadArrives(t *testing.T) {
+func TestALargestPayloadArrives(t *testing.T) { synctest.Test(t, testALargestPayloadArrives) }
+
+func testALargestPayloadArrives(t *testing.T) {
 	_, _, one, two := pair(t, transport.Options{})
 	var in inbox
 	two.Receive(in.receive)
 	large := string(make([]byte, transport.PayloadBytesMaxDefault))
 	sendUntil(t, one, 2, "hello", &in)
 	one.Send(2, []byte(large))
-	eventually(t, func() bool { return in.has(large) }, "a payload of the largest size")
+	testutil.Eventually(t, "a payload of the largest size", func() bool { return in.has(large) })
 }
 
 func TestAFullQueueDrops(t *testing.T) {
@@ -149,7 +168,7 @@ func TestAFullQueueDrops(t *testing.T) {
 		{"frames", transport.Options{QueueFramesMax: 8}},
 		{"bytes", transport.Options{QueueBytesMax: 8 << 20, PayloadBytesMax: 2 << 20}},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		testutil.RunVirtual(t, test.name, func(t *testing.T) {
 			a, _, one, two := pair(t, test.options)
 			block := make(chan struct{})
 			two.Receive(func(uint32, []byte) { <-block })
@@ -170,26 +189,32 @@ func TestAFullQueueDrops(t *testing.T) {
 }
 
 // TestPeersThatStartLater: the nodes of a cluster are started one after another, and none complains of those that come after it.
-func TestPeersThatStartLater(t *testing.T) {
+func TestPeersThatStartLater(t *testing.T) { synctest.Test(t, testPeersThatStartLater) }
+
+func testPeersThatStartLater(t *testing.T) {
 	a := open(t, transport.Options{})
 	one := a.join(t, 5, 1, map[uint32]string{2: "127.0.0.1:1"}) // no process listens there
-	eventually(t, func() bool {
+	testutil.Eventually(t, "frames dropped", func() bool {
 		one.Send(2, []byte("early"))
 		return a.Counters()["dropped_not_connected"] > 20
-	}, "frames dropped")
+	})
 	require.Zero(t, a.log.count("peer not reached"))
 }
 
 func TestNothingIsKeptForAPeerThatIsNotReached(t *testing.T) {
+	synctest.Test(t, testNothingIsKeptForAPeerThatIsNotReached)
+}
+
+func testNothingIsKeptForAPeerThatIsNotReached(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
 	var first inbox
 	two.Receive(first.receive)
 	sendUntil(t, one, 2, "first", &first)
 	b.stop(t)
-	eventually(t, func() bool {
+	testutil.Eventually(t, "frames dropped", func() bool {
 		one.Send(2, []byte("old"))
 		return a.Counters()["dropped_not_connected"] > 100
-	}, "frames dropped")
+	})
 	require.Equal(t, 1, a.log.count("peer not reached"), "it is said once a minute")
 	back := openAt(t, transport.Options{}, b.address)
 	var in inbox
@@ -199,6 +224,10 @@ func TestNothingIsKeptForAPeerThatIsNotReached(t *testing.T) {
 }
 
 func TestStreamsComeBackAfterAPeersRestart(t *testing.T) {
+	synctest.Test(t, testStreamsComeBackAfterAPeersRestart)
+}
+
+func testStreamsComeBackAfterAPeersRestart(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
 	var in inbox
 	two.Receive(in.receive)
@@ -212,7 +241,9 @@ func TestStreamsComeBackAfterAPeersRestart(t *testing.T) {
 	require.GreaterOrEqual(t, a.Counters()["streams_lost"], uint64(3))
 }
 
-func TestPartition(t *testing.T) {
+func TestPartition(t *testing.T) { synctest.Test(t, testPartition) }
+
+func testPartition(t *testing.T) {
 	var cut atomic.Bool
 	pass := func(group, from, to uint32) bool { return !cut.Load() || group != 5 || from != 1 || to != 2 }
 	a, _, one, two := pair(t, transport.Options{Pass: pass})
@@ -231,7 +262,9 @@ func TestPartition(t *testing.T) {
 	require.False(t, atTwo.has("lost"))
 }
 
-func TestCloseWhileEverythingIsBusy(t *testing.T) {
+func TestCloseWhileEverythingIsBusy(t *testing.T) { synctest.Test(t, testCloseWhileEverythingIsBusy) }
+
+func testCloseWhileEverythingIsBusy(t *testing.T) {
 	a, b, one, two := pair(t, transport.Options{})
 	var closed atomic.Bool
 	two.Receive(func(uint32, []byte) {
@@ -246,13 +279,13 @@ func TestCloseWhileEverythingIsBusy(t *testing.T) {
 			select {
 			case <-stop:
 				return
-			default:
+			case <-time.After(100 * time.Microsecond):
 				one.Send(2, make([]byte, 1000))
 				two.Send(1, make([]byte, 1000))
 			}
 		}
 	}()
-	eventually(t, func() bool { return b.Counters()["frames_received"] > 1000 }, "traffic")
+	testutil.Eventually(t, "traffic", func() bool { return b.Counters()["frames_received"] > 1000 })
 	require.NoError(t, b.Close())
 	closed.Store(true)
 	require.NoError(t, a.Close())
@@ -283,6 +316,10 @@ func TestOptions(t *testing.T) {
 }
 
 func TestGroupRefusesWhatMakesNoSense(t *testing.T) {
+	synctest.Test(t, testGroupRefusesWhatMakesNoSense)
+}
+
+func testGroupRefusesWhatMakesNoSense(t *testing.T) {
 	a := open(t, transport.Options{})
 	_, err := a.Group(transport.Local{Group: 1}, nil)
 	require.ErrorIs(t, err, transport.ErrOptions)

@@ -2,13 +2,14 @@ package transport_test
 
 import (
 	"io"
-	"net"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
@@ -17,7 +18,7 @@ import (
 // openNamed opens a site that says in its handshake where it is.
 func openNamed(t *testing.T) *site {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	address := listener.Addr().String()
 	require.NoError(t, listener.Close())
@@ -25,7 +26,9 @@ func openNamed(t *testing.T) *site {
 }
 
 // TestAStrangerIsAnswered, as long as it is heard; what it fetches it is given.
-func TestAStrangerIsAnswered(t *testing.T) {
+func TestAStrangerIsAnswered(t *testing.T) { synctest.Test(t, testAStrangerIsAnswered) }
+
+func testAStrangerIsAnswered(t *testing.T) {
 	a, b := open(t, transport.Options{}), openNamed(t)
 	one := a.join(t, 5, 1, nil)
 	nine := b.join(t, 5, 9, map[uint32]string{1: a.address})
@@ -52,10 +55,10 @@ func TestAStrangerIsAnswered(t *testing.T) {
 
 	b.stop(t)
 	before := a.Counters()["dropped_not_a_member"]
-	eventually(t, func() bool {
+	testutil.Eventually(t, "its stream is over, and it is forgotten", func() bool {
 		one.Send(9, []byte("are you there?"))
 		return a.Counters()["dropped_not_a_member"] > before
-	}, "its stream is over, and it is forgotten")
+	})
 }
 
 // errorsCause is the error of the call itself.
@@ -76,7 +79,9 @@ func (*chunks) Next() (replication.Chunk, error) { return replication.Chunk{}, i
 func (*chunks) Close() error                     { return nil }
 
 // TestReach: the connections follow the replicas given to Reach.
-func TestReach(t *testing.T) {
+func TestReach(t *testing.T) { synctest.Test(t, testReach) }
+
+func testReach(t *testing.T) {
 	a, b, c := open(t, transport.Options{}), open(t, transport.Options{}), open(t, transport.Options{})
 	one := a.join(t, 5, 1, map[uint32]string{1: a.address, 2: b.address})
 	two := b.join(t, 5, 2, nil)
@@ -99,10 +104,10 @@ func TestReach(t *testing.T) {
 	one.Send(2, []byte("it has left"))
 	require.Equal(t, before+1, a.Counters()["dropped_not_a_member"])
 	refused := a.Counters()["dropped_not_a_member"]
-	eventually(t, func() bool {
+	testutil.Eventually(t, "it does not say where it is, and is not heard any more", func() bool {
 		two.Send(1, []byte("late"))
 		return a.Counters()["dropped_not_a_member"] > refused
-	}, "it does not say where it is, and is not heard any more")
+	})
 	require.False(t, atOne.has("late"))
 	sendUntil(t, one, 3, "goes on", &atThree)
 
@@ -117,7 +122,9 @@ func TestReach(t *testing.T) {
 }
 
 // TestStrangersAreBounded: so many of a group are heard at one time.
-func TestStrangersAreBounded(t *testing.T) {
+func TestStrangersAreBounded(t *testing.T) { synctest.Test(t, testStrangersAreBounded) }
+
+func testStrangersAreBounded(t *testing.T) {
 	a := open(t, transport.Options{})
 	one := a.join(t, 5, 1, nil)
 	var in inbox
@@ -136,9 +143,9 @@ func TestStrangersAreBounded(t *testing.T) {
 		arrived, dropped := len(in.all()), a.Counters()["dropped_not_a_member"]
 		require.NoError(t, stream.Send(&pb.ExchangeRequest{Hello: greeting, Frames: frames}))
 		require.NoError(t, stream.Send(&pb.ExchangeRequest{Frames: frames}))
-		eventually(t, func() bool {
+		testutil.Eventually(t, "all frames are judged", func() bool {
 			return len(in.all())-arrived+int(a.Counters()["dropped_not_a_member"]-dropped) == 2*many
-		}, "all frames are judged")
+		})
 		require.Equal(t, 2*64, len(in.all())-arrived)
 		require.NotContains(t, in.senders(), uint32(0), "nobody")
 		require.NotContains(t, in.senders(), uint32(1), "the replica itself")
@@ -149,6 +156,10 @@ func TestStrangersAreBounded(t *testing.T) {
 }
 
 func TestAddressesThatNobodyIsReachedAt(t *testing.T) {
+	synctest.Test(t, testAddressesThatNobodyIsReachedAt)
+}
+
+func testAddressesThatNobodyIsReachedAt(t *testing.T) {
 	id := cluster(1)
 	for _, address := range []string{
 		"nowhere", "host:", "host:0", "unix:7", "a/b:7", "unix:/a:7", string(make([]byte, 256)) + ":7",
@@ -161,7 +172,9 @@ func TestAddressesThatNobodyIsReachedAt(t *testing.T) {
 }
 
 // TestDetours: a replica with a detour is never contacted at its address, whatever the source of that address.
-func TestDetours(t *testing.T) {
+func TestDetours(t *testing.T) { synctest.Test(t, testDetours) }
+
+func testDetours(t *testing.T) {
 	a, b, c, d := open(t, transport.Options{}), open(t, transport.Options{}), open(t, transport.Options{}), open(t, transport.Options{})
 	local := transport.Local{Group: 5, Replica: 1, Detours: map[uint32]string{2: c.address, 3: d.address, 4: d.address}}
 	one, err := a.Group(local, map[uint32]string{1: a.address, 2: b.address})
@@ -191,6 +204,10 @@ func TestDetours(t *testing.T) {
 
 // TestClosedGroupsNeedNoConnections: the last group that uses a connection closes it.
 func TestClosedGroupsNeedNoConnections(t *testing.T) {
+	synctest.Test(t, testClosedGroupsNeedNoConnections)
+}
+
+func testClosedGroupsNeedNoConnections(t *testing.T) {
 	a, b := open(t, transport.Options{}), open(t, transport.Options{})
 	five := a.join(t, 5, 1, map[uint32]string{2: b.address})
 	six := a.join(t, 6, 1, map[uint32]string{2: b.address})

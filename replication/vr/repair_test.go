@@ -240,9 +240,13 @@ func flipByte(t *testing.T, directory string, random *rand.Rand) (restore func()
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(directory, "*"))
 	require.NoError(t, err)
-	path := names[random.IntN(len(names))]
-	data, err := os.ReadFile(path)
-	require.NoError(t, err)
+	var path string
+	var data []byte
+	for len(bytes.Trim(data, "\x00")) == 0 {
+		path = names[random.IntN(len(names))]
+		data, err = os.ReadFile(path)
+		require.NoError(t, err)
+	}
 	at := random.IntN(len(data))
 	for len(bytes.Trim(data[max(at-8, 0):min(at+8, len(data))], "\x00")) == 0 {
 		at = random.IntN(len(data))

@@ -246,6 +246,7 @@ func TestThePaceOfServing(t *testing.T) {
 			g.machines[i].pad(2 << 20)
 		}
 		g.mustCommit(11, 60)
+		time.Sleep(time.Second) // the checkpoints are written, and the logs are truncated
 		began := time.Now()
 		g.start(late)
 		g.converged(60)

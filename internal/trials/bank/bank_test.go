@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +13,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -46,7 +49,10 @@ func run(t *testing.T, c *clerk.Clerk, prefix string, commits int) *Ledger {
 }
 
 func TestOnACluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testOnACluster)
+}
+
+func testOnACluster(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	ctx := t.Context()
 
@@ -57,7 +63,7 @@ func TestOnACluster(t *testing.T) {
 	require.Equal(t, Audit{Accounts: accountsInTests, Total: audit.Total, Committed: ledger.Counts().Committed}, audit)
 	require.GreaterOrEqual(t, audit.Committed, 50)
 
-	t.Run("every transfer has its records on both shards", func(t *testing.T) {
+	testutil.Step(t, "every transfer has its records on both shards", func(t *testing.T) {
 		within := 0
 		for _, transfer := range ledger.committed {
 			require.NotEqual(t, connected.ShardOf(transfer.records[0]), connected.ShardOf(transfer.records[1]))
@@ -68,12 +74,12 @@ func TestOnACluster(t *testing.T) {
 		}
 		require.Positive(t, within, "between accounts of one shard too")
 	})
-	t.Run("opening again leaves balances alone", func(t *testing.T) {
+	testutil.Step(t, "opening again leaves balances alone", func(t *testing.T) {
 		require.NoError(t, OpenAccounts(ctx, connected, accountsInTests))
 		_, err := ledger.Audit(ctx, connected)
 		require.NoError(t, err)
 	})
-	t.Run("an acknowledged transfer that is not there", func(t *testing.T) {
+	testutil.Step(t, "an acknowledged transfer that is not there", func(t *testing.T) {
 		record := ledger.committed[7].records[1]
 		value, err := connected.Get(ctx, record)
 		require.NoError(t, err)
@@ -83,14 +89,14 @@ func TestOnACluster(t *testing.T) {
 		require.ErrorContains(t, err, record)
 		require.NoError(t, connected.Put(ctx, record, value))
 	})
-	t.Run("an aborted transfer that is there", func(t *testing.T) {
+	testutil.Step(t, "an aborted transfer that is there", func(t *testing.T) {
 		lying := NewLedger(accountsInTests)
 		lying.note(ledger.committed[3], time.Now(), clerk.ErrUnavailable)
 		require.Equal(t, map[string]int{clerk.ErrUnavailable.Error(): 1}, lying.Failures())
 		_, err := lying.Audit(ctx, connected)
 		require.ErrorIs(t, err, ErrBooks)
 	})
-	t.Run("money made", func(t *testing.T) {
+	testutil.Step(t, "money made", func(t *testing.T) {
 		value, err := connected.Get(ctx, account(5))
 		require.NoError(t, err)
 		require.NoError(t, connected.Put(ctx, account(5), []byte("1000000")))
@@ -98,7 +104,7 @@ func TestOnACluster(t *testing.T) {
 		require.ErrorIs(t, err, ErrBooks)
 		require.NoError(t, connected.Put(ctx, account(5), value))
 	})
-	t.Run("unknown outcomes are asked for", func(t *testing.T) {
+	testutil.Step(t, "unknown outcomes are asked for", func(t *testing.T) {
 		testUnknown(t, c)
 	})
 }
@@ -133,10 +139,12 @@ func TestLedgerBoundsWhatItKeepsOfErrors(t *testing.T) {
 	require.ErrorIs(t, err, ErrBooks, "an impossible balance is found by the audit, whatever else is in order")
 }
 
-func TestWhatIsNotSettledStays(t *testing.T) {
+func TestWhatIsNotSettledStays(t *testing.T) { synctest.Test(t, testWhatIsNotSettledStays) }
+
+func testWhatIsNotSettledStays(t *testing.T) {
 	ledger := NewLedger(2)
 	ledger.note(Transfer{ID: "t"}, time.Now(), &clerk.UnknownError{})
-	c := clustertest.Clerk(t, clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1}))
+	c := clustertest.Clerk(t, clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1, Network: memnet.New()}))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.Error(t, ledger.Settle(ctx, c))

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package chaos
 
 import (
@@ -18,12 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const (
-	patience = 30 * time.Second
-	moment   = 300 * time.Millisecond
-)
-
-func node(replica uint32) process.Node { return process.Node{Group: 1, Replica: replica} }
+const moment = 300 * time.Millisecond
 
 // netOf returns a network with nodes 1 and 2 of shard 1, which echo what they receive.
 func netOf(t *testing.T, partitions string) *network {

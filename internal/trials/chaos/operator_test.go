@@ -6,12 +6,17 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster/process"
 )
+
+const patience = 30 * time.Second
+
+func node(replica uint32) process.Node { return process.Node{Group: 1, Replica: replica} }
 
 // operatorOf returns a run whose program is a script; $D is its own directory.
 func operatorOf(t *testing.T, script string) *run {
@@ -41,7 +46,9 @@ esac`)
 	require.Equal(t, 3, times, "refused, not seen, unknown and seen")
 }
 
-func TestAChangeThatDoesNotComeEnds(t *testing.T) {
+func TestAChangeThatDoesNotComeEnds(t *testing.T) { synctest.Test(t, testAChangeThatDoesNotComeEnds) }
+
+func testAChangeThatDoesNotComeEnds(t *testing.T) {
 	r := operatorOf(t, `if [ "$2" = list ]; then echo '[]'; else exit 3; fi`)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -67,7 +68,10 @@ func (s *suite) tree(t *testing.T) *Tree {
 }
 
 func TestOnACluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testOnACluster)
+}
+
+func testOnACluster(t *testing.T, c *cluster.Cluster) {
 	s := &suite{clerk: clustertest.Clerk(t, c)}
 	for _, part := range []struct {
 		name string
@@ -86,7 +90,7 @@ func TestOnACluster(t *testing.T) {
 		{"planned moves", testPlannedMoves},
 		{"several loads at once", testConcurrentLoads},
 	} {
-		t.Run(part.name, func(t *testing.T) { part.test(t, s) })
+		testutil.Step(t, part.name, func(t *testing.T) { part.test(t, s) })
 	}
 }
 
@@ -163,7 +167,7 @@ func testChanges(t *testing.T, s *suite) {
 		"a link for a file":    {func(t *testing.T, root string) { remove("a.txt")(t, root); write(t, root, "a.txt", "->b") }, `"a.txt"`, 0},
 		"a link for directory": {func(t *testing.T, root string) { remove("f")(t, root); write(t, root, "f", "->b") }, `"f"`, 0},
 	} {
-		t.Run(name, func(t *testing.T) {
+		testutil.Step(t, name, func(t *testing.T) {
 			tree, root := s.tree(t), small(t)
 			load(t, tree, root)
 			c.change(t, root)

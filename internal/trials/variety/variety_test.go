@@ -20,7 +20,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // TestOnACluster: clients and watchers agree with the history. What a watcher has missed, or a client has read wrongly, is found.
 func TestOnACluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testOnACluster)
+}
+
+func testOnACluster(t *testing.T, c *cluster.Cluster) {
 	h := New("a/", "b/")
 	connected := clustertest.ClerkWith(t, c, clerk.Options{Hooks: h.Hooks()})
 	defer h.Close()

@@ -9,17 +9,23 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/raft/streams"
 	"github.com/viewline/viewline/replication/transport"
 )
+
+// network is in memory for the tests that run in virtual time.
+var network = memnet.NewHybrid()
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -88,22 +94,13 @@ const groups = 2
 // patience is how long a test waits for what has to happen, on a machine that is busy with other things.
 const patience = 2 * time.Minute
 
-// eventually waits for something.
-func eventually(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !is(); {
-		require.True(t, time.Now().Before(end), what)
-		<-time.After(time.Millisecond) // it looks again
-	}
-}
-
 // newNodes boots three nodes that know each other.
 func newNodes(t *testing.T) []*node {
 	t.Helper()
 	addresses := map[uint32]string{}
 	var listeners []net.Listener
 	for i := range 3 {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		listener, err := network.Listen("127.0.0.1:0")
 		require.NoError(t, err)
 		listeners = append(listeners, listener)
 		addresses[uint32(i+1)] = listener.Addr().String()
@@ -128,7 +125,7 @@ func newNode(t *testing.T, id replication.ReplicaID, listener net.Listener, addr
 		server: grpc.NewServer(grpc.MaxRecvMsgSize(transport.PayloadBytesMaxDefault + transport.MessageOverhead)),
 	}
 	var err error
-	n.transport, err = transport.New(transport.Options{Cluster: [16]byte{1}, Address: n.address})
+	n.transport, err = transport.New(transport.Options{Cluster: [16]byte{1}, Address: n.address, Dial: []grpc.DialOption{network.DialOption()}})
 	require.NoError(t, err)
 	n.transport.RegisterServer(n.server)
 	go func() { _ = n.server.Serve(listener) }()
@@ -192,7 +189,9 @@ func commit(ctx context.Context, t *testing.T, nodes []*node, group int, first, 
 
 // TestManyGroupsOverOneListener: two groups share the streams between three nodes; a replica that lacks more than any log
 // has fetches the state in chunks, while the other group goes on.
-func TestManyGroupsOverOneListener(t *testing.T) {
+func TestManyGroupsOverOneListener(t *testing.T) { synctest.Test(t, testManyGroupsOverOneListener) }
+
+func testManyGroupsOverOneListener(t *testing.T) {
 	nodes := newNodes(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -213,7 +212,7 @@ func TestManyGroupsOverOneListener(t *testing.T) {
 	commit(ctx, t, nodes, 1, 51, 60)
 	for group, sum := range []uint64{30, 60} {
 		for _, n := range nodes {
-			eventually(t, fmt.Sprintf("group %d, node %d", group, n.id), func() bool { return n.machines[group].read() == sum })
+			testutil.Eventually(t, fmt.Sprintf("group %d, node %d", group, n.id), func() bool { return n.machines[group].read() == sum })
 		}
 	}
 	counters := away.replicas[1].Measure().Values
@@ -225,6 +224,10 @@ func TestManyGroupsOverOneListener(t *testing.T) {
 // TestANewcomerThatNobodyWasToldOf is answered at the address that it names itself, gets the state, and becomes a member in
 // the place of another, who hears that it has left.
 func TestANewcomerThatNobodyWasToldOf(t *testing.T) {
+	synctest.Test(t, testANewcomerThatNobodyWasToldOf)
+}
+
+func testANewcomerThatNobodyWasToldOf(t *testing.T) {
 	nodes := newNodes(t)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -233,7 +236,7 @@ func TestANewcomerThatNobodyWasToldOf(t *testing.T) {
 	for _, n := range nodes {
 		addresses[uint32(n.id)] = n.address
 	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	fresh := newNode(t, 4, listener, addresses)
 	fresh.start(t, 0)
@@ -244,7 +247,7 @@ func TestANewcomerThatNobodyWasToldOf(t *testing.T) {
 			members = append(members, replication.Member{ID: n.id, Address: n.address})
 		}
 	}
-	eventually(t, "the members change", func() bool {
+	testutil.Eventually(t, "the members change", func() bool {
 		for _, n := range nodes {
 			_, err := n.replicas[0].Reconfigure(ctx, replication.Change{Epoch: 1, Members: members})
 			if err == nil || n.replicas[0].Membership().Epoch == 1 {
@@ -253,11 +256,11 @@ func TestANewcomerThatNobodyWasToldOf(t *testing.T) {
 		}
 		return false
 	})
-	eventually(t, "one has come and one has left", func() bool {
+	testutil.Eventually(t, "one has come and one has left", func() bool {
 		return fresh.replicas[0].Status().Protocol == "normal" && goes.replicas[0].Status().Protocol == "left"
 	})
 	goes.stop(t, 0)
 	all := append(nodes, fresh)
 	commit(ctx, t, all, 0, 21, 30)
-	eventually(t, "it has all", func() bool { return fresh.machines[0].read() == 30 })
+	testutil.Eventually(t, "it has all", func() bool { return fresh.machines[0].read() == 30 })
 }

@@ -5,21 +5,25 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"net"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/storage"
 	"github.com/viewline/viewline/replication/vr/streams"
 )
+
+// network is in memory for the tests that run in virtual time.
+var network = memnet.NewHybrid()
 
 // machine is a node of its own, as far as gRPC can tell, with one replica.
 type machine struct {
@@ -80,10 +84,10 @@ func (heavy) Release() {}
 // boot starts a machine that knows only the addresses of these others.
 func boot(t *testing.T, id replication.ReplicaID, joining bool, known ...replication.Member) *machine {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := network.Listen("127.0.0.1:0")
 	require.NoError(t, err)
 	m := &machine{member: replication.Member{ID: id, Address: listener.Addr().String()}, sums: &sums{}}
-	m.node, err = transport.New(transport.Options{Cluster: [16]byte{1}, Address: m.member.Address})
+	m.node, err = transport.New(transport.Options{Cluster: [16]byte{1}, Address: m.member.Address, Dial: []grpc.DialOption{network.DialOption()}})
 	require.NoError(t, err)
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(transport.PayloadBytesMaxDefault + transport.MessageOverhead))
 	m.node.RegisterServer(server)
@@ -145,7 +149,9 @@ func commit(ctx context.Context, t *testing.T, first, last uint64, machines ...*
 
 // TestOverTheNetwork: machines whose addresses the group does not know join, fetch the state in chunks, and finally
 // replace the old members. Each machine first tells its own address; the reconfiguration then records it.
-func TestOverTheNetwork(t *testing.T) {
+func TestOverTheNetwork(t *testing.T) { synctest.Test(t, testOverTheNetwork) }
+
+func testOverTheNetwork(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
 	one := boot(t, 1, false)

@@ -1,0 +1,40 @@
+//go:build e2e
+
+package main
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/check"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+)
+
+// TestJudge: the judge accepts what two loads did at the same time, and finds it when one history is missing.
+func TestJudge(t *testing.T) {
+	started := clustertest.Start(t, cluster.Options{})
+	coordinators := strings.Join(started.Endpoints(), ",")
+	t.Setenv("VIEWLINE_COORDINATORS", coordinators)
+	directory := t.TempDir()
+	first, second := filepath.Join(directory, "first"), filepath.Join(directory, "second")
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	errs := make(chan error, 2)
+	for _, history := range []string{first, second} {
+		go func() { errs <- run(ctx, []string{"load", filepath.Base(history), history}) }()
+	}
+	require.NoError(t, <-errs)
+	require.NoError(t, <-errs)
+	require.NoError(t, run(t.Context(), []string{"judge", coordinators, first, second}))
+
+	var found *check.Counterexample
+	require.ErrorAs(t, run(t.Context(), []string{"judge", coordinators, first}), &found)
+	require.ErrorIs(t, run(t.Context(), []string{"judge"}), errUsage)
+	require.ErrorIs(t, compareSum(t.Context(), 1), errSum)
+}
