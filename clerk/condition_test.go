@@ -169,6 +169,7 @@ func TestAnOldClusterOverlooksNothing(t *testing.T) {
 	for name, update := range map[string]func(*Txn) error{
 		"expect":    func(tx *Txn) error { return errors.Join(tx.Expect("a", nil), tx.Put("b", nil)) },
 		"put for":   func(tx *Txn) error { return tx.PutFor("a", nil, time.Second) },
+		"put until": func(tx *Txn) error { return tx.PutUntil("a", nil, 1<<60) },
 		"add":       func(tx *Txn) error { return tx.Add("a", 1) },
 		"no change": func(tx *Txn) error { return tx.Put("a", nil) },
 	} {

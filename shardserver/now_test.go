@@ -59,7 +59,7 @@ func TestCommitsNowWithoutTheCoordinator(t *testing.T) {
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, commit()))
 		server.turns.Turn(func() { server.undated.asking = true }) // as if the coordinator did not answer
 		waiting := []*pending{begin(server, commit(), time.Time{}), begin(server, commit(), time.Time{})}
-		requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, commit()))
+		require.Contains(t, requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, commit())).GetMessage(), "wait for the coordinator")
 		require.NoError(t, server.Close())
 		for _, one := range waiting {
 			require.NotNil(t, one.await(t).GetError(), "the end of the service")

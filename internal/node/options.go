@@ -224,6 +224,8 @@ type Replica struct {
 	Transactions Transactions
 	// History is what a restore resets. nil: it is a witness.
 	History History
+	// Handover prepares a transfer of the primary's role. nil: there is nothing to prepare.
+	Handover HandoverPreparer
 	// Common is the configuration that the nodes of all members share.
 	Common Common
 }

@@ -60,10 +60,16 @@ func (a *adminServer) TransferPrimary(ctx context.Context, request *pb.TransferP
 	return hosted.transferred(err), nil
 }
 
+// HandoverPreparer is a service that has work to do before its replica hands over the primary's role.
+type HandoverPreparer interface {
+	// PrepareHandover returns when that is done, or ctx has ended.
+	PrepareHandover(ctx context.Context)
+}
+
 // prepareHandover lets the replica's service get ready for another primary, if it needs that and the group has another member.
 func (r *Replica) prepareHandover(ctx context.Context) {
-	if service, needs := r.Handler.(interface{ PrepareHandover(context.Context) }); needs && len(r.Replicator.Status().Members) > 1 {
-		service.PrepareHandover(ctx)
+	if r.Handover != nil && len(r.Replicator.Status().Members) > 1 {
+		r.Handover.PrepareHandover(ctx)
 	}
 }
 

@@ -117,6 +117,7 @@ func (r *localReplica) open() (*node.Replica, error) {
 	formats := r.formats(serving)
 	transactions, _ := serving.(node.Transactions) // only a shard has them
 	history, _ := serving.(node.History)           // a witness has none
+	handover, _ := serving.(node.HandoverPreparer) // only the coordinator is one
 	if machine != nil {
 		hashed := statehash.New(machine, r.options.Tuning.StateHashEvery)
 		r.onClose(hashed.Close)
@@ -140,7 +141,7 @@ func (r *localReplica) open() (*node.Replica, error) {
 	serving.Attach(replica)
 	hosted := &node.Replica{
 		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.of, Handler: serving, Replicator: replica,
-		Common: r.common(), Transactions: transactions, History: history,
+		Common: r.common(), Transactions: transactions, History: history, Handover: handover,
 	}
 	if formats != nil && formats.follow(replica) {
 		hosted.Formats = formats
