@@ -159,8 +159,9 @@ func TestWatchKeepsExpiriesOutOfTransactions(t *testing.T) {
 }
 
 // TestWatchDeliversATransactionLargerThanAMessage: its arguments are small, and its resulting values exceed txn.MessageBytesMax.
+// The primary changes while it is delivered.
 func TestWatchDeliversATransactionLargerThanAMessage(t *testing.T) {
-	watchCluster(t, 1, func(t *testing.T, c *cluster.Cluster) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1}, func(t *testing.T, c *cluster.Cluster) {
 		k, ctx := clustertest.Clerk(t, c), watchContext(t, time.Minute)
 		value, keys := bytes.Repeat([]byte("v"), txn.ValueBytesMax-1), []string{}
 		for i := range txn.MessageBytesMax/txn.ValueBytesMax + 1 {
@@ -180,6 +181,10 @@ func TestWatchDeliversATransactionLargerThanAMessage(t *testing.T) {
 			require.Equal(t, key, event.OID)
 			require.Equal(t, txn.ValueBytesMax, len(event.Bytes))
 			require.Equal(t, i == len(keys)-1, event.Mark >= event.Timestamp, "only the last change completes the transaction")
+			if i%10 == 5 {
+				_, err := c.Transfer(ctx, 1, 0)
+				require.NoError(t, err)
+			}
 		}
 	})
 }

@@ -99,3 +99,51 @@ func TestClerkHoldsTheMaximumOfWatches(t *testing.T) {
 		replacement.next(t, 100*time.Millisecond)
 	})
 }
+
+// TestCancelledWatchesMakeRoomAtOnce, and the next ones all get a value that does not fit the node's buffers so many times.
+func TestCancelledWatchesMakeRoomAtOnce(t *testing.T) {
+	watchCluster(t, 1, func(t *testing.T, c *cluster.Cluster) {
+		k, streams := clustertest.Clerk(t, c), make([]*watchStream, txn.WatchesMax)
+		for range 2 {
+			for i, stream := range streams {
+				if stream != nil {
+					stream.stop()
+				}
+				streams[i] = watchInBackground(t, k, clerk.Key("a"))
+			}
+			for _, stream := range streams {
+				<-stream.started
+			}
+		}
+		time.Sleep(10 * time.Millisecond)
+		require.NoError(t, k.Put(t.Context(), "a", make([]byte, 20<<10)))
+		for _, stream := range streams {
+			require.Equal(t, 20<<10, len(stream.next(t, time.Second).Bytes))
+		}
+	})
+}
+
+// TestWatchesOfAClerkAreIndependent: a loop that does not return and a watch that fails delay no other watch, which has the
+// largest number of ranges.
+func TestWatchesOfAClerkAreIndependent(t *testing.T) {
+	watchCluster(t, 1, func(t *testing.T, c *cluster.Cluster) {
+		k, ctx := clustertest.Clerk(t, c), watchContext(t, time.Minute)
+		var keys []clerk.Range
+		for i := range txn.WatchRangesMax {
+			keys = append(keys, clerk.Key(fmt.Sprint(i)))
+		}
+		blocked, prompt := watchInBackground(t, k, clerk.Prefix("big/")), watchInBackground(t, k, keys...)
+		<-blocked.started
+		<-prompt.started
+		for i := range 5 {
+			require.NoError(t, k.Put(ctx, fmt.Sprint("big/", i), make([]byte, txn.ValueBytesMax)))
+			_, err := watchFirst(ctx, k, 1<<62, 0, "a")
+			require.ErrorIs(t, err, clerk.ErrFutureTimestamp)
+			require.NoError(t, k.Put(ctx, "63", nil))
+			prompt.next(t, 100*time.Millisecond)
+		}
+		for i := range 5 {
+			require.Equal(t, fmt.Sprint("big/", i), blocked.next(t, 100*time.Millisecond).OID)
+		}
+	})
+}

@@ -65,7 +65,7 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 			yield(Object{}, err)
 			return
 		}
-		m := s.clerk.merge(ctx, s.timestamp, s.anywhere, within, options)
+		m := s.clerk.merge(ctx, s, within, options)
 		defer m.stop()
 		if s.clerk.options.Hooks.Viewed != nil && !options.KeysOnly && options.ChangedSince == 0 {
 			defer func() { s.ranges, s.reads = append(s.ranges, m.covered()...), append(s.reads, m.reads...) }()
@@ -115,6 +115,7 @@ type merge struct {
 	clerk     *Clerk
 	timestamp txn.Timestamp // 0: the newest state, for an update
 	anywhere  bool          // see ViewAgo
+	estimated bool
 	within    Range
 	options   ScanOptions
 	wanted    int // how many more objects
@@ -148,8 +149,11 @@ type scanned struct {
 	shard txn.ShardID
 }
 
-func (c *Clerk) merge(ctx context.Context, timestamp txn.Timestamp, anywhere bool, within Range, options ScanOptions) *merge {
-	m := &merge{clerk: c, timestamp: timestamp, anywhere: anywhere, within: within, options: options, wanted: options.Limit}
+func (c *Clerk) merge(ctx context.Context, at *Snapshot, within Range, options ScanOptions) *merge {
+	m := &merge{clerk: c, within: within, options: options, wanted: options.Limit}
+	if at != nil {
+		m.timestamp, m.anywhere, m.estimated = at.timestamp, at.anywhere, at.estimated
+	}
 	if m.wanted == 0 {
 		m.wanted = math.MaxInt
 	}
@@ -233,7 +237,7 @@ func (p *pages) ask(ctx context.Context) {
 		Group: uint32(p.shard), Deadline: deadline, Resend: true, Paced: true,
 		Request: &pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{
 			Timestamp: uint64(p.timestamp), From: []byte(p.rest.From), To: []byte(p.rest.To),
-			Reverse: p.options.Reverse, NamesOnly: p.options.KeysOnly, Limit: uint32(limit), Anywhere: p.anywhere,
+			Reverse: p.options.Reverse, NamesOnly: p.options.KeysOnly, Limit: uint32(limit), Anywhere: p.anywhere, Estimated: p.estimated,
 			ChangedSince: p.changedSince(),
 		}}},
 	}, func(response *pb.Response, err error) { next.answer <- answer{response, err} })

@@ -16,6 +16,7 @@ type Snapshot struct {
 	clerk     *Clerk
 	timestamp txn.Timestamp
 	anywhere  bool   // any replica may answer; see ViewAgo
+	estimated bool   // the timestamp may not have been issued
 	reads     []Read // only for Hooks.Viewed, like ranges
 	ranges    []Range
 }
@@ -151,7 +152,7 @@ func (s *Snapshot) Objects(ctx context.Context, oids ...string) (map[string]Obje
 func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid string, value *pb.Value)) error {
 	return s.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
 		return &pb.Request{Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{
-			Timestamp: uint64(s.timestamp), Oids: oidBytes(part), Anywhere: s.anywhere,
+			Timestamp: uint64(s.timestamp), Oids: oidBytes(part), Anywhere: s.anywhere, Estimated: s.estimated,
 		}}}
 	}, func(p *part) error {
 		part, values := p.oids, p.response.GetSnapshot().GetValues()

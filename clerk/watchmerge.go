@@ -194,7 +194,8 @@ func (w *watchMerge) stalledError() error {
 	s := w.slowest()
 	reason := s.trouble
 	if reason == "" {
-		reason = fmt.Sprintf("shard %d has not closed a timestamp above %d; it or the coordinator may be unavailable", s.id, s.mark())
+		reason = fmt.Sprintf("shard %d has not closed a timestamp above %d: it or the coordinator is unavailable, or it waits for a slow commit",
+			s.id, s.mark())
 	}
 	return &WatchStalledError{Mark: w.mark, Reason: reason}
 }

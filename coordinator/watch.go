@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -14,6 +15,9 @@ import (
 
 // wireVersion is the version of the map service.
 const wireVersion = 1
+
+// markLeadMax is how far the replicated mark can be ahead of a correct clock, with a second for clock skew.
+const markLeadMax = 4 * time.Second
 
 // RegisterMapService registers the service that sends the map to watchers.
 func (s *Server) RegisterMapService(registrar grpc.ServiceRegistrar) {
@@ -143,6 +147,7 @@ func (s *Server) newsFor(seen *seen, heartbeat bool) (*pb.WatchMapResponse, <-ch
 	}
 	news := &pb.WatchMapResponse{
 		Cluster: s.options.Cluster[:], Bound: uint64(s.state.Mark()), CoordinatorPrimary: s.own.Address, NotMember: s.standing.stranger,
+		ClockMillis: s.clockForWatchers(),
 	}
 	fresh := heartbeat || news.Bound != seen.bound || s.own != seen.own || s.standing != seen.standing
 	if s.standing.group != nil && s.standing != seen.standing {
@@ -164,6 +169,15 @@ func (s *Server) newsFor(seen *seen, heartbeat bool) (*pb.WatchMapResponse, <-ch
 		return nil, s.changed
 	}
 	return news, s.changed
+}
+
+// clockForWatchers returns this machine's clock in milliseconds, or 0 if the timestamps do not follow it.
+func (s *Server) clockForWatchers() uint64 {
+	now := s.options.Now()
+	if now.UnixMilli() <= 0 || s.state.Mark().Millis() > uint64(now.Add(markLeadMax).UnixMilli()) {
+		return 0
+	}
+	return uint64(now.UnixMilli())
 }
 
 // unseen returns the entries of known that differ from seen; both are ascending by group.

@@ -12,7 +12,11 @@ func (r *reading) beginAnywhere() bool {
 	switch r.here = s.state.ReadableAt(r.ts); {
 	case !r.here && s.serving() != nil:
 		s.marks.wanted() // so that any replica can answer the next ones
-		return false
+		if !r.estimated {
+			return false
+		}
+		// The timestamp may not have been issued, so the floor of the next Lead would not protect the read.
+		r.fail(pb.Code_CODE_UNAVAILABLE, "the coordinator gave no timestamp, and shard %d has not resolved a snapshot this recent", s.options.Shard)
 	case !r.here:
 		r.failNotServing()
 	case !r.mayRead(): // it is answered

@@ -157,6 +157,7 @@ func (s *Server) serve(in *view, lead *lead) {
 	s.after(s.options.AdvanceInterval, func() { s.advance(lead) })
 	s.terminator.scanSoon()
 	s.terminator.redriveSoon()
+	s.marks.soon()
 }
 
 // takeSlots proposes the slots that the map assigns to this shard, until its log has some. If there are several

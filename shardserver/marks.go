@@ -8,12 +8,14 @@ import (
 )
 
 // A mark is a timestamp at or below which nothing can commit any more: the threshold, unless a prepared transaction is below it.
-// Usually it is ThresholdLag behind, which costs nothing. While requests wait for marks, the primary logs more of them.
+// The primary logs a close one when a watch or a read of a recent snapshot waits for it, and otherwise a periodic one.
 const (
-	// markBehind is how far a mark is behind the newest timestamp, at least. A transaction that arrives later needs another one.
-	markBehind = 20 * time.Millisecond
-	// markPause is the least time between two marks, markPauseSteady that if no request waits for the next one, and markPauseMax
-	// that if there are only watches, and nothing changes.
+	// markBehind is how far a mark is behind the newest timestamp, at least, and markBehindPeriodic how far a periodic one is. A
+	// transaction that arrives later needs another timestamp.
+	markBehind         = 20 * time.Millisecond
+	markBehindPeriodic = 500 * time.Millisecond
+	// markPause is the least time between two marks, markPauseSteady the time while they are wanted, and markPauseMax that
+	// between periodic ones.
 	markPause       = 10 * time.Millisecond
 	markPauseSteady = 50 * time.Millisecond
 	markPauseMax    = time.Second
@@ -23,16 +25,13 @@ const (
 
 type marks struct {
 	server *Server
-	alarm  alarm         // rings for the next mark
-	busy   bool          // the next one is on its way
-	until  time.Time     // see wanted
-	begun  time.Time     // when the last timestamp for one was asked for
-	logged time.Time     // when the last one was proposed
-	newest txn.Timestamp // the last timestamp that was asked for
-	// behind is how far the next one is behind the newest timestamp. It grows when a transaction comes too late for the marks,
-	// and shrinks again later.
-	behind  time.Duration
-	changed time.Time
+	alarm  alarm     // rings for the next mark
+	busy   bool      // the next one is on its way
+	until  time.Time // see wanted
+	begun  time.Time // when the last timestamp for one was asked for
+	logged time.Time // when the last one was proposed, or a periodic one was skipped
+	newest sighting  // the last timestamp that was received, and when it was asked for
+	lag    markLag
 }
 
 // wanted keeps the marks close for a while, whether anything changes or not.
@@ -54,7 +53,7 @@ func (m *marks) next() {
 	lead, pause := s.serving(), markPauseMax
 	if now.Before(m.until) {
 		pause = markPauseSteady
-	} else if s.watches.count() == 0 {
+	} else if s.watches.count() == 0 && !s.options.PeriodicMarks {
 		return
 	}
 	if lead == nil || m.busy || s.state.Format() < history.FormatScans {
@@ -70,14 +69,34 @@ func (m *marks) next() {
 			m.done()
 			return
 		}
-		m.newest = max(m.newest, newest)
-		mark, needed := before(newest, m.distance()), least(m.needed(), m.expiry())
-		if mark <= s.front.Closed() || (needed == 0 || needed > mark) && s.turns.Now().Sub(m.logged) < pause {
+		m.newest = sighting{at: now, newest: newest}
+		if mark := m.choose(pause); mark > s.front.Closed() {
+			m.propose(lead, mark)
+		} else {
 			m.done()
-			return
 		}
-		m.propose(lead, mark)
 	})
+}
+
+// choose returns the mark to log now, or 0.
+func (m *marks) choose(pause time.Duration) txn.Timestamp {
+	now := m.server.turns.Now()
+	distance := m.lag.distance(now)
+	mark, needed := before(m.newest.newest, distance), least(m.needed(), m.expiry())
+	if needed > 0 && needed <= mark {
+		return mark
+	}
+	if now.Sub(m.logged) < pause {
+		return 0
+	}
+	m.logged = now
+	switch {
+	case now.Before(m.until):
+		return mark
+	case m.server.watches.count() == 0: // nobody is delayed, so one late transaction is reason enough
+		distance = max(distance, m.lag.suspected(now))
+	}
+	return before(m.newest.newest, max(distance, markBehindPeriodic))
 }
 
 func (m *marks) done() {
@@ -106,8 +125,8 @@ func (m *marks) expiry() txn.Timestamp {
 func (m *marks) due(pause time.Duration) time.Time {
 	due := m.logged.Add(pause)
 	if expiry := m.expiry(); expiry > 0 {
-		left := time.Duration(int64(expiry.Millis())-int64(m.newest.Millis())) * time.Millisecond
-		if expires := m.begun.Add(left + m.behind); expires.Before(due) {
+		left := time.Duration(int64(expiry.Millis())-int64(m.newest.newest.Millis())) * time.Millisecond
+		if expires := m.begun.Add(left + m.lag.behind); expires.Before(due) {
 			return expires
 		}
 	}
@@ -133,26 +152,77 @@ func (m *marks) propose(lead *lead, mark txn.Timestamp) {
 	}
 	m.logged = s.turns.Now()
 	s.front.Close(mark)
-	s.proposeLater(lead.view, encoded, target, func(outcome) { m.done() })
+	s.proposeLater(lead.view, encoded, target, func(outcome) {
+		if s.state.Applied() == lead.applied+1 { // marks alone are no traffic for advance
+			lead.applied++
+		}
+		m.done()
+	})
 }
 
-// distance returns how far the next mark is behind. It shrinks by half when nothing has come too late for a while.
-func (m *marks) distance() time.Duration {
-	if now := m.server.turns.Now(); m.behind > markBehind && now.Sub(m.changed) >= max(time.Second, 2*m.behind) {
-		m.behind, m.changed = m.behind/2, now
-	}
-	m.behind = max(m.behind, markBehind)
-	return m.behind
-}
-
-// tooLate is called with a transaction that was refused because of its timestamp. If a mark was the reason, the next ones give
-// it more time, and much more after each further attempt. Otherwise one that needs long to arrive would never be in time.
-func (m *marks) tooLate(t *txn.Transaction) {
+// arrived is called with each transaction that is validated. If a shard has given it its timestamp, stoodFor is the one that it came
+// with, which marks must not pass by more than txn.AttemptSpan: see history.Front.AdmitNow.
+func (m *marks) arrived(ts, stoodFor txn.Timestamp) {
 	s := m.server
-	if t.TS > s.front.Closed() || t.TS <= s.state.Floor() || t.TS >= m.newest {
+	if stoodFor != 0 {
+		ts = min(ts, stoodFor+txn.AttemptSpan)
+	}
+	if m.newest.newest == 0 || ts <= s.state.Floor() {
 		return
 	}
-	age := time.Duration(m.newest.Millis()-t.TS.Millis()) * time.Millisecond
-	most := min(max(m.behind, markBehind)<<min(t.Number, 12), 2*age, s.options.ThresholdLag)
-	m.behind, m.changed = max(m.behind, most), s.turns.Now()
+	now := s.turns.Now()
+	age := now.Sub(m.newest.at) + time.Duration(int64(m.newest.newest.Millis())-int64(ts.Millis()))*time.Millisecond
+	m.lag.observe(now, min(age, s.options.ThresholdLag), ts <= s.front.Closed())
+}
+
+// markLag decides how far marks stay behind, so that they do not starve transactions that take long to arrive. It has no clock.
+//
+// One late transaction proves little: its client may have been paused, or may retry with a timestamp that the shard assigns. If
+// another one is late too, about as much later as a retry takes, the lag covers its age. The lag shrinks again when no
+// transaction needs it.
+type markLag struct {
+	behind time.Duration
+	needed time.Time // when behind was last set, or a transaction used more than half of it
+	// late is the largest age of a recent late transaction, lateAt when that was refused, and lateUntil when it is forgotten.
+	late              time.Duration
+	lateAt, lateUntil time.Time
+}
+
+// withMargin returns the lag that a transaction of some age needs.
+func withMargin(age time.Duration) time.Duration { return age + age/2 }
+
+// observe records the age of a transaction's timestamp on arrival, and whether a mark had passed it.
+func (l *markLag) observe(now time.Time, age time.Duration, late bool) {
+	if !now.Before(l.lateUntil) {
+		l.late = 0
+	}
+	if late && now.Sub(l.lateAt) > age/2 { // not one of a burst
+		l.behind = max(l.behind, withMargin(min(age, l.late)))
+	}
+	if late && age > l.late {
+		l.late, l.lateAt = age, now
+	}
+	if age > l.late/2 { // until the next attempt can have arrived
+		l.lateUntil = now.Add(time.Second + 2*l.late)
+	}
+	if age > l.behind/2 {
+		l.needed = now
+	}
+}
+
+// distance returns the lag for the next mark.
+func (l *markLag) distance(now time.Time) time.Duration {
+	if now.Sub(l.needed) >= max(time.Second, 2*l.behind) {
+		l.behind, l.needed = l.behind/2, now
+	}
+	l.behind = max(l.behind, markBehind)
+	return l.behind
+}
+
+// suspected returns the lag that the latest late transaction would have needed, or 0.
+func (l *markLag) suspected(now time.Time) time.Duration {
+	if now.Before(l.lateUntil) {
+		return withMargin(l.late)
+	}
+	return 0
 }

@@ -90,6 +90,10 @@ type Options struct {
 	ThresholdLag      time.Duration
 	VersionHorizonLag time.Duration
 	RecordHorizonLag  time.Duration
+	// PeriodicMarks raises the threshold every second to half a second behind the newest timestamp, so that every replica can
+	// answer reads of a stated age, also after it has lost its group. Otherwise that happens only while there are watches. Nodes
+	// set it.
+	PeriodicMarks bool
 
 	// ScanInterval is how often the prepared transactions are checked. 100 ms.
 	ScanInterval time.Duration

@@ -132,6 +132,7 @@ func (p *preparing) admit() {
 		s.claims.release()
 		return
 	}
+	s.marks.arrived(p.txn.TS, p.before)
 	verdict, admitted := p.enter()
 	switch {
 	case admitted:
@@ -177,7 +178,6 @@ func (p *preparing) refuse(verdict txn.Verdict) {
 	s := p.server
 	s.counts.refused(verdict)
 	s.hot.refused(s.turns.Now(), verdict.OIDs)
-	s.marks.tooLate(p.txn)
 	if verdict.Exceeded != nil { // trying again is in vain
 		s.counts.overloaded++
 		p.failArgument(verdict.Exceeded)

@@ -45,6 +45,7 @@ type reading struct {
 	scan      *history.Scan // for an asOf read of a range instead of oids; see scan.go
 	anywhere  bool          // any replica may answer; see anywhere.go
 	here      bool          // and this one can, also as a backup
+	estimated bool          // ts may not have been issued
 	since     time.Time     // when it began to wait for undecided transactions
 	met       txn.Timestamp // the largest that the primary had met when it began, if it is not an asOf read
 	settled   bool          // it reads as of ts, too; see settle
@@ -69,6 +70,7 @@ func (c *call) parseRead(request *pb.ReadRequest) (*reading, error) {
 
 func (c *call) parseSnapshot(request *pb.SnapshotRequest) (*reading, error) {
 	r := &reading{contender: contender{call: c}, kind: asOf, ts: txn.Timestamp(request.GetTimestamp()), anywhere: request.GetAnywhere()}
+	r.estimated = request.GetEstimated()
 	if r.ts == 0 {
 		return nil, fmt.Errorf("%w: a snapshot has no timestamp", wire.ErrMalformed)
 	}

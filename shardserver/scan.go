@@ -20,6 +20,7 @@ func (c *call) parseScan(request *pb.ScanRequest) (*reading, error) {
 	}
 	c.bytes += len(scan.Range.From) + len(scan.Range.To)
 	r := &reading{contender: contender{call: c}, kind: asOf, ts: scan.At, scan: scan, anywhere: request.GetAnywhere() && scan.At != 0}
+	r.estimated = request.GetEstimated()
 	if scan.At == 0 {
 		r.kind = forUpdate
 	}

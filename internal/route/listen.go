@@ -119,6 +119,7 @@ func (r *Router) take(w *watch, news *pb.WatchMapResponse) error {
 	}
 	r.learn(news.GetPrimaries())
 	r.raise(txn.Timestamp(news.GetBound()))
+	r.clock.Store(&clockReading{millis: news.GetClockMillis(), received: r.env.Now()})
 	return nil
 }
 

@@ -52,6 +52,7 @@ type Router struct {
 	current atomic.Pointer[Map]
 	bound   atomic.Uint64
 	last    atomic.Pointer[issued]
+	clock   atomic.Pointer[clockReading]
 	// question is the time of a question to the coordinator for timestamps.
 	question Shortest
 	stamps   *shared

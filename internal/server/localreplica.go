@@ -189,7 +189,7 @@ func (r *localReplica) newServer(id [16]byte) (server, replication.StateMachine,
 	tuning := &r.options.Tuning
 	serving, err := shardserver.New(shardserver.Options{
 		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.of, Router: r.of.router, Logger: r.options.Logger,
-		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(), Leads: r.auditPrimary,
+		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(), PeriodicMarks: true, Leads: r.auditPrimary,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 	})
 	if err != nil {

@@ -41,6 +41,7 @@ const (
 	snapshotTimestamp     protowire.Number = 1
 	snapshotOIDs          protowire.Number = 2
 	snapshotAnywhere      protowire.Number = 3
+	snapshotEstimated     protowire.Number = 4
 	prepareTransaction    protowire.Number = 1
 	prepareWholeBytes     protowire.Number = 2
 	preparePatienceMillis protowire.Number = 3

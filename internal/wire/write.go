@@ -110,6 +110,7 @@ func (w *writer) request(request *pb.Request) {
 		w.head(requestRead, end)
 	case *pb.Request_Snapshot:
 		w.unknown(body.Snapshot)
+		w.number(snapshotEstimated, protowire.EncodeBool(body.Snapshot.GetEstimated()))
 		w.number(snapshotAnywhere, protowire.EncodeBool(body.Snapshot.GetAnywhere()))
 		w.values(snapshotOIDs, body.Snapshot.GetOids())
 		w.number(snapshotTimestamp, body.Snapshot.GetTimestamp())

@@ -69,3 +69,51 @@ func TestPreparedTransactionHoldsOnlyRangesThatItWrites(t *testing.T) {
 	require.Equal(t, []string{"b", "c", "d"}, names)
 	require.Equal(t, txn.Timestamp(20), upTo)
 }
+
+// TestChangesAtTheHorizon: a watch from the horizon gets the next delete or expiry, also from a checkpoint, and one from just below
+// it gets an error.
+func TestChangesAtTheHorizon(t *testing.T) {
+	const at = txn.Timestamp(10 + 1<<txn.CounterBits)
+	for _, expires := range []bool{false, true} {
+		for _, horizon := range []txn.Timestamp{at - 1, at, at + 1} {
+			f := newShard(t).upgraded(0)
+			if expires {
+				f.land(f.decide(f.txn(1, 10).lease("k", "1", 1)))
+			} else {
+				f.land(f.decide(f.txn(1, 10).put("k", "1")))
+				f.land(f.decide(f.txn(2, at).change(txn.Delete, "k", "")))
+			}
+			f.land(f.decide(f.txn(3, at+5).put("k", "2")))
+			f.advance(at+10, horizon, 0)
+			for _, state := range []*State{f.State, restore(t, f.State)} {
+				_, err := state.Changes(Watch{After: horizon - 1, Ranges: []txn.Range{{}}})
+				require.ErrorIs(t, err, ErrSnapshotTooOld)
+				page, err := state.Changes(Watch{After: horizon, Ranges: []txn.Range{{}}, Bytes: 100})
+				require.NoError(t, err)
+				want := []txn.ChangePosition{{TS: at, Expired: expires, OID: "k"}, {TS: at + 5, OID: "k"}}
+				if horizon >= at {
+					want = want[1:]
+				}
+				require.Len(t, page.Found, len(want))
+				for i := range want {
+					require.Equal(t, want[i], page.Found[i].position())
+				}
+			}
+		}
+	}
+}
+
+// TestUndecidedWriteHoldsBackAnExpiry, which does not happen if the write commits.
+func TestUndecidedWriteHoldsBackAnExpiry(t *testing.T) {
+	const milli = txn.Timestamp(1 << txn.CounterBits)
+	f := newShard(t).upgraded(0)
+	f.land(f.decide(f.txn(1, milli).lease("k", "1", 2)))
+	renewal := f.txn(2, 2*milli, 1, 2).put("k", "2")
+	f.land(f.decide(renewal))
+	f.advance(10*milli, 0, 0)
+	changes, mark := f.watched(milli, 100)
+	require.Empty(t, changes)
+	f.commitTxn(renewal)
+	changes, _ = f.watched(mark, 100)
+	require.Equal(t, fmt.Sprintf("k@%d ", 2*milli), changes)
+}

@@ -191,8 +191,11 @@ type WatchMapResponse struct {
 	CoordinatorPrimary string                 `protobuf:"bytes,5,opt,name=coordinator_primary,json=coordinatorPrimary,proto3" json:"coordinator_primary,omitempty"` // address, when the answering replica knows it
 	// The coordinator's group as the answering replica knows it, in the first message and after changes. It may be of a later
 	// epoch than the one in the map. Former members send it too, although they get no new maps.
-	Coordinator   *Group `protobuf:"bytes,6,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
-	NotMember     bool   `protobuf:"varint,7,opt,name=not_member,json=notMember,proto3" json:"not_member,omitempty"` // the answering replica is not a member of that group; ask the members
+	Coordinator *Group `protobuf:"bytes,6,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
+	NotMember   bool   `protobuf:"varint,7,opt,name=not_member,json=notMember,proto3" json:"not_member,omitempty"` // the answering replica is not a member of that group; ask the members
+	// The answering replica's clock, in milliseconds since the Unix epoch, from which a client estimates the timestamp of a while
+	// ago when the coordinator has no primary. 0: an older server, or the timestamps are far ahead of this clock.
+	ClockMillis   uint64 `protobuf:"varint,8,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -274,6 +277,13 @@ func (x *WatchMapResponse) GetNotMember() bool {
 		return x.NotMember
 	}
 	return false
+}
+
+func (x *WatchMapResponse) GetClockMillis() uint64 {
+	if x != nil {
+		return x.ClockMillis
+	}
+	return 0
 }
 
 type Member struct {
@@ -1664,7 +1674,7 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x0fWatchMapRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12\x1c\n" +
-	"\tplacement\x18\x03 \x01(\bR\tplacement\"\xa5\x02\n" +
+	"\tplacement\x18\x03 \x01(\bR\tplacement\"\xc8\x02\n" +
 	"\x10WatchMapResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12'\n" +
 	"\x03map\x18\x02 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x122\n" +
@@ -1673,7 +1683,8 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x13coordinator_primary\x18\x05 \x01(\tR\x12coordinatorPrimary\x124\n" +
 	"\vcoordinator\x18\x06 \x01(\v2\x12.viewline.v1.GroupR\vcoordinator\x12\x1d\n" +
 	"\n" +
-	"not_member\x18\a \x01(\bR\tnotMember\"V\n" +
+	"not_member\x18\a \x01(\bR\tnotMember\x12!\n" +
+	"\fclock_millis\x18\b \x01(\x04R\vclockMillis\"V\n" +
 	"\x06Member\x12\x18\n" +
 	"\areplica\x18\x01 \x01(\rR\areplica\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x18\n" +

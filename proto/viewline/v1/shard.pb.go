@@ -274,10 +274,12 @@ func (x *ReadResponse) GetTimestamp() uint64 {
 
 // SnapshotRequest reads objects as of a timestamp.
 type SnapshotRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	Oids          [][]byte               `protobuf:"bytes,2,rep,name=oids,proto3" json:"oids,omitempty"`
-	Anywhere      bool                   `protobuf:"varint,3,opt,name=anywhere,proto3" json:"anywhere,omitempty"` // any replica may answer if nothing can commit up to the timestamp any more, as far as it has applied
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Timestamp uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	Oids      [][]byte               `protobuf:"bytes,2,rep,name=oids,proto3" json:"oids,omitempty"`
+	Anywhere  bool                   `protobuf:"varint,3,opt,name=anywhere,proto3" json:"anywhere,omitempty"` // any replica may answer if nothing can commit up to the timestamp any more, as far as it has applied
+	// With `anywhere`: the timestamp comes from a clock and may not have been issued, so the primary too answers only in that case.
+	Estimated     bool `protobuf:"varint,4,opt,name=estimated,proto3" json:"estimated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,6 +331,13 @@ func (x *SnapshotRequest) GetOids() [][]byte {
 func (x *SnapshotRequest) GetAnywhere() bool {
 	if x != nil {
 		return x.Anywhere
+	}
+	return false
+}
+
+func (x *SnapshotRequest) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
 	}
 	return false
 }
@@ -390,6 +399,7 @@ type ScanRequest struct {
 	Anywhere  bool                   `protobuf:"varint,7,opt,name=anywhere,proto3" json:"anywhere,omitempty"`                    // as in SnapshotRequest
 	// Objects whose version is at or below this timestamp are answered without their bytes. Older servers send all.
 	ChangedSince  uint64 `protobuf:"varint,8,opt,name=changed_since,json=changedSince,proto3" json:"changed_since,omitempty"`
+	Estimated     bool   `protobuf:"varint,9,opt,name=estimated,proto3" json:"estimated,omitempty"` // as in SnapshotRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -478,6 +488,13 @@ func (x *ScanRequest) GetChangedSince() uint64 {
 		return x.ChangedSince
 	}
 	return 0
+}
+
+func (x *ScanRequest) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
+	}
+	return false
 }
 
 // ScanResponse covers the range from its beginning to `next`, or in reverse from its end back to `next`.
@@ -2403,13 +2420,14 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"\fReadResponse\x12*\n" +
 	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x1c\n" +
-	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\"_\n" +
+	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\"}\n" +
 	"\x0fSnapshotRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04oids\x18\x02 \x03(\fR\x04oids\x12\x1a\n" +
-	"\banywhere\x18\x03 \x01(\bR\banywhere\">\n" +
+	"\banywhere\x18\x03 \x01(\bR\banywhere\x12\x1c\n" +
+	"\testimated\x18\x04 \x01(\bR\testimated\">\n" +
 	"\x10SnapshotResponse\x12*\n" +
-	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\"\xdf\x01\n" +
+	"\x06values\x18\x01 \x03(\v2\x12.viewline.v1.ValueR\x06values\"\xfd\x01\n" +
 	"\vScanRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x0e\n" +
@@ -2419,7 +2437,8 @@ const file_viewline_v1_shard_proto_rawDesc = "" +
 	"names_only\x18\x05 \x01(\bR\tnamesOnly\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x1a\n" +
 	"\banywhere\x18\a \x01(\bR\banywhere\x12#\n" +
-	"\rchanged_since\x18\b \x01(\x04R\fchangedSince\"v\n" +
+	"\rchanged_since\x18\b \x01(\x04R\fchangedSince\x12\x1c\n" +
+	"\testimated\x18\t \x01(\bR\testimated\"v\n" +
 	"\fScanResponse\x12\x12\n" +
 	"\x04oids\x18\x01 \x03(\fR\x04oids\x12*\n" +
 	"\x06values\x18\x02 \x03(\v2\x12.viewline.v1.ValueR\x06values\x12\x12\n" +
