@@ -60,7 +60,7 @@ func Compare(before, after Sweep) (Page, error) {
 	if left > 0 {
 		page.Facts = append(page.Facts, Fact{Name: "Left out", Value: fmt.Sprintf("%d runs whose setting only one of the sweeps has", left)})
 	}
-	page.Facts = append(page.Facts, sharedBy(after.Runs, slices.Concat(axes, flags)))
+	page.Facts = slices.Concat(page.Facts, sharedBy(after.Runs, slices.Concat(axes, flags)), d.backends())
 	return page, nil
 }
 

@@ -68,13 +68,14 @@ func (d *data) chooseRival() {
 		_, err := strconv.ParseFloat(a.values[0], 64)
 		return len(a.values) == 2 && err != nil && slices.Contains(clusterFlags(), a.knob)
 	}
-	i := slices.IndexFunc(d.axes, func(a axis) bool { return a.knob == knobBackend })
-	if i < 0 {
-		i = slices.IndexFunc(d.axes, choice)
-	}
-	if i >= 0 {
+	if i := slices.IndexFunc(d.axes, func(a axis) bool { return slices.Contains(strings.Split(a.knob, "+"), knobBackend) }); i >= 0 {
 		d.rival = d.axes[i].knob
-		slices.Reverse(d.axes[i].values) // vr before raft, leases before none
+		// VR comes first. Its values stay in order, so that the one on Raft's terms, bbolt without leases, is the very first.
+		raft := func(value string) int { return strings.Count(value, "raft") }
+		slices.SortStableFunc(d.axes[i].values, func(a, b string) int { return raft(a) - raft(b) })
+	} else if i := slices.IndexFunc(d.axes, choice); i >= 0 {
+		d.rival = d.axes[i].knob
+		slices.Reverse(d.axes[i].values) // leases before none
 	}
 }
 

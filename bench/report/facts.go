@@ -2,8 +2,8 @@ package report
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -22,93 +22,6 @@ type Fact struct {
 	Flags []string
 }
 
-// option is one flag of `viewline bench`, without the dashes.
-type option struct{ name, value string }
-
-func (f option) String() string { return "--" + f.name + " " + quoted(f.value) }
-
-// quoted writes a value as a shell needs it.
-func quoted(value string) string {
-	if strings.ContainsAny(value, " <>|&;*") {
-		return "'" + value + "'"
-	}
-	return value
-}
-
-// flagsOf returns the flags of `viewline bench` for a setting, always in the same order.
-func flagsOf(setting sweep.Setting) []option {
-	load, own := setting.Load.WithDefaults(), setting.Cluster
-	ycsb := ""
-	if load.YCSB != nil {
-		text, _ := json.Marshal(load.YCSB) // numbers and a name
-		ycsb = string(text)
-	}
-	var faults []string
-	for _, fault := range load.Faults {
-		faults = append(faults, fmt.Sprintf("%v at %v", fault, fault.At))
-	}
-	regions := ""
-	if own.Regions != nil {
-		regions = own.Regions.String()
-	}
-	oneShard := ""
-	if load.OneShard > 0 {
-		oneShard = fmt.Sprint(load.OneShard)
-	}
-	placement := ""
-	if own.Ranged > 0 {
-		placement = "range"
-	}
-	secured := ""
-	if own.TLS {
-		secured = "true"
-	}
-	return []option{
-		{"kind", string(load.Kind)},
-		{"ycsb", ycsb},
-		{"reads", fmt.Sprint(load.Reads)},
-		{"writes", fmt.Sprint(load.Writes)},
-		{"spread", fmt.Sprint(load.Shards)},
-		{"one-shard", oneShard},
-		{knobCallers, fmt.Sprint(load.Callers)},
-		{"clerks", fmt.Sprint(load.Clerks)},
-		{knobTheta, fmt.Sprint(load.Theta)},
-		{"rate", fmt.Sprint(load.Rate)},
-		{"keys", fmt.Sprint(load.Keys)},
-		{"value-bytes", fmt.Sprint(load.ValueBytes)},
-		{"warm-up", load.WarmUp.String()},
-		{"duration", load.Duration.String()},
-		{"shards", fmt.Sprint(own.Shards)},
-		{knobBackend, cmp.Or(own.Backend, "vr")},
-		{"leases", fmt.Sprint(own.Leases)},
-		{"log", cmp.Or(own.Log, "bbolt")},
-		{"together", fmt.Sprint(own.Together)},
-		{"tls", secured},
-		{"placement", placement},
-		{"fault", strings.Join(faults, "' --fault '")},
-		{"regions", regions},
-	}
-}
-
-// sharedBy returns the flags that have one value in all runs, apart from some.
-func sharedBy(runs []sweep.Run, except []string) Fact {
-	flags := flagsOf(runs[0].Setting)
-	for _, run := range runs[1:] {
-		for i, f := range flagsOf(run.Setting) {
-			if flags[i].value != f.value {
-				flags[i].value = ""
-			}
-		}
-	}
-	shared := Fact{Name: "The same in all runs"}
-	for _, f := range flags {
-		if f.value != "" && !slices.Contains(except, f.name) {
-			shared.Flags = append(shared.Flags, f.String())
-		}
-	}
-	return shared
-}
-
 // facts describes a sweep: when it ran, on what, and the settings that all its runs share.
 func (d *data) facts(header *sweep.Header) []Fact {
 	var axes, values []string // the knobs, and their flags
@@ -118,7 +31,26 @@ func (d *data) facts(header *sweep.Header) []Fact {
 		}
 	}
 	measured := about(Sweep{Name: "Measured", Header: header, Runs: d.all})
-	return []Fact{machineFact(header.Machine), measured, d.noise(), {Name: "Varied", Flags: values}, sharedBy(d.all, axes)}
+	facts := []Fact{machineFact(header.Machine), measured, d.noise(), {Name: "Varied", Flags: values}}
+	return slices.Concat(facts, sharedBy(d.all, axes), d.backends())
+}
+
+// backends lists the effective log and leases of each backend, if the runs have several backends.
+func (d *data) backends() (facts []Fact) {
+	byName := map[string][]string{}
+	for _, run := range d.all {
+		terms := run.Terms()
+		if name := backendName(terms.Backend); !slices.Contains(byName[name], terms.String()) {
+			byName[name] = append(byName[name], terms.String())
+		}
+	}
+	if len(byName) < 2 {
+		return nil
+	}
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(byName))) {
+		facts = append(facts, Fact{Name: name + " runs with", Value: strings.Join(slices.Sorted(slices.Values(byName[name])), "; or ")})
+	}
+	return facts
 }
 
 // named returns values with a word for the empty one.
@@ -147,7 +79,7 @@ func about(s Sweep) Fact {
 	text += fmt.Sprintf(", with viewline %s and %s", s.Header.Machine.Viewline, s.Header.Machine.Go)
 	runs := count(fmt.Sprint(len(s.Runs)), "run")
 	if planned := s.Header.Plan.Runs(); len(s.Runs) < planned {
-		runs = fmt.Sprintf("%d of %s, as the sweep has not ended", len(s.Runs), count(fmt.Sprint(planned), "run"))
+		runs = fmt.Sprintf("%d of %s, as the others were void or have not run", len(s.Runs), count(fmt.Sprint(planned), "run"))
 	}
 	return Fact{Name: s.Name, Value: text + fmt.Sprintf("; %s, before which the load average was at most %.1f", runs, busiest)}
 }

@@ -68,17 +68,21 @@ func tables(s Sweep) string {
 		if axis.Numbers() { // the plots are for them
 			continue
 		}
-		for _, other := range axis.Values[1:] {
-			ratioTable(&text, knobs, axis.Knob, axis.Values[0], other, d.runs)
+		for _, c := range sweep.Comparisons(d.runs, axis) {
+			ratioTable(&text, knobs, c, d.runs)
 		}
 	}
 	return text.String()
 }
 
 // ratioTable compares two values of a knob.
-func ratioTable(text *strings.Builder, knobs []string, knob, first, second string, runs []sweep.Run) {
+func ratioTable(text *strings.Builder, knobs []string, c sweep.Comparison, runs []sweep.Run) {
+	knob, first, second, caveat := c.Knob, c.Values[0], c.Values[1], ""
+	if c.Backends() {
+		caveat = " (" + plain(c.Caveat()) + ")"
+	}
 	others := slices.DeleteFunc(slices.Clone(knobs), func(other string) bool { return other == knob })
-	fmt.Fprintf(text, "\n%s: %s divided by %s\n\n", plain(knob), plain(cmp.Or(first, sweep.None)), plain(cmp.Or(second, sweep.None)))
+	fmt.Fprintf(text, "\n%s: %s divided by %s%s\n\n", plain(knob), plain(cmp.Or(first, sweep.None)), plain(cmp.Or(second, sweep.None)), caveat)
 	row(text, append(slices.Clone(others), "commits/s", "p50", "p99", "CPU/commit"))
 	row(text, slices.Repeat([]string{"---"}, len(others)+4))
 	for _, r := range sweep.Ratios(runs, knob, first, second) {

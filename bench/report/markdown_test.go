@@ -39,7 +39,7 @@ func TestInsert(t *testing.T) {
 	}
 	got, err = Insert(got, []Sweep{{Name: "contention", Header: header, Runs: runs}})
 	require.NoError(t, err)
-	require.Contains(t, string(got), "\nbackend: none divided by &lt;img|src=x>\n")
+	require.Contains(t, string(got), "\nbackend: none divided by &lt;img|src=x> (")
 	require.Regexp(t, `\n\| &lt;img\\\|src=x> \| 64 \| 0.9 \| .* \| - \|\n`, string(got))
 
 	_, err = Insert(got, []Sweep{{Name: "other", Header: header, Runs: runs}})

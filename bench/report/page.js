@@ -70,6 +70,22 @@
     return undefined;
   }
 
+  /**
+   * Returns ticks for a logarithmic axis of ratios whose labels do not touch. Rounder numbers take precedence, and 1 comes first.
+   * @param {[number, number]} reach the ends of the axis
+   * @param {number} pixels its length
+   * @returns {number[]}
+   */
+  function ratioTicks([low, high], pixels) {
+    const at = (v) => (pixels * Math.log(v / low)) / Math.log(high / low);
+    const candidates = [1, 2, 5, 3, 1.5, 7].flatMap((n) => [0, -1, 1, -2, 2, -3, 3].map((power) => +(n * 10 ** power).toPrecision(2)));
+    const kept = [];
+    for (const tick of [...candidates, 0.8, 1.25, 0.9, 1.1].filter((v) => v >= low && v <= high)) {
+      if (kept.every((other) => Math.abs(at(tick) - at(other)) >= widthOf(`${tick}${other}`) / 2 + 10)) kept.push(tick);
+    }
+    return kept.sort((a, b) => a - b);
+  }
+
   // spaced leaves out ticks whose labels would touch; the first and the last one stay.
   function spaced(ticks, to, pixels) {
     const [low, high] = d3.extent(ticks);
@@ -107,7 +123,7 @@
     const last = d3.rollups(rows, (some) => d3.greatest(some, (d) => d.x), (d) => d.panel, (d) => d.series).flatMap(([, s]) => s.map(([, row]) => row));
     return [Plot.text(last, apart({ ...at, x: "x", y: "y", text: (d) => brief(chart.series[d.series], nameMax), fill: (d) => ink(d.series), textAnchor: "start", dx: 8, fontWeight: 600, stroke: "var(--plot-background)", strokeWidth: 4 }))];
   }
-  const nameMax = 130; // pixels, of a series' name at the end of its line
+  const nameMax = 150; // pixels, of a series' name at the end of its line
   const room = (chart) => (chart.series.length < 2 ? 6 : 14 + Math.min(nameMax, widthOf(d3.greatest(chart.series, (s) => s.length))));
 
   // scaled returns an axis whose marks have places in the unit of `to`. Plot's own logarithmic axis hides some of the labels.
@@ -212,7 +228,7 @@
       const reach = [Math.min(0.85, d3.min(chart.rows, (d) => d.low) / 1.03), Math.max(1 / 0.85, 1.03 * d3.max(chart.rows, (d) => d.high))];
       const svg = Plot.plot({
         ...options, width, marginLeft: left,
-        x: { domain: reach.map(x.to), label: chart.x, labelAnchor: "center", grid: true, ...x.options(ticksIn(reach, (width - left) / columns / 32)) },
+        x: { domain: reach.map(x.to), label: chart.x, labelAnchor: "center", grid: true, ...x.options(ratioTicks(reach, (0.9 * (width - left - 12)) / columns)) },
         y: { type: "point", domain: d3.range(chart.yNames.length), tickFormat: (i) => brief(chart.yNames[i], left - 12), label: null, tickSize: 0 },
         marks: [
           Plot.ruleX([x.to(1)]),

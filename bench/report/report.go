@@ -49,12 +49,13 @@ func Of(header *sweep.Header, runs []sweep.Run) (Page, error) {
 // plots returns those for which there is data.
 func (d *data) plots() (plots []Plot) {
 	makers := []func() (Plot, bool){
-		d.rivals, func() (Plot, bool) { return d.throughputBy(knobTheta) }, func() (Plot, bool) { return d.throughputBy(knobCallers) },
+		func() (Plot, bool) { return d.throughputBy(knobTheta) }, func() (Plot, bool) { return d.throughputBy(knobCallers) },
 		d.heat, d.aborts, d.latency, d.timeline,
 	}
 	if len(d.runs) == 0 {
 		makers = makers[len(makers)-1:]
 	}
+	plots = d.rivals()
 	for _, maker := range makers {
 		if plot, ok := maker(); ok {
 			plots = append(plots, plot)

@@ -100,7 +100,7 @@ func TestUnfinished(t *testing.T) {
 	for n := 1; n < 50; n++ {
 		page, err := Of(header, runs[:n])
 		require.NoError(t, err)
-		require.Contains(t, page.Facts[1].Value, fmt.Sprintf("; %d of 240 runs, as the sweep has not ended,", n))
+		require.Contains(t, page.Facts[1].Value, fmt.Sprintf("; %d of 240 runs, as the others were void or have not run,", n))
 		require.NotEmpty(t, page.Plots)
 		for _, plot := range page.Plots {
 			require.NotEmpty(t, plot.Chart.Rows, plot.ID)
@@ -139,7 +139,7 @@ func TestWithAndWithoutAFault(t *testing.T) {
 	}
 	joined, err := Of(header, faulty)
 	require.NoError(t, err)
-	require.Regexp(t, `^After .* on Raft and log bbolt, throughput .* After .* on VR and log wal, throughput .* the longest operation takes 0.6 s`, joined.Plots[len(joined.Plots)-1].Answer)
+	require.Regexp(t, `^After .* on VR \(wal\), throughput .* the longest operation takes 0.6 s.* After .* on Raft \(bbolt\), throughput`, joined.Plots[len(joined.Plots)-1].Answer)
 }
 
 // TestHostileTextStaysText: nothing in a sweep's file can become part of the page's code.

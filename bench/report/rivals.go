@@ -35,14 +35,53 @@ type contest struct {
 	where  string
 	ratio  sweep.Interval
 	winner int
+	few    bool // there are too few runs for a winner
 }
 
-// rivals compares the two values of the rival knob by ratios.
-func (d *data) rivals() (Plot, bool) {
+// equalTermsFlag makes a sweep measure both backends on equal terms, and VR with its defaults.
+const equalTermsFlag = "--vary backend+log+leases=vr+bbolt+false,vr+wal+true,raft+bbolt+false"
+
+// rivals compares the values of the rival knob by ratios. Backends on equal terms come first.
+func (d *data) rivals() (plots []Plot) {
 	rival, ok := d.axis(d.rival)
-	if !ok || len(rival.values) != 2 {
-		return Plot{}, false
+	if !ok {
+		return nil
 	}
+	comparisons := sweep.Comparisons(d.runs, sweep.Axis{Knob: rival.knob, Values: rival.values})
+	for _, c := range comparisons {
+		if !c.Backends() && comparisons[0].Backends() { // two settings of one backend
+			continue
+		}
+		plot, ok := d.ratioPlot(c)
+		if !ok {
+			continue
+		}
+		if len(plots) > 0 {
+			plot.ID += fmt.Sprint("-", len(plots)+1)
+		}
+		if c.Backends() {
+			plot.Title, plot.Answer = termsOf(c, plot.Answer)
+		}
+		if c.Backends() && !comparisons[0].EqualTerms() {
+			plot.Notes = append(plot.Notes, "This sweep has no runs on equal terms. To measure them: "+equalTermsFlag)
+		}
+		plots = append(plots, plot)
+	}
+	return plots
+}
+
+// termsOf returns the title of a comparison of two backends, and its answer with the terms in front.
+func termsOf(c sweep.Comparison, answer string) (title, qualified string) {
+	a, b := backendName(c.Terms[0].Backend), backendName(c.Terms[1].Backend)
+	if c.EqualTerms() {
+		return fmt.Sprintf("%s or %s, on equal terms?", a, b), fmt.Sprintf("Both run with %v. %s", c.Terms[0], answer)
+	}
+	return fmt.Sprintf("%s or %s, on unequal terms?", a, b),
+		fmt.Sprintf("%s runs with %v, and %s with %v: this compares configurations, not protocols. %s", a, c.Terms[0], b, c.Terms[1], answer)
+}
+
+func (d *data) ratioPlot(compared sweep.Comparison) (Plot, bool) {
+	rival := axis{knob: compared.Knob, values: compared.Values[:]}
 	names := []string{say(d.rival, rival.values[0]), say(d.rival, rival.values[1])}
 	title := fmt.Sprintf("%s or %s?", upper(names[0]), names[1])
 	if d.rival == knobSweep {
@@ -50,25 +89,29 @@ func (d *data) rivals() (Plot, bool) {
 	}
 	chart := Chart{Kind: "ratios", X: names[0] + " : " + names[1], Series: []string{names[0] + " is better", names[1] + " is better", "may be noise"}}
 	t := newTable(d, "metric", "pairs", "ratio", "low", "high", "better")
-	results := make([][]contest, len(metrics()))
+	results, few := make([][]contest, len(metrics())), true
 	for _, ratio := range d.ratios(rival) {
 		if ratio.Throughput.Median == 0 {
 			continue
 		}
 		where := d.describeWithout(ratio.Others)
 		for i, m := range metrics() {
-			c := contest{where: where, ratio: m.of(ratio), winner: winnerOf(m, ratio)}
+			c := contest{where: where, ratio: m.of(ratio), winner: winnerOf(m, ratio), few: tooFew(m, ratio)}
 			if c.ratio.Median == 0 {
 				continue // not measured
 			}
 			results[i] = append(results[i], c)
 			chart.Rows = append(chart.Rows, rowOf(i, c.winner, float64(len(chart.YNames)), c.ratio))
 			t.add(ratio.Others, m.column, ratio.Pairs, c.ratio, chart.Series[c.winner])
+			few = few && c.few
 		}
 		chart.YNames = append(chart.YNames, where)
 	}
 	if len(results[0]) == 0 {
 		return Plot{}, false
+	}
+	if few {
+		chart.Series[noWinner] = "too few repeats"
 	}
 	for _, m := range metrics() {
 		chart.Panels = append(chart.Panels, m.name)
@@ -86,11 +129,15 @@ func (d *data) ratios(rival axis) []sweep.Ratio {
 	return sweep.Ratios(d.runs, rival.knob, rival.values[0], rival.values[1])
 }
 
+func tooFew(m metric, r sweep.Ratio) bool {
+	return !m.of(r).Known && (r.Knob == knobSweep || r.Pairs < pairsMin)
+}
+
 // winnerOf returns which rival is better by more than the noise.
 func winnerOf(m metric, r sweep.Ratio) int {
 	ratio := m.of(r)
 	switch {
-	case !ratio.Known && (r.Knob == knobSweep || r.Pairs < pairsMin), ratio.Low <= 1 && ratio.High >= 1:
+	case tooFew(m, r), ratio.Low <= 1 && ratio.High >= 1:
 		return noWinner
 	case (ratio.Low > 1) != m.lower:
 		return 0
@@ -110,6 +157,7 @@ func (d *data) describeWithout(knobs map[string]string) string {
 func answerRivals(names []string, results [][]contest) string {
 	var parts []string
 	settings := len(results[0])
+	few := !slices.ContainsFunc(results[0], func(c contest) bool { return !c.few })
 	for i, m := range metrics() {
 		var wins [3]int
 		var ratios []float64
@@ -121,11 +169,13 @@ func answerRivals(names []string, results [][]contest) string {
 			continue
 		}
 		text := difference(sweep.IntervalOf(ratios).Median) + " " + m.name
-		if settings > 1 && wins[0]+wins[1] == 0 {
-			text += " (but in no setting by more than the noise)"
-		} else if settings > 1 {
+		switch {
+		case few:
+		case settings > 1 && wins[0]+wins[1] == 0:
+			text += " (not significant in any setting)"
+		case settings > 1:
 			text += fmt.Sprintf(" (better in %d of %d settings, worse in %d)", wins[0], len(ratios), wins[1])
-		} else if wins[noWinner] == 1 {
+		case wins[noWinner] == 1:
 			text += " (which may be noise)"
 		}
 		parts = append(parts, text)
@@ -133,6 +183,9 @@ func answerRivals(names []string, results [][]contest) string {
 	text := fmt.Sprintf("Compared with %s, %s gives %s.", names[1], names[0], list(parts))
 	if settings > 1 {
 		text += " These are medians of the settings." + largest(names, results[0])
+	}
+	if few {
+		text += " There are too few repeats to tell these differences from noise; measure with --repeats 6."
 	}
 	return text
 }

@@ -47,6 +47,7 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 		plot.Notes = append(plot.Notes, d.noteHottest(across)...)
 	} else {
 		plot.Title, plot.Answer = "How far does it scale?", d.answerCallers(&v, lines)
+		plot.Notes = append(plot.Notes, d.mostCallers())
 		plot.Chart.XLog = true
 	}
 	return plot, plot.Answer != ""
@@ -89,7 +90,7 @@ func (d *data) answerTheta(across axis, v *view, lines map[[2]int][]sweep.Point)
 		across.values[0], across.values[len(across.values)-1], with(panels[last]), list(parts))
 }
 
-// answerCallers says with how many callers throughput is highest, in the first and the last panel.
+// answerCallers says with which of the measured numbers of callers throughput is highest, in the first and the last panel.
 func (d *data) answerCallers(v *view, lines map[[2]int][]sweep.Point) string {
 	panels, series := v.names()
 	text := ""
@@ -108,7 +109,7 @@ func (d *data) answerCallers(v *view, lines map[[2]int][]sweep.Point) string {
 			parts = append(parts, part)
 		}
 		if len(parts) > 0 {
-			text += upper(strings.TrimSpace(with(panels[panel])+" throughput peaks at ")) + " " + list(parts) + ". "
+			text += upper(strings.TrimSpace(with(panels[panel])+" the highest measured throughput is ")) + " " + list(parts) + ". "
 		}
 	}
 	return strings.TrimSpace(text)
@@ -146,13 +147,19 @@ func (d *data) answerHeat(v *view, thetas axis) string {
 	}
 	text := ""
 	if len(slices.Compact(slices.Clone(answers))) == 1 {
-		text = "Throughput grows up to " + answers[0] + ". "
+		text = "Among the measured settings, throughput grows up to " + answers[0] + ". "
 	} else {
 		for _, i := range ends(len(panels)) {
 			text += upper(strings.TrimSpace(with(panels[i])+" throughput grows up to ")) + " " + answers[i] + ". "
 		}
 	}
-	return text + "More callers than that bring no more than noise, or less."
+	return text + d.mostCallers()
+}
+
+// mostCallers says where the measurements end.
+func (d *data) mostCallers() string {
+	callers, _ := d.axis(knobCallers)
+	return fmt.Sprintf("No run had more than %s.", say(knobCallers, callers.values[len(callers.values)-1]))
 }
 
 // enoughCallers returns for each skew the smallest number of callers that no other one surpasses by more than the noise.

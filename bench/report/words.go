@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,6 +29,9 @@ func compareValues(a, b string) int {
 // say returns a knob's value in words.
 func say(knob, value string) string {
 	if knobs, values := strings.Split(knob, "+"), strings.Split(value, "+"); len(knobs) > 1 && len(knobs) == len(values) { // they change together
+		if slices.Contains(knobs, knobBackend) {
+			return sayBackend(knobs, values)
+		}
 		for i := range knobs {
 			values[i] = say(knobs[i], values[i])
 		}
@@ -65,6 +69,24 @@ func say(knob, value string) string {
 		return "no " + knob
 	}
 	return knob + " " + value
+}
+
+// sayBackend names a backend and the flags that change with it, briefly enough for a legend: VR (wal + leases).
+func sayBackend(knobs, values []string) string {
+	var details []string
+	for i, knob := range knobs {
+		switch {
+		case knob == "log":
+			details = append(details, values[i])
+		case knob != knobBackend && (knob != "leases" || values[i] == "true"):
+			details = append(details, say(knob, values[i]))
+		}
+	}
+	name := backendName(values[slices.Index(knobs, knobBackend)])
+	if len(details) == 0 {
+		return name
+	}
+	return name + " (" + strings.Join(details, " + ") + ")"
 }
 
 func backendName(backend string) string {
@@ -166,7 +188,7 @@ func trend(from, to sweep.Interval) string {
 	a, b := number(from.Median), number(to.Median)
 	switch {
 	case overlap(from, to):
-		return fmt.Sprintf("hardly changes (%s and %s commits/s, within the noise)", a, b)
+		return fmt.Sprintf("shows no clear change (%s and %s commits/s, within the noise)", a, b)
 	case to.Median < from.Median:
 		return fmt.Sprintf("falls from %s to %s commits/s (%s)", a, b, change(to.Median/from.Median))
 	}

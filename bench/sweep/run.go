@@ -12,6 +12,9 @@ import (
 	"github.com/viewline/viewline/bench"
 )
 
+// voidInARowMax is the number of consecutive void runs that ends a sweep.
+const voidInARowMax = 3
+
 // Options describe a sweep.
 type Options struct {
 	Directory string
@@ -67,7 +70,8 @@ func (o own) run(ctx context.Context, load bench.Options) (*bench.Result, error)
 }
 
 // Measure makes the runs that are missing in the directory, and returns all of them. After an error or an interrupt, the complete runs
-// are in the directory, and another call goes on from there.
+// are in the directory, and another call goes on from there. A void run is not stored and does not end the sweep, unless several follow
+// one another; the error is then a bench.ErrVoid.
 func Measure(ctx context.Context, options Options) (*Header, []Run, error) {
 	return measure(ctx, options, func(ctx context.Context, directory string, cluster bench.OwnOptions) (subject, error) {
 		started, err := bench.StartOwnIn(ctx, options.Binary, directory, cluster)
@@ -133,16 +137,27 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 	clusters := &host{start: start, directory: filepath.Join(os.TempDir(), fmt.Sprintf("viewline-sweep-%x", header.Began.UnixNano()))}
 	defer func() { err = errors.Join(err, clusters.close()) }()
 	clock := newClock(missing)
+	var void []error
+	inARow := 0
 	for i, s := range missing {
 		if options.Progress != nil {
 			options.Progress(Step{Number: len(steps) - len(missing) + i + 1, Of: len(steps), Repeat: s.repeat, Knobs: s.knobs, Left: clock.left()})
 		}
-		if err := file.measure(ctx, clusters, s); err != nil {
+		switch err := file.measure(ctx, clusters, s); {
+		case err == nil:
+			inARow = 0
+		case !errors.Is(err, bench.ErrVoid) || ctx.Err() != nil:
 			return header, file.runs, fmt.Errorf("%v: %w", s, err)
+		default:
+			void = append(void, fmt.Errorf("%v: %w", s, err))
+			err = clusters.close() // the run has left its objects there
+			if inARow++; err != nil || inARow == voidInARowMax {
+				return header, file.runs, errors.Join(append(void, err)...)
+			}
 		}
 		clock.done(s)
 	}
-	return header, file.runs, nil
+	return header, file.runs, errors.Join(void...)
 }
 
 // measure makes a run and stores it.

@@ -84,7 +84,15 @@ func (s *store) begin(directory string, header *Header) error {
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrDirectory, s.file.Name(), err)
 	}
-	if different := difference(have, header); different != "" {
+	different := difference(have, header)
+	if different != "" && len(runs) == 0 { // there is nothing to compare with
+		header.Began, s.size = have.Began, 0 // Began names the directory that a killed sweep has left
+		if err := s.file.Truncate(0); err != nil {
+			return fmt.Errorf("sweep: %w", err)
+		}
+		return s.add(header)
+	}
+	if different != "" {
 		return fmt.Errorf("%w: the runs in %s cannot be compared with these; %s", ErrOther, directory, different)
 	}
 	s.runs, *header = runs, *have

@@ -7,20 +7,25 @@ import (
 	"io"
 	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/viewline/viewline/bench"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
 // What --quick changes, unless a flag says it.
 const (
-	quickRuns     = 24 // at most, if there are not more combinations
+	quickRuns     = 30 // at most, if there are not more combinations
 	quickKeys     = 10_000
 	quickDuration = time.Second
+	quickSkews    = "theta=0,0.6,0.9,0.99,1.2"
+	// bothBackends measures VR on Raft's terms, VR with its defaults, and Raft.
+	bothBackends = "backend+log+leases=vr+bbolt+false,vr+wal+true,raft+bbolt+false"
 )
 
 // sweepFlags are the flags of `viewline bench sweep`, with those of a run.
@@ -46,9 +51,13 @@ After an interruption, or a kill, the same command goes on where it was. DIR tak
 same flags, on the same machine, with the same versions of Go and viewline.
 
 At the end there is a table with the medians and their 95 % confidence intervals, which need six repeats. Where a knob has
-two values, or words such as vr and raft, others have the ratios of the first to each of the rest, from runs of the same turn.`,
-		Example: `  viewline bench sweep results --quick          # a first impression, within two minutes
-  viewline bench sweep results --vary theta=0,0.6,0.9,0.99,1.2 --vary callers=1,16,64 --vary backend=vr,raft --duration 3s`,
+two values, or words such as vr and raft, others have the ratios of the first to each of the rest, from runs of the same turn.
+
+By default VR has the wal log and leases, and Raft has bbolt and none. The examples therefore also measure VR on Raft's
+terms, and the results show that comparison first.`,
+		Example: `  viewline bench sweep results --quick          # both backends at five skews, within two minutes
+  viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \
+    --vary ` + bothBackends,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			defer a.untilOutputCloses(cmd)()
@@ -66,7 +75,8 @@ two values, or words such as vr and raft, others have the ratios of the first to
 	f.addSingle(flags)
 	flags.StringArrayVar(&f.vary, "vary", nil, "a flag of a run and its values, as in theta=0,0.9; several make every combination (default callers=1,16,64 and theta=0,0.9,1.2); flags that change together are joined, as in backend+log=vr+wal,raft+bbolt")
 	flags.IntVar(&f.repeats, "repeats", 6, "how often each combination is measured")
-	flags.BoolVar(&f.quick, "quick", false, "take the first and the last of the values, up to 3 repeats, 1 s and 10,000 keys, unless a flag says otherwise")
+	flags.BoolVar(&f.quick, "quick", false, "up to 3 repeats of 1 s on 10,000 keys, unless a flag says otherwise; "+
+		"without --vary, both backends at five skews; with it, the first and the last of its values, and every backend")
 	return command
 }
 
@@ -117,6 +127,10 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	}
 	header, runs, err := sweep.Measure(cmd.Context(), options)
 	watch.clear()
+	if errors.Is(err, bench.ErrVoid) && len(runs) > 0 && cmd.Context().Err() == nil {
+		return errors.Join(a.writeSweep(directory, header, runs), fmt.Errorf(
+			"%w\n%d runs are in %s; the same command repeats the missing ones, and a longer --duration needs another directory", err, len(runs), directory))
+	}
 	if err != nil {
 		left := nothingElse
 		if header != nil {
@@ -124,7 +138,7 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 		}
 		return stoppedSweep(interrupted(cmd.Context(), err, left), left)
 	}
-	return a.writeSweep(header, runs)
+	return a.writeSweep(directory, header, runs)
 }
 
 // stoppedSweep says what remains after an error; an interrupt has a hint that does.
@@ -140,12 +154,7 @@ func stoppedSweep(err error, left string) error {
 func (f *sweepFlags) axes(given func(flag string) bool) ([]sweep.Axis, error) {
 	vary := f.vary
 	if len(vary) == 0 {
-		if !given("callers") {
-			vary = append(vary, "callers=1,16,64")
-		}
-		if !given("theta") && !given("ycsb") {
-			vary = append(vary, "theta=0,0.9,1.2")
-		}
+		vary = f.defaultVary(given)
 	}
 	axes, varied := make([]sweep.Axis, 0, len(vary)), map[string]bool{}
 	for _, text := range vary {
@@ -162,12 +171,30 @@ func (f *sweepFlags) axes(given func(flag string) bool) ([]sweep.Axis, error) {
 			}
 			varied[name] = true
 		}
-		if f.quick && len(axis.Values) > 2 {
+		if f.quick && len(f.vary) > 0 && len(axis.Values) > 2 && !slices.Contains(flagsOf(axis.Knob), "backend") {
 			axis.Values = []string{axis.Values[0], axis.Values[len(axis.Values)-1]}
 		}
 		axes = append(axes, axis)
 	}
 	return axes, nil
+}
+
+// defaultVary returns what is varied without --vary.
+func (f *sweepFlags) defaultVary(given func(flag string) bool) (vary []string) {
+	skews := "theta=0,0.9,1.2"
+	if f.quick {
+		skews = quickSkews
+	}
+	switch {
+	case !f.quick && !given("callers"):
+		vary = append(vary, "callers=1,16,64")
+	case f.quick && !slices.ContainsFunc([]string{"backend", "log", "leases"}, given):
+		vary = append(vary, bothBackends)
+	}
+	if !given("theta") && !given("ycsb") && !strings.EqualFold(f.kind, string(bench.Queue)) {
+		vary = append(vary, skews)
+	}
+	return vary
 }
 
 // quickRepeats returns three repeats, or fewer if there are many combinations.

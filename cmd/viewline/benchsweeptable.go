@@ -6,19 +6,21 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/internal/keytext"
 )
 
 // writeSweep prints what a sweep has found.
-func (a *app) writeSweep(header *sweep.Header, runs []sweep.Run) error {
+func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Run) error {
 	points, ratios := sweep.Summarise(runs), [][]sweep.Ratio{}
+	var caveats []string
 	names := make([]string, len(header.Plan.Axes))
 	for i, axis := range header.Plan.Axes {
 		names[i] = axis.Knob
 		if len(axis.Values) > 2 && axis.Numbers() {
 			continue
 		}
-		for _, other := range axis.Values[1:] {
-			ratios = append(ratios, sweep.Ratios(runs, axis.Knob, axis.Values[0], other))
+		for _, c := range sweep.Comparisons(runs, axis) {
+			ratios, caveats = append(ratios, sweep.Ratios(runs, c.Knob, c.Values[0], c.Values[1])), append(caveats, c.Caveat())
 		}
 	}
 	if a.output == "json" {
@@ -32,8 +34,8 @@ func (a *app) writeSweep(header *sweep.Header, runs []sweep.Run) error {
 	if err := a.table(columns, rows); err != nil {
 		return err
 	}
-	for _, of := range ratios {
-		if err := a.writeRatios(names, of); err != nil {
+	for i, of := range ratios {
+		if err := a.writeRatios(names, of, caveats[i]); err != nil {
 			return err
 		}
 	}
@@ -41,12 +43,12 @@ func (a *app) writeSweep(header *sweep.Header, runs []sweep.Run) error {
 	if header.Plan.Repeats < sweep.RepeatsForInterval {
 		known = fmt.Sprintf("smallest to largest value; a confidence interval needs %d repeats", sweep.RepeatsForInterval)
 	}
-	_, err := fmt.Fprintf(a.out, "\nmedian (%s)\n", known)
+	_, err := fmt.Fprintf(a.out, "\nmedian (%s)\nfor a page with plots: viewline bench report %s\n", known, keytext.ShellQuote(directory))
 	return err
 }
 
 // writeRatios prints how two values of a knob compare.
-func (a *app) writeRatios(names []string, ratios []sweep.Ratio) error {
+func (a *app) writeRatios(names []string, ratios []sweep.Ratio, caveat string) error {
 	if len(ratios) == 0 {
 		return nil
 	}
@@ -56,7 +58,11 @@ func (a *app) writeRatios(names []string, ratios []sweep.Ratio) error {
 	for i, r := range ratios {
 		rows[i] = append(knobCells(others, r.Others), r.Pairs, spanOrNone(r.Throughput), spanOrNone(r.P50), spanOrNone(r.P99), spanOrNone(r.CPU))
 	}
-	if _, err := fmt.Fprintf(a.out, "\n%s: %s divided by %s\n", knob, cmp.Or(ratios[0].First, sweep.None), cmp.Or(ratios[0].Second, sweep.None)); err != nil {
+	title := fmt.Sprintf("%s: %s divided by %s", knob, cmp.Or(ratios[0].First, sweep.None), cmp.Or(ratios[0].Second, sweep.None))
+	if caveat != "" {
+		title += " (" + caveat + ")"
+	}
+	if _, err := fmt.Fprintf(a.out, "\n%s\n", title); err != nil {
 		return err
 	}
 	return a.table(slices.Concat(others, []string{"pairs", "commits/s", "p50", "p99", "cpu/commit"}), rows)

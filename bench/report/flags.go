@@ -1,0 +1,125 @@
+package report
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/sweep"
+)
+
+// option is one flag of `viewline bench`, without the dashes. An empty value means that it is not given.
+type option struct{ name, value string }
+
+// faultSeparator joins the values of --fault, which may be given several times.
+const faultSeparator = "; "
+
+// String writes the flag as a shell and the command accept it.
+func (f option) String() string {
+	switch f.name {
+	case "leases", "together", "tls":
+		return "--" + f.name + "=" + quoted(f.value)
+	case "fault":
+		var flags []string
+		for fault := range strings.SplitSeq(f.value, faultSeparator) {
+			flags = append(flags, "--fault "+quoted(fault))
+		}
+		return strings.Join(flags, " ")
+	default:
+		return "--" + f.name + " " + quoted(f.value)
+	}
+}
+
+// quoted writes a value as one word of a shell.
+func quoted(value string) string {
+	if regexp.MustCompile(`^[\w.,:/=+-]+$`).MatchString(value) {
+		return value
+	}
+	return "'" + strings.ReplaceAll(value, "'", `'\''`) + "'"
+}
+
+// flagsOf returns the flags of `viewline bench` for a setting, always in the same order. The log and the leases are the effective
+// ones. A flag that the command refuses for this kind of load has no value.
+func flagsOf(setting sweep.Setting) []option {
+	load, own, terms := setting.Load.WithDefaults(), setting.Cluster, setting.Terms()
+	given := func(applies bool, value any) string {
+		if !applies {
+			return ""
+		}
+		return fmt.Sprint(value)
+	}
+	var faults []string
+	for _, fault := range load.Faults {
+		faults = append(faults, fmt.Sprintf("%v at %v", fault, fault.At))
+	}
+	txn, keyed := load.Kind == bench.Transaction, load.Kind != bench.RunYCSB && load.Kind != bench.Queue
+	return []option{
+		{"kind", string(load.Kind)},
+		{"ycsb", ycsbOf(load.YCSB)},
+		{"reads", given(txn, load.Reads)},
+		{"writes", given(txn, load.Writes)},
+		{"spread", given(keyed, load.Shards)},
+		{"one-shard", given(keyed && load.OneShard > 0, load.OneShard)},
+		{knobCallers, fmt.Sprint(load.Callers)},
+		{"clerks", fmt.Sprint(load.Clerks)},
+		{knobTheta, given(keyed, load.Theta)},
+		{"rate", fmt.Sprint(load.Rate)},
+		{"keys", given(keyed, load.Keys)},
+		{"value-bytes", given(load.Kind != bench.RunYCSB, load.ValueBytes)},
+		{"warm-up", load.WarmUp.String()},
+		{"duration", load.Duration.String()},
+		{"shards", fmt.Sprint(own.Shards)},
+		{knobBackend, terms.Backend},
+		{"leases", fmt.Sprint(terms.Leases)},
+		{"log", terms.Log},
+		{"together", fmt.Sprint(own.Together)},
+		{"tls", given(own.TLS, true)},
+		{"placement", given(own.Ranged > 0, "range")},
+		{"fault", strings.Join(faults, faultSeparator)},
+		{"regions", given(own.Regions != nil, own.Regions)},
+	}
+}
+
+// ycsbOf returns the letter of a standard workload, or else the properties in JSON.
+func ycsbOf(workload *bench.YCSB) string {
+	if workload == nil {
+		return ""
+	}
+	text, _ := json.Marshal(workload) // numbers and names
+	for letter := range strings.SplitSeq("abcdef", "") {
+		standard, _ := bench.YCSBOf(letter)
+		if same, _ := json.Marshal(standard); string(same) == string(text) {
+			return letter
+		}
+	}
+	return string(text)
+}
+
+// sharedBy returns the flags that have one value in all runs, apart from some knobs. Where a flag names a file, it has a placeholder,
+// and another fact describes the file.
+func sharedBy(runs []sweep.Run, except []string) []Fact {
+	flags := flagsOf(runs[0].Setting)
+	for _, run := range runs[1:] {
+		for i, f := range flagsOf(run.Setting) {
+			if flags[i].value != f.value {
+				flags[i].value = ""
+			}
+		}
+	}
+	except = strings.Split(strings.Join(except, "+"), "+")
+	facts := []Fact{{Name: "The same in all runs"}}
+	for _, f := range flags {
+		if f.value == "" || slices.Contains(except, f.name) {
+			continue
+		}
+		if f.name == "regions" || f.name == "ycsb" && len(f.value) > 1 {
+			file := strings.ToUpper(f.name) + "_FILE"
+			facts, f.value = append(facts, Fact{Name: file, Value: f.value}), file
+		}
+		facts[0].Flags = append(facts[0].Flags, f.String())
+	}
+	return facts
+}
