@@ -2,7 +2,7 @@
 //
 // With a thread for each core, Go wakes further threads for every small burst of messages. Where several nodes share a
 // few cores, that costs a quarter of their CPU time. A node therefore begins with one thread and gets more as soon as it
-// keeps those busy that it has.
+// keeps those busy that it has, or its goroutines wait long for one.
 package threads
 
 import (
@@ -19,6 +19,10 @@ const (
 	interval = 250 * time.Millisecond
 	// patience is how many times in a row fewer threads must be enough before there are fewer.
 	patience = 4
+	// coresEvery is the number of intervals between two reads of the CPU limit. Each stops the world twice.
+	coresEvery = 40
+	// waitMax is the mean scheduler latency above which there are too few threads, however little CPU time a busy host grants them.
+	waitMax = 2 * time.Millisecond
 )
 
 // Adapt sets the number of threads of this process until ctx ends. It does nothing if the environment variable
@@ -27,15 +31,15 @@ func Adapt(ctx context.Context) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return
 	}
-	cores := runtime.GOMAXPROCS(0) // which respects the limits of a container
-	if cores == 1 {
-		return
-	}
-	defer runtime.GOMAXPROCS(cores)
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
-	n := need{cores: cores, threads: 1}
-	for before, began := used(), time.Now(); ; {
+	n := need{threads: 1}
+	var queue runQueue
+	for looks, before, began := 0, used(), time.Now(); ; looks++ {
+		if looks%coresEvery == 0 {
+			n.limit(cores())
+		}
 		runtime.GOMAXPROCS(n.threads)
 		select {
 		case <-ticker.C:
@@ -43,9 +47,16 @@ func Adapt(ctx context.Context) {
 			return
 		}
 		now, ended := used(), time.Now()
-		n.look(float64(now-before) / float64(ended.Sub(began)))
+		n.look(float64(now-before)/float64(ended.Sub(began)), queue.meanWait())
 		before, began = now, ended
 	}
+}
+
+// cores returns Go's default for GOMAXPROCS, which follows the CPU affinity and the quota of a container. Go stops tracking them once
+// GOMAXPROCS was set, and reveals the default only by restoring it.
+func cores() int {
+	runtime.SetDefaultGOMAXPROCS()
+	return runtime.GOMAXPROCS(0)
 }
 
 // used returns the CPU time of this process.
@@ -60,12 +71,15 @@ type need struct {
 	fewer          int // how many times in a row fewer threads were enough
 }
 
-// look takes how many cores were busy lately, on average.
-func (n *need) look(busy float64) {
+// limit sets the number of cores.
+func (n *need) limit(cores int) { n.cores, n.threads = cores, min(n.threads, cores) }
+
+// look takes how many cores were busy lately, and how long runnable goroutines waited for a thread, both on average.
+func (n *need) look(busy float64, wait time.Duration) {
 	switch {
-	case busy > 0.85*float64(n.threads):
+	case busy > 0.85*float64(n.threads) || wait > waitMax:
 		n.threads, n.fewer = min(2*n.threads, n.cores), 0
-	case n.threads > 1 && busy < 0.6*float64(n.threads-1):
+	case n.threads > 1 && busy < 0.6*float64(n.threads-1) && wait < waitMax/4:
 		if n.fewer++; n.fewer >= patience {
 			n.threads, n.fewer = n.threads-1, 0
 		}

@@ -15,7 +15,7 @@ func TestThreadsFollowTheLoad(t *testing.T) {
 	n := need{cores: 6, threads: 1}
 	look := func(busy float64, times int) int {
 		for range times {
-			n.look(busy)
+			n.look(busy, 0)
 		}
 		return n.threads
 	}
