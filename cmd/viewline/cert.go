@@ -135,6 +135,9 @@ func (a *app) showIdentity(directory string) error {
 	if err != nil {
 		return err
 	}
+	if found.Warning != nil {
+		fmt.Fprintf(a.err, "viewline: %v\n", found.Warning)
+	}
 	if a.output == "json" {
 		said := map[string]any{"directory": directory, "cluster": found.Cluster}
 		if found.User != "" {

@@ -95,7 +95,8 @@ func plain(data []byte) []byte {
 // blocks returns the PEM blocks of a file, or an error that says what the file is instead.
 func blocks(path string, data []byte) ([]*pem.Block, error) {
 	var found []*pem.Block
-	for rest := plain(data); ; {
+	// `cat` joins two blocks on one line if the first file has no final newline.
+	for rest := bytes.ReplaceAll(plain(data), []byte("----------BEGIN"), []byte("-----\n-----BEGIN")); ; {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
 			break
@@ -118,6 +119,15 @@ func blocks(path string, data []byte) ([]*pem.Block, error) {
 		return nil, wrong(path, "it is DER, not PEM; to convert it: openssl x509 -inform der -in %s -out CERTIFICATE.pem", name)
 	}
 	return nil, wrong(path, "it is not PEM: there is no line that begins with -----BEGIN")
+}
+
+// skippedBlocks returns an error if a file has damaged PEM blocks beside usable ones. The decoder skips them silently.
+func skippedBlocks(path string, data []byte) error {
+	found, _ := blocks(path, data)
+	if begun := bytes.Count(plain(data), []byte("-----BEGIN")); begun > len(found) {
+		return wrong(path, "%d of its %d PEM blocks are damaged, and are ignored", begun-len(found), begun)
+	}
+	return nil
 }
 
 // isPKCS12 reports whether data begins like PKCS#12: a sequence whose first element is the number 3.

@@ -16,6 +16,8 @@ type Identity struct {
 	// Names say whose certificate it is. They are empty if there is none, but only ca.crt.
 	Names
 	Validity
+	// Warning describes damage in ca.crt that leaves this identity usable, but may reject others; nil if there is none.
+	Warning error
 
 	certificate *tls.Certificate // nil: there is none
 	authorities *x509.CertPool
@@ -109,7 +111,7 @@ func parse(directory string, read files, now time.Time) (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	i := &Identity{authorities: x509.NewCertPool()}
+	i := &Identity{authorities: x509.NewCertPool(), Warning: skippedBlocks(authoritiesPath, read[0])}
 	for _, authority := range authorities {
 		if !authority.IsCA {
 			return nil, wrong(authoritiesPath, "%q in it is not an authority", authority.Subject)

@@ -147,3 +147,43 @@ func TestOpenSSLTrustSettingsGetAConversionCommand(t *testing.T) {
 	_, err = Read(directory)
 	require.NoError(t, err, "without trust settings it is an ordinary certificate")
 }
+
+func TestEveryCAOfABundleIsTrustedOrReported(t *testing.T) {
+	old, next := newAuthority(t, ours), newAuthority(t, ours) // with the same subject
+	directory := issue(t, old, Names{Addresses: []string{"a:1"}})
+	caller := []*x509.Certificate{open(t, issue(t, next, Names{User: "ann"})).current.certificate.Leaf}
+	for _, parts := range [][][]byte{{old.file, next.file}, {next.file, old.file}, {bytes.TrimSpace(old.file), next.file}} {
+		overwrite(t, directory, AuthoritiesFile, parts...)
+		identity := open(t, directory).Identity()
+		require.NoError(t, identity.Warning)
+		who, _ := identity.judge(caller, idOf(t, ours))
+		require.Equal(t, "ann", who.Name, who.Refusal)
+	}
+	overwrite(t, directory, AuthoritiesFile, old.file, next.file[:len(next.file)/2])
+	var log bytes.Buffer
+	_, err := Open(directory, slog.New(slog.NewTextHandler(&log, nil)))
+	require.NoError(t, err)
+	require.Contains(t, log.String(), "1 of its 2 PEM blocks are damaged")
+}
+
+func TestLifetimes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, a := time.Now(), newAuthority(t, ours)
+		ca := filepath.Join(t.TempDir(), "ca")
+		require.NoError(t, a.Write(ca))
+		requireExpiry := func(at time.Time, read func() error) {
+			time.Sleep(time.Until(at))
+			require.NoError(t, read())
+			time.Sleep(time.Second)
+			require.ErrorIs(t, read(), ErrExpired)
+		}
+		directory := issue(t, a, Names{User: "ann"})
+		requireExpiry(began.AddDate(1, 0, 0), func() error { _, err := Read(directory); return err })
+
+		time.Sleep(time.Until(began.AddDate(9, 6, 0)))
+		late := open(t, issue(t, a, Names{User: "ann"})).Identity()
+		require.WithinDuration(t, began.AddDate(10, 0, 0), late.Ends, 0)
+		require.True(t, late.EndsWithCA)
+		requireExpiry(began.AddDate(10, 0, 0), func() error { _, err := ReadAuthority(ca); return err })
+	})
+}

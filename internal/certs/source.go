@@ -42,7 +42,14 @@ func Open(directory string, logger *slog.Logger) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.logWarning()
 	return s, nil
+}
+
+func (s *Source) logWarning() {
+	if s.current.Warning != nil {
+		s.logger.Warn("not every CA is trusted", "error", s.current.Warning)
+	}
 }
 
 func (f *files) sum() [sha256.Size]byte {
@@ -83,6 +90,7 @@ func (s *Source) Identity() *Identity {
 	}
 	s.logger.Info("new certificates are in use", "of", found.String(), "ends", found.Ends)
 	s.current = found
+	s.logWarning()
 	return found
 }
 

@@ -17,3 +17,11 @@ func TestCertificatesThatEndSoon(t *testing.T) {
 	require.Equal(t, "Certificates end soon, the first at 2030-01-30 00:00 UTC: those of c:1. To renew them: viewline cert node HOST:PORT --renew", Certificates(replicas, now))
 	require.Empty(t, Certificates(replicas[1:3], now))
 }
+
+func TestTheCertificateWarningBegins30DaysBefore(t *testing.T) {
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	ends := now.AddDate(0, 0, 30)
+	replicas := []Replica{{Address: "a:1", CertificateEnds: &ends}}
+	require.NotEmpty(t, Certificates(replicas, now))
+	require.Empty(t, Certificates(replicas, now.Add(-time.Second)))
+}
