@@ -64,6 +64,13 @@ func (a *app) untilOutputCloses(cmd *cobra.Command) (stop func()) {
 	}
 }
 
+// surviveSignals keeps a node running after the SIGHUP of a certificate renewal hook, and after the reader of its log has exited.
+func surviveSignals() (stop func()) {
+	ignored := make(chan os.Signal, 1)
+	signal.Notify(ignored, syscall.SIGHUP, syscall.SIGPIPE)
+	return func() { signal.Stop(ignored) }
+}
+
 // await runs a function that cannot be interrupted, such as reading from a terminal, and returns without it when
 // ctx ends. The process ends soon after.
 func await[T any](ctx context.Context, do func() (T, error)) (T, error) {

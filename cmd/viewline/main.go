@@ -14,8 +14,6 @@ import (
 
 func main() {
 	if len(os.Args) > 1 && slices.Contains([]string{"start", "node", verbOf(0), verbOf(1)}, os.Args[1]) {
-		// A node survives the SIGHUP of a certificate renewal hook, and the restart of the process that reads its log.
-		signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 		threads.Rest()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

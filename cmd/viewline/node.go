@@ -334,6 +334,7 @@ func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, co
 	if err != nil {
 		return err
 	}
+	defer surviveSignals()()
 	adapting, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(adapting) // here, because this process is the node's alone

@@ -50,6 +50,7 @@ func (a *app) start(ctx context.Context, chosen *startFlags) error {
 	if err != nil {
 		return err
 	}
+	defer surviveSignals()()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(ctx)

@@ -101,3 +101,12 @@ groups:
         annotations:
           summary: "Shard {{ $labels.group }} has had a transaction in doubt for {{ $value | humanizeDuration }}."
           description: "Another shard does not answer, and others wait for the objects. `viewline txns` names the shard: bring it back."
+
+      # The metric comes from `viewline backup --metrics-file`, through the textfile collector of node_exporter: see docs/BACKUP.md.
+      - alert: ViewlineBackupTooOld
+        expr: time() - max by (cluster) (viewline_backup_last_success_timestamp_seconds) > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last successful backup is {{ $value | humanizeDuration }} old."
+          description: "Read the output of the job that runs `viewline backup`."

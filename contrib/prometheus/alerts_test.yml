@@ -127,3 +127,15 @@ tests:
           - {labels: '{cluster="x"}', value: 1}
           - {labels: '{cluster="y"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 3h20m, exp_samples: []}
+
+  - name: one cluster was backed up 27 hours ago, another 25 hours ago
+    interval: 15s
+    input_series:
+      - {series: 'viewline_backup_last_success_timestamp_seconds{cluster="x"}', values: -97200+0x60}
+      - {series: 'viewline_backup_last_success_timestamp_seconds{cluster="y", instance="a"}', values: -97200+0x60}
+      - {series: 'viewline_backup_last_success_timestamp_seconds{cluster="y", instance="b"}', values: -90000+0x60}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ViewlineBackupTooOld", cluster="x"}', value: 1}
