@@ -56,7 +56,7 @@ func Dial(ctx context.Context, options Options) (*Clerk, error) {
 		RefusedTimeout: options.RefusedTimeout,
 	})
 	if refusal := (*route.Error)(nil); errors.As(err, &refusal) && refusal.Code == pb.Code_CODE_DENIED {
-		return nil, fmt.Errorf("%w: %s", ErrDenied, refusal.Message)
+		return nil, denied(refusal)
 	}
 	if errors.Is(err, route.ErrNoCoordinator) {
 		return nil, fmt.Errorf("%w: %w: %w", ErrUnavailable, ErrNoCoordinator, err)
@@ -137,6 +137,9 @@ func (c *Clerk) pause(ctx context.Context, most time.Duration) error {
 func (c *Clerk) unavailable(ctx context.Context, err error) error {
 	if c.closed.Load() {
 		return ErrClosed
+	}
+	if errors.Is(err, route.ErrDenied) { // the coordinator has answered
+		return c.refused(err)
 	}
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
 		return fmt.Errorf("%w: %w (last: %w)", ErrUnavailable, cause, crowded(err))
@@ -269,6 +272,14 @@ func askAgain(err error) bool {
 	}
 }
 
+// denied translates a refusal with CODE_DENIED.
+func denied(refusal *route.Error) error {
+	if refusal.Unauthenticated {
+		return fmt.Errorf("%w: %s", ErrUnauthenticated, refusal.Message)
+	}
+	return fmt.Errorf("%w: %s", ErrDenied, refusal.Message)
+}
+
 // refused translates a final refusal into an error of this package.
 func (c *Clerk) refused(err error) error {
 	var refusal *route.Error
@@ -284,7 +295,7 @@ func (c *Clerk) refused(err error) error {
 	case refusal.Code == pb.Code_CODE_LIMIT:
 		return &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual}
 	case refusal.Code == pb.Code_CODE_DENIED:
-		return fmt.Errorf("%w: %s", ErrDenied, refusal.Message)
+		return denied(refusal)
 	default:
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}

@@ -38,6 +38,9 @@ var (
 	ErrConcurrentUse = errors.New("clerk: a Txn is used by several goroutines at once; it belongs to one")
 	// ErrDenied: this caller may not do that. The error says who asked for what, and which grant is missing. Nothing happened.
 	ErrDenied = errors.New("clerk: denied")
+	// ErrUnauthenticated is the ErrDenied of a caller whose token or certificate is missing, unknown, revoked or expired. It needs new
+	// credentials; after any other ErrDenied it needs a grant.
+	ErrUnauthenticated = fmt.Errorf("%w: unauthenticated", ErrDenied)
 	// ErrClosed: the clerk is closed.
 	ErrClosed = errors.New("clerk: closed")
 	// ErrOptions: the options are invalid; see Options.Validate.

@@ -98,6 +98,7 @@ func outcomes() []verdict {
 		{[]error{clerk.ErrNotFound, tree.ErrNoEntry}, exitNotFound, ""},
 		{[]error{errNoUser}, exitNotFound, "see which there are: viewline user list; or add it: viewline user add"},
 		{[]error{errNoToken}, exitNotFound, "see which there are: viewline user show"},
+		{[]error{clerk.ErrUnauthenticated}, exitRefused, "give a valid --identity or --token; a new token counts after 10 seconds at most"},
 		{[]error{clerk.ErrDenied, operator.ErrDenied}, exitRefused, "ask an administrator of the cluster; a new grant counts after 10 seconds at most"},
 		{[]error{backup.ErrNone}, exitNotFound, "make one: viewline backup PLACE, without --incremental; or give the place that has them"},
 		{[]error{backup.ErrEarlier}, exitNotFound, "see what there is: viewline backup list PLACE"},

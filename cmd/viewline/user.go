@@ -254,7 +254,7 @@ func (a *app) userTokenCommand() *cobra.Command {
 		Long: `Make a token for a user and print it. Nobody can see it again: the cluster keeps only a hash. Whoever has it may do what the user may do,
 over TLS: viewline --token, VIEWLINE_TOKEN, or clerk.Options.Token.
 
-viewline user show NAME lists a user's tokens by their ids; --revoke ID takes one back.`,
+viewline user show NAME lists a user's tokens by their ids; --revoke ID takes one back. Making a token removes the user's expired ones.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			switch {
@@ -297,12 +297,15 @@ func (a *app) newToken(ctx context.Context, users *users, name string, lasts tim
 	if lasts > 0 {
 		token.Ends = uint64(time.Now().Add(lasts).UnixMilli())
 	}
-	_, err := users.change(ctx, name, func(user *grants.User) (*grants.User, error) {
+	now, err := users.now(ctx)
+	if err != nil {
+		return err
+	}
+	_, err = users.change(ctx, name, func(user *grants.User) (*grants.User, error) {
 		if user == nil {
 			return nil, errNoUser
 		}
-		changed := *user
-		changed.Tokens = append(slices.Clone(user.Tokens), token)
+		changed := user.AddToken(token, now)
 		return &changed, nil
 	})
 	if err != nil {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
 )
 
 // users are those of a cluster, at its coordinator.
@@ -53,6 +55,18 @@ func (u *users) read(ctx context.Context) (*grants.Table, error) {
 	return wire.ParseUsers(response.GetUsers())
 }
 
+// now returns the earlier of the cluster's time and this machine's, in Unix milliseconds. A token that has expired by then has expired
+// even if one of the two clocks is ahead.
+func (u *users) now(ctx context.Context) (uint64, error) {
+	response, err := u.router.Do(ctx, route.Call{
+		Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: 1}}}, Resend: true,
+	})
+	if err != nil {
+		return 0, refusedUser(err)
+	}
+	return min(txn.Timestamp(response.GetTimestamps().GetFirst()).Millis(), uint64(time.Now().UnixMilli())), nil
+}
+
 // refusedUser returns a refusal of the coordinator in its own words.
 func refusedUser(err error) error {
 	var refusal *route.Error
@@ -65,6 +79,9 @@ func refusedUser(err error) error {
 	case pb.Code_CODE_VERSION:
 		return fmt.Errorf("%w: %s", clerk.ErrUpgrade, refusal.Message)
 	case pb.Code_CODE_DENIED:
+		if refusal.Unauthenticated {
+			return fmt.Errorf("%w: %s", clerk.ErrUnauthenticated, refusal.Message)
+		}
 		return fmt.Errorf("%w: %s", clerk.ErrDenied, refusal.Message)
 	default:
 		return err

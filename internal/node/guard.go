@@ -212,7 +212,7 @@ func deniedError(err error) *pb.Error {
 	case errors.Is(err, errSilent):
 		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: err.Error()}
 	case errors.As(err, &denied), errors.Is(err, errStranger), errors.Is(err, errNoNode), errors.Is(err, errNobody):
-		return &pb.Error{Code: pb.Code_CODE_DENIED, Message: err.Error()}
+		return &pb.Error{Code: pb.Code_CODE_DENIED, Message: err.Error(), Unauthenticated: errors.Is(err, errStranger)}
 	case errors.As(err, &limit): // as the shard says it
 		return &pb.Error{Code: pb.Code_CODE_LIMIT, Message: err.Error(), LimitName: limit.Name, Limit: limit.Limit, Actual: limit.Actual}
 	default:

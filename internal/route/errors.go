@@ -74,6 +74,8 @@ type Error struct {
 	LimitName string
 	Limit     uint64
 	Actual    uint64
+	// Unauthenticated is set for CODE_DENIED if the caller's token or certificate is not valid.
+	Unauthenticated bool
 }
 
 // Error returns the meaning of the code and the server's message.
@@ -123,6 +125,7 @@ func refusal(e *pb.Error) *Error {
 	return &Error{
 		Code: e.GetCode(), Message: e.GetMessage(), PrimaryAddress: e.GetPrimaryAddress(), Epoch: e.GetEpoch(), View: e.GetView(),
 		MapVersion: e.GetMapVersion(), LimitName: e.GetLimitName(), Limit: e.GetLimit(), Actual: e.GetActual(),
+		Unauthenticated: e.GetUnauthenticated(),
 	}
 }
 

@@ -207,7 +207,7 @@ func (r *Router) greet(
 	case status.Code(err) == codes.ResourceExhausted:
 		return nil, nil, fmt.Errorf("%w: %s", ErrFull, status.Convert(err).Message())
 	case status.Code(err) == codes.Unauthenticated, status.Code(err) == codes.PermissionDenied:
-		return nil, nil, &Error{Code: pb.Code_CODE_DENIED, Message: status.Convert(err).Message()}
+		return nil, nil, &Error{Code: pb.Code_CODE_DENIED, Message: status.Convert(err).Message(), Unauthenticated: status.Code(err) == codes.Unauthenticated}
 	case err != nil:
 		return nil, nil, err
 	case greeting.GetVersion() != version:

@@ -73,7 +73,7 @@ func (r *Router) missed(address string, err error) bool {
 		r.failure = fmt.Errorf("%w: %w", ErrWrongCluster, err)
 		return r.giveUpOpening()
 	case codes.Unauthenticated, codes.PermissionDenied:
-		r.failure = &Error{Code: pb.Code_CODE_DENIED, Message: address + ": " + status.Convert(err).Message()}
+		r.failure = &Error{Code: pb.Code_CODE_DENIED, Message: address + ": " + status.Convert(err).Message(), Unauthenticated: status.Code(err) == codes.Unauthenticated}
 		return r.giveUpOpening()
 	default:
 	}

@@ -87,6 +87,12 @@ func (u User) Revoke(less ...Grant) User {
 	return u
 }
 
+// AddToken returns the user with another token, and without those that have expired by now, in Unix milliseconds.
+func (u User) AddToken(token Token, now uint64) User {
+	u.Tokens = append(slices.DeleteFunc(slices.Clone(u.Tokens), func(t Token) bool { return t.Ends != 0 && t.Ends <= now }), token)
+	return u
+}
+
 // Equal reports whether two users are the same in all. nil stands for no user.
 func (u *User) Equal(other *User) bool {
 	if u == nil || other == nil {

@@ -1003,18 +1003,19 @@ func (x *Verdict) GetAttempt() uint32 {
 
 // Error is the refusal of a request.
 type Error struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Code           Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=viewline.v1.Code" json:"code,omitempty"`
-	Message        string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	PrimaryAddress string                 `protobuf:"bytes,3,opt,name=primary_address,json=primaryAddress,proto3" json:"primary_address,omitempty"`
-	View           uint64                 `protobuf:"varint,4,opt,name=view,proto3" json:"view,omitempty"`
-	MapVersion     uint64                 `protobuf:"varint,5,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
-	LimitName      string                 `protobuf:"bytes,6,opt,name=limit_name,json=limitName,proto3" json:"limit_name,omitempty"`
-	Limit          uint64                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
-	Actual         uint64                 `protobuf:"varint,8,opt,name=actual,proto3" json:"actual,omitempty"`
-	Epoch          uint64                 `protobuf:"varint,9,opt,name=epoch,proto3" json:"epoch,omitempty"` // of the group, if view is that of its primary
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Code            Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=viewline.v1.Code" json:"code,omitempty"`
+	Message         string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	PrimaryAddress  string                 `protobuf:"bytes,3,opt,name=primary_address,json=primaryAddress,proto3" json:"primary_address,omitempty"`
+	View            uint64                 `protobuf:"varint,4,opt,name=view,proto3" json:"view,omitempty"`
+	MapVersion      uint64                 `protobuf:"varint,5,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"`
+	LimitName       string                 `protobuf:"bytes,6,opt,name=limit_name,json=limitName,proto3" json:"limit_name,omitempty"`
+	Limit           uint64                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	Actual          uint64                 `protobuf:"varint,8,opt,name=actual,proto3" json:"actual,omitempty"`
+	Epoch           uint64                 `protobuf:"varint,9,opt,name=epoch,proto3" json:"epoch,omitempty"`                      // of the group, if view is that of its primary
+	Unauthenticated bool                   `protobuf:"varint,10,opt,name=unauthenticated,proto3" json:"unauthenticated,omitempty"` // of CODE_DENIED: the caller's token or certificate is not valid, as opposed to a missing grant
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Error) Reset() {
@@ -1108,6 +1109,13 @@ func (x *Error) GetEpoch() uint64 {
 		return x.Epoch
 	}
 	return 0
+}
+
+func (x *Error) GetUnauthenticated() bool {
+	if x != nil {
+		return x.Unauthenticated
+	}
+	return false
 }
 
 // Placement decides the slot of every object, where the hash alone does not. It never changes.
@@ -1281,7 +1289,7 @@ const file_viewline_v1_types_proto_rawDesc = "" +
 	"\ttimestamp\x18\b \x01(\x04R\ttimestamp\x12\"\n" +
 	"\fparticipants\x18\t \x03(\rR\fparticipants\x12\x18\n" +
 	"\aattempt\x18\n" +
-	" \x01(\rR\aattempt\"\x89\x02\n" +
+	" \x01(\rR\aattempt\"\xb3\x02\n" +
 	"\x05Error\x12%\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x11.viewline.v1.CodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12'\n" +
@@ -1293,7 +1301,9 @@ const file_viewline_v1_types_proto_rawDesc = "" +
 	"limit_name\x18\x06 \x01(\tR\tlimitName\x12\x14\n" +
 	"\x05limit\x18\a \x01(\x04R\x05limit\x12\x16\n" +
 	"\x06actual\x18\b \x01(\x04R\x06actual\x12\x14\n" +
-	"\x05epoch\x18\t \x01(\x04R\x05epoch\"I\n" +
+	"\x05epoch\x18\t \x01(\x04R\x05epoch\x12(\n" +
+	"\x0funauthenticated\x18\n" +
+	" \x01(\bR\x0funauthenticated\"I\n" +
 	"\tPlacement\x12\x16\n" +
 	"\x06splits\x18\x01 \x03(\fR\x06splits\x12$\n" +
 	"\x04pins\x18\x02 \x03(\v2\x10.viewline.v1.PinR\x04pins\"+\n" +
