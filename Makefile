@@ -24,11 +24,10 @@ full: ## the packages whose tests have more seeds, larger sizes and mutants, at 
 e2e: ## the tests with real processes, signals, sockets and the largest sizes
 	scripts/e2e.sh
 
-race: ## the same under the race detector, with fewer seeds
+race: ## the tests of `make test` under the race detector
 	scripts/race.sh
 
-lint: ## vet and the linters, in their pinned version
-	go vet -tags e2e ./...
+lint: ## vet and the other linters, in their pinned version, also on the end-to-end tests
 	test -x $(TOOLS)/golangci-lint || GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	$(TOOLS)/golangci-lint run
 

@@ -101,12 +101,12 @@ type GroupMember = operator.Member
 // ReadLayout reads and validates a layout file. Unknown keys are errors.
 func ReadLayout(path string) (*Layout, error) { return server.ReadLayout(path) }
 
-// LocalLayout returns the layout of a cluster on free loopback ports. The ports are free when it returns, but are not reserved.
+// LocalLayout returns the layout of a cluster on free loopback ports. Other local clusters avoid them for five minutes.
 func LocalLayout(directory string, coordinators, shards, replicas int) (layout *Layout, err error) {
 	return server.LocalLayout(directory, coordinators, shards, replicas)
 }
 
-// FreeAddress returns a free loopback address for another node of a local cluster. The address is not reserved.
+// FreeAddress returns a free loopback address for another node of a local cluster. It is chosen as in LocalLayout.
 func FreeAddress() (string, error) { return server.FreeAddress() }
 
 // Initialise creates a cluster's id and one directory for each node. Running it again with the same layout changes nothing. If a run was

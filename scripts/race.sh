@@ -7,11 +7,13 @@ cd "$(dirname "$0")/.."
 no_races='/(sim/group|replication/vr/(core|force|transfer)|replication/sessions/table|txn|txn/(commit|history|terminate)|coordinator/state'
 no_races+='|check|keys|internal/(access/grants|archtest|placement)|cluster/process|bench/backends)$'
 
-# Many of these tests run on synctest's clock. When two processors look at expired timers of one test at the same moment, the detector
-# itself can crash (go.dev/issue/78156), so they get one. It still finds races, whose two sides need not run at the same moment.
-virtual_time='/(clerk|coordinator|internal/route|replication/sessions|replication/vr|shardserver|sim/servers)$'
+# The end-to-end tests of these packages run their subject in the test's own process.
+with_e2e='/(examples/kvhttp|internal/trials/(chaos|namespaces))$'
+
+# When two processors look at the expired timers of one synctest bubble at the same moment, the detector itself can crash
+# (go.dev/issue/78156), so the tests get one. It still finds races, whose two sides need not run at the same moment.
+race() { go test -race -short -vet=off -timeout 12m -cpu 1 "$@"; }
 
 packages=$(go list ./... | grep -vE "$no_races")
-# Vet has seen everything without the detector. The last one takes longest, and begins first.
-go test -race -short -vet=off -timeout 12m -cpu 1 $(grep -E "$virtual_time" <<<"$packages" | sort -r)
-go test -race -short -vet=off -timeout 12m $(grep -vE "$virtual_time" <<<"$packages")
+race $(grep -vE "$with_e2e" <<<"$packages")
+race -tags e2e $(grep -E "$with_e2e" <<<"$packages")

@@ -1,19 +1,16 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // TestBackendUsage: unknown backends, and settings that Raft does not support, are refused before anything is
@@ -87,22 +84,19 @@ func TestInitWithABackend(t *testing.T) {
 // eventually runs a command until it succeeds.
 func eventually(t *testing.T, arguments ...string) (got result) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	require.NoError(t, operator.Poll(ctx, func() error {
-		if got = execute(t, "", arguments...); got.code != exitOK {
-			return errors.New(got.err)
-		}
-		return nil
-	}))
+	testutil.Eventually(t, "the command succeeds", func() bool {
+		got = execute(t, "", arguments...)
+		return got.code == exitOK
+	})
 	return got
 }
 
 // TestCommandsOnRaft uses the commands for operators with Raft groups.
-func TestCommandsOnRaft(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{
+func TestCommandsOnRaft(t *testing.T) { synctest.Test(t, testCommandsOnRaft) }
+
+func testCommandsOnRaft(t *testing.T) {
+	c := startCluster(t, cluster.Options{
 		Coordinators: 1, Shards: 1, Backend: cluster.BackendRaft,
-		Tuning: cluster.Tuning{ViewChangeTimeoutMin: time.Second, ViewChangeTimeoutMax: 2 * time.Second}, // for slow disks
 	})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	t.Setenv("VIEWLINE_TIMEOUT", "30s")
@@ -110,7 +104,7 @@ func TestCommandsOnRaft(t *testing.T) {
 	require.Equal(t, "100\n", execute(t, "", "get", "alice", "--latest").out)
 	require.Equal(t, exitOK, execute(t, "get alice\nput bob 5\n", "txn").code)
 
-	got := eventually(t, "status") // on a slow machine there may be an election at any moment
+	got := eventually(t, "status")
 	require.Regexp(t, `^GROUP +REPLICA +ADDRESS +ROLE +STATE +BACKEND +DURABILITY +LOG +VIEW `, got.out)
 	require.Equal(t, 4, strings.Count(got.out, "  raft  "))
 	require.Equal(t, 4, strings.Count(got.out, "raft-boltdb"))

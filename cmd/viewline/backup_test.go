@@ -9,19 +9,21 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/backup"
 	"github.com/viewline/viewline/internal/server"
 )
 
 // TestBackupCommands saves a cluster, and restores it into another one.
-func TestBackupCommands(t *testing.T) {
+func TestBackupCommands(t *testing.T) { synctest.Test(t, testBackupCommands) }
+
+func testBackupCommands(t *testing.T) {
 	small := cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}
-	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(clustertest.Start(t, small).Endpoints(), ","))
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(startCluster(t, small).Endpoints(), ","))
 	place := filepath.Join(t.TempDir(), "backups")
 	want := func(code int, text string, arguments ...string) {
 		t.Helper()
@@ -47,11 +49,11 @@ func TestBackupCommands(t *testing.T) {
 	want(exitRefused, `(?s)viewline: the cluster was not set up for a restore: the node at .* serves everybody.*\n  nothing is changed; .*`, "restore", place)
 
 	small.ForRestore, small.Admin = true, true
-	restored := clustertest.Start(t, small)
+	restored := startCluster(t, small)
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(restored.Endpoints(), ","))
 	ready := func() int {
 		for _, address := range restored.AdminAddrs() {
-			response, err := http.Get("http://" + address + "/readyz")
+			response, err := (&http.Client{Transport: &http.Transport{DialContext: network.DialContext, DisableKeepAlives: true}}).Get("http://" + address + "/readyz")
 			require.NoError(t, err)
 			require.NoError(t, response.Body.Close())
 			return response.StatusCode
@@ -62,7 +64,7 @@ func TestBackupCommands(t *testing.T) {
 	want(exitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "backup", filepath.Join(t.TempDir(), "none"), "--timeout", "1s")
 	want(exitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "get", "a", "--timeout", "1s")
 	want(exitOK, `(?s).*The cluster was set up for a restore, and serves nobody else.*`, "status")
-	want(exitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", place, "--at", "2020-01-01T00:00:00Z")
+	want(exitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", place, "--at", "1999-01-01T00:00:00Z")
 	want(exitOK, "restored the state of "+moment+`, timestamp \d+: 1 objects; the cluster serves`+"\n",
 		"restore", place, "--at", strconv.FormatUint(uint64(second.Timestamp-1), 10))
 	want(exitOK, "1\n", "get", "a")

@@ -184,7 +184,7 @@ func (a *app) checkToken() error {
 func (a *app) authenticate() error { return a.authenticateFor(operator.CertificateWarning) }
 
 func (a *app) authenticateFor(least time.Duration) error {
-	if a.dialing != nil {
+	if a.authenticated {
 		return nil
 	}
 	if a.identity == "" {
@@ -194,7 +194,8 @@ func (a *app) authenticateFor(least time.Duration) error {
 	if err != nil {
 		return err
 	}
-	a.dialing = []grpc.DialOption{grpc.WithTransportCredentials(source.Client(certs.ClientOptions{Anonymous: a.token != ""}))}
+	a.authenticated = true
+	a.dialing = append(a.dialing, grpc.WithTransportCredentials(source.Client(certs.ClientOptions{Anonymous: a.token != ""})))
 	if a.token != "" {
 		a.dialing = append(a.dialing, grpc.WithPerRPCCredentials(access.Bearer(a.token)))
 	}

@@ -6,12 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/certs"
 )
 
@@ -97,8 +97,10 @@ func TestACertificateThatEndsSoon(t *testing.T) {
 }
 
 // TestCommandsOnAClusterWithTLS: each command that talks to nodes uses the identity for all its connections.
-func TestCommandsOnAClusterWithTLS(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3, TLS: true})
+func TestCommandsOnAClusterWithTLS(t *testing.T) { synctest.Test(t, testCommandsOnAClusterWithTLS) }
+
+func testCommandsOnAClusterWithTLS(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3, TLS: true})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	t.Setenv("VIEWLINE_IDENTITY", c.Identity())
 	for _, line := range []string{

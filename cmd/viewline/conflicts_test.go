@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -111,8 +112,10 @@ func TestWriteOutcome(t *testing.T) {
 
 // TestATransactionThatWaits: while a shard hangs, txns shows what waits for it at the other one, and resolve cannot decide it. When the shard
 // is back, it can.
-func TestATransactionThatWaits(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1, Tuning: cluster.Tuning{InDoubtAge: 100 * time.Millisecond}})
+func TestATransactionThatWaits(t *testing.T) { synctest.Test(t, testATransactionThatWaits) }
+
+func testATransactionThatWaits(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1, Tuning: cluster.Tuning{InDoubtAge: 100 * time.Millisecond}})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	require.Equal(t, result{out: "no transaction is undecided\n"}, execute(t, "", "txns"))
 	program := clustertest.Clerk(t, c)
@@ -163,8 +166,10 @@ func TestATransactionThatWaits(t *testing.T) {
 }
 
 // TestHotObjectsOfACluster: hot names the object whose change was refused.
-func TestHotObjectsOfACluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1})
+func TestHotObjectsOfACluster(t *testing.T) { synctest.Test(t, testHotObjectsOfACluster) }
+
+func testHotObjectsOfACluster(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	require.Equal(t, result{out: "no transactions have conflicted in the last minute\n"}, execute(t, "", "hot"))
 	program, runs := clustertest.Clerk(t, c), 0

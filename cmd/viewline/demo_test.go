@@ -1,3 +1,5 @@
+//go:build e2e
+
 package main
 
 import (
@@ -9,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,32 +26,6 @@ func demoTree(t *testing.T) string {
 		require.NoError(t, os.WriteFile(filepath.Join(place, "file"), []byte(place), 0o600))
 	}
 	return directory
-}
-
-// watched is an output that calls a function when it contains some text.
-type watched struct {
-	mu    sync.Mutex
-	text  bytes.Buffer
-	until string
-	call  func(so string)
-}
-
-func (w *watched) Write(text []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	n, err := w.text.Write(text)
-	if w.call != nil && strings.Contains(w.text.String(), w.until) {
-		go w.call(w.text.String())
-		w.call = nil
-	}
-	return n, err
-}
-
-// String returns what was written so far.
-func (w *watched) String() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.text.String()
 }
 
 // TestDemo runs the whole demo with a small tree and this binary as its nodes, uses the cluster that it keeps

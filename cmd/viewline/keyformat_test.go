@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,7 +18,11 @@ import (
 )
 
 func TestCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+	synctest.Test(t, testCommandsAcceptTheKeysThatTheyPrint)
+}
+
+func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	text := func(arguments ...string) string {
 		t.Helper()

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -27,7 +28,7 @@ func testGetGivesBack(t *testing.T) {
 		{"bytes that are not UTF-8", "\x89PNG\r\n\x1a\n\xff", "\x89PNG\r\n\x1a\n\xff"},
 		{"bytes that happen to be UTF-8", "\x00\x00\x00\x2a", "\x00\x00\x00\x2a"},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		testutil.Step(t, c.name, func(t *testing.T) {
 			require.Equal(t, result{}, execute(t, c.value, "put", "back", "-"))
 			require.Equal(t, result{out: c.written}, execute(t, "", "get", "back"))
 			require.Equal(t, result{out: c.value}, execute(t, "", "get", "back", "--raw"))
@@ -92,7 +93,7 @@ func testWritesAsJSON(t *testing.T) {
 	require.Equal(t, result{out: "1\n"}, execute(t, "", "get", "alice", "--at", written.Timestamp), "the timestamp is that of the put")
 	for _, line := range []string{"put alice 1 -o json", "delete alice -o json", "txn -o json"} {
 		var errs bytes.Buffer
-		code := run(t.Context(), strings.Fields(line), streams{in: strings.NewReader("get alice"), out: fullDisk{}, err: &errs})
+		code := run(t.Context(), strings.Fields(line), streams{in: strings.NewReader("get alice"), out: fullDisk{}, err: &errs, network: network})
 		require.Equal(t, exitServer, code, line)
 		require.Contains(t, errs.String(), "it is committed, and its result cannot be written", line)
 	}

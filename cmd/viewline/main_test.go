@@ -2,29 +2,40 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 )
+
+// network is in memory for the tests that run in virtual time.
+var network = memnet.NewHybrid()
 
 // TestMain makes this test binary run as a node if it was started by a demo in a test.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && slices.Contains([]string{"start", "coordinator", "shardserver", "node", "bench", "demo"}, os.Args[1]) {
 		main()
 	}
+	// The runtime creates its signal channels at the first Notify, which must not be in a synctest bubble.
+	unused := make(chan os.Signal, 1)
+	signal.Notify(unused, syscall.SIGPIPE)
+	signal.Stop(unused)
 	os.Exit(m.Run())
 }
 
@@ -37,8 +48,15 @@ type result struct {
 func execute(t *testing.T, input string, arguments ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := run(t.Context(), arguments, streams{in: strings.NewReader(input), out: &out, err: &errs})
+	code := run(t.Context(), arguments, streams{in: strings.NewReader(input), out: &out, err: &errs, network: network})
 	return result{code, out.String(), errs.String()}
+}
+
+// startCluster starts a cluster that execute can reach: in memory, if the test runs in virtual time.
+func startCluster(t *testing.T, options cluster.Options) *cluster.Cluster {
+	t.Helper()
+	options.Network = network
+	return clustertest.Start(t, options)
 }
 
 // wrongLine is an invalid command line, with the expected error.
@@ -149,7 +167,9 @@ func TestInputsThatCannotBeRead(t *testing.T) {
 	}
 }
 
-func TestUnavailable(t *testing.T) {
+func TestUnavailable(t *testing.T) { synctest.Test(t, testUnavailable) }
+
+func testUnavailable(t *testing.T) {
 	for _, line := range []string{"get a", "status", "put a b", "load ."} {
 		got := execute(t, "", append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "100ms")...)
 		require.Equal(t, exitUnavailable, got.code, got.err)
@@ -159,13 +179,9 @@ func TestUnavailable(t *testing.T) {
 
 // TestNobodyListens: if there is no cluster, a command does not wait forever, nor for the whole --timeout.
 func TestNobodyListens(t *testing.T) {
-	t.Parallel()
-	address, err := cluster.FreeAddress()
-	require.NoError(t, err)
 	for _, line := range []string{"get a", "status"} {
-		t.Run(line, func(t *testing.T) {
-			t.Parallel()
-			got := execute(t, "", append(strings.Fields(line), "--coordinators", address, "--timeout", "0")...)
+		testutil.RunVirtual(t, line, func(t *testing.T) {
+			got := execute(t, "", append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "0")...)
 			require.Equal(t, exitUnavailable, got.code, got.err)
 			require.Contains(t, got.err, "connection refused")
 		})
@@ -278,24 +294,26 @@ func TestVersionAndHelp(t *testing.T) {
 }
 
 // TestOnACluster uses every command that needs a cluster.
-func TestOnACluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 3})
+func TestOnACluster(t *testing.T) { synctest.Test(t, testOnACluster) }
+
+func testOnACluster(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 3})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
-	t.Run("keys", testKeys)
-	t.Run("get gives back", testGetGivesBack)
-	t.Run("get at a timestamp", func(t *testing.T) { testGetAt(t, c) })
-	t.Run("get and scan by age", testGetByAge)
-	t.Run("writes as JSON", testWritesAsJSON)
-	t.Run("add and expire", testAddAndExpire)
-	t.Run("where", func(t *testing.T) { testWhere(t, c) })
-	t.Run("scan", testScan)
-	t.Run("watch", func(t *testing.T) { testWatch(t, c) })
-	t.Run("txn", testTxn)
-	t.Run("tree", testTree)
-	t.Run("verify as JSON", testVerifyAsJSON)
-	t.Run("trees of one name", testTreesOfOneName)
-	t.Run("wrong address", func(t *testing.T) { testWrongAddress(t, c) })
-	t.Run("status", func(t *testing.T) { testStatus(t, c) })
+	testutil.Step(t, "keys", testKeys)
+	testutil.Step(t, "get gives back", testGetGivesBack)
+	testutil.Step(t, "get at a timestamp", func(t *testing.T) { testGetAt(t, c) })
+	testutil.Step(t, "get and scan by age", testGetByAge)
+	testutil.Step(t, "writes as JSON", testWritesAsJSON)
+	testutil.Step(t, "add and expire", testAddAndExpire)
+	testutil.Step(t, "where", func(t *testing.T) { testWhere(t, c) })
+	testutil.Step(t, "scan", testScan)
+	testutil.Step(t, "watch", func(t *testing.T) { testWatch(t, c) })
+	testutil.Step(t, "txn", testTxn)
+	testutil.Step(t, "tree", testTree)
+	testutil.Step(t, "verify as JSON", testVerifyAsJSON)
+	testutil.Step(t, "trees of one name", testTreesOfOneName)
+	testutil.Step(t, "wrong address", func(t *testing.T) { testWrongAddress(t, c) })
+	testutil.Step(t, "status", func(t *testing.T) { testStatus(t, c) })
 }
 
 func testKeys(t *testing.T) {
@@ -360,26 +378,4 @@ func testStatus(t *testing.T, c *cluster.Cluster) {
 	require.Len(t, status.Replicas, 7)
 	require.Equal(t, operator.Down, status.Assessment.Health)
 	require.Contains(t, status.Assessment.Sentence, "Shard 2 is down")
-}
-
-// TestNodeCommandDrains runs a node through its command, until it is told to stop.
-func TestNodeCommandDrains(t *testing.T) {
-	layout, err := cluster.LocalLayout(t.TempDir(), 1, 1, 1)
-	require.NoError(t, err)
-	done, err := cluster.Initialise(layout)
-	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	codes := make(chan int, 1)
-	var log bytes.Buffer
-	go func() {
-		codes <- run(ctx, []string{"coordinator", "--config", done.Nodes[0], "--log-format", "json"}, streams{err: &log})
-	}()
-	_, err = operator.AwaitPrimary(t.Context(), layout.Groups()[0])
-	require.NoError(t, err)
-	again := execute(t, "", "coordinator", "--config", done.Nodes[0])
-	require.Equal(t, exitRefused, again.code)
-	require.Contains(t, again.err, "another process runs this replica")
-	cancel()
-	require.Equal(t, exitOK, <-codes, log.String())
-	require.Contains(t, log.String(), `"msg":"draining"`)
 }

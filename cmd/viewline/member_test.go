@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 func TestMemberUsage(t *testing.T) {
@@ -30,7 +30,7 @@ func TestMemberUsage(t *testing.T) {
 // free returns an available address for a node.
 func free(t *testing.T) string {
 	t.Helper()
-	address, err := cluster.FreeAddress()
+	address, err := server.FreeAddressOn(network)
 	require.NoError(t, err)
 	return address
 }
@@ -39,19 +39,13 @@ func free(t *testing.T) string {
 // operator.
 func TestMemberCommands(t *testing.T) {
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
-		t.Run(backend, func(t *testing.T) {
-			if testing.Short() && backend != cluster.BackendVR {
-				t.Skip("the commands are the same")
-			}
-			testMemberCommands(t, backend)
-		})
+		testutil.RunVirtual(t, backend, func(t *testing.T) { testMemberCommands(t, backend) })
 	}
 }
 
 func testMemberCommands(t *testing.T, backend string) {
-	c := clustertest.Start(t, cluster.Options{
+	c := startCluster(t, cluster.Options{
 		Coordinators: 1, Shards: 1, Backend: backend,
-		Tuning: cluster.Tuning{ViewChangeTimeoutMin: time.Second, ViewChangeTimeoutMax: 2 * time.Second}, // for slow disks
 	})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	t.Setenv("VIEWLINE_TIMEOUT", "30s")

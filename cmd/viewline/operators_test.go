@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
 )
 
@@ -54,7 +54,11 @@ func TestCommandsHaveTheNameOfTheProgram(t *testing.T) {
 
 // TestAWriteThatNoCoordinatorServes certainly did not happen, and the message says where to look.
 func TestAWriteThatNoCoordinatorServes(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1})
+	synctest.Test(t, testAWriteThatNoCoordinatorServes)
+}
+
+func testAWriteThatNoCoordinatorServes(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	require.Equal(t, result{}, execute(t, "", "put", "a", "1"))
 	require.NoError(t, c.Kill(0, 1))

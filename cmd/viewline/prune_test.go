@@ -5,16 +5,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 )
 
 // TestBackupMaintenance: metrics, a broken chain, the check of the age, and prune.
-func TestBackupMaintenance(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+func TestBackupMaintenance(t *testing.T) { synctest.Test(t, testBackupMaintenance) }
+
+func testBackupMaintenance(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	place, metrics := t.TempDir(), filepath.Join(t.TempDir(), "backup.prom")
 	want := func(code int, text string, arguments ...string) {

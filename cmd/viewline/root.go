@@ -19,6 +19,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server"
 )
 
 // defaultCoordinators is the default coordinator address: that of examples/cluster.toml. The first is that of start.
@@ -34,6 +35,8 @@ type streams struct {
 	in       io.Reader
 	out, err io.Writer
 	name     string // by which the program was called; empty: viewline
+	// network carries the connections to a cluster, for tests. nil is TCP.
+	network server.Network
 }
 
 // calledAs returns the name for commands that the program prints. Only a relative path differs from viewline, as in the manual: an
@@ -64,14 +67,15 @@ type app struct {
 	insecure          bool
 	token             string            // of a user
 	identity          string            // the directory of a user's certificate
-	dialing           []grpc.DialOption // its credentials, for connections to nodes
+	dialing           []grpc.DialOption // for connections to nodes
+	authenticated     bool              // dialing has the credentials of identity
 	waiting           notice
 	restores          bool // the clerk is that of a restore
 }
 
 // run executes one command line and returns its exit code.
 func run(ctx context.Context, arguments []string, io streams) int {
-	a := &app{streams: io, arguments: arguments}
+	a := &app{streams: io, arguments: arguments, dialing: server.DialThrough(io.network, "")}
 	a.waiting.to = a.progress()
 	out := &output{Writer: io.out, waiting: &a.waiting}
 	a.out = out
@@ -197,6 +201,7 @@ func (a *app) waitForCoordinator() (end func()) {
 func (a *app) clerkOptions() clerk.Options {
 	options := clerk.Options{
 		Coordinators: a.coordinators, Insecure: a.insecure, RefusedTimeout: refusedTimeout, Identity: a.identity, Token: a.token,
+		DialOptions: server.DialThrough(a.network, ""),
 	}
 	if a.restores {
 		options.DialOptions = append(options.DialOptions, node.AsRestore())

@@ -1,3 +1,5 @@
+//go:build e2e
+
 package main
 
 import (
@@ -92,4 +94,26 @@ func TestReplicasInOneProcess(t *testing.T) {
 	require.Contains(t, execute(t, "", line...).out, "start it with all of them:"+together)
 	require.Contains(t, execute(t, "", line...).out, "nothing is changed. Its node:"+together)
 	require.Equal(t, "OID  VALUE\na    \"1\"\nb    \"1\"\nc    \"1\"\n", execute(t, "", "get", "a", "b", "c").out)
+}
+
+// TestNodeCommandDrains runs a node through its command, until it is told to stop.
+func TestNodeCommandDrains(t *testing.T) {
+	layout, err := cluster.LocalLayout(t.TempDir(), 1, 1, 1)
+	require.NoError(t, err)
+	done, err := cluster.Initialise(layout)
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	codes := make(chan int, 1)
+	var log bytes.Buffer
+	go func() {
+		codes <- run(ctx, []string{"coordinator", "--config", done.Nodes[0], "--log-format", "json"}, streams{err: &log})
+	}()
+	_, err = operator.AwaitPrimary(t.Context(), layout.Groups()[0])
+	require.NoError(t, err)
+	again := execute(t, "", "coordinator", "--config", done.Nodes[0])
+	require.Equal(t, exitRefused, again.code)
+	require.Contains(t, again.err, "another process runs this replica")
+	cancel()
+	require.Equal(t, exitOK, <-codes, log.String())
+	require.Contains(t, log.String(), `"msg":"draining"`)
 }

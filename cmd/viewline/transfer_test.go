@@ -5,16 +5,18 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
 )
 
-func TestTransferCommand(t *testing.T) {
-	c := clustertest.Start(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 3})
+func TestTransferCommand(t *testing.T) { synctest.Test(t, testTransferCommand) }
+
+func testTransferCommand(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 3})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	for _, group := range []string{"1", "coordinator"} {
 		for replica := uint32(1); replica <= 3; replica++ {

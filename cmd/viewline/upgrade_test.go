@@ -6,20 +6,22 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 )
 
-func TestUpgradeCommand(t *testing.T) {
+func TestUpgradeCommand(t *testing.T) { synctest.Test(t, testUpgradeCommand) }
+
+func testUpgradeCommand(t *testing.T) {
 	directory := t.TempDir() // as an older release has left it, which was interrupted
 	require.NoError(t, os.WriteFile(filepath.Join(directory, "cluster-id"), []byte("01"+strings.Repeat("0", 30)+"\n"), 0o600))
 	require.NoError(t, node.FormatDirectory(filepath.Join(directory, "shard-1-1", "data"), node.Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1}))
-	c := clustertest.Start(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
+	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 
 	require.Contains(t, execute(t, "", "status").out, "\n2 shards have format 1, and all nodes know format 4, which older releases cannot read. To use it: viewline upgrade.\n")

@@ -6,6 +6,7 @@ import (
 	"io"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -89,4 +90,30 @@ func TestNotice(t *testing.T) {
 		n.end()
 		require.Equal(t, "result", written.String())
 	})
+}
+
+// watched is an output that calls a function when it contains some text.
+type watched struct {
+	mu    sync.Mutex
+	text  bytes.Buffer
+	until string
+	call  func(so string)
+}
+
+func (w *watched) Write(text []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	n, err := w.text.Write(text)
+	if w.call != nil && strings.Contains(w.text.String(), w.until) {
+		go w.call(w.text.String())
+		w.call = nil
+	}
+	return n, err
+}
+
+// String returns what was written so far.
+func (w *watched) String() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.text.String()
 }

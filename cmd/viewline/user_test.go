@@ -8,11 +8,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/route"
@@ -21,11 +21,13 @@ import (
 )
 
 // TestUserCommands: users, grants and tokens from the first to the last, in a cluster whose coordinator was set up by an older release.
-func TestUserCommands(t *testing.T) {
+func TestUserCommands(t *testing.T) { synctest.Test(t, testUserCommands) }
+
+func testUserCommands(t *testing.T) {
 	directory := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(directory, "cluster-id"), []byte("01"+strings.Repeat("0", 30)+"\n"), 0o600))
 	require.NoError(t, node.FormatDirectory(filepath.Join(directory, "coordinator-1", "data"), node.Identity{Cluster: [16]byte{1}, Replica: 1, Incarnation: 1}))
-	c := clustertest.Start(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1})
+	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	user := func(words ...string) result { return execute(t, "", append([]string{"user"}, words...)...) }
 

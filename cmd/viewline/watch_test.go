@@ -38,7 +38,7 @@ func watchLines(t *testing.T, lines int, arguments ...string) (out, errs string)
 	defer cancel()
 	written := &untilLines{lines: lines, cancel: cancel}
 	var failed bytes.Buffer
-	code := run(ctx, append([]string{"watch"}, arguments...), streams{in: strings.NewReader(""), out: written, err: &failed})
+	code := run(ctx, append([]string{"watch"}, arguments...), streams{in: strings.NewReader(""), out: written, err: &failed, network: network})
 	require.Equal(t, exitInterrupted, code, failed.String())
 	return written.String(), failed.String()
 }

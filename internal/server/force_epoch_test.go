@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -84,7 +86,7 @@ type storedGroup struct {
 // newStoredGroup returns the first shard of a layout, running.
 func newStoredGroup(t *testing.T, durability string, witness bool) *storedGroup {
 	t.Helper()
-	layout, err := LocalLayout(t.TempDir(), 3, 1, 3)
+	layout, err := LayoutOn(memnet.New(), t.TempDir(), 3, 1, 3)
 	require.NoError(t, err)
 	if layout.Durability = durability; witness {
 		layout.MarkWitnesses()
@@ -153,16 +155,10 @@ func (g *storedGroup) end(replica uint32) {
 	delete(g.replicas, replica)
 }
 
-// eventually polls until something holds.
-func (g *storedGroup) eventually(what string, holds func() bool) {
-	g.t.Helper()
-	require.Eventually(g.t, holds, 30*time.Second, 5*time.Millisecond, what)
-}
-
 // primary returns the current primary.
 func (g *storedGroup) primary() (leader *vr.Replica) {
 	g.t.Helper()
-	g.eventually("somebody leads", func() bool {
+	testutil.Eventually(g.t, "somebody leads", func() bool {
 		for _, replica := range g.replicas {
 			if replica.Status().Leading {
 				leader = replica
@@ -187,7 +183,7 @@ func (g *storedGroup) commit(count int) {
 		}
 		cancel()
 	}
-	g.eventually("all have it", func() bool {
+	testutil.Eventually(g.t, "all have it", func() bool {
 		leader := g.primary().Status()
 		for _, replica := range g.replicas {
 			status := replica.Status()
@@ -212,7 +208,7 @@ func (g *storedGroup) reconfigure(ids ...uint32) {
 		_, refusal = g.primary().Reconfigure(g.t.Context(), change)
 		return refusal == nil
 	}, 30*time.Second, 5*time.Millisecond, "%v", refusal)
-	g.eventually("the epoch has begun", func() bool {
+	testutil.Eventually(g.t, "the epoch has begun", func() bool {
 		for _, id := range ids {
 			if status := g.replicas[id].Status(); status.Epoch == 0 || status.Protocol != "normal" {
 				return false
@@ -234,7 +230,7 @@ func (g *storedGroup) paths(replicas ...uint32) (paths []string) {
 // fact that it happened.
 func TestForceGoesByTheNewestEpoch(t *testing.T) {
 	for _, durability := range []string{"async", "memory"} {
-		t.Run(durability, func(t *testing.T) {
+		testutil.RunVirtual(t, durability, func(t *testing.T) {
 			g := newStoredGroup(t, durability, false)
 			g.commit(15)
 			g.stop()
@@ -246,7 +242,7 @@ func TestForceGoesByTheNewestEpoch(t *testing.T) {
 			g.commit(12)
 			g.stop() // as in a crash
 			g.start(false, 3, 4, 5)
-			g.eventually("all of them recover, for ever", func() bool {
+			testutil.Eventually(g.t, "all of them recover, for ever", func() bool {
 				for _, replica := range g.replicas {
 					if replica.Status().Protocol != "recovering" {
 						return false
@@ -288,7 +284,7 @@ func TestForceGoesByTheNewestEpoch(t *testing.T) {
 				require.Equal(t, want, g.machines[replica].applied())
 			}
 			g.start(true, 1)
-			g.eventually("one of the first members hears that it is none", func() bool { return g.replicas[1].Status().Protocol == "left" })
+			testutil.Eventually(g.t, "one of the first members hears that it is none", func() bool { return g.replicas[1].Status().Protocol == "left" })
 			g.commit(5)
 		})
 	}
@@ -333,7 +329,7 @@ func forced(t *testing.T, paths []string) (first *Forcing) {
 // the entries that only it has.
 func TestForceWithAWitness(t *testing.T) {
 	for _, durability := range []string{"async", "memory"} {
-		t.Run(durability, func(t *testing.T) {
+		testutil.RunVirtual(t, durability, func(t *testing.T) {
 			g := newStoredGroup(t, durability, true)
 			g.commit(15)
 			g.stop()

@@ -16,6 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // logText collects what is logged.
@@ -56,12 +58,13 @@ func fill(t *testing.T, directory string) (free func()) {
 // of its process are never closed. Raft is used because it does not notice beforehand that the disk gets full.
 func TestAFullDiskOfOneGroup(t *testing.T) {
 	for _, group := range []uint32{CoordinatorGroup, 1} {
-		t.Run(groupName(group), func(t *testing.T) { testAFullDiskOfOneGroup(t, group) })
+		testutil.RunVirtual(t, groupName(group), func(t *testing.T) { testAFullDiskOfOneGroup(t, group) })
 	}
 }
 
 func testAFullDiskOfOneGroup(t *testing.T, group uint32) {
-	layout, err := LocalLayout(t.TempDir(), 1, 2, 1)
+	network := memnet.New()
+	layout, err := LayoutOn(network, t.TempDir(), 1, 2, 1)
 	require.NoError(t, err)
 	layout.ShareNodes()
 	layout.Backend = BackendRaft
@@ -77,7 +80,7 @@ func testAFullDiskOfOneGroup(t *testing.T, group uint32) {
 	log, ended := &logText{}, make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		ended <- RunReplicas(ctx, readAll(t, set.Nodes...), NodeOptions{Logger: slog.New(slog.NewTextHandler(log, nil))}, time.Second)
+		ended <- RunReplicas(ctx, readAll(t, set.Nodes...), NodeOptions{Network: network, Logger: slog.New(slog.NewTextHandler(log, nil))}, time.Second)
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -85,7 +88,7 @@ func testAFullDiskOfOneGroup(t *testing.T, group uint32) {
 	})
 	limited, end := context.WithTimeout(t.Context(), time.Minute)
 	defer end()
-	connected, err := clerk.Dial(limited, clerk.Options{Coordinators: []string{layout.Coordinator[0].Address}})
+	connected, err := clerk.Dial(limited, clerk.Options{DialOptions: DialThrough(network, ""), Coordinators: []string{layout.Coordinator[0].Address}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, connected.Close()) }()
 	putAll := func() (failed error) {

@@ -3,25 +3,25 @@ package server
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"time"
 
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// Ports for local clusters come from a range that no operating system uses for outgoing connections, so that the
-// port of a stopped node is still free when the node restarts. No other local cluster may take it either: at each moment all
-// programs on the machine look at the same port, and come back to it after 110 seconds.
+// Ports for local clusters come from a range that no operating system uses for outgoing connections, so that the port of a
+// stopped node is still free when the node restarts.
 const (
 	localPortMin = 10_000
 	localPortMax = 32_000
-	portLasts    = 5 * time.Millisecond
+	// portReservation is how long other local clusters leave a port alone, whether or not a node listens on it.
+	portReservation = 5 * time.Minute
 	// portTriesMax limits how many occupied ports are skipped for each port that is needed.
 	portTriesMax = 200
 )
 
-// LocalLayout returns the layout of a cluster on free loopback ports. The ports are free when it returns, but are
-// not reserved.
+// LocalLayout returns the layout of a cluster on free loopback ports. Other local clusters avoid them for five minutes.
 func LocalLayout(directory string, coordinators, shards, replicas int) (layout *Layout, err error) {
 	return LayoutOn(nil, directory, coordinators, shards, replicas)
 }
@@ -94,7 +94,7 @@ func (l *Layout) ShareNodes() {
 	}
 }
 
-// FreeAddress returns a free loopback address for another node of a local cluster. The address is not reserved.
+// FreeAddress returns a free loopback address for another node of a local cluster. It is chosen as in LocalLayout.
 func FreeAddress() (string, error) { return FreeAddressOn(nil) }
 
 // FreeAddressOn is FreeAddress on a network. A nil network is TCP.
@@ -115,14 +115,20 @@ func listenLocally(network Network) (net.Listener, error) {
 	}
 	var last error
 	for range portTriesMax {
-		now := time.Now()
-		port := localPortMin + now.UnixNano()/int64(portLasts)%(localPortMax-localPortMin)
-		listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		time.Sleep(time.Until(now.Truncate(portLasts).Add(portLasts))) // the next port is another one
+		address := fmt.Sprintf("127.0.0.1:%d", localPortMin+rand.IntN(localPortMax-localPortMin))
+		// The UDP port of the same number is a lock between all processes that choose ports here. It does not hinder the node,
+		// and the system releases it if this process exits.
+		lock, err := net.ListenPacket("udp", address)
+		if err != nil {
+			last = err
+			continue
+		}
+		listener, err := net.Listen("tcp", address)
 		if err == nil {
+			time.AfterFunc(portReservation, func() { _ = lock.Close() })
 			return listener, nil
 		}
-		last = err
+		last = errors.Join(err, lock.Close())
 	}
 	return nil, fmt.Errorf("cluster: no free port: %w", last)
 }
