@@ -45,3 +45,11 @@ func TestConnectionsLeaveFilesForTheData(t *testing.T) {
 	defer func() { require.NoError(t, n.Close()) }()
 	require.Equal(t, most, n.listener.max)
 }
+
+// However many clients sessions_max allows, they can all connect, and so can all other nodes.
+func TestConnectionsSufficeForAllSessions(t *testing.T) {
+	for _, sessions := range []int{0, 1, 16_385, 1_048_576} {
+		options := Options{SessionsMax: sessions}.withDefaults()
+		require.Greater(t, options.ConnectionsMax, options.SessionsMax+nodeSessionsMax)
+	}
+}

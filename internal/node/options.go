@@ -90,7 +90,8 @@ type Options struct {
 	// one.
 	IdleTimeout time.Duration
 	// SessionsMax and ConnectionsMax limit the concurrent sessions and connections; more are refused. If the process
-	// may not open enough files, the limit for connections is lower.
+	// may not open enough files, the limit for connections is lower. By default it grows with SessionsMax, since each
+	// session needs a connection.
 	SessionsMax    int
 	ConnectionsMax int
 	// EndRestore is set if the node was set up for a restore that has not ended. It makes sure that the node serves everybody from its
@@ -161,7 +162,7 @@ func (o Options) withDefaults() Options {
 		{&o.AnswerBytesMax, AnswerBytesMaxDefault},
 		{&o.AnswerBytesTotal, AnswerBytesTotalDefault},
 		{&o.SessionsMax, SessionsMaxDefault},
-		{&o.ConnectionsMax, ConnectionsMaxDefault},
+		{&o.ConnectionsMax, max(ConnectionsMaxDefault, o.SessionsMax+ConnectionsMaxDefault-SessionsMaxDefault)},
 	} {
 		if *field.value == 0 {
 			*field.value = field.standard
