@@ -14,6 +14,9 @@ import (
 const (
 	ReplicasMax = 7
 	ShardsMax   = 1024
+
+	// addressBytesMax is the limit of the shard map and of both backends.
+	addressBytesMax = 255
 )
 
 // Layout describes a whole cluster. It is the file that `viewline init` reads.
@@ -188,6 +191,9 @@ func validateMembers(group string, members []Member) error {
 func checkAddress(address string) error {
 	if _, port, err := net.SplitHostPort(address); err != nil || port == "" || port == "0" || !utf8.ValidString(address) {
 		return fmt.Errorf("%w: address %q is not host:port", ErrConfig, address)
+	}
+	if len(address) > addressBytesMax {
+		return fmt.Errorf("%w: address %.40q... has %d bytes, at most %d", ErrConfig, address, len(address), addressBytesMax)
 	}
 	return nil
 }
