@@ -49,7 +49,7 @@ func (f *Front) enlarges(t *txn.Transaction) bool {
 			continue
 		}
 		now := f.ReadApplied(w.OID)
-		if !now.Present || w.Kind == txn.Append || w.Kind == txn.Put && len(w.Value) > len(now.Value) {
+		if !now.Present || w.Kind == txn.Append && len(w.Value) > 0 || w.Kind == txn.Put && len(w.Value) > len(now.Value) {
 			return true
 		}
 	}
