@@ -1,0 +1,70 @@
+package wire
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/txn"
+)
+
+// A shard enforces the limits of docs/TRANSACTIONS.md itself, whatever the clerk has checked.
+func TestDocumentedLimitsOfATransaction(t *testing.T) {
+	key := func(i int) string { return fmt.Sprintf("%05d", i) }
+	value := make([]byte, 1<<20)
+	// split calls add with keys and values of this many bytes in all.
+	split := func(bytes int, add func(oid string, value []byte)) {
+		for i := 0; bytes > 0; i++ {
+			size := min(bytes, 1<<19)
+			if bytes-size < len(key(i)) {
+				size = bytes
+			}
+			add(key(i), value[:size-len(key(i))])
+			bytes -= size
+		}
+	}
+	for name, c := range map[string]struct {
+		limit int
+		fill  func(tx *txn.Transaction, n int)
+	}{
+		"keys that are read and written": {10_000, func(tx *txn.Transaction, n int) {
+			for i := range n {
+				tx.Reads = append(tx.Reads, txn.ReadEntry{OID: key(i)})
+				tx.Writes = append(tx.Writes, txn.WriteEntry{OID: key(i), Kind: txn.Put})
+			}
+		}},
+		"conditions": {10_000, func(tx *txn.Transaction, n int) {
+			for i := range n {
+				tx.Conditions = append(tx.Conditions, txn.Condition{OID: key(i)})
+			}
+		}},
+		"scans": {1000, func(tx *txn.Transaction, n int) {
+			for i := range n {
+				tx.Ranges = append(tx.Ranges, txn.RangeEntry{Range: txn.Prefix(key(i))})
+			}
+		}},
+		"bytes of writes": {16 << 20, func(tx *txn.Transaction, n int) {
+			split(n, func(oid string, value []byte) {
+				tx.Writes = append(tx.Writes, txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value})
+			})
+		}},
+		"bytes of conditions": {16 << 20, func(tx *txn.Transaction, n int) {
+			split(n, func(oid string, value []byte) {
+				tx.Conditions = append(tx.Conditions, txn.Condition{OID: oid, Present: true, Value: value})
+			})
+		}},
+	} {
+		parse := func(n int) error {
+			tx := sample()
+			tx.Reads, tx.Writes = nil, nil
+			c.fill(tx, n)
+			_, err := ParseTransaction(Transaction(tx))
+			return err
+		}
+		require.NoError(t, parse(c.limit), name)
+		var exceeded *txn.LimitError
+		require.ErrorAs(t, parse(c.limit+1), &exceeded, name)
+		require.EqualValues(t, c.limit, exceeded.Limit, name)
+	}
+}
