@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -41,6 +42,7 @@ func watchEvery(t *testing.T, pause time.Duration, call func(context.Context)) {
 // TestMarksDoNotStarveASlowCommit: 3 MiB take 2.5 seconds to reach one of the transaction's shards. A timestamp that the shards
 // assign is as old by then, because the other shard asks for it at once.
 func TestMarksDoNotStarveASlowCommit(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	for name, test := range map[string]struct {
 		attempts int
 		beside   func(t *testing.T, k *clerk.Clerk, key string)

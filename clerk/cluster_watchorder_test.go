@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -161,6 +162,7 @@ func TestWatchKeepsExpiriesOutOfTransactions(t *testing.T) {
 // TestWatchDeliversATransactionLargerThanAMessage: its arguments are small, and its resulting values exceed txn.MessageBytesMax.
 // The primary changes while it is delivered.
 func TestWatchDeliversATransactionLargerThanAMessage(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1}, func(t *testing.T, c *cluster.Cluster) {
 		k, ctx := clustertest.Clerk(t, c), watchContext(t, time.Minute)
 		value, keys := bytes.Repeat([]byte("v"), txn.ValueBytesMax-1), []string{}
@@ -191,6 +193,7 @@ func TestWatchDeliversATransactionLargerThanAMessage(t *testing.T) {
 
 // TestWatchAcrossFailovers: each change arrives once and in order while primaries are killed and transferred.
 func TestWatchAcrossFailovers(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
 		t.Run(backend, func(t *testing.T) {
 			clustertest.Run(t, cluster.Options{Backend: backend}, func(t *testing.T, c *cluster.Cluster) {

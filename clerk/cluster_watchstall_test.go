@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -102,6 +103,7 @@ func TestClerkHoldsTheMaximumOfWatches(t *testing.T) {
 
 // TestCancelledWatchesMakeRoomAtOnce, and the next ones all get a value that does not fit the node's buffers so many times.
 func TestCancelledWatchesMakeRoomAtOnce(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	watchCluster(t, 1, func(t *testing.T, c *cluster.Cluster) {
 		k, streams := clustertest.Clerk(t, c), make([]*watchStream, txn.WatchesMax)
 		for range 2 {
@@ -145,5 +147,22 @@ func TestWatchesOfAClerkAreIndependent(t *testing.T) {
 		for i := range 5 {
 			require.Equal(t, fmt.Sprint("big/", i), blocked.next(t, 100*time.Millisecond).OID)
 		}
+	})
+}
+
+// TestIdleWatchOutlivesTheHistory, and a restart of its shard.
+func TestIdleWatchOutlivesTheHistory(t *testing.T) {
+	tuning := cluster.Tuning{ThresholdLag: 5 * time.Second, VersionHorizonLag: 6 * time.Second}
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, Tuning: tuning}, func(t *testing.T, c *cluster.Cluster) {
+		k := clustertest.Clerk(t, c)
+		stream := watchInBackground(t, k, clerk.Key("a"))
+		for range 12 {
+			require.NoError(t, k.Put(t.Context(), "unrelated", nil))
+			time.Sleep(time.Second)
+		}
+		require.NoError(t, c.Kill(1, 1))
+		require.NoError(t, c.Restart(1, 1))
+		require.NoError(t, k.Put(t.Context(), "a", nil))
+		require.Equal(t, "a", stream.next(t, time.Second).OID)
 	})
 }

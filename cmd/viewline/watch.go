@@ -92,9 +92,14 @@ func (a *app) watch(ctx context.Context, from txn.Timestamp, ranges []clerk.Rang
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+	return a.followChanges(ctx, c, &at, ranges)
+}
+
+// followChanges prints changes until an error. It warns of a stall and resumes.
+func (a *app) followChanges(ctx context.Context, c *clerk.Clerk, at *watchCursor, ranges []clerk.Range) error {
 	for {
 		var stalled *clerk.WatchStalledError
-		if err := a.printChanges(ctx, c, &at, ranges); ctx.Err() != nil || !errors.As(err, &stalled) {
+		if err := a.printChanges(ctx, c, at, ranges); ctx.Err() != nil || !errors.As(err, &stalled) {
 			return err
 		}
 		at.mark = stalled.Mark

@@ -33,7 +33,7 @@ func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb
 			return nil //nolint:nilerr // the client has gone
 		}
 		if first {
-			if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: clusterID[:]}); err != nil {
+			if err := stream.Send(&pb.SessionResponse{Version: 1, Cluster: clusterID[:], WatchesMax: 1 << 16}); err != nil {
 				close(ended)
 				return err
 			}
