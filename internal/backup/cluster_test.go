@@ -26,6 +26,7 @@ import (
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
 )
@@ -166,7 +167,10 @@ func stateNow(t *testing.T, c *clerk.Clerk) map[string]string {
 
 // TestBackupAndRestore makes a backup and increments while others write, and restores them into a cluster with another number of shards
 // and the other backend: byte for byte what there was at the timestamp of each.
-func TestBackupAndRestore(t *testing.T) { clustertest.Run(t, cluster.Options{}, testBackupAndRestore) }
+func TestBackupAndRestore(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	clustertest.Run(t, cluster.Options{}, testBackupAndRestore)
+}
 
 func testBackupAndRestore(t *testing.T, source *cluster.Cluster) {
 	connected := clustertest.Clerk(t, source)

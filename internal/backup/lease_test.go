@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -99,7 +100,8 @@ func (m memoryStore) listed(t *testing.T) (timestamps []txn.Timestamp) {
 // operation every listed backup is complete, and a backup that reports success was listed.
 func TestConcurrentCommands(t *testing.T) {
 	succeeded, refused := 0, 0
-	for seed := uint64(0); seed < 300 && !t.Failed(); seed++ {
+	seeds := testutil.Size(60, 600)
+	for seed := uint64(0); seed < uint64(seeds) && !t.Failed(); seed++ {
 		synctest.Test(t, func(t *testing.T) {
 			shared, random, seen := newMemoryStore(), rand.New(rand.NewPCG(seed, 0)), map[txn.Timestamp]bool{}
 			var mu sync.Mutex
@@ -143,7 +145,7 @@ func TestConcurrentCommands(t *testing.T) {
 			}
 		})
 	}
-	require.Greater(t, min(succeeded, refused), 100)
+	require.Greater(t, min(succeeded, refused), seeds/3)
 }
 
 // TestLease: a running command keeps others out however long it takes, and a killed one for two minutes.

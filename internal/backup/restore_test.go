@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -174,6 +175,9 @@ func TestHistoryBeginsAfterTheRestore(t *testing.T) {
 		"raft, 5 s ahead":   {cluster.Options{Shards: 1, Backend: cluster.BackendRaft}, 5 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if c.ahead != time.Hour {
+				testutil.SkipUnlessFull(t)
+			}
 			synctest.Test(t, func(t *testing.T) { testHistoryBegins(t, target(t, c.options), in(c.ahead)) })
 		})
 	}
