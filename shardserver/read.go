@@ -244,7 +244,11 @@ func (r *reading) leads() bool {
 func (c *call) failTooOld(ts txn.Timestamp) {
 	s := c.server
 	s.counts.snapshotsTooOld++
-	age, keeps := s.options.Router.Bound().Millis()-ts.Millis(), s.options.VersionHorizonLag
+	now, keeps := max(s.options.Router.Bound(), s.state.VersionHorizon()).Millis(), s.options.VersionHorizonLag
+	age := now - ts.Millis()
+	if age < uint64(keeps.Milliseconds()) { // the history is shorter than configured, as after a restore
+		keeps = time.Duration(now-s.state.VersionHorizon().Millis()) * time.Millisecond
+	}
 	c.answer(errorResponse(&pb.Error{
 		Code: pb.Code_CODE_SNAPSHOT_TOO_OLD, Message: fmt.Sprintf("shard %d keeps old values for about %v", s.options.Shard, keeps),
 		LimitName: "age of a snapshot in milliseconds", Limit: uint64(keeps.Milliseconds()), Actual: age,

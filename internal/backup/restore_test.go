@@ -206,7 +206,11 @@ func testHistoryBegins(t *testing.T, into restoreTarget, saved txn.Timestamp) {
 			return err
 		}
 		require.NoError(t, c.ViewAt(within(t), now, read), when)
-		require.ErrorIs(t, c.ViewAgo(within(t), time.Minute, read), clerk.ErrSnapshotTooOld, when)
+		err = c.ViewAgo(within(t), time.Minute, read)
+		require.ErrorIs(t, err, clerk.ErrSnapshotTooOld, when)
+		var limit *txn.LimitError
+		require.ErrorAs(t, err, &limit)
+		require.Greater(t, limit.Actual, limit.Limit, "the limit is the history that the shard has")
 		for _, at := range old {
 			require.ErrorIs(t, c.ViewAt(within(t), at, read), clerk.ErrSnapshotTooOld, when)
 			var first error
