@@ -74,9 +74,6 @@ func (s *session) queue(response *pb.Response) bool {
 	if k == values {
 		most -= s.node.options.verdictsBytes()
 	}
-	if response.GetWatch() != nil { // one change can answer thousands of watches: leave room for reads, and for refusing the rest
-		most = max(most/2, MessageBytesMax)
-	}
 	if s.held[values]+s.held[verdicts]+size > most || !s.node.answers[k].take(s.held[k], size) {
 		return false
 	}
