@@ -1,26 +1,23 @@
 package bench
 
 import (
-	"bufio"
-	"bytes"
 	"fmt"
 	"io"
 	"strings"
 	"time"
+
+	"github.com/viewline/viewline/internal/textfile"
 )
 
-// sentences passes the words of each line of a small file, in lower case, without comments (#) and empty lines. Its errors are
-// ErrOptions and name the line.
-func sentences(r io.Reader, take func(words []string) error) error {
-	lines := bufio.NewScanner(r)
+// eachLine passes each line of a small text file. Its errors are ErrOptions and name the line.
+func eachLine(r io.Reader, take func(line string) error) error {
+	lines := textfile.NewScanner(r)
 	number := 1
 	for ; lines.Scan(); number++ {
-		text, _, _ := strings.Cut(string(bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff"))), "#")
-		words := strings.Fields(strings.ToLower(text))
-		if len(words) == 0 {
-			continue
+		if err := textfile.CheckLine(number, lines.Text()); err != nil {
+			return fmt.Errorf("%w: %w", ErrOptions, err)
 		}
-		if err := take(words); err != nil {
+		if err := take(lines.Text()); err != nil {
 			return fmt.Errorf("%w: line %d: %w", ErrOptions, number, err)
 		}
 	}
@@ -28,6 +25,17 @@ func sentences(r io.Reader, take func(words []string) error) error {
 		return fmt.Errorf("%w: line %d: %w", ErrOptions, number, err)
 	}
 	return nil
+}
+
+// sentences passes the words of each line, in lower case, without comments (#) and empty lines.
+func sentences(r io.Reader, take func(words []string) error) error {
+	return eachLine(r, func(line string) error {
+		text, _, _ := strings.Cut(line, "#")
+		if words := strings.Fields(strings.ToLower(text)); len(words) > 0 {
+			return take(words)
+		}
+		return nil
+	})
 }
 
 // period reads a duration that is not negative.

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/viewline/viewline/internal/keytext"
+	"github.com/viewline/viewline/internal/textfile"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -102,14 +103,12 @@ func ParseTextKeys(r io.Reader) (Script, error) { return parse(r, true) }
 
 func parse(r io.Reader, textKeys bool) (Script, error) {
 	var s Script
-	lines := bufio.NewScanner(decoded(r))
+	lines := textfile.NewScanner(r)
 	lines.Buffer(nil, LineBytesMax)
-	lines.Split(splitLines)
 	number := 0
 	for lines.Scan() {
 		number++
-		// Concatenated files may have a byte-order mark in the middle.
-		if err := s.add(number, strings.TrimPrefix(lines.Text(), "\ufeff"), textKeys); err != nil {
+		if err := s.add(number, lines.Text(), textKeys); err != nil {
 			return Script{}, &SyntaxError{Line: number, What: err.Error()}
 		}
 	}
@@ -167,4 +166,12 @@ func parseStep(words []word) (Step, error) {
 	default:
 	}
 	return step, nil
+}
+
+// encodingHint returns a hint if a word is invalid because the script is in UTF-16 without a byte-order mark.
+func encodingHint(text string) string {
+	if strings.ContainsRune(text, 0) {
+		return ": save the script as UTF-8"
+	}
+	return ""
 }

@@ -1,8 +1,6 @@
 package server
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -11,23 +9,23 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
 
 	"github.com/BurntSushi/toml"
+
+	"github.com/viewline/viewline/internal/textfile"
 )
 
 // fileBytesMax is larger than any layout file.
 const fileBytesMax = 16 << 20
-
-// errEncoding tells the user how to save the file.
-var errEncoding = errors.New("save it as UTF-8 (in Notepad: Save as, Encoding: UTF-8)")
 
 // readStrictly reads a configuration file. Unknown and duplicate keys are errors. Keys may be in capitals.
 func readStrictly(path string, into any) error {
 	text, err := readText(path)
 	if err != nil {
 		return inFile(path, fmt.Errorf("%w: %w", ErrConfig, err))
+	}
+	if strings.TrimSpace(text) == "" {
+		return inFile(path, fmt.Errorf("%w: the file is empty", ErrConfig))
 	}
 	if text, err = smallKeys(plainDurations(text)); err != nil {
 		return inFile(path, fmt.Errorf("%w: %w", ErrConfig, err))
@@ -58,8 +56,7 @@ func misplaced(key toml.Key, into any) string {
 	return fmt.Sprintf(": write %s above all tables, which begin with [", name)
 }
 
-// readText reads a text file regardless of how the user's editor saves it: with or without a byte-order mark, in
-// UTF-8 or UTF-16, with any line endings.
+// readText reads a text file of a bounded size, in any form that package textfile decodes.
 func readText(path string) (string, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -76,7 +73,7 @@ func readText(path string) (string, error) {
 	if len(data) > fileBytesMax {
 		return "", fmt.Errorf("more than %d bytes: that is another kind of file", fileBytesMax)
 	}
-	return plainText(data)
+	return textfile.Decode(data)
 }
 
 // errDirectory names the file that was probably meant by a directory.
@@ -86,38 +83,6 @@ func errDirectory(path string) error {
 		return errors.New("it is a directory, not a file")
 	}
 	return fmt.Errorf("it is a directory: give the file %s", inside)
-}
-
-// plainText converts a file's content to UTF-8 without a byte-order mark, with \n at the end of each line.
-func plainText(data []byte) (string, error) {
-	var text string
-	switch {
-	case bytes.HasPrefix(data, []byte("\xff\xfe")):
-		text = fromUTF16(data[2:], binary.LittleEndian)
-	case bytes.HasPrefix(data, []byte("\xfe\xff")):
-		text = fromUTF16(data[2:], binary.BigEndian)
-	default:
-		text = string(data)
-	}
-	text = strings.TrimLeft(text, "\ufeff")
-	text = strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n")
-	for i, line := range strings.Split(text, "\n") {
-		switch {
-		case !utf8.ValidString(line):
-			return "", fmt.Errorf("line %d is not in UTF-8, but in Windows-1252 or another old encoding: %w", i+1, errEncoding)
-		case strings.ContainsRune(line, 0):
-			return "", fmt.Errorf("line %d has zero bytes, as UTF-16 without a byte-order mark does: %w", i+1, errEncoding)
-		}
-	}
-	return text, nil
-}
-
-func fromUTF16(data []byte, order binary.ByteOrder) string {
-	units := make([]uint16, len(data)/2)
-	for i := range units {
-		units[i] = order.Uint16(data[2*i:])
-	}
-	return string(utf16.Decode(units))
 }
 
 // smallKeys converts keys to lower case, and returns an error for duplicate keys. It does not recognise every form,
