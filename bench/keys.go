@@ -22,14 +22,18 @@ func oidOf(prefix string, key int) string { return fmt.Sprintf("%s/%08d", prefix
 
 // NewKeyspace names this many objects, from PREFIX/00000000. shardOf returns the shard of each.
 func NewKeyspace(prefix string, count int, shardOf func(string) txn.ShardID) *Keyspace {
-	return newKeyspace(prefix, count, count, shardOf)
+	return newKeyspace(prefix, count, count, false, shardOf)
 }
 
-// newKeyspace is NewKeyspace with more names than objects, for those that are inserted.
-func newKeyspace(prefix string, count, names int, shardOf func(string) txn.ShardID) *Keyspace {
+// newKeyspace is NewKeyspace with more names than objects, for those that are inserted. If ordered, the names ascend with the
+// objects' numbers.
+func newKeyspace(prefix string, count, names int, ordered bool, shardOf func(string) txn.ShardID) *Keyspace {
 	k := &Keyspace{prefix: prefix, names: names, oids: make([]string, count), shards: make([]txn.ShardID, count)}
 	for k.step = int(float64(names) * (math.Phi - 1)); commonDivisor(k.step, names) > 1; {
 		k.step++
+	}
+	if ordered {
+		k.step = 1
 	}
 	for i := range k.oids {
 		k.oids[i] = k.oid(i)

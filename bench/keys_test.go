@@ -39,7 +39,7 @@ func TestRangedShardsHaveEqualParts(t *testing.T) {
 	layout, err := OwnOptions{Shards: shards, Ranged: names}.layout("d")
 	require.NoError(t, err)
 	require.Len(t, layout.Splits, shards-1)
-	k := newKeyspace(RangedPrefix, names/2, names, func(string) txn.ShardID { return 1 })
+	k := newKeyspace(RangedPrefix, names/2, names, false, func(string) txn.ShardID { return 1 })
 	for _, part := range [][2]int{{0, 30}, {0, names / 2}, {names / 2, names}} {
 		on := map[int]int{}
 		for number := part[0]; number < part[1]; number++ {

@@ -86,6 +86,8 @@ type Options struct {
 	// WarmUp is how long the load runs before the measured part, Duration how long that takes; default 5 s.
 	WarmUp   time.Duration `json:"warm_up,omitempty"`
 	Duration time.Duration `json:"duration"`
+	// Operations ends the measured part after this many operations, if Duration has not ended it before. 0: no limit.
+	Operations int `json:"operations,omitempty"`
 	// Faults happen during the measured part, in this order. They need a cluster that was started for the run. The costs of a
 	// commit are not measured then, because a process that ends takes its counters with it.
 	Faults []Fault `json:"faults,omitempty"`
@@ -150,10 +152,7 @@ func (o Options) Names() int {
 		return 0
 	}
 	o = o.WithDefaults()
-	if o.YCSB != nil && o.YCSB.Insert > 0 {
-		return 2 * o.Keys
-	}
-	return o.Keys
+	return o.Keys + o.insertKeys()
 }
 
 // Validate returns an ErrOptions for the first mistake, or nil.
@@ -209,6 +208,7 @@ func (o Options) validateNumbers(objects int) error {
 		{"rate", o.Rate, rateMin, rateMax},
 		{"seconds of warm-up", o.WarmUp.Seconds(), 0, math.MaxInt32},
 		{"seconds of duration", o.Duration.Seconds(), 0, math.MaxInt32},
+		{"operations", float64(o.Operations), 0, math.MaxInt},
 		{"recorded transactions", float64(o.RecordMax), 1, math.MaxInt32},
 	} {
 		if !(number.value >= number.least && number.value <= number.most) { // not a number is neither
@@ -227,6 +227,9 @@ func plain(n float64) string {
 }
 
 func (o Options) validateFaults() error {
+	if len(o.Faults) > 0 && o.Operations > 0 {
+		return fmt.Errorf("%w: faults need a run of a fixed duration, not of %d operations", ErrOptions, o.Operations)
+	}
 	for _, fault := range o.Faults {
 		if fault.At >= o.Duration {
 			return fmt.Errorf("%w: %v is at %v, and the run lasts %v", ErrOptions, fault, fault.At, o.Duration)

@@ -1,30 +1,27 @@
 package bench
 
 import (
-	"bufio"
-	"bytes"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/viewline/viewline/txn"
 )
 
-// coreWorkload is the end of the class name of the supported workload.
-const coreWorkload = "CoreWorkload"
-
-// ignored are properties of YCSB without a meaning here: the length of a run, its output, and details of distributions that are refused.
-func ignored() []string {
-	return []string{
-		"operationcount", "threadcount", "target", "maxexecutiontime", "readallfields", "writeallfields", "table", "fieldnameprefix", "insertorder",
-		"insertstart", "insertcount", "zeropadding", "measurementtype", "exporter",
-		"exportfile", "status", "label", "dotransactions", "dataintegrity", "db",
-		"readallfieldsbyname", "minfieldlength", "fieldlengthhistogram", "hotspotdatafraction", "hotspotopnfraction",
-		"core_workload_insertion_retry_limit", "core_workload_insertion_retry_interval", "columnfamily", "reportlatencyforeacherror",
-		"latencytrackederrors",
-	}
+// YCSBFile is a property file of YCSB: a workload, and how to run it. Numbers that the file does not set are 0.
+type YCSBFile struct {
+	Workload YCSB
+	// Operations (operationcount), Callers (threadcount), Rate (target) and Duration (maxexecutiontime) are for Options.
+	Operations int
+	Callers    int
+	Rate       float64
+	Duration   time.Duration
+	// Ignored names the properties that have no effect here, in the order of the file.
+	Ignored []string
 }
 
 // YCSBOf returns a standard workload by its letter, from a to f.
@@ -49,65 +46,115 @@ func YCSBOf(letter string) (YCSB, error) {
 	return workload, nil
 }
 
-// ParseYCSB reads a property file of a core workload of YCSB. Its errors are ErrOptions and name the line.
+// ParseYCSB returns the workload of ParseYCSBFile.
 func ParseYCSB(r io.Reader) (YCSB, error) {
-	workload := YCSB{
-		Records: 1000, Fields: 10, FieldBytes: 100, Read: 0.95, Update: 0.05, Distribution: Uniform, ScanMin: 1, ScanMax: 1000,
+	file, err := ParseYCSBFile(r)
+	return file.Workload, err
+}
+
+// ParseYCSBFile reads a property file of a core workload of YCSB. Like YCSB it ignores unknown properties, but it refuses one that
+// looks like a misspelling. Its errors are ErrOptions and name the line.
+func ParseYCSBFile(r io.Reader) (YCSBFile, error) {
+	p := ycsbParser{hotRecords: 0.2, hotOperations: 0.8, recentRecords: 0.8571428571, recentPercent: 95}
+	p.Workload = YCSB{
+		Records: 1000, Fields: 10, FieldBytes: 100, FieldBytesMin: 1, Read: 0.95, Update: 0.05, Distribution: Uniform, ScanMin: 1, ScanMax: 1000,
 	}
-	lengths := string(Uniform) // how the lengths of scans are distributed
-	err := properties(r, func(key, value string) (err error) {
-		switch key {
-		case "recordcount":
-			workload.Records, err = count(value, 1, keysMax)
-		case "fieldcount":
-			workload.Fields, err = count(value, 1, txn.ValueBytesMax)
-		case "fieldlength":
-			workload.FieldBytes, err = count(value, 1, txn.ValueBytesMax)
-		case "readproportion":
-			workload.Read, err = share(value)
-		case "updateproportion":
-			workload.Update, err = share(value)
-		case "insertproportion":
-			workload.Insert, err = share(value)
-		case "readmodifywriteproportion":
-			workload.ReadModifyWrite, err = share(value)
-		case "scanproportion":
-			workload.Scan, err = share(value)
-		case "minscanlength":
-			workload.ScanMin, err = count(value, 1, keysMax)
-		case "maxscanlength":
-			workload.ScanMax, err = count(value, 1, keysMax)
-		case "scanlengthdistribution":
-			lengths = value
-		case "requestdistribution":
-			workload.Distribution = Distribution(strings.ToLower(value))
-			if !slices.Contains([]Distribution{Uniform, Zipfian, Latest}, workload.Distribution) {
-				err = fmt.Errorf("%q is not uniform, zipfian or latest", value)
-			}
-		case "fieldlengthdistribution":
-			if !strings.EqualFold(value, "constant") {
-				err = fmt.Errorf("%q is not constant: all fields have one length here", value)
-			}
-		case "workload":
-			if !strings.HasSuffix(value, coreWorkload) {
-				err = fmt.Errorf("%q is not YCSB's core workload", value)
-			}
-		default:
-			if !slices.Contains(ignored(), key) && !strings.Contains(key, ".") { // properties with a dot belong to one database
-				err = fmt.Errorf("it is no property of YCSB's core workload")
+	setters, used := p.setters(), false
+	err := properties(r, func(key, value string) error {
+		if set, known := setters[strings.ToLower(key)]; known {
+			used = true
+			return set(value)
+		}
+		for known := range setters {
+			if editDistance(known, strings.ToLower(key)) <= len(known)/5 {
+				return fmt.Errorf("it is no property of YCSB's core workload; did you mean %s?", known)
 			}
 		}
-		return err
+		if !alwaysHolds(key, value) && !slices.Contains(p.Ignored, key) {
+			p.Ignored = append(p.Ignored, key)
+		}
+		return nil
 	})
-	switch {
-	case err != nil:
-		return YCSB{}, err
-	case workload.Scan == 0:
-		workload.ScanMin, workload.ScanMax = 0, 0
-	case !strings.EqualFold(lengths, string(Uniform)):
-		return YCSB{}, fmt.Errorf("%w: scanlengthdistribution: %q is not uniform", ErrOptions, lengths)
+	if err == nil && !used {
+		err = fmt.Errorf("%w: the file is empty, or has no property of a YCSB workload such as recordcount", ErrOptions)
 	}
-	return workload, workload.validate()
+	if err != nil {
+		return YCSBFile{}, err
+	}
+	p.finish()
+	return p.YCSBFile, p.Workload.validate()
+}
+
+// alwaysHolds reports whether a property asks for what every run does.
+func alwaysHolds(key, value string) bool {
+	return slices.Contains([]string{"readallfields=true", "writeallfields=true", "insertstart=0"}, strings.ToLower(key+"="+value))
+}
+
+// ycsbParser has the properties whose meaning depends on others.
+type ycsbParser struct {
+	YCSBFile
+	hotRecords, hotOperations    float64
+	recentRecords, recentPercent float64
+	order                        string
+	seconds                      int
+}
+
+// setters returns the properties that have an effect.
+func (p *ycsbParser) setters() map[string]func(value string) error {
+	w := &p.Workload
+	return map[string]func(string) error{
+		"recordcount":               integer(&w.Records, 1, keysMax),
+		"fieldcount":                integer(&w.Fields, 1, txn.ValueBytesMax),
+		"fieldlength":               integer(&w.FieldBytes, 1, txn.ValueBytesMax),
+		"minfieldlength":            integer(&w.FieldBytesMin, 0, txn.ValueBytesMax),
+		"fieldlengthdistribution":   oneOf(&w.FieldLengths, "constant", Uniform, Zipfian),
+		"readproportion":            fraction(&w.Read, 1),
+		"updateproportion":          fraction(&w.Update, 1),
+		"insertproportion":          fraction(&w.Insert, 1),
+		"scanproportion":            fraction(&w.Scan, 1),
+		"readmodifywriteproportion": fraction(&w.ReadModifyWrite, 1),
+		"minscanlength":             integer(&w.ScanMin, 1, keysMax),
+		"maxscanlength":             integer(&w.ScanMax, 1, keysMax),
+		"scanlengthdistribution":    oneOf(&w.ScanLengths, Uniform, Zipfian),
+		"requestdistribution":       oneOf(&w.Distribution, Uniform, Zipfian, Latest, Hotspot, Exponential, Sequential),
+		"hotspotdatafraction":       fraction(&p.hotRecords, 1),
+		"hotspotopnfraction":        fraction(&p.hotOperations, 1),
+		"exponential.frac":          fraction(&p.recentRecords, 1),
+		"exponential.percentile":    fraction(&p.recentPercent, 100),
+		"insertorder":               oneOf(&p.order, "hashed", "ordered"),
+		"operationcount":            integer(&p.Operations, 0, math.MaxInt),
+		"threadcount":               integer(&p.Callers, 1, callersMax),
+		"target":                    fraction(&p.Rate, rateMax),
+		"maxexecutiontime":          integer(&p.seconds, 0, math.MaxInt32),
+		"workload": func(value string) error {
+			if !strings.HasSuffix(value, "CoreWorkload") {
+				return fmt.Errorf("%q is not YCSB's core workload", value)
+			}
+			return nil
+		},
+	}
+}
+
+// finish sets the fields that depend on several properties. It clears those without an effect, so that equal workloads compare equal.
+func (p *ycsbParser) finish() {
+	w := &p.Workload
+	p.Duration, w.Ordered = time.Duration(p.seconds)*time.Second, p.order == "ordered"
+	switch w.Distribution {
+	case Hotspot:
+		w.HotRecords, w.HotOperations = p.hotRecords, p.hotOperations
+	case Exponential:
+		w.HotRecords, w.HotOperations = p.recentRecords, p.recentPercent/100
+	default:
+	}
+	if w.Scan == 0 {
+		w.ScanMin, w.ScanMax = 0, 0
+	}
+	if w.Scan == 0 || w.ScanLengths == Uniform {
+		w.ScanLengths = ""
+	}
+	if w.FieldLengths != Uniform && w.FieldLengths != Zipfian {
+		w.FieldLengths, w.FieldBytesMin = "", 0
+	}
 }
 
 func (y *YCSB) validate() error {
@@ -120,52 +167,94 @@ func (y *YCSB) validate() error {
 	if y.Scan > 0 && (y.ScanMin < 1 || y.ScanMax < y.ScanMin) {
 		return fmt.Errorf("%w: a scan returns %d to %d records", ErrOptions, y.ScanMin, y.ScanMax)
 	}
+	if y.FieldLengths != "" && (y.FieldBytesMin < 0 || y.FieldBytes < y.FieldBytesMin) {
+		return fmt.Errorf("%w: a field has %d to %d bytes", ErrOptions, y.FieldBytesMin, y.FieldBytes)
+	}
+	if !(y.HotRecords >= 0 && y.HotRecords <= 1 && y.HotOperations >= 0 && y.HotOperations <= 1) {
+		return fmt.Errorf("%w: the shares of hot records and operations are %g and %g, need 0 to 1", ErrOptions, y.HotRecords, y.HotOperations)
+	}
+	if y.Distribution == Exponential && (y.HotRecords == 0 || y.HotOperations == 0 || y.HotOperations == 1) {
+		return fmt.Errorf("%w: exponential.frac must be above 0, and exponential.percentile above 0 and below 100", ErrOptions)
+	}
 	return nil
 }
 
-func count(value string, least, most int) (int, error) {
-	n, err := strconv.Atoi(value)
-	if err != nil || n < least || n > most {
-		return 0, fmt.Errorf("%q is no number from %d to %d", value, least, most)
+func integer(into *int, least, most int) func(string) error {
+	return func(value string) (err error) {
+		if *into, err = strconv.Atoi(value); err != nil || *into < least || *into > most {
+			return fmt.Errorf("%q is no number from %d to %d", value, least, most)
+		}
+		return nil
 	}
-	return n, nil
 }
 
-func share(value string) (float64, error) {
-	n, err := strconv.ParseFloat(value, 64)
-	if err != nil || !(n >= 0 && n <= 1) {
-		return 0, fmt.Errorf("%q is no number from 0 to 1", value)
+func fraction(into *float64, most float64) func(string) error {
+	return func(value string) (err error) {
+		if *into, err = strconv.ParseFloat(value, 64); err != nil || !(*into >= 0 && *into <= most) {
+			return fmt.Errorf("%q is no number from 0 to %s", value, plain(most))
+		}
+		return nil
 	}
-	return n, nil
+}
+
+func oneOf[Word ~string](into *Word, words ...Word) func(string) error {
+	return func(value string) error {
+		if *into = Word(strings.ToLower(value)); !slices.Contains(words, *into) {
+			return fmt.Errorf("%q is none of %v", value, words)
+		}
+		return nil
+	}
+}
+
+// editDistance returns the Levenshtein distance of two strings, in bytes.
+func editDistance(a, b string) int {
+	row := make([]int, len(a)+1)
+	for i := range row {
+		row[i] = i
+	}
+	for j := range len(b) {
+		diagonal := row[0]
+		row[0]++
+		for i := range len(a) {
+			if a[i] != b[j] {
+				diagonal++
+			}
+			diagonal, row[i+1] = row[i+1], min(diagonal, row[i]+1, row[i+1]+1)
+		}
+	}
+	return row[len(a)]
 }
 
 // properties reads a Java property file: "key=value", "key: value" or "key value", comments after # and !, and lines continued
-// with a backslash. It passes keys in lower case.
+// with a backslash.
 func properties(r io.Reader, take func(key, value string) error) error {
-	lines := bufio.NewScanner(r)
-	var whole string
-	line := 1
-	for ; lines.Scan(); line++ {
-		text := strings.TrimSpace(string(bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff"))))
-		if whole == "" && (text == "" || text[0] == '#' || text[0] == '!') {
-			continue
-		}
-		if part, more := strings.CutSuffix(text, `\`); more {
-			whole += part
-			continue
-		}
-		text, whole = whole+text, ""
+	var continued string
+	parse := func(text string) error {
 		end := strings.IndexAny(text, "=: \t")
 		if end <= 0 {
-			return fmt.Errorf("%w: line %d: %q has no value", ErrOptions, line, text)
+			return fmt.Errorf("%.100q has no value", text)
 		}
-		key := strings.ToLower(text[:end])
-		if err := take(key, strings.TrimSpace(strings.TrimLeft(text[end:], "=: \t"))); err != nil {
-			return fmt.Errorf("%w: line %d: %s: %w", ErrOptions, line, text[:end], err)
+		if err := take(text[:end], strings.TrimSpace(strings.TrimLeft(text[end:], "=: \t"))); err != nil {
+			return fmt.Errorf("%s: %w", text[:end], err)
+		}
+		return nil
+	}
+	err := eachLine(r, func(line string) error {
+		line = strings.TrimSpace(line)
+		if continued == "" && (line == "" || line[0] == '#' || line[0] == '!') {
+			return nil
+		}
+		if part, more := strings.CutSuffix(line, `\`); more {
+			continued += part
+			return nil
+		}
+		line, continued = continued+line, ""
+		return parse(line)
+	})
+	if err == nil && continued != "" {
+		if err = parse(continued); err != nil {
+			err = fmt.Errorf("%w: last line: %w", ErrOptions, err)
 		}
 	}
-	if err := lines.Err(); err != nil {
-		return fmt.Errorf("%w: line %d: %w", ErrOptions, line, err)
-	}
-	return nil
+	return err
 }

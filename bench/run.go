@@ -41,6 +41,10 @@ type run struct {
 	timeline *timeline
 	pace     pace
 
+	// For Options.Operations: how many have begun and ended in the measured part. counted is closed when all have ended.
+	begun, ended atomic.Int64
+	counted      chan struct{}
+
 	failures atomic.Uint64
 	mu       sync.Mutex
 	failure  error  // the first; guarded by mu
@@ -58,7 +62,7 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 	if len(options.Faults) > 0 && target.Inflict == nil {
 		return nil, fmt.Errorf("%w: faults need a cluster that is started for the run", ErrOptions)
 	}
-	r := &run{options: options.WithDefaults()}
+	r := &run{options: options.WithDefaults(), counted: make(chan struct{})}
 	r.options.Prefix = cmp.Or(r.options.Prefix, NewPrefix())
 	r.recorder = NewRecorder(r.options.RecordMax)
 	r.timeline = newTimeline(r.options.Duration)
@@ -75,7 +79,8 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 		r.clerks = append(r.clerks, c)
 	}
 	// The run uses new objects, so that its history begins without values.
-	r.keys = newKeyspace(r.options.Prefix, min(r.options.Keys, r.options.Names()), r.options.Names(), func(oid string) txn.ShardID {
+	ordered := options.YCSB != nil && options.YCSB.Ordered
+	r.keys = newKeyspace(r.options.Prefix, min(r.options.Keys, r.options.Names()), r.options.Names(), ordered, func(oid string) txn.ShardID {
 		return txn.ShardID(r.clerks[0].ShardOf(oid))
 	})
 	if err := r.keys.suits(r.options); err != nil {
@@ -105,14 +110,19 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+patience)
 	defer cancel()
-	r.pace = newPace(r.options.Rate, time.Now())
 	over := make(chan struct{})
 	var callers sync.WaitGroup
 	defer callers.Wait()
 	stop := sync.OnceFunc(func() { close(over) })
 	defer stop()
-	for id := range r.options.Callers {
-		callers.Go(func() { r.call(limited, id, over) })
+	start := sync.OnceFunc(func() {
+		r.pace = newPace(r.options.Rate, time.Now())
+		for id := range r.options.Callers {
+			callers.Go(func() { r.call(limited, id, over) })
+		}
+	})
+	if r.options.Operations == 0 || r.options.WarmUp > 0 { // otherwise no operation precedes the counted ones
+		start()
 	}
 	if err := r.wait(limited, r.options.WarmUp); err != nil {
 		return nil, err
@@ -123,6 +133,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	}
 	began := time.Now()
 	r.timeline.begin(began)
+	start()
 	if err := r.watch(limited, target, began); err != nil {
 		return nil, err
 	}
@@ -162,7 +173,7 @@ func (r *run) readMeters(ctx context.Context, target Target) (m meters, err erro
 	return m, err
 }
 
-// wait returns after the duration, or when the recorder is full. An error says why the run cannot go on.
+// wait returns after the duration, when the recorder is full, or after the last operation. An error says why the run cannot go on.
 func (r *run) wait(ctx context.Context, duration time.Duration) error {
 	timer := time.NewTimer(duration)
 	defer timer.Stop()
@@ -170,6 +181,8 @@ func (r *run) wait(ctx context.Context, duration time.Duration) error {
 	case <-timer.C:
 		return nil
 	case <-r.recorder.full:
+		return nil
+	case <-r.counted:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -199,7 +212,7 @@ func (r *run) watch(ctx context.Context, target Target, began time.Time) error {
 			commits, aborts = commits+second.Commits, aborts+second.Aborts
 			r.options.Progress(second)
 		}
-		if next == r.options.Duration || r.recorder.isFull() {
+		if next == r.options.Duration || r.recorder.isFull() || r.ended.Load() > 0 && r.ended.Load() == int64(r.options.Operations) {
 			return nil
 		}
 	}
@@ -265,13 +278,20 @@ func (r *run) call(ctx context.Context, id int, over <-chan struct{}) {
 		if !more || ctx.Err() != nil {
 			return
 		}
+		counts := r.options.Operations > 0 && r.timeline.began.Load() != nil
+		if counts && r.begun.Add(1) > int64(r.options.Operations) {
+			return
+		}
 		begun := time.Now()
 		c.number++
 		if err := r.workload.operation(ctx, c); err != nil {
 			r.fail(err)
-			continue
+		} else {
+			r.timeline.done(latency, due, begun, time.Now())
 		}
-		r.timeline.done(latency, due, begun, time.Now())
+		if counts && r.ended.Add(1) == int64(r.options.Operations) {
+			close(r.counted)
+		}
 	}
 }
 

@@ -33,7 +33,7 @@ func newWorkload(options Options, keys *Keyspace, clerks []*clerk.Clerk) (worklo
 	case Retwis:
 		return &retwis{keys: keys, options: options}, nil
 	case RunYCSB:
-		return &ycsb{keys: keys, options: *options.YCSB}, nil
+		return newYCSB(options, keys), nil
 	default:
 		return &mixed{keys: keys, options: options}, nil
 	}

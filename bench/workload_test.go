@@ -125,7 +125,7 @@ const workloadA = "# Yahoo! Cloud System Benchmark\r\n# Workload A: Update heavy
 const template = workloadA + "operationcount=3000000\ninsertstart=0\nfieldcount=10\nfieldlength=100\nwriteallfields=false\n" +
 	"fieldlengthdistribution=constant\nreadmodifywriteproportion=0\nmaxscanlength=1000\nscanlengthdistribution=uniform\ninsertorder=hashed\n" +
 	"hotspotdatafraction=0.2\nhotspotopnfraction=0.8\ntable=usertable\nmeasurementtype=histogram\nhistogram.buckets=1000\n" +
-	"timeseries.granularity=1000\ncore_workload_insertion_retry_limit = 0\n"
+	"maxscanrate=1\ntimeseries.granularity=1000\ncore_workload_insertion_retry_limit = 0\n"
 
 // workloadE has the lines of YCSB's file in which it differs from workload A.
 const workloadE = workloadA + "readproportion=0\nupdateproportion=0\nscanproportion=0.95\ninsertproportion=0.05\n" +
@@ -135,29 +135,38 @@ func TestParseYCSB(t *testing.T) {
 	want, err := YCSBOf("A")
 	require.NoError(t, err)
 	for name, text := range map[string]string{
-		"as published":        workloadA,
-		"byte-order mark":     "\ufeff" + workloadA,
-		"all properties":      template,
-		"other separators":    strings.ReplaceAll(strings.ReplaceAll(workloadA, "=0.5", " : 0.5"), "recordcount=", "RecordCount "),
-		"a line that goes on": strings.ReplaceAll(workloadA, "readproportion=0.5", "readproportion=\\\r\n  0.5"),
-		"of one database":     workloadA + "etcd.endpoints=localhost:1\n",
+		"as published":           workloadA,
+		"byte-order mark":        "\ufeff" + workloadA,
+		"carriage returns":       strings.ReplaceAll(workloadA, "\n", ""),
+		"UTF-16":                 "\xff\xfe" + strings.Join(strings.Split(workloadA, ""), "\x00") + "\x00",
+		"a comment in Latin-1":   "# M\xfcller\n" + workloadA,
+		"a backslash at the end": workloadA + "requestdistribution=latest\nrequestdistribution=zipfian\\",
+		"all properties":         template,
+		"other separators":       strings.ReplaceAll(strings.ReplaceAll(workloadA, "=0.5", " : 0.5"), "recordcount=", "RecordCount "),
+		"a line that goes on":    strings.ReplaceAll(workloadA, "readproportion=0.5", "readproportion=\\\r\n  0.5"),
+		"of one database":        workloadA + "etcd.endpoints=localhost:1\n",
 	} {
 		got, err := ParseYCSB(strings.NewReader(text))
 		require.NoError(t, err, name)
 		require.Equal(t, want, got, name)
 	}
 	for text, message := range map[string]string{
-		"\nreadproportoin=0.5":                      `line 2: readproportoin: it is no property of YCSB's core workload`,
-		"readproportion=half":                       `line 1: readproportion: "half" is no number from 0 to 1`,
-		"recordcount=0":                             `line 1: recordcount: "0" is no number from 1 to 100000000`,
-		"requestdistribution=hotspot":               `"hotspot" is not uniform, zipfian or latest`,
-		"workload=site.ycsb.workloads.RestWorkload": "is not YCSB's core workload",
-		"scanproportion=0.05\nreadproportion=0.9\nscanlengthdistribution=zipfian":    `scanlengthdistribution: "zipfian" is not uniform`,
+		"\nreadproportoin=0.5":       `line 2: readproportoin: it is no property of YCSB's core workload`,
+		"readproportion=half":        `line 1: readproportion: "half" is no number from 0 to 1`,
+		"recordcount=0":              `line 1: recordcount: "0" is no number from 1 to 100000000`,
+		"requestdistribution=normal": `"normal" is none of [uniform zipfian latest hotspot exponential sequential]`,
+		"":                           "the file is empty",
+		"clients in eu":              "has no property of a YCSB workload",
+		"r\x00e\x00":                 "line 1 has zero bytes",
+		"requestdistribution=exponential\nexponential.percentile=100":                "below 100",
+		"fieldlengthdistribution=uniform\nminfieldlength=101":                        "a field has 101 to 100 bytes",
+		"workload=site.ycsb.workloads.RestWorkload":                                  "is not YCSB's core workload",
+		"scanproportion=0.05\nreadproportion=0.9\nscanlengthdistribution=latest":     `scanlengthdistribution: "latest" is none of [uniform zipfian]`,
 		"scanproportion=0.05\nreadproportion=0.9\nmaxscanlength=9\nminscanlength=10": "a scan returns 10 to 9 records",
 		"readproportion=0.5\nupdateproportion=0.1":                                   "add up to 0.6, not 1",
 		"fieldlength=1000000\nfieldcount=10":                                         "exceeds 1048576 bytes",
 		"recordcount":                                                                `line 1: "recordcount" has no value`,
-		"fieldlengthdistribution=zipfian":                                            `"zipfian" is not constant: all fields have one length here`,
+		"fieldlengthdistribution=histogram":                                          `"histogram" is none of [constant uniform zipfian]`,
 		"table=t\n" + strings.Repeat("x", 1<<17):                                     "line 2: bufio.Scanner: token too long",
 	} {
 		_, err := ParseYCSB(strings.NewReader(text))

@@ -1,29 +1,17 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"math/rand/v2"
-	"sync/atomic"
 
 	"github.com/viewline/viewline/clerk"
 )
 
-// Distribution is how a YCSB workload chooses records.
-type Distribution string
-
-// The supported distributions, by their names in YCSB's property files.
-const (
-	Uniform Distribution = "uniform"
-	// Zipfian has YCSB's skew, a theta of 0.99.
-	Zipfian Distribution = "zipfian"
-	// Latest is Zipfian, and the newest record is the hottest.
-	Latest Distribution = "latest"
-)
-
-// zipfianTheta is the skew of YCSB's Zipfian and Latest.
-const zipfianTheta = 0.99
+// operationsPerSecondMax is more than a run is expected to reach. It sizes the key space for inserts.
+const operationsPerSecondMax = 200_000
 
 // YCSB describes a core workload of YCSB. The shares of the operations add up to 1.
 type YCSB struct {
@@ -36,64 +24,120 @@ type YCSB struct {
 	Scan            float64      `json:"scan,omitempty"`
 	ReadModifyWrite float64      `json:"read_modify_write"`
 	Distribution    Distribution `json:"distribution"`
-	// A scan returns ScanMin to ScanMax records, each number as often.
-	ScanMin int `json:"scan_min,omitempty"`
-	ScanMax int `json:"scan_max,omitempty"`
+	// HotRecords and HotOperations are the parameters of Hotspot and Exponential, from 0 to 1.
+	HotRecords    float64 `json:"hot_records,omitempty"`
+	HotOperations float64 `json:"hot_operations,omitempty"`
+	// A scan returns ScanMin to ScanMax records. ScanLengths is Zipfian, or empty for uniform.
+	ScanMin     int          `json:"scan_min,omitempty"`
+	ScanMax     int          `json:"scan_max,omitempty"`
+	ScanLengths Distribution `json:"scan_lengths,omitempty"`
+	// If FieldLengths is Uniform or Zipfian, a field has FieldBytesMin to FieldBytes bytes. If it is empty, all have FieldBytes.
+	FieldLengths  Distribution `json:"field_lengths,omitempty"`
+	FieldBytesMin int          `json:"field_bytes_min,omitempty"`
+	// Ordered makes the keys ascend with the records' numbers. By default they are scattered.
+	Ordered bool `json:"ordered,omitempty"`
 }
 
-// theta returns the skew of the distribution.
+// theta returns the skew of the distribution, or 0 if it is not a Zipfian one.
 func (y *YCSB) theta() float64 {
-	if y.Distribution == Uniform {
+	if y.Distribution == Zipfian || y.Distribution == Latest {
+		return zipfianTheta
+	}
+	return 0
+}
+
+// insertKeys returns how many keys a run of YCSB reserves for inserts: twice as many as it can be expected to need, and some more
+// for a short run. Beyond that, inserts overwrite the oldest inserted records.
+func (o Options) insertKeys() int {
+	if o.YCSB == nil || !(o.YCSB.Insert > 0) {
 		return 0
 	}
-	return zipfianTheta
+	rate := cmp.Or(o.Rate, operationsPerSecondMax)
+	measured := rate * o.Duration.Seconds()
+	if o.Operations > 0 {
+		measured = min(measured, float64(o.Operations))
+	}
+	operations := min(rate*o.WarmUp.Seconds()+measured, float64(o.RecordMax), keysMax)
+	return 100 + int(min(2*o.YCSB.Insert, 1)*operations)
 }
 
-// ycsb runs a core workload of YCSB. A record is one object with all its fields, so an update of one field is a transaction that
-// reads and writes the object. Inserts can double the number of records; after that they overwrite the oldest inserted ones.
+// ycsb runs a core workload of YCSB. A record is one key with all its fields, so an update writes them all.
 type ycsb struct {
-	keys     *Keyspace
-	options  YCSB
-	inserted atomic.Uint64
+	keys    *Keyspace
+	options YCSB
+	records *recordChooser
 }
 
-func (w *ycsb) initial(int) []byte { return make([]byte, w.options.Fields*w.options.FieldBytes) }
+func newYCSB(options Options, keys *Keyspace) *ycsb {
+	// A run of a fixed duration has no operation count. YCSB's standard files have as many operations as records.
+	operations := min(cmp.Or(options.Operations, options.YCSB.Records), options.RecordMax)
+	return &ycsb{keys: keys, options: *options.YCSB, records: newRecordChooser(*options.YCSB, operations)}
+}
+
+func (w *ycsb) initial(key int) []byte { return w.value(rand.New(rand.NewPCG(uint64(key), 0))) }
+
+// value returns a record of random bytes.
+func (w *ycsb) value(random *rand.Rand) []byte {
+	size := w.options.Fields * w.options.FieldBytes
+	if w.options.FieldLengths != "" {
+		size = 0
+		for range w.options.Fields {
+			size += w.options.FieldLengths.length(random, w.options.FieldBytesMin, w.options.FieldBytes)
+		}
+	}
+	value := make([]byte, 0, size+8)
+	for len(value) < size {
+		value = binary.LittleEndian.AppendUint64(value, random.Uint64())
+	}
+	return value[:size]
+}
 
 func (w *ycsb) operation(ctx context.Context, c *caller) error {
 	share := c.random.Float64()
-	if share < w.options.Read {
-		return w.read(ctx, c)
+	if share -= w.options.Insert; share < 0 {
+		record := w.records.beginInsert()
+		defer w.records.endInsert(record)
+		return w.put(ctx, c, w.oid(record))
 	}
-	if share -= w.options.Read; share < w.options.Insert {
-		return w.insert(ctx, c)
+	oid := w.oid(w.records.choose(c.random))
+	if share -= w.options.Update; share < 0 {
+		return w.put(ctx, c, oid)
 	}
-	if share -= w.options.Insert; share < w.options.Scan {
-		return w.scan(ctx, c)
+	if share -= w.options.Scan; share < 0 {
+		return w.scan(ctx, c, oid)
 	}
-	return w.change(ctx, c)
+	if share < w.options.ReadModifyWrite {
+		return w.readModifyWrite(ctx, c, oid)
+	}
+	_, err := c.clerk.Get(ctx, oid)
+	return ignoreMissing(err)
 }
 
-func (w *ycsb) read(ctx context.Context, c *caller) error {
-	_, err := c.clerk.Get(ctx, w.draw(c))
+// ignoreMissing accepts a record whose insert has failed. The check of the history finds those that are wrongly missing.
+func ignoreMissing(err error) error {
 	if errors.Is(err, clerk.ErrNotFound) {
-		return nil // its insert has not committed yet
+		return nil
 	}
 	return err
 }
 
-func (w *ycsb) insert(ctx context.Context, c *caller) error {
-	records := uint64(w.options.Records)
-	key := records + (w.inserted.Add(1)-1)%records
-	value := w.initial(0)
-	fillField(value, w.options.FieldBytes, c.random, c.unique())
-	return c.clerk.Put(ctx, w.keys.oid(int(key)), value)
+func (w *ycsb) oid(record uint64) string {
+	if loaded, names := uint64(w.options.Records), uint64(w.keys.names); record >= names {
+		record = loaded + (record-loaded)%(names-loaded)
+	}
+	return w.keys.oid(int(record))
+}
+
+// put writes a record without reading it.
+func (w *ycsb) put(ctx context.Context, c *caller, oid string) error {
+	return c.clerk.Put(ctx, oid, w.value(c.random))
 }
 
 // scan reads the records from one on in the order of their names, in a snapshot.
-func (w *ycsb) scan(ctx context.Context, c *caller) error {
+func (w *ycsb) scan(ctx context.Context, c *caller, from string) error {
 	within := clerk.Prefix(w.keys.prefix + "/")
-	within.From = w.draw(c)
-	limit := w.options.ScanMin + c.random.IntN(w.options.ScanMax-w.options.ScanMin+1)
+	within.From = from
+	limit := w.options.ScanLengths.length(c.random, w.options.ScanMin, w.options.ScanMax)
 	return c.clerk.View(ctx, func(s *clerk.Snapshot) error {
 		for _, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: limit}) {
 			if err != nil {
@@ -104,46 +148,17 @@ func (w *ycsb) scan(ctx context.Context, c *caller) error {
 	})
 }
 
-func (w *ycsb) change(ctx context.Context, c *caller) error {
-	oid := w.draw(c)
+func (w *ycsb) readModifyWrite(ctx context.Context, c *caller, oid string) error {
+	value := w.value(c.random)
 	return c.update(ctx, func(tx *clerk.Txn) error {
-		record, err := tx.Get(ctx, oid)
-		if errors.Is(err, clerk.ErrNotFound) {
-			return nil
-		}
-		if err != nil {
+		if _, err := tx.Get(ctx, oid); ignoreMissing(err) != nil {
 			return err
 		}
-		changed := append([]byte(nil), record...)
-		fillField(changed, w.options.FieldBytes, c.random, c.unique())
-		return tx.Put(oid, changed)
+		return tx.Put(oid, value)
 	})
-}
-
-// draw chooses an existing record.
-func (w *ycsb) draw(c *caller) string {
-	records := uint64(w.options.Records)
-	rank := c.zipf.Rank() - 1
-	if w.options.Distribution != Latest {
-		return w.keys.oid(int(rank))
-	}
-	newest := records + w.inserted.Load() - 1
-	if newest >= 2*records { // inserts have begun to overwrite older ones
-		return w.keys.oid(int(records + (newest-rank)%records))
-	}
-	return w.keys.oid(int(newest - rank))
 }
 
 func (*ycsb) final(int, []byte) {}
 
 // audit has nothing to add to the check of the history, which covers the final values too.
 func (*ycsb) audit() error { return nil }
-
-// fillField changes one field of a record.
-func fillField(record []byte, fieldBytes int, random *rand.Rand, unique uint64) {
-	if fieldBytes < 8 {
-		return
-	}
-	field := random.IntN(len(record) / fieldBytes)
-	binary.BigEndian.PutUint64(record[field*fieldBytes:], unique)
-}

@@ -32,6 +32,8 @@ type benchFlags struct {
 	// progress: write a line to standard error for each second of a run.
 	progress bool
 	format   string
+	// ycsbFile is what --ycsb names.
+	ycsbFile bench.YCSBFile
 }
 
 func (a *app) benchCommand() *cobra.Command {
@@ -61,7 +63,9 @@ golang.org/x/perf/cmd/benchstat.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			defer a.untilOutputCloses(cmd)()
-			if err := errors.Join(refuseZeros(cmd.Flags()), f.choose(cmd.Flags().Changed), f.disturb(!a.coordinatorsNamed), f.arrange(!a.coordinatorsNamed)); err != nil {
+			err := errors.Join(refuseZeros(cmd.Flags()), f.choose(cmd.Flags().Changed), f.disturb(!a.coordinatorsNamed))
+			fmt.Fprint(a.err, f.applyYCSBFile(cmd.Flags().Changed, len(f.Faults) > 0))
+			if err := errors.Join(err, f.arrange(!a.coordinatorsNamed)); err != nil {
 				return usageError{err}
 			}
 			f.format = strings.ToLower(f.format)

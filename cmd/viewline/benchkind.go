@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 
@@ -21,11 +20,11 @@ func (f *benchFlags) choose(given func(flag string) bool) error {
 			return fmt.Errorf("--ycsb is for --kind %s, not for --kind %s", bench.RunYCSB, f.Kind)
 		}
 		f.Kind = bench.RunYCSB
-		workload, err := readYCSB(f.ycsb)
+		file, err := readYCSB(f.ycsb)
 		if err != nil {
 			return err
 		}
-		f.YCSB = &workload
+		f.ycsbFile, f.YCSB = file, &file.Workload
 	} else if f.Kind == bench.RunYCSB {
 		return fmt.Errorf("--kind %s needs --ycsb: a letter from a to f, or a property file", bench.RunYCSB)
 	}
@@ -110,16 +109,4 @@ func (f *benchFlags) arrange(own bool) error {
 	}
 	f.Prefix, f.cluster.Ranged = bench.RangedPrefix, f.Names()
 	return nil
-}
-
-// readYCSB returns a standard workload by its letter, or the one in a property file.
-func readYCSB(name string) (bench.YCSB, error) {
-	if len(name) == 1 {
-		return bench.YCSBOf(name)
-	}
-	workload, err := parseFile(name, bench.ParseYCSB)
-	if errors.Is(err, fs.ErrNotExist) {
-		return workload, fmt.Errorf("--ycsb %s: no such file; the standard workloads are a to f", name)
-	}
-	return workload, err
 }

@@ -34,6 +34,7 @@ type sweepFlags struct {
 	vary    []string
 	repeats int
 	quick   bool
+	note    func(string) // reports ignored properties of a YCSB file; may be nil
 }
 
 func (a *app) benchSweepCommand() *cobra.Command {
@@ -104,6 +105,13 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	}
 	if f.quick && !cmd.Flags().Changed("repeats") {
 		f.repeats = quickRepeats(axes)
+	}
+	noted := map[string]bool{}
+	f.note = func(note string) {
+		if !noted[note] {
+			noted[note] = true
+			fmt.Fprint(a.err, note)
+		}
 	}
 	options := sweep.Options{
 		Directory: directory, Axes: axes, Repeats: f.repeats,
@@ -247,7 +255,11 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 			}
 		}
 	}
-	err := errors.Join(refuseZeros(s.flags), s.choose(s.flags.Changed), s.disturb(true), s.arrange(true))
+	err := errors.Join(refuseZeros(s.flags), s.choose(s.flags.Changed), s.disturb(true))
+	if note := s.applyYCSBFile(s.flags.Changed, true); note != "" && f.note != nil {
+		f.note(note)
+	}
+	err = errors.Join(err, s.arrange(true))
 	if err == nil {
 		err = s.checkCluster(s.flags.Changed, true)
 	}

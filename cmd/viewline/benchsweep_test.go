@@ -108,7 +108,7 @@ func TestSweepOfFaults(t *testing.T) {
 // TestSweepOfPlacements: only a cluster that places objects by range is made for the names of its run.
 func TestSweepOfPlacements(t *testing.T) {
 	f := &sweepFlags{}
-	for place, names := range map[string]int{"hash": 0, "range": 2000} { // workload E inserts as many as there are
+	for place, names := range map[string]int{"hash": 0, "range": 101_100} { // 1,000 records, and the keys reserved for 5 s of inserts
 		setting, err := f.setting(map[string][]string{"ycsb": {"e"}}, map[string]string{"placement": place})
 		require.NoError(t, err)
 		require.Equal(t, names, setting.Cluster.Ranged)
