@@ -7,7 +7,7 @@ TOOLS := $(CURDIR)/bin
 SEEDS ?= 500000
 FUZZ ?= 20000x
 
-.PHONY: help build test full e2e race lint cross generate generate-check promises fuzz sim chaos benchmarks bench bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full e2e race lint cross generate generate-check promises fuzz sim chaos benchmarks readme bench bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -62,6 +62,10 @@ chaos: ## kill, stop and divide real processes under load
 benchmarks: bench ## measure everything in docs/BENCHMARKS.md, and write its tables: two hours on an idle machine, with etcd on the PATH
 	$(MAKE) bench-peers PEERS="--duration 2s --into docs/BENCHMARKS.md"
 	$(MAKE) bench-replication
+	$(MAKE) readme
+
+readme: ## regenerate the Speed table of README.md from docs/BENCHMARKS.md
+	VIEWLINE_UPDATE_README=1 go test -count=1 -run TestReadmeHasTheMeasuredFigures ./internal/archtest
 
 bench: ## measure transactions, and write the tables of docs/BENCHMARKS.md
 	scripts/bench.sh
