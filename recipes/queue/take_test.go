@@ -94,6 +94,7 @@ func TestTakeRunsOnce(t *testing.T) {
 			onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 				const processes, items = 8, 20
 				ctx, stop := context.WithCancel(within(t))
+				defer stop()
 				connected := clustertest.Clerk(t, c)
 				var runs, done atomic.Int32
 				var all sync.WaitGroup
