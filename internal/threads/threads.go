@@ -22,6 +22,8 @@ const (
 	// coresEvery is the number of intervals between two reads of the CPU limit. Each stops the world twice.
 	coresEvery = 40
 	// waitMax is the mean scheduler latency above which there are too few threads, however little CPU time a busy host grants them.
+	// It takes long-running goroutines, such as a checkpoint, to reach it. Short requests stay far below it even on a saturated host,
+	// where a second thread costs CPU time and adds no throughput.
 	waitMax = 2 * time.Millisecond
 )
 
