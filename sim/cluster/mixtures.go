@@ -21,6 +21,7 @@ func Drawn(seed uint64) Params {
 		p.CacheBytes = r.Between(200, 1500) // an object takes about 200
 	}
 	p.Within = virtual.NewRandom(seed, 106).Below(2) * 400
+	p.PeriodicMarks = virtual.NewRandom(seed, 107).Below(2) == 0
 	switch seed % 64 {
 	case 3:
 		primaries(&p)

@@ -77,6 +77,7 @@ type Params struct {
 	ReadStampsMax, PreparedMax   int
 	DecisionsMax, InFlightMax    int
 	PageBytesMax                 int
+	PeriodicMarks                bool
 
 	// Omitted are the disabled rules.
 	Omitted Omitted
