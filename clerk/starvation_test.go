@@ -6,25 +6,30 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // Schedule 16: T@100 writes objects that many transactions view, and View@105 comes first, again and again. The
-// writers, on one shard and on two, are refused many times, but each succeeds in the end: after a refusal because
-// of a later reader, the next attempt begins immediately with a new timestamp, and views do not wait for each
-// other.
+// writers, on one shard and on two, need few attempts, because the shards assign their timestamps.
 func TestWritersDoNotStarveUnderViews(t *testing.T) {
 	clustertest.Run(t, cluster.Options{}, testWritersDoNotStarveUnderViews)
 }
 
 func testWritersDoNotStarveUnderViews(t *testing.T, c *cluster.Cluster) {
 	var passedOver, viewed atomic.Int64
-	writer := clustertest.ClerkWith(t, c, clerk.Options{Hooks: clerk.Hooks{Committed: func(committed clerk.Committed) {
+	network := c.Network().(*memnet.Network)
+	network.Delay("writer", 5*time.Millisecond) // views with later timestamps overtake its commits
+	slow := []grpc.DialOption{network.DialOption("writer")}
+	writer := clustertest.ClerkWith(t, c, clerk.Options{DialOptions: slow, Hooks: clerk.Hooks{Committed: func(committed clerk.Committed) {
 		passedOver.Add(int64(committed.Attempt.Number) - 1)
 	}}})
 	hot := []string{onShard(writer, 1, "hot/a"), onShard(writer, 2, "hot/b")}
@@ -36,7 +41,7 @@ func testWritersDoNotStarveUnderViews(t *testing.T, c *cluster.Cluster) {
 	})
 	for range 3 {
 		viewer := clustertest.Clerk(t, c)
-		for range 16 {
+		for range testutil.Size(4, 16) {
 			viewers.Go(func() {
 				for ctx.Err() == nil {
 					err := viewer.View(ctx, func(s *clerk.Snapshot) error {
@@ -51,7 +56,7 @@ func testWritersDoNotStarveUnderViews(t *testing.T, c *cluster.Cluster) {
 		}
 	}
 	writes := 0
-	for ; writes < 10 || passedOver.Load() < 10; writes++ {
+	for ; writes < 20; writes++ {
 		oids, patient := hot[:1+writes%2], within(t)
 		require.NoError(t, writer.Update(patient, func(tx *clerk.Txn) error {
 			if _, err := tx.GetMulti(patient, oids...); err != nil {
@@ -66,5 +71,6 @@ func testWritersDoNotStarveUnderViews(t *testing.T, c *cluster.Cluster) {
 		}), "write %d, %d attempts passed over", writes, passedOver.Load())
 	}
 	require.Greater(t, viewed.Load(), int64(writes), "there were views enough to be in the way")
+	require.LessOrEqual(t, passedOver.Load(), int64(writes))
 	t.Logf("%d writes beside %d views, passed over %d times", writes, viewed.Load(), passedOver.Load())
 }

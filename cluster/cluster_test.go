@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -84,10 +85,10 @@ func startOn(t *testing.T, backend string, options cluster.Options) *cluster.Clu
 	return startCluster(t, options)
 }
 
-// onBackendsInFull is onBackends for a test that runs with only one backend in short mode.
+// onBackendsInFull is onBackends for a test whose run with Raft, the more expensive one, is left to `make full`.
 func onBackendsInFull(t *testing.T, test func(t *testing.T, backend string)) {
 	t.Helper()
-	if testing.Short() {
+	if !testutil.Full() {
 		inVirtualTime(t, func(t *testing.T) { test(t, cluster.BackendVR) })
 		return
 	}

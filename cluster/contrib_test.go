@@ -68,7 +68,7 @@ func output(t *testing.T, name string, arguments ...string) string {
 
 // TestAlertsOfARealCluster: with what real nodes export, no alert fires while all is well, and the right ones when a shard loses first
 // one and then two of its three replicas. /readyz agrees.
-func TestAlertsOfARealCluster(t *testing.T) { onBackendsInFull(t, testAlerts) }
+func TestAlertsOfARealCluster(t *testing.T) { onBackends(t, testAlerts) }
 
 func testAlerts(t *testing.T, backend string) {
 	promtool := tool(t, "promtool")

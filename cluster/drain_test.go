@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // load is a set of callers that commit one transaction after another, each on its own objects, with the results.
@@ -136,6 +137,7 @@ func testDrainedPrimaryCausesNoFailedRequest(t *testing.T) {
 // timeout has passed, so the timeouts cannot be long. On a slow machine a handover may take longer than a drain
 // waits for it; a call of Transfer shows that the role can be handed over while callers run.
 func TestDrainedLeaderCausesNoFailedRequest(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	inVirtualTime(t, testDrainedLeaderCausesNoFailedRequest)
 }
 

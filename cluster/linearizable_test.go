@@ -17,7 +17,7 @@ import (
 
 // TestObjectsAreLinearizable reads single objects with Get and GetLatest while primaries are killed, cut off and
 // paused. Every value is written only once, so each read identifies its writer.
-func TestObjectsAreLinearizable(t *testing.T) { onBackends(t, testObjectsAreLinearizable) }
+func TestObjectsAreLinearizable(t *testing.T) { onBackendsInFull(t, testObjectsAreLinearizable) }
 
 func testObjectsAreLinearizable(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{})

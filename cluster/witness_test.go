@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -85,12 +86,12 @@ func requireTwoStates(t *testing.T, c *cluster.Cluster) {
 
 // The size of a witness's storage does not depend on the size of the state: it has a part of the log, and positions
 // instead of states.
-func TestAWitnessStaysSmall(t *testing.T) { inVirtualTime(t, testAWitnessStaysSmall) }
+func TestAWitnessStaysSmall(t *testing.T) {
+	testutil.SkipUnlessFull(t)
+	inVirtualTime(t, testAWitnessStaysSmall)
+}
 
 func testAWitnessStaysSmall(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it looks at the sizes of files, and TestAStateAndAWitnessGoOn runs the same code under the race detector")
-	}
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Witnesses: true, Tuning: cluster.Tuning{CheckpointEvery: 20}})
 	connected := clustertest.Clerk(t, c)
 	const objects, size = 400, 64 << 10 // the log alone is up to 8 MiB more than it needs

@@ -25,9 +25,6 @@ func TestMembersChangeUnderLoad(t *testing.T) {
 		for _, durability := range []string{"sync", "memory"} {
 			t.Run(backend+" "+durability, func(t *testing.T) {
 				t.Parallel()
-				if testing.Short() && backend == cluster.BackendRaft {
-					t.Skip("the same for a backend that was tried in one process")
-				}
 				testMembersChangeUnderLoad(t, backend, durability)
 			})
 		}

@@ -85,9 +85,6 @@ func TestKilledReplicasRecover(t *testing.T) {
 	} {
 		t.Run(r.backend+" "+r.durability, func(t *testing.T) {
 			t.Parallel()
-			if testing.Short() && r.backend == cluster.BackendRaft {
-				t.Skip("each restart costs an election, and reading all that is written meanwhile takes its time")
-			}
 			c, layout := startOn(t, r.backend, r.durability, "bbolt", 3)
 			connected, err := clerk.Dial(within(t), clerk.Options{Coordinators: c.Coordinators()})
 			require.NoError(t, err)

@@ -125,7 +125,7 @@ func (c *conn) Write(data []byte) (written int, err error) {
 
 // send appends a segment to the peer's inbox.
 func (c *conn) send(data []byte, now time.Time) {
-	c.peer.inbox = append(c.peer.inbox, segment{data: data, arrives: now.Add(c.network.latency)})
+	c.peer.inbox = append(c.peer.inbox, segment{data: data, arrives: now.Add(c.network.latency + c.network.delays[c.endpoint])})
 	c.peer.unread += len(data)
 	if len(c.peer.inbox) == 1 {
 		c.peer.readable.Broadcast()

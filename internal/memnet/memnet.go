@@ -40,6 +40,7 @@ type Network struct {
 	listeners map[string]*listener
 	conns     map[*conn]struct{} // the ends that are not closed
 	cut       map[[2]string]bool // by sender and receiver
+	delays    map[string]time.Duration
 	paused    map[string]bool
 	changed   chan struct{} // closed and replaced when a fault ends
 }
@@ -48,12 +49,17 @@ type Network struct {
 func New() *Network {
 	return &Network{
 		latency: DefaultLatency, listeners: map[string]*listener{}, conns: map[*conn]struct{}{},
-		cut: map[[2]string]bool{}, paused: map[string]bool{}, changed: make(chan struct{}),
+		cut: map[[2]string]bool{}, delays: map[string]time.Duration{}, paused: map[string]bool{}, changed: make(chan struct{}),
 	}
 }
 
 // SetLatency sets the one-way delay of data that is written from now on.
 func (n *Network) SetLatency(latency time.Duration) { n.change(func() { n.latency = latency }) }
+
+// Delay adds to the latency of the data that an endpoint writes from now on. With equal latencies, no message overtakes another.
+func (n *Network) Delay(endpoint string, extra time.Duration) {
+	n.change(func() { n.delays[endpoint] = extra })
+}
 
 // Partition holds all data and connection attempts between two endpoints until Heal, as TCP does when packets are dropped.
 func (n *Network) Partition(a, b string) {

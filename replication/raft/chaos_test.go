@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/raft"
 )
@@ -26,11 +27,9 @@ func TestMembersChangeWhileReplicasDie(t *testing.T) {
 }
 
 func testMembersChangeWhileReplicasDie(t *testing.T) {
-	rounds, seed := 6, uint64(3)
+	rounds, seed := testutil.Size(3, 6), uint64(3)
 	if given, err := strconv.ParseUint(os.Getenv("VIEWLINE_SEED"), 10, 64); err == nil {
 		rounds, seed = 15, given
-	} else if testing.Short() {
-		rounds = 3
 	}
 	c := &chaos{changing: newChanging(t, 3, func(o *raft.Options) { o.CheckpointEvery = 200 }), random: rand.New(rand.NewPCG(seed, 7)), members: []int{0, 1, 2}}
 	for round := range rounds {

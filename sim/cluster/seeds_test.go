@@ -37,9 +37,6 @@ func TestReplay(t *testing.T) {
 }
 
 func TestSeeds(t *testing.T) {
-	if testing.Short() {
-		*seeds = min(*seeds, 40)
-	}
 	totals := Play{Start: *start, Count: *seeds}.Run(t.Context())
 	require.Empty(t, totals.TwoWays, "these go two ways")
 	for _, failure := range totals.Failures {

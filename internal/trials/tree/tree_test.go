@@ -291,8 +291,8 @@ func testPagesShrink(t *testing.T, s *suite) {
 
 // testVeryLarge: each page is a transaction that reads and writes only that page, however large the directory is.
 func testVeryLarge(t *testing.T, s *suite) {
-	if testing.Short() {
-		t.Skip("it takes long under the race detector")
+	if !testutil.Full() {
+		return // it takes seconds, and Skip would end the other steps too
 	}
 	tree, root := s.tree(t), t.TempDir()
 	count := txn.KeysMax + pageEntriesMax
