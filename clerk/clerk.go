@@ -42,7 +42,8 @@ type Clerk struct {
 //
 // While no coordinator answers, Dial keeps trying, so it may be called while the cluster is still starting; see
 // Options.RefusedTimeout. It returns ErrOptions, ErrUnavailable, or ErrDenied if the cluster does not let this caller in. If every address belongs to some other server,
-// it fails at once, and the error is also ErrNoCoordinator.
+// it fails at once, and the error is also ErrNoCoordinator. If the addresses belong to different clusters, it is also ErrWrongCluster,
+// unless Options.Cluster selects one.
 func Dial(ctx context.Context, options Options) (*Clerk, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err

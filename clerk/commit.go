@@ -200,6 +200,7 @@ func (d *committing) wait(ctx context.Context, t *Txn) commit.Outcome {
 		goesOn := d.stay.wait(ctx)
 		d.mu.Lock()
 		outcome, wanted := d.outcome, d.wanted
+		goesOn = goesOn && !errors.Is(d.hopeless, ErrWrongCluster) // no shard can be asked for the outcome
 		d.wanted = false
 		d.mu.Unlock()
 		switch {
@@ -286,6 +287,8 @@ func (d *committing) why(ctx context.Context, outcome commit.Outcome) (cause, la
 		return ErrOutcomeForgotten, last
 	case d.hopeless != nil && outcome.Kind == commit.Aborted:
 		return d.hopeless, last
+	case errors.Is(d.hopeless, ErrWrongCluster):
+		return ErrWrongCluster, last
 	case d.untimed != nil:
 		return d.untimed, last
 	case ctx.Err() != nil:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -18,6 +19,10 @@ var (
 	// ErrNoCoordinator: a server answers at every coordinator address, but none is a coordinator. The error says
 	// what each server is. It is always wrapped in an ErrUnavailable.
 	ErrNoCoordinator = errors.New("clerk: no coordinator")
+	// ErrWrongCluster: the coordinator's addresses answer with different cluster ids, or only for another cluster than
+	// the clerk's, such as a restored one. The error names the ids. It is wrapped in an error that says what became of
+	// the call. Check the addresses, and Dial again.
+	ErrWrongCluster = route.ErrWrongCluster
 	// ErrOverloaded: a server or this clerk had no capacity for a request until the context ended or the clerk
 	// stopped trying. Nothing happened. It is always wrapped in an ErrUnavailable or an ErrAborted.
 	ErrOverloaded = errors.New("clerk: overloaded")
@@ -130,7 +135,7 @@ func (e *AbortedError) Unwrap() []error {
 // UnknownError means that the outcome of a commit is unknown. Pass its Attempt to Clerk.Outcome to find out.
 type UnknownError struct {
 	Attempt txn.Attempt
-	// Cause says why the clerk stopped asking: the context's error, ErrClosed or ErrOutcomeForgotten.
+	// Cause says why the clerk stopped asking: the context's error, ErrClosed, ErrWrongCluster or ErrOutcomeForgotten.
 	Cause error
 	// Last is the error of the last request that got no verdict, or nil. It names the shard.
 	Last error

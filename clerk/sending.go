@@ -77,7 +77,9 @@ func (d *committing) ended(send commit.Send, response *pb.Response, err error) {
 	}
 	event := failed(send, err)
 	if event.Hopeless {
-		d.hopeless = d.clerk.refused(err)
+		if d.hopeless = d.clerk.refused(err); errors.Is(err, ErrWrongCluster) {
+			d.stay.wake()
+		}
 	} else {
 		d.last = named(err)
 	}

@@ -308,6 +308,8 @@ func judge(err error, command string) (code int, hint string) {
 		return exitVerification, ""
 	case errors.As(err, &unknown) && !errors.Is(err, clerk.ErrOutcomeForgotten):
 		return exitUnknown, "ask what became of it: viewline outcome " + unknown.Attempt.String()
+	case errors.Is(err, clerk.ErrWrongCluster) && !errors.Is(err, clerk.ErrOutcomeUnknown):
+		return exitRefused, "stop the node that does not belong to the cluster, or give only the addresses of one cluster: --coordinators HOST:PORT,..."
 	case errors.As(err, &usage):
 		return exitUsage, "see: " + command + " --help"
 	case errors.As(err, &insecure):

@@ -182,7 +182,7 @@ func (a *app) dial(ctx context.Context) (*clerk.Clerk, error) {
 	}
 	defer a.waitForCoordinator()()
 	c, err := clerk.Dial(limited, a.clerkOptions())
-	if errors.Is(err, clerk.ErrUnavailable) && !errors.Is(err, clerk.ErrNoCoordinator) {
+	if errors.Is(err, clerk.ErrUnavailable) && !errors.Is(err, clerk.ErrNoCoordinator) && !errors.Is(err, clerk.ErrWrongCluster) {
 		err = fmt.Errorf("%w at %s: %w", errNoCoordinator, strings.Join(a.coordinators, ", "), err)
 	}
 	return c, err

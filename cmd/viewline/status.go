@@ -63,7 +63,7 @@ func (a *app) layout(ctx context.Context) (groups []operator.Group, by *placed, 
 	}
 	defer a.waitForCoordinator()()
 	router, err := route.Open(ctx, route.Options{Coordinators: a.coordinators, RefusedTimeout: refusedTimeout, Dial: a.dialing})
-	if errors.Is(err, route.ErrNoCoordinator) {
+	if errors.Is(err, route.ErrNoCoordinator) || errors.Is(err, route.ErrWrongCluster) {
 		return nil, nil, err
 	}
 	if errors.Is(err, route.ErrDenied) {
@@ -119,7 +119,7 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 		return err
 	}
 	text := assessment.Sentence
-	for _, line := range []string{operator.Leaders(operator.Machines(replicas)), operator.Crowded(replicas), operator.History(replicas), operator.HeldBack(replicas), operator.Memory(replicas), operator.Certificates(replicas, time.Now()), operator.Upgradable(assessment.Groups), operator.Differing(replicas), operator.BeingRestored(replicas)} {
+	for _, line := range []string{operator.Leaders(operator.Machines(replicas)), operator.Crowded(replicas), operator.History(replicas), operator.HeldBack(replicas), operator.Memory(replicas), operator.Certificates(replicas, time.Now()), operator.Upgradable(assessment.Groups), operator.Differing(replicas), operator.Foreign(replicas), operator.BeingRestored(replicas)} {
 		if line != "" {
 			text = line + "\n" + text
 		}

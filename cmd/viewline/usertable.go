@@ -35,6 +35,9 @@ func (a *app) withUsers(ctx context.Context, use func(context.Context, *users) e
 	if errors.Is(err, route.ErrDenied) {
 		return refusedUser(err)
 	}
+	if errors.Is(err, route.ErrWrongCluster) {
+		return err
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errNoCoordinator, err)
 	}

@@ -32,6 +32,9 @@ func (r *Router) runWatch() {
 				return
 			}
 		}
+		if r.current.Load() != nil && r.ctx.Err() == nil {
+			r.streamEnded(w, address, err)
+		}
 		_ = env.Sleep(r.ctx, r.env, w.ended(address, moved, time.Duration(r.now()), r.redial, r.random()))
 	}
 }
@@ -117,6 +120,9 @@ func (r *Router) take(w *watch, news *pb.WatchMapResponse) error {
 	if r.options.KeepCoordinators != nil {
 		r.options.KeepCoordinators(epoch, coordinators)
 	}
+	if news.GetCoordinatorPrimary() != "" && !news.GetNotMember() {
+		r.endRound(&w.takeover, "")
+	}
 	r.learn(news.GetPrimaries())
 	r.raise(txn.Timestamp(news.GetBound()))
 	r.clock.Store(&clockReading{millis: news.GetClockMillis(), received: r.env.Now()})
@@ -135,7 +141,7 @@ func (r *Router) meetCluster(got []byte) ([16]byte, error) {
 		r.cluster = [16]byte(got)
 	}
 	if r.cluster != [16]byte(got) {
-		return r.cluster, status.Error(codes.FailedPrecondition, fmt.Sprintf("the coordinator belongs to cluster %x", got))
+		return r.cluster, status.Error(codes.FailedPrecondition, fmt.Sprintf("this is cluster %x, not %x", got, r.cluster))
 	}
 	return r.cluster, nil
 }

@@ -30,7 +30,7 @@ const (
 	crowded
 	// expired: the request's deadline has passed.
 	expired
-	// ended: the Router is closed.
+	// ended: the Router is closed, or its addresses are those of another cluster.
 	ended
 )
 

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/env"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -18,6 +17,8 @@ type finding struct {
 	text string
 	// other: the server at this address is not a coordinator.
 	other bool
+	// foreign: it is a coordinator of another cluster than the expected one.
+	foreign bool
 	// refused: the connection was refused immediately, by the server or, for its certificate, by this side.
 	refused bool
 }
@@ -31,6 +32,8 @@ func (r *Router) find(address string, err error) finding {
 	case strings.Contains(message, certs.ErrPeer.Error()): // it will hardly get another certificate soon
 		_, why, _ := strings.Cut(message, "handshake failed: ")
 		return finding{text: strings.TrimSuffix(why, `"`), refused: true}
+	case status.Code(err) == codes.FailedPrecondition:
+		return finding{text: address + ": " + message, foreign: true}
 	case status.Code(err) == codes.Unimplemented:
 		return finding{text: address + " is " + r.whoIs(address) + ", no coordinator", other: true}
 	default:
@@ -40,17 +43,9 @@ func (r *Router) find(address string, err error) finding {
 
 // whoIs asks a node without the coordinator's service what it is.
 func (r *Router) whoIs(address string) string {
-	const stranger = "a server that is no node of a cluster"
-	connection, err := r.connect(address)
-	if err != nil {
-		return stranger
-	}
-	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
-	ctx, cancel := env.WithTimeout(r.ctx, r.env, r.connecting.of(address))
-	defer cancel()
-	node, err := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{})
-	if err != nil {
-		return stranger
+	node := r.nodeStatus(address)
+	if node == nil {
+		return "a server that is no node of a cluster"
 	}
 	var groups []string
 	for _, replica := range node.GetReplicas() {
@@ -59,8 +54,8 @@ func (r *Router) whoIs(address string) string {
 	return strings.TrimSuffix("a node of "+strings.Join(groups, " and "), " of ")
 }
 
-// missed records why an address sent no updates. It returns false if there will never be a first map: the server
-// belongs to another cluster or does not let the caller in, no address is a coordinator's, or all have refused connections for RefusedTimeout.
+// missed records why an address sent no updates. It returns false if there will never be a first map: only another
+// cluster answers, the server does not let the caller in, no address is a coordinator's, or all have refused connections for RefusedTimeout.
 func (r *Router) missed(address string, err error) bool {
 	if r.current.Load() != nil {
 		return true
@@ -68,10 +63,10 @@ func (r *Router) missed(address string, err error) bool {
 	found := r.find(address, err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.fatal { // the ids of the addresses conflict
+		return false
+	}
 	switch status.Code(err) {
-	case codes.FailedPrecondition:
-		r.failure = fmt.Errorf("%w: %w", ErrWrongCluster, err)
-		return r.giveUpOpening()
 	case codes.Unauthenticated, codes.PermissionDenied:
 		r.failure = &Error{Code: pb.Code_CODE_DENIED, Message: address + ": " + status.Convert(err).Message(), Unauthenticated: status.Code(err) == codes.Unauthenticated}
 		return r.giveUpOpening()
@@ -82,10 +77,10 @@ func (r *Router) missed(address string, err error) bool {
 	}
 	r.findings[address] = found
 	var texts []string
-	others, refused := 0, 0
+	others, refused, foreign := 0, 0, false
 	for _, address := range r.options.Coordinators {
 		if found, asked := r.findings[address]; asked {
-			texts = append(texts, found.text)
+			texts, foreign = append(texts, found.text), foreign || found.foreign
 			if found.other {
 				others++
 			}
@@ -97,6 +92,9 @@ func (r *Router) missed(address string, err error) bool {
 	r.failure = errors.New(strings.Join(texts, "; "))
 	most, patience := len(r.options.Coordinators), r.options.RefusedTimeout
 	switch {
+	case foreign && len(texts) == most:
+		r.failure = fmt.Errorf("%w: %w", ErrWrongCluster, r.failure)
+		return r.giveUpOpening()
 	case others == most:
 		r.failure = fmt.Errorf("%w: %w", ErrNoCoordinator, r.failure)
 		return r.giveUpOpening()

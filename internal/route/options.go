@@ -41,7 +41,7 @@ type Options struct {
 	// means that nothing was stored.
 	CoordinatorsEpoch uint64
 	KeepCoordinators  func(epoch uint64, addresses []string)
-	// Cluster is the expected cluster id; zero accepts that of the first server.
+	// Cluster is the expected cluster id; with zero, all Coordinators that answer must have the same.
 	Cluster [16]byte
 	// Dial is added to the Router's own gRPC options for every connection, and overrides them. Without credentials,
 	// connections are plaintext.

@@ -86,10 +86,13 @@ type Router struct {
 	fatal    bool
 	findings map[string]finding
 	closed   bool
+	// survey is nil if the cluster ids of the addresses need not be compared. wrongCluster, if set, refuses every request.
+	survey       *survey
+	wrongCluster *Error
 }
 
 // Open connects to a cluster and returns when it has the first map. ctx limits only Open, not the life of the
-// Router. Errors are ErrOptions; ErrWrongCluster and ErrNoCoordinator, immediately; and the context's cause, or
+// Router. Errors are ErrOptions; ErrWrongCluster and ErrNoCoordinator, once the addresses have answered; and the context's cause, or
 // ErrNotConnected after Options.RefusedTimeout, with the result for each address.
 func Open(ctx context.Context, options Options) (*Router, error) {
 	if err := options.Validate(); err != nil {
@@ -110,9 +113,10 @@ func Open(ctx context.Context, options Options) (*Router, error) {
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.stamps = newStamps(r)
 	r.bounds = newBounds(r)
+	r.startSurvey()
 	r.work.Go(r.env, r.runWatch)
 	env.Receive(ctx, r.env, r.arrived)
-	if r.current.Load() != nil {
+	if r.current.Load() != nil && r.awaitSurvey(ctx) == nil {
 		return r, nil
 	}
 	failure := r.watchFailure(ctx)
@@ -205,6 +209,8 @@ func (r *Router) refuse(q *request, group uint32, now int64) error {
 		return &Error{Code: pb.Code_CODE_LIMIT, LimitName: "longest message in bytes", Limit: messageBytesMax, Actual: uint64(q.size)}
 	case r.closed:
 		return fmt.Errorf("%s: %w", groupName(group), ErrClosed)
+	case r.wrongCluster != nil:
+		return r.wrongCluster
 	case q.group == nil:
 		return fmt.Errorf("%s: %w: the map has no group %d", groupName(group), ErrUnknownGroup, group)
 	case q.deadline <= now:
@@ -465,11 +471,7 @@ func (r *Router) Done() <-chan struct{} { return r.ctx.Done() }
 func (r *Router) Close() error {
 	r.mu.Lock()
 	r.closed = true
-	for _, q := range slices.Clone(r.table) {
-		if q.done != nil {
-			r.happened(q, event{kind: ended, address: q.address(), err: ErrClosed, written: q.at != nil})
-		}
-	}
+	r.endRequests(ErrClosed)
 	if r.timer != nil {
 		r.timer.Stop()
 	}
@@ -479,6 +481,15 @@ func (r *Router) Close() error {
 	r.looking.Unlock() //nolint:staticcheck // after this, the timer's function does nothing
 	r.work.Wait(r.env)
 	return nil
+}
+
+// endRequests ends every request that a caller waits for. The caller holds the lock.
+func (r *Router) endRequests(err error) {
+	for _, q := range slices.Clone(r.table) {
+		if q.done != nil {
+			r.happened(q, event{kind: ended, address: q.address(), err: err, written: q.at != nil})
+		}
+	}
 }
 
 // now returns the time since the Router's start, in nanoseconds.

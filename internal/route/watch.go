@@ -25,7 +25,8 @@ type watch struct {
 	// failures counts consecutive streams without any update, and moves those that only named another primary.
 	failures, moves int
 	// names: the cluster places objects by their names, and only sends its map to those who say that they know this.
-	names bool
+	names    bool
+	takeover takeover
 }
 
 // next returns the address to listen to.

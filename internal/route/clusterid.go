@@ -1,0 +1,208 @@
+package route
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/env"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// A Router serves one cluster, and two rules keep it from serving the wrong one, or from waiting for one that is gone:
+//
+//   - Unless Options.Cluster says which one is meant, all configured addresses are asked for their cluster id. If two ids
+//     differ, the Router fails for good: a node that was wiped and set up again answers at a member's address with an empty store.
+//   - While no coordinator address names a primary of the Router's cluster, and one answers for another cluster, requests fail.
+
+const (
+	// surveyGrace is the least time that Open waits for silent addresses after the first map.
+	surveyGrace = 100 * time.Millisecond
+	// surveyPauseMax limits the backoff between two requests to an address that does not answer.
+	surveyPauseMax = 5 * time.Second
+)
+
+// survey holds the cluster ids of the configured addresses. The Router's lock guards it.
+type survey struct {
+	addresses []string
+	ids       map[string][16]byte
+	// pending counts the addresses whose first request has not ended; done is closed when there is none.
+	pending int
+	done    chan struct{}
+	// conflict: two ids differ.
+	conflict bool
+}
+
+// startSurvey asks the configured addresses for their ids, in parallel with the request for the first map.
+func (r *Router) startSurvey() {
+	addresses := slices.Compact(slices.Sorted(slices.Values(r.options.Coordinators)))
+	if r.options.Cluster != [16]byte{} || len(addresses) == 1 {
+		return
+	}
+	r.survey = &survey{addresses: addresses, ids: map[string][16]byte{}, pending: len(addresses), done: make(chan struct{})}
+	for _, address := range addresses {
+		r.work.Go(r.env, func() { r.surveyAddress(address) })
+	}
+}
+
+// surveyAddress asks until the address answers, or a majority of the addresses is known to be of the Router's cluster.
+func (r *Router) surveyAddress(address string) {
+	pause := backoff{min: surveyGrace, max: surveyPauseMax}
+	for failures := 0; ; failures++ {
+		id := r.nodeStatus(address).GetCluster()
+		r.mu.Lock()
+		answered := len(id) == len(r.cluster)
+		if answered {
+			r.survey.ids[address] = [16]byte(id)
+			r.compareIDs()
+		}
+		if failures == 0 {
+			if r.survey.pending--; r.survey.pending == 0 {
+				close(r.survey.done)
+			}
+		}
+		r.unlock()
+		if answered || env.Sleep(r.ctx, r.env, pause.pause(failures, r.random())) != nil || r.surveyDecided() {
+			return
+		}
+	}
+}
+
+// surveyDecided reports whether the ids conflict, or a majority of the addresses have answered or are members of the coordinator.
+func (r *Router) surveyDecided() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	known, current := 0, r.current.Load()
+	for _, address := range r.survey.addresses {
+		_, answered := r.survey.ids[address]
+		if answered || current != nil && slices.ContainsFunc(current.Members(CoordinatorGroup), func(m Member) bool { return m.Address == address }) {
+			known++
+		}
+	}
+	return r.survey.conflict || known > len(r.survey.addresses)/2
+}
+
+// awaitSurvey waits, after the first map, for the addresses that have not answered. One that is down delays Open only briefly,
+// unless the cluster that has answered accounts for no majority of the addresses. The error says that the ids conflict.
+func (r *Router) awaitSurvey(ctx context.Context) error {
+	if r.survey == nil {
+		return nil
+	}
+	patience := r.options.ConnectTimeout
+	if r.surveyDecided() {
+		patience = min(patience, max(surveyGrace, time.Duration(r.now())))
+	}
+	limited, cancel := env.WithTimeout(ctx, r.env, patience)
+	defer cancel()
+	env.Receive(limited, r.env, r.survey.done)
+	r.mu.Lock()
+	defer r.unlock()
+	if r.compareIDs(); r.survey.conflict {
+		return r.wrongCluster
+	}
+	return nil
+}
+
+// compareIDs makes the Router fail for good if it has seen two ids. The caller holds the lock.
+func (r *Router) compareIDs() {
+	var ids [][16]byte
+	where := map[[16]byte][]string{}
+	for _, address := range r.survey.addresses {
+		if id, answered := r.survey.ids[address]; answered {
+			if where[id] = append(where[id], address); len(where[id]) == 1 {
+				ids = append(ids, id)
+			}
+		}
+	}
+	if r.cluster != [16]byte{} && where[r.cluster] == nil {
+		ids, where[r.cluster] = append(ids, r.cluster), []string{"the coordinator that answered first"}
+	}
+	if len(ids) < 2 || r.survey.conflict {
+		return
+	}
+	clusters := make([]string, len(ids))
+	for i, id := range ids {
+		clusters[i] = fmt.Sprintf("cluster %x at %s", id, strings.Join(where[id], ", "))
+	}
+	r.failRequests("the addresses belong to different clusters: " + strings.Join(clusters, "; "))
+	r.survey.conflict, r.failure = true, r.wrongCluster
+	r.giveUpOpening()
+}
+
+// nodeStatus returns the status of the node at an address, or nil if it does not answer.
+func (r *Router) nodeStatus(address string) *pb.NodeStatusResponse {
+	connection, err := r.connect(address)
+	if err != nil {
+		return nil
+	}
+	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
+	ctx, cancel := env.WithTimeout(r.ctx, r.env, r.connecting.of(address))
+	defer cancel()
+	node, _ := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{}) // nil after an error
+	return node
+}
+
+// takeover detects that another cluster has replaced the Router's at the coordinator's addresses.
+type takeover struct {
+	// tried are the addresses whose streams have ended since a primary was last named. foreign describes one that is of another
+	// cluster, or is empty.
+	tried   []string
+	foreign string
+}
+
+// foreignCluster describes the other cluster that has caused the error of a stream, or returns "". With TLS, another cluster
+// shows itself by a certificate that is not trusted.
+func (r *Router) foreignCluster(address string, err error) string {
+	switch message := status.Convert(err).Message(); {
+	case status.Code(err) == codes.FailedPrecondition:
+		return address + ": " + message
+	case status.Code(err) == codes.Unimplemented:
+		if id, own := r.nodeStatus(address).GetCluster(), r.Cluster(); len(id) > 0 && string(id) != string(own[:]) {
+			return fmt.Sprintf("%s: this is cluster %x, not %x", address, id, own)
+		}
+	case strings.Contains(message, certs.ErrPeer.Error()) && !strings.Contains(message, certs.ErrPeerExpired.Error()):
+		return fmt.Sprintf("%s, so it may not be of cluster %x", r.find(address, err).text, r.Cluster())
+	}
+	return ""
+}
+
+// streamEnded records the end of a stream after the first map. Once all addresses were tried, it decides whether requests fail.
+func (r *Router) streamEnded(w *watch, address string, err error) {
+	t := &w.takeover
+	if foreign := r.foreignCluster(address, err); foreign != "" {
+		t.foreign = "the cluster no longer answers at its addresses, but another one does: " + foreign
+	}
+	if !slices.Contains(t.tried, address) {
+		t.tried = append(t.tried, address)
+	}
+	if !slices.ContainsFunc(w.addresses, func(address string) bool { return !slices.Contains(t.tried, address) }) {
+		r.endRound(t, t.foreign)
+	}
+}
+
+// endRound makes requests fail for a reason, or no longer if it is empty, and begins the next round over the addresses.
+func (r *Router) endRound(t *takeover, reason string) {
+	*t = takeover{}
+	r.mu.Lock()
+	defer r.unlock()
+	switch {
+	case r.survey != nil && r.survey.conflict:
+	case reason == "":
+		r.wrongCluster = nil
+	default:
+		r.failRequests(reason)
+	}
+}
+
+// failRequests ends all requests, and refuses new ones. The caller holds the lock.
+func (r *Router) failRequests(reason string) {
+	r.wrongCluster = &Error{Code: pb.Code_CODE_WRONG_CLUSTER, Message: reason}
+	// Not the *Error: callers take that for a refusal without effect, and these requests may have been sent.
+	r.endRequests(fmt.Errorf("%w: %s", ErrWrongCluster, reason))
+}
