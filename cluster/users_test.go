@@ -44,8 +44,8 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 	for range 2 {
 		done, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 		require.NoError(t, err)
-		require.EqualValues(t, node.FormatUsers, done.Groups[0].Format)
-		require.Equal(t, []uint32{node.FormatUsers, node.FormatUsers, node.FormatUsers}, formats())
+		require.EqualValues(t, node.FormatSettings, done.Groups[0].Format)
+		require.Equal(t, []uint32{node.FormatSettings, node.FormatSettings, node.FormatSettings}, formats())
 	}
 	for replica := uint32(1); replica <= 3; replica++ {
 		require.NoError(t, c.Kill(0, replica))
@@ -58,6 +58,6 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 		put(t, connected, fmt.Sprint("b", n), "2")
 	}
 	for _, replica := range operator.Ask(within(t), c.Groups()[:1], onNetwork...) {
-		require.EqualValues(t, node.FormatUsers, replica.Format, "replica %d", replica.Replica)
+		require.EqualValues(t, node.FormatSettings, replica.Format, "replica %d", replica.Replica)
 	}
 }

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -15,11 +16,12 @@ import (
 )
 
 // The versions of the format of operations and checkpoints: namesVersion is that of those which have a map with the technique
-// Names, and usersVersion that of a log with users.
+// Names, usersVersion that of a log with users, and settingsVersion that of one with settings too.
 const (
-	formatVersion = 1
-	namesVersion  = 2
-	usersVersion  = state.FormatUsers
+	formatVersion   = 1
+	namesVersion    = 2
+	usersVersion    = state.FormatUsers
+	settingsVersion = state.FormatSettings
 )
 
 // versionFor returns the version for an operation or a checkpoint with this map.
@@ -30,7 +32,7 @@ func versionFor(m *state.Map) uint32 {
 	return formatVersion
 }
 
-// checkpointBytesMax is larger than any checkpoint: the largest map has 1,024 shards with 63 members each.
+// checkpointBytesMax is larger than any checkpoint: the largest map has 1,024 shards with 63 members and 16 KiB of settings each.
 const checkpointBytesMax = 64 << 20
 
 // Errors of decoding. They never change the replicated state, because an invalid operation has no effect.
@@ -51,9 +53,11 @@ func encodeOperation(operation state.Operation) ([]byte, error) {
 	case state.ChangeGroup:
 		message.Body = &pb.CoordinatorOperation_ChangeGroup{ChangeGroup: groupMessage(&o.Group)}
 	case state.RaiseFormat:
-		message.Version, message.Body = usersVersion, &pb.CoordinatorOperation_RaiseFormat{RaiseFormat: &pb.RaiseLogFormat{}}
+		message.Version, message.Body = max(o.Format, usersVersion), &pb.CoordinatorOperation_RaiseFormat{RaiseFormat: &pb.RaiseLogFormat{}}
 	case state.ChangeUser:
 		message.Version, message.Body = usersVersion, &pb.CoordinatorOperation_ChangeUser{ChangeUser: wire.ChangeUser(&o.Change)}
+	case state.RecordSettings:
+		message.Version, message.Body = settingsVersion, &pb.CoordinatorOperation_RecordSettings{RecordSettings: settingsMessage(o.GroupSettings)}
 	}
 	return proto.Marshal(message)
 }
@@ -79,8 +83,8 @@ func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, 
 	switch body := message.GetBody().(type) {
 	case *pb.CoordinatorOperation_Bootstrap:
 		layout, err := parseMap(body.Bootstrap)
-		if message.GetVersion() == usersVersion {
-			return state.Bootstrap{Map: layout, Format: usersVersion}, usersVersion, err
+		if version := message.GetVersion(); version == usersVersion || version == settingsVersion {
+			return state.Bootstrap{Map: layout, Format: version}, version, err
 		}
 		return state.Bootstrap{Map: layout}, versionFor(layout), err
 	case *pb.CoordinatorOperation_RaiseMark:
@@ -89,7 +93,13 @@ func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, 
 		group := parseGroup(body.ChangeGroup)
 		return state.ChangeGroup{Group: group}, formatVersion, group.Validate()
 	case *pb.CoordinatorOperation_RaiseFormat:
+		if message.GetVersion() == settingsVersion {
+			return state.RaiseFormat{Format: settingsVersion}, settingsVersion, nil
+		}
 		return state.RaiseFormat{}, usersVersion, nil
+	case *pb.CoordinatorOperation_RecordSettings:
+		settings := parseSettings(body.RecordSettings)
+		return state.RecordSettings{GroupSettings: settings}, settingsVersion, settings.Validate()
 	case *pb.CoordinatorOperation_ChangeUser:
 		change, err := wire.ParseChangeUser(body.ChangeUser)
 		return state.ChangeUser{Change: change}, usersVersion, err
@@ -104,7 +114,10 @@ func encodeCheckpoint(of *state.State, applied replication.OpNumber) ([]byte, er
 		message.Map = mapMessage(of.Map())
 	}
 	if of.Format() >= usersVersion {
-		message.Version, message.Users = usersVersion, wire.Users(of.Users())
+		message.Version, message.Users = of.Format(), wire.Users(of.Users())
+	}
+	for _, group := range of.Settings() {
+		message.Settings = append(message.Settings, settingsMessage(group))
 	}
 	return proto.Marshal(message)
 }
@@ -131,12 +144,20 @@ func decodeCheckpoint(bytes []byte) (*state.State, replication.OpNumber, error) 
 
 func restore(message *pb.CoordinatorCheckpoint, current *state.Map) (*state.State, error) {
 	mark := txn.Timestamp(message.GetMark())
-	if message.GetVersion() == usersVersion {
+	if version := message.GetVersion(); version == usersVersion || version == settingsVersion {
 		users, err := wire.ParseUsers(message.GetUsers())
 		if err != nil {
 			return nil, err
 		}
-		return state.RestoreUsers(state.Options{}, mark, current, users)
+		restored, err := state.RestoreUsers(state.Options{}, mark, current, users)
+		if err != nil {
+			return nil, err
+		}
+		err = restored.Apply(state.RaiseFormat{Format: version})
+		for _, group := range message.GetSettings() {
+			err = cmp.Or(err, restored.Apply(state.RecordSettings{GroupSettings: parseSettings(group)}))
+		}
+		return restored, err
 	}
 	if message.GetVersion() != versionFor(current) {
 		return nil, fmt.Errorf("version %d", message.GetVersion())

@@ -28,6 +28,11 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 			s.enqueue(w)
 		case *pb.Request_ChangeUser:
 			s.changeUser(w, body.ChangeUser)
+		case *pb.Request_Settings:
+			w.answer = s.tellSettings(body.Settings.GetGroup())
+			s.respond(w)
+		case *pb.Request_RecordSettings:
+			s.recordSettings(w, body.RecordSettings)
 		case *pb.Request_WhoServes:
 			w.answer = s.whoServes(body.WhoServes.GetOids())
 			s.respond(w)

@@ -16,8 +16,8 @@ type lead struct {
 	view replication.ViewNumber
 	// bootstrapping and raising: such an operation is in progress.
 	bootstrapping, raising bool
-	// changingUser: a change of the users is in progress.
-	changingUser bool
+	// changingUser and recordingSettings: such an operation is in progress.
+	changingUser, recordingSettings bool
 	// serving: there are a map and timestamps below the mark.
 	serving bool
 	// waiting are the requests that wait for a round; round are those that share the round in progress.

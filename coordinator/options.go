@@ -29,8 +29,8 @@ type Options struct {
 	// addresses of the coordinator's own members until there is a replicated map. nil, for a replica that joins an
 	// existing cluster.
 	Layout *pb.ShardMap
-	// Format is that of the replica's data directory. The first primary of an empty cluster begins a log with users if it allows that:
-	// then the directories of all members do.
+	// Format is that of the replica's data directory. The first primary of an empty cluster begins a log of that format:
+	// the directories of all members have the same.
 	Format uint32
 	// Administered: somebody may administer the cluster who is not in the table of users, such as those whom the node's file names. Then
 	// the last administrator in the table may be removed.
@@ -115,6 +115,7 @@ func (o Options) withDefaults() Options {
 	if o.Format < state.FormatUsers {
 		o.Format = 0
 	}
+	o.Format = min(o.Format, state.FormatSettings)
 	o.Env = env.Or(o.Env)
 	if o.Now == nil {
 		o.Now = o.Env.Now

@@ -92,12 +92,12 @@ func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(e
 		switch {
 		case l == nil || l.view != view || !l.serving:
 			s.run.Then(func() { done(ErrNotServing) })
-		case format != state.FormatUsers:
-			s.run.Then(func() { done(fmt.Errorf("%w: %d, the newest is %d", ErrFormat, format, state.FormatUsers)) })
+		case format < state.FormatUsers || format > state.FormatSettings:
+			s.run.Then(func() { done(fmt.Errorf("%w: %d, the newest is %d", ErrFormat, format, state.FormatSettings)) })
 		case s.state.Format() >= format:
 			s.run.Then(func() { done(nil) })
 		default:
-			s.propose(l, state.RaiseFormat{}, func(took bool) {
+			s.propose(l, state.RaiseFormat{Format: format}, func(took bool) {
 				var err error
 				if !took {
 					err = ErrNotServing

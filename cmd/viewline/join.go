@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,7 +13,7 @@ import (
 
 const initJoinHelp = `
 With --join it sets up one more node of a running cluster: a new replica of a group, which is a shard's number or
-coordinator. It asks the cluster (--coordinators) for all that the node has to know, and makes one directory, on the machine
+coordinator. It asks the cluster (--coordinators) for all that the node has to know, its settings too, and makes one directory, on the machine
 where it runs. Then start the node: it copies the data, and is no member until viewline member add or replace.
 
   viewline init --join 2 --address 10.0.0.9:7101
@@ -119,6 +120,9 @@ func (a *app) writeJoined(done *server.Joined) error {
 	default:
 		said += fmt.Sprintf("Then let it in:\n  viewline member add%s --group %s %s\n", insecure, group, done.Address)
 		said += fmt.Sprintf("or, in the place of replica N:\n  viewline member replace%s --group %s N %s\n", insecure, group, done.Address)
+	}
+	for note := range strings.Lines(done.Note) {
+		why += "Note: " + strings.TrimSpace(note) + ".\n"
 	}
 	_, err = fmt.Fprint(a.out, a.here(said+why))
 	return err

@@ -119,7 +119,7 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 		return err
 	}
 	text := assessment.Sentence
-	for _, line := range []string{operator.Leaders(operator.Machines(replicas)), operator.Crowded(replicas), operator.History(replicas), operator.HeldBack(replicas), operator.Memory(replicas), operator.Certificates(replicas, time.Now()), operator.Upgradable(assessment.Groups), operator.Differing(replicas), operator.Foreign(replicas), operator.BeingRestored(replicas)} {
+	for _, line := range []string{operator.Leaders(operator.Machines(replicas)), operator.Crowded(replicas), operator.History(replicas), operator.HeldBack(replicas), operator.Memory(replicas), operator.Certificates(replicas, time.Now()), operator.Upgradable(assessment.Groups), operator.Differing(replicas), operator.Foreign(replicas), operator.DifferentSettings(replicas), operator.BeingRestored(replicas)} {
 		if line != "" {
 			text = line + "\n" + text
 		}

@@ -106,7 +106,10 @@ func (a *app) userListCommand() *cobra.Command {
 				if a.output == "json" {
 					return a.json(all)
 				}
-				return a.table([]string{"user", "grants", "tokens"}, rows)
+				if err := a.table([]string{"user", "grants", "tokens"}, rows); err != nil {
+					return err
+				}
+				return a.writeAdministrators(ctx)
 			})
 		},
 	}

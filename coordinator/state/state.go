@@ -9,8 +9,13 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// FormatUsers is the first format of the log that has users, and the newest. The formats before it differ only in the map.
-const FormatUsers = 5
+// The formats of the log. Those before FormatUsers differ only in the map.
+const (
+	// FormatUsers is the first that has users.
+	FormatUsers = 5
+	// FormatSettings is the first that has the settings of groups, and the newest.
+	FormatSettings = 6
+)
 
 // Options of a State or an Oracle. Production uses the zero value.
 type Options struct {
@@ -18,10 +23,10 @@ type Options struct {
 	Omit omit.Set
 }
 
-// Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat or ChangeUser.
+// Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser or RecordSettings.
 type Operation interface{ operation() }
 
-// Bootstrap sets the cluster's layout, once. Format is FormatUsers if the new log begins with that, or 0.
+// Bootstrap sets the cluster's layout, once. Format is that with which the new log begins: FormatUsers or later, or 0.
 type Bootstrap struct {
 	Map    *Map
 	Format uint32
@@ -33,8 +38,8 @@ type RaiseMark struct{ Mark txn.Timestamp }
 // ChangeGroup replaces a group's members by those of a later epoch.
 type ChangeGroup struct{ Group Group }
 
-// RaiseFormat gives the log FormatUsers. Every member has confirmed before that it can read it.
-type RaiseFormat struct{}
+// RaiseFormat gives the log a format; 0 means FormatUsers. Every member has confirmed before that it can read it.
+type RaiseFormat struct{ Format uint32 }
 
 // ChangeUser changes the users.
 type ChangeUser struct{ Change grants.Change }
@@ -50,8 +55,10 @@ type State struct {
 	options Options
 	current *Map
 	mark    txn.Timestamp
-	format  uint32 // FormatUsers, or 0 for an earlier one
+	format  uint32 // FormatUsers or later, or 0 for an earlier one
 	users   *grants.Table
+	// settings ascend by group; nil: there are none. It is a pointer so that State stays comparable.
+	settings *[]GroupSettings
 }
 
 // New returns the empty state.
@@ -77,7 +84,7 @@ func RestoreUsers(options Options, mark txn.Timestamp, current *Map, users *gran
 	return s, nil
 }
 
-// Format returns FormatUsers if the log has it, or 0. It never falls.
+// Format returns the log's format from FormatUsers on, or 0. It never falls.
 func (s *State) Format() uint32 { return s.format }
 
 // Users returns the users of the cluster.
@@ -100,8 +107,10 @@ func (s *State) Apply(operation Operation) error {
 	case ChangeGroup:
 		return s.changeGroup(o.Group)
 	case RaiseFormat:
-		s.format = FormatUsers
+		s.format = max(s.format, o.Format, FormatUsers)
 		return nil
+	case RecordSettings:
+		return s.recordSettings(o.GroupSettings)
 	case ChangeUser:
 		return s.changeUser(o.Change)
 	default:

@@ -48,13 +48,13 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 		Group: r.Group, Replica: r.Replica, Role: s.Role.String(), Status: s.Protocol, Epoch: s.Epoch,
 		View: uint64(s.View), Op: uint64(s.Op), Commit: uint64(s.Commit), Applied: uint64(s.Applied),
 		Checkpoint: uint64(s.Checkpoint), Members: uint32(len(s.Members)), Backend: s.Backend, Durability: s.Durability, Log: s.Log, Reason: s.Reason,
-		Counters: map[string]uint64{}, DirectoryFormat: r.directoryFormat(),
+		Counters: map[string]uint64{}, DirectoryFormat: r.directoryFormat(), Settings: r.Common.Settings,
 	}
 	if s.Failure != nil {
 		described.Failure = s.Failure.Error()
 	}
 	if r.Group == coordinatorGroup {
-		described.NewestFormat = FormatUsers
+		described.NewestFormat = FormatSettings
 	}
 	maps.Copy(described.Counters, s.Counters)
 	r.Handler.Describe(described, stateHash)

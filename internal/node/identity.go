@@ -16,8 +16,10 @@ const (
 	FormatPlacement = 4
 	// FormatNewest is the newest of a shard that this program knows: the directory may hold operations of a shard up to version 4.
 	FormatNewest = 4
-	// FormatUsers is the newest of a coordinator's directory: it may hold the users of the cluster.
+	// FormatUsers is the first in which a coordinator's directory may hold the users of the cluster.
 	FormatUsers = 5
+	// FormatSettings is the newest of a coordinator's directory: it may hold the settings of the groups.
+	FormatSettings = 6
 )
 
 // coordinatorGroup is the coordinator's group.
@@ -26,7 +28,7 @@ const coordinatorGroup = 0
 // newestFormat returns the newest format of a group's directories that this program knows.
 func newestFormat(group uint32) uint32 {
 	if group == coordinatorGroup {
-		return FormatUsers
+		return FormatSettings
 	}
 	return FormatNewest
 }

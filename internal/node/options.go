@@ -236,6 +236,8 @@ type Replica struct {
 type Common struct {
 	Placement string // of the cluster
 	Leases    bool   // the primary answers reads under a lease
+	// Settings are the effective values of the keys of the node's file that members should share. The map must not be changed.
+	Settings map[string]string
 	// Check returns an error if the members are not valid by the rules of the cluster. nil: only the Replicator
 	// checks them.
 	Check func([]replication.Member) error

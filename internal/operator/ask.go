@@ -84,6 +84,8 @@ type Replica struct {
 	Format          uint32 `json:"format"`
 	DirectoryFormat uint32 `json:"directory_format"`
 	NewestFormat    uint32 `json:"newest_format"`
+	// Settings are the effective values of the keys of node.toml that members should share; none for a node of an older release.
+	Settings map[string]string `json:"settings,omitempty"`
 	// Restoring: its node was set up for a restore that has not ended, and serves nobody else.
 	Restoring bool `json:"restoring,omitempty"`
 	// CertificateEnds is when the certificate of the node ends; nil: it speaks plaintext.
@@ -174,7 +176,7 @@ func (r *Replica) read(response *pb.NodeStatusResponse, cluster string, err erro
 	r.Witness = r.Role == roleWitness
 	r.Backend, r.Durability, r.Log, r.Reason = status.GetBackend(), status.GetDurability(), status.GetLog(), status.GetReason()
 	r.Epoch, r.View, r.Op, r.Commit = status.GetEpoch(), status.GetView(), status.GetOp(), status.GetCommit()
-	r.Applied, r.Checkpoint = status.GetApplied(), status.GetCheckpoint()
+	r.Applied, r.Checkpoint, r.Settings = status.GetApplied(), status.GetCheckpoint(), status.GetSettings()
 	r.StateHash, r.Counters = hex.EncodeToString(status.GetStateHash()), status.GetCounters()
 	r.Format, r.DirectoryFormat, r.NewestFormat = status.GetFormat(), status.GetDirectoryFormat(), response.GetNewestFormat()
 	if r.Group == coordinatorGroup {

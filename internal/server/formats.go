@@ -36,10 +36,10 @@ type raiser interface {
 	Upgrade(view replication.ViewNumber, format uint32, done func(error))
 }
 
-// has returns an error if the log of the replica's group cannot have a format. The coordinator's has only one after that with which it began.
+// has returns an error if the log of the replica's group cannot have a format. The coordinator's can be raised only to those with users.
 func (f *formats) has(format uint32) error {
-	if f.directory.Identity().Group == CoordinatorGroup && format != node.FormatUsers {
-		return fmt.Errorf("%w: the coordinator can get format %d, not %d", node.ErrFormat, node.FormatUsers, format)
+	if f.directory.Identity().Group == CoordinatorGroup && format != node.FormatUsers && format != node.FormatSettings {
+		return fmt.Errorf("%w: the coordinator can get format %d or %d, not %d", node.ErrFormat, node.FormatUsers, node.FormatSettings, format)
 	}
 	return nil
 }

@@ -87,7 +87,8 @@ func authorityIn(directory, cluster string, first bool) (*certs.Authority, error
 	return authority, authority.Write(directory)
 }
 
-// tls returns what the file of a new replica says about its certificate.
+// tls returns what the file of a new replica says about its certificate. Its administrators are replaced by those that the
+// members report.
 func (j *joining) tls() *TLS {
 	o := &j.options
 	switch {

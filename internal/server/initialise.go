@@ -16,6 +16,7 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/platform"
 )
 
@@ -34,7 +35,7 @@ const (
 // newFormat is the format of the shards' directories in a new cluster, and newCoordinatorFormat that of the coordinator's.
 const (
 	newFormat            = node.FormatNewest
-	newCoordinatorFormat = node.FormatUsers
+	newCoordinatorFormat = node.FormatSettings
 )
 
 // ErrLayoutChanged means that the cluster already exists and was set up from a different layout.
@@ -150,7 +151,7 @@ func (l *Layout) ignored(id string) (edits []string) {
 		}
 		have := existing.settings()
 		for _, setting := range settingsTable() {
-			if want := wanted.settings()[setting.key]; setting.key != settingAdministrators && want != have[setting.key] && !seen[setting.key] {
+			if want := wanted.settings()[setting.key]; setting.key != operator.SettingAdministrators && want != have[setting.key] && !seen[setting.key] {
 				seen[setting.key] = true
 				edits = append(edits, fmt.Sprintf("%s is %s in the layout, but %s in %s; to change it, edit each node.toml and restart the nodes",
 					setting.key, want, have[setting.key], file))

@@ -82,7 +82,7 @@ func TestInitialiseGivesAllShardsOneFormat(t *testing.T) {
 		}
 		return formats
 	}
-	require.Equal(t, []uint32{5, 4, 4, 4}, formats(localLayout(t)))
+	require.Equal(t, []uint32{6, 4, 4, 4}, formats(localLayout(t)))
 
 	interrupted := localLayout(t)
 	id, err := mintID(filepath.Join(interrupted.Directory, idFile))
@@ -90,7 +90,7 @@ func TestInitialiseGivesAllShardsOneFormat(t *testing.T) {
 	older := interrupted.nodes(id)[2]
 	require.NoError(t, formatReplica(filepath.Join(interrupted.Directory, "shard-1-2", dataDirectory), older, 1))
 	for range 2 {
-		require.Equal(t, []uint32{5, 1, 1, 1}, formats(interrupted))
+		require.Equal(t, []uint32{6, 1, 1, 1}, formats(interrupted))
 	}
 }
 

@@ -2,12 +2,15 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/BurntSushi/toml"
@@ -61,6 +64,8 @@ type Joined struct {
 	// is a member.
 	Member  bool `json:"member"`
 	Returns bool `json:"returns"`
+	// Note says which settings in the new file the cluster could not provide with certainty, one on each line, or is empty.
+	Note string `json:"note,omitempty"`
 }
 
 // Join asks a running cluster for the data that a new replica needs, and creates the replica's directory with
@@ -88,6 +93,9 @@ type joining struct {
 	options      JoinOptions
 	coordinators []Member
 	found        operator.Members
+	// settings are those of the group, and notes say which of them are uncertain.
+	settings map[string]string
+	notes    []string
 	// shares: replicas of other groups have the same address.
 	shares bool
 	// directory is the node's directory, and config the content of its file; nil if there is none.
@@ -125,6 +133,11 @@ func (j *joining) ask(ctx context.Context) (err error) {
 		coordinators = newer.AsGroup().Members
 	}
 	j.coordinators = membersOf(coordinators)
+	j.settings, j.notes = groupSettings(j.found.Replicas, j.found.Primary, sync.OnceValue(func() map[string]string { return j.recordedSettings(ctx) }))
+	if len(j.settings) == 0 {
+		j.notes = append(j.notes, "the members run an older release, which does not report its settings: copy administrators, memory, history, "+
+			"sessions_max and [timeouts] from their node.toml before you start the new node")
+	}
 	for _, group := range o.Groups {
 		for _, member := range group.Members {
 			j.shares = j.shares || member.Address == o.Address && group.ID != o.Group
@@ -273,7 +286,6 @@ func (j *joining) newConfig(incarnation uint64) *NodeConfig {
 		config.Leases = new(bool)
 	}
 	config.TLS = j.tls()
-	j.keep(config)
 	config.Members = membersOf(m.AsGroup().Members)
 	if o.Group != CoordinatorGroup {
 		return config
@@ -292,14 +304,21 @@ func membersOf(group []GroupMember) (members []Member) {
 	return members
 }
 
-// keep copies the settings that an operator may have changed in the existing file.
-func (j *joining) keep(config *NodeConfig) {
-	if j.config == nil {
-		return
+// configure gives a new configuration the group's settings, and keeps what an operator has written into an existing file. The
+// administrators are always the group's, because that file may be from before one was retired.
+func (j *joining) configure(config *NodeConfig) error {
+	if j.config != nil && j.config.TLS != nil {
+		kept := *j.config.TLS
+		config.TLS = &kept
 	}
-	config.Admin, config.Peers, config.SessionsMax, config.Timeouts = j.config.Admin, j.config.Peers, j.config.SessionsMax, j.config.Timeouts
-	if j.config.TLS != nil {
-		config.TLS = j.config.TLS
+	if err := config.inherit(j.settings); err != nil || j.config == nil {
+		return err
+	}
+	config.Admin, config.Peers = j.config.Admin, j.config.Peers
+	config.SessionsMax, config.Memory = cmp.Or(j.config.SessionsMax, config.SessionsMax), cmp.Or(j.config.Memory, config.Memory)
+	config.Timeouts = cmp.Or(j.config.Timeouts, config.Timeouts)
+	if config.History = cmp.Or(j.config.History, config.History); config.Timeouts.Snapshot != 0 {
+		config.History = 0 // the file uses the older name
 	}
 	if j.config.Listen != j.config.Address() {
 		config.Listen = j.config.Listen
@@ -307,6 +326,7 @@ func (j *joining) keep(config *NodeConfig) {
 	if j.config.Data != filepath.Join(j.directory, dataDirectory) {
 		config.Data = j.config.Data
 	}
+	return nil
 }
 
 // setUp creates what is missing. The node's file is written last.
@@ -321,6 +341,9 @@ func (j *joining) setUp(incarnation uint64) (*Joined, error) {
 		return done, nil
 	}
 	config := j.newConfig(incarnation)
+	if err := j.configure(config); err != nil {
+		return nil, err
+	}
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
@@ -334,6 +357,6 @@ func (j *joining) setUp(incarnation uint64) (*Joined, error) {
 	if err := toml.NewEncoder(&text).Encode(config); err != nil {
 		return nil, fmt.Errorf("cluster: init: %w", err)
 	}
-	done.Changed = true
+	done.Changed, done.Note = true, strings.Join(j.notes, "\n")
 	return done, writeDurably(done.Node, text.Bytes())
 }

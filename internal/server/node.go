@@ -79,12 +79,15 @@ type RunningNode struct {
 	// certificates are the node's own, or nil for plaintext. dial has the options for its connections to other nodes.
 	certificates *certs.Source
 	dial         []grpc.DialOption
-	done         chan struct{} // closed when Serve has returned
-	serve        sync.Once
-	serving      bool  // Serve was called
-	served       error // the result of Serve; read it only after done is closed
-	once         sync.Once
-	err          error
+	// recorders keep the settings of the groups recorded, until stopRecorders is called; it is nil before they run.
+	recorders     sync.WaitGroup
+	stopRecorders context.CancelFunc
+	done          chan struct{} // closed when Serve has returned
+	serve         sync.Once
+	serving       bool  // Serve was called
+	served        error // the result of Serve; read it only after done is closed
+	once          sync.Once
+	err           error
 }
 
 // StartNode opens a node's data directory and serves. Errors are ErrBackend, ErrConfig, network errors, and those
@@ -164,6 +167,11 @@ func (n *RunningNode) start() error {
 	if err != nil {
 		return err
 	}
+	recording, stop := context.WithCancel(context.Background())
+	n.stopRecorders = stop
+	for _, r := range n.replicas {
+		n.recorders.Go(func() { r.keepSettingsRecorded(recording) })
+	}
 	return n.openAdmin()
 }
 
@@ -235,6 +243,10 @@ func (n *RunningNode) Drain(ctx context.Context) error {
 // error includes the cause. Closing twice is harmless.
 func (n *RunningNode) Close() error {
 	n.once.Do(func() {
+		if n.stopRecorders != nil {
+			n.stopRecorders()
+			n.recorders.Wait()
+		}
 		if n.admin != nil {
 			n.err = n.admin.Close()
 		}

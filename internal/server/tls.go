@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -65,14 +66,15 @@ func (t *TLS) String() string {
 	if mode == "" {
 		mode = TLSRequire
 	}
-	return strings.Join(append([]string{filepath.Clean(t.Directory), mode}, t.Administrators...), " ")
+	return strings.Join(append([]string{filepath.Clean(t.Directory), mode}, t.administrators()...), " ")
 }
 
+// administrators returns the names, sorted and without duplicates.
 func (t *TLS) administrators() []string {
 	if t == nil {
 		return nil
 	}
-	return t.Administrators
+	return slices.Compact(slices.Sorted(slices.Values(t.Administrators)))
 }
 
 func (t *TLS) prefers() bool { return t != nil && t.Mode == TLSPrefer }

@@ -82,11 +82,11 @@ func OfRequest(request *pb.Request) Role {
 	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch, *pb.Request_PrepareTxn, *pb.Request_PrepareNow,
 		*pb.Request_CommitOnePhase, *pb.Request_CommitNow, *pb.Request_CommitTxn, *pb.Request_AbortTxn, *pb.Request_Fence, *pb.Request_EndTxn:
 		return Granted
-	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes:
+	case *pb.Request_Timestamps, *pb.Request_Bound, *pb.Request_WhoServes, *pb.Request_Settings:
 		return Known
 	case *pb.Request_Users, *pb.Request_ChangeUser:
 		return Administrator
-	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp:
+	case *pb.Request_ReportPrimary, *pb.Request_CommonTimestamp, *pb.Request_RecordSettings:
 		return OnlyNode
 	default:
 		return Unstated

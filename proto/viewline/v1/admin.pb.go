@@ -274,7 +274,8 @@ type ReplicaStatus struct {
 	DirectoryFormat uint32                 `protobuf:"varint,21,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"`                                      // the newest format that its data directory may hold; 0: from an older release, which knows only 1
 	// The newest format of the coordinator's log that the program knows. 0: a shard, for which the node says it; or an older release, which
 	// cannot raise the coordinator's.
-	NewestFormat  uint32 `protobuf:"varint,22,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	NewestFormat  uint32            `protobuf:"varint,22,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
+	Settings      map[string]string `protobuf:"bytes,23,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the effective values of the keys of node.toml that members should share; none from an older release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -461,6 +462,13 @@ func (x *ReplicaStatus) GetNewestFormat() uint32 {
 		return x.NewestFormat
 	}
 	return 0
+}
+
+func (x *ReplicaStatus) GetSettings() map[string]string {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
 }
 
 type NodeStatusResponse struct {
@@ -1777,7 +1785,7 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\"2\n" +
 	"\x11NodeStatusRequest\x12\x1d\n" +
 	"\n" +
-	"state_hash\x18\x01 \x01(\bR\tstateHash\"\xb3\x05\n" +
+	"state_hash\x18\x01 \x01(\bR\tstateHash\"\xb6\x06\n" +
 	"\rReplicaStatus\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\rR\areplica\x12\x12\n" +
@@ -1806,10 +1814,14 @@ const file_viewline_v1_admin_proto_rawDesc = "" +
 	"\x03log\x18\x13 \x01(\tR\x03log\x12\x16\n" +
 	"\x06format\x18\x14 \x01(\rR\x06format\x12)\n" +
 	"\x10directory_format\x18\x15 \x01(\rR\x0fdirectoryFormat\x12#\n" +
-	"\rnewest_format\x18\x16 \x01(\rR\fnewestFormat\x1a;\n" +
+	"\rnewest_format\x18\x16 \x01(\rR\fnewestFormat\x12D\n" +
+	"\bsettings\x18\x17 \x03(\v2(.viewline.v1.ReplicaStatus.SettingsEntryR\bsettings\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xc9\x03\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a;\n" +
+	"\rSettingsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x03\n" +
 	"\x12NodeStatusResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x126\n" +
@@ -1940,7 +1952,7 @@ func file_viewline_v1_admin_proto_rawDescGZIP() []byte {
 	return file_viewline_v1_admin_proto_rawDescData
 }
 
-var file_viewline_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_viewline_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_viewline_v1_admin_proto_goTypes = []any{
 	(*EndRestoreRequest)(nil),       // 0: viewline.v1.EndRestoreRequest
 	(*EndRestoreResponse)(nil),      // 1: viewline.v1.EndRestoreResponse
@@ -1968,53 +1980,55 @@ var file_viewline_v1_admin_proto_goTypes = []any{
 	(*HotObjectsResponse)(nil),      // 23: viewline.v1.HotObjectsResponse
 	(*HotObject)(nil),               // 24: viewline.v1.HotObject
 	nil,                             // 25: viewline.v1.ReplicaStatus.CountersEntry
-	nil,                             // 26: viewline.v1.NodeStatusResponse.CountersEntry
-	(*Error)(nil),                   // 27: viewline.v1.Error
+	nil,                             // 26: viewline.v1.ReplicaStatus.SettingsEntry
+	nil,                             // 27: viewline.v1.NodeStatusResponse.CountersEntry
+	(*Error)(nil),                   // 28: viewline.v1.Error
 }
 var file_viewline_v1_admin_proto_depIdxs = []int32{
-	27, // 0: viewline.v1.ResetHistoryResponse.error:type_name -> viewline.v1.Error
+	28, // 0: viewline.v1.ResetHistoryResponse.error:type_name -> viewline.v1.Error
 	25, // 1: viewline.v1.ReplicaStatus.counters:type_name -> viewline.v1.ReplicaStatus.CountersEntry
-	5,  // 2: viewline.v1.NodeStatusResponse.replicas:type_name -> viewline.v1.ReplicaStatus
-	26, // 3: viewline.v1.NodeStatusResponse.counters:type_name -> viewline.v1.NodeStatusResponse.CountersEntry
-	27, // 4: viewline.v1.TransferPrimaryResponse.error:type_name -> viewline.v1.Error
-	27, // 5: viewline.v1.MembershipResponse.error:type_name -> viewline.v1.Error
-	9,  // 6: viewline.v1.MembershipResponse.members:type_name -> viewline.v1.GroupMember
-	9,  // 7: viewline.v1.MembershipResponse.self:type_name -> viewline.v1.GroupMember
-	9,  // 8: viewline.v1.ReconfigureRequest.members:type_name -> viewline.v1.GroupMember
-	27, // 9: viewline.v1.ReconfigureResponse.error:type_name -> viewline.v1.Error
-	14, // 10: viewline.v1.ReconfigureResponse.replicas:type_name -> viewline.v1.ReplicaReport
-	9,  // 11: viewline.v1.ReplicaReport.member:type_name -> viewline.v1.GroupMember
-	27, // 12: viewline.v1.RaiseFormatResponse.error:type_name -> viewline.v1.Error
-	27, // 13: viewline.v1.ConfirmFormatResponse.error:type_name -> viewline.v1.Error
-	27, // 14: viewline.v1.UndecidedTxnsResponse.error:type_name -> viewline.v1.Error
-	21, // 15: viewline.v1.UndecidedTxnsResponse.txns:type_name -> viewline.v1.UndecidedTxn
-	27, // 16: viewline.v1.HotObjectsResponse.error:type_name -> viewline.v1.Error
-	24, // 17: viewline.v1.HotObjectsResponse.objects:type_name -> viewline.v1.HotObject
-	4,  // 18: viewline.v1.AdminService.NodeStatus:input_type -> viewline.v1.NodeStatusRequest
-	7,  // 19: viewline.v1.AdminService.TransferPrimary:input_type -> viewline.v1.TransferPrimaryRequest
-	10, // 20: viewline.v1.AdminService.Membership:input_type -> viewline.v1.MembershipRequest
-	12, // 21: viewline.v1.AdminService.Reconfigure:input_type -> viewline.v1.ReconfigureRequest
-	15, // 22: viewline.v1.AdminService.RaiseFormat:input_type -> viewline.v1.RaiseFormatRequest
-	17, // 23: viewline.v1.AdminService.ConfirmFormat:input_type -> viewline.v1.ConfirmFormatRequest
-	19, // 24: viewline.v1.AdminService.UndecidedTxns:input_type -> viewline.v1.UndecidedTxnsRequest
-	22, // 25: viewline.v1.AdminService.HotObjects:input_type -> viewline.v1.HotObjectsRequest
-	0,  // 26: viewline.v1.AdminService.EndRestore:input_type -> viewline.v1.EndRestoreRequest
-	2,  // 27: viewline.v1.AdminService.ResetHistory:input_type -> viewline.v1.ResetHistoryRequest
-	6,  // 28: viewline.v1.AdminService.NodeStatus:output_type -> viewline.v1.NodeStatusResponse
-	8,  // 29: viewline.v1.AdminService.TransferPrimary:output_type -> viewline.v1.TransferPrimaryResponse
-	11, // 30: viewline.v1.AdminService.Membership:output_type -> viewline.v1.MembershipResponse
-	13, // 31: viewline.v1.AdminService.Reconfigure:output_type -> viewline.v1.ReconfigureResponse
-	16, // 32: viewline.v1.AdminService.RaiseFormat:output_type -> viewline.v1.RaiseFormatResponse
-	18, // 33: viewline.v1.AdminService.ConfirmFormat:output_type -> viewline.v1.ConfirmFormatResponse
-	20, // 34: viewline.v1.AdminService.UndecidedTxns:output_type -> viewline.v1.UndecidedTxnsResponse
-	23, // 35: viewline.v1.AdminService.HotObjects:output_type -> viewline.v1.HotObjectsResponse
-	1,  // 36: viewline.v1.AdminService.EndRestore:output_type -> viewline.v1.EndRestoreResponse
-	3,  // 37: viewline.v1.AdminService.ResetHistory:output_type -> viewline.v1.ResetHistoryResponse
-	28, // [28:38] is the sub-list for method output_type
-	18, // [18:28] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	26, // 2: viewline.v1.ReplicaStatus.settings:type_name -> viewline.v1.ReplicaStatus.SettingsEntry
+	5,  // 3: viewline.v1.NodeStatusResponse.replicas:type_name -> viewline.v1.ReplicaStatus
+	27, // 4: viewline.v1.NodeStatusResponse.counters:type_name -> viewline.v1.NodeStatusResponse.CountersEntry
+	28, // 5: viewline.v1.TransferPrimaryResponse.error:type_name -> viewline.v1.Error
+	28, // 6: viewline.v1.MembershipResponse.error:type_name -> viewline.v1.Error
+	9,  // 7: viewline.v1.MembershipResponse.members:type_name -> viewline.v1.GroupMember
+	9,  // 8: viewline.v1.MembershipResponse.self:type_name -> viewline.v1.GroupMember
+	9,  // 9: viewline.v1.ReconfigureRequest.members:type_name -> viewline.v1.GroupMember
+	28, // 10: viewline.v1.ReconfigureResponse.error:type_name -> viewline.v1.Error
+	14, // 11: viewline.v1.ReconfigureResponse.replicas:type_name -> viewline.v1.ReplicaReport
+	9,  // 12: viewline.v1.ReplicaReport.member:type_name -> viewline.v1.GroupMember
+	28, // 13: viewline.v1.RaiseFormatResponse.error:type_name -> viewline.v1.Error
+	28, // 14: viewline.v1.ConfirmFormatResponse.error:type_name -> viewline.v1.Error
+	28, // 15: viewline.v1.UndecidedTxnsResponse.error:type_name -> viewline.v1.Error
+	21, // 16: viewline.v1.UndecidedTxnsResponse.txns:type_name -> viewline.v1.UndecidedTxn
+	28, // 17: viewline.v1.HotObjectsResponse.error:type_name -> viewline.v1.Error
+	24, // 18: viewline.v1.HotObjectsResponse.objects:type_name -> viewline.v1.HotObject
+	4,  // 19: viewline.v1.AdminService.NodeStatus:input_type -> viewline.v1.NodeStatusRequest
+	7,  // 20: viewline.v1.AdminService.TransferPrimary:input_type -> viewline.v1.TransferPrimaryRequest
+	10, // 21: viewline.v1.AdminService.Membership:input_type -> viewline.v1.MembershipRequest
+	12, // 22: viewline.v1.AdminService.Reconfigure:input_type -> viewline.v1.ReconfigureRequest
+	15, // 23: viewline.v1.AdminService.RaiseFormat:input_type -> viewline.v1.RaiseFormatRequest
+	17, // 24: viewline.v1.AdminService.ConfirmFormat:input_type -> viewline.v1.ConfirmFormatRequest
+	19, // 25: viewline.v1.AdminService.UndecidedTxns:input_type -> viewline.v1.UndecidedTxnsRequest
+	22, // 26: viewline.v1.AdminService.HotObjects:input_type -> viewline.v1.HotObjectsRequest
+	0,  // 27: viewline.v1.AdminService.EndRestore:input_type -> viewline.v1.EndRestoreRequest
+	2,  // 28: viewline.v1.AdminService.ResetHistory:input_type -> viewline.v1.ResetHistoryRequest
+	6,  // 29: viewline.v1.AdminService.NodeStatus:output_type -> viewline.v1.NodeStatusResponse
+	8,  // 30: viewline.v1.AdminService.TransferPrimary:output_type -> viewline.v1.TransferPrimaryResponse
+	11, // 31: viewline.v1.AdminService.Membership:output_type -> viewline.v1.MembershipResponse
+	13, // 32: viewline.v1.AdminService.Reconfigure:output_type -> viewline.v1.ReconfigureResponse
+	16, // 33: viewline.v1.AdminService.RaiseFormat:output_type -> viewline.v1.RaiseFormatResponse
+	18, // 34: viewline.v1.AdminService.ConfirmFormat:output_type -> viewline.v1.ConfirmFormatResponse
+	20, // 35: viewline.v1.AdminService.UndecidedTxns:output_type -> viewline.v1.UndecidedTxnsResponse
+	23, // 36: viewline.v1.AdminService.HotObjects:output_type -> viewline.v1.HotObjectsResponse
+	1,  // 37: viewline.v1.AdminService.EndRestore:output_type -> viewline.v1.EndRestoreResponse
+	3,  // 38: viewline.v1.AdminService.ResetHistory:output_type -> viewline.v1.ResetHistoryResponse
+	29, // [29:39] is the sub-list for method output_type
+	19, // [19:29] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_admin_proto_init() }
@@ -2029,7 +2043,7 @@ func file_viewline_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_admin_proto_rawDesc), len(file_viewline_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

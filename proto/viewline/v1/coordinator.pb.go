@@ -1368,10 +1368,214 @@ func (x *ChangeUserResponse) GetVersion() uint64 {
 	return 0
 }
 
+// Setting is a key of node.toml, and its effective value.
+type Setting struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value         string                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Setting) Reset() {
+	*x = Setting{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Setting) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Setting) ProtoMessage() {}
+
+func (x *Setting) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Setting.ProtoReflect.Descriptor instead.
+func (*Setting) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Setting) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Setting) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+// GroupSettings are the settings on which the members of a group last agreed. As a request, which only nodes may send, it records
+// them. CODE_INVALID_ARGUMENT: they are not valid, or the coordinator's log has a format before 6.
+type GroupSettings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	Settings      []*Setting             `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty"` // ascending by key; at most 16 KiB of keys and values
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupSettings) Reset() {
+	*x = GroupSettings{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupSettings) ProtoMessage() {}
+
+func (x *GroupSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupSettings.ProtoReflect.Descriptor instead.
+func (*GroupSettings) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *GroupSettings) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *GroupSettings) GetSettings() []*Setting {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+// SettingsRequest asks for the recorded settings of a group.
+type SettingsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SettingsRequest) Reset() {
+	*x = SettingsRequest{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SettingsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SettingsRequest) ProtoMessage() {}
+
+func (x *SettingsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SettingsRequest.ProtoReflect.Descriptor instead.
+func (*SettingsRequest) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *SettingsRequest) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+type SettingsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Supported     bool                   `protobuf:"varint,1,opt,name=supported,proto3" json:"supported,omitempty"` // the coordinator's log has format 6 or later
+	Recorded      *GroupSettings         `protobuf:"bytes,2,opt,name=recorded,proto3" json:"recorded,omitempty"`    // without settings if there is no record
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SettingsResponse) Reset() {
+	*x = SettingsResponse{}
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SettingsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SettingsResponse) ProtoMessage() {}
+
+func (x *SettingsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SettingsResponse.ProtoReflect.Descriptor instead.
+func (*SettingsResponse) Descriptor() ([]byte, []int) {
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *SettingsResponse) GetSupported() bool {
+	if x != nil {
+		return x.Supported
+	}
+	return false
+}
+
+func (x *SettingsResponse) GetRecorded() *GroupSettings {
+	if x != nil {
+		return x.Recorded
+	}
+	return nil
+}
+
 // CoordinatorOperation is a log entry of the coordinator's group.
 type CoordinatorOperation struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format; 1, or 2 if it has a map with TECHNIQUE_NAMES; or 5: then the log has format 5 from here on
+	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format; 1, or 2 if it has a map with TECHNIQUE_NAMES; or 5 or 6, which need a log of that format, or begin it
 	// Types that are valid to be assigned to Body:
 	//
 	//	*CoordinatorOperation_Bootstrap
@@ -1379,6 +1583,7 @@ type CoordinatorOperation struct {
 	//	*CoordinatorOperation_ChangeGroup
 	//	*CoordinatorOperation_ChangeUser
 	//	*CoordinatorOperation_RaiseFormat
+	//	*CoordinatorOperation_RecordSettings
 	Body          isCoordinatorOperation_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1386,7 +1591,7 @@ type CoordinatorOperation struct {
 
 func (x *CoordinatorOperation) Reset() {
 	*x = CoordinatorOperation{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[22]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1398,7 +1603,7 @@ func (x *CoordinatorOperation) String() string {
 func (*CoordinatorOperation) ProtoMessage() {}
 
 func (x *CoordinatorOperation) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[22]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1411,7 +1616,7 @@ func (x *CoordinatorOperation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorOperation.ProtoReflect.Descriptor instead.
 func (*CoordinatorOperation) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{22}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CoordinatorOperation) GetVersion() uint32 {
@@ -1473,6 +1678,15 @@ func (x *CoordinatorOperation) GetRaiseFormat() *RaiseLogFormat {
 	return nil
 }
 
+func (x *CoordinatorOperation) GetRecordSettings() *GroupSettings {
+	if x != nil {
+		if x, ok := x.Body.(*CoordinatorOperation_RecordSettings); ok {
+			return x.RecordSettings
+		}
+	}
+	return nil
+}
+
 type isCoordinatorOperation_Body interface {
 	isCoordinatorOperation_Body()
 }
@@ -1494,7 +1708,11 @@ type CoordinatorOperation_ChangeUser struct {
 }
 
 type CoordinatorOperation_RaiseFormat struct {
-	RaiseFormat *RaiseLogFormat `protobuf:"bytes,14,opt,name=raise_format,json=raiseFormat,proto3,oneof"` // only in version 5
+	RaiseFormat *RaiseLogFormat `protobuf:"bytes,14,opt,name=raise_format,json=raiseFormat,proto3,oneof"` // only in versions 5 and 6
+}
+
+type CoordinatorOperation_RecordSettings struct {
+	RecordSettings *GroupSettings `protobuf:"bytes,15,opt,name=record_settings,json=recordSettings,proto3,oneof"` // only in version 6
 }
 
 func (*CoordinatorOperation_Bootstrap) isCoordinatorOperation_Body() {}
@@ -1507,6 +1725,8 @@ func (*CoordinatorOperation_ChangeUser) isCoordinatorOperation_Body() {}
 
 func (*CoordinatorOperation_RaiseFormat) isCoordinatorOperation_Body() {}
 
+func (*CoordinatorOperation_RecordSettings) isCoordinatorOperation_Body() {}
+
 // RaiseLogFormat gives the coordinator's log the format that is the operation's version.
 type RaiseLogFormat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1516,7 +1736,7 @@ type RaiseLogFormat struct {
 
 func (x *RaiseLogFormat) Reset() {
 	*x = RaiseLogFormat{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[23]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1748,7 @@ func (x *RaiseLogFormat) String() string {
 func (*RaiseLogFormat) ProtoMessage() {}
 
 func (x *RaiseLogFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[23]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1761,7 @@ func (x *RaiseLogFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLogFormat.ProtoReflect.Descriptor instead.
 func (*RaiseLogFormat) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{23}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{27}
 }
 
 // RaiseMark raises the high-water mark of timestamps. The primary of that view may issue timestamps up to it.
@@ -1554,7 +1774,7 @@ type RaiseMark struct {
 
 func (x *RaiseMark) Reset() {
 	*x = RaiseMark{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[24]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1786,7 @@ func (x *RaiseMark) String() string {
 func (*RaiseMark) ProtoMessage() {}
 
 func (x *RaiseMark) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[24]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1799,7 @@ func (x *RaiseMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseMark.ProtoReflect.Descriptor instead.
 func (*RaiseMark) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{24}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RaiseMark) GetMark() uint64 {
@@ -1592,18 +1812,19 @@ func (x *RaiseMark) GetMark() uint64 {
 // CoordinatorCheckpoint is the whole state of the coordinator's machine.
 type CoordinatorCheckpoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format; 1, or 2 if it has a map with TECHNIQUE_NAMES; or 5 if the log has format 5
+	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format; 1, or 2 if it has a map with TECHNIQUE_NAMES; or the format of the log from 5 on
 	Mark          uint64                 `protobuf:"varint,2,opt,name=mark,proto3" json:"mark,omitempty"`
 	Map           *ShardMap              `protobuf:"bytes,3,opt,name=map,proto3" json:"map,omitempty"`
-	Applied       uint64                 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"` // op-number of the last operation in it
-	Users         *UsersResponse         `protobuf:"bytes,5,opt,name=users,proto3" json:"users,omitempty"`      // only in version 5
+	Applied       uint64                 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`  // op-number of the last operation in it
+	Users         *UsersResponse         `protobuf:"bytes,5,opt,name=users,proto3" json:"users,omitempty"`       // from version 5 on
+	Settings      []*GroupSettings       `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"` // from version 6 on; ascending by group
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CoordinatorCheckpoint) Reset() {
 	*x = CoordinatorCheckpoint{}
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[25]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1836,7 @@ func (x *CoordinatorCheckpoint) String() string {
 func (*CoordinatorCheckpoint) ProtoMessage() {}
 
 func (x *CoordinatorCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_viewline_v1_coordinator_proto_msgTypes[25]
+	mi := &file_viewline_v1_coordinator_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1849,7 @@ func (x *CoordinatorCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorCheckpoint.ProtoReflect.Descriptor instead.
 func (*CoordinatorCheckpoint) Descriptor() ([]byte, []int) {
-	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{25}
+	return file_viewline_v1_coordinator_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CoordinatorCheckpoint) GetVersion() uint32 {
@@ -1662,6 +1883,13 @@ func (x *CoordinatorCheckpoint) GetApplied() uint64 {
 func (x *CoordinatorCheckpoint) GetUsers() *UsersResponse {
 	if x != nil {
 		return x.Users
+	}
+	return nil
+}
+
+func (x *CoordinatorCheckpoint) GetSettings() []*GroupSettings {
+	if x != nil {
+		return x.Settings
 	}
 	return nil
 }
@@ -1750,7 +1978,18 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\x04user\x18\x02 \x01(\v2\x11.viewline.v1.UserR\x04user\x12\x16\n" +
 	"\x06remove\x18\x03 \x01(\bR\x06remove\".\n" +
 	"\x12ChangeUserResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x04R\aversion\"\xe6\x02\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"1\n" +
+	"\aSetting\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"W\n" +
+	"\rGroupSettings\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x120\n" +
+	"\bsettings\x18\x02 \x03(\v2\x14.viewline.v1.SettingR\bsettings\"'\n" +
+	"\x0fSettingsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\"h\n" +
+	"\x10SettingsResponse\x12\x1c\n" +
+	"\tsupported\x18\x01 \x01(\bR\tsupported\x126\n" +
+	"\brecorded\x18\x02 \x01(\v2\x1a.viewline.v1.GroupSettingsR\brecorded\"\xad\x03\n" +
 	"\x14CoordinatorOperation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x125\n" +
 	"\tbootstrap\x18\n" +
@@ -1760,17 +1999,19 @@ const file_viewline_v1_coordinator_proto_rawDesc = "" +
 	"\fchange_group\x18\f \x01(\v2\x12.viewline.v1.GroupH\x00R\vchangeGroup\x12A\n" +
 	"\vchange_user\x18\r \x01(\v2\x1e.viewline.v1.ChangeUserRequestH\x00R\n" +
 	"changeUser\x12@\n" +
-	"\fraise_format\x18\x0e \x01(\v2\x1b.viewline.v1.RaiseLogFormatH\x00R\vraiseFormatB\x06\n" +
+	"\fraise_format\x18\x0e \x01(\v2\x1b.viewline.v1.RaiseLogFormatH\x00R\vraiseFormat\x12E\n" +
+	"\x0frecord_settings\x18\x0f \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettingsB\x06\n" +
 	"\x04body\"\x10\n" +
 	"\x0eRaiseLogFormat\"\x1f\n" +
 	"\tRaiseMark\x12\x12\n" +
-	"\x04mark\x18\x01 \x01(\x04R\x04mark\"\xba\x01\n" +
+	"\x04mark\x18\x01 \x01(\x04R\x04mark\"\xf2\x01\n" +
 	"\x15CoordinatorCheckpoint\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\x04R\x04mark\x12'\n" +
 	"\x03map\x18\x03 \x01(\v2\x15.viewline.v1.ShardMapR\x03map\x12\x18\n" +
 	"\aapplied\x18\x04 \x01(\x04R\aapplied\x120\n" +
-	"\x05users\x18\x05 \x01(\v2\x1a.viewline.v1.UsersResponseR\x05users*O\n" +
+	"\x05users\x18\x05 \x01(\v2\x1a.viewline.v1.UsersResponseR\x05users\x126\n" +
+	"\bsettings\x18\x06 \x03(\v2\x1a.viewline.v1.GroupSettingsR\bsettings*O\n" +
 	"\tTechnique\x12\x19\n" +
 	"\x15TECHNIQUE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTECHNIQUE_HASH\x10\x01\x12\x13\n" +
@@ -1797,7 +2038,7 @@ func file_viewline_v1_coordinator_proto_rawDescGZIP() []byte {
 }
 
 var file_viewline_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_viewline_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_viewline_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_viewline_v1_coordinator_proto_goTypes = []any{
 	(Technique)(0),                 // 0: viewline.v1.Technique
 	(UserRight)(0),                 // 1: viewline.v1.UserRight
@@ -1823,12 +2064,16 @@ var file_viewline_v1_coordinator_proto_goTypes = []any{
 	(*UsersResponse)(nil),          // 21: viewline.v1.UsersResponse
 	(*ChangeUserRequest)(nil),      // 22: viewline.v1.ChangeUserRequest
 	(*ChangeUserResponse)(nil),     // 23: viewline.v1.ChangeUserResponse
-	(*CoordinatorOperation)(nil),   // 24: viewline.v1.CoordinatorOperation
-	(*RaiseLogFormat)(nil),         // 25: viewline.v1.RaiseLogFormat
-	(*RaiseMark)(nil),              // 26: viewline.v1.RaiseMark
-	(*CoordinatorCheckpoint)(nil),  // 27: viewline.v1.CoordinatorCheckpoint
-	(*Placement)(nil),              // 28: viewline.v1.Placement
-	(*TxnID)(nil),                  // 29: viewline.v1.TxnID
+	(*Setting)(nil),                // 24: viewline.v1.Setting
+	(*GroupSettings)(nil),          // 25: viewline.v1.GroupSettings
+	(*SettingsRequest)(nil),        // 26: viewline.v1.SettingsRequest
+	(*SettingsResponse)(nil),       // 27: viewline.v1.SettingsResponse
+	(*CoordinatorOperation)(nil),   // 28: viewline.v1.CoordinatorOperation
+	(*RaiseLogFormat)(nil),         // 29: viewline.v1.RaiseLogFormat
+	(*RaiseMark)(nil),              // 30: viewline.v1.RaiseMark
+	(*CoordinatorCheckpoint)(nil),  // 31: viewline.v1.CoordinatorCheckpoint
+	(*Placement)(nil),              // 32: viewline.v1.Placement
+	(*TxnID)(nil),                  // 33: viewline.v1.TxnID
 }
 var file_viewline_v1_coordinator_proto_depIdxs = []int32{
 	6,  // 0: viewline.v1.WatchMapResponse.map:type_name -> viewline.v1.ShardMap
@@ -1838,8 +2083,8 @@ var file_viewline_v1_coordinator_proto_depIdxs = []int32{
 	0,  // 4: viewline.v1.ShardMap.technique:type_name -> viewline.v1.Technique
 	5,  // 5: viewline.v1.ShardMap.coordinator:type_name -> viewline.v1.Group
 	5,  // 6: viewline.v1.ShardMap.shards:type_name -> viewline.v1.Group
-	28, // 7: viewline.v1.ShardMap.placement:type_name -> viewline.v1.Placement
-	29, // 8: viewline.v1.CommonTimestampRequest.id:type_name -> viewline.v1.TxnID
+	32, // 7: viewline.v1.ShardMap.placement:type_name -> viewline.v1.Placement
+	33, // 8: viewline.v1.CommonTimestampRequest.id:type_name -> viewline.v1.TxnID
 	5,  // 9: viewline.v1.WhoServesResponse.groups:type_name -> viewline.v1.Group
 	7,  // 10: viewline.v1.WhoServesResponse.primaries:type_name -> viewline.v1.Primary
 	7,  // 11: viewline.v1.ReportPrimaryRequest.primary:type_name -> viewline.v1.Primary
@@ -1849,20 +2094,24 @@ var file_viewline_v1_coordinator_proto_depIdxs = []int32{
 	18, // 15: viewline.v1.User.tokens:type_name -> viewline.v1.UserToken
 	19, // 16: viewline.v1.UsersResponse.users:type_name -> viewline.v1.User
 	19, // 17: viewline.v1.ChangeUserRequest.user:type_name -> viewline.v1.User
-	6,  // 18: viewline.v1.CoordinatorOperation.bootstrap:type_name -> viewline.v1.ShardMap
-	26, // 19: viewline.v1.CoordinatorOperation.raise_mark:type_name -> viewline.v1.RaiseMark
-	5,  // 20: viewline.v1.CoordinatorOperation.change_group:type_name -> viewline.v1.Group
-	22, // 21: viewline.v1.CoordinatorOperation.change_user:type_name -> viewline.v1.ChangeUserRequest
-	25, // 22: viewline.v1.CoordinatorOperation.raise_format:type_name -> viewline.v1.RaiseLogFormat
-	6,  // 23: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
-	21, // 24: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
-	2,  // 25: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
-	3,  // 26: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
-	26, // [26:27] is the sub-list for method output_type
-	25, // [25:26] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	24, // 18: viewline.v1.GroupSettings.settings:type_name -> viewline.v1.Setting
+	25, // 19: viewline.v1.SettingsResponse.recorded:type_name -> viewline.v1.GroupSettings
+	6,  // 20: viewline.v1.CoordinatorOperation.bootstrap:type_name -> viewline.v1.ShardMap
+	30, // 21: viewline.v1.CoordinatorOperation.raise_mark:type_name -> viewline.v1.RaiseMark
+	5,  // 22: viewline.v1.CoordinatorOperation.change_group:type_name -> viewline.v1.Group
+	22, // 23: viewline.v1.CoordinatorOperation.change_user:type_name -> viewline.v1.ChangeUserRequest
+	29, // 24: viewline.v1.CoordinatorOperation.raise_format:type_name -> viewline.v1.RaiseLogFormat
+	25, // 25: viewline.v1.CoordinatorOperation.record_settings:type_name -> viewline.v1.GroupSettings
+	6,  // 26: viewline.v1.CoordinatorCheckpoint.map:type_name -> viewline.v1.ShardMap
+	21, // 27: viewline.v1.CoordinatorCheckpoint.users:type_name -> viewline.v1.UsersResponse
+	25, // 28: viewline.v1.CoordinatorCheckpoint.settings:type_name -> viewline.v1.GroupSettings
+	2,  // 29: viewline.v1.MapService.WatchMap:input_type -> viewline.v1.WatchMapRequest
+	3,  // 30: viewline.v1.MapService.WatchMap:output_type -> viewline.v1.WatchMapResponse
+	30, // [30:31] is the sub-list for method output_type
+	29, // [29:30] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_coordinator_proto_init() }
@@ -1872,12 +2121,13 @@ func file_viewline_v1_coordinator_proto_init() {
 	}
 	file_viewline_v1_types_proto_init()
 	file_viewline_v1_coordinator_proto_msgTypes[18].OneofWrappers = []any{}
-	file_viewline_v1_coordinator_proto_msgTypes[22].OneofWrappers = []any{
+	file_viewline_v1_coordinator_proto_msgTypes[26].OneofWrappers = []any{
 		(*CoordinatorOperation_Bootstrap)(nil),
 		(*CoordinatorOperation_RaiseMark)(nil),
 		(*CoordinatorOperation_ChangeGroup)(nil),
 		(*CoordinatorOperation_ChangeUser)(nil),
 		(*CoordinatorOperation_RaiseFormat)(nil),
+		(*CoordinatorOperation_RecordSettings)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1885,7 +2135,7 @@ func file_viewline_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_viewline_v1_coordinator_proto_rawDesc), len(file_viewline_v1_coordinator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

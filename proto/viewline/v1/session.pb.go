@@ -177,6 +177,8 @@ type Request struct {
 	//	*Request_Users
 	//	*Request_ChangeUser
 	//	*Request_CommonTimestamp
+	//	*Request_Settings
+	//	*Request_RecordSettings
 	Body          isRequest_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -411,6 +413,24 @@ func (x *Request) GetCommonTimestamp() *CommonTimestampRequest {
 	return nil
 }
 
+func (x *Request) GetSettings() *SettingsRequest {
+	if x != nil {
+		if x, ok := x.Body.(*Request_Settings); ok {
+			return x.Settings
+		}
+	}
+	return nil
+}
+
+func (x *Request) GetRecordSettings() *GroupSettings {
+	if x != nil {
+		if x, ok := x.Body.(*Request_RecordSettings); ok {
+			return x.RecordSettings
+		}
+	}
+	return nil
+}
+
 type isRequest_Body interface {
 	isRequest_Body()
 }
@@ -494,6 +514,14 @@ type Request_CommonTimestamp struct {
 	CommonTimestamp *CommonTimestampRequest `protobuf:"bytes,36,opt,name=common_timestamp,json=commonTimestamp,proto3,oneof"` // the answer is timestamps
 }
 
+type Request_Settings struct {
+	Settings *SettingsRequest `protobuf:"bytes,37,opt,name=settings,proto3,oneof"`
+}
+
+type Request_RecordSettings struct {
+	RecordSettings *GroupSettings `protobuf:"bytes,38,opt,name=record_settings,json=recordSettings,proto3,oneof"` // the answer is settings
+}
+
 func (*Request_Read) isRequest_Body() {}
 
 func (*Request_Snapshot) isRequest_Body() {}
@@ -532,6 +560,10 @@ func (*Request_ChangeUser) isRequest_Body() {}
 
 func (*Request_CommonTimestamp) isRequest_Body() {}
 
+func (*Request_Settings) isRequest_Body() {}
+
+func (*Request_RecordSettings) isRequest_Body() {}
+
 type Response struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -551,6 +583,7 @@ type Response struct {
 	//	*Response_Bound
 	//	*Response_Users
 	//	*Response_ChangeUser
+	//	*Response_Settings
 	Body          isResponse_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -724,6 +757,15 @@ func (x *Response) GetChangeUser() *ChangeUserResponse {
 	return nil
 }
 
+func (x *Response) GetSettings() *SettingsResponse {
+	if x != nil {
+		if x, ok := x.Body.(*Response_Settings); ok {
+			return x.Settings
+		}
+	}
+	return nil
+}
+
 type isResponse_Body interface {
 	isResponse_Body()
 }
@@ -780,6 +822,10 @@ type Response_ChangeUser struct {
 	ChangeUser *ChangeUserResponse `protobuf:"bytes,35,opt,name=change_user,json=changeUser,proto3,oneof"`
 }
 
+type Response_Settings struct {
+	Settings *SettingsResponse `protobuf:"bytes,37,opt,name=settings,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Body() {}
 
 func (*Response_Read) isResponse_Body() {}
@@ -806,6 +852,8 @@ func (*Response_Users) isResponse_Body() {}
 
 func (*Response_ChangeUser) isResponse_Body() {}
 
+func (*Response_Settings) isResponse_Body() {}
+
 var File_viewline_v1_session_proto protoreflect.FileDescriptor
 
 const file_viewline_v1_session_proto_rawDesc = "" +
@@ -820,7 +868,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x123\n" +
 	"\tresponses\x18\x03 \x03(\v2\x15.viewline.v1.ResponseR\tresponses\x12\x1f\n" +
 	"\vwatches_max\x18\x04 \x01(\rR\n" +
-	"watchesMax\"\xfc\t\n" +
+	"watchesMax\"\xff\n" +
+	"\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\rR\x05group\x12)\n" +
@@ -852,8 +901,10 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x05users\x18\" \x01(\v2\x19.viewline.v1.UsersRequestH\x00R\x05users\x12A\n" +
 	"\vchange_user\x18# \x01(\v2\x1e.viewline.v1.ChangeUserRequestH\x00R\n" +
 	"changeUser\x12P\n" +
-	"\x10common_timestamp\x18$ \x01(\v2#.viewline.v1.CommonTimestampRequestH\x00R\x0fcommonTimestampB\x06\n" +
-	"\x04body\"\xbb\x06\n" +
+	"\x10common_timestamp\x18$ \x01(\v2#.viewline.v1.CommonTimestampRequestH\x00R\x0fcommonTimestamp\x12:\n" +
+	"\bsettings\x18% \x01(\v2\x1c.viewline.v1.SettingsRequestH\x00R\bsettings\x12E\n" +
+	"\x0frecord_settings\x18& \x01(\v2\x1a.viewline.v1.GroupSettingsH\x00R\x0erecordSettingsB\x06\n" +
+	"\x04body\"\xf8\x06\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x06newest\x18\x03 \x01(\v2\x19.viewline.v1.ReadResponseR\x06newest\x12*\n" +
@@ -874,7 +925,8 @@ const file_viewline_v1_session_proto_rawDesc = "" +
 	"\x05bound\x18! \x01(\v2\x1a.viewline.v1.BoundResponseH\x00R\x05bound\x122\n" +
 	"\x05users\x18\" \x01(\v2\x1a.viewline.v1.UsersResponseH\x00R\x05users\x12B\n" +
 	"\vchange_user\x18# \x01(\v2\x1f.viewline.v1.ChangeUserResponseH\x00R\n" +
-	"changeUserB\x06\n" +
+	"changeUser\x12;\n" +
+	"\bsettings\x18% \x01(\v2\x1d.viewline.v1.SettingsResponseH\x00R\bsettingsB\x06\n" +
 	"\x04body2Z\n" +
 	"\x0eSessionService\x12H\n" +
 	"\aSession\x12\x1b.viewline.v1.SessionRequest\x1a\x1c.viewline.v1.SessionResponse(\x010\x01B;Z9github.com/viewline/viewline/proto/viewline/v1;viewlinev1b\x06proto3"
@@ -914,19 +966,22 @@ var file_viewline_v1_session_proto_goTypes = []any{
 	(*UsersRequest)(nil),           // 18: viewline.v1.UsersRequest
 	(*ChangeUserRequest)(nil),      // 19: viewline.v1.ChangeUserRequest
 	(*CommonTimestampRequest)(nil), // 20: viewline.v1.CommonTimestampRequest
-	(*ReadResponse)(nil),           // 21: viewline.v1.ReadResponse
-	(*Error)(nil),                  // 22: viewline.v1.Error
-	(*SnapshotResponse)(nil),       // 23: viewline.v1.SnapshotResponse
-	(*Verdict)(nil),                // 24: viewline.v1.Verdict
-	(*EndTxnResponse)(nil),         // 25: viewline.v1.EndTxnResponse
-	(*ScanResponse)(nil),           // 26: viewline.v1.ScanResponse
-	(*WatchResponse)(nil),          // 27: viewline.v1.WatchResponse
-	(*TimestampsResponse)(nil),     // 28: viewline.v1.TimestampsResponse
-	(*WhoServesResponse)(nil),      // 29: viewline.v1.WhoServesResponse
-	(*ReportPrimaryResponse)(nil),  // 30: viewline.v1.ReportPrimaryResponse
-	(*BoundResponse)(nil),          // 31: viewline.v1.BoundResponse
-	(*UsersResponse)(nil),          // 32: viewline.v1.UsersResponse
-	(*ChangeUserResponse)(nil),     // 33: viewline.v1.ChangeUserResponse
+	(*SettingsRequest)(nil),        // 21: viewline.v1.SettingsRequest
+	(*GroupSettings)(nil),          // 22: viewline.v1.GroupSettings
+	(*ReadResponse)(nil),           // 23: viewline.v1.ReadResponse
+	(*Error)(nil),                  // 24: viewline.v1.Error
+	(*SnapshotResponse)(nil),       // 25: viewline.v1.SnapshotResponse
+	(*Verdict)(nil),                // 26: viewline.v1.Verdict
+	(*EndTxnResponse)(nil),         // 27: viewline.v1.EndTxnResponse
+	(*ScanResponse)(nil),           // 28: viewline.v1.ScanResponse
+	(*WatchResponse)(nil),          // 29: viewline.v1.WatchResponse
+	(*TimestampsResponse)(nil),     // 30: viewline.v1.TimestampsResponse
+	(*WhoServesResponse)(nil),      // 31: viewline.v1.WhoServesResponse
+	(*ReportPrimaryResponse)(nil),  // 32: viewline.v1.ReportPrimaryResponse
+	(*BoundResponse)(nil),          // 33: viewline.v1.BoundResponse
+	(*UsersResponse)(nil),          // 34: viewline.v1.UsersResponse
+	(*ChangeUserResponse)(nil),     // 35: viewline.v1.ChangeUserResponse
+	(*SettingsResponse)(nil),       // 36: viewline.v1.SettingsResponse
 }
 var file_viewline_v1_session_proto_depIdxs = []int32{
 	2,  // 0: viewline.v1.SessionRequest.requests:type_name -> viewline.v1.Request
@@ -950,27 +1005,30 @@ var file_viewline_v1_session_proto_depIdxs = []int32{
 	18, // 18: viewline.v1.Request.users:type_name -> viewline.v1.UsersRequest
 	19, // 19: viewline.v1.Request.change_user:type_name -> viewline.v1.ChangeUserRequest
 	20, // 20: viewline.v1.Request.common_timestamp:type_name -> viewline.v1.CommonTimestampRequest
-	21, // 21: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
-	22, // 22: viewline.v1.Response.error:type_name -> viewline.v1.Error
-	21, // 23: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
-	23, // 24: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
-	24, // 25: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
-	25, // 26: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
-	26, // 27: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
-	27, // 28: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
-	28, // 29: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
-	29, // 30: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
-	30, // 31: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
-	31, // 32: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
-	32, // 33: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
-	33, // 34: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
-	0,  // 35: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
-	1,  // 36: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
-	36, // [36:37] is the sub-list for method output_type
-	35, // [35:36] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	21, // 21: viewline.v1.Request.settings:type_name -> viewline.v1.SettingsRequest
+	22, // 22: viewline.v1.Request.record_settings:type_name -> viewline.v1.GroupSettings
+	23, // 23: viewline.v1.Response.newest:type_name -> viewline.v1.ReadResponse
+	24, // 24: viewline.v1.Response.error:type_name -> viewline.v1.Error
+	23, // 25: viewline.v1.Response.read:type_name -> viewline.v1.ReadResponse
+	25, // 26: viewline.v1.Response.snapshot:type_name -> viewline.v1.SnapshotResponse
+	26, // 27: viewline.v1.Response.verdict:type_name -> viewline.v1.Verdict
+	27, // 28: viewline.v1.Response.end_txn:type_name -> viewline.v1.EndTxnResponse
+	28, // 29: viewline.v1.Response.scan:type_name -> viewline.v1.ScanResponse
+	29, // 30: viewline.v1.Response.watch:type_name -> viewline.v1.WatchResponse
+	30, // 31: viewline.v1.Response.timestamps:type_name -> viewline.v1.TimestampsResponse
+	31, // 32: viewline.v1.Response.who_serves:type_name -> viewline.v1.WhoServesResponse
+	32, // 33: viewline.v1.Response.report_primary:type_name -> viewline.v1.ReportPrimaryResponse
+	33, // 34: viewline.v1.Response.bound:type_name -> viewline.v1.BoundResponse
+	34, // 35: viewline.v1.Response.users:type_name -> viewline.v1.UsersResponse
+	35, // 36: viewline.v1.Response.change_user:type_name -> viewline.v1.ChangeUserResponse
+	36, // 37: viewline.v1.Response.settings:type_name -> viewline.v1.SettingsResponse
+	0,  // 38: viewline.v1.SessionService.Session:input_type -> viewline.v1.SessionRequest
+	1,  // 39: viewline.v1.SessionService.Session:output_type -> viewline.v1.SessionResponse
+	39, // [39:40] is the sub-list for method output_type
+	38, // [38:39] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_viewline_v1_session_proto_init() }
@@ -1001,6 +1059,8 @@ func file_viewline_v1_session_proto_init() {
 		(*Request_Users)(nil),
 		(*Request_ChangeUser)(nil),
 		(*Request_CommonTimestamp)(nil),
+		(*Request_Settings)(nil),
+		(*Request_RecordSettings)(nil),
 	}
 	file_viewline_v1_session_proto_msgTypes[3].OneofWrappers = []any{
 		(*Response_Error)(nil),
@@ -1016,6 +1076,7 @@ func file_viewline_v1_session_proto_init() {
 		(*Response_Bound)(nil),
 		(*Response_Users)(nil),
 		(*Response_ChangeUser)(nil),
+		(*Response_Settings)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
