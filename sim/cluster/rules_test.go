@@ -64,22 +64,22 @@ func rows() []row { return slices.Concat(usual(), special()) }
 // usual are the rules that ordinary clients miss.
 func usual() []row {
 	return []row{
-		{"history.RuleFloor", primaries, ofHistory(history.RuleFloor), 43},
+		{"history.RuleFloor", primaries, ofHistory(history.RuleFloor), 1},
 		{"history.RuleAbsent", nil, ofHistory(history.RuleAbsent), 4},
-		{"history.RuleConflictWithPrepared", nil, ofHistory(history.RuleConflictWithPrepared), 1},
-		{"history.RuleReadStamp", nil, ofHistory(history.RuleReadStamp), 481},
-		{"history.RuleStampOfWrites", nil, ofHistory(history.RuleStampOfWrites), 9},
+		{"history.RuleConflictWithPrepared", nil, ofHistory(history.RuleConflictWithPrepared), 4},
+		{"history.RuleReadStamp", nil, ofHistory(history.RuleReadStamp), 136},
+		{"history.RuleStampOfWrites", nil, ofHistory(history.RuleStampOfWrites), 44},
 		{"history.RuleSnapStamp", primaries, ofHistory(history.RuleSnapStamp), 1},
-		{"history.RulePreparedReader", nil, ofHistory(history.RulePreparedReader), 80},
-		{"history.RuleInFlight", nil, ofHistory(history.RuleInFlight), 1},
+		{"history.RulePreparedReader", nil, ofHistory(history.RulePreparedReader), 179},
+		{"history.RuleInFlight", nil, ofHistory(history.RuleInFlight), 2},
 		{"history.RuleTombstone", nil, ofHistory(history.RuleTombstone), 677},
-		{"history.RuleCloseLater", doubt, ofHistory(history.RuleCloseLater), 17},
-		{"history.RuleForgotten", old, ofHistory(history.RuleForgotten), 11},
-		{"history.RuleRememberCommit", nil, ofHistory(history.RuleRememberCommit), 1},
-		{"history.RuleEndKeepsCommit", nil, ofHistory(history.RuleEndKeepsCommit), 1},
-		{"history.RuleCommitUntilEnd", old, ofHistory(history.RuleCommitUntilEnd), 560},
-		{"history.RuleStampsRaisedAtCommit", nil, ofHistory(history.RuleStampsRaisedAtCommit), 481},
-		{"history.RuleStampsRaisedAtAdmission", nil, ofHistory(history.RuleStampsRaisedAtAdmission), 2},
+		{"history.RuleCloseLater", doubt, ofHistory(history.RuleCloseLater), 12},
+		{"history.RuleForgotten", old, ofHistory(history.RuleForgotten), 8},
+		{"history.RuleRememberCommit", nil, ofHistory(history.RuleRememberCommit), 30},
+		{"history.RuleEndKeepsCommit", nil, ofHistory(history.RuleEndKeepsCommit), 52},
+		{"history.RuleCommitUntilEnd", old, ofHistory(history.RuleCommitUntilEnd), 720},
+		{"history.RuleStampsRaisedAtCommit", nil, ofHistory(history.RuleStampsRaisedAtCommit), 136},
+		{"history.RuleStampsRaisedAtAdmission", nil, ofHistory(history.RuleStampsRaisedAtAdmission), 8},
 
 		{"history.RuleWritersOfRange", scans, ofHistory(history.RuleWritersOfRange), 1},
 		{"history.RuleRangeStamp", scans, ofHistory(history.RuleRangeStamp), 1},
@@ -89,16 +89,16 @@ func usual() []row {
 		{"history.RuleResolvedBelowPrepared", ago, ofHistory(history.RuleResolvedBelowPrepared), 4},
 
 		// By one of these two, nothing comes of what is refused in the end: others do not read it, or have no effect either.
-		{"history.RuleClosed", marks, ofHistory(history.RuleClosed, history.RuleAfter), 3},
-		{"history.RuleAfter", marks, ofHistory(history.RuleAfter, history.RuleClosed), 3},
+		{"history.RuleClosed", marks, ofHistory(history.RuleClosed, history.RuleAfter), 147},
+		{"history.RuleAfter", marks, ofHistory(history.RuleAfter, history.RuleClosed), 147},
 
 		{"history.RulePrint", changes, ofHistory(history.RulePrint), 1},
-		{"history.RulePrintOfAll", changes, ofHistory(history.RulePrintOfAll), 92},
+		{"history.RulePrintOfAll", changes, ofHistory(history.RulePrintOfAll), 285},
 		{"history.RuleFoldKeepsPrint", merged, ofHistory(history.RuleFoldKeepsPrint), 875},
-		{"history.RuleExpiryOfReader", changes, ofHistory(history.RuleExpiryOfReader), 2},
-		{"history.RuleConditionIsRead", changes, ofHistory(history.RuleConditionIsRead), 158},
+		{"history.RuleExpiryOfReader", changes, ofHistory(history.RuleExpiryOfReader), 4},
+		{"history.RuleConditionIsRead", changes, ofHistory(history.RuleConditionIsRead), 134},
 		{"history.RuleWholeTransactions", watches, ofHistory(history.RuleWholeTransactions), 1},
-		{"shardserver.RuleSettle", changes, ofShard(shardserver.RuleSettle), 228},
+		{"shardserver.RuleSettle", changes, ofShard(shardserver.RuleSettle), 90},
 	}
 }
 
