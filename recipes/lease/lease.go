@@ -22,7 +22,8 @@
 // # Order
 //
 // Callers of Acquire get the lease in the order of their arrival. A waiter that dies delays the others by at most 5 s, however many
-// die. Clients of release 9fa2822 do not queue and may go first, but there is never more than one holder.
+// die. An outage of the shard that lasts as long may reorder the waiters. Clients of release 9fa2822 do not queue and may go first, but
+// there is never more than one holder.
 //
 // While callers wait, the queue is stored in keys that begin with the lease's name and a zero byte, on the shard of the lease.
 package lease
@@ -46,6 +47,8 @@ const (
 	LastsMin = 100 * time.Millisecond
 	// callersMax is how many callers of one Lease are in the stored queue. It bounds the polls and watches of a process.
 	callersMax = 64
+	// lostMax is how often Acquire takes the lease without being able to keep it, before it gives up.
+	lostMax = 3
 )
 
 var (
@@ -106,7 +109,8 @@ func New(c *clerk.Clerk, name string, options Options) (*Lease, error) {
 func (l *Lease) newValue() []byte { return []byte(l.options.Owner + " " + rand.Text()) }
 
 // Acquire waits for the callers that came before it and for the lease to be free, and takes it. The Term has not ended when Acquire
-// returns, and is renewed in the background until it is released, also after ctx has ended.
+// returns, and is renewed in the background until it is released, also after ctx has ended. Acquire returns ErrLost if
+// the cluster repeatedly responds too slowly to keep a term of Options.Lasts.
 //
 // If ctx ends first, the error wraps its cause. Acquire then waits up to 100 ms to leave the queue; that, and the release of a lease
 // that was taken at that very moment, continue in the background.
@@ -119,7 +123,12 @@ func (l *Lease) Acquire(ctx context.Context) (*Term, error) {
 	}
 	w := l.newWaiter()
 	term, err := l.take(ctx, w.expectNobody)
-	for errors.Is(err, ErrHeld) || errors.Is(err, ErrLost) {
+	for lost := 0; errors.Is(err, ErrHeld) || errors.Is(err, ErrLost); {
+		if errors.Is(err, ErrLost) {
+			if lost++; lost == lostMax {
+				break
+			}
+		}
 		if err = w.awaitTurn(ctx); err == nil {
 			term, err = l.take(ctx, w.dequeue)
 		}

@@ -46,6 +46,8 @@ func TestTooSlowForLasts(t *testing.T) {
 		slow := afterCommits(t, c, func() { time.Sleep(500 * time.Millisecond) })
 		_, err := open(t, slow, "l", lease.Options{Lasts: time.Second}).TryAcquire(within(t))
 		require.ErrorIs(t, err, lease.ErrLost)
+		_, err = open(t, slow, "l", lease.Options{Lasts: time.Second}).Acquire(within(t))
+		require.ErrorIs(t, err, lease.ErrLost)
 		time.Sleep(600 * time.Millisecond)
 		_, err = open(t, clustertest.Clerk(t, c), "l", lease.Options{}).Owner(within(t))
 		require.ErrorIs(t, err, lease.ErrFree)

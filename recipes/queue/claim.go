@@ -61,6 +61,9 @@ type Job struct {
 // Release. If it times out instead, the attempt has failed, and the item is delivered again.
 //
 // The errors are ErrOptions, and those of Update and View. An item that was claimed just as ctx ended is released in the background.
+//
+// A claim is stored, so Claim, Extend, Retry and Release return txn.ErrMemory while a shard's memory is full. Ack and Take still work
+// then, and drain the queue.
 func (q *Queue) Claim(ctx context.Context, options ClaimOptions) (*Job, error) {
 	options.Timeout, options.MaxAttempts = cmp.Or(options.Timeout, DefaultTimeout), cmp.Or(options.MaxAttempts, DefaultMaxAttempts)
 	if err := checkTimeout(options.Timeout); err != nil {

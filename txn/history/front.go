@@ -125,8 +125,11 @@ func (f *Front) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict tx
 	}
 	found := s.unserved(t)
 	if found.reason == txn.ReasonNone && !f.isCopy(t) {
-		if found = s.validate(t, f); found.reason == txn.ReasonNone && prefetched {
-			found = f.overtaken(t)
+		found = s.validate(t, f)
+		if prefetched && (found.reason == txn.ReasonNone || found.reason == txn.Unfit) { // it may fit the later value
+			if later := f.overtaken(t); later.reason != txn.ReasonNone {
+				found = later
+			}
 		}
 	}
 	if found.reason != txn.ReasonNone {

@@ -2,6 +2,9 @@ package history
 
 import "github.com/viewline/viewline/txn"
 
+// prefetchedMillisMax is the age that a prefetched timestamp is assumed to have at most. Clerks use one for 100 ms.
+const prefetchedMillisMax = 1000
+
 // AdmitPrefetched is Admit for an attempt whose timestamp was issued before its caller asked to commit. Transactions with later
 // timestamps may have finished in between. The attempt is refused if one of them writes a key that it reads or writes, so that it
 // has the same effect as with a timestamp issued at the commit.
@@ -9,8 +12,8 @@ func (f *Front) AdmitPrefetched(t *txn.Transaction, onePhase bool) (verdict txn.
 	return f.admit(t, onePhase, true)
 }
 
-// overtaken finds the keys of a transaction that another one writes with a later timestamp. An Add, Max or Min is not overtaken by
-// operations of its own kind, because their order makes no difference.
+// overtaken finds the keys of a transaction that another one writes with a later timestamp, or that may have expired
+// since. An Add, Max or Min is not overtaken by operations of its own kind, because their order makes no difference.
 func (f *Front) overtaken(t *txn.Transaction) (found obstacle) {
 	for i := range t.Reads {
 		if f.hasWriteAbove(t, t.Reads[i].OID, func(txn.WriteKind) bool { return true }) {
@@ -25,9 +28,15 @@ func (f *Front) overtaken(t *txn.Transaction) (found obstacle) {
 		ordered := func(other txn.WriteKind) bool {
 			return other != own || own != txn.Add && own != txn.Max && own != txn.Min
 		}
-		if f.hasWriteAbove(t, t.Writes[i].OID, ordered) {
+		if f.hasWriteAbove(t, t.Writes[i].OID, ordered) || isChange(own) && f.expiresSoon(t, t.Writes[i].OID) {
 			found.add(txn.NeedsNewerTimestamp, t.Writes[i].OID, txn.Attempt{})
 		}
 	}
 	return found
+}
+
+// expiresSoon reports whether the value below t's write may have expired when its caller asked to commit.
+func (f *Front) expiresSoon(t *txn.Transaction, oid string) bool {
+	below := f.proposedVersion(oid, t.TS, t.ID, false)
+	return below.expiry() > t.TS && below.expiry().Before(prefetchedMillisMax) <= t.TS
 }

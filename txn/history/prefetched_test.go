@@ -38,3 +38,16 @@ func TestAPrefetchedTimestampIsRefusedBelowALaterWrite(t *testing.T) {
 		}
 	}
 }
+
+// TestAPrefetchedOperationAppliesToTheValueAtTheCommit: the value below its timestamp has been replaced, or may have expired.
+func TestAPrefetchedOperationAppliesToTheValueAtTheCommit(t *testing.T) {
+	f := newShard(t).upgraded(2)
+	f.told(f.txn(1, 5).put("replaced", "word").lease("expiring", "1", 50).lease("lasting", "1", 5000))
+	f.told(f.txn(2, 20).put("replaced", "5"))
+	for i, key := range []string{"replaced", "expiring", "lasting"} {
+		verdict, admitted := f.front.AdmitPrefetched(f.txn(3+i, 10).change(txn.Add, key, "1").Transaction, true)
+		if require.Equal(t, key == "lasting", admitted, key); !admitted {
+			require.Equal(t, "refused: needs newer timestamp", brief(verdict), key)
+		}
+	}
+}
