@@ -21,7 +21,8 @@ const agoPatience = 500 * time.Millisecond
 // timestamp within the age.
 //
 // After a shard or the coordinator has lost its majority, ViewAgo keeps working for the age less about a second, also in a new
-// clerk. Without a primary of the coordinator, the age is measured by the clock of one of its replicas.
+// clerk. Without a primary of the coordinator, the age is measured by the clock of one of its replicas, and a user with grants
+// is served for 10 seconds only.
 //
 // A read is never wrong, only slower, if its replica has not applied enough yet: then the primary answers.
 //

@@ -132,6 +132,9 @@ func (a *app) certShowCommand() *cobra.Command {
 
 func (a *app) showIdentity(directory string) error {
 	found, err := certs.Read(directory)
+	if file, ok := errors.AsType[*certs.FileError](err); ok { // its usual hint is this command
+		return usagef("%v", file)
+	}
 	if err != nil {
 		return err
 	}

@@ -103,6 +103,25 @@ func (f keyFormat) inError(key string) string {
 	return keytext.Format(key)
 }
 
+// message returns the text of an error, with the keys that the clerk names in this format.
+func (f keyFormat) message(err error) string {
+	var named []string
+	if unfit, ok := errors.AsType[*clerk.UnfitError](err); ok {
+		named = append(named, unfit.OID)
+	}
+	if condition, ok := errors.AsType[*clerk.ConditionError](err); ok {
+		named = append(named, condition.OID)
+	}
+	if aborted, ok := errors.AsType[*clerk.AbortedError](err); ok {
+		named = append(named, aborted.Verdict.OIDs...)
+	}
+	text := err.Error()
+	for _, key := range named {
+		text = strings.Replace(text, rawKeys.inError(key), f.inError(key), 1)
+	}
+	return text
+}
+
 // bound returns a prefix or the end of a range, for JSON. An empty one, which means no bound, stays empty.
 func (f keyFormat) bound(key string) string {
 	if f == rawKeys || key == "" {

@@ -64,6 +64,7 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(text("put", `("order\x00s", 1)`, "v", "-o", "json")), &put))
 	require.Equal(t, []name{{OID: `("order\x00s",1)`}}, put.Objects)
 	text("put", `("order\x00s",2)`, "v")
+	require.Contains(t, execute(t, "", "add", `("order\x00s",2)`, "1", "--key-format=text").err, `("order\x00s",2) is "v"`)
 	text("delete", `("order",200)`)
 	text("put", `"\xff"`, "v")
 	out, _ := watchLines(t, 2, `("order")`, "--key", `"\xff"`, "--from", put.Timestamp, "--key-format=text")

@@ -13,8 +13,8 @@ import (
 // pastHelp is the part of a command's help about --at and --age.
 const pastHelp = `--at reads what was there at an earlier timestamp: that of a transaction, which viewline put -o json writes, or of a
 program's Txn.Timestamp or Snapshot.Timestamp. A timestamp is a time in milliseconds since 1970, times 262144.
---age reads what was there a while ago. Any replica of a shard answers that, also while there is no primary. Old values
-are kept for about two minutes; see history in docs/CONFIGURATION.md.`
+--age reads what was there a while ago. Any replica of a shard answers that, for about that age after a majority is
+lost. Old values are kept for about two minutes; see history in docs/CONFIGURATION.md.`
 
 // past says which snapshot a command reads.
 type past struct {

@@ -88,7 +88,7 @@ func run(ctx context.Context, arguments []string, io streams) int {
 	}
 	code, hint := judge(err, command.CommandPath())
 	if err != nil {
-		fmt.Fprintf(io.err, "viewline: %v\n", err)
+		fmt.Fprintf(io.err, "viewline: %s\n", a.keyFormat.message(err))
 		if hint != "" {
 			fmt.Fprintf(io.err, "  %s\n", io.here(hint))
 		}
