@@ -116,6 +116,9 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	}
 	layout.TLS = options.TLS
 	set, err := Initialise(layout)
+	if errors.Is(err, ErrLayoutChanged) {
+		return nil, fmt.Errorf("%w; Start needs a new directory, and Open makes a store that can be reopened", err)
+	}
 	if err != nil {
 		return nil, err
 	}
