@@ -53,7 +53,10 @@ func TestDialRefusesAddressesOfTwoClusters(t *testing.T) {
 		clustertest.Run(t, cluster.Options{Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
 			connected := clustertest.Clerk(t, c)
 			other, _ := impostor(t, c, wiped)
-			_, err := c.Clerk(aMinute(t))
+			mixed, err := c.Clerk(aMinute(t))
+			if err == nil {
+				mixed.Close()
+			}
 			requireBothIDs(t, err, connected, other)
 
 			groups := c.Groups()

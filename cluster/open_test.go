@@ -20,6 +20,7 @@ import (
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // storeTest opens stores on one in-memory network.
@@ -60,7 +61,7 @@ func (s *storeTest) count(listen string, n byte) {
 	began := time.Now()
 	store := s.open(listen)
 	require.NoError(s, store.Clerk().Put(s.ctx, string([]byte{'k', n}), []byte("v")))
-	require.Less(s, time.Since(began), 1500*time.Millisecond, "until the first write")
+	require.Less(s, time.Since(began), time.Second, "until the first write")
 	for i := byte(1); i < n; i++ {
 		_, err := store.Clerk().Get(s.ctx, string([]byte{'k', i}))
 		require.NoError(s, err)
@@ -116,6 +117,7 @@ func TestOpenNeverConnectsToAFormerAddress(t *testing.T) {
 
 // A context that ends stops Open at any stage of a creation or of a move to another address.
 func TestOpenContinuesAfterAnInterruption(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	withStores(t, func(s *storeTest) {
 		interrupted := 0
 		for i, after := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond, 400 * time.Millisecond} {
@@ -137,6 +139,7 @@ func TestOpenContinuesAfterAnInterruption(t *testing.T) {
 
 // Each prefix of the files that a creation writes is what a crash leaves.
 func TestOpenCompletesAnInterruptedCreation(t *testing.T) {
+	testutil.SkipUnlessFull(t)
 	written := []string{
 		"STANDALONE", "cluster-id", "coordinator-1/data/LOCK", "coordinator-1/data/IDENTITY", "coordinator-1/data/UNSTARTED", "coordinator-1/node.toml",
 		"shard-1-1/data/LOCK", "shard-1-1/data/IDENTITY", "shard-1-1/data/UNSTARTED", "shard-1-1/node.toml", "cluster-initialised",

@@ -12,6 +12,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // editAndRestart restarts replicas of shard 1 after replacing old by new in their files.
@@ -62,7 +63,7 @@ func TestARetiredAdministratorDoesNotReturnWithANewNode(t *testing.T) {
 }
 
 func TestANewNodeGetsTheSettingsOfItsGroup(t *testing.T) {
-	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft} {
+	for _, backend := range []string{cluster.BackendVR, cluster.BackendRaft}[:testutil.Size(1, 2)] {
 		clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Backend: backend}, func(t *testing.T, c *cluster.Cluster) {
 			const edited = "memory = \"1GiB\"\nhistory = \"2h\"\nsessions_max = 99\ntimeouts = {heartbeat = \"100ms\", view_change = \"400ms\"}\ngroup ="
 			editAndRestart(t, c, "group =", edited, 1, 2, 3)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -28,12 +29,12 @@ const (
 	surveyPauseMax = 5 * time.Second
 )
 
-// survey holds the cluster ids of the configured addresses. The Router's lock guards it.
+// survey holds the cluster ids of the configured addresses. The Router's lock guards ids and conflict.
 type survey struct {
 	addresses []string
 	ids       map[string][16]byte
 	// pending counts the addresses whose first request has not ended; done is closed when there is none.
-	pending int
+	pending atomic.Int32
 	done    chan struct{}
 	// conflict: two ids differ.
 	conflict bool
@@ -45,7 +46,8 @@ func (r *Router) startSurvey() {
 	if r.options.Cluster != [16]byte{} || len(addresses) == 1 {
 		return
 	}
-	r.survey = &survey{addresses: addresses, ids: map[string][16]byte{}, pending: len(addresses), done: make(chan struct{})}
+	r.survey = &survey{addresses: addresses, ids: map[string][16]byte{}, done: make(chan struct{})}
+	r.survey.pending.Store(int32(len(addresses)))
 	for _, address := range addresses {
 		r.work.Go(r.env, func() { r.surveyAddress(address) })
 	}
@@ -55,23 +57,28 @@ func (r *Router) startSurvey() {
 func (r *Router) surveyAddress(address string) {
 	pause := backoff{min: surveyGrace, max: surveyPauseMax}
 	for failures := 0; ; failures++ {
-		id := r.nodeStatus(address).GetCluster()
-		r.mu.Lock()
-		answered := len(id) == len(r.cluster)
-		if answered {
-			r.survey.ids[address] = [16]byte(id)
-			r.compareIDs()
+		answered := r.noteID(address, r.nodeStatus(address).GetCluster())
+		if failures == 0 && r.survey.pending.Add(-1) == 0 {
+			close(r.survey.done)
 		}
-		if failures == 0 {
-			if r.survey.pending--; r.survey.pending == 0 {
-				close(r.survey.done)
-			}
-		}
-		r.unlock()
 		if answered || env.Sleep(r.ctx, r.env, pause.pause(failures, r.random())) != nil || r.surveyDecided() {
 			return
 		}
 	}
+}
+
+// noteID adds an address's answer to the survey, if there is one, and reports whether it is a cluster id.
+func (r *Router) noteID(address string, id []byte) bool {
+	if r.survey == nil || len(id) != len(r.cluster) {
+		return false
+	}
+	r.mu.Lock()
+	defer r.unlock()
+	if _, known := r.survey.ids[address]; !known && slices.Contains(r.survey.addresses, address) {
+		r.survey.ids[address] = [16]byte(id)
+		r.compareIDs()
+	}
+	return true
 }
 
 // surveyDecided reports whether the ids conflict, or a majority of the addresses have answered or are members of the coordinator.
@@ -102,8 +109,8 @@ func (r *Router) awaitSurvey(ctx context.Context) error {
 	defer cancel()
 	env.Receive(limited, r.env, r.survey.done)
 	r.mu.Lock()
-	defer r.unlock()
-	if r.compareIDs(); r.survey.conflict {
+	defer r.mu.Unlock()
+	if r.survey.conflict {
 		return r.wrongCluster
 	}
 	return nil
@@ -119,9 +126,6 @@ func (r *Router) compareIDs() {
 				ids = append(ids, id)
 			}
 		}
-	}
-	if r.cluster != [16]byte{} && where[r.cluster] == nil {
-		ids, where[r.cluster] = append(ids, r.cluster), []string{"the coordinator that answered first"}
 	}
 	if len(ids) < 2 || r.survey.conflict {
 		return

@@ -60,6 +60,7 @@ func (r *Router) listen(w *watch, address string) (moved bool, err error) {
 		}
 		if !connected {
 			connected = true
+			r.noteID(address, news.GetCluster())
 			r.connecting.observe(address, time.Duration(r.now()-began), true)
 		}
 		silence.Reset(r.options.StallTimeout)

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -130,6 +132,11 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) error {
 		configs[i].Listen, configs[i].Admin = "", cmp.Or(o.Admin, configs[i].Admin)
 	}
 	s.Cluster, o.Node.Listener = configs[0].Cluster, listener
+	if o.Node.Logger != nil && slices.ContainsFunc(stored, func(address string) bool { return address != s.Address }) {
+		moved := new(atomic.Bool)
+		defer moved.Store(true)
+		o.Node.Logger = slog.New(moveLog{o.Node.Logger.Handler(), moved})
+	}
 	if s.node, err = startReplicas(configs, o.Node, s); err != nil {
 		return err
 	}
@@ -178,11 +185,12 @@ func (s *Standalone) checkMembers(self uint32, members []replication.Member) err
 // awaitServing moves each group to the node's address, and waits until all serve and the map has that address. stored
 // are the addresses in the replicas' files, which the first members of a group have.
 func (s *Standalone) awaitServing(ctx context.Context, stored []string) error {
-	return operator.Poll(ctx, func() error {
+	return operator.Poll(ctx, func() (err error) {
 		for i, r := range s.node.replicas {
-			if err := s.move(ctx, r, stored[i]); err != nil {
-				return err
-			}
+			err = errors.Join(err, s.move(ctx, r, stored[i]))
+		}
+		if err != nil {
+			return err
 		}
 		for _, r := range s.node.replicas {
 			router := s.node.router.connected()
@@ -205,12 +213,25 @@ func (s *Standalone) move(ctx context.Context, r *localReplica, stored string) e
 	if cmp.Or(member.Address, stored) == s.Address {
 		return nil
 	}
-	if !r.describe().GetServing() {
-		return fmt.Errorf("cluster: %s does not serve yet", groupName(r.config.Group))
-	}
 	member.Address = s.Address
 	_, err := hosted.Formats.Reconfigure(ctx, replication.Change{Members: []replication.Member{member}, Epoch: membership.Epoch + 1})
 	return err
+}
+
+// moveLog drops warnings until a move is complete: a shard warns of the retries that a move always causes.
+type moveLog struct {
+	slog.Handler
+	moved *atomic.Bool
+}
+
+// Enabled implements slog.Handler.
+func (l moveLog) Enabled(ctx context.Context, level slog.Level) bool {
+	return (level != slog.LevelWarn || l.moved.Load()) && l.Handler.Enabled(ctx, level)
+}
+
+// WithAttrs implements slog.Handler.
+func (l moveLog) WithAttrs(attributes []slog.Attr) slog.Handler {
+	return moveLog{l.Handler.WithAttrs(attributes), l.moved}
 }
 
 // dialSelf makes the node's router connect to the node itself while it is the only one. Until a move is complete, the
