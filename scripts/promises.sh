@@ -54,7 +54,7 @@ api() { # api RELEASE
   local old=$work/$1-api new=$work/today-api public='[a-z0-9/]+' aliased
   local exempt='^- \./proto/[^:]*(Client|Server)\.[A-Za-z]+: added$|\.Rule[A-Z][A-Za-z]*: '
   if [[ $1 = 80e8a3a || $1 = 0d62cec ]]; then public='clerk|check|cluster|cluster/clustertest|txn|replication(/[a-z/]+)?|proto/[a-z0-9/]+'; fi
-  if [[ $1 = 80e8a3a ]]; then exempt+='|^- \./check\.Read\.Bytes: '; fi # 0d62cec changed it
+  if [[ $1 = 0d62cec ]]; then exempt+='|^- \./check\.Read\.Bytes: '; fi # as a slice, it broke programs for 80e8a3a
   aliased=$(grep -ohE 'server\.[A-Z][A-Za-z]+' cluster/*.go | sed 's/server\.//' | sort -u | paste -sd'|')
   if [ ! -e "$new.module" ]; then export_api . "$new"; fi
   export_api "$work/$1" "$old"
