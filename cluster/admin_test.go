@@ -23,6 +23,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // metricsDocument lists every metric.
@@ -382,4 +383,27 @@ func testAdminAddressIsGuarded(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, off.AdminAddr())
 	require.NoError(t, off.Close())
+}
+
+// TestARestartedBackupIsReadyOnlyWithAPrimary: it stays in its view while it hears nobody, and does not know the age of its state.
+func TestARestartedBackupIsReadyOnlyWithAPrimary(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		c := startCluster(t, cluster.Options{Admin: true, Coordinators: 1, Shards: 1})
+		primary, err := c.Primary(within(t), 1)
+		require.NoError(t, err)
+		backup := primary%3 + 1
+		readiness := func() int {
+			response, err := web.Get("http://" + c.AdminAddrs()[cluster.NodeName(1, backup)] + "/readyz")
+			require.NoError(t, err)
+			require.NoError(t, response.Body.Close())
+			return response.StatusCode
+		}
+		c.Isolate(1, backup)
+		require.NoError(t, c.Kill(1, backup))
+		require.NoError(t, c.Restart(1, backup))
+		time.Sleep(15 * time.Second)
+		require.Equal(t, http.StatusServiceUnavailable, readiness())
+		c.Heal()
+		testutil.Eventually(t, "the backup is ready", func() bool { return readiness() == http.StatusOK })
+	})
 }

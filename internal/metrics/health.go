@@ -33,7 +33,8 @@ func (r *report) failed() string {
 
 // unready says why the replica neither serves nor follows closely, or returns "".
 func (r *report) unready() string {
-	lag, age := r.replicated.Values["lag"], r.replicated.Values["state_age_milliseconds"] // Raft has no age, and elects at once
+	lag := r.replicated.Values["lag"]
+	age, ageKnown := r.replicated.Values["state_age_milliseconds"] // Raft has no age, and elects at once
 	switch {
 	case r.status.Failure != nil:
 		return r.failed()
@@ -47,6 +48,8 @@ func (r *report) unready() string {
 		return "is the primary, and does not serve: it waits for a majority, or for the coordinator"
 	case lag > lagMax:
 		return fmt.Sprintf("lags by %d operations", lag)
+	case r.status.Role == replication.RoleBackup && r.status.Backend == "vr" && !ageKnown:
+		return "has not caught up with a primary since it started"
 	case r.status.Role == replication.RoleBackup && age > silenceMax:
 		return fmt.Sprintf("has heard nothing of its primary for %d s", age/1000)
 	default:
