@@ -121,7 +121,8 @@ func randomTuple(r *rand.Rand) (tuple keys.Tuple) {
 	for range r.IntN(4) {
 		choices := []any{
 			nil, r.IntN(2) == 0, randomBytes(r), strings.ToValidUTF8(string(randomBytes(r)), "\u2028"), int64(r.Uint64()) >> r.IntN(64), r.Uint64(),
-			math.Float64frombits(r.Uint64() &^ (1 << 62)), math.Float32frombits(r.Uint32() &^ (1 << 30)), float64(r.IntN(1 << 30)), keys.UUID{byte(r.Uint32())},
+			math.Float64frombits(r.Uint64() &^ (1 << 62)), math.Float32frombits(r.Uint32() &^ (1 << 30)), float64(r.IntN(1 << 30)),
+			keys.UUID{byte(r.Uint32())},
 		}
 		if at := r.IntN(len(choices) + 1); at < len(choices) {
 			tuple = append(tuple, choices[at])

@@ -260,7 +260,7 @@ func TestReleasedLayout(t *testing.T) {
 			return name
 		}
 		for i, item := range []string{"claimed", "delayed", "dead", "requeued", "reserved"} {
-			require.NoError(t, connected.Put(ctx, key(time.Now().UnixNano(), uint64(math.MaxUint64-uint64(i))), []byte(item)))
+			require.NoError(t, connected.Put(ctx, key(time.Now().UnixNano(), math.MaxUint64-uint64(i)), []byte(item)))
 		}
 		q := open(t, connected, "q/")
 		require.Equal(t, "claimed", string(claim(t, q, queue.ClaimOptions{}).Item))

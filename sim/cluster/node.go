@@ -117,7 +117,7 @@ func (n *node) runShard(p *virtual.Process) error {
 		AdvanceInterval: 100 * time.Millisecond, CallTimeout: 300 * time.Millisecond,
 		ReadStampsMax: params.ReadStampsMax, PreparedMax: params.PreparedMax, DecisionsMax: params.DecisionsMax, InFlightMax: params.InFlightMax,
 		PageBytesMax: params.PageBytesMax, PeriodicMarks: params.PeriodicMarks,
-		Omit:         params.Omitted.Shard, OmitHistory: params.Omitted.History, OmitTerminator: params.Omitted.Terminator,
+		Omit: params.Omitted.Shard, OmitHistory: params.Omitted.History, OmitTerminator: params.Omitted.Terminator,
 	})
 	if err != nil {
 		return err
