@@ -1,8 +1,6 @@
 package coordinator
 
 import (
-	"context"
-	"net"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -13,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
-	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -24,20 +22,23 @@ import (
 // network connects to the members of a group by their addresses. Each has a minimal session service in front of its
 // server.
 type network struct {
-	listeners map[string]*bufconn.Listener
-	servers   map[string]*grpc.Server
+	*memnet.Network
+	servers map[string]*grpc.Server
 }
 
 func newNetwork(t *testing.T, g *group) *network {
-	n := &network{listeners: map[string]*bufconn.Listener{}, servers: map[string]*grpc.Server{}}
+	n := &network{Network: memnet.New(), servers: map[string]*grpc.Server{}}
+	n.SetLatency(0)
 	var serving sync.WaitGroup
 	for i, m := range g.members {
 		address := []string{"c1", "c2", "c3"}[i]
-		listener, server := bufconn.Listen(1<<20), grpc.NewServer()
+		listener, err := n.Listen(address)
+		require.NoError(t, err)
+		server := grpc.NewServer()
 		m.server.RegisterMapService(server)
 		pb.RegisterSessionServiceServer(server, &sessions{server: m.server})
 		serving.Go(func() { _ = server.Serve(listener) })
-		n.listeners[address], n.servers[address] = listener, server
+		n.servers[address] = server
 	}
 	t.Cleanup(func() {
 		for _, server := range n.servers {
@@ -48,12 +49,8 @@ func newNetwork(t *testing.T, g *group) *network {
 	return n
 }
 
-func (n *network) dial(ctx context.Context, address string) (net.Conn, error) {
-	return n.listeners[address].DialContext(ctx)
-}
-
 func (n *network) router(t *testing.T, coordinators ...string) *route.Router {
-	r, err := route.Open(t.Context(), route.Options{Coordinators: coordinators, Dial: []grpc.DialOption{grpc.WithContextDialer(n.dial)}})
+	r, err := route.Open(t.Context(), route.Options{Coordinators: coordinators, Dial: []grpc.DialOption{n.DialOption("")}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, r.Close()) })
 	return r
@@ -61,7 +58,7 @@ func (n *network) router(t *testing.T, coordinators ...string) *route.Router {
 
 // watch opens a watcher's stream; the channel returns its messages, and is closed when the stream ends.
 func (n *network) watch(t *testing.T, address string, request *pb.WatchMapRequest) (<-chan *pb.WatchMapResponse, <-chan error) {
-	connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithContextDialer(n.dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	connection, err := grpc.NewClient("passthrough:///"+address, n.DialOption(""), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, connection.Close()) })
 	stream, err := pb.NewMapServiceClient(connection).WatchMap(t.Context(), request)

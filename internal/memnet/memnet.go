@@ -99,16 +99,12 @@ func (n *Network) change(apply func()) {
 	}
 }
 
-// Listen listens on HOST:PORT. Port 0 selects a port that was not assigned before. If the address is in use, the error matches
+// Listen listens on HOST:PORT, or on any other name. Port 0 selects a port that was not assigned before. If the address is in use, the error matches
 // syscall.EADDRINUSE.
 func (n *Network) Listen(address string) (net.Listener, error) {
-	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		return nil, &net.OpError{Op: "listen", Net: "tcp", Err: err}
-	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if port == "0" {
+	if host, port, err := net.SplitHostPort(address); err == nil && port == "0" {
 		address = n.freeAddress(host)
 	}
 	if n.listeners[address] != nil {

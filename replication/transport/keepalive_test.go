@@ -1,9 +1,7 @@
 package transport_test
 
 import (
-	"context"
 	"log/slog"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/replication/transport"
 )
 
@@ -33,18 +31,18 @@ func TestIdleStreamsStay(t *testing.T) {
 
 func idle(t *testing.T, serverOptions []grpc.ServerOption, dial []grpc.DialOption) {
 	addresses := map[uint32]string{1: "one:1", 2: "two:1"}
-	listeners := map[string]*bufconn.Listener{"one:1": bufconn.Listen(1 << 20), "two:1": bufconn.Listen(1 << 20)}
+	network := memnet.New()
 	log, in := &lines{}, &inbox{}
-	dial = append(dial, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		return listeners[address].DialContext(ctx)
-	}))
+	dial = append(dial, network.DialOption(""))
 	groups := map[uint32]*transport.Group{}
 	for id, address := range addresses {
 		node, err := transport.New(transport.Options{Cluster: cluster(1), Dial: dial, Logger: slog.New(slog.NewTextHandler(log, nil))})
 		require.NoError(t, err)
 		server := grpc.NewServer(serverOptions...)
 		node.RegisterServer(server)
-		go func() { _ = server.Serve(listeners[address]) }() // until Stop
+		listener, err := network.Listen(address)
+		require.NoError(t, err)
+		go func() { _ = server.Serve(listener) }() // until Stop
 		defer server.Stop()
 		defer func() { require.NoError(t, node.Close()) }()
 		groups[id], err = node.Group(transport.Local{Group: 5, Replica: id}, addresses)
