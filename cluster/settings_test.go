@@ -11,6 +11,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testutil"
 )
@@ -85,4 +86,21 @@ func TestANewNodeGetsTheSettingsOfItsGroup(t *testing.T) {
 			require.Contains(t, note, "on which they last agreed")
 		})
 	}
+}
+
+func TestJoinRefusesAnAuthorityThatTheClusterDoesNotTrust(t *testing.T) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, TLS: true}, func(t *testing.T, c *cluster.Cluster) {
+		retired, err := certs.NewAuthority(c.Survey(aMinute(t))[0].Cluster)
+		require.NoError(t, err)
+		options := cluster.JoinOptions{
+			Groups: c.Groups(), Group: 1, Address: "127.0.0.1:9104", Parent: t.TempDir(), Authority: t.TempDir(), Dial: c.DialOptions(),
+		}
+		require.NoError(t, retired.Write(options.Authority))
+		_, err = cluster.Join(aMinute(t), options)
+		require.ErrorIs(t, err, cluster.ErrJoin)
+		require.ErrorContains(t, err, "give its current authority")
+		written, err := os.ReadDir(options.Parent)
+		require.NoError(t, err)
+		require.Empty(t, written)
+	})
 }

@@ -83,6 +83,8 @@ func (a *app) explainStart(chosen *startFlags, err error) error {
 		return errAdvised{err, "run it with: viewline node" + insecure + " " + keytext.ShellQuote(chosen.directory)}
 	case errors.Is(err, node.ErrInUse):
 		return errAdvised{err, "another process runs this store: use that one, stop it, or give another --dir"}
+	case errors.Is(err, syscall.EADDRINUSE) && errors.Is(err, server.ErrAdminPort):
+		return errAdvised{err, "another program listens there: stop it, or give another address with --admin HOST:PORT"}
 	case errors.Is(err, syscall.EADDRINUSE):
 		return errAdvised{err, "another program listens there: stop it, or give another address with --listen HOST:PORT"}
 	case errors.Is(err, server.ErrDataMissing), errors.Is(err, node.ErrNotFormatted), errors.Is(err, node.ErrNotEmpty):

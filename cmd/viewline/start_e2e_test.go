@@ -74,6 +74,10 @@ func TestStartKeepsItsDataAcrossKills(t *testing.T) {
 	got = execute(t, "", "start", "--listen", taken.Addr().String())
 	require.Equal(t, exitRefused, got.code)
 	require.Contains(t, got.err, "give another address with --listen")
+	require.Equal(t, exitRefused, execute(t, "", "start", "--dir", "other", "--listen", taken.Addr().String()).code)
+	require.NoDirExists(t, "other")
+	got = execute(t, "", "start", "--listen", "127.0.0.1:0", "--admin", taken.Addr().String())
+	require.Contains(t, got.err, "give another address with --admin")
 	require.Contains(t, startStore(t, "127.0.0.1:0").run(t, "get", "greeting"), "hello")
 }
 

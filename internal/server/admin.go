@@ -10,6 +10,9 @@ import (
 	"github.com/viewline/viewline/internal/node"
 )
 
+// ErrAdminPort means that the admin port could not be opened.
+var ErrAdminPort = errors.New("cluster: admin port")
+
 // checkAdmin validates the admin address before the replica's data is touched.
 func (n *RunningNode) checkAdmin() error {
 	if n.process.admin == "" {
@@ -45,7 +48,7 @@ func (n *RunningNode) openAdmin() (err error) {
 	}
 	n.admin, err = metrics.Open(options)
 	if err != nil {
-		return fmt.Errorf("cluster: admin port: %w", err)
+		return fmt.Errorf("%w: %w", ErrAdminPort, err)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/operator"
 )
 
 // The directories for certificates in that of a cluster.
@@ -100,6 +102,36 @@ func (j *joining) tls() *TLS {
 			directory = o.Identity
 		}
 		return &TLS{Directory: directory, Administrators: []string{FirstUser}}
+	}
+	return nil
+}
+
+// checkAuthority returns an error unless the group's primary and a node with a certificate of the given authority trust each
+// other. It tries a temporary certificate, so that a CA which the cluster has replaced leaves nothing behind.
+func (j *joining) checkAuthority(ctx context.Context) (err error) {
+	at := slices.IndexFunc(j.found.Replicas, func(r operator.Replica) bool { return r.Replica == j.found.Primary && r.CertificateEnds != nil })
+	if j.options.Authority == "" || at < 0 {
+		return nil
+	}
+	authority, err := certs.ReadAuthority(j.options.Authority)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrJoin, err)
+	}
+	directory, err := os.MkdirTemp("", "viewline-join")
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(directory)) }()
+	if err := authority.Issue(directory, certs.Names{Cluster: j.found.Cluster, Addresses: []string{j.options.Address}}, false); err != nil {
+		return fmt.Errorf("%w: %w", ErrJoin, err)
+	}
+	dial, err := DialWith(directory)
+	if err != nil {
+		return err
+	}
+	if _, err := operator.AskMembership(ctx, j.options.Group, j.found.Replicas[at].Address, slices.Concat(j.options.Dial, dial)...); err != nil {
+		return fmt.Errorf("%w: a certificate of the authority in %s does not work in this cluster; give its current authority: %v", //nolint:errorlint // not about the caller's identity
+			ErrJoin, j.options.Authority, err)
 	}
 	return nil
 }

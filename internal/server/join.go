@@ -78,6 +78,9 @@ func Join(ctx context.Context, options JoinOptions) (*Joined, error) {
 	if err := j.ask(ctx); err != nil {
 		return nil, err
 	}
+	if err := j.checkAuthority(ctx); err != nil {
+		return nil, err
+	}
 	if err := j.inspect(); err != nil {
 		return nil, err
 	}

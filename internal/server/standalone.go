@@ -50,6 +50,7 @@ type Standalone struct {
 	Created bool
 
 	lock     io.Closer
+	listener net.Listener
 	loopback bool
 	node     *RunningNode
 }
@@ -57,21 +58,39 @@ type Standalone struct {
 // OpenStandalone creates or reopens the store in a directory, and returns when it serves. ctx limits only this call;
 // the caller must call Run next. Errors are *InitDirectoryError, ErrJoined, ErrDataMissing, node.ErrInUse,
 // node.ErrNotEmpty, and those of StartReplicas.
-func OpenStandalone(ctx context.Context, options StandaloneOptions) (_ *Standalone, err error) {
+func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone, error) {
 	if err := options.validate(); err != nil {
 		return nil, err
 	}
 	s := &Standalone{}
-	if s.lock, err = lockStandalone(ctx, options.Directory); err != nil {
-		return nil, err
+	lock := func() (err error) {
+		s.lock, err = lockStandalone(ctx, options.Directory)
+		return err
 	}
-	if err := s.open(ctx, &options); err != nil {
-		if s.node != nil {
-			err = errors.Join(err, s.node.Close())
+	// A second process on a store is told about the directory, not the address. A new directory is created only once the address is free.
+	steps := []func() error{lock, func() error { return s.listen(&options) }}
+	if !has(options.Directory, ".") {
+		slices.Reverse(steps)
+	}
+	for _, step := range append(steps, func() error { return s.open(ctx, &options) }) {
+		if err := step(); err != nil {
+			return nil, errors.Join(err, s.abandon())
 		}
-		return nil, errors.Join(err, s.lock.Close())
 	}
 	return s, nil
+}
+
+// abandon releases what a failed OpenStandalone has acquired.
+func (s *Standalone) abandon() (err error) {
+	if s.node != nil {
+		err = s.node.Close()
+	} else if s.listener != nil {
+		_ = s.listener.Close() // a node that failed to start may have closed it already
+	}
+	if s.lock != nil {
+		err = errors.Join(err, s.lock.Close())
+	}
+	return err
 }
 
 func (o *StandaloneOptions) validate() error {
@@ -102,18 +121,9 @@ func portOf(address string) string {
 	return port
 }
 
-// open listens before it writes anything, so that an address in use changes nothing.
-func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) error {
-	listener, err := o.listen()
-	if err != nil {
-		return fmt.Errorf("cluster: %w", err)
-	}
-	defer func() {
-		if s.node == nil {
-			_ = listener.Close() // a node that failed to start may have closed it already
-		}
-	}()
-	bound := listener.Addr().String()
+// open creates the store if necessary, starts its node, and waits until it serves.
+func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error) {
+	bound := s.listener.Addr().String()
 	host, _, _ := net.SplitHostPort(o.Listen)
 	boundHost, _, _ := net.SplitHostPort(bound)
 	s.Address, s.loopback = cmp.Or(o.Advertise, net.JoinHostPort(host, portOf(bound))), net.ParseIP(boundHost).IsLoopback()
@@ -131,7 +141,7 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) error {
 		configs[i].Members = []Member{{Replica: configs[i].Replica, Address: s.Address}}
 		configs[i].Listen, configs[i].Admin = "", cmp.Or(o.Admin, configs[i].Admin)
 	}
-	s.Cluster, o.Node.Listener = configs[0].Cluster, listener
+	s.Cluster, o.Node.Listener = configs[0].Cluster, s.listener
 	if o.Node.Logger != nil && slices.ContainsFunc(stored, func(address string) bool { return address != s.Address }) {
 		moved := new(atomic.Bool)
 		defer moved.Store(true)
@@ -154,11 +164,16 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) error {
 	return nil
 }
 
-func (o *StandaloneOptions) listen() (net.Listener, error) {
+func (s *Standalone) listen(o *StandaloneOptions) (err error) {
 	if o.Node.Network != nil {
-		return o.Node.Network.Listen(o.Listen)
+		s.listener, err = o.Node.Network.Listen(o.Listen)
+	} else {
+		s.listener, err = node.Listen(o.Listen, o.Node.Insecure)
 	}
-	return node.Listen(o.Listen, o.Node.Insecure)
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	return nil
 }
 
 // checkJoined returns an error if a node whose groups have other members may not run as a standalone one. It does not
