@@ -26,7 +26,7 @@ const (
 type marks struct {
 	server *Server
 	alarm  alarm     // rings for the next mark
-	busy   bool      // the next one is on its way
+	busy   bool      // the next one is in flight
 	until  time.Time // see wanted
 	begun  time.Time // when the last timestamp for one was asked for
 	logged time.Time // when the last one was proposed, or a periodic one was skipped

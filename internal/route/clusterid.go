@@ -101,11 +101,11 @@ func (r *Router) awaitSurvey(ctx context.Context) error {
 	if r.survey == nil {
 		return nil
 	}
-	patience := r.options.ConnectTimeout
+	timeout := r.options.ConnectTimeout
 	if r.surveyDecided() {
-		patience = min(patience, max(surveyGrace, time.Duration(r.now())))
+		timeout = min(timeout, max(surveyGrace, time.Duration(r.now())))
 	}
-	limited, cancel := env.WithTimeout(ctx, r.env, patience)
+	limited, cancel := env.WithTimeout(ctx, r.env, timeout)
 	defer cancel()
 	env.Receive(limited, r.env, r.survey.done)
 	r.mu.Lock()
