@@ -221,7 +221,7 @@ func (w *watchMerge) handle(ctx context.Context, a watchAnswer) error {
 	default:
 		err := w.clerk.refusedScan(a.err)
 		if errors.Is(err, ErrSnapshotTooOld) {
-			err = fmt.Errorf("%w; scan again and watch from there, or keep the history longer: history in node.toml", err)
+			err = fmt.Errorf("%w; scan again and watch from there (old changes are kept as long as history in node.toml says, and not across a restore)", err)
 		}
 		return err
 	}

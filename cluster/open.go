@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
@@ -41,7 +42,8 @@ type Store struct {
 // runs, and each can open the other's directory. An acknowledged write is on disk, so the program may end without Close.
 //
 // ctx limits only Open. The directory must be new, empty, or that of a store; Open changes no other, nor one made by
-// `viewline init`. The error is an ErrInUse if the store is open elsewhere.
+// `viewline init`. The error is an ErrInUse if the store is open elsewhere. Open also fails while a restore into the store,
+// begun with `viewline start --for-restore`, has not finished.
 func Open(ctx context.Context, directory string, options OpenOptions) (*Store, error) {
 	standalone, err := server.OpenStandalone(ctx, server.StandaloneOptions{
 		Directory: directory, Listen: cmp.Or(options.Listen, "127.0.0.1:0"), Node: NodeOptions{Logger: options.Logger, Network: options.Network},
@@ -55,6 +57,9 @@ func Open(ctx context.Context, directory string, options OpenOptions) (*Store, e
 	stopNode := func() error {
 		stop()
 		return <-ended
+	}
+	if standalone.Restoring {
+		return nil, errors.Join(fmt.Errorf("cluster: the restore into %s has not finished: run viewline start on it, and then viewline restore", directory), stopNode())
 	}
 	connected, err := clerk.Dial(ctx, clerk.Options{
 		Coordinators: []string{standalone.Address}, Logger: options.Logger, DialOptions: server.DialThrough(options.Network, ""),

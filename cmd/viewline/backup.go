@@ -135,7 +135,7 @@ func (a *app) served(ctx context.Context, c *clerk.Clerk) error {
 	return err
 }
 
-func moment(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z07:00") }
+func moment(t time.Time) string { return t.UTC().Format(backup.TimeLayout) }
 
 // errBackupAge means that the newest backup is older than --max-age.
 var errBackupAge = errors.New("the newest backup is too old")

@@ -160,7 +160,7 @@ func refusals() []verdict {
 		},
 		{[]error{errUser}, exitRefused, ""},
 		{[]error{clerk.ErrUpgrade}, exitRefused, "when all nodes run this release: viewline upgrade"},
-		{[]error{operator.ErrNotForRestore}, exitRefused, "nothing is changed; set up a new cluster with: viewline init --for-restore CLUSTER.toml"},
+		{[]error{operator.ErrNotForRestore}, exitRefused, "nothing is changed; restore into a new store: viewline start --for-restore --dir NEW, or viewline init --for-restore CLUSTER.toml"},
 		{[]error{backup.ErrClock}, exitRefused, "run this release on all nodes, or correct their clocks, and run it again"},
 		{[]error{backup.ErrFormat}, exitRefused, "use the release that has made the backup, or a later one"},
 		{[]error{backup.ErrOther}, exitRefused, "nothing was changed; choose another place"},
@@ -191,7 +191,11 @@ func refusals() []verdict {
 		{[]error{node.ErrInUse}, exitRefused, "another process runs this replica: stop it first"},
 		{[]error{syscall.EADDRINUSE}, exitRefused, "another program listens there: stop it, or give this node another address"},
 		{[]error{errInsecure}, exitRefused, "pass --insecure if only trusted machines reach that network"},
-		{[]error{clerk.ErrSnapshotTooOld}, exitRefused, "how long old values are kept is set by history: docs/CONFIGURATION.md"},
+		{
+			[]error{clerk.ErrSnapshotTooOld},
+			exitRefused,
+			"history in node.toml sets how long old values are kept (docs/CONFIGURATION.md); history also begins anew at a restore, whatever that setting",
+		},
 		{
 			[]error{txn.ErrLimit},
 			exitRefused,

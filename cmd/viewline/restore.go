@@ -22,7 +22,8 @@ func (a *app) restoreCommand() *cobra.Command {
 		Long: `Write the newest backup into a new cluster, or the newest one at or before --at, and compare. The cluster may have any number of shards,
 any backend and any placement. It must be set up for this, and all of its nodes must run:
 
-  viewline init --for-restore CLUSTER.toml
+  viewline start --for-restore --dir NEW      # one node; cluster.Open can open it afterwards
+  viewline init --for-restore CLUSTER.toml    # any other cluster
 
 Such a cluster serves nobody else until everything is written and compared. If the command is cut short, run it again: it starts afresh.
 Keys that have expired since the backup are not restored. Afterwards timestamps are above those of the backup, and older snapshots and

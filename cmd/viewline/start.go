@@ -13,6 +13,7 @@ import (
 
 	"github.com/viewline/viewline/internal/keytext"
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/threads"
 )
@@ -21,6 +22,7 @@ import (
 type startFlags struct {
 	nodeFlags
 	directory, advertise string
+	forRestore           bool
 }
 
 func (a *app) startCommand() *cobra.Command {
@@ -41,6 +43,7 @@ A directory that viewline init has made is not changed: start prints the command
 	flags.StringVar(&chosen.directory, "dir", "viewline-data", "the directory of the store (VIEWLINE_DIR)")
 	flags.StringVar(&chosen.listen, "listen", defaultCoordinators()[0], "listen on this HOST:PORT; port 0 picks a free port (VIEWLINE_LISTEN)")
 	flags.StringVar(&chosen.advertise, "advertise", "", "the HOST:PORT that clients use, if it is not that of --listen (VIEWLINE_ADVERTISE)")
+	flags.BoolVar(&chosen.forRestore, "for-restore", false, "create a store that serves nobody until viewline restore has ended (VIEWLINE_FOR_RESTORE)")
 	chosen.addProcess(flags, "warn")
 	return command
 }
@@ -56,7 +59,7 @@ func (a *app) start(ctx context.Context, chosen *startFlags) error {
 	go threads.Adapt(ctx)
 	a.waiting.waitFor("opening " + chosen.directory)
 	store, err := server.OpenStandalone(ctx, server.StandaloneOptions{
-		Directory: chosen.directory, Listen: chosen.listen, Advertise: chosen.advertise, Admin: chosen.admin,
+		Directory: chosen.directory, Listen: chosen.listen, Advertise: chosen.advertise, Admin: chosen.admin, ForRestore: chosen.forRestore,
 		Node: server.NodeOptions{Logger: logger, Insecure: a.insecure, Version: buildVersion().Version},
 	})
 	a.waiting.end()
@@ -81,6 +84,8 @@ func (a *app) explainStart(chosen *startFlags, err error) error {
 	case errors.Is(err, server.ErrJoined):
 		insecure, _ := plaintext(chosen.listen)
 		return errAdvised{err, "run it with: viewline node" + insecure + " " + keytext.ShellQuote(chosen.directory)}
+	case errors.Is(err, operator.ErrNotForRestore):
+		return errAdvised{err, "nothing was changed; restore into a new --dir, or run this store without --for-restore"}
 	case errors.Is(err, node.ErrInUse):
 		return errAdvised{err, "another process runs this store: use that one, stop it, or give another --dir"}
 	case errors.Is(err, syscall.EADDRINUSE) && errors.Is(err, server.ErrAdminPort):
@@ -95,7 +100,9 @@ func (a *app) explainStart(chosen *startFlags, err error) error {
 
 func (a *app) writeStarted(directory string, store *server.Standalone) error {
 	if a.output == "json" {
-		return a.json(map[string]any{"cluster": store.Cluster, "directory": directory, "address": store.Address, "created": store.Created})
+		return a.json(map[string]any{
+			"cluster": store.Cluster, "directory": directory, "address": store.Address, "created": store.Created, "restoring": store.Restoring,
+		})
 	}
 	verb := "Reopened the"
 	if store.Created {
@@ -111,9 +118,13 @@ func (a *app) writeStarted(directory string, store *server.Standalone) error {
 		}
 	}
 	insecure, _ := plaintext(store.Address)
-	for _, command := range []string{"put%s greeting hello", "get%s greeting", "status%s"} {
+	intro, commands := "In another terminal, try", []string{"put%s greeting hello", "get%s greeting", "status%s"}
+	if store.Restoring {
+		intro, commands = "It serves no other client until a backup is restored. In another terminal, run", []string{"restore%s PLACE"}
+	}
+	for _, command := range commands {
 		next += a.here("  viewline ") + fmt.Sprintf(command, insecure) + "\n"
 	}
-	_, err := fmt.Fprintf(a.out, "%s store in %s. Ready at %s; Ctrl-C stops it.\nIn another terminal, try:\n%s", verb, directory, store.Address, next)
+	_, err := fmt.Fprintf(a.out, "%s store in %s. Ready at %s; Ctrl-C stops it.\n%s:\n%s", verb, directory, store.Address, intro, next)
 	return err
 }

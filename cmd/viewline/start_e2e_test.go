@@ -23,11 +23,11 @@ type startedStore struct {
 }
 
 // startStore runs viewline start in the working directory, and returns when it is ready.
-func startStore(t *testing.T, listen string) *startedStore {
+func startStore(t *testing.T, listen string, flags ...string) *startedStore {
 	t.Helper()
 	binary, err := os.Executable()
 	require.NoError(t, err)
-	s := &startedStore{command: exec.CommandContext(t.Context(), binary, "start", "--listen", listen, "-o", "json")}
+	s := &startedStore{command: exec.CommandContext(t.Context(), binary, append([]string{"start", "--listen", listen, "-o", "json"}, flags...)...)}
 	s.command.Stderr = os.Stderr
 	out, err := s.command.StdoutPipe()
 	require.NoError(t, err)
@@ -78,6 +78,23 @@ func TestStartKeepsItsDataAcrossKills(t *testing.T) {
 	require.NoDirExists(t, "other")
 	got = execute(t, "", "start", "--listen", "127.0.0.1:0", "--admin", taken.Addr().String())
 	require.Contains(t, got.err, "give another address with --admin")
+	require.Contains(t, startStore(t, "127.0.0.1:0").run(t, "get", "greeting"), "hello")
+}
+
+func TestStartForRestore(t *testing.T) {
+	place := t.TempDir()
+	t.Chdir(t.TempDir())
+	old := startStore(t, "127.0.0.1:0")
+	old.run(t, "put", "greeting", "hello")
+	old.run(t, "backup", place)
+
+	t.Chdir(t.TempDir())
+	store := startStore(t, "127.0.0.1:0", "--for-restore")
+	store.run(t, "restore", place)
+	require.NoError(t, store.command.Process.Kill())
+	got := execute(t, "", "start", "--listen", "127.0.0.1:0", "--for-restore")
+	require.Equal(t, exitRefused, got.code)
+	require.Contains(t, got.err, "has a store already")
 	require.Contains(t, startStore(t, "127.0.0.1:0").run(t, "get", "greeting"), "hello")
 }
 

@@ -139,6 +139,9 @@ func (m *Manifest) encode() (data []byte, err error) {
 	return append(data, '\n'), nil
 }
 
+// TimeLayout formats the time of a backup. It has milliseconds, so that a printed time selects that backup.
+const TimeLayout = "2006-01-02T15:04:05.000Z07:00"
+
 // Until returns the backups that together are the state of the newest one at or before a timestamp.
 func (m *Manifest) Until(at txn.Timestamp) ([]Backup, error) {
 	first, end := -1, 0
@@ -154,7 +157,7 @@ func (m *Manifest) Until(at txn.Timestamp) ([]Backup, error) {
 	case len(m.Backups) == 0:
 		return nil, ErrNone
 	case end == 0:
-		return nil, fmt.Errorf("%w: the first one is of %s", ErrEarlier, m.Backups[0].Time.Format(time.RFC3339))
+		return nil, fmt.Errorf("%w: the first one is of %s", ErrEarlier, m.Backups[0].Time.UTC().Format(TimeLayout))
 	case first < 0:
 		return nil, fmt.Errorf("%w: %s begins with an incremental backup", ErrDamaged, ManifestFile)
 	default:

@@ -33,6 +33,9 @@ type StandaloneOptions struct {
 	Advertise string
 	// Admin replaces the admin address in the store's files, unless it is empty.
 	Admin string
+	// ForRestore creates a store that serves only a restore until that has ended. An existing store must still be waiting for one;
+	// otherwise the error is an operator.ErrNotForRestore.
+	ForRestore bool
 	// Node must have no Listener.
 	Node NodeOptions
 }
@@ -48,6 +51,8 @@ type Standalone struct {
 	Cluster, Address string
 	// Created: the store did not exist before.
 	Created bool
+	// Restoring: when it was opened, the store served only a restore.
+	Restoring bool
 
 	lock     io.Closer
 	listener net.Listener
@@ -127,7 +132,7 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 	host, _, _ := net.SplitHostPort(o.Listen)
 	boundHost, _, _ := net.SplitHostPort(bound)
 	s.Address, s.loopback = cmp.Or(o.Advertise, net.JoinHostPort(host, portOf(bound))), net.ParseIP(boundHost).IsLoopback()
-	if s.Created, err = createStandalone(o.Directory, s.Address); err != nil {
+	if s.Created, err = createStandalone(o.Directory, s.Address, o.ForRestore); err != nil {
 		return err
 	}
 	files := standaloneFiles(o.Directory)
@@ -150,6 +155,7 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 	if s.node, err = startReplicas(configs, o.Node, s); err != nil {
 		return err
 	}
+	s.Restoring = s.node.node.Restoring()
 	if !s.node.alone() {
 		return s.checkJoined(stored)
 	}

@@ -8,10 +8,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/platform"
 )
 
@@ -90,7 +92,7 @@ func checkStandalone(directory string) error {
 
 // createStandalone creates the store in a locked directory, or completes an interrupted creation. It changes nothing in
 // a store that has ever been started: what is missing there is lost, and must not be replaced by something empty.
-func createStandalone(directory, address string) (created bool, err error) {
+func createStandalone(directory, address string, forRestore bool) (created bool, err error) {
 	files := standaloneFiles(directory)
 	exists := has(directory, doneFile)
 	for _, file := range files {
@@ -106,6 +108,9 @@ func createStandalone(directory, address string) (created bool, err error) {
 				return false, fmt.Errorf("%w: %s does not exist; put it back, or restore a backup into another directory", ErrDataMissing, file)
 			}
 		}
+		if forRestore && !slices.ContainsFunc(files, func(file string) bool { return isForRestore(filepath.Join(filepath.Dir(file), dataDirectory)) }) {
+			return false, fmt.Errorf("%w: %s has a store already", operator.ErrNotForRestore, directory)
+		}
 		return false, nil
 	}
 	if begun, err := ReadNodeConfig(files[0]); err == nil {
@@ -116,6 +121,7 @@ func createStandalone(directory, address string) (created bool, err error) {
 	}
 	members := []Member{{Replica: 1, Address: address}}
 	layout := &Layout{Directory: directory, Memory: MemoryAuto, Coordinator: members, Shards: []ShardLayout{{ID: 1, Replicas: members}}}
+	layout.ForRestore = forRestore
 	layout.setDefaults()
 	_, err = Initialise(layout)
 	return err == nil, err
