@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -15,7 +16,8 @@ func (a *app) backupPruneCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "prune PLACE", Short: "Remove old backups",
 		Long: `Remove old full backups together with their incremental backups. A backup stays if --keep-full or --keep-within needs it, and the
-newest intact full backup always stays. Full backups count only after their checksums are verified. This needs no cluster.
+newest intact full backup always stays. Full backups count only after their checksums are verified. If one is damaged, prune still
+removes what it safely can, names the damaged files, and exits with 8. This needs no cluster.
 
 ` + placeHelp,
 		Example: `  viewline backup prune /mnt/backups --keep-full 4
@@ -42,7 +44,10 @@ newest intact full backup always stays. Full backups count only after their chec
 			if err != nil {
 				return interrupted(cmd.Context(), err, "every listed backup is complete; run it again")
 			}
-			return a.writePruned(pruned, options.DryRun)
+			if err := a.writePruned(pruned, options.DryRun); err != nil || len(pruned.Damage) == 0 {
+				return err
+			}
+			return errAdvised{errors.Join(pruned.Damage...), "a damaged full backup does not count as kept; make a new one: viewline backup PLACE"}
 		},
 	}
 	command.Flags().IntVar(&options.KeepFull, "keep-full", 0, "keep this many full backups, and all later backups (VIEWLINE_KEEP_FULL)")

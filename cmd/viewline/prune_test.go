@@ -41,6 +41,7 @@ func testBackupMaintenance(t *testing.T) {
 	want(exitOK, "warning: making a full backup.* is missing", "backup", place, "--incremental")
 
 	want(exitOK, "^removed 0 backups, 0 bytes; 2 remain", "backup", "prune", place, "--keep-within", "1h")
+	want(exitVerification, "^removed 0 backups.*\nviewline: backup: damaged: "+filepath.Base(parts[0]), "backup", "prune", place, "--keep-full", "2")
 	want(exitOK, "\nwould remove 1 backups", "backup", "prune", place, "--keep-full", "1", "--dry-run")
 	want(exitOK, "\nremoved 1 backups, .*; 1 remain", "backup", "prune", place, "--keep-full", "1")
 	want(exitOK, `"removed": \[\]`, "backup", "prune", place, "--keep-full", "1", "-o", "json")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -23,14 +24,16 @@ type PruneOptions struct {
 type Pruned struct {
 	Removed []Backup `json:"removed"`
 	Kept    []Backup `json:"kept"`
+	// Damage has an ErrDamaged for each damaged file that Prune has found. Their backups are among Kept.
+	Damage []error `json:"-"`
 }
 
 // Prune removes old full backups together with their incremental backups. A full backup counts as kept only if its checksums match, so
 // that a good backup is never removed in favor of a damaged one. If Prune is interrupted, the next command removes the remaining files.
 func Prune(ctx context.Context, store Store, options PruneOptions) (pruned *Pruned, err error) {
 	split := func(ctx context.Context, m Manifest) ([]Backup, error) {
-		first, err := firstKept(ctx, store, m.Backups, options)
-		pruned = &Pruned{Removed: m.Backups[:first], Kept: m.Backups[first:]}
+		first, damage, err := firstKept(ctx, store, m.Backups, options)
+		pruned = &Pruned{Removed: m.Backups[:first], Kept: m.Backups[first:], Damage: damage}
 		return pruned.Kept, err
 	}
 	manifest, err := ReadManifest(ctx, store)
@@ -52,36 +55,39 @@ func Prune(ctx context.Context, store Store, options PruneOptions) (pruned *Prun
 	return pruned, nil
 }
 
-// firstKept returns the index of the oldest backup to keep.
-func firstKept(ctx context.Context, store Store, backups []Backup, options PruneOptions) (int, error) {
+// firstKept returns the index of the oldest backup to keep, and the damage in the full backups that it has verified.
+func firstKept(ctx context.Context, store Store, backups []Backup, options PruneOptions) (first int, damage []error, err error) {
 	needed := max(options.KeepFull, 1)
-	for i := len(backups) - 1; i > 0; i-- {
-		inWindow := !options.KeepSince.IsZero() && backups[i].Time.After(options.KeepSince)
-		if backups[i].Incremental || inWindow && needed <= 0 {
+	for i, b := range slices.Backward(backups) {
+		inWindow := !options.KeepSince.IsZero() && b.Time.After(options.KeepSince)
+		if b.Incremental || inWindow && needed <= 0 {
 			continue
 		}
-		err := verifyFiles(ctx, store, backups[i].Files, options.Progress)
-		if errors.Is(err, ErrDamaged) {
-			continue
-		}
+		found, err := findDamage(ctx, store, b.Files, options.Progress)
 		if err != nil {
-			return 0, err
+			return 0, nil, err
+		}
+		if damage = append(damage, found...); len(found) > 0 {
+			continue
 		}
 		if needed--; needed <= 0 && !inWindow {
-			return i, nil
+			return i, damage, nil
 		}
 	}
-	return 0, nil
+	return 0, damage, nil
 }
 
-func verifyFiles(ctx context.Context, store Store, files []File, progress func(File)) error {
+// findDamage returns an ErrDamaged for each damaged file. Any other error ends it.
+func findDamage(ctx context.Context, store Store, files []File, progress func(File)) (damage []error, err error) {
 	for _, file := range files {
-		if err := intact(ctx, store, file); err != nil {
-			return err
+		if err := intact(ctx, store, file); errors.Is(err, ErrDamaged) {
+			damage = append(damage, err)
+		} else if err != nil {
+			return nil, err
 		}
 		if progress != nil {
 			progress(file)
 		}
 	}
-	return nil
+	return damage, nil
 }

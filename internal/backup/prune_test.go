@@ -34,21 +34,24 @@ func TestPrune(t *testing.T) {
 		full    int
 		since   int64
 		removed int
+		damaged int
 	}{
-		{"F", 1, 0, 0},
-		{"FiFiFi", 1, 0, 4},
-		{"FiFiFi", 2, 0, 2},
-		{"FiFiFi", 3, 0, 0},
-		{"FiFiFi", 4, 0, 0},
-		{"FiFiFi", 0, 100, 4}, // backups have stopped long ago
-		{"FiFiFi", 0, 5, 4},
-		{"FiFiFi", 0, 4, 2}, // in the middle of a chain
-		{"FiFiFi", 2, 5, 2},
-		{"FiFiFi", 1, 2, 0},
-		{"FiFiXi", 1, 0, 2},
-		{"FiFiMi", 0, 100, 2},
-		{"FiXiFi", 0, 4, 0},
-		{"XiXi", 1, 0, 0},
+		{"F", 1, 0, 0, 0},
+		{"FiFiFi", 1, 0, 4, 0},
+		{"FiFiFi", 2, 0, 2, 0},
+		{"FiFiFi", 3, 0, 0, 0},
+		{"FiFiFi", 4, 0, 0, 0},
+		{"FiFiFi", 0, 100, 4, 0}, // backups have stopped long ago
+		{"FiFiFi", 0, 5, 4, 0},
+		{"FiFiFi", 0, 4, 2, 0}, // in the middle of a chain
+		{"FiFiFi", 2, 5, 2, 0},
+		{"FiFiFi", 1, 2, 0, 0},
+		{"FiFiXi", 1, 0, 2, 1},
+		{"FiFiMi", 0, 100, 2, 1},
+		{"FiXiFi", 0, 4, 0, 1},
+		{"Xi", 1, 0, 0, 1},
+		{"XiFi", 1, 0, 2, 0}, // removed without being read
+		{"XiXi", 1, 0, 0, 2},
 	} {
 		store, options := history(t, c.kinds), PruneOptions{KeepFull: c.full, DryRun: true}
 		if c.since != 0 {
@@ -58,6 +61,7 @@ func TestPrune(t *testing.T) {
 		for _, removedFiles := range []int{0, c.removed} {
 			pruned, err := Prune(t.Context(), store, options)
 			require.NoError(t, err)
+			require.Len(t, pruned.Damage, c.damaged, c)
 			require.Len(t, pruned.Removed, c.removed, c)
 			require.Len(t, pruned.Kept, len(c.kinds)-c.removed, c)
 			require.Len(t, names(t, store), len(before)-removedFiles, c)
