@@ -172,9 +172,9 @@ func TestLease(t *testing.T) {
 		host, _ := os.Hostname()
 		require.NoError(t, directory.Write(ctx, ManifestFile, bytes.Replace(held, []byte(`"host": "`+host), []byte(`"host": "other`), 1)))
 		require.ErrorIs(t, addBackup(ctx, directory, 2, false), ErrBusy)
-		time.Sleep(2*time.Minute - 1)
+		time.Sleep(2*time.Minute - time.Nanosecond)
 		require.ErrorContains(t, addBackup(ctx, store, 2, false), "its lease expires at 2000-01-01T01:02:00Z")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.NoError(t, addBackup(ctx, store, 2, false))
 	})
 }

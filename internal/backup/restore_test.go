@@ -66,14 +66,14 @@ func TestRestoreMatchesModel(t *testing.T) {
 			want := map[string]string{}
 			for oid, object := range model {
 				if expires := txn.Timestamp(object.GetExpires()); expires == 0 || expires > in(0) {
-					want[oid] = fmt.Sprint(object.GetValue(), expires)
+					want[oid] = fmt.Sprintf("%q %d", object.GetValue(), expires)
 				}
 			}
 			done, err := Restore(within(t), into.clerk, store, math.MaxUint64, RestoreOptions{indexBytes: random.IntN(12) * entryBytes})
 			require.NoError(t, err, "seed %d", seed)
 			got := map[string]string{}
 			require.NoError(t, scan(within(t), into.clerk, clerk.Range{}, false, func(object clerk.Object) error {
-				got[object.OID] = fmt.Sprint(object.Value, txn.TimestampAt(object.Expires.Millis()))
+				got[object.OID] = fmt.Sprintf("%q %d", object.Value, txn.TimestampAt(object.Expires.Millis()))
 				return nil
 			}))
 			require.Equal(t, want, got, "seed %d", seed)

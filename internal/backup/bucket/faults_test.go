@@ -29,7 +29,7 @@ import (
 // transport answers every request in memory, whatever its host.
 type transport func(*http.Request) (*http.Response, error)
 
-func (t transport) RoundTrip(r *http.Request) (*http.Response, error) { return t(r) }
+func (store transport) RoundTrip(r *http.Request) (*http.Response, error) { return store(r) }
 
 // fault handles a request in place of the store, or passes it on.
 type fault func(r *http.Request, store transport) (*http.Response, error)
