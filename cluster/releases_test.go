@@ -4,6 +4,7 @@ package cluster_test
 
 import (
 	"archive/tar"
+	"bytes"
 	"cmp"
 	"compress/gzip"
 	"encoding/json"
@@ -142,8 +143,25 @@ func unpack(t *testing.T, archive, directory string) {
 			require.NoError(t, os.MkdirAll(path, 0o700))
 			continue
 		}
-		content, err := io.ReadAll(reader)
-		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(path, content, 0o600))
+		writeSparse(t, path, reader, header.Size)
 	}
+}
+
+// writeSparse leaves holes for blocks of zeros. The archived clusters have gigabytes of them, in large values that their logs,
+// checkpoints and snapshots repeat.
+func writeSparse(t *testing.T, path string, content io.Reader, size int64) {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	require.NoError(t, err)
+	require.NoError(t, file.Truncate(size))
+	buffer, zeros := make([]byte, 16<<10), make([]byte, 16<<10)
+	for offset := int64(0); offset < size; offset += int64(len(buffer)) {
+		block := buffer[:min(int64(len(buffer)), size-offset)]
+		_, err := io.ReadFull(content, block)
+		require.NoError(t, err)
+		if !bytes.Equal(block, zeros[:len(block)]) {
+			_, err = file.WriteAt(block, offset)
+			require.NoError(t, err)
+		}
+	}
+	require.NoError(t, file.Close())
 }
