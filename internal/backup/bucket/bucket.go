@@ -155,7 +155,7 @@ func (b *Bucket) retry(ctx context.Context, timeout time.Duration, operation fun
 		case time.Since(failingSince) >= limit:
 			return fmt.Errorf("backup: bucket %s: retried for %v: %w", b.name, limit, err)
 		}
-		delay := backoff/2 + rand.N(backoff/2)
+		delay := min(backoff/2+rand.N(backoff/2), limit-time.Since(failingSince))
 		if b.retrying != nil {
 			b.retrying(err, delay)
 		}

@@ -153,7 +153,7 @@ func TestQuickFailures(t *testing.T) {
 	store := mock(t)
 	synctest.Test(t, func(t *testing.T) {
 		for most, f := range map[time.Duration]fault{
-			20 * time.Second: func(*http.Request, transport) (*http.Response, error) { return nil, syscall.ECONNREFUSED },
+			10 * time.Second: func(*http.Request, transport) (*http.Response, error) { return nil, syscall.ECONNREFUSED },
 			0:                func(*http.Request, transport) (*http.Response, error) { return refuse(403, "InvalidAccessKeyId") },
 		} {
 			began := time.Now()
