@@ -17,8 +17,8 @@ const generationPrefix = "GENERATION-"
 // ErrOldCopy means that a database was replaced by an older copy of itself.
 var ErrOldCopy = errors.New("it is an old copy")
 
-// RecordGeneration records the last committed transaction of a database, for CheckGeneration. The caller has the
-// database open, and no transaction is being committed.
+// RecordGeneration records the last committed transaction of a database, for CheckGeneration. No transaction may be
+// in progress.
 //
 // It is best effort and does not sync: a missing or outdated record only weakens the check, and must not stop a
 // replica whose disk is full.

@@ -31,3 +31,17 @@ func TestOlderFilesCopiedOverADirectoryAreRefused(t *testing.T) {
 		require.ErrorContains(t, err, "old copy")
 	}
 }
+
+func TestACopyFromTheLastRunIsRefused(t *testing.T) {
+	directory := t.TempDir()
+	require.NoError(t, Create(directory, DurabilitySync))
+	replica, view := lone(t, reopened(t, directory, DurabilitySync), &notes{}, nil)
+	mustPropose(t, replica, view, "a")
+	old, err := os.ReadFile(filepath.Join(directory, databaseName))
+	require.NoError(t, err)
+	mustPropose(t, replica, view, "b")
+	require.NoError(t, replica.Close())
+	require.NoError(t, os.WriteFile(filepath.Join(directory, databaseName), old, 0o600))
+	_, err = OpenStorage(directory, DurabilitySync)
+	require.ErrorContains(t, err, "old copy")
+}

@@ -288,6 +288,7 @@ func (s *Storage) Close() error {
 	if err := s.bolt.Close(); err != nil {
 		return fmt.Errorf("raft: close the storage: %w", err)
 	}
+	boltfile.RecordGeneration(filepath.Join(s.directory, databaseName))
 	return nil
 }
 

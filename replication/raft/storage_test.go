@@ -100,11 +100,12 @@ func TestALogThatIsGone(t *testing.T) {
 	require.ErrorIs(t, err, ErrDamaged)
 	require.ErrorContains(t, err, "in a larger incarnation")
 	require.NoError(t, os.Remove(filepath.Join(directory, databaseName)))
-	for range 2 { // enough transactions not to be refused as an old copy
-		empty, err := openBolt(directory, false)
-		require.NoError(t, err)
-		require.NoError(t, empty.Close())
-	}
+	generations, err := filepath.Glob(filepath.Join(directory, "GENERATION-*")) // with one, the new file is refused as an old copy
+	require.NoError(t, err)
+	require.NoError(t, os.Remove(generations[0]))
+	empty, err := openBolt(directory, false)
+	require.NoError(t, err)
+	require.NoError(t, empty.Close())
 	storage = reopened(t, directory, DurabilitySync)
 	_, err = Open(Options{Self: 1, Members: []replication.ReplicaID{1}, Storage: storage, StateMachine: &notes{}})
 	require.ErrorIs(t, err, ErrDamaged)

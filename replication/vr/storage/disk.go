@@ -57,6 +57,7 @@ type Disk struct {
 	syncs      atomic.Uint64
 
 	// Used by Load and Write.
+	written   bool   // since Open; a directory that was only read stays unchanged
 	version   uint32 // of the files on disk
 	mark      mark   // as stored in the file
 	hardState core.HardState
@@ -187,6 +188,8 @@ func (d *Disk) Close() error {
 	d.cutting.Wait()
 	if closing := errors.Join(d.log.close(whole), d.database.Close()); closing != nil {
 		err = errors.Join(err, fmt.Errorf("storage: close: %w", closing))
+	} else if whole && d.written {
+		d.database.recordGeneration()
 	}
 	return err
 }

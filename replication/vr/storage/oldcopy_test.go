@@ -75,6 +75,25 @@ func TestOlderFilesCopiedOverADirectoryAreRefused(t *testing.T) {
 	})
 }
 
+// TestACopyFromTheLastRunIsRefused: the replica has promised a view or logged an entry since the copy, and then stopped.
+func TestACopyFromTheLastRunIsRefused(t *testing.T) {
+	for log, batch := range map[Log]vr.Batch{
+		LogWAL:  {HardState: &core.HardState{View: 2, LastNormalView: 2}, Sync: true},
+		LogBolt: {Entries: chain(0, 1, 1, 1, 10), Sync: true},
+	} {
+		directory := created(t, log)
+		disk, err := Open(directory, Options{})
+		require.NoError(t, err)
+		loaded(t, disk)
+		require.NoError(t, disk.Write(vr.Batch{HardState: &core.HardState{View: 1, LastNormalView: 1}, Sync: true}))
+		old := readFiles(t, directory)
+		require.NoError(t, disk.Write(batch))
+		require.NoError(t, disk.Close())
+		overwrite(t, directory, old)
+		requireRefusedAndKept(t, directory)
+	}
+}
+
 // Releases up to 9fa2822 record no generation, so only the segment shows that replica.db is older.
 func TestAnUnlistedSegmentThatWasAppendedToIsKept(t *testing.T) {
 	directory := created(t, LogWAL)

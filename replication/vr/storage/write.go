@@ -82,7 +82,7 @@ func (d *Disk) write(c *change) error {
 		return err
 	}
 	d.version, d.mark, d.hardState = d.log.version(), c.mark, c.hardState
-	d.waiting = waiting{}
+	d.waiting, d.written = waiting{}, true
 	return nil
 }
 
