@@ -103,6 +103,12 @@ func (e *editor) acquire(ctx context.Context, names []string, admit func(*Manife
 			ErrBusy, held.Host, e.store, held.Renewed.Add(leaseDuration).Format(time.RFC3339))
 	}
 	e.manifest, e.stored = *found, stored
+	if e.locked && (found.Lease == nil || found.Lease.Host == e.lease.Host) {
+		// No other command can commit the files that a killed one left, and on a full disk the lease needs their space.
+		if err := removeUnused(ctx, e.store, names, found.Backups); err != nil {
+			return err
+		}
+	}
 	return e.renew(ctx)
 }
 

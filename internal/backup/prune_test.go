@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"context"
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -72,4 +74,26 @@ func TestPrune(t *testing.T) {
 			options.DryRun = false
 		}
 	}
+}
+
+// fullDisk is a locked store that has no space for a manifest while a leftover file exists.
+type fullDisk struct {
+	memoryStore
+	leftover string
+}
+
+func (fullDisk) Lock() (func() error, error) { return func() error { return nil }, nil }
+
+func (d fullDisk) Replace(ctx context.Context, name string, old, data []byte) error {
+	if _, err := d.Read(ctx, d.leftover, 0); err == nil {
+		return syscall.ENOSPC
+	}
+	return d.memoryStore.Replace(ctx, name, old, data)
+}
+
+func TestLeftoversAreRemovedFromAFullDisk(t *testing.T) {
+	store := fullDisk{history(t, "FF"), "backup-9-000001.part"}
+	store.files[store.leftover] = []byte("of a killed backup")
+	_, err := Prune(t.Context(), store, PruneOptions{KeepFull: 1})
+	require.NoError(t, err)
 }
