@@ -159,11 +159,12 @@ func (a *Authority) Issue(directory string, names Names, renew bool) error {
 		return err
 	}
 	old, _ := parseCertificates(certificate, there) // a missing or damaged file has none
-	key, err := a.certifiedKey(filepath.Join(directory, KeyFile), old)
+	key, err := existingKey(filepath.Join(directory, KeyFile))
 	if err != nil {
 		return err
 	}
-	if key == nil {
+	// A first certificate may be for a key that its owner has made. A renewal keeps only a key that this CA has certified.
+	if key == nil || renew && !slices.ContainsFunc(old, func(c *x509.Certificate) bool { return belongs(key, c) && c.CheckSignatureFrom(a.own) == nil }) {
 		return a.issueWithNewKey(directory, names, old)
 	}
 	signed, err := a.leaf(names, key.Public())
@@ -173,20 +174,13 @@ func (a *Authority) Issue(directory string, names Names, renew bool) error {
 	return writeFile(certificate, signed)
 }
 
-// certifiedKey returns the key in a file if this CA has signed one of the certificates for it, and otherwise nil.
-func (a *Authority) certifiedKey(path string, certificates []*x509.Certificate) (crypto.Signer, error) {
+// existingKey returns the key in a file, or nil if there is no such file.
+func existingKey(path string) (crypto.Signer, error) {
 	there, err := readFile(path)
 	if err != nil || there == nil {
 		return nil, err
 	}
-	key, err := parseKey(path, there)
-	if err != nil {
-		return nil, err
-	}
-	if !slices.ContainsFunc(certificates, func(c *x509.Certificate) bool { return belongs(key, c) && c.CheckSignatureFrom(a.own) == nil }) {
-		key = nil
-	}
-	return key, nil
+	return parseKey(path, there)
 }
 
 // issueWithNewKey replaces both the key and the certificate. Two files cannot be replaced atomically, so tls.crt holds the old and

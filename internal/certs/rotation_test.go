@@ -47,6 +47,15 @@ func TestANewCANeverCertifiesAnOldKey(t *testing.T) {
 	}
 }
 
+func TestAFirstCertificateIsForTheOwnersKey(t *testing.T) {
+	a, names := newAuthority(t, ours), Names{Cluster: ours, Addresses: []string{"a:1"}}
+	directory := issue(t, a, names)
+	own := content(t, directory, KeyFile)
+	require.NoError(t, os.Remove(filepath.Join(directory, CertificateFile)))
+	require.NoError(t, a.Issue(directory, names, false))
+	require.Equal(t, own, content(t, directory, KeyFile))
+}
+
 func TestTheDirectoryIsUsableAtEachStepOfAKeyChange(t *testing.T) {
 	old, next := newAuthority(t, ours), newAuthority(t, ours)
 	directory, wanted := issue(t, old, Names{User: "ann"}), issue(t, next, Names{User: "ann"})
