@@ -130,8 +130,9 @@ func (j *joining) checkAuthority(ctx context.Context) (err error) {
 		return err
 	}
 	if _, err := operator.AskMembership(ctx, j.options.Group, j.found.Replicas[at].Address, slices.Concat(j.options.Dial, dial)...); err != nil {
-		return fmt.Errorf("%w: a certificate of the authority in %s does not work in this cluster; give its current authority: %v", //nolint:errorlint // not about the caller's identity
-			ErrJoin, j.options.Authority, err)
+		// The cause is only text: it is not about the caller's identity.
+		return fmt.Errorf("%w: a certificate of the authority in %s does not work in this cluster; give its current authority: %s",
+			ErrJoin, j.options.Authority, err.Error())
 	}
 	return nil
 }

@@ -234,6 +234,9 @@ func (s *Standalone) move(ctx context.Context, r *localReplica, stored string) e
 	if cmp.Or(member.Address, stored) == s.Address {
 		return nil
 	}
+	if len(membership.Members) > 1 { // a change of members from before a crash has committed since the start
+		return operator.Final{Err: fmt.Errorf("%w: it cannot move to %s by itself", ErrJoined, s.Address)}
+	}
 	member.Address = s.Address
 	_, err := hosted.Formats.Reconfigure(ctx, replication.Change{Members: []replication.Member{member}, Epoch: membership.Epoch + 1})
 	return err
