@@ -88,9 +88,9 @@ type Omitted struct {
 	History, Commit, Terminator, Shard omit.Set
 }
 
-// boundAhead is how far the coordinator's bound runs ahead of its timestamps. With a smaller lag of the threshold, the
-// shards refuse every transaction as too old.
-const boundAhead = 3 * time.Second
+// boundAhead is a little more than the coordinator's bound usually runs ahead of its timestamps. With a much smaller lag of the
+// threshold, the shards refuse every transaction as too old.
+const boundAhead = time.Second
 
 // Ordinary draws the parameters of a seed: each kind of fault is on in about half of them.
 func Ordinary(seed uint64) Params {
@@ -127,7 +127,7 @@ func Ordinary(seed uint64) Params {
 	}
 	p.Objects = r.Between(p.Shards, p.Shards+3)
 	if r.Below(4) == 0 {
-		p.Threshold = r.Span(boundAhead, 4500*ms)
+		p.Threshold = r.Span(boundAhead, boundAhead+1500*ms)
 		p.Versions, p.Records = p.Threshold+r.Span(0, 200*ms), p.Threshold+r.Span(0, 500*ms)
 	}
 	if r.Below(8) == 0 {
