@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/viewline/viewline/coordinator/state"
 	"github.com/viewline/viewline/internal/placement"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
@@ -247,6 +248,17 @@ func (m *member) Status() replication.Status {
 func (m *member) Checkpoint(context.Context) error { return errors.ErrUnsupported }
 
 func (m *member) Close() error { return nil }
+
+// state returns a copy of the member's replicated state, which changes whenever the mark is raised.
+func (m *member) state() (current *state.State) {
+	m.server.run.Turn(func() { current = new(*m.server.state) })
+	return current
+}
+
+func (m *member) lowMarks() (count uint64) {
+	m.server.run.Turn(func() { count = m.server.counts.lowMarks })
+	return count
+}
 
 // asked returns the number of rounds and operations that this member has requested.
 func (m *member) asked() (rounds, submits int) {

@@ -31,8 +31,8 @@ func TestAReportChangesTheMembers(t *testing.T) {
 
 		require.Nil(t, (<-primary.ask(successor(1, 7), time.Time{})).GetError())
 		for _, m := range g.members {
-			require.Equal(t, primary.server.state.Hash(), m.server.state.Hash())
-			group := m.server.state.Map().Group(1)
+			require.Equal(t, primary.state().Hash(), m.state().Hash())
+			group := m.state().Map().Group(1)
 			require.EqualValues(t, 1, group.Epoch)
 			require.Equal(t, "a4", group.Members[2].Address)
 		}
@@ -60,11 +60,11 @@ func TestAReportChangesTheMembers(t *testing.T) {
 		require.Nil(t, (<-primary.ask(successor(1, 8), time.Time{})).GetError())
 		_, after := primary.asked()
 		require.Equal(t, before, after, "what changes nothing is not logged")
-		require.EqualValues(t, 2, primary.server.state.Map().Version)
+		require.EqualValues(t, 2, primary.state().Map().Version)
 
 		g.lead(g.members[1], false) // the next primary of the coordinator continues from there
 		require.Nil(t, (<-g.members[1].ask(successor(1, 9), time.Time{})).GetError())
-		require.EqualValues(t, 2, primary.server.state.Map().Version)
+		require.EqualValues(t, 2, primary.state().Map().Version)
 	})
 }
 
@@ -93,7 +93,7 @@ func TestReportsShareAChange(t *testing.T) {
 		}
 		known, _ := m.server.primaries.Of(1)
 		require.EqualValues(t, reportsMax, known.View, "the latest view")
-		require.EqualValues(t, 1, m.server.state.Map().Group(2).Epoch, "it was under way")
+		require.EqualValues(t, 1, m.state().Map().Group(2).Epoch, "it was under way")
 	})
 }
 
@@ -107,7 +107,7 @@ func TestAChangeThatFails(t *testing.T) {
 		for _, failure := range []error{replication.ErrOverloaded, errors.Join(replication.ErrOutcomeUnknown)} {
 			m.fails(failure)
 			require.Equal(t, pb.Code_CODE_UNAVAILABLE, (<-m.ask(successor(1, 7), time.Time{})).GetError().GetCode())
-			require.Zero(t, m.server.state.Map().Group(1).Epoch)
+			require.Zero(t, m.state().Map().Group(1).Epoch)
 		}
 		m.holdsOps(true)
 		waiting := m.ask(successor(1, 7), time.Time{})
@@ -142,10 +142,10 @@ func TestTheCoordinatorsOwnMembers(t *testing.T) {
 		require.NotNil(t, (<-g.members[1].ask(timestamps(1), time.Time{})).GetTimestamps())
 		time.Sleep(DefaultTickInterval)
 		for _, m := range g.members {
-			group := m.server.state.Map().Coordinator
+			group := m.state().Map().Coordinator
 			require.EqualValues(t, 4, group.Epoch)
 			require.Len(t, group.Members, 2)
-			require.EqualValues(t, 2, m.server.state.Map().Version)
+			require.EqualValues(t, 2, m.state().Map().Version)
 		}
 		var told *pb.WatchMapResponse
 		for told.GetCoordinator() == nil {
@@ -160,7 +160,7 @@ func TestTheCoordinatorsOwnMembers(t *testing.T) {
 		time.Sleep(10 * DefaultTickInterval)
 		_, later := g.members[1].asked()
 		require.LessOrEqual(t, later, submits+4, "no more than the mark")
-		require.EqualValues(t, 2, g.members[1].server.state.Map().Version)
+		require.EqualValues(t, 2, g.members[1].state().Map().Version)
 		_, after := g.members[0].asked()
 		require.LessOrEqual(t, after, before+1, "who does not lead logs nothing")
 	})
@@ -173,7 +173,7 @@ func TestAMemberWithoutAnAddress(t *testing.T) {
 		g.reconfigured(1, replication.Member{ID: 1}, replication.Member{ID: 2})
 		g.lead(g.members[0], false)
 		time.Sleep(time.Second)
-		require.Zero(t, g.members[0].server.state.Map().Coordinator.Epoch)
+		require.Zero(t, g.members[0].state().Map().Coordinator.Epoch)
 		require.Nil(t, g.members[0].server.standing.group)
 	})
 }

@@ -44,8 +44,8 @@ func TestFirstPrimaryBootstraps(t *testing.T) {
 		_, submits := primary.asked()
 		require.Equal(t, 2, submits, "the layout and the mark, once each")
 		for _, m := range g.members {
-			require.NotNil(t, m.server.state.Map(), "everybody applies it")
-			require.Equal(t, primary.server.state.Hash(), m.server.state.Hash())
+			require.NotNil(t, m.state().Map(), "everybody applies it")
+			require.Equal(t, primary.state().Hash(), m.state().Hash())
 		}
 		refusal := (<-backup.ask(timestamps(1), time.Time{})).GetError()
 		require.Equal(t, pb.Code_CODE_NOT_PRIMARY, refusal.GetCode())
@@ -167,7 +167,7 @@ func TestMarkIsRaisedInTheBackground(t *testing.T) {
 			require.NotNil(t, (<-m.ask(timestamps(1), time.Time{})).GetTimestamps())
 			time.Sleep(time.Second)
 		}
-		require.Zero(t, m.server.counts.lowMarks)
+		require.Zero(t, m.lowMarks())
 		_, submits := m.asked()
 		require.Less(t, submits, 12_100, "about one in 300 ms")
 	})
@@ -213,7 +213,7 @@ func TestLowMark(t *testing.T) {
 		patient := m.ask(timestamps(1), time.Time{})
 		require.Equal(t, pb.Code_CODE_DEADLINE, (<-hurried).GetError().GetCode())
 		require.Greater(t, txn.Timestamp((<-patient).GetTimestamps().GetFirst()).Millis(), uint64(time.Now().Add(30*time.Second).UnixMilli()))
-		require.Positive(t, m.server.counts.lowMarks)
+		require.Positive(t, m.lowMarks())
 	})
 }
 
