@@ -19,6 +19,7 @@ import (
 type staleAsked chan error
 
 func askStale(t *testing.T, r *Replica, atMost time.Duration) staleAsked {
+	time.Sleep(time.Millisecond) // the virtual clock stands still otherwise, and an earlier response would have age 0
 	waiting, ended := r.stale.load(), make(staleAsked, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
