@@ -13,7 +13,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/trials/faultproxy"
+	"github.com/viewline/viewline/internal/testkit/faultproxy"
 )
 
 // link is a connection to a node, from another replica of its group or, if from is zero, from the clients.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testkit/registers"
 	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/trials/registers"
 )
 
 // TestObjectsAreLinearizable reads single objects with Get and GetLatest while primaries are killed, cut off and

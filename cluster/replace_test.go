@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/trials/bank"
+	"github.com/viewline/viewline/internal/testkit/bank"
 )
 
 // TestEveryMemberIsReplaced: while money moves between two shards, all members of one of them and of the

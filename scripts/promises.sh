@@ -282,13 +282,13 @@ done
 if [ ${#scenarios[@]} = 0 ]; then exit; fi
 
 build() { # build SOURCE BINARY; without debug information, which takes most of the linker's time
-  (cd "$1" && go build -ldflags=-w -o "$2" ./cmd/viewline && go build -ldflags=-w -o "$2-load" ./internal/trials/releases)
+  (cd "$1" && go build -ldflags=-w -o "$2" ./cmd/viewline && go build -ldflags=-w -o "$2-load" ./internal/testkit/releases)
 }
 build . "$work/today"
 for release in "${releases[@]}"; do
-  mkdir -p "$work/$release/internal/trials"
-  rm -rf "$work/$release/internal/trials/releases"
-  cp -r internal/trials/releases "$work/$release/internal/trials"
+  mkdir -p "$work/$release/internal/testkit"
+  rm -rf "$work/$release/internal/testkit/releases"
+  cp -r internal/testkit/releases "$work/$release/internal/testkit"
   build "$work/$release" "$work/$release-viewline"
 done
 

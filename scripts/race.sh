@@ -8,7 +8,7 @@ no_races='/(sim/group|replication/vr/(core|force|transfer)|replication/sessions/
 no_races+='|check|keys|internal/(access/grants|archtest|placement)|cluster/process|bench/backends)$'
 
 # The end-to-end tests of these packages run their subject in the test's own process.
-with_e2e='/(examples/kvhttp|internal/trials/(chaos|namespaces))$'
+with_e2e='/(examples/kvhttp|internal/chaos|internal/testkit/namespaces)$'
 
 # When two processors look at the expired timers of one synctest bubble at the same moment, the detector itself can crash
 # (go.dev/issue/78156), so the tests get one. It still finds races, whose two sides need not run at the same moment.

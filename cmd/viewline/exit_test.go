@@ -16,13 +16,13 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/chaos"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/script"
-	"github.com/viewline/viewline/internal/trials/bank"
-	"github.com/viewline/viewline/internal/trials/chaos"
-	"github.com/viewline/viewline/internal/trials/tree"
+	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/tree"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 
-	"github.com/viewline/viewline/internal/trials/tree"
+	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
 func (a *app) json(value any) error {

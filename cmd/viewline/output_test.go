@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/trials/tree"
+	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
 func TestWriting(t *testing.T) {

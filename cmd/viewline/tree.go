@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/viewline/viewline/internal/trials/tree"
+	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
 func (a *app) loadCommand() *cobra.Command {

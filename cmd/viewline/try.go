@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/trials/chaos"
-	"github.com/viewline/viewline/internal/trials/demo"
-	"github.com/viewline/viewline/internal/trials/tree"
+	"github.com/viewline/viewline/internal/chaos"
+	"github.com/viewline/viewline/internal/demo"
+	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
 func (a *app) demoCommand() *cobra.Command {

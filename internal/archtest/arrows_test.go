@@ -85,20 +85,20 @@ var arrows = map[string][]string{
 	"internal/backup":        {"clerk", "internal/backup/order", "internal/env", "proto/viewline/v1", "txn", "internal/platform"},
 	"internal/backup/bucket": {"internal/backup"},
 	// Programs that try a cluster. Fault injection needs no knowledge about clusters.
-	"internal/trials/faultproxy": {},
-	"internal/trials/namespaces": {},
-	"internal/trials/tree":       {"clerk"},
-	"internal/trials/registers":  {"clerk"},
-	"internal/trials/variety":    {"check", "clerk", "txn"},
-	"internal/trials/bank":       {"clerk", "txn"},
-	"internal/trials/demo":       {"clerk", "cluster", "cluster/process", "internal/env", "internal/trials/bank", "internal/trials/tree", "txn"},
-	"internal/trials/chaos": {
+	"internal/testkit/faultproxy": {},
+	"internal/testkit/namespaces": {},
+	"internal/testkit/tree":       {"clerk"},
+	"internal/testkit/registers":  {"clerk"},
+	"internal/testkit/variety":    {"check", "clerk", "txn"},
+	"internal/testkit/bank":       {"clerk", "txn"},
+	"internal/demo":               {"clerk", "cluster", "cluster/process", "internal/env", "internal/testkit/bank", "internal/testkit/tree", "txn"},
+	"internal/chaos": {
 		"clerk", "cluster", "cluster/process", "internal/operator", "proto/viewline/v1", "txn",
-		"internal/trials/bank", "internal/trials/faultproxy", "internal/trials/namespaces", "internal/trials/registers",
-		"internal/trials/variety",
+		"internal/testkit/bank", "internal/testkit/faultproxy", "internal/testkit/namespaces", "internal/testkit/registers",
+		"internal/testkit/variety",
 	},
 	// It is built with each release too, and uses only what all of them export.
-	"internal/trials/releases": {
+	"internal/testkit/releases": {
 		"check", "clerk", "proto/viewline/v1", "txn",
 	},
 	"internal/server": {
@@ -114,7 +114,7 @@ var arrows = map[string][]string{
 	"sim/virtual":         {"internal/env"},
 	"sim/group":           {"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "internal/omit"},
 	"bench/sweep":         {"bench", "cluster", "internal/platform"},
-	"bench":               {"txn", "check", "clerk", "cluster", "cluster/process", "internal/operator", "internal/textfile", "internal/trials/faultproxy", "recipes/queue"},
+	"bench":               {"txn", "check", "clerk", "cluster", "cluster/process", "internal/operator", "internal/textfile", "internal/testkit/faultproxy", "recipes/queue"},
 	"bench/report":        {"bench", "bench/sweep"},
 	"bench/backends": {
 		"replication", "replication/transport", "replication/raft", "replication/raft/streams", "replication/vr", "replication/vr/storage",
@@ -131,8 +131,8 @@ var arrows = map[string][]string{
 	"recipes/queue":            {"clerk", "keys", "txn"},
 	"recipes/internal/example": {"clerk", "cluster"},
 	"cmd/viewline": {
-		"txn", "keys", "internal/keytext", "clerk", "cluster", "bench", "bench/sweep", "bench/report", "bench/backends", "internal/trials/bank", "internal/trials/chaos", "internal/trials/demo", "internal/certs", "internal/node", "internal/route",
-		"internal/backup", "internal/backup/bucket", "internal/trials/registers", "internal/script", "internal/server", "internal/operator", "internal/access", "internal/access/grants", "internal/wire", "proto/viewline/v1", "internal/threads", "internal/trials/tree", "internal/trials/variety", "sim/group", "sim/cluster",
+		"txn", "keys", "internal/keytext", "clerk", "cluster", "bench", "bench/sweep", "bench/report", "bench/backends", "internal/testkit/bank", "internal/chaos", "internal/demo", "internal/certs", "internal/node", "internal/route",
+		"internal/backup", "internal/backup/bucket", "internal/testkit/registers", "internal/script", "internal/server", "internal/operator", "internal/access", "internal/access/grants", "internal/wire", "proto/viewline/v1", "internal/threads", "internal/testkit/tree", "internal/testkit/variety", "sim/group", "sim/cluster",
 	},
 	"sim/cluster": {
 		"txn", "txn/commit", "txn/history", "check", "clerk", "coordinator", "shardserver", "replication", "replication/vr", "replication/vr/core", "replication/vr/storage",
@@ -237,7 +237,7 @@ func TestOnlyMetricsImportsPrometheus(t *testing.T) {
 func TestServersLinkNoPacketFilter(t *testing.T) {
 	for _, pkg := range []string{"internal/server", "cluster", "clerk", "cluster/process", "replication/vr"} {
 		for _, p := range goList(t, "-deps", module+pkg) {
-			for _, banned := range []string{"github.com/google/nftables", "github.com/vishvananda/", "github.com/mdlayher/", module + "internal/trials/namespaces"} {
+			for _, banned := range []string{"github.com/google/nftables", "github.com/vishvananda/", "github.com/mdlayher/", module + "internal/testkit/namespaces"} {
 				require.False(t, strings.HasPrefix(p.ImportPath, banned), "%s links %s", pkg, p.ImportPath)
 			}
 		}

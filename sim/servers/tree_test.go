@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testkit/tree"
 	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/internal/trials/tree"
 )
 
 // TestVerifyOutlivesItsSnapshot: a verification that takes longer than the shards keep what one snapshot needs, two

@@ -11,8 +11,8 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/trials/faultproxy"
-	"github.com/viewline/viewline/internal/trials/namespaces"
+	"github.com/viewline/viewline/internal/testkit/faultproxy"
+	"github.com/viewline/viewline/internal/testkit/namespaces"
 )
 
 // nodePort is the port of every node that has its own namespace.

@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/trials/faultproxy"
+	"github.com/viewline/viewline/internal/testkit/faultproxy"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/trials/faultproxy"
+	"github.com/viewline/viewline/internal/testkit/faultproxy"
 )
 
 const (

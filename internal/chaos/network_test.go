@@ -15,7 +15,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/trials/faultproxy"
+	"github.com/viewline/viewline/internal/testkit/faultproxy"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

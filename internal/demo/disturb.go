@@ -10,7 +10,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/trials/bank"
+	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -13,9 +13,9 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/trials/bank"
-	"github.com/viewline/viewline/internal/trials/registers"
-	"github.com/viewline/viewline/internal/trials/variety"
+	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/internal/testkit/variety"
 )
 
 // Timeouts after which something counts as failed.

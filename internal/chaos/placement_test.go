@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/trials/bank"
+	"github.com/viewline/viewline/internal/testkit/bank"
 )
 
 // TestPlaceByRange: each shard has a part of the accounts, and the objects of the variety lie on both sides of each border.

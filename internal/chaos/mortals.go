@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/trials/bank"
+	"github.com/viewline/viewline/internal/testkit/bank"
 )
 
 const (

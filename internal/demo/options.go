@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/trials/bank"
-	"github.com/viewline/viewline/internal/trials/tree"
+	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
 // Options configure a demo.

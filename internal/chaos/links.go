@@ -13,8 +13,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/trials/faultproxy"
-	"github.com/viewline/viewline/internal/trials/namespaces"
+	"github.com/viewline/viewline/internal/testkit/faultproxy"
+	"github.com/viewline/viewline/internal/testkit/namespaces"
 )
 
 // hasProxy reports whether a link can have a proxy. Without namespaces, a process must be configured to use the

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/viewline/viewline/internal/trials/bank"
+	"github.com/viewline/viewline/internal/testkit/bank"
 )
 
 // load is the load that clerks put on the cluster. It can be stopped and started again.

@@ -2,8 +2,8 @@ package chaos
 
 import (
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/trials/bank"
-	"github.com/viewline/viewline/internal/trials/variety"
+	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/variety"
 )
 
 // place divides the objects among the shards of a layout. By range, each shard has a part of the accounts with all that is beside them, and

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/trials/variety"
+	"github.com/viewline/viewline/internal/testkit/variety"
 )
 
 // The clients that use all kinds of transactions: their number, and their pause after each. So an hour has some 500,000 transactions.

@@ -13,8 +13,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/trials/bank"
-	"github.com/viewline/viewline/internal/trials/tree"
+	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/tree"
 	"github.com/viewline/viewline/txn"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/trials/bank"
+	"github.com/viewline/viewline/internal/testkit/bank"
 )
 
 // memberFaults change the members of the shards, one after the other, and of the coordinator.

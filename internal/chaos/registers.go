@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/viewline/viewline/internal/trials/registers"
+	"github.com/viewline/viewline/internal/testkit/registers"
 )
 
 // The clients of single objects: their number, their pause after an operation, the number of objects that they

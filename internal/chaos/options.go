@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/trials/bank"
-	"github.com/viewline/viewline/internal/trials/registers"
-	"github.com/viewline/viewline/internal/trials/variety"
+	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/internal/testkit/variety"
 )
 
 // The minimum that a run must do to be valid.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/trials/registers"
-	"github.com/viewline/viewline/internal/trials/variety"
+	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/internal/testkit/variety"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )

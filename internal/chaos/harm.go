@@ -3,7 +3,7 @@ package chaos
 import (
 	"errors"
 
-	"github.com/viewline/viewline/internal/trials/faultproxy"
+	"github.com/viewline/viewline/internal/testkit/faultproxy"
 )
 
 // harm counts the effects of faulty links since the last heal.
