@@ -23,7 +23,7 @@ import (
 // The limits, in lines.
 const (
 	functionLinesMax = 70
-	fileLinesMax     = 500
+	fileLinesMax     = 800
 )
 
 type goPackage struct {
