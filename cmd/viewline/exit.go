@@ -27,9 +27,9 @@ import (
 	"github.com/viewline/viewline/internal/script"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
 	"github.com/viewline/viewline/internal/testkit/tree"
-	"github.com/viewline/viewline/internal/testkit/variety"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -88,7 +88,7 @@ func outcomes() []verdict {
 		{[]error{clerk.ErrOutcomeForgotten}, exitUnknown, "the transaction is older than its shards remember: read what it would have written"},
 		{
 			[]error{
-				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrHeldUp, registers.ErrNotLinearizable, registers.ErrUndecided, variety.ErrWrong,
+				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrHeldUp, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrWrong,
 				backup.ErrDamaged, backup.ErrDiffers, errBackupAge,
 				tree.ErrDiffers, tree.ErrFormat, bank.ErrBooks, errSimulation, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
 			},

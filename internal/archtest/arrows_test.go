@@ -89,13 +89,13 @@ var arrows = map[string][]string{
 	"internal/testkit/namespaces": {},
 	"internal/testkit/tree":       {"clerk"},
 	"internal/testkit/registers":  {"clerk"},
-	"internal/testkit/variety":    {"check", "clerk", "txn"},
+	"internal/testkit/mixed":      {"check", "clerk", "txn"},
 	"internal/testkit/bank":       {"clerk", "txn"},
 	"internal/demo":               {"clerk", "cluster", "cluster/process", "internal/env", "internal/testkit/bank", "internal/testkit/tree", "txn"},
 	"internal/chaos": {
 		"clerk", "cluster", "cluster/process", "internal/operator", "proto/viewline/v1", "txn",
 		"internal/testkit/bank", "internal/testkit/faultproxy", "internal/testkit/namespaces", "internal/testkit/registers",
-		"internal/testkit/variety",
+		"internal/testkit/mixed",
 	},
 	// It is built with each release too, and uses only what all of them export.
 	"internal/testkit/releases": {
@@ -132,7 +132,7 @@ var arrows = map[string][]string{
 	"recipes/internal/example": {"clerk", "cluster"},
 	"cmd/viewline": {
 		"txn", "keys", "internal/keytext", "clerk", "cluster", "bench", "bench/sweep", "bench/report", "bench/backends", "internal/testkit/bank", "internal/chaos", "internal/demo", "internal/certs", "internal/node", "internal/route",
-		"internal/backup", "internal/backup/bucket", "internal/testkit/registers", "internal/script", "internal/server", "internal/operator", "internal/access", "internal/access/grants", "internal/wire", "proto/viewline/v1", "internal/threads", "internal/testkit/tree", "internal/testkit/variety", "sim/group", "sim/cluster",
+		"internal/backup", "internal/backup/bucket", "internal/testkit/registers", "internal/script", "internal/server", "internal/operator", "internal/access", "internal/access/grants", "internal/wire", "proto/viewline/v1", "internal/threads", "internal/testkit/tree", "internal/testkit/mixed", "sim/group", "sim/cluster",
 	},
 	"sim/cluster": {
 		"txn", "txn/commit", "txn/history", "check", "clerk", "coordinator", "shardserver", "replication", "replication/vr", "replication/vr/core", "replication/vr/storage",

@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
-	"github.com/viewline/viewline/internal/testkit/variety"
 )
 
 // Timeouts after which something counts as failed.
@@ -45,7 +45,7 @@ type run struct {
 	ledger    *bank.Ledger
 	watch     *witness
 	history   *registers.History
-	variety   *variety.History
+	variety   *mixed.History
 	various   []*clerk.Clerk // of the variety
 	probe     *probe         // for the currently stopped primary, if there is one
 	began     time.Time
@@ -63,7 +63,7 @@ type run struct {
 // Run runs the test in a temporary directory. At the end it removes the directory and all processes. If something
 // failed, and not because ctx ended, the directory is kept and the error names it. Errors are ErrOptions, ErrVoid,
 // ErrStale, ErrDiverged, ErrStuck, bank.ErrBooks, registers.ErrNotLinearizable, registers.ErrUndecided,
-// variety.ErrWrong, and those of starting the cluster.
+// mixed.ErrWrong, and those of starting the cluster.
 func Run(ctx context.Context, options Options) (Result, error) {
 	if err := options.Validate(); err != nil {
 		return Result{}, err

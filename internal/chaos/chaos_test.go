@@ -7,15 +7,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
-	"github.com/viewline/viewline/internal/testkit/variety"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
 func TestVoid(t *testing.T) {
 	good := func() Result {
-		all := variety.Counts{Updates: varietyMin, Views: varietyMin, Changes: varietyMin}
+		all := mixed.Counts{Updates: varietyMin, Views: varietyMin, Changes: varietyMin}
 		single := registers.Counts{Puts: registersMin, Gets: registersMin}
 		return Result{Commits: commitsMin, Conflicts: conflictsMin, Gets: probesMin, Registers: single, Variety: all, Faults: []Fault{
 			{Name: "f", Commits: commitsAfterFaultMin},

@@ -8,8 +8,8 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
-	"github.com/viewline/viewline/internal/testkit/variety"
 )
 
 // The minimum that a run must do to be valid.
@@ -79,7 +79,7 @@ type Options struct {
 	Say func(line string)
 }
 
-// Errors of Run, in addition to bank.ErrBooks, registers.ErrNotLinearizable, registers.ErrUndecided and variety.ErrWrong.
+// Errors of Run, in addition to bank.ErrBooks, registers.ErrNotLinearizable, registers.ErrUndecided and mixed.ErrWrong.
 var (
 	// ErrOptions: the options are invalid.
 	ErrOptions = errors.New("chaos: bad options")
@@ -248,7 +248,7 @@ type Result struct {
 	// Registers counts the reads and writes of single objects, which were found linearizable.
 	Registers registers.Counts `json:"registers"`
 	// Variety counts the transactions of all kinds, which were found strictly serializable, and what watchers were told.
-	Variety variety.Counts `json:"variety"`
+	Variety mixed.Counts   `json:"variety"`
 	Audit   bank.Audit     `json:"audit"`
 	Took    time.Duration  `json:"took_ns"`
 	Fails   map[string]int `json:"failures,omitempty"` // transfers that did not happen, by error

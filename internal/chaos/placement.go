@@ -3,7 +3,7 @@ package chaos
 import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/testkit/bank"
-	"github.com/viewline/viewline/internal/testkit/variety"
+	"github.com/viewline/viewline/internal/testkit/mixed"
 )
 
 // place divides the objects among the shards of a layout. By range, each shard has a part of the accounts with all that is beside them, and
@@ -11,7 +11,7 @@ import (
 func (o *Options) place(layout *cluster.Layout) {
 	if layout.Placement = o.Placement; o.Placement == cluster.PlacementRange {
 		for _, prefix := range o.borders() {
-			layout.Splits = append(layout.Splits, variety.Middle(prefix))
+			layout.Splits = append(layout.Splits, mixed.Middle(prefix))
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/testkit/variety"
+	"github.com/viewline/viewline/internal/testkit/mixed"
 )
 
 // The clients that use all kinds of transactions: their number, and their pause after each. So an hour has some 500,000 transactions.
@@ -19,7 +19,7 @@ const (
 
 // startVariety starts the watchers, which watch until the end of the run.
 func (r *run) startVariety(ctx context.Context) error {
-	r.variety = variety.New(r.options.borders()...)
+	r.variety = mixed.New(r.options.borders()...)
 	for _, far := range []bool{false, true} {
 		options := r.clerkOptions()
 		if far {
@@ -32,7 +32,7 @@ func (r *run) startVariety(ctx context.Context) error {
 		}
 		r.various = append(r.various, c)
 	}
-	for i, options := range []variety.WatchOptions{
+	for i, options := range []mixed.WatchOptions{
 		{Name: "a watcher"}, {Name: "a far watcher"}, {Name: "a watcher that begins again and again", Restart: watchRestart, KeysOnly: true},
 	} {
 		if err := r.variety.Watch(ctx, r.various[i%len(r.various)], options); err != nil {
@@ -47,7 +47,7 @@ func (r *run) useAll(ctx context.Context, phase int) {
 	var clients sync.WaitGroup
 	for id := range varietyClients {
 		clients.Go(func() {
-			r.variety.Run(ctx, variety.Client{
+			r.variety.Run(ctx, mixed.Client{
 				Seed: r.options.Seed + uint64(phase*varietyClients+id), Clerk: r.various[id%len(r.various)], Pause: varietyPause, Hurried: hurriedTimeout,
 			})
 		})
