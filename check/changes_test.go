@@ -165,7 +165,7 @@ func storeHistory(random *rand.Rand) (history []Transaction, some *Read) {
 				lasts = uint64(random.IntN(4)) * 1000
 			}
 			b = b.does(kind, oid, strconv.Itoa(random.IntN(10)), lasts)
-			value, exists, _ := b.Writes[len(b.Writes)-1].Entry.Change(o.value, present)
+			value, exists, _ := b.Writes[len(b.Writes)-1].Entry.Apply(o.value, present)
 			next := object{value: value, version: ts, expires: o.expires}
 			if !present || kind == txn.Put {
 				if next.expires = ^txn.Timestamp(0); lasts > 0 {

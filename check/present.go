@@ -39,7 +39,7 @@ func (p *present) missedIn(ranges []txn.Range, wasMissed func(number int32) bool
 	missed := int32(-1)
 	for _, within := range ranges {
 		p.objects.Ascend(numbered{oid: within.From}, func(object numbered) bool {
-			if !within.Holds(object.oid) {
+			if !within.Contains(object.oid) {
 				return false
 			}
 			if wasMissed(object.number) {

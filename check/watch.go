@@ -99,7 +99,7 @@ func compareEvents(a, b Event) int {
 }
 
 func (w *Watch) concerns(e Event) bool {
-	return e.TS > w.After && e.TS <= w.UpTo && slices.ContainsFunc(w.Ranges, func(r txn.Range) bool { return r.Holds(e.OID) })
+	return e.TS > w.After && e.TS <= w.UpTo && slices.ContainsFunc(w.Ranges, func(r txn.Range) bool { return r.Contains(e.OID) })
 }
 
 // compare goes through what has happened and what the watcher was told, side by side.

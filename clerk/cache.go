@@ -140,7 +140,7 @@ func (c *cache) wrote(ts txn.Timestamp, writes []txn.WriteEntry) {
 			continue
 		}
 		c.put(readValue{
-			entry:   txn.ReadEntry{OID: w.OID, Version: ts, Print: txn.PrintOfWrite(ts), Printed: true},
+			entry:   txn.ReadEntry{OID: w.OID, Version: ts, Print: txn.WriteFingerprint(ts), Printed: true},
 			present: true, value: bytes.Clone(w.Value), // which may be a part of something large too
 		})
 	}

@@ -34,7 +34,7 @@ func (t *Txn) AddWithin(ctx context.Context, oid string, n, least, most int64) (
 		return 0, err
 	}
 	change := txn.WriteEntry{OID: oid, Kind: txn.Add, Value: strconv.AppendInt(nil, n, 10)}
-	result, _, fits := change.Change(values[0].Bytes, values[0].Present)
+	result, _, fits := change.Apply(values[0].Bytes, values[0].Present)
 	if !fits {
 		return 0, &UnfitError{OID: oid, Change: change, Found: values[0].Bytes}
 	}
@@ -128,7 +128,7 @@ func join(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err e
 	case second.Kind == txn.Put || second.Kind == txn.Delete:
 		return second, true, nil
 	case first.Kind == txn.Put || first.Kind == txn.Delete:
-		value, _, fits := second.Change(first.Value, first.Kind == txn.Put)
+		value, _, fits := second.Apply(first.Value, first.Kind == txn.Put)
 		if !fits {
 			return second, false, &UnfitError{OID: second.OID, Change: second, Found: valueOf(true, first.Value).Bytes}
 		}
@@ -142,7 +142,7 @@ func join(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err e
 	case first.Kind != second.Kind:
 		return second, false, nil
 	default:
-		value, _, fits := second.Change(first.Value, true) // the sum of two numbers to add, and so on
+		value, _, fits := second.Apply(first.Value, true) // the sum of two numbers to add, and so on
 		if !fits {
 			return second, false, nil
 		}

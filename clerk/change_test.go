@@ -138,7 +138,7 @@ func TestWritesOfOneObject(t *testing.T) {
 						model.expires = 1000 + entry.Lasts
 					}
 				}
-				model.value, present, _ = entry.Change(model.value, present)
+				model.value, present, _ = entry.Apply(model.value, present)
 				if random.IntN(4) == 0 {
 					values, err := tx.GetMulti(t.Context(), "x")
 					require.NoError(t, err)

@@ -45,7 +45,7 @@ func (c *Clerk) DeleteRange(ctx context.Context, within Range) (deleted int, err
 			return deleted, err
 		}
 		deleted += some
-		within.From = txn.Behind(last)
+		within.From = txn.Successor(last)
 		if some < deletesMax || within.To != "" && within.From >= within.To {
 			return deleted, nil
 		}

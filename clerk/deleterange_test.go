@@ -64,7 +64,7 @@ func TestDeleteRangeInSeveralTransactions(t *testing.T) {
 				s.put(fmt.Sprintf("job/%05d", i), "")
 			}
 			s.put("other", "")
-			within := Range{From: "job/", To: txn.Behind(fmt.Sprintf("job/%05d", max(test.objects, 1)-1))}
+			within := Range{From: "job/", To: txn.Successor(fmt.Sprintf("job/%05d", max(test.objects, 1)-1))}
 			deleted, err := c.DeleteRange(t.Context(), within)
 			require.NoError(t, err)
 			require.Equal(t, test.objects, deleted)

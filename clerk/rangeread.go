@@ -91,7 +91,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	t.bytes += size
 	s := &overlay{txn: t, within: within, more: maps.Clone(t.more), read: &rangeRead{prints: map[txn.ShardID]uint64{}, namesOnly: options.KeysOnly}}
 	for _, write := range t.writes {
-		if !within.Holds(write.OID) {
+		if !within.Contains(write.OID) {
 			continue
 		}
 		s.writes = append(s.writes, write)
@@ -175,7 +175,7 @@ func (s *overlay) take(found *scanned) error {
 		t.scanned = map[string]struct{}{}
 	}
 	t.scanned[found.OID] = struct{}{}
-	s.read.prints[found.shard] += txn.PrintOf(found.OID, found.print)
+	s.read.prints[found.shard] += txn.KeyFingerprint(found.OID, found.print)
 	if t.clerk.options.Hooks.Committed != nil {
 		s.read.reads = append(s.read.reads, Read{OID: found.OID, Version: found.Version, Value: Value{Present: true, Bytes: found.Value}})
 	}
@@ -188,7 +188,7 @@ func (s *overlay) coverTo(oid string) {
 	if s.shards.options.Reverse {
 		part.From = oid
 	} else {
-		part.To = txn.Behind(oid)
+		part.To = txn.Successor(oid)
 	}
 	s.cover(part)
 }

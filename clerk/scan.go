@@ -216,7 +216,7 @@ func (m *merge) covered() []Range {
 	case m.options.Reverse:
 		part.From = m.reads[last].OID
 	default:
-		part.To = txn.Behind(m.reads[last].OID)
+		part.To = txn.Successor(m.reads[last].OID)
 	}
 	return []Range{part}
 }

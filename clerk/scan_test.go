@@ -42,13 +42,13 @@ func (s *paging) answer(request *pb.Request) *pb.Response {
 		most = min(most, limit)
 	}
 	for _, name := range names {
-		if !within.Holds(name) {
+		if !within.Contains(name) {
 			continue
 		}
 		if page.More = len(page.GetOids()) == most; page.GetMore() {
 			page.Next = []byte(name)
 			if scan.GetReverse() {
-				page.Next = []byte(txn.Behind(name))
+				page.Next = []byte(txn.Successor(name))
 			}
 			if within.From == string(page.GetNext()) || within.To == string(page.GetNext()) {
 				return refuse(pb.Code_CODE_UNAVAILABLE)(request) // a real shard would come further
@@ -91,7 +91,7 @@ func TestScanMergesThePagesOfAllShards(t *testing.T) {
 		for range 300 {
 			options := ScanOptions{Limit: random.IntN(3) * random.IntN(40), Reverse: random.IntN(2) == 0, KeysOnly: random.IntN(2) == 0}
 			within, stop := Range{From: fmt.Sprint(random.IntN(7)), To: "~"}, random.IntN(100)
-			want := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !within.Holds(name) })
+			want := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !within.Contains(name) })
 			if options.Reverse {
 				slices.Reverse(want)
 			}
@@ -250,7 +250,7 @@ func TestScanOfAnUpdateSeesItsOwnWrites(t *testing.T) {
 				}
 			}
 			want := slices.SortedFunc(maps.Keys(state), options.compare)
-			want = slices.DeleteFunc(want, func(name string) bool { return !within.Holds(name) })
+			want = slices.DeleteFunc(want, func(name string) bool { return !within.Contains(name) })
 			if options.Limit > 0 {
 				want = want[:min(len(want), options.Limit)]
 			}
@@ -271,12 +271,12 @@ func TestScanOfAnUpdateSeesItsOwnWrites(t *testing.T) {
 			require.Len(t, tx.scans, 1)
 			read := tx.scans[0]
 			for _, name := range got {
-				require.True(t, read.covers.Holds(name))
+				require.True(t, read.covers.Contains(name))
 			}
 			for shard, print := range read.prints {
 				for _, name := range s.names[shard] {
-					if read.covers.Holds(name) {
-						print -= txn.PrintOf(name, map[bool]uint64{false: 9}[options.KeysOnly])
+					if read.covers.Contains(name) {
+						print -= txn.KeyFingerprint(name, map[bool]uint64{false: 9}[options.KeysOnly])
 					}
 				}
 				require.Zero(t, print)
@@ -344,7 +344,7 @@ func TestPrefix(t *testing.T) {
 	for _, prefix := range append(names, "") {
 		require.NoError(t, Prefix(prefix).Check())
 		for _, name := range names {
-			require.Equal(t, strings.HasPrefix(name, prefix), Prefix(prefix).Holds(name), "%q in %q", name, prefix)
+			require.Equal(t, strings.HasPrefix(name, prefix), Prefix(prefix).Contains(name), "%q in %q", name, prefix)
 		}
 	}
 }

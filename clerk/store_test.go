@@ -44,7 +44,7 @@ func (o stored) print() uint64 {
 	if o.version == 0 {
 		return 0
 	}
-	return txn.PrintOfWrite(txn.Timestamp(o.version))
+	return txn.WriteFingerprint(txn.Timestamp(o.version))
 }
 
 func (s *store) put(oid, value string) {
@@ -101,7 +101,7 @@ func (s *store) values(oids [][]byte) (values []*pb.Value) {
 func (s *store) scan(request *pb.ScanRequest) *pb.ScanResponse {
 	page, within := &pb.ScanResponse{}, Range{From: string(request.GetFrom()), To: string(request.GetTo())}
 	for oid := range s.objects {
-		if within.Holds(oid) {
+		if within.Contains(oid) {
 			page.Oids = append(page.Oids, []byte(oid))
 		}
 	}
@@ -147,7 +147,7 @@ func (s *store) commit(part *pb.Transaction) (reason pb.Reason, oids [][]byte) {
 		if write.GetKind() == pb.WriteKind_WRITE_KIND_PUT_UNTIL {
 			entry.Kind, lasts = txn.Put, txn.Timestamp(write.GetUntil()).Millis()-now.Millis()
 		}
-		value, exists, fits := entry.Change(object.value, present)
+		value, exists, fits := entry.Apply(object.value, present)
 		if !fits {
 			return pb.Reason_REASON_UNFIT, [][]byte{write.GetOid()}
 		}

@@ -38,7 +38,7 @@ func (e *WatchStalledError) Error() string { return ErrWatchStalled.Error() + ":
 func (e *WatchStalledError) Is(target error) bool { return target == ErrWatchStalled }
 
 // Key returns the range that has only this name.
-func Key(oid string) Range { return Range{From: oid, To: txn.Behind(oid)} }
+func Key(oid string) Range { return Range{From: oid, To: txn.Successor(oid)} }
 
 // WatchOptions say what a watch returns. The zero value returns all changes with their values.
 type WatchOptions struct {

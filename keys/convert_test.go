@@ -68,10 +68,10 @@ func TestPrefix(t *testing.T) {
 	acme, err := keys.Prefix("tenant", "acme")
 	require.NoError(t, err)
 	for _, tuple := range []keys.Tuple{{"tenant", "acme"}, {"tenant", "acme", nil}, {"tenant", "acme", keys.UUID{0xff}, 1}} {
-		require.True(t, acme.Holds(mustPack(t, tuple...)), "%q", tuple)
+		require.True(t, acme.Contains(mustPack(t, tuple...)), "%q", tuple)
 	}
 	for _, tuple := range []keys.Tuple{{"tenant"}, {"tenant", "acm"}, {"tenant", "acme2"}, {"tenant", "acme\x00"}} {
-		require.False(t, acme.Holds(mustPack(t, tuple...)), "%q", tuple)
+		require.False(t, acme.Contains(mustPack(t, tuple...)), "%q", tuple)
 	}
 	longest, err := keys.Prefix(strings.Repeat("x", txn.OIDBytesMax-2))
 	require.NoError(t, err)

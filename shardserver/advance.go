@@ -47,7 +47,7 @@ func (s *Server) advance(lead *lead) {
 		again()
 		return
 	}
-	s.front.Close(target.Threshold)
+	s.front.CloseTimestamp(target.Threshold)
 	s.proposeOwn(lead.view, advanceOperation(target), target, func(_ bool, err error) {
 		if err == nil {
 			lead.applied, lead.advanced = s.state.Applied(), s.turns.Now()

@@ -89,14 +89,14 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 		}
 		switch o := operation.(type) { // it is no longer in flight, if this primary admitted it under its present Lead
 		case history.PrepareTxn:
-			s.front.Leave(o.Lead, o.Txn.Attempt)
+			s.front.RemoveInFlight(o.Lead, o.Txn.Attempt)
 		case history.CommitOnePhase:
-			s.front.Leave(o.Lead, o.Txn.Attempt)
-		case history.Lead:
+			s.front.RemoveInFlight(o.Lead, o.Txn.Attempt)
+		case history.BeginTerm:
 			s.format.Store(s.state.Format())
 		}
 	}
-	if s.lead != nil && !s.front.Leading() {
+	if s.lead != nil && !s.front.Serving() {
 		s.endLead(s.lead) // another primary's Lead was applied before this replica heard that it no longer leads
 	}
 	s.release()

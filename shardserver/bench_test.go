@@ -134,7 +134,7 @@ func BenchmarkApply(b *testing.B) {
 		slots[i] = uint16(i)
 	}
 	const first = 3
-	server.apply(1, []history.Operation{history.Own{Shard: 1, Slots: slots}, history.Lead{Number: 1, View: 1}}, nil)
+	server.apply(1, []history.Operation{history.AssignSlots{Shard: 1, Slots: slots}, history.BeginTerm{Number: 1, View: 1}}, nil)
 	s, value, oids := &sequence{}, string(make([]byte, 128)), benchmarkedOIDs()
 	newest, operations := make([]txn.Timestamp, len(oids)), make([][]byte, b.N)
 	for i := range operations {

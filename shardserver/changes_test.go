@@ -21,7 +21,7 @@ func (s *sequence) writing(c *cluster, write txn.WriteEntry) *txn.Transaction {
 
 func TestChangesNeedFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatChanges - 1 })
+		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatAtomicOps - 1 })
 		defer c.close()
 		server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 0)
 		for _, write := range []txn.WriteEntry{
@@ -34,7 +34,7 @@ func TestChangesNeedFormat4(t *testing.T) {
 		provided.Conditions = []txn.Condition{{OID: x}}
 		requireCode(t, pb.Code_CODE_VERSION, ask(t, server, onePhaseRequest(provided)))
 		require.Zero(t, underWay(server))
-		require.NoError(t, upgrade(t, server, leadOf(server).view, history.FormatChanges))
+		require.NoError(t, upgrade(t, server, leadOf(server).view, history.FormatAtomicOps))
 		provided.TS = c.stamp()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(provided)))
 		provided = s.transaction(c.stamp(), []txn.ShardID{1}, "new", x)

@@ -198,7 +198,7 @@ func (p *preparing) newest() *pb.ReadResponse {
 		}
 		values[i] = valueOf(value)
 	}
-	return &pb.ReadResponse{Values: values, At: uint64(front.At())}
+	return &pb.ReadResponse{Values: values, At: uint64(front.ProposedOp())}
 }
 
 // waitsForItsTurn reports whether a read for an update has to wait because others change its objects. If so, awaitWriters

@@ -49,12 +49,12 @@ func (d *deciding) propose() {
 		return
 	}
 	if d.ending.Number > 0 {
-		d.server.front.Ending(d.ending)
+		d.server.front.AddPendingFence(d.ending)
 	}
 	s, in := d.server, d.server.view.number
 	switch operation := d.operation.(type) {
 	case history.CommitTxn: // its clerk has answered the caller; others can read what was written, unless they wait already
-		s.front.Committing(operation.Attempt)
+		s.front.AddPendingCommit(operation.Attempt)
 		s.proposeCommit(in, d.encoded, operation, d.finish)
 		if s.front.Waiting() > 0 {
 			s.proposeNow()
@@ -69,13 +69,13 @@ func (d *deciding) propose() {
 
 func (d *deciding) finish(result outcome) {
 	if d.ending.Number > 0 {
-		d.server.front.Ended(d.ending)
+		d.server.front.RemovePendingFence(d.ending)
 	}
 	_, end := d.operation.(history.EndTxn)
 	switch {
 	case result.Err != nil:
 		if commit, ok := d.operation.(history.CommitTxn); ok {
-			d.server.front.NotCommitting(commit.Attempt)
+			d.server.front.RemovePendingCommit(commit.Attempt)
 		}
 		d.failReplication(result.Err)
 	case end:

@@ -92,11 +92,11 @@ func (s *Server) describeState(into map[string]uint64) {
 	into["oldest_prepared_milliseconds"] = s.oldestPrepared()
 	into["decisions"] = uint64(sizes.Decisions)
 	into["unended"] = uint64(sizes.Unended)
-	into["read_stamps"] = uint64(sizes.ReadStamps + s.front.Stamps())
+	into["read_stamps"] = uint64(sizes.ReadStamps + s.front.ReadTimestampCount())
 	into["invariant_breaks"] = sizes.InvariantBreaks
 	into["in_flight"] = uint64(s.front.InFlight())
 	into["waiting"] = uint64(s.front.Waiting())
-	into["lead_number"] = s.state.LeadNumber()
+	into["lead_number"] = s.state.Term()
 	into["threshold"] = uint64(s.state.Threshold())
 	into["version_horizon"] = uint64(s.state.VersionHorizon())
 	into["record_horizon"] = uint64(s.state.RecordHorizon())

@@ -39,7 +39,7 @@ func (r *reading) readAtCurrentTime() {
 		case err != nil:
 			r.fail(pb.Code_CODE_UNAVAILABLE, "a key may have expired, and the coordinator gives no timestamp: %v", err)
 		default:
-			s.front.Meet(ts)
+			s.front.Observe(ts)
 			r.timed, r.settled, r.ts = true, false, 0
 			r.takeLead()
 		}

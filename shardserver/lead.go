@@ -58,8 +58,8 @@ func (s *Server) onEvent(event replication.Event) {
 	s.endLead(s.lead)
 	if event.Leading {
 		s.view = &view{number: event.View, backoff: leadBackoffMin}
-		if s.omits(RuleOwnLead) && s.front.Lead(s.state.LeadNumber()) {
-			s.lead = &lead{number: s.state.LeadNumber(), view: event.View}
+		if s.omits(RuleOwnLead) && s.front.StartServing(s.state.Term()) {
+			s.lead = &lead{number: s.state.Term(), view: event.View}
 		}
 		s.fetchFloor(s.view)
 	}
@@ -67,7 +67,7 @@ func (s *Server) onEvent(event replication.Event) {
 
 // serving returns the lead under which the server serves, or nil.
 func (s *Server) serving() *lead {
-	if s.lead == nil || !s.front.Leading() {
+	if s.lead == nil || !s.front.Serving() {
 		return nil
 	}
 	return s.lead
@@ -80,7 +80,7 @@ func (s *Server) endLead(lead *lead) {
 		return
 	}
 	s.lead = nil
-	s.front.Unlead()
+	s.front.StopServing()
 	s.release()
 	s.claims.clear()
 	s.watches.end()
@@ -118,7 +118,7 @@ func (s *Server) proposeLead(in *view, floor txn.Timestamp) {
 	if s.view != in {
 		return
 	}
-	next := history.Lead{Number: s.state.LeadNumber() + 1, View: uint64(in.number), Floor: floor, Format: in.format}
+	next := history.BeginTerm{Number: s.state.Term() + 1, View: uint64(in.number), Floor: floor, Format: in.format}
 	if next.Number == 1 && s.options.Format > 1 {
 		next.Format = s.options.Format
 	}
@@ -126,7 +126,7 @@ func (s *Server) proposeLead(in *view, floor txn.Timestamp) {
 		switch {
 		case err != nil:
 			s.retryLead(in, err)
-		case s.view != in || !tookEffect || !s.front.Lead(next.Number):
+		case s.view != in || !tookEffect || !s.front.StartServing(next.Number):
 			s.retryLead(in, errNoEffect)
 		default:
 			s.serve(in, &lead{number: next.Number, view: in.number, floor: floor})
@@ -178,7 +178,7 @@ func (s *Server) takeSlots(lead *lead) {
 		again()
 		return
 	}
-	own := history.Own{MapVersion: mapVersion, Shard: s.options.Shard, Slots: slots, Plan: plan}
+	own := history.AssignSlots{MapVersion: mapVersion, Shard: s.options.Shard, Slots: slots, Plan: plan}
 	s.proposeOwn(lead.view, ownOperation(own), own, func(_ bool, err error) {
 		if err != nil {
 			s.options.Logger.Warn("no slots yet", "shard", s.options.Shard, "error", err)

@@ -151,7 +151,7 @@ func (m *marks) propose(lead *lead, mark txn.Timestamp) {
 		return
 	}
 	m.logged = s.turns.Now()
-	s.front.Close(mark)
+	s.front.CloseTimestamp(mark)
 	s.proposeLater(lead.view, encoded, target, func(outcome) {
 		if s.state.Applied() == lead.applied+1 { // marks alone are no traffic for advance
 			lead.applied++

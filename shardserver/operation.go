@@ -56,7 +56,7 @@ func endOperation(end *pb.EndTxnRequest) *pb.ShardOperation {
 	return &pb.ShardOperation{Body: &pb.ShardOperation_EndTxn{EndTxn: end}}
 }
 
-func leadOperation(lead history.Lead) *pb.ShardOperation {
+func leadOperation(lead history.BeginTerm) *pb.ShardOperation {
 	return &pb.ShardOperation{Body: &pb.ShardOperation_LeadOperation{LeadOperation: &pb.LeadOperation{
 		Number: lead.Number, View: lead.View, Floor: uint64(lead.Floor), Format: lead.Format,
 	}}}
@@ -69,7 +69,7 @@ func advanceOperation(advance history.Advance) *pb.ShardOperation {
 	}}}
 }
 
-func ownOperation(own history.Own) *pb.ShardOperation {
+func ownOperation(own history.AssignSlots) *pb.ShardOperation {
 	message := &pb.ShardOperation{Body: &pb.ShardOperation_Own{Own: &pb.OwnOperation{
 		MapVersion: own.MapVersion, Shard: uint32(own.Shard), Slots: slotNumbers(own.Slots), Placement: wire.Placement(&own.Plan),
 	}}}
@@ -260,13 +260,13 @@ func parsePlanned(message *pb.ShardOperation) (history.Operation, error) {
 	return own, err
 }
 
-func parseOwn(message *pb.OwnOperation) (history.Own, error) {
+func parseOwn(message *pb.OwnOperation) (history.AssignSlots, error) {
 	slots, err := parseSlots(message.GetSlots())
 	if err != nil {
-		return history.Own{}, err
+		return history.AssignSlots{}, err
 	}
 	plan, err := wire.ParsePlacement(message.GetPlacement())
-	return history.Own{MapVersion: message.GetMapVersion(), Shard: txn.ShardID(message.GetShard()), Slots: slots, Plan: plan}, err
+	return history.AssignSlots{MapVersion: message.GetMapVersion(), Shard: txn.ShardID(message.GetShard()), Slots: slots, Plan: plan}, err
 }
 
 func parseOperation(message *pb.ShardOperation) (history.Operation, error) {
@@ -291,7 +291,7 @@ func parseOperation(message *pb.ShardOperation) (history.Operation, error) {
 		return history.EndTxn{IDs: ids}, err
 	case *pb.ShardOperation_LeadOperation:
 		lead := body.LeadOperation
-		return history.Lead{
+		return history.BeginTerm{
 			Number: lead.GetNumber(), View: lead.GetView(), Floor: txn.Timestamp(lead.GetFloor()), Format: lead.GetFormat(),
 		}, nil
 	case *pb.ShardOperation_Advance:

@@ -33,12 +33,12 @@ func someOperations() map[string]struct {
 	single := someTransaction()
 	single.Participants = []txn.ShardID{1}
 	fence := &pb.FenceRequest{Attempt: wire.Attempt(t.Attempt), EveryLater: true}
-	lead := history.Lead{Number: 3, View: 8, Floor: 1 << 30}
+	lead := history.BeginTerm{Number: 3, View: 8, Floor: 1 << 30}
 	advance := history.Advance{Lead: 3, Threshold: 30, VersionHorizon: 20, RecordHorizon: 10}
-	own := history.Own{MapVersion: 2, Shard: 1, Slots: []uint16{0, 5, 1023}}
+	own := history.AssignSlots{MapVersion: 2, Shard: 1, Slots: []uint16{0, 5, 1023}}
 	planned := own
 	planned.Plan = placement.Plan{Splits: []string{"g", "n"}, Pins: []placement.Pin{{OID: "b", Slot: 5}}}
-	newest := history.Lead{Number: 4, View: 9, Floor: 1 << 31, Format: history.FormatNewest}
+	newest := history.BeginTerm{Number: 4, View: 9, Floor: 1 << 31, Format: history.FormatNewest}
 	installed, nothing := *single, *t
 	installed.Reads, nothing.Reads, nothing.Writes = []txn.ReadEntry{}, []txn.ReadEntry{}, []txn.WriteEntry{}
 	decided := func(message *pb.ShardOperation, after uint64) *pb.ShardOperation {
@@ -138,7 +138,7 @@ func TestNonsenseInTheLogHasAResult(t *testing.T) {
 		"nothing":         {},
 		"not a message":   {0xff, 0xff, 0xff},
 		"no body":         encode(&pb.ShardOperation{Version: operationVersion}),
-		"another version": encode(&pb.ShardOperation{Version: 2, Body: leadOperation(history.Lead{Number: 1}).GetBody()}),
+		"another version": encode(&pb.ShardOperation{Version: 2, Body: leadOperation(history.BeginTerm{Number: 1}).GetBody()}),
 		"a plan in version 1": encode(&pb.ShardOperation{Version: 1, Body: &pb.ShardOperation_Own{Own: &pb.OwnOperation{
 			Shard: 1, Slots: []uint32{5}, Placement: &pb.Placement{Splits: [][]byte{[]byte("g")}},
 		}}}),
@@ -179,7 +179,7 @@ func TestNonsenseInTheLogHasAResult(t *testing.T) {
 		require.Equal(t, op, sizesOf(server).InvariantBreaks, name)
 		require.Equal(t, txn.OpNumber(op), locked(server, server.state.Applied), name)
 	}
-	require.Zero(t, locked(server, server.state.LeadNumber))
+	require.Zero(t, locked(server, server.state.Term))
 	require.NoError(t, server.Close())
 }
 
@@ -218,11 +218,11 @@ func FuzzApply(f *testing.F) {
 		f.Add(encoded, encoded)
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		own, err := encodeOperation(ownOperation(history.Own{MapVersion: 1, Shard: 1, Slots: []uint16{1, 2, 3}}))
+		own, err := encodeOperation(ownOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1, 2, 3}}))
 		require.NoError(t, err)
-		lead, err := encodeOperation(leadOperation(history.Lead{Number: 1, View: 1, Floor: 5}))
+		lead, err := encodeOperation(leadOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5}))
 		require.NoError(t, err)
-		newest, err := encodeOperation(leadOperation(history.Lead{Number: 2, View: 1, Floor: 5, Format: history.FormatNewest}))
+		newest, err := encodeOperation(leadOperation(history.BeginTerm{Number: 2, View: 1, Floor: 5, Format: history.FormatNewest}))
 		require.NoError(t, err)
 		log := [][]byte{own, lead, first, second, first, newest, second, first, second}
 		var results [2][][]byte

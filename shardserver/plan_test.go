@@ -15,7 +15,7 @@ import (
 
 // TestSlotsByHashAreStoredAsEver: what releases without plans have written, and read.
 func TestSlotsByHashAreStoredAsEver(t *testing.T) {
-	own := history.Own{MapVersion: 2, Shard: 1, Slots: []uint16{0, 5, 1023}}
+	own := history.AssignSlots{MapVersion: 2, Shard: 1, Slots: []uint16{0, 5, 1023}}
 	operation, err := encodeOperation(ownOperation(own))
 	require.NoError(t, err)
 	require.Equal(t, "080192010a080210011a040005ff07", hex.EncodeToString(operation))

@@ -123,7 +123,7 @@ func (p *preparing) admit() {
 		p.failUnowned()
 		return
 	}
-	if len(p.txn.Ranges) > 0 && !p.mayScan() || history.NeedsChanges(p.txn) && !p.mayChange() || p.waitsForItsTurn() {
+	if len(p.txn.Ranges) > 0 && !p.mayScan() || history.NeedsAtomicOps(p.txn) && !p.mayChange() || p.waitsForItsTurn() {
 		return
 	}
 	if s.state.Format() > 1 && (len(s.proposed) >= proposedMax || s.proposedBytes >= proposedBytesMax) {
@@ -151,7 +151,7 @@ func (p *preparing) admit() {
 func (p *preparing) enter() (verdict txn.Verdict, admitted bool) {
 	switch front := p.server.front; {
 	case p.before != 0:
-		return front.AdmitNow(p.txn, p.before, p.onePhase)
+		return front.AdmitShardAssigned(p.txn, p.before, p.onePhase)
 	case p.prefetched:
 		return front.AdmitPrefetched(p.txn, p.onePhase)
 	default:
@@ -219,7 +219,7 @@ func (p *preparing) finish(result outcome) {
 		p.answerVerdict(result.verdict)
 		return
 	case replication.DidNotHappen(result.Err) || s.omits(RuleUnknownEndsLead):
-		s.front.Leave(p.lead.number, p.txn.Attempt)
+		s.front.RemoveInFlight(p.lead.number, p.txn.Attempt)
 		s.release()
 	default:
 		s.endLead(p.lead)

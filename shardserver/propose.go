@@ -100,7 +100,7 @@ func (s *Server) proposeCommit(in replication.ViewNumber, encoded []byte, commit
 func (s *Server) line(in replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) *proposal {
 	s.sent++
 	p := &proposal{server: s, in: in, encoded: encoded, parsed: parsed, place: s.sent, done: done}
-	s.front.Reached(txn.OpNumber(p.place + s.ahead))
+	s.front.SetProposedOp(txn.OpNumber(p.place + s.ahead))
 	s.later.proposals = append(s.later.proposals, p)
 	return p
 }

@@ -135,9 +135,9 @@ func (r *reading) takeLead() {
 	if !r.mayRead() {
 		return
 	}
-	r.met = s.front.Met()
+	r.met = s.front.MaxObserved()
 	if r.kind == asOf && !s.omits(RuleRaiseFirst) {
-		s.front.RaiseSnapStamps(r.oids, r.ts)
+		s.front.RecordSnapshotRead(r.oids, r.ts)
 	}
 	if r.kind == forUpdate || s.omits(RuleBarrier) {
 		r.awaitWriters()
@@ -293,7 +293,7 @@ func (r *reading) finish() {
 	r.keepsPlace()
 	at := s.state.Applied()
 	if r.claim != 0 {
-		at = s.front.At()
+		at = s.front.ProposedOp()
 	}
 	r.answer(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values, At: uint64(at), Timestamp: uint64(r.next)}}})
 }
@@ -321,7 +321,7 @@ func (r *reading) needsToSettle() bool {
 func (r *reading) settle() {
 	s := r.server
 	r.settled, r.ts = true, r.met
-	s.front.RaiseSnapStamps(r.oids, r.ts)
+	s.front.RecordSnapshotRead(r.oids, r.ts)
 	if blockers := s.front.BlockersAt(r.oids, r.ts); len(blockers) > 0 {
 		r.waitFor(blockers, r.finish)
 		return

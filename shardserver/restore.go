@@ -26,7 +26,7 @@ func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp
 				finish(0, fmt.Errorf("%w: the coordinator issued timestamp %d, which is not above %d", errNotReset, start, floor))
 			default:
 				target := history.Advance{Lead: lead.number, Threshold: start, VersionHorizon: start}
-				s.front.Close(start)
+				s.front.CloseTimestamp(start)
 				s.proposeOwn(lead.view, advanceOperation(target), target, func(_ bool, err error) {
 					if err == nil && s.state.VersionHorizon() < start {
 						err = fmt.Errorf("%w: a transaction is undecided, or the primary has changed", errNotReset)

@@ -148,7 +148,7 @@ func readInTheFuture(t *testing.T, c *cluster) string {
 
 func appendBelowALatestRead(t *testing.T, c *cluster) string {
 	server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 1)
-	require.NoError(t, upgrade(t, server, leadOf(server).view, history.FormatChanges))
+	require.NoError(t, upgrade(t, server, leadOf(server).view, history.FormatAtomicOps))
 	add := func(ts txn.Timestamp, item string) {
 		write := s.transaction(ts, []txn.ShardID{1}, item, x)
 		write.Writes[0].Kind = txn.Append

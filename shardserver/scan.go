@@ -44,7 +44,7 @@ func (c *call) knows(needed uint32) bool {
 
 // mayChange refuses changes, conditions and objects that expire if the log has an older format.
 func (c *call) mayChange() bool {
-	return c.knows(history.FormatChanges)
+	return c.knows(history.FormatAtomicOps)
 }
 
 // readPage reads a page and answers, or waits for undecided transactions first.

@@ -23,7 +23,7 @@ type Server struct {
 	// All other fields are used only in turns.
 
 	state *history.State
-	front *history.Front
+	front *history.Primary
 	// view is the view that this replica leads, according to the group's last event, or nil; lead is the Lead under
 	// which it serves, or nil.
 	view *view
@@ -82,7 +82,7 @@ func New(options Options) (*Server, error) {
 
 // install replaces the whole history.
 func (s *Server) install(state *history.State) error {
-	front, err := history.NewFront(state, history.FrontOptions{
+	front, err := history.NewPrimary(state, history.PrimaryOptions{
 		InFlightMax: s.options.InFlightMax, WaitsMax: s.options.WaitsMax, PreparedBytesMax: s.options.PreparedBytesMax,
 		HeldBackBytesMax: s.options.HeldBackBytesMax, MemoryMax: s.options.MemoryMax, Omit: s.options.OmitHistory,
 	})

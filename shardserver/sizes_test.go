@@ -96,8 +96,8 @@ func (s *sized) fill() {
 	for i := range slots {
 		slots[i] = uint16(i)
 	}
-	s.apply(ownOperation(history.Own{Shard: 1, Slots: slots}))
-	s.apply(leadOperation(history.Lead{Number: 1, View: 1}))
+	s.apply(ownOperation(history.AssignSlots{Shard: 1, Slots: slots}))
+	s.apply(leadOperation(history.BeginTerm{Number: 1, View: 1}))
 	const batch = 1000
 	for i := 0; i < len(s.oids); i += batch {
 		s.commit(false, i, batch)

@@ -155,7 +155,7 @@ func (t *terminator) look(now time.Time) (prepared []*txn.Transaction) {
 			delete(t.told, attempt)
 		}
 	}
-	s.front.Silent(t.redriver.silentShards(now))
+	s.front.SetUnreachable(t.redriver.silentShards(now))
 	return prepared
 }
 

@@ -222,8 +222,8 @@ func TestBytesOfFormat2(t *testing.T) {
 	slices.Sort(slots)
 	var log [][]byte
 	for _, message := range []*pb.ShardOperation{
-		ownOperation(history.Own{MapVersion: 1, Shard: 1, Slots: slots}),
-		leadOperation(history.Lead{Number: 1, View: 1, Floor: 5, Format: 2}),
+		ownOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: slots}),
+		leadOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 2}),
 	} {
 		encoded, err := encodeOperation(message)
 		require.NoError(t, err)
@@ -253,7 +253,7 @@ func TestBytesOfFormat3(t *testing.T) {
 	many := history.CommitMany{Attempts: []txn.Attempt{attempt, other}}
 	require.Equal(t, "08034a460a210a160a1001000000000000000000000000000000100118011001188080808080200a210a160a100100000000000000000000"+
 		"000000000010021801100118818080808020", hex.EncodeToString(encodeMany(many)))
-	lead, err := encodeOperation(leadOperation(history.Lead{Number: 1, View: 1, Floor: 5, Format: 3}))
+	lead, err := encodeOperation(leadOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 3}))
 	require.NoError(t, err)
 	server := otherReplica(t)
 	server.Machine().Apply(1, [][]byte{lead})
@@ -263,10 +263,10 @@ func TestBytesOfFormat3(t *testing.T) {
 // TestBytesOfFormat4: nor these.
 func TestBytesOfFormat4(t *testing.T) {
 	plan := placement.Plan{Splits: []string{"m"}, Pins: []placement.Pin{{OID: "b", Slot: 1}}}
-	own, err := encodeOperation(ownOperation(history.Own{MapVersion: 1, Shard: 1, Slots: []uint16{0}, Plan: plan}))
+	own, err := encodeOperation(ownOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{0}, Plan: plan}))
 	require.NoError(t, err)
 	require.Equal(t, "0804920113080110011a0100220a0a016d12050a01621001", hex.EncodeToString(own))
-	lead, err := encodeOperation(leadOperation(history.Lead{Number: 1, View: 1, Floor: 5, Format: 4}))
+	lead, err := encodeOperation(leadOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 4}))
 	require.NoError(t, err)
 	server := otherReplica(t)
 	server.Machine().Apply(1, [][]byte{lead, own})

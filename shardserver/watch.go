@@ -233,7 +233,7 @@ func (l *watches) wake(matches func(*watching) bool) {
 func (w *watching) concerns(names []string) bool {
 	return slices.ContainsFunc(w.watch.Ranges, func(r txn.Range) bool {
 		first, _ := slices.BinarySearch(names, r.From)
-		return first < len(names) && r.Holds(names[first])
+		return first < len(names) && r.Contains(names[first])
 	})
 }
 

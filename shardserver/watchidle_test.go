@@ -14,7 +14,7 @@ import (
 
 func watchKeyRequest(after txn.Timestamp, key string) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Watch{Watch: &pb.WatchRequest{
-		After: uint64(after), Ranges: []*pb.NameRange{{From: []byte(key), To: []byte(txn.Behind(key))}},
+		After: uint64(after), Ranges: []*pb.NameRange{{From: []byte(key), To: []byte(txn.Successor(key))}},
 	}}}
 }
 

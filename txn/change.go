@@ -8,10 +8,10 @@ import (
 	"strconv"
 )
 
-// Change returns what a write makes of the value below it, which is nil and not present if there is none, and whether it fits.
+// Apply returns what a write makes of the value below it, which is nil and not present if there is none, and whether it fits.
 // Arithmetic on a value that is not a number, a sum beyond 64 bits and a value that would be too long do not fit; the result is
 // then the unchanged value. Numbers are decimal text. The result may share the memory of the write and of a value with no spare capacity.
-func (w *WriteEntry) Change(value []byte, present bool) (result []byte, exists, fits bool) {
+func (w *WriteEntry) Apply(value []byte, present bool) (result []byte, exists, fits bool) {
 	switch w.Kind {
 	case Put:
 		return w.Value, true, true

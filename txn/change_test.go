@@ -45,7 +45,7 @@ func TestChangesOfAValue(t *testing.T) {
 		if test.below != absent {
 			below = []byte(test.below)
 		}
-		result, exists, fits := write.Change(below, below != nil)
+		result, exists, fits := write.Apply(below, below != nil)
 		assert.Equal(t, test.fits, fits, "%v", test)
 		if assert.Equal(t, test.above != absent, exists, "%v", test); exists {
 			assert.Equal(t, test.above, string(result), "%v", test)

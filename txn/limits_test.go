@@ -42,7 +42,7 @@ func TestLimitsOfAtomicOperations(t *testing.T) {
 		{"append beyond 1 MiB", txn.Append, full, "x", ""},
 	} {
 		write := txn.WriteEntry{Kind: c.kind, Value: []byte(c.argument)}
-		result, _, fits := write.Change([]byte(c.value), true)
+		result, _, fits := write.Apply([]byte(c.value), true)
 		require.Equal(t, c.want != "", fits, c.name)
 		if fits {
 			require.True(t, c.want == string(result), "%s: %.40s", c.name, result)

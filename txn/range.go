@@ -9,8 +9,8 @@ import (
 // range has no end. So the zero Range has all names.
 type Range struct{ From, To string }
 
-// Holds reports whether a name lies in the range.
-func (r Range) Holds(oid string) bool { return oid >= r.From && (r.To == "" || oid < r.To) }
+// Contains reports whether a name lies in the range.
+func (r Range) Contains(oid string) bool { return oid >= r.From && (r.To == "" || oid < r.To) }
 
 // Prefix returns the range of all names that begin with a prefix.
 func Prefix(prefix string) Range {
@@ -22,8 +22,8 @@ func Prefix(prefix string) Range {
 	return Range{From: prefix}
 }
 
-// Behind returns the first name behind another one. It may be one byte longer than an oid can be.
-func Behind(oid string) string { return oid + "\x00" }
+// Successor returns the first name behind another one. It may be one byte longer than an oid can be.
+func Successor(oid string) string { return oid + "\x00" }
 
 // ErrRange matches the error of a range that no name can lie in.
 var ErrRange = errors.New("txn: no name can lie in the range")
@@ -47,9 +47,9 @@ type RangeEntry struct {
 	NamesOnly bool
 }
 
-// PrintOf is the part of one object in the print of a range, which is the sum over all objects that have a value. It is made of
+// KeyFingerprint is the part of one object in the print of a range, which is the sum over all objects that have a value. It is made of
 // the print of the value, or of 0 if only the name counts.
-func PrintOf(oid string, print uint64) uint64 {
+func KeyFingerprint(oid string, print uint64) uint64 {
 	hash := uint64(14695981039346656037) // FNV-1a
 	for i := range len(oid) {
 		hash = (hash ^ uint64(oid[i])) * 1099511628211
@@ -59,9 +59,9 @@ func PrintOf(oid string, print uint64) uint64 {
 	return mix(hash)
 }
 
-// PrintOfWrite is the part of one write in the print of a value, which is the sum over the newest put and the changes above it; if
+// WriteFingerprint is the part of one write in the print of a value, which is the sum over the newest put and the changes above it; if
 // there is no put, because the object was absent, over the changes alone.
-func PrintOfWrite(ts Timestamp) uint64 { return mix(uint64(ts)) }
+func WriteFingerprint(ts Timestamp) uint64 { return mix(uint64(ts)) }
 
 // mix changes half of the bits of its result for each bit of a number: the end of MurmurHash3.
 func mix(n uint64) uint64 {

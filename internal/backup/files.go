@@ -181,7 +181,7 @@ func check(p *pb.BackupPart) error {
 	}
 	for _, object := range p.GetObjects() {
 		oid := string(object.GetOid())
-		if txn.CheckOID(oid) != nil || txn.CheckValue(object.GetValue()) != nil || oid <= last || p.GetCovers() && !within.Holds(oid) {
+		if txn.CheckOID(oid) != nil || txn.CheckValue(object.GetValue()) != nil || oid <= last || p.GetCovers() && !within.Contains(oid) {
 			return fmt.Errorf("%w: a record has %.100q in the wrong place, or too large", ErrDamaged, oid)
 		}
 		switch object.GetState() {

@@ -69,7 +69,7 @@ func (x *index) apply(at position, p *pb.BackupPart) {
 	for _, object := range p.GetObjects() {
 		oid := string(object.GetOid())
 		switch {
-		case !x.within.Holds(oid):
+		case !x.within.Contains(oid):
 		case object.GetState() == pb.BackupState_BACKUP_STATE_PRESENT:
 			x.set(oid, entry{at: at, hash: x.hash(object.GetValue()), expires: txn.Timestamp(object.GetExpires())})
 		case object.GetState() == pb.BackupState_BACKUP_STATE_ABSENT:
@@ -83,7 +83,7 @@ func (x *index) deleteOmitted(p *pb.BackupPart) {
 	covered := txn.Range{From: string(p.GetFrom()), To: string(p.GetTo())}
 	var omitted []string
 	x.entries.Ascend(covered.From, func(oid string, _ entry) bool {
-		if !covered.Holds(oid) {
+		if !covered.Contains(oid) {
 			return false
 		}
 		_, named := slices.BinarySearchFunc(p.GetObjects(), []byte(oid), func(object *pb.BackupObject, oid []byte) int {

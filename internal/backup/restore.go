@@ -194,7 +194,7 @@ func scan(ctx context.Context, c *clerk.Clerk, within clerk.Range, keysOnly bool
 				if err := fn(object); err != nil {
 					return err
 				}
-				within.From = txn.Behind(object.OID)
+				within.From = txn.Successor(object.OID)
 			}
 			return nil
 		})

@@ -259,7 +259,7 @@ func (r *running) pages(ctx context.Context, s *clerk.Snapshot, end time.Time) e
 		if !p.full() {
 			continue
 		}
-		next := txn.Behind(object.OID)
+		next := txn.Successor(object.OID)
 		if err := r.covered(ctx, p, next, end); err != nil || time.Now().After(end) {
 			return err
 		}

@@ -94,7 +94,7 @@ func TestATuplePrefixMatchesWholeElements(t *testing.T) {
 
 	bytes, err := keytext.ParsePrefix(`"\x02tenant\x00\x02ac"`)
 	require.NoError(t, err)
-	require.True(t, bytes.Holds(pack(t, "tenant", "ace")))
+	require.True(t, bytes.Contains(pack(t, "tenant", "ace")))
 }
 
 func requireRoundTrip(t *testing.T, key string) {

@@ -58,7 +58,7 @@ func (m *Map) Plan() *placement.Plan { return &m.plan }
 // Holding returns the shards that may have objects of a range of names, ascending, in a new slice: from one name on, and before
 // another. If `to` is empty, the range has no end.
 func (m *Map) Holding(from, to string) []txn.ShardID {
-	if to == txn.Behind(from) { // one name has one shard, also with placement by hash
+	if to == txn.Successor(from) { // one name has one shard, also with placement by hash
 		return []txn.ShardID{m.Locate(from)}
 	}
 	slots := m.plan.Between(from, to)

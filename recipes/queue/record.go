@@ -129,7 +129,7 @@ func (q *Queue) remove(ctx context.Context, tx *clerk.Txn, name string) (*delive
 	if err != nil || !values[0].Present {
 		return nil, err
 	}
-	if err := tx.Delete(name); err != nil || q.all.Holds(name) {
+	if err := tx.Delete(name); err != nil || q.all.Contains(name) {
 		return &delivery{item: values[0].Bytes}, err
 	}
 	_, id, err := q.parseIndexKey(name)

@@ -82,7 +82,7 @@ func (r *record) cleared(t *check.Transaction, a *attempt) {
 			switch {
 			case slices.Contains(a.run.own, w.OID):
 				others = append(others, w.OID)
-			case within.Holds(w.OID):
+			case within.Contains(w.OID):
 				t.Reads = append(t.Reads, check.Read{OID: w.OID, Present: true, AnyVersion: true})
 			}
 		}

@@ -56,7 +56,7 @@ func (c *cluster) through(ctx context.Context, scanner scanner, own []string, al
 		if options.Reverse {
 			covers.From = object.OID
 		} else {
-			covers.To = txn.Behind(object.OID)
+			covers.To = txn.Successor(object.OID)
 		}
 		break
 	}
@@ -75,13 +75,13 @@ func found(object clerk.Object, nameOnly bool) sight {
 // leaveOut returns what is left of a range without some names.
 func leaveOut(r txn.Range, oids []string) (left []txn.Range) {
 	for _, oid := range slices.Sorted(slices.Values(oids)) {
-		if !r.Holds(oid) {
+		if !r.Contains(oid) {
 			continue
 		}
 		if oid > r.From {
 			left = append(left, txn.Range{From: r.From, To: oid})
 		}
-		if r.From = txn.Behind(oid); r.To != "" && r.From >= r.To {
+		if r.From = txn.Successor(oid); r.To != "" && r.From >= r.To {
 			return left
 		}
 	}

@@ -100,7 +100,7 @@ func (c *cluster) watched() bool {
 }
 
 func (w *watcher) concerns(oid string) bool {
-	return slices.ContainsFunc(w.ranges, func(r txn.Range) bool { return r.Holds(oid) })
+	return slices.ContainsFunc(w.ranges, func(r txn.Range) bool { return r.Contains(oid) })
 }
 
 // stopWatchers ends the watchers for good.

@@ -223,7 +223,7 @@ func (w *work) isOnly(oid string) bool {
 			count++
 		}
 	}
-	return count == 1 && !slices.ContainsFunc(w.clears, func(r txn.Range) bool { return r.Holds(oid) })
+	return count == 1 && !slices.ContainsFunc(w.clears, func(r txn.Range) bool { return r.Contains(oid) })
 }
 
 func (c *cluster) readIn(ctx context.Context, tx *clerk.Txn, oids []string) (seen []sight, err error) {

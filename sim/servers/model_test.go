@@ -82,9 +82,9 @@ func (r *replay) read(ctx context.Context, w *world, from modelReader) error {
 	r.steps = append(r.steps, func(m *model) string {
 		var want []string
 		for _, oid := range slices.Sorted(maps.Keys(m.now)) {
-			if within.Holds(oid) && options.KeysOnly {
+			if within.Contains(oid) && options.KeysOnly {
 				want = append(want, oid+"=")
-			} else if within.Holds(oid) {
+			} else if within.Contains(oid) {
 				want = append(want, oid+"="+m.now[oid].value)
 			}
 		}

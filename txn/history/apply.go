@@ -34,7 +34,7 @@ func (s *State) applyOne(op txn.OpNumber, o Operation) Result {
 
 func (s *State) dispatch(op txn.OpNumber, o Operation) txn.Verdict {
 	switch o := o.(type) {
-	case Lead:
+	case BeginTerm:
 		s.lead(o)
 	case PrepareTxn:
 		return s.prepare(op, &o, false)
@@ -50,7 +50,7 @@ func (s *State) dispatch(op txn.OpNumber, o Operation) txn.Verdict {
 		s.end(o.IDs)
 	case Advance:
 		s.advance(o)
-	case Own:
+	case AssignSlots:
 		s.own(o)
 	default:
 		s.invariantBreaks++
@@ -63,7 +63,7 @@ func (s *State) noVerdict(op txn.OpNumber) txn.Verdict {
 	return txn.Verdict{Shard: s.options.Shard, View: s.leadView, Op: op}
 }
 
-func (s *State) lead(o Lead) {
+func (s *State) lead(o BeginTerm) {
 	if o.Format > FormatNewest {
 		s.invariantBreaks++
 		return
@@ -80,7 +80,7 @@ func (s *State) lead(o Lead) {
 	}
 }
 
-func (s *State) own(o Own) {
+func (s *State) own(o AssignSlots) {
 	switch {
 	case o.Shard != s.options.Shard || !slotsAscend(o.Slots) || !planFits(&o.Plan, s.format):
 		s.invariantBreaks++

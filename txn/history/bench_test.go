@@ -94,7 +94,7 @@ func (s *benchmarkShard) update() *txn.Transaction {
 func (s *benchmarkShard) tidy() {
 	if s.count%perSecond == 0 && s.count > 4*perSecond {
 		horizon := s.ts() - txn.TimestampAt(4_000)
-		s.apply(Advance{Lead: s.LeadNumber(), Threshold: horizon, VersionHorizon: horizon, RecordHorizon: horizon})
+		s.apply(Advance{Lead: s.Term(), Threshold: horizon, VersionHorizon: horizon, RecordHorizon: horizon})
 	}
 	if s.count%(1<<16) == 0 {
 		s.Snapshot()
@@ -105,9 +105,9 @@ func (s *benchmarkShard) tidy() {
 // entry returns the operation of the log for a transaction, in its format.
 func (s *benchmarkShard) entry(t *txn.Transaction) PrepareTxn {
 	if !s.decides() {
-		return PrepareTxn{Lead: s.LeadNumber(), Txn: t}
+		return PrepareTxn{Lead: s.Term(), Txn: t}
 	}
-	return PrepareTxn{Lead: s.LeadNumber(), Txn: withoutReads(t), Decided: true, After: s.commits}
+	return PrepareTxn{Lead: s.Term(), Txn: withoutReads(t), Decided: true, After: s.commits}
 }
 
 func BenchmarkApplyOnePhase(b *testing.B) {
@@ -175,13 +175,13 @@ func (s *benchmarkShard) prepareDecided(t *txn.Transaction) {
 	}
 	if _, admitted := s.front.Admit(t, false); admitted {
 		s.apply(s.front.Operation())
-		s.front.Leave(s.LeadNumber(), t.Attempt)
+		s.front.RemoveInFlight(s.Term(), t.Attempt)
 	}
 }
 
 func (s *benchmarkShard) commitDecided(attempt txn.Attempt) {
 	if s.State.front != nil {
-		s.front.Committing(attempt)
+		s.front.AddPendingCommit(attempt)
 	}
 	s.apply(CommitTxn{attempt})
 }
@@ -196,7 +196,7 @@ func BenchmarkPrimary(b *testing.B) {
 			}
 			if len(flying) == 64 {
 				s.apply(CommitOnePhase{Lead: 1, Txn: flying[0]})
-				s.front.Leave(1, flying[0].Attempt)
+				s.front.RemoveInFlight(1, flying[0].Attempt)
 				flying = flying[1:]
 			}
 			s.tidy()

@@ -25,8 +25,8 @@ func TestOptionsAreValidated(t *testing.T) {
 	}
 	s, err := New(Options{Shard: 1, SlotOf: slotOf})
 	require.NoError(t, err)
-	for _, options := range []FrontOptions{{InFlightMax: -1}, {SnapStampsMax: -1}, {WaitsMax: -1}} {
-		_, err := NewFront(s, options)
+	for _, options := range []PrimaryOptions{{InFlightMax: -1}, {SnapStampsMax: -1}, {WaitsMax: -1}} {
+		_, err := NewPrimary(s, options)
 		require.ErrorIs(t, err, ErrOptions)
 	}
 }

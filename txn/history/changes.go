@@ -49,7 +49,7 @@ func (w *Version) plain() bool { return w.Kind == txn.Put && w.Expires == 0 && w
 
 func (v *version) content() content {
 	if v.made == nil {
-		return content{value: v.value, present: true, print: txn.PrintOfWrite(v.ts)}
+		return content{value: v.value, present: true, print: txn.WriteFingerprint(v.ts)}
 	}
 	return content{value: v.value, present: v.made.present, print: v.made.print, expires: v.made.expires}
 }
@@ -86,7 +86,7 @@ func (v *version) write() Version {
 	}
 	if w.Kind, w.Expires = v.made.kind, v.made.lasts; v.isChange() {
 		w.Value = v.made.argument
-	} else if v.made.print != txn.PrintOfWrite(v.ts) {
+	} else if v.made.print != txn.WriteFingerprint(v.ts) {
 		w.Print = v.made.print
 	}
 	return w
@@ -95,7 +95,7 @@ func (v *version) write() Version {
 // read returns the object at a timestamp that is not below that of the version.
 func (v *version) read(at txn.Timestamp) Value {
 	if v.made == nil {
-		return Value{Present: true, Value: v.value, Version: v.ts, Print: txn.PrintOfWrite(v.ts)}
+		return Value{Present: true, Value: v.value, Version: v.ts, Print: txn.WriteFingerprint(v.ts)}
 	}
 	m := v.made
 	switch {
@@ -115,7 +115,7 @@ func (v *version) read(at txn.Timestamp) Value {
 // An atomic operation that does not fit leaves the value unchanged. That lasts only until an earlier write that it relies on is
 // installed (see fits.go), except in logs of release 9fa2822, which must replay to the same state.
 func over(below content, w *Version, omitted omit.Set) content {
-	print := txn.PrintOfWrite(w.TS)
+	print := txn.WriteFingerprint(w.TS)
 	switch w.Kind {
 	case txn.Put:
 		if w.Print != 0 {
@@ -132,7 +132,7 @@ func over(below content, w *Version, omitted omit.Set) content {
 	}
 	if w.Kind != txn.Append {
 		change := txn.WriteEntry{Kind: w.Kind, Value: w.Value}
-		c.value, c.present, _ = change.Change(c.value, c.present)
+		c.value, c.present, _ = change.Apply(c.value, c.present)
 	} else if len(c.value)+len(w.Value) <= txn.ValueBytesMax {
 		c.value, c.present = append(c.value, w.Value...), true
 	}
@@ -241,10 +241,10 @@ func (s *versionStore) folded(v *version) (version, bool) {
 		return *v, c.present
 	}
 	if s.omit.Has(RuleFoldKeepsPrint) {
-		c.print = txn.PrintOfWrite(v.ts)
+		c.print = txn.WriteFingerprint(v.ts)
 	}
 	folded := version{ts: v.ts, installed: v.installed, value: c.value}
-	if c.expires != 0 || c.print != txn.PrintOfWrite(v.ts) {
+	if c.expires != 0 || c.print != txn.WriteFingerprint(v.ts) {
 		folded.made = &made{kind: txn.Put, lasts: c.expires, bytes: uint32(madeBytes + len(c.value))}
 		folded.made.become(c)
 	}

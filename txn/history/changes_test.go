@@ -151,7 +151,7 @@ func TestChangesAgainstAModel(t *testing.T) {
 				if !ok {
 					continue
 				}
-				value, exists, _ := write.Change([]byte(strings.TrimPrefix(text, "-")), text != "-")
+				value, exists, _ := write.Apply([]byte(strings.TrimPrefix(text, "-")), text != "-")
 				if write.Kind == txn.Put || text == "-" {
 					expires = write.Expires(ts)
 				}
@@ -183,7 +183,7 @@ func TestChangesAgainstAModel(t *testing.T) {
 			}
 			writes[ts] = w
 			// The primary is bypassed: logs of release 9fa2822 have operations that do not fit.
-			logged := CommitOnePhase{Lead: f.LeadNumber(), Txn: f.txn(i+1, ts).write(w).Transaction, Decided: true, After: f.commits}
+			logged := CommitOnePhase{Lead: f.Term(), Txn: f.txn(i+1, ts).write(w).Transaction, Decided: true, After: f.commits}
 			require.Equal(t, "committed", brief(f.apply(logged).Verdict), "seed %d", seed)
 			if i%25 == 24 {
 				if snapshot != nil {
@@ -213,7 +213,7 @@ func TestManyAppends(t *testing.T) {
 	read := make(chan []Record, 1)
 	for i := range appends {
 		b := f.txn(i+1, txn.Timestamp(10+i)).change(txn.Append, "x", item)
-		f.Apply(f.Applied()+1, CommitOnePhase{Lead: f.LeadNumber(), Txn: b.Transaction, Decided: true, After: uint64(i)})
+		f.Apply(f.Applied()+1, CommitOnePhase{Lead: f.Term(), Txn: b.Transaction, Decided: true, After: uint64(i)})
 		if i == appends/2 {
 			snapshot := f.Snapshot()
 			go func() { // at the same time
@@ -255,7 +255,7 @@ func TestChangesOnTheirWay(t *testing.T) {
 	require.Equal(t, "ad", f.value("x"))
 	f.apply(operation)
 	require.Equal(t, value, f.front.Read("x"), "a copy of what is applied is still on its way")
-	f.front.Leave(f.LeadNumber(), c.Attempt)
+	f.front.RemoveInFlight(f.Term(), c.Attempt)
 	f.apply(again)
 	require.Equal(t, value, f.front.Read("x"))
 	page, _ := f.front.ScanNewest(Scan{Limit: 10, Bytes: 100})
@@ -320,14 +320,14 @@ func TestChangesThatDoNotFit(t *testing.T) {
 func TestOlderFormatsHaveNoChanges(t *testing.T) {
 	f := newShard(t)
 	for _, b := range []*builder{f.txn(1, 10).change(txn.Add, "x", "1"), f.txn(2, 11).lease("x", "1", 1), f.txn(3, 12).provided("x", "-")} {
-		require.True(t, NeedsChanges(b.Transaction))
+		require.True(t, NeedsAtomicOps(b.Transaction))
 		require.Equal(t, "refused: invariant", brief(f.onePhase(b)))
 		_, admitted := f.admit(b)
 		require.False(t, admitted)
 	}
 	reader := f.txn(4, 20).read("x").put("y", "1")
 	reader.Reads[0].Print, reader.Reads[0].Printed = 1, true
-	require.False(t, NeedsChanges(reader.Transaction))
+	require.False(t, NeedsAtomicOps(reader.Transaction))
 	_, admitted := f.admit(reader)
 	require.True(t, admitted)
 }

@@ -39,7 +39,7 @@ func (v *validation) checkFits(entry *txn.WriteEntry) {
 		}
 		version := v.front.proposedFor(users, entry.OID, ts, v.txn.ID, true)
 		below := version.read(ts)
-		if _, _, fits := entry.Change(below.Value, below.Present); !fits {
+		if _, _, fits := entry.Apply(below.Value, below.Present); !fits {
 			v.found.add(txn.Unfit, entry.OID, txn.Attempt{})
 		}
 	}
@@ -52,7 +52,7 @@ func (v *validation) checkFits(entry *txn.WriteEntry) {
 func canFail(kind txn.WriteKind) bool { return isChange(kind) && kind != txn.SetIfAbsent }
 
 // hasWriteAbove reports whether another transaction writes a key above t's timestamp, applied or undecided, with a matching kind.
-func (f *Front) hasWriteAbove(t *txn.Transaction, oid string, matches func(txn.WriteKind) bool) (found bool) {
+func (f *Primary) hasWriteAbove(t *txn.Transaction, oid string, matches func(txn.WriteKind) bool) (found bool) {
 	f.state.objects.get(oid).each(latest, func(v *version) bool {
 		found = v.ts > t.TS && matches(v.write().Kind)
 		return v.ts > t.TS && !found

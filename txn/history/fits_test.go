@@ -170,7 +170,7 @@ func TestALoggedOperationThatDoesNotFitIsSkipped(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	f.told(f.txn(1, 10).put("bob", "closed"))
 	transfer := f.txn(2, 20).change(txn.Add, "alice", "-30").change(txn.Add, "bob", "30")
-	verdict := f.apply(CommitOnePhase{Lead: f.LeadNumber(), Txn: transfer.Transaction, Decided: true, After: 1}).Verdict
+	verdict := f.apply(CommitOnePhase{Lead: f.Term(), Txn: transfer.Transaction, Decided: true, After: 1}).Verdict
 	require.Equal(t, []string{"committed", "-30", "closed"}, []string{brief(verdict), f.value("alice"), f.value("bob")})
 }
 

@@ -27,8 +27,8 @@ const (
 	FormatScans = 4
 	// FormatPlan is the first format in which an Own may have a Plan.
 	FormatPlan = 4
-	// FormatChanges is the first format with all kinds of writes, with objects that expire, and with prints of what was read.
-	FormatChanges = 4
+	// FormatAtomicOps is the first format with all kinds of writes, with objects that expire, and with prints of what was read.
+	FormatAtomicOps = 4
 )
 
 // decides reports whether the primary decides.
@@ -78,7 +78,7 @@ func (s *State) fits(o *PrepareTxn) bool {
 
 // operation returns the entry for a transaction that is admitted. From format 2 on no replica validates it after that. So the stamps
 // of what it has read rise now, and not when it commits.
-func (f *Front) operation(t *txn.Transaction) PrepareTxn {
+func (f *Primary) operation(t *txn.Transaction) PrepareTxn {
 	if !f.state.decides() {
 		return PrepareTxn{Lead: f.lead, Txn: t}
 	}
@@ -101,7 +101,7 @@ func (f *Front) operation(t *txn.Transaction) PrepareTxn {
 }
 
 // isCopy reports whether the same is in flight already. From format 2 on, stamps of the first copy would refuse the second.
-func (f *Front) isCopy(t *txn.Transaction) bool {
+func (f *Primary) isCopy(t *txn.Transaction) bool {
 	copies := f.copies[t.Attempt]
 	return len(copies) > 0 && f.state.decides() && slices.Equal(copies[0].txn.Participants, t.Participants) &&
 		slices.EqualFunc(copies[0].txn.Writes, t.Writes, func(a, b txn.WriteEntry) bool {
@@ -109,12 +109,12 @@ func (f *Front) isCopy(t *txn.Transaction) bool {
 		})
 }
 
-// Ending notes that a Fence or an AbortTxn of an attempt is proposed. A copy behind that would have no effect, nor would
+// AddPendingFence notes that a Fence or an AbortTxn of an attempt is proposed. A copy behind that would have no effect, nor would
 // the transactions that have read its writes. So from format 2 on none is admitted until Ended is called.
-func (f *Front) Ending(attempt txn.Attempt) { f.ending[numbered(attempt)]++ }
+func (f *Primary) AddPendingFence(attempt txn.Attempt) { f.ending[numbered(attempt)]++ }
 
-// Ended takes Ending back, when the operation was applied or may have been lost.
-func (f *Front) Ended(attempt txn.Attempt) {
+// RemovePendingFence takes Ending back, when the operation was applied or may have been lost.
+func (f *Primary) RemovePendingFence(attempt txn.Attempt) {
 	attempt = numbered(attempt)
 	if f.ending[attempt]--; f.ending[attempt] <= 0 {
 		delete(f.ending, attempt)
@@ -129,7 +129,7 @@ func numbered(attempt txn.Attempt) txn.Attempt {
 
 // lacksOne reports whether a CommitOnePhase is lost or had no effect, and others that were proposed after it are still on
 // their way. These have no effect either. When the last of them has left, the numbers go on from what has committed.
-func (f *Front) lacksOne() bool {
+func (f *Primary) lacksOne() bool {
 	if f.gap && f.inFlight.len() == 0 {
 		f.gap, f.commits = false, f.state.commits
 	}

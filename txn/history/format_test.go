@@ -13,8 +13,8 @@ import (
 
 // upgraded begins the newest format with a Lead.
 func (f *shard) upgraded(floor txn.Timestamp) *shard {
-	f.apply(Lead{Number: f.LeadNumber() + 1, View: 7, Floor: floor, Format: FormatNewest})
-	f.front.Lead(f.LeadNumber())
+	f.apply(BeginTerm{Number: f.Term() + 1, View: 7, Floor: floor, Format: FormatNewest})
+	f.front.StartServing(f.Term())
 	return f
 }
 
@@ -23,14 +23,14 @@ func (f *shard) decide(b *builder) Operation {
 	f.t.Helper()
 	verdict, admitted := f.admit(b)
 	require.True(f.t, admitted, "%+v", verdict)
-	f.front.Reached(f.Applied() + 1)
+	f.front.SetProposedOp(f.Applied() + 1)
 	return f.front.Operation()
 }
 
 // land applies an operation that was decided.
 func (f *shard) land(o Operation) txn.Verdict {
 	verdict := f.apply(o).Verdict
-	f.front.Leave(f.LeadNumber(), verdict.Attempt)
+	f.front.RemoveInFlight(f.Term(), verdict.Attempt)
 	return verdict
 }
 
@@ -55,7 +55,7 @@ func formatRules() []ruleTest {
 			lost := f.txn(1, 10).put("x", "S")
 			f.decide(lost)
 			next := f.decide(f.txn(2, 20).readProposed("x").put("x", "S+T"))
-			f.front.Leave(f.LeadNumber(), lost.Attempt)
+			f.front.RemoveInFlight(f.Term(), lost.Attempt)
 			return brief(f.land(next)) + ", x is " + f.value("x")
 		},
 		with: "refused: other lead, x is -", without: "committed, x is S+T",
@@ -76,7 +76,7 @@ func formatRules() []ruleTest {
 			f.upgraded(2)
 			f.land(f.decide(f.txn(1, 20).read("x").put("y", "there was no x")))
 			writer := f.txn(2, 10).put("x", "1")
-			return brief(f.apply(CommitOnePhase{Lead: f.LeadNumber(), Txn: writer.Transaction}).Verdict) + ", at 20 x is " + f.valueAt("x", 20)
+			return brief(f.apply(CommitOnePhase{Lead: f.Term(), Txn: writer.Transaction}).Verdict) + ", at 20 x is " + f.valueAt("x", 20)
 		},
 		with: "refused: other lead, at 20 x is -", without: "committed, at 20 x is 1",
 	}}
@@ -99,7 +99,7 @@ func TestAGapEndsWhenAllIsOut(t *testing.T) {
 	lost, reader, several := f.txn(2, 10).put("x", "S"), f.txn(3, 20), f.txn(4, 21, 1, 2).put("z", "1")
 	f.decide(lost)
 	commit, prepare := f.decide(reader.readProposed("x").put("x", "S+T")), f.decide(several)
-	f.front.Leave(f.LeadNumber(), lost.Attempt)
+	f.front.RemoveInFlight(f.Term(), lost.Attempt)
 	late := f.txn(5, 30).put("w", "1")
 	verdict, admitted := f.admit(late)
 	require.Equal(t, "refused: other lead", brief(verdict))
@@ -118,14 +118,14 @@ func TestAGapEndsWhenAllIsOut(t *testing.T) {
 func TestNoCopyBehindAFence(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	s := f.txn(1, 10).put("x", "S")
-	f.front.Ending(s.Attempt)
-	f.front.Ending(s.Attempt)
-	f.front.Ended(s.Attempt)
+	f.front.AddPendingFence(s.Attempt)
+	f.front.AddPendingFence(s.Attempt)
+	f.front.RemovePendingFence(s.Attempt)
 	verdict, admitted := f.admit(s)
 	require.Equal(t, "refused: other lead", brief(verdict))
 	require.False(t, admitted)
-	f.front.Ended(s.Attempt)
-	f.front.Ended(s.Attempt) // that of a fence under an earlier Lead
+	f.front.RemovePendingFence(s.Attempt)
+	f.front.RemovePendingFence(s.Attempt) // that of a fence under an earlier Lead
 	require.Empty(t, f.front.ending)
 	require.Equal(t, "committed", brief(f.land(f.decide(s))))
 }
@@ -144,7 +144,7 @@ func TestCopiesOfADecidedCommit(t *testing.T) {
 	result := f.apply(second)
 	require.Equal(t, "committed", brief(result.Verdict))
 	require.False(t, result.TookEffect)
-	f.front.Leave(f.LeadNumber(), s.Attempt)
+	f.front.RemoveInFlight(f.Term(), s.Attempt)
 	require.Equal(t, "committed", brief(f.land(next)))
 	require.Equal(t, "S+T", f.value("x"))
 	require.Equal(t, uint64(3), f.commits)
@@ -168,7 +168,7 @@ func TestUpgrade(t *testing.T) {
 	require.Zero(t, f.Counters().ReadStamps)
 	f.land(f.decide(f.txn(21, 61).read("a").put("b", "1")))
 	f.land(f.decide(f.txn(22, 62, 1, 2).read("a").read("b"))) // only reads here
-	f.lead(f.LeadNumber()+1, 63)
+	f.lead(f.Term()+1, 63)
 	require.Equal(t, uint32(FormatNewest), f.Format(), "it never falls")
 	f.land(f.decide(f.txn(23, 64).put("b", "2")))
 	restored := restore(t, f.State)
@@ -179,8 +179,8 @@ func TestUpgrade(t *testing.T) {
 	require.Equal(t, f.Hash(), restored.Hash())
 
 	breaks := f.Counters().InvariantBreaks
-	f.apply(Lead{Number: f.LeadNumber() + 1, Format: FormatNewest + 1})
-	f.apply(PrepareTxn{Lead: f.LeadNumber(), Txn: f.txn(25, 70).read("a").Transaction, Decided: true, After: 2})
+	f.apply(BeginTerm{Number: f.Term() + 1, Format: FormatNewest + 1})
+	f.apply(PrepareTxn{Lead: f.Term(), Txn: f.txn(25, 70).read("a").Transaction, Decided: true, After: 2})
 	require.Equal(t, breaks+2, f.Counters().InvariantBreaks)
 	require.Equal(t, uint32(FormatNewest), f.Format())
 }
@@ -189,8 +189,8 @@ func TestUpgrade(t *testing.T) {
 func TestCommitMany(t *testing.T) {
 	begin := func(format uint32) (*shard, []txn.Attempt) {
 		f := newShard(t)
-		f.apply(Lead{Number: 2, View: 7, Floor: 2, Format: format})
-		f.front.Lead(2)
+		f.apply(BeginTerm{Number: 2, View: 7, Floor: 2, Format: format})
+		f.front.StartServing(2)
 		var attempts []txn.Attempt
 		for i, oid := range []string{"a", "b", "c"} {
 			b := f.txn(i+1, txn.Timestamp(10+i), 1, 2).put(oid, "new")
@@ -241,7 +241,7 @@ func TestEqualTimestampsCountOnce(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	for i, value := range []string{"a long value", "short", "of medium size"} {
 		writer := f.txn(i+1, 10).put("x", value).Transaction
-		verdict := f.apply(CommitOnePhase{Lead: f.LeadNumber(), Txn: writer, Decided: true, After: uint64(i)}).Verdict
+		verdict := f.apply(CommitOnePhase{Lead: f.Term(), Txn: writer, Decided: true, After: uint64(i)}).Verdict
 		require.Equal(t, txn.StatusCommitted, verdict.Status)
 		require.Equal(t, value, f.value("x"))
 		check(t, f.State)
@@ -265,7 +265,7 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 		"commits in format 1": header(func(h *Header) { h.Format, h.Commits = 0, 1 }),
 		"read stamps":         append(all[:len(all):len(all)], ReadStamp{OID: "a", TS: 100}),
 		"a low-water mark":    header(func(h *Header) { h.ReadStampLow = 1 }),
-		"a change too early":  {header(func(h *Header) { h.Format, h.Commits = FormatChanges-1, 0 })[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Add, Value: []byte("1")}}}},
+		"a change too early":  {header(func(h *Header) { h.Format, h.Commits = FormatAtomicOps-1, 0 })[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Add, Value: []byte("1")}}}},
 		"expired long ago":    {all[0], Object{OID: "a", Versions: []Version{{TS: 3, Kind: txn.Put, Expires: 4}}}},
 		"expired at once":     {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Put, Expires: 70}}}},
 		"a delete that lasts": {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Delete, Expires: 80}}}},

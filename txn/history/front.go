@@ -7,12 +7,12 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Front is the state that only the primary has, in memory: the operations in flight, the timestamps of snapshot
+// Primary is the state that only the primary has, in memory: the operations in flight, the timestamps of snapshot
 // reads, and the waiting requests. It must be used by the same goroutine as its State. A State has at most one
 // Front, the last one created.
-type Front struct {
+type Primary struct {
 	state   *State
-	options FrontOptions
+	options PrimaryOptions
 
 	lead     uint64                    // the number of the Lead under which the front serves; 0 when it does not
 	inFlight line                      // passed pre-validation, not yet applied
@@ -35,21 +35,21 @@ type Front struct {
 	met    txn.Timestamp        // see Met
 }
 
-// NewFront returns the front of a state. It does not serve until Lead is called. The error is an ErrOptions.
-func NewFront(state *State, options FrontOptions) (*Front, error) {
+// NewPrimary returns the front of a state. It does not serve until Lead is called. The error is an ErrOptions.
+func NewPrimary(state *State, options PrimaryOptions) (*Primary, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
 	}
-	f := &Front{state: state, options: options.withDefaults()}
+	f := &Primary{state: state, options: options.withDefaults()}
 	f.waits = newWaitingRoom(f.keepsWaiting)
 	state.front = f
 	f.clear()
 	return f, nil
 }
 
-func (f *Front) omits(rule omit.Rule) bool { return f.options.Omit.Has(rule) }
+func (f *Primary) omits(rule omit.Rule) bool { return f.options.Omit.Has(rule) }
 
-func (f *Front) clear() {
+func (f *Primary) clear() {
 	objects := newObjectTable()
 	objects.order = nil
 	if f.state.front == f {
@@ -63,34 +63,34 @@ func (f *Front) clear() {
 	f.snapStamps, f.ranges = newStampTable(objects, f.options.SnapStampsMax), newRangeStamps(f.options.RangeStampsMax)
 }
 
-// Lead starts service under the Lead operation with this number, which must be this primary's own and have just
+// StartServing starts service under the Lead operation with this number, which must be this primary's own and have just
 // been applied. If it is not the state's current Lead, the method changes nothing and returns false.
 //
 // The in-flight list and the snapshot stamps start empty: operations in flight under an earlier Lead no longer have
 // any effect, and the floor of this Lead covers earlier snapshot reads. This requires that the caller logged the
 // Lead in its current view, with a floor that it fetched in that view before it served anything. Requests that
 // still wait under an earlier Lead are released.
-func (f *Front) Lead(number uint64) bool {
+func (f *Primary) StartServing(number uint64) bool {
 	if number == 0 || number != f.state.leadNumber {
 		return false
 	}
-	f.Unlead()
+	f.StopServing()
 	f.lead = number
 	return true
 }
 
-// Unlead ends service and releases all waiting requests.
-func (f *Front) Unlead() {
+// StopServing ends service and releases all waiting requests.
+func (f *Primary) StopServing() {
 	f.lead = 0
 	f.clear()
 	f.waits.releaseAll()
 }
 
-// Leading reports whether the front serves and its Lead is still the state's.
-func (f *Front) Leading() bool { return f.lead != 0 && f.lead == f.state.leadNumber }
+// Serving reports whether the front serves and its Lead is still the state's.
+func (f *Primary) Serving() bool { return f.lead != 0 && f.lead == f.state.leadNumber }
 
-// LeadNumber returns the number of the Lead under which the front serves, or 0 when it does not.
-func (f *Front) LeadNumber() uint64 { return f.lead }
+// Term returns the number of the Lead under which the front serves, or 0 when it does not.
+func (f *Primary) Term() uint64 { return f.lead }
 
 // Admit pre-validates an attempt. If the attempt passes, it enters the in-flight list in the same step and admitted
 // is true; the caller then proposes Operation, behind those of earlier attempts, and calls Leave exactly once.
@@ -98,16 +98,16 @@ func (f *Front) LeadNumber() uint64 { return f.lead }
 // still prepare), Forgotten, or the decision in the log.
 //
 // Several copies of one attempt may be in flight; the log answers each of them.
-func (f *Front) Admit(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
+func (f *Primary) Admit(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
 	return f.admit(t, onePhase, false)
 }
 
-func (f *Front) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict txn.Verdict, admitted bool) {
+func (f *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict txn.Verdict, admitted bool) {
 	s := f.state
 	switch {
 	case !s.wellFormedTxn(t) || onePhase && !t.OnePhase():
 		return s.refuse(txn.Invariant, attemptOf(t)), false
-	case !f.Leading():
+	case !f.Serving():
 		return s.refuse(txn.OtherLead, t.Attempt), false
 	}
 	f.met = max(f.met, t.TS)
@@ -146,7 +146,7 @@ func (f *Front) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict tx
 	return txn.Verdict{}, true
 }
 
-func (f *Front) enter(t *txn.Transaction, onePhase bool) {
+func (f *Primary) enter(t *txn.Transaction, onePhase bool) {
 	f.admitted++
 	o := f.operation(t)
 	m := &member{txn: o.Txn, order: f.admitted, commits: onePhase, after: o.After}
@@ -162,12 +162,12 @@ func (f *Front) enter(t *txn.Transaction, onePhase bool) {
 }
 
 // Operation returns the operation for the log of the attempt that was admitted last.
-func (f *Front) Operation() Operation { return f.next }
+func (f *Primary) Operation() Operation { return f.next }
 
-// Leave removes one copy of an attempt from the in-flight list, when its operation was applied or certainly never
+// RemoveInFlight removes one copy of an attempt from the in-flight list, when its operation was applied or certainly never
 // will be. As long as that is unknown, the copy must stay. A copy that was admitted under another Lead is no longer
 // on the list.
-func (f *Front) Leave(lead uint64, attempt txn.Attempt) {
+func (f *Primary) RemoveInFlight(lead uint64, attempt txn.Attempt) {
 	copies := f.copies[attempt]
 	if lead != f.lead || len(copies) == 0 {
 		return
@@ -185,21 +185,21 @@ func (f *Front) Leave(lead uint64, attempt txn.Attempt) {
 	f.leftTheLine(attempt)
 }
 
-// RaiseSnapStamps records that the objects are read as of r. The order must be: RaiseSnapStamps, wait for writers,
+// RecordSnapshotRead records that the objects are read as of r. The order must be: RaiseSnapStamps, wait for writers,
 // read. In any other order a writer could get in between.
-func (f *Front) RaiseSnapStamps(oids []string, r txn.Timestamp) {
+func (f *Primary) RecordSnapshotRead(oids []string, r txn.Timestamp) {
 	f.met = max(f.met, r)
 	for _, oid := range oids {
 		f.snapStamps.raise(oid, r)
 	}
 }
 
-// Stamps returns how many objects have a read stamp at the primary.
-func (f *Front) Stamps() int { return f.snapStamps.byTS.len() }
+// ReadTimestampCount returns how many objects have a read stamp at the primary.
+func (f *Primary) ReadTimestampCount() int { return f.snapStamps.byTS.len() }
 
 // BlockersAt returns the prepared and in-flight transactions that write one of the objects with a timestamp up to
 // r, in ascending timestamp order. A snapshot read at r must wait for them.
-func (f *Front) BlockersAt(oids []string, r txn.Timestamp) []txn.Attempt {
+func (f *Primary) BlockersAt(oids []string, r txn.Timestamp) []txn.Attempt {
 	var blockers []txn.Attempt
 	note := func(m *member) bool {
 		blockers = append(blockers, m.txn.Attempt)
@@ -217,26 +217,26 @@ func (f *Front) BlockersAt(oids []string, r txn.Timestamp) []txn.Attempt {
 }
 
 // Blockers is BlockersAt without an upper timestamp.
-func (f *Front) Blockers(oids []string) []txn.Attempt {
+func (f *Primary) Blockers(oids []string) []txn.Attempt {
 	return f.BlockersAt(oids, txn.Timestamp(^uint64(0)))
 }
 
 // InFlight returns how many operations are in flight.
-func (f *Front) InFlight() int { return f.inFlight.len() }
+func (f *Primary) InFlight() int { return f.inFlight.len() }
 
 // IsUndecided reports whether an attempt is prepared or in flight.
-func (f *Front) IsUndecided(attempt txn.Attempt) bool {
+func (f *Primary) IsUndecided(attempt txn.Attempt) bool {
 	return len(f.copies[attempt]) > 0 || f.state.IsPrepared(attempt)
 }
 
 // keepsWaiting reports whether an attempt keeps a request waiting. newest: see WaitForNewest.
-func (f *Front) keepsWaiting(attempt txn.Attempt, newest bool) bool {
+func (f *Primary) keepsWaiting(attempt txn.Attempt, newest bool) bool {
 	return f.IsUndecided(attempt) && !(newest && f.isCommitting(attempt))
 }
 
 // leftTheLine is called when an attempt has left one of the two lines; it may still be on the other. Mostly nobody waits
 // for it.
-func (f *Front) leftTheLine(attempt txn.Attempt) {
+func (f *Primary) leftTheLine(attempt txn.Attempt) {
 	if f.waits.byBlocker[attempt] != nil && !f.IsUndecided(attempt) {
 		f.waits.gone(attempt)
 	}

@@ -10,29 +10,29 @@ import (
 
 func TestAFrontServesOnlyUnderItsLead(t *testing.T) {
 	f := newShard(t)
-	require.True(t, f.front.Leading())
-	require.Equal(t, uint64(1), f.front.LeadNumber())
-	f.front.Unlead()
-	require.False(t, f.front.Leading())
-	require.Zero(t, f.front.LeadNumber())
+	require.True(t, f.front.Serving())
+	require.Equal(t, uint64(1), f.front.Term())
+	f.front.StopServing()
+	require.False(t, f.front.Serving())
+	require.Zero(t, f.front.Term())
 	v, passed := f.admit(f.txn(1, 10).put("x", "1"))
 	require.False(t, passed)
 	require.Equal(t, "refused: other lead", brief(v))
-	require.False(t, f.front.Lead(0))
-	require.False(t, f.front.Lead(2))
-	require.True(t, f.front.Lead(1))
-	f.apply(Lead{Number: 2, View: 2, Floor: 5}) // another primary's
-	require.False(t, f.front.Leading())
+	require.False(t, f.front.StartServing(0))
+	require.False(t, f.front.StartServing(2))
+	require.True(t, f.front.StartServing(1))
+	f.apply(BeginTerm{Number: 2, View: 2, Floor: 5}) // another primary's
+	require.False(t, f.front.Serving())
 	_, passed = f.admit(f.txn(1, 10).put("x", "1"))
 	require.False(t, passed)
 	_, passed = f.front.Admit(nil, false)
 	require.False(t, passed)
 	empty, err := New(Options{Shard: 1, SlotOf: slotOf})
 	require.NoError(t, err)
-	front, err := NewFront(empty, FrontOptions{})
+	front, err := NewPrimary(empty, PrimaryOptions{})
 	require.NoError(t, err)
-	require.False(t, front.Lead(0), "there is no Lead yet")
-	require.False(t, front.Leading())
+	require.False(t, front.StartServing(0), "there is no Lead yet")
+	require.False(t, front.Serving())
 }
 
 // TestCopiesInFlight: each admitted copy stays in flight until it leaves under its own Lead.
@@ -47,11 +47,11 @@ func TestCopiesInFlight(t *testing.T) {
 	require.Equal(t, []txn.Attempt{b.Attempt}, f.front.Blockers([]string{"x", "x"}), "named once")
 	f.prepared(b)
 	f.abortTxn(b)
-	f.front.Leave(1, b.Attempt)
+	f.front.RemoveInFlight(1, b.Attempt)
 	require.Equal(t, []txn.Attempt{b.Attempt}, f.front.Blockers([]string{"x"}), "a copy is still on its way")
-	f.front.Leave(1, b.Attempt)
+	f.front.RemoveInFlight(1, b.Attempt)
 	require.Empty(t, f.front.Blockers([]string{"x"}))
-	f.front.Leave(1, b.Attempt) // once too often
+	f.front.RemoveInFlight(1, b.Attempt) // once too often
 	checkFront(t, f.front)
 
 	// A copy from an earlier Lead does not remove anything from the current list.
@@ -62,9 +62,9 @@ func TestCopiesInFlight(t *testing.T) {
 	require.Zero(t, f.front.InFlight())
 	_, passed = f.admit(again)
 	require.True(t, passed)
-	f.front.Leave(1, again.Attempt)
+	f.front.RemoveInFlight(1, again.Attempt)
 	require.Equal(t, 1, f.front.InFlight())
-	f.front.Leave(2, again.Attempt)
+	f.front.RemoveInFlight(2, again.Attempt)
 	require.Zero(t, f.front.InFlight())
 	checkFront(t, f.front)
 }
@@ -92,10 +92,10 @@ func TestInFlightCountsAsPrepared(t *testing.T) {
 
 func TestInFlightIsBounded(t *testing.T) {
 	f := newShard(t)
-	front, err := NewFront(f.State, FrontOptions{InFlightMax: 2})
+	front, err := NewPrimary(f.State, PrimaryOptions{InFlightMax: 2})
 	require.NoError(t, err)
 	f.front = front
-	require.True(t, front.Lead(1))
+	require.True(t, front.StartServing(1))
 	for i := range 2 {
 		_, passed := f.admit(f.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
 		require.True(t, passed)
@@ -103,20 +103,20 @@ func TestInFlightIsBounded(t *testing.T) {
 	v, passed := f.admit(f.txn(3, 12).put("y", "1"))
 	require.False(t, passed)
 	require.Equal(t, "refused: limit", brief(v))
-	front.Leave(1, f.txn(1, 10).Attempt)
+	front.RemoveInFlight(1, f.txn(1, 10).Attempt)
 	_, passed = f.admit(f.txn(3, 12).put("y", "1"))
 	require.True(t, passed)
 }
 
 func TestSnapStampsAreBounded(t *testing.T) {
 	f := newShard(t)
-	front, err := NewFront(f.State, FrontOptions{SnapStampsMax: 2})
+	front, err := NewPrimary(f.State, PrimaryOptions{SnapStampsMax: 2})
 	require.NoError(t, err)
 	f.front = front
-	require.True(t, front.Lead(1))
-	front.RaiseSnapStamps([]string{"a"}, 20)
-	front.RaiseSnapStamps([]string{"b"}, 30)
-	front.RaiseSnapStamps([]string{"c"}, 40)
+	require.True(t, front.StartServing(1))
+	front.RecordSnapshotRead([]string{"a"}, 20)
+	front.RecordSnapshotRead([]string{"b"}, 30)
+	front.RecordSnapshotRead([]string{"c"}, 40)
 	checkFront(t, front)
 	for number, b := range []*builder{f.txn(1, 20).put("a", "1"), f.txn(2, 19).put("never read", "1"), f.txn(3, 30).put("b", "1")} {
 		_, passed := f.admit(b)
@@ -150,7 +150,7 @@ func TestWaits(t *testing.T) {
 	require.Equal(t, []uint64{8, 7}, f.front.TakeReleased(), "in the order they came, not in that of the decisions")
 	require.Empty(t, f.front.TakeReleased())
 	f.prepared(third)
-	f.front.Leave(1, third.Attempt)
+	f.front.RemoveInFlight(1, third.Attempt)
 	require.Empty(t, f.front.TakeReleased(), "prepared now")
 	require.Equal(t, "committed", brief(f.commitTxn(third)))
 	require.Equal(t, []uint64{9}, f.front.TakeReleased())
@@ -162,10 +162,10 @@ func TestWaits(t *testing.T) {
 
 func TestWaitsEndWithTheLeadOrWhenDropped(t *testing.T) {
 	f := newShard(t)
-	front, err := NewFront(f.State, FrontOptions{WaitsMax: 3})
+	front, err := NewPrimary(f.State, PrimaryOptions{WaitsMax: 3})
 	require.NoError(t, err)
 	f.front = front
-	require.True(t, front.Lead(1))
+	require.True(t, front.StartServing(1))
 	blockers := []txn.Attempt{f.prepared(f.txn(1, 10, 1, 2).put("a", "1")).Attempt}
 	for id := range uint64(3) {
 		require.True(t, front.Wait(id, blockers))
@@ -180,13 +180,13 @@ func TestWaitsEndWithTheLeadOrWhenDropped(t *testing.T) {
 	front.DropWait(4)
 	require.Empty(t, front.TakeReleased())
 	require.True(t, front.Wait(4, blockers))
-	front.Unlead()
+	front.StopServing()
 	checkFront(t, front)
 	require.Equal(t, []uint64{0, 2, 4}, front.TakeReleased())
 	require.Zero(t, front.Waiting())
-	require.True(t, front.Lead(1))
+	require.True(t, front.StartServing(1))
 	require.True(t, front.Wait(5, blockers))
-	require.True(t, front.Lead(1), "again")
+	require.True(t, front.StartServing(1), "again")
 	require.Equal(t, []uint64{5}, front.TakeReleased())
 }
 
@@ -199,19 +199,19 @@ func TestPrevalidationAgreesWithApply(t *testing.T) {
 		random := &source{data: randomBytes(seed, 900)}
 		for !random.done() {
 			o := random.sensible(f.State)
-			if lead, ok := o.(Lead); ok {
+			if lead, ok := o.(BeginTerm); ok {
 				lead.Format = 0 // from format 2 on, Apply does not validate
 				o = lead
 			}
 			prepare, ok := o.(PrepareTxn)
-			if !ok || prepare.Lead != f.LeadNumber() || prepare.Txn == nil {
+			if !ok || prepare.Lead != f.Term() || prepare.Txn == nil {
 				f.apply(o)
-				f.front.Lead(f.LeadNumber())
+				f.front.StartServing(f.Term())
 				continue
 			}
 			v, passed := f.front.Admit(prepare.Txn, false)
 			r := f.apply(o)
-			f.front.Leave(f.front.LeadNumber(), prepare.Txn.Attempt)
+			f.front.RemoveInFlight(f.front.Term(), prepare.Txn.Attempt)
 			f.front.TakeReleased()
 			checkFront(t, f.front)
 			require.Equal(t, r.Verdict.Status == txn.StatusPrepared, passed || v.Status == txn.StatusPrepared, "%+v %+v", v, r.Verdict)

@@ -122,13 +122,13 @@ func (s *source) operation(lead uint64) Operation {
 	}
 	switch s.below(20) {
 	case 0:
-		o := Lead{Number: lead + uint64(s.below(3)), View: uint64(s.below(9)), Floor: txn.Timestamp(s.below(64) / 4)}
+		o := BeginTerm{Number: lead + uint64(s.below(3)), View: uint64(s.below(9)), Floor: txn.Timestamp(s.below(64) / 4)}
 		if o.Format = uint32(o.View / 4); o.View == 8 { // mostly none, and now and then the newest
 			o.Format = FormatNewest
 		}
 		return o
 	case 1:
-		return Own{MapVersion: uint64(1 + s.below(2)), Shard: txn.ShardID(1 + s.below(8)/7), Slots: s.slots()}
+		return AssignSlots{MapVersion: uint64(1 + s.below(2)), Shard: txn.ShardID(1 + s.below(8)/7), Slots: s.slots()}
 	case 2, 3:
 		return Advance{Lead: lead, Threshold: txn.Timestamp(s.below(160) / 4), VersionHorizon: s.ts(), RecordHorizon: s.ts()}
 	case 4:
@@ -165,10 +165,10 @@ func (s *source) sensible(state *State) Operation {
 			AbortTxn{p.Txn.Attempt},
 			Fence{Attempt: p.Txn.Attempt, EveryLater: s.below(2) == 1},
 			EndTxn{IDs: []txn.TxnID{p.Txn.ID}},
-			PrepareTxn{Lead: state.LeadNumber(), Txn: p.Txn},
+			PrepareTxn{Lead: state.Term(), Txn: p.Txn},
 		}[s.below(5)]
 	}
-	o := s.operation(state.LeadNumber())
+	o := s.operation(state.Term())
 	var t *txn.Transaction
 	switch p := o.(type) {
 	case PrepareTxn:
@@ -225,9 +225,9 @@ func playBytes(t *testing.T, data []byte) (Counters, map[string]int) {
 		o := random.sensible(first)
 		switch {
 		case op == 1 && !bare:
-			o = Own{MapVersion: 1, Shard: 1, Slots: allSlots()}
+			o = AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()}
 		case op == 2 && !bare:
-			o = Lead{Number: 1, View: 1}
+			o = BeginTerm{Number: 1, View: 1}
 		}
 		before := first.Hash()
 		results := make([]Result, len(states))

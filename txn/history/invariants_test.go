@@ -193,7 +193,7 @@ func checkStamps(t testing.TB, table *stampTable) {
 }
 
 // checkFront checks the invariants of a front.
-func checkFront(t testing.TB, f *Front) {
+func checkFront(t testing.TB, f *Primary) {
 	t.Helper()
 	checkStamps(t, &f.snapStamps)
 	checkUsers(t, &f.inFlight)

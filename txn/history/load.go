@@ -46,15 +46,15 @@ func (l *line) count(t *txn.Transaction, change func(load, load) load) {
 	}
 }
 
-// Silent sets the shards that do not answer at the moment. Only a few transactions that need one of them may
+// SetUnreachable sets the shards that do not answer at the moment. Only a few transactions that need one of them may
 // prepare, because they would stay undecided, and block their objects, until the shard is back.
-func (f *Front) Silent(shards map[txn.ShardID]bool) { f.silent = shards }
+func (f *Primary) SetUnreachable(shards map[txn.ShardID]bool) { f.silent = shards }
 
 // crowded reports whether the line has no room for another transaction, and why. It predicts the limit that Apply
 // would meet, as if everything in flight would prepare. The transactions that need one shard may take at most as
 // much as they leave free for others, in number and in bytes. So however long a shard is away, there is room for
 // transactions of the other shards. Only the primary applies this limit, so it may differ between replicas.
-func (f *Front) crowded(t *txn.Transaction) string {
+func (f *Primary) crowded(t *txn.Transaction) string {
 	s := f.state
 	all := s.line.all.plus(f.inFlight.all)
 	free := load{txns: s.options.PreparedMax, bytes: f.options.PreparedBytesMax}.minus(all)
@@ -80,7 +80,7 @@ func (f *Front) crowded(t *txn.Transaction) string {
 
 // full reports whether there is no room for one more operation, and why. In the worst case the caller has to try
 // again.
-func (f *Front) full(t *txn.Transaction, known *memory, onePhase bool) string {
+func (f *Primary) full(t *txn.Transaction, known *memory, onePhase bool) string {
 	s, flying := f.state, f.inFlight.len()
 	if flying >= f.options.InFlightMax {
 		return fmt.Sprintf("%d operations are on their way into the log", flying)

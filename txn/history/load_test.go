@@ -23,14 +23,14 @@ func TestFewPrepareThatNeedASilentShard(t *testing.T) {
 		}
 		return passed, last
 	}
-	f.front.Silent(map[txn.ShardID]bool{3: true})
+	f.front.SetUnreachable(map[txn.ShardID]bool{3: true})
 	passed, last := admitted(10, 2000, 1, 3)
 	require.Equal(t, silentMax, passed)
 	require.Equal(t, "refused: limit", brief(last))
 	require.Equal(t, "1024 transactions wait for shard 3, which does not answer", last.Detail)
 	passed, _ = admitted(3000, 100, 1, 2)
 	require.Equal(t, 100, passed)
-	f.front.Silent(nil)
+	f.front.SetUnreachable(nil)
 	passed, _ = admitted(4000, 100, 1, 3)
 	require.Equal(t, 100, passed)
 }
@@ -46,7 +46,7 @@ func TestFencesHaveRoomWhenTransactionsHaveNone(t *testing.T) {
 			break
 		}
 		require.Equal(t, "committed", brief(f.onePhase(transaction)))
-		f.front.Leave(f.front.LeadNumber(), transaction.Attempt)
+		f.front.RemoveInFlight(f.front.Term(), transaction.Attempt)
 	}
 	require.Equal(t, 2*fencePart-1, next)
 	require.Equal(t, "aborted: fenced", brief(f.fence(f.txn(next, txn.Timestamp(next)))))
@@ -56,9 +56,9 @@ func TestFencesHaveRoomWhenTransactionsHaveNone(t *testing.T) {
 // are dropped.
 func TestNothingIsHeldBackByWhatIsDecided(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
-	front, err := NewFront(f.State, FrontOptions{HeldBackBytesMax: 1})
+	front, err := NewPrimary(f.State, PrimaryOptions{HeldBackBytesMax: 1})
 	require.NoError(t, err)
-	require.True(t, front.Lead(f.LeadNumber()))
+	require.True(t, front.StartServing(f.Term()))
 	stuck := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
 	f.commit(f.txn(2, 20).put("y", "1"))
 	f.commit(f.txn(3, 30).put("y", "2"))

@@ -20,16 +20,16 @@ func (s *State) Bytes() int64 {
 }
 
 // Bytes returns State.Bytes and what the front needs for read stamps and for the transactions in flight.
-func (f *Front) Bytes() int64 {
+func (f *Primary) Bytes() int64 {
 	return f.state.Bytes() + f.snapStamps.objects.bytes() + int64(f.inFlight.all.bytes)
 }
 
 // SetMemoryMax changes FrontOptions.MemoryMax.
-func (f *Front) SetMemoryMax(bytes int64) { f.options.MemoryMax = bytes }
+func (f *Primary) SetMemoryMax(bytes int64) { f.options.MemoryMax = bytes }
 
 // exceeded returns an error if there is no memory for a transaction. Only the primary applies this limit, so it may
 // differ between replicas. One that makes no object larger always passes: otherwise there would be no way to make room.
-func (f *Front) exceeded(t *txn.Transaction) *txn.LimitError {
+func (f *Primary) exceeded(t *txn.Transaction) *txn.LimitError {
 	most := f.options.MemoryMax
 	if most == 0 || len(t.Writes) == 0 || len(f.copies[t.Attempt]) > 0 { // a copy is counted already
 		return nil
@@ -42,7 +42,7 @@ func (f *Front) exceeded(t *txn.Transaction) *txn.LimitError {
 }
 
 // enlarges reports whether a transaction makes an object larger, or a new one.
-func (f *Front) enlarges(t *txn.Transaction) bool {
+func (f *Primary) enlarges(t *txn.Transaction) bool {
 	for i := range t.Writes {
 		w := &t.Writes[i]
 		if w.Kind == txn.Delete {

@@ -87,15 +87,15 @@ func TestAFullShard(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	f.commit(f.txn(1, 10).put("large", string(make([]byte, 10_000))).put("small", "12"))
 	prepared := f.prepared(f.txn(2, 11, 1, 2).put("more", string(make([]byte, 1000))))
-	front, err := NewFront(f.State, FrontOptions{MemoryMax: f.Bytes()})
+	front, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes()})
 	require.NoError(t, err)
-	require.True(t, front.Lead(1))
+	require.True(t, front.StartServing(1))
 	admit := func(b *builder) *txn.LimitError {
 		verdict, admitted := front.Admit(b.Transaction, true)
 		require.Equal(t, admitted, verdict.Exceeded == nil, "%+v", verdict)
 		if admitted {
 			f.apply(front.Operation())
-			front.Leave(1, b.Attempt)
+			front.RemoveInFlight(1, b.Attempt)
 		}
 		return verdict.Exceeded
 	}
@@ -123,9 +123,9 @@ func TestAFullShard(t *testing.T) {
 func TestACopyNeedsNoMemory(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	first := f.txn(1, 10).put("x", string(make([]byte, 1000)))
-	front, err := NewFront(f.State, FrontOptions{MemoryMax: f.Bytes() + int64(loadOf(first.Transaction).bytes)})
+	front, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes() + int64(loadOf(first.Transaction).bytes)})
 	require.NoError(t, err)
-	require.True(t, front.Lead(1))
+	require.True(t, front.StartServing(1))
 	for range 2 {
 		_, admitted := front.Admit(first.Transaction, true)
 		require.True(t, admitted)

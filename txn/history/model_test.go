@@ -147,7 +147,7 @@ func (s *modelShard) step(w *world) {
 	case s.leadNext == 0 && w.chance(3):
 		at := w.clock - min(w.clock, w.ticks(w.random.IntN(8)))
 		s.queue = append(s.queue, modelOperation{operation: Advance{
-			Lead: s.LeadNumber(), Threshold: at, VersionHorizon: at - min(at, w.ticks(w.random.IntN(3))),
+			Lead: s.Term(), Threshold: at, VersionHorizon: at - min(at, w.ticks(w.random.IntN(3))),
 		}})
 	}
 }
@@ -157,16 +157,16 @@ func (s *modelShard) step(w *world) {
 // the old primary may not have noticed the change, and may continue to admit transactions.
 func (s *modelShard) changePrimary(w *world) {
 	if w.chance(50) {
-		s.front.Unlead()
+		s.front.StopServing()
 	}
-	s.leadNext = s.LeadNumber() + 1
-	lead := Lead{Number: s.leadNext, View: s.leadNext, Floor: w.now()}
+	s.leadNext = s.Term() + 1
+	lead := BeginTerm{Number: s.leadNext, View: s.leadNext, Floor: w.now()}
 	if w.newest {
 		lead.Format = FormatNewest
 	}
 	s.queue = append(s.queue, modelOperation{operation: lead, applied: func(Result) {
 		s.leadNext = 0
-		s.front.Lead(s.LeadNumber())
+		s.front.StartServing(s.Term())
 	}})
 }
 
@@ -193,10 +193,10 @@ func (v *modelView) step(w *world) bool {
 		s := w.shards[shardOf(oid)]
 		lead, raised := v.raised[shardOf(oid)]
 		switch {
-		case !raised && s.front.Leading() && s.leadNext == 0: // as confirmed by a round of the group
-			s.front.RaiseSnapStamps(v.oids, v.at)
-			v.raised[shardOf(oid)] = s.front.LeadNumber()
-		case raised && (!s.front.Leading() || lead != s.front.LeadNumber()):
+		case !raised && s.front.Serving() && s.leadNext == 0: // as confirmed by a round of the group
+			s.front.RecordSnapshotRead(v.oids, v.at)
+			v.raised[shardOf(oid)] = s.front.Term()
+		case raised && (!s.front.Serving() || lead != s.front.Term()):
 			v.failed = true
 			return true
 		case raised && len(s.front.BlockersAt([]string{oid}, v.at)) == 0:

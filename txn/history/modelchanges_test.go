@@ -47,7 +47,7 @@ func (w *world) someWrite(t *modelTxn, oid string) txn.WriteEntry {
 func (t *modelTxn) look(w *world, oid string) bool {
 	s := w.shards[shardOf(oid)]
 	value := s.Read(oid)
-	if s.front.Leading() {
+	if s.front.Serving() {
 		if len(s.front.Undecided([]string{oid})) > 0 {
 			return false
 		}

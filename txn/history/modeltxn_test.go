@@ -50,9 +50,9 @@ func (t *modelTxn) step(w *world) bool {
 		}
 		if _, ok := t.seen[oid]; !ok {
 			s := w.shards[shardOf(oid)]
-			if w.newest && s.front.Leading() {
+			if w.newest && s.front.Serving() {
 				if len(s.front.Undecided([]string{oid})) == 0 {
-					t.seen[oid] = txn.ReadEntry{OID: oid, Version: s.front.Read(oid).Version, At: s.front.At(), Shard: shardOf(oid)}
+					t.seen[oid] = txn.ReadEntry{OID: oid, Version: s.front.Read(oid).Version, At: s.front.ProposedOp(), Shard: shardOf(oid)}
 				}
 				return false
 			}
@@ -116,11 +116,11 @@ func (t *modelTxn) prepare(w *world, id txn.ShardID, p *modelPart) {
 		p.answered, p.verdict = true, verdict
 		return
 	}
-	lead := s.front.LeadNumber()
+	lead := s.front.Term()
 	attempt := t.attempt
-	s.front.Reached(s.Applied() + txn.OpNumber(len(s.queue)+len(s.lingering)+1))
+	s.front.SetProposedOp(s.Applied() + txn.OpNumber(len(s.queue)+len(s.lingering)+1))
 	s.lingering = append(s.lingering, modelOperation{operation: s.front.Operation(), applied: func(r Result) {
-		s.front.Leave(lead, attempt)
+		s.front.RemoveInFlight(lead, attempt)
 		p.answered, p.verdict = true, r.Verdict
 	}})
 }
@@ -157,7 +157,7 @@ func (t *modelTxn) tell(w *world, id txn.ShardID, o Operation) {
 	if p := t.parts[id]; !p.told {
 		p.told = true
 		if commit, ok := o.(CommitTxn); ok && w.newest {
-			w.shards[id].front.Committing(commit.Attempt)
+			w.shards[id].front.AddPendingCommit(commit.Attempt)
 		}
 		w.shards[id].lingering = append(w.shards[id].lingering, modelOperation{operation: o})
 	}

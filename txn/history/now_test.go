@@ -12,7 +12,7 @@ import (
 
 // admitNow pre-validates a transaction without a timestamp, to which the primary has given its own.
 func (f *shard) admitNow(b *builder, before txn.Timestamp) string {
-	verdict, admitted := f.front.AdmitNow(b.Transaction, before, b.OnePhase())
+	verdict, admitted := f.front.AdmitShardAssigned(b.Transaction, before, b.OnePhase())
 	if admitted {
 		return "admitted"
 	}
@@ -48,7 +48,7 @@ func nowRules() []ruleTest {
 		rule: RuleYoungNow, name: "a fence is applied and forgotten while a copy is on its way",
 		run: func(f *shard) string {
 			f.upgraded(0)
-			f.front.Close(20)
+			f.front.CloseTimestamp(20)
 			told := f.admitNow(add(f, 25), 10)
 			if told != "admitted" {
 				return told
@@ -82,14 +82,14 @@ func TestAdmitNow(t *testing.T) {
 		"nothing is known":               {want: "admitted"},
 		"committed":                      {before: func(f *shard) { f.land(f.decide(f.txn(1, 12).put("x", "1"))) }, want: "committed"},
 		"fenced":                         {before: func(f *shard) { f.fence(f.txn(1, 10)) }, want: "aborted: fenced"},
-		"a fence is on its way":          {before: func(f *shard) { f.front.Ending(f.txn(1, 10).Attempt) }, want: "refused: other lead"},
-		"another primary":                {before: func(f *shard) { f.front.Unlead() }, want: "refused: other lead"},
+		"a fence is on its way":          {before: func(f *shard) { f.front.AddPendingFence(f.txn(1, 10).Attempt) }, want: "refused: other lead"},
+		"another primary":                {before: func(f *shard) { f.front.StopServing() }, want: "refused: other lead"},
 		"not the first attempt":          {with: func(b *builder) *builder { return b.again(15) }, want: "refused: invariant"},
 		"a timestamp that is not older":  {after: 15, want: "refused: invariant"},
 		"a condition on what is not so":  {with: func(b *builder) *builder { b.Conditions = []txn.Condition{{OID: "x", Present: true}}; return b }, want: "refused: condition failed"},
 		"with another shard as well":     {with: func(b *builder) *builder { b.Participants = []txn.ShardID{1, 2}; return b }, want: "admitted"},
 		"the first attempt was admitted": {before: func(f *shard) { f.admitNow(f.txn(1, 14).put("x", "1"), 10) }, want: "refused: other lead"},
-		"its timestamp was read already": {before: func(f *shard) { f.front.RaiseSnapStamps([]string{"x"}, 16) }, want: "refused: read by later"},
+		"its timestamp was read already": {before: func(f *shard) { f.front.RecordSnapshotRead([]string{"x"}, 16) }, want: "refused: read by later"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newShard(t).upgraded(0)

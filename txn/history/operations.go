@@ -8,11 +8,11 @@ import (
 // Operation is one entry of the shard's log: one of the types below.
 type Operation interface{ operation() }
 
-// Lead starts the service of a new primary. Number must be one more than that of the last applied Lead; otherwise
+// BeginTerm starts the service of a new primary. Number must be one more than that of the last applied Lead; otherwise
 // the operation has no effect. Floor is a timestamp that was fetched after all inherited log entries were applied.
 // No new transaction may prepare at or below it, which protects all snapshot reads that earlier primaries served
 // from memory.
-type Lead struct {
+type BeginTerm struct {
 	Number uint64
 	View   uint64
 	Floor  txn.Timestamp
@@ -77,8 +77,8 @@ type Advance struct {
 	RecordHorizon  txn.Timestamp
 }
 
-// Own assigns the shard its slots, once. Slots are ascending and below txn.SlotCount.
-type Own struct {
+// AssignSlots assigns the shard its slots, once. Slots are ascending and below txn.SlotCount.
+type AssignSlots struct {
 	MapVersion uint64
 	Shard      txn.ShardID
 	Slots      []uint16
@@ -86,7 +86,7 @@ type Own struct {
 	Plan placement.Plan
 }
 
-func (Lead) operation()           {}
+func (BeginTerm) operation()      {}
 func (PrepareTxn) operation()     {}
 func (CommitOnePhase) operation() {}
 func (CommitTxn) operation()      {}
@@ -95,7 +95,7 @@ func (AbortTxn) operation()       {}
 func (Fence) operation()          {}
 func (EndTxn) operation()         {}
 func (Advance) operation()        {}
-func (Own) operation()            {}
+func (AssignSlots) operation()    {}
 
 // Result is the result of applying an Operation.
 type Result struct {

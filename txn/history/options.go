@@ -75,8 +75,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// FrontOptions configure a Front. They concern only one primary and may differ between replicas.
-type FrontOptions struct {
+// PrimaryOptions configure a Front. They concern only one primary and may differ between replicas.
+type PrimaryOptions struct {
 	// InFlightMax limits the operations between pre-validation and Apply; 0 means InFlightMaxDefault.
 	InFlightMax int
 	// SnapStampsMax limits the objects that have their own snapshot stamp; 0 means SnapStampsMaxDefault.
@@ -99,7 +99,7 @@ type FrontOptions struct {
 }
 
 // Validate returns an ErrOptions if the options are invalid.
-func (o FrontOptions) Validate() error {
+func (o PrimaryOptions) Validate() error {
 	if o.MemoryMax < 0 {
 		return fmt.Errorf("%w: a negative bound: MemoryMax %d", ErrOptions, o.MemoryMax)
 	}
@@ -113,7 +113,7 @@ func (o FrontOptions) Validate() error {
 	return nil
 }
 
-func (o FrontOptions) withDefaults() FrontOptions {
+func (o PrimaryOptions) withDefaults() PrimaryOptions {
 	o.InFlightMax = orDefault(o.InFlightMax, InFlightMaxDefault)
 	o.SnapStampsMax = orDefault(o.SnapStampsMax, SnapStampsMaxDefault)
 	o.RangeStampsMax = orDefault(o.RangeStampsMax, RangeStampsMaxDefault)

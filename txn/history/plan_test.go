@@ -13,14 +13,14 @@ import (
 func planned(t *testing.T, format uint32) *State {
 	s, err := New(Options{Shard: 1, SlotOf: slotOf})
 	require.NoError(t, err)
-	s.Apply(1, Lead{Number: 1, View: 1, Format: format})
+	s.Apply(1, BeginTerm{Number: 1, View: 1, Format: format})
 	return s
 }
 
 // TestAShardOwnsNamesByThePlanInItsLog: the plan arrives with the slots, for good, and is part of the state.
 func TestAShardOwnsNamesByThePlanInItsLog(t *testing.T) {
 	plan := placement.Plan{Splits: []string{"g", "n"}, Pins: []placement.Pin{{OID: "b", Slot: 1}, {OID: "k", Slot: 2}}}
-	own := Own{MapVersion: 1, Shard: 1, Slots: []uint16{1}, Plan: plan}
+	own := AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1}, Plan: plan}
 	s := planned(t, FormatNewest)
 	require.True(t, s.Apply(2, own).TookEffect)
 	check := func(s *State) {
@@ -55,7 +55,7 @@ func TestAShardOwnsNamesByThePlanInItsLog(t *testing.T) {
 
 // TestNoPlanInAnOldLog: replicas of older releases may read a log below FormatPlan, and would own other names.
 func TestNoPlanInAnOldLog(t *testing.T) {
-	own := Own{MapVersion: 1, Shard: 1, Slots: []uint16{1}, Plan: placement.Plan{Splits: []string{"g"}}}
+	own := AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1}, Plan: placement.Plan{Splits: []string{"g"}}}
 	s := planned(t, FormatPlan-1)
 	require.False(t, s.Apply(2, own).TookEffect)
 	_, owned := s.Owned()
@@ -69,7 +69,7 @@ func TestNoPlanInAnOldLog(t *testing.T) {
 func TestSlotsByHashAreHashedAsEver(t *testing.T) {
 	for format, want := range map[uint32]string{1: "721a744814ce79cd", 3: "746b477aeae3b926"} {
 		s := planned(t, format)
-		s.Apply(2, Own{MapVersion: 1, Shard: 1, Slots: []uint16{1, 5}})
+		s.Apply(2, AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1, 5}})
 		hash := s.Hash()
 		require.Equal(t, want, hex.EncodeToString(hash[:8]), "format %d", format)
 	}

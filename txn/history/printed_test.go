@@ -61,8 +61,8 @@ func printedSchedule(t *testing.T, without omit.Set) ([]check.Transaction, txn.V
 		return t
 	}
 	for shard, oid := range map[int]string{1: "x", 2: "y"} {
-		apply(shard, history.Own{MapVersion: 1, Shard: txn.ShardID(shard), Slots: []uint16{uint16(shard - 1)}})
-		apply(shard, history.Lead{Number: 1, View: 1})
+		apply(shard, history.AssignSlots{MapVersion: 1, Shard: txn.ShardID(shard), Slots: []uint16{uint16(shard - 1)}})
+		apply(shard, history.BeginTerm{Number: 1, View: 1})
 		prepare(shard, writing(part(1, 1), oid))
 		apply(shard, history.CommitTxn{Attempt: part(1, 1).Attempt})
 	}

@@ -12,14 +12,14 @@ import (
 
 // eachObject calls fn for the objects of a range in order, as of the timestamp of the scan, also for absent ones, until it returns
 // false. If proposed is set, that is in the proposed state, and the newest one is as it is at the largest timestamp met.
-func (f *Front) eachObject(scan Scan, proposed bool, fn func(Found) bool) {
+func (f *Primary) eachObject(scan Scan, proposed bool, fn func(Found) bool) {
 	var writes []string
 	if proposed {
 		writes = f.proposedIn(scan.Range, scan.At, scan.Reverse)
 	}
 	now := scan.At
 	if now == latest {
-		now = f.Met()
+		now = f.MaxObserved()
 	}
 	onItsWay := func(oid string) bool {
 		v := f.proposedVersion(oid, scan.At, txn.TxnID{}, !scan.NamesOnly)
@@ -52,14 +52,14 @@ func compareNames(a, b string, reverse bool) int {
 }
 
 // proposedIn returns the objects in a range that are written on the way into the log up to a timestamp.
-func (f *Front) proposedIn(r txn.Range, at txn.Timestamp, reverse bool) []string {
+func (f *Primary) proposedIn(r txn.Range, at txn.Timestamp, reverse bool) []string {
 	var names []string
 	f.eachWriterIn(r, at, func(m *member, first int) {
 		if !f.decided(m) {
 			return
 		}
 		for _, w := range m.txn.Writes[first:] {
-			if !r.Holds(w.OID) {
+			if !r.Contains(w.OID) {
 				return
 			}
 			names = append(names, w.OID)
@@ -71,14 +71,14 @@ func (f *Front) proposedIn(r txn.Range, at txn.Timestamp, reverse bool) []string
 
 // eachWriterIn calls fn for the transactions on both lines that write into a range with a timestamp up to at, with the place of
 // their first write there.
-func (f *Front) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(m *member, first int)) {
+func (f *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(m *member, first int)) {
 	look := func(e entry) bool {
 		if e.ts > at {
 			return false
 		}
 		writes := e.member.txn.Writes
 		first, _ := slices.BinarySearchFunc(writes, r.From, func(w txn.WriteEntry, oid string) int { return strings.Compare(w.OID, oid) })
-		if first < len(writes) && r.Holds(writes[first].OID) {
+		if first < len(writes) && r.Contains(writes[first].OID) {
 			fn(e.member, first)
 		}
 		return true
@@ -90,10 +90,10 @@ func (f *Front) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(m *member, f
 }
 
 // decided reports whether a transaction on a line is in the proposed state.
-func (f *Front) decided(m *member) bool { return m.commits || f.isCommitting(m.txn.Attempt) }
+func (f *Primary) decided(m *member) bool { return m.commits || f.isCommitting(m.txn.Attempt) }
 
 // print returns the print of a range up to a timestamp, and the object there that was written last.
-func (f *Front) print(of *txn.RangeEntry, at txn.Timestamp) (print uint64, last string) {
+func (f *Primary) print(of *txn.RangeEntry, at txn.Timestamp) (print uint64, last string) {
 	newest, found := txn.Timestamp(0), 0
 	f.eachObject(Scan{Range: of.Range, At: at, NamesOnly: true}, true, func(v Found) bool {
 		if v.Version > newest {
@@ -105,7 +105,7 @@ func (f *Front) print(of *txn.RangeEntry, at txn.Timestamp) (print uint64, last 
 		if of.NamesOnly {
 			v.Print = 0
 		}
-		print += txn.PrintOf(v.OID, v.Print)
+		print += txn.KeyFingerprint(v.OID, v.Print)
 		found++
 		return found <= txn.KeysMax // no transaction can have read more
 	})

@@ -60,12 +60,12 @@ func (m *member) writeOf(oid string) Version {
 
 // proposedVersion returns the newest version of an object up to a timestamp in the proposed state, without what a transaction
 // writes. Without values, it makes none where changes are on their way; the rest is the same.
-func (f *Front) proposedVersion(oid string, at txn.Timestamp, self txn.TxnID, values bool) version {
+func (f *Primary) proposedVersion(oid string, at txn.Timestamp, self txn.TxnID, values bool) version {
 	return f.proposedFor(f.state.line.usersOf(oid), oid, at, self, values)
 }
 
 // proposedFor is proposedVersion for an object with known users.
-func (f *Front) proposedFor(users *users, oid string, at txn.Timestamp, self txn.TxnID, values bool) version {
+func (f *Primary) proposedFor(users *users, oid string, at txn.Timestamp, self txn.TxnID, values bool) version {
 	applied := f.state.versions.at(oid, at)
 	if len(users.prepared.writers)+len(users.inFlight.writers) == 0 {
 		return *applied
@@ -89,7 +89,7 @@ func (f *Front) proposedFor(users *users, oid string, at txn.Timestamp, self txn
 }
 
 // compose puts writes on their way in the place of their timestamps among the applied versions.
-func (f *Front) compose(oid string, at txn.Timestamp, applied *version, writes []Version, values bool) version {
+func (f *Primary) compose(oid string, at txn.Timestamp, applied *version, writes []Version, values bool) version {
 	newestFirst := func(a, b Version) int { return cmp.Or(cmp.Compare(b.TS, a.TS), cmp.Compare(b.Installed, a.Installed)) }
 	slices.SortFunc(writes, newestFirst)
 	switch first := &writes[0]; {
@@ -128,23 +128,23 @@ func (f *Front) compose(oid string, at txn.Timestamp, applied *version, writes [
 
 // Read returns the newest version of an object in the proposed state, for a transaction that will be in the log behind
 // everything proposed so far. The caller must first wait for the transactions of Undecided.
-func (f *Front) Read(oid string) Value {
+func (f *Primary) Read(oid string) Value {
 	v := f.proposedVersion(oid, latest, txn.TxnID{}, true)
-	return v.read(f.Met())
+	return v.read(f.MaxObserved())
 }
 
 // ReadApplied is Read without what is on its way into the log.
-func (f *Front) ReadApplied(oid string) Value { return f.state.read(oid, f.Met()) }
+func (f *Primary) ReadApplied(oid string) Value { return f.state.read(oid, f.MaxObserved()) }
 
-// Met returns the largest timestamp that this primary has met. Objects that have expired at it are absent in the newest state. So
+// MaxObserved returns the largest timestamp that this primary has met. Objects that have expired at it are absent in the newest state. So
 // who was refused because of that sees it when it reads again.
-func (f *Front) Met() txn.Timestamp { return max(f.met, f.state.floor, f.state.threshold) }
+func (f *Primary) MaxObserved() txn.Timestamp { return max(f.met, f.state.floor, f.state.threshold) }
 
-// Meet raises Met to a timestamp that the coordinator has issued.
-func (f *Front) Meet(ts txn.Timestamp) { f.met = max(f.met, ts) }
+// Observe raises Met to a timestamp that the coordinator has issued.
+func (f *Primary) Observe(ts txn.Timestamp) { f.met = max(f.met, ts) }
 
 // Undecided returns the transactions that write one of the objects and may still abort, in ascending timestamp order.
-func (f *Front) Undecided(oids []string) []txn.Attempt {
+func (f *Primary) Undecided(oids []string) []txn.Attempt {
 	return slices.DeleteFunc(f.Blockers(oids), func(attempt txn.Attempt) bool {
 		if copies := f.copies[attempt]; len(copies) > 0 && copies[0].commits {
 			return true
@@ -153,30 +153,30 @@ func (f *Front) Undecided(oids []string) []txn.Attempt {
 	})
 }
 
-// Committing notes that the CommitTxn of an attempt is proposed. From now on others may read what it wrote: whoever sends a
+// AddPendingCommit notes that the CommitTxn of an attempt is proposed. From now on others may read what it wrote: whoever sends a
 // CommitTxn has proof that the transaction is committed.
-func (f *Front) Committing(attempt txn.Attempt) {
-	if m := f.state.preparedMember(attempt); m != nil && !m.commits && f.Leading() {
+func (f *Primary) AddPendingCommit(attempt txn.Attempt) {
+	if m := f.state.preparedMember(attempt); m != nil && !m.commits && f.Serving() {
 		m.commits = true
 		f.waits.gone(attempt)
 	}
 }
 
-// NotCommitting takes Committing back, after the CommitTxn was applied, or may have been lost.
-func (f *Front) NotCommitting(attempt txn.Attempt) {
+// RemovePendingCommit takes Committing back, after the CommitTxn was applied, or may have been lost.
+func (f *Primary) RemovePendingCommit(attempt txn.Attempt) {
 	if m := f.state.preparedMember(attempt); m != nil {
 		m.commits = false
 	}
 }
 
-func (f *Front) isCommitting(attempt txn.Attempt) bool {
+func (f *Primary) isCommitting(attempt txn.Attempt) bool {
 	m := f.state.preparedMember(attempt)
 	return m != nil && m.commits
 }
 
-// Reached sets the op-number that the last proposed operation will have, as far as that is known. A transaction that
+// SetProposedOp sets the op-number that the last proposed operation will have, as far as that is known. A transaction that
 // read the proposed state names it as the place up to which it has seen everything.
-func (f *Front) Reached(op txn.OpNumber) { f.reached = op }
+func (f *Primary) SetProposedOp(op txn.OpNumber) { f.reached = op }
 
-// At returns the place in the log up to which a read of the proposed state has seen everything.
-func (f *Front) At() txn.OpNumber { return max(f.reached, f.state.applied) }
+// ProposedOp returns the place in the log up to which a read of the proposed state has seen everything.
+func (f *Primary) ProposedOp() txn.OpNumber { return max(f.reached, f.state.applied) }

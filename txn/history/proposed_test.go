@@ -10,7 +10,7 @@ import (
 
 // readProposed adds a read of the newest version on its way into the log.
 func (b *builder) readProposed(oid string) *builder {
-	return b.readAs(oid, b.shard.front.Read(oid).Version, b.shard.front.At())
+	return b.readAs(oid, b.shard.front.Read(oid).Version, b.shard.front.ProposedOp())
 }
 
 // T@20 reads what S@10 writes, while S is on its way into the log. T commits behind S, or is refused if S is lost.
@@ -22,7 +22,7 @@ func TestReadOfTheProposedState(t *testing.T) {
 		require.True(t, passed)
 		require.Equal(t, "S", text(f.front.Read("x")))
 		require.Equal(t, "-", f.value("x"))
-		f.front.Reached(f.Applied() + 1)
+		f.front.SetProposedOp(f.Applied() + 1)
 
 		next := f.txn(2, 20).readProposed("x").put("x", "S+T")
 		_, passed = f.admit(next)
@@ -37,9 +37,9 @@ func TestReadOfTheProposedState(t *testing.T) {
 		} else {
 			require.Equal(t, "committed", brief(f.onePhase(s)))
 		}
-		f.front.Leave(1, s.Attempt)
+		f.front.RemoveInFlight(1, s.Attempt)
 		v = f.onePhase(next)
-		f.front.Leave(1, next.Attempt)
+		f.front.RemoveInFlight(1, next.Attempt)
 		if lost {
 			require.Equal(t, "aborted: stale read, x is -", brief(v)+", x is "+f.value("x"))
 		} else {
@@ -62,23 +62,23 @@ func TestPreparedValuesAreReadableWhenCommitted(t *testing.T) {
 	require.True(t, f.front.Wait(1, []txn.Attempt{s.Attempt}))
 	require.True(t, f.front.WaitForNewest(2, []txn.Attempt{s.Attempt}))
 	require.Empty(t, f.front.TakeReleased())
-	f.front.Committing(s.Attempt)
+	f.front.AddPendingCommit(s.Attempt)
 	require.Equal(t, []uint64{2}, f.front.TakeReleased())
 	require.Equal(t, "S", text(f.front.Read("x")))
 	require.Empty(t, f.front.Undecided([]string{"x"}))
 	require.Equal(t, []txn.Attempt{s.Attempt}, f.front.Blockers([]string{"x"}), "for everybody else it is undecided")
 
-	f.front.NotCommitting(s.Attempt) // the proposal may be lost
+	f.front.RemovePendingCommit(s.Attempt) // the proposal may be lost
 	require.Equal(t, "-", text(f.front.Read("x")))
-	f.front.Committing(s.Attempt)
-	f.front.Reached(f.Applied() + 1)
+	f.front.AddPendingCommit(s.Attempt)
+	f.front.SetProposedOp(f.Applied() + 1)
 	next := f.txn(3, 30).readProposed("x").put("x", "S+T")
 	_, passed = f.admit(next)
 	require.True(t, passed)
 	require.Equal(t, "committed", brief(f.commitTxn(s)))
 	require.Equal(t, []uint64{1}, f.front.TakeReleased())
 	require.Equal(t, "committed", brief(f.onePhase(next)))
-	f.front.Leave(1, next.Attempt)
+	f.front.RemoveInFlight(1, next.Attempt)
 	require.Equal(t, "S+T", text(f.front.Read("x")))
 	require.True(t, f.line.usersOf("x").none())
 }
@@ -91,7 +91,7 @@ func TestProposedVersionsAreOrderedByTimestamp(t *testing.T) {
 		require.True(t, passed)
 	}
 	require.Equal(t, txn.Timestamp(30), f.front.Read("x").Version)
-	v, passed := f.admit(f.txn(4, 25).readAs("x", 10, f.front.At()).put("y", ""))
+	v, passed := f.admit(f.txn(4, 25).readAs("x", 10, f.front.ProposedOp()).put("y", ""))
 	require.False(t, passed)
 	require.Equal(t, txn.Timestamp(20), v.Other.TS)
 	f.lead(2, 5)

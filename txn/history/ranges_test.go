@@ -58,7 +58,7 @@ func TestRangeStampsAgainstAList(t *testing.T) {
 			for _, name := range names {
 				latest := txn.Timestamp(0)
 				for _, r := range readers {
-					if r.of.Holds(name) {
+					if r.of.Contains(name) {
 						latest = max(latest, r.ts)
 					}
 				}

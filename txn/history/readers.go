@@ -32,7 +32,7 @@ func (v *validation) checkPrint(read *txn.ReadEntry) bool {
 		return true
 	}
 	newest := f.proposedVersion(read.OID, latest, v.txn.ID, false)
-	if same(newest.read(f.Met())) { // 3a
+	if same(newest.read(f.MaxObserved())) { // 3a
 		v.found.add(txn.NeedsNewerTimestamp, read.OID, txn.Attempt{})
 	} else { // 3b
 		v.found.add(txn.StaleRead, read.OID, v.writerAt(read.OID, version.ts))

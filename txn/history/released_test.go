@@ -49,7 +49,7 @@ type logPlayer struct {
 	t       *testing.T
 	random  *rand.Rand
 	state   *State
-	front   *Front
+	front   *Primary
 	states  hash.Hash
 	fronts  hash.Hash
 	objects int
@@ -79,8 +79,8 @@ func playLog(t *testing.T, seed uint64, states, fronts hash.Hash) {
 	state, err := New(options)
 	require.NoError(t, err)
 	p.serve(state)
-	p.apply(Own{MapVersion: 1, Shard: 1, Slots: allSlots()})
-	p.apply(Lead{Number: 1, View: 1})
+	p.apply(AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()})
+	p.apply(BeginTerm{Number: 1, View: 1})
 	for range 100 + random.IntN(900) {
 		p.step()
 	}
@@ -91,10 +91,10 @@ func playLog(t *testing.T, seed uint64, states, fronts hash.Hash) {
 
 // serve goes on with this state.
 func (p *logPlayer) serve(state *State) {
-	front, err := NewFront(state, FrontOptions{SnapStampsMax: 1 + p.random.IntN(20), HeldBackBytesMax: 1 << 14})
+	front, err := NewPrimary(state, PrimaryOptions{SnapStampsMax: 1 + p.random.IntN(20), HeldBackBytesMax: 1 << 14})
 	require.NoError(p.t, err)
 	p.state, p.front = state, front
-	front.Lead(state.LeadNumber())
+	front.StartServing(state.Term())
 }
 
 func (p *logPlayer) apply(o Operation) Result {
@@ -104,8 +104,8 @@ func (p *logPlayer) apply(o Operation) Result {
 	writeVerdict(p.states, result.Verdict, result.TookEffect)
 	fmt.Fprintf(p.states, "%x %d %d %d %d\n", p.state.Hash(), c.Versions, c.Decisions, c.Unended, c.ReadStamps)
 	fmt.Fprintln(p.fronts, p.state.HeldBack(), p.state.NewestUnended())
-	if p.front.LeadNumber() != p.state.LeadNumber() {
-		p.front.Lead(p.state.LeadNumber())
+	if p.front.Term() != p.state.Term() {
+		p.front.StartServing(p.state.Term())
 	}
 	return result
 }
@@ -138,7 +138,7 @@ func (p *logPlayer) step() {
 	case n < 90:
 		lag := txn.Timestamp(p.stride * p.lag)
 		p.apply(Advance{
-			Lead: p.state.LeadNumber(), Threshold: p.near(10) - lag/2, VersionHorizon: p.near(10) - lag, RecordHorizon: p.near(10) - lag,
+			Lead: p.state.Term(), Threshold: p.near(10) - lag/2, VersionHorizon: p.near(10) - lag, RecordHorizon: p.near(10) - lag,
 		})
 	case n < 93 && len(p.ended) > 0:
 		p.apply(EndTxn{IDs: p.ended})
@@ -148,8 +148,8 @@ func (p *logPlayer) step() {
 	case n < 95:
 		p.stranger()
 	case n < 96:
-		number := p.state.LeadNumber() + 1
-		p.apply(Lead{Number: number, View: number, Floor: p.near(5)})
+		number := p.state.Term() + 1
+		p.apply(BeginTerm{Number: number, View: number, Floor: p.near(5)})
 	case n < 97:
 		p.serve(restore(p.t, p.state))
 	case n < 98:
@@ -190,7 +190,7 @@ func (p *logPlayer) transaction() *txn.Transaction {
 
 // begin asks the primary, and logs the transaction even if that refuses it.
 func (p *logPlayer) begin(t *txn.Transaction) {
-	onePhase, lead := t.OnePhase(), p.state.LeadNumber()
+	onePhase, lead := t.OnePhase(), p.state.Term()
 	verdict, admitted := p.front.Admit(t, onePhase)
 	writeVerdict(p.fronts, verdict, admitted)
 	if p.random.IntN(3) == 0 {
@@ -202,7 +202,7 @@ func (p *logPlayer) begin(t *txn.Transaction) {
 		p.open = append(p.open, t)
 	}
 	if admitted {
-		p.front.Leave(lead, t.Attempt)
+		p.front.RemoveInFlight(lead, t.Attempt)
 	}
 }
 
@@ -246,7 +246,7 @@ func (p *logPlayer) stranger() {
 func (p *logPlayer) view() {
 	oids, at := []string{p.oid(), p.oid()}, p.near(2*p.lag)
 	if p.random.IntN(2) == 0 {
-		p.front.RaiseSnapStamps(oids, p.near(2))
+		p.front.RecordSnapshotRead(oids, p.near(2))
 	}
 	fmt.Fprintf(p.fronts, "%d %d\n", p.front.BlockersAt(oids, at), p.front.Blockers(oids))
 	for _, oid := range oids {

@@ -160,7 +160,7 @@ func (s *State) mayHave(v *Version) bool {
 	if v.Expires|txn.Timestamp(v.Print) == 0 && !isChange(v.Kind) {
 		return v.Kind == txn.Put || len(v.Value) == 0
 	}
-	return s.format >= FormatChanges && write.Check() == nil && (v.Expires == 0 || v.Expires > v.TS && (v.Kind == txn.Put || v.Kind == txn.SetIfAbsent)) &&
+	return s.format >= FormatAtomicOps && write.Check() == nil && (v.Expires == 0 || v.Expires > v.TS && (v.Kind == txn.Put || v.Kind == txn.SetIfAbsent)) &&
 		(v.Print == 0 || v.Kind == txn.Put)
 }
 

@@ -157,7 +157,7 @@ func primaryRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleStampEqual, name: "4a, a snapshot at the very timestamp",
 		run: func(f *shard) string {
-			f.front.RaiseSnapStamps([]string{"x"}, 10)
+			f.front.RecordSnapshotRead([]string{"x"}, 10)
 			before := f.valueAt("x", 10)
 			return f.snapshotAgainst(f.txn(1, 10).put("x", "1"), before, 10)
 		},
@@ -165,7 +165,7 @@ func primaryRules() []ruleTest {
 	}, {
 		rule: RuleSnapStamp, name: "4a, a later snapshot",
 		run: func(f *shard) string {
-			f.front.RaiseSnapStamps([]string{"x"}, 20)
+			f.front.RecordSnapshotRead([]string{"x"}, 20)
 			before := f.valueAt("x", 20)
 			return f.snapshotAgainst(f.txn(1, 10).put("x", "1"), before, 20)
 		},
@@ -176,7 +176,7 @@ func primaryRules() []ruleTest {
 			slow := f.txn(1, 10).put("x", "1")
 			_, passed := f.admit(slow)
 			require.True(f.t, passed)
-			f.front.RaiseSnapStamps([]string{"x"}, 20)
+			f.front.RecordSnapshotRead([]string{"x"}, 20)
 			if blockers := f.front.BlockersAt([]string{"x"}, 20); len(blockers) > 0 {
 				return "the snapshot waits for " + blockers[0].String()
 			}
@@ -192,7 +192,7 @@ func primaryRules() []ruleTest {
 			_, passed := f.admit(slow)
 			require.True(f.t, passed)
 			f.lead(2, 50)
-			f.front.RaiseSnapStamps([]string{"x"}, 80)
+			f.front.RecordSnapshotRead([]string{"x"}, 80)
 			before := f.valueAt("x", 80)
 			v := f.apply(CommitOnePhase{Lead: 1, Txn: slow.Transaction}).Verdict
 			return fmt.Sprintf("%s, at 80 x was %s and is %s", brief(v), before, f.valueAt("x", 80))
@@ -202,9 +202,9 @@ func primaryRules() []ruleTest {
 		rule: RuleLeadSuccession, name: "a Lead that comes late",
 		run: func(f *shard) string {
 			f.lead(2, 50)
-			f.front.RaiseSnapStamps([]string{"x"}, 80)
+			f.front.RecordSnapshotRead([]string{"x"}, 80)
 			before := f.valueAt("x", 80)
-			f.apply(Lead{Number: 1, View: 10, Floor: 5})
+			f.apply(BeginTerm{Number: 1, View: 10, Floor: 5})
 			v := f.apply(CommitOnePhase{Lead: 1, Txn: f.txn(1, 70).put("x", "1").Transaction}).Verdict
 			return fmt.Sprintf("%s, at 80 x was %s and is %s", brief(v), before, f.valueAt("x", 80))
 		},
@@ -212,7 +212,7 @@ func primaryRules() []ruleTest {
 	}, {
 		rule: RuleFloor, name: "at or below the floor of a new primary",
 		run: func(f *shard) string {
-			f.front.RaiseSnapStamps([]string{"x"}, 60) // in the memory of a primary that has failed
+			f.front.RecordSnapshotRead([]string{"x"}, 60) // in the memory of a primary that has failed
 			before := f.valueAt("x", 60)
 			f.lead(2, 61)
 			return f.snapshotAgainst(f.txn(1, 50).put("x", "1"), before, 60)
@@ -226,7 +226,7 @@ func (f *shard) snapshotAgainst(writer *builder, before string, ts txn.Timestamp
 	answer := "passed"
 	if v, passed := f.admit(writer); passed {
 		f.onePhase(writer)
-		f.front.Leave(f.LeadNumber(), writer.Attempt)
+		f.front.RemoveInFlight(f.Term(), writer.Attempt)
 	} else {
 		answer = brief(v)
 	}

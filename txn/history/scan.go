@@ -42,7 +42,7 @@ type Found struct {
 //
 // All this is one step. If the stamp rose before the page is known, it would refuse writes that the page does not cover. If it
 // rose later, a writer could get in between.
-func (f *Front) Scan(scan Scan) (Page, []txn.Attempt, error) {
+func (f *Primary) Scan(scan Scan) (Page, []txn.Attempt, error) {
 	if scan.At < f.state.versions.horizon && !f.omits(RuleSnapshotHorizon) {
 		return Page{}, nil, ErrSnapshotTooOld
 	}
@@ -58,14 +58,14 @@ func (f *Front) Scan(scan Scan) (Page, []txn.Attempt, error) {
 // ScanNewest reads a page of the proposed state, for a transaction that will name it as a txn.RangeEntry. It also returns the
 // transactions that write into the page and may still abort: with their writes, the page would be of more use. The scan's At
 // has no effect.
-func (f *Front) ScanNewest(scan Scan) (Page, []txn.Attempt) {
+func (f *Primary) ScanNewest(scan Scan) (Page, []txn.Attempt) {
 	scan.At = ^txn.Timestamp(0)
 	page := f.page(scan, true)
 	return page, f.writersIn(page.Covers, scan.At, true)
 }
 
 // page reads what is applied, or the proposed state. It ends with the last object that the limit allows, so that others may still be added behind it.
-func (f *Front) page(scan Scan, proposed bool) Page {
+func (f *Primary) page(scan Scan, proposed bool) Page {
 	page, steps, size, last := Page{}, 0, 0, ""
 	f.eachObject(scan, proposed, func(v Found) bool {
 		if scan.NamesOnly || v.Version <= scan.ChangedSince {
@@ -89,7 +89,7 @@ func (f *Front) page(scan Scan, proposed bool) Page {
 	case page.More && scan.Reverse:
 		page.Covers.From = last
 	case page.More:
-		page.Covers.To = txn.Behind(last)
+		page.Covers.To = txn.Successor(last)
 	}
 	page.More = page.Covers != scan.Range
 	return page
@@ -99,7 +99,7 @@ func (f *Front) page(scan Scan, proposed bool) Page {
 func (s *State) eachIn(r txn.Range, reverse bool, fn func(*object) bool) {
 	visit := func(n named) bool {
 		switch {
-		case r.Holds(n.oid):
+		case r.Contains(n.oid):
 			return fn(s.objects.pages.at(n.number))
 		default:
 			return reverse && n.oid == r.To // where the way back begins, but not a part of the range
@@ -117,7 +117,7 @@ func (s *State) eachIn(r txn.Range, reverse bool, fn func(*object) bool) {
 
 // writersIn returns the transactions on both lines that write into a range with a timestamp up to at, ascending; or only those
 // that may still abort.
-func (f *Front) writersIn(within txn.Range, at txn.Timestamp, undecided bool) []txn.Attempt {
+func (f *Primary) writersIn(within txn.Range, at txn.Timestamp, undecided bool) []txn.Attempt {
 	var writers []txn.Attempt
 	f.eachWriterIn(within, at, func(m *member, _ int) {
 		if !undecided || !f.decided(m) {

@@ -46,7 +46,7 @@ func scanRules() []ruleTest {
 				return brief(verdict) + ", " + before + ", then " + f.scanned(20)
 			}
 			f.onePhase(slow)
-			f.front.Leave(f.LeadNumber(), slow.Attempt)
+			f.front.RemoveInFlight(f.Term(), slow.Attempt)
 			return "passed, " + before + ", then " + f.scanned(20)
 		},
 		with: "refused: read by later, a, then a", without: "passed, a, then ab",
@@ -72,7 +72,7 @@ func (b *builder) scan(r txn.Range) *builder {
 	page, _ := b.shard.front.ScanNewest(Scan{Range: r, Limit: 100, Bytes: 1 << 20})
 	entry := txn.RangeEntry{Range: page.Covers}
 	for _, found := range page.Found {
-		entry.Print += txn.PrintOf(found.OID, found.Print)
+		entry.Print += txn.KeyFingerprint(found.OID, found.Print)
 	}
 	b.Ranges = append(b.Ranges, entry)
 	return b
@@ -172,7 +172,7 @@ func expected(state map[string]string, scan Scan) (found []string) {
 		if scan.NamesOnly {
 			value = ""
 		}
-		if scan.Range.Holds(oid) {
+		if scan.Range.Contains(oid) {
 			found = append(found, oid+"="+value)
 		}
 	}
@@ -192,11 +192,11 @@ func scanAll(t *testing.T, f *shard, scan Scan) (all []string) {
 		require.Empty(t, writers)
 		require.LessOrEqual(t, len(page.Found), scan.Limit)
 		for _, found := range page.Found {
-			require.True(t, page.Covers.Holds(found.OID))
+			require.True(t, page.Covers.Contains(found.OID))
 			require.GreaterOrEqual(t, f.front.ranges.of(found.OID), scan.At)
 			all = append(all, found.OID+"="+string(found.Value.Value))
 		}
-		if !page.Covers.Holds("i") {
+		if !page.Covers.Contains("i") {
 			require.Equal(t, before, f.front.ranges.of("i"))
 		}
 		if !page.More {

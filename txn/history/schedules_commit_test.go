@@ -14,7 +14,7 @@ import (
 // terminator commits while B aborts. A fence makes B's answer final, whichever comes first.
 func TestScheduleCopiesOfAPrepareTxn(t *testing.T) {
 	refusedCopy := func(b *shard, copy1 *builder) {
-		b.front.RaiseSnapStamps([]string{"y"}, 20)
+		b.front.RecordSnapshotRead([]string{"y"}, 20)
 		v, passed := b.admit(copy1)
 		require.False(t, passed)
 		require.Equal(t, txn.StatusRefused, v.Status)
@@ -79,7 +79,7 @@ func TestScheduleAttemptTwoAgainstAttemptOne(t *testing.T) {
 	_, passed = f.admit(second)
 	require.True(t, passed, "attempt 1 in flight is no obstacle")
 	f.prepared(first)
-	f.front.Leave(1, first.Attempt)
+	f.front.RemoveInFlight(1, first.Attempt)
 	require.True(t, f.front.Wait(5, []txn.Attempt{first.Attempt}))
 	require.Equal(t, "prepared", brief(f.prepare(second)))
 	require.Equal(t, "2@20", f.onLine())
@@ -149,7 +149,7 @@ func TestScheduleFenceAgainstInFlight(t *testing.T) {
 			require.Equal(t, "prepared", brief(f.prepare(b)))
 			require.Equal(t, "prepared", brief(f.fence(b)))
 		}
-		f.front.Leave(1, b.Attempt)
+		f.front.RemoveInFlight(1, b.Attempt)
 		require.Zero(t, f.front.InFlight())
 	}
 }

@@ -53,14 +53,14 @@ func TestScheduleSnapshotAgainstProposed(t *testing.T) {
 	slow := f.txn(1, 10).put("x", "1")
 	_, passed := f.admit(slow)
 	require.True(t, passed)
-	f.front.RaiseSnapStamps([]string{"x"}, 20)
+	f.front.RecordSnapshotRead([]string{"x"}, 20)
 	blockers := f.front.BlockersAt([]string{"x"}, 20)
 	require.Equal(t, []txn.Attempt{slow.Attempt}, blockers)
 	require.True(t, f.front.Wait(7, blockers))
 	require.Empty(t, f.front.TakeReleased())
 	f.onePhase(slow)
 	require.Empty(t, f.front.TakeReleased(), "applied, but still in flight")
-	f.front.Leave(1, slow.Attempt)
+	f.front.RemoveInFlight(1, slow.Attempt)
 	require.Equal(t, []uint64{7}, f.front.TakeReleased())
 	require.Equal(t, "1", f.valueAt("x", 20))
 }
@@ -73,15 +73,15 @@ func TestScheduleRaiseThenWait(t *testing.T) {
 		require.Empty(t, f.front.BlockersAt([]string{"x"}, 20))
 		_, passed := f.admit(between)
 		require.True(t, passed)
-		f.front.RaiseSnapStamps([]string{"x"}, 20)
+		f.front.RecordSnapshotRead([]string{"x"}, 20)
 		before = f.valueAt("x", 20)
 		f.onePhase(between)
-		f.front.Leave(1, between.Attempt)
+		f.front.RemoveInFlight(1, between.Attempt)
 		return before
 	}
 	require.NotEqual(t, wrongOrder(), f.valueAt("x", 20), "the wrong order reads what changes")
 
-	f.front.RaiseSnapStamps([]string{"x"}, 30)
+	f.front.RecordSnapshotRead([]string{"x"}, 30)
 	require.Empty(t, f.front.BlockersAt([]string{"x"}, 30))
 	v, passed := f.admit(f.txn(2, 25).put("x", "2"))
 	require.False(t, passed)
@@ -92,7 +92,7 @@ func TestScheduleRaiseThenWait(t *testing.T) {
 // Schedule 4: the timestamp of a snapshot may be one that was also issued to a writer, which then comes too late.
 func TestScheduleStampsAreGreaterOrEqual(t *testing.T) {
 	f := newShard(t)
-	f.front.RaiseSnapStamps([]string{"x"}, 10)
+	f.front.RecordSnapshotRead([]string{"x"}, 10)
 	v, passed := f.admit(f.txn(1, 10).put("x", "1"))
 	require.False(t, passed)
 	require.Equal(t, "refused: read by later", brief(v))
@@ -107,12 +107,12 @@ func TestSchedulePrevalidatedInOneViewAppliedInAnother(t *testing.T) {
 	slow := p1.txn(1, 10).put("x", "1")
 	_, passed := p1.admit(slow)
 	require.True(t, passed)
-	p1.front.Unlead()
-	p1.apply(Lead{Number: 2, View: 2, Floor: 50}) // by P2; the stamp of the View at 60 is only in P2's memory
+	p1.front.StopServing()
+	p1.apply(BeginTerm{Number: 2, View: 2, Floor: 50}) // by P2; the stamp of the View at 60 is only in P2's memory
 	before := p1.valueAt("x", 60)
-	require.False(t, p1.front.Lead(1), "not the current one any more")
-	p1.apply(Lead{Number: 3, View: 3, Floor: 70})
-	require.True(t, p1.front.Lead(3))
+	require.False(t, p1.front.StartServing(1), "not the current one any more")
+	p1.apply(BeginTerm{Number: 3, View: 3, Floor: 70})
+	require.True(t, p1.front.StartServing(3))
 	r := p1.apply(CommitOnePhase{Lead: 1, Txn: slow.Transaction})
 	require.Equal(t, "refused: other lead", brief(r.Verdict))
 	require.False(t, r.TookEffect)
@@ -150,7 +150,7 @@ func TestScheduleGetWithoutTimestamp(t *testing.T) {
 	atA, atB := play(func(a *shard) { require.Equal(t, "-", a.value("x")) })
 	require.Equal(t, "prepared, prepared", atA+", "+atB, "nothing stops T")
 	atA, atB = play(func(a *shard) {
-		a.front.RaiseSnapStamps([]string{"x"}, 40)
+		a.front.RecordSnapshotRead([]string{"x"}, 40)
 		require.Empty(t, a.front.BlockersAt([]string{"x"}, 40))
 		require.Equal(t, "-", a.valueAt("x", 40))
 	})
@@ -217,7 +217,7 @@ func TestScheduleCollection(t *testing.T) {
 func TestScheduleTimestampFromNowhere(t *testing.T) {
 	f := newShard(t)
 	const nowhere = txn.Timestamp(1) << 63
-	f.front.RaiseSnapStamps([]string{"x"}, nowhere)
+	f.front.RecordSnapshotRead([]string{"x"}, nowhere)
 	_, passed := f.admit(f.txn(1, 100).put("x", "1"))
 	require.False(t, passed)
 	_, passed = f.admit(f.txn(2, 100).put("y", "1"))

@@ -15,7 +15,7 @@ import (
 // 1 unless a test changes that.
 type shard struct {
 	*State
-	front *Front
+	front *Primary
 	t     testing.TB
 	log   []Operation
 }
@@ -51,10 +51,10 @@ func newShardWith(t testing.TB, options Options) *shard {
 	}
 	state, err := New(options)
 	require.NoError(t, err)
-	front, err := NewFront(state, FrontOptions{Omit: options.Omit})
+	front, err := NewPrimary(state, PrimaryOptions{Omit: options.Omit})
 	require.NoError(t, err)
 	f := &shard{State: state, front: front, t: t}
-	f.apply(Own{MapVersion: 1, Shard: options.Shard, Slots: allSlots()})
+	f.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: allSlots()})
 	f.lead(1, 0)
 	return f
 }
@@ -66,16 +66,16 @@ func (f *shard) apply(o Operation) Result {
 
 // lead applies a Lead and begins to serve under it.
 func (f *shard) lead(number uint64, floor txn.Timestamp) {
-	f.apply(Lead{Number: number, View: 10 * number, Floor: floor})
-	f.front.Lead(f.LeadNumber())
+	f.apply(BeginTerm{Number: number, View: 10 * number, Floor: floor})
+	f.front.StartServing(f.Term())
 }
 
 func (f *shard) prepare(b *builder) txn.Verdict {
-	return f.apply(PrepareTxn{Lead: f.LeadNumber(), Txn: b.Transaction}).Verdict
+	return f.apply(PrepareTxn{Lead: f.Term(), Txn: b.Transaction}).Verdict
 }
 
 func (f *shard) onePhase(b *builder) txn.Verdict {
-	return f.apply(CommitOnePhase{Lead: f.LeadNumber(), Txn: b.Transaction}).Verdict
+	return f.apply(CommitOnePhase{Lead: f.Term(), Txn: b.Transaction}).Verdict
 }
 
 // commit commits in one operation and fails the test if that does not work.
@@ -101,7 +101,7 @@ func (f *shard) abortTxn(b *builder) txn.Verdict { return f.apply(AbortTxn{b.Att
 func (f *shard) fence(b *builder) txn.Verdict { return f.apply(Fence{Attempt: b.Attempt}).Verdict }
 
 func (f *shard) advance(threshold, versions, records txn.Timestamp) {
-	f.apply(Advance{Lead: f.LeadNumber(), Threshold: threshold, VersionHorizon: versions, RecordHorizon: records})
+	f.apply(Advance{Lead: f.Term(), Threshold: threshold, VersionHorizon: versions, RecordHorizon: records})
 }
 
 // admit pre-validates; passed says whether the transaction may be proposed.

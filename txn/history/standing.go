@@ -139,11 +139,11 @@ func (s *State) wellFormedTxn(t *txn.Transaction) bool {
 			return false
 		}
 	}
-	return len(t.Conditions) == 0 || s.format >= FormatChanges
+	return len(t.Conditions) == 0 || s.format >= FormatAtomicOps
 }
 
-// NeedsChanges reports whether a transaction needs a log with FormatChanges.
-func NeedsChanges(t *txn.Transaction) bool {
+// NeedsAtomicOps reports whether a transaction needs a log with FormatChanges.
+func NeedsAtomicOps(t *txn.Transaction) bool {
 	for i := range t.Writes {
 		if needsChanges(&t.Writes[i]) {
 			return true
@@ -158,7 +158,7 @@ func needsChanges(w *txn.WriteEntry) bool {
 
 // wellFormedWrite reports whether the log may have a write of this kind.
 func (s *State) wellFormedWrite(w *txn.WriteEntry) bool {
-	return w.Until == 0 && (!needsChanges(w) || s.format >= FormatChanges && w.Check() == nil)
+	return w.Until == 0 && (!needsChanges(w) || s.format >= FormatAtomicOps && w.Check() == nil)
 }
 
 func contains(ascending []txn.ShardID, shard txn.ShardID) bool {

@@ -42,7 +42,7 @@ type State struct {
 	usual int64
 
 	changed  bool          // by the operation being applied
-	front    *Front        // told which transactions leave the line; nil on a backup
+	front    *Primary      // told which transactions leave the line; nil on a backup
 	departed []txn.Attempt // removed from the line by the operation being applied; kept only for a front
 }
 
@@ -121,11 +121,11 @@ func (s *State) Owned() (mapVersion uint64, owned bool) { return s.mapVersion, s
 // Applied returns the number of the last operation applied.
 func (s *State) Applied() txn.OpNumber { return s.applied }
 
-// LeadNumber returns the number of the last Lead that took effect, 0 before the first.
-func (s *State) LeadNumber() uint64 { return s.leadNumber }
+// Term returns the number of the last Lead that took effect, 0 before the first.
+func (s *State) Term() uint64 { return s.leadNumber }
 
-// LeadView returns the view of that Lead.
-func (s *State) LeadView() uint64 { return s.leadView }
+// TermView returns the view of that Lead.
+func (s *State) TermView() uint64 { return s.leadView }
 
 // Format returns the format of the group's log, from 1 to FormatNewest. It never falls.
 func (s *State) Format() uint32 { return s.format }

@@ -51,13 +51,13 @@ func (o *obstacle) add(reason txn.Reason, oid string, other txn.Attempt) {
 // result; in pre-validation it also uses the primary's front.
 type validation struct {
 	state *State
-	front *Front // nil in Apply
+	front *Primary // nil in Apply
 	txn   *txn.Transaction
 	found obstacle
 }
 
 // validate runs steps 2 to 4 of a PrepareTxn.
-func (s *State) validate(t *txn.Transaction, front *Front) obstacle {
+func (s *State) validate(t *txn.Transaction, front *Primary) obstacle {
 	if s.tooOld(t.TS) {
 		return obstacle{reason: txn.TooOld}
 	}
@@ -86,7 +86,7 @@ func (s *State) validate(t *txn.Transaction, front *Front) obstacle {
 	}
 	for i := range t.Writes {
 		v.checkWrite(t.Writes[i].OID)
-		if front != nil && s.format >= FormatChanges {
+		if front != nil && s.format >= FormatAtomicOps {
 			v.checkFits(&t.Writes[i])
 		}
 	}
@@ -120,7 +120,7 @@ func (v *validation) sameTimestamp() (txn.Attempt, bool) {
 // checkRead is step 3 for one element of the ROS.
 func (v *validation) checkRead(read *txn.ReadEntry) {
 	s, t := v.state, v.txn
-	if v.front != nil && s.format >= FormatChanges && v.checkPrint(read) {
+	if v.front != nil && s.format >= FormatAtomicOps && v.checkPrint(read) {
 		return
 	}
 	if read.Version == 0 && s.omits(RuleAbsent) {
@@ -146,7 +146,7 @@ func (v *validation) checkRead(read *txn.ReadEntry) {
 func (v *validation) stale(read *txn.ReadEntry, users *users) (stale bool, writer txn.Attempt) {
 	s, ts, reached, exists := v.state, v.txn.TS, v.state.applied, false
 	if v.looksInFlight() {
-		reached, exists = v.front.At(), users.proposedAt(read.Version)
+		reached, exists = v.front.ProposedOp(), users.proposedAt(read.Version)
 		if w := users.proposedBetween(read.Version, ts, v.txn.ID); w != nil && !s.omits(RuleStaleRead) {
 			return true, w.txn.Attempt
 		}

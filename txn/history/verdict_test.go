@@ -132,9 +132,9 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 		PrepareTxn{Lead: 1, Txn: &moved},
 		CommitTxn{doneElsewhere},
 		CommitOnePhase{Lead: 1, Txn: done.again(20).Transaction},
-		Own{MapVersion: 2, Shard: 1, Slots: allSlots()[1:]},
-		Own{MapVersion: 1, Shard: 2, Slots: allSlots()},
-		Own{MapVersion: 1, Shard: 1, Slots: []uint16{2, 1}},
+		AssignSlots{MapVersion: 2, Shard: 1, Slots: allSlots()[1:]},
+		AssignSlots{MapVersion: 1, Shard: 2, Slots: allSlots()},
+		AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{2, 1}},
 		nil,
 		PrepareTxn{Lead: 1},
 		CommitOnePhase{Lead: 1, Txn: f.txn(5, 30, 1, 2).put("x", "2").Transaction},
@@ -154,11 +154,11 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 		require.Equal(t, before.hash(), after.hash(), "%T", o)
 	}
 	require.Equal(t, "prepared", brief(f.fence(line)))
-	r := f.apply(Own{MapVersion: 1, Shard: 1, Slots: allSlots()})
+	r := f.apply(AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()})
 	require.False(t, r.TookEffect)
 	require.Equal(t, uint64(len(operations)), f.Counters().InvariantBreaks, "the same Own again is harmless")
 	before := f.contents()
-	r = f.apply(Own{MapVersion: 2, Shard: 1, Slots: allSlots()})
+	r = f.apply(AssignSlots{MapVersion: 2, Shard: 1, Slots: allSlots()})
 	require.False(t, r.TookEffect)
 	require.Equal(t, uint64(len(operations)), f.Counters().InvariantBreaks,
 		"the members of a group changed between what two primaries proposed; the slots did not")
@@ -193,7 +193,7 @@ func TestLeadAndOwn(t *testing.T) {
 	require.False(t, s.Owns("x"))
 	_, owned := s.Owned()
 	require.False(t, owned)
-	r := s.Apply(1, Own{MapVersion: 4, Shard: 3, Slots: []uint16{slotOf("x")}})
+	r := s.Apply(1, AssignSlots{MapVersion: 4, Shard: 3, Slots: []uint16{slotOf("x")}})
 	require.True(t, r.TookEffect)
 	require.Equal(t, txn.Verdict{Shard: 3, Op: 1}, r.Verdict)
 	version, owned := s.Owned()
@@ -202,12 +202,12 @@ func TestLeadAndOwn(t *testing.T) {
 	require.True(t, s.Owns("x"))
 	require.False(t, s.Owns("y"))
 
-	require.False(t, s.Apply(2, Lead{Number: 2, View: 9, Floor: 90}).TookEffect, "not the last plus one")
-	require.True(t, s.Apply(3, Lead{Number: 1, View: 5, Floor: 50}).TookEffect)
-	require.False(t, s.Apply(4, Lead{Number: 1, View: 6, Floor: 60}).TookEffect)
-	require.True(t, s.Apply(5, Lead{Number: 2, View: 7, Floor: 40}).TookEffect)
-	require.Equal(t, uint64(2), s.LeadNumber())
-	require.Equal(t, uint64(7), s.LeadView())
+	require.False(t, s.Apply(2, BeginTerm{Number: 2, View: 9, Floor: 90}).TookEffect, "not the last plus one")
+	require.True(t, s.Apply(3, BeginTerm{Number: 1, View: 5, Floor: 50}).TookEffect)
+	require.False(t, s.Apply(4, BeginTerm{Number: 1, View: 6, Floor: 60}).TookEffect)
+	require.True(t, s.Apply(5, BeginTerm{Number: 2, View: 7, Floor: 40}).TookEffect)
+	require.Equal(t, uint64(2), s.Term())
+	require.Equal(t, uint64(7), s.TermView())
 	require.Equal(t, txn.Timestamp(50), s.Floor(), "it only rises")
 	require.Equal(t, txn.OpNumber(5), s.Applied())
 	require.False(t, s.Apply(6, Advance{Lead: 1, Threshold: 60}).TookEffect, "another Lead's")

@@ -10,7 +10,7 @@ import (
 // Wait registers id to wait until none of the blockers is prepared or in flight; then TakeReleased returns it,
 // which may be immediately. Wait returns false, and registers nothing, if too many requests wait or the id is
 // already waiting. To avoid deadlocks, an update transaction waits only for smaller timestamps.
-func (f *Front) Wait(id uint64, blockers []txn.Attempt) bool {
+func (f *Primary) Wait(id uint64, blockers []txn.Attempt) bool {
 	if f.Waiting() >= f.options.WaitsMax {
 		return false
 	}
@@ -18,7 +18,7 @@ func (f *Front) Wait(id uint64, blockers []txn.Attempt) bool {
 }
 
 // WaitForNewest is Wait for a request that will use Read: a blocker whose CommitTxn is proposed no longer keeps it waiting.
-func (f *Front) WaitForNewest(id uint64, blockers []txn.Attempt) bool {
+func (f *Primary) WaitForNewest(id uint64, blockers []txn.Attempt) bool {
 	if f.Waiting() >= f.options.WaitsMax {
 		return false
 	}
@@ -27,13 +27,13 @@ func (f *Front) WaitForNewest(id uint64, blockers []txn.Attempt) bool {
 
 // TakeReleased returns the ids that were released since the last call, in the order in which they began to wait. It
 // must be called after every Apply, Leave, Committing, Wait and Unlead.
-func (f *Front) TakeReleased() []uint64 { return f.waits.take() }
+func (f *Primary) TakeReleased() []uint64 { return f.waits.take() }
 
 // DropWait removes an id that need not wait any more.
-func (f *Front) DropWait(id uint64) { f.waits.drop(id) }
+func (f *Primary) DropWait(id uint64) { f.waits.drop(id) }
 
 // Waiting returns the number of waiting ids, including released ones that were not taken yet.
-func (f *Front) Waiting() int { return len(f.waits.byID) }
+func (f *Primary) Waiting() int { return len(f.waits.byID) }
 
 // waiting is one waiting request.
 type waiting struct {

@@ -69,7 +69,7 @@ func (s *State) Changes(w Watch) (Changes, error) {
 func (s *State) Closed() txn.Timestamp { return max(s.threshold, s.floor) }
 
 func (c *changes) concerns(oid string) bool {
-	return slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool { return r.Holds(oid) })
+	return slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool { return r.Contains(oid) })
 }
 
 // end ends the page at a timestamp.
@@ -88,7 +88,7 @@ func (c *changes) stopBelowPrepared() {
 		c.Steps++
 		writes := slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool {
 			first, _ := slices.BinarySearchFunc(t.Writes, r.From, func(w txn.WriteEntry, from string) int { return cmp.Compare(w.OID, from) })
-			return first < len(t.Writes) && r.Holds(t.Writes[first].OID)
+			return first < len(t.Writes) && r.Contains(t.Writes[first].OID)
 		})
 		if writes {
 			c.Mark, c.Undecided = t.TS-1, t.Attempt
@@ -234,9 +234,9 @@ func compareQuarters(list []recentVersion, v recentVersion) int {
 
 func compareVersions(v recentVersion, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) }
 
-// Close notes that an Advance to a threshold is proposed. From now on nothing at or below it is admitted: it could have no
+// CloseTimestamp notes that an Advance to a threshold is proposed. From now on nothing at or below it is admitted: it could have no
 // effect, and others may have read its writes by then.
-func (f *Front) Close(threshold txn.Timestamp) { f.closed = max(f.closed, threshold) }
+func (f *Primary) CloseTimestamp(threshold txn.Timestamp) { f.closed = max(f.closed, threshold) }
 
 // Closed returns the timestamp at or below which nothing is admitted, apart from the floor.
-func (f *Front) Closed() txn.Timestamp { return max(f.closed, f.state.threshold) }
+func (f *Primary) Closed() txn.Timestamp { return max(f.closed, f.state.threshold) }

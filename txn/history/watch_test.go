@@ -44,7 +44,7 @@ func watchRules() []ruleTest {
 		rule: RuleClosed, name: "a commit below a proposed mark",
 		run: func(f *shard) string {
 			f.upgraded(0)
-			f.front.Close(20)
+			f.front.CloseTimestamp(20)
 			slow := f.txn(2, 15).put("b", "1")
 			verdict, passed := f.admit(slow)
 			if !passed {
@@ -127,7 +127,7 @@ func TestChanges(t *testing.T) {
 			}
 			if random.IntN(20) == 0 {
 				f.State = restore(t, f.State)
-				f.front, _ = NewFront(f.State, FrontOptions{})
+				f.front, _ = NewPrimary(f.State, PrimaryOptions{})
 			}
 			page, err := f.Changes(Watch{After: after, Ranges: within, Bytes: random.IntN(12)})
 			require.NoError(t, err)

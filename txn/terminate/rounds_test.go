@@ -113,8 +113,8 @@ func (d *dyingClerk) begin(without omit.Set) {
 		state, err := history.New(history.Options{Shard: number, SlotOf: slotOf})
 		require.NoError(d.t, err)
 		d.states[i] = state
-		d.apply(number, history.Own{MapVersion: 1, Shard: number, Slots: []uint16{uint16(i)}})
-		d.apply(number, history.Lead{Number: 1, View: 1})
+		d.apply(number, history.AssignSlots{MapVersion: 1, Shard: number, Slots: []uint16{uint16(i)}})
+		d.apply(number, history.BeginTerm{Number: 1, View: 1})
 		if d.refusing>>i&1 != 0 {
 			reader := txn.Transaction{
 				Attempt: txn.Attempt{ID: txn.TxnID{Sequence: 1, Home: number}, Number: 1, TS: 15}, Participants: []txn.ShardID{number},

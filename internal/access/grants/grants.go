@@ -162,7 +162,7 @@ func (r ranges) around(key string) *txn.Range {
 	if !found {
 		at--
 	}
-	if at < 0 || !r[at].Holds(key) {
+	if at < 0 || !r[at].Contains(key) {
 		return nil
 	}
 	return &r[at]

@@ -117,7 +117,7 @@ func (c *check) readsRange(from, to []byte) error {
 	}
 	prefix, what := string(from[:common]), fmt.Sprintf("read all names from %s to %s", describe(string(from)), describe(string(to)))
 	switch {
-	case txn.Behind(string(from)) == string(to):
+	case txn.Successor(string(from)) == string(to):
 		return c.denied(grants.Read, string(from))
 	case grants.IsPrefix(string(from), string(to)):
 		prefix, what = string(from), "read all names that begin with "+describe(string(from))

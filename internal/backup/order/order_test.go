@@ -54,7 +54,7 @@ func (w *world) state(at txn.Timestamp) map[string]change {
 // watch returns some more changes, and then perhaps a mark.
 func (w *world) watch(all bool) {
 	for ; w.watched < len(w.changes) && !w.copy.Seen() && (all || w.random.IntN(4) > 0); w.watched++ {
-		if c := w.changes[w.watched]; w.within.Holds(c.oid) {
+		if c := w.changes[w.watched]; w.within.Contains(c.oid) {
 			w.copy.Take(c.oid, c.at, c.at)
 		}
 	}
@@ -96,9 +96,9 @@ func (w *world) page(at txn.Timestamp) {
 		to = end
 	}
 	part := txn.Range{From: within.From, To: to}
-	maps.DeleteFunc(w.written, func(oid string, _ int) bool { _, there := state[oid]; return part.Holds(oid) && !there })
+	maps.DeleteFunc(w.written, func(oid string, _ int) bool { _, there := state[oid]; return part.Contains(oid) && !there })
 	for oid, c := range state {
-		if part.Holds(oid) && c.at > since {
+		if part.Contains(oid) && c.at > since {
 			w.written[oid] = c.value
 		}
 	}

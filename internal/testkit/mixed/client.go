@@ -156,7 +156,7 @@ func (c *client) deleteSome(ctx context.Context, tx *clerk.Txn) error {
 	c.written = nil
 	first := c.random.IntN(len(c.history.objects))
 	last := min(first+c.random.IntN(4), len(c.history.objects)-1)
-	within := clerk.Range{From: c.history.objects[first], To: txn.Behind(c.history.objects[last])}
+	within := clerk.Range{From: c.history.objects[first], To: txn.Successor(c.history.objects[last])}
 	for object, err := range tx.Scan(ctx, within, clerk.ScanOptions{KeysOnly: true}) { // to know them if the outcome is unknown
 		if err != nil {
 			return err
@@ -275,10 +275,10 @@ func (c *client) lasts() uint64 { return 1 + c.random.Uint64N(uint64(lastsMax/ti
 // part returns a part of one of the ranges, and how to scan it.
 func (c *client) part() (clerk.Range, clerk.ScanOptions) {
 	within := c.history.ranges[c.random.IntN(len(c.history.ranges))]
-	if from := c.some(); within.Holds(from) {
+	if from := c.some(); within.Contains(from) {
 		within.From = from
 	}
-	if to := c.some(); within.Holds(to) && to > within.From {
+	if to := c.some(); within.Contains(to) && to > within.From {
 		within.To = to
 	}
 	return within, clerk.ScanOptions{Limit: c.random.IntN(scanMost + 1), Reverse: c.random.IntN(2) == 0, KeysOnly: c.random.IntN(8) == 0}
