@@ -1,12 +1,14 @@
 package shardserver
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/protofield"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
@@ -89,9 +91,24 @@ func encodeOperation(message *pb.ShardOperation) ([]byte, error) {
 	return encoded, nil
 }
 
+// encodeDecision is encodeOperation for a message that has been parsed. Every multi-shard transaction logs a CommitTxn
+// and an EndTxn, so these two bypass the generated code.
+func encodeDecision(message *pb.ShardOperation, parsed history.Operation) ([]byte, error) {
+	var scratch [64]byte // enough for one attempt
+	head := protofield.AppendVarint(scratch[:0], fieldVersion, operationVersion)
+	switch o := parsed.(type) {
+	case history.CommitTxn:
+		return bytes.Clone(wire.AppendAttempt(head, fieldCommitTxn, &o.Attempt)), nil
+	case history.EndTxn:
+		return bytes.Clone(wire.AppendIDs(head, fieldEndTxn, o.IDs)), nil
+	default:
+		return encodeOperation(message)
+	}
+}
+
 // encodeMany encodes a CommitMany.
 func encodeMany(o history.CommitMany) []byte {
-	head := protowire.AppendVarint(protowire.AppendTag(nil, fieldVersion, protowire.VarintType), manyVersion)
+	head := protofield.AppendVarint(nil, fieldVersion, manyVersion)
 	return wire.AppendAttempts(head, fieldCommitMany, o.Attempts)
 }
 
@@ -123,11 +140,9 @@ func underLead(encoded []byte, o history.PrepareTxn) []byte {
 	if o.Decided {
 		version = decidedVersion
 	}
-	start = protowire.AppendVarint(protowire.AppendTag(start, fieldVersion, protowire.VarintType), version)
-	start = protowire.AppendVarint(protowire.AppendTag(start, fieldLead, protowire.VarintType), o.Lead)
-	if o.After > 0 {
-		start = protowire.AppendVarint(protowire.AppendTag(start, fieldAfter, protowire.VarintType), o.After)
-	}
+	start = protofield.AppendVarint(start, fieldVersion, version)
+	start = protofield.AppendVarint(start, fieldLead, o.Lead)
+	start = protofield.AppendVarint(start, fieldAfter, o.After)
 	encoded = encoded[leadRoom-len(start):]
 	copy(encoded, start)
 	return encoded
@@ -179,6 +194,7 @@ const (
 	fieldPrepareTxn     protowire.Number = 11
 	fieldCommitOnePhase protowire.Number = 12
 	fieldCommitTxn      protowire.Number = 13
+	fieldEndTxn         protowire.Number = 16
 )
 
 // decodeFrequent is DecodeOperation for the most frequent operations, without the generated types. It returns nil for all
@@ -220,6 +236,16 @@ func decodeFrequent(encoded []byte) history.Operation {
 		}
 	}
 	return nil
+}
+
+// decodeEnd is the fast path of DecodeOperation for an EndTxn. It returns nil for any other or invalid operation.
+func decodeEnd(encoded []byte) history.Operation {
+	fields := wire.ReadFields(encoded)
+	version, ids := fields.Number(fieldVersion), wire.ReadIDs(fields.Bytes(fieldEndTxn), txn.KeysMax)
+	if version != operationVersion || ids == nil || !fields.Complete() {
+		return nil
+	}
+	return history.EndTxn{IDs: ids}
 }
 
 // parseDecided parses an operation of decidedVersion.

@@ -3,6 +3,8 @@ package shardserver
 import (
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/viewline/viewline/internal/protofield"
+	"github.com/viewline/viewline/internal/wire"
 	"github.com/viewline/viewline/txn/history"
 )
 
@@ -35,7 +37,7 @@ const (
 
 // appendRecord appends an object or a decision as a CheckpointRecord with its length. It returns false for any other record.
 func appendRecord(data []byte, record history.Record) ([]byte, bool) {
-	data, whole := beginLength(data)
+	data, whole := protofield.BeginLength(data)
 	switch record := record.(type) {
 	case history.Object:
 		data = appendObject(data, &record)
@@ -44,71 +46,41 @@ func appendRecord(data []byte, record history.Record) ([]byte, bool) {
 	default:
 		return data[:whole-1], false
 	}
-	return endLength(data, whole), true
+	return protofield.EndLength(data, whole), true
 }
 
 func appendObject(data []byte, object *history.Object) []byte {
-	data, body := beginMessage(data, recordObject)
-	data = protowire.AppendString(protowire.AppendTag(data, objectOID, protowire.BytesType), object.OID)
+	data, body := protofield.BeginMessage(data, recordObject)
+	data = protofield.AppendBytes(data, objectOID, object.OID)
 	for i := range object.Versions {
 		version, start := &object.Versions[i], 0
-		data, start = beginMessage(data, objectVersions)
-		data = appendNumber(data, versionTimestamp, uint64(version.TS))
-		data = appendNumber(data, versionInstalled, uint64(version.Installed))
-		data = appendNumber(data, versionKind, uint64(version.Kind))
-		if len(version.Value) > 0 {
-			data = protowire.AppendBytes(protowire.AppendTag(data, versionValue, protowire.BytesType), version.Value)
-		}
-		data = appendNumber(data, versionExpires, uint64(version.Expires))
-		if version.Print != 0 {
-			data = protowire.AppendFixed64(protowire.AppendTag(data, versionPrint, protowire.Fixed64Type), version.Print)
-		}
-		data = endLength(data, start)
+		data, start = protofield.BeginMessage(data, objectVersions)
+		data = protofield.AppendVarint(data, versionTimestamp, uint64(version.TS))
+		data = protofield.AppendVarint(data, versionInstalled, uint64(version.Installed))
+		data = protofield.AppendVarint(data, versionKind, uint64(version.Kind))
+		data = protofield.AppendBytes(data, versionValue, version.Value)
+		data = protofield.AppendVarint(data, versionExpires, uint64(version.Expires))
+		data = protofield.AppendFixed64(data, versionPrint, version.Print)
+		data = protofield.EndLength(data, start)
 	}
-	return endLength(data, body)
+	return protofield.EndLength(data, body)
 }
 
 func appendDecision(data []byte, decision *history.Decision) []byte {
-	data, body := beginMessage(data, recordDecision)
-	data, attempt := beginMessage(data, decisionAttempt)
-	data = appendID(data, attemptID, &decision.Attempt.ID)
-	data = appendNumber(data, attemptNumber, uint64(decision.Attempt.Number))
-	data = appendNumber(data, attemptTimestamp, uint64(decision.Attempt.TS))
-	data = endLength(data, attempt)
-	data = appendNumber(data, decisionStatus, uint64(decision.Status))
-	data = appendNumber(data, decisionReason, uint64(decision.Reason))
+	data, body := protofield.BeginMessage(data, recordDecision)
+	data = wire.AppendAttempt(data, decisionAttempt, &decision.Attempt)
+	data = protofield.AppendVarint(data, decisionStatus, uint64(decision.Status))
+	data = protofield.AppendVarint(data, decisionReason, uint64(decision.Reason))
 	if len(decision.Participants) > 0 {
 		shards := 0
-		data, shards = beginMessage(data, decisionParticipants)
+		data, shards = protofield.BeginMessage(data, decisionParticipants)
 		for _, shard := range decision.Participants {
 			data = protowire.AppendVarint(data, uint64(shard))
 		}
-		data = endLength(data, shards)
+		data = protofield.EndLength(data, shards)
 	}
-	data = appendNumber(data, decisionEnded, protowire.EncodeBool(decision.Ended))
-	data = appendNumber(data, decisionClosed, protowire.EncodeBool(decision.Closed))
-	data = appendNumber(data, decisionOp, uint64(decision.Op))
-	return endLength(data, body)
-}
-
-// beginMessage begins a field whose length is known only at its end, and returns where its content begins.
-func beginMessage(data []byte, field protowire.Number) (begun []byte, start int) {
-	return beginLength(protowire.AppendTag(data, field, protowire.BytesType))
-}
-
-// beginLength leaves one byte for the length of what follows, which is enough for most.
-func beginLength(data []byte) (begun []byte, start int) {
-	data = append(data, 0)
-	return data, len(data)
-}
-
-// endLength writes the length of all from start on before it. A long one needs more bytes, so the content moves.
-func endLength(data []byte, start int) []byte {
-	length := len(data) - start
-	if more := protowire.SizeVarint(uint64(length)) - 1; more > 0 {
-		data = append(data, make([]byte, more)...)
-		copy(data[start+more:], data[start:start+length])
-	}
-	protowire.AppendVarint(data[:start-1], uint64(length))
-	return data
+	data = protofield.AppendVarint(data, decisionEnded, protowire.EncodeBool(decision.Ended))
+	data = protofield.AppendVarint(data, decisionClosed, protowire.EncodeBool(decision.Closed))
+	data = protofield.AppendVarint(data, decisionOp, uint64(decision.Op))
+	return protofield.EndLength(data, body)
 }

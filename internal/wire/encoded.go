@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/protofield"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
@@ -90,7 +91,7 @@ func encodeTransaction(t *txn.Transaction) []byte {
 // EncodeAsField encodes a transaction as a field of the message around it, behind some free bytes.
 func EncodeAsField(free int, field protowire.Number, t *txn.Transaction) []byte {
 	size := transactionBytes(t)
-	return appendTransaction(appendHead(make([]byte, free, free+messageBytes(field, size)), field, size), t)
+	return appendTransaction(protofield.AppendHeader(make([]byte, free, free+protofield.SizeMessage(field, size)), field, size), t)
 }
 
 func participantBytes(t *txn.Transaction) (size int) {
@@ -101,69 +102,74 @@ func participantBytes(t *txn.Transaction) (size int) {
 }
 
 func transactionBytes(t *txn.Transaction) int {
-	size := messageBytes(transactionAttempt, attemptBytes(&t.Attempt)) + valueBytes(transactionParticipants, participantBytes(t)) +
-		numberBytes(transactionMapVersion, t.MapVersion)
+	size := protofield.SizeMessage(transactionAttempt, attemptBytes(&t.Attempt)) + protofield.SizeBytes(transactionParticipants, participantBytes(t)) +
+		protofield.SizeVarint(transactionMapVersion, t.MapVersion)
 	for i := range t.Reads {
-		size += messageBytes(transactionReads, readBytes(&t.Reads[i]))
+		size += protofield.SizeMessage(transactionReads, readBytes(&t.Reads[i]))
 	}
 	for i := range t.Writes {
-		size += messageBytes(transactionWrites, writeBytes(&t.Writes[i]))
+		size += protofield.SizeMessage(transactionWrites, writeBytes(&t.Writes[i]))
 	}
 	return size
 }
 
 func appendTransaction(data []byte, t *txn.Transaction) []byte {
-	data = appendAttempt(data, transactionAttempt, &t.Attempt)
+	data = AppendAttempt(data, transactionAttempt, &t.Attempt)
 	if participants := participantBytes(t); participants > 0 {
-		data = appendHead(data, transactionParticipants, participants)
+		data = protofield.AppendHeader(data, transactionParticipants, participants)
 	}
 	for _, shard := range t.Participants {
 		data = protowire.AppendVarint(data, uint64(shard))
 	}
 	for i := range t.Reads {
 		read := &t.Reads[i]
-		data = appendHead(data, transactionReads, readBytes(read))
-		data = appendValue(data, readOID, read.OID)
-		data = appendNumber(data, readVersion, uint64(read.Version))
-		data = appendNumber(data, readAt, uint64(read.At))
-		data = appendNumber(data, readShard, uint64(read.Shard))
+		data = protofield.AppendHeader(data, transactionReads, readBytes(read))
+		data = protofield.AppendBytes(data, readOID, read.OID)
+		data = protofield.AppendVarint(data, readVersion, uint64(read.Version))
+		data = protofield.AppendVarint(data, readAt, uint64(read.At))
+		data = protofield.AppendVarint(data, readShard, uint64(read.Shard))
 		if read.Printed {
 			data = protowire.AppendFixed64(protowire.AppendTag(data, readPrint, protowire.Fixed64Type), read.Print)
 		}
 	}
 	for i := range t.Writes {
 		write := &t.Writes[i]
-		data = appendHead(data, transactionWrites, writeBytes(write))
-		data = appendValue(data, writeOID, write.OID)
-		data = appendNumber(data, writeKind, uint64(write.Kind))
-		data = appendValue(data, writeValue, write.Value)
-		data = appendNumber(data, writeLasts, write.Lasts)
+		data = protofield.AppendHeader(data, transactionWrites, writeBytes(write))
+		data = protofield.AppendBytes(data, writeOID, write.OID)
+		data = protofield.AppendVarint(data, writeKind, uint64(write.Kind))
+		data = protofield.AppendBytes(data, writeValue, write.Value)
+		data = protofield.AppendVarint(data, writeLasts, write.Lasts)
 	}
-	return appendNumber(data, transactionMapVersion, t.MapVersion)
+	return protofield.AppendVarint(data, transactionMapVersion, t.MapVersion)
 }
 
-func appendAttempt(data []byte, field protowire.Number, a *txn.Attempt) []byte {
-	data = appendHead(data, field, attemptBytes(a))
-	data = appendHead(data, attemptID, idBytes(&a.ID))
-	data = appendValue(data, idClerk, a.ID.Clerk[:])
-	data = appendNumber(data, idSequence, a.ID.Sequence)
-	data = appendNumber(data, idHome, uint64(a.ID.Home))
-	data = appendNumber(data, attemptNumber, uint64(a.Number))
-	return appendNumber(data, attemptTimestamp, uint64(a.TS))
+// AppendAttempt appends an attempt as a field of the enclosing message.
+func AppendAttempt(data []byte, field protowire.Number, a *txn.Attempt) []byte {
+	data = protofield.AppendHeader(data, field, attemptBytes(a))
+	data = appendID(data, attemptID, &a.ID)
+	data = protofield.AppendVarint(data, attemptNumber, uint64(a.Number))
+	return protofield.AppendVarint(data, attemptTimestamp, uint64(a.TS))
+}
+
+func appendID(data []byte, field protowire.Number, id *txn.TxnID) []byte {
+	data = protofield.AppendHeader(data, field, idBytes(id))
+	data = protofield.AppendBytes(data, idClerk, id.Clerk[:])
+	data = protofield.AppendVarint(data, idSequence, id.Sequence)
+	return protofield.AppendVarint(data, idHome, uint64(id.Home))
 }
 
 func idBytes(id *txn.TxnID) int {
-	return valueBytes(idClerk, len(id.Clerk)) + numberBytes(idSequence, id.Sequence) + numberBytes(idHome, uint64(id.Home))
+	return protofield.SizeBytes(idClerk, len(id.Clerk)) + protofield.SizeVarint(idSequence, id.Sequence) + protofield.SizeVarint(idHome, uint64(id.Home))
 }
 
 func attemptBytes(a *txn.Attempt) int {
-	return messageBytes(attemptID, idBytes(&a.ID)) + numberBytes(attemptNumber, uint64(a.Number)) +
-		numberBytes(attemptTimestamp, uint64(a.TS))
+	return protofield.SizeMessage(attemptID, idBytes(&a.ID)) + protofield.SizeVarint(attemptNumber, uint64(a.Number)) +
+		protofield.SizeVarint(attemptTimestamp, uint64(a.TS))
 }
 
 func readBytes(read *txn.ReadEntry) int {
-	size := valueBytes(readOID, len(read.OID)) + numberBytes(readVersion, uint64(read.Version)) +
-		numberBytes(readAt, uint64(read.At)) + numberBytes(readShard, uint64(read.Shard))
+	size := protofield.SizeBytes(readOID, len(read.OID)) + protofield.SizeVarint(readVersion, uint64(read.Version)) +
+		protofield.SizeVarint(readAt, uint64(read.At)) + protofield.SizeVarint(readShard, uint64(read.Shard))
 	if read.Printed {
 		size += protowire.SizeTag(readPrint) + protowire.SizeFixed64()
 	}
@@ -171,8 +177,8 @@ func readBytes(read *txn.ReadEntry) int {
 }
 
 func writeBytes(write *txn.WriteEntry) int {
-	return valueBytes(writeOID, len(write.OID)) + numberBytes(writeKind, uint64(write.Kind)) + valueBytes(writeValue, len(write.Value)) +
-		numberBytes(writeLasts, write.Lasts)
+	return protofield.SizeBytes(writeOID, len(write.OID)) + protofield.SizeVarint(writeKind, uint64(write.Kind)) + protofield.SizeBytes(writeValue, len(write.Value)) +
+		protofield.SizeVarint(writeLasts, write.Lasts)
 }
 
 // ParseEncodedTransaction is ParseTransaction for an encoded message.
@@ -239,12 +245,17 @@ func ReadAttempt(data []byte) (a txn.Attempt, ok bool) {
 
 func readAttempt(data []byte, a *txn.Attempt) bool {
 	attempt := ReadFields(data)
-	id := ReadFields(attempt.Bytes(attemptID))
-	clerk := id.Bytes(idClerk)
-	copy(a.ID.Clerk[:], clerk)
-	a.ID.Sequence, a.ID.Home = id.Number(idSequence), txn.ShardID(id.Number32(idHome))
+	validID := readID(attempt.Bytes(attemptID), &a.ID)
 	a.Number, a.TS = attempt.Number32(attemptNumber), txn.Timestamp(attempt.Number(attemptTimestamp))
-	return id.Complete() && attempt.Complete() && len(clerk) == len(a.ID.Clerk) && a.ID.Home != 0 && a.Number != 0 && a.TS != 0
+	return validID && attempt.Complete() && a.Number != 0 && a.TS != 0
+}
+
+func readID(data []byte, id *txn.TxnID) bool {
+	fields := ReadFields(data)
+	clerk := fields.Bytes(idClerk)
+	copy(id.Clerk[:], clerk)
+	id.Sequence, id.Home = fields.Number(idSequence), txn.ShardID(fields.Number32(idHome))
+	return fields.Complete() && len(clerk) == len(id.Clerk) && id.Home != 0
 }
 
 func readReads(fields *Fields, t *txn.Transaction, count int) bool {

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/protofield"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -172,7 +173,7 @@ func readRequest(data []byte, request *pb.Request) bool {
 		field.CommitTxn, request.Body = commit, field
 	case requestEndTxn:
 		field, end := together[pb.Request_EndTxn, pb.EndTxnRequest]()
-		end.Ids = readIDs(&body)
+		end.Ids = readIDMessages(&body)
 		field.EndTxn, request.Body = end, field
 	case requestTimestamps:
 		field, timestamps := together[pb.Request_Timestamps, pb.TimestampsRequest]()
@@ -197,8 +198,8 @@ func readOnePhase(body *Fields, commit *pb.CommitOnePhaseRequest) {
 	}
 }
 
-// readIDs reads the transactions of an EndTxn. They share the memory of the data.
-func readIDs(fields *Fields) []*pb.TxnID {
+// readIDMessages reads the transactions of an EndTxn. They share the memory of the data.
+func readIDMessages(fields *Fields) []*pb.TxnID {
 	all := make([]pb.TxnID, fields.count(endIDs)) // one allocation for all
 	ids := make([]*pb.TxnID, len(all))
 	for i := range all {
@@ -314,7 +315,7 @@ func RequestBytes(request *pb.Request) int {
 	case *pb.Request_Read:
 		size := fields
 		for _, oid := range body.Read.GetOids() {
-			size += messageBytes(readOIDs, len(oid))
+			size += protofield.SizeMessage(readOIDs, len(oid))
 		}
 		return size
 	case *pb.Request_PrepareTxn:
@@ -330,8 +331,8 @@ func RequestBytes(request *pb.Request) int {
 	case *pb.Request_EndTxn:
 		size := fields
 		for _, id := range body.EndTxn.GetIds() {
-			size += messageBytes(endIDs, valueBytes(idClerk, len(id.GetClerk()))+numberBytes(idSequence, id.GetSequence())+
-				numberBytes(idHome, uint64(id.GetHome())))
+			size += protofield.SizeMessage(endIDs, protofield.SizeBytes(idClerk, len(id.GetClerk()))+protofield.SizeVarint(idSequence, id.GetSequence())+
+				protofield.SizeVarint(idHome, uint64(id.GetHome())))
 		}
 		return size
 	}

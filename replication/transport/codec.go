@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/viewline/viewline/internal/protofield"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -72,37 +73,20 @@ func appendFrames(pieces mem.BufferSlice, frames []*pb.PeerFrame) mem.BufferSlic
 
 // appendFrameHead appends the encoding of a frame up to the first byte of its payload.
 func appendFrameHead(data []byte, f *pb.PeerFrame) []byte {
-	size := numberBytes(frameFieldGroup, uint64(f.GetGroup())) + numberBytes(frameFieldFrom, uint64(f.GetFrom())) +
-		numberBytes(frameFieldTo, uint64(f.GetTo())) + numberBytes(frameFieldIncarnation, f.GetIncarnation()) +
-		numberBytes(frameFieldChecksum, uint64(f.GetChecksum()))
 	payload := len(f.GetPayload())
+	size := protofield.SizeVarint(frameFieldGroup, uint64(f.GetGroup())) + protofield.SizeVarint(frameFieldFrom, uint64(f.GetFrom())) +
+		protofield.SizeVarint(frameFieldTo, uint64(f.GetTo())) + protofield.SizeVarint(frameFieldIncarnation, f.GetIncarnation()) +
+		protofield.SizeVarint(frameFieldChecksum, uint64(f.GetChecksum())) + protofield.SizeBytes(frameFieldPayload, payload)
+	data = protofield.AppendHeader(data, fieldFrames, size)
+	data = protofield.AppendVarint(data, frameFieldGroup, uint64(f.GetGroup()))
+	data = protofield.AppendVarint(data, frameFieldFrom, uint64(f.GetFrom()))
+	data = protofield.AppendVarint(data, frameFieldTo, uint64(f.GetTo()))
+	data = protofield.AppendVarint(data, frameFieldIncarnation, f.GetIncarnation())
+	data = protofield.AppendVarint(data, frameFieldChecksum, uint64(f.GetChecksum()))
 	if payload > 0 {
-		size += protowire.SizeTag(frameFieldPayload) + protowire.SizeBytes(payload)
-	}
-	data = protowire.AppendTag(data, fieldFrames, protowire.BytesType)
-	data = protowire.AppendVarint(data, uint64(size))
-	data = appendNumber(data, frameFieldGroup, uint64(f.GetGroup()))
-	data = appendNumber(data, frameFieldFrom, uint64(f.GetFrom()))
-	data = appendNumber(data, frameFieldTo, uint64(f.GetTo()))
-	data = appendNumber(data, frameFieldIncarnation, f.GetIncarnation())
-	data = appendNumber(data, frameFieldChecksum, uint64(f.GetChecksum()))
-	if payload > 0 {
-		data = protowire.AppendVarint(protowire.AppendTag(data, frameFieldPayload, protowire.BytesType), uint64(payload))
+		data = protofield.AppendHeader(data, frameFieldPayload, payload)
 	}
 	return data
 }
 
-// appendNumber appends a varint field; as in proto3, zero is omitted.
-func appendNumber(data []byte, field protowire.Number, value uint64) []byte {
-	if value == 0 {
-		return data
-	}
-	return protowire.AppendVarint(protowire.AppendTag(data, field, protowire.VarintType), value)
-}
 
-func numberBytes(field protowire.Number, value uint64) int {
-	if value == 0 {
-		return 0
-	}
-	return protowire.SizeTag(field) + protowire.SizeVarint(value)
-}

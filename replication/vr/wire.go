@@ -3,6 +3,7 @@ package vr
 import (
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/viewline/viewline/internal/protofield"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -80,91 +81,53 @@ func encodeMessage(m *core.Message) []byte {
 
 // appendFieldsBefore appends the fields that come before the entries.
 func appendFieldsBefore(data []byte, m *core.Message) []byte {
-	data = appendNumber(data, fieldKind, uint64(m.Kind))
-	data = appendNumber(data, fieldEpoch, uint64(m.Epoch))
-	data = appendNumber(data, fieldView, uint64(m.View))
-	data = appendNumber(data, fieldOp, uint64(m.Op))
-	data = appendNumber(data, fieldCommit, uint64(m.Commit))
-	data = appendNumber(data, fieldLastNormalView, uint64(m.LastNormalView))
-	data = appendNumber(data, fieldNonce, m.Nonce)
-	data = appendNumber(data, fieldRound, m.Round)
-	return appendHash(data, fieldPreviousHash, m.PreviousHash)
+	data = protofield.AppendVarint(data, fieldKind, uint64(m.Kind))
+	data = protofield.AppendVarint(data, fieldEpoch, uint64(m.Epoch))
+	data = protofield.AppendVarint(data, fieldView, uint64(m.View))
+	data = protofield.AppendVarint(data, fieldOp, uint64(m.Op))
+	data = protofield.AppendVarint(data, fieldCommit, uint64(m.Commit))
+	data = protofield.AppendVarint(data, fieldLastNormalView, uint64(m.LastNormalView))
+	data = protofield.AppendVarint(data, fieldNonce, m.Nonce)
+	data = protofield.AppendVarint(data, fieldRound, m.Round)
+	return protofield.AppendFixed64(data, fieldPreviousHash, uint64(m.PreviousHash))
 }
 
 // appendFieldsAfter appends the fields that come after the entries.
 func appendFieldsAfter(data []byte, m *core.Message) []byte {
-	data = appendNumber(data, fieldCheckpointOp, uint64(m.Checkpoint.Op))
-	data = appendHash(data, fieldCheckpointHash, m.Checkpoint.Hash)
-	data = appendNumber(data, fieldCheckpointView, uint64(m.Checkpoint.View))
-	data = appendNumber(data, fieldFirst, uint64(m.First))
+	data = protofield.AppendVarint(data, fieldCheckpointOp, uint64(m.Checkpoint.Op))
+	data = protofield.AppendFixed64(data, fieldCheckpointHash, uint64(m.Checkpoint.Hash))
+	data = protofield.AppendVarint(data, fieldCheckpointView, uint64(m.Checkpoint.View))
+	data = protofield.AppendVarint(data, fieldFirst, uint64(m.First))
 	if m.Agree {
-		data = appendNumber(data, fieldAgree, 1)
+		data = protofield.AppendVarint(data, fieldAgree, 1)
 	}
-	data = appendHash(data, fieldHash, m.Hash)
-	data = appendNumber(data, fieldLease, m.Lease)
-	data = appendMembership(data, fieldMembership, m.Membership)
-	data = appendMembership(data, fieldCheckpointMembership, m.Checkpoint.Membership)
-	data = appendNumber(data, fieldIncarnation, m.Incarnation)
-	data = appendNumber(data, fieldStamp, m.Stamp)
-	data = appendNumber(data, fieldClock, m.Clock)
-	data = appendNumber(data, fieldKept, uint64(m.Kept))
-	data = appendNumber(data, fieldPastView, uint64(m.Past.View))
-	data = appendNumber(data, fieldPastNormal, uint64(m.Past.Normal))
-	data = appendNumber(data, fieldPastOp, uint64(m.Past.Op))
+	data = protofield.AppendFixed64(data, fieldHash, uint64(m.Hash))
+	data = protofield.AppendVarint(data, fieldLease, m.Lease)
+	data = protofield.AppendBytes(data, fieldMembership, m.Membership)
+	data = protofield.AppendBytes(data, fieldCheckpointMembership, m.Checkpoint.Membership)
+	data = protofield.AppendVarint(data, fieldIncarnation, m.Incarnation)
+	data = protofield.AppendVarint(data, fieldStamp, m.Stamp)
+	data = protofield.AppendVarint(data, fieldClock, m.Clock)
+	data = protofield.AppendVarint(data, fieldKept, uint64(m.Kept))
+	data = protofield.AppendVarint(data, fieldPastView, uint64(m.Past.View))
+	data = protofield.AppendVarint(data, fieldPastNormal, uint64(m.Past.Normal))
+	data = protofield.AppendVarint(data, fieldPastOp, uint64(m.Past.Op))
 	if m.Full {
-		data = appendNumber(data, fieldFull, 1)
+		data = protofield.AppendVarint(data, fieldFull, 1)
 	}
 	return data
 }
 
-func appendMembership(data []byte, field protowire.Number, membership core.EncodedMembership) []byte {
-	if membership == "" {
-		return data
-	}
-	return protowire.AppendString(protowire.AppendTag(data, field, protowire.BytesType), string(membership))
-}
-
 func appendWireEntry(data []byte, e *core.Entry) []byte {
-	size := numberBytes(entryFieldOp, uint64(e.Op)) + numberBytes(entryFieldView, uint64(e.View))
-	if len(e.Payload) > 0 {
-		size += protowire.SizeTag(entryFieldPayload) + protowire.SizeBytes(len(e.Payload))
-	}
-	if e.Hash != 0 {
-		size += protowire.SizeTag(entryFieldHash) + protowire.SizeFixed64()
-	}
-	size += numberBytes(entryFieldKind, uint64(e.Kind))
-	data = protowire.AppendTag(data, fieldEntries, protowire.BytesType)
-	data = protowire.AppendVarint(data, uint64(size))
-	data = appendNumber(data, entryFieldOp, uint64(e.Op))
-	data = appendNumber(data, entryFieldView, uint64(e.View))
-	if len(e.Payload) > 0 {
-		data = protowire.AppendTag(data, entryFieldPayload, protowire.BytesType)
-		data = protowire.AppendBytes(data, e.Payload)
-	}
-	data = appendHash(data, entryFieldHash, e.Hash)
-	return appendNumber(data, entryFieldKind, uint64(e.Kind))
-}
-
-// appendNumber appends a varint field; as in proto3, zero is omitted.
-func appendNumber(data []byte, field protowire.Number, value uint64) []byte {
-	if value == 0 {
-		return data
-	}
-	return protowire.AppendVarint(protowire.AppendTag(data, field, protowire.VarintType), value)
-}
-
-func numberBytes(field protowire.Number, value uint64) int {
-	if value == 0 {
-		return 0
-	}
-	return protowire.SizeTag(field) + protowire.SizeVarint(value)
-}
-
-func appendHash(data []byte, field protowire.Number, hash core.Hash) []byte {
-	if hash == 0 {
-		return data
-	}
-	return protowire.AppendFixed64(protowire.AppendTag(data, field, protowire.Fixed64Type), uint64(hash))
+	size := protofield.SizeVarint(entryFieldOp, uint64(e.Op)) + protofield.SizeVarint(entryFieldView, uint64(e.View)) +
+		protofield.SizeBytes(entryFieldPayload, len(e.Payload)) + protofield.SizeFixed64(entryFieldHash, uint64(e.Hash)) +
+		protofield.SizeVarint(entryFieldKind, uint64(e.Kind))
+	data = protofield.AppendHeader(data, fieldEntries, size)
+	data = protofield.AppendVarint(data, entryFieldOp, uint64(e.Op))
+	data = protofield.AppendVarint(data, entryFieldView, uint64(e.View))
+	data = protofield.AppendBytes(data, entryFieldPayload, e.Payload)
+	data = protofield.AppendFixed64(data, entryFieldHash, uint64(e.Hash))
+	return protofield.AppendVarint(data, entryFieldKind, uint64(e.Kind))
 }
 
 // sameContent reports whether two messages differ in their receiver only, so that they can share one encoding.

@@ -3,9 +3,9 @@ package vr
 import (
 	"fmt"
 
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/viewline/viewline/internal/protofield"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -13,15 +13,14 @@ import (
 // encodeCheckpointHeader encodes the identity of a checkpoint and the size of its state, for a replica that fetches
 // it.
 func encodeCheckpointHeader(identity CheckpointIdentity, bytes uint64) []byte {
-	data := appendNumber(nil, 1, checkpointVersion)
-	data = appendNumber(data, 2, uint64(epochOf(identity.Meta.Membership)))
-	data = appendNumber(data, 3, uint64(identity.Meta.Op))
-	data = appendNumber(data, 4, uint64(identity.Meta.View))
-	data = appendHash(data, 5, identity.Meta.Hash)
-	data = appendNumber(data, 6, bytes)
-	data = protowire.AppendTag(data, 7, protowire.BytesType)
-	data = protowire.AppendBytes(data, identity.Digest[:])
-	return appendMembership(data, 8, identity.Meta.Membership)
+	data := protofield.AppendVarint(nil, 1, checkpointVersion)
+	data = protofield.AppendVarint(data, 2, uint64(epochOf(identity.Meta.Membership)))
+	data = protofield.AppendVarint(data, 3, uint64(identity.Meta.Op))
+	data = protofield.AppendVarint(data, 4, uint64(identity.Meta.View))
+	data = protofield.AppendFixed64(data, 5, uint64(identity.Meta.Hash))
+	data = protofield.AppendVarint(data, 6, bytes)
+	data = protofield.AppendBytes(data, 7, identity.Digest[:])
+	return protofield.AppendBytes(data, 8, identity.Meta.Membership)
 }
 
 // decodeCheckpointHeader decodes a VRCheckpoint.
