@@ -29,6 +29,7 @@ const (
 type goPackage struct {
 	ImportPath string
 	Imports    []string
+	Deps       []string
 	Standard   bool
 }
 
@@ -36,7 +37,7 @@ func listPackages(t *testing.T) []goPackage { return goList(t, "./...") }
 
 func goList(t *testing.T, arguments ...string) []goPackage {
 	t.Helper()
-	command := exec.Command("go", append([]string{"list", "-json=ImportPath,Imports,Standard"}, arguments...)...)
+	command := exec.Command("go", append([]string{"list", "-json=ImportPath,Imports,Deps,Standard"}, arguments...)...)
 	command.Dir = root(t)
 	var failure bytes.Buffer
 	command.Stderr = &failure
@@ -77,7 +78,7 @@ func goFiles(t *testing.T, tests bool) []sourceFile {
 		if err != nil {
 			return err
 		}
-		if entry.IsDir() && path != top && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "bin") { // bin has tools
+		if entry.IsDir() && path != top && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "bin" || entry.Name() == "testdata") { // bin has tools
 			return filepath.SkipDir
 		}
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") || !tests && strings.HasSuffix(path, "_test.go") {

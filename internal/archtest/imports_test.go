@@ -1,0 +1,188 @@
+package archtest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// module is the prefix of every package's import path.
+const module = "github.com/viewline/viewline/"
+
+// layers lists the packages from the bottom up, as the diagram in ARCHITECTURE.md does. A package imports only from
+// its own layer and the layers below. An entry also covers the packages below it, and the longest entry wins.
+var layers = [][]string{
+	{"internal", "proto", "keys", "txn"},
+	{"check", "txn/commit", "txn/history", "txn/terminate", "replication", "internal/telemetry", "coordinator/state"},
+	{"internal/route", "internal/wire", "internal/service", "internal/operator", "internal/metrics", "internal/access/roles"},
+	{"clerk", "coordinator", "shardserver"},
+	{"internal/server", "internal/node", "cluster"},
+	{"bench", "sim", "recipes", "examples", "internal/testkit"},
+	{
+		"cmd", "internal/cli", "internal/kvcmd", "internal/admincmd", "internal/servercmd", "internal/benchcmd", "internal/testcmd",
+		"internal/backup", "internal/script", "internal/threads", "internal/chaos", "internal/demo",
+	},
+}
+
+// bans lists what the layers would allow but the design does not. They apply to indirect imports too.
+var bans = []struct {
+	from, to []string
+	reason   string
+}{
+	{[]string{"replication"}, []string{"txn/history", "txn/commit", "txn/terminate", "coordinator"}, "replication is a library of its own"},
+	{[]string{"txn", "check", "keys"}, []string{"replication", "proto"}, "transaction logic is independent of replication and the wire format"},
+	{[]string{"replication/vr"}, []string{"replication/raft"}, "the backends are independent"},
+	{[]string{"replication/raft"}, []string{"replication/vr"}, "the backends are independent"},
+	{
+		[]string{"shardserver", "coordinator", "internal/service", "internal/server/rpc", "replication/sessions", "replication/transport"},
+		[]string{"replication/vr", "replication/raft"}, "this code runs on any backend",
+	},
+	{[]string{"clerk"}, []string{"shardserver", "coordinator", "txn/history", "replication"}, "a client links no server code"},
+	{[]string{"shardserver"}, []string{"clerk", "coordinator"}, "the services communicate only through requests"},
+	{[]string{"coordinator"}, []string{"clerk", "shardserver"}, "the services communicate only through requests"},
+	{[]string{"check", "internal/spec"}, []string{"txn/history", "txn/commit", "txn/terminate"}, "the checker is independent of what it checks"},
+	{[]string{"recipes/lease", "recipes/election", "recipes/counter", "recipes/queue"}, []string{"cluster"}, "a recipe needs only the clerk"},
+	{[]string{"internal/backup/order", "internal/testkit/faultproxy", "internal/testkit/namespaces"}, []string{"clerk"}, "it needs no cluster"},
+}
+
+// pure lists the packages that make decisions and have no side effects.
+var pure = []string{
+	"txn", "txn/commit", "txn/terminate", "txn/history", "check", "keys", "replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
+	"replication/sessions/table", "internal/access/grants",
+	"internal/omit", "internal/placement", "internal/spec",
+}
+
+// impure lists what a pure package may not import, with the reason for the error message.
+var impure = map[string]string{
+	"net":           "effects belong to a driver",
+	"os":            "effects belong to a driver",
+	"time":          "time enters as ticks or numbers",
+	"sync":          "a machine belongs to one goroutine",
+	"sync/atomic":   "a machine belongs to one goroutine",
+	"context":       "waiting belongs to a driver",
+	"math/rand":     "randomness enters as a function",
+	"math/rand/v2":  "randomness enters as a function",
+	"crypto/rand":   "randomness enters as a function",
+	"runtime":       "effects belong to a driver",
+	"log/slog":      "effects belong to a driver",
+	"unsafe":        "not here",
+	"maps":          "map order is not deterministic; build a sorted slice",
+	"hash/maphash":  "it is seeded at random",
+	"go.etcd.io":    "effects belong to a driver",
+	"google.golang": "effects belong to a driver",
+}
+
+// within reports whether a package is the given one or below it.
+func within(pkg, parent string) bool { return pkg == parent || strings.HasPrefix(pkg, parent+"/") }
+
+func withinAny(pkg string, parents []string) bool {
+	return slices.ContainsFunc(parents, func(parent string) bool { return within(pkg, parent) })
+}
+
+func layerOf(t *testing.T, pkg string) (layer int) {
+	t.Helper()
+	longest := 0
+	for i, entries := range layers {
+		for _, entry := range entries {
+			if within(pkg, entry) && len(entry) > longest {
+				layer, longest = i, len(entry)
+			}
+		}
+	}
+	require.NotZero(t, longest, "package %s is in no layer", pkg)
+	return layer
+}
+
+func TestImportsFollowTheLayers(t *testing.T) {
+	packages := listPackages(t)
+	require.Greater(t, len(packages), 50)
+	for _, p := range packages {
+		pkg := strings.TrimPrefix(p.ImportPath, module)
+		for _, imported := range p.Imports {
+			if name, ours := strings.CutPrefix(imported, module); ours {
+				assert.LessOrEqual(t, layerOf(t, name), layerOf(t, pkg), "%s imports %s from a higher layer", pkg, name)
+			}
+		}
+		for _, ban := range bans {
+			for _, dependency := range p.Deps {
+				name, ours := strings.CutPrefix(dependency, module)
+				assert.False(t, ours && withinAny(pkg, ban.from) && withinAny(name, ban.to), "%s depends on %s: %s", pkg, name, ban.reason)
+			}
+		}
+	}
+}
+
+func TestPurePackagesHaveNoEffects(t *testing.T) {
+	seen := 0
+	for _, p := range listPackages(t) {
+		if !slices.Contains(pure, strings.TrimPrefix(p.ImportPath, module)) {
+			continue
+		}
+		seen++
+		for _, imported := range p.Imports {
+			if p.ImportPath == module+"keys" && imported == "time" {
+				continue // for the type time.Time, as an element of a tuple
+			}
+			for banned, why := range impure {
+				require.False(t, imported == banned || strings.HasPrefix(imported, banned+"/") || strings.HasPrefix(imported, banned+"."),
+					"%s imports %s: %s", p.ImportPath, imported, why)
+			}
+		}
+	}
+	require.Equal(t, len(pure), seen, "a pure package is missing")
+}
+
+// TestClerkLinksGRPCAndProtobufOnly keeps the client library small: it may add only these two modules, and those
+// that they need, to a user's program.
+func TestClerkLinksGRPCAndProtobufOnly(t *testing.T) {
+	allowed := []string{
+		"github.com/viewline/viewline", "google.golang.org/grpc", "google.golang.org/protobuf", "google.golang.org/genproto/",
+		"golang.org/x/net", "golang.org/x/sys", "golang.org/x/text",
+	}
+	dependencies := goList(t, "-deps", module+"clerk")
+	require.Greater(t, len(dependencies), 50)
+	for _, p := range dependencies {
+		if p.Standard {
+			continue
+		}
+		require.True(t, slices.ContainsFunc(allowed, func(prefix string) bool {
+			return strings.HasPrefix(p.ImportPath, prefix)
+		}), "the clerk links %s", p.ImportPath)
+	}
+}
+
+// TestOnlyMetricsImportsPrometheus: other packages count events; only package metrics exports them.
+func TestOnlyMetricsImportsPrometheus(t *testing.T) {
+	var packages []string
+	for _, p := range listPackages(t) {
+		if slices.ContainsFunc(p.Imports, func(path string) bool { return strings.HasPrefix(path, "github.com/prometheus/") }) {
+			packages = append(packages, strings.TrimPrefix(p.ImportPath, module))
+		}
+	}
+	require.Equal(t, []string{"internal/metrics"}, packages)
+}
+
+// TestServersLinkNoPacketFilter: namespaces and packet filters are only for fault injection, never for the
+// cluster's nodes or its clients.
+func TestServersLinkNoPacketFilter(t *testing.T) {
+	for _, pkg := range []string{"internal/server", "cluster", "clerk", "cluster/process", "replication/vr"} {
+		for _, p := range goList(t, "-deps", module+pkg) {
+			for _, banned := range []string{"github.com/google/nftables", "github.com/vishvananda/", "github.com/mdlayher/", module + "internal/testkit/namespaces"} {
+				require.False(t, strings.HasPrefix(p.ImportPath, banned), "%s links %s", pkg, p.ImportPath)
+			}
+		}
+	}
+}
+
+// TestOnlyTestsTakeRulesOut: only tests create a Set of disabled rules.
+func TestOnlyTestsTakeRulesOut(t *testing.T) {
+	for _, file := range sourceFiles(t) {
+		if strings.HasPrefix(file.path, "sim/") || strings.HasPrefix(file.path, "internal/omit/") {
+			continue
+		}
+		require.NotContains(t, file.text, "omit.Of(", "%s takes a safety rule out", file.path)
+	}
+}
