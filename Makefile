@@ -6,8 +6,9 @@ PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
 TOOLS := $(CURDIR)/bin
 SEEDS ?= 500000
 FUZZ ?= 20000x
+MUTANTS ?= $$(grep -rlE --include='*_test.go' 'omit\.(Of|Enabled)\b|SkipUnlessMutants' . | sed 's|/[^/]*$$||' | sort -u)
 
-.PHONY: help build test full e2e race lint cross generate generate-check promises fuzz sim chaos benchmarks readme bench bench-replication bench-peers bench-release bench-peers-replication
+.PHONY: help build test full mutants e2e race lint cross generate generate-check promises fuzz sim chaos benchmarks readme bench bench-replication bench-peers bench-release bench-peers-replication
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/'
@@ -18,8 +19,12 @@ build: ## build the binary into ./bin
 test: ## unit tests, clusters in virtual time, and a sample of the seeds
 	go test ./...
 
-full: ## the packages whose tests have more seeds, larger sizes and mutants, at full size
+full: ## the packages whose tests have more seeds and larger sizes, at full size
 	VIEWLINE_TEST_FULL=1 go test -vet=off -timeout 20m $$(grep -rlE --include='*_test.go' 'testutil\.(Full|Size|SkipUnlessFull)\b' . | sed 's|/[^/]*$$||' | sort -u)
+
+mutants: ## disable each safety rule, and check that a test detects it; MUTANTS="./sim/group -v" selects packages and flags
+	go run ./internal/mutants $(TOOLS)/mutants
+	go test -vet=off -timeout 20m -overlay $(TOOLS)/mutants/overlay.json $(MUTANTS)
 
 e2e: ## the tests with real processes, signals, sockets and the largest sizes
 	scripts/e2e.sh

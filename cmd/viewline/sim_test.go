@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/sim/cluster"
 	"github.com/viewline/viewline/sim/group"
@@ -72,6 +73,7 @@ func TestSimTraceBesideJSON(t *testing.T) {
 
 // TestSimClusterFails: a seed that fails is printed with the command that replays it.
 func TestSimClusterFails(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	totals := cluster.Play{Start: 1, Count: 500, FailuresMax: 1, Params: func(seed uint64) cluster.Params {
 		params := cluster.Ordinary(seed)
 		params.Omitted.Terminator = omit.Of(terminate.RuleCommittedEverywhere)
@@ -93,6 +95,7 @@ func TestSimRefuses(t *testing.T) {
 
 // TestSimFails: if the core lacks a rule, the command fails and prints how to reproduce the failure.
 func TestSimFails(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	a := &app{output: "table"}
 	f := &simFlags{durability: "sync", reduce: 50}
 	options := group.Options{Seed: 1, Durability: group.ChoiceSync, Omit: omit.Of(core.RuleNoGap)}

@@ -1,22 +1,35 @@
-// Package omit lets a test disable one safety rule of a state machine, to check that the tests notice it.
+// Package omit names the safety rules that a test disables, to check that their absence is detected.
 //
-// Because it is internal, it cannot be used from outside the module. A test in package archtest ensures that only
-// tests and the simulator put rules into a Set. A Set is a value and safe to share.
+// A Set has no effect in a normal build, which contains no code that reads it. `make mutants` compiles that code
+// in through an overlay; see internal/mutants.
 package omit
 
-// Rule is the number of a rule. Each state machine numbers its own rules, below 64, in its own file.
+// Enabled reports whether this build contains the mutants.
+const Enabled = false
+
+// RulesMax is the number of rules that one package can have.
+const RulesMax = 64
+
+// Rule identifies a rule within its package, which declares its rules in rules.go.
 type Rule uint8
 
-// Set is a set of disabled rules. The zero Set disables none and is what production uses.
+// Set is a set of disabled rules. The zero Set disables none.
 type Set uint64
 
-// Of returns a Set.
+// Of returns the Set of the given rules.
 func Of(rules ...Rule) Set {
 	var set Set
 	for _, rule := range rules {
 		set |= 1 << rule
 	}
 	return set
+}
+
+// Apply disables rules in a value whose options have no Set. The overlay gives such a value the method SetOmitted.
+func (s Set) Apply(value any) {
+	if Enabled {
+		value.(interface{ SetOmitted(Set) }).SetOmitted(s)
+	}
 }
 
 // Has reports whether the rule is disabled.

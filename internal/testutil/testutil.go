@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/viewline/viewline/internal/omit"
 )
 
 const (
@@ -35,6 +37,14 @@ func SkipUnlessFull(t testing.TB) {
 	name, _, _ := strings.Cut(t.Name(), "/")
 	if !Full() && !strings.Contains(flag.Lookup("test.run").Value.String(), name) {
 		t.Skip("set VIEWLINE_TEST_FULL=1, or name this test with -run")
+	}
+}
+
+// SkipUnlessMutants leaves a test that disables a safety rule to `make mutants`.
+func SkipUnlessMutants(t testing.TB) {
+	t.Helper()
+	if !omit.Enabled {
+		t.Skip("this test disables a safety rule: run `make mutants`")
 	}
 }
 

@@ -179,7 +179,7 @@ func findRow(name string) row {
 // TestEveryRuleIsMissed leaves out one rule at a time, until a seed fails. It begins with the seed in the table. Where that does not
 // fail any more, it searches, which takes long: -update then writes the seed that it finds into the table. With -v it searches for all.
 func TestEveryRuleIsMissed(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessMutants(t)
 	for _, r := range rows() {
 		if *without != "" && r.name != *without {
 			continue
@@ -205,6 +205,7 @@ func TestEveryRuleIsMissed(t *testing.T) {
 // TestPrintedRulesAreMissed leaves out what the rules printed in a report on an earlier system lack. Clusters then have
 // histories that are not serializable.
 func TestPrintedRulesAreMissed(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	printed := row{omit: ofHistory(history.RulesAsPrinted()...)}
 	for seed := uint64(1); seed < 1000; seed++ {
 		for _, problem := range Run(seed, printed.params(seed), nil).Problems {

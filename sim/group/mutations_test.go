@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -202,9 +203,7 @@ const mutantSeedsMax = 3000
 // TestMutations takes each rule of the core out: seeds have to notice, both with every check and with those
 // alone that a user could make, or the table names the directed test that does.
 func TestMutations(t *testing.T) {
-	if testing.Short() {
-		t.Skip("plays thousands of seeds")
-	}
+	testutil.SkipUnlessMutants(t)
 	count, toTheLast := uint64(mutantSeedsMax), *mutantSeedsFlag > 0
 	if toTheLast {
 		count = *mutantSeedsFlag

@@ -15,7 +15,7 @@ import (
 // told them keep it out. In a few groups no running member had been told, and something may be lost. No other replica
 // ever mistakes its own disk for an old copy. Without the rule every one of them takes part.
 func TestOldCopiesOfDisks(t *testing.T) {
-	testutil.SkipUnlessFull(t)
+	testutil.SkipUnlessMutants(t)
 	play := func(omitted omit.Set) (forgotten, replaced, lost int) {
 		var player Player
 		for seed := range uint64(600) {

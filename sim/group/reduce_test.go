@@ -6,11 +6,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
 // TestReduce: what is left of a failing seed is less, breaks the same claim, and is the same each time.
 func TestReduce(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	reduced := 0
 	for _, rule := range []omit.Rule{core.RuleNoGap, core.RuleLogChoice, core.RuleNeverResume} {
 		options := Options{Omit: omit.Of(rule), Durability: ChoiceSync}

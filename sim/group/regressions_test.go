@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -115,6 +116,7 @@ func TestSameSeedSameRun(t *testing.T) {
 // TestSeedsLeaveNothingToOneAnother: a seed in the memory of others, also of such as failed, goes the way that it goes by
 // itself.
 func TestSeedsLeaveNothingToOneAnother(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	var player Player
 	failed := 0
 	for seed := range uint64(60) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr/force"
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
@@ -16,9 +17,7 @@ import (
 // TestTransferMutations takes each rule of the transfer of checkpoints out, and of an operator's force, as TestMutations does
 // with the core's.
 func TestTransferMutations(t *testing.T) {
-	if testing.Short() {
-		t.Skip("plays thousands of seeds")
-	}
+	testutil.SkipUnlessMutants(t)
 	count, toTheLast := uint64(mutantSeedsMax), *mutantSeedsFlag > 0
 	if toTheLast {
 		count = *mutantSeedsFlag

@@ -94,7 +94,7 @@ func TestScansMissRules(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if rule != 0 {
-				testutil.SkipUnlessFull(t)
+				testutil.SkipUnlessMutants(t)
 			}
 			synctest.Test(t, func(t *testing.T) {
 				for seed := uint64(1); ; seed++ {
