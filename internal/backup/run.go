@@ -134,9 +134,9 @@ func save(ctx context.Context, c *clerk.Clerk, store Store, base []Backup, optio
 	if err != nil {
 		return nil, err
 	}
-	r := &running{options: options, clerk: c, copy: order.New(now, 0), out: newWriter(store, now), hold: cmp.Or(options.hold, holdMost)}
+	r := &running{options: options, clerk: c, copy: order.New(now), out: newWriter(store, now), hold: cmp.Or(options.hold, holdMost)}
 	if len(base) > 0 {
-		r.copy = order.Since(base[len(base)-1].Timestamp, now, 0)
+		r.copy = order.Since(base[len(base)-1].Timestamp, now)
 	}
 	defer func() {
 		if err != nil {

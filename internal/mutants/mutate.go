@@ -115,6 +115,8 @@ func (e edit) insertion(at token.Pos) splice {
 }
 
 func (p *sourcePackage) editStatement(e edit) error {
+	var target *marker
+	var change splice
 	count := 0
 	for _, m := range p.markers {
 		if m.rule != e.rule || e.declaration != "" && m.file.functionName(m.function) != e.declaration {
@@ -124,14 +126,19 @@ func (p *sourcePackage) editStatement(e edit) error {
 		if e.removed != nil {
 			splices = e.matches(m.file, m.statement)
 		}
-		if len(splices) > 0 {
-			m.edited, m.file.splices = true, append(m.file.splices, splices[0])
+		if len(splices) == 0 {
+			continue
+		}
+		// Markers are in source order, so a nested statement with the same match replaces the one around it.
+		if target == nil || target.file != m.file || change != splices[0] {
 			count++
 		}
+		target, change = m, splices[0]
 	}
 	if count != 1 {
 		return fmt.Errorf("the edit matches %d statements with the marker %s, not one", count, e.rule)
 	}
+	target.edited, target.file.splices = true, append(target.file.splices, change)
 	return nil
 }
 

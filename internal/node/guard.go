@@ -37,7 +37,7 @@ type Guard struct {
 func NewGuard(administrators []string, e env.Env) *Guard {
 	g := &Guard{administrators: administrators, env: env.Or(e)}
 	g.began = g.env.Now()
-	g.users.Store(grants.NewCopy(0))
+	g.users.Store(grants.NewCopy())
 	return g
 }
 
@@ -46,7 +46,7 @@ func (g *Guard) millis(at time.Time) int64 { return at.Sub(g.began).Milliseconds
 // Renew gives the guard the users as the coordinator has answered. asked is a time before the question was sent. It must not be called
 // concurrently.
 func (g *Guard) Renew(table *grants.Table, asked time.Time) {
-	g.users.Store(g.users.Load().Renew(table, g.millis(asked), g.millis(g.env.Now())))
+	g.users.Store(g.users.Load().Renew(table, g.millis(asked)))
 }
 
 // Users returns the newest users that the guard has heard of.

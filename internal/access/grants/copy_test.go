@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 // question is one that a node has sent. answer is what the coordinator says to it.
@@ -62,7 +63,10 @@ func (d *distribution) step(now int64) error {
 			}
 		}
 		if q.returns == now {
-			d.copy = d.copy.Renew(q.answer, q.asked, now)
+			if mutant, ok := any(d.copy).(interface{ SetNow(int64) }); ok {
+				mutant.SetNow(now) // only the mutant of RuleAsked uses the time of the response
+			}
+			d.copy = d.copy.Renew(q.answer, q.asked)
 		}
 	}
 	next := d.changed[d.copy.Latest().Version()+1]
@@ -75,7 +79,8 @@ func (d *distribution) step(now int64) error {
 // play returns the first error of some seeds.
 func play(rules omit.Set, deposed bool) error {
 	for seed := range uint64(30) {
-		d := &distribution{random: rand.New(rand.NewPCG(seed, 1)), changed: map[uint64]int64{}, copy: NewCopy(rules)}
+		d := &distribution{random: rand.New(rand.NewPCG(seed, 1)), changed: map[uint64]int64{}, copy: NewCopy()}
+		rules.Apply(d.copy)
 		if deposed {
 			d.deposed = &Table{}
 		}
@@ -93,6 +98,7 @@ func TestAChangeIsInForceInTime(t *testing.T) {
 	require.NoError(t, play(0, false))
 	for rule := range ruleCount {
 		t.Run(fmt.Sprint(rule), func(t *testing.T) {
+			testutil.SkipUnlessMutants(t)
 			err := play(omit.Of(rule), false)
 			require.Error(t, err, "the rule is not missed")
 			t.Log(err)
@@ -103,11 +109,11 @@ func TestAChangeIsInForceInTime(t *testing.T) {
 
 // TestACopyGoesOnWhileItIsAnswered: a node whose questions are answered soon is never without users.
 func TestACopyGoesOnWhileItIsAnswered(t *testing.T) {
-	c := NewCopy(0)
+	c := NewCopy()
 	require.False(t, c.Valid(0))
 	for now := int64(0); now < 100_000; now++ {
 		if now%AskMillis == 200 {
-			c = c.Renew(&Table{version: 1}, now-200, now)
+			c = c.Renew(&Table{version: 1}, now-200)
 		}
 		require.Equal(t, now >= 200, c.Valid(now), now)
 	}

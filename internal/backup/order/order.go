@@ -10,13 +10,11 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
 )
 
 // Copy is the state of a backup that is being made.
 type Copy struct {
-	omit omit.Set
 	at   txn.Timestamp // of the newest snapshot
 	seen txn.Timestamp // all changes up to here are known
 	// fresh: no names were read yet, so the changes up to the snapshot do not matter.
@@ -32,23 +30,20 @@ type Copy struct {
 }
 
 // New begins a backup. now is a timestamp that was just issued.
-func New(now txn.Timestamp, omitted omit.Set) *Copy {
-	return &Copy{omit: omitted, at: now, fresh: true, again: map[string]struct{}{}}
+func New(now txn.Timestamp) *Copy {
+	return &Copy{at: now, fresh: true, again: map[string]struct{}{}}
 }
 
 // Since begins a backup of what has changed since an earlier one. The watch has to begin at the timestamp of that.
-func Since(earlier, now txn.Timestamp, omitted omit.Set) *Copy {
-	return &Copy{omit: omitted, at: now, seen: earlier, all: true, again: map[string]struct{}{}}
+func Since(earlier, now txn.Timestamp) *Copy {
+	return &Copy{at: now, seen: earlier, all: true, again: map[string]struct{}{}}
 }
 
 // Lost says that the watch cannot go on because the history does not reach back so far. All names have to be looked at again, from
 // snapshots of now or later, but not all values.
 func (c *Copy) Lost(now txn.Timestamp) {
 	if c.all || !c.knownAll && c.next >= c.known {
-		c.known, c.knownAll, c.since = c.next, c.all, c.seen
-		if c.omit.Has(RuleSinceSeen) {
-			c.since = c.at
-		}
+		c.known, c.knownAll, c.since = c.next, c.all, c.seen // rule: SinceSeen
 	}
 	c.next, c.all, c.fresh = "", false, true
 	c.at = max(c.at, now)
@@ -56,10 +51,10 @@ func (c *Copy) Lost(now txn.Timestamp) {
 
 // Begin reports whether a snapshot may be read from now on. One that is too early may not.
 func (c *Copy) Begin(at txn.Timestamp) bool {
-	if at < c.at && !c.omit.Has(RuleAscend) {
+	if at < c.at { // rule: Ascend
 		return false
 	}
-	if c.at = at; c.fresh || c.omit.Has(RuleFollow) {
+	if c.at = at; c.fresh { // rule: Follow (true)
 		c.seen = at
 	}
 	return true
@@ -99,18 +94,18 @@ func (c *Copy) Take(oid string, timestamp, mark txn.Timestamp) {
 	if oid != "" {
 		known = max(mark, timestamp-1) // they come in order
 	}
-	if !c.omit.Has(RuleUpToSnapshot) {
-		known = min(known, c.at)
-	}
+	known = min(known, c.at) // rule: UpToSnapshot
 	c.seen = max(c.seen, known)
-	if _, waits := c.again[oid]; !waits && oid != "" && (c.all || oid < c.next) && !c.omit.Has(RuleReadAgain) {
+	if _, waits := c.again[oid]; !waits && oid != "" && (c.all || oid < c.next) { // rule: ReadAgain
 		c.again[oid] = struct{}{}
 		c.bytes += len(oid)
 	}
 }
 
 // Seen reports whether all changes up to the newest snapshot are known. Those up to the first one are, without any watch.
-func (c *Copy) Seen() bool { return c.seen >= c.at || c.omit.Has(RuleAllSeen) }
+func (c *Copy) Seen() bool {
+	return c.seen >= c.at // rule: AllSeen (true)
+}
 
 // Again returns the objects that have to be read again, ascending.
 func (c *Copy) Again() []string { return slices.Sorted(maps.Keys(c.again)) }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -172,7 +173,8 @@ func play(seed uint64, omitted omit.Set) error {
 	for range 4 {
 		w.write()
 	}
-	w.copy = New(w.now, omitted)
+	w.copy = New(w.now)
+	omitted.Apply(w.copy)
 	err := w.finish()
 	for range 2 {
 		if err != nil {
@@ -180,7 +182,9 @@ func play(seed uint64, omitted omit.Set) error {
 		}
 		earlier := w.copy.at
 		w.write()
-		if w.copy = Since(earlier, w.now, omitted); w.random.IntN(2) == 0 { // the history does not reach back so far
+		w.copy = Since(earlier, w.now)
+		omitted.Apply(w.copy)
+		if w.random.IntN(2) == 0 { // the history does not reach back so far
 			w.copy.Lost(w.now)
 		}
 		err = w.finish()
@@ -196,6 +200,7 @@ func TestBackupIsTheStateAtOneTimestamp(t *testing.T) {
 	}
 	for rule, name := range []string{"RuleAscend", "RuleUpToSnapshot", "RuleReadAgain", "RuleAllSeen", "RuleSinceSeen", "RuleFollow"} {
 		t.Run(name, func(t *testing.T) {
+			testutil.SkipUnlessMutants(t)
 			for seed := range uint64(seeds) {
 				if err := play(seed, omit.Of(omit.Rule(rule))); err != nil {
 					t.Logf("seed %d: %v", seed, err)

@@ -59,10 +59,8 @@ func (t *Table) take(b *batch, i int, operation []byte) error {
 			return t.admit(b, s, admitted{session: s, op: op, number: r.Number, acknowledged: r.Acknowledged, at: i}, r.Operation)
 		}
 	}
-	if !t.omits(RuleSettledFirst) {
-		if err := t.executeAdmitted(b); err != nil {
-			return err
-		}
+	if err := t.executeAdmitted(b); err != nil { // rule: SettledFirst
+		return err
 	}
 	switch what {
 	case kindRegister:
@@ -79,29 +77,24 @@ func (t *Table) take(b *batch, i int, operation []byte) error {
 // fresh reports whether a request is to be executed, given all requests admitted before it: its number is in the
 // window, and it is the first copy (4.1, step 2).
 func (t *Table) fresh(s *session, r *Request) bool {
-	low := max(s.low, r.Acknowledged)
-	if t.omits(RuleAcknowledged) {
-		low = s.low
-	}
+	low := max(s.low, r.Acknowledged) // rule: Acknowledged
 	switch {
 	case r.Number < low:
-		return t.omits(RuleBelowWindow)
+		return false // rule: BelowWindow (true)
 	case r.Number-low >= uint64(t.options.WindowMax):
-		return t.omits(RuleAboveWindow)
+		return false // rule: AboveWindow (true)
 	}
-	return !s.executed(r.Number) || t.omits(RuleOnce)
+	return !s.executed(r.Number) // rule: Once (true)
 }
 
 // admit records that a request is about to be executed. Nothing else in the table changes before executeAdmitted, so
 // each step happens at its own op-number, however the log is divided into batches.
 func (t *Table) admit(b *batch, s *session, a admitted, payload []byte) error {
-	if a.number-s.base >= uint64(t.options.WindowMax) || t.omits(RuleInTurn) {
+	if a.number-s.base >= uint64(t.options.WindowMax) { // rule: InTurn (true)
 		// The slots have no room for this number until they are freed by what the request acknowledges, and that has
 		// to wait for the requests before it.
-		if !t.omits(RuleInTurn) {
-			if err := t.executeAdmitted(b); err != nil {
-				return err
-			}
+		if err := t.executeAdmitted(b); err != nil { // rule: InTurn
+			return err
 		}
 		t.acknowledge(s, a.acknowledged)
 	}
@@ -166,7 +159,7 @@ func (t *Table) answer(op uint64, r *Request) []byte {
 		return numbered(StatusAboveWindow, s.base, 0)
 	}
 	t.counts.Repeated++
-	if place.reply == nil || t.omits(RuleSameReply) {
+	if place.reply == nil { // rule: SameReply (true)
 		return numbered(StatusReplyDropped, place.op, 0)
 	}
 	return place.reply

@@ -34,7 +34,7 @@ type frozenSession struct {
 func (t *Table) Freeze() *Frozen {
 	f := &Frozen{options: t.options, applied: t.applied, sessions: make([]frozenSession, 0, len(t.sessions))}
 	for s := t.used.oldest; s != nil; s = s.links[byUse].newer {
-		s.frozen = !t.omits(RuleFrozen)
+		s.frozen = true // rule: Frozen
 		f.sessions = append(f.sessions, frozenSession{id: s.id, nonce: s.nonce, used: s.used, base: s.base, slots: s.slots})
 	}
 	return f

@@ -6,33 +6,34 @@ import "github.com/viewline/viewline/internal/omit"
 const (
 	// RuleOnce: a request that was executed is not executed again.
 	RuleOnce omit.Rule = iota
-	// RuleSameReply: a copy of a request gets the reply of its first execution.
+	// RuleSameReply: a duplicate request gets the reply of its first execution.
 	RuleSameReply
 	// RuleBelowWindow: a request that the client has acknowledged is not executed, even if the table has forgotten
 	// whether it was.
 	RuleBelowWindow
-	// RuleAboveWindow: a number that the window has no room for is not executed.
+	// RuleAboveWindow: a request number above the window is not executed.
 	RuleAboveWindow
 	// RuleDropped: a request never recreates a session that is not in the table.
 	RuleDropped
 	// RuleNonce: a session can be used only with the nonce with which it was registered.
 	RuleNonce
-	// RuleAcknowledged: an acknowledgement makes room in the window.
+	// RuleAcknowledged: an acknowledgement advances the window.
 	RuleAcknowledged
-	// RuleNeverBack: an older copy's acknowledgement does not bring back what was forgotten.
+	// RuleNeverBack: a stale acknowledgement never moves the window back.
 	RuleNeverBack
-	// RuleSessionsMax: there are never more sessions than agreed.
+	// RuleSessionsMax: the number of sessions stays within its limit.
 	RuleSessionsMax
-	// RuleLeastRecentlyUsed: the session that is dropped is the one that was used longest ago.
+	// RuleLeastRecentlyUsed: the least recently used session is evicted first.
 	RuleLeastRecentlyUsed
-	// RuleSessionReplyBytes and RuleReplyBytes: replies are kept within their bounds.
+	// RuleSessionReplyBytes: the replies of one session stay within their size limit.
 	RuleSessionReplyBytes
+	// RuleReplyBytes: the replies of all sessions stay within their size limit.
 	RuleReplyBytes
 	// RuleInTurn: an acknowledgement takes effect at its own op-number, not when its batch is first read.
 	RuleInTurn
 	// RuleSettledFirst: a request is executed at its own op-number, and before a later operation is answered.
 	RuleSettledFirst
-	// RuleFrozen: a captured snapshot does not change any more.
+	// RuleFrozen: a captured snapshot is immutable.
 	RuleFrozen
 
 	rules // the number of rules

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 )
 
 const (
@@ -36,6 +37,7 @@ func TestTableIsTheModel(t *testing.T) {
 
 // TestEachRuleIsNeeded takes out one rule after the other: the plays notice within so many seeds.
 func TestEachRuleIsNeeded(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	for rule := range rules {
 		var err error
 		for seed := uint64(0); seed < 50 && err == nil; seed++ {

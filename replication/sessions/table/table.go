@@ -1,10 +1,6 @@
 package table
 
-import (
-	"fmt"
-
-	"github.com/viewline/viewline/internal/omit"
-)
+import "fmt"
 
 // Table is the client-table of one replica.
 type Table struct {
@@ -45,18 +41,12 @@ func (t *Table) Counts() Counts {
 	return counts
 }
 
-func (t *Table) omits(rule omit.Rule) bool { return t.options.Omit.Has(rule) }
-
 // register makes a session. Its id is its op-number, so ids are unique. A client that has forgotten its requests
 // makes a new session; in the paper it would ask for its last number, and guess how many requests are still on their
 // way (4.5).
 func (t *Table) register(op, nonce uint64) []byte {
-	if len(t.sessions) >= t.options.SessionsMax && !t.omits(RuleSessionsMax) {
-		victim := t.used.oldest
-		if t.omits(RuleLeastRecentlyUsed) {
-			victim = t.used.newest
-		}
-		t.drop(victim)
+	if len(t.sessions) >= t.options.SessionsMax { // rule: SessionsMax
+		t.drop(t.used.oldest) // rule: LeastRecentlyUsed
 	}
 	t.add(&session{id: op, nonce: nonce, used: op, base: 1, low: 1})
 	t.counts.Registered++
@@ -81,11 +71,7 @@ func (t *Table) drop(s *session) {
 // find returns the session that a request may use, or nil.
 func (t *Table) find(r *Request) *session {
 	s := t.sessions[r.Session]
-	if s == nil && t.omits(RuleDropped) {
-		s = &session{id: r.Session, nonce: r.Nonce, base: 1, low: 1}
-		t.add(s)
-	}
-	if s == nil || s.nonce != r.Nonce && !t.omits(RuleNonce) {
+	if s == nil || s.nonce != r.Nonce { // rule: Dropped, Nonce
 		return nil
 	}
 	return s
@@ -102,10 +88,10 @@ func (t *Table) use(s *session, op uint64) {
 
 // acknowledge forgets everything below a number.
 func (t *Table) acknowledge(s *session, number uint64) {
-	if number <= s.base && !t.omits(RuleNeverBack) || t.omits(RuleAcknowledged) {
+	if number <= s.base { // rule: NeverBack, Acknowledged (true)
 		return
 	}
-	if len(s.slots) > 0 && number > s.base {
+	if len(s.slots) > 0 { // rule: NeverBack
 		slots := s.own()
 		for offset := range min(number-s.base, uint64(len(slots))) {
 			at := (s.base + offset) & uint64(len(slots)-1)
@@ -113,16 +99,13 @@ func (t *Table) acknowledge(s *session, number uint64) {
 			slots[at] = slot{}
 		}
 	}
-	s.base, s.low = number, max(s.low, number)
-	if t.omits(RuleNeverBack) {
-		s.low = number
-	}
+	s.base, s.low = number, max(s.low, number) // rule: NeverBack
 }
 
 // keep stores a reply for later copies of its request, and drops others to stay within the bounds: within this
 // session the oldest reply first, among all sessions those of the least recently used one.
 func (t *Table) keep(s *session, number uint64, reply []byte) {
-	if len(reply) > t.options.SessionReplyBytesMax && !t.omits(RuleSessionReplyBytes) {
+	if len(reply) > t.options.SessionReplyBytesMax { // rule: SessionReplyBytes
 		t.counts.RepliesDropped++
 		return
 	}
@@ -132,10 +115,10 @@ func (t *Table) keep(s *session, number uint64, reply []byte) {
 	}
 	s.bytes += len(reply)
 	t.bytes += len(reply)
-	for s.bytes > t.options.SessionReplyBytesMax && !t.omits(RuleSessionReplyBytes) {
+	for s.bytes > t.options.SessionReplyBytesMax { // rule: SessionReplyBytes
 		t.shed(s)
 	}
-	for t.bytes > t.options.ReplyBytesMax && !t.omits(RuleReplyBytes) {
+	for t.bytes > t.options.ReplyBytesMax { // rule: ReplyBytes
 		t.shed(t.replying.oldest)
 	}
 }
