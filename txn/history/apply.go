@@ -12,16 +12,16 @@ import (
 func (s *State) Apply(op txn.OpNumber, o Operation) Result {
 	var result Result
 	if many, ok := o.(CommitMany); ok {
-		result = s.commitMany(op, many)
+		result = s.applyCommitMany(op, many)
 	} else {
 		result = s.applyOne(op, o)
 	}
 	s.applied = op
-	if s.front != nil {
-		for _, attempt := range s.departed {
-			s.front.leftTheLine(attempt)
+	if s.primary != nil {
+		for _, attempt := range s.leftLine {
+			s.primary.wakeWaiters(attempt)
 		}
-		s.departed = s.departed[:0]
+		s.leftLine = s.leftLine[:0]
 	}
 	return result
 }
@@ -35,23 +35,23 @@ func (s *State) applyOne(op txn.OpNumber, o Operation) Result {
 func (s *State) dispatch(op txn.OpNumber, o Operation) txn.Verdict {
 	switch o := o.(type) {
 	case BeginTerm:
-		s.lead(o)
+		s.applyBeginTerm(o)
 	case PrepareTxn:
-		return s.prepare(op, &o, false)
+		return s.applyPrepare(op, &o, false)
 	case CommitOnePhase:
-		return s.prepare(op, (*PrepareTxn)(&o), true)
+		return s.applyPrepare(op, (*PrepareTxn)(&o), true)
 	case CommitTxn:
-		return s.commit(op, o.Attempt)
+		return s.applyCommit(op, o.Attempt)
 	case AbortTxn:
-		return s.abort(op, o.Attempt)
+		return s.applyAbort(op, o.Attempt)
 	case Fence:
-		return s.fence(op, o)
+		return s.applyFence(op, o)
 	case EndTxn:
-		s.end(o.IDs)
+		s.applyEnd(o.IDs)
 	case Advance:
-		s.advance(o)
+		s.applyAdvance(o)
 	case AssignSlots:
-		s.own(o)
+		s.applyAssignSlots(o)
 	default:
 		s.invariantBreaks++
 	}
@@ -60,46 +60,46 @@ func (s *State) dispatch(op txn.OpNumber, o Operation) txn.Verdict {
 
 // noVerdict returns the answer of an operation that is not about one attempt.
 func (s *State) noVerdict(op txn.OpNumber) txn.Verdict {
-	return txn.Verdict{Shard: s.options.Shard, View: s.leadView, Op: op}
+	return txn.Verdict{Shard: s.options.Shard, View: s.termView, Op: op}
 }
 
-func (s *State) lead(o BeginTerm) {
+func (s *State) applyBeginTerm(o BeginTerm) {
 	if o.Format > FormatNewest {
 		s.invariantBreaks++
 		return
 	}
-	if o.Number != s.leadNumber+1 && !s.omits(RuleLeadSuccession) {
+	if o.Number != s.term+1 && !s.omits(RuleLeadSuccession) {
 		return
 	}
 	s.changed = true
-	s.leadNumber, s.leadView = o.Number, o.View
+	s.term, s.termView = o.Number, o.View
 	s.floor, s.commits = max(s.floor, o.Floor), 0
-	s.line.forgetLists()
+	s.line.dropIndex()
 	if o.Format > s.format {
 		s.raiseFormat(o.Format)
 	}
 }
 
-func (s *State) own(o AssignSlots) {
+func (s *State) applyAssignSlots(o AssignSlots) {
 	switch {
-	case o.Shard != s.options.Shard || !slotsAscend(o.Slots) || !planFits(&o.Plan, s.format):
+	case o.Shard != s.options.Shard || !validSlots(o.Slots) || !validPlan(&o.Plan, s.format):
 		s.invariantBreaks++
-	case s.owned && (!slices.Equal(s.slots, o.Slots) || !s.plan.Equal(&o.Plan)):
+	case s.hasSlots && (!slices.Equal(s.slots, o.Slots) || !s.plan.Equal(&o.Plan)):
 		// A newer map version with the same slots is no contradiction: the version also counts membership changes,
 		// which may happen between the proposals of two primaries.
 		s.invariantBreaks++
-	case !s.owned:
+	case !s.hasSlots:
 		s.changed = true
 		s.setSlots(o.MapVersion, o.Slots, o.Plan)
 	}
 }
 
-// planFits reports whether a log of this format may have a plan.
-func planFits(plan *placement.Plan, format uint32) bool {
+// validPlan reports whether a log of this format may have a plan.
+func validPlan(plan *placement.Plan, format uint32) bool {
 	return plan.ByHash() || format >= FormatPlan && plan.Validate() == nil
 }
 
-func slotsAscend(slots []uint16) bool {
+func validSlots(slots []uint16) bool {
 	for i, slot := range slots {
 		if slot >= txn.SlotCount || i > 0 && slots[i-1] >= slot {
 			return false
@@ -110,16 +110,16 @@ func slotsAscend(slots []uint16) bool {
 
 func (s *State) setSlots(mapVersion uint64, slots []uint16, plan placement.Plan) {
 	s.plan = plan
-	s.owned, s.mapVersion, s.slots, s.all = true, mapVersion, slices.Clone(slots), len(slots) == txn.SlotCount
+	s.hasSlots, s.mapVersion, s.slots, s.servesAll = true, mapVersion, slices.Clone(slots), len(slots) == txn.SlotCount
 	for _, slot := range slots {
 		s.served[slot] = true
 	}
 }
 
-// advance raises the threshold and the horizons. The threshold may pass a prepared transaction, which stays
+// applyAdvance raises the threshold and the horizons. The threshold may pass a prepared transaction, which stays
 // prepared. The version horizon may not, because the transaction may still install a version there.
-func (s *State) advance(o Advance) {
-	if o.Lead != s.leadNumber && !s.omits(RuleLead) {
+func (s *State) applyAdvance(o Advance) {
+	if o.Lead != s.term && !s.omits(RuleLead) {
 		return
 	}
 	if o.Threshold > s.threshold {
@@ -127,31 +127,31 @@ func (s *State) advance(o Advance) {
 	}
 	versions, records := o.VersionHorizon, o.RecordHorizon
 	if !s.omits(RuleHorizonsBelowThreshold) {
-		versions, records = min(versions, s.threshold), min(records, s.recordsBelow())
+		versions, records = min(versions, s.threshold), min(records, s.recordHorizonMax())
 	}
-	drops := o.VersionHorizon > 0 // otherwise it only raises the threshold, as a mark for watches
-	s.held = s.held && !drops
-	if smallest, ok := s.line.smallest(); ok && smallest <= versions && !s.omits(RuleFoldBelowPrepared) {
-		versions, s.held = smallest-1, true
+	compacts := o.VersionHorizon > 0 // otherwise it only raises the threshold, as a mark for watches
+	s.horizonBlocked = s.horizonBlocked && !compacts
+	if smallest, ok := s.line.minTimestamp(); ok && smallest <= versions && !s.omits(RuleFoldBelowPrepared) {
+		versions, s.horizonBlocked = smallest-1, true
 	}
 	if versions > s.versions.horizon {
 		s.changed = true
-		s.versions.fold(versions)
+		s.versions.compact(versions)
 	}
-	if !s.held && drops {
-		s.usual = s.versions.bytes
+	if !s.horizonBlocked && compacts {
+		s.baselineBytes = s.versions.recentBytes
 	}
-	if records > s.decisions.horizon {
+	if records > s.records.horizon {
 		s.changed = true
-		s.decisions.raise(records)
+		s.records.raiseHorizon(records)
 	}
 }
 
-// recordsBelow returns how far the record horizon may rise. An attempt that can still prepare is above the
+// recordHorizonMax returns how far the record horizon may rise. An attempt that can still prepare is above the
 // threshold, so the first attempt of its transaction is above this value.
-func (s *State) recordsBelow() txn.Timestamp { return s.recordsBelowThreshold(s.threshold) }
+func (s *State) recordHorizonMax() txn.Timestamp { return s.recordHorizonMaxAt(s.threshold) }
 
-func (s *State) recordsBelowThreshold(threshold txn.Timestamp) txn.Timestamp {
+func (s *State) recordHorizonMaxAt(threshold txn.Timestamp) txn.Timestamp {
 	if s.options.AttemptSpan == AttemptSpanNone || s.omits(RuleAttemptSpan) {
 		return threshold
 	}
@@ -161,7 +161,7 @@ func (s *State) recordsBelowThreshold(threshold txn.Timestamp) txn.Timestamp {
 // verdict returns an answer about an attempt that is a decision of the log, made or recorded at op.
 func (s *State) verdict(status txn.Status, reason txn.Reason, attempt txn.Attempt, op txn.OpNumber) txn.Verdict {
 	return txn.Verdict{
-		Status: status, Reason: reason, Attempt: attempt, Shard: s.options.Shard, View: s.leadView, Op: op,
+		Status: status, Reason: reason, Attempt: attempt, Shard: s.options.Shard, View: s.termView, Op: op,
 	}
 }
 
@@ -170,14 +170,14 @@ func (s *State) refuse(reason txn.Reason, attempt txn.Attempt) txn.Verdict {
 	return s.verdict(txn.StatusRefused, reason, attempt, 0)
 }
 
-// contradiction counts an operation that is impossible as long as all parts keep the rules.
-func (s *State) contradiction(attempt txn.Attempt) txn.Verdict {
+// invariantViolation counts an operation that is impossible as long as all parts keep the rules.
+func (s *State) invariantViolation(attempt txn.Attempt) txn.Verdict {
 	s.invariantBreaks++
 	return s.refuse(txn.Invariant, attempt)
 }
 
-// remember replaces the record of a transaction; known is the present one, or nil.
-func (s *State) remember(id txn.TxnID, known *memory, next memory) {
+// setRecord replaces the record of a transaction; known is the present one, or nil.
+func (s *State) setRecord(id txn.TxnID, record *txnRecord, next txnRecord) {
 	s.changed = true
-	s.decisions.set(id, known, next)
+	s.records.set(id, record, next)
 }

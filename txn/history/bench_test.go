@@ -43,7 +43,7 @@ func forSizes(b *testing.B, format uint32, run func(s *benchmarkShard, n int)) {
 				t.put(oid, "value")
 			}
 			s.commit(t)
-			s.tidy()
+			s.advanceAndSnapshot()
 		}
 		if format > formatFirst {
 			s.upgraded(s.ts())
@@ -69,7 +69,7 @@ func (s *benchmarkShard) ts() txn.Timestamp {
 }
 
 // next begins a transaction.
-func (s *benchmarkShard) next() *builder {
+func (s *benchmarkShard) next() *txnBuilder {
 	s.count++
 	t := s.txn(1, s.ts())
 	t.ID = txn.TxnID{Clerk: txn.ClerkID{byte(s.count * 37 % 64)}, Sequence: uint64(s.count / 64), Home: 1}
@@ -90,8 +90,8 @@ func (s *benchmarkShard) update() *txn.Transaction {
 	return t
 }
 
-// tidy raises the horizons once a second, and captures the state as often as a replica does.
-func (s *benchmarkShard) tidy() {
+// advanceAndSnapshot raises the horizons once a second, and captures the state as often as a replica does.
+func (s *benchmarkShard) advanceAndSnapshot() {
 	if s.count%perSecond == 0 && s.count > 4*perSecond {
 		horizon := s.ts() - txn.TimestampAt(4_000)
 		s.apply(Advance{Lead: s.Term(), Threshold: horizon, VersionHorizon: horizon, RecordHorizon: horizon})
@@ -104,7 +104,7 @@ func (s *benchmarkShard) tidy() {
 
 // entry returns the operation of the log for a transaction, in its format.
 func (s *benchmarkShard) entry(t *txn.Transaction) PrepareTxn {
-	if !s.decides() {
+	if !s.primaryValidates() {
 		return PrepareTxn{Lead: s.Term(), Txn: t}
 	}
 	return PrepareTxn{Lead: s.Term(), Txn: withoutReads(t), Decided: true, After: s.commits}
@@ -114,7 +114,7 @@ func BenchmarkApplyOnePhase(b *testing.B) {
 	forFormats(b, func(s *benchmarkShard, n int) {
 		for range n {
 			s.apply(CommitOnePhase(s.entry(s.update())))
-			s.tidy()
+			s.advanceAndSnapshot()
 		}
 	})
 }
@@ -127,7 +127,7 @@ func BenchmarkApplyTwoPhase(b *testing.B) {
 			s.apply(s.entry(t))
 			s.apply(CommitTxn{t.Attempt})
 			s.apply(EndTxn{IDs: []txn.TxnID{t.ID}})
-			s.tidy()
+			s.advanceAndSnapshot()
 		}
 	})
 }
@@ -138,8 +138,8 @@ func BenchmarkTwoShards(b *testing.B) {
 	b.Run("primary", func(b *testing.B) { forSizes(b, FormatNewest, (*benchmarkShard).twoShards) })
 	b.Run("backup", func(b *testing.B) {
 		forSizes(b, FormatNewest, func(s *benchmarkShard, n int) {
-			s.State.front = nil
-			s.line.forgetLists()
+			s.State.primary = nil
+			s.line.dropIndex()
 			s.twoShards(n)
 		})
 	})
@@ -160,7 +160,7 @@ func (s *benchmarkShard) twoShards(n int) {
 			s.apply(EndTxn{IDs: ended})
 			ended = nil
 		}
-		s.tidy()
+		s.advanceAndSnapshot()
 	}
 	for _, t := range undecided {
 		s.commitDecided(t.Attempt)
@@ -169,19 +169,19 @@ func (s *benchmarkShard) twoShards(n int) {
 
 // prepareDecided applies a PrepareTxn. The primary first decides, and refuses the few that want an object of another.
 func (s *benchmarkShard) prepareDecided(t *txn.Transaction) {
-	if s.State.front == nil {
+	if s.State.primary == nil {
 		s.apply(s.entry(t))
 		return
 	}
-	if _, admitted := s.front.Admit(t, false); admitted {
-		s.apply(s.front.Operation())
-		s.front.RemoveInFlight(s.Term(), t.Attempt)
+	if _, admitted := s.primary.Admit(t, false); admitted {
+		s.apply(s.primary.Operation())
+		s.primary.RemoveInFlight(s.Term(), t.Attempt)
 	}
 }
 
 func (s *benchmarkShard) commitDecided(attempt txn.Attempt) {
-	if s.State.front != nil {
-		s.front.AddPendingCommit(attempt)
+	if s.State.primary != nil {
+		s.primary.AddPendingCommit(attempt)
 	}
 	s.apply(CommitTxn{attempt})
 }
@@ -196,16 +196,16 @@ func BenchmarkPrimary(b *testing.B) {
 			}
 			if len(flying) == 64 {
 				s.apply(CommitOnePhase{Lead: 1, Txn: flying[0]})
-				s.front.RemoveInFlight(1, flying[0].Attempt)
+				s.primary.RemoveInFlight(1, flying[0].Attempt)
 				flying = flying[1:]
 			}
-			s.tidy()
+			s.advanceAndSnapshot()
 		}
 	})
 }
 
 func (s *benchmarkShard) admitted(t *txn.Transaction) bool {
-	_, admitted := s.front.Admit(t, true)
+	_, admitted := s.primary.Admit(t, true)
 	return admitted
 }
 

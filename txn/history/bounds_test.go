@@ -39,18 +39,18 @@ func TestReadStampsAreBounded(t *testing.T) {
 		f.commit(f.txn(i+1, txn.Timestamp(10+2*i)).read(fmt.Sprintf("k%d", i)))
 	}
 	require.Equal(t, 4, f.Counters().ReadStamps)
-	require.Equal(t, txn.Timestamp(20), f.readStamps.low)
-	require.Equal(t, "aborted: read by later", brief(f.onePhase(f.txn(20, 15).put("k3", "read at 16"))))
-	require.Equal(t, "aborted: read by later", brief(f.onePhase(f.txn(21, 19).put("never read", "who knows"))))
-	require.Equal(t, "aborted: read by later", brief(f.onePhase(f.txn(22, 27).put("k9", "read at 28"))))
-	require.Equal(t, "committed", brief(f.onePhase(f.txn(23, 30).put("k9", "1"))))
+	require.Equal(t, txn.Timestamp(20), f.keyReads.lowWater)
+	require.Equal(t, "aborted: read by later", describe(f.onePhase(f.txn(20, 15).put("k3", "read at 16"))))
+	require.Equal(t, "aborted: read by later", describe(f.onePhase(f.txn(21, 19).put("never read", "who knows"))))
+	require.Equal(t, "aborted: read by later", describe(f.onePhase(f.txn(22, 27).put("k9", "read at 28"))))
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(23, 30).put("k9", "1"))))
 	check(t, f.State)
 }
 
 // TestStampTableAgainstAMap: a bounded table never returns less than an unbounded one, and the same above low.
 func TestStampTableAgainstAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		table := newStampTable(newObjectTable(), rapid.IntRange(1, 6).Draw(t, "max"))
+		table := newKeyReadTimestamps(newObjectTable(), rapid.IntRange(1, 6).Draw(t, "max"))
 		model := map[string]txn.Timestamp{}
 		for range rapid.IntRange(0, 40).Draw(t, "steps") {
 			oid := rapid.StringMatching("[a-h]").Draw(t, "oid")
@@ -58,8 +58,8 @@ func TestStampTableAgainstAMap(t *testing.T) {
 			table.raise(oid, ts)
 			model[oid] = max(model[oid], ts)
 			for oid, want := range model {
-				if got := table.of(oid); got != max(want, table.low) {
-					t.Fatalf("%s was read at %d, the table says %d, low is %d", oid, want, got, table.low)
+				if got := table.get(oid); got != max(want, table.lowWater) {
+					t.Fatalf("%s was read at %d, the table says %d, low is %d", oid, want, got, table.lowWater)
 				}
 			}
 			if len(table.objects.numbers) != table.byTS.len() || table.byTS.len() > table.max {
@@ -77,23 +77,23 @@ func TestDecisionsAreBounded(t *testing.T) {
 		f.commit(f.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
 	}
 	fresh := f.txn(5, 20).put("x", "1")
-	require.Equal(t, "refused: limit", brief(f.onePhase(fresh)))
-	require.Equal(t, "refused: limit", brief(f.prepare(fresh)))
-	require.Equal(t, "refused: limit", brief(f.fence(fresh)), "a fence that is not remembered is none")
+	require.Equal(t, "refused: limit", describe(f.onePhase(fresh)))
+	require.Equal(t, "refused: limit", describe(f.prepare(fresh)))
+	require.Equal(t, "refused: limit", describe(f.fence(fresh)), "a fence that is not remembered is none")
 	v, passed := f.admit(fresh)
 	require.False(t, passed)
-	require.Equal(t, "refused: limit", brief(v))
-	require.Equal(t, "committed", brief(f.onePhase(f.txn(1, 10).put("x", "1"))), "what is known is answered")
+	require.Equal(t, "refused: limit", describe(v))
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(1, 10).put("x", "1"))), "what is known is answered")
 
 	f.advance(11, 0, 0)
 	_, passed = f.admit(fresh)
 	require.True(t, passed)
-	require.Equal(t, "committed", brief(f.onePhase(fresh)))
+	require.Equal(t, "committed", describe(f.onePhase(fresh)))
 	require.Equal(t, txn.Timestamp(10), f.RecordHorizon(), "as little as it takes")
-	require.Equal(t, "forgotten: forgotten", brief(f.fence(f.txn(1, 10))))
-	require.Equal(t, "committed", brief(f.fence(f.txn(2, 11))))
-	require.Equal(t, "committed", brief(f.onePhase(f.txn(6, 21).put("x", "1"))))
-	require.Equal(t, "refused: limit", brief(f.onePhase(f.txn(7, 22).put("x", "1"))), "12 is above the threshold")
+	require.Equal(t, "forgotten: forgotten", describe(f.fence(f.txn(1, 10))))
+	require.Equal(t, "committed", describe(f.fence(f.txn(2, 11))))
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(6, 21).put("x", "1"))))
+	require.Equal(t, "refused: limit", describe(f.onePhase(f.txn(7, 22).put("x", "1"))), "12 is above the threshold")
 	require.Equal(t, 4, f.Counters().Decisions)
 	check(t, f.State)
 }
@@ -106,7 +106,7 @@ func TestUnendedCommitsAreNotForgottenForRoom(t *testing.T) {
 		f.commitTxn(b)
 	}
 	f.advance(50, 0, 0)
-	require.Equal(t, "refused: limit", brief(f.onePhase(f.txn(5, 60).put("x", "1"))))
+	require.Equal(t, "refused: limit", describe(f.onePhase(f.txn(5, 60).put("x", "1"))))
 	after := func(ts txn.Timestamp, id, limit int) (found []txn.Timestamp) {
 		for _, commit := range f.Unended(txn.Attempt{ID: idOf(id), TS: ts}, limit) {
 			found = append(found, commit.Attempt.TS)
@@ -121,7 +121,7 @@ func TestUnendedCommitsAreNotForgottenForRoom(t *testing.T) {
 	require.Empty(t, after(0, 0, 0))
 	require.Equal(t, txn.Timestamp(12), f.NewestUnended())
 	f.apply(EndTxn{IDs: []txn.TxnID{idOf(2)}})
-	require.Equal(t, "committed", brief(f.onePhase(f.txn(5, 60).put("x", "1"))))
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(5, 60).put("x", "1"))))
 	require.Equal(t, []txn.Timestamp{10, 12}, after(0, 0, 9))
 	check(t, f.State)
 }
@@ -133,15 +133,15 @@ func TestTheHistoryLineIsBounded(t *testing.T) {
 	require.True(t, passed)
 	v, passed := f.admit(f.txn(3, 12, 1, 2).put("c", "1"))
 	require.False(t, passed, "what is in flight may come to be prepared")
-	require.Equal(t, "refused: limit", brief(v))
+	require.Equal(t, "refused: limit", describe(v))
 	_, passed = f.admit(f.txn(4, 13).put("d", "1"))
 	require.True(t, passed, "one phase takes no place on the line")
 	f.prepared(f.txn(2, 11, 1, 2).put("b", "1"))
-	require.Equal(t, "refused: limit", brief(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))))
-	require.Equal(t, "prepared", brief(f.prepare(first.again(20))), "it takes the place of attempt 1")
-	require.Equal(t, "committed", brief(f.onePhase(f.txn(5, 14).put("e", "1"))))
-	f.abortTxn(first.again(20))
-	require.Equal(t, "prepared", brief(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))), "a limit is not remembered")
+	require.Equal(t, "refused: limit", describe(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))))
+	require.Equal(t, "prepared", describe(f.prepare(first.nextAttempt(20))), "it takes the place of attempt 1")
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(5, 14).put("e", "1"))))
+	f.abortTxn(first.nextAttempt(20))
+	require.Equal(t, "prepared", describe(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))), "a limit is not remembered")
 }
 
 // TestVersionsAgainstAMap compares the versions with the whole history of every object, kept in a map.
@@ -160,7 +160,7 @@ func TestVersionsAgainstAMap(t *testing.T) {
 			oid := rapid.StringMatching("[a-c]").Draw(t, "oid")
 			ts := s.horizon + txn.Timestamp(rapid.IntRange(1, 12).Draw(t, "ts"))
 			if rapid.IntRange(0, 9).Draw(t, "fold") == 0 {
-				s.fold(s.horizon + txn.Timestamp(rapid.IntRange(1, 8).Draw(t, "horizon")))
+				s.compact(s.horizon + txn.Timestamp(rapid.IntRange(1, 8).Draw(t, "horizon")))
 			} else if i := indexAt(len(all[oid]), func(i int) bool { return all[oid][i].ts >= ts }); i == len(all[oid]) || all[oid][i].ts != ts {
 				m := model{ts: ts, value: fmt.Sprint(op), installed: op}
 				v := Version{TS: ts, Installed: op, Kind: txn.Put, Value: []byte(m.value)}
@@ -207,7 +207,7 @@ func TestManyVersionsInAnyOrder(t *testing.T) {
 			case i%50 == 0:
 				copies = append(copies, copied{objects: s.objects.pages.copy(), want: slices.Clone(want)})
 			case i%70 == 0:
-				s.fold(s.horizon + txn.Timestamp(random.IntN(60)))
+				s.compact(s.horizon + txn.Timestamp(random.IntN(60)))
 				place, found := slices.BinarySearch(want, s.horizon)
 				if !found {
 					place--

@@ -13,49 +13,49 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// look adds a read of the newest version in the proposed state, by its print.
-func (b *builder) look(oid string) *builder {
+// readByFingerprint adds a read of the newest version in the proposed state, by its print.
+func (b *txnBuilder) readByFingerprint(oid string) *txnBuilder {
 	b.readProposed(oid)
 	for i := range b.Reads {
 		if b.Reads[i].OID == oid {
-			b.Reads[i].Print, b.Reads[i].Printed = b.shard.front.Read(oid).Print, true
+			b.Reads[i].Print, b.Reads[i].Printed = b.shard.primary.Read(oid).Print, true
 		}
 	}
 	return b
 }
 
-func (b *builder) change(kind txn.WriteKind, oid, value string) *builder {
+func (b *txnBuilder) atomicOp(kind txn.WriteKind, oid, value string) *txnBuilder {
 	return b.write(txn.WriteEntry{OID: oid, Kind: kind, Value: []byte(value)})
 }
 
-// lease puts an object that expires after some milliseconds.
-func (b *builder) lease(oid, value string, lasts uint64) *builder {
+// putWithTTL puts an object that expires after some milliseconds.
+func (b *txnBuilder) putWithTTL(oid, value string, lasts uint64) *txnBuilder {
 	return b.write(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: []byte(value), Lasts: lasts})
 }
 
-func (b *builder) provided(oid, value string) *builder {
+func (b *txnBuilder) condition(oid, value string) *txnBuilder {
 	b.Conditions = append(b.Conditions, txn.Condition{OID: oid, Present: value != "-", Value: []byte(strings.TrimPrefix(value, "-"))})
 	return b
 }
 
-// told lets the primary decide, and applies what it decides.
-func (f *shard) told(b *builder) string {
+// admitAndApply lets the primary decide, and applies what it decides.
+func (f *shard) admitAndApply(b *txnBuilder) string {
 	verdict, admitted := f.admit(b)
 	if admitted {
-		verdict = f.land(f.front.Operation())
+		verdict = f.applyAdmitted(f.primary.Operation())
 	}
-	return brief(verdict)
+	return describe(verdict)
 }
 
-func changeRules() []ruleTest {
+func atomicOpRules() []ruleTest {
 	// Schedule 6: a change lands below the one that was read. The newest version is as before, and the value is not.
 	below := func(f *shard) string {
 		f.upgraded(2)
-		f.told(f.txn(1, 5).put("x", "a"))
-		f.told(f.txn(2, 20).change(txn.Append, "x", "c"))
-		reader := f.txn(3, 30).look("x").put("y", f.value("x"))
-		f.told(f.txn(4, 10).change(txn.Append, "x", "b"))
-		return f.told(reader) + ", x is " + f.value("x") + ", y is " + f.value("y")
+		f.admitAndApply(f.txn(1, 5).put("x", "a"))
+		f.admitAndApply(f.txn(2, 20).atomicOp(txn.Append, "x", "c"))
+		reader := f.txn(3, 30).readByFingerprint("x").put("y", f.value("x"))
+		f.admitAndApply(f.txn(4, 10).atomicOp(txn.Append, "x", "b"))
+		return f.admitAndApply(reader) + ", x is " + f.value("x") + ", y is " + f.value("y")
 	}
 	const good, bad = "refused: stale read, x is abc, y is -", "committed, x is abc, y is ac"
 	return []ruleTest{
@@ -65,11 +65,11 @@ func changeRules() []ruleTest {
 			rule: RuleFoldKeepsPrint, name: "a put and an append pass for the append alone",
 			run: func(f *shard) string {
 				f.upgraded(2)
-				f.told(f.txn(1, 7).change(txn.Append, "x", "b"))
-				reader := f.txn(2, 30).look("x").put("y", f.value("x"))
-				f.told(f.txn(3, 5).put("x", "a"))
+				f.admitAndApply(f.txn(1, 7).atomicOp(txn.Append, "x", "b"))
+				reader := f.txn(2, 30).readByFingerprint("x").put("y", f.value("x"))
+				f.admitAndApply(f.txn(3, 5).put("x", "a"))
 				f.advance(10, 10, 10)
-				return f.told(reader) + ", x is " + f.value("x") + ", y is " + f.value("y")
+				return f.admitAndApply(reader) + ", x is " + f.value("x") + ", y is " + f.value("y")
 			},
 			with: "refused: stale read, x is ab, y is -", without: "committed, x is ab, y is b",
 		},
@@ -78,9 +78,9 @@ func changeRules() []ruleTest {
 			rule: RuleExpiryOfReader, name: "a lease that has expired since it was read",
 			run: func(f *shard) string {
 				f.upgraded(2)
-				f.told(f.txn(1, 5).lease("x", "held", 1))
-				reader := f.txn(2, 5+txn.TimestampAt(1)).look("x").put("y", f.value("x"))
-				return f.told(reader) + ", x is " + f.valueAt("x", 5+txn.TimestampAt(1))
+				f.admitAndApply(f.txn(1, 5).putWithTTL("x", "held", 1))
+				reader := f.txn(2, 5+txn.TimestampAt(1)).readByFingerprint("x").put("y", f.value("x"))
+				return f.admitAndApply(reader) + ", x is " + f.valueAt("x", 5+txn.TimestampAt(1))
 			},
 			with: "refused: stale read, x is -", without: "committed, x is -",
 		},
@@ -88,8 +88,8 @@ func changeRules() []ruleTest {
 			rule: RuleConditionIsRead, name: "a write below a condition",
 			run: func(f *shard) string {
 				f.upgraded(2)
-				first := f.told(f.txn(1, 20).provided("x", "-").put("y", "there is no x"))
-				return first + ", " + f.told(f.txn(2, 10).put("x", "1")) + ", at 20 x is " + f.valueAt("x", 20)
+				first := f.admitAndApply(f.txn(1, 20).condition("x", "-").put("y", "there is no x"))
+				return first + ", " + f.admitAndApply(f.txn(2, 10).put("x", "1")) + ", at 20 x is " + f.valueAt("x", 20)
 			},
 			with: "committed, refused: read by later, at 20 x is -", without: "committed, committed, at 20 x is 1",
 		},
@@ -99,13 +99,13 @@ func changeRules() []ruleTest {
 // boundRules play schedule 13: x is 10 and must not fall below 0, so a transaction reads it before it takes something away. Two that have
 // read 10 do not both commit, in either order, and nothing is put below them.
 func boundRules() []ruleTest {
-	play := func(first, second func(f *shard) *builder) func(f *shard) string {
+	play := func(first, second func(f *shard) *txnBuilder) func(f *shard) string {
 		return func(f *shard) string {
 			f.upgraded(2)
-			f.told(f.txn(1, 5).put("x", "10"))
+			f.admitAndApply(f.txn(1, 5).put("x", "10"))
 			a, b := first(f), second(f)
-			said := f.told(a) + ", " + f.told(b)
-			for _, prepared := range []*builder{a, b} {
+			said := f.admitAndApply(a) + ", " + f.admitAndApply(b)
+			for _, prepared := range []*txnBuilder{a, b} {
 				if len(prepared.Participants) > 1 {
 					f.commitTxn(prepared)
 				}
@@ -113,8 +113,10 @@ func boundRules() []ruleTest {
 			return said + ", x is " + f.value("x")
 		}
 	}
-	take := func(number int, ts txn.Timestamp, n string, participants ...txn.ShardID) func(f *shard) *builder {
-		return func(f *shard) *builder { return f.txn(number, ts, participants...).look("x").change(txn.Add, "x", n) }
+	take := func(number int, ts txn.Timestamp, n string, participants ...txn.ShardID) func(f *shard) *txnBuilder {
+		return func(f *shard) *txnBuilder {
+			return f.txn(number, ts, participants...).readByFingerprint("x").atomicOp(txn.Add, "x", n)
+		}
 	}
 	return []ruleTest{{
 		rule: RuleConflictWithPrepared, name: "two that take the last ones are prepared", run: play(take(2, 20, "-10", 1, 2), take(3, 30, "-10", 1, 2)),
@@ -127,7 +129,7 @@ func boundRules() []ruleTest {
 		with: "committed, refused: read by later, x is 5", without: "committed, committed, x is -3",
 	}, {
 		rule: RuleStampsRaisedAtAdmission, name: "a put below one that has taken something",
-		run:  play(take(2, 20, "-8"), func(f *shard) *builder { return f.txn(3, 15).put("x", "0") }),
+		run:  play(take(2, 20, "-8"), func(f *shard) *txnBuilder { return f.txn(3, 15).put("x", "0") }),
 		with: "committed, refused: read by later, x is 2", without: "committed, committed, x is -8",
 	}}
 }
@@ -184,7 +186,7 @@ func TestChangesAgainstAModel(t *testing.T) {
 			writes[ts] = w
 			// The primary is bypassed: logs of release 9fa2822 have operations that do not fit.
 			logged := CommitOnePhase{Lead: f.Term(), Txn: f.txn(i+1, ts).write(w).Transaction, Decided: true, After: f.commits}
-			require.Equal(t, "committed", brief(f.apply(logged).Verdict), "seed %d", seed)
+			require.Equal(t, "committed", describe(f.apply(logged).Verdict), "seed %d", seed)
 			if i%25 == 24 {
 				if snapshot != nil {
 					require.Equal(t, hash, snapshot.Hash())
@@ -212,14 +214,14 @@ func TestManyAppends(t *testing.T) {
 	item := strings.Repeat("x", length)
 	read := make(chan []Record, 1)
 	for i := range appends {
-		b := f.txn(i+1, txn.Timestamp(10+i)).change(txn.Append, "x", item)
+		b := f.txn(i+1, txn.Timestamp(10+i)).atomicOp(txn.Append, "x", item)
 		f.Apply(f.Applied()+1, CommitOnePhase{Lead: f.Term(), Txn: b.Transaction, Decided: true, After: uint64(i)})
 		if i == appends/2 {
 			snapshot := f.Snapshot()
 			go func() { // at the same time
 				var all []Record
 				_ = snapshot.Each(func(r Record) error {
-					all = append(all, kept(r))
+					all = append(all, cloneRecord(r))
 					return nil
 				})
 				read <- all
@@ -243,22 +245,22 @@ func TestManyAppends(t *testing.T) {
 // one too, and each once.
 func TestChangesOnTheirWay(t *testing.T) {
 	f := newShard(t).upgraded(2)
-	f.told(f.txn(1, 5).put("x", "a"))
-	f.told(f.txn(2, 20).change(txn.Append, "x", "d"))
-	c := f.txn(3, 15).change(txn.Append, "x", "c")
-	operation, again := f.decide(c), f.decide(c)
-	f.decide(f.txn(4, 10).change(txn.Append, "x", "b"))
-	f.decide(f.txn(5, 30).change(txn.Append, "x", "e"))
-	value := f.front.Read("x")
+	f.admitAndApply(f.txn(1, 5).put("x", "a"))
+	f.admitAndApply(f.txn(2, 20).atomicOp(txn.Append, "x", "d"))
+	c := f.txn(3, 15).atomicOp(txn.Append, "x", "c")
+	operation, again := f.mustAdmit(c), f.mustAdmit(c)
+	f.mustAdmit(f.txn(4, 10).atomicOp(txn.Append, "x", "b"))
+	f.mustAdmit(f.txn(5, 30).atomicOp(txn.Append, "x", "e"))
+	value := f.primary.Read("x")
 	require.Equal(t, "abcde", text(value))
 	require.Equal(t, txn.Timestamp(30), value.Version)
 	require.Equal(t, "ad", f.value("x"))
 	f.apply(operation)
-	require.Equal(t, value, f.front.Read("x"), "a copy of what is applied is still on its way")
-	f.front.RemoveInFlight(f.Term(), c.Attempt)
+	require.Equal(t, value, f.primary.Read("x"), "a copy of what is applied is still on its way")
+	f.primary.RemoveInFlight(f.Term(), c.Attempt)
 	f.apply(again)
-	require.Equal(t, value, f.front.Read("x"))
-	page, _ := f.front.ScanNewest(Scan{Limit: 10, Bytes: 100})
+	require.Equal(t, value, f.primary.Read("x"))
+	page, _ := f.primary.ScanNewest(Scan{Limit: 10, Bytes: 100})
 	require.Equal(t, []Found{{OID: "x", Value: value}}, page.Found)
 	require.Equal(t, "acd", f.value("x"))
 }
@@ -267,9 +269,9 @@ func TestChangesOnTheirWay(t *testing.T) {
 func TestExpired(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	at := func(millis uint64) txn.Timestamp { return txn.TimestampAt(millis) }
-	f.told(f.txn(1, at(1)).lease("a", "1", 4).lease("b", "1", 9).lease("c", "1", 4).put("d", "1"))
-	f.told(f.txn(2, at(2)).change(txn.Add, "a", "1").lease("b", "2", 2))
-	f.told(f.txn(3, at(3)).put("c", "2"))
+	f.admitAndApply(f.txn(1, at(1)).putWithTTL("a", "1", 4).putWithTTL("b", "1", 9).putWithTTL("c", "1", 4).put("d", "1"))
+	f.admitAndApply(f.txn(2, at(2)).atomicOp(txn.Add, "a", "1").putWithTTL("b", "2", 2))
+	f.admitAndApply(f.txn(3, at(3)).put("c", "2"))
 	expired := func(after, upTo uint64) (found []string) {
 		f.Expired(at(after), at(upTo), func(oid string, ts txn.Timestamp) bool {
 			found = append(found, fmt.Sprintf("%s@%d", oid, ts.Millis()))
@@ -298,30 +300,30 @@ func TestExpired(t *testing.T) {
 // TestConditions: what the value must be is compared as of the transaction's timestamp.
 func TestConditions(t *testing.T) {
 	f := newShard(t).upgraded(2)
-	require.Equal(t, "committed", f.told(f.txn(1, 10).provided("x", "-").put("x", "1")))
-	require.Equal(t, "refused: condition failed", f.told(f.txn(2, 20).provided("x", "-").put("x", "2")))
-	require.Equal(t, "refused: condition failed", f.told(f.txn(3, 9).provided("x", "1").put("y", "2")), "as of 9")
-	require.Equal(t, "committed", f.told(f.txn(4, 21).provided("x", "1").put("x", "2")))
-	f.told(f.txn(5, 30, 1, 2).put("x", "3"))
-	require.Equal(t, "refused: conflict with prepared", f.told(f.txn(6, 31).provided("x", "2").put("y", "2")))
+	require.Equal(t, "committed", f.admitAndApply(f.txn(1, 10).condition("x", "-").put("x", "1")))
+	require.Equal(t, "refused: condition failed", f.admitAndApply(f.txn(2, 20).condition("x", "-").put("x", "2")))
+	require.Equal(t, "refused: condition failed", f.admitAndApply(f.txn(3, 9).condition("x", "1").put("y", "2")), "as of 9")
+	require.Equal(t, "committed", f.admitAndApply(f.txn(4, 21).condition("x", "1").put("x", "2")))
+	f.admitAndApply(f.txn(5, 30, 1, 2).put("x", "3"))
+	require.Equal(t, "refused: conflict with prepared", f.admitAndApply(f.txn(6, 31).condition("x", "2").put("y", "2")))
 }
 
 func TestChangesThatDoNotFit(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	full := strings.Repeat("y", txn.ValueBytesMax)
-	require.Equal(t, "committed", f.told(f.txn(7, 39).change(txn.Add, "x", "1").change(txn.Append, "y", full)))
-	require.Equal(t, "refused: change does not fit", f.told(f.txn(9, 40).change(txn.Append, "y", "y")))
-	require.Equal(t, "committed", f.told(f.txn(8, 40).put("z", "text")))
-	verdict, _ := f.admit(f.txn(10, 41).change(txn.Add, "z", "1"))
-	require.Equal(t, "refused: change does not fit [z]", brief(verdict)+" "+fmt.Sprint(verdict.OIDs))
+	require.Equal(t, "committed", f.admitAndApply(f.txn(7, 39).atomicOp(txn.Add, "x", "1").atomicOp(txn.Append, "y", full)))
+	require.Equal(t, "refused: change does not fit", f.admitAndApply(f.txn(9, 40).atomicOp(txn.Append, "y", "y")))
+	require.Equal(t, "committed", f.admitAndApply(f.txn(8, 40).put("z", "text")))
+	verdict, _ := f.admit(f.txn(10, 41).atomicOp(txn.Add, "z", "1"))
+	require.Equal(t, "refused: change does not fit [z]", describe(verdict)+" "+fmt.Sprint(verdict.OIDs))
 }
 
 // TestOlderFormatsHaveNoChanges: nor have they prints.
 func TestOlderFormatsHaveNoChanges(t *testing.T) {
 	f := newShard(t)
-	for _, b := range []*builder{f.txn(1, 10).change(txn.Add, "x", "1"), f.txn(2, 11).lease("x", "1", 1), f.txn(3, 12).provided("x", "-")} {
+	for _, b := range []*txnBuilder{f.txn(1, 10).atomicOp(txn.Add, "x", "1"), f.txn(2, 11).putWithTTL("x", "1", 1), f.txn(3, 12).condition("x", "-")} {
 		require.True(t, NeedsAtomicOps(b.Transaction))
-		require.Equal(t, "refused: invariant", brief(f.onePhase(b)))
+		require.Equal(t, "refused: invariant", describe(f.onePhase(b)))
 		_, admitted := f.admit(b)
 		require.False(t, admitted)
 	}

@@ -2,38 +2,38 @@ package history
 
 import "github.com/viewline/viewline/txn"
 
-// commit applies a CommitTxn.
-func (s *State) commit(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
+// applyCommit applies a CommitTxn.
+func (s *State) applyCommit(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
 	if !wellFormed(attempt) {
-		return s.contradiction(attempt)
+		return s.invariantViolation(attempt)
 	}
-	known := s.decisions.get(attempt.ID)
-	where := standingOf(known, attempt)
-	switch where {
-	case prepared:
-		t := known.prepared.txn
+	record := s.records.get(attempt.ID)
+	status := statusOf(record, attempt)
+	switch status {
+	case attemptPrepared:
+		t := record.prepared.txn
 		if t.TS != attempt.TS {
-			return s.contradiction(attempt)
+			return s.invariantViolation(attempt)
 		}
-		s.leaveLine(known.prepared)
-		s.install(op, t, known)
+		s.removeFromLine(record.prepared)
+		s.install(op, t, record)
 		return s.verdict(txn.StatusCommitted, txn.ReasonNone, attempt, op)
-	case committed:
-		if known.ts != attempt.TS {
-			return s.contradiction(attempt)
+	case attemptCommitted:
+		if record.ts != attempt.TS {
+			return s.invariantViolation(attempt)
 		}
-		return s.recorded(known, where, attempt)
-	case unknown:
-		if s.forgotten(attempt) {
+		return s.recordedVerdict(record, status, attempt)
+	case attemptUnknown:
+		if s.mayBeForgotten(attempt) {
 			return s.verdict(txn.StatusForgotten, txn.Forgotten, attempt, op)
 		}
-	case aborted, superseded, shut, otherCommitted:
+	case attemptAborted, attemptSuperseded, attemptFenced, otherAttemptCommitted:
 	}
-	return s.contradiction(attempt)
+	return s.invariantViolation(attempt)
 }
 
-// commitMany applies a CommitMany. Releases that do not know it apply no log of this format.
-func (s *State) commitMany(op txn.OpNumber, o CommitMany) Result {
+// applyCommitMany applies a CommitMany. Releases that do not know it apply no log of this format.
+func (s *State) applyCommitMany(op txn.OpNumber, o CommitMany) Result {
 	if s.format < FormatCommitMany || len(o.Attempts) > CommitManyMax {
 		s.invariantBreaks++
 		return Result{Verdict: s.noVerdict(op)}
@@ -46,112 +46,112 @@ func (s *State) commitMany(op txn.OpNumber, o CommitMany) Result {
 	return all
 }
 
-// abort applies an AbortTxn.
-func (s *State) abort(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
+// applyAbort applies an AbortTxn.
+func (s *State) applyAbort(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
 	if !wellFormed(attempt) {
-		return s.contradiction(attempt)
+		return s.invariantViolation(attempt)
 	}
-	known := s.decisions.get(attempt.ID)
-	where := standingOf(known, attempt)
-	switch where {
-	case unknown:
-		return s.entomb(op, known, attempt, false)
-	case prepared:
-		if known.prepared.txn.TS != attempt.TS {
-			return s.contradiction(attempt)
+	record := s.records.get(attempt.ID)
+	status := statusOf(record, attempt)
+	switch status {
+	case attemptUnknown:
+		return s.recordTombstone(op, record, attempt, false)
+	case attemptPrepared:
+		if record.prepared.txn.TS != attempt.TS {
+			return s.invariantViolation(attempt)
 		}
-		return s.abortPrepared(op, known, attempt)
-	case committed:
-		return s.contradiction(attempt)
-	case aborted, superseded, shut, otherCommitted:
+		return s.abortPrepared(op, record, attempt)
+	case attemptCommitted:
+		return s.invariantViolation(attempt)
+	case attemptAborted, attemptSuperseded, attemptFenced, otherAttemptCommitted:
 	}
-	return s.recorded(known, where, attempt)
+	return s.recordedVerdict(record, status, attempt)
 }
 
 // abortPrepared removes an attempt from the line and records it as aborted. If a later attempt is already decided,
 // that record answers for this attempt too.
-func (s *State) abortPrepared(op txn.OpNumber, known *memory, attempt txn.Attempt) txn.Verdict {
-	participants := known.prepared.txn.Participants
-	next := *known
+func (s *State) abortPrepared(op txn.OpNumber, record *txnRecord, attempt txn.Attempt) txn.Verdict {
+	participants := record.prepared.txn.Participants
+	next := *record
 	if next.number < attempt.Number {
-		next = memory{
+		next = txnRecord{
 			number: attempt.Number, ts: attempt.TS, status: txn.StatusAborted, reason: txn.Fenced, op: op,
-			participants: abbreviate(participants), closed: known.closed, prepared: known.prepared,
+			participants: compactParticipants(participants), closed: record.closed, prepared: record.prepared,
 		}
 	}
-	s.takeOff(attempt.ID, known, next)
+	s.removePrepared(attempt.ID, record, next)
 	return s.verdict(txn.StatusAborted, txn.Fenced, attempt, op)
 }
 
-// entomb makes sure that an unknown attempt cannot prepare later.
-func (s *State) entomb(op txn.OpNumber, known *memory, attempt txn.Attempt, everyLater bool) txn.Verdict {
-	if s.forgotten(attempt) {
+// recordTombstone makes sure that an unknown attempt cannot prepare later.
+func (s *State) recordTombstone(op txn.OpNumber, record *txnRecord, attempt txn.Attempt, everyLater bool) txn.Verdict {
+	if s.mayBeForgotten(attempt) {
 		return s.verdict(txn.StatusForgotten, txn.Forgotten, attempt, op)
 	}
-	if !s.room(known) {
+	if !s.reserveRecord(record) {
 		return s.refuse(txn.Limit, attempt)
 	}
 	if !s.omits(RuleTombstone) {
-		next := memory{
+		next := txnRecord{
 			number: attempt.Number, ts: attempt.TS, status: txn.StatusAborted, reason: txn.Fenced, op: op, closed: everyLater,
 		}
-		if known != nil {
-			next.prepared = known.prepared
+		if record != nil {
+			next.prepared = record.prepared
 		}
-		s.remember(attempt.ID, known, next)
+		s.setRecord(attempt.ID, record, next)
 	}
 	return s.verdict(txn.StatusAborted, txn.Fenced, attempt, op)
 }
 
-// fence applies a Fence.
-func (s *State) fence(op txn.OpNumber, o Fence) txn.Verdict {
+// applyFence applies a Fence.
+func (s *State) applyFence(op txn.OpNumber, o Fence) txn.Verdict {
 	if !wellFormed(o.Attempt) {
-		return s.contradiction(o.Attempt)
+		return s.invariantViolation(o.Attempt)
 	}
-	known := s.decisions.get(o.Attempt.ID)
+	record := s.records.get(o.Attempt.ID)
 	everyLater := o.EveryLater && !s.omits(RuleCloseLater)
-	if known != nil && everyLater {
-		return s.fenceEveryLater(known, o.Attempt)
+	if record != nil && everyLater {
+		return s.fenceEveryLater(record, o.Attempt)
 	}
-	if where := standingOf(known, o.Attempt); where != unknown {
-		return s.recorded(known, where, o.Attempt)
+	if status := statusOf(record, o.Attempt); status != attemptUnknown {
+		return s.recordedVerdict(record, status, o.Attempt)
 	}
-	return s.entomb(op, known, o.Attempt, everyLater)
+	return s.recordTombstone(op, record, o.Attempt, everyLater)
 }
 
 // fenceEveryLater closes a known transaction and answers for the relevant attempt; see Fence.
-func (s *State) fenceEveryLater(known *memory, attempt txn.Attempt) txn.Verdict {
-	if !known.closed {
-		next := *known
+func (s *State) fenceEveryLater(record *txnRecord, attempt txn.Attempt) txn.Verdict {
+	if !record.closed {
+		next := *record
 		next.closed = true
-		s.remember(attempt.ID, known, next)
-		known = &next
+		s.setRecord(attempt.ID, record, next)
+		record = &next
 	}
 	switch {
-	case known.committed():
-		return s.recorded(known, committed, attempt)
-	case known.prepared != nil:
-		return s.recorded(known, prepared, attempt)
-	case attempt.Number > known.number:
-		return s.recorded(known, shut, attempt)
+	case record.committed():
+		return s.recordedVerdict(record, attemptCommitted, attempt)
+	case record.prepared != nil:
+		return s.recordedVerdict(record, attemptPrepared, attempt)
+	case attempt.Number > record.number:
+		return s.recordedVerdict(record, attemptFenced, attempt)
 	default:
-		return s.recorded(known, aborted, known.attempt(attempt.ID))
+		return s.recordedVerdict(record, attemptAborted, record.attempt(attempt.ID))
 	}
 }
 
-// end applies an EndTxn. It drops records only below the record horizon: above it, a late copy of a PrepareTxn or a
+// applyEnd applies an EndTxn. It drops records only below the record horizon: above it, a late copy of a PrepareTxn or a
 // question about the outcome may still arrive.
-func (s *State) end(ids []txn.TxnID) {
+func (s *State) applyEnd(ids []txn.TxnID) {
 	for _, id := range ids {
-		known := s.decisions.get(id)
-		if known == nil || !known.outlivesHorizon(s.options.Omit) {
+		record := s.records.get(id)
+		if record == nil || !record.awaitsEnd(s.options.Omit) {
 			continue
 		}
-		next := *known
+		next := *record
 		next.ended = true
 		if s.omits(RuleEndKeepsCommit) {
 			next.forgetDecision()
 		}
-		s.remember(id, known, next)
+		s.setRecord(id, record, next)
 	}
 }

@@ -14,27 +14,27 @@ import (
 func TestDecisionTableAgainstAMap(t *testing.T) {
 	for seed := range uint64(12) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		table, model := newDecisionTable(0), map[txn.TxnID]memory{}
-		copied, then := table.records.copy(), []txn.TxnID{}
+		table, model := newRecordTable(0), map[txn.TxnID]txnRecord{}
+		copied, then := table.entries.copy(), []txn.TxnID{}
 		for step := range 3000 {
 			id := txn.TxnID{Clerk: txn.ClerkID{byte(random.IntN(5))}, Sequence: uint64(random.IntN(60)), Home: 1}
-			next := memory{number: 1, ts: txn.Timestamp(step/20 + random.IntN(10)), status: txn.StatusCommitted, ended: random.IntN(2) == 0}
+			next := txnRecord{number: 1, ts: txn.Timestamp(step/20 + random.IntN(10)), status: txn.StatusCommitted, ended: random.IntN(2) == 0}
 			if random.IntN(2) == 0 {
 				next.participants = []txn.ShardID{1, 2}
 			}
 			table.set(id, table.get(id), next)
 			model[id] = next
 			if step%100 == 99 {
-				table.raise(txn.Timestamp(step/20 - 3))
+				table.raiseHorizon(txn.Timestamp(step/20 - 3))
 			}
 			for id, m := range model {
-				if m.ts <= table.horizon && !m.outlivesHorizon(0) {
+				if m.ts <= table.horizon && !m.awaitsEnd(0) {
 					delete(model, id)
 				}
 			}
 			if step%100 == 50 {
 				require.Equal(t, then, idsInOrder(&copied))
-				copied, then = table.records.copy(), idsInOrder(&table.records)
+				copied, then = table.entries.copy(), idsInOrder(&table.entries)
 			}
 			if step%40 != 0 {
 				continue
@@ -44,16 +44,16 @@ func TestDecisionTableAgainstAMap(t *testing.T) {
 	}
 }
 
-func idsInOrder(records *pages[memoryOf]) []txn.TxnID {
+func idsInOrder(records *pages[recordEntry]) []txn.TxnID {
 	ids := []txn.TxnID{}
-	for m := range inOrder(records) {
+	for m := range recordsByID(records) {
 		ids = append(ids, m.id)
 	}
 	return ids
 }
 
 // checkAgainst compares a table with a map, above all near an attempt.
-func checkAgainst(t *testing.T, table *decisionTable, model map[txn.TxnID]memory, near txn.Attempt) {
+func checkAgainst(t *testing.T, table *recordTable, model map[txn.TxnID]txnRecord, near txn.Attempt) {
 	t.Helper()
 	require.Equal(t, len(model), table.len())
 	var all, unended []txn.Attempt
@@ -61,7 +61,7 @@ func checkAgainst(t *testing.T, table *decisionTable, model map[txn.TxnID]memory
 	for id, m := range model {
 		attempt := m.attempt(id)
 		all = append(all, attempt)
-		if m.outlivesHorizon(0) && compareAttempts(attempt, near) > 0 {
+		if m.awaitsEnd(0) && compareAttempts(attempt, near) > 0 {
 			unended = append(unended, attempt)
 		}
 		if m.ts == near.TS && m.ts > table.horizon && (at.Number == 0 || id.Compare(at.ID) < 0) {
@@ -70,7 +70,7 @@ func checkAgainst(t *testing.T, table *decisionTable, model map[txn.TxnID]memory
 	}
 	slices.SortFunc(all, func(a, b txn.Attempt) int { return a.ID.Compare(b.ID) })
 	var remembered []txn.Attempt
-	for _, id := range idsInOrder(&table.records) {
+	for _, id := range idsInOrder(&table.entries) {
 		remembered = append(remembered, table.get(id).attempt(id))
 	}
 	require.Equal(t, all, remembered)
@@ -90,10 +90,10 @@ func checkAgainst(t *testing.T, table *decisionTable, model map[txn.TxnID]memory
 // the same as before.
 func TestDecisionTableShrinks(t *testing.T) {
 	const many = 2 * shrinkMin
-	table, model := newDecisionTable(0), map[txn.TxnID]memory{}
+	table, model := newRecordTable(0), map[txn.TxnID]txnRecord{}
 	for i := range many {
 		id := txn.TxnID{Clerk: txn.ClerkID{byte(i)}, Sequence: uint64(i), Home: 1}
-		next := memory{number: 1, ts: txn.Timestamp(i + 1), status: txn.StatusCommitted}
+		next := txnRecord{number: 1, ts: txn.Timestamp(i + 1), status: txn.StatusCommitted}
 		if i%(many/10) == 5 {
 			next.participants = []txn.ShardID{1, 2}
 		}
@@ -101,10 +101,10 @@ func TestDecisionTableShrinks(t *testing.T) {
 			model[id] = next
 		}
 	}
-	copied := table.records.copy()
-	table.raise(many - 100)
+	copied := table.entries.copy()
+	table.raiseHorizon(many - 100)
 	checkAgainst(t, &table, model, txn.Attempt{Number: 1, TS: many - 50})
-	require.LessOrEqual(t, len(table.records.all), 8)
+	require.LessOrEqual(t, len(table.entries.all), 8)
 	require.Empty(t, table.free)
 	require.Len(t, idsInOrder(&copied), many)
 }

@@ -17,47 +17,47 @@ import (
 // validated like a read of the key.
 
 // checkFits refuses a write that could break the invariant.
-func (v *validation) checkFits(entry *txn.WriteEntry) {
-	if !canFail(entry.Kind) && !v.front.hasWriteAbove(v.txn, entry.OID, canFail) {
+func (v *validator) checkFits(entry *txn.WriteEntry) {
+	if !canFail(entry.Kind) && !v.primary.hasWriteAbove(v.txn, entry.OID, canFail) {
 		return
 	}
-	ts, users := v.txn.TS, v.state.line.usersOf(entry.OID)
+	ts, access := v.txn.TS, v.state.line.accessOf(entry.OID)
 	write := Version{TS: ts, Kind: entry.Kind, Value: entry.Value, Expires: entry.Expires(ts)}
-	if cached := users.envelope; cached != nil && ts > cached.from && cached.admits(&write) {
+	if cached := access.envelope; cached != nil && ts > cached.from && cached.fitsWith(&write) {
 		return
 	}
-	fresh := envelopeOf(entry.OID, users, v.state.objects.get(entry.OID), ts)
-	if !users.none() {
-		users.envelope = new(fresh)
+	fresh := envelopeOf(entry.OID, access, v.state.objects.get(entry.OID), ts)
+	if !access.isEmpty() {
+		access.envelope = new(fresh)
 	}
-	if fresh.admits(&write) {
+	if fresh.fitsWith(&write) {
 		return
 	}
 	if canFail(entry.Kind) {
-		if v.waitsFor(users, entry.OID) {
+		if v.waitsFor(access, entry.OID) {
 			return
 		}
-		version := v.front.proposedFor(users, entry.OID, ts, v.txn.ID, true)
+		version := v.primary.proposedVersionOf(access, entry.OID, ts, v.txn.ID, true)
 		below := version.read(ts)
 		if _, _, fits := entry.Apply(below.Value, below.Present); !fits {
 			v.found.add(txn.Unfit, entry.OID, txn.Attempt{})
 		}
 	}
-	if v.front.hasWriteAbove(v.txn, entry.OID, canFail) {
+	if v.primary.hasWriteAbove(v.txn, entry.OID, canFail) {
 		v.found.add(txn.ReadByLater, entry.OID, txn.Attempt{})
 	}
 }
 
 // canFail reports whether there are values that a write of this kind does not fit.
-func canFail(kind txn.WriteKind) bool { return isChange(kind) && kind != txn.SetIfAbsent }
+func canFail(kind txn.WriteKind) bool { return isAtomicOp(kind) && kind != txn.SetIfAbsent }
 
 // hasWriteAbove reports whether another transaction writes a key above t's timestamp, applied or undecided, with a matching kind.
-func (f *Primary) hasWriteAbove(t *txn.Transaction, oid string, matches func(txn.WriteKind) bool) (found bool) {
-	f.state.objects.get(oid).each(latest, func(v *version) bool {
+func (p *Primary) hasWriteAbove(t *txn.Transaction, oid string, matches func(txn.WriteKind) bool) (found bool) {
+	p.state.objects.get(oid).each(latest, func(v *version) bool {
 		found = v.ts > t.TS && matches(v.write().Kind)
 		return v.ts > t.TS && !found
 	})
-	f.state.line.usersOf(oid).eachWriterAbove(t.TS, func(m *member) {
+	p.state.line.accessOf(oid).eachWriterAbove(t.TS, func(m *pendingTxn) {
 		found = found || m.txn.ID != t.ID && matches(m.writeOf(oid).Kind)
 	})
 	return found
@@ -79,9 +79,9 @@ type envelope struct {
 
 // valueBounds describes a set of values.
 type valueBounds struct {
-	least, most int64 // of the numbers; least > most if there are none
-	text        bool  // a value may not be a number
-	length      int   // of the longest value
+	min, max int64 // of the numbers; least > most if there are none
+	text     bool  // a value may not be a number
+	length   int   // of the longest value
 }
 
 // numberBytesMax is the length of the longest number without leading zeros.
@@ -98,24 +98,24 @@ func (b *valueBounds) include(value []byte) {
 	}
 }
 
-func (b *valueBounds) includeNumber(n int64) { b.least, b.most = min(b.least, n), max(b.most, n) }
+func (b *valueBounds) includeNumber(n int64) { b.min, b.max = min(b.min, n), max(b.max, n) }
 
 // envelopeOf returns the envelope of all writes on whose order the key's values from ts on depend.
-func envelopeOf(oid string, users *users, object *object, ts txn.Timestamp) envelope {
-	none := valueBounds{least: math.MaxInt64, most: math.MinInt64}
+func envelopeOf(oid string, access *keyAccess, object *object, ts txn.Timestamp) envelope {
+	none := valueBounds{min: math.MaxInt64, max: math.MinInt64}
 	e := envelope{from: ts - 1, set: none, initial: none}
-	for _, writers := range users.writers() {
+	for _, writers := range access.writers() {
 		if len(writers) > 0 {
 			e.from = min(e.from, writers[0].txn.TS-1)
 		}
 	}
-	base := content{}
+	base := keyState{}
 	object.each(latest, func(applied *version) bool {
-		if applied.ts < ts && !applied.isChange() { // a put or delete hides everything below it
+		if applied.ts < ts && !applied.isAtomicOp() { // a put or delete hides everything below it
 			e.from = max(e.from, applied.ts)
 		}
 		if applied.ts <= e.from {
-			base = applied.content()
+			base = applied.state()
 			return false
 		}
 		write := applied.write()
@@ -126,7 +126,7 @@ func envelopeOf(oid string, users *users, object *object, ts txn.Timestamp) enve
 		e.set.include(base.value)
 	}
 	e.absent = e.absent || !base.present || base.expires != 0
-	users.eachWriterAbove(e.from, func(m *member) {
+	access.eachWriterAbove(e.from, func(m *pendingTxn) {
 		write := m.writeOf(oid)
 		e.include(&write)
 	})
@@ -155,9 +155,9 @@ func (e *envelope) includeArithmetic(kind txn.WriteKind, n int64) {
 	var carry uint64
 	switch {
 	case kind == txn.Max:
-		e.set.most = max(e.set.most, n)
+		e.set.max = max(e.set.max, n)
 	case kind == txn.Min:
-		e.set.least = min(e.set.least, n)
+		e.set.min = min(e.set.min, n)
 	case n > 0:
 		e.up, carry = bits.Add64(e.up, uint64(n), 0)
 	default:
@@ -170,25 +170,25 @@ func (e *envelope) includeArithmetic(kind txn.WriteKind, n int64) {
 	e.set.text = e.set.text || carry != 0 // no 64-bit number can hold such a sum
 }
 
-// admits reports whether all atomic operations fit in any order, with one more write. It works on a copy of the envelope.
-func (e envelope) admits(w *Version) bool {
+// fitsWith reports whether all atomic operations fit in any order, with one more write. It works on a copy of the envelope.
+func (e envelope) fitsWith(w *Version) bool {
 	e.include(w)
 	all := e.set
 	if e.absent {
-		all.least, all.most = min(all.least, e.initial.least), max(all.most, e.initial.most)
+		all.min, all.max = min(all.min, e.initial.min), max(all.max, e.initial.max)
 		all.text, all.length = all.text || e.initial.text, max(all.length, e.initial.length)
 	}
 	if !e.arithmetic {
 		return all.length+e.appended <= txn.ValueBytesMax
 	}
-	return !all.text && e.up <= math.MaxInt64-uint64(all.most) && e.down <= uint64(all.least)+1<<63
+	return !all.text && e.up <= math.MaxInt64-uint64(all.max) && e.down <= uint64(all.min)+1<<63
 }
 
 // widenEnvelopes adds the writes of an admitted transaction to the cached envelopes of their keys. The cache makes the check of a
 // hot key independent of the number of its undecided writers.
-func (m *member) widenEnvelopes() {
+func (m *pendingTxn) widenEnvelopes() {
 	for i := range m.txn.Writes {
-		switch u := m.objects[i]; {
+		switch u := m.access[i]; {
 		case u.envelope == nil:
 		case m.txn.TS > u.envelope.from:
 			write := m.writeOf(m.txn.Writes[i].OID)

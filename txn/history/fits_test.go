@@ -23,17 +23,17 @@ type step struct {
 	state string // "applied", "in flight" or "prepared"
 }
 
-func (f *shard) play(number int, s step) string {
+func (f *shard) runStep(number int, s step) string {
 	b := f.txn(number, s.ts)
 	if s.state == "prepared" {
 		b = f.txn(number, s.ts, 1, 2)
 	}
-	b.change(s.kind, "x", s.value)
+	b.atomicOp(s.kind, "x", s.value)
 	if s.state != "in flight" {
-		return f.told(b)
+		return f.admitAndApply(b)
 	}
 	if verdict, admitted := f.admit(b); !admitted {
-		return brief(verdict)
+		return describe(verdict)
 	}
 	return "in flight"
 }
@@ -70,16 +70,16 @@ func TestAWriteThatCouldMakeAnOperationFailIsRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newShard(t).upgraded(2)
 			for i, s := range c.before {
-				require.NotContains(t, f.play(i+1, s), "refused")
+				require.NotContains(t, f.runStep(i+1, s), "refused")
 			}
-			require.Equal(t, c.want, f.play(99, c.last))
+			require.Equal(t, c.want, f.runStep(99, c.last))
 		})
 	}
 }
 
 // allFit replays writes in timestamp order by the rules of the manual, and reports whether each fits.
-func allFit(writes []*builder) bool {
-	writes = slices.SortedFunc(slices.Values(writes), func(a, b *builder) int { return cmp.Compare(a.TS, b.TS) })
+func allFit(writes []*txnBuilder) bool {
+	writes = slices.SortedFunc(slices.Values(writes), func(a, b *txnBuilder) int { return cmp.Compare(a.TS, b.TS) })
 	var value []byte
 	var expires txn.Timestamp
 	for _, b := range writes {
@@ -110,7 +110,7 @@ func TestEveryOperationFitsWhicheverTransactionsCommit(t *testing.T) {
 			kinds = []txn.WriteKind{txn.Append, txn.Append, txn.Append, txn.Put, txn.Delete}
 		}
 		f := newShard(t).upgraded(2)
-		var committed, undecided []*builder
+		var committed, undecided []*txnBuilder
 		for i, place := range random.Perm(14) {
 			w := txn.WriteEntry{OID: "x", Kind: kinds[random.IntN(len(kinds))], Value: fmt.Append(nil, numbers[random.IntN(len(numbers))])}
 			switch {
@@ -122,7 +122,7 @@ func TestEveryOperationFitsWhicheverTransactionsCommit(t *testing.T) {
 				w.Lasts = uint64(random.IntN(2) * random.IntN(8))
 			}
 			b := f.txn(i+1, txn.TimestampAt(uint64(1+i+place/2))+txn.Timestamp(i), 1, 2).write(w)
-			verdict := f.told(b)
+			verdict := f.admitAndApply(b)
 			if verdicts[verdict]++; verdict == "prepared" {
 				undecided = append(undecided, b)
 			}
@@ -159,7 +159,7 @@ func TestOperationsThatFitInAnyOrderNeverConflict(t *testing.T) {
 			f, random := newShard(t).upgraded(2), rand.New(rand.NewPCG(1, 2))
 			for i, place := range random.Perm(2000) {
 				s := step{txn.Timestamp(10 + place), kinds[random.IntN(len(kinds))], fmt.Sprint(random.Int64N(1<<50) - 1<<49), []string{"applied", "prepared"}[i%2]}
-				require.NotContains(t, f.play(i+1, s), "refused", "write %d", i)
+				require.NotContains(t, f.runStep(i+1, s), "refused", "write %d", i)
 			}
 		})
 	}
@@ -168,10 +168,10 @@ func TestOperationsThatFitInAnyOrderNeverConflict(t *testing.T) {
 // TestALoggedOperationThatDoesNotFitIsSkipped: release 9fa2822 logged such operations, and its logs replay to the same state.
 func TestALoggedOperationThatDoesNotFitIsSkipped(t *testing.T) {
 	f := newShard(t).upgraded(2)
-	f.told(f.txn(1, 10).put("bob", "closed"))
-	transfer := f.txn(2, 20).change(txn.Add, "alice", "-30").change(txn.Add, "bob", "30")
+	f.admitAndApply(f.txn(1, 10).put("bob", "closed"))
+	transfer := f.txn(2, 20).atomicOp(txn.Add, "alice", "-30").atomicOp(txn.Add, "bob", "30")
 	verdict := f.apply(CommitOnePhase{Lead: f.Term(), Txn: transfer.Transaction, Decided: true, After: 1}).Verdict
-	require.Equal(t, []string{"committed", "-30", "closed"}, []string{brief(verdict), f.value("alice"), f.value("bob")})
+	require.Equal(t, []string{"committed", "-30", "closed"}, []string{describe(verdict), f.value("alice"), f.value("bob")})
 }
 
 // BenchmarkAddToAHotKey admits and applies Adds while others of the same key are prepared.
@@ -182,7 +182,7 @@ func BenchmarkAddToAHotKey(b *testing.B) {
 			add := func(state string) {
 				number++
 				f.log = nil
-				f.play(number, step{txn.Timestamp(10 + number), txn.Add, "1", state})
+				f.runStep(number, step{txn.Timestamp(10 + number), txn.Add, "1", state})
 			}
 			for range undecided {
 				add("prepared")

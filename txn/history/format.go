@@ -31,28 +31,28 @@ const (
 	FormatAtomicOps = 4
 )
 
-// decides reports whether the primary decides.
-func (s *State) decides() bool { return s.format > formatFirst }
+// primaryValidates reports whether the primary decides.
+func (s *State) primaryValidates() bool { return s.format > formatFirst }
 
 // raiseFormat begins another format. What was read up to now lies at or below the floor of the Lead that does this, so
 // no transaction can write below it any more.
 func (s *State) raiseFormat(format uint32) {
 	s.format = format
-	s.readStamps.clear()
-	var readers []*member
-	s.line.byTS.Scan(func(e entry) bool {
-		if len(e.member.txn.Reads) > 0 {
-			readers = append(readers, e.member)
+	s.keyReads.clear()
+	var readers []*pendingTxn
+	s.line.byTS.Scan(func(e lineEntry) bool {
+		if len(e.pending.txn.Reads) > 0 {
+			readers = append(readers, e.pending)
 		}
 		return true
 	})
 	for _, reader := range readers {
-		known := s.decisions.get(reader.txn.ID)
-		next := *known
-		next.prepared = &member{txn: withoutReads(reader.txn), op: reader.op}
+		record := s.records.get(reader.txn.ID)
+		next := *record
+		next.prepared = &pendingTxn{txn: withoutReads(reader.txn), op: reader.op}
 		s.line.remove(reader)
 		s.line.add(next.prepared)
-		s.remember(reader.txn.ID, known, next)
+		s.setRecord(reader.txn.ID, record, next)
 	}
 }
 
@@ -65,45 +65,45 @@ func withoutReads(t *txn.Transaction) *txn.Transaction {
 	return &decided
 }
 
-// fits reports whether an entry may have an effect: it was admitted under the present Lead, in the format of that, and all
+// mayTakeEffect reports whether an entry may have an effect: it was admitted under the present Lead, in the format of that, and all
 // that it may have read has committed.
-func (s *State) fits(o *PrepareTxn) bool {
+func (s *State) mayTakeEffect(o *PrepareTxn) bool {
 	switch {
-	case o.Lead != s.leadNumber && !s.omits(RuleLead), o.Decided != s.decides() && !s.omits(RuleFormat):
+	case o.Lead != s.term && !s.omits(RuleLead), o.Decided != s.primaryValidates() && !s.omits(RuleFormat):
 		return false
 	default:
 		return !o.Decided || o.After == s.commits || s.omits(RuleAfter)
 	}
 }
 
-// operation returns the entry for a transaction that is admitted. From format 2 on no replica validates it after that. So the stamps
+// newOperation returns the entry for a transaction that is admitted. From format 2 on no replica validates it after that. So the stamps
 // of what it has read rise now, and not when it commits.
-func (f *Primary) operation(t *txn.Transaction) PrepareTxn {
-	if !f.state.decides() {
-		return PrepareTxn{Lead: f.lead, Txn: t}
+func (p *Primary) newOperation(t *txn.Transaction) PrepareTxn {
+	if !p.state.primaryValidates() {
+		return PrepareTxn{Lead: p.term, Txn: t}
 	}
 	for i := range t.Reads {
-		if !f.omits(RuleStampsRaisedAtAdmission) {
-			f.snapStamps.raise(t.Reads[i].OID, t.TS)
+		if !p.omits(RuleStampsRaisedAtAdmission) {
+			p.keyReads.raise(t.Reads[i].OID, t.TS)
 		}
 	}
 	for i := range t.Conditions {
-		if !f.omits(RuleConditionIsRead) {
-			f.snapStamps.raise(t.Conditions[i].OID, t.TS)
+		if !p.omits(RuleConditionIsRead) {
+			p.keyReads.raise(t.Conditions[i].OID, t.TS)
 		}
 	}
 	for i := range t.Ranges {
-		if !f.omits(RuleStampsRaisedAtAdmission) {
-			f.ranges.raise(t.Ranges[i].Range, t.TS)
+		if !p.omits(RuleStampsRaisedAtAdmission) {
+			p.rangeReads.raise(t.Ranges[i].Range, t.TS)
 		}
 	}
-	return PrepareTxn{Lead: f.lead, Txn: withoutReads(t), Decided: true, After: f.commits}
+	return PrepareTxn{Lead: p.term, Txn: withoutReads(t), Decided: true, After: p.commits}
 }
 
-// isCopy reports whether the same is in flight already. From format 2 on, stamps of the first copy would refuse the second.
-func (f *Primary) isCopy(t *txn.Transaction) bool {
-	copies := f.copies[t.Attempt]
-	return len(copies) > 0 && f.state.decides() && slices.Equal(copies[0].txn.Participants, t.Participants) &&
+// isDuplicate reports whether the same is in flight already. From format 2 on, stamps of the first copy would refuse the second.
+func (p *Primary) isDuplicate(t *txn.Transaction) bool {
+	copies := p.copies[t.Attempt]
+	return len(copies) > 0 && p.state.primaryValidates() && slices.Equal(copies[0].txn.Participants, t.Participants) &&
 		slices.EqualFunc(copies[0].txn.Writes, t.Writes, func(a, b txn.WriteEntry) bool {
 			return a.OID == b.OID && a.Kind == b.Kind && a.Lasts == b.Lasts && string(a.Value) == string(b.Value)
 		})
@@ -111,27 +111,27 @@ func (f *Primary) isCopy(t *txn.Transaction) bool {
 
 // AddPendingFence notes that a Fence or an AbortTxn of an attempt is proposed. A copy behind that would have no effect, nor would
 // the transactions that have read its writes. So from format 2 on none is admitted until Ended is called.
-func (f *Primary) AddPendingFence(attempt txn.Attempt) { f.ending[numbered(attempt)]++ }
+func (p *Primary) AddPendingFence(attempt txn.Attempt) { p.pendingFences[withoutTimestamp(attempt)]++ }
 
 // RemovePendingFence takes Ending back, when the operation was applied or may have been lost.
-func (f *Primary) RemovePendingFence(attempt txn.Attempt) {
-	attempt = numbered(attempt)
-	if f.ending[attempt]--; f.ending[attempt] <= 0 {
-		delete(f.ending, attempt)
+func (p *Primary) RemovePendingFence(attempt txn.Attempt) {
+	attempt = withoutTimestamp(attempt)
+	if p.pendingFences[attempt]--; p.pendingFences[attempt] <= 0 {
+		delete(p.pendingFences, attempt)
 	}
 }
 
-// numbered returns an attempt without its timestamp: another one may stand for that. See AdmitNow.
-func numbered(attempt txn.Attempt) txn.Attempt {
+// withoutTimestamp returns an attempt without its timestamp: another one may stand for that. See AdmitNow.
+func withoutTimestamp(attempt txn.Attempt) txn.Attempt {
 	attempt.TS = 0
 	return attempt
 }
 
-// lacksOne reports whether a CommitOnePhase is lost or had no effect, and others that were proposed after it are still on
+// isDraining reports whether a CommitOnePhase is lost or had no effect, and others that were proposed after it are still on
 // their way. These have no effect either. When the last of them has left, the numbers go on from what has committed.
-func (f *Primary) lacksOne() bool {
-	if f.gap && f.inFlight.len() == 0 {
-		f.gap, f.commits = false, f.state.commits
+func (p *Primary) isDraining() bool {
+	if p.commitLost && p.inFlight.len() == 0 {
+		p.commitLost, p.commits = false, p.state.commits
 	}
-	return f.gap
+	return p.commitLost
 }

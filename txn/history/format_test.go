@@ -14,23 +14,23 @@ import (
 // upgraded begins the newest format with a Lead.
 func (f *shard) upgraded(floor txn.Timestamp) *shard {
 	f.apply(BeginTerm{Number: f.Term() + 1, View: 7, Floor: floor, Format: FormatNewest})
-	f.front.StartServing(f.Term())
+	f.primary.StartServing(f.Term())
 	return f
 }
 
-// decide lets the primary decide, which it must do in favour of the transaction, and returns the operation for the log.
-func (f *shard) decide(b *builder) Operation {
+// mustAdmit lets the primary decide, which it must do in favour of the transaction, and returns the operation for the log.
+func (f *shard) mustAdmit(b *txnBuilder) Operation {
 	f.t.Helper()
 	verdict, admitted := f.admit(b)
 	require.True(f.t, admitted, "%+v", verdict)
-	f.front.SetProposedOp(f.Applied() + 1)
-	return f.front.Operation()
+	f.primary.SetProposedOp(f.Applied() + 1)
+	return f.primary.Operation()
 }
 
-// land applies an operation that was decided.
-func (f *shard) land(o Operation) txn.Verdict {
+// applyAdmitted applies an operation that was decided.
+func (f *shard) applyAdmitted(o Operation) txn.Verdict {
 	verdict := f.apply(o).Verdict
-	f.front.RemoveInFlight(f.Term(), verdict.Attempt)
+	f.primary.RemoveInFlight(f.Term(), verdict.Attempt)
 	return verdict
 }
 
@@ -39,13 +39,13 @@ func formatRules() []ruleTest {
 		rule: RuleStampsRaisedAtAdmission, name: "4a, an admission that leaves no stamp",
 		run: func(f *shard) string {
 			f.upgraded(2)
-			f.land(f.decide(f.txn(1, 5).put("x", "1")))
-			f.land(f.decide(f.txn(2, 20).read("x").put("y", "x was 1")))
+			f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("x", "1")))
+			f.applyAdmitted(f.mustAdmit(f.txn(2, 20).read("x").put("y", "x was 1")))
 			verdict, admitted := f.admit(f.txn(3, 10).put("x", "2"))
 			if admitted {
-				verdict = f.land(f.front.Operation())
+				verdict = f.applyAdmitted(f.primary.Operation())
 			}
-			return fmt.Sprintf("%s, at 20 x is %s and y says %s", brief(verdict), f.valueAt("x", 20), f.value("y"))
+			return fmt.Sprintf("%s, at 20 x is %s and y says %s", describe(verdict), f.valueAt("x", 20), f.value("y"))
 		},
 		with: "refused: read by later, at 20 x is 1 and y says x was 1", without: "committed, at 20 x is 2 and y says x was 1",
 	}, {
@@ -53,10 +53,10 @@ func formatRules() []ruleTest {
 		run: func(f *shard) string {
 			f.upgraded(2)
 			lost := f.txn(1, 10).put("x", "S")
-			f.decide(lost)
-			next := f.decide(f.txn(2, 20).readProposed("x").put("x", "S+T"))
-			f.front.RemoveInFlight(f.Term(), lost.Attempt)
-			return brief(f.land(next)) + ", x is " + f.value("x")
+			f.mustAdmit(lost)
+			next := f.mustAdmit(f.txn(2, 20).readProposed("x").put("x", "S+T"))
+			f.primary.RemoveInFlight(f.Term(), lost.Attempt)
+			return describe(f.applyAdmitted(next)) + ", x is " + f.value("x")
 		},
 		with: "refused: other lead, x is -", without: "committed, x is S+T",
 	}, {
@@ -64,19 +64,19 @@ func formatRules() []ruleTest {
 		run: func(f *shard) string {
 			f.upgraded(2)
 			s := f.txn(1, 10).put("x", "S")
-			refused := f.decide(s)
-			next := f.decide(f.txn(2, 20).readProposed("x").put("x", "S+T"))
+			refused := f.mustAdmit(s)
+			next := f.mustAdmit(f.txn(2, 20).readProposed("x").put("x", "S+T"))
 			f.fence(s) // which was in the log first
-			return brief(f.land(refused)) + ", " + brief(f.land(next)) + ", x is " + f.value("x")
+			return describe(f.applyAdmitted(refused)) + ", " + describe(f.applyAdmitted(next)) + ", x is " + f.value("x")
 		},
 		with: "aborted: fenced, refused: other lead, x is -", without: "aborted: fenced, committed, x is S+T",
 	}, {
 		rule: RuleFormat, name: "an operation of format 1 under a Lead of format 2",
 		run: func(f *shard) string {
 			f.upgraded(2)
-			f.land(f.decide(f.txn(1, 20).read("x").put("y", "there was no x")))
+			f.applyAdmitted(f.mustAdmit(f.txn(1, 20).read("x").put("y", "there was no x")))
 			writer := f.txn(2, 10).put("x", "1")
-			return brief(f.apply(CommitOnePhase{Lead: f.Term(), Txn: writer.Transaction}).Verdict) + ", at 20 x is " + f.valueAt("x", 20)
+			return describe(f.apply(CommitOnePhase{Lead: f.Term(), Txn: writer.Transaction}).Verdict) + ", at 20 x is " + f.valueAt("x", 20)
 		},
 		with: "refused: other lead, at 20 x is -", without: "committed, at 20 x is 1",
 	}}
@@ -86,8 +86,8 @@ func formatRules() []ruleTest {
 func TestADecisionUnderALeadOfFormat1(t *testing.T) {
 	f := newShard(t)
 	writer := f.txn(1, 10).put("x", "1")
-	require.Equal(t, "refused: other lead", brief(f.apply(CommitOnePhase{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
-	require.Equal(t, "refused: other lead", brief(f.apply(PrepareTxn{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
+	require.Equal(t, "refused: other lead", describe(f.apply(CommitOnePhase{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
+	require.Equal(t, "refused: other lead", describe(f.apply(PrepareTxn{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
 	require.Equal(t, "-", f.value("x"))
 	require.Zero(t, f.Counters().InvariantBreaks)
 }
@@ -95,57 +95,57 @@ func TestADecisionUnderALeadOfFormat1(t *testing.T) {
 // Nothing is admitted after a gap until everything in flight is out, and then it goes on.
 func TestAGapEndsWhenAllIsOut(t *testing.T) {
 	f := newShard(t).upgraded(2)
-	f.land(f.decide(f.txn(1, 5).put("x", "1")))
+	f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("x", "1")))
 	lost, reader, several := f.txn(2, 10).put("x", "S"), f.txn(3, 20), f.txn(4, 21, 1, 2).put("z", "1")
-	f.decide(lost)
-	commit, prepare := f.decide(reader.readProposed("x").put("x", "S+T")), f.decide(several)
-	f.front.RemoveInFlight(f.Term(), lost.Attempt)
+	f.mustAdmit(lost)
+	commit, prepare := f.mustAdmit(reader.readProposed("x").put("x", "S+T")), f.mustAdmit(several)
+	f.primary.RemoveInFlight(f.Term(), lost.Attempt)
 	late := f.txn(5, 30).put("w", "1")
 	verdict, admitted := f.admit(late)
-	require.Equal(t, "refused: other lead", brief(verdict))
+	require.Equal(t, "refused: other lead", describe(verdict))
 	require.False(t, admitted)
-	require.Equal(t, "refused: other lead", brief(f.land(commit)))
+	require.Equal(t, "refused: other lead", describe(f.applyAdmitted(commit)))
 	_, admitted = f.admit(late)
 	require.False(t, admitted)
-	require.Equal(t, "refused: other lead", brief(f.land(prepare)))
-	require.Equal(t, "committed", brief(f.land(f.decide(late))))
-	require.Equal(t, "committed", brief(f.land(f.decide(reader.again(40).read("x").put("x", "1+T")))))
+	require.Equal(t, "refused: other lead", describe(f.applyAdmitted(prepare)))
+	require.Equal(t, "committed", describe(f.applyAdmitted(f.mustAdmit(late))))
+	require.Equal(t, "committed", describe(f.applyAdmitted(f.mustAdmit(reader.nextAttempt(40).read("x").put("x", "1+T")))))
 	require.Equal(t, "1+T", f.value("x"))
-	checkFront(t, f.front)
+	checkPrimary(t, f.primary)
 }
 
 // Behind a fence, a copy would have no effect.
 func TestNoCopyBehindAFence(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	s := f.txn(1, 10).put("x", "S")
-	f.front.AddPendingFence(s.Attempt)
-	f.front.AddPendingFence(s.Attempt)
-	f.front.RemovePendingFence(s.Attempt)
+	f.primary.AddPendingFence(s.Attempt)
+	f.primary.AddPendingFence(s.Attempt)
+	f.primary.RemovePendingFence(s.Attempt)
 	verdict, admitted := f.admit(s)
-	require.Equal(t, "refused: other lead", brief(verdict))
+	require.Equal(t, "refused: other lead", describe(verdict))
 	require.False(t, admitted)
-	f.front.RemovePendingFence(s.Attempt)
-	f.front.RemovePendingFence(s.Attempt) // that of a fence under an earlier Lead
-	require.Empty(t, f.front.ending)
-	require.Equal(t, "committed", brief(f.land(f.decide(s))))
+	f.primary.RemovePendingFence(s.Attempt)
+	f.primary.RemovePendingFence(s.Attempt) // that of a fence under an earlier Lead
+	require.Empty(t, f.primary.pendingFences)
+	require.Equal(t, "committed", describe(f.applyAdmitted(f.mustAdmit(s))))
 }
 
 // A second copy of a commit is admitted in spite of the stamps of the first, and counts like it.
 func TestCopiesOfADecidedCommit(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	s := f.txn(1, 10).read("x").put("x", "S")
-	first, second := f.decide(s), f.decide(s)
-	next := f.decide(f.txn(2, 20).readProposed("x").put("x", "S+T"))
+	first, second := f.mustAdmit(s), f.mustAdmit(s)
+	next := f.mustAdmit(f.txn(2, 20).readProposed("x").put("x", "S+T"))
 	other := f.txn(1, 10).read("x").put("x", "not the same")
 	verdict, admitted := f.admit(other)
-	require.Equal(t, "refused: read by later", brief(verdict))
+	require.Equal(t, "refused: read by later", describe(verdict))
 	require.False(t, admitted)
-	require.Equal(t, "committed", brief(f.land(first)))
+	require.Equal(t, "committed", describe(f.applyAdmitted(first)))
 	result := f.apply(second)
-	require.Equal(t, "committed", brief(result.Verdict))
+	require.Equal(t, "committed", describe(result.Verdict))
 	require.False(t, result.TookEffect)
-	f.front.RemoveInFlight(f.Term(), s.Attempt)
-	require.Equal(t, "committed", brief(f.land(next)))
+	f.primary.RemoveInFlight(f.Term(), s.Attempt)
+	require.Equal(t, "committed", describe(f.applyAdmitted(next)))
 	require.Equal(t, "S+T", f.value("x"))
 	require.Equal(t, uint64(3), f.commits)
 	f.apply(first) // once more, under its old number
@@ -154,27 +154,27 @@ func TestCopiesOfADecidedCommit(t *testing.T) {
 
 // The first Lead of another format drops all that is known of readers. Its floor protects what they have read.
 func TestUpgrade(t *testing.T) {
-	f := everything(t)
+	f := shardWithEveryRecord(t)
 	before := f.Hash()
 	require.NotZero(t, f.Counters().ReadStamps)
 	f.upgraded(60)
 	require.NotEqual(t, before, f.Hash())
 	require.Equal(t, uint32(FormatNewest), f.Format())
 	require.Zero(t, f.Counters().ReadStamps)
-	require.Empty(t, f.line.usersOf("a").prepared.readers)
+	require.Empty(t, f.line.accessOf("a").prepared.readers)
 	check(t, f.State)
-	require.Equal(t, "refused: too old", brief(first(f.admit(f.txn(20, 19).put("a", "below a prepared reader")))))
-	require.Equal(t, "committed", brief(f.commitTxn(f.txn(4, 20, 1, 2))))
+	require.Equal(t, "refused: too old", describe(first(f.admit(f.txn(20, 19).put("a", "below a prepared reader")))))
+	require.Equal(t, "committed", describe(f.commitTxn(f.txn(4, 20, 1, 2))))
 	require.Zero(t, f.Counters().ReadStamps)
-	f.land(f.decide(f.txn(21, 61).read("a").put("b", "1")))
-	f.land(f.decide(f.txn(22, 62, 1, 2).read("a").read("b"))) // only reads here
-	f.lead(f.Term()+1, 63)
+	f.applyAdmitted(f.mustAdmit(f.txn(21, 61).read("a").put("b", "1")))
+	f.applyAdmitted(f.mustAdmit(f.txn(22, 62, 1, 2).read("a").read("b"))) // only reads here
+	f.beginTerm(f.Term()+1, 63)
 	require.Equal(t, uint32(FormatNewest), f.Format(), "it never falls")
-	f.land(f.decide(f.txn(23, 64).put("b", "2")))
+	f.applyAdmitted(f.mustAdmit(f.txn(23, 64).put("b", "2")))
 	restored := restore(t, f.State)
 	check(t, restored)
 	require.Equal(t, f.Hash(), restored.Hash())
-	o := f.decide(f.txn(24, 65).read("b").put("b", "3"))
+	o := f.mustAdmit(f.txn(24, 65).read("b").put("b", "3"))
 	require.Equal(t, f.Apply(f.Applied()+1, o), restored.Apply(restored.Applied()+1, o))
 	require.Equal(t, f.Hash(), restored.Hash())
 
@@ -190,11 +190,11 @@ func TestCommitMany(t *testing.T) {
 	begin := func(format uint32) (*shard, []txn.Attempt) {
 		f := newShard(t)
 		f.apply(BeginTerm{Number: 2, View: 7, Floor: 2, Format: format})
-		f.front.StartServing(2)
+		f.primary.StartServing(2)
 		var attempts []txn.Attempt
 		for i, oid := range []string{"a", "b", "c"} {
 			b := f.txn(i+1, txn.Timestamp(10+i), 1, 2).put(oid, "new")
-			require.Equal(t, "prepared", brief(f.land(f.decide(b))))
+			require.Equal(t, "prepared", describe(f.applyAdmitted(f.mustAdmit(b))))
 			attempts = append(attempts, b.Attempt)
 		}
 		f.apply(AbortTxn{attempts[1]})
@@ -209,7 +209,7 @@ func TestCommitMany(t *testing.T) {
 		got := result.Each[i]
 		want.Verdict.Op, got.Verdict.Op = 0, 0
 		require.Equal(t, want, got)
-		told = append(told, brief(got.Verdict))
+		told = append(told, describe(got.Verdict))
 	}
 	require.Equal(t, []string{
 		"committed", "refused: invariant", "committed", "committed", "refused: invariant", "refused: invariant",
@@ -218,7 +218,7 @@ func TestCommitMany(t *testing.T) {
 	require.Equal(t, "new - new", many.value("a")+" "+many.value("b")+" "+many.value("c"))
 	require.Equal(t, single.Counters(), many.Counters())
 	check(t, many.State)
-	checkFront(t, many.front)
+	checkPrimary(t, many.primary)
 	require.False(t, many.apply(CommitMany{Attempts: attempts[:1]}).TookEffect)
 
 	older, _ := begin(FormatCommitMany - 1)
@@ -247,13 +247,13 @@ func TestEqualTimestampsCountOnce(t *testing.T) {
 		check(t, f.State)
 	}
 	f.advance(20, 20, 20)
-	require.Zero(t, f.versions.bytes)
+	require.Zero(t, f.versions.recentBytes)
 	check(t, f.State)
 }
 
 // TestRestoreRefusesAnotherFormat: what a checkpoint of one format cannot have.
 func TestRestoreRefusesAnotherFormat(t *testing.T) {
-	f := everything(t).upgraded(60)
+	f := shardWithEveryRecord(t).upgraded(60)
 	all := records(t, f.Snapshot())
 	header := func(change func(*Header)) []Record {
 		h := all[0].(Header)
@@ -273,17 +273,17 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 		"a print of a change": {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Append, Print: 1}}}},
 		"reads":               {all[0], Prepared{Txn: f.txn(50, 70, 1, 2).read("a").Transaction, Op: 3}},
 	} {
-		_, err := Restore(f.options, from(damaged))
+		_, err := Restore(f.options, recordReader(damaged))
 		require.ErrorIs(t, err, ErrCheckpoint, name)
 	}
-	changed, err := Restore(f.options, from(header(func(h *Header) { h.Commits++ })))
+	changed, err := Restore(f.options, recordReader(header(func(h *Header) { h.Commits++ })))
 	require.NoError(t, err)
 	require.NotEqual(t, f.Hash(), changed.Hash())
 }
 
-// newestWorld is a world in which the newest format begins at once, or with some change of primary.
-func newestWorld(t testing.TB, seed uint64, omitted ...omit.Rule) *world {
-	w := newWorld(t, seed, omitted...)
+// newestFormatModel is a world in which the newest format begins at once, or with some change of primary.
+func newestFormatModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
+	w := newModel(t, seed, omitted...)
 	w.newest = true
 	if seed%2 == 0 {
 		for _, id := range []txn.ShardID{1, 2} {
@@ -297,13 +297,13 @@ func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 	commits, upgrades := 0, 0
 	seeds := testutil.Size(500, 5_000)
 	for seed := range uint64(seeds) {
-		w := newestWorld(t, seed)
+		w := newestFormatModel(t, seed)
 		require.Empty(t, w.run(), "seed %d", seed)
 		require.Zero(t, w.broken, "seed %d", seed)
 		for _, id := range []txn.ShardID{1, 2} {
 			s := w.shards[id]
 			check(t, s.State)
-			checkFront(t, s.front)
+			checkPrimary(t, s.primary)
 			require.Zero(t, s.Counters().Prepared)
 			if s.Format() == FormatNewest {
 				upgrades++
@@ -325,7 +325,7 @@ func TestRandomHistoriesOfTheNewestFormatMissTheRules(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(20_000) {
-				if wrong := newestWorld(t, seed, omitted).run(); wrong != "" {
+				if wrong := newestFormatModel(t, seed, omitted).run(); wrong != "" {
 					t.Logf("seed %d: %s", seed, wrong)
 					return
 				}

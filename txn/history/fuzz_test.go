@@ -150,9 +150,9 @@ func (s *source) operation(lead uint64) Operation {
 	}
 }
 
-// sensible makes operations that fit the state more likely: decisions for prepared transactions, requests about
+// plausibleOperation makes operations that fit the state more likely: decisions for prepared transactions, requests about
 // known ones, and reads of existing versions.
-func (s *source) sensible(state *State) Operation {
+func (s *source) plausibleOperation(state *State) Operation {
 	var known []Prepared
 	state.Prepared(func(p Prepared) bool {
 		known = append(known, p)
@@ -195,7 +195,7 @@ func (s *source) sensible(state *State) Operation {
 
 // decides makes most transactions decided ones, where the log has them.
 func (s *source) decides(state *State, t *txn.Transaction) bool {
-	if !state.decides() || t == nil || s.below(8) == 7 {
+	if !state.primaryValidates() || t == nil || s.below(8) == 7 {
 		return false
 	}
 	if s.below(16) < 15 {
@@ -204,25 +204,25 @@ func (s *source) decides(state *State, t *txn.Transaction) bool {
 	return true
 }
 
-// tiny returns options with limits that are reached constantly.
-func tiny() Options {
+// tinyOptions returns options with limits that are reached constantly.
+func tinyOptions() Options {
 	return Options{Shard: 1, SlotOf: slotOf, ReadStampsMax: 2, DecisionsMax: 8, PreparedMax: 4, AttemptSpan: 3}
 }
 
-// playBytes applies the operations encoded in the bytes to two states, restores a third from a checkpoint in the
+// runFuzzInput applies the operations encoded in the bytes to two states, restores a third from a checkpoint in the
 // middle, and compares them and checks all invariants.
-func playBytes(t *testing.T, data []byte) (Counters, map[string]int) {
+func runFuzzInput(t *testing.T, data []byte) (Counters, map[string]int) {
 	answers := map[string]int{}
-	first, err := New(tiny())
+	first, err := New(tinyOptions())
 	require.NoError(t, err)
-	second, err := New(tiny())
+	second, err := New(tinyOptions())
 	require.NoError(t, err)
 	var third *State
 	random := &source{data: data}
 	states := []*State{first, second}
 	bare := random.below(8) == 7 // without the operations with which every log begins
 	for op := txn.OpNumber(1); !random.done(); op++ {
-		o := random.sensible(first)
+		o := random.plausibleOperation(first)
 		switch {
 		case op == 1 && !bare:
 			o = AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()}
@@ -236,7 +236,7 @@ func playBytes(t *testing.T, data []byte) (Counters, map[string]int) {
 			require.Equal(t, results[0], results[i], "%T %+v", o, o)
 		}
 		check(t, first)
-		answers[brief(results[0].Verdict)]++
+		answers[describe(results[0].Verdict)]++
 		checkResult(t, results[0], op, fmt.Sprintf("%T %+v", o, o))
 		require.NotEqual(t, before, first.Hash(), "the hash covers the op-number")
 		if third == nil && random.below(16) == 15 {
@@ -279,7 +279,7 @@ func FuzzApply(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) <= 4096 {
-			playBytes(t, data)
+			runFuzzInput(t, data)
 		}
 	})
 }
@@ -300,7 +300,7 @@ func TestApplyIsTotalAndDeterministic(t *testing.T) {
 	answered := map[string]int{}
 	seeds := testutil.Size(40, 150)
 	for seed := range uint64(seeds) {
-		c, answers := playBytes(t, randomBytes(seed, 1500))
+		c, answers := runFuzzInput(t, randomBytes(seed, 1500))
 		for answer, n := range answers {
 			answered[answer] += n
 		}

@@ -12,14 +12,14 @@ import (
 // Hash covers the whole replicated state. It is equal on all replicas that have applied the same number of
 // operations. It reads everything; Snapshot().Hash() returns the same and may run concurrently with other methods.
 func (s *State) Hash() [sha256.Size]byte {
-	c := s.contents()
+	c := s.snapshotData()
 	return c.hash()
 }
 
 // Hash returns the State's Hash at the time of the snapshot.
-func (snap *Snapshot) Hash() [sha256.Size]byte { return snap.contents.hash() }
+func (snap *Snapshot) Hash() [sha256.Size]byte { return snap.data.hash() }
 
-func (c *contents) hash() [sha256.Size]byte {
+func (c *snapshotData) hash() [sha256.Size]byte {
 	d := digest{hash: sha256.New()}
 	// The digest takes every record and cannot fail.
 	_ = c.each(func(r Record) error {
@@ -106,11 +106,11 @@ func (d *digest) transaction(t *txn.Transaction) {
 }
 
 // kind hashes a kind of write, and what else there is if any of that is not 0.
-func (d *digest) kind(kind txn.WriteKind, expires, print uint64) {
-	if expires|print == 0 {
+func (d *digest) kind(kind txn.WriteKind, expires, fingerprint uint64) {
+	if expires|fingerprint == 0 {
 		d.numbers(uint64(kind))
 	} else {
-		d.numbers(uint64(kind)|1<<8, expires, print)
+		d.numbers(uint64(kind)|1<<8, expires, fingerprint)
 	}
 }
 

@@ -15,38 +15,38 @@ func check(t testing.TB, s *State) {
 	checkLine(t, s)
 	checkVersions(t, s)
 	checkDecisions(t, s)
-	checkStamps(t, &s.readStamps)
+	checkReadTimestamps(t, &s.keyReads)
 	require.LessOrEqual(t, s.versions.horizon, s.threshold)
-	require.LessOrEqual(t, s.decisions.horizon, s.threshold)
+	require.LessOrEqual(t, s.records.horizon, s.threshold)
 	require.LessOrEqual(t, s.line.len(), s.options.PreparedMax)
-	require.LessOrEqual(t, s.decisions.len(), s.options.DecisionsMax)
-	require.Equal(t, !s.owned, s.slots == nil)
-	require.Empty(t, s.departed)
+	require.LessOrEqual(t, s.records.len(), s.options.DecisionsMax)
+	require.Equal(t, !s.hasSlots, s.slots == nil)
+	require.Empty(t, s.leftLine)
 }
 
 func checkLine(t testing.TB, s *State) {
 	t.Helper()
 	counted := newLine(newObjectTable())
-	s.line.eachMember(func(m *member) {
-		counted.count(m.txn, load.plus)
+	s.line.each(func(m *pendingTxn) {
+		counted.updateUsage(m.txn, usage.plus)
 		require.True(t, s.IsPrepared(m.txn.Attempt), "%v is on the line and not remembered", m.txn.Attempt)
 		require.Greater(t, m.txn.TS, s.versions.horizon, "folded over a prepared transaction")
 	})
-	require.Equal(t, counted.all, s.line.all)
-	require.Equal(t, counted.needing, s.line.needing)
-	checkUsers(t, &s.line)
+	require.Equal(t, counted.total, s.line.total)
+	require.Equal(t, counted.byParticipant, s.line.byParticipant)
+	checkAccessLists(t, &s.line)
 }
 
-// checkUsers checks that the lists of the objects have all members of a line, in order, and nothing else.
-func checkUsers(t testing.TB, l *line) {
+// checkAccessLists checks that the lists of the objects have all members of a line, in order, and nothing else.
+func checkAccessLists(t testing.TB, l *line) {
 	t.Helper()
 	type list struct {
 		oid   string
 		reads bool
 	}
-	want, got := map[list][]*member{}, map[list][]*member{}
-	if l.listed {
-		l.eachMember(func(m *member) {
+	want, got := map[list][]*pendingTxn{}, map[list][]*pendingTxn{}
+	if l.indexed {
+		l.each(func(m *pendingTxn) {
 			for _, w := range m.txn.Writes {
 				want[list{oid: w.OID}] = append(want[list{oid: w.OID}], m)
 			}
@@ -55,18 +55,18 @@ func checkUsers(t testing.TB, l *line) {
 			}
 		})
 	}
-	for number, u := range l.objects.users {
+	for number, u := range l.objects.access {
 		if u == nil {
 			continue
 		}
-		require.False(t, u.none(), "it has no users")
+		require.False(t, u.isEmpty(), "it has no users")
 		require.Equal(t, uint32(number), u.number)
 		oid := l.objects.pages.at(u.number).oid
 		require.Equal(t, u.number, l.objects.find(oid))
-		if of := u.on(l.inFlight); len(of.writers) > 0 {
+		if of := u.listsOf(l.inFlight); len(of.writers) > 0 {
 			got[list{oid: oid}] = of.writers
 		}
-		if of := u.on(l.inFlight); len(of.readers) > 0 {
+		if of := u.listsOf(l.inFlight); len(of.readers) > 0 {
 			got[list{oid: oid, reads: true}] = of.readers
 		}
 	}
@@ -76,20 +76,20 @@ func checkUsers(t testing.TB, l *line) {
 func checkVersions(t testing.TB, s *State) {
 	t.Helper()
 	count, bytes, values, names := 0, int64(0), int64(0), int64(0)
-	recent, expiries := map[recentVersion]bool{}, []timed(nil)
+	recent, expiries := map[recentVersion]bool{}, []timeEntry(nil)
 	for _, list := range s.versions.recent {
 		for _, v := range list {
-			require.Equal(t, list[0].quarter(), v.quarter())
+			require.Equal(t, list[0].bucket(), v.bucket())
 			recent[v] = true
 		}
 	}
-	s.objects.order.Scan(func(n named) bool {
+	s.objects.order.Scan(func(n orderEntry) bool {
 		o := s.objects.pages.at(n.number)
 		require.Equal(t, n.oid, o.oid)
 		require.Same(t, o, s.objects.get(o.oid))
-		require.True(t, len(o.newest) > 0 || o.readBy > 0 && len(o.older) == 0, "%q is empty", o.oid)
+		require.True(t, len(o.newest) > 0 || o.readTS > 0 && len(o.older) == 0, "%q is empty", o.oid)
 		names += int64(len(o.oid))
-		old, last, below := 0, txn.Timestamp(0), content{}
+		old, last, below := 0, txn.Timestamp(0), keyState{}
 		for i := range len(o.older) + 1 {
 			require.LessOrEqual(t, len(o.block(i)), blockVersions)
 			require.True(t, len(o.older) == 0 || len(o.block(i)) > 0)
@@ -99,12 +99,12 @@ func checkVersions(t testing.TB, s *State) {
 				count++
 				values += v.size()
 				if v.expiry() != 0 {
-					expiries = append(expiries, timed{ts: v.expiry(), number: n.number})
+					expiries = append(expiries, timeEntry{ts: v.expiry(), number: n.number})
 				}
 				write := v.write()
 				below.value = slices.Clip(below.value)
-				below = over(below, &write, s.options.Omit)
-				require.Equal(t, below.print, v.content().print)
+				below = applyWrite(below, &write, s.options.Omit)
+				require.Equal(t, below.fingerprint, v.state().fingerprint)
 				require.Equal(t, string(below.value), string(v.value), "%q @%d", o.oid, v.ts)
 				if v.ts > s.versions.horizon {
 					listed := recentVersion{ts: v.ts, number: n.number, bytes: uint32(versionBytes(o.oid, &v))}
@@ -112,7 +112,7 @@ func checkVersions(t testing.TB, s *State) {
 					delete(recent, listed)
 					bytes += versionBytes(o.oid, &v)
 				} else {
-					require.True(t, s.versions.isFolded(&v), "a tombstone below the horizon")
+					require.True(t, s.versions.isCompacted(&v), "a tombstone below the horizon")
 					old++
 				}
 				require.LessOrEqual(t, v.installed, s.applied)
@@ -122,17 +122,17 @@ func checkVersions(t testing.TB, s *State) {
 		return true
 	})
 	require.Empty(t, recent)
-	slices.SortFunc(expiries, timed.compare)
+	slices.SortFunc(expiries, timeEntry.compare)
 	require.Equal(t, expiries, slices.Concat(s.versions.expiries.blocks...))
 	require.Equal(t, count, s.versions.count)
-	require.Equal(t, bytes, s.versions.bytes)
-	require.Equal(t, values, s.versions.values)
-	require.Equal(t, names, s.objects.names)
+	require.Equal(t, bytes, s.versions.recentBytes)
+	require.Equal(t, values, s.versions.valueBytes)
+	require.Equal(t, names, s.objects.keyBytes)
 	require.Equal(t, s.objects.order.Len(), len(s.objects.numbers))
 }
 
-func (l *timeline) has(t timed) (found bool) {
-	l.ascend(t.ts, func(other timed) bool {
+func (l *timeIndex) has(t timeEntry) (found bool) {
+	l.ascend(t.ts, func(other timeEntry) bool {
 		found = other == t
 		return other.ts == t.ts && !found
 	})
@@ -142,30 +142,30 @@ func (l *timeline) has(t timed) (found bool) {
 func checkDecisions(t testing.TB, s *State) {
 	t.Helper()
 	byTS, unended, prepared := 0, 0, 0
-	d := &s.decisions
-	records := slices.Collect(inOrder(&d.records))
+	d := &s.records
+	records := slices.Collect(recordsByID(&d.entries))
 	require.Len(t, records, len(d.numbers))
 	for _, m := range records {
-		place := timed{ts: m.ts, number: d.numbers[m.id]}
-		require.Equal(t, place.number, m.self)
+		place := timeEntry{ts: m.ts, number: d.numbers[m.id]}
+		require.Equal(t, place.number, m.slot)
 		require.True(t, m.number != 0 || m.prepared != nil, "nothing is remembered of %v", m.id)
 		require.False(t, m.committed() && m.prepared != nil)
 		if m.prepared != nil {
 			prepared++
 			require.Equal(t, m.id, m.prepared.txn.ID)
 			require.NotEqual(t, m.number, m.prepared.txn.Number)
-			_, ok := s.line.byTS.Get(entry{ts: m.prepared.txn.TS, member: m.prepared})
+			_, ok := s.line.byTS.Get(lineEntry{ts: m.prepared.txn.TS, pending: m.prepared})
 			require.True(t, ok, "%v is prepared and not on the line", m.prepared.txn.Attempt)
 		}
 		if m.number == 0 {
 			continue
 		}
 		require.Contains(t, []txn.Status{txn.StatusCommitted, txn.StatusAborted}, m.status)
-		require.True(t, m.ts > d.horizon || m.outlivesHorizon(d.omit), "%v should be forgotten", m.id)
+		require.True(t, m.ts > d.horizon || m.awaitsEnd(d.omit), "%v should be forgotten", m.id)
 		ok := d.byTS.has(place)
 		require.Equal(t, m.ts > d.horizon, ok)
 		ok = d.unended.has(place)
-		require.Equal(t, m.outlivesHorizon(d.omit), ok)
+		require.Equal(t, m.awaitsEnd(d.omit), ok)
 		if m.ts > d.horizon {
 			byTS++
 		}
@@ -178,13 +178,13 @@ func checkDecisions(t testing.TB, s *State) {
 	require.Equal(t, unended, d.unended.len())
 }
 
-func checkStamps(t testing.TB, table *stampTable) {
+func checkReadTimestamps(t testing.TB, table *keyReadTimestamps) {
 	t.Helper()
 	stamps := 0
 	for _, number := range table.objects.numbers {
-		if o := table.objects.pages.at(number); o.readBy != 0 {
-			require.Greater(t, o.readBy, table.low)
-			require.True(t, table.byTS.has(timed{ts: o.readBy, number: number}))
+		if o := table.objects.pages.at(number); o.readTS != 0 {
+			require.Greater(t, o.readTS, table.lowWater)
+			require.True(t, table.byTS.has(timeEntry{ts: o.readTS, number: number}))
 			stamps++
 		}
 	}
@@ -192,11 +192,11 @@ func checkStamps(t testing.TB, table *stampTable) {
 	require.LessOrEqual(t, stamps, table.max)
 }
 
-// checkFront checks the invariants of a front.
-func checkFront(t testing.TB, f *Primary) {
+// checkPrimary checks the invariants of a front.
+func checkPrimary(t testing.TB, f *Primary) {
 	t.Helper()
-	checkStamps(t, &f.snapStamps)
-	checkUsers(t, &f.inFlight)
+	checkReadTimestamps(t, &f.keyReads)
+	checkAccessLists(t, &f.inFlight)
 	copies, listed := 0, 0
 	for attempt, members := range f.copies {
 		require.NotEmpty(t, members, "%v", attempt)

@@ -13,21 +13,21 @@ import (
 // The numbers in this file are those of docs/TRANSACTIONS.md and docs/FORMATS.md, as literals. Limits that would need gigabytes are
 // tested with a smaller option, and their defaults here.
 func TestDocumentedDefaults(t *testing.T) {
-	state, front := Options{}.withDefaults(), PrimaryOptions{}.withDefaults()
+	state, primary := Options{}.withDefaults(), PrimaryOptions{}.withDefaults()
 	require.Equal(t, 4_194_304, state.DecisionsMax)
 	require.Equal(t, 65_536, state.PreparedMax)
-	require.Equal(t, 512<<20, front.PreparedBytesMax)
-	require.EqualValues(t, int64(4<<30), front.HeldBackBytesMax)
+	require.Equal(t, 512<<20, primary.PreparedBytesMax)
+	require.EqualValues(t, int64(4<<30), primary.HeldBackBytesMax)
 	require.Equal(t, 256, CommitManyMax)
 }
 
-// limitFront replaces the shard's front with one that has these options.
-func (f *shard) limitFront(options PrimaryOptions) {
+// limitPrimary replaces the shard's front with one that has these options.
+func (f *shard) limitPrimary(options PrimaryOptions) {
 	f.t.Helper()
 	var err error
-	f.front, err = NewPrimary(f.State, options)
+	f.primary, err = NewPrimary(f.State, options)
 	require.NoError(f.t, err)
-	require.True(f.t, f.front.StartServing(f.Term()))
+	require.True(f.t, f.primary.StartServing(f.Term()))
 }
 
 // Those that need one other shard may take about half: the last one that is admitted may exceed it.
@@ -49,7 +49,7 @@ func TestLimitsOfPreparedTransactions(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, PreparedMax: c.count})
-			f.limitFront(PrimaryOptions{PreparedBytesMax: c.size})
+			f.limitPrimary(PrimaryOptions{PreparedBytesMax: c.size})
 			for i := range c.want + 1 {
 				verdict, admitted := f.admit(f.txn(i+1, txn.Timestamp(i+1), 1, c.other(i)).put("x", "1"))
 				require.Equal(t, i < c.want, admitted, "transaction %d: %+v", i+1, verdict)
@@ -66,31 +66,31 @@ func TestLimitOfHeldBackVersions(t *testing.T) {
 	f.commit(f.txn(3, 30).put("y", "2"))
 	f.advance(25, 25, 0)
 	require.Greater(t, f.HeldBack(), int64(1))
-	f.limitFront(PrimaryOptions{HeldBackBytesMax: f.HeldBack()})
+	f.limitPrimary(PrimaryOptions{HeldBackBytesMax: f.HeldBack()})
 	verdict, admitted := f.admit(f.txn(4, 40).put("z", "1"))
 	require.True(t, admitted, "%+v", verdict)
-	f.limitFront(PrimaryOptions{HeldBackBytesMax: f.HeldBack() - 1})
+	f.limitPrimary(PrimaryOptions{HeldBackBytesMax: f.HeldBack() - 1})
 	verdict, _ = f.admit(f.txn(4, 40).put("z", "1"))
-	require.Equal(t, "refused: limit", brief(verdict))
+	require.Equal(t, "refused: limit", describe(verdict))
 }
 
 func TestLimitOfMemory(t *testing.T) {
 	f := newShard(t)
 	f.commit(f.txn(1, 10).put("x", "1"))
 	next := f.txn(2, 20).put("y", "1")
-	needed := f.Bytes() + int64(loadOf(next.Transaction).bytes)
-	f.limitFront(PrimaryOptions{MemoryMax: needed})
+	needed := f.Bytes() + int64(usageOf(next.Transaction).bytes)
+	f.limitPrimary(PrimaryOptions{MemoryMax: needed})
 	verdict, admitted := f.admit(next)
 	require.True(t, admitted, "%+v", verdict)
-	f.limitFront(PrimaryOptions{MemoryMax: needed - 1})
+	f.limitPrimary(PrimaryOptions{MemoryMax: needed - 1})
 	verdict, _ = f.admit(next)
 	require.Equal(t, &txn.LimitError{Name: txn.ShardMemory, Limit: uint64(needed - 1), Actual: uint64(needed)}, verdict.Exceeded)
 }
 
 func TestWritesAtTheLimitOfMemory(t *testing.T) {
 	f := newShard(t).upgraded(2)
-	require.Equal(t, "committed", f.told(f.txn(1, 10).put("text", "1").put("number", "9")))
-	f.limitFront(PrimaryOptions{MemoryMax: 1})
+	require.Equal(t, "committed", f.admitAndApply(f.txn(1, 10).put("text", "1").put("number", "9")))
+	f.limitPrimary(PrimaryOptions{MemoryMax: 1})
 	for i, c := range []struct {
 		kind       txn.WriteKind
 		oid, value string
@@ -104,7 +104,7 @@ func TestWritesAtTheLimitOfMemory(t *testing.T) {
 		{txn.Add, "number", "1", true},
 		{txn.Add, "absent", "1", false},
 	} {
-		verdict, admitted := f.admit(f.txn(2+i, txn.Timestamp(20+i)).change(c.kind, c.oid, c.value))
+		verdict, admitted := f.admit(f.txn(2+i, txn.Timestamp(20+i)).atomicOp(c.kind, c.oid, c.value))
 		require.Equal(t, c.admitted, admitted, "%+v: %+v", c, verdict)
 		require.Equal(t, c.admitted, verdict.Exceeded == nil, "%+v: %+v", c, verdict)
 	}
@@ -119,7 +119,7 @@ func TestLimitOfObjectsInAPage(t *testing.T) {
 	f.commit(all)
 	requirePage := func(at txn.Timestamp, more bool) {
 		t.Helper()
-		page, _, err := f.front.Scan(Scan{At: at, Bytes: 1 << 20})
+		page, _, err := f.primary.Scan(Scan{At: at, Bytes: 1 << 20})
 		require.NoError(t, err)
 		require.Equal(t, 4096, len(page.Found))
 		require.Equal(t, more, page.More)

@@ -11,45 +11,45 @@ const (
 )
 
 // bytes is the approximate memory of the objects without their versions.
-func (t *objectTable) bytes() int64 { return t.names + objectBytes*int64(len(t.numbers)) }
+func (t *objectTable) bytes() int64 { return t.keyBytes + objectBytes*int64(len(t.numbers)) }
 
 // Bytes returns approximately how much memory the state needs for its objects, transactions and decisions.
 func (s *State) Bytes() int64 {
-	return s.objects.bytes() + s.versions.values + versionOnlyBytes*int64(s.versions.count) +
-		decisionBytes*int64(s.decisions.len()) + int64(s.line.all.bytes)
+	return s.objects.bytes() + s.versions.valueBytes + versionOnlyBytes*int64(s.versions.count) +
+		decisionBytes*int64(s.records.len()) + int64(s.line.total.bytes)
 }
 
 // Bytes returns State.Bytes and what the front needs for read stamps and for the transactions in flight.
-func (f *Primary) Bytes() int64 {
-	return f.state.Bytes() + f.snapStamps.objects.bytes() + int64(f.inFlight.all.bytes)
+func (p *Primary) Bytes() int64 {
+	return p.state.Bytes() + p.keyReads.objects.bytes() + int64(p.inFlight.total.bytes)
 }
 
 // SetMemoryMax changes FrontOptions.MemoryMax.
-func (f *Primary) SetMemoryMax(bytes int64) { f.options.MemoryMax = bytes }
+func (p *Primary) SetMemoryMax(bytes int64) { p.options.MemoryMax = bytes }
 
-// exceeded returns an error if there is no memory for a transaction. Only the primary applies this limit, so it may
+// checkMemory returns an error if there is no memory for a transaction. Only the primary applies this limit, so it may
 // differ between replicas. One that makes no object larger always passes: otherwise there would be no way to make room.
-func (f *Primary) exceeded(t *txn.Transaction) *txn.LimitError {
-	most := f.options.MemoryMax
-	if most == 0 || len(t.Writes) == 0 || len(f.copies[t.Attempt]) > 0 { // a copy is counted already
+func (p *Primary) checkMemory(t *txn.Transaction) *txn.LimitError {
+	limit := p.options.MemoryMax
+	if limit == 0 || len(t.Writes) == 0 || len(p.copies[t.Attempt]) > 0 { // a copy is counted already
 		return nil
 	}
-	bytes := f.Bytes() + int64(loadOf(t).bytes)
-	if bytes <= most || !f.enlarges(t) {
+	bytes := p.Bytes() + int64(usageOf(t).bytes)
+	if bytes <= limit || !p.growsData(t) {
 		return nil
 	}
-	return &txn.LimitError{Name: txn.ShardMemory, Limit: uint64(most), Actual: uint64(bytes)}
+	return &txn.LimitError{Name: txn.ShardMemory, Limit: uint64(limit), Actual: uint64(bytes)}
 }
 
-// enlarges reports whether a transaction makes an object larger, or a new one.
-func (f *Primary) enlarges(t *txn.Transaction) bool {
+// growsData reports whether a transaction makes an object larger, or a new one.
+func (p *Primary) growsData(t *txn.Transaction) bool {
 	for i := range t.Writes {
 		w := &t.Writes[i]
 		if w.Kind == txn.Delete {
 			continue
 		}
-		now := f.ReadApplied(w.OID)
-		if !now.Present || w.Kind == txn.Append && len(w.Value) > 0 || w.Kind == txn.Put && len(w.Value) > len(now.Value) {
+		current := p.ReadApplied(w.OID)
+		if !current.Present || w.Kind == txn.Append && len(w.Value) > 0 || w.Kind == txn.Put && len(w.Value) > len(current.Value) {
 			return true
 		}
 	}

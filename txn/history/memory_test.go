@@ -87,24 +87,24 @@ func TestAFullShard(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	f.commit(f.txn(1, 10).put("large", string(make([]byte, 10_000))).put("small", "12"))
 	prepared := f.prepared(f.txn(2, 11, 1, 2).put("more", string(make([]byte, 1000))))
-	front, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes()})
+	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes()})
 	require.NoError(t, err)
-	require.True(t, front.StartServing(1))
-	admit := func(b *builder) *txn.LimitError {
-		verdict, admitted := front.Admit(b.Transaction, true)
+	require.True(t, primary.StartServing(1))
+	admit := func(b *txnBuilder) *txn.LimitError {
+		verdict, admitted := primary.Admit(b.Transaction, true)
 		require.Equal(t, admitted, verdict.Exceeded == nil, "%+v", verdict)
 		if admitted {
-			f.apply(front.Operation())
-			front.RemoveInFlight(1, b.Attempt)
+			f.apply(primary.Operation())
+			primary.RemoveInFlight(1, b.Attempt)
 		}
 		return verdict.Exceeded
 	}
-	full := func(b *builder) {
+	full := func(b *txnBuilder) {
 		t.Helper()
 		exceeded := admit(b)
 		require.ErrorIs(t, exceeded, txn.ErrMemory)
 		require.ErrorIs(t, exceeded, txn.ErrLimit)
-		require.Equal(t, uint64(front.options.MemoryMax), exceeded.Limit)
+		require.Equal(t, uint64(primary.options.MemoryMax), exceeded.Limit)
 		require.Greater(t, exceeded.Actual, exceeded.Limit)
 	}
 	full(f.txn(3, 20).put("new", ""))
@@ -123,14 +123,14 @@ func TestAFullShard(t *testing.T) {
 func TestACopyNeedsNoMemory(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	first := f.txn(1, 10).put("x", string(make([]byte, 1000)))
-	front, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes() + int64(loadOf(first.Transaction).bytes)})
+	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes() + int64(usageOf(first.Transaction).bytes)})
 	require.NoError(t, err)
-	require.True(t, front.StartServing(1))
+	require.True(t, primary.StartServing(1))
 	for range 2 {
-		_, admitted := front.Admit(first.Transaction, true)
+		_, admitted := primary.Admit(first.Transaction, true)
 		require.True(t, admitted)
 	}
-	verdict, admitted := front.Admit(f.txn(2, 11).put("y", "").Transaction, true)
+	verdict, admitted := primary.Admit(f.txn(2, 11).put("y", "").Transaction, true)
 	require.False(t, admitted)
 	require.ErrorIs(t, verdict.Exceeded, txn.ErrMemory)
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// world is a small random model: two shards with three objects; a few transactions and views whose steps interleave
+// model is a small random model: two shards with three objects; a few transactions and views whose steps interleave
 // randomly; proposals that are delayed between pre-validation and the log; changes of primary; and moving horizons.
 // In the end, the order of timestamps must explain all committed transactions.
-type world struct {
+type model struct {
 	t      testing.TB
 	random *rand.Rand
 	clock  txn.Timestamp
@@ -28,19 +28,19 @@ type world struct {
 	// newest: Leads begin the newest format. Then proposals may be lost, and transactions read the proposed state.
 	newest bool
 	// changes: transactions write in all ways, and name what they read by prints. Then each timestamp is a millisecond.
-	changes bool
+	atomicOps bool
 }
 
 // actor takes one step at a time and reports when it is finished.
 type actor interface {
-	step(w *world) (finished bool)
+	step(w *model) (finished bool)
 }
 
 type modelShard struct {
 	*shard
-	lingering []modelOperation // admitted or otherwise in progress, not yet in the log
-	queue     []modelOperation // logged, not yet applied
-	leadNext  uint64           // number of the proposed Lead; 0 when there is none
+	delayed  []modelOperation // admitted or otherwise in progress, not yet in the log
+	queue    []modelOperation // logged, not yet applied
+	nextTerm uint64           // number of the proposed Lead; 0 when there is none
 }
 
 type modelOperation struct {
@@ -57,8 +57,8 @@ func shardOf(oid string) txn.ShardID {
 	return 1
 }
 
-func newWorld(t testing.TB, seed uint64, omitted ...omit.Rule) *world {
-	w := &world{t: t, random: rand.New(rand.NewPCG(seed, 1)), clock: 10, shards: map[txn.ShardID]*modelShard{}}
+func newModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
+	w := &model{t: t, random: rand.New(rand.NewPCG(seed, 1)), clock: 10, shards: map[txn.ShardID]*modelShard{}}
 	for _, id := range []txn.ShardID{1, 2} {
 		w.shards[id] = &modelShard{shard: newShardNamed(t, id, omitted...)}
 	}
@@ -71,23 +71,23 @@ func newWorld(t testing.TB, seed uint64, omitted ...omit.Rule) *world {
 	return w
 }
 
-func (w *world) now() txn.Timestamp {
+func (w *model) now() txn.Timestamp {
 	w.clock += w.ticks(1)
 	return w.clock
 }
 
 // ticks returns the time between some timestamps.
-func (w *world) ticks(n int) txn.Timestamp {
-	if w.changes {
+func (w *model) ticks(n int) txn.Timestamp {
+	if w.atomicOps {
 		return txn.TimestampAt(uint64(n))
 	}
 	return txn.Timestamp(n)
 }
 
-func (w *world) chance(percent int) bool { return w.random.IntN(100) < percent }
+func (w *model) chance(percent int) bool { return w.random.IntN(100) < percent }
 
 // someObjects returns one to three random objects, ascending.
-func (w *world) someObjects() []string {
+func (w *model) someObjects() []string {
 	for {
 		oids := slices.DeleteFunc(slices.Clone(modelObjects), func(string) bool { return w.chance(50) })
 		if len(oids) > 0 {
@@ -97,7 +97,7 @@ func (w *world) someObjects() []string {
 }
 
 // run lets the actors and shards take steps until all are finished, and returns the error in the history, or "".
-func (w *world) run() string {
+func (w *model) run() string {
 	for len(w.actors) > 0 || w.busy() {
 		if i := w.random.IntN(len(w.actors) + 2); i < len(w.actors) {
 			if w.actors[i].step(w) {
@@ -110,27 +110,27 @@ func (w *world) run() string {
 	for _, id := range []txn.ShardID{1, 2} {
 		w.broken += w.shards[id].Counters().InvariantBreaks
 	}
-	return w.judge()
+	return w.checkHistory()
 }
 
-func (w *world) busy() bool {
+func (w *model) busy() bool {
 	for _, id := range []txn.ShardID{1, 2} {
-		if s := w.shards[id]; len(s.lingering)+len(s.queue) > 0 || s.leadNext != 0 {
+		if s := w.shards[id]; len(s.delayed)+len(s.queue) > 0 || s.nextTerm != 0 {
 			return true
 		}
 	}
 	return false
 }
 
-func (s *modelShard) step(w *world) {
+func (s *modelShard) step(w *model) {
 	switch {
-	case len(s.lingering) > 0 && w.chance(40):
-		i := w.random.IntN(len(s.lingering))
+	case len(s.delayed) > 0 && w.chance(40):
+		i := w.random.IntN(len(s.delayed))
 		if w.newest && w.chance(90) {
 			i = 0
 		}
-		next := s.lingering[i]
-		s.lingering = slices.Delete(s.lingering, i, i+1)
+		next := s.delayed[i]
+		s.delayed = slices.Delete(s.delayed, i, i+1)
 		if w.newest && next.applied != nil && w.chance(10) { // the log refuses it
 			next.applied(Result{Verdict: s.refuse(txn.OtherLead, txn.Attempt{})})
 			return
@@ -142,9 +142,9 @@ func (s *modelShard) step(w *world) {
 		if r := s.apply(next.operation); next.applied != nil {
 			next.applied(r)
 		}
-	case s.leadNext == 0 && w.chance(3):
+	case s.nextTerm == 0 && w.chance(3):
 		s.changePrimary(w)
-	case s.leadNext == 0 && w.chance(3):
+	case s.nextTerm == 0 && w.chance(3):
 		at := w.clock - min(w.clock, w.ticks(w.random.IntN(8)))
 		s.queue = append(s.queue, modelOperation{operation: Advance{
 			Lead: s.Term(), Threshold: at, VersionHorizon: at - min(at, w.ticks(w.random.IntN(3))),
@@ -155,18 +155,18 @@ func (s *modelShard) step(w *world) {
 // changePrimary makes another replica the primary. The stamps and the in-flight list are lost, and it has a new
 // floor. The floor is fetched before the Lead is logged, and the front serves after the Lead is applied. Until then
 // the old primary may not have noticed the change, and may continue to admit transactions.
-func (s *modelShard) changePrimary(w *world) {
+func (s *modelShard) changePrimary(w *model) {
 	if w.chance(50) {
-		s.front.StopServing()
+		s.primary.StopServing()
 	}
-	s.leadNext = s.Term() + 1
-	lead := BeginTerm{Number: s.leadNext, View: s.leadNext, Floor: w.now()}
+	s.nextTerm = s.Term() + 1
+	lead := BeginTerm{Number: s.nextTerm, View: s.nextTerm, Floor: w.now()}
 	if w.newest {
 		lead.Format = FormatNewest
 	}
 	s.queue = append(s.queue, modelOperation{operation: lead, applied: func(Result) {
-		s.leadNext = 0
-		s.front.StartServing(s.Term())
+		s.nextTerm = 0
+		s.primary.StartServing(s.Term())
 	}})
 }
 
@@ -180,7 +180,7 @@ type modelView struct {
 	failed bool
 }
 
-func (v *modelView) step(w *world) bool {
+func (v *modelView) step(w *model) bool {
 	if v.at == 0 {
 		v.at, v.raised, v.seen, v.values = w.now(), map[txn.ShardID]uint64{}, map[string]txn.Timestamp{}, map[string]string{}
 		w.views = append(w.views, v)
@@ -193,13 +193,13 @@ func (v *modelView) step(w *world) bool {
 		s := w.shards[shardOf(oid)]
 		lead, raised := v.raised[shardOf(oid)]
 		switch {
-		case !raised && s.front.Serving() && s.leadNext == 0: // as confirmed by a round of the group
-			s.front.RecordSnapshotRead(v.oids, v.at)
-			v.raised[shardOf(oid)] = s.front.Term()
-		case raised && (!s.front.Serving() || lead != s.front.Term()):
+		case !raised && s.primary.Serving() && s.nextTerm == 0: // as confirmed by a round of the group
+			s.primary.RecordSnapshotRead(v.oids, v.at)
+			v.raised[shardOf(oid)] = s.primary.Term()
+		case raised && (!s.primary.Serving() || lead != s.primary.Term()):
 			v.failed = true
 			return true
-		case raised && len(s.front.BlockersAt([]string{oid}, v.at)) == 0:
+		case raised && len(s.primary.BlockersAt([]string{oid}, v.at)) == 0:
 			value, err := s.ReadAt(oid, v.at)
 			if err != nil {
 				v.failed = true
@@ -212,11 +212,11 @@ func (v *modelView) step(w *world) bool {
 	return true
 }
 
-// judge replays the committed transactions in timestamp order.
-func (w *world) judge() string {
+// checkHistory replays the committed transactions in timestamp order.
+func (w *model) checkHistory() string {
 	slices.SortFunc(w.done, func(a, b *modelTxn) int { return compareAttempts(a.attempt, b.attempt) })
-	if w.changes {
-		return w.judgeChanges()
+	if w.atomicOps {
+		return w.checkValues()
 	}
 	current := map[string]txn.Timestamp{}
 	versionsAt := func(oid string, ts txn.Timestamp) (newest txn.Timestamp) {
@@ -253,14 +253,14 @@ func TestRandomHistoriesAreSerializable(t *testing.T) {
 	commits, attempts := 0, uint32(0)
 	seeds := testutil.Size(300, 3_000)
 	for seed := range uint64(seeds) {
-		w := newWorld(t, seed)
+		w := newModel(t, seed)
 		require.Empty(t, w.run(), "seed %d", seed)
 		require.Zero(t, w.broken, "seed %d", seed)
 		for _, id := range []txn.ShardID{1, 2} {
 			check(t, w.shards[id].State)
-			checkFront(t, w.shards[id].front)
+			checkPrimary(t, w.shards[id].primary)
 			require.Zero(t, w.shards[id].Counters().Prepared)
-			require.Zero(t, w.shards[id].front.InFlight())
+			require.Zero(t, w.shards[id].primary.InFlight())
 		}
 		commits += len(w.done)
 		for _, d := range w.done {
@@ -289,7 +289,7 @@ func TestRandomHistoriesMissTheRules(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			const seeds = 20_000
 			for seed := range uint64(seeds) {
-				if wrong := newWorld(t, seed, omitted...).run(); wrong != "" {
+				if wrong := newModel(t, seed, omitted...).run(); wrong != "" {
 					t.Logf("seed %d: %s", seed, wrong)
 					return
 				}

@@ -13,25 +13,25 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// changingWorld is a newestWorld whose transactions write in all ways, let objects expire, and have conditions in place of some
+// atomicOpsModel is a newestWorld whose transactions write in all ways, let objects expire, and have conditions in place of some
 // reads.
-func changingWorld(t testing.TB, seed uint64, omitted ...omit.Rule) *world {
-	w := newWorld(t, seed, omitted...)
-	w.newest, w.changes = true, true
+func atomicOpsModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
+	w := newModel(t, seed, omitted...)
+	w.newest, w.atomicOps = true, true
 	for _, id := range []txn.ShardID{1, 2} {
 		w.shards[id].upgraded(w.now())
 	}
 	for _, actor := range w.actors {
 		if t, ok := actor.(*modelTxn); ok {
 			for _, oid := range t.writes {
-				t.how[oid] = w.someWrite(t, oid)
+				t.writeKinds[oid] = w.someWrite(t, oid)
 			}
 		}
 	}
 	return w
 }
 
-func (w *world) someWrite(t *modelTxn, oid string) txn.WriteEntry {
+func (w *model) someWrite(t *modelTxn, oid string) txn.WriteEntry {
 	write := txn.WriteEntry{OID: oid, Kind: txn.Put + txn.WriteKind(w.random.IntN(7)), Value: fmt.Append(nil, t.attempt.ID.Sequence)}
 	switch write.Kind {
 	case txn.Delete:
@@ -43,15 +43,15 @@ func (w *world) someWrite(t *modelTxn, oid string) txn.WriteEntry {
 	return write
 }
 
-// look reads an object, or notes what it has to be, which the primary compares when it decides.
-func (t *modelTxn) look(w *world, oid string) bool {
+// readOrAddCondition reads an object, or notes what it has to be, which the primary compares when it decides.
+func (t *modelTxn) readOrAddCondition(w *model, oid string) bool {
 	s := w.shards[shardOf(oid)]
 	value := s.Read(oid)
-	if s.front.Serving() {
-		if len(s.front.Undecided([]string{oid})) > 0 {
+	if s.primary.Serving() {
+		if len(s.primary.Undecided([]string{oid})) > 0 {
 			return false
 		}
-		value = s.front.Read(oid)
+		value = s.primary.Read(oid)
 	}
 	t.values[oid], t.seen[oid] = value, txn.ReadEntry{OID: oid, Print: value.Print, Printed: true}
 	if w.chance(20) {
@@ -60,8 +60,8 @@ func (t *modelTxn) look(w *world, oid string) bool {
 	return false
 }
 
-// judgeChanges is judge for what the objects are, and not for the timestamps of their writes.
-func (w *world) judgeChanges() string {
+// checkValues is judge for what the objects are, and not for the timestamps of their writes.
+func (w *model) checkValues() string {
 	type object struct {
 		text    string
 		expires txn.Timestamp
@@ -96,7 +96,7 @@ func (w *world) judgeChanges() string {
 			}
 		}
 		for _, oid := range t.writes {
-			write, before := t.how[oid], at(oid, ts)
+			write, before := t.writeKinds[oid], at(oid, ts)
 			o := objects[oid]
 			var below []byte
 			if before != "-" {
@@ -123,12 +123,12 @@ func TestRandomHistoriesWithChanges(t *testing.T) {
 	commits := 0
 	seeds := testutil.Size(600, 6_000)
 	for seed := range uint64(seeds) {
-		w := changingWorld(t, seed)
+		w := atomicOpsModel(t, seed)
 		require.Empty(t, w.run(), "seed %d", seed)
 		require.Zero(t, w.broken, "seed %d", seed)
 		for _, id := range []txn.ShardID{1, 2} {
 			check(t, w.shards[id].State)
-			checkFront(t, w.shards[id].front)
+			checkPrimary(t, w.shards[id].primary)
 			restored := restore(t, w.shards[id].State)
 			check(t, restored)
 			require.Equal(t, w.shards[id].Hash(), restored.Hash())
@@ -146,7 +146,7 @@ func TestRandomHistoriesWithChangesMissTheRules(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(30_000) {
-				if wrong := changingWorld(t, seed, omitted).run(); wrong != "" {
+				if wrong := atomicOpsModel(t, seed, omitted).run(); wrong != "" {
 					t.Logf("seed %d: %s", seed, wrong)
 					return
 				}

@@ -9,14 +9,14 @@ import (
 // modelTxn is an update transaction with its clerk. It reads, requests a timestamp, sends one copy of a prepare to
 // every participant, and commits or aborts. If a refusal is retimeable, it tries again with a new timestamp.
 type modelTxn struct {
-	attempt txn.Attempt
-	reads   []string
-	writes  []string
-	seen    map[string]txn.ReadEntry
-	values  map[string]Value           // what was read
-	how     map[string]txn.WriteEntry  // what is written, if not a put
-	parts   map[txn.ShardID]*modelPart // of the current attempt
-	order   []txn.ShardID              // participants, ascending
+	attempt    txn.Attempt
+	reads      []string
+	writes     []string
+	seen       map[string]txn.ReadEntry
+	values     map[string]Value           // what was read
+	writeKinds map[string]txn.WriteEntry  // what is written, if not a put
+	parts      map[txn.ShardID]*modelPart // of the current attempt
+	order      []txn.ShardID              // participants, ascending
 }
 
 // modelPart is one participant's state as the clerk knows it.
@@ -25,8 +25,8 @@ type modelPart struct {
 	verdict              txn.Verdict
 }
 
-func newModelTxn(w *world, number int) *modelTxn {
-	t := &modelTxn{attempt: txn.Attempt{ID: idOf(number)}, seen: map[string]txn.ReadEntry{}, values: map[string]Value{}, how: map[string]txn.WriteEntry{}}
+func newModelTxn(w *model, number int) *modelTxn {
+	t := &modelTxn{attempt: txn.Attempt{ID: idOf(number)}, seen: map[string]txn.ReadEntry{}, values: map[string]Value{}, writeKinds: map[string]txn.WriteEntry{}}
 	if w.chance(80) {
 		t.reads = w.someObjects()
 	}
@@ -43,16 +43,16 @@ func newModelTxn(w *world, number int) *modelTxn {
 	return t
 }
 
-func (t *modelTxn) step(w *world) bool {
+func (t *modelTxn) step(w *model) bool {
 	for _, oid := range t.reads {
-		if _, ok := t.seen[oid]; !ok && w.changes {
-			return t.look(w, oid)
+		if _, ok := t.seen[oid]; !ok && w.atomicOps {
+			return t.readOrAddCondition(w, oid)
 		}
 		if _, ok := t.seen[oid]; !ok {
 			s := w.shards[shardOf(oid)]
-			if w.newest && s.front.Serving() {
-				if len(s.front.Undecided([]string{oid})) == 0 {
-					t.seen[oid] = txn.ReadEntry{OID: oid, Version: s.front.Read(oid).Version, At: s.front.ProposedOp(), Shard: shardOf(oid)}
+			if w.newest && s.primary.Serving() {
+				if len(s.primary.Undecided([]string{oid})) == 0 {
+					t.seen[oid] = txn.ReadEntry{OID: oid, Version: s.primary.Read(oid).Version, At: s.primary.ProposedOp(), Shard: shardOf(oid)}
 				}
 				return false
 			}
@@ -76,7 +76,7 @@ func (t *modelTxn) step(w *world) bool {
 	return t.decide(w)
 }
 
-func (t *modelTxn) begin(w *world) {
+func (t *modelTxn) begin(w *model) {
 	t.attempt.Number++
 	t.attempt.TS = w.now()
 	t.parts = map[txn.ShardID]*modelPart{}
@@ -99,7 +99,7 @@ func (t *modelTxn) part(id txn.ShardID) *txn.Transaction {
 		}
 	}
 	for _, oid := range t.writes {
-		if how, ok := t.how[oid]; ok && shardOf(oid) == id {
+		if how, ok := t.writeKinds[oid]; ok && shardOf(oid) == id {
 			part.Writes = append(part.Writes, how)
 		} else if shardOf(oid) == id {
 			part.Writes = append(part.Writes, txn.WriteEntry{OID: oid, Kind: txn.Put, Value: []byte(t.attempt.String())})
@@ -108,19 +108,19 @@ func (t *modelTxn) part(id txn.ShardID) *txn.Transaction {
 	return part
 }
 
-func (t *modelTxn) prepare(w *world, id txn.ShardID, p *modelPart) {
+func (t *modelTxn) prepare(w *model, id txn.ShardID, p *modelPart) {
 	s, part, onePhase := w.shards[id], t.part(id), len(t.order) == 1
 	p.sent = true
-	verdict, admitted := s.front.Admit(part, onePhase)
+	verdict, admitted := s.primary.Admit(part, onePhase)
 	if !admitted {
 		p.answered, p.verdict = true, verdict
 		return
 	}
-	lead := s.front.Term()
+	lead := s.primary.Term()
 	attempt := t.attempt
-	s.front.SetProposedOp(s.Applied() + txn.OpNumber(len(s.queue)+len(s.lingering)+1))
-	s.lingering = append(s.lingering, modelOperation{operation: s.front.Operation(), applied: func(r Result) {
-		s.front.RemoveInFlight(lead, attempt)
+	s.primary.SetProposedOp(s.Applied() + txn.OpNumber(len(s.queue)+len(s.delayed)+1))
+	s.delayed = append(s.delayed, modelOperation{operation: s.primary.Operation(), applied: func(r Result) {
+		s.primary.RemoveInFlight(lead, attempt)
 		p.answered, p.verdict = true, r.Verdict
 	}})
 }
@@ -135,7 +135,7 @@ func (t *modelTxn) dead() bool {
 	return false
 }
 
-func (t *modelTxn) decide(w *world) bool {
+func (t *modelTxn) decide(w *model) bool {
 	if t.dead() {
 		return t.abort(w)
 	}
@@ -146,31 +146,31 @@ func (t *modelTxn) decide(w *world) bool {
 	}
 	for _, id := range t.order {
 		if len(t.order) > 1 {
-			t.tell(w, id, CommitTxn{t.attempt})
+			t.sendDecision(w, id, CommitTxn{t.attempt})
 		}
 	}
 	w.done = append(w.done, t)
 	return true
 }
 
-func (t *modelTxn) tell(w *world, id txn.ShardID, o Operation) {
+func (t *modelTxn) sendDecision(w *model, id txn.ShardID, o Operation) {
 	if p := t.parts[id]; !p.told {
 		p.told = true
 		if commit, ok := o.(CommitTxn); ok && w.newest {
-			w.shards[id].front.AddPendingCommit(commit.Attempt)
+			w.shards[id].primary.AddPendingCommit(commit.Attempt)
 		}
-		w.shards[id].lingering = append(w.shards[id].lingering, modelOperation{operation: o})
+		w.shards[id].delayed = append(w.shards[id].delayed, modelOperation{operation: o})
 	}
 }
 
 // abort sends an abort to all participants that may have prepared a dead attempt, or may still do so. The next
 // attempt need not wait for that.
-func (t *modelTxn) abort(w *world) bool {
+func (t *modelTxn) abort(w *model) bool {
 	retime := t.attempt.Number < 4
 	for _, id := range t.order {
 		p := t.parts[id]
 		if p.sent && (!p.answered || p.verdict.Status == txn.StatusPrepared) {
-			t.tell(w, id, AbortTxn{t.attempt})
+			t.sendDecision(w, id, AbortTxn{t.attempt})
 		}
 		retime = retime && (!p.answered || p.verdict.Status == txn.StatusPrepared || p.verdict.Reason.Retimeable())
 	}

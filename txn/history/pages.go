@@ -9,34 +9,34 @@ const pageItems = 16
 // it changes it.
 type pages[T any] struct {
 	all []*page[T]
-	// copies is how many copies were made. A page that has a smaller number belongs to some of them too.
-	copies uint64
+	// generation is how many copies were made. A page that has a smaller number belongs to some of them too.
+	generation uint64
 }
 
 type page[T any] struct {
-	copies uint64
-	items  [pageItems]T
+	generation uint64
+	items      [pageItems]T
 }
 
 // at returns an item that must not be changed.
 func (p *pages[T]) at(number uint32) *T { return &p.all[number/pageItems].items[number%pageItems] }
 
-// change returns an item that may be changed until the next copy.
-func (p *pages[T]) change(number uint32) *T {
+// mutable returns an item that may be changed until the next copy.
+func (p *pages[T]) mutable(number uint32) *T {
 	for int(number/pageItems) >= len(p.all) {
-		p.all = append(p.all, &page[T]{copies: p.copies})
+		p.all = append(p.all, &page[T]{generation: p.generation})
 	}
-	place := &p.all[number/pageItems]
-	if (*place).copies != p.copies {
-		own := **place
-		own.copies = p.copies
-		*place = &own
+	pos := &p.all[number/pageItems]
+	if (*pos).generation != p.generation {
+		own := **pos
+		own.generation = p.generation
+		*pos = &own
 	}
-	return &(*place).items[number%pageItems]
+	return &(*pos).items[number%pageItems]
 }
 
-// takeNumber returns a number that is free; used is how many are not.
-func takeNumber(free *[]uint32, used int) uint32 {
+// allocateNumber returns a number that is free; used is how many are not.
+func allocateNumber(free *[]uint32, used int) uint32 {
 	last := len(*free) - 1
 	if last < 0 {
 		return uint32(used)
@@ -47,6 +47,6 @@ func takeNumber(free *[]uint32, used int) uint32 {
 }
 
 func (p *pages[T]) copy() pages[T] {
-	p.copies++
+	p.generation++
 	return pages[T]{all: slices.Clone(p.all)}
 }

@@ -39,7 +39,7 @@ func TestAShardOwnsNamesByThePlanInItsLog(t *testing.T) {
 	require.EqualValues(t, 2, s.Counters().InvariantBreaks)
 	check(s)
 
-	restored, err := Restore(s.options, from(records(t, s.Snapshot())))
+	restored, err := Restore(s.options, recordReader(records(t, s.Snapshot())))
 	require.NoError(t, err)
 	require.Equal(t, s.Hash(), restored.Hash())
 	check(restored)

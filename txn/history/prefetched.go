@@ -8,15 +8,15 @@ const prefetchedMillisMax = 1000
 // AdmitPrefetched is Admit for an attempt whose timestamp was issued before its caller asked to commit. Transactions with later
 // timestamps may have finished in between. The attempt is refused if one of them writes a key that it reads or writes, so that it
 // has the same effect as with a timestamp issued at the commit.
-func (f *Primary) AdmitPrefetched(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
-	return f.admit(t, onePhase, true)
+func (p *Primary) AdmitPrefetched(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
+	return p.admit(t, onePhase, true)
 }
 
-// overtaken finds the keys of a transaction that another one writes with a later timestamp, or that may have expired
+// checkPrefetched finds the keys of a transaction that another one writes with a later timestamp, or that may have expired
 // since. An Add, Max or Min is not overtaken by operations of its own kind, because their order makes no difference.
-func (f *Primary) overtaken(t *txn.Transaction) (found obstacle) {
+func (p *Primary) checkPrefetched(t *txn.Transaction) (found refusal) {
 	for i := range t.Reads {
-		if f.hasWriteAbove(t, t.Reads[i].OID, func(txn.WriteKind) bool { return true }) {
+		if p.hasWriteAbove(t, t.Reads[i].OID, func(txn.WriteKind) bool { return true }) {
 			found.add(txn.NeedsNewerTimestamp, t.Reads[i].OID, txn.Attempt{})
 		}
 	}
@@ -28,7 +28,7 @@ func (f *Primary) overtaken(t *txn.Transaction) (found obstacle) {
 		ordered := func(other txn.WriteKind) bool {
 			return other != own || own != txn.Add && own != txn.Max && own != txn.Min
 		}
-		if f.hasWriteAbove(t, t.Writes[i].OID, ordered) || isChange(own) && f.expiresSoon(t, t.Writes[i].OID) {
+		if p.hasWriteAbove(t, t.Writes[i].OID, ordered) || isAtomicOp(own) && p.expiresSoon(t, t.Writes[i].OID) {
 			found.add(txn.NeedsNewerTimestamp, t.Writes[i].OID, txn.Attempt{})
 		}
 	}
@@ -36,7 +36,7 @@ func (f *Primary) overtaken(t *txn.Transaction) (found obstacle) {
 }
 
 // expiresSoon reports whether the value below t's write may have expired when its caller asked to commit.
-func (f *Primary) expiresSoon(t *txn.Transaction, oid string) bool {
-	below := f.proposedVersion(oid, t.TS, t.ID, false)
+func (p *Primary) expiresSoon(t *txn.Transaction, oid string) bool {
+	below := p.proposedVersion(oid, t.TS, t.ID, false)
 	return below.expiry() > t.TS && below.expiry().Before(prefetchedMillisMax) <= t.TS
 }

@@ -12,25 +12,25 @@ import (
 func TestAPrefetchedTimestampIsRefusedBelowALaterWrite(t *testing.T) {
 	for name, c := range map[string]struct {
 		later    txn.WriteKind
-		own      func(*builder) *builder
+		own      func(*txnBuilder) *txnBuilder
 		admitted bool
 	}{
-		"a put":                   {txn.Put, func(b *builder) *builder { return b.put("x", "2") }, false},
-		"a read":                  {txn.Put, func(b *builder) *builder { return b.look("x").put("y", "2") }, false},
-		"an add below a put":      {txn.Put, func(b *builder) *builder { return b.change(txn.Add, "x", "2") }, false},
-		"an append below another": {txn.Append, func(b *builder) *builder { return b.change(txn.Append, "x", "2") }, false},
-		"an add below another":    {txn.Add, func(b *builder) *builder { return b.change(txn.Add, "x", "2") }, true},
-		"other keys":              {txn.Put, func(b *builder) *builder { return b.look("y").put("z", "2") }, true},
+		"a put":                   {txn.Put, func(b *txnBuilder) *txnBuilder { return b.put("x", "2") }, false},
+		"a read":                  {txn.Put, func(b *txnBuilder) *txnBuilder { return b.readByFingerprint("x").put("y", "2") }, false},
+		"an add below a put":      {txn.Put, func(b *txnBuilder) *txnBuilder { return b.atomicOp(txn.Add, "x", "2") }, false},
+		"an append below another": {txn.Append, func(b *txnBuilder) *txnBuilder { return b.atomicOp(txn.Append, "x", "2") }, false},
+		"an add below another":    {txn.Add, func(b *txnBuilder) *txnBuilder { return b.atomicOp(txn.Add, "x", "2") }, true},
+		"other keys":              {txn.Put, func(b *txnBuilder) *txnBuilder { return b.readByFingerprint("y").put("z", "2") }, true},
 	} {
 		for _, state := range []string{"applied", "in flight", "prepared"} {
 			t.Run(name+", "+state, func(t *testing.T) {
 				f := newShard(t).upgraded(2)
 				own := c.own(f.txn(1, 10))
-				f.play(2, step{20, c.later, "1", state})
-				verdict, admitted := f.front.AdmitPrefetched(own.Transaction, true)
+				f.runStep(2, step{20, c.later, "1", state})
+				verdict, admitted := f.primary.AdmitPrefetched(own.Transaction, true)
 				require.Equal(t, c.admitted, admitted)
 				if !admitted {
-					require.Equal(t, "refused: needs newer timestamp", brief(verdict))
+					require.Equal(t, "refused: needs newer timestamp", describe(verdict))
 					_, admitted = f.admit(own)
 					require.True(t, admitted)
 				}
@@ -42,12 +42,12 @@ func TestAPrefetchedTimestampIsRefusedBelowALaterWrite(t *testing.T) {
 // TestAPrefetchedOperationAppliesToTheValueAtTheCommit: the value below its timestamp has been replaced, or may have expired.
 func TestAPrefetchedOperationAppliesToTheValueAtTheCommit(t *testing.T) {
 	f := newShard(t).upgraded(2)
-	f.told(f.txn(1, 5).put("replaced", "word").lease("expiring", "1", 50).lease("lasting", "1", 5000))
-	f.told(f.txn(2, 20).put("replaced", "5"))
+	f.admitAndApply(f.txn(1, 5).put("replaced", "word").putWithTTL("expiring", "1", 50).putWithTTL("lasting", "1", 5000))
+	f.admitAndApply(f.txn(2, 20).put("replaced", "5"))
 	for i, key := range []string{"replaced", "expiring", "lasting"} {
-		verdict, admitted := f.front.AdmitPrefetched(f.txn(3+i, 10).change(txn.Add, key, "1").Transaction, true)
+		verdict, admitted := f.primary.AdmitPrefetched(f.txn(3+i, 10).atomicOp(txn.Add, key, "1").Transaction, true)
 		if require.Equal(t, key == "lasting", admitted, key); !admitted {
-			require.Equal(t, "refused: needs newer timestamp", brief(verdict), key)
+			require.Equal(t, "refused: needs newer timestamp", describe(verdict), key)
 		}
 	}
 }

@@ -6,17 +6,17 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// prepare applies a PrepareTxn or CommitOnePhase. The order of its steps matters. Known attempts are answered
+// applyPrepare applies a PrepareTxn or CommitOnePhase. The order of its steps matters. Known attempts are answered
 // first, because an answer has no effect. Then the Lead decides whether this copy may have an effect. Then an older
 // attempt is removed, because this attempt proves that it is dead. Only then do the rules check the attempt itself.
-func (s *State) prepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.Verdict {
+func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.Verdict {
 	t := o.Txn
 	if !s.wellFormedTxn(t) || onePhase && !t.OnePhase() || o.Decided && len(t.Reads) > 0 || len(t.Ranges)+len(t.Conditions) > 0 {
 		s.invariantBreaks++
 		return s.refuse(txn.Invariant, attemptOf(t))
 	}
-	known := s.decisions.get(t.ID)
-	if verdict, answered := s.known(known, t); answered {
+	record := s.records.get(t.ID)
+	if verdict, answered := s.answerFromRecord(record, t); answered {
 		switch verdict.Reason {
 		case txn.Invariant:
 			s.invariantBreaks++
@@ -24,44 +24,44 @@ func (s *State) prepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.Verdi
 			verdict.Op = op
 		default:
 		}
-		if onePhase && o.Decided && (verdict.Status == txn.StatusCommitted || s.omits(RuleOnlyCommitsCount)) && s.fits(o) {
+		if onePhase && o.Decided && (verdict.Status == txn.StatusCommitted || s.omits(RuleOnlyCommitsCount)) && s.mayTakeEffect(o) {
 			s.commits++ // who has read what this copy writes has read what the first one wrote
 		}
 		return verdict
 	}
-	if !s.fits(o) {
+	if !s.mayTakeEffect(o) {
 		return s.refuse(txn.OtherLead, t.Attempt)
 	}
-	if !s.room(known) || !onePhase && s.lineIsFull(known) {
+	if !s.reserveRecord(record) || !onePhase && s.lineIsFull(record) {
 		return s.refuse(txn.Limit, t.Attempt)
 	}
-	if known != nil && known.prepared != nil && !s.omits(RuleTakeOffOlder) {
-		known = s.takeOff(t.ID, known, *known)
+	if record != nil && record.prepared != nil && !s.omits(RuleTakeOffOlder) {
+		record = s.removePrepared(t.ID, record, *record)
 	}
-	var found obstacle
+	var found refusal
 	if o.Decided { // by a primary for which the shard served its objects; slots never change
 		if s.tooOld(t.TS) {
 			found.reason = txn.TooOld
 		}
-	} else if found = s.unserved(t); found.reason == txn.ReasonNone {
+	} else if found = s.checkOwnership(t); found.reason == txn.ReasonNone {
 		found = s.validate(t, nil)
 	}
 	if found.reason != txn.ReasonNone {
-		return s.reject(op, known, t, found)
+		return s.reject(op, record, t, found)
 	}
-	if known != nil && known.prepared != nil {
-		known = s.takeOff(t.ID, known, *known)
+	if record != nil && record.prepared != nil {
+		record = s.removePrepared(t.ID, record, *record)
 	}
 	if onePhase {
-		s.install(op, t, known)
+		s.install(op, t, record)
 		if o.Decided {
 			s.commits++
 		}
 		return s.verdict(txn.StatusCommitted, txn.ReasonNone, t.Attempt, op)
 	}
-	m := &member{txn: t, op: op}
+	m := &pendingTxn{txn: t, op: op}
 	s.line.add(m)
-	s.remember(t.ID, known, memory{prepared: m})
+	s.setRecord(t.ID, record, txnRecord{prepared: m})
 	return s.verdict(txn.StatusPrepared, txn.ReasonNone, t.Attempt, op)
 }
 
@@ -72,62 +72,62 @@ func attemptOf(t *txn.Transaction) txn.Attempt {
 	return t.Attempt
 }
 
-// known answers an attempt that is already decided, in the same way in Apply and at the front. It returns false if
+// answerFromRecord answers an attempt that is already decided, in the same way in Apply and at the front. It returns false if
 // the attempt has to be validated.
-func (s *State) known(known *memory, t *txn.Transaction) (txn.Verdict, bool) {
-	where := standingOf(known, t.Attempt)
-	switch where {
-	case unknown:
-		return s.verdict(txn.StatusForgotten, txn.Forgotten, t.Attempt, 0), s.forgotten(t.Attempt)
-	case prepared, committed:
-		verdict := s.recorded(known, where, t.Attempt)
+func (s *State) answerFromRecord(record *txnRecord, t *txn.Transaction) (txn.Verdict, bool) {
+	status := statusOf(record, t.Attempt)
+	switch status {
+	case attemptUnknown:
+		return s.verdict(txn.StatusForgotten, txn.Forgotten, t.Attempt, 0), s.mayBeForgotten(t.Attempt)
+	case attemptPrepared, attemptCommitted:
+		verdict := s.recordedVerdict(record, status, t.Attempt)
 		if verdict.Attempt.TS != t.TS {
 			return s.refuse(txn.Invariant, t.Attempt), true
 		}
 		verdict.Participants = nil
 		return verdict, !s.omits(RuleKnownAnswer)
-	case otherCommitted:
-		if t.Number > known.number {
+	case otherAttemptCommitted:
+		if t.Number > record.number {
 			return s.refuse(txn.Invariant, t.Attempt), !s.omits(RuleOneCommit)
 		}
-	case superseded:
+	case attemptSuperseded:
 		if s.omits(RuleSuperseded) {
 			return txn.Verdict{}, false
 		}
-	case aborted, shut:
+	case attemptAborted, attemptFenced:
 	}
-	verdict := s.recorded(known, where, t.Attempt)
+	verdict := s.recordedVerdict(record, status, t.Attempt)
 	verdict.Participants = nil
 	return verdict, true
 }
 
-// room makes sure that one more transaction can be recorded. If necessary it raises the record horizon, by as
+// reserveRecord makes sure that one more transaction can be recorded. If necessary it raises the record horizon, by as
 // little as possible and only as far as allowed. It returns false if there is no room.
-func (s *State) room(known *memory) bool {
-	if known != nil {
+func (s *State) reserveRecord(record *txnRecord) bool {
+	if record != nil {
 		return true
 	}
-	for s.decisions.len() >= s.options.DecisionsMax {
-		oldest, ok := s.decisions.byTS.min()
-		if !ok || oldest.ts > s.recordsBelow() {
+	for s.records.len() >= s.options.DecisionsMax {
+		oldest, ok := s.records.byTS.min()
+		if !ok || oldest.ts > s.recordHorizonMax() {
 			return false
 		}
 		s.changed = true
-		s.decisions.raise(oldest.ts)
+		s.records.raiseHorizon(oldest.ts)
 	}
 	return true
 }
 
 // lineIsFull reports whether no more transactions may prepare. A new attempt may replace an older attempt of the
 // same transaction.
-func (s *State) lineIsFull(known *memory) bool {
-	return s.line.len() >= s.options.PreparedMax && (known == nil || known.prepared == nil)
+func (s *State) lineIsFull(record *txnRecord) bool {
+	return s.line.len() >= s.options.PreparedMax && (record == nil || record.prepared == nil)
 }
 
-// unserved returns the keys whose slots this shard does not serve.
-func (s *State) unserved(t *txn.Transaction) obstacle {
+// checkOwnership returns the keys whose slots this shard does not serve.
+func (s *State) checkOwnership(t *txn.Transaction) refusal {
 	if s.omits(RuleOwnSlots) {
-		return obstacle{}
+		return refusal{}
 	}
 	var oids []string
 	for i := range t.Reads {
@@ -146,61 +146,61 @@ func (s *State) unserved(t *txn.Transaction) obstacle {
 		}
 	}
 	if len(oids) == 0 {
-		return obstacle{}
+		return refusal{}
 	}
 	slices.Sort(oids)
-	return obstacle{reason: txn.WrongShard, oids: slices.Compact(oids)}
+	return refusal{reason: txn.WrongShard, oids: slices.Compact(oids)}
 }
 
 // reject records that the attempt can never prepare here, and returns the reason.
-func (s *State) reject(op txn.OpNumber, known *memory, t *txn.Transaction, found obstacle) txn.Verdict {
-	next := memory{
+func (s *State) reject(op txn.OpNumber, record *txnRecord, t *txn.Transaction, found refusal) txn.Verdict {
+	next := txnRecord{
 		number: t.Number, ts: t.TS, status: txn.StatusAborted, reason: found.reason, op: op,
-		participants: abbreviate(t.Participants),
+		participants: compactParticipants(t.Participants),
 	}
-	if known != nil {
-		next.prepared = known.prepared
+	if record != nil {
+		next.prepared = record.prepared
 	}
-	s.remember(t.ID, known, next)
+	s.setRecord(t.ID, record, next)
 	verdict := s.verdict(txn.StatusAborted, found.reason, t.Attempt, op)
 	verdict.OIDs, verdict.Other = found.oids, found.other
 	return verdict
 }
 
-// takeOff removes the prepared attempt of a transaction from the line. What is left of its next record replaces the known
+// removePrepared removes the prepared attempt of a transaction from the line. What is left of its next record replaces the known
 // one and is returned; nil if there is nothing left.
-func (s *State) takeOff(id txn.TxnID, known *memory, next memory) *memory {
-	s.leaveLine(known.prepared)
+func (s *State) removePrepared(id txn.TxnID, record *txnRecord, next txnRecord) *txnRecord {
+	s.removeFromLine(record.prepared)
 	next.prepared = nil
-	s.remember(id, known, next)
-	return s.decisions.get(id)
+	s.setRecord(id, record, next)
+	return s.records.get(id)
 }
 
-func (s *State) leaveLine(m *member) {
+func (s *State) removeFromLine(m *pendingTxn) {
 	s.line.remove(m)
-	if s.front != nil {
-		s.departed = append(s.departed, m.txn.Attempt)
+	if s.primary != nil {
+		s.leftLine = append(s.leftLine, m.txn.Attempt)
 	}
 }
 
 // install adds the transaction's writes as versions with its timestamp, raises the read stamps of its reads, and
 // records the commit; known is the present record, or nil.
-func (s *State) install(op txn.OpNumber, t *txn.Transaction, known *memory) {
+func (s *State) install(op txn.OpNumber, t *txn.Transaction, record *txnRecord) {
 	for i := range t.Writes {
 		w := &t.Writes[i]
 		s.versions.install(w.OID, Version{TS: t.TS, Installed: op, Kind: w.Kind, Value: w.Value, Expires: w.Expires(t.TS)})
 	}
 	if !s.omits(RuleStampsRaisedAtCommit) {
 		for i := range t.Reads {
-			s.readStamps.raise(t.Reads[i].OID, t.TS)
+			s.keyReads.raise(t.Reads[i].OID, t.TS)
 		}
 	}
 	if s.omits(RuleRememberCommit) {
 		s.changed = true
-		s.decisions.set(t.ID, known, memory{})
+		s.records.set(t.ID, record, txnRecord{})
 		return
 	}
-	s.remember(t.ID, known, memory{
-		number: t.Number, ts: t.TS, status: txn.StatusCommitted, op: op, participants: abbreviate(t.Participants),
+	s.setRecord(t.ID, record, txnRecord{
+		number: t.Number, ts: t.TS, status: txn.StatusCommitted, op: op, participants: compactParticipants(t.Participants),
 	})
 }

@@ -18,12 +18,12 @@ import (
 // x lives at shard 1, y at shard 2, both written by I@1. S@20 reads x and writes y; T@10 reads y and writes x.
 // Shard 1 hears of S first, shard 2 of T first. Each misses the other's write.
 func TestPrintedRulesAreNotSerializable(t *testing.T) {
-	written, err := printedSchedule(t, 0)
+	written, err := runPrintedSchedule(t, 0)
 	require.Equal(t, txn.ReadByLater, err.Reason, "T writes x below its reader S")
 	require.NoError(t, check.Strict(written))
 	require.NoError(t, check.Graph(written))
 
-	written, err = printedSchedule(t, omit.Of(history.RulesAsPrinted()...))
+	written, err = runPrintedSchedule(t, omit.Of(history.RulesAsPrinted()...))
 	require.Equal(t, txn.ReasonNone, err.Reason, "the printed rules let T pass")
 	require.EqualError(t, check.Serializable(written),
 		`check: transaction S @20: it missed a write: read "x" @1, should have read "x" @10 (transaction T @10)`)
@@ -31,8 +31,8 @@ func TestPrintedRulesAreNotSerializable(t *testing.T) {
 		`check: a cycle of dependencies: transaction S @20 -rw "x"-> transaction T @10 -rw "y"-> transaction S @20`)
 }
 
-// printedSchedule plays the schedule and returns what committed, and what shard 1 answered to T.
-func printedSchedule(t *testing.T, without omit.Set) ([]check.Transaction, txn.Verdict) {
+// runPrintedSchedule plays the schedule and returns what committed, and what shard 1 answered to T.
+func runPrintedSchedule(t *testing.T, without omit.Set) ([]check.Transaction, txn.Verdict) {
 	t.Helper()
 	shards := [2]*history.State{}
 	for i := range shards {

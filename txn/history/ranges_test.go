@@ -45,15 +45,15 @@ func TestRangeStampsAgainstAList(t *testing.T) {
 	for seed := range uint64(seeds) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		room := []int{3, 8, 20, 1000}[seed%4]
-		stamps, readers := newRangeStamps(room), []reader(nil)
+		stamps, readers := newRangeReadTimestamps(room), []reader(nil)
 		for step := range 60 {
 			next := reader{of: randomRange(random), ts: txn.Timestamp(1 + step/2 + random.IntN(20))}
 			readers = append(readers, next)
 			stamps.raise(next.of, next.ts)
-			require.LessOrEqual(t, len(stamps.edges), room)
-			for i := range stamps.edges[1:] {
-				require.Less(t, stamps.edges[i].from, stamps.edges[i+1].from)
-				require.NotEqual(t, stamps.edges[i].readBy, stamps.edges[i+1].readBy)
+			require.LessOrEqual(t, len(stamps.spans), room)
+			for i := range stamps.spans[1:] {
+				require.Less(t, stamps.spans[i].from, stamps.spans[i+1].from)
+				require.NotEqual(t, stamps.spans[i].readTS, stamps.spans[i+1].readTS)
 			}
 			for _, name := range names {
 				latest := txn.Timestamp(0)
@@ -62,7 +62,7 @@ func TestRangeStampsAgainstAList(t *testing.T) {
 						latest = max(latest, r.ts)
 					}
 				}
-				if got := stamps.of(name); room == 1000 {
+				if got := stamps.get(name); room == 1000 {
 					require.Equal(t, latest, got, "seed %d, %q", seed, name)
 				} else {
 					require.GreaterOrEqual(t, got, latest, "seed %d, %q", seed, name)
@@ -74,10 +74,10 @@ func TestRangeStampsAgainstAList(t *testing.T) {
 
 // TestNewReadersKeepTheirStamps: with many readers of other names, a write to what is not read is refused only if it is old.
 func TestNewReadersKeepTheirStamps(t *testing.T) {
-	stamps := newRangeStamps(100)
+	stamps := newRangeReadTimestamps(100)
 	for ts := txn.Timestamp(1); ts < 1000; ts++ {
 		stamps.raise(txn.Prefix(fmt.Sprintf("%03d", ts*37%1000)), ts)
-		require.Less(t, stamps.of("x"), max(2, ts-10))
-		require.Equal(t, ts, stamps.of(fmt.Sprintf("%03d", ts*37%1000)))
+		require.Less(t, stamps.get("x"), max(2, ts-10))
+		require.Equal(t, ts, stamps.get(fmt.Sprintf("%03d", ts*37%1000)))
 	}
 }

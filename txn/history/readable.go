@@ -9,4 +9,4 @@ func (s *State) ReadableAt(ts txn.Timestamp) bool {
 }
 
 // PageAt reads a page as of a timestamp for which ReadableAt holds.
-func (f *Primary) PageAt(scan Scan) Page { return f.page(scan, false) }
+func (p *Primary) PageAt(scan Scan) Page { return p.readPage(scan, false) }

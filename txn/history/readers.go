@@ -11,10 +11,10 @@ import (
 
 // checkPrint is step 3 for an element of the ROS that has a print. It returns false for those without one, which only have the
 // timestamp of the newest write. That says enough of an object that expires, because it changes when the object does.
-func (v *validation) checkPrint(read *txn.ReadEntry) bool {
-	f, ts := v.front, v.txn.TS
-	users := v.state.line.usersOf(read.OID)
-	version := f.proposedFor(users, read.OID, ts, v.txn.ID, false)
+func (v *validator) checkPrint(read *txn.ReadEntry) bool {
+	p, ts := v.primary, v.txn.TS
+	access := v.state.line.accessOf(read.OID)
+	version := p.proposedVersionOf(access, read.OID, ts, v.txn.ID, false)
 	if !read.Printed && version.expiry() == 0 {
 		return false
 	}
@@ -25,14 +25,14 @@ func (v *validation) checkPrint(read *txn.ReadEntry) bool {
 		return value.Print == read.Print
 	}
 	now := ts
-	if f.omits(RuleExpiryOfReader) {
+	if p.omits(RuleExpiryOfReader) {
 		now = 0
 	}
-	if v.waitsFor(users, read.OID) || same(version.read(now)) || f.omits(RulePrint) { // 3c
+	if v.waitsFor(access, read.OID) || same(version.read(now)) || p.omits(RulePrint) { // 3c
 		return true
 	}
-	newest := f.proposedVersion(read.OID, latest, v.txn.ID, false)
-	if same(newest.read(f.MaxObserved())) { // 3a
+	newest := p.proposedVersion(read.OID, latest, v.txn.ID, false)
+	if same(newest.read(p.MaxObserved())) { // 3a
 		v.found.add(txn.NeedsNewerTimestamp, read.OID, txn.Attempt{})
 	} else { // 3b
 		v.found.add(txn.StaleRead, read.OID, v.writerAt(read.OID, version.ts))
@@ -41,9 +41,9 @@ func (v *validation) checkPrint(read *txn.ReadEntry) bool {
 }
 
 // waitsFor reports whether another transaction writes an object at or before the timestamp of this one, and may still abort.
-func (v *validation) waitsFor(users *users, oid string) bool {
-	m := v.writerUpTo(users, v.txn.TS)
-	if m == nil || v.front.omits(RuleConflictWithPrepared) {
+func (v *validator) waitsFor(access *keyAccess, oid string) bool {
+	m := v.writerUpTo(access, v.txn.TS)
+	if m == nil || v.primary.omits(RuleConflictWithPrepared) {
 		return false
 	}
 	v.found.add(txn.ConflictWithPrepared, oid, m.txn.Attempt)
@@ -51,24 +51,24 @@ func (v *validation) waitsFor(users *users, oid string) bool {
 }
 
 // writerAt returns the transaction that has written an object at a timestamp, if it is still known.
-func (v *validation) writerAt(oid string, ts txn.Timestamp) txn.Attempt {
+func (v *validator) writerAt(oid string, ts txn.Timestamp) txn.Attempt {
 	if ts == 0 {
 		return txn.Attempt{}
 	}
-	if m := v.state.line.usersOf(oid).proposedBetween(ts-1, ts+1, v.txn.ID); m != nil {
+	if m := v.state.line.accessOf(oid).proposedBetween(ts-1, ts+1, v.txn.ID); m != nil {
 		return m.txn.Attempt
 	}
-	writer, _ := v.state.decisions.committedAt(ts)
+	writer, _ := v.state.records.committedAt(ts)
 	return writer
 }
 
 // checkCondition compares an object with what it must be.
-func (v *validation) checkCondition(c *txn.Condition) {
-	users := v.state.line.usersOf(c.OID)
-	if v.waitsFor(users, c.OID) {
+func (v *validator) checkCondition(c *txn.Condition) {
+	access := v.state.line.accessOf(c.OID)
+	if v.waitsFor(access, c.OID) {
 		return
 	}
-	version := v.front.proposedFor(users, c.OID, v.txn.TS, v.txn.ID, true)
+	version := v.primary.proposedVersionOf(access, c.OID, v.txn.TS, v.txn.ID, true)
 	if value := version.read(v.txn.TS); value.Present != c.Present || !bytes.Equal(value.Value, c.Value) {
 		v.found.add(txn.ConditionFailed, c.OID, txn.Attempt{})
 	}

@@ -22,7 +22,7 @@ import (
 // of them becomes the primary. sameFronts changes if a primary is meant to answer otherwise.
 const (
 	releasedStates = "04343352c43522cea4af674878b8bb6c9c396998c14bb80d0c19e7e66ff4020f"
-	sameFronts     = "35a5c84689c841e9f47e4fab1a615f421a74a66cb6e22dd7019401c99e9945fe"
+	primaryAnswers = "35a5c84689c841e9f47e4fab1a615f421a74a66cb6e22dd7019401c99e9945fe"
 )
 
 // TestSameStatesAsTheRelease plays random logs and compares every verdict, read, state hash and checkpoint with those
@@ -30,43 +30,43 @@ const (
 func TestSameStatesAsTheRelease(t *testing.T) {
 	if logs, _ := strconv.Atoi(os.Getenv("HISTORY_LOGS")); logs > 0 {
 		for seed := range uint64(logs) {
-			states, fronts := sha256.New(), sha256.New()
-			playLog(t, seed, states, fronts)
-			fmt.Printf("log %d %x %x\n", seed, states.Sum(nil)[:8], fronts.Sum(nil)[:8])
+			states, primaries := sha256.New(), sha256.New()
+			runRandomLog(t, seed, states, primaries)
+			fmt.Printf("log %d %x %x\n", seed, states.Sum(nil)[:8], primaries.Sum(nil)[:8])
 		}
 		return
 	}
-	states, fronts := sha256.New(), sha256.New()
+	states, primaries := sha256.New(), sha256.New()
 	for seed := range uint64(8) {
-		playLog(t, seed, states, fronts)
+		runRandomLog(t, seed, states, primaries)
 	}
 	require.Equal(t, releasedStates, hex.EncodeToString(states.Sum(nil)))
-	require.Equal(t, sameFronts, hex.EncodeToString(fronts.Sum(nil)))
+	require.Equal(t, primaryAnswers, hex.EncodeToString(primaries.Sum(nil)))
 }
 
-// logPlayer makes a random log that fits the state to which it is applied, and writes down all that the state says.
-type logPlayer struct {
-	t       *testing.T
-	random  *rand.Rand
-	state   *State
-	front   *Primary
-	states  hash.Hash
-	fronts  hash.Hash
-	objects int
-	clock   txn.Timestamp
-	stride  int // the mean distance of two timestamps
-	lag     int // how far the horizons stay behind, in strides
-	next    int // the number of the next transaction
-	open    []*txn.Transaction
-	past    []Operation
-	ended   []txn.TxnID
-	kept    map[*Snapshot][32]byte // with their hashes when they were taken
+// logGenerator makes a random log that fits the state to which it is applied, and writes down all that the state says.
+type logGenerator struct {
+	t         *testing.T
+	random    *rand.Rand
+	state     *State
+	primary   *Primary
+	states    hash.Hash
+	primaries hash.Hash
+	objects   int
+	clock     txn.Timestamp
+	stride    int // the mean distance of two timestamps
+	lag       int // how far the horizons stay behind, in strides
+	next      int // the number of the next transaction
+	open      []*txn.Transaction
+	past      []Operation
+	ended     []txn.TxnID
+	kept      map[*Snapshot][32]byte // with their hashes when they were taken
 }
 
-func playLog(t *testing.T, seed uint64, states, fronts hash.Hash) {
+func runRandomLog(t *testing.T, seed uint64, states, primaries hash.Hash) {
 	random := rand.New(rand.NewPCG(seed, 11))
-	p := &logPlayer{
-		t: t, random: random, states: states, fronts: fronts, clock: 1 << 40, objects: 1 + random.IntN(1+random.IntN(200)),
+	p := &logGenerator{
+		t: t, random: random, states: states, primaries: primaries, clock: 1 << 40, objects: 1 + random.IntN(1+random.IntN(200)),
 		stride: 1 << random.IntN(28), lag: 1 + random.IntN(300), kept: map[*Snapshot][32]byte{},
 	}
 	if seed%4 == 0 { // objects with hundreds of versions
@@ -90,22 +90,22 @@ func playLog(t *testing.T, seed uint64, states, fronts hash.Hash) {
 }
 
 // serve goes on with this state.
-func (p *logPlayer) serve(state *State) {
-	front, err := NewPrimary(state, PrimaryOptions{SnapStampsMax: 1 + p.random.IntN(20), HeldBackBytesMax: 1 << 14})
+func (p *logGenerator) serve(state *State) {
+	primary, err := NewPrimary(state, PrimaryOptions{SnapStampsMax: 1 + p.random.IntN(20), HeldBackBytesMax: 1 << 14})
 	require.NoError(p.t, err)
-	p.state, p.front = state, front
-	front.StartServing(state.Term())
+	p.state, p.primary = state, primary
+	primary.StartServing(state.Term())
 }
 
-func (p *logPlayer) apply(o Operation) Result {
+func (p *logGenerator) apply(o Operation) Result {
 	p.past = append(p.past, o)
 	result := p.state.Apply(p.state.Applied()+1, o)
 	c := p.state.Counters()
 	writeVerdict(p.states, result.Verdict, result.TookEffect)
 	fmt.Fprintf(p.states, "%x %d %d %d %d\n", p.state.Hash(), c.Versions, c.Decisions, c.Unended, c.ReadStamps)
-	fmt.Fprintln(p.fronts, p.state.HeldBack(), p.state.NewestUnended())
-	if p.front.Term() != p.state.Term() {
-		p.front.StartServing(p.state.Term())
+	fmt.Fprintln(p.primaries, p.state.HeldBack(), p.state.NewestUnended())
+	if p.primary.Term() != p.state.Term() {
+		p.primary.StartServing(p.state.Term())
 	}
 	return result
 }
@@ -117,16 +117,16 @@ func writeVerdict(to hash.Hash, v txn.Verdict, effect bool) {
 }
 
 // oid prefers some objects.
-func (p *logPlayer) oid() string {
+func (p *logGenerator) oid() string {
 	return fmt.Sprintf("object %d", p.random.IntN(1+p.random.IntN(p.objects)))
 }
 
 // near returns a timestamp some strides before the clock.
-func (p *logPlayer) near(strides int) txn.Timestamp {
+func (p *logGenerator) near(strides int) txn.Timestamp {
 	return p.clock - txn.Timestamp(p.random.IntN(p.stride*strides+1))
 }
 
-func (p *logPlayer) step() {
+func (p *logGenerator) step() {
 	p.clock += txn.Timestamp(1 + p.random.IntN(2*p.stride))
 	switch n := p.random.IntN(100); {
 	case n < 60:
@@ -146,7 +146,7 @@ func (p *logPlayer) step() {
 	case n < 94:
 		p.apply(p.past[p.random.IntN(len(p.past))])
 	case n < 95:
-		p.stranger()
+		p.unknownAttempt()
 	case n < 96:
 		number := p.state.Term() + 1
 		p.apply(BeginTerm{Number: number, View: number, Floor: p.near(5)})
@@ -155,12 +155,12 @@ func (p *logPlayer) step() {
 	case n < 98:
 		p.kept[p.state.Snapshot()] = p.state.Hash()
 	default:
-		fmt.Fprintf(p.fronts, "%d\n", p.state.Unended(txn.Attempt{TS: p.near(p.lag)}, 5))
+		fmt.Fprintf(p.primaries, "%d\n", p.state.Unended(txn.Attempt{TS: p.near(p.lag)}, 5))
 	}
 }
 
 // transaction reads and writes a few objects. Its timestamp may be late, and what it has read may be outdated.
-func (p *logPlayer) transaction() *txn.Transaction {
+func (p *logGenerator) transaction() *txn.Transaction {
 	p.next++
 	t := &txn.Transaction{
 		Attempt:      txn.Attempt{ID: idOf(p.next), Number: uint32(1 + p.random.IntN(2)), TS: p.near(p.random.IntN(4))},
@@ -189,10 +189,10 @@ func (p *logPlayer) transaction() *txn.Transaction {
 }
 
 // begin asks the primary, and logs the transaction even if that refuses it.
-func (p *logPlayer) begin(t *txn.Transaction) {
+func (p *logGenerator) begin(t *txn.Transaction) {
 	onePhase, lead := t.OnePhase(), p.state.Term()
-	verdict, admitted := p.front.Admit(t, onePhase)
-	writeVerdict(p.fronts, verdict, admitted)
+	verdict, admitted := p.primary.Admit(t, onePhase)
+	writeVerdict(p.primaries, verdict, admitted)
 	if p.random.IntN(3) == 0 {
 		p.begin(p.transaction()) // which meets this one in flight
 	}
@@ -202,12 +202,12 @@ func (p *logPlayer) begin(t *txn.Transaction) {
 		p.open = append(p.open, t)
 	}
 	if admitted {
-		p.front.RemoveInFlight(lead, t.Attempt)
+		p.primary.RemoveInFlight(lead, t.Attempt)
 	}
 }
 
 // decide ends an open transaction, or begins it again with a new timestamp.
-func (p *logPlayer) decide() {
+func (p *logGenerator) decide() {
 	i := p.random.IntN(len(p.open))
 	t := p.open[i]
 	p.open = slices.Delete(p.open, i, i+1)
@@ -229,8 +229,8 @@ func (p *logPlayer) decide() {
 	}
 }
 
-// stranger asks about an attempt that may be unknown, or decides it although that is not allowed.
-func (p *logPlayer) stranger() {
+// unknownAttempt asks about an attempt that may be unknown, or decides it although that is not allowed.
+func (p *logGenerator) unknownAttempt() {
 	attempt := txn.Attempt{ID: idOf(1 + p.random.IntN(p.next+5)), Number: uint32(1 + p.random.IntN(3)), TS: p.near(2 * p.lag)}
 	p.apply([]Operation{
 		CommitTxn{attempt},
@@ -243,12 +243,12 @@ func (p *logPlayer) stranger() {
 }
 
 // view reads a few objects as of a timestamp.
-func (p *logPlayer) view() {
+func (p *logGenerator) view() {
 	oids, at := []string{p.oid(), p.oid()}, p.near(2*p.lag)
 	if p.random.IntN(2) == 0 {
-		p.front.RecordSnapshotRead(oids, p.near(2))
+		p.primary.RecordSnapshotRead(oids, p.near(2))
 	}
-	fmt.Fprintf(p.fronts, "%d %d\n", p.front.BlockersAt(oids, at), p.front.Blockers(oids))
+	fmt.Fprintf(p.primaries, "%d %d\n", p.primary.BlockersAt(oids, at), p.primary.Blockers(oids))
 	for _, oid := range oids {
 		value, err := p.state.ReadAt(oid, at)
 		newest := p.state.Read(oid)

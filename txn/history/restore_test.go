@@ -17,14 +17,14 @@ func records(t testing.TB, snap *Snapshot) []Record {
 	t.Helper()
 	var all []Record
 	require.NoError(t, snap.Each(func(r Record) error {
-		all = append(all, kept(r))
+		all = append(all, cloneRecord(r))
 		return nil
 	}))
 	return all
 }
 
-// kept returns a record that stays as it is.
-func kept(r Record) Record {
+// cloneRecord returns a record that stays as it is.
+func cloneRecord(r Record) Record {
 	if object, ok := r.(Object); ok {
 		object.Versions = slices.Clone(object.Versions)
 		return object
@@ -32,8 +32,8 @@ func kept(r Record) Record {
 	return r
 }
 
-// from returns a function that passes records to Restore.
-func from(all []Record) func() (Record, error) {
+// recordReader returns a function that passes records to Restore.
+func recordReader(all []Record) func() (Record, error) {
 	next := 0
 	return func() (Record, error) {
 		if next == len(all) {
@@ -47,13 +47,13 @@ func from(all []Record) func() (Record, error) {
 // restore writes and restores a checkpoint of a state.
 func restore(t testing.TB, s *State) *State {
 	t.Helper()
-	restored, err := Restore(s.options, from(records(t, s.Snapshot())))
+	restored, err := Restore(s.options, recordReader(records(t, s.Snapshot())))
 	require.NoError(t, err)
 	return restored
 }
 
-// everything returns a shard with every kind of record.
-func everything(t testing.TB) *shard {
+// shardWithEveryRecord returns a shard with every kind of record.
+func shardWithEveryRecord(t testing.TB) *shard {
 	f := newShard(t)
 	f.commit(f.txn(1, 5).put("a", "1").put("b", "1").put("c", "1"))
 	f.commit(f.txn(2, 7).read("a").del("c"))
@@ -62,20 +62,20 @@ func everything(t testing.TB) *shard {
 	f.prepared(f.txn(4, 20, 1, 2).read("a").put("d", "1"))
 	f.prepared(f.txn(5, 21, 1, 3).read("b").put("e", "1"))
 	f.apply(Fence{Attempt: f.txn(5, 21, 1, 3).Attempt, EveryLater: true})
-	f.fence(f.txn(5, 21, 1, 3).again(40).again(50))
+	f.fence(f.txn(5, 21, 1, 3).nextAttempt(40).nextAttempt(50))
 	ended, open := f.prepared(f.txn(6, 22, 1, 2).put("f", "1")), f.prepared(f.txn(7, 23, 1, 2).put("g", "1"))
 	f.commitTxn(ended)
 	f.commitTxn(open)
 	f.apply(EndTxn{IDs: []txn.TxnID{ended.ID}})
 	f.fence(f.txn(8, 24, 1, 2))
 	f.prepared(f.txn(9, 25, 1, 2))
-	f.fence(f.txn(9, 25, 1, 2).again(26).again(27))
+	f.fence(f.txn(9, 25, 1, 2).nextAttempt(26).nextAttempt(27))
 	f.commitTxn(f.txn(8, 24, 1, 2)) // a contradiction, counted
 	return f
 }
 
 func TestRestoreIsTheSameState(t *testing.T) {
-	f := everything(t)
+	f := shardWithEveryRecord(t)
 	check(t, f.State)
 	restored := restore(t, f.State)
 	check(t, restored)
@@ -98,7 +98,7 @@ func TestRestoreIsTheSameState(t *testing.T) {
 
 // TestHashCoversEverything: no record can change without the hash.
 func TestHashCoversEverything(t *testing.T) {
-	f := everything(t)
+	f := shardWithEveryRecord(t)
 	base := f.Hash()
 	all := records(t, f.Snapshot())
 	kinds := map[string]bool{}
@@ -151,14 +151,14 @@ func TestHashCoversEverything(t *testing.T) {
 
 func requireOtherHash(t *testing.T, f *shard, base [32]byte, changed []Record) {
 	t.Helper()
-	s, err := Restore(f.options, from(changed))
+	s, err := Restore(f.options, recordReader(changed))
 	require.NoError(t, err)
 	require.NotEqual(t, base, s.Hash())
 }
 
 // TestSnapshotStaysAsItWas: a snapshot can be read while the state changes, and does not change itself.
 func TestSnapshotStaysAsItWas(t *testing.T) {
-	f := everything(t)
+	f := shardWithEveryRecord(t)
 	snap, hash := f.Snapshot(), f.Hash()
 	require.Equal(t, f.Applied(), snap.Applied())
 	type outcome struct {
@@ -169,7 +169,7 @@ func TestSnapshotStaysAsItWas(t *testing.T) {
 	go func() {
 		var all []Record
 		_ = snap.Each(func(r Record) error {
-			all = append(all, kept(r))
+			all = append(all, cloneRecord(r))
 			return nil
 		})
 		read <- outcome{snap.Hash(), all}
@@ -184,14 +184,14 @@ func TestSnapshotStaysAsItWas(t *testing.T) {
 	got := <-read
 	require.Equal(t, hash, got.hash)
 	require.NotEqual(t, hash, f.Hash())
-	s, err := Restore(f.options, from(got.all))
+	s, err := Restore(f.options, recordReader(got.all))
 	require.NoError(t, err)
 	require.Equal(t, hash, s.Hash())
 	check(t, f.State)
 }
 
 func TestEachStopsAtAnError(t *testing.T) {
-	snap := everything(t).Snapshot()
+	snap := shardWithEveryRecord(t).Snapshot()
 	stop := errors.New("the disk is full")
 	total := len(records(t, snap))
 	for after := range total {
@@ -229,7 +229,7 @@ func TestAnObjectOfManyVersions(t *testing.T) {
 }
 
 func TestRestoreRefusesWhatIsNoCheckpoint(t *testing.T) {
-	f := everything(t)
+	f := shardWithEveryRecord(t)
 	all := records(t, f.Snapshot())
 	at := func(match func(Record) bool) int { return slices.IndexFunc(all, match) }
 	object := at(func(r Record) bool { _, ok := r.(Object); return ok })
@@ -282,12 +282,12 @@ func TestRestoreRefusesWhatIsNoCheckpoint(t *testing.T) {
 		"a read stamp twice":      slices.Insert(slices.Clone(all), readStamp, all[readStamp]),
 		"a read stamp too low":    change(readStamp, ReadStamp{OID: "a", TS: 0}),
 	} {
-		_, err := Restore(f.options, from(damaged))
+		_, err := Restore(f.options, recordReader(damaged))
 		require.ErrorIs(t, err, ErrCheckpoint, name)
 	}
 	broken := errors.New("the disk is broken")
 	_, err := Restore(f.options, func() (Record, error) { return nil, broken })
 	require.ErrorIs(t, err, broken)
-	_, err = Restore(Options{}, from(all))
+	_, err = Restore(Options{}, recordReader(all))
 	require.ErrorIs(t, err, ErrOptions)
 }

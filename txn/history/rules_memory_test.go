@@ -11,15 +11,15 @@ func attemptRules() []ruleTest {
 		rule: RuleKnownAnswer, name: "a copy is answered as the first was",
 		run: func(f *shard) string {
 			t := f.txn(1, 10).read("x").put("x", "1")
-			return brief(f.onePhase(t)) + ", then " + brief(f.onePhase(t))
+			return describe(f.onePhase(t)) + ", then " + describe(f.onePhase(t))
 		},
 		with: "committed, then committed", without: "committed, then aborted: read by later",
 	}, {
 		rule: RuleSuperseded, name: "a late copy of an older attempt",
 		run: func(f *shard) string {
 			first := f.txn(1, 10, 1, 2).put("x", "1")
-			f.prepare(first.again(20))
-			return brief(f.prepare(first)) + ", on the line: " + f.onLine()
+			f.prepare(first.nextAttempt(20))
+			return describe(f.prepare(first)) + ", on the line: " + f.onLine()
 		},
 		with: "aborted: superseded, on the line: 2@20", without: "prepared, on the line: 1@10",
 	}, {
@@ -27,21 +27,21 @@ func attemptRules() []ruleTest {
 		run: func(f *shard) string {
 			first := f.txn(1, 10, 1, 2).read("x").put("x", "1")
 			f.prepare(first)
-			return brief(f.prepare(first.again(20))) + ", on the line: " + f.onLine()
+			return describe(f.prepare(first.nextAttempt(20))) + ", on the line: " + f.onLine()
 		},
 		with: "prepared, on the line: 2@20", without: "aborted: conflict with prepared, on the line: 1@10",
 	}, {
 		rule: RuleOneCommit, name: "another attempt after the commit",
 		run: func(f *shard) string {
 			first := f.commit(f.txn(1, 10).put("x", "1"))
-			return brief(f.onePhase(first.again(20))) + fmt.Sprintf(", versions %d, broken %d", f.Counters().Versions, f.Counters().InvariantBreaks)
+			return describe(f.onePhase(first.nextAttempt(20))) + fmt.Sprintf(", versions %d, broken %d", f.Counters().Versions, f.Counters().InvariantBreaks)
 		},
 		with: "refused: invariant, versions 1, broken 1", without: "committed, versions 2, broken 0",
 	}, {
 		rule: RuleTombstone, name: "a late copy after a fence",
 		run: func(f *shard) string {
 			t := f.txn(1, 10, 1, 2).put("x", "1")
-			return brief(f.fence(t)) + ", then " + brief(f.prepare(t))
+			return describe(f.fence(t)) + ", then " + describe(f.prepare(t))
 		},
 		with: "aborted: fenced, then aborted: fenced", without: "aborted: fenced, then prepared",
 	}, {
@@ -49,7 +49,7 @@ func attemptRules() []ruleTest {
 		run: func(f *shard) string {
 			first := f.txn(1, 10, 1, 2).put("x", "1")
 			v := f.apply(Fence{Attempt: first.Attempt, EveryLater: true}).Verdict
-			return brief(v) + ", then " + brief(f.prepare(first.again(20)))
+			return describe(v) + ", then " + describe(f.prepare(first.nextAttempt(20)))
 		},
 		with: "aborted: fenced, then aborted: fenced", without: "aborted: fenced, then prepared",
 	}}
@@ -65,20 +65,20 @@ func (f *shard) onLine() string {
 	return line
 }
 
-func memoryRules() []ruleTest {
+func recordRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleForgotten, name: "the outcome of a forgotten commit",
 		run: func(f *shard) string {
 			t := f.commit(f.txn(1, 10).put("x", "1"))
 			f.advance(20, 0, 20)
-			return brief(f.fence(t)) + ", x is " + f.value("x")
+			return describe(f.fence(t)) + ", x is " + f.value("x")
 		},
 		with: "forgotten: forgotten, x is 1", without: "aborted: fenced, x is 1",
 	}, {
 		rule: RuleRememberCommit, name: "the outcome of a commit",
 		run: func(f *shard) string {
 			t := f.commit(f.txn(1, 10).put("x", "1"))
-			return brief(f.fence(t)) + ", x is " + f.value("x")
+			return describe(f.fence(t)) + ", x is " + f.value("x")
 		},
 		with: "committed, x is 1", without: "aborted: fenced, x is 1",
 	}, {
@@ -87,7 +87,7 @@ func memoryRules() []ruleTest {
 			t := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
 			f.commitTxn(t)
 			f.apply(EndTxn{IDs: []txn.TxnID{t.ID}})
-			return brief(f.prepare(t)) + ", on the line: " + f.onLine()
+			return describe(f.prepare(t)) + ", on the line: " + f.onLine()
 		},
 		with: "committed, on the line: ", without: "prepared, on the line: 1@10",
 	}, {
@@ -97,7 +97,7 @@ func memoryRules() []ruleTest {
 			f.commitTxn(t)
 			f.advance(20, 0, 20)
 			// A participant that still has it prepared asks, and may interpret Forgotten as aborted.
-			return brief(f.fence(t))
+			return describe(f.fence(t))
 		},
 		with: "committed", without: "forgotten: forgotten",
 	}}
@@ -105,7 +105,7 @@ func memoryRules() []ruleTest {
 
 func horizonRules() []ruleTest {
 	// deleted writes x at 5, deletes it at 15, and then adds a writer of x at 10.
-	deleted := func(f *shard, between func(writer *builder) string) string {
+	deleted := func(f *shard, between func(writer *txnBuilder) string) string {
 		f.commit(f.txn(1, 5).put("x", "1"))
 		writer := f.txn(3, 10, 1, 2).put("x", "back from the dead")
 		f.commit(f.txn(2, 15).del("x"))
@@ -114,11 +114,11 @@ func horizonRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleThreshold, name: "a writer below what was folded",
 		run: func(f *shard) string {
-			return deleted(f, func(writer *builder) string {
+			return deleted(f, func(writer *txnBuilder) string {
 				f.advance(20, 20, 0)
 				v := f.prepare(writer)
 				f.commitTxn(writer)
-				return brief(v)
+				return describe(v)
 			})
 		},
 		with: "aborted: too old, x is -", without: "prepared, x is back from the dead",
@@ -140,7 +140,7 @@ func horizonRules() []ruleTest {
 			reader := f.txn(3, 30).read("x").put("y", "x was 1")
 			f.commit(f.txn(2, 5).put("x", "0")) // below the version read, after the read
 			f.advance(20, 20, 0)
-			return brief(f.onePhase(reader))
+			return describe(f.onePhase(reader))
 		},
 		with: "aborted: stale read", without: "committed",
 	}}
@@ -165,7 +165,7 @@ func spanRules() []ruleTest {
 			outcome := f.apply(Fence{Attempt: t.Attempt, EveryLater: true}).Verdict
 			f.advance(25, 0, 25)
 			t.Number, t.TS = 2, 30
-			return "Outcome: " + brief(outcome) + ", attempt 2: " + brief(f.onePhase(t))
+			return "Outcome: " + describe(outcome) + ", attempt 2: " + describe(f.onePhase(t))
 		},
 		with: "Outcome: aborted: fenced, attempt 2: aborted: fenced", without: "Outcome: aborted: fenced, attempt 2: committed",
 	}, {
@@ -174,7 +174,7 @@ func spanRules() []ruleTest {
 			f.advance(10, 0, 30)
 			t := f.txn(1, 20).put("x", "1")
 			v := f.onePhase(t)
-			return fmt.Sprintf("%s, then %s, x is %s", brief(v), brief(f.onePhase(t)), f.value("x"))
+			return fmt.Sprintf("%s, then %s, x is %s", describe(v), describe(f.onePhase(t)), f.value("x"))
 		},
 		with: "committed, then committed, x is 1", without: "forgotten: forgotten, then forgotten: forgotten, x is -",
 	}}

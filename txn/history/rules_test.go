@@ -24,7 +24,7 @@ type ruleTest struct {
 // TestRules runs every rule's schedule with the rule and without it.
 func TestRules(t *testing.T) {
 	covered := omit.Set(0)
-	for _, groups := range [][]ruleTest{readRules(), writeRules(), primaryRules(), attemptRules(), memoryRules(), horizonRules(), spanRules(), formatRules(), scanRules(), readableRules(), watchRules(), changeRules(), boundRules(), nowRules()} {
+	for _, groups := range [][]ruleTest{readRules(), writeRules(), primaryRules(), attemptRules(), recordRules(), horizonRules(), spanRules(), formatRules(), scanRules(), readableRules(), watchRules(), atomicOpRules(), boundRules(), shardAssignedRules()} {
 		for _, test := range groups {
 			covered |= omit.Of(test.rule)
 			t.Run(test.name, func(t *testing.T) {
@@ -43,7 +43,7 @@ func readRules() []ruleTest {
 		rule: RuleNeedsNewer, name: "3a, a version from the future",
 		run: func(f *shard) string {
 			f.commit(f.txn(1, 20).put("x", "from 20"))
-			return brief(f.onePhase(f.txn(2, 10).read("x").put("y", "computed from 20")))
+			return describe(f.onePhase(f.txn(2, 10).read("x").put("y", "computed from 20")))
 		},
 		with: "aborted: needs newer timestamp", without: "committed",
 	}, {
@@ -53,7 +53,7 @@ func readRules() []ruleTest {
 			f.commit(f.txn(2, 8).put("x", "2"))
 			// A cache kept the version but took the newer op-number.
 			v := f.onePhase(f.txn(3, 10).readAs("x", 5, f.Applied()).put("x", "1+1"))
-			return brief(v) + ", x is " + f.value("x")
+			return describe(v) + ", x is " + f.value("x")
 		},
 		with: "aborted: stale read, x is 2", without: "committed, x is 1+1",
 	}, {
@@ -63,7 +63,7 @@ func readRules() []ruleTest {
 			late := f.txn(3, 10).read("x").put("x", "1+1")
 			f.commit(f.txn(2, 8).read("x").put("x", "2"))
 			v := f.onePhase(late)
-			return brief(v) + ", x is " + f.value("x")
+			return describe(v) + ", x is " + f.value("x")
 		},
 		with: "aborted: stale read, x is 2", without: "committed, x is 1+1",
 	}, {
@@ -73,14 +73,14 @@ func readRules() []ruleTest {
 			cached := f.txn(3, 20).read("x").put("y", "x is alive")
 			f.commit(f.txn(2, 8).del("x"))
 			f.advance(9, 9, 9)
-			return brief(f.onePhase(cached))
+			return describe(f.onePhase(cached))
 		},
 		with: "aborted: stale read", without: "committed",
 	}, {
 		rule: RuleReadHere, name: "3b, at of another shard",
 		run: func(f *shard) string {
 			f.commit(f.txn(1, 5).put("x", "1"))
-			return brief(f.onePhase(f.txn(2, 20).readElsewhere("x", 5, 1_000, 7).put("y", "x is 1")))
+			return describe(f.onePhase(f.txn(2, 20).readElsewhere("x", 5, 1_000, 7).put("y", "x is 1")))
 		},
 		with: "aborted: stale read", without: "committed",
 	}, {
@@ -89,7 +89,7 @@ func readRules() []ruleTest {
 			first, second := f.txn(1, 10).read("x").put("x", "first"), f.txn(2, 20).read("x").put("x", "second")
 			f.commit(first)
 			v := f.onePhase(second)
-			return brief(v) + ", x is " + f.value("x")
+			return describe(v) + ", x is " + f.value("x")
 		},
 		with: "aborted: stale read, x is first", without: "committed, x is second",
 	}, {
@@ -100,7 +100,7 @@ func readRules() []ruleTest {
 			f.prepared(first)
 			v := f.onePhase(second)
 			f.commitTxn(first)
-			return brief(v) + ", x is " + f.value("x")
+			return describe(v) + ", x is " + f.value("x")
 		},
 		with: "aborted: conflict with prepared, x is 1+1", without: "committed, x is 1+2",
 	}}
@@ -112,7 +112,7 @@ func writeRules() []ruleTest {
 		f.commit(f.txn(1, 5).put("x", "1"))
 		f.commit(f.txn(2, 20).read("x").put("y", "x was 1"))
 		v := f.onePhase(f.txn(3, 10).put("x", "2"))
-		return fmt.Sprintf("%s, at 20 x is %s and y says %s", brief(v), f.valueAt("x", 20), f.value("y"))
+		return fmt.Sprintf("%s, at 20 x is %s and y says %s", describe(v), f.valueAt("x", 20), f.value("y"))
 	}
 	const good = "aborted: read by later, at 20 x is 1 and y says x was 1"
 	const bad = "committed, at 20 x is 2 and y says x was 1"
@@ -127,7 +127,7 @@ func writeRules() []ruleTest {
 				reader := f.prepared(f.txn(2, 20, 1, 2).read("x").put("y", "x was 1"))
 				v := f.onePhase(f.txn(3, 10).put("x", "2"))
 				f.commitTxn(reader)
-				return fmt.Sprintf("%s, at 20 x is %s and y says %s", brief(v), f.valueAt("x", 20), f.value("y"))
+				return fmt.Sprintf("%s, at 20 x is %s and y says %s", describe(v), f.valueAt("x", 20), f.value("y"))
 			},
 			with: good, without: bad,
 		},
@@ -138,15 +138,15 @@ func writeRules() []ruleTest {
 				v := f.prepare(f.txn(2, 10, 1, 2).put("x", "2").put("y", "2"))
 				f.commitTxn(f.txn(2, 10, 1, 2))
 				f.commitTxn(f.txn(1, 10, 1, 2))
-				return fmt.Sprintf("%s, versions of x and y: %d", brief(v), f.Counters().Versions)
+				return fmt.Sprintf("%s, versions of x and y: %d", describe(v), f.Counters().Versions)
 			},
 			with: "aborted: needs newer timestamp, versions of x and y: 2", without: "prepared, versions of x and y: 2",
 		},
 		{
 			rule: RuleOwnSlots, name: "a slot that is another shard's",
 			run: func(f *shard) string {
-				f.served, f.all = [txn.SlotCount]bool{}, false // as if Own had assigned other slots
-				return brief(f.onePhase(f.txn(1, 10).put("x", "lost: nobody looks for it here")))
+				f.served, f.servesAll = [txn.SlotCount]bool{}, false // as if Own had assigned other slots
+				return describe(f.onePhase(f.txn(1, 10).put("x", "lost: nobody looks for it here")))
 			},
 			with: "aborted: wrong shard", without: "committed",
 		},
@@ -157,7 +157,7 @@ func primaryRules() []ruleTest {
 	return []ruleTest{{
 		rule: RuleStampEqual, name: "4a, a snapshot at the very timestamp",
 		run: func(f *shard) string {
-			f.front.RecordSnapshotRead([]string{"x"}, 10)
+			f.primary.RecordSnapshotRead([]string{"x"}, 10)
 			before := f.valueAt("x", 10)
 			return f.snapshotAgainst(f.txn(1, 10).put("x", "1"), before, 10)
 		},
@@ -165,7 +165,7 @@ func primaryRules() []ruleTest {
 	}, {
 		rule: RuleSnapStamp, name: "4a, a later snapshot",
 		run: func(f *shard) string {
-			f.front.RecordSnapshotRead([]string{"x"}, 20)
+			f.primary.RecordSnapshotRead([]string{"x"}, 20)
 			before := f.valueAt("x", 20)
 			return f.snapshotAgainst(f.txn(1, 10).put("x", "1"), before, 20)
 		},
@@ -176,8 +176,8 @@ func primaryRules() []ruleTest {
 			slow := f.txn(1, 10).put("x", "1")
 			_, passed := f.admit(slow)
 			require.True(f.t, passed)
-			f.front.RecordSnapshotRead([]string{"x"}, 20)
-			if blockers := f.front.BlockersAt([]string{"x"}, 20); len(blockers) > 0 {
+			f.primary.RecordSnapshotRead([]string{"x"}, 20)
+			if blockers := f.primary.BlockersAt([]string{"x"}, 20); len(blockers) > 0 {
 				return "the snapshot waits for " + blockers[0].String()
 			}
 			before := f.valueAt("x", 20)
@@ -191,30 +191,30 @@ func primaryRules() []ruleTest {
 			slow := f.txn(1, 70).put("x", "1")
 			_, passed := f.admit(slow)
 			require.True(f.t, passed)
-			f.lead(2, 50)
-			f.front.RecordSnapshotRead([]string{"x"}, 80)
+			f.beginTerm(2, 50)
+			f.primary.RecordSnapshotRead([]string{"x"}, 80)
 			before := f.valueAt("x", 80)
 			v := f.apply(CommitOnePhase{Lead: 1, Txn: slow.Transaction}).Verdict
-			return fmt.Sprintf("%s, at 80 x was %s and is %s", brief(v), before, f.valueAt("x", 80))
+			return fmt.Sprintf("%s, at 80 x was %s and is %s", describe(v), before, f.valueAt("x", 80))
 		},
 		with: "refused: other lead, at 80 x was - and is -", without: "committed, at 80 x was - and is 1",
 	}, {
 		rule: RuleLeadSuccession, name: "a Lead that comes late",
 		run: func(f *shard) string {
-			f.lead(2, 50)
-			f.front.RecordSnapshotRead([]string{"x"}, 80)
+			f.beginTerm(2, 50)
+			f.primary.RecordSnapshotRead([]string{"x"}, 80)
 			before := f.valueAt("x", 80)
 			f.apply(BeginTerm{Number: 1, View: 10, Floor: 5})
 			v := f.apply(CommitOnePhase{Lead: 1, Txn: f.txn(1, 70).put("x", "1").Transaction}).Verdict
-			return fmt.Sprintf("%s, at 80 x was %s and is %s", brief(v), before, f.valueAt("x", 80))
+			return fmt.Sprintf("%s, at 80 x was %s and is %s", describe(v), before, f.valueAt("x", 80))
 		},
 		with: "refused: other lead, at 80 x was - and is -", without: "committed, at 80 x was - and is 1",
 	}, {
 		rule: RuleFloor, name: "at or below the floor of a new primary",
 		run: func(f *shard) string {
-			f.front.RecordSnapshotRead([]string{"x"}, 60) // in the memory of a primary that has failed
+			f.primary.RecordSnapshotRead([]string{"x"}, 60) // in the memory of a primary that has failed
 			before := f.valueAt("x", 60)
-			f.lead(2, 61)
+			f.beginTerm(2, 61)
 			return f.snapshotAgainst(f.txn(1, 50).put("x", "1"), before, 60)
 		},
 		with: "refused: too old, at 60 x was - and is -", without: "passed, at 60 x was - and is 1",
@@ -222,13 +222,13 @@ func primaryRules() []ruleTest {
 }
 
 // snapshotAgainst pre-validates and applies a writer of x after a snapshot has read it.
-func (f *shard) snapshotAgainst(writer *builder, before string, ts txn.Timestamp) string {
+func (f *shard) snapshotAgainst(writer *txnBuilder, before string, ts txn.Timestamp) string {
 	answer := "passed"
 	if v, passed := f.admit(writer); passed {
 		f.onePhase(writer)
-		f.front.RemoveInFlight(f.Term(), writer.Attempt)
+		f.primary.RemoveInFlight(f.Term(), writer.Attempt)
 	} else {
-		answer = brief(v)
+		answer = describe(v)
 	}
 	return fmt.Sprintf("%s, at %d x was %s and is %s", answer, ts, before, f.valueAt("x", ts))
 }

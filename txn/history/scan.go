@@ -6,8 +6,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// scanSteps limits the objects that a page looks at, absent ones too, because nothing else happens meanwhile.
-const scanSteps = 4096
+// pageStepsMax limits the objects that a page looks at, absent ones too, because nothing else happens meanwhile.
+const pageStepsMax = 4096
 
 // Scan asks for a page of a range as of a timestamp.
 type Scan struct {
@@ -42,39 +42,39 @@ type Found struct {
 //
 // All this is one step. If the stamp rose before the page is known, it would refuse writes that the page does not cover. If it
 // rose later, a writer could get in between.
-func (f *Primary) Scan(scan Scan) (Page, []txn.Attempt, error) {
-	if scan.At < f.state.versions.horizon && !f.omits(RuleSnapshotHorizon) {
+func (p *Primary) Scan(scan Scan) (Page, []txn.Attempt, error) {
+	if scan.At < p.state.versions.horizon && !p.omits(RuleSnapshotHorizon) {
 		return Page{}, nil, ErrSnapshotTooOld
 	}
-	f.met = max(f.met, scan.At)
-	page := f.page(scan, false)
-	if writers := f.writersIn(page.Covers, scan.At, false); len(writers) > 0 && !f.omits(RuleWritersOfRange) {
+	p.maxObserved = max(p.maxObserved, scan.At)
+	page := p.readPage(scan, false)
+	if writers := p.writersIn(page.Covers, scan.At, false); len(writers) > 0 && !p.omits(RuleWritersOfRange) {
 		return Page{}, writers, nil
 	}
-	f.ranges.raise(page.Covers, scan.At)
+	p.rangeReads.raise(page.Covers, scan.At)
 	return page, nil, nil
 }
 
 // ScanNewest reads a page of the proposed state, for a transaction that will name it as a txn.RangeEntry. It also returns the
 // transactions that write into the page and may still abort: with their writes, the page would be of more use. The scan's At
 // has no effect.
-func (f *Primary) ScanNewest(scan Scan) (Page, []txn.Attempt) {
+func (p *Primary) ScanNewest(scan Scan) (Page, []txn.Attempt) {
 	scan.At = ^txn.Timestamp(0)
-	page := f.page(scan, true)
-	return page, f.writersIn(page.Covers, scan.At, true)
+	page := p.readPage(scan, true)
+	return page, p.writersIn(page.Covers, scan.At, true)
 }
 
-// page reads what is applied, or the proposed state. It ends with the last object that the limit allows, so that others may still be added behind it.
-func (f *Primary) page(scan Scan, proposed bool) Page {
+// readPage reads what is applied, or the proposed state. It ends with the last object that the limit allows, so that others may still be added behind it.
+func (p *Primary) readPage(scan Scan, proposed bool) Page {
 	page, steps, size, last := Page{}, 0, 0, ""
-	f.eachObject(scan, proposed, func(v Found) bool {
+	p.eachObject(scan, proposed, func(v Found) bool {
 		if scan.NamesOnly || v.Version <= scan.ChangedSince {
 			v.Value.Value = nil
 		}
 		if v.Present {
 			size += len(v.OID) + len(v.Value.Value)
 		}
-		if page.More = steps == scanSteps || len(page.Found) > 0 && size > scan.Bytes; page.More {
+		if page.More = steps == pageStepsMax || len(page.Found) > 0 && size > scan.Bytes; page.More {
 			return false
 		}
 		if v.Present {
@@ -95,9 +95,9 @@ func (f *Primary) page(scan Scan, proposed bool) Page {
 	return page
 }
 
-// eachIn calls fn for the objects of a range in order, until it returns false.
-func (s *State) eachIn(r txn.Range, reverse bool, fn func(*object) bool) {
-	visit := func(n named) bool {
+// eachObjectIn calls fn for the objects of a range in order, until it returns false.
+func (s *State) eachObjectIn(r txn.Range, reverse bool, fn func(*object) bool) {
+	visit := func(n orderEntry) bool {
 		switch {
 		case r.Contains(n.oid):
 			return fn(s.objects.pages.at(n.number))
@@ -107,20 +107,20 @@ func (s *State) eachIn(r txn.Range, reverse bool, fn func(*object) bool) {
 	}
 	switch {
 	case !reverse:
-		s.objects.order.Ascend(named{oid: r.From}, visit)
+		s.objects.order.Ascend(orderEntry{oid: r.From}, visit)
 	case r.To == "":
 		s.objects.order.Reverse(visit)
 	default:
-		s.objects.order.Descend(named{oid: r.To}, visit)
+		s.objects.order.Descend(orderEntry{oid: r.To}, visit)
 	}
 }
 
 // writersIn returns the transactions on both lines that write into a range with a timestamp up to at, ascending; or only those
 // that may still abort.
-func (f *Primary) writersIn(within txn.Range, at txn.Timestamp, undecided bool) []txn.Attempt {
+func (p *Primary) writersIn(within txn.Range, at txn.Timestamp, undecided bool) []txn.Attempt {
 	var writers []txn.Attempt
-	f.eachWriterIn(within, at, func(m *member, _ int) {
-		if !undecided || !f.decided(m) {
+	p.eachWriterIn(within, at, func(m *pendingTxn, _ int) {
+		if !undecided || !p.inProposedState(m) {
 			writers = append(writers, m.txn.Attempt)
 		}
 	})

@@ -14,7 +14,7 @@ import (
 
 // scanned returns the names of all objects as of a timestamp, or which transactions a scan waits for.
 func (f *shard) scanned(ts txn.Timestamp) string {
-	page, writers, err := f.front.Scan(Scan{At: ts, Limit: 100, Bytes: 1 << 20})
+	page, writers, err := f.primary.Scan(Scan{At: ts, Limit: 100, Bytes: 1 << 20})
 	require.NoError(f.t, err)
 	if len(writers) > 0 {
 		return fmt.Sprintf("waits for @%d", writers[0].TS)
@@ -43,10 +43,10 @@ func scanRules() []ruleTest {
 			f.commit(f.txn(1, 5).put("a", "1"))
 			before, slow := f.scanned(20), f.txn(2, 10).put("b", "2")
 			if verdict, passed := f.admit(slow); !passed {
-				return brief(verdict) + ", " + before + ", then " + f.scanned(20)
+				return describe(verdict) + ", " + before + ", then " + f.scanned(20)
 			}
 			f.onePhase(slow)
-			f.front.RemoveInFlight(f.Term(), slow.Attempt)
+			f.primary.RemoveInFlight(f.Term(), slow.Attempt)
 			return "passed, " + before + ", then " + f.scanned(20)
 		},
 		with: "refused: read by later, a, then a", without: "passed, a, then ab",
@@ -55,11 +55,11 @@ func scanRules() []ruleTest {
 		rule: RuleRangePrint, name: "an insert into what was scanned",
 		run: func(f *shard) string {
 			f.upgraded(0)
-			f.land(f.decide(f.txn(1, 5).put("a", "1")))
+			f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("a", "1")))
 			reader := f.txn(2, 20).scan(txn.Range{}).put("count", "1")
-			f.land(f.decide(f.txn(3, 10).put("b", "2")))
+			f.applyAdmitted(f.mustAdmit(f.txn(3, 10).put("b", "2")))
 			if verdict, passed := f.admit(reader); !passed {
-				return brief(verdict) + fmt.Sprint(verdict.OIDs)
+				return describe(verdict) + fmt.Sprint(verdict.OIDs)
 			}
 			return "passed"
 		},
@@ -68,8 +68,8 @@ func scanRules() []ruleTest {
 }
 
 // scan adds a range with what a scan finds there now.
-func (b *builder) scan(r txn.Range) *builder {
-	page, _ := b.shard.front.ScanNewest(Scan{Range: r, Limit: 100, Bytes: 1 << 20})
+func (b *txnBuilder) scan(r txn.Range) *txnBuilder {
+	page, _ := b.shard.primary.ScanNewest(Scan{Range: r, Limit: 100, Bytes: 1 << 20})
 	entry := txn.RangeEntry{Range: page.Covers}
 	for _, found := range page.Found {
 		entry.Print += txn.KeyFingerprint(found.OID, found.Print)
@@ -86,27 +86,30 @@ func TestScansOfUpdates(t *testing.T) {
 		between func(f *shard)
 		want    string
 	}{
-		"nothing":              {func(*shard) {}, "passed"},
-		"outside":              {func(f *shard) { f.land(f.decide(f.txn(3, 15).put("a", "").del("e"))) }, "passed"},
-		"an insert":            {func(f *shard) { f.land(f.decide(f.txn(3, 15).put("bb", ""))) }, "refused: stale read"},
-		"another value":        {func(f *shard) { f.land(f.decide(f.txn(3, 15).put("b", ""))) }, "refused: stale read"},
-		"a delete":             {func(f *shard) { f.land(f.decide(f.txn(3, 15).del("c"))) }, "refused: stale read"},
-		"a delete of nothing":  {func(f *shard) { f.land(f.decide(f.txn(3, 15).del("cc"))) }, "passed"},
-		"an insert above it":   {func(f *shard) { f.land(f.decide(f.txn(3, 25).put("bb", ""))) }, "passed"},
-		"a proposed insert":    {func(f *shard) { f.decide(f.txn(3, 15).put("bb", "")) }, "refused: stale read"},
-		"a prepared insert":    {func(f *shard) { f.land(f.decide(f.txn(3, 15, 1, 2).put("bb", ""))) }, "refused: conflict with prepared"},
-		"prepared outside":     {func(f *shard) { f.land(f.decide(f.txn(3, 15, 1, 2).put("e", ""))) }, "passed"},
-		"prepared above":       {func(f *shard) { f.land(f.decide(f.txn(3, 25, 1, 2).put("bb", ""))) }, "passed"},
-		"inserted and deleted": {func(f *shard) { f.land(f.decide(f.txn(3, 15).put("bb", ""))); f.land(f.decide(f.txn(4, 16).del("bb"))) }, "passed"},
+		"nothing":             {func(*shard) {}, "passed"},
+		"outside":             {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("a", "").del("e"))) }, "passed"},
+		"an insert":           {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("bb", ""))) }, "refused: stale read"},
+		"another value":       {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("b", ""))) }, "refused: stale read"},
+		"a delete":            {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).del("c"))) }, "refused: stale read"},
+		"a delete of nothing": {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15).del("cc"))) }, "passed"},
+		"an insert above it":  {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 25).put("bb", ""))) }, "passed"},
+		"a proposed insert":   {func(f *shard) { f.mustAdmit(f.txn(3, 15).put("bb", "")) }, "refused: stale read"},
+		"a prepared insert":   {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15, 1, 2).put("bb", ""))) }, "refused: conflict with prepared"},
+		"prepared outside":    {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 15, 1, 2).put("e", ""))) }, "passed"},
+		"prepared above":      {func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(3, 25, 1, 2).put("bb", ""))) }, "passed"},
+		"inserted and deleted": {func(f *shard) {
+			f.applyAdmitted(f.mustAdmit(f.txn(3, 15).put("bb", "")))
+			f.applyAdmitted(f.mustAdmit(f.txn(4, 16).del("bb")))
+		}, "passed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newShard(t).upgraded(0)
-			f.land(f.decide(f.txn(1, 5).put("a", "1").put("b", "1").put("c", "1")))
+			f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("a", "1").put("b", "1").put("c", "1")))
 			reader := f.txn(2, 20).scan(within).put("d", "1")
 			test.between(f)
 			verdict, passed := f.admit(reader)
 			if test.want != "passed" {
-				require.Equal(t, test.want, brief(verdict))
+				require.Equal(t, test.want, describe(verdict))
 				return
 			}
 			require.True(t, passed, "%+v", verdict)
@@ -114,7 +117,7 @@ func TestScansOfUpdates(t *testing.T) {
 				verdict, passed := f.admit(f.txn(9, 12).put(oid, "late"))
 				require.Equal(t, want == "", passed, oid)
 				if !passed {
-					require.Equal(t, want, brief(verdict))
+					require.Equal(t, want, describe(verdict))
 				}
 			}
 		})
@@ -124,10 +127,10 @@ func TestScansOfUpdates(t *testing.T) {
 // TestAScanFromTheFuture: T@20 has scanned what was written at 25. It need not run again, but needs a newer timestamp.
 func TestAScanFromTheFuture(t *testing.T) {
 	f := newShard(t).upgraded(0)
-	f.land(f.decide(f.txn(1, 25).put("a", "1")))
+	f.applyAdmitted(f.mustAdmit(f.txn(1, 25).put("a", "1")))
 	verdict, passed := f.admit(f.txn(2, 20).scan(txn.Range{}).put("b", "1"))
 	require.False(t, passed)
-	require.Equal(t, "refused: needs newer timestamp", brief(verdict))
+	require.Equal(t, "refused: needs newer timestamp", describe(verdict))
 	require.Equal(t, []string{"a"}, verdict.OIDs)
 }
 
@@ -186,18 +189,18 @@ func expected(state map[string]string, scan Scan) (found []string) {
 func scanAll(t *testing.T, f *shard, scan Scan) (all []string) {
 	t.Helper()
 	for {
-		before := f.front.ranges.of("i") // no range of these begins or ends there
-		page, writers, err := f.front.Scan(scan)
+		before := f.primary.rangeReads.get("i") // no range of these begins or ends there
+		page, writers, err := f.primary.Scan(scan)
 		require.NoError(t, err)
 		require.Empty(t, writers)
 		require.LessOrEqual(t, len(page.Found), scan.Limit)
 		for _, found := range page.Found {
 			require.True(t, page.Covers.Contains(found.OID))
-			require.GreaterOrEqual(t, f.front.ranges.of(found.OID), scan.At)
+			require.GreaterOrEqual(t, f.primary.rangeReads.get(found.OID), scan.At)
 			all = append(all, found.OID+"="+string(found.Value.Value))
 		}
 		if !page.Covers.Contains("i") {
-			require.Equal(t, before, f.front.ranges.of("i"))
+			require.Equal(t, before, f.primary.rangeReads.get("i"))
 		}
 		if !page.More {
 			require.Equal(t, scan.Range, page.Covers)
@@ -217,14 +220,14 @@ func scanAll(t *testing.T, f *shard, scan Scan) (all []string) {
 // TestAPageOfDeletedObjectsEnds: a page looks at few objects, even if it finds none.
 func TestAPageOfDeletedObjectsEnds(t *testing.T) {
 	f := newShard(t)
-	for i := range 3 * scanSteps {
+	for i := range 3 * pageStepsMax {
 		f.commit(f.txn(i+1, txn.Timestamp(i+1)).del(fmt.Sprintf("%06d", i)))
 	}
-	f.commit(f.txn(3*scanSteps+1, 1<<20).put("x", ""))
+	f.commit(f.txn(3*pageStepsMax+1, 1<<20).put("x", ""))
 	for _, limit := range []int{0, 10} {
 		scan, pages := Scan{At: 1 << 20, Limit: limit, Bytes: 1 << 20}, 0
 		for {
-			page, _, err := f.front.Scan(scan)
+			page, _, err := f.primary.Scan(scan)
 			require.NoError(t, err)
 			if pages++; !page.More {
 				require.Equal(t, "x", page.Found[0].OID)
@@ -242,7 +245,7 @@ func TestScanBelowTheHorizon(t *testing.T) {
 	f := newShard(t)
 	f.commit(f.txn(1, 10).put("a", "1"))
 	f.advance(50, 40, 30)
-	_, _, err := f.front.Scan(Scan{At: 39, Limit: 1, Bytes: 1})
+	_, _, err := f.primary.Scan(Scan{At: 39, Limit: 1, Bytes: 1})
 	require.ErrorIs(t, err, ErrSnapshotTooOld)
 	require.Equal(t, "a", f.scanned(40))
 	f = newShard(t, RuleSnapshotHorizon)

@@ -35,7 +35,7 @@ func TestScheduleLaterReaderEarlierWriter(t *testing.T) {
 	}
 	for _, committed := range []bool{false, true} {
 		slow, reader := run(t, committed)
-		require.Equal(t, "aborted: read by later", brief(slow), "S committed: %t", committed)
+		require.Equal(t, "aborted: read by later", describe(slow), "S committed: %t", committed)
 		require.Equal(t, []string{"x"}, slow.OIDs)
 		require.Equal(t, txn.Timestamp(20), slow.Other.TS, "the reader is named")
 		require.Equal(t, txn.StatusPrepared, reader.Status)
@@ -53,15 +53,15 @@ func TestScheduleSnapshotAgainstProposed(t *testing.T) {
 	slow := f.txn(1, 10).put("x", "1")
 	_, passed := f.admit(slow)
 	require.True(t, passed)
-	f.front.RecordSnapshotRead([]string{"x"}, 20)
-	blockers := f.front.BlockersAt([]string{"x"}, 20)
+	f.primary.RecordSnapshotRead([]string{"x"}, 20)
+	blockers := f.primary.BlockersAt([]string{"x"}, 20)
 	require.Equal(t, []txn.Attempt{slow.Attempt}, blockers)
-	require.True(t, f.front.Wait(7, blockers))
-	require.Empty(t, f.front.TakeReleased())
+	require.True(t, f.primary.Wait(7, blockers))
+	require.Empty(t, f.primary.TakeReleased())
 	f.onePhase(slow)
-	require.Empty(t, f.front.TakeReleased(), "applied, but still in flight")
-	f.front.RemoveInFlight(1, slow.Attempt)
-	require.Equal(t, []uint64{7}, f.front.TakeReleased())
+	require.Empty(t, f.primary.TakeReleased(), "applied, but still in flight")
+	f.primary.RemoveInFlight(1, slow.Attempt)
+	require.Equal(t, []uint64{7}, f.primary.TakeReleased())
 	require.Equal(t, "1", f.valueAt("x", 20))
 }
 
@@ -70,32 +70,32 @@ func TestScheduleRaiseThenWait(t *testing.T) {
 	f := newShard(t)
 	between := f.txn(1, 15).put("x", "1")
 	wrongOrder := func() (before string) {
-		require.Empty(t, f.front.BlockersAt([]string{"x"}, 20))
+		require.Empty(t, f.primary.BlockersAt([]string{"x"}, 20))
 		_, passed := f.admit(between)
 		require.True(t, passed)
-		f.front.RecordSnapshotRead([]string{"x"}, 20)
+		f.primary.RecordSnapshotRead([]string{"x"}, 20)
 		before = f.valueAt("x", 20)
 		f.onePhase(between)
-		f.front.RemoveInFlight(1, between.Attempt)
+		f.primary.RemoveInFlight(1, between.Attempt)
 		return before
 	}
 	require.NotEqual(t, wrongOrder(), f.valueAt("x", 20), "the wrong order reads what changes")
 
-	f.front.RecordSnapshotRead([]string{"x"}, 30)
-	require.Empty(t, f.front.BlockersAt([]string{"x"}, 30))
+	f.primary.RecordSnapshotRead([]string{"x"}, 30)
+	require.Empty(t, f.primary.BlockersAt([]string{"x"}, 30))
 	v, passed := f.admit(f.txn(2, 25).put("x", "2"))
 	require.False(t, passed)
-	require.Equal(t, "refused: read by later", brief(v))
+	require.Equal(t, "refused: read by later", describe(v))
 	require.Equal(t, []string{"x"}, v.OIDs)
 }
 
 // Schedule 4: the timestamp of a snapshot may be one that was also issued to a writer, which then comes too late.
 func TestScheduleStampsAreGreaterOrEqual(t *testing.T) {
 	f := newShard(t)
-	f.front.RecordSnapshotRead([]string{"x"}, 10)
+	f.primary.RecordSnapshotRead([]string{"x"}, 10)
 	v, passed := f.admit(f.txn(1, 10).put("x", "1"))
 	require.False(t, passed)
-	require.Equal(t, "refused: read by later", brief(v))
+	require.Equal(t, "refused: read by later", describe(v))
 	_, passed = f.admit(f.txn(2, 11).put("x", "1"))
 	require.True(t, passed)
 }
@@ -107,21 +107,21 @@ func TestSchedulePrevalidatedInOneViewAppliedInAnother(t *testing.T) {
 	slow := p1.txn(1, 10).put("x", "1")
 	_, passed := p1.admit(slow)
 	require.True(t, passed)
-	p1.front.StopServing()
+	p1.primary.StopServing()
 	p1.apply(BeginTerm{Number: 2, View: 2, Floor: 50}) // by P2; the stamp of the View at 60 is only in P2's memory
 	before := p1.valueAt("x", 60)
-	require.False(t, p1.front.StartServing(1), "not the current one any more")
+	require.False(t, p1.primary.StartServing(1), "not the current one any more")
 	p1.apply(BeginTerm{Number: 3, View: 3, Floor: 70})
-	require.True(t, p1.front.StartServing(3))
+	require.True(t, p1.primary.StartServing(3))
 	r := p1.apply(CommitOnePhase{Lead: 1, Txn: slow.Transaction})
-	require.Equal(t, "refused: other lead", brief(r.Verdict))
+	require.Equal(t, "refused: other lead", describe(r.Verdict))
 	require.False(t, r.TookEffect)
 	require.False(t, r.Verdict.Logged(), "it certainly had no effect; another copy may")
 	require.Equal(t, before, p1.valueAt("x", 60))
 	// Under the new Lead, it is below the floor.
-	require.Equal(t, "aborted: too old", brief(p1.onePhase(slow)))
-	require.Equal(t, "aborted: too old", brief(p1.onePhase(p1.txn(2, 70).put("x", "2"))), "at the floor, too")
-	require.Equal(t, "committed", brief(p1.onePhase(p1.txn(3, 71).put("x", "3"))))
+	require.Equal(t, "aborted: too old", describe(p1.onePhase(slow)))
+	require.Equal(t, "aborted: too old", describe(p1.onePhase(p1.txn(2, 70).put("x", "2"))), "at the floor, too")
+	require.Equal(t, "committed", describe(p1.onePhase(p1.txn(3, 71).put("x", "3"))))
 }
 
 // Schedule 9: T@20 writes x and z, slowly. U@30 writes only z, and its caller gets the answer. A Get of x does not see T. If
@@ -134,11 +134,11 @@ func TestScheduleGetWithoutTimestamp(t *testing.T) {
 		get(a)
 		slowAtA, slowAtB := a.txn(1, 20, 1, 2).put("x", "T"), b.txn(1, 20, 1, 2).put("z", "T")
 		if v, passed := a.admit(slowAtA); !passed {
-			atA = brief(v)
+			atA = describe(v)
 		} else {
-			atA = brief(a.prepare(slowAtA))
+			atA = describe(a.prepare(slowAtA))
 		}
-		atB = brief(b.prepare(slowAtB))
+		atB = describe(b.prepare(slowAtB))
 		if atA == "prepared" && atB == "prepared" {
 			a.commitTxn(slowAtA)
 			b.commitTxn(slowAtB)
@@ -150,8 +150,8 @@ func TestScheduleGetWithoutTimestamp(t *testing.T) {
 	atA, atB := play(func(a *shard) { require.Equal(t, "-", a.value("x")) })
 	require.Equal(t, "prepared, prepared", atA+", "+atB, "nothing stops T")
 	atA, atB = play(func(a *shard) {
-		a.front.RecordSnapshotRead([]string{"x"}, 40)
-		require.Empty(t, a.front.BlockersAt([]string{"x"}, 40))
+		a.primary.RecordSnapshotRead([]string{"x"}, 40)
+		require.Empty(t, a.primary.BlockersAt([]string{"x"}, 40))
 		require.Equal(t, "-", a.valueAt("x", 40))
 	})
 	require.Equal(t, "refused: read by later, prepared", atA+", "+atB, "T dies at one shard")
@@ -163,29 +163,29 @@ func TestScheduleAbsentKey(t *testing.T) {
 	reader := f.txn(1, 20).read("x").put("y", "x is absent")
 	insert := f.prepared(f.txn(2, 10, 1, 2).put("x", "here"))
 	v := f.prepare(reader)
-	require.Equal(t, "aborted: conflict with prepared", brief(v))
+	require.Equal(t, "aborted: conflict with prepared", describe(v))
 	require.Equal(t, insert.Attempt, v.Other)
 	f.commitTxn(insert)
 	v = f.prepare(f.txn(3, 30).readAs("x", 0, 1).put("y", "x is absent"))
-	require.Equal(t, "aborted: stale read", brief(v))
+	require.Equal(t, "aborted: stale read", describe(v))
 	require.Equal(t, insert.Attempt, v.Other, "the writer is named")
 
 	// The opposite case: the reader is prepared first, and the insert has a lower timestamp.
 	f.prepared(f.txn(4, 50, 1, 2).read("z"))
-	require.Equal(t, "aborted: read by later", brief(f.prepare(f.txn(5, 40).put("z", "here"))))
+	require.Equal(t, "aborted: read by later", describe(f.prepare(f.txn(5, 40).put("z", "here"))))
 }
 
 // T@10 is prepared when a reader at 15 arrives. The reader has to wait, at the primary and at a backup.
 func TestScheduleReaderAbovePrepared(t *testing.T) {
 	f := newShard(t)
 	writer := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
-	require.Equal(t, []txn.Attempt{writer.Attempt}, f.front.BlockersAt([]string{"w", "x"}, 15))
-	require.Equal(t, []txn.Attempt{writer.Attempt}, f.front.BlockersAt([]string{"x"}, 10))
-	require.Empty(t, f.front.BlockersAt([]string{"x"}, 9))
-	require.Empty(t, f.front.BlockersAt([]string{"y"}, 15))
-	require.True(t, f.front.Wait(1, f.front.BlockersAt([]string{"x"}, 15)))
+	require.Equal(t, []txn.Attempt{writer.Attempt}, f.primary.BlockersAt([]string{"w", "x"}, 15))
+	require.Equal(t, []txn.Attempt{writer.Attempt}, f.primary.BlockersAt([]string{"x"}, 10))
+	require.Empty(t, f.primary.BlockersAt([]string{"x"}, 9))
+	require.Empty(t, f.primary.BlockersAt([]string{"y"}, 15))
+	require.True(t, f.primary.Wait(1, f.primary.BlockersAt([]string{"x"}, 15)))
 	f.commitTxn(writer)
-	require.Equal(t, []uint64{1}, f.front.TakeReleased())
+	require.Equal(t, []uint64{1}, f.primary.TakeReleased())
 	require.Equal(t, "1", f.valueAt("x", 15))
 	require.Equal(t, "-", f.valueAt("x", 9))
 }
@@ -202,9 +202,9 @@ func TestScheduleCollection(t *testing.T) {
 	f.advance(10, 10, 0)
 	require.Zero(t, f.Counters().Versions)
 	require.Equal(t, Value{}, f.Read("x"))
-	require.Equal(t, "aborted: stale read", brief(f.onePhase(alive)))
-	require.Equal(t, "aborted: stale read", brief(f.onePhase(dead)), "nobody can tell any more what it read")
-	require.Equal(t, "committed", brief(f.onePhase(absent)), "absent then, absent now, and absence is what it read")
+	require.Equal(t, "aborted: stale read", describe(f.onePhase(alive)))
+	require.Equal(t, "aborted: stale read", describe(f.onePhase(dead)), "nobody can tell any more what it read")
+	require.Equal(t, "committed", describe(f.onePhase(absent)), "absent then, absent now, and absence is what it read")
 	_, err := f.ReadAt("x", 9)
 	require.ErrorIs(t, err, ErrSnapshotTooOld)
 	_, err = f.ReadAt("x", 10)
@@ -217,12 +217,12 @@ func TestScheduleCollection(t *testing.T) {
 func TestScheduleTimestampFromNowhere(t *testing.T) {
 	f := newShard(t)
 	const nowhere = txn.Timestamp(1) << 63
-	f.front.RecordSnapshotRead([]string{"x"}, nowhere)
+	f.primary.RecordSnapshotRead([]string{"x"}, nowhere)
 	_, passed := f.admit(f.txn(1, 100).put("x", "1"))
 	require.False(t, passed)
 	_, passed = f.admit(f.txn(2, 100).put("y", "1"))
 	require.True(t, passed, "other keys are not concerned")
-	f.lead(2, 150)
+	f.beginTerm(2, 150)
 	_, passed = f.admit(f.txn(1, 200).put("x", "1"))
 	require.True(t, passed, "stamps end with the Lead: they are nothing that is replicated")
 	f.advance(300, nowhere, nowhere)

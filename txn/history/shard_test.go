@@ -15,9 +15,9 @@ import (
 // 1 unless a test changes that.
 type shard struct {
 	*State
-	front *Primary
-	t     testing.TB
-	log   []Operation
+	primary *Primary
+	t       testing.TB
+	log     []Operation
 }
 
 // slotOf distributes names over the slots by their bytes.
@@ -51,11 +51,11 @@ func newShardWith(t testing.TB, options Options) *shard {
 	}
 	state, err := New(options)
 	require.NoError(t, err)
-	front, err := NewPrimary(state, PrimaryOptions{Omit: options.Omit})
+	primary, err := NewPrimary(state, PrimaryOptions{Omit: options.Omit})
 	require.NoError(t, err)
-	f := &shard{State: state, front: front, t: t}
+	f := &shard{State: state, primary: primary, t: t}
 	f.apply(AssignSlots{MapVersion: 1, Shard: options.Shard, Slots: allSlots()})
-	f.lead(1, 0)
+	f.beginTerm(1, 0)
 	return f
 }
 
@@ -64,22 +64,22 @@ func (f *shard) apply(o Operation) Result {
 	return f.Apply(f.Applied()+1, o)
 }
 
-// lead applies a Lead and begins to serve under it.
-func (f *shard) lead(number uint64, floor txn.Timestamp) {
+// beginTerm applies a Lead and begins to serve under it.
+func (f *shard) beginTerm(number uint64, floor txn.Timestamp) {
 	f.apply(BeginTerm{Number: number, View: 10 * number, Floor: floor})
-	f.front.StartServing(f.Term())
+	f.primary.StartServing(f.Term())
 }
 
-func (f *shard) prepare(b *builder) txn.Verdict {
+func (f *shard) prepare(b *txnBuilder) txn.Verdict {
 	return f.apply(PrepareTxn{Lead: f.Term(), Txn: b.Transaction}).Verdict
 }
 
-func (f *shard) onePhase(b *builder) txn.Verdict {
+func (f *shard) onePhase(b *txnBuilder) txn.Verdict {
 	return f.apply(CommitOnePhase{Lead: f.Term(), Txn: b.Transaction}).Verdict
 }
 
 // commit commits in one operation and fails the test if that does not work.
-func (f *shard) commit(b *builder) *builder {
+func (f *shard) commit(b *txnBuilder) *txnBuilder {
 	f.t.Helper()
 	verdict := f.onePhase(b)
 	require.Equal(f.t, txn.StatusCommitted, verdict.Status, "%+v", verdict)
@@ -87,26 +87,26 @@ func (f *shard) commit(b *builder) *builder {
 }
 
 // prepared prepares and fails the test if that does not work.
-func (f *shard) prepared(b *builder) *builder {
+func (f *shard) prepared(b *txnBuilder) *txnBuilder {
 	f.t.Helper()
 	verdict := f.prepare(b)
 	require.Equal(f.t, txn.StatusPrepared, verdict.Status, "%+v", verdict)
 	return b
 }
 
-func (f *shard) commitTxn(b *builder) txn.Verdict { return f.apply(CommitTxn{b.Attempt}).Verdict }
+func (f *shard) commitTxn(b *txnBuilder) txn.Verdict { return f.apply(CommitTxn{b.Attempt}).Verdict }
 
-func (f *shard) abortTxn(b *builder) txn.Verdict { return f.apply(AbortTxn{b.Attempt}).Verdict }
+func (f *shard) abortTxn(b *txnBuilder) txn.Verdict { return f.apply(AbortTxn{b.Attempt}).Verdict }
 
-func (f *shard) fence(b *builder) txn.Verdict { return f.apply(Fence{Attempt: b.Attempt}).Verdict }
+func (f *shard) fence(b *txnBuilder) txn.Verdict { return f.apply(Fence{Attempt: b.Attempt}).Verdict }
 
 func (f *shard) advance(threshold, versions, records txn.Timestamp) {
 	f.apply(Advance{Lead: f.Term(), Threshold: threshold, VersionHorizon: versions, RecordHorizon: records})
 }
 
 // admit pre-validates; passed says whether the transaction may be proposed.
-func (f *shard) admit(b *builder) (verdict txn.Verdict, passed bool) {
-	return f.front.Admit(b.Transaction, b.OnePhase())
+func (f *shard) admit(b *txnBuilder) (verdict txn.Verdict, passed bool) {
+	return f.primary.Admit(b.Transaction, b.OnePhase())
 }
 
 // value returns the newest value, or "-" if there is none.
@@ -128,16 +128,16 @@ func text(v Value) string {
 	return string(v.Value)
 }
 
-// brief describes a verdict in one or two words.
-func brief(v txn.Verdict) string {
+// describe describes a verdict in one or two words.
+func describe(v txn.Verdict) string {
 	if v.Reason == txn.ReasonNone {
 		return v.Status.String()
 	}
 	return v.Status.String() + ": " + v.Reason.String()
 }
 
-// builder makes a transaction.
-type builder struct {
+// txnBuilder makes a transaction.
+type txnBuilder struct {
 	*txn.Transaction
 	shard *shard
 }
@@ -147,51 +147,51 @@ func idOf(number int) txn.TxnID {
 }
 
 // txn begins attempt 1 of a transaction of this shard alone, or of the given shards.
-func (f *shard) txn(number int, ts txn.Timestamp, participants ...txn.ShardID) *builder {
+func (f *shard) txn(number int, ts txn.Timestamp, participants ...txn.ShardID) *txnBuilder {
 	if len(participants) == 0 {
 		participants = []txn.ShardID{f.options.Shard}
 	}
 	id := idOf(number)
 	id.Home = participants[0]
-	return &builder{shard: f, Transaction: &txn.Transaction{
+	return &txnBuilder{shard: f, Transaction: &txn.Transaction{
 		Attempt: txn.Attempt{ID: id, Number: 1, TS: ts}, Participants: participants,
 	}}
 }
 
-// again returns the next attempt, with the same reads and writes.
-func (b *builder) again(ts txn.Timestamp) *builder {
+// nextAttempt returns the next attempt, with the same reads and writes.
+func (b *txnBuilder) nextAttempt(ts txn.Timestamp) *txnBuilder {
 	next := *b.Transaction
 	next.Number++
 	next.TS = ts
-	return &builder{shard: b.shard, Transaction: &next}
+	return &txnBuilder{shard: b.shard, Transaction: &next}
 }
 
 // read adds a read of the current version.
-func (b *builder) read(oid string) *builder {
+func (b *txnBuilder) read(oid string) *txnBuilder {
 	return b.readAs(oid, b.shard.Read(oid).Version, b.shard.Applied())
 }
 
 // readAs adds a read with the given version.
-func (b *builder) readAs(oid string, version txn.Timestamp, at txn.OpNumber) *builder {
+func (b *txnBuilder) readAs(oid string, version txn.Timestamp, at txn.OpNumber) *txnBuilder {
 	return b.readElsewhere(oid, version, at, b.shard.options.Shard)
 }
 
-func (b *builder) readElsewhere(oid string, version txn.Timestamp, at txn.OpNumber, where txn.ShardID) *builder {
+func (b *txnBuilder) readElsewhere(oid string, version txn.Timestamp, at txn.OpNumber, where txn.ShardID) *txnBuilder {
 	b.Reads = slices.DeleteFunc(b.Reads, func(r txn.ReadEntry) bool { return r.OID == oid })
 	b.Reads = append(b.Reads, txn.ReadEntry{OID: oid, Version: version, At: at, Shard: where})
 	slices.SortFunc(b.Reads, func(x, y txn.ReadEntry) int { return cmp.Compare(x.OID, y.OID) })
 	return b
 }
 
-func (b *builder) put(oid, value string) *builder {
+func (b *txnBuilder) put(oid, value string) *txnBuilder {
 	return b.write(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: []byte(value)})
 }
 
-func (b *builder) del(oid string) *builder {
+func (b *txnBuilder) del(oid string) *txnBuilder {
 	return b.write(txn.WriteEntry{OID: oid, Kind: txn.Delete})
 }
 
-func (b *builder) write(w txn.WriteEntry) *builder {
+func (b *txnBuilder) write(w txn.WriteEntry) *txnBuilder {
 	b.Writes = slices.DeleteFunc(b.Writes, func(other txn.WriteEntry) bool { return other.OID == w.OID })
 	b.Writes = append(b.Writes, w)
 	slices.SortFunc(b.Writes, func(x, y txn.WriteEntry) int { return cmp.Compare(x.OID, y.OID) })

@@ -6,94 +6,94 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// standing is the state of an attempt according to the record of its transaction.
-type standing uint8
+// attemptStatus is the state of an attempt according to the record of its transaction.
+type attemptStatus uint8
 
 const (
 	// unknown: nothing is decided about this attempt; it may be the first one heard of.
-	unknown standing = iota
+	attemptUnknown attemptStatus = iota
 	// prepared: it is on the line.
-	prepared
+	attemptPrepared
 	// committed, aborted: as recorded.
-	committed
-	aborted
+	attemptCommitted
+	attemptAborted
 	// superseded: a higher attempt is known and this one is not on the line, so it never prepares.
-	superseded
+	attemptSuperseded
 	// shut: a fence has closed the transaction to this attempt.
-	shut
+	attemptFenced
 	// otherCommitted: another attempt has committed, so this one never prepares.
-	otherCommitted
+	otherAttemptCommitted
 )
 
-// standingOf finds the standing of an attempt by its number. known is nil if there is no record of its transaction.
-func standingOf(known *memory, attempt txn.Attempt) standing {
+// statusOf finds the standing of an attempt by its number. known is nil if there is no record of its transaction.
+func statusOf(record *txnRecord, attempt txn.Attempt) attemptStatus {
 	switch {
-	case known == nil:
-		return unknown
-	case known.prepared != nil && known.prepared.txn.Number == attempt.Number:
-		return prepared
-	case known.number == attempt.Number && known.committed():
-		return committed
-	case known.number == attempt.Number && known.number != 0:
-		return aborted
-	case known.committed():
-		return otherCommitted
-	case attempt.Number < known.highest():
-		return superseded
-	case known.closed:
-		return shut
+	case record == nil:
+		return attemptUnknown
+	case record.prepared != nil && record.prepared.txn.Number == attempt.Number:
+		return attemptPrepared
+	case record.number == attempt.Number && record.committed():
+		return attemptCommitted
+	case record.number == attempt.Number && record.number != 0:
+		return attemptAborted
+	case record.committed():
+		return otherAttemptCommitted
+	case attempt.Number < record.highestAttempt():
+		return attemptSuperseded
+	case record.closed:
+		return attemptFenced
 	default:
-		return unknown
+		return attemptUnknown
 	}
 }
 
-// forgotten reports whether an unknown attempt may have been decided and forgotten, which is so at or below the
+// mayBeForgotten reports whether an unknown attempt may have been decided and forgotten, which is so at or below the
 // record horizon. Above it, an unknown attempt was never prepared here.
-func (s *State) forgotten(attempt txn.Attempt) bool {
-	return attempt.TS <= s.decisions.horizon && !s.omits(RuleForgotten)
+func (s *State) mayBeForgotten(attempt txn.Attempt) bool {
+	return attempt.TS <= s.records.horizon && !s.omits(RuleForgotten)
 }
 
-// recorded returns the log's decision about a known attempt.
-func (s *State) recorded(known *memory, where standing, attempt txn.Attempt) txn.Verdict {
-	switch where {
-	case prepared:
-		m := known.prepared
+// recordedVerdict returns the log's decision about a known attempt.
+func (s *State) recordedVerdict(record *txnRecord, status attemptStatus, attempt txn.Attempt) txn.Verdict {
+	switch status {
+	case attemptPrepared:
+		m := record.prepared
 		v := s.verdict(txn.StatusPrepared, txn.ReasonNone, m.txn.Attempt, m.op)
 		v.Participants = m.txn.Participants
 		return v
-	case committed:
-		v := s.verdict(txn.StatusCommitted, txn.ReasonNone, known.attempt(attempt.ID), known.op)
-		v.Participants = s.participantsOf(known)
+	case attemptCommitted:
+		v := s.verdict(txn.StatusCommitted, txn.ReasonNone, record.attempt(attempt.ID), record.op)
+		v.Participants = s.participantsOf(record)
 		return v
-	case aborted:
-		v := s.verdict(txn.StatusAborted, known.reason, attempt, known.op)
-		v.Participants = known.participants
+	case attemptAborted:
+		v := s.verdict(txn.StatusAborted, record.reason, attempt, record.op)
+		v.Participants = record.participants
 		return v
-	case shut:
-		return s.verdict(txn.StatusAborted, txn.Fenced, attempt, known.latestOp())
+	case attemptFenced:
+		return s.verdict(txn.StatusAborted, txn.Fenced, attempt, record.latestOp())
 	default:
-		return s.verdict(txn.StatusAborted, txn.Superseded, attempt, known.latestOp())
+		return s.verdict(txn.StatusAborted, txn.Superseded, attempt, record.latestOp())
 	}
 }
 
 // latestOp returns the op-number of the latest entry in the record, for answers that depend on all of it.
-func (m *memory) latestOp() txn.OpNumber {
-	if m.prepared == nil {
-		return m.op
+func (r *txnRecord) latestOp() txn.OpNumber {
+	if r.prepared == nil {
+		return r.op
 	}
-	return max(m.op, m.prepared.op)
+	return max(r.op, r.prepared.op)
 }
 
 // participantsOf returns a committed attempt's participants.
-func (s *State) participantsOf(known *memory) []txn.ShardID {
-	if len(known.participants) > 0 {
-		return known.participants
+func (s *State) participantsOf(record *txnRecord) []txn.ShardID {
+	if len(record.participants) > 0 {
+		return record.participants
 	}
 	return []txn.ShardID{s.options.Shard}
 }
 
-// abbreviate returns nil for a list of participants that contains only this shard.
-func abbreviate(participants []txn.ShardID) []txn.ShardID {
+// compactParticipants returns nil for a list of participants that contains only this shard.
+func compactParticipants(participants []txn.ShardID) []txn.ShardID {
 	if len(participants) <= 1 {
 		return nil
 	}
@@ -145,20 +145,20 @@ func (s *State) wellFormedTxn(t *txn.Transaction) bool {
 // NeedsAtomicOps reports whether a transaction needs a log with FormatChanges.
 func NeedsAtomicOps(t *txn.Transaction) bool {
 	for i := range t.Writes {
-		if needsChanges(&t.Writes[i]) {
+		if needsAtomicOps(&t.Writes[i]) {
 			return true
 		}
 	}
 	return len(t.Conditions) > 0
 }
 
-func needsChanges(w *txn.WriteEntry) bool {
+func needsAtomicOps(w *txn.WriteEntry) bool {
 	return w.Lasts != 0 || w.Kind != txn.Put && w.Kind != txn.Delete
 }
 
 // wellFormedWrite reports whether the log may have a write of this kind.
 func (s *State) wellFormedWrite(w *txn.WriteEntry) bool {
-	return w.Until == 0 && (!needsChanges(w) || s.format >= FormatAtomicOps && w.Check() == nil)
+	return w.Until == 0 && (!needsAtomicOps(w) || s.format >= FormatAtomicOps && w.Check() == nil)
 }
 
 func contains(ascending []txn.ShardID, shard txn.ShardID) bool {

@@ -12,25 +12,25 @@ type State struct {
 	options Options
 	applied txn.OpNumber
 
-	leadNumber uint64
-	leadView   uint64
-	floor      txn.Timestamp
-	format     uint32
-	commits    uint64 // the decided CommitOnePhase under this Lead that have committed
-	threshold  txn.Timestamp
+	term      uint64
+	termView  uint64
+	floor     txn.Timestamp
+	format    uint32
+	commits   uint64 // the decided CommitOnePhase under this Lead that have committed
+	threshold txn.Timestamp
 
-	owned      bool
+	hasSlots   bool
 	mapVersion uint64
 	slots      []uint16
 	served     [txn.SlotCount]bool // same content as slots, for fast lookup
-	all        bool                // it serves every slot
+	servesAll  bool                // it serves every slot
 	plan       placement.Plan
 
-	line       line // the history line: prepared, undecided
-	decisions  decisionTable
-	objects    *objectTable
-	versions   versionStore // of the objects
-	readStamps stampTable   // of the objects, replicated
+	line     line // the history line: prepared, undecided
+	records  recordTable
+	objects  *objectTable
+	versions versionStore      // of the objects
+	keyReads keyReadTimestamps // of the objects, replicated
 
 	invariantBreaks uint64
 
@@ -38,12 +38,12 @@ type State struct {
 
 	// held: because of a prepared transaction, the last Advance could not drop all versions that it was meant to
 	// drop. usual is the size in bytes of the versions above the horizon when that last was not so.
-	held  bool
-	usual int64
+	horizonBlocked bool
+	baselineBytes  int64
 
 	changed  bool          // by the operation being applied
-	front    *Primary      // told which transactions leave the line; nil on a backup
-	departed []txn.Attempt // removed from the line by the operation being applied; kept only for a front
+	primary  *Primary      // told which transactions leave the line; nil on a backup
+	leftLine []txn.Attempt // removed from the line by the operation being applied; kept only for a front
 }
 
 // New returns the empty state of a shard that owns no slots yet. The error is an ErrOptions.
@@ -54,9 +54,9 @@ func New(options Options) (*State, error) {
 	options = options.withDefaults()
 	objects := newObjectTable()
 	return &State{
-		options: options, format: formatFirst, line: newLine(newObjectTable()), decisions: newDecisionTable(options.Omit),
+		options: options, format: formatFirst, line: newLine(newObjectTable()), records: newRecordTable(options.Omit),
 		objects:  objects,
-		versions: newVersionStore(objects, options.Omit), readStamps: newStampTable(objects, options.ReadStampsMax),
+		versions: newVersionStore(objects, options.Omit), keyReads: newKeyReadTimestamps(objects, options.ReadStampsMax),
 	}, nil
 }
 
@@ -82,8 +82,8 @@ func (s *State) ReadAt(oid string, ts txn.Timestamp) (Value, error) {
 // Expired calls fn for the objects that have expired above one timestamp and up to another, ascending by the timestamps at which
 // they did, until it returns false. What has expired at or below the version horizon is forgotten.
 func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Timestamp) bool) {
-	last := timed{}
-	s.versions.expiries.ascend(after+1, func(t timed) bool {
+	last := timeEntry{}
+	s.versions.expiries.ascend(after+1, func(t timeEntry) bool {
 		if t.ts > upTo {
 			return false
 		}
@@ -96,16 +96,16 @@ func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Ti
 }
 
 // hasExpired reports whether an object expires at a timestamp at which one of its versions does: it was not written again before.
-func (s *versionStore) hasExpired(t timed) bool {
+func (s *versionStore) hasExpired(t timeEntry) bool {
 	o := s.objects.pages.at(t.number)
-	i, place := o.find(t.ts)
-	return place >= 0 && o.block(i)[place].expiry() == t.ts
+	i, pos := o.find(t.ts)
+	return pos >= 0 && o.block(i)[pos].expiry() == t.ts
 }
 
 // Owns reports whether the shard serves the object's slot. The slots of a shard are part of its replicated log; the
 // coordinator's map is only a hint.
 func (s *State) Owns(oid string) bool {
-	if s.all { // hashing takes time
+	if s.servesAll { // hashing takes time
 		return true
 	}
 	if !s.plan.ByHash() {
@@ -116,16 +116,16 @@ func (s *State) Owns(oid string) bool {
 }
 
 // Owned reports whether the shard has received its slots, and from which map version.
-func (s *State) Owned() (mapVersion uint64, owned bool) { return s.mapVersion, s.owned }
+func (s *State) Owned() (mapVersion uint64, owned bool) { return s.mapVersion, s.hasSlots }
 
 // Applied returns the number of the last operation applied.
 func (s *State) Applied() txn.OpNumber { return s.applied }
 
 // Term returns the number of the last Lead that took effect, 0 before the first.
-func (s *State) Term() uint64 { return s.leadNumber }
+func (s *State) Term() uint64 { return s.term }
 
 // TermView returns the view of that Lead.
-func (s *State) TermView() uint64 { return s.leadView }
+func (s *State) TermView() uint64 { return s.termView }
 
 // Format returns the format of the group's log, from 1 to FormatNewest. It never falls.
 func (s *State) Format() uint32 { return s.format }
@@ -140,7 +140,7 @@ func (s *State) Threshold() txn.Timestamp { return s.threshold }
 // the log. What lies between it and VersionHorizon can be read here, primary or not.
 func (s *State) Resolved() txn.Timestamp {
 	resolved := s.Closed()
-	if smallest, ok := s.line.smallest(); ok && smallest <= resolved && !s.omits(RuleResolvedBelowPrepared) {
+	if smallest, ok := s.line.minTimestamp(); ok && smallest <= resolved && !s.omits(RuleResolvedBelowPrepared) {
 		return smallest - 1
 	}
 	return resolved
@@ -150,30 +150,30 @@ func (s *State) Resolved() txn.Timestamp {
 func (s *State) VersionHorizon() txn.Timestamp { return s.versions.horizon }
 
 // RecordHorizon returns the timestamp at or below which decisions may be forgotten.
-func (s *State) RecordHorizon() txn.Timestamp { return s.decisions.horizon }
+func (s *State) RecordHorizon() txn.Timestamp { return s.records.horizon }
 
 // Prepared calls fn for the prepared transactions in ascending timestamp order, until fn returns false.
 func (s *State) Prepared(fn func(Prepared) bool) {
-	s.line.byTS.Scan(func(e entry) bool { return fn(Prepared{Txn: e.member.txn, Op: e.member.op}) })
+	s.line.byTS.Scan(func(e lineEntry) bool { return fn(Prepared{Txn: e.pending.txn, Op: e.pending.op}) })
 }
 
 // IsPrepared reports whether exactly this attempt is on the history line.
-func (s *State) IsPrepared(attempt txn.Attempt) bool { return s.preparedMember(attempt) != nil }
+func (s *State) IsPrepared(attempt txn.Attempt) bool { return s.findPrepared(attempt) != nil }
 
-// preparedMember returns the member of exactly this attempt, or nil.
-func (s *State) preparedMember(attempt txn.Attempt) *member {
-	known := s.decisions.get(attempt.ID)
-	if known == nil || known.prepared == nil || known.prepared.txn.Attempt != attempt {
+// findPrepared returns the member of exactly this attempt, or nil.
+func (s *State) findPrepared(attempt txn.Attempt) *pendingTxn {
+	record := s.records.get(attempt.ID)
+	if record == nil || record.prepared == nil || record.prepared.txn.Attempt != attempt {
 		return nil
 	}
-	return known.prepared
+	return record.prepared
 }
 
 // Unended returns at most limit commits that have several participants and no END, ascending by timestamp, starting
 // after the given attempt. That attempt need not be one of them; the zero Attempt starts at the beginning.
 func (s *State) Unended(after txn.Attempt, limit int) []Unended {
 	var unended []Unended
-	for _, m := range s.decisions.unendedAfter(after.TS, after.ID, limit) {
+	for _, m := range s.records.unendedAfter(after.TS, after.ID, limit) {
 		unended = append(unended, Unended{Attempt: m.attempt(m.id), Participants: m.participants})
 	}
 	return unended
@@ -181,23 +181,23 @@ func (s *State) Unended(after txn.Attempt, limit int) []Unended {
 
 // NewestUnended returns the largest timestamp among the commits that Unended returns, or zero.
 func (s *State) NewestUnended() txn.Timestamp {
-	newest, _ := s.decisions.unended.max()
+	newest, _ := s.records.unended.max()
 	return newest.ts
 }
 
 // HeldBack returns the size in bytes of the versions that are kept only because a prepared transaction has been
 // undecided for a long time.
 func (s *State) HeldBack() int64 {
-	if first, ok := s.line.smallest(); !s.held || !ok || first-1 > s.versions.horizon {
+	if first, ok := s.line.minTimestamp(); !s.horizonBlocked || !ok || first-1 > s.versions.horizon {
 		return 0 // or the transaction was decided after the last Advance
 	}
-	return max(0, s.versions.bytes-s.usual)
+	return max(0, s.versions.recentBytes-s.baselineBytes)
 }
 
 // Counters returns the sizes of the state's collections.
 func (s *State) Counters() Counters {
 	return Counters{
-		Versions: s.versions.count, Prepared: s.line.len(), Decisions: s.decisions.len(),
-		Unended: s.decisions.unended.len(), ReadStamps: s.readStamps.byTS.len(), InvariantBreaks: s.invariantBreaks,
+		Versions: s.versions.count, Prepared: s.line.len(), Decisions: s.records.len(),
+		Unended: s.records.unended.len(), ReadStamps: s.keyReads.byTS.len(), InvariantBreaks: s.invariantBreaks,
 	}
 }

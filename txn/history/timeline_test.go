@@ -15,11 +15,11 @@ func TestTimelineIsASortedList(t *testing.T) {
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		span := 1 + random.IntN(1<<random.IntN(12)) // how far from the end items come, and from the beginning they leave
-		var line timeline
-		list := []timed{}
+		var line timeIndex
+		list := []timeEntry{}
 		for step := range 6000 {
-			item := timed{ts: txn.Timestamp(step/3 + random.IntN(span)), number: uint32(random.IntN(4))}
-			place, found := slices.BinarySearchFunc(list, item, timed.compare)
+			item := timeEntry{ts: txn.Timestamp(step/3 + random.IntN(span)), number: uint32(random.IntN(4))}
+			place, found := slices.BinarySearchFunc(list, item, timeEntry.compare)
 			switch leaves := random.IntN(100) < 15+step/60; {
 			case leaves && len(list) > 0 && random.IntN(2) == 0:
 				line.popMin()
@@ -44,37 +44,37 @@ func TestTimelineIsASortedList(t *testing.T) {
 	}
 }
 
-func checkTimeline(t *testing.T, line *timeline, list []timed, from txn.Timestamp) {
+func checkTimeline(t *testing.T, line *timeIndex, list []timeEntry, from txn.Timestamp) {
 	t.Helper()
-	itemsFrom := func(from txn.Timestamp) (items []timed) {
-		line.ascend(from, func(item timed) bool {
+	itemsFrom := func(from txn.Timestamp) (items []timeEntry) {
+		line.ascend(from, func(item timeEntry) bool {
 			items = append(items, item)
 			return true
 		})
 		return items
 	}
 	require.Equal(t, len(list), line.len())
-	require.Equal(t, list, append([]timed{}, itemsFrom(0)...))
-	place, _ := slices.BinarySearchFunc(list, timed{ts: from}, timed.compare)
+	require.Equal(t, list, append([]timeEntry{}, itemsFrom(0)...))
+	place, _ := slices.BinarySearchFunc(list, timeEntry{ts: from}, timeEntry.compare)
 	require.Equal(t, len(list)-place, len(itemsFrom(from)))
 	first, some := line.min()
 	last, _ := line.max()
 	require.Equal(t, len(list) > 0, some)
 	if some {
-		require.Equal(t, []timed{list[0], list[len(list)-1]}, []timed{first, last})
+		require.Equal(t, []timeEntry{list[0], list[len(list)-1]}, []timeEntry{first, last})
 	}
 }
 
 // TestTimelineJoinsBlocks makes sure that those that stay for long do not hold a block each.
 func TestTimelineJoinsBlocks(t *testing.T) {
-	const items = 100 * blockTimes
-	var line timeline
+	const items = 100 * timeBlockMax
+	var line timeIndex
 	for i := range items {
-		line.insert(timed{ts: txn.Timestamp(i)})
+		line.insert(timeEntry{ts: txn.Timestamp(i)})
 	}
 	for i := range items {
-		if i%blockTimes != 0 {
-			line.delete(timed{ts: txn.Timestamp(i)})
+		if i%timeBlockMax != 0 {
+			line.delete(timeEntry{ts: txn.Timestamp(i)})
 		}
 	}
 	require.Equal(t, 100, line.len())
@@ -83,12 +83,12 @@ func TestTimelineJoinsBlocks(t *testing.T) {
 
 // TestTimelineFillsItsBlocks makes sure that those that come in descending order behind a full block do not take one each.
 func TestTimelineFillsItsBlocks(t *testing.T) {
-	var line timeline
-	for i := range blockTimes {
-		line.insert(timed{ts: txn.Timestamp(i)})
+	var line timeIndex
+	for i := range timeBlockMax {
+		line.insert(timeEntry{ts: txn.Timestamp(i)})
 	}
-	for i := range 100 * blockTimes {
-		line.insert(timed{ts: txn.Timestamp(1_000_000 - i)})
+	for i := range 100 * timeBlockMax {
+		line.insert(timeEntry{ts: txn.Timestamp(1_000_000 - i)})
 	}
 	require.LessOrEqual(t, len(line.blocks), 202)
 }

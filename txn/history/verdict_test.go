@@ -28,25 +28,25 @@ func TestVerdictsNameAllThatIsConcerned(t *testing.T) {
 	require.Equal(t, reader.Attempt, v.Other)
 	f.commitTxn(reader)
 	v = f.prepare(f.txn(7, 35, 1, 2).put("a", "3").put("b", "3").put("c", "3"))
-	require.Equal(t, "aborted: read by later", brief(v))
+	require.Equal(t, "aborted: read by later", describe(v))
 	require.Equal(t, []string{"a", "c"}, v.OIDs)
 	require.Equal(t, reader.Attempt, v.Other, "the committed reader, as long as it is remembered")
 
 	line := f.prepared(f.txn(8, 50, 1, 2).put("a", "4").put("c", "4"))
 	v = f.prepare(f.txn(9, 60, 1, 2).read("a").read("b").read("c"))
-	require.Equal(t, "aborted: conflict with prepared", brief(v))
+	require.Equal(t, "aborted: conflict with prepared", describe(v))
 	require.Equal(t, []string{"a", "c"}, v.OIDs)
 	require.Equal(t, line.Attempt, v.Other)
 
 	v = f.prepare(f.txn(10, 7, 1, 2).read("a").read("b").read("c"))
-	require.Equal(t, "aborted: needs newer timestamp", brief(v))
+	require.Equal(t, "aborted: needs newer timestamp", describe(v))
 	require.Equal(t, []string{"a", "b"}, v.OIDs)
 	require.NotEqual(t, writer.Attempt, v.Other)
 	require.NotEqual(t, second.Attempt, v.Other)
 
-	f.served[slotOf("b")], f.served[slotOf("q")], f.all = false, false, false
+	f.served[slotOf("b")], f.served[slotOf("q")], f.servesAll = false, false, false
 	v = f.prepare(f.txn(11, 70, 1, 2).read("b").read("a").put("q", "1").put("b", "1"))
-	require.Equal(t, "aborted: wrong shard", brief(v))
+	require.Equal(t, "aborted: wrong shard", describe(v))
 	require.Equal(t, []string{"b", "q"}, v.OIDs)
 }
 
@@ -79,7 +79,7 @@ func TestTheWeightiestReasonIsNamed(t *testing.T) {
 		}
 		attempt.ID = idOf(10 + i)
 		v := f.prepare(attempt)
-		require.Equal(t, step.want, brief(v))
+		require.Equal(t, step.want, describe(v))
 		require.Equal(t, step.oids, v.OIDs)
 	}
 }
@@ -89,26 +89,26 @@ func TestACopyIsAnsweredFromTheRecord(t *testing.T) {
 	f := newShard(t)
 	b := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
 	first := f.Applied()
-	f.lead(2, 50)
+	f.beginTerm(2, 50)
 	v := f.apply(PrepareTxn{Lead: 1, Txn: b.Transaction}).Verdict
-	require.Equal(t, "prepared", brief(v))
+	require.Equal(t, "prepared", describe(v))
 	require.Equal(t, first, v.Op)
 	require.Nil(t, v.Participants, "whoever prepares knows them")
 	v, passed := f.admit(b)
 	require.False(t, passed)
-	require.Equal(t, "prepared", brief(v))
+	require.Equal(t, "prepared", describe(v))
 	f.commitTxn(b)
-	require.Equal(t, "committed", brief(f.commitTxn(b)))
+	require.Equal(t, "committed", describe(f.commitTxn(b)))
 	v, _ = f.admit(b)
-	require.Equal(t, "committed", brief(v))
+	require.Equal(t, "committed", describe(v))
 
 	refused := f.txn(2, 30, 1, 2).put("x", "1")
-	require.Equal(t, "aborted: too old", brief(f.prepare(refused)))
+	require.Equal(t, "aborted: too old", describe(f.prepare(refused)))
 	v = f.prepare(refused)
-	require.Equal(t, "aborted: too old", brief(v))
+	require.Equal(t, "aborted: too old", describe(v))
 	require.Equal(t, f.Applied()-1, v.Op)
 	v, _ = f.admit(refused)
-	require.Equal(t, "aborted: too old", brief(v))
+	require.Equal(t, "aborted: too old", describe(v))
 	require.True(t, v.Logged())
 }
 
@@ -126,12 +126,12 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 		AbortTxn{done.Attempt},
 		CommitTxn{gone.Attempt},
 		CommitTxn{f.txn(4, 15, 1, 2).Attempt},
-		CommitTxn{line.again(20).Attempt},
+		CommitTxn{line.nextAttempt(20).Attempt},
 		CommitTxn{moved.Attempt},
 		AbortTxn{moved.Attempt},
 		PrepareTxn{Lead: 1, Txn: &moved},
 		CommitTxn{doneElsewhere},
-		CommitOnePhase{Lead: 1, Txn: done.again(20).Transaction},
+		CommitOnePhase{Lead: 1, Txn: done.nextAttempt(20).Transaction},
 		AssignSlots{MapVersion: 2, Shard: 1, Slots: allSlots()[1:]},
 		AssignSlots{MapVersion: 1, Shard: 2, Slots: allSlots()},
 		AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{2, 1}},
@@ -145,24 +145,24 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 		Fence{},
 	}
 	for i, o := range operations {
-		before := f.contents()
+		before := f.snapshotData()
 		r := f.apply(o)
 		require.False(t, r.TookEffect, "%T", o)
 		require.Equal(t, uint64(i+1), f.Counters().InvariantBreaks, "%T %+v", o, o)
-		after := f.contents()
+		after := f.snapshotData()
 		after.header.Applied, after.header.InvariantBreaks = before.header.Applied, before.header.InvariantBreaks
 		require.Equal(t, before.hash(), after.hash(), "%T", o)
 	}
-	require.Equal(t, "prepared", brief(f.fence(line)))
+	require.Equal(t, "prepared", describe(f.fence(line)))
 	r := f.apply(AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()})
 	require.False(t, r.TookEffect)
 	require.Equal(t, uint64(len(operations)), f.Counters().InvariantBreaks, "the same Own again is harmless")
-	before := f.contents()
+	before := f.snapshotData()
 	r = f.apply(AssignSlots{MapVersion: 2, Shard: 1, Slots: allSlots()})
 	require.False(t, r.TookEffect)
 	require.Equal(t, uint64(len(operations)), f.Counters().InvariantBreaks,
 		"the members of a group changed between what two primaries proposed; the slots did not")
-	after := f.contents()
+	after := f.snapshotData()
 	after.header.Applied = before.header.Applied
 	require.Equal(t, before.hash(), after.hash())
 }
@@ -171,18 +171,18 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 func TestAMangledFenceHarmsNobody(t *testing.T) {
 	f := newShard(t)
 	real := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
-	mangled := real.again(10_000)
+	mangled := real.nextAttempt(10_000)
 	mangled.Number = 7
-	require.Equal(t, "aborted: fenced", brief(f.fence(mangled)))
+	require.Equal(t, "aborted: fenced", describe(f.fence(mangled)))
 	require.True(t, f.IsPrepared(real.Attempt), "it may be prepared everywhere")
 	v := f.fence(real)
-	require.Equal(t, "prepared", brief(v))
+	require.Equal(t, "prepared", describe(v))
 	stamped := real.Attempt
 	stamped.TS = 11
 	v = f.apply(Fence{Attempt: stamped}).Verdict
-	require.Equal(t, "prepared", brief(v))
+	require.Equal(t, "prepared", describe(v))
 	require.Equal(t, real.Attempt, v.Attempt, "the answer has the right timestamp")
-	require.Equal(t, "committed", brief(f.commitTxn(real)))
+	require.Equal(t, "committed", describe(f.commitTxn(real)))
 	require.Equal(t, "1", f.value("x"))
 	require.Zero(t, f.Counters().InvariantBreaks)
 }
@@ -223,15 +223,15 @@ func TestThresholdMayPassAPreparedTransaction(t *testing.T) {
 	f.advance(100, 100, 100)
 	require.Equal(t, txn.Timestamp(9), f.VersionHorizon())
 	require.Equal(t, txn.Timestamp(100), f.RecordHorizon())
-	require.Equal(t, "prepared", brief(f.fence(b)))
-	require.Equal(t, "committed", brief(f.commitTxn(b)))
+	require.Equal(t, "prepared", describe(f.fence(b)))
+	require.Equal(t, "committed", describe(f.commitTxn(b)))
 	require.Equal(t, "1", f.valueAt("x", 10))
-	require.Equal(t, "committed", brief(f.fence(b)), "kept until END")
+	require.Equal(t, "committed", describe(f.fence(b)), "kept until END")
 	f.advance(100, 100, 100)
 	require.Equal(t, txn.Timestamp(100), f.VersionHorizon())
 	aborted := f.prepared(f.txn(2, 110, 1, 2).put("x", "2"))
 	f.advance(200, 0, 200)
-	require.Equal(t, "aborted: fenced", brief(f.abortTxn(aborted)))
-	require.Equal(t, "forgotten: forgotten", brief(f.abortTxn(aborted)), "nothing to remember it for")
+	require.Equal(t, "aborted: fenced", describe(f.abortTxn(aborted)))
+	require.Equal(t, "forgotten: forgotten", describe(f.abortTxn(aborted)), "nothing to remember it for")
 	check(t, f.State)
 }

@@ -16,17 +16,17 @@ const blockVersions = 32
 // Invariant: at or below the horizon every object has at most one version, which is a put that has not expired there; recent
 // has exactly the versions above the horizon, and expiries those with which an object expires some time.
 type versionStore struct {
-	objects *objectTable
-	count   int
-	recent  [][]recentVersion // a list for each quarter of a second that has any; all ascend
-	loading bool              // they ascend only later; see sort
-	horizon txn.Timestamp
-	bytes   int64 // of the versions above horizon
-	values  int64 // bytes of all values
-	omit    omit.Set
+	objects     *objectTable
+	count       int
+	recent      [][]recentVersion // a list for each quarter of a second that has any; all ascend
+	loading     bool              // they ascend only later; see sort
+	horizon     txn.Timestamp
+	recentBytes int64 // of the versions above horizon
+	valueBytes  int64 // bytes of all values
+	omit        omit.Set
 
-	expiries timeline // of the numbers of objects, by the timestamps at which they expire; one for each version
-	nothing  version  // that of an object without any: a delete
+	expiries timeIndex // of the numbers of objects, by the timestamps at which they expire; one for each version
+	absent   version   // that of an object without any: a delete
 }
 
 type recentVersion struct {
@@ -35,11 +35,11 @@ type recentVersion struct {
 	bytes  uint32 // versionBytes
 }
 
-// quarter is the same for all timestamps of about a quarter of a second.
-func (v recentVersion) quarter() txn.Timestamp { return v.ts >> (txn.CounterBits + 8) }
+// bucket is the same for all timestamps of about a quarter of a second.
+func (v recentVersion) bucket() txn.Timestamp { return v.ts >> (txn.CounterBits + 8) }
 
 func newVersionStore(objects *objectTable, omitted omit.Set) versionStore {
-	return versionStore{objects: objects, omit: omitted, nothing: version{made: &made{kind: txn.Delete}}}
+	return versionStore{objects: objects, omit: omitted, absent: version{meta: &versionMeta{kind: txn.Delete}}}
 }
 
 // block returns a block by its position. The newest one is at len(o.older).
@@ -52,7 +52,7 @@ func (o *object) block(i int) []version {
 
 // find returns the position of the newest version at or below ts: its block, and its place in the block. The place is
 // -1 if there is none.
-func (o *object) find(ts txn.Timestamp) (block, place int) {
+func (o *object) find(ts txn.Timestamp) (block, pos int) {
 	block = len(o.older)
 	if block > 0 && o.newest[0].ts > ts {
 		block, _ = slices.BinarySearchFunc(o.older, ts, func(b []version, ts txn.Timestamp) int {
@@ -67,26 +67,26 @@ func (o *object) find(ts txn.Timestamp) (block, place int) {
 	if len(versions) > 0 && versions[len(versions)-1].ts <= ts {
 		return block, len(versions) - 1
 	}
-	place, found := slices.BinarySearchFunc(versions, ts, func(v version, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) })
+	pos, found := slices.BinarySearchFunc(versions, ts, func(v version, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) })
 	if !found {
-		place--
+		pos--
 	}
-	return block, place
+	return block, pos
 }
 
 // each calls fn for the versions at or below ts, newest first, until it returns false.
 func (o *object) each(ts txn.Timestamp, fn func(*version) bool) {
-	i, place := o.find(ts)
+	i, pos := o.find(ts)
 	for {
-		for versions := o.block(i); place >= 0; place-- {
-			if !fn(&versions[place]) {
+		for versions := o.block(i); pos >= 0; pos-- {
+			if !fn(&versions[pos]) {
 				return
 			}
 		}
 		if i--; i < 0 {
 			return
 		}
-		place = len(o.older[i]) - 1
+		pos = len(o.older[i]) - 1
 	}
 }
 
@@ -95,45 +95,45 @@ func (s *versionStore) at(oid string, ts txn.Timestamp) *version { return s.of(s
 
 // of is at for an object that is known already.
 func (s *versionStore) of(o *object, ts txn.Timestamp) *version {
-	if i, place := o.find(ts); place >= 0 {
-		return &o.block(i)[place]
+	if i, pos := o.find(ts); pos >= 0 {
+		return &o.block(i)[pos]
 	}
-	return &s.nothing
+	return &s.absent
 }
 
 // install adds a version. It is always above the horizon: the threshold is at or above the horizon, and a prepared
 // transaction holds the horizon back.
 func (s *versionStore) install(oid string, w Version) {
-	o, number := s.objects.change(oid)
+	o, number := s.objects.mutable(oid)
 	last := len(o.newest) - 1
 	newest := last < 0 || o.newest[last].ts < w.TS
 	v := version{ts: w.TS, installed: w.Installed, value: slices.Clip(w.Value)}
-	if !w.plain() {
-		s.complete(&v, &w, o, newest)
+	if !w.isPlainPut() {
+		s.evaluate(&v, &w, o, newest)
 	}
 	replaced, added := o.install(v)
 	if added {
 		s.count++
 	}
-	s.values += v.size() - replaced.size()
-	s.expires(number, replaced.expiry(), v.expiry())
-	if !newest && (v.isChange() || o.isChangedAbove(w.TS)) {
-		s.remake(o, number, w.TS)
+	s.valueBytes += v.size() - replaced.size()
+	s.moveExpiry(number, replaced.expiry(), v.expiry())
+	if !newest && (v.isAtomicOp() || o.nextIsAtomicOp(w.TS)) {
+		s.reevaluate(o, number, w.TS)
 	}
 	if v.ts > s.horizon {
 		bytes := versionBytes(oid, &v)
-		s.enlist(recentVersion{ts: v.ts, number: number, bytes: uint32(bytes)}, added)
-		s.bytes += bytes
+		s.addRecent(recentVersion{ts: v.ts, number: number, bytes: uint32(bytes)}, added)
+		s.recentBytes += bytes
 	}
 }
 
-// enlist adds a version to the list of its time, which is nearly always the last one. If it is not a new one, it takes the place
+// addRecent adds a version to the list of its time, which is nearly always the last one. If it is not a new one, it takes the place
 // of the one that it has replaced.
-func (s *versionStore) enlist(v recentVersion, added bool) {
+func (s *versionStore) addRecent(v recentVersion, added bool) {
 	i := len(s.recent) - 1
-	if i < 0 || s.recent[i][0].quarter() != v.quarter() {
+	if i < 0 || s.recent[i][0].bucket() != v.bucket() {
 		var found bool
-		i, found = slices.BinarySearchFunc(s.recent, v, compareQuarters)
+		i, found = slices.BinarySearchFunc(s.recent, v, compareBuckets)
 		if !found {
 			s.recent = slices.Insert(s.recent, i, nil)
 		}
@@ -142,20 +142,20 @@ func (s *versionStore) enlist(v recentVersion, added bool) {
 		s.recent[i] = slices.DeleteFunc(s.recent[i], func(other recentVersion) bool {
 			replaced := other.ts == v.ts && other.number == v.number
 			if replaced {
-				s.bytes -= int64(other.bytes)
+				s.recentBytes -= int64(other.bytes)
 			}
 			return replaced
 		})
 	}
-	place := len(s.recent[i])
-	for place > 0 && s.recent[i][place-1].ts > v.ts && !s.loading { // mostly it is the newest
-		place--
+	pos := len(s.recent[i])
+	for pos > 0 && s.recent[i][pos-1].ts > v.ts && !s.loading { // mostly it is the newest
+		pos--
 	}
-	s.recent[i] = slices.Insert(s.recent[i], place, v)
+	s.recent[i] = slices.Insert(s.recent[i], pos, v)
 }
 
-// sort puts the lists in order after the versions of a checkpoint were installed, which come object by object.
-func (s *versionStore) sort() {
+// finishLoading puts the lists in order after the versions of a checkpoint were installed, which come object by object.
+func (s *versionStore) finishLoading() {
 	s.loading = false
 	for _, list := range s.recent {
 		slices.SortFunc(list, func(a, b recentVersion) int { return cmp.Compare(a.ts, b.ts) })
@@ -165,21 +165,21 @@ func (s *versionStore) sort() {
 // install adds a version. If there is one with the same timestamp, which only a faulty clock produces, it replaces that
 // one, and returns it and false.
 func (o *object) install(v version) (replaced version, added bool) {
-	i, place := o.find(v.ts)
+	i, pos := o.find(v.ts)
 	block := o.block(i)
-	if place >= 0 && block[place].ts == v.ts {
-		replaced = block[place]
-		o.replace(i, slices.Concat(block[:place], []version{v}, block[place+1:]))
+	if pos >= 0 && block[pos].ts == v.ts {
+		replaced = block[pos]
+		o.replace(i, slices.Concat(block[:pos], []version{v}, block[pos+1:]))
 		return replaced, false
 	}
-	if i == len(o.older) && place == len(block)-1 { // a snapshot does not see what is appended
+	if i == len(o.older) && pos == len(block)-1 { // a snapshot does not see what is appended
 		if len(block) == blockVersions {
 			o.older, block = append(o.older, block), nil
 		}
 		o.newest = append(block, v)
 		return replaced, true
 	}
-	block = slices.Insert(slices.Clip(block), place+1, v)
+	block = slices.Insert(slices.Clip(block), pos+1, v)
 	if half := len(block) / 2; len(block) > blockVersions {
 		o.replace(i, block[:half:half], slices.Clone(block[half:]))
 	} else {
@@ -201,21 +201,21 @@ func (o *object) replace(i int, blocks ...[]version) {
 // versionBytes is the approximate memory use of a version.
 func versionBytes(oid string, v *version) int64 { return int64(entryBytes+len(oid)) + v.size() }
 
-// fold raises the horizon and merges the versions at or below it. Of each object only the newest is kept, as a Put
+// compact raises the horizon and merges the versions at or below it. Of each object only the newest is kept, as a Put
 // with the largest install op-number of them all; a reader that read before that operation cannot tell which of
 // them it missed. A tombstone and what has expired are dropped completely, because an absent object reads the same.
-func (s *versionStore) fold(horizon txn.Timestamp) {
+func (s *versionStore) compact(horizon txn.Timestamp) {
 	s.horizon = horizon
-	s.foldExpired()
-	for len(s.recent) > 0 && s.recent[0][0].quarter() <= (recentVersion{ts: horizon}).quarter() {
+	s.compactExpired()
+	for len(s.recent) > 0 && s.recent[0][0].bucket() <= (recentVersion{ts: horizon}).bucket() {
 		left := s.recent[0][:0]
 		for _, v := range s.recent[0] {
 			if v.ts > horizon {
 				left = append(left, v)
 				continue
 			}
-			s.bytes -= int64(v.bytes)
-			s.foldObject(v.number)
+			s.recentBytes -= int64(v.bytes)
+			s.compactObject(v.number)
 		}
 		if len(left) > 0 {
 			s.recent[0] = left
@@ -226,47 +226,47 @@ func (s *versionStore) fold(horizon txn.Timestamp) {
 	}
 }
 
-// foldObject merges the versions of an object, which may have been done already or even have removed it.
-func (s *versionStore) foldObject(number uint32) {
+// compactObject merges the versions of an object, which may have been done already or even have removed it.
+func (s *versionStore) compactObject(number uint32) {
 	o := s.objects.pages.at(number)
-	block, place := o.find(s.horizon)
-	if place < 0 || block == 0 && place == 0 && s.isFolded(&o.block(0)[0]) {
+	block, pos := o.find(s.horizon)
+	if pos < 0 || block == 0 && pos == 0 && s.isCompacted(&o.block(0)[0]) {
 		return
 	}
-	o = s.objects.pages.change(number)
-	merged, installed := &s.nothing, txn.OpNumber(0)
+	o = s.objects.pages.mutable(number)
+	merged, installed := &s.absent, txn.OpNumber(0)
 	for i := range block + 1 {
 		versions := o.block(i)
 		if i == block {
-			versions = versions[:place+1]
+			versions = versions[:pos+1]
 		}
 		s.count -= len(versions)
 		for j := range versions {
 			merged = &versions[j]
-			if installed = max(installed, merged.installed); merged.made == s.nothing.made {
+			if installed = max(installed, merged.installed); merged.meta == s.absent.meta {
 				installed = 0
 			}
-			s.values -= merged.size()
-			s.expires(number, merged.expiry(), 0)
+			s.valueBytes -= merged.size()
+			s.moveExpiry(number, merged.expiry(), 0)
 		}
 	}
 	var left []version
-	if folded, exists := s.folded(merged); exists {
+	if compacted, exists := s.compactVersion(merged); exists {
 		if s.omit.Has(RuleFoldKeepsInstalled) {
-			installed = folded.installed
+			installed = compacted.installed
 		}
-		folded.installed = installed
+		compacted.installed = installed
 		s.count++
-		s.values += folded.size()
-		s.expires(number, 0, folded.expiry())
-		left = append(left, folded)
+		s.valueBytes += compacted.size()
+		s.moveExpiry(number, 0, compacted.expiry())
+		left = append(left, compacted)
 	}
-	o.begin(block, slices.Concat(left, o.block(block)[place+1:]))
-	s.objects.forget(number)
+	o.truncate(block, slices.Concat(left, o.block(block)[pos+1:]))
+	s.objects.removeIfUnused(number)
 }
 
-// begin puts others in the place of the versions of a block and drops those below.
-func (o *object) begin(block int, versions []version) {
+// truncate puts others in the place of the versions of a block and drops those below.
+func (o *object) truncate(block int, versions []version) {
 	switch {
 	case block == len(o.older):
 		o.older, o.newest = nil, versions

@@ -10,136 +10,136 @@ import (
 // Wait registers id to wait until none of the blockers is prepared or in flight; then TakeReleased returns it,
 // which may be immediately. Wait returns false, and registers nothing, if too many requests wait or the id is
 // already waiting. To avoid deadlocks, an update transaction waits only for smaller timestamps.
-func (f *Primary) Wait(id uint64, blockers []txn.Attempt) bool {
-	if f.Waiting() >= f.options.WaitsMax {
+func (p *Primary) Wait(id uint64, blockers []txn.Attempt) bool {
+	if p.Waiting() >= p.options.WaitsMax {
 		return false
 	}
-	return f.waits.add(id, blockers, false)
+	return p.waits.add(id, blockers, false)
 }
 
 // WaitForNewest is Wait for a request that will use Read: a blocker whose CommitTxn is proposed no longer keeps it waiting.
-func (f *Primary) WaitForNewest(id uint64, blockers []txn.Attempt) bool {
-	if f.Waiting() >= f.options.WaitsMax {
+func (p *Primary) WaitForNewest(id uint64, blockers []txn.Attempt) bool {
+	if p.Waiting() >= p.options.WaitsMax {
 		return false
 	}
-	return f.waits.add(id, blockers, true)
+	return p.waits.add(id, blockers, true)
 }
 
 // TakeReleased returns the ids that were released since the last call, in the order in which they began to wait. It
 // must be called after every Apply, Leave, Committing, Wait and Unlead.
-func (f *Primary) TakeReleased() []uint64 { return f.waits.take() }
+func (p *Primary) TakeReleased() []uint64 { return p.waits.takeReleased() }
 
 // DropWait removes an id that need not wait any more.
-func (f *Primary) DropWait(id uint64) { f.waits.drop(id) }
+func (p *Primary) DropWait(id uint64) { p.waits.drop(id) }
 
 // Waiting returns the number of waiting ids, including released ones that were not taken yet.
-func (f *Primary) Waiting() int { return len(f.waits.byID) }
+func (p *Primary) Waiting() int { return len(p.waits.byID) }
 
-// waiting is one waiting request.
-type waiting struct {
+// waiter is one waiting request.
+type waiter struct {
 	id       uint64
-	order    uint64
+	sequence uint64
 	blockers []txn.Attempt // those that may still be undecided; the request is listed under the first
 	newest   bool          // see WaitForNewest
 	released bool
 }
 
-// waitingRoom keeps the waiting requests, each listed under one of its blockers at a time.
+// waitTable keeps the waiting requests, each listed under one of its blockers at a time.
 //
 // Invariant: every request in byID is either listed under its first blocker or released.
-type waitingRoom struct {
-	undecided func(attempt txn.Attempt, newest bool) bool
-	byID      map[uint64]*waiting
-	byBlocker map[txn.Attempt]map[uint64]*waiting
-	released  []*waiting
-	came      uint64 // the number of requests so far
+type waitTable struct {
+	isBlocking func(attempt txn.Attempt, newest bool) bool
+	byID       map[uint64]*waiter
+	byBlocker  map[txn.Attempt]map[uint64]*waiter
+	released   []*waiter
+	sequence   uint64 // the number of requests so far
 }
 
-func newWaitingRoom(undecided func(txn.Attempt, bool) bool) waitingRoom {
-	return waitingRoom{
-		undecided: undecided, byID: map[uint64]*waiting{}, byBlocker: map[txn.Attempt]map[uint64]*waiting{},
+func newWaitTable(undecided func(txn.Attempt, bool) bool) waitTable {
+	return waitTable{
+		isBlocking: undecided, byID: map[uint64]*waiter{}, byBlocker: map[txn.Attempt]map[uint64]*waiter{},
 	}
 }
 
-func (r *waitingRoom) add(id uint64, blockers []txn.Attempt, newest bool) bool {
-	if r.byID[id] != nil {
+func (t *waitTable) add(id uint64, blockers []txn.Attempt, newest bool) bool {
+	if t.byID[id] != nil {
 		return false
 	}
-	r.came++
-	w := &waiting{id: id, order: r.came, blockers: slices.Clone(blockers), newest: newest}
-	r.byID[id] = w
-	r.place(w)
+	t.sequence++
+	w := &waiter{id: id, sequence: t.sequence, blockers: slices.Clone(blockers), newest: newest}
+	t.byID[id] = w
+	t.park(w)
 	return true
 }
 
-// place lists a request under its first undecided blocker, or releases it if there is none.
-func (r *waitingRoom) place(w *waiting) {
-	for len(w.blockers) > 0 && !r.undecided(w.blockers[0], w.newest) {
+// park lists a request under its first undecided blocker, or releases it if there is none.
+func (t *waitTable) park(w *waiter) {
+	for len(w.blockers) > 0 && !t.isBlocking(w.blockers[0], w.newest) {
 		w.blockers = w.blockers[1:]
 	}
 	if len(w.blockers) == 0 {
-		r.release(w)
+		t.release(w)
 		return
 	}
-	listed := r.byBlocker[w.blockers[0]]
+	listed := t.byBlocker[w.blockers[0]]
 	if listed == nil {
-		listed = map[uint64]*waiting{}
-		r.byBlocker[w.blockers[0]] = listed
+		listed = map[uint64]*waiter{}
+		t.byBlocker[w.blockers[0]] = listed
 	}
 	listed[w.id] = w
 }
 
-func (r *waitingRoom) release(w *waiting) {
+func (t *waitTable) release(w *waiter) {
 	w.released = true
-	r.released = append(r.released, w)
+	t.released = append(t.released, w)
 }
 
-// gone moves the requests that are listed under a blocker to their next one.
-func (r *waitingRoom) gone(blocker txn.Attempt) {
-	listed := r.byBlocker[blocker]
-	delete(r.byBlocker, blocker)
+// unblock moves the requests that are listed under a blocker to their next one.
+func (t *waitTable) unblock(blocker txn.Attempt) {
+	listed := t.byBlocker[blocker]
+	delete(t.byBlocker, blocker)
 	for _, w := range listed { // any order: take sorts
-		r.place(w)
+		t.park(w)
 	}
 }
 
-func (r *waitingRoom) drop(id uint64) {
-	w := r.byID[id]
+func (t *waitTable) drop(id uint64) {
+	w := t.byID[id]
 	if w == nil {
 		return
 	}
-	delete(r.byID, id)
+	delete(t.byID, id)
 	if w.released {
-		r.released = slices.DeleteFunc(r.released, func(other *waiting) bool { return other == w })
+		t.released = slices.DeleteFunc(t.released, func(other *waiter) bool { return other == w })
 		return
 	}
-	listed := r.byBlocker[w.blockers[0]]
+	listed := t.byBlocker[w.blockers[0]]
 	delete(listed, id)
 	if len(listed) == 0 {
-		delete(r.byBlocker, w.blockers[0])
+		delete(t.byBlocker, w.blockers[0])
 	}
 }
 
-func (r *waitingRoom) releaseAll() {
-	for _, w := range r.byID { // any order: take sorts
+func (t *waitTable) releaseAll() {
+	for _, w := range t.byID { // any order: take sorts
 		if !w.released {
-			r.release(w)
+			t.release(w)
 		}
 	}
-	r.byBlocker = map[txn.Attempt]map[uint64]*waiting{}
+	t.byBlocker = map[txn.Attempt]map[uint64]*waiter{}
 }
 
-func (r *waitingRoom) take() []uint64 {
-	if len(r.released) == 0 {
+func (t *waitTable) takeReleased() []uint64 {
+	if len(t.released) == 0 {
 		return nil
 	}
-	slices.SortFunc(r.released, func(a, b *waiting) int { return cmp.Compare(a.order, b.order) })
-	ids := make([]uint64, len(r.released))
-	for i, w := range r.released {
+	slices.SortFunc(t.released, func(a, b *waiter) int { return cmp.Compare(a.sequence, b.sequence) })
+	ids := make([]uint64, len(t.released))
+	for i, w := range t.released {
 		ids[i] = w.id
-		delete(r.byID, w.id)
+		delete(t.byID, w.id)
 	}
-	r.released = nil
+	t.released = nil
 	return ids
 }
 

@@ -41,8 +41,8 @@ func (c *Change) position() txn.ChangePosition {
 	return txn.ChangePosition{TS: c.Version, Expired: c.Expired, OID: c.OID}
 }
 
-// changes is a page that is being made.
-type changes struct {
+// changeCollector is a page that is being made.
+type changeCollector struct {
 	Changes
 	state *State
 	watch Watch
@@ -53,7 +53,7 @@ func (s *State) Changes(w Watch) (Changes, error) {
 	if w.After < s.versions.horizon && !s.omits(RuleSnapshotHorizon) {
 		return Changes{}, ErrSnapshotTooOld
 	}
-	c := changes{Changes: Changes{Mark: max(w.After, s.Closed())}, state: s, watch: w}
+	c := changeCollector{Changes: Changes{Mark: max(w.After, s.Closed())}, state: s, watch: w}
 	c.stopBelowPrepared()
 	c.addWritten()
 	c.addExpired()
@@ -68,19 +68,19 @@ func (s *State) Changes(w Watch) (Changes, error) {
 // Closed returns the timestamp at or below which no other transaction can prepare, as far as this replica has applied the log.
 func (s *State) Closed() txn.Timestamp { return max(s.threshold, s.floor) }
 
-func (c *changes) concerns(oid string) bool {
+func (c *changeCollector) watches(oid string) bool {
 	return slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool { return r.Contains(oid) })
 }
 
-// end ends the page at a timestamp.
-func (c *changes) end(at txn.Timestamp) bool {
+// endAt ends the page at a timestamp.
+func (c *changeCollector) endAt(at txn.Timestamp) bool {
 	c.More, c.Mark, c.Undecided = true, at, txn.Attempt{}
 	return false
 }
 
 // stopBelowPrepared keeps the mark below the first prepared transaction that writes in the ranges. Other prepared transactions
 // cannot change a watched object.
-func (c *changes) stopBelowPrepared() {
+func (c *changeCollector) stopBelowPrepared() {
 	if c.state.omits(RuleResolvedBelowPrepared) {
 		return
 	}
@@ -99,19 +99,19 @@ func (c *changes) stopBelowPrepared() {
 
 // preparedBetween calls fn for the prepared transactions above one timestamp up to another, ascending, until it returns false.
 func (s *State) preparedBetween(after, upTo txn.Timestamp, fn func(*txn.Transaction) bool) {
-	s.line.byTS.Ascend(entry{ts: after + 1}, func(e entry) bool { return e.ts <= upTo && fn(e.member.txn) })
+	s.line.byTS.Ascend(lineEntry{ts: after + 1}, func(e lineEntry) bool { return e.ts <= upTo && fn(e.pending.txn) })
 }
 
 // addWritten adds what transactions have changed. If there are many, the page ends earlier.
-func (c *changes) addWritten() {
+func (c *changeCollector) addWritten() {
 	s, current, steps := c.state, c.watch.After, 0
 	s.versions.between(c.watch.After, c.Mark, func(v recentVersion) bool {
-		if v.ts != current && steps >= scanSteps {
-			return c.end(current)
+		if v.ts != current && steps >= pageStepsMax {
+			return c.endAt(current)
 		}
 		current = v.ts
 		steps++
-		if o := s.objects.pages.at(v.number); c.concerns(o.oid) {
+		if o := s.objects.pages.at(v.number); c.watches(o.oid) {
 			found := Found{OID: o.oid, Value: s.versions.of(o, v.ts).read(v.ts)}
 			if c.watch.NamesOnly {
 				found.Value.Value = nil
@@ -124,16 +124,16 @@ func (c *changes) addWritten() {
 }
 
 // addExpired adds the objects that have expired up to the mark. If there are many, the page ends earlier.
-func (c *changes) addExpired() {
-	last, steps := timed{ts: c.watch.After}, 0
-	c.state.versions.expiries.ascend(c.watch.After+1, func(t timed) bool {
+func (c *changeCollector) addExpired() {
+	last, steps := timeEntry{ts: c.watch.After}, 0
+	c.state.versions.expiries.ascend(c.watch.After+1, func(t timeEntry) bool {
 		switch {
 		case t.ts > c.Mark:
 			return false
-		case t.ts != last.ts && steps >= scanSteps:
-			return c.end(last.ts)
+		case t.ts != last.ts && steps >= pageStepsMax:
+			return c.endAt(last.ts)
 		case t != last && c.state.versions.hasExpired(t):
-			if oid := c.state.objects.pages.at(t.number).oid; c.concerns(oid) {
+			if oid := c.state.objects.pages.at(t.number).oid; c.watches(oid) {
 				c.Found = append(c.Found, Change{Found: Found{OID: oid, Value: Value{Version: t.ts}}, Expired: true})
 			}
 		}
@@ -146,7 +146,7 @@ func (c *changes) addExpired() {
 
 // cutToSize ends the page before the timestamp whose changes exceed the size limit. If that is the page's first timestamp, the
 // page is split or, without Split, ends behind that timestamp.
-func (c *changes) cutToSize() {
+func (c *changeCollector) cutToSize() {
 	size, first := 0, 0 // first is the first change with the timestamp of change i
 	for i := range c.Found {
 		change := &c.Found[i]
@@ -158,13 +158,13 @@ func (c *changes) cutToSize() {
 			continue
 		case c.state.omits(RuleWholeTransactions):
 			c.Found = c.Found[:i]
-			c.end(c.Found[i-1].Version)
+			c.endAt(c.Found[i-1].Version)
 		case first > 0:
 			c.Found = c.Found[:first]
-			c.end(c.Found[first-1].Version)
+			c.endAt(c.Found[first-1].Version)
 		case c.watch.Split:
 			c.Found = c.Found[:i]
-			c.end(change.Version - 1)
+			c.endAt(change.Version - 1)
 		default:
 			continue
 		}
@@ -178,7 +178,7 @@ func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp
 	if after < s.versions.horizon {
 		return nil, s.Closed(), ErrSnapshotTooOld
 	}
-	c := changes{Changes: Changes{Mark: max(after, s.Closed())}, state: s, watch: Watch{After: after, Ranges: []txn.Range{{}}, NamesOnly: true}}
+	c := changeCollector{Changes: Changes{Mark: max(after, s.Closed())}, state: s, watch: Watch{After: after, Ranges: []txn.Range{{}}, NamesOnly: true}}
 	c.addWritten()
 	c.addExpired()
 	for i := range c.Found {
@@ -196,7 +196,7 @@ func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp
 
 // FirstExpiry returns the first timestamp above another one at which an object may expire, or 0.
 func (s *State) FirstExpiry(after txn.Timestamp) (first txn.Timestamp) {
-	s.versions.expiries.ascend(after+1, func(t timed) bool {
+	s.versions.expiries.ascend(after+1, func(t timeEntry) bool {
 		first = t.ts
 		return false
 	})
@@ -213,11 +213,11 @@ func (s *State) FirstChange(after txn.Timestamp) (first txn.Timestamp) {
 }
 
 // HistoryBytes returns the size in bytes of all versions above the version horizon.
-func (s *State) HistoryBytes() int64 { return s.versions.bytes }
+func (s *State) HistoryBytes() int64 { return s.versions.recentBytes }
 
 // between calls fn for the versions above one timestamp up to another, ascending, until it returns false.
 func (s *versionStore) between(after, upTo txn.Timestamp, fn func(recentVersion) bool) {
-	i, _ := slices.BinarySearchFunc(s.recent, recentVersion{ts: after}, compareQuarters)
+	i, _ := slices.BinarySearchFunc(s.recent, recentVersion{ts: after}, compareBuckets)
 	for ; i < len(s.recent); i++ {
 		first, _ := slices.BinarySearchFunc(s.recent[i], after+1, compareVersions)
 		for _, v := range s.recent[i][first:] {
@@ -228,15 +228,15 @@ func (s *versionStore) between(after, upTo txn.Timestamp, fn func(recentVersion)
 	}
 }
 
-func compareQuarters(list []recentVersion, v recentVersion) int {
-	return cmp.Compare(list[0].quarter(), v.quarter())
+func compareBuckets(list []recentVersion, v recentVersion) int {
+	return cmp.Compare(list[0].bucket(), v.bucket())
 }
 
 func compareVersions(v recentVersion, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) }
 
 // CloseTimestamp notes that an Advance to a threshold is proposed. From now on nothing at or below it is admitted: it could have no
 // effect, and others may have read its writes by then.
-func (f *Primary) CloseTimestamp(threshold txn.Timestamp) { f.closed = max(f.closed, threshold) }
+func (p *Primary) CloseTimestamp(threshold txn.Timestamp) { p.closed = max(p.closed, threshold) }
 
 // Closed returns the timestamp at or below which nothing is admitted, apart from the floor.
-func (f *Primary) Closed() txn.Timestamp { return max(f.closed, f.state.threshold) }
+func (p *Primary) Closed() txn.Timestamp { return max(p.closed, p.state.threshold) }

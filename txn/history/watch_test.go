@@ -26,7 +26,7 @@ func (f *shard) watched(after txn.Timestamp, bytes int) (changes string, mark tx
 
 func watchRules() []ruleTest {
 	// goesOn watches, lets something happen, and watches on.
-	goesOn := func(f *shard, bytes int, between func()) string {
+	resume := func(f *shard, bytes int, between func()) string {
 		first, mark := f.watched(1, bytes)
 		between()
 		second, _ := f.watched(mark, bytes)
@@ -37,22 +37,22 @@ func watchRules() []ruleTest {
 		run: func(f *shard) string {
 			f.commit(f.txn(1, 10).put("a", "1"))
 			f.advance(20, 0, 0)
-			return goesOn(f, 100, func() { f.onePhase(f.txn(2, 15).put("b", "1")) }) + f.value("b")
+			return resume(f, 100, func() { f.onePhase(f.txn(2, 15).put("b", "1")) }) + f.value("b")
 		},
 		with: "a@10 | -", without: "a@10 | 1",
 	}, {
 		rule: RuleClosed, name: "a commit below a proposed mark",
 		run: func(f *shard) string {
 			f.upgraded(0)
-			f.front.CloseTimestamp(20)
+			f.primary.CloseTimestamp(20)
 			slow := f.txn(2, 15).put("b", "1")
 			verdict, passed := f.admit(slow)
 			if !passed {
-				return brief(verdict)
+				return describe(verdict)
 			}
-			seen := f.front.Read("b")
+			seen := f.primary.Read("b")
 			f.advance(20, 0, 0)
-			return "others read " + text(seen) + ", then it is " + brief(f.apply(f.front.Operation()).Verdict)
+			return "others read " + text(seen) + ", then it is " + describe(f.apply(f.primary.Operation()).Verdict)
 		},
 		with: "refused: needs newer timestamp", without: "others read 1, then it is aborted: too old",
 	}, {
@@ -62,7 +62,7 @@ func watchRules() []ruleTest {
 			f.commit(f.txn(1, 10).put("a", "1"))
 			slow := f.prepared(f.txn(2, 15, 1, 2).put("b", "1"))
 			f.advance(20, 0, 0)
-			return goesOn(f, 100, func() { f.commitTxn(slow) })
+			return resume(f, 100, func() { f.commitTxn(slow) })
 		},
 		with: "a@10 | b@15 ", without: "a@10 | ",
 	}, {
@@ -71,7 +71,7 @@ func watchRules() []ruleTest {
 			f.commit(f.txn(1, 10).put("a", "1").put("b", "1"))
 			f.commit(f.txn(2, 15).put("c", "1").put("d", "1"))
 			f.advance(20, 0, 0)
-			return goesOn(f, 3, func() {})
+			return resume(f, 3, func() {})
 		},
 		with: "a@10 b@10 | c@15 d@15 ", without: "a@10 | c@15 ",
 	}, {
@@ -95,10 +95,10 @@ func TestChanges(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		f := newShard(t)
 		var want, got []string
-		var waiting []*builder
+		var waiting []*txnBuilder
 		within := []txn.Range{{From: "c", To: "h"}, {From: "f", To: "k"}}
 		after, newest := txn.Timestamp(1), txn.Timestamp(100)
-		commit := func(b *builder) {
+		commit := func(b *txnBuilder) {
 			for _, w := range b.Writes {
 				if w.OID >= "c" && w.OID < "k" {
 					want = append(want, fmt.Sprintf("%04d %s %s", b.TS, w.OID, w.Value))
@@ -127,7 +127,7 @@ func TestChanges(t *testing.T) {
 			}
 			if random.IntN(20) == 0 {
 				f.State = restore(t, f.State)
-				f.front, _ = NewPrimary(f.State, PrimaryOptions{})
+				f.primary, _ = NewPrimary(f.State, PrimaryOptions{})
 			}
 			page, err := f.Changes(Watch{After: after, Ranges: within, Bytes: random.IntN(12)})
 			require.NoError(t, err)
@@ -151,17 +151,17 @@ func TestChanges(t *testing.T) {
 func TestExpiriesAreChanges(t *testing.T) {
 	const second = txn.Timestamp(1000 << txn.CounterBits)
 	f := newShard(t).upgraded(0)
-	f.land(f.decide(f.txn(1, 1).lease("a", "1", 2000).lease("b", "1", 3000).put("c", "1")))
-	f.land(f.decide(f.txn(2, second).change(txn.Append, "c", "2").lease("a", "2", 4000)))
-	for i := range 3 * scanSteps {
-		f.land(f.decide(f.txn(3+i, 2*second+txn.Timestamp(i)).lease(fmt.Sprint(i), "", 5000)))
+	f.applyAdmitted(f.mustAdmit(f.txn(1, 1).putWithTTL("a", "1", 2000).putWithTTL("b", "1", 3000).put("c", "1")))
+	f.applyAdmitted(f.mustAdmit(f.txn(2, second).atomicOp(txn.Append, "c", "2").putWithTTL("a", "2", 4000)))
+	for i := range 3 * pageStepsMax {
+		f.applyAdmitted(f.mustAdmit(f.txn(3+i, 2*second+txn.Timestamp(i)).putWithTTL(fmt.Sprint(i), "", 5000)))
 	}
 	f.advance(10*second, 0, 0)
 	got, pages := []string{}, 0
 	for after := txn.Timestamp(0); after < 10*second; pages++ {
 		page, err := f.Changes(Watch{After: after, Ranges: []txn.Range{{}}, Bytes: 1 << 20})
 		require.NoError(t, err)
-		require.LessOrEqual(t, page.Steps, 2*scanSteps)
+		require.LessOrEqual(t, page.Steps, 2*pageStepsMax)
 		for _, found := range page.Found {
 			require.Greater(t, found.Version, after)
 			got = append(got, fmt.Sprintf("%s %s %v %d", found.OID, found.Value.Value, found.Expired, found.Version/second))
@@ -172,7 +172,7 @@ func TestExpiriesAreChanges(t *testing.T) {
 	require.Contains(t, got, "b  true 3")
 	require.Contains(t, got, "a  true 5")
 	require.NotContains(t, got, "a  true 2")
-	require.Len(t, got, 7+6*scanSteps)
+	require.Len(t, got, 7+6*pageStepsMax)
 	require.Greater(t, pages, 5)
 }
 

@@ -21,10 +21,10 @@ func TestSplitPages(t *testing.T) {
 			b := f.txn(number, txn.Timestamp(number)*milli)
 			for _, letter := range random.Perm(26)[:1+random.IntN(8)] {
 				oid := fmt.Sprintf("%c%d", 'a'+letter, number)
-				b.lease(oid, "value", 3)
+				b.putWithTTL(oid, "value", 3)
 				want = append(want, txn.ChangePosition{TS: b.TS, OID: oid}, txn.ChangePosition{TS: b.TS + 3*milli, Expired: true, OID: oid})
 			}
-			f.land(f.decide(b))
+			f.applyAdmitted(f.mustAdmit(b))
 		}
 		f.advance(100*milli, 0, 0)
 		slices.SortFunc(want, txn.ChangePosition.Compare)
@@ -78,12 +78,12 @@ func TestChangesAtTheHorizon(t *testing.T) {
 		for _, horizon := range []txn.Timestamp{at - 1, at, at + 1} {
 			f := newShard(t).upgraded(0)
 			if expires {
-				f.land(f.decide(f.txn(1, 10).lease("k", "1", 1)))
+				f.applyAdmitted(f.mustAdmit(f.txn(1, 10).putWithTTL("k", "1", 1)))
 			} else {
-				f.land(f.decide(f.txn(1, 10).put("k", "1")))
-				f.land(f.decide(f.txn(2, at).change(txn.Delete, "k", "")))
+				f.applyAdmitted(f.mustAdmit(f.txn(1, 10).put("k", "1")))
+				f.applyAdmitted(f.mustAdmit(f.txn(2, at).atomicOp(txn.Delete, "k", "")))
 			}
-			f.land(f.decide(f.txn(3, at+5).put("k", "2")))
+			f.applyAdmitted(f.mustAdmit(f.txn(3, at+5).put("k", "2")))
 			f.advance(at+10, horizon, 0)
 			for _, state := range []*State{f.State, restore(t, f.State)} {
 				_, err := state.Changes(Watch{After: horizon - 1, Ranges: []txn.Range{{}}})
@@ -107,9 +107,9 @@ func TestChangesAtTheHorizon(t *testing.T) {
 func TestUndecidedWriteHoldsBackAnExpiry(t *testing.T) {
 	const milli = txn.Timestamp(1 << txn.CounterBits)
 	f := newShard(t).upgraded(0)
-	f.land(f.decide(f.txn(1, milli).lease("k", "1", 2)))
+	f.applyAdmitted(f.mustAdmit(f.txn(1, milli).putWithTTL("k", "1", 2)))
 	renewal := f.txn(2, 2*milli, 1, 2).put("k", "2")
-	f.land(f.decide(renewal))
+	f.applyAdmitted(f.mustAdmit(renewal))
 	f.advance(10*milli, 0, 0)
 	changes, mark := f.watched(milli, 100)
 	require.Empty(t, changes)
