@@ -181,3 +181,328 @@ func (s *State) setRecord(id txn.TxnID, record *txnRecord, next txnRecord) {
 	s.changed = true
 	s.records.set(id, record, next)
 }
+
+// applyPrepare applies a PrepareTxn or CommitOnePhase. The order of its steps matters. Known attempts are answered
+// first, because an answer has no effect. Then the Lead decides whether this copy may have an effect. Then an older
+// attempt is removed, because this attempt proves that it is dead. Only then do the rules check the attempt itself.
+func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.Verdict {
+	t := o.Txn
+	if !s.wellFormedTxn(t) || onePhase && !t.OnePhase() || o.Decided && len(t.Reads) > 0 || len(t.Ranges)+len(t.Conditions) > 0 {
+		s.invariantBreaks++
+		return s.refuse(txn.Invariant, attemptOf(t))
+	}
+	record := s.records.get(t.ID)
+	if verdict, answered := s.answerFromRecord(record, t); answered {
+		switch verdict.Reason {
+		case txn.Invariant:
+			s.invariantBreaks++
+		case txn.Forgotten:
+			verdict.Op = op
+		default:
+		}
+		if onePhase && o.Decided && (verdict.Status == txn.StatusCommitted || s.omits(RuleOnlyCommitsCount)) && s.mayTakeEffect(o) {
+			s.commits++ // who has read what this copy writes has read what the first one wrote
+		}
+		return verdict
+	}
+	if !s.mayTakeEffect(o) {
+		return s.refuse(txn.OtherLead, t.Attempt)
+	}
+	if !s.reserveRecord(record) || !onePhase && s.lineIsFull(record) {
+		return s.refuse(txn.Limit, t.Attempt)
+	}
+	if record != nil && record.prepared != nil && !s.omits(RuleTakeOffOlder) {
+		record = s.removePrepared(t.ID, record, *record)
+	}
+	var found refusal
+	if o.Decided { // by a primary for which the shard served its objects; slots never change
+		if s.tooOld(t.TS) {
+			found.reason = txn.TooOld
+		}
+	} else if found = s.checkOwnership(t); found.reason == txn.ReasonNone {
+		found = s.validate(t, nil)
+	}
+	if found.reason != txn.ReasonNone {
+		return s.reject(op, record, t, found)
+	}
+	if record != nil && record.prepared != nil {
+		record = s.removePrepared(t.ID, record, *record)
+	}
+	if onePhase {
+		s.install(op, t, record)
+		if o.Decided {
+			s.commits++
+		}
+		return s.verdict(txn.StatusCommitted, txn.ReasonNone, t.Attempt, op)
+	}
+	m := &pendingTxn{txn: t, op: op}
+	s.line.add(m)
+	s.setRecord(t.ID, record, txnRecord{prepared: m})
+	return s.verdict(txn.StatusPrepared, txn.ReasonNone, t.Attempt, op)
+}
+
+func attemptOf(t *txn.Transaction) txn.Attempt {
+	if t == nil {
+		return txn.Attempt{}
+	}
+	return t.Attempt
+}
+
+// answerFromRecord answers an attempt that is already decided, in the same way in Apply and at the front. It returns false if
+// the attempt has to be validated.
+func (s *State) answerFromRecord(record *txnRecord, t *txn.Transaction) (txn.Verdict, bool) {
+	status := statusOf(record, t.Attempt)
+	switch status {
+	case attemptUnknown:
+		return s.verdict(txn.StatusForgotten, txn.Forgotten, t.Attempt, 0), s.mayBeForgotten(t.Attempt)
+	case attemptPrepared, attemptCommitted:
+		verdict := s.recordedVerdict(record, status, t.Attempt)
+		if verdict.Attempt.TS != t.TS {
+			return s.refuse(txn.Invariant, t.Attempt), true
+		}
+		verdict.Participants = nil
+		return verdict, !s.omits(RuleKnownAnswer)
+	case otherAttemptCommitted:
+		if t.Number > record.number {
+			return s.refuse(txn.Invariant, t.Attempt), !s.omits(RuleOneCommit)
+		}
+	case attemptSuperseded:
+		if s.omits(RuleSuperseded) {
+			return txn.Verdict{}, false
+		}
+	case attemptAborted, attemptFenced:
+	}
+	verdict := s.recordedVerdict(record, status, t.Attempt)
+	verdict.Participants = nil
+	return verdict, true
+}
+
+// reserveRecord makes sure that one more transaction can be recorded. If necessary it raises the record horizon, by as
+// little as possible and only as far as allowed. It returns false if there is no room.
+func (s *State) reserveRecord(record *txnRecord) bool {
+	if record != nil {
+		return true
+	}
+	for s.records.len() >= s.options.DecisionsMax {
+		oldest, ok := s.records.byTS.min()
+		if !ok || oldest.ts > s.recordHorizonMax() {
+			return false
+		}
+		s.changed = true
+		s.records.raiseHorizon(oldest.ts)
+	}
+	return true
+}
+
+// lineIsFull reports whether no more transactions may prepare. A new attempt may replace an older attempt of the
+// same transaction.
+func (s *State) lineIsFull(record *txnRecord) bool {
+	return s.line.len() >= s.options.PreparedMax && (record == nil || record.prepared == nil)
+}
+
+// reject records that the attempt can never prepare here, and returns the reason.
+func (s *State) reject(op txn.OpNumber, record *txnRecord, t *txn.Transaction, found refusal) txn.Verdict {
+	next := txnRecord{
+		number: t.Number, ts: t.TS, status: txn.StatusAborted, reason: found.reason, op: op,
+		participants: compactParticipants(t.Participants),
+	}
+	if record != nil {
+		next.prepared = record.prepared
+	}
+	s.setRecord(t.ID, record, next)
+	verdict := s.verdict(txn.StatusAborted, found.reason, t.Attempt, op)
+	verdict.OIDs, verdict.Other = found.oids, found.other
+	return verdict
+}
+
+// removePrepared removes the prepared attempt of a transaction from the line. What is left of its next record replaces the known
+// one and is returned; nil if there is nothing left.
+func (s *State) removePrepared(id txn.TxnID, record *txnRecord, next txnRecord) *txnRecord {
+	s.removeFromLine(record.prepared)
+	next.prepared = nil
+	s.setRecord(id, record, next)
+	return s.records.get(id)
+}
+
+func (s *State) removeFromLine(m *pendingTxn) {
+	s.line.remove(m)
+	if s.primary != nil {
+		s.leftLine = append(s.leftLine, m.txn.Attempt)
+	}
+}
+
+// install adds the transaction's writes as versions with its timestamp, raises the read stamps of its reads, and
+// records the commit; known is the present record, or nil.
+func (s *State) install(op txn.OpNumber, t *txn.Transaction, record *txnRecord) {
+	for i := range t.Writes {
+		w := &t.Writes[i]
+		s.versions.install(w.OID, Version{TS: t.TS, Installed: op, Kind: w.Kind, Value: w.Value, Expires: w.Expires(t.TS)})
+	}
+	if !s.omits(RuleStampsRaisedAtCommit) {
+		for i := range t.Reads {
+			s.keyReads.raise(t.Reads[i].OID, t.TS)
+		}
+	}
+	if s.omits(RuleRememberCommit) {
+		s.changed = true
+		s.records.set(t.ID, record, txnRecord{})
+		return
+	}
+	s.setRecord(t.ID, record, txnRecord{
+		number: t.Number, ts: t.TS, status: txn.StatusCommitted, op: op, participants: compactParticipants(t.Participants),
+	})
+}
+
+// applyCommit applies a CommitTxn.
+func (s *State) applyCommit(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
+	if !wellFormed(attempt) {
+		return s.invariantViolation(attempt)
+	}
+	record := s.records.get(attempt.ID)
+	status := statusOf(record, attempt)
+	switch status {
+	case attemptPrepared:
+		t := record.prepared.txn
+		if t.TS != attempt.TS {
+			return s.invariantViolation(attempt)
+		}
+		s.removeFromLine(record.prepared)
+		s.install(op, t, record)
+		return s.verdict(txn.StatusCommitted, txn.ReasonNone, attempt, op)
+	case attemptCommitted:
+		if record.ts != attempt.TS {
+			return s.invariantViolation(attempt)
+		}
+		return s.recordedVerdict(record, status, attempt)
+	case attemptUnknown:
+		if s.mayBeForgotten(attempt) {
+			return s.verdict(txn.StatusForgotten, txn.Forgotten, attempt, op)
+		}
+	case attemptAborted, attemptSuperseded, attemptFenced, otherAttemptCommitted:
+	}
+	return s.invariantViolation(attempt)
+}
+
+// applyCommitMany applies a CommitMany. Releases that do not know it apply no log of this format.
+func (s *State) applyCommitMany(op txn.OpNumber, o CommitMany) Result {
+	if s.format < FormatCommitMany || len(o.Attempts) > CommitManyMax {
+		s.invariantBreaks++
+		return Result{Verdict: s.noVerdict(op)}
+	}
+	all := Result{Verdict: s.noVerdict(op), Each: make([]Result, len(o.Attempts))}
+	for i, attempt := range o.Attempts {
+		all.Each[i] = s.applyOne(op, CommitTxn{Attempt: attempt})
+		all.TookEffect = all.TookEffect || all.Each[i].TookEffect
+	}
+	return all
+}
+
+// applyAbort applies an AbortTxn.
+func (s *State) applyAbort(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
+	if !wellFormed(attempt) {
+		return s.invariantViolation(attempt)
+	}
+	record := s.records.get(attempt.ID)
+	status := statusOf(record, attempt)
+	switch status {
+	case attemptUnknown:
+		return s.recordTombstone(op, record, attempt, false)
+	case attemptPrepared:
+		if record.prepared.txn.TS != attempt.TS {
+			return s.invariantViolation(attempt)
+		}
+		return s.abortPrepared(op, record, attempt)
+	case attemptCommitted:
+		return s.invariantViolation(attempt)
+	case attemptAborted, attemptSuperseded, attemptFenced, otherAttemptCommitted:
+	}
+	return s.recordedVerdict(record, status, attempt)
+}
+
+// abortPrepared removes an attempt from the line and records it as aborted. If a later attempt is already decided,
+// that record answers for this attempt too.
+func (s *State) abortPrepared(op txn.OpNumber, record *txnRecord, attempt txn.Attempt) txn.Verdict {
+	participants := record.prepared.txn.Participants
+	next := *record
+	if next.number < attempt.Number {
+		next = txnRecord{
+			number: attempt.Number, ts: attempt.TS, status: txn.StatusAborted, reason: txn.Fenced, op: op,
+			participants: compactParticipants(participants), closed: record.closed, prepared: record.prepared,
+		}
+	}
+	s.removePrepared(attempt.ID, record, next)
+	return s.verdict(txn.StatusAborted, txn.Fenced, attempt, op)
+}
+
+// recordTombstone makes sure that an unknown attempt cannot prepare later.
+func (s *State) recordTombstone(op txn.OpNumber, record *txnRecord, attempt txn.Attempt, everyLater bool) txn.Verdict {
+	if s.mayBeForgotten(attempt) {
+		return s.verdict(txn.StatusForgotten, txn.Forgotten, attempt, op)
+	}
+	if !s.reserveRecord(record) {
+		return s.refuse(txn.Limit, attempt)
+	}
+	if !s.omits(RuleTombstone) {
+		next := txnRecord{
+			number: attempt.Number, ts: attempt.TS, status: txn.StatusAborted, reason: txn.Fenced, op: op, closed: everyLater,
+		}
+		if record != nil {
+			next.prepared = record.prepared
+		}
+		s.setRecord(attempt.ID, record, next)
+	}
+	return s.verdict(txn.StatusAborted, txn.Fenced, attempt, op)
+}
+
+// applyFence applies a Fence.
+func (s *State) applyFence(op txn.OpNumber, o Fence) txn.Verdict {
+	if !wellFormed(o.Attempt) {
+		return s.invariantViolation(o.Attempt)
+	}
+	record := s.records.get(o.Attempt.ID)
+	everyLater := o.EveryLater && !s.omits(RuleCloseLater)
+	if record != nil && everyLater {
+		return s.fenceEveryLater(record, o.Attempt)
+	}
+	if status := statusOf(record, o.Attempt); status != attemptUnknown {
+		return s.recordedVerdict(record, status, o.Attempt)
+	}
+	return s.recordTombstone(op, record, o.Attempt, everyLater)
+}
+
+// fenceEveryLater closes a known transaction and answers for the relevant attempt; see Fence.
+func (s *State) fenceEveryLater(record *txnRecord, attempt txn.Attempt) txn.Verdict {
+	if !record.closed {
+		next := *record
+		next.closed = true
+		s.setRecord(attempt.ID, record, next)
+		record = &next
+	}
+	switch {
+	case record.committed():
+		return s.recordedVerdict(record, attemptCommitted, attempt)
+	case record.prepared != nil:
+		return s.recordedVerdict(record, attemptPrepared, attempt)
+	case attempt.Number > record.number:
+		return s.recordedVerdict(record, attemptFenced, attempt)
+	default:
+		return s.recordedVerdict(record, attemptAborted, record.attempt(attempt.ID))
+	}
+}
+
+// applyEnd applies an EndTxn. It drops records only below the record horizon: above it, a late copy of a PrepareTxn or a
+// question about the outcome may still arrive.
+func (s *State) applyEnd(ids []txn.TxnID) {
+	for _, id := range ids {
+		record := s.records.get(id)
+		if record == nil || !record.awaitsEnd(s.options.Omit) {
+			continue
+		}
+		next := *record
+		next.ended = true
+		if s.omits(RuleEndKeepsCommit) {
+			next.forgetDecision()
+		}
+		s.setRecord(id, record, next)
+	}
+}

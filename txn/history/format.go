@@ -1,10 +1,6 @@
 package history
 
-import (
-	"slices"
-
-	"github.com/viewline/viewline/txn"
-)
+import "github.com/viewline/viewline/txn"
 
 // FormatNewest is the newest format of a group's log. In format 1 every replica validates a transaction again when it
 // applies it. From format 2 on, the primary decides, and the others install what it has decided. So they need no reads and
@@ -76,62 +72,16 @@ func (s *State) mayTakeEffect(o *PrepareTxn) bool {
 	}
 }
 
-// newOperation returns the entry for a transaction that is admitted. From format 2 on no replica validates it after that. So the stamps
-// of what it has read rise now, and not when it commits.
-func (p *Primary) newOperation(t *txn.Transaction) PrepareTxn {
-	if !p.state.primaryValidates() {
-		return PrepareTxn{Lead: p.term, Txn: t}
-	}
-	for i := range t.Reads {
-		if !p.omits(RuleStampsRaisedAtAdmission) {
-			p.keyReads.raise(t.Reads[i].OID, t.TS)
+// NeedsAtomicOps reports whether a transaction needs a log with FormatChanges.
+func NeedsAtomicOps(t *txn.Transaction) bool {
+	for i := range t.Writes {
+		if needsAtomicOps(&t.Writes[i]) {
+			return true
 		}
 	}
-	for i := range t.Conditions {
-		if !p.omits(RuleConditionIsRead) {
-			p.keyReads.raise(t.Conditions[i].OID, t.TS)
-		}
-	}
-	for i := range t.Ranges {
-		if !p.omits(RuleStampsRaisedAtAdmission) {
-			p.rangeReads.raise(t.Ranges[i].Range, t.TS)
-		}
-	}
-	return PrepareTxn{Lead: p.term, Txn: withoutReads(t), Decided: true, After: p.commits}
+	return len(t.Conditions) > 0
 }
 
-// isDuplicate reports whether the same is in flight already. From format 2 on, stamps of the first copy would refuse the second.
-func (p *Primary) isDuplicate(t *txn.Transaction) bool {
-	copies := p.copies[t.Attempt]
-	return len(copies) > 0 && p.state.primaryValidates() && slices.Equal(copies[0].txn.Participants, t.Participants) &&
-		slices.EqualFunc(copies[0].txn.Writes, t.Writes, func(a, b txn.WriteEntry) bool {
-			return a.OID == b.OID && a.Kind == b.Kind && a.Lasts == b.Lasts && string(a.Value) == string(b.Value)
-		})
-}
-
-// AddPendingFence notes that a Fence or an AbortTxn of an attempt is proposed. A copy behind that would have no effect, nor would
-// the transactions that have read its writes. So from format 2 on none is admitted until Ended is called.
-func (p *Primary) AddPendingFence(attempt txn.Attempt) { p.pendingFences[withoutTimestamp(attempt)]++ }
-
-// RemovePendingFence takes Ending back, when the operation was applied or may have been lost.
-func (p *Primary) RemovePendingFence(attempt txn.Attempt) {
-	attempt = withoutTimestamp(attempt)
-	if p.pendingFences[attempt]--; p.pendingFences[attempt] <= 0 {
-		delete(p.pendingFences, attempt)
-	}
-}
-
-// withoutTimestamp returns an attempt without its timestamp: another one may stand for that. See AdmitNow.
-func withoutTimestamp(attempt txn.Attempt) txn.Attempt {
-	attempt.TS = 0
-	return attempt
-}
-
-// isDraining reports whether a CommitOnePhase is lost or had no effect, and others that were proposed after it are still on
-// their way. These have no effect either. When the last of them has left, the numbers go on from what has committed.
-func (p *Primary) isDraining() bool {
-	if p.commitLost && p.inFlight.len() == 0 {
-		p.commitLost, p.commits = false, p.state.commits
-	}
-	return p.commitLost
+func needsAtomicOps(w *txn.WriteEntry) bool {
+	return w.Lasts != 0 || w.Kind != txn.Put && w.Kind != txn.Delete
 }

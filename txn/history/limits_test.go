@@ -2,6 +2,8 @@ package history
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -158,4 +160,289 @@ func TestLimitOfBytesInAnObjectRecord(t *testing.T) {
 		}
 		require.Equal(t, want, versions, "%d bytes", bytes)
 	}
+}
+
+// Only a few transactions may prepare if they need a shard that does not answer, because they would block their
+// objects until it is back. All others continue, and so do those of that shard when it answers again.
+func TestFewPrepareThatNeedASilentShard(t *testing.T) {
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+	admitted := func(from, count int, participants ...txn.ShardID) (passed int, last txn.Verdict) {
+		for i := range count {
+			verdict, ok := f.admit(f.txn(from+i, txn.Timestamp(from+i), participants...).put("x", "1"))
+			if ok {
+				passed++
+			} else {
+				last = verdict
+			}
+		}
+		return passed, last
+	}
+	f.primary.SetUnreachable(map[txn.ShardID]bool{3: true})
+	passed, last := admitted(10, 2000, 1, 3)
+	require.Equal(t, unreachableTxnsMax, passed)
+	require.Equal(t, "refused: limit", describe(last))
+	require.Equal(t, "1024 transactions wait for shard 3, which does not answer", last.Detail)
+	passed, _ = admitted(3000, 100, 1, 2)
+	require.Equal(t, 100, passed)
+	f.primary.SetUnreachable(nil)
+	passed, _ = admitted(4000, 100, 1, 3)
+	require.Equal(t, 100, passed)
+}
+
+// When the shard has reached its limit of decisions, there is still room for fences and aborts of unknown attempts.
+// Without them, other shards could not end their prepared transactions.
+func TestFencesHaveRoomWhenTransactionsHaveNone(t *testing.T) {
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 2 * fenceReserveRatio})
+	next := 1
+	for ; ; next++ {
+		transaction := f.txn(next, txn.Timestamp(next)).put("x", "1")
+		if _, passed := f.admit(transaction); !passed {
+			break
+		}
+		require.Equal(t, "committed", describe(f.onePhase(transaction)))
+		f.primary.RemoveInFlight(f.primary.Term(), transaction.Attempt)
+	}
+	require.Equal(t, 2*fenceReserveRatio-1, next)
+	require.Equal(t, "aborted: fenced", describe(f.fence(f.txn(next, txn.Timestamp(next)))))
+}
+
+// Old versions that a transaction has held back no longer count from the moment of its decision, even before they
+// are dropped.
+func TestNothingIsHeldBackByWhatIsDecided(t *testing.T) {
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+	primary, err := NewPrimary(f.State, PrimaryOptions{HeldBackBytesMax: 1})
+	require.NoError(t, err)
+	require.True(t, primary.StartServing(f.Term()))
+	stuck := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
+	f.commit(f.txn(2, 20).put("y", "1"))
+	f.commit(f.txn(3, 30).put("y", "2"))
+	f.advance(25, 25, 0)
+	require.Positive(t, f.HeldBack())
+	verdict, passed := primary.Admit(f.txn(4, 40).put("z", "1").Transaction, true)
+	require.False(t, passed)
+	require.Contains(t, verdict.Detail, stuck.String())
+	f.commitTxn(stuck)
+	require.Zero(t, f.HeldBack())
+	_, passed = primary.Admit(f.txn(4, 40).put("z", "1").Transaction, true)
+	require.True(t, passed)
+	later := f.prepared(f.txn(5, 50, 1, 2).put("x", "1"))
+	require.Zero(t, f.HeldBack(), "%v holds nothing back yet", later.Attempt)
+}
+
+func heapBytes() int64 {
+	runtime.GC()
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	return int64(memory.HeapAlloc)
+}
+
+// TestBytesAreThoseOfTheHeap compares the estimate with the memory that a state really needs.
+func TestBytesAreThoseOfTheHeap(t *testing.T) {
+	const objects = 50_000
+	for _, versions := range []int{1, 4} {
+		before := heapBytes()
+		f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+		for i := range objects * versions {
+			w := txn.WriteEntry{OID: fmt.Sprintf("object-%08d", i%objects), Kind: txn.Put, Value: make([]byte, 128)}
+			f.Apply(f.Applied()+1, CommitOnePhase{Lead: 1, Txn: f.txn(i+1, txn.Timestamp(i+1)).write(w).Transaction})
+		}
+		ratio := float64(f.Bytes()) / float64(heapBytes()-before)
+		t.Logf("%d versions of each object: %.2f of the heap", versions, ratio)
+		require.InDelta(t, 1, ratio, 0.25)
+		runtime.KeepAlive(f)
+	}
+}
+
+// TestMemoryIsFlatWhileObjectsAreOverwritten: a week of transactions that write the same objects again and again needs no
+// more memory than its first day, because old versions and decisions are dropped. Without that, it would.
+func TestMemoryIsFlatWhileObjectsAreOverwritten(t *testing.T) {
+	firstDay, rest, heap := overwriteForAWeek(t, 2*60_000)
+	t.Logf("first day %d bytes, then %d, heap grew by %d", firstDay, rest, heap)
+	require.Less(t, rest, firstDay*11/10)
+	require.Less(t, heap, int64(1<<20))
+
+	firstDay, rest, heap = overwriteForAWeek(t, 8*24*60*60_000) // nothing is folded
+	require.Greater(t, rest, 5*firstDay)
+	require.Greater(t, heap, int64(1<<20))
+}
+
+// overwriteForAWeek returns the most memory that a shard needs in the first day and in the others, and by how much the
+// process has grown since that day. Versions are kept for some milliseconds.
+func overwriteForAWeek(t *testing.T, keep uint64) (firstDay, rest, heap int64) {
+	const step, day, begin = 20_000, 24 * 60 * 60_000, 1 << 40 // milliseconds
+	random := rand.New(rand.NewPCG(7, 7))
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, AttemptSpan: txn.AttemptSpan})
+	apply := func(o Operation) txn.Verdict { return f.Apply(f.Applied()+1, o).Verdict }
+	for at, number := uint64(0), 1; at < 7*day; at, number = at+step, number+1 {
+		now := txn.TimestampAt(begin + at)
+		b := f.txn(0, now)
+		b.ID.Sequence = uint64(number)
+		for range 1 + random.IntN(4) {
+			b.put(fmt.Sprint(random.IntN(200)), string(make([]byte, random.IntN(200))))
+		}
+		if random.IntN(10) == 0 {
+			b.del(fmt.Sprint(random.IntN(200)))
+		}
+		require.Equal(t, txn.StatusCommitted, apply(CommitOnePhase{Lead: 1, Txn: b.Transaction}).Status)
+		apply(Advance{Lead: 1, Threshold: now.Before(60_000), VersionHorizon: now.Before(keep), RecordHorizon: now.Before(10 * 60_000)})
+		if at < day {
+			firstDay = max(firstDay, f.Bytes())
+		} else {
+			rest = max(rest, f.Bytes())
+		}
+		if at == day {
+			heap = heapBytes()
+		}
+	}
+	heap = heapBytes() - heap
+	runtime.KeepAlive(f)
+	return firstDay, rest, heap
+}
+
+// TestAFullShard: above its limit a shard admits what makes no object larger, and finishes what is prepared. Those that need
+// memory are refused with the numbers, until there is room.
+func TestAFullShard(t *testing.T) {
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+	f.commit(f.txn(1, 10).put("large", string(make([]byte, 10_000))).put("small", "12"))
+	prepared := f.prepared(f.txn(2, 11, 1, 2).put("more", string(make([]byte, 1000))))
+	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes()})
+	require.NoError(t, err)
+	require.True(t, primary.StartServing(1))
+	admit := func(b *txnBuilder) *txn.LimitError {
+		verdict, admitted := primary.Admit(b.Transaction, true)
+		require.Equal(t, admitted, verdict.Exceeded == nil, "%+v", verdict)
+		if admitted {
+			f.apply(primary.Operation())
+			primary.RemoveInFlight(1, b.Attempt)
+		}
+		return verdict.Exceeded
+	}
+	full := func(b *txnBuilder) {
+		t.Helper()
+		exceeded := admit(b)
+		require.ErrorIs(t, exceeded, txn.ErrMemory)
+		require.ErrorIs(t, exceeded, txn.ErrLimit)
+		require.Equal(t, uint64(primary.options.MemoryMax), exceeded.Limit)
+		require.Greater(t, exceeded.Actual, exceeded.Limit)
+	}
+	full(f.txn(3, 20).put("new", ""))
+	full(f.txn(4, 21).put("small", "123").del("large"))
+	require.Nil(t, admit(f.txn(5, 22).put("small", "ab")))
+	require.Nil(t, admit(f.txn(6, 23).read("small")))
+	require.Equal(t, txn.StatusCommitted, f.commitTxn(prepared).Status)
+	require.Nil(t, admit(f.txn(7, 24).del("large").del("absent")))
+	full(f.txn(8, 25).put("new", ""))
+	f.advance(24, 24, 24)
+	require.Nil(t, admit(f.txn(9, 26).put("new", string(make([]byte, 5000)))))
+	check(t, f.State)
+}
+
+// TestACopyNeedsNoMemory: what is in flight counts, and a copy of it is not refused for that.
+func TestACopyNeedsNoMemory(t *testing.T) {
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
+	first := f.txn(1, 10).put("x", string(make([]byte, 1000)))
+	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes() + int64(usageOf(first.Transaction).bytes)})
+	require.NoError(t, err)
+	require.True(t, primary.StartServing(1))
+	for range 2 {
+		_, admitted := primary.Admit(first.Transaction, true)
+		require.True(t, admitted)
+	}
+	verdict, admitted := primary.Admit(f.txn(2, 11).put("y", "").Transaction, true)
+	require.False(t, admitted)
+	require.ErrorIs(t, verdict.Exceeded, txn.ErrMemory)
+}
+
+func TestOptionsAreValidated(t *testing.T) {
+	for name, options := range map[string]Options{
+		"no shard":              {SlotOf: slotOf},
+		"no slots":              {Shard: 1},
+		"negative read stamps":  {Shard: 1, SlotOf: slotOf, ReadStampsMax: -1},
+		"negative decisions":    {Shard: 1, SlotOf: slotOf, DecisionsMax: -1},
+		"negative history line": {Shard: 1, SlotOf: slotOf, PreparedMax: -1},
+	} {
+		_, err := New(options)
+		require.ErrorIs(t, err, ErrOptions, name)
+	}
+	s, err := New(Options{Shard: 1, SlotOf: slotOf})
+	require.NoError(t, err)
+	for _, options := range []PrimaryOptions{{InFlightMax: -1}, {SnapStampsMax: -1}, {WaitsMax: -1}} {
+		_, err := NewPrimary(s, options)
+		require.ErrorIs(t, err, ErrOptions)
+	}
+}
+
+// TestDecisionsAreBounded: the oldest decisions are forgotten early, but never above the threshold; after that, new
+// transactions must wait.
+func TestDecisionsAreBounded(t *testing.T) {
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 4})
+	for i := range 4 {
+		f.commit(f.txn(i+1, txn.Timestamp(10+i)).put("x", "1"))
+	}
+	fresh := f.txn(5, 20).put("x", "1")
+	require.Equal(t, "refused: limit", describe(f.onePhase(fresh)))
+	require.Equal(t, "refused: limit", describe(f.prepare(fresh)))
+	require.Equal(t, "refused: limit", describe(f.fence(fresh)), "a fence that is not remembered is none")
+	v, passed := f.admit(fresh)
+	require.False(t, passed)
+	require.Equal(t, "refused: limit", describe(v))
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(1, 10).put("x", "1"))), "what is known is answered")
+
+	f.advance(11, 0, 0)
+	_, passed = f.admit(fresh)
+	require.True(t, passed)
+	require.Equal(t, "committed", describe(f.onePhase(fresh)))
+	require.Equal(t, txn.Timestamp(10), f.RecordHorizon(), "as little as it takes")
+	require.Equal(t, "forgotten: forgotten", describe(f.fence(f.txn(1, 10))))
+	require.Equal(t, "committed", describe(f.fence(f.txn(2, 11))))
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(6, 21).put("x", "1"))))
+	require.Equal(t, "refused: limit", describe(f.onePhase(f.txn(7, 22).put("x", "1"))), "12 is above the threshold")
+	require.Equal(t, 4, f.Counters().Decisions)
+	check(t, f.State)
+}
+
+// TestUnendedCommitsAreNotForgottenForRoom: commits without an END are kept even if there is no room.
+func TestUnendedCommitsAreNotForgottenForRoom(t *testing.T) {
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 3})
+	for i := range 3 {
+		b := f.prepared(f.txn(i+1, txn.Timestamp(10+i), 1, 2).put("x", "1"))
+		f.commitTxn(b)
+	}
+	f.advance(50, 0, 0)
+	require.Equal(t, "refused: limit", describe(f.onePhase(f.txn(5, 60).put("x", "1"))))
+	after := func(ts txn.Timestamp, id, limit int) (found []txn.Timestamp) {
+		for _, commit := range f.Unended(txn.Attempt{ID: idOf(id), TS: ts}, limit) {
+			found = append(found, commit.Attempt.TS)
+		}
+		return found
+	}
+	require.Equal(t, []txn.Timestamp{10, 11, 12}, after(0, 0, 9))
+	require.Equal(t, []txn.Timestamp{10, 11}, after(0, 0, 2))
+	require.Equal(t, []txn.Timestamp{11, 12}, after(10, 1, 9), "the one it is after is not among them")
+	require.Equal(t, []txn.Timestamp{12}, after(11, 7, 9), "it need not be one of them")
+	require.Empty(t, after(12, 3, 9))
+	require.Empty(t, after(0, 0, 0))
+	require.Equal(t, txn.Timestamp(12), f.NewestUnended())
+	f.apply(EndTxn{IDs: []txn.TxnID{idOf(2)}})
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(5, 60).put("x", "1"))))
+	require.Equal(t, []txn.Timestamp{10, 12}, after(0, 0, 9))
+	check(t, f.State)
+}
+
+func TestTheHistoryLineIsBounded(t *testing.T) {
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, PreparedMax: 2})
+	first := f.prepared(f.txn(1, 10, 1, 2).put("a", "1"))
+	_, passed := f.admit(f.txn(2, 11, 1, 2).put("b", "1"))
+	require.True(t, passed)
+	v, passed := f.admit(f.txn(3, 12, 1, 2).put("c", "1"))
+	require.False(t, passed, "what is in flight may come to be prepared")
+	require.Equal(t, "refused: limit", describe(v))
+	_, passed = f.admit(f.txn(4, 13).put("d", "1"))
+	require.True(t, passed, "one phase takes no place on the line")
+	f.prepared(f.txn(2, 11, 1, 2).put("b", "1"))
+	require.Equal(t, "refused: limit", describe(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))))
+	require.Equal(t, "prepared", describe(f.prepare(first.nextAttempt(20))), "it takes the place of attempt 1")
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(5, 14).put("e", "1"))))
+	f.abortTxn(first.nextAttempt(20))
+	require.Equal(t, "prepared", describe(f.prepare(f.txn(3, 12, 1, 2).put("c", "1"))), "a limit is not remembered")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/spec"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -295,6 +296,321 @@ func TestRandomHistoriesMissTheRules(t *testing.T) {
 				}
 			}
 			require.Fail(t, "nothing wrong found", "%d seeds", seeds)
+		})
+	}
+}
+
+// modelTxn is an update transaction with its clerk. It reads, requests a timestamp, sends one copy of a prepare to
+// every participant, and commits or aborts. If a refusal is retimeable, it tries again with a new timestamp.
+type modelTxn struct {
+	attempt    txn.Attempt
+	reads      []string
+	writes     []string
+	seen       map[string]txn.ReadEntry
+	values     map[string]Value           // what was read
+	writeKinds map[string]txn.WriteEntry  // what is written, if not a put
+	parts      map[txn.ShardID]*modelPart // of the current attempt
+	order      []txn.ShardID              // participants, ascending
+}
+
+// modelPart is one participant's state as the clerk knows it.
+type modelPart struct {
+	sent, answered, told bool
+	verdict              txn.Verdict
+}
+
+func newModelTxn(w *model, number int) *modelTxn {
+	t := &modelTxn{attempt: txn.Attempt{ID: idOf(number)}, seen: map[string]txn.ReadEntry{}, values: map[string]Value{}, writeKinds: map[string]txn.WriteEntry{}}
+	if w.chance(80) {
+		t.reads = w.someObjects()
+	}
+	if len(t.reads) == 0 || w.chance(80) {
+		t.writes = w.someObjects()
+	}
+	for _, oid := range append(slices.Clone(t.reads), t.writes...) {
+		if !slices.Contains(t.order, shardOf(oid)) {
+			t.order = append(t.order, shardOf(oid))
+		}
+	}
+	slices.Sort(t.order)
+	t.attempt.ID.Home = t.order[0]
+	return t
+}
+
+func (t *modelTxn) step(w *model) bool {
+	for _, oid := range t.reads {
+		if _, ok := t.seen[oid]; !ok && w.atomicOps {
+			return t.readOrAddCondition(w, oid)
+		}
+		if _, ok := t.seen[oid]; !ok {
+			s := w.shards[shardOf(oid)]
+			if w.newest && s.primary.Serving() {
+				if len(s.primary.Undecided([]string{oid})) == 0 {
+					t.seen[oid] = txn.ReadEntry{OID: oid, Version: s.primary.Read(oid).Version, At: s.primary.ProposedOp(), Shard: shardOf(oid)}
+				}
+				return false
+			}
+			t.seen[oid] = txn.ReadEntry{OID: oid, Version: s.Read(oid).Version, At: s.Applied(), Shard: shardOf(oid)}
+			return false
+		}
+	}
+	if t.parts == nil {
+		t.begin(w)
+		return false
+	}
+	// One participant at a time, in random order.
+	start := w.random.IntN(len(t.order))
+	for i := range t.order {
+		id := t.order[(start+i)%len(t.order)]
+		if p := t.parts[id]; !p.sent && !t.dead() {
+			t.prepare(w, id, p)
+			return false
+		}
+	}
+	return t.decide(w)
+}
+
+func (t *modelTxn) begin(w *model) {
+	t.attempt.Number++
+	t.attempt.TS = w.now()
+	t.parts = map[txn.ShardID]*modelPart{}
+	for _, id := range t.order {
+		t.parts[id] = &modelPart{}
+	}
+}
+
+// part returns one participant's part of the transaction.
+func (t *modelTxn) part(id txn.ShardID) *txn.Transaction {
+	part := &txn.Transaction{Attempt: t.attempt, Participants: t.order}
+	for _, oid := range t.reads {
+		if shardOf(oid) != id {
+			continue
+		}
+		if value := t.values[oid]; t.seen[oid].OID == "" {
+			part.Conditions = append(part.Conditions, txn.Condition{OID: oid, Present: value.Present, Value: value.Value})
+		} else {
+			part.Reads = append(part.Reads, t.seen[oid])
+		}
+	}
+	for _, oid := range t.writes {
+		if how, ok := t.writeKinds[oid]; ok && shardOf(oid) == id {
+			part.Writes = append(part.Writes, how)
+		} else if shardOf(oid) == id {
+			part.Writes = append(part.Writes, txn.WriteEntry{OID: oid, Kind: txn.Put, Value: []byte(t.attempt.String())})
+		}
+	}
+	return part
+}
+
+func (t *modelTxn) prepare(w *model, id txn.ShardID, p *modelPart) {
+	s, part, onePhase := w.shards[id], t.part(id), len(t.order) == 1
+	p.sent = true
+	verdict, admitted := s.primary.Admit(part, onePhase)
+	if !admitted {
+		p.answered, p.verdict = true, verdict
+		return
+	}
+	lead := s.primary.Term()
+	attempt := t.attempt
+	s.primary.SetProposedOp(s.Applied() + txn.OpNumber(len(s.queue)+len(s.delayed)+1))
+	s.delayed = append(s.delayed, modelOperation{operation: s.primary.Operation(), applied: func(r Result) {
+		s.primary.RemoveInFlight(lead, attempt)
+		p.answered, p.verdict = true, r.Verdict
+	}})
+}
+
+// dead reports whether a participant has refused its only copy, or has logged that it will never prepare.
+func (t *modelTxn) dead() bool {
+	for _, id := range t.order {
+		if p := t.parts[id]; p.answered && p.verdict.Status != txn.StatusPrepared && p.verdict.Status != txn.StatusCommitted {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *modelTxn) decide(w *model) bool {
+	if t.dead() {
+		return t.abort(w)
+	}
+	for _, id := range t.order {
+		if !t.parts[id].answered {
+			return false
+		}
+	}
+	for _, id := range t.order {
+		if len(t.order) > 1 {
+			t.sendDecision(w, id, CommitTxn{t.attempt})
+		}
+	}
+	w.done = append(w.done, t)
+	return true
+}
+
+func (t *modelTxn) sendDecision(w *model, id txn.ShardID, o Operation) {
+	if p := t.parts[id]; !p.told {
+		p.told = true
+		if commit, ok := o.(CommitTxn); ok && w.newest {
+			w.shards[id].primary.AddPendingCommit(commit.Attempt)
+		}
+		w.shards[id].delayed = append(w.shards[id].delayed, modelOperation{operation: o})
+	}
+}
+
+// abort sends an abort to all participants that may have prepared a dead attempt, or may still do so. The next
+// attempt need not wait for that.
+func (t *modelTxn) abort(w *model) bool {
+	retime := t.attempt.Number < 4
+	for _, id := range t.order {
+		p := t.parts[id]
+		if p.sent && (!p.answered || p.verdict.Status == txn.StatusPrepared) {
+			t.sendDecision(w, id, AbortTxn{t.attempt})
+		}
+		retime = retime && (!p.answered || p.verdict.Status == txn.StatusPrepared || p.verdict.Reason.Retimeable())
+	}
+	t.parts = nil
+	return !retime
+}
+
+// atomicOpsModel is a newestWorld whose transactions write in all ways, let objects expire, and have conditions in place of some
+// reads.
+func atomicOpsModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
+	w := newModel(t, seed, omitted...)
+	w.newest, w.atomicOps = true, true
+	for _, id := range []txn.ShardID{1, 2} {
+		w.shards[id].upgraded(w.now())
+	}
+	for _, actor := range w.actors {
+		if t, ok := actor.(*modelTxn); ok {
+			for _, oid := range t.writes {
+				t.writeKinds[oid] = w.someWrite(t, oid)
+			}
+		}
+	}
+	return w
+}
+
+func (w *model) someWrite(t *modelTxn, oid string) txn.WriteEntry {
+	write := txn.WriteEntry{OID: oid, Kind: txn.Put + txn.WriteKind(w.random.IntN(7)), Value: fmt.Append(nil, t.attempt.ID.Sequence)}
+	switch write.Kind {
+	case txn.Delete:
+		write.Value = nil
+	case txn.Put, txn.SetIfAbsent:
+		write.Lasts = uint64(w.random.IntN(12)) // 0: it does not expire
+	default:
+	}
+	return write
+}
+
+// readOrAddCondition reads an object, or notes what it has to be, which the primary compares when it decides.
+func (t *modelTxn) readOrAddCondition(w *model, oid string) bool {
+	s := w.shards[shardOf(oid)]
+	value := s.Read(oid)
+	if s.primary.Serving() {
+		if len(s.primary.Undecided([]string{oid})) > 0 {
+			return false
+		}
+		value = s.primary.Read(oid)
+	}
+	t.values[oid], t.seen[oid] = value, txn.ReadEntry{OID: oid, Print: value.Print, Printed: true}
+	if w.chance(20) {
+		t.seen[oid] = txn.ReadEntry{}
+	}
+	return false
+}
+
+// checkValues is judge for what the objects are, and not for the timestamps of their writes.
+func (w *model) checkValues() string {
+	type object struct {
+		text    string
+		expires txn.Timestamp
+	}
+	objects := map[string]object{}
+	at := func(oid string, ts txn.Timestamp) string {
+		if o, ok := objects[oid]; ok && (o.expires == 0 || ts < o.expires) {
+			return o.text
+		}
+		return "-"
+	}
+	views := slices.Clone(w.views)
+	slices.SortFunc(views, func(a, b *modelView) int { return int(a.at) - int(b.at) })
+	look := func(before txn.Timestamp) string {
+		for ; len(views) > 0 && views[0].at < before; views = views[1:] {
+			for _, oid := range views[0].oids {
+				if v := views[0]; !v.failed && v.values[oid] != at(oid, v.at) {
+					return fmt.Sprintf("a view at %d saw that %s is %s, it is %s", v.at, oid, v.values[oid], at(oid, v.at))
+				}
+			}
+		}
+		return ""
+	}
+	for _, t := range w.done {
+		ts := t.attempt.TS
+		if wrong := look(ts); wrong != "" {
+			return wrong
+		}
+		for _, oid := range t.reads {
+			if text(t.values[oid]) != at(oid, ts) {
+				return fmt.Sprintf("%v saw that %s is %s, it is %s", t.attempt, oid, text(t.values[oid]), at(oid, ts))
+			}
+		}
+		for _, oid := range t.writes {
+			write, before := t.writeKinds[oid], at(oid, ts)
+			o := objects[oid]
+			var below []byte
+			if before != "-" {
+				below = []byte(before)
+			}
+			value, fits := spec.Apply(below, &write)
+			if !fits {
+				return fmt.Sprintf("%v committed %v of %s, which is %s", t.attempt, write.Kind, oid, before)
+			}
+			if write.Kind == txn.Put || before == "-" {
+				o.expires = spec.Expiry(ts, write.Lasts)
+			}
+			if o.text = string(value); value != nil {
+				objects[oid] = o
+			} else {
+				delete(objects, oid)
+			}
+		}
+	}
+	return look(latest)
+}
+
+func TestRandomHistoriesWithChanges(t *testing.T) {
+	commits := 0
+	seeds := testutil.Size(600, 6_000)
+	for seed := range uint64(seeds) {
+		w := atomicOpsModel(t, seed)
+		require.Empty(t, w.run(), "seed %d", seed)
+		require.Zero(t, w.broken, "seed %d", seed)
+		for _, id := range []txn.ShardID{1, 2} {
+			check(t, w.shards[id].State)
+			checkPrimary(t, w.shards[id].primary)
+			restored := restore(t, w.shards[id].State)
+			check(t, restored)
+			require.Equal(t, w.shards[id].Hash(), restored.Hash())
+		}
+		commits += len(w.done)
+	}
+	t.Logf("%d commits", commits)
+	require.Greater(t, commits, seeds)
+}
+
+func TestRandomHistoriesWithChangesMissTheRules(t *testing.T) {
+	for name, omitted := range map[string]omit.Rule{
+		"prints": RulePrint, "of all writes": RulePrintOfAll, "expiry": RuleExpiryOfReader, "conditions": RuleConditionIsRead,
+		"3c": RuleConflictWithPrepared, "raised at admission": RuleStampsRaisedAtAdmission, "after": RuleAfter,
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range uint64(30_000) {
+				if wrong := atomicOpsModel(t, seed, omitted).run(); wrong != "" {
+					t.Logf("seed %d: %s", seed, wrong)
+					return
+				}
+			}
+			require.Fail(t, "nothing wrong found")
 		})
 	}
 }

@@ -1,6 +1,8 @@
 package history
 
 import (
+	"slices"
+
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/txn"
 )
@@ -143,4 +145,56 @@ type Counters struct {
 	// InvariantBreaks is the number of operations in the whole life of the group that were invalid or contradicted
 	// the records. It is zero unless something is wrong.
 	InvariantBreaks uint64
+}
+
+// wellFormed reports whether an attempt is valid at all.
+func wellFormed(attempt txn.Attempt) bool {
+	return attempt.Number != 0 && attempt.TS != 0 && attempt.ID.Home != 0
+}
+
+// wellFormedTxn reports whether a transaction fulfils the contract of txn.Transaction, as far as the rules rely on
+// it.
+func (s *State) wellFormedTxn(t *txn.Transaction) bool {
+	if t == nil || !wellFormed(t.Attempt) || len(t.Reads) > txn.KeysMax || len(t.Writes) > txn.KeysMax || len(t.Ranges) > txn.RangesMax ||
+		len(t.Participants) > txn.ParticipantsMax {
+		return false
+	}
+	for i := range t.Participants {
+		if t.Participants[i] == 0 || i > 0 && t.Participants[i-1] >= t.Participants[i] {
+			return false
+		}
+	}
+	if !contains(t.Participants, s.options.Shard) || !contains(t.Participants, t.ID.Home) {
+		return false
+	}
+	for i := range t.Reads {
+		if txn.CheckOID(t.Reads[i].OID) != nil || i > 0 && t.Reads[i-1].OID >= t.Reads[i].OID {
+			return false
+		}
+	}
+	for i := range t.Ranges {
+		if t.Ranges[i].Check() != nil {
+			return false
+		}
+	}
+	for i := range t.Writes {
+		w := &t.Writes[i]
+		if txn.CheckOID(w.OID) != nil || txn.CheckValue(w.Value) != nil || i > 0 && t.Writes[i-1].OID >= w.OID {
+			return false
+		}
+		if !s.wellFormedWrite(w) {
+			return false
+		}
+	}
+	return len(t.Conditions) == 0 || s.format >= FormatAtomicOps
+}
+
+// wellFormedWrite reports whether the log may have a write of this kind.
+func (s *State) wellFormedWrite(w *txn.WriteEntry) bool {
+	return w.Until == 0 && (!needsAtomicOps(w) || s.format >= FormatAtomicOps && w.Check() == nil)
+}
+
+func contains(ascending []txn.ShardID, shard txn.ShardID) bool {
+	_, found := slices.BinarySearch(ascending, shard)
+	return found
 }

@@ -136,15 +136,6 @@ func (p *Primary) Read(oid string) Value {
 // ReadApplied is Read without what is on its way into the log.
 func (p *Primary) ReadApplied(oid string) Value { return p.state.read(oid, p.MaxObserved()) }
 
-// MaxObserved returns the largest timestamp that this primary has met. Objects that have expired at it are absent in the newest state. So
-// who was refused because of that sees it when it reads again.
-func (p *Primary) MaxObserved() txn.Timestamp {
-	return max(p.maxObserved, p.state.floor, p.state.threshold)
-}
-
-// Observe raises Met to a timestamp that the coordinator has issued.
-func (p *Primary) Observe(ts txn.Timestamp) { p.maxObserved = max(p.maxObserved, ts) }
-
 // Undecided returns the transactions that write one of the objects and may still abort, in ascending timestamp order.
 func (p *Primary) Undecided(oids []string) []txn.Attempt {
 	return slices.DeleteFunc(p.Blockers(oids), func(attempt txn.Attempt) bool {

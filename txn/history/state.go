@@ -1,9 +1,19 @@
 package history
 
 import (
+	"errors"
+
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/txn"
+)
+
+// Errors of reads and of Restore.
+var (
+	// ErrSnapshotTooOld: the timestamp is below the version horizon, so the versions it needs may have been dropped.
+	ErrSnapshotTooOld = errors.New("history: snapshot is older than the version horizon")
+	// ErrCheckpoint: the records are not a checkpoint of this shard's state.
+	ErrCheckpoint = errors.New("history: malformed checkpoint")
 )
 
 // State is a shard's replicated state. It must be used by one goroutine. The read-only methods may run concurrently
@@ -79,27 +89,10 @@ func (s *State) ReadAt(oid string, ts txn.Timestamp) (Value, error) {
 	return s.versions.at(oid, ts).read(ts), nil
 }
 
-// Expired calls fn for the objects that have expired above one timestamp and up to another, ascending by the timestamps at which
-// they did, until it returns false. What has expired at or below the version horizon is forgotten.
-func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Timestamp) bool) {
-	last := timeEntry{}
-	s.versions.expiries.ascend(after+1, func(t timeEntry) bool {
-		if t.ts > upTo {
-			return false
-		}
-		if t == last || !s.versions.hasExpired(t) {
-			return true
-		}
-		last = t
-		return fn(s.objects.pages.at(t.number).oid, t.ts)
-	})
-}
-
-// hasExpired reports whether an object expires at a timestamp at which one of its versions does: it was not written again before.
-func (s *versionStore) hasExpired(t timeEntry) bool {
-	o := s.objects.pages.at(t.number)
-	i, pos := o.find(t.ts)
-	return pos >= 0 && o.block(i)[pos].expiry() == t.ts
+// ReadableAt reports whether this replica can read as of a timestamp by itself, primary or not: nothing can commit at or
+// below it any more, and the versions are still there. No stamp has to rise for that.
+func (s *State) ReadableAt(ts txn.Timestamp) bool {
+	return (ts <= s.Resolved() || s.omits(RuleResolved)) && (ts >= s.versions.horizon || s.omits(RuleSnapshotHorizon))
 }
 
 // Owns reports whether the shard serves the object's slot. The slots of a shard are part of its replicated log; the
@@ -135,6 +128,9 @@ func (s *State) Floor() txn.Timestamp { return s.floor }
 
 // Threshold returns the timestamp at or below which no transaction may prepare. The floor is a separate limit.
 func (s *State) Threshold() txn.Timestamp { return s.threshold }
+
+// Closed returns the timestamp at or below which no other transaction can prepare, as far as this replica has applied the log.
+func (s *State) Closed() txn.Timestamp { return max(s.threshold, s.floor) }
 
 // Resolved returns the largest timestamp at or below which no transaction can commit any more, as far as this replica has applied
 // the log. What lies between it and VersionHorizon can be read here, primary or not.

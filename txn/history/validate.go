@@ -1,6 +1,11 @@
 package history
 
-import "github.com/viewline/viewline/txn"
+import (
+	"bytes"
+	"slices"
+
+	"github.com/viewline/viewline/txn"
+)
 
 // refusal says why an attempt cannot prepare: the rule, all objects that break it, and the first conflicting
 // transaction, if known. The zero obstacle means that the attempt may prepare.
@@ -240,4 +245,122 @@ func (v *validator) self() *txn.TxnID {
 		return nil
 	}
 	return &v.txn.ID
+}
+
+// checkOwnership returns the keys whose slots this shard does not serve.
+func (s *State) checkOwnership(t *txn.Transaction) refusal {
+	if s.omits(RuleOwnSlots) {
+		return refusal{}
+	}
+	var oids []string
+	for i := range t.Reads {
+		if !s.Owns(t.Reads[i].OID) {
+			oids = append(oids, t.Reads[i].OID)
+		}
+	}
+	for i := range t.Writes {
+		if !s.Owns(t.Writes[i].OID) {
+			oids = append(oids, t.Writes[i].OID)
+		}
+	}
+	for i := range t.Conditions {
+		if !s.Owns(t.Conditions[i].OID) {
+			oids = append(oids, t.Conditions[i].OID)
+		}
+	}
+	if len(oids) == 0 {
+		return refusal{}
+	}
+	slices.Sort(oids)
+	return refusal{reason: txn.WrongShard, oids: slices.Compact(oids)}
+}
+
+// What the primary compares with the proposed state as of a transaction's timestamp, from FormatChanges on. Reads and conditions that
+// hold then go on to hold: the stamps of their objects rise when the transaction is admitted.
+
+// checkPrint is step 3 for an element of the ROS that has a print. It returns false for those without one, which only have the
+// timestamp of the newest write. That says enough of an object that expires, because it changes when the object does.
+func (v *validator) checkPrint(read *txn.ReadEntry) bool {
+	p, ts := v.primary, v.txn.TS
+	access := v.state.line.accessOf(read.OID)
+	version := p.proposedVersionOf(access, read.OID, ts, v.txn.ID, false)
+	if !read.Printed && version.expiry() == 0 {
+		return false
+	}
+	same := func(value Value) bool {
+		if !read.Printed {
+			return value.Version == read.Version
+		}
+		return value.Print == read.Print
+	}
+	now := ts
+	if p.omits(RuleExpiryOfReader) {
+		now = 0
+	}
+	if v.waitsFor(access, read.OID) || same(version.read(now)) || p.omits(RulePrint) { // 3c
+		return true
+	}
+	newest := p.proposedVersion(read.OID, latest, v.txn.ID, false)
+	if same(newest.read(p.MaxObserved())) { // 3a
+		v.found.add(txn.NeedsNewerTimestamp, read.OID, txn.Attempt{})
+	} else { // 3b
+		v.found.add(txn.StaleRead, read.OID, v.writerAt(read.OID, version.ts))
+	}
+	return true
+}
+
+// waitsFor reports whether another transaction writes an object at or before the timestamp of this one, and may still abort.
+func (v *validator) waitsFor(access *keyAccess, oid string) bool {
+	m := v.writerUpTo(access, v.txn.TS)
+	if m == nil || v.primary.omits(RuleConflictWithPrepared) {
+		return false
+	}
+	v.found.add(txn.ConflictWithPrepared, oid, m.txn.Attempt)
+	return true
+}
+
+// writerAt returns the transaction that has written an object at a timestamp, if it is still known.
+func (v *validator) writerAt(oid string, ts txn.Timestamp) txn.Attempt {
+	if ts == 0 {
+		return txn.Attempt{}
+	}
+	if m := v.state.line.accessOf(oid).proposedBetween(ts-1, ts+1, v.txn.ID); m != nil {
+		return m.txn.Attempt
+	}
+	writer, _ := v.state.records.committedAt(ts)
+	return writer
+}
+
+// checkCondition compares an object with what it must be.
+func (v *validator) checkCondition(c *txn.Condition) {
+	access := v.state.line.accessOf(c.OID)
+	if v.waitsFor(access, c.OID) {
+		return
+	}
+	version := v.primary.proposedVersionOf(access, c.OID, v.txn.TS, v.txn.ID, true)
+	if value := version.read(v.txn.TS); value.Present != c.Present || !bytes.Equal(value.Value, c.Value) {
+		v.found.add(txn.ConditionFailed, c.OID, txn.Attempt{})
+	}
+}
+
+// checkRange is step 3 for a range that the transaction has read.
+func (v *validator) checkRange(read *txn.RangeEntry) {
+	p, ts := v.primary, v.txn.TS
+	p.eachWriterIn(read.Range, ts, func(m *pendingTxn, first int) {
+		if m.txn.ID != v.txn.ID && !p.inProposedState(m) && !p.omits(RuleConflictWithPrepared) { // 3c
+			v.found.add(txn.ConflictWithPrepared, m.txn.Writes[first].OID, m.txn.Attempt)
+		}
+	})
+	fingerprint, last := p.rangeFingerprint(read, ts)
+	if fingerprint == read.Print || p.omits(RuleRangePrint) {
+		return
+	}
+	reason := txn.StaleRead // 3b
+	if now, later := p.rangeFingerprint(read, latest); now == read.Print {
+		reason, last = txn.NeedsNewerTimestamp, later // 3a
+	}
+	if last == "" { // what was there is deleted and forgotten
+		last = max(read.From, "\x00")
+	}
+	v.found.add(reason, last[:min(len(last), txn.OIDBytesMax)], txn.Attempt{})
 }

@@ -35,6 +35,19 @@ func (p *Primary) DropWait(id uint64) { p.waits.drop(id) }
 // Waiting returns the number of waiting ids, including released ones that were not taken yet.
 func (p *Primary) Waiting() int { return len(p.waits.byID) }
 
+// isBlocking reports whether an attempt keeps a request waiting. newest: see WaitForNewest.
+func (p *Primary) isBlocking(attempt txn.Attempt, newest bool) bool {
+	return p.IsUndecided(attempt) && !(newest && p.isCommitting(attempt))
+}
+
+// wakeWaiters is called when an attempt has left one of the two lines; it may still be on the other. Mostly nobody waits
+// for it.
+func (p *Primary) wakeWaiters(attempt txn.Attempt) {
+	if p.waits.byBlocker[attempt] != nil && !p.IsUndecided(attempt) {
+		p.waits.unblock(attempt)
+	}
+}
+
 // waiter is one waiting request.
 type waiter struct {
 	id       uint64

@@ -65,9 +65,6 @@ func (s *State) Changes(w Watch) (Changes, error) {
 	return c.Changes, nil
 }
 
-// Closed returns the timestamp at or below which no other transaction can prepare, as far as this replica has applied the log.
-func (s *State) Closed() txn.Timestamp { return max(s.threshold, s.floor) }
-
 func (c *changeCollector) watches(oid string) bool {
 	return slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool { return r.Contains(oid) })
 }
@@ -194,6 +191,29 @@ func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp
 	return names, c.Mark, nil
 }
 
+// Expired calls fn for the objects that have expired above one timestamp and up to another, ascending by the timestamps at which
+// they did, until it returns false. What has expired at or below the version horizon is forgotten.
+func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Timestamp) bool) {
+	last := timeEntry{}
+	s.versions.expiries.ascend(after+1, func(t timeEntry) bool {
+		if t.ts > upTo {
+			return false
+		}
+		if t == last || !s.versions.hasExpired(t) {
+			return true
+		}
+		last = t
+		return fn(s.objects.pages.at(t.number).oid, t.ts)
+	})
+}
+
+// hasExpired reports whether an object expires at a timestamp at which one of its versions does: it was not written again before.
+func (s *versionStore) hasExpired(t timeEntry) bool {
+	o := s.objects.pages.at(t.number)
+	i, pos := o.find(t.ts)
+	return pos >= 0 && o.block(i)[pos].expiry() == t.ts
+}
+
 // FirstExpiry returns the first timestamp above another one at which an object may expire, or 0.
 func (s *State) FirstExpiry(after txn.Timestamp) (first txn.Timestamp) {
 	s.versions.expiries.ascend(after+1, func(t timeEntry) bool {
@@ -214,29 +234,3 @@ func (s *State) FirstChange(after txn.Timestamp) (first txn.Timestamp) {
 
 // HistoryBytes returns the size in bytes of all versions above the version horizon.
 func (s *State) HistoryBytes() int64 { return s.versions.recentBytes }
-
-// between calls fn for the versions above one timestamp up to another, ascending, until it returns false.
-func (s *versionStore) between(after, upTo txn.Timestamp, fn func(recentVersion) bool) {
-	i, _ := slices.BinarySearchFunc(s.recent, recentVersion{ts: after}, compareBuckets)
-	for ; i < len(s.recent); i++ {
-		first, _ := slices.BinarySearchFunc(s.recent[i], after+1, compareVersions)
-		for _, v := range s.recent[i][first:] {
-			if v.ts > upTo || !fn(v) {
-				return
-			}
-		}
-	}
-}
-
-func compareBuckets(list []recentVersion, v recentVersion) int {
-	return cmp.Compare(list[0].bucket(), v.bucket())
-}
-
-func compareVersions(v recentVersion, ts txn.Timestamp) int { return cmp.Compare(v.ts, ts) }
-
-// CloseTimestamp notes that an Advance to a threshold is proposed. From now on nothing at or below it is admitted: it could have no
-// effect, and others may have read its writes by then.
-func (p *Primary) CloseTimestamp(threshold txn.Timestamp) { p.closed = max(p.closed, threshold) }
-
-// Closed returns the timestamp at or below which nothing is admitted, apart from the floor.
-func (p *Primary) Closed() txn.Timestamp { return max(p.closed, p.state.threshold) }

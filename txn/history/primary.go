@@ -92,98 +92,14 @@ func (p *Primary) Serving() bool { return p.term != 0 && p.term == p.state.term 
 // Term returns the number of the Lead under which the front serves, or 0 when it does not.
 func (p *Primary) Term() uint64 { return p.term }
 
-// Admit pre-validates an attempt. If the attempt passes, it enters the in-flight list in the same step and admitted
-// is true; the caller then proposes Operation, behind those of earlier attempts, and calls Leave exactly once.
-// Otherwise the verdict is the answer: Refused with Op zero if nothing is logged about the attempt (another copy may
-// still prepare), Forgotten, or the decision in the log.
-//
-// Several copies of one attempt may be in flight; the log answers each of them.
-func (p *Primary) Admit(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
-	return p.admit(t, onePhase, false)
+// MaxObserved returns the largest timestamp that this primary has met. Objects that have expired at it are absent in the newest state. So
+// who was refused because of that sees it when it reads again.
+func (p *Primary) MaxObserved() txn.Timestamp {
+	return max(p.maxObserved, p.state.floor, p.state.threshold)
 }
 
-func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict txn.Verdict, admitted bool) {
-	s := p.state
-	switch {
-	case !s.wellFormedTxn(t) || onePhase && !t.OnePhase():
-		return s.refuse(txn.Invariant, attemptOf(t)), false
-	case !p.Serving():
-		return s.refuse(txn.OtherLead, t.Attempt), false
-	}
-	p.maxObserved = max(p.maxObserved, t.TS)
-	record := s.records.get(t.ID)
-	if verdict, answered := s.answerFromRecord(record, t); answered {
-		return verdict, false
-	}
-	if why := p.checkCapacity(t, record, onePhase); why != "" {
-		verdict = s.refuse(txn.Limit, t.Attempt)
-		verdict.Detail = why
-		return verdict, false
-	}
-	if p.isDraining() || p.state.primaryValidates() && p.pendingFences[withoutTimestamp(t.Attempt)] > 0 {
-		return s.refuse(txn.OtherLead, t.Attempt), false
-	}
-	found := s.checkOwnership(t)
-	if found.reason == txn.ReasonNone && !p.isDuplicate(t) {
-		found = s.validate(t, p)
-		if prefetched && (found.reason == txn.ReasonNone || found.reason == txn.Unfit) { // it may fit the later value
-			if later := p.checkPrefetched(t); later.reason != txn.ReasonNone {
-				found = later
-			}
-		}
-	}
-	if found.reason != txn.ReasonNone {
-		verdict = s.refuse(found.reason, t.Attempt)
-		verdict.OIDs, verdict.Other = found.oids, found.other
-		return verdict, false
-	}
-	if exceeded := p.checkMemory(t); exceeded != nil {
-		verdict = s.refuse(txn.Limit, t.Attempt)
-		verdict.Exceeded = exceeded
-		return verdict, false
-	}
-	p.addInFlight(t, onePhase)
-	return txn.Verdict{}, true
-}
-
-func (p *Primary) addInFlight(t *txn.Transaction, onePhase bool) {
-	p.admitted++
-	o := p.newOperation(t)
-	m := &pendingTxn{txn: o.Txn, sequence: p.admitted, committing: onePhase, after: o.After}
-	p.inFlight.add(m)
-	m.widenEnvelopes()
-	p.copies[t.Attempt] = append(p.copies[t.Attempt], m)
-	if !onePhase {
-		p.lastOperation = o
-		return
-	}
-	p.lastOperation = CommitOnePhase(o)
-	p.commits++
-}
-
-// Operation returns the operation for the log of the attempt that was admitted last.
-func (p *Primary) Operation() Operation { return p.lastOperation }
-
-// RemoveInFlight removes one copy of an attempt from the in-flight list, when its operation was applied or certainly never
-// will be. As long as that is unknown, the copy must stay. A copy that was admitted under another Lead is no longer
-// on the list.
-func (p *Primary) RemoveInFlight(lead uint64, attempt txn.Attempt) {
-	copies := p.copies[attempt]
-	if lead != p.term || len(copies) == 0 {
-		return
-	}
-	p.inFlight.remove(copies[0])
-	if copies[0].committing {
-		p.commitLost = p.commitLost || p.state.primaryValidates() && p.state.commits <= copies[0].after
-	}
-	if len(copies) > 1 {
-		p.copies[attempt] = copies[1:]
-		return
-	}
-	delete(p.copies, attempt)
-	p.forgetPlaceholder(copies[0])
-	p.wakeWaiters(attempt)
-}
+// Observe raises Met to a timestamp that the coordinator has issued.
+func (p *Primary) Observe(ts txn.Timestamp) { p.maxObserved = max(p.maxObserved, ts) }
 
 // RecordSnapshotRead records that the objects are read as of r. The order must be: RaiseSnapStamps, wait for writers,
 // read. In any other order a writer could get in between.
@@ -227,17 +143,4 @@ func (p *Primary) InFlight() int { return p.inFlight.len() }
 // IsUndecided reports whether an attempt is prepared or in flight.
 func (p *Primary) IsUndecided(attempt txn.Attempt) bool {
 	return len(p.copies[attempt]) > 0 || p.state.IsPrepared(attempt)
-}
-
-// isBlocking reports whether an attempt keeps a request waiting. newest: see WaitForNewest.
-func (p *Primary) isBlocking(attempt txn.Attempt, newest bool) bool {
-	return p.IsUndecided(attempt) && !(newest && p.isCommitting(attempt))
-}
-
-// wakeWaiters is called when an attempt has left one of the two lines; it may still be on the other. Mostly nobody waits
-// for it.
-func (p *Primary) wakeWaiters(attempt txn.Attempt) {
-	if p.waits.byBlocker[attempt] != nil && !p.IsUndecided(attempt) {
-		p.waits.unblock(attempt)
-	}
 }

@@ -6,10 +6,49 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
+
+// TestReadStampsAreBounded: when there are too many stamps, the smallest are dropped, and everything without its
+// own stamp counts as read at the largest dropped one.
+func TestReadStampsAreBounded(t *testing.T) {
+	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, ReadStampsMax: 4})
+	for i := range 10 {
+		f.commit(f.txn(i+1, txn.Timestamp(10+2*i)).read(fmt.Sprintf("k%d", i)))
+	}
+	require.Equal(t, 4, f.Counters().ReadStamps)
+	require.Equal(t, txn.Timestamp(20), f.keyReads.lowWater)
+	require.Equal(t, "aborted: read by later", describe(f.onePhase(f.txn(20, 15).put("k3", "read at 16"))))
+	require.Equal(t, "aborted: read by later", describe(f.onePhase(f.txn(21, 19).put("never read", "who knows"))))
+	require.Equal(t, "aborted: read by later", describe(f.onePhase(f.txn(22, 27).put("k9", "read at 28"))))
+	require.Equal(t, "committed", describe(f.onePhase(f.txn(23, 30).put("k9", "1"))))
+	check(t, f.State)
+}
+
+// TestStampTableAgainstAMap: a bounded table never returns less than an unbounded one, and the same above low.
+func TestStampTableAgainstAMap(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		table := newKeyReadTimestamps(newObjectTable(), rapid.IntRange(1, 6).Draw(t, "max"))
+		model := map[string]txn.Timestamp{}
+		for range rapid.IntRange(0, 40).Draw(t, "steps") {
+			oid := rapid.StringMatching("[a-h]").Draw(t, "oid")
+			ts := txn.Timestamp(rapid.IntRange(1, 30).Draw(t, "ts"))
+			table.raise(oid, ts)
+			model[oid] = max(model[oid], ts)
+			for oid, want := range model {
+				if got := table.get(oid); got != max(want, table.lowWater) {
+					t.Fatalf("%s was read at %d, the table says %d, low is %d", oid, want, got, table.lowWater)
+				}
+			}
+			if len(table.objects.numbers) != table.byTS.len() || table.byTS.len() > table.max {
+				t.Fatalf("%d and %d stamps, at most %d", len(table.objects.numbers), table.byTS.len(), table.max)
+			}
+		}
+	})
+}
 
 // randomRange returns a range of names of one or two letters, with or without an end.
 func randomRange(random *rand.Rand) txn.Range {

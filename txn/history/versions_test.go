@@ -8,10 +8,104 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
+
+// TestVersionsAgainstAMap compares the versions with the whole history of every object, kept in a map.
+func TestVersionsAgainstAMap(t *testing.T) {
+	type model struct {
+		ts        txn.Timestamp
+		value     string // "-" for a tombstone
+		installed txn.OpNumber
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		s := newVersionStore(newObjectTable(), 0)
+		all := map[string][]model{} // ascending by timestamp
+		var op txn.OpNumber
+		for range rapid.IntRange(0, 60).Draw(t, "steps") {
+			op++
+			oid := rapid.StringMatching("[a-c]").Draw(t, "oid")
+			ts := s.horizon + txn.Timestamp(rapid.IntRange(1, 12).Draw(t, "ts"))
+			if rapid.IntRange(0, 9).Draw(t, "fold") == 0 {
+				s.compact(s.horizon + txn.Timestamp(rapid.IntRange(1, 8).Draw(t, "horizon")))
+			} else if i := indexAt(len(all[oid]), func(i int) bool { return all[oid][i].ts >= ts }); i == len(all[oid]) || all[oid][i].ts != ts {
+				m := model{ts: ts, value: fmt.Sprint(op), installed: op}
+				v := Version{TS: ts, Installed: op, Kind: txn.Put, Value: []byte(m.value)}
+				if rapid.IntRange(0, 3).Draw(t, "delete") == 0 {
+					m.value, v.Kind, v.Value = "-", txn.Delete, nil
+				}
+				s.install(oid, v)
+				all[oid] = append(all[oid][:i:i], append([]model{m}, all[oid][i:]...)...)
+			}
+			for _, oid := range []string{"a", "b", "c"} {
+				for ts := s.horizon; ts < s.horizon+14; ts++ {
+					want := "-"
+					if i := indexAt(len(all[oid]), func(i int) bool { return all[oid][i].ts > ts }); i > 0 {
+						want = all[oid][i-1].value
+					}
+					if got := text(s.at(oid, ts).read(ts)); got != want {
+						t.Fatalf("%s@%d is %s, not %s", oid, ts, want, got)
+					}
+				}
+			}
+		}
+	})
+}
+
+// TestManyVersionsInAnyOrder: an object with several blocks of versions takes new ones at any place, and drops them
+// from the oldest. Copies of the table keep what they had.
+func TestManyVersionsInAnyOrder(t *testing.T) {
+	for seed := range uint64(20) {
+		random := rand.New(rand.NewPCG(seed, 3))
+		s := newVersionStore(newObjectTable(), 0)
+		var want []txn.Timestamp
+		type copied struct {
+			objects pages[object]
+			want    []txn.Timestamp
+		}
+		var copies []copied
+		for _, i := range random.Perm(400) {
+			ts := s.horizon + txn.Timestamp(i+1)
+			if place, found := slices.BinarySearch(want, ts); !found {
+				s.install("x", Version{TS: ts, Kind: txn.Put})
+				want = slices.Insert(want, place, ts)
+			}
+			switch {
+			case i%50 == 0:
+				copies = append(copies, copied{objects: s.objects.pages.copy(), want: slices.Clone(want)})
+			case i%70 == 0:
+				s.compact(s.horizon + txn.Timestamp(random.IntN(60)))
+				place, found := slices.BinarySearch(want, s.horizon)
+				if !found {
+					place--
+				}
+				want = slices.Clone(want[max(place, 0):])
+			}
+			require.Equal(t, len(want), s.count)
+		}
+		for _, c := range append(copies, copied{objects: s.objects.pages, want: want}) {
+			c.objects.at(0).each(txn.Timestamp(^uint64(0)), func(v *version) bool {
+				require.Equal(t, c.want[len(c.want)-1], v.ts)
+				c.want = c.want[:len(c.want)-1]
+				return true
+			})
+			require.Empty(t, c.want)
+		}
+	}
+}
+
+// indexAt returns the first index below n for which the condition holds, or n.
+func indexAt(n int, holds func(int) bool) int {
+	for i := range n {
+		if holds(i) {
+			return i
+		}
+	}
+	return n
+}
 
 // readByFingerprint adds a read of the newest version in the proposed state, by its print.
 func (b *txnBuilder) readByFingerprint(oid string) *txnBuilder {
