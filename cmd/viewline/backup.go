@@ -138,7 +138,7 @@ func (a *app) served(ctx context.Context, c *clerk.Clerk) error {
 func moment(t time.Time) string { return t.UTC().Format(backup.TimeLayout) }
 
 // errBackupAge means that the newest backup is older than --max-age.
-var errBackupAge = errors.New("the newest backup is too old")
+var errBackupAge = NewError(exitVerification, "the newest backup is too old", "")
 
 func (a *app) backupListCommand() *cobra.Command {
 	var maxAge time.Duration

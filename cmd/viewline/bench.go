@@ -66,7 +66,7 @@ golang.org/x/perf/cmd/benchstat.`,
 			err := errors.Join(refuseZeros(cmd.Flags()), f.choose(cmd.Flags().Changed), f.disturb(!a.coordinatorsNamed))
 			fmt.Fprint(a.err, f.applyYCSBFile(cmd.Flags().Changed, len(f.Faults) > 0))
 			if err := errors.Join(err, f.arrange(!a.coordinatorsNamed)); err != nil {
-				return usageError{err}
+				return Usage(err)
 			}
 			f.format = strings.ToLower(f.format)
 			if err := a.checkFormat(f.format); err != nil {
@@ -122,11 +122,11 @@ func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 	runs := f.runs()
 	for _, options := range runs {
 		if err := options.Validate(); err != nil {
-			return usageError{err}
+			return Usage(err)
 		}
 	}
 	if err := f.checkCluster(cmd.Flags().Changed, !a.coordinatorsNamed); err != nil {
-		return usageError{err}
+		return Usage(err)
 	}
 	target, end, err := a.benchTarget(ctx, f, cmd.Flags().Changed)
 	if err != nil {

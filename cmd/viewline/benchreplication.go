@@ -142,7 +142,7 @@ func (a *app) reportReplication(f *replicationFlags) error {
 			break
 		}
 		if err := os.WriteFile(filepath.Join(f.plots, name), []byte(plot), 0o644); err != nil {
-			return usageError{err}
+			return Usage(err)
 		}
 	}
 	_, err = fmt.Fprint(a.out, report.Markdown)

@@ -71,13 +71,13 @@ func (a *app) insertSweeps(directories []string, into string) error {
 	}
 	document, err := os.ReadFile(into)
 	if err != nil {
-		return usageError{err}
+		return Usage(err)
 	}
 	if document, err = report.Insert(document, sweeps); err != nil {
-		return usageError{fmt.Errorf("%s: %w", into, err)}
+		return Usage(fmt.Errorf("%s: %w", into, err))
 	}
 	if err := os.WriteFile(into, document, 0o644); err != nil {
-		return usageError{err}
+		return Usage(err)
 	}
 	if a.output == "json" {
 		return a.json(map[string]string{"document": into})
@@ -110,7 +110,7 @@ func (a *app) benchReport(directories []string, to string) error {
 func (a *app) writePage(page report.Page, to string) error {
 	file, err := os.Create(to)
 	if err != nil {
-		return usageError{fmt.Errorf("%w; --to FILE writes the page somewhere else", err)}
+		return Usage(fmt.Errorf("%w; --to FILE writes the page somewhere else", err))
 	}
 	err = page.Write(file)
 	if closed := file.Close(); err == nil {

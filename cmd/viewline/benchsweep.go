@@ -101,7 +101,7 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	})
 	axes, err := f.axes(cmd.Flags().Changed)
 	if err != nil {
-		return usageError{err}
+		return Usage(err)
 	}
 	if f.quick && !cmd.Flags().Changed("repeats") {
 		f.repeats = quickRepeats(axes)
@@ -151,8 +151,7 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 
 // stoppedSweep says what remains after an error; an interrupt has a hint that does.
 func stoppedSweep(err error, left string) error {
-	var stopped errInterrupted
-	if left == "" || errors.As(err, &stopped) {
+	if left == "" || IsInterrupted(err) {
 		return err
 	}
 	return fmt.Errorf("%w\n%s", err, left)
@@ -251,7 +250,7 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 	for name, values := range flags {
 		for _, value := range values {
 			if err := s.flags.Set(name, value); err != nil {
-				return sweep.Setting{}, usageError{err}
+				return sweep.Setting{}, Usage(err)
 			}
 		}
 	}
@@ -268,7 +267,7 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 		err = s.Validate()
 	}
 	if err != nil {
-		return sweep.Setting{}, usageError{err}
+		return sweep.Setting{}, Usage(err)
 	}
 	return sweep.Setting{Cluster: s.cluster, Load: s.WithDefaults()}, nil
 }

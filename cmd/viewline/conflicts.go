@@ -13,7 +13,7 @@ import (
 )
 
 // errUnseen: the primary of a shard did not say what goes wrong with its transactions.
-var errUnseen = errors.New("not every shard is shown")
+var errUnseen = NewError(exitUnavailable, "not every shard is shown", "see what is wrong with the group: viewline status")
 
 // hotShown is how many objects `viewline hot` shows.
 const hotShown = 20

@@ -72,6 +72,24 @@ func usagef(format string, arguments ...any) error {
 	return usageError{fmt.Errorf(format, arguments...)}
 }
 
+// Usage marks err as an error in the command line.
+func Usage(err error) error { return usageError{err} }
+
+// commandError is a sentinel error that carries its exit code and hint.
+type commandError struct {
+	code       int
+	text, hint string
+}
+
+// Error implements error.
+func (e *commandError) Error() string { return e.text }
+
+// NewError returns a sentinel error for a command's own failures, with an exit code and an optional hint.
+func NewError(code int, text, hint string) error { return &commandError{code, text, hint} }
+
+// WithHint replaces the hint of err. The exit code does not change.
+func WithHint(err error, hint string) error { return errAdvised{err, hint} }
+
 // verdict is one row of the table of exit codes: which errors it applies to, the code, and a hint.
 type verdict struct {
 	errors []error
@@ -89,25 +107,22 @@ func outcomes() []verdict {
 		{
 			[]error{
 				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrHeldUp, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrWrong,
-				backup.ErrDamaged, backup.ErrDiffers, errBackupAge,
-				tree.ErrDiffers, tree.ErrFormat, bank.ErrBooks, errSimulation, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
+				backup.ErrDamaged, backup.ErrDiffers,
+				tree.ErrDiffers, tree.ErrFormat, bank.ErrBooks, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
 			},
 			exitVerification, "",
 		},
 		{[]error{tree.ErrNoTree}, exitNotFound, "load it first: viewline load DIR"},
 		{[]error{clerk.ErrNotFound, tree.ErrNoEntry}, exitNotFound, ""},
-		{[]error{errNoUser}, exitNotFound, "see which there are: viewline user list; or add it: viewline user add"},
-		{[]error{errNoToken}, exitNotFound, "see which there are: viewline user show"},
 		{[]error{clerk.ErrUnauthenticated}, exitRefused, "give a valid --identity or --token; a new token counts after 10 seconds at most"},
 		{[]error{clerk.ErrDenied, operator.ErrDenied}, exitRefused, "ask an administrator of the cluster; a new grant counts after 10 seconds at most"},
 		{[]error{backup.ErrNone}, exitNotFound, "make one: viewline backup PLACE, without --incremental; or give the place that has them"},
 		{[]error{backup.ErrEarlier}, exitNotFound, "see what there is: viewline backup list PLACE"},
 		{[]error{operator.ErrRestoreBlocked}, exitUnavailable, "start the nodes that do not answer, and run it again"},
 		{[]error{operator.ErrRestoreNotEnded}, exitUnavailable, "start the nodes that do not answer, and run it again: it only tells them"},
-		{[]error{errNotServing}, exitUnavailable, ""},
 		{[]error{clerk.ErrCondition, clerk.ErrUnfit}, exitRefused, ""},
 		{[]error{txn.ErrMemory}, exitRefused, "nothing happened; delete objects, or raise the limit, memory in node.toml: viewline status shows the shard"},
-		{[]error{operator.ErrNoPrimary, errUnseen}, exitUnavailable, "see what is wrong with the group: viewline status"},
+		{[]error{operator.ErrNoPrimary}, exitUnavailable, "see what is wrong with the group: viewline status"},
 		{[]error{operator.ErrTransferUnknown}, exitUnknown, "see who is primary: viewline status"},
 		{[]error{operator.ErrChangeUnknown}, exitUnknown, "see who is a member: viewline member list"},
 		{[]error{operator.ErrMoved}, exitRefused, "see who is a member now: viewline member list; and run it again if it is still what you want"},
@@ -158,7 +173,6 @@ func refusals() []verdict {
 			exitRefused,
 			"set a new cluster up with: viewline init CLUSTER.toml; a replica that has lost its data comes back with: viewline init --join GROUP --replica N, and never with an old copy",
 		},
-		{[]error{errUser}, exitRefused, ""},
 		{[]error{clerk.ErrUpgrade}, exitRefused, "when all nodes run this release: viewline upgrade"},
 		{[]error{operator.ErrNotForRestore}, exitRefused, "nothing is changed; restore into a new store: viewline start --for-restore --dir NEW, or viewline init --for-restore CLUSTER.toml"},
 		{[]error{backup.ErrClock}, exitRefused, "run this release on all nodes, or correct their clocks, and run it again"},
@@ -167,7 +181,6 @@ func refusals() []verdict {
 		{[]error{backup.ErrCluster}, exitRefused, "choose another place, one for each cluster"},
 		{[]error{backup.ErrBusy}, exitRefused, "wait until it has ended, or choose another place"},
 		{[]error{bucket.ErrInsecure}, exitRefused, "pass --insecure if only trusted machines reach that network"},
-		{[]error{errNotForced}, exitRefused, "read what may be lost; to go on: --accept-loss"},
 		{
 			[]error{server.ErrForce},
 			exitRefused,
@@ -296,7 +309,7 @@ func judge(err error, command string) (code int, hint string) {
 	var stopped errInterrupted
 	var advised errAdvised
 	var made *server.InitDirectoryError
-	var apart errApart
+	var own *commandError
 	var unknown *clerk.UnknownError
 	switch {
 	case err == nil:
@@ -318,8 +331,8 @@ func judge(err error, command string) (code int, hint string) {
 		return exitUsage, "see: " + command + " --help"
 	case errors.As(err, &insecure):
 		return exitRefused, "pass --insecure if only trusted machines reach that network"
-	case errors.As(err, &apart):
-		return exitRefused, "replicas with one address run in one process: stop the other one, then: " + apart.command
+	case errors.As(err, &own):
+		return own.code, own.hint
 	case errors.As(err, &identity):
 		return exitRefused, "point --data at this replica's own directory"
 	case transient(err):

@@ -12,7 +12,7 @@ import (
 )
 
 // errNotForced: a group is forced only after explicit confirmation.
-var errNotForced = errors.New("nothing was changed")
+var errNotForced = NewError(exitRefused, "nothing was changed", "read what may be lost; to go on: --accept-loss")
 
 func (a *app) forceCommand() *cobra.Command {
 	var accept bool

@@ -39,6 +39,12 @@ func interrupted(ctx context.Context, err error, hint string) error {
 	return err
 }
 
+// IsInterrupted reports whether err was marked as caused by an interrupt.
+func IsInterrupted(err error) bool {
+	_, is := errors.AsType[errInterrupted](err)
+	return is
+}
+
 // interruptedUse is interrupted for a single transaction. If its outcome is unknown, the message must say so.
 func interruptedUse(ctx context.Context, err error) error {
 	if errors.Is(err, clerk.ErrOutcomeUnknown) {

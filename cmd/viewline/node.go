@@ -351,19 +351,10 @@ func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, co
 		if configs[0].TLS == nil {
 			insecure, _ = plaintext(configs[0].Address())
 		}
-		return errApart{err, runCommand(insecure, configs[0].Group, all...)}
+		return WithHint(err, "replicas with one address run in one process: stop the other one, then: "+runCommand(insecure, configs[0].Group, all...))
 	}
 	return err
 }
-
-// errApart: another process has the address that this replica shares with others. command runs them together.
-type errApart struct {
-	error
-	command string
-}
-
-// Unwrap returns the wrapped error.
-func (e errApart) Unwrap() error { return e.error }
 
 func (f *nodeFlags) read(verb string) (*server.NodeConfig, error) {
 	if f.config == "" {
@@ -397,7 +388,7 @@ func (a *app) nodeFiles(paths []string) (files []string, err error) {
 			return nil, usagef("there is no %s in %s or its subdirectories: viewline init makes them, and viewline start needs none", server.NodeFile, path)
 		case len(processes) > 1:
 			several := fmt.Errorf("%w: %s has the replicas of %d nodes", server.ErrConfig, path, len(processes))
-			return nil, errAdvised{several, "run each in a terminal or service of its own:\n" + strings.TrimRight(a.runCommands(processes), "\n")}
+			return nil, WithHint(several, "run each in a terminal or service of its own:\n"+strings.TrimRight(a.runCommands(processes), "\n"))
 		default:
 			files = append(files, processes[0].Files...)
 		}

@@ -47,7 +47,7 @@ removes what it safely can, names the damaged files, and exits with 8. This need
 			if err := a.writePruned(pruned, options.DryRun); err != nil || len(pruned.Damage) == 0 {
 				return err
 			}
-			return errAdvised{errors.Join(pruned.Damage...), "a damaged full backup does not count as kept; make a new one: viewline backup PLACE"}
+			return WithHint(errors.Join(pruned.Damage...), "a damaged full backup does not count as kept; make a new one: viewline backup PLACE")
 		},
 	}
 	command.Flags().IntVar(&options.KeepFull, "keep-full", 0, "keep this many full backups, and all later backups (VIEWLINE_KEEP_FULL)")

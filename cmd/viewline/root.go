@@ -75,11 +75,17 @@ type app struct {
 
 // run executes one command line and returns its exit code.
 func run(ctx context.Context, arguments []string, io streams) int {
+	return Run(ctx, arguments, io, rootCommand)
+}
+
+// Run builds a command tree with newRoot, adds the global flags, executes one command line, and returns its exit code.
+func Run(ctx context.Context, arguments []string, io streams, newRoot func(*app) *cobra.Command) int {
 	a := &app{streams: io, arguments: arguments, dialing: server.DialThrough(io.network, "")}
 	a.waiting.to = a.progress()
 	out := &output{Writer: io.out, waiting: &a.waiting}
 	a.out = out
-	root := a.root()
+	root := newRoot(a)
+	a.configure(root)
 	root.SetArgs(arguments)
 	command, err := root.ExecuteContextC(ctx)
 	var stopped errInterrupted // also by an output that closed, as with `| head -1`, but not by one that is full
@@ -96,7 +102,7 @@ func run(ctx context.Context, arguments []string, io streams) int {
 	return code
 }
 
-func (a *app) root() *cobra.Command {
+func rootCommand(a *app) *cobra.Command {
 	var showVersion bool
 	root := &cobra.Command{
 		Use:   "viewline",
@@ -108,29 +114,39 @@ Run a store on this machine:        viewline start
 See a cluster survive failures:     viewline demo
 
 ` + exitCodesHelp,
-		SilenceErrors: true,
-		SilenceUsage:  true,
-		Args:          knownCommand,
+		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if showVersion {
 				return a.writeVersion()
 			}
 			return cmd.Help()
 		},
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			a.coordinatorsNamed, a.outputNamed = cmd.Flags().Changed("coordinators"), cmd.Flags().Changed("output")
-			if err := environment(cmd); err != nil {
-				return err
-			}
-			a.token = grants.TrimToken(a.token)
-			return a.validate()
-		},
+	}
+	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
+	root.AddGroup(
+		&cobra.Group{ID: "use", Title: "Use a cluster:"}, &cobra.Group{ID: "run", Title: "Run a cluster:"},
+		&cobra.Group{ID: "try", Title: "Try it:"})
+	root.AddCommand(a.startCommand(), a.initCommand(), a.nodeCommand(), a.replicaCommand("coordinator"), a.replicaCommand("shardserver"), a.transferCommand(), a.memberCommand(), a.userCommand(), a.upgradeCommand(), a.forceCommand(), a.certCommand(), a.backupCommand(), a.restoreCommand(), a.statusCommand(), a.txnsCommand(), a.hotCommand(),
+		a.getCommand(), a.scanCommand(), a.watchCommand(), a.putCommand(), a.addCommand(), a.deleteCommand(), a.txnCommand(), a.outcomeCommand(), a.whereCommand(),
+		a.loadCommand(), a.verifyCommand(), a.demoCommand(), a.chaosCommand(), a.benchCommand(), a.simCommand(), a.versionCommand())
+	return root
+}
+
+// configure adds the global flags and the usage error handling to a complete command tree.
+func (a *app) configure(root *cobra.Command) {
+	root.SilenceErrors, root.SilenceUsage = true, true
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		a.coordinatorsNamed, a.outputNamed = cmd.Flags().Changed("coordinators"), cmd.Flags().Changed("output")
+		if err := setFromEnvironment(cmd.Flags(), os.LookupEnv); err != nil {
+			return err
+		}
+		a.token = grants.TrimToken(a.token)
+		return a.validate()
 	}
 	root.SetIn(a.in)
 	root.SetOut(a.out)
 	root.SetErr(a.err)
 	root.SetFlagErrorFunc(a.flagError)
-	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
 	flags := root.PersistentFlags()
 	flags.StringSliceVar(&a.coordinators, "coordinators", defaultCoordinators(),
 		"addresses of the coordinator's replicas; one that answers is enough (VIEWLINE_COORDINATORS)")
@@ -140,17 +156,10 @@ See a cluster survive failures:     viewline demo
 	flags.BoolVar(&a.insecure, "insecure", false, "allow plaintext on addresses that other machines reach (VIEWLINE_INSECURE)")
 	flags.StringVar(&a.token, "token", "", "what viewline user token has printed, to act as that user; of --identity only ca.crt counts then (VIEWLINE_TOKEN)")
 	flags.StringVar(&a.identity, "identity", "", "speak TLS, as the user whose certificate is in this directory: ca.crt, tls.crt, tls.key (VIEWLINE_IDENTITY)")
-	root.AddGroup(
-		&cobra.Group{ID: "use", Title: "Use a cluster:"}, &cobra.Group{ID: "run", Title: "Run a cluster:"},
-		&cobra.Group{ID: "try", Title: "Try it:"})
-	root.AddCommand(a.startCommand(), a.initCommand(), a.nodeCommand(), a.replicaCommand("coordinator"), a.replicaCommand("shardserver"), a.transferCommand(), a.memberCommand(), a.userCommand(), a.upgradeCommand(), a.forceCommand(), a.certCommand(), a.backupCommand(), a.restoreCommand(), a.statusCommand(), a.txnsCommand(), a.hotCommand(),
-		a.getCommand(), a.scanCommand(), a.watchCommand(), a.putCommand(), a.addCommand(), a.deleteCommand(), a.txnCommand(), a.outcomeCommand(), a.whereCommand(),
-		a.loadCommand(), a.verifyCommand(), a.demoCommand(), a.chaosCommand(), a.benchCommand(), a.simCommand(), a.versionCommand())
 	root.SetHelpCommand(helpCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	usageErrors(root)
-	return root
 }
 
 // validate checks the persistent flags.
@@ -225,7 +234,7 @@ func (a *app) secure(others ...string) error {
 		return fmt.Errorf("%w to %s: not all of it is on loopback", errInsecure, strings.Join(options.Coordinators, ","))
 	}
 	if options.Insecure, options.Token = false, ""; options.Validate() == nil {
-		return usageError{err} // it is about --token
+		return Usage(err) // it is about --token
 	}
 	return err
 }
@@ -244,10 +253,4 @@ func (a *app) withClerk(ctx context.Context, use func(context.Context, *clerk.Cl
 	a.waiting.waitFor(a.here("waiting for the shards' answer; what is wrong shows: viewline status"))
 	defer a.waiting.end()
 	return use(ctx, c)
-}
-
-// environment sets every flag that is not on the command line from its environment variable: VIEWLINE_ and the
-// flag's name.
-func environment(cmd *cobra.Command) error {
-	return setFromEnvironment(cmd.Flags(), os.LookupEnv)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"runtime/debug"
@@ -14,7 +13,7 @@ import (
 )
 
 // errSimulation: a simulated group violated a guarantee, or too little happened for a result.
-var errSimulation = errors.New("the simulation failed")
+var errSimulation = NewError(exitVerification, "the simulation failed", "")
 
 // simFlags are the flags of `viewline sim vr`.
 type simFlags struct {
@@ -72,7 +71,7 @@ happens in it, and --reduce looks for less trouble that leads to the same failur
 func (f *simFlags) options() (group.Options, error) {
 	calm, err := group.ParseCalm(f.calm)
 	if err != nil {
-		return group.Options{}, usageError{err}
+		return group.Options{}, Usage(err)
 	}
 	choices := map[string]group.Choice{
 		"drawn": group.ChoiceDrawn, "sync": group.ChoiceSync, "async": group.ChoiceAsync, "memory": group.ChoiceMemory,

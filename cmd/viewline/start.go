@@ -78,22 +78,22 @@ func (a *app) explainStart(chosen *startFlags, err error) error {
 	var made *server.InitDirectoryError
 	switch {
 	case errors.As(err, &made) && len(made.Processes) == 0:
-		return errAdvised{err, "it has no replica: run viewline init again, or give start another --dir"}
+		return WithHint(err, "it has no replica: run viewline init again, or give start another --dir")
 	case errors.As(err, &made):
-		return errAdvised{err, "give start another --dir, or run this cluster with:\n" + strings.TrimRight(a.runCommands(made.Processes), "\n")}
+		return WithHint(err, "give start another --dir, or run this cluster with:\n"+strings.TrimRight(a.runCommands(made.Processes), "\n"))
 	case errors.Is(err, server.ErrJoined):
 		insecure, _ := plaintext(chosen.listen)
-		return errAdvised{err, "run it with: viewline node" + insecure + " " + keytext.ShellQuote(chosen.directory)}
+		return WithHint(err, "run it with: viewline node"+insecure+" "+keytext.ShellQuote(chosen.directory))
 	case errors.Is(err, operator.ErrNotForRestore):
-		return errAdvised{err, "nothing was changed; restore into a new --dir, or run this store without --for-restore"}
+		return WithHint(err, "nothing was changed; restore into a new --dir, or run this store without --for-restore")
 	case errors.Is(err, node.ErrInUse):
-		return errAdvised{err, "another process runs this store: use that one, stop it, or give another --dir"}
+		return WithHint(err, "another process runs this store: use that one, stop it, or give another --dir")
 	case errors.Is(err, syscall.EADDRINUSE) && errors.Is(err, server.ErrAdminPort):
-		return errAdvised{err, "another program listens there: stop it, or give another address with --admin HOST:PORT"}
+		return WithHint(err, "another program listens there: stop it, or give another address with --admin HOST:PORT")
 	case errors.Is(err, syscall.EADDRINUSE):
-		return errAdvised{err, "another program listens there: stop it, or give another address with --listen HOST:PORT"}
+		return WithHint(err, "another program listens there: stop it, or give another address with --listen HOST:PORT")
 	case errors.Is(err, server.ErrDataMissing), errors.Is(err, node.ErrNotFormatted), errors.Is(err, node.ErrNotEmpty):
-		return errAdvised{err, "nothing was changed; for a new store, give another --dir"}
+		return WithHint(err, "nothing was changed; for a new store, give another --dir")
 	}
 	return err
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // errNotServing: a group of the cluster does not serve.
-var errNotServing = errors.New("not every group serves")
+var errNotServing = NewError(exitUnavailable, "not every group serves", "")
 
 // errNoCoordinator: no coordinator could be asked for the members of the cluster.
 var errNoCoordinator = errors.New("no coordinator answers")

@@ -63,7 +63,7 @@ func (a *app) readScript(arguments []string) (script.Script, error) {
 	if len(arguments) == 1 && arguments[0] != "-" {
 		file, err := os.Open(arguments[0])
 		if err != nil {
-			return script.Script{}, usageError{err}
+			return script.Script{}, Usage(err)
 		}
 		defer func() { _ = file.Close() }() // it was only read
 		source = file

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,9 +18,9 @@ import (
 
 // Errors of the commands about users.
 var (
-	errNoUser  = errors.New("there is no such user")
-	errUser    = errors.New("nothing was changed")
-	errNoToken = errors.New("there is no such token")
+	errNoUser  = NewError(exitNotFound, "there is no such user", "see which there are: viewline user list; or add it: viewline user add")
+	errUser    = NewError(exitRefused, "nothing was changed", "")
+	errNoToken = NewError(exitNotFound, "there is no such token", "see which there are: viewline user show")
 )
 
 func (a *app) userCommand() *cobra.Command {
@@ -181,7 +180,7 @@ func (a *app) userChange(use, short string, args cobra.PositionalArgs, change ch
 			for _, text := range arguments[1:] {
 				grant, err := a.keyFormat.parseGrant(text)
 				if err != nil {
-					return usageError{err}
+					return Usage(err)
 				}
 				if a.keyFormat.suspicious(grant.Prefix) {
 					fmt.Fprintf(a.err, "viewline: the prefix %q is taken byte for byte; for binary and tuple keys use --key-format text\n", grant.Prefix)
@@ -189,7 +188,7 @@ func (a *app) userChange(use, short string, args cobra.PositionalArgs, change ch
 				given = append(given, grant)
 			}
 			if err := grants.CheckName(arguments[0]); err != nil {
-				return usageError{err}
+				return Usage(err)
 			}
 			return a.withUsers(cmd.Context(), func(ctx context.Context, users *users) error {
 				changed, err := users.change(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return change(arguments[0], user, given) })
