@@ -18,8 +18,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// placeHelp is the part of a command's help about where backups are.
-const placeHelp = `PLACE is a directory, or s3://BUCKET/PREFIX for an S3-compatible object store. That is configured by AWS_ACCESS_KEY_ID,
+// locationHelp is the part of a command's help about where backups are.
+const locationHelp = `PLACE is a directory, or s3://BUCKET/PREFIX for an S3-compatible object store. That is configured by AWS_ACCESS_KEY_ID,
 AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE, or by the address:
 s3://BUCKET/PREFIX?endpoint=https://HOST:PORT&region=NAME&credentials=env|profile|role.`
 
@@ -29,7 +29,7 @@ const urlPattern = `^\s*[A-Za-z0-9][A-Za-z0-9+.@_-]+:/|^(?i:s3):`
 // megabyte is the unit of --rate.
 const megabyte = 1e6
 
-func (a *app) backupCommand() *cobra.Command {
+func (a *App) backupCommand() *cobra.Command {
 	var incremental bool
 	var rate float64
 	var metricsFile string
@@ -39,7 +39,7 @@ func (a *app) backupCommand() *cobra.Command {
 changed since the last backup in the same place; if a file of that one is missing or truncated, a full backup is made instead. If the
 command is interrupted, the place has the backups that it had before. A second command on the same place is refused.
 
-` + placeHelp + `
+` + locationHelp + `
 
 --timeout is for connecting, and for the first answer of the shards.`,
 		Example: `  viewline backup /mnt/backups
@@ -48,9 +48,9 @@ command is interrupted, the place has the backups that it had before. A second c
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, places []string) error {
 			if rate != 0 && !(rate*megabyte >= backup.RateMin && rate <= math.MaxInt64/megabyte) {
-				return usagef("--rate is %v, need %v or more, or 0 for no limit", rate, backup.RateMin/megabyte)
+				return Usagef("--rate is %v, need %v or more, or 0 for no limit", rate, backup.RateMin/megabyte)
 			}
-			store, err := a.place(places[0])
+			store, err := a.openLocation(places[0])
 			if err != nil {
 				return err
 			}
@@ -64,46 +64,46 @@ command is interrupted, the place has the backups that it had before. A second c
 	return command
 }
 
-// place returns the store of an argument.
-func (a *app) place(argument string) (backup.Store, error) {
+// openLocation returns the store of an argument.
+func (a *App) openLocation(argument string) (backup.Store, error) {
 	switch {
 	case strings.HasPrefix(argument, bucket.Scheme):
-		return bucket.Open(argument, bucket.Options{Insecure: a.insecure, Retrying: func(err error, delay time.Duration) {
-			fmt.Fprintf(a.err, "warning: retrying in %v: %q\n", delay.Round(time.Millisecond), err)
+		return bucket.Open(argument, bucket.Options{Insecure: a.Insecure, Retrying: func(err error, delay time.Duration) {
+			fmt.Fprintf(a.Err, "warning: retrying in %v: %q\n", delay.Round(time.Millisecond), err)
 		}})
 	case regexp.MustCompile(urlPattern).MatchString(argument):
-		return nil, usagef("%q is not a directory or %sBUCKET/PREFIX; for a directory of that name, begin with ./", argument, bucket.Scheme)
+		return nil, Usagef("%q is not a directory or %sBUCKET/PREFIX; for a directory of that name, begin with ./", argument, bucket.Scheme)
 	case argument == "":
-		return nil, usagef("the place is empty: need a directory, or %sBUCKET/PREFIX", bucket.Scheme)
+		return nil, Usagef("the place is empty: need a directory, or %sBUCKET/PREFIX", bucket.Scheme)
 	default:
 		return backup.NewDirectory(argument), nil
 	}
 }
 
-func (a *app) backup(ctx context.Context, store backup.Store, options backup.Options, metricsFile string) (err error) {
-	defer func() { err = interrupted(ctx, err, "the place has the backups that it had before") }()
-	c, err := a.dial(ctx)
+func (a *App) backup(ctx context.Context, store backup.Store, options backup.Options, metricsFile string) (err error) {
+	defer func() { err = Interrupted(ctx, err, "the place has the backups that it had before") }()
+	c, err := a.Dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	if err := a.served(ctx, c); err != nil {
+	if err := a.checkShardsServe(ctx, c); err != nil {
 		return err
 	}
-	shown := a.progress()
-	options.Program = buildVersion().Version
+	shown := a.Progress()
+	options.Program = BuildVersion().Version
 	options.BrokenChain = func(err error) {
-		fmt.Fprintf(a.err, "warning: making a full backup, because the last one cannot be restored: %v\n", err)
+		fmt.Fprintf(a.Err, "warning: making a full backup, because the last one cannot be restored: %v\n", err)
 	}
 	options.Progress = func(p backup.Progress) {
 		where := "what has changed meanwhile"
 		if p.Name != "" {
-			where = "at " + a.keyFormat.word(p.Name)
+			where = "at " + a.KeyFormat.Display(p.Name)
 		}
-		shown.show("%d objects, %s; %s", p.Objects, size(p.Bytes), where)
+		shown.Show("%d objects, %s; %s", p.Objects, FormatBytes(p.Bytes), where)
 	}
 	done, err := backup.Run(ctx, c, store, options)
-	shown.clear()
+	shown.Clear()
 	if err != nil {
 		return err
 	}
@@ -112,16 +112,16 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 			return fmt.Errorf("the backup is saved, but --metrics-file was not written: %w", err)
 		}
 	}
-	if a.output == "json" {
-		return a.json(done)
+	if a.Output == "json" {
+		return a.WriteJSON(done)
 	}
-	_, err = fmt.Fprintf(a.out, "saved the state of %s, timestamp %d: %d objects, %s\n", moment(done.Time), done.Timestamp, done.Objects, size(done.Bytes))
+	_, err = fmt.Fprintf(a.Out, "saved the state of %s, timestamp %d: %d objects, %s\n", formatTime(done.Time), done.Timestamp, done.Objects, FormatBytes(done.Bytes))
 	return err
 }
 
-// served returns an error if the shards do not answer within --timeout. A backup itself waits for one that fails meanwhile.
-func (a *app) served(ctx context.Context, c *clerk.Clerk) error {
-	limited, cancel := a.limited(ctx)
+// checkShardsServe returns an error if the shards do not answer within --timeout. A backup itself waits for one that fails meanwhile.
+func (a *App) checkShardsServe(ctx context.Context, c *clerk.Clerk) error {
+	limited, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	err := c.ViewAgo(limited, time.Second, func(s *clerk.Snapshot) error { // one of now would refuse transactions that are under way
 		for _, err := range s.Scan(limited, clerk.Range{}, clerk.ScanOptions{KeysOnly: true, Limit: 1}) {
@@ -135,42 +135,42 @@ func (a *app) served(ctx context.Context, c *clerk.Clerk) error {
 	return err
 }
 
-func moment(t time.Time) string { return t.UTC().Format(backup.TimeLayout) }
+func formatTime(t time.Time) string { return t.UTC().Format(backup.TimeLayout) }
 
 // errBackupAge means that the newest backup is older than --max-age.
-var errBackupAge = NewError(exitVerification, "the newest backup is too old", "")
+var errBackupAge = NewError(ExitVerification, "the newest backup is too old", "")
 
-func (a *app) backupListCommand() *cobra.Command {
+func (a *App) backupListCommand() *cobra.Command {
 	var maxAge time.Duration
 	command := &cobra.Command{
 		Use: "list PLACE", Short: "List the backups in a place",
 		Long: `List the backups in a place, oldest first. An incremental one needs those before it, back to a full one. With --max-age the command
 fails if the newest backup is older than that, or if a file that it needs is missing or truncated.
 
-` + placeHelp,
+` + locationHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, places []string) error {
 			if maxAge < 0 {
-				return usagef("--max-age is %v, need a positive duration", maxAge)
+				return Usagef("--max-age is %v, need a positive duration", maxAge)
 			}
-			store, err := a.place(places[0])
+			store, err := a.openLocation(places[0])
 			if err != nil {
 				return err
 			}
-			return interrupted(cmd.Context(), a.listBackups(cmd.Context(), store, maxAge), nothingElse)
+			return Interrupted(cmd.Context(), a.listBackups(cmd.Context(), store, maxAge), NoHint)
 		},
 	}
 	command.Flags().DurationVar(&maxAge, "max-age", 0, "exit with 8 unless the newest backup is complete and at most this old (VIEWLINE_MAX_AGE)")
 	return command
 }
 
-func (a *app) listBackups(ctx context.Context, store backup.Store, maxAge time.Duration) error {
+func (a *App) listBackups(ctx context.Context, store backup.Store, maxAge time.Duration) error {
 	manifest, err := backup.ReadManifest(ctx, store)
 	if err != nil {
 		return err
 	}
-	if a.output == "json" {
-		err = a.json(manifest)
+	if a.Output == "json" {
+		err = a.WriteJSON(manifest)
 	} else {
 		err = a.writeBackups(manifest.Backups)
 	}
@@ -184,7 +184,7 @@ func (a *app) listBackups(ctx context.Context, store backup.Store, maxAge time.D
 	age := time.Since(manifest.Backups[len(manifest.Backups)-1].Time)
 	switch {
 	case maxAge == 0 && errors.Is(err, backup.ErrDamaged):
-		fmt.Fprintf(a.err, "warning: the newest backup cannot be restored: %v\n", err)
+		fmt.Fprintf(a.Err, "warning: the newest backup cannot be restored: %v\n", err)
 	case maxAge > 0 && err != nil:
 		return err
 	case maxAge > 0 && age > maxAge:
@@ -193,52 +193,52 @@ func (a *app) listBackups(ctx context.Context, store backup.Store, maxAge time.D
 	return nil
 }
 
-func (a *app) writeBackups(backups []backup.Backup) error {
+func (a *App) writeBackups(backups []backup.Backup) error {
 	rows := make([][]any, len(backups))
 	for i, b := range backups {
-		rows[i] = []any{moment(b.Time), strconv.FormatUint(uint64(b.Timestamp), 10), kindOf(b), b.Objects, size(b.Bytes)}
+		rows[i] = []any{formatTime(b.Time), strconv.FormatUint(uint64(b.Timestamp), 10), backupKind(b), b.Objects, FormatBytes(b.Bytes)}
 	}
-	return a.table([]string{"time", "timestamp", "kind", "objects", "size"}, rows)
+	return a.WriteTable([]string{"time", "timestamp", "kind", "objects", "size"}, rows)
 }
 
-func kindOf(b backup.Backup) string {
+func backupKind(b backup.Backup) string {
 	if b.Incremental {
 		return "incremental"
 	}
 	return "full"
 }
 
-func (a *app) backupVerifyCommand() *cobra.Command {
+func (a *App) backupVerifyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "verify PLACE", Short: "Read all backups in a place, and compare their checksums",
 		Long: "Read all backups in a place, and name each file that is missing, truncated, altered or of a newer release. This needs no cluster.\n\n" +
-			placeHelp,
+			locationHelp,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, places []string) error {
-			store, err := a.place(places[0])
+			store, err := a.openLocation(places[0])
 			if err != nil {
 				return err
 			}
-			files, bytes, shown := 0, int64(0), a.progress()
+			files, bytes, shown := 0, int64(0), a.Progress()
 			manifest, wrong, err := backup.Verify(cmd.Context(), store, func(file backup.File) {
 				files, bytes = files+1, bytes+file.Bytes
-				shown.show("%d files, %s", files, size(bytes))
+				shown.Show("%d files, %s", files, FormatBytes(bytes))
 			})
-			shown.clear()
+			shown.Clear()
 			if err = errors.Join(append(wrong, err)...); err != nil {
-				return interrupted(cmd.Context(), err, nothingElse)
+				return Interrupted(cmd.Context(), err, NoHint)
 			}
-			if a.output == "json" {
-				return a.json(map[string]any{"backups": len(manifest.Backups), "files": files, "bytes": bytes})
+			if a.Output == "json" {
+				return a.WriteJSON(map[string]any{"backups": len(manifest.Backups), "files": files, "bytes": bytes})
 			}
-			_, err = fmt.Fprintf(a.out, "%d backups, %d files, %s: all as they were written\n", len(manifest.Backups), files, size(bytes))
+			_, err = fmt.Fprintf(a.Out, "%d backups, %d files, %s: all as they were written\n", len(manifest.Backups), files, FormatBytes(bytes))
 			return err
 		},
 	}
 }
 
-// parseMoment returns the last timestamp of a time, or the timestamp itself.
-func parseMoment(text string) (txn.Timestamp, error) {
+// parseRestorePoint returns the last timestamp of a time, or the timestamp itself.
+func parseRestorePoint(text string) (txn.Timestamp, error) {
 	if text == "" {
 		return math.MaxUint64, nil
 	}
@@ -247,15 +247,15 @@ func parseMoment(text string) (txn.Timestamp, error) {
 	}
 	at, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil || at.UnixMilli() < 0 {
-		return 0, usagef("--at is %q, need a time such as 2027-01-31T12:00:00Z, or a timestamp", text)
+		return 0, Usagef("--at is %q, need a time such as 2027-01-31T12:00:00Z, or a timestamp", text)
 	}
 	return txn.TimestampAt(uint64(at.UnixMilli())+1) - 1, nil
 }
 
-// restoring connects a clerk that may write into a cluster which is being restored.
-func (a *app) restoring(ctx context.Context, use func(*clerk.Clerk) error) (err error) {
-	a.restores = true
-	c, err := a.dial(ctx)
+// withRestoreClerk connects a clerk that may write into a cluster which is being restored.
+func (a *App) withRestoreClerk(ctx context.Context, use func(*clerk.Clerk) error) (err error) {
+	a.Restoring = true
+	c, err := a.Dial(ctx)
 	if err != nil {
 		return err
 	}

@@ -33,20 +33,20 @@ func testBackupCommands(t *testing.T) {
 	}
 	const moment = `\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z`
 	none := regexp.QuoteMeta("viewline: backup: there is no backup in "+place+": ") + `.*\n  make one: .*\n`
-	want(exitNotFound, none, "backup", "--incremental", place)
-	want(exitNotFound, none, "backup", "list", place)
-	want(exitNotFound, none, "backup", "verify", place)
-	want(exitOK, "", "put", "a", "1")
-	want(exitOK, "saved the state of "+moment+`, timestamp \d+: 1 objects, 32 bytes`+"\n", "backup", place)
-	want(exitOK, "", "put", "a", "2")
-	want(exitOK, "", "put", "b", "3")
+	want(ExitNotFound, none, "backup", "--incremental", place)
+	want(ExitNotFound, none, "backup", "list", place)
+	want(ExitNotFound, none, "backup", "verify", place)
+	want(ExitOK, "", "put", "a", "1")
+	want(ExitOK, "saved the state of "+moment+`, timestamp \d+: 1 objects, 32 bytes`+"\n", "backup", place)
+	want(ExitOK, "", "put", "a", "2")
+	want(ExitOK, "", "put", "b", "3")
 	var second backup.Backup
 	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "backup", place, "--incremental", "-o", "json").out), &second))
 	require.EqualValues(t, 2, second.Objects)
-	want(exitOK, `TIME +TIMESTAMP +KIND +OBJECTS +SIZE\n`+moment+` +\d+ +full +1 +\d+ bytes\n`+moment+` +`+
+	want(ExitOK, `TIME +TIMESTAMP +KIND +OBJECTS +SIZE\n`+moment+` +\d+ +full +1 +\d+ bytes\n`+moment+` +`+
 		strconv.FormatUint(uint64(second.Timestamp), 10)+` +incremental +2 +\d+ bytes\n`, "backup", "list", place)
-	want(exitOK, `2 backups, 2 files, \d+ bytes: all as they were written\n`, "backup", "verify", place)
-	want(exitRefused, `(?s)viewline: the cluster was not set up for a restore: the node at .* serves everybody.*\n  nothing is changed; .*`, "restore", place)
+	want(ExitOK, `2 backups, 2 files, \d+ bytes: all as they were written\n`, "backup", "verify", place)
+	want(ExitRefused, `(?s)viewline: the cluster was not set up for a restore: the node at .* serves everybody.*\n  nothing is changed; .*`, "restore", place)
 
 	small.ForRestore, small.Admin = true, true
 	restored := startCluster(t, small)
@@ -61,23 +61,23 @@ func testBackupCommands(t *testing.T) {
 		return 0
 	}
 	require.Equal(t, http.StatusServiceUnavailable, ready())
-	want(exitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "backup", filepath.Join(t.TempDir(), "none"), "--timeout", "1s")
-	want(exitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "get", "a", "--timeout", "1s")
-	want(exitOK, `(?s).*The cluster was set up for a restore, and serves nobody else.*`, "status")
-	want(exitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", place, "--at", "1999-01-01T00:00:00Z")
-	want(exitOK, "restored the state of "+moment+`, timestamp \d+: 1 objects; the cluster serves`+"\n",
+	want(ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "backup", filepath.Join(t.TempDir(), "none"), "--timeout", "1s")
+	want(ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "get", "a", "--timeout", "1s")
+	want(ExitOK, `(?s).*The cluster was set up for a restore, and serves nobody else.*`, "status")
+	want(ExitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", place, "--at", "1999-01-01T00:00:00Z")
+	want(ExitOK, "restored the state of "+moment+`, timestamp \d+: 1 objects; the cluster serves`+"\n",
 		"restore", place, "--at", strconv.FormatUint(uint64(second.Timestamp-1), 10))
-	want(exitOK, "1\n", "get", "a")
+	want(ExitOK, "1\n", "get", "a")
 	require.Equal(t, http.StatusOK, ready())
-	want(exitRefused, `(?s)viewline: the cluster was not set up for a restore, or that has ended\n.*`, "restore", place)
+	want(ExitRefused, `(?s)viewline: the cluster was not set up for a restore, or that has ended\n.*`, "restore", place)
 
 	file := filepath.Join(place, second.Files[0].Name)
 	require.NoError(t, os.Truncate(file, 20))
-	want(exitVerification, `viewline: backup: damaged: `+regexp.QuoteMeta(second.Files[0].Name)+` has 20 bytes of \d+\n`, "backup", "verify", place)
+	want(ExitVerification, `viewline: backup: damaged: `+regexp.QuoteMeta(second.Files[0].Name)+` has 20 bytes of \d+\n`, "backup", "verify", place)
 }
 
 func TestBackupUsage(t *testing.T) {
-	requireUsageErrors(t, []wrongLine{
+	requireUsageErrors(t, []usageCase{
 		{"backup", "wrong number of arguments, 0; usage: viewline backup PLACE"},
 		{"backup x --rate 0.01", "--rate is 0.01, need 0.1 or more"},
 		{"backup x --rate NaN", "--rate is NaN"},

@@ -19,16 +19,16 @@ import (
 // benchFlags are the flags that do not belong to a single run.
 type benchFlags struct {
 	bench.Options
-	kind    string
-	ycsb    string
-	faults  []string
-	regions string
-	callers []int
-	thetas  []float64
-	cluster bench.OwnOptions
-	place   string // hash or range
-	own     bool   // it is measured on a cluster that is started for it
-	echo    bool
+	kind      string
+	ycsb      string
+	faults    []string
+	regions   string
+	callers   []int
+	thetas    []float64
+	cluster   bench.OwnOptions
+	placement string // hash or range
+	temporary bool   // it is measured on a cluster that is started for it
+	echo      bool
 	// progress: write a line to standard error for each second of a run.
 	progress bool
 	format   string
@@ -36,7 +36,7 @@ type benchFlags struct {
 	ycsbFile bench.YCSBFile
 }
 
-func (a *app) benchCommand() *cobra.Command {
+func (a *App) benchCommand() *cobra.Command {
 	var f benchFlags
 	command := &cobra.Command{
 		Use: "bench", GroupID: "try", Short: "Measure transactions under contention, and check every run",
@@ -62,10 +62,10 @@ golang.org/x/perf/cmd/benchstat.`,
   viewline bench --format benchstat >> new.txt   # several times, then: benchstat old.txt new.txt`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			defer a.untilOutputCloses(cmd)()
-			err := errors.Join(refuseZeros(cmd.Flags()), f.choose(cmd.Flags().Changed), f.disturb(!a.coordinatorsNamed))
-			fmt.Fprint(a.err, f.applyYCSBFile(cmd.Flags().Changed, len(f.Faults) > 0))
-			if err := errors.Join(err, f.arrange(!a.coordinatorsNamed)); err != nil {
+			defer a.CancelOnClosedOutput(cmd)()
+			err := errors.Join(rejectZeros(cmd.Flags()), f.applyWorkload(cmd.Flags().Changed), f.applyFaults(!a.CoordinatorsExplicit))
+			fmt.Fprint(a.Err, f.applyYCSBFile(cmd.Flags().Changed, len(f.Faults) > 0))
+			if err := errors.Join(err, f.applyPlacement(!a.CoordinatorsExplicit)); err != nil {
 				return Usage(err)
 			}
 			f.format = strings.ToLower(f.format)
@@ -73,7 +73,7 @@ golang.org/x/perf/cmd/benchstat.`,
 				return err
 			}
 			if !cmd.Flags().Changed("progress") {
-				f.progress = !terminal(a.err)
+				f.progress = !IsTerminal(a.Err)
 			}
 			return a.bench(cmd, &f)
 		},
@@ -112,11 +112,11 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.cluster.Together, "together", true, "three processes, each with a replica of every group, as on three machines; "+
 		"false, and always with --fault or --regions: one process for each replica")
 	flags.BoolVar(&f.cluster.TLS, "tls", false, "encrypt all connections of the cluster that is started")
-	flags.StringVar(&f.place, "placement", cluster.PlacementHash, "how the cluster that is started places the objects of a run on its shards: hash or range")
+	flags.StringVar(&f.placement, "placement", cluster.PlacementHash, "how the cluster that is started places the objects of a run on its shards: hash or range")
 	flags.StringVar(&f.cluster.Log, "log", "", "how the replicas of the cluster that is started keep their logs: wal (the default) or bbolt; raft has only bbolt")
 }
 
-func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
+func (a *App) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 	ctx := cmd.Context()
 	f.Prefix = cmp.Or(f.Prefix, bench.NewPrefix())
 	runs := f.runs()
@@ -125,76 +125,76 @@ func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 			return Usage(err)
 		}
 	}
-	if err := f.checkCluster(cmd.Flags().Changed, !a.coordinatorsNamed); err != nil {
+	if err := f.checkCluster(cmd.Flags().Changed, !a.CoordinatorsExplicit); err != nil {
 		return Usage(err)
 	}
 	target, end, err := a.benchTarget(ctx, f, cmd.Flags().Changed)
 	if err != nil {
-		return interrupted(ctx, err, cleanedUp)
+		return Interrupted(ctx, err, HintCleanedUp)
 	}
 	defer func() { err = errors.Join(err, end()) }()
 	if f.format == formatBenchstat {
-		fmt.Fprint(a.out, benchstatHead())
+		fmt.Fprint(a.Out, benchstatHeader())
 	}
 	var results []*bench.Result
-	watch := a.progress()
-	defer watch.clear()
+	watch := a.Progress()
+	defer watch.Clear()
 	for i, options := range runs {
 		name := fmt.Sprintf("run %d of %d", i+1, len(runs))
-		watch.show("%s: %s, %d callers, theta %g", name, options.Kind, options.Callers, options.Theta)
+		watch.Show("%s: %s, %d callers, theta %g", name, options.Kind, options.Callers, options.Theta)
 		if f.echo && (i == 0 || runs[i-1].Callers != options.Callers) {
 			result, err := bench.Echo(ctx, options.Callers, options.ValueBytes, options.Duration)
 			if err == nil {
-				err = a.addBench(f, result)
+				err = a.writeRun(f, result)
 			}
 			if err != nil {
 				return err
 			}
 			results = append(results, result)
 		}
-		options.Progress = a.seconds(f, watch, name)
+		options.Progress = a.reportSeconds(f, watch, name)
 		result, left, err := a.benchRun(ctx, watch, target, options)
 		if result != nil {
 			results = append(results, result)
-			err = errors.Join(err, a.addBench(f, result))
+			err = errors.Join(err, a.writeRun(f, result))
 		}
 		if err != nil {
-			watch.clear()
-			return interrupted(ctx, errors.Join(err, a.endBench(f, results)), left)
+			watch.Clear()
+			return Interrupted(ctx, errors.Join(err, a.writeAllRuns(f, results)), left)
 		}
 	}
-	watch.clear()
-	return a.endBench(f, results)
+	watch.Clear()
+	return a.writeAllRuns(f, results)
 }
 
 // benchRun measures one run, and deletes what it wrote if the cluster is not removed anyway. left says what remains.
-func (a *app) benchRun(ctx context.Context, watch progress, target bench.Target, options bench.Options) (result *bench.Result, left string, err error) {
+func (a *App) benchRun(ctx context.Context, watch Progress, target bench.Target, options bench.Options) (result *bench.Result, left string, err error) {
 	result, err = bench.Run(ctx, target, options)
 	if result != nil && result.Unmeasured != "" {
-		watch.clear()
-		fmt.Fprintf(a.err, "fsyncs, frames and CPU time were not measured: %s\n", result.Unmeasured)
+		watch.Clear()
+		fmt.Fprintf(a.Err, "fsyncs, frames and CPU time were not measured: %s\n", result.Unmeasured)
 	}
-	if !a.coordinatorsNamed {
-		return result, cleanedUp, err
+	if !a.CoordinatorsExplicit {
+		return result, HintCleanedUp, err
 	}
-	watch.show("deleting what the run wrote")
+	watch.Show("deleting what the run wrote")
 	if failure := bench.Delete(context.WithoutCancel(ctx), target, options); failure != nil {
-		left = a.howToDelete(options)
+		left = a.cleanupHint(options)
 		return result, left, errors.Join(err, fmt.Errorf("%w\n%s", failure, left))
 	}
-	return result, cleanedUp, err
+	return result, HintCleanedUp, err
 }
 
-// seconds returns what shows each second of a run: in a line of its own, or else at the terminal.
-func (a *app) seconds(f *benchFlags, watch progress, name string) func(bench.Second) {
+// reportSeconds returns what shows each second of a run: in a line of its own, or else at the terminal.
+func (a *App) reportSeconds(f *benchFlags, watch Progress, name string) func(bench.Second) {
 	return func(s bench.Second) {
 		line := fmt.Sprintf("%s, second %d: %d commits, %d aborts, worst %s ms", name, s.Number, s.Commits, s.Aborts, millis(s.Worst))
 		if f.progress {
-			watch.clear()
-			fmt.Fprintln(a.err, line)
+			watch.Clear()
+			fmt.Fprintln(a.Err, line)
 			return
 		}
-		watch.show("%s", line)
+		watch.Show("%s", line)
 	}
 }
 
@@ -214,57 +214,57 @@ func (f *benchFlags) runs() []bench.Options {
 	return runs
 }
 
-// howToDelete returns a note about data that may remain in the cluster, and how to delete it.
-func (a *app) howToDelete(options bench.Options) string {
+// cleanupHint returns a note about data that may remain in the cluster, and how to delete it.
+func (a *App) cleanupHint(options bench.Options) string {
 	insecure := ""
-	if a.insecure {
+	if a.Insecure {
 		insecure = " --insecure"
 	}
 	if options.Kind == bench.Queue { // a shell cannot write the names of all items
-		return a.here(fmt.Sprintf("what the run wrote may still be in the cluster; to list it:\n  viewline scan %s/ --keys-only --coordinators %s%s",
-			options.Prefix, strings.Join(a.coordinators, ","), insecure))
+		return a.WithProgramName(fmt.Sprintf("what the run wrote may still be in the cluster; to list it:\n  viewline scan %s/ --keys-only --coordinators %s%s",
+			options.Prefix, strings.Join(a.Coordinators, ","), insecure))
 	}
-	return a.here(fmt.Sprintf(`what the run wrote may still be in the cluster; to delete it:
+	return a.WithProgramName(fmt.Sprintf(`what the run wrote may still be in the cluster; to delete it:
   seq -f '%s/%%08.0f' 0 %d | xargs -n 1000 viewline delete --coordinators %s%s`,
-		options.Prefix, options.Names()-1, strings.Join(a.coordinators, ","), insecure))
+		options.Prefix, options.Names()-1, strings.Join(a.Coordinators, ","), insecure))
 }
 
 // benchTarget returns the cluster that is named on the command line, or starts a new one. Environment variables are
 // ignored, because they were set for other commands, and the benchmark writes a lot of data.
-func (a *app) benchTarget(ctx context.Context, f *benchFlags, given func(flag string) bool) (target bench.Target, end func() error, err error) {
-	if a.coordinatorsNamed {
-		limited, cancel := a.limited(ctx)
+func (a *App) benchTarget(ctx context.Context, f *benchFlags, given func(flag string) bool) (target bench.Target, end func() error, err error) {
+	if a.CoordinatorsExplicit {
+		limited, cancel := a.WithTimeout(ctx)
 		defer cancel()
-		groups, err := a.groups(limited)
+		groups, err := a.Groups(limited)
 		if err != nil {
 			return bench.Target{}, nil, err
 		}
-		target := bench.TargetOf(a.clerkOptions(), groups, a.dialing...)
+		target := bench.TargetOf(a.ClerkOptions(), groups, a.DialOptions...)
 		// Check this first, so that nothing is written to a cluster that cannot be measured.
 		if _, err := target.Meter(limited); err != nil && !errors.Is(err, bench.ErrVoid) {
 			return bench.Target{}, nil, err
 		}
 		for _, flag := range []string{"shards", "backend", "leases", "log", "together", "placement", "tls"} {
-			if _, set := os.LookupEnv(variable(flag)); given(flag) && !set { // a variable may be meant for other commands
-				fmt.Fprintf(a.err, "--%s is for a cluster that bench starts: this one stays as it is\n", flag)
+			if _, set := os.LookupEnv(EnvName(flag)); given(flag) && !set { // a variable may be meant for other commands
+				fmt.Fprintf(a.Err, "--%s is for a cluster that bench starts: this one stays as it is\n", flag)
 			}
 		}
 		objects := fmt.Sprintf("%d objects", f.Names())
 		if f.Kind == bench.Queue {
 			objects = "items"
 		}
-		fmt.Fprintf(a.err, "on the cluster at %s: each run writes %s, %s/..., and deletes them when it ends\n",
-			strings.Join(a.coordinators, ", "), objects, f.Prefix)
+		fmt.Fprintf(a.Err, "on the cluster at %s: each run writes %s, %s/..., and deletes them when it ends\n",
+			strings.Join(a.Coordinators, ", "), objects, f.Prefix)
 		return target, func() error { return nil }, nil
 	}
-	if _, set := os.LookupEnv(variable("coordinators")); set {
-		fmt.Fprintf(a.err, "on a cluster of its own; to measure yours, name it: --coordinators %s\n", strings.Join(a.coordinators, ","))
+	if _, set := os.LookupEnv(EnvName("coordinators")); set {
+		fmt.Fprintf(a.Err, "on a cluster of its own; to measure yours, name it: --coordinators %s\n", strings.Join(a.Coordinators, ","))
 	}
 	binary, err := os.Executable()
 	if err != nil {
 		return bench.Target{}, nil, err
 	}
-	f.own = true
+	f.temporary = true
 	own, err := bench.StartOwn(ctx, binary, f.cluster)
 	if err != nil {
 		return bench.Target{}, nil, err

@@ -13,8 +13,8 @@ import (
 // remaining objects.
 func TestBenchSaysWhatStays(t *testing.T) {
 	var errs bytes.Buffer
-	a := &app{streams: streams{err: &errs}, coordinators: []string{"127.0.0.1:1"}}
+	a := &App{Streams: Streams{Err: &errs}, Coordinators: []string{"127.0.0.1:1"}}
 	require.Equal(t, `what the run wrote may still be in the cluster; to delete it:
   seq -f 'bench/7/0/%08.0f' 0 1499 | xargs -n 1000 viewline delete --coordinators 127.0.0.1:1`,
-		a.howToDelete(bench.Options{Prefix: "bench/7/0", Keys: 1500}))
+		a.cleanupHint(bench.Options{Prefix: "bench/7/0", Keys: 1500}))
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// disturb sets the faults and the regions that the flags name.
-func (f *benchFlags) disturb(ownCluster bool) error {
+// applyFaults sets the faults and the regions that the flags name.
+func (f *benchFlags) applyFaults(ownCluster bool) error {
 	if !ownCluster && (len(f.faults) > 0 || f.regions != "") {
 		return errors.New("--fault and --regions need a cluster that bench starts: leave --coordinators away")
 	}

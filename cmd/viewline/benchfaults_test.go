@@ -28,8 +28,8 @@ func TestBenchWithFaults(t *testing.T) {
 	require.NoError(t, os.WriteFile(regions, []byte("replica 1 in a\nreplica 2 in b\nreplica 3 in b\nclients in a\na b 20ms\n"), 0o600))
 	got := execute(t, "", "bench", "--shards", "1", "--keys", "50", "--callers", "4", "--kind", "transfer", "--duration", "6s", "-o", "json",
 		"--fault", "kill primary at 1s", "--fault", "restart at 2500ms", "--fault", "cut primary at 4s", "--fault", "heal at 5s", "--regions", regions)
-	require.Equal(t, exitOK, got.code, got.err)
-	var results []describedRun
+	require.Equal(t, ExitOK, got.code, got.err)
+	var results []jsonRun
 	require.NoError(t, json.Unmarshal([]byte(got.out), &results))
 	result := results[0]
 	require.Equal(t, "vr", result.Cluster.Backend)
@@ -55,7 +55,7 @@ func TestBenchOnAClusterThatExists(t *testing.T) {
 		before := committed(t, c)
 		require.Positive(t, before)
 		got := execute(t, "", "bench", "--keys", "50", "--callers", "2", "--duration", "100ms", "--shards", "1")
-		require.Equal(t, exitOK, got.code, got.err)
+		require.Equal(t, ExitOK, got.code, got.err)
 		require.Contains(t, got.out, "SERIALIZABLE")
 		require.Regexp(t, `\n\d+ transactions were recorded and checked; recording took `, got.out)
 		require.Regexp(t, `(?m)^run 1 of 1, second 1: \d+ commits, \d+ aborts, worst [0-9.]+ ms$`, got.err)
@@ -64,7 +64,7 @@ func TestBenchOnAClusterThatExists(t *testing.T) {
 	})
 	t.Run("a run ends", func(t *testing.T) {
 		got := execute(t, "", "bench", "--coordinators", address, "--keys", "1500", "--callers", "2", "--duration", "100ms", "--timeout", "0", "-o", "json", "--backend", "raft")
-		require.Equal(t, exitOK, got.code, got.err)
+		require.Equal(t, ExitOK, got.code, got.err)
 		require.Contains(t, got.err, "on the cluster at "+address)
 		require.Contains(t, got.err, "--backend is for a cluster that bench starts: this one stays as it is\n")
 		require.NotContains(t, got.err, "--leases")
@@ -74,7 +74,7 @@ func TestBenchOnAClusterThatExists(t *testing.T) {
 	})
 	t.Run("lines for programs", func(t *testing.T) {
 		got := execute(t, "", "bench", "--coordinators", address, "--keys", "50", "--callers", "1,2", "--duration", "50ms", "--format", "jsonl", "--progress=false")
-		require.Equal(t, exitOK, got.code, got.err)
+		require.Equal(t, ExitOK, got.code, got.err)
 		require.NotContains(t, got.err, "second 1")
 		lines := strings.Split(strings.TrimSpace(got.out), "\n")
 		require.Len(t, lines, 2)
@@ -89,7 +89,7 @@ func TestBenchOnAClusterThatExists(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		prefixes := make(chan string, 1)
-		errs := &watched{until: "when it ends\n", call: func(so string) {
+		errs := &triggerWriter{trigger: "when it ends\n", call: func(so string) {
 			_, rest, _ := strings.Cut(so, "1500 objects, ")
 			prefix, _, _ := strings.Cut(rest, "/...")
 			for last := (clerk.Value{}); !last.Present; { // until everything is written
@@ -102,15 +102,15 @@ func TestBenchOnAClusterThatExists(t *testing.T) {
 			cancel()
 			prefixes <- prefix + "/0"
 		}}
-		code := run(ctx, []string{"bench", "--coordinators", address, "--keys", "1500", "--duration", "1h"}, streams{in: strings.NewReader(""), out: io.Discard, err: errs})
-		require.Equal(t, exitInterrupted, code, errs.text.String())
-		require.Contains(t, errs.text.String(), cleanedUp)
+		code := run(ctx, []string{"bench", "--coordinators", address, "--keys", "1500", "--duration", "1h"}, Streams{In: strings.NewReader(""), Out: io.Discard, Err: errs})
+		require.Equal(t, ExitInterrupted, code, errs.text.String())
+		require.Contains(t, errs.text.String(), HintCleanedUp)
 		requireDeleted(t, own, <-prefixes, 1500)
 	})
 	t.Run("a shard is down", func(t *testing.T) {
 		require.NoError(t, c.Kill(2, 1))
 		got := execute(t, "", "bench", "--coordinators", address, "--keys", "50", "--callers", "2", "--duration", "1h")
-		require.Equal(t, exitUnavailable, got.code, got.err)
+		require.Equal(t, ExitUnavailable, got.code, got.err)
 		require.Contains(t, got.err, "every replica has to answer: replica 1 of group 2")
 		require.NotContains(t, got.err, "on the cluster at", "nothing was written")
 	})
@@ -119,8 +119,8 @@ func TestBenchOnAClusterThatExists(t *testing.T) {
 func benchOnAFullDisk(t *testing.T, address string) {
 	errs := &strings.Builder{}
 	arguments := []string{"bench", "--coordinators", address, "--keys", "50", "--callers", "1", "--duration", "50ms", "--format", "jsonl"}
-	code := run(t.Context(), arguments, streams{in: strings.NewReader(""), out: fullDisk{}, err: errs})
-	require.Equal(t, exitServer, code)
+	code := run(t.Context(), arguments, Streams{In: strings.NewReader(""), Out: fullDisk{}, Err: errs})
+	require.Equal(t, ExitServer, code)
 	require.Contains(t, errs.String(), "viewline: no space left on device")
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 )
 
-// choose sets the workload that the flags name, and refuses flags that have no meaning for it.
-func (f *benchFlags) choose(given func(flag string) bool) error {
+// applyWorkload sets the workload that the flags name, and refuses flags that have no meaning for it.
+func (f *benchFlags) applyWorkload(given func(flag string) bool) error {
 	f.Kind = bench.Kind(strings.ToLower(f.kind))
 	if given("ycsb") {
 		if given("kind") && f.Kind != bench.RunYCSB {
@@ -31,7 +31,7 @@ func (f *benchFlags) choose(given func(flag string) bool) error {
 	if (f.Kind == bench.Counter || f.Kind == bench.Queue) && !given("keys") {
 		f.Keys = 0
 	}
-	if err := f.contradiction(given); err != nil {
+	if err := f.checkUnusedFlags(given); err != nil {
 		return err
 	}
 	if f.Kind != bench.Transaction {
@@ -48,8 +48,8 @@ func (f *benchFlags) choose(given func(flag string) bool) error {
 	return nil
 }
 
-// contradiction names a flag that was given although the workload does not use it.
-func (f *benchFlags) contradiction(given func(flag string) bool) error {
+// checkUnusedFlags names a flag that was given although the workload does not use it.
+func (f *benchFlags) checkUnusedFlags(given func(flag string) bool) error {
 	for _, flag := range []string{"reads", "writes"} {
 		if given(flag) && f.Kind != bench.Transaction {
 			return fmt.Errorf("--%s is for --kind %s, not for --kind %s", flag, bench.Transaction, f.Kind)
@@ -68,8 +68,8 @@ func (f *benchFlags) contradiction(given func(flag string) bool) error {
 	return nil
 }
 
-// refuseZeros names a flag that was set to 0 although a run cannot have that: in the options of a run, 0 stands for the default.
-func refuseZeros(flags *pflag.FlagSet) (err error) {
+// rejectZeros names a flag that was set to 0 although a run cannot have that: in the options of a run, 0 stands for the default.
+func rejectZeros(flags *pflag.FlagSet) (err error) {
 	flags.Visit(func(flag *pflag.Flag) {
 		if !slices.Contains([]string{"callers", "clerks", "keys", "value-bytes", "spread", "duration"}, flag.Name) {
 			return
@@ -97,12 +97,12 @@ func (f *benchFlags) checkCluster(given func(flag string) bool, own bool) error 
 	return f.cluster.Validate()
 }
 
-// arrange sets how the cluster that is started places the objects of a run.
-func (f *benchFlags) arrange(own bool) error {
+// applyPlacement sets how the cluster that is started places the objects of a run.
+func (f *benchFlags) applyPlacement(own bool) error {
 	switch {
-	case f.place != cluster.PlacementHash && f.place != cluster.PlacementRange:
-		return fmt.Errorf("--placement is %q, need %s or %s", f.place, cluster.PlacementHash, cluster.PlacementRange)
-	case f.place == cluster.PlacementHash || !own:
+	case f.placement != cluster.PlacementHash && f.placement != cluster.PlacementRange:
+		return fmt.Errorf("--placement is %q, need %s or %s", f.placement, cluster.PlacementHash, cluster.PlacementRange)
+	case f.placement == cluster.PlacementHash || !own:
 		return nil
 	case len(f.callers)*len(f.thetas) > 1:
 		return errors.New("--placement range has a cluster for each run: for several, take viewline bench sweep")

@@ -48,7 +48,7 @@ func TestBenchRefusesContradictions(t *testing.T) {
 		{[]string{"--regions", file}, "line 1: [\"recordcount=10\"] is none of"},
 	} {
 		got := execute(t, "", append([]string{"bench"}, c.arguments...)...)
-		require.Equal(t, exitUsage, got.code, "%v: %s", c.arguments, got.err)
+		require.Equal(t, ExitUsage, got.code, "%v: %s", c.arguments, got.err)
 		require.Contains(t, got.err, c.message)
 	}
 }

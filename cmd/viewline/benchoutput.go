@@ -19,65 +19,65 @@ const (
 )
 
 // checkFormat refuses an unknown --format, and one together with --output.
-func (a *app) checkFormat(format string) error {
+func (a *App) checkFormat(format string) error {
 	switch {
 	case format == "":
 		return nil
 	case format != formatLines && format != formatBenchstat:
-		return usagef("--format is %q, need %s or %s; --output has table and json", format, formatLines, formatBenchstat)
-	case a.outputNamed:
-		return usagef("--format %s and --output %s contradict each other: give one of them", format, a.output)
+		return Usagef("--format is %q, need %s or %s; --output has table and json", format, formatLines, formatBenchstat)
+	case a.OutputExplicit:
+		return Usagef("--format %s and --output %s contradict each other: give one of them", format, a.Output)
 	}
 	return nil
 }
 
-// addBench writes a run that has ended, if the format has no need of the others.
-func (a *app) addBench(f *benchFlags, result *bench.Result) error {
+// writeRun writes a run that has ended, if the format has no need of the others.
+func (a *App) writeRun(f *benchFlags, result *bench.Result) error {
 	switch f.format {
 	case formatLines:
-		encoder := json.NewEncoder(a.out)
+		encoder := json.NewEncoder(a.Out)
 		encoder.SetEscapeHTML(false)
-		return encoder.Encode(f.described(result))
+		return encoder.Encode(f.withCluster(result))
 	case formatBenchstat:
-		_, err := fmt.Fprint(a.out, benchstatLine(f, result))
+		_, err := fmt.Fprint(a.Out, benchstatLine(f, result))
 		return err
 	}
 	return nil
 }
 
-// describedRun is a run in JSON, with the cluster that was started for it: otherwise a run on Raft would look like one on VR.
-type describedRun struct {
+// jsonRun is a run in JSON, with the cluster that was started for it: otherwise a run on Raft would look like one on VR.
+type jsonRun struct {
 	*bench.Result
 	Cluster *bench.OwnOptions `json:"cluster,omitempty"`
 }
 
-func (f *benchFlags) described(result *bench.Result) describedRun {
-	if !f.own || result.Verdict == bench.Baseline {
-		return describedRun{Result: result}
+func (f *benchFlags) withCluster(result *bench.Result) jsonRun {
+	if !f.temporary || result.Verdict == bench.Baseline {
+		return jsonRun{Result: result}
 	}
-	return describedRun{result, &f.cluster}
+	return jsonRun{result, &f.cluster}
 }
 
-// endBench writes all runs, unless addBench has done that.
-func (a *app) endBench(f *benchFlags, results []*bench.Result) error {
+// writeAllRuns writes all runs, unless addBench has done that.
+func (a *App) writeAllRuns(f *benchFlags, results []*bench.Result) error {
 	switch {
 	case f.format != "":
 		return nil
-	case a.output == "json":
-		all := make([]describedRun, len(results))
+	case a.Output == "json":
+		all := make([]jsonRun, len(results))
 		for i, result := range results {
-			all[i] = f.described(result)
+			all[i] = f.withCluster(result)
 		}
-		return a.json(all)
+		return a.WriteJSON(all)
 	}
 	if err := a.benchTable(results); err != nil {
 		return err
 	}
-	_, err := fmt.Fprint(a.out, checked(results))
+	_, err := fmt.Fprint(a.Out, recordingSummary(results))
 	return err
 }
 
-func (a *app) benchTable(results []*bench.Result) error {
+func (a *App) benchTable(results []*bench.Result) error {
 	header := []string{
 		"kind", "callers", "theta", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "fsyncs/commit", "frames/commit",
 		"cpu s/1000", "why again", "verdict",
@@ -90,16 +90,16 @@ func (a *app) benchTable(results []*bench.Result) error {
 		}
 		rows[i] = []any{
 			kind, r.Options.Callers, r.Options.Theta, fmt.Sprintf("%.0f", r.CommitsPerSecond),
-			figure(r.P99 > 0, "%.2f", milliseconds(r.P50)), figure(r.P99 > 0, "%.2f", milliseconds(r.P99)), fmt.Sprintf("%.2f", r.AbortsPerCommit),
-			figure(costs(r), "%.2f", r.FsyncsPerCommit), figure(costs(r), "%.1f", r.FramesPerCommit), figure(costs(r), "%.2f", r.CPUPerThousand),
-			reasons(r.Aborts), r.Verdict,
+			formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P50)), formatMeasured(r.P99 > 0, "%.2f", milliseconds(r.P99)), fmt.Sprintf("%.2f", r.AbortsPerCommit),
+			formatMeasured(hasCosts(r), "%.2f", r.FsyncsPerCommit), formatMeasured(hasCosts(r), "%.1f", r.FramesPerCommit), formatMeasured(hasCosts(r), "%.2f", r.CPUPerThousand),
+			formatAbortReasons(r.Aborts), r.Verdict,
 		}
 	}
-	return a.table(header, rows)
+	return a.WriteTable(header, rows)
 }
 
-// checked says what the verdicts are based on, and what recording has cost; nothing if no run was recorded.
-func checked(results []*bench.Result) string {
+// recordingSummary says what the verdicts are based on, and what recording has cost; nothing if no run was recorded.
+func recordingSummary(results []*bench.Result) string {
 	recorded, commits, seconds, runs := 0, 0.0, 0.0, uint64(0)
 	for _, r := range results {
 		runs = max(runs, r.MostRuns)
@@ -120,13 +120,13 @@ func checked(results []*bench.Result) string {
 	return text
 }
 
-// costs reports whether a run has measured what a commit costs.
-func costs(r *bench.Result) bool {
+// hasCosts reports whether a run has measured what a commit costs.
+func hasCosts(r *bench.Result) bool {
 	return len(r.Options.Faults) == 0 && r.Verdict != bench.Baseline && r.Unmeasured == ""
 }
 
-// figure writes one that was measured, or a dash.
-func figure(measured bool, format string, value float64) string {
+// formatMeasured writes one that was measured, or a dash.
+func formatMeasured(measured bool, format string, value float64) string {
 	if !measured {
 		return "-"
 	}
@@ -137,7 +137,7 @@ func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Mi
 
 func millis(d time.Duration) string { return fmt.Sprintf("%.2f", milliseconds(d)) }
 
-func reasons(aborts map[string]uint64) string {
+func formatAbortReasons(aborts map[string]uint64) string {
 	var parts []string
 	for reason, count := range aborts {
 		parts = append(parts, fmt.Sprintf("%s %d", reason, count))
@@ -146,13 +146,13 @@ func reasons(aborts map[string]uint64) string {
 	return strings.Join(parts, ", ")
 }
 
-// benchstatHead comes before the results. It says which units are better when they are higher.
-func benchstatHead() string {
+// benchstatHeader comes before the results. It says which units are better when they are higher.
+func benchstatHeader() string {
 	return fmt.Sprintf("goos: %s\ngoarch: %s\npkg: github.com/viewline/viewline/bench\nUnit commits/s better=higher\n", runtime.GOOS, runtime.GOARCH)
 }
 
-// oneWord returns the end of a path, or another text, as it can be in the name of a benchmark.
-func oneWord(text string) string { return strings.Join(strings.Fields(filepath.Base(text)), "_") }
+// benchstatWord returns the end of a path, or another text, as it can be in the name of a benchmark.
+func benchstatWord(text string) string { return strings.Join(strings.Fields(filepath.Base(text)), "_") }
 
 // benchstatLine returns a run as a line of a Go benchmark; nothing for a void or wrong run, whose figures do not count.
 func benchstatLine(f *benchFlags, r *bench.Result) string {
@@ -168,7 +168,7 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 		knob("writes", o.Writes)
 	}
 	if o.YCSB != nil {
-		knob("ycsb", oneWord(f.ycsb))
+		knob("ycsb", benchstatWord(f.ycsb))
 	}
 	knob("callers", o.Callers)
 	if r.Verdict != bench.Baseline {
@@ -182,13 +182,13 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 		knob("keys", o.Keys)
 	}
 	knob("value-bytes", o.ValueBytes)
-	if r.Verdict != bench.Baseline && f.own {
+	if r.Verdict != bench.Baseline && f.temporary {
 		knob("shards", f.cluster.Shards)
 		knob("backend", f.cluster.Backend)
 		knob("leases", f.cluster.Leases)
 		knob("log", f.cluster.Log)
 		knob("together", f.cluster.Together)
-		f.rarer(o, knob)
+		f.addOptionalSettings(o, knob)
 	}
 	// The number at the end is GOMAXPROCS, as in every Go benchmark.
 	fmt.Fprintf(&line, "-%d\t%d\t%.0f ns/op", runtime.GOMAXPROCS(0), r.Commits, 1e9*r.Seconds/float64(r.Commits))
@@ -202,9 +202,9 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 		{"p99-ns", float64(r.P99), r.P99 > 0},
 		{"max-ns", float64(r.Max), r.P99 > 0},
 		{"aborts/commit", r.AbortsPerCommit, true},
-		{"fsyncs/commit", r.FsyncsPerCommit, costs(r)},
-		{"frames/commit", r.FramesPerCommit, costs(r)},
-		{"cpu-ns/commit", 1e6 * r.CPUPerThousand, costs(r)},
+		{"fsyncs/commit", r.FsyncsPerCommit, hasCosts(r)},
+		{"frames/commit", r.FramesPerCommit, hasCosts(r)},
+		{"cpu-ns/commit", 1e6 * r.CPUPerThousand, hasCosts(r)},
 	} {
 		if !value.measured {
 			continue
@@ -218,18 +218,18 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 	return line.String() + "\n"
 }
 
-// rarer tells the settings of a cluster that most runs do without.
-func (f *benchFlags) rarer(o bench.Options, knob func(name string, value any)) {
+// addOptionalSettings tells the settings of a cluster that most runs do without.
+func (f *benchFlags) addOptionalSettings(o bench.Options, knob func(name string, value any)) {
 	if f.cluster.TLS {
 		knob("tls", true)
 	}
 	if f.cluster.Ranged > 0 {
-		knob("placement", f.place)
+		knob("placement", f.placement)
 	}
 	for _, fault := range o.Faults {
-		knob("fault", oneWord(fmt.Sprintf("%v at %v", fault, fault.At)))
+		knob("fault", benchstatWord(fmt.Sprintf("%v at %v", fault, fault.At)))
 	}
 	if f.cluster.Regions != nil {
-		knob("regions", oneWord(f.regions))
+		knob("regions", benchstatWord(f.regions))
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // TestBenchstatLines holds them against the parser of benchstat.
 func TestBenchstatLines(t *testing.T) {
-	f := &benchFlags{own: true, cluster: bench.OwnOptions{Shards: 2, Backend: cluster.BackendRaft, Log: "wal"}, ycsb: "/tmp/my load/a"}
+	f := &benchFlags{temporary: true, cluster: bench.OwnOptions{Shards: 2, Backend: cluster.BackendRaft, Log: "wal"}, ycsb: "/tmp/my load/a"}
 	run := &bench.Result{
 		Options: bench.Options{Theta: 1e-7, Callers: 16}.WithDefaults(), Commits: 2000, Seconds: 2, CommitsPerSecond: 1000,
 		P99: 3 * time.Millisecond, AbortsPerCommit: 0.25, CPUPerThousand: 0.5, Verdict: bench.Serializable,
@@ -29,7 +29,7 @@ func TestBenchstatLines(t *testing.T) {
 	wrong := *run
 	wrong.Verdict = "an object was read before it was written"
 
-	text := benchstatHead() + benchstatLine(f, run) + benchstatLine(f, echo) + benchstatLine(f, &ycsb) + benchstatLine(f, &wrong) + benchstatLine(f, &faulty)
+	text := benchstatHeader() + benchstatLine(f, run) + benchstatLine(f, echo) + benchstatLine(f, &ycsb) + benchstatLine(f, &wrong) + benchstatLine(f, &faulty)
 	reader := benchfmt.NewReader(strings.NewReader(text), "test")
 	var results []*benchfmt.Result
 	for reader.Scan() {
@@ -65,7 +65,7 @@ func TestBenchstatLines(t *testing.T) {
 // TestFiguresThatWereNotMeasured are no zeros.
 func TestFiguresThatWereNotMeasured(t *testing.T) {
 	var text strings.Builder
-	a := &app{streams: streams{out: &text}}
+	a := &App{Streams: Streams{Out: &text}}
 	faults := bench.Options{Faults: []bench.Fault{{Action: "heal"}}}.WithDefaults()
 	get := bench.Options{Kind: bench.Get}.WithDefaults()
 	require.NoError(t, a.benchTable([]*bench.Result{{Options: faults, Commits: 1, P99: time.Second}, {Options: get, Commits: 1, FramesPerCommit: 4}}))
@@ -75,7 +75,7 @@ func TestFiguresThatWereNotMeasured(t *testing.T) {
 }
 
 func TestChecked(t *testing.T) {
-	require.Empty(t, checked([]*bench.Result{{Commits: 5}}))
+	require.Empty(t, recordingSummary([]*bench.Result{{Commits: 5}}))
 	require.Equal(t, "\n30 transactions were recorded and checked; recording took 2.5 µs of the client's time for each commit.\n",
-		checked([]*bench.Result{{Commits: 10, Recorded: 15, RecordingPerThousand: 0.002}, {Commits: 10, Recorded: 15, RecordingPerThousand: 0.003}, {Commits: 99}}))
+		recordingSummary([]*bench.Result{{Commits: 10, Recorded: 15, RecordingPerThousand: 0.002}, {Commits: 10, Recorded: 15, RecordingPerThousand: 0.003}, {Commits: 99}}))
 }

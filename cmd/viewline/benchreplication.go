@@ -21,7 +21,7 @@ type replicationFlags struct {
 	plots     string
 }
 
-func (a *app) benchReplicationCommand() *cobra.Command {
+func (a *App) benchReplicationCommand() *cobra.Command {
 	var f replicationFlags
 	command := &cobra.Command{
 		Use: "replication", Short: "Measure the backends of replication against each other, on equal terms",
@@ -48,7 +48,7 @@ states, or without something that was acknowledged.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.Runs < 1 || f.Kills < 1 || f.Duration <= 0 || f.Warmup <= 0 || f.behindMiB < 1 || f.timeout <= 0 {
-				return usagef("--runs, --kills, --duration, --warmup, --behind-mib and --view-change-timeout need more than 0")
+				return Usagef("--runs, --kills, --duration, --warmup, --behind-mib and --view-change-timeout need more than 0")
 			}
 			f.BehindBytes = f.behindMiB << 20
 			f.Terms.ViewChangeTimeout = f.timeout
@@ -81,31 +81,31 @@ states, or without something that was acknowledged.`,
 }
 
 // benchReplicaCommand runs one replica's process.
-func benchReplicaCommand(a *app) *cobra.Command {
+func benchReplicaCommand(a *App) *cobra.Command {
 	return &cobra.Command{
 		Use: "replica", Hidden: true, Short: "Be a replica that is measured", Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error { return backends.Serve(a.in, a.out) },
+		RunE: func(*cobra.Command, []string) error { return backends.Serve(a.In, a.Out) },
 	}
 }
 
-func (a *app) benchReplication(cmd *cobra.Command, f *replicationFlags) error {
+func (a *App) benchReplication(cmd *cobra.Command, f *replicationFlags) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
 	}
 	f.Command = []string{binary, "bench", "replication", "replica"}
-	f.Progress = func(what string) { fmt.Fprintln(a.err, what) }
+	f.Progress = func(what string) { fmt.Fprintln(a.Err, what) }
 	records, err := backends.Compare(cmd.Context(), f.Options)
 	if len(records) > 0 {
 		err = errors.Join(err, a.writeReplication(records))
 	}
-	return interrupted(cmd.Context(), err, cleanedUp)
+	return Interrupted(cmd.Context(), err, HintCleanedUp)
 }
 
-func (a *app) writeReplication(records []backends.Record) error {
+func (a *App) writeReplication(records []backends.Record) error {
 	summaries := backends.Summarize(records)
-	if a.output == "json" {
-		return a.json(map[string]any{"runs": records, "summaries": summaries})
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]any{"runs": records, "summaries": summaries})
 	}
 	for _, t := range backends.Tables(summaries) {
 		rows := make([][]any, len(t.Rows))
@@ -114,7 +114,7 @@ func (a *app) writeReplication(records []backends.Record) error {
 				rows[i] = append(rows[i], cell)
 			}
 		}
-		if err := a.table(t.Header, rows); err != nil {
+		if err := a.WriteTable(t.Header, rows); err != nil {
 			return err
 		}
 	}
@@ -122,15 +122,15 @@ func (a *app) writeReplication(records []backends.Record) error {
 }
 
 // reportReplication prints a report of a results file.
-func (a *app) reportReplication(f *replicationFlags) error {
+func (a *App) reportReplication(f *replicationFlags) error {
 	if f.Results == "" {
-		return usagef("--report needs --results FILE")
+		return Usagef("--report needs --results FILE")
 	}
 	records, err := backends.ReadResults(f.Results)
 	if err != nil {
 		return err
 	}
-	if a.output == "json" {
+	if a.Output == "json" {
 		return a.writeReplication(records)
 	}
 	report, err := backends.ReportOf(records)
@@ -145,6 +145,6 @@ func (a *app) reportReplication(f *replicationFlags) error {
 			return Usage(err)
 		}
 	}
-	_, err = fmt.Fprint(a.out, report.Markdown)
+	_, err = fmt.Fprint(a.Out, report.Markdown)
 	return err
 }

@@ -24,14 +24,14 @@ func TestBenchReplication(t *testing.T) {
 	results := filepath.Join(t.TempDir(), "results")
 	line := strings.Fields("bench replication --backends vr --runs 1 --proposers 2 --duration 50ms --warmup 1ms --view-change-timeout 2s --results " + results)
 	got := execute(t, "", line...)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "THROUGHPUT  REPLICAS  BYTES  PROPOSERS  BACKEND  RUNS  OPS/S")
 	require.Contains(t, got.err, "an fsync on")
 	require.Contains(t, got.err, "run 1 of 1: throughput, sync, 3 replicas, 128 bytes, 2 proposers, vr, run 1")
 	requireEmpty(t, temporary)
 
 	got = execute(t, "", append(line, "-o", "json")...)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	var shown struct {
 		Runs      []backends.Record  `json:"runs"`
 		Summaries []backends.Summary `json:"summaries"`
@@ -43,7 +43,7 @@ func TestBenchReplication(t *testing.T) {
 	require.Equal(t, got.out, execute(t, "", append(line, "--report", "-o", "json")...).out)
 
 	got = execute(t, "", append(line, "--report", "--plots", plots)...)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "| sync | 3 | 128 | 2 |")
 	_, err := os.Stat(filepath.Join(plots, "throughput-sync-3-128.svg"))
 	require.NoError(t, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-func (a *app) benchReportCommand() *cobra.Command {
+func (a *App) benchReportCommand() *cobra.Command {
 	var to, into string
 	command := &cobra.Command{
 		Use: "report [OLD] DIR", Short: "Make a page of a sweep's results, or compare two sweeps",
@@ -33,11 +33,11 @@ With --into, the tables of any number of sweeps are written into a Markdown docu
 		RunE: func(_ *cobra.Command, directories []string) error {
 			switch {
 			case into != "" && to != "":
-				return usagef("--into writes a document and --to a page: give one of them")
+				return Usagef("--into writes a document and --to a page: give one of them")
 			case into != "":
 				return a.insertSweeps(directories, into)
 			case len(directories) > 2:
-				return usagef("a page has one sweep, or compares two: %d directories are too many", len(directories))
+				return Usagef("a page has one sweep, or compares two: %d directories are too many", len(directories))
 			default:
 				return a.benchReport(directories, to)
 			}
@@ -61,7 +61,7 @@ func readSweeps(directories []string) ([]report.Sweep, error) {
 }
 
 // insertSweeps writes the tables of sweeps into a Markdown document.
-func (a *app) insertSweeps(directories []string, into string) error {
+func (a *App) insertSweeps(directories []string, into string) error {
 	sweeps, err := readSweeps(directories)
 	if err != nil {
 		return err
@@ -79,14 +79,14 @@ func (a *app) insertSweeps(directories []string, into string) error {
 	if err := os.WriteFile(into, document, 0o644); err != nil {
 		return Usage(err)
 	}
-	if a.output == "json" {
-		return a.json(map[string]string{"document": into})
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]string{"document": into})
 	}
-	_, err = fmt.Fprintln(a.out, into)
+	_, err = fmt.Fprintln(a.Out, into)
 	return err
 }
 
-func (a *app) benchReport(directories []string, to string) error {
+func (a *App) benchReport(directories []string, to string) error {
 	sweeps, err := readSweeps(directories)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (a *app) benchReport(directories []string, to string) error {
 }
 
 // writePage writes a page to a file, and its name to the output.
-func (a *app) writePage(page report.Page, to string) error {
+func (a *App) writePage(page report.Page, to string) error {
 	file, err := os.Create(to)
 	if err != nil {
 		return Usage(fmt.Errorf("%w; --to FILE writes the page somewhere else", err))
@@ -119,9 +119,9 @@ func (a *app) writePage(page report.Page, to string) error {
 	if err != nil {
 		return err
 	}
-	if a.output == "json" {
-		return a.json(map[string]string{"page": to})
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]string{"page": to})
 	}
-	_, err = fmt.Fprintln(a.out, to)
+	_, err = fmt.Fprintln(a.Out, to)
 	return err
 }

@@ -37,7 +37,7 @@ type sweepFlags struct {
 	note    func(string) // reports ignored properties of a YCSB file; may be nil
 }
 
-func (a *app) benchSweepCommand() *cobra.Command {
+func (a *App) benchSweepCommand() *cobra.Command {
 	var f sweepFlags
 	command := &cobra.Command{
 		Use: "sweep DIR", Short: "Measure many settings, several times each, and keep the results in a directory",
@@ -61,16 +61,16 @@ terms, and the results show that comparison first.`,
     --vary ` + bothBackends,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			defer a.untilOutputCloses(cmd)()
+			defer a.CancelOnClosedOutput(cmd)()
 			return a.benchSweep(cmd, &f, arguments[0])
 		},
 	}
 	command.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		var invalid *pflag.InvalidValueError
 		if errors.As(err, &invalid) && strings.Contains(invalid.GetValue(), ",") {
-			return usagef("%w; several values are for --vary %s=%s", err, invalid.GetFlag().Name, invalid.GetValue())
+			return Usagef("%w; several values are for --vary %s=%s", err, invalid.GetFlag().Name, invalid.GetValue())
 		}
-		return a.flagError(cmd, err)
+		return a.FlagError(cmd, err)
 	})
 	flags := command.Flags()
 	f.addSingle(flags)
@@ -88,9 +88,9 @@ func (f *benchFlags) addSingle(flags *pflag.FlagSet) {
 	flags.Float64Var(&f.Theta, "theta", 0, "Zipf skew of the keys, from 0 (uniform)")
 }
 
-func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) error {
-	if a.coordinatorsNamed {
-		return usagef("a sweep has clusters of its own: leave --coordinators away")
+func (a *App) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) error {
+	if a.CoordinatorsExplicit {
+		return Usagef("a sweep has clusters of its own: leave --coordinators away")
 	}
 	fixed := map[string][]string{}
 	single := newSingleRun()
@@ -110,7 +110,7 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	f.note = func(note string) {
 		if !noted[note] {
 			noted[note] = true
-			fmt.Fprint(a.err, note)
+			fmt.Fprint(a.Err, note)
 		}
 	}
 	options := sweep.Options{
@@ -123,34 +123,34 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	if options.Viewline, err = measuredVersion(options.Binary); err != nil {
 		return err
 	}
-	watch := a.progress()
-	defer watch.clear()
+	watch := a.Progress()
+	defer watch.Clear()
 	options.Progress = func(s sweep.Step) {
 		line := fmt.Sprintf("run %d of %d: %s, repeat %d; about %v left", s.Number, s.Of, sweep.KnobsOf(s.Knobs), s.Repeat, s.Left.Round(time.Second))
 		if watch.to == nil {
-			fmt.Fprintln(a.err, line)
+			fmt.Fprintln(a.Err, line)
 			return
 		}
-		watch.show("%s", line)
+		watch.Show("%s", line)
 	}
 	header, runs, err := sweep.Measure(cmd.Context(), options)
-	watch.clear()
+	watch.Clear()
 	if errors.Is(err, bench.ErrVoid) && len(runs) > 0 && cmd.Context().Err() == nil {
 		return errors.Join(a.writeSweep(directory, header, runs), fmt.Errorf(
 			"%w\n%d runs are in %s; the same command repeats the missing ones, and a longer --duration needs another directory", err, len(runs), directory))
 	}
 	if err != nil {
-		left := nothingElse
+		left := NoHint
 		if header != nil {
 			left = fmt.Sprintf("%d runs are in %s; the same command goes on from there", len(runs), directory)
 		}
-		return stoppedSweep(interrupted(cmd.Context(), err, left), left)
+		return withResumeNote(Interrupted(cmd.Context(), err, left), left)
 	}
 	return a.writeSweep(directory, header, runs)
 }
 
-// stoppedSweep says what remains after an error; an interrupt has a hint that does.
-func stoppedSweep(err error, left string) error {
+// withResumeNote says what remains after an error; an interrupt has a hint that does.
+func withResumeNote(err error, left string) error {
 	if left == "" || IsInterrupted(err) {
 		return err
 	}
@@ -254,11 +254,11 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 			}
 		}
 	}
-	err := errors.Join(refuseZeros(s.flags), s.choose(s.flags.Changed), s.disturb(true))
+	err := errors.Join(rejectZeros(s.flags), s.applyWorkload(s.flags.Changed), s.applyFaults(true))
 	if note := s.applyYCSBFile(s.flags.Changed, true); note != "" && f.note != nil {
 		f.note(note)
 	}
-	err = errors.Join(err, s.arrange(true))
+	err = errors.Join(err, s.applyPlacement(true))
 	if err == nil {
 		err = s.checkCluster(s.flags.Changed, true)
 	}
@@ -274,7 +274,7 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 
 // measuredVersion identifies a program. Its version is not enough while its source changes.
 func measuredVersion(binary string) (string, error) {
-	build := buildVersion()
+	build := BuildVersion()
 	file, err := os.Open(binary)
 	if err != nil {
 		return "", err

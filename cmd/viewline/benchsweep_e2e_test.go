@@ -43,7 +43,7 @@ func TestSweepAfterAKill(t *testing.T) {
 	require.Len(t, left, 1, "the killed process could not remove its cluster")
 
 	got := execute(t, "", smallSweep(directory)...)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.True(t, strings.HasPrefix(got.err, "run 3 of 6: "), got.err)
 	requireEmpty(t, temporary)
 	require.Contains(t, got.out, "CALLERS  SHARDS  RUNS  COMMITS/S")
@@ -60,7 +60,7 @@ func TestSweepAfterAKill(t *testing.T) {
 	}
 
 	got = execute(t, "", smallSweep(directory, "-o", "json")...)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Empty(t, got.err, "nothing is missing")
 	var shown struct {
 		Points []sweep.Point `json:"points"`
@@ -71,6 +71,6 @@ func TestSweepAfterAKill(t *testing.T) {
 	require.Len(t, shown.Ratios, 3)
 
 	got = execute(t, "", smallSweep(directory, "--theta", "0.9")...)
-	require.Equal(t, exitRefused, got.code, got.err)
+	require.Equal(t, ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "use another directory: the runs in "+directory+" cannot be compared with these; load.theta: 0 there, 0.9 now")
 }

@@ -46,7 +46,7 @@ func TestSweepRefusesContradictions(t *testing.T) {
 		"--vary ycsb=a,b --theta 1":                      "--theta has no meaning with --ycsb",
 	} {
 		got := execute(t, "", append([]string{"bench", "sweep", directory}, strings.Fields(line)...)...)
-		require.Equal(t, exitUsage, got.code, "%s: %s", line, got.err)
+		require.Equal(t, ExitUsage, got.code, "%s: %s", line, got.err)
 		require.Contains(t, got.err, message, line)
 		require.NoDirExists(t, directory)
 	}
@@ -131,8 +131,8 @@ func TestFlagsThatChangeTogether(t *testing.T) {
 }
 
 func TestSpans(t *testing.T) {
-	require.Equal(t, "2.5 (1.0 to 4.0)", span(sweep.Interval{Median: 2.5, Low: 1, High: 4}, 1))
-	require.Equal(t, "7", span(sweep.Interval{Median: 7, Low: 7, High: 7}, 0))
-	require.Equal(t, "0.00", span(sweep.Interval{}, 2))
-	require.Equal(t, "-", spanOrNone(sweep.Interval{}))
+	require.Equal(t, "2.5 (1.0 to 4.0)", formatInterval(sweep.Interval{Median: 2.5, Low: 1, High: 4}, 1))
+	require.Equal(t, "7", formatInterval(sweep.Interval{Median: 7, Low: 7, High: 7}, 0))
+	require.Equal(t, "0.00", formatInterval(sweep.Interval{}, 2))
+	require.Equal(t, "-", formatIntervalOrDash(sweep.Interval{}))
 }

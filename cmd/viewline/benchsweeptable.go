@@ -10,7 +10,7 @@ import (
 )
 
 // writeSweep prints what a sweep has found.
-func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Run) error {
+func (a *App) writeSweep(directory string, header *sweep.Header, runs []sweep.Run) error {
 	points, ratios := sweep.Summarise(runs), [][]sweep.Ratio{}
 	var caveats []string
 	names := make([]string, len(header.Plan.Axes))
@@ -23,15 +23,15 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 			ratios, caveats = append(ratios, sweep.Ratios(runs, c.Knob, c.Values[0], c.Values[1])), append(caveats, c.Caveat())
 		}
 	}
-	if a.output == "json" {
-		return a.json(map[string]any{"machine": header.Machine, "plan": header.Plan, "points": points, "ratios": slices.Concat(ratios...)})
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]any{"machine": header.Machine, "plan": header.Plan, "points": points, "ratios": slices.Concat(ratios...)})
 	}
 	rows := make([][]any, len(points))
 	for i, p := range points {
-		rows[i] = append(knobCells(names, p.Knobs), p.Runs, span(p.Throughput, 0), span(p.P50, 2), span(p.P99, 2), span(p.AbortsPerCommit, 2), spanOrNone(p.CPU))
+		rows[i] = append(knobCells(names, p.Knobs), p.Runs, formatInterval(p.Throughput, 0), formatInterval(p.P50, 2), formatInterval(p.P99, 2), formatInterval(p.AbortsPerCommit, 2), formatIntervalOrDash(p.CPU))
 	}
 	columns := slices.Concat(names, []string{"runs", "commits/s", "p50 ms", "p99 ms", "aborts/commit", "cpu ms/commit"})
-	if err := a.table(columns, rows); err != nil {
+	if err := a.WriteTable(columns, rows); err != nil {
 		return err
 	}
 	for i, of := range ratios {
@@ -43,12 +43,12 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 	if header.Plan.Repeats < sweep.RepeatsForInterval {
 		known = fmt.Sprintf("smallest to largest value; a confidence interval needs %d repeats", sweep.RepeatsForInterval)
 	}
-	_, err := fmt.Fprintf(a.out, "\nmedian (%s)\nfor a page with plots: viewline bench report %s\n", known, keytext.ShellQuote(directory))
+	_, err := fmt.Fprintf(a.Out, "\nmedian (%s)\nfor a page with plots: viewline bench report %s\n", known, keytext.ShellQuote(directory))
 	return err
 }
 
 // writeRatios prints how two values of a knob compare.
-func (a *app) writeRatios(names []string, ratios []sweep.Ratio, caveat string) error {
+func (a *App) writeRatios(names []string, ratios []sweep.Ratio, caveat string) error {
 	if len(ratios) == 0 {
 		return nil
 	}
@@ -56,16 +56,16 @@ func (a *app) writeRatios(names []string, ratios []sweep.Ratio, caveat string) e
 	others := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == knob })
 	rows := make([][]any, len(ratios))
 	for i, r := range ratios {
-		rows[i] = append(knobCells(others, r.Others), r.Pairs, spanOrNone(r.Throughput), spanOrNone(r.P50), spanOrNone(r.P99), spanOrNone(r.CPU))
+		rows[i] = append(knobCells(others, r.Others), r.Pairs, formatIntervalOrDash(r.Throughput), formatIntervalOrDash(r.P50), formatIntervalOrDash(r.P99), formatIntervalOrDash(r.CPU))
 	}
 	title := fmt.Sprintf("%s: %s divided by %s", knob, cmp.Or(ratios[0].First, sweep.None), cmp.Or(ratios[0].Second, sweep.None))
 	if caveat != "" {
 		title += " (" + caveat + ")"
 	}
-	if _, err := fmt.Fprintf(a.out, "\n%s\n", title); err != nil {
+	if _, err := fmt.Fprintf(a.Out, "\n%s\n", title); err != nil {
 		return err
 	}
-	return a.table(slices.Concat(others, []string{"pairs", "commits/s", "p50", "p99", "cpu/commit"}), rows)
+	return a.WriteTable(slices.Concat(others, []string{"pairs", "commits/s", "p50", "p99", "cpu/commit"}), rows)
 }
 
 func knobCells(names []string, knobs map[string]string) []any {
@@ -76,18 +76,18 @@ func knobCells(names []string, knobs map[string]string) []any {
 	return cells
 }
 
-// span returns a median and its interval, if that is one.
-func span(i sweep.Interval, digits int) string {
+// formatInterval returns a median and its interval, if that is one.
+func formatInterval(i sweep.Interval, digits int) string {
 	if i.Low == i.High {
 		return fmt.Sprintf("%.*f", digits, i.Median)
 	}
 	return fmt.Sprintf("%.*f (%.*f to %.*f)", digits, i.Median, digits, i.Low, digits, i.High)
 }
 
-// spanOrNone is span for what is never 0, unless it was not measured: the CPU time of a run with faults.
-func spanOrNone(i sweep.Interval) string {
+// formatIntervalOrDash is span for what is never 0, unless it was not measured: the CPU time of a run with faults.
+func formatIntervalOrDash(i sweep.Interval) string {
 	if i.High == 0 {
 		return "-"
 	}
-	return span(i, 2)
+	return formatInterval(i, 2)
 }

@@ -26,7 +26,7 @@ func parseAxis(text string) (sweep.Axis, error) {
 				return sweep.Axis{}, fmt.Errorf("--vary %s: a run has no flag --%s", text, name)
 			}
 			if err := single.flags.Set(name, strings.TrimSpace(parts[i])); err != nil {
-				return sweep.Axis{}, fmt.Errorf("--vary %s: %w", text, plainly(err))
+				return sweep.Axis{}, fmt.Errorf("--vary %s: %w", text, ExplainFlagError(err))
 			}
 			parts[i] = strings.Join(valuesOf(single.flags.Lookup(name)), "") // 0.90 is 0.9
 		}

@@ -31,7 +31,7 @@ func TestYCSBFileSetsTheRun(t *testing.T) {
 	} {
 		s := newSingleRun()
 		require.NoError(t, s.flags.Parse(append(c.flags, "--ycsb", path)), name)
-		require.NoError(t, s.choose(s.flags.Changed), name)
+		require.NoError(t, s.applyWorkload(s.flags.Changed), name)
 		note := s.applyYCSBFile(s.flags.Changed, c.timed)
 		require.Equal(t, "note: "+path+": ignored properties: writeallfields, maxscanrate"+c.ignored+"\n", note, name)
 		require.Equal(t, c.want, []any{s.Callers, s.Rate, s.Operations, s.Duration}, name)

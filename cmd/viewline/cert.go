@@ -28,20 +28,20 @@ type certFlags struct {
 	renew                   bool
 }
 
-func (a *app) certCommand() *cobra.Command {
+func (a *App) certCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "cert", GroupID: "run", Short: "Make and show the certificates of nodes and users",
 		Long: `Make and show the certificates with which nodes and users prove who they are. viewline init --tls makes those of a new cluster.
 Each is in an identity directory: ca.crt, the authorities that count; tls.crt, the certificate; tls.key, its private key. Nodes
 and clients read new files while they run.`,
-		Args: knownCommand,
+		Args: RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	command.AddCommand(a.certAuthorityCommand(), a.certNodeCommand(), a.certUserCommand(), a.certShowCommand())
 	return command
 }
 
-func (a *app) certAuthorityCommand() *cobra.Command {
+func (a *App) certAuthorityCommand() *cobra.Command {
 	var chosen certFlags
 	command := &cobra.Command{
 		Use: "authority --cluster ID --out DIRECTORY", Short: "Make an authority, which signs certificates",
@@ -50,7 +50,7 @@ has ca.key can be anybody: keep it on no machine of the cluster. viewline status
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			if chosen.cluster == "" || chosen.out == "" {
-				return usagef("--cluster ID and --out DIRECTORY are needed")
+				return Usagef("--cluster ID and --out DIRECTORY are needed")
 			}
 			authority, err := certs.NewAuthority(strings.ToLower(chosen.cluster))
 			if err != nil {
@@ -59,10 +59,10 @@ has ca.key can be anybody: keep it on no machine of the cluster. viewline status
 			if err := authority.Write(chosen.out); err != nil {
 				return err
 			}
-			if a.output == "json" {
-				return a.json(map[string]any{"directory": chosen.out, "cluster": authority.Cluster})
+			if a.Output == "json" {
+				return a.WriteJSON(map[string]any{"directory": chosen.out, "cluster": authority.Cluster})
 			}
-			_, err = fmt.Fprintf(a.out, "the authority of cluster %s is in %s\n", authority.Cluster, chosen.out)
+			_, err = fmt.Fprintf(a.Out, "the authority of cluster %s is in %s\n", authority.Cluster, chosen.out)
 			return err
 		},
 	}
@@ -71,7 +71,7 @@ has ca.key can be anybody: keep it on no machine of the cluster. viewline status
 	return command
 }
 
-func (a *app) certNodeCommand() *cobra.Command {
+func (a *App) certNodeCommand() *cobra.Command {
 	var chosen certFlags
 	command := &cobra.Command{
 		Use: "node HOST:PORT... --authority DIRECTORY --out DIRECTORY", Short: "Make the certificate of a node",
@@ -79,19 +79,21 @@ func (a *app) certNodeCommand() *cobra.Command {
 if others have them as [[peer]].`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, addresses []string) error {
-			return a.issue(&chosen, certs.Names{Addresses: addresses})
+			return a.issueCertificate(&chosen, certs.Names{Addresses: addresses})
 		},
 	}
 	chosen.add(command)
 	return command
 }
 
-func (a *app) certUserCommand() *cobra.Command {
+func (a *App) certUserCommand() *cobra.Command {
 	var chosen certFlags
 	command := &cobra.Command{
 		Use: "user NAME --authority DIRECTORY --out DIRECTORY", Short: "Make the certificate of a user",
 		Args: cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, names []string) error { return a.issue(&chosen, certs.Names{User: names[0]}) },
+		RunE: func(_ *cobra.Command, names []string) error {
+			return a.issueCertificate(&chosen, certs.Names{User: names[0]})
+		},
 	}
 	chosen.add(command)
 	return command
@@ -105,16 +107,16 @@ func (f *certFlags) add(command *cobra.Command) {
 	flags.BoolVar(&f.renew, "renew", false, "replace the existing certificate; a different CA also replaces its key (VIEWLINE_RENEW)")
 }
 
-func (a *app) issue(chosen *certFlags, names certs.Names) error {
+func (a *App) issueCertificate(chosen *certFlags, names certs.Names) error {
 	if chosen.authority == "" || chosen.out == "" {
-		return usagef("--authority DIRECTORY and --out DIRECTORY are needed")
+		return Usagef("--authority DIRECTORY and --out DIRECTORY are needed")
 	}
 	authority, err := certs.ReadAuthority(chosen.authority)
 	if err != nil {
 		return err
 	}
 	if names.Cluster = strings.ToLower(cmp.Or(chosen.cluster, authority.Cluster)); names.Cluster == "" {
-		return usagef("the authority does not say for which cluster it is: give --cluster ID")
+		return Usagef("the authority does not say for which cluster it is: give --cluster ID")
 	}
 	if err := authority.Issue(chosen.out, names, chosen.renew); err != nil {
 		return err
@@ -122,7 +124,7 @@ func (a *app) issue(chosen *certFlags, names certs.Names) error {
 	return a.showIdentity(chosen.out)
 }
 
-func (a *app) certShowCommand() *cobra.Command {
+func (a *App) certShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "show DIRECTORY", Short: "Say whose an identity directory is, until when, and what is wrong with it",
 		Args: cobra.ExactArgs(1),
@@ -130,18 +132,18 @@ func (a *app) certShowCommand() *cobra.Command {
 	}
 }
 
-func (a *app) showIdentity(directory string) error {
+func (a *App) showIdentity(directory string) error {
 	found, err := certs.Read(directory)
 	if file, ok := errors.AsType[*certs.FileError](err); ok { // its usual hint is this command
-		return usagef("%v", file)
+		return Usagef("%v", file)
 	}
 	if err != nil {
 		return err
 	}
 	if found.Warning != nil {
-		fmt.Fprintf(a.err, "viewline: %v\n", found.Warning)
+		fmt.Fprintf(a.Err, "viewline: %v\n", found.Warning)
 	}
-	if a.output == "json" {
+	if a.Output == "json" {
 		said := map[string]any{"directory": directory, "cluster": found.Cluster}
 		if found.User != "" {
 			said["user"] = found.User
@@ -155,57 +157,57 @@ func (a *app) showIdentity(directory string) error {
 		if found.EndsWithCA {
 			said["ends_with_ca"] = true
 		}
-		return a.json(said)
+		return a.WriteJSON(said)
 	}
 	if found.Ends.IsZero() {
-		_, err = fmt.Fprintf(a.out, "%s has authorities, and no certificate: a caller with a token needs no more\n", directory)
+		_, err = fmt.Fprintf(a.Out, "%s has authorities, and no certificate: a caller with a token needs no more\n", directory)
 		return err
 	}
 	until := found.Ends.UTC().Format(time.DateOnly)
 	if found.EndsWithCA {
 		until += ", when its CA expires"
 	}
-	_, err = fmt.Fprintf(a.out, "%s: %v of cluster %s, until %s\n", directory, found.Names, found.Cluster, until)
+	_, err = fmt.Fprintf(a.Out, "%s: %v of cluster %s, until %s\n", directory, found.Names, found.Cluster, until)
 	return err
 }
 
 // checkToken returns an error for a token that cannot be used.
-func (a *app) checkToken() error {
+func (a *App) checkToken() error {
 	_, _, is := grants.SplitToken(a.token)
 	switch {
 	case a.token == "":
 		return nil
 	case !is:
-		return usagef("--token is none that viewline user token has printed: they begin with vl_ and the user's name")
-	case a.identity == "":
-		return usagef("a token is sent over TLS only: give --identity DIRECTORY too, with the cluster's ca.crt")
+		return Usagef("--token is none that viewline user token has printed: they begin with vl_ and the user's name")
+	case a.Identity == "":
+		return Usagef("a token is sent over TLS only: give --identity DIRECTORY too, with the cluster's ca.crt")
 	}
 	return nil
 }
 
 // authenticate opens the user's identity directory once, if there is one, and warns if its certificate ends soon.
-func (a *app) authenticate() error { return a.authenticateFor(operator.CertificateWarning) }
+func (a *App) authenticate() error { return a.loadIdentity(operator.CertificateWarning) }
 
-func (a *app) authenticateFor(least time.Duration) error {
+func (a *App) loadIdentity(least time.Duration) error {
 	if a.authenticated {
 		return nil
 	}
-	if a.identity == "" {
+	if a.Identity == "" {
 		return nil
 	}
-	source, err := certs.Open(a.identity, nil)
+	source, err := certs.Open(a.Identity, nil)
 	if err != nil {
 		return err
 	}
 	a.authenticated = true
-	a.dialing = append(a.dialing, grpc.WithTransportCredentials(source.Client(certs.ClientOptions{Anonymous: a.token != ""})))
+	a.DialOptions = append(a.DialOptions, grpc.WithTransportCredentials(source.Client(certs.ClientOptions{Anonymous: a.token != ""})))
 	if a.token != "" {
-		a.dialing = append(a.dialing, grpc.WithPerRPCCredentials(access.Bearer(a.token)))
+		a.DialOptions = append(a.DialOptions, grpc.WithPerRPCCredentials(access.Bearer(a.token)))
 	}
 	own := source.Identity()
 	if left := time.Until(own.Ends); !own.Ends.IsZero() && left < least {
-		fmt.Fprintf(a.err, "viewline: the certificate in %s ends at %s; %s\n",
-			a.identity, own.Ends.UTC().Format("2006-01-02 15:04 MST"), own.Remedy())
+		fmt.Fprintf(a.Err, "viewline: the certificate in %s ends at %s; %s\n",
+			a.Identity, own.Ends.UTC().Format("2006-01-02 15:04 MST"), own.Remedy())
 	}
 	return nil
 }
@@ -216,20 +218,20 @@ func isNodeDirectory(directory, address string) bool {
 	return err == nil && found.For(address)
 }
 
-// certificateError says what to do about an error of certificates; code is 0 if it is none.
-func certificateError(err error) (code int, hint string) {
+// classifyCertificateError says what to do about an error of certificates; code is 0 if it is none.
+func classifyCertificateError(err error) (code int, hint string) {
 	var file *certs.FileError
 	switch {
 	case errors.Is(err, certs.ErrExists):
-		return exitRefused, "to replace it by a new one: --renew"
+		return ExitRefused, "to replace it by a new one: --renew"
 	case errors.As(err, &file):
-		return exitUsage, "see what is in the directory: viewline cert show " + filepath.Dir(file.File)
+		return ExitUsage, "see what is in the directory: viewline cert show " + filepath.Dir(file.File)
 	case errors.Is(err, certs.ErrName):
-		return exitUsage, ""
-	case errors.Is(err, errNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeerExpired.Error()):
-		return exitUnavailable, "renew the node's certificate and copy it to the node: viewline cert node HOST:PORT --renew; if its CA has expired, see docs/SECURITY.md"
-	case errors.Is(err, errNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeer.Error()): // gRPC keeps only the text
-		return exitUnavailable, "give an identity directory of that cluster: --identity; ca.crt in it has the authorities that are trusted"
+		return ExitUsage, ""
+	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeerExpired.Error()):
+		return ExitUnavailable, "renew the node's certificate and copy it to the node: viewline cert node HOST:PORT --renew; if its CA has expired, see docs/SECURITY.md"
+	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeer.Error()): // gRPC keeps only the text
+		return ExitUnavailable, "give an identity directory of that cluster: --identity; ca.crt in it has the authorities that are trusted"
 	}
 	return 0, ""
 }

@@ -25,27 +25,27 @@ func TestCertCommands(t *testing.T) {
 		code int
 		says string
 	}{
-		{"cert authority --out ca", exitUsage, "--cluster ID and --out DIRECTORY are needed"},
-		{"cert authority --cluster 12 --out ca", exitUsage, `cluster "12" is not 32 hexadecimal digits`},
-		{"cert authority --cluster " + someCluster + " --out ca", exitOK, "the authority of cluster " + someCluster + " is in ca\n"},
-		{"cert authority --cluster " + someCluster + " --out ca", exitRefused, "there is a certificate already: ca/ca.crt"},
-		{"cert user ann", exitUsage, "--authority DIRECTORY and --out DIRECTORY are needed"},
-		{"cert user ann --authority nowhere --out ann", exitUsage, "nowhere/ca.crt: there is no such file; an authority has ca.crt and ca.key"},
-		{"cert user a/b --authority ca --out ann", exitUsage, `not a valid user: "a/b"`},
-		{"cert user ann --authority ca --out ann", exitOK, "ann: user ann of cluster " + someCluster + ", until " + ends + "\n"},
-		{"cert user ann --authority ca --out ann", exitRefused, "to replace it by a new one: --renew"},
-		{"cert user ann --authority ca --out ann --renew", exitOK, "ann: user ann"},
-		{"cert user bob --authority ca --out ann --renew", exitUsage, "ann/tls.crt: it is that of user ann, and stays so"},
-		{"cert node db:7001 --authority ca --out ann --renew", exitUsage, "choose another directory for node db:7001"},
-		{"cert node db:7001 10.0.0.1:7001 --authority ca --out db", exitOK, "db: node db:7001, 10.0.0.1:7001 of cluster"},
-		{"cert node db:7001 10.0.0.1:7001 db:7002 --authority ca --out db --renew", exitOK, "db: node db:7001, 10.0.0.1:7001, db:7002 of cluster"},
-		{"cert node db --authority ca --out other", exitUsage, `"db" is not HOST:PORT`},
-		{"cert show db", exitOK, "db: node db:7001, 10.0.0.1:7001, db:7002 of cluster"},
-		{"cert show db -o json", exitOK, `"addresses": [`},
-		{"cert show ca", exitOK, "a caller with a token needs no more"},
-		{"cert show nowhere", exitUsage, "nowhere/ca.crt: there is no such file"},
-		{"get a --identity nowhere", exitUsage, "nowhere/ca.crt: there is no such file"},
-		{"cert nosuch", exitUsage, `unknown command "nosuch"`},
+		{"cert authority --out ca", ExitUsage, "--cluster ID and --out DIRECTORY are needed"},
+		{"cert authority --cluster 12 --out ca", ExitUsage, `cluster "12" is not 32 hexadecimal digits`},
+		{"cert authority --cluster " + someCluster + " --out ca", ExitOK, "the authority of cluster " + someCluster + " is in ca\n"},
+		{"cert authority --cluster " + someCluster + " --out ca", ExitRefused, "there is a certificate already: ca/ca.crt"},
+		{"cert user ann", ExitUsage, "--authority DIRECTORY and --out DIRECTORY are needed"},
+		{"cert user ann --authority nowhere --out ann", ExitUsage, "nowhere/ca.crt: there is no such file; an authority has ca.crt and ca.key"},
+		{"cert user a/b --authority ca --out ann", ExitUsage, `not a valid user: "a/b"`},
+		{"cert user ann --authority ca --out ann", ExitOK, "ann: user ann of cluster " + someCluster + ", until " + ends + "\n"},
+		{"cert user ann --authority ca --out ann", ExitRefused, "to replace it by a new one: --renew"},
+		{"cert user ann --authority ca --out ann --renew", ExitOK, "ann: user ann"},
+		{"cert user bob --authority ca --out ann --renew", ExitUsage, "ann/tls.crt: it is that of user ann, and stays so"},
+		{"cert node db:7001 --authority ca --out ann --renew", ExitUsage, "choose another directory for node db:7001"},
+		{"cert node db:7001 10.0.0.1:7001 --authority ca --out db", ExitOK, "db: node db:7001, 10.0.0.1:7001 of cluster"},
+		{"cert node db:7001 10.0.0.1:7001 db:7002 --authority ca --out db --renew", ExitOK, "db: node db:7001, 10.0.0.1:7001, db:7002 of cluster"},
+		{"cert node db --authority ca --out other", ExitUsage, `"db" is not HOST:PORT`},
+		{"cert show db", ExitOK, "db: node db:7001, 10.0.0.1:7001, db:7002 of cluster"},
+		{"cert show db -o json", ExitOK, `"addresses": [`},
+		{"cert show ca", ExitOK, "a caller with a token needs no more"},
+		{"cert show nowhere", ExitUsage, "nowhere/ca.crt: there is no such file"},
+		{"get a --identity nowhere", ExitUsage, "nowhere/ca.crt: there is no such file"},
+		{"cert nosuch", ExitUsage, `unknown command "nosuch"`},
 	} {
 		got := execute(t, "", strings.Fields(step.line)...)
 		require.Equal(t, step.code, got.code, "%s: %s", step.line, got.err)
@@ -90,8 +90,8 @@ func TestACertificateThatEndsSoon(t *testing.T) {
 	require.NoError(t, authority.Issue(directory, certs.Names{Cluster: someCluster, User: "ann"}, false))
 	for left, warned := range map[time.Duration]bool{400 * 24 * time.Hour: true, 300 * 24 * time.Hour: false} {
 		var errs bytes.Buffer
-		a := &app{streams: streams{err: &errs}, identity: directory}
-		require.NoError(t, a.authenticateFor(left))
+		a := &App{Streams: Streams{Err: &errs}, Identity: directory}
+		require.NoError(t, a.loadIdentity(left))
 		require.Equal(t, warned, strings.Contains(errs.String(), "renew it with: viewline cert"), errs.String())
 	}
 }
@@ -115,13 +115,13 @@ func testCommandsOnAClusterWithTLS(t *testing.T) {
 	token := strings.TrimSpace(execute(t, "", "user", "token", "ann").out)
 	for _, line := range []string{"put a 2", "user list"} {
 		got := execute(t, "", append(strings.Fields(line), "--token", token)...)
-		require.Equal(t, exitRefused, got.code, "%s: the token counts, not the administrator's certificate", line)
+		require.Equal(t, ExitRefused, got.code, "%s: the token counts, not the administrator's certificate", line)
 		require.Contains(t, got.err, "ann", line)
 	}
 	t.Setenv("VIEWLINE_IDENTITY", "")
 	for _, line := range []string{"get a", "status", "user list"} {
 		got := execute(t, "", strings.Fields(line)...)
-		require.Equal(t, exitRefused, got.code, line)
+		require.Equal(t, ExitRefused, got.code, line)
 		require.Contains(t, got.err, "this node speaks TLS only: the client needs an identity directory (viewline --identity", line)
 		require.NotContains(t, got.err, "no coordinator answers", line)
 	}

@@ -22,7 +22,7 @@ func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
 		}
 		for _, line := range []string{"status", "put k v", "user list"} {
 			got := execute(t, "", append(strings.Fields(line), "--coordinators", strings.Join(addresses, ","))...)
-			require.Equal(t, exitRefused, got.code, got.err)
+			require.Equal(t, ExitRefused, got.code, got.err)
 			require.Contains(t, got.err, ids[0]+" at "+addresses[0])
 			require.Contains(t, got.err, ids[1]+" at "+addresses[1])
 		}

@@ -13,12 +13,12 @@ import (
 )
 
 // errUnseen: the primary of a shard did not say what goes wrong with its transactions.
-var errUnseen = NewError(exitUnavailable, "not every shard is shown", "see what is wrong with the group: viewline status")
+var errShardsMissing = NewError(ExitUnavailable, "not every shard is shown", "see what is wrong with the group: viewline status")
 
-// hotShown is how many objects `viewline hot` shows.
-const hotShown = 20
+// hotKeysMax is how many objects `viewline hot` shows.
+const hotKeysMax = 20
 
-func (a *app) txnsCommand() *cobra.Command {
+func (a *App) txnsCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "txns", GroupID: "run", Short: "Show the transactions that are not decided yet",
 		Long: `Show the transactions over several shards that are prepared and not decided yet, oldest first: 100 for each shard, and how many more
@@ -31,14 +31,14 @@ The exit code is 2 if a shard cannot be shown. The others are shown.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withGroups(cmd, func(ctx context.Context, groups []operator.Group) error {
-				txns, more, unseen := operator.UndecidedTxns(ctx, groups, a.dialing...)
-				return errors.Join(a.writeTxns(txns, more, unseen), unseenError(unseen))
+				txns, more, unseen := operator.UndecidedTxns(ctx, groups, a.DialOptions...)
+				return errors.Join(a.writeTxns(txns, more, unseen), missingShardsError(unseen))
 			})
 		},
 	}
 }
 
-func (a *app) hotCommand() *cobra.Command {
+func (a *App) hotCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "hot", GroupID: "run", Short: "Show the objects about which transactions conflict most",
 		Long: `Show the 20 objects about which transactions conflicted most in the last 30 to 60 seconds. For each second: how often a transaction was
@@ -49,26 +49,26 @@ The exit code is 2 if a shard cannot be shown. The others are shown.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withGroups(cmd, func(ctx context.Context, groups []operator.Group) error {
-				objects, unseen := operator.HotObjects(ctx, groups, a.dialing...)
-				return errors.Join(a.writeHot(objects[:min(len(objects), hotShown)], unseen), unseenError(unseen))
+				objects, unseen := operator.HotObjects(ctx, groups, a.DialOptions...)
+				return errors.Join(a.writeHot(objects[:min(len(objects), hotKeysMax)], unseen), missingShardsError(unseen))
 			})
 		},
 	}
 }
 
 // withGroups asks the coordinator for the groups, and uses them within --timeout.
-func (a *app) withGroups(cmd *cobra.Command, use func(context.Context, []operator.Group) error) (err error) {
-	defer func() { err = interruptedUse(cmd.Context(), err) }()
-	ctx, cancel := a.limited(cmd.Context())
+func (a *App) withGroups(cmd *cobra.Command, use func(context.Context, []operator.Group) error) (err error) {
+	defer func() { err = InterruptedRequest(cmd.Context(), err) }()
+	ctx, cancel := a.WithTimeout(cmd.Context())
 	defer cancel()
-	groups, err := a.groups(ctx)
+	groups, err := a.Groups(ctx)
 	if err != nil {
 		return err
 	}
 	return use(ctx, groups)
 }
 
-func unseenError(unseen []operator.Unseen) error {
+func missingShardsError(unseen []operator.Unseen) error {
 	if len(unseen) == 0 {
 		return nil
 	}
@@ -79,96 +79,96 @@ func unseenError(unseen []operator.Unseen) error {
 	if !slices.ContainsFunc(unseen, func(one operator.Unseen) bool { return !one.Denied }) {
 		return fmt.Errorf("%w%s", operator.ErrDenied, strings.TrimPrefix(unseen[0].Why, operator.ErrDenied.Error())) // all say the same
 	}
-	return fmt.Errorf("%w: %s", errUnseen, strings.Join(reasons, "; "))
+	return fmt.Errorf("%w: %s", errShardsMissing, strings.Join(reasons, "; "))
 }
 
 // txnRow is a transaction in JSON output.
 type txnRow struct {
-	ID           string   `json:"id"`
-	Attempt      uint32   `json:"attempt"`
-	AgeSeconds   float64  `json:"age_seconds"`
-	Shard        uint32   `json:"shard"`
-	Participants []uint32 `json:"participants"`
-	Writes       uint32   `json:"writes"`
-	Objects      []name   `json:"objects"`
-	WaitsFor     []uint32 `json:"waits_for"`
+	ID           string    `json:"id"`
+	Attempt      uint32    `json:"attempt"`
+	AgeSeconds   float64   `json:"age_seconds"`
+	Shard        uint32    `json:"shard"`
+	Participants []uint32  `json:"participants"`
+	Writes       uint32    `json:"writes"`
+	Objects      []JSONKey `json:"objects"`
+	WaitsFor     []uint32  `json:"waits_for"`
 }
 
-func (a *app) writeTxns(txns []operator.UndecidedTxn, more []operator.More, unseen []operator.Unseen) error {
-	if a.output == "json" {
+func (a *App) writeTxns(txns []operator.UndecidedTxn, more []operator.More, unseen []operator.Unseen) error {
+	if a.Output == "json" {
 		shown := make([]txnRow, len(txns))
 		for i, t := range txns {
-			shown[i] = txnRow{t.ID, t.Attempt, t.Age.Seconds(), t.Shard, t.Participants, t.Writes, make([]name, len(t.OIDs)), t.WaitsFor}
+			shown[i] = txnRow{t.ID, t.Attempt, t.Age.Seconds(), t.Shard, t.Participants, t.Writes, make([]JSONKey, len(t.OIDs)), t.WaitsFor}
 			for j, oid := range t.OIDs {
-				shown[i].Objects[j] = a.keyFormat.name(oid)
+				shown[i].Objects[j] = a.KeyFormat.JSON(oid)
 			}
 		}
-		return a.json(map[string]any{"transactions": shown, "more": more, "unseen": unseen})
+		return a.WriteJSON(map[string]any{"transactions": shown, "more": more, "unseen": unseen})
 	}
 	if len(txns) == 0 {
-		return a.sayNone("no transaction is undecided", unseen)
+		return a.writeEmpty("no transaction is undecided", unseen)
 	}
 	rows := make([][]any, len(txns))
 	for i, t := range txns {
 		first := make([]string, len(t.OIDs))
 		for j, oid := range t.OIDs {
-			first[j] = a.keyFormat.word(oid)
+			first[j] = a.KeyFormat.Display(oid)
 		}
 		waitsFor := "its client"
 		if len(t.WaitsFor) > 0 {
-			waitsFor = "shard " + commas(t.WaitsFor)
+			waitsFor = "shard " + joinShards(t.WaitsFor)
 		}
-		rows[i] = []any{t.ID, t.Attempt, t.Age.String(), t.Shard, commas(t.Participants), t.Writes, strings.Join(first, " "), waitsFor}
+		rows[i] = []any{t.ID, t.Attempt, t.Age.String(), t.Shard, joinShards(t.Participants), t.Writes, strings.Join(first, " "), waitsFor}
 	}
-	if err := a.table([]string{"id", "attempt", "age", "shard", "participants", "writes", "objects", "waits for"}, rows); err != nil {
+	if err := a.WriteTable([]string{"id", "attempt", "age", "shard", "participants", "writes", "objects", "waits for"}, rows); err != nil {
 		return err
 	}
 	for _, one := range more {
-		if _, err := fmt.Fprintf(a.out, "and %d more at shard %d\n", one.Count, one.Shard); err != nil {
+		if _, err := fmt.Fprintf(a.Out, "and %d more at shard %d\n", one.Count, one.Shard); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// commas returns "1,2,3".
-func commas(shards []uint32) string {
+// joinShards returns "1,2,3".
+func joinShards(shards []uint32) string {
 	return strings.ReplaceAll(strings.Trim(fmt.Sprint(shards), "[]"), " ", ",")
 }
 
-// sayNone says that there is nothing to show, if all shards say so.
-func (a *app) sayNone(text string, unseen []operator.Unseen) error {
+// writeEmpty says that there is nothing to show, if all shards say so.
+func (a *App) writeEmpty(text string, unseen []operator.Unseen) error {
 	if len(unseen) > 0 {
 		return nil
 	}
-	_, err := fmt.Fprintln(a.out, text)
+	_, err := fmt.Fprintln(a.Out, text)
 	return err
 }
 
 // hotRow is an object in JSON output.
 type hotRow struct {
-	name
+	JSONKey
 	Shard    uint32  `json:"shard"`
 	Refusals float64 `json:"refusals_per_second"`
 	Waits    float64 `json:"waits_per_second"`
 }
 
-func (a *app) writeHot(objects []operator.HotObject, unseen []operator.Unseen) error {
-	if a.output == "json" {
+func (a *App) writeHot(objects []operator.HotObject, unseen []operator.Unseen) error {
+	if a.Output == "json" {
 		shown := make([]hotRow, len(objects))
 		for i, o := range objects {
-			shown[i] = hotRow{a.keyFormat.name(o.OID), o.Shard, o.Refusals, o.Waits}
+			shown[i] = hotRow{a.KeyFormat.JSON(o.OID), o.Shard, o.Refusals, o.Waits}
 		}
-		return a.json(map[string]any{"objects": shown, "unseen": unseen})
+		return a.WriteJSON(map[string]any{"objects": shown, "unseen": unseen})
 	}
 	if len(objects) == 0 {
-		return a.sayNone("no transactions have conflicted in the last minute", unseen)
+		return a.writeEmpty("no transactions have conflicted in the last minute", unseen)
 	}
 	rows := make([][]any, len(objects))
 	for i, o := range objects {
-		rows[i] = []any{a.keyFormat.word(o.OID), o.Shard, perSecond(o.Refusals), perSecond(o.Waits)}
+		rows[i] = []any{a.KeyFormat.Display(o.OID), o.Shard, perSecond(o.Refusals), perSecond(o.Waits)}
 	}
-	return a.table([]string{"oid", "shard", "refusals/s", "waits/s"}, rows)
+	return a.WriteTable([]string{"oid", "shard", "refusals/s", "waits/s"}, rows)
 }
 
 // perSecond is a rate that the table shows with one digit after the point.

@@ -19,13 +19,13 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// written returns what a command writes as a table and as JSON.
-func written(t *testing.T, write func(*app) error) (table, json string) {
+// renderBoth returns what a command writes as a table and as JSON.
+func renderBoth(t *testing.T, write func(*App) error) (table, json string) {
 	t.Helper()
 	var texts [2]strings.Builder
 	for i, output := range []string{"table", "json"} {
-		a := &app{output: output}
-		a.out = &texts[i]
+		a := &App{Output: output}
+		a.Out = &texts[i]
 		require.NoError(t, write(a))
 	}
 	return texts[0].String(), texts[1].String()
@@ -36,7 +36,7 @@ func TestWriteTxns(t *testing.T) {
 		{ID: "0a-7-1.2@99", Attempt: 2, Age: 61500 * time.Millisecond, Shard: 1, Participants: []uint32{1, 2, 3}, Writes: 5, OIDs: []string{"alice", "b c", "d\xfe\x1b"}, WaitsFor: []uint32{2, 3}},
 		{ID: "0b-1-2.1@100", Attempt: 1, Age: 3 * time.Millisecond, Shard: 2, Participants: []uint32{1, 2}, OIDs: []string{}, WaitsFor: []uint32{}},
 	}
-	table, text := written(t, func(a *app) error {
+	table, text := renderBoth(t, func(a *App) error {
 		return a.writeTxns(txns, []operator.More{{Shard: 1, Count: 17}}, []operator.Unseen{{Shard: 3, Why: "because"}})
 	})
 	require.Equal(t, `ID            ATTEMPT  AGE     SHARD  PARTICIPANTS  WRITES  OBJECTS                  WAITS FOR
@@ -53,14 +53,14 @@ and 17 more at shard 1
 		"more": [{"shard": 1, "count": 17}],
 		"unseen": [{"shard": 3, "why": "because"}]
 	}`, text)
-	table, _ = written(t, func(a *app) error { return a.writeTxns(nil, nil, nil) })
+	table, _ = renderBoth(t, func(a *App) error { return a.writeTxns(nil, nil, nil) })
 	require.Equal(t, "no transaction is undecided\n", table)
-	table, _ = written(t, func(a *app) error { return a.writeTxns(nil, nil, []operator.Unseen{{}}) })
+	table, _ = renderBoth(t, func(a *App) error { return a.writeTxns(nil, nil, []operator.Unseen{{}}) })
 	require.Empty(t, table, "a shard may have some")
 }
 
 func TestWriteHot(t *testing.T) {
-	table, text := written(t, func(a *app) error {
+	table, text := renderBoth(t, func(a *App) error {
 		return a.writeHot([]operator.HotObject{{OID: "counter", Shard: 2, Refusals: 12.34, Waits: 1000}, {OID: "\xfe", Shard: 1, Waits: 0.04}}, []operator.Unseen{})
 	})
 	require.Equal(t, `OID      SHARD  REFUSALS/S  WAITS/S
@@ -71,16 +71,16 @@ counter      2        12.3   1000.0
 		{"oid": "counter", "shard": 2, "refusals_per_second": 12.34, "waits_per_second": 1000},
 		{"oid_base64": "/g==", "shard": 1, "refusals_per_second": 0, "waits_per_second": 0.04}
 	], "unseen": []}`, text)
-	table, _ = written(t, func(a *app) error { return a.writeHot(nil, nil) })
+	table, _ = renderBoth(t, func(a *App) error { return a.writeHot(nil, nil) })
 	require.Equal(t, "no transactions have conflicted in the last minute\n", table)
 }
 
 // TestShardsThatAreNotShown: a caller who may not see any shard learns that, and not that something is wrong with them.
 func TestShardsThatAreNotShown(t *testing.T) {
 	denied, silent := operator.Unseen{Shard: 1, Why: "denied", Denied: true}, operator.Unseen{Shard: 2, Why: "no answer"}
-	require.NoError(t, unseenError(nil))
-	require.ErrorIs(t, unseenError([]operator.Unseen{denied, denied}), operator.ErrDenied)
-	require.ErrorIs(t, unseenError([]operator.Unseen{denied, silent}), errUnseen)
+	require.NoError(t, missingShardsError(nil))
+	require.ErrorIs(t, missingShardsError([]operator.Unseen{denied, denied}), operator.ErrDenied)
+	require.ErrorIs(t, missingShardsError([]operator.Unseen{denied, silent}), errShardsMissing)
 }
 
 // TestWriteOutcome: every outcome has a word of its own.
@@ -104,7 +104,7 @@ func TestWriteOutcome(t *testing.T) {
 		if c.forgotten {
 			outcome = clerk.Outcome{}
 		}
-		table, text := written(t, func(a *app) error { return a.writeOutcome(asked, outcome, c.forgotten) })
+		table, text := renderBoth(t, func(a *App) error { return a.writeOutcome(asked, outcome, c.forgotten) })
 		require.Equal(t, c.table, table)
 		require.JSONEq(t, c.json, text)
 	}
@@ -144,7 +144,7 @@ func testATransactionThatWaits(t *testing.T) {
 		}
 		return nil
 	}))
-	require.Equal(t, exitUnavailable, got.code)
+	require.Equal(t, ExitUnavailable, got.code)
 	require.Contains(t, got.err, "not every shard is shown: shard 2: it has no serving primary")
 	require.Regexp(t, `^ID .*\n`+unknown.Attempt.String()+` +1  [0-9.]+m?s +1  1,2 +1  "`+oids[1]+`" +shard 2\n$`, got.out)
 	refused := execute(t, fmt.Sprintf("get %q\nput %q mine", oids[1], oids[1]), "txn", "--timeout", "2s")
@@ -152,7 +152,7 @@ func testATransactionThatWaits(t *testing.T) {
 	for _, part := range []string{txn.ConflictWithPrepared.String(), fmt.Sprintf("on [%q]", oids[1]), unknown.Attempt.String(), "shard 1"} {
 		require.Contains(t, refused.err, part)
 	}
-	require.Equal(t, exitUnavailable, execute(t, "", "resolve", unknown.Attempt.String(), "--timeout", "300ms").code)
+	require.Equal(t, ExitUnavailable, execute(t, "", "resolve", unknown.Attempt.String(), "--timeout", "300ms").code)
 
 	require.NoError(t, c.Resume(2, 1))
 	got = execute(t, "", "resolve", unknown.Attempt.String(), "-o", "json")

@@ -36,7 +36,7 @@ func TestDemo(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	used, ports := make(chan result, 1), make(chan int, 1)
-	out := &watched{until: "| viewline txn", call: func(so string) {
+	out := &triggerWriter{trigger: "| viewline txn", call: func(so string) {
 		_, rest, _ := strings.Cut(so, "VIEWLINE_COORDINATORS=")
 		coordinators, _, _ := strings.Cut(rest, "\n")
 		used <- execute(t, "", "status", "--coordinators", coordinators)
@@ -44,8 +44,8 @@ func TestDemo(t *testing.T) {
 		cancel()
 	}}
 	var errs bytes.Buffer
-	code := run(ctx, []string{"demo", "--keep", "--dir", directory}, streams{in: strings.NewReader(""), out: out, err: &errs})
-	require.Equal(t, exitOK, code, errs.String())
+	code := run(ctx, []string{"demo", "--keep", "--dir", directory}, Streams{In: strings.NewReader(""), Out: out, Err: &errs})
+	require.Equal(t, ExitOK, code, errs.String())
 	for _, said := range []string{"You can use it already", "Killed the primary shard-1-", "Killed the primary coordinator-", "Audited the money", "Every check held"} {
 		require.Contains(t, out.text.String(), said)
 	}
@@ -73,10 +73,10 @@ func TestDemoInterrupted(t *testing.T) {
 	t.Setenv("TMPDIR", temporary)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	out := &watched{until: "Killed the primary", call: func(string) { cancel() }}
+	out := &triggerWriter{trigger: "Killed the primary", call: func(string) { cancel() }}
 	var errs bytes.Buffer
-	code := run(ctx, []string{"demo", "--dir", directory}, streams{in: strings.NewReader(""), out: out, err: &errs})
-	require.Equal(t, exitInterrupted, code, errs.String())
+	code := run(ctx, []string{"demo", "--dir", directory}, Streams{In: strings.NewReader(""), Out: out, Err: &errs})
+	require.Equal(t, ExitInterrupted, code, errs.String())
 	require.Equal(t, "viewline: interrupted\n  everything is cleaned up\n", errs.String())
 	requireEmpty(t, temporary)
 }
@@ -86,13 +86,13 @@ func TestDemoFails(t *testing.T) {
 	temporary, directory := t.TempDir(), demoTree(t)
 	t.Setenv("TMPDIR", temporary)
 	changed := make(chan error, 1)
-	out := &watched{until: "Stored", call: func(string) {
+	out := &triggerWriter{trigger: "Stored", call: func(string) {
 		changed <- os.WriteFile(filepath.Join(directory, "new"), nil, 0o600)
 	}}
 	var errs bytes.Buffer
-	code := run(t.Context(), []string{"demo", "--dir", directory}, streams{in: strings.NewReader(""), out: out, err: &errs})
+	code := run(t.Context(), []string{"demo", "--dir", directory}, Streams{In: strings.NewReader(""), Out: out, Err: &errs})
 	require.NoError(t, <-changed)
-	require.Equal(t, exitVerification, code, errs.String())
+	require.Equal(t, ExitVerification, code, errs.String())
 	_, kept, said := strings.Cut(strings.TrimSpace(errs.String()), "the nodes' data and logs stay in ")
 	require.True(t, said, errs.String())
 	log, err := os.ReadFile(filepath.Join(kept, "shard-1-1", "log"))
@@ -117,7 +117,7 @@ func TestDemoOutputCloses(t *testing.T) {
 	require.NoError(t, out.Close())
 	var ended *exec.ExitError
 	require.ErrorAs(t, demo.Wait(), &ended)
-	require.Equal(t, exitInterrupted, ended.ExitCode(), errs.String())
+	require.Equal(t, ExitInterrupted, ended.ExitCode(), errs.String())
 	requireEmpty(t, temporary)
 }
 

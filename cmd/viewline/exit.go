@@ -35,19 +35,19 @@ import (
 
 // The exit codes; exitCodesHelp documents them.
 const (
-	exitOK = iota
-	exitUsage
-	exitUnavailable
-	exitRefused
-	exitAborted
-	exitServer
-	exitUnknown
-	exitNotFound
-	exitVerification
-	exitInterrupted = 130
+	ExitOK = iota
+	ExitUsage
+	ExitUnavailable
+	ExitRefused
+	ExitAborted
+	ExitServer
+	ExitUnknown
+	ExitNotFound
+	ExitVerification
+	ExitInterrupted = 130
 )
 
-const exitCodesHelp = `Exit codes:
+const ExitCodesHelp = `Exit codes:
   0  done
   1  usage: the command line, a configuration, a script or an input is wrong
   2  unavailable: no primary answered in time; nothing happened
@@ -68,7 +68,7 @@ func (e usageError) Error() string { return e.err.Error() }
 // Unwrap returns the wrapped error.
 func (e usageError) Unwrap() error { return e.err }
 
-func usagef(format string, arguments ...any) error {
+func Usagef(format string, arguments ...any) error {
 	return usageError{fmt.Errorf(format, arguments...)}
 }
 
@@ -88,262 +88,264 @@ func (e *commandError) Error() string { return e.text }
 func NewError(code int, text, hint string) error { return &commandError{code, text, hint} }
 
 // WithHint replaces the hint of err. The exit code does not change.
-func WithHint(err error, hint string) error { return errAdvised{err, hint} }
+func WithHint(err error, hint string) error { return hintedError{err, hint} }
 
-// verdict is one row of the table of exit codes: which errors it applies to, the code, and a hint.
-type verdict struct {
+// errorClass is one row of the table of exit codes: which errors it applies to, the code, and a hint.
+type errorClass struct {
 	errors []error
 	code   int
 	hint   string
 }
 
-// verdicts returns the rows in order; the first match counts.
-func verdicts() []verdict { return slices.Concat(outcomes(), absences(), refusals(), usages()) }
+// errorClasses returns the rows in order; the first match counts.
+func errorClasses() []errorClass {
+	return slices.Concat(resultErrors(), unavailableErrors(), refusedErrors(), inputErrors())
+}
 
-// outcomes are results that a cluster or a check has reported.
-func outcomes() []verdict {
-	return []verdict{
-		{[]error{clerk.ErrOutcomeForgotten}, exitUnknown, "the transaction is older than its shards remember: read what it would have written"},
+// resultErrors are results that a cluster or a check has reported.
+func resultErrors() []errorClass {
+	return []errorClass{
+		{[]error{clerk.ErrOutcomeForgotten}, ExitUnknown, "the transaction is older than its shards remember: read what it would have written"},
 		{
 			[]error{
 				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrHeldUp, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrWrong,
 				backup.ErrDamaged, backup.ErrDiffers,
 				tree.ErrDiffers, tree.ErrFormat, bank.ErrBooks, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
 			},
-			exitVerification, "",
+			ExitVerification, "",
 		},
-		{[]error{tree.ErrNoTree}, exitNotFound, "load it first: viewline load DIR"},
-		{[]error{clerk.ErrNotFound, tree.ErrNoEntry}, exitNotFound, ""},
-		{[]error{clerk.ErrUnauthenticated}, exitRefused, "give a valid --identity or --token; a new token counts after 10 seconds at most"},
-		{[]error{clerk.ErrDenied, operator.ErrDenied}, exitRefused, "ask an administrator of the cluster; a new grant counts after 10 seconds at most"},
-		{[]error{backup.ErrNone}, exitNotFound, "make one: viewline backup PLACE, without --incremental; or give the place that has them"},
-		{[]error{backup.ErrEarlier}, exitNotFound, "see what there is: viewline backup list PLACE"},
-		{[]error{operator.ErrRestoreBlocked}, exitUnavailable, "start the nodes that do not answer, and run it again"},
-		{[]error{operator.ErrRestoreNotEnded}, exitUnavailable, "start the nodes that do not answer, and run it again: it only tells them"},
-		{[]error{clerk.ErrCondition, clerk.ErrUnfit}, exitRefused, ""},
-		{[]error{txn.ErrMemory}, exitRefused, "nothing happened; delete objects, or raise the limit, memory in node.toml: viewline status shows the shard"},
-		{[]error{operator.ErrNoPrimary}, exitUnavailable, "see what is wrong with the group: viewline status"},
-		{[]error{operator.ErrTransferUnknown}, exitUnknown, "see who is primary: viewline status"},
-		{[]error{operator.ErrChangeUnknown}, exitUnknown, "see who is a member: viewline member list"},
-		{[]error{operator.ErrMoved}, exitRefused, "see who is a member now: viewline member list; and run it again if it is still what you want"},
-		{[]error{operator.ErrNotChanged}, exitUnavailable, "nothing was changed; allow more time: --timeout, or see what is wrong: viewline member list"},
-		{[]error{operator.ErrHindered}, exitUnavailable, "nothing was changed; start those nodes, or replace them by the new release, and run it again"},
-		{[]error{operator.ErrNotUpgraded}, exitUnavailable, "run it again to go on; see what is wrong with the group: viewline status"},
-		{[]error{operator.ErrNotTransferred}, exitUnavailable, "see which replicas lag: viewline status"},
+		{[]error{tree.ErrNoTree}, ExitNotFound, "load it first: viewline load DIR"},
+		{[]error{clerk.ErrNotFound, tree.ErrNoEntry}, ExitNotFound, ""},
+		{[]error{clerk.ErrUnauthenticated}, ExitRefused, "give a valid --identity or --token; a new token counts after 10 seconds at most"},
+		{[]error{clerk.ErrDenied, operator.ErrDenied}, ExitRefused, "ask an administrator of the cluster; a new grant counts after 10 seconds at most"},
+		{[]error{backup.ErrNone}, ExitNotFound, "make one: viewline backup PLACE, without --incremental; or give the place that has them"},
+		{[]error{backup.ErrEarlier}, ExitNotFound, "see what there is: viewline backup list PLACE"},
+		{[]error{operator.ErrRestoreBlocked}, ExitUnavailable, "start the nodes that do not answer, and run it again"},
+		{[]error{operator.ErrRestoreNotEnded}, ExitUnavailable, "start the nodes that do not answer, and run it again: it only tells them"},
+		{[]error{clerk.ErrCondition, clerk.ErrUnfit}, ExitRefused, ""},
+		{[]error{txn.ErrMemory}, ExitRefused, "nothing happened; delete objects, or raise the limit, memory in node.toml: viewline status shows the shard"},
+		{[]error{operator.ErrNoPrimary}, ExitUnavailable, "see what is wrong with the group: viewline status"},
+		{[]error{operator.ErrTransferUnknown}, ExitUnknown, "see who is primary: viewline status"},
+		{[]error{operator.ErrChangeUnknown}, ExitUnknown, "see who is a member: viewline member list"},
+		{[]error{operator.ErrMoved}, ExitRefused, "see who is a member now: viewline member list; and run it again if it is still what you want"},
+		{[]error{operator.ErrNotChanged}, ExitUnavailable, "nothing was changed; allow more time: --timeout, or see what is wrong: viewline member list"},
+		{[]error{operator.ErrHindered}, ExitUnavailable, "nothing was changed; start those nodes, or replace them by the new release, and run it again"},
+		{[]error{operator.ErrNotUpgraded}, ExitUnavailable, "run it again to go on; see what is wrong with the group: viewline status"},
+		{[]error{operator.ErrNotTransferred}, ExitUnavailable, "see which replicas lag: viewline status"},
 	}
 }
 
-// absences are errors about something that could not be reached. An abort comes last, because an abort for lack of
+// unavailableErrors are errors about something that could not be reached. An abort comes last, because an abort for lack of
 // an answer belongs here.
-func absences() []verdict {
-	return []verdict{
+func unavailableErrors() []errorClass {
+	return []errorClass{
 		{
 			[]error{bench.ErrUnmeasured},
-			exitUnavailable,
+			ExitUnavailable,
 			"see which replicas answer: viewline status",
 		},
 		{
 			[]error{clerk.ErrNoCoordinator, route.ErrNoCoordinator},
-			exitUnavailable,
+			ExitUnavailable,
 			"give the coordinator's own addresses: --coordinators HOST:PORT,...",
 		},
 		{
-			[]error{errNoCoordinator},
-			exitUnavailable,
+			[]error{ErrNoCoordinator},
+			ExitUnavailable,
 			"start the coordinator's nodes, or give their addresses: --coordinators HOST:PORT,...; to run a store on this machine: viewline start",
 		},
 		{
 			[]error{clerk.ErrUnavailable, route.ErrUnavailable, route.ErrNotPrimary, route.ErrNotConnected},
-			exitUnavailable,
+			ExitUnavailable,
 			"see which nodes answer: viewline status",
 		},
 		{
 			[]error{clerk.ErrAborted},
-			exitAborted,
+			ExitAborted,
 			"nothing happened: run it again",
 		},
 	}
 }
 
-// refusals are errors about things that the program deliberately does not do.
-func refusals() []verdict {
-	return []verdict{
+// refusedErrors are errors about things that the program deliberately does not do.
+func refusedErrors() []errorClass {
+	return []errorClass{
 		{
 			[]error{server.ErrDataMissing, node.ErrNotFormatted},
-			exitRefused,
+			ExitRefused,
 			"set a new cluster up with: viewline init CLUSTER.toml; a replica that has lost its data comes back with: viewline init --join GROUP --replica N, and never with an old copy",
 		},
-		{[]error{clerk.ErrUpgrade}, exitRefused, "when all nodes run this release: viewline upgrade"},
-		{[]error{operator.ErrNotForRestore}, exitRefused, "nothing is changed; restore into a new store: viewline start --for-restore --dir NEW, or viewline init --for-restore CLUSTER.toml"},
-		{[]error{backup.ErrClock}, exitRefused, "run this release on all nodes, or correct their clocks, and run it again"},
-		{[]error{backup.ErrFormat}, exitRefused, "use the release that has made the backup, or a later one"},
-		{[]error{backup.ErrOther}, exitRefused, "nothing was changed; choose another place"},
-		{[]error{backup.ErrCluster}, exitRefused, "choose another place, one for each cluster"},
-		{[]error{backup.ErrBusy}, exitRefused, "wait until it has ended, or choose another place"},
-		{[]error{bucket.ErrInsecure}, exitRefused, "pass --insecure if only trusted machines reach that network"},
+		{[]error{clerk.ErrUpgrade}, ExitRefused, "when all nodes run this release: viewline upgrade"},
+		{[]error{operator.ErrNotForRestore}, ExitRefused, "nothing is changed; restore into a new store: viewline start --for-restore --dir NEW, or viewline init --for-restore CLUSTER.toml"},
+		{[]error{backup.ErrClock}, ExitRefused, "run this release on all nodes, or correct their clocks, and run it again"},
+		{[]error{backup.ErrFormat}, ExitRefused, "use the release that has made the backup, or a later one"},
+		{[]error{backup.ErrOther}, ExitRefused, "nothing was changed; choose another place"},
+		{[]error{backup.ErrCluster}, ExitRefused, "choose another place, one for each cluster"},
+		{[]error{backup.ErrBusy}, ExitRefused, "wait until it has ended, or choose another place"},
+		{[]error{bucket.ErrInsecure}, ExitRefused, "pass --insecure if only trusted machines reach that network"},
 		{
 			[]error{server.ErrForce},
-			exitRefused,
+			ExitRefused,
 			"give the directories of all the group's nodes that there are: viewline force --help",
 		},
 		{
 			[]error{server.ErrForceBackend},
-			exitRefused,
+			ExitRefused,
 			"put the disks of a majority back and start their nodes; if they are lost for good, so is the group: set up a new cluster",
 		},
 		{
 			[]error{server.ErrBackend},
-			exitRefused,
+			ExitRefused,
 			"set backend in the node's file as it was, or point --data at the right directory",
 		},
 		{
 			[]error{operator.ErrUnchangeable},
-			exitRefused,
+			ExitRefused,
 			"the group keeps the members that it began with; for others, set up a new cluster, and see: viewline init --help",
 		},
-		{[]error{node.ErrInUse}, exitRefused, "another process runs this replica: stop it first"},
-		{[]error{syscall.EADDRINUSE}, exitRefused, "another program listens there: stop it, or give this node another address"},
-		{[]error{errInsecure}, exitRefused, "pass --insecure if only trusted machines reach that network"},
+		{[]error{node.ErrInUse}, ExitRefused, "another process runs this replica: stop it first"},
+		{[]error{syscall.EADDRINUSE}, ExitRefused, "another program listens there: stop it, or give this node another address"},
+		{[]error{errInsecure}, ExitRefused, "pass --insecure if only trusted machines reach that network"},
 		{
 			[]error{clerk.ErrSnapshotTooOld},
-			exitRefused,
+			ExitRefused,
 			"history in node.toml sets how long old values are kept (docs/CONFIGURATION.md); history also begins anew at a restore, whatever that setting",
 		},
 		{
 			[]error{txn.ErrLimit},
-			exitRefused,
+			ExitRefused,
 			"an oid has 1 to 4,096 bytes, a value up to 1 MiB, a transaction up to 10,000 keys and 16 MiB",
 		},
 		{
 			[]error{server.ErrLayoutChanged},
-			exitRefused,
+			ExitRefused,
 			"a running cluster's members are changed with: viewline member; or use the old layout, or another directory",
 		},
 		{
 			[]error{operator.ErrClusters},
-			exitRefused,
+			ExitRefused,
 			"stop the node that does not belong to this cluster, and start the replica whose address it has",
 		},
-		{[]error{operator.ErrNoReplica}, exitRefused, "see which replicas there are: viewline member list"},
+		{[]error{operator.ErrNoReplica}, ExitRefused, "see which replicas there are: viewline member list"},
 		{
 			[]error{sweep.ErrOther, report.ErrIncomparable, clerk.ErrRefused, operator.ErrChange, server.ErrJoin, node.ErrNotEmpty, node.ErrIdentity},
-			exitRefused, "",
+			ExitRefused, "",
 		},
 	}
 }
 
-// usages are errors in the input.
-func usages() []verdict {
-	return []verdict{
-		{[]error{clerk.ErrScan, clerk.ErrExpiry, clerk.ErrWatch, bucket.ErrAddress}, exitUsage, ""},
+// inputErrors are errors in the input.
+func inputErrors() []errorClass {
+	return []errorClass{
+		{[]error{clerk.ErrScan, clerk.ErrExpiry, clerk.ErrWatch, bucket.ErrAddress}, ExitUsage, ""},
 		{
 			[]error{clerk.ErrOptions},
-			exitUsage,
+			ExitUsage,
 			"give the coordinator's addresses: --coordinators HOST:PORT,...",
 		},
 		{
 			[]error{server.ErrConfig},
-			exitUsage,
+			ExitUsage,
 			"for a whole cluster's file see: viewline init --help; a node's file is as init wrote it",
 		},
-		{[]error{keytext.ErrSyntax}, exitUsage, "the forms of --key-format text are in: viewline get --help"},
-		{[]error{clerk.ErrFutureTimestamp}, exitUsage, ""},
+		{[]error{keytext.ErrSyntax}, ExitUsage, "the forms of --key-format text are in: viewline get --help"},
+		{[]error{clerk.ErrFutureTimestamp}, ExitUsage, ""},
 		{
 			[]error{txn.ErrMalformedID},
-			exitUsage,
+			ExitUsage,
 			"copy the id from the error that said that an outcome is unknown, or from: viewline txns",
 		},
 		{
 			[]error{script.ErrSyntax},
-			exitUsage,
+			ExitUsage,
 			"nothing was run; see: viewline txn --help",
 		},
 		{
 			[]error{tree.ErrSource},
-			exitUsage,
+			ExitUsage,
 			"mend that and run it again: what is stored already is not stored again",
 		},
 		{
 			[]error{tree.ErrName},
-			exitUsage,
+			ExitUsage,
 			"choose another: --name NAME",
 		},
 		{
 			[]error{cluster.ErrOptions, node.ErrOptions, chaos.ErrOptions, demo.ErrOptions, bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults},
-			exitUsage, "",
+			ExitUsage, "",
 		},
 	}
 }
 
-const deniedHint = "run it as the user who owns these files, or give them to this one"
+const permissionHint = "run it as the user who owns these files, or give them to this one"
 
-// denied reports whether this user may not use a file or a directory.
-func denied(err error) bool {
+// isPermissionDenied reports whether this user may not use a file or a directory.
+func isPermissionDenied(err error) bool {
 	var file *fs.PathError
 	return errors.As(err, &file) && errors.Is(file, fs.ErrPermission)
 }
 
-// transient reports whether a node cannot start for a reason that is common at boot. Its exit code must not be exitUsage, after
+// isTransientAtBoot reports whether a node cannot start for a reason that is common at boot. Its exit code must not be exitUsage, after
 // which a service manager gives up.
-func transient(err error) bool {
+func isTransientAtBoot(err error) bool {
 	var lookup *net.DNSError
 	starting := errors.Is(err, server.ErrConfig) || errors.Is(err, node.ErrOptions)
 	return starting && (errors.As(err, &lookup) || errors.Is(err, certs.ErrNotYetValid))
 }
 
-// errAdvised is an error with its own hint. It has the exit code of the wrapped error.
-type errAdvised struct {
+// hintedError is an error with its own hint. It has the exit code of the wrapped error.
+type hintedError struct {
 	error
 	hint string
 }
 
 // Unwrap returns the wrapped error.
-func (e errAdvised) Unwrap() error { return e.error }
+func (e hintedError) Unwrap() error { return e.error }
 
-// judge returns an error's exit code and, if something can be done, a hint. command is the name by which the
+// Classify returns an error's exit code and, if something can be done, a hint. command is the name by which the
 // program was called.
-func judge(err error, command string) (code int, hint string) {
+func Classify(err error, command string) (code int, hint string) {
 	var usage usageError
 	var insecure *node.InsecureListenError
 	var identity *node.IdentityError
-	var stopped errInterrupted
-	var advised errAdvised
+	var stopped interruptedError
+	var advised hintedError
 	var made *server.InitDirectoryError
 	var own *commandError
 	var unknown *clerk.UnknownError
 	switch {
 	case err == nil:
-		return exitOK, ""
+		return ExitOK, ""
 	case errors.As(err, &stopped):
-		return exitInterrupted, stopped.hint
+		return ExitInterrupted, stopped.hint
 	case errors.As(err, &advised):
-		code, _ = judge(advised.error, command)
+		code, _ = Classify(advised.error, command)
 		return code, advised.hint
 	case errors.As(err, &made), errors.Is(err, server.ErrJoined):
-		return exitRefused, ""
+		return ExitRefused, ""
 	case errors.Is(err, bench.ErrNotSerializable), errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable):
-		return exitVerification, ""
+		return ExitVerification, ""
 	case errors.As(err, &unknown) && !errors.Is(err, clerk.ErrOutcomeForgotten):
-		return exitUnknown, "ask what became of it: viewline outcome " + unknown.Attempt.String()
+		return ExitUnknown, "ask what became of it: viewline outcome " + unknown.Attempt.String()
 	case errors.Is(err, clerk.ErrWrongCluster) && !errors.Is(err, clerk.ErrOutcomeUnknown):
-		return exitRefused, "stop the node that does not belong to the cluster, or give only the addresses of one cluster: --coordinators HOST:PORT,..."
+		return ExitRefused, "stop the node that does not belong to the cluster, or give only the addresses of one cluster: --coordinators HOST:PORT,..."
 	case errors.As(err, &usage):
-		return exitUsage, "see: " + command + " --help"
+		return ExitUsage, "see: " + command + " --help"
 	case errors.As(err, &insecure):
-		return exitRefused, "pass --insecure if only trusted machines reach that network"
+		return ExitRefused, "pass --insecure if only trusted machines reach that network"
 	case errors.As(err, &own):
 		return own.code, own.hint
 	case errors.As(err, &identity):
-		return exitRefused, "point --data at this replica's own directory"
-	case transient(err):
-		return exitServer, "this may pass once the machine's clock is set and its network is up: start the node again"
-	case denied(err) && errors.Is(err, server.ErrConfig):
-		return exitUsage, deniedHint
+		return ExitRefused, "point --data at this replica's own directory"
+	case isTransientAtBoot(err):
+		return ExitServer, "this may pass once the machine's clock is set and its network is up: start the node again"
+	case isPermissionDenied(err) && errors.Is(err, server.ErrConfig):
+		return ExitUsage, permissionHint
 	}
-	if code, hint := certificateError(err); code != 0 {
+	if code, hint := classifyCertificateError(err); code != 0 {
 		return code, hint
 	}
-	for _, v := range verdicts() {
+	for _, v := range errorClasses() {
 		for _, target := range v.errors {
 			if errors.Is(err, target) {
 				return v.code, v.hint
@@ -351,10 +353,10 @@ func judge(err error, command string) (code int, hint string) {
 		}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return exitUnavailable, "allow more time: --timeout"
+		return ExitUnavailable, "allow more time: --timeout"
 	}
-	if denied(err) {
-		return exitServer, deniedHint
+	if isPermissionDenied(err) {
+		return ExitServer, permissionHint
 	}
-	return exitServer, ""
+	return ExitServer, ""
 }

@@ -26,8 +26,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// ended is the context of an interrupted command.
-func ended() context.Context {
+// canceledContext is the context of an interrupted command.
+func canceledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
@@ -40,63 +40,63 @@ func TestJudge(t *testing.T) {
 		code int
 		hint string
 	}{
-		{nil, exitOK, ""},
-		{usagef("bad"), exitUsage, "viewline get --help"},
-		{cluster.ErrConfig, exitUsage, "init --help"},
-		{clerk.ErrUnavailable, exitUnavailable, "viewline status"},
-		{context.DeadlineExceeded, exitUnavailable, "--timeout"},
-		{&txn.LimitError{}, exitRefused, "1 MiB"},
-		{&node.InsecureListenError{}, exitRefused, "--insecure"},
-		{&node.IdentityError{}, exitRefused, "--data"},
-		{operator.ErrHindered, exitUnavailable, "nothing was changed"},
-		{operator.ErrNotUpgraded, exitUnavailable, "run it again"},
-		{cluster.ErrDataMissing, exitRefused, "viewline init"},
-		{&clerk.AbortedError{Cause: context.DeadlineExceeded}, exitAborted, "run it again"},
-		{&clerk.AbortedError{Cause: context.DeadlineExceeded, Last: clerk.ErrUnavailable}, exitUnavailable, "viewline status"},
-		{&clerk.AbortedError{Cause: fmt.Errorf("%w: %w", context.DeadlineExceeded, route.ErrNotPrimary)}, exitUnavailable, "viewline status"},
-		{operator.ErrNoReplica, exitRefused, "viewline member list"},
-		{operator.ErrClusters, exitRefused, "stop the node"},
-		{errors.New("something else"), exitServer, ""},
-		{&clerk.UnknownError{Attempt: attempt, Cause: context.DeadlineExceeded}, exitUnknown, "viewline outcome " + attempt.String()},
-		{&clerk.UnknownError{Attempt: attempt, Cause: clerk.ErrOutcomeForgotten}, exitUnknown, "read what it would have written"},
-		{clerk.ErrNotFound, exitNotFound, ""},
-		{tree.ErrNoTree, exitNotFound, "viewline load"},
-		{tree.ErrDiffers, exitVerification, ""},
-		{bank.ErrBooks, exitVerification, ""},
-		{chaos.ErrStale, exitVerification, ""},
-		{bench.ErrNotSerializable, exitVerification, ""},
-		{fmt.Errorf("%w: nothing committed", bench.ErrVoid), exitVerification, ""},
-		{fmt.Errorf("%w: 3 operations failed, the first: %w", bench.ErrVoid, clerk.ErrUnavailable), exitUnavailable, "viewline status"},
-		{errInterrupted{errors.New("x"), ""}, exitInterrupted, ""},
-		{interrupted(ended(), clerk.ErrUnavailable, runAgain), exitInterrupted, "run it again"},
-		{interruptedUse(ended(), clerk.ErrUnavailable), exitInterrupted, ""},
-		{interruptedUse(ended(), &clerk.UnknownError{Attempt: attempt, Cause: context.Canceled}), exitUnknown, "viewline outcome " + attempt.String()},
-		{bench.ErrUnmeasured, exitUnavailable, "viewline status"},
-		{errNoCoordinator, exitUnavailable, "start the coordinator's nodes"},
-		{fmt.Errorf("%w: %s", errNoCoordinator, certs.ErrPeer.Error()), exitUnavailable, "give an identity directory of that cluster"},
-		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}, exitRefused, "another address"},
-		{errInsecure, exitRefused, "--insecure"},
-		{&fs.PathError{Op: "open", Path: "LOCK", Err: syscall.EACCES}, exitServer, "as the user who owns these files"},
-		{fmt.Errorf("%w: %w", cluster.ErrConfig, &fs.PathError{Err: syscall.EACCES}), exitUsage, "as the user who owns these files"},
-		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EACCES)}, exitServer, ""},
-		{script.ErrSyntax, exitUsage, "txn --help"},
-		{txn.ErrMalformedID, exitUsage, "copy the id"},
-		{tree.ErrSource, exitUsage, "run it again"},
-		{tree.ErrName, exitUsage, "--name"},
-		{node.ErrOptions, exitUsage, ""},
-		{operator.ErrChangeUnknown, exitUnknown, "viewline member list"},
-		{fmt.Errorf("%w: %w", operator.ErrChangeUnknown, operator.ErrMoved), exitUnknown, "viewline member list"},
-		{fmt.Errorf("%w: %w", operator.ErrNotChanged, operator.ErrMoved), exitRefused, "run it again"},
-		{operator.ErrNotChanged, exitUnavailable, "nothing was changed"},
-		{operator.ErrChange, exitRefused, ""},
-		{operator.ErrNoPrimary, exitUnavailable, "viewline status"},
-		{cluster.ErrJoin, exitRefused, ""},
+		{nil, ExitOK, ""},
+		{Usagef("bad"), ExitUsage, "viewline get --help"},
+		{cluster.ErrConfig, ExitUsage, "init --help"},
+		{clerk.ErrUnavailable, ExitUnavailable, "viewline status"},
+		{context.DeadlineExceeded, ExitUnavailable, "--timeout"},
+		{&txn.LimitError{}, ExitRefused, "1 MiB"},
+		{&node.InsecureListenError{}, ExitRefused, "--insecure"},
+		{&node.IdentityError{}, ExitRefused, "--data"},
+		{operator.ErrHindered, ExitUnavailable, "nothing was changed"},
+		{operator.ErrNotUpgraded, ExitUnavailable, "run it again"},
+		{cluster.ErrDataMissing, ExitRefused, "viewline init"},
+		{&clerk.AbortedError{Cause: context.DeadlineExceeded}, ExitAborted, "run it again"},
+		{&clerk.AbortedError{Cause: context.DeadlineExceeded, Last: clerk.ErrUnavailable}, ExitUnavailable, "viewline status"},
+		{&clerk.AbortedError{Cause: fmt.Errorf("%w: %w", context.DeadlineExceeded, route.ErrNotPrimary)}, ExitUnavailable, "viewline status"},
+		{operator.ErrNoReplica, ExitRefused, "viewline member list"},
+		{operator.ErrClusters, ExitRefused, "stop the node"},
+		{errors.New("something else"), ExitServer, ""},
+		{&clerk.UnknownError{Attempt: attempt, Cause: context.DeadlineExceeded}, ExitUnknown, "viewline outcome " + attempt.String()},
+		{&clerk.UnknownError{Attempt: attempt, Cause: clerk.ErrOutcomeForgotten}, ExitUnknown, "read what it would have written"},
+		{clerk.ErrNotFound, ExitNotFound, ""},
+		{tree.ErrNoTree, ExitNotFound, "viewline load"},
+		{tree.ErrDiffers, ExitVerification, ""},
+		{bank.ErrBooks, ExitVerification, ""},
+		{chaos.ErrStale, ExitVerification, ""},
+		{bench.ErrNotSerializable, ExitVerification, ""},
+		{fmt.Errorf("%w: nothing committed", bench.ErrVoid), ExitVerification, ""},
+		{fmt.Errorf("%w: 3 operations failed, the first: %w", bench.ErrVoid, clerk.ErrUnavailable), ExitUnavailable, "viewline status"},
+		{interruptedError{errors.New("x"), ""}, ExitInterrupted, ""},
+		{Interrupted(canceledContext(), clerk.ErrUnavailable, hintResumeLoad), ExitInterrupted, "run it again"},
+		{InterruptedRequest(canceledContext(), clerk.ErrUnavailable), ExitInterrupted, ""},
+		{InterruptedRequest(canceledContext(), &clerk.UnknownError{Attempt: attempt, Cause: context.Canceled}), ExitUnknown, "viewline outcome " + attempt.String()},
+		{bench.ErrUnmeasured, ExitUnavailable, "viewline status"},
+		{ErrNoCoordinator, ExitUnavailable, "start the coordinator's nodes"},
+		{fmt.Errorf("%w: %s", ErrNoCoordinator, certs.ErrPeer.Error()), ExitUnavailable, "give an identity directory of that cluster"},
+		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}, ExitRefused, "another address"},
+		{errInsecure, ExitRefused, "--insecure"},
+		{&fs.PathError{Op: "open", Path: "LOCK", Err: syscall.EACCES}, ExitServer, "as the user who owns these files"},
+		{fmt.Errorf("%w: %w", cluster.ErrConfig, &fs.PathError{Err: syscall.EACCES}), ExitUsage, "as the user who owns these files"},
+		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EACCES)}, ExitServer, ""},
+		{script.ErrSyntax, ExitUsage, "txn --help"},
+		{txn.ErrMalformedID, ExitUsage, "copy the id"},
+		{tree.ErrSource, ExitUsage, "run it again"},
+		{tree.ErrName, ExitUsage, "--name"},
+		{node.ErrOptions, ExitUsage, ""},
+		{operator.ErrChangeUnknown, ExitUnknown, "viewline member list"},
+		{fmt.Errorf("%w: %w", operator.ErrChangeUnknown, operator.ErrMoved), ExitUnknown, "viewline member list"},
+		{fmt.Errorf("%w: %w", operator.ErrNotChanged, operator.ErrMoved), ExitRefused, "run it again"},
+		{operator.ErrNotChanged, ExitUnavailable, "nothing was changed"},
+		{operator.ErrChange, ExitRefused, ""},
+		{operator.ErrNoPrimary, ExitUnavailable, "viewline status"},
+		{cluster.ErrJoin, ExitRefused, ""},
 	} {
 		wrapped := c.err
 		if c.err != nil {
 			wrapped = fmt.Errorf("wrapped: %w", c.err)
 		}
-		code, hint := judge(wrapped, "viewline get")
+		code, hint := Classify(wrapped, "viewline get")
 		require.Equal(t, c.code, code, "%v", c.err)
 		require.Contains(t, hint, c.hint, "%v", c.err)
 		require.Equal(t, c.hint == "", hint == "", "%v", c.err)
@@ -105,7 +105,7 @@ func TestJudge(t *testing.T) {
 
 // TestJudgeAFullShard: it is a limit, and running the command again does not help.
 func TestJudgeAFullShard(t *testing.T) {
-	code, hint := judge(&clerk.AbortedError{Cause: &txn.LimitError{Name: txn.ShardMemory}}, "viewline put")
-	require.Equal(t, exitRefused, code)
+	code, hint := Classify(&clerk.AbortedError{Cause: &txn.LimitError{Name: txn.ShardMemory}}, "viewline put")
+	require.Equal(t, ExitRefused, code)
 	require.Contains(t, hint, "delete objects")
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// variable returns the name of a flag's environment variable: VIEWLINE_ and the flag's name.
-func variable(flag string) string {
+// EnvName returns the name of a flag's environment variable: VIEWLINE_ and the flag's name.
+func EnvName(flag string) string {
 	return "VIEWLINE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
@@ -19,19 +19,19 @@ func variable(flag string) string {
 func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) (string, bool)) error {
 	var failure error
 	flags.VisitAll(func(flag *pflag.Flag) {
-		value, ok := lookup(variable(flag.Name))
+		value, ok := lookup(EnvName(flag.Name))
 		if !ok || flag.Changed || flag.Name == "help" || flag.Name == "version" || failure != nil {
 			return
 		}
 		if err := flags.Set(flag.Name, value); err != nil {
-			failure = usagef("%s: %w", variable(flag.Name), plainly(err))
+			failure = Usagef("%s: %w", EnvName(flag.Name), ExplainFlagError(err))
 		}
 	})
 	return failure
 }
 
-// plainly returns the error of a flag's value. For a number, strconv's error names a function of Go: say what is needed.
-func plainly(err error) error {
+// ExplainFlagError returns the error of a flag's value. For a number, strconv's error names a function of Go: say what is needed.
+func ExplainFlagError(err error) error {
 	var invalid *pflag.InvalidValueError
 	var number *strconv.NumError
 	if !errors.As(err, &invalid) || !errors.As(err, &number) {

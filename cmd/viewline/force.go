@@ -12,9 +12,9 @@ import (
 )
 
 // errNotForced: a group is forced only after explicit confirmation.
-var errNotForced = NewError(exitRefused, "nothing was changed", "read what may be lost; to go on: --accept-loss")
+var errNotForced = NewError(ExitRefused, "nothing was changed", "read what may be lost; to go on: --accept-loss")
 
-func (a *app) forceCommand() *cobra.Command {
+func (a *App) forceCommand() *cobra.Command {
 	var accept bool
 	command := &cobra.Command{
 		Use: "force NODE...", GroupID: "run", Short: "Start a group that has lost too much, from what is left",
@@ -41,7 +41,7 @@ replica says so for good, in the file FORCED, in its node's log and in viewline 
 					return err
 				}
 			}
-			if err := a.writeForcing(plan, done); err != nil {
+			if err := a.writeForcePlan(plan, done); err != nil {
 				return err
 			}
 			if plan.Needed && !accept {
@@ -54,16 +54,16 @@ replica says so for good, in the file FORCED, in its node's log and in viewline 
 	return command
 }
 
-func (a *app) writeForcing(plan *server.Forcing, done bool) error {
-	if a.output == "json" {
-		return a.json(map[string]any{"plan": plan, "changed": done})
+func (a *App) writeForcePlan(plan *server.Forcing, done bool) error {
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]any{"plan": plan, "changed": done})
 	}
 	rows := make([][]any, len(plan.Replicas))
 	for i := range plan.Replicas {
 		r := &plan.Replicas[i]
-		rows[i] = []any{r.Replica, r.Epoch, r.View, r.LastNormalView, r.Op, r.LogView, r.Commit, holds(r), part(plan, r)}
+		rows[i] = []any{r.Replica, r.Epoch, r.View, r.LastNormalView, r.Op, r.LogView, r.Commit, describeData(r), describeAction(plan, r)}
 	}
-	if err := a.table([]string{"replica", "epoch", "view", "last normal", "op", "of view", "commit", "holds", "then"}, rows); err != nil {
+	if err := a.WriteTable([]string{"replica", "epoch", "view", "last normal", "op", "of view", "commit", "holds", "then"}, rows); err != nil {
 		return err
 	}
 	text := ""
@@ -78,12 +78,12 @@ func (a *app) writeForcing(plan *server.Forcing, done bool) error {
 	default:
 		text += fmt.Sprintf("Group %d would go on from operation %d. To have that: --accept-loss\n", plan.Group, plan.Op)
 	}
-	_, err := fmt.Fprintf(a.out, "\n%s", text)
+	_, err := fmt.Fprintf(a.Out, "\n%s", text)
 	return err
 }
 
-// holds describes the content of a directory for the plan.
-func holds(r *server.ForcedReplica) string {
+// describeData describes the content of a directory for the plan.
+func describeData(r *server.ForcedReplica) string {
 	text := "may lack something"
 	switch {
 	case r.Error != "":
@@ -105,8 +105,8 @@ func holds(r *server.ForcedReplica) string {
 	return text
 }
 
-// part says what will happen to a directory.
-func part(plan *server.Forcing, r *server.ForcedReplica) string {
+// describeAction says what will happen to a directory.
+func describeAction(plan *server.Forcing, r *server.ForcedReplica) string {
 	switch {
 	case !r.Member:
 		return "is left alone"

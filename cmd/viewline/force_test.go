@@ -15,9 +15,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// crashed returns the node directories of a shard in async, whose replicas have 3, 5 and 4 operations and did not
+// crashedShard returns the node directories of a shard in async, whose replicas have 3, 5 and 4 operations and did not
 // stop cleanly.
-func crashed(t *testing.T) []string {
+func crashedShard(t *testing.T) []string {
 	t.Helper()
 	layout, err := cluster.LocalLayout(t.TempDir(), 3, 1, 3)
 	require.NoError(t, err)
@@ -53,7 +53,7 @@ func crashed(t *testing.T) []string {
 }
 
 func TestForceCommand(t *testing.T) {
-	directories := crashed(t)
+	directories := crashedShard(t)
 	force := func(arguments ...string) result { return execute(t, "", append([]string{"force"}, arguments...)...) }
 	forced := func() (count int) {
 		for _, directory := range directories {
@@ -65,7 +65,7 @@ func TestForceCommand(t *testing.T) {
 	}
 
 	got := force(directories...)
-	require.Equal(t, exitRefused, got.code, got.err)
+	require.Equal(t, ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "nothing was changed")
 	require.Contains(t, got.err, "--accept-loss")
 	require.Contains(t, got.out, "Durability async")
@@ -77,9 +77,9 @@ func TestForceCommand(t *testing.T) {
 	require.Contains(t, got.out, "1 of the group's 3 replicas are not given")
 	require.Contains(t, got.out, "would go on from operation 4")
 	got = force("--accept-loss", directories[0])
-	require.Equal(t, exitRefused, got.code, got.err)
+	require.Equal(t, ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "2 of the group's 3 replicas are needed, and 1 are here")
-	require.Equal(t, exitRefused, force("--accept-loss", directories[0], directories[0]).code)
+	require.Equal(t, ExitRefused, force("--accept-loss", directories[0], directories[0]).code)
 	require.Zero(t, forced())
 
 	var said struct {
@@ -87,7 +87,7 @@ func TestForceCommand(t *testing.T) {
 		Changed bool            `json:"changed"`
 	}
 	got = force(append(directories, "--accept-loss", "-o", "json")...)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.NoError(t, json.Unmarshal([]byte(got.out), &said))
 	require.True(t, said.Changed)
 	require.EqualValues(t, 5, said.Plan.Op)
@@ -97,7 +97,7 @@ func TestForceCommand(t *testing.T) {
 
 	for _, again := range [][]string{directories, append([]string{"--accept-loss"}, directories...)} {
 		got = force(again...)
-		require.Equal(t, exitOK, got.code, got.err)
+		require.Equal(t, ExitOK, got.code, got.err)
 		require.Contains(t, got.out, "the group starts without this")
 		require.Contains(t, got.out, "was forced")
 	}
@@ -106,15 +106,15 @@ func TestForceCommand(t *testing.T) {
 
 // An unreadable directory does not count, and the reason is shown.
 func TestForceWithoutViews(t *testing.T) {
-	directories := crashed(t)
+	directories := crashedShard(t)
 	for _, directory := range directories[:2] {
 		config, err := cluster.ReadNodeConfig(filepath.Join(directory, cluster.NodeFile))
 		require.NoError(t, err)
 		require.NoError(t, os.Truncate(filepath.Join(config.Data, "replica.db"), 5000))
 	}
 	got := execute(t, "", append([]string{"force", "--accept-loss"}, directories...)...)
-	require.Equal(t, exitRefused, got.code, got.err)
+	require.Equal(t, ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "replica 1: vr: storage is damaged")
-	require.Equal(t, exitUsage, execute(t, "", "force").code)
-	require.Equal(t, exitUsage, execute(t, "", strings.Fields("force /nowhere/at/all")...).code)
+	require.Equal(t, ExitUsage, execute(t, "", "force").code)
+	require.Equal(t, ExitUsage, execute(t, "", strings.Fields("force /nowhere/at/all")...).code)
 }

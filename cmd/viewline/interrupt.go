@@ -14,55 +14,55 @@ import (
 
 // What remains after an interrupt.
 const (
-	cleanedUp   = "everything is cleaned up"
-	runAgain    = "run it again to go on: what is stored stays"
-	nothingElse = ""
+	HintCleanedUp  = "everything is cleaned up"
+	hintResumeLoad = "run it again to go on: what is stored stays"
+	NoHint         = ""
 )
 
 // errInterrupted: the user interrupted the command.
-type errInterrupted struct {
+type interruptedError struct {
 	err  error
 	hint string
 }
 
 // Error says so.
-func (e errInterrupted) Error() string { return "interrupted" }
+func (e interruptedError) Error() string { return "interrupted" }
 
 // Unwrap returns the error that the interrupt caused.
-func (e errInterrupted) Unwrap() error { return e.err }
+func (e interruptedError) Unwrap() error { return e.err }
 
-// interrupted marks an error that was caused by an interrupt.
-func interrupted(ctx context.Context, err error, hint string) error {
+// Interrupted marks an error that was caused by an interrupt.
+func Interrupted(ctx context.Context, err error, hint string) error {
 	if err != nil && ctx.Err() != nil {
-		return errInterrupted{err, hint}
+		return interruptedError{err, hint}
 	}
 	return err
 }
 
 // IsInterrupted reports whether err was marked as caused by an interrupt.
 func IsInterrupted(err error) bool {
-	_, is := errors.AsType[errInterrupted](err)
+	_, is := errors.AsType[interruptedError](err)
 	return is
 }
 
-// interruptedUse is interrupted for a single transaction. If its outcome is unknown, the message must say so.
-func interruptedUse(ctx context.Context, err error) error {
+// InterruptedRequest is interrupted for a single transaction. If its outcome is unknown, the message must say so.
+func InterruptedRequest(ctx context.Context, err error) error {
 	if errors.Is(err, clerk.ErrOutcomeUnknown) {
 		return err
 	}
-	return interrupted(ctx, err, nothingElse)
+	return Interrupted(ctx, err, NoHint)
 }
 
-// untilOutputCloses makes a closed output, as with `| head -1`, end a command like an interrupt. Otherwise the next
+// CancelOnClosedOutput makes a closed output, as with `| head -1`, end a command like an interrupt. Otherwise the next
 // write would kill the process without any cleanup. The signal alone is not enough, because a broken network
 // connection sends it too.
-func (a *app) untilOutputCloses(cmd *cobra.Command) (stop func()) {
+func (a *App) CancelOnClosedOutput(cmd *cobra.Command) (stop func()) {
 	survived := make(chan os.Signal, 1)
 	signal.Notify(survived, syscall.SIGPIPE)
 	ctx, cancel := context.WithCancel(cmd.Context())
 	cmd.SetContext(ctx)
-	if out, ok := a.out.(*output); ok {
-		out.failed = cancel
+	if out, ok := a.Out.(*outputWriter); ok {
+		out.onError = cancel
 	}
 	return func() {
 		cancel()
@@ -70,16 +70,16 @@ func (a *app) untilOutputCloses(cmd *cobra.Command) (stop func()) {
 	}
 }
 
-// surviveSignals keeps a node running after the SIGHUP of a certificate renewal hook, and after the reader of its log has exited.
-func surviveSignals() (stop func()) {
+// ignoreSignals keeps a node running after the SIGHUP of a certificate renewal hook, and after the reader of its log has exited.
+func ignoreSignals() (stop func()) {
 	ignored := make(chan os.Signal, 1)
 	signal.Notify(ignored, syscall.SIGHUP, syscall.SIGPIPE)
 	return func() { signal.Stop(ignored) }
 }
 
-// await runs a function that cannot be interrupted, such as reading from a terminal, and returns without it when
+// awaitInput runs a function that cannot be interrupted, such as reading from a terminal, and returns without it when
 // ctx ends. The process ends soon after.
-func await[T any](ctx context.Context, do func() (T, error)) (T, error) {
+func awaitInput[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	type answer struct {
 		value T
 		err   error
@@ -94,6 +94,6 @@ func await[T any](ctx context.Context, do func() (T, error)) (T, error) {
 		return got.value, got.err
 	case <-ctx.Done():
 		var none T
-		return none, interrupted(ctx, context.Cause(ctx), nothingElse)
+		return none, Interrupted(ctx, context.Cause(ctx), NoHint)
 	}
 }

@@ -20,12 +20,12 @@ func TestInterrupt(t *testing.T) {
 		codes := make(chan int, 1)
 		var errs bytes.Buffer
 		go func() {
-			codes <- run(ctx, append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "0"), streams{in: silent, out: io.Discard, err: &errs})
+			codes <- run(ctx, append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "0"), Streams{In: silent, Out: io.Discard, Err: &errs})
 		}()
 		cancel()
 		select {
 		case code := <-codes:
-			require.Equal(t, exitInterrupted, code, "%s: %s", line, errs.String())
+			require.Equal(t, ExitInterrupted, code, "%s: %s", line, errs.String())
 		case <-time.After(10 * time.Second):
 			t.Fatal("does not end: " + line)
 		}

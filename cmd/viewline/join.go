@@ -46,38 +46,38 @@ func (f *joinFlags) add(command *cobra.Command) {
 	flags.StringVar(&f.directory, "directory", "", "the new replica's directory; default: the node's name, here (VIEWLINE_DIRECTORY)")
 }
 
-// given reports whether a new replica is wanted. The variable for the authority is one of other commands too.
-func (f *joinFlags) given() bool {
+// requested reports whether a new replica is wanted. The variable for the authority is one of other commands too.
+func (f *joinFlags) requested() bool {
 	return *f != joinFlags{forRestore: f.forRestore, authority: f.authority}
 }
 
-func (a *app) join(ctx context.Context, chosen *joinFlags, arguments []string) (err error) {
+func (a *App) join(ctx context.Context, chosen *joinFlags, arguments []string) (err error) {
 	if chosen.group == "" || chosen.address == "" || len(arguments) > 0 {
-		return usagef("a new replica needs --join GROUP and --address HOST:PORT, and no file")
+		return Usagef("a new replica needs --join GROUP and --address HOST:PORT, and no file")
 	}
 	if chosen.forRestore {
-		return usagef("--for-restore is for a new cluster, and --join for one that serves")
+		return Usagef("--for-restore is for a new cluster, and --join for one that serves")
 	}
-	group, err := parseGroup(chosen.group)
+	group, err := ParseGroup(chosen.group)
 	if err != nil {
 		return err
 	}
-	defer func() { err = interrupted(ctx, err, "run it again: it goes on where it was") }()
-	limited, cancel := a.limited(ctx)
+	defer func() { err = Interrupted(ctx, err, "run it again: it goes on where it was") }()
+	limited, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	groups, err := a.groups(limited)
+	groups, err := a.Groups(limited)
 	if err != nil {
 		return err
 	}
 	own := ""
-	if isNodeDirectory(a.identity, chosen.address) {
-		own = a.identity
+	if isNodeDirectory(a.Identity, chosen.address) {
+		own = a.Identity
 	}
-	if a.identity != "" && own == "" && chosen.authority == "" {
-		return usagef("the new node needs a certificate of its own: give --authority DIRECTORY, or as --identity a directory with the certificate of node %s", chosen.address)
+	if a.Identity != "" && own == "" && chosen.authority == "" {
+		return Usagef("the new node needs a certificate of its own: give --authority DIRECTORY, or as --identity a directory with the certificate of node %s", chosen.address)
 	}
 	done, err := server.Join(limited, server.JoinOptions{
-		Dial: a.dialing, Identity: own, Authority: chosen.authority,
+		Dial: a.DialOptions, Identity: own, Authority: chosen.authority,
 		Groups: groups, Group: group, Replica: chosen.replica, Address: chosen.address, Witness: chosen.witness, Directory: chosen.directory,
 	})
 	if err != nil {
@@ -86,9 +86,9 @@ func (a *app) join(ctx context.Context, chosen *joinFlags, arguments []string) (
 	return a.writeJoined(done)
 }
 
-func (a *app) writeJoined(done *server.Joined) error {
-	if a.output == "json" {
-		return a.json(done)
+func (a *App) writeJoined(done *server.Joined) error {
+	if a.Output == "json" {
+		return a.WriteJSON(done)
 	}
 	name := server.NodeName(done.Group, done.Replica)
 	said := fmt.Sprintf("%s of cluster %s is set up; start it, in a terminal or service of its own:\n", name, done.Cluster)
@@ -96,8 +96,8 @@ func (a *app) writeJoined(done *server.Joined) error {
 		said = fmt.Sprintf("%s of cluster %s was set up before; nothing is changed. Its node:\n", name, done.Cluster)
 	}
 	insecure, why := "", ""
-	if a.identity == "" {
-		insecure, why = plaintext(done.Address)
+	if a.Identity == "" {
+		insecure, why = insecureFlag(done.Address)
 	}
 	files, err := server.FilesOfProcess(done.Node) // also those of new replicas, which are not members yet
 	if err != nil {
@@ -124,12 +124,12 @@ func (a *app) writeJoined(done *server.Joined) error {
 	for note := range strings.Lines(done.Note) {
 		why += "Note: " + strings.TrimSpace(note) + ".\n"
 	}
-	_, err = fmt.Fprint(a.out, a.here(said+why))
+	_, err = fmt.Fprint(a.Out, a.WithProgramName(said+why))
 	return err
 }
 
-// verbOf returns the command that runs a node of a group.
-func verbOf(group uint32) string {
+// replicaVerb returns the command that runs a node of a group.
+func replicaVerb(group uint32) string {
 	if group == server.CoordinatorGroup {
 		return "coordinator"
 	}
@@ -144,14 +144,14 @@ func groupArgument(group uint32) string {
 	return strconv.FormatUint(uint64(group), 10)
 }
 
-// parseGroup parses such a name.
-func parseGroup(text string) (uint32, error) {
+// ParseGroup parses such a name.
+func ParseGroup(text string) (uint32, error) {
 	if text == "coordinator" {
 		return server.CoordinatorGroup, nil
 	}
 	number, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return 0, usagef("the group is %q, need a shard's number or coordinator", text)
+		return 0, Usagef("the group is %q, need a shard's number or coordinator", text)
 	}
 	return uint32(number), nil
 }

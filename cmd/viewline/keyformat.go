@@ -11,14 +11,14 @@ import (
 	"github.com/viewline/viewline/keys"
 )
 
-// keyFormat is the value of --key-format: how commands accept and print keys.
-type keyFormat int
+// KeyFormat is the value of --key-format: how commands accept and print keys.
+type KeyFormat int
 
 const (
 	// rawKeys: an argument is the key's bytes, and keys are printed in quotes or base64 where necessary.
-	rawKeys keyFormat = iota
+	RawKeys KeyFormat = iota
 	// textKeys: the form of package keytext, everywhere.
-	textKeys
+	TextKeys
 )
 
 const keyFormatHelp = `With --key-format text, all commands accept and print keys, prefixes and grants in one form, also with -o json:
@@ -28,14 +28,14 @@ const keyFormatHelp = `With --key-format text, all commands accept and print key
 Quote them for the shell: viewline get --key-format text '("order",12)'`
 
 // String implements pflag.Value.
-func (f keyFormat) String() string { return []string{"raw", "text"}[f] }
+func (f KeyFormat) String() string { return []string{"raw", "text"}[f] }
 
 // Type implements pflag.Value.
-func (keyFormat) Type() string { return "format" }
+func (KeyFormat) Type() string { return "format" }
 
 // Set implements pflag.Value.
-func (f *keyFormat) Set(text string) error {
-	for _, format := range []keyFormat{rawKeys, textKeys} {
+func (f *KeyFormat) Set(text string) error {
+	for _, format := range []KeyFormat{RawKeys, TextKeys} {
 		if strings.EqualFold(text, format.String()) {
 			*f = format
 			return nil
@@ -44,9 +44,9 @@ func (f *keyFormat) Set(text string) error {
 	return errors.New("need raw or text")
 }
 
-// parseKeys returns the keys that arguments name.
-func (f keyFormat) parseKeys(arguments ...string) ([]string, error) {
-	if f == rawKeys {
+// ParseKeys returns the keys that arguments name.
+func (f KeyFormat) ParseKeys(arguments ...string) ([]string, error) {
+	if f == RawKeys {
 		return arguments, nil
 	}
 	parsed := make([]string, len(arguments))
@@ -59,18 +59,18 @@ func (f keyFormat) parseKeys(arguments ...string) ([]string, error) {
 	return parsed, nil
 }
 
-// parsePrefix returns the keys that begin with an argument.
-func (f keyFormat) parsePrefix(argument string) (clerk.Range, error) {
-	if f == rawKeys {
+// ParsePrefix returns the keys that begin with an argument.
+func (f KeyFormat) ParsePrefix(argument string) (clerk.Range, error) {
+	if f == RawKeys {
 		return clerk.Prefix(argument), nil
 	}
 	return keytext.ParsePrefix(argument)
 }
 
-// parseGrant returns the grant that an argument names.
-func (f keyFormat) parseGrant(argument string) (grants.Grant, error) {
+// ParseGrant returns the grant that an argument names.
+func (f KeyFormat) ParseGrant(argument string) (grants.Grant, error) {
 	if right, prefix, found := strings.Cut(argument, ":"); found {
-		parsed, err := f.parseKeys(prefix)
+		parsed, err := f.ParseKeys(prefix)
 		if err != nil {
 			return grants.Grant{}, err
 		}
@@ -79,32 +79,32 @@ func (f keyFormat) parseGrant(argument string) (grants.Grant, error) {
 	return grants.Parse(argument)
 }
 
-// suspicious reports whether a raw prefix was probably meant as a binary one: it has the look of an escape or of a tuple, or it is a
+// LooksEscaped reports whether a raw prefix was probably meant as a binary one: it has the look of an escape or of a tuple, or it is a
 // packed tuple that a shell has cut at its first NUL.
-func (f keyFormat) suspicious(prefix string) bool {
+func (f KeyFormat) LooksEscaped(prefix string) bool {
 	_, err := keys.Unpack(prefix)
 	cut := errors.Is(err, keys.ErrTruncated) && prefix[0] < ' '
-	return f == rawKeys && (cut || strings.Contains(prefix, `\x`) || strings.HasPrefix(prefix, "("))
+	return f == RawKeys && (cut || strings.Contains(prefix, `\x`) || strings.HasPrefix(prefix, "("))
 }
 
-// word returns a key for a table or a line of text.
-func (f keyFormat) word(key string) string {
-	if f == rawKeys {
-		return word(key)
+// Display returns a key for a table or a line of text.
+func (f KeyFormat) Display(key string) string {
+	if f == RawKeys {
+		return quoteIfNeeded(key)
 	}
 	return keytext.Format(key)
 }
 
-// inError returns a key for an error message.
-func (f keyFormat) inError(key string) string {
-	if f == rawKeys {
+// Quote returns a key for an error message.
+func (f KeyFormat) Quote(key string) string {
+	if f == RawKeys {
 		return fmt.Sprintf("%.100q", key)
 	}
 	return keytext.Format(key)
 }
 
-// message returns the text of an error, with the keys that the clerk names in this format.
-func (f keyFormat) message(err error) string {
+// errorText returns the text of an error, with the keys that the clerk names in this format.
+func (f KeyFormat) errorText(err error) string {
 	var named []string
 	if unfit, ok := errors.AsType[*clerk.UnfitError](err); ok {
 		named = append(named, unfit.OID)
@@ -117,21 +117,21 @@ func (f keyFormat) message(err error) string {
 	}
 	text := err.Error()
 	for _, key := range named {
-		text = strings.Replace(text, rawKeys.inError(key), f.inError(key), 1)
+		text = strings.Replace(text, RawKeys.Quote(key), f.Quote(key), 1)
 	}
 	return text
 }
 
-// bound returns a prefix or the end of a range, for JSON. An empty one, which means no bound, stays empty.
-func (f keyFormat) bound(key string) string {
-	if f == rawKeys || key == "" {
+// Bound returns a prefix or the end of a range, for JSON. An empty one, which means no bound, stays empty.
+func (f KeyFormat) Bound(key string) string {
+	if f == RawKeys || key == "" {
 		return key
 	}
 	return keytext.Format(key)
 }
 
-// grant returns a grant as parseGrant accepts it.
-func (f keyFormat) grant(grant grants.Grant) string {
-	grant.Prefix = f.bound(grant.Prefix)
+// Grant returns a grant as parseGrant accepts it.
+func (f KeyFormat) Grant(grant grants.Grant) string {
+	grant.Prefix = f.Bound(grant.Prefix)
 	return grant.String()
 }

@@ -27,7 +27,7 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	text := func(arguments ...string) string {
 		t.Helper()
 		got := execute(t, "", append(arguments, "--key-format", "text")...)
-		require.Equal(t, exitOK, got.code, got.err)
+		require.Equal(t, ExitOK, got.code, got.err)
 		return got.out
 	}
 	order, err := keys.Pack("order", 200)
@@ -37,15 +37,15 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	for i, key := range stored {
 		require.NoError(t, connected.Put(t.Context(), key, fmt.Append(nil, i)))
 	}
-	var listed []name
+	var listed []JSONKey
 	require.NoError(t, json.Unmarshal([]byte(text("scan", "", "--keys-only", "-o", "json")), &listed))
 	require.Len(t, listed, len(stored))
 	table := strings.Split(text("scan", "", "--keys-only"), "\n")[1:]
 	for i, key := range listed {
-		require.Equal(t, name{OID: table[i]}, key)
+		require.Equal(t, JSONKey{OID: table[i]}, key)
 		require.Equal(t, fmt.Sprintln(i), text("get", key.OID))
 		require.Contains(t, text("where", key.OID), "\n"+key.OID+" is in slot")
-		require.Equal(t, exitOK, execute(t, "add "+key.OID+" 10", "txn", "--key-format=text").code)
+		require.Equal(t, ExitOK, execute(t, "add "+key.OID+" 10", "txn", "--key-format=text").code)
 		text("add", key.OID, "10")
 		value, err := connected.Get(t.Context(), stored[i])
 		require.NoError(t, err)
@@ -59,10 +59,10 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 
 	var put struct {
 		Timestamp string
-		Objects   []name
+		Objects   []JSONKey
 	}
 	require.NoError(t, json.Unmarshal([]byte(text("put", `("order\x00s", 1)`, "v", "-o", "json")), &put))
-	require.Equal(t, []name{{OID: `("order\x00s",1)`}}, put.Objects)
+	require.Equal(t, []JSONKey{{OID: `("order\x00s",1)`}}, put.Objects)
 	text("put", `("order\x00s",2)`, "v")
 	require.Contains(t, execute(t, "", "add", `("order\x00s",2)`, "1", "--key-format=text").err, `("order\x00s",2) is "v"`)
 	text("delete", `("order",200)`)
@@ -70,7 +70,7 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	out, _ := watchLines(t, 2, `("order")`, "--key", `"\xff"`, "--from", put.Timestamp, "--key-format=text")
 	require.Equal(t, "(\"order\",200)  (deleted)\n\"\\xff\"  \"v\"\n", out)
 	got := execute(t, "", "get", `("order",200)`, "--key-format=text")
-	require.Equal(t, exitNotFound, got.code)
+	require.Equal(t, ExitNotFound, got.code)
 	require.Contains(t, got.err, `not found: ("order",200)`)
 
 	require.Equal(t, "shop: read:, write:(\"order\",200)\n", text("user", "add", "shop", `write:("order", 200)`, "read:()"))
@@ -83,17 +83,17 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	require.Equal(t, result{out: "22\n"}, execute(t, "", "get", "(1)"), "without the flag, an argument is the key")
 	for _, grant := range []string{`read:\x02order\x00`, "read:\x02tenant", `read:("order")`} {
 		got = execute(t, "", "user", "grant", "shop", grant)
-		require.Equal(t, exitOK, got.code)
+		require.Equal(t, ExitOK, got.code)
 		require.Contains(t, got.err, "use --key-format text")
 	}
 }
 
 func TestReportsPrintKeysInTextForm(t *testing.T) {
 	const key = "\x02order\x00\x15\x07"
-	by := &placed{Ranges: []placedRange{{Shard: 1}, {From: key, Shard: 2}}, Pins: []server.Pin{{OID: key, Shard: 1}}}
+	by := &Placement{Ranges: []PlacementRange{{Shard: 1}, {From: key, Shard: 2}}, Pins: []server.Pin{{OID: key, Shard: 1}}}
 	for output, want := range map[string]string{"table": `("order",7)`, "json": `"(\"order\",7)"`} {
 		var out strings.Builder
-		a := &app{streams: streams{out: &out}, output: output, keyFormat: textKeys}
+		a := &App{Streams: Streams{Out: &out}, Output: output, KeyFormat: TextKeys}
 		require.NoError(t, a.writeHot([]operator.HotObject{{OID: key}}, nil))
 		require.NoError(t, a.writeTxns([]operator.UndecidedTxn{{OIDs: []string{key}}}, nil, nil))
 		require.NoError(t, a.writeStatus(nil, operator.Assessment{}, by))
@@ -105,16 +105,16 @@ func TestReportsPrintKeysInTextForm(t *testing.T) {
 
 func TestThePrefixLimitOfAGrantCountsDecodedBytes(t *testing.T) {
 	grant := func(bytes int) string { return `read:"` + strings.Repeat(`\xff`, bytes) + `"` }
-	_, err := textKeys.parseGrant(grant(grants.PrefixBytesMax))
+	_, err := TextKeys.ParseGrant(grant(grants.PrefixBytesMax))
 	require.NoError(t, err)
-	_, err = textKeys.parseGrant(grant(grants.PrefixBytesMax + 1))
+	_, err = TextKeys.ParseGrant(grant(grants.PrefixBytesMax + 1))
 	require.ErrorIs(t, err, grants.ErrGrant)
 }
 
 func TestUsageErrorsOfKeyFormat(t *testing.T) {
 	t.Setenv("VIEWLINE_COORDINATORS", "none") // nothing may connect
 	t.Setenv("VIEWLINE_KEY_FORMAT", "text")
-	requireUsageErrors(t, []wrongLine{
+	requireUsageErrors(t, []usageCase{
 		{"get a --key-format hex", "need raw or text"},
 		{"get (order)", "viewline get --help"},
 		{`put a\x00 v`, "need double quotes"},

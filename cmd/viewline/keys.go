@@ -20,33 +20,33 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// name is an oid in JSON output. A raw oid that is not valid UTF-8 is in OIDBase64 instead.
-type name struct {
+// JSONKey is an oid in JSON output. A raw oid that is not valid UTF-8 is in OIDBase64 instead.
+type JSONKey struct {
 	OID       string `json:"oid,omitempty"`
 	OIDBase64 []byte `json:"oid_base64,omitempty"`
 }
 
-func (f keyFormat) name(oid string) name {
-	if f == textKeys {
-		return name{OID: f.word(oid)}
+func (f KeyFormat) JSON(oid string) JSONKey {
+	if f == TextKeys {
+		return JSONKey{OID: f.Display(oid)}
 	}
 	if utf8.ValidString(oid) {
-		return name{OID: oid}
+		return JSONKey{OID: oid}
 	}
-	return name{OIDBase64: []byte(oid)}
+	return JSONKey{OIDBase64: []byte(oid)}
 }
 
-// object is an object in JSON output. ValueBase64 is always set, so that scripts can read all values in the same
+// jsonEntry is an object in JSON output. ValueBase64 is always set, so that scripts can read all values in the same
 // way.
-type object struct {
-	name
+type jsonEntry struct {
+	JSONKey
 	Present     bool    `json:"present"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 *string `json:"value_base64,omitempty"`
 }
 
-func (f keyFormat) object(oid string, value clerk.Value) object {
-	o := object{name: f.name(oid), Present: value.Present}
+func (f KeyFormat) object(oid string, value clerk.Value) jsonEntry {
+	o := jsonEntry{JSONKey: f.JSON(oid), Present: value.Present}
 	if !value.Present {
 		return o
 	}
@@ -59,18 +59,18 @@ func (f keyFormat) object(oid string, value clerk.Value) object {
 	return o
 }
 
-// word formats an oid as in a script: without quotes where possible, otherwise quoted, so that no oid can disturb a
+// quoteIfNeeded formats an oid as in a script: without quotes where possible, otherwise quoted, so that no oid can disturb a
 // table or a terminal.
-func word(oid string) string {
+func quoteIfNeeded(oid string) string {
 	if quoted := strconv.Quote(oid); len(quoted) != len(oid)+2 || strings.ContainsAny(oid, " #`") {
 		return quoted
 	}
 	return oid
 }
 
-func (a *app) getCommand() *cobra.Command {
+func (a *App) getCommand() *cobra.Command {
 	var latest, raw bool
-	var from *past
+	var from *snapshotFlags
 	command := &cobra.Command{
 		Use: "get OID...", GroupID: "use", Short: "Read objects, all at one snapshot",
 		Long: `Read objects, all at one snapshot that holds everything acknowledged before. An object that is not there makes the
@@ -79,7 +79,7 @@ exit code 7.
 One object's value is written as it was stored, and a text that does not end with a newline gets one. --raw adds
 nothing, whatever the value is. Several objects are written as a table.
 
-` + pastHelp + `
+` + snapshotHelp + `
 
 With -o json each object has the fields oid, present and, when it is there, value_base64: the bytes of its value.
 Where they are UTF-8 text, value has that text too. An oid that is not UTF-8 is in oid_base64 in place of oid.
@@ -92,24 +92,24 @@ Where they are UTF-8 text, value has that text too. An oid that is not UTF-8 is 
   viewline get picture -o json | jq -r '.[0].value_base64' | base64 -d >picture.png`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			oids, err := a.keyFormat.parseKeys(arguments...)
+			oids, err := a.KeyFormat.ParseKeys(arguments...)
 			if err != nil {
 				return err
 			}
 			if latest && len(oids) > 1 {
-				return usagef("--latest reads one object")
+				return Usagef("--latest reads one object")
 			}
-			past := from.set("at") || from.set("age")
+			past := from.changed("at") || from.changed("age")
 			if latest && past {
-				return usagef("--latest reads the newest value, and --at or --age an older one: choose one of them")
+				return Usagef("--latest reads the newest value, and --at or --age an older one: choose one of them")
 			}
-			if err := from.check(); err != nil {
+			if err := from.validate(); err != nil {
 				return err
 			}
-			if raw && (len(oids) > 1 || a.output == "json") {
-				return usagef("--raw writes one object's value and nothing else: several need -o json, without --raw")
+			if raw && (len(oids) > 1 || a.Output == "json") {
+				return Usagef("--raw writes one object's value and nothing else: several need -o json, without --raw")
 			}
-			return a.withClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
+			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
 				values, err := []clerk.Value(nil), error(nil)
 				if past {
 					err = from.view(ctx, c, func(s *clerk.Snapshot) (err error) {
@@ -117,22 +117,22 @@ Where they are UTF-8 text, value has that text too. An oid that is not UTF-8 is 
 						return err
 					})
 				} else {
-					values, err = read(ctx, c, oids, latest)
+					values, err = readKeys(ctx, c, oids, latest)
 				}
 				if err != nil {
 					return err
 				}
-				return errors.Join(a.writeFound(oids, values, raw), a.allPresent(oids, values))
+				return errors.Join(a.writeValues(oids, values, raw), a.checkFound(oids, values))
 			})
 		},
 	}
 	command.Flags().BoolVar(&latest, "latest", false, "read the newest value from the shard's primary alone, without a snapshot (linearizable for this one object)")
-	from = newPast(command)
+	from = addSnapshotFlags(command)
 	command.Flags().BoolVar(&raw, "raw", false, "write the value's bytes and nothing else, no newline either")
 	return command
 }
 
-func read(ctx context.Context, c *clerk.Clerk, oids []string, latest bool) ([]clerk.Value, error) {
+func readKeys(ctx context.Context, c *clerk.Clerk, oids []string, latest bool) ([]clerk.Value, error) {
 	if !latest {
 		return c.GetMulti(ctx, oids...)
 	}
@@ -143,19 +143,19 @@ func read(ctx context.Context, c *clerk.Clerk, oids []string, latest bool) ([]cl
 	return []clerk.Value{{Present: true, Bytes: value}}, err
 }
 
-// writeFound writes the value of a single object without any decoration, so that it can be used directly.
-func (a *app) writeFound(oids []string, values []clerk.Value, raw bool) error {
-	if a.output == "json" || len(oids) > 1 {
-		return a.writeObjects(oids, values)
+// writeValues writes the value of a single object without any decoration, so that it can be used directly.
+func (a *App) writeValues(oids []string, values []clerk.Value, raw bool) error {
+	if a.Output == "json" || len(oids) > 1 {
+		return a.writeEntries(oids, values)
 	}
 	if !values[0].Present {
 		return nil
 	}
 	value := values[0].Bytes
-	if !raw && !bytes.HasSuffix(value, []byte("\n")) && (isText(value) || terminal(a.out)) {
+	if !raw && !bytes.HasSuffix(value, []byte("\n")) && (isText(value) || IsTerminal(a.Out)) {
 		value = append(slices.Clip(value), '\n')
 	}
-	_, err := a.out.Write(value)
+	_, err := a.Out.Write(value)
 	return err
 }
 
@@ -167,13 +167,13 @@ func isText(value []byte) bool {
 	})
 }
 
-func (a *app) writeObjects(oids []string, values []clerk.Value) error {
-	if a.output == "json" {
-		objects := make([]object, len(oids))
+func (a *App) writeEntries(oids []string, values []clerk.Value) error {
+	if a.Output == "json" {
+		objects := make([]jsonEntry, len(oids))
 		for i, value := range values {
-			objects[i] = a.keyFormat.object(oids[i], value)
+			objects[i] = a.KeyFormat.object(oids[i], value)
 		}
-		return a.json(objects)
+		return a.WriteJSON(objects)
 	}
 	rows := make([][]any, len(oids))
 	for i, value := range values {
@@ -181,23 +181,23 @@ func (a *app) writeObjects(oids []string, values []clerk.Value) error {
 		if value.Present {
 			shown = fmt.Sprintf("%q", value.Bytes)
 		}
-		rows[i] = []any{a.keyFormat.word(oids[i]), shown}
+		rows[i] = []any{a.KeyFormat.Display(oids[i]), shown}
 	}
-	return a.table([]string{"oid", "value"}, rows)
+	return a.WriteTable([]string{"oid", "value"}, rows)
 }
 
-func (a *app) allPresent(oids []string, values []clerk.Value) error {
+func (a *App) checkFound(oids []string, values []clerk.Value) error {
 	for i, value := range values {
 		if !value.Present {
-			return fmt.Errorf("%w: %s", clerk.ErrNotFound, a.keyFormat.inError(oids[i]))
+			return fmt.Errorf("%w: %s", clerk.ErrNotFound, a.KeyFormat.Quote(oids[i]))
 		}
 	}
 	return nil
 }
 
-// write runs a transaction that changes some objects, and reports it in JSON output. In text output, only the exit code does so.
-func (a *app) write(ctx context.Context, change func(*clerk.Txn) error, oids ...string) error {
-	return a.withClerk(ctx, func(ctx context.Context, c *clerk.Clerk) error {
+// commitWrites runs a transaction that changes some objects, and reports it in JSON output. In text output, only the exit code does so.
+func (a *App) commitWrites(ctx context.Context, change func(*clerk.Txn) error, oids ...string) error {
+	return a.WithClerk(ctx, func(ctx context.Context, c *clerk.Clerk) error {
 		committed, err := clerk.Do(ctx, c, func(t *clerk.Txn) (*clerk.Txn, error) { return t, change(t) })
 		if err != nil {
 			return err
@@ -206,31 +206,31 @@ func (a *app) write(ctx context.Context, change func(*clerk.Txn) error, oids ...
 	})
 }
 
-func (a *app) writeCommitted(timestamp txn.Timestamp, oids []string) error {
-	if a.output != "json" {
+func (a *App) writeCommitted(timestamp txn.Timestamp, oids []string) error {
+	if a.Output != "json" {
 		return nil
 	}
-	names := make([]name, len(oids))
+	names := make([]JSONKey, len(oids))
 	for i, oid := range oids {
-		names[i] = a.keyFormat.name(oid)
+		names[i] = a.KeyFormat.JSON(oid)
 	}
-	return unsaid(a.json(struct {
+	return committedOutputError(a.WriteJSON(struct {
 		Committed bool          `json:"committed"`
 		Timestamp txn.Timestamp `json:"timestamp,string"`
-		Objects   []name        `json:"objects"`
+		Objects   []JSONKey     `json:"objects"`
 	}{true, timestamp, names}))
 }
 
-// unsaid is the error when a result could not be written after its transaction had committed. Running the command
+// committedOutputError is the error when a result could not be written after its transaction had committed. Running the command
 // again would repeat the transaction.
-func unsaid(err error) error {
+func committedOutputError(err error) error {
 	if err != nil {
 		return fmt.Errorf("it is committed, and its result cannot be written: %w", err)
 	}
 	return nil
 }
 
-func (a *app) putCommand() *cobra.Command {
+func (a *App) putCommand() *cobra.Command {
 	var lasts time.Duration
 	command := &cobra.Command{
 		Use: "put OID VALUE|-", GroupID: "use", Short: "Write one object",
@@ -244,19 +244,19 @@ end too. Nothing is written to standard output, but with -o json:
   viewline get picture --raw >picture.png     # and back`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			oids, err := a.keyFormat.parseKeys(arguments[0])
+			oids, err := a.KeyFormat.ParseKeys(arguments[0])
 			if err != nil {
 				return err
 			}
 			value := []byte(arguments[1])
 			if arguments[1] == "-" {
-				a.sayReading("the value")
-				value, err = await(cmd.Context(), a.readValue)
+				a.PromptStdin("the value")
+				value, err = awaitInput(cmd.Context(), a.readValue)
 				if err != nil {
 					return err
 				}
 			}
-			return a.write(cmd.Context(), func(t *clerk.Txn) error {
+			return a.commitWrites(cmd.Context(), func(t *clerk.Txn) error {
 				if cmd.Flags().Changed("for") {
 					return t.PutFor(oids[0], value, lasts)
 				}
@@ -268,7 +268,7 @@ end too. Nothing is written to standard output, but with -o json:
 	return command
 }
 
-func (a *app) addCommand() *cobra.Command {
+func (a *App) addCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "add OID NUMBER", GroupID: "use", Short: "Add to the number that an object holds",
 		Long: `Add a whole number to the one that an object holds as text, from -2^63 to 2^63-1. An object that is not there counts as 0. Any number of clients
@@ -278,43 +278,43 @@ can add to one object at the same time. Nothing is written to standard output, b
   viewline add -- stock -3                    # -- goes before a number that begins with -`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			oids, err := a.keyFormat.parseKeys(arguments[0])
+			oids, err := a.KeyFormat.ParseKeys(arguments[0])
 			if err != nil {
 				return err
 			}
 			n, err := strconv.ParseInt(arguments[1], 10, 64)
 			if err != nil {
-				return usagef("%.100q is no whole number from -2^63 to 2^63-1", arguments[1])
+				return Usagef("%.100q is no whole number from -2^63 to 2^63-1", arguments[1])
 			}
-			return a.write(cmd.Context(), func(t *clerk.Txn) error { return t.Add(oids[0], n) }, oids...)
+			return a.commitWrites(cmd.Context(), func(t *clerk.Txn) error { return t.Add(oids[0], n) }, oids...)
 		},
 	}
 }
 
 // readValue reads standard input, but stops when the value is too long.
-func (a *app) readValue() ([]byte, error) {
-	value, err := io.ReadAll(io.LimitReader(a.in, txn.ValueBytesMax+1))
+func (a *App) readValue() ([]byte, error) {
+	value, err := io.ReadAll(io.LimitReader(a.In, txn.ValueBytesMax+1))
 	switch {
 	case err != nil:
-		return nil, usagef("standard input: %w", err)
+		return nil, Usagef("standard input: %w", err)
 	case len(value) > txn.ValueBytesMax:
 		return nil, fmt.Errorf("%w: standard input has more than the %d bytes of a value", txn.ErrLimit, txn.ValueBytesMax)
 	}
 	return value, nil
 }
 
-func (a *app) deleteCommand() *cobra.Command {
+func (a *App) deleteCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "delete OID...", GroupID: "use", Short: "Delete objects, all or none",
 		Long: `Delete objects in one transaction. It is no error if one of them is not there. Nothing is written to standard output,
 but with -o json: {"committed": true, "timestamp": "...", "objects": [{"oid": ...}, ...]}.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			oids, err := a.keyFormat.parseKeys(arguments...)
+			oids, err := a.KeyFormat.ParseKeys(arguments...)
 			if err != nil {
 				return err
 			}
-			return a.write(cmd.Context(), func(t *clerk.Txn) error {
+			return a.commitWrites(cmd.Context(), func(t *clerk.Txn) error {
 				var err error
 				for _, oid := range oids {
 					err = errors.Join(err, t.Delete(oid))

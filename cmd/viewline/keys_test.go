@@ -20,7 +20,7 @@ import (
 
 // testGetGivesBack: a value from standard input is returned unchanged. A newline is added only to text without one
 // at its end, such as a value given as an argument; with --raw, never.
-func testGetGivesBack(t *testing.T) {
+func testGetReturnsValueUnchanged(t *testing.T) {
 	for _, c := range []struct{ name, value, written string }{
 		{"a word", "100", "100\n"},
 		{"nothing", "", "\n"},
@@ -39,7 +39,7 @@ func testGetGivesBack(t *testing.T) {
 		})
 	}
 	for _, line := range []string{"get a b --raw", "get a --raw -o json"} {
-		require.Equal(t, exitUsage, execute(t, "", strings.Fields(line)...).code, line)
+		require.Equal(t, ExitUsage, execute(t, "", strings.Fields(line)...).code, line)
 	}
 }
 
@@ -52,14 +52,14 @@ func testGetAt(t *testing.T, c *cluster.Cluster) {
 		return execute(t, "", "get", "at", "--at", fmt.Sprint(uint64(timestamp)))
 	}
 	require.Equal(t, result{out: "old\n"}, at(written.Timestamp()))
-	require.Equal(t, exitNotFound, at(written.Timestamp()-1).code)
-	require.Equal(t, exitRefused, at(0).code)
+	require.Equal(t, ExitNotFound, at(written.Timestamp()-1).code)
+	require.Equal(t, ExitRefused, at(0).code)
 	future := at(written.Timestamp() + txn.TimestampAt(uint64(time.Hour.Milliseconds())))
-	require.Equal(t, exitUsage, future.code)
+	require.Equal(t, ExitUsage, future.code)
 	require.Contains(t, future.err, "not issued yet")
 	require.Contains(t, execute(t, "", "scan", "at", "--at", fmt.Sprint(uint64(written.Timestamp()))).out, `"old"`)
 	for _, line := range []string{"get at --at 1 --latest", "get at --age 1s --latest", "get at --at 1 --age 1s", "scan at --at 1 --age 1s", "get at --age -1s", "scan at --age -1s"} {
-		require.Equal(t, exitUsage, execute(t, "", strings.Fields(line)...).code, line)
+		require.Equal(t, ExitUsage, execute(t, "", strings.Fields(line)...).code, line)
 	}
 }
 
@@ -75,7 +75,7 @@ func testGetByAge(t *testing.T) {
 		var old result
 		require.Eventually(t, func() bool { // the shard says so from its second second on
 			old = execute(t, "", command, "age", "--age", "1h")
-			return old.code == exitRefused
+			return old.code == ExitRefused
 		}, time.Minute, 100*time.Millisecond)
 		require.Regexp(t, `age of a snapshot in milliseconds is 36\d{5}, the limit is 120000`, old.err)
 	}
@@ -93,8 +93,8 @@ func testWritesAsJSON(t *testing.T) {
 	require.Equal(t, result{out: "1\n"}, execute(t, "", "get", "alice", "--at", written.Timestamp), "the timestamp is that of the put")
 	for _, line := range []string{"put alice 1 -o json", "delete alice -o json", "txn -o json"} {
 		var errs bytes.Buffer
-		code := run(t.Context(), strings.Fields(line), streams{in: strings.NewReader("get alice"), out: fullDisk{}, err: &errs, network: network})
-		require.Equal(t, exitServer, code, line)
+		code := run(t.Context(), strings.Fields(line), Streams{In: strings.NewReader("get alice"), Out: fullDisk{}, Err: &errs, Network: network})
+		require.Equal(t, ExitServer, code, line)
 		require.Contains(t, errs.String(), "it is committed, and its result cannot be written", line)
 	}
 }
@@ -108,19 +108,19 @@ func testAddAndExpire(t *testing.T) {
 
 	require.Equal(t, result{}, execute(t, "", "put", "word", "cheap"))
 	got := execute(t, "", "add", "word", "1")
-	require.Equal(t, exitRefused, got.code)
+	require.Equal(t, ExitRefused, got.code)
 	require.Contains(t, got.err, `a change does not fit: add 1: "word" is "cheap"`)
 
 	require.Equal(t, result{}, execute(t, "", "put", "short", "x", "--for", "1ms"))
-	require.Eventually(t, func() bool { return execute(t, "", "get", "short").code == exitNotFound }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return execute(t, "", "get", "short").code == ExitNotFound }, time.Minute, time.Millisecond)
 	require.Equal(t, result{}, execute(t, "", "put", "long", "x", "--for", "1h"))
 	require.Equal(t, result{out: "x\n"}, execute(t, "", "get", "long"))
 	for _, lasts := range []string{"0s", "-1s"} {
 		got := execute(t, "", "put", "never", "x", "--for", lasts)
-		require.Equal(t, exitUsage, got.code, got.err)
+		require.Equal(t, ExitUsage, got.code, got.err)
 		require.Contains(t, got.err, `"never" would last for `+lasts)
 	}
-	require.Equal(t, exitNotFound, execute(t, "", "get", "never").code)
+	require.Equal(t, ExitNotFound, execute(t, "", "get", "never").code)
 }
 
 // testScan: names and values are written as get writes those of several objects.
@@ -133,6 +133,6 @@ func testScan(t *testing.T) {
 	require.JSONEq(t, `[{"oid":"scan/b c","present":true,"value":"1","value_base64":"MQ=="}]`, execute(t, "", "scan", "scan/b", "-o", "json").out)
 	require.JSONEq(t, `[{"oid":"scan/a"},{"oid":"scan/b c"},{"oid_base64":"c2Nhbi//"}]`, execute(t, "", "scan", "scan/", "--keys-only", "-o", "json").out)
 	require.Equal(t, result{out: "[]\n"}, execute(t, "", "scan", "scan/none", "-o", "json"))
-	require.Equal(t, exitUsage, execute(t, "", "scan", "scan/", "--limit", "-1").code)
-	require.Equal(t, exitUsage, execute(t, "", "scan").code)
+	require.Equal(t, ExitUsage, execute(t, "", "scan", "scan/", "--limit", "-1").code)
+	require.Equal(t, ExitUsage, execute(t, "", "scan").code)
 }

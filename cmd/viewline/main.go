@@ -13,12 +13,12 @@ import (
 )
 
 func main() {
-	if len(os.Args) > 1 && slices.Contains([]string{"start", "node", verbOf(0), verbOf(1)}, os.Args[1]) {
+	if len(os.Args) > 1 && slices.Contains([]string{"start", "node", replicaVerb(0), replicaVerb(1)}, os.Args[1]) {
 		threads.Rest()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second interrupt ends the process at once
-	code := run(ctx, os.Args[1:], streams{in: os.Stdin, out: os.Stdout, err: os.Stderr, name: calledAs(os.Args[0])})
+	code := run(ctx, os.Args[1:], Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Program: ProgramName(os.Args[0])})
 	stop()
 	os.Exit(code)
 }

@@ -48,7 +48,7 @@ type result struct {
 func execute(t *testing.T, input string, arguments ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
-	code := run(t.Context(), arguments, streams{in: strings.NewReader(input), out: &out, err: &errs, network: network})
+	code := run(t.Context(), arguments, Streams{In: strings.NewReader(input), Out: &out, Err: &errs, Network: network})
 	return result{code, out.String(), errs.String()}
 }
 
@@ -59,16 +59,16 @@ func startCluster(t *testing.T, options cluster.Options) *cluster.Cluster {
 	return clustertest.Start(t, options)
 }
 
-// wrongLine is an invalid command line, with the expected error.
-type wrongLine struct{ line, says string }
+// usageCase is an invalid command line, with the expected error.
+type usageCase struct{ line, want string }
 
-func requireUsageErrors(t *testing.T, lines []wrongLine) {
+func requireUsageErrors(t *testing.T, lines []usageCase) {
 	t.Helper()
 	for _, c := range lines {
 		t.Run(c.line, func(t *testing.T) {
 			got := execute(t, "", strings.Fields(c.line)...)
-			require.Equal(t, exitUsage, got.code, got.err)
-			require.Contains(t, got.err, c.says)
+			require.Equal(t, ExitUsage, got.code, got.err)
+			require.Contains(t, got.err, c.want)
 			require.Empty(t, got.out)
 		})
 	}
@@ -77,7 +77,7 @@ func requireUsageErrors(t *testing.T, lines []wrongLine) {
 func TestUsageErrors(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "bad.toml")
 	require.NoError(t, os.WriteFile(config, []byte("colour = 1\n"), 0o600))
-	requireUsageErrors(t, []wrongLine{
+	requireUsageErrors(t, []usageCase{
 		{"member add --group 1 4 127.0.0.1:1", `the address of the node is "4", need HOST:PORT`},
 		{"member replace --group 1 3 127.0.0.1:99999", `the address of the node is "127.0.0.1:99999", need HOST:PORT`},
 		{"get", "wrong number of arguments, 0; usage: viewline get OID..."},
@@ -130,14 +130,14 @@ func TestUsageErrors(t *testing.T) {
 		{"demo extra", "wrong number of arguments, 1; usage: viewline demo"},
 	})
 	got := execute(t, "fetch a", "txn", "-")
-	require.Equal(t, exitUsage, got.code)
+	require.Equal(t, ExitUsage, got.code)
 	require.Contains(t, got.err, "line 1")
 }
 
 func TestUsageErrorsOfBench(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "bad.jsonl")
 	require.NoError(t, os.WriteFile(config, []byte("colour = 1\n"), 0o600))
-	requireUsageErrors(t, []wrongLine{
+	requireUsageErrors(t, []usageCase{
 		{"bench --theta -1", "theta: -1, need 0 to 100"},
 		{"bench replication --backends paxos", "there are vr"},
 		{"bench replication --scenario sleep", "there are [throughput failover catchup]"},
@@ -161,8 +161,8 @@ func TestInputsThatCannotBeRead(t *testing.T) {
 	defer func() { require.NoError(t, directory.Close()) }()
 	for _, line := range []string{"txn", "put a -", "txn " + directory.Name()} {
 		var errs bytes.Buffer
-		code := run(t.Context(), strings.Fields(line), streams{in: directory, out: io.Discard, err: &errs})
-		require.Equal(t, exitUsage, code, errs.String())
+		code := run(t.Context(), strings.Fields(line), Streams{In: directory, Out: io.Discard, Err: &errs})
+		require.Equal(t, ExitUsage, code, errs.String())
 		require.Contains(t, errs.String(), "is a directory")
 	}
 }
@@ -172,7 +172,7 @@ func TestUnavailable(t *testing.T) { synctest.Test(t, testUnavailable) }
 func testUnavailable(t *testing.T) {
 	for _, line := range []string{"get a", "status", "put a b", "load ."} {
 		got := execute(t, "", append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "100ms")...)
-		require.Equal(t, exitUnavailable, got.code, got.err)
+		require.Equal(t, ExitUnavailable, got.code, got.err)
 		require.Contains(t, got.err, "--coordinators", "the error says what to do next")
 	}
 }
@@ -182,7 +182,7 @@ func TestNobodyListens(t *testing.T) {
 	for _, line := range []string{"get a", "status"} {
 		testutil.RunVirtual(t, line, func(t *testing.T) {
 			got := execute(t, "", append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "0")...)
-			require.Equal(t, exitUnavailable, got.code, got.err)
+			require.Equal(t, ExitUnavailable, got.code, got.err)
 			require.Contains(t, got.err, "connection refused")
 		})
 	}
@@ -202,10 +202,10 @@ func TestFlagsComeBeforeVariables(t *testing.T) {
 	require.Equal(t, []any{"warn", 3, "standard"}, []any{*both, *variable, *neither})
 	flags.Int("accounts", 1, "")
 	err := setFromEnvironment(flags, func(string) (string, bool) { return "many", true })
-	code, _ := judge(err, "viewline")
-	require.Equal(t, exitUsage, code)
+	code, _ := Classify(err, "viewline")
+	require.Equal(t, ExitUsage, code)
 	t.Setenv("VIEWLINE_OUTPUT", "xml")
-	require.Equal(t, exitUsage, execute(t, "", "version").code, "a variable's value is checked as a flag's is")
+	require.Equal(t, ExitUsage, execute(t, "", "version").code, "a variable's value is checked as a flag's is")
 }
 
 // TestRefusesPlaintext: neither nodes nor clients send anything in plaintext beyond loopback, unless that is
@@ -213,13 +213,13 @@ func TestFlagsComeBeforeVariables(t *testing.T) {
 func TestRefusesPlaintext(t *testing.T) {
 	for _, line := range []string{"get a", "status", "load .", "bench"} {
 		got := execute(t, "", append(strings.Fields(line), "--coordinators", "127.0.0.1:1,10.0.0.1:7001")...)
-		require.Equal(t, exitRefused, got.code, got.err)
+		require.Equal(t, ExitRefused, got.code, got.err)
 		require.Contains(t, got.err, "--insecure")
 	}
 	got := execute(t, "", "member", "add", "--group", "1", "10.0.0.1:7001", "--coordinators", "127.0.0.1:1")
-	require.Equal(t, exitRefused, got.code, got.err)
+	require.Equal(t, ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "--insecure")
-	require.Equal(t, exitUsage, execute(t, "", "member", "add", "--group", "1", "nowhere").code)
+	require.Equal(t, ExitUsage, execute(t, "", "member", "add", "--group", "1", "nowhere").code)
 }
 
 func TestNodeConfigPrecedence(t *testing.T) {
@@ -237,17 +237,17 @@ func TestNodeConfigPrecedence(t *testing.T) {
 
 	for _, peers := range []map[string]string{{"one": "127.0.0.1:9"}, {"1": "127.0.0.1:9"}, {"2": "nowhere"}} {
 		_, err = (&nodeFlags{config: file, peers: peers}).read("shardserver")
-		code, _ := judge(err, "viewline")
-		require.Equal(t, exitUsage, code, err)
+		code, _ := Classify(err, "viewline")
+		require.Equal(t, ExitUsage, code, err)
 	}
 	got := execute(t, "", "coordinator", "--config", file)
-	require.Equal(t, exitUsage, got.code)
+	require.Equal(t, ExitUsage, got.code)
 	require.Contains(t, got.err, "viewline shardserver")
 	got = execute(t, "", "shardserver", "--config", file, "--listen", "0.0.0.0:0")
-	require.Equal(t, exitRefused, got.code, got.err)
+	require.Equal(t, ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "--insecure")
 	got = execute(t, "", "shardserver", "--config", file, "--log-level", "loud")
-	require.Equal(t, exitUsage, got.code)
+	require.Equal(t, ExitUsage, got.code)
 }
 
 func TestInitCommand(t *testing.T) {
@@ -255,18 +255,18 @@ func TestInitCommand(t *testing.T) {
 	text := "[[coordinator]]\nreplica = 1\naddress = \"127.0.0.1:7000\"\n[[shard]]\nid = 1\n[[shard.replica]]\nreplica = 1\naddress = \"127.0.0.1:7101\"\n"
 	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	first := execute(t, "", "init", path)
-	require.Equal(t, exitOK, first.code, first.err)
+	require.Equal(t, ExitOK, first.code, first.err)
 	require.Contains(t, first.out, "viewline coordinator --config "+filepath.Join(filepath.Dir(path), "viewline-data", "coordinator-1", "node.toml"))
 	require.Contains(t, first.out, "viewline shardserver --config")
 	require.True(t, strings.HasSuffix(first.out, "\n  export VIEWLINE_COORDINATORS=127.0.0.1:7000\n  viewline status\n"), first.out)
 	second := execute(t, "", "init", path)
-	require.Equal(t, exitOK, second.code)
+	require.Equal(t, ExitOK, second.code)
 	require.Contains(t, second.out, "nothing is changed")
 	require.Contains(t, second.out, "Leave out the --config of a replica that has left, and delete its directory.")
 	require.NotContains(t, first.out, "has left")
 	require.NoError(t, os.RemoveAll(filepath.Join(filepath.Dir(path), "viewline-data", "shard-1-1", "data")))
 	third := execute(t, "", "init", path)
-	require.Equal(t, exitRefused, third.code)
+	require.Equal(t, ExitRefused, third.code)
 }
 
 // TestExampleFile: the example file in the README is a valid layout, and its coordinator is at the default address
@@ -278,17 +278,17 @@ func TestExampleFile(t *testing.T) {
 	for _, member := range layout.Coordinator {
 		coordinators = append(coordinators, member.Address)
 	}
-	require.Equal(t, coordinators, defaultCoordinators())
+	require.Equal(t, coordinators, DefaultCoordinators())
 	require.Len(t, layout.Shards, 2)
 }
 
 func TestVersionAndHelp(t *testing.T) {
 	require.Contains(t, execute(t, "", "version").out, "viewline ")
-	var v version
+	var v Version
 	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "version", "-o", "json").out), &v))
 	help := execute(t, "", "--help")
-	require.Equal(t, exitOK, help.code)
-	for code := exitOK; code <= exitVerification; code++ {
+	require.Equal(t, ExitOK, help.code)
+	for code := ExitOK; code <= ExitVerification; code++ {
 		require.Contains(t, help.out, fmt.Sprintf("\n  %d  ", code))
 	}
 }
@@ -300,7 +300,7 @@ func testOnACluster(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 3})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	testutil.Step(t, "keys", testKeys)
-	testutil.Step(t, "get gives back", testGetGivesBack)
+	testutil.Step(t, "get gives back", testGetReturnsValueUnchanged)
 	testutil.Step(t, "get at a timestamp", func(t *testing.T) { testGetAt(t, c) })
 	testutil.Step(t, "get and scan by age", testGetByAge)
 	testutil.Step(t, "writes as JSON", testWritesAsJSON)
@@ -311,7 +311,7 @@ func testOnACluster(t *testing.T) {
 	testutil.Step(t, "txn", testTxn)
 	testutil.Step(t, "tree", testTree)
 	testutil.Step(t, "verify as JSON", testVerifyAsJSON)
-	testutil.Step(t, "trees of one name", testTreesOfOneName)
+	testutil.Step(t, "trees of one name", testLoadWarnsBeforeReplacing)
 	testutil.Step(t, "wrong address", func(t *testing.T) { testWrongAddress(t, c) })
 	testutil.Step(t, "status", func(t *testing.T) { testStatus(t, c) })
 }
@@ -325,23 +325,23 @@ func testKeys(t *testing.T) {
 	require.Equal(t, result{out: "\n"}, execute(t, "", "get", "empty"))
 
 	got := execute(t, "", "get", "alice", "bob", "nobody")
-	require.Equal(t, exitNotFound, got.code)
+	require.Equal(t, ExitNotFound, got.code)
 	require.Equal(t, "OID     VALUE\nalice   \"100\"\nbob     \"from\\nstdin\"\nnobody  (not found)\n", got.out)
 	got = execute(t, "", "get", "alice", "nobody", "-o", "json")
-	require.Equal(t, exitNotFound, got.code)
+	require.Equal(t, ExitNotFound, got.code)
 	require.JSONEq(t, `[{"oid":"alice","present":true,"value":"100","value_base64":"MTAw"},{"oid":"nobody","present":false}]`, got.out)
 	for _, line := range [][]string{{"get", "nobody"}, {"get", "nobody", "--latest"}} {
 		got = execute(t, "", line...)
-		require.Equal(t, exitNotFound, got.code)
+		require.Equal(t, ExitNotFound, got.code)
 		require.Empty(t, got.out)
 	}
 	require.Equal(t, result{}, execute(t, "\xff\x00", "put", "b\xfen", "-"))
 	require.JSONEq(t, `[{"oid_base64":"Yv5u","present":true,"value_base64":"/wA="}]`, execute(t, "", "get", "b\xfen", "-o", "json").out)
 	require.Equal(t, "OID       VALUE\n\"b\\xfen\"  \"\\xff\\x00\"\nalice     \"100\"\n", execute(t, "", "get", "b\xfen", "alice").out)
 	require.Equal(t, result{}, execute(t, "", "delete", "alice", "bob", "nobody"))
-	require.Equal(t, exitNotFound, execute(t, "", "get", "alice").code)
-	require.Equal(t, exitRefused, execute(t, "", "put", strings.Repeat("x", 5000), "1").code)
-	require.Equal(t, exitRefused, execute(t, strings.Repeat("x", 2<<20), "put", "large", "-").code)
+	require.Equal(t, ExitNotFound, execute(t, "", "get", "alice").code)
+	require.Equal(t, ExitRefused, execute(t, "", "put", strings.Repeat("x", 5000), "1").code)
+	require.Equal(t, ExitRefused, execute(t, strings.Repeat("x", 2<<20), "put", "large", "-").code)
 }
 
 // testWrongAddress: if the coordinator's address belongs to a shard's node, the error says so immediately, and does
@@ -353,7 +353,7 @@ func testWrongAddress(t *testing.T, c *cluster.Cluster) {
 			line = append(line, "a")
 		}
 		got := execute(t, "", line...)
-		require.Equal(t, exitUnavailable, got.code)
+		require.Equal(t, ExitUnavailable, got.code)
 		require.Contains(t, got.err, "is a node of shard 1")
 		require.Contains(t, got.err, "give the coordinator's own addresses")
 		require.NotContains(t, got.err, "no coordinator answers")
@@ -362,14 +362,14 @@ func testWrongAddress(t *testing.T, c *cluster.Cluster) {
 
 func testStatus(t *testing.T, c *cluster.Cluster) {
 	got := execute(t, "", "status")
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Equal(t, 1+7+1+1, strings.Count(got.out, "\n"))
 	require.Equal(t, 3, strings.Count(got.out, "serving"))
 	require.Contains(t, got.out, "No group can lose a replica.")
 	require.NoError(t, c.Kill(2, 3))
 	require.NoError(t, c.Kill(2, 2))
 	got = execute(t, "", "status", "-o", "json")
-	require.Equal(t, exitUnavailable, got.code)
+	require.Equal(t, ExitUnavailable, got.code)
 	var status struct {
 		Replicas   []operator.Replica  `json:"replicas"`
 		Assessment operator.Assessment `json:"assessment"`

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-func (a *app) memberCommand() *cobra.Command {
+func (a *App) memberCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "member", GroupID: "run", Short: "Show and change the members of a group, while it serves",
 		Long: `Show and change the members of a group, while the cluster serves. A group is a shard, by its number, or the coordinator.
@@ -45,22 +45,22 @@ replace those of all its replicas. A HOST may be a name: then none of this is ne
 	return command
 }
 
-func (a *app) memberListCommand() *cobra.Command {
+func (a *App) memberListCommand() *cobra.Command {
 	var name string
 	command := &cobra.Command{
 		Use: "list", Short: "Show the members of a group, or of all",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			defer func() { err = interruptedUse(cmd.Context(), err) }()
-			ctx, cancel := a.limited(cmd.Context())
+			defer func() { err = InterruptedRequest(cmd.Context(), err) }()
+			ctx, cancel := a.WithTimeout(cmd.Context())
 			defer cancel()
-			groups, err := a.pick(ctx, name)
+			groups, err := a.selectGroups(ctx, name)
 			if err != nil {
 				return err
 			}
 			var rows []memberRow
 			for _, group := range groups {
-				found, err := operator.FindMembers(ctx, group, a.dialing...)
+				found, err := operator.FindMembers(ctx, group, a.DialOptions...)
 				if err != nil {
 					return err
 				}
@@ -104,9 +104,9 @@ func memberRows(found *operator.Members) []memberRow {
 	return rows
 }
 
-func (a *app) writeMembers(members []memberRow) error {
-	if a.output == "json" {
-		return a.json(members)
+func (a *App) writeMembers(members []memberRow) error {
+	if a.Output == "json" {
+		return a.WriteJSON(members)
 	}
 	rows := make([][]any, len(members))
 	for i, m := range members {
@@ -114,20 +114,20 @@ func (a *app) writeMembers(members []memberRow) error {
 		if m.Witness {
 			witness = "witness"
 		}
-		rows[i] = []any{groupTitle(m.Group), m.Epoch, m.Replica, m.Address, m.Incarnation, witness, orDash(m.Role), m.Status, m.Op, m.Lag}
+		rows[i] = []any{GroupTitle(m.Group), m.Epoch, m.Replica, m.Address, m.Incarnation, witness, OrDash(m.Role), m.Status, m.Op, m.Lag}
 	}
-	return a.table([]string{"group", "epoch", "replica", "address", "incarnation", "witness", "role", "state", "op", "lag"}, rows)
+	return a.WriteTable([]string{"group", "epoch", "replica", "address", "incarnation", "witness", "role", "state", "op", "lag"}, rows)
 }
 
-func orDash(text string) string {
+func OrDash(text string) string {
 	if text == "" {
 		return "-"
 	}
 	return text
 }
 
-// memberChange returns a command that changes members; read derives the change from the arguments.
-func (a *app) memberChange(use, short string, args cobra.PositionalArgs, read func([]string) (operator.Changing, error)) *cobra.Command {
+// memberChangeCommand returns a command that changes members; read derives the change from the arguments.
+func (a *App) memberChangeCommand(use, short string, args cobra.PositionalArgs, read func([]string) (operator.Changing, error)) *cobra.Command {
 	var group string
 	var dryRun bool
 	command := &cobra.Command{
@@ -135,7 +135,7 @@ func (a *app) memberChange(use, short string, args cobra.PositionalArgs, read fu
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			changing, err := read(arguments)
 			if err == nil && group == "" {
-				err = usagef("--group is missing: a shard's number, or coordinator")
+				err = Usagef("--group is missing: a shard's number, or coordinator")
 			}
 			if err != nil {
 				return err
@@ -148,24 +148,24 @@ func (a *app) memberChange(use, short string, args cobra.PositionalArgs, read fu
 	return command
 }
 
-func (a *app) memberAddCommand() *cobra.Command {
-	return a.memberChange("add --group GROUP ADDRESS...", "Make the nodes at these addresses members", cobra.MinimumNArgs(1),
+func (a *App) memberAddCommand() *cobra.Command {
+	return a.memberChangeCommand("add --group GROUP ADDRESS...", "Make the nodes at these addresses members", cobra.MinimumNArgs(1),
 		func(arguments []string) (operator.Changing, error) {
 			return operator.Changing{Add: arguments}, checkAddresses(arguments)
 		})
 }
 
-func (a *app) memberRemoveCommand() *cobra.Command {
-	return a.memberChange("remove --group GROUP REPLICA...", "Remove these replicas from the group", cobra.MinimumNArgs(1),
+func (a *App) memberRemoveCommand() *cobra.Command {
+	return a.memberChangeCommand("remove --group GROUP REPLICA...", "Remove these replicas from the group", cobra.MinimumNArgs(1),
 		func(arguments []string) (operator.Changing, error) {
 			replicas, err := parseReplicas(arguments)
 			return operator.Changing{Remove: replicas}, err
 		})
 }
 
-func (a *app) memberReplaceCommand() *cobra.Command {
-	return a.memberChange("replace --group GROUP REPLICA ADDRESS [REPLICA ADDRESS]...",
-		"Replace a replica by the node at an address: a new replica, or the same one with a new disk or address", pairs,
+func (a *App) memberReplaceCommand() *cobra.Command {
+	return a.memberChangeCommand("replace --group GROUP REPLICA ADDRESS [REPLICA ADDRESS]...",
+		"Replace a replica by the node at an address: a new replica, or the same one with a new disk or address", requirePairs,
 		func(arguments []string) (operator.Changing, error) {
 			var names, addresses []string
 			for pair := range slices.Chunk(arguments, 2) {
@@ -179,8 +179,8 @@ func (a *app) memberReplaceCommand() *cobra.Command {
 		})
 }
 
-// pairs accepts two arguments, or a multiple of two.
-func pairs(_ *cobra.Command, arguments []string) error {
+// requirePairs accepts two arguments, or a multiple of two.
+func requirePairs(_ *cobra.Command, arguments []string) error {
 	if len(arguments) == 0 || len(arguments)%2 != 0 {
 		return errors.New("no pairs")
 	}
@@ -192,7 +192,7 @@ func checkAddresses(arguments []string) error {
 	for _, argument := range arguments {
 		host, port, err := net.SplitHostPort(argument)
 		if number, bad := strconv.ParseUint(port, 10, 16); err != nil || host == "" || bad != nil || number == 0 {
-			return usagef("the address of the node is %q, need HOST:PORT", argument)
+			return Usagef("the address of the node is %q, need HOST:PORT", argument)
 		}
 	}
 	return nil
@@ -203,26 +203,26 @@ func parseReplicas(arguments []string) ([]uint32, error) {
 	for _, argument := range arguments {
 		number, err := strconv.ParseUint(argument, 10, 32)
 		if err != nil || number == 0 {
-			return nil, usagef("the replica is %q, need its number", argument)
+			return nil, Usagef("the replica is %q, need its number", argument)
 		}
 		if slices.Contains(replicas, uint32(number)) {
-			return nil, usagef("replica %d is named twice", number)
+			return nil, Usagef("replica %d is named twice", number)
 		}
 		replicas = append(replicas, uint32(number))
 	}
 	return replicas, nil
 }
 
-// pick finds a group by its name on the command line; "" means all groups.
-func (a *app) pick(ctx context.Context, name string) ([]operator.Group, error) {
+// selectGroups finds a group by its name on the command line; "" means all groups.
+func (a *App) selectGroups(ctx context.Context, name string) ([]operator.Group, error) {
 	if name == "" {
-		return a.groups(ctx)
+		return a.Groups(ctx)
 	}
-	id, err := parseGroup(name)
+	id, err := ParseGroup(name)
 	if err != nil {
 		return nil, err
 	}
-	groups, err := a.groups(ctx)
+	groups, err := a.Groups(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -233,31 +233,31 @@ func (a *app) pick(ctx context.Context, name string) ([]operator.Group, error) {
 	return groups[at : at+1], nil
 }
 
-func (a *app) changeMembers(ctx context.Context, name string, changing operator.Changing, dryRun bool) (err error) {
+func (a *App) changeMembers(ctx context.Context, name string, changing operator.Changing, dryRun bool) (err error) {
 	defer func() {
 		if !errors.Is(err, operator.ErrChangeUnknown) {
-			err = interrupted(ctx, err, "nothing was changed")
+			err = Interrupted(ctx, err, "nothing was changed")
 		}
 	}()
-	if err := a.secure(changing.Add...); err != nil {
+	if err := a.PrepareConnection(changing.Add...); err != nil {
 		return err
 	}
-	limited, cancel := a.limited(ctx)
+	limited, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	groups, err := a.pick(limited, name)
+	groups, err := a.selectGroups(limited, name)
 	if err != nil {
 		return err
 	}
-	shown := a.progress()
+	shown := a.Progress()
 	done, err := operator.ChangeMembers(limited, groups[0], changing, operator.ChangeOptions{
-		Dial: a.dialing, DryRun: dryRun, Progress: func(report []operator.ReplicaReport, why error) { shown.show("%s", waitingFor(report, why)) },
+		Dial: a.DialOptions, DryRun: dryRun, Progress: func(report []operator.ReplicaReport, why error) { shown.Show("%s", describeWait(report, why)) },
 	})
-	shown.clear()
+	shown.Clear()
 	if done.Advice != "" {
-		fmt.Fprintf(a.err, "note: %s\n", done.Advice)
+		fmt.Fprintf(a.Err, "note: %s\n", done.Advice)
 	}
 	if errors.Is(err, operator.ErrUnsettled) { // the change was made nevertheless
-		fmt.Fprintf(a.err, "note: %v; see: viewline member list --group %s\n", err, name)
+		fmt.Fprintf(a.Err, "note: %v; see: viewline member list --group %s\n", err, name)
 		err = nil
 	}
 	if err != nil && !(dryRun && len(done.Report) > 0) {
@@ -266,8 +266,8 @@ func (a *app) changeMembers(ctx context.Context, name string, changing operator.
 	return errors.Join(a.writeChanged(&done, err), err)
 }
 
-// waitingFor returns one line that says what prevents a change.
-func waitingFor(report []operator.ReplicaReport, why error) string {
+// describeWait returns one line that says what prevents a change.
+func describeWait(report []operator.ReplicaReport, why error) string {
 	var parts []string
 	for _, row := range report {
 		switch {
@@ -284,18 +284,18 @@ func waitingFor(report []operator.ReplicaReport, why error) string {
 	return "waiting: " + strings.Join(parts, ", ")
 }
 
-func (a *app) writeChanged(done *operator.Changed, refusal error) error {
-	if a.output == "json" {
-		return a.json(done)
+func (a *App) writeChanged(done *operator.Changed, refusal error) error {
+	if a.Output == "json" {
+		return a.WriteJSON(done)
 	}
 	if done.DryRun {
-		return a.writeRehearsed(done, refusal)
+		return a.writeDryRun(done, refusal)
 	}
 	ids := make([]uint32, len(done.Members))
 	for i, member := range done.Members {
 		ids[i] = member.Replica
 	}
-	text := fmt.Sprintf("epoch %d of %s has begun; its members: %s", done.Epoch, groupTitle(done.Group), replicaNames(ids))
+	text := fmt.Sprintf("epoch %d of %s has begun; its members: %s", done.Epoch, GroupTitle(done.Group), joinReplicas(ids))
 	if done.Primary != 0 {
 		text += fmt.Sprintf("; replica %d serves", done.Primary)
 	}
@@ -306,12 +306,12 @@ func (a *app) writeChanged(done *operator.Changed, refusal error) error {
 	for _, replica := range done.Silent {
 		text += fmt.Sprintf("replica %d does not answer, and is not needed: its directory can be deleted\n", replica)
 	}
-	_, err := fmt.Fprint(a.out, text)
+	_, err := fmt.Fprint(a.Out, text)
 	return err
 }
 
-// writeRehearsed prints the result of a dry run.
-func (a *app) writeRehearsed(done *operator.Changed, refusal error) error {
+// writeDryRun prints the result of a dry run.
+func (a *App) writeDryRun(done *operator.Changed, refusal error) error {
 	rows := make([][]any, len(done.Report))
 	for i, r := range done.Report {
 		part := "stays"
@@ -321,28 +321,28 @@ func (a *app) writeRehearsed(done *operator.Changed, refusal error) error {
 		case !r.Will:
 			part = "leaves"
 		}
-		rows[i] = []any{r.Replica, r.Address, part, yes(r.Heard), r.Op, r.Lag, yes(r.Ready)}
+		rows[i] = []any{r.Replica, r.Address, part, yesNo(r.Heard), r.Op, r.Lag, yesNo(r.Ready)}
 	}
-	if err := a.table([]string{"replica", "address", "part", "heard", "op", "lag", "ready"}, rows); err != nil {
+	if err := a.WriteTable([]string{"replica", "address", "part", "heard", "op", "lag", "ready"}, rows); err != nil {
 		return err
 	}
 	verdict := fmt.Sprintf("epoch %d would begin; nothing was changed", done.Epoch)
 	if refusal != nil {
 		verdict = "it would be refused now"
 	}
-	_, err := fmt.Fprintf(a.out, "\n%s\n", verdict)
+	_, err := fmt.Fprintf(a.Out, "\n%s\n", verdict)
 	return err
 }
 
-func yes(it bool) string {
+func yesNo(it bool) string {
 	if it {
 		return "yes"
 	}
 	return "no"
 }
 
-// replicaNames lists replica numbers in a sentence.
-func replicaNames(replicas []uint32) string {
+// joinReplicas lists replica numbers in a sentence.
+func joinReplicas(replicas []uint32) string {
 	names := make([]string, len(replicas))
 	for i, replica := range replicas {
 		names[i] = strconv.FormatUint(uint64(replica), 10)
@@ -350,8 +350,8 @@ func replicaNames(replicas []uint32) string {
 	return strings.Join(names, ", ")
 }
 
-// groupTitle returns the name of a group in messages.
-func groupTitle(group uint32) string {
+// GroupTitle returns the name of a group in messages.
+func GroupTitle(group uint32) string {
 	if group == 0 {
 		return "coordinator"
 	}

@@ -23,12 +23,12 @@ func TestMemberUsage(t *testing.T) {
 		"init --join 1", "init --join one --address 127.0.0.1:1", "init --address 127.0.0.1:1", "init --join 1 --address 127.0.0.1:1 cluster.toml", "init",
 	} {
 		got := execute(t, "", append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "100ms")...)
-		require.Equal(t, exitUsage, got.code, "%s: %s", line, got.err)
+		require.Equal(t, ExitUsage, got.code, "%s: %s", line, got.err)
 	}
 }
 
-// free returns an available address for a node.
-func free(t *testing.T) string {
+// freeAddress returns an available address for a node.
+func freeAddress(t *testing.T) string {
 	t.Helper()
 	address, err := server.FreeAddressOn(network)
 	require.NoError(t, err)
@@ -49,43 +49,43 @@ func testMemberCommands(t *testing.T, backend string) {
 	})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	t.Setenv("VIEWLINE_TIMEOUT", "30s")
-	require.Equal(t, exitOK, execute(t, "", "put", "alice", "100").code)
+	require.Equal(t, ExitOK, execute(t, "", "put", "alice", "100").code)
 	newcomer := joinByCommand(t, c)
 
 	got := execute(t, "", "member", "add", "--group", "1", newcomer, "--dry-run")
-	require.Equal(t, exitUnavailable, got.code, got.err)
+	require.Equal(t, ExitUnavailable, got.code, got.err)
 	require.Contains(t, got.err, "the node of a new replica has to run")
 	require.NoError(t, c.Restart(1, 4))
-	awaitRehearsal(t, newcomer)
+	awaitDryRun(t, newcomer)
 	require.Equal(t, []uint64{0, 0, 0}, epochs(t), "a dry run changes nothing")
 
 	got = execute(t, "", "member", "add", "--group", "1", newcomer)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Regexp(t, `^epoch 1 of shard 1 has begun; its members: 1, 2, 3, 4; replica [1-4] serves\n$`, got.out)
 	require.Equal(t, "note: a group of 4 can lose no more members than one of 3: an odd number is best\n", got.err)
 	require.Equal(t, []uint64{1, 1, 1, 1}, epochs(t))
 	got = execute(t, "", "member", "add", "--group", "1", newcomer)
-	require.Equal(t, exitRefused, got.code)
+	require.Equal(t, ExitRefused, got.code)
 	require.Contains(t, got.err, "replica 4, a member already")
 	got = execute(t, "", "init", "--join", "1", "--address", newcomer, "--directory", c.NodeDirectory(1, 4))
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "nothing is changed")
 	require.Contains(t, got.out, "It is a member already.")
 
 	require.NoError(t, c.AwaitMembers(t.Context(), 1))
 	got = execute(t, "", "member", "remove", "--group", "1", "3")
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Regexp(t, `^epoch 2 of shard 1 has begun; its members: 1, 2, 4; replica [124] serves\n`+
 		`replica 3 has left: its node can be stopped, and its directory deleted\n$`, got.out)
 	require.NoError(t, c.Kill(1, 3))
 	got = execute(t, "", "member", "remove", "--group", "1", "3")
-	require.Equal(t, exitRefused, got.code)
+	require.Equal(t, ExitRefused, got.code)
 	require.Contains(t, got.err, "its members: replicas 1, 2 and 4")
-	got = execute(t, "", "init", "--join", "1", "--address", free(t), "--replica", "3", "--directory", filepath.Join(t.TempDir(), "n"))
-	require.Equal(t, exitRefused, got.code)
+	got = execute(t, "", "init", "--join", "1", "--address", freeAddress(t), "--replica", "3", "--directory", filepath.Join(t.TempDir(), "n"))
+	require.Equal(t, ExitRefused, got.code)
 	require.Contains(t, got.err, "no id is used again")
 
-	comeBack(t, c)
+	rejoinAfterDiskLoss(t, c)
 	got = execute(t, "", "get", "alice")
 	require.Equal(t, "100\n", got.out, got.err)
 }
@@ -93,16 +93,16 @@ func testMemberCommands(t *testing.T, backend string) {
 // joinByCommand sets up a new replica, twice.
 func joinByCommand(t *testing.T, c *cluster.Cluster) (address string) {
 	t.Helper()
-	address = free(t)
+	address = freeAddress(t)
 	directory := c.NodeDirectory(1, 4)
 	line := []string{"init", "--join", "1", "--address", address, "--directory", directory}
 	got := execute(t, "", line...)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Regexp(t, `^shard-1-4 of cluster [0-9a-f]{32} is set up; start it, in a terminal or service of its own:\n`+
 		`  viewline shardserver --config `+directory+`/node.toml\nThen let it in:\n  viewline member add --group 1 `+address+
 		`\nor, in the place of replica N:\n  viewline member replace --group 1 N `+address+`\n$`, got.out)
 	got = execute(t, "", line...)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "was set up before; nothing is changed")
 	var done cluster.Joined
 	got = execute(t, "", append(line, "-o", "json")...)
@@ -111,22 +111,22 @@ func joinByCommand(t *testing.T, c *cluster.Cluster) (address string) {
 	return address
 }
 
-// awaitRehearsal repeats a dry run until the change would be accepted.
-func awaitRehearsal(t *testing.T, newcomer string) {
+// awaitDryRun repeats a dry run until the change would be accepted.
+func awaitDryRun(t *testing.T, newcomer string) {
 	t.Helper()
 	require.NoError(t, operator.Poll(t.Context(), func() error {
 		got := execute(t, "", "member", "add", "--group", "1", newcomer, "--dry-run")
-		if got.code == exitUnavailable {
+		if got.code == ExitUnavailable {
 			return fmt.Errorf("it says: %s", got.err)
 		}
-		require.Equal(t, exitOK, got.code, got.err)
+		require.Equal(t, ExitOK, got.code, got.err)
 		require.Regexp(t, `(?s)^REPLICA  ADDRESS .*\n      4  `+newcomer+`  joins  yes .*\nepoch 1 would begin; nothing was changed\n$`, got.out)
 		return nil
 	}))
 }
 
-// comeBack deletes the data of replica 2, and restores the replica.
-func comeBack(t *testing.T, c *cluster.Cluster) {
+// rejoinAfterDiskLoss deletes the data of replica 2, and restores the replica.
+func rejoinAfterDiskLoss(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	config, err := cluster.ReadNodeConfig(filepath.Join(c.NodeDirectory(1, 2), cluster.NodeFile))
 	require.NoError(t, err)
@@ -136,14 +136,14 @@ func comeBack(t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, c.Kill(1, 2))
 	require.NoError(t, os.RemoveAll(config.Data))
 	got = execute(t, "", line...)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "viewline member replace --group 1 2 "+config.Address())
 	require.NoError(t, c.Restart(1, 2))
 	got = execute(t, "", "member", "add", "--group", "1", config.Address())
-	require.Equal(t, exitRefused, got.code)
+	require.Equal(t, ExitRefused, got.code)
 	require.Contains(t, got.err, "viewline member replace --group 1 2 "+config.Address())
 	got = execute(t, "", "member", "replace", "--group", "1", "2", config.Address())
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Regexp(t, `^epoch 3 of shard 1 has begun; its members: 1, 2, 4; replica [124] serves\n$`, got.out)
 	require.Equal(t, []uint64{3, 3, 3}, epochs(t))
 }
@@ -152,7 +152,7 @@ func comeBack(t *testing.T, c *cluster.Cluster) {
 func epochs(t *testing.T) (found []uint64) {
 	t.Helper()
 	got := execute(t, "", "member", "list", "-o", "json", "--group", "1")
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	var rows []memberRow
 	require.NoError(t, json.Unmarshal([]byte(got.out), &rows))
 	for _, row := range rows {
@@ -164,8 +164,8 @@ func epochs(t *testing.T) (found []uint64) {
 }
 
 func TestMemberList(t *testing.T) {
-	a, out := &app{output: "table"}, &strings.Builder{}
-	a.out = out
+	a, out := &App{Output: "table"}, &strings.Builder{}
+	a.Out = out
 	member := func(replica uint32, incarnation uint64) operator.EpochMember {
 		return operator.EpochMember{Replica: replica, Address: fmt.Sprint("h:", replica), Incarnation: incarnation}
 	}
@@ -190,8 +190,8 @@ shard 2      5        6  h:6                9  witness  backup   stopped: the di
 }
 
 func TestChangedIsTold(t *testing.T) {
-	a, out := &app{output: "table"}, &strings.Builder{}
-	a.out = out
+	a, out := &App{Output: "table"}, &strings.Builder{}
+	a.Out = out
 	members := []operator.EpochMember{{Replica: 1}, {Replica: 4}}
 	require.NoError(t, a.writeChanged(&operator.Changed{Epoch: 3, Members: members, Primary: 4, Left: []uint32{2}, Silent: []uint32{3}}, nil))
 	require.Equal(t, `epoch 3 of coordinator has begun; its members: 1, 4; replica 4 serves
@@ -212,8 +212,8 @@ replica 3 does not answer, and is not needed: its directory can be deleted
 
 it would be refused now
 `, out.String())
-	require.Equal(t, "waiting: replica 4 lacks 9 operations", waitingFor(report, operator.ErrNotChanged))
-	require.Equal(t, "waiting: "+operator.ErrNotChanged.Error(), waitingFor(nil, operator.ErrNotChanged))
+	require.Equal(t, "waiting: replica 4 lacks 9 operations", describeWait(report, operator.ErrNotChanged))
+	require.Equal(t, "waiting: "+operator.ErrNotChanged.Error(), describeWait(nil, operator.ErrNotChanged))
 	report[2].Heard = false
-	require.Equal(t, "waiting: replica 4 is not heard", waitingFor(report, nil))
+	require.Equal(t, "waiting: replica 4 is not heard", describeWait(report, nil))
 }

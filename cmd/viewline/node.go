@@ -24,7 +24,7 @@ import (
 	"github.com/viewline/viewline/internal/threads"
 )
 
-func (a *app) initCommand() *cobra.Command {
+func (a *App) initCommand() *cobra.Command {
 	var newcomer joinFlags
 	var backend string
 	var secured bool
@@ -65,14 +65,14 @@ cannot be changed later. Raft has durability sync and memory, and neither leases
 ` + initTLSHelp + initJoinHelp,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			if newcomer.given() {
+			if newcomer.requested() {
 				if backend != "" {
-					return usagef("a new replica has the backend of its group: leave --backend out")
+					return Usagef("a new replica has the backend of its group: leave --backend out")
 				}
 				return a.join(cmd.Context(), &newcomer, arguments)
 			}
 			if len(arguments) != 1 {
-				return usagef("wrong number of arguments, %d; usage: %s", len(arguments), cmd.UseLine())
+				return Usagef("wrong number of arguments, %d; usage: %s", len(arguments), cmd.UseLine())
 			}
 			return a.initialise(arguments[0], backend, secured, newcomer.forRestore)
 		},
@@ -84,7 +84,7 @@ cannot be changed later. Raft has durability sync and memory, and neither leases
 	return command
 }
 
-func (a *app) initialise(file, backend string, secured, forRestore bool) error {
+func (a *App) initialise(file, backend string, secured, forRestore bool) error {
 	layout, err := server.ReadLayout(file)
 	if err != nil {
 		return err
@@ -100,15 +100,15 @@ func (a *app) initialise(file, backend string, secured, forRestore bool) error {
 	return a.writeInitialised(layout, done)
 }
 
-func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) error {
-	if a.output == "json" {
-		return a.json(a.initialisedJSON(layout, done))
+func (a *App) writeInitialised(layout *server.Layout, done *server.Initialised) error {
+	if a.Output == "json" {
+		return a.WriteJSON(a.initialisedJSON(layout, done))
 	}
 	said := "cluster %s is set up in %s; start its nodes, each in a terminal or service of its own:\n"
 	if !done.Changed {
 		said = "cluster %s was set up in %s before; nothing is changed. Its nodes:\n"
 	}
-	text := placedBy(layout).text(a.keyFormat) + fmt.Sprintf(said, done.Cluster, layout.Directory)
+	text := PlacementOfLayout(layout).Text(a.KeyFormat) + fmt.Sprintf(said, done.Cluster, layout.Directory)
 	if layout.ForRestore && !done.Changed {
 		text = "A cluster that exists does not become one for a restore. For a new one, write another directory into the file.\n" + text
 	}
@@ -125,14 +125,14 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 	secured := slices.ContainsFunc(processes, func(p *server.Process) bool { return p.Configs[0].TLS != nil })
 	insecure, why := "", ""
 	if !secured {
-		insecure, why = plaintext(addresses...)
+		insecure, why = insecureFlag(addresses...)
 	}
 	text += a.runCommands(processes)
 	for _, edit := range done.Ignored {
 		text += "Ignored: " + edit + ".\n"
 	}
 	if !done.Changed {
-		text += a.here(fmt.Sprintf("If the members of a group were changed since, viewline member list%s shows them. "+
+		text += a.WithProgramName(fmt.Sprintf("If the members of a group were changed since, viewline member list%s shows them. "+
 			"Leave out the --config of a replica that has left, and delete its directory.\n", insecure))
 	}
 	if len(done.Missing) > 0 {
@@ -144,7 +144,7 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 		coordinators = append(coordinators, member.Address)
 	}
 	text += "Then, in another:\n"
-	if !slices.Equal(coordinators, defaultCoordinators()) {
+	if !slices.Equal(coordinators, DefaultCoordinators()) {
 		text += fmt.Sprintf("  export VIEWLINE_COORDINATORS=%s\n", strings.Join(coordinators, ","))
 	}
 	if secured {
@@ -154,16 +154,16 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 		}
 		text += "  export VIEWLINE_IDENTITY=" + keytext.ShellQuote(identity) + "\n"
 	}
-	text += a.here("  viewline status") + insecure + "\n"
+	text += a.WithProgramName("  viewline status") + insecure + "\n"
 	if layout.ForRestore && done.Changed {
-		text += a.here("  viewline restore PLACE") + insecure + "      # until that has ended, the nodes serve nobody else\n"
+		text += a.WithProgramName("  viewline restore PLACE") + insecure + "      # until that has ended, the nodes serve nobody else\n"
 	}
-	text += why + identitiesText(done, secured)
-	_, err = fmt.Fprint(a.out, text)
+	text += why + certificateAdvice(done, secured)
+	_, err = fmt.Fprint(a.Out, text)
 	return err
 }
 
-func (a *app) initialisedJSON(layout *server.Layout, done *server.Initialised) map[string]any {
+func (a *App) initialisedJSON(layout *server.Layout, done *server.Initialised) map[string]any {
 	said := map[string]any{"cluster": done.Cluster, "changed": done.Changed, "nodes": done.Nodes, "missing": done.Missing}
 	if len(done.Ignored) > 0 {
 		said["ignored"] = done.Ignored
@@ -171,14 +171,14 @@ func (a *app) initialisedJSON(layout *server.Layout, done *server.Initialised) m
 	if done.TLS != nil {
 		said["tls"] = done.TLS
 	}
-	if by := placedBy(layout); by.text(a.keyFormat) != "" {
-		said["placement"] = by.json(a.keyFormat)
+	if by := PlacementOfLayout(layout); by.Text(a.KeyFormat) != "" {
+		said["placement"] = by.JSON(a.KeyFormat)
 	}
 	return said
 }
 
-// identitiesText says what to do with the certificates of a cluster.
-func identitiesText(done *server.Initialised, secured bool) string {
+// certificateAdvice says what to do with the certificates of a cluster.
+func certificateAdvice(done *server.Initialised, secured bool) string {
 	made := done.TLS
 	switch {
 	case made == nil:
@@ -194,10 +194,10 @@ func identitiesText(done *server.Initialised, secured bool) string {
 }
 
 // runCommands returns a line with the command for each process. A comment names the host of each that is not on loopback.
-func (a *app) runCommands(processes []*server.Process) (text string) {
+func (a *App) runCommands(processes []*server.Process) (text string) {
 	for _, process := range processes {
 		config := process.Configs[0]
-		insecure, _ := plaintext(config.Address())
+		insecure, _ := insecureFlag(config.Address())
 		remote := insecure != ""
 		if config.TLS != nil {
 			insecure = ""
@@ -206,7 +206,7 @@ func (a *app) runCommands(processes []*server.Process) (text string) {
 		if host, _, _ := net.SplitHostPort(config.Address()); remote {
 			text += fmt.Sprintf("  %s    # on %s\n", command, keytext.ShellQuote(host))
 		} else {
-			text += "  " + a.here(command) + "\n"
+			text += "  " + a.WithProgramName(command) + "\n"
 		}
 	}
 	return text
@@ -216,7 +216,7 @@ func (a *app) runCommands(processes []*server.Process) (text string) {
 func runCommand(insecure string, group uint32, files ...string) string {
 	verb := "node"
 	if len(files) == 1 {
-		verb = verbOf(group)
+		verb = replicaVerb(group)
 	}
 	command := "viewline " + verb + insecure
 	for _, file := range files {
@@ -225,9 +225,9 @@ func runCommand(insecure string, group uint32, files ...string) string {
 	return command
 }
 
-// plaintext returns the additional flags for commands that talk to these addresses, and a line that explains them;
+// insecureFlag returns the additional flags for commands that talk to these addresses, and a line that explains them;
 // nothing if all addresses are on loopback.
-func plaintext(addresses ...string) (flag, why string) {
+func insecureFlag(addresses ...string) (flag, why string) {
 	options := clerk.Options{Coordinators: addresses}
 	if options.Validate() == nil {
 		return "", ""
@@ -255,7 +255,7 @@ A replica whose disk is full stops, and is opened again when there is room; view
 Without [tls] in its file a node speaks plaintext, and refuses an address that other machines reach unless --insecure is given.`
 
 // replicaCommand returns the command that runs a node with one replica; verb is coordinator or shardserver.
-func (a *app) replicaCommand(verb string) *cobra.Command {
+func (a *App) replicaCommand(verb string) *cobra.Command {
 	var chosen nodeFlags
 	command := &cobra.Command{
 		Use: verb + " --config FILE", GroupID: "run", Short: "Run one replica of " + map[string]string{
@@ -280,7 +280,7 @@ func (a *app) replicaCommand(verb string) *cobra.Command {
 }
 
 // nodeCommand returns the command that runs a node with replicas of several groups.
-func (a *app) nodeCommand() *cobra.Command {
+func (a *App) nodeCommand() *cobra.Command {
 	var chosen nodeFlags
 	command := &cobra.Command{
 		Use: "node DIRECTORY... | --config FILE...", GroupID: "run", Short: "Run replicas of several groups in one process",
@@ -329,18 +329,18 @@ func (f *nodeFlags) addProcess(flags *pflag.FlagSet, logLevel string) {
 }
 
 // runNode runs a node until the context ends. files are those of the replicas.
-func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, configs []*server.NodeConfig) error {
+func (a *App) runNode(ctx context.Context, chosen *nodeFlags, files []string, configs []*server.NodeConfig) error {
 	logger, err := chosen.logger(a)
 	if err != nil {
 		return err
 	}
-	defer surviveSignals()()
+	defer ignoreSignals()()
 	adapting, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(adapting) // here, because this process is the node's alone
 	server.CollectInTime(configs)
 	err = server.RunReplicas(ctx, configs, server.NodeOptions{
-		Logger: logger, Insecure: a.insecure, Version: buildVersion().Version, RefuseDamage: chosen.refuseDamage,
+		Logger: logger, Insecure: a.Insecure, Version: BuildVersion().Version, RefuseDamage: chosen.refuseDamage,
 	}, chosen.drain)
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err
@@ -349,7 +349,7 @@ func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, co
 	if all, failed := server.FilesOfProcess(files[0]); failed == nil && len(all) > len(files) {
 		insecure := ""
 		if configs[0].TLS == nil {
-			insecure, _ = plaintext(configs[0].Address())
+			insecure, _ = insecureFlag(configs[0].Address())
 		}
 		return WithHint(err, "replicas with one address run in one process: stop the other one, then: "+runCommand(insecure, configs[0].Group, all...))
 	}
@@ -358,24 +358,24 @@ func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, co
 
 func (f *nodeFlags) read(verb string) (*server.NodeConfig, error) {
 	if f.config == "" {
-		return nil, usagef("--config is missing: the node.toml that `viewline init` wrote for this node")
+		return nil, Usagef("--config is missing: the node.toml that `viewline init` wrote for this node")
 	}
 	config, err := server.ReadNodeConfig(f.config)
 	if err != nil {
 		return nil, err
 	}
-	if right := verbOf(config.Group); verb != right {
-		return nil, usagef("%s is the file of a node of another kind: use viewline %s", f.config, right)
+	if right := replicaVerb(config.Group); verb != right {
+		return nil, Usagef("%s is the file of a node of another kind: use viewline %s", f.config, right)
 	}
 	if f.data != "" {
 		config.Data = f.data
 	}
-	f.set(config)
+	f.override(config)
 	return config, f.readPeers(config)
 }
 
 // nodeFiles replaces each directory among the paths by the node files in it, which must be those of one process.
-func (a *app) nodeFiles(paths []string) (files []string, err error) {
+func (a *App) nodeFiles(paths []string) (files []string, err error) {
 	for _, path := range paths {
 		if info, err := os.Stat(path); err != nil || !info.IsDir() {
 			files = append(files, path)
@@ -385,7 +385,7 @@ func (a *app) nodeFiles(paths []string) (files []string, err error) {
 		case err != nil:
 			return nil, err
 		case len(processes) == 0:
-			return nil, usagef("there is no %s in %s or its subdirectories: viewline init makes them, and viewline start needs none", server.NodeFile, path)
+			return nil, Usagef("there is no %s in %s or its subdirectories: viewline init makes them, and viewline start needs none", server.NodeFile, path)
 		case len(processes) > 1:
 			several := fmt.Errorf("%w: %s has the replicas of %d nodes", server.ErrConfig, path, len(processes))
 			return nil, WithHint(several, "run each in a terminal or service of its own:\n"+strings.TrimRight(a.runCommands(processes), "\n"))
@@ -399,7 +399,7 @@ func (a *app) nodeFiles(paths []string) (files []string, err error) {
 // readAll reads the files of command node.
 func (f *nodeFlags) readAll() ([]*server.NodeConfig, error) {
 	if len(f.configs) == 0 {
-		return nil, usagef("a directory or --config is missing: the node.toml that `viewline init` wrote for each replica of this node")
+		return nil, Usagef("a directory or --config is missing: the node.toml that `viewline init` wrote for each replica of this node")
 	}
 	configs := make([]*server.NodeConfig, len(f.configs))
 	for i, file := range f.configs {
@@ -407,14 +407,14 @@ func (f *nodeFlags) readAll() ([]*server.NodeConfig, error) {
 		if err != nil {
 			return nil, err
 		}
-		f.set(config)
+		f.override(config)
 		configs[i] = config
 	}
 	return configs, server.CheckTogether(f.configs, configs)
 }
 
-// set replaces the settings of the process by those of the flags.
-func (f *nodeFlags) set(config *server.NodeConfig) {
+// override replaces the settings of the process by those of the flags.
+func (f *nodeFlags) override(config *server.NodeConfig) {
 	if f.listen != "" {
 		config.Listen = f.listen
 	}
@@ -432,7 +432,7 @@ func (f *nodeFlags) readPeers(config *server.NodeConfig) error {
 	for name, address := range f.peers {
 		replica, err := strconv.ParseUint(name, 10, 32)
 		if err != nil {
-			return usagef("--peer %s=%s: %q is not a replica", name, address, name)
+			return Usagef("--peer %s=%s: %q is not a replica", name, address, name)
 		}
 		config.Peers = append(config.Peers, server.Member{Replica: uint32(replica), Address: address})
 	}
@@ -440,18 +440,18 @@ func (f *nodeFlags) readPeers(config *server.NodeConfig) error {
 	return config.Validate()
 }
 
-func (f *nodeFlags) logger(a *app) (*slog.Logger, error) {
+func (f *nodeFlags) logger(a *App) (*slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(f.logLevel)); err != nil {
-		return nil, usagef("--log-level: %w", err)
+		return nil, Usagef("--log-level: %w", err)
 	}
 	options := &slog.HandlerOptions{Level: level}
 	switch f.logFormat {
 	case "text":
-		return slog.New(slog.NewTextHandler(a.err, options)), nil
+		return slog.New(slog.NewTextHandler(a.Err, options)), nil
 	case "json":
-		return slog.New(slog.NewJSONHandler(a.err, options)), nil
+		return slog.New(slog.NewJSONHandler(a.Err, options)), nil
 	default:
-		return nil, usagef("--log-format is %q, need text or json", f.logFormat)
+		return nil, Usagef("--log-format is %q, need text or json", f.logFormat)
 	}
 }

@@ -39,14 +39,14 @@ func TestStatusOfAFetch(t *testing.T) {
 // TestCommandsHaveTheNameOfTheProgram: a command that init prints works as it is, if it is for this machine.
 func TestCommandsHaveTheNameOfTheProgram(t *testing.T) {
 	for program, want := range map[string]string{"./viewline": "./viewline", "viewline": "viewline", "/tmp/go-build1/exe/viewline": "viewline", "./my tool": "viewline"} {
-		require.Equal(t, want, calledAs(program))
+		require.Equal(t, want, ProgramName(program))
 	}
 	const layout = "[[coordinator]]\nreplica = 1\naddress = \"HOST:7401\"\n[[shard]]\nid = 1\n[[shard.replica]]\nreplica = 1\naddress = \"HOST:7401\"\n"
 	for host, program := range map[string]string{"10.0.0.1": "viewline", "127.0.0.1": "./viewline"} {
 		file := filepath.Join(t.TempDir(), "cluster.toml")
 		require.NoError(t, os.WriteFile(file, []byte(strings.ReplaceAll(layout, "HOST", host)), 0o600))
 		var out strings.Builder
-		require.Zero(t, run(t.Context(), []string{"init", file}, streams{out: &out, err: &out, name: "./viewline"}))
+		require.Zero(t, run(t.Context(), []string{"init", file}, Streams{Out: &out, Err: &out, Program: "./viewline"}))
 		require.Contains(t, out.String(), "\n  "+program+" node ")
 		require.Contains(t, out.String(), "\n  ./viewline status")
 	}
@@ -64,6 +64,6 @@ func testAWriteThatNoCoordinatorServes(t *testing.T) {
 	require.NoError(t, c.Kill(0, 1))
 	require.NoError(t, c.Kill(0, 2))
 	got := execute(t, "", "put", "a", "2", "--timeout", "3s") // long enough for a map from the third coordinator
-	require.Equal(t, exitUnavailable, got.code, got.err)
+	require.Equal(t, ExitUnavailable, got.code, got.err)
 	require.Contains(t, got.err, "see which nodes answer: viewline status")
 }

@@ -12,15 +12,15 @@ import (
 	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
-func (a *app) json(value any) error {
-	encoder := json.NewEncoder(a.out)
+func (a *App) WriteJSON(value any) error {
+	encoder := json.NewEncoder(a.Out)
 	encoder.SetIndent("", "  ")
 	encoder.SetEscapeHTML(false)
 	return encoder.Encode(value)
 }
 
-// table prints rows below a header, in columns.
-func (a *app) table(header []string, rows [][]any) error {
+// WriteTable prints rows below a header, in columns.
+func (a *App) WriteTable(header []string, rows [][]any) error {
 	writer := table.NewWriter()
 	style := table.StyleDefault
 	style.Options = table.OptionsNoBordersAndSeparators
@@ -32,16 +32,16 @@ func (a *app) table(header []string, rows [][]any) error {
 		head[i] = strings.ToUpper(name)
 	}
 	writer.AppendHeader(head)
-	writer.SetColumnConfigs(numbers(rows, len(header)))
+	writer.SetColumnConfigs(alignNumbers(rows, len(header)))
 	for _, row := range rows {
 		writer.AppendRow(row)
 	}
-	_, err := fmt.Fprintln(a.out, writer.Render())
+	_, err := fmt.Fprintln(a.Out, writer.Render())
 	return err
 }
 
-// numbers aligns columns of numbers to the right, also where "-" says that there is none.
-func numbers(rows [][]any, columns int) (configs []table.ColumnConfig) {
+// alignNumbers aligns columns of numbers to the right, also where "-" says that there is none.
+func alignNumbers(rows [][]any, columns int) (configs []table.ColumnConfig) {
 	for i := range columns {
 		some, only := false, true
 		for _, row := range rows {
@@ -58,36 +58,36 @@ func numbers(rows [][]any, columns int) (configs []table.ColumnConfig) {
 	return configs
 }
 
-// progress shows the progress of a long command on one line that is overwritten, if the output is a terminal.
-type progress struct{ to io.Writer }
+// Progress shows the progress of a long command on one line that is overwritten, if the output is a terminal.
+type Progress struct{ to io.Writer }
 
-func (a *app) progress() progress {
-	if !terminal(a.err) {
-		return progress{}
+func (a *App) Progress() Progress {
+	if !IsTerminal(a.Err) {
+		return Progress{}
 	}
-	return progress{a.err}
+	return Progress{a.Err}
 }
 
-// sayReading tells a user at a terminal that the command is reading standard input.
-func (a *app) sayReading(what string) {
-	if terminal(a.in) {
-		fmt.Fprintf(a.err, "reading %s from here; end it with Ctrl-D\n", what)
+// PromptStdin tells a user at a terminal that the command is reading standard input.
+func (a *App) PromptStdin(what string) {
+	if IsTerminal(a.In) {
+		fmt.Fprintf(a.Err, "reading %s from here; end it with Ctrl-D\n", what)
 	}
 }
 
 // barWidth is the width of a full bar in characters.
 const barWidth = 30
 
-// tree shows the progress of a load or a verification.
-func (p progress) tree(done tree.Report, total int) {
+// ShowTree shows the progress of a load or a verification.
+func (p Progress) ShowTree(done tree.Report, total int) {
 	// The directory may change meanwhile.
 	share := min(1, float64(done.Entries())/float64(max(1, total)))
 	full := int(share * barWidth)
-	p.show("[%s%s] %3.0f %%  %d directories, %d files", strings.Repeat("=", full), strings.Repeat(" ", barWidth-full), 100*share, done.Directories, done.Files)
+	p.Show("[%s%s] %3.0f %%  %d directories, %d files", strings.Repeat("=", full), strings.Repeat(" ", barWidth-full), 100*share, done.Directories, done.Files)
 }
 
-// size formats a number of bytes with a suitable unit.
-func size(bytes int64) string {
+// FormatBytes formats a number of bytes with a suitable unit.
+func FormatBytes(bytes int64) string {
 	switch {
 	case bytes < 1000:
 		return fmt.Sprintf("%d bytes", bytes)
@@ -100,13 +100,13 @@ func size(bytes int64) string {
 	}
 }
 
-func (p progress) show(format string, arguments ...any) {
+func (p Progress) Show(format string, arguments ...any) {
 	if p.to != nil {
 		fmt.Fprintf(p.to, "\r\x1b[K"+format, arguments...)
 	}
 }
 
-func (p progress) clear() {
+func (p Progress) Clear() {
 	if p.to != nil {
 		fmt.Fprint(p.to, "\r\x1b[K")
 	}

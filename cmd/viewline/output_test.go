@@ -12,13 +12,13 @@ import (
 
 func TestWriting(t *testing.T) {
 	for oid, want := range map[string]string{"a/b": "a/b", "é": "é", "a b": `"a b"`, "a\nb": `"a\nb"`, "\x1b[31m": `"\x1b[31m"`, `"`: `"\""`, "#": `"#"`, "\xff": `"\xff"`} {
-		require.Equal(t, want, word(oid))
+		require.Equal(t, want, quoteIfNeeded(oid))
 	}
 	for bytes, want := range map[int64]string{0: "0 bytes", 999: "999 bytes", 1500: "1.5 kB", 127_600_000: "127.6 MB", 3_000_000_000: "3.0 GB"} {
-		require.Equal(t, want, size(bytes))
+		require.Equal(t, want, FormatBytes(bytes))
 	}
 	var bar bytes.Buffer
-	progress{&bar}.tree(tree.Report{Directories: 3, Files: 12}, 20)
+	Progress{&bar}.ShowTree(tree.Report{Directories: 3, Files: 12}, 20)
 	require.Equal(t, "\r\x1b[K[======================        ]  75 %  3 directories, 12 files", bar.String())
 }
 
@@ -34,7 +34,7 @@ func TestStatusTable(t *testing.T) {
 		{Group: 2, Replica: 3, Address: "10.0.0.3:7201", Error: "refused"},
 	}
 	var out bytes.Buffer
-	require.NoError(t, (&app{streams: streams{out: &out}, output: "table"}).writeStatus(replicas, operator.Assess(replicas), &placed{}))
+	require.NoError(t, (&App{Streams: Streams{Out: &out}, Output: "table"}).writeStatus(replicas, operator.Assess(replicas), &Placement{}))
 	require.Equal(t, `GROUP        REPLICA  ADDRESS        ROLE     STATE                      DURABILITY  LOG  VIEW     OP  COMMIT    LAG
 coordinator        1  10.0.0.1:7001  primary  normal, serving            sync        wal     3     12      11      0
 shard 1            1  10.0.0.1:7101  backup   normal                     sync        wal     4  20000     400  19600
@@ -58,7 +58,7 @@ func TestStatusTableOfEpochs(t *testing.T) {
 		{Group: 1, Replica: 5, Address: "c:1", Error: "refused"},
 	}
 	var out bytes.Buffer
-	require.NoError(t, (&app{streams: streams{out: &out}, output: "table"}).writeStatus(replicas, operator.Assess(replicas), &placed{}))
+	require.NoError(t, (&App{Streams: Streams{Out: &out}, Output: "table"}).writeStatus(replicas, operator.Assess(replicas), &Placement{}))
 	require.Equal(t, `GROUP    REPLICA  ADDRESS  ROLE     STATE            DURABILITY  LOG  EPOCH  VIEW  OP  COMMIT  LAG
 shard 1        2  a:1      primary  normal, serving  sync        wal      2     9  12      12    0
 shard 1        4  b:1      witness  normal           sync        wal      2     9  12      12    0

@@ -14,38 +14,38 @@ from n on the third. [[pin]] with oid and shard puts a single object on a shard.
 
 `
 
-// placedMax is how many ranges and pins the text about them names.
-const placedMax = 8
+// placementListMax is how many ranges and pins the text about them names.
+const placementListMax = 8
 
-// placed says where objects lie that are not placed by their hash. It is empty in most clusters.
-type placed struct {
-	Ranges []placedRange `json:"ranges,omitempty"`
-	Pins   []server.Pin  `json:"pins,omitempty"`
+// Placement says where objects lie that are not placed by their hash. It is empty in most clusters.
+type Placement struct {
+	Ranges []PlacementRange `json:"ranges,omitempty"`
+	Pins   []server.Pin     `json:"pins,omitempty"`
 }
 
-// placedRange is the names from one on, until the next range begins.
-type placedRange struct {
+// PlacementRange is the names from one on, until the next range begins.
+type PlacementRange struct {
 	From  string `json:"from"`
 	Shard uint32 `json:"shard"`
 }
 
-// placedBy returns the placement of a new cluster.
-func placedBy(layout *server.Layout) *placed {
-	p := &placed{Pins: layout.Pins}
+// PlacementOfLayout returns the placement of a new cluster.
+func PlacementOfLayout(layout *server.Layout) *Placement {
+	p := &Placement{Pins: layout.Pins}
 	for i, split := range append([]string{""}, slices.Sorted(slices.Values(layout.Splits))...) {
 		if len(layout.Splits) > 0 {
-			p.Ranges = append(p.Ranges, placedRange{From: split, Shard: layout.Shards[i].ID})
+			p.Ranges = append(p.Ranges, PlacementRange{From: split, Shard: layout.Shards[i].ID})
 		}
 	}
 	return p
 }
 
-// placedIn returns the placement in a map.
-func placedIn(m *route.Map) *placed {
-	p, plan := &placed{}, m.Plan()
+// placementOfMap returns the placement in a map.
+func placementOfMap(m *route.Map) *Placement {
+	p, plan := &Placement{}, m.Plan()
 	for i, split := range append([]string{""}, plan.Splits...) {
 		if len(plan.Splits) > 0 {
-			p.Ranges = append(p.Ranges, placedRange{From: split, Shard: uint32(m.Owner(uint16(i)))})
+			p.Ranges = append(p.Ranges, PlacementRange{From: split, Shard: uint32(m.Owner(uint16(i)))})
 		}
 	}
 	for _, pin := range plan.Pins {
@@ -54,41 +54,41 @@ func placedIn(m *route.Map) *placed {
 	return p
 }
 
-// text returns lines about the placement, or "" if the hash decides.
-func (p *placed) text(format keyFormat) string {
+// Text returns lines about the placement, or "" if the hash decides.
+func (p *Placement) Text(format KeyFormat) string {
 	var ranges, pins []string
 	for i, r := range p.Ranges {
-		from := "from " + format.word(r.From)
+		from := "from " + format.Display(r.From)
 		if r.From == "" {
-			from = "below " + format.word(p.Ranges[i+1].From)
+			from = "below " + format.Display(p.Ranges[i+1].From)
 		}
 		ranges = append(ranges, fmt.Sprintf("%s on shard %d", from, r.Shard))
 	}
 	for _, pin := range p.Pins {
-		pins = append(pins, fmt.Sprintf("%s to shard %d", format.word(pin.OID), pin.Shard))
+		pins = append(pins, fmt.Sprintf("%s to shard %d", format.Display(pin.OID), pin.Shard))
 	}
-	return listed("Objects are placed by range: ", ranges) + listed("Pinned: ", pins)
+	return listLine("Objects are placed by range: ", ranges) + listLine("Pinned: ", pins)
 }
 
-// json returns the placement for JSON output.
-func (p *placed) json(format keyFormat) *placed {
-	shown := &placed{Ranges: slices.Clone(p.Ranges), Pins: slices.Clone(p.Pins)}
+// JSON returns the placement for JSON output.
+func (p *Placement) JSON(format KeyFormat) *Placement {
+	shown := &Placement{Ranges: slices.Clone(p.Ranges), Pins: slices.Clone(p.Pins)}
 	for i := range shown.Ranges {
-		shown.Ranges[i].From = format.bound(shown.Ranges[i].From)
+		shown.Ranges[i].From = format.Bound(shown.Ranges[i].From)
 	}
 	for i := range shown.Pins {
-		shown.Pins[i].OID = format.bound(shown.Pins[i].OID)
+		shown.Pins[i].OID = format.Bound(shown.Pins[i].OID)
 	}
 	return shown
 }
 
-// listed returns a line with the first parts, or "" if there are none.
-func listed(what string, parts []string) string {
+// listLine returns a line with the first parts, or "" if there are none.
+func listLine(what string, parts []string) string {
 	if len(parts) == 0 {
 		return ""
 	}
-	if more := len(parts) - placedMax; more > 0 {
-		parts = append(slices.Clone(parts[:placedMax]), fmt.Sprintf("and %d more", more))
+	if more := len(parts) - placementListMax; more > 0 {
+		parts = append(slices.Clone(parts[:placementListMax]), fmt.Sprintf("and %d more", more))
 	}
 	return what + strings.Join(parts, ", ") + ".\n"
 }

@@ -33,7 +33,7 @@ func TestObjectsPlacedByRange(t *testing.T) {
 	const said = "Objects are placed by range: below M on shard 1, from M on shard 2.\nPinned: Zoe to shard 1.\n"
 	for range 2 {
 		got := execute(t, "", "init", path)
-		require.Equal(t, exitOK, got.code, got.err)
+		require.Equal(t, ExitOK, got.code, got.err)
 		require.Contains(t, got.out, said)
 	}
 	file := func(name string) string { return filepath.Join(layout.Directory, name, cluster.NodeFile) }
@@ -50,13 +50,13 @@ func TestObjectsPlacedByRange(t *testing.T) {
 		require.Contains(t, execute(t, "", "where", oid).out, where)
 	}
 	require.Contains(t, execute(t, "", "status").out, said)
-	var status struct{ Placement placed }
+	var status struct{ Placement Placement }
 	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "status", "-o", "json").out), &status))
-	require.Equal(t, placed{Ranges: []placedRange{{"", 1}, {"M", 2}}, Pins: []server.Pin{{OID: "Zoe", Shard: 1}}}, status.Placement)
+	require.Equal(t, Placement{Ranges: []PlacementRange{{"", 1}, {"M", 2}}, Pins: []server.Pin{{OID: "Zoe", Shard: 1}}}, status.Placement)
 
-	address := free(t)
+	address := freeAddress(t)
 	got := execute(t, "", "init", "--join", "0", "--address", address, "--directory", filepath.Join(layout.Directory, "coordinator-2"))
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	identity := filepath.Join(layout.Directory, "coordinator-2", "data", "IDENTITY")
 	made, err := os.ReadFile(identity)
 	require.NoError(t, err)
@@ -66,12 +66,12 @@ func TestObjectsPlacedByRange(t *testing.T) {
 	require.NoError(t, os.WriteFile(identity, []byte(older), 0o600))
 	stop := startCommand(t, "coordinator", "--config", file("coordinator-2"))
 	got = execute(t, "", "member", "add", "--group", "0", address)
-	require.NotEqual(t, exitOK, got.code)
+	require.NotEqual(t, ExitOK, got.code)
 	require.Contains(t, got.err, "has format 1, and the group needs 6")
 	stop()
 	require.NoError(t, os.WriteFile(identity, made, 0o600))
 	startCommand(t, "coordinator", "--config", file("coordinator-2"))
 	got = execute(t, "", "member", "add", "--group", "0", address)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Contains(t, execute(t, "", "where", "Max").out, "which shard 2 serves by version 2 of the map")
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/backup"
 )
 
-func (a *app) backupPruneCommand() *cobra.Command {
+func (a *App) backupPruneCommand() *cobra.Command {
 	var options backup.PruneOptions
 	var within time.Duration
 	command := &cobra.Command{
@@ -19,30 +19,30 @@ func (a *app) backupPruneCommand() *cobra.Command {
 newest intact full backup always stays. Full backups count only after their checksums are verified. If one is damaged, prune still
 removes what it safely can, names the damaged files, and exits with 8. This needs no cluster.
 
-` + placeHelp,
+` + locationHelp,
 		Example: `  viewline backup prune /mnt/backups --keep-full 4
   viewline backup prune /mnt/backups --keep-within 720h --dry-run`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, places []string) error {
 			if options.KeepFull < 0 || within < 0 || options.KeepFull == 0 && within == 0 {
-				return usagef("say what to keep: --keep-full with 1 or more, --keep-within with a positive duration, or both")
+				return Usagef("say what to keep: --keep-full with 1 or more, --keep-within with a positive duration, or both")
 			}
-			store, err := a.place(places[0])
+			store, err := a.openLocation(places[0])
 			if err != nil {
 				return err
 			}
 			if within > 0 {
 				options.KeepSince = time.Now().Add(-within)
 			}
-			verified, shown := int64(0), a.progress()
+			verified, shown := int64(0), a.Progress()
 			options.Progress = func(file backup.File) {
 				verified += file.Bytes
-				shown.show("%s verified", size(verified))
+				shown.Show("%s verified", FormatBytes(verified))
 			}
 			pruned, err := backup.Prune(cmd.Context(), store, options)
-			shown.clear()
+			shown.Clear()
 			if err != nil {
-				return interrupted(cmd.Context(), err, "every listed backup is complete; run it again")
+				return Interrupted(cmd.Context(), err, "every listed backup is complete; run it again")
 			}
 			if err := a.writePruned(pruned, options.DryRun); err != nil || len(pruned.Damage) == 0 {
 				return err
@@ -56,9 +56,9 @@ removes what it safely can, names the damaged files, and exits with 8. This need
 	return command
 }
 
-func (a *app) writePruned(pruned *backup.Pruned, dryRun bool) error {
-	if a.output == "json" {
-		return a.json(pruned)
+func (a *App) writePruned(pruned *backup.Pruned, dryRun bool) error {
+	if a.Output == "json" {
+		return a.WriteJSON(pruned)
 	}
 	verb, bytes := "removed", int64(0)
 	if dryRun {
@@ -72,7 +72,7 @@ func (a *app) writePruned(pruned *backup.Pruned, dryRun bool) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(a.out, "%s %d backups, %s; %d remain, the oldest of %s\n",
-		verb, len(pruned.Removed), size(bytes), len(pruned.Kept), moment(pruned.Kept[0].Time))
+	_, err := fmt.Fprintf(a.Out, "%s %d backups, %s; %d remain, the oldest of %s\n",
+		verb, len(pruned.Removed), FormatBytes(bytes), len(pruned.Kept), formatTime(pruned.Kept[0].Time))
 	return err
 }

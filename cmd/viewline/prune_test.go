@@ -25,44 +25,44 @@ func testBackupMaintenance(t *testing.T) {
 		require.Equal(t, code, got.code, got.err)
 		require.Regexp(t, text, got.out+got.err)
 	}
-	want(exitOK, "", "put", "a", "1")
-	want(exitOK, "^saved", "backup", place, "--rate", "0.1", "--metrics-file", metrics)
+	want(ExitOK, "", "put", "a", "1")
+	want(ExitOK, "^saved", "backup", place, "--rate", "0.1", "--metrics-file", metrics)
 	text, err := os.ReadFile(metrics)
 	require.NoError(t, err)
 	require.Regexp(t, `(?m)^viewline_backup_last_success_timestamp_seconds\{cluster="[0-9a-f]{32}"\} \d{9,10}$`, string(text))
-	want(exitOK, "full", "backup", "list", place, "--max-age", "1h")
-	want(exitVerification, "the newest backup is too old", "backup", "list", place, "--max-age", "1ms")
+	want(ExitOK, "full", "backup", "list", place, "--max-age", "1h")
+	want(ExitVerification, "the newest backup is too old", "backup", "list", place, "--max-age", "1ms")
 
 	parts, err := filepath.Glob(filepath.Join(place, "*.part"))
 	require.NoError(t, err)
 	require.NoError(t, os.Remove(parts[0]))
-	want(exitOK, "warning: the newest backup cannot be restored", "backup", "list", place)
-	want(exitVerification, "is missing", "backup", "list", place, "--max-age", "1h")
-	want(exitOK, "warning: making a full backup.* is missing", "backup", place, "--incremental")
+	want(ExitOK, "warning: the newest backup cannot be restored", "backup", "list", place)
+	want(ExitVerification, "is missing", "backup", "list", place, "--max-age", "1h")
+	want(ExitOK, "warning: making a full backup.* is missing", "backup", place, "--incremental")
 
-	want(exitOK, "^removed 0 backups, 0 bytes; 2 remain", "backup", "prune", place, "--keep-within", "1h")
-	want(exitVerification, "^removed 0 backups.*\nviewline: backup: damaged: "+filepath.Base(parts[0]), "backup", "prune", place, "--keep-full", "2")
-	want(exitOK, "\nwould remove 1 backups", "backup", "prune", place, "--keep-full", "1", "--dry-run")
-	want(exitOK, "\nremoved 1 backups, .*; 1 remain", "backup", "prune", place, "--keep-full", "1")
-	want(exitOK, `"removed": \[\]`, "backup", "prune", place, "--keep-full", "1", "-o", "json")
-	want(exitOK, "^1 backups", "backup", "verify", place)
-	want(exitNotFound, "there is no backup", "backup", "prune", filepath.Join(place, "none"), "--keep-full", "1")
-	want(exitOK, `--rate float .*\(default 12\)`, "backup", "--help")
+	want(ExitOK, "^removed 0 backups, 0 bytes; 2 remain", "backup", "prune", place, "--keep-within", "1h")
+	want(ExitVerification, "^removed 0 backups.*\nviewline: backup: damaged: "+filepath.Base(parts[0]), "backup", "prune", place, "--keep-full", "2")
+	want(ExitOK, "\nwould remove 1 backups", "backup", "prune", place, "--keep-full", "1", "--dry-run")
+	want(ExitOK, "\nremoved 1 backups, .*; 1 remain", "backup", "prune", place, "--keep-full", "1")
+	want(ExitOK, `"removed": \[\]`, "backup", "prune", place, "--keep-full", "1", "-o", "json")
+	want(ExitOK, "^1 backups", "backup", "verify", place)
+	want(ExitNotFound, "there is no backup", "backup", "prune", filepath.Join(place, "none"), "--keep-full", "1")
+	want(ExitOK, `--rate float .*\(default 12\)`, "backup", "--help")
 }
 
 func TestBackupMaintenanceUsage(t *testing.T) {
-	lines := []wrongLine{
+	lines := []usageCase{
 		{"backup prune x", "say what to keep"},
 		{"backup prune x --keep-full -1 --keep-within 1h", "say what to keep"},
 		{"backup list x --max-age -1h", "need a positive duration"},
 		{"backup x --rate 0.099", "need 0.1 or more"},
 	}
 	for _, place := range []string{"nfs://127.0.0.1/main", "gs://b", "S3://b", "s3:/b", "s3:b", "file:///tmp/b", "root@localhost:/b"} {
-		lines = append(lines, wrongLine{"backup " + place, "is not a directory or s3://"}, wrongLine{"restore " + place, "is not a directory or s3://"})
+		lines = append(lines, usageCase{"backup " + place, "is not a directory or s3://"}, usageCase{"restore " + place, "is not a directory or s3://"})
 	}
 	requireUsageErrors(t, lines)
 	for _, place := range []string{"./nfs://x", "/mnt/a:/b", "C:/backups", "2027-01-31T12:00:00Z/main", "daily-12:00"} {
-		_, err := (&app{}).place(place)
+		_, err := (&App{}).openLocation(place)
 		require.NoError(t, err, place)
 	}
 }

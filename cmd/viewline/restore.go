@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func (a *app) restoreCommand() *cobra.Command {
+func (a *App) restoreCommand() *cobra.Command {
 	var at string
 	command := &cobra.Command{
 		Use: "restore PLACE", GroupID: "run", Short: "Write a backup into a new cluster",
@@ -29,62 +29,62 @@ Such a cluster serves nobody else until everything is written and compared. If t
 Keys that have expired since the backup are not restored. Afterwards timestamps are above those of the backup, and older snapshots and
 watch positions are refused.
 
-` + placeHelp + `
+` + locationHelp + `
 
 --timeout is for connecting, and for telling all nodes at the end.`,
 		Example: `  viewline restore /mnt/backups
   viewline restore /mnt/backups --at 2027-01-31T12:00:00Z`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, places []string) error {
-			until, err := parseMoment(at)
+			until, err := parseRestorePoint(at)
 			if err != nil {
 				return err
 			}
-			store, err := a.place(places[0])
+			store, err := a.openLocation(places[0])
 			if err != nil {
 				return err
 			}
 			err = a.restore(cmd.Context(), store, until)
-			return interrupted(cmd.Context(), err, "the cluster serves nobody yet; run it again to start afresh")
+			return Interrupted(cmd.Context(), err, "the cluster serves nobody yet; run it again to start afresh")
 		},
 	}
 	command.Flags().StringVar(&at, "at", "", "restore the newest backup at or before this time or timestamp; default: the newest (VIEWLINE_AT)")
 	return command
 }
 
-func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp) error {
-	limited, cancel := a.limited(ctx)
+func (a *App) restore(ctx context.Context, store backup.Store, at txn.Timestamp) error {
+	limited, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	groups, err := a.groups(limited)
+	groups, err := a.Groups(limited)
 	if err != nil {
 		return err
 	}
-	may, err := operator.Restoring(operator.Ask(limited, groups, a.dialing...))
+	may, err := operator.Restoring(operator.Ask(limited, groups, a.DialOptions...))
 	if err != nil {
 		return err
 	}
 	var done *backup.Restored
 	if may {
-		shown := a.progress()
+		shown := a.Progress()
 		options := backup.RestoreOptions{ResetHistory: a.historyReset(groups), Progress: func(p backup.RestoreProgress) {
 			what := "verified"
 			if p.Writing {
 				what = "written"
 			}
-			shown.show("%d of %d files %s", p.Files, p.Of, what)
+			shown.Show("%d of %d files %s", p.Files, p.Of, what)
 		}}
-		err = a.restoring(ctx, func(c *clerk.Clerk) (err error) {
+		err = a.withRestoreClerk(ctx, func(c *clerk.Clerk) (err error) {
 			done, err = backup.Restore(ctx, c, store, at, options)
 			return err
 		})
-		shown.clear()
+		shown.Clear()
 		if err != nil {
 			return err
 		}
 	}
-	telling, cancel := a.limited(ctx)
+	telling, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	if err := operator.EndRestore(telling, groups[0].Cluster, groups, a.dialing...); err != nil {
+	if err := operator.EndRestore(telling, groups[0].Cluster, groups, a.DialOptions...); err != nil {
 		return err
 	}
 	return a.writeRestored(done)
@@ -94,32 +94,32 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 const resetTimeout = time.Minute
 
 // historyReset returns RestoreOptions.ResetHistory. Nodes of older releases are restored without it, and with a warning.
-func (a *app) historyReset(groups []operator.Group) func(context.Context, txn.Timestamp) error {
+func (a *App) historyReset(groups []operator.Group) func(context.Context, txn.Timestamp) error {
 	var warn sync.Once
 	return func(ctx context.Context, floor txn.Timestamp) error {
 		ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 		defer cancel()
-		err := operator.ResetHistory(ctx, groups, uint64(floor), a.dialing...)
+		err := operator.ResetHistory(ctx, groups, uint64(floor), a.DialOptions...)
 		if !errors.Is(err, operator.ErrNoReset) {
 			return err
 		}
-		warn.Do(func() { fmt.Fprintf(a.err, "warning: %v; do not resume watches from before the restore\n", err) })
+		warn.Do(func() { fmt.Fprintf(a.Err, "warning: %v; do not resume watches from before the restore\n", err) })
 		return nil
 	}
 }
 
 // writeRestored says what was restored; nothing, if only some nodes had to be told that the restore has ended.
-func (a *app) writeRestored(done *backup.Restored) error {
+func (a *App) writeRestored(done *backup.Restored) error {
 	switch {
-	case a.output == "json" && done == nil:
-		return a.json(struct{}{})
-	case a.output == "json":
-		return a.json(done)
+	case a.Output == "json" && done == nil:
+		return a.WriteJSON(struct{}{})
+	case a.Output == "json":
+		return a.WriteJSON(done)
 	case done == nil:
-		_, err := fmt.Fprintln(a.out, "everything was restored before; now all nodes serve")
+		_, err := fmt.Fprintln(a.Out, "everything was restored before; now all nodes serve")
 		return err
 	default:
-		_, err := fmt.Fprintf(a.out, "restored the state of %s, timestamp %d: %d objects; the cluster serves\n", moment(done.Time), done.Timestamp, done.Objects)
+		_, err := fmt.Fprintf(a.Out, "restored the state of %s, timestamp %d: %d objects; the cluster serves\n", formatTime(done.Time), done.Timestamp, done.Objects)
 		return err
 	}
 }

@@ -34,11 +34,11 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 	old, err := cluster.Open(ctx, t.TempDir(), cluster.OpenOptions{Network: network})
 	require.NoError(t, err)
 	t.Setenv("VIEWLINE_COORDINATORS", old.Addr())
-	want(exitOK, "", "put", "a", "1")
+	want(ExitOK, "", "put", "a", "1")
 	var saved backup.Backup
-	require.NoError(t, json.Unmarshal([]byte(want(exitOK, "", "backup", place, "-o", "json")), &saved))
+	require.NoError(t, json.Unmarshal([]byte(want(ExitOK, "", "backup", place, "-o", "json")), &saved))
 	require.NotZero(t, saved.Time.Nanosecond())
-	want(exitRefused, "viewline start --for-restore", "restore", place)
+	want(ExitRefused, "viewline start --for-restore", "restore", place)
 	require.NoError(t, old.Close())
 
 	require.NoError(t, startForRestore(t, directory, "127.0.0.1:9001")())
@@ -46,25 +46,25 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 	require.ErrorContains(t, err, "has not finished")
 
 	stop := startForRestore(t, directory, "127.0.0.1:9002")
-	want(exitUnavailable, "being restored", "get", "a", "--timeout", "1s")
-	refusal := want(exitNotFound, "the first one is of", "restore", place, "--at", "1999-01-01T00:00:00Z")
-	want(exitOK, "1 objects; the cluster serves", "restore", place, "--at", regexp.MustCompile(`is of (\S+)`).FindStringSubmatch(refusal)[1])
+	want(ExitUnavailable, "being restored", "get", "a", "--timeout", "1s")
+	refusal := want(ExitNotFound, "the first one is of", "restore", place, "--at", "1999-01-01T00:00:00Z")
+	want(ExitOK, "1 objects; the cluster serves", "restore", place, "--at", regexp.MustCompile(`is of (\S+)`).FindStringSubmatch(refusal)[1])
 	before := strconv.FormatUint(uint64(saved.Timestamp), 10)
 	for _, arguments := range [][]string{{"get", "a", "--at", before}, {"get", "a", "--age", "30s"}, {"watch", "a", "--from", before}} {
-		want(exitRefused, "history also begins anew at a restore", arguments...)
+		want(ExitRefused, "history also begins anew at a restore", arguments...)
 	}
 	require.NoError(t, stop())
 
 	_, err = server.OpenStandalone(ctx, forRestore(directory, "127.0.0.1:9002"))
-	code, hint := judge(new(app).explainStart(&startFlags{}, err), "viewline")
-	require.Equal(t, exitRefused, code, err)
+	code, hint := Classify(new(App).addStartHint(&startFlags{}, err), "viewline")
+	require.Equal(t, ExitRefused, code, err)
 	require.Contains(t, hint, "without --for-restore")
 
 	restored, err := cluster.Open(ctx, directory, cluster.OpenOptions{Network: network})
 	require.NoError(t, err)
 	t.Setenv("VIEWLINE_COORDINATORS", restored.Addr())
-	want(exitOK, "^1\n$", "get", "a")
-	want(exitOK, "", "put", "b", "2")
+	want(ExitOK, "^1\n$", "get", "a")
+	want(ExitOK, "", "put", "b", "2")
 	require.NoError(t, restored.Close())
 }
 
@@ -81,7 +81,7 @@ func startForRestore(t *testing.T, directory, address string) (stop func() error
 	ended := make(chan error, 1)
 	go func() { ended <- store.Run(running, time.Second) }()
 	var out bytes.Buffer
-	require.NoError(t, (&app{streams: streams{out: &out}}).writeStarted(directory, store))
+	require.NoError(t, (&App{Streams: Streams{Out: &out}}).writeStarted(directory, store))
 	require.Contains(t, out.String(), "viewline restore PLACE\n")
 	t.Setenv("VIEWLINE_COORDINATORS", address)
 	return func() error {

@@ -8,15 +8,15 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-func (a *app) scanCommand() *cobra.Command {
+func (a *App) scanCommand() *cobra.Command {
 	var options clerk.ScanOptions
-	var from *past
+	var from *snapshotFlags
 	command := &cobra.Command{
 		Use: "scan PREFIX", GroupID: "use", Short: "List the objects whose names begin with a prefix",
 		Long: `List the objects whose names begin with a prefix, in the order of their names, all at one snapshot that holds everything
 acknowledged before. The prefix "" is that of all objects. It is no error if there is none.
 
-` + pastHelp + `
+` + snapshotHelp + `
 
 With -o json the objects are as those of viewline get, and with --keys-only they have only their names.
 
@@ -28,14 +28,14 @@ With -o json the objects are as those of viewline get, and with --keys-only they
   viewline scan "" --keys-only --key-format text -o json | jq -r '.[].oid'`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			if err := from.check(); err != nil {
+			if err := from.validate(); err != nil {
 				return err
 			}
-			prefix, err := a.keyFormat.parsePrefix(arguments[0])
+			prefix, err := a.KeyFormat.ParsePrefix(arguments[0])
 			if err != nil {
 				return err
 			}
-			return a.withClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
+			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
 				oids, values := []string{}, []clerk.Value{}
 				err := from.view(ctx, c, func(s *clerk.Snapshot) error {
 					for object, err := range s.Scan(ctx, prefix, options) {
@@ -50,31 +50,31 @@ With -o json the objects are as those of viewline get, and with --keys-only they
 				case err != nil:
 					return err
 				case options.KeysOnly:
-					return a.writeNames(oids)
+					return a.writeKeys(oids)
 				default:
-					return a.writeObjects(oids, values)
+					return a.writeEntries(oids, values)
 				}
 			})
 		},
 	}
-	from = newPast(command)
+	from = addSnapshotFlags(command)
 	command.Flags().IntVar(&options.Limit, "limit", 0, "list at most so many objects; 0: all")
 	command.Flags().BoolVar(&options.Reverse, "reverse", false, "begin with the last name")
 	command.Flags().BoolVar(&options.KeysOnly, "keys-only", false, "list the names without the values")
 	return command
 }
 
-func (a *app) writeNames(oids []string) error {
-	if a.output == "json" {
-		names := make([]name, len(oids))
+func (a *App) writeKeys(oids []string) error {
+	if a.Output == "json" {
+		names := make([]JSONKey, len(oids))
 		for i, oid := range oids {
-			names[i] = a.keyFormat.name(oid)
+			names[i] = a.KeyFormat.JSON(oid)
 		}
-		return a.json(names)
+		return a.WriteJSON(names)
 	}
 	rows := make([][]any, len(oids))
 	for i, oid := range oids {
-		rows[i] = []any{a.keyFormat.word(oid)}
+		rows[i] = []any{a.KeyFormat.Display(oid)}
 	}
-	return a.table([]string{"oid"}, rows)
+	return a.WriteTable([]string{"oid"}, rows)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // errSimulation: a simulated group violated a guarantee, or too little happened for a result.
-var errSimulation = NewError(exitVerification, "the simulation failed", "")
+var errSimulation = NewError(ExitVerification, "the simulation failed", "")
 
 // simFlags are the flags of `viewline sim vr`.
 type simFlags struct {
@@ -24,18 +24,18 @@ type simFlags struct {
 	trace              bool
 }
 
-func (a *app) simCommand() *cobra.Command {
+func (a *App) simCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "sim", GroupID: "try", Short: "Simulate groups and whole clusters with faults, and check every answer",
 		Long: `Simulate groups and whole clusters: the code that runs in production, one function at a time, on a network, disks and
 clocks that fail. A number, the seed, determines all that happens: the same seed always goes the same way.`,
-		Args: knownCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args: RejectUnknownCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	command.AddCommand(a.simGroupCommand(), a.simClusterCommand())
 	return command
 }
 
-func (a *app) simGroupCommand() *cobra.Command {
+func (a *App) simGroupCommand() *cobra.Command {
 	var f simFlags
 	command := &cobra.Command{
 		Use: "vr", Short: "Play a group of Viewstamped Replication",
@@ -78,10 +78,10 @@ func (f *simFlags) options() (group.Options, error) {
 	}
 	durability, known := choices[f.durability]
 	if !known {
-		return group.Options{}, usagef("--durability is %q, need drawn, sync, async or memory", f.durability)
+		return group.Options{}, Usagef("--durability is %q, need drawn, sync, async or memory", f.durability)
 	}
 	if f.troubleTicks < 0 || f.reduce < 0 {
-		return group.Options{}, usagef("--trouble-ticks and --reduce are not negative")
+		return group.Options{}, Usagef("--trouble-ticks and --reduce are not negative")
 	}
 	return group.Options{Seed: f.seed, Durability: durability, Calm: calm, TroubleTicks: f.troubleTicks}, nil
 }
@@ -101,33 +101,33 @@ func (f *simFlags) replay(options group.Options) string {
 	return text
 }
 
-// trace returns where the events of a seed are written: the output, unless that is to be JSON.
-func (a *app) trace() io.Writer {
-	if a.output == "json" {
-		return a.err
+// traceWriter returns where the events of a seed are written: the output, unless that is to be JSON.
+func (a *App) traceWriter() io.Writer {
+	if a.Output == "json" {
+		return a.Err
 	}
-	return a.out
+	return a.Out
 }
 
 // simOne runs one seed. On request, it first searches for a smaller case that fails.
-func (a *app) simOne(options group.Options, f *simFlags) error {
+func (a *App) simOne(options group.Options, f *simFlags) error {
 	if f.reduce > 0 {
 		var report group.Report
 		if options, report = group.Reduce(options, f.reduce); report.Violation == nil {
-			return usagef("seed %d does not fail: there is nothing to reduce", options.Seed)
+			return Usagef("seed %d does not fail: there is nothing to reduce", options.Seed)
 		}
 	}
 	if f.trace {
-		options.Trace = a.trace()
+		options.Trace = a.traceWriter()
 	}
 	report := group.Run(options)
 	if report.Violation != nil {
 		return fmt.Errorf("%w: seed %d, %w\n  replay: %s --trace", errSimulation, options.Seed, report.Violation, f.replay(options))
 	}
-	if a.output == "json" {
-		return a.json(&report)
+	if a.Output == "json" {
+		return a.WriteJSON(&report)
 	}
-	_, err := fmt.Fprintf(a.out, "seed %d: %d operations committed, %d view changes, %d events, healed in %d ticks, event hash %016x\n",
+	_, err := fmt.Fprintf(a.Out, "seed %d: %d operations committed, %d view changes, %d events, healed in %d ticks, event hash %016x\n",
 		report.Seed, report.Committed, report.ViewChanges, report.Events, report.HealTicks, report.EventHash)
 	return err
 }
@@ -148,17 +148,17 @@ type simResult struct {
 const simulationGCPercent = 2000
 
 // simMany runs many seeds.
-func (a *app) simMany(cmd *cobra.Command, options group.Options, f *simFlags) error {
+func (a *App) simMany(cmd *cobra.Command, options group.Options, f *simFlags) error {
 	// A seed needs little memory, and the next one reuses most of it, so collecting garbage can wait.
 	defer debug.SetGCPercent(debug.SetGCPercent(simulationGCPercent))
-	watch, began := a.progress(), time.Now()
+	watch, began := a.Progress(), time.Now()
 	totals := group.Play{
 		Options: options, Start: f.start, Count: f.seeds, ProgressEvery: 500,
 		Progress: func(totals *group.Totals) {
-			watch.show("%d of %d seeds, %.0f a second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
+			watch.Show("%d of %d seeds, %.0f a second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
 		},
 	}.Run(cmd.Context())
-	watch.clear()
+	watch.Clear()
 	result := simResult{
 		Start: f.start, Seeds: totals.Seeds, Seconds: time.Since(began).Seconds(), Committed: totals.Committed, ViewChanges: totals.ViewChanges,
 		Events: totals.Events, Coverage: &totals.Coverage, Failures: f.failures(options, totals),
@@ -170,7 +170,7 @@ func (a *app) simMany(cmd *cobra.Command, options group.Options, f *simFlags) er
 	case len(result.Failures) > 0:
 		return fmt.Errorf("%w: %s", errSimulation, strings.Join(result.Failures, "\n  "))
 	case cmd.Context().Err() != nil:
-		return interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds were played, without a failure", totals.Seeds, f.seeds))
+		return Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds were played, without a failure", totals.Seeds, f.seeds))
 	case totals.Committed == 0 && totals.Seeds > 0:
 		return fmt.Errorf("%w: nothing was committed, so that nothing was checked", errSimulation)
 	}
@@ -189,14 +189,14 @@ func (f *simFlags) failures(options group.Options, totals *group.Totals) []strin
 	return failures
 }
 
-func (a *app) writeSimulation(result *simResult, totals *group.Totals) error {
-	if a.output == "json" {
-		return a.json(result)
+func (a *App) writeSimulation(result *simResult, totals *group.Totals) error {
+	if a.Output == "json" {
+		return a.WriteJSON(result)
 	}
-	if err := totals.Coverage.WriteTable(a.out, max(1, totals.Seeds)); err != nil {
+	if err := totals.Coverage.WriteTable(a.Out, max(1, totals.Seeds)); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.out, "%d seeds in %.1f s (%.0f a second): %d operations committed, %d view changes, %d failures\n", result.Seeds,
+	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f a second): %d operations committed, %d view changes, %d failures\n", result.Seeds,
 		result.Seconds, float64(result.Seeds)/result.Seconds, result.Committed, result.ViewChanges, len(result.Failures))
 	return err
 }

@@ -89,14 +89,14 @@ func TestSimRefuses(t *testing.T) {
 		{"--durability", "iron"}, {"--calm", "everything"}, {"--trouble-ticks", "-1"}, {"--seed", "1", "--reduce", "5"}, {"x"},
 	} {
 		done := execute(t, "", append([]string{"sim", "vr"}, arguments...)...)
-		require.Equal(t, exitUsage, done.code, "%v: %s", arguments, done.err)
+		require.Equal(t, ExitUsage, done.code, "%v: %s", arguments, done.err)
 	}
 }
 
 // TestSimFails: if the core lacks a rule, the command fails and prints how to reproduce the failure.
 func TestSimFails(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	a := &app{output: "table"}
+	a := &App{Output: "table"}
 	f := &simFlags{durability: "sync", reduce: 50}
 	options := group.Options{Seed: 1, Durability: group.ChoiceSync, Omit: omit.Of(core.RuleNoGap)}
 	for group.Run(options).Violation == nil {
@@ -105,6 +105,6 @@ func TestSimFails(t *testing.T) {
 	err := a.simOne(options, f)
 	require.ErrorIs(t, err, errSimulation)
 	require.ErrorContains(t, err, fmt.Sprintf("viewline sim vr --seed %d --durability sync --calm ", options.Seed))
-	code, _ := judge(err, "viewline sim vr")
-	require.Equal(t, exitVerification, code)
+	code, _ := Classify(err, "viewline sim vr")
+	require.Equal(t, ExitVerification, code)
 }

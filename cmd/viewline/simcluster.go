@@ -18,7 +18,7 @@ type simClusterFlags struct {
 	trace              bool
 }
 
-func (a *app) simClusterCommand() *cobra.Command {
+func (a *App) simClusterCommand() *cobra.Command {
 	var f simClusterFlags
 	command := &cobra.Command{
 		Use: "cluster", Short: "Play whole clusters: coordinator, shards and clients",
@@ -37,9 +37,9 @@ Exit code 8: a guarantee is broken.`,
 			case cmd.Flags().Changed("seed"):
 				return a.simOneCluster(&f)
 			case f.trace:
-				return usagef("--trace needs --seed N")
+				return Usagef("--trace needs --seed N")
 			case f.seeds == 0:
-				return usagef("--seeds is 0, need more than 0")
+				return Usagef("--seeds is 0, need more than 0")
 			}
 			return a.simClusters(cmd, &f)
 		},
@@ -58,25 +58,25 @@ func clusterFailure(report *cluster.Report) string {
 }
 
 // simOneCluster runs one seed.
-func (a *app) simOneCluster(f *simClusterFlags) error {
+func (a *App) simOneCluster(f *simClusterFlags) error {
 	var trace io.Writer
 	if f.trace {
-		trace = a.trace()
+		trace = a.traceWriter()
 	}
 	report := cluster.Run(f.seed, cluster.Drawn(f.seed), trace)
-	if a.output == "json" {
+	if a.Output == "json" {
 		report.Problems = append([]string{}, report.Problems...) // [] and not null
-		if err := a.json(&report); err != nil {
+		if err := a.WriteJSON(&report); err != nil {
 			return err
 		}
 	}
 	switch {
 	case len(report.Problems) > 0:
 		return fmt.Errorf("%w: %s", errSimulation, clusterFailure(&report))
-	case a.output == "json":
+	case a.Output == "json":
 		return nil
 	}
-	_, err := fmt.Fprintf(a.out, "seed %d: %d updates committed, %d steps in %v of virtual time, event hash %016x\n",
+	_, err := fmt.Fprintf(a.Out, "seed %d: %d updates committed, %d steps in %v of virtual time, event hash %016x\n",
 		report.Seed, report.Coverage[cluster.EventCommitted], report.Steps, report.Lasted.Round(time.Millisecond), report.Hash)
 	return err
 }
@@ -93,16 +93,16 @@ type simClustersResult struct {
 }
 
 // simClusters runs many seeds.
-func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
+func (a *App) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 	defer debug.SetGCPercent(debug.SetGCPercent(simulationGCPercent))
-	watch, began := a.progress(), time.Now()
+	watch, began := a.Progress(), time.Now()
 	totals := cluster.Play{
 		Start: f.start, Count: f.seeds, ProgressEvery: 50,
 		Progress: func(totals *cluster.Totals) {
-			watch.show("%d of %d seeds, %.0f a second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
+			watch.Show("%d of %d seeds, %.0f a second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
 		},
 	}.Run(cmd.Context())
-	watch.clear()
+	watch.Clear()
 	result := simClustersResult{
 		Start: f.start, Seeds: totals.Seeds, Seconds: time.Since(began).Seconds(), Committed: totals.Coverage[cluster.EventCommitted],
 		Steps: totals.Steps, Coverage: &totals.Coverage, Failures: []string{},
@@ -120,21 +120,21 @@ func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 	case len(result.Failures) > 0:
 		return fmt.Errorf("%w: %s", errSimulation, strings.Join(result.Failures, "\n  "))
 	case cmd.Context().Err() != nil:
-		return interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds were played, without a failure", totals.Seeds, f.seeds))
+		return Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds were played, without a failure", totals.Seeds, f.seeds))
 	case result.Committed == 0 && totals.Seeds > 0:
 		return fmt.Errorf("%w: nothing was committed, so that nothing was checked", errSimulation)
 	}
 	return nil
 }
 
-func (a *app) writeClusters(result *simClustersResult) error {
-	if a.output == "json" {
-		return a.json(result)
+func (a *App) writeClusters(result *simClustersResult) error {
+	if a.Output == "json" {
+		return a.WriteJSON(result)
 	}
-	if err := result.Coverage.WriteTable(a.out, max(1, result.Seeds)); err != nil {
+	if err := result.Coverage.WriteTable(a.Out, max(1, result.Seeds)); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.out, "%d seeds in %.1f s (%.0f a second): %d updates committed, %d failures\n", result.Seeds,
+	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f a second): %d updates committed, %d failures\n", result.Seeds,
 		result.Seconds, float64(result.Seeds)/result.Seconds, result.Committed, len(result.Failures))
 	return err
 }

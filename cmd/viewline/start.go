@@ -25,7 +25,7 @@ type startFlags struct {
 	forRestore           bool
 }
 
-func (a *app) startCommand() *cobra.Command {
+func (a *App) startCommand() *cobra.Command {
 	var chosen startFlags
 	command := &cobra.Command{
 		Use: "start", GroupID: "run", Short: "Run a persistent store on this machine, with nothing to set up",
@@ -41,30 +41,30 @@ A directory that viewline init has made is not changed: start prints the command
 	}
 	flags := command.Flags()
 	flags.StringVar(&chosen.directory, "dir", "viewline-data", "the directory of the store (VIEWLINE_DIR)")
-	flags.StringVar(&chosen.listen, "listen", defaultCoordinators()[0], "listen on this HOST:PORT; port 0 picks a free port (VIEWLINE_LISTEN)")
+	flags.StringVar(&chosen.listen, "listen", DefaultCoordinators()[0], "listen on this HOST:PORT; port 0 picks a free port (VIEWLINE_LISTEN)")
 	flags.StringVar(&chosen.advertise, "advertise", "", "the HOST:PORT that clients use, if it is not that of --listen (VIEWLINE_ADVERTISE)")
 	flags.BoolVar(&chosen.forRestore, "for-restore", false, "create a store that serves nobody until viewline restore has ended (VIEWLINE_FOR_RESTORE)")
 	chosen.addProcess(flags, "warn")
 	return command
 }
 
-func (a *app) start(ctx context.Context, chosen *startFlags) error {
+func (a *App) start(ctx context.Context, chosen *startFlags) error {
 	logger, err := chosen.logger(a)
 	if err != nil {
 		return err
 	}
-	defer surviveSignals()()
+	defer ignoreSignals()()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(ctx)
-	a.waiting.waitFor("opening " + chosen.directory)
+	a.Notice.Start("opening " + chosen.directory)
 	store, err := server.OpenStandalone(ctx, server.StandaloneOptions{
 		Directory: chosen.directory, Listen: chosen.listen, Advertise: chosen.advertise, Admin: chosen.admin, ForRestore: chosen.forRestore,
-		Node: server.NodeOptions{Logger: logger, Insecure: a.insecure, Version: buildVersion().Version},
+		Node: server.NodeOptions{Logger: logger, Insecure: a.Insecure, Version: BuildVersion().Version},
 	})
-	a.waiting.end()
+	a.Notice.Stop()
 	if err != nil {
-		return interrupted(ctx, a.explainStart(chosen, err), "run it again: nothing is lost")
+		return Interrupted(ctx, a.addStartHint(chosen, err), "run it again: nothing is lost")
 	}
 	server.CollectInTime(store.Configs())
 	if err = a.writeStarted(chosen.directory, store); err != nil {
@@ -73,8 +73,8 @@ func (a *app) start(ctx context.Context, chosen *startFlags) error {
 	return errors.Join(err, store.Run(ctx, chosen.drain))
 }
 
-// explainStart adds to an error of start the advice that fits a store with one node.
-func (a *app) explainStart(chosen *startFlags, err error) error {
+// addStartHint adds to an error of start the advice that fits a store with one node.
+func (a *App) addStartHint(chosen *startFlags, err error) error {
 	var made *server.InitDirectoryError
 	switch {
 	case errors.As(err, &made) && len(made.Processes) == 0:
@@ -82,7 +82,7 @@ func (a *app) explainStart(chosen *startFlags, err error) error {
 	case errors.As(err, &made):
 		return WithHint(err, "give start another --dir, or run this cluster with:\n"+strings.TrimRight(a.runCommands(made.Processes), "\n"))
 	case errors.Is(err, server.ErrJoined):
-		insecure, _ := plaintext(chosen.listen)
+		insecure, _ := insecureFlag(chosen.listen)
 		return WithHint(err, "run it with: viewline node"+insecure+" "+keytext.ShellQuote(chosen.directory))
 	case errors.Is(err, operator.ErrNotForRestore):
 		return WithHint(err, "nothing was changed; restore into a new --dir, or run this store without --for-restore")
@@ -98,9 +98,9 @@ func (a *app) explainStart(chosen *startFlags, err error) error {
 	return err
 }
 
-func (a *app) writeStarted(directory string, store *server.Standalone) error {
-	if a.output == "json" {
-		return a.json(map[string]any{
+func (a *App) writeStarted(directory string, store *server.Standalone) error {
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]any{
 			"cluster": store.Cluster, "directory": directory, "address": store.Address, "created": store.Created, "restoring": store.Restoring,
 		})
 	}
@@ -109,22 +109,22 @@ func (a *app) writeStarted(directory string, store *server.Standalone) error {
 		verb = "Created a"
 	}
 	next := ""
-	if !slices.Equal(a.coordinators, defaultCoordinators()) || store.Address != a.coordinators[0] {
+	if !slices.Equal(a.Coordinators, DefaultCoordinators()) || store.Address != a.Coordinators[0] {
 		next = "  export VIEWLINE_COORDINATORS=" + keytext.ShellQuote(store.Address) + "\n"
 	}
-	for _, name := range []string{variable("identity"), variable("token")} { // they are of another cluster
+	for _, name := range []string{EnvName("identity"), EnvName("token")} { // they are of another cluster
 		if os.Getenv(name) != "" {
 			next += "  unset " + name + "\n"
 		}
 	}
-	insecure, _ := plaintext(store.Address)
+	insecure, _ := insecureFlag(store.Address)
 	intro, commands := "In another terminal, try", []string{"put%s greeting hello", "get%s greeting", "status%s"}
 	if store.Restoring {
 		intro, commands = "It serves no other client until a backup is restored. In another terminal, run", []string{"restore%s PLACE"}
 	}
 	for _, command := range commands {
-		next += a.here("  viewline ") + fmt.Sprintf(command, insecure) + "\n"
+		next += a.WithProgramName("  viewline ") + fmt.Sprintf(command, insecure) + "\n"
 	}
-	_, err := fmt.Fprintf(a.out, "%s store in %s. Ready at %s; Ctrl-C stops it.\n%s:\n%s", verb, directory, store.Address, intro, next)
+	_, err := fmt.Fprintf(a.Out, "%s store in %s. Ready at %s; Ctrl-C stops it.\n%s:\n%s", verb, directory, store.Address, intro, next)
 	return err
 }

@@ -16,12 +16,12 @@ import (
 )
 
 // errNotServing: a group of the cluster does not serve.
-var errNotServing = NewError(exitUnavailable, "not every group serves", "")
+var errNotServing = NewError(ExitUnavailable, "not every group serves", "")
 
 // errNoCoordinator: no coordinator could be asked for the members of the cluster.
-var errNoCoordinator = errors.New("no coordinator answers")
+var ErrNoCoordinator = errors.New("no coordinator answers")
 
-func (a *app) statusCommand() *cobra.Command {
+func (a *App) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "status", GroupID: "use", Short: "Show every replica, and what the cluster can still lose",
 		Long: `Ask every node for the state of its replica: its role, its view, the ends of its log (op) and of what is committed, and how
@@ -30,14 +30,14 @@ a column for the backend. If the nodes are on several machines, a line says how 
 The last line says which failures the cluster can still survive. The exit code is 2 while a group does not serve.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			defer func() { err = interruptedUse(cmd.Context(), err) }()
-			ctx, cancel := a.limited(cmd.Context())
+			defer func() { err = InterruptedRequest(cmd.Context(), err) }()
+			ctx, cancel := a.WithTimeout(cmd.Context())
 			defer cancel()
-			groups, by, err := a.layout(ctx)
+			groups, by, err := a.Topology(ctx)
 			if err != nil {
 				return err
 			}
-			replicas := operator.Ask(ctx, groups, a.dialing...)
+			replicas := operator.Ask(ctx, groups, a.DialOptions...)
 			assessment := operator.Assess(replicas)
 			if err := a.writeStatus(replicas, assessment, by); err != nil {
 				return err
@@ -50,27 +50,27 @@ The last line says which failures the cluster can still survive. The exit code i
 	}
 }
 
-// groups asks the coordinator for the groups and their members.
-func (a *app) groups(ctx context.Context) ([]operator.Group, error) {
-	groups, _, err := a.layout(ctx)
+// Groups asks the coordinator for the groups and their members.
+func (a *App) Groups(ctx context.Context) ([]operator.Group, error) {
+	groups, _, err := a.Topology(ctx)
 	return groups, err
 }
 
-// layout is groups, and also returns where objects lie.
-func (a *app) layout(ctx context.Context) (groups []operator.Group, by *placed, err error) {
-	if err := a.secure(); err != nil {
+// Topology is groups, and also returns where objects lie.
+func (a *App) Topology(ctx context.Context) (groups []operator.Group, by *Placement, err error) {
+	if err := a.PrepareConnection(); err != nil {
 		return nil, nil, err
 	}
-	defer a.waitForCoordinator()()
-	router, err := route.Open(ctx, route.Options{Coordinators: a.coordinators, RefusedTimeout: refusedTimeout, Dial: a.dialing})
+	defer a.NoteConnecting()()
+	router, err := route.Open(ctx, route.Options{Coordinators: a.Coordinators, RefusedTimeout: RefusedTimeout, Dial: a.DialOptions})
 	if errors.Is(err, route.ErrNoCoordinator) || errors.Is(err, route.ErrWrongCluster) {
 		return nil, nil, err
 	}
 	if errors.Is(err, route.ErrDenied) {
-		return nil, nil, refusedUser(err)
+		return nil, nil, CoordinatorError(err)
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w at %s: %w", errNoCoordinator, strings.Join(a.coordinators, ", "), err)
+		return nil, nil, fmt.Errorf("%w at %s: %w", ErrNoCoordinator, strings.Join(a.Coordinators, ", "), err)
 	}
 	defer func() { err = errors.Join(err, router.Close()) }()
 	current := router.Map()
@@ -85,16 +85,16 @@ func (a *app) layout(ctx context.Context) (groups []operator.Group, by *placed, 
 	for _, shard := range current.Shards() {
 		add(uint32(shard))
 	}
-	return groups, placedIn(current), nil
+	return groups, placementOfMap(current), nil
 }
 
-func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Assessment, by *placed) error {
-	if a.output == "json" {
+func (a *App) writeStatus(replicas []operator.Replica, assessment operator.Assessment, by *Placement) error {
+	if a.Output == "json" {
 		said := map[string]any{"replicas": replicas, "assessment": assessment, "machines": operator.Machines(replicas)}
-		if by.text(a.keyFormat) != "" {
-			said["placement"] = by.json(a.keyFormat)
+		if by.Text(a.KeyFormat) != "" {
+			said["placement"] = by.JSON(a.KeyFormat)
 		}
-		return a.json(said)
+		return a.WriteJSON(said)
 	}
 	columns := []string{"group", "replica", "address", "role", "state", "durability", "log", "view", "op", "commit", "lag"}
 	// Most clusters have one backend, and most groups still have their initial members.
@@ -112,10 +112,10 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 			rows[i] = slices.Insert(rows[i], epochColumn, epochOf(&replicas[i]))
 		}
 		if others {
-			rows[i] = slices.Insert(rows[i], backendColumn, any(orDash(replicas[i].Backend)))
+			rows[i] = slices.Insert(rows[i], backendColumn, any(OrDash(replicas[i].Backend)))
 		}
 	}
-	if err := a.table(columns, rows); err != nil {
+	if err := a.WriteTable(columns, rows); err != nil {
 		return err
 	}
 	text := assessment.Sentence
@@ -124,7 +124,7 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 			text = line + "\n" + text
 		}
 	}
-	_, err := fmt.Fprintf(a.out, "\n%s\n", by.text(a.keyFormat)+a.here(text))
+	_, err := fmt.Fprintf(a.Out, "\n%s\n", by.Text(a.KeyFormat)+a.WithProgramName(text))
 	return err
 }
 
@@ -159,7 +159,7 @@ func statusRow(r *operator.Replica) []any {
 		state += ", serving"
 	}
 	if total := r.Counters["checkpoint_fetch_total_bytes"]; total > 0 {
-		state += fmt.Sprintf(", has %s of a checkpoint of %s", size(int64(r.Counters["checkpoint_fetch_done_bytes"])), size(int64(total)))
+		state += fmt.Sprintf(", has %s of a checkpoint of %s", FormatBytes(int64(r.Counters["checkpoint_fetch_done_bytes"])), FormatBytes(int64(total)))
 	}
 	if r.Counters["forced"] > 0 {
 		state += ", was forced"

@@ -42,20 +42,20 @@ func TestSuggestedCommandsWorkInAShell(t *testing.T) {
 	}
 	for i, line := range lines {
 		user := fmt.Sprint("user", i)
-		require.Equal(t, exitOK, execute(t, "", "cert", "user", user, "--authority", filepath.Join(directory, "authority"), "--out", filepath.Join(directory, user)).code)
+		require.Equal(t, ExitOK, execute(t, "", "cert", "user", user, "--authority", filepath.Join(directory, "authority"), "--out", filepath.Join(directory, user)).code)
 		denied := as(i, line...)
-		require.Equal(t, exitRefused, denied.code, denied.err)
+		require.Equal(t, ExitRefused, denied.code, denied.err)
 		suggested := regexp.MustCompile(`\((viewline user .*)\)\n`).FindStringSubmatch(denied.err)
 		require.NotNil(t, suggested, denied.err)
 		got := paste(t, suggested[1])
-		require.Equal(t, exitOK, got.code, got.err)
+		require.Equal(t, ExitOK, got.code, got.err)
 		require.Empty(t, got.err)
 	}
 	for i, line := range lines {
-		require.Eventually(t, func() bool { return as(i, line...).code == exitOK }, time.Minute, 100*time.Millisecond, "%.100q", line)
+		require.Eventually(t, func() bool { return as(i, line...).code == ExitOK }, time.Minute, 100*time.Millisecond, "%.100q", line)
 	}
 	for _, other := range []string{`("tenant","acme2",1)`, `("tenant","acme\x00x",1)`, `("tenant")`} {
-		require.Equal(t, exitRefused, as(0, "get", other).code, other)
+		require.Equal(t, ExitRefused, as(0, "get", other).code, other)
 	}
 
 	_, suggested, _ := strings.Cut(execute(t, "", "add", "--key-format", "text", `("$n")`, "-3").err, "goes after --: ")

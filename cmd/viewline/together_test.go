@@ -22,7 +22,7 @@ func startCommand(t *testing.T, arguments ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	codes := make(chan int, 1)
 	var log bytes.Buffer
-	go func() { codes <- run(ctx, arguments, streams{err: &log}) }()
+	go func() { codes <- run(ctx, arguments, Streams{Err: &log}) }()
 	stopped := false
 	stop = func() {
 		if stopped {
@@ -30,7 +30,7 @@ func startCommand(t *testing.T, arguments ...string) (stop func()) {
 		}
 		stopped = true
 		cancel()
-		require.Equal(t, exitOK, <-codes, log.String())
+		require.Equal(t, ExitOK, <-codes, log.String())
 	}
 	t.Cleanup(stop)
 	return stop
@@ -58,7 +58,7 @@ func TestReplicasInOneProcess(t *testing.T) {
 		"[[shard]]\nid = 2\n[[shard.replica]]\nreplica = 1\naddress = \"" + second + "\"\n"
 	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	got := execute(t, "", "init", path)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	file := func(name string) string { return filepath.Join(layout.Directory, name, cluster.NodeFile) }
 	require.Contains(t, got.out, "\n  viewline node --config "+file("coordinator-1")+" --config "+file("shard-1-1")+
 		"\n  viewline shardserver --config "+file("shard-2-1")+"\n")
@@ -71,22 +71,22 @@ func TestReplicasInOneProcess(t *testing.T) {
 	}
 
 	got = execute(t, "", "init", "--join", "1", "--address", first, "--directory", filepath.Join(layout.Directory, "new"))
-	require.Equal(t, exitRefused, got.code, "it has a replica of the group")
+	require.Equal(t, ExitRefused, got.code, "it has a replica of the group")
 	got = execute(t, "", "init", "--join", "1", "--address", second, "--directory", filepath.Join(layout.Directory, "shard-1-2"))
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	together := "viewline node --config " + file("shard-1-2") + " --config " + file("shard-2-1") + "\n"
 	require.Contains(t, got.out, "with the other replicas at "+second+": stop that if it runs, and start it with all of them:\n  "+together)
 	alone := execute(t, "", "shardserver", "--config", file("shard-1-2"))
-	require.Equal(t, exitRefused, alone.code)
+	require.Equal(t, ExitRefused, alone.code)
 	require.Contains(t, alone.err, "replicas with one address run in one process: stop the other one, then: "+together)
 	stop()
 	startCommand(t, commandIn(t, got.out)...)
 	got = execute(t, "", "member", "replace", "--group", "1", "1", second)
-	require.Equal(t, exitOK, got.code, got.err)
+	require.Equal(t, ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "its members: 2; replica 2 serves\nreplica 1 has left")
 	require.Contains(t, execute(t, "", "status").out, "shard 1            2  "+second)
 
-	third, directory := free(t), t.TempDir() // a new node with replicas of two groups, which does not run yet
+	third, directory := freeAddress(t), t.TempDir() // a new node with replicas of two groups, which does not run yet
 	one, two := filepath.Join(directory, "one"), filepath.Join(directory, "two")
 	require.Contains(t, execute(t, "", "init", "--join", "1", "--address", third, "--directory", one).out, "  viewline shardserver --config "+one)
 	together = "\n  viewline node --config " + filepath.Join(one, cluster.NodeFile) + " --config " + filepath.Join(two, cluster.NodeFile) + "\n"
@@ -106,14 +106,14 @@ func TestNodeCommandDrains(t *testing.T) {
 	codes := make(chan int, 1)
 	var log bytes.Buffer
 	go func() {
-		codes <- run(ctx, []string{"coordinator", "--config", done.Nodes[0], "--log-format", "json"}, streams{err: &log})
+		codes <- run(ctx, []string{"coordinator", "--config", done.Nodes[0], "--log-format", "json"}, Streams{Err: &log})
 	}()
 	_, err = operator.AwaitPrimary(t.Context(), layout.Groups()[0])
 	require.NoError(t, err)
 	again := execute(t, "", "coordinator", "--config", done.Nodes[0])
-	require.Equal(t, exitRefused, again.code)
+	require.Equal(t, ExitRefused, again.code)
 	require.Contains(t, again.err, "another process runs this replica")
 	cancel()
-	require.Equal(t, exitOK, <-codes, log.String())
+	require.Equal(t, ExitOK, <-codes, log.String())
 	require.Contains(t, log.String(), `"msg":"draining"`)
 }

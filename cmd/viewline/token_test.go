@@ -21,14 +21,14 @@ func withTokens(t *testing.T, test func(t *testing.T, c *cluster.Cluster, issue 
 		router, err := route.Open(t.Context(), route.Options{Coordinators: c.Endpoints(), Dial: c.DialOptions()})
 		require.NoError(t, err)
 		defer router.Close()
-		table := &users{router: router}
-		_, err = table.change(t.Context(), "job", func(*grants.User) (*grants.User, error) {
+		table := &userClient{router: router}
+		_, err = table.update(t.Context(), "job", func(*grants.User) (*grants.User, error) {
 			return &grants.User{Name: "job", Grants: []grants.Grant{{Right: grants.Write, Prefix: "job/"}}}, nil
 		})
 		require.NoError(t, err)
 		test(t, c, func(lasts time.Duration) (string, error) {
 			var out strings.Builder
-			err := (&app{streams: streams{out: &out}}).newToken(t.Context(), table, "job", lasts)
+			err := (&App{Streams: Streams{Out: &out}}).newToken(t.Context(), table, "job", lasts)
 			return strings.TrimSpace(out.String()), err
 		})
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-func (a *app) transferCommand() *cobra.Command {
+func (a *App) transferCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "transfer GROUP REPLICA", GroupID: "run", Short: "Make another replica the primary of its group",
 		Long: `Have the primary of a group hand its role over to another replica: GROUP is the shard's number, or coordinator;
@@ -25,10 +25,10 @@ A node that is ended by SIGTERM does this by itself.`,
 			if err != nil {
 				return err
 			}
-			defer func() { err = interruptedUse(cmd.Context(), err) }()
-			ctx, cancel := a.limited(cmd.Context())
+			defer func() { err = InterruptedRequest(cmd.Context(), err) }()
+			ctx, cancel := a.WithTimeout(cmd.Context())
 			defer cancel()
-			groups, err := a.groups(ctx)
+			groups, err := a.Groups(ctx)
 			if err != nil {
 				return err
 			}
@@ -36,26 +36,26 @@ A node that is ended by SIGTERM does this by itself.`,
 			if at < 0 {
 				return fmt.Errorf("%w: no group %d", operator.ErrNoReplica, group)
 			}
-			done, err := operator.Transfer(ctx, groups[at], replica, a.dialing...)
+			done, err := operator.Transfer(ctx, groups[at], replica, a.DialOptions...)
 			if err != nil {
 				return err
 			}
-			if a.output == "json" {
-				return a.json(done)
+			if a.Output == "json" {
+				return a.WriteJSON(done)
 			}
-			_, err = fmt.Fprintf(a.out, "replica %d is the primary of view %d\n", done.Primary, done.View)
+			_, err = fmt.Fprintf(a.Out, "replica %d is the primary of view %d\n", done.Primary, done.View)
 			return err
 		},
 	}
 }
 
 func parseTransfer(arguments []string) (group, replica uint32, err error) {
-	if group, err = parseGroup(arguments[0]); err != nil {
+	if group, err = ParseGroup(arguments[0]); err != nil {
 		return 0, 0, err
 	}
 	number, err := strconv.ParseUint(arguments[1], 10, 32)
 	if err != nil {
-		return 0, 0, usagef("the replica is %q, need its number, or 0 for the best", arguments[1])
+		return 0, 0, Usagef("the replica is %q, need its number, or 0 for the best", arguments[1])
 	}
 	return group, uint32(number), nil
 }

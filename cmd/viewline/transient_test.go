@@ -16,13 +16,13 @@ import (
 func TestTransientStartErrorsAreNotUsageErrors(t *testing.T) {
 	lookup := &net.DNSError{Err: "no such host", Name: "db1", IsNotFound: true}
 	for err, want := range map[error]int{
-		fmt.Errorf("%w: Listen: %w", node.ErrOptions, lookup):                                        exitServer,
-		fmt.Errorf("%w: admin port: %w", server.ErrConfig, lookup):                                   exitServer,
-		fmt.Errorf("%w: [tls]: %w", server.ErrConfig, &certs.FileError{Cause: certs.ErrNotYetValid}): exitServer,
-		fmt.Errorf("%w: [tls]: %w", server.ErrConfig, &certs.FileError{Cause: certs.ErrExpired}):     exitUsage,
-		fmt.Errorf("%w: Listen: %w", node.ErrOptions, &net.AddrError{Err: "missing port"}):           exitUsage,
+		fmt.Errorf("%w: Listen: %w", node.ErrOptions, lookup):                                        ExitServer,
+		fmt.Errorf("%w: admin port: %w", server.ErrConfig, lookup):                                   ExitServer,
+		fmt.Errorf("%w: [tls]: %w", server.ErrConfig, &certs.FileError{Cause: certs.ErrNotYetValid}): ExitServer,
+		fmt.Errorf("%w: [tls]: %w", server.ErrConfig, &certs.FileError{Cause: certs.ErrExpired}):     ExitUsage,
+		fmt.Errorf("%w: Listen: %w", node.ErrOptions, &net.AddrError{Err: "missing port"}):           ExitUsage,
 	} {
-		code, _ := judge(err, "viewline node")
+		code, _ := Classify(err, "viewline node")
 		require.Equal(t, want, code, err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
-func (a *app) loadCommand() *cobra.Command {
+func (a *App) loadCommand() *cobra.Command {
 	var name string
 	command := &cobra.Command{
 		Use: "load [DIR]", GroupID: "use", Short: "Store the listing of a directory tree",
@@ -32,11 +32,11 @@ warning; to keep both, give one of them another name with --name. DIR defaults t
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			return a.withTree(cmd, arguments, name, func(ctx context.Context, job *treeJob) error {
-				if err := a.warnOfOther(ctx, job); err != nil {
+				if err := a.warnIfReplacing(ctx, job); err != nil {
 					return err
 				}
 				report, err := job.stored.Load(ctx, job.source, tree.LoadOptions{Progress: job.progress, Origin: job.directory})
-				job.watch.clear()
+				job.line.Clear()
 				if err != nil {
 					return err
 				}
@@ -48,17 +48,17 @@ warning; to keep both, give one of them another name with --name. DIR defaults t
 	return command
 }
 
-// warnOfOther warns before a directory replaces another stored directory that happens to have the same name.
-func (a *app) warnOfOther(ctx context.Context, job *treeJob) error {
+// warnIfReplacing warns before a directory replaces another stored directory that happens to have the same name.
+func (a *App) warnIfReplacing(ctx context.Context, job *treeJob) error {
 	origin, err := job.stored.Origin(ctx)
-	if err != nil || job.named || origin == "" || origin == job.directory {
+	if err != nil || job.explicitName || origin == "" || origin == job.directory {
 		return err
 	}
-	fmt.Fprintf(a.err, "%q was the listing of %s until now: that of %s takes its place; to keep both, load one with --name NAME\n", job.name, origin, job.directory)
+	fmt.Fprintf(a.Err, "%q was the listing of %s until now: that of %s takes its place; to keep both, load one with --name NAME\n", job.name, origin, job.directory)
 	return nil
 }
 
-func (a *app) verifyCommand() *cobra.Command {
+func (a *App) verifyCommand() *cobra.Command {
 	var name string
 	command := &cobra.Command{
 		Use: "verify [DIR]", GroupID: "use", Short: "Compare a directory tree with what is stored",
@@ -74,7 +74,7 @@ With -o json the result has the fields same, different (how many places differ) 
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			return a.withTree(cmd, arguments, name, func(ctx context.Context, job *treeJob) error {
 				report, err := job.stored.Verify(ctx, job.source, tree.VerifyOptions{Progress: job.progress})
-				job.watch.clear()
+				job.line.Clear()
 				var differs *tree.DifferenceError
 				if err != nil && !errors.As(err, &differs) {
 					return err
@@ -90,26 +90,26 @@ With -o json the result has the fields same, different (how many places differ) 
 // treeJob is a load or a verification in progress.
 type treeJob struct {
 	directory, name string
-	named           bool // the name was given explicitly, and is not the directory's
+	explicitName    bool // the name was given explicitly, and is not the directory's
 	stored          *tree.Tree
 	source          *tree.Source
 	total           int // number of entries in the directory
-	watch           progress
+	line            Progress
 	began           time.Time
 }
 
 // withTree runs a load or a verification. These may take long, so --timeout limits them only if it was set
 // explicitly.
-func (a *app) withTree(cmd *cobra.Command, arguments []string, name string, use func(context.Context, *treeJob) error) (err error) {
+func (a *App) withTree(cmd *cobra.Command, arguments []string, name string, use func(context.Context, *treeJob) error) (err error) {
 	ctx := cmd.Context()
-	defer func() { err = interrupted(cmd.Context(), err, runAgain) }()
+	defer func() { err = Interrupted(cmd.Context(), err, hintResumeLoad) }()
 	if cmd.Flags().Changed("timeout") {
-		limited, cancel := a.limited(ctx)
+		limited, cancel := a.WithTimeout(ctx)
 		defer cancel()
 		ctx = limited
 	}
-	job := &treeJob{named: name != ""}
-	if job.directory, err = treeDirectory(ctx, arguments); err != nil {
+	job := &treeJob{explicitName: name != ""}
+	if job.directory, err = TreeDirectory(ctx, arguments); err != nil {
 		return err
 	}
 	if job.source, err = tree.Open(job.directory); err != nil {
@@ -119,7 +119,7 @@ func (a *app) withTree(cmd *cobra.Command, arguments []string, name string, use 
 	if job.stored, err = tree.New(nil, job.name); err != nil {
 		return err
 	}
-	c, err := a.dial(ctx)
+	c, err := a.Dial(ctx)
 	if err != nil {
 		return err
 	}
@@ -128,20 +128,20 @@ func (a *app) withTree(cmd *cobra.Command, arguments []string, name string, use 
 	if job.total, err = job.source.Count(); err != nil {
 		return err
 	}
-	job.watch, job.began = a.progress(), time.Now()
+	job.line, job.began = a.Progress(), time.Now()
 	return use(ctx, job)
 }
 
-func (j *treeJob) progress(done tree.Report) { j.watch.tree(done, j.total) }
+func (j *treeJob) progress(done tree.Report) { j.line.ShowTree(done, j.total) }
 
-// treeDirectory returns the given directory, or the source directory of the Go installation.
-func treeDirectory(ctx context.Context, arguments []string) (string, error) {
+// TreeDirectory returns the given directory, or the source directory of the Go installation.
+func TreeDirectory(ctx context.Context, arguments []string) (string, error) {
 	if len(arguments) > 0 {
 		return filepath.Abs(arguments[0])
 	}
 	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
-		return "", usagef("no directory given, and the Go installation's was not found: %w", err)
+		return "", Usagef("no directory given, and the Go installation's was not found: %w", err)
 	}
 	return filepath.Join(strings.TrimSpace(string(root)), "src"), nil
 }
@@ -158,30 +158,30 @@ func (j *treeJob) report(report tree.Report) treeReport {
 	return treeReport{j.directory, j.name, report, time.Since(j.began).Seconds()}
 }
 
-// counts returns the counts that load and verify have in common.
-func counts(r treeReport) string {
-	text := fmt.Sprintf("%d directories, %d files, %d links; hashed %s in %.1f s\n", r.Directories, r.Files, r.Links, size(r.Bytes), r.Seconds)
+// formatCounts returns the counts that load and verify have in common.
+func formatCounts(r treeReport) string {
+	text := fmt.Sprintf("%d directories, %d files, %d links; hashed %s in %.1f s\n", r.Directories, r.Files, r.Links, FormatBytes(r.Bytes), r.Seconds)
 	if r.Skipped > 0 {
 		text += fmt.Sprintf("skipped %d entries that are no directory, file or link\n", r.Skipped)
 	}
 	return text
 }
 
-func (a *app) writeLoaded(job *treeJob, done tree.Report) error {
+func (a *App) writeLoaded(job *treeJob, done tree.Report) error {
 	report := job.report(done)
-	if a.output == "json" {
-		return a.json(report)
+	if a.Output == "json" {
+		return a.WriteJSON(report)
 	}
-	_, err := fmt.Fprintf(a.out, "stored the listing of %s as %q, with each file's SHA-256 (not its bytes): %s%d write transactions, %d entries removed\n",
-		job.directory, job.name, counts(report), report.Transactions, report.Removed)
+	_, err := fmt.Fprintf(a.Out, "stored the listing of %s as %q, with each file's SHA-256 (not its bytes): %s%d write transactions, %d entries removed\n",
+		job.directory, job.name, formatCounts(report), report.Transactions, report.Removed)
 	return err
 }
 
 // writeVerified prints the result of a verification. It prints the differences only as JSON; in text output they
 // are part of the error.
-func (a *app) writeVerified(job *treeJob, done tree.Report, differs *tree.DifferenceError) error {
+func (a *App) writeVerified(job *treeJob, done tree.Report, differs *tree.DifferenceError) error {
 	report := job.report(done)
-	if a.output == "json" {
+	if a.Output == "json" {
 		result := struct {
 			treeReport
 			Same        bool     `json:"same"`
@@ -191,11 +191,11 @@ func (a *app) writeVerified(job *treeJob, done tree.Report, differs *tree.Differ
 		if differs != nil {
 			result.Different, result.Differences = differs.Count, differs.First
 		}
-		return a.json(result)
+		return a.WriteJSON(result)
 	}
 	if differs != nil {
 		return nil //nolint:nilerr // the caller returns it
 	}
-	_, err := fmt.Fprintf(a.out, "verified %s: the listing %q is the same: %s", job.directory, job.name, counts(report))
+	_, err := fmt.Fprintf(a.Out, "verified %s: the listing %q is the same: %s", job.directory, job.name, formatCounts(report))
 	return err
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
-func (a *app) demoCommand() *cobra.Command {
+func (a *App) demoCommand() *cobra.Command {
 	var keep, secured bool
 	var directory, backend string
 	var seed uint64
@@ -33,31 +33,31 @@ that nothing is lost:
 The exit code is 0 only if every check holds. At the end the cluster and its data are removed, unless --keep lets it run.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			defer a.untilOutputCloses(cmd)()
+			defer a.CancelOnClosedOutput(cmd)()
 			binary, err := os.Executable()
 			if err != nil {
 				return err
 			}
-			if directory, err = treeDirectory(cmd.Context(), nonEmpty(directory)); err != nil {
+			if directory, err = TreeDirectory(cmd.Context(), nonEmpty(directory)); err != nil {
 				return err
 			}
 			if _, err := tree.Open(directory); err != nil {
 				return err
 			}
-			watch := a.progress()
+			watch := a.Progress()
 			options := demo.Options{
-				Binary: binary, Backend: backend, TLS: secured, Tree: directory, Seed: seed, Say: a.teller(watch),
-				Progress: func(done tree.Report, total int) { watch.tree(done, total) },
+				Binary: binary, Backend: backend, TLS: secured, Tree: directory, Seed: seed, Say: a.linePrinter(watch),
+				Progress: func(done tree.Report, total int) { watch.ShowTree(done, total) },
 			}
 			if keep {
-				options.Ready = a.keep
+				options.Ready = a.printKeepInstructions
 			}
 			result, err := demo.Run(cmd.Context(), options)
-			watch.clear()
+			watch.Clear()
 			if err != nil {
-				return interrupted(cmd.Context(), err, cleanedUp)
+				return Interrupted(cmd.Context(), err, HintCleanedUp)
 			}
-			if keep && a.output != "json" {
+			if keep && a.Output != "json" {
 				return nil // keep has already printed everything
 			}
 			return a.writeDemo(result)
@@ -79,24 +79,24 @@ func nonEmpty(text string) []string {
 	return []string{text}
 }
 
-// teller prints progress messages line by line, unless the output is JSON.
-func (a *app) teller(watch progress) func(string) {
-	if a.output == "json" {
+// linePrinter prints progress messages line by line, unless the output is JSON.
+func (a *App) linePrinter(watch Progress) func(string) {
+	if a.Output == "json" {
 		return nil
 	}
 	return func(line string) {
-		watch.clear()
-		fmt.Fprintf(a.out, "%s\n", line)
+		watch.Clear()
+		fmt.Fprintf(a.Out, "%s\n", line)
 	}
 }
 
-// keep prints how to use a cluster that continues to run.
-func (a *app) keep(coordinators []string, directory string) {
-	to := a.out
-	if a.output == "json" {
-		to = a.err
+// printKeepInstructions prints how to use a cluster that continues to run.
+func (a *App) printKeepInstructions(coordinators []string, directory string) {
+	to := a.Out
+	if a.Output == "json" {
+		to = a.Err
 	}
-	fmt.Fprint(to, a.here(fmt.Sprintf(`
+	fmt.Fprint(to, a.WithProgramName(fmt.Sprintf(`
 Every check held. The cluster runs on, in %s, until you press Ctrl-C. In another terminal:
   export VIEWLINE_COORDINATORS=%s
   viewline status
@@ -106,11 +106,11 @@ Every check held. The cluster runs on, in %s, until you press Ctrl-C. In another
 `, directory, strings.Join(coordinators, ","), directory)))
 }
 
-func (a *app) writeDemo(result demo.Result) error {
-	if a.output == "json" {
-		return a.json(result)
+func (a *App) writeDemo(result demo.Result) error {
+	if a.Output == "json" {
+		return a.WriteJSON(result)
 	}
-	_, err := fmt.Fprint(a.out, a.here(fmt.Sprintf(`Every check held, in %.0f s.
+	_, err := fmt.Fprint(a.Out, a.WithProgramName(fmt.Sprintf(`Every check held, in %.0f s.
 
 Try next:
   viewline demo --keep     the same, and the cluster stays for you to use
@@ -120,7 +120,7 @@ Try next:
 	return err
 }
 
-func (a *app) chaosCommand() *cobra.Command {
+func (a *App) chaosCommand() *cobra.Command {
 	var options chaos.Options
 	command := &cobra.Command{
 		Use: "chaos", GroupID: "try", Short: "Hurt a cluster of processes under load in every way, and check every answer",
@@ -151,15 +151,15 @@ leases that expire, and read the past: all that must have been strictly serializ
 change once and in order. The exit code is 0 only if all holds, and enough happened to prove anything.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			defer a.untilOutputCloses(cmd)()
+			defer a.CancelOnClosedOutput(cmd)()
 			var err error
 			if options.Binary, err = os.Executable(); err != nil {
 				return err
 			}
-			options.Say = a.teller(progress{})
+			options.Say = a.linePrinter(Progress{})
 			result, err := chaos.Run(cmd.Context(), options)
 			if err != nil {
-				return interrupted(cmd.Context(), err, cleanedUp)
+				return Interrupted(cmd.Context(), err, HintCleanedUp)
 			}
 			return a.writeChaos(result)
 		},
@@ -184,29 +184,29 @@ change once and in order. The exit code is 0 only if all holds, and enough happe
 	return command
 }
 
-func (a *app) writeChaos(result chaos.Result) error {
-	if a.output == "json" {
-		return a.json(result)
+func (a *App) writeChaos(result chaos.Result) error {
+	if a.Output == "json" {
+		return a.WriteJSON(result)
 	}
 	rows := make([][]any, len(result.Faults))
 	for i, fault := range result.Faults {
 		rows[i] = []any{fault.Name, fault.NextCommit.Round(time.Millisecond), fault.Commits}
 	}
-	fmt.Fprintln(a.out)
-	if err := a.table([]string{"fault", "next commit after", "commits until the next fault"}, rows); err != nil {
+	fmt.Fprintln(a.Out)
+	if err := a.WriteTable([]string{"fault", "next commit after", "commits until the next fault"}, rows); err != nil {
 		return err
 	}
-	fmt.Fprintln(a.out)
+	fmt.Fprintln(a.Out)
 	for _, fault := range result.Faults {
 		if fault.Kept > 0 {
-			fmt.Fprintf(a.out, "%s: the other shards kept %.0f %% of their rate (at least 80 %%)\n", fault.Name, 100*fault.Kept)
+			fmt.Fprintf(a.Out, "%s: the other shards kept %.0f %% of their rate (at least 80 %%)\n", fault.Name, 100*fault.Kept)
 		}
 	}
 	if result.Median > 0 {
-		fmt.Fprintf(a.out, "median time to the next commit: %d ms (aim: under 700 ms)\n", result.Median.Milliseconds())
+		fmt.Fprintf(a.Out, "median time to the next commit: %d ms (aim: under 700 ms)\n", result.Median.Milliseconds())
 	}
 	audit := result.Audit
-	_, err := fmt.Fprintf(a.out, `%d commits, %d conflicts, %d snapshot reads checked for staleness, in %.0f s
+	_, err := fmt.Fprintf(a.Out, `%d commits, %d conflicts, %d snapshot reads checked for staleness, in %.0f s
 %d transfers acknowledged and there, %d aborted and not there; of those whose outcome was unknown %d are there and %d not
 %d in %d accounts, to the last unit; all replicas of each group have the same state
 %d writes and %d reads of single objects are linearizable; %d writes had an unknown outcome at first
@@ -217,12 +217,12 @@ faults: %s (partitions: %s)
 		audit.Committed, audit.Aborted, audit.UnknownCommitted, audit.UnknownAborted, audit.Total, audit.Accounts,
 		result.Registers.Puts, result.Registers.Gets, result.Registers.Unknown,
 		result.Variety.Updates, result.Variety.Views, result.Variety.Scans, result.Placement,
-		result.Variety.Watchers, result.Variety.Changes, result.Variety.Expired, kinds(result), result.Partitions)
+		result.Variety.Watchers, result.Variety.Changes, result.Variety.Expired, formatFaultCounts(result), result.Partitions)
 	return err
 }
 
-// kinds lists the numbers of faults by kind.
-func kinds(result chaos.Result) string {
+// formatFaultCounts lists the numbers of faults by kind.
+func formatFaultCounts(result chaos.Result) string {
 	var parts []string
 	for _, kind := range slices.Sorted(maps.Keys(result.Kinds)) {
 		parts = append(parts, fmt.Sprintf("%d %s", result.Kinds[kind], kind))

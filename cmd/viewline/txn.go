@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func (a *app) txnCommand() *cobra.Command {
+func (a *App) txnCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "txn [FILE|-]", GroupID: "use", Short: "Run a script as one transaction",
 		Long: `Run a script as one strictly serializable transaction. Each line is one step:
@@ -35,31 +35,31 @@ read is written only once it has committed: as a table, or with -o json with the
   viewline txn steps.txt -o json`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			read, err := await(cmd.Context(), func() (script.Script, error) { return a.readScript(arguments) })
+			read, err := awaitInput(cmd.Context(), func() (script.Script, error) { return a.readScript(arguments) })
 			if err != nil {
 				return err
 			}
 			for _, warning := range read.Warnings {
-				fmt.Fprintf(a.err, "%s\n", warning)
+				fmt.Fprintf(a.Err, "%s\n", warning)
 			}
-			return a.withClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
+			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
 				var oids []string
 				var values []clerk.Value
 				err := c.Update(ctx, func(t *clerk.Txn) (err error) {
 					oids, values, err = runScript(ctx, t, read.Steps)
 					return err
 				})
-				if err != nil || len(oids) == 0 && a.output == "table" {
+				if err != nil || len(oids) == 0 && a.Output == "table" {
 					return err
 				}
-				return unsaid(a.writeObjects(oids, values))
+				return committedOutputError(a.writeEntries(oids, values))
 			})
 		},
 	}
 }
 
-func (a *app) readScript(arguments []string) (script.Script, error) {
-	source := a.in
+func (a *App) readScript(arguments []string) (script.Script, error) {
+	source := a.In
 	if len(arguments) == 1 && arguments[0] != "-" {
 		file, err := os.Open(arguments[0])
 		if err != nil {
@@ -68,15 +68,15 @@ func (a *app) readScript(arguments []string) (script.Script, error) {
 		defer func() { _ = file.Close() }() // it was only read
 		source = file
 	} else {
-		a.sayReading("the script")
+		a.PromptStdin("the script")
 	}
 	parse := script.Parse
-	if a.keyFormat == textKeys {
+	if a.KeyFormat == TextKeys {
 		parse = script.ParseTextKeys
 	}
 	parsed, err := parse(source)
 	if err != nil && !errors.Is(err, script.ErrSyntax) {
-		err = usagef("the script cannot be read: %w", err)
+		err = Usagef("the script cannot be read: %w", err)
 	}
 	return parsed, err
 }
@@ -89,13 +89,13 @@ func runScript(ctx context.Context, t *clerk.Txn, steps []script.Step) (oids []s
 		case script.Get:
 			found, err := t.GetMulti(ctx, step.OID)
 			if err != nil {
-				return nil, nil, named(step, err)
+				return nil, nil, withScriptLine(step, err)
 			}
 			oids, values = append(oids, step.OID), append(values, found[0])
 		case script.Scan:
 			for object, err := range t.Scan(ctx, step.Range(), clerk.ScanOptions{}) {
 				if err != nil {
-					return nil, nil, named(step, err)
+					return nil, nil, withScriptLine(step, err)
 				}
 				oids, values = append(oids, object.OID), append(values, clerk.Value{Present: true, Bytes: object.Value})
 			}
@@ -109,20 +109,20 @@ func runScript(ctx context.Context, t *clerk.Txn, steps []script.Step) (oids []s
 			err = t.Delete(step.OID)
 		}
 		if err != nil {
-			return nil, nil, named(step, err)
+			return nil, nil, withScriptLine(step, err)
 		}
 	}
 	return oids, values, nil
 }
 
-func named(step script.Step, err error) error {
+func withScriptLine(step script.Step, err error) error {
 	if errors.Is(err, txn.ErrLimit) {
 		return fmt.Errorf("line %d of the script: %w", step.Line, err)
 	}
 	return err
 }
 
-func (a *app) outcomeCommand() *cobra.Command {
+func (a *App) outcomeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "outcome ID", Aliases: []string{"resolve"}, GroupID: "use", Short: "Find out what became of a transaction; also: resolve",
 		Long: `Find out what became of a transaction: it committed, was aborted (it did not happen), or is forgotten. Its id is in the error of the
@@ -144,7 +144,7 @@ Exit codes:
 			if err != nil {
 				return err
 			}
-			return a.withClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
+			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
 				outcome, err := c.Outcome(ctx, attempt)
 				if err != nil && !errors.Is(err, clerk.ErrOutcomeForgotten) {
 					return err
@@ -155,7 +155,7 @@ Exit codes:
 	}
 }
 
-func (a *app) writeOutcome(asked txn.Attempt, outcome clerk.Outcome, forgotten bool) error {
+func (a *App) writeOutcome(asked txn.Attempt, outcome clerk.Outcome, forgotten bool) error {
 	what, text := "aborted", "aborted: it did not happen"
 	switch {
 	case forgotten:
@@ -165,8 +165,8 @@ func (a *app) writeOutcome(asked txn.Attempt, outcome clerk.Outcome, forgotten b
 	case outcome.Reason != txn.ReasonNone && outcome.Reason != txn.Fenced:
 		text += fmt.Sprintf(" (%v, shard %d)", outcome.Reason, outcome.Shard)
 	}
-	if a.output != "json" {
-		_, err := fmt.Fprintln(a.out, text)
+	if a.Output != "json" {
+		_, err := fmt.Fprintln(a.Out, text)
 		return err
 	}
 	result := map[string]any{"outcome": what, "id": outcome.Attempt.String()}
@@ -176,5 +176,5 @@ func (a *app) writeOutcome(asked txn.Attempt, outcome clerk.Outcome, forgotten b
 	if what == "aborted" {
 		result["reason"], result["shard"] = outcome.Reason.String(), outcome.Shard
 	}
-	return a.json(result)
+	return a.WriteJSON(result)
 }

@@ -27,9 +27,9 @@ func testTxn(t *testing.T) {
 	require.Equal(t, result{}, execute(t, "", "txn", "-"))
 	require.Equal(t, result{out: "[]\n"}, execute(t, "", "txn", "-o", "json"))
 	got = execute(t, "put d 1\nput "+strings.Repeat("x", 5000)+" 1", "txn")
-	require.Equal(t, exitRefused, got.code)
+	require.Equal(t, ExitRefused, got.code)
 	require.Contains(t, got.err, "line 2 of the script: ")
-	require.Equal(t, exitNotFound, execute(t, "", "get", "d").code, "a transaction happens whole or not at all")
+	require.Equal(t, ExitNotFound, execute(t, "", "get", "d").code, "a transaction happens whole or not at all")
 	// The id of a transaction that never existed, with a recent timestamp, because an older one may count as
 	// forgotten.
 	recent := txn.Attempt{ID: txn.TxnID{Home: 1, Sequence: 1}, Number: 1, TS: txn.TimestampAt(uint64(time.Now().UnixMilli()))}

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-func (a *app) upgradeCommand() *cobra.Command {
+func (a *App) upgradeCommand() *cobra.Command {
 	var dryRun bool
 	command := &cobra.Command{
 		Use: "upgrade", GroupID: "run", Short: "Give the logs the newest format, after all nodes were replaced by a new release",
@@ -24,20 +24,20 @@ The cluster serves meanwhile. Run it again at any time: it goes on where it ende
 --timeout is for each group. With --dry-run it only looks.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			defer func() { err = interrupted(cmd.Context(), err, "run it again to go on: viewline upgrade") }()
-			limited, cancel := a.limited(cmd.Context())
+			defer func() { err = Interrupted(cmd.Context(), err, "run it again to go on: viewline upgrade") }()
+			limited, cancel := a.WithTimeout(cmd.Context())
 			defer cancel()
-			groups, err := a.groups(limited)
+			groups, err := a.Groups(limited)
 			if err != nil {
 				return err
 			}
-			shown := a.progress()
+			shown := a.Progress()
 			done, err := operator.Upgrade(cmd.Context(), groups, operator.UpgradeOptions{
-				Dial: a.dialing, DryRun: dryRun, Timeout: a.timeout, Progress: func(group operator.GroupFormat, why error) {
-					shown.show("%s", upgrading(group, why))
+				Dial: a.DialOptions, DryRun: dryRun, Timeout: a.Timeout, Progress: func(group operator.GroupFormat, why error) {
+					shown.Show("%s", describeUpgrade(group, why))
 				},
 			})
-			shown.clear()
+			shown.Clear()
 			return errors.Join(a.writeUpgraded(&done), err)
 		},
 	}
@@ -45,8 +45,8 @@ The cluster serves meanwhile. Run it again at any time: it goes on where it ende
 	return command
 }
 
-// upgrading returns one line about the group that is being upgraded.
-func upgrading(group operator.GroupFormat, why error) string {
+// describeUpgrade returns one line about the group that is being upgraded.
+func describeUpgrade(group operator.GroupFormat, why error) string {
 	text := "upgrading " + group.Title()
 	if why != nil {
 		text += ": " + why.Error()
@@ -55,9 +55,9 @@ func upgrading(group operator.GroupFormat, why error) string {
 }
 
 // writeUpgraded prints what has changed, or would in a dry run. What is missing is in the error.
-func (a *app) writeUpgraded(done *operator.Upgraded) error {
-	if a.output == "json" {
-		return a.json(done)
+func (a *App) writeUpgraded(done *operator.Upgraded) error {
+	if a.Output == "json" {
+		return a.WriteJSON(done)
 	}
 	text, whole := "", len(done.Hindrances) == 0
 	for _, group := range done.Groups {
@@ -77,6 +77,6 @@ func (a *app) writeUpgraded(done *operator.Upgraded) error {
 			text += fmt.Sprintf("format %d is newer: run the release of this command on all nodes, and then this again\n", node.FormatNewest)
 		}
 	}
-	_, err := fmt.Fprint(a.out, text)
+	_, err := fmt.Fprint(a.Out, text)
 	return err
 }

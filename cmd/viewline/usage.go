@@ -13,28 +13,28 @@ import (
 	"github.com/viewline/viewline/internal/keytext"
 )
 
-// knownCommand returns an error for an unknown command, with suggestions.
-func knownCommand(parent *cobra.Command, arguments []string) error {
+// RejectUnknownCommand returns an error for an unknown command, with suggestions.
+func RejectUnknownCommand(parent *cobra.Command, arguments []string) error {
 	if len(arguments) == 0 {
 		return nil
 	}
 	// The largest edit distance between an unknown command and a suggestion.
 	parent.SuggestionsMinimumDistance = 2
-	err := usagef("unknown command %q", arguments[0])
+	err := Usagef("unknown command %q", arguments[0])
 	if meant := parent.SuggestionsFor(arguments[0]); len(meant) > 0 {
-		err = usagef("unknown command %q; did you mean %s?", arguments[0], strings.Join(meant, " or "))
+		err = Usagef("unknown command %q; did you mean %s?", arguments[0], strings.Join(meant, " or "))
 	}
 	return err
 }
 
-// usageErrors marks errors about the arguments of all subcommands as usage errors.
-func usageErrors(root *cobra.Command) {
+// wrapArgumentErrors marks errors about the arguments of all subcommands as usage errors.
+func wrapArgumentErrors(root *cobra.Command) {
 	for _, command := range root.Commands() {
-		usageErrors(command)
+		wrapArgumentErrors(command)
 		check := command.Args
 		switch {
 		case command.HasSubCommands() && command.Use == command.Name(): // it takes no arguments of its own
-			command.Args = knownCommand
+			command.Args = RejectUnknownCommand
 			if !command.Runnable() {
 				command.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 			}
@@ -44,7 +44,7 @@ func usageErrors(root *cobra.Command) {
 				if usage := (usageError{}); err == nil || errors.As(err, &usage) {
 					return err
 				}
-				return usagef("wrong number of arguments, %d; usage: %s", len(arguments), cmd.UseLine())
+				return Usagef("wrong number of arguments, %d; usage: %s", len(arguments), cmd.UseLine())
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func helpCommand() *cobra.Command {
 			if err != nil {
 				return usageError{err}
 			}
-			if err := knownCommand(meant, rest); err != nil {
+			if err := RejectUnknownCommand(meant, rest); err != nil {
 				return err
 			}
 			meant.InitDefaultHelpFlag()
@@ -68,14 +68,14 @@ func helpCommand() *cobra.Command {
 	}
 }
 
-// flagError handles flags that cannot be parsed. For a command with free-form arguments, the flag may have been
+// FlagError handles flags that cannot be parsed. For a command with free-form arguments, the flag may have been
 // meant as one of these.
-func (a *app) flagError(cmd *cobra.Command, err error) error {
+func (a *App) FlagError(cmd *cobra.Command, err error) error {
 	var invalid *pflag.InvalidValueError
 	if errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration" {
-		return usagef("%w; a time has a unit, as in 5s or 2m", err)
+		return Usagef("%w; a time has a unit, as in 5s or 2m", err)
 	}
-	err = plainly(err)
+	err = ExplainFlagError(err)
 	var unknown *pflag.NotExistError
 	what, takesWords := map[string]string{
 		"put": "a value", "add": "a number", "get": "an oid", "scan": "a prefix", "watch": "a prefix", "delete": "an oid", "where": "an oid",
@@ -86,11 +86,11 @@ func (a *app) flagError(cmd *cobra.Command, err error) error {
 	if unknown.GetSpecifiedShortnames() == "" && unicode.IsLetter(rune(unknown.GetSpecifiedName()[0])) {
 		return usageError{err} // a misspelt long flag
 	}
-	return usagef("%w; %s that begins with - goes after --: %s", err, what, a.withDashes(cmd))
+	return Usagef("%w; %s that begins with - goes after --: %s", err, what, a.suggestDoubleDash(cmd))
 }
 
-// withDashes returns the command line as it was probably meant, or else its general form.
-func (a *app) withDashes(cmd *cobra.Command) string {
+// suggestDoubleDash returns the command line as it was probably meant, or else its general form.
+func (a *App) suggestDoubleDash(cmd *cobra.Command) string {
 	words := []string{cmd.CommandPath()}
 	var arguments []string
 	for rest := a.arguments; len(rest) > 0; rest = rest[1:] {

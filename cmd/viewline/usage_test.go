@@ -25,8 +25,8 @@ func (fullDisk) Write([]byte) (int, error) { return 0, errFull }
 func TestOutputCannotBeWritten(t *testing.T) {
 	for _, line := range []string{"--help", "help get", "get --help", "version", "--version", "completion fish", "version -o json"} {
 		var errs bytes.Buffer
-		code := run(t.Context(), strings.Fields(line), streams{in: strings.NewReader(""), out: fullDisk{}, err: &errs})
-		require.Equal(t, exitServer, code, line)
+		code := run(t.Context(), strings.Fields(line), Streams{In: strings.NewReader(""), Out: fullDisk{}, Err: &errs})
+		require.Equal(t, ExitServer, code, line)
 		require.Contains(t, errs.String(), errFull.Error(), line)
 	}
 }
@@ -35,7 +35,7 @@ func TestOutputCannotBeWritten(t *testing.T) {
 func TestHelpSucceeds(t *testing.T) {
 	for _, line := range []string{"", "help", "help get", "help bench replication", "completion", "member", "member --help"} {
 		got := execute(t, "", strings.Fields(line)...)
-		require.Equal(t, exitOK, got.code, line)
+		require.Equal(t, ExitOK, got.code, line)
 		require.Contains(t, got.out, "Usage:", line)
 	}
 }
@@ -47,16 +47,16 @@ func TestVersionOf(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		info *debug.BuildInfo
-		want version
+		want Version
 	}{
-		{"nothing is known", nil, version{"(devel)", "unknown revision", ""}},
-		{"a release", build("v1.2.3"), version{"v1.2.3", "unknown revision", "go1"}},
-		{"a release candidate", build("v1.2.3-rc.1-x"), version{"v1.2.3-rc.1-x", "unknown revision", "go1"}},
-		{"go install ...@commit", build("v0.0.0-20261218103000-80e8a3a1b2c3"), version{"v0.0.0-20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
-		{"the same after a release", build("v1.2.4-0.20261218103000-80e8a3a1b2c3"), version{"v1.2.4-0.20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
+		{"nothing is known", nil, Version{"(devel)", "unknown revision", ""}},
+		{"a release", build("v1.2.3"), Version{"v1.2.3", "unknown revision", "go1"}},
+		{"a release candidate", build("v1.2.3-rc.1-x"), Version{"v1.2.3-rc.1-x", "unknown revision", "go1"}},
+		{"go install ...@commit", build("v0.0.0-20261218103000-80e8a3a1b2c3"), Version{"v0.0.0-20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
+		{"the same after a release", build("v1.2.4-0.20261218103000-80e8a3a1b2c3"), Version{"v1.2.4-0.20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
 		{
 			"built in a checkout", build("v0.0.0-20261218103000-80e8a3a1b2c3+dirty", debug.BuildSetting{Key: "vcs.revision", Value: "80e8a3a1b2c3d4"}),
-			version{"v0.0.0-20261218103000-80e8a3a1b2c3+dirty", "80e8a3a1b2c3d4", "go1"},
+			Version{"v0.0.0-20261218103000-80e8a3a1b2c3+dirty", "80e8a3a1b2c3d4", "go1"},
 		},
 	} {
 		require.Equal(t, c.want, versionOf(c.info), c.name)
@@ -64,7 +64,7 @@ func TestVersionOf(t *testing.T) {
 	require.Equal(t, execute(t, "", "version"), execute(t, "", "--version"))
 	require.Equal(t, execute(t, "", "version", "-o", "json"), execute(t, "", "--version", "-o", "json"))
 	t.Setenv("VIEWLINE_VERSION", "v1.2.3") // as in the configuration of a container
-	require.Equal(t, exitOK, execute(t, "").code)
+	require.Equal(t, ExitOK, execute(t, "").code)
 }
 
 // TestNotice: a command that waits long says what it is waiting for, and removes that text before it writes its
@@ -72,39 +72,39 @@ func TestVersionOf(t *testing.T) {
 func TestNotice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var written bytes.Buffer
-		shown := &watched{}
-		n := &notice{to: progress{shown}}
-		out := &output{Writer: io.MultiWriter(&written, shown), waiting: n}
-		n.waitFor("waiting for one")
-		time.Sleep(noticeAfter / 2)
-		n.waitFor("waiting for another")
-		time.Sleep(noticeAfter / 2)
+		shown := &triggerWriter{}
+		n := &Notice{to: Progress{shown}}
+		out := &outputWriter{Writer: io.MultiWriter(&written, shown), notice: n}
+		n.Start("waiting for one")
+		time.Sleep(noticeDelay / 2)
+		n.Start("waiting for another")
+		time.Sleep(noticeDelay / 2)
 		synctest.Wait()
 		require.Empty(t, shown.String(), "neither took long")
-		time.Sleep(noticeAfter)
+		time.Sleep(noticeDelay)
 		synctest.Wait()
 		require.Equal(t, "\r\x1b[Kwaiting for another; Ctrl-C ends it", shown.String())
 		_, err := out.Write([]byte("result"))
 		require.NoError(t, err)
 		require.Equal(t, "\r\x1b[Kwaiting for another; Ctrl-C ends it\r\x1b[Kresult", shown.String())
-		n.end()
+		n.Stop()
 		require.Equal(t, "result", written.String())
 	})
 }
 
-// watched is an output that calls a function when it contains some text.
-type watched struct {
-	mu    sync.Mutex
-	text  bytes.Buffer
-	until string
-	call  func(so string)
+// triggerWriter is an output that calls a function when it contains some text.
+type triggerWriter struct {
+	mu      sync.Mutex
+	text    bytes.Buffer
+	trigger string
+	call    func(so string)
 }
 
-func (w *watched) Write(text []byte) (int, error) {
+func (w *triggerWriter) Write(text []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n, err := w.text.Write(text)
-	if w.call != nil && strings.Contains(w.text.String(), w.until) {
+	if w.call != nil && strings.Contains(w.text.String(), w.trigger) {
 		go w.call(w.text.String())
 		w.call = nil
 	}
@@ -112,7 +112,7 @@ func (w *watched) Write(text []byte) (int, error) {
 }
 
 // String returns what was written so far.
-func (w *watched) String() string {
+func (w *triggerWriter) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.text.String()

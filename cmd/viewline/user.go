@@ -18,12 +18,12 @@ import (
 
 // Errors of the commands about users.
 var (
-	errNoUser  = NewError(exitNotFound, "there is no such user", "see which there are: viewline user list; or add it: viewline user add")
-	errUser    = NewError(exitRefused, "nothing was changed", "")
-	errNoToken = NewError(exitNotFound, "there is no such token", "see which there are: viewline user show")
+	errNoUser    = NewError(ExitNotFound, "there is no such user", "see which there are: viewline user list; or add it: viewline user add")
+	ErrUnchanged = NewError(ExitRefused, "nothing was changed", "")
+	errNoToken   = NewError(ExitNotFound, "there is no such token", "see which there are: viewline user show")
 )
 
-func (a *app) userCommand() *cobra.Command {
+func (a *App) userCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "user", GroupID: "run", Short: "Show and change the users of a cluster, and what they may do",
 		Long: `Show and change the users of a cluster, and what they may do. It counts for connections over TLS; over plaintext everybody may do
@@ -59,14 +59,14 @@ type userRow struct {
 
 // tokenRow is a token without its secret.
 type tokenRow struct {
-	ID   string     `json:"id"`
-	Ends *time.Time `json:"ends,omitempty"`
+	ID      string     `json:"id"`
+	Expires *time.Time `json:"ends,omitempty"`
 }
 
-func (f keyFormat) rowOf(user *grants.User) userRow {
+func (f KeyFormat) rowOf(user *grants.User) userRow {
 	row := userRow{Name: user.Name, Grants: []string{}, Tokens: []tokenRow{}}
 	for _, grant := range user.Grants {
-		if text := f.grant(grant); utf8.ValidString(text) {
+		if text := f.Grant(grant); utf8.ValidString(text) {
 			row.Grants = append(row.Grants, text)
 		} else {
 			row.GrantsBase64 = append(row.GrantsBase64, []byte(text))
@@ -76,7 +76,7 @@ func (f keyFormat) rowOf(user *grants.User) userRow {
 		token := tokenRow{ID: tokenID(&user.Tokens[i])}
 		if ends := user.Tokens[i].Ends; ends != 0 {
 			at := time.UnixMilli(int64(ends)).UTC()
-			token.Ends = &at
+			token.Expires = &at
 		}
 		row.Tokens = append(row.Tokens, token)
 	}
@@ -86,11 +86,11 @@ func (f keyFormat) rowOf(user *grants.User) userRow {
 // tokenID names a token: the beginning of its hash.
 func tokenID(token *grants.Token) string { return hex.EncodeToString(token.Hash[:4]) }
 
-func (a *app) userListCommand() *cobra.Command {
+func (a *App) userListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "Show all users", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withUsers(cmd.Context(), func(ctx context.Context, users *users) error {
+			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
 				table, err := users.read(ctx)
 				if err != nil {
 					return err
@@ -98,14 +98,14 @@ func (a *app) userListCommand() *cobra.Command {
 				all := []userRow{}
 				rows := [][]any{}
 				for i := range table.Users() {
-					row := a.keyFormat.rowOf(&table.Users()[i])
+					row := a.KeyFormat.rowOf(&table.Users()[i])
 					all = append(all, row)
-					rows = append(rows, []any{row.Name, orDash(a.keyFormat.shown(&table.Users()[i])), len(row.Tokens)})
+					rows = append(rows, []any{row.Name, OrDash(a.KeyFormat.shown(&table.Users()[i])), len(row.Tokens)})
 				}
-				if a.output == "json" {
-					return a.json(all)
+				if a.Output == "json" {
+					return a.WriteJSON(all)
 				}
-				if err := a.table([]string{"user", "grants", "tokens"}, rows); err != nil {
+				if err := a.WriteTable([]string{"user", "grants", "tokens"}, rows); err != nil {
 					return err
 				}
 				return a.writeAdministrators(ctx)
@@ -115,22 +115,22 @@ func (a *app) userListCommand() *cobra.Command {
 }
 
 // shown returns a user's grants in one line. Prefixes may have any bytes.
-func (f keyFormat) shown(user *grants.User) string {
+func (f KeyFormat) shown(user *grants.User) string {
 	quoted := make([]string, len(user.Grants))
 	for i, grant := range user.Grants {
-		text := f.grant(grant)
-		if quoted[i] = text; f == rawKeys && (strings.ContainsAny(text, " ,\"") || fmt.Sprintf("%q", text) != `"`+text+`"`) {
+		text := f.Grant(grant)
+		if quoted[i] = text; f == RawKeys && (strings.ContainsAny(text, " ,\"") || fmt.Sprintf("%q", text) != `"`+text+`"`) {
 			quoted[i] = fmt.Sprintf("%q", text)
 		}
 	}
 	return strings.Join(quoted, ", ")
 }
 
-func (a *app) userShowCommand() *cobra.Command {
+func (a *App) userShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "show NAME", Short: "Show a user with its tokens", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			return a.withUsers(cmd.Context(), func(ctx context.Context, users *users) error {
+			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
 				table, err := users.read(ctx)
 				if err != nil {
 					return err
@@ -145,53 +145,53 @@ func (a *app) userShowCommand() *cobra.Command {
 	}
 }
 
-func (a *app) writeUser(user *grants.User) error {
-	row := a.keyFormat.rowOf(user)
-	if a.output == "json" {
-		return a.json(row)
+func (a *App) writeUser(user *grants.User) error {
+	row := a.KeyFormat.rowOf(user)
+	if a.Output == "json" {
+		return a.WriteJSON(row)
 	}
-	fmt.Fprintf(a.out, "%s: %s\n", row.Name, orNothing(a.keyFormat.shown(user)))
+	fmt.Fprintf(a.Out, "%s: %s\n", row.Name, orNoGrants(a.KeyFormat.shown(user)))
 	for _, token := range row.Tokens {
 		ends := "never ends"
-		if token.Ends != nil {
-			ends = "ends " + token.Ends.Format(time.RFC3339)
+		if token.Expires != nil {
+			ends = "ends " + token.Expires.Format(time.RFC3339)
 		}
-		fmt.Fprintf(a.out, "token %s %s\n", token.ID, ends)
+		fmt.Fprintf(a.Out, "token %s %s\n", token.ID, ends)
 	}
 	return nil
 }
 
-func orNothing(text string) string {
+func orNoGrants(text string) string {
 	if text == "" {
 		return "no grants"
 	}
 	return text
 }
 
-// changeUser returns the user after a change with the given grants. nil stands for no user, before and after.
-type changeUser func(name string, user *grants.User, given []grants.Grant) (*grants.User, error)
+// userUpdate returns the user after a change with the given grants. nil stands for no user, before and after.
+type userUpdate func(name string, user *grants.User, given []grants.Grant) (*grants.User, error)
 
-// userChange returns a command that changes the user who is its first argument.
-func (a *app) userChange(use, short string, args cobra.PositionalArgs, change changeUser) *cobra.Command {
+// userChangeCommand returns a command that changes the user who is its first argument.
+func (a *App) userChangeCommand(use, short string, args cobra.PositionalArgs, change userUpdate) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: args,
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			var given []grants.Grant
 			for _, text := range arguments[1:] {
-				grant, err := a.keyFormat.parseGrant(text)
+				grant, err := a.KeyFormat.ParseGrant(text)
 				if err != nil {
 					return Usage(err)
 				}
-				if a.keyFormat.suspicious(grant.Prefix) {
-					fmt.Fprintf(a.err, "viewline: the prefix %q is taken byte for byte; for binary and tuple keys use --key-format text\n", grant.Prefix)
+				if a.KeyFormat.LooksEscaped(grant.Prefix) {
+					fmt.Fprintf(a.Err, "viewline: the prefix %q is taken byte for byte; for binary and tuple keys use --key-format text\n", grant.Prefix)
 				}
 				given = append(given, grant)
 			}
 			if err := grants.CheckName(arguments[0]); err != nil {
 				return Usage(err)
 			}
-			return a.withUsers(cmd.Context(), func(ctx context.Context, users *users) error {
-				changed, err := users.change(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return change(arguments[0], user, given) })
+			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
+				changed, err := users.update(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return change(arguments[0], user, given) })
 				if err != nil || changed == nil {
 					return err
 				}
@@ -201,18 +201,18 @@ func (a *app) userChange(use, short string, args cobra.PositionalArgs, change ch
 	}
 }
 
-func (a *app) userAddCommand() *cobra.Command {
-	return a.userChange("add NAME [GRANT]...", "Add a user", cobra.MinimumNArgs(1), func(name string, user *grants.User, given []grants.Grant) (*grants.User, error) {
+func (a *App) userAddCommand() *cobra.Command {
+	return a.userChangeCommand("add NAME [GRANT]...", "Add a user", cobra.MinimumNArgs(1), func(name string, user *grants.User, given []grants.Grant) (*grants.User, error) {
 		if user != nil {
-			return nil, fmt.Errorf("%w: there is a user %s already; to change what it may do: viewline user grant, viewline user revoke", errUser, name)
+			return nil, fmt.Errorf("%w: there is a user %s already; to change what it may do: viewline user grant, viewline user revoke", ErrUnchanged, name)
 		}
 		added := grants.User{Name: name}.Grant(given...)
 		return &added, nil
 	})
 }
 
-func (a *app) userGrantCommand() *cobra.Command {
-	return a.userChange("grant NAME GRANT...", "Let a user do more", cobra.MinimumNArgs(2), func(_ string, user *grants.User, given []grants.Grant) (*grants.User, error) {
+func (a *App) userGrantCommand() *cobra.Command {
+	return a.userChangeCommand("grant NAME GRANT...", "Let a user do more", cobra.MinimumNArgs(2), func(_ string, user *grants.User, given []grants.Grant) (*grants.User, error) {
 		if user == nil {
 			return nil, errNoUser
 		}
@@ -221,14 +221,14 @@ func (a *app) userGrantCommand() *cobra.Command {
 	})
 }
 
-func (a *app) userRevokeCommand() *cobra.Command {
-	return a.userChange("revoke NAME GRANT...", "Take grants from a user", cobra.MinimumNArgs(2), func(_ string, user *grants.User, given []grants.Grant) (*grants.User, error) {
+func (a *App) userRevokeCommand() *cobra.Command {
+	return a.userChangeCommand("revoke NAME GRANT...", "Take grants from a user", cobra.MinimumNArgs(2), func(_ string, user *grants.User, given []grants.Grant) (*grants.User, error) {
 		if user == nil {
 			return nil, errNoUser
 		}
 		for _, grant := range given {
 			if !slices.Contains(user.Grants, grant) {
-				return nil, fmt.Errorf("%w: %s has no grant %s, but: %s", errUser, user.Name, a.keyFormat.grant(grant), orNothing(a.keyFormat.shown(user)))
+				return nil, fmt.Errorf("%w: %s has no grant %s, but: %s", ErrUnchanged, user.Name, a.KeyFormat.Grant(grant), orNoGrants(a.KeyFormat.shown(user)))
 			}
 		}
 		changed := user.Revoke(given...)
@@ -236,8 +236,8 @@ func (a *app) userRevokeCommand() *cobra.Command {
 	})
 }
 
-func (a *app) userRemoveCommand() *cobra.Command {
-	return a.userChange("remove NAME", "Remove a user with its grants and tokens", cobra.ExactArgs(1), func(_ string, user *grants.User, _ []grants.Grant) (*grants.User, error) {
+func (a *App) userRemoveCommand() *cobra.Command {
+	return a.userChangeCommand("remove NAME", "Remove a user with its grants and tokens", cobra.ExactArgs(1), func(_ string, user *grants.User, _ []grants.Grant) (*grants.User, error) {
 		if user == nil {
 			return nil, errNoUser
 		}
@@ -248,7 +248,7 @@ func (a *app) userRemoveCommand() *cobra.Command {
 // secretBytes is how random a token is.
 const secretBytes = 32
 
-func (a *app) userTokenCommand() *cobra.Command {
+func (a *App) userTokenCommand() *cobra.Command {
 	var lasts time.Duration
 	var revoked string
 	command := &cobra.Command{
@@ -261,13 +261,13 @@ viewline user show NAME lists a user's tokens by their ids; --revoke ID takes on
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			switch {
 			case cmd.Flags().Changed("for") && lasts <= 0:
-				return usagef("--for is %v, need more than 0", lasts)
+				return Usagef("--for is %v, need more than 0", lasts)
 			case revoked != "" && lasts > 0:
-				return usagef("--for is for a new token, and --revoke ends one")
+				return Usagef("--for is for a new token, and --revoke ends one")
 			}
-			return a.withUsers(cmd.Context(), func(ctx context.Context, users *users) error {
+			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
 				if revoked != "" {
-					_, err := users.change(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return withoutToken(user, revoked) })
+					_, err := users.update(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return withoutToken(user, revoked) })
 					return err
 				}
 				return a.newToken(ctx, users, arguments[0], lasts)
@@ -291,7 +291,7 @@ func withoutToken(user *grants.User, id string) (*grants.User, error) {
 	return &changed, nil
 }
 
-func (a *app) newToken(ctx context.Context, users *users, name string, lasts time.Duration) error {
+func (a *App) newToken(ctx context.Context, users *userClient, name string, lasts time.Duration) error {
 	random := make([]byte, secretBytes)
 	_, _ = rand.Read(random) // it never fails
 	secret := hex.EncodeToString(random)
@@ -303,7 +303,7 @@ func (a *app) newToken(ctx context.Context, users *users, name string, lasts tim
 	if err != nil {
 		return err
 	}
-	_, err = users.change(ctx, name, func(user *grants.User) (*grants.User, error) {
+	_, err = users.update(ctx, name, func(user *grants.User) (*grants.User, error) {
 		if user == nil {
 			return nil, errNoUser
 		}
@@ -313,9 +313,9 @@ func (a *app) newToken(ctx context.Context, users *users, name string, lasts tim
 	if err != nil {
 		return err
 	}
-	if a.output == "json" {
-		return a.json(map[string]string{"user": name, "id": tokenID(&token), "token": grants.TokenText(name, secret)})
+	if a.Output == "json" {
+		return a.WriteJSON(map[string]string{"user": name, "id": tokenID(&token), "token": grants.TokenText(name, secret)})
 	}
-	_, err = fmt.Fprintln(a.out, grants.TokenText(name, secret))
+	_, err = fmt.Fprintln(a.Out, grants.TokenText(name, secret))
 	return err
 }

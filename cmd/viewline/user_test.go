@@ -32,18 +32,18 @@ func testUserCommands(t *testing.T) {
 	user := func(words ...string) result { return execute(t, "", append([]string{"user"}, words...)...) }
 
 	got := user("add", "alice")
-	require.Equal(t, exitRefused, got.code, got.err)
+	require.Equal(t, ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "viewline upgrade")
 	require.Contains(t, execute(t, "", "status").out, "The coordinator has format 1, and all nodes know format 6")
 	require.Equal(t, result{out: "the coordinator has format 6 now\n"}, execute(t, "", "upgrade"))
 
 	require.Equal(t, result{out: "alice: administer\n"}, user("add", "alice", "administer"))
 	require.Equal(t, result{out: "bob: read:, write:a b/\n"}, unquoted(user("add", "bob", "write:a b/", "read:")))
-	require.Equal(t, exitRefused, user("add", "bob").code)
+	require.Equal(t, ExitRefused, user("add", "bob").code)
 	require.Equal(t, result{out: "bob: read:, write:a b/, write:c/\n"}, unquoted(user("grant", "bob", "write:c/")))
 	require.Equal(t, result{out: "bob: write:c/\n"}, user("revoke", "bob", "read:", "write:a b/"))
 	got = user("revoke", "bob", "read:")
-	require.Equal(t, exitRefused, got.code)
+	require.Equal(t, ExitRefused, got.code)
 	require.Contains(t, got.err, "bob has no grant read:, but: write:c/")
 
 	got = user("token", "bob", "--for", "1h")
@@ -51,9 +51,9 @@ func testUserCommands(t *testing.T) {
 	var row userRow
 	require.NoError(t, json.Unmarshal([]byte(user("show", "bob", "-o", "json").out), &row))
 	require.Len(t, row.Tokens, 1)
-	require.NotNil(t, row.Tokens[0].Ends)
+	require.NotNil(t, row.Tokens[0].Expires)
 	got = user("token", "bob", "--revoke", "00")
-	require.Equal(t, exitNotFound, got.code)
+	require.Equal(t, ExitNotFound, got.code)
 	require.Contains(t, got.err, "viewline user show")
 	require.Equal(t, result{}, user("token", "bob", "--revoke", row.Tokens[0].ID))
 	require.Equal(t, result{out: "bob: write:c/\n"}, user("show", "bob"))
@@ -68,8 +68,8 @@ func testUserCommands(t *testing.T) {
 	require.Equal(t, result{out: "bob: write:c/\n"}, user("revoke", "bob", string(row.GrantsBase64[0])))
 
 	require.Equal(t, result{}, user("remove", "bob"))
-	require.Equal(t, exitNotFound, user("remove", "bob").code)
-	require.Equal(t, exitNotFound, user("show", "bob").code)
+	require.Equal(t, ExitNotFound, user("remove", "bob").code)
+	require.Equal(t, ExitNotFound, user("show", "bob").code)
 	require.Equal(t, result{}, user("remove", "alice"), "over plaintext everybody administers")
 	require.JSONEq(t, "[]", user("list", "-o", "json").out)
 }
@@ -81,7 +81,7 @@ func unquoted(r result) result {
 }
 
 func TestUsageErrorsOfUser(t *testing.T) {
-	requireUsageErrors(t, []wrongLine{
+	requireUsageErrors(t, []usageCase{
 		{"user lisst", "did you mean list"},
 		{"user add a/b", "a name has letters, digits"},
 		{"user add bob reads:a", "they are read:PREFIX, write:PREFIX and administer"},
@@ -94,19 +94,19 @@ func TestUsageErrorsOfUser(t *testing.T) {
 func TestABadToken(t *testing.T) {
 	for _, token := range []string{"nonsense", "vl_ann_5ec4e7"} {
 		got := execute(t, "", "--token", token, "get", "x")
-		require.Equal(t, exitUsage, got.code)
+		require.Equal(t, ExitUsage, got.code)
 		require.Contains(t, got.err, "oken")
 		require.NotContains(t, got.err, "--coordinators", "they are right")
 	}
 }
 
-// forgetful is a coordinator that does what it is asked for, and the first answer to a change is lost.
-type forgetful struct {
+// lossyCoordinator is a coordinator that does what it is asked for, and the first answer to a change is lost.
+type lossyCoordinator struct {
 	table *grants.Table
 	lost  bool
 }
 
-func (f *forgetful) Do(_ context.Context, call route.Call) (*pb.Response, error) {
+func (f *lossyCoordinator) Do(_ context.Context, call route.Call) (*pb.Response, error) {
 	asked := call.Request.GetChangeUser()
 	if asked == nil {
 		return &pb.Response{Body: &pb.Response_Users{Users: wire.Users(f.table)}}, nil
@@ -126,8 +126,8 @@ func TestAChangeWhoseAnswerIsLost(t *testing.T) {
 	grant := grants.Grant{Right: grants.Read}
 	table, err := grants.NewTable(1, []grants.User{grants.User{Name: "ann"}.Grant(grant)})
 	require.NoError(t, err)
-	coordinator := &forgetful{table: table}
-	_, err = (&users{router: coordinator}).change(t.Context(), "ann", func(user *grants.User) (*grants.User, error) {
+	coordinator := &lossyCoordinator{table: table}
+	_, err = (&userClient{router: coordinator}).update(t.Context(), "ann", func(user *grants.User) (*grants.User, error) {
 		require.Contains(t, user.Grants, grant, "it was asked a second time")
 		changed := user.Revoke(grant)
 		return &changed, nil

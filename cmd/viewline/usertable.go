@@ -14,38 +14,38 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// users are those of a cluster, at its coordinator.
-type users struct {
+// userClient are those of a cluster, at its coordinator.
+type userClient struct {
 	router interface {
 		Do(ctx context.Context, call route.Call) (*pb.Response, error)
 	}
 }
 
 // withUsers connects to the coordinator; --timeout limits everything.
-func (a *app) withUsers(ctx context.Context, use func(context.Context, *users) error) (err error) {
+func (a *App) withUsers(ctx context.Context, use func(context.Context, *userClient) error) (err error) {
 	whole := ctx
-	defer func() { err = interruptedUse(whole, err) }()
-	ctx, cancel := a.limited(ctx)
+	defer func() { err = InterruptedRequest(whole, err) }()
+	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	if err := a.secure(); err != nil {
+	if err := a.PrepareConnection(); err != nil {
 		return err
 	}
-	defer a.waitForCoordinator()()
-	router, err := route.Open(ctx, route.Options{Coordinators: a.coordinators, RefusedTimeout: refusedTimeout, Dial: a.dialing})
+	defer a.NoteConnecting()()
+	router, err := route.Open(ctx, route.Options{Coordinators: a.Coordinators, RefusedTimeout: RefusedTimeout, Dial: a.DialOptions})
 	if errors.Is(err, route.ErrDenied) {
-		return refusedUser(err)
+		return CoordinatorError(err)
 	}
 	if errors.Is(err, route.ErrWrongCluster) {
 		return err
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", errNoCoordinator, err)
+		return fmt.Errorf("%w: %w", ErrNoCoordinator, err)
 	}
 	defer func() { err = errors.Join(err, router.Close()) }()
-	return use(ctx, &users{router: router})
+	return use(ctx, &userClient{router: router})
 }
 
-func (u *users) read(ctx context.Context) (*grants.Table, error) {
+func (u *userClient) read(ctx context.Context) (*grants.Table, error) {
 	response, err := u.router.Do(ctx, route.Call{
 		Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Users{Users: &pb.UsersRequest{}}}, Resend: true,
 	})
@@ -53,32 +53,32 @@ func (u *users) read(ctx context.Context) (*grants.Table, error) {
 		return nil, fmt.Errorf("%w: the coordinator's primary runs a release without users", clerk.ErrUpgrade)
 	}
 	if err != nil {
-		return nil, refusedUser(err)
+		return nil, CoordinatorError(err)
 	}
 	return wire.ParseUsers(response.GetUsers())
 }
 
 // now returns the earlier of the cluster's time and this machine's, in Unix milliseconds. A token that has expired by then has expired
 // even if one of the two clocks is ahead.
-func (u *users) now(ctx context.Context) (uint64, error) {
+func (u *userClient) now(ctx context.Context) (uint64, error) {
 	response, err := u.router.Do(ctx, route.Call{
 		Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: 1}}}, Resend: true,
 	})
 	if err != nil {
-		return 0, refusedUser(err)
+		return 0, CoordinatorError(err)
 	}
 	return min(txn.Timestamp(response.GetTimestamps().GetFirst()).Millis(), uint64(time.Now().UnixMilli())), nil
 }
 
-// refusedUser returns a refusal of the coordinator in its own words.
-func refusedUser(err error) error {
+// CoordinatorError returns a refusal of the coordinator in its own words.
+func CoordinatorError(err error) error {
 	var refusal *route.Error
 	if !errors.As(err, &refusal) {
 		return err
 	}
 	switch refusal.Code {
 	case pb.Code_CODE_INVALID_ARGUMENT:
-		return fmt.Errorf("%w: %s", errUser, refusal.Message)
+		return fmt.Errorf("%w: %s", ErrUnchanged, refusal.Message)
 	case pb.Code_CODE_VERSION:
 		return fmt.Errorf("%w: %s", clerk.ErrUpgrade, refusal.Message)
 	case pb.Code_CODE_DENIED:
@@ -91,9 +91,9 @@ func refusedUser(err error) error {
 	}
 }
 
-// change reads a user, and replaces it by what want returns, if the users do not change meanwhile; otherwise it does so again. nil stands for
+// update reads a user, and replaces it by what want returns, if the users do not change meanwhile; otherwise it does so again. nil stands for
 // no user.
-func (u *users) change(ctx context.Context, name string, want func(*grants.User) (*grants.User, error)) (*grants.User, error) {
+func (u *userClient) update(ctx context.Context, name string, want func(*grants.User) (*grants.User, error)) (*grants.User, error) {
 	var wanted *grants.User
 	for unknown := false; ; {
 		table, err := u.read(ctx)
@@ -113,7 +113,7 @@ func (u *users) change(ctx context.Context, name string, want func(*grants.User)
 		_, err = u.router.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_ChangeUser{ChangeUser: wire.ChangeUser(&change)}}})
 		unknown = unknown || errors.Is(err, route.ErrOutcomeUnknown)
 		if err == nil || !errors.Is(err, route.ErrStale) && !errors.Is(err, route.ErrOutcomeUnknown) {
-			return wanted, refusedUser(err)
+			return wanted, CoordinatorError(err)
 		}
 	}
 }

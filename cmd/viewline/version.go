@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a *app) versionCommand() *cobra.Command {
+func (a *App) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		Long: "Print the version of this program, the revision of its source, and the version of Go that built it.",
@@ -16,29 +16,29 @@ func (a *app) versionCommand() *cobra.Command {
 	}
 }
 
-type version struct {
+type Version struct {
 	Version  string `json:"version"`
 	Revision string `json:"revision"`
 	Go       string `json:"go"`
 }
 
-func (a *app) writeVersion() error {
-	build := buildVersion()
-	if a.output == "json" {
-		return a.json(build)
+func (a *App) writeVersion() error {
+	build := BuildVersion()
+	if a.Output == "json" {
+		return a.WriteJSON(build)
 	}
-	_, err := fmt.Fprintf(a.out, "viewline %s (%s, %s)\n", build.Version, build.Revision, build.Go)
+	_, err := fmt.Fprintf(a.Out, "viewline %s (%s, %s)\n", build.Version, build.Revision, build.Go)
 	return err
 }
 
-func buildVersion() version {
+func BuildVersion() Version {
 	info, _ := debug.ReadBuildInfo()
 	return versionOf(info)
 }
 
 // versionOf reads the build information that the Go tool stored in the binary; nil means that there is none.
-func versionOf(info *debug.BuildInfo) version {
-	v := version{Version: "(devel)", Revision: "unknown revision"}
+func versionOf(info *debug.BuildInfo) Version {
+	v := Version{Version: "(devel)", Revision: "unknown revision"}
 	if info == nil {
 		return v
 	}

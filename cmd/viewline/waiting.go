@@ -7,35 +7,35 @@ import (
 	"time"
 )
 
-// noticeAfter is how long a command waits before it shows a notice.
-const noticeAfter = 2 * time.Second
+// noticeDelay is how long a command waits before it shows a notice.
+const noticeDelay = 2 * time.Second
 
-// notice tells a user at a terminal what a command is waiting for, if it takes long.
-type notice struct {
-	to    progress
+// Notice tells a user at a terminal what a command is waiting for, if it takes long.
+type Notice struct {
+	to    Progress
 	mu    sync.Mutex
 	timer *time.Timer
 	shown bool
 }
 
-// waitFor starts to wait. The text is shown after noticeAfter, until end. Another call replaces the text.
-func (n *notice) waitFor(what string) {
-	n.end()
+// Start starts to wait. The text is shown after noticeAfter, until end. Another call replaces the text.
+func (n *Notice) Start(what string) {
+	n.Stop()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var timer *time.Timer
-	timer = time.AfterFunc(noticeAfter, func() {
+	timer = time.AfterFunc(noticeDelay, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if n.timer == timer {
-			n.to.show("%s; Ctrl-C ends it", what)
+			n.to.Show("%s; Ctrl-C ends it", what)
 			n.shown = true
 		}
 	})
 	n.timer = timer
 }
 
-func (n *notice) end() {
+func (n *Notice) Stop() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.timer != nil {
@@ -43,35 +43,35 @@ func (n *notice) end() {
 		n.timer = nil
 	}
 	if n.shown {
-		n.to.clear()
+		n.to.Clear()
 		n.shown = false
 	}
 }
 
-// output is standard output. It removes the notice before it writes, and keeps the first error, because cobra
+// outputWriter is standard output. It removes the notice before it writes, and keeps the first error, because cobra
 // ignores errors when it writes a help text.
-type output struct {
+type outputWriter struct {
 	io.Writer
-	waiting *notice
+	notice  *Notice
 	err     error
-	failed  func() // called after an error; may be nil
+	onError func() // called after an error; may be nil
 }
 
-func (o *output) Write(text []byte) (int, error) {
-	o.waiting.end()
+func (o *outputWriter) Write(text []byte) (int, error) {
+	o.notice.Stop()
 	n, err := o.Writer.Write(text)
 	if o.err == nil {
 		o.err = err
 	}
-	if err != nil && o.failed != nil {
-		o.failed()
+	if err != nil && o.onError != nil {
+		o.onError()
 	}
 	return n, err
 }
 
-// terminal reports whether a stream is connected to a terminal.
-func terminal(stream any) bool {
-	if wrapped, ok := stream.(*output); ok {
+// IsTerminal reports whether a stream is connected to a terminal.
+func IsTerminal(stream any) bool {
+	if wrapped, ok := stream.(*outputWriter); ok {
 		stream = wrapped.Writer
 	}
 	file, ok := stream.(*os.File)

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func (a *app) watchCommand() *cobra.Command {
+func (a *App) watchCommand() *cobra.Command {
 	var keys []string
 	var from uint64
 	command := &cobra.Command{
@@ -37,21 +37,21 @@ is for --from.`,
   viewline scan job/ --at $now && viewline watch job/ --from $now`,
 		Args: func(_ *cobra.Command, arguments []string) error {
 			if len(arguments)+len(keys) == 0 {
-				return usagef("nothing to watch: give a prefix, \"\" for all objects, or --key OID")
+				return Usagef("nothing to watch: give a prefix, \"\" for all objects, or --key OID")
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			defer a.untilOutputCloses(cmd)()
+			defer a.CancelOnClosedOutput(cmd)()
 			var ranges []clerk.Range
 			for _, argument := range arguments {
-				prefix, err := a.keyFormat.parsePrefix(argument)
+				prefix, err := a.KeyFormat.ParsePrefix(argument)
 				if err != nil {
 					return err
 				}
 				ranges = append(ranges, prefix)
 			}
-			oids, err := a.keyFormat.parseKeys(keys...)
+			oids, err := a.KeyFormat.ParseKeys(keys...)
 			if err != nil {
 				return err
 			}
@@ -74,20 +74,20 @@ const watchStallWarning = 10 * time.Second
 
 // watchCursor is how far the command has come.
 type watchCursor struct {
-	mark    txn.Timestamp
-	printed txn.ChangePosition
+	resumeFrom txn.Timestamp
+	printed    txn.ChangePosition
 }
 
-func (a *app) watch(ctx context.Context, from txn.Timestamp, ranges []clerk.Range) (err error) {
-	at := watchCursor{mark: from}
+func (a *App) watch(ctx context.Context, from txn.Timestamp, ranges []clerk.Range) (err error) {
+	at := watchCursor{resumeFrom: from}
 	defer func() {
-		hint := nothingElse
-		if at.mark > 0 {
-			hint = fmt.Sprintf("to go on from here: --from %d", at.mark)
+		hint := NoHint
+		if at.resumeFrom > 0 {
+			hint = fmt.Sprintf("to go on from here: --from %d", at.resumeFrom)
 		}
-		err = interrupted(ctx, err, hint)
+		err = Interrupted(ctx, err, hint)
 	}()
-	c, err := a.dial(ctx)
+	c, err := a.Dial(ctx)
 	if err != nil {
 		return err
 	}
@@ -96,46 +96,46 @@ func (a *app) watch(ctx context.Context, from txn.Timestamp, ranges []clerk.Rang
 }
 
 // followChanges prints changes until an error. It warns of a stall and resumes.
-func (a *app) followChanges(ctx context.Context, c *clerk.Clerk, at *watchCursor, ranges []clerk.Range) error {
+func (a *App) followChanges(ctx context.Context, c *clerk.Clerk, at *watchCursor, ranges []clerk.Range) error {
 	for {
 		var stalled *clerk.WatchStalledError
 		if err := a.printChanges(ctx, c, at, ranges); ctx.Err() != nil || !errors.As(err, &stalled) {
 			return err
 		}
-		at.mark = stalled.Mark
-		fmt.Fprintf(a.err, "warning: no progress for %v, still watching: %s\n", watchStallWarning, stalled.Reason)
+		at.resumeFrom = stalled.Mark
+		fmt.Fprintf(a.Err, "warning: no progress for %v, still watching: %s\n", watchStallWarning, stalled.Reason)
 	}
 }
 
 // printChanges runs one watch, until its error. It skips what was printed before a stall in the middle of a transaction.
-func (a *app) printChanges(ctx context.Context, c *clerk.Clerk, at *watchCursor, ranges []clerk.Range) error {
-	for event, err := range c.Watch(ctx, at.mark, clerk.WatchOptions{Marks: true, StallTimeout: watchStallWarning}, ranges...) {
+func (a *App) printChanges(ctx context.Context, c *clerk.Clerk, at *watchCursor, ranges []clerk.Range) error {
+	for event, err := range c.Watch(ctx, at.resumeFrom, clerk.WatchOptions{Marks: true, StallTimeout: watchStallWarning}, ranges...) {
 		position := txn.ChangePosition{TS: event.Timestamp, Expired: event.Expired, OID: event.OID}
 		if err == nil && position.Compare(at.printed) > 0 {
-			at.printed, err = position, a.writeChange(&event)
+			at.printed, err = position, a.writeEvent(&event)
 		}
 		if err != nil {
 			return err
 		}
-		at.mark = event.Mark
+		at.resumeFrom = event.Mark
 	}
 	return nil
 }
 
-// change is a change in JSON output. The timestamps are texts, because many programs round numbers of that size.
-type change struct {
-	object
+// jsonEvent is a change in JSON output. The timestamps are texts, because many programs round numbers of that size.
+type jsonEvent struct {
+	jsonEntry
 	Expired   bool          `json:"expired,omitempty"`
 	Timestamp txn.Timestamp `json:"timestamp,string"`
 	Mark      txn.Timestamp `json:"mark,string"`
 }
 
-// writeChange writes a change as one line.
-func (a *app) writeChange(event *clerk.Event) error {
-	if a.output == "json" {
-		encoder := json.NewEncoder(a.out)
+// writeEvent writes a change as one line.
+func (a *App) writeEvent(event *clerk.Event) error {
+	if a.Output == "json" {
+		encoder := json.NewEncoder(a.Out)
 		encoder.SetEscapeHTML(false)
-		return encoder.Encode(change{a.keyFormat.object(event.OID, event.Value), event.Expired, event.Timestamp, event.Mark})
+		return encoder.Encode(jsonEvent{a.KeyFormat.object(event.OID, event.Value), event.Expired, event.Timestamp, event.Mark})
 	}
 	shown := fmt.Sprintf("%q", event.Bytes)
 	switch {
@@ -144,6 +144,6 @@ func (a *app) writeChange(event *clerk.Event) error {
 	case !event.Present:
 		shown = "(deleted)"
 	}
-	_, err := fmt.Fprintf(a.out, "%s  %s\n", a.keyFormat.word(event.OID), shown)
+	_, err := fmt.Fprintf(a.Out, "%s  %s\n", a.KeyFormat.Display(event.OID), shown)
 	return err
 }

@@ -17,14 +17,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// untilLines cancels a command when it has written so many lines.
-type untilLines struct {
+// lineLimitWriter cancels a command when it has written so many lines.
+type lineLimitWriter struct {
 	bytes.Buffer
 	lines  int
 	cancel context.CancelFunc
 }
 
-func (u *untilLines) Write(text []byte) (int, error) {
+func (u *lineLimitWriter) Write(text []byte) (int, error) {
 	if u.lines -= bytes.Count(text, []byte("\n")); u.lines <= 0 {
 		u.cancel()
 	}
@@ -36,10 +36,10 @@ func watchLines(t *testing.T, lines int, arguments ...string) (out, errs string)
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	written := &untilLines{lines: lines, cancel: cancel}
+	written := &lineLimitWriter{lines: lines, cancel: cancel}
 	var failed bytes.Buffer
-	code := run(ctx, append([]string{"watch"}, arguments...), streams{in: strings.NewReader(""), out: written, err: &failed, network: network})
-	require.Equal(t, exitInterrupted, code, failed.String())
+	code := run(ctx, append([]string{"watch"}, arguments...), Streams{In: strings.NewReader(""), Out: written, Err: &failed, Network: network})
+	require.Equal(t, ExitInterrupted, code, failed.String())
 	return written.String(), failed.String()
 }
 
@@ -68,7 +68,7 @@ func testWatch(t *testing.T, c *cluster.Cluster) {
 {"oid":"watch/a","present":false,"timestamp":"T","mark":"T"}
 `, out)
 	require.Contains(t, execute(t, "", "watch").err, "nothing to watch")
-	require.Equal(t, exitUsage, execute(t, "", "watch").code)
-	require.Equal(t, exitUsage, execute(t, "", "watch", "a", "--from", "9000000000000000000").code)
-	require.Equal(t, exitRefused, execute(t, "", "watch", "--key", "").code)
+	require.Equal(t, ExitUsage, execute(t, "", "watch").code)
+	require.Equal(t, ExitUsage, execute(t, "", "watch", "a", "--from", "9000000000000000000").code)
+	require.Equal(t, ExitRefused, execute(t, "", "watch", "--key", "").code)
 }

@@ -19,7 +19,7 @@ func TestWatchWarnsOfAStallAndResumes(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		k, out, errs := clustertest.Clerk(t, c), &untilLines{lines: 2, cancel: cancel}, &bytes.Buffer{}
+		k, out, errs := clustertest.Clerk(t, c), &lineLimitWriter{lines: 2, cancel: cancel}, &bytes.Buffer{}
 		written := make(chan struct{})
 		go func() {
 			defer close(written)
@@ -31,7 +31,7 @@ func TestWatchWarnsOfAStallAndResumes(t *testing.T) {
 			assert.NoError(t, c.Restart(1, 1))
 			assert.NoError(t, k.Put(t.Context(), "a", []byte("2")))
 		}()
-		a := &app{streams: streams{out: out, err: errs}}
+		a := &App{Streams: Streams{Out: out, Err: errs}}
 		require.ErrorIs(t, a.followChanges(ctx, k, &watchCursor{}, []clerk.Range{clerk.Key("a")}), context.Canceled)
 		<-written
 		require.Equal(t, "a  \"1\"\na  \"2\"\n", out.String())
