@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/testutil"
+	"github.com/viewline/viewline/internal/cli"
 )
 
 // TestBackendUsage: unknown backends, and settings that Raft does not support, are refused before anything is
@@ -36,7 +36,7 @@ func TestBackendUsage(t *testing.T) {
 	} {
 		t.Run(c.line, func(t *testing.T) {
 			got := execute(t, "", strings.Fields(c.line)...)
-			require.Equal(t, ExitUsage, got.code, got.err)
+			require.Equal(t, cli.ExitUsage, got.code, got.err)
 			require.Contains(t, got.err, c.says)
 			require.Empty(t, got.out)
 		})
@@ -52,7 +52,7 @@ func TestInitWithABackend(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cluster.toml")
 	require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(text), "id = 2\n", "id = 2\nbackend = \"vr\"\n", 1)), 0o600))
 	got := execute(t, "", "init", "--backend", "raft", path)
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	directories := filepath.Join(filepath.Dir(path), "viewline-data")
 	for name, backend := range map[string]string{"coordinator-2": "raft", "shard-1-3": "raft", "shard-2-1": "vr"} {
 		config, err := cluster.ReadNodeConfig(filepath.Join(directories, name, cluster.NodeFile))
@@ -60,11 +60,11 @@ func TestInitWithABackend(t *testing.T) {
 		require.Equal(t, backend, config.Backend, name)
 	}
 	got = execute(t, "", "init", path)
-	require.Equal(t, ExitRefused, got.code, got.err)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "has backend raft, and by this one it would have vr")
 	t.Setenv("VIEWLINE_BACKEND", "raft")
 	got = execute(t, "", "init", path)
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "nothing is changed")
 
 	file := filepath.Join(directories, "shard-1-1", cluster.NodeFile)
@@ -72,23 +72,13 @@ func TestInitWithABackend(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(config), `backend = "raft"`, `backend = "vr"`, 1)), 0o600))
 	got = execute(t, "", "shardserver", "--config", file)
-	require.Equal(t, ExitRefused, got.code, got.err)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "was made for backend raft, and this node's file says vr")
 	require.Contains(t, got.err, "set backend in the node's file as it was")
 	require.NoError(t, os.WriteFile(file, config, 0o600))
 	got = execute(t, "", "force", filepath.Dir(file))
-	require.Equal(t, ExitRefused, got.code, got.err)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "shard 1 has backend raft\n  put the disks of a majority back")
-}
-
-// eventually runs a command until it succeeds.
-func eventually(t *testing.T, arguments ...string) (got result) {
-	t.Helper()
-	testutil.Eventually(t, "the command succeeds", func() bool {
-		got = execute(t, "", arguments...)
-		return got.code == ExitOK
-	})
-	return got
 }
 
 // TestCommandsOnRaft uses the commands for operators with Raft groups.
@@ -100,9 +90,9 @@ func testCommandsOnRaft(t *testing.T) {
 	})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	t.Setenv("VIEWLINE_TIMEOUT", "30s")
-	require.Equal(t, ExitOK, execute(t, "", "put", "alice", "100").code)
+	require.Equal(t, cli.ExitOK, execute(t, "", "put", "alice", "100").code)
 	require.Equal(t, "100\n", execute(t, "", "get", "alice", "--latest").out)
-	require.Equal(t, ExitOK, execute(t, "get alice\nput bob 5\n", "txn").code)
+	require.Equal(t, cli.ExitOK, execute(t, "get alice\nput bob 5\n", "txn").code)
 
 	got := eventually(t, "status")
 	require.Regexp(t, `^GROUP +REPLICA +ADDRESS +ROLE +STATE +BACKEND +DURABILITY +LOG +VIEW `, got.out)
@@ -110,13 +100,13 @@ func testCommandsOnRaft(t *testing.T) {
 	require.Equal(t, 4, strings.Count(got.out, "raft-boltdb"))
 	got = eventually(t, "transfer", "1", "0")
 	require.Regexp(t, `^replica [1-3] is the primary of view \d+\n$`, got.out)
-	require.Equal(t, ExitRefused, execute(t, "", "transfer", "1", "9").code)
-	require.Equal(t, ExitOK, execute(t, "", "put", "alice", "101").code)
+	require.Equal(t, cli.ExitRefused, execute(t, "", "transfer", "1", "9").code)
+	require.Equal(t, cli.ExitOK, execute(t, "", "put", "alice", "101").code)
 
 	got = execute(t, "", "member", "list", "--group", "1")
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Equal(t, 4, strings.Count(got.out, "\n"), got.out)
 	got = execute(t, "", "init", "--join", "1", "--address", "127.0.0.1:9", "--witness", "--directory", filepath.Join(t.TempDir(), "n"))
-	require.Equal(t, ExitUsage, got.code, got.err)
+	require.Equal(t, cli.ExitUsage, got.code, got.err)
 	require.Contains(t, got.err, "the new replica has a state as the others")
 }

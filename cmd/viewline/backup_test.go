@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"os"
@@ -10,11 +11,15 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/viewline/viewline/internal/operator"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/backup"
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/server"
 )
 
@@ -33,20 +38,20 @@ func testBackupCommands(t *testing.T) {
 	}
 	const moment = `\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z`
 	none := regexp.QuoteMeta("viewline: backup: there is no backup in "+place+": ") + `.*\n  make one: .*\n`
-	want(ExitNotFound, none, "backup", "--incremental", place)
-	want(ExitNotFound, none, "backup", "list", place)
-	want(ExitNotFound, none, "backup", "verify", place)
-	want(ExitOK, "", "put", "a", "1")
-	want(ExitOK, "saved the state of "+moment+`, timestamp \d+: 1 objects, 32 bytes`+"\n", "backup", place)
-	want(ExitOK, "", "put", "a", "2")
-	want(ExitOK, "", "put", "b", "3")
+	want(cli.ExitNotFound, none, "backup", "--incremental", place)
+	want(cli.ExitNotFound, none, "backup", "list", place)
+	want(cli.ExitNotFound, none, "backup", "verify", place)
+	want(cli.ExitOK, "", "put", "a", "1")
+	want(cli.ExitOK, "saved the state of "+moment+`, timestamp \d+: 1 objects, 32 bytes`+"\n", "backup", place)
+	want(cli.ExitOK, "", "put", "a", "2")
+	want(cli.ExitOK, "", "put", "b", "3")
 	var second backup.Backup
 	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "backup", place, "--incremental", "-o", "json").out), &second))
 	require.EqualValues(t, 2, second.Objects)
-	want(ExitOK, `TIME +TIMESTAMP +KIND +OBJECTS +SIZE\n`+moment+` +\d+ +full +1 +\d+ bytes\n`+moment+` +`+
+	want(cli.ExitOK, `TIME +TIMESTAMP +KIND +OBJECTS +SIZE\n`+moment+` +\d+ +full +1 +\d+ bytes\n`+moment+` +`+
 		strconv.FormatUint(uint64(second.Timestamp), 10)+` +incremental +2 +\d+ bytes\n`, "backup", "list", place)
-	want(ExitOK, `2 backups, 2 files, \d+ bytes: all as they were written\n`, "backup", "verify", place)
-	want(ExitRefused, `(?s)viewline: the cluster was not set up for a restore: the node at .* serves everybody.*\n  nothing is changed; .*`, "restore", place)
+	want(cli.ExitOK, `2 backups, 2 files, \d+ bytes: all as they were written\n`, "backup", "verify", place)
+	want(cli.ExitRefused, `(?s)viewline: the cluster was not set up for a restore: the node at .* serves everybody.*\n  nothing is changed; .*`, "restore", place)
 
 	small.ForRestore, small.Admin = true, true
 	restored := startCluster(t, small)
@@ -61,19 +66,19 @@ func testBackupCommands(t *testing.T) {
 		return 0
 	}
 	require.Equal(t, http.StatusServiceUnavailable, ready())
-	want(ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "backup", filepath.Join(t.TempDir(), "none"), "--timeout", "1s")
-	want(ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "get", "a", "--timeout", "1s")
-	want(ExitOK, `(?s).*The cluster was set up for a restore, and serves nobody else.*`, "status")
-	want(ExitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", place, "--at", "1999-01-01T00:00:00Z")
-	want(ExitOK, "restored the state of "+moment+`, timestamp \d+: 1 objects; the cluster serves`+"\n",
+	want(cli.ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "backup", filepath.Join(t.TempDir(), "none"), "--timeout", "1s")
+	want(cli.ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "get", "a", "--timeout", "1s")
+	want(cli.ExitOK, `(?s).*The cluster was set up for a restore, and serves nobody else.*`, "status")
+	want(cli.ExitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", place, "--at", "1999-01-01T00:00:00Z")
+	want(cli.ExitOK, "restored the state of "+moment+`, timestamp \d+: 1 objects; the cluster serves`+"\n",
 		"restore", place, "--at", strconv.FormatUint(uint64(second.Timestamp-1), 10))
-	want(ExitOK, "1\n", "get", "a")
+	want(cli.ExitOK, "1\n", "get", "a")
 	require.Equal(t, http.StatusOK, ready())
-	want(ExitRefused, `(?s)viewline: the cluster was not set up for a restore, or that has ended\n.*`, "restore", place)
+	want(cli.ExitRefused, `(?s)viewline: the cluster was not set up for a restore, or that has ended\n.*`, "restore", place)
 
 	file := filepath.Join(place, second.Files[0].Name)
 	require.NoError(t, os.Truncate(file, 20))
-	want(ExitVerification, `viewline: backup: damaged: `+regexp.QuoteMeta(second.Files[0].Name)+` has 20 bytes of \d+\n`, "backup", "verify", place)
+	want(cli.ExitVerification, `viewline: backup: damaged: `+regexp.QuoteMeta(second.Files[0].Name)+` has 20 bytes of \d+\n`, "backup", "verify", place)
 }
 
 func TestBackupUsage(t *testing.T) {
@@ -87,23 +92,121 @@ func TestBackupUsage(t *testing.T) {
 	})
 }
 
-// TestInitForRestore: a run that goes on after an interrupted one marks all directories as that has, and a later one none.
-func TestInitForRestore(t *testing.T) {
-	layout, err := cluster.LocalLayout(t.TempDir(), 1, 1, 1)
+// TestBackupMaintenance: metrics, a broken chain, the check of the age, and prune.
+func TestBackupMaintenance(t *testing.T) { synctest.Test(t, testBackupMaintenance) }
+
+func testBackupMaintenance(t *testing.T) {
+	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
+	place, metrics := t.TempDir(), filepath.Join(t.TempDir(), "backup.prom")
+	want := func(code int, text string, arguments ...string) {
+		t.Helper()
+		got := execute(t, "", arguments...)
+		require.Equal(t, code, got.code, got.err)
+		require.Regexp(t, text, got.out+got.err)
+	}
+	want(cli.ExitOK, "", "put", "a", "1")
+	want(cli.ExitOK, "^saved", "backup", place, "--rate", "0.1", "--metrics-file", metrics)
+	text, err := os.ReadFile(metrics)
 	require.NoError(t, err)
-	layout.ForRestore = true
-	_, err = server.Initialise(layout)
+	require.Regexp(t, `(?m)^viewline_backup_last_success_timestamp_seconds\{cluster="[0-9a-f]{32}"\} \d{9,10}$`, string(text))
+	want(cli.ExitOK, "full", "backup", "list", place, "--max-age", "1h")
+	want(cli.ExitVerification, "the newest backup is too old", "backup", "list", place, "--max-age", "1ms")
+
+	parts, err := filepath.Glob(filepath.Join(place, "*.part"))
 	require.NoError(t, err)
-	mark := func(name string) string { return filepath.Join(layout.Directory, name, "data", "RESTORING") }
-	require.NoError(t, os.Remove(mark("shard-1-1")))
-	require.NoError(t, os.Remove(filepath.Join(layout.Directory, "cluster-initialised")))
-	layout.ForRestore = false
-	_, err = server.Initialise(layout)
+	require.NoError(t, os.Remove(parts[0]))
+	want(cli.ExitOK, "warning: the newest backup cannot be restored", "backup", "list", place)
+	want(cli.ExitVerification, "is missing", "backup", "list", place, "--max-age", "1h")
+	want(cli.ExitOK, "warning: making a full backup.* is missing", "backup", place, "--incremental")
+
+	want(cli.ExitOK, "^removed 0 backups, 0 bytes; 2 remain", "backup", "prune", place, "--keep-within", "1h")
+	want(cli.ExitVerification, "^removed 0 backups.*\nviewline: backup: damaged: "+filepath.Base(parts[0]), "backup", "prune", place, "--keep-full", "2")
+	want(cli.ExitOK, "\nwould remove 1 backups", "backup", "prune", place, "--keep-full", "1", "--dry-run")
+	want(cli.ExitOK, "\nremoved 1 backups, .*; 1 remain", "backup", "prune", place, "--keep-full", "1")
+	want(cli.ExitOK, `"removed": \[\]`, "backup", "prune", place, "--keep-full", "1", "-o", "json")
+	want(cli.ExitOK, "^1 backups", "backup", "verify", place)
+	want(cli.ExitNotFound, "there is no backup", "backup", "prune", filepath.Join(place, "none"), "--keep-full", "1")
+	want(cli.ExitOK, `--rate float .*\(default 12\)`, "backup", "--help")
+}
+
+func TestBackupMaintenanceUsage(t *testing.T) {
+	lines := []usageCase{
+		{"backup prune x", "say what to keep"},
+		{"backup prune x --keep-full -1 --keep-within 1h", "say what to keep"},
+		{"backup list x --max-age -1h", "need a positive duration"},
+		{"backup x --rate 0.099", "need 0.1 or more"},
+	}
+	for _, place := range []string{"nfs://127.0.0.1/main", "gs://b", "S3://b", "s3:/b", "s3:b", "file:///tmp/b", "root@localhost:/b"} {
+		lines = append(lines, usageCase{"backup " + place, "is not a directory or s3://"}, usageCase{"restore " + place, "is not a directory or s3://"})
+	}
+	requireUsageErrors(t, lines)
+}
+
+// TestRestoreIntoAStandaloneStore takes a backup from one store of cluster.Open to another.
+func TestRestoreIntoAStandaloneStore(t *testing.T) { synctest.Test(t, testRestoreIntoAStandaloneStore) }
+
+func testRestoreIntoAStandaloneStore(t *testing.T) {
+	ctx, place, directory := t.Context(), t.TempDir(), filepath.Join(t.TempDir(), "restored")
+	want := func(code int, text string, arguments ...string) string {
+		t.Helper()
+		got := execute(t, "", arguments...)
+		require.Equal(t, code, got.code, got.err)
+		require.Regexp(t, text, got.out+got.err)
+		return got.out + got.err
+	}
+	time.Sleep(466 * time.Millisecond) // the backup must not be of a whole second
+	old, err := cluster.Open(ctx, t.TempDir(), cluster.OpenOptions{Network: network})
 	require.NoError(t, err)
-	require.FileExists(t, mark("shard-1-1"))
-	require.NoError(t, os.Remove(mark("shard-1-1")))
-	layout.ForRestore = true
-	_, err = server.Initialise(layout)
+	t.Setenv("VIEWLINE_COORDINATORS", old.Addr())
+	want(cli.ExitOK, "", "put", "a", "1")
+	var saved backup.Backup
+	require.NoError(t, json.Unmarshal([]byte(want(cli.ExitOK, "", "backup", place, "-o", "json")), &saved))
+	require.NotZero(t, saved.Time.Nanosecond())
+	want(cli.ExitRefused, "viewline start --for-restore", "restore", place)
+	require.NoError(t, old.Close())
+
+	require.NoError(t, startForRestore(t, directory, "127.0.0.1:9001")())
+	_, err = cluster.Open(ctx, directory, cluster.OpenOptions{Network: network})
+	require.ErrorContains(t, err, "has not finished")
+
+	stop := startForRestore(t, directory, "127.0.0.1:9002")
+	want(cli.ExitUnavailable, "being restored", "get", "a", "--timeout", "1s")
+	refusal := want(cli.ExitNotFound, "the first one is of", "restore", place, "--at", "1999-01-01T00:00:00Z")
+	want(cli.ExitOK, "1 objects; the cluster serves", "restore", place, "--at", regexp.MustCompile(`is of (\S+)`).FindStringSubmatch(refusal)[1])
+	before := strconv.FormatUint(uint64(saved.Timestamp), 10)
+	for _, arguments := range [][]string{{"get", "a", "--at", before}, {"get", "a", "--age", "30s"}, {"watch", "a", "--from", before}} {
+		want(cli.ExitRefused, "history also begins anew at a restore", arguments...)
+	}
+	require.NoError(t, stop())
+
+	_, err = server.OpenStandalone(ctx, forRestore(directory, "127.0.0.1:9002"))
+	require.ErrorIs(t, err, operator.ErrNotForRestore)
+
+	restored, err := cluster.Open(ctx, directory, cluster.OpenOptions{Network: network})
 	require.NoError(t, err)
-	require.NoFileExists(t, mark("shard-1-1"), "the cluster was set up before")
+	t.Setenv("VIEWLINE_COORDINATORS", restored.Addr())
+	want(cli.ExitOK, "^1\n$", "get", "a")
+	want(cli.ExitOK, "", "put", "b", "2")
+	require.NoError(t, restored.Close())
+}
+
+func forRestore(directory, address string) server.StandaloneOptions {
+	return server.StandaloneOptions{Directory: directory, Listen: address, ForRestore: true, Node: server.NodeOptions{Network: network}}
+}
+
+// startForRestore does what start --for-restore does, without its changes to the process, and directs commands to that store.
+func startForRestore(t *testing.T, directory, address string) (stop func() error) {
+	t.Helper()
+	store, err := server.OpenStandalone(t.Context(), forRestore(directory, address))
+	require.NoError(t, err)
+	running, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- store.Run(running, time.Second) }()
+	require.True(t, store.Restoring)
+	t.Setenv("VIEWLINE_COORDINATORS", address)
+	return func() error {
+		cancel()
+		return <-ended
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -65,7 +66,7 @@ func TestForceCommand(t *testing.T) {
 	}
 
 	got := force(directories...)
-	require.Equal(t, ExitRefused, got.code, got.err)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "nothing was changed")
 	require.Contains(t, got.err, "--accept-loss")
 	require.Contains(t, got.out, "Durability async")
@@ -77,9 +78,9 @@ func TestForceCommand(t *testing.T) {
 	require.Contains(t, got.out, "1 of the group's 3 replicas are not given")
 	require.Contains(t, got.out, "would go on from operation 4")
 	got = force("--accept-loss", directories[0])
-	require.Equal(t, ExitRefused, got.code, got.err)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "2 of the group's 3 replicas are needed, and 1 are here")
-	require.Equal(t, ExitRefused, force("--accept-loss", directories[0], directories[0]).code)
+	require.Equal(t, cli.ExitRefused, force("--accept-loss", directories[0], directories[0]).code)
 	require.Zero(t, forced())
 
 	var said struct {
@@ -87,7 +88,7 @@ func TestForceCommand(t *testing.T) {
 		Changed bool            `json:"changed"`
 	}
 	got = force(append(directories, "--accept-loss", "-o", "json")...)
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.NoError(t, json.Unmarshal([]byte(got.out), &said))
 	require.True(t, said.Changed)
 	require.EqualValues(t, 5, said.Plan.Op)
@@ -97,7 +98,7 @@ func TestForceCommand(t *testing.T) {
 
 	for _, again := range [][]string{directories, append([]string{"--accept-loss"}, directories...)} {
 		got = force(again...)
-		require.Equal(t, ExitOK, got.code, got.err)
+		require.Equal(t, cli.ExitOK, got.code, got.err)
 		require.Contains(t, got.out, "the group starts without this")
 		require.Contains(t, got.out, "was forced")
 	}
@@ -113,8 +114,8 @@ func TestForceWithoutViews(t *testing.T) {
 		require.NoError(t, os.Truncate(filepath.Join(config.Data, "replica.db"), 5000))
 	}
 	got := execute(t, "", append([]string{"force", "--accept-loss"}, directories...)...)
-	require.Equal(t, ExitRefused, got.code, got.err)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "replica 1: vr: storage is damaged")
-	require.Equal(t, ExitUsage, execute(t, "", "force").code)
-	require.Equal(t, ExitUsage, execute(t, "", strings.Fields("force /nowhere/at/all")...).code)
+	require.Equal(t, cli.ExitUsage, execute(t, "", "force").code)
+	require.Equal(t, cli.ExitUsage, execute(t, "", strings.Fields("force /nowhere/at/all")...).code)
 }

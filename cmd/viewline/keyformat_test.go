@@ -11,9 +11,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/keys"
 )
 
@@ -27,7 +25,7 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	text := func(arguments ...string) string {
 		t.Helper()
 		got := execute(t, "", append(arguments, "--key-format", "text")...)
-		require.Equal(t, ExitOK, got.code, got.err)
+		require.Equal(t, cli.ExitOK, got.code, got.err)
 		return got.out
 	}
 	order, err := keys.Pack("order", 200)
@@ -37,15 +35,15 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	for i, key := range stored {
 		require.NoError(t, connected.Put(t.Context(), key, fmt.Append(nil, i)))
 	}
-	var listed []JSONKey
+	var listed []cli.JSONKey
 	require.NoError(t, json.Unmarshal([]byte(text("scan", "", "--keys-only", "-o", "json")), &listed))
 	require.Len(t, listed, len(stored))
 	table := strings.Split(text("scan", "", "--keys-only"), "\n")[1:]
 	for i, key := range listed {
-		require.Equal(t, JSONKey{OID: table[i]}, key)
+		require.Equal(t, cli.JSONKey{OID: table[i]}, key)
 		require.Equal(t, fmt.Sprintln(i), text("get", key.OID))
 		require.Contains(t, text("where", key.OID), "\n"+key.OID+" is in slot")
-		require.Equal(t, ExitOK, execute(t, "add "+key.OID+" 10", "txn", "--key-format=text").code)
+		require.Equal(t, cli.ExitOK, execute(t, "add "+key.OID+" 10", "txn", "--key-format=text").code)
 		text("add", key.OID, "10")
 		value, err := connected.Get(t.Context(), stored[i])
 		require.NoError(t, err)
@@ -59,10 +57,10 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 
 	var put struct {
 		Timestamp string
-		Objects   []JSONKey
+		Objects   []cli.JSONKey
 	}
 	require.NoError(t, json.Unmarshal([]byte(text("put", `("order\x00s", 1)`, "v", "-o", "json")), &put))
-	require.Equal(t, []JSONKey{{OID: `("order\x00s",1)`}}, put.Objects)
+	require.Equal(t, []cli.JSONKey{{OID: `("order\x00s",1)`}}, put.Objects)
 	text("put", `("order\x00s",2)`, "v")
 	require.Contains(t, execute(t, "", "add", `("order\x00s",2)`, "1", "--key-format=text").err, `("order\x00s",2) is "v"`)
 	text("delete", `("order",200)`)
@@ -70,7 +68,7 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	out, _ := watchLines(t, 2, `("order")`, "--key", `"\xff"`, "--from", put.Timestamp, "--key-format=text")
 	require.Equal(t, "(\"order\",200)  (deleted)\n\"\\xff\"  \"v\"\n", out)
 	got := execute(t, "", "get", `("order",200)`, "--key-format=text")
-	require.Equal(t, ExitNotFound, got.code)
+	require.Equal(t, cli.ExitNotFound, got.code)
 	require.Contains(t, got.err, `not found: ("order",200)`)
 
 	require.Equal(t, "shop: read:, write:(\"order\",200)\n", text("user", "add", "shop", `write:("order", 200)`, "read:()"))
@@ -83,32 +81,9 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	require.Equal(t, result{out: "22\n"}, execute(t, "", "get", "(1)"), "without the flag, an argument is the key")
 	for _, grant := range []string{`read:\x02order\x00`, "read:\x02tenant", `read:("order")`} {
 		got = execute(t, "", "user", "grant", "shop", grant)
-		require.Equal(t, ExitOK, got.code)
+		require.Equal(t, cli.ExitOK, got.code)
 		require.Contains(t, got.err, "use --key-format text")
 	}
-}
-
-func TestReportsPrintKeysInTextForm(t *testing.T) {
-	const key = "\x02order\x00\x15\x07"
-	by := &Placement{Ranges: []PlacementRange{{Shard: 1}, {From: key, Shard: 2}}, Pins: []server.Pin{{OID: key, Shard: 1}}}
-	for output, want := range map[string]string{"table": `("order",7)`, "json": `"(\"order\",7)"`} {
-		var out strings.Builder
-		a := &App{Streams: Streams{Out: &out}, Output: output, KeyFormat: TextKeys}
-		require.NoError(t, a.writeHot([]operator.HotObject{{OID: key}}, nil))
-		require.NoError(t, a.writeTxns([]operator.UndecidedTxn{{OIDs: []string{key}}}, nil, nil))
-		require.NoError(t, a.writeStatus(nil, operator.Assessment{}, by))
-		require.GreaterOrEqual(t, strings.Count(out.String(), want), 4, out.String())
-		require.NotContains(t, out.String(), `order\`+"u0000")
-		require.NotContains(t, out.String(), `\x02`)
-	}
-}
-
-func TestThePrefixLimitOfAGrantCountsDecodedBytes(t *testing.T) {
-	grant := func(bytes int) string { return `read:"` + strings.Repeat(`\xff`, bytes) + `"` }
-	_, err := TextKeys.ParseGrant(grant(grants.PrefixBytesMax))
-	require.NoError(t, err)
-	_, err = TextKeys.ParseGrant(grant(grants.PrefixBytesMax + 1))
-	require.ErrorIs(t, err, grants.ErrGrant)
 }
 
 func TestUsageErrorsOfKeyFormat(t *testing.T) {

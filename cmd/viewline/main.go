@@ -1,5 +1,4 @@
-// Command viewline sets up, runs and uses viewline clusters. It only reads flags and configuration, calls the other
-// packages, and prints their results.
+// Command viewline sets up, runs and uses viewline clusters.
 package main
 
 import (
@@ -9,16 +8,17 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/threads"
 )
 
 func main() {
-	if len(os.Args) > 1 && slices.Contains([]string{"start", "node", replicaVerb(0), replicaVerb(1)}, os.Args[1]) {
+	if len(os.Args) > 1 && slices.Contains([]string{"start", "node", "coordinator", "shardserver"}, os.Args[1]) {
 		threads.Rest()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second interrupt ends the process at once
-	code := run(ctx, os.Args[1:], Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Program: ProgramName(os.Args[0])})
+	code := run(ctx, os.Args[1:], cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Program: cli.ProgramName(os.Args[0])})
 	stop()
 	os.Exit(code)
 }

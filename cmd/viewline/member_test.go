@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -23,16 +23,8 @@ func TestMemberUsage(t *testing.T) {
 		"init --join 1", "init --join one --address 127.0.0.1:1", "init --address 127.0.0.1:1", "init --join 1 --address 127.0.0.1:1 cluster.toml", "init",
 	} {
 		got := execute(t, "", append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "100ms")...)
-		require.Equal(t, ExitUsage, got.code, "%s: %s", line, got.err)
+		require.Equal(t, cli.ExitUsage, got.code, "%s: %s", line, got.err)
 	}
-}
-
-// freeAddress returns an available address for a node.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	address, err := server.FreeAddressOn(network)
-	require.NoError(t, err)
-	return address
 }
 
 // TestMemberCommands adds a new replica, removes a member, and restores one that has lost its disk, like an
@@ -49,40 +41,40 @@ func testMemberCommands(t *testing.T, backend string) {
 	})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	t.Setenv("VIEWLINE_TIMEOUT", "30s")
-	require.Equal(t, ExitOK, execute(t, "", "put", "alice", "100").code)
+	require.Equal(t, cli.ExitOK, execute(t, "", "put", "alice", "100").code)
 	newcomer := joinByCommand(t, c)
 
 	got := execute(t, "", "member", "add", "--group", "1", newcomer, "--dry-run")
-	require.Equal(t, ExitUnavailable, got.code, got.err)
+	require.Equal(t, cli.ExitUnavailable, got.code, got.err)
 	require.Contains(t, got.err, "the node of a new replica has to run")
 	require.NoError(t, c.Restart(1, 4))
 	awaitDryRun(t, newcomer)
 	require.Equal(t, []uint64{0, 0, 0}, epochs(t), "a dry run changes nothing")
 
 	got = execute(t, "", "member", "add", "--group", "1", newcomer)
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Regexp(t, `^epoch 1 of shard 1 has begun; its members: 1, 2, 3, 4; replica [1-4] serves\n$`, got.out)
 	require.Equal(t, "note: a group of 4 can lose no more members than one of 3: an odd number is best\n", got.err)
 	require.Equal(t, []uint64{1, 1, 1, 1}, epochs(t))
 	got = execute(t, "", "member", "add", "--group", "1", newcomer)
-	require.Equal(t, ExitRefused, got.code)
+	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "replica 4, a member already")
 	got = execute(t, "", "init", "--join", "1", "--address", newcomer, "--directory", c.NodeDirectory(1, 4))
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "nothing is changed")
 	require.Contains(t, got.out, "It is a member already.")
 
 	require.NoError(t, c.AwaitMembers(t.Context(), 1))
 	got = execute(t, "", "member", "remove", "--group", "1", "3")
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Regexp(t, `^epoch 2 of shard 1 has begun; its members: 1, 2, 4; replica [124] serves\n`+
 		`replica 3 has left: its node can be stopped, and its directory deleted\n$`, got.out)
 	require.NoError(t, c.Kill(1, 3))
 	got = execute(t, "", "member", "remove", "--group", "1", "3")
-	require.Equal(t, ExitRefused, got.code)
+	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "its members: replicas 1, 2 and 4")
 	got = execute(t, "", "init", "--join", "1", "--address", freeAddress(t), "--replica", "3", "--directory", filepath.Join(t.TempDir(), "n"))
-	require.Equal(t, ExitRefused, got.code)
+	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "no id is used again")
 
 	rejoinAfterDiskLoss(t, c)
@@ -97,12 +89,12 @@ func joinByCommand(t *testing.T, c *cluster.Cluster) (address string) {
 	directory := c.NodeDirectory(1, 4)
 	line := []string{"init", "--join", "1", "--address", address, "--directory", directory}
 	got := execute(t, "", line...)
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Regexp(t, `^shard-1-4 of cluster [0-9a-f]{32} is set up; start it, in a terminal or service of its own:\n`+
 		`  viewline shardserver --config `+directory+`/node.toml\nThen let it in:\n  viewline member add --group 1 `+address+
 		`\nor, in the place of replica N:\n  viewline member replace --group 1 N `+address+`\n$`, got.out)
 	got = execute(t, "", line...)
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "was set up before; nothing is changed")
 	var done cluster.Joined
 	got = execute(t, "", append(line, "-o", "json")...)
@@ -116,10 +108,10 @@ func awaitDryRun(t *testing.T, newcomer string) {
 	t.Helper()
 	require.NoError(t, operator.Poll(t.Context(), func() error {
 		got := execute(t, "", "member", "add", "--group", "1", newcomer, "--dry-run")
-		if got.code == ExitUnavailable {
+		if got.code == cli.ExitUnavailable {
 			return fmt.Errorf("it says: %s", got.err)
 		}
-		require.Equal(t, ExitOK, got.code, got.err)
+		require.Equal(t, cli.ExitOK, got.code, got.err)
 		require.Regexp(t, `(?s)^REPLICA  ADDRESS .*\n      4  `+newcomer+`  joins  yes .*\nepoch 1 would begin; nothing was changed\n$`, got.out)
 		return nil
 	}))
@@ -136,14 +128,14 @@ func rejoinAfterDiskLoss(t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, c.Kill(1, 2))
 	require.NoError(t, os.RemoveAll(config.Data))
 	got = execute(t, "", line...)
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "viewline member replace --group 1 2 "+config.Address())
 	require.NoError(t, c.Restart(1, 2))
 	got = execute(t, "", "member", "add", "--group", "1", config.Address())
-	require.Equal(t, ExitRefused, got.code)
+	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "viewline member replace --group 1 2 "+config.Address())
 	got = execute(t, "", "member", "replace", "--group", "1", "2", config.Address())
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Regexp(t, `^epoch 3 of shard 1 has begun; its members: 1, 2, 4; replica [124] serves\n$`, got.out)
 	require.Equal(t, []uint64{3, 3, 3}, epochs(t))
 }
@@ -152,7 +144,7 @@ func rejoinAfterDiskLoss(t *testing.T, c *cluster.Cluster) {
 func epochs(t *testing.T) (found []uint64) {
 	t.Helper()
 	got := execute(t, "", "member", "list", "-o", "json", "--group", "1")
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	var rows []memberRow
 	require.NoError(t, json.Unmarshal([]byte(got.out), &rows))
 	for _, row := range rows {
@@ -163,57 +155,5 @@ func epochs(t *testing.T) (found []uint64) {
 	return found
 }
 
-func TestMemberList(t *testing.T) {
-	a, out := &App{Output: "table"}, &strings.Builder{}
-	a.Out = out
-	member := func(replica uint32, incarnation uint64) operator.EpochMember {
-		return operator.EpochMember{Replica: replica, Address: fmt.Sprint("h:", replica), Incarnation: incarnation}
-	}
-	found := operator.Members{
-		Membership: operator.Membership{Group: 2, Epoch: 5, Members: []operator.EpochMember{member(1, 1), member(2, 7), member(3, 1), member(6, 9)}},
-		Lives:      map[uint32]uint64{1: 1, 2: 1, 6: 9},
-		Replicas: []operator.Replica{
-			{Role: "primary", Status: "normal", Serving: true, Op: 10},
-			{Role: "backup", Status: "left", Op: 3, Lag: 7},
-			{Error: "refused"},
-			{Role: "backup", Status: "stopped", Failure: "the disk is full", Op: 10},
-		},
-	}
-	found.Members[3].Witness = true
-	require.NoError(t, a.writeMembers(memberRows(&found)))
-	require.Equal(t, `GROUP    EPOCH  REPLICA  ADDRESS  INCARNATION  WITNESS  ROLE     STATE                           OP  LAG
-shard 2      5        1  h:1                1  -        primary  normal, serving                 10    0
-shard 2      5        2  h:2                7  -        backup   another incarnation answers: 1   3    7
-shard 2      5        3  h:3                1  -        -        no answer                        0    0
-shard 2      5        6  h:6                9  witness  backup   stopped: the disk is full       10    0
-`, out.String())
-}
-
-func TestChangedIsTold(t *testing.T) {
-	a, out := &App{Output: "table"}, &strings.Builder{}
-	a.Out = out
-	members := []operator.EpochMember{{Replica: 1}, {Replica: 4}}
-	require.NoError(t, a.writeChanged(&operator.Changed{Epoch: 3, Members: members, Primary: 4, Left: []uint32{2}, Silent: []uint32{3}}, nil))
-	require.Equal(t, `epoch 3 of coordinator has begun; its members: 1, 4; replica 4 serves
-replica 2 has left: its node can be stopped, and its directory deleted
-replica 3 does not answer, and is not needed: its directory can be deleted
-`, out.String())
-	out.Reset()
-	report := []operator.ReplicaReport{
-		{EpochMember: operator.EpochMember{Replica: 1, Address: "h:1"}, Was: true, Will: true, Heard: true, Op: 9, Ready: true},
-		{EpochMember: operator.EpochMember{Replica: 2, Address: "h:2"}, Was: true},
-		{EpochMember: operator.EpochMember{Replica: 4, Address: "h:4"}, Will: true, Heard: true, Lag: 9},
-	}
-	require.NoError(t, a.writeChanged(&operator.Changed{DryRun: true, Epoch: 3, Report: report}, operator.ErrNotChanged))
-	require.Equal(t, `REPLICA  ADDRESS  PART    HEARD  OP  LAG  READY
-      1  h:1      stays   yes     9    0  yes
-      2  h:2      leaves  no      0    0  no
-      4  h:4      joins   yes     0    9  no
-
-it would be refused now
-`, out.String())
-	require.Equal(t, "waiting: replica 4 lacks 9 operations", describeWait(report, operator.ErrNotChanged))
-	require.Equal(t, "waiting: "+operator.ErrNotChanged.Error(), describeWait(nil, operator.ErrNotChanged))
-	report[2].Heard = false
-	require.Equal(t, "waiting: replica 4 is not heard", describeWait(report, nil))
-}
+// memberRow holds the fields of `member list -o json` that the tests read.
+type memberRow struct{ Group, Epoch, Incarnation uint64 }

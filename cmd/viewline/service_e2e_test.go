@@ -24,6 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/cli"
 )
 
 // tlsService is a one-node cluster with TLS, set up by init.
@@ -42,7 +43,7 @@ func newTLSService(t *testing.T) *tlsService {
 	layout := "directory = %[1]q\n[[coordinator]]\nreplica = 1\naddress = %[2]q\n[[shard]]\nid = 1\n[[shard.replica]]\nreplica = 1\naddress = %[2]q\n"
 	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, layout, s.data, s.address), 0o600))
 	got := execute(t, "", "init", "--tls", file)
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	nodes, err := filepath.Glob(filepath.Join(s.data, "nodes", "*"))
 	require.NoError(t, err)
 	s.identity, s.authority = nodes[0], filepath.Join(s.data, "authority")
@@ -108,9 +109,9 @@ func TestANodeWithACertificateFromTheFutureCanBeRestarted(t *testing.T) {
 	s := newTLSService(t)
 	s.setValidity(time.Hour, 2*time.Hour)
 	got := execute(t, "", s.arguments()...)
-	require.Equal(t, ExitServer, got.code, got.err)
+	require.Equal(t, cli.ExitServer, got.code, got.err)
 	require.Contains(t, got.err, "not valid yet")
-	require.Equal(t, ExitUsage, execute(t, "", "cert", "show", s.identity).code)
+	require.Equal(t, cli.ExitUsage, execute(t, "", "cert", "show", s.identity).code)
 }
 
 func TestANodeReportsItsExpiredCertificateUntilItIsRenewed(t *testing.T) {
@@ -129,11 +130,11 @@ func TestANodeReportsItsExpiredCertificateUntilItIsRenewed(t *testing.T) {
 	awaitLog(`level=ERROR msg="the certificate has expired"`)
 	require.Regexp(t, "^503 .*the certificate has ended", ready())
 	got := s.client("put", "k", "v")
-	require.Equal(t, ExitUnavailable, got.code)
+	require.Equal(t, cli.ExitUnavailable, got.code)
 	require.Contains(t, got.err, "renew the node's certificate")
 	require.NotContains(t, got.err, "--identity")
 
-	require.Equal(t, ExitOK, execute(t, "", "cert", "node", s.address, "--authority", s.authority, "--out", s.identity, "--renew").code)
+	require.Equal(t, cli.ExitOK, execute(t, "", "cert", "node", s.address, "--authority", s.authority, "--out", s.identity, "--renew").code)
 	awaitLog("new certificates are in use")
 	require.Equal(t, result{}, s.client("put", "k", "v"))
 	require.Equal(t, "200 OK: ok\n", ready())

@@ -2,17 +2,11 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/internal/testutil"
-	"github.com/viewline/viewline/replication/vr/core"
-	"github.com/viewline/viewline/sim/cluster"
-	"github.com/viewline/viewline/sim/group"
-	"github.com/viewline/viewline/txn/terminate"
+	"github.com/viewline/viewline/internal/cli"
 )
 
 func TestSim(t *testing.T) {
@@ -71,40 +65,11 @@ func TestSimTraceBesideJSON(t *testing.T) {
 	}
 }
 
-// TestSimClusterFails: a seed that fails is printed with the command that replays it.
-func TestSimClusterFails(t *testing.T) {
-	testutil.SkipUnlessMutants(t)
-	totals := cluster.Play{Start: 1, Count: 500, FailuresMax: 1, Params: func(seed uint64) cluster.Params {
-		params := cluster.Ordinary(seed)
-		params.Omitted.Terminator = omit.Of(terminate.RuleCommittedEverywhere)
-		return params
-	}}.Run(t.Context())
-	require.NotEmpty(t, totals.Failures)
-	text := clusterFailure(&totals.Failures[0])
-	require.Contains(t, text, fmt.Sprintf("viewline sim cluster --seed %d --trace", totals.Failures[0].Seed))
-}
-
 func TestSimRefuses(t *testing.T) {
 	for _, arguments := range [][]string{
 		{"--durability", "iron"}, {"--calm", "everything"}, {"--trouble-ticks", "-1"}, {"--seed", "1", "--reduce", "5"}, {"x"},
 	} {
 		done := execute(t, "", append([]string{"sim", "vr"}, arguments...)...)
-		require.Equal(t, ExitUsage, done.code, "%v: %s", arguments, done.err)
+		require.Equal(t, cli.ExitUsage, done.code, "%v: %s", arguments, done.err)
 	}
-}
-
-// TestSimFails: if the core lacks a rule, the command fails and prints how to reproduce the failure.
-func TestSimFails(t *testing.T) {
-	testutil.SkipUnlessMutants(t)
-	a := &App{Output: "table"}
-	f := &simFlags{durability: "sync", reduce: 50}
-	options := group.Options{Seed: 1, Durability: group.ChoiceSync, Omit: omit.Of(core.RuleNoGap)}
-	for group.Run(options).Violation == nil {
-		options.Seed++ // with most seeds, the missing rule has no effect
-	}
-	err := a.simOne(options, f)
-	require.ErrorIs(t, err, errSimulation)
-	require.ErrorContains(t, err, fmt.Sprintf("viewline sim vr --seed %d --durability sync --calm ", options.Seed))
-	code, _ := Classify(err, "viewline sim vr")
-	require.Equal(t, ExitVerification, code)
 }

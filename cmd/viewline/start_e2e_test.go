@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/cli"
 )
 
 // startedStore is a process of viewline start, and what it has printed.
@@ -42,7 +44,7 @@ func startStore(t *testing.T, listen string, flags ...string) *startedStore {
 func (s *startedStore) run(t *testing.T, arguments ...string) string {
 	t.Helper()
 	got := execute(t, "", append(arguments, "--coordinators", s.Address)...)
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	return got.out
 }
 
@@ -53,7 +55,7 @@ func TestStartKeepsItsDataAcrossKills(t *testing.T) {
 	first.run(t, "put", "greeting", "hello")
 
 	got := execute(t, "", "start", "--listen", first.Address)
-	require.Equal(t, ExitRefused, got.code)
+	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "another process runs this store")
 
 	store := first
@@ -72,9 +74,9 @@ func TestStartKeepsItsDataAcrossKills(t *testing.T) {
 	require.NoError(t, err)
 	defer taken.Close()
 	got = execute(t, "", "start", "--listen", taken.Addr().String())
-	require.Equal(t, ExitRefused, got.code)
+	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "give another address with --listen")
-	require.Equal(t, ExitRefused, execute(t, "", "start", "--dir", "other", "--listen", taken.Addr().String()).code)
+	require.Equal(t, cli.ExitRefused, execute(t, "", "start", "--dir", "other", "--listen", taken.Addr().String()).code)
 	require.NoDirExists(t, "other")
 	got = execute(t, "", "start", "--listen", "127.0.0.1:0", "--admin", taken.Addr().String())
 	require.Contains(t, got.err, "give another address with --admin")
@@ -93,7 +95,7 @@ func TestStartForRestore(t *testing.T) {
 	store.run(t, "restore", place)
 	require.NoError(t, store.command.Process.Kill())
 	got := execute(t, "", "start", "--listen", "127.0.0.1:0", "--for-restore")
-	require.Equal(t, ExitRefused, got.code)
+	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "has a store already")
 	require.Contains(t, startStore(t, "127.0.0.1:0").run(t, "get", "greeting"), "hello")
 }
@@ -134,7 +136,7 @@ func TestStartInAnUnwritableDirectory(t *testing.T) {
 		}
 		out, _ := command.CombinedOutput()
 		require.Contains(t, string(out), "permission denied")
-		require.Contains(t, string(out), permissionHint)
-		require.Equal(t, ExitServer, command.ProcessState.ExitCode())
+		require.Contains(t, string(out), "run it as the user who owns these files")
+		require.Equal(t, cli.ExitServer, command.ProcessState.ExitCode())
 	}
 }

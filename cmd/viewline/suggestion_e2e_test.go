@@ -15,6 +15,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/keytext"
 )
 
@@ -42,20 +43,20 @@ func TestSuggestedCommandsWorkInAShell(t *testing.T) {
 	}
 	for i, line := range lines {
 		user := fmt.Sprint("user", i)
-		require.Equal(t, ExitOK, execute(t, "", "cert", "user", user, "--authority", filepath.Join(directory, "authority"), "--out", filepath.Join(directory, user)).code)
+		require.Equal(t, cli.ExitOK, execute(t, "", "cert", "user", user, "--authority", filepath.Join(directory, "authority"), "--out", filepath.Join(directory, user)).code)
 		denied := as(i, line...)
-		require.Equal(t, ExitRefused, denied.code, denied.err)
+		require.Equal(t, cli.ExitRefused, denied.code, denied.err)
 		suggested := regexp.MustCompile(`\((viewline user .*)\)\n`).FindStringSubmatch(denied.err)
 		require.NotNil(t, suggested, denied.err)
 		got := paste(t, suggested[1])
-		require.Equal(t, ExitOK, got.code, got.err)
+		require.Equal(t, cli.ExitOK, got.code, got.err)
 		require.Empty(t, got.err)
 	}
 	for i, line := range lines {
-		require.Eventually(t, func() bool { return as(i, line...).code == ExitOK }, time.Minute, 100*time.Millisecond, "%.100q", line)
+		require.Eventually(t, func() bool { return as(i, line...).code == cli.ExitOK }, time.Minute, 100*time.Millisecond, "%.100q", line)
 	}
 	for _, other := range []string{`("tenant","acme2",1)`, `("tenant","acme\x00x",1)`, `("tenant")`} {
-		require.Equal(t, ExitRefused, as(0, "get", other).code, other)
+		require.Equal(t, cli.ExitRefused, as(0, "get", other).code, other)
 	}
 
 	_, suggested, _ := strings.Cut(execute(t, "", "add", "--key-format", "text", `("$n")`, "-3").err, "goes after --: ")

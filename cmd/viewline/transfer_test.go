@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/operator"
 )
 
@@ -21,13 +22,13 @@ func testTransferCommand(t *testing.T) {
 	for _, group := range []string{"1", "coordinator"} {
 		for replica := uint32(1); replica <= 3; replica++ {
 			got := execute(t, "", "transfer", group, fmt.Sprint(replica))
-			require.Equal(t, ExitOK, got.code, got.err)
+			require.Equal(t, cli.ExitOK, got.code, got.err)
 			require.Contains(t, got.out, fmt.Sprintf("replica %d is the primary of view ", replica))
 		}
 	}
 	var done operator.Transferred
 	got := execute(t, "", "transfer", "1", "0", "-o", "json")
-	require.Equal(t, ExitOK, got.code, got.err)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.NoError(t, json.Unmarshal([]byte(got.out), &done))
 	require.NotZero(t, done.From)
 	require.NotZero(t, done.Primary)
@@ -36,15 +37,15 @@ func testTransferCommand(t *testing.T) {
 	away := 6 - done.Primary - done.From
 	require.NoError(t, c.Kill(1, away))
 	got = execute(t, "", "transfer", "1", fmt.Sprint(away))
-	require.Equal(t, ExitUnavailable, got.code, got.err)
+	require.Equal(t, cli.ExitUnavailable, got.code, got.err)
 	require.Contains(t, got.err, "not up to date in time")
 	for _, refused := range [][]string{{"1", "9"}, {"7", "1"}} {
-		require.Equal(t, ExitRefused, execute(t, "", append([]string{"transfer"}, refused...)...).code)
+		require.Equal(t, cli.ExitRefused, execute(t, "", append([]string{"transfer"}, refused...)...).code)
 	}
 }
 
 func TestTransferUsage(t *testing.T) {
 	for _, line := range []string{"transfer", "transfer 1", "transfer one 1", "transfer 1 one", "transfer 1 -1", "transfer 1 2 3"} {
-		require.Equal(t, ExitUsage, execute(t, "", strings.Fields(line)...).code, line)
+		require.Equal(t, cli.ExitUsage, execute(t, "", strings.Fields(line)...).code, line)
 	}
 }

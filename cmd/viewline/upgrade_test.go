@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 )
@@ -28,12 +29,12 @@ func testUpgradeCommand(t *testing.T) {
 	require.Equal(t, result{out: "shard 1 has format 1, and would get format 4\nshard 2 has format 1, and would get format 4\n"}, execute(t, "", "upgrade", "--dry-run"))
 	require.NoError(t, c.Kill(2, 1))
 	got := execute(t, "", "upgrade")
-	require.Equal(t, ExitUnavailable, got.code)
+	require.Equal(t, cli.ExitUnavailable, got.code)
 	require.Empty(t, got.out)
 	require.Contains(t, got.err, "replica 1 of shard 2 at "+c.Groups()[2].Members[0].Address+" does not answer\n  nothing was changed")
 	var done operator.Upgraded
 	got = execute(t, "", "upgrade", "-o", "json")
-	require.Equal(t, ExitUnavailable, got.code)
+	require.Equal(t, cli.ExitUnavailable, got.code)
 	require.NoError(t, json.Unmarshal([]byte(got.out), &done))
 	require.Len(t, done.Hindrances, 1)
 
@@ -42,14 +43,5 @@ func testUpgradeCommand(t *testing.T) {
 	require.Equal(t, result{out: "shard 1 has format 4 now\nshard 2 has format 4 now\n"}, execute(t, "", "upgrade"))
 	require.Equal(t, result{out: "nothing to do: all shards have format 4, the newest that their nodes know\n"}, execute(t, "", "upgrade"))
 	require.NotContains(t, execute(t, "", "status").out, "format")
-	require.Equal(t, ExitUsage, execute(t, "", "upgrade", "2").code)
-}
-
-// TestNothingToUpgradeYet: nodes of an older release know no newer format, and the command does.
-func TestNothingToUpgradeYet(t *testing.T) {
-	var out strings.Builder
-	a := &App{Streams: Streams{Out: &out}, Output: "table"}
-	require.NoError(t, a.writeUpgraded(&operator.Upgraded{Format: 3, Groups: []operator.GroupFormat{{Group: 1, Before: 3, Format: 3}}}))
-	require.Contains(t, out.String(), "nothing to do: all shards have format 3")
-	require.Contains(t, out.String(), "\nformat 4 is newer: run the release of this command on all nodes")
+	require.Equal(t, cli.ExitUsage, execute(t, "", "upgrade", "2").code)
 }

@@ -2,31 +2,132 @@ package main
 
 import (
 	"bytes"
-	"errors"
+	"context"
+	"encoding/json"
+	"fmt"
 	"io"
-	"runtime/debug"
+	"os"
+	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/cli"
 )
 
-// fullDisk is an output on which every write fails.
-type fullDisk struct{}
+func TestUsageErrors(t *testing.T) {
+	config := filepath.Join(t.TempDir(), "bad.toml")
+	require.NoError(t, os.WriteFile(config, []byte("colour = 1\n"), 0o600))
+	requireUsageErrors(t, []usageCase{
+		{"member add --group 1 4 127.0.0.1:1", `the address of the node is "4", need HOST:PORT`},
+		{"member replace --group 1 3 127.0.0.1:99999", `the address of the node is "127.0.0.1:99999", need HOST:PORT`},
+		{"get", "wrong number of arguments, 0; usage: viewline get OID..."},
+		{"where", "wrong number of arguments, 0; usage: viewline where OID"},
+		{"where -x", "an oid that begins with - goes after --: viewline where -- -x"},
+		{"put a", "wrong number of arguments, 1; usage: viewline put OID VALUE|-"},
+		{"get a --timeout -1s", "need 0 or more"},
+		{"load . --name a/b --coordinators 127.0.0.1:1 --timeout 10ms", "no slash"},
+		{"load /dev/null", "not a directory"},
+		{"putt a b", "did you mean put"},
+		{"frobnicate", `unknown command "frobnicate"`},
+		{"get a --colour red", "unknown flag"},
+		{"get a -o xml", "need table or json"},
+		{"get a b --latest -o JSON", "--latest reads one object"},
+		{"get a b --latest", "--latest reads one object"},
+		{"get a --coordinators nowhere", "missing port"},
+		{"outcome 17", "malformed transaction id"},
+		{"txn /does/not/exist", "no such file"},
+		{"coordinator", "--config is missing"},
+		{"shardserver --config " + config, "unknown key colour"},
+		{"init /does/not/exist", "no such file"},
+		{"load /does/not/exist", "no such file"},
+		{"chaos --durability iron", "sync, async and memory"},
+		{"chaos --partitions walls", "namespaces, proxy and off"},
+		{"chaos --replicas 2", "need 3 or more"},
+		{"sim vr --seeds -1", `invalid argument "-1" for "--seeds" flag: need a whole number, 0 or more`},
+		{"sim vr --seed 99999999999999999999", "the number is out of range"},
+		{"sim vr --reduce x", `"--reduce" flag: need a whole number` + "\n"},
+		{"sim vr --trace=x", "need true or false"},
+		{"bench --theta x", "need a number"},
+		{"sim cluster --seeds 0", "--seeds is 0, need more than 0"},
+		{"sim cluster --trace", "--trace needs --seed N"},
+		{"get a --timeout 5", "a time has a unit, as in 5s or 2m"},
+		{"put k -5", "a value that begins with - goes after --: viewline put -- k -5"},
+		{"put k -5 --timeout 1s", "goes after --: viewline put -- OID VALUE|-"},
+		{"put k --5", "a value that begins with - goes after --"},
+		{"put k v --for 5", "a time has a unit, as in 5s or 2m"},
+		{"add k", "wrong number of arguments, 1; usage: viewline add OID NUMBER"},
+		{"add k one", `"one" is no whole number from -2^63 to 2^63-1`},
+		{"add k 9223372036854775808", "is no whole number"},
+		{"add k 1.5", "is no whole number"},
+		{"add k -5", "a number that begins with - goes after --: viewline add -- k -5"},
+		{"get -x", "an oid that begins with - goes after --: viewline get -- -x"},
+		{"completion bash extra", "usage: viewline completion bash"},
+		{"completion nosuch", `unknown command "nosuch"`},
+		{"help nosuch", `unknown command "nosuch"`},
+		{"help member lisst", "did you mean list"},
+		{"member nosuch", `unknown command "nosuch"`},
+		{"demo --dir /does/not/exist", "no such file"},
+		{"demo extra", "wrong number of arguments, 1; usage: viewline demo"},
+	})
+	got := execute(t, "fetch a", "txn", "-")
+	require.Equal(t, cli.ExitUsage, got.code)
+	require.Contains(t, got.err, "line 1")
+}
 
-var errFull = errors.New("no space left on device")
+// TestInputsThatCannotBeRead: errors in the input are usage errors, not server errors.
+func TestInputsThatCannotBeRead(t *testing.T) {
+	directory, err := os.Open(t.TempDir())
+	require.NoError(t, err)
+	defer func() { require.NoError(t, directory.Close()) }()
+	for _, line := range []string{"txn", "put a -", "txn " + directory.Name()} {
+		var errs bytes.Buffer
+		code := run(t.Context(), strings.Fields(line), cli.Streams{In: directory, Out: io.Discard, Err: &errs})
+		require.Equal(t, cli.ExitUsage, code, errs.String())
+		require.Contains(t, errs.String(), "is a directory")
+	}
+}
 
-func (fullDisk) Write([]byte) (int, error) { return 0, errFull }
+func TestVersionAndHelp(t *testing.T) {
+	require.Contains(t, execute(t, "", "version").out, "viewline ")
+	var v cli.Version
+	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "version", "-o", "json").out), &v))
+	help := execute(t, "", "--help")
+	require.Equal(t, cli.ExitOK, help.code)
+	for code := cli.ExitOK; code <= cli.ExitVerification; code++ {
+		require.Contains(t, help.out, fmt.Sprintf("\n  %d  ", code))
+	}
+}
+
+// TestInterrupt: a command that waits, for a cluster or for standard input, ends immediately.
+func TestInterrupt(t *testing.T) {
+	silent, writer := io.Pipe()
+	defer func() { require.NoError(t, writer.Close()) }()
+	for _, line := range []string{"get a", "status", "load .", "txn", "put a -"} {
+		ctx, cancel := context.WithCancel(t.Context())
+		codes := make(chan int, 1)
+		var errs bytes.Buffer
+		go func() {
+			codes <- run(ctx, append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "0"), cli.Streams{In: silent, Out: io.Discard, Err: &errs})
+		}()
+		cancel()
+		select {
+		case code := <-codes:
+			require.Equal(t, cli.ExitInterrupted, code, "%s: %s", line, errs.String())
+		case <-time.After(10 * time.Second):
+			t.Fatal("does not end: " + line)
+		}
+	}
+}
 
 // TestOutputCannotBeWritten: if a command cannot write its output, it fails.
 func TestOutputCannotBeWritten(t *testing.T) {
 	for _, line := range []string{"--help", "help get", "get --help", "version", "--version", "completion fish", "version -o json"} {
 		var errs bytes.Buffer
-		code := run(t.Context(), strings.Fields(line), Streams{In: strings.NewReader(""), Out: fullDisk{}, Err: &errs})
-		require.Equal(t, ExitServer, code, line)
+		code := run(t.Context(), strings.Fields(line), cli.Streams{In: strings.NewReader(""), Out: fullDisk{}, Err: &errs})
+		require.Equal(t, cli.ExitServer, code, line)
 		require.Contains(t, errs.String(), errFull.Error(), line)
 	}
 }
@@ -35,85 +136,19 @@ func TestOutputCannotBeWritten(t *testing.T) {
 func TestHelpSucceeds(t *testing.T) {
 	for _, line := range []string{"", "help", "help get", "help bench replication", "completion", "member", "member --help"} {
 		got := execute(t, "", strings.Fields(line)...)
-		require.Equal(t, ExitOK, got.code, line)
+		require.Equal(t, cli.ExitOK, got.code, line)
 		require.Contains(t, got.out, "Usage:", line)
 	}
 }
 
-func TestVersionOf(t *testing.T) {
-	build := func(version string, settings ...debug.BuildSetting) *debug.BuildInfo {
-		return &debug.BuildInfo{GoVersion: "go1", Main: debug.Module{Version: version}, Settings: settings}
-	}
-	for _, c := range []struct {
-		name string
-		info *debug.BuildInfo
-		want Version
-	}{
-		{"nothing is known", nil, Version{"(devel)", "unknown revision", ""}},
-		{"a release", build("v1.2.3"), Version{"v1.2.3", "unknown revision", "go1"}},
-		{"a release candidate", build("v1.2.3-rc.1-x"), Version{"v1.2.3-rc.1-x", "unknown revision", "go1"}},
-		{"go install ...@commit", build("v0.0.0-20261218103000-80e8a3a1b2c3"), Version{"v0.0.0-20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
-		{"the same after a release", build("v1.2.4-0.20261218103000-80e8a3a1b2c3"), Version{"v1.2.4-0.20261218103000-80e8a3a1b2c3", "80e8a3a1b2c3", "go1"}},
-		{
-			"built in a checkout", build("v0.0.0-20261218103000-80e8a3a1b2c3+dirty", debug.BuildSetting{Key: "vcs.revision", Value: "80e8a3a1b2c3d4"}),
-			Version{"v0.0.0-20261218103000-80e8a3a1b2c3+dirty", "80e8a3a1b2c3d4", "go1"},
-		},
-	} {
-		require.Equal(t, c.want, versionOf(c.info), c.name)
-	}
+func TestVersionFlagEqualsVersionCommand(t *testing.T) {
 	require.Equal(t, execute(t, "", "version"), execute(t, "", "--version"))
 	require.Equal(t, execute(t, "", "version", "-o", "json"), execute(t, "", "--version", "-o", "json"))
 	t.Setenv("VIEWLINE_VERSION", "v1.2.3") // as in the configuration of a container
-	require.Equal(t, ExitOK, execute(t, "").code)
+	require.Equal(t, cli.ExitOK, execute(t, "").code)
 }
 
-// TestNotice: a command that waits long says what it is waiting for, and removes that text before it writes its
-// result.
-func TestNotice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var written bytes.Buffer
-		shown := &triggerWriter{}
-		n := &Notice{to: Progress{shown}}
-		out := &outputWriter{Writer: io.MultiWriter(&written, shown), notice: n}
-		n.Start("waiting for one")
-		time.Sleep(noticeDelay / 2)
-		n.Start("waiting for another")
-		time.Sleep(noticeDelay / 2)
-		synctest.Wait()
-		require.Empty(t, shown.String(), "neither took long")
-		time.Sleep(noticeDelay)
-		synctest.Wait()
-		require.Equal(t, "\r\x1b[Kwaiting for another; Ctrl-C ends it", shown.String())
-		_, err := out.Write([]byte("result"))
-		require.NoError(t, err)
-		require.Equal(t, "\r\x1b[Kwaiting for another; Ctrl-C ends it\r\x1b[Kresult", shown.String())
-		n.Stop()
-		require.Equal(t, "result", written.String())
-	})
-}
-
-// triggerWriter is an output that calls a function when it contains some text.
-type triggerWriter struct {
-	mu      sync.Mutex
-	text    bytes.Buffer
-	trigger string
-	call    func(so string)
-}
-
-func (w *triggerWriter) Write(text []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	n, err := w.text.Write(text)
-	if w.call != nil && strings.Contains(w.text.String(), w.trigger) {
-		go w.call(w.text.String())
-		w.call = nil
-	}
-	return n, err
-}
-
-// String returns what was written so far.
-func (w *triggerWriter) String() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.text.String()
+func TestEnvironmentValuesAreValidated(t *testing.T) {
+	t.Setenv("VIEWLINE_OUTPUT", "xml")
+	require.Equal(t, cli.ExitUsage, execute(t, "", "version").code)
 }

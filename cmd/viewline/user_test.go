@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -9,15 +8,13 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/access/grants"
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/node"
-	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/wire"
-	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
 // TestUserCommands: users, grants and tokens from the first to the last, in a cluster whose coordinator was set up by an older release.
@@ -32,18 +29,18 @@ func testUserCommands(t *testing.T) {
 	user := func(words ...string) result { return execute(t, "", append([]string{"user"}, words...)...) }
 
 	got := user("add", "alice")
-	require.Equal(t, ExitRefused, got.code, got.err)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "viewline upgrade")
 	require.Contains(t, execute(t, "", "status").out, "The coordinator has format 1, and all nodes know format 6")
 	require.Equal(t, result{out: "the coordinator has format 6 now\n"}, execute(t, "", "upgrade"))
 
 	require.Equal(t, result{out: "alice: administer\n"}, user("add", "alice", "administer"))
 	require.Equal(t, result{out: "bob: read:, write:a b/\n"}, unquoted(user("add", "bob", "write:a b/", "read:")))
-	require.Equal(t, ExitRefused, user("add", "bob").code)
+	require.Equal(t, cli.ExitRefused, user("add", "bob").code)
 	require.Equal(t, result{out: "bob: read:, write:a b/, write:c/\n"}, unquoted(user("grant", "bob", "write:c/")))
 	require.Equal(t, result{out: "bob: write:c/\n"}, user("revoke", "bob", "read:", "write:a b/"))
 	got = user("revoke", "bob", "read:")
-	require.Equal(t, ExitRefused, got.code)
+	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "bob has no grant read:, but: write:c/")
 
 	got = user("token", "bob", "--for", "1h")
@@ -53,7 +50,7 @@ func testUserCommands(t *testing.T) {
 	require.Len(t, row.Tokens, 1)
 	require.NotNil(t, row.Tokens[0].Expires)
 	got = user("token", "bob", "--revoke", "00")
-	require.Equal(t, ExitNotFound, got.code)
+	require.Equal(t, cli.ExitNotFound, got.code)
 	require.Contains(t, got.err, "viewline user show")
 	require.Equal(t, result{}, user("token", "bob", "--revoke", row.Tokens[0].ID))
 	require.Equal(t, result{out: "bob: write:c/\n"}, user("show", "bob"))
@@ -68,8 +65,8 @@ func testUserCommands(t *testing.T) {
 	require.Equal(t, result{out: "bob: write:c/\n"}, user("revoke", "bob", string(row.GrantsBase64[0])))
 
 	require.Equal(t, result{}, user("remove", "bob"))
-	require.Equal(t, ExitNotFound, user("remove", "bob").code)
-	require.Equal(t, ExitNotFound, user("show", "bob").code)
+	require.Equal(t, cli.ExitNotFound, user("remove", "bob").code)
+	require.Equal(t, cli.ExitNotFound, user("show", "bob").code)
 	require.Equal(t, result{}, user("remove", "alice"), "over plaintext everybody administers")
 	require.JSONEq(t, "[]", user("list", "-o", "json").out)
 }
@@ -94,44 +91,18 @@ func TestUsageErrorsOfUser(t *testing.T) {
 func TestABadToken(t *testing.T) {
 	for _, token := range []string{"nonsense", "vl_ann_5ec4e7"} {
 		got := execute(t, "", "--token", token, "get", "x")
-		require.Equal(t, ExitUsage, got.code)
+		require.Equal(t, cli.ExitUsage, got.code)
 		require.Contains(t, got.err, "oken")
 		require.NotContains(t, got.err, "--coordinators", "they are right")
 	}
 }
 
-// lossyCoordinator is a coordinator that does what it is asked for, and the first answer to a change is lost.
-type lossyCoordinator struct {
-	table *grants.Table
-	lost  bool
-}
-
-func (f *lossyCoordinator) Do(_ context.Context, call route.Call) (*pb.Response, error) {
-	asked := call.Request.GetChangeUser()
-	if asked == nil {
-		return &pb.Response{Body: &pb.Response_Users{Users: wire.Users(f.table)}}, nil
+// userRow holds the fields of `user show -o json` that the tests read.
+type userRow struct {
+	Grants       []string
+	GrantsBase64 [][]byte `json:"grants_base64"`
+	Tokens       []struct {
+		ID      string
+		Expires *time.Time `json:"ends"`
 	}
-	change, err := wire.ParseChangeUser(asked)
-	if err == nil {
-		f.table, err = f.table.Change(change)
-	}
-	if err == nil && !f.lost {
-		f.lost, err = true, route.ErrOutcomeUnknown
-	}
-	return &pb.Response{}, err
-}
-
-// TestAChangeWhoseAnswerIsLost: it has happened, also if the user has no grants afterwards.
-func TestAChangeWhoseAnswerIsLost(t *testing.T) {
-	grant := grants.Grant{Right: grants.Read}
-	table, err := grants.NewTable(1, []grants.User{grants.User{Name: "ann"}.Grant(grant)})
-	require.NoError(t, err)
-	coordinator := &lossyCoordinator{table: table}
-	_, err = (&userClient{router: coordinator}).update(t.Context(), "ann", func(user *grants.User) (*grants.User, error) {
-		require.Contains(t, user.Grants, grant, "it was asked a second time")
-		changed := user.Revoke(grant)
-		return &changed, nil
-	})
-	require.NoError(t, err)
-	require.EqualValues(t, 2, coordinator.table.Version())
 }

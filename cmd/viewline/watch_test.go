@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -38,8 +39,8 @@ func watchLines(t *testing.T, lines int, arguments ...string) (out, errs string)
 	defer cancel()
 	written := &lineLimitWriter{lines: lines, cancel: cancel}
 	var failed bytes.Buffer
-	code := run(ctx, append([]string{"watch"}, arguments...), Streams{In: strings.NewReader(""), Out: written, Err: &failed, Network: network})
-	require.Equal(t, ExitInterrupted, code, failed.String())
+	code := run(ctx, append([]string{"watch"}, arguments...), cli.Streams{In: strings.NewReader(""), Out: written, Err: &failed, Network: network})
+	require.Equal(t, cli.ExitInterrupted, code, failed.String())
 	return written.String(), failed.String()
 }
 
@@ -68,7 +69,7 @@ func testWatch(t *testing.T, c *cluster.Cluster) {
 {"oid":"watch/a","present":false,"timestamp":"T","mark":"T"}
 `, out)
 	require.Contains(t, execute(t, "", "watch").err, "nothing to watch")
-	require.Equal(t, ExitUsage, execute(t, "", "watch").code)
-	require.Equal(t, ExitUsage, execute(t, "", "watch", "a", "--from", "9000000000000000000").code)
-	require.Equal(t, ExitRefused, execute(t, "", "watch", "--key", "").code)
+	require.Equal(t, cli.ExitUsage, execute(t, "", "watch").code)
+	require.Equal(t, cli.ExitUsage, execute(t, "", "watch", "a", "--from", "9000000000000000000").code)
+	require.Equal(t, cli.ExitRefused, execute(t, "", "watch", "--key", "").code)
 }

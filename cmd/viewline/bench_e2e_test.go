@@ -1,0 +1,256 @@
+//go:build e2e
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/backends"
+	"github.com/viewline/viewline/bench/sweep"
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/cli"
+)
+
+// TestBenchWithFaults: a primary is killed and another cut off while transactions run over links with delays. The run shows when that
+// was, and nothing that committed is lost.
+func TestBenchWithFaults(t *testing.T) {
+	regions := filepath.Join(t.TempDir(), "regions")
+	require.NoError(t, os.WriteFile(regions, []byte("replica 1 in a\nreplica 2 in b\nreplica 3 in b\nclients in a\na b 20ms\n"), 0o600))
+	got := execute(t, "", "bench", "--shards", "1", "--keys", "50", "--callers", "4", "--kind", "transfer", "--duration", "6s", "-o", "json",
+		"--fault", "kill primary at 1s", "--fault", "restart at 2500ms", "--fault", "cut primary at 4s", "--fault", "heal at 5s", "--regions", regions)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	var results []struct {
+		bench.Result
+		Cluster *bench.OwnOptions
+	}
+	require.NoError(t, json.Unmarshal([]byte(got.out), &results))
+	result := results[0]
+	require.Equal(t, "vr", result.Cluster.Backend)
+	require.Equal(t, "a", result.Cluster.Regions.Clients)
+	require.Equal(t, "SERIALIZABLE", result.Verdict)
+	require.Len(t, result.Events, 4)
+	require.Regexp(t, `^kill replica [123] of shard 1$`, result.Events[0].What)
+	require.GreaterOrEqual(t, result.Events[0].At, time.Second)
+	require.Greater(t, result.P50, 20*time.Millisecond, "a commit takes at least one round trip")
+	require.Greater(t, result.Max, 200*time.Millisecond, "there was no primary for a while")
+	require.Zero(t, result.CPUPerThousand)
+}
+
+// TestBenchOnAClusterThatExists: an existing cluster is measured only if the command line names it, and no data
+// remains in it.
+func TestBenchOnAClusterThatExists(t *testing.T) {
+	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1})
+	own := clustertest.Clerk(t, c)
+	address := strings.Join(c.Endpoints(), ",")
+	t.Run("a variable names none", func(t *testing.T) {
+		t.Setenv("VIEWLINE_COORDINATORS", address)
+		require.NoError(t, own.Put(t.Context(), "a", nil))
+		before := committed(t, c)
+		require.Positive(t, before)
+		got := execute(t, "", "bench", "--keys", "50", "--callers", "2", "--duration", "100ms", "--shards", "1")
+		require.Equal(t, cli.ExitOK, got.code, got.err)
+		require.Contains(t, got.out, "SERIALIZABLE")
+		require.Regexp(t, `\n\d+ transactions were recorded and checked; recording took `, got.out)
+		require.Regexp(t, `(?m)^run 1 of 1, second 1: \d+ commits, \d+ aborts, worst [0-9.]+ ms$`, got.err)
+		require.Contains(t, got.err, "on a cluster of its own; to measure yours, name it: --coordinators "+address)
+		require.Equal(t, before, committed(t, c), "the user's cluster was written to")
+	})
+	t.Run("a run ends", func(t *testing.T) {
+		got := execute(t, "", "bench", "--coordinators", address, "--keys", "1500", "--callers", "2", "--duration", "100ms", "--timeout", "0", "-o", "json", "--backend", "raft")
+		require.Equal(t, cli.ExitOK, got.code, got.err)
+		require.Contains(t, got.err, "on the cluster at "+address)
+		require.Contains(t, got.err, "--backend is for a cluster that bench starts: this one stays as it is\n")
+		require.NotContains(t, got.err, "--leases")
+		var results []bench.Result
+		require.NoError(t, json.Unmarshal([]byte(got.out), &results))
+		requireDeleted(t, own, results[0].Options.Prefix, 1500)
+	})
+	t.Run("lines for programs", func(t *testing.T) {
+		got := execute(t, "", "bench", "--coordinators", address, "--keys", "50", "--callers", "1,2", "--duration", "50ms", "--format", "jsonl", "--progress=false")
+		require.Equal(t, cli.ExitOK, got.code, got.err)
+		require.NotContains(t, got.err, "second 1")
+		lines := strings.Split(strings.TrimSpace(got.out), "\n")
+		require.Len(t, lines, 2)
+		for i, line := range lines {
+			var result bench.Result
+			require.NoError(t, json.Unmarshal([]byte(line), &result))
+			require.Equal(t, i+1, result.Options.Callers)
+		}
+	})
+	t.Run("a full disk", func(t *testing.T) { benchOnAFullDisk(t, address) })
+	t.Run("interrupted", func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		prefixes := make(chan string, 1)
+		errs := &triggerWriter{trigger: "when it ends\n", call: func(so string) {
+			_, rest, _ := strings.Cut(so, "1500 objects, ")
+			prefix, _, _ := strings.Cut(rest, "/...")
+			for last := (clerk.Value{}); !last.Present; { // until everything is written
+				values, err := own.GetMulti(ctx, prefix+"/0/00001499")
+				if err != nil {
+					break
+				}
+				last = values[0]
+			}
+			cancel()
+			prefixes <- prefix + "/0"
+		}}
+		code := run(ctx, []string{"bench", "--coordinators", address, "--keys", "1500", "--duration", "1h"}, cli.Streams{In: strings.NewReader(""), Out: io.Discard, Err: errs})
+		require.Equal(t, cli.ExitInterrupted, code, errs.text.String())
+		require.Contains(t, errs.text.String(), cli.HintCleanedUp)
+		requireDeleted(t, own, <-prefixes, 1500)
+	})
+	t.Run("a shard is down", func(t *testing.T) {
+		require.NoError(t, c.Kill(2, 1))
+		got := execute(t, "", "bench", "--coordinators", address, "--keys", "50", "--callers", "2", "--duration", "1h")
+		require.Equal(t, cli.ExitUnavailable, got.code, got.err)
+		require.Contains(t, got.err, "every replica has to answer: replica 1 of group 2")
+		require.NotContains(t, got.err, "on the cluster at", "nothing was written")
+	})
+}
+
+func benchOnAFullDisk(t *testing.T, address string) {
+	errs := &strings.Builder{}
+	arguments := []string{"bench", "--coordinators", address, "--keys", "50", "--callers", "1", "--duration", "50ms", "--format", "jsonl"}
+	code := run(t.Context(), arguments, cli.Streams{In: strings.NewReader(""), Out: fullDisk{}, Err: errs})
+	require.Equal(t, cli.ExitServer, code)
+	require.Contains(t, errs.String(), "viewline: no space left on device")
+}
+
+// committed returns the number of transactions that the shards have committed.
+func committed(t *testing.T, c *cluster.Cluster) (count uint64) {
+	t.Helper()
+	for _, replica := range c.Survey(t.Context()) {
+		require.Empty(t, replica.Error)
+		count += replica.Counters["txn_committed"]
+	}
+	return count
+}
+
+func requireDeleted(t *testing.T, c *clerk.Clerk, prefix string, count int) {
+	t.Helper()
+	require.NotEmpty(t, prefix)
+	var oids []string
+	for key := range count {
+		oids = append(oids, fmt.Sprintf("%s/%08d", prefix, key))
+	}
+	values, err := c.GetMulti(t.Context(), oids...)
+	require.NoError(t, err)
+	for i, value := range values {
+		require.False(t, value.Present, oids[i])
+	}
+}
+
+// smallSweep is six runs of 100 ms on two clusters.
+func smallSweep(directory string, more ...string) []string {
+	line := "bench sweep " + directory + " --vary callers=1,2,3 --vary shards=1,2 --repeats 1 --keys 100 --duration 100ms"
+	return append(strings.Fields(line), more...)
+}
+
+// TestBenchReplication runs a short measurement, with this binary as the replicas, prints it, and creates a report
+// from the file.
+func TestBenchReplication(t *testing.T) {
+	temporary, plots := t.TempDir(), t.TempDir()
+	t.Setenv("TMPDIR", temporary)
+	// Variables are for this process only: a replica gets all its settings from its parent.
+	t.Setenv("VIEWLINE_OUTPUT", "table")
+	results := filepath.Join(t.TempDir(), "results")
+	line := strings.Fields("bench replication --backends vr --runs 1 --proposers 2 --duration 50ms --warmup 1ms --view-change-timeout 2s --results " + results)
+	got := execute(t, "", line...)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.Contains(t, got.out, "THROUGHPUT  REPLICAS  BYTES  PROPOSERS  BACKEND  RUNS  OPS/S")
+	require.Contains(t, got.err, "an fsync on")
+	require.Contains(t, got.err, "run 1 of 1: throughput, sync, 3 replicas, 128 bytes, 2 proposers, vr, run 1")
+	requireEmpty(t, temporary)
+
+	got = execute(t, "", append(line, "-o", "json")...)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	var shown struct {
+		Runs      []backends.Record  `json:"runs"`
+		Summaries []backends.Summary `json:"summaries"`
+	}
+	require.NoError(t, json.Unmarshal([]byte(got.out), &shown))
+	require.Len(t, shown.Runs, 1)
+	require.Len(t, shown.Summaries, 1)
+
+	require.Equal(t, got.out, execute(t, "", append(line, "--report", "-o", "json")...).out)
+
+	got = execute(t, "", append(line, "--report", "--plots", plots)...)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.Contains(t, got.out, "| sync | 3 | 128 | 2 |")
+	_, err := os.Stat(filepath.Join(plots, "throughput-sync-3-128.svg"))
+	require.NoError(t, err)
+	require.NotContains(t, execute(t, "", "bench", "replication", "--help").out, "replica  ", "that command is for nobody")
+}
+
+// TestSweepAfterAKill measures on real clusters, is killed in the middle, and goes on.
+func TestSweepAfterAKill(t *testing.T) {
+	temporary, directory := t.TempDir(), filepath.Join(t.TempDir(), "results")
+	t.Setenv("TMPDIR", temporary)
+	binary, err := os.Executable()
+	require.NoError(t, err)
+	command := exec.Command(binary, smallSweep(directory)...)
+	said, err := command.StderrPipe()
+	require.NoError(t, err)
+	require.NoError(t, command.Start())
+	lines := bufio.NewScanner(said)
+	for lines.Scan() && !strings.HasPrefix(lines.Text(), "run 3 of 6") {
+		require.Contains(t, lines.Text(), "of 6: callers=")
+	}
+	require.NoError(t, command.Process.Kill())
+	_, _ = io.Copy(io.Discard, said)
+	require.Error(t, command.Wait())
+	_, before, err := sweep.Read(directory)
+	require.NoError(t, err)
+	require.Len(t, before, 2)
+	left, err := os.ReadDir(temporary)
+	require.NoError(t, err)
+	require.Len(t, left, 1, "the killed process could not remove its cluster")
+
+	got := execute(t, "", smallSweep(directory)...)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.True(t, strings.HasPrefix(got.err, "run 3 of 6: "), got.err)
+	requireEmpty(t, temporary)
+	require.Contains(t, got.out, "CALLERS  SHARDS  RUNS  COMMITS/S")
+	require.Contains(t, got.out, "\nshards: 1 divided by 2\nCALLERS  PAIRS  COMMITS/S")
+	require.Contains(t, got.out, "a confidence interval needs 6 repeats")
+	_, runs, err := sweep.Read(directory)
+	require.NoError(t, err)
+	require.Len(t, runs, 6)
+	require.Equal(t, before, runs[:2])
+	for _, run := range runs {
+		require.Equal(t, run.Cluster.Shards, map[string]int{"1": 1, "2": 2}[run.Knobs["shards"]])
+		require.Positive(t, run.Result.Commits)
+		require.Equal(t, 100*time.Millisecond, run.Load.Duration)
+	}
+
+	got = execute(t, "", smallSweep(directory, "-o", "json")...)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.Empty(t, got.err, "nothing is missing")
+	var shown struct {
+		Points []sweep.Point `json:"points"`
+		Ratios []sweep.Ratio `json:"ratios"`
+	}
+	require.NoError(t, json.Unmarshal([]byte(got.out), &shown))
+	require.Len(t, shown.Points, 6)
+	require.Len(t, shown.Ratios, 3)
+
+	got = execute(t, "", smallSweep(directory, "--theta", "0.9")...)
+	require.Equal(t, cli.ExitRefused, got.code, got.err)
+	require.Contains(t, got.err, "use another directory: the runs in "+directory+" cannot be compared with these; load.theta: 0 there, 0.9 now")
+}

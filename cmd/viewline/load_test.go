@@ -1,0 +1,74 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/cli"
+)
+
+func testTree(t *testing.T) {
+	directory := filepath.Join(t.TempDir(), "things")
+	require.NoError(t, os.MkdirAll(filepath.Join(directory, "in"), 0o755))
+	require.NoError(t, os.WriteFile(filepath.Join(directory, "in", "file"), []byte("text"), 0o600))
+	require.Equal(t, cli.ExitNotFound, execute(t, "", "verify", directory).code)
+	got := execute(t, "", "load", directory)
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.Contains(t, got.out, `as "things", with each file's SHA-256 (not its bytes): 2 directories, 1 files, 0 links; hashed 4 bytes in`)
+	require.Contains(t, got.out, "4 write transactions")
+	got = execute(t, "", "load", directory, "-o", "json")
+	require.Contains(t, got.out, `"transactions": 0`)
+	require.Empty(t, got.err)
+	got = execute(t, "", "verify", directory, "--name", "things")
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.NoError(t, os.WriteFile(filepath.Join(directory, "in", "file"), []byte("next"), 0o600))
+	got = execute(t, "", "verify", directory)
+	require.Equal(t, cli.ExitVerification, got.code)
+	require.Contains(t, got.err, `"in/file"`)
+	require.Empty(t, got.out)
+}
+
+// testVerifyAsJSON: the JSON output always has the fields with the differences.
+func testVerifyAsJSON(t *testing.T) {
+	directory := filepath.Join(t.TempDir(), "json")
+	require.NoError(t, os.Mkdir(directory, 0o755))
+	require.Equal(t, cli.ExitOK, execute(t, "", "load", directory).code)
+	type verified struct {
+		Same        *bool
+		Different   *int
+		Differences []string
+	}
+	verify := func() (code int, result verified) {
+		got := execute(t, "", "verify", directory, "-o", "json")
+		require.NoError(t, json.Unmarshal([]byte(got.out), &result))
+		return got.code, result
+	}
+	same, different := true, 0
+	code, result := verify()
+	require.Equal(t, cli.ExitOK, code)
+	require.Equal(t, verified{&same, &different, []string{}}, result)
+	require.NoError(t, os.WriteFile(filepath.Join(directory, "new"), nil, 0o600))
+	code, result = verify()
+	same, different = false, 1
+	require.Equal(t, cli.ExitVerification, code)
+	require.Equal(t, verified{&same, &different, []string{`"new" is not stored`}}, result)
+}
+
+// testTreesOfOneName: a directory's listing does not silently replace that of another directory, unless that was
+// requested.
+func testLoadWarnsBeforeReplacing(t *testing.T) {
+	first, second := filepath.Join(t.TempDir(), "docs"), filepath.Join(t.TempDir(), "docs")
+	require.NoError(t, os.Mkdir(first, 0o755))
+	require.NoError(t, os.Mkdir(second, 0o755))
+	require.Equal(t, "", execute(t, "", "load", first).err)
+	require.Equal(t, "", execute(t, "", "load", second, "--name", "others").err)
+	got := execute(t, "", "load", second)
+	require.Equal(t, cli.ExitOK, got.code)
+	require.Equal(t, `"docs" was the listing of `+first+" until now: that of "+second+" takes its place; to keep both, load one with --name NAME\n", got.err)
+	require.Equal(t, "", execute(t, "", "load", second).err)
+	require.Equal(t, "", execute(t, "", "load", first, "--name", "docs").err, "the name was chosen")
+}

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/operator"
+)
+
+// testWrongAddress: if the coordinator's address belongs to a shard's node, the error says so immediately, and does
+// not report anything as unavailable.
+func testWrongAddress(t *testing.T, c *cluster.Cluster) {
+	for _, command := range []string{"get", "status"} {
+		line := []string{command, "--coordinators", c.Groups()[1].Members[0].Address, "--timeout", "0"}
+		if command == "get" {
+			line = append(line, "a")
+		}
+		got := execute(t, "", line...)
+		require.Equal(t, cli.ExitUnavailable, got.code)
+		require.Contains(t, got.err, "is a node of shard 1")
+		require.Contains(t, got.err, "give the coordinator's own addresses")
+		require.NotContains(t, got.err, "no coordinator answers")
+	}
+}
+
+func testStatus(t *testing.T, c *cluster.Cluster) {
+	got := execute(t, "", "status")
+	require.Equal(t, cli.ExitOK, got.code, got.err)
+	require.Equal(t, 1+7+1+1, strings.Count(got.out, "\n"))
+	require.Equal(t, 3, strings.Count(got.out, "serving"))
+	require.Contains(t, got.out, "No group can lose a replica.")
+	require.NoError(t, c.Kill(2, 3))
+	require.NoError(t, c.Kill(2, 2))
+	got = execute(t, "", "status", "-o", "json")
+	require.Equal(t, cli.ExitUnavailable, got.code)
+	var status struct {
+		Replicas   []operator.Replica  `json:"replicas"`
+		Assessment operator.Assessment `json:"assessment"`
+	}
+	require.NoError(t, json.NewDecoder(io.Reader(strings.NewReader(got.out))).Decode(&status))
+	require.Len(t, status.Replicas, 7)
+	require.Equal(t, operator.Down, status.Assessment.Health)
+	require.Contains(t, status.Assessment.Sentence, "Shard 2 is down")
+}
+
+func TestCommandsRefuseAddressesOfTwoClusters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var addresses, ids []string
+		for range 2 {
+			c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
+			addresses, ids = append(addresses, c.Endpoints()...), append(ids, c.Survey(t.Context())[0].Cluster)
+		}
+		for _, line := range []string{"status", "put k v", "user list"} {
+			got := execute(t, "", append(strings.Fields(line), "--coordinators", strings.Join(addresses, ","))...)
+			require.Equal(t, cli.ExitRefused, got.code, got.err)
+			require.Contains(t, got.err, ids[0]+" at "+addresses[0])
+			require.Contains(t, got.err, ids[1]+" at "+addresses[1])
+		}
+	})
+}
+
+func TestUserListAndStatusShowTheAdministratorsOfTheNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, TLS: true})
+		file := filepath.Join(c.NodeDirectory(1, 1), cluster.NodeFile)
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(text), `["admin"]`, `["ops", "admin"]`, 1)), 0o600))
+		require.NoError(t, errors.Join(c.Kill(1, 1), c.Restart(1, 1), c.AwaitWhole(t.Context())))
+		t.Setenv("VIEWLINE_COORDINATORS", c.Endpoints()[0])
+		t.Setenv("VIEWLINE_IDENTITY", c.Identity())
+		shard := c.Groups()[1].Members[0].Address
+
+		require.Contains(t, execute(t, "", "user", "list").out, "Administrators by node.toml at "+shard+": admin, ops\n")
+		require.Contains(t, execute(t, "", "status").out, `Nodes differ in administrators: "admin" at `+c.Endpoints()[0]+`; "admin,ops" at `+shard)
+	})
+}

@@ -1,0 +1,65 @@
+// Package admincmd has the commands that inspect and manage a cluster.
+package admincmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/operator"
+)
+
+// app adds this package's commands to the shared state.
+type app struct{ *cli.App }
+
+// Commands returns the commands of this package.
+func Commands(shared *cli.App) []*cobra.Command {
+	a := &app{shared}
+	return []*cobra.Command{
+		a.statusCommand(),
+		a.transferCommand(),
+		a.memberCommand(),
+		a.userCommand(),
+		a.upgradeCommand(),
+		a.certCommand(),
+		a.backupCommand(),
+		a.restoreCommand(),
+		a.txnsCommand(),
+		a.hotCommand(),
+	}
+}
+
+// withGroups asks the coordinator for the groups, and uses them within --timeout.
+func (a *app) withGroups(cmd *cobra.Command, use func(context.Context, []operator.Group) error) (err error) {
+	defer func() { err = cli.InterruptedRequest(cmd.Context(), err) }()
+	ctx, cancel := a.WithTimeout(cmd.Context())
+	defer cancel()
+	groups, err := a.Groups(ctx)
+	if err != nil {
+		return err
+	}
+	return use(ctx, groups)
+}
+
+// selectGroups finds a group by its name on the command line; "" means all groups.
+func (a *app) selectGroups(ctx context.Context, name string) ([]operator.Group, error) {
+	if name == "" {
+		return a.Groups(ctx)
+	}
+	id, err := cli.ParseGroup(name)
+	if err != nil {
+		return nil, err
+	}
+	groups, err := a.Groups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	at := slices.IndexFunc(groups, func(g operator.Group) bool { return g.ID == id })
+	if at < 0 {
+		return nil, fmt.Errorf("%w: no group %d", operator.ErrNoReplica, id)
+	}
+	return groups[at : at+1], nil
+}

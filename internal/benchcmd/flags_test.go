@@ -1,0 +1,39 @@
+package benchcmd
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestYCSBFileSetsTheRun: the file's settings apply unless a flag overrides them, and a note names those without an effect.
+func TestYCSBFileSetsTheRun(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "workload")
+	text := "operationcount=500\nthreadcount=3\ntarget=200\nreadallfields=true\nwriteallfields=false\nmaxscanrate=1\n"
+	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
+	for name, c := range map[string]struct {
+		flags   []string
+		timed   bool
+		want    []any // callers, rate, operations, duration
+		ignored string
+	}{
+		"file": {nil, false, []any{3, 200.0, 500, countedRunMax}, ""},
+		"flags": {
+			[]string{"--callers=8", "--rate=0", "--duration=2s"},
+			false,
+			[]any{8, 0.0, 0, 2 * time.Second},
+			", threadcount (--callers applies), target (--rate applies), operationcount (--duration applies)",
+		},
+		"sweep": {nil, true, []any{3, 200.0, 0, 5 * time.Second}, ", operationcount (--duration applies)"},
+	} {
+		s := newSingleRun()
+		require.NoError(t, s.flags.Parse(append(c.flags, "--ycsb", path)), name)
+		require.NoError(t, s.applyWorkload(s.flags.Changed), name)
+		note := s.applyYCSBFile(s.flags.Changed, c.timed)
+		require.Equal(t, "note: "+path+": ignored properties: writeallfields, maxscanrate"+c.ignored+"\n", note, name)
+		require.Equal(t, c.want, []any{s.Callers, s.Rate, s.Operations, s.Duration}, name)
+	}
+}

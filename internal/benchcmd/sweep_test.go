@@ -1,0 +1,156 @@
+package benchcmd
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/report"
+	"github.com/viewline/viewline/bench/sweep"
+)
+
+// TestQuickRepeats: the more combinations, the fewer repeats, so that the runs take less than two minutes.
+func TestQuickRepeats(t *testing.T) {
+	two := []string{"a", "b"}
+	for axes, want := range map[int]int{0: 3, 2: 3, 3: 3, 4: 1, 5: 1} {
+		require.Equal(t, want, quickRepeats(slices.Repeat([]sweep.Axis{{Values: two}}, axes)), axes)
+	}
+}
+
+// TestQuickSweep takes fewer values, unless a flag says otherwise.
+func TestQuickSweep(t *testing.T) {
+	f := &sweepFlags{quick: true, vary: []string{"--theta=0, 0.50,0.9", "kind=txn,counter"}}
+	axes, err := f.axes(func(string) bool { return false })
+	require.NoError(t, err)
+	require.Equal(t, []sweep.Axis{{Knob: "theta", Values: []string{"0", "0.9"}}, {Knob: "kind", Values: []string{"txn", "counter"}}}, axes)
+	for _, c := range []struct {
+		fixed    map[string][]string
+		knobs    map[string]string
+		keys     int
+		duration time.Duration
+	}{
+		{nil, nil, quickKeys, quickDuration},
+		{map[string][]string{"duration": {"2s"}}, map[string]string{"keys": "500"}, 500, 2 * time.Second},
+		{nil, map[string]string{"kind": "counter"}, 1, quickDuration},
+		{nil, map[string]string{"ycsb": "a"}, 1000, quickDuration},
+	} {
+		setting, err := f.setting(c.fixed, c.knobs)
+		require.NoError(t, err)
+		require.Equal(t, c.keys, setting.Load.Keys)
+		require.Equal(t, c.duration, setting.Load.Duration)
+	}
+}
+
+// TestSweepOfFaults: faults can be varied, or be the same for all.
+func TestSweepOfFaults(t *testing.T) {
+	axis, err := parseAxis("fault=,kill primary at 1s")
+	require.NoError(t, err)
+	require.Equal(t, []string{"", "kill primary at 1s"}, axis.Values)
+	f := &sweepFlags{}
+	without, err := f.setting(nil, map[string]string{"fault": "none", "regions": "none"}) // as the tables say it
+	require.NoError(t, err)
+	require.Empty(t, without.Load.Faults)
+	require.Nil(t, without.Cluster.Regions)
+	for i, value := range axis.Values {
+		setting, err := f.setting(nil, map[string]string{"fault": value})
+		require.NoError(t, err)
+		require.Len(t, setting.Load.Faults, i)
+	}
+	setting, err := f.setting(map[string][]string{"fault": {"cut primary at 1s", "heal at 2s"}}, nil)
+	require.NoError(t, err)
+	require.Len(t, setting.Load.Faults, 2)
+	require.True(t, setting.Cluster.Cuttable)
+}
+
+// TestSweepOfPlacements: only a cluster that places objects by range is made for the names of its run.
+func TestSweepOfPlacements(t *testing.T) {
+	f := &sweepFlags{}
+	for place, names := range map[string]int{"hash": 0, "range": 101_100} { // 1,000 records, and the keys reserved for 5 s of inserts
+		setting, err := f.setting(map[string][]string{"ycsb": {"e"}}, map[string]string{"placement": place})
+		require.NoError(t, err)
+		require.Equal(t, names, setting.Cluster.Ranged)
+		require.Equal(t, names > 0, setting.Load.Prefix == bench.RangedPrefix)
+	}
+}
+
+// TestFlagsThatChangeTogether: whole configurations are compared, where their combinations would make no sense.
+func TestFlagsThatChangeTogether(t *testing.T) {
+	axis, err := parseAxis("backend + --log+leases=vr+wal+true, raft+bbolt+0")
+	require.NoError(t, err)
+	require.Equal(t, sweep.Axis{Knob: "backend+log+leases", Values: []string{"vr+wal+true", "raft+bbolt+false"}}, axis)
+	f := &sweepFlags{}
+	best, err := f.setting(nil, map[string]string{axis.Knob: axis.Values[0]})
+	require.NoError(t, err)
+	require.Equal(t, []any{"vr", "wal", true}, []any{best.Cluster.Backend, best.Cluster.Log, best.Cluster.Leases})
+	raft, err := f.setting(nil, map[string]string{axis.Knob: axis.Values[1]})
+	require.NoError(t, err)
+	require.Equal(t, []any{"raft", "bbolt", false}, []any{raft.Cluster.Backend, raft.Cluster.Log, raft.Cluster.Leases})
+}
+
+func TestSpans(t *testing.T) {
+	require.Equal(t, "2.5 (1.0 to 4.0)", formatInterval(sweep.Interval{Median: 2.5, Low: 1, High: 4}, 1))
+	require.Equal(t, "7", formatInterval(sweep.Interval{Median: 7, Low: 7, High: 7}, 0))
+	require.Equal(t, "0.00", formatInterval(sweep.Interval{}, 2))
+	require.Equal(t, "-", formatIntervalOrDash(sweep.Interval{}))
+}
+
+func TestQuickSweepCoversBothBackends(t *testing.T) {
+	f := &sweepFlags{quick: true}
+	axes, err := f.axes(func(string) bool { return false })
+	require.NoError(t, err)
+	require.Len(t, axes, 2)
+	require.Equal(t, sweep.Axis{Knob: "theta", Values: []string{"0", "0.6", "0.9", "0.99", "1.2"}}, axes[1])
+	var runs []sweep.Run
+	for _, value := range axes[0].Values {
+		run := sweep.Run{Knobs: map[string]string{axes[0].Knob: value}}
+		run.Setting, err = f.setting(nil, run.Knobs)
+		require.NoError(t, err)
+		require.Equal(t, 64, run.Load.Callers)
+		runs = append(runs, run)
+	}
+	compared := sweep.Comparisons(runs, axes[0])
+	require.Equal(t, "equal terms: both with the bbolt log and no leases", compared[0].Caveat())
+	require.Equal(t, "unequal terms: vr with the wal log and leases, raft with the bbolt log and no leases", compared[1].Caveat())
+
+	axes, err = f.axes(func(flag string) bool { return flag == "backend" })
+	require.NoError(t, err)
+	require.Len(t, axes, 1, "a flag names the backend")
+}
+
+// TestReportedFlagsCanBePasted: the flags on the page are accepted, and give the setting that was measured.
+func TestReportedFlagsCanBePasted(t *testing.T) {
+	parse := func(line string) sweep.Setting {
+		var words []string
+		for _, word := range regexp.MustCompile(`'[^']*'|\S+`).FindAllString(line, -1) {
+			words = append(words, strings.Trim(word, "'"))
+		}
+		single, fixed := newSingleRun(), map[string][]string{}
+		require.NoError(t, single.flags.Parse(words), line)
+		require.Empty(t, single.flags.Args(), line)
+		single.flags.Visit(func(flag *pflag.Flag) { fixed[flag.Name] = valuesOf(flag) })
+		setting, err := (&sweepFlags{}).setting(fixed, nil)
+		require.NoError(t, err, line)
+		setting.Cluster.Leases = setting.Terms().Leases
+		return setting
+	}
+	for _, line := range []string{
+		"", "--backend raft", "--leases=false --log bbolt --together=false --tls", "--kind put --theta 0.9", "--kind get", "--kind queue", "--kind counter",
+		"--kind retwis", "--kind transfer", "--kind append", "--ycsb e --placement range", "--spread 2 --one-shard 0.5 --rate 100",
+		"--fault 'kill primary at 1s' --fault 'restart at 2s' --fault 'cut replica 2 of shard 2 at 3s' --fault 'transfer of coordinator at 4s'",
+	} {
+		measured := parse(line)
+		page, err := report.Of(&sweep.Header{}, []sweep.Run{{Setting: measured, Result: &bench.Result{}}})
+		require.NoError(t, err)
+		var flags []string
+		for _, fact := range page.Facts {
+			flags = append(flags, fact.Flags...)
+		}
+		require.Equal(t, measured, parse(strings.Join(flags, " ")), line)
+	}
+}

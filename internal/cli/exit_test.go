@@ -1,0 +1,127 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/cluster"
+	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/chaos"
+	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/script"
+	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/tree"
+	"github.com/viewline/viewline/txn"
+)
+
+// canceledContext is the context of an interrupted command.
+func canceledContext() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+func TestJudge(t *testing.T) {
+	attempt := txn.Attempt{ID: txn.TxnID{Home: 2, Sequence: 3}, Number: 1, TS: 4}
+	for _, c := range []struct {
+		err  error
+		code int
+		hint string
+	}{
+		{nil, ExitOK, ""},
+		{Usagef("bad"), ExitUsage, "viewline get --help"},
+		{cluster.ErrConfig, ExitUsage, "init --help"},
+		{clerk.ErrUnavailable, ExitUnavailable, "viewline status"},
+		{context.DeadlineExceeded, ExitUnavailable, "--timeout"},
+		{&txn.LimitError{}, ExitRefused, "1 MiB"},
+		{&node.InsecureListenError{}, ExitRefused, "--insecure"},
+		{&node.IdentityError{}, ExitRefused, "--data"},
+		{operator.ErrHindered, ExitUnavailable, "nothing was changed"},
+		{operator.ErrNotUpgraded, ExitUnavailable, "run it again"},
+		{cluster.ErrDataMissing, ExitRefused, "viewline init"},
+		{&clerk.AbortedError{Cause: context.DeadlineExceeded}, ExitAborted, "run it again"},
+		{&clerk.AbortedError{Cause: context.DeadlineExceeded, Last: clerk.ErrUnavailable}, ExitUnavailable, "viewline status"},
+		{&clerk.AbortedError{Cause: fmt.Errorf("%w: %w", context.DeadlineExceeded, route.ErrNotPrimary)}, ExitUnavailable, "viewline status"},
+		{operator.ErrNoReplica, ExitRefused, "viewline member list"},
+		{operator.ErrClusters, ExitRefused, "stop the node"},
+		{errors.New("something else"), ExitServer, ""},
+		{&clerk.UnknownError{Attempt: attempt, Cause: context.DeadlineExceeded}, ExitUnknown, "viewline outcome " + attempt.String()},
+		{&clerk.UnknownError{Attempt: attempt, Cause: clerk.ErrOutcomeForgotten}, ExitUnknown, "read what it would have written"},
+		{clerk.ErrNotFound, ExitNotFound, ""},
+		{tree.ErrNoTree, ExitNotFound, "viewline load"},
+		{tree.ErrDiffers, ExitVerification, ""},
+		{bank.ErrBooks, ExitVerification, ""},
+		{chaos.ErrStale, ExitVerification, ""},
+		{bench.ErrNotSerializable, ExitVerification, ""},
+		{fmt.Errorf("%w: nothing committed", bench.ErrVoid), ExitVerification, ""},
+		{fmt.Errorf("%w: 3 operations failed, the first: %w", bench.ErrVoid, clerk.ErrUnavailable), ExitUnavailable, "viewline status"},
+		{interruptedError{errors.New("x"), ""}, ExitInterrupted, ""},
+		{Interrupted(canceledContext(), clerk.ErrUnavailable, "run it again"), ExitInterrupted, "run it again"},
+		{InterruptedRequest(canceledContext(), clerk.ErrUnavailable), ExitInterrupted, ""},
+		{InterruptedRequest(canceledContext(), &clerk.UnknownError{Attempt: attempt, Cause: context.Canceled}), ExitUnknown, "viewline outcome " + attempt.String()},
+		{bench.ErrUnmeasured, ExitUnavailable, "viewline status"},
+		{ErrNoCoordinator, ExitUnavailable, "start the coordinator's nodes"},
+		{fmt.Errorf("%w: %s", ErrNoCoordinator, certs.ErrPeer.Error()), ExitUnavailable, "give an identity directory of that cluster"},
+		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}, ExitRefused, "another address"},
+		{errInsecure, ExitRefused, "--insecure"},
+		{&fs.PathError{Op: "open", Path: "LOCK", Err: syscall.EACCES}, ExitServer, "as the user who owns these files"},
+		{fmt.Errorf("%w: %w", cluster.ErrConfig, &fs.PathError{Err: syscall.EACCES}), ExitUsage, "as the user who owns these files"},
+		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EACCES)}, ExitServer, ""},
+		{script.ErrSyntax, ExitUsage, "txn --help"},
+		{txn.ErrMalformedID, ExitUsage, "copy the id"},
+		{tree.ErrSource, ExitUsage, "run it again"},
+		{tree.ErrName, ExitUsage, "--name"},
+		{node.ErrOptions, ExitUsage, ""},
+		{operator.ErrChangeUnknown, ExitUnknown, "viewline member list"},
+		{fmt.Errorf("%w: %w", operator.ErrChangeUnknown, operator.ErrMoved), ExitUnknown, "viewline member list"},
+		{fmt.Errorf("%w: %w", operator.ErrNotChanged, operator.ErrMoved), ExitRefused, "run it again"},
+		{operator.ErrNotChanged, ExitUnavailable, "nothing was changed"},
+		{operator.ErrChange, ExitRefused, ""},
+		{operator.ErrNoPrimary, ExitUnavailable, "viewline status"},
+		{cluster.ErrJoin, ExitRefused, ""},
+	} {
+		wrapped := c.err
+		if c.err != nil {
+			wrapped = fmt.Errorf("wrapped: %w", c.err)
+		}
+		code, hint := Classify(wrapped, "viewline get")
+		require.Equal(t, c.code, code, "%v", c.err)
+		require.Contains(t, hint, c.hint, "%v", c.err)
+		require.Equal(t, c.hint == "", hint == "", "%v", c.err)
+	}
+}
+
+// TestJudgeAFullShard: it is a limit, and running the command again does not help.
+func TestJudgeAFullShard(t *testing.T) {
+	code, hint := Classify(&clerk.AbortedError{Cause: &txn.LimitError{Name: txn.ShardMemory}}, "viewline put")
+	require.Equal(t, ExitRefused, code)
+	require.Contains(t, hint, "delete objects")
+}
+
+// The systemd unit does not restart a node after exitUsage.
+func TestTransientStartErrorsAreNotUsageErrors(t *testing.T) {
+	lookup := &net.DNSError{Err: "no such host", Name: "db1", IsNotFound: true}
+	for err, want := range map[error]int{
+		fmt.Errorf("%w: Listen: %w", node.ErrOptions, lookup):                                        ExitServer,
+		fmt.Errorf("%w: admin port: %w", server.ErrConfig, lookup):                                   ExitServer,
+		fmt.Errorf("%w: [tls]: %w", server.ErrConfig, &certs.FileError{Cause: certs.ErrNotYetValid}): ExitServer,
+		fmt.Errorf("%w: [tls]: %w", server.ErrConfig, &certs.FileError{Cause: certs.ErrExpired}):     ExitUsage,
+		fmt.Errorf("%w: Listen: %w", node.ErrOptions, &net.AddrError{Err: "missing port"}):           ExitUsage,
+	} {
+		code, _ := Classify(err, "viewline node")
+		require.Equal(t, want, code, err)
+	}
+}

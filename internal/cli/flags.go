@@ -1,0 +1,81 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/viewline/viewline/internal/server"
+)
+
+// EnvName returns the name of a flag's environment variable: VIEWLINE_ and the flag's name.
+func EnvName(flag string) string {
+	return "VIEWLINE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// setFromEnvironment sets every flag that is not on the command line from its environment variable. VIEWLINE_HELP
+// and VIEWLINE_VERSION are ignored, because such names are common for other purposes.
+func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) (string, bool)) error {
+	var failure error
+	flags.VisitAll(func(flag *pflag.Flag) {
+		value, ok := lookup(EnvName(flag.Name))
+		if !ok || flag.Changed || flag.Name == "help" || flag.Name == "version" || failure != nil {
+			return
+		}
+		if err := flags.Set(flag.Name, value); err != nil {
+			failure = Usagef("%s: %w", EnvName(flag.Name), ExplainFlagError(err))
+		}
+	})
+	return failure
+}
+
+// ExplainFlagError returns the error of a flag's value. For a number, strconv's error names a function of Go: say what is needed.
+func ExplainFlagError(err error) error {
+	var invalid *pflag.InvalidValueError
+	var number *strconv.NumError
+	if !errors.As(err, &invalid) || !errors.As(err, &number) {
+		return err
+	}
+	need := "need a whole number"
+	switch kind := invalid.GetFlag().Value.Type(); {
+	case errors.Is(err, strconv.ErrRange):
+		need = "the number is out of range"
+	case kind == "bool":
+		need = "need true or false"
+	case strings.HasPrefix(kind, "uint"):
+		need = "need a whole number, 0 or more"
+	case strings.HasPrefix(kind, "float"):
+		need = "need a number"
+	}
+	return fmt.Errorf("%s%s", strings.TrimSuffix(err.Error(), number.Error()), need)
+}
+
+// ParseGroup parses such a name.
+func ParseGroup(text string) (uint32, error) {
+	if text == "coordinator" {
+		return server.CoordinatorGroup, nil
+	}
+	number, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		return 0, Usagef("the group is %q, need a shard's number or coordinator", text)
+	}
+	return uint32(number), nil
+}
+
+// TreeDirectory returns the given directory, or the source directory of the Go installation.
+func TreeDirectory(ctx context.Context, arguments []string) (string, error) {
+	if len(arguments) > 0 {
+		return filepath.Abs(arguments[0])
+	}
+	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
+	if err != nil {
+		return "", Usagef("no directory given, and the Go installation's was not found: %w", err)
+	}
+	return filepath.Join(strings.TrimSpace(string(root)), "src"), nil
+}

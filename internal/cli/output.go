@@ -1,0 +1,206 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/jedib0t/go-pretty/v6/text"
+
+	"github.com/viewline/viewline/internal/testkit/tree"
+)
+
+func (a *App) WriteJSON(value any) error {
+	encoder := json.NewEncoder(a.Out)
+	encoder.SetIndent("", "  ")
+	encoder.SetEscapeHTML(false)
+	return encoder.Encode(value)
+}
+
+// WriteTable prints rows below a header, in columns.
+func (a *App) WriteTable(header []string, rows [][]any) error {
+	writer := table.NewWriter()
+	style := table.StyleDefault
+	style.Options = table.OptionsNoBordersAndSeparators
+	style.Box.PaddingLeft, style.Box.PaddingRight = "", "  "
+	writer.SetStyle(style)
+	writer.SuppressTrailingSpaces()
+	head := make(table.Row, len(header))
+	for i, name := range header {
+		head[i] = strings.ToUpper(name)
+	}
+	writer.AppendHeader(head)
+	writer.SetColumnConfigs(alignNumbers(rows, len(header)))
+	for _, row := range rows {
+		writer.AppendRow(row)
+	}
+	_, err := fmt.Fprintln(a.Out, writer.Render())
+	return err
+}
+
+// alignNumbers aligns columns of numbers to the right, also where "-" says that there is none.
+func alignNumbers(rows [][]any, columns int) (configs []table.ColumnConfig) {
+	for i := range columns {
+		some, only := false, true
+		for _, row := range rows {
+			if i >= len(row) {
+				continue
+			}
+			cell, isText := row[i].(string)
+			some, only = some || !isText, only && (!isText || cell == "-")
+		}
+		if some && only {
+			configs = append(configs, table.ColumnConfig{Number: i + 1, Align: text.AlignRight, AlignHeader: text.AlignRight})
+		}
+	}
+	return configs
+}
+
+// Progress shows the progress of a long command on one line that is overwritten, if the output is a terminal.
+type Progress struct{ to io.Writer }
+
+func (a *App) Progress() Progress {
+	if !IsTerminal(a.Err) {
+		return Progress{}
+	}
+	return Progress{a.Err}
+}
+
+// PromptStdin tells a user at a terminal that the command is reading standard input.
+func (a *App) PromptStdin(what string) {
+	if IsTerminal(a.In) {
+		fmt.Fprintf(a.Err, "reading %s from here; end it with Ctrl-D\n", what)
+	}
+}
+
+// barWidth is the width of a full bar in characters.
+const barWidth = 30
+
+// ShowTree shows the progress of a load or a verification.
+func (p Progress) ShowTree(done tree.Report, total int) {
+	// The directory may change meanwhile.
+	share := min(1, float64(done.Entries())/float64(max(1, total)))
+	full := int(share * barWidth)
+	p.Show("[%s%s] %3.0f %%  %d directories, %d files", strings.Repeat("=", full), strings.Repeat(" ", barWidth-full), 100*share, done.Directories, done.Files)
+}
+
+// FormatBytes formats a number of bytes with a suitable unit.
+func FormatBytes(bytes int64) string {
+	switch {
+	case bytes < 1000:
+		return fmt.Sprintf("%d bytes", bytes)
+	case bytes < 1_000_000:
+		return fmt.Sprintf("%.1f kB", float64(bytes)/1e3)
+	case bytes < 1_000_000_000:
+		return fmt.Sprintf("%.1f MB", float64(bytes)/1e6)
+	default:
+		return fmt.Sprintf("%.1f GB", float64(bytes)/1e9)
+	}
+}
+
+func (p Progress) Show(format string, arguments ...any) {
+	if p.to != nil {
+		fmt.Fprintf(p.to, "\r\x1b[K"+format, arguments...)
+	}
+}
+
+func (p Progress) Clear() {
+	if p.to != nil {
+		fmt.Fprint(p.to, "\r\x1b[K")
+	}
+}
+
+func OrDash(text string) string {
+	if text == "" {
+		return "-"
+	}
+	return text
+}
+
+// GroupTitle returns the name of a group in messages.
+func GroupTitle(group uint32) string {
+	if group == 0 {
+		return "coordinator"
+	}
+	return fmt.Sprintf("shard %d", group)
+}
+
+// noticeDelay is how long a command waits before it shows a notice.
+const noticeDelay = 2 * time.Second
+
+// Notice tells a user at a terminal what a command is waiting for, if it takes long.
+type Notice struct {
+	to    Progress
+	mu    sync.Mutex
+	timer *time.Timer
+	shown bool
+}
+
+// Start starts to wait. The text is shown after noticeAfter, until end. Another call replaces the text.
+func (n *Notice) Start(what string) {
+	n.Stop()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	var timer *time.Timer
+	timer = time.AfterFunc(noticeDelay, func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if n.timer == timer {
+			n.to.Show("%s; Ctrl-C ends it", what)
+			n.shown = true
+		}
+	})
+	n.timer = timer
+}
+
+func (n *Notice) Stop() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.timer != nil {
+		n.timer.Stop()
+		n.timer = nil
+	}
+	if n.shown {
+		n.to.Clear()
+		n.shown = false
+	}
+}
+
+// outputWriter is standard output. It removes the notice before it writes, and keeps the first error, because cobra
+// ignores errors when it writes a help text.
+type outputWriter struct {
+	io.Writer
+	notice  *Notice
+	err     error
+	onError func() // called after an error; may be nil
+}
+
+func (o *outputWriter) Write(text []byte) (int, error) {
+	o.notice.Stop()
+	n, err := o.Writer.Write(text)
+	if o.err == nil {
+		o.err = err
+	}
+	if err != nil && o.onError != nil {
+		o.onError()
+	}
+	return n, err
+}
+
+// IsTerminal reports whether a stream is connected to a terminal.
+func IsTerminal(stream any) bool {
+	if wrapped, ok := stream.(*outputWriter); ok {
+		stream = wrapped.Writer
+	}
+	file, ok := stream.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
+}

@@ -1,0 +1,89 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server"
+)
+
+// placementListMax is how many ranges and pins the text about them names.
+const placementListMax = 8
+
+// Placement says where objects lie that are not placed by their hash. It is empty in most clusters.
+type Placement struct {
+	Ranges []PlacementRange `json:"ranges,omitempty"`
+	Pins   []server.Pin     `json:"pins,omitempty"`
+}
+
+// PlacementRange is the names from one on, until the next range begins.
+type PlacementRange struct {
+	From  string `json:"from"`
+	Shard uint32 `json:"shard"`
+}
+
+// PlacementOfLayout returns the placement of a new cluster.
+func PlacementOfLayout(layout *server.Layout) *Placement {
+	p := &Placement{Pins: layout.Pins}
+	for i, split := range append([]string{""}, slices.Sorted(slices.Values(layout.Splits))...) {
+		if len(layout.Splits) > 0 {
+			p.Ranges = append(p.Ranges, PlacementRange{From: split, Shard: layout.Shards[i].ID})
+		}
+	}
+	return p
+}
+
+// placementOfMap returns the placement in a map.
+func placementOfMap(m *route.Map) *Placement {
+	p, plan := &Placement{}, m.Plan()
+	for i, split := range append([]string{""}, plan.Splits...) {
+		if len(plan.Splits) > 0 {
+			p.Ranges = append(p.Ranges, PlacementRange{From: split, Shard: uint32(m.Owner(uint16(i)))})
+		}
+	}
+	for _, pin := range plan.Pins {
+		p.Pins = append(p.Pins, server.Pin{OID: pin.OID, Shard: uint32(m.Owner(pin.Slot))})
+	}
+	return p
+}
+
+// Text returns lines about the placement, or "" if the hash decides.
+func (p *Placement) Text(format KeyFormat) string {
+	var ranges, pins []string
+	for i, r := range p.Ranges {
+		from := "from " + format.Display(r.From)
+		if r.From == "" {
+			from = "below " + format.Display(p.Ranges[i+1].From)
+		}
+		ranges = append(ranges, fmt.Sprintf("%s on shard %d", from, r.Shard))
+	}
+	for _, pin := range p.Pins {
+		pins = append(pins, fmt.Sprintf("%s to shard %d", format.Display(pin.OID), pin.Shard))
+	}
+	return listLine("Objects are placed by range: ", ranges) + listLine("Pinned: ", pins)
+}
+
+// JSON returns the placement for JSON output.
+func (p *Placement) JSON(format KeyFormat) *Placement {
+	shown := &Placement{Ranges: slices.Clone(p.Ranges), Pins: slices.Clone(p.Pins)}
+	for i := range shown.Ranges {
+		shown.Ranges[i].From = format.Bound(shown.Ranges[i].From)
+	}
+	for i := range shown.Pins {
+		shown.Pins[i].OID = format.Bound(shown.Pins[i].OID)
+	}
+	return shown
+}
+
+// listLine returns a line with the first parts, or "" if there are none.
+func listLine(what string, parts []string) string {
+	if len(parts) == 0 {
+		return ""
+	}
+	if more := len(parts) - placementListMax; more > 0 {
+		parts = append(slices.Clone(parts[:placementListMax]), fmt.Sprintf("and %d more", more))
+	}
+	return what + strings.Join(parts, ", ") + ".\n"
+}

@@ -1,0 +1,118 @@
+package cli
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/viewline/viewline/internal/keytext"
+)
+
+// RejectUnknownCommand returns an error for an unknown command, with suggestions.
+func RejectUnknownCommand(parent *cobra.Command, arguments []string) error {
+	if len(arguments) == 0 {
+		return nil
+	}
+	// The largest edit distance between an unknown command and a suggestion.
+	parent.SuggestionsMinimumDistance = 2
+	err := Usagef("unknown command %q", arguments[0])
+	if meant := parent.SuggestionsFor(arguments[0]); len(meant) > 0 {
+		err = Usagef("unknown command %q; did you mean %s?", arguments[0], strings.Join(meant, " or "))
+	}
+	return err
+}
+
+// wrapArgumentErrors marks errors about the arguments of all subcommands as usage errors.
+func wrapArgumentErrors(root *cobra.Command) {
+	for _, command := range root.Commands() {
+		wrapArgumentErrors(command)
+		check := command.Args
+		switch {
+		case command.HasSubCommands() && command.Use == command.Name(): // it takes no arguments of its own
+			command.Args = RejectUnknownCommand
+			if !command.Runnable() {
+				command.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+			}
+		case check != nil:
+			command.Args = func(cmd *cobra.Command, arguments []string) error {
+				err := check(cmd, arguments)
+				if usage := (usageError{}); err == nil || errors.As(err, &usage) {
+					return err
+				}
+				return Usagef("wrong number of arguments, %d; usage: %s", len(arguments), cmd.UseLine())
+			}
+		}
+	}
+}
+
+func helpCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "help [COMMAND]", Short: "Show the help of a command",
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			meant, rest, err := cmd.Root().Find(arguments)
+			if err != nil {
+				return usageError{err}
+			}
+			if err := RejectUnknownCommand(meant, rest); err != nil {
+				return err
+			}
+			meant.InitDefaultHelpFlag()
+			return meant.Help()
+		},
+	}
+}
+
+// FlagError handles flags that cannot be parsed. For a command with free-form arguments, the flag may have been
+// meant as one of these.
+func (a *App) FlagError(cmd *cobra.Command, err error) error {
+	var invalid *pflag.InvalidValueError
+	if errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration" {
+		return Usagef("%w; a time has a unit, as in 5s or 2m", err)
+	}
+	err = ExplainFlagError(err)
+	var unknown *pflag.NotExistError
+	what, takesWords := map[string]string{
+		"put": "a value", "add": "a number", "get": "an oid", "scan": "a prefix", "watch": "a prefix", "delete": "an oid", "where": "an oid",
+	}[cmd.Name()]
+	if !takesWords || !errors.As(err, &unknown) {
+		return usageError{err}
+	}
+	if unknown.GetSpecifiedShortnames() == "" && unicode.IsLetter(rune(unknown.GetSpecifiedName()[0])) {
+		return usageError{err} // a misspelt long flag
+	}
+	return Usagef("%w; %s that begins with - goes after --: %s", err, what, a.suggestDoubleDash(cmd))
+}
+
+// suggestDoubleDash returns the command line as it was probably meant, or else its general form.
+func (a *App) suggestDoubleDash(cmd *cobra.Command) string {
+	words := []string{cmd.CommandPath()}
+	var arguments []string
+	for rest := a.arguments; len(rest) > 0; rest = rest[1:] {
+		switch {
+		case rest[0] == "--key-format" && len(rest) > 1:
+			rest = rest[1:]
+			words = append(words, "--key-format", keytext.ShellQuote(rest[0]))
+		case strings.HasPrefix(rest[0], "--key-format="):
+			words = append(words, keytext.ShellQuote(rest[0]))
+		default:
+			arguments = append(arguments, rest[0])
+		}
+	}
+	words = append(words, "--")
+	unclear := func(argument string) bool {
+		return strings.HasPrefix(argument, "--") || !utf8.ValidString(argument) || strings.ContainsFunc(argument, unicode.IsControl)
+	}
+	if len(arguments) == 0 || arguments[0] != cmd.Name() || cmd.Args(cmd, arguments[1:]) != nil || slices.ContainsFunc(arguments, unclear) {
+		return strings.TrimSuffix(strings.Replace(cmd.UseLine(), cmd.CommandPath(), strings.Join(words, " "), 1), " [flags]")
+	}
+	for _, argument := range arguments[1:] {
+		words = append(words, keytext.ShellQuote(argument))
+	}
+	return strings.Join(words, " ")
+}

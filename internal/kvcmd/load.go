@@ -1,0 +1,139 @@
+package kvcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/internal/testkit/tree"
+)
+
+// hintResumeLoad is the hint after an interrupted load or verify.
+const hintResumeLoad = "run it again to go on: what is stored stays"
+
+func (a *app) loadCommand() *cobra.Command {
+	var name string
+	command := &cobra.Command{
+		Use: "load [DIR]", GroupID: "use", Short: "Store the listing of a directory tree",
+		Long: `Store the listing of a directory tree: every directory, file and link, and of each file its size, mode and SHA-256. The
+bytes of the files are read for that and are not stored: load is for comparing, with viewline verify, and no backup.
+
+There is one transaction for each directory. The command can be interrupted and run again: what is stored as it should
+be is not written again, and what is gone from the directory is removed.
+
+The listing is stored under the directory's own name. Loading another directory of the same name takes its place, with a
+warning; to keep both, give one of them another name with --name. DIR defaults to the source of the Go installation.`,
+		Example: `  viewline load ./docs
+  viewline load ./old/docs --name old-docs`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			return a.withTree(cmd, arguments, name, func(ctx context.Context, job *treeJob) error {
+				if err := a.warnIfReplacing(ctx, job); err != nil {
+					return err
+				}
+				report, err := job.stored.Load(ctx, job.source, tree.LoadOptions{Progress: job.progress, Origin: job.directory})
+				job.line.Clear()
+				if err != nil {
+					return err
+				}
+				return a.writeLoaded(job, report)
+			})
+		},
+	}
+	command.Flags().StringVar(&name, "name", "", "what to call the tree; default: the directory's own name (VIEWLINE_NAME)")
+	return command
+}
+
+// warnIfReplacing warns before a directory replaces another stored directory that happens to have the same name.
+func (a *app) warnIfReplacing(ctx context.Context, job *treeJob) error {
+	origin, err := job.stored.Origin(ctx)
+	if err != nil || job.explicitName || origin == "" || origin == job.directory {
+		return err
+	}
+	fmt.Fprintf(a.Err, "%q was the listing of %s until now: that of %s takes its place; to keep both, load one with --name NAME\n", job.name, origin, job.directory)
+	return nil
+}
+
+// treeJob is a load or a verification in progress.
+type treeJob struct {
+	directory, name string
+	explicitName    bool // the name was given explicitly, and is not the directory's
+	stored          *tree.Tree
+	source          *tree.Source
+	total           int // number of entries in the directory
+	line            cli.Progress
+	began           time.Time
+}
+
+// withTree runs a load or a verification. These may take long, so --timeout limits them only if it was set
+// explicitly.
+func (a *app) withTree(cmd *cobra.Command, arguments []string, name string, use func(context.Context, *treeJob) error) (err error) {
+	ctx := cmd.Context()
+	defer func() { err = cli.Interrupted(cmd.Context(), err, hintResumeLoad) }()
+	if cmd.Flags().Changed("timeout") {
+		limited, cancel := a.WithTimeout(ctx)
+		defer cancel()
+		ctx = limited
+	}
+	job := &treeJob{explicitName: name != ""}
+	if job.directory, err = cli.TreeDirectory(ctx, arguments); err != nil {
+		return err
+	}
+	if job.source, err = tree.Open(job.directory); err != nil {
+		return err
+	}
+	job.name = cmp.Or(name, filepath.Base(job.directory))
+	if job.stored, err = tree.New(nil, job.name); err != nil {
+		return err
+	}
+	c, err := a.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	job.stored = job.stored.With(c)
+	if job.total, err = job.source.Count(); err != nil {
+		return err
+	}
+	job.line, job.began = a.Progress(), time.Now()
+	return use(ctx, job)
+}
+
+func (j *treeJob) progress(done tree.Report) { j.line.ShowTree(done, j.total) }
+
+// treeReport is the JSON output of a load or a verification.
+type treeReport struct {
+	Directory string `json:"directory"`
+	Name      string `json:"name"`
+	tree.Report
+	Seconds float64 `json:"seconds"`
+}
+
+func (j *treeJob) report(report tree.Report) treeReport {
+	return treeReport{j.directory, j.name, report, time.Since(j.began).Seconds()}
+}
+
+// formatCounts returns the counts that load and verify have in common.
+func formatCounts(r treeReport) string {
+	text := fmt.Sprintf("%d directories, %d files, %d links; hashed %s in %.1f s\n", r.Directories, r.Files, r.Links, cli.FormatBytes(r.Bytes), r.Seconds)
+	if r.Skipped > 0 {
+		text += fmt.Sprintf("skipped %d entries that are no directory, file or link\n", r.Skipped)
+	}
+	return text
+}
+
+func (a *app) writeLoaded(job *treeJob, done tree.Report) error {
+	report := job.report(done)
+	if a.Output == "json" {
+		return a.WriteJSON(report)
+	}
+	_, err := fmt.Fprintf(a.Out, "stored the listing of %s as %q, with each file's SHA-256 (not its bytes): %s%d write transactions, %d entries removed\n",
+		job.directory, job.name, formatCounts(report), report.Transactions, report.Removed)
+	return err
+}

@@ -1,0 +1,63 @@
+package kvcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/internal/testkit/tree"
+)
+
+func (a *app) verifyCommand() *cobra.Command {
+	var name string
+	command := &cobra.Command{
+		Use: "verify [DIR]", GroupID: "use", Short: "Compare a directory tree with what is stored",
+		Long: `Compare a directory tree with the listing that viewline load stored: every entry, size, mode, SHA-256 and link. The exit
+code is 8 when anything differs. Nothing is written.
+
+Everything is compared with the listing as it was at one moment, or, when that takes more than about two minutes, at a few
+moments, one after the other. So the answer is right as long as the listing does not change meanwhile. Where another load
+runs at the same time, what that changes can be reported as a difference, or pass unseen: run verify again after it.
+
+With -o json the result has the fields same, different (how many places differ) and differences (the first ten).`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			return a.withTree(cmd, arguments, name, func(ctx context.Context, job *treeJob) error {
+				report, err := job.stored.Verify(ctx, job.source, tree.VerifyOptions{Progress: job.progress})
+				job.line.Clear()
+				var differs *tree.DifferenceError
+				if err != nil && !errors.As(err, &differs) {
+					return err
+				}
+				return errors.Join(a.writeVerified(job, report, differs), err)
+			})
+		},
+	}
+	command.Flags().StringVar(&name, "name", "", "what the tree is called; default: the directory's own name (VIEWLINE_NAME)")
+	return command
+}
+
+// writeVerified prints the result of a verification. It prints the differences only as JSON; in text output they
+// are part of the error.
+func (a *app) writeVerified(job *treeJob, done tree.Report, differs *tree.DifferenceError) error {
+	report := job.report(done)
+	if a.Output == "json" {
+		result := struct {
+			treeReport
+			Same        bool     `json:"same"`
+			Different   int      `json:"different"`
+			Differences []string `json:"differences"`
+		}{treeReport: report, Same: differs == nil, Differences: []string{}}
+		if differs != nil {
+			result.Different, result.Differences = differs.Count, differs.First
+		}
+		return a.WriteJSON(result)
+	}
+	if differs != nil {
+		return nil //nolint:nilerr // the caller returns it
+	}
+	_, err := fmt.Fprintf(a.Out, "verified %s: the listing %q is the same: %s", job.directory, job.name, formatCounts(report))
+	return err
+}

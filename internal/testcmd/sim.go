@@ -1,0 +1,331 @@
+package testcmd
+
+import (
+	"fmt"
+	"io"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/viewline/viewline/internal/cli"
+	"github.com/viewline/viewline/sim/cluster"
+	"github.com/viewline/viewline/sim/group"
+)
+
+// errSimulation: a simulated group violated a guarantee, or too little happened for a result.
+var errSimulation = cli.NewError(cli.ExitVerification, "the simulation failed", "")
+
+// simFlags are the flags of `viewline sim vr`.
+type simFlags struct {
+	start, seeds, seed uint64
+	durability, calm   string
+	troubleTicks       int
+	reduce             int
+	trace              bool
+}
+
+func (a *app) simCommand() *cobra.Command {
+	command := &cobra.Command{
+		Use: "sim", GroupID: "try", Short: "Simulate groups and whole clusters with faults, and check every answer",
+		Long: `Simulate groups and whole clusters: the code that runs in production, one function at a time, on a network, disks and
+clocks that fail. A number, the seed, determines all that happens: the same seed always goes the same way.`,
+		Args: cli.RejectUnknownCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	command.AddCommand(a.simGroupCommand(), a.simClusterCommand())
+	return command
+}
+
+func (a *app) simGroupCommand() *cobra.Command {
+	var f simFlags
+	command := &cobra.Command{
+		Use: "vr", Short: "Play a group of Viewstamped Replication",
+		Long: `Play seeds of a group of 1 to 7 replicas, each with its own mixture of faults, and check every message, disk and answer.
+A seed that fails is printed with the command that replays it: then --seed plays that one alone, --trace shows what
+happens in it, and --reduce looks for less trouble that leads to the same failure. Exit code 8: a claim is broken.`,
+		Example: `  viewline sim vr --seeds 100000
+  viewline sim vr --seed 4711 --trace`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			options, err := f.options()
+			if err != nil {
+				return err
+			}
+			if cmd.Flags().Changed("seed") {
+				return a.simOne(options, &f)
+			}
+			return a.simMany(cmd, options, &f)
+		},
+	}
+	flags := command.Flags()
+	flags.Uint64Var(&f.seeds, "seeds", 10_000, "how many seeds to play")
+	flags.Uint64Var(&f.start, "start", 1, "the first of them")
+	flags.Uint64Var(&f.seed, "seed", 0, "play this one alone")
+	flags.StringVar(&f.durability, "durability", "drawn", "of the replicas: drawn by each seed, sync, async or memory")
+	flags.StringVar(&f.calm, "calm", "", "troubles to do without, such as loss,clog,partition")
+	flags.IntVar(&f.troubleTicks, "trouble-ticks", 0, "how long the troubles go on at the most; 0: as the seed draws it")
+	flags.IntVar(&f.reduce, "reduce", 0, "with --seed: look for less that fails too, in at most so many runs")
+	flags.BoolVar(&f.trace, "trace", false, "with --seed: write every event; to standard error with -o json")
+	return command
+}
+
+func (f *simFlags) options() (group.Options, error) {
+	calm, err := group.ParseCalm(f.calm)
+	if err != nil {
+		return group.Options{}, cli.Usage(err)
+	}
+	choices := map[string]group.Choice{
+		"drawn": group.ChoiceDrawn, "sync": group.ChoiceSync, "async": group.ChoiceAsync, "memory": group.ChoiceMemory,
+	}
+	durability, known := choices[f.durability]
+	if !known {
+		return group.Options{}, cli.Usagef("--durability is %q, need drawn, sync, async or memory", f.durability)
+	}
+	if f.troubleTicks < 0 || f.reduce < 0 {
+		return group.Options{}, cli.Usagef("--trouble-ticks and --reduce are not negative")
+	}
+	return group.Options{Seed: f.seed, Durability: durability, Calm: calm, TroubleTicks: f.troubleTicks}, nil
+}
+
+// replay returns the command that runs a seed again.
+func (f *simFlags) replay(options group.Options) string {
+	text := fmt.Sprintf("viewline sim vr --seed %d", options.Seed)
+	if options.Durability != group.ChoiceDrawn {
+		text += " --durability " + f.durability
+	}
+	if options.Calm != 0 {
+		text += " --calm " + options.Calm.String()
+	}
+	if options.TroubleTicks != 0 {
+		text += fmt.Sprintf(" --trouble-ticks %d", options.TroubleTicks)
+	}
+	return text
+}
+
+// traceWriter returns where the events of a seed are written: the output, unless that is to be JSON.
+func (a *app) traceWriter() io.Writer {
+	if a.Output == "json" {
+		return a.Err
+	}
+	return a.Out
+}
+
+// simOne runs one seed. On request, it first searches for a smaller case that fails.
+func (a *app) simOne(options group.Options, f *simFlags) error {
+	if f.reduce > 0 {
+		var report group.Report
+		if options, report = group.Reduce(options, f.reduce); report.Violation == nil {
+			return cli.Usagef("seed %d does not fail: there is nothing to reduce", options.Seed)
+		}
+	}
+	if f.trace {
+		options.Trace = a.traceWriter()
+	}
+	report := group.Run(options)
+	if report.Violation != nil {
+		return fmt.Errorf("%w: seed %d, %w\n  replay: %s --trace", errSimulation, options.Seed, report.Violation, f.replay(options))
+	}
+	if a.Output == "json" {
+		return a.WriteJSON(&report)
+	}
+	_, err := fmt.Fprintf(a.Out, "seed %d: %d operations committed, %d view changes, %d events, healed in %d ticks, event hash %016x\n",
+		report.Seed, report.Committed, report.ViewChanges, report.Events, report.HealTicks, report.EventHash)
+	return err
+}
+
+// simResult is the result of a run with many seeds, as JSON.
+type simResult struct {
+	Start       uint64          `json:"start"`
+	Seeds       uint64          `json:"seeds"`
+	Seconds     float64         `json:"seconds"`
+	Committed   uint64          `json:"committed"`
+	ViewChanges uint64          `json:"view_changes"`
+	Events      uint64          `json:"events"`
+	Coverage    *group.Coverage `json:"coverage"`
+	Failures    []string        `json:"failures"`
+}
+
+// simulationGCPercent is the value of GOGC during a simulation; the heap stays below about 100 MB for each core.
+const simulationGCPercent = 2000
+
+// simMany runs many seeds.
+func (a *app) simMany(cmd *cobra.Command, options group.Options, f *simFlags) error {
+	// A seed needs little memory, and the next one reuses most of it, so collecting garbage can wait.
+	defer debug.SetGCPercent(debug.SetGCPercent(simulationGCPercent))
+	watch, began := a.Progress(), time.Now()
+	totals := group.Play{
+		Options: options, Start: f.start, Count: f.seeds, ProgressEvery: 500,
+		Progress: func(totals *group.Totals) {
+			watch.Show("%d of %d seeds, %.0f a second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
+		},
+	}.Run(cmd.Context())
+	watch.Clear()
+	result := simResult{
+		Start: f.start, Seeds: totals.Seeds, Seconds: time.Since(began).Seconds(), Committed: totals.Committed, ViewChanges: totals.ViewChanges,
+		Events: totals.Events, Coverage: &totals.Coverage, Failures: f.failures(options, totals),
+	}
+	if err := a.writeSimulation(&result, totals); err != nil {
+		return err
+	}
+	switch {
+	case len(result.Failures) > 0:
+		return fmt.Errorf("%w: %s", errSimulation, strings.Join(result.Failures, "\n  "))
+	case cmd.Context().Err() != nil:
+		return cli.Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds were played, without a failure", totals.Seeds, f.seeds))
+	case totals.Committed == 0 && totals.Seeds > 0:
+		return fmt.Errorf("%w: nothing was committed, so that nothing was checked", errSimulation)
+	}
+	return nil
+}
+
+func (f *simFlags) failures(options group.Options, totals *group.Totals) []string {
+	failures := []string{}
+	for _, report := range totals.Failures {
+		options.Seed = report.Seed
+		failures = append(failures, fmt.Sprintf("seed %d: %v\n  replay: %s --trace", report.Seed, report.Violation, f.replay(options)))
+	}
+	for _, seed := range totals.TwoWays {
+		failures = append(failures, fmt.Sprintf("seed %d goes two ways", seed))
+	}
+	return failures
+}
+
+func (a *app) writeSimulation(result *simResult, totals *group.Totals) error {
+	if a.Output == "json" {
+		return a.WriteJSON(result)
+	}
+	if err := totals.Coverage.WriteTable(a.Out, max(1, totals.Seeds)); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f a second): %d operations committed, %d view changes, %d failures\n", result.Seeds,
+		result.Seconds, float64(result.Seeds)/result.Seconds, result.Committed, result.ViewChanges, len(result.Failures))
+	return err
+}
+
+// simClusterFlags are the flags of `viewline sim cluster`.
+type simClusterFlags struct {
+	start, seeds, seed uint64
+	trace              bool
+}
+
+func (a *app) simClusterCommand() *cobra.Command {
+	var f simClusterFlags
+	command := &cobra.Command{
+		Use: "cluster", Short: "Play whole clusters: coordinator, shards and clients",
+		Long: `Play seeds of a whole cluster: a coordinator, up to three shards on Viewstamped Replication, and clients that make
+transactions, each seed with its own mixture of faults. At the end everything is healed and has to finish; the history must
+be strictly serializable, and every client must have been told the truth.
+A seed that fails is printed with the command that replays it: then --seed plays that one alone, and --trace shows what
+happens in it: each fault, each start and end of a machine, and most calls of clients, when they end. Every try of an update
+is a run with a number of its own, and writes that number: object1:run7 is the value that run 7 wrote.
+Exit code 8: a guarantee is broken.`,
+		Example: `  viewline sim cluster --seeds 10000
+  viewline sim cluster --seed 4711 --trace`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case cmd.Flags().Changed("seed"):
+				return a.simOneCluster(&f)
+			case f.trace:
+				return cli.Usagef("--trace needs --seed N")
+			case f.seeds == 0:
+				return cli.Usagef("--seeds is 0, need more than 0")
+			}
+			return a.simClusters(cmd, &f)
+		},
+	}
+	flags := command.Flags()
+	flags.Uint64Var(&f.seeds, "seeds", 1000, "how many seeds to play")
+	flags.Uint64Var(&f.start, "start", 1, "the first of them")
+	flags.Uint64Var(&f.seed, "seed", 0, "play this one alone")
+	flags.BoolVar(&f.trace, "trace", false, "with --seed: write what happens; to standard error with -o json")
+	return command
+}
+
+// clusterFailure describes a seed that failed, with the command that replays it.
+func clusterFailure(report *cluster.Report) string {
+	return fmt.Sprintf("seed %d: %s\n  replay: viewline sim cluster --seed %d --trace", report.Seed, strings.Join(report.Problems, "; "), report.Seed)
+}
+
+// simOneCluster runs one seed.
+func (a *app) simOneCluster(f *simClusterFlags) error {
+	var trace io.Writer
+	if f.trace {
+		trace = a.traceWriter()
+	}
+	report := cluster.Run(f.seed, cluster.Drawn(f.seed), trace)
+	if a.Output == "json" {
+		report.Problems = append([]string{}, report.Problems...) // [] and not null
+		if err := a.WriteJSON(&report); err != nil {
+			return err
+		}
+	}
+	switch {
+	case len(report.Problems) > 0:
+		return fmt.Errorf("%w: %s", errSimulation, clusterFailure(&report))
+	case a.Output == "json":
+		return nil
+	}
+	_, err := fmt.Fprintf(a.Out, "seed %d: %d updates committed, %d steps in %v of virtual time, event hash %016x\n",
+		report.Seed, report.Coverage[cluster.EventCommitted], report.Steps, report.Lasted.Round(time.Millisecond), report.Hash)
+	return err
+}
+
+// simClustersResult is the result of a run with many seeds, as JSON.
+type simClustersResult struct {
+	Start     uint64            `json:"start"`
+	Seeds     uint64            `json:"seeds"`
+	Seconds   float64           `json:"seconds"`
+	Committed uint64            `json:"committed"`
+	Steps     uint64            `json:"steps"`
+	Coverage  *cluster.Coverage `json:"coverage"`
+	Failures  []string          `json:"failures"`
+}
+
+// simClusters runs many seeds.
+func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
+	defer debug.SetGCPercent(debug.SetGCPercent(simulationGCPercent))
+	watch, began := a.Progress(), time.Now()
+	totals := cluster.Play{
+		Start: f.start, Count: f.seeds, ProgressEvery: 50,
+		Progress: func(totals *cluster.Totals) {
+			watch.Show("%d of %d seeds, %.0f a second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
+		},
+	}.Run(cmd.Context())
+	watch.Clear()
+	result := simClustersResult{
+		Start: f.start, Seeds: totals.Seeds, Seconds: time.Since(began).Seconds(), Committed: totals.Coverage[cluster.EventCommitted],
+		Steps: totals.Steps, Coverage: &totals.Coverage, Failures: []string{},
+	}
+	for i := range totals.Failures {
+		result.Failures = append(result.Failures, clusterFailure(&totals.Failures[i]))
+	}
+	for _, seed := range totals.TwoWays {
+		result.Failures = append(result.Failures, fmt.Sprintf("seed %d goes two ways", seed))
+	}
+	if err := a.writeClusters(&result); err != nil {
+		return err
+	}
+	switch {
+	case len(result.Failures) > 0:
+		return fmt.Errorf("%w: %s", errSimulation, strings.Join(result.Failures, "\n  "))
+	case cmd.Context().Err() != nil:
+		return cli.Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds were played, without a failure", totals.Seeds, f.seeds))
+	case result.Committed == 0 && totals.Seeds > 0:
+		return fmt.Errorf("%w: nothing was committed, so that nothing was checked", errSimulation)
+	}
+	return nil
+}
+
+func (a *app) writeClusters(result *simClustersResult) error {
+	if a.Output == "json" {
+		return a.WriteJSON(result)
+	}
+	if err := result.Coverage.WriteTable(a.Out, max(1, result.Seeds)); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f a second): %d updates committed, %d failures\n", result.Seeds,
+		result.Seconds, float64(result.Seeds)/result.Seconds, result.Committed, len(result.Failures))
+	return err
+}
