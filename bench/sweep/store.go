@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 // ErrOther means that a directory has results that cannot be compared with those of this sweep, or that another process adds some.
@@ -43,7 +43,7 @@ func open(directory string, header *Header) (_ *store, err error) {
 			err = errors.Join(err, file.Close())
 		}
 	}()
-	if err := platform.Lock(file); err != nil {
+	if err := fsutil.Lock(file); err != nil {
 		return nil, fmt.Errorf("%w: another process is measuring in %s (%w)", ErrOther, directory, err)
 	}
 	s := &store{file: file}
@@ -78,7 +78,10 @@ func (s *store) begin(directory string, header *Header) error {
 		if err := s.add(header); err != nil {
 			return err
 		}
-		return syncDirectory(directory)
+		if err := fsutil.SyncDir(directory); err != nil {
+			return fmt.Errorf("sweep: %w", err)
+		}
+		return nil
 	}
 	have, runs, err := read(bytes.NewReader(text))
 	if err != nil {
@@ -116,13 +119,5 @@ func (s *store) add(value any) error {
 		return fmt.Errorf("sweep: the last run is not stored: %w", errors.Join(err, s.file.Truncate(s.size)))
 	}
 	s.size += int64(len(line))
-	return nil
-}
-
-// syncDirectory makes a new file survive a power failure.
-func syncDirectory(path string) error {
-	if err := platform.SyncDirectory(path); err != nil {
-		return fmt.Errorf("sweep: %w", err)
-	}
 	return nil
 }

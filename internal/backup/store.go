@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 // Store keeps the files of backups.
@@ -51,8 +51,8 @@ func (d *Directory) Lock() (unlock func() error, err error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
-	lock, err := platform.LockDirectory(d.path)
-	if errors.Is(err, platform.ErrLocked) {
+	lock, err := fsutil.LockDir(d.path)
+	if errors.Is(err, fsutil.ErrLocked) {
 		return nil, fmt.Errorf("%w: %s", ErrBusy, d.path)
 	} else if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
@@ -67,21 +67,10 @@ func (d *Directory) Write(_ context.Context, name string, data []byte) error {
 
 func (d *Directory) write(name string, data []byte, mode fs.FileMode) error {
 	path := filepath.Join(d.path, name)
-	file, err := os.OpenFile(path+temporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, mode)
-	if err != nil {
+	if err := fsutil.WriteFile(path, path+temporary, data, mode); err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
-	_, err = file.Write(data)
-	if err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err == nil {
-		err = os.Rename(path+temporary, path)
-	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("backup: %w", err), os.Remove(path+temporary))
-	}
-	return d.sync()
+	return nil
 }
 
 // Replace is part of Store. It is atomic among the holders of Lock.
@@ -94,13 +83,6 @@ func (d *Directory) Replace(ctx context.Context, name string, old, data []byte) 
 		return fmt.Errorf("%w: %s has changed in %s", ErrBusy, name, d)
 	}
 	return d.Write(ctx, name, data)
-}
-
-func (d *Directory) sync() error {
-	if err := platform.SyncDirectory(d.path); err != nil {
-		return fmt.Errorf("backup: %w", err)
-	}
-	return nil
 }
 
 // Read is part of Store.

@@ -19,6 +19,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 const (
@@ -129,12 +131,12 @@ func (a *Authority) Write(directory string) error {
 	err = errors.Join(writeFile(filepath.Join(whole, AuthorityKeyFile), secret), writeFile(filepath.Join(whole, AuthoritiesFile), a.file))
 	if err == nil {
 		_ = os.Remove(directory) // if it is empty; otherwise the next step fails
-		err = os.Rename(whole, directory)
+		err = fsutil.Rename(whole, directory)
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("certs: %w", err), os.RemoveAll(whole))
 	}
-	return syncDirectory(parent)
+	return nil
 }
 
 // Issue signs a certificate and writes an identity directory. An existing certificate is replaced only with renew. It keeps its key

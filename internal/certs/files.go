@@ -3,6 +3,7 @@ package certs
 import (
 	"bytes"
 	"crypto"
+	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -14,7 +15,7 @@ import (
 	"strings"
 	"unicode/utf16"
 
-	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 // The files of an identity directory, and the key of an authority.
@@ -215,23 +216,8 @@ func writeFile(path string, data []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
-	file, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*") // with mode 0600
-	if err != nil {
-		return fmt.Errorf("certs: %w", err)
-	}
-	_, err = file.Write(data)
-	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
-		err = os.Rename(file.Name(), path)
-	}
-	if err != nil {
-		_ = os.Remove(file.Name()) // nobody reads it
-		return fmt.Errorf("certs: %w", err)
-	}
-	return syncDirectory(filepath.Dir(path))
-}
-
-func syncDirectory(path string) error {
-	if err := platform.SyncDirectory(path); err != nil {
+	temporary := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+"-"+rand.Text()) // writers hold no lock
+	if err := fsutil.WriteFile(path, temporary, data, 0o600); err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
 	return nil

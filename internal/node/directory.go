@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 // The files of this package in a data directory.
@@ -106,7 +106,7 @@ func FormatDirectory(path string, identity Identity) error {
 	if err := identity.validate(); err != nil {
 		return err
 	}
-	if err := MakeDirectories(path); err != nil {
+	if err := fsutil.MkdirAll(path); err != nil {
 		return fmt.Errorf("node: creating a data directory: %w", err)
 	}
 	have, err := ReadIdentity(path)
@@ -132,37 +132,6 @@ func FormatDirectory(path string, identity Identity) error {
 		return fmt.Errorf("node: closing a data directory to others: %w", err)
 	}
 	return writeIdentity(path, identity)
-}
-
-// MakeDirectories is a durable os.MkdirAll: it syncs every directory that got a new entry. Otherwise a power
-// failure could remove the path to an identity file that is itself durable.
-func MakeDirectories(path string) error {
-	grown, err := parentsOfMissing(path)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return err
-	}
-	for _, parent := range grown {
-		if err := platform.SyncDirectory(parent); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// parentsOfMissing returns the directories that get a new entry when path is created, innermost first.
-func parentsOfMissing(path string) ([]string, error) {
-	var parents []string
-	for at := filepath.Clean(path); ; at = filepath.Dir(at) {
-		if _, err := os.Stat(at); err == nil {
-			return parents, nil
-		} else if !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
-		}
-		parents = append(parents, filepath.Dir(at))
-	}
 }
 
 // OpenDirectory locks a directory and checks that it belongs to the expected replica. An Incarnation of 0 in want
@@ -212,12 +181,12 @@ func acquire(path string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("node: locking a data directory: %w", err)
 	}
-	err = platform.Lock(lock)
+	err = fsutil.Lock(lock)
 	if err == nil {
 		return lock, nil
 	}
 	_ = lock.Close() // nothing was written to it
-	if errors.Is(err, platform.ErrLocked) {
+	if errors.Is(err, fsutil.ErrLocked) {
 		return nil, fmt.Errorf("%w: %s", ErrInUse, path)
 	}
 	return nil, fmt.Errorf("node: locking %s: %w", path, err)
@@ -261,29 +230,11 @@ func onlyOurs(path string) error {
 	return nil
 }
 
-// writeIdentity writes the identity atomically and durably: it writes and syncs a temporary file, renames it, and
-// syncs the directory and its parent.
+// writeIdentity atomically replaces the identity file, and syncs the directory and its parent.
 func writeIdentity(path string, identity Identity) error {
-	name := filepath.Join(path, temporaryFile)
-	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return fmt.Errorf("node: writing an identity: %w", err)
-	}
-	_, err = file.Write(identity.encode())
+	err := fsutil.WriteFile(filepath.Join(path, identityFile), filepath.Join(path, temporaryFile), identity.encode(), 0o600)
 	if err == nil {
-		err = file.Sync()
-	}
-	if closing := file.Close(); err == nil {
-		err = closing
-	}
-	if err == nil {
-		err = os.Rename(name, filepath.Join(path, identityFile))
-	}
-	if err == nil {
-		err = platform.SyncDirectory(path)
-	}
-	if err == nil {
-		err = platform.SyncDirectory(filepath.Dir(path))
+		err = fsutil.SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
 		return fmt.Errorf("node: writing an identity: %w", err)

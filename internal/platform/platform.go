@@ -1,8 +1,2 @@
-// Package platform has the system calls that differ between Unix and Windows: file locks, directory sync, CPU time and
-// the limit of open files.
+// Package platform reads the resource usage and limits of the process, for which Unix and Windows have different system calls.
 package platform
-
-import "errors"
-
-// ErrLocked means that another process, or another descriptor of this one, holds the lock.
-var ErrLocked = errors.New("locked by another process")

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 // unstartedFile is in a data directory from init until the replica's first start, which creates the storage. It has
@@ -54,8 +56,11 @@ func createStorage(config *NodeConfig) error {
 	if err := backend.create(&initial); err != nil {
 		return fmt.Errorf("cluster: creating the log: %w", err)
 	}
-	if err := os.Remove(filepath.Join(config.Data, unstartedFile)); err != nil {
+	if err = os.Remove(filepath.Join(config.Data, unstartedFile)); err == nil {
+		err = fsutil.SyncDir(config.Data)
+	}
+	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	return syncDirectory(config.Data)
+	return nil
 }

@@ -15,9 +15,9 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/platform"
 )
 
 // Names of the files that init writes.
@@ -307,29 +307,13 @@ func formatReplica(data string, config *NodeConfig, format uint32) error {
 	return markUnstarted(data, backend, config.Log)
 }
 
-// writeDurably writes a file atomically.
+// writeDurably creates a file's directory if necessary, and writes the file atomically.
 func writeDurably(path string, text []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return fmt.Errorf("cluster: init: %w", err)
-	}
-	temporary := path + ".new"
-	file, err := os.OpenFile(temporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return fmt.Errorf("cluster: init: %w", err)
-	}
-	_, err = file.Write(text)
-	err = errors.Join(err, file.Sync(), file.Close())
+	err := os.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
-		err = os.Rename(temporary, path)
+		err = fsutil.WriteFile(path, path+".new", text, 0o600)
 	}
 	if err != nil {
-		return fmt.Errorf("cluster: init: %w", err)
-	}
-	return syncDirectory(filepath.Dir(path))
-}
-
-func syncDirectory(path string) error {
-	if err := platform.SyncDirectory(path); err != nil {
 		return fmt.Errorf("cluster: init: %w", err)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/shardserver"
 )
 
@@ -73,7 +74,7 @@ func (n *RunningNode) restoring() (end func() error) {
 					shard.SetMemoryMax(r.configuredMemory())
 				}
 			}
-			return syncDirectory(r.config.Data)
+			return fsutil.SyncDir(r.config.Data)
 		})
 	}
 }

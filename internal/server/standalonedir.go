@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/platform"
 )
 
 // standaloneFile marks the directory of a Standalone. It is written first, so that an interrupted creation is not taken
@@ -48,11 +48,11 @@ func standaloneFiles(directory string) []string {
 
 // lockStandalone creates a directory if necessary, locks it, and checks that it is empty or has a standalone store.
 func lockStandalone(ctx context.Context, directory string) (io.Closer, error) {
-	if err := node.MakeDirectories(directory); err != nil {
+	if err := fsutil.MkdirAll(directory); err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
-	lock, err := platform.LockDirectory(directory)
-	for began := time.Now(); errors.Is(err, platform.ErrLocked); lock, err = platform.LockDirectory(directory) {
+	lock, err := fsutil.LockDir(directory)
+	for began := time.Now(); errors.Is(err, fsutil.ErrLocked); lock, err = fsutil.LockDir(directory) {
 		if time.Since(began) > lockPatience || ctx.Err() != nil {
 			return nil, fmt.Errorf("%w: %s", node.ErrInUse, directory)
 		}

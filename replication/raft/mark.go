@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -107,19 +107,5 @@ func readMark(directory string) (mark, error) {
 // writeMark durably writes the mark, completely or not at all.
 func writeMark(directory string, m mark) error {
 	path := filepath.Join(directory, markName)
-	file, err := os.OpenFile(path+temporarySuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(m.encode())
-	if err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err == nil {
-		err = os.Rename(path+temporarySuffix, path)
-	}
-	if err != nil {
-		return err
-	}
-	return platform.SyncDirectory(directory)
+	return fsutil.WriteFile(path, path+temporarySuffix, m.encode(), 0o600)
 }

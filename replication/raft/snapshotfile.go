@@ -15,7 +15,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/fsutil"
 )
 
 // The format of a snapshot file: the magic; a header, preceded by its length and checksum; blocks of the state, each
@@ -129,7 +129,7 @@ func (d *fileDraft) commit() error {
 		return err
 	}
 	d.keeper.storage.syncs.Add(2)
-	if err := platform.SyncDirectory(d.keeper.directory); err != nil {
+	if err := fsutil.SyncDir(d.keeper.directory); err != nil {
 		return err
 	}
 	whole, _, err := d.keeper.names()

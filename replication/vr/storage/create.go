@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -54,10 +55,10 @@ func CreateLog(directory string, log Log) error {
 	if err := createDatabase(path+temporaryName, log); err != nil {
 		return fmt.Errorf("storage: create: %w", err)
 	}
-	if err := os.Rename(path+temporaryName, path); err != nil {
+	if err := fsutil.Rename(path+temporaryName, path); err != nil {
 		return fmt.Errorf("storage: create: %w", err)
 	}
-	return syncDirectory(directory)
+	return nil
 }
 
 func createDatabase(path string, log Log) (err error) {

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/viewline/viewline/internal/platform"
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 )
@@ -195,7 +195,7 @@ func (d *Disk) Close() error {
 }
 
 func syncDirectory(directory string) error {
-	if err := platform.SyncDirectory(directory); err != nil {
+	if err := fsutil.SyncDir(directory); err != nil {
 		return fmt.Errorf("storage: directory: %w", err)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
 	"github.com/viewline/viewline/replication/vr/force"
@@ -142,19 +143,8 @@ func readForced(directory string) ([]string, error) {
 func appendForced(directory string, lines []string, line string) error {
 	path := filepath.Join(directory, forcedName)
 	text := strings.Join(append(lines, strings.ReplaceAll(line, "\n", " ")), "\n") + "\n"
-	file, err := os.OpenFile(path+temporaryName, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
+	if err := fsutil.WriteFile(path, path+temporaryName, []byte(text), 0o600); err != nil {
 		return fmt.Errorf("storage: %w", err)
 	}
-	_, err = file.WriteString(text)
-	if err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err == nil {
-		err = os.Rename(path+temporaryName, path)
-	}
-	if err != nil {
-		return fmt.Errorf("storage: %w", err)
-	}
-	return syncDirectory(directory)
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 )
@@ -35,7 +36,8 @@ func (d *Disk) Claim(owner vr.Owner) error {
 		return nil
 	}
 	d.syncs.Add(2)
-	if err := writeWhole(filepath.Join(d.directory, ownerName), encodeOwner(next)); err != nil {
+	path := filepath.Join(d.directory, ownerName)
+	if err := fsutil.WriteFile(path, path+temporaryName, encodeOwner(next), 0o600); err != nil {
 		return d.fail(fmt.Errorf("storage: claim: %w", err))
 	}
 	return nil
@@ -88,23 +90,4 @@ func decodeOwner(data []byte) (vr.Owner, error) {
 		return vr.Owner{}, errChecksum
 	}
 	return owner, nil
-}
-
-// writeWhole durably writes a small file, completely or not at all.
-func writeWhole(path string, data []byte) error {
-	file, err := os.OpenFile(path+temporaryName, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(data)
-	if err == nil {
-		err = file.Sync()
-	}
-	if err = errors.Join(err, file.Close()); err == nil {
-		err = os.Rename(path+temporaryName, path)
-	}
-	if err != nil {
-		return err
-	}
-	return syncDirectory(filepath.Dir(path))
 }

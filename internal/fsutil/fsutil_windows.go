@@ -1,0 +1,43 @@
+package fsutil
+
+import (
+	"errors"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/windows"
+)
+
+// Lock takes an exclusive lock on an open file, or returns ErrLocked without waiting. Closing the file or
+// exiting releases the lock.
+func Lock(file *os.File) error {
+	// Windows enforces locks on reads and writes, so the locked byte lies beyond any content.
+	at := &windows.Overlapped{Offset: math.MaxUint32, OffsetHigh: math.MaxInt32}
+	err := windows.LockFileEx(windows.Handle(file.Fd()), windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, at)
+	if errors.Is(err, windows.ERROR_LOCK_VIOLATION) {
+		return ErrLocked
+	}
+	return err
+}
+
+// LockDir is Lock for an existing directory. Windows cannot lock a directory, so it opens a file there that is
+// not shared, and is deleted when it is closed.
+func LockDir(path string) (io.Closer, error) {
+	path = filepath.Join(path, ".lock")
+	name, err := windows.UTF16PtrFromString(path)
+	if err != nil {
+		return nil, err
+	}
+	handle, err := windows.CreateFile(name, windows.GENERIC_WRITE, 0, nil, windows.OPEN_ALWAYS, windows.FILE_FLAG_DELETE_ON_CLOSE, 0)
+	if errors.Is(err, windows.ERROR_SHARING_VIOLATION) {
+		return nil, ErrLocked
+	} else if err != nil {
+		return nil, &os.PathError{Op: "open", Path: path, Err: err}
+	}
+	return os.NewFile(uintptr(handle), path), nil
+}
+
+// SyncDir does nothing: Windows cannot sync a directory that is opened for reading.
+func SyncDir(string) error { return nil }
