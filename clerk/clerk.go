@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/lograte"
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/route"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -29,7 +30,7 @@ type Clerk struct {
 	endings             *endings
 	contended           contended
 	cache               *cache
-	slow                slowLines
+	slow                lograte.Limiter
 	upgraded            sync.Map // the shards that have answered a scan: see ensureKnown
 	ways                sync.Map // *ways, by shard
 	earlier             earlierStamps

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -111,10 +110,10 @@ func (c *Clerk) logIfSlow(ctx context.Context, s *course, err error) {
 	if took <= c.options.SlowUpdate {
 		return
 	}
-	if heldBack, due := c.slow.due(now); due {
+	if suppressed, ok := c.slow.Allow(now, slowLinesMax); ok {
 		attributes := s.describe(took, err)
-		if heldBack > 0 {
-			attributes = append(attributes, slog.Int("held_back", heldBack))
+		if suppressed > 0 {
+			attributes = append(attributes, slog.Int("held_back", suppressed))
 		}
 		c.options.Logger.LogAttrs(ctx, slog.LevelInfo, "slow transaction", attributes...)
 	}
@@ -162,27 +161,4 @@ func resultOf(err error) string {
 	default:
 		return "failed"
 	}
-}
-
-// slowLines limits how many slow calls are logged.
-type slowLines struct {
-	mu              sync.Mutex
-	since           time.Time // when the present minute began
-	lines, heldBack int
-}
-
-// due reports whether to log one more call, and how many were not logged since the last one that was.
-func (l *slowLines) due(now time.Time) (heldBack int, due bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if now.Sub(l.since) >= time.Minute {
-		l.since, l.lines = now, 0
-	}
-	if l.lines == slowLinesMax {
-		l.heldBack++
-		return 0, false
-	}
-	l.lines++
-	heldBack, l.heldBack = l.heldBack, 0
-	return heldBack, true
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
@@ -23,30 +21,6 @@ const (
 	deniedBytes = 200
 )
 
-// denials counts the records of denied changes.
-type denials struct {
-	mu      sync.Mutex
-	began   time.Time // of this minute
-	count   int       // in it
-	leftOut int       // since the last record
-}
-
-// next reports whether there is room for another record, and how many were left out before it.
-func (d *denials) next(now time.Time) (leftOut int, room bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if now.Sub(d.began) >= time.Minute {
-		d.began, d.count = now, 0
-	}
-	if d.count == deniedMax {
-		d.leftOut++
-		return 0, false
-	}
-	d.count++
-	leftOut, d.leftOut = d.leftOut, 0
-	return leftOut, true
-}
-
 // shortened returns names and values without the ends of long values.
 func shortened(attributes []any) []any {
 	for i := 1; i < len(attributes); i += 2 {
@@ -60,12 +34,12 @@ func shortened(attributes []any) []any {
 // audit writes a record of a change that somebody asked for to the log, and to the node's audit log if there is one.
 func (n *Sessions) audit(ctx context.Context, who *caller, what string, refusal *pb.Error, attributes ...any) {
 	if code := refusal.GetCode(); code == pb.Code_CODE_DENIED || code == pb.Code_CODE_UNAVAILABLE {
-		leftOut, room := n.denials.next(n.options.Env.Now())
-		if !room {
+		suppressed, ok := n.denials.Allow(n.options.Env.Now(), deniedMax)
+		if !ok {
 			return
 		}
-		if attributes = shortened(attributes); leftOut > 0 {
-			attributes = append(attributes, "left_out", leftOut)
+		if attributes = shortened(attributes); suppressed > 0 {
+			attributes = append(attributes, "left_out", suppressed)
 		}
 	}
 	result, address := "done", ""

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/lograte"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -20,7 +21,7 @@ type Sessions struct {
 	options  Options
 	counters counters
 	answers  *[kinds]budget
-	denials  denials
+	denials  lograte.Limiter
 	replicas atomic.Pointer[map[uint32]*Replica] // by group; the map is immutable and is replaced as a whole
 	draining atomic.Bool                         // new requests are refused
 	// restoring: the node serves only a restore.

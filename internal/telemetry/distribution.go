@@ -1,5 +1,4 @@
-// Package telemetry has what replication backends and their transport tell operators with: histograms of durations, and log messages about
-// events that outsiders can cause.
+// Package telemetry provides latency histograms and rate-limited warnings for the replication backends and their transport.
 package telemetry
 
 import (
@@ -10,8 +9,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// The buckets: the first is up to 0.1 ms, and each next one twice as long, up to 3.3 s. One more is for longer
-// durations.
+// The upper bounds of the buckets double from 0.1 ms to 3.3 s. An overflow bucket counts longer durations.
 const (
 	bucketMin = 100 * time.Microsecond
 	buckets   = 16

@@ -2,93 +2,80 @@ package telemetry
 
 import (
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/viewline/viewline/internal/lograte"
 )
 
 const (
-	// interval is the shortest time between two equal messages.
-	interval = time.Minute
-	// subjectsMax limits the remembered subjects. Above it, all new subjects share one entry for each message.
-	subjectsMax = 1024
-	others      = "others"
+	// subjectsMax limits the tracked subjects. Beyond it, all new subjects of a message share the subject overflowSubject.
+	subjectsMax     = 1024
+	overflowSubject = "others"
 )
 
-// Notices log events that outsiders can cause, without letting them flood the log: each message about each subject appears at most once
-// a minute, with the number of suppressed repetitions. Their memory use is bounded. They are safe for concurrent use.
+// Notices logs warnings that a remote peer can trigger, without letting the peer flood the log. Each pair of message and subject
+// is logged at most once a minute, with the number of suppressed repetitions. Memory use is bounded. Notices is safe for
+// concurrent use.
 type Notices struct {
 	logger *slog.Logger
 	now    func() time.Time
 
-	mu       sync.Mutex
-	said     map[about]*notice // guarded by mu
-	forgetAt time.Time         // when the next entry may be forgotten, if none could be the last time; guarded by mu
+	mu        sync.Mutex
+	limiters  map[noticeKey]*lograte.Limiter
+	nextEvict time.Time // no limiter can be evicted before this time
 }
 
-type about struct{ complaint, subject string }
-
-type notice struct {
-	at       time.Time
-	heldBack int
-}
+type noticeKey struct{ message, subject string }
 
 // NewNotices returns Notices that write to a logger.
 func NewNotices(logger *slog.Logger) *Notices { return NoticesByClock(logger, time.Now) }
 
-// NoticesByClock is NewNotices with another clock than the machine's.
+// NoticesByClock is NewNotices with a custom clock.
 func NoticesByClock(logger *slog.Logger, now func() time.Time) *Notices {
-	return &Notices{logger: logger, now: now, said: map[about]*notice{}}
+	return &Notices{logger: logger, now: now, limiters: map[noticeKey]*lograte.Limiter{}}
 }
 
-// Warn logs a message about a subject, unless it did so within the last minute. complaint must be one of a few
-// constant texts; only the subject and the attributes may come from outside.
-func (l *Notices) Warn(complaint, subject string, attributes ...any) {
-	heldBack, due := l.due(about{complaint, subject}, l.now())
-	if !due {
+// Warn logs a message about a subject, unless it did so within the last minute. message must be a constant; only the subject
+// and the attributes may come from a peer.
+func (n *Notices) Warn(message, subject string, attributes ...any) {
+	suppressed, ok := n.allow(noticeKey{message, subject}, n.now())
+	if !ok {
 		return
 	}
-	if heldBack > 0 {
-		attributes = append(attributes[:len(attributes):len(attributes)], "held_back", heldBack)
+	if suppressed > 0 {
+		attributes = append(slices.Clip(attributes), "held_back", suppressed)
 	}
-	l.logger.Warn(complaint, attributes...)
+	n.logger.Warn(message, attributes...)
 }
 
-// due reports whether to log the message now, and how often it was suppressed since the last time.
-func (l *Notices) due(a about, now time.Time) (heldBack int, due bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	last := l.said[a]
-	if last == nil && len(l.said) >= subjectsMax {
-		l.forget(now)
+func (n *Notices) allow(key noticeKey, now time.Time) (suppressed int, ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.limiters[key] == nil && len(n.limiters) >= subjectsMax {
+		if n.evict(now); len(n.limiters) >= subjectsMax {
+			key.subject = overflowSubject
+		}
 	}
-	if last == nil && len(l.said) >= subjectsMax {
-		a.subject = others
-		last = l.said[a]
+	if n.limiters[key] == nil {
+		n.limiters[key] = &lograte.Limiter{}
 	}
-	if last != nil && now.Sub(last.at) < interval {
-		last.heldBack++
-		return 0, false
-	}
-	if last != nil {
-		heldBack = last.heldBack
-	}
-	l.said[a] = &notice{at: now}
-	return heldBack, true
+	return n.limiters[key].Allow(now, 1)
 }
 
-// forget removes the entries whose messages may be logged again.
-func (l *Notices) forget(now time.Time) {
-	if now.Before(l.forgetAt) {
+// evict removes the limiters whose window has ended.
+func (n *Notices) evict(now time.Time) {
+	if now.Before(n.nextEvict) {
 		return
 	}
-	l.forgetAt = now.Add(interval)
-	for a, n := range l.said {
-		next := n.at.Add(interval)
-		switch {
-		case !now.Before(next):
-			delete(l.said, a)
-		case next.Before(l.forgetAt):
-			l.forgetAt = next
+	n.nextEvict = now.Add(lograte.Window)
+	for key, limiter := range n.limiters {
+		switch end := limiter.WindowEnd(); {
+		case !now.Before(end):
+			delete(n.limiters, key)
+		case end.Before(n.nextEvict):
+			n.nextEvict = end
 		}
 	}
 }

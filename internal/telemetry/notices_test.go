@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/lograte"
 )
 
 // inBubble runs a test in virtual time. Each call of lines returns the new log lines.
@@ -24,25 +26,25 @@ func inBubble(t *testing.T, test func(l *Notices, lines func() []string)) {
 	})
 }
 
-func TestOnceAMinute(t *testing.T) {
+func TestNoticeIsLoggedOncePerMinute(t *testing.T) {
 	inBubble(t, func(l *Notices, lines func() []string) {
 		for range 100 {
 			l.Warn("refused", "a", "peer", "a")
 			l.Warn("refused", "b", "peer", "b")
 			l.Warn("altered", "a", "peer", "a")
 		}
-		require.Len(t, lines(), 3, "each complaint about each subject")
-		time.Sleep(interval - 1)
+		require.Len(t, lines(), 3, "one for each message and subject")
+		time.Sleep(lograte.Window - 1)
 		l.Warn("refused", "a", "peer", "a")
 		require.Equal(t, []string{""}, lines())
 		time.Sleep(time.Nanosecond)
 		l.Warn("refused", "a", "peer", "a")
-		said := lines()
-		require.Len(t, said, 1)
-		require.Contains(t, said[0], "level=WARN msg=refused peer=a held_back=100")
-		time.Sleep(interval)
+		logged := lines()
+		require.Len(t, logged, 1)
+		require.Contains(t, logged[0], "level=WARN msg=refused peer=a held_back=100")
+		time.Sleep(lograte.Window)
 		l.Warn("refused", "a", "peer", "a")
-		require.NotContains(t, lines()[0], "held_back", "nothing was")
+		require.NotContains(t, lines()[0], "held_back", "nothing was suppressed")
 	})
 }
 
@@ -52,11 +54,11 @@ func TestSubjectsAreBounded(t *testing.T) {
 			l.Warn("refused", fmt.Sprint(i))
 			l.Warn("altered", fmt.Sprint(i))
 		}
-		require.Len(t, lines(), subjectsMax+2, "those beyond share a notice for each complaint")
-		require.LessOrEqual(t, len(l.said), subjectsMax+2)
-		time.Sleep(interval)
+		require.Len(t, lines(), subjectsMax+2, "excess subjects share one limiter per message")
+		require.LessOrEqual(t, len(l.limiters), subjectsMax+2)
+		time.Sleep(lograte.Window)
 		l.Warn("refused", "new")
 		require.Len(t, lines(), 1)
-		require.Len(t, l.said, 1, "what is old is forgotten")
+		require.Len(t, l.limiters, 1, "expired limiters are evicted")
 	})
 }
