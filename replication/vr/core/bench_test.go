@@ -27,6 +27,22 @@ type bench struct {
 	replaced  []CheckpointMeta // what the log began above, each time it was replaced
 }
 
+// mutantModes returns the values of "the rule is disabled" that this build can test.
+func mutantModes() []bool {
+	if omit.Enabled {
+		return []bool{false, true}
+	}
+	return []bool{false}
+}
+
+// omitIf returns the rules to disable.
+func omitIf(broken bool, rule omit.Rule) []omit.Rule {
+	if broken {
+		return []omit.Rule{rule}
+	}
+	return nil
+}
+
 func newBench(t *testing.T, self ReplicaID, restored Restored, rules ...omit.Rule) *bench {
 	t.Helper()
 	random := rand.New(rand.NewPCG(1, uint64(self)))

@@ -19,7 +19,7 @@ func (r *Replica) check(m *Message) error {
 	switch {
 	case m.Kind >= KindStartEpoch:
 		return r.checkEpoch(m)
-	case m.Epoch != r.membership.Epoch && !r.config.Omit.Has(RuleEpochOfMessage):
+	case m.Epoch != r.membership.Epoch: // rule: EpochOfMessage
 		return nil // this message has no effect
 	case !r.member && (r.config.Incarnation > 0 || r.membership.Has(r.config.Self)):
 		return nil // it is meant for another incarnation of this replica
@@ -58,7 +58,7 @@ func (r *Replica) checkRecovery(m *Message) error {
 		return nil
 	case m.LastNormalView != m.View:
 		return fmt.Errorf("%w: RECOVERYRESPONSE of view %d by a member that is not normal in it", ErrRefused, m.View)
-	case logged && r.primaryOf(m.View) != m.From && !r.config.Omit.Has(RuleRecoveryPrimary):
+	case logged && r.primaryOf(m.View) != m.From: // rule: RecoveryPrimary
 		return fmt.Errorf("%w: RECOVERYRESPONSE with a log from replica %d, which is not primary of view %d", ErrRefused, m.From, m.View)
 	case m.Commit > m.Op:
 		return fmt.Errorf("%w: RECOVERYRESPONSE with commit-number %d above op-number %d", ErrRefused, m.Commit, m.Op)

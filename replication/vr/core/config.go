@@ -105,7 +105,7 @@ type Config struct {
 	// Forced: an operator has started this replica with less than it had acknowledged.
 	Forced bool
 
-	// Omit disables rules, in tests only.
+	// Omit disables safety rules in a mutation test. It has no effect in a normal build.
 	Omit omit.Set
 }
 

@@ -82,7 +82,7 @@ func (r *Replica) durableTo() OpNumber {
 	if r.log.unstable <= op {
 		op = r.log.unstable - 1
 	}
-	if len(r.deferred) > 0 && !r.config.Omit.Has(RuleOwnLogDurable) {
+	if len(r.deferred) > 0 { // rule: OwnLogDurable
 		op = min(op, r.deferred[0].first-1)
 	}
 	return op

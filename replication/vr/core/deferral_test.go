@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/viewline/viewline/internal/omit"
 )
 
 // deferred proposes an operation as the primary and defers its Ready: nothing is durable yet.
@@ -46,7 +44,8 @@ func TestCommitWithoutThePrimarysDisk(t *testing.T) {
 
 // The primary's own log counts only as far as it is durable.
 func TestWhatIsDeferredDoesNotCount(t *testing.T) {
-	for _, rules := range [][]omit.Rule{nil, {RuleOwnLogDurable}} {
+	for _, broken := range mutantModes() {
+		rules := omitIf(broken, RuleOwnLogDurable)
 		b := primary2(t, rules...)
 		deferred(b, "a")
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 1})

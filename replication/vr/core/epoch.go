@@ -34,7 +34,7 @@ func (r *Replica) endEpoch(from OpNumber) {
 		case op <= r.membership.Op: // the replica is in that epoch or a later one already, and had lost its log
 		case err != nil || m.Epoch <= r.membership.Epoch:
 			r.fail("op-number %d is a RECONFIGURATION into epoch %d in epoch %d: %v", op, m.Epoch, r.membership.Epoch, err)
-		case r.log.last() > op && !r.config.Omit.Has(RuleReconfigurationIsLast):
+		case r.log.last() > op: // rule: ReconfigurationIsLast
 			r.fail("epoch %d ends at op-number %d, and the log goes on to %d", r.membership.Epoch, op, r.log.last())
 		default:
 			r.enterEpoch(m)
@@ -129,11 +129,7 @@ type leaving struct {
 func (r *Replica) becomeLeaving() {
 	r.status = StatusLeaving
 	r.leaving = &leaving{started: map[ReplicaID]bool{}}
-	if r.config.Omit.Has(RuleOldMembersStay) {
-		r.status, r.leaving = StatusLeft, nil
-		return
-	}
-	r.tellMembers()
+	r.tellMembers() // rule: OldMembersStay
 }
 
 func (r *Replica) tellMembers() {

@@ -83,19 +83,18 @@ func TestMessagesOfAnotherEpochCountForNothing(t *testing.T) {
 	require.Equal(t, before, b.Status())
 	require.Equal(t, Message{Kind: KindGetCommitted, From: 2, To: 4, Epoch: 1, View: 2, Op: 2}, of(sent, KindGetCommitted)[0])
 
-	broken := reconfiguring2(t, membersOf(1, 2, 4), RuleEpochOfMessage)
-	broken.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
-	broken.step(Message{Kind: KindStartViewChange, From: 1, View: 9})
-	require.Equal(t, ViewNumber(9), broken.Status().View)
+	if omit.Enabled {
+		broken := reconfiguring2(t, membersOf(1, 2, 4), RuleEpochOfMessage)
+		broken.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
+		broken.step(Message{Kind: KindStartViewChange, From: 1, View: 9})
+		require.Equal(t, ViewNumber(9), broken.Status().View)
+	}
 }
 
 // An epoch is a promise: nothing of it leaves before it is on the disk, and a restart is in it.
 func TestAnEpochIsDurableFirst(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		rules := []omit.Rule{}
-		if broken {
-			rules = append(rules, RuleEpochDurable)
-		}
+	for _, broken := range mutantModes() {
+		rules := omitIf(broken, RuleEpochDurable)
 		b := reconfiguring2(t, membersOf(1, 2), rules...)
 		require.NoError(t, b.Step(Message{Kind: KindPrepareOK, From: 1, To: 2, View: 1, Op: 2}))
 		ready := b.Ready()
@@ -132,24 +131,27 @@ func TestOldMembersStayUntilTheNewHaveBegun(t *testing.T) {
 	require.Empty(t, b.ticks(40))
 	require.Len(t, of(b.step(Message{Kind: KindProbe, From: 3, View: 1}), KindStartEpoch), 1, "who is still in the old epoch is told")
 
-	broken := reconfiguring2(t, membersOf(1, 3, 4), RuleOldMembersStay)
-	broken.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
-	require.Equal(t, StatusLeft, broken.Status().Status)
+	if omit.Enabled {
+		broken := reconfiguring2(t, membersOf(1, 3, 4), RuleOldMembersStay)
+		broken.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
+		require.Equal(t, StatusLeft, broken.Status().Status)
+	}
 }
 
 // A replica that is not a member is given only what is committed.
 func TestOnlyWhatIsCommittedIsTaught(t *testing.T) {
 	ask := Message{Kind: KindGetCommitted, From: 4, First: 1, Nonce: 7}
 	log := entries("a", 1, 1, 1)
-	for _, c := range []struct {
-		rules []omit.Rule
-		given int
-	}{{nil, 1}, {[]omit.Rule{RuleLearnCommitted}, 3}} {
-		b := backup1(t, log, c.rules...)
+	for _, broken := range mutantModes() {
+		given := 1
+		if broken {
+			given = 3
+		}
+		b := backup1(t, log, omitIf(broken, RuleLearnCommitted)...)
 		b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 3, Commit: 1})
 		answer := of(b.step(ask), KindNewCommitted)[0]
-		require.Len(t, answer.Entries, c.given)
-		require.Equal(t, OpNumber(c.given), answer.Commit)
+		require.Len(t, answer.Entries, given)
+		require.Equal(t, OpNumber(given), answer.Commit)
 	}
 	b := backup1(t, log)
 	require.Empty(t, of(b.step(ask), KindNewCommitted)[0].Entries)

@@ -181,8 +181,7 @@ func (r *Replica) finishProposals() {
 	if !h.sealed {
 		h.sealed, h.ticks = true, 0
 	}
-	finished := target.match == last && r.applied == last
-	if !finished && !r.config.Omit.Has(RuleHandoverFinished) {
+	if target.match != last || r.applied != last { // rule: HandoverFinished
 		return
 	}
 	h.to, h.view = target.id, r.nextViewOf(target.id)

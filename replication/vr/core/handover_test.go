@@ -168,5 +168,7 @@ func TestHandoverFinishesWhatWasTaken(t *testing.T) {
 		return strings.Contains(s.play("deliver COMMITOK", "deliver"), "drops its proposals")
 	}
 	require.False(t, dropped(omit.Set(0)))
-	require.True(t, dropped(omit.Of(RuleHandoverFinished)))
+	if omit.Enabled {
+		require.True(t, dropped(omit.Of(RuleHandoverFinished)))
+	}
 }

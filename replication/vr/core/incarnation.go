@@ -17,16 +17,7 @@ var ErrIncarnation = errors.New("incarnation that is over")
 // belongs reports whether this replica, with its incarnation, is a member.
 func (r *Replica) belongs(m *Membership) bool {
 	member, found := m.Member(r.config.Self)
-	switch {
-	case !found:
-		return false
-	case member.Incarnation > r.config.Incarnation:
-		return r.config.Omit.Has(RuleIncarnation)
-	case member.Incarnation < r.config.Incarnation:
-		return r.config.Omit.Has(RuleWipedStays)
-	default:
-		return true
-	}
+	return found && member.Incarnation == r.config.Incarnation // rule: Incarnation
 }
 
 // joins reports whether this replica is not a member yet. An id that is at most LargestID was a member's, and can
@@ -48,7 +39,7 @@ func (r *Replica) joins() bool {
 // outlived reports whether a later incarnation of this replica is a member, so that this one is over.
 func (r *Replica) outlived(m *Membership) bool {
 	member, found := m.Member(r.config.Self)
-	return found && member.Incarnation > r.config.Incarnation && !r.config.Omit.Has(RuleIncarnation)
+	return found && member.Incarnation > r.config.Incarnation // rule: Incarnation
 }
 
 // becomeOutlived enters an epoch in which another incarnation has this replica's id. This replica has then left: its
@@ -69,12 +60,9 @@ func (r *Replica) checkIncarnation(m *Message) error {
 	switch {
 	case !found || m.Incarnation == member.Incarnation:
 		return nil
-	case m.Incarnation < member.Incarnation:
-		if r.config.Omit.Has(RuleIncarnation) {
-			return nil
-		}
+	case m.Incarnation < member.Incarnation: // rule: Incarnation
 		return fmt.Errorf("%w: %w: %d of replica %d, which is in incarnation %d", ErrRefused, ErrIncarnation, m.Incarnation, m.From, member.Incarnation)
-	case m.Epoch == r.membership.Epoch && m.Kind < KindStartEpoch && !r.config.Omit.Has(RuleWipedStays):
+	case m.Epoch == r.membership.Epoch && m.Kind < KindStartEpoch: // rule: WipedStays
 		return fmt.Errorf("%w: %w: replica %d is a member in incarnation %d, not in %d yet", ErrRefused, ErrStranger, m.From, member.Incarnation, m.Incarnation)
 	default:
 		return nil

@@ -65,8 +65,10 @@ func TestAWipedReplicaStaysOutUntilItsNewLifeIsNamed(t *testing.T) {
 		require.EqualValues(t, 1, outgoing.Message.Epoch)
 	}
 
-	broken := wiped3(t, Restored{}, RuleWipedStays)
-	require.Equal(t, StatusNormal, broken.Status().Status, "it votes as if it had promised nothing")
+	if omit.Enabled {
+		broken := wiped3(t, Restored{}, RuleWipedStays)
+		require.Equal(t, StatusNormal, broken.Status().Status, "it votes as if it had promised nothing")
+	}
 }
 
 // The other members count nothing of a life that is not named yet, but hear that it learns.
@@ -86,12 +88,14 @@ func TestALifeThatIsNotNamedCountsForNothing(t *testing.T) {
 	_, err = b.Reconfigure(raised3(2), true)
 	require.ErrorIs(t, err, ErrNewcomer, "it is another life that was heard")
 
-	broken := primary2(t, RuleWipedStays)
-	_, err = broken.Propose(1, [][]byte{[]byte("a")})
-	require.NoError(t, err)
-	broken.act()
-	broken.step(promise)
-	require.Len(t, broken.committed, 1)
+	if omit.Enabled {
+		broken := primary2(t, RuleWipedStays)
+		_, err = broken.Propose(1, [][]byte{[]byte("a")})
+		require.NoError(t, err)
+		broken.act()
+		broken.step(promise)
+		require.Len(t, broken.committed, 1)
+	}
 }
 
 // Once the new life is a member nothing counts that the earlier one says, and it is told.
@@ -112,10 +116,12 @@ func TestAnEarlierLifeCountsForNothing(t *testing.T) {
 	require.Len(t, of(b.act(), KindStartEpoch), 1, "it is told, once in ResendTicks")
 	require.Equal(t, []learner{{id: 3, incarnation: 1, op: 1}}, b.learners)
 
-	broken := raising2(t, RuleIncarnation)
-	broken.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
-	broken.step(old)
-	require.Equal(t, ViewNumber(7), broken.Status().View)
+	if omit.Enabled {
+		broken := raising2(t, RuleIncarnation)
+		broken.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
+		broken.step(old)
+		require.Equal(t, ViewNumber(7), broken.Status().View)
+	}
 }
 
 // A replica that hears of a later incarnation of itself has left, in any state, and remains so after a
@@ -134,10 +140,12 @@ func TestALifeThatIsOverHasLeft(t *testing.T) {
 	require.Equal(t, EpochNumber(1), b.Status().Epoch)
 	require.Empty(t, b.ticks(100))
 
-	broken := newBench(t, 3, Restored{}, RuleIncarnation)
-	broken.step(suffix(KindStartView, 2, 1, entries("a", 1), 1))
-	broken.step(tell)
-	require.NotEqual(t, StatusLeft, broken.Status().Status)
+	if omit.Enabled {
+		broken := newBench(t, 3, Restored{}, RuleIncarnation)
+		broken.step(suffix(KindStartView, 2, 1, entries("a", 1), 1))
+		broken.step(tell)
+		require.NotEqual(t, StatusLeft, broken.Status().Status)
+	}
 	// A learner of a life that is over is none.
 	late := wiped3(t, Restored{})
 	later := m

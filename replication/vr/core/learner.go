@@ -172,10 +172,7 @@ func (r *Replica) onGetCommitted(m *Message) {
 		// addresses since, and now it knows them.
 		r.send(m.From, Message{Kind: KindStartEpoch, Membership: r.record})
 	}
-	last := r.commit
-	if r.config.Omit.Has(RuleLearnCommitted) {
-		last = r.log.last()
-	}
+	last := r.commit // rule: LearnCommitted
 	answer := Message{Kind: KindNewCommitted, Nonce: m.Nonce, Commit: last, First: m.First}
 	switch {
 	case m.First > last:

@@ -15,8 +15,6 @@ package core
 // leasing is a replica's state about time and leases.
 type leasing struct {
 	now uint64 // the host's clock, as last reported by SetTime
-	// behind is the previous reading of the clock; it is used only when a test omits RuleLeaseClock.
-	behind uint64
 
 	// As a backup: until that time, it has promised the primary of the view granted not to join a change to a later
 	// view.
@@ -44,19 +42,15 @@ const leaseRoundsMax = 16
 // at that time. The clock is independent of other replicas' clocks, never goes back, and continues while the process
 // is stopped.
 func (r *Replica) SetTime(now uint64) {
-	l := &r.leasing
-	if r.config.Omit.Has(RuleLeaseClock) {
-		now, l.behind = l.behind, now
-	}
-	l.now = max(l.now, now)
+	r.leasing.now = max(r.leasing.now, now) // rule: LeaseClock
 }
 
 // startLeases assumes, after a start, that the replica granted a lease just before it stopped, if it was a normal
 // backup. A replica in a view change, or the primary, had no valid grant, and in view 0 there is no primary to grant
 // one to.
 func (r *Replica) startLeases() {
-	r.leasing.now, r.leasing.behind = r.config.Now, r.config.Now
-	if r.view > r.lastNormalView || r.primaryOf(r.view) == r.config.Self || r.config.Omit.Has(RuleLeaseAfterStart) {
+	r.leasing.now = r.config.Now
+	if r.view > r.lastNormalView || r.primaryOf(r.view) == r.config.Self { // rule: LeaseAfterStart (true)
 		return
 	}
 	r.leasing.granted, r.leasing.until = r.view, r.config.Now+r.config.LeaseLongest
@@ -83,7 +77,7 @@ func (r *Replica) grant(m *Message) uint64 {
 // grants reports whether a granted lease keeps this replica in its view.
 func (r *Replica) grants() bool {
 	l := &r.leasing
-	return l.granted == r.view && l.now < l.until && r.view > 0 && !r.config.Omit.Has(RuleLeaseGrant)
+	return l.granted == r.view && l.now < l.until && r.view > 0 // rule: LeaseGrant
 }
 
 // heldBack reports whether a message must wait because it would take this replica into a change to a later view. If
@@ -133,26 +127,17 @@ func (r *Replica) takeLease() {
 	for granted < len(l.asked) && r.isGranted(l.asked[granted].number) {
 		granted++
 	}
-	if granted == 0 || r.endsEpoch() || !r.leads && !r.config.Omit.Has(RuleLeaseLeads) {
+	if granted == 0 || r.endsEpoch() || !r.leads { // rule: LeaseLeads
 		return
 	}
-	from, margin := l.asked[granted-1].sent, r.config.LeaseMargin
-	if r.config.Omit.Has(RuleLeaseFromSending) {
-		from = l.now
-	}
-	if r.config.Omit.Has(RuleLeaseMargin) {
-		margin = 0
-	}
+	from, margin := l.asked[granted-1].sent, r.config.LeaseMargin // rule: LeaseFromSending, LeaseMargin
 	l.held, l.heldUntil = r.view, max(l.heldUntil, from+r.config.LeaseDuration-margin)
 	l.asked = l.asked[granted:]
 }
 
 // isGranted reports whether f backups have granted a lease in that round or a later one.
 func (r *Replica) isGranted(round uint64) bool {
-	needed := r.quorum - 1
-	if r.config.Omit.Has(RuleLeaseQuorum) {
-		needed = 1
-	}
+	needed := r.quorum - 1 // rule: LeaseQuorum
 	for i := range r.primary.backups {
 		if needed > 0 && r.primary.backups[i].granted >= round {
 			needed--
@@ -173,7 +158,5 @@ func (r *Replica) HoldsLease() bool { return r.holdsLease(r.view) }
 // it stops leading for another reason.
 func (r *Replica) dropLease() {
 	r.leasing.asked = nil
-	if !r.config.Omit.Has(RuleLeaseDropped) {
-		r.leasing.held, r.leasing.heldUntil = 0, 0
-	}
+	r.leasing.held, r.leasing.heldUntil = 0, 0 // rule: LeaseDropped
 }

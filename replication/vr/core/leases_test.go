@@ -86,9 +86,11 @@ func TestLeaseIsCountedFromSending(t *testing.T) {
 	last, over := reads()
 	require.True(t, last)
 	require.False(t, over)
-	for _, rule := range []omit.Rule{RuleLeaseFromSending, RuleLeaseMargin} {
-		_, over = reads(rule)
-		require.True(t, over)
+	if omit.Enabled {
+		for _, rule := range []omit.Rule{RuleLeaseFromSending, RuleLeaseMargin} {
+			_, over = reads(rule)
+			require.True(t, over)
+		}
 	}
 }
 
@@ -154,8 +156,10 @@ func TestLeaseNeedsAQuorum(t *testing.T) {
 	one, two := reads()
 	require.False(t, one)
 	require.True(t, two)
-	one, _ = reads(RuleLeaseQuorum)
-	require.True(t, one)
+	if omit.Enabled {
+		one, _ = reads(RuleLeaseQuorum)
+		require.True(t, one)
+	}
 }
 
 // A primary that has not committed everything inherited has no lease, even if backups would grant one.
@@ -178,7 +182,9 @@ func TestLeaseOnlyWhenLeading(t *testing.T) {
 		return len(b.reads) > 0
 	}
 	require.False(t, reads())
-	require.True(t, reads(RuleLeaseLeads))
+	if omit.Enabled {
+		require.True(t, reads(RuleLeaseLeads))
+	}
 }
 
 // A primary's lease ends whenever it stops leading.
@@ -207,10 +213,12 @@ func TestLeaseIsDropped(t *testing.T) {
 			require.Error(t, b.ReadBarrier(1, 8))
 		})
 	}
-	b := leasedPrimary(t, RuleLeaseDropped)
-	b.grantLease(b.heartbeat())
-	ends["a later view"](b)
-	require.True(t, b.read())
+	if omit.Enabled {
+		b := leasedPrimary(t, RuleLeaseDropped)
+		b.grantLease(b.heartbeat())
+		ends["a later view"](b)
+		require.True(t, b.read())
+	}
 }
 
 // A process that stood still goes by what the clock shows when it goes on.
@@ -224,7 +232,9 @@ func TestClockIsReadAfterTheRequest(t *testing.T) {
 		return b.read()
 	}
 	require.False(t, reads())
-	require.True(t, reads(RuleLeaseClock))
+	if omit.Enabled {
+		require.True(t, reads(RuleLeaseClock))
+	}
 
 	b := leasedPrimary(t)
 	b.grantLease(b.heartbeat())
@@ -271,10 +281,12 @@ func TestGrantHoldsViewChangesBack(t *testing.T) {
 			b.step(leave)
 			require.EqualValues(t, 3, b.Status().View, "the primary itself has left, and its lease with it")
 
-			b = granted(RuleLeaseGrant)
-			leave.From = 3
-			b.step(leave)
-			require.EqualValues(t, 3, b.Status().View)
+			if omit.Enabled {
+				b = granted(RuleLeaseGrant)
+				leave.From = 3
+				b.step(leave)
+				require.EqualValues(t, 3, b.Status().View)
+			}
 		})
 	}
 }
@@ -328,10 +340,12 @@ func TestNoViewChangeForALeaseAfterAStart(t *testing.T) {
 		b.step(leave)
 		require.EqualValues(t, 3, b.Status().View, "the old primary has left, perhaps by a restart")
 
-		b, _ = started(backup, RuleLeaseAfterStart)
-		leave.From = 3
-		b.step(leave)
-		require.EqualValues(t, 3, b.Status().View)
+		if omit.Enabled {
+			b, _ = started(backup, RuleLeaseAfterStart)
+			leave.From = 3
+			b.step(leave)
+			require.EqualValues(t, 3, b.Status().View)
+		}
 	}
 	_, sent := started(HardState{View: 3, LastNormalView: 3})
 	require.Len(t, of(sent, KindStartViewChange), 2, "a primary granted nothing, and waits for nobody")

@@ -14,7 +14,7 @@ func (r *Replica) Propose(view ViewNumber, payloads [][]byte) (OpNumber, error) 
 	if r.sealed() {
 		return 0, fmt.Errorf("%w: view %d is being handed over", ErrNotPrimary, r.view)
 	}
-	if r.endsEpoch() && !r.config.Omit.Has(RuleReconfigurationIsLast) {
+	if r.endsEpoch() { // rule: ReconfigurationIsLast
 		return 0, fmt.Errorf("%w: epoch %d is about to end", ErrNotPrimary, r.membership.Epoch)
 	}
 	if err := r.checkRoom(); err != nil {
@@ -41,41 +41,18 @@ func (r *Replica) Propose(view ViewNumber, payloads [][]byte) (OpNumber, error) 
 // onPrepare appends the primary's proposals (VRR 4.1, step 4). Entries after a gap are not acknowledged: a state
 // transfer within the view fills the gap.
 func (r *Replica) onPrepare(m *Message) {
-	if r.config.Omit.Has(RulePrepareView) && m.View > r.view && r.status == StatusNormal && m.First == r.log.last()+1 {
-		r.appendUnlinked(m)
-		return
-	}
-	if !r.heardPrimary(m) {
+	if !r.heardPrimary(m) { // rule: PrepareView
 		return
 	}
 	r.commitMax = max(r.commitMax, m.Commit)
-	last := r.log.last()
-	if m.First > last+1 {
-		if r.config.Omit.Has(RuleNoGap) {
-			r.send(m.From, Message{Kind: KindPrepareOK, Op: m.First + OpNumber(len(m.Entries)) - 1})
-		}
+	if m.First > r.log.last()+1 { // rule: NoGap
 		r.catchUp()
 		return
 	}
 	if !r.appendLinked(m.First, m.PreviousHash, m.Entries) {
 		return
 	}
-	if r.config.Omit.Has(RuleEpochIsCommitted) && r.endsEpoch() {
-		r.commitMax = r.log.last()
-	}
-	r.advanceCommit(r.commitMax)
-	r.acknowledge()
-}
-
-// appendUnlinked appends without the check of RulePrepareView; only tests that omit the rule use it.
-func (r *Replica) appendUnlinked(m *Message) {
-	previous, _ := r.log.hashAt(r.log.last())
-	for _, e := range m.Entries {
-		e.Hash = chain(previous, e.Op, e.View, e.Kind, e.Payload)
-		r.log.append(e)
-		previous = e.Hash
-	}
-	r.view, r.lastNormalView = m.View, m.View
+	r.advanceCommit(r.commitMax) // rule: EpochIsCommitted
 	r.acknowledge()
 }
 

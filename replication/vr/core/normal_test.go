@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
 )
 
 // PREPAREOKs of f different backups commit an operation, and everything before it (VRR 4.1, step 5).
@@ -67,8 +69,10 @@ func TestNoAcknowledgementAcrossAGap(t *testing.T) {
 	require.Empty(t, of(sent, KindPrepareOK))
 	require.Equal(t, OpNumber(2), of(sent, KindGetState)[0].First)
 
-	broken := backup1(t, log[:1], RuleNoGap)
-	require.Equal(t, OpNumber(3), of(broken.step(suffix(KindPrepare, 2, 1, log, 3)), KindPrepareOK)[0].Op)
+	if omit.Enabled {
+		broken := backup1(t, log[:1], RuleNoGap)
+		require.Equal(t, OpNumber(3), of(broken.step(suffix(KindPrepare, 2, 1, log, 3)), KindPrepareOK)[0].Op)
+	}
 }
 
 // A commit-number above the end of the log commits only the entries that are there.
@@ -83,18 +87,12 @@ func TestCommitNumberAboveTheLog(t *testing.T) {
 
 // Schedule 27: PREPAREOK leaves only when the disk has what it acknowledges.
 func TestPrepareOKWaitsForTheDisk(t *testing.T) {
-	for _, c := range []struct {
-		name   string
-		bench  *bench
-		before bool
-	}{
-		{"with the rule", backup1(t, nil), false},
-		{"without", backup1(t, nil, RulePrepareOKDurable), true},
-	} {
-		require.NoError(t, c.bench.Step(withTo(suffix(KindPrepare, 2, 1, entries("a", 1), 1), 1)))
-		ready := c.bench.Ready()
-		require.True(t, ready.MustSync, c.name)
-		require.Equal(t, c.before, ready.Messages[0].BeforePersist, c.name)
+	for _, broken := range mutantModes() {
+		b := backup1(t, nil, omitIf(broken, RulePrepareOKDurable)...)
+		require.NoError(t, b.Step(withTo(suffix(KindPrepare, 2, 1, entries("a", 1), 1), 1)))
+		ready := b.Ready()
+		require.True(t, ready.MustSync)
+		require.Equal(t, broken, ready.Messages[0].BeforePersist)
 	}
 }
 
@@ -105,11 +103,8 @@ func withTo(m Message, to ReplicaID) Message {
 
 // Schedule 28: an acknowledgement of an earlier view, in which the same replica was primary too, says nothing of this log.
 func TestPrepareOKCountsInItsOwnView(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := primary2(t)
-		if broken {
-			b = primary2(t, RulePrepareOKView)
-		}
+	for _, broken := range mutantModes() {
+		b := primary2(t, omitIf(broken, RulePrepareOKView)...)
 		// Views 2 and 3 pass; view 4 is replica 2's again.
 		b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
 		b.step(Message{Kind: KindDoViewChange, From: 1, View: 4, LastNormalView: 1, First: 1})
@@ -204,9 +199,11 @@ func TestCheckQuorum(t *testing.T) {
 	require.Equal(t, []Read{{Token: 9}}, b.reads)
 	require.Empty(t, of(b.ticks(2*b.Replica.config.HeartbeatTicks), KindCommit))
 
-	broken := primary2(t, RuleCheckQuorum)
-	broken.ticks(broken.Replica.config.ViewChangeTicksMin + 1)
-	require.True(t, broken.leads)
+	if omit.Enabled {
+		broken := primary2(t, RuleCheckQuorum)
+		broken.ticks(broken.Replica.config.ViewChangeTicksMin + 1)
+		require.True(t, broken.leads)
+	}
 }
 
 // A read is answered by a round that began after it was asked for.
@@ -223,10 +220,12 @@ func TestReadWaitsForItsRound(t *testing.T) {
 	b.step(Message{Kind: KindCommitOK, From: 1, View: 1, Round: later})
 	require.Len(t, b.reads, 2)
 
-	broken := primary2(t, RuleReadRound)
-	require.NoError(t, broken.ReadBarrier(1, 1))
-	broken.act()
-	require.Len(t, broken.reads, 1)
+	if omit.Enabled {
+		broken := primary2(t, RuleReadRound)
+		require.NoError(t, broken.ReadBarrier(1, 1))
+		broken.act()
+		require.Len(t, broken.reads, 1)
+	}
 }
 
 // A group of one commits what is durable.

@@ -96,7 +96,7 @@ func (r *Replica) forget() {
 // remind adds to a message what its receiver has said. A PREPARE is the same for all backups and has no reminder; a
 // backup that lacks earlier entries ignores it anyway.
 func (r *Replica) remind(m *Message) {
-	if m.Kind == KindPrepare || m.Kind >= KindStartEpoch || r.config.Omit.Has(RuleReminded) {
+	if m.Kind == KindPrepare || m.Kind >= KindStartEpoch { // rule: Reminded (true)
 		return
 	}
 	if known := r.memoryOf(m.To); known != nil {
@@ -109,7 +109,7 @@ func (r *Replica) remind(m *Message) {
 // After the latter nothing is acknowledged until the replica is in the later view.
 func (r *Replica) reminded(m *Message) {
 	said, has := m.Past, Past{View: r.view, Normal: r.lastNormalView, Op: r.log.last()}
-	if said == (Past{}) || r.config.Forced || r.config.Omit.Has(RuleReminded) {
+	if said == (Past{}) || r.config.Forced { // rule: Reminded (true)
 		return
 	}
 	shorter := said.Normal == has.Normal && said.Op > has.Op && has.Op != r.checkpoint.Op && r.status != StatusRecovering
@@ -123,7 +123,7 @@ func (r *Replica) reminded(m *Message) {
 // but of the same view, this replica's own log must show that it is the same branch.
 func (r *Replica) contradictsItself(m *Message) bool {
 	known := r.memoryOf(m.From)
-	if m.Kind != KindDoViewChange || known == nil || m.View <= known.at || r.config.Omit.Has(RuleReminded) {
+	if m.Kind != KindDoViewChange || known == nil || m.View <= known.at { // rule: Reminded (true)
 		return false
 	}
 	if m.LastNormalView != known.Normal {

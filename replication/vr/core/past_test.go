@@ -4,19 +4,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/viewline/viewline/internal/omit"
 )
 
 // Replica 1's disk is replaced with an old copy: it has forgotten an operation, or a view. The primary, which had
 // been told of them, adds that to each message, and the replica stops before it handles anything else in the message.
 // Without the rule it continues as if it had never promised anything.
 func TestAnOldCopyIsReminded(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		var rules []omit.Rule
-		if broken {
-			rules = append(rules, RuleReminded)
-		}
+	for _, broken := range mutantModes() {
+		rules := omitIf(broken, RuleReminded)
 		primary := primary2(t, rules...)
 		_, err := primary.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 		require.NoError(t, err)
@@ -49,11 +44,8 @@ func TestAnOldCopyIsReminded(t *testing.T) {
 // The vote of an old copy would elect a log without what its original helped to commit. Replica 2 was the primary of view 1 and
 // knows that replica 1 had two operations of it; it does not count the vote with one, and reminds replica 1.
 func TestTheVoteOfAnOldCopyDoesNotCount(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		var rules []omit.Rule
-		if broken {
-			rules = append(rules, RuleReminded)
-		}
+	for _, broken := range mutantModes() {
+		rules := omitIf(broken, RuleReminded)
 		b := primary2(t, rules...)
 		_, err := b.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 		require.NoError(t, err)

@@ -135,7 +135,7 @@ func (p *leading) backup(id ReplicaID) *backup {
 // onPrepareOK counts a backup's acknowledgement, once per backup and in its own view only (VRR 4.1, step 5).
 func (r *Replica) onPrepareOK(m *Message) {
 	p := r.primary
-	if p == nil || m.View != r.view && !(r.config.Omit.Has(RulePrepareOKView) && m.View < r.view) || m.Op > r.log.last() {
+	if p == nil || m.View != r.view || m.Op > r.log.last() { // rule: PrepareOKView
 		return
 	}
 	b := p.backup(m.From)
@@ -175,19 +175,16 @@ func (r *Replica) countAcknowledged() {
 			have = append(have, p.backups[i].match)
 		}
 	}
-	if len(have) < r.quorum && !(r.config.Omit.Has(RuleLeadInherited) && !r.leads) {
+	if len(have) < r.quorum {
 		return
 	}
-	if len(have) >= r.quorum {
-		slices.Sort(have)
-		r.advanceCommit(have[len(have)-r.quorum])
-	}
+	slices.Sort(have)
+	r.advanceCommit(have[len(have)-r.quorum])
 	if r.primary != p {
 		return // the epoch is over
 	}
 	p.slow = p.slow && p.durable < r.commit
-	lead := r.commit >= p.inherited || r.config.Omit.Has(RuleLeadInherited)
-	if lead && !p.deaf && !r.leads {
+	if r.commit >= p.inherited && !p.deaf && !r.leads { // rule: LeadInherited
 		r.leads = true
 		r.beginThrift()
 		r.resetAttempts()
@@ -215,7 +212,7 @@ func (r *Replica) tickPrimary() {
 	r.tickPace(p.quietOf(r.quorum - 1))
 	r.tickArrivals()
 	r.tickThrift()
-	if len(p.backups)+1-silent < r.quorum && !r.config.Omit.Has(RuleCheckQuorum) {
+	if len(p.backups)+1-silent < r.quorum { // rule: CheckQuorum
 		// Heartbeats of a primary that hears no quorum would keep the others from choosing one that does.
 		r.retire()
 		p.deaf, r.pace.deaf = true, r.view

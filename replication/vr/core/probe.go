@@ -88,7 +88,7 @@ func (r *Replica) onProbeOK(m *Message) {
 
 // raiseView starts the next view once a majority has lost the primary of this one.
 func (r *Replica) raiseView() {
-	if len(r.probe.agreed) >= r.quorum || r.config.Omit.Has(RuleProbe) {
+	if len(r.probe.agreed) >= r.quorum { // rule: Probe (true)
 		next := r.view + 1
 		if r.view == 0 {
 			next = max(next, r.config.FirstView)

@@ -22,7 +22,7 @@ func (r *Replica) owesPrepare() bool {
 }
 
 func (r *Replica) stateChanged() bool {
-	epoch := r.membership.Epoch > 0 && r.record != r.hardState.Membership && !r.config.Omit.Has(RuleEpochDurable)
+	epoch := r.membership.Epoch > 0 && r.record != r.hardState.Membership // rule: EpochDurable
 	return epoch || r.view != r.hardState.View || r.lastNormalView != r.hardState.LastNormalView
 }
 
@@ -50,9 +50,6 @@ func (r *Replica) Ready() Ready {
 	if promised || len(ready.Entries) > 0 || ready.Truncate || ready.Replace != nil || r.noting.due {
 		// Include the commit-number: it saves work after a restart, and costs nothing here.
 		ready.HardState = &HardState{View: r.view, LastNormalView: r.lastNormalView, Commit: min(r.commit, r.log.last()), Membership: r.record}
-		if r.config.Omit.Has(RuleEpochDurable) {
-			ready.HardState.Membership = r.hardState.Membership
-		}
 		ready.MustSync = r.mustSync(&ready, promised) || r.noting.due
 		r.noting = noting{stored: ready.HardState.Commit}
 	}
@@ -61,7 +58,7 @@ func (r *Replica) Ready() Ready {
 		ready.MustSync = true
 	}
 	r.synced = ready.MustSync
-	if promised && !r.config.Omit.Has(RuleViewDurable) {
+	if promised { // rule: ViewDurable
 		for i := range ready.Messages {
 			ready.Messages[i].BeforePersist = false
 		}
@@ -77,14 +74,7 @@ func (r *Replica) Ready() Ready {
 // mustSync reports whether a Ready must be on disk. Without that, acknowledged operations may be lost in a crash and
 // are recovered from the others; but a promise about a view could not be recovered.
 func (r *Replica) mustSync(ready *Ready, promised bool) bool {
-	switch {
-	case promised && r.config.Omit.Has(RuleViewDurable):
-		return len(ready.Entries) > 0 || ready.Truncate
-	case r.config.Durability == DurabilitySync, ready.Replace != nil:
-		return true
-	default:
-		return promised
-	}
+	return promised || r.config.Durability == DurabilitySync || ready.Replace != nil // rule: ViewDurable
 }
 
 // Advance reports that everything in the last Ready is done.

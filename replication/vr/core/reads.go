@@ -89,7 +89,7 @@ func (r *Replica) finishReads() {
 				answered++
 			}
 		}
-		if answered < r.quorum && !r.config.Omit.Has(RuleReadRound) {
+		if answered < r.quorum { // rule: ReadRound
 			break
 		}
 		r.reads = append(r.reads, Read{Token: a.token, OK: true})

@@ -93,7 +93,7 @@ func (r *Replica) Reconfigure(members []Member, dryRun bool) ([]MemberReport, er
 	switch {
 	case r.handover != nil || r.handedOver != nil:
 		return report, ErrHandingOver
-	case r.endsEpoch() && !r.config.Omit.Has(RuleOneReconfiguration), r.reconfigured != nil:
+	case r.endsEpoch() || r.reconfigured != nil: // rule: OneReconfiguration
 		return report, ErrReconfiguring
 	}
 	if err := r.judge(&next, report); err != nil || dryRun {
@@ -106,9 +106,6 @@ func (r *Replica) Reconfigure(members []Member, dryRun bool) ([]MemberReport, er
 	r.log.append(e)
 	r.primary.bytes += len(e.Payload)
 	r.reconfiguring = &reconfiguring{epoch: next.Epoch, op: e.Op, view: e.View, hash: e.Hash}
-	if r.config.Omit.Has(RuleEpochIsCommitted) {
-		r.advanceCommit(e.Op)
-	}
 	return report, nil
 }
 
@@ -139,7 +136,7 @@ func (r *Replica) checkNext(next *Membership) error {
 			return fmt.Errorf("%w: address %q is no text", ErrMembership, member.Address)
 		case member.Incarnation < was.Incarnation:
 			return fmt.Errorf("%w: replica %d is of incarnation %d, and goes back to %d", ErrMembership, member.ID, was.Incarnation, member.Incarnation)
-		case !known && member.ID <= r.membership.LargestID && !r.config.Omit.Has(RuleIDsAreNew):
+		case !known && member.ID <= r.membership.LargestID: // rule: IDsAreNew
 			return fmt.Errorf("%w: id %d was used before, a new one is above %d", ErrMembership, member.ID, r.membership.LargestID)
 		}
 	}
@@ -204,14 +201,14 @@ func (r *Replica) judge(next *Membership, report []MemberReport) error {
 		if heard, _ := r.heardOf(m.ID); m.Raised && heard {
 			return fmt.Errorf("%w: replica %d needs no new incarnation, this one was heard just now", ErrNewcomer, m.ID)
 		}
-		if (!m.Was || m.Raised) && !m.Ready && !r.config.Omit.Has(RuleNewcomersReady) {
+		if (!m.Was || m.Raised) && !m.Ready { // rule: NewcomersReady
 			return fmt.Errorf("%w: replica %d, heard %v, at %d; the checkpoint is at %d", ErrNewcomer, m.ID, m.Heard, m.Op, r.checkpoint.Op)
 		}
 		if m.Will && m.Ready {
 			ready++
 		}
 	}
-	if ready < next.quorum() && !r.config.Omit.Has(RuleNextQuorum) {
+	if ready < next.quorum() { // rule: NextQuorum
 		return fmt.Errorf("%w: %d of %v are ready", ErrQuorum, ready, next.IDs())
 	}
 	return r.judgeWitnesses(next, report)

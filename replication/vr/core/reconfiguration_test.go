@@ -38,14 +38,11 @@ func reconfiguring2(t *testing.T, next []Member, rules ...omit.Rule) *bench {
 
 // Once the RECONFIGURATION is in its log the primary takes nothing else (VRR 7.1).
 func TestNothingFollowsAReconfiguration(t *testing.T) {
-	for _, c := range []struct {
-		rules   []omit.Rule
-		refused bool
-	}{{nil, true}, {[]omit.Rule{RuleReconfigurationIsLast}, false}} {
-		b := reconfiguring2(t, membersOf(1, 2), c.rules...)
+	for _, broken := range mutantModes() {
+		b := reconfiguring2(t, membersOf(1, 2), omitIf(broken, RuleReconfigurationIsLast)...)
 		_, err := b.Propose(1, [][]byte{[]byte("b")})
-		require.Equal(t, c.refused, err != nil)
-		if c.refused {
+		require.Equal(t, !broken, err != nil)
+		if !broken {
 			require.ErrorIs(t, err, ErrNotPrimary)
 			view, primary := b.Redirect()
 			require.Equal(t, ViewNumber(1), view)
@@ -80,11 +77,13 @@ func TestOneReconfigurationAtATime(t *testing.T) {
 	_, err := b.Reconfigure(membersOf(1, 3), false)
 	require.ErrorIs(t, err, ErrReconfiguring)
 	require.ErrorIs(t, b.HandOver(1), ErrReconfiguring)
-	b = reconfiguring2(t, membersOf(1, 2), RuleOneReconfiguration)
-	_, err = b.Reconfigure(membersOf(1, 2, 3, 4), false)
-	require.NoError(t, err)
-	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 3})
-	require.ErrorContains(t, b.Failure(), "ends at op-number")
+	if omit.Enabled {
+		b = reconfiguring2(t, membersOf(1, 2), RuleOneReconfiguration)
+		_, err = b.Reconfigure(membersOf(1, 2, 3, 4), false)
+		require.NoError(t, err)
+		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 3})
+		require.ErrorContains(t, b.Failure(), "ends at op-number")
+	}
 }
 
 // An epoch begins when f+1 of the old group have its RECONFIGURATION, and not before.
@@ -96,8 +95,10 @@ func TestAnEpochBeginsWhenTheOldGroupHasCommittedIt(t *testing.T) {
 	require.Equal(t, []ReplicaID{2, 3, 4}, b.Status().Members)
 	told := of(sent, KindCommit)[0]
 	require.Equal(t, Message{Kind: KindCommit, From: 2, To: 1, View: 1, Op: 2, Commit: 2, Past: Past{View: 1, Normal: 1, Op: 2}}, told, "the old group hears of it in its own epoch")
-	broken := reconfiguring2(t, membersOf(2, 3, 4), RuleEpochIsCommitted)
-	require.Equal(t, EpochNumber(1), broken.Status().Epoch)
+	if omit.Enabled {
+		broken := reconfiguring2(t, membersOf(2, 3, 4), RuleEpochIsCommitted)
+		require.Equal(t, EpochNumber(1), broken.Status().Epoch)
+	}
 }
 
 func TestNewcomersAreReadyFirst(t *testing.T) {
@@ -127,9 +128,11 @@ func TestNewcomersAreReadyFirst(t *testing.T) {
 	_, err = b.Reconfigure(membersOf(1, 2, 4), false)
 	require.ErrorIs(t, err, ErrNotPrimary, "nobody was heard for so long")
 
-	broken := primary2(t, RuleNewcomersReady)
-	_, err = broken.Reconfigure(membersOf(1, 2, 3, 4), false)
-	require.NotErrorIs(t, err, ErrNewcomer)
+	if omit.Enabled {
+		broken := primary2(t, RuleNewcomersReady)
+		_, err = broken.Reconfigure(membersOf(1, 2, 3, 4), false)
+		require.NotErrorIs(t, err, ErrNewcomer)
+	}
 }
 
 func TestTheNextEpochHasAQuorum(t *testing.T) {
@@ -140,9 +143,11 @@ func TestTheNextEpochHasAQuorum(t *testing.T) {
 	require.ErrorIs(t, err, ErrQuorum)
 	_, err = b.Reconfigure(membersOf(1, 2), true)
 	require.NoError(t, err)
-	broken := primary2(t, RuleNextQuorum)
-	_, err = broken.Reconfigure(membersOf(2, 3), false)
-	require.NoError(t, err)
+	if omit.Enabled {
+		broken := primary2(t, RuleNextQuorum)
+		_, err = broken.Reconfigure(membersOf(2, 3), false)
+		require.NoError(t, err)
+	}
 }
 
 func TestSenselessMembersAreRefused(t *testing.T) {
@@ -172,11 +177,8 @@ func TestSenselessMembersAreRefused(t *testing.T) {
 
 // An id that was a member's is never another's: what its first owner said could count for the other.
 func TestNoIDIsUsedTwice(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := reconfiguring2(t, membersOf(1, 2, 4))
-		if broken {
-			b = reconfiguring2(t, membersOf(1, 2, 4), RuleIDsAreNew)
-		}
+	for _, broken := range mutantModes() {
+		b := reconfiguring2(t, membersOf(1, 2, 4), omitIf(broken, RuleIDsAreNew)...)
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 		require.Equal(t, EpochNumber(1), b.Status().Epoch)
 		b.step(Message{Kind: KindStartViewChange, Epoch: 1, From: 1, View: 4})

@@ -26,7 +26,7 @@ type recovery struct {
 // view change could not come back.) It also need not if only its checkpoint belongs to its epoch, since it has
 // acknowledged nothing in that epoch.
 func (r *Replica) recovers(restored Restored) bool {
-	lacks := restored.Recover && !r.config.Omit.Has(RuleRecover) || restored.Damaged && !r.config.Omit.Has(RuleRepair)
+	lacks := restored.Recover || restored.Damaged // rule: Recover, Repair
 	promised, _ := restored.HardState.Membership.Decode()
 	return lacks && r.lastNormalView > 0 && promised.Epoch == r.membership.Epoch
 }
@@ -84,14 +84,12 @@ func (r *Replica) tickRecovery() {
 // stepRecovering handles only what a recovering replica has asked for: any answer that it gave could count as a
 // promise that it has forgotten.
 func (r *Replica) stepRecovering(m *Message) {
-	switch {
-	case m.Kind == KindRecoveryResponse:
+	switch m.Kind { // rule: RecoveringTakesNoPart
+	case KindRecoveryResponse:
 		r.onRecoveryResponse(m)
-	case m.Kind == KindNewState:
+	case KindNewState:
 		r.onNewState(m)
-	case m.Kind == KindStartViewChange && m.View > r.view && r.config.Omit.Has(RuleRecoveringTakesNoPart):
-		r.recovery = nil
-		r.becomeViewChange(m.View)
+	default:
 	}
 }
 
@@ -100,7 +98,7 @@ func (r *Replica) stepRecovering(m *Message) {
 // the other one acknowledged in this view. The primary need not be leading for that: while it is normal in its view,
 // no replica can have acknowledged anything in that view that it lacks, whether it hears the others or not.
 func (r *Replica) onRecovery(m *Message) {
-	if m.View > r.view && !r.config.Omit.Has(RuleRecoveryLeastView) {
+	if m.View > r.view { // rule: RecoveryLeastView
 		r.becomeViewChange(m.View)
 		return
 	}
@@ -108,7 +106,7 @@ func (r *Replica) onRecovery(m *Message) {
 		return
 	}
 	answer := Message{Kind: KindRecoveryResponse, Nonce: m.Nonce, LastNormalView: r.lastNormalView}
-	if r.primary != nil || r.config.Omit.Has(RuleRecoveryPrimary) {
+	if r.primary != nil { // rule: RecoveryPrimary (true)
 		answer.Op, answer.Commit = r.log.last(), r.commit
 		answer.Hash, _ = r.log.hashAt(answer.Op)
 	}
@@ -121,7 +119,10 @@ func (r *Replica) onRecoveryResponse(m *Message) {
 	if c == nil || r.transfer != nil || r.fetching {
 		return
 	}
-	if m.Nonce != c.nonce && !r.config.Omit.Has(RuleRecoveryNonce) || m.View < r.view && !r.config.Omit.Has(RuleRecoveryLeastView) {
+	if m.Nonce != c.nonce { // rule: RecoveryNonce
+		return
+	}
+	if m.View < r.view { // rule: RecoveryLeastView
 		return
 	}
 	c.answers = slices.DeleteFunc(c.answers, func(a Message) bool { return a.From == m.From && a.View <= m.View })
@@ -137,7 +138,7 @@ func (r *Replica) onRecoveryResponse(m *Message) {
 // nil: not yet. As everywhere, a view far ahead counts only if f+1 members name it.
 func (r *Replica) recoveryChoice() *Message {
 	answers, enough := r.recovery.answers, len(r.others)/2+1
-	if len(answers) < enough && !r.config.Omit.Has(RuleRecoveryQuorum) {
+	if len(answers) < enough { // rule: RecoveryQuorum
 		return nil
 	}
 	best := &answers[0]
@@ -153,7 +154,7 @@ func (r *Replica) recoveryChoice() *Message {
 		}
 	}
 	switch {
-	case best.From != r.primaryOf(best.View) && !r.config.Omit.Has(RuleRecoveryPrimary):
+	case best.From != r.primaryOf(best.View): // rule: RecoveryPrimary
 		return nil
 	case best.View > r.view+claimAheadMax && voices < enough:
 		return nil
@@ -187,7 +188,7 @@ func (r *Replica) recoverFrom(m Message) {
 // answered. below is the op-number before its first entry. The content of a checkpoint was committed in that view or
 // later, and need not be compared.
 func (r *Replica) hasRecovered(t *transferring, below OpNumber) bool {
-	if r.config.Omit.Has(RuleRecoveryHash) || t.want <= r.fetched {
+	if t.want <= r.fetched { // rule: RecoveryHash (true)
 		return true
 	}
 	if t.want > below {

@@ -30,11 +30,8 @@ func recovered(from ReplicaID, view ViewNumber, nonce uint64, log []Entry) Messa
 // A replica recovers by the answers of f+1 others to the nonce that it sent (VRR 4.3, step 3).
 func TestRecoveryNeedsAQuorumOfAnswers(t *testing.T) {
 	log := entries("a", 1, 1)
-	for _, broken := range []bool{false, true} {
-		var rules []omit.Rule
-		if broken {
-			rules = []omit.Rule{RuleRecoveryQuorum}
-		}
+	for _, broken := range mutantModes() {
+		rules := omitIf(broken, RuleRecoveryQuorum)
 		b, asked := recovering1(t, nil, 0, rules...)
 		sent := b.step(recovered(2, 1, asked.Nonce, log))
 		sent = append(sent, b.step(recovered(2, 1, asked.Nonce, log))...)
@@ -55,23 +52,22 @@ func TestRecoveryComesFromThePrimary(t *testing.T) {
 	sent = b.step(recovered(2, 4, asked.Nonce, log))
 	require.Equal(t, ViewNumber(4), of(sent, KindGetState)[0].View)
 
-	// Without the rule a backup's log will do, which lacks what this replica has acknowledged.
-	broken, asked := recovering1(t, nil, 0, RuleRecoveryPrimary)
-	broken.step(recovered(3, 1, asked.Nonce, log[:1]))
-	backup := newBench(t, 3, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log}, RuleRecoveryPrimary)
-	require.Equal(t, OpNumber(2), of(backup.step(asked), KindRecoveryResponse)[0].Op)
-	backup = newBench(t, 3, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log})
+	if omit.Enabled {
+		// Without the rule a backup's log will do, which lacks what this replica has acknowledged.
+		broken, asked := recovering1(t, nil, 0, RuleRecoveryPrimary)
+		broken.step(recovered(3, 1, asked.Nonce, log[:1]))
+		backup := newBench(t, 3, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log}, RuleRecoveryPrimary)
+		require.Equal(t, OpNumber(2), of(backup.step(asked), KindRecoveryResponse)[0].Op)
+	}
+	backup := newBench(t, 3, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log})
 	require.Zero(t, of(backup.step(asked), KindRecoveryResponse)[0].Op)
 }
 
 // Schedule 28: a replica that promised a view does not go back below it; the others have to come up to it.
 func TestRecoveryNamesTheLeastView(t *testing.T) {
 	log := entries("a", 1, 1)
-	for _, broken := range []bool{false, true} {
-		var rules []omit.Rule
-		if broken {
-			rules = []omit.Rule{RuleRecoveryLeastView}
-		}
+	for _, broken := range mutantModes() {
+		rules := omitIf(broken, RuleRecoveryLeastView)
 		b := newBench(t, 1, Restored{HardState: HardState{View: 2, LastNormalView: 1}, Recover: true}, rules...)
 		asked := of(b.act(), KindRecovery)[0]
 		require.Equal(t, ViewNumber(2), asked.View)
@@ -90,11 +86,8 @@ func TestRecoveryNamesTheLeastView(t *testing.T) {
 // Each attempt has a new nonce: an answer to an earlier one is older than what this replica has acknowledged since
 // (VRR 4.3, step 1).
 func TestRecoveryTakesAnswersToThisAttempt(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		var rules []omit.Rule
-		if broken {
-			rules = []omit.Rule{RuleRecoveryNonce}
-		}
+	for _, broken := range mutantModes() {
+		rules := omitIf(broken, RuleRecoveryNonce)
 		b, asked := recovering1(t, nil, 0, rules...)
 		b.restart(Restored{HardState: b.hard, Recover: true})
 		again := of(b.act(), KindRecovery)[0]
@@ -108,11 +101,8 @@ func TestRecoveryTakesAnswersToThisAttempt(t *testing.T) {
 // Any member of the view may send the entries, but they have to be the primary's, all that it had.
 func TestRecoveredLogIsThePrimarys(t *testing.T) {
 	log := entries("a", 1, 1, 1)
-	for _, broken := range []bool{false, true} {
-		var rules []omit.Rule
-		if broken {
-			rules = []omit.Rule{RuleRecoveryHash}
-		}
+	for _, broken := range mutantModes() {
+		rules := omitIf(broken, RuleRecoveryHash)
 		b, asked := recovering1(t, log[:1], 1, rules...)
 		b.step(recovered(3, 1, asked.Nonce, nil))
 		sent := b.step(recovered(2, 1, asked.Nonce, log))
@@ -174,8 +164,10 @@ func TestRecoveringTakesNoPart(t *testing.T) {
 	_, err := b.Propose(1, [][]byte{[]byte("x")})
 	require.ErrorIs(t, err, ErrNotPrimary)
 
-	broken, _ := recovering1(t, log[:1], 1, RuleRecoveringTakesNoPart)
-	require.NotEmpty(t, of(broken.step(Message{Kind: KindStartViewChange, From: 2, View: 2}), KindStartViewChange))
+	if omit.Enabled {
+		broken, _ := recovering1(t, log[:1], 1, RuleRecoveringTakesNoPart)
+		require.NotEmpty(t, of(broken.step(Message{Kind: KindStartViewChange, From: 2, View: 2}), KindStartViewChange))
+	}
 }
 
 // RECOVERY is sent again to those who have not answered, and an attempt that stands still is begun anew.
@@ -236,13 +228,15 @@ func TestWhoHasToRecover(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, c.status, replica.Status().Status, c.why)
 	}
-	config.Omit = omit.Of(RuleRecover)
-	replica, err := New(config, Restored{HardState: normal, Recover: true})
-	require.NoError(t, err)
-	require.Equal(t, StatusNormal, replica.Status().Status)
+	if omit.Enabled {
+		config.Omit = omit.Of(RuleRecover)
+		replica, err := New(config, Restored{HardState: normal, Recover: true})
+		require.NoError(t, err)
+		require.Equal(t, StatusNormal, replica.Status().Status)
+	}
 
 	config.Omit, config.Members = 0, []ReplicaID{1}
-	_, err = New(config, Restored{HardState: normal, Recover: true})
+	_, err := New(config, Restored{HardState: normal, Recover: true})
 	require.ErrorIs(t, err, ErrRestored)
 	require.ErrorContains(t, err, "nobody has it")
 	_, err = New(config, Restored{HardState: HardState{View: 1}, Recover: true})

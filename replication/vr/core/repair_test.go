@@ -37,8 +37,10 @@ func TestADamagedReplicaRecovers(t *testing.T) {
 	b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 3, Commit: 3})
 	require.Len(t, b.replaced, 1)
 
-	broken := damaged1(t, log[:1], 2, RuleRepair)
-	require.NotEmpty(t, of(broken.step(Message{Kind: KindStartViewChange, From: 2, View: 2}), KindStartViewChange))
+	if omit.Enabled {
+		broken := damaged1(t, log[:1], 2, RuleRepair)
+		require.NotEmpty(t, of(broken.step(Message{Kind: KindStartViewChange, From: 2, View: 2}), KindStartViewChange))
+	}
 }
 
 // The primary's log may be no longer than what is left: the damage goes all the same.

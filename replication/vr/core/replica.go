@@ -169,15 +169,12 @@ func (r *Replica) Step(m Message) error {
 		if errors.Is(err, ErrIncarnation) && m.From != r.config.Self {
 			r.tellEpoch(m.From) // it may not have heard that its incarnation is over
 		}
-		if m.Epoch != r.membership.Epoch && r.config.Omit.Has(RuleEpochOfMessage) {
-			return nil // in a test that omits the rule, refusing the message would give the omission away
-		}
 		return err
 	}
 	switch {
 	case m.Kind >= KindStartEpoch:
 		r.stepEpoch(&m)
-	case m.Epoch != r.membership.Epoch && !r.config.Omit.Has(RuleEpochOfMessage):
+	case m.Epoch != r.membership.Epoch: // rule: EpochOfMessage
 		r.otherEpoch(&m)
 	case !r.member: // late
 	default:
@@ -279,10 +276,7 @@ func (r *Replica) send(to ReplicaID, m Message) {
 	}
 	r.remind(&m)
 	// Only messages that promise nothing new may be sent before the disk write: a primary's PREPARE and COMMIT.
-	before := m.Kind == KindPrepare || m.Kind == KindCommit
-	if m.Kind == KindPrepareOK && r.config.Omit.Has(RulePrepareOKDurable) || r.config.Omit.Has(RuleViewDurable) {
-		before = true
-	}
+	before := m.Kind == KindPrepare || m.Kind == KindCommit // rule: PrepareOKDurable, ViewDurable
 	r.out = append(r.out, Outgoing{Message: m, BeforePersist: before})
 }
 

@@ -38,7 +38,7 @@ func (r *Replica) restoreEpoch(restored Restored) error {
 func (r *Replica) firstMembership() error {
 	first := Membership{}
 	for _, id := range r.config.Members {
-		if !r.config.Joining || id != r.config.Self || r.config.Omit.Has(RuleWipedStays) {
+		if !r.config.Joining || id != r.config.Self { // rule: WipedStays (true)
 			first.Members = append(first.Members, Member{ID: id, Witness: id == r.config.FirstWitness})
 			first.LargestID = id
 		}
@@ -121,11 +121,7 @@ func (r *Replica) restart() {
 	case r.view > 0 && r.primaryOf(r.view) == r.config.Self:
 		// It may have sent PREPAREs that it does not remember. In its old view it could give their op-numbers to
 		// other operations.
-		if r.config.Omit.Has(RuleNeverResume) {
-			r.becomePrimary()
-			return
-		}
-		r.becomeViewChange(r.view + 1)
+		r.becomeViewChange(r.view + 1) // rule: NeverResume
 	case r.view == 0:
 		// The group has never had a primary, so there is none to wait for.
 		r.timeout = r.config.HeartbeatTicks + int(r.config.Rand()%uint64(r.config.HeartbeatTicks))

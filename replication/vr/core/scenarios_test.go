@@ -191,7 +191,7 @@ func TestRecoveryRetries(t *testing.T) {
 // Schedule 30, async with one crash at a time: the primary and B1 acknowledge op 10; B1 is killed before its disk has
 // it; then the primary dies. B1 must not go on with B2, which has never heard of op 10.
 func TestAsyncOneCrashAtATime(t *testing.T) {
-	for _, broken := range []bool{false, true} {
+	for _, broken := range mutantModes() {
 		s := newScripted(t, []string{"3"})
 		if broken {
 			s.config.Omit = 1 << RuleRecover

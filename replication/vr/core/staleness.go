@@ -180,10 +180,7 @@ func (r *Replica) CancelReadStale(token uint64) {
 func (r *Replica) AsOf() (uint64, bool) { return r.staleness.asOf, r.staleness.known }
 
 func (r *Replica) clockMargin() ClockMargin {
-	if r.config.Omit.Has(RuleStaleMargin) {
-		return 0
-	}
-	return r.config.ClockMargin
+	return r.config.ClockMargin // rule: StaleMargin
 }
 
 // hear records that everything acknowledged before the clock showed a stamp is at or below commit.
@@ -204,10 +201,7 @@ func (r *Replica) hear(stamp uint64, commit OpNumber) {
 // answerStaleReads answers the waiting reads for which the applied state is new enough.
 func (r *Replica) answerStaleReads() {
 	s := &r.staleness
-	applied, n := r.applied, 0
-	if r.config.Omit.Has(RuleStaleApplied) {
-		applied = math.MaxUint64
-	}
+	applied, n := r.applied, 0 // rule: StaleApplied
 	for n < len(s.heard) && s.heard[n].commit <= applied {
 		s.known, s.asOf = true, s.heard[n].stamp
 		n++
@@ -296,17 +290,13 @@ func (r *Replica) tickStale() {
 // takeEcho handles a stamp of this replica's own that a COMMIT has returned.
 func (r *Replica) takeEcho(m *Message) {
 	s, now := &r.staleness, r.leasing.now
-	if r.config.Witness || m.Stamp == 0 || m.Clock != r.config.Clock && !r.config.Omit.Has(RuleStaleClock) || m.Stamp > now {
+	if r.config.Witness || m.Stamp == 0 || m.Clock != r.config.Clock || m.Stamp > now { // rule: StaleClock
 		return
 	}
 	if m.Stamp >= s.askedAt {
 		s.asking = false
 	}
-	if r.config.Omit.Has(RuleStaleFromStamp) {
-		r.hear(now, m.Commit)
-	} else {
-		r.hear(m.Stamp, m.Commit)
-	}
+	r.hear(m.Stamp, m.Commit) // rule: StaleFromStamp
 	r.askFresher()
 }
 
@@ -317,10 +307,7 @@ func (r *Replica) takeStamp(b *backup, m *Message) {
 	if p.deaf {
 		return
 	}
-	taken := stamp{time: m.Stamp, clock: m.Clock, before: p.round + 1}
-	if r.config.Omit.Has(RuleStaleRound) {
-		taken.before = p.round
-	}
+	taken := stamp{time: m.Stamp, clock: m.Clock, before: p.round + 1} // rule: StaleRound
 	if taken.time > 0 && !b.echo.covers(taken) {
 		b.stamps = keepStamp(b.stamps, taken)
 	}
@@ -357,11 +344,11 @@ func keepStamp(stamps []stamp, taken stamp) []stamp {
 // the beginning of a round that a quorum has answered, or under a lease.
 func (r *Replica) confirmStamps() {
 	p := r.primary
-	if !r.leads && !r.config.Omit.Has(RuleStaleLeads) {
+	if !r.leads { // rule: StaleLeads
 		return
 	}
 	answered := p.round + 1
-	if !r.isSurelyPrimary() && !r.config.Omit.Has(RuleStaleConfirmed) {
+	if !r.isSurelyPrimary() { // rule: StaleConfirmed
 		answered = r.answeredRound()
 	}
 	var own stamp

@@ -57,8 +57,10 @@ func TestAgeIsCountedFromTheStamp(t *testing.T) {
 		return stale
 	}
 	require.Equal(t, &StaleRead{Token: 1, OK: true, Age: 1000}, read(), "900 by a clock that is slower by a tenth")
-	require.EqualValues(t, 0, read(RuleStaleFromStamp).Age)
-	require.EqualValues(t, 900, read(RuleStaleMargin).Age)
+	if omit.Enabled {
+		require.EqualValues(t, 0, read(RuleStaleFromStamp).Age)
+		require.EqualValues(t, 900, read(RuleStaleMargin).Age)
+	}
 }
 
 func TestAgesAreThoseOfTheFastestClock(t *testing.T) {
@@ -115,7 +117,9 @@ func TestStampsOfAnotherClockCountForNothing(t *testing.T) {
 		return known
 	}
 	require.False(t, known())
-	require.True(t, known(RuleStaleClock))
+	if omit.Enabled {
+		require.True(t, known(RuleStaleClock))
+	}
 }
 
 // Entries that are known to be committed but have not arrived here do not count.
@@ -134,8 +138,10 @@ func TestAStateIsAsNewAsWhatIsApplied(t *testing.T) {
 	before, after := answered()
 	require.False(t, before)
 	require.True(t, after)
-	before, _ = answered(RuleStaleApplied)
-	require.True(t, before)
+	if omit.Enabled {
+		before, _ = answered(RuleStaleApplied)
+		require.True(t, before)
+	}
 }
 
 // Of stamps whose commit-numbers are far ahead, those count that are reached, one after the other.
@@ -189,11 +195,13 @@ func TestARoundConfirmsOnlyEarlierStamps(t *testing.T) {
 	b.step(stamped(5, 2, 700))
 	require.EqualValues(t, 900, b.stampFor(1), "round 3 confirms what came with round 2, and nobody has answered it")
 
-	early := fiveOf(t, RuleStaleRound)
-	require.Zero(t, early.stampFor(1))
-	early.step(stamped(3, 1, 500))
-	early.step(stamped(1, 1, 900))
-	require.EqualValues(t, 900, early.stampFor(1))
+	if omit.Enabled {
+		early := fiveOf(t, RuleStaleRound)
+		require.Zero(t, early.stampFor(1))
+		early.step(stamped(3, 1, 500))
+		early.step(stamped(1, 1, 900))
+		require.EqualValues(t, 900, early.stampFor(1))
+	}
 }
 
 func TestAStampIsConfirmedFirst(t *testing.T) {
@@ -202,10 +210,12 @@ func TestAStampIsConfirmedFirst(t *testing.T) {
 	b.step(stamped(1, 1, 900))
 	require.Zero(t, b.stampFor(1))
 
-	b = fiveOf(t, RuleStaleConfirmed)
-	b.heartbeat()
-	b.step(stamped(1, 1, 900))
-	require.EqualValues(t, 900, b.stampFor(1))
+	if omit.Enabled {
+		b = fiveOf(t, RuleStaleConfirmed)
+		b.heartbeat()
+		b.step(stamped(1, 1, 900))
+		require.EqualValues(t, 900, b.stampFor(1))
+	}
 }
 
 // fiveOf is a primary of five without leases, which leads view 1.
@@ -288,7 +298,9 @@ func TestOnlyALeadingPrimaryConfirmsStamps(t *testing.T) {
 		return b.stampFor(1)
 	}
 	require.Zero(t, confirmed())
-	require.EqualValues(t, 801, confirmed(RuleStaleLeads))
+	if omit.Enabled {
+		require.EqualValues(t, 801, confirmed(RuleStaleLeads))
+	}
 }
 
 // A stamp that came late is no reason to forget a newer one; those of another clock are apart.

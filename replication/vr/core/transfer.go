@@ -49,10 +49,7 @@ func (r *Replica) adopt(view ViewNumber, from ReplicaID) {
 	if t := r.transfer; t != nil && t.kind == adopting && t.view >= view {
 		return
 	}
-	if r.config.Omit.Has(RuleKeepBeforeTransfer) && r.commit < r.log.last() && r.primary == nil {
-		r.log.truncateAbove(r.commit)
-	}
-	r.abdicate()
+	r.abdicate() // rule: KeepBeforeTransfer
 	r.beginTransfer(&transferring{kind: adopting, view: view, from: from})
 }
 
@@ -136,7 +133,7 @@ func (r *Replica) onGetState(m *Message) {
 		if answer.Checkpoint = given; !ok {
 			return
 		}
-		if r.membership.IsWitness(m.From) && !m.Agree && !r.config.Omit.Has(RuleWitnessOwn) {
+		if r.membership.IsWitness(m.From) && !m.Agree { // rule: WitnessOwn
 			answer.First = r.log.base.Op + 1 // the sender may have the log up to there (hasBelow)
 		}
 	}
@@ -150,11 +147,7 @@ func (r *Replica) onGetState(m *Message) {
 // onNewState handles the first answer to the open question, from any member, and ignores everything else.
 func (r *Replica) onNewState(m *Message) {
 	t := r.transfer
-	if r.config.Omit.Has(RuleNewStateAsked) && (t == nil || m.Nonce != t.nonce) {
-		r.takeUnasked(m)
-		return
-	}
-	if t == nil || r.fetching || m.View != t.view || !t.answers(m, r.config.ResendTicks) {
+	if t == nil || r.fetching || m.View != t.view || !t.answers(m, r.config.ResendTicks) { // rule: NewStateAsked
 		return
 	}
 	t.from = m.From
@@ -224,19 +217,6 @@ func (r *Replica) hasBelow(m *Message) bool {
 	return r.config.Witness && m.First > r.transfer.next && ok && hash == m.PreviousHash
 }
 
-// takeUnasked accepts entries without the check of RuleNewStateAsked; only tests that omit the rule use it.
-func (r *Replica) takeUnasked(m *Message) {
-	if m.View == 0 || m.Checkpoint.Op > 0 || r.primary != nil || r.status == StatusStopped {
-		return
-	}
-	if hash, ok := r.log.hashAt(m.First - 1); !ok || hash != m.PreviousHash {
-		return
-	}
-	r.replaceAbove(m.First-1, m.Entries)
-	r.viewChange = nil
-	r.status, r.view, r.lastNormalView = StatusNormal, m.View, m.View
-}
-
 // takeMissing appends entries of the view in which this replica is normal.
 func (r *Replica) takeMissing(m *Message) {
 	before := r.log.last()
@@ -270,7 +250,7 @@ func (r *Replica) takeLog(m *Message) {
 		}
 		return
 	}
-	if shorter := t.kind == adopting || t.kind == recovering && r.config.Omit.Has(RuleRecoveryHash); shorter && (t.want == 0 || m.Op < t.want) {
+	if t.kind == adopting && (t.want == 0 || m.Op < t.want) {
 		// Another sender with a shorter log is acceptable: it is normal in the view too, and the sender with the
 		// longer log may be gone.
 		t.want = m.Op
@@ -279,7 +259,7 @@ func (r *Replica) takeLog(m *Message) {
 	if last := len(t.buffer) - 1; last >= 0 {
 		t.next, t.previous = t.buffer[last].Op+1, t.buffer[last].Hash
 	}
-	if t.next <= t.want && !(t.kind == adopting && r.config.Omit.Has(RuleWholeInherited)) {
+	if t.next <= t.want { // rule: WholeInherited
 		if len(m.Entries) > 0 {
 			r.askElsewhere(m.From)
 			r.askState()

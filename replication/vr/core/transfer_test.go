@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
 )
 
 // askedState makes the answer of a member to the GETSTATE that is open.
@@ -28,9 +30,11 @@ func TestStateTransferRemovesNothingFirst(t *testing.T) {
 	require.Equal(t, OpNumber(3), b.Status().Op)
 	require.Equal(t, ViewNumber(1), b.Status().LastNormalView)
 
-	broken := backup1(t, old, RuleKeepBeforeTransfer)
-	broken.step(later)
-	require.Equal(t, OpNumber(0), broken.Status().Op)
+	if omit.Enabled {
+		broken := backup1(t, old, RuleKeepBeforeTransfer)
+		broken.step(later)
+		require.Equal(t, OpNumber(0), broken.Status().Op)
+	}
 }
 
 // The suffix is replaced in one durable step, when all of it is here.
@@ -49,11 +53,13 @@ func TestStateTransferIsOneStep(t *testing.T) {
 	require.Equal(t, ViewNumber(2), b.hard.LastNormalView)
 	require.Equal(t, whole, b.log)
 
-	broken := backup1(t, entries("a", 1, 1), RuleWholeInherited)
-	first = askedState(t, broken.step(suffix(KindPrepare, 3, 2, whole, 4)), whole)
-	first.Entries = first.Entries[:1]
-	broken.step(first)
-	require.Equal(t, ViewNumber(2), broken.Status().LastNormalView, "normal with a part of what the view inherited")
+	if omit.Enabled {
+		broken := backup1(t, entries("a", 1, 1), RuleWholeInherited)
+		first = askedState(t, broken.step(suffix(KindPrepare, 3, 2, whole, 4)), whole)
+		first.Entries = first.Entries[:1]
+		broken.step(first)
+		require.Equal(t, ViewNumber(2), broken.Status().LastNormalView, "normal with a part of what the view inherited")
+	}
 }
 
 // An answer that takes longer than a question waits at first comes in time for a later one: each waits longer.
@@ -90,11 +96,8 @@ func TestCommitOfALaterViewIsNotThisLogs(t *testing.T) {
 
 // Schedule 28: NEWSTATE is taken only as the answer to the question that is open.
 func TestNewStateIsTakenOnlyWhenAsked(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := backup1(t, entries("a", 1))
-		if broken {
-			b = backup1(t, entries("a", 1), RuleNewStateAsked)
-		}
+	for _, broken := range mutantModes() {
+		b := backup1(t, entries("a", 1), omitIf(broken, RuleNewStateAsked)...)
 		b.step(Message{Kind: KindStartViewChange, From: 3, View: 2})
 		late := suffix(KindNewState, 2, 1, entries("a", 1, 1), 2)
 		late.Nonce = 99
@@ -105,11 +108,8 @@ func TestNewStateIsTakenOnlyWhenAsked(t *testing.T) {
 
 // Schedule 28: a PREPARE of a later view is not appended to a log of this one.
 func TestPrepareOfALaterViewIsNotAppended(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := backup1(t, entries("dead", 1))
-		if broken {
-			b = backup1(t, entries("dead", 1), RulePrepareView)
-		}
+	for _, broken := range mutantModes() {
+		b := backup1(t, entries("dead", 1), omitIf(broken, RulePrepareView)...)
 		sent := b.step(suffix(KindPrepare, 3, 2, entries("live", 2, 2), 2))
 		require.Equal(t, broken, len(of(sent, KindPrepareOK)) > 0)
 	}

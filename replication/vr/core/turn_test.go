@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
 )
 
 // TestAPromiseComesAfterItsWrite: all messages of a Ready leave before its write, so a PREPAREOK is in the next one. The turn
@@ -24,9 +26,11 @@ func TestAPromiseComesAfterItsWrite(t *testing.T) {
 	require.Equal(t, KindPrepareOK, second.Messages[0].Message.Kind)
 	require.False(t, b.Turn(&In{}, &second))
 
-	broken := backup1(t, nil, RulePrepareOKDurable)
-	require.True(t, broken.Turn(&In{Messages: []Message{prepare}}, &first))
-	require.Equal(t, KindPrepareOK, first.Messages[0].Message.Kind, "without the rule it leaves at once")
+	if omit.Enabled {
+		broken := backup1(t, nil, RulePrepareOKDurable)
+		require.True(t, broken.Turn(&In{Messages: []Message{prepare}}, &first))
+		require.Equal(t, KindPrepareOK, first.Messages[0].Message.Kind, "without the rule it leaves at once")
+	}
 }
 
 // TestATurnsOrder: time passes after the messages, so a heartbeat that has arrived prevents a time-out, and calls are judged by

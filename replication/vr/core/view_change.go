@@ -148,7 +148,7 @@ func (r *Replica) recordDoViewChange(m *Message) {
 	for i := range c.doViewChanges {
 		known = known || c.doViewChanges[i].From == m.From
 	}
-	if !known || r.config.Omit.Has(RuleOneDoViewChange) {
+	if !known { // rule: OneDoViewChange (true)
 		c.doViewChanges = append(c.doViewChanges, *m)
 	}
 	own := false
@@ -184,7 +184,7 @@ func (r *Replica) chooseLog() {
 }
 
 func (r *Replica) betterLog(a, b *Message) bool {
-	if a.LastNormalView != b.LastNormalView && !r.config.Omit.Has(RuleLogChoice) {
+	if a.LastNormalView != b.LastNormalView { // rule: LogChoice
 		return a.LastNormalView > b.LastNormalView
 	}
 	if a.Op != b.Op {
@@ -246,8 +246,7 @@ func (r *Replica) sendStartView(to ReplicaID, above OpNumber) {
 // since. If the suffix does not connect to this log, the replica keeps its log and its promise, and asks for the
 // missing part.
 func (r *Replica) onStartView(m *Message) {
-	again := m.View == r.view && r.status == StatusNormal && r.primary == nil && r.config.Omit.Has(RuleStartViewOnce)
-	if m.View < r.view || m.View == r.view && r.status != StatusViewChange && !again {
+	if m.View < r.view || m.View == r.view && r.status != StatusViewChange { // rule: StartViewOnce
 		return
 	}
 	if r.contradicts(m) {
@@ -283,7 +282,7 @@ func (r *Replica) join(m *Message) bool {
 		}
 		below, previous, entries = r.log.base.Op, entries[skip-1].Hash, entries[skip:]
 	}
-	if hash, ok := r.log.hashAt(below); !ok || hash != previous && !r.config.Omit.Has(RuleLink) {
+	if hash, ok := r.log.hashAt(below); !ok || hash != previous { // rule: Link
 		return false
 	}
 	r.replaceAbove(below, entries)

@@ -4,18 +4,17 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/omit"
 )
 
 // Schedule 28: of the logs that are offered the one with the largest last-normal view is chosen, and of those the longest (VRR 4.2,
 // step 3).
 func TestChoiceOfLog(t *testing.T) {
 	long, right := entries("old", 1, 1, 1), entries("new", 1, 2)
-	for _, broken := range []bool{false, true} {
+	for _, broken := range mutantModes() {
 		// Replica 1 is primary of view 3; itself it has the long log of view 1.
-		b := backup1(t, long)
-		if broken {
-			b = backup1(t, long, RuleLogChoice)
-		}
+		b := backup1(t, long, omitIf(broken, RuleLogChoice)...)
 		b.step(Message{Kind: KindStartViewChange, From: 3, View: 3})
 		m := suffix(KindDoViewChange, 3, 3, right, 1)
 		m.LastNormalView = 2
@@ -28,11 +27,8 @@ func TestChoiceOfLog(t *testing.T) {
 
 // Schedule 28, one DOVIEWCHANGE for each replica: a copy is no second voice.
 func TestDoViewChangeCountsOnce(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := newBench(t, 2, Restored{})
-		if broken {
-			b = newBench(t, 2, Restored{}, RuleOneDoViewChange)
-		}
+	for _, broken := range mutantModes() {
+		b := newBench(t, 2, Restored{}, omitIf(broken, RuleOneDoViewChange)...)
 		b.config.Members = []ReplicaID{1, 2, 3, 4, 5}
 		b.restart(Restored{})
 		// View 6 is replica 2's in a group of five.
@@ -47,11 +43,8 @@ func TestDoViewChangeCountsOnce(t *testing.T) {
 // Schedule 28: a late copy of a STARTVIEW would remove what was acknowledged since.
 func TestStartViewOnce(t *testing.T) {
 	log := entries("a", 1, 1)
-	for _, broken := range []bool{false, true} {
-		b := backup1(t, log[:1])
-		if broken {
-			b = backup1(t, log[:1], RuleStartViewOnce)
-		}
+	for _, broken := range mutantModes() {
+		b := backup1(t, log[:1], omitIf(broken, RuleStartViewOnce)...)
 		b.step(suffix(KindPrepare, 2, 1, log, 2))
 		require.Equal(t, OpNumber(2), b.Status().Op)
 		b.step(suffix(KindStartView, 2, 1, log[:1], 1))
@@ -62,11 +55,8 @@ func TestStartViewOnce(t *testing.T) {
 // Schedule 29, a suffix without a link: the receiver's entry below the suffix is of a dead branch.
 func TestSuffixIsJoinedOnlyWhereItLinks(t *testing.T) {
 	dead, live := entries("dead", 1, 1), entries("live", 1, 2, 2)
-	for _, broken := range []bool{false, true} {
-		b := backup1(t, dead)
-		if broken {
-			b = backup1(t, dead, RuleLink)
-		}
+	for _, broken := range mutantModes() {
+		b := backup1(t, dead, omitIf(broken, RuleLink)...)
 		sent := b.step(suffix(KindStartView, 3, 2, live, 3))
 		require.Equal(t, broken, len(of(sent, KindPrepareOK)) > 0, "it must not acknowledge what it does not have")
 		if !broken {
@@ -83,11 +73,8 @@ func TestSuffixIsJoinedOnlyWhereItLinks(t *testing.T) {
 
 // Schedule 27: a view-number is durable before a message that promises it leaves.
 func TestViewIsDurableFirst(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := backup1(t, nil)
-		if broken {
-			b = backup1(t, nil, RuleViewDurable)
-		}
+	for _, broken := range mutantModes() {
+		b := backup1(t, nil, omitIf(broken, RuleViewDurable)...)
 		require.NoError(t, b.Step(Message{Kind: KindStartViewChange, From: 3, To: 1, View: 2}))
 		ready := b.Ready()
 		require.Equal(t, ViewNumber(2), ready.HardState.View)
@@ -106,10 +93,12 @@ func TestPrimaryNeverResumesItsView(t *testing.T) {
 	require.Equal(t, StatusViewChange, b.Status().Status)
 	require.Equal(t, ViewNumber(2), b.Status().View)
 
-	broken := primary2(t, RuleNeverResume)
-	broken.crash()
-	require.Equal(t, ViewNumber(1), broken.Status().View)
-	require.Equal(t, StatusNormal, broken.Status().Status)
+	if omit.Enabled {
+		broken := primary2(t, RuleNeverResume)
+		broken.crash()
+		require.Equal(t, ViewNumber(1), broken.Status().View)
+		require.Equal(t, StatusNormal, broken.Status().Status)
+	}
 }
 
 // A replica that restarts during a view change continues it: its promise stands.
@@ -124,11 +113,8 @@ func TestRestartKeepsThePromise(t *testing.T) {
 
 // Inherited operations are committed by PREPAREOKs of the new view, and the primary leads only then.
 func TestLeadsOnlyWithEverythingInherited(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := newBench(t, 2, Restored{})
-		if broken {
-			b = newBench(t, 2, Restored{}, RuleLeadInherited)
-		}
+	for _, broken := range mutantModes() {
+		b := newBench(t, 2, Restored{}, omitIf(broken, RuleLeadInherited)...)
 		b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
 		m := suffix(KindDoViewChange, 1, 4, entries("a", 1, 1), 1)
 		m.LastNormalView = 1
@@ -189,8 +175,10 @@ func TestProbeGatesTheTimer(t *testing.T) {
 	require.NotEmpty(t, of(sent, KindStartViewChange))
 	require.Equal(t, ViewNumber(2), b.Status().View)
 
-	broken := backup1(t, nil, RuleProbe)
-	require.NotEmpty(t, of(broken.ticks(200), KindStartViewChange))
+	if omit.Enabled {
+		broken := backup1(t, nil, RuleProbe)
+		require.NotEmpty(t, of(broken.ticks(200), KindStartViewChange))
+	}
 }
 
 // Two who lost the primary at different times are no majority that has lost it.

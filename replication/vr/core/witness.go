@@ -57,15 +57,12 @@ func (m *Membership) survivors() int { return len(m.Members) - m.quorum() + 1 }
 
 // setActive records which members have a state.
 func (r *Replica) setActive(m *Membership) {
-	r.flooring = flooring{active: m.active(), witnesses: len(m.Members)}
+	r.flooring = flooring{active: m.active(), witnesses: len(m.Members)} // rule: WitnessNeverLeads
 	r.witnesses -= len(r.active)
 	for _, id := range r.active {
 		if id != r.config.Self {
 			r.sources = append(r.sources, id)
 		}
-	}
-	if r.config.Omit.Has(RuleWitnessNeverLeads) {
-		r.active = m.IDs()
 	}
 	if own, _ := m.Member(r.config.Self); r.member && own.Witness != r.config.Witness {
 		r.fail("replica %d is a witness: %v; in epoch %d: %v", r.config.Self, r.config.Witness, m.Epoch, own.Witness)
@@ -76,7 +73,7 @@ func (r *Replica) setActive(m *Membership) {
 // floor does not rise: the joining replicas were ready up to the checkpoint of that moment, and may need the entries
 // above it from the witness.
 func (r *Replica) raiseFloor() {
-	if r.endsEpoch() && !r.config.Omit.Has(RuleFloorStands) {
+	if r.endsEpoch() { // rule: FloorStands
 		return
 	}
 	least := min(r.checkpoint.Op, r.commit)
@@ -115,16 +112,13 @@ func (r *Replica) WitnessBase() (CheckpointMeta, bool) {
 
 // keptFrom returns the op-number back to which a group with a witness keeps its log.
 func (r *Replica) keptFrom() OpNumber {
-	if r.config.Omit.Has(RuleWitnessKeeps) {
-		return r.commit
-	}
-	return min(r.floor, r.commit)
+	return min(r.floor, r.commit) // rule: WitnessKeeps
 }
 
 // keepForWitnesses returns where an active member's log has to begin in a group with a witness: a member that was
 // away must find all entries above the floor.
 func (r *Replica) keepForWitnesses(keep CheckpointMeta) CheckpointMeta {
-	if r.witnesses == 0 || r.floor >= keep.Op || r.config.Omit.Has(RuleActivesKeep) {
+	if r.witnesses == 0 || r.floor >= keep.Op { // rule: ActivesKeep (true)
 		return keep
 	}
 	if lower, ok := r.MetaAt(max(r.floor, r.log.base.Op)); ok {
@@ -144,13 +138,10 @@ func (r *Replica) keepForWitnesses(keep CheckpointMeta) CheckpointMeta {
 // Not ok: after a restart this replica does not know the epoch of that position. Then the active member with the
 // lowest checkpoint answers. A witness that has lost nothing does not have to wait for that.
 func (r *Replica) position(lost bool) (CheckpointMeta, bool) {
-	base, ends, young := r.log.base, r.endsEpoch(), r.floor < r.membership.Op && len(r.active) > 1
-	if r.config.Omit.Has(RuleFloorStands) {
-		ends, young = false, false
-	}
+	base, ends, young := r.log.base, r.endsEpoch(), r.floor < r.membership.Op && len(r.active) > 1 // rule: FloorStands
 	even := len(r.membership.Members)%2 == 0 && !young
 	switch {
-	case !ends && (!lost || even), base.Op == r.checkpoint.Op, r.config.Omit.Has(RuleWitnessBase):
+	case !ends && (!lost || even) || base.Op == r.checkpoint.Op: // rule: WitnessBase (true)
 		return r.checkpoint, true
 	case r.checkpoint.Op <= r.floor:
 		return r.checkpoint, true // all active members have one at or above it
@@ -210,7 +201,7 @@ func (r *Replica) checkWitnesses(next *Membership) error {
 // members must have it that one of them is in every quorum. For a new witness, whose log may begin anywhere before
 // the next epoch, so must a quorum of the present group of the same size.
 func (r *Replica) judgeWitnesses(next *Membership, report []MemberReport) error {
-	if len(next.active()) == len(next.Members) || r.config.Omit.Has(RuleActivesReady) {
+	if len(next.active()) == len(next.Members) { // rule: ActivesReady (true)
 		return nil
 	}
 	ready := 0
@@ -241,5 +232,5 @@ func (r *Replica) begun(started map[ReplicaID]bool) bool {
 			active++
 		}
 	}
-	return members >= r.quorum && (active >= min(r.quorum, len(r.active)) || r.config.Omit.Has(RuleActivesBegin))
+	return members >= r.quorum && active >= min(r.quorum, len(r.active)) // rule: ActivesBegin
 }

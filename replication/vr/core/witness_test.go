@@ -85,8 +85,10 @@ func TestAWitnessNeverLeads(t *testing.T) {
 	primary := beside2(t)
 	require.ErrorIs(t, primary.HandOver(3), ErrNoMember)
 
-	broken := witness3(t, Restored{}, RuleWitnessNeverLeads)
-	require.Equal(t, ReplicaID(3), broken.primaryOf(2))
+	if omit.Enabled {
+		broken := witness3(t, Restored{}, RuleWitnessNeverLeads)
+		require.Equal(t, ReplicaID(3), broken.primaryOf(2))
+	}
 }
 
 // A witness keeps what is above the least checkpoint that all active members have told, of which the primary tells.
@@ -99,11 +101,8 @@ func TestAWitnessKeepsWhatIsAboveTheFloor(t *testing.T) {
 	require.Equal(t, OpNumber(3), of(b.ticks(5), KindCommit)[0].Kept)
 
 	log := entries("a", 1, 1, 1, 1, 1, 1)
-	for _, broken := range []bool{false, true} {
-		w := witness3(t, Restored{})
-		if broken {
-			w = witness3(t, Restored{}, RuleWitnessKeeps)
-		}
+	for _, broken := range mutantModes() {
+		w := witness3(t, Restored{}, omitIf(broken, RuleWitnessKeeps)...)
 		w.step(suffix(KindStartView, 2, 1, log, 1))
 		sent := w.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 6, Commit: 6, Kept: 3})
 		require.Zero(t, of(sent, KindCommitOK)[0].Kept, "it has no checkpoint to tell")
@@ -118,11 +117,8 @@ func TestAWitnessKeepsWhatIsAboveTheFloor(t *testing.T) {
 
 // Active members keep their logs for a witness that may have to have them again.
 func TestActiveMembersKeepTheirLogsForAWitness(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := beside2(t)
-		if broken {
-			b = beside2(t, RuleActivesKeep)
-		}
+	for _, broken := range mutantModes() {
+		b := beside2(t, omitIf(broken, RuleActivesKeep)...)
 		b.commits(6)
 		b.checkpoint(2)
 		b.checkpoint(4)
@@ -139,11 +135,8 @@ func TestActiveMembersKeepTheirLogsForAWitness(t *testing.T) {
 // A witness that lost what it acknowledged goes on from where this log begins, and one that lost nothing from the newest
 // checkpoint.
 func TestAWitnessThatLostSomethingNeedsIt(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := aboveTwo(t)
-		if broken {
-			b = aboveTwo(t, RuleWitnessBase)
-		}
+	for _, broken := range mutantModes() {
+		b := aboveTwo(t, omitIf(broken, RuleWitnessBase)...)
 		ask := Message{Kind: KindGetState, From: 3, View: 1, First: 1, Nonce: 7}
 		require.Equal(t, OpNumber(6), of(b.step(ask), KindNewState)[0].Checkpoint.Op)
 		ask.Agree = true
@@ -186,7 +179,7 @@ func TestAWitnessThatLostSomethingNeedsNoTrafficInALaterEpoch(t *testing.T) {
 // A newcomer is ready up to the checkpoint of the moment in which the change is proposed. What is above it the group may have
 // committed with the witness, which keeps it until all active members of the new epoch have told a checkpoint of theirs.
 func TestTheFloorStandsWhileMembersChange(t *testing.T) {
-	for _, broken := range []bool{false, true} {
+	for _, broken := range mutantModes() {
 		rules, kept := []omit.Rule{}, OpNumber(2)
 		if broken {
 			rules, kept = []omit.Rule{RuleFloorStands}, 6
@@ -234,11 +227,8 @@ func TestAWitnessThatLostSomethingInAGroupOfTwo(t *testing.T) {
 // A witness may not know to be committed what was committed with it. It keeps that where another's log begins above it, whose
 // checkpoint it is offered: a third one may lack it.
 func TestAWitnessKeepsWhatItHasBelowAnothersLog(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		b := aboveTwo(t)
-		if broken {
-			b = aboveTwo(t, RuleWitnessOwn)
-		}
+	for _, broken := range mutantModes() {
+		b := aboveTwo(t, omitIf(broken, RuleWitnessOwn)...)
 		for _, own := range [][]Entry{b.log[:5], b.log[:1], entries("of another branch", 1, 1, 1, 1, 1)} {
 			w := witness3(t, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: own})
 			asked := of(w.step(Message{Kind: KindCommit, From: 2, View: 3, Op: 6, Round: 1}), KindGetState)[0]
@@ -327,11 +317,8 @@ func TestWhoLeavesWaitsForAQuorumBesideAWitness(t *testing.T) {
 
 // Members that leave wait for those who have a state.
 func TestWhoLeavesWaitsForActiveMembers(t *testing.T) {
-	for _, broken := range []bool{false, true} {
-		rules := []omit.Rule{}
-		if broken {
-			rules = append(rules, RuleActivesBegin)
-		}
+	for _, broken := range mutantModes() {
+		rules := omitIf(broken, RuleActivesBegin)
 		b := primary2(t, rules...)
 		next := membersOf(1, 3, 4)
 		next[2].Witness = true
@@ -365,15 +352,12 @@ func TestAWitnessJoins(t *testing.T) {
 	require.NoError(t, err)
 	_, err = b.Reconfigure(membersOf(1, 2, 4), true)
 	require.ErrorIs(t, err, ErrNewcomer, "it has no state")
-	for _, c := range []struct {
-		rules  []omit.Rule
-		refuse bool
-	}{{nil, true}, {[]omit.Rule{RuleActivesReady}, false}} {
-		b := primary2(t, c.rules...)
+	for _, broken := range mutantModes() {
+		b := primary2(t, omitIf(broken, RuleActivesReady)...)
 		b.step(Message{Kind: KindGetCommitted, From: 4, Agree: true})
 		away := append(membersOf(2, 3), Member{ID: 4, Witness: true}) // replica 3 is not in the view
 		_, err = b.Reconfigure(away, true)
-		require.Equal(t, c.refuse, err != nil, "%v", err)
+		require.Equal(t, !broken, err != nil, "%v", err)
 	}
 	alone := newBench(t, 1, Restored{})
 	alone.config.Members = []ReplicaID{1}

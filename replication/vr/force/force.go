@@ -73,8 +73,8 @@ func (r *Remains) SetLog(checkpoint core.CheckpointMeta, entries []core.Entry) {
 }
 
 // LogView returns the view that a log has when logs are compared, within the epoch of the disk.
-func (r *Remains) LogView(omitted omit.Set) core.ViewNumber {
-	if r.Whole || omitted.Has(RuleLogView) {
+func (r *Remains) LogView(_ omit.Set) core.ViewNumber {
+	if r.Whole { // rule: LogView
 		return r.HardState.LastNormalView
 	}
 	return r.LastView
@@ -116,7 +116,6 @@ type Plan struct {
 	Known core.OpNumber
 
 	remains []Remains
-	omitted omit.Set
 }
 
 // Quorum returns how many members must be usable, and are started.
@@ -138,7 +137,7 @@ type Mark struct {
 // Mark returns what is written on a disk; not ok: the disk stays unchanged.
 func (p *Plan) Mark(i int) (Mark, bool) {
 	r := &p.remains[i]
-	if !p.Needed || r.Unusable || !p.Standings[i].counts() && !p.omitted.Has(RuleMembersOnly) {
+	if !p.Needed || r.Unusable || !p.Standings[i].counts() { // rule: MembersOnly
 		return Mark{}, false
 	}
 	if !p.starts(i) {

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -84,6 +85,9 @@ func TestPlan(t *testing.T) {
 		{"enough are whole", []Remains{whole(left(1, 3, 9, 3)), whole(left(2, 3, 9, 3)), left(3, 3, 7, 3)}, nil, []core.ReplicaID{1, 2, 3}, 0, 9},
 		{"all of them", []Remains{left(1, 3, 5, 3), left(2, 3, 9, 3), left(3, 3, 7, 3)}, []omit.Rule{RuleExactlyAQuorum}, []core.ReplicaID{2, 3, 1}, 3, 9},
 	} {
+		if test.rule != nil && !omit.Enabled {
+			continue
+		}
 		plan := NewPlan(epoch(0, 0, 1, 2, 3), test.found, omit.Of(test.rule...))
 		largest := core.ViewNumber(0)
 		for _, at := range plan.Order {
@@ -110,6 +114,9 @@ type later struct {
 
 func (test *later) try(t *testing.T) {
 	t.Helper()
+	if test.rule != nil {
+		testutil.SkipUnlessMutants(t)
+	}
 	plan := NewPlan(epoch(0, 0, 1, 2, 3), test.found, omit.Of(test.rule...))
 	require.Equal(t, test.standings, plan.Standings)
 	require.Equal(t, test.order, plan.Order)
@@ -287,7 +294,7 @@ func TestAnEpochBeginsAnewBelow(t *testing.T) {
 		found[i].HardState = mark.HardState
 	}
 	found = append(found, in(second, left(2, 9, 0, 0)))
-	require.Equal(t, plan.Members, newest(first, found, 0), "it takes the place of the beginning that was")
+	require.Equal(t, plan.Members, newest(first, found), "it takes the place of the beginning that was")
 
 	plan = NewPlan(first, []Remains{in(second, left(1, 9, 0, 0)), in(second, left(2, 9, 0, 0))}, 0)
 	require.True(t, plan.Hopeless())
@@ -331,6 +338,9 @@ func TestPlanWithAWitness(t *testing.T) {
 		{"a state and a witness are whole", []Remains{whole(left(1, 3, 40, 3)), Nothing(2, 0), whole(witness(30, 50, 3))}, nil, []int{2, 0, 1}, 50, -1, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
+			if test.rule != nil {
+				testutil.SkipUnlessMutants(t)
+			}
 			plan := NewPlan(m, test.found, omit.Of(test.rule...))
 			require.Equal(t, test.order, plan.Order)
 			require.Equal(t, test.op, plan.Op)

@@ -10,8 +10,8 @@ import (
 
 // NewPlan makes a plan for the disks of a group. first are the group's first members according to its configuration,
 // for disks that do not name any. If fewer than Quorum disks are usable, the plan must not be carried out.
-func NewPlan(first core.Membership, found []Remains, omitted omit.Set) Plan {
-	p := Plan{remains: found, omitted: omitted, Members: newest(first, found, omitted), Best: -1, Discarded: -1}
+func NewPlan(first core.Membership, found []Remains, _ omit.Set) Plan {
+	p := Plan{remains: found, Members: newest(first, found), Best: -1, Discarded: -1} // rule: NewestEpoch
 	for i := range found {
 		r := &found[i]
 		p.Standings = append(p.Standings, r.standing(&p.Members))
@@ -79,14 +79,11 @@ func (p *Plan) earlierEpochStarts() bool {
 // choose sorts the disks, the best first, and selects f+1.
 func (p *Plan) choose() {
 	witness := p.witness()
-	if witness >= 0 && !p.joined(witness) && !p.omitted.Has(RuleWitnessJoins) {
+	if witness >= 0 && !p.joined(witness) { // rule: WitnessJoins
 		p.Discarded = witness
 	}
 	slices.SortStableFunc(p.Order, func(i, j int) int { return p.compare(i, j, witness) })
-	p.Chosen = min(p.Quorum(), p.Usable)
-	if p.omitted.Has(RuleExactlyAQuorum) {
-		p.Chosen = p.Usable
-	}
+	p.Chosen = min(p.Quorum(), p.Usable) // rule: ExactlyAQuorum
 	for _, i := range p.Order[:p.Chosen] {
 		if p.Best < 0 || p.better(i, p.Best) {
 			p.Best = i
@@ -119,7 +116,7 @@ func (p *Plan) compare(i, j, witness int) int {
 	rank := func(i int) int {
 		r := &p.remains[i]
 		switch {
-		case !p.Standings[i].counts() && !p.omitted.Has(RuleMembersOnly):
+		case !p.Standings[i].counts(): // rule: MembersOnly
 			return 4
 		case r.Unusable:
 			return 3
@@ -146,10 +143,10 @@ func (p *Plan) logView(i int) core.ViewNumber {
 	switch {
 	case i == p.Discarded:
 		return 0
-	case p.Standings[i] == Behind && !p.omitted.Has(RuleBehind):
+	case p.Standings[i] == Behind: // rule: Behind
 		return p.remains[i].LastView
 	default:
-		return p.remains[i].LogView(p.omitted)
+		return p.remains[i].LogView(0)
 	}
 }
 

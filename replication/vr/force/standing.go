@@ -1,7 +1,6 @@
 package force
 
 import (
-	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
@@ -51,11 +50,8 @@ func FirstMembers(ids []uint32, witness uint32) (first core.Membership) {
 
 // newest returns the newest membership on any disk. If two disks have the same epoch with different beginnings, a
 // force has moved it to an earlier one.
-func newest(first core.Membership, found []Remains, omitted omit.Set) core.Membership {
+func newest(first core.Membership, found []Remains) core.Membership {
 	best, known := first, false
-	if omitted.Has(RuleNewestEpoch) {
-		return first
-	}
 	for i := range found {
 		for _, record := range []core.EncodedMembership{found[i].HardState.Membership, found[i].Checkpoint.Membership} {
 			m, err := record.Decode()

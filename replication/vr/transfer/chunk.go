@@ -58,22 +58,22 @@ type Chunk struct {
 }
 
 // Check returns an ErrChunk unless the chunk is the next one and intact.
-func (r Received) Check(chunk Chunk, omitted omit.Set) error {
+func (r Received) Check(chunk Chunk, _ omit.Set) error {
 	size := uint64(len(chunk.Data))
 	switch {
 	case chunk.Index != r.Chunks || r.Chunks > r.ChunksMax:
 		return fmt.Errorf("%w: chunk %d came, chunk %d is the next", ErrChunk, chunk.Index, r.Chunks)
 	case size == 0 || size > r.ChunkBytes || r.Bytes%r.ChunkBytes != 0:
 		return fmt.Errorf("%w: chunk %d has %d bytes, after %d", ErrChunk, chunk.Index, size, r.Bytes)
-	case Checksum(uint32(chunk.Index), chunk.Data) != chunk.Checksum && !omitted.Has(RuleChunkChecksum):
+	case Checksum(uint32(chunk.Index), chunk.Data) != chunk.Checksum: // rule: ChunkChecksum
 		return fmt.Errorf("%w: chunk %d: %w", ErrChunk, chunk.Index, errChecksum)
 	}
 	return nil
 }
 
 // Whole returns an ErrChunk unless the digest of the chunks is that of the checkpoint.
-func (r Received) Whole(identity *Identity, digest [sha256.Size]byte, omitted omit.Set) error {
-	if digest != identity.Digest && !omitted.Has(RuleSameCheckpoint) {
+func (r Received) Whole(identity *Identity, digest [sha256.Size]byte, _ omit.Set) error {
+	if digest != identity.Digest { // rule: SameCheckpoint
 		return fmt.Errorf("%w: the digest of %d chunks is %x, not %x", ErrChunk, r.Chunks, digest, identity.Digest)
 	}
 	return nil

@@ -13,9 +13,8 @@ const AttemptsMax = 3
 
 // Fetch decides which replica to ask for a checkpoint, and for which part.
 type Fetch struct {
-	want    core.FetchCheckpoint
-	others  []core.ReplicaID // members that may have the same one
-	omitted omit.Set
+	want   core.FetchCheckpoint
+	others []core.ReplicaID // members that may have the same one
 
 	from   core.ReplicaID // the member that is asked now
 	asked  int            // how many of the others have been considered for continuing the partly received checkpoint
@@ -29,8 +28,8 @@ type Fetch struct {
 
 // NewFetch begins a fetch. If the member in want loses the checkpoint after sending a part of it, the others are
 // asked, in their order.
-func NewFetch(want core.FetchCheckpoint, others []core.ReplicaID, omitted omit.Set) *Fetch {
-	return &Fetch{want: want, others: others, omitted: omitted, from: want.From}
+func NewFetch(want core.FetchCheckpoint, others []core.ReplicaID, _ omit.Set) *Fetch {
+	return &Fetch{want: want, others: others, from: want.From}
 }
 
 // Request is a request for a checkpoint.
@@ -68,7 +67,7 @@ func (f *Fetch) GoOn(left Identity, applied core.OpNumber) bool {
 func (f *Fetch) Agree(found Identity, bytes uint64) (begins bool, err error) {
 	f.bytes = bytes
 	switch meta, want := found.Meta, f.want.Meta; {
-	case f.part && found != f.identity && !f.omitted.Has(RuleSameCheckpoint):
+	case f.part && found != f.identity: // rule: SameCheckpoint
 		return false, fmt.Errorf("vr: checkpoint %+v came, %+v was to be gone on with", found, f.identity)
 	case f.part:
 		return false, nil

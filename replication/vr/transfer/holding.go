@@ -27,7 +27,6 @@ var (
 // end.
 type Holding struct {
 	behindMax int
-	omitted   omit.Set
 	held      []holding // the oldest first
 	last      uint64
 	closed    bool
@@ -43,8 +42,8 @@ type holding struct {
 }
 
 // NewHolding returns an empty Holding. A checkpoint is held until there are behindMax newer ones.
-func NewHolding(behindMax int, omitted omit.Set) Holding {
-	return Holding{behindMax: behindMax, omitted: omitted}
+func NewHolding(behindMax int, _ omit.Set) Holding {
+	return Holding{behindMax: behindMax}
 }
 
 // Resume adds a reader to the wanted checkpoint, if it is held, and returns its number; 0: it is not held.
@@ -62,7 +61,7 @@ func (h *Holding) Resume(wanted Identity) (number uint64) {
 // ErrTooOld.
 func (h *Holding) Answers(request *Request, newest *Identity) error {
 	switch {
-	case request.Resume && *newest != request.Identity && !h.omitted.Has(RuleSameCheckpoint):
+	case request.Resume && *newest != request.Identity: // rule: SameCheckpoint
 		return ErrGone
 	case !request.Resume && newest.Meta.Op < request.AtLeast:
 		return fmt.Errorf("%w: %d was asked for", ErrTooOld, request.AtLeast)
@@ -139,14 +138,11 @@ func (h *Holding) Replaced(op core.OpNumber) (least core.OpNumber, released []ui
 			continue
 		}
 		if least == 0 || one.identity.Meta.Op < least {
-			least = one.identity.Meta.Op
+			least = one.identity.Meta.Op // rule: HeldLog
 		}
 		kept = append(kept, one)
 	}
 	h.held = kept
-	if h.omitted.Has(RuleHeldLog) {
-		least = 0
-	}
 	return least, released
 }
 

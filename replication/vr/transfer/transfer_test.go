@@ -134,11 +134,13 @@ func TestChunks(t *testing.T) {
 			require.ErrorIs(t, err, ErrChunk, test.name)
 		}
 	}
-	require.NoError(t, at(1, 4).Check(damaged, omit.Of(RuleChunkChecksum)), "that is what the rule is for")
 	wanted := identity(5)
 	require.NoError(t, at(1, 4).Whole(&wanted, wanted.Digest, 0))
 	require.ErrorIs(t, at(1, 4).Whole(&wanted, DigestOf([]uint32{4}), 0), ErrChunk)
-	require.NoError(t, at(1, 4).Whole(&wanted, DigestOf([]uint32{4}), omit.Of(RuleSameCheckpoint)))
+	if omit.Enabled {
+		require.NoError(t, at(1, 4).Check(damaged, omit.Of(RuleChunkChecksum)), "that is what the rule is for")
+		require.NoError(t, at(1, 4).Whole(&wanted, DigestOf([]uint32{4}), omit.Of(RuleSameCheckpoint)))
+	}
 }
 
 // A checkpoint is kept for its readers while newer ones are written, up to the limit.
@@ -162,11 +164,13 @@ func TestAHeldCheckpointIsKeptForAWhile(t *testing.T) {
 	require.False(t, h.Holds(number))
 	require.False(t, h.Leave(number), "it is gone, and is not let go once more")
 
-	h = NewHolding(2, omit.Of(RuleHeldLog))
-	_, _, _, err = h.Add(identity(10))
-	require.NoError(t, err)
-	least, _ = h.Replaced(20)
-	require.Zero(t, least, "that is what the rule is for")
+	if omit.Enabled {
+		h = NewHolding(2, omit.Of(RuleHeldLog))
+		_, _, _, err = h.Add(identity(10))
+		require.NoError(t, err)
+		least, _ = h.Replaced(20)
+		require.Zero(t, least, "that is what the rule is for")
+	}
 }
 
 func TestPlacesToHold(t *testing.T) {
