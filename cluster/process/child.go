@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/signals"
+	"github.com/viewline/viewline/internal/proc"
 )
 
 // Node identifies a replica of a group, and so the process that runs it.
@@ -49,7 +49,7 @@ func (c *child) start() error {
 		return fmt.Errorf("process: %w", err)
 	}
 	command := c.command()
-	command.Stdout, command.Stderr, command.SysProcAttr = log, log, signals.Attributes()
+	command.Stdout, command.Stderr, command.SysProcAttr = log, log, proc.Attributes()
 	err = c.launch(c.nodes[0], command)
 	// The child process has the file open now.
 	if err = errors.Join(err, log.Close()); err != nil {
@@ -74,7 +74,7 @@ func (c *child) signal(s syscall.Signal) error {
 	if c.running == nil {
 		return fmt.Errorf("%w: %v", ErrNotRunning, c.nodes[0])
 	}
-	if err := signals.Send(c.running.Process.Pid, s); err != nil {
+	if err := proc.Send(c.running.Process.Pid, s); err != nil {
 		return fmt.Errorf("process: %v to %v: %w", s, c.nodes[0], err)
 	}
 	return nil
@@ -87,7 +87,7 @@ func (c *child) stopped() (bool, error) {
 	if c.running == nil {
 		return false, fmt.Errorf("%w: %v", ErrNotRunning, c.nodes[0])
 	}
-	return signals.Stopped(c.running.Process.Pid)
+	return proc.Stopped(c.running.Process.Pid)
 }
 
 // kill kills the process and waits until it has ended.

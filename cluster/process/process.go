@@ -16,8 +16,8 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/internal/server"
-	"github.com/viewline/viewline/internal/signals"
 )
 
 // logTail is how much of a node's log is shown in an error.
@@ -224,7 +224,7 @@ func (c *Cluster) Stop(ctx context.Context, node Node) error {
 	if err != nil {
 		return err
 	}
-	if err := child.signal(signals.Stop); err != nil {
+	if err := child.signal(proc.Stop); err != nil {
 		return err
 	}
 	return operator.Poll(ctx, func() error {
@@ -241,7 +241,7 @@ func (c *Cluster) Stop(ctx context.Context, node Node) error {
 }
 
 // Continue resumes a stopped process.
-func (c *Cluster) Continue(node Node) error { return c.signal(node, signals.Continue) }
+func (c *Cluster) Continue(node Node) error { return c.signal(node, proc.Continue) }
 
 // Terminate asks a node's process to shut down gracefully, and waits until it has ended.
 func (c *Cluster) Terminate(ctx context.Context, node Node) error {

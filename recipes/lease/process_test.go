@@ -19,7 +19,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/signals"
+	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/recipes/lease"
 )
 
@@ -68,7 +68,7 @@ func TestStoppedHolder(t *testing.T) {
 	ctx, connected := within(t), clustertest.Clerk(t, c)
 	command := exec.Command(os.Args[0], "-test.run=^TestHolderProcess$")
 	command.Env = append(os.Environ(), holderVariable+"="+strings.Join(c.Endpoints(), ","))
-	command.SysProcAttr, command.Stderr = signals.Attributes(), os.Stderr
+	command.SysProcAttr, command.Stderr = proc.Attributes(), os.Stderr
 	output, err := command.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, command.Start())

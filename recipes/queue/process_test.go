@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/signals"
+	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/recipes/queue"
 )
 
@@ -61,7 +61,7 @@ func workUntilKilled(coordinators []string) error {
 func startWorker(t *testing.T, c *cluster.Cluster) (kill func()) {
 	command := exec.Command(os.Args[0], "-test.run=^TestWorkerProcess$")
 	command.Env = append(os.Environ(), workerVariable+"="+strings.Join(c.Endpoints(), ","))
-	command.SysProcAttr = signals.Attributes()
+	command.SysProcAttr = proc.Attributes()
 	var output strings.Builder
 	command.Stdout, command.Stderr = &output, &output
 	require.NoError(t, command.Start())

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/viewline/viewline/internal/signals"
+	"github.com/viewline/viewline/internal/proc"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -55,7 +55,7 @@ func launchProcess(o orders, listener *net.TCPListener, complain func(format str
 	r := &remote{id: o.Options.Self, complain: complain, events: make(chan replication.Event), halted: make(chan struct{})}
 	r.command = exec.Command(binary, "-test.run=^$") // a TestMain that does not call Main then runs no test
 	r.command.Env = append(os.Environ(), ordersVariable+"="+string(text))
-	r.command.ExtraFiles, r.command.Stderr, r.command.SysProcAttr = []*os.File{file}, &r.stderr, signals.Attributes()
+	r.command.ExtraFiles, r.command.Stderr, r.command.SysProcAttr = []*os.File{file}, &r.stderr, proc.Attributes()
 	in, err := r.command.StdinPipe()
 	if err != nil {
 		return nil, fmt.Errorf("replicationtest: %w", err)
@@ -196,13 +196,13 @@ func (r *remote) halt() error {
 	r.mu.Lock()
 	close(r.halted)
 	r.mu.Unlock()
-	if err := r.signal(signals.Stop); err != nil {
+	if err := r.signal(proc.Stop); err != nil {
 		return err
 	}
 	pause := time.NewTicker(time.Millisecond)
 	defer pause.Stop()
 	for limit := time.Now().Add(patience); time.Now().Before(limit); <-pause.C {
-		if still, err := signals.Stopped(r.command.Process.Pid); err != nil || still {
+		if still, err := proc.Stopped(r.command.Process.Pid); err != nil || still {
 			return err
 		}
 	}
@@ -214,11 +214,11 @@ func (r *remote) goOn() error {
 	r.mu.Lock()
 	r.halted = make(chan struct{})
 	r.mu.Unlock()
-	return r.signal(signals.Continue)
+	return r.signal(proc.Continue)
 }
 
 func (r *remote) signal(s syscall.Signal) error {
-	if err := signals.Send(r.command.Process.Pid, s); err != nil {
+	if err := proc.Send(r.command.Process.Pid, s); err != nil {
 		return fmt.Errorf("replicationtest: %v to replica %d: %w", s, r.id, err)
 	}
 	return nil

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/signals"
+	"github.com/viewline/viewline/internal/proc"
 )
 
 // members is how many processes an etcd cluster has, as each group of viewline.
@@ -101,7 +101,7 @@ func (e *etcd) startMember(program, name string, arguments ...string) error {
 	}
 	defer func() { _ = log.Close() }() // the process has its own
 	command := exec.Command(program, arguments...)
-	command.Stdout, command.Stderr, command.SysProcAttr = log, log, signals.Attributes()
+	command.Stdout, command.Stderr, command.SysProcAttr = log, log, proc.Attributes()
 	command.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "ETCD_") })
 	if err := command.Start(); err != nil {
 		return err

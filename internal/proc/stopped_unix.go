@@ -1,6 +1,6 @@
 //go:build unix && !linux
 
-package signals
+package proc
 
 // Stopped always returns true, because the state is not available on this system. Callers must wait for other
 // effects of the signal.

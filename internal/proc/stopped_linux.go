@@ -1,4 +1,4 @@
-package signals
+package proc
 
 import (
 	"bytes"
@@ -15,7 +15,7 @@ import (
 func Stopped(pid int) (bool, error) {
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	if err != nil {
-		return false, fmt.Errorf("signals: %w", err)
+		return false, fmt.Errorf("proc: %w", err)
 	}
 	for _, thread := range threads {
 		text, err := os.ReadFile(thread)
@@ -23,7 +23,7 @@ func Stopped(pid int) (bool, error) {
 			continue // the thread has ended meanwhile
 		}
 		if err != nil {
-			return false, fmt.Errorf("signals: %w", err)
+			return false, fmt.Errorf("proc: %w", err)
 		}
 		// The state follows the name, which is in parentheses and may contain any characters.
 		_, state, found := bytes.Cut(text[bytes.LastIndexByte(text, ')'):], []byte(" "))
