@@ -5,11 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"os/exec"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -33,12 +29,9 @@ type commit struct {
 // child is a replica's process.
 type child struct {
 	id      replication.ReplicaID
-	log     string
-	command *exec.Cmd
-	in      io.WriteCloser
+	process *proc.Process
 	commits chan<- commit
-	exited  chan struct{} // closed when the process has ended
-	failure error         // how it ended; written before exited is closed
+	exited  chan struct{} // closed when the process has exited and its output has been read
 
 	calling sync.Mutex // held during a request
 	number  uint64
@@ -46,37 +39,25 @@ type child struct {
 }
 
 // startChild starts a process. It sends the process's commits to the channel, and drops them if that is full.
-func startChild(command []string, id replication.ReplicaID, log string, commits chan<- commit) (*child, error) {
-	c := &child{id: id, log: log, commits: commits, command: exec.Command(command[0], command[1:]...), exited: make(chan struct{}), replies: make(chan reply)}
-	// Variables meant for this process must not affect the other one.
-	c.command.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "VIEWLINE_") })
-	c.command.SysProcAttr = proc.Attributes()
-	file, err := os.OpenFile(log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+func startChild(arguments []string, id replication.ReplicaID, log string, commits chan<- commit) (*child, error) {
+	command := exec.Command(arguments[0], arguments[1:]...)
+	command.Env = proc.EnvironWithout("VIEWLINE_")
+	process, err := proc.Start(command, proc.Options{Log: log, Pipes: true})
 	if err != nil {
-		return nil, fmt.Errorf("backends: %w", err)
-	}
-	c.command.Stderr = file
-	out, err := c.command.StdoutPipe()
-	if err == nil {
-		c.in, err = c.command.StdinPipe()
-	}
-	if err == nil {
-		err = c.command.Start()
-	}
-	if err = errors.Join(err, file.Close()); err != nil { // the process has its own copy
 		return nil, fmt.Errorf("backends: start replica %d: %w", id, err)
 	}
-	go c.read(out)
+	c := &child{id: id, process: process, commits: commits, exited: make(chan struct{}), replies: make(chan reply)}
+	go c.read()
 	return c, nil
 }
 
 // read handles all output of the process until it ends.
-func (c *child) read(out io.Reader) {
+func (c *child) read() {
 	defer close(c.exited)
-	for decoder := json.NewDecoder(out); ; {
+	for decoder := json.NewDecoder(c.process.Stdout); ; {
 		var said reply
 		if err := decoder.Decode(&said); err != nil {
-			c.failure = c.command.Wait()
+			_ = c.process.Wait() // reported by call and end
 			return
 		}
 		if said.Number == 0 {
@@ -104,7 +85,7 @@ func (c *child) call(ctx context.Context, verb string, body, result any) error {
 	if err != nil {
 		return fmt.Errorf("backends: %s: %w", verb, err)
 	}
-	if _, err := c.in.Write(append(line, '\n')); err != nil {
+	if _, err := c.process.Stdin.Write(append(line, '\n')); err != nil {
 		return c.failed(verb, err)
 	}
 	select {
@@ -120,7 +101,7 @@ func (c *child) call(ctx context.Context, verb string, body, result any) error {
 		}
 		return nil
 	case <-c.exited:
-		return c.failed(verb, c.failure)
+		return c.failed(verb, c.process.Wait())
 	case <-ctx.Done():
 		c.kill()
 		return fmt.Errorf("%w: replica %d does not answer %s: %w", ErrProcess, c.id, verb, context.Cause(ctx))
@@ -128,16 +109,12 @@ func (c *child) call(ctx context.Context, verb string, body, result any) error {
 }
 
 func (c *child) failed(verb string, err error) error {
-	text, reading := os.ReadFile(c.log)
-	if reading != nil {
-		text = []byte(reading.Error())
-	}
-	return fmt.Errorf("%w: replica %d: %s: %w; its log ends with:\n%s", ErrProcess, c.id, verb, err, text[max(0, len(text)-logTail):])
+	return fmt.Errorf("%w: replica %d: %s: %w; its log ends with:\n%s", ErrProcess, c.id, verb, err, c.process.LogTail(logTail))
 }
 
 // kill kills the process and waits until it has ended.
 func (c *child) kill() {
-	_ = c.command.Process.Kill() // it may have ended already
+	_ = c.process.Close() // a child can always be killed
 	for {
 		select {
 		case <-c.replies: // no caller waits for it any more
@@ -158,8 +135,8 @@ func (c *child) end(ctx context.Context) error {
 		c.kill()
 		return fmt.Errorf("%w: replica %d does not end: %w", ErrProcess, c.id, context.Cause(ctx))
 	}
-	if c.failure != nil {
-		return fmt.Errorf("%w: replica %d: %w", ErrProcess, c.id, c.failure)
+	if err := c.process.Wait(); err != nil {
+		return fmt.Errorf("%w: replica %d: %w", ErrProcess, c.id, err)
 	}
 	return nil
 }

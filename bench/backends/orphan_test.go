@@ -31,7 +31,7 @@ func beParent(directory string) {
 	}
 	pids := make([]int, len(g.children))
 	for i, c := range g.children {
-		pids[i] = c.command.Process.Pid
+		pids[i] = c.process.Pid()
 	}
 	_ = json.NewEncoder(os.Stdout).Encode(pids)
 	select {}

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"sync"
-	"syscall"
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/proc"
@@ -21,105 +20,61 @@ func (n Node) String() string { return cluster.NodeName(n.Group, n.Replica) }
 // ErrNotRunning means that a node has no running process.
 var ErrNotRunning = errors.New("process: node is not running")
 
-// child is a node and its process, if it has one.
+// child is a node that can be started repeatedly.
 type child struct {
-	nodes   []Node // the replicas that it runs
+	nodes   []Node // the replicas that run in its process
 	address string
 	command func() *exec.Cmd // creates a new command for each start
-	launch  func(Node, *exec.Cmd) error
-	logFile string
+	options proc.Options
 
-	mu      sync.Mutex
-	running *exec.Cmd
-	exited  chan struct{} // closed when the last started process has ended; set by start
-	failure error         // how the process ended
-	// expected: the process was told to end.
-	expected bool
+	mu       sync.Mutex
+	process  *proc.Process // the latest process; nil before the first start
+	stopping bool          // the process was asked to exit
 }
 
-// start runs the process. Starting a running one is an error.
+// start starts a process, unless one is running.
 func (c *child) start() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.running != nil {
-		return fmt.Errorf("process: %v is running already", c.nodes[0])
+	if c.process != nil && c.process.Running() {
+		return fmt.Errorf("process: %v is already running", c.nodes[0])
 	}
-	log, err := os.OpenFile(c.logFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	process, err := proc.Start(c.command(), c.options)
 	if err != nil {
-		return fmt.Errorf("process: %w", err)
-	}
-	command := c.command()
-	command.Stdout, command.Stderr, command.SysProcAttr = log, log, proc.Attributes()
-	err = c.launch(c.nodes[0], command)
-	// The child process has the file open now.
-	if err = errors.Join(err, log.Close()); err != nil {
 		return fmt.Errorf("process: start %v: %w", c.nodes[0], err)
 	}
-	exited := make(chan struct{})
-	c.running, c.exited, c.expected = command, exited, false
-	go func() {
-		failure := command.Wait()
-		c.mu.Lock()
-		c.running, c.failure = nil, failure
-		c.mu.Unlock()
-		close(exited)
-	}()
+	c.process, c.stopping = process, false
 	return nil
 }
 
-// signal sends a signal to the child's whole process group.
-func (c *child) signal(s syscall.Signal) error {
+// control applies an action to the running process. If stopping is set, the exit that follows is not reported as a crash.
+func (c *child) control(stopping bool, action func(*proc.Process) error) error {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.running == nil {
+	process := c.process
+	c.stopping = c.stopping || stopping
+	c.mu.Unlock()
+	err := os.ErrProcessDone
+	if process != nil && process.Running() {
+		err = action(process)
+	}
+	switch {
+	case errors.Is(err, os.ErrProcessDone):
 		return fmt.Errorf("%w: %v", ErrNotRunning, c.nodes[0])
-	}
-	if err := proc.Send(c.running.Process.Pid, s); err != nil {
-		return fmt.Errorf("process: %v to %v: %w", s, c.nodes[0], err)
+	case err != nil:
+		return fmt.Errorf("process: %v: %w", c.nodes[0], err)
 	}
 	return nil
 }
 
-// stopped reports whether the process is stopped.
-func (c *child) stopped() (bool, error) {
+// kill kills the process and waits until it has exited.
+func (c *child) kill() error { return c.control(true, (*proc.Process).Close) }
+
+// crashed returns an ErrNotRunning with the end of the log if the process has exited unexpectedly.
+func (c *child) crashed() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.running == nil {
-		return false, fmt.Errorf("%w: %v", ErrNotRunning, c.nodes[0])
-	}
-	return proc.Stopped(c.running.Process.Pid)
-}
-
-// kill kills the process and waits until it has ended.
-func (c *child) kill() error {
-	c.expect()
-	if err := c.signal(syscall.SIGKILL); err != nil {
-		return err
-	}
-	<-c.gone()
-	return nil
-}
-
-// expect records that the process will end because it was told to.
-func (c *child) expect() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.expected = true
-}
-
-// gone returns a channel that is closed when no process is running.
-func (c *child) gone() <-chan struct{} {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.exited
-}
-
-// died returns an ErrNotRunning if the process has ended unexpectedly.
-func (c *child) died() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.running != nil || c.expected {
+	if c.process.Running() || c.stopping {
 		return nil
 	}
-	return fmt.Errorf("%w: %v ended by itself: %w", ErrNotRunning, c.nodes[0], c.failure)
+	return fmt.Errorf("%w: %v exited unexpectedly: %w; its log ends with:\n%s", ErrNotRunning, c.nodes[0], c.process.Wait(), c.process.LogTail(logTail))
 }

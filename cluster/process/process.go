@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -88,10 +86,6 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 }
 
 func newChild(options Options, p *server.Process) *child {
-	launch := options.Launch
-	if launch == nil {
-		launch = func(_ Node, command *exec.Cmd) error { return command.Start() }
-	}
 	arguments := []string{"shardserver"}
 	switch {
 	case len(p.Files) > 1:
@@ -100,12 +94,15 @@ func newChild(options Options, p *server.Process) *child {
 		arguments[0] = "coordinator"
 	}
 	c := &child{
-		address: p.Configs[0].Address(), logFile: filepath.Join(filepath.Dir(p.Files[0]), "log"), launch: launch,
+		address: p.Configs[0].Address(), options: proc.Options{Log: filepath.Join(filepath.Dir(p.Files[0]), "log")},
 		command: func() *exec.Cmd {
 			command := exec.Command(options.Binary, arguments...)
-			command.Env = append(environment(), options.Environment...)
+			command.Env = append(proc.EnvironWithout("VIEWLINE_"), options.Environment...)
 			return command
 		},
+	}
+	if options.Launch != nil {
+		c.options.Launch = func(command *exec.Cmd) error { return options.Launch(c.nodes[0], command) }
 	}
 	for i, file := range p.Files {
 		c.nodes = append(c.nodes, Node{p.Configs[i].Group, p.Configs[i].Replica})
@@ -113,10 +110,6 @@ func newChild(options Options, p *server.Process) *child {
 	}
 	arguments = append(arguments, options.Arguments...)
 	return c
-}
-
-func environment() []string {
-	return slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "VIEWLINE_") })
 }
 
 // Coordinators returns the addresses of the coordinator's replicas, for a clerk.
@@ -184,8 +177,8 @@ func (c *Cluster) SurveyStates(ctx context.Context) []cluster.Replica {
 func (c *Cluster) AwaitWhole(ctx context.Context) error {
 	return operator.Poll(ctx, func() error {
 		for _, child := range c.all() {
-			if err := child.died(); err != nil {
-				return operator.Final{Err: fmt.Errorf("%w; its log ends with:\n%s", err, tail(child.logFile))}
+			if err := child.crashed(); err != nil {
+				return operator.Final{Err: err}
 			}
 		}
 		if assessment := operator.Assess(c.Survey(ctx)); assessment.Health != operator.Whole {
@@ -207,58 +200,30 @@ func (c *Cluster) Primary(ctx context.Context, group uint32) (Node, error) {
 	return Node{group, replica}, err
 }
 
-// Kill kills a node's process and waits until it has ended. Kill and the functions below act on the whole process, with all
-// replicas that run in it.
-func (c *Cluster) Kill(node Node) error {
-	child, err := c.find(node)
-	if err != nil {
-		return err
-	}
-	return child.kill()
+// Kill kills a node's process and waits until it has exited. Like the methods below, it affects all replicas in that process.
+func (c *Cluster) Kill(node Node) error { return c.control(node, true, (*proc.Process).Close) }
+
+// Stop suspends a node's process and waits until it is suspended. The process keeps its connections open but does not respond.
+func (c *Cluster) Stop(ctx context.Context, node Node) error {
+	return c.control(node, false, func(p *proc.Process) error { return p.Suspend(ctx) })
 }
 
-// Stop suspends a node's process and waits until it is suspended. The process keeps its connections but answers
-// nothing.
-func (c *Cluster) Stop(ctx context.Context, node Node) error {
-	child, err := c.find(node)
-	if err != nil {
-		return err
-	}
-	if err := child.signal(proc.Stop); err != nil {
-		return err
-	}
-	return operator.Poll(ctx, func() error {
-		still, err := child.stopped()
-		switch {
-		case err != nil:
-			return operator.Final{Err: err}
-		case !still:
-			return fmt.Errorf("process: %v does not stand still", node)
-		default:
+// Continue resumes a suspended process.
+func (c *Cluster) Continue(node Node) error { return c.control(node, false, (*proc.Process).Resume) }
+
+// Terminate asks a node's process to shut down gracefully, and waits until it has exited.
+func (c *Cluster) Terminate(ctx context.Context, node Node) error {
+	return c.control(node, true, func(p *proc.Process) error {
+		if err := p.Signal(syscall.SIGTERM); err != nil {
+			return err
+		}
+		select {
+		case <-p.Exited():
 			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("did not exit: %w", context.Cause(ctx))
 		}
 	})
-}
-
-// Continue resumes a stopped process.
-func (c *Cluster) Continue(node Node) error { return c.signal(node, proc.Continue) }
-
-// Terminate asks a node's process to shut down gracefully, and waits until it has ended.
-func (c *Cluster) Terminate(ctx context.Context, node Node) error {
-	child, err := c.find(node)
-	if err != nil {
-		return err
-	}
-	child.expect()
-	if err := child.signal(syscall.SIGTERM); err != nil {
-		return err
-	}
-	select {
-	case <-child.gone():
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("process: %v did not end: %w", node, context.Cause(ctx))
-	}
 }
 
 // Restart starts a node that has no running process.
@@ -270,12 +235,12 @@ func (c *Cluster) Restart(node Node) error {
 	return child.start()
 }
 
-func (c *Cluster) signal(node Node, s syscall.Signal) error {
+func (c *Cluster) control(node Node, stopping bool, action func(*proc.Process) error) error {
 	child, err := c.find(node)
 	if err != nil {
 		return err
 	}
-	return child.signal(s)
+	return child.control(stopping, action)
 }
 
 func (c *Cluster) find(node Node) (*child, error) {
@@ -296,12 +261,4 @@ func (c *Cluster) Close() error {
 		}
 	}
 	return err
-}
-
-func tail(path string) string {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return err.Error()
-	}
-	return string(text[max(0, len(text)-logTail):])
 }

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -68,23 +67,22 @@ func TestStoppedHolder(t *testing.T) {
 	ctx, connected := within(t), clustertest.Clerk(t, c)
 	command := exec.Command(os.Args[0], "-test.run=^TestHolderProcess$")
 	command.Env = append(os.Environ(), holderVariable+"="+strings.Join(c.Endpoints(), ","))
-	command.SysProcAttr, command.Stderr = proc.Attributes(), os.Stderr
-	output, err := command.StdoutPipe()
+	command.Stderr = os.Stderr
+	holder, err := proc.Start(command, proc.Options{Pipes: true})
 	require.NoError(t, err)
-	require.NoError(t, command.Start())
-	defer func() { _ = command.Process.Kill() }() // it may have ended
-	says := bufio.NewScanner(output)
+	defer holder.Close()
+	says := bufio.NewScanner(holder.Stdout)
 	require.True(t, says.Scan())
 	require.Equal(t, "holds", says.Text())
 
-	require.NoError(t, command.Process.Signal(syscall.SIGSTOP))
+	require.NoError(t, holder.Suspend(ctx))
 	term, err := open(t, connected, "stopped", lease.Options{}).Acquire(ctx)
 	require.NoError(t, err)
 	require.NoError(t, connected.Put(ctx, "writer", []byte("next holder")))
-	require.NoError(t, command.Process.Signal(syscall.SIGCONT))
+	require.NoError(t, holder.Resume())
 	require.True(t, says.Scan())
 	require.Equal(t, "lost", says.Text())
-	require.NoError(t, command.Wait())
+	require.NoError(t, holder.Wait())
 	writer, err := connected.Get(ctx, "writer")
 	require.NoError(t, err)
 	require.Equal(t, "next holder", string(writer))

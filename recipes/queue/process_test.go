@@ -61,13 +61,12 @@ func workUntilKilled(coordinators []string) error {
 func startWorker(t *testing.T, c *cluster.Cluster) (kill func()) {
 	command := exec.Command(os.Args[0], "-test.run=^TestWorkerProcess$")
 	command.Env = append(os.Environ(), workerVariable+"="+strings.Join(c.Endpoints(), ","))
-	command.SysProcAttr = proc.Attributes()
 	var output strings.Builder
 	command.Stdout, command.Stderr = &output, &output
-	require.NoError(t, command.Start())
+	worker, err := proc.Start(command, proc.Options{})
+	require.NoError(t, err)
 	return func() {
-		require.NoError(t, command.Process.Kill())
-		_ = command.Wait() // it was killed
+		require.NoError(t, worker.Close())
 		require.Empty(t, output.String())
 	}
 }

@@ -2,6 +2,8 @@ package replicationtest
 
 import (
 	"net"
+	"path/filepath"
+	"strconv"
 
 	"github.com/stretchr/testify/require"
 )
@@ -19,8 +21,10 @@ func newProcesses(t T, b Backend, n int, options Options) *group {
 		t.Cleanup(func() { require.NoError(t, listener.Close()) })
 		listeners[i], addresses[uint32(g.id(i))] = listener, listener.Addr().String()
 	}
+	logs := t.TempDir()
 	g.launch = func(i int, o Options) (life, error) {
-		process, err := launchProcess(orders{b.Name, g.directories[i], o, addresses}, listeners[i], t.Errorf)
+		log := filepath.Join(logs, strconv.Itoa(i))
+		process, err := launchProcess(orders{b.Name, g.directories[i], o, addresses}, listeners[i], log, t.Errorf)
 		if err != nil {
 			return life{}, err
 		}

@@ -1,7 +1,6 @@
 package replicationtest
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,14 +18,16 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
+// logTail is how many bytes of a process's log an error shows.
+const logTail = 16 << 10
+
 // remote is a replica in a separate process, with its state machine as tests see it. A paused process does not
 // answer: its status is that of a replica that does not lead.
 type remote struct {
 	id       replication.ReplicaID
 	complain func(format string, arguments ...any)
-	command  *exec.Cmd
+	process  *proc.Process
 	client   *rpc.Client
-	stderr   tail
 	calls    sync.WaitGroup
 	events   chan replication.Event
 
@@ -38,7 +39,7 @@ type remote struct {
 }
 
 // launchProcess starts this test's binary again as a replica with a listener.
-func launchProcess(o orders, listener *net.TCPListener, complain func(format string, arguments ...any)) (*remote, error) {
+func launchProcess(o orders, listener *net.TCPListener, log string, complain func(format string, arguments ...any)) (*remote, error) {
 	text, err := json.Marshal(o)
 	if err != nil {
 		return nil, fmt.Errorf("replicationtest: %w", err)
@@ -53,28 +54,19 @@ func launchProcess(o orders, listener *net.TCPListener, complain func(format str
 		return nil, fmt.Errorf("replicationtest: %w", err)
 	}
 	r := &remote{id: o.Options.Self, complain: complain, events: make(chan replication.Event), halted: make(chan struct{})}
-	r.command = exec.Command(binary, "-test.run=^$") // a TestMain that does not call Main then runs no test
-	r.command.Env = append(os.Environ(), ordersVariable+"="+string(text))
-	r.command.ExtraFiles, r.command.Stderr, r.command.SysProcAttr = []*os.File{file}, &r.stderr, proc.Attributes()
-	in, err := r.command.StdinPipe()
-	if err != nil {
-		return nil, fmt.Errorf("replicationtest: %w", err)
-	}
-	out, err := r.command.StdoutPipe()
-	if err != nil {
-		return nil, fmt.Errorf("replicationtest: %w", err)
-	}
-	if err := r.command.Start(); err != nil {
+	command := exec.Command(binary, "-test.run=^$") // a TestMain that does not call Main then runs no test
+	command.Env, command.ExtraFiles = append(os.Environ(), ordersVariable+"="+string(text)), []*os.File{file}
+	if r.process, err = proc.Start(command, proc.Options{Log: log, Pipes: true}); err != nil {
 		return nil, fmt.Errorf("replicationtest: %w", err)
 	}
 	r.client = rpc.NewClient(struct {
 		io.Reader
 		io.WriteCloser
-	}{out, in})
+	}{r.process.Stdout, r.process.Stdin})
 	var report Reported
 	if err := r.client.Call("Replica.Report", Asked{}, &report); err != nil {
 		r.crash()
-		return nil, errors.Join(fmt.Errorf("replicationtest: replica %d did not start: %w: %s", r.id, err, r.stderr.String()), r.Close())
+		return nil, errors.Join(fmt.Errorf("replicationtest: replica %d did not start: %w: %s", r.id, err, r.process.LogTail(logTail)), r.Close())
 	}
 	return r, nil
 }
@@ -196,17 +188,9 @@ func (r *remote) halt() error {
 	r.mu.Lock()
 	close(r.halted)
 	r.mu.Unlock()
-	if err := r.signal(proc.Stop); err != nil {
-		return err
-	}
-	pause := time.NewTicker(time.Millisecond)
-	defer pause.Stop()
-	for limit := time.Now().Add(patience); time.Now().Before(limit); <-pause.C {
-		if still, err := proc.Stopped(r.command.Process.Pid); err != nil || still {
-			return err
-		}
-	}
-	return fmt.Errorf("replicationtest: the process of replica %d does not stand still", r.id)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	return r.process.Suspend(ctx)
 }
 
 // goOn lets it continue (SIGCONT).
@@ -214,14 +198,7 @@ func (r *remote) goOn() error {
 	r.mu.Lock()
 	r.halted = make(chan struct{})
 	r.mu.Unlock()
-	return r.signal(proc.Continue)
-}
-
-func (r *remote) signal(s syscall.Signal) error {
-	if err := proc.Send(r.command.Process.Pid, s); err != nil {
-		return fmt.Errorf("replicationtest: %v to replica %d: %w", s, r.id, err)
-	}
-	return nil
+	return r.process.Resume()
 }
 
 // crash kills the process (SIGKILL), even while it is paused.
@@ -229,7 +206,7 @@ func (r *remote) crash() {
 	r.mu.Lock()
 	r.killed = true
 	r.mu.Unlock()
-	_ = r.signal(syscall.SIGKILL) // it may have ended by itself, which Close reports
+	_ = r.process.Signal(syscall.SIGKILL) // it may have ended by itself, which Close reports
 }
 
 // isHalted reports whether the process is to be paused.
@@ -261,13 +238,13 @@ func (r *remote) Close() error {
 	}
 	_ = r.client.Close() // the process may have ended, and closed the pipe
 	r.calls.Wait()
-	failure := r.command.Wait()
+	failure := errors.Join(r.process.Wait(), r.process.Close())
 	close(r.events)
 	if killed {
 		return nil
 	}
 	if err := errors.Join(closed, failure); err != nil {
-		return fmt.Errorf("replicationtest: the process of replica %d: %w: %s", r.id, err, r.stderr.String())
+		return fmt.Errorf("replicationtest: the process of replica %d: %w: %s", r.id, err, r.process.LogTail(logTail))
 	}
 	return nil
 }
@@ -280,32 +257,7 @@ func (r *remote) closeInOrder() error {
 	case <-call.Done:
 		return errors.Join(call.Error, out.Err.err())
 	case <-time.After(patience):
-		_ = r.signal(syscall.SIGKILL)
+		_ = r.process.Signal(syscall.SIGKILL)
 		return errors.New("its replica does not close")
 	}
-}
-
-// tail keeps the end of a process's output.
-type tail struct {
-	mu   sync.Mutex // guards text
-	text bytes.Buffer
-}
-
-// Write keeps the newest output.
-func (t *tail) Write(p []byte) (int, error) {
-	const most = 16 << 10
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.text.Write(p)
-	if excess := t.text.Len() - most; excess > 0 {
-		t.text.Next(excess)
-	}
-	return len(p), nil
-}
-
-// String returns the kept output.
-func (t *tail) String() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.text.String()
 }

@@ -6,17 +6,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/viewline/viewline/bench/peers/usage"
+	"github.com/viewline/viewline/internal/proc"
 )
 
 // leaderWait bounds the election of a leader.
@@ -38,9 +37,8 @@ type group struct {
 
 // child is a replica's process. It ends when its input is closed.
 type child struct {
-	command *exec.Cmd
-	input   io.WriteCloser
-	output  *bufio.Scanner
+	*proc.Process
+	output *bufio.Scanner
 }
 
 func start(ctx context.Context, replicas int) (_ *group, err error) {
@@ -78,19 +76,14 @@ func freeAddress() (string, error) {
 	return listener.Addr().String(), nil
 }
 
-func startChild(ctx context.Context, id int, addresses []string, directory string) (c *child, err error) {
+func startChild(ctx context.Context, id int, addresses []string, directory string) (*child, error) {
 	command := exec.CommandContext(ctx, os.Args[0], replicaCommand, strconv.Itoa(id), directory, strings.Join(addresses, ","))
 	command.Stderr = os.Stderr
-	c = &child{command: command}
-	if c.input, err = command.StdinPipe(); err != nil {
-		return nil, err
-	}
-	output, err := command.StdoutPipe()
+	process, err := proc.Start(command, proc.Options{Pipes: true})
 	if err != nil {
 		return nil, err
 	}
-	c.output = bufio.NewScanner(output)
-	return c, command.Start()
+	return &child{process, bufio.NewScanner(process.Stdout)}, nil
 }
 
 // ask sends a line and decodes the answer.
@@ -99,7 +92,7 @@ func (c *child) ask(question, answer any) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.input.Write(append(data, '\n')); err != nil {
+	if _, err := c.Stdin.Write(append(data, '\n')); err != nil {
 		return err
 	}
 	if !c.output.Scan() {
@@ -138,11 +131,11 @@ func (g *group) run(wanted load) (result, error) {
 // stop ends all processes and removes what they wrote.
 func (g *group) stop() (err error) {
 	for _, c := range g.children {
-		err = errors.Join(err, c.input.Close())
+		err = errors.Join(err, c.Stdin.Close())
 	}
 	for _, c := range g.children {
-		late := time.AfterFunc(10*time.Second, func() { _ = c.command.Process.Signal(syscall.SIGKILL) })
-		err = errors.Join(err, c.command.Wait())
+		late := time.AfterFunc(10*time.Second, func() { _ = c.Close() })
+		err = errors.Join(err, c.Wait(), c.Close())
 		late.Stop()
 	}
 	return errors.Join(err, os.RemoveAll(g.directory))

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -28,9 +27,7 @@ const members = 3
 // etcd is a store.
 type etcd struct {
 	directory string
-	processes []*exec.Cmd
-	running   sync.WaitGroup
-	ended     chan error // one for each process that has ended
+	processes []*proc.Process
 	client    *clientv3.Client
 	queue     *recipe.Queue
 }
@@ -38,7 +35,7 @@ type etcd struct {
 // startEtcd starts a cluster. Its client sends everything to the leader, as viewline's sends to the primaries, or to all
 // members in turn, which is the client's default: a follower passes most of the work on, and that costs more.
 func startEtcd(ctx context.Context, program string, toAll bool) (_ store, err error) {
-	e := &etcd{ended: make(chan error, members)}
+	e := &etcd{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, e.close())
@@ -94,25 +91,13 @@ func freeURLs(count int) (urls []string, err error) {
 
 // startMember starts a process with default settings: variables for etcd in the environment do not count.
 func (e *etcd) startMember(program, name string, arguments ...string) error {
-	path := filepath.Join(e.directory, name+".log")
-	log, err := os.Create(path)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = log.Close() }() // the process has its own
 	command := exec.Command(program, arguments...)
-	command.Stdout, command.Stderr, command.SysProcAttr = log, log, proc.Attributes()
-	command.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "ETCD_") })
-	if err := command.Start(); err != nil {
-		return err
+	command.Env = proc.EnvironWithout("ETCD_")
+	process, err := proc.Start(command, proc.Options{Log: filepath.Join(e.directory, name+".log")})
+	if err == nil {
+		e.processes = append(e.processes, process)
 	}
-	e.processes = append(e.processes, command)
-	e.running.Go(func() {
-		err := command.Wait()
-		text, _ := os.ReadFile(path)
-		e.ended <- fmt.Errorf("etcd's %s has ended: %w; its log ends with:\n%s", name, err, text[max(0, len(text)-2000):])
-	})
-	return nil
+	return err
 }
 
 // await waits until every member knows a leader, and returns the leader's endpoint.
@@ -137,9 +122,12 @@ func (e *etcd) await(ctx context.Context, endpoints []string) (string, error) {
 		if known == len(endpoints) && leader != "" {
 			return leader, nil
 		}
+		for i, p := range e.processes {
+			if !p.Running() {
+				return "", fmt.Errorf("etcd member m%d exited: %w; its log ends with:\n%s", i, p.Wait(), p.LogTail(2000))
+			}
+		}
 		select {
-		case err := <-e.ended:
-			return "", err
 		case <-ctx.Done():
 			return "", errors.Join(context.Cause(ctx), failed)
 		case <-time.After(50 * time.Millisecond):
@@ -206,10 +194,7 @@ func (e *etcd) close() (err error) {
 		err = e.client.Close()
 	}
 	for _, process := range e.processes {
-		if failed := process.Process.Kill(); !errors.Is(failed, os.ErrProcessDone) {
-			err = errors.Join(err, failed)
-		}
+		err = errors.Join(err, process.Close())
 	}
-	e.running.Wait()
 	return errors.Join(err, os.RemoveAll(e.directory))
 }

@@ -7,12 +7,17 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
-// Stopped reports whether every thread of a process is stopped. SIGSTOP takes effect only when a thread of the
+func attributes() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+}
+
+// stopped reports whether every thread of a process is stopped. SIGSTOP takes effect only when a thread of the
 // process is scheduled to receive it. On a busy machine that may be long after kill has returned, and a SIGCONT
 // before that cancels it.
-func Stopped(pid int) (bool, error) {
+func stopped(pid int) (bool, error) {
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	if err != nil {
 		return false, fmt.Errorf("proc: %w", err)
@@ -20,7 +25,7 @@ func Stopped(pid int) (bool, error) {
 	for _, thread := range threads {
 		text, err := os.ReadFile(thread)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // the thread has ended meanwhile
+			continue // the thread has exited
 		}
 		if err != nil {
 			return false, fmt.Errorf("proc: %w", err)

@@ -1,9 +1,0 @@
-//go:build unix && !linux
-
-package proc
-
-import "syscall"
-
-// Attributes returns process attributes for a child: it gets its own process group, so that an interrupt from the
-// terminal reaches only this process.
-func Attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

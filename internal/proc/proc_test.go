@@ -1,0 +1,45 @@
+//go:build unix
+
+package proc
+
+import (
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestOutputOutlivesTheProcess(t *testing.T) {
+	command := exec.Command("sh", "-c", "cat; echo first failure >&2; exit 3")
+	p, err := Start(command, Options{Log: filepath.Join(t.TempDir(), "log"), Pipes: true})
+	require.NoError(t, err)
+	_, err = io.WriteString(p.Stdin, "echoed")
+	require.NoError(t, err)
+	require.NoError(t, p.Stdin.Close())
+	require.EqualError(t, p.Wait(), "exit status 3")
+	output, err := io.ReadAll(p.Stdout)
+	require.NoError(t, err)
+	require.Equal(t, "echoed", string(output))
+	require.Equal(t, "failure\n", p.LogTail(8))
+	require.ErrorIs(t, p.Resume(), os.ErrProcessDone)
+	require.NoError(t, p.Close())
+}
+
+func TestCloseKillsASuspendedProcess(t *testing.T) {
+	p, err := Start(exec.Command("cat"), Options{Pipes: true})
+	require.NoError(t, err)
+	require.NoError(t, p.Suspend(t.Context()))
+	require.True(t, p.Running())
+	require.NoError(t, p.Close())
+	require.False(t, p.Running())
+	require.EqualError(t, p.Wait(), "signal: killed")
+	require.NoError(t, p.Close())
+}
+
+func TestStartFails(t *testing.T) {
+	_, err := Start(exec.Command(filepath.Join(t.TempDir(), "missing")), Options{Pipes: true})
+	require.ErrorIs(t, err, os.ErrNotExist)
+}
