@@ -65,7 +65,7 @@ func (s *Server) sightTimestamp(lead *lead) {
 		return
 	}
 	lead.asking = true
-	s.fetchTimestamp(func(ts txn.Timestamp, err error) {
+	s.timestamps.fetch(func(ts txn.Timestamp, err error) {
 		lead.asking = false
 		if err != nil {
 			return

@@ -142,18 +142,6 @@ func (c *call) failReplication(err error) {
 	}
 }
 
-// What requests wait for, in the message of failWaits.
-const (
-	forDecisions   = "transactions to be decided"
-	forCoordinator = "the coordinator"
-)
-
-// failWaits refuses a request because too many are waiting for the same thing.
-func (c *call) failWaits(awaited string) {
-	c.server.counts.overloaded++
-	c.fail(pb.Code_CODE_OVERLOADED, "%d requests wait for %s", c.server.options.WaitsMax, awaited)
-}
-
 // failWrongShard names one object that the shard does not serve, and the map version from which the shard got its
 // slots.
 func (c *call) failWrongShard(oid string, mapVersion uint64) {

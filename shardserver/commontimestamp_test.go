@@ -76,7 +76,7 @@ func TestPrepareNowWithoutATimestamp(t *testing.T) {
 		c.older = errors.New("no primary")
 		c.mu.Unlock()
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, prepare()))
-		server.turns.Turn(func() { server.undated.common = 2 }) // as if the coordinator did not answer
+		server.turns.Turn(func() { server.timestamps.waiting[waitTimestamp] = 2 }) // as if the coordinator did not answer
 		requireCode(t, pb.Code_CODE_OVERLOADED, begin(server, prepare(), time.Time{}).await(t))
 	})
 }

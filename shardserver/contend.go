@@ -152,7 +152,7 @@ func (p *preparing) waitsForDecisions(verdict txn.Verdict) bool {
 	patience, goOn := p.patience(s.options.ReadWait)
 	p.takePlace()
 	s.hot.waits(s.turns.Now(), verdict.OIDs)
-	s.parkForNewest(p.call, s.front.Undecided(verdict.OIDs), patience, goOn)
+	p.awaitNewest(s.front.Undecided(verdict.OIDs), patience, goOn)
 	return true
 }
 
@@ -227,7 +227,7 @@ func (r *reading) waitsForItsTurn() bool {
 		return false
 	}
 	r.queued = true
-	r.server.stock.order()
+	r.server.timestamps.prefetch()
 	return true
 }
 
@@ -244,10 +244,10 @@ func (r *reading) needsTimestamp() bool {
 	for _, oid := range r.oids {
 		newest = max(newest, s.front.Read(oid).Version)
 	}
-	if r.next = s.stock.take(newest, r.place.since); r.next != 0 {
+	if r.next = s.timestamps.takePrefetched(newest, r.place.since); r.next != 0 {
 		return false
 	}
-	s.fetchTimestamp(func(ts txn.Timestamp, _ error) {
+	s.timestamps.fetch(func(ts txn.Timestamp, _ error) {
 		if r.next = ts; !r.expired() {
 			r.finish()
 		}

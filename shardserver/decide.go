@@ -36,10 +36,10 @@ func (c *call) parseDecision(message *pb.ShardOperation) (*deciding, error) {
 }
 
 func (d *deciding) begin() {
-	if d.isIssued(d.ending.TS) {
+	if t := d.server.timestamps; t.isIssued(d.ending.TS) {
 		d.propose()
 	} else {
-		d.awaitIssue(d.ending.TS, d.propose)
+		t.awaitIssued(d.call, d.ending.TS, d.propose)
 	}
 }
 

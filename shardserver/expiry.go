@@ -3,7 +3,6 @@ package shardserver
 import (
 	"time"
 
-	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -26,22 +25,9 @@ func (r *reading) mayHaveExpired(expires txn.Timestamp) bool {
 // readAtCurrentTime fetches a timestamp and repeats the read. That includes the confirmation of the primary: its successor may
 // have renewed the key below that timestamp.
 func (r *reading) readAtCurrentTime() {
-	s := r.server
-	if s.expiryChecks >= s.options.WaitsMax {
-		r.failWaits(forCoordinator)
-		return
-	}
-	s.expiryChecks++
-	s.fetchTimestamp(func(ts txn.Timestamp, err error) {
-		s.expiryChecks--
-		switch {
-		case r.expired():
-		case err != nil:
-			r.fail(pb.Code_CODE_UNAVAILABLE, "a key may have expired, and the coordinator gives no timestamp: %v", err)
-		default:
-			s.front.Observe(ts)
-			r.timed, r.settled, r.ts = true, false, 0
-			r.takeLead()
-		}
+	r.server.timestamps.awaitCurrent(r.call, func(ts txn.Timestamp) {
+		r.server.front.Observe(ts)
+		r.timed, r.settled, r.ts = true, false, 0
+		r.takeLead()
 	})
 }

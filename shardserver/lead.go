@@ -1,7 +1,6 @@
 package shardserver
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -101,7 +100,7 @@ func (s *Server) fetchFloor(in *view) {
 		s.proposeLead(in, s.state.Floor())
 		return
 	}
-	s.fetchTimestamp(func(floor txn.Timestamp, err error) {
+	s.timestamps.fetch(func(floor txn.Timestamp, err error) {
 		if err != nil {
 			s.retryLead(in, fmt.Errorf("no timestamp from the coordinator: %w", err))
 			return
@@ -197,12 +196,4 @@ func (s *Server) proposeOwn(
 		return
 	}
 	s.propose(in, encoded, operation, func(result outcome) { done(result.tookEffect, result.Err) })
-}
-
-// fetchTimestamp asks the coordinator for a timestamp.
-func (s *Server) fetchTimestamp(done func(txn.Timestamp, error)) {
-	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
-		ts, err := s.options.Router.Timestamp(ctx)
-		return func() { done(ts, err) }
-	})
 }

@@ -64,7 +64,7 @@ func (m *marks) next() {
 		return
 	}
 	m.busy, m.begun = true, now
-	s.fetchTimestamp(func(newest txn.Timestamp, err error) {
+	s.timestamps.fetch(func(newest txn.Timestamp, err error) {
 		if err != nil || s.lead != lead {
 			m.done()
 			return

@@ -57,9 +57,9 @@ func TestCommitsNowWithoutTheCoordinator(t *testing.T) {
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commit()))
 		c.setSilent(errors.New("no primary"))
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, commit()))
-		server.turns.Turn(func() { server.undated.asking = true }) // as if the coordinator did not answer
+		server.turns.Turn(func() { server.timestamps.commits.inFlight = true }) // as if the coordinator did not answer
 		waiting := []*pending{begin(server, commit(), time.Time{}), begin(server, commit(), time.Time{})}
-		require.Contains(t, requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, commit())).GetMessage(), "wait for the coordinator")
+		require.Contains(t, requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, commit())).GetMessage(), "wait for the coordinator to issue their commit timestamps")
 		require.NoError(t, server.Close())
 		for _, one := range waiting {
 			require.NotNil(t, one.await(t).GetError(), "the end of the service")

@@ -56,7 +56,8 @@ func TestWaitsAreBounded(t *testing.T) {
 			require.False(t, reads[len(reads)-1].answered())
 		}
 		for _, request := range everyRead(c, x) {
-			requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, request))
+			refusal := requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, request))
+			require.Contains(t, refusal.GetMessage(), "3 requests wait for transactions to be decided")
 		}
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(writer.Attempt)))
 		for _, read := range reads {

@@ -88,14 +88,10 @@ func (p *preparing) parse(message *pb.Transaction, operation func(uint64, *pb.Tr
 }
 
 func (p *preparing) begin() {
-	begin := p.admit
-	if p.before != 0 {
-		begin = p.goOn
-	}
-	if p.isIssued(p.txn.TS) {
-		begin()
+	if t := p.server.timestamps; t.isIssued(p.txn.TS) {
+		p.goOn()
 	} else {
-		p.awaitIssue(p.txn.TS, begin)
+		t.awaitIssued(p.call, p.txn.TS, p.goOn)
 	}
 }
 
@@ -105,8 +101,23 @@ func (p *preparing) goOn() {
 	case p.before == 0, !p.onePhase && p.txn.TS != p.before: // all shards get one timestamp, once
 		p.admit()
 	case !p.waitsForItsTurn(): // after a wait, an earlier timestamp would be too old
-		p.date()
+		p.server.timestamps.assign(p)
 	}
+}
+
+// dated gives the transaction its shard-assigned timestamp and encodes it again. It runs outside the event loop.
+func (p *preparing) dated(ts txn.Timestamp) {
+	t := *p.txn
+	t.TS, t.Writes = ts, txn.WritesAt(p.writes, ts)
+	p.txn, p.encoded = &t, encodeDecided(&t, p.onePhase)
+}
+
+// refuseWithoutTimestamp tells the clerk to retry with a timestamp of its own.
+func (p *preparing) refuseWithoutTimestamp() {
+	verdict := txn.Verdict{Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp, Attempt: p.txn.Attempt, Shard: p.server.options.Shard}
+	p.server.counts.refused(verdict)
+	p.leavesPlace()
+	p.answerVerdict(wire.Verdict(verdict))
 }
 
 // admit pre-validates the transaction and proposes it if it passes. A transaction that passes is in flight from this

@@ -100,10 +100,10 @@ func (r *reading) begin() {
 	r.server.counts.reads[r.kind]++
 	switch {
 	case r.anywhere && r.beginAnywhere():
-	case r.isIssued(r.ts): // 0 if it has no timestamp
+	case r.server.timestamps.isIssued(r.ts): // 0 if it has no timestamp
 		r.takeLead()
 	default:
-		r.awaitIssue(r.ts, r.takeLead)
+		r.server.timestamps.awaitIssued(r.call, r.ts, r.takeLead)
 	}
 }
 
@@ -199,11 +199,11 @@ func (r *reading) awaitWriters() {
 	}
 	s.hot.waits(s.turns.Now(), r.contended())
 	if r.kind == forUpdate && r.claim != 0 {
-		s.parkForNewest(r.call, blockers, s.options.ReadWait, r.finish)
+		r.awaitNewest(blockers, s.options.ReadWait, r.finish)
 		return
 	}
 	if r.kind == forUpdate {
-		s.park(r.call, blockers, s.options.ReadWait, r.finish, r.finish)
+		r.awaitDecisions(blockers, s.options.ReadWait, r.finish, r.finish)
 		return
 	}
 	r.waitFor(blockers, r.finish)
@@ -232,7 +232,7 @@ func (r *reading) waitFor(blockers []txn.Attempt, resume func()) {
 	if r.since.IsZero() {
 		r.since = s.turns.Now()
 	}
-	s.park(r.call, blockers, patience-s.turns.Now().Sub(r.since), resume, handBack)
+	r.awaitDecisions(blockers, patience-s.turns.Now().Sub(r.since), resume, handBack)
 }
 
 // leads reports whether the lead under which the read began is still the current one, if it needs one.

@@ -16,7 +16,7 @@ var errNotReset = errors.New("shardserver: the history was not reset")
 func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp, err error)) {
 	finish := func(start txn.Timestamp, err error) { s.turns.Then(func() { done(start, err) }) }
 	s.turns.Turn(func() {
-		s.fetchTimestamp(func(start txn.Timestamp, err error) {
+		s.timestamps.fetch(func(start txn.Timestamp, err error) {
 			switch lead := s.serving(); {
 			case err != nil:
 				finish(0, err)

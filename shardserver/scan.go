@@ -75,8 +75,7 @@ func (r *reading) readNewestPage(waited bool) {
 	}
 	page, writers := s.front.ScanNewest(*r.scan)
 	if len(writers) > 0 && !waited {
-		again := func() { r.readNewestPage(true) }
-		s.parkIn(s.front.WaitForNewest, r.call, writers, s.options.ReadWait, again, again)
+		r.awaitNewest(writers, s.options.ReadWait, func() { r.readNewestPage(true) })
 		return
 	}
 	if slices.ContainsFunc(page.Found, func(found history.Found) bool { return r.mayHaveExpired(found.Expires) }) {

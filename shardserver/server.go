@@ -41,14 +41,11 @@ type Server struct {
 
 	// underWay is the size of all requests in progress, except those that end transactions, which are counted in ending.
 	underWay, ending int64
-	parked           map[uint64]*parked
+	parked           map[uint64]*waiter
 	lastParked       uint64 // the last number of a parked request
-	unissued         unissued
-	undated          undated
-	expiryChecks     int // reads that wait for a timestamp; see expiry.go
+	timestamps       *timestamps
 	claims           claims
 	hot              hotObjects
-	stock            stock
 	watches          watches
 	marks            marks
 	terminator       *terminator
@@ -64,7 +61,7 @@ func New(options Options) (*Server, error) {
 	}
 	options = options.withDefaults()
 	s := &Server{
-		options: options, turns: service.New(options.Env), proposed: map[*byte]*proposal{}, parked: map[uint64]*parked{},
+		options: options, turns: service.New(options.Env), proposed: map[*byte]*proposal{}, parked: map[uint64]*waiter{},
 	}
 	state, err := history.New(s.historyOptions())
 	if err != nil {
@@ -73,7 +70,7 @@ func New(options Options) (*Server, error) {
 	if err := s.install(state); err != nil {
 		return nil, err
 	}
-	s.terminator, s.claims, s.stock = newTerminator(s), newClaims(s), stock{server: s}
+	s.terminator, s.claims, s.timestamps = newTerminator(s), newClaims(s), newTimestamps(s)
 	s.later.alarm.ring = s.proposeNow
 	s.watches.server, s.marks.server = s, s
 	s.watches.alarm.ring, s.marks.alarm.ring = s.watches.follow, s.marks.next
@@ -117,7 +114,7 @@ func (s *Server) Attach(replicator replication.Replicator) {
 func (s *Server) Close() error {
 	s.turns.Close(func() {
 		s.onEvent(replication.Event{})
-		s.refuseUnissued()
+		s.timestamps.close()
 		s.proposeNow()
 	})
 	return nil

@@ -1,171 +1,135 @@
 package shardserver
 
 import (
-	"context"
 	"time"
 
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
-// Requests wait for two things: that undecided transactions are decided (park), and that their timestamp is known to
-// have been issued (awaitIssue).
+// waitReason is the event for which a request waits. Each reason has its own budget, so that requests that wait for one
+// event cannot crowd out those that wait for another. The hot-key queue (claims.go) tracks its own waiters.
+type waitReason uint8
 
-// parked is a request that waits for transactions to be decided.
-type parked struct {
+const (
+	waitDecision    waitReason = iota // undecided transactions; see awaitDecisions
+	waitBound                         // proof that a timestamp was issued; see timestamps.awaitIssued
+	waitBoundToEnd                    // waitBound, for a request that ends a transaction
+	waitTimestamp                     // a shard-assigned timestamp; see timestamps.assign
+	waitExpiryCheck                   // a timestamp to compare with a TTL; see timestamps.awaitCurrent
+	waitChanges                       // changes in a watched range; see watches
+	waitReasonCount
+)
+
+// String completes the phrase "requests wait for".
+func (r waitReason) String() string {
+	return [waitReasonCount]string{
+		waitDecision:    "transactions to be decided",
+		waitBound:       "the coordinator to confirm their timestamps",
+		waitBoundToEnd:  "the coordinator to confirm the timestamps of the transactions they end",
+		waitTimestamp:   "the coordinator to issue their commit timestamps",
+		waitExpiryCheck: "the coordinator to issue a timestamp for a TTL check",
+		waitChanges:     "changes",
+	}[r]
+}
+
+// waiter is a suspended request. The component that observes the awaited event keeps the waiter in its own index, enforces
+// the budget, and calls wake. A wait for the coordinator needs no timer, because Options.CallTimeout ends it.
+type waiter struct {
 	*call
-	resume func()
+	reason waitReason
+	resume func()    // continues the request after the event; nil for a watch, which its index resumes in paced batches
+	cancel func()    // removes the waiter from its index at until, and continues or fails the request
+	until  time.Time // the deadline of the wait
 	alarm  alarm
 }
 
-// park makes a request wait until the blockers are decided, and then calls resume; if its patience ends before, it
-// calls late instead. A request that has waited for TerminateEarlyAfter asks for the termination of its blockers.
-func (s *Server) park(c *call, blockers []txn.Attempt, patience time.Duration, resume, late func()) {
-	s.parkIn(s.front.Wait, c, blockers, patience, resume, late)
+// setTimeout sets the deadline of the wait, but not beyond the deadline of the request.
+func (w *waiter) setTimeout(timeout time.Duration) {
+	w.until = w.server.turns.Now().Add(timeout)
+	if !w.deadline.IsZero() && w.deadline.Before(w.until) {
+		w.until = w.deadline
+	}
 }
 
-// parkForNewest is park for a request that will read the newest versions: it goes on when its blockers are known to commit.
-func (s *Server) parkForNewest(c *call, blockers []txn.Attempt, patience time.Duration, resume func()) {
-	s.parkIn(s.front.WaitForNewest, c, blockers, patience, resume, resume)
+// cancelAt schedules a call of cancel.
+func (w *waiter) cancelAt(at time.Time) {
+	w.alarm.ring = w.cancel
+	w.server.ringAt(&w.alarm, at)
 }
 
-func (s *Server) parkIn(
-	wait func(uint64, []txn.Attempt) bool, c *call, blockers []txn.Attempt, patience time.Duration, resume, late func(),
+// wake ends the wait. It resumes the request, or fails it if its deadline has passed.
+func (w *waiter) wake() {
+	w.server.silence(&w.alarm)
+	if !w.expired() {
+		w.resume()
+	}
+}
+
+// reject fails the request because the budget of its reason, Options.WaitsMax, is exhausted.
+func (w *waiter) reject() {
+	w.server.counts.overloaded++
+	w.fail(pb.Code_CODE_OVERLOADED, "%d requests wait for %v", w.server.options.WaitsMax, w.reason)
+}
+
+// awaitDecisions suspends a request until the blockers are decided, and then calls resume. After the timeout it calls timedOut
+// instead.
+func (c *call) awaitDecisions(blockers []txn.Attempt, timeout time.Duration, resume, timedOut func()) {
+	c.awaitBlockers(c.server.front.Wait, blockers, timeout, resume, timedOut)
+}
+
+// awaitNewest is awaitDecisions for a request that reads the proposed state, and so can resume as soon as the commits of its
+// blockers are proposed. It also resumes after the timeout.
+func (c *call) awaitNewest(blockers []txn.Attempt, timeout time.Duration, resume func()) {
+	c.awaitBlockers(c.server.front.WaitForNewest, blockers, timeout, resume, resume)
+}
+
+// awaitBlockers registers a waiter with history.Primary, which indexes waiters by blocker and enforces their budget. After
+// Options.TerminateEarlyAfter, the waiter asks for the early termination of its blockers.
+func (c *call) awaitBlockers(
+	register func(uint64, []txn.Attempt) bool, blockers []txn.Attempt, timeout time.Duration, resume, timedOut func(),
 ) {
+	s, w := c.server, &waiter{call: c, reason: waitDecision, resume: resume}
 	s.lastParked++
-	id, now := s.lastParked, s.turns.Now()
-	if !wait(id, blockers) {
-		c.failWaits(forDecisions)
+	id := s.lastParked
+	if !register(id, blockers) {
+		w.reject()
 		return
 	}
 	s.counts.waits++
-	s.proposeNow() // the request may wait for what is not submitted yet
-	until, early := now.Add(patience), now.Add(s.options.TerminateEarlyAfter)
-	if !c.deadline.IsZero() && c.deadline.Before(until) {
-		until = c.deadline
-	}
-	p := &parked{call: c, resume: resume}
-	p.alarm.ring = func() {
-		if s.turns.Now().Before(until) {
+	s.proposeNow() // the awaited decision may be among the deferred proposals
+	s.parked[id] = w
+	w.setTimeout(timeout)
+	w.cancel = func() {
+		if s.turns.Now().Before(w.until) { // the early call
 			s.terminator.hurry(blockers)
-			s.ringAt(&p.alarm, until)
+			w.cancelAt(w.until)
 			return
 		}
 		s.front.DropWait(id)
-		s.unpark(id, late)
+		delete(s.parked, id)
+		w.resume = timedOut
+		w.wake()
 	}
-	if early.After(now) && early.Before(until) {
-		s.ringAt(&p.alarm, early)
+	if early := s.turns.Now().Add(s.options.TerminateEarlyAfter); s.options.TerminateEarlyAfter > 0 && early.Before(w.until) {
+		w.cancelAt(early)
 	} else {
-		s.ringAt(&p.alarm, until)
+		w.cancelAt(w.until)
 	}
-	s.parked[id] = p
 	s.release()
 }
 
-// release continues the requests whose blockers are decided. It is called in every turn that may decide a
-// transaction. A request that waited under a lost Lead finds that out itself.
+// release resumes the requests whose blockers are decided. Every step that can decide a transaction must call it. The end of a
+// term releases all requests; each then detects that its term is over.
 func (s *Server) release() {
 	for _, id := range s.front.TakeReleased() {
-		s.unpark(id, s.parked[id].resume)
-	}
-}
-
-func (s *Server) unpark(id uint64, next func()) {
-	p := s.parked[id]
-	delete(s.parked, id)
-	s.silence(&p.alarm)
-	if !p.expired() {
-		next()
+		w := s.parked[id]
+		delete(s.parked, id)
+		w.wake()
 	}
 }
 
 // crowded reports whether waiting requests use half of the available capacity.
 func (s *Server) crowded() bool {
 	return s.front.Waiting() >= s.options.WaitsMax/2 || s.underWay >= s.options.UnderWayBytesMax/2
-}
-
-// unissued holds requests whose timestamp is higher than any that this shard knows to have been issued. They share
-// one question to the coordinator, sent after they came. So an invented timestamp cannot block writes, and a valid
-// one costs at most one round trip.
-type unissued struct {
-	waiting []awaitingIssue
-	ends    int // how many of them end a transaction; they do not queue behind the others
-	asking  bool
-}
-
-type awaitingIssue struct {
-	*call
-	ts     txn.Timestamp
-	resume func()
-}
-
-// isIssued reports whether a timestamp is known to have been issued.
-func (c *call) isIssued(ts txn.Timestamp) bool {
-	return ts <= c.server.options.Router.Bound() || c.server.omits(RuleIssued)
-}
-
-// awaitIssue keeps the request until its timestamp is known to have been issued, and then calls resume.
-func (c *call) awaitIssue(ts txn.Timestamp, resume func()) {
-	s := c.server
-	before := len(s.unissued.waiting) - s.unissued.ends
-	if c.ends {
-		before = s.unissued.ends
-	}
-	switch {
-	case s.turns.Replicator() == nil:
-		c.failNotServing()
-		return
-	case before >= s.options.WaitsMax:
-		c.failWaits(forCoordinator)
-		return
-	case c.ends:
-		s.unissued.ends++
-	}
-	s.unissued.waiting = append(s.unissued.waiting, awaitingIssue{call: c, ts: ts, resume: resume})
-	s.askForBound()
-}
-
-// askForBound asks the coordinator which timestamps it has issued, unless nobody waits for that, or an earlier
-// question is still open.
-func (s *Server) askForBound() {
-	if s.unissued.asking || len(s.unissued.waiting) == 0 {
-		return
-	}
-	waiting := s.unissued.waiting
-	s.unissued = unissued{asking: true}
-	s.counts.boundRefreshes++
-	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
-		bound, err := s.options.Router.RefreshBound(ctx)
-		return func() {
-			for _, w := range waiting {
-				w.answerIssue(max(bound, s.options.Router.Bound()), err) // another call may have raised it
-			}
-			s.unissued.asking = false
-			s.askForBound()
-		}
-	})
-}
-
-func (w *awaitingIssue) answerIssue(bound txn.Timestamp, err error) {
-	switch {
-	case w.ts <= bound:
-		w.resume()
-	case err != nil:
-		w.fail(pb.Code_CODE_UNAVAILABLE, "the coordinator does not say how far its timestamps are: %v", err)
-	default:
-		w.server.counts.futureTimestamps++
-		w.fail(pb.Code_CODE_FUTURE_TIMESTAMP, "timestamp %d was not handed out yet; the last known one is %d", w.ts, bound)
-	}
-}
-
-// refuseUnissued answers, at the end of the service, those for which no question was sent.
-func (s *Server) refuseUnissued() {
-	for _, w := range s.unissued.waiting {
-		w.failNotServing()
-	}
-	for _, p := range s.undated.waiting {
-		p.failNotServing()
-	}
-	s.unissued.waiting, s.undated.waiting = nil, nil
 }

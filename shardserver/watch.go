@@ -24,12 +24,10 @@ const (
 
 // watching is a request for changes. The server keeps nothing about who watches but the requests that wait.
 type watching struct {
-	*call
+	waiter
 	watch history.Watch
 	reach txn.Timestamp // as in a WatchRequest
-	until time.Time     // when it is answered without changes
 	place int           // among those that wait
-	alarm alarm
 	// undecided is the prepared transaction that holds its mark back, or zero.
 	undecided txn.Attempt
 }
@@ -52,7 +50,7 @@ type watches struct {
 }
 
 func (c *call) parseWatch(request *pb.WatchRequest) (*watching, error) {
-	w := &watching{call: c, reach: txn.Timestamp(request.GetReach()), watch: history.Watch{
+	w := &watching{waiter: waiter{call: c, reason: waitChanges}, reach: txn.Timestamp(request.GetReach()), watch: history.Watch{
 		After: txn.Timestamp(request.GetAfter()), NamesOnly: request.GetNamesOnly(), Bytes: c.server.options.PageBytesMax,
 		Split: request.GetSplit(), Last: wire.ChangePosition(request.GetLast()),
 	}}
@@ -73,10 +71,10 @@ func (c *call) parseWatch(request *pb.WatchRequest) (*watching, error) {
 
 func (w *watching) begin() {
 	w.server.counts.watches++
-	if ts := max(w.watch.After, w.reach); w.isIssued(ts) {
+	if t, ts := w.server.timestamps, max(w.watch.After, w.reach); t.isIssued(ts) {
 		w.start()
 	} else {
-		w.awaitIssue(ts, w.start)
+		t.awaitIssued(w.call, ts, w.start)
 	}
 }
 
@@ -91,10 +89,7 @@ func (w *watching) start() {
 		w.failUnowned()
 		return
 	}
-	w.until = s.turns.Now().Add(watchWait)
-	if !w.deadline.IsZero() && w.deadline.Before(w.until) {
-		w.until = w.deadline
-	}
+	w.setTimeout(watchWait)
 	if w.knows(history.FormatScans) {
 		w.look(false)
 	}
@@ -150,18 +145,18 @@ func (l *watches) park(w *watching) {
 		l.undecided = append(l.undecided, w.undecided)
 	}
 	w.place, l.parked, l.bytes = len(l.parked), append(l.parked, w), l.bytes+w.bytes
-	w.alarm.ring = func() {
+	w.cancel = func() {
 		l.unpark(w)
 		w.look(true)
 	}
-	s.ringAt(&w.alarm, w.until)
+	w.cancelAt(w.until)
 	s.marks.soon()
 }
 
 // overloaded names the limit that another request would exceed.
 func (l *watches) overloaded(w *watching) *pb.Error {
 	refusal := &pb.Error{
-		Code: pb.Code_CODE_OVERLOADED, Message: "too many watches wait for changes",
+		Code: pb.Code_CODE_OVERLOADED, Message: "too many watches wait for " + w.reason.String(),
 		LimitName: wire.WatchLimit + " of a shard", Limit: watchesMax, Actual: uint64(l.count() + 1),
 	}
 	if l.count() < watchesMax {

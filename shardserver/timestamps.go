@@ -1,0 +1,325 @@
+package shardserver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/viewline/viewline/internal/route"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+const (
+	// timestampBatchMax limits the commit timestamps in one request to the coordinator.
+	timestampBatchMax = 4096
+	// poolAgeMax is how long a prefetched timestamp is kept. An older one makes a refusal more likely, because other
+	// transactions have used the keys since.
+	poolAgeMax = 20 * time.Millisecond
+	// prefetchesMax limits the prefetches in flight.
+	prefetchesMax = 32
+)
+
+// timestamps makes all of the server's requests for timestamps to the coordinator:
+//
+//   - awaitIssued verifies that a client's timestamp was issued.
+//   - assign fetches the timestamp of a commit that arrived without one.
+//   - awaitCurrent fetches a timestamp for a read that has found a key whose TTL may have passed.
+//   - prefetch fills a pool for transactions in the hot-key queue.
+//   - fetch serves the primary's own work: floors, resolved timestamps and horizons.
+//
+// Invariant: a waiter joins the next request, never the one in flight. The response to that one may predate a transaction
+// that finished before the waiter arrived. The two uses that can have a waiter for every client request go through a batcher, so
+// that they need one goroutine per batch. The others call the Router directly, which gives the same guarantee.
+type timestamps struct {
+	server  *Server
+	bounds  batcher[boundWaiter]
+	commits batcher[commitWaiter]
+	// waiting counts the waiters of each reason against Options.WaitsMax. The batch in flight is not counted.
+	waiting [waitReasonCount]int
+
+	pool       []pooledTimestamp // ascending
+	prefetches int               // in flight
+}
+
+// boundWaiter waits until the coordinator's bound has reached ts.
+type boundWaiter struct {
+	waiter
+	ts txn.Timestamp
+}
+
+// commitWaiter waits for the timestamp of a commit.
+type commitWaiter struct {
+	waiter
+	commit *preparing
+}
+
+// pooledTimestamp is a timestamp that was issued after the time at which it was requested.
+type pooledTimestamp struct {
+	ts        txn.Timestamp
+	requested time.Time
+}
+
+// batchRouter is a Router that can fetch consecutive timestamps in one request. Timestamps returns the first.
+type batchRouter interface {
+	Timestamps(ctx context.Context, count int) (txn.Timestamp, error)
+}
+
+// commonRouter is a Router that can fetch the timestamp that all participants of a transaction share. CommonTimestamp returns
+// 0 if the coordinator declines to issue one.
+type commonRouter interface {
+	CommonTimestamp(ctx context.Context, id txn.TxnID, placeholder txn.Timestamp) (txn.Timestamp, error)
+}
+
+func newTimestamps(s *Server) *timestamps {
+	t := &timestamps{server: s}
+	t.bounds = batcher[boundWaiter]{limit: math.MaxInt, send: t.refreshBound}
+	t.commits = batcher[commitWaiter]{limit: timestampBatchMax, send: t.assignBatch}
+	return t
+}
+
+// fetch requests one timestamp, and calls done in a later step.
+func (t *timestamps) fetch(done func(txn.Timestamp, error)) {
+	s := t.server
+	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+		ts, err := s.options.Router.Timestamp(ctx)
+		return func() { done(ts, err) }
+	})
+}
+
+// reserve charges a waiter to the budget of its reason. If that is exhausted, it rejects the request and returns false.
+func (t *timestamps) reserve(w *waiter) bool {
+	if t.waiting[w.reason] >= t.server.options.WaitsMax {
+		w.reject()
+		return false
+	}
+	t.waiting[w.reason]++
+	return true
+}
+
+// afterFetch ends a wait for a timestamp, with the error of the request to the coordinator.
+func (w *waiter) afterFetch(err error) {
+	switch {
+	case w.expired():
+	case err != nil && w.reason == waitExpiryCheck:
+		w.fail(pb.Code_CODE_UNAVAILABLE, "failed to fetch a timestamp to check whether a key has expired: %v", err)
+	case err != nil:
+		w.fail(pb.Code_CODE_UNAVAILABLE, "failed to fetch a commit timestamp: %v", err)
+	default:
+		w.resume()
+	}
+}
+
+// close fails the waiters for which no request was sent.
+func (t *timestamps) close() {
+	for _, w := range t.bounds.drain() {
+		t.waiting[w.reason]--
+		w.failNotServing()
+	}
+	for _, w := range t.commits.drain() {
+		t.waiting[w.reason]--
+		w.failNotServing()
+	}
+}
+
+// isIssued reports whether the coordinator is known to have issued a timestamp.
+func (t *timestamps) isIssued(ts txn.Timestamp) bool {
+	return ts <= t.server.options.Router.Bound() || t.server.omits(RuleIssued)
+}
+
+// awaitIssued refreshes the coordinator's bound, and calls resume if that covers ts. Otherwise it fails the request. So an
+// invented timestamp cannot block writes, and a valid one costs at most one round trip.
+func (t *timestamps) awaitIssued(c *call, ts txn.Timestamp, resume func()) {
+	w := waiter{call: c, reason: waitBound, resume: resume}
+	if c.ends {
+		w.reason = waitBoundToEnd
+	}
+	if t.server.turns.Replicator() == nil {
+		c.failNotServing()
+	} else if t.reserve(&w) {
+		t.bounds.add(boundWaiter{w, ts})
+	}
+}
+
+func (t *timestamps) refreshBound(batch []boundWaiter) {
+	s := t.server
+	t.waiting[waitBound], t.waiting[waitBoundToEnd] = 0, 0 // the batch is the whole queue
+	s.counts.boundRefreshes++
+	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+		refreshed, err := s.options.Router.RefreshBound(ctx)
+		return func() {
+			for i := range batch {
+				switch w, bound := &batch[i], max(refreshed, s.options.Router.Bound()); { // another call may have raised it
+				case w.ts <= bound:
+					w.resume()
+				case err != nil:
+					w.fail(pb.Code_CODE_UNAVAILABLE, "cannot verify that the coordinator issued the timestamp: %v", err)
+				default:
+					s.counts.futureTimestamps++
+					w.fail(pb.Code_CODE_FUTURE_TIMESTAMP, "timestamp %d has not been issued; the known upper bound is %d", w.ts, bound)
+				}
+			}
+			t.bounds.done()
+		}
+	})
+}
+
+// assign fetches the timestamp of a commit, and then admits the commit.
+func (t *timestamps) assign(p *preparing) {
+	w := commitWaiter{waiter{call: p.call, reason: waitTimestamp, resume: p.admit}, p}
+	switch {
+	case t.server.serving() == nil:
+		p.failNotServing()
+	case !t.reserve(&w.waiter): // rejected
+	case p.onePhase:
+		t.commits.add(w)
+	default:
+		t.assignCommon(w)
+	}
+}
+
+// assignBatch fetches the timestamps of single-shard commits.
+func (t *timestamps) assignBatch(batch []commitWaiter) {
+	s := t.server
+	t.waiting[waitTimestamp] -= len(batch)
+	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+		err := setTimestamps(ctx, s.options.Router, batch)
+		return func() {
+			for i := range batch {
+				batch[i].afterFetch(err)
+			}
+			t.commits.done()
+		}
+	})
+}
+
+// setTimestamps blocks until every commit of the batch has a timestamp.
+func setTimestamps(ctx context.Context, router Router, batch []commitWaiter) error {
+	if router, ok := router.(batchRouter); ok {
+		first, err := router.Timestamps(ctx, len(batch))
+		for i := 0; err == nil && i < len(batch); i++ {
+			batch[i].commit.dated(first + txn.Timestamp(i))
+		}
+		return err
+	}
+	for i := range batch {
+		ts, err := router.Timestamp(ctx)
+		if err != nil {
+			return err
+		}
+		batch[i].commit.dated(ts)
+	}
+	return nil
+}
+
+// assignCommon fetches the timestamp of a multi-shard commit. The request names the transaction, so it cannot be batched. If the
+// coordinator issues none, the shard refuses the commit, and the clerk fetches a timestamp itself.
+func (t *timestamps) assignCommon(w commitWaiter) {
+	s, p := t.server, w.commit
+	router, ok := s.options.Router.(commonRouter)
+	if !ok {
+		t.finishCommon(w, 0, nil)
+		return
+	}
+	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+		ts, err := router.CommonTimestamp(ctx, p.txn.ID, p.before)
+		if ts > 0 {
+			p.dated(ts)
+		}
+		return func() { t.finishCommon(w, ts, err) }
+	})
+}
+
+func (t *timestamps) finishCommon(w commitWaiter, ts txn.Timestamp, err error) {
+	t.waiting[waitTimestamp]--
+	unsupported := errors.Is(err, route.ErrInvalidArgument) || errors.Is(err, route.ErrDenied) // by an older coordinator
+	if ts == 0 && (err == nil || unsupported) {
+		w.commit.refuseWithoutTimestamp()
+	} else {
+		w.afterFetch(err)
+	}
+}
+
+// awaitCurrent suspends a read until it has a new timestamp.
+func (t *timestamps) awaitCurrent(c *call, resume func(txn.Timestamp)) {
+	w := &waiter{call: c, reason: waitExpiryCheck}
+	if !t.reserve(w) {
+		return
+	}
+	t.fetch(func(ts txn.Timestamp, err error) {
+		t.waiting[w.reason]--
+		w.resume = func() { resume(ts) }
+		w.afterFetch(err)
+	})
+}
+
+// prefetch adds one timestamp to the pool, so that a queued transaction does not hold a hot key during a coordinator round trip.
+func (t *timestamps) prefetch() {
+	if t.prefetches >= prefetchesMax {
+		return
+	}
+	t.prefetches++
+	requested := t.server.turns.Now()
+	t.fetch(func(ts txn.Timestamp, err error) {
+		t.prefetches--
+		if err == nil {
+			at, _ := slices.BinarySearchFunc(t.pool, ts, func(p pooledTimestamp, ts txn.Timestamp) int { return cmp.Compare(p.ts, ts) })
+			t.pool = slices.Insert(t.pool, at, pooledTimestamp{ts, requested})
+		}
+	})
+}
+
+// takePrefetched removes and returns the smallest pooled timestamp that exceeds above and was not requested before since, or
+// returns 0. It also discards timestamps older than poolAgeMax.
+func (t *timestamps) takePrefetched(above txn.Timestamp, since time.Time) (ts txn.Timestamp) {
+	oldest := t.server.turns.Now().Add(-poolAgeMax)
+	t.pool = slices.DeleteFunc(t.pool, func(next pooledTimestamp) bool {
+		if ts == 0 && next.ts > above && !next.requested.Before(since) {
+			ts = next.ts
+			return true
+		}
+		return next.requested.Before(oldest)
+	})
+	return ts
+}
+
+// batcher combines waiters into requests, of which at most one is in flight. A waiter joins the next request, never the one in
+// flight.
+type batcher[W any] struct {
+	limit    int       // of the waiters in one request
+	send     func([]W) // starts a request; done must be called when it has finished
+	queue    []W
+	inFlight bool
+}
+
+func (b *batcher[W]) add(w W) {
+	b.queue = append(b.queue, w)
+	b.flush()
+}
+
+func (b *batcher[W]) done() {
+	b.inFlight = false
+	b.flush()
+}
+
+func (b *batcher[W]) flush() {
+	if b.inFlight || len(b.queue) == 0 {
+		return
+	}
+	batch := b.drain()
+	if len(batch) > b.limit {
+		batch, b.queue = batch[:b.limit], batch[b.limit:]
+	}
+	b.inFlight = true
+	b.send(batch)
+}
+
+// drain removes and returns the waiters for which no request was sent.
+func (b *batcher[W]) drain() []W {
+	queue := b.queue
+	b.queue = nil
+	return queue
+}
