@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
@@ -63,6 +64,9 @@ func TestAnyReplicaReadsTheSame(t *testing.T) {
 		"a prepared transaction below": omit.Of(history.RuleResolvedBelowPrepared), "below the horizon": omit.Of(history.RuleSnapshotHorizon),
 	} {
 		t.Run(name, func(t *testing.T) {
+			if omitted != 0 {
+				testutil.SkipUnlessMutants(t)
+			}
 			answers, wrong := 0, ""
 			for seed := range uint64(60) {
 				synctest.Test(t, func(t *testing.T) {

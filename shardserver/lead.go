@@ -57,10 +57,7 @@ func (s *Server) onEvent(event replication.Event) {
 	s.endLead(s.lead)
 	if event.Leading {
 		s.view = &view{number: event.View, backoff: leadBackoffMin}
-		if s.omits(RuleOwnLead) && s.front.StartServing(s.state.Term()) {
-			s.lead = &lead{number: s.state.Term(), view: event.View}
-		}
-		s.fetchFloor(s.view)
+		s.fetchFloor(s.view) // rule: OwnLead
 	}
 }
 
@@ -96,11 +93,7 @@ func (s *Server) fetchFloor(in *view) {
 		return
 	}
 	in.seeking = true
-	if s.omits(RuleFloorInView) {
-		s.proposeLead(in, s.state.Floor())
-		return
-	}
-	s.timestamps.fetch(func(floor txn.Timestamp, err error) {
+	s.timestamps.fetch(func(floor txn.Timestamp, err error) { // rule: FloorInView
 		if err != nil {
 			s.retryLead(in, fmt.Errorf("no timestamp from the coordinator: %w", err))
 			return

@@ -229,7 +229,7 @@ func (p *preparing) finish(result outcome) {
 	case result.Err == nil:
 		p.answerVerdict(result.verdict)
 		return
-	case replication.DidNotHappen(result.Err) || s.omits(RuleUnknownEndsLead):
+	case replication.DidNotHappen(result.Err): // rule: UnknownEndsLead (true)
 		s.front.RemoveInFlight(p.lead.number, p.txn.Attempt)
 		s.release()
 	default:

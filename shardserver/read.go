@@ -136,14 +136,14 @@ func (r *reading) takeLead() {
 		return
 	}
 	r.met = s.front.MaxObserved()
-	if r.kind == asOf && !s.omits(RuleRaiseFirst) {
+	if r.kind == asOf { // rule: RaiseFirst
 		s.front.RecordSnapshotRead(r.oids, r.ts)
 	}
-	if r.kind == forUpdate || s.omits(RuleBarrier) {
-		r.awaitWriters()
+	if r.kind != forUpdate { // rule: Barrier
+		r.confirm()
 		return
 	}
-	r.confirm()
+	r.awaitWriters()
 }
 
 // confirm asks the group to confirm that this replica is still the primary, after the read began and its stamps
@@ -313,7 +313,7 @@ func (r *reading) value(oid string) (history.Value, error) {
 // below the newest one, and then the value becomes one that was not there before. The latest values would not be linearizable.
 // And clerks that know no claims know no prints either: the timestamp of the newest write must say enough for them.
 func (r *reading) needsToSettle() bool {
-	return !r.settled && (r.kind == latest || r.kind == forUpdate && r.claim == 0) && !r.server.omits(RuleSettle)
+	return !r.settled && (r.kind == latest || r.kind == forUpdate && r.claim == 0) // rule: Settle
 }
 
 // settle reads again, as a snapshot at the largest timestamp that the primary had met when the read began. That is not below any write

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
@@ -36,6 +37,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	for _, scenario := range scenarios {
 		for _, omitted := range []omit.Set{0, omit.Of(scenario.rule)} {
 			t.Run(fmt.Sprintf("%s, omitted %b", scenario.name, omitted), func(t *testing.T) {
+				if omitted != 0 {
+					testutil.SkipUnlessMutants(t)
+				}
 				synctest.Test(t, func(t *testing.T) {
 					c := newCluster(t, 2, 3, func(o *Options) { o.Omit, o.TerminateEarlyAfter = omitted, -1 })
 					defer c.close()

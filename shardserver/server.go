@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/service"
 	"github.com/viewline/viewline/replication"
@@ -97,8 +96,6 @@ func (s *Server) historyOptions() history.Options {
 		DecisionsMax: s.options.DecisionsMax, PreparedMax: s.options.PreparedMax, Omit: s.options.OmitHistory,
 	}
 }
-
-func (s *Server) omits(rule omit.Rule) bool { return s.options.Omit.Has(rule) }
 
 // Machine returns the state machine that the shard's group replicates. It may be used before Attach.
 func (s *Server) Machine() replication.StateMachine { return &machine{server: s} }

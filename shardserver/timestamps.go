@@ -127,7 +127,7 @@ func (t *timestamps) close() {
 
 // isIssued reports whether the coordinator is known to have issued a timestamp.
 func (t *timestamps) isIssued(ts txn.Timestamp) bool {
-	return ts <= t.server.options.Router.Bound() || t.server.omits(RuleIssued)
+	return ts <= t.server.options.Router.Bound() // rule: Issued (true)
 }
 
 // awaitIssued refreshes the coordinator's bound, and calls resume if that covers ts. Otherwise it fails the request. So an

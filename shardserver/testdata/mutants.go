@@ -1,0 +1,9 @@
+package shardserver
+
+import "github.com/viewline/viewline/internal/omit"
+
+func (s *Server) omits(rule omit.Rule) bool { return s.options.Omit.Has(rule) }
+
+func (c *call) omits(rule omit.Rule) bool { return c.server.omits(rule) }
+
+func (t *timestamps) omits(rule omit.Rule) bool { return t.server.omits(rule) }
