@@ -3,6 +3,7 @@ package shardserver
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/viewline/viewline/internal/wire"
@@ -338,4 +339,150 @@ func valueOf(value history.Value) *pb.Value {
 	message.Present, message.Value, message.Version = value.Present, value.Value, uint64(value.Version)
 	message.Print, message.Expires = &both.print, uint64(value.Expires)
 	return message
+}
+
+// A read of stated age is as of a timestamp a while ago. Any replica answers it that has applied enough of the log to know that
+// nothing can commit up to there any more: without the group, and without stamps. Elsewhere the primary answers it as any snapshot.
+
+// beginAnywhere answers the read here, or refuses it if this is a backup that has not come so far. It returns false if the read
+// has to go on as at a primary.
+func (r *reading) beginAnywhere() bool {
+	s := r.server
+	switch r.here = s.state.ReadableAt(r.ts); {
+	case !r.here && s.serving() != nil:
+		s.marks.wanted() // so that any replica can answer the next ones
+		if !r.estimated {
+			return false
+		}
+		// The timestamp may not have been issued, so the floor of the next Lead would not protect the read.
+		r.fail(pb.Code_CODE_UNAVAILABLE, "the coordinator gave no timestamp, and shard %d has not resolved a snapshot this recent", s.options.Shard)
+	case !r.here:
+		r.failNotServing()
+	case !r.mayRead(): // it is answered
+	case r.scan != nil:
+		page := s.front.PageAt(*r.scan)
+		r.answerWith(func() *pb.Response { return pageOf(page, r.scan) })
+	default:
+		r.finish()
+	}
+	return true
+}
+
+// A read without a timestamp treats a key as expired by the largest timestamp that the primary has met, which can be a minute old on
+// an idle shard. If the read finds a key that may have expired since, it fetches a timestamp and starts again.
+
+// expiryMargin covers the age of the coordinator's bound and the skew of this machine's clock.
+const expiryMargin = time.Second
+
+// mayHaveExpired reports whether the read needs a timestamp before it can return a value with this expiry; 0 is none.
+func (r *reading) mayHaveExpired(expires txn.Timestamp) bool {
+	if expires == 0 || r.kind == asOf || r.timed {
+		return false
+	}
+	s := r.server
+	now := max(s.options.Router.Bound().Millis(), uint64(max(s.turns.Now().UnixMilli(), 0)))
+	return expires.Before(uint64(expiryMargin.Milliseconds())).Millis() <= now
+}
+
+// readAtCurrentTime fetches a timestamp and repeats the read. That includes the confirmation of the primary: its successor may
+// have renewed the key below that timestamp.
+func (r *reading) readAtCurrentTime() {
+	r.server.timestamps.awaitCurrent(r.call, func(ts txn.Timestamp) {
+		r.server.front.Observe(ts)
+		r.timed, r.settled, r.ts = true, false, 0
+		r.takeLead()
+	})
+}
+
+// A page of a scan is a reading whose objects are known only when it is read. So no stamps rise before that, and it looks for
+// undecided writers again after it has waited for some.
+
+func (c *call) parseScan(request *pb.ScanRequest) (*reading, error) {
+	scan := &history.Scan{
+		Range: txn.Range{From: string(request.GetFrom()), To: string(request.GetTo())}, At: txn.Timestamp(request.GetTimestamp()),
+		Reverse: request.GetReverse(), NamesOnly: request.GetNamesOnly(), Limit: int(request.GetLimit()), Bytes: c.server.options.PageBytesMax,
+		ChangedSince: txn.Timestamp(request.GetChangedSince()),
+	}
+	c.bytes += len(scan.Range.From) + len(scan.Range.To)
+	r := &reading{contender: contender{call: c}, kind: asOf, ts: scan.At, scan: scan, anywhere: request.GetAnywhere() && scan.At != 0}
+	r.estimated = request.GetEstimated()
+	if scan.At == 0 {
+		r.kind = forUpdate
+	}
+	return r, scan.Range.Check()
+}
+
+// mayScan refuses a scan if the log has an older format.
+func (c *call) mayScan() bool {
+	return c.knows(history.FormatScans)
+}
+
+// knows refuses a request if the log has an older format than it needs.
+func (c *call) knows(needed uint32) bool {
+	format := c.server.state.Format()
+	if format < needed {
+		c.fail(pb.Code_CODE_VERSION, "the log of shard %d has format %d, and this request needs %d; the command is: viewline upgrade",
+			c.server.options.Shard, format, needed)
+	}
+	return format >= needed
+}
+
+// mayChange refuses changes, conditions and objects that expire if the log has an older format.
+func (c *call) mayChange() bool {
+	return c.knows(history.FormatAtomicOps)
+}
+
+// readPage reads a page and answers, or waits for undecided transactions first.
+func (r *reading) readPage() {
+	s := r.server
+	if r.kind == forUpdate {
+		r.readNewestPage(false)
+		return
+	}
+	page, writers, err := s.front.Scan(*r.scan)
+	switch {
+	case errors.Is(err, history.ErrSnapshotTooOld):
+		r.failTooOld(r.ts)
+	case len(writers) > 0:
+		r.waitFor(writers, r.awaitWriters)
+	default:
+		r.answerWith(func() *pb.Response { return pageOf(page, r.scan) })
+	}
+}
+
+// readNewestPage reads a page for an update transaction. It waits once for undecided transactions: validation makes it harmless if
+// the page lacks what they write.
+func (r *reading) readNewestPage(waited bool) {
+	s := r.server
+	if !r.leads() {
+		r.failNotServing()
+		return
+	}
+	page, writers := s.front.ScanNewest(*r.scan)
+	if len(writers) > 0 && !waited {
+		r.awaitNewest(writers, s.options.ReadWait, func() { r.readNewestPage(true) })
+		return
+	}
+	if slices.ContainsFunc(page.Found, func(found history.Found) bool { return r.mayHaveExpired(found.Expires) }) {
+		r.readAtCurrentTime()
+		return
+	}
+	r.answerWith(func() *pb.Response { return pageOf(page, r.scan) })
+}
+
+func pageOf(page history.Page, scan *history.Scan) *pb.Response {
+	response := &pb.ScanResponse{More: page.More}
+	for _, object := range page.Found {
+		response.Oids = append(response.Oids, []byte(object.OID))
+		if !scan.NamesOnly {
+			response.Values = append(response.Values, valueOf(object.Value))
+		}
+	}
+	switch {
+	case page.More && scan.Reverse:
+		response.Next = []byte(page.Covers.From)
+	case page.More:
+		response.Next = []byte(page.Covers.To)
+	}
+	return &pb.Response{Body: &pb.Response_Scan{Scan: response}}
 }

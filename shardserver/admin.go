@@ -4,9 +4,46 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/history"
 )
+
+var (
+	// ErrNotServing means that this replica does not serve as the primary of that view, or the view has ended meanwhile.
+	ErrNotServing = errors.New("shardserver: this replica does not serve as primary of that view")
+	// ErrFormat means that the group's log cannot get this format.
+	ErrFormat = errors.New("shardserver: impossible format")
+)
+
+// Upgrade raises the format of the group's log, on the primary of this view, and calls done when the group has it, at once if
+// it has it already. For that the primary begins another Lead. Every member of the view, witnesses too, must know the format.
+//
+// Errors are ErrFormat and ErrNotServing. After the latter the group may get the format nevertheless.
+func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
+	s.turns.Turn(func() {
+		now := s.state.Format()
+		switch {
+		case format == now:
+			s.turns.Then(func() { done(nil) })
+		case format < now || format > history.FormatNewest:
+			s.turns.Then(func() { done(fmt.Errorf("%w: %d, and it has format %d", ErrFormat, format, now)) })
+		case s.serving() == nil || s.lead.view != view:
+			s.turns.Then(func() { done(ErrNotServing) })
+		default:
+			s.view.format, s.view.upgraded = format, done
+			s.endLead(s.lead)
+		}
+	})
+}
+
+// endUpgrade answers the caller of Upgrade, if there is one.
+func (s *Server) endUpgrade(in *view, err error) {
+	if done := in.upgraded; done != nil {
+		in.upgraded = nil
+		s.turns.Then(func() { done(err) })
+	}
+}
 
 // errNotReset: the version horizon cannot move yet.
 var errNotReset = errors.New("shardserver: the history was not reset")

@@ -128,101 +128,102 @@ func TestAShardWithoutWorkHardlyWakes(t *testing.T) {
 	})
 }
 
-func TestDescribe(t *testing.T) {
+// lagModel logs a mark every markPause, as a primary does for a busy watch.
+type lagModel struct {
+	markLag
+	now, mark time.Time
+}
+
+func (m *lagModel) pass(d time.Duration) {
+	for end := m.now.Add(d); m.now.Before(end); {
+		m.now = m.now.Add(min(markPause, end.Sub(m.now)))
+		if mark := m.now.Add(-m.distance(m.now)); mark.After(m.mark) {
+			m.mark = mark
+		}
+	}
+}
+
+// attempt sends a transaction that takes some time to arrive, and reports whether it is admitted.
+func (m *lagModel) attempt(takes time.Duration) bool {
+	m.pass(time.Millisecond)
+	stamp := m.now
+	m.pass(takes)
+	admitted := stamp.After(m.mark)
+	m.observe(m.now, takes, !admitted)
+	return admitted
+}
+
+// TestMarkLagAdmitsTheThirdAttempt, however slow the link is, and then every later commit. Afterwards the marks get close again.
+func TestMarkLagAdmitsTheThirdAttempt(t *testing.T) {
+	for takes := 40 * time.Millisecond; takes < time.Minute; takes += takes / 2 {
+		m := &lagModel{now: time.Unix(1000, 0)}
+		require.False(t, m.attempt(takes), "%v", takes)
+		require.Equal(t, markBehind, m.distance(m.now), "one late transaction delays no watch")
+		m.attempt(takes)
+		for range 10 {
+			require.True(t, m.attempt(takes), "%v", takes)
+		}
+		m.pass(15*time.Second + 6*takes)
+		require.Equal(t, markBehind, m.distance(m.now), "%v", takes)
+	}
+}
+
+// TestMarkLagIgnoresAPausedClient, all of whose transactions arrive late at once.
+func TestMarkLagIgnoresAPausedClient(t *testing.T) {
+	m := &lagModel{now: time.Unix(1000, 0)}
+	for range 100 {
+		m.pass(time.Millisecond)
+		m.observe(m.now, 30*time.Second, true)
+	}
+	require.Equal(t, markBehind, m.distance(m.now))
+}
+
+// TestMarksWaitForASlowUndatedCommit: its shard-assigned timestamp is new, but the one that it came with is too old for a close mark.
+func TestMarksWaitForASlowUndatedCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, func(o *Options) { o.HashVersionsMax = 4 })
+		c := newCluster(t, 1, 1, func(o *Options) { newest(o); o.PeriodicMarks = true })
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
-		s.put(t, c, 1, c.key(1, 0), "value")
-		prepared(t, c, s, 1)
-		ask(t, server, readRequest(updateMode, c.key(1, 0)))
-		ask(t, server, readRequest(latestMode, c.key(1, 0)))
-		ask(t, server, snapshotRequest(c.stamp(), c.key(1, 0)))
-		late := s.transaction(c.stamp(), []txn.ShardID{1}, "late", c.key(1, 0))
-		late.Reads = []txn.ReadEntry{{OID: c.key(1, 0), Shard: 1}}
-		requireStatus(t, txn.StatusRefused, txn.StaleRead, ask(t, server, onePhaseRequest(late)))
-
-		status := &pb.ReplicaStatus{Counters: map[string]uint64{"fsyncs": 3}}
-		server.Describe(status, true)
-		require.True(t, status.GetServing())
-		require.Equal(t, uint64(locked(server, server.state.Applied)), status.GetApplied())
-		hash := locked(server, server.state.Hash)
-		require.Equal(t, hash[:], status.GetStateHash())
-		for name, want := range map[string]uint64{
-			"fsyncs": 3, "txn_committed": 1, "txn_prepared": 1, "prepared": 1, "versions": 1, "decisions": 2, "lead_number": 1,
-			"reads_update": 1, "reads_latest": 1, "reads_snapshot": 1, "txn_refused.stale_read": 1, "invariant_breaks": 0, "in_flight": 0,
-		} {
-			got, there := status.GetCounters()[name]
-			require.True(t, there, name)
-			require.Equal(t, want, got, name)
+		for _, want := range []pb.Status{pb.Status_STATUS_REFUSED, pb.Status_STATUS_COMMITTED} {
+			request := onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "slow", "x"))
+			pass(9 * time.Second)
+			response := ask(t, server, &pb.Request{Body: &pb.Request_CommitNow{CommitNow: request.GetCommitOnePhase()}})
+			require.Equal(t, want, response.GetVerdict().GetStatus())
 		}
-		again := &pb.ReplicaStatus{}
-		server.Describe(again, true)
-		require.Equal(t, status.GetStateHash(), again.GetStateHash())
-		for i := range 3 {
-			s.put(t, c, 1, c.key(1, 2+i), "value")
-		}
-		server.Describe(again, true)
-		hash = locked(server, server.state.Hash)
-		require.Equal(t, hash[:], again.GetStateHash())
-		require.NotEqual(t, status.GetStateHash(), again.GetStateHash())
-		backup := &pb.ReplicaStatus{}
-		c.shards[1].servers[2].Describe(backup, true)
-		require.False(t, backup.GetServing())
-		require.Equal(t, again.GetApplied(), backup.GetApplied())
-		require.Equal(t, again.GetStateHash(), backup.GetStateHash())
-		s.put(t, c, 1, c.key(1, 5), "value")
-		large := &pb.ReplicaStatus{}
-		server.Describe(large, true)
-		require.Empty(t, large.GetStateHash(), "too large to be read whole for a status")
 	})
 }
 
-// TestOldestPreparedIsDescribed: the status has the age of a transaction that a clerk left prepared, and none after
-// its decision.
-func TestOldestPreparedIsDescribed(t *testing.T) {
+// TestPeriodicMarks: an idle shard logs one operation a second, and its backups can always answer a read as of 1.6 seconds ago.
+func TestPeriodicMarks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, nil)
+		c := newCluster(t, 1, 2, func(o *Options) { newest(o); o.PeriodicMarks = true })
 		defer c.close()
-		age := func() uint64 {
-			status := &pb.ReplicaStatus{}
-			c.shards[1].primary().Describe(status, false)
-			require.Contains(t, status.Counters, "oldest_prepared_milliseconds")
-			return status.Counters["oldest_prepared_milliseconds"]
+		(&sequence{}).put(t, c, 1, "a", "1")
+		pass(3 * time.Minute)
+		member := c.shards[1].group.members[0]
+		before := member.submissions()
+		for range 100 {
+			pass(100 * time.Millisecond)
+			requireValue(t, "1", ask(t, c.shards[1].servers[1], anywhere(c.stamp().Before(1600), "a")))
 		}
-		require.Zero(t, age())
-		for dieAt := 0; sizesOf(c.shards[1].primary()).Prepared == 0; dieAt++ {
-			require.False(t, newClerk(c, uint64(dieAt+1), "new", dieAt).run(), "it never left anything prepared")
-			synctest.Wait()
-		}
-		before := age()
-		pass(time.Second)
-		require.InDelta(t, before+1000, age(), 100)
-		pass(DefaultInDoubtAge + time.Second)
-		require.Zero(t, age())
+		require.InDelta(t, 10, member.submissions()-before, 2)
 	})
 }
 
-// TestOldestPreparedWhereTimestampsAreAhead: after a coordinator's clock was eight hours ahead, timestamps stay
-// ahead for a while. The age is then the time by which they have advanced, and not zero for eight hours.
-func TestOldestPreparedWhereTimestampsAreAhead(t *testing.T) {
+// TestEstimatedTimestampIsReadOnlyWhenResolved, also at the primary: it may not have been issued.
+func TestEstimatedTimestampIsReadOnlyWhenResolved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, nil)
+		c := newCluster(t, 1, 1, newest)
 		defer c.close()
-		ahead := func() txn.Timestamp { return txn.TimestampAt(uint64(time.Now().Add(8 * time.Hour).UnixMilli())) }
-		c.mu.Lock()
-		c.last = ahead()
-		c.bound = c.last
-		c.mu.Unlock()
-		c.setLose(func(to txn.ShardID, _ *pb.Request) bool { return to == 2 })
-		server, s := c.shards[1].primary(), &sequence{}
-		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(s.transaction(c.stamp(), []txn.ShardID{1, 2}, "value", c.key(1, 0)))))
-		pass(time.Minute)
-		c.mu.Lock()
-		c.bound = ahead()
-		c.mu.Unlock()
-		status := &pb.ReplicaStatus{}
-		server.Describe(status, false)
-		require.InDelta(t, time.Minute.Milliseconds(), status.Counters["oldest_prepared_milliseconds"], boundAhead)
+		(&sequence{}).put(t, c, 1, "a", "1")
+		server, ts := c.shards[1].primary(), c.stamp()
+		read := anywhere(ts, "a")
+		read.GetSnapshot().Estimated = true
+		scan := &pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{Timestamp: uint64(ts), Anywhere: true, Estimated: true}}}
+		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, read))
+		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, scan))
+		pass(100 * time.Millisecond)
+		requireValue(t, "1", ask(t, server, read))
+		require.Len(t, ask(t, server, scan).GetScan().GetOids(), 1)
 	})
 }

@@ -1,0 +1,198 @@
+package shardserver
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/wire"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+func nowRequest(t *txn.Transaction) *pb.Request {
+	return &pb.Request{Body: &pb.Request_CommitNow{CommitNow: &pb.CommitOnePhaseRequest{Transaction: wire.Transaction(t)}}}
+}
+
+// TestCommitNow: the shard asks for a timestamp after the commit has come, and says which one it is. Requests about the attempt have the
+// earlier one.
+func TestCommitNow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1, newest)
+		defer c.close()
+		server, s, oid := c.shards[1].primary(), &sequence{}, c.key(1, 0)
+		earlier := c.stamp()
+		first := s.transaction(earlier, []txn.ShardID{1}, "1", oid)
+		between := c.stamp()
+		committed := txn.Timestamp(requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, nowRequest(first))).GetTimestamp())
+		require.Greater(t, committed, between)
+		require.Equal(t, committed, txn.Timestamp(requireValue(t, "1", ask(t, server, readRequest(pb.ReadMode_READ_MODE_UPDATE, oid))).GetVersion()))
+		for name, again := range map[string]*pb.Request{"another copy": nowRequest(first), "a fence": fenceRequest(first.Attempt)} {
+			verdict := requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, again))
+			require.Equal(t, committed, txn.Timestamp(verdict.GetTimestamp()), name)
+		}
+		fenced := s.transaction(earlier, []txn.ShardID{1}, "2", oid)
+		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, server, fenceRequest(fenced.Attempt)))
+		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, server, nowRequest(fenced)))
+		requireCode(t, pb.Code_CODE_FUTURE_TIMESTAMP, ask(t, server, nowRequest(s.transaction(committed+txn.TimestampAt(1e9), []txn.ShardID{1}, "3", oid))))
+		requireValue(t, "1", ask(t, server, readRequest(pb.ReadMode_READ_MODE_UPDATE, oid)))
+	})
+}
+
+// TestCommitsNowWithoutTheCoordinator: commits wait for the coordinator for a limited time, and only so many at once. They certainly have no
+// effect then.
+func TestCommitsNowWithoutTheCoordinator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1, func(o *Options) {
+			newest(o)
+			o.WaitsMax = 2
+		})
+		defer c.close()
+		server, s, oid := c.shards[1].primary(), &sequence{}, c.key(1, 0)
+		earlier := c.stamp()
+		commit := func() *pb.Request { return nowRequest(s.transaction(earlier, []txn.ShardID{1}, "1", oid)) }
+		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commit()))
+		c.setSilent(errors.New("no primary"))
+		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, commit()))
+		server.turns.Turn(func() { server.timestamps.commits.inFlight = true }) // as if the coordinator did not answer
+		waiting := []*pending{begin(server, commit(), time.Time{}), begin(server, commit(), time.Time{})}
+		require.Contains(t, requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, commit())).GetMessage(), "wait for the coordinator to issue their commit timestamps")
+		require.NoError(t, server.Close())
+		for _, one := range waiting {
+			require.NotNil(t, one.await(t).GetError(), "the end of the service")
+		}
+	})
+}
+
+// TestCommitNowInAnOldLog: in its first format, the log has what the clerk has sent, with its timestamp.
+func TestCommitNowInAnOldLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1, nil)
+		defer c.close()
+		s, oid := &sequence{}, c.key(1, 0)
+		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, c.shards[1].primary(), nowRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "1", oid))))
+	})
+}
+
+func prepareNowRequest(t *txn.Transaction) *pb.Request {
+	return &pb.Request{Body: &pb.Request_PrepareNow{PrepareNow: &pb.PrepareTxnRequest{Transaction: wire.Transaction(t)}}}
+}
+
+// TestPrepareNow: both shards of a transaction without a timestamp get the same one, and say it. A fence and a late copy find what was decided.
+func TestPrepareNow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, 1, newest)
+		defer c.close()
+		one, other, s, both := c.shards[1].primary(), c.shards[2].primary(), &sequence{}, []txn.ShardID{1, 2}
+		first := s.transaction(c.stamp(), both, "1", c.key(1, 0))
+		second := *first
+		second.Writes = s.transaction(first.TS, both, "1", c.key(2, 0)).Writes
+		between := c.stamp()
+		prepared := requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, one, prepareNowRequest(first)))
+		later := c.stamp()
+		attempt := first.Attempt
+		attempt.TS = txn.Timestamp(prepared.GetTimestamp())
+		require.Greater(t, attempt.TS, between)
+		require.Less(t, attempt.TS, later)
+		for _, request := range []*pb.Request{prepareNowRequest(&second), prepareNowRequest(&second), fenceRequest(first.Attempt)} {
+			same := requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, other, request))
+			require.Equal(t, prepared.GetTimestamp(), same.GetTimestamp(), "the other part, a copy of it, and a fence")
+		}
+		for _, server := range []*Server{one, other} {
+			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(attempt)))
+		}
+		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, other, prepareNowRequest(&second)))
+		requireValue(t, "1", ask(t, other, readRequest(pb.ReadMode_READ_MODE_UPDATE, c.key(2, 0))))
+
+		aborted := s.transaction(c.stamp(), both, "2", c.key(1, 0))
+		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, one, fenceRequest(aborted.Attempt)))
+		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, one, prepareNowRequest(aborted)))
+	})
+}
+
+// TestPrepareNowWithoutATimestamp: a transaction that gets none is refused, and its clerk asks for one.
+func TestPrepareNowWithoutATimestamp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, 1, func(o *Options) {
+			newest(o)
+			o.WaitsMax = 2
+		})
+		defer c.close()
+		server, s := c.shards[1].primary(), &sequence{}
+		prepare := func() *pb.Request {
+			return prepareNowRequest(s.transaction(c.stamp(), []txn.ShardID{1, 2}, "1", c.key(1, 0)))
+		}
+		late := prepare()
+		c.mu.Lock()
+		c.began = c.last + 1
+		c.mu.Unlock()
+		requireStatus(t, txn.StatusRefused, txn.NeedsNewerTimestamp, ask(t, server, late))
+		c.mu.Lock()
+		c.older = &route.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "the coordinator does not serve requests of this kind"}
+		c.mu.Unlock()
+		requireStatus(t, txn.StatusRefused, txn.NeedsNewerTimestamp, ask(t, server, prepare()))
+		server.turns.Turn(func() { require.Equal(t, uint64(2), server.counts.refusedFor[txn.NeedsNewerTimestamp]) })
+		c.mu.Lock()
+		c.older = errors.New("no primary")
+		c.mu.Unlock()
+		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, prepare()))
+		server.turns.Turn(func() { server.timestamps.waiting[waitTimestamp] = 2 }) // as if the coordinator did not answer
+		requireCode(t, pb.Code_CODE_OVERLOADED, begin(server, prepare(), time.Time{}).await(t))
+	})
+}
+
+// TestStock: a timestamp is given once, only if it was asked for after the request began to wait, and not when it is old. A
+// commit with another one could come before a transaction that ended before it began.
+func TestStock(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		server := c.shards[1].primary()
+		take := func(above txn.Timestamp, since time.Time) txn.Timestamp {
+			return locked(server, func() txn.Timestamp { return server.timestamps.takePrefetched(above, since) })
+		}
+		order := func(count int) {
+			locked(server, func() any {
+				for range count {
+					server.timestamps.prefetch()
+				}
+				return nil
+			})
+			pass(time.Millisecond)
+		}
+		before := c.stamp()
+		order(3)
+		later := time.Now()
+		require.Zero(t, take(0, later), "they were asked for earlier")
+		first := take(before, time.Time{})
+		require.Greater(t, first, before)
+		second := take(first, time.Time{})
+		require.Greater(t, second, first)
+		order(1)
+		require.Greater(t, take(0, later), second, "the third one was asked for too early")
+		pass(2 * poolAgeMax)
+		take(0, time.Now()) // throws away what is old
+		require.Zero(t, take(0, time.Time{}))
+		order(2 * prefetchesMax)
+		require.Len(t, locked(server, func() []pooledTimestamp { return server.timestamps.pool }), prefetchesMax)
+	})
+}
+
+func TestBatcherAddsWaitersToTheNextRequest(t *testing.T) {
+	var sent [][]int
+	b := batcher[int]{limit: 2, send: func(batch []int) { sent = append(sent, batch) }}
+	for waiter := range 4 {
+		b.add(waiter)
+	}
+	require.Equal(t, [][]int{{0}}, sent, "one request is in flight at a time")
+	b.done()
+	b.add(4)
+	require.Equal(t, [][]int{{0}, {1, 2}}, sent)
+	require.Equal(t, []int{3, 4}, b.drain())
+	b.done()
+	require.Len(t, sent, 2, "no request without waiters")
+	b.add(5)
+	require.Equal(t, [][]int{{0}, {1, 2}, {5}}, sent)
+}
