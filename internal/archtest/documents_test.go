@@ -1,84 +1,160 @@
 package archtest
 
 import (
+	"go/scanner"
+	"go/token"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// TestDocumentsNameTestsThatExist: the tests named in the documents exist. This finds claims whose test was renamed
-// or removed.
+// TestDocumentsNameTestsThatExist finds claims whose test was renamed or removed.
 func TestDocumentsNameTestsThatExist(t *testing.T) {
 	exists := map[string]bool{}
-	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark|Example)\w*)\(`)
-	require.NoError(t, filepath.WalkDir(root(t), func(path string, entry os.DirEntry, err error) error {
-		if err != nil || entry.IsDir() || len(path) < 8 || path[len(path)-8:] != "_test.go" {
-			return err
-		}
-		text, err := os.ReadFile(path)
-		for _, found := range declared.FindAllStringSubmatch(string(text), -1) {
+	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w*)\(`)
+	for _, text := range filesNamed(t, "*_test.go") {
+		for _, found := range declared.FindAllStringSubmatch(text, -1) {
 			exists[found[1]] = true
 		}
-		return err
-	}))
-	documents, err := filepath.Glob(filepath.Join(root(t), "docs", "*.md"))
-	require.NoError(t, err)
-	documents = append(documents, filepath.Join(root(t), "ARCHITECTURE.md"), filepath.Join(root(t), "README.md"))
+	}
 	named := regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z]\w*`)
 	count, missing := 0, []string{}
-	for _, document := range documents {
-		text, err := os.ReadFile(document)
-		require.NoError(t, err)
-		for _, name := range named.FindAllString(string(text), -1) {
+	for _, document := range documents(t) {
+		for _, name := range named.FindAllString(readDocument(t, document), -1) {
 			if count++; !exists[name] {
-				missing = append(missing, filepath.Base(document)+" names "+name)
+				missing = append(missing, document+" names "+name)
 			}
 		}
 	}
 	require.Empty(t, missing)
-	require.Greater(t, count, 100, "the test would prove nothing")
+	require.Greater(t, count, 100, "too few matches")
 }
 
-// TestTheProgramOfTheReadmeIsAnExample: the program in README.md is that of examples/visits, which the compiler
-// checks.
-func TestTheProgramOfTheReadmeIsAnExample(t *testing.T) {
-	program, err := os.ReadFile(filepath.Join(root(t), "examples", "visits", "main.go"))
-	require.NoError(t, err)
-	readme, err := os.ReadFile(filepath.Join(root(t), "README.md"))
-	require.NoError(t, err)
-	_, code, found := strings.Cut(string(program), "package main\n")
-	require.True(t, found)
-	require.Contains(t, string(readme), "```go\npackage main\n"+code+"```\n")
-}
-
-// TestDocumentsLinkToWhatExists: links to files, and to headings within them, are valid.
-func TestDocumentsLinkToWhatExists(t *testing.T) {
-	documents, err := filepath.Glob(filepath.Join(root(t), "docs", "*.md"))
-	require.NoError(t, err)
-	documents = append(documents, filepath.Join(root(t), "README.md"), filepath.Join(root(t), "ARCHITECTURE.md"), filepath.Join(root(t), "CONTRIBUTING.md"))
+// TestDocumentsNameCasesThatExist checks references to the conformance suite, such as TestConformance (AddAMember).
+func TestDocumentsNameCasesThatExist(t *testing.T) {
+	exists := map[string]bool{}
+	for _, found := range regexp.MustCompile(`\{"([A-Z]\w+)", `).FindAllStringSubmatch(readDocument(t, "replication/replicationtest/run.go"), -1) {
+		exists[found[1]] = true
+	}
+	require.Greater(t, len(exists), 50)
 	count := 0
-	for _, document := range documents {
-		text, err := os.ReadFile(document)
-		require.NoError(t, err)
-		for _, link := range regexp.MustCompile(`\]\(([^):]+)\)`).FindAllStringSubmatch(string(text), -1) {
+	for _, document := range documents(t) {
+		for _, named := range regexp.MustCompile(`TestConformance \(([\w, ]+)\)`).FindAllStringSubmatch(readDocument(t, document), -1) {
+			for name := range strings.SplitSeq(named[1], ", ") {
+				require.True(t, exists[name], "%s names the case %s", document, name)
+				count++
+			}
+		}
+	}
+	require.Greater(t, count, 4, "too few matches")
+}
+
+// TestDocumentsLinkToWhatExists checks links to files, and to headings within them.
+func TestDocumentsLinkToWhatExists(t *testing.T) {
+	count := 0
+	for _, document := range documents(t) {
+		for _, link := range regexp.MustCompile(`\]\(([^):]+)\)`).FindAllStringSubmatch(readDocument(t, document), -1) {
 			file, heading, _ := strings.Cut(link[1], "#")
 			target := filepath.Join(filepath.Dir(document), file)
 			if file == "" {
 				target = document
 			}
-			linked, err := os.ReadFile(target)
-			require.NoError(t, err, "%s links to %s", filepath.Base(document), link[1])
+			_, err := os.Stat(filepath.Join(root(t), target))
+			require.NoError(t, err, "%s links to %s", document, link[1])
 			if heading != "" {
-				require.Contains(t, anchors(string(linked)), heading, "%s links to %s", filepath.Base(document), link[1])
+				require.Contains(t, anchors(readDocument(t, target)), heading, "%s links to %s", document, link[1])
 			}
 			count++
 		}
 	}
-	require.Greater(t, count, 20, "the test would prove nothing")
+	require.Greater(t, count, 20, "too few matches")
+}
+
+// TestReadmeShowsTheVisitsExample ties the program in README.md to examples/visits, which is compiled and tested.
+func TestReadmeShowsTheVisitsExample(t *testing.T) {
+	_, code, found := strings.Cut(readDocument(t, "examples/visits/main.go"), "package main\n")
+	require.True(t, found)
+	require.Contains(t, codeBlocks(readDocument(t, "README.md")), codeBlock{"go", "package main\n" + code})
+}
+
+// TestGuideSnippetsAreCompiled checks that each Go block of the programming guide is an excerpt of an example file.
+// Comments and spacing may differ, and "// ..." stands for omitted code.
+func TestGuideSnippetsAreCompiled(t *testing.T) {
+	// The fault helpers need a *testing.T, so their examples are tests.
+	sources := append(filesNamed(t, "example*_test.go"), readDocument(t, "cluster/clustertest/faults_test.go"))
+	for i := range sources {
+		sources[i] = goTokens(sources[i])
+	}
+	blocks := codeBlocks(readDocument(t, "docs/TRANSACTIONS.md"))
+	require.Greater(t, len(blocks), 5, "too few matches")
+	for _, block := range blocks {
+		var parts []string
+		for part := range strings.SplitSeq(block.text, "// ...\n") {
+			parts = append(parts, regexp.QuoteMeta(goTokens(part)))
+		}
+		excerpt := regexp.MustCompile("(?s)" + strings.Join(parts, ".*"))
+		require.True(t, slices.ContainsFunc(sources, excerpt.MatchString), "no example contains:\n%s", block.text)
+	}
+}
+
+// goTokens returns the tokens of Go code, without comments, each surrounded by spaces.
+func goTokens(code string) string {
+	var s scanner.Scanner
+	s.Init(token.NewFileSet().AddFile("", -1, len(code)), []byte(code), nil, 0)
+	var tokens strings.Builder
+	for _, kind, text := s.Scan(); kind != token.EOF; _, kind, text = s.Scan() {
+		if !kind.IsLiteral() {
+			text = kind.String()
+		}
+		tokens.WriteString(" " + text + " ")
+	}
+	return tokens.String()
+}
+
+// documents returns the paths of all pages of the manual, relative to the repository.
+func documents(t *testing.T) []string {
+	var all []string
+	for _, pattern := range []string{"*.md", "docs/*.md"} {
+		paths, err := fs.Glob(os.DirFS(root(t)), pattern)
+		require.NoError(t, err)
+		all = append(all, paths...)
+	}
+	return all
+}
+
+func readDocument(t *testing.T, path string) string {
+	text, err := os.ReadFile(filepath.Join(root(t), path))
+	require.NoError(t, err)
+	return string(text)
+}
+
+// filesNamed returns the contents of all files in the repository whose base name matches a pattern.
+func filesNamed(t *testing.T, pattern string) (texts []string) {
+	require.NoError(t, fs.WalkDir(os.DirFS(root(t)), ".", func(path string, _ fs.DirEntry, err error) error {
+		if matches, _ := filepath.Match(pattern, filepath.Base(path)); matches {
+			texts = append(texts, readDocument(t, path))
+		}
+		return err
+	}))
+	return texts
+}
+
+// codeBlock is a fenced code block of a Markdown page.
+type codeBlock struct{ language, text string }
+
+var codeFence = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```\n")
+
+func codeBlocks(page string) (blocks []codeBlock) {
+	for _, found := range codeFence.FindAllStringSubmatch(page, -1) {
+		blocks = append(blocks, codeBlock{found[1], found[2]})
+	}
+	return blocks
 }
 
 // anchors returns the link names of a page's headings.
@@ -88,26 +164,4 @@ func anchors(text string) (names []string) {
 		names = append(names, strings.ReplaceAll(name, " ", "-"))
 	}
 	return names
-}
-
-// TestDocumentsNameCasesThatExist: the same for the cases of the replication test suite, as in TestConformance
-// (AddAMember).
-func TestDocumentsNameCasesThatExist(t *testing.T) {
-	suite, err := os.ReadFile(filepath.Join(root(t), "replication", "replicationtest", "run.go"))
-	require.NoError(t, err)
-	exists := map[string]bool{}
-	for _, found := range regexp.MustCompile(`\{"([A-Z]\w+)", `).FindAllStringSubmatch(string(suite), -1) {
-		exists[found[1]] = true
-	}
-	require.Greater(t, len(exists), 50)
-	text, err := os.ReadFile(filepath.Join(root(t), "docs", "PAPER.md"))
-	require.NoError(t, err)
-	count := 0
-	for _, named := range regexp.MustCompile(`TestConformance \(([\w, ]+)\)`).FindAllStringSubmatch(string(text), -1) {
-		for _, name := range strings.Split(named[1], ", ") {
-			require.True(t, exists[name], "PAPER.md names the case %s", name)
-			count++
-		}
-	}
-	require.Greater(t, count, 4, "the test would prove nothing")
 }
