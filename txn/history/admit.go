@@ -91,19 +91,13 @@ func (p *Primary) newOperation(t *txn.Transaction) PrepareTxn {
 		return PrepareTxn{Lead: p.term, Txn: t}
 	}
 	for i := range t.Reads {
-		if !p.omits(RuleStampsRaisedAtAdmission) {
-			p.keyReads.raise(t.Reads[i].OID, t.TS)
-		}
+		p.keyReads.raise(t.Reads[i].OID, t.TS) // rule: StampsRaisedAtAdmission
 	}
 	for i := range t.Conditions {
-		if !p.omits(RuleConditionIsRead) {
-			p.keyReads.raise(t.Conditions[i].OID, t.TS)
-		}
+		p.keyReads.raise(t.Conditions[i].OID, t.TS) // rule: ConditionIsRead
 	}
 	for i := range t.Ranges {
-		if !p.omits(RuleStampsRaisedAtAdmission) {
-			p.rangeReads.raise(t.Ranges[i].Range, t.TS)
-		}
+		p.rangeReads.raise(t.Ranges[i].Range, t.TS) // rule: StampsRaisedAtAdmission
 	}
 	return PrepareTxn{Lead: p.term, Txn: withoutReads(t), Decided: true, After: p.commits}
 }
@@ -189,9 +183,10 @@ func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timesta
 		return verdict, false
 	}
 	switch {
-	case placeholder <= s.recordHorizonMaxAt(max(s.threshold, p.closed)) && !p.omits(RuleYoungNow):
+	case placeholder <= s.recordHorizonMaxAt(max(s.threshold, p.closed)): // rule: YoungNow
 		return s.refuse(txn.NeedsNewerTimestamp, alias), false
-	case p.shardAssigned[alias] && !p.omits(RuleOneCopyNow): // another copy has another timestamp
+	// another copy has another timestamp
+	case p.shardAssigned[alias]: // rule: OneCopyNow
 		return s.refuse(txn.OtherLead, alias), false
 	}
 	verdict, admitted = p.Admit(t, onePhase)
@@ -199,7 +194,8 @@ func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timesta
 	case admitted && onePhase:
 		p.shardAssigned[alias] = true
 		p.copies[t.Attempt][0].placeholder = placeholder
-	case verdict.Reason == txn.TooOld && !p.omits(RuleNeverTooOldNow): // that says that no copy can prepare, and the next one gets a new timestamp
+	// that says that no copy can prepare, and the next one gets a new timestamp
+	case verdict.Reason == txn.TooOld: // rule: NeverTooOldNow
 		verdict.Reason = txn.NeedsNewerTimestamp
 	}
 	return verdict, admitted

@@ -68,7 +68,7 @@ func (s *State) applyBeginTerm(o BeginTerm) {
 		s.invariantBreaks++
 		return
 	}
-	if o.Number != s.term+1 && !s.omits(RuleLeadSuccession) {
+	if o.Number != s.term+1 { // rule: LeadSuccession
 		return
 	}
 	s.changed = true
@@ -119,19 +119,16 @@ func (s *State) setSlots(mapVersion uint64, slots []uint16, plan placement.Plan)
 // applyAdvance raises the threshold and the horizons. The threshold may pass a prepared transaction, which stays
 // prepared. The version horizon may not, because the transaction may still install a version there.
 func (s *State) applyAdvance(o Advance) {
-	if o.Lead != s.term && !s.omits(RuleLead) {
+	if o.Lead != s.term { // rule: Lead
 		return
 	}
 	if o.Threshold > s.threshold {
 		s.changed, s.threshold = true, o.Threshold
 	}
-	versions, records := o.VersionHorizon, o.RecordHorizon
-	if !s.omits(RuleHorizonsBelowThreshold) {
-		versions, records = min(versions, s.threshold), min(records, s.recordHorizonMax())
-	}
-	compacts := o.VersionHorizon > 0 // otherwise it only raises the threshold, as a mark for watches
+	versions, records := min(o.VersionHorizon, s.threshold), min(o.RecordHorizon, s.recordHorizonMax()) // rule: HorizonsBelowThreshold
+	compacts := o.VersionHorizon > 0                                                                    // otherwise it only raises the threshold, as a mark for watches
 	s.horizonBlocked = s.horizonBlocked && !compacts
-	if smallest, ok := s.line.minTimestamp(); ok && smallest <= versions && !s.omits(RuleFoldBelowPrepared) {
+	if smallest, ok := s.line.minTimestamp(); ok && smallest <= versions { // rule: FoldBelowPrepared
 		versions, s.horizonBlocked = smallest-1, true
 	}
 	if versions > s.versions.horizon {
@@ -152,7 +149,7 @@ func (s *State) applyAdvance(o Advance) {
 func (s *State) recordHorizonMax() txn.Timestamp { return s.recordHorizonMaxAt(s.threshold) }
 
 func (s *State) recordHorizonMaxAt(threshold txn.Timestamp) txn.Timestamp {
-	if s.options.AttemptSpan == AttemptSpanNone || s.omits(RuleAttemptSpan) {
+	if s.options.AttemptSpan == AttemptSpanNone { // rule: AttemptSpan (true)
 		return threshold
 	}
 	return threshold - min(threshold, s.options.AttemptSpan)
@@ -200,7 +197,7 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 			verdict.Op = op
 		default:
 		}
-		if onePhase && o.Decided && (verdict.Status == txn.StatusCommitted || s.omits(RuleOnlyCommitsCount)) && s.mayTakeEffect(o) {
+		if onePhase && o.Decided && verdict.Status == txn.StatusCommitted && s.mayTakeEffect(o) { // rule: OnlyCommitsCount
 			s.commits++ // who has read what this copy writes has read what the first one wrote
 		}
 		return verdict
@@ -211,7 +208,7 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 	if !s.reserveRecord(record) || !onePhase && s.lineIsFull(record) {
 		return s.refuse(txn.Limit, t.Attempt)
 	}
-	if record != nil && record.prepared != nil && !s.omits(RuleTakeOffOlder) {
+	if record != nil && record.prepared != nil { // rule: TakeOffOlder
 		record = s.removePrepared(t.ID, record, *record)
 	}
 	var found refusal
@@ -224,9 +221,6 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 	}
 	if found.reason != txn.ReasonNone {
 		return s.reject(op, record, t, found)
-	}
-	if record != nil && record.prepared != nil {
-		record = s.removePrepared(t.ID, record, *record)
 	}
 	if onePhase {
 		s.install(op, t, record)
@@ -261,15 +255,12 @@ func (s *State) answerFromRecord(record *txnRecord, t *txn.Transaction) (txn.Ver
 			return s.refuse(txn.Invariant, t.Attempt), true
 		}
 		verdict.Participants = nil
-		return verdict, !s.omits(RuleKnownAnswer)
+		return verdict, true // rule: KnownAnswer
 	case otherAttemptCommitted:
 		if t.Number > record.number {
-			return s.refuse(txn.Invariant, t.Attempt), !s.omits(RuleOneCommit)
+			return s.refuse(txn.Invariant, t.Attempt), true // rule: OneCommit
 		}
-	case attemptSuperseded:
-		if s.omits(RuleSuperseded) {
-			return txn.Verdict{}, false
-		}
+	case attemptSuperseded: // rule: Superseded
 	case attemptAborted, attemptFenced:
 	}
 	verdict := s.recordedVerdict(record, status, t.Attempt)
@@ -338,16 +329,10 @@ func (s *State) install(op txn.OpNumber, t *txn.Transaction, record *txnRecord) 
 		w := &t.Writes[i]
 		s.versions.install(w.OID, Version{TS: t.TS, Installed: op, Kind: w.Kind, Value: w.Value, Expires: w.Expires(t.TS)})
 	}
-	if !s.omits(RuleStampsRaisedAtCommit) {
-		for i := range t.Reads {
-			s.keyReads.raise(t.Reads[i].OID, t.TS)
-		}
+	for i := range t.Reads {
+		s.keyReads.raise(t.Reads[i].OID, t.TS) // rule: StampsRaisedAtCommit
 	}
-	if s.omits(RuleRememberCommit) {
-		s.changed = true
-		s.records.set(t.ID, record, txnRecord{})
-		return
-	}
+	// rule: RememberCommit
 	s.setRecord(t.ID, record, txnRecord{
 		number: t.Number, ts: t.TS, status: txn.StatusCommitted, op: op, participants: compactParticipants(t.Participants),
 	})
@@ -442,15 +427,13 @@ func (s *State) recordTombstone(op txn.OpNumber, record *txnRecord, attempt txn.
 	if !s.reserveRecord(record) {
 		return s.refuse(txn.Limit, attempt)
 	}
-	if !s.omits(RuleTombstone) {
-		next := txnRecord{
-			number: attempt.Number, ts: attempt.TS, status: txn.StatusAborted, reason: txn.Fenced, op: op, closed: everyLater,
-		}
-		if record != nil {
-			next.prepared = record.prepared
-		}
-		s.setRecord(attempt.ID, record, next)
+	next := txnRecord{
+		number: attempt.Number, ts: attempt.TS, status: txn.StatusAborted, reason: txn.Fenced, op: op, closed: everyLater,
 	}
+	if record != nil {
+		next.prepared = record.prepared
+	}
+	s.setRecord(attempt.ID, record, next) // rule: Tombstone
 	return s.verdict(txn.StatusAborted, txn.Fenced, attempt, op)
 }
 
@@ -460,14 +443,13 @@ func (s *State) applyFence(op txn.OpNumber, o Fence) txn.Verdict {
 		return s.invariantViolation(o.Attempt)
 	}
 	record := s.records.get(o.Attempt.ID)
-	everyLater := o.EveryLater && !s.omits(RuleCloseLater)
-	if record != nil && everyLater {
+	if record != nil && o.EveryLater { // rule: CloseLater
 		return s.fenceEveryLater(record, o.Attempt)
 	}
 	if status := statusOf(record, o.Attempt); status != attemptUnknown {
 		return s.recordedVerdict(record, status, o.Attempt)
 	}
-	return s.recordTombstone(op, record, o.Attempt, everyLater)
+	return s.recordTombstone(op, record, o.Attempt, o.EveryLater)
 }
 
 // fenceEveryLater closes a known transaction and answers for the relevant attempt; see Fence.
@@ -495,14 +477,11 @@ func (s *State) fenceEveryLater(record *txnRecord, attempt txn.Attempt) txn.Verd
 func (s *State) applyEnd(ids []txn.TxnID) {
 	for _, id := range ids {
 		record := s.records.get(id)
-		if record == nil || !record.awaitsEnd(s.options.Omit) {
+		if record == nil || !record.awaitsEnd() {
 			continue
 		}
 		next := *record
 		next.ended = true
-		if s.omits(RuleEndKeepsCommit) {
-			next.forgetDecision()
-		}
-		s.setRecord(id, record, next)
+		s.setRecord(id, record, next) // rule: EndKeepsCommit
 	}
 }

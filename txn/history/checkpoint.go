@@ -321,7 +321,7 @@ func (r *restorer) header(h Header) error {
 		return checkpointError("format %d of the log, at most %d", h.Format, FormatNewest)
 	case h.Format == formatFirst && h.Commits > 0 || h.Format > formatFirst && h.ReadStampLow > 0:
 		return checkpointError("%d commits counted, and read stamps above %d, in format %d", h.Commits, h.ReadStampLow, h.Format)
-	case max(h.VersionHorizon, h.RecordHorizon) > h.Threshold && s.options.Omit == 0:
+	case max(h.VersionHorizon, h.RecordHorizon) > h.Threshold:
 		return checkpointError("a horizon above the threshold %d: %d and %d", h.Threshold, h.VersionHorizon, h.RecordHorizon)
 	}
 	s.applied, s.term, s.termView = h.Applied, h.LeadNumber, h.LeadView
@@ -383,7 +383,7 @@ func (s *State) wellFormedVersion(v *Version) bool {
 // each object has at most one version.
 func (r *restorer) violatesHorizon(oid string, v Version) bool {
 	horizon := r.state.versions.horizon
-	if v.TS > horizon || r.state.options.Omit != 0 {
+	if v.TS > horizon {
 		return false
 	}
 	return v.Kind != txn.Put || v.Expires != 0 && v.Expires <= horizon || r.lastObject == oid && r.lastVersion <= horizon
@@ -394,7 +394,7 @@ func (r *restorer) prepared(p Prepared) error {
 	if !s.wellFormedTxn(p.Txn) || p.Op > s.applied || s.primaryValidates() && len(p.Txn.Reads) > 0 {
 		return checkpointError("a prepared transaction that cannot be")
 	}
-	if p.Txn.TS <= s.versions.horizon && s.options.Omit == 0 {
+	if p.Txn.TS <= s.versions.horizon {
 		return checkpointError("%v is prepared below the version horizon %d", p.Txn.Attempt, s.versions.horizon)
 	}
 	if p.Txn.TS < r.lastTS || s.records.get(p.Txn.ID) != nil {

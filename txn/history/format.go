@@ -64,12 +64,13 @@ func withoutReads(t *txn.Transaction) *txn.Transaction {
 // mayTakeEffect reports whether an entry may have an effect: it was admitted under the present Lead, in the format of that, and all
 // that it may have read has committed.
 func (s *State) mayTakeEffect(o *PrepareTxn) bool {
-	switch {
-	case o.Lead != s.term && !s.omits(RuleLead), o.Decided != s.primaryValidates() && !s.omits(RuleFormat):
+	if o.Lead != s.term { // rule: Lead
 		return false
-	default:
-		return !o.Decided || o.After == s.commits || s.omits(RuleAfter)
 	}
+	if o.Decided != s.primaryValidates() { // rule: Format
+		return false
+	}
+	return !o.Decided || o.After == s.commits // rule: After (true)
 }
 
 // NeedsAtomicOps reports whether a transaction needs a log with FormatChanges.

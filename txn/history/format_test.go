@@ -319,6 +319,7 @@ func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 }
 
 func TestRandomHistoriesOfTheNewestFormatMissTheRules(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string]omit.Rule{
 		"raised at admission": RuleStampsRaisedAtAdmission, "after": RuleAfter, "3c": RuleConflictWithPrepared,
 		"floor": RuleFloor, "Lead": RuleLead, "in flight": RuleInFlight,

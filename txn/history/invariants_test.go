@@ -103,7 +103,7 @@ func checkVersions(t testing.TB, s *State) {
 				}
 				write := v.write()
 				below.value = slices.Clip(below.value)
-				below = applyWrite(below, &write, s.options.Omit)
+				below = applyWrite(below, &write)
 				require.Equal(t, below.fingerprint, v.state().fingerprint)
 				require.Equal(t, string(below.value), string(v.value), "%q @%d", o.oid, v.ts)
 				if v.ts > s.versions.horizon {
@@ -161,11 +161,11 @@ func checkDecisions(t testing.TB, s *State) {
 			continue
 		}
 		require.Contains(t, []txn.Status{txn.StatusCommitted, txn.StatusAborted}, m.status)
-		require.True(t, m.ts > d.horizon || m.awaitsEnd(d.omit), "%v should be forgotten", m.id)
+		require.True(t, m.ts > d.horizon || m.awaitsEnd(), "%v should be forgotten", m.id)
 		ok := d.byTS.has(place)
 		require.Equal(t, m.ts > d.horizon, ok)
 		ok = d.unended.has(place)
-		require.Equal(t, m.awaitsEnd(d.omit), ok)
+		require.Equal(t, m.awaitsEnd(), ok)
 		if m.ts > d.horizon {
 			byTS++
 		}

@@ -296,9 +296,9 @@ func eachBetween(list []*pendingTxn, from, to txn.Timestamp, fn func(*pendingTxn
 }
 
 // firstOther returns the first member of a list with a timestamp in from..to that does not belong to the transaction self.
-func firstOther(list []*pendingTxn, from, to txn.Timestamp, self *txn.TxnID) (found *pendingTxn) {
+func firstOther(list []*pendingTxn, from, to txn.Timestamp, self txn.TxnID) (found *pendingTxn) {
 	eachBetween(list, from, to, func(m *pendingTxn) bool {
-		if self == nil || m.txn.ID != *self {
+		if m.txn.ID != self {
 			found = m
 		}
 		return found == nil

@@ -274,6 +274,7 @@ func TestRandomHistoriesAreSerializable(t *testing.T) {
 }
 
 func TestRandomHistoriesMissTheRules(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string][]omit.Rule{
 		"3b":                   {RuleStaleRead, RuleInstalledAfter},
 		"3c":                   {RuleConflictWithPrepared},
@@ -599,6 +600,7 @@ func TestRandomHistoriesWithChanges(t *testing.T) {
 }
 
 func TestRandomHistoriesWithChangesMissTheRules(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string]omit.Rule{
 		"prints": RulePrint, "of all writes": RulePrintOfAll, "expiry": RuleExpiryOfReader, "conditions": RuleConditionIsRead,
 		"3c": RuleConflictWithPrepared, "raised at admission": RuleStampsRaisedAtAdmission, "after": RuleAfter,

@@ -3,7 +3,6 @@ package history
 import (
 	"slices"
 
-	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -46,8 +45,6 @@ func NewPrimary(state *State, options PrimaryOptions) (*Primary, error) {
 	p.reset()
 	return p, nil
 }
-
-func (p *Primary) omits(rule omit.Rule) bool { return p.options.Omit.Has(rule) }
 
 func (p *Primary) reset() {
 	objects := newObjectTable()
@@ -124,9 +121,7 @@ func (p *Primary) BlockersAt(oids []string, r txn.Timestamp) []txn.Attempt {
 	for _, oid := range oids {
 		access := p.state.line.accessOf(oid)
 		eachBetween(access.prepared.writers, 0, r, note)
-		if !p.omits(RuleInFlight) {
-			eachBetween(access.inFlight.writers, 0, r, note)
-		}
+		eachBetween(access.inFlight.writers, 0, r, note) // rule: InFlight
 	}
 	slices.SortFunc(blockers, compareAttempts)
 	return slices.Compact(blockers)

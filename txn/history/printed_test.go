@@ -23,6 +23,9 @@ func TestPrintedRulesAreNotSerializable(t *testing.T) {
 	require.NoError(t, check.Strict(written))
 	require.NoError(t, check.Graph(written))
 
+	if !omit.Enabled {
+		return
+	}
 	written, err = runPrintedSchedule(t, omit.Of(history.RulesAsPrinted()...))
 	require.Equal(t, txn.ReasonNone, err.Reason, "the printed rules let T pass")
 	require.EqualError(t, check.Serializable(written),

@@ -76,7 +76,7 @@ func (p *Primary) proposedVersionOf(access *keyAccess, oid string, at txn.Timest
 		if m.txn.TS > at || m.txn.ID == self {
 			return true
 		}
-		if m.txn.TS <= p.state.versions.horizon || m.sequence != 0 && p.omits(RuleInFlight) {
+		if m.txn.TS <= p.state.versions.horizon {
 			return false // at or below the horizon it is a copy of what was applied before
 		}
 		writes = append(writes, m.writeOf(oid))
@@ -119,7 +119,7 @@ func (p *Primary) mergeProposed(oid string, at txn.Timestamp, applied *version, 
 		if writes[i].Kind == txn.Append && !values {
 			writes[i].Value = nil
 		}
-		below = applyWrite(below, &writes[i], p.state.options.Omit)
+		below = applyWrite(below, &writes[i])
 	}
 	composed := version{ts: writes[0].TS, value: below.value, meta: &versionMeta{kind: writes[0].Kind}}
 	composed.meta.setResult(below)

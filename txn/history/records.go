@@ -6,7 +6,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -42,8 +41,8 @@ func (r *txnRecord) attempt(id txn.TxnID) txn.Attempt {
 func (r *txnRecord) forgetDecision() { *r = txnRecord{closed: r.closed, prepared: r.prepared} }
 
 // awaitsEnd reports whether the decision must be kept although it is below the record horizon.
-func (r *txnRecord) awaitsEnd(omitted omit.Set) bool {
-	return r.committed() && len(r.participants) > 1 && !r.ended && !omitted.Has(RuleCommitUntilEnd)
+func (r *txnRecord) awaitsEnd() bool {
+	return r.committed() && len(r.participants) > 1 && !r.ended
 }
 
 // highestAttempt returns the number of the highest attempt known.
@@ -79,11 +78,10 @@ type recordTable struct {
 	byTS    timeIndex
 	unended timeIndex
 	horizon txn.Timestamp // the record horizon
-	omit    omit.Set
 }
 
-func newRecordTable(omitted omit.Set) recordTable {
-	return recordTable{numbers: map[txn.TxnID]uint32{}, omit: omitted}
+func newRecordTable() recordTable {
+	return recordTable{numbers: map[txn.TxnID]uint32{}}
 }
 
 func (t *recordTable) len() int { return len(t.numbers) }
@@ -99,7 +97,7 @@ func (t *recordTable) get(id txn.TxnID) *txnRecord {
 // set replaces the record of a transaction; known is the present one, or nil. A decision that need not be kept is dropped
 // at once; if nothing is prepared either, the whole record is dropped.
 func (t *recordTable) set(id txn.TxnID, record *txnRecord, next txnRecord) {
-	if next.ts <= t.horizon && !next.awaitsEnd(t.omit) {
+	if next.ts <= t.horizon && !next.awaitsEnd() { // rule: CommitUntilEnd
 		next.forgetDecision()
 	}
 	keep := next.number != 0 || next.prepared != nil
@@ -152,7 +150,7 @@ func (t *recordTable) indexEntryOf(r *txnRecord) (pos timeEntry, recent, unended
 	if r == nil || r.number == 0 {
 		return timeEntry{}, false, false
 	}
-	return timeEntry{ts: r.ts, number: r.slot}, r.ts > t.horizon, r.awaitsEnd(t.omit)
+	return timeEntry{ts: r.ts, number: r.slot}, r.ts > t.horizon, r.awaitsEnd()
 }
 
 // raiseHorizon moves the record horizon up and forgets the decisions that it passes. No record that get has returned may be used
@@ -167,7 +165,7 @@ func (t *recordTable) raiseHorizon(horizon txn.Timestamp) {
 		}
 		t.byTS.popMin()
 		passed := t.entries.at(first.number)
-		if passed.prepared != nil || passed.awaitsEnd(t.omit) { // few
+		if passed.prepared != nil || passed.awaitsEnd() { // few
 			t.set(passed.id, &passed.txnRecord, passed.txnRecord)
 		} else {
 			t.drop(first.number)
@@ -180,7 +178,7 @@ func (t *recordTable) shrink() {
 	if len(t.free) < shrinkMin || len(t.numbers) > len(t.free)/shrinkRatio {
 		return
 	}
-	smaller := newRecordTable(t.omit)
+	smaller := newRecordTable()
 	smaller.horizon = t.horizon
 	for r := range recordsByID(&t.entries) {
 		smaller.set(r.id, nil, r.txnRecord)
@@ -305,7 +303,7 @@ func statusOf(record *txnRecord, attempt txn.Attempt) attemptStatus {
 // mayBeForgotten reports whether an unknown attempt may have been decided and forgotten, which is so at or below the
 // record horizon. Above it, an unknown attempt was never prepared here.
 func (s *State) mayBeForgotten(attempt txn.Attempt) bool {
-	return attempt.TS <= s.records.horizon && !s.omits(RuleForgotten)
+	return attempt.TS <= s.records.horizon // rule: Forgotten
 }
 
 // recordedVerdict returns the log's decision about a known attempt.

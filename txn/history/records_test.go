@@ -14,7 +14,7 @@ import (
 func TestDecisionTableAgainstAMap(t *testing.T) {
 	for seed := range uint64(12) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		table, model := newRecordTable(0), map[txn.TxnID]txnRecord{}
+		table, model := newRecordTable(), map[txn.TxnID]txnRecord{}
 		copied, then := table.entries.copy(), []txn.TxnID{}
 		for step := range 3000 {
 			id := txn.TxnID{Clerk: txn.ClerkID{byte(random.IntN(5))}, Sequence: uint64(random.IntN(60)), Home: 1}
@@ -28,7 +28,7 @@ func TestDecisionTableAgainstAMap(t *testing.T) {
 				table.raiseHorizon(txn.Timestamp(step/20 - 3))
 			}
 			for id, m := range model {
-				if m.ts <= table.horizon && !m.awaitsEnd(0) {
+				if m.ts <= table.horizon && !m.awaitsEnd() {
 					delete(model, id)
 				}
 			}
@@ -61,7 +61,7 @@ func checkAgainst(t *testing.T, table *recordTable, model map[txn.TxnID]txnRecor
 	for id, m := range model {
 		attempt := m.attempt(id)
 		all = append(all, attempt)
-		if m.awaitsEnd(0) && compareAttempts(attempt, near) > 0 {
+		if m.awaitsEnd() && compareAttempts(attempt, near) > 0 {
 			unended = append(unended, attempt)
 		}
 		if m.ts == near.TS && m.ts > table.horizon && (at.Number == 0 || id.Compare(at.ID) < 0) {
@@ -90,7 +90,7 @@ func checkAgainst(t *testing.T, table *recordTable, model map[txn.TxnID]txnRecor
 // the same as before.
 func TestDecisionTableShrinks(t *testing.T) {
 	const many = 2 * shrinkMin
-	table, model := newRecordTable(0), map[txn.TxnID]txnRecord{}
+	table, model := newRecordTable(), map[txn.TxnID]txnRecord{}
 	for i := range many {
 		id := txn.TxnID{Clerk: txn.ClerkID{byte(i)}, Sequence: uint64(i), Home: 1}
 		next := txnRecord{number: 1, ts: txn.Timestamp(i + 1), status: txn.StatusCommitted}

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -28,8 +29,13 @@ func TestRules(t *testing.T) {
 		for _, test := range groups {
 			covered |= omit.Of(test.rule)
 			t.Run(test.name, func(t *testing.T) {
+				if len(test.also) > 0 {
+					testutil.SkipUnlessMutants(t)
+				}
 				require.Equal(t, test.with, test.run(newShard(t, test.also...)), "with the rule")
-				require.Equal(t, test.without, test.run(newShard(t, append(test.also, test.rule)...)), "without the rule")
+				if omit.Enabled {
+					require.Equal(t, test.without, test.run(newShard(t, append(test.also, test.rule)...)), "without the rule")
+				}
 			})
 		}
 	}

@@ -44,12 +44,12 @@ type Found struct {
 // All this is one step. If the stamp rose before the page is known, it would refuse writes that the page does not cover. If it
 // rose later, a writer could get in between.
 func (p *Primary) Scan(scan Scan) (Page, []txn.Attempt, error) {
-	if scan.At < p.state.versions.horizon && !p.omits(RuleSnapshotHorizon) {
+	if scan.At < p.state.versions.horizon { // rule: SnapshotHorizon
 		return Page{}, nil, ErrSnapshotTooOld
 	}
 	p.maxObserved = max(p.maxObserved, scan.At)
 	page := p.readPage(scan, false)
-	if writers := p.writersIn(page.Covers, scan.At, false); len(writers) > 0 && !p.omits(RuleWritersOfRange) {
+	if writers := p.writersIn(page.Covers, scan.At, false); len(writers) > 0 { // rule: WritersOfRange
 		return Page{}, writers, nil
 	}
 	p.rangeReads.raise(page.Covers, scan.At)
@@ -209,9 +209,7 @@ func (p *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(m *pending
 		return true
 	}
 	p.state.line.byTS.Scan(visit)
-	if !p.omits(RuleInFlight) {
-		p.inFlight.byTS.Scan(visit)
-	}
+	p.inFlight.byTS.Scan(visit) // rule: InFlight
 }
 
 // inProposedState reports whether a transaction on a line is in the proposed state.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -248,6 +249,9 @@ func TestScanBelowTheHorizon(t *testing.T) {
 	_, _, err := f.primary.Scan(Scan{At: 39, Limit: 1, Bytes: 1})
 	require.ErrorIs(t, err, ErrSnapshotTooOld)
 	require.Equal(t, "a", f.scanned(40))
+	if !omit.Enabled {
+		return
+	}
 	f = newShard(t, RuleSnapshotHorizon)
 	f.advance(50, 40, 30)
 	require.Empty(t, f.scanned(39))

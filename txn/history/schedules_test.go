@@ -39,6 +39,9 @@ func TestScheduleLaterReaderEarlierWriter(t *testing.T) {
 		require.Equal(t, []string{"x"}, slow.OIDs)
 		require.Equal(t, txn.Timestamp(20), slow.Other.TS, "the reader is named")
 		require.Equal(t, txn.StatusPrepared, reader.Status)
+		if !omit.Enabled {
+			continue
+		}
 		// The printed rules accept both: S saw T's y but not T's x.
 		slow, reader = run(t, committed, asPrinted()...)
 		require.Equal(t, txn.StatusPrepared, slow.Status, "S committed: %t", committed)
@@ -263,6 +266,9 @@ func TestScheduleCopiesOfAPrepareTxn(t *testing.T) {
 	require.Equal(t, "refused: invariant", describe(b.abortTxn(copy1)))
 	require.Equal(t, uint64(1), b.Counters().InvariantBreaks)
 	require.Equal(t, "1", b.value("y"))
+	if !omit.Enabled {
+		return
+	}
 	// Without the tombstone, the fence has no lasting effect.
 	b = newShardNamed(t, 2, RuleTombstone)
 	copy1 = b.txn(1, 10, 1, 2).put("y", "1")
@@ -285,6 +291,9 @@ func TestScheduleTwoAttemptsCommit(t *testing.T) {
 	require.Zero(t, a.Counters().Prepared)
 	_, passed := a.primary.Admit(a.txn(1, 10, 1, 2).nextAttempt(20).Transaction, false)
 	require.False(t, passed, "the front sees it too")
+	if !omit.Enabled {
+		return
+	}
 	a, v = run(t, RuleOneCommit)
 	require.Equal(t, "prepared", describe(v))
 	require.Equal(t, 1, a.Counters().Prepared)

@@ -3,7 +3,6 @@ package history
 import (
 	"errors"
 
-	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/txn"
 )
@@ -64,13 +63,11 @@ func New(options Options) (*State, error) {
 	options = options.withDefaults()
 	objects := newObjectTable()
 	return &State{
-		options: options, format: formatFirst, line: newLine(newObjectTable()), records: newRecordTable(options.Omit),
+		options: options, format: formatFirst, line: newLine(newObjectTable()), records: newRecordTable(),
 		objects:  objects,
-		versions: newVersionStore(objects, options.Omit), keyReads: newKeyReadTimestamps(objects, options.ReadStampsMax),
+		versions: newVersionStore(objects), keyReads: newKeyReadTimestamps(objects, options.ReadStampsMax),
 	}, nil
 }
-
-func (s *State) omits(rule omit.Rule) bool { return s.options.Omit.Has(rule) }
 
 // Read returns the newest committed version of an object, if it has not expired when nothing older can commit any more.
 func (s *State) Read(oid string) Value { return s.read(oid, max(s.floor, s.threshold)) }
@@ -83,7 +80,7 @@ func (s *State) read(oid string, now txn.Timestamp) Value {
 // ReadAt returns an object as of a timestamp, or ErrSnapshotTooOld. It sees committed versions only: the caller
 // must first wait for every transaction that may still commit at or below ts (Front.BlockersAt).
 func (s *State) ReadAt(oid string, ts txn.Timestamp) (Value, error) {
-	if ts < s.versions.horizon && !s.omits(RuleSnapshotHorizon) {
+	if ts < s.versions.horizon { // rule: SnapshotHorizon
 		return Value{}, ErrSnapshotTooOld
 	}
 	return s.versions.at(oid, ts).read(ts), nil
@@ -92,7 +89,10 @@ func (s *State) ReadAt(oid string, ts txn.Timestamp) (Value, error) {
 // ReadableAt reports whether this replica can read as of a timestamp by itself, primary or not: nothing can commit at or
 // below it any more, and the versions are still there. No stamp has to rise for that.
 func (s *State) ReadableAt(ts txn.Timestamp) bool {
-	return (ts <= s.Resolved() || s.omits(RuleResolved)) && (ts >= s.versions.horizon || s.omits(RuleSnapshotHorizon))
+	if ts > s.Resolved() { // rule: Resolved
+		return false
+	}
+	return ts >= s.versions.horizon // rule: SnapshotHorizon (true)
 }
 
 // Owns reports whether the shard serves the object's slot. The slots of a shard are part of its replicated log; the
@@ -136,7 +136,7 @@ func (s *State) Closed() txn.Timestamp { return max(s.threshold, s.floor) }
 // the log. What lies between it and VersionHorizon can be read here, primary or not.
 func (s *State) Resolved() txn.Timestamp {
 	resolved := s.Closed()
-	if smallest, ok := s.line.minTimestamp(); ok && smallest <= resolved && !s.omits(RuleResolvedBelowPrepared) {
+	if smallest, ok := s.line.minTimestamp(); ok && smallest <= resolved { // rule: ResolvedBelowPrepared
 		return smallest - 1
 	}
 	return resolved

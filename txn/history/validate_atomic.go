@@ -34,7 +34,7 @@ func (v *validator) checkFits(entry *txn.WriteEntry) {
 		return
 	}
 	if canFail(entry.Kind) {
-		if v.waitsFor(access, entry.OID) {
+		if v.checkEarlierWriter(access, entry.OID) {
 			return
 		}
 		version := v.primary.proposedVersionOf(access, entry.OID, ts, v.txn.ID, true)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -23,7 +22,6 @@ type versionStore struct {
 	horizon     txn.Timestamp
 	recentBytes int64 // of the versions above horizon
 	valueBytes  int64 // bytes of all values
-	omit        omit.Set
 
 	expiries timeIndex // of the numbers of objects, by the timestamps at which they expire; one for each version
 	absent   version   // that of an object without any: a delete
@@ -38,8 +36,8 @@ type recentVersion struct {
 // bucket is the same for all timestamps of about a quarter of a second.
 func (v recentVersion) bucket() txn.Timestamp { return v.ts >> (txn.CounterBits + 8) }
 
-func newVersionStore(objects *objectTable, omitted omit.Set) versionStore {
-	return versionStore{objects: objects, omit: omitted, absent: version{meta: &versionMeta{kind: txn.Delete}}}
+func newVersionStore(objects *objectTable) versionStore {
+	return versionStore{objects: objects, absent: version{meta: &versionMeta{kind: txn.Delete}}}
 }
 
 // block returns a block by its position. The newest one is at len(o.older).
@@ -271,10 +269,7 @@ func (s *versionStore) compactObject(number uint32) {
 	}
 	var left []version
 	if compacted, exists := s.compactVersion(merged); exists {
-		if s.omit.Has(RuleFoldKeepsInstalled) {
-			installed = compacted.installed
-		}
-		compacted.installed = installed
+		compacted.installed = installed // rule: FoldKeepsInstalled
 		s.count++
 		s.valueBytes += compacted.size()
 		s.moveExpiry(number, 0, compacted.expiry())
@@ -403,7 +398,7 @@ func (v *version) read(at txn.Timestamp) Value {
 //
 // An atomic operation that does not fit leaves the value unchanged. That lasts only until an earlier write that it relies on is
 // installed (see fits.go), except in logs of release 9fa2822, which must replay to the same state.
-func applyWrite(below keyState, w *Version, omitted omit.Set) keyState {
+func applyWrite(below keyState, w *Version) keyState {
 	fingerprint := txn.WriteFingerprint(w.TS)
 	switch w.Kind {
 	case txn.Put:
@@ -428,10 +423,7 @@ func applyWrite(below keyState, w *Version, omitted omit.Set) keyState {
 	if !c.present {
 		return keyState{}
 	}
-	if omitted.Has(RulePrintOfAll) {
-		c.fingerprint = 0
-	}
-	c.fingerprint += fingerprint
+	c.fingerprint += fingerprint // rule: PrintOfAll
 	return c
 }
 
@@ -449,7 +441,7 @@ func (s *versionStore) evaluate(v *version, w *Version, o *object, newest bool) 
 		}
 	}
 	w.Value = v.value
-	c := applyWrite(below, w, s.omit)
+	c := applyWrite(below, w)
 	v.value = c.value
 	v.meta = &versionMeta{kind: w.Kind, ownExpiry: w.Expires, bytes: uint32(versionMetaBytes + len(w.Value))}
 	if isAtomicOp(w.Kind) {
@@ -498,7 +490,7 @@ func (s *versionStore) reevaluate(o *object, number uint32, ts txn.Timestamp) {
 				below.value = slices.Clip(below.value)
 			}
 			w, next := v.write(), *v.meta
-			below, free = applyWrite(below, &w, s.omit), true
+			below, free = applyWrite(below, &w), true
 			next.setResult(below)
 			s.moveExpiry(number, v.meta.expires, next.expires)
 			v.value, v.meta = below.value, &next
@@ -531,9 +523,7 @@ func (s *versionStore) compactVersion(v *version) (version, bool) {
 	if !v.isAtomicOp() || !c.present {
 		return *v, c.present
 	}
-	if s.omit.Has(RuleFoldKeepsPrint) {
-		c.fingerprint = txn.WriteFingerprint(v.ts)
-	}
+	// rule: FoldKeepsPrint
 	compacted := version{ts: v.ts, installed: v.installed, value: c.value}
 	if c.expires != 0 || c.fingerprint != txn.WriteFingerprint(v.ts) {
 		compacted.meta = &versionMeta{kind: txn.Put, ownExpiry: c.expires, bytes: uint32(versionMetaBytes + len(c.value))}

@@ -22,7 +22,7 @@ func TestVersionsAgainstAMap(t *testing.T) {
 		installed txn.OpNumber
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		s := newVersionStore(newObjectTable(), 0)
+		s := newVersionStore(newObjectTable())
 		all := map[string][]model{} // ascending by timestamp
 		var op txn.OpNumber
 		for range rapid.IntRange(0, 60).Draw(t, "steps") {
@@ -60,7 +60,7 @@ func TestVersionsAgainstAMap(t *testing.T) {
 func TestManyVersionsInAnyOrder(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 3))
-		s := newVersionStore(newObjectTable(), 0)
+		s := newVersionStore(newObjectTable())
 		var want []txn.Timestamp
 		type copied struct {
 			objects pages[object]

@@ -50,11 +50,11 @@ type changeCollector struct {
 
 // Changes returns a page. It costs as much as was changed since, however many objects there are.
 func (s *State) Changes(w Watch) (Changes, error) {
-	if w.After < s.versions.horizon && !s.omits(RuleSnapshotHorizon) {
+	if w.After < s.versions.horizon { // rule: SnapshotHorizon
 		return Changes{}, ErrSnapshotTooOld
 	}
 	c := changeCollector{Changes: Changes{Mark: max(w.After, s.Closed())}, state: s, watch: w}
-	c.stopBelowPrepared()
+	c.stopBelowPrepared() // rule: ResolvedBelowPrepared
 	c.addWritten()
 	c.addExpired()
 	c.Found = slices.DeleteFunc(c.Found, func(change Change) bool {
@@ -78,9 +78,6 @@ func (c *changeCollector) endAt(at txn.Timestamp) bool {
 // stopBelowPrepared keeps the mark below the first prepared transaction that writes in the ranges. Other prepared transactions
 // cannot change a watched object.
 func (c *changeCollector) stopBelowPrepared() {
-	if c.state.omits(RuleResolvedBelowPrepared) {
-		return
-	}
 	c.state.preparedBetween(c.watch.After, c.Mark, func(t *txn.Transaction) bool {
 		c.Steps++
 		writes := slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool {
@@ -153,10 +150,7 @@ func (c *changeCollector) cutToSize() {
 		switch size += len(change.OID) + len(change.Value.Value); {
 		case size <= c.watch.Bytes || i == 0:
 			continue
-		case c.state.omits(RuleWholeTransactions):
-			c.Found = c.Found[:i]
-			c.endAt(c.Found[i-1].Version)
-		case first > 0:
+		case first > 0: // rule: WholeTransactions
 			c.Found = c.Found[:first]
 			c.endAt(c.Found[first-1].Version)
 		case c.watch.Split:

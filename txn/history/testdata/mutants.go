@@ -1,0 +1,34 @@
+package history
+
+import (
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/txn"
+)
+
+// omitSet names the type of added fields in files that do not import omit.
+type omitSet = omit.Set
+
+func (s *State) omits(rule omit.Rule) bool           { return s.options.Omit.Has(rule) }
+func (p *Primary) omits(rule omit.Rule) bool         { return p.options.Omit.Has(rule) }
+func (v *validator) omits(rule omit.Rule) bool       { return v.state.omits(rule) }
+func (c *changeCollector) omits(rule omit.Rule) bool { return c.state.omits(rule) }
+func (s *versionStore) omits(rule omit.Rule) bool    { return s.omit.Has(rule) }
+func (t *recordTable) omits(rule omit.Rule) bool     { return t.omit.Has(rule) }
+
+func (s versionStore) omitting(rules omit.Set) versionStore {
+	s.omit = rules
+	return s
+}
+
+func (t recordTable) omitting(rules omit.Set) recordTable {
+	t.omit = rules
+	return t
+}
+
+// ignoredID is the transaction whose prepared attempt is no conflict. No transaction has the zero id.
+func (v *validator) ignoredID() txn.TxnID {
+	if v.omits(RuleTakeOffOlder) {
+		return txn.TxnID{}
+	}
+	return v.txn.ID
+}
