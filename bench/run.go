@@ -5,13 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -35,7 +36,10 @@ const patience = 30 * time.Second
 type run struct {
 	options  Options
 	keys     *Keyspace
-	workload workload
+	workload kindWorkload
+	callers  []*caller     // by client ID; nil before the client's first step
+	stopped  chan struct{} // closed when the callers must stop
+	measured *Result       // what Check completes
 	clerks   []*clerk.Clerk
 	recorder *Recorder
 	timeline *timeline
@@ -48,7 +52,7 @@ type run struct {
 	failures atomic.Uint64
 	mu       sync.Mutex
 	failure  error  // the first; guarded by mu
-	mostRuns uint64 // of a transaction's function; guarded by mu
+	mostRuns uint64 // of a transaction's function
 	events   []Event
 }
 
@@ -86,16 +90,14 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 	if err := r.keys.suits(r.options); err != nil {
 		return nil, err
 	}
-	workload, err := newWorkload(r.options, r.keys, r.clerks)
-	if err != nil {
+	var err error
+	if r.workload, err = newWorkload(r.options, r.keys, r.clerks); err != nil {
 		return nil, err
 	}
-	r.workload = workload
-	if err := r.load(ctx); err != nil {
+	if err := r.Setup(ctx, r.clerks[0]); err != nil {
 		return nil, err
 	}
-	result, err := r.measure(ctx, target)
-	if err != nil {
+	if r.measured, err = r.measure(ctx, target); err != nil {
 		return nil, err
 	}
 	if len(options.Faults) > 0 {
@@ -103,23 +105,20 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 			return nil, fmt.Errorf("bench: after the faults: %w", err)
 		}
 	}
-	return result, r.verdict(ctx, result)
+	return r.measured, r.Check(ctx, r.clerks[0])
 }
 
 // measure starts the callers, and measures them after the warm-up.
 func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+patience)
 	defer cancel()
-	over := make(chan struct{})
-	var callers sync.WaitGroup
-	defer callers.Wait()
-	stop := sync.OnceFunc(func() { close(over) })
+	driver := workload.NewDriver(limited)
+	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
+	stop := sync.OnceFunc(func() { r.stopCallers(driver) })
 	defer stop()
 	start := sync.OnceFunc(func() {
 		r.pace = newPace(r.options.Rate, time.Now())
-		for id := range r.options.Callers {
-			callers.Go(func() { r.call(limited, id, over) })
-		}
+		driver.Start(r.Step, workload.Options{Clerks: r.clerks, Clients: r.options.Callers, Seed: r.options.Seed})
 	})
 	if r.options.Operations == 0 || r.options.WarmUp > 0 { // otherwise no operation precedes the counted ones
 		start()
@@ -149,7 +148,6 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 		return nil, err
 	}
 	stop()
-	callers.Wait()
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -180,7 +178,7 @@ func (r *run) wait(ctx context.Context, duration time.Duration) error {
 	select {
 	case <-timer.C:
 		return nil
-	case <-r.recorder.full:
+	case <-r.recorder.history.Full():
 		return nil
 	case <-r.counted:
 		return nil
@@ -257,40 +255,16 @@ func (r *run) result(elapsed time.Duration, before, after meters) *Result {
 	return result
 }
 
-// call is one caller's loop.
-func (r *run) call(ctx context.Context, id int, over <-chan struct{}) {
-	random := rand.New(rand.NewPCG(r.options.Seed, uint64(id)))
-	zipf, err := NewZipf(random, uint64(r.options.Keys), r.options.Theta)
-	if err != nil {
+// stopCallers waits for the operations in flight and merges the callers' statistics.
+func (r *run) stopCallers(driver *workload.Driver) {
+	close(r.stopped)
+	if err := driver.Finish(); err != nil {
 		r.fail(err)
-		return
 	}
-	c := &caller{id: id, clerk: r.clerks[id%len(r.clerks)], random: random, zipf: zipf}
-	latency := newHistogram()
-	defer func() {
-		r.timeline.add(latency)
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.mostRuns = max(r.mostRuns, c.runs)
-	}()
-	for !r.recorder.isFull() {
-		due, more := r.pace.next(over)
-		if !more || ctx.Err() != nil {
-			return
-		}
-		counts := r.options.Operations > 0 && r.timeline.began.Load() != nil
-		if counts && r.begun.Add(1) > int64(r.options.Operations) {
-			return
-		}
-		begun := time.Now()
-		c.number++
-		if err := r.workload.operation(ctx, c); err != nil {
-			r.fail(err)
-		} else {
-			r.timeline.done(latency, due, begun, time.Now())
-		}
-		if counts && r.ended.Add(1) == int64(r.options.Operations) {
-			close(r.counted)
+	for _, c := range r.callers {
+		if c != nil {
+			r.timeline.add(c.latency)
+			r.mostRuns = max(r.mostRuns, c.runs)
 		}
 	}
 }
@@ -304,19 +278,12 @@ func (r *run) fail(err error) {
 	}
 }
 
-// verdict checks the recorded history, with the final values in it, and the workload's invariant.
-func (r *run) verdict(ctx context.Context, result *Result) error {
-	if err := r.readFinal(ctx); err != nil {
-		return fmt.Errorf("bench: reading the final values: %w", err)
-	}
-	return r.judge(result)
-}
-
 // judge returns the verdict on what was recorded. A transaction whose outcome is unknown may have committed without being recorded:
 // that others read its writes proves nothing.
 func (r *run) judge(result *Result) error {
-	recorded, err := r.recorder.judge()
-	result.Recorded = recorded
+	history := r.recorder.history.History()
+	result.Recorded = len(history)
+	err := check.Strict(history)
 	if result.Failures > 0 && readUnrecorded(err) {
 		err = nil
 	}
@@ -337,52 +304,4 @@ func (r *run) judge(result *Result) error {
 		result.Verdict = err.Error()
 	}
 	return err
-}
-
-// perTxn is the number of objects in one transaction when all of them are read or written.
-func (r *run) perTxn() int { return max(1, min(500, (4<<20)/(r.options.ValueBytes+1))) }
-
-// readFinal reads all objects of the run. The reads are recorded, so that the check finds lost writes.
-func (r *run) readFinal(ctx context.Context) error {
-	batch := r.perTxn()
-	for first := 0; first < r.options.Names(); first += batch {
-		var oids []string
-		for key := first; key < min(first+batch, r.options.Names()); key++ {
-			oids = append(oids, oidOf(r.options.Prefix, key))
-		}
-		limited, cancel := context.WithTimeout(ctx, patience)
-		err := r.clerks[0].View(limited, func(s *clerk.Snapshot) error {
-			values, err := s.GetMulti(limited, oids...)
-			for i, value := range values {
-				r.workload.final(first+i, value.Bytes)
-			}
-			return err
-		})
-		cancel()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// load writes every object once.
-func (r *run) load(ctx context.Context) error {
-	batch := r.perTxn()
-	for first := 0; first < len(r.keys.oids); first += batch {
-		part := r.keys.oids[first:min(first+batch, len(r.keys.oids))]
-		limited, cancel := context.WithTimeout(ctx, patience)
-		err := r.clerks[0].Update(limited, func(tx *clerk.Txn) error {
-			var err error
-			for i, oid := range part {
-				err = errors.Join(err, tx.Put(oid, r.workload.initial(first+i)))
-			}
-			return err
-		})
-		cancel()
-		if err != nil {
-			return fmt.Errorf("bench: load: %w", err)
-		}
-	}
-	return nil
 }

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,8 +41,7 @@ type timeline struct {
 	began    atomic.Pointer[time.Time] // nil before the measured part
 	ended    atomic.Pointer[time.Time] // nil until it is over
 
-	mu      sync.Mutex
-	latency *hdrhistogram.Histogram // in microseconds; guarded by mu
+	latency *hdrhistogram.Histogram // in microseconds; filled after the callers have stopped
 }
 
 func newHistogram() *hdrhistogram.Histogram {
@@ -95,8 +93,6 @@ func raise(longest *atomic.Int64, took time.Duration) {
 
 // add merges the latencies of one caller.
 func (t *timeline) add(latency *hdrhistogram.Histogram) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.latency.Merge(latency)
 }
 

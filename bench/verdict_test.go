@@ -2,7 +2,6 @@ package bench
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -29,8 +28,8 @@ func TestAnUnknownOutcomeProvesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := &run{recorder: NewRecorder(10), workload: &mixed{}, failure: clerk.ErrOutcomeUnknown}
 			read := check.Read{OID: "a", Present: true, Version: c.version}
-			r.recorder.add(written, time.Now(), time.Now())
-			r.recorder.add(check.Transaction{TS: 30, Snapshot: true, Reads: []check.Read{read}}, time.Now(), time.Now())
+			r.recorder.history.Add(written)
+			r.recorder.history.Add(check.Transaction{TS: 30, Snapshot: true, Reads: []check.Read{read}})
 			result := &Result{Commits: 1, Failures: c.failures}
 			require.ErrorIs(t, r.judge(result), c.want)
 			require.NotEqual(t, Serializable, result.Verdict)

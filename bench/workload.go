@@ -2,13 +2,103 @@ package bench
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math/rand/v2"
+	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
-// workload is what the callers of a run do, with an invariant that is checked at the end.
-type workload interface {
+// A run is the Workload of every Kind: it loads the keys, paces and times the operations, and checks the history.
+var _ workload.Workload = (*run)(nil)
+
+// Setup writes the initial value of every key.
+func (r *run) Setup(ctx context.Context, c *clerk.Clerk) error {
+	batch := r.keysPerBatch()
+	for first := 0; first < len(r.keys.oids); first += batch {
+		part := r.keys.oids[first:min(first+batch, len(r.keys.oids))]
+		limited, cancel := context.WithTimeout(ctx, patience)
+		err := c.Update(limited, func(tx *clerk.Txn) error {
+			var err error
+			for i, oid := range part {
+				err = errors.Join(err, tx.Put(oid, r.workload.initial(first+i)))
+			}
+			return err
+		})
+		cancel()
+		if err != nil {
+			return fmt.Errorf("bench: load: %w", err)
+		}
+	}
+	return nil
+}
+
+// Step waits until the next operation is due, runs it, and records its latency or its failure.
+func (r *run) Step(ctx context.Context, client *workload.Client) error {
+	c := r.callers[client.ID]
+	if c == nil {
+		zipf, err := NewZipf(client.Random, uint64(r.options.Keys), r.options.Theta)
+		if err != nil {
+			return err
+		}
+		c = &caller{id: client.ID, clerk: client.Clerk, random: client.Random, zipf: zipf, latency: newHistogram()}
+		r.callers[client.ID] = c
+	}
+	if r.recorder.isFull() {
+		return workload.ErrDone
+	}
+	due, more := r.pace.next(r.stopped)
+	counts := r.options.Operations > 0 && r.timeline.began.Load() != nil
+	if !more || ctx.Err() != nil || counts && r.begun.Add(1) > int64(r.options.Operations) {
+		return workload.ErrDone
+	}
+	begun := time.Now()
+	c.number++
+	if err := r.workload.operation(ctx, c); err != nil {
+		r.fail(err)
+	} else {
+		r.timeline.done(c.latency, due, begun, time.Now())
+	}
+	if counts && r.ended.Add(1) == int64(r.options.Operations) {
+		close(r.counted)
+	}
+	return nil
+}
+
+// Check reads the final value of every key, checks the history and the invariant of the Kind, and stores the verdict in r.measured.
+// The final reads are part of the history, so that the checker detects lost writes.
+func (r *run) Check(ctx context.Context, c *clerk.Clerk) error {
+	batch := r.keysPerBatch()
+	for first := 0; first < r.options.Names(); first += batch {
+		var oids []string
+		for key := first; key < min(first+batch, r.options.Names()); key++ {
+			oids = append(oids, oidOf(r.options.Prefix, key))
+		}
+		limited, cancel := context.WithTimeout(ctx, patience)
+		err := c.View(limited, func(s *clerk.Snapshot) error {
+			values, err := s.GetMulti(limited, oids...)
+			for i, value := range values {
+				r.workload.final(first+i, value.Bytes)
+			}
+			return err
+		})
+		cancel()
+		if err != nil {
+			return fmt.Errorf("bench: reading the final values: %w", err)
+		}
+	}
+	return r.judge(r.measured)
+}
+
+// keysPerBatch returns the number of keys in each transaction of Setup and Check.
+func (r *run) keysPerBatch() int { return max(1, min(500, (4<<20)/(r.options.ValueBytes+1))) }
+
+// kindWorkload is the part of the workload that depends on the Kind: the values, the operation and the invariant.
+type kindWorkload interface {
 	// initial returns the value that an object has before the run.
 	initial(key int) []byte
 	// operation executes one operation; many callers do so at once. An error means that it failed, or that its outcome is unknown.
@@ -20,7 +110,7 @@ type workload interface {
 }
 
 // newWorkload makes the workload of a run for these clerks.
-func newWorkload(options Options, keys *Keyspace, clerks []*clerk.Clerk) (workload, error) {
+func newWorkload(options Options, keys *Keyspace, clerks []*clerk.Clerk) (kindWorkload, error) {
 	switch options.Kind {
 	case Queue:
 		return newQueued(options, clerks)
@@ -41,12 +131,13 @@ func newWorkload(options Options, keys *Keyspace, clerks []*clerk.Clerk) (worklo
 
 // caller is one of the concurrent clients of a run.
 type caller struct {
-	id     int
-	clerk  *clerk.Clerk
-	random *rand.Rand
-	zipf   *Zipf
-	number uint64 // of its operations, from 1
-	runs   uint64 // the most runs of a function until its transaction ended
+	id      int
+	clerk   *clerk.Clerk
+	random  *rand.Rand
+	zipf    *Zipf
+	latency *hdrhistogram.Histogram
+	number  uint64 // of its operations, from 1
+	runs    uint64 // the most runs of a function until its transaction ended
 }
 
 // update is clerk.Update, and counts how many times it runs the function.

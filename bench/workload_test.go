@@ -37,7 +37,7 @@ func TestInvariants(t *testing.T) {
 	}
 	accounts := func() *transfer { return &transfer{options: Options{Keys: 2}} }
 	for name, c := range map[string]struct {
-		workload workload
+		workload kindWorkload
 		final    [][]byte
 		message  string
 	}{

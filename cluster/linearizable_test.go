@@ -1,17 +1,17 @@
 package cluster_test
 
 import (
-	"context"
 	"math/rand/v2"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -21,17 +21,14 @@ func TestObjectsAreLinearizable(t *testing.T) { onBackendsInFull(t, testObjectsA
 
 func testObjectsAreLinearizable(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{})
-	h := registers.New()
 	oids := []string{onShard(clustertest.Clerk(t, c), 1, "x"), onShard(clustertest.Clerk(t, c), 2, "y"), onShard(clustertest.Clerk(t, c), 1, "z")}
-	running, stop := context.WithCancel(t.Context())
-	defer stop()
-	var callers sync.WaitGroup
-	for client := range 6 {
-		connected := clustertest.Clerk(t, c)
-		callers.Go(func() {
-			h.Run(running, registers.Client{ID: client, Clerk: connected, Pause: 20 * time.Millisecond, Object: func(r *rand.Rand) string { return oids[r.IntN(len(oids))] }})
-		})
+	h := registers.New(func(r *rand.Rand) string { return oids[r.IntN(len(oids))] }, time.Minute)
+	var clerks []*clerk.Clerk
+	for range 6 {
+		clerks = append(clerks, clustertest.Clerk(t, c))
 	}
+	driver := workload.NewDriver(t.Context())
+	driver.Start(h.Step, workload.Options{Clerks: clerks, Timeout: 2 * time.Second, Pause: 20 * time.Millisecond})
 	for round, fault := range faultsOf(t, c) {
 		group := []uint32{1, cluster.CoordinatorGroup, 2, 1}[round]
 		primary, err := c.Primary(within(t), group)
@@ -42,10 +39,9 @@ func testObjectsAreLinearizable(t *testing.T, backend string) {
 		goOn(t, h, 50)
 		require.NoError(t, c.AwaitWhole(within(t)))
 	}
-	stop()
-	callers.Wait()
+	require.NoError(t, driver.Finish())
 	t.Logf("%+v", h.Counts())
-	require.NoError(t, h.Check(time.Minute))
+	require.NoError(t, h.Check(t.Context(), clerks[0]))
 }
 
 // goOn waits until this many more puts and gets are answered.

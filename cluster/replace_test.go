@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"context"
-	"sync"
 	"testing"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
 // TestEveryMemberIsReplaced: while money moves between two shards, all members of one of them and of the
@@ -27,14 +27,10 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	defer cancel()
 	first := c.Endpoints()
 	connected := clustertest.Clerk(t, c)
-	require.NoError(t, bank.OpenAccounts(ctx, connected, accounts))
 	ledger := bank.NewLedger(accounts)
-	running, stop := context.WithCancel(t.Context())
-	defer stop()
-	var moving sync.WaitGroup
-	moving.Go(func() {
-		ledger.Run(running, []*clerk.Clerk{connected}, bank.RunOptions{Callers: 4, Pause: 50 * time.Millisecond, Timeout: 8 * patience, Prefix: "r"})
-	})
+	require.NoError(t, ledger.Setup(ctx, connected))
+	driver := workload.NewDriver(t.Context())
+	driver.Start(ledger.Step, workload.Options{Clerks: []*clerk.Clerk{connected}, Clients: 4, Pause: 50 * time.Millisecond, Timeout: 8 * patience})
 	replace := func(group uint32, gone ...uint32) {
 		t.Helper()
 		var newcomers []uint32
@@ -59,7 +55,7 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	newcomer, err := clerk.Dial(ctx, clerk.Options{DialOptions: onNetwork, Coordinators: first})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, newcomer.Close()) }()
-	total, err := bank.Total(ctx, newcomer, accounts)
+	total, err := ledger.CheckTotal(ctx, newcomer)
 	require.NoError(t, err)
 	require.EqualValues(t, accounts*bank.Initial, total)
 	require.NoError(t, bank.NewTransfer(newcomer, "newcomer", 1, 2, 5).Do(ctx, newcomer))
@@ -71,12 +67,11 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 	}
 	moreMoney(t, ledger, 20)
 	require.NoError(t, c.AwaitWhole(ctx))
-	stop()
-	moving.Wait()
+	require.NoError(t, driver.Finish())
 	require.Empty(t, ledger.Failures())
 	require.Zero(t, ledger.Counts().Unknown)
-	audit, err := ledger.Audit(ctx, connected)
-	require.NoError(t, err)
+	require.NoError(t, ledger.Check(ctx, connected))
+	audit := ledger.Audit()
 	require.EqualValues(t, accounts*bank.Initial, audit.Total)
 	t.Logf("%+v", audit)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
 // Timeouts after which something counts as failed.
@@ -29,9 +30,6 @@ const (
 	auditTimeout  = 5 * time.Minute
 	enoughTimeout = 2 * time.Minute
 )
-
-// hurriedTimeout is the timeout of every fifth transfer: sufficient normally, but too short during a fault.
-const hurriedTimeout = 200 * time.Millisecond
 
 // run is one run.
 type run struct {
@@ -48,9 +46,10 @@ type run struct {
 	variety   *mixed.History
 	various   []*clerk.Clerk // of the variety
 	probe     *probe         // for the currently stopped primary, if there is one
-	began     time.Time
-	load      load
-	mortal    int // number of clerks that were stopped during their transfers
+	jobs      []job
+	driver    *workload.Driver
+	loadSeeds uint64 // the number of seeds given to jobs so far
+	loadErr   error  // of the drivers before the current one
 	directory string
 	pending   *changing         // the membership change in progress, if there is one
 	largest   map[uint32]uint32 // the largest replica id so far, by group
@@ -74,7 +73,7 @@ func Run(ctx context.Context, options Options) (Result, error) {
 		return Result{}, fmt.Errorf("chaos: %w", err)
 	}
 	r := &run{
-		options: options, ledger: bank.NewLedger(options.Accounts), history: registers.New(), random: rand.New(rand.NewPCG(options.Seed, 0)),
+		options: options, random: rand.New(rand.NewPCG(options.Seed, 0)),
 		result: Result{Placement: options.Placement, Partitions: options.Partitions, Kinds: map[string]int{}},
 	}
 	began := time.Now()
@@ -97,13 +96,12 @@ func (r *run) run(ctx context.Context, directory string) error {
 	if err := r.start(ctx, directory); err != nil {
 		return err
 	}
-	r.began = time.Now()
 	r.startLoad(ctx)
 	err := r.rounds(ctx)
-	r.endLoad()
+	r.stopLoad()
 	r.result.Commits, r.result.Conflicts, r.result.Gets = r.commits.Load(), r.conflicts.Load(), int(r.watch.gets.Load())
 	r.result.Fails, r.result.Registers, r.result.Variety = r.ledger.Failures(), r.history.Counts(), r.variety.Counts()
-	if err = errors.Join(err, r.watch.failure()); err != nil {
+	if err = errors.Join(err, r.loadErr, context.Cause(ctx)); err != nil {
 		return err
 	}
 	return r.check(ctx)
@@ -160,20 +158,15 @@ func (r *run) check(ctx context.Context) error {
 	if err := r.cluster.AwaitWhole(limited); err != nil {
 		return err
 	}
-	var err error
-	if r.result.Audit, err = r.ledger.Audit(limited, r.clerks[0]); err != nil {
-		return err
+	for _, j := range r.jobs {
+		if err := j.workload.Check(limited, j.options.Clerks[0]); err != nil {
+			return err
+		}
 	}
+	r.result.Audit, r.result.Variety = r.ledger.Audit(), r.variety.Counts()
 	if err := r.compareStates(limited); err != nil {
 		return err
 	}
-	if err := r.history.Check(registerTimeout); err != nil {
-		return err
-	}
-	if err := r.variety.Check(limited, r.various[0]); err != nil {
-		return err
-	}
-	r.result.Variety = r.variety.Counts()
 	var times []time.Duration
 	for _, fault := range r.result.Faults {
 		if ofProcesses(fault.Kind) {

@@ -132,7 +132,7 @@ func (r *run) suffer(ctx context.Context, f fault) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.ledger.Settle(limited, r.clerks[0]), r.variety.Settle(limited, r.various[0])); err != nil {
+	if err := errors.Join(r.ledger.Resolve(limited, r.clerks[0]), r.variety.Resolve(limited, r.various[0])); err != nil {
 		return err
 	}
 	r.result.Faults = append(r.result.Faults, done)
@@ -278,7 +278,10 @@ func (r *run) askDeposed(ctx context.Context, primary process.Node, done *Fault,
 		if done.Gets = int(r.watch.gets.Load() - before); done.Gets < probesMin {
 			return fmt.Errorf("%w: %d reads since it went on, need %d", ErrVoid, done.Gets, probesMin)
 		}
-		return r.watch.final()
+		if err := errors.Join(r.loadErr, r.driver.Err()); err != nil {
+			return operator.Final{Err: err}
+		}
+		return nil
 	})
 }
 

@@ -2,45 +2,130 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"sync"
+	"math/rand/v2"
+	"time"
 
+	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/env"
 	"github.com/viewline/viewline/internal/testkit/bank"
+	"github.com/viewline/viewline/internal/testkit/mixed"
+	"github.com/viewline/viewline/internal/testkit/registers"
+	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
-// load is the load that clerks put on the cluster. It can be stopped and started again.
-type load struct {
-	stop    context.CancelFunc
-	phase   int // how often it was started
-	working sync.WaitGroup
+const (
+	transferTimeout = 10 * time.Second
+	// shortTimeout applies to every fifth operation. It is long enough in a healthy cluster, and too short during a fault.
+	shortTimeout = 200 * time.Millisecond
+)
+
+// The register workload. Its clients share registerKeys keys and switch to new ones every registerPeriod, so that the history of
+// each key stays short enough to check.
+const (
+	registerClients      = 6
+	registerTimeout      = 2 * time.Second
+	registerPause        = 10 * time.Millisecond
+	registerKeys         = 3
+	registerPeriod       = 10 * time.Second
+	registerCheckTimeout = 4 * time.Minute
+)
+
+// The mixed workload. It runs about 500,000 transactions an hour.
+const (
+	mixedClients = 8
+	mixedPause   = 50 * time.Millisecond
+	// watchRestart is the number of events after which one of the watchers starts a new watch.
+	watchRestart = 1000
+)
+
+// A crashing clerk runs crashClients concurrent transfers for crashAfter. The next one starts crashPause later.
+const (
+	crashClients = 8
+	crashAfter   = 100 * time.Millisecond
+	crashPause   = 200 * time.Millisecond
+)
+
+// job is a workload with the options of its clients.
+type job struct {
+	workload workload.Workload
+	options  workload.Options
 }
 
-// startLoad starts the load. It continues until endLoad or the end of ctx.
+// setUpLoad creates the workloads and starts the watchers, which run until the end of the test.
+func (r *run) setUpLoad(ctx context.Context) error {
+	began := time.Now()
+	r.ledger, r.variety = bank.NewLedger(r.options.Accounts), mixed.New(r.options.borders()...)
+	r.history = registers.New(func(random *rand.Rand) string {
+		n := random.IntN(registerKeys)
+		return r.options.spread(n*r.options.Accounts/registerKeys, fmt.Sprintf("register/%d/%d", n, time.Since(began)/registerPeriod))
+	}, registerCheckTimeout)
+	for _, far := range []bool{false, true} {
+		options := r.clerkOptions()
+		if options.Hooks = r.variety.Hooks(); far {
+			options.DialOptions = r.network.farDialOptions()
+		}
+		c, err := clerk.Dial(ctx, options)
+		if err != nil {
+			return err
+		}
+		r.various = append(r.various, c)
+	}
+	for i, options := range []mixed.WatchOptions{
+		{Name: "the local watcher"}, {Name: "the remote watcher"}, {Name: "the restarting watcher", Restart: watchRestart, KeysOnly: true},
+	} {
+		if err := r.variety.Watch(ctx, r.various[i%len(r.various)], options); err != nil {
+			return err
+		}
+	}
+	r.jobs = []job{
+		{r.ledger, workload.Options{Clerks: r.clerks, Timeout: transferTimeout}},
+		{r.history, workload.Options{Clerks: r.clerks, Clients: registerClients, Timeout: registerTimeout, Pause: registerPause}},
+		{r.variety, workload.Options{Clerks: r.various, Clients: mixedClients, Timeout: mixed.StepTimeout, Pause: mixedPause}},
+	}
+	for _, j := range r.jobs {
+		if err := j.workload.Setup(ctx, j.options.Clerks[0]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// startLoad starts the clients of all workloads. They run until stopLoad is called or ctx ends.
 func (r *run) startLoad(ctx context.Context) {
-	l := &r.load
-	ctx, l.stop = context.WithCancel(ctx)
-	l.phase++
-	phase := l.phase
-	l.working.Go(func() {
-		r.ledger.Run(ctx, r.clerks, bank.RunOptions{
-			Callers: r.options.Clerks, Seed: r.options.Seed + uint64(phase), Prefix: fmt.Sprintf("chaos-%d", phase), HurriedTimeout: hurriedTimeout,
-		})
-	})
-	l.working.Go(func() { r.mortals(ctx) })
-	l.working.Go(func() { r.watch.run(ctx) })
-	l.working.Go(func() { r.readAndWrite(ctx, phase) })
-	l.working.Go(func() { r.useAll(ctx, phase) })
+	r.driver = workload.NewDriver(ctx)
+	for _, j := range r.jobs {
+		r.loadSeeds++
+		j.options.Seed, j.options.ShortTimeout = r.options.Seed+r.loadSeeds, shortTimeout
+		r.driver.Start(j.workload.Step, j.options)
+	}
+	own := []*clerk.Clerk{r.watch.clerk}
+	r.driver.Start(r.watch.step, workload.Options{Clerks: own, Clients: len(r.watch.places) * (1 + readers), CancelOnStop: true})
+	r.driver.Start(r.crashClerk, workload.Options{Clerks: own, Seed: r.options.Seed + r.loadSeeds, Pause: crashPause, CancelOnStop: true})
 }
 
-// endLoad stops the load and waits for operations in progress.
-func (r *run) endLoad() {
-	r.load.stop()
-	r.load.working.Wait()
-}
+// stopLoad stops the clients and waits for their operations in flight. It adds their errors to r.loadErr.
+func (r *run) stopLoad() { r.loadErr = errors.Join(r.loadErr, r.driver.Finish()) }
 
 // calmly calls a function while the load is stopped.
 func (r *run) calmly(ctx context.Context, do func() error) error {
-	r.endLoad()
+	r.stopLoad()
 	defer r.startLoad(ctx)
 	return do()
+}
+
+// crashClerk dials a clerk and closes it with transfers in flight. The shards must resolve the transactions that it leaves prepared.
+func (r *run) crashClerk(ctx context.Context, client *workload.Client) error {
+	options := r.clerkOptions()
+	options.DrainTimeout, options.Hooks = time.Nanosecond, r.hooks()
+	c, err := clerk.Dial(ctx, options)
+	if err != nil {
+		return fmt.Errorf("chaos: dial a clerk to crash: %w", err)
+	}
+	driver := workload.NewDriver(ctx)
+	driver.Start(r.ledger.Step, workload.Options{Clerks: []*clerk.Clerk{c}, Clients: crashClients, Seed: client.Random.Uint64(), Timeout: transferTimeout})
+	err = env.Sleep(ctx, env.Machine(), crashAfter)
+	driver.Stop()
+	return errors.Join(err, c.Close(), driver.Finish())
 }

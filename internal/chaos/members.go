@@ -10,7 +10,6 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/testkit/bank"
 )
 
 // memberFaults change the members of the shards, one after the other, and of the coordinator.
@@ -93,11 +92,7 @@ func (r *run) verify(ctx context.Context) error {
 		if err := r.awaitStatus(limited); err != nil {
 			return err
 		}
-		total, err := bank.Total(limited, r.clerks[0], r.options.Accounts)
-		if want := int64(r.options.Accounts) * bank.Initial; err == nil && total != want {
-			err = fmt.Errorf("%w: the accounts hold %d, not %d", bank.ErrBooks, total, want)
-		}
-		if err != nil {
+		if _, err := r.ledger.CheckTotal(limited, r.clerks[0]); err != nil {
 			return err
 		}
 		return r.compareStates(limited)

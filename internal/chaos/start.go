@@ -8,7 +8,6 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -48,13 +47,10 @@ func (r *run) start(ctx context.Context, directory string) error {
 		}
 		r.clerks = append(r.clerks, c)
 	}
-	if err := r.startVariety(limited); err != nil {
-		return err
-	}
 	r.say("%d coordinator replicas and %d shards of %d replicas, replicated by %s, run in %s with their logs in %s, each a process of its own; "+
 		"%d clerks move money between %d accounts, which are placed by %s.",
 		r.options.Replicas, r.options.Shards, r.options.Replicas, r.options.Backend, r.options.Durability, r.options.Log, r.options.Clerks, r.options.Accounts, r.options.Placement)
-	return bank.OpenAccounts(limited, r.clerks[0], r.options.Accounts)
+	return r.setUpLoad(limited)
 }
 
 // openNetwork creates the links, and reports their kind.

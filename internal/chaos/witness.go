@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -26,9 +26,6 @@ type witness struct {
 	// highest is the largest timestamp that any clerk has received so far.
 	highest atomic.Uint64
 	gets    atomic.Int64
-
-	mu  sync.Mutex
-	err error
 }
 
 // place is the witness's object on one shard.
@@ -69,32 +66,13 @@ func (w *witness) raise(timestamp txn.Timestamp) {
 	}
 }
 
-// run writes and reads until ctx ends.
-func (w *witness) run(ctx context.Context) {
-	var work sync.WaitGroup
-	for _, p := range w.places {
-		work.Go(func() { w.loop(ctx, func() error { return w.write(ctx, p) }) })
-		for range readers {
-			work.Go(func() { w.loop(ctx, func() error { return w.read(ctx, p) }) })
-		}
+// step writes or reads one key. The first client of each key is its only writer.
+func (w *witness) step(ctx context.Context, client *workload.Client) error {
+	p := w.places[client.ID%len(w.places)]
+	if client.ID < len(w.places) {
+		return w.write(ctx, p)
 	}
-	work.Wait()
-}
-
-// loop repeats a function until ctx ends or an error is found.
-func (w *witness) loop(ctx context.Context, do func() error) {
-	for ctx.Err() == nil {
-		if err := do(); err != nil && ctx.Err() == nil {
-			w.fail(err)
-			return
-		}
-	}
-}
-
-func (w *witness) fail(err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.err = errors.Join(w.err, err)
+	return w.read(ctx, p)
 }
 
 // write increases the number by one. The transaction reads the number first, because validation against an old
@@ -176,20 +154,6 @@ func (w *witness) await(ctx context.Context, since time.Time) error {
 		}
 		return nil
 	})
-}
-
-func (w *witness) failure() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.err
-}
-
-// final returns an error that was found as a Final, so that a Poll does not continue.
-func (w *witness) final() error {
-	if err := w.failure(); err != nil {
-		return operator.Final{Err: err}
-	}
-	return nil
 }
 
 func (w *witness) close() error { return w.clerk.Close() }

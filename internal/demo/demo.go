@@ -34,6 +34,8 @@ const (
 	startTimeout  = 30 * time.Second
 	commitTimeout = 30 * time.Second
 	wholeTimeout  = 60 * time.Second
+	// transferTimeout limits one transfer. A transfer that times out is audited like any other.
+	transferTimeout = 10 * time.Second
 	// calm is how long the work continues undisturbed before each kill.
 	calm = time.Second
 )
@@ -47,7 +49,8 @@ type demo struct {
 	clerks    []*clerk.Clerk
 	tree      *tree.Tree
 	source    *tree.Source
-	moves     []tree.Moved
+	mover     *tree.Mover
+	ledger    *bank.Ledger
 	commits   atomic.Uint64
 	conflicts atomic.Uint64
 }
@@ -140,7 +143,8 @@ func (d *demo) load(ctx context.Context) (err error) {
 	if d.tree, err = tree.New(d.clerks[0], treeName); err != nil {
 		return err
 	}
-	if d.moves, err = d.source.PlanMoves(movesMax, d.options.Seed); err != nil {
+	moves, err := d.source.PlanMoves(movesMax, d.options.Seed)
+	if err != nil {
 		return err
 	}
 	total, err := d.source.Count()
@@ -161,27 +165,20 @@ func (d *demo) load(ctx context.Context) (err error) {
 	d.say("Stored %s: %d directories and %d files with their SHA-256, a transaction for each directory: %d in %s (%.0f/s).",
 		d.options.Tree, load.Directories, load.Files, load.Transactions, seconds(d.result.Loaded),
 		float64(load.Transactions)/d.result.Loaded.Seconds())
-	if _, err = d.tree.Verify(ctx, d.source, tree.VerifyOptions{}); err != nil {
+	d.mover, d.ledger = tree.NewMover(d.tree, d.source, moves), bank.NewLedger(accounts)
+	if err := d.mover.Setup(ctx, d.clerks[0]); err != nil {
 		return fmt.Errorf("demo: after the load: %w", err)
 	}
-	return bank.OpenAccounts(ctx, d.clerks[0], accounts)
+	return d.ledger.Setup(ctx, d.clerks[0])
 }
 
 func (d *demo) check(ctx context.Context) error {
-	report, err := d.tree.Verify(ctx, d.source.WithMoves(d.moves), tree.VerifyOptions{})
-	if err != nil {
-		return fmt.Errorf("demo: the tree with its moves: %w", err)
+	if err := d.mover.Check(ctx, d.clerks[0]); err != nil {
+		return fmt.Errorf("demo: verify the tree %w", err)
 	}
+	report := d.mover.Report()
 	d.say("Verified the tree with its moves in place: all %d directories, %d files and %d links are as they should be.",
 		report.Directories, report.Files, report.Links)
-	for i, move := range d.moves {
-		if err := d.treeOf(i).Move(ctx, move.To, move.From); err != nil {
-			return fmt.Errorf("demo: moving back: %w", err)
-		}
-	}
-	if _, err = d.tree.Verify(ctx, d.source, tree.VerifyOptions{}); err != nil {
-		return fmt.Errorf("demo: the tree moved back: %w", err)
-	}
 	again, err := d.tree.Load(ctx, d.source, tree.LoadOptions{})
 	if err != nil {
 		return err
@@ -204,8 +201,5 @@ func (d *demo) close() error {
 	}
 	return err
 }
-
-// treeOf returns the tree, accessed through one of the clerks.
-func (d *demo) treeOf(i int) *tree.Tree { return d.tree.With(d.clerks[i%len(d.clerks)]) }
 
 func seconds(took time.Duration) string { return fmt.Sprintf("%.1f s", took.Seconds()) }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/txn"
 )
 
 // aheadMost is by how much timestamps may be ahead of the time after changes of the coordinator's primary. While they wait for it, a
@@ -32,8 +31,10 @@ func (h *history) view(ctx context.Context, w *world, c *clerk.Clerk, read func(
 	})
 }
 
-// began returns since when acknowledged transactions have to be in a snapshot. The caller holds the lock.
+// began returns since when acknowledged transactions have to be in a snapshot.
 func (h *history) began(v clerk.Viewed) time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	if !h.past[v.Timestamp] {
 		return v.Began
 	}
@@ -47,12 +48,12 @@ func TestViewAgoIsNotOlderThanItSays(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.start()
 		defer w.close()
-		h := &history{start: time.Now(), writers: map[string]txn.Timestamp{}, counts: map[string]int{}}
+		h := newHistory()
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		var callers sync.WaitGroup
 		for n := range 4 {
-			c := w.clerk(t, fmt.Sprint("clerk ", n), func(o *clerk.Options) { o.Hooks = h.hooks() })
+			c := w.clerk(t, fmt.Sprint("clerk ", n), h.record)
 			callers.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
 					time.Sleep(w.between(0, 3*time.Millisecond))
@@ -69,8 +70,7 @@ func TestViewAgoIsNotOlderThanItSays(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		h.fill()
-		require.Greater(t, h.counts["viewed"], 1000)
-		require.NoError(t, check.Strict(h.all))
+		require.Greater(t, h.Counts().Views, 1000)
+		require.NoError(t, check.Strict(h.History()))
 	})
 }

@@ -30,7 +30,7 @@ func TestBackupsUnderFaults(t *testing.T) {
 		}
 		w.start()
 		t.Cleanup(w.close)
-		c, ctx, store, h := w.client(t), t.Context(), backup.NewDirectory(t.TempDir()), &history{counts: map[string]int{}}
+		c, ctx, store, h := w.client(t), t.Context(), backup.NewDirectory(t.TempDir()), newHistory()
 		for i := range 400 {
 			require.NoError(t, c.Put(ctx, fmt.Sprint(i), make([]byte, 8<<10)))
 		}

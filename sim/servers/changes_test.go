@@ -20,48 +20,6 @@ import (
 // changes is a history of transactions that change objects without reading them, expect values, and let objects expire.
 type changes struct{ *history }
 
-// reads returns reads whose bytes are compared. An object that has expired has no version that a write has.
-func (h changes) reads(seen []clerk.Read, conditions []txn.Condition) (reads []check.Read) {
-	for _, r := range seen {
-		read := check.Read{OID: r.OID, Version: r.Version, Present: r.Present, AnyVersion: !r.Present}
-		if r.Present {
-			read.Bytes = new(append([]byte{}, r.Bytes...))
-		}
-		reads = append(reads, read)
-	}
-	for _, c := range conditions {
-		read := check.Read{OID: c.OID, Present: c.Present, AnyVersion: true}
-		if c.Present {
-			read.Bytes = new(append([]byte{}, c.Value...))
-		}
-		reads = append(reads, read)
-	}
-	return reads
-}
-
-func (h changes) hooks() clerk.Hooks {
-	add := func(what string, t check.Transaction) {
-		h.count(what)
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.all = append(h.all, t)
-	}
-	return clerk.Hooks{
-		Committed: func(c clerk.Committed) {
-			add("committed", check.Transaction{
-				Name: c.Attempt.String(), TS: c.Attempt.TS, Start: h.stamp(c.Began), End: h.stamp(c.Answered),
-				Reads: h.reads(c.Reads, c.Conditions), Ranges: c.Ranges, Writes: check.WritesOf(c.Writes),
-			})
-		},
-		Viewed: func(v clerk.Viewed) {
-			add("viewed", check.Transaction{
-				TS: v.Timestamp, Snapshot: true, Start: h.stamp(v.Began), End: h.stamp(v.Answered), Reads: h.reads(v.Reads, nil), Ranges: v.Ranges,
-			})
-		},
-		Aborted: func(v txn.Verdict) { h.count("aborted " + v.Reason.String()) },
-	}
-}
-
 // write writes an object somehow. Those whose names begin with n hold numbers.
 func (h changes) write(w *world, tx *clerk.Txn, oid string) (txn.WriteEntry, error) {
 	n, lasts := int64(w.below(100)-50), w.between(time.Millisecond, 3*time.Second).Truncate(time.Millisecond)
@@ -106,10 +64,10 @@ func (h changes) work(living context.Context, w *world, c *clerk.Clerk, oids []s
 		})
 		return
 	}
-	var last attempted
+	var last clerk.Committed
 	does := w.below(6)
 	err := c.Update(ctx, func(tx *clerk.Txn) error {
-		last = attempted{start: time.Now()}
+		last = clerk.Committed{Began: time.Now()}
 		if does == 0 {
 			if _, err := tx.GetMulti(ctx, oids[w.below(len(oids))]); err != nil {
 				return err
@@ -137,18 +95,15 @@ func (h changes) work(living context.Context, w *world, c *clerk.Clerk, oids []s
 			if err != nil {
 				return err
 			}
-			last.writes = append(last.writes, entry)
+			last.Writes = append(last.Writes, entry)
 		}
 		return nil
 	})
 	var unknown *clerk.UnknownError
 	switch {
 	case errors.As(err, &unknown):
-		h.count("unknown")
-		last.attempt = unknown.Attempt
-		h.mu.Lock()
-		h.unknown = append(h.unknown, &last)
-		h.mu.Unlock()
+		last.Attempt = unknown.Attempt
+		h.AddUnknown(last)
 	case errors.Is(err, clerk.ErrCondition):
 		h.count("condition")
 	case err != nil:
@@ -163,9 +118,9 @@ func playChanges(t *testing.T, seed uint64) {
 		o.ThresholdLag, o.VersionHorizonLag, o.Format = 5*time.Second, 6*time.Second, 4
 	}
 	w.start()
-	h := changes{&history{start: time.Now(), counts: map[string]int{}}}
+	h := changes{newHistory()}
 	dial := func(name string) *clerk.Clerk {
-		return w.clerk(t, name, func(o *clerk.Options) { o.Hooks = h.hooks() })
+		return w.clerk(t, name, h.record)
 	}
 	running, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -174,16 +129,9 @@ func playChanges(t *testing.T, seed uint64) {
 	for n := range 4 {
 		callers.Go(func() {
 			c := dial(fmt.Sprintf("clerk %d", n))
-			var work sync.WaitGroup
-			for range 3 {
-				work.Go(func() {
-					for running.Err() == nil {
-						time.Sleep(w.between(0, 40*time.Millisecond))
-						h.work(running, w, c, oids)
-					}
-				})
-			}
-			work.Wait()
+			driver := w.startClients(running, c, func(ctx context.Context) { h.work(ctx, w, c, oids) })
+			<-running.Done()
+			require.NoError(t, driver.Finish())
 			require.NoError(t, c.Close())
 		})
 	}
@@ -192,24 +140,14 @@ func playChanges(t *testing.T, seed uint64) {
 	callers.Wait()
 	time.Sleep(15 * time.Second)
 	c := dial("the last")
-	for _, a := range h.unknown {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		outcome, err := c.Outcome(ctx, a.attempt)
-		cancel()
-		require.NoError(t, err)
-		if outcome.Committed {
-			h.all = append(h.all, check.Transaction{
-				Name: outcome.Attempt.String(), TS: outcome.Attempt.TS, Start: h.stamp(a.start), Writes: check.WritesOf(a.writes),
-			})
-		}
-	}
+	h.resolve(t, c)
 	require.NoError(t, c.Close())
 	time.Sleep(30 * time.Second)
 	w.requireResolved(t)
 	w.close()
-	t.Logf("seed %d: %v", seed, h.counts)
-	require.NoError(t, check.Strict(h.all), "seed %d", seed)
-	require.Greater(t, h.counts["committed"], 100)
+	t.Logf("seed %d: %+v, %v", seed, h.Counts(), h.counts)
+	require.NoError(t, check.Strict(h.History()), "seed %d", seed)
+	require.Greater(t, h.Counts().Updates, 100)
 }
 
 // TestHistoriesOfChanges: as TestHistories, with changes that do not read, conditions, and objects that expire.

@@ -316,7 +316,7 @@ func (w *world) upgradeShards(h *history) {
 
 func runModel(t *testing.T, seed uint64) {
 	w, format := startModelWorld(t, seed)
-	h := &history{counts: map[string]int{}}
+	h := newHistory()
 	running, stop := context.WithCancel(t.Context())
 	defer stop()
 	var callers sync.WaitGroup

@@ -17,7 +17,6 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/shardserver"
-	"github.com/viewline/viewline/txn"
 	shard "github.com/viewline/viewline/txn/history"
 )
 
@@ -28,7 +27,7 @@ func scans(t *testing.T, seed uint64, omitted omit.Set) (scanned int, wrong erro
 	w.tune = func(o *shardserver.Options) { o.Format, o.OmitHistory = shard.FormatScans, omitted }
 	w.start()
 	defer w.close()
-	h := &history{start: time.Now(), writers: map[string]txn.Timestamp{}, counts: map[string]int{}}
+	h := newHistory()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	name := func() string { return string(rune('a'+w.below(6))) + string(rune('a'+w.below(6))) }
@@ -42,7 +41,7 @@ func scans(t *testing.T, seed uint64, omitted omit.Set) (scanned int, wrong erro
 	}
 	var clerks []*clerk.Clerk
 	for n := range 4 {
-		c := w.clerk(t, fmt.Sprint("clerk", n), func(o *clerk.Options) { o.Hooks = h.hooks() })
+		c := w.clerk(t, fmt.Sprint("clerk", n), h.record)
 		clerks = append(clerks, c)
 		loop(func() error {
 			return c.Update(ctx, func(tx *clerk.Txn) error {
@@ -72,7 +71,7 @@ func scans(t *testing.T, seed uint64, omitted omit.Set) (scanned int, wrong erro
 	for _, c := range clerks {
 		require.NoError(t, c.Close())
 	}
-	return h.counts["viewed"], check.Serializable(h.all)
+	return h.Counts().Views, check.Serializable(h.History())
 }
 
 // through goes through a scan.

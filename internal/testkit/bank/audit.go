@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/viewline/viewline/clerk"
 )
@@ -21,79 +20,49 @@ type Audit struct {
 	UnknownAborted   int `json:"unknown_aborted"`
 }
 
-// Audit compares every answer that the clerks gave with the stored data, which it reads through its own clerk. Run
-// must have ended. If anything disagrees, the error is ErrBooks.
-func (l *Ledger) Audit(ctx context.Context, c *clerk.Clerk) (Audit, error) {
-	settling := l.Settle(ctx, c)
+// Check compares the result of every transfer with the stored data. If they disagree, the error is ErrBooks.
+func (l *Ledger) Check(ctx context.Context, c *clerk.Clerk) error {
+	resolveErr := l.Resolve(ctx, c)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	audit := Audit{Accounts: l.accounts, Committed: len(l.committed), Aborted: len(l.aborted)}
+	l.audit = Audit{
+		Accounts: l.accounts, Committed: len(l.committed), Aborted: len(l.aborted),
+		UnknownCommitted: len(l.settledCommitted), UnknownAborted: len(l.settledAborted),
+	}
 	if l.broken != nil {
-		return audit, l.broken
+		return l.broken
 	}
 	var err error
-	if audit.Total, err = Total(ctx, c, l.accounts); err != nil {
-		return audit, err
+	if l.audit.Total, err = l.CheckTotal(ctx, c); err != nil {
+		return err
 	}
-	if want := int64(l.accounts) * Initial; audit.Total != want {
-		return audit, fmt.Errorf("%w: the accounts hold %d, not %d", ErrBooks, audit.Total, want)
+	if resolveErr != nil {
+		return resolveErr
 	}
-	if settling != nil {
-		return audit, settling
+	if err := compare(ctx, c, slices.Concat(l.committed, l.settledCommitted), true); err != nil {
+		return err
 	}
-	audit.UnknownCommitted, audit.UnknownAborted = len(l.settledCommitted), len(l.settledAborted)
-	committed, aborted := slices.Concat(l.committed, l.settledCommitted), slices.Concat(l.aborted, l.settledAborted)
-	if err := compare(ctx, c, committed, true); err != nil {
-		return audit, err
-	}
-	return audit, compare(ctx, c, aborted, false)
+	return compare(ctx, c, slices.Concat(l.aborted, l.settledAborted), false)
 }
 
-// settlersMax limits the concurrent requests for outcomes.
-const settlersMax = 16
-
-// Settle asks for the outcomes of the transfers whose outcome is unknown. Shards remember outcomes only for a
-// limited time, so a long run must call Settle regularly. Run may continue meanwhile, but Settle and Audit must not
-// run concurrently. The next call asks again for outcomes that were not available.
-func (l *Ledger) Settle(ctx context.Context, c *clerk.Clerk) error {
+// Audit returns the figures of the last Check.
+func (l *Ledger) Audit() Audit {
 	l.mu.Lock()
-	open := l.unknown
-	l.unknown = nil
-	l.mu.Unlock()
-	var failed error // guarded by mu
-	var asking sync.WaitGroup
-	room := make(chan struct{}, settlersMax)
-	for _, lost := range open {
-		room <- struct{}{}
-		asking.Go(func() {
-			defer func() { <-room }()
-			happened, err := findOutcome(ctx, c, lost)
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			switch {
-			case err != nil:
-				l.unknown = append(l.unknown, lost)
-				if failed == nil {
-					failed = err
-				}
-			case happened:
-				l.settledCommitted = append(l.settledCommitted, lost.transfer)
-			default:
-				l.settledAborted = append(l.settledAborted, lost.transfer)
-			}
-		})
-	}
-	asking.Wait()
-	return failed
+	defer l.mu.Unlock()
+	return l.audit
 }
 
-// findOutcome asks whether a transfer with an unknown outcome has happened.
-func findOutcome(ctx context.Context, c *clerk.Clerk, lost unknown) (bool, error) {
-	outcome, err := c.Outcome(ctx, lost.err.Attempt)
-	if err != nil {
-		return false, fmt.Errorf("bank: outcome of transfer %s: %w", lost.transfer.ID, err)
-	}
-	return outcome.Committed, nil
+// Resolve looks up the unknown outcomes of transfers; see recorder.Unresolved. It may run concurrently with Step, but not with Check.
+func (l *Ledger) Resolve(ctx context.Context, c *clerk.Clerk) error {
+	return l.unresolved.Resolve(ctx, c, func(transfer Transfer, outcome clerk.Outcome) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if outcome.Committed {
+			l.settledCommitted = append(l.settledCommitted, transfer)
+		} else {
+			l.settledAborted = append(l.settledAborted, transfer)
+		}
+	})
 }
 
 // wrongMax limits the number of wrong records in an error.

@@ -26,10 +26,10 @@ func account(n int) string { return fmt.Sprintf("bank/account/%06d", n) }
 // shard, unless it is divided right there.
 func Beside(n int, name string) string { return account(n) + "/" + name }
 
-// OpenAccounts creates accounts 0 to count-1 with their initial balance. Existing accounts are not changed.
-func OpenAccounts(ctx context.Context, c *clerk.Clerk, count int) error {
-	for first := 0; first < count; first += batch {
-		oids := accounts(first, min(first+batch, count))
+// Setup creates the accounts with their initial balance. Existing accounts are not changed.
+func (l *Ledger) Setup(ctx context.Context, c *clerk.Clerk) error {
+	for first := 0; first < l.accounts; first += batch {
+		oids := accounts(first, min(first+batch, l.accounts))
 		err := c.Update(ctx, func(tx *clerk.Txn) error {
 			values, err := tx.GetMulti(ctx, oids...)
 			if err != nil {
@@ -135,9 +135,9 @@ func balance(value clerk.Value) (int64, error) {
 	return amount, nil
 }
 
-// Total returns the sum of all accounts in one snapshot.
-func Total(ctx context.Context, c *clerk.Clerk, count int) (int64, error) {
-	total := int64(0)
+// CheckTotal returns the sum of all balances in one snapshot. If the sum has changed, the error is ErrBooks.
+func (l *Ledger) CheckTotal(ctx context.Context, c *clerk.Clerk) (int64, error) {
+	total, count := int64(0), l.accounts
 	err := c.View(ctx, func(s *clerk.Snapshot) error {
 		for first := 0; first < count; first += batch {
 			values, err := s.GetMulti(ctx, accounts(first, min(first+batch, count))...)
@@ -154,5 +154,8 @@ func Total(ctx context.Context, c *clerk.Clerk, count int) (int64, error) {
 		}
 		return nil
 	})
+	if want := int64(count) * Initial; err == nil && total != want {
+		err = fmt.Errorf("%w: the balances add up to %d, want %d", ErrBooks, total, want)
+	}
 	return total, err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
@@ -23,17 +24,14 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const accountsInTests = 20
 
 // run transfers money until this many transfers have committed, and returns the ledger.
-func run(t *testing.T, c *clerk.Clerk, prefix string, commits int) *Ledger {
+func run(t *testing.T, c *clerk.Clerk, commits int) *Ledger {
 	t.Helper()
-	require.NoError(t, OpenAccounts(t.Context(), c, accountsInTests))
 	ledger := NewLedger(accountsInTests)
+	require.NoError(t, ledger.Setup(t.Context(), c))
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		ledger.Run(ctx, []*clerk.Clerk{c}, RunOptions{Callers: 4, Prefix: prefix})
-	}()
+	driver := workload.NewDriver(ctx)
+	driver.Start(ledger.Step, workload.Options{Clerks: []*clerk.Clerk{c}, Clients: 4})
 	for _, shard := range []txn.ShardID{0, 1, 2} {
 		after, err := ledger.NextCommit(shard)(ctx)
 		require.NoError(t, err)
@@ -43,8 +41,7 @@ func run(t *testing.T, c *clerk.Clerk, prefix string, commits int) *Ledger {
 		_, err := ledger.NextCommit(0)(ctx)
 		require.NoError(t, err)
 	}
-	cancel()
-	<-done
+	require.NoError(t, driver.Finish())
 	return ledger
 }
 
@@ -56,9 +53,9 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 	connected := clustertest.Clerk(t, c)
 	ctx := t.Context()
 
-	ledger := run(t, connected, "good", 50)
-	audit, err := ledger.Audit(ctx, connected)
-	require.NoError(t, err)
+	ledger := run(t, connected, 50)
+	require.NoError(t, ledger.Check(ctx, connected))
+	audit := ledger.Audit()
 	require.Equal(t, int64(accountsInTests*Initial), audit.Total)
 	require.Equal(t, Audit{Accounts: accountsInTests, Total: audit.Total, Committed: ledger.Counts().Committed}, audit)
 	require.GreaterOrEqual(t, audit.Committed, 50)
@@ -75,8 +72,8 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		require.Positive(t, within, "between accounts of one shard too")
 	})
 	testutil.Step(t, "opening again leaves balances alone", func(t *testing.T) {
-		require.NoError(t, OpenAccounts(ctx, connected, accountsInTests))
-		_, err := ledger.Audit(ctx, connected)
+		require.NoError(t, ledger.Setup(ctx, connected))
+		err := ledger.Check(ctx, connected)
 		require.NoError(t, err)
 	})
 	testutil.Step(t, "an acknowledged transfer that is not there", func(t *testing.T) {
@@ -84,7 +81,7 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		value, err := connected.Get(ctx, record)
 		require.NoError(t, err)
 		require.NoError(t, connected.Delete(ctx, record))
-		_, err = ledger.Audit(ctx, connected)
+		err = ledger.Check(ctx, connected)
 		require.ErrorIs(t, err, ErrBooks)
 		require.ErrorContains(t, err, record)
 		require.NoError(t, connected.Put(ctx, record, value))
@@ -93,14 +90,14 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		lying := NewLedger(accountsInTests)
 		lying.note(ledger.committed[3], time.Now(), clerk.ErrUnavailable)
 		require.Equal(t, map[string]int{clerk.ErrUnavailable.Error(): 1}, lying.Failures())
-		_, err := lying.Audit(ctx, connected)
+		err := lying.Check(ctx, connected)
 		require.ErrorIs(t, err, ErrBooks)
 	})
 	testutil.Step(t, "money made", func(t *testing.T) {
 		value, err := connected.Get(ctx, account(5))
 		require.NoError(t, err)
 		require.NoError(t, connected.Put(ctx, account(5), []byte("1000000")))
-		_, err = ledger.Audit(ctx, connected)
+		err = ledger.Check(ctx, connected)
 		require.ErrorIs(t, err, ErrBooks)
 		require.NoError(t, connected.Put(ctx, account(5), value))
 	})
@@ -120,11 +117,11 @@ func testUnknown(t *testing.T, c *cluster.Cluster) {
 	unsent := committed.Attempt
 	unsent.ID.Sequence += 100
 	ledger.note(never, time.Now(), &clerk.UnknownError{Attempt: unsent})
-	require.NoError(t, ledger.Settle(t.Context(), connected))
-	require.Empty(t, ledger.unknown, "a long run does not wait for the audit to ask")
+	require.NoError(t, ledger.Resolve(t.Context(), connected))
+	require.Equal(t, []int{1, 1}, []int{len(ledger.settledCommitted), len(ledger.settledAborted)}, "a long run does not wait for the audit to ask")
 	require.Equal(t, Counts{Unknown: 2}, ledger.Counts())
-	audit, err := ledger.Audit(t.Context(), connected)
-	require.NoError(t, err)
+	require.NoError(t, ledger.Check(t.Context(), connected))
+	audit := ledger.Audit()
 	require.Equal(t, []int{1, 1, 2}, []int{audit.UnknownCommitted, audit.UnknownAborted, ledger.Counts().Unknown})
 }
 
@@ -135,7 +132,7 @@ func TestLedgerBoundsWhatItKeepsOfErrors(t *testing.T) {
 	}
 	require.Len(t, ledger.Failures(), failuresMax)
 	ledger.note(Transfer{ID: "t"}, time.Now(), ErrBooks)
-	_, err := ledger.Audit(t.Context(), nil)
+	err := ledger.Check(t.Context(), nil)
 	require.ErrorIs(t, err, ErrBooks, "an impossible balance is found by the audit, whatever else is in order")
 }
 
@@ -147,9 +144,9 @@ func testWhatIsNotSettledStays(t *testing.T) {
 	c := clustertest.Clerk(t, clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1, Network: memnet.New()}))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	require.Error(t, ledger.Settle(ctx, c))
+	require.Error(t, ledger.Resolve(ctx, c))
 	require.Equal(t, Counts{Unknown: 1}, ledger.Counts())
-	_, err := ledger.Audit(ctx, c)
+	err := ledger.Check(ctx, c)
 	require.Error(t, err)
 }
 

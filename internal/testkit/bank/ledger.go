@@ -5,34 +5,37 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testkit/recorder"
+	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/txn"
 )
 
 // failuresMax limits the number of different errors that a ledger keeps.
 const failuresMax = 100
 
-// hurriedEvery: one transfer in hurriedEvery has the shorter timeout.
-const hurriedEvery = 5
-
-// Ledger records the result of every transfer, as reported by the clerk.
+// Ledger is the bank workload. It records the result of every transfer, as reported by the clerk.
 type Ledger struct {
-	accounts int
+	accounts   int
+	lastID     atomic.Uint64 // of a transfer
+	unresolved recorder.Unresolved[Transfer]
 
 	mu        sync.Mutex
 	committed []Transfer
 	aborted   []Transfer
-	unknown   []unknown
+	unknown   int // transfers whose outcome was unknown at first
 	// These had an unknown outcome at first, which was later found out.
 	settledCommitted, settledAborted []Transfer
 	failures                         map[string]int // at most failuresMax
 	broken                           error          // the first transfer that met an impossible balance
 	waiting                          []*waiting
+	audit                            Audit // of the last Check
 }
 
 // waiting is a caller that waits for a commit on a shard.
@@ -42,68 +45,19 @@ type waiting struct {
 	after chan time.Duration // gets one value
 }
 
-type unknown struct {
-	transfer Transfer
-	err      *clerk.UnknownError
-}
-
 // NewLedger returns an empty ledger for this number of accounts.
 func NewLedger(accounts int) *Ledger {
 	return &Ledger{accounts: accounts, failures: map[string]int{}}
 }
 
-// RunOptions configure Run.
-type RunOptions struct {
-	// Callers is the number of concurrent transfers; default 16.
-	Callers int
-	// Timeout limits each transfer; default 10 s.
-	Timeout time.Duration
-	// HurriedTimeout is the timeout of every fifth transfer; 0 means that these use Timeout too. If it ends during
-	// the commit, the outcome is unknown, and the audit asks for it.
-	HurriedTimeout time.Duration
-	// Pause is the time that a caller waits after each transfer.
-	Pause time.Duration
-	// Seed determines the accounts and amounts.
-	Seed uint64
-	// Prefix distinguishes the ids of this run from those of other runs.
-	Prefix string
-}
-
-// Run transfers money between random accounts until ctx ends. Each caller makes one transfer after another, and
-// uses the clerks in turn. Transfers in progress are completed.
-func (l *Ledger) Run(ctx context.Context, clerks []*clerk.Clerk, options RunOptions) {
-	if options.Callers <= 0 {
-		options.Callers = 16
-	}
-	if options.Timeout <= 0 {
-		options.Timeout = 10 * time.Second
-	}
-	var callers sync.WaitGroup
-	for caller := range options.Callers {
-		callers.Go(func() {
-			random := rand.New(rand.NewPCG(options.Seed, uint64(caller)))
-			c := clerks[caller%len(clerks)]
-			for n := 0; ctx.Err() == nil; n++ {
-				from := random.IntN(l.accounts)
-				to := (from + 1 + random.IntN(l.accounts-1)) % l.accounts
-				id := fmt.Sprintf("%s-%d-%d", options.Prefix, caller, n)
-				timeout := options.Timeout
-				if options.HurriedTimeout > 0 && n%hurriedEvery == 0 {
-					timeout = options.HurriedTimeout
-				}
-				l.one(ctx, c, NewTransfer(c, id, from, to, 1+random.Int64N(100)), timeout)
-				time.Sleep(options.Pause)
-			}
-		})
-	}
-	callers.Wait()
-}
-
-func (l *Ledger) one(ctx context.Context, c *clerk.Clerk, transfer Transfer, timeout time.Duration) {
-	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
-	defer cancel()
+// Step transfers a random amount between two random accounts and records the result.
+func (l *Ledger) Step(ctx context.Context, client *workload.Client) error {
+	from := client.Random.IntN(l.accounts)
+	to := (from + 1 + client.Random.IntN(l.accounts-1)) % l.accounts
+	transfer := NewTransfer(client.Clerk, strconv.FormatUint(l.lastID.Add(1), 10), from, to, 1+client.Random.Int64N(100))
 	began := time.Now()
-	l.note(transfer, began, transfer.Do(limited, c))
+	l.note(transfer, began, transfer.Do(ctx, client.Clerk))
+	return nil
 }
 
 func (l *Ledger) note(transfer Transfer, began time.Time, err error) {
@@ -115,7 +69,8 @@ func (l *Ledger) note(transfer Transfer, began time.Time, err error) {
 		l.committed = append(l.committed, transfer)
 		l.tell(transfer, began)
 	case errors.As(err, &lost):
-		l.unknown = append(l.unknown, unknown{transfer, lost})
+		l.unknown++
+		l.unresolved.Add(lost.Attempt, transfer)
 	default:
 		// Every other error means that nothing has happened, which the audit also checks.
 		l.aborted = append(l.aborted, transfer)
@@ -167,7 +122,7 @@ type Counts struct{ Committed, Aborted, Unknown int }
 func (l *Ledger) Counts() Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Counts{Committed: len(l.committed), Aborted: len(l.aborted), Unknown: len(l.unknown) + len(l.settledCommitted) + len(l.settledAborted)}
+	return Counts{Committed: len(l.committed), Aborted: len(l.aborted), Unknown: l.unknown}
 }
 
 // Failures returns the errors of transfers that did not happen, with their numbers.

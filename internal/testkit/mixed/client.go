@@ -10,13 +10,13 @@ import (
 
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testkit/workload"
 	"github.com/viewline/viewline/txn"
 )
 
 const (
-	// operationTimeout limits a transaction. One in hurriedEvery has the client's shorter timeout.
-	operationTimeout = 2 * time.Second
-	hurriedEvery     = 5
+	// StepTimeout is the longest timeout that a Step may have. The history recognizes a ViewAgo by its longer duration.
+	StepTimeout = 2 * time.Second
 	// Objects that expire last at most lastsMax.
 	lastsMax = 3 * time.Second
 	// scanMost is the largest Limit of a scan.
@@ -27,59 +27,27 @@ const (
 	writesMost = 3
 )
 
-// Client is one client. It runs one transaction after another.
-type Client struct {
-	// Seed is different for every client.
-	Seed uint64
-	// Clerk has the hooks of the history.
-	Clerk *clerk.Clerk
-	// Pause is the pause after each transaction.
-	Pause time.Duration
-	// Hurried is the timeout of every fifth transaction. If a fault delays such an update, its outcome is unknown.
-	Hurried time.Duration
-}
-
-// client is a Client that runs.
+// client holds the state of one Step.
 type client struct {
-	Client
+	id      int
+	Clerk   *clerk.Clerk
 	history *History
 	random  *rand.Rand
-	written []txn.WriteEntry // by the last run of an update's function
-	past    txn.Timestamp    // of the last View, which was taken at pastAt
-	pastAt  time.Time
+	written []txn.WriteEntry // by the last attempt of an update
 }
 
-// Run runs a client until ctx ends. Its last transaction is completed.
-func (h *History) Run(ctx context.Context, options Client) {
-	c := &client{Client: options, history: h, random: rand.New(rand.NewPCG(options.Seed, 11))}
-	pause := time.NewTimer(0)
-	defer pause.Stop()
-	for n := 1; h.room(); n++ {
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-			return
-		}
-		timeout := operationTimeout
-		if n%hurriedEvery == 0 {
-			timeout = c.Hurried
-		}
-		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
-		c.one(limited)
-		cancel()
-		pause.Reset(c.Pause)
+// Step runs one transaction of a random kind. The client's clerk must have the history's Hooks.
+func (h *History) Step(ctx context.Context, wc *workload.Client) error {
+	if !h.room() {
+		return workload.ErrDone
 	}
-}
-
-// one runs one transaction.
-func (c *client) one(ctx context.Context) {
-	start := c.history.stamp(time.Now())
-	c.written = nil
+	c := &client{id: wc.ID, Clerk: wc.Clerk, history: h, random: wc.Random}
+	began := time.Now()
 	var err error
 	switch c.random.IntN(10) {
 	case 0:
 		err = c.Clerk.View(ctx, func(s *clerk.Snapshot) error {
-			c.past, c.pastAt = s.Timestamp(), time.Now()
+			h.lastViews.Store(c.id, lastView{s.Timestamp(), time.Now()})
 			return c.look(ctx, s)
 		})
 	case 1:
@@ -103,17 +71,20 @@ func (c *client) one(ctx context.Context) {
 		})
 	}
 	if err != nil {
-		c.history.note(err, start, c.written)
+		h.note(err, began, c.written)
 	}
+	return nil
 }
 
 // lookBack reads what was there at the client's last View, if that was not long ago.
 func (c *client) lookBack(ctx context.Context) error {
-	if c.past == 0 || time.Since(c.pastAt) > pastMax {
+	stored, _ := c.history.lastViews.Load(c.id)
+	last, ok := stored.(lastView)
+	if !ok || time.Since(last.taken) > pastMax {
 		return nil
 	}
-	defer c.history.lookBack(c.past)()
-	return c.Clerk.ViewAt(ctx, c.past, func(s *clerk.Snapshot) error { return c.look(ctx, s) })
+	defer c.history.lookBack(last.timestamp)()
+	return c.Clerk.ViewAt(ctx, last.timestamp, func(s *clerk.Snapshot) error { return c.look(ctx, s) })
 }
 
 // look reads a part of a range, and one object.

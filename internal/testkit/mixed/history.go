@@ -10,6 +10,7 @@ import (
 
 	"github.com/viewline/viewline/check"
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testkit/recorder"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -40,26 +41,24 @@ type Counts struct {
 	Expired  int `json:"expired"`
 }
 
-// History records what clients and watchers were told. It is safe for concurrent use.
+// History is the mixed workload. It records the results of clients and the events of watchers. It is safe for concurrent use.
 type History struct {
-	began   time.Time
-	objects []string
-	ranges  []clerk.Range
+	objects   []string
+	ranges    []clerk.Range
+	recorder  *recorder.Recorder
+	lastViews sync.Map // client ID -> lastView
 
-	mu           sync.Mutex // guards what follows
-	transactions []check.Transaction
-	unknown      []lost
-	counts       Counts
-	past         map[txn.Timestamp]int // how many clients are reading as of an earlier snapshot
-	watchers     []*watcher
-	err          error // the first one that must not be
+	mu       sync.Mutex            // guards the fields below
+	counts   Counts                // except those that the recorder keeps
+	past     map[txn.Timestamp]int // the number of ViewAt calls in flight, by timestamp
+	watchers []*watcher
+	err      error // the first error that no fault explains
 }
 
-// lost is an update whose outcome is unknown.
-type lost struct {
-	attempt txn.Attempt
-	writes  []txn.WriteEntry
-	start   uint64
+// lastView is the most recent snapshot of a client.
+type lastView struct {
+	timestamp txn.Timestamp
+	taken     time.Time
 }
 
 // objectsEach is the number of objects with each prefix.
@@ -73,7 +72,7 @@ func Middle(prefix string) string { return object(prefix, objectsEach/2) }
 
 // New returns an empty history that begins now, for objects with some prefixes. There must be no such objects yet.
 func New(prefixes ...string) *History {
-	h := &History{began: time.Now(), past: map[txn.Timestamp]int{}}
+	h := &History{recorder: recorder.New(recorder.Options{KeepValues: true}), past: map[txn.Timestamp]int{}}
 	for _, prefix := range prefixes {
 		h.ranges = append(h.ranges, clerk.Prefix(prefix))
 		for n := range objectsEach {
@@ -83,27 +82,18 @@ func New(prefixes ...string) *History {
 	return h
 }
 
-// Hooks returns the hooks that every Clerk of a Client needs. No other Client may use such a clerk.
+// Hooks returns the hooks for the clerks of this workload. Other workloads must not use those clerks.
 func (h *History) Hooks() clerk.Hooks {
-	return clerk.Hooks{Committed: h.committed, Viewed: h.viewed}
+	return clerk.Hooks{Committed: h.recorder.Committed, Viewed: h.viewed}
 }
 
-func (h *History) committed(c clerk.Committed) {
-	t := check.Transaction{TS: c.Attempt.TS, Reads: readsOf(c.Reads), Ranges: c.Ranges, Writes: check.WritesOf(c.Writes)}
-	for _, condition := range c.Conditions {
-		read := check.Read{OID: condition.OID, Present: condition.Present, AnyVersion: true}
-		if read.Present {
-			read.Bytes = new(append([]byte{}, condition.Value...))
-		}
-		t.Reads = append(t.Reads, read)
-	}
-	h.add(t, c.Began, c.Answered)
-}
+// Setup does nothing, because the keys start out absent. Watchers are started with Watch.
+func (*History) Setup(context.Context, *clerk.Clerk) error { return nil }
 
 // agoMin is the least age of a ViewAgo. Another View does not take that long. agoSlack is how much older than its age a snapshot may be
 // after changes of the coordinator's primary.
 const (
-	agoMin   = operationTimeout + time.Second
+	agoMin   = StepTimeout + time.Second
 	agoSlack = 10 * time.Second
 )
 
@@ -134,54 +124,26 @@ func (h *History) isPast(ts txn.Timestamp) bool {
 
 func (h *History) viewed(v clerk.Viewed) {
 	if h.isPast(v.Timestamp) {
-		v.Began = h.began // it need not have what was acknowledged since
+		v.Began = time.Time{} // it need not have what was acknowledged since
 	}
 	if v.Answered.Sub(v.Began) >= agoMin {
 		v.Began = v.Began.Add(-agoSlack)
 	}
-	h.add(check.Transaction{TS: v.Timestamp, Snapshot: true, Reads: readsOf(v.Reads), Ranges: v.Ranges}, v.Began, v.Answered)
-}
-
-// readsOf leaves out the versions of absent objects: one that has expired has none that a write has.
-func readsOf(seen []clerk.Read) []check.Read {
-	reads := make([]check.Read, len(seen))
-	for i, read := range seen {
-		reads[i] = check.Read{OID: read.OID, Version: read.Version, Present: read.Present, AnyVersion: !read.Present}
-		if read.Present {
-			reads[i].Bytes = new(append([]byte{}, read.Bytes...))
-		}
-	}
-	return reads
-}
-
-func (h *History) add(t check.Transaction, began, answered time.Time) {
-	t.Start, t.End = h.stamp(began), h.stamp(answered)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.transactions = append(h.transactions, t)
-	h.counts.Scans += len(t.Ranges)
-	if t.Snapshot {
-		h.counts.Views++
-	} else {
-		h.counts.Updates++
-	}
+	h.recorder.Viewed(v)
 }
 
 // after records what an object was right after a transaction, as that was told.
 func (h *History) after(ts txn.Timestamp, seen check.Read) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.transactions = append(h.transactions, check.Transaction{TS: ts, Snapshot: true, Reads: []check.Read{seen}})
+	h.recorder.Add(check.Transaction{TS: ts, Snapshot: true, Reads: []check.Read{seen}})
 	h.counts.Sums++
 }
-
-// stamp converts a time to the history's clock; never 0. A ViewAgo may have begun before the history.
-func (h *History) stamp(t time.Time) uint64 { return uint64(max(t.Sub(h.began), 0)) + 1 }
 
 func (h *History) room() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.transactions) < transactionsMax && h.err == nil
+	return len(h.recorder.History()) < transactionsMax && h.err == nil
 }
 
 // isImpossible reports whether no fault of the cluster explains an error.
@@ -193,13 +155,12 @@ func isImpossible(err error) bool {
 }
 
 // note records how a transaction ended that the hooks have not seen.
-func (h *History) note(err error, start uint64, writes []txn.WriteEntry) {
+func (h *History) note(err error, began time.Time, writes []txn.WriteEntry) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var unknown *clerk.UnknownError
 	if errors.As(err, &unknown) {
-		h.unknown = append(h.unknown, lost{attempt: unknown.Attempt, writes: writes, start: start})
-		h.counts.Unknown++
+		h.recorder.AddUnknown(clerk.Committed{Attempt: unknown.Attempt, Began: began, Writes: writes})
 		return
 	}
 	h.counts.Refused++
@@ -208,41 +169,25 @@ func (h *History) note(err error, start uint64, writes []txn.WriteEntry) {
 	}
 }
 
-// Settle finds out what became of the updates whose outcome is unknown. Shards remember outcomes only for a limited time, so a long run
-// must call it regularly. Clients may be running.
-func (h *History) Settle(ctx context.Context, c *clerk.Clerk) error {
-	h.mu.Lock()
-	open := h.unknown
-	h.unknown = nil
-	h.mu.Unlock()
-	for i, u := range open {
-		outcome, err := c.Outcome(ctx, u.attempt)
-		h.mu.Lock()
-		if err != nil {
-			h.unknown = append(h.unknown, open[i:]...) // for the next call
-			h.mu.Unlock()
-			return fmt.Errorf("variety: outcome of %v: %w", u.attempt, err)
-		}
-		if outcome.Committed {
-			h.counts.Settled++
-			h.transactions = append(h.transactions, check.Transaction{TS: outcome.Attempt.TS, Start: u.start, Writes: check.WritesOf(u.writes)})
-		}
-		h.mu.Unlock()
-	}
-	return nil
+// Resolve looks up the unknown outcomes of updates; see recorder.Unresolved. It may run concurrently with Step.
+func (h *History) Resolve(ctx context.Context, c *clerk.Clerk) error {
+	return h.recorder.Resolve(ctx, c)
 }
 
 // Counts may be called while clients run.
 func (h *History) Counts() Counts {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.counts
+	counts, recorded := h.counts, h.recorder.Counts()
+	counts.Updates, counts.Views, counts.Scans = recorded.Updates, recorded.Views, recorded.Scans
+	counts.Unknown, counts.Settled = recorded.Unknown, recorded.UnknownCommitted
+	return counts
 }
 
 // Check asks for the outcomes that are still unknown, lets the watchers come to the end of what has happened, and compares everything.
 // No client may be running. The errors are an ErrWrong, which also has what package check says, and those of Settle.
 func (h *History) Check(ctx context.Context, c *clerk.Clerk) error {
-	if err := h.Settle(ctx, c); err != nil {
+	if err := h.Resolve(ctx, c); err != nil {
 		return err
 	}
 	watches, err := h.endWatches(ctx, c)
@@ -258,9 +203,10 @@ func (h *History) judge(watches []check.Watch) error {
 	if h.err != nil {
 		return h.err
 	}
-	err := check.Strict(h.transactions)
+	history := h.recorder.History()
+	err := check.Strict(history)
 	if err == nil {
-		err = check.Watches(h.transactions, watches...)
+		err = check.Watches(history, watches...)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrWrong, err)

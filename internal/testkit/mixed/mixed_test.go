@@ -3,7 +3,6 @@ package mixed
 import (
 	"context"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
+	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -39,8 +39,9 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 
 	watches[1].Events = slices.Delete(watches[1].Events, 5, 6)
 	require.ErrorIs(t, h.judge(watches), check.ErrWatch)
-	changed := slices.IndexFunc(h.transactions, func(t check.Transaction) bool { return len(t.Reads) > 0 && t.Reads[0].Present })
-	h.transactions[changed].Reads[0].Present = false
+	history := h.recorder.History()
+	changed := slices.IndexFunc(history, func(t check.Transaction) bool { return len(t.Reads) > 0 && t.Reads[0].Present })
+	history[changed].Reads[0].Present = false
 	require.ErrorContains(t, h.judge(watches), "should have read")
 }
 
@@ -48,23 +49,21 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 func runUntilEnough(t *testing.T, h *History, connected *clerk.Clerk) {
 	ctx, end := context.WithTimeout(t.Context(), time.Minute)
 	defer end()
-	var clients sync.WaitGroup
+	driver := workload.NewDriver(t.Context())
 	for seed := range uint64(4) {
 		// How long an update has to last for an unknown outcome depends on the machine.
-		hurried := time.Millisecond << seed
-		clients.Go(func() { h.Run(ctx, Client{Seed: seed, Clerk: connected, Hurried: hurried}) })
+		driver.Start(h.Step, workload.Options{Clerks: []*clerk.Clerk{connected}, Seed: seed, Timeout: StepTimeout, ShortTimeout: time.Millisecond << seed})
 	}
 	look := time.NewTicker(50 * time.Millisecond)
 	defer look.Stop()
 	var err error
 	for err == nil && least(h.Counts()) <= 3 && ctx.Err() == nil {
 		<-look.C
-		err = h.Settle(t.Context(), connected)
+		err = h.Resolve(t.Context(), connected)
 	}
-	end()
-	clients.Wait()
+	require.NoError(t, driver.Finish())
 	require.NoError(t, err)
-	require.NoError(t, h.Settle(t.Context(), connected))
+	require.NoError(t, h.Resolve(t.Context(), connected))
 }
 
 // least returns the smallest of the counts that a test needs.

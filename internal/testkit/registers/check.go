@@ -1,11 +1,14 @@
 package registers
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/viewline/viewline/clerk"
 )
 
 // Errors of Check.
@@ -16,8 +19,9 @@ var (
 	ErrUndecided = errors.New("registers: not judged in time")
 )
 
-// Check checks the history within a time limit. No client may be running.
-func (h *History) Check(timeout time.Duration) error {
+// Check verifies that the history is linearizable.
+func (h *History) Check(context.Context, *clerk.Clerk) error {
+	timeout := h.checkTimeout
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch porcupine.CheckOperationsTimeout(model(), h.operations, timeout) {

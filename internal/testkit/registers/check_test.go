@@ -42,29 +42,29 @@ func TestCheck(t *testing.T) {
 		{"one of two objects", []porcupine.Operation{put("a", "x", 1, 2), put("b", "y", 3, 4), get("a", "x", 5, 6), get("b", "", 7, 8)}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := &History{operations: c.operations}
+			h := &History{checkTimeout: enough, operations: c.operations}
 			if c.good {
-				require.NoError(t, h.Check(enough))
+				require.NoError(t, h.Check(t.Context(), nil))
 			} else {
-				require.ErrorIs(t, h.Check(enough), ErrNotLinearizable)
+				require.ErrorIs(t, h.Check(t.Context(), nil), ErrNotLinearizable)
 			}
 		})
 	}
 }
 
 func TestCheckNamesTheObject(t *testing.T) {
-	h := &History{operations: []porcupine.Operation{get("good", "", 1, 2), get("bad", "x", 3, 4)}}
-	require.ErrorContains(t, h.Check(enough), "bad, 1 operations")
-	require.NotContains(t, h.Check(enough).Error(), "good")
+	h := &History{checkTimeout: enough, operations: []porcupine.Operation{get("good", "", 1, 2), get("bad", "x", 3, 4)}}
+	require.ErrorContains(t, h.Check(t.Context(), nil), "bad, 1 operations")
+	require.NotContains(t, h.Check(t.Context(), nil).Error(), "good")
 }
 
 // TestUndecidedIsNoPass: a history with many puts of unknown outcome, and a read of a value that none of them
 // wrote, cannot be decided quickly.
 func TestUndecidedIsNoPass(t *testing.T) {
-	h := New()
+	h := New(nil, time.Millisecond)
 	for range 40 {
 		h.operations = append(h.operations, put("a", "same", 1, math.MaxInt64), put("a", "other", 1, math.MaxInt64))
 	}
 	h.operations = append(h.operations, get("a", "neither", 2, 3))
-	require.ErrorIs(t, h.Check(time.Millisecond), ErrUndecided)
+	require.ErrorIs(t, h.Check(t.Context(), nil), ErrUndecided)
 }

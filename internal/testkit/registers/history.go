@@ -3,25 +3,24 @@ package registers
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"math/rand/v2"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/anishathalye/porcupine"
 
 	"github.com/viewline/viewline/clerk"
+	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
 // operationsMax limits the length of a history. Clients stop when it is reached.
 const operationsMax = 4_000_000
 
-// Timeouts of an operation, and of asking for the outcome of a put whose outcome is unknown.
-const (
-	operationTimeout = 2 * time.Second
-	outcomeTimeout   = 30 * time.Second
-)
+// outcomeTimeout limits the lookup of a put's unknown outcome.
+const outcomeTimeout = 30 * time.Second
 
 // access is the input and the result of one operation on one object.
 type access struct {
@@ -44,74 +43,43 @@ type Counts struct {
 	Refused int `json:"refused"`
 }
 
-// History records what clients did, and when. It is safe for concurrent use.
+// History is the register workload. It records every operation with its call and return time. It is safe for concurrent use.
 type History struct {
-	began time.Time
+	began        time.Time
+	chooseKey    func(*rand.Rand) string
+	checkTimeout time.Duration
+	lastValue    atomic.Uint64
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	operations []porcupine.Operation
 	counts     Counts
 }
 
-// New returns an empty history that begins now. The objects that the clients will use must be absent.
-func New() *History { return &History{began: time.Now()} }
-
-// Client is one client. It does one operation after another.
-type Client struct {
-	// ID is different for every client.
-	ID    int
-	Clerk *clerk.Clerk
-	// Object chooses the object of the next operation.
-	Object func(random *rand.Rand) string
-	// Pause is the pause after each operation.
-	Pause time.Duration
-	// Hurried is the timeout of every fifth operation, instead of 2 s; 0 means that these have 2 s too. If a fault
-	// delays such a put, its outcome is unknown, and the client asks for it.
-	Hurried time.Duration
+// New returns an empty history that begins now. chooseKey picks the key of each operation; the keys must not exist yet.
+// checkTimeout limits Check.
+func New(chooseKey func(*rand.Rand) string, checkTimeout time.Duration) *History {
+	return &History{began: time.Now(), chooseKey: chooseKey, checkTimeout: checkTimeout}
 }
 
-// hurriedEvery: one operation in hurriedEvery has the shorter timeout.
-const hurriedEvery = 5
+// Setup does nothing, because the registers start out absent.
+func (*History) Setup(context.Context, *clerk.Clerk) error { return nil }
 
-// patience returns the timeout of the client's nth operation.
-func (c *Client) patience(n int) time.Duration {
-	if c.Hurried > 0 && n%hurriedEvery == 0 {
-		return c.Hurried
+// Step runs one Put, Get or GetLatest. Every value is written only once, so each read identifies its writer.
+func (h *History) Step(ctx context.Context, client *workload.Client) error {
+	if !h.room() {
+		return workload.ErrDone
 	}
-	return operationTimeout
-}
-
-// Run runs a client until ctx ends. It reads, with Get and GetLatest, and writes. Every value is written only once,
-// so each read identifies its writer.
-func (h *History) Run(ctx context.Context, client Client) {
-	random := rand.New(rand.NewPCG(uint64(client.ID), 7))
-	for n := 0; ctx.Err() == nil && h.room(); n++ {
-		a := access{oid: client.Object(random), put: random.IntN(2) == 0}
-		patient, cancel := context.WithTimeout(context.WithoutCancel(ctx), client.patience(n))
-		switch {
-		case a.put:
-			a.value = fmt.Sprintf("%d/%d", client.ID, n)
-			h.put(patient, client, a)
-		case random.IntN(2) == 0:
-			h.get(patient, client.ID, a, client.Clerk.Get)
-		default:
-			h.get(patient, client.ID, a, client.Clerk.GetLatest)
-		}
-		cancel()
-		rest(ctx, client.Pause)
+	a := access{oid: h.chooseKey(client.Random), put: client.Random.IntN(2) == 0}
+	switch {
+	case a.put:
+		a.value = strconv.FormatUint(h.lastValue.Add(1), 10)
+		h.put(ctx, client, a)
+	case client.Random.IntN(2) == 0:
+		h.get(ctx, client.ID, a, client.Clerk.Get)
+	default:
+		h.get(ctx, client.ID, a, client.Clerk.GetLatest)
 	}
-}
-
-func rest(ctx context.Context, pause time.Duration) {
-	if pause <= 0 {
-		return
-	}
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	return nil
 }
 
 func (h *History) room() bool {
@@ -124,7 +92,7 @@ func (h *History) now() int64 { return time.Since(h.began).Nanoseconds() }
 
 // put writes within its context's time. If the outcome is unknown, it asks for it at once; that answer is final.
 // Puts that certainly did not happen are not part of the history.
-func (h *History) put(patient context.Context, client Client, a access) {
+func (h *History) put(patient context.Context, client *workload.Client, a access) {
 	call := h.now()
 	err := client.Clerk.Put(patient, a.oid, []byte(a.value))
 	var lost *clerk.UnknownError
