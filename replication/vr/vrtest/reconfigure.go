@@ -8,23 +8,17 @@ import (
 
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
-	"github.com/viewline/viewline/replication/vr/storage"
 )
 
 // Add starts a new replica and returns its id, which is above all others. It learns from the members, and becomes one
 // by Reconfigure.
 func (g *Group) Add(ctx context.Context) (replication.ReplicaID, error) {
-	_, leader, err := g.await(ctx)
+	primary, err := g.replicas.Primary(ctx)
 	if err != nil {
 		return 0, err
 	}
-	members := leader.Status().Members
-	var id replication.ReplicaID
-	g.alter(func() {
-		id = replication.ReplicaID(len(g.replicas) + 1)
-		g.ids = append(slices.Clone(g.ids), id)
-		g.replicas = append(g.replicas, &member{storage: storage.NewMemory(), joining: true, members: members})
-	})
+	id := g.replicas.Add()
+	g.joined.Store(id, primary.Replica.Status().Members)
 	return id, g.Restart(id)
 }
 
@@ -40,16 +34,16 @@ func (g *Group) Reconfigure(ctx context.Context, members ...replication.ReplicaI
 	pause := time.NewTicker(vr.TickIntervalDefault)
 	defer pause.Stop()
 	for made := (replication.Report{}); ; {
-		_, leader, err := g.await(ctx)
+		primary, err := g.replicas.Primary(ctx)
 		if err != nil {
 			return replication.Report{}, err
 		}
-		present := leader.Membership()
+		present := primary.Replica.Membership()
 		if made.Epoch > 0 && present.Epoch >= made.Epoch && slices.Equal(idsOf(present.Members), members) {
 			return made, nil
 		}
 		change.Epoch = present.Epoch + 1
-		report, err := leader.Reconfigure(ctx, change)
+		report, err := primary.Replica.Reconfigure(ctx, change)
 		switch {
 		case err == nil:
 			made = report
@@ -116,26 +110,13 @@ func (g *Group) Replace(ctx context.Context, id replication.ReplicaID) (replicat
 	return fresh, g.end(ctx, id)
 }
 
-// await waits until a replica leads.
-func (g *Group) await(ctx context.Context) (replication.ReplicaID, *vr.Replica, error) {
-	for {
-		id, _, err := g.Primary(ctx)
-		if err != nil {
-			return 0, nil, err
-		}
-		if replica := g.Replica(id); replica != nil {
-			return id, replica, nil
-		}
-	}
-}
-
 // without returns the present members except one.
 func (g *Group) without(ctx context.Context, id replication.ReplicaID) ([]replication.ReplicaID, error) {
-	_, leader, err := g.await(ctx)
+	primary, err := g.replicas.Primary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(leader.Status().Members, func(member replication.ReplicaID) bool { return member == id }), nil
+	return slices.DeleteFunc(primary.Replica.Status().Members, func(member replication.ReplicaID) bool { return member == id }), nil
 }
 
 // end stops a replica, if it runs, once it has left.
