@@ -11,7 +11,7 @@ func TestLimitsAndExpiry(t *testing.T) {
 	for name, profile := range map[string]func(*Params){"limits": limits, "expiry": expiry} {
 		t.Run(name, func(t *testing.T) {
 			r := row{mix: profile}
-			totals := Play{Start: *start, Count: max(*seeds/20, 10), Params: r.params}.Run(t.Context())
+			totals := Play{Start: *start, Count: max(*seedCount/20, 10), Params: r.params}.Run(t.Context())
 			for _, failure := range totals.Failures {
 				t.Errorf("seed %d: %.300q", failure.Seed, failure.Problems)
 			}

@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"context"
-	"runtime"
-	"sync"
-	"sync/atomic"
 
+	"github.com/viewline/viewline/sim/internal/seeds"
 	"github.com/viewline/viewline/sim/virtual"
 )
 
@@ -37,46 +35,29 @@ const repeatEvery = 50
 
 // Run runs the seeds on all cores until all are done, enough have failed, or the context ends.
 func (p Play) Run(ctx context.Context) *Totals {
-	var (
-		totals  Totals
-		mu      sync.Mutex // guards totals
-		next    atomic.Uint64
-		stop    atomic.Bool
-		workers sync.WaitGroup
-	)
-	if p.FailuresMax == 0 {
-		p.FailuresMax = 5
-	}
 	if p.Params == nil {
 		p.Params = Drawn
 	}
-	for range runtime.GOMAXPROCS(0) {
-		workers.Go(func() {
+	var totals Totals
+	seeds.Range[Report]{
+		Start: p.Start, Count: p.Count, RepeatEvery: repeatEvery, FailuresMax: p.FailuresMax,
+		NewWorker: func() (func(uint64) (Report, uint64), func()) {
 			var pool virtual.Pool
-			defer pool.Close()
-			for i := next.Add(1) - 1; i < p.Count && !stop.Load() && ctx.Err() == nil; i = next.Add(1) - 1 {
-				seed := p.Start + i
+			return func(seed uint64) (Report, uint64) {
 				report := playSeed(seed, p.Params(seed), nil, &pool)
-				again := report.Hash
-				if seed%repeatEvery == 0 {
-					again = playSeed(seed, p.Params(seed), nil, &pool).Hash
-				}
-				mu.Lock()
-				totals.add(&report)
-				if again != report.Hash {
-					totals.TwoWays = append(totals.TwoWays, seed)
-				}
-				if len(totals.Failures)+len(totals.TwoWays) >= p.FailuresMax {
-					stop.Store(true)
-				}
-				if p.Progress != nil && totals.Seeds%p.ProgressEvery == 0 {
-					p.Progress(&totals)
-				}
-				mu.Unlock()
+				return report, report.Hash
+			}, pool.Close
+		},
+		Add: func(report *Report, deterministic bool) int {
+			if totals.add(report); !deterministic {
+				totals.TwoWays = append(totals.TwoWays, report.Seed)
 			}
-		})
-	}
-	workers.Wait()
+			if p.Progress != nil && totals.Seeds%p.ProgressEvery == 0 {
+				p.Progress(&totals)
+			}
+			return len(totals.Failures) + len(totals.TwoWays)
+		},
+	}.Run(ctx)
 	return &totals
 }
 

@@ -226,7 +226,7 @@ func TestMixtures(t *testing.T) {
 	for _, mix := range append(rare(), primaries, behind, doubt, away, old, others, scans, changes, ago, marks) {
 		t.Run(nameOf(mix), func(t *testing.T) {
 			r := row{mix: mix}
-			totals := Play{Start: *start, Count: max(testutil.Size[uint64](1, 5), *seeds/50), Params: r.params}.Run(t.Context())
+			totals := Play{Start: *start, Count: max(testutil.Size[uint64](1, 5), *seedCount/50), Params: r.params}.Run(t.Context())
 			require.Empty(t, totals.TwoWays)
 			for _, failure := range totals.Failures {
 				t.Errorf("seed %d: %q", failure.Seed, failure.Problems)

@@ -14,9 +14,9 @@ import (
 
 // The flags play other seeds than those of an ordinary test run.
 var (
-	seeds = flag.Uint64("seeds", testutil.Size[uint64](60, 300), "how many seeds TestSeeds plays")
-	start = flag.Uint64("start", 1, "the first of them")
-	seed  = flag.Uint64("seed", 1, "the seed that TestReplay plays, with what happens in it under -v")
+	seedCount = flag.Uint64("seeds", testutil.Size[uint64](60, 300), "how many seeds TestSeeds plays")
+	start     = flag.Uint64("start", 1, "the first of them")
+	seed      = flag.Uint64("seed", 1, "the seed that TestReplay plays, with what happens in it under -v")
 )
 
 // TestReplay plays one seed twice: the second run is the same as the first.
@@ -37,15 +37,15 @@ func TestReplay(t *testing.T) {
 }
 
 func TestSeeds(t *testing.T) {
-	totals := Play{Start: *start, Count: *seeds}.Run(t.Context())
+	totals := Play{Start: *start, Count: *seedCount}.Run(t.Context())
 	require.Empty(t, totals.TwoWays, "these go two ways")
 	for _, failure := range totals.Failures {
 		t.Errorf("seed %d: %q", failure.Seed, failure.Problems)
 	}
 	// Some events happen in few seeds.
-	for next := *start + *seeds; totals.Seeds >= 200 && slices.Contains(totals.Coverage[:], 0); next += *seeds {
+	for next := *start + *seedCount; totals.Seeds >= 200 && slices.Contains(totals.Coverage[:], 0); next += *seedCount {
 		require.Less(t, next, *start+4000, "something has not happened once: %v", totals.Coverage)
-		more := Play{Start: next, Count: *seeds}.Run(t.Context())
+		more := Play{Start: next, Count: *seedCount}.Run(t.Context())
 		require.Empty(t, more.Failures)
 		for event, count := range more.Coverage {
 			totals.Coverage[event] += count

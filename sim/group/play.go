@@ -2,9 +2,8 @@ package group
 
 import (
 	"context"
-	"runtime"
-	"sync"
-	"sync/atomic"
+
+	"github.com/viewline/viewline/sim/internal/seeds"
 )
 
 // Play describes which seeds to run.
@@ -51,43 +50,27 @@ const repeatEvery = 100
 
 // Run runs the seeds on all cores until all are done, enough have failed, or the context ends.
 func (p Play) Run(ctx context.Context) *Totals {
-	var (
-		totals  Totals
-		mu      sync.Mutex // guards totals
-		next    atomic.Uint64
-		stop    atomic.Bool
-		workers sync.WaitGroup
-	)
-	if p.FailuresMax == 0 {
-		p.FailuresMax = 5
-	}
-	for range runtime.GOMAXPROCS(0) {
-		workers.Go(func() {
-			options := p.Options
+	var totals Totals
+	seeds.Range[Report]{
+		Start: p.Start, Count: p.Count, RepeatEvery: repeatEvery, FailuresMax: p.FailuresMax,
+		NewWorker: func() (func(uint64) (Report, uint64), func()) {
 			var player Player
-			options.Trace = nil
-			for i := next.Add(1) - 1; i < p.Count && !stop.Load() && ctx.Err() == nil; i = next.Add(1) - 1 {
-				options.Seed = p.Start + i
+			return func(seed uint64) (Report, uint64) {
+				options := p.Options
+				options.Seed, options.Trace = seed, nil
 				report := player.Run(options)
-				again := report.EventHash
-				if options.Seed%repeatEvery == 0 {
-					again = player.Run(options).EventHash
-				}
-				mu.Lock()
-				totals.add(&report)
-				if again != report.EventHash {
-					totals.TwoWays = append(totals.TwoWays, options.Seed)
-				}
-				if len(totals.Failures)+len(totals.TwoWays) >= p.FailuresMax {
-					stop.Store(true)
-				}
-				if p.Progress != nil && totals.Seeds%p.ProgressEvery == 0 {
-					p.Progress(&totals)
-				}
-				mu.Unlock()
+				return report, report.EventHash
+			}, func() {}
+		},
+		Add: func(report *Report, deterministic bool) int {
+			if totals.add(report); !deterministic {
+				totals.TwoWays = append(totals.TwoWays, report.Seed)
 			}
-		})
-	}
-	workers.Wait()
+			if p.Progress != nil && totals.Seeds%p.ProgressEvery == 0 {
+				p.Progress(&totals)
+			}
+			return len(totals.Failures) + len(totals.TwoWays)
+		},
+	}.Run(ctx)
 	return &totals
 }
