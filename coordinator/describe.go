@@ -13,7 +13,7 @@ func (s *Server) Describe(status *pb.ReplicaStatus, _ bool) {
 	if status.Counters == nil {
 		status.Counters = map[string]uint64{}
 	}
-	s.run.Turn(func() {
+	s.run.Step(func() {
 		s.compare()
 		hash := s.state.Hash()
 		status.StateHash, status.Applied, status.Serving = hash[:], uint64(s.applied), s.lead != nil && s.lead.serving

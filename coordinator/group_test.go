@@ -251,12 +251,12 @@ func (m *member) Close() error { return nil }
 
 // state returns a copy of the member's replicated state, which changes whenever the mark is raised.
 func (m *member) state() (current *state.State) {
-	m.server.run.Turn(func() { current = new(*m.server.state) })
+	m.server.run.Step(func() { current = new(*m.server.state) })
 	return current
 }
 
 func (m *member) lowMarks() (count uint64) {
-	m.server.run.Turn(func() { count = m.server.counts.lowMarks })
+	m.server.run.Step(func() { count = m.server.counts.lowMarks })
 	return count
 }
 

@@ -13,7 +13,7 @@ import (
 // Handle serves one request. It never blocks. It calls respond exactly once, from any goroutine, possibly before
 // Handle returns; respond must not block. A zero deadline means that the caller waits without limit.
 func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
-	s.run.Turn(func() {
+	s.run.Step(func() {
 		s.counts.requests++
 		w := &waiter{deadline: deadline, respond: respond}
 		switch body := request.GetBody().(type) {

@@ -78,7 +78,7 @@ func (s *Server) look() {
 			own.Address = s.address(present, status.Primary)
 		}
 		standing := s.membership(replicator, present, status.Replica)
-		s.run.Turn(func() {
+		s.run.Step(func() {
 			if own != s.own || !standing.equal(s.standing) {
 				s.own, s.standing = own, standing
 				s.publish()
@@ -146,7 +146,7 @@ func (s *Server) raiseMark(l *lead, nowMillis uint64) {
 // usually takes less than 600 ms. A replica that does not lead returns at once.
 func (s *Server) PrepareHandover(ctx context.Context) {
 	var wait time.Duration
-	s.run.Turn(func() {
+	s.run.Step(func() {
 		if s.lead != nil {
 			wait = time.Duration(s.oracle.BeginHandover(s.nowMillis())) * time.Millisecond
 		}

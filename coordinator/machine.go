@@ -21,7 +21,7 @@ type machine struct{ server *Server }
 // Apply executes operations. An invalid or outdated operation has no effect, and its result says so.
 func (m machine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	s, results := m.server, make([][]byte, len(operations))
-	s.run.Turn(func() {
+	s.run.Step(func() {
 		for i, encoded := range operations {
 			results[i] = tookEffect
 			operation, err := decodeOperation(encoded)
@@ -50,7 +50,7 @@ func (s *Server) changeTo(changed *state.State, applied replication.OpNumber) {
 // Snapshot captures the state. The map is immutable, so nothing is copied.
 func (m machine) Snapshot() (_ replication.Snapshot, err error) {
 	shot := &snapshot{}
-	m.server.run.Turn(func() {
+	m.server.run.Step(func() {
 		shot.bytes, err = encodeCheckpoint(m.server.state, m.server.applied)
 	})
 	if err != nil {
@@ -72,7 +72,7 @@ func (m machine) Restore(r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	m.server.run.Turn(func() { m.server.changeTo(restored, applied) })
+	m.server.run.Step(func() { m.server.changeTo(restored, applied) })
 	return nil
 }
 

@@ -7,7 +7,7 @@ import "github.com/viewline/viewline/txn"
 // start is always 0: the coordinator keeps no history. The only error is ErrNotServing.
 func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp, err error)) {
 	var err error
-	s.run.Turn(func() {
+	s.run.Step(func() {
 		switch {
 		case s.lead == nil:
 			err = ErrNotServing

@@ -87,7 +87,7 @@ func (s *Server) changedUser(took bool) *pb.Response {
 // Upgrade gives the group's log a format, on the primary of this view, and calls done when the group has it. The caller has made sure that
 // all members can read it.
 func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
-	s.run.Turn(func() {
+	s.run.Step(func() {
 		l := s.lead
 		switch {
 		case l == nil || l.view != view || !l.serving:

@@ -46,12 +46,12 @@ func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStr
 	if err := s.enterWatch(stream.Context()); err != nil {
 		return err
 	}
-	defer s.run.Turn(s.leaveWatch)
+	defer s.run.Step(s.leaveWatch)
 	e, seen := s.options.Env, seen{}
 	for heartbeat := e.Now(); ; {
 		var news *pb.WatchMapResponse
 		var changed <-chan struct{}
-		s.run.Turn(func() { news, changed = s.newsFor(&seen, !s.run.Now().Before(heartbeat)) })
+		s.run.Step(func() { news, changed = s.newsFor(&seen, !s.run.Now().Before(heartbeat)) })
 		if changed == nil {
 			return nil
 		}
@@ -78,7 +78,7 @@ func (s *Server) refuseOlder(request *pb.WatchMapRequest) error {
 		return nil
 	}
 	var names bool
-	s.run.Turn(func() {
+	s.run.Step(func() {
 		present := s.present()
 		names = present != nil && present.Technique == state.Names
 	})
@@ -96,7 +96,7 @@ func (s *Server) refuseOlder(request *pb.WatchMapRequest) error {
 // enterWatch adds a watcher, and waits until the group was asked for news.
 func (s *Server) enterWatch(ctx context.Context) (err error) {
 	asked := make(chan struct{})
-	s.run.Turn(func() {
+	s.run.Step(func() {
 		switch {
 		case s.closed:
 			err = status.Error(codes.Unavailable, "this coordinator is closing")

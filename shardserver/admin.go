@@ -21,7 +21,7 @@ var (
 //
 // Errors are ErrFormat and ErrNotServing. After the latter the group may get the format nevertheless.
 func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
-	s.turns.Turn(func() {
+	s.turns.Step(func() {
 		now := s.state.Format()
 		switch {
 		case format == now:
@@ -52,7 +52,7 @@ var errNotReset = errors.New("shardserver: the history was not reset")
 // replica refuses older snapshots and watch positions. A restore calls it on the primary, and retries after any error.
 func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp, err error)) {
 	finish := func(start txn.Timestamp, err error) { s.turns.Then(func() { done(start, err) }) }
-	s.turns.Turn(func() {
+	s.turns.Step(func() {
 		s.timestamps.fetch(func(start txn.Timestamp, err error) {
 			switch lead := s.serving(); {
 			case err != nil:
@@ -77,7 +77,7 @@ func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp
 
 // SetMemoryMax changes Options.MemoryMax.
 func (s *Server) SetMemoryMax(bytes int64) {
-	s.turns.Turn(func() {
+	s.turns.Step(func() {
 		s.options.MemoryMax = bytes
 		s.front.SetMemoryMax(bytes)
 	})

@@ -18,7 +18,7 @@ func (m *machine) Apply(first replication.OpNumber, encoded [][]byte) [][]byte {
 	var results []history.Result // nil: they are not read
 	var proposals []*proposal
 	known := false
-	s.turns.Turn(func() {
+	s.turns.Step(func() {
 		if len(s.proposed) == 0 {
 			return
 		}
@@ -29,7 +29,7 @@ func (m *machine) Apply(first replication.OpNumber, encoded [][]byte) [][]byte {
 	})
 	if !known { // it was not all proposed here
 		s.decode(first, encoded, operations)
-		s.turns.Turn(func() { s.apply(txn.OpNumber(first), operations, results) })
+		s.turns.Step(func() { s.apply(txn.OpNumber(first), operations, results) })
 	}
 	answers := make([][]byte, len(encoded))
 	for i, p := range proposals {
@@ -117,7 +117,7 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 // Snapshot captures the state. It is written while later operations are applied.
 func (m *machine) Snapshot() (replication.Snapshot, error) {
 	captured := &snapshot{}
-	m.server.turns.Turn(func() { captured.state = m.server.state.Snapshot() })
+	m.server.turns.Step(func() { captured.state = m.server.state.Snapshot() })
 	return captured, nil
 }
 
@@ -129,7 +129,7 @@ func (m *machine) Restore(r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	s.turns.Turn(func() {
+	s.turns.Step(func() {
 		s.endLead(s.lead)
 		err = s.install(state)
 		s.terminator.scanSoon()

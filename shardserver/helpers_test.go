@@ -74,7 +74,7 @@ func pass(duration time.Duration) {
 
 // locked calls a function in a server's turn.
 func locked[T any](server *Server, look func() T) (seen T) {
-	server.turns.Turn(func() { seen = look() })
+	server.turns.Step(func() { seen = look() })
 	return seen
 }
 

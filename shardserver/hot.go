@@ -107,7 +107,7 @@ func (h *hotObjects) hottest(now time.Time) (objects []hotObject, since time.Tim
 
 // HotObjects returns the objects about which transactions conflicted most lately. It returns nil if this replica does not serve.
 func (s *Server) HotObjects() (response *pb.HotObjectsResponse) {
-	s.turns.Turn(func() {
+	s.turns.Step(func() {
 		if s.serving() == nil {
 			return
 		}

@@ -17,7 +17,7 @@ import (
 func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	c := &call{server: s, deadline: deadline, respond: respond, bytes: callBytes}
 	work, err := c.parse(request)
-	s.turns.Turn(func() {
+	s.turns.Step(func() {
 		switch {
 		case !c.enter() || c.expired(): // it is answered
 		case err != nil:

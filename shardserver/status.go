@@ -67,7 +67,7 @@ func (s *Server) Describe(status *pb.ReplicaStatus, stateHash bool) {
 		status.Counters = make(map[string]uint64, 64)
 	}
 	var snapshot *history.Snapshot
-	s.turns.Turn(func() {
+	s.turns.Step(func() {
 		_, owned := s.state.Owned()
 		status.Serving = s.serving() != nil && owned
 		status.Applied, status.Format = uint64(s.state.Applied()), s.state.Format()
@@ -188,7 +188,7 @@ const (
 // UndecidedTxns describes the oldest transactions that the shard has prepared and that are not decided yet. It returns nil if this replica
 // does not serve.
 func (s *Server) UndecidedTxns() (response *pb.UndecidedTxnsResponse) {
-	s.turns.Turn(func() {
+	s.turns.Step(func() {
 		if s.serving() == nil {
 			return
 		}

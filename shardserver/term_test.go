@@ -184,7 +184,7 @@ func TestReadUnderAnEarlierLeadIsNotAnswered(t *testing.T) {
 		snapshot := begin(server, snapshotRequest(c.stamp(), x), time.Time{})
 		require.False(t, latest.answered() || snapshot.answered())
 		before := leadOf(server)
-		server.turns.Turn(func() { server.endLead(before) })
+		server.turns.Step(func() { server.endLead(before) })
 		pass(time.Second)
 		require.NotNil(t, leadOf(server), "the view is still its own: it has led again")
 		require.NotSame(t, before, leadOf(server))

@@ -351,7 +351,7 @@ func (t *terminator) send(work *termination, send terminate.Send) {
 				event = terminate.Reply{Send: send, Verdict: parsed}
 			}
 		}
-		s.turns.Turn(func() {
+		s.turns.Step(func() {
 			if t.running[work.attempt] == work {
 				_, replied := event.(terminate.Reply)
 				t.redriver.heard(send.Shard, replied, s.turns.Now())

@@ -201,7 +201,7 @@ func TestHurriedAttemptsAreBounded(t *testing.T) {
 			for i := range attempts {
 				attempts[i].ID.Sequence = uint64(round*hurriedMax + i + 1)
 			}
-			terminator.server.turns.Turn(func() { terminator.hurry(attempts) })
+			terminator.server.turns.Step(func() { terminator.hurry(attempts) })
 			if round < 2 {
 				synctest.Wait()
 			}

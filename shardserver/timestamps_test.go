@@ -58,7 +58,7 @@ func TestCommitsNowWithoutTheCoordinator(t *testing.T) {
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commit()))
 		c.setSilent(errors.New("no primary"))
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, commit()))
-		server.turns.Turn(func() { server.timestamps.commits.inFlight = true }) // as if the coordinator did not answer
+		server.turns.Step(func() { server.timestamps.commits.inFlight = true }) // as if the coordinator did not answer
 		waiting := []*pending{begin(server, commit(), time.Time{}), begin(server, commit(), time.Time{})}
 		require.Contains(t, requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, commit())).GetMessage(), "wait for the coordinator to issue their commit timestamps")
 		require.NoError(t, server.Close())
@@ -135,12 +135,12 @@ func TestPrepareNowWithoutATimestamp(t *testing.T) {
 		c.older = &route.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "the coordinator does not serve requests of this kind"}
 		c.mu.Unlock()
 		requireStatus(t, txn.StatusRefused, txn.NeedsNewerTimestamp, ask(t, server, prepare()))
-		server.turns.Turn(func() { require.Equal(t, uint64(2), server.counts.refusedFor[txn.NeedsNewerTimestamp]) })
+		server.turns.Step(func() { require.Equal(t, uint64(2), server.counts.refusedFor[txn.NeedsNewerTimestamp]) })
 		c.mu.Lock()
 		c.older = errors.New("no primary")
 		c.mu.Unlock()
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, prepare()))
-		server.turns.Turn(func() { server.timestamps.waiting[waitTimestamp] = 2 }) // as if the coordinator did not answer
+		server.turns.Step(func() { server.timestamps.waiting[waitTimestamp] = 2 }) // as if the coordinator did not answer
 		requireCode(t, pb.Code_CODE_OVERLOADED, begin(server, prepare(), time.Time{}).await(t))
 	})
 }

@@ -33,7 +33,7 @@ type Runner struct {
 	due        time.Time // when the timer runs out; zero: never
 	// effects are to be carried out after the turn. carrying: a goroutine does that.
 	effects, spare []func()
-	carrying       bool
+	runningEffects bool
 }
 
 // New returns a Runner without a Replicator.
@@ -58,7 +58,7 @@ func (r *Runner) Attach(replicator replication.Replicator, lead func(replication
 	r.calls.Go(r.env, func() {
 		for {
 			event, ok := env.Receive(r.ctx, r.env, replicator.Events())
-			r.Turn(func() {
+			r.Step(func() {
 				if r.closed {
 					event = replication.Event{}
 				}
@@ -72,8 +72,8 @@ func (r *Runner) Attach(replicator replication.Replicator, lead func(replication
 	return true
 }
 
-// Turn calls do alone, and then carries out what was asked for meanwhile.
-func (r *Runner) Turn(do func()) {
+// Step calls do alone, and then carries out what was asked for meanwhile.
+func (r *Runner) Step(do func()) {
 	r.begin()
 	do()
 	r.end()
@@ -85,26 +85,26 @@ func (r *Runner) begin() {
 }
 
 func (r *Runner) end() {
-	if r.carrying {
+	if r.runningEffects {
 		r.mu.Unlock()
 		return // the goroutine that does it will see the new effects
 	}
-	r.carrying = true
-	r.carry(carriedMax)
+	r.runningEffects = true
+	r.runEffects(inlineEffectsMax)
 }
 
-// carriedMax is how many effects a caller of Turn carries out, including those of other callers, before a goroutine
+// inlineEffectsMax is how many effects a caller of Turn carries out, including those of other callers, before a goroutine
 // takes over. On a busy machine there may always be more.
-const carriedMax = 256
+const inlineEffectsMax = 256
 
-// carry carries out effects until there are no more. It is called with mu held, and releases it.
-func (r *Runner) carry(most int) {
+// runEffects carries out effects until there are no more. It is called with mu held, and releases it.
+func (r *Runner) runEffects(most int) {
 	for len(r.effects) > 0 {
 		if most <= 0 {
 			r.mu.Unlock()
 			r.calls.Go(r.env, func() {
 				r.mu.Lock()
-				r.carry(math.MaxInt)
+				r.runEffects(math.MaxInt)
 			})
 			return
 		}
@@ -119,7 +119,7 @@ func (r *Runner) carry(most int) {
 		r.mu.Lock()
 		r.spare = effects
 	}
-	r.carrying = false
+	r.runningEffects = false
 	r.mu.Unlock()
 }
 
@@ -174,7 +174,7 @@ func (r *Runner) Call(most time.Duration, work func(ctx context.Context) (then f
 		r.calls.Go(r.env, func() {
 			ctx, cancel := env.WithTimeout(r.ctx, r.env, most)
 			defer cancel()
-			r.Turn(work(ctx))
+			r.Step(work(ctx))
 		})
 	})
 }
@@ -195,7 +195,7 @@ func (r *Runner) WakeAt(at time.Time) {
 }
 
 func (r *Runner) timeout() {
-	r.Turn(func() {
+	r.Step(func() {
 		due := r.due
 		if r.closed || due.IsZero() || r.wake == nil {
 			return
@@ -212,7 +212,7 @@ func (r *Runner) timeout() {
 // Close runs a last turn, ends the contexts of all Calls, and waits for them. Operations that the Replicator still has
 // are answered when it finishes them. Closing twice is harmless.
 func (r *Runner) Close(last func()) {
-	r.Turn(func() {
+	r.Step(func() {
 		if r.closed {
 			return
 		}

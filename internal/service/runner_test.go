@@ -35,7 +35,7 @@ func TestTurnsDoNotOverlap(t *testing.T) {
 	require.True(t, runner.Attach(r, func(replication.Event) {}, func() {}))
 	require.False(t, runner.Attach(r, nil, nil), "it has a Replicator")
 	var order []string
-	runner.Turn(func() {
+	runner.Step(func() {
 		runner.Propose(1, []byte("a"), func(replication.Result) {
 			order = append(order, "a is done")
 			runner.Propose(1, []byte("c"), func(replication.Result) { order = append(order, "c is done") })
@@ -60,7 +60,7 @@ func TestWakeAtAndEvents(t *testing.T) {
 				runner.WakeAt(began.Add(5 * time.Second))
 			}
 		})
-		runner.Turn(func() {
+		runner.Step(func() {
 			runner.WakeAt(began.Add(3 * time.Second))
 			runner.WakeAt(began.Add(time.Second))
 			runner.WakeAt(began.Add(2 * time.Second))
@@ -81,7 +81,7 @@ func TestCallsEndWithClose(t *testing.T) {
 			<-ctx.Done()
 			return func() { ended = append(ended, ctx.Err()) }
 		}
-		runner.Turn(func() {
+		runner.Step(func() {
 			runner.Call(time.Second, call)
 			runner.Call(time.Hour, call)
 		})
@@ -101,9 +101,9 @@ func TestACallerReturnsWhileThereIsMore(t *testing.T) {
 				<-returned
 				return
 			}
-			runner.Turn(func() { runner.Then(again) })
+			runner.Step(func() { runner.Then(again) })
 		}
-		runner.Turn(func() { runner.Then(again) })
+		runner.Step(func() { runner.Then(again) })
 		close(returned)
 		runner.Close(func() {})
 		require.Equal(t, 1000, count)
@@ -114,7 +114,7 @@ func TestACallerReturnsWhileThereIsMore(t *testing.T) {
 func TestWakeBeforeAttach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		runner, woken := service.New(env.Machine()), 0
-		runner.Turn(func() { runner.WakeAt(runner.Now()) })
+		runner.Step(func() { runner.WakeAt(runner.Now()) })
 		time.Sleep(time.Second)
 		runner.Attach(&replicator{events: make(chan replication.Event)}, func(replication.Event) {}, func() { woken++ })
 		synctest.Wait()
