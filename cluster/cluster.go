@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/backend"
 )
 
 // Options describe a cluster inside one process. Only Directory is required.
@@ -51,7 +52,7 @@ func (o *Options) Validate() error {
 	if o.Directory == "" {
 		return fmt.Errorf("%w: no Directory", ErrOptions)
 	}
-	if err := server.CheckBackend(o.Backend); err != nil {
+	if _, err := backend.Lookup(o.Backend); err != nil {
 		return fmt.Errorf("%w: %w", ErrOptions, err)
 	}
 	for _, field := range []struct {

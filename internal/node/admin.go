@@ -53,7 +53,7 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	if s.Failure != nil {
 		described.Failure = s.Failure.Error()
 	}
-	if r.Group == coordinatorGroup {
+	if r.Group == CoordinatorGroup {
 		described.NewestFormat = FormatSettings
 	}
 	maps.Copy(described.Counters, s.Counters)

@@ -47,7 +47,7 @@ func (d *Directory) Identity() Identity {
 }
 
 // RaiseFormat gives the directory a newer format, durably: from then on older releases refuse it. It never lowers the
-// format. Errors are ErrIdentity for an unknown format, ErrClosed, and those of the file system.
+// format. Errors are ErrIdentity for an unknown format, fs.ErrClosed, and those of the file system.
 func (d *Directory) RaiseFormat(format uint32) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -60,7 +60,7 @@ func (d *Directory) RaiseFormat(format uint32) error {
 		return nil
 	}
 	if d.closed { // another process may have it by now
-		return ErrClosed
+		return fs.ErrClosed
 	}
 	if err := os.WriteFile(formatPath(d.path, format), nil, 0o600); err != nil { // writeIdentity syncs the directory
 		return fmt.Errorf("node: recording a format: %w", err)

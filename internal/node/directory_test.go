@@ -1,6 +1,7 @@
 package node
 
 import (
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -197,6 +198,6 @@ func TestTheFormatOfADirectoryOnlyRises(t *testing.T) {
 	require.EqualValues(t, 1, formatOf())
 	require.NoError(t, os.Remove(filepath.Join(path, temporaryFile)))
 	require.NoError(t, d.Close())
-	require.ErrorIs(t, d.RaiseFormat(2), ErrClosed)
+	require.ErrorIs(t, d.RaiseFormat(2), fs.ErrClosed)
 	require.EqualValues(t, 1, formatOf())
 }

@@ -11,8 +11,6 @@ var (
 	ErrOptions = errors.New("node: bad options")
 	// ErrDuplicate: the node already hosts a replica of that group.
 	ErrDuplicate = errors.New("node: group hosted twice")
-	// ErrClosed: the node is closed.
-	ErrClosed = errors.New("node: closed")
 )
 
 // Errors of FormatDirectory and OpenDirectory.

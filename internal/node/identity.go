@@ -22,12 +22,12 @@ const (
 	FormatSettings = 6
 )
 
-// coordinatorGroup is the coordinator's group.
-const coordinatorGroup = 0
+// CoordinatorGroup is the coordinator's group.
+const CoordinatorGroup = 0
 
 // newestFormat returns the newest format of a group's directories that this program knows.
 func newestFormat(group uint32) uint32 {
-	if group == coordinatorGroup {
+	if group == CoordinatorGroup {
 		return FormatSettings
 	}
 	return FormatNewest

@@ -11,13 +11,12 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-const (
-	// handoverTimeout limits how long Drain waits for other nodes to take over the primary's roles of this one.
-	// Without the handover, clients would have to wait until the groups notice that their primaries are gone.
-	handoverTimeout = time.Second
-	// transferTimeout limits a TransferPrimary whose caller sets no timeout.
-	transferTimeout = 10 * time.Second
-)
+// handoverTimeout limits how long Drain waits for other nodes to take over the primary's roles of this one.
+// Without the handover, clients would have to wait until the groups notice that their primaries are gone.
+const handoverTimeout = time.Second
+
+// transferTimeout limits a TransferPrimary whose caller sets no timeout.
+const transferTimeout = 10 * time.Second
 
 // handOver makes all replicas of this node that are primaries hand over that role, in parallel.
 func (n *Node) handOver(ctx context.Context) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/server/backend"
 )
 
 // unstartedFile is in a data directory from init until the replica's first start, which creates the storage. It has
@@ -20,8 +21,8 @@ import (
 const unstartedFile = "UNSTARTED"
 
 // markUnstarted allows the first start of a replica to create its storage.
-func markUnstarted(data string, backend backend, log string) error {
-	return writeDurably(filepath.Join(data, unstartedFile), []byte(strings.TrimSpace(backend.name()+" "+cmp.Or(log, backend.newLog()))+"\n"))
+func markUnstarted(data string, impl backend.Backend, log string) error {
+	return writeDurably(filepath.Join(data, unstartedFile), []byte(strings.TrimSpace(impl.Name()+" "+cmp.Or(log, impl.DefaultLog()))+"\n"))
 }
 
 // readUnstarted returns the content of unstartedFile. backend is empty if there is no such file.
@@ -40,20 +41,18 @@ func readUnstarted(data string) (backend, log string, err error) {
 // holds the directory's lock. Without unstartedFile nothing is created: a replica that has lost its log must not start
 // with an empty one.
 func createStorage(config *NodeConfig) error {
-	backend, err := backendOf(config.Backend)
+	impl, err := backend.Lookup(config.Backend)
 	if err != nil {
 		return err
 	}
-	if err := checkHolder(backend, config.Data); err != nil {
+	if err := checkHolder(impl, config.Data); err != nil {
 		return err
 	}
 	intended, log, err := readUnstarted(config.Data)
 	if err != nil || intended == "" {
 		return err
 	}
-	initial := *config
-	initial.Log = log
-	if err := backend.create(&initial); err != nil {
+	if err := impl.CreateStorage(backend.StorageOptions{Directory: config.Data, Durability: config.Durability, Log: log}); err != nil {
 		return fmt.Errorf("cluster: creating the log: %w", err)
 	}
 	if err = os.Remove(filepath.Join(config.Data, unstartedFile)); err == nil {
@@ -61,6 +60,30 @@ func createStorage(config *NodeConfig) error {
 	}
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
+	}
+	return nil
+}
+
+// ErrBackend means that a data directory was created for a different backend than the one in its node's file.
+var ErrBackend = errors.New("cluster: the data directory is another backend's")
+
+// checkHolder returns an error if a data directory was created for another backend.
+func checkHolder(own backend.Backend, data string) error {
+	intended, _, err := readUnstarted(data)
+	if err != nil {
+		return err
+	}
+	for _, other := range backend.All() {
+		if other.Name() == own.Name() {
+			continue
+		}
+		switch exists, err := other.HasStorage(data); {
+		case err != nil:
+			return fmt.Errorf("cluster: %w", err)
+		case exists, intended == other.Name():
+			return fmt.Errorf("%w: %s was made for backend %s, and this node's file says %s: a group keeps the backend it began with, so set "+
+				"backend = %q there again; for a group with another, set up a new cluster and copy what is stored", ErrBackend, data, other.Name(), own.Name(), other.Name())
+		}
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func TestCopyingTheOutputOfInitAgainUndoesNoUpgradeOrRestore(t *testing.T) {
 	directory, err := node.OpenDirectory(data, identity)
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(directory.RaiseFormat(node.FormatNewest), directory.Close()))
-	require.NoError(t, os.Rename(filepath.Join(data, restoreFile), filepath.Join(data, restoredFile)))
+	require.NoError(t, markRestored(data))
 
 	copyOver(t, original, data)
 	directory, err = node.OpenDirectory(data, identity)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server/backend"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/force"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -117,12 +118,12 @@ func (f *Forcing) open(paths []string) error {
 		if config.Cluster != f.Cluster || config.Group != f.Group || config.Durability != f.Durability {
 			return fmt.Errorf("%w: %s is not of the same group as %s, or says otherwise of it", ErrForce, path, paths[0])
 		}
-		backend, err := backendOf(config.Backend)
+		impl, err := backend.Lookup(config.Backend)
 		if err != nil {
 			return err
 		}
-		if !backend.forces() {
-			return fmt.Errorf("%w: %s has backend %s", ErrForceBackend, groupName(config.Group), backend.name())
+		if !impl.CanForce() {
+			return fmt.Errorf("%w: %s has backend %s", ErrForceBackend, groupName(config.Group), impl.Name())
 		}
 		if err := f.examine(config); err != nil {
 			return err

@@ -1,6 +1,11 @@
 package server
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/replication"
+)
 
 // groupConfig is the configuration of one group, from a layout or from a node's file.
 type groupConfig struct {
@@ -14,14 +19,17 @@ type groupConfig struct {
 
 // validate returns an error for the first invalid field, or nil.
 func (g *groupConfig) validate() error {
-	backend, err := backendOf(g.backend)
+	impl, err := backend.Lookup(g.backend)
 	if err != nil {
 		return err
 	}
 	if err := validateMembers(g.name, g.members); err != nil {
 		return err
 	}
-	if err := backend.refuse(g); err != nil {
+	err = impl.Validate(&backend.Group{
+		Name: g.name, Durability: g.durability, Log: g.log, Leases: g.leases, Members: replicationMembers(g.members), JoinsAsWitness: g.witness,
+	})
+	if err != nil {
 		return err
 	}
 	return g.validateDurability()
@@ -34,4 +42,13 @@ func (g *groupConfig) validateDurability() error {
 			ErrConfig, g.name, len(g.members), g.durability)
 	}
 	return nil
+}
+
+// replicationMembers converts members to the type of package replication.
+func replicationMembers(members []Member) []replication.Member {
+	converted := make([]replication.Member, len(members))
+	for i, member := range members {
+		converted[i] = replication.Member{ID: replication.ReplicaID(member.Replica), Address: member.Address, Witness: member.Witness}
+	}
+	return converted
 }

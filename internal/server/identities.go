@@ -19,9 +19,11 @@ import (
 // The directories for certificates in that of a cluster.
 const (
 	authorityDirectory = "authority"
-	nodesDirectory     = "nodes"
 	usersDirectory     = "users"
 )
+
+// nodesDirectory holds the nodes' identity directories, inside the cluster's directory.
+const nodesDirectory = "nodes"
 
 // FirstUser is the first user of a cluster with certificates. It may do everything.
 const FirstUser = "admin"

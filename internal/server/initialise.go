@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/backend"
 )
 
 // Names of the files that init writes.
@@ -25,6 +26,9 @@ const (
 	// NodeFile is the name of the configuration file in each node's directory.
 	NodeFile      = "node.toml"
 	dataDirectory = "data"
+)
+
+const (
 	// idFile holds the cluster's id. doneFile says that every directory was set up. If a replica's directory is
 	// missing after that, it is not created again, because the replica would have forgotten its promises to the
 	// group.
@@ -150,11 +154,11 @@ func (l *Layout) ignored(id string) (edits []string) {
 			continue // it is reported as missing
 		}
 		have := existing.settings()
-		for _, setting := range settingsTable() {
-			if want := wanted.settings()[setting.key]; setting.key != operator.SettingAdministrators && want != have[setting.key] && !seen[setting.key] {
-				seen[setting.key] = true
+		for _, key := range settingKeys() {
+			if want := wanted.settings()[key]; key != operator.SettingAdministrators && want != have[key] && !seen[key] {
+				seen[key] = true
 				edits = append(edits, fmt.Sprintf("%s is %s in the layout, but %s in %s; to change it, edit each node.toml and restart the nodes",
-					setting.key, want, have[setting.key], file))
+					key, want, have[key], file))
 			}
 		}
 	}
@@ -297,14 +301,14 @@ func formatReplica(data string, config *NodeConfig, format uint32) error {
 	if err := node.FormatDirectory(data, identity); err != nil {
 		return fmt.Errorf("cluster: init: %w", err)
 	}
-	backend, err := backendOf(config.Backend)
+	impl, err := backend.Lookup(config.Backend)
 	if err != nil {
 		return err
 	}
-	if err := checkHolder(backend, data); err != nil {
+	if err := checkHolder(impl, data); err != nil {
 		return err
 	}
-	return markUnstarted(data, backend, config.Log)
+	return markUnstarted(data, impl, config.Log)
 }
 
 // writeDurably creates a file's directory if necessary, and writes the file atomically.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/backend"
 )
 
 // ErrJoin means that no directory was created for a new replica. The text says why, and what to do.
@@ -282,8 +283,8 @@ func (j *joining) newConfig(incarnation uint64) *NodeConfig {
 		Cluster: m.Cluster, Group: o.Group, Replica: o.Replica, Joining: true, Witness: o.Witness || member.Witness, Own: o.Address, Incarnation: incarnation, Data: dataDirectory,
 		Placement: m.Placement, Backend: m.Backend, Durability: m.Durability, Log: m.Log, Coordinators: j.coordinators,
 	}
-	if backend, err := backendOf(m.Backend); err == nil {
-		config.Log = backend.log(m.Log)
+	if impl, err := backend.Lookup(m.Backend); err == nil {
+		config.Log = impl.JoinLog(m.Log)
 	}
 	if !m.Leases {
 		config.Leases = new(bool)
@@ -314,8 +315,11 @@ func (j *joining) configure(config *NodeConfig) error {
 		kept := *j.config.TLS
 		config.TLS = &kept
 	}
-	if err := config.inherit(j.settings); err != nil || j.config == nil {
-		return err
+	if err := config.inherit(j.settings); err != nil {
+		return fmt.Errorf("%w: %w", ErrJoin, err)
+	}
+	if j.config == nil {
+		return nil
 	}
 	config.Admin, config.Peers = j.config.Admin, j.config.Peers
 	config.SessionsMax, config.Memory = cmp.Or(j.config.SessionsMax, config.SessionsMax), cmp.Or(j.config.Memory, config.Memory)

@@ -2,12 +2,13 @@ package server
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
 	"time"
 	"unicode/utf8"
+
+	"github.com/viewline/viewline/internal/server/backend"
 )
 
 // Limits of a layout.
@@ -84,8 +85,14 @@ type ShardLayout struct {
 	Replicas []Member `toml:"replica"`
 }
 
+// The names of the backends in configuration files. A group cannot change its backend.
+const (
+	BackendVR   = backend.VR
+	BackendRaft = backend.Raft
+)
+
 // ErrConfig matches every error about a configuration file.
-var ErrConfig = errors.New("cluster: bad configuration")
+var ErrConfig = backend.ErrConfig
 
 // ReadLayout reads and validates a layout file. Unknown keys are errors.
 func ReadLayout(path string) (*Layout, error) {
@@ -135,7 +142,7 @@ func (l *Layout) Validate() error {
 	if err := validatePlacement(l.Placement); err != nil {
 		return err
 	}
-	if _, err := backendOf(l.Backend); err != nil {
+	if _, err := backend.Lookup(l.Backend); err != nil {
 		return err
 	}
 	if err := validateNode(l.Timeouts, l.SessionsMax, l.Memory, l.History); err != nil {

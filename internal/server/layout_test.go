@@ -61,7 +61,7 @@ func TestLeasesGoFromTheLayoutToEveryNode(t *testing.T) {
 			config, err := ReadNodeConfig(file)
 			require.NoError(t, err)
 			require.Equal(t, want, config.Leases)
-			require.Equal(t, want != nil, config.leaseDuration() < 0)
+			require.Equal(t, want == nil, config.usesLeases())
 		}
 	}
 }

@@ -21,13 +21,19 @@ const (
 	portTriesMax = 200
 )
 
+// Listener is the part of a test network that allocates ports.
+type Listener interface {
+	// Listen listens on HOST:PORT. Port 0 selects a free port.
+	Listen(address string) (net.Listener, error)
+}
+
 // LocalLayout returns the layout of a cluster on free loopback ports. Other local clusters avoid them for five minutes.
 func LocalLayout(directory string, coordinators, shards, replicas int) (layout *Layout, err error) {
 	return LayoutOn(nil, directory, coordinators, shards, replicas)
 }
 
 // LayoutOn is LocalLayout on a network. A nil network is TCP.
-func LayoutOn(network Network, directory string, coordinators, shards, replicas int) (layout *Layout, err error) {
+func LayoutOn(network Listener, directory string, coordinators, shards, replicas int) (layout *Layout, err error) {
 	var held []net.Listener
 	defer func() {
 		for _, listener := range held {
@@ -98,7 +104,7 @@ func (l *Layout) ShareNodes() {
 func FreeAddress() (string, error) { return FreeAddressOn(nil) }
 
 // FreeAddressOn is FreeAddress on a network. A nil network is TCP.
-func FreeAddressOn(network Network) (string, error) {
+func FreeAddressOn(network Listener) (string, error) {
 	listener, err := listenLocally(network)
 	if err != nil {
 		return "", err
@@ -109,7 +115,7 @@ func FreeAddressOn(network Network) (string, error) {
 	return listener.Addr().String(), nil
 }
 
-func listenLocally(network Network) (net.Listener, error) {
+func listenLocally(network Listener) (net.Listener, error) {
 	if network != nil {
 		return network.Listen("127.0.0.1:0")
 	}

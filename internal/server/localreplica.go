@@ -8,6 +8,7 @@ import (
 
 	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server/backend"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/statehash"
@@ -23,7 +24,7 @@ type localReplica struct {
 	options   NodeOptions // with the replica's own logger and timeouts
 	addresses addresses   // of the members of the replica's group
 	directory *node.Directory
-	disk      openedStorage
+	disk      backend.Storage
 	hosted    atomic.Pointer[node.Replica] // nil until it is open
 	// closers stop its parts, in this order.
 	closers []func() error
@@ -66,7 +67,7 @@ func (r *localReplica) openDisk() error {
 	if err != nil {
 		return err
 	}
-	backend, err := backendOf(r.config.Backend)
+	impl, err := backend.Lookup(r.config.Backend)
 	if err != nil {
 		return err
 	}
@@ -80,7 +81,8 @@ func (r *localReplica) openDisk() error {
 	if err := awaitLeases(r.config.Data, r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
 		return err
 	}
-	if r.disk, err = backend.open(r.config); err != nil {
+	r.disk, err = impl.OpenStorage(backend.StorageOptions{Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log})
+	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	r.onClose(r.disk.Close)
@@ -93,13 +95,13 @@ func (r *localReplica) open() (*node.Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	backend, err := backendOf(r.config.Backend)
+	impl, err := backend.Lookup(r.config.Backend)
 	if err != nil {
 		return nil, err
 	}
 	local := transport.Local{
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: identity.Incarnation, Detours: addressesOf(r.config.Peers),
-		Backend: backend.handshake(),
+		Backend: impl.HandshakeName(),
 	}
 	group, err := r.of.node.Transport().Group(local, r.addresses.configured)
 	if err != nil {
@@ -129,7 +131,7 @@ func (r *localReplica) open() (*node.Replica, error) {
 		}
 		return serving.Close()
 	}
-	replica, err := r.disk.replica(&opening{config: r.config, identity: identity, via: group, machine: machine, options: r.options})
+	replica, err := r.disk.OpenReplica(r.replicaOptions(identity, group, machine))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("cluster: %w", err), endServing())
 	}
@@ -148,6 +150,19 @@ func (r *localReplica) open() (*node.Replica, error) {
 	}
 	r.hosted.Store(hosted)
 	return hosted, nil
+}
+
+// replicaOptions returns the arguments with which the backend opens the replica.
+func (r *localReplica) replicaOptions(identity node.Identity, group *transport.Group, machine replication.StateMachine) *backend.ReplicaOptions {
+	tuning := &r.options.Tuning
+	return &backend.ReplicaOptions{
+		Cluster: identity.Cluster, Group: replication.GroupID(r.config.Group), Self: replication.ReplicaID(r.config.Replica),
+		Incarnation: identity.Incarnation - 1, // directories count from 1, memberships from 0
+		Members:     replicationMembers(r.config.Members), Joining: r.config.Joining, Witness: replication.ReplicaID(r.config.witness()),
+		Leases: r.config.usesLeases(), RefuseDamage: r.options.RefuseDamage,
+		Transport: group, StateMachine: machine, Logger: r.options.Logger, CheckpointEvery: tuning.CheckpointEvery,
+		HeartbeatInterval: tuning.HeartbeatInterval, ViewChangeTimeoutMin: tuning.ViewChangeTimeoutMin, ViewChangeTimeoutMax: tuning.ViewChangeTimeoutMax,
+	}
 }
 
 // describe returns what the server of an open replica adds to its status.

@@ -16,7 +16,7 @@ func (r *localReplica) common() node.Common {
 		}
 		return r.of.standalone.checkMembers(r.config.Replica, members)
 	}
-	return node.Common{Placement: r.config.Placement, Leases: r.config.leaseDuration() >= 0, Settings: r.settings(), Check: check}
+	return node.Common{Placement: r.config.Placement, Leases: r.config.usesLeases(), Settings: r.settings(), Check: check}
 }
 
 // checkMembers checks a group's members by the rules of a layout. All of them need addresses, so that a replica

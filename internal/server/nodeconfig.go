@@ -113,13 +113,8 @@ func readNodeConfig(path string) (*NodeConfig, error) {
 	return config, inFile(path, config.Validate())
 }
 
-// leaseDuration returns the value for vr.Options: its default, or no leases.
-func (c *NodeConfig) leaseDuration() time.Duration {
-	if c.Leases != nil && !*c.Leases {
-		return -1
-	}
-	return 0
-}
+// usesLeases reports whether leases are enabled, which is the default.
+func (c *NodeConfig) usesLeases() bool { return c.Leases == nil || *c.Leases }
 
 // Validate returns an error for the first invalid field, or nil.
 func (c *NodeConfig) Validate() error {

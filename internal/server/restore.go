@@ -43,9 +43,21 @@ func markForRestore(data string) error {
 	return writeDurably(filepath.Join(data, restoreFile), []byte("viewline restore renames this file when everything is here\n"))
 }
 
+// markRestored durably records that the restore has finished. It may be repeated.
+func markRestored(data string) error {
+	err := os.Rename(filepath.Join(data, restoreFile), filepath.Join(data, restoredFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return fsutil.SyncDir(data) // also if an earlier call failed after the rename
+}
+
+// isRestored reports whether a restore into the directory has finished.
+func isRestored(data string) bool { return has(data, restoredFile) }
+
 // restored reports whether the restore has ended for which the node was set up.
 func (n *RunningNode) restored() bool {
-	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return has(r.config.Data, restoredFile) })
+	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return isRestored(r.config.Data) })
 }
 
 // memoryMax returns the shard's memory limit, with a margin during a restore. The limit is checked against an estimate before each
@@ -65,8 +77,7 @@ func (n *RunningNode) restoring() (end func() error) {
 	}
 	return func() error {
 		return n.forAll(func(r *localReplica) error {
-			err := os.Rename(filepath.Join(r.config.Data, restoreFile), filepath.Join(r.config.Data, restoredFile))
-			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := markRestored(r.config.Data); err != nil {
 				return fmt.Errorf("cluster: %w", err)
 			}
 			if hosted := r.hosted.Load(); hosted != nil {
@@ -74,7 +85,7 @@ func (n *RunningNode) restoring() (end func() error) {
 					shard.SetMemoryMax(r.configuredMemory())
 				}
 			}
-			return fsutil.SyncDir(r.config.Data)
+			return nil
 		})
 	}
 }

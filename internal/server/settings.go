@@ -73,6 +73,14 @@ func settingsTable() []setting {
 	}
 }
 
+// settingKeys returns the keys of all settings, in a fixed order.
+func settingKeys() (keys []string) {
+	for _, setting := range settingsTable() {
+		keys = append(keys, setting.key)
+	}
+	return keys
+}
+
 func splitNames(value string) []string {
 	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' })
 }
@@ -94,7 +102,7 @@ func (c *NodeConfig) inherit(values map[string]string) error {
 		value, known := values[setting.key]
 		if have, applies := setting.get(c); known && applies && have != value {
 			if err := setting.set(c, value); err != nil {
-				return fmt.Errorf("%w: the cluster's %s is %q: %w", ErrJoin, setting.key, value, err)
+				return fmt.Errorf("the cluster's %s is %q: %w", setting.key, value, err)
 			}
 		}
 	}
@@ -112,21 +120,21 @@ func (r *localReplica) settings() map[string]string {
 // Members of older releases report none. recorded is called only if the members differ.
 func groupSettings(members []operator.Replica, primary uint32, recorded func() map[string]string) (values map[string]string, notes []string) {
 	values = map[string]string{}
-	for _, setting := range settingsTable() {
-		reported := slices.Sorted(maps.Keys(operator.SettingValues(members, setting.key)))
+	for _, key := range settingKeys() {
+		reported := slices.Sorted(maps.Keys(operator.SettingValues(members, key)))
 		if len(reported) == 0 {
 			continue
 		}
 		value, source := reported[0], "those whom all of them name"
-		if setting.key == operator.SettingAdministrators { // a name that was removed anywhere must not come back
+		if key == operator.SettingAdministrators { // a name that was removed anywhere must not come back
 			value = strings.Join(slices.DeleteFunc(splitNames(value), func(name string) bool {
 				return slices.ContainsFunc(reported, func(names string) bool { return !slices.Contains(splitNames(names), name) })
 			}), ",")
 		} else if len(reported) > 1 {
-			value, source = resolveSetting(members, primary, setting.key, recorded())
+			value, source = resolveSetting(members, primary, key, recorded())
 		}
-		if values[setting.key] = value; len(reported) > 1 {
-			notes = append(notes, fmt.Sprintf("the members differ in %s, so the new replica has %q: %s", setting.key, value, source))
+		if values[key] = value; len(reported) > 1 {
+			notes = append(notes, fmt.Sprintf("the members differ in %s, so the new replica has %q: %s", key, value, source))
 		}
 	}
 	return values, notes
@@ -145,9 +153,12 @@ func resolveSetting(members []operator.Replica, primary uint32, key string, reco
 	return value, source
 }
 
+// recordedSettingsTimeout limits how long Join waits for the recorded settings.
+const recordedSettingsTimeout = 5 * time.Second
+
 // recordedSettings asks the coordinator for the settings of the group that is joined. It returns none if there is no record.
 func (j *joining) recordedSettings(ctx context.Context) map[string]string {
-	ctx, cancel := context.WithTimeout(ctx, settingsRetry)
+	ctx, cancel := context.WithTimeout(ctx, recordedSettingsTimeout)
 	defer cancel()
 	options := route.Options{Dial: j.options.Dial}
 	for _, member := range j.coordinators {

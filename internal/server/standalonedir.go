@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/fsutil"
 	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/backend"
 )
 
 // standaloneFile marks the directory of a Standalone. It is written first, so that an interrupted creation is not taken
@@ -56,7 +57,7 @@ func lockStandalone(ctx context.Context, directory string) (io.Closer, error) {
 		if time.Since(began) > lockPatience || ctx.Err() != nil {
 			return nil, fmt.Errorf("%w: %s", node.ErrInUse, directory)
 		}
-		wait(ctx, lockPause)
+		time.Sleep(lockPause)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
@@ -94,9 +95,13 @@ func checkStandalone(directory string) error {
 // a store that has ever been started: what is missing there is lost, and must not be replaced by something empty.
 func createStandalone(directory, address string, forRestore bool) (created bool, err error) {
 	files := standaloneFiles(directory)
+	impl, err := backend.Lookup(BackendVR)
+	if err != nil {
+		return false, err
+	}
 	exists := has(directory, doneFile)
 	for _, file := range files {
-		started, err := vrBackend{}.holds(filepath.Join(filepath.Dir(file), dataDirectory))
+		started, err := impl.HasStorage(filepath.Join(filepath.Dir(file), dataDirectory))
 		if err != nil {
 			return false, fmt.Errorf("cluster: %w", err)
 		}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -12,27 +11,6 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
-
-// activeMax is the largest number of replicas with a state in a group that has a witness.
-const activeMax = 3
-
-// validateWitness returns an error if Viewstamped Replication does not support the configuration
-// (vr.Options.Witness).
-func validateWitness(group string, members []Member) error {
-	witnesses := 0
-	for _, member := range members {
-		if member.Witness {
-			witnesses++
-		}
-	}
-	switch active := len(members) - witnesses; {
-	case witnesses > 1:
-		return fmt.Errorf("%w: %s has %d witnesses, at most one can be had", ErrConfig, group, witnesses)
-	case witnesses == 1 && (active == 0 || active > activeMax):
-		return fmt.Errorf("%w: %s has a witness and %d other replicas, need 1 to %d beside it", ErrConfig, group, active, activeMax)
-	}
-	return nil
-}
 
 // witnessOf returns the replica id of the witness among members, or 0.
 func witnessOf(members []Member) uint32 {

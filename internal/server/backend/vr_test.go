@@ -1,20 +1,22 @@
-package server
+package backend
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/replication"
 )
 
-func TestMembersThatShareAMachine(t *testing.T) {
+func TestShareHost(t *testing.T) {
 	for shared, addresses := range map[bool][]string{
 		true:  {"10.0.0.1:7001", "10.0.0.2:7001", "10.0.0.1:7002"},
 		false: {"10.0.0.1:7001", "10.0.0.2:7001", "[::1]:7001", "", ""},
 	} {
-		var members []Member
+		var members []replication.Member
 		for _, address := range addresses {
-			members = append(members, Member{Address: address})
+			members = append(members, replication.Member{Address: address})
 		}
-		require.Equal(t, shared, shareMachine(members))
+		require.Equal(t, shared, shareHost(members))
 	}
 }

@@ -1,0 +1,122 @@
+package backend
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/raft"
+	"github.com/viewline/viewline/replication/raft/streams"
+)
+
+// raftBackend is hashicorp/raft. It has only one log format, which files do not name.
+type raftBackend struct{}
+
+func (raftBackend) Name() string          { return Raft }
+func (raftBackend) HandshakeName() string { return streams.Backend }
+func (raftBackend) CanForce() bool        { return false }
+func (raftBackend) DefaultLog() string    { return "" }
+func (raftBackend) JoinLog(string) string { return "" }
+
+func (raftBackend) HasStorage(directory string) (bool, error) { return raft.Holds(directory) }
+
+func (raftBackend) Validate(group *Group) error {
+	unsupported := ""
+	switch ids := witnesses(group.Members); {
+	case group.Durability == "async":
+		unsupported = "no durability async: choose sync or memory"
+	case group.Log != "" && group.Log != "bbolt":
+		unsupported = fmt.Sprintf("no log %q, but one in bbolt: leave log away", group.Log)
+	case group.Leases != nil && *group.Leases:
+		unsupported = "no leases: leave leases away, and every read asks a majority"
+	case len(ids) > 0:
+		unsupported = fmt.Sprintf("no witnesses: leave witness away, and replica %d has a state as the others", ids[0])
+	case group.JoinsAsWitness:
+		unsupported = "no witnesses: leave it out, and the new replica has a state as the others"
+	}
+	if unsupported != "" {
+		return fmt.Errorf("%w: %s has backend raft, which has %s; or give it backend vr", ErrConfig, group.Name, unsupported)
+	}
+	if _, err := raft.ParseDurability(group.Durability); err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	return nil
+}
+
+func (b raftBackend) CreateStorage(o StorageOptions) error {
+	durability, err := raft.ParseDurability(o.Durability)
+	if err != nil {
+		return err
+	}
+	if err := raft.Create(o.Directory, durability); !errors.Is(err, raft.ErrExists) {
+		return err
+	}
+	existing, err := b.OpenStorage(o)
+	if err != nil {
+		return err
+	}
+	return existing.Close()
+}
+
+func (raftBackend) OpenStorage(o StorageOptions) (Storage, error) {
+	durability, err := raft.ParseDurability(o.Durability)
+	if err != nil {
+		return nil, err
+	}
+	disk, err := raft.OpenStorage(o.Directory, durability)
+	if err != nil {
+		return nil, err
+	}
+	return &raftStorage{disk: disk, durability: durability}, nil
+}
+
+type raftStorage struct {
+	disk           *raft.Storage
+	durability     raft.Durability
+	ownedByReplica bool // a replica was opened, and closes disk
+}
+
+func (s *raftStorage) Close() error {
+	if s.ownedByReplica {
+		return nil
+	}
+	return s.disk.Close()
+}
+
+func (s *raftStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, error) {
+	timeout, err := electionTimeout(o)
+	if err != nil {
+		return nil, err
+	}
+	replica, err := raft.Open(raft.Options{
+		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
+		Members: o.memberIDs(), Joining: o.Joining, FirstPrimary: firstPrimary(o),
+		Transport: streams.Of(o.Transport), Storage: s.disk, Durability: s.durability, StateMachine: o.StateMachine, Logger: o.Logger,
+		ViewChangeTimeout: timeout, CommitInterval: o.HeartbeatInterval, CheckpointEvery: o.CheckpointEvery,
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.ownedByReplica = true
+	return replica, nil
+}
+
+// electionTimeout converts the view change timeouts. hashicorp/raft always randomizes its timeout between the configured value and
+// twice that value, as VR does by default, so any other range is an error.
+func electionTimeout(o *ReplicaOptions) (time.Duration, error) {
+	shortest, longest := cmp.Or(o.ViewChangeTimeoutMin, raft.ViewChangeTimeoutDefault), o.ViewChangeTimeoutMax
+	if longest != 0 && longest != 2*shortest {
+		return 0, fmt.Errorf("%w: backend raft draws time-outs between ViewChangeTimeoutMin and twice that, and %v is not twice %v", ErrConfig, longest, shortest)
+	}
+	return shortest, nil
+}
+
+// firstPrimary spreads the first primaries of the groups over the machines, like firstView.
+func firstPrimary(o *ReplicaOptions) replication.ReplicaID {
+	if o.Joining {
+		return 0
+	}
+	return o.Members[int(o.Group)%len(o.Members)].ID
+}

@@ -1,0 +1,127 @@
+package backend
+
+import (
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/replication/vr/storage"
+	"github.com/viewline/viewline/replication/vr/streams"
+)
+
+const (
+	// dataReplicasMax is the largest number of replicas with a state machine in a group that has a witness.
+	dataReplicasMax = 3
+	// largeCheckpointEvery is the longest checkpoint interval. A shard keeps the decisions of the last ten minutes, and rewriting
+	// them every 65,536 operations would take a quarter of its CPU time.
+	largeCheckpointEvery = 4 * vr.CheckpointEveryDefault
+)
+
+// vrBackend is Viewstamped Replication.
+type vrBackend struct{}
+
+func (vrBackend) Name() string                   { return VR }
+func (vrBackend) HandshakeName() string          { return "" }
+func (vrBackend) CanForce() bool                 { return true }
+func (vrBackend) DefaultLog() string             { return storage.LogWAL.String() }
+func (vrBackend) JoinLog(reported string) string { return reported }
+
+func (vrBackend) HasStorage(directory string) (bool, error) { return storage.Holds(directory) }
+
+func (vrBackend) Validate(group *Group) error {
+	_, err := vr.ParseDurability(group.Durability)
+	if err == nil {
+		_, err = storage.ParseLog(group.Log)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	count := len(witnesses(group.Members))
+	switch others := len(group.Members) - count; {
+	case count > 1:
+		return fmt.Errorf("%w: %s has %d witnesses, at most one can be had", ErrConfig, group.Name, count)
+	case count == 1 && (others == 0 || others > dataReplicasMax):
+		return fmt.Errorf("%w: %s has a witness and %d other replicas, need 1 to %d beside it", ErrConfig, group.Name, others, dataReplicasMax)
+	}
+	return nil
+}
+
+func (vrBackend) CreateStorage(o StorageOptions) error {
+	log, err := storage.ParseLog(o.Log)
+	if err != nil {
+		return err
+	}
+	if err := storage.CreateLog(o.Directory, log); err != nil && !errors.Is(err, storage.ErrFormatted) {
+		return err
+	}
+	return nil
+}
+
+func (vrBackend) OpenStorage(o StorageOptions) (Storage, error) {
+	durability, err := vr.ParseDurability(o.Durability)
+	if err != nil {
+		return nil, err
+	}
+	log, err := storage.ParseLog(o.Log)
+	if err != nil {
+		return nil, err
+	}
+	disk, err := storage.Open(o.Directory, storage.Options{Durability: durability, Log: log})
+	if err != nil {
+		return nil, err
+	}
+	return &vrStorage{disk, durability}, nil
+}
+
+type vrStorage struct {
+	vr.Storage
+	durability vr.Durability
+}
+
+func (s *vrStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, error) {
+	options := vr.Options{
+		Cluster: o.Cluster, Group: o.Group, Self: o.Self, Incarnation: o.Incarnation,
+		Members: o.memberIDs(), Joining: o.Joining, Witness: o.Witness, FirstView: firstView(o.Group, o.Members),
+		Transport: streams.Of(o.Transport), Storage: s.Storage, Durability: s.durability, RefuseDamage: o.RefuseDamage,
+		StateMachine: o.StateMachine, Logger: o.Logger, AllAtOnce: !shareHost(o.Members), CheckpointEvery: o.CheckpointEvery,
+		HeartbeatInterval: o.HeartbeatInterval, ViewChangeTimeoutMin: o.ViewChangeTimeoutMin, ViewChangeTimeoutMax: o.ViewChangeTimeoutMax,
+	}
+	if !o.Leases {
+		options.LeaseDuration = -1
+	}
+	if o.CheckpointEvery == 0 {
+		options.CheckpointEveryMax = largeCheckpointEvery
+	}
+	replica, err := vr.Open(options)
+	if err != nil {
+		return nil, err
+	}
+	return replica, nil
+}
+
+// shareHost reports whether two members run on the same host. If so, it pays to let a backup outside the quorum write less often:
+// that leaves more CPU and disk bandwidth for the replicas on the commit path.
+func shareHost(members []replication.Member) bool {
+	hosts := map[string]bool{}
+	for _, member := range members {
+		if host, _, err := net.SplitHostPort(member.Address); err == nil {
+			if hosts[host] {
+				return true
+			}
+			hosts[host] = true
+		}
+	}
+	return false
+}
+
+// firstView derives a group's first view, and thus its first primary, from the group id. If replica n of every group runs on
+// machine n, the primaries are spread over the machines.
+func firstView(group replication.GroupID, members []replication.Member) replication.ViewNumber {
+	candidates := uint32(len(members) - len(witnesses(members)))
+	if view := uint32(group) % max(candidates, 1); view != 0 {
+		return replication.ViewNumber(view)
+	}
+	return replication.ViewNumber(candidates) // has the same primary as view 0, which would select the default
+}
