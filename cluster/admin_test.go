@@ -21,8 +21,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/node"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -360,7 +360,7 @@ func testMetricsOfRaft(t *testing.T) {
 func TestAdminAddressIsGuarded(t *testing.T) { inVirtualTime(t, testAdminAddressIsGuarded) }
 
 func testAdminAddressIsGuarded(t *testing.T) {
-	layout, err := server.LayoutOn(network, t.TempDir(), 1, 1, 1)
+	layout, err := config.LayoutOn(network, t.TempDir(), 1, 1, 1)
 	require.NoError(t, err)
 	set, err := cluster.Initialise(layout)
 	require.NoError(t, err)
@@ -371,7 +371,7 @@ func testAdminAddressIsGuarded(t *testing.T) {
 	config.Data = "nowhere" // the address is checked before the data is touched
 	config.Admin = "0.0.0.0:0"
 	_, err = cluster.StartNode(config, cluster.NodeOptions{Network: network})
-	var insecure *node.InsecureListenError
+	var insecure *rpc.InsecureListenError
 	require.ErrorAs(t, err, &insecure)
 
 	config.Admin = "nowhere"

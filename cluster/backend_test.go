@@ -12,9 +12,9 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/raft"
 	"github.com/viewline/viewline/replication/vr/storage"
@@ -23,7 +23,7 @@ import (
 // initialised sets up a cluster with one coordinator and this many shards of three, and reads the nodes' files.
 func initialised(t *testing.T, shards int, change func(*cluster.Layout)) (*cluster.Layout, []*cluster.NodeConfig) {
 	t.Helper()
-	layout, err := server.LayoutOn(network, t.TempDir(), 1, shards, 3)
+	layout, err := config.LayoutOn(network, t.TempDir(), 1, shards, 3)
 	require.NoError(t, err)
 	change(layout)
 	return layout, initialise(t, layout)
@@ -199,7 +199,7 @@ func TestWhatRaftDoesNotHave(t *testing.T) {
 		{"hope", func(l *cluster.Layout) { l.Durability = "hope" }, "sync and memory"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			layout, err := server.LayoutOn(network, filepath.Join(t.TempDir(), "cluster"), 3, 1, 3)
+			layout, err := config.LayoutOn(network, filepath.Join(t.TempDir(), "cluster"), 3, 1, 3)
 			require.NoError(t, err)
 			layout.Shards[0].Backend = cluster.BackendRaft
 			c.change(layout)
@@ -249,7 +249,7 @@ func testNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
 	require.ErrorContains(t, err, "no witnesses")
 	require.Empty(t, tree(t, options.Parent))
 	options.Witness = false
-	options.Address, err = server.FreeAddressOn(network)
+	options.Address, err = config.FreeAddressOn(network)
 	require.NoError(t, err)
 	joined, err := cluster.Join(within(t), options)
 	require.NoError(t, err)
@@ -271,7 +271,7 @@ func testNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
 	config.Backend = cluster.BackendVR
 	id, err := config.ClusterID()
 	require.NoError(t, err)
-	require.NoError(t, node.FormatDirectory(config.Data, node.Identity{Cluster: id, Group: 1, Replica: 4, Incarnation: config.Incarnation}))
+	require.NoError(t, datadir.FormatDirectory(config.Data, datadir.Identity{Cluster: id, Group: 1, Replica: 4, Incarnation: config.Incarnation}))
 	require.NoError(t, storage.Create(config.Data))
 	startNodes(t, cluster.NodeOptions{Network: network}, config)
 	_, err = operator.ChangeMembers(within(t), c.Groups()[1], operator.Changing{Add: []string{config.Address()}}, operator.ChangeOptions{Dial: onNetwork})

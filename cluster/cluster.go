@@ -16,6 +16,8 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
 	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
 )
 
 // Options describe a cluster inside one process. Only Directory is required.
@@ -107,7 +109,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 		return nil, err
 	}
 	options.setDefaults()
-	layout, err := server.LayoutOn(options.Network, options.Directory, options.Coordinators, options.Shards, options.Replicas)
+	layout, err := config.LayoutOn(options.Network, options.Directory, options.Coordinators, options.Shards, options.Replicas)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +128,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	c := &Cluster{options: options, layout: layout, groups: layout.Groups(), faults: newFaults(), nodes: map[string]*localNode{}}
 	if set.TLS != nil {
 		c.identity = set.TLS.User
-		if c.dial, err = server.DialWith(c.identity); err != nil {
+		if c.dial, err = provision.DialWith(c.identity); err != nil {
 			return nil, err
 		}
 	}

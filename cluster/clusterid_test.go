@@ -14,6 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // impostor replaces a coordinator's node by a new cluster of one node at its address, and returns its id and its node.
@@ -22,11 +23,11 @@ func impostor(t *testing.T, c *cluster.Cluster, replica uint32) (string, *cluste
 	require.NoError(t, c.Kill(cluster.CoordinatorGroup, replica))
 	members := []cluster.Member{{Replica: 1, Address: c.Endpoints()[replica-1]}}
 	set, err := cluster.Initialise(&cluster.Layout{
-		Directory: t.TempDir(), Placement: server.PlacementHash, Backend: cluster.BackendVR, Durability: "sync", TLS: c.Identity() != "",
+		Directory: t.TempDir(), Placement: config.PlacementHash, Backend: cluster.BackendVR, Durability: "sync", TLS: c.Identity() != "",
 		Coordinator: members, Shards: []cluster.ShardLayout{{ID: 1, Replicas: members}},
 	})
 	require.NoError(t, err)
-	processes, err := server.Processes(set.Nodes...)
+	processes, err := config.Processes(set.Nodes...)
 	require.NoError(t, err)
 	running, err := server.StartReplicas(processes[0].Configs, cluster.NodeOptions{Network: c.Network()})
 	require.NoError(t, err)

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // Groups returns all groups with their current members, the coordinator's first.
@@ -66,7 +66,7 @@ func (c *Cluster) RenewNode(ctx context.Context, group, replica uint32) error {
 
 func (c *Cluster) addNode(ctx context.Context, options JoinOptions) (replica uint32, err error) {
 	if options.Address == "" {
-		if options.Address, err = server.FreeAddressOn(c.options.Network); err != nil {
+		if options.Address, err = config.FreeAddressOn(c.options.Network); err != nil {
 			return 0, err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // readdress replaces addresses in a node's file, like an operator whose machines have new addresses.
@@ -31,7 +31,7 @@ func readdress(t *testing.T, c *cluster.Cluster, group, replica uint32, moved ma
 
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	address, err := server.FreeAddressOn(network)
+	address, err := config.FreeAddressOn(network)
 	require.NoError(t, err)
 	return address
 }

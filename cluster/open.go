@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/clerk"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/datadir"
 )
 
 // ErrInUse means that another process, or another Store of this one, has the directory open.
-var ErrInUse = node.ErrInUse
+var ErrInUse = datadir.ErrInUse
 
 // closeTimeout is how long Store.Close waits for the requests of other clients.
 const closeTimeout = 10 * time.Second

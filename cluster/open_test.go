@@ -17,9 +17,10 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/memnet"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -146,10 +147,10 @@ func TestOpenCompletesAnInterruptedCreation(t *testing.T) {
 	}
 	for next := range written {
 		withStores(t, func(s *storeTest) {
-			layout, err := server.LayoutOn(s.network, s.directory, 1, 1, 1)
+			layout, err := config.LayoutOn(s.network, s.directory, 1, 1, 1)
 			require.NoError(s, err)
 			layout.ShareNodes()
-			layout.Memory = server.MemoryAuto
+			layout.Memory = config.MemoryAuto
 			_, err = cluster.Initialise(layout)
 			require.NoError(s, err)
 			require.NoError(s, os.WriteFile(filepath.Join(s.directory, written[0]), nil, 0o600))
@@ -191,7 +192,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 			require.NoError(s, os.WriteFile(filepath.Join(s.directory, "notes.txt"), nil, 0o600))
 		}, "has notes.txt"},
 		"made by init": {func(s *storeTest) {
-			layout, err := server.LayoutOn(s.network, s.directory, 1, 1, 1)
+			layout, err := config.LayoutOn(s.network, s.directory, 1, 1, 1)
 			require.NoError(s, err)
 			_, err = cluster.Initialise(layout)
 			require.NoError(s, err)
@@ -291,7 +292,7 @@ func TestAStoreThatOtherMachinesReachIsNeverAMemberAmongOthers(t *testing.T) {
 	withStores(t, func(s *storeTest) {
 		const address = "192.0.2.1:9101" // on the in-memory network only
 		_, err := s.tryOpen(address)
-		var insecure *node.InsecureListenError
+		var insecure *rpc.InsecureListenError
 		require.ErrorAs(s, err, &insecure)
 
 		options := server.StandaloneOptions{Directory: s.directory, Listen: address, Node: cluster.NodeOptions{Network: s.network, Insecure: true}}
@@ -303,7 +304,7 @@ func TestAStoreThatOtherMachinesReachIsNeverAMemberAmongOthers(t *testing.T) {
 		require.NoError(s, standalone.Run(stopped, time.Second))
 		require.ErrorContains(s, refusal, "admits no other member")
 
-		processes, err := server.ProcessesIn(s.directory) // what viewline node DIRECTORY runs
+		processes, err := config.ProcessesIn(s.directory) // what viewline node DIRECTORY runs
 		require.NoError(s, err)
 		running, err := server.StartReplicas(processes[0].Configs, options.Node)
 		require.NoError(s, err)

@@ -22,8 +22,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/memnet"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/datadir"
 )
 
 // TestReleasedDirectoriesOpen: clusters written by a released version can be opened completely. Each archive in
@@ -57,7 +57,7 @@ func TestReleasedDirectoriesOpen(t *testing.T) {
 // gets the newest format.
 func testReleasedCluster(t *testing.T, directory string, objects map[string][]byte) {
 	require.Greater(t, len(objects), 100)
-	identity, err := node.ReadIdentity(filepath.Join(directory, "data", "shard-1-1", "data"))
+	identity, err := datadir.ReadIdentity(filepath.Join(directory, "data", "shard-1-1", "data"))
 	require.NoError(t, err)
 	// The files fix the addresses, so each cluster gets its own network. Time is real, as the stored timestamps are.
 	own := memnet.New()
@@ -72,7 +72,7 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 		if run > 0 {
 			_, err := operator.Upgrade(within(t), groups, operator.UpgradeOptions{Dial: dial})
 			require.NoError(t, err)
-			requireFormat(t, groups, node.FormatNewest, dial)
+			requireFormat(t, groups, datadir.FormatNewest, dial)
 		}
 		c, err := clerk.Dial(within(t), clerk.Options{Coordinators: coordinators, DialOptions: dial})
 		require.NoError(t, err)

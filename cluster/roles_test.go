@@ -19,7 +19,7 @@ import (
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -155,7 +155,7 @@ func awaitReads(t *testing.T, c *clerk.Clerk, oids ...string) {
 // requireOperator tries what changes the cluster.
 func requireOperator(t *testing.T, c *cluster.Cluster, identity string, may bool) {
 	t.Helper()
-	dial, err := server.DialWith(identity)
+	dial, err := provision.DialWith(identity)
 	require.NoError(t, err)
 	dial = append(dial, onNetwork...)
 	for _, replica := range operator.Ask(within(t), c.Groups(), dial...) {

@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/datadir"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -26,7 +26,7 @@ func startOlder(t *testing.T, backend string, options cluster.Options) *cluster.
 	options.Directory = t.TempDir()
 	id := [16]byte{1, 2, 3}
 	require.NoError(t, os.WriteFile(filepath.Join(options.Directory, "cluster-id"), []byte(hex.EncodeToString(id[:])+"\n"), 0o600))
-	require.NoError(t, node.FormatDirectory(filepath.Join(options.Directory, "shard-1-2", "data"), node.Identity{Cluster: id, Group: 1, Replica: 2, Incarnation: 1}))
+	require.NoError(t, datadir.FormatDirectory(filepath.Join(options.Directory, "shard-1-2", "data"), datadir.Identity{Cluster: id, Group: 1, Replica: 2, Incarnation: 1}))
 	return startOn(t, backend, options)
 }
 
@@ -38,7 +38,7 @@ func askForFormat(t *testing.T, c *cluster.Cluster) pb.Code {
 	connection, err := grpc.NewClient("passthrough:///"+c.Groups()[1].Members[primary-1].Address,
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(), onNetwork[0])
 	require.NoError(t, err)
-	response, err := pb.NewAdminServiceClient(connection).RaiseFormat(within(t), &pb.RaiseFormatRequest{Group: 1, Format: node.FormatNewest})
+	response, err := pb.NewAdminServiceClient(connection).RaiseFormat(within(t), &pb.RaiseFormatRequest{Group: 1, Format: datadir.FormatNewest})
 	require.NoError(t, err)
 	require.NoError(t, connection.Close())
 	return response.GetError().GetCode()
@@ -85,17 +85,17 @@ func testUpgrade(t *testing.T, backend string) {
 	for range 2 {
 		_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 		require.NoError(t, err)
-		write(node.FormatNewest)
+		write(datadir.FormatNewest)
 	}
 	restart()
-	write(node.FormatNewest)
+	write(datadir.FormatNewest)
 	require.ErrorContains(t, c.ChangeMembers(within(t), 1, []uint32{older}, nil), "has format 1")
 	newer, err := c.AddNode(within(t), 1)
 	require.NoError(t, err)
 	require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{newer}, []uint32{1}))
 	require.NoError(t, c.Kill(1, 1))
 	require.NoError(t, c.AwaitWhole(within(t)))
-	write(node.FormatNewest)
+	write(datadir.FormatNewest)
 	for n := range wrote {
 		requireValue(t, connected, fmt.Sprint("object/", n), fmt.Sprint(n))
 	}
@@ -140,10 +140,10 @@ func testUpgradeWithAWitness(t *testing.T) {
 	require.NoError(t, c.AwaitWhole(within(t)))
 	_, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 	require.NoError(t, err)
-	requireFormat(t, c.Groups(), node.FormatNewest, onNetwork)
-	witness, err := node.ReadIdentity(dataOf(t, c, 1, 3))
+	requireFormat(t, c.Groups(), datadir.FormatNewest, onNetwork)
+	witness, err := datadir.ReadIdentity(dataOf(t, c, 1, 3))
 	require.NoError(t, err)
-	require.EqualValues(t, node.FormatNewest, witness.Format)
+	require.EqualValues(t, datadir.FormatNewest, witness.Format)
 }
 
 // requireFormat checks the format of the shards' logs.

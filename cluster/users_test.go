@@ -11,8 +11,8 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/datadir"
 )
 
 // TestUpgradeOfTheCoordinator: its log gets the format with users only with all members, while it serves, and keeps it over a restart.
@@ -22,12 +22,12 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 	options := cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1, Directory: t.TempDir()}
 	id := [16]byte{1, 2, 3}
 	require.NoError(t, os.WriteFile(filepath.Join(options.Directory, "cluster-id"), []byte(hex.EncodeToString(id[:])+"\n"), 0o600))
-	require.NoError(t, node.FormatDirectory(filepath.Join(options.Directory, "coordinator-2", "data"), node.Identity{Cluster: id, Replica: 2, Incarnation: 1}))
+	require.NoError(t, datadir.FormatDirectory(filepath.Join(options.Directory, "coordinator-2", "data"), datadir.Identity{Cluster: id, Replica: 2, Incarnation: 1}))
 	c := startOn(t, backend, options)
 	connected := clustertest.Clerk(t, c)
 	formats := func() (of []uint32) {
 		for replica := uint32(1); replica <= 3; replica++ {
-			identity, err := node.ReadIdentity(dataOf(t, c, 0, replica))
+			identity, err := datadir.ReadIdentity(dataOf(t, c, 0, replica))
 			require.NoError(t, err)
 			of = append(of, identity.Format)
 		}
@@ -44,8 +44,8 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 	for range 2 {
 		done, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 		require.NoError(t, err)
-		require.EqualValues(t, node.FormatSettings, done.Groups[0].Format)
-		require.Equal(t, []uint32{node.FormatSettings, node.FormatSettings, node.FormatSettings}, formats())
+		require.EqualValues(t, datadir.FormatSettings, done.Groups[0].Format)
+		require.Equal(t, []uint32{datadir.FormatSettings, datadir.FormatSettings, datadir.FormatSettings}, formats())
 	}
 	for replica := uint32(1); replica <= 3; replica++ {
 		require.NoError(t, c.Kill(0, replica))
@@ -58,6 +58,6 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 		put(t, connected, fmt.Sprint("b", n), "2")
 	}
 	for _, replica := range operator.Ask(within(t), c.Groups()[:1], onNetwork...) {
-		require.EqualValues(t, node.FormatSettings, replica.Format, "replica %d", replica.Replica)
+		require.EqualValues(t, datadir.FormatSettings, replica.Format, "replica %d", replica.Replica)
 	}
 }

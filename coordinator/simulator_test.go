@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/sim/virtual"
 	"github.com/viewline/viewline/txn"
@@ -45,9 +45,9 @@ func simulate(t *testing.T, seed uint64) (stamps []txn.Timestamp, hash uint64) {
 	require.NoError(t, err)
 	group := &alone{machine: s.StateMachine(), events: make(chan replication.Event, 1)}
 	group.events <- replication.Event{Leading: true, View: 1}
-	sessions, err := node.NewSessions(node.Options{Cluster: theCluster, Env: here})
+	sessions, err := rpc.NewSessions(rpc.Options{Cluster: theCluster, Env: here})
 	require.NoError(t, err)
-	require.NoError(t, sessions.AddReplica(node.Replica{Replica: 1, Handler: s, Replicator: group}))
+	require.NoError(t, sessions.AddReplica(rpc.Replica{Replica: 1, Handler: s, Replicator: group}))
 	here.Go(func() {
 		s.Attach(group)
 		s.RegisterMapService(here)

@@ -43,26 +43,42 @@ stop() { # stops the background jobs of this shell
 work=$(mktemp -d)
 trap 'stop; rm -rf "$work"' EXIT
 
-export_api() { # export_api SOURCE PREFIX: writes PREFIX.module, and the internal packages whose types package cluster has aliases for
-  local server=internal/server operator=internal/operator
-  if [ -d "$1/internal/survey" ]; then server=cluster operator=internal/survey; fi # where 80e8a3a had them
-  (cd "$1" && "$apidiff" -m -w "$2.module" "$module" && "$apidiff" -allow-internal -w "$2.server" "$module/$server" &&
-    "$apidiff" -allow-internal -w "$2.operator" "$module/$operator") 2>"$work/errors" || { cat "$work/errors"; exit 1; }
+# Package cluster has aliases for types of these packages. apidiff treats an aliased type as opaque, so they are compared separately.
+aliased_packages=(internal/server internal/server/config internal/server/provision internal/operator)
+
+export_api() { # export_api SOURCE PREFIX: writes PREFIX.module, and PREFIX.NAME for each of aliased_packages
+  local package from
+  (
+    cd "$1" && "$apidiff" -m -w "$2.module" "$module" || exit
+    for package in "${aliased_packages[@]}"; do
+      from=$package # where SOURCE has the types of that package
+      if [ ! -d "$from" ]; then from=$(dirname "$from"); fi
+      if [ -d internal/survey ]; then from=$(if [ "$package" = internal/operator ]; then echo internal/survey; else echo cluster; fi); fi
+      "$apidiff" -allow-internal -w "$2.${package##*/}" "$module/$from" || exit
+    done
+  ) 2>"$work/errors" || { cat "$work/errors"; exit 1; }
+}
+
+exposed_types() { # exposed_types NAME: prints a pattern for the types of that package which programs reach through package cluster
+  {
+    sed -nE "s/^(type |\t)[A-Za-z]+ += $1\.([A-Za-z]+)$/\2/p" cluster/*.go
+    case $1 in config) echo TLS ;; provision) echo Identities ;; esac # only through fields
+  } | paste -sd'|'
 }
 
 api() { # api RELEASE
-  local old=$work/$1-api new=$work/today-api public='[a-z0-9/]+' aliased
+  local old=$work/$1-api new=$work/today-api public='[a-z0-9/]+' name
   local exempt='^- \./proto/[^:]*(Client|Server)\.[A-Za-z]+: added$|\.Rule[A-Z][A-Za-z]*: '
   if [[ $1 = 80e8a3a || $1 = 0d62cec ]]; then public='clerk|check|cluster|cluster/clustertest|txn|replication(/[a-z/]+)?|proto/[a-z0-9/]+'; fi
   if [[ $1 = 0d62cec ]]; then exempt+='|^- \./check\.Read\.Bytes: '; fi # as a slice, it broke programs for 80e8a3a
-  aliased=$(grep -ohE 'server\.[A-Z][A-Za-z]+' cluster/*.go | sed 's/server\.//' | sort -u | paste -sd'|')
   if [ ! -e "$new.module" ]; then export_api . "$new"; fi
   export_api "$work/$1" "$old"
   {
     "$apidiff" -m -incompatible "$old.module" "$new.module" | grep -E "^- (\./|package $module/)($public)[.:]" | grep -vE "$exempt"
-    "$apidiff" -allow-internal -incompatible "$old.server" "$new.server" | grep -E "^- (\(\*)?($aliased)\b" | grep -vE '^- [A-Za-z]+: removed$'
-    "$apidiff" -allow-internal -incompatible "$old.operator" "$new.operator" | grep -E '^- (\(\*)?(Group|Member|Replica)\b'
-  } 2>"$work/errors" | sed "s#$module/internal/server\.##g; s#internal/survey\.#internal/operator.#g" |
+    for name in "${aliased_packages[@]##*/}"; do
+      "$apidiff" -allow-internal -incompatible "$old.$name" "$new.$name" | grep -E "^- (\(\*)?($(exposed_types "$name"))\b" || true
+    done
+  } 2>"$work/errors" | sed -E "s#$module/internal/server(/[a-z]+)?\.##g; s#internal/survey\.#internal/operator.#g" |
     grep -vE ': changed from (.*) to \1$' >"$work/changes" || true # a type in another package is the same to programs, not to apidiff
   if grep -v '^Ignoring internal package' "$work/errors" || grep . "$work/changes"; then
     echo "incompatible with $1: programs written for it no longer build"

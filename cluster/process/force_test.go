@@ -17,8 +17,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/datadir"
 )
 
 // In async and memory, all replicas of a shard are killed at the same time. The group cannot start by itself. After
@@ -56,7 +56,7 @@ func TestForceBringsAGroupBack(t *testing.T) {
 			}))
 			paths := pathsOf(c, layout)
 			_, err = cluster.PlanForce(paths)
-			require.ErrorIs(t, err, node.ErrInUse, "while they run")
+			require.ErrorIs(t, err, datadir.ErrInUse, "while they run")
 			all(t, c, func(node process.Node) error { return c.Terminate(within(t), node) })
 			force(t, paths, durability)
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/cluster"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // Groups returns all groups, the coordinator's first, with their initial members or those set by SetMembers.
@@ -25,7 +25,7 @@ func (c *Cluster) all() []*child {
 // Adopt starts a node from a configuration file that was created separately, such as that of a new replica that is
 // not a member yet.
 func (c *Cluster) Adopt(file string) (Node, error) {
-	processes, err := server.Processes(file)
+	processes, err := config.Processes(file)
 	if err != nil {
 		return Node{}, err
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/proc"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
 )
 
 // logTail is how much of a node's log is shown in an error.
@@ -61,13 +62,13 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	c := &Cluster{options: options, groups: options.Layout.Groups()}
 	if set.TLS != nil {
 		c.identity = set.TLS.User
-		dial, err := server.DialWith(c.identity)
+		dial, err := provision.DialWith(c.identity)
 		if err != nil {
 			return nil, err
 		}
 		c.options.Dial = append(dial, options.Dial...)
 	}
-	processes, err := server.Processes(set.Nodes...)
+	processes, err := config.Processes(set.Nodes...)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +86,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	return c, nil
 }
 
-func newChild(options Options, p *server.Process) *child {
+func newChild(options Options, p *config.Process) *child {
 	arguments := []string{"shardserver"}
 	switch {
 	case len(p.Files) > 1:

@@ -22,7 +22,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/provision"
 )
 
 // load adds 1 to some objects, again and again. Not one transaction may fail.
@@ -108,7 +108,7 @@ func TestSwitchingOverToTLS(t *testing.T) {
 			layout.TLS = true
 			made, err := cluster.Initialise(layout)
 			require.NoError(t, err)
-			dial, err := server.DialWith(made.TLS.User)
+			dial, err := provision.DialWith(made.TLS.User)
 			require.NoError(t, err)
 			rewrite(t, c, layout, nil, func(address, text string) string {
 				return text + fmt.Sprintf("\n[tls]\ndirectory = %q\nmode = \"prefer\"\nadministrators = [\"admin\"]\n",

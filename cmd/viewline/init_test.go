@@ -11,7 +11,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/provision"
 )
 
 func TestInitCommand(t *testing.T) {
@@ -51,18 +51,18 @@ func TestInitForRestore(t *testing.T) {
 	layout, err := cluster.LocalLayout(t.TempDir(), 1, 1, 1)
 	require.NoError(t, err)
 	layout.ForRestore = true
-	_, err = server.Initialise(layout)
+	_, err = provision.Initialise(layout)
 	require.NoError(t, err)
 	mark := func(name string) string { return filepath.Join(layout.Directory, name, "data", "RESTORING") }
 	require.NoError(t, os.Remove(mark("shard-1-1")))
 	require.NoError(t, os.Remove(filepath.Join(layout.Directory, "cluster-initialised")))
 	layout.ForRestore = false
-	_, err = server.Initialise(layout)
+	_, err = provision.Initialise(layout)
 	require.NoError(t, err)
 	require.FileExists(t, mark("shard-1-1"))
 	require.NoError(t, os.Remove(mark("shard-1-1")))
 	layout.ForRestore = true
-	_, err = server.Initialise(layout)
+	_, err = provision.Initialise(layout)
 	require.NoError(t, err)
 	require.NoFileExists(t, mark("shard-1-1"), "the cluster was set up before")
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/memnet"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -132,7 +132,7 @@ func testOnACluster(t *testing.T) {
 // freeAddress returns an available address for a node.
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	address, err := server.FreeAddressOn(network)
+	address, err := config.FreeAddressOn(network)
 	require.NoError(t, err)
 	return address
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // startCommand runs a command that goes on until the returned function stops it.
@@ -157,7 +157,7 @@ func TestObjectsPlacedByRange(t *testing.T) {
 	require.Contains(t, execute(t, "", "status").out, said)
 	var status struct{ Placement cli.Placement }
 	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "status", "-o", "json").out), &status))
-	require.Equal(t, cli.Placement{Ranges: []cli.PlacementRange{{Shard: 1}, {From: "M", Shard: 2}}, Pins: []server.Pin{{OID: "Zoe", Shard: 1}}}, status.Placement)
+	require.Equal(t, cli.Placement{Ranges: []cli.PlacementRange{{Shard: 1}, {From: "M", Shard: 2}}, Pins: []config.Pin{{OID: "Zoe", Shard: 1}}}, status.Placement)
 
 	address := freeAddress(t)
 	got := execute(t, "", "init", "--join", "0", "--address", address, "--directory", filepath.Join(layout.Directory, "coordinator-2"))

@@ -12,8 +12,8 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/datadir"
 )
 
 func TestUpgradeCommand(t *testing.T) { synctest.Test(t, testUpgradeCommand) }
@@ -21,7 +21,7 @@ func TestUpgradeCommand(t *testing.T) { synctest.Test(t, testUpgradeCommand) }
 func testUpgradeCommand(t *testing.T) {
 	directory := t.TempDir() // as an older release has left it, which was interrupted
 	require.NoError(t, os.WriteFile(filepath.Join(directory, "cluster-id"), []byte("01"+strings.Repeat("0", 30)+"\n"), 0o600))
-	require.NoError(t, node.FormatDirectory(filepath.Join(directory, "shard-1-1", "data"), node.Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1}))
+	require.NoError(t, datadir.FormatDirectory(filepath.Join(directory, "shard-1-1", "data"), datadir.Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1}))
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 

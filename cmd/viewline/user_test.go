@@ -14,7 +14,7 @@ import (
 
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server/datadir"
 )
 
 // TestUserCommands: users, grants and tokens from the first to the last, in a cluster whose coordinator was set up by an older release.
@@ -23,7 +23,7 @@ func TestUserCommands(t *testing.T) { synctest.Test(t, testUserCommands) }
 func testUserCommands(t *testing.T) {
 	directory := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(directory, "cluster-id"), []byte("01"+strings.Repeat("0", 30)+"\n"), 0o600))
-	require.NoError(t, node.FormatDirectory(filepath.Join(directory, "coordinator-1", "data"), node.Identity{Cluster: [16]byte{1}, Replica: 1, Incarnation: 1}))
+	require.NoError(t, datadir.FormatDirectory(filepath.Join(directory, "coordinator-1", "data"), datadir.Identity{Cluster: [16]byte{1}, Replica: 1, Incarnation: 1}))
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	user := func(words ...string) result { return execute(t, "", append([]string{"user"}, words...)...) }

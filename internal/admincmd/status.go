@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // errNotServing: a group of the cluster does not serve.
@@ -55,7 +55,7 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 	}
 	columns := []string{"group", "replica", "address", "role", "state", "durability", "log", "view", "op", "commit", "lag"}
 	// Most clusters have one backend, and most groups still have their initial members.
-	others := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Backend != "" && r.Backend != server.BackendVR })
+	others := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Backend != "" && r.Backend != config.BackendVR })
 	epochs := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Epoch > 0 })
 	if epochs {
 		columns = slices.Insert(columns, epochColumn, "epoch")

@@ -9,7 +9,7 @@ import (
 
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/operator"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // renderBoth returns what a command writes as a table and as JSON.
@@ -78,7 +78,7 @@ func TestShardsThatAreNotShown(t *testing.T) {
 
 func TestReportsPrintKeysInTextForm(t *testing.T) {
 	const key = "\x02order\x00\x15\x07"
-	by := &cli.Placement{Ranges: []cli.PlacementRange{{Shard: 1}, {From: key, Shard: 2}}, Pins: []server.Pin{{OID: key, Shard: 1}}}
+	by := &cli.Placement{Ranges: []cli.PlacementRange{{Shard: 1}, {From: key, Shard: 2}}, Pins: []config.Pin{{OID: key, Shard: 1}}}
 	for output, want := range map[string]string{"table": `("order",7)`, "json": `"(\"order\",7)"`} {
 		var out strings.Builder
 		a := &app{&cli.App{Streams: cli.Streams{Out: &out}, Output: output, KeyFormat: cli.TextKeys}}

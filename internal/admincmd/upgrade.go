@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/datadir"
 )
 
 func (a *app) upgradeCommand() *cobra.Command {
@@ -74,8 +74,8 @@ func (a *app) writeUpgraded(done *operator.Upgraded) error {
 	}
 	if text == "" && whole {
 		text = fmt.Sprintf("nothing to do: all shards have format %d, the newest that their nodes know\n", done.Format)
-		if done.Format < node.FormatNewest {
-			text += fmt.Sprintf("format %d is newer: run the release of this command on all nodes, and then this again\n", node.FormatNewest)
+		if done.Format < datadir.FormatNewest {
+			text += fmt.Sprintf("format %d is newer: run the release of this command on all nodes, and then this again\n", datadir.FormatNewest)
 		}
 	}
 	_, err := fmt.Fprint(a.Out, text)

@@ -24,8 +24,8 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/clustertest"
 	"github.com/viewline/viewline/internal/memnet"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
@@ -137,7 +137,7 @@ func target(t *testing.T, options cluster.Options) restoreTarget {
 	t.Helper()
 	options.ForRestore, options.Network = true, memnet.New()
 	c := clustertest.Start(t, options)
-	return restoreTarget{c, clustertest.ClerkWith(t, c, clerk.Options{DialOptions: []grpc.DialOption{node.AsRestore()}})}
+	return restoreTarget{c, clustertest.ClerkWith(t, c, clerk.Options{DialOptions: []grpc.DialOption{rpc.AsRestore()}})}
 }
 
 func (r restoreTarget) options() RestoreOptions {

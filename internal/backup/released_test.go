@@ -18,6 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/memnet"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -41,9 +42,9 @@ func testReleasedDirectories(t *testing.T, directory string) {
 	files, err := filepath.Glob(filepath.Join(directory, "*", "node.toml"))
 	require.NoError(t, err)
 	for range 2 {
-		var configs []*server.NodeConfig
+		var configs []*config.NodeConfig
 		for _, file := range files {
-			config, err := server.ReadNodeConfig(file)
+			config, err := config.ReadNodeConfig(file)
 			require.NoError(t, err)
 			configs = append(configs, config)
 		}

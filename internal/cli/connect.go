@@ -14,10 +14,10 @@ import (
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/certs"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
@@ -55,7 +55,7 @@ func (a *App) ClerkOptions() clerk.Options {
 		DialOptions: server.DialThrough(a.Network, ""),
 	}
 	if a.Restoring {
-		options.DialOptions = append(options.DialOptions, node.AsRestore())
+		options.DialOptions = append(options.DialOptions, rpc.AsRestore())
 	}
 	return options
 }

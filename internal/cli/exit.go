@@ -23,11 +23,14 @@ import (
 	"github.com/viewline/viewline/internal/chaos"
 	"github.com/viewline/viewline/internal/demo"
 	"github.com/viewline/viewline/internal/keytext"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/script"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/internal/testkit/mixed"
 	"github.com/viewline/viewline/internal/testkit/registers"
@@ -191,7 +194,7 @@ func unavailableErrors() []errorClass {
 func refusedErrors() []errorClass {
 	return []errorClass{
 		{
-			[]error{server.ErrDataMissing, node.ErrNotFormatted},
+			[]error{provision.ErrDataMissing, datadir.ErrNotFormatted},
 			ExitRefused,
 			"set a new cluster up with: viewline init CLUSTER.toml; a replica that has lost its data comes back with: viewline init --join GROUP --replica N, and never with an old copy",
 		},
@@ -204,17 +207,17 @@ func refusedErrors() []errorClass {
 		{[]error{backup.ErrBusy}, ExitRefused, "wait until it has ended, or choose another place"},
 		{[]error{bucket.ErrInsecure}, ExitRefused, "pass --insecure if only trusted machines reach that network"},
 		{
-			[]error{server.ErrForce},
+			[]error{provision.ErrForce},
 			ExitRefused,
 			"give the directories of all the group's nodes that there are: viewline force --help",
 		},
 		{
-			[]error{server.ErrForceBackend},
+			[]error{provision.ErrForceBackend},
 			ExitRefused,
 			"put the disks of a majority back and start their nodes; if they are lost for good, so is the group: set up a new cluster",
 		},
 		{
-			[]error{server.ErrBackend},
+			[]error{provision.ErrBackend},
 			ExitRefused,
 			"set backend in the node's file as it was, or point --data at the right directory",
 		},
@@ -223,7 +226,7 @@ func refusedErrors() []errorClass {
 			ExitRefused,
 			"the group keeps the members that it began with; for others, set up a new cluster, and see: viewline init --help",
 		},
-		{[]error{node.ErrInUse}, ExitRefused, "another process runs this replica: stop it first"},
+		{[]error{datadir.ErrInUse}, ExitRefused, "another process runs this replica: stop it first"},
 		{[]error{syscall.EADDRINUSE}, ExitRefused, "another program listens there: stop it, or give this node another address"},
 		{[]error{errInsecure}, ExitRefused, "pass --insecure if only trusted machines reach that network"},
 		{
@@ -237,7 +240,7 @@ func refusedErrors() []errorClass {
 			"an oid has 1 to 4,096 bytes, a value up to 1 MiB, a transaction up to 10,000 keys and 16 MiB",
 		},
 		{
-			[]error{server.ErrLayoutChanged},
+			[]error{provision.ErrLayoutChanged},
 			ExitRefused,
 			"a running cluster's members are changed with: viewline member; or use the old layout, or another directory",
 		},
@@ -248,7 +251,7 @@ func refusedErrors() []errorClass {
 		},
 		{[]error{operator.ErrNoReplica}, ExitRefused, "see which replicas there are: viewline member list"},
 		{
-			[]error{sweep.ErrOther, report.ErrIncomparable, clerk.ErrRefused, operator.ErrChange, server.ErrJoin, node.ErrNotEmpty, node.ErrIdentity},
+			[]error{sweep.ErrOther, report.ErrIncomparable, clerk.ErrRefused, operator.ErrChange, provision.ErrJoin, datadir.ErrNotEmpty, datadir.ErrIdentity},
 			ExitRefused, "",
 		},
 	}
@@ -264,7 +267,7 @@ func inputErrors() []errorClass {
 			"give the coordinator's addresses: --coordinators HOST:PORT,...",
 		},
 		{
-			[]error{server.ErrConfig},
+			[]error{config.ErrConfig},
 			ExitUsage,
 			"for a whole cluster's file see: viewline init --help; a node's file is as init wrote it",
 		},
@@ -291,7 +294,7 @@ func inputErrors() []errorClass {
 			"choose another: --name NAME",
 		},
 		{
-			[]error{cluster.ErrOptions, node.ErrOptions, chaos.ErrOptions, demo.ErrOptions, bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults},
+			[]error{cluster.ErrOptions, rpc.ErrOptions, chaos.ErrOptions, demo.ErrOptions, bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults},
 			ExitUsage, "",
 		},
 	}
@@ -309,7 +312,7 @@ func isPermissionDenied(err error) bool {
 // which a service manager gives up.
 func isTransientAtBoot(err error) bool {
 	var lookup *net.DNSError
-	starting := errors.Is(err, server.ErrConfig) || errors.Is(err, node.ErrOptions)
+	starting := errors.Is(err, config.ErrConfig) || errors.Is(err, rpc.ErrOptions)
 	return starting && (errors.As(err, &lookup) || errors.Is(err, certs.ErrNotYetValid))
 }
 
@@ -326,11 +329,11 @@ func (e hintedError) Unwrap() error { return e.error }
 // program was called.
 func Classify(err error, command string) (code int, hint string) {
 	var usage usageError
-	var insecure *node.InsecureListenError
-	var identity *node.IdentityError
+	var insecure *rpc.InsecureListenError
+	var identity *datadir.IdentityError
 	var stopped interruptedError
 	var advised hintedError
-	var made *server.InitDirectoryError
+	var made *provision.InitDirectoryError
 	var own *commandError
 	var unknown *clerk.UnknownError
 	switch {
@@ -359,7 +362,7 @@ func Classify(err error, command string) (code int, hint string) {
 		return ExitRefused, "point --data at this replica's own directory"
 	case isTransientAtBoot(err):
 		return ExitServer, "this may pass once the machine's clock is set and its network is up: start the node again"
-	case isPermissionDenied(err) && errors.Is(err, server.ErrConfig):
+	case isPermissionDenied(err) && errors.Is(err, config.ErrConfig):
 		return ExitUsage, permissionHint
 	}
 	if code, hint := classifyCertificateError(err); code != 0 {

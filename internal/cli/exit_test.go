@@ -17,11 +17,12 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/chaos"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/route"
 	"github.com/viewline/viewline/internal/script"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/testkit/bank"
 	"github.com/viewline/viewline/internal/testkit/tree"
 	"github.com/viewline/viewline/txn"
@@ -47,8 +48,8 @@ func TestJudge(t *testing.T) {
 		{clerk.ErrUnavailable, ExitUnavailable, "viewline status"},
 		{context.DeadlineExceeded, ExitUnavailable, "--timeout"},
 		{&txn.LimitError{}, ExitRefused, "1 MiB"},
-		{&node.InsecureListenError{}, ExitRefused, "--insecure"},
-		{&node.IdentityError{}, ExitRefused, "--data"},
+		{&rpc.InsecureListenError{}, ExitRefused, "--insecure"},
+		{&datadir.IdentityError{}, ExitRefused, "--data"},
 		{operator.ErrHindered, ExitUnavailable, "nothing was changed"},
 		{operator.ErrNotUpgraded, ExitUnavailable, "run it again"},
 		{cluster.ErrDataMissing, ExitRefused, "viewline init"},
@@ -84,7 +85,7 @@ func TestJudge(t *testing.T) {
 		{txn.ErrMalformedID, ExitUsage, "copy the id"},
 		{tree.ErrSource, ExitUsage, "run it again"},
 		{tree.ErrName, ExitUsage, "--name"},
-		{node.ErrOptions, ExitUsage, ""},
+		{rpc.ErrOptions, ExitUsage, ""},
 		{operator.ErrChangeUnknown, ExitUnknown, "viewline member list"},
 		{fmt.Errorf("%w: %w", operator.ErrChangeUnknown, operator.ErrMoved), ExitUnknown, "viewline member list"},
 		{fmt.Errorf("%w: %w", operator.ErrNotChanged, operator.ErrMoved), ExitRefused, "run it again"},
@@ -115,11 +116,11 @@ func TestJudgeAFullShard(t *testing.T) {
 func TestTransientStartErrorsAreNotUsageErrors(t *testing.T) {
 	lookup := &net.DNSError{Err: "no such host", Name: "db1", IsNotFound: true}
 	for err, want := range map[error]int{
-		fmt.Errorf("%w: Listen: %w", node.ErrOptions, lookup):                                        ExitServer,
-		fmt.Errorf("%w: admin port: %w", server.ErrConfig, lookup):                                   ExitServer,
-		fmt.Errorf("%w: [tls]: %w", server.ErrConfig, &certs.FileError{Cause: certs.ErrNotYetValid}): ExitServer,
-		fmt.Errorf("%w: [tls]: %w", server.ErrConfig, &certs.FileError{Cause: certs.ErrExpired}):     ExitUsage,
-		fmt.Errorf("%w: Listen: %w", node.ErrOptions, &net.AddrError{Err: "missing port"}):           ExitUsage,
+		fmt.Errorf("%w: Listen: %w", rpc.ErrOptions, lookup):                                         ExitServer,
+		fmt.Errorf("%w: admin port: %w", config.ErrConfig, lookup):                                   ExitServer,
+		fmt.Errorf("%w: [tls]: %w", config.ErrConfig, &certs.FileError{Cause: certs.ErrNotYetValid}): ExitServer,
+		fmt.Errorf("%w: [tls]: %w", config.ErrConfig, &certs.FileError{Cause: certs.ErrExpired}):     ExitUsage,
+		fmt.Errorf("%w: Listen: %w", rpc.ErrOptions, &net.AddrError{Err: "missing port"}):            ExitUsage,
 	} {
 		code, _ := Classify(err, "viewline node")
 		require.Equal(t, want, code, err)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // EnvName returns the name of a flag's environment variable: VIEWLINE_ and the flag's name.
@@ -59,7 +59,7 @@ func ExplainFlagError(err error) error {
 // ParseGroup parses such a name.
 func ParseGroup(text string) (uint32, error) {
 	if text == "coordinator" {
-		return server.CoordinatorGroup, nil
+		return config.CoordinatorGroup, nil
 	}
 	number, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {

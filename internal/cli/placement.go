@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/viewline/viewline/internal/route"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // placementListMax is how many ranges and pins the text about them names.
@@ -15,7 +15,7 @@ const placementListMax = 8
 // Placement says where objects lie that are not placed by their hash. It is empty in most clusters.
 type Placement struct {
 	Ranges []PlacementRange `json:"ranges,omitempty"`
-	Pins   []server.Pin     `json:"pins,omitempty"`
+	Pins   []config.Pin     `json:"pins,omitempty"`
 }
 
 // PlacementRange is the names from one on, until the next range begins.
@@ -25,7 +25,7 @@ type PlacementRange struct {
 }
 
 // PlacementOfLayout returns the placement of a new cluster.
-func PlacementOfLayout(layout *server.Layout) *Placement {
+func PlacementOfLayout(layout *config.Layout) *Placement {
 	p := &Placement{Pins: layout.Pins}
 	for i, split := range append([]string{""}, slices.Sorted(slices.Values(layout.Splits))...) {
 		if len(layout.Splits) > 0 {
@@ -44,7 +44,7 @@ func placementOfMap(m *route.Map) *Placement {
 		}
 	}
 	for _, pin := range plan.Pins {
-		p.Pins = append(p.Pins, server.Pin{OID: pin.OID, Shard: uint32(m.Owner(pin.Slot))})
+		p.Pins = append(p.Pins, config.Pin{OID: pin.OID, Shard: uint32(m.Owner(pin.Slot))})
 	}
 	return p
 }

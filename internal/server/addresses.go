@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -77,7 +78,7 @@ func (a *addresses) reach(member uint32, detours map[uint32]string) string {
 	return a.of(replication.ReplicaID(member))
 }
 
-func addressesOf(members []Member) map[uint32]string {
+func addressesOf(members []config.Member) map[uint32]string {
 	addresses := make(map[uint32]string, len(members))
 	for _, member := range members {
 		addresses[member.Replica] = member.Address

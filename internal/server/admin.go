@@ -7,7 +7,8 @@ import (
 
 	"github.com/viewline/viewline/internal/access"
 	"github.com/viewline/viewline/internal/metrics"
-	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/rpc"
 )
 
 // ErrAdminPort means that the admin port could not be opened.
@@ -15,26 +16,26 @@ var ErrAdminPort = errors.New("cluster: admin port")
 
 // checkAdmin validates the admin address before the replica's data is touched.
 func (n *RunningNode) checkAdmin() error {
-	if n.process.admin == "" {
+	if n.process.Admin == "" {
 		return nil
 	}
-	_, err := metrics.Resolve(n.process.admin, n.options.Insecure || n.secureAdmin())
+	_, err := metrics.Resolve(n.process.Admin, n.options.Insecure || n.secureAdmin())
 	switch {
 	case errors.Is(err, metrics.ErrInsecure):
-		return fmt.Errorf("cluster: admin port: %w", &node.InsecureListenError{Address: n.process.admin})
+		return fmt.Errorf("cluster: admin port: %w", &rpc.InsecureListenError{Address: n.process.Admin})
 	case err != nil:
-		return fmt.Errorf("%w: admin port: %w", ErrConfig, err)
+		return fmt.Errorf("%w: admin port: %w", config.ErrConfig, err)
 	}
 	return nil
 }
 
 // openAdmin opens the admin port, if one is configured.
 func (n *RunningNode) openAdmin() (err error) {
-	if n.process.admin == "" {
+	if n.process.Admin == "" {
 		return nil
 	}
 	options := metrics.Options{
-		Listen: n.process.admin, Insecure: n.options.Insecure, Logger: n.options.Logger, Node: n.counted, Replicas: n.measured,
+		Listen: n.process.Admin, Insecure: n.options.Insecure, Logger: n.options.Logger, Node: n.counted, Replicas: n.measured,
 		Restoring: n.node.Restoring,
 	}
 	if n.certificates != nil {
@@ -64,7 +65,9 @@ func (n *RunningNode) counted() map[string]uint64 {
 }
 
 // secureAdmin reports whether the admin port speaks HTTPS. While a cluster is being switched over, it speaks HTTP as before.
-func (n *RunningNode) secureAdmin() bool { return n.certificates != nil && !n.process.tls.prefers() }
+func (n *RunningNode) secureAdmin() bool {
+	return n.certificates != nil && !config.AllowsPlaintext(n.process.TLS)
+}
 
 // mayRead returns an error if a caller of the admin port may not read the metrics: it has to be a node or a user.
 func (n *RunningNode) mayRead(state *tls.ConnectionState) error {

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // auditBytesMax is how long an audit file gets before it is turned over. One older file is kept, with the ending .1.
@@ -34,11 +36,11 @@ func openAudit(path string, most int64, logger *slog.Logger) (*auditFile, error)
 func (a *auditFile) open() error {
 	file, err := os.OpenFile(a.path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return fmt.Errorf("%w: audit: %w", ErrConfig, err)
+		return fmt.Errorf("%w: audit: %w", config.ErrConfig, err)
 	}
 	info, err := file.Stat()
 	if err != nil {
-		return errors.Join(fmt.Errorf("%w: audit: %w", ErrConfig, err), file.Close())
+		return errors.Join(fmt.Errorf("%w: audit: %w", config.ErrConfig, err), file.Close())
 	}
 	a.file, a.size = file, info.Size()
 	return nil

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // TestAuditFileIsTurnedOver: it has whole lines, also over a restart, and never takes more than twice its size.
@@ -36,5 +38,22 @@ func TestAuditFileIsTurnedOver(t *testing.T) {
 		}
 	}
 	_, err := openAudit(filepath.Join(path, "no"), most, slog.New(slog.DiscardHandler))
-	require.ErrorIs(t, err, ErrConfig)
+	require.ErrorIs(t, err, config.ErrConfig)
+}
+
+func TestLimitOfTheAuditFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.jsonl")
+	require.NoError(t, os.WriteFile(path, nil, 0o600))
+	require.NoError(t, os.Truncate(path, 64<<20-1)) // a sparse file
+	audit, err := openAudit(path, auditBytesMax, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	defer audit.Close()
+	_, err = audit.Write([]byte("\n"))
+	require.NoError(t, err)
+	require.NoFileExists(t, path+".1")
+	_, err = audit.Write([]byte("\n"))
+	require.NoError(t, err)
+	rotated, err := os.Stat(path + ".1")
+	require.NoError(t, err)
+	require.EqualValues(t, 64<<20, rotated.Size())
 }

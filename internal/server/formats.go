@@ -11,8 +11,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/viewline/viewline/coordinator"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/shardserver"
@@ -38,8 +40,8 @@ type raiser interface {
 
 // has returns an error if the log of the replica's group cannot have a format. The coordinator's can be raised only to those with users.
 func (f *formats) has(format uint32) error {
-	if f.directory.Identity().Group == CoordinatorGroup && format != node.FormatUsers && format != node.FormatSettings {
-		return fmt.Errorf("%w: the coordinator can get format %d or %d, not %d", node.ErrFormat, node.FormatUsers, node.FormatSettings, format)
+	if f.directory.Identity().Group == config.CoordinatorGroup && format != datadir.FormatUsers && format != datadir.FormatSettings {
+		return fmt.Errorf("%w: the coordinator can get format %d or %d, not %d", rpc.ErrFormat, datadir.FormatUsers, datadir.FormatSettings, format)
 	}
 	return nil
 }
@@ -57,7 +59,7 @@ func (f *formats) follow(replica replication.Replicator) (can bool) {
 // itself, and from then on takes no new member whose directory is older. Then it has all others confirm, and only then it
 // gives that format to the log, in the same view. A member of that epoch that becomes primary later has confirmed too.
 type formats struct {
-	directory  *node.Directory
+	directory  *datadir.Directory
 	replicator replication.Replicator
 	members    replication.Reconfigurer
 	// describe is the server's Describe. upgrade is its Upgrade, nil for a witness.
@@ -81,13 +83,13 @@ type openChange struct {
 }
 
 // Directory is node.Formats's.
-func (f *formats) Directory() uint32 { return max(f.directory.Identity().Format, node.FormatFirst) }
+func (f *formats) Directory() uint32 { return max(f.directory.Identity().Format, datadir.FormatFirst) }
 
 // Confirm is node.Formats's. A change of members that this replica has begun may have been checked by the older format, and
 // has to end before.
 func (f *formats) Confirm(format uint32) error {
 	if !f.changing.TryLock() {
-		return fmt.Errorf("%w: %w", node.ErrUnconfirmed, replication.ErrReconfiguring)
+		return fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, replication.ErrReconfiguring)
 	}
 	defer f.changing.Unlock()
 	return f.confirm(format)
@@ -97,10 +99,10 @@ func (f *formats) confirm(format uint32) error {
 	if err := f.has(format); err != nil {
 		return err
 	}
-	if err := f.directory.RaiseFormat(format); errors.Is(err, node.ErrIdentity) {
-		return fmt.Errorf("%w: %w", node.ErrFormat, err)
+	if err := f.directory.RaiseFormat(format); errors.Is(err, datadir.ErrIdentity) {
+		return fmt.Errorf("%w: %w", rpc.ErrFormat, err)
 	} else if err != nil {
-		return fmt.Errorf("%w: %w", node.ErrUnconfirmed, err)
+		return fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, err)
 	}
 	return nil
 }
@@ -151,7 +153,7 @@ func upgradeError(err error) error {
 	case errors.Is(err, shardserver.ErrNotServing), errors.Is(err, coordinator.ErrNotServing):
 		return fmt.Errorf("%w: %w", replication.ErrNotPrimary, err)
 	case errors.Is(err, shardserver.ErrFormat), errors.Is(err, coordinator.ErrFormat):
-		return fmt.Errorf("%w: %w", node.ErrFormat, err)
+		return fmt.Errorf("%w: %w", rpc.ErrFormat, err)
 	default:
 		return err
 	}
@@ -165,7 +167,7 @@ func (f *formats) leads(status *replication.Status) (format uint32, err error) {
 	if f.upgrade == nil || !status.Leading || !described.GetServing() {
 		return 0, &replication.NotPrimaryError{View: status.View, Primary: status.Primary}
 	}
-	return max(described.GetFormat(), node.FormatFirst), nil
+	return max(described.GetFormat(), datadir.FormatFirst), nil
 }
 
 // confirmOthers has the other members of an epoch confirm a format, all at once.
@@ -187,7 +189,7 @@ func (f *formats) confirmOthers(ctx context.Context, at *replication.Status, for
 				Cluster: self.Cluster[:], Group: self.Group, Replica: uint32(member.ID), Incarnation: member.Incarnation + 1, Format: format,
 			}, f.dial...)
 			if err != nil {
-				errs[i] = fmt.Errorf("%w: replica %d at %s: %v", node.ErrUnconfirmed, member.ID, address, err) //nolint:errorlint // its code is not the answer's
+				errs[i] = fmt.Errorf("%w: replica %d at %s: %v", rpc.ErrUnconfirmed, member.ID, address, err) //nolint:errorlint // its code is not the answer's
 			}
 		})
 	}
@@ -216,7 +218,7 @@ func (f *formats) Reconfigure(ctx context.Context, change replication.Change) (r
 // the change may be of an older release.
 func (f *formats) admit(ctx context.Context, members []replication.Member) error {
 	format, self := f.Directory(), f.directory.Identity()
-	if format == node.FormatFirst {
+	if format == datadir.FormatFirst {
 		return nil
 	}
 	now := f.members.Membership().Members

@@ -10,7 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
@@ -62,7 +63,7 @@ type upgradable struct {
 	t       *testing.T
 	agreed  *agreeing
 	hosted  map[replication.ReplicaID]*formats
-	nodes   map[replication.ReplicaID]*node.Node
+	nodes   map[replication.ReplicaID]*rpc.Node
 	serving bool
 	format  uint32 // of the group's log
 	raised  []replication.ViewNumber
@@ -72,7 +73,7 @@ type upgradable struct {
 
 func newUpgradable(t *testing.T, members int) *upgradable {
 	g := &upgradable{
-		t: t, agreed: &agreeing{}, hosted: map[replication.ReplicaID]*formats{}, nodes: map[replication.ReplicaID]*node.Node{}, serving: true, format: 1,
+		t: t, agreed: &agreeing{}, hosted: map[replication.ReplicaID]*formats{}, nodes: map[replication.ReplicaID]*rpc.Node{}, serving: true, format: 1,
 	}
 	for id := 1; id <= members; id++ {
 		g.agreed.members.Members = append(g.agreed.members.Members, g.host(replication.ReplicaID(id), 1))
@@ -84,11 +85,11 @@ func newUpgradable(t *testing.T, members int) *upgradable {
 // host starts the node of a replica whose directory has a format, and describes it as a member.
 func (g *upgradable) host(id replication.ReplicaID, format uint32) replication.Member {
 	path := filepath.Join(g.t.TempDir(), "data")
-	identity := node.Identity{Format: format, Cluster: oneCluster, Group: 1, Replica: uint32(id), Incarnation: 1}
-	require.NoError(g.t, node.FormatDirectory(path, identity))
-	directory, err := node.OpenDirectory(path, identity)
+	identity := datadir.Identity{Format: format, Cluster: oneCluster, Group: 1, Replica: uint32(id), Incarnation: 1}
+	require.NoError(g.t, datadir.FormatDirectory(path, identity))
+	directory, err := datadir.OpenDirectory(path, identity)
 	require.NoError(g.t, err)
-	n, err := node.Open(node.Options{Listen: "127.0.0.1:0", Cluster: oneCluster})
+	n, err := rpc.Open(rpc.Options{Listen: "127.0.0.1:0", Cluster: oneCluster})
 	require.NoError(g.t, err)
 	f := &formats{
 		directory: directory, replicator: g.agreed, members: g.agreed,
@@ -105,7 +106,7 @@ func (g *upgradable) host(id replication.ReplicaID, format uint32) replication.M
 		},
 	}
 	g.hosted[id], g.nodes[id] = f, n
-	require.NoError(g.t, n.AddReplica(node.Replica{Group: 1, Replica: uint32(id), Incarnation: 1, Handler: &witness{}, Replicator: g.agreed, Formats: f}))
+	require.NoError(g.t, n.AddReplica(rpc.Replica{Group: 1, Replica: uint32(id), Incarnation: 1, Handler: &witness{}, Replicator: g.agreed, Formats: f}))
 	served := make(chan error, 1)
 	go func() { served <- n.Serve() }()
 	g.t.Cleanup(func() {
@@ -119,7 +120,7 @@ func (g *upgradable) host(id replication.ReplicaID, format uint32) replication.M
 // directories returns the formats of all directories.
 func (g *upgradable) directories() (formats []uint32) {
 	for id := 1; id <= len(g.hosted); id++ {
-		identity, err := node.ReadIdentity(g.hosted[replication.ReplicaID(id)].directory.Path())
+		identity, err := datadir.ReadIdentity(g.hosted[replication.ReplicaID(id)].directory.Path())
 		require.NoError(g.t, err)
 		formats = append(formats, identity.Format)
 	}
@@ -129,7 +130,7 @@ func (g *upgradable) directories() (formats []uint32) {
 // The log gets a format only when the directories of all members have it, and in the view in which they were asked.
 func TestRaiseFormat(t *testing.T) {
 	g := newUpgradable(t, 3)
-	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), node.FormatNewest+1), node.ErrFormat)
+	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), datadir.FormatNewest+1), rpc.ErrFormat)
 	require.Equal(t, []uint32{1, 1, 1}, g.directories())
 	for range 2 {
 		require.NoError(t, g.hosted[1].Raise(t.Context(), 2))
@@ -152,7 +153,7 @@ func TestRaiseFormatNeedsEveryMember(t *testing.T) {
 			g := newUpgradable(t, 3)
 			spoil(g)
 			err := g.hosted[1].Raise(t.Context(), 2)
-			require.ErrorIs(t, err, node.ErrUnconfirmed)
+			require.ErrorIs(t, err, rpc.ErrUnconfirmed)
 			require.ErrorContains(t, err, "replica 3 at ")
 			require.Empty(t, g.raised)
 		})
@@ -216,7 +217,7 @@ func TestFormatsAndMembersChangeOneAtATime(t *testing.T) {
 	change := func(ends error) error {
 		g.agreed.change = func() error {
 			require.ErrorIs(t, g.hosted[1].Raise(t.Context(), 2), replication.ErrReconfiguring)
-			require.ErrorIs(t, g.hosted[1].Confirm(2), node.ErrUnconfirmed, "for another primary")
+			require.ErrorIs(t, g.hosted[1].Confirm(2), rpc.ErrUnconfirmed, "for another primary")
 			return ends
 		}
 		_, err := g.hosted[1].Reconfigure(t.Context(), replication.Change{Epoch: 1, Members: g.agreed.members.Members[:1]})

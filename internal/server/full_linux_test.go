@@ -17,6 +17,8 @@ import (
 
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/memnet"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/testutil"
 )
 
@@ -57,24 +59,24 @@ func fill(t *testing.T, directory string) (free func()) {
 // TestAFullDiskOfOneGroup: a replica whose disk is full stops, and is opened again when there is room. The other replicas
 // of its process are never closed. Raft is used because it does not notice beforehand that the disk gets full.
 func TestAFullDiskOfOneGroup(t *testing.T) {
-	for _, group := range []uint32{CoordinatorGroup, 1} {
-		testutil.RunVirtual(t, groupName(group), func(t *testing.T) { testAFullDiskOfOneGroup(t, group) })
+	for _, group := range []uint32{config.CoordinatorGroup, 1} {
+		testutil.RunVirtual(t, config.GroupName(group), func(t *testing.T) { testAFullDiskOfOneGroup(t, group) })
 	}
 }
 
 func testAFullDiskOfOneGroup(t *testing.T, group uint32) {
 	network := memnet.New()
-	layout, err := LayoutOn(network, t.TempDir(), 1, 2, 1)
+	layout, err := config.LayoutOn(network, t.TempDir(), 1, 2, 1)
 	require.NoError(t, err)
 	layout.ShareNodes()
-	layout.Backend = BackendRaft
-	small := filepath.Join(layout.Directory, NodeName(group, 1))
+	layout.Backend = config.BackendRaft
+	small := filepath.Join(layout.Directory, config.NodeName(group, 1))
 	require.NoError(t, os.MkdirAll(small, 0o700))
 	if err := syscall.Mount("viewline", small, "tmpfs", 0, "size=24m"); err != nil {
 		t.Skipf("a small tmpfs cannot be mounted: %v; it needs root", err)
 	}
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(small, 0)) })
-	set, err := Initialise(layout)
+	set, err := provision.Initialise(layout)
 	require.NoError(t, err)
 
 	log, ended := &logText{}, make(chan error, 1)
@@ -114,7 +116,7 @@ func testAFullDiskOfOneGroup(t *testing.T, group uint32) {
 	working()
 	for _, name := range []string{"coordinator-1", "shard-1-1", "shard-2-1"} {
 		want := 0
-		if name == NodeName(group, 1) {
+		if name == config.NodeName(group, 1) {
 			want = 1
 		}
 		require.Equal(t, want, log.count(`msg="the replica is open again" node=`+name), name)

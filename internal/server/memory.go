@@ -3,7 +3,6 @@ package server
 import (
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path"
 	"runtime/debug"
@@ -11,88 +10,29 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// Size is a number of bytes. In a file it is a number with a unit, such as "2GiB" or "1.5 GB", or 0; or "auto".
-type Size int64
-
-// MemoryAuto is a limit that depends on the machine: see memoryMax.
-const MemoryAuto Size = -1
-
-// memoryMin is the smallest limit of a shard's memory, so that there is room for any transaction.
-const memoryMin = 2 * txn.TxnBytesMax
-
-type unit struct {
-	name  string
-	bytes float64
-}
-
-// units returns those of Size. For a multiple of several, the first is written.
-func units() []unit {
-	return []unit{
-		{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}, {"B", 1},
+// memoryMax returns the shard's memory limit, with a margin during a restore. The limit is checked against an estimate before each
+// commit, so the shard that was backed up may have been slightly above it.
+func (r *localReplica) memoryMax() int64 {
+	limit := r.configuredMemory()
+	if limit > 0 && datadir.IsRestoring(r.config.Data) {
+		return max(limit, limit+limit/16+8<<20) // without overflow
 	}
-}
-
-// String returns the size with the largest unit of which it is a multiple.
-func (s Size) String() string {
-	if s == MemoryAuto {
-		return "auto"
-	}
-	for _, unit := range units() {
-		if s != 0 && s%Size(unit.bytes) == 0 {
-			return strconv.FormatInt(int64(s)/int64(unit.bytes), 10) + unit.name
-		}
-	}
-	return "0"
-}
-
-// MarshalText implements encoding.TextMarshaler.
-func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
-
-// UnmarshalTOML implements toml.Unmarshaler. The error is an ErrConfig.
-func (s *Size) UnmarshalTOML(value any) error {
-	text := strings.TrimSpace(fmt.Sprint(value))
-	if text == "0" || text == "" {
-		*s = 0
-		return nil
-	}
-	if strings.EqualFold(text, "auto") {
-		*s = MemoryAuto
-		return nil
-	}
-	for _, unit := range units() {
-		start := len(text) - len(unit.name)
-		if start < 0 || !strings.EqualFold(text[start:], unit.name) {
-			continue
-		}
-		number, err := strconv.ParseFloat(strings.TrimSpace(text[:start]), 64)
-		if err != nil || math.IsNaN(number) || number < 0 || number*unit.bytes >= math.MaxInt64 {
-			break
-		}
-		*s = Size(number * unit.bytes)
-		return nil
-	}
-	return fmt.Errorf("%w: %.80q is not a size with its unit, such as \"2GiB\"", ErrConfig, text)
-}
-
-func validateMemory(memory Size) error {
-	if memory != 0 && memory != MemoryAuto && memory < memoryMin {
-		return fmt.Errorf("%w: memory is %v, need %v or more, with the unit: \"2GiB\"", ErrConfig, memory, Size(memoryMin))
-	}
-	return nil
+	return limit
 }
 
 // configuredMemory returns the limit for the replica's shard, or 0 for none. With MemoryAuto all shards of the process share half of
 // its memory: Go's collector needs room too, and so do the log, requests and checkpoints.
 func (r *localReplica) configuredMemory() int64 {
-	if r.config.Memory != MemoryAuto {
+	if r.config.Memory != config.MemoryAuto {
 		return int64(r.config.Memory)
 	}
 	shards := int64(0)
 	for _, other := range r.of.replicas {
-		if other.config.Group != CoordinatorGroup && !other.config.isWitness() {
+		if other.config.Group != config.CoordinatorGroup && !config.IsWitness(other.config) {
 			shards++
 		}
 	}
@@ -102,8 +42,8 @@ func (r *localReplica) configuredMemory() int64 {
 // CollectInTime makes Go's collector work more when the process uses four fifths of its memory, instead of waiting until
 // the heap has doubled. It is for a process that has nothing but a node, and does so only if one of its replicas has a limit:
 // others may need more, and would only become slow. The environment variable GOMEMLIMIT goes before it.
-func CollectInTime(configs []*NodeConfig) {
-	limited := slices.ContainsFunc(configs, func(c *NodeConfig) bool { return c.Memory != 0 })
+func CollectInTime(configs []*config.NodeConfig) {
+	limited := slices.ContainsFunc(configs, func(c *config.NodeConfig) bool { return c.Memory != 0 })
 	if memory := memoryOf(os.DirFS("/")); limited && memory > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(memory / 5 * 4)
 	}

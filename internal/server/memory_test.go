@@ -2,70 +2,22 @@ package server
 
 import (
 	"os"
-	"path/filepath"
 	"runtime/debug"
 	"testing"
 	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/server/config"
 )
-
-// TestMemoryOfALayout: init writes the limit into the files of the shards, and reading them gives the same.
-func TestMemoryOfALayout(t *testing.T) {
-	for text, want := range map[string]Size{"": MemoryAuto, "memory = \"1.5GiB\"\n": 3 << 29, "memory = 0\n": 0} {
-		layout, err := ReadLayout(writeLayout(t, text+goodLayout))
-		require.NoError(t, err)
-		done, err := Initialise(layout)
-		require.NoError(t, err)
-		for _, file := range done.Nodes {
-			config, err := ReadNodeConfig(file)
-			require.NoError(t, err)
-			if config.Group == CoordinatorGroup {
-				require.Zero(t, config.Memory)
-				continue
-			}
-			require.Equal(t, want, config.Memory, text)
-		}
-	}
-}
-
-func TestSizesInFiles(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "sizes.toml")
-	read := func(text string) (Size, error) {
-		require.NoError(t, os.WriteFile(path, []byte("memory = "+text), 0o600))
-		var file struct {
-			Memory Size `toml:"memory"`
-		}
-		err := readStrictly(path, &file)
-		return file.Memory, err
-	}
-	for text, want := range map[string]Size{
-		`0`: 0, `""`: 0, `"0"`: 0, `"2GiB"`: 2 << 30, `" 1.5 gib "`: 3 << 29, `"2GB"`: 2e9, `"512MiB"`: 512 << 20, `"70000000B"`: 7e7, `"0.5TiB"`: 1 << 39,
-		`"Auto"`: MemoryAuto,
-	} {
-		got, err := read(text)
-		require.NoError(t, err, text)
-		require.Equal(t, want, got, text)
-		again, err := read(`"` + got.String() + `"`)
-		require.NoError(t, err, got)
-		require.Equal(t, got, again)
-	}
-	for _, text := range []string{`2`, `"2"`, `"GiB"`, `"-1GiB"`, `"2 GiB more"`, `"nanGiB"`, `"infGiB"`, `"1e30GiB"`, `true`, `[1]`} {
-		_, err := read(text)
-		require.ErrorIs(t, err, ErrConfig, text)
-		require.ErrorContains(t, err, `such as "2GiB"`, text)
-	}
-	require.ErrorContains(t, validateMemory(1<<20), "memory is 1MiB, need 32MiB or more")
-	require.ErrorIs(t, validateMemory(-2), ErrConfig)
-}
 
 // TestShardsShareHalfOfTheMemory, if their files say so. Without a limit in its file, a shard that holds more than that goes on.
 func TestShardsShareHalfOfTheMemory(t *testing.T) {
 	node := &RunningNode{}
 	for group := range uint32(4) {
-		node.replicas = append(node.replicas, &localReplica{of: node, config: &NodeConfig{Group: group, Replica: 1}})
+		node.replicas = append(node.replicas, &localReplica{of: node, config: &config.NodeConfig{Group: group, Replica: 1}})
 	}
-	node.replicas[1].config.Memory, node.replicas[2].config.Memory = MemoryAuto, 5<<30
+	node.replicas[1].config.Memory, node.replicas[2].config.Memory = config.MemoryAuto, 5<<30
 	require.Equal(t, memoryOf(os.DirFS("/"))/6, node.replicas[1].memoryMax())
 	require.Equal(t, int64(5<<30), node.replicas[2].memoryMax())
 	require.Zero(t, node.replicas[3].memoryMax())
@@ -105,9 +57,9 @@ func TestOnlyNodesWithALimitCollectInTime(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
-	CollectInTime([]*NodeConfig{{}, {Group: 1}})
+	CollectInTime([]*config.NodeConfig{{}, {Group: 1}})
 	require.Equal(t, before, debug.SetMemoryLimit(-1))
-	CollectInTime([]*NodeConfig{{}, {Group: 1, Memory: MemoryAuto}})
+	CollectInTime([]*config.NodeConfig{{}, {Group: 1, Memory: config.MemoryAuto}})
 	if memory := memoryOf(os.DirFS("/")); memory > 0 {
 		require.Equal(t, memory/5*4, debug.SetMemoryLimit(-1))
 	}

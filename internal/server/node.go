@@ -14,9 +14,12 @@ import (
 
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/metrics"
-	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication/transport"
+	"github.com/viewline/viewline/shardserver"
 )
 
 // NodeOptions are the options of a node that are not in its configuration file. The zero value is valid.
@@ -65,14 +68,14 @@ type Tuning struct {
 
 // RunningNode is one running node with its replicas. StartNode returns one; Drain or Close stops it.
 type RunningNode struct {
-	process  *process
+	process  *config.ProcessSettings
 	options  NodeOptions
 	replicas []*localReplica
-	node     *node.Node     // nil until it is open
+	node     *rpc.Node      // nil until it is open
 	maps     *mapService    // nil without a replica of the coordinator
 	router   *lateRouter    // nil without a shard
 	admin    *metrics.Admin // nil if none is configured
-	guard    *node.Guard
+	guard    *rpc.Guard
 	audit    *auditFile // nil if none is configured
 	// standalone is the store that this node runs, or nil.
 	standalone *Standalone
@@ -92,32 +95,32 @@ type RunningNode struct {
 
 // StartNode opens a node's data directory and serves. Errors are ErrBackend, ErrConfig, network errors, and those
 // of node.OpenDirectory and of the backend's storage, which say what is wrong with the directory.
-func StartNode(config *NodeConfig, options NodeOptions) (*RunningNode, error) {
-	return StartReplicas([]*NodeConfig{config}, options)
+func StartNode(cfg *config.NodeConfig, options NodeOptions) (*RunningNode, error) {
+	return StartReplicas([]*config.NodeConfig{cfg}, options)
 }
 
 // StartReplicas is StartNode for several replicas, which share the node's address and connections. CheckTogether says
 // which replicas can do so. Each serves as soon as it is open. If one cannot be opened, none is left running.
-func StartReplicas(configs []*NodeConfig, options NodeOptions) (*RunningNode, error) {
+func StartReplicas(configs []*config.NodeConfig, options NodeOptions) (*RunningNode, error) {
 	return startReplicas(configs, options, nil)
 }
 
 // startReplicas starts the node of a standalone store, or an ordinary one if that is nil.
-func startReplicas(configs []*NodeConfig, options NodeOptions, standalone *Standalone) (*RunningNode, error) {
+func startReplicas(configs []*config.NodeConfig, options NodeOptions, standalone *Standalone) (*RunningNode, error) {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
 	n := &RunningNode{options: options, standalone: standalone, done: make(chan struct{})}
 	names := make([]string, len(configs))
-	for i, config := range configs {
-		if err := config.Validate(); err != nil {
+	for i, cfg := range configs {
+		if err := cfg.Validate(); err != nil {
 			return nil, err
 		}
-		names[i] = NodeName(config.Group, config.Replica)
-		n.replicas = append(n.replicas, newLocalReplica(n, config))
+		names[i] = config.NodeName(cfg.Group, cfg.Replica)
+		n.replicas = append(n.replicas, newLocalReplica(n, cfg))
 	}
 	var err error
-	if n.process, err = together(names, configs); err != nil {
+	if n.process, err = config.MergeProcessSettings(names, configs); err != nil {
 		return nil, err
 	}
 	if len(configs) == 1 {
@@ -133,7 +136,7 @@ func (n *RunningNode) start() error {
 	if err := n.openCertificates(); err != nil {
 		return err
 	}
-	n.dial = append(n.dial, DialThrough(n.options.Network, n.process.address)...)
+	n.dial = append(n.dial, DialThrough(n.options.Network, n.process.Address)...)
 	if err := n.checkAdmin(); err != nil {
 		return err
 	}
@@ -187,22 +190,22 @@ func (n *RunningNode) forAll(do func(*localReplica) error) error {
 }
 
 func (n *RunningNode) openNode() (err error) {
-	config := n.replicas[0].config
-	id, err := config.ClusterID()
+	cfg := n.replicas[0].config
+	id, err := cfg.ClusterID()
 	if err != nil {
 		return err
 	}
-	n.guard = node.NewGuard(n.process.tls.administrators(), nil)
-	wanted := node.Options{
+	n.guard = rpc.NewGuard(config.Administrators(n.process.TLS), nil)
+	wanted := rpc.Options{
 		Guard:    n.guard,
-		Listener: n.options.Listener, Advertise: n.process.address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
-		Version: n.options.Version, SessionsMax: n.process.sessionsMax,
-		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.address)},
+		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
+		Version: n.options.Version, SessionsMax: n.process.SessionsMax,
+		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.Address)},
 		EndRestore: n.restoring(), Restored: n.restored(),
-		Certificates: n.certificates, PreferTLS: n.process.tls.prefers(),
+		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS),
 	}
-	if n.process.audit != "" {
-		if n.audit, err = openAudit(n.process.audit, auditBytesMax, n.options.Logger); err != nil {
+	if n.process.Audit != "" {
+		if n.audit, err = openAudit(n.process.Audit, auditBytesMax, n.options.Logger); err != nil {
 			return err
 		}
 		wanted.Audit = slog.New(slog.NewJSONHandler(n.audit, nil))
@@ -210,16 +213,16 @@ func (n *RunningNode) openNode() (err error) {
 	switch {
 	case wanted.Listener != nil:
 	case n.options.Network == nil:
-		wanted.Listen = n.process.listen
+		wanted.Listen = n.process.Listen
 	default:
-		if wanted.Listener, err = n.options.Network.Listen(n.process.listen); err != nil {
+		if wanted.Listener, err = n.options.Network.Listen(n.process.Listen); err != nil {
 			return fmt.Errorf("cluster: %w", err)
 		}
 	}
-	if n.node, err = node.Open(wanted); err != nil {
+	if n.node, err = rpc.Open(wanted); err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	if slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == CoordinatorGroup }) {
+	if slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == config.CoordinatorGroup }) {
 		n.maps = &mapService{}
 		pb.RegisterMapServiceServer(n.node.Registrar(), n.maps)
 	}
@@ -267,4 +270,66 @@ func (n *RunningNode) Close() error {
 		}
 	})
 	return n.err
+}
+
+// openCertificates opens the node's identity directory, if its files name one.
+func (n *RunningNode) openCertificates() error {
+	if n.process.TLS == nil {
+		return nil
+	}
+	cluster, err := n.replicas[0].config.ClusterID()
+	if err != nil {
+		return err
+	}
+	if n.certificates, err = certs.Open(n.process.TLS.Directory, n.options.Logger); err == nil {
+		err = n.certificates.CheckNode(cluster, n.process.Address)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: [tls]: %w", config.ErrConfig, err)
+	}
+	n.dial = []grpc.DialOption{n.certificates.DialNodes(cluster, config.AllowsPlaintext(n.process.TLS))}
+	return nil
+}
+
+// restored reports whether the restore has ended for which the node was set up.
+func (n *RunningNode) restored() bool {
+	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return datadir.IsRestored(r.config.Data) })
+}
+
+// restoring returns the function that ends the restore for which the node was set up, or nil.
+func (n *RunningNode) restoring() (end func() error) {
+	if !slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return datadir.IsRestoring(r.config.Data) }) {
+		return nil
+	}
+	return func() error {
+		return n.forAll(func(r *localReplica) error {
+			if err := datadir.MarkRestored(r.config.Data); err != nil {
+				return fmt.Errorf("cluster: %w", err)
+			}
+			if hosted := r.hosted.Load(); hosted != nil {
+				if shard, ok := hosted.History.(*shardserver.Server); ok {
+					shard.SetMemoryMax(r.configuredMemory())
+				}
+			}
+			return nil
+		})
+	}
+}
+
+// Network replaces TCP, for tests.
+type Network interface {
+	// Listen listens on HOST:PORT. Port 0 selects a free port.
+	Listen(address string) (net.Listener, error)
+	// Dial connects to an address. from is the address of the node that dials, or "" for a client.
+	Dial(ctx context.Context, from, to string) (net.Conn, error)
+}
+
+// DialThrough returns the options for gRPC connections through a network. A nil network is TCP, which needs none.
+func DialThrough(network Network, from string) []grpc.DialOption {
+	if network == nil {
+		return nil
+	}
+	return []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
+		return network.Dial(ctx, from, to)
+	})}
 }

@@ -8,9 +8,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/placement"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/rpc"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/shardserver"
 	"github.com/viewline/viewline/txn"
@@ -37,7 +38,7 @@ var _ shardserver.Router = (*lateRouter)(nil)
 func (n *RunningNode) openRouter() error {
 	var memories []*coordinatorMemory
 	for _, r := range n.replicas {
-		if r.config.Group != CoordinatorGroup && (n.asksForUsers() || !r.config.isWitness()) {
+		if r.config.Group != config.CoordinatorGroup && (n.asksForUsers() || !config.IsWitness(r.config)) {
 			memories = append(memories, recallCoordinators(r.config.Data, r.config.Coordinators, r.options.Logger))
 		}
 	}
@@ -48,15 +49,15 @@ func (n *RunningNode) openRouter() error {
 	if err != nil {
 		return err
 	}
-	var guard *node.Guard
+	var guard *rpc.Guard
 	if n.asksForUsers() {
 		guard = n.guard
 	}
-	epoch, addresses := uint64(0), []string{n.process.address} // a coordinator knows the others itself
+	epoch, addresses := uint64(0), []string{n.process.Address} // a coordinator knows the others itself
 	if len(memories) > 0 {
 		epoch, addresses = latestCoordinators(memories)
 	}
-	dial := append([]grpc.DialOption{grpc.WithUserAgent(node.AgentOfNodes)}, n.dial...)
+	dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.AgentOfNodes)}, n.dial...)
 	if n.standalone != nil {
 		dial = append(dial, n.dialSelf())
 	}
@@ -72,7 +73,7 @@ func (n *RunningNode) openRouter() error {
 }
 
 // openLateRouter also keeps a guard informed of the users, unless it is nil.
-func openLateRouter(options route.Options, guard *node.Guard) *lateRouter {
+func openLateRouter(options route.Options, guard *rpc.Guard) *lateRouter {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &lateRouter{ready: make(chan struct{}), cancel: cancel}
 	if guard != nil {

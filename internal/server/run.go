@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 const (
@@ -29,13 +31,13 @@ var errStopped = errors.New("the node stopped serving")
 // Run runs a node until ctx ends, and then drains it for at most the duration drain. If the disk is full, the
 // replica stops; the node then answers requests with that error until there is space again, and Run closes and
 // reopens it.
-func Run(ctx context.Context, config *NodeConfig, options NodeOptions, drain time.Duration) error {
-	return RunReplicas(ctx, []*NodeConfig{config}, options, drain)
+func Run(ctx context.Context, cfg *config.NodeConfig, options NodeOptions, drain time.Duration) error {
+	return RunReplicas(ctx, []*config.NodeConfig{cfg}, options, drain)
 }
 
 // RunReplicas is Run for several replicas in one process; see StartReplicas. While one is closed and reopened, the
 // others go on.
-func RunReplicas(ctx context.Context, configs []*NodeConfig, options NodeOptions, drain time.Duration) error {
+func RunReplicas(ctx context.Context, configs []*config.NodeConfig, options NodeOptions, drain time.Duration) error {
 	node, err := StartReplicas(configs, options)
 	if err != nil {
 		return err

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
 )
 
 // logLines passes on what is logged.
@@ -22,14 +25,14 @@ func (l logLines) Write(line []byte) (int, error) {
 // TestRunLeavesTheProcessItsThreads: a program may do other work while it runs nodes.
 func TestRunLeavesTheProcessItsThreads(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
-	done, err := Initialise(localLayout(t))
+	done, err := provision.Initialise(localLayout(t))
 	require.NoError(t, err)
-	config, err := ReadNodeConfig(done.Nodes[0])
+	cfg, err := config.ReadNodeConfig(done.Nodes[0])
 	require.NoError(t, err)
 	lines, ended := make(logLines, 1000), make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
-		ended <- Run(ctx, config, NodeOptions{Logger: slog.New(slog.NewTextHandler(lines, nil))}, time.Second)
+		ended <- Run(ctx, cfg, NodeOptions{Logger: slog.New(slog.NewTextHandler(lines, nil))}, time.Second)
 	}()
 	for !strings.Contains(<-lines, "the coordinator's primary") {
 	}

@@ -9,15 +9,16 @@ import (
 	"log/slog"
 	"net"
 	"slices"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/replication"
 )
 
@@ -69,12 +70,12 @@ func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone
 	}
 	s := &Standalone{}
 	lock := func() (err error) {
-		s.lock, err = lockStandalone(ctx, options.Directory)
+		s.lock, err = provision.LockStandalone(ctx, options.Directory)
 		return err
 	}
 	// A second process on a store is told about the directory, not the address. A new directory is created only once the address is free.
 	steps := []func() error{lock, func() error { return s.listen(&options) }}
-	if !has(options.Directory, ".") {
+	if !datadir.Exists(options.Directory, ".") {
 		slices.Reverse(steps)
 	}
 	for _, step := range append(steps, func() error { return s.open(ctx, &options) }) {
@@ -102,16 +103,16 @@ func (o *StandaloneOptions) validate() error {
 	host, _, err := net.SplitHostPort(o.Listen)
 	switch {
 	case o.Directory == "":
-		return fmt.Errorf("%w: no directory", node.ErrOptions)
+		return fmt.Errorf("%w: no directory", rpc.ErrOptions)
 	case err != nil:
-		return fmt.Errorf("%w: the address to listen on is %q, need HOST:PORT", node.ErrOptions, o.Listen)
-	case o.Advertise != "" && (checkAddress(o.Advertise) != nil || isWildcard(o.Advertise)):
-		return fmt.Errorf("%w: the address to advertise is %q, need the HOST:PORT that clients use", node.ErrOptions, o.Advertise)
+		return fmt.Errorf("%w: the address to listen on is %q, need HOST:PORT", rpc.ErrOptions, o.Listen)
+	case o.Advertise != "" && (config.CheckAddress(o.Advertise) != nil || isWildcard(o.Advertise)):
+		return fmt.Errorf("%w: the address to advertise is %q, need the HOST:PORT that clients use", rpc.ErrOptions, o.Advertise)
 	case isWildcard(o.Listen) && !o.Node.Insecure:
-		return &node.InsecureListenError{Address: net.JoinHostPort(cmp.Or(host, "0.0.0.0"), portOf(o.Listen))}
+		return &rpc.InsecureListenError{Address: net.JoinHostPort(cmp.Or(host, "0.0.0.0"), portOf(o.Listen))}
 	case isWildcard(o.Listen) && o.Advertise == "":
 		return fmt.Errorf("%w: %s is every address of this machine: listen on one of them, or give the one that clients use with --advertise",
-			node.ErrOptions, o.Listen)
+			rpc.ErrOptions, o.Listen)
 	}
 	return nil
 }
@@ -132,18 +133,18 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 	host, _, _ := net.SplitHostPort(o.Listen)
 	boundHost, _, _ := net.SplitHostPort(bound)
 	s.Address, s.loopback = cmp.Or(o.Advertise, net.JoinHostPort(host, portOf(bound))), net.ParseIP(boundHost).IsLoopback()
-	if s.Created, err = createStandalone(o.Directory, s.Address, o.ForRestore); err != nil {
+	if s.Created, err = provision.CreateStandalone(o.Directory, s.Address, o.ForRestore); err != nil {
 		return err
 	}
-	files := standaloneFiles(o.Directory)
-	configs, stored := make([]*NodeConfig, len(files)), make([]string, len(files))
+	files := provision.StandaloneFiles(o.Directory)
+	configs, stored := make([]*config.NodeConfig, len(files)), make([]string, len(files))
 	for i, file := range files {
-		if configs[i], err = ReadNodeConfig(file); err != nil {
+		if configs[i], err = config.ReadNodeConfig(file); err != nil {
 			return err
 		}
 		// The first map keeps the stored address even if it is created only now, so that the files say what it contains.
 		stored[i] = configs[i].Address()
-		configs[i].Members = []Member{{Replica: configs[i].Replica, Address: s.Address}}
+		configs[i].Members = []config.Member{{Replica: configs[i].Replica, Address: s.Address}}
 		configs[i].Listen, configs[i].Admin = "", cmp.Or(o.Admin, configs[i].Admin)
 	}
 	s.Cluster, o.Node.Listener = configs[0].Cluster, s.listener
@@ -163,7 +164,7 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 		return err
 	}
 	for i, file := range files {
-		if err := replaceAddress(file, stored[i], s.Address); err != nil {
+		if err := provision.ReplaceAddress(file, stored[i], s.Address); err != nil {
 			return err
 		}
 	}
@@ -174,7 +175,7 @@ func (s *Standalone) listen(o *StandaloneOptions) (err error) {
 	if o.Node.Network != nil {
 		s.listener, err = o.Node.Network.Listen(o.Listen)
 	} else {
-		s.listener, err = node.Listen(o.Listen, o.Node.Insecure)
+		s.listener, err = rpc.Listen(o.Listen, o.Node.Insecure)
 	}
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
@@ -216,7 +217,7 @@ func (s *Standalone) awaitServing(ctx context.Context, stored []string) error {
 		for _, r := range s.node.replicas {
 			router := s.node.router.connected()
 			if router == nil || !r.describe().GetServing() || router.Map().Members(r.config.Group)[0].Address != s.Address {
-				return fmt.Errorf("cluster: %s does not serve yet", groupName(r.config.Group))
+				return fmt.Errorf("cluster: %s does not serve yet", config.GroupName(r.config.Group))
 			}
 		}
 		return nil
@@ -227,7 +228,7 @@ func (s *Standalone) awaitServing(ctx context.Context, stored []string) error {
 func (s *Standalone) move(ctx context.Context, r *localReplica, stored string) error {
 	hosted := r.hosted.Load()
 	if failure := hosted.Replicator.Status().Failure; failure != nil {
-		return operator.Final{Err: fmt.Errorf("cluster: %s: %w", groupName(r.config.Group), failure)}
+		return operator.Final{Err: fmt.Errorf("cluster: %s: %w", config.GroupName(r.config.Group), failure)}
 	}
 	membership := r.addresses.membership()
 	member := membership.Members[0]
@@ -266,7 +267,7 @@ func (n *RunningNode) dialSelf() grpc.DialOption {
 			address = n.Addr()
 		}
 		if n.options.Network != nil {
-			return n.options.Network.Dial(ctx, n.process.address, address)
+			return n.options.Network.Dial(ctx, n.process.Address, address)
 		}
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	})
@@ -279,20 +280,8 @@ func (n *RunningNode) alone() bool {
 	})
 }
 
-// replaceAddress replaces an address in a node's file, and keeps everything else as the operator has written it.
-func replaceAddress(file, old, next string) error {
-	if old == next {
-		return nil
-	}
-	text, err := readText(file)
-	if err != nil {
-		return fmt.Errorf("cluster: %w", err)
-	}
-	return writeDurably(file, []byte(strings.NewReplacer(strconv.Quote(old), strconv.Quote(next), "'"+old+"'", strconv.Quote(next)).Replace(text)))
-}
-
 // Configs returns the configurations of the store's replicas.
-func (s *Standalone) Configs() (configs []*NodeConfig) {
+func (s *Standalone) Configs() (configs []*config.NodeConfig) {
 	for _, r := range s.node.replicas {
 		configs = append(configs, r.config)
 	}

@@ -6,8 +6,9 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -24,12 +25,12 @@ func (n *RunningNode) asksForUsers() bool { return n.certificates != nil }
 
 // administered reports whether somebody may administer the cluster who is not in the table of users.
 func (n *RunningNode) administered() bool {
-	return n.process.tls == nil || n.process.tls.prefers() || len(n.process.tls.Administrators) > 0
+	return n.process.TLS == nil || config.AllowsPlaintext(n.process.TLS) || len(n.process.TLS.Administrators) > 0
 }
 
 // follower keeps a node's guard informed of the users.
 type follower struct {
-	guard  *node.Guard
+	guard  *rpc.Guard
 	logger *slog.Logger
 	ask    func(context.Context, *pb.UsersRequest) (*pb.UsersResponse, error)
 }
@@ -77,6 +78,6 @@ func (r *lateRouter) askUsers(ctx context.Context, request *pb.UsersRequest) (*p
 	if err != nil {
 		return nil, err
 	}
-	response, err := router.Do(ctx, route.Call{Group: CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Users{Users: request}}, Resend: true})
+	response, err := router.Do(ctx, route.Call{Group: config.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Users{Users: request}}, Resend: true})
 	return response.GetUsers(), err
 }

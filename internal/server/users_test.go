@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/access/grants"
-	"github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
@@ -25,7 +25,7 @@ func TestUsersReachANode(t *testing.T) {
 		var mu sync.Mutex // guards what follows, and table
 		var away error
 		asked, whole := 0, 0
-		f := &follower{guard: node.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), ask: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
+		f := &follower{guard: rpc.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), ask: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			asked++
@@ -73,7 +73,7 @@ func TestUsersReachANode(t *testing.T) {
 func TestUsersOfACoordinatorThatHasLostSome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := make(chan *grants.Table)
-		f := &follower{guard: node.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), ask: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
+		f := &follower{guard: rpc.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), ask: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
 			table := <-answers
 			if table == nil {
 				return nil, errors.New("away")

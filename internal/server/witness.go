@@ -8,34 +8,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/viewline/viewline/internal/server/config"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/replication"
 )
-
-// witnessOf returns the replica id of the witness among members, or 0.
-func witnessOf(members []Member) uint32 {
-	for _, member := range members {
-		if member.Witness {
-			return member.Replica
-		}
-	}
-	return 0
-}
-
-// witness returns the witness that the replica must be configured with: the group's initial witness, or the replica
-// itself.
-func (c *NodeConfig) witness() uint32 {
-	switch {
-	case !c.Joining:
-		return witnessOf(c.Members)
-	case c.Witness:
-		return c.Replica
-	default:
-		return 0
-	}
-}
-
-func (c *NodeConfig) isWitness() bool { return c.witness() == c.Replica }
 
 // witness takes the place of a server in a replica without a state. It redirects all requests to the primary.
 type witness struct {
@@ -48,7 +24,7 @@ var _ server = (*witness)(nil)
 
 func (r *localReplica) newWitness(id [16]byte) *witness {
 	w := &witness{cluster: id}
-	if r.config.Group == CoordinatorGroup {
+	if r.config.Group == config.CoordinatorGroup {
 		pb.RegisterMapServiceServer(r.of.maps, w)
 	}
 	return w

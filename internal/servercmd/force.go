@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/viewline/viewline/internal/cli"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/provision"
 )
 
 // errNotForced: a group is forced only after explicit confirmation.
@@ -31,7 +31,7 @@ f+1 best replicas are marked to start from what they have. Then start all nodes:
 replica says so for good, in the file FORCED, in its node's log and in viewline status. Running it again changes nothing.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, arguments []string) (err error) {
-			plan, err := server.PlanForce(arguments)
+			plan, err := provision.PlanForce(arguments)
 			if err != nil {
 				return err
 			}
@@ -55,7 +55,7 @@ replica says so for good, in the file FORCED, in its node's log and in viewline 
 	return command
 }
 
-func (a *app) writeForcePlan(plan *server.Forcing, done bool) error {
+func (a *app) writeForcePlan(plan *provision.Forcing, done bool) error {
 	if a.Output == "json" {
 		return a.WriteJSON(map[string]any{"plan": plan, "changed": done})
 	}
@@ -84,7 +84,7 @@ func (a *app) writeForcePlan(plan *server.Forcing, done bool) error {
 }
 
 // describeData describes the content of a directory for the plan.
-func describeData(r *server.ForcedReplica) string {
+func describeData(r *provision.ForcedReplica) string {
 	text := "may lack something"
 	switch {
 	case r.Error != "":
@@ -107,7 +107,7 @@ func describeData(r *server.ForcedReplica) string {
 }
 
 // describeAction says what will happen to a directory.
-func describeAction(plan *server.Forcing, r *server.ForcedReplica) string {
+func describeAction(plan *provision.Forcing, r *provision.ForcedReplica) string {
 	switch {
 	case !r.Member:
 		return "is left alone"

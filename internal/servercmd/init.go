@@ -13,7 +13,8 @@ import (
 	"github.com/viewline/viewline/internal/certs"
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/keytext"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/provision"
 )
 
 func (a *app) initCommand() *cobra.Command {
@@ -77,7 +78,7 @@ cannot be changed later. Raft has durability sync and memory, and neither leases
 }
 
 func (a *app) initialise(file, backend string, secured, forRestore bool) error {
-	layout, err := server.ReadLayout(file)
+	layout, err := config.ReadLayout(file)
 	if err != nil {
 		return err
 	}
@@ -85,14 +86,14 @@ func (a *app) initialise(file, backend string, secured, forRestore bool) error {
 		layout.Backend = strings.ToLower(backend)
 	}
 	layout.TLS, layout.ForRestore = secured, forRestore
-	done, err := server.Initialise(layout)
+	done, err := provision.Initialise(layout)
 	if err != nil {
 		return err
 	}
 	return a.writeInitialised(layout, done)
 }
 
-func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) error {
+func (a *app) writeInitialised(layout *config.Layout, done *provision.Initialised) error {
 	if a.Output == "json" {
 		return a.WriteJSON(a.initialisedJSON(layout, done))
 	}
@@ -110,11 +111,11 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 			addresses = append(addresses, member.Address)
 		}
 	}
-	processes, err := server.Processes(done.Nodes...)
+	processes, err := config.Processes(done.Nodes...)
 	if err != nil {
 		return err
 	}
-	secured := slices.ContainsFunc(processes, func(p *server.Process) bool { return p.Configs[0].TLS != nil })
+	secured := slices.ContainsFunc(processes, func(p *config.Process) bool { return p.Configs[0].TLS != nil })
 	insecure, why := "", ""
 	if !secured {
 		insecure, why = insecureFlag(addresses...)
@@ -140,7 +141,7 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 		text += fmt.Sprintf("  export VIEWLINE_COORDINATORS=%s\n", strings.Join(coordinators, ","))
 	}
 	if secured {
-		identity, err := filepath.Abs(filepath.Join(layout.Directory, "users", server.FirstUser))
+		identity, err := filepath.Abs(filepath.Join(layout.Directory, "users", config.FirstUser))
 		if err != nil {
 			return err
 		}
@@ -155,7 +156,7 @@ func (a *app) writeInitialised(layout *server.Layout, done *server.Initialised) 
 	return err
 }
 
-func (a *app) initialisedJSON(layout *server.Layout, done *server.Initialised) map[string]any {
+func (a *app) initialisedJSON(layout *config.Layout, done *provision.Initialised) map[string]any {
 	said := map[string]any{"cluster": done.Cluster, "changed": done.Changed, "nodes": done.Nodes, "missing": done.Missing}
 	if len(done.Ignored) > 0 {
 		said["ignored"] = done.Ignored
@@ -170,7 +171,7 @@ func (a *app) initialisedJSON(layout *server.Layout, done *server.Initialised) m
 }
 
 // certificateAdvice says what to do with the certificates of a cluster.
-func certificateAdvice(done *server.Initialised, secured bool) string {
+func certificateAdvice(done *provision.Initialised, secured bool) string {
 	made := done.TLS
 	switch {
 	case made == nil:
@@ -261,7 +262,7 @@ func (a *app) join(ctx context.Context, chosen *joinFlags, arguments []string) (
 	if a.Identity != "" && own == "" && chosen.authority == "" {
 		return cli.Usagef("the new node needs a certificate of its own: give --authority DIRECTORY, or as --identity a directory with the certificate of node %s", chosen.address)
 	}
-	done, err := server.Join(limited, server.JoinOptions{
+	done, err := provision.Join(limited, provision.JoinOptions{
 		Dial: a.DialOptions, Identity: own, Authority: chosen.authority,
 		Groups: groups, Group: group, Replica: chosen.replica, Address: chosen.address, Witness: chosen.witness, Directory: chosen.directory,
 	})
@@ -271,11 +272,11 @@ func (a *app) join(ctx context.Context, chosen *joinFlags, arguments []string) (
 	return a.writeJoined(done)
 }
 
-func (a *app) writeJoined(done *server.Joined) error {
+func (a *app) writeJoined(done *provision.Joined) error {
 	if a.Output == "json" {
 		return a.WriteJSON(done)
 	}
-	name := server.NodeName(done.Group, done.Replica)
+	name := config.NodeName(done.Group, done.Replica)
 	said := fmt.Sprintf("%s of cluster %s is set up; start it, in a terminal or service of its own:\n", name, done.Cluster)
 	if !done.Changed {
 		said = fmt.Sprintf("%s of cluster %s was set up before; nothing is changed. Its node:\n", name, done.Cluster)
@@ -284,7 +285,7 @@ func (a *app) writeJoined(done *server.Joined) error {
 	if a.Identity == "" {
 		insecure, why = insecureFlag(done.Address)
 	}
-	files, err := server.FilesOfProcess(done.Node) // also those of new replicas, which are not members yet
+	files, err := config.FilesOfProcess(done.Node) // also those of new replicas, which are not members yet
 	if err != nil {
 		return err
 	}
@@ -315,7 +316,7 @@ func (a *app) writeJoined(done *server.Joined) error {
 
 // groupArgument returns the name of a group on the command line.
 func groupArgument(group uint32) string {
-	if group == server.CoordinatorGroup {
+	if group == config.CoordinatorGroup {
 		return "coordinator"
 	}
 	return strconv.FormatUint(uint64(group), 10)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 	"github.com/viewline/viewline/internal/threads"
 )
 
@@ -50,11 +51,11 @@ func (a *app) replicaCommand(verb string) *cobra.Command {
 		Long: "Run one node in the foreground, from the node.toml that init wrote. " + nodeHelp,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			config, err := chosen.read(verb)
+			cfg, err := chosen.read(verb)
 			if err != nil {
 				return err
 			}
-			return a.runNode(cmd.Context(), &chosen, []string{chosen.config}, []*server.NodeConfig{config})
+			return a.runNode(cmd.Context(), &chosen, []string{chosen.config}, []*config.NodeConfig{cfg})
 		},
 	}
 	flags := command.Flags()
@@ -115,7 +116,7 @@ func (f *nodeFlags) addProcess(flags *pflag.FlagSet, logLevel string) {
 }
 
 // runNode runs a node until the context ends. files are those of the replicas.
-func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, configs []*server.NodeConfig) error {
+func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, configs []*config.NodeConfig) error {
 	logger, err := chosen.logger(a)
 	if err != nil {
 		return err
@@ -132,7 +133,7 @@ func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, co
 		return err
 	}
 	// Perhaps another process runs other replicas of this address.
-	if all, failed := server.FilesOfProcess(files[0]); failed == nil && len(all) > len(files) {
+	if all, failed := config.FilesOfProcess(files[0]); failed == nil && len(all) > len(files) {
 		insecure := ""
 		if configs[0].TLS == nil {
 			insecure, _ = insecureFlag(configs[0].Address())
@@ -142,22 +143,22 @@ func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, co
 	return err
 }
 
-func (f *nodeFlags) read(verb string) (*server.NodeConfig, error) {
+func (f *nodeFlags) read(verb string) (*config.NodeConfig, error) {
 	if f.config == "" {
 		return nil, cli.Usagef("--config is missing: the node.toml that `viewline init` wrote for this node")
 	}
-	config, err := server.ReadNodeConfig(f.config)
+	cfg, err := config.ReadNodeConfig(f.config)
 	if err != nil {
 		return nil, err
 	}
-	if right := replicaVerb(config.Group); verb != right {
+	if right := replicaVerb(cfg.Group); verb != right {
 		return nil, cli.Usagef("%s is the file of a node of another kind: use viewline %s", f.config, right)
 	}
 	if f.data != "" {
-		config.Data = f.data
+		cfg.Data = f.data
 	}
-	f.override(config)
-	return config, f.readPeers(config)
+	f.override(cfg)
+	return cfg, f.readPeers(cfg)
 }
 
 // nodeFiles replaces each directory among the paths by the node files in it, which must be those of one process.
@@ -167,13 +168,13 @@ func (a *app) nodeFiles(paths []string) (files []string, err error) {
 			files = append(files, path)
 			continue
 		}
-		switch processes, err := server.ProcessesIn(path); {
+		switch processes, err := config.ProcessesIn(path); {
 		case err != nil:
 			return nil, err
 		case len(processes) == 0:
-			return nil, cli.Usagef("there is no %s in %s or its subdirectories: viewline init makes them, and viewline start needs none", server.NodeFile, path)
+			return nil, cli.Usagef("there is no %s in %s or its subdirectories: viewline init makes them, and viewline start needs none", config.NodeFile, path)
 		case len(processes) > 1:
-			several := fmt.Errorf("%w: %s has the replicas of %d nodes", server.ErrConfig, path, len(processes))
+			several := fmt.Errorf("%w: %s has the replicas of %d nodes", config.ErrConfig, path, len(processes))
 			return nil, cli.WithHint(several, "run each in a terminal or service of its own:\n"+strings.TrimRight(a.runCommands(processes), "\n"))
 		default:
 			files = append(files, processes[0].Files...)
@@ -183,47 +184,47 @@ func (a *app) nodeFiles(paths []string) (files []string, err error) {
 }
 
 // readAll reads the files of command node.
-func (f *nodeFlags) readAll() ([]*server.NodeConfig, error) {
+func (f *nodeFlags) readAll() ([]*config.NodeConfig, error) {
 	if len(f.configs) == 0 {
 		return nil, cli.Usagef("a directory or --config is missing: the node.toml that `viewline init` wrote for each replica of this node")
 	}
-	configs := make([]*server.NodeConfig, len(f.configs))
+	configs := make([]*config.NodeConfig, len(f.configs))
 	for i, file := range f.configs {
-		config, err := server.ReadNodeConfig(file)
+		cfg, err := config.ReadNodeConfig(file)
 		if err != nil {
 			return nil, err
 		}
-		f.override(config)
-		configs[i] = config
+		f.override(cfg)
+		configs[i] = cfg
 	}
-	return configs, server.CheckTogether(f.configs, configs)
+	return configs, config.CheckTogether(f.configs, configs)
 }
 
 // override replaces the settings of the process by those of the flags.
-func (f *nodeFlags) override(config *server.NodeConfig) {
+func (f *nodeFlags) override(cfg *config.NodeConfig) {
 	if f.listen != "" {
-		config.Listen = f.listen
+		cfg.Listen = f.listen
 	}
 	if f.admin != "" {
-		config.Admin = f.admin
+		cfg.Admin = f.admin
 	}
 }
 
 // readPeers replaces the peers of the file by those of --peer.
-func (f *nodeFlags) readPeers(config *server.NodeConfig) error {
+func (f *nodeFlags) readPeers(cfg *config.NodeConfig) error {
 	if len(f.peers) == 0 {
 		return nil
 	}
-	config.Peers = nil
+	cfg.Peers = nil
 	for name, address := range f.peers {
 		replica, err := strconv.ParseUint(name, 10, 32)
 		if err != nil {
 			return cli.Usagef("--peer %s=%s: %q is not a replica", name, address, name)
 		}
-		config.Peers = append(config.Peers, server.Member{Replica: uint32(replica), Address: address})
+		cfg.Peers = append(cfg.Peers, config.Member{Replica: uint32(replica), Address: address})
 	}
-	slices.SortFunc(config.Peers, func(a, b server.Member) int { return cmp.Compare(a.Replica, b.Replica) })
-	return config.Validate()
+	slices.SortFunc(cfg.Peers, func(a, b config.Member) int { return cmp.Compare(a.Replica, b.Replica) })
+	return cfg.Validate()
 }
 
 func (f *nodeFlags) logger(a *app) (*slog.Logger, error) {

@@ -15,12 +15,12 @@ func TestNodeConfigPrecedence(t *testing.T) {
 	done, err := cluster.Initialise(layout)
 	require.NoError(t, err)
 	file := done.Nodes[1]
-	config, err := (&nodeFlags{config: file}).read("shardserver")
+	cfg, err := (&nodeFlags{config: file}).read("shardserver")
 	require.NoError(t, err)
-	require.Equal(t, config.Address(), config.Listen)
-	config, err = (&nodeFlags{config: file, listen: "127.0.0.1:9", data: "/elsewhere"}).read("shardserver")
+	require.Equal(t, cfg.Address(), cfg.Listen)
+	cfg, err = (&nodeFlags{config: file, listen: "127.0.0.1:9", data: "/elsewhere"}).read("shardserver")
 	require.NoError(t, err)
-	require.Equal(t, []string{"127.0.0.1:9", "/elsewhere"}, []string{config.Listen, config.Data})
+	require.Equal(t, []string{"127.0.0.1:9", "/elsewhere"}, []string{cfg.Listen, cfg.Data})
 
 	for _, peers := range []map[string]string{{"one": "127.0.0.1:9"}, {"1": "127.0.0.1:9"}, {"2": "nowhere"}} {
 		_, err = (&nodeFlags{config: file, peers: peers}).read("shardserver")

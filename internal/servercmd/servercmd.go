@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/keytext"
-	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/config"
 )
 
 // app adds this package's commands to the shared state.
@@ -33,16 +33,16 @@ func Commands(shared *cli.App) []*cobra.Command {
 }
 
 // runCommands returns a line with the command for each process. A comment names the host of each that is not on loopback.
-func (a *app) runCommands(processes []*server.Process) (text string) {
+func (a *app) runCommands(processes []*config.Process) (text string) {
 	for _, process := range processes {
-		config := process.Configs[0]
-		insecure, _ := insecureFlag(config.Address())
+		cfg := process.Configs[0]
+		insecure, _ := insecureFlag(cfg.Address())
 		remote := insecure != ""
-		if config.TLS != nil {
+		if cfg.TLS != nil {
 			insecure = ""
 		}
-		command := runCommand(insecure, config.Group, process.Files...)
-		if host, _, _ := net.SplitHostPort(config.Address()); remote {
+		command := runCommand(insecure, cfg.Group, process.Files...)
+		if host, _, _ := net.SplitHostPort(cfg.Address()); remote {
 			text += fmt.Sprintf("  %s    # on %s\n", command, keytext.ShellQuote(host))
 		} else {
 			text += "  " + a.WithProgramName(command) + "\n"
@@ -83,7 +83,7 @@ func ignoreSignals() (stop func()) {
 
 // replicaVerb returns the command that runs a node of a group.
 func replicaVerb(group uint32) string {
-	if group == server.CoordinatorGroup {
+	if group == config.CoordinatorGroup {
 		return "coordinator"
 	}
 	return "shardserver"

@@ -13,9 +13,10 @@ import (
 
 	"github.com/viewline/viewline/internal/cli"
 	"github.com/viewline/viewline/internal/keytext"
-	"github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/operator"
 	"github.com/viewline/viewline/internal/server"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/provision"
 	"github.com/viewline/viewline/internal/threads"
 )
 
@@ -76,7 +77,7 @@ func (a *app) start(ctx context.Context, chosen *startFlags) error {
 
 // addStartHint adds to an error of start the advice that fits a store with one node.
 func (a *app) addStartHint(chosen *startFlags, err error) error {
-	var made *server.InitDirectoryError
+	var made *provision.InitDirectoryError
 	switch {
 	case errors.As(err, &made) && len(made.Processes) == 0:
 		return cli.WithHint(err, "it has no replica: run viewline init again, or give start another --dir")
@@ -87,13 +88,13 @@ func (a *app) addStartHint(chosen *startFlags, err error) error {
 		return cli.WithHint(err, "run it with: viewline node"+insecure+" "+keytext.ShellQuote(chosen.directory))
 	case errors.Is(err, operator.ErrNotForRestore):
 		return cli.WithHint(err, "nothing was changed; restore into a new --dir, or run this store without --for-restore")
-	case errors.Is(err, node.ErrInUse):
+	case errors.Is(err, datadir.ErrInUse):
 		return cli.WithHint(err, "another process runs this store: use that one, stop it, or give another --dir")
 	case errors.Is(err, syscall.EADDRINUSE) && errors.Is(err, server.ErrAdminPort):
 		return cli.WithHint(err, "another program listens there: stop it, or give another address with --admin HOST:PORT")
 	case errors.Is(err, syscall.EADDRINUSE):
 		return cli.WithHint(err, "another program listens there: stop it, or give another address with --listen HOST:PORT")
-	case errors.Is(err, server.ErrDataMissing), errors.Is(err, node.ErrNotFormatted), errors.Is(err, node.ErrNotEmpty):
+	case errors.Is(err, provision.ErrDataMissing), errors.Is(err, datadir.ErrNotFormatted), errors.Is(err, datadir.ErrNotEmpty):
 		return cli.WithHint(err, "nothing was changed; for a new store, give another --dir")
 	}
 	return err

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	nodes "github.com/viewline/viewline/internal/node"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/sim/virtual"
@@ -23,7 +23,7 @@ type Delays struct {
 
 // delayed is a shard's server behind such a way.
 type delayed struct {
-	nodes.Handler
+	rpc.Handler
 	node    *node
 	process *virtual.Process
 }

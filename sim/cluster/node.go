@@ -8,8 +8,8 @@ import (
 
 	"github.com/viewline/viewline/coordinator"
 	"github.com/viewline/viewline/internal/env"
-	nodes "github.com/viewline/viewline/internal/node"
 	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/rpc"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/vr"
 	"github.com/viewline/viewline/replication/vr/core"
@@ -132,14 +132,14 @@ func (n *node) runShard(p *virtual.Process) error {
 }
 
 // serve lets clients reach the replica.
-func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler nodes.Handler) error {
+func (n *node) serve(p *virtual.Process, replica *vr.Replica, handler rpc.Handler) error {
 	n.replica = replica
-	sessions, err := nodes.NewSessions(nodes.Options{Cluster: clusterID(), Env: p})
+	sessions, err := rpc.NewSessions(rpc.Options{Cluster: clusterID(), Env: p})
 	if err != nil {
 		return err
 	}
 	sessions.RegisterSessionService(p)
-	return sessions.AddReplica(nodes.Replica{
+	return sessions.AddReplica(rpc.Replica{
 		Group: n.group.id, Replica: n.id, Handler: handler, Replicator: replica,
 		AddressOf: func(id replication.ReplicaID) string { return address(n.group.id, uint32(id)) },
 	})

@@ -1,0 +1,111 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/replication"
+)
+
+// groupConfig is the configuration of one group, from a layout or from a node's file.
+type groupConfig struct {
+	name                     string // for error messages
+	backend, durability, log string
+	leases                   *bool
+	members                  []Member
+	// witness: a new replica is configured as a witness.
+	witness bool
+}
+
+// validate returns an error for the first invalid field, or nil.
+func (g *groupConfig) validate() error {
+	impl, err := backend.Lookup(g.backend)
+	if err != nil {
+		return err
+	}
+	if err := validateMembers(g.name, g.members); err != nil {
+		return err
+	}
+	err = impl.Validate(&backend.Group{
+		Name: g.name, Durability: g.durability, Log: g.log, Leases: g.leases, Members: ReplicationMembers(g.members), JoinsAsWitness: g.witness,
+	})
+	if err != nil {
+		return err
+	}
+	return g.validateDurability()
+}
+
+// validateDurability refuses a durability under which the crash of a single replica would stop the group for good.
+func (g *groupConfig) validateDurability() error {
+	if g.durability != "sync" && len(g.members) < 3 {
+		return fmt.Errorf("%w: %s has %d replicas; durability %s needs 3, so that those that crash can recover from the others",
+			ErrConfig, g.name, len(g.members), g.durability)
+	}
+	return nil
+}
+
+// ReplicationMembers converts members to the type of package replication.
+func ReplicationMembers(members []Member) []replication.Member {
+	converted := make([]replication.Member, len(members))
+	for i, member := range members {
+		converted[i] = replication.Member{ID: replication.ReplicaID(member.Replica), Address: member.Address, Witness: member.Witness}
+	}
+	return converted
+}
+
+// validateMembers checks one group. Its replicas need different addresses, because a process runs one of them at most.
+func validateMembers(group string, members []Member) error {
+	if len(members) == 0 || len(members) > ReplicasMax {
+		return fmt.Errorf("%w: %s has %d replicas, need 1 to %d", ErrConfig, group, len(members), ReplicasMax)
+	}
+	addresses := map[string]uint32{}
+	for i, member := range members {
+		if member.Replica == 0 || i > 0 && members[i-1].Replica >= member.Replica {
+			return fmt.Errorf("%w: replica ids of %s start at 1 and ascend, %d does not", ErrConfig, group, member.Replica)
+		}
+		if err := CheckAddress(member.Address); err != nil {
+			return fmt.Errorf("%w: %s replica %d", err, group, member.Replica)
+		}
+		if other, taken := addresses[member.Address]; taken {
+			return fmt.Errorf("%w: replicas %d and %d of %s both have address %s: a node may have replicas of several groups, but only one of each",
+				ErrConfig, other, member.Replica, group, member.Address)
+		}
+		addresses[member.Address] = member.Replica
+	}
+	return nil
+}
+
+func CheckAddress(address string) error {
+	if _, port, err := net.SplitHostPort(address); err != nil || port == "" || port == "0" || !utf8.ValidString(address) {
+		return fmt.Errorf("%w: address %q is not host:port", ErrConfig, address)
+	}
+	if len(address) > addressBytesMax {
+		return fmt.Errorf("%w: address %.40q... has %d bytes, at most %d", ErrConfig, address, len(address), addressBytesMax)
+	}
+	return nil
+}
+
+// CheckMembers checks a group's members by the rules of a layout. All of them need addresses, so that a replica
+// that has only heard of the change can reach the others.
+func CheckMembers(c *NodeConfig, members []replication.Member) error {
+	group := make([]Member, len(members))
+	for i, member := range members {
+		group[i] = Member{Replica: uint32(member.ID), Address: member.Address, Witness: member.Witness}
+	}
+	slices.SortStableFunc(group, func(a, b Member) int { return cmp.Compare(a.Replica, b.Replica) })
+	return c.group(group).validate()
+}
+
+// WitnessOf returns the replica id of the witness among members, or 0.
+func WitnessOf(members []Member) uint32 {
+	for _, member := range members {
+		if member.Witness {
+			return member.Replica
+		}
+	}
+	return 0
+}

@@ -1,0 +1,271 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/internal/server/backend"
+)
+
+// Limits of a layout.
+const (
+	ReplicasMax = 7
+	ShardsMax   = 1024
+
+	// addressBytesMax is the limit of the shard map and of both backends.
+	addressBytesMax = 255
+)
+
+// Layout describes a whole cluster. It is the file that `viewline init` reads.
+type Layout struct {
+	// Directory is where init creates one directory for each node, relative to the layout's file.
+	Directory string `toml:"directory"`
+	// Placement is the method that assigns an oid to a shard: PlacementHash (the default) or PlacementRange. It cannot be
+	// changed later, and neither can Splits and Pins.
+	Placement string `toml:"placement,omitempty"`
+	// Splits divide the names, in the order of their bytes, into ranges, for PlacementRange: the first shard has the objects
+	// below the smallest split, the next one those from that on, and so on. There is one less than there are shards.
+	Splits []string `toml:"splits,omitempty"`
+	// Backend is the replication backend of every group that does not name another: BackendVR (the default) or
+	// BackendRaft. It cannot be changed later.
+	Backend string `toml:"backend,omitempty"`
+	// CoordinatorBackend is the backend of the coordinator's group. If empty, it is Backend.
+	CoordinatorBackend string `toml:"coordinator_backend,omitempty"`
+	// Durability says which failures an acknowledged write survives: sync (the default: a write is on the disks of a
+	// majority before it is acknowledged), async or memory; see vr.Durability. async and memory need groups of at
+	// least 3 replicas. Raft groups do not support async.
+	Durability string `toml:"durability,omitempty"`
+	// Leases allows a primary to answer reads without a round of messages, while a majority has promised not to
+	// elect another primary; see vr.Options. nil means true. With false, every read takes a round of messages. Raft
+	// groups have no leases.
+	Leases *bool `toml:"leases,omitempty"`
+	// Log is the format of the replicas' logs: bbolt or wal; see storage.Log. init creates the directories with it, and it
+	// cannot be changed later. By default new groups have wal; Raft supports only bbolt.
+	Log string `toml:"log,omitempty"`
+	// SessionsMax limits the clients that are connected to a node at a time, each with one session; 0 means 4,096.
+	SessionsMax int `toml:"sessions_max,omitzero"`
+	// Memory limits the memory of each shard on each node; see NodeConfig. In a file that does not say it, it is MemoryAuto.
+	Memory Size `toml:"memory,omitzero"`
+	// History is how long shards keep old versions; see NodeConfig.
+	History  time.Duration `toml:"history,omitzero"`
+	Timeouts Timeouts      `toml:"timeouts,omitempty"`
+
+	// TLS makes the certificates of a new cluster. The file does not say it.
+	TLS bool `toml:"-"`
+
+	Coordinator []Member      `toml:"coordinator"`
+	Shards      []ShardLayout `toml:"shard"`
+	// Pins are single objects that lie on another shard than Placement says; at most placement.PinsMax.
+	Pins []Pin `toml:"pin,omitempty"`
+	// ForRestore: only a restore is served, until it has ended.
+	ForRestore bool `toml:"-"`
+}
+
+// Member is one replica of a group.
+type Member struct {
+	// Replica is the member's id in the group, starting at 1. It is never used again for another replica.
+	Replica uint32 `toml:"replica"`
+	// Address is the host and port on which the replica listens and at which it is reached. Replicas of different groups
+	// may have the same one: then one process runs them.
+	Address string `toml:"address"`
+	// Witness: the replica keeps the part of the log that the others need, but has no state and is never primary;
+	// see vr.Options. A group may have one witness, with one to three other replicas.
+	Witness bool `toml:"witness,omitempty"`
+}
+
+// ShardLayout describes one shard.
+type ShardLayout struct {
+	ID uint32 `toml:"id"`
+	// Backend is the shard's replication backend. If empty, it is the layout's Backend.
+	Backend  string   `toml:"backend,omitempty"`
+	Replicas []Member `toml:"replica"`
+}
+
+// The names of the backends in configuration files. A group cannot change its backend.
+const (
+	BackendVR   = backend.VR
+	BackendRaft = backend.Raft
+)
+
+// ErrConfig matches every error about a configuration file.
+var ErrConfig = backend.ErrConfig
+
+// ReadLayout reads and validates a layout file. Unknown keys are errors.
+func ReadLayout(path string) (*Layout, error) {
+	layout := &Layout{Memory: MemoryAuto}
+	if err := readStrictly(path, layout); err != nil {
+		return nil, err
+	}
+	layout.plain()
+	SetDefaults(layout)
+	if !filepath.IsAbs(layout.Directory) {
+		layout.Directory = filepath.Join(filepath.Dir(path), layout.Directory)
+	}
+	return layout, inFile(path, layout.Validate())
+}
+
+// plain accepts keywords with different capitalisation or with surrounding spaces.
+func (l *Layout) plain() {
+	NormalizeKeywords(&l.Placement, &l.Backend, &l.CoordinatorBackend, &l.Durability, &l.Log)
+	plainAddresses(l.Coordinator)
+	for i := range l.Shards {
+		NormalizeKeywords(&l.Shards[i].Backend)
+		plainAddresses(l.Shards[i].Replicas)
+	}
+}
+
+func SetDefaults(l *Layout) {
+	for _, field := range []struct {
+		value    *string
+		standard string
+	}{{&l.Directory, "viewline-data"}, {&l.Placement, PlacementHash}, {&l.Backend, BackendVR}, {&l.Durability, "sync"}} {
+		if *field.value == "" {
+			*field.value = field.standard
+		}
+	}
+}
+
+// Validate returns an error for the first invalid field, or nil.
+func (l *Layout) Validate() error {
+	if err := validatePlacement(l.Placement); err != nil {
+		return err
+	}
+	if _, err := backend.Lookup(l.Backend); err != nil {
+		return err
+	}
+	if err := validateNode(l.Timeouts, l.SessionsMax, l.Memory, l.History); err != nil {
+		return err
+	}
+	if len(l.Shards) == 0 || len(l.Shards) > ShardsMax {
+		return fmt.Errorf("%w: %d shards, need 1 to %d", ErrConfig, len(l.Shards), ShardsMax)
+	}
+	if err := l.group(CoordinatorGroup, l.CoordinatorBackend, l.Coordinator).validate(); err != nil {
+		return err
+	}
+	for i, shard := range l.Shards {
+		if shard.ID == 0 || i > 0 && l.Shards[i-1].ID >= shard.ID {
+			return fmt.Errorf("%w: shard ids start at 1 and ascend, shard %d does not", ErrConfig, shard.ID)
+		}
+		if err := l.group(shard.ID, shard.Backend, shard.Replicas).validate(); err != nil {
+			return err
+		}
+	}
+	_, _, err := planOf(l.Placement, l.Splits, l.Pins, l.Shards)
+	return err
+}
+
+// group returns the configuration of one group.
+func (l *Layout) group(id uint32, backend string, members []Member) *groupConfig {
+	return &groupConfig{
+		name: GroupName(id), backend: cmp.Or(backend, l.Backend), durability: l.Durability, log: l.Log, leases: l.Leases, members: members,
+	}
+}
+
+// NodeConfigs returns the configuration of every node, coordinators first.
+func NodeConfigs(l *Layout, id string) []*NodeConfig {
+	var configs []*NodeConfig
+	add := func(group uint32, backend string, members []Member) {
+		for _, member := range members {
+			cfg := &NodeConfig{
+				Cluster: id, Group: group, Replica: member.Replica, Listen: member.Address, Data: DataDirectory, Placement: l.Placement,
+				Backend: cmp.Or(backend, l.Backend), Durability: l.Durability, Leases: l.Leases, Log: l.Log, Members: members, Coordinators: l.Coordinator,
+				SessionsMax: l.SessionsMax, Timeouts: l.Timeouts,
+			}
+			if l.TLS {
+				cfg.TLS = &TLS{Directory: filepath.Join("..", NodesDirectory, CertificateDirectory(member.Address)), Administrators: []string{FirstUser}}
+			}
+			if group == CoordinatorGroup {
+				cfg.Shards = withoutBackends(l.Shards)
+				cfg.Splits, cfg.Pins = slices.Sorted(slices.Values(l.Splits)), sortedPins(l.Pins)
+			} else {
+				cfg.Memory, cfg.History = l.Memory, l.History
+			}
+			configs = append(configs, cfg)
+		}
+	}
+	add(CoordinatorGroup, l.CoordinatorBackend, l.Coordinator)
+	for _, shard := range l.Shards {
+		add(shard.ID, shard.Backend, shard.Replicas)
+	}
+	return configs
+}
+
+// withoutBackends removes the backends from the shards, because other groups do not need to know them.
+func withoutBackends(shards []ShardLayout) []ShardLayout {
+	shards = slices.Clone(shards)
+	for i := range shards {
+		shards[i].Backend = ""
+	}
+	return shards
+}
+
+// Groups returns all groups of the layout, the coordinator's first.
+func (l *Layout) Groups() []Group {
+	members := func(members []Member) []GroupMember {
+		result := make([]GroupMember, len(members))
+		for i, member := range members {
+			result[i] = GroupMember{Replica: member.Replica, Address: member.Address, Witness: member.Witness}
+		}
+		return result
+	}
+	groups := []Group{{ID: CoordinatorGroup, Members: members(l.Coordinator)}}
+	for _, shard := range l.Shards {
+		groups = append(groups, Group{ID: shard.ID, Members: members(shard.Replicas)})
+	}
+	return groups
+}
+
+// MarkWitnesses makes the last replica of every group its witness. A group with a single replica cannot have one
+// and stays unchanged.
+func (l *Layout) MarkWitnesses() {
+	mark := func(members []Member) {
+		if len(members) > 1 {
+			members[len(members)-1].Witness = true
+		}
+	}
+	mark(l.Coordinator)
+	for _, shard := range l.Shards {
+		mark(shard.Replicas)
+	}
+}
+
+// ShareNodes puts replica n of every group on one node, so that one process runs them all. The node's address is that
+// of the first group with a replica n, the coordinator's before the shards'.
+func (l *Layout) ShareNodes() {
+	nodes := map[uint32]string{}
+	share := func(members []Member) {
+		for i := range members {
+			member := &members[i]
+			if address, known := nodes[member.Replica]; known {
+				member.Address = address
+			}
+			nodes[member.Replica] = member.Address
+		}
+	}
+	share(l.Coordinator)
+	for _, shard := range l.Shards {
+		share(shard.Replicas)
+	}
+}
+
+// CertificateDirectory returns the name of the identity directory for an address.
+func CertificateDirectory(address string) string {
+	return strings.NewReplacer("[", "", "]", "", ":", "_").Replace(address)
+}
+
+// FirstUser is the first user of a cluster with certificates. It may do everything.
+const FirstUser = "admin"
+
+// Names of the files that init writes.
+const (
+	// NodeFile is the name of the configuration file in each node's directory.
+	NodeFile      = "node.toml"
+	DataDirectory = "data"
+)
+
+// NodesDirectory holds the nodes' identity directories, inside the cluster's directory.
+const NodesDirectory = "nodes"

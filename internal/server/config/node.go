@@ -1,0 +1,333 @@
+package config
+
+import (
+	"encoding/hex"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/server/datadir"
+)
+
+// CoordinatorGroup is the id of the coordinator's group.
+const CoordinatorGroup = 0
+
+// incarnationMax is larger than every incarnation.
+const incarnationMax = 1 << 62
+
+// NodeConfig is the configuration file of one replica and its node. `viewline init` writes it.
+type NodeConfig struct {
+	// Cluster is the cluster's id, 32 hexadecimal digits.
+	Cluster string `toml:"cluster"`
+	// Group is 0 for a replica of the coordinator, otherwise the shard's number.
+	Group   uint32 `toml:"group"`
+	Replica uint32 `toml:"replica"`
+	// Joining: the replica was added to an existing group. Members are then the replicas that it contacts first, and
+	// Address is its own address. The field stays set after the replica has joined.
+	Joining bool `toml:"joining,omitempty"`
+	// Own is the address at which the group's members reach this replica. If empty, it is the replica's address in
+	// Members.
+	Own string `toml:"address,omitempty"`
+	// Incarnation distinguishes this data directory from all others that were made for the same replica. 0 means 1,
+	// the first incarnation, which only the initial members of a group have.
+	Incarnation uint64 `toml:"incarnation,omitempty"`
+	// Witness: the replica joins as a witness; see Member.Witness.
+	Witness bool `toml:"witness,omitempty"`
+	// Listen is the address on which the node listens. The default is the replica's own address in Members.
+	Listen string `toml:"listen,omitempty"`
+	// Admin is the loopback address on which the node serves /metrics and profiles over HTTP; port 0 means any free
+	// port. If empty, it serves none.
+	Admin string `toml:"admin,omitempty"`
+	// Audit is a file for records of who changed users, members, primaries and formats, relative to this file. If empty, only the log has them.
+	Audit string `toml:"audit,omitempty"`
+	// Data is the replica's data directory, relative to this file.
+	Data      string `toml:"data"`
+	Placement string `toml:"placement"`
+	// Splits and Pins are as in Layout. They are set where Shards is, except for a replica that joins.
+	Splits []string `toml:"splits,omitempty"`
+	// Backend is the group's replication backend: BackendVR or BackendRaft. It cannot be changed, and must be the
+	// same on all nodes of a group.
+	Backend    string `toml:"backend"`
+	Durability string `toml:"durability"`
+	// Leases is as in Layout; nil means true.
+	Leases *bool `toml:"leases,omitempty"`
+	// Log is the format of the log in the data directory, bbolt or wal. If empty, it is the format with which the
+	// directory was created; any other format is refused.
+	Log string `toml:"log,omitempty"`
+	// SessionsMax and Timeouts are as in Layout. They may be changed here and take effect at the next start.
+	SessionsMax int      `toml:"sessions_max,omitzero"`
+	Timeouts    Timeouts `toml:"timeouts,omitempty"`
+	// TLS says where the node's certificate is; nil: it speaks plaintext.
+	TLS *TLS `toml:"tls,omitempty"`
+	// Memory limits the memory for the shard's objects. While this replica is primary, it refuses writes above the limit that
+	// make an object larger. 0 means no limit, and MemoryAuto a share of the process's memory. A coordinator has none.
+	Memory Size `toml:"memory,omitzero"`
+	// History is how long the shard keeps old versions, in memory, for watches and reads of the past; 0 means 2 minutes. A
+	// read-only transaction may last a few seconds less.
+	History time.Duration `toml:"history,omitzero"`
+	// Members are the initial replicas of the group, including this one; or, for a joining replica, those that it
+	// contacts first. The group itself keeps track of later membership changes.
+	Members []Member `toml:"member"`
+	// Peers are other replicas of the group, current or future members, for which this node uses a different address
+	// than everyone else, such as that of a separate replication network or of a proxy.
+	Peers []Member `toml:"peer,omitempty"`
+	// Coordinators are the coordinator's replicas.
+	Coordinators []Member `toml:"coordinator"`
+	// Shards lists all shards. It is set for nodes of the coordinator, whose group creates the first map from it.
+	Shards []ShardLayout `toml:"shard,omitempty"`
+	Pins   []Pin         `toml:"pin,omitempty"`
+}
+
+// ReadNodeConfig reads and validates a node's configuration file. Unknown keys are errors.
+func ReadNodeConfig(path string) (*NodeConfig, error) {
+	cfg, err := readNodeConfig(path)
+	if err == nil {
+		return cfg, nil
+	}
+	if layout, failed := ReadLayout(path); failed == nil {
+		return nil, fmt.Errorf("%w: %s describes a whole cluster, not a node: run `viewline init %[2]s`, which makes the nodes' directories in %s and prints their commands",
+			ErrConfig, path, layout.Directory)
+	}
+	return cfg, err
+}
+
+func readNodeConfig(path string) (*NodeConfig, error) {
+	cfg := &NodeConfig{}
+	if err := readStrictly(path, cfg); err != nil {
+		return nil, err
+	}
+	NormalizeKeywords(&cfg.Cluster, &cfg.Placement, &cfg.Backend, &cfg.Durability, &cfg.Log)
+	for _, members := range [][]Member{cfg.Members, cfg.Peers, cfg.Coordinators} {
+		plainAddresses(members)
+	}
+	if !filepath.IsAbs(cfg.Data) {
+		cfg.Data = filepath.Join(filepath.Dir(path), cfg.Data)
+	}
+	if cfg.Audit != "" && !filepath.IsAbs(cfg.Audit) {
+		cfg.Audit = filepath.Join(filepath.Dir(path), cfg.Audit)
+	}
+	cfg.TLS.relativeTo(filepath.Dir(path))
+	return cfg, inFile(path, cfg.Validate())
+}
+
+// UsesLeases reports whether leases are enabled, which is the default.
+func UsesLeases(c *NodeConfig) bool { return c.Leases == nil || *c.Leases }
+
+// Validate returns an error for the first invalid field, or nil.
+func (c *NodeConfig) Validate() error {
+	if _, err := c.ClusterID(); err != nil {
+		return err
+	}
+	if err := validatePlacement(c.Placement); err != nil {
+		return err
+	}
+	if err := c.group(c.Members).validate(); err != nil {
+		return err
+	}
+	if err := validateMembers("coordinator", c.Coordinators); err != nil {
+		return err
+	}
+	if err := c.validateOwn(); err != nil {
+		return err
+	}
+	if err := c.validatePeers(); err != nil {
+		return err
+	}
+	if err := validateNode(c.Timeouts, c.SessionsMax, c.Memory, c.History); err != nil {
+		return err
+	}
+	if err := c.TLS.validate(); err != nil {
+		return err
+	}
+	if c.Data == "" {
+		return fmt.Errorf("%w: no data directory", ErrConfig)
+	}
+	if c.Group == CoordinatorGroup && len(c.Shards) == 0 {
+		return fmt.Errorf("%w: a coordinator's file names no shard", ErrConfig)
+	}
+	if c.Group != CoordinatorGroup || c.Joining {
+		return nil
+	}
+	_, _, err := planOf(c.Placement, c.Splits, c.Pins, c.Shards)
+	return err
+}
+
+// group returns the node's group, with the given members.
+func (c *NodeConfig) group(members []Member) *groupConfig {
+	return &groupConfig{
+		name: GroupName(c.Group), backend: c.Backend, durability: c.Durability, log: c.Log, leases: c.Leases, members: members,
+		witness: c.Witness,
+	}
+}
+
+// validateOwn checks the node's own address and, for a joining replica, the fields that identify it.
+func (c *NodeConfig) validateOwn() error {
+	switch {
+	case c.Address() == "":
+		return fmt.Errorf("%w: replica %d is not among its group's members", ErrConfig, c.Replica)
+	case !c.Joining && (c.Own != "" || c.Incarnation > 1 || c.Witness):
+		return fmt.Errorf("%w: only one that joins says its own address, incarnation, or that it is a witness", ErrConfig)
+	case !c.Joining:
+		return nil
+	case c.Replica == 0 || c.Own == "" || c.Incarnation < 2 || c.Incarnation > incarnationMax:
+		return fmt.Errorf("%w: replica %d at %q in incarnation %d cannot join", ErrConfig, c.Replica, c.Own, c.Incarnation)
+	}
+	for _, member := range c.Members {
+		if member.Address == c.Own && member.Replica != c.Replica {
+			return fmt.Errorf("%w: this node and replica %d both have address %s", ErrConfig, member.Replica, c.Own)
+		}
+	}
+	return CheckAddress(c.Own)
+}
+
+// validatePeers checks that the peers are other replicas, each listed once. They need not be members, because the
+// membership may change while the configuration stays the same.
+func (c *NodeConfig) validatePeers() error {
+	if len(c.Peers) == 0 {
+		return nil
+	}
+	for _, peer := range c.Peers {
+		if peer.Replica == c.Replica {
+			return fmt.Errorf("%w: peer %d is this replica", ErrConfig, peer.Replica)
+		}
+		if peer.Witness {
+			return fmt.Errorf("%w: peer %d is only another address; the members say who is a witness", ErrConfig, peer.Replica)
+		}
+	}
+	return validateMembers("peers", c.Peers)
+}
+
+// ClusterID parses the cluster's id.
+func (c *NodeConfig) ClusterID() ([16]byte, error) {
+	var id [16]byte
+	bytes, err := hex.DecodeString(c.Cluster)
+	if err != nil || len(bytes) != len(id) {
+		return id, fmt.Errorf("%w: cluster %q is not 32 hexadecimal digits", ErrConfig, c.Cluster)
+	}
+	copy(id[:], bytes)
+	return id, nil
+}
+
+// Identity returns the identity that the node's data directory must have.
+func Identity(c *NodeConfig) (datadir.Identity, error) {
+	id, err := c.ClusterID()
+	return datadir.Identity{Cluster: id, Group: c.Group, Replica: c.Replica, Incarnation: max(c.Incarnation, 1)}, err
+}
+
+// Address returns the address at which the group's members reach this replica, or "".
+func (c *NodeConfig) Address() string {
+	if c.Own != "" {
+		return c.Own
+	}
+	return addressOf(c.Members, c.Replica)
+}
+
+func addressOf(members []Member, replica uint32) string {
+	for _, member := range members {
+		if member.Replica == replica {
+			return member.Address
+		}
+	}
+	return ""
+}
+
+func GroupName(group uint32) string {
+	if group == CoordinatorGroup {
+		return "coordinator"
+	}
+	return fmt.Sprintf("shard %d", group)
+}
+
+// NodeName returns the name of a replica's directory, such as coordinator-1 or shard-2-3.
+func NodeName(group, replica uint32) string {
+	if group == CoordinatorGroup {
+		return fmt.Sprintf("coordinator-%d", replica)
+	}
+	return fmt.Sprintf("shard-%d-%d", group, replica)
+}
+
+// InitialWitness returns the witness that the replica must be configured with: the group's initial witness, or the replica
+// itself.
+func InitialWitness(c *NodeConfig) uint32 {
+	switch {
+	case !c.Joining:
+		return WitnessOf(c.Members)
+	case c.Witness:
+		return c.Replica
+	default:
+		return 0
+	}
+}
+
+func IsWitness(c *NodeConfig) bool { return InitialWitness(c) == c.Replica }
+
+// The values of TLS.Mode.
+const (
+	TLSRequire = "require"
+	TLSPrefer  = "prefer"
+)
+
+// TLS is the part of a node's file about its certificate. Without it the node speaks plaintext.
+type TLS struct {
+	// Directory has ca.crt, tls.crt and tls.key, and is relative to the node's file. Its files may be replaced while the node runs.
+	Directory string `toml:"directory"`
+	// Mode is TLSRequire (the default), or TLSPrefer for a running cluster that is being switched over: then the node also takes
+	// plaintext, and speaks it to nodes that do not understand TLS yet.
+	Mode string `toml:"mode,omitempty"`
+	// Administrators are users who may always do everything, whatever the cluster knows about them.
+	Administrators []string `toml:"administrators,omitempty"`
+}
+
+// relativeTo finishes what was read from a file in a directory.
+func (t *TLS) relativeTo(directory string) {
+	if t == nil {
+		return
+	}
+	NormalizeKeywords(&t.Mode)
+	if t.Directory != "" && !filepath.IsAbs(t.Directory) {
+		t.Directory = filepath.Join(directory, t.Directory)
+	}
+}
+
+func (t *TLS) validate() error {
+	if t == nil {
+		return nil
+	}
+	if t.Directory == "" {
+		return fmt.Errorf("%w: [tls] has no directory", ErrConfig)
+	}
+	if t.Mode != "" && t.Mode != TLSRequire && t.Mode != TLSPrefer {
+		return fmt.Errorf("%w: mode in [tls] is %q, need %s or %s", ErrConfig, t.Mode, TLSRequire, TLSPrefer)
+	}
+	for _, name := range t.Administrators {
+		if err := certs.CheckUser(name); err != nil {
+			return fmt.Errorf("%w: administrators in [tls]: %w", ErrConfig, err)
+		}
+	}
+	return nil
+}
+
+// String returns what two replicas of one process have to agree on.
+func (t *TLS) String() string {
+	if t == nil {
+		return ""
+	}
+	mode := t.Mode
+	if mode == "" {
+		mode = TLSRequire
+	}
+	return strings.Join(append([]string{filepath.Clean(t.Directory), mode}, Administrators(t)...), " ")
+}
+
+// Administrators returns the names, sorted and without duplicates.
+func Administrators(t *TLS) []string {
+	if t == nil {
+		return nil
+	}
+	return slices.Compact(slices.Sorted(slices.Values(t.Administrators)))
+}
+
+func AllowsPlaintext(t *TLS) bool { return t != nil && t.Mode == TLSPrefer }

@@ -1,0 +1,152 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strings"
+
+	"github.com/BurntSushi/toml"
+
+	"github.com/viewline/viewline/internal/textfile"
+)
+
+// fileBytesMax is larger than any layout file.
+const fileBytesMax = 16 << 20
+
+// readStrictly reads a configuration file. Unknown and duplicate keys are errors. Keys may be in capitals.
+func readStrictly(path string, into any) error {
+	text, err := ReadText(path)
+	if err != nil {
+		return inFile(path, fmt.Errorf("%w: %w", ErrConfig, err))
+	}
+	if strings.TrimSpace(text) == "" {
+		return inFile(path, fmt.Errorf("%w: the file is empty", ErrConfig))
+	}
+	if text, err = smallKeys(plainDurations(text)); err != nil {
+		return inFile(path, fmt.Errorf("%w: %w", ErrConfig, err))
+	}
+	meta, err := toml.Decode(text, into)
+	if err != nil {
+		return inFile(path, fmt.Errorf("%w: %w", ErrConfig, err))
+	}
+	if unknown := meta.Undecoded(); len(unknown) > 0 {
+		return inFile(path, fmt.Errorf("%w: unknown key %s%s", ErrConfig, unknown[0], misplaced(unknown[0], into)))
+	}
+	// The TOML library ignores the case of keys; if two keys differ only in case, it uses either of them.
+	for _, key := range meta.Keys() {
+		if small := strings.ToLower(key.String()); small != key.String() {
+			return inFile(path, fmt.Errorf("%w: unknown key %s: write %s", ErrConfig, key, small))
+		}
+	}
+	return nil
+}
+
+// misplaced says where an unknown key belongs if it is one of the whole file: below the first table it is a key of that table.
+func misplaced(key toml.Key, into any) string {
+	name := key[len(key)-1]
+	meta, err := toml.Decode(name+" = 0", reflect.New(reflect.TypeOf(into).Elem()).Interface())
+	if len(key) == 1 || err == nil && len(meta.Undecoded()) > 0 {
+		return ""
+	}
+	return fmt.Sprintf(": write %s above all tables, which begin with [", name)
+}
+
+// ReadText reads a text file of a bounded size, in any form that package textfile decodes.
+func ReadText(path string) (string, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	if info, err := file.Stat(); err == nil && info.IsDir() {
+		return "", errDirectory(path)
+	}
+	data, err := io.ReadAll(io.LimitReader(file, fileBytesMax+1))
+	if err != nil {
+		return "", err
+	}
+	if len(data) > fileBytesMax {
+		return "", fmt.Errorf("more than %d bytes: that is another kind of file", fileBytesMax)
+	}
+	return textfile.Decode(data)
+}
+
+// errDirectory names the file that was probably meant by a directory.
+func errDirectory(path string) error {
+	inside := filepath.Join(path, NodeFile)
+	if _, err := os.Stat(inside); err != nil {
+		return errors.New("it is a directory, not a file")
+	}
+	return fmt.Errorf("it is a directory: give the file %s", inside)
+}
+
+// smallKeys converts keys to lower case, and returns an error for duplicate keys. It does not recognise every form,
+// such as quoted keys; the library and readStrictly check those.
+func smallKeys(text string) (string, error) {
+	if strings.Contains(text, `"""`) || strings.Contains(text, `'''`) { // the lines may be values
+		return text, nil
+	}
+	key := regexp.MustCompile(`^\s*([A-Za-z0-9_-]+)\s*=`)
+	table := regexp.MustCompile(`^\s*\[\[?[A-Za-z0-9_.\s-]+\]`)
+	lines := strings.Split(text, "\n")
+	given := map[string]int{} // the keys of the current table, with their lines
+	for i, line := range lines {
+		if begins := table.FindString(line); begins != "" {
+			lines[i] = strings.ToLower(begins) + line[len(begins):]
+			clear(given)
+			continue
+		}
+		if strings.ContainsAny(line, "{}") { // a table within one line or several
+			clear(given)
+		}
+		found := key.FindStringSubmatch(line)
+		if found == nil {
+			continue
+		}
+		name := strings.ToLower(found[1])
+		if first := given[name]; first != 0 {
+			return "", fmt.Errorf("%s is given twice, on lines %d and %d: keep one", name, first, i+1)
+		}
+		given[name] = i + 1
+		lines[i] = strings.ToLower(found[0]) + line[len(found[0]):]
+	}
+	return strings.Join(lines, "\n"), nil
+}
+
+// plainDurations removes blanks and line ends within the quotes around durations, which the library does not take. They may also be in a table
+// within one line, and behind the name of a table and a point.
+func plainDurations(text string) string {
+	quoted := `\b(history|heartbeat|view_change|snapshot)(\s*=\s*)`
+	for _, quote := range []string{`"""`, `'''`, `"`, `'`} {
+		duration := regexp.MustCompile(`(?i)` + quoted + quote + `\s*([0-9][^\s"']*)\s*` + quote)
+		text = duration.ReplaceAllString(text, `$1$2"$3"`)
+	}
+	return text
+}
+
+// NormalizeKeywords corrects the capitalisation of known keywords and removes surrounding spaces.
+func NormalizeKeywords(words ...*string) {
+	for _, word := range words {
+		*word = strings.ToLower(strings.TrimSpace(*word))
+	}
+}
+
+// plainAddresses removes spaces around addresses.
+func plainAddresses(members []Member) {
+	for i := range members {
+		members[i].Address = strings.TrimSpace(members[i].Address)
+	}
+}
+
+// inFile adds the file's name to an error about its content.
+func inFile(path string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", path, err)
+}

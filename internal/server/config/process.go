@@ -1,0 +1,188 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/viewline/viewline/internal/server/datadir"
+)
+
+// ProcessSettings holds what the replicas of one process share.
+type ProcessSettings struct {
+	Address, Listen, Admin, Audit string
+	SessionsMax                   int
+	TLS                           *TLS // nil: it speaks plaintext
+}
+
+// CheckTogether returns an error if the replicas of these node files cannot run in one process. They must be of
+// different groups and have the same address. Settings of the process must be equal, or be set in one file only.
+func CheckTogether(files []string, configs []*NodeConfig) error {
+	_, err := MergeProcessSettings(files, configs)
+	return err
+}
+
+// MergeProcessSettings returns the settings of a process with these replicas. names are used in errors.
+func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettings, error) {
+	if len(configs) == 0 {
+		return nil, fmt.Errorf("%w: a node needs at least one replica", ErrConfig)
+	}
+	groups := map[uint32]string{}
+	for i, cfg := range configs {
+		other, twice := groups[cfg.Group]
+		if twice && filepath.Clean(other) == filepath.Clean(names[i]) {
+			return nil, fmt.Errorf("%w: %s is given twice", ErrConfig, names[i])
+		}
+		if twice {
+			return nil, fmt.Errorf("%w: %s and %s are both of %s, and a process runs one replica of a group", ErrConfig, other, names[i], GroupName(cfg.Group))
+		}
+		groups[cfg.Group] = names[i]
+	}
+	var p ProcessSettings
+	var cluster, sessions, secured string
+	for _, setting := range []struct {
+		key  string
+		of   func(*NodeConfig) string
+		into *string
+		mend string
+	}{
+		{"cluster", func(c *NodeConfig) string { return c.Cluster }, &cluster, "run each cluster's replicas in processes of their own"},
+		{"address", (*NodeConfig).Address, &p.Address, "run replicas with different addresses in processes of their own"},
+		{"listen", (*NodeConfig).listens, &p.Listen, "write the same into both, or only into one"},
+		{"admin", func(c *NodeConfig) string { return c.Admin }, &p.Admin, "write the same into both, or only into one"},
+		{"audit", func(c *NodeConfig) string { return c.Audit }, &p.Audit, "write it into one file only"},
+		{"sessions_max", (*NodeConfig).sessions, &sessions, "write the same into both, or only into one"},
+		{"[tls]", func(c *NodeConfig) string { return c.TLS.String() }, &secured, "write the same into both, or only into one"},
+	} {
+		first := ""
+		for i, cfg := range configs {
+			switch value := setting.of(cfg); {
+			case value == "" || value == *setting.into:
+			case *setting.into == "":
+				*setting.into, first = value, names[i]
+			default:
+				return nil, fmt.Errorf("%w: %s is %s in %s and %s in %s: %s", ErrConfig, setting.key, *setting.into, first, value, names[i], setting.mend)
+			}
+		}
+	}
+	for _, cfg := range configs {
+		p.SessionsMax = max(p.SessionsMax, cfg.SessionsMax)
+		p.TLS = cmp.Or(p.TLS, cfg.TLS)
+	}
+	p.Listen = cmp.Or(p.Listen, p.Address)
+	return &p, nil
+}
+
+// listens returns where the node listens if that is not the replica's address, which init writes into every file.
+func (c *NodeConfig) listens() string {
+	if c.Listen == c.Address() {
+		return ""
+	}
+	return c.Listen
+}
+
+func (c *NodeConfig) sessions() string {
+	if c.SessionsMax == 0 {
+		return ""
+	}
+	return strconv.Itoa(c.SessionsMax)
+}
+
+// Process is a process to start: the files of its replicas, and what is in them.
+type Process struct {
+	Files   []string
+	Configs []*NodeConfig
+}
+
+// Processes groups node files by process: replicas with the same address run in one. The order stays.
+func Processes(files ...string) ([]*Process, error) {
+	var processes []*Process
+	at := map[string]*Process{}
+	for _, file := range files {
+		cfg, err := ReadNodeConfig(file)
+		if err != nil {
+			return nil, err
+		}
+		p := at[cfg.Address()]
+		if p == nil {
+			p = &Process{}
+			at[cfg.Address()] = p
+			processes = append(processes, p)
+		}
+		p.Files, p.Configs = append(p.Files, file), append(p.Configs, cfg)
+	}
+	return processes, nil
+}
+
+// ProcessesIn returns the processes for a replica's directory, or for a directory that contains such directories; none
+// if there is no node file. If a group had several replicas at one address, only the last can be a member, and is returned.
+func ProcessesIn(directory string) ([]*Process, error) {
+	if datadir.Exists(directory, NodeFile) {
+		return Processes(filepath.Join(directory, NodeFile))
+	}
+	entries, err := os.ReadDir(directory)
+	if err != nil {
+		return nil, fmt.Errorf("cluster: %w", err)
+	}
+	var files []string
+	for _, entry := range entries {
+		file := filepath.Join(directory, entry.Name(), NodeFile)
+		if _, err := os.Stat(file); err == nil {
+			files = append(files, file)
+		}
+	}
+	processes, err := Processes(files...)
+	for _, p := range processes {
+		p.dropReplaced()
+	}
+	return processes, err
+}
+
+// dropReplaced keeps the replica with the highest id of each group.
+func (p *Process) dropReplaced() {
+	var kept Process
+	for i, cfg := range p.Configs {
+		if !slices.ContainsFunc(p.Configs, func(c *NodeConfig) bool {
+			return c.Cluster == cfg.Cluster && c.Group == cfg.Group && c.Replica > cfg.Replica
+		}) {
+			kept.Files, kept.Configs = append(kept.Files, p.Files[i]), append(kept.Configs, cfg)
+		}
+	}
+	*p = kept
+}
+
+// FilesOfProcess returns the files of all replicas that run in one process with that of the given node file, this one included,
+// ascending by group. It finds those whose directories are next to its own.
+func FilesOfProcess(file string) ([]string, error) {
+	own, err := ReadNodeConfig(file)
+	if err != nil {
+		return nil, err
+	}
+	parent := filepath.Dir(filepath.Dir(file))
+	entries, err := os.ReadDir(parent)
+	if err != nil {
+		return nil, fmt.Errorf("cluster: %w", err)
+	}
+	found := map[uint32]*NodeConfig{own.Group: own}
+	files := map[uint32]string{own.Group: file}
+	for _, entry := range entries {
+		name := filepath.Join(parent, entry.Name(), NodeFile)
+		other, err := ReadNodeConfig(name)
+		if err != nil || other.Cluster != own.Cluster || other.Address() != own.Address() || other.Group == own.Group {
+			continue
+		}
+		// If a group had one replica there after another, only the last can be a member.
+		if before := found[other.Group]; before == nil || before.Replica < other.Replica {
+			found[other.Group], files[other.Group] = other, name
+		}
+	}
+	sorted := make([]string, 0, len(files))
+	for _, group := range slices.Sorted(maps.Keys(files)) {
+		sorted = append(sorted, files[group])
+	}
+	return sorted, nil
+}

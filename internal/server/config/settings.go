@@ -1,0 +1,255 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/rpc"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/shardserver"
+	"github.com/viewline/viewline/txn"
+)
+
+// setting is a key of a node's file that an operator may change, and that all members of a group should share.
+type setting struct {
+	key string
+	// get returns the effective value in a canonical form, defaults included. ok is false if the key does not apply to the replica.
+	get func(*NodeConfig) (value string, ok bool)
+	// set is the inverse of get.
+	set func(*NodeConfig, string) error
+}
+
+func settingsTable() []setting {
+	duration := func(into *time.Duration, value string) (err error) {
+		*into, err = time.ParseDuration(value)
+		return err
+	}
+	return []setting{
+		{operator.SettingAdministrators, func(c *NodeConfig) (string, bool) {
+			return strings.Join(Administrators(c.TLS), ","), c.TLS != nil
+		}, func(c *NodeConfig, value string) error {
+			c.TLS.Administrators = SplitNames(value)
+			return nil
+		}},
+		{"memory", func(c *NodeConfig) (string, bool) {
+			return c.Memory.String(), c.Group != CoordinatorGroup
+		}, func(c *NodeConfig, value string) error { return c.Memory.UnmarshalTOML(value) }},
+		{"history", func(c *NodeConfig) (string, bool) {
+			return cmp.Or(c.History, c.Timeouts.Snapshot, shardserver.DefaultVersionHorizonLag).String(), c.Group != CoordinatorGroup
+		}, func(c *NodeConfig, value string) error { return duration(&c.History, value) }},
+		{"sessions_max", func(c *NodeConfig) (string, bool) {
+			return strconv.Itoa(cmp.Or(c.SessionsMax, rpc.SessionsMaxDefault)), true
+		}, func(c *NodeConfig, value string) (err error) {
+			c.SessionsMax, err = strconv.Atoi(value)
+			return err
+		}},
+		{"heartbeat", func(c *NodeConfig) (string, bool) {
+			return WithDefaults(c.Timeouts).Heartbeat.String(), true
+		}, func(c *NodeConfig, value string) error { return duration(&c.Timeouts.Heartbeat, value) }},
+		{"view_change", func(c *NodeConfig) (string, bool) {
+			return WithDefaults(c.Timeouts).ViewChange.String(), true
+		}, func(c *NodeConfig, value string) error { return duration(&c.Timeouts.ViewChange, value) }},
+	}
+}
+
+// SettingKeys returns the keys of all settings, in a fixed order.
+func SettingKeys() (keys []string) {
+	for _, setting := range settingsTable() {
+		keys = append(keys, setting.key)
+	}
+	return keys
+}
+
+func SplitNames(value string) []string {
+	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' })
+}
+
+// Settings returns the values of the settings that apply to the replica, by key.
+func Settings(c *NodeConfig) map[string]string {
+	values := map[string]string{}
+	for _, setting := range settingsTable() {
+		if value, ok := setting.get(c); ok {
+			values[setting.key] = value
+		}
+	}
+	return values
+}
+
+// ApplySettings gives the configuration of a new replica the settings of its group. Defaults are not written out.
+func ApplySettings(c *NodeConfig, values map[string]string) error {
+	for _, setting := range settingsTable() {
+		value, known := values[setting.key]
+		if have, applies := setting.get(c); known && applies && have != value {
+			if err := setting.set(c, value); err != nil {
+				return fmt.Errorf("the cluster's %s is %q: %w", setting.key, value, err)
+			}
+		}
+	}
+	return nil
+}
+
+func SettingsRequest(group uint32) *pb.Request {
+	return &pb.Request{Body: &pb.Request_Settings{Settings: &pb.SettingsRequest{Group: group}}}
+}
+
+func RecordedIn(response *pb.Response) map[string]string {
+	values := map[string]string{}
+	for _, setting := range response.GetSettings().GetRecorded().GetSettings() {
+		values[setting.GetKey()] = setting.GetValue()
+	}
+	return values
+}
+
+// sessionsMax is the largest allowed SessionsMax.
+const sessionsMax = 1 << 20
+
+// historyMax is the longest History.
+const historyMax = 24 * time.Hour
+
+// validateNode checks the settings of a node that may be changed.
+func validateNode(timeouts Timeouts, sessions int, memory Size, history time.Duration) error {
+	switch {
+	case history != 0 && (history < shardserver.DefaultVersionHorizonLag || history > historyMax):
+		return fmt.Errorf("%w: history is %v, need %v to %v, with the unit: \"2h\"",
+			ErrConfig, history, shardserver.DefaultVersionHorizonLag, historyMax)
+	case history != 0 && timeouts.Snapshot != 0:
+		return fmt.Errorf("%w: history is %v, and snapshot in [timeouts], its older name, is %v: leave snapshot out",
+			ErrConfig, history, timeouts.Snapshot)
+	}
+	if sessions < 0 || sessions > sessionsMax {
+		return fmt.Errorf("%w: sessions_max is %d, need 1 to %d", ErrConfig, sessions, sessionsMax)
+	}
+	if err := validateMemory(memory); err != nil {
+		return err
+	}
+	return timeouts.validate()
+}
+
+// Timeouts say how long the replicas of a group wait for each other. They are the table [timeouts] of a layout and
+// of a node's file. The defaults suit one data centre; distant sites need longer ones. All nodes of a group must
+// have the same timeouts. To change them, restart one node after another.
+type Timeouts struct {
+	// Heartbeat is the interval of an idle primary's heartbeats; 0 means 50 ms.
+	Heartbeat time.Duration `toml:"heartbeat,omitzero"`
+	// ViewChange is the shortest time without a message from the primary after which a replica starts a view change;
+	// the longest is twice that. 0 means 300 ms.
+	ViewChange time.Duration `toml:"view_change,omitzero"`
+	// Snapshot is an older name of NodeConfig.History, up to 1 hour.
+	Snapshot time.Duration `toml:"snapshot,omitzero"`
+}
+
+// Limits of Timeouts.
+const (
+	TimeoutMin = 10 * time.Millisecond
+	TimeoutMax = time.Minute
+	// heartbeatsMin is the number of heartbeats that may be lost before a view change starts.
+	heartbeatsMin = 3
+	snapshotMax   = time.Hour
+)
+
+// validate returns an error if the times do not fit together.
+func (t Timeouts) validate() error {
+	full := WithDefaults(t)
+	for _, field := range []struct {
+		name  string
+		value time.Duration
+	}{{"heartbeat", full.Heartbeat}, {"view_change", full.ViewChange}} {
+		if field.value < TimeoutMin || field.value > TimeoutMax {
+			return fmt.Errorf("%w: [timeouts] %s is %v, need %v to %v, with the unit: \"500ms\"", ErrConfig, field.name, field.value, TimeoutMin, TimeoutMax)
+		}
+	}
+	if t.Snapshot != 0 && (t.Snapshot < shardserver.DefaultVersionHorizonLag || t.Snapshot > snapshotMax) {
+		return fmt.Errorf("%w: [timeouts] snapshot is %v, need %v to %v", ErrConfig, t.Snapshot, shardserver.DefaultVersionHorizonLag, snapshotMax)
+	}
+	if least := heartbeatsMin * full.Heartbeat; full.ViewChange < least {
+		return fmt.Errorf("%w: [timeouts] view_change is %v, with a heartbeat of %v it needs %v: every primary would be taken for lost",
+			ErrConfig, full.ViewChange, full.Heartbeat, least)
+	}
+	return nil
+}
+
+func WithDefaults(t Timeouts) Timeouts {
+	if t.Heartbeat == 0 {
+		t.Heartbeat = vr.HeartbeatIntervalDefault
+	}
+	if t.ViewChange == 0 {
+		t.ViewChange = vr.ViewChangeTimeoutMinDefault
+	}
+	return t
+}
+
+// Size is a number of bytes. In a file it is a number with a unit, such as "2GiB" or "1.5 GB", or 0; or "auto".
+type Size int64
+
+// MemoryAuto is a limit that depends on the machine: see memoryMax.
+const MemoryAuto Size = -1
+
+// memoryMin is the smallest limit of a shard's memory, so that there is room for any transaction.
+const memoryMin = 2 * txn.TxnBytesMax
+
+type unit struct {
+	name  string
+	bytes float64
+}
+
+// units returns those of Size. For a multiple of several, the first is written.
+func units() []unit {
+	return []unit{
+		{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}, {"B", 1},
+	}
+}
+
+// String returns the size with the largest unit of which it is a multiple.
+func (s Size) String() string {
+	if s == MemoryAuto {
+		return "auto"
+	}
+	for _, unit := range units() {
+		if s != 0 && s%Size(unit.bytes) == 0 {
+			return strconv.FormatInt(int64(s)/int64(unit.bytes), 10) + unit.name
+		}
+	}
+	return "0"
+}
+
+// MarshalText implements encoding.TextMarshaler.
+func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// UnmarshalTOML implements toml.Unmarshaler. The error is an ErrConfig.
+func (s *Size) UnmarshalTOML(value any) error {
+	text := strings.TrimSpace(fmt.Sprint(value))
+	if text == "0" || text == "" {
+		*s = 0
+		return nil
+	}
+	if strings.EqualFold(text, "auto") {
+		*s = MemoryAuto
+		return nil
+	}
+	for _, unit := range units() {
+		start := len(text) - len(unit.name)
+		if start < 0 || !strings.EqualFold(text[start:], unit.name) {
+			continue
+		}
+		number, err := strconv.ParseFloat(strings.TrimSpace(text[:start]), 64)
+		if err != nil || math.IsNaN(number) || number < 0 || number*unit.bytes >= math.MaxInt64 {
+			break
+		}
+		*s = Size(number * unit.bytes)
+		return nil
+	}
+	return fmt.Errorf("%w: %.80q is not a size with its unit, such as \"2GiB\"", ErrConfig, text)
+}
+
+func validateMemory(memory Size) error {
+	if memory != 0 && memory != MemoryAuto && memory < memoryMin {
+		return fmt.Errorf("%w: memory is %v, need %v or more, with the unit: \"2GiB\"", ErrConfig, memory, Size(memoryMin))
+	}
+	return nil
+}

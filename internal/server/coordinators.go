@@ -1,0 +1,125 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+)
+
+const (
+	// coordinatorsFile is a file in a shard's data directory that holds the epoch and the addresses of the
+	// coordinator's members, once these have changed.
+	coordinatorsFile = "COORDINATORS"
+	// coordinatorsBytesMax is larger than any such file.
+	coordinatorsBytesMax = 64 << 10
+)
+
+// coordinatorMemory remembers where a shard's node can find the coordinator after a restart: first at the last
+// known addresses, then at those in its configuration file. Without it, a shard that restarts after all the
+// original coordinators were replaced would find none until its file is edited; or it would trust an original one
+// that was offline and does not know that it is no longer a member. The addresses are only hints: a wrong one costs
+// one connection attempt.
+type coordinatorMemory struct {
+	path       string
+	configured []string
+	// epoch and known are the content of the file; zero and empty if there is none.
+	epoch  uint64
+	known  []string
+	logger *slog.Logger
+}
+
+func recallCoordinators(data string, configured []config.Member, logger *slog.Logger) *coordinatorMemory {
+	m := &coordinatorMemory{path: filepath.Join(data, coordinatorsFile), logger: logger}
+	for _, member := range configured {
+		m.configured = append(m.configured, member.Address)
+	}
+	text, err := config.ReadText(m.path)
+	if err == nil {
+		m.epoch, m.known, err = parseCoordinators(text)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		logger.Warn("the coordinators that were written down are not taken, but those of the node's file", "file", m.path, "error", err)
+	}
+	return m
+}
+
+// errCoordinators describes the format of such a file.
+var errCoordinators = errors.New(`need "epoch N", and below it an address HOST:PORT on each line`)
+
+// parseCoordinators parses the output of encodeCoordinators, also after manual edits that added spaces or removed
+// the last newline.
+func parseCoordinators(text string) (epoch uint64, addresses []string, err error) {
+	if len(text) > coordinatorsBytesMax {
+		return 0, nil, fmt.Errorf("%d bytes are too many: %w", len(text), errCoordinators)
+	}
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		number, first := strings.CutPrefix(strings.ToLower(line), "epoch ")
+		switch {
+		case line == "":
+		case epoch == 0 && first:
+			if epoch, err = strconv.ParseUint(strings.TrimSpace(number), 10, 64); err != nil || epoch == 0 {
+				return 0, nil, errCoordinators
+			}
+		case epoch == 0 || config.CheckAddress(line) != nil:
+			return 0, nil, fmt.Errorf("%q: %w", line, errCoordinators)
+		default:
+			addresses = append(addresses, line)
+		}
+	}
+	if len(addresses) == 0 {
+		return 0, nil, errCoordinators
+	}
+	return epoch, addresses, nil
+}
+
+func encodeCoordinators(epoch uint64, addresses []string) string {
+	return fmt.Sprintf("epoch %d\n%s\n", epoch, strings.Join(addresses, "\n"))
+}
+
+// addresses returns the addresses to try first.
+func (m *coordinatorMemory) addresses() []string {
+	all := slices.Clone(m.known)
+	for _, address := range m.configured {
+		if !slices.Contains(all, address) {
+			all = append(all, address)
+		}
+	}
+	return all
+}
+
+// latestCoordinators returns the newest epoch that the memories of several shards know, and all their addresses, those of
+// the newest epoch first.
+func latestCoordinators(memories []*coordinatorMemory) (epoch uint64, addresses []string) {
+	newest := slices.SortedStableFunc(slices.Values(memories), func(a, b *coordinatorMemory) int { return cmp.Compare(b.epoch, a.epoch) })
+	for _, memory := range newest {
+		for _, address := range memory.addresses() {
+			if !slices.Contains(addresses, address) {
+				addresses = append(addresses, address)
+			}
+		}
+	}
+	return newest[0].epoch, addresses
+}
+
+// remember stores the coordinator's members if they are of a later epoch. It must not be called concurrently.
+func (m *coordinatorMemory) remember(epoch uint64, addresses []string) {
+	if epoch <= m.epoch {
+		return
+	}
+	if err := datadir.WriteFile(m.path, []byte(encodeCoordinators(epoch, addresses))); err != nil {
+		m.logger.Warn("the coordinators are others, and that could not be written down", "epoch", epoch, "coordinators", addresses, "error", err)
+		return // the next change tries again
+	}
+	m.logger.Info("the coordinators are others now", "epoch", epoch, "coordinators", addresses)
+	m.epoch, m.known = epoch, slices.Clone(addresses)
+}

@@ -1,0 +1,105 @@
+package server
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/internal/server/config"
+)
+
+func TestCoordinatorsAreRemembered(t *testing.T) {
+	data := t.TempDir()
+	configured := []config.Member{{Replica: 1, Address: "one:1"}, {Replica: 2, Address: "two:1"}}
+	recall := func() *coordinatorMemory { return recallCoordinators(data, configured, slog.New(slog.DiscardHandler)) }
+	m := recall()
+	require.Equal(t, []string{"one:1", "two:1"}, m.addresses())
+	m.remember(0, []string{"one:1", "two:1"})
+	require.NoFileExists(t, filepath.Join(data, coordinatorsFile), "the node's file says so already")
+
+	m.remember(1, []string{"two:1", "three:1"})
+	require.Equal(t, []string{"two:1", "three:1", "one:1"}, recall().addresses())
+	m.remember(3, []string{"three:1", "four:1"})
+	require.Equal(t, []string{"three:1", "four:1", "one:1", "two:1"}, recall().addresses())
+	m.remember(2, []string{"two:1", "five:1"})
+	again := recall()
+	require.EqualValues(t, 3, again.epoch)
+	again.remember(0, []string{"one:1", "two:1"})
+	require.Equal(t, []string{"three:1", "four:1", "one:1", "two:1"}, recall().addresses(), "one that was away does not know better")
+
+	for name, text := range map[string]string{
+		"empty": "", "rubbish": "\x00\xff", "no port": "epoch 4\nfive\n", "nobody": "epoch 4\n\n", "no epoch": "five:1\n",
+		"torn": "epoch 4\nfive:1\nsix:", "torn early": "epoch 4", "an epoch twice": "epoch 4\nepoch 5\nfive:1\n",
+		"huge": "epoch 4\n" + strings.Repeat("six:1\n", coordinatorsBytesMax/6+1),
+	} {
+		require.NoError(t, os.WriteFile(filepath.Join(data, coordinatorsFile), []byte(text), 0o600))
+		require.Equal(t, []string{"one:1", "two:1"}, recall().addresses(), name)
+		require.Zero(t, recall().epoch, name)
+	}
+}
+
+// TestCoordinatorsThatPeopleEdited: an operator who has moved the coordinators may write the addresses to the file
+// by hand, in any editor. If the file is invalid, the log describes the correct format.
+func TestCoordinatorsThatPeopleEdited(t *testing.T) {
+	for name, text := range map[string]string{
+		"no last line end": "epoch 4\nfive:1", "blanks": " Epoch  4 \n\nfive:1 \n", "Notepad": "\xef\xbb\xbfepoch 4\r\nfive:1\r\n",
+		"UTF-16": "\xff\xfee\x00p\x00o\x00c\x00h\x00 \x004\x00\n\x00f\x00i\x00v\x00e\x00:\x001\x00",
+	} {
+		data := t.TempDir()
+		require.NoError(t, os.WriteFile(filepath.Join(data, coordinatorsFile), []byte(text), 0o600))
+		m := recallCoordinators(data, nil, slog.New(slog.DiscardHandler))
+		require.Equal(t, []string{"five:1"}, m.addresses(), name)
+		require.EqualValues(t, 4, m.epoch, name)
+	}
+	data := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(data, coordinatorsFile), []byte("five:1\n"), 0o600))
+	var log strings.Builder
+	require.Empty(t, recallCoordinators(data, nil, slog.New(slog.NewTextHandler(&log, nil))).addresses())
+	require.Contains(t, log.String(), "HOST:PORT on each line")
+}
+
+// TestCoordinatorsThatCannotBeWrittenDown: a failed write is logged and tried again at the next change; nothing
+// else is affected.
+func TestCoordinatorsThatCannotBeWrittenDown(t *testing.T) {
+	data := filepath.Join(t.TempDir(), "file")
+	require.NoError(t, os.WriteFile(data, nil, 0o600))
+	var log strings.Builder
+	m := recallCoordinators(data, []config.Member{{Replica: 1, Address: "one:1"}}, slog.New(slog.NewTextHandler(&log, nil)))
+	m.remember(1, []string{"two:1"})
+	require.Contains(t, log.String(), "could not be written down")
+	require.NoError(t, os.Remove(data))
+	m.remember(1, []string{"two:1"})
+	require.Equal(t, []string{"two:1"}, recallCoordinators(data, nil, nil).known)
+}
+
+// FuzzCoordinators: any bytes are either valid or refused, and valid ones are the same after encoding and decoding.
+func FuzzCoordinators(f *testing.F) {
+	f.Add(encodeCoordinators(7, []string{"one:1", "[::1]:2"}))
+	f.Add("epoch 1\none:1")
+	f.Add("epoch 1")
+	f.Fuzz(func(t *testing.T, text string) {
+		epoch, addresses, err := parseCoordinators(text)
+		if err != nil {
+			require.ErrorIs(t, err, errCoordinators)
+			return
+		}
+		again, same, err := parseCoordinators(encodeCoordinators(epoch, addresses))
+		require.NoError(t, err)
+		require.Equal(t, epoch, again)
+		require.Equal(t, addresses, same)
+	})
+}
+
+// TestLatestCoordinators: the shards of a node look for the coordinator together, with what each of them knows.
+func TestLatestCoordinators(t *testing.T) {
+	first := &coordinatorMemory{configured: []string{"a:1", "b:1"}}
+	changed := &coordinatorMemory{configured: []string{"a:1", "b:1"}, epoch: 3, known: []string{"b:1", "c:1"}}
+	joined := &coordinatorMemory{configured: []string{"d:1"}}
+	epoch, addresses := latestCoordinators([]*coordinatorMemory{first, joined, changed})
+	require.EqualValues(t, 3, epoch)
+	require.Equal(t, []string{"b:1", "c:1", "a:1", "d:1"}, addresses)
+}

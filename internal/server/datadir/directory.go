@@ -1,0 +1,269 @@
+package datadir
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+
+	"github.com/viewline/viewline/internal/fsutil"
+)
+
+// The files of this package in a data directory.
+const (
+	identityFile = "IDENTITY"
+	lockFile     = "LOCK"
+	// temporaryFile is an identity file that was not completed.
+	temporaryFile = "IDENTITY.new"
+	// formatPrefix and a number are the name of an empty file that records a raised format. It outlasts a copy of the
+	// original identity file over the directory.
+	formatPrefix = "FORMAT-"
+	// lostAndFound exists in the root directory of a file system.
+	lostAndFound = "lost+found"
+)
+
+// Directory is a data directory that is locked by this process. Close unlocks it.
+type Directory struct {
+	path     string
+	mu       sync.Mutex
+	identity Identity // guarded by mu, like closed
+	closed   bool
+	lock     *os.File
+}
+
+// Path returns the directory's path.
+func (d *Directory) Path() string { return d.path }
+
+// Identity says which replica the data belongs to.
+func (d *Directory) Identity() Identity {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.identity
+}
+
+// RaiseFormat gives the directory a newer format, durably: from then on older releases refuse it. It never lowers the
+// format. Errors are ErrIdentity for an unknown format, fs.ErrClosed, and those of the file system.
+func (d *Directory) RaiseFormat(format uint32) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	next := d.identity
+	next.Format = format
+	if err := next.validate(); err != nil {
+		return err
+	}
+	if format <= d.identity.Format {
+		return nil
+	}
+	if d.closed { // another process may have it by now
+		return fs.ErrClosed
+	}
+	if err := os.WriteFile(formatPath(d.path, format), nil, 0o600); err != nil { // writeIdentity syncs the directory
+		return fmt.Errorf("node: recording a format: %w", err)
+	}
+	if err := writeIdentity(d.path, next); err != nil {
+		return err
+	}
+	d.identity = next
+	return nil
+}
+
+func formatPath(directory string, format uint32) string {
+	return filepath.Join(directory, formatPrefix+strconv.FormatUint(uint64(format), 10))
+}
+
+// restoreFormat raises the format again if the identity file was replaced by a copy from before RaiseFormat.
+func (d *Directory) restoreFormat() error {
+	for format := newestFormat(d.identity.Group); format > d.identity.Format; format-- {
+		if _, err := os.Stat(formatPath(d.path, format)); err == nil {
+			return d.RaiseFormat(format)
+		}
+	}
+	return nil
+}
+
+// Close unlocks the directory. Closing twice is harmless.
+func (d *Directory) Close() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		return nil
+	}
+	d.closed = true
+	return d.lock.Close()
+}
+
+// FormatDirectory assigns a directory to a replica: it creates the directory if necessary, readable only by its
+// owner, and writes the replica's identity. Doing it again with the same identity changes nothing, and the directory
+// keeps its format. Errors are
+// *IdentityError if the directory belongs to another replica, ErrNotEmpty, ErrInUse, ErrIdentity, and those of the
+// file system.
+func FormatDirectory(path string, identity Identity) error {
+	if err := identity.validate(); err != nil {
+		return err
+	}
+	if err := fsutil.MkdirAll(path); err != nil {
+		return fmt.Errorf("node: creating a data directory: %w", err)
+	}
+	have, err := ReadIdentity(path)
+	if err == nil {
+		return have.differs(path, identity, true)
+	}
+	if !errors.Is(err, ErrNotFormatted) {
+		return err
+	}
+	lock, err := acquire(path)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Close() }() // the lock ends with the file descriptor, whatever Close returns
+	// Another process may have written it before this one got the lock.
+	if have, err = ReadIdentity(path); err == nil {
+		return have.differs(path, identity, true)
+	}
+	if err := onlyOurs(path); err != nil {
+		return err
+	}
+	if err := os.Chmod(path, 0o700); err != nil { // it may have existed before
+		return fmt.Errorf("node: closing a data directory to others: %w", err)
+	}
+	return writeIdentity(path, identity)
+}
+
+// OpenDirectory locks a directory and checks that it belongs to the expected replica. An Incarnation of 0 in want
+// accepts any. Errors are ErrNotFormatted, *IdentityError, ErrInUse, ErrIdentity, and those of the file system.
+func OpenDirectory(path string, want Identity) (*Directory, error) {
+	if _, err := ReadIdentity(path); err != nil {
+		return nil, err
+	}
+	lock, err := acquire(path)
+	if err != nil {
+		return nil, err
+	}
+	have, err := ReadIdentity(path)
+	if err == nil {
+		err = have.differs(path, want, want.Incarnation != 0)
+	}
+	directory := &Directory{path: path, identity: have, lock: lock}
+	if err == nil {
+		err = directory.restoreFormat()
+	}
+	if err != nil {
+		_ = lock.Close() // the first error is the one that counts
+		return nil, err
+	}
+	return directory, nil
+}
+
+// differs returns an *IdentityError for the first field that is not as expected.
+func (i Identity) differs(path string, want Identity, incarnationToo bool) error {
+	hexadecimal := func(cluster [16]byte) string { return hex.EncodeToString(cluster[:]) }
+	for _, field := range []struct{ name, want, have string }{
+		{"cluster", hexadecimal(want.Cluster), hexadecimal(i.Cluster)},
+		{"group", strconv.FormatUint(uint64(want.Group), 10), strconv.FormatUint(uint64(i.Group), 10)},
+		{"replica", strconv.FormatUint(uint64(want.Replica), 10), strconv.FormatUint(uint64(i.Replica), 10)},
+		{"incarnation", strconv.FormatUint(want.Incarnation, 10), strconv.FormatUint(i.Incarnation, 10)},
+	} {
+		if field.want != field.have && (field.name != "incarnation" || incarnationToo) {
+			return &IdentityError{Directory: path, Field: field.name, Want: field.want, Have: field.have}
+		}
+	}
+	return nil
+}
+
+// acquire locks the directory until the returned file is closed.
+func acquire(path string) (*os.File, error) {
+	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("node: locking a data directory: %w", err)
+	}
+	err = fsutil.Lock(lock)
+	if err == nil {
+		return lock, nil
+	}
+	_ = lock.Close() // nothing was written to it
+	if errors.Is(err, fsutil.ErrLocked) {
+		return nil, fmt.Errorf("%w: %s", ErrInUse, path)
+	}
+	return nil, fmt.Errorf("node: locking %s: %w", path, err)
+}
+
+// ReadIdentity says which replica a directory belongs to, without locking it. Errors are as for OpenDirectory.
+func ReadIdentity(path string) (Identity, error) {
+	name := filepath.Join(path, identityFile)
+	file, err := os.Open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return Identity{}, fmt.Errorf("%w: %s does not exist", ErrNotFormatted, name)
+	}
+	if err != nil {
+		return Identity{}, fmt.Errorf("node: reading an identity: %w", err)
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	data, err := io.ReadAll(io.LimitReader(file, identityBytesMax+1))
+	if err != nil {
+		return Identity{}, fmt.Errorf("node: reading %s: %w", name, err)
+	}
+	identity, err := decodeIdentity(data)
+	if err != nil {
+		return Identity{}, fmt.Errorf("%s: %w", name, err)
+	}
+	return identity, nil
+}
+
+// onlyOurs returns ErrNotEmpty if a directory without an identity contains files that may be data.
+func onlyOurs(path string) error {
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return fmt.Errorf("node: reading a data directory: %w", err)
+	}
+	for _, entry := range entries {
+		switch entry.Name() {
+		case lockFile, temporaryFile, lostAndFound:
+		default:
+			return fmt.Errorf("%w: %s", ErrNotEmpty, filepath.Join(path, entry.Name()))
+		}
+	}
+	return nil
+}
+
+// writeIdentity atomically replaces the identity file, and syncs the directory and its parent.
+func writeIdentity(path string, identity Identity) error {
+	err := fsutil.WriteFile(filepath.Join(path, identityFile), filepath.Join(path, temporaryFile), identity.encode(), 0o600)
+	if err == nil {
+		err = fsutil.SyncDir(filepath.Dir(path))
+	}
+	if err != nil {
+		return fmt.Errorf("node: writing an identity: %w", err)
+	}
+	return nil
+}
+
+// Errors of FormatDirectory and OpenDirectory.
+var (
+	// ErrNotFormatted: the directory has no identity. Only an operator can set it up. A node must not do it by
+	// itself, because a replica that has lost its disk has forgotten its promises to the group.
+	ErrNotFormatted = errors.New("node: directory is not set up")
+	// ErrNotEmpty: the directory has other files but no identity. It may belong to a replica whose identity file was
+	// lost.
+	ErrNotEmpty = errors.New("node: directory has files but no identity")
+	// ErrInUse: another process, or another part of this one, has locked the directory.
+	ErrInUse = errors.New("node: directory is in use")
+	// ErrIdentity matches every error about the content of an identity file.
+	ErrIdentity = errors.New("node: identity file damaged or unknown")
+)
+
+// IdentityError means that a directory belongs to another replica.
+type IdentityError struct {
+	Directory  string
+	Field      string // cluster, group, replica or incarnation
+	Want, Have string
+}
+
+// Error includes the directory and both values.
+func (e *IdentityError) Error() string {
+	return fmt.Sprintf("node: directory %s belongs to %s %s, not %s", e.Directory, e.Field, e.Have, e.Want)
+}

@@ -1,0 +1,128 @@
+package datadir
+
+import (
+	"encoding/hex"
+	"fmt"
+	"hash/crc32"
+	"strconv"
+	"strings"
+)
+
+// The formats of a data directory. A release refuses a directory with a format that it does not know.
+const (
+	// FormatFirst is the one that all releases know.
+	FormatFirst = 1
+	// FormatPlacement is the first whose directories may hold a map that places objects by their names.
+	FormatPlacement = 4
+	// FormatNewest is the newest of a shard that this program knows: the directory may hold operations of a shard up to version 4.
+	FormatNewest = 4
+	// FormatUsers is the first in which a coordinator's directory may hold the users of the cluster.
+	FormatUsers = 5
+	// FormatSettings is the newest of a coordinator's directory: it may hold the settings of the groups.
+	FormatSettings = 6
+)
+
+// CoordinatorGroup is the coordinator's group.
+const CoordinatorGroup = 0
+
+// newestFormat returns the newest format of a group's directories that this program knows.
+func newestFormat(group uint32) uint32 {
+	if group == CoordinatorGroup {
+		return FormatSettings
+	}
+	return FormatNewest
+}
+
+// identityBytesMax is larger than any identity file.
+const identityBytesMax = 1024
+
+// castagnoli is the table of CRC-32C.
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Identity says which replica a directory belongs to.
+type Identity struct {
+	// Format is that of the directory, which is never lowered; 0 means FormatFirst.
+	Format  uint32
+	Cluster [16]byte
+	Group   uint32
+	Replica uint32 // not 0
+	// Incarnation distinguishes this data directory from earlier ones of the same replica, whose data was lost.
+	Incarnation uint64
+}
+
+func (i Identity) validate() error {
+	if newest := newestFormat(i.Group); i.Format > newest {
+		return fmt.Errorf("%w: format %d, the newest that this program knows is %d: use a newer release", ErrIdentity, i.Format, newest)
+	}
+	if i.Cluster == [16]byte{} {
+		return fmt.Errorf("%w: no cluster", ErrIdentity)
+	}
+	if i.Replica == 0 {
+		return fmt.Errorf("%w: replica 0", ErrIdentity)
+	}
+	return nil
+}
+
+// encode returns the content of the file: lines of text that an operator can read, the last of which is the CRC-32C
+// of the others.
+func (i Identity) encode() []byte {
+	text := fmt.Sprintf("viewline identity\nformat %d\ncluster %s\ngroup %d\nreplica %d\nincarnation %d\n",
+		max(i.Format, FormatFirst), hex.EncodeToString(i.Cluster[:]), i.Group, i.Replica, i.Incarnation)
+	return fmt.Appendf(nil, "%schecksum %08x\n", text, crc32.Checksum([]byte(text), castagnoli))
+}
+
+// decodeIdentity accepts only the exact output of encode. Every error is an ErrIdentity.
+func decodeIdentity(data []byte) (Identity, error) {
+	if len(data) > identityBytesMax {
+		return Identity{}, fmt.Errorf("%w: %d bytes", ErrIdentity, len(data))
+	}
+	lines := strings.Split(string(data), "\n")
+	if len(lines) != 8 || lines[0] != "viewline identity" || lines[7] != "" {
+		return Identity{}, fmt.Errorf("%w: not an identity", ErrIdentity)
+	}
+	var fields [5]string
+	for at, name := range []string{"format", "cluster", "group", "replica", "incarnation"} {
+		value, found := strings.CutPrefix(lines[at+1], name+" ")
+		if !found {
+			return Identity{}, fmt.Errorf("%w: line %d is not its %s", ErrIdentity, at+2, name)
+		}
+		fields[at] = value
+	}
+	i, err := parseIdentity(fields)
+	if err != nil {
+		return Identity{}, err
+	}
+	// Numbers have only one valid form, and the checksum covers exactly these bytes, so any difference means damage.
+	if string(i.encode()) != string(data) {
+		return Identity{}, fmt.Errorf("%w: checksum or spelling is wrong", ErrIdentity)
+	}
+	return i, i.validate()
+}
+
+func parseIdentity(fields [5]string) (i Identity, err error) {
+	number := func(text string, bits int) uint64 {
+		value, problem := strconv.ParseUint(text, 10, bits)
+		if problem != nil && err == nil {
+			err = fmt.Errorf("%w: %w", ErrIdentity, problem)
+		}
+		return value
+	}
+	i = Identity{
+		Format:      uint32(number(fields[0], 32)),
+		Group:       uint32(number(fields[2], 32)),
+		Replica:     uint32(number(fields[3], 32)),
+		Incarnation: number(fields[4], 64),
+	}
+	if err == nil {
+		err = Identity{Format: i.Format, Cluster: [16]byte{1}, Group: i.Group, Replica: 1}.validate()
+	}
+	if err != nil {
+		return Identity{}, err
+	}
+	cluster, err := hex.DecodeString(fields[1])
+	if err != nil || len(cluster) != len(i.Cluster) {
+		return Identity{}, fmt.Errorf("%w: cluster %q", ErrIdentity, fields[1])
+	}
+	copy(i.Cluster[:], cluster)
+	return i, nil
+}

@@ -1,0 +1,39 @@
+package datadir
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/viewline/viewline/internal/fsutil"
+)
+
+// restoreFile is in the data directory of a replica that was set up for a restore which has not ended.
+const restoreFile = "RESTORING"
+
+// restoredFile takes its place when the restore has ended.
+const restoredFile = "RESTORED"
+
+// IsRestoring reports whether a replica waits for a restore. Copying init's output again brings restoreFile back, so
+// restoredFile takes precedence.
+func IsRestoring(data string) bool {
+	_, err := os.Stat(filepath.Join(data, restoredFile))
+	return err != nil && Exists(data, restoreFile)
+}
+
+// IsRestored reports whether a restore into the directory has finished.
+func IsRestored(data string) bool { return Exists(data, restoredFile) }
+
+func MarkRestoring(data string) error {
+	return WriteFile(filepath.Join(data, restoreFile), []byte("viewline restore renames this file when everything is here\n"))
+}
+
+// MarkRestored durably records that the restore has finished. It may be repeated.
+func MarkRestored(data string) error {
+	err := os.Rename(filepath.Join(data, restoreFile), filepath.Join(data, restoredFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return fsutil.SyncDir(data) // also if an earlier call failed after the rename
+}

@@ -1,0 +1,289 @@
+package provision
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/replication/vr/force"
+	"github.com/viewline/viewline/replication/vr/storage"
+)
+
+// ErrForce means that there are too few directories, or that they do not belong to one group.
+var ErrForce = errors.New("cluster: cannot be forced")
+
+// ErrForceBackend means that the group's backend cannot continue from the data of a minority.
+var ErrForceBackend = errors.New("cluster: only a group of Viewstamped Replication can be forced")
+
+// Forcing is the plan for restarting a group that has lost data on more than a minority of its replicas. Such a
+// group does not start by itself, because acknowledged writes may be missing; the operator has to accept their
+// loss. All replicas must be stopped.
+//
+// The plan chooses f+1 of the directories: intact ones first, then those with the latest logs. These replicas start
+// from the data that they have, and elect a primary by a normal view change in which all of them must take part.
+// The other replicas recover from them.
+//
+// PlanForce creates a plan and holds the locks of the directories until Close. A Forcing is not safe for concurrent
+// use.
+type Forcing struct {
+	Cluster string `json:"cluster"`
+	Group   uint32 `json:"group"`
+	// Epoch is the newest epoch in any of the directories, and Members its number of members.
+	Epoch      uint64 `json:"epoch"`
+	Members    int    `json:"members"`
+	Durability string `json:"durability"`
+	// Needed is true if fewer than f+1 of the directories are intact. Otherwise the group starts by itself, and
+	// Execute changes nothing.
+	Needed bool `json:"needed"`
+	// View is the view whose view change they start with. Op is the last operation that will remain, and Known the
+	// last one that is known to have existed.
+	View  uint64 `json:"view"`
+	Op    uint64 `json:"op"`
+	Known uint64 `json:"known"`
+	// Loss describes what may be lost.
+	Loss     []string        `json:"loss"`
+	Replicas []ForcedReplica `json:"replicas"` // the best first
+
+	first []config.Member // from the first node's file
+	plan  force.Plan
+	locks []*datadir.Directory
+}
+
+// ForcedReplica describes the content of one directory.
+type ForcedReplica struct {
+	Replica uint32 `json:"replica"`
+	// Incarnation is that of the directory; 1 is the first. Standing is the replica's role in the newest epoch; only
+	// members are counted and chosen.
+	Incarnation    uint64 `json:"incarnation"`
+	Standing       string `json:"standing"`
+	Member         bool   `json:"member"`
+	Witness        bool   `json:"witness,omitempty"`
+	Directory      string `json:"directory"`
+	Epoch          uint64 `json:"epoch"` // the replica's own epoch
+	View           uint64 `json:"view"`
+	LastNormalView uint64 `json:"last_normal_view"`
+	Op             uint64 `json:"op"`      // the last intact operation
+	LogView        uint64 `json:"op_view"` // the criterion for choosing it
+	Commit         uint64 `json:"commit"`
+	Checkpoint     uint64 `json:"checkpoint"`
+	// Whole: no data that the replica acknowledged can be missing. Chosen: the replica will start from the data that
+	// it has. Nothing: it will start without data, because it is a witness whose log is unusable.
+	Whole   bool     `json:"whole"`
+	Chosen  bool     `json:"chosen"`
+	Nothing bool     `json:"nothing,omitempty"`
+	Damage  []string `json:"damage,omitempty"`
+	// Error says why the replica cannot be chosen, for example because its views are damaged.
+	Error string `json:"error,omitempty"`
+	// Forced lists the times at which it was forced before.
+	Forced []string `json:"forced,omitempty"`
+
+	remains force.Remains
+	at      int // its index in the input of the plan
+}
+
+// PlanForce examines the directories of a group's nodes, given as directories or node files. All must belong to one
+// group, and all nodes must be stopped. Include every available directory: data that exists only in the others will
+// be lost. The members of the group are those of the newest epoch in any directory. Errors are ErrForce,
+// ErrForceBackend, ErrConfig and those of node.OpenDirectory.
+func PlanForce(paths []string) (*Forcing, error) {
+	f := &Forcing{}
+	err := f.open(paths)
+	if err == nil {
+		err = f.choose()
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+func (f *Forcing) open(paths []string) error {
+	for n, path := range paths {
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			path = filepath.Join(path, config.NodeFile)
+		}
+		cfg, err := config.ReadNodeConfig(path)
+		if err != nil {
+			return err
+		}
+		if n == 0 {
+			f.Cluster, f.Group, f.Durability, f.first = cfg.Cluster, cfg.Group, cfg.Durability, cfg.Members
+		}
+		if cfg.Cluster != f.Cluster || cfg.Group != f.Group || cfg.Durability != f.Durability {
+			return fmt.Errorf("%w: %s is not of the same group as %s, or says otherwise of it", ErrForce, path, paths[0])
+		}
+		impl, err := backend.Lookup(cfg.Backend)
+		if err != nil {
+			return err
+		}
+		if !impl.CanForce() {
+			return fmt.Errorf("%w: %s has backend %s", ErrForceBackend, config.GroupName(cfg.Group), impl.Name())
+		}
+		if err := f.examine(cfg); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *Forcing) examine(cfg *config.NodeConfig) error {
+	identity, err := config.Identity(cfg)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(f.Replicas, func(r ForcedReplica) bool {
+		return r.Replica == cfg.Replica && r.Incarnation == identity.Incarnation
+	}) {
+		return fmt.Errorf("%w: replica %d is given twice", ErrForce, cfg.Replica)
+	}
+	lock, err := datadir.OpenDirectory(cfg.Data, identity)
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	f.locks = append(f.locks, lock)
+	if err := CreateStorage(cfg); err != nil { // a replica that never started counts as one with an empty log
+		return err
+	}
+	r := ForcedReplica{Replica: cfg.Replica, Incarnation: identity.Incarnation, Directory: cfg.Data, Witness: config.IsWitness(cfg)}
+	// The first incarnation is 1 for a directory, but 0 in a membership.
+	r.remains = force.Nothing(cfg.Replica, identity.Incarnation-1)
+	if e, err := storage.Examine(cfg.Data); err != nil {
+		r.Error = err.Error()
+	} else {
+		found := e.Remains
+		found.Replica, found.Incarnation = r.remains.Replica, r.remains.Incarnation
+		r.remains, r.Epoch, r.Whole, r.Forced = found, e.Epoch, found.Whole, e.Forced
+		r.View, r.LastNormalView = uint64(found.HardState.View), uint64(found.HardState.LastNormalView)
+		r.Commit, r.Op, r.LogView = uint64(found.HardState.Commit), uint64(found.Op), uint64(e.View)
+		r.Checkpoint = uint64(found.Checkpoint.Op)
+		for _, damage := range e.Damage {
+			r.Damage = append(r.Damage, fmt.Sprintf("%s: operations %d to %d", damage.File, damage.First, damage.Last))
+		}
+	}
+	f.Replicas = append(f.Replicas, r)
+	return nil
+}
+
+// choose sorts the replicas and marks f+1 of them.
+func (f *Forcing) choose() error {
+	found := make([]force.Remains, len(f.Replicas))
+	for i := range f.Replicas {
+		found[i] = f.Replicas[i].remains
+	}
+	first := make([]uint32, len(f.first))
+	for i, member := range f.first {
+		first[i] = member.Replica
+	}
+	plan := force.NewPlan(force.FirstMembers(first, config.WitnessOf(f.first)), found, 0)
+	f.plan, f.Epoch, f.Members = plan, uint64(plan.Members.Epoch), len(plan.Members.Members)
+	f.Needed, f.View, f.Op, f.Known = plan.Needed, uint64(plan.View), uint64(plan.Op), uint64(plan.Known)
+	ordered := make([]ForcedReplica, len(f.Replicas))
+	for place, at := range plan.Order {
+		r := f.Replicas[at]
+		r.at, r.Standing, r.Member = at, plan.Standings[at].String(), plan.Standings[at] <= force.Behind
+		r.Chosen, r.Nothing = place < plan.Chosen, plan.Needed && at == plan.Discarded
+		r.Witness = r.Witness || plan.Members.IsWitness(r.remains.Replica)
+		ordered[place] = r
+	}
+	f.Replicas = ordered
+	switch {
+	case plan.Usable < plan.Quorum():
+		return fmt.Errorf("%w: %d of the group's %d replicas are needed, and %d are here and can be read%s", ErrForce, plan.Quorum(), f.Members, plan.Usable, f.useless())
+	case plan.Hopeless():
+		return fmt.Errorf("%w: its members had changed, and nothing is left of what they had: set up a new cluster", ErrForce)
+	case f.Needed:
+		f.Loss = f.losses()
+	}
+	return nil
+}
+
+// useless lists the directories that are not counted, with the reasons.
+func (f *Forcing) useless() (text string) {
+	for i := range f.Replicas {
+		switch r := &f.Replicas[i]; {
+		case r.Error != "":
+			text += fmt.Sprintf("; replica %d: %s", r.Replica, r.Error)
+		case !r.Member:
+			text += fmt.Sprintf("; replica %d is %s", r.Replica, r.Standing)
+		case r.Witness:
+			text += fmt.Sprintf("; replica %d is a witness: it has no state, and begins nothing alone", r.Replica)
+		}
+	}
+	return text
+}
+
+func (f *Forcing) losses() []string {
+	var loss []string
+	if f.Known > f.Op {
+		loss = append(loss, fmt.Sprintf("Operations %d to %d are known to have been, and are lost.", f.Op+1, f.Known))
+	}
+	switch f.Durability {
+	case vr.DurabilityAsync.String():
+		loss = append(loss, "Durability async: what was acknowledged in the last moments before the crash (100 ms, or what the disks were behind) may be lost. Nobody can say what it was.")
+	case vr.DurabilityMemory.String():
+		loss = append(loss, "Durability memory: everything that was acknowledged since these replicas last stopped cleanly may be lost. Nobody can say what it was.")
+	default:
+		loss = append(loss, "Durability sync: what was acknowledged and stood only in what is damaged is lost.")
+	}
+	missing := f.Members
+	for i := range f.Replicas {
+		if r := &f.Replicas[i]; r.Member {
+			missing--
+		}
+		if r := &f.Replicas[i]; r.Nothing {
+			loss = append(loss, fmt.Sprintf("The log of the witness, replica %d, begins above all that is left of the states, and is lost.", r.Replica))
+		}
+	}
+	if missing > 0 {
+		loss = append(loss, fmt.Sprintf("%d of the group's %d replicas are not given here. What only they have is lost, and they stop when they find that out.", missing, f.Members))
+	}
+	if f.Group == config.CoordinatorGroup {
+		return append(loss, "This is the coordinator: time-stamps that it has handed out may be handed out again, and the order of transactions may no longer be their order in time.")
+	}
+	return append(loss, "Transactions whose commit was answered may be undone here, and stay done on other shards.")
+}
+
+// Execute marks the chosen directories and records in each of them that it was forced, with the time. If a run was
+// interrupted, it may be repeated; after a complete run nothing is left to do. The directories of replicas that are
+// not members stay unchanged.
+func (f *Forcing) Execute(at time.Time) error {
+	if !f.Needed {
+		return nil
+	}
+	var chosen []uint32
+	for i := range f.Replicas {
+		if f.Replicas[i].Chosen {
+			chosen = append(chosen, f.Replicas[i].Replica)
+		}
+	}
+	note := fmt.Sprintf("replicas %v start from what they have, up to operation %d; operations were known up to %d", chosen, f.Op, f.Known)
+	// The others come first. If this is interrupted and one of them is chosen later, no harm is done.
+	for _, starts := range []bool{false, true} {
+		for i := range f.Replicas {
+			mark, marked := f.plan.Mark(f.Replicas[i].at)
+			if !marked || mark.Starts != starts {
+				continue
+			}
+			if err := storage.Force(f.Replicas[i].Directory, mark, at, note); err != nil {
+				return fmt.Errorf("cluster: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// Close releases the directories.
+func (f *Forcing) Close() error {
+	var err error
+	for _, lock := range f.locks {
+		err = errors.Join(err, lock.Close())
+	}
+	return err
+}

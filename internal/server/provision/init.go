@@ -1,0 +1,241 @@
+package provision
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+
+	"github.com/BurntSushi/toml"
+
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+)
+
+const (
+	// idFile holds the cluster's id. doneFile says that every directory was set up. If a replica's directory is
+	// missing after that, it is not created again, because the replica would have forgotten its promises to the
+	// group.
+	idFile   = "cluster-id"
+	doneFile = "cluster-initialised"
+)
+
+// newFormat is the format of the shards' directories in a new cluster, and newCoordinatorFormat that of the coordinator's.
+const (
+	newFormat            = datadir.FormatNewest
+	newCoordinatorFormat = datadir.FormatSettings
+)
+
+// ErrLayoutChanged means that the cluster already exists and was set up from a different layout.
+var ErrLayoutChanged = errors.New("cluster: the directory holds a cluster of another layout")
+
+// ErrDataMissing means that a replica's data directory is missing in a cluster that was set up before.
+var ErrDataMissing = errors.New("cluster: a replica's data directory is missing")
+
+// Initialised is the result of Initialise.
+type Initialised struct {
+	Cluster string
+	// Nodes are the configuration files of all nodes, coordinators first.
+	Nodes []string
+	// Changed is false if everything existed already.
+	Changed bool
+	// TLS says which certificates there are; nil: Layout.TLS was not set.
+	TLS *Identities
+	// Missing lists nodes, by NodeName, whose directories existed before but are missing now: their members were
+	// removed or moved to another machine, or the directories were lost.
+	Missing []string
+	// Ignored describes the settings of the layout that differ from those in existing node files, which are not changed.
+	Ignored []string
+}
+
+// Initialise creates a cluster's id and one directory for each node. Running it again with the same layout changes
+// nothing. If a run was interrupted, the next run completes it.
+func Initialise(layout *config.Layout) (*Initialised, error) {
+	if err := layout.Validate(); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(layout.Directory, 0o700); err != nil {
+		return nil, fmt.Errorf("cluster: init: %w", err)
+	}
+	_, err := os.Stat(filepath.Join(layout.Directory, doneFile))
+	done := err == nil
+	id, err := mintID(filepath.Join(layout.Directory, idFile))
+	if err != nil {
+		return nil, err
+	}
+	result := &Initialised{Cluster: id, Changed: !done}
+	var formats, coordinators uint32
+	if !done {
+		if formats, coordinators, err = initialFormats(layout, id); err != nil {
+			return nil, err
+		}
+	}
+	forRestore := !done && isForRestore(layout, id)
+	if layout.TLS {
+		if result.TLS, err = issueIdentities(layout, id); err != nil {
+			return nil, err
+		}
+	}
+	for _, cfg := range config.NodeConfigs(layout, id) {
+		name := config.NodeName(cfg.Group, cfg.Replica)
+		directory := filepath.Join(layout.Directory, name)
+		// A coordinator node that matches the layout proves that the layout has not changed, because its file names
+		// all nodes.
+		if _, err := os.Stat(directory); done && errors.Is(err, fs.ErrNotExist) && hasMatchingCoordinator(layout, layout.Directory, id) {
+			result.Missing = append(result.Missing, name)
+			continue
+		}
+		own := formats
+		if cfg.Group == config.CoordinatorGroup {
+			own = coordinators
+		}
+		if err := setUpNode(directory, cfg, own, done); err != nil {
+			return nil, err
+		}
+		if forRestore {
+			if err := datadir.MarkRestoring(filepath.Join(directory, config.DataDirectory)); err != nil {
+				return nil, err
+			}
+		}
+		result.Nodes = append(result.Nodes, filepath.Join(directory, config.NodeFile))
+	}
+	if done {
+		result.Ignored = ignoredSettings(layout, id)
+		return result, nil
+	}
+	return result, datadir.WriteFile(filepath.Join(layout.Directory, doneFile), []byte(id+"\n"))
+}
+
+// initialFormats returns the format for the shards' directories, and that for the coordinator's. All of a new group have the same, because its first
+// primary goes by its own. So after an interrupted run, perhaps of an older release, it is that of the existing directories. A
+// directory that an interrupted run of another layout has left may have one that is too old for this layout.
+func initialFormats(l *config.Layout, id string) (shards, coordinators uint32, err error) {
+	for _, cfg := range config.NodeConfigs(l, id) {
+		data := filepath.Join(l.Directory, config.NodeName(cfg.Group, cfg.Replica), config.DataDirectory)
+		have, err := datadir.ReadIdentity(data)
+		switch {
+		case errors.Is(err, datadir.ErrNotFormatted):
+		case err != nil:
+			return 0, 0, fmt.Errorf("cluster: init: %w", err)
+		case have.Format < formatMin(l):
+			return 0, 0, fmt.Errorf("%w: %s was begun for one without splits or pins: remove it", ErrLayoutChanged, data)
+		case cfg.Group == config.CoordinatorGroup:
+			coordinators = cmp.Or(coordinators, have.Format)
+		default:
+			shards = cmp.Or(shards, have.Format)
+		}
+	}
+	return cmp.Or(shards, newFormat), cmp.Or(coordinators, newCoordinatorFormat), nil
+}
+
+// ignoredSettings describes each setting of the layout that an existing node file does not have.
+func ignoredSettings(l *config.Layout, id string) (edits []string) {
+	seen := map[string]bool{}
+	for _, wanted := range config.NodeConfigs(l, id) {
+		file := filepath.Join(l.Directory, config.NodeName(wanted.Group, wanted.Replica), config.NodeFile)
+		existing, err := config.ReadNodeConfig(file)
+		if err != nil {
+			continue // it is reported as missing
+		}
+		have := config.Settings(existing)
+		for _, key := range config.SettingKeys() {
+			if want := config.Settings(wanted)[key]; key != operator.SettingAdministrators && want != have[key] && !seen[key] {
+				seen[key] = true
+				edits = append(edits, fmt.Sprintf("%s is %s in the layout, but %s in %s; to change it, edit each node.toml and restart the nodes",
+					key, want, have[key], file))
+			}
+		}
+	}
+	return edits
+}
+
+// hasMatchingCoordinator reports whether a coordinator node exists that was set up from this layout.
+func hasMatchingCoordinator(l *config.Layout, directory, id string) bool {
+	return slices.ContainsFunc(config.NodeConfigs(l, id), func(cfg *config.NodeConfig) bool {
+		stands, err := config.ReadNodeConfig(filepath.Join(directory, config.NodeName(cfg.Group, cfg.Replica), config.NodeFile))
+		return cfg.Group == config.CoordinatorGroup && err == nil && matchesLayout(stands, cfg)
+	})
+}
+
+// matchesLayout reports whether a node's file is what init would write, apart from the settings that an operator may
+// change.
+func matchesLayout(c *config.NodeConfig, written *config.NodeConfig) bool {
+	want := *written
+	want.Listen, want.Admin, want.Data, want.Peers, want.Audit = c.Listen, c.Admin, c.Data, c.Peers, c.Audit
+	want.SessionsMax, want.Memory, want.History, want.Timeouts, want.TLS = c.SessionsMax, c.Memory, c.History, c.Timeouts, c.TLS
+	return reflect.DeepEqual(c, &want)
+}
+
+func mintID(path string) (string, error) {
+	text, err := config.ReadText(path)
+	if err == nil {
+		config.NormalizeKeywords(&text)
+		return text, nil
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return "", fmt.Errorf("cluster: init: %w", err)
+	}
+	var id [16]byte
+	if _, err := rand.Read(id[:]); err != nil {
+		return "", fmt.Errorf("cluster: init: %w", err)
+	}
+	return hex.EncodeToString(id[:]), datadir.WriteFile(path, []byte(hex.EncodeToString(id[:])+"\n"))
+}
+
+func setUpNode(directory string, cfg *config.NodeConfig, format uint32, done bool) error {
+	var text bytes.Buffer
+	if err := toml.NewEncoder(&text).Encode(cfg); err != nil {
+		return fmt.Errorf("cluster: init: %w", err)
+	}
+	file, data := filepath.Join(directory, config.NodeFile), filepath.Join(directory, config.DataDirectory)
+	stands, err := config.ReadNodeConfig(file)
+	switch {
+	case err == nil && !matchesLayout(stands, cfg):
+		return layoutChanged(file, cfg)
+	case err == nil:
+		// The node's file is written last, so the data directory has existed before.
+		return checkReplica(stands.Data, cfg)
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	case done:
+		return fmt.Errorf("%w: %s is not there: %w", ErrLayoutChanged, file, err)
+	}
+	if err := formatReplica(data, cfg, format); err != nil {
+		return err
+	}
+	return datadir.WriteFile(file, text.Bytes())
+}
+
+// layoutChanged returns the error for a node's file that differs from the layout. It says so if the group would get
+// a different backend.
+func layoutChanged(file string, cfg *config.NodeConfig) error {
+	if stands, err := config.ReadNodeConfig(file); err == nil && stands.Backend != cfg.Backend {
+		return fmt.Errorf("%w: %s has backend %s, and by this one it would have %s: a group keeps the backend it began with",
+			ErrLayoutChanged, file, stands.Backend, cfg.Backend)
+	}
+	return fmt.Errorf("%w: %s differs from it", ErrLayoutChanged, file)
+}
+
+// formatMin returns the oldest format that the cluster's directories may have.
+func formatMin(l *config.Layout) uint32 {
+	if len(l.Splits)+len(l.Pins) > 0 {
+		return datadir.FormatPlacement
+	}
+	return datadir.FormatFirst
+}
+
+// isForRestore reports whether a cluster that is being set up is for a restore. After an interrupted run it is if the existing directories
+// are.
+func isForRestore(l *config.Layout, id string) bool {
+	return l.ForRestore || slices.ContainsFunc(config.NodeConfigs(l, id), func(cfg *config.NodeConfig) bool {
+		return datadir.IsRestoring(filepath.Join(l.Directory, config.NodeName(cfg.Group, cfg.Replica), config.DataDirectory))
+	})
+}

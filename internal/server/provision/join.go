@@ -1,0 +1,430 @@
+package provision
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/BurntSushi/toml"
+	"google.golang.org/grpc"
+
+	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/route"
+	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+)
+
+// ErrJoin means that no directory was created for a new replica. The text says why, and what to do.
+var ErrJoin = errors.New("cluster: nothing is set up")
+
+// JoinOptions describe the new replica for which Join creates a directory. Groups, Group and Address are required.
+type JoinOptions struct {
+	// Groups are the known groups of the cluster, the coordinator's first. Not all members need to be listed; the
+	// listed ones know the others.
+	Groups []config.Group
+	// Group is the group to join; 0 is the coordinator's.
+	Group uint32
+	// Replica is the id of the new replica: either higher than the id of every past and present member, or that of a
+	// member which has lost its data and is replaced. 0 means the next free id.
+	Replica uint32
+	// Address is the host and port on which the new replica listens and at which it is reached. It may be that of a node
+	// with replicas of other groups, which then runs the new one too.
+	Address string
+	// Witness makes the new replica a witness; see Member.Witness. A replaced member keeps its kind.
+	Witness bool
+	// Directory is the node's directory. If empty, it is a directory in Parent with the node's name.
+	Directory, Parent string
+	// Identity is a directory with the new node's certificate. Or Authority is that of the cluster's authority, which makes one. If both
+	// are empty, the node speaks plaintext.
+	Identity, Authority string
+	// Dial is added to the gRPC options of the connections to the members.
+	Dial []grpc.DialOption
+}
+
+// Joined describes the directory of a new replica.
+type Joined struct {
+	Cluster string `json:"cluster"`
+	Group   uint32 `json:"group"`
+	Replica uint32 `json:"replica"`
+	Address string `json:"address"`
+	// Incarnation identifies the data directory. It is higher than every earlier incarnation of this replica.
+	Incarnation uint64 `json:"incarnation"`
+	// Node is the path of the node's file. Changed is false if the file existed already.
+	Node    string `json:"node"`
+	Changed bool   `json:"changed"`
+	// Shares: other groups have replicas at this address, which run in one process with this one; see Beside.
+	Shares bool `json:"shares"`
+	// Member: the group has committed this incarnation as a member. Returns: an earlier incarnation of the replica
+	// is a member.
+	Member  bool `json:"member"`
+	Returns bool `json:"returns"`
+	// Note says which settings in the new file the cluster could not provide with certainty, one on each line, or is empty.
+	Note string `json:"note,omitempty"`
+}
+
+// Join asks a running cluster for the data that a new replica needs, and creates the replica's directory with
+// node.toml and an empty data directory. Then start the new node. It catches up, but takes part in the group only
+// when the group has committed a membership that names exactly this directory. Running Join again changes nothing;
+// if a run was interrupted, the next run completes it. Errors are ErrJoin, ErrConfig, operator.ErrNoPrimary and
+// errors about the directory.
+func Join(ctx context.Context, options JoinOptions) (*Joined, error) {
+	j := joining{options: options}
+	if err := j.ask(ctx); err != nil {
+		return nil, err
+	}
+	if err := j.checkAuthority(ctx); err != nil {
+		return nil, err
+	}
+	if err := j.inspect(); err != nil {
+		return nil, err
+	}
+	incarnation, err := j.life(uint64(time.Now().UnixNano()))
+	if err != nil {
+		return nil, err
+	}
+	return j.setUp(incarnation)
+}
+
+// joining is the preparation of a new replica's directory.
+type joining struct {
+	options      JoinOptions
+	coordinators []config.Member
+	found        operator.Members
+	// settings are those of the group, and notes say which of them are uncertain.
+	settings map[string]string
+	notes    []string
+	// shares: replicas of other groups have the same address.
+	shares bool
+	// directory is the node's directory, and config the content of its file; nil if there is none.
+	directory string
+	config    *config.NodeConfig
+	// have is the incarnation of the existing data directory, or 0 if there is none. inUse: a process is using it.
+	have  uint64
+	inUse bool
+	// format is that of the existing data directory, if no process is using it.
+	format uint32
+	// implied: no id was requested; the id is that of the member with the same address.
+	implied bool
+}
+
+// ask collects what the cluster knows.
+func (j *joining) ask(ctx context.Context) (err error) {
+	o := &j.options
+	if err := config.CheckAddress(o.Address); err != nil {
+		return err
+	}
+	at := slices.IndexFunc(o.Groups, func(g config.Group) bool { return g.ID == o.Group })
+	if at < 0 {
+		return fmt.Errorf("%w: the cluster has no group %d", ErrJoin, o.Group)
+	}
+	if j.found, err = operator.AwaitMembers(ctx, o.Groups[at], o.Dial...); err != nil {
+		return err
+	}
+	if o.Replica != 0 { // only repeated failures to answer count as a failed member
+		if found, err := operator.FindMembers(ctx, o.Groups[at], o.Dial...); err == nil && found.Epoch >= j.found.Epoch {
+			j.found = found
+		}
+	}
+	coordinators := o.Groups[0].Members
+	if newer, err := operator.FindMembers(ctx, o.Groups[0], o.Dial...); err == nil {
+		coordinators = newer.AsGroup().Members
+	}
+	j.coordinators = membersOf(coordinators)
+	j.settings, j.notes = groupSettings(j.found.Replicas, j.found.Primary, sync.OnceValue(func() map[string]string { return j.recordedSettings(ctx) }))
+	if len(j.settings) == 0 {
+		j.notes = append(j.notes, "the members run an older release, which does not report its settings: copy administrators, memory, history, "+
+			"sessions_max and [timeouts] from their node.toml before you start the new node")
+	}
+	for _, group := range o.Groups {
+		for _, member := range group.Members {
+			j.shares = j.shares || member.Address == o.Address && group.ID != o.Group
+		}
+	}
+	return nil
+}
+
+// inspect determines the replica's id and examines its directory.
+func (j *joining) inspect() error {
+	o := &j.options
+	for _, member := range j.found.Members {
+		switch {
+		case member.Address != o.Address || member.Replica == o.Replica:
+		case o.Replica == 0:
+			o.Replica, j.implied = member.Replica, true // its own directory may be here
+		default:
+			return fmt.Errorf("%w: %s is the address of replica %d", ErrJoin, o.Address, member.Replica)
+		}
+	}
+	if o.Replica == 0 && o.Directory == "" {
+		o.Replica = j.nextFree()
+	}
+	if j.directory = o.Directory; j.directory == "" {
+		j.directory = filepath.Join(o.Parent, config.NodeName(o.Group, j.replica()))
+	}
+	cfg, err := config.ReadNodeConfig(filepath.Join(j.directory, config.NodeFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err == nil {
+		j.config = cfg
+		if o.Replica == 0 {
+			o.Replica = cfg.Replica
+		}
+		if cfg.Cluster != j.found.Cluster || cfg.Group != o.Group || cfg.Replica != o.Replica || cfg.Own != "" && cfg.Own != o.Address {
+			return fmt.Errorf("%w: %s is that of %s at %s, of cluster %s: choose another --directory, or remove it; one more new replica needs a number of its own, too (--replica)", ErrJoin,
+				j.directory, config.NodeName(cfg.Group, cfg.Replica), cfg.Address(), cfg.Cluster)
+		}
+	}
+	o.Replica = j.replica()
+	return j.inspectData()
+}
+
+// nextFree returns the next id that is not used by another new replica with a directory in the same place.
+func (j *joining) nextFree() uint32 {
+	for next := j.found.Largest + 1; ; next++ {
+		cfg, err := config.ReadNodeConfig(filepath.Join(j.options.Parent, config.NodeName(j.options.Group, next), config.NodeFile))
+		if err != nil || cfg.Cluster != j.found.Cluster || cfg.Group != j.options.Group || cfg.Address() == j.options.Address {
+			return next
+		}
+	}
+}
+
+// replica returns the requested id, or the next free one.
+func (j *joining) replica() uint32 {
+	if j.options.Replica != 0 {
+		return j.options.Replica
+	}
+	return j.found.Largest + 1
+}
+
+// data returns the data directory, which an existing configuration file may place elsewhere.
+func (j *joining) data() string {
+	if j.config != nil {
+		return j.config.Data
+	}
+	return filepath.Join(j.directory, config.DataDirectory)
+}
+
+// inspectData finds the incarnation of the data directory.
+func (j *joining) inspectData() error {
+	identity, err := config.Identity(j.newConfig(0))
+	if err != nil {
+		return err
+	}
+	identity.Incarnation = 0 // accept any
+	directory, err := datadir.OpenDirectory(j.data(), identity)
+	switch {
+	case errors.Is(err, datadir.ErrNotFormatted):
+		return nil
+	case errors.Is(err, datadir.ErrInUse) && j.config != nil:
+		j.inUse, j.have = true, max(j.config.Incarnation, 1)
+		return nil
+	case err != nil:
+		return fmt.Errorf("cluster: init: %w", err)
+	}
+	j.have, j.format = directory.Identity().Incarnation, directory.Identity().Format
+	return directory.Close()
+}
+
+// life returns the directory's incarnation, or a new one for a new directory. New incarnations come from a clock
+// with nanosecond resolution, so that no two directories have the same; the group accepts only the one that its
+// membership names.
+func (j *joining) life(now uint64) (uint64, error) {
+	o := &j.options
+	member, present := j.found.Member(o.Replica)
+	switch {
+	case !present && o.Replica <= j.found.Largest:
+		return 0, fmt.Errorf("%w: replica %d of %s was a member and has left, and no id is used again: leave --replica away",
+			ErrJoin, o.Replica, config.GroupName(o.Group))
+	case present && o.Witness && !member.Witness:
+		return 0, fmt.Errorf("%w: replica %d has a state, and cannot come back as a witness", ErrJoin, o.Replica)
+	case j.have != 0 && j.have < member.Incarnation:
+		return 0, fmt.Errorf("%w: %s is of an earlier incarnation of replica %d, which is over: remove it", ErrJoin, j.directory, o.Replica)
+	case j.have == 1 && j.config == nil:
+		return 0, fmt.Errorf("%w: %s is a replica's that its group began with, and lacks its %s: put that back", ErrJoin, j.directory, config.NodeFile)
+	case j.have != 0 && j.have != member.Incarnation && j.format != 0 && j.format < j.found.NewestFormat:
+		return 0, fmt.Errorf("%w: %s has format %d, and the log of %s needs %d by now: remove it", ErrJoin, j.directory, j.format,
+			config.GroupName(o.Group), j.found.NewestFormat)
+	case j.have != 0:
+		return j.have, nil
+	case j.implied:
+		return 0, fmt.Errorf("%w: %s is the address of replica %d; should that have lost its data: --replica %d", ErrJoin, o.Address, o.Replica, o.Replica)
+	case present && len(j.found.Members) == 1:
+		return 0, fmt.Errorf("%w: replica %d is the only member of %s, and nobody else has its data", ErrJoin, o.Replica, config.GroupName(o.Group))
+	case present && j.isWell(member):
+		return 0, fmt.Errorf("%w: replica %d answers at %s and is well, so that it needs no new incarnation: to move it with its data, write the new "+
+			"address into its node.toml, start it there, then: viewline member replace", ErrJoin, o.Replica, member.Address)
+	}
+	return max(now, member.Incarnation+1), nil
+}
+
+// isWell reports whether a member answers with its current incarnation and takes part in the group.
+func (j *joining) isWell(member operator.EpochMember) bool {
+	if j.found.Lives[member.Replica] != member.Incarnation {
+		return false
+	}
+	return slices.ContainsFunc(j.found.Replicas, func(r operator.Replica) bool {
+		return r.Replica == member.Replica && r.Error == "" && r.Failure == "" && r.Status == "normal"
+	})
+}
+
+// newConfig returns the configuration file for this incarnation.
+func (j *joining) newConfig(incarnation uint64) *config.NodeConfig {
+	o, m := &j.options, &j.found
+	member, _ := m.Member(o.Replica)
+	cfg := &config.NodeConfig{
+		Cluster: m.Cluster, Group: o.Group, Replica: o.Replica, Joining: true, Witness: o.Witness || member.Witness, Own: o.Address, Incarnation: incarnation, Data: config.DataDirectory,
+		Placement: m.Placement, Backend: m.Backend, Durability: m.Durability, Log: m.Log, Coordinators: j.coordinators,
+	}
+	if impl, err := backend.Lookup(m.Backend); err == nil {
+		cfg.Log = impl.JoinLog(m.Log)
+	}
+	if !m.Leases {
+		cfg.Leases = new(bool)
+	}
+	cfg.TLS = j.tls()
+	cfg.Members = membersOf(m.AsGroup().Members)
+	if o.Group != config.CoordinatorGroup {
+		return cfg
+	}
+	for _, group := range o.Groups[1:] {
+		cfg.Shards = append(cfg.Shards, config.ShardLayout{ID: group.ID, Replicas: membersOf(group.Members)})
+	}
+	return cfg
+}
+
+// membersOf converts members to the format of the file.
+func membersOf(group []config.GroupMember) (members []config.Member) {
+	for _, member := range group {
+		members = append(members, config.Member{Replica: member.Replica, Address: member.Address, Witness: member.Witness})
+	}
+	return members
+}
+
+// configure gives a new configuration the group's settings, and keeps what an operator has written into an existing file. The
+// administrators are always the group's, because that file may be from before one was retired.
+func (j *joining) configure(cfg *config.NodeConfig) error {
+	if j.config != nil && j.config.TLS != nil {
+		kept := *j.config.TLS
+		cfg.TLS = &kept
+	}
+	if err := config.ApplySettings(cfg, j.settings); err != nil {
+		return fmt.Errorf("%w: %w", ErrJoin, err)
+	}
+	if j.config == nil {
+		return nil
+	}
+	cfg.Admin, cfg.Peers = j.config.Admin, j.config.Peers
+	cfg.SessionsMax, cfg.Memory = cmp.Or(j.config.SessionsMax, cfg.SessionsMax), cmp.Or(j.config.Memory, cfg.Memory)
+	cfg.Timeouts = cmp.Or(j.config.Timeouts, cfg.Timeouts)
+	if cfg.History = cmp.Or(j.config.History, cfg.History); cfg.Timeouts.Snapshot != 0 {
+		cfg.History = 0 // the file uses the older name
+	}
+	if j.config.Listen != j.config.Address() {
+		cfg.Listen = j.config.Listen
+	}
+	if j.config.Data != filepath.Join(j.directory, config.DataDirectory) {
+		cfg.Data = j.config.Data
+	}
+	return nil
+}
+
+// setUp creates what is missing. The node's file is written last.
+func (j *joining) setUp(incarnation uint64) (*Joined, error) {
+	member, present := j.found.Member(j.options.Replica)
+	done := &Joined{
+		Cluster: j.found.Cluster, Group: j.options.Group, Replica: j.options.Replica, Address: j.options.Address, Incarnation: incarnation,
+		Node: filepath.Join(j.directory, config.NodeFile), Member: present && member.Incarnation == incarnation,
+		Returns: present && member.Incarnation < incarnation, Shares: j.shares,
+	}
+	if j.inUse || j.have == incarnation && j.config != nil && max(j.config.Incarnation, 1) == incarnation {
+		return done, nil
+	}
+	cfg := j.newConfig(incarnation)
+	if err := j.configure(cfg); err != nil {
+		return nil, err
+	}
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	if err := j.certify(cfg); err != nil {
+		return nil, err
+	}
+	if err := formatReplica(j.data(), cfg, j.found.NewestFormat); err != nil {
+		return nil, err
+	}
+	var text bytes.Buffer
+	if err := toml.NewEncoder(&text).Encode(cfg); err != nil {
+		return nil, fmt.Errorf("cluster: init: %w", err)
+	}
+	done.Changed, done.Note = true, strings.Join(j.notes, "\n")
+	return done, datadir.WriteFile(done.Node, text.Bytes())
+}
+
+// groupSettings returns the settings for a new replica, and a note on each for which the members give no clear answer.
+// Members of older releases report none. recorded is called only if the members differ.
+func groupSettings(members []operator.Replica, primary uint32, recorded func() map[string]string) (values map[string]string, notes []string) {
+	values = map[string]string{}
+	for _, key := range config.SettingKeys() {
+		reported := slices.Sorted(maps.Keys(operator.SettingValues(members, key)))
+		if len(reported) == 0 {
+			continue
+		}
+		value, source := reported[0], "those whom all of them name"
+		if key == operator.SettingAdministrators { // a name that was removed anywhere must not come back
+			value = strings.Join(slices.DeleteFunc(config.SplitNames(value), func(name string) bool {
+				return slices.ContainsFunc(reported, func(names string) bool { return !slices.Contains(config.SplitNames(names), name) })
+			}), ",")
+		} else if len(reported) > 1 {
+			value, source = resolveSetting(members, primary, key, recorded())
+		}
+		if values[key] = value; len(reported) > 1 {
+			notes = append(notes, fmt.Sprintf("the members differ in %s, so the new replica has %q: %s", key, value, source))
+		}
+	}
+	return values, notes
+}
+
+// resolveSetting chooses among the different values that members report.
+func resolveSetting(members []operator.Replica, primary uint32, key string, recorded map[string]string) (value, source string) {
+	if value, known := recorded[key]; known {
+		return value, "the value on which they last agreed"
+	}
+	for i := range members {
+		if reported, has := members[i].Settings[key]; has && (source == "" || members[i].Replica == primary) {
+			value, source = reported, fmt.Sprintf("the value of replica %d", members[i].Replica)
+		}
+	}
+	return value, source
+}
+
+// recordedSettingsTimeout limits how long Join waits for the recorded settings.
+const recordedSettingsTimeout = 5 * time.Second
+
+// recordedSettings asks the coordinator for the settings of the group that is joined. It returns none if there is no record.
+func (j *joining) recordedSettings(ctx context.Context) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, recordedSettingsTimeout)
+	defer cancel()
+	options := route.Options{Dial: j.options.Dial}
+	for _, member := range j.coordinators {
+		options.Coordinators = append(options.Coordinators, member.Address)
+	}
+	router, err := route.Open(ctx, options)
+	if err != nil {
+		return nil
+	}
+	defer router.Close() //nolint:errcheck // it never fails
+	// A coordinator of an older release refuses the request.
+	response, _ := router.Do(ctx, route.Call{Group: config.CoordinatorGroup, Request: config.SettingsRequest(j.options.Group), Resend: true})
+	return config.RecordedIn(response)
+}

@@ -1,0 +1,132 @@
+package provision
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/viewline/viewline/internal/fsutil"
+	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+)
+
+// formatReplica creates a replica's data directory: its identity, with a format, and then unstartedFile. It keeps what an
+// interrupted run has already created.
+func formatReplica(data string, cfg *config.NodeConfig, format uint32) error {
+	identity, err := config.Identity(cfg)
+	if err != nil {
+		return err
+	}
+	identity.Format = format
+	if err := datadir.FormatDirectory(data, identity); err != nil {
+		return fmt.Errorf("cluster: init: %w", err)
+	}
+	impl, err := backend.Lookup(cfg.Backend)
+	if err != nil {
+		return err
+	}
+	if err := checkHolder(impl, data); err != nil {
+		return err
+	}
+	return markUnstarted(data, impl, cfg.Log)
+}
+
+// checkReplica returns an error if a data directory is missing or belongs to another replica. A directory that is
+// in use is fine.
+func checkReplica(data string, cfg *config.NodeConfig) error {
+	identity, err := config.Identity(cfg)
+	if err != nil {
+		return err
+	}
+	directory, err := datadir.OpenDirectory(data, identity)
+	switch {
+	case errors.Is(err, datadir.ErrInUse):
+		return nil
+	case errors.Is(err, datadir.ErrNotFormatted):
+		return fmt.Errorf("%w: %s; a replica that forgot its promises must not vote again under its old name: "+
+			"put the directory itself back, never an old copy of it", ErrDataMissing, data)
+	case err != nil:
+		return fmt.Errorf("cluster: init: %w", err)
+	}
+	return directory.Close()
+}
+
+// unstartedFile is in a data directory from init until the replica's first start, which creates the storage. It has
+// the names of the backend and of the log.
+//
+// init does not create the storage itself, because operators copy its output to the machines, and may do so again
+// later: an empty log in that copy would overwrite the real one. This file is harmless next to an existing storage.
+const unstartedFile = "UNSTARTED"
+
+// markUnstarted allows the first start of a replica to create its storage.
+func markUnstarted(data string, impl backend.Backend, log string) error {
+	return datadir.WriteFile(filepath.Join(data, unstartedFile), []byte(strings.TrimSpace(impl.Name()+" "+cmp.Or(log, impl.DefaultLog()))+"\n"))
+}
+
+// readUnstarted returns the content of unstartedFile. backend is empty if there is no such file.
+func readUnstarted(data string) (backend, log string, err error) {
+	text, err := config.ReadText(filepath.Join(data, unstartedFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", "", nil
+	} else if err != nil {
+		return "", "", fmt.Errorf("cluster: %w", err)
+	}
+	backend, log, _ = strings.Cut(strings.TrimSpace(text), " ")
+	return backend, log, nil
+}
+
+// CreateStorage creates the storage of a replica that has never started, and otherwise changes no data. The caller
+// holds the directory's lock. Without unstartedFile nothing is created: a replica that has lost its log must not start
+// with an empty one.
+func CreateStorage(cfg *config.NodeConfig) error {
+	impl, err := backend.Lookup(cfg.Backend)
+	if err != nil {
+		return err
+	}
+	if err := checkHolder(impl, cfg.Data); err != nil {
+		return err
+	}
+	intended, log, err := readUnstarted(cfg.Data)
+	if err != nil || intended == "" {
+		return err
+	}
+	if err := impl.CreateStorage(backend.StorageOptions{Directory: cfg.Data, Durability: cfg.Durability, Log: log}); err != nil {
+		return fmt.Errorf("cluster: creating the log: %w", err)
+	}
+	if err = os.Remove(filepath.Join(cfg.Data, unstartedFile)); err == nil {
+		err = fsutil.SyncDir(cfg.Data)
+	}
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	return nil
+}
+
+// ErrBackend means that a data directory was created for a different backend than the one in its node's file.
+var ErrBackend = errors.New("cluster: the data directory is another backend's")
+
+// checkHolder returns an error if a data directory was created for another backend.
+func checkHolder(own backend.Backend, data string) error {
+	intended, _, err := readUnstarted(data)
+	if err != nil {
+		return err
+	}
+	for _, other := range backend.All() {
+		if other.Name() == own.Name() {
+			continue
+		}
+		switch exists, err := other.HasStorage(data); {
+		case err != nil:
+			return fmt.Errorf("cluster: %w", err)
+		case exists, intended == other.Name():
+			return fmt.Errorf("%w: %s was made for backend %s, and this node's file says %s: a group keeps the backend it began with, so set "+
+				"backend = %q there again; for a group with another, set up a new cluster and copy what is stored", ErrBackend, data, other.Name(), own.Name(), other.Name())
+		}
+	}
+	return nil
+}

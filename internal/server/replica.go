@@ -1,0 +1,291 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/viewline/viewline/coordinator"
+	"github.com/viewline/viewline/internal/server/backend"
+	"github.com/viewline/viewline/internal/server/config"
+	"github.com/viewline/viewline/internal/server/datadir"
+	"github.com/viewline/viewline/internal/server/provision"
+	"github.com/viewline/viewline/internal/server/rpc"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/statehash"
+	"github.com/viewline/viewline/replication/transport"
+	"github.com/viewline/viewline/replication/vr"
+	"github.com/viewline/viewline/shardserver"
+	"github.com/viewline/viewline/txn"
+)
+
+// localReplica is one of the replicas of a RunningNode.
+type localReplica struct {
+	of        *RunningNode
+	config    *config.NodeConfig
+	options   NodeOptions // with the replica's own logger and timeouts
+	addresses addresses   // of the members of the replica's group
+	directory *datadir.Directory
+	disk      backend.Storage
+	hosted    atomic.Pointer[rpc.Replica] // nil until it is open
+	// closers stop its parts, in this order.
+	closers []func() error
+}
+
+// server is a coordinator or a shard server.
+type server interface {
+	rpc.Handler
+	Attach(replicator replication.Replicator)
+	Close() error
+}
+
+func newLocalReplica(of *RunningNode, cfg *config.NodeConfig) *localReplica {
+	r := &localReplica{of: of, config: cfg, options: of.options}
+	r.options.Tuning.VersionHorizonLag = cmp.Or(r.options.Tuning.VersionHorizonLag, cfg.History)
+	applyTimeouts(cfg.Timeouts, &r.options.Tuning)
+	r.options.Logger = of.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
+	r.addresses.configured = addressesOf(cfg.Members)
+	return r
+}
+
+// onClose adds a function that stops a part before all parts added earlier.
+func (r *localReplica) onClose(end func() error) {
+	r.closers = append([]func() error{end}, r.closers...)
+}
+
+// close stops all parts.
+func (r *localReplica) close() error {
+	var err error
+	for _, end := range r.closers {
+		err = errors.Join(err, end())
+	}
+	r.closers = nil
+	return err
+}
+
+// openDisk locks the data directory and opens the replica's storage.
+func (r *localReplica) openDisk() error {
+	identity, err := config.Identity(r.config)
+	if err != nil {
+		return err
+	}
+	impl, err := backend.Lookup(r.config.Backend)
+	if err != nil {
+		return err
+	}
+	if r.directory, err = datadir.OpenDirectory(r.config.Data, identity); err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	r.onClose(r.directory.Close)
+	if err := provision.CreateStorage(r.config); err != nil {
+		return err
+	}
+	if err := awaitLeases(r.config.Data, r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
+		return err
+	}
+	r.disk, err = impl.OpenStorage(backend.StorageOptions{Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log})
+	if err != nil {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	r.onClose(r.disk.Close)
+	return nil
+}
+
+// open opens the replica on its disk, and its server.
+func (r *localReplica) open() (*rpc.Replica, error) {
+	identity, err := config.Identity(r.config)
+	if err != nil {
+		return nil, err
+	}
+	impl, err := backend.Lookup(r.config.Backend)
+	if err != nil {
+		return nil, err
+	}
+	local := transport.Local{
+		Group: r.config.Group, Replica: r.config.Replica, Incarnation: identity.Incarnation, Detours: addressesOf(r.config.Peers),
+		Backend: impl.HandshakeName(),
+	}
+	group, err := r.of.node.Transport().Group(local, r.addresses.configured)
+	if err != nil {
+		return nil, fmt.Errorf("cluster: %w", err)
+	}
+	r.onClose(func() error {
+		group.Close()
+		return nil
+	})
+	r.addresses.group.Store(nil) // as yet only the file says who the members are
+	serving, machine, err := r.newServer(identity.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	formats := r.formats(serving)
+	transactions, _ := serving.(rpc.Transactions) // only a shard has them
+	history, _ := serving.(rpc.History)           // a witness has none
+	handover, _ := serving.(rpc.HandoverPreparer) // only the coordinator is one
+	if machine != nil {
+		hashed := statehash.New(machine, r.options.Tuning.StateHashEvery)
+		r.onClose(hashed.Close)
+		serving, machine = describingStates{serving, hashed}, hashed
+	}
+	endServing := func() error {
+		if r.config.Group == config.CoordinatorGroup {
+			r.of.maps.close()
+		}
+		return serving.Close()
+	}
+	replica, err := r.disk.OpenReplica(r.replicaOptions(identity, group, machine))
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("cluster: %w", err), endServing())
+	}
+	// The server needs the replica to answer requests, so it is closed first. Requests that the replica still has
+	// are answered after the server has closed.
+	r.onClose(replica.Close)
+	r.onClose(endServing)
+	r.addresses.follow(replica)
+	serving.Attach(replica)
+	hosted := &rpc.Replica{
+		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.of, Handler: serving, Replicator: replica,
+		Common: r.common(), Transactions: transactions, History: history, Handover: handover,
+	}
+	if formats != nil && formats.follow(replica) {
+		hosted.Formats = formats
+	}
+	r.hosted.Store(hosted)
+	return hosted, nil
+}
+
+// replicaOptions returns the arguments with which the backend opens the replica.
+func (r *localReplica) replicaOptions(identity datadir.Identity, group *transport.Group, machine replication.StateMachine) *backend.ReplicaOptions {
+	tuning := &r.options.Tuning
+	return &backend.ReplicaOptions{
+		Cluster: identity.Cluster, Group: replication.GroupID(r.config.Group), Self: replication.ReplicaID(r.config.Replica),
+		Incarnation: identity.Incarnation - 1, // directories count from 1, memberships from 0
+		Members:     config.ReplicationMembers(r.config.Members), Joining: r.config.Joining, Witness: replication.ReplicaID(config.InitialWitness(r.config)),
+		Leases: config.UsesLeases(r.config), RefuseDamage: r.options.RefuseDamage,
+		Transport: group, StateMachine: machine, Logger: r.options.Logger, CheckpointEvery: tuning.CheckpointEvery,
+		HeartbeatInterval: tuning.HeartbeatInterval, ViewChangeTimeoutMin: tuning.ViewChangeTimeoutMin, ViewChangeTimeoutMax: tuning.ViewChangeTimeoutMax,
+	}
+}
+
+// describe returns what the server of an open replica adds to its status.
+func (r *localReplica) describe() *pb.ReplicaStatus {
+	status := &pb.ReplicaStatus{Counters: map[string]uint64{}}
+	r.hosted.Load().Handler.Describe(status, false)
+	return status
+}
+
+// auditPrimary records that the replica has become primary, also after a failure.
+func (r *localReplica) auditPrimary(view replication.ViewNumber) {
+	r.of.node.AuditPrimary(r.config.Group, r.config.Replica, uint64(view))
+}
+
+// newServer returns the coordinator's or the shard's server for the replica; a witness has neither.
+func (r *localReplica) newServer(id [16]byte) (server, replication.StateMachine, error) {
+	if config.IsWitness(r.config) {
+		return r.newWitness(id), nil, nil
+	}
+	if r.config.Group == config.CoordinatorGroup {
+		layout, err := config.InitialShardMap(r.config, r.directory.Identity().Format)
+		if err != nil {
+			return nil, nil, err
+		}
+		detours := addressesOf(r.config.Peers)
+		clocks := compareClocks(func() []string { return r.addresses.others(r.config.Replica, detours) }, r.of.dial...)
+		r.onClose(clocks.close)
+		serving, err := coordinator.New(coordinator.Options{
+			Layout: layout, Cluster: id, AddressOf: r.addresses.of, Logger: r.options.Logger,
+			Clocks: clocks.now, Format: r.directory.Identity().Format, Administered: r.of.administered(),
+			Leads: r.auditPrimary,
+		})
+		if err != nil {
+			return nil, nil, fmt.Errorf("cluster: %w", err)
+		}
+		serving.RegisterMapService(r.of.maps)
+		return serving, serving.StateMachine(), nil
+	}
+	tuning := &r.options.Tuning
+	serving, err := shardserver.New(shardserver.Options{
+		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.of, Router: r.of.router, Logger: r.options.Logger,
+		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(), PeriodicMarks: true, Leads: r.auditPrimary,
+		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("cluster: %w", err)
+	}
+	return serving, serving.Machine(), nil
+}
+
+// applyTimeouts sets the node's timeouts, unless they are already set.
+func applyTimeouts(t config.Timeouts, tuning *Tuning) {
+	if tuning.HeartbeatInterval == 0 {
+		tuning.HeartbeatInterval = t.Heartbeat
+	}
+	if tuning.VersionHorizonLag == 0 { // no History
+		tuning.VersionHorizonLag = t.Snapshot
+	}
+	if tuning.ViewChangeTimeoutMin == 0 && tuning.ViewChangeTimeoutMax == 0 {
+		tuning.ViewChangeTimeoutMin, tuning.ViewChangeTimeoutMax = t.ViewChange, 2*t.ViewChange
+	}
+}
+
+// common returns the settings that a new node shares with this one.
+func (r *localReplica) common() rpc.Common {
+	check := func(members []replication.Member) error {
+		if err := config.CheckMembers(r.config, members); err != nil || r.of.standalone == nil {
+			return err
+		}
+		return r.of.standalone.checkMembers(r.config.Replica, members)
+	}
+	return rpc.Common{Placement: r.config.Placement, Leases: config.UsesLeases(r.config), Settings: r.settings(), Check: check}
+}
+
+// describingStates is a server whose status has the newest hash of its replica's state.
+type describingStates struct {
+	server
+	states *statehash.Machine
+}
+
+// Describe is node.Handler's.
+func (d describingStates) Describe(status *pb.ReplicaStatus, stateHash bool) {
+	d.server.Describe(status, stateHash)
+	if at, hash := d.states.Newest(); at > 0 {
+		status.Counters["state_hash_at"], status.Counters["state_hash"] = uint64(at), hash
+	}
+}
+
+// timeoutsFile is a file in the data directory of a replica that has run with its own ViewChange.
+const timeoutsFile = "TIMEOUTS"
+
+// awaitLeases must be called before a replica is opened with a new ViewChange. If the value was longer in its last
+// run, the replica may have promised its primary not to elect another one for that longer time. After the start it
+// keeps the promise only for the new, shorter time, so awaitLeases waits for the old promise to expire.
+func awaitLeases(data string, next time.Duration, logger *slog.Logger) error {
+	path := filepath.Join(data, timeoutsFile)
+	next = config.WithDefaults(config.Timeouts{ViewChange: next}).ViewChange
+	text, err := config.ReadText(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("cluster: %w", err)
+	}
+	before := vr.ViewChangeTimeoutMinDefault
+	if err == nil {
+		before, err = time.ParseDuration(strings.TrimSpace(text))
+		if err != nil || before < config.TimeoutMin || before > config.TimeoutMax {
+			before = config.TimeoutMax // it was at most that
+		}
+	}
+	if next == before {
+		return nil
+	}
+	if next < before {
+		logger.Info("waiting until promises of the last run are over, which had a longer view_change", "for", before)
+		time.Sleep(before)
+	}
+	return datadir.WriteFile(path, []byte(next.String()+"\n"))
+}

@@ -1,0 +1,162 @@
+package rpc
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/viewline/viewline/internal/platform"
+)
+
+// InsecureListenError means that an address is reachable from other machines without any protection.
+type InsecureListenError struct {
+	Address string
+}
+
+// Error includes advice.
+func (e *InsecureListenError) Error() string {
+	return fmt.Sprintf("node: refusing to listen on %s: whoever reaches it may read and write everything; "+
+		"listen on a loopback address, or set insecure if the network is closed to others", e.Address)
+}
+
+const (
+	// listenPatience is how long an address may be in use when a node starts: that of a process that was just killed is, for a moment, and
+	// one that was just closed while another process was started.
+	listenPatience = time.Second
+	listenPause    = 10 * time.Millisecond
+)
+
+// Listen opens a TCP address for Options.Listener, with the checks that Open makes for Options.Listen.
+func Listen(address string, insecure bool) (net.Listener, error) {
+	return listen(Options{Listen: address, Insecure: insecure})
+}
+
+// listen opens the address in the options, or uses their listener. It refuses an address that other machines can
+// reach, unless that is allowed.
+func listen(options Options) (net.Listener, error) {
+	if options.Listener != nil {
+		return options.Listener, allowed(options, options.Listener.Addr())
+	}
+	address, err := net.ResolveTCPAddr("tcp", options.Listen)
+	if err != nil {
+		return nil, fmt.Errorf("%w: Listen: %w", ErrOptions, err)
+	}
+	if err := allowed(options, address); err != nil {
+		return nil, err
+	}
+	for began := time.Now(); ; time.Sleep(listenPause) {
+		listener, err := net.ListenTCP("tcp", address)
+		switch {
+		case err == nil:
+			return listener, nil
+		case !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > listenPatience:
+			return nil, fmt.Errorf("node: listening on %s: %w", options.Listen, err)
+		}
+	}
+}
+
+// allowed refuses plaintext at TCP addresses other than loopback; an empty host means every address of the machine.
+func allowed(options Options, address net.Addr) error {
+	tcp, ok := address.(*net.TCPAddr)
+	if !ok || tcp.IP.IsLoopback() || options.Insecure || options.Certificates != nil && !options.PreferTLS {
+		return nil
+	}
+	return &InsecureListenError{Address: address.String()}
+}
+
+// connectionsMax returns how many of the wanted connections are possible: at most three quarters of the process's
+// file descriptors. The rest is reserved for data files: a replica that cannot open a file for its checkpoint
+// stops, and clients must not be able to cause that.
+func connectionsMax(wanted int) (int, error) {
+	files, err := platform.OpenFilesMax()
+	if err != nil {
+		return 0, fmt.Errorf("node: reading the limit of open files: %w", err)
+	}
+	return within(wanted, files), nil
+}
+
+func within(wanted int, files uint64) int {
+	if most := files - files/4; most < uint64(wanted) {
+		return int(most)
+	}
+	return wanted
+}
+
+// connections is a listener that limits the open connections and can close them all. gRPC itself would wait for a
+// connection that was accepted but sends nothing.
+type connections struct {
+	net.Listener
+	max int
+
+	mu      sync.Mutex
+	open    map[*connection]struct{} // Invariant: len(open) <= max.
+	closed  bool                     // no more connections are accepted
+	refused uint64                   // because there were too many
+}
+
+// connection removes itself from its listener when it is closed.
+type connection struct {
+	net.Conn
+	owner *connections
+}
+
+func newConnections(listener net.Listener, most int) *connections {
+	return &connections{Listener: listener, max: most, open: map[*connection]struct{}{}}
+}
+
+// Accept returns the next connection within the limit, and closes those above it.
+func (c *connections) Accept() (net.Conn, error) {
+	for {
+		raw, err := c.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if accepted := c.add(raw); accepted != nil {
+			setUserTimeout(raw, keepaliveTimeout)
+			return accepted, nil
+		}
+		_ = raw.Close() // nothing was sent on it
+	}
+}
+
+func (c *connections) add(raw net.Conn) *connection {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || len(c.open) >= c.max {
+		c.refused++
+		return nil
+	}
+	accepted := &connection{Conn: raw, owner: c}
+	c.open[accepted] = struct{}{}
+	return accepted
+}
+
+// Close closes the connection.
+func (c *connection) Close() error {
+	c.owner.mu.Lock()
+	delete(c.owner.open, c)
+	c.owner.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// closeAll closes every connection and accepts no more.
+func (c *connections) closeAll() {
+	c.mu.Lock()
+	c.closed = true
+	open := c.open
+	c.open = map[*connection]struct{}{}
+	c.mu.Unlock()
+	for accepted := range open {
+		_ = accepted.Conn.Close() // the connection is closed in any case
+	}
+}
+
+// count returns the number of open and of refused connections.
+func (c *connections) count() (open, refused uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return uint64(len(c.open)), c.refused
+}

@@ -1,0 +1,265 @@
+package rpc
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/viewline/viewline/internal/certs"
+	"github.com/viewline/viewline/internal/env"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
+	"github.com/viewline/viewline/replication/transport"
+)
+
+// Errors of Open, AddReplica, Serve and Drain.
+var (
+	// ErrOptions: Options or a Replica are invalid; the text says why.
+	ErrOptions = errors.New("node: bad options")
+	// ErrDuplicate: the node already hosts a replica of that group.
+	ErrDuplicate = errors.New("node: group hosted twice")
+)
+
+// SessionVersion is the version of the session format that this package speaks.
+const SessionVersion = 1
+
+// AgentOfNodes is the beginning of the gRPC user agent of a node that connects to another one. Nodes have their own
+// session limit, so that clients cannot shut them out: nodes finish transactions that clients have abandoned.
+const AgentOfNodes = "viewline-node"
+
+// nodeSessionsMax limits the sessions of other nodes: the number of replicas in the largest cluster.
+const nodeSessionsMax = 1024 * 7
+
+// MessageBytesMax is the largest answer, in bytes; a frame may be larger by FrameOverhead.
+const (
+	MessageBytesMax = 20 << 20
+	FrameOverhead   = 128 << 10
+)
+
+// The defaults of Options.
+const (
+	RequestsMaxDefault      = 256
+	AnswerBytesMaxDefault   = 64 << 20
+	AnswerBytesTotalDefault = 512 << 20
+	AnswerTimeoutDefault    = 30 * time.Second
+	HandshakeTimeoutDefault = 10 * time.Second
+	IdleTimeoutDefault      = 5 * time.Minute
+	SessionsMaxDefault      = 4096
+	ConnectionsMaxDefault   = 16384
+)
+
+// Options configure a Node. Cluster and either Listen or Listener are required.
+type Options struct {
+	// Listen is the host and port to listen on. Port 0 means any free port; see Addr.
+	Listen string
+	// Listener is used instead of Listen. The node owns it if Open succeeds.
+	Listener net.Listener
+	// Advertise is the address at which others reach the node; empty means Addr.
+	Advertise string
+	// Cluster is the cluster's id; it must not be all zero.
+	Cluster [16]byte
+	// Logger receives messages for operators. nil: nothing is logged.
+	Logger *slog.Logger
+	// Insecure allows plaintext at an address that other machines can reach.
+	Insecure bool
+	// Certificates are those of this node, with which it speaks TLS to everybody. nil: it speaks plaintext.
+	Certificates *certs.Source
+	// PreferTLS: with Certificates, plaintext is taken too, and spoken to nodes that do not understand TLS.
+	PreferTLS bool
+	// Guard says who may do what. nil: one without administrators, which refuses users until it is told who they are.
+	Guard *Guard
+	// Audit gets a record of each change of users, members, primaries and formats, as the Logger does. nil: only the Logger.
+	Audit *slog.Logger
+	// Env is what sessions need from the machine. nil: the real one.
+	Env env.Env
+	// Version is the version of the program, for NodeStatus.
+	Version string
+	// Transport configures the connections to other nodes. Its Cluster and Logger are set by the node, and so is its
+	// Address if it is empty.
+	Transport transport.Options
+	// RequestsMax limits the unanswered requests of one session; more are refused with CODE_OVERLOADED.
+	RequestsMax int
+	// AnswerBytesMax limits the size of the answers in one session that wait for a slow client, and AnswerBytesTotal
+	// that of all sessions. Half of the total is for values and half for all other answers; a session may always use
+	// 64 KiB of each half, and beyond that an eighth of what is free. Reads above these limits are refused with
+	// CODE_OVERLOADED. If there is no room for another answer, the session ends. Each answer is counted once,
+	// although a frame that is being sent exists a second time in marshalled form, and gRPC buffers up to 128 KiB
+	// more for each session.
+	AnswerBytesMax   int
+	AnswerBytesTotal int
+	// AnswerTimeout is how long a client may take to read one frame of answers, plus the same time for each MiB of
+	// it. After that its session ends.
+	AnswerTimeout time.Duration
+	// HandshakeTimeout is how long a session may be open before its first frame arrives.
+	HandshakeTimeout time.Duration
+	// IdleTimeout is how long a connection may have no streams. The connections of clients and nodes always have
+	// one.
+	IdleTimeout time.Duration
+	// SessionsMax and ConnectionsMax limit the concurrent sessions and connections; more are refused. If the process
+	// may not open enough files, the limit for connections is lower. By default it grows with SessionsMax, since each
+	// session needs a connection.
+	SessionsMax    int
+	ConnectionsMax int
+	// EndRestore is set if the node was set up for a restore that has not ended. It makes sure that the node serves everybody from its
+	// next start on.
+	EndRestore func() error
+	// Restored: the node was set up for a restore that has ended.
+	Restored bool
+}
+
+// Validate returns an ErrOptions or *InsecureListenError for the first invalid option, or nil.
+func (o Options) Validate() error {
+	if (o.Listen == "") == (o.Listener == nil) {
+		return fmt.Errorf("%w: one of Listen and Listener has to be set", ErrOptions)
+	}
+	if o.Certificates != nil {
+		if err := o.Certificates.CheckNode(o.Cluster, cmp.Or(o.Advertise, o.Listen)); err != nil {
+			return fmt.Errorf("%w: %w", ErrOptions, err)
+		}
+	}
+	return o.validateSessions()
+}
+
+// validateSessions is Validate without the listener.
+func (o Options) validateSessions() error {
+	if o.Cluster == [16]byte{} {
+		return fmt.Errorf("%w: Cluster is not set", ErrOptions)
+	}
+	for _, field := range []struct {
+		name  string
+		value int
+	}{
+		{"RequestsMax", o.RequestsMax},
+		{"AnswerBytesMax", o.AnswerBytesMax},
+		{"AnswerBytesTotal", o.AnswerBytesTotal},
+		{"AnswerTimeout", int(o.AnswerTimeout)},
+		{"HandshakeTimeout", int(o.HandshakeTimeout)},
+		{"IdleTimeout", int(o.IdleTimeout)},
+		{"SessionsMax", o.SessionsMax},
+		{"ConnectionsMax", o.ConnectionsMax},
+	} {
+		if field.value < 0 {
+			return fmt.Errorf("%w: %s is %d, less than 0", ErrOptions, field.name, field.value)
+		}
+	}
+	o = o.withDefaults()
+	if least := MessageBytesMax + o.verdictsBytes(); o.AnswerBytesMax < least {
+		return fmt.Errorf("%w: AnswerBytesMax %d is less than one answer and some small ones, %d", ErrOptions, o.AnswerBytesMax, least)
+	}
+	if least := int(kinds) * (shares + 1) * MessageBytesMax; o.AnswerBytesTotal < least {
+		return fmt.Errorf("%w: AnswerBytesTotal %d leaves no session one answer, less than %d", ErrOptions, o.AnswerBytesTotal, least)
+	}
+	return nil
+}
+
+// answersMax limits the waiting answers of a session: one for each pending request, and the same number of
+// refusals.
+func (o Options) answersMax() int { return 2 * o.RequestsMax }
+
+// verdictsBytes is the part of AnswerBytesMax that values cannot use.
+func (o Options) verdictsBytes() int { return o.answersMax() * verdictBytes }
+
+func (o Options) withDefaults() Options {
+	for _, field := range []struct {
+		value    *int
+		standard int
+	}{
+		{&o.RequestsMax, RequestsMaxDefault},
+		{&o.AnswerBytesMax, AnswerBytesMaxDefault},
+		{&o.AnswerBytesTotal, AnswerBytesTotalDefault},
+		{&o.SessionsMax, SessionsMaxDefault},
+		{&o.ConnectionsMax, max(ConnectionsMaxDefault, o.SessionsMax+ConnectionsMaxDefault-SessionsMaxDefault)},
+	} {
+		if *field.value == 0 {
+			*field.value = field.standard
+		}
+	}
+	for _, field := range []struct {
+		value    *time.Duration
+		standard time.Duration
+	}{
+		{&o.AnswerTimeout, AnswerTimeoutDefault},
+		{&o.HandshakeTimeout, HandshakeTimeoutDefault},
+		{&o.IdleTimeout, IdleTimeoutDefault},
+	} {
+		if *field.value == 0 {
+			*field.value = field.standard
+		}
+	}
+	o.Env = env.Or(o.Env)
+	if o.Guard == nil {
+		o.Guard = NewGuard(nil, o.Env)
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	o.Transport.Cluster, o.Transport.Logger = o.Cluster, o.Logger
+	if o.Transport.Address == "" {
+		o.Transport.Address = o.Advertise
+	}
+	return o
+}
+
+// Handler answers the requests for one replica's group.
+type Handler interface {
+	// Handle handles a request and must not block. The requests of one session arrive in the order in which the
+	// client sent them; those of different sessions arrive concurrently. deadline is when the client stops waiting;
+	// zero means never. Handle must lead to one call of respond, from any goroutine, possibly before Handle returns.
+	// respond takes ownership of the response, and the node sets its Id. Further calls are ignored.
+	Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response))
+
+	// Describe adds the handler's part to its replica's status: serving, counters (the map exists) and, on request,
+	// the hash of the state, which may require reading the whole state.
+	Describe(status *pb.ReplicaStatus, stateHash bool)
+}
+
+// Replica is one replica that a node hosts.
+type Replica struct {
+	Group   uint32
+	Replica uint32 // not 0
+	// Incarnation is that of the data directory; the transport checks that of the others.
+	Incarnation uint64
+	// AddressOf returns the address of a member of the group, or "" if the replica is not a member or its address is
+	// unknown. It is called concurrently and must not block. If a handler answers CODE_NOT_PRIMARY without an
+	// address, the node adds that of the primary which the Replicator names. nil: no address is known.
+	AddressOf  func(replication.ReplicaID) string
+	Handler    Handler
+	Replicator replication.Replicator
+	// Formats changes the format of the replica's data. nil: it has only the first.
+	Formats Formats
+	// Transactions describes those of a shard. nil: it is no shard, or a witness.
+	Transactions Transactions
+	// History is what a restore resets. nil: it is a witness.
+	History History
+	// Handover prepares a transfer of the primary's role. nil: there is nothing to prepare.
+	Handover HandoverPreparer
+	// Common is the configuration that the nodes of all members share.
+	Common Common
+}
+
+// Common is the configuration that the nodes of a group's members share, in addition to the Replicator's status.
+// The nodes of new replicas get it too.
+type Common struct {
+	Placement string // of the cluster
+	Leases    bool   // the primary answers reads under a lease
+	// Settings are the effective values of the keys of the node's file that members should share. The map must not be changed.
+	Settings map[string]string
+	// Check returns an error if the members are not valid by the rules of the cluster. nil: only the Replicator
+	// checks them.
+	Check func([]replication.Member) error
+}
+
+func (r Replica) validate() error {
+	switch {
+	case r.Replica == 0:
+		return fmt.Errorf("%w: replica 0 of group %d", ErrOptions, r.Group)
+	case r.Handler == nil:
+		return fmt.Errorf("%w: replica %d of group %d has no Handler", ErrOptions, r.Replica, r.Group)
+	case r.Replicator == nil:
+		return fmt.Errorf("%w: replica %d of group %d has no Replicator", ErrOptions, r.Replica, r.Group)
+	}
+	return nil
+}

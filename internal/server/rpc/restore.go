@@ -1,0 +1,102 @@
+package rpc
+
+import (
+	"context"
+	"encoding/hex"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/txn"
+)
+
+// restoreKey is in the metadata of the sessions of a restore.
+const restoreKey = "viewline-restore"
+
+// AsRestore makes the sessions of a clerk those of a restore. Only nodes that are set up for one serve them, and these serve no others.
+func AsRestore() grpc.DialOption {
+	return grpc.WithChainStreamInterceptor(func(
+		ctx context.Context, of *grpc.StreamDesc, connection *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		return open(metadata.AppendToOutgoingContext(ctx, restoreKey, "1"), of, connection, method, options...)
+	})
+}
+
+func isRestore(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, restoreKey)) > 0
+}
+
+// outside returns the reason to refuse a request because of a restore, or nil. Requests among nodes are never refused.
+func (s *session) outside(request *pb.Request) *pb.Error {
+	restoring := s.node.restoring.Load()
+	if restoring == s.restores {
+		return nil
+	}
+	switch request.GetBody().(type) {
+	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch, *pb.Request_PrepareTxn, *pb.Request_PrepareNow,
+		*pb.Request_CommitOnePhase, *pb.Request_CommitNow:
+	default:
+		return nil
+	}
+	message := "this cluster is not being restored"
+	if restoring {
+		message = "this cluster is being restored, and serves when that has ended: viewline restore"
+	}
+	return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: message}
+}
+
+// Restoring reports whether the node serves only a restore.
+func (n *Node) Restoring() bool { return n.restoring.Load() }
+
+// History is the server of the coordinator or of a shard, as a restore sees it.
+type History interface {
+	// ResetHistory calls done, at most once, with the timestamp at which the group's history begins now.
+	ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp, err error))
+}
+
+// ResetHistory resets the history of a group during a restore. Refusals are reported in the response.
+func (a *adminServer) ResetHistory(ctx context.Context, request *pb.ResetHistoryRequest) (*pb.ResetHistoryResponse, error) {
+	refusal := func(code pb.Code, message string) *pb.ResetHistoryResponse {
+		return &pb.ResetHistoryResponse{Error: &pb.Error{Code: code, Message: message}}
+	}
+	hosted := a.node.replica(request.GetGroup())
+	switch {
+	case !a.node.restoring.Load():
+		return refusal(pb.Code_CODE_INVALID_ARGUMENT, "this cluster is not being restored"), nil
+	case hosted == nil || hosted.History == nil:
+		return refusal(pb.Code_CODE_NOT_PRIMARY, "this node does not have the group's state"), nil
+	}
+	result := make(chan *pb.ResetHistoryResponse, 1)
+	hosted.History.ResetHistory(txn.Timestamp(request.GetFloor()), func(start txn.Timestamp, err error) {
+		if err != nil {
+			result <- refusal(pb.Code_CODE_UNAVAILABLE, err.Error())
+			return
+		}
+		result <- &pb.ResetHistoryResponse{Start: uint64(start)}
+	})
+	select {
+	case response := <-result:
+		return response, nil
+	case <-ctx.Done():
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+}
+
+// EndRestore makes the node serve everybody.
+func (a *adminServer) EndRestore(_ context.Context, request *pb.EndRestoreRequest) (*pb.EndRestoreResponse, error) {
+	n := a.node
+	if string(request.GetCluster()) != string(n.options.Cluster[:]) {
+		return nil, status.Error(codes.FailedPrecondition, "this is cluster "+hex.EncodeToString(n.options.Cluster[:]))
+	}
+	if n.restoring.Load() {
+		if err := n.options.EndRestore(); err != nil {
+			return nil, status.Error(codes.Internal, err.Error())
+		}
+		n.restoring.Store(false)
+		n.options.Logger.Info("the restore has ended, and the node serves everybody")
+	}
+	return &pb.EndRestoreResponse{}, nil
+}

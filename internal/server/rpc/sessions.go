@@ -1,0 +1,155 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+
+	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/lograte"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
+)
+
+// Sessions serves the sessions of clients, without a listener or a gRPC server of its own: the part of a Node that also
+// runs in the simulator. It is safe for concurrent use.
+type Sessions struct {
+	options  Options
+	counters counters
+	answers  *[kinds]budget
+	denials  lograte.Limiter
+	replicas atomic.Pointer[map[uint32]*Replica] // by group; the map is immutable and is replaced as a whole
+	draining atomic.Bool                         // new requests are refused
+	// restoring: the node serves only a restore.
+	restoring atomic.Bool
+
+	// stopping ends when everything must end; its cause is the status for clients.
+	stopping context.Context
+	stop     context.CancelCauseFunc
+	running  env.Group
+
+	mu     sync.Mutex
+	closed bool // guarded by mu; once it is set, no sessions are added
+	// sessions are the open sessions. places counts those of clients and of nodes, at most SessionsMax and
+	// nodeSessionsMax. Guarded by mu.
+	sessions map[*session]struct{}
+	places   struct{ clients, nodes int }
+}
+
+// NewSessions returns Sessions without replicas. Options for listeners, connections and the transport have no effect.
+// Every error is an ErrOptions.
+func NewSessions(options Options) (*Sessions, error) {
+	if err := options.validateSessions(); err != nil {
+		return nil, err
+	}
+	return newSessions(options.withDefaults()), nil
+}
+
+func newSessions(options Options) *Sessions {
+	s := &Sessions{options: options, sessions: map[*session]struct{}{}, answers: newBudgets(options.AnswerBytesTotal)}
+	s.stopping, s.stop = context.WithCancelCause(context.Background())
+	s.replicas.Store(&map[uint32]*Replica{})
+	s.restoring.Store(options.EndRestore != nil)
+	return s
+}
+
+// RegisterSessionService registers the service for clients' requests.
+func (n *Sessions) RegisterSessionService(registrar grpc.ServiceRegistrar) {
+	pb.RegisterSessionServiceServer(registrar, &sessionServer{sessions: n})
+}
+
+// AddReplica adds a replica. Errors are ErrOptions and ErrDuplicate.
+func (n *Sessions) AddReplica(r Replica) error { return n.put(r, false) }
+
+// ReplaceReplica puts a replica that was opened again in the place of the one that the node has of its group. Requests
+// from then on go to the new one. The only error is an ErrOptions.
+func (n *Sessions) ReplaceReplica(r Replica) error { return n.put(r, true) }
+
+func (n *Sessions) put(r Replica, again bool) error {
+	if err := r.validate(); err != nil {
+		return err
+	}
+	if r.AddressOf == nil {
+		r.AddressOf = func(replication.ReplicaID) string { return "" }
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	replicas := maps.Clone(*n.replicas.Load())
+	if replicas[r.Group] != nil && !again {
+		return fmt.Errorf("%w: group %d", ErrDuplicate, r.Group)
+	}
+	replicas[r.Group] = &r
+	n.replicas.Store(&replicas)
+	n.options.Logger.Info("hosting a replica", "group", r.Group, "replica", r.Replica, "incarnation", r.Incarnation)
+	return nil
+}
+
+// replica returns the hosted replica of a group, or nil.
+func (n *Sessions) replica(group uint32) *Replica { return (*n.replicas.Load())[group] }
+
+// Close ends all sessions, without answering current requests, and returns when their goroutines have ended. Closing
+// twice is harmless.
+func (n *Sessions) Close() error {
+	n.end()
+	n.running.Wait(n.options.Env)
+	return nil
+}
+
+// end refuses new sessions and ends the present ones.
+func (n *Sessions) end() {
+	n.mu.Lock()
+	n.closed = true
+	n.mu.Unlock()
+	n.stop(errClosing())
+}
+
+// counters are totals since the start.
+type counters struct {
+	sessions                     atomic.Uint64 // opened
+	sessionsRefused              atomic.Uint64 // because there were too many
+	requests, frames, framesSent atomic.Uint64
+	repeatedAnswers, lostAnswers atomic.Uint64
+	// refused counts the node's own refusals by code. Unrecognised codes count as the first one.
+	refused [codesMax]atomic.Uint64
+}
+
+const codesMax = 32
+
+func (c *counters) refuse(code pb.Code) {
+	if code < 0 || code >= codesMax {
+		code = 0
+	}
+	c.refused[code].Add(1)
+}
+
+// Counters returns the totals since the start, and the number of open sessions, by name.
+func (n *Sessions) Counters() map[string]uint64 {
+	c := &n.counters
+	n.mu.Lock()
+	open := uint64(n.places.clients)
+	n.mu.Unlock()
+	counted := map[string]uint64{
+		"sessions_open":        open,
+		"sessions":             c.sessions.Load(),
+		"sessions_max":         uint64(n.options.SessionsMax),
+		"sessions_refused":     c.sessionsRefused.Load(),
+		"requests":             c.requests.Load(),
+		"request_frames":       c.frames.Load(),
+		"response_frames":      c.framesSent.Load(),
+		"answers_repeated":     c.repeatedAnswers.Load(),
+		"answers_lost":         c.lostAnswers.Load(),
+		"answer_bytes_waiting": uint64(n.answers[values].used.Load() + n.answers[verdicts].used.Load()),
+	}
+	for code := range c.refused {
+		if count, known := c.refused[code].Load(), pb.Code_name[int32(code)]; count > 0 || known != "" {
+			name := strings.TrimPrefix(pb.Code(code).String(), "CODE_")
+			counted["refused_"+strings.ToLower(name)] = count
+		}
+	}
+	return counted
+}

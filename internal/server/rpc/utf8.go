@@ -1,0 +1,73 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+)
+
+// Strings in a protobuf message must be valid UTF-8, otherwise the whole message cannot be sent. File names need
+// not be, and errors contain them.
+
+// answerInText makes the strings of every unary response valid UTF-8.
+func answerInText(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	response, err := handle(ctx, request)
+	if message, ok := response.(proto.Message); ok && err == nil {
+		makeText(message.ProtoReflect())
+	}
+	return response, err
+}
+
+// makeText makes every string of a message valid UTF-8, including those in nested messages.
+func makeText(message protoreflect.Message) {
+	message.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		switch {
+		case field.IsMap(): // counters, whose names are constants
+		case field.IsList() && field.Message() != nil:
+			for i := range value.List().Len() {
+				makeText(value.List().Get(i).Message())
+			}
+		case field.IsList():
+		case field.Message() != nil:
+			makeText(value.Message())
+		case field.Kind() == protoreflect.StringKind && !utf8.ValidString(value.String()):
+			message.Set(field, protoreflect.ValueOfString(text(value.String())))
+		}
+		return true
+	})
+}
+
+// refuseInText makes the text of a refusal valid UTF-8. It copies the refusal, because the handler may use it
+// again.
+func refuseInText(response *pb.Response) {
+	if refusal := response.GetError(); !utf8.ValidString(refusal.GetMessage()) {
+		refusal = proto.Clone(refusal).(*pb.Error)
+		refusal.Message = text(refusal.GetMessage())
+		response.Body = &pb.Response_Error{Error: refusal}
+	}
+}
+
+// text shows invalid bytes in Go's notation: \xfc.
+func text(raw string) string {
+	if utf8.ValidString(raw) {
+		return raw
+	}
+	var valid strings.Builder
+	for len(raw) > 0 {
+		r, size := utf8.DecodeRuneInString(raw)
+		if r == utf8.RuneError && size == 1 {
+			fmt.Fprintf(&valid, `\x%02x`, raw[0])
+		} else {
+			valid.WriteString(raw[:size])
+		}
+		raw = raw[size:]
+	}
+	return valid.String()
+}

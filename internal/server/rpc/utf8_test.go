@@ -1,0 +1,44 @@
+package rpc_test
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	pb "github.com/viewline/viewline/proto/viewline/v1"
+	"github.com/viewline/viewline/replication"
+)
+
+// munich is a file name in Latin-1, from an old system. It is not valid UTF-8.
+const munich = "storage: damaged: /srv/m\xfcnchen/replica.db"
+
+// TestFailureWithForeignBytes: if a replica has stopped because of a file with such a name, its node still reports
+// its status, including the name.
+func TestFailureWithForeignBytes(t *testing.T) { synctest.Test(t, testFailureWithForeignBytes) }
+
+func testFailureWithForeignBytes(t *testing.T) {
+	h := start(t, nil)
+	client := pb.NewAdminServiceClient(connect(t, h.Addr()))
+	h.replicator.set(replication.Status{Failure: errors.New(munich), Reason: "caf\xe9"})
+	response, err := client.NodeStatus(t.Context(), &pb.NodeStatusRequest{})
+	require.NoError(t, err)
+	require.Equal(t, `storage: damaged: /srv/m\xfcnchen/replica.db`, response.GetReplicas()[0].GetFailure())
+	require.Equal(t, `caf\xe9`, response.GetReplicas()[0].GetReason())
+}
+
+// TestRefusalWithForeignBytes: if a request is refused because of such an error, the client gets the refusal and
+// keeps its session.
+func TestRefusalWithForeignBytes(t *testing.T) { synctest.Test(t, testRefusalWithForeignBytes) }
+
+func testRefusalWithForeignBytes(t *testing.T) {
+	h := start(t, nil)
+	again := &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: munich}
+	h.handler.answer(func(*pb.Request) *pb.Response { return &pb.Response{Body: &pb.Response_Error{Error: again}} })
+	c := h.session(t)
+	for id := range uint64(2) {
+		c.send(bound(id))
+		require.Equal(t, `storage: damaged: /srv/m\xfcnchen/replica.db`, c.next().GetError().GetMessage())
+	}
+}
