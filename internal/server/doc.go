@@ -1,8 +1,31 @@
-// Package server is what runs in production: one node of a cluster. It sets up the directories of nodes from a layout, adds nodes to
-// groups, starts a node from its configuration with the backend of its group, and restarts a group that has lost too much.
+// Package server assembles and runs one node of a cluster: a process with one listener and at most one replica of each group.
 //
-// Programs outside this module use it through package cluster, which can also run whole clusters for tests. So the texts of its
-// errors begin with "cluster:". It is one of the few packages that may construct a replication backend, each in a file of its own.
+// [StartReplicas] (node.go) is the place to start reading. For each replica it locks the data directory, opens the backend's
+// storage, creates the coordinator or shard server, opens the replica with that server's state machine (replica.go), and adds both
+// to the gRPC server. [RunReplicas] adds graceful shutdown and recovery from a full disk. [OpenStandalone] runs the single-node
+// store of `viewline start`. The subpackages, from the bottom up:
 //
-// A RunningNode is safe for concurrent use. The functions that set up directories must not run concurrently on the same directory.
+//	datadir    identity, format and lock of a data directory
+//	rpc        listener, client sessions, authorization, admin service
+//	backend    one adapter for each replication backend
+//	config     cluster.toml and node.toml
+//	provision  init, join and force
+//
+// Programs outside this module use these packages through package cluster, so most error messages start with "cluster:".
+//
+// # Adding a replication backend
+//
+//  1. Implement [replication.Replicator] in a new package replication/NAME, on top of replication/transport. Optional interfaces
+//     enable further features: [replication.Reconfigurer] (`viewline member`, `init --join` and `upgrade`),
+//     [replication.PrimaryTransferer] (`viewline transfer` and handover at shutdown), [replication.StaleReader] (reads at backups)
+//     and [replication.Measurer] (histograms). replication/raft is the model; its subpackage streams adapts the transport.
+//  2. Pass the conformance suite, replication/replicationtest. Copy replication/raft/conformance_test.go and
+//     conformance_e2e_test.go.
+//  3. Implement [backend.Backend] in backend/NAME.go, and add it to [backend.All]. Validate rejects the settings that the backend
+//     lacks, and CanForce returns false, because provision.PlanForce reads only the storage of VR.
+//  4. Export the name next to BackendRaft in packages config and cluster, and add it to the help of --backend, to
+//     docs/CONFIGURATION.md and, with its files, to docs/FORMATS.md.
+//
+// After step 3, `backend = "NAME"` works in cluster.toml and in cluster.Options. The shard server, the coordinator and the clerk
+// need no change. The test and benchmark tools list the backends themselves: internal/chaos, internal/demo and bench.
 package server

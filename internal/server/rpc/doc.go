@@ -1,14 +1,13 @@
-// Package rpc implements a node, which is a process that hosts replicas: one listener with its gRPC server, the
-// session service for requests, administration, health and reflection services, the transport to other nodes, and
-// the identity and lock of data directories.
+// Package rpc is the gRPC server of a node. One listener carries the session service for client requests, the admin, health and
+// reflection services, and the replication transport.
 //
-// A node hosts at most one replica of each group. Every request in a session names its group and is passed to that
-// replica's Handler. The node limits the unanswered requests, counts them, matches answers to requests by id and
-// sends answers in batches. It knows nothing about the replication or transaction protocols. Invalid input from the
-// network is refused with an error code; random data on the port only closes the sender's connection.
+// A [Node] hosts at most one replica of each group. Every request in a session names its group, and goes to that replica's
+// [Handler]. The package authorizes requests (guard.go), bounds the requests in flight (session.go) and the memory of queued
+// responses (response.go), and sends responses in batches. It knows nothing of the replication and transaction protocols. An invalid
+// request gets an error code; data that is not gRPC only closes the sender's connection.
 //
-// Sessions is the part of a Node that serves clients. It needs no listener, takes time and goroutines from its Env, and
-// also runs in the simulator.
+// [Sessions] is the part of a Node that serves clients. It needs no listener and takes time and goroutines from its Env, so it also
+// runs in the simulator. To follow a request, start at session.handle.
 //
-// The packages that start processes import this package. Node and Directory are safe for concurrent use.
+// Node and Sessions are safe for concurrent use.
 package rpc
