@@ -162,8 +162,8 @@ func (s scraped) of(before scraped) scraped {
 	return s
 }
 
-// rows returns the lines of the document's table.
-func (s scraped) rows() (rows []string) {
+// rows returns the metrics as rows of the document's tables, which omit the group and replica labels.
+func (s scraped) rows(t *testing.T) (rows []string) {
 	for _, name := range slices.Sorted(maps.Keys(s.families)) {
 		family := s.families[name]
 		labels := map[string]bool{}
@@ -172,8 +172,15 @@ func (s scraped) rows() (rows []string) {
 				labels[label.GetName()] = true
 			}
 		}
-		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s |", name, strings.ToLower(family.GetType().String()),
-			strings.Join(slices.Sorted(maps.Keys(labels)), ", "), family.GetHelp()))
+		perReplica := !strings.HasPrefix(name, "viewline_node_") && !strings.HasPrefix(name, "viewline_peers_")
+		for _, label := range []string{"group", "replica"} {
+			require.Equal(t, perReplica, labels[label], "label %s of %s", label, name)
+			delete(labels, label)
+		}
+		if len(labels) > 0 {
+			name += "{" + strings.Join(slices.Sorted(maps.Keys(labels)), ",") + "}"
+		}
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |", name, strings.ToLower(family.GetType().String()), family.GetHelp()))
 	}
 	return rows
 }
@@ -196,7 +203,7 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 			documented = append(documented, strings.TrimSpace(line))
 		}
 	}
-	require.Equal(t, strings.Join(before.rows(), "\n"), strings.Join(documented, "\n"), metricsDocument+" is not current")
+	require.ElementsMatch(t, before.rows(t), documented, metricsDocument+" is not current")
 
 	work(t, c)
 	membersChange(t, c)
