@@ -8,20 +8,20 @@ package core
 // arrival is the primary's question to a backup whether the unacknowledged PREPAREs have arrived.
 type arrival struct {
 	// waited counts the ticks without an acknowledgement while something was in flight.
-	waited patience
+	waited retryTimer
 	// round is the round of the question, 0: none is open; upTo is the last op-number that was sent before it.
 	round uint64
 	upTo  OpNumber
 }
 
 // gotOn records an acknowledgement of something new.
-func (a *arrival) gotOn() { a.waited = patience{} }
+func (a *arrival) gotOn() { a.waited = retryTimer{} }
 
 // back makes the question due at once: the backup was away, and what was sent meanwhile is lost.
-func (a *arrival) back(wait int) { a.waited = patience{ticks: wait} }
+func (a *arrival) back(wait int) { a.waited = retryTimer{ticks: wait} }
 
 // isOnItsWay reports whether a backup will get what it lacks without asking for it: it was sent, or waits to be sent.
-func (r *Replica) isOnItsWay(b *backup) bool {
+func (r *Replica) isOnItsWay(b *progress) bool {
 	return (len(b.inFlight) > 0 || b.joined && b.sent < r.log.last()) && b.match >= r.log.base.Op
 }
 
@@ -44,7 +44,7 @@ func (r *Replica) tickArrivals() {
 
 // sendLost compares what has arrived at a backup with what was sent, and sends everything from the first loss on
 // again.
-func (r *Replica) sendLost(b *backup, m *Message) {
+func (r *Replica) sendLost(b *progress, m *Message) {
 	if b.arrival.round == 0 || m.Round != b.arrival.round {
 		return
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 )
 
-// bench is one replica of the group 1, 2, 3 whose other members are the test. View v's primary is replica
-// 1 + v mod 3: replica 2 in view 1, replica 3 in view 2, replica 1 in view 3.
-type bench struct {
+// harness drives one replica of the group 1, 2, 3; the test plays the other members. The primary of view v is replica 1
+// + v mod 3: replica 2 in view 1, replica 3 in view 2, replica 1 in view 3.
+type harness struct {
 	*testing.T
 	*Replica
 	config    Config
@@ -23,8 +23,8 @@ type bench struct {
 	stale     []StaleRead
 	leads     bool
 	dropped   []Dropped
-	first     OpNumber         // what the storage keeps of the log, at least
-	replaced  []CheckpointMeta // what the log began above, each time it was replaced
+	first     OpNumber         // the first op-number that storage must keep
+	replaced  []CheckpointMeta // the base of the log after each Replace
 }
 
 // mutantModes returns the values of "the rule is disabled" that this build can test.
@@ -43,17 +43,17 @@ func omitIf(broken bool, rule omit.Rule) []omit.Rule {
 	return nil
 }
 
-func newBench(t *testing.T, self ReplicaID, restored Restored, rules ...omit.Rule) *bench {
+func newHarness(t *testing.T, self ReplicaID, restored Restored, rules ...omit.Rule) *harness {
 	t.Helper()
 	random := rand.New(rand.NewPCG(1, uint64(self)))
-	b := &bench{T: t, config: Config{
+	b := &harness{T: t, config: Config{
 		Self: self, Members: []ReplicaID{1, 2, 3}, Rand: random.Uint64, Omit: omit.Of(rules...),
 	}, hard: restored.HardState, log: restored.Entries}
 	b.restart(restored)
 	return b
 }
 
-func (b *bench) restart(restored Restored) {
+func (b *harness) restart(restored Restored) {
 	b.Helper()
 	replica, err := New(b.config, restored)
 	require.NoError(b, err)
@@ -61,21 +61,21 @@ func (b *bench) restart(restored Restored) {
 }
 
 // crash restarts the replica from what it had made durable.
-func (b *bench) crash() { b.restart(Restored{HardState: b.hard, Entries: b.log}) }
+func (b *harness) crash() { b.restart(Restored{HardState: b.hard, Entries: b.log}) }
 
-// step hands in a message and carries out what comes of it; it returns what was sent.
-func (b *bench) step(m Message) []Outgoing {
+// step delivers a message, handles the resulting Readies, and returns the messages sent.
+func (b *harness) step(m Message) []Outgoing {
 	b.Helper()
 	m.To = b.config.Self
 	require.NoError(b, b.Step(m))
-	return b.act()
+	return b.drain()
 }
 
-// act carries out every Ready there is.
-func (b *bench) act() []Outgoing {
+// drain handles all pending Readies and returns the messages sent.
+func (b *harness) drain() []Outgoing {
 	var sent []Outgoing
 	for rounds := 0; b.HasReady(); rounds++ {
-		require.Less(b, rounds, 1000, "a replica that never comes to rest")
+		require.Less(b, rounds, 1000, "the replica never becomes idle")
 		ready := b.Ready()
 		b.persist(&ready)
 		sent = append(sent, ready.Messages...)
@@ -91,7 +91,7 @@ func (b *bench) act() []Outgoing {
 	return sent
 }
 
-func (b *bench) persist(ready *Ready) {
+func (b *harness) persist(ready *Ready) {
 	if ready.HardState != nil {
 		b.hard = *ready.HardState
 	}
@@ -105,17 +105,17 @@ func (b *bench) persist(ready *Ready) {
 	b.first = max(b.first, ready.TruncateBelow)
 }
 
-func (b *bench) ticks(n int) []Outgoing {
+func (b *harness) ticks(n int) []Outgoing {
 	var sent []Outgoing
 	for range n {
 		b.Tick()
-		sent = append(sent, b.act()...)
+		sent = append(sent, b.drain()...)
 	}
 	return sent
 }
 
-// of filters what was sent by kind.
-func of(sent []Outgoing, kind Kind) []Message {
+// ofKind filters sent messages by kind.
+func ofKind(sent []Outgoing, kind Kind) []Message {
 	var found []Message
 	for _, outgoing := range sent {
 		if outgoing.Message.Kind == kind {
@@ -125,8 +125,8 @@ func of(sent []Outgoing, kind Kind) []Message {
 	return found
 }
 
-// entries makes a chained log from op-number 1, one entry for each view given; branch makes its payloads
-// different from another's.
+// entries makes a hash-chained log from op-number 1, with one entry per given view. branch distinguishes its payloads
+// from those of other logs.
 func entries(branch string, views ...ViewNumber) []Entry {
 	var made []Entry
 	previous := Hash(0)
@@ -154,17 +154,17 @@ func suffix(kind Kind, from ReplicaID, view ViewNumber, log []Entry, first OpNum
 }
 
 // backup1 is replica 1 as a normal backup of view 1 with a log from that view.
-func backup1(t *testing.T, log []Entry, rules ...omit.Rule) *bench {
-	b := newBench(t, 1, Restored{}, rules...)
+func backup1(t *testing.T, log []Entry, rules ...omit.Rule) *harness {
+	b := newHarness(t, 1, Restored{}, rules...)
 	sent := b.step(suffix(KindStartView, 2, 1, log, 1))
-	require.Equal(t, OpNumber(len(log)), of(sent, KindPrepareOK)[0].Op)
+	require.Equal(t, OpNumber(len(log)), ofKind(sent, KindPrepareOK)[0].Op)
 	require.Equal(t, StatusNormal, b.Status().Status)
 	return b
 }
 
 // primary2 is replica 2 as the leading primary of view 1 with an empty log, acknowledged by replica 1.
-func primary2(t *testing.T, rules ...omit.Rule) *bench {
-	b := newBench(t, 2, Restored{}, rules...)
+func primary2(t *testing.T, rules ...omit.Rule) *harness {
+	b := newHarness(t, 2, Restored{}, rules...)
 	b.step(Message{Kind: KindStartViewChange, From: 1, View: 1})
 	b.step(Message{Kind: KindDoViewChange, From: 1, View: 1, First: 1})
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1})

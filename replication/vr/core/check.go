@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// check refuses messages that no correct member sends, in every state of this replica.
+// check refuses messages that no correct member sends, whatever this replica's state.
 func (r *Replica) check(m *Message) error {
 	switch {
 	case m.Kind < KindPrepare || m.Kind > KindNewCommitted:
@@ -21,9 +21,9 @@ func (r *Replica) check(m *Message) error {
 		return r.checkEpoch(m)
 	case m.Epoch != r.membership.Epoch: // rule: EpochOfMessage
 		return nil // this message has no effect
-	case !r.member && (r.config.Incarnation > 0 || r.membership.Has(r.config.Self)):
+	case !r.isMember && (r.config.Incarnation > 0 || r.membership.Has(r.config.Self)):
 		return nil // it is meant for another incarnation of this replica
-	case !r.member || !slices.Contains(r.others, m.From):
+	case !r.isMember || !slices.Contains(r.others, m.From):
 		return fmt.Errorf("%w: %w: replica %d is not another member", ErrRefused, ErrStranger, m.From)
 	case m.View == 0 && m.Kind != KindProbe && m.Kind != KindProbeOK:
 		return fmt.Errorf("%w: %v in view 0", ErrRefused, m.Kind)
@@ -73,14 +73,14 @@ func checkEntries(m *Message) error {
 		e := &m.Entries[i]
 		switch {
 		case e.Op != m.First+OpNumber(i) || e.Op == 0:
-			return fmt.Errorf("%w: entry %d in the place of %d", ErrRefused, e.Op, m.First+OpNumber(i))
+			return fmt.Errorf("%w: entry %d where %d was expected", ErrRefused, e.Op, m.First+OpNumber(i))
 		case e.View > m.View && m.Kind != KindNewCommitted || e.View == 0 || e.View > viewMax:
 			return fmt.Errorf("%w: entry %d of view %d in a message of view %d", ErrRefused, e.Op, e.View, m.View)
 		case !e.Follows(previous):
-			return fmt.Errorf("%w: entry %d does not link to the one below", ErrRefused, e.Op)
+			return fmt.Errorf("%w: entry %d does not link to the previous entry", ErrRefused, e.Op)
 		}
 		if e.Kind == EntryReconfiguration {
-			if _, err := begunBy(e); err != nil {
+			if _, err := membershipAfter(e); err != nil {
 				return fmt.Errorf("%w: entry %d: %w", ErrRefused, e.Op, err)
 			}
 		}
@@ -91,7 +91,7 @@ func checkEntries(m *Message) error {
 	case last < 0 || m.Kind == KindNewState:
 		return nil
 	case m.Kind == KindNewCommitted && m.Entries[last].Op > m.Commit:
-		// A learner would store entries that are not known to be committed, and could not restart with them.
+		// A learner would store entries not known to be committed, and could not restart with them.
 		return fmt.Errorf("%w: entry %d above commit-number %d", ErrRefused, m.Entries[last].Op, m.Commit)
 	case m.Kind != KindNewCommitted && m.Entries[last].Op > m.Op:
 		return fmt.Errorf("%w: entry %d above op-number %d", ErrRefused, m.Entries[last].Op, m.Op)

@@ -3,7 +3,7 @@ package core
 import "slices"
 
 // CheckpointCreated reports that a checkpoint of this replica's own state is durable. The log is kept back to the
-// previous checkpoint, so that a replica that is slightly behind needs only entries.
+// previous checkpoint, so that a slightly lagging replica can catch up from entries alone.
 func (r *Replica) CheckpointCreated(meta CheckpointMeta) {
 	if r.failure != nil || meta.Op <= r.checkpoint.Op {
 		return
@@ -14,27 +14,27 @@ func (r *Replica) CheckpointCreated(meta CheckpointMeta) {
 	}
 	keep := r.checkpoint
 	r.checkpoint = meta
-	if r.retained > 0 && r.retained < keep.Op {
-		keep, _ = r.MetaAt(max(r.retained, r.log.base.Op))
+	if r.retainAbove > 0 && r.retainAbove < keep.Op {
+		keep, _ = r.MetaAt(max(r.retainAbove, r.log.base.Op))
 	}
 	keep = r.keepForWitnesses(keep)
 	if r.primary != nil {
-		r.primary.hurry() // the next checkpoint may remove what was not sent yet
+		r.primary.hurry() // the next checkpoint may remove entries that are still unsent
 	}
 	if keep.Op > r.log.base.Op {
 		r.log.dropBelow(keep)
-		// The storage keeps the base entry too: after a restart only that entry tells its hash.
-		r.compacted = keep.Op
+		// Storage keeps the base entry too, because it is the only source of the base hash after a restart.
+		r.truncateBelow = keep.Op
 	}
 }
 
-// RetainAbove makes the next checkpoints keep the log above an op-number; 0: above the checkpoint before the newest,
-// as usual. It is used while another replica fetches the checkpoint of that op-number, because it will ask for the
-// entries after it.
-func (r *Replica) RetainAbove(op OpNumber) { r.retained = op }
+// RetainAbove makes later checkpoints keep the log above an op-number. With 0, the log is kept back to the second
+// newest checkpoint, as usual. The driver calls it while another replica fetches the checkpoint at that op-number,
+// because that replica will need the entries after it.
+func (r *Replica) RetainAbove(op OpNumber) { r.retainAbove = op }
 
-// MetaAt describes a checkpoint of the state after applying everything up to an op-number; false if the log no longer
-// has that op-number, or if it belongs to a past epoch.
+// MetaAt describes a checkpoint at an op-number. It returns false if the log no longer has that op-number, or if the
+// op-number belongs to a past epoch.
 func (r *Replica) MetaAt(op OpNumber) (CheckpointMeta, bool) {
 	switch {
 	case op == r.checkpoint.Op:
@@ -45,7 +45,7 @@ func (r *Replica) MetaAt(op OpNumber) (CheckpointMeta, bool) {
 		e := r.log.at(op)
 		meta := CheckpointMeta{Op: op, View: e.View, Hash: e.Hash}
 		if r.membership.Epoch > 0 {
-			meta.Membership = r.record
+			meta.Membership = r.encodedMembership
 		}
 		return meta, true
 	default:
@@ -58,13 +58,13 @@ func (r *Replica) fetchCheckpoint(m *Message) {
 	if m.Checkpoint.Op <= r.applied {
 		return
 	}
-	r.fetching = true
+	r.fetchInFlight = true
 	r.fetch = &FetchCheckpoint{From: m.From, Meta: m.Checkpoint}
 }
 
 // CheckpointInstalled reports that a checkpoint from another replica is durable, and that the state machine is being
-// restored from it. It must be above everything that was applied. If the log has the same entry at its op-number, the
-// log stays; otherwise it is an abandoned branch or too short, and begins anew after the checkpoint.
+// restored from it. The checkpoint must be above the applied op-number. If the log has the same entry at that
+// op-number, the log stays. Otherwise the log is too short or an abandoned branch, and restarts after the checkpoint.
 func (r *Replica) CheckpointInstalled(meta CheckpointMeta) {
 	if r.failure != nil {
 		return
@@ -80,20 +80,20 @@ func (r *Replica) CheckpointInstalled(meta CheckpointMeta) {
 		return
 	}
 	if !same {
-		r.abdicate()
+		r.stepDown()
 		r.log.reset(meta)
-		r.compacted = meta.Op + 1
+		r.truncateBelow = meta.Op + 1
 	}
-	r.checkpoint, r.applied, r.fetched, r.spared = meta, meta.Op, meta.Op, 0
+	r.checkpoint, r.applied, r.installedOp, r.offloadedView = meta, meta.Op, meta.Op, 0
 	r.commit = max(r.commit, meta.Op)
 	r.commitMax = max(r.commitMax, r.commit)
 	r.skipApplying()
 	if !r.enterCheckpoint(meta) {
-		r.overtaken(same)
+		r.reconcileInstalled(same)
 	}
 	r.reportReconfiguration()
 	r.answerStaleReads()
-	r.checkpointDone()
+	r.resumeAfterCheckpoint()
 }
 
 // enterCheckpoint enters the epoch of a checkpoint if it is a later one, and reports whether it is.
@@ -113,11 +113,12 @@ func (r *Replica) enterCheckpoint(meta CheckpointMeta) bool {
 	return true
 }
 
-// overtaken updates the protocol state after a state from another replica was installed. same: the log stays.
-func (r *Replica) overtaken(same bool) {
+// reconcileInstalled updates the protocol state after a checkpoint from another replica was installed. same says
+// whether the log was kept.
+func (r *Replica) reconcileInstalled(same bool) {
 	switch {
 	case r.primary != nil && !same:
-		// What this primary proposed is no longer part of the group's log.
+		// This primary's proposals are no longer part of the group's log.
 		r.becomeViewChange(r.view + 1)
 	case r.primary != nil:
 		r.primary.bytes = 0
@@ -129,35 +130,35 @@ func (r *Replica) overtaken(same bool) {
 	}
 }
 
-// GoOnFrom names, before CheckpointInstalled, the member that the checkpoint came from: that member has the entries
-// after it.
+// ResumeFrom names the member that a checkpoint came from, which also has the entries after it. Call it before
+// CheckpointInstalled.
 func (r *Replica) GoOnFrom(member ReplicaID) {
-	if t := r.transfer; t != nil && t.kind != gather && slices.Contains(r.others, member) {
+	if t := r.transfer; t != nil && t.kind != transferChosenLog && slices.Contains(r.others, member) {
 		t.from = member
 	}
 }
 
 // CheckpointFailed reports that the requested checkpoint could not be fetched, or is no longer needed. The transfer
-// that wanted it asks again after ResendTicks, another member if possible. Without the delay, a member that cannot
-// serve its checkpoint would be asked as fast as messages travel.
+// retries after ResendTicks, with another member if possible. Without the delay, a member that cannot serve its
+// checkpoint would be retried in a tight loop.
 func (r *Replica) CheckpointFailed() {
-	r.fetching = false
+	r.fetchInFlight = false
 	if r.transfer != nil {
 		r.transfer.ticks = 0
-		r.rewind() // answers that are still on their way no longer connect to anything
+		r.rewindTransfer() // responses still in flight would not connect to the log
 	}
-	if r.learning != nil {
-		r.learning.ticks, r.learning.buffer, r.learning.below = 0, nil, r.commit
+	if r.committedFetch != nil {
+		r.committedFetch.ticks, r.committedFetch.buffer, r.committedFetch.below = 0, nil, r.commit
 	}
 }
 
-// checkpointDone continues the present transfer, if there is one.
-func (r *Replica) checkpointDone() {
-	r.fetching = false
+// resumeAfterCheckpoint continues the transfer that needed the checkpoint, if any.
+func (r *Replica) resumeAfterCheckpoint() {
+	r.fetchInFlight = false
 	if r.transfer != nil && r.failure == nil {
 		r.restartTransfer()
 	}
-	if r.learning != nil && r.failure == nil {
-		r.relearn()
+	if r.committedFetch != nil && r.failure == nil {
+		r.restartLearning()
 	}
 }

@@ -16,51 +16,50 @@ const leaseMax = 1 << 60
 
 // Errors of Propose, ReadBarrier and Step. They guarantee that the call had no effect.
 var (
-	ErrConfig     = errors.New("vr: bad configuration")
-	ErrRestored   = errors.New("vr: restored state contradicts itself")
+	ErrConfig     = errors.New("vr: invalid configuration")
+	ErrRestored   = errors.New("vr: restored state is inconsistent")
 	ErrNotPrimary = errors.New("vr: not the leading primary of that view")
-	ErrOverloaded = errors.New("vr: too much is waiting")
+	ErrOverloaded = errors.New("vr: too many pending requests")
 	ErrStopped    = errors.New("vr: replica has stopped")
 	// ErrRefused matches the errors of Step for messages that no correct member sends.
 	ErrRefused = errors.New("vr: message refused")
-	// ErrStranger and ErrViewNumber give the reason, together with ErrRefused: sender or receiver is not a member of
-	// the group, or the view is one that no group ever reaches.
-	ErrStranger   = errors.New("not between members")
+	// ErrUnknownPeer and ErrViewNumber accompany ErrRefused. The first means that the sender or the receiver is not a
+	// member, the second that the view-number is too large for any group to reach.
+	ErrStranger   = errors.New("sender or receiver is not a member")
 	ErrViewNumber = errors.New("impossible view-number")
 )
 
 // Config configures a replica. Times are in ticks, the unit of Tick.
 type Config struct {
 	Self ReplicaID
-	// Members are the replicas of the group's first epoch, in ascending order, 1 to 63 of them, Self included. The
-	// primary of view v is number v mod n of them. A replica whose storage knows the members of an epoch uses those
-	// instead.
+	// Members are the 1 to 63 replicas of the group's first epoch, in ascending order, Self included. The primary of
+	// view v is the member at index v mod n. A membership in the replica's storage takes precedence.
 	Members []ReplicaID
-	// Joining: this replica is to become a member of an existing group. Until then it asks Members, which may be the
-	// members of any epoch and need not include Self.
+	// Joining makes the replica a learner of an existing group. Until it is a member, it fetches entries from Members,
+	// which may be the members of any epoch and need not include Self.
 	Joining bool
-	// FirstWitness is the one of Members that has no state machine, in the group's first epoch; 0: none. It needs 1
-	// to 3 other members.
+	// FirstWitness is the member of the first epoch that has no state machine, or 0. A witness needs 1 to 3 other
+	// members.
 	FirstWitness ReplicaID
-	// Witness: this replica has no state machine. It is FirstWitness, or joins as a witness.
+	// Witness means that this replica has no state machine: it is FirstWitness, or joins as a witness.
 	Witness bool
-	// Incarnation is stored in this replica's storage. The replica is a member of the epochs that name this
-	// incarnation; where an epoch names an earlier one, it has yet to join. It is 0 at first.
+	// Incarnation is the incarnation recorded in this replica's storage, initially 0. The replica is a member only of
+	// epochs that name this incarnation. If an epoch names an earlier one, the replica has yet to join.
 	Incarnation uint64
-	// FirstView is the view that a new group begins with, so that not all groups have the same first primary. If
-	// replicas differ, the latest counts. 0: 1.
+	// FirstView is the first view of a new group, so that different groups can have different first primaries. If the
+	// replicas disagree, the largest wins. Default 1.
 	FirstView ViewNumber
-	// Rand supplies randomness for time-outs and nonces.
+	// Rand supplies randomness for timeouts and nonces.
 	Rand func() uint64
 
 	// HeartbeatTicks is how often an idle primary sends COMMIT. Default 5.
 	HeartbeatTicks int
-	// ViewChangeTicksMin and Max bound the random time-out after which a backup considers the primary lost. Min must
-	// be above HeartbeatTicks. Defaults 30 and 60.
+	// ViewChangeTicksMin and Max bound the random timeout after which a backup suspects the primary. Min must be above
+	// HeartbeatTicks. Defaults 30 and 60.
 	ViewChangeTicksMin, ViewChangeTicksMax int
-	// ResendTicks is how long to wait for an answer before a message is sent again. Default 10.
+	// ResendTicks is how long to wait for a response before resending a message. Default 10.
 	ResendTicks int
-	// AllAtOnce: a primary sends new entries to all backups at once, not only to the f that answer soonest (thrift.go).
+	// AllAtOnce makes a primary send new entries to all backups immediately, not only to the f fastest (progress.go).
 	AllAtOnce bool
 	// InFlightMax bounds the PREPAREs that a backup has not acknowledged. Default 64.
 	InFlightMax int
@@ -69,40 +68,38 @@ type Config struct {
 	BatchEntriesMax, BatchBytesMax int
 	// ProposalsBytesMax bounds the payloads that are proposed but not committed. Default 64 MiB.
 	ProposalsBytesMax int
-	// RetainedBytesMax bounds the payloads of the log in a group with a witness: above it, proposals are refused.
-	// Such a group keeps its log for the active member with the oldest checkpoint. Default 1 GiB.
+	// RetainedBytesMax bounds the payloads in the log of a group with a witness, which keeps its log for the active
+	// member with the oldest checkpoint. Above the limit, proposals are refused. Default 1 GiB.
 	RetainedBytesMax int
-	// DeferredMax and DeferredBytesMax bound the Readies that are deferred and not durable yet: a primary with a disk
-	// much slower than its backups' waits for the disk once these are reached. Defaults 64 and 8 MiB; below 0: none
-	// is deferred.
+	// DeferredMax and DeferredBytesMax bound the deferred Readies that are not durable yet. At either limit, the
+	// primary waits for its disk. Defaults 64 and 8 MiB; a negative value disables deferral.
 	DeferredMax, DeferredBytesMax int
 	// ReadsMax bounds the waiting read barriers. Default 65536.
 	ReadsMax int
-	// NoteTicks: after this time without a write, a new commit-number is written by itself; 0: it waits for the next
+	// NoteTicks is the idle time after which a new commit-number is persisted on its own. With 0 it waits for the next
 	// write.
 	NoteTicks int
 
-	// The times of leases are in nanoseconds, the unit of SetTime; 0 means 0, not a default.
+	// Lease times are in nanoseconds, the unit of SetTime, and have no defaults.
 	//
-	// LeaseDuration is how long a backup's grant of a lease lasts; 0: this primary requests none, and every read
-	// takes a round. The primary shortens a granted lease by LeaseMargin, which covers the drift between two
-	// replicas' clocks in that time. LeaseLongest bounds what a backup grants, and is how long a replica joins no
-	// view change after a start; no replica of the group may have granted a longer lease, before its restart either.
+	// LeaseDuration is the length of the leases that this replica requests as primary. With 0 it requests none, and
+	// every read takes a round. The primary shortens each lease by LeaseMargin, which must cover the drift between two
+	// clocks over that time. LeaseLongest is the longest lease that this replica grants, and how long it stays out of
+	// view changes after a restart. No replica of the group may have granted a longer lease, even before a restart.
 	LeaseDuration, LeaseMargin, LeaseLongest uint64
-	// Now is the time on the clock when the replica is created.
+	// Now is the clock reading when the replica is created.
 	Now uint64
-	// ClockMargin is by how much one replica's clock may be slower than another's; it is used for the age of stale
-	// reads. At most 900.
+	// ClockMargin bounds the clock drift between replicas, for the age of stale reads. At most 900.
 	ClockMargin ClockMargin
-	// Clock identifies the clock that SetTime reports. A restarted process has another clock, which may show
-	// anything, and so needs another number.
+	// Clock identifies the clock that SetTime reports. The clock of a restarted process is unrelated to the previous
+	// one, so it needs a different number.
 	Clock uint64
 
-	// Durability is that of the driver's storage. Except with DurabilitySync, only promises about views must be on
-	// disk before the messages that depend on them.
+	// Durability is that of the driver's storage. Except with DurabilitySync, only view and epoch changes must be
+	// synced before the messages that depend on them.
 	Durability Durability
 
-	// Forced: an operator has started this replica with less than it had acknowledged.
+	// Forced means that an operator has started this replica although it lacks acknowledged operations.
 	Forced bool
 
 	// Omit disables safety rules in a mutation test. It has no effect in a normal build.
@@ -112,7 +109,7 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	for _, field := range []struct {
 		value    *int
-		standard int
+		fallback int
 	}{
 		{&c.HeartbeatTicks, 5},
 		{&c.ViewChangeTicksMin, 30},
@@ -128,29 +125,29 @@ func (c Config) withDefaults() Config {
 		{&c.RetainedBytesMax, 1 << 30},
 	} {
 		if *field.value == 0 {
-			*field.value = field.standard
+			*field.value = field.fallback
 		}
 	}
 	return c
 }
 
-// Validate returns an ErrConfig for the first mistake, or nil.
+// Validate returns an ErrConfig for the first invalid setting, or nil.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	if len(c.Members) == 0 || len(c.Members) > MembersMax {
 		return fmt.Errorf("%w: %d members, need 1 to %d", ErrConfig, len(c.Members), MembersMax)
 	}
 	if !ascending(c.Members) {
-		return fmt.Errorf("%w: members %v do not ascend from 1", ErrConfig, c.Members)
+		return fmt.Errorf("%w: member ids %v must be positive and in ascending order", ErrConfig, c.Members)
 	}
 	if c.Joining && (c.Self == 0 || len(c.Members) == 1 && c.Members[0] == c.Self) {
-		return fmt.Errorf("%w: replica %d joins nobody", ErrConfig, c.Self)
+		return fmt.Errorf("%w: joining replica %d needs a positive id and another member to fetch from", ErrConfig, c.Self)
 	}
 	if !c.Joining && !slices.Contains(c.Members, c.Self) {
 		return fmt.Errorf("%w: replica %d is not among the members %v", ErrConfig, c.Self, c.Members)
 	}
 	if c.Incarnation > incarnationMax || c.Incarnation > 0 && len(c.Members) == 1 && c.Members[0] == c.Self {
-		return fmt.Errorf("%w: incarnation %d of replica %d of %v", ErrConfig, c.Incarnation, c.Self, c.Members)
+		return fmt.Errorf("%w: incarnation %d is not possible for replica %d of members %v", ErrConfig, c.Incarnation, c.Self, c.Members)
 	}
 	if err := c.validateWitness(); err != nil {
 		return err
@@ -165,14 +162,14 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: no source of randomness", ErrConfig)
 	}
 	if c.HeartbeatTicks < 1 || c.HeartbeatTicks >= c.ViewChangeTicksMin || c.ViewChangeTicksMin > c.ViewChangeTicksMax {
-		return fmt.Errorf("%w: heartbeat %d, view change %d to %d ticks: they have to ascend", ErrConfig,
+		return fmt.Errorf("%w: heartbeat of %d ticks, view-change timeout of %d to %d ticks: need 0 < heartbeat < minimum <= maximum", ErrConfig,
 			c.HeartbeatTicks, c.ViewChangeTicksMin, c.ViewChangeTicksMax)
 	}
 	if c.ResendTicks < 1 || c.InFlightMax < 1 || c.BatchEntriesMax < 1 || c.BatchBytesMax < 1 || c.ProposalsBytesMax < 1 || c.ReadsMax < 1 || c.RetainedBytesMax < 1 {
-		return fmt.Errorf("%w: a bound below 1", ErrConfig)
+		return fmt.Errorf("%w: ResendTicks and all limits must be at least 1", ErrConfig)
 	}
 	if c.LeaseDuration > c.LeaseLongest || c.LeaseDuration > 0 && c.LeaseMargin >= c.LeaseDuration || c.LeaseLongest > leaseMax {
-		return fmt.Errorf("%w: lease of %d less %d, at most %d and %d: they have to ascend", ErrConfig,
+		return fmt.Errorf("%w: LeaseDuration %d, LeaseMargin %d, LeaseLongest %d: need margin < duration <= longest <= %d", ErrConfig,
 			c.LeaseDuration, c.LeaseMargin, c.LeaseLongest, uint64(leaseMax))
 	}
 	if c.ClockMargin > clockMarginMax {
@@ -190,23 +187,23 @@ func (c Config) validateWitness() error {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if c.FirstWitness != 0 && !first.Has(c.FirstWitness) || !c.Joining && c.Incarnation == 0 && c.Witness != (c.Self == c.FirstWitness) {
-		return fmt.Errorf("%w: the witness of %v is replica %d; that replica %d is one: %v", ErrConfig, c.Members, c.FirstWitness, c.Self, c.Witness)
+		return fmt.Errorf("%w: members %v with FirstWitness %d do not match replica %d with Witness %v", ErrConfig, c.Members, c.FirstWitness, c.Self, c.Witness)
 	}
 	return nil
 }
 
-// Restored is the content of a replica's storage at its start; the zero value the first time.
+// Restored is the content of a replica's storage at startup. It is the zero value for a new replica.
 type Restored struct {
 	HardState HardState
-	// Checkpoint is the newest durable one; the driver restores the state machine from it.
+	// Checkpoint is the newest durable checkpoint. The driver restores the state machine from it.
 	Checkpoint CheckpointMeta
 	// Entries are the stored log, without a gap.
 	Entries []Entry
-	// Recover: operations that this replica acknowledged may be missing, so it recovers from the others (VRR 4.3).
-	// The driver sets it after a start with DurabilityAsync or DurabilityMemory, unless the last end was clean or
-	// nothing was ever stored.
+	// Recover means that acknowledged operations may be missing, so the replica recovers from the others (VRR 4.3). The
+	// driver sets it with DurabilityAsync or DurabilityMemory, unless the last shutdown was clean or nothing was ever
+	// stored.
 	Recover bool
-	// Damaged: a part of the log or the checkpoint is damaged, and Restored holds the intact rest. The replica
-	// recovers too, and the first change of its storage is a Ready with Replace.
+	// Damaged means that part of the log or the checkpoint is corrupt, and Restored holds the intact rest. The replica
+	// recovers, and its first write is a Ready with Replace.
 	Damaged bool
 }

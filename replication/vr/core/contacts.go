@@ -2,13 +2,13 @@ package core
 
 import "slices"
 
-// partingPatience: members of the previous epoch stay contacts for this many of the longest time-outs after one of
-// them last sent a message about the new epoch.
-const partingPatience = 4
+// oldContactTimeouts is for how many times ViewChangeTicksMax the members of the previous epoch remain contacts, after
+// one of them last sent a message about the new epoch.
+const oldContactTimeouts = 4
 
-// Contacts are the replicas that this one may have to write to first: the members of its epoch; for a while those of
-// the previous epoch, some of which may be leaving and waiting for EPOCHSTARTED; and those of a later epoch that it
-// has heard of. An address is empty if no membership has one. Ready reports changes.
+// Contacts returns the replicas to which this one may have to open a connection: the members of its epoch, the members
+// of a later epoch that it has heard of, and for a while the members of the previous epoch, which may be waiting for
+// EPOCHSTARTED. An address is empty if no membership has one. Ready.Contacts reports changes.
 func (r *Replica) Contacts() []Member {
 	contacts := slices.Clone(r.membership.Members)
 	add := func(members ...Member) {
@@ -18,14 +18,14 @@ func (r *Replica) Contacts() []Member {
 			}
 		}
 	}
-	if r.heard.Epoch > r.membership.Epoch {
-		contacts = slices.Clone(r.heard.Members) // where both have a member, the newer address counts
+	if r.newerEpoch.Epoch > r.membership.Epoch {
+		contacts = slices.Clone(r.newerEpoch.Members) // the newer epoch's addresses take precedence
 		add(r.membership.Members...)
-		for _, id := range r.heard.Previous {
+		for _, id := range r.newerEpoch.Previous {
 			add(Member{ID: id})
 		}
 	}
-	if r.parting > 0 {
+	if r.oldContactTicks > 0 {
 		for _, id := range r.membership.Previous {
 			add(Member{ID: id})
 		}
@@ -33,15 +33,15 @@ func (r *Replica) Contacts() []Member {
 	return slices.DeleteFunc(contacts, func(m Member) bool { return m.ID == r.config.Self })
 }
 
-// keepInReach keeps the members of the previous epoch as contacts for a while.
-func (r *Replica) keepInReach() {
-	r.recontact = r.recontact || r.parting == 0
-	r.parting = partingPatience * r.config.ViewChangeTicksMax
+// retainOldContacts keeps the members of the previous epoch as contacts for a while.
+func (r *Replica) retainOldContacts() {
+	r.contactsChanged = r.contactsChanged || r.oldContactTicks == 0
+	r.oldContactTicks = oldContactTimeouts * r.config.ViewChangeTicksMax
 }
 
 func (r *Replica) tickContacts() {
-	if r.parting > 0 {
-		r.parting--
-		r.recontact = r.recontact || r.parting == 0
+	if r.oldContactTicks > 0 {
+		r.oldContactTicks--
+		r.contactsChanged = r.contactsChanged || r.oldContactTicks == 0
 	}
 }

@@ -1,20 +1,20 @@
 package core
 
-// A primary need not wait for its own disk: an operation is committed when any f+1 replicas have it on disk. So
-// entries that a primary only appends may be written in the background, while the next operations are sent to the
-// backups. They count for the primary once they are durable (docs/DIVERGENCE.md). If the replica crashes before, it
-// lacks entries that were not counted for it, and it never continues as primary of that view anyway. Everything else
-// that a replica has to write or promise waits for all background writes.
+// A primary need not wait for its own disk, because an operation is committed once any f+1 replicas have it on disk
+// (docs/PAPER.md). Entries that a primary only appends may therefore be written in the background while it sends the
+// next operations. They count towards the quorum once they are durable. If the primary crashes first, it loses only
+// entries that were not counted for it, and it never resumes that view anyway. Every other write or promise waits for
+// all background writes.
 
-// deferral is a deferred Ready: its entries, with the number that Defer returned.
+// deferral describes the entries of a deferred Ready. number is the result of Defer.
 type deferral struct {
 	number uint64
 	first  OpNumber
 	bytes  int // of the payloads
 }
 
-// deferrable reports whether a Ready may be deferred: it promises nothing but a primary's own entries, and the disk is
-// not too far behind.
+// deferrable reports whether a Ready may be deferred: it only appends a primary's own entries, and the disk is not too
+// far behind.
 func (r *Replica) deferrable(ready *Ready, promised bool) bool {
 	if r.primary == nil || !ready.MustSync || promised || len(ready.Entries) == 0 || ready.Truncate || ready.TruncateBelow > 0 || ready.Replace != nil {
 		return false
@@ -32,21 +32,21 @@ func hasPromise(messages []Outgoing) bool {
 	return false
 }
 
-// Defer replaces Advance for a Ready that is Deferrable. The driver has given the entries to the storage, which
-// writes them in order with everything before and after. The storage may use the entries until they are durable. The
-// driver reports that by calling Durable with the number that Defer returns; numbers increase.
+// Defer replaces Advance for a Deferrable Ready. The driver has passed the entries to storage, which writes them in
+// order with all other writes and may use them until they are durable. The driver then calls Durable with the number
+// that Defer returned. The numbers increase.
 func (r *Replica) Defer() uint64 {
-	if !r.ready || r.failure != nil {
-		return r.deferrals
+	if !r.readyPending || r.failure != nil {
+		return r.lastDeferral
 	}
-	r.deferrals++
-	added := deferral{number: r.deferrals, first: r.log.unstable}
+	r.lastDeferral++
+	added := deferral{number: r.lastDeferral, first: r.log.unstable}
 	for op := added.first; op <= r.log.last(); op++ {
 		added.bytes += len(r.log.at(op).Payload)
 	}
 	r.deferred = append(r.deferred, added)
 	r.advance()
-	return r.deferrals
+	return r.lastDeferral
 }
 
 // DeferredBytes returns the size of the deferred operations that are not durable yet.
@@ -68,16 +68,16 @@ func (r *Replica) Durable(number uint64) {
 	}
 	r.deferred = r.deferred[done:]
 	if r.primary != nil {
-		r.primary.durable = r.durableTo()
-		r.countAcknowledged()
+		r.primary.durable = r.durableOp()
+		r.maybeCommit()
 	}
 	r.answerStaleReads()
 	r.advanceHandover()
 	r.checkInvariants()
 }
 
-// durableTo returns up to which op-number the storage certainly has the present log.
-func (r *Replica) durableTo() OpNumber {
+// durableOp returns the op-number up to which the current log is certainly durable.
+func (r *Replica) durableOp() OpNumber {
 	op := r.log.persisted
 	if r.log.unstable <= op {
 		op = r.log.unstable - 1

@@ -7,7 +7,7 @@ import (
 )
 
 // deferred proposes an operation as the primary and defers its Ready: nothing is durable yet.
-func deferred(b *bench, payload string) (number uint64, sent []Outgoing) {
+func deferred(b *harness, payload string) (number uint64, sent []Outgoing) {
 	b.Helper()
 	_, err := b.Propose(1, [][]byte{[]byte(payload)})
 	require.NoError(b, err)
@@ -18,32 +18,31 @@ func deferred(b *bench, payload string) (number uint64, sent []Outgoing) {
 	return b.Defer(), sent
 }
 
-// A primary goes on while its own disk writes, and an operation is committed by f+1 replicas that have it on theirs, with
-// the primary's own or without.
+// A primary continues while its disk writes. Any f+1 durable copies commit an operation, with or without the primary's.
 func TestCommitWithoutThePrimarysDisk(t *testing.T) {
 	b := primary2(t)
 	b.Replica.config.AllAtOnce = true
 	b.step(Message{Kind: KindPrepareOK, From: 3, View: 1})
 	first, sent := deferred(b, "a")
-	require.Len(t, of(sent, KindPrepare), 2)
+	require.Len(t, ofKind(sent, KindPrepare), 2)
 	second, sent := deferred(b, "b")
 	require.Greater(t, second, first)
-	require.Len(t, of(sent, KindPrepare), 2, "the next one leaves before the first is durable here")
+	require.Len(t, ofKind(sent, KindPrepare), 2, "the next PREPARE is sent before the first is durable here")
 
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 	require.Empty(t, b.committed, "one backup is no quorum")
 	b.Durable(first)
-	b.act()
+	b.drain()
 	require.Len(t, b.committed, 1, "this log counts up to where it is durable")
 	b.step(Message{Kind: KindPrepareOK, From: 3, View: 1, Op: 2})
-	require.Len(t, b.committed, 2, "two backups are one")
+	require.Len(t, b.committed, 2, "two backups are a quorum")
 	b.Durable(second)
-	b.Durable(first) // it is known already
-	require.Empty(t, b.act())
+	b.Durable(first) // a repeated report
+	require.Empty(t, b.drain())
 }
 
 // The primary's own log counts only as far as it is durable.
-func TestWhatIsDeferredDoesNotCount(t *testing.T) {
+func TestDeferredEntriesDoNotCount(t *testing.T) {
 	for _, broken := range mutantModes() {
 		rules := omitIf(broken, RuleOwnLogDurable)
 		b := primary2(t, rules...)
@@ -53,14 +52,14 @@ func TestWhatIsDeferredDoesNotCount(t *testing.T) {
 	}
 }
 
-// Everything else that is promised or written waits for all deferred Readies: a new view, an answer, a removal.
-func TestPromisesWaitForWhatIsDeferred(t *testing.T) {
+// Any other write or promise waits for all deferred Readies.
+func TestPromisesWaitForDeferredWrites(t *testing.T) {
 	log := entries("a", 1)
-	for name, then := range map[string]func(b *bench){
-		"a new view": func(b *bench) {
+	for name, then := range map[string]func(b *harness){
+		"a new view": func(b *harness) {
 			require.NoError(b, b.Step(Message{Kind: KindStartViewChange, From: 1, To: 2, View: 2}))
 		},
-		"an answer": func(b *bench) {
+		"a response": func(b *harness) {
 			require.NoError(b, b.Step(Message{Kind: KindGetState, From: 1, To: 2, View: 1, First: 1, Nonce: 7}))
 		},
 	} {
@@ -80,11 +79,11 @@ func TestPromisesWaitForWhatIsDeferred(t *testing.T) {
 	}
 }
 
-// A log that was deferred in one view counts for nothing in a later one that this replica leads before it is durable.
-func TestWhatIsDeferredDoesNotCountInALaterView(t *testing.T) {
+// Entries deferred in one view do not count in a later view until they are durable.
+func TestDeferredEntriesDoNotCountInALaterView(t *testing.T) {
 	b := primary2(t)
 	number, _ := deferred(b, "a1")
-	// View 4 is this replica's again; everything comes before it is asked for a Ready.
+	// Replica 2 is primary of view 4 too. All messages arrive before the next Ready.
 	log := entries("a", 1)
 	for _, m := range []Message{
 		{Kind: KindStartViewChange, From: 1, View: 4},
@@ -101,8 +100,8 @@ func TestWhatIsDeferredDoesNotCountInALaterView(t *testing.T) {
 	require.Equal(t, OpNumber(1), b.commit)
 }
 
-// Only what a primary appends may be deferred.
-func TestWhatMayBeDeferred(t *testing.T) {
+// Only a primary's appends may be deferred.
+func TestOnlyAPrimarysAppendsAreDeferrable(t *testing.T) {
 	log := entries("a", 1)
 	backup := backup1(t, nil)
 	m := suffix(KindPrepare, 2, 1, log, 1)
@@ -110,18 +109,18 @@ func TestWhatMayBeDeferred(t *testing.T) {
 	require.NoError(t, backup.Step(m))
 	require.False(t, backup.Ready().Deferrable, "a backup acknowledges what it has")
 
-	b := newBench(t, 2, Restored{})
+	b := newHarness(t, 2, Restored{})
 	require.NoError(t, b.Step(Message{Kind: KindStartViewChange, From: 1, To: 2, View: 1}))
 	require.False(t, b.Ready().Deferrable, "a view is promised")
 
-	// The receiver of an answer takes its content for durable here.
+	// The receiver of a NEWSTATE assumes that its entries are durable at the sender.
 	answers := primary2(t)
 	require.NoError(t, answers.Step(Message{Kind: KindGetState, From: 1, To: 2, View: 1, First: 1, Nonce: 7}))
 	_, err := answers.Propose(1, [][]byte{[]byte("a")})
 	require.NoError(t, err)
 	ready := answers.Ready()
 	require.NotEmpty(t, ready.Entries)
-	require.NotEmpty(t, of(ready.Messages, KindNewState))
+	require.NotEmpty(t, ofKind(ready.Messages, KindNewState))
 	require.False(t, ready.Deferrable)
 
 	// The removed entries were durable, and counted.
@@ -129,7 +128,7 @@ func TestWhatMayBeDeferred(t *testing.T) {
 	for range 2 {
 		_, err = removes.Propose(1, [][]byte{[]byte("a")})
 		require.NoError(t, err)
-		removes.act()
+		removes.drain()
 		removes.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: removes.Status().Op})
 		meta, ok := removes.MetaAt(removes.Status().Commit)
 		require.True(t, ok)

@@ -1,9 +1,34 @@
 // Package core is Viewstamped Replication as a pure state machine (Liskov and Cowling, "Viewstamped Replication
-// Revisited", 2012).
+// Revisited", 2012; "VRR" in the comments).
 //
-// A replica is one function, Turn: from what has arrived (messages, ticks, and calls such as Propose and ReadBarrier) to
-// what is to be done, and in which order. Step, Tick, Ready and Advance are its parts. The core has no goroutine, clock,
-// network, disk or lock, and takes randomness only from the function in its Config: the same inputs give the same
-// outputs. It is not safe for concurrent use. The driver (replication/vr) calls Turn for one replica, the simulator for a
-// whole group. The core imports no other package of this module except the test-only switches.
+// A driver passes messages, ticks and calls such as Propose and ReadBarrier to Replica.Process, which returns a Ready:
+// the messages to send, the changes to persist and the entries to apply. Step, Tick, Ready and Advance are the parts of
+// Process. The core has no goroutine, clock, network, disk or lock, and takes randomness only from its Config, so the
+// same input always gives the same output. It is not safe for concurrent use. Package replication/vr drives one
+// replica; the simulator drives a whole group.
+//
+// # Invariants
+//
+//   - A committed entry is never replaced. Entries are hash-chained, so one hash comparison shows whether two logs are
+//     identical up to an op-number.
+//   - A message that promises something (a view, an epoch, a log prefix) is sent only after that is persisted.
+//   - A primary "leads", that is, accepts proposals and reads, only after a quorum has the log that its view inherited.
+//   - A replica that finds a broken invariant stops (Replica.Failure).
+//
+// A "rule:" comment marks the code that implements a safety rule of rules.go.
+//
+// # Reading order
+//
+// Start with Replica.Step in replica.go and Replica.Process in ready.go. The paper's protocols are in:
+//
+//	normal.go            4.1  normal operation; progress.go tracks the backups
+//	view_change.go       4.2  view changes, and the probe that precedes them
+//	recovery.go          4.3  restart, recovery and repair
+//	checkpoint.go        5.1  checkpoints and log compaction
+//	state_transfer.go    5.2  state transfer
+//	reads.go, leases.go  6.3  linearizable reads
+//	reconfiguration.go   7    epochs; learner.go brings new members up to date
+//
+// The extensions, which docs/PAPER.md explains, are in handover.go, stale_reads.go, witness.go, rollback.go and
+// timeouts.go.
 package core

@@ -6,36 +6,36 @@ import (
 	"slices"
 )
 
-// setMembership makes a membership the present one.
+// setMembership makes m the current membership.
 func (r *Replica) setMembership(m Membership) {
-	r.membership, r.record = m, m.Encode()
+	r.membership, r.encodedMembership = m, m.Encode()
 	r.config.Members = m.IDs()
 	r.quorum = m.quorum()
 	r.others = slices.DeleteFunc(m.IDs(), func(id ReplicaID) bool { return id == r.config.Self })
-	r.member = r.belongs(&m)
-	r.keepInReach()
-	r.recontact = true
+	r.isMember = r.isMemberOf(&m)
+	r.retainOldContacts()
+	r.contactsChanged = true
 	r.setActive(&m)
-	r.forget()
+	r.resetPeerStates()
 }
 
-// Membership returns that of this replica's epoch, or of the last epoch that it knows.
+// Membership returns the membership of this replica's epoch, or of the last epoch that it knows.
 func (r *Replica) Membership() Membership { return r.membership }
 
-// endEpoch looks for a RECONFIGURATION in the newly committed entries, and enters the epoch that the last one begins
-// (VRR 7.1). It is called wherever the commit-number rises.
+// endEpoch enters a new epoch if the newly committed entries contain a RECONFIGURATION (VRR 7.1). It must be called
+// whenever the commit-number advances.
 func (r *Replica) endEpoch(from OpNumber) {
 	for op := r.commit; op >= from && op > r.log.base.Op; op-- {
 		if r.log.at(op).Kind != EntryReconfiguration {
 			continue
 		}
-		m, err := begunBy(r.log.at(op))
+		m, err := membershipAfter(r.log.at(op))
 		switch {
-		case op <= r.membership.Op: // the replica is in that epoch or a later one already, and had lost its log
+		case op <= r.membership.Op: // the replica had lost its log, and is already in that epoch or a later one
 		case err != nil || m.Epoch <= r.membership.Epoch:
 			r.fail("op-number %d is a RECONFIGURATION into epoch %d in epoch %d: %v", op, m.Epoch, r.membership.Epoch, err)
 		case r.log.last() > op: // rule: ReconfigurationIsLast
-			r.fail("epoch %d ends at op-number %d, and the log goes on to %d", r.membership.Epoch, op, r.log.last())
+			r.fail("epoch %d ends at op-number %d, but the log continues to %d", r.membership.Epoch, op, r.log.last())
 		default:
 			r.enterEpoch(m)
 		}
@@ -43,75 +43,74 @@ func (r *Replica) endEpoch(from OpNumber) {
 	}
 }
 
-// enterEpoch begins an epoch in its first view, with everything before it (VRR 7.1). The epoch is durable before any
-// message of it is sent. The views of the previous epoch no longer matter: those above the RECONFIGURATION inherited
-// it, and nothing was proposed after it.
+// enterEpoch starts an epoch in its first view, with the log up to its RECONFIGURATION (VRR 7.1). The epoch is durable
+// before any of its messages is sent. The views of the previous epoch no longer matter: any view after the
+// RECONFIGURATION's inherited that entry and proposed nothing.
 func (r *Replica) enterEpoch(m Membership) {
-	if p := r.primary; p != nil && !p.deaf && m.Op == r.log.last() {
-		// Tell the backups now, so that they need not wait for a time-out to learn that their epoch is over.
+	if p := r.primary; p != nil && !p.steppedDown && m.Op == r.log.last() {
+		// Tell the backups now, so that they need not time out to learn that their epoch is over.
 		r.broadcast(Message{Kind: KindCommit, Op: m.Op, Commit: r.commit, Round: p.round})
 	}
 	r.leaveEpoch()
 	r.setMembership(m)
-	r.entered = &r.membership
-	if r.heard.Epoch <= m.Epoch {
-		r.heard = Membership{}
+	r.enteredEpoch = &r.membership
+	if r.newerEpoch.Epoch <= m.Epoch {
+		r.newerEpoch = Membership{}
 	}
 	r.view, r.lastNormalView, r.attempts = m.View, m.View, 0
 	r.commitMax = r.commit
-	r.takeRole()
-	r.tellLearners()
+	r.assumeRole()
+	r.notifyLearners()
 	r.reportReconfiguration()
 }
 
-// leaveEpoch ends everything that is under way in an epoch.
+// leaveEpoch discards all protocol state of the current epoch.
 func (r *Replica) leaveEpoch() {
-	r.stopLeading()
+	r.clearPrimary()
 	if r.handover != nil {
 		r.endHandover(HandoverOvertaken)
 	}
-	r.viewChange, r.transfer, r.probe, r.recovery, r.learning, r.leaving = nil, nil, nil, nil, nil, nil
-	r.claims, r.spared = map[ReplicaID]ViewNumber{}, 0
+	r.viewChange, r.transfer, r.probe, r.recovery, r.committedFetch, r.departure = nil, nil, nil, nil, nil, nil
+	r.farViews, r.offloadedView = map[ReplicaID]ViewNumber{}, 0
 	r.leaveLeases()
 }
 
-// takeRole starts this replica's role in an epoch that it has just entered: as a member, as a joining replica, or as
-// one that is no longer a member.
-func (r *Replica) takeRole() {
+// assumeRole starts this replica's role in an epoch that it has just entered: member, learner or removed member.
+func (r *Replica) assumeRole() {
 	switch {
-	case r.joins():
+	case r.isJoining():
 		r.becomeTransitioning()
-	case r.outlived(&r.membership):
+	case r.isSuperseded(&r.membership):
 		r.status = StatusLeft
-	case !r.member:
+	case !r.isMember:
 		r.becomeLeaving()
 	case r.primaryOf(r.view) == r.config.Self && r.log.last() == r.membership.Op:
 		r.becomePrimary()
-		r.sayStarted()
+		r.sendEpochStarted()
 	case r.primaryOf(r.view) == r.config.Self:
-		// The epoch has gone on without its first primary: its first view is over.
+		// The epoch has made progress without its first primary, so its first view is over.
 		r.becomeViewChange(r.view + 1)
-		r.sayStarted()
+		r.sendEpochStarted()
 	default:
-		r.enterNormal(r.view)
-		r.acknowledge()
-		r.sayStarted()
+		r.becomeNormal(r.view)
+		r.sendPrepareOK()
+		r.sendEpochStarted()
 	}
 }
 
-// tellLearners tells the epoch to those that continue to learn: the replicas that they were told to ask may no longer
-// be members.
-func (r *Replica) tellLearners() {
+// notifyLearners announces the epoch to the remaining learners, because their configured sources may no longer be
+// members.
+func (r *Replica) notifyLearners() {
 	for i := range r.learners {
 		if r.membership.Has(r.learners[i].id) {
 			continue
 		}
-		r.send(r.learners[i].id, Message{Kind: KindStartEpoch, Membership: r.record})
+		r.send(r.learners[i].id, Message{Kind: KindStartEpoch, Membership: r.encodedMembership})
 	}
 }
 
-// sayStarted tells the replicas that are no longer members that this one has begun the epoch (VRR 7.1).
-func (r *Replica) sayStarted() {
+// sendEpochStarted tells the removed members that this replica has started the epoch (VRR 7.1).
+func (r *Replica) sendEpochStarted() {
 	for _, id := range r.membership.Previous {
 		if !r.membership.Has(id) {
 			r.send(id, Message{Kind: KindEpochStarted})
@@ -119,32 +118,32 @@ func (r *Replica) sayStarted() {
 	}
 }
 
-// leaving is the state of a replica that is no longer a member, until f'+1 of the new members have said that they
-// have begun (VRR 7.1): until then it may have entries that no other replica has.
-type leaving struct {
+// departure is the state of a removed member until f'+1 new members have sent EPOCHSTARTED (VRR 7.1). Until then it may
+// have entries that no other replica has.
+type departure struct {
 	started map[ReplicaID]bool
 	resend  int
 }
 
 func (r *Replica) becomeLeaving() {
 	r.status = StatusLeaving
-	r.leaving = &leaving{started: map[ReplicaID]bool{}}
-	r.tellMembers() // rule: OldMembersStay
+	r.departure = &departure{started: map[ReplicaID]bool{}}
+	r.announceEpoch() // rule: OldMembersStay
 }
 
-func (r *Replica) tellMembers() {
-	r.leaving.resend = 0
+func (r *Replica) announceEpoch() {
+	r.departure.resend = 0
 	for _, id := range r.others {
-		if !r.leaving.started[id] {
-			r.send(id, Message{Kind: KindStartEpoch, Membership: r.record})
+		if !r.departure.started[id] {
+			r.send(id, Message{Kind: KindStartEpoch, Membership: r.encodedMembership})
 		}
 	}
 }
 
 func (r *Replica) tickLeaving() {
-	if l := r.leaving; l != nil {
+	if l := r.departure; l != nil {
 		if l.resend++; l.resend >= r.config.ResendTicks {
-			r.tellMembers()
+			r.announceEpoch()
 		}
 	}
 }
@@ -164,80 +163,80 @@ func (r *Replica) stepEpoch(m *Message) {
 	}
 }
 
-// otherEpoch handles a message from another epoch without taking it into account: a replica of an earlier epoch is
-// told of this one, and one of a later epoch is asked about it (VRR 7.1).
-func (r *Replica) otherEpoch(m *Message) {
+// onOtherEpoch handles a message from another epoch without acting on its content. A sender in an earlier epoch is
+// notified of this one, and a sender in a later epoch is asked for its membership (VRR 7.1).
+func (r *Replica) onOtherEpoch(m *Message) {
 	if m.Epoch < r.membership.Epoch {
-		r.tellEpoch(m.From)
-	} else if r.mayTell(m.From) {
-		r.send(m.From, r.introduced(Message{Kind: KindGetCommitted}))
+		r.notifyEpoch(m.From)
+	} else if r.mayNotify(m.From) {
+		r.send(m.From, r.withProgress(Message{Kind: KindGetCommitted}))
 	}
 }
 
-// mayTell limits the messages to replicas in other epochs: one to each within ResendTicks, and a bounded number of
-// replicas.
-func (r *Replica) mayTell(to ReplicaID) bool {
-	if slices.Contains(r.told, to) || len(r.told) >= 2*MembersMax {
+// mayNotify rate-limits messages to replicas in other epochs: one per replica within ResendTicks, to a bounded number
+// of replicas.
+func (r *Replica) mayNotify(to ReplicaID) bool {
+	if slices.Contains(r.notified, to) || len(r.notified) >= 2*MembersMax {
 		return false
 	}
-	r.told = append(r.told, to)
+	r.notified = append(r.notified, to)
 	return true
 }
 
-// tellEpoch tells a replica about the newest epoch that this one knows.
-func (r *Replica) tellEpoch(to ReplicaID) {
-	if !r.mayTell(to) {
+// notifyEpoch sends a replica the newest epoch that this one knows.
+func (r *Replica) notifyEpoch(to ReplicaID) {
+	if !r.mayNotify(to) {
 		return
 	}
-	record := r.record
-	if r.heard.Epoch > r.membership.Epoch {
-		record = r.heard.Encode()
+	record := r.encodedMembership
+	if r.newerEpoch.Epoch > r.membership.Epoch {
+		record = r.newerEpoch.Encode()
 	}
 	r.send(to, Message{Kind: KindStartEpoch, Membership: record})
 }
 
-// onStartEpoch handles the news that an epoch has begun, which the old group has committed. A log that contains the
-// epoch's beginning is committed up to there; otherwise the replica fetches it (VRR 7.1).
+// onStartEpoch handles the announcement of an epoch whose RECONFIGURATION the old group has committed. If the log
+// contains that entry, the replica commits it; otherwise the replica fetches the log up to it (VRR 7.1).
 func (r *Replica) onStartEpoch(m *Message) {
-	told, _ := m.Membership.Decode()
+	announced, _ := m.Membership.Decode()
 	switch {
-	case told.Epoch < r.membership.Epoch:
-		r.tellEpoch(m.From)
+	case announced.Epoch < r.membership.Epoch:
+		r.notifyEpoch(m.From)
 		return
-	case told.Epoch == r.membership.Epoch:
-		r.keepInReach()
-		// A recovering replica had begun the epoch, and has lost data that the sender may have.
-		if r.member && r.status != StatusRecovering {
+	case announced.Epoch == r.membership.Epoch:
+		r.retainOldContacts()
+		// A recovering replica must not respond: the sender may have the last copy of entries that it lost.
+		if r.isMember && r.status != StatusRecovering {
 			r.send(m.From, Message{Kind: KindEpochStarted})
 		}
 		return
-	case told.Epoch <= r.heard.Epoch:
+	case announced.Epoch <= r.newerEpoch.Epoch:
 		return
 	}
-	if r.outlived(&told) {
-		r.becomeOutlived(told)
+	if r.isSuperseded(&announced) {
+		r.becomeSuperseded(announced)
 		return
 	}
 	if r.status == StatusLeaving || r.status == StatusLeft {
-		r.becomeLeft() // a later epoch follows only from one that has begun
+		r.becomeLeft() // a later epoch exists, so the one that removed this replica has started
 		return
 	}
-	r.heard, r.recontact = told, true
-	if hash, ok := r.log.hashAt(told.Op); ok && hash == told.Hash {
-		r.advanceCommit(told.Op)
+	r.newerEpoch, r.contactsChanged = announced, true
+	if hash, ok := r.log.hashAt(announced.Op); ok && hash == announced.Hash {
+		r.advanceCommit(announced.Op)
 		return
 	}
-	if r.learning != nil && r.status == StatusTransitioning && !r.fetching {
-		r.learning.from = m.From // the sender may be the new epoch's first primary, which everyone waits for
-		r.relearn()
+	if r.committedFetch != nil && r.status == StatusTransitioning && !r.fetchInFlight {
+		r.committedFetch.from = m.From // the sender may be the new epoch's first primary, which all replicas are waiting for
+		r.restartLearning()
 		return
 	}
 	r.learnFrom(m.From)
 }
 
-// onEpochStarted counts the members that have begun.
+// onEpochStarted counts the members that have started the epoch.
 func (r *Replica) onEpochStarted(m *Message) {
-	l := r.leaving
+	l := r.departure
 	switch {
 	case l == nil || m.Epoch < r.membership.Epoch:
 		return
@@ -249,14 +248,14 @@ func (r *Replica) onEpochStarted(m *Message) {
 		r.becomeLeft()
 		return
 	}
-	if r.begun(l.started) {
+	if r.epochHasStarted(l.started) {
 		r.becomeLeft()
 	}
 }
 
-func (r *Replica) becomeLeft() { r.status, r.leaving, r.learning = StatusLeft, nil, nil }
+func (r *Replica) becomeLeft() { r.status, r.departure, r.committedFetch = StatusLeft, nil, nil }
 
-// checkEpoch checks the messages between epochs, whose senders need not be members of this epoch.
+// checkEpoch validates the messages that cross epochs, whose senders need not be members.
 func (r *Replica) checkEpoch(m *Message) error {
 	switch {
 	case m.From == r.config.Self || m.From == 0:
@@ -267,18 +266,18 @@ func (r *Replica) checkEpoch(m *Message) error {
 		return fmt.Errorf("%w: %v with entries", ErrRefused, m.Kind)
 	}
 	if m.Kind == KindStartEpoch {
-		if told, err := m.Membership.Decode(); err != nil || told.Epoch == 0 {
-			return fmt.Errorf("%w: STARTEPOCH of epoch %d: %w", ErrRefused, told.Epoch, orNone(err))
+		if announced, err := m.Membership.Decode(); err != nil || announced.Epoch == 0 {
+			return fmt.Errorf("%w: STARTEPOCH of epoch %d: %w", ErrRefused, announced.Epoch, orFirstEpoch(err))
 		}
 	}
 	return checkEntries(m)
 }
 
-var errNone = errors.New("the first epoch begins by itself")
+var errFirstEpoch = errors.New("epoch 0 is never announced")
 
-func orNone(err error) error {
+func orFirstEpoch(err error) error {
 	if err == nil {
-		return errNone
+		return errFirstEpoch
 	}
 	return err
 }

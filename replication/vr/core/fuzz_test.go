@@ -17,33 +17,33 @@ func FuzzStep(f *testing.F) {
 	f.Add([]byte{7, 2, 1, 4, 4, 0, 0, 0, 4, 3, 9, 3, 2, 5, 255, 1, 0, 1, 6, 3, 3, 2, 255, 255, 255, 255, 255, 255, 32, 9}, uint8(0))
 	f.Add([]byte{2, 1, 1, 0, 0, 0, 0, 0, 64, 0, 2, 1, 1, 1, 0, 0, 0, 0, 128, 0, 4, 3, 1, 1, 0, 0, 1, 0, 0, 0}, uint8(1))
 	f.Add([]byte{13, 2, 1, 2, 1, 1, 0, 1, 3, 0, 13, 3, 1, 0, 0, 1, 0, 1, 3, 0, 9, 2, 1, 2, 1, 0, 0, 1, 6, 4, 12, 3, 4, 0, 0, 0, 9, 1, 0, 0}, uint8(3))
-	// Replica 3 answers the round of a handover that was asked for before, and the view is left.
+	// Replica 3 responds to the round of a pending handover, and the view change starts.
 	f.Add([]byte{4, 3, 1, 0, 0, 0, 1, 0, 96, 3, 7, 3, 2, 0, 0, 1, 0, 0, 0, 0}, uint8(1))
-	// A RECONFIGURATION is proposed, committed and left; a newcomer learns into its epoch; one hears of an epoch.
+	// A RECONFIGURATION is proposed and committed; a learner reaches its epoch; a member hears of an epoch.
 	f.Add([]byte{17, 3, 1, 1, 0, 0, 0, 0, 0, 0, 2, 1, 1, 0, 0, 0, 0, 0, 144, 2, 2, 1, 1, 1, 0, 0, 0, 0, 0, 0}, uint8(1))
 	f.Add([]byte{17, 3, 1, 3, 3, 0, 0, 0, 6, 131, 14, 18, 2, 0, 0, 0, 0, 0, 1, 131}, uint8(6))
 	f.Add([]byte{14, 18, 2, 0, 0, 0, 0, 0, 1, 131, 17, 18, 2, 3, 3, 0, 0, 0, 6, 131, 1, 18, 2, 4, 3, 0, 0, 3, 4, 129}, uint8(0))
-	// A newcomer is taught more than its teacher says is committed, and restarts.
+	// A learner is sent entries above the sender's commit-number, and restarts.
 	f.Add([]byte{17, 2, 127, 0, 0, 0, 0, 0, 6, 131, 1, 2, 1, 0, 0, 0, 0, 0, 80, 0}, uint8(6))
 	f.Fuzz(func(t *testing.T, script []byte, role uint8) {
-		b := newBench(t, 1+ReplicaID(role%3), Restored{})
+		b := newHarness(t, 1+ReplicaID(role%3), Restored{})
 		if role%3 == 1 {
 			b = primary2(t)
 		}
-		if role%6 >= 3 { // it has lost something
+		if role%6 >= 3 { // the replica has lost entries
 			b.log = entries("a", 1, 1)
 			b.hard = HardState{View: 1, LastNormalView: 1, Commit: OpNumber(role / 6 % 3)}
 			b.restart(Restored{HardState: b.hard, Entries: b.log, Recover: true})
-			b.act()
+			b.drain()
 		}
 		switch role % 7 {
 		case 5:
 			b = wiped3(t, Restored{})
 		case 6:
-			b = newcomer4(t, Restored{})
+			b = learner4(t, Restored{})
 		}
 		ended, next := epochLog(membersOf(1, 3, 4), []ReplicaID{1, 2, 3}, 2)
-		other, _ := epochLog(raised3(1), []ReplicaID{1, 2, 3}, 3)
+		other, _ := epochLog(withIncarnation3(1), []ReplicaID{1, 2, 3}, 3)
 		logs := [4][]Entry{entries("a", 1, 1, 2, 2, 3), entries("b", 1, 2, 2, 3, 3), ended, other}
 		for ; len(script) >= 10; script = script[10:] {
 			fuzzAct(b, script)
@@ -56,19 +56,19 @@ func FuzzStep(f *testing.F) {
 			if errors.Is(err, ErrRefused) {
 				require.Equal(t, before, b.Status(), "a refused message has an effect")
 			}
-			b.act()
+			b.drain()
 			fuzzCheck(b, before)
 		}
 	})
 }
 
-// fuzzAct lets something else happen before the message: a tick, a restart, a proposal, a read, a handover.
-func fuzzAct(b *bench, script []byte) {
+// fuzzAct injects another event before the message: a tick, a restart, a proposal, a read or a handover.
+func fuzzAct(b *harness, script []byte) {
 	switch script[8] >> 4 {
 	case 1:
 		b.Tick()
 	case 2, 5:
-		// The only member of its group is not started again when it has lost something.
+		// A group of one cannot restart after losing entries.
 		lost := script[8]>>4 == 5 && len(b.others) > 0
 		b.restart(Restored{HardState: b.hard, Entries: b.log, Recover: lost})
 		b.committed = nil
@@ -85,16 +85,16 @@ func fuzzAct(b *bench, script []byte) {
 	case 11:
 		b.SetTime(b.leasing.now + uint64(script[9]))
 		_ = b.ReadStale(b.leasing.now<<8, uint64(script[8]))
-		b.SetTime(b.leasing.now + 1) // each has a token of its own
+		b.SetTime(b.leasing.now + 1) // keeps the tokens distinct
 	case 9:
 		_, _ = b.Reconfigure(membersOf([][]ReplicaID{{1, 2}, {1, 3}, {2}, {1, 2, 3, 4}, {1, 3, 4}}[script[9]%5]...), false)
 	case 10:
-		_, _ = b.Reconfigure(raised3(uint64(script[9]%4)), false)
+		_, _ = b.Reconfigure(withIncarnation3(uint64(script[9]%4)), false)
 	}
 }
 
-// fuzzMessage makes a message that is likely to be read further than to its first wrong field.
-func fuzzMessage(b *bench, script []byte, log []Entry) Message {
+// fuzzMessage makes a message that is likely to pass validation.
+func fuzzMessage(b *harness, script []byte, log []Entry) Message {
 	number := func(at int) uint64 {
 		if script[at] >= 250 {
 			return math.MaxUint64 >> (2 * (255 - script[at]))
@@ -112,7 +112,7 @@ func fuzzMessage(b *bench, script []byte, log []Entry) Message {
 	if b.recovery != nil && script[8]&2 == 2 && m.Kind == KindRecoveryResponse {
 		m.Nonce, m.LastNormalView = b.recovery.nonce, m.View
 	}
-	if l := b.learning; l != nil && script[8]&2 == 2 && m.Kind == KindNewCommitted {
+	if l := b.committedFetch; l != nil && script[8]&2 == 2 && m.Kind == KindNewCommitted {
 		m.From, m.Nonce = l.from, l.nonce
 	}
 	if first, count := min(int(script[7]%5), len(log)), int(script[9]%5); script[8]&4 == 4 {
@@ -126,7 +126,7 @@ func fuzzMessage(b *bench, script []byte, log []Entry) Message {
 	return m
 }
 
-func fuzzCheck(b *bench, before ReplicaStatus) {
+func fuzzCheck(b *harness, before ReplicaStatus) {
 	b.Helper()
 	status := b.Status()
 	for i := range b.committed {

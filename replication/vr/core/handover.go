@@ -10,8 +10,8 @@ import (
 var (
 	// ErrNoMember: the target is not another member of the group.
 	ErrNoMember = errors.New("vr: no such member to hand over to")
-	// ErrHandingOver: another handover is under way.
-	ErrHandingOver = errors.New("vr: a handover is under way already")
+	// ErrHandingOver: another handover is in progress.
+	ErrHandingOver = errors.New("vr: a handover is already in progress")
 )
 
 // HandoverOutcome is how a handover ended.
@@ -23,12 +23,12 @@ const (
 	HandoverDone HandoverOutcome = iota + 1
 	// HandoverBehind: the target did not catch up in time. This replica is still the primary of View.
 	HandoverBehind
-	// HandoverOvertaken: this replica lost its view in another way, or another replica than the target became
+	// HandoverOvertaken: this replica lost its view for another reason, or a replica other than the target became
 	// primary.
 	HandoverOvertaken
 	// HandoverCancelled: CancelHandover was called in time. This replica is still the primary of View.
 	HandoverCancelled
-	// HandoverUnknown: CancelHandover was called after the view had been left.
+	// HandoverUnknown: CancelHandover was called after the view change had started.
 	HandoverUnknown
 )
 
@@ -48,41 +48,40 @@ type Handover struct {
 	View    ViewNumber
 }
 
-// handoverPatience: a primary waits for its target to catch up for this many of the longest time-outs. It serves
-// meanwhile.
-const handoverPatience = 4
+// handoverTimeouts is for how many times ViewChangeTicksMax a primary waits for its target to catch up. The primary
+// keeps serving meanwhile.
+const handoverTimeouts = 4
 
-// handingOver is the state of a handover. Handovers are not in the paper (docs/DIVERGENCE.md): the primary itself
-// starts a view change into a view whose primary is the target. That view change alone ensures safety. The steps
-// before it only make sure that every accepted proposal is answered, and that the new primary need not fetch
-// anything.
-type handingOver struct {
+// handoverState is the state of a handover, an extension of the paper (docs/PAPER.md). The primary starts a view change
+// to a view whose primary is the target, and that view change alone ensures safety. The earlier phases only ensure that
+// every accepted proposal gets a result and that the new primary need not fetch entries.
+type handoverState struct {
 	to   ReplicaID // 0: the most caught-up backup
 	from ViewNumber
-	// round is that of a COMMIT sent at the beginning of the handover: a backup that has not answered it may be dead.
+	// round is the round started with the handover. A backup that has not responded to it may be down.
 	round uint64
-	// sealed: new proposals are refused, and the accepted ones are being finished.
+	// sealed means that new proposals are refused while the accepted ones complete.
 	sealed bool
-	ticks  int // in the present step: serving, or sealed
-	// view is the view that this replica has changed to; 0 before.
+	ticks  int // in the current phase: serving or sealed
+	// view is the target's view, or 0 until the view change starts.
 	view ViewNumber
 }
 
-// HandOver hands the primary's role over to another replica, or, if to is 0, to the most caught-up backup. The field
-// Handover of a later Ready has the result. Errors are ErrNotPrimary, ErrNoMember, ErrHandingOver, ErrReconfiguring
-// and ErrStopped.
+// HandOver transfers the primary's role to another replica or, if to is 0, to the most up-to-date backup. A later
+// Ready.Handover has the result. Errors are ErrNotPrimary, ErrNoMember, ErrHandingOver, ErrReconfiguring and
+// ErrStopped.
 func (r *Replica) HandOver(to ReplicaID) error {
 	switch {
 	case r.failure != nil:
 		return ErrStopped
 	case !r.leads:
 		return fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.primaryOf(r.view))
-	case r.handover != nil || r.handedOver != nil:
+	case r.handover != nil || r.handoverResult != nil:
 		return ErrHandingOver
 	case r.endsEpoch():
 		return ErrReconfiguring
 	case to == r.config.Self:
-		r.handedOver = &Handover{Outcome: HandoverDone, To: to, View: r.view} // it is the primary already
+		r.handoverResult = &Handover{Outcome: HandoverDone, To: to, View: r.view} // already the primary
 		return nil
 	case r.membership.IsWitness(to):
 		return fmt.Errorf("%w: replica %d is a witness, which has no state and never leads", ErrNoMember, to)
@@ -91,13 +90,13 @@ func (r *Replica) HandOver(to ReplicaID) error {
 	}
 	p := r.primary
 	p.round++
-	r.handover = &handingOver{to: to, from: r.view, round: p.round}
+	r.handover = &handoverState{to: to, from: r.view, round: p.round}
 	r.sendRound()
 	return nil
 }
 
-// PassOn makes a primary that leads but cannot serve change to the view of the next member with a state. That member
-// may still commit the proposals that this replica accepted and did not commit.
+// YieldPrimary starts a view change to the next active member. The driver calls it when the primary leads but cannot
+// serve. The next primary may still commit this replica's uncommitted proposals.
 func (r *Replica) PassOn() {
 	if r.failure != nil || !r.leads || r.handover != nil || r.endsEpoch() || len(r.sources) == 0 {
 		return
@@ -109,7 +108,7 @@ func (r *Replica) PassOn() {
 	r.becomeViewChange(next)
 }
 
-// CancelHandover gives up the present handover, if there is one.
+// CancelHandover cancels the handover in progress, if any.
 func (r *Replica) CancelHandover() {
 	switch {
 	case r.handover == nil || r.failure != nil:
@@ -121,12 +120,12 @@ func (r *Replica) CancelHandover() {
 }
 
 func (r *Replica) endHandover(outcome HandoverOutcome) {
-	r.handedOver = &Handover{Outcome: outcome, To: r.handover.to, View: r.view}
+	r.handoverResult = &Handover{Outcome: outcome, To: r.handover.to, View: r.view}
 	r.handover = nil
 }
 
-// Redirect returns the view and its primary, for requests that this replica does not accept. The primary is 0 if it
-// is not known, is about to hand over, or if its epoch is about to end.
+// Redirect returns the view and its primary, for requests that this replica refuses. The primary is 0 if it is unknown
+// or about to hand over, or if the epoch is about to end.
 func (r *Replica) Redirect() (ViewNumber, ReplicaID) {
 	if r.sealed() && r.handover.view == 0 || r.leads && r.endsEpoch() {
 		return r.view, 0
@@ -134,29 +133,29 @@ func (r *Replica) Redirect() (ViewNumber, ReplicaID) {
 	return r.view, r.primaryOf(r.view)
 }
 
-// sealed reports whether this primary takes no proposals because it is about to hand over.
+// sealed reports whether this primary refuses proposals because it is about to hand over.
 func (r *Replica) sealed() bool { return r.handover != nil && r.handover.sealed }
 
-// tickHandover limits each step of a handover. While the primary is sealed, the group serves no requests, so that
-// step may not last longer than it would take the group to notice a lost primary.
+// tickHandover times out each phase of a handover. The group serves no requests while the primary is sealed, so that
+// phase may last no longer than the detection of a failed primary would.
 func (r *Replica) tickHandover() {
 	h := r.handover
 	if h == nil || h.view > 0 {
 		return
 	}
-	most := handoverPatience * r.config.ViewChangeTicksMax
+	most := handoverTimeouts * r.config.ViewChangeTicksMax
 	if h.sealed {
 		most = r.timeoutMin()
 	}
 	if h.ticks++; h.ticks >= most {
 		if h.sealed {
-			r.pace.lengthen(r.pace.slower + 1) // round trips may take longer than assumed; this gives the next attempt more time
+			r.backoff.raiseTo(r.backoff.doublings + 1) // round trips may be slower than assumed, so give the next attempt more time
 		}
 		r.endHandover(HandoverBehind)
 	}
 }
 
-// advanceHandover takes the next step of a handover when that is possible.
+// advanceHandover moves a handover to its next phase, if possible.
 func (r *Replica) advanceHandover() {
 	h := r.handover
 	switch {
@@ -170,10 +169,10 @@ func (r *Replica) advanceHandover() {
 	}
 }
 
-// finishProposals seals the primary once the target has everything that is committed, so that only operations in
-// flight remain. It leaves the view once these are committed, applied here and acknowledged by the target.
+// finishProposals seals the primary once the target has all committed entries, so that only operations in flight
+// remain. It starts the view change once those are committed, applied here and acknowledged by the target.
 func (r *Replica) finishProposals() {
-	target := r.successor()
+	target := r.chooseSuccessor()
 	if target == nil || target.match < r.commit {
 		return
 	}
@@ -188,9 +187,9 @@ func (r *Replica) finishProposals() {
 	r.becomeViewChange(h.view)
 }
 
-// successor returns the backup to hand over to, which must have answered since the handover began; nil: none yet.
-func (r *Replica) successor() *backup {
-	var best *backup
+// chooseSuccessor returns the backup to hand over to, or nil if no candidate has responded since the handover began.
+func (r *Replica) chooseSuccessor() *progress {
+	var best *progress
 	for i := range r.primary.backups {
 		b := &r.primary.backups[i]
 		wanted := r.handover.to == 0 || r.handover.to == b.id
@@ -201,8 +200,8 @@ func (r *Replica) successor() *backup {
 	return best
 }
 
-// nextViewOf returns the next view whose primary is that member. It is fewer views ahead than the group has members,
-// so all replicas follow at once.
+// nextViewOf returns the next view whose primary is the given member. That view is fewer views ahead than the group has
+// members, so all replicas accept it at once.
 func (r *Replica) nextViewOf(member ReplicaID) ViewNumber {
 	view := r.view + 1
 	for r.primaryOf(view) != member {
@@ -211,7 +210,7 @@ func (r *Replica) nextViewOf(member ReplicaID) ViewNumber {
 	return view
 }
 
-// awaitSuccessor waits until this replica is normal again: then it knows which replica became primary.
+// awaitSuccessor ends the handover once this replica is normal again, and so knows the new primary.
 func (r *Replica) awaitSuccessor() {
 	switch {
 	case r.status != StatusNormal:

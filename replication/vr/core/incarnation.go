@@ -5,56 +5,56 @@ import (
 	"fmt"
 )
 
-// A replica that has lost its storage, or whose storage is an old copy, has forgotten what it acknowledged and
-// promised. Its id alone does not show that (Michael et al., DISC 2017). So it comes back with a larger incarnation.
-// Apart from its id, such a replica is treated like a new one: it fetches what is committed, and counts in no epoch
-// before the one whose RECONFIGURATION names its incarnation. That RECONFIGURATION is committed without it, by
-// replicas one of which is in every quorum that could still rely on what the replica has forgotten.
+// A replica whose storage is lost, or restored from an old copy, has forgotten what it acknowledged and promised, and
+// its id alone does not reveal that (Michael et al., DISC 2017). It therefore rejoins with a larger incarnation and is
+// treated as a new replica: it fetches the committed log, and does not count until a RECONFIGURATION names its
+// incarnation. That RECONFIGURATION is committed without it, by replicas that intersect every quorum that could still
+// rely on the forgotten state.
 
-// ErrIncarnation means that the message is from a past incarnation. It comes together with ErrRefused.
-var ErrIncarnation = errors.New("incarnation that is over")
+// ErrIncarnation accompanies ErrRefused for a message from an earlier incarnation of a member.
+var ErrIncarnation = errors.New("superseded incarnation")
 
-// belongs reports whether this replica, with its incarnation, is a member.
-func (r *Replica) belongs(m *Membership) bool {
+// isMemberOf reports whether this incarnation of the replica is a member.
+func (r *Replica) isMemberOf(m *Membership) bool {
 	member, found := m.Member(r.config.Self)
 	return found && member.Incarnation == r.config.Incarnation // rule: Incarnation
 }
 
-// joins reports whether this replica is not a member yet. An id that is at most LargestID was a member's, and can
-// only come back as a later incarnation of a member.
-func (r *Replica) joins() bool {
+// isJoining reports whether this replica has yet to become a member. An id up to LargestID has been used, and can
+// return only as a later incarnation of a current member.
+func (r *Replica) isJoining() bool {
 	member, found := r.membership.Member(r.config.Self)
 	switch {
-	case r.member:
+	case r.isMember:
 		return false
 	case found:
 		return member.Incarnation < r.config.Incarnation
-	case r.record == "" && r.config.Incarnation > 0:
-		return true // it was not told what became of its id
+	case r.encodedMembership == "" && r.config.Incarnation > 0:
+		return true // it does not know yet whether its id is still a member's
 	default:
 		return r.config.Self > r.membership.LargestID
 	}
 }
 
-// outlived reports whether a later incarnation of this replica is a member, so that this one is over.
-func (r *Replica) outlived(m *Membership) bool {
+// isSuperseded reports whether a later incarnation of this replica is a member.
+func (r *Replica) isSuperseded(m *Membership) bool {
 	member, found := m.Member(r.config.Self)
 	return found && member.Incarnation > r.config.Incarnation // rule: Incarnation
 }
 
-// becomeOutlived enters an epoch in which another incarnation has this replica's id. This replica has then left: its
-// log is of no use to the others.
-func (r *Replica) becomeOutlived(m Membership) {
+// becomeSuperseded enters an epoch in which a later incarnation has this replica's id. The replica leaves at once,
+// since the others do not need its log.
+func (r *Replica) becomeSuperseded(m Membership) {
 	r.leaveEpoch()
 	r.setMembership(m)
-	r.entered, r.heard = &r.membership, Membership{}
+	r.enteredEpoch, r.newerEpoch = &r.membership, Membership{}
 	r.view, r.lastNormalView, r.attempts = m.View, m.View, 0
 	r.commitMax = r.commit
 	r.status = StatusLeft
 }
 
-// checkIncarnation refuses messages from an earlier incarnation of a member, and from a later one that is not a
-// member yet, except those that any joining replica may send.
+// checkIncarnation refuses messages from an earlier incarnation of a member. From a later incarnation that is not a
+// member yet, it accepts only the messages that any learner may send.
 func (r *Replica) checkIncarnation(m *Message) error {
 	member, found := r.membership.Member(m.From)
 	switch {

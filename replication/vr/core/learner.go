@@ -2,165 +2,163 @@ package core
 
 import "slices"
 
-// learning is how a replica fetches committed entries that it cannot get as a member, because it is not one yet, or
-// has only heard of a newer epoch. Committed entries are the same in every epoch, so any replica may answer.
-type learning struct {
+// committedFetch fetches committed entries for a replica that cannot use a state transfer, because it is not a member
+// yet or is in an earlier epoch. Committed entries are the same in every epoch, so any replica may respond.
+type committedFetch struct {
 	from ReplicaID
-	question
-	// A member of an earlier epoch keeps its log until everything up to the beginning of the new epoch has arrived,
-	// since its own epoch may still need the log. Meanwhile the new entries are in the buffer, which begins after
-	// below and ends where the new epoch begins.
+	pendingRequest
+	// A member of an earlier epoch keeps its log, which that epoch may still need, until all entries up to the start of
+	// the new epoch have arrived. Meanwhile buffer collects the entries after the op-number below.
 	below  OpNumber
 	buffer []Entry
 }
 
-// learner is what a member knows about a replica that is to become one.
+// learner is a member's record of a replica that wants to join.
 type learner struct {
 	id          ReplicaID
 	incarnation uint64
 	witness     bool
-	kept        OpNumber // the beginning of its log
+	logBase     OpNumber // the op-number before its first entry
 	op          OpNumber // the last op-number that it knows to be committed
-	quiet       int
+	idleTicks   int
 }
 
-// becomeTransitioning begins to learn, in order to become a member. Until then the replica takes no part in the
-// protocol.
+// becomeTransitioning makes the replica a learner. It does not participate in the protocol until it is a member.
 func (r *Replica) becomeTransitioning() {
 	r.status = StatusTransitioning
-	teachers := r.others
-	if len(teachers) == 0 {
-		teachers = r.teachers()
+	sources := r.others
+	if len(sources) == 0 {
+		sources = r.learnSources()
 	}
-	if len(teachers) > 0 {
-		r.learnFrom(teachers[r.config.Rand()%uint64(len(teachers))])
+	if len(sources) > 0 {
+		r.learnFrom(sources[r.config.Rand()%uint64(len(sources))])
 	}
 }
 
-// behind reports whether entries up to an epoch's beginning are missing here: of an epoch that this replica is to
-// enter, or of one that it leaves to others and whose beginning it has lost.
-func (r *Replica) behind() bool {
+// lacksEpochStart reports whether the log ends before the RECONFIGURATION of an epoch that matters to this replica: a
+// newer epoch that it has heard of, or the epoch that removed it.
+func (r *Replica) lacksEpochStart() bool {
 	switch r.status {
 	case StatusTransitioning, StatusLeft, StatusStopped:
 		return false
 	case StatusLeaving:
 		return r.commit < r.membership.Op
 	default:
-		return r.heard.Epoch > r.membership.Epoch
+		return r.newerEpoch.Epoch > r.membership.Epoch
 	}
 }
 
-// beginning returns the membership up to whose op-number a replica that is behind wants the log.
-func (r *Replica) beginning() *Membership {
-	if r.heard.Epoch > r.membership.Epoch && r.status != StatusLeaving {
-		return &r.heard
+// targetEpoch returns the epoch whose RECONFIGURATION the replica is fetching.
+func (r *Replica) targetEpoch() *Membership {
+	if r.newerEpoch.Epoch > r.membership.Epoch && r.status != StatusLeaving {
+		return &r.newerEpoch
 	}
 	return &r.membership
 }
 
-// teachers returns the replicas that may be asked: the members of the newest known epoch, and those of the previous
-// one.
-func (r *Replica) teachers() []ReplicaID {
-	newest := r.beginning()
+// learnSources returns the replicas to fetch committed entries from: the members of the newest known epoch and of the
+// one before.
+func (r *Replica) learnSources() []ReplicaID {
+	newest := r.targetEpoch()
 	ids := append(append(newest.IDs(), newest.Previous...), r.others...)
 	slices.Sort(ids)
 	self := func(id ReplicaID) bool { return id == r.config.Self }
 	if ids = slices.DeleteFunc(slices.Compact(ids), self); len(ids) > 0 {
 		return ids
 	}
-	return slices.DeleteFunc(slices.Clone(r.advised), self) // the only member that it knows is its own earlier incarnation
+	return slices.DeleteFunc(slices.Clone(r.seedMembers), self) // the only known member is this replica's earlier incarnation
 }
 
-// learnFrom begins to ask, if that has not begun yet.
+// learnFrom starts to fetch committed entries, unless a fetch is in progress.
 func (r *Replica) learnFrom(from ReplicaID) {
-	if r.learning == nil {
-		r.learning = &learning{from: from}
-		r.relearn()
+	if r.committedFetch == nil {
+		r.committedFetch = &committedFetch{from: from}
+		r.restartLearning()
 	}
 }
 
-// relearn asks again, starting from this replica's own state.
-func (r *Replica) relearn() {
-	r.learning.below, r.learning.buffer = r.commit, nil
-	r.askCommitted()
+// restartLearning discards the buffer and fetches from the commit-number on.
+func (r *Replica) restartLearning() {
+	r.committedFetch.below, r.committedFetch.buffer = r.commit, nil
+	r.sendGetCommitted()
 }
 
-// askCommitted asks one replica for what is missing. A replica that is to become a member tells all others its
-// progress.
-func (r *Replica) askCommitted() {
-	l := r.learning
-	if r.fetching {
+// sendGetCommitted requests the missing entries from one replica. A learner also reports its progress to all the
+// others.
+func (r *Replica) sendGetCommitted() {
+	l := r.committedFetch
+	if r.fetchInFlight {
 		return
 	}
 	first := r.commit + 1
-	if r.behind() {
+	if r.lacksEpochStart() {
 		first = l.below + OpNumber(len(l.buffer)) + 1
 	}
-	l.ask(first, r.config.Rand)
-	r.send(l.from, r.introduced(Message{Kind: KindGetCommitted, First: first, Nonce: l.nonce}))
+	l.open(first, r.config.Rand)
+	r.send(l.from, r.withProgress(Message{Kind: KindGetCommitted, First: first, Nonce: l.nonce}))
 	if r.status == StatusTransitioning {
-		r.tellTeachers(l.from)
+		r.reportProgress(l.from)
 	}
 }
 
-// introduced completes a GETCOMMITTED with data about its sender. For a joining replica, entries above the
-// commit-number do not count: an earlier incarnation may have left them, from an abandoned branch of the log.
-func (r *Replica) introduced(m Message) Message {
+// withProgress adds the sender's progress to a GETCOMMITTED. A learner reports only committed entries, because later
+// ones may be an abandoned branch left by an earlier incarnation.
+func (r *Replica) withProgress(m Message) Message {
 	if m.Op = r.log.last(); r.status == StatusTransitioning {
 		m.Op, m.Kept, m.Agree = r.commit, r.log.base.Op, r.config.Witness
 	}
 	return m
 }
 
-// tellTeachers tells all but one of them this joining replica's progress, often enough to count as heard from.
-func (r *Replica) tellTeachers(but ReplicaID) {
-	for _, id := range r.teachers() {
+// reportProgress sends this learner's progress to all sources except one, so that they count it as reachable.
+func (r *Replica) reportProgress(but ReplicaID) {
+	for _, id := range r.learnSources() {
 		if id != but {
-			r.send(id, r.introduced(Message{Kind: KindGetCommitted}))
+			r.send(id, r.withProgress(Message{Kind: KindGetCommitted}))
 		}
 	}
 }
 
-// tickLearning asks another replica if there is no answer, and asks regularly for new entries.
+// tickLearning expires idle learners, polls for new entries, and retries with another source if there is no response.
 func (r *Replica) tickLearning() {
 	for i := range r.learners {
-		r.learners[i].quiet++
+		r.learners[i].idleTicks++
 	}
-	r.learners = slices.DeleteFunc(r.learners, func(l learner) bool { return l.quiet >= r.config.ViewChangeTicksMax })
-	if r.toldTicks++; r.toldTicks >= r.config.ResendTicks {
-		r.toldTicks, r.told = 0, nil
+	r.learners = slices.DeleteFunc(r.learners, func(l learner) bool { return l.idleTicks >= r.config.ViewChangeTicksMax })
+	if r.notifiedTicks++; r.notifiedTicks >= r.config.ResendTicks {
+		r.notifiedTicks, r.notified = 0, nil
 	}
-	l := r.learning
-	if l == nil && r.behind() {
-		r.learnFrom(r.teachers()[0])
+	l := r.committedFetch
+	if l == nil && r.lacksEpochStart() {
+		r.learnFrom(r.learnSources()[0])
 		return
 	}
-	if l == nil || r.fetching {
+	if l == nil || r.fetchInFlight {
 		return
 	}
 	if !l.due(r.config.ResendTicks) {
 		if r.status == StatusTransitioning && l.ticks%r.config.ResendTicks == 0 {
-			r.tellTeachers(0)
+			r.reportProgress(0)
 		}
 		return
 	}
-	teachers := r.teachers()
-	at := slices.Index(teachers, l.from)
-	l.from = teachers[(at+1)%len(teachers)]
+	sources := r.learnSources()
+	at := slices.Index(sources, l.from)
+	l.from = sources[(at+1)%len(sources)]
 	if len(l.buffer) == 0 {
-		r.relearn()
+		r.restartLearning()
 		return
 	}
-	r.askCommitted()
+	r.sendGetCommitted()
 }
 
-// onGetCommitted answers with committed entries only. If First is 0, nothing is asked for; a replica of an earlier
-// epoch then wants to know about this epoch.
+// onGetCommitted responds with committed entries only. A message with First 0 requests no entries: it reports a
+// learner's progress, or asks for this epoch's membership.
 func (r *Replica) onGetCommitted(m *Message) {
-	r.noteLearner(m)
+	r.recordLearner(m)
 	if m.First == 0 {
-		if m.Epoch < r.membership.Epoch && r.mayTell(m.From) {
-			r.send(m.From, Message{Kind: KindStartEpoch, Membership: r.record})
+		if m.Epoch < r.membership.Epoch && r.mayNotify(m.From) {
+			r.send(m.From, Message{Kind: KindStartEpoch, Membership: r.encodedMembership})
 		}
 		return
 	}
@@ -168,30 +166,30 @@ func (r *Replica) onGetCommitted(m *Message) {
 		return
 	}
 	if m.Epoch < r.membership.Epoch {
-		// This is sent before the answer. The answer may lead the receiver into an epoch whose members have new
-		// addresses since, and now it knows them.
-		r.send(m.From, Message{Kind: KindStartEpoch, Membership: r.record})
+		// Send the newest addresses first: the response may lead the receiver into an intermediate epoch whose
+		// addresses are out of date.
+		r.send(m.From, Message{Kind: KindStartEpoch, Membership: r.encodedMembership})
 	}
 	last := r.commit // rule: LearnCommitted
-	answer := Message{Kind: KindNewCommitted, Nonce: m.Nonce, Commit: last, First: m.First}
+	response := Message{Kind: KindNewCommitted, Nonce: m.Nonce, Commit: last, First: m.First}
 	switch {
 	case m.First > last:
 	case m.First <= r.log.base.Op:
 		given, ok := r.checkpointFor(m)
-		if answer.Checkpoint = given; !ok {
+		if response.Checkpoint = given; !ok {
 			return
 		}
 	default:
-		answer.Entries = r.log.batch(m.First, r.config.BatchEntriesMax, r.config.BatchBytesMax)
-		answer.Entries = answer.Entries[:min(OpNumber(len(answer.Entries)), last-m.First+1)]
-		answer.PreviousHash, _ = r.log.hashAt(m.First - 1)
+		response.Entries = r.log.batch(m.First, r.config.BatchEntriesMax, r.config.BatchBytesMax)
+		response.Entries = response.Entries[:min(OpNumber(len(response.Entries)), last-m.First+1)]
+		response.PreviousHash, _ = r.log.hashAt(m.First - 1)
 	}
-	r.send(m.From, answer)
+	r.send(m.From, response)
 }
 
-// noteLearner records the progress of a replica that wants to become a member, for a bounded number of them. For each
-// id it keeps only the latest incarnation.
-func (r *Replica) noteLearner(m *Message) {
+// recordLearner records a learner's progress. It tracks a bounded number of learners, and only the latest incarnation
+// of each id.
+func (r *Replica) recordLearner(m *Message) {
 	member, found := r.membership.Member(m.From)
 	if found && m.Incarnation <= member.Incarnation || !found && m.From <= r.membership.LargestID {
 		return
@@ -205,31 +203,31 @@ func (r *Replica) noteLearner(m *Message) {
 		r.learners = append(r.learners, learner{id: m.From})
 	}
 	if m.Incarnation >= r.learners[at].incarnation {
-		r.learners[at] = learner{id: m.From, incarnation: m.Incarnation, witness: m.Agree, kept: m.Kept, op: m.Op}
+		r.learners[at] = learner{id: m.From, incarnation: m.Incarnation, witness: m.Agree, logBase: m.Kept, op: m.Op}
 	}
 }
 
-// onNewCommitted handles the answer to the open question.
+// onNewCommitted handles the response to the pending GETCOMMITTED.
 func (r *Replica) onNewCommitted(m *Message) {
-	l := r.learning
-	if l == nil || r.fetching || !l.answers(m, r.config.ResendTicks) {
+	l := r.committedFetch
+	if l == nil || r.fetchInFlight || !l.accept(m, r.config.ResendTicks) {
 		return
 	}
 	l.from = m.From
 	switch {
 	case m.Checkpoint.Op > 0:
 		r.fetchCheckpoint(m)
-	case len(m.Entries) == 0: // nothing new; ask again later
-	case r.behind():
-		r.buffer(m)
+	case len(m.Entries) == 0: // nothing new; poll again later
+	case r.lacksEpochStart():
+		r.bufferCommitted(m)
 	default:
-		r.learn(m)
+		r.appendCommitted(m)
 	}
 }
 
-// buffer collects committed entries up to the beginning of the new epoch, and then enters that epoch with them.
-func (r *Replica) buffer(m *Message) {
-	l, until := r.learning, r.beginning()
+// bufferCommitted collects committed entries up to the start of the new epoch, and then enters that epoch.
+func (r *Replica) bufferCommitted(m *Message) {
+	l, until := r.committedFetch, r.targetEpoch()
 	if m.First != l.below+OpNumber(len(l.buffer))+1 {
 		return
 	}
@@ -238,13 +236,13 @@ func (r *Replica) buffer(m *Message) {
 		previous, known = l.buffer[last].Hash, true
 	}
 	if known && previous != m.PreviousHash {
-		r.contradiction(m.First-1, m.PreviousHash, m.View)
-		r.learning = nil
+		r.failOnConflict(m.First-1, m.PreviousHash, m.View)
+		r.committedFetch = nil
 		return
 	}
 	l.buffer = append(l.buffer, m.Entries...)
 	if l.below+OpNumber(len(l.buffer)) < until.Op {
-		r.askCommitted()
+		r.sendGetCommitted()
 		return
 	}
 	entries := l.buffer[:until.Op-l.below]
@@ -255,32 +253,31 @@ func (r *Replica) buffer(m *Message) {
 	if have := r.commit - l.below; have > 0 {
 		// This replica's epoch has committed some of these entries meanwhile.
 		if own, ok := r.log.hashAt(r.commit); ok && own != entries[have-1].Hash {
-			r.contradiction(r.commit, entries[have-1].Hash, m.View)
-			r.learning = nil
+			r.failOnConflict(r.commit, entries[have-1].Hash, m.View)
+			r.committedFetch = nil
 			return
 		}
 		entries = entries[have:]
 	}
-	r.takeBeginning(entries, until.Op)
+	r.installEpochStart(entries, until.Op)
 }
 
-// takeBeginning replaces the log above the commit-number with entries, and enters the epoch that they lead to, in one
-// step.
-func (r *Replica) takeBeginning(entries []Entry, last OpNumber) {
-	r.abdicate()
+// installEpochStart atomically replaces the log above the commit-number and enters the epoch that the entries start.
+func (r *Replica) installEpochStart(entries []Entry, last OpNumber) {
+	r.stepDown()
 	r.replaceAbove(r.commit, entries)
-	r.learning = nil
+	r.committedFetch = nil
 	if r.failure == nil {
 		r.advanceCommit(last)
 	}
 }
 
-// learn accepts committed entries as they arrive, one epoch after the other. In the first epoch that has this replica
-// as a member, it becomes an ordinary member, with a log that ends at the epoch's beginning.
-func (r *Replica) learn(m *Message) {
+// appendCommitted appends a learner's committed entries as they arrive, one epoch at a time. In the first epoch that
+// includes it, the learner becomes an ordinary member whose log ends at the RECONFIGURATION.
+func (r *Replica) appendCommitted(m *Message) {
 	if hash, ok := r.log.hashAt(m.First - 1); !ok || hash != m.PreviousHash || m.First > r.commit+1 {
 		if ok && m.First-1 <= r.commit && hash != m.PreviousHash {
-			r.contradiction(m.First-1, m.PreviousHash, m.View)
+			r.failOnConflict(m.First-1, m.PreviousHash, m.View)
 		}
 		return
 	}
@@ -296,9 +293,9 @@ func (r *Replica) learn(m *Message) {
 	if r.failure != nil {
 		return
 	}
-	before := r.learning
+	before := r.committedFetch
 	r.advanceCommit(min(last, m.Commit))
-	if r.learning == before && m.Commit > r.commit {
-		r.askCommitted()
+	if r.committedFetch == before && m.Commit > r.commit {
+		r.sendGetCommitted()
 	}
 }

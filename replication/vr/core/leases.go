@@ -1,7 +1,7 @@
 package core
 
 // A lease allows a primary to answer reads of its view without asking other replicas. Leases are not part of the
-// paper's protocol; section 6.3 describes the idea (docs/DIVERGENCE.md).
+// paper's protocol; section 6.3 describes the idea (docs/PAPER.md).
 //
 // Backups grant it. A backup that answers a COMMIT promises to join no change to a later view for some time after
 // receiving it. The primary counts from the time when it sent that COMMIT, and counts on less time. A later view
@@ -33,7 +33,7 @@ type leasing struct {
 // leaseRound is the number of a round and the time when it was sent: the lease counts from then.
 type leaseRound struct{ number, sent uint64 }
 
-// leaseRoundsMax bounds the recorded rounds. If a primary without a lease sends one for every few reads, it is enough
+// leaseRoundsMax bounds the recorded rounds. If a primary without a lease sends one forevery few reads, it is enough
 // to keep the oldest, since an answer to a later round also answers an earlier one.
 const leaseRoundsMax = 16
 
@@ -80,9 +80,9 @@ func (r *Replica) grants() bool {
 	return l.granted == r.view && l.now < l.until && r.view > 0 // rule: LeaseGrant
 }
 
-// heldBack reports whether a message must wait because it would take this replica into a change to a later view. If
+// blockedByLease reports whether a message must wait because it would take this replica into a change to a later view. If
 // the primary itself is in the later view, it has given its lease up, and nothing has to wait.
-func (r *Replica) heldBack(m *Message) bool {
+func (r *Replica) blockedByLease(m *Message) bool {
 	switch m.Kind {
 	case KindStartViewChange, KindDoViewChange, KindRecovery:
 	default:
@@ -105,7 +105,7 @@ func (r *Replica) tickLeases() {
 // sendRound sends the COMMIT of a round, which also asks for the next lease.
 func (r *Replica) sendRound() {
 	p, l := r.primary, &r.leasing
-	p.heartbeat = 0
+	p.heartbeatTicks = 0
 	for len(l.asked) > 0 && l.now-l.asked[0].sent >= r.config.LeaseDuration {
 		l.asked = l.asked[1:] // a lease that counts from then would be over
 	}
@@ -113,15 +113,15 @@ func (r *Replica) sendRound() {
 		l.asked = append(l.asked, leaseRound{number: p.round, sent: l.now})
 	}
 	r.stampRound()
-	r.confirmStamps()
+	r.confirmReadings()
 	r.raiseFloor()
 	for i := range p.backups {
 		r.sendCommit(&p.backups[i], p.round, r.config.LeaseDuration)
 	}
 }
 
-// takeLease starts using the lease of the newest round for which f backups have granted one.
-func (r *Replica) takeLease() {
+// renewLease starts using the lease of the newest round for which f backups have granted one.
+func (r *Replica) renewLease() {
 	l := &r.leasing
 	granted := 0
 	for granted < len(l.asked) && r.isGranted(l.asked[granted].number) {
@@ -139,7 +139,7 @@ func (r *Replica) takeLease() {
 func (r *Replica) isGranted(round uint64) bool {
 	needed := r.quorum - 1 // rule: LeaseQuorum
 	for i := range r.primary.backups {
-		if needed > 0 && r.primary.backups[i].granted >= round {
+		if needed > 0 && r.primary.backups[i].leaseRound >= round {
 			needed--
 		}
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 )
 
-// leased is a replica of a group with leases of 1000, of which a primary counts on 900.
-func leased(t *testing.T, self ReplicaID, members int, rules ...omit.Rule) *bench {
+// leased is a replica of a group with leases of 1000, which the primary shortens to 900.
+func leased(t *testing.T, self ReplicaID, members int, rules ...omit.Rule) *harness {
 	t.Helper()
-	b := newBench(t, self, Restored{}, rules...)
+	b := newHarness(t, self, Restored{}, rules...)
 	b.config.LeaseDuration, b.config.LeaseMargin, b.config.LeaseLongest = 1000, 100, 1000
 	for id := 4; id <= members; id++ {
 		b.config.Members = append(b.config.Members, ReplicaID(id))
@@ -21,7 +21,7 @@ func leased(t *testing.T, self ReplicaID, members int, rules ...omit.Rule) *benc
 }
 
 // leasedPrimary leads view 1 at time 5000.
-func leasedPrimary(t *testing.T, rules ...omit.Rule) *bench {
+func leasedPrimary(t *testing.T, rules ...omit.Rule) *harness {
 	t.Helper()
 	b := leased(t, 2, 3, rules...)
 	b.SetTime(4000)
@@ -34,7 +34,7 @@ func leasedPrimary(t *testing.T, rules ...omit.Rule) *bench {
 }
 
 // leasedBackup is replica 1, normal in view 1, whose primary is replica 2, at time 5000.
-func leasedBackup(t *testing.T, rules ...omit.Rule) *bench {
+func leasedBackup(t *testing.T, rules ...omit.Rule) *harness {
 	t.Helper()
 	b := leased(t, 1, 3, rules...)
 	b.SetTime(4000)
@@ -44,26 +44,26 @@ func leasedBackup(t *testing.T, rules ...omit.Rule) *bench {
 	return b
 }
 
-// heartbeat lets the primary send its next COMMIT and returns that.
-func (b *bench) heartbeat() Message {
+// heartbeat ticks until the primary sends its next COMMIT, and returns it.
+func (b *harness) heartbeat() Message {
 	b.Helper()
-	sent := of(b.ticks(b.config.withDefaults().HeartbeatTicks), KindCommit)
+	sent := ofKind(b.ticks(b.config.withDefaults().HeartbeatTicks), KindCommit)
 	require.NotEmpty(b, sent)
 	return sent[0]
 }
 
-// grantLease answers that COMMIT for replica 1.
-func (b *bench) grantLease(asked Message) {
+// grantLease responds to a COMMIT as replica 1.
+func (b *harness) grantLease(asked Message) {
 	b.Helper()
 	b.step(Message{Kind: KindCommitOK, From: 1, View: asked.View, Round: asked.Round, Op: asked.Op, Lease: asked.Lease})
 }
 
-// read asks for a read of view 1 and reports whether it was answered at once, by a lease.
-func (b *bench) read() bool {
+// read starts a read in view 1 and reports whether a lease served it at once.
+func (b *harness) read() bool {
 	b.Helper()
 	before := len(b.reads)
 	_ = b.ReadBarrier(1, 7)
-	b.act()
+	b.drain()
 	if len(b.reads) == before {
 		return false
 	}
@@ -116,17 +116,17 @@ func TestLeaseIsRenewed(t *testing.T) {
 	require.True(t, b.read(), "a round that was open for longer than a lease does not count")
 }
 
-func TestLeaseNeedsItsLength(t *testing.T) {
+func TestShorterGrantGivesNoLease(t *testing.T) {
 	b := leasedPrimary(t)
 	asked := b.heartbeat()
 	asked.Lease = 999
 	b.grantLease(asked)
-	require.False(t, b.read(), "a backup that grants less grants nothing")
+	require.False(t, b.read(), "a shorter grant does not count")
 
 	backup := leasedBackup(t)
 	for lease, granted := range map[uint64]uint64{0: 0, 500: 500, 1000: 1000, 1001: 0} {
-		answer := of(backup.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 1, Lease: lease}), KindCommitOK)[0]
-		require.Equal(t, granted, answer.Lease)
+		response := ofKind(backup.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 1, Lease: lease}), KindCommitOK)[0]
+		require.Equal(t, granted, response.Lease)
 	}
 	off := leasedPrimary(t)
 	off.config.LeaseDuration, off.Replica.config.LeaseDuration = 0, 0
@@ -178,7 +178,7 @@ func TestLeaseOnlyWhenLeading(t *testing.T) {
 		b.grantLease(asked)
 		require.False(t, b.leads)
 		_ = b.ReadBarrier(4, 1)
-		b.act()
+		b.drain()
 		return len(b.reads) > 0
 	}
 	require.False(t, reads())
@@ -189,18 +189,18 @@ func TestLeaseOnlyWhenLeading(t *testing.T) {
 
 // A primary's lease ends whenever it stops leading.
 func TestLeaseIsDropped(t *testing.T) {
-	ends := map[string]func(b *bench){
-		"a later view": func(b *bench) { b.step(Message{Kind: KindStartViewChange, From: 1, View: 2}) },
-		"a later primary": func(b *bench) {
+	ends := map[string]func(b *harness){
+		"a later view": func(b *harness) { b.step(Message{Kind: KindStartViewChange, From: 1, View: 2}) },
+		"a later primary": func(b *harness) {
 			b.step(Message{Kind: KindCommit, From: 3, View: 2})
 		},
-		"silence": func(b *bench) { b.ticks(b.config.withDefaults().ViewChangeTicksMin) },
-		"a handover": func(b *bench) {
+		"silence": func(b *harness) { b.ticks(b.config.withDefaults().ViewChangeTicksMin) },
+		"a handover": func(b *harness) {
 			require.NoError(b, b.HandOver(1))
-			b.grantLease(of(b.act(), KindCommit)[0])
+			b.grantLease(ofKind(b.drain(), KindCommit)[0])
 			require.EqualValues(b, 3, b.Status().View)
 		},
-		"a broken invariant": func(b *bench) { b.fail("a test") },
+		"a broken invariant": func(b *harness) { b.fail("a test") },
 	}
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
@@ -221,7 +221,7 @@ func TestLeaseIsDropped(t *testing.T) {
 	}
 }
 
-// A process that stood still goes by what the clock shows when it goes on.
+// A process that was paused uses the clock reading from after the pause.
 func TestClockIsReadAfterTheRequest(t *testing.T) {
 	reads := func(rules ...omit.Rule) bool {
 		b := leasedPrimary(t, rules...)
@@ -243,8 +243,8 @@ func TestClockIsReadAfterTheRequest(t *testing.T) {
 	require.False(t, b.read(), "a clock never goes back")
 }
 
-// leavers are what takes a replica into a change to view 3.
-func leavers() []Message {
+// viewChangeTriggers returns the messages that move a replica into a change to view 3.
+func viewChangeTriggers() []Message {
 	return []Message{
 		{Kind: KindStartViewChange, View: 3},
 		{Kind: KindDoViewChange, View: 3, First: 1},
@@ -252,27 +252,27 @@ func leavers() []Message {
 	}
 }
 
-func TestGrantHoldsViewChangesBack(t *testing.T) {
-	granted := func(rules ...omit.Rule) *bench {
+func TestGrantDelaysViewChanges(t *testing.T) {
+	granted := func(rules ...omit.Rule) *harness {
 		b := leasedBackup(t, rules...)
-		answer := of(b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 1, Lease: 1000}), KindCommitOK)
-		require.EqualValues(t, 1000, answer[0].Lease)
+		response := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 1, Lease: 1000}), KindCommitOK)
+		require.EqualValues(t, 1000, response[0].Lease)
 		return b
 	}
-	for _, leave := range leavers() {
+	for _, leave := range viewChangeTriggers() {
 		t.Run(leave.Kind.String(), func(t *testing.T) {
 			leave.From = 3
 			b := granted()
 			require.Empty(t, b.step(leave))
 			require.EqualValues(t, 3, b.Status().Awaited)
 			b.SetTime(5500)
-			answer := of(b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 2, Lease: 1000}), KindCommitOK)
-			require.Zero(t, answer[0].Lease, "it grants no more while somebody waits")
+			response := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 2, Lease: 1000}), KindCommitOK)
+			require.Zero(t, response[0].Lease, "no lease is granted while a view change waits")
 			b.SetTime(5999)
 			b.ticks(1)
 			require.EqualValues(t, 1, b.Status().View)
 			b.SetTime(6000)
-			require.NotEmpty(t, of(b.ticks(1), KindStartViewChange), "it follows as soon as it may, unasked")
+			require.NotEmpty(t, ofKind(b.ticks(1), KindStartViewChange), "it joins the view change as soon as the grant expires")
 			require.EqualValues(t, 3, b.Status().View)
 			require.Zero(t, b.Status().Awaited)
 
@@ -291,22 +291,22 @@ func TestGrantHoldsViewChangesBack(t *testing.T) {
 	}
 }
 
-// A replica whose time-out is over, by ticks, still keeps what it granted, by the clock.
-func TestGrantHoldsTheTimerBack(t *testing.T) {
+// A replica whose timeout has expired, in ticks, still honors its grant, by the clock.
+func TestGrantDelaysProbes(t *testing.T) {
 	b := leasedBackup(t)
 	b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 1, Lease: 1000})
 	sent := b.ticks(2 * b.config.withDefaults().ViewChangeTicksMax)
-	require.Empty(t, of(sent, KindProbe))
-	answer := of(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 5}), KindProbeOK)
-	require.False(t, answer[0].Agree)
+	require.Empty(t, ofKind(sent, KindProbe))
+	response := ofKind(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 5}), KindProbeOK)
+	require.False(t, response[0].Agree)
 	b.SetTime(6000)
-	answer = of(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 6}), KindProbeOK)
-	require.True(t, answer[0].Agree)
-	require.NotEmpty(t, of(b.ticks(1), KindProbe))
+	response = ofKind(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 6}), KindProbeOK)
+	require.True(t, response[0].Agree)
+	require.NotEmpty(t, ofKind(b.ticks(1), KindProbe))
 }
 
-// A view that has begun proves that the lease is over: it is followed at once.
-func TestGrantHoldsNoViewBackThatHasBegun(t *testing.T) {
+// A view that has started proves that the lease has expired, so it is joined at once.
+func TestGrantDoesNotDelayAStartedView(t *testing.T) {
 	b := leasedBackup(t)
 	b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 1, Lease: 1000})
 	b.step(Message{Kind: KindStartView, From: 3, View: 2, First: 1})
@@ -317,14 +317,14 @@ func TestGrantHoldsNoViewBackThatHasBegun(t *testing.T) {
 
 // Schedule 31: grants are not durable, so after a start every replica that may have granted one behaves as if it had.
 func TestNoViewChangeForALeaseAfterAStart(t *testing.T) {
-	started := func(state HardState, rules ...omit.Rule) (*bench, []Outgoing) {
+	started := func(state HardState, rules ...omit.Rule) (*harness, []Outgoing) {
 		b := leased(t, 1, 3, rules...)
 		b.config.Now = 7000
 		b.restart(Restored{HardState: state})
-		return b, b.act()
+		return b, b.drain()
 	}
 	backup := HardState{View: 1, LastNormalView: 1}
-	for _, leave := range leavers() {
+	for _, leave := range viewChangeTriggers() {
 		leave.From = 3
 		b, _ := started(backup)
 		b.step(leave)
@@ -348,12 +348,12 @@ func TestNoViewChangeForALeaseAfterAStart(t *testing.T) {
 		}
 	}
 	_, sent := started(HardState{View: 3, LastNormalView: 3})
-	require.Len(t, of(sent, KindStartViewChange), 2, "a primary granted nothing, and waits for nobody")
+	require.Len(t, ofKind(sent, KindStartViewChange), 2, "a primary has granted no lease, so it does not wait")
 	_, sent = started(HardState{View: 2, LastNormalView: 1})
-	require.Len(t, of(sent, KindStartViewChange), 2, "who is in a view change has granted nothing since")
+	require.Len(t, ofKind(sent, KindStartViewChange), 2, "a replica in a view change has no valid grant")
 }
 
-func TestLeasesAreChecked(t *testing.T) {
+func TestLeaseConfigIsValidated(t *testing.T) {
 	for name, change := range map[string]func(c *Config){
 		"longer than is granted": func(c *Config) { c.LeaseDuration = 1001 },
 		"all margin":             func(c *Config) { c.LeaseMargin = 1000 },
@@ -365,8 +365,8 @@ func TestLeasesAreChecked(t *testing.T) {
 	}
 }
 
-// Schedule 31: a primary gives its lease up before it proposes the members of the next epoch, which does not wait for it, and takes
-// none until it is over: a read takes a round.
+// Schedule 31: a primary drops its lease before it proposes a RECONFIGURATION, because the next epoch does not wait for
+// the lease. It takes no new lease in this epoch, so reads take a round.
 func TestAReconfigurationEndsTheLease(t *testing.T) {
 	b := leasedPrimary(t)
 	b.grantLease(b.heartbeat())
@@ -374,7 +374,7 @@ func TestAReconfigurationEndsTheLease(t *testing.T) {
 	_, err := b.Reconfigure(membersOf(1, 2), false)
 	require.NoError(t, err)
 	require.False(t, b.HoldsLease())
-	b.act()
+	b.drain()
 	asked := b.heartbeat()
 	asked.Op = 0 // replica 1 has not acknowledged the RECONFIGURATION
 	b.grantLease(asked)
@@ -396,5 +396,5 @@ func TestGrantsEndWithTheirEpoch(t *testing.T) {
 	b.SetTime(9000)
 	b.ticks(1)
 	require.Equal(t, m.View, b.Status().View)
-	require.NotEmpty(t, of(b.step(Message{Kind: KindStartViewChange, Epoch: 1, From: 4, View: 3}), KindStartViewChange))
+	require.NotEmpty(t, ofKind(b.step(Message{Kind: KindStartViewChange, Epoch: 1, From: 4, View: 3}), KindStartViewChange))
 }

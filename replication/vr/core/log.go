@@ -8,7 +8,7 @@ import (
 // reconfigurationBit is set in the hashed view of a RECONFIGURATION; no view is that large.
 const reconfigurationBit = 1 << 63
 
-// chain computes the hash of an entry from its content and the hash of the entry below it.
+// chain computes the hash of an entry from its content and the hash of the previous entry.
 func chain(previous Hash, op OpNumber, view ViewNumber, kind EntryKind, payload []byte) Hash {
 	if kind == EntryReconfiguration {
 		view |= reconfigurationBit
@@ -32,18 +32,18 @@ func Chained(previous Hash, op OpNumber, view ViewNumber, payload []byte) Entry 
 	return Entry{Op: op, View: view, Payload: payload, Hash: chain(previous, op, view, EntryOperation, payload)}
 }
 
-// Follows reports whether the entry's hash is correct for its content and the hash of the entry below it.
+// Follows reports whether the entry's hash matches its content and the hash of the previous entry.
 func (e *Entry) Follows(previous Hash) bool {
 	return e.Kind <= EntryReconfiguration && e.Hash == chain(previous, e.Op, e.View, e.Kind, e.Payload)
 }
 
-// log is the retained part of a replica's log. Messages contain slices of its entries, so a position in the array is
-// never written twice: after a cut, the slice has no spare capacity.
+// log is the retained part of a replica's log. Messages share slices of its entries, so an array element is never
+// overwritten: after a truncation, the slice has no spare capacity.
 type log struct {
 	base    CheckpointMeta // the entry before the first retained one
 	entries []Entry
-	// unstable is the lowest op-number that storage does not have in its present form; persisted is the last one that
-	// storage has at all. Invariant: unstable <= last+1.
+	// unstable is the lowest op-number whose current entry storage does not have; persisted is the end of the stored
+	// log. Invariant: unstable <= last+1.
 	unstable  OpNumber
 	persisted OpNumber
 	bytes     int // of all payloads
@@ -56,8 +56,8 @@ func bytesOf(entries []Entry) (bytes int) {
 	return bytes
 }
 
-// logRoomMin is the minimum spare capacity of a new log.
-const logRoomMin = 8
+// logSpareMin is the minimum spare capacity of a new log.
+const logSpareMin = 8
 
 func (l *log) last() OpNumber { return l.base.Op + OpNumber(len(l.entries)) }
 
@@ -85,7 +85,7 @@ func (l *log) slice(first, last OpNumber) []Entry {
 	return l.entries[from:to:to]
 }
 
-// batch returns the entries from first on, within bounds, but at least one if there is one.
+// batch returns the entries from first on, within the limits. It returns at least one entry if any exists.
 func (l *log) batch(first OpNumber, entriesMax, bytesMax int) []Entry {
 	size := 0
 	for op := first; op <= l.last(); op++ {
@@ -114,8 +114,8 @@ func (l *log) tail(first OpNumber, entriesMax, bytesMax int) []Entry {
 func (l *log) append(entries ...Entry) {
 	l.unstable = min(l.unstable, l.last()+1)
 	if need := len(l.entries) + len(entries); need > cap(l.entries) {
-		// Go itself would make a long log a quarter longer, and so copy each entry about four times.
-		l.entries = append(make([]Entry, 0, need+len(l.entries)+logRoomMin), l.entries...)
+		// The built-in append grows a long slice by a quarter, which would copy each entry about four times.
+		l.entries = append(make([]Entry, 0, need+len(l.entries)+logSpareMin), l.entries...)
 	}
 	l.entries = append(l.entries, entries...)
 	l.bytes += bytesOf(entries)
@@ -133,9 +133,9 @@ func (l *log) truncateAbove(op OpNumber) {
 func (l *log) dropBelow(base CheckpointMeta) {
 	kept := l.entries[base.Op-l.base.Op:]
 	l.bytes -= bytesOf(l.entries[:base.Op-l.base.Op])
-	// Leave room for the entries until the next checkpoint, of which there will be about as many as until this one:
-	// otherwise appending would copy everything again.
-	l.entries = append(make([]Entry, 0, len(l.entries)+len(l.entries)/8+logRoomMin), kept...)
+	// Reserve capacity for about as many entries as the last checkpoint interval had, so that appending does not copy
+	// the log again.
+	l.entries = append(make([]Entry, 0, len(l.entries)+len(l.entries)/8+logSpareMin), kept...)
 	l.base = base
 	l.unstable = max(l.unstable, base.Op+1)
 }

@@ -16,10 +16,10 @@ const AddressBytesMax = 255
 // Member is one replica of an epoch.
 type Member struct {
 	ID ReplicaID
-	// Incarnation increases each time the replica has lost its storage and starts anew. It never decreases from one
-	// epoch to the next, and is 0 in a group's first epoch.
+	// Incarnation increases each time the replica rejoins after losing its storage. It is 0 in a group's first epoch,
+	// and never decreases.
 	Incarnation uint64
-	// Witness: the replica stores log entries and counts in quorums, but has no state machine.
+	// Witness means that the replica stores log entries and counts in quorums, but has no state machine.
 	Witness bool
 	// Address is used by the transport only; empty if the transport knows the address in another way.
 	Address string
@@ -43,8 +43,8 @@ func (m Member) String() string {
 // Membership lists the replicas of an epoch, and says where the epoch began.
 type Membership struct {
 	Epoch EpochNumber
-	// Op, View and Hash describe the beginning of the epoch: its RECONFIGURATION is at Op and has this Hash, and View
-	// is the first view of the epoch, one above the view of that entry. All are 0 in epoch 0.
+	// Op and Hash identify the RECONFIGURATION that started the epoch. View is the epoch's first view, one above the
+	// view of that entry. All are 0 in epoch 0.
 	Op   OpNumber
 	View ViewNumber
 	Hash Hash
@@ -57,8 +57,8 @@ type Membership struct {
 	LargestID ReplicaID
 }
 
-// EncodedMembership is the encoding of a Membership, as it is stored and sent; empty: not known. It is a string so
-// that it can be compared and cannot change.
+// EncodedMembership is a Membership as it is stored and sent. Empty means unknown. It is a string so that it is
+// comparable and immutable.
 type EncodedMembership string
 
 const (
@@ -70,11 +70,11 @@ const (
 	membershipHead = 24
 	// flagWitness is the only flag of a member.
 	flagWitness = 1
-	// incarnationMax leaves room for further increments.
+	// incarnationMax is low enough that increments cannot overflow.
 	incarnationMax = 1 << 62
 )
 
-var errMembership = errors.New("vr: not a membership")
+var errMembership = errors.New("vr: invalid membership")
 
 // IDs returns the members' ids in ascending order.
 func (m *Membership) IDs() []ReplicaID {
@@ -159,8 +159,8 @@ func (e EncodedMembership) String() string {
 	return fmt.Sprintf("epoch %d from %d on: %v", m.Epoch, m.Op, m.Members)
 }
 
-// begunBy returns the membership of the epoch that a RECONFIGURATION begins.
-func begunBy(e *Entry) (Membership, error) {
+// membershipAfter returns the membership of the epoch that a RECONFIGURATION starts.
+func membershipAfter(e *Entry) (Membership, error) {
 	m, err := decodeMembership(e.Payload)
 	m.Op, m.View, m.Hash = e.Op, e.View+1, e.Hash
 	if err == nil && m.Epoch == 0 {
@@ -199,7 +199,7 @@ func decodeMembership(data []byte) (Membership, error) {
 	return m, m.checkMembers()
 }
 
-// checkMembers refuses invalid members, and a group without a state.
+// checkMembers refuses invalid members, and a group without an active member.
 func (m *Membership) checkMembers() error {
 	for _, member := range m.Members {
 		if member.Incarnation > incarnationMax {
@@ -223,8 +223,7 @@ func ascending(ids []ReplicaID) bool {
 	return len(ids) > 0 && len(ids) <= MembersMax
 }
 
-// membershipDecoder decodes numbers and bytes one after the other. If data is missing, it returns zero and records
-// the error.
+// membershipDecoder reads numbers and bytes in sequence. If the data is too short, it returns zero and sets short.
 type membershipDecoder struct {
 	data  []byte
 	short bool

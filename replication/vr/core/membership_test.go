@@ -26,11 +26,11 @@ func version1(m *Membership) EncodedMembership {
 	return EncodedMembership(data)
 }
 
-func TestMembershipsAreReadAsTheyWereWritten(t *testing.T) {
+func TestMembershipEncodingRoundTrips(t *testing.T) {
 	_, m := epochLog([]Member{{ID: 1, Address: "host:1"}, {ID: 4}}, []ReplicaID{1, 2, 3}, 2)
 	back, err := version1(&m).Decode()
 	require.NoError(t, err)
-	require.Equal(t, m, back, "in version 1 nobody has an incarnation, or is a witness")
+	require.Equal(t, m, back, "version 1 has no incarnations or witnesses")
 	m.Members[0].Incarnation, m.Members[1].Incarnation, m.Members[1].Witness = 7, incarnationMax, true
 	data := m.Encode()
 	back, err = data.Decode()
@@ -44,11 +44,11 @@ func TestMembershipsAreReadAsTheyWereWritten(t *testing.T) {
 	_, err = (data + "x").Decode()
 	require.Error(t, err)
 	for name, spoil := range map[string]func(m *Membership){
-		"the largest id is below a member's":  func(m *Membership) { m.LargestID = 3 },
-		"nobody has a state":                  func(m *Membership) { m.Members[0].Witness = true },
-		"an incarnation cannot be counted on": func(m *Membership) { m.Members[0].Incarnation = incarnationMax + 1 },
-		"the members do not ascend":           func(m *Membership) { m.Members[0].ID = 4 },
-		"an epoch that has no beginning":      func(m *Membership) { m.Op = 0 },
+		"the largest id is below a member's": func(m *Membership) { m.LargestID = 3 },
+		"no active member":                   func(m *Membership) { m.Members[0].Witness = true },
+		"the incarnation is too large":       func(m *Membership) { m.Members[0].Incarnation = incarnationMax + 1 },
+		"the members do not ascend":          func(m *Membership) { m.Members[0].ID = 4 },
+		"an epoch that has no beginning":     func(m *Membership) { m.Op = 0 },
 	} {
 		spoilt := m
 		spoilt.Members = append([]Member{}, m.Members...)
@@ -77,7 +77,7 @@ func TestMembershipsAreBounded(t *testing.T) {
 	require.Less(t, len(m.Encode()), 1<<16)
 }
 
-// FuzzMembership: what is read is written again the same, but for what is of version 1.
+// FuzzMembership: decoding and encoding is a round trip, except that version 1 is upgraded.
 func FuzzMembership(f *testing.F) {
 	_, m := epochLog(membersOf(1, 2), []ReplicaID{1, 2, 3}, 1)
 	f.Add(string(m.Encode()))

@@ -2,8 +2,8 @@ package core
 
 import "fmt"
 
-// Propose accepts operations as the primary of that view, and returns the op-number of the first one. After
-// ErrNotPrimary, ErrOverloaded or ErrStopped none of the operations was accepted. (VRR 4.1, steps 2 and 3.)
+// Propose appends operations as the primary of the given view, and returns the op-number of the first (VRR 4.1, steps 2
+// and 3). After ErrNotPrimary, ErrOverloaded or ErrStopped, none of the operations was accepted.
 func (r *Replica) Propose(view ViewNumber, payloads [][]byte) (OpNumber, error) {
 	if r.failure != nil {
 		return 0, ErrStopped
@@ -17,7 +17,7 @@ func (r *Replica) Propose(view ViewNumber, payloads [][]byte) (OpNumber, error) 
 	if r.endsEpoch() { // rule: ReconfigurationIsLast
 		return 0, fmt.Errorf("%w: epoch %d is about to end", ErrNotPrimary, r.membership.Epoch)
 	}
-	if err := r.checkRoom(); err != nil {
+	if err := r.checkRetainedBytes(); err != nil {
 		return 0, err
 	}
 	size := 0
@@ -41,7 +41,7 @@ func (r *Replica) Propose(view ViewNumber, payloads [][]byte) (OpNumber, error) 
 // onPrepare appends the primary's proposals (VRR 4.1, step 4). Entries after a gap are not acknowledged: a state
 // transfer within the view fills the gap.
 func (r *Replica) onPrepare(m *Message) {
-	if !r.heardPrimary(m) { // rule: PrepareView
+	if !r.acceptFromPrimary(m) { // rule: PrepareView
 		return
 	}
 	r.commitMax = max(r.commitMax, m.Commit)
@@ -53,15 +53,14 @@ func (r *Replica) onPrepare(m *Message) {
 		return
 	}
 	r.advanceCommit(r.commitMax) // rule: EpochIsCommitted
-	r.acknowledge()
+	r.sendPrepareOK()
 }
 
-// appendLinked appends the part of a suffix that is missing here, within the view that the replica is normal in. Both
-// logs have grown from the same one, so a difference is a broken invariant, except in a part that came by a
-// checkpoint.
+// appendLinked appends the missing part of a suffix, within the view in which the replica is normal. Both logs extend
+// the same inherited log, so any difference is a broken invariant, unless it is in a part that came from a checkpoint.
 func (r *Replica) appendLinked(first OpNumber, previous Hash, entries []Entry) bool {
 	if hash, ok := r.log.hashAt(first - 1); ok && hash != previous {
-		r.contradiction(first-1, previous, r.view)
+		r.failOnConflict(first-1, previous, r.view)
 		return false
 	}
 	for i := range entries {
@@ -71,33 +70,33 @@ func (r *Replica) appendLinked(first OpNumber, previous Hash, entries []Entry) b
 			break
 		}
 		if hash, ok := r.log.hashAt(op); ok && hash != entries[i].Hash {
-			r.contradiction(op, entries[i].Hash, r.view)
+			r.failOnConflict(op, entries[i].Hash, r.view)
 			return false
 		}
 	}
 	return true
 }
 
-// acknowledge tells the primary how far this log goes. The message is sent once all of it is durable. It does nothing
-// if an entry that was just committed has ended the epoch, and with it this replica's role as a backup.
-func (r *Replica) acknowledge() {
+// sendPrepareOK acknowledges the whole log. The message is sent once the log is durable. It does nothing if a newly
+// committed entry has ended the epoch, and with it this replica's role as a backup.
+func (r *Replica) sendPrepareOK() {
 	if r.status != StatusNormal || r.primary != nil {
 		return
 	}
-	r.send(r.primaryOf(r.view), Message{Kind: KindPrepareOK, Op: r.log.last(), Kept: r.stateAt()})
+	r.send(r.primaryOf(r.view), Message{Kind: KindPrepareOK, Op: r.log.last(), Kept: r.reportedCheckpoint()})
 }
 
-// onCommit handles the primary's COMMIT: a heartbeat with the commit-number (VRR 4.1, step 7), and possibly the
-// question of a round.
+// onCommit handles the primary's heartbeat, which carries the commit-number (VRR 4.1, step 7). The response confirms
+// the heartbeat's round.
 func (r *Replica) onCommit(m *Message) {
-	if !r.heardPrimary(m) {
+	if !r.acceptFromPrimary(m) {
 		return
 	}
-	// The answer acknowledges the log too: the PREPAREOK may have been lost, and would not be repeated otherwise.
+	// The response also acknowledges the log, because a lost PREPAREOK is not resent.
 	r.send(m.From, Message{
-		Kind: KindCommitOK, Round: m.Round, Op: r.log.last(), Kept: r.stateAt(), Lease: r.grant(m), Stamp: r.commonStamp(), Clock: r.config.Clock, Full: r.full,
+		Kind: KindCommitOK, Round: m.Round, Op: r.log.last(), Kept: r.reportedCheckpoint(), Lease: r.grant(m), Stamp: r.ordinaryReading(), Clock: r.config.Clock, Full: r.diskFull,
 	})
-	r.takeEcho(m)
+	r.onEcho(m)
 	r.floor = max(r.floor, min(m.Kept, m.Commit))
 	r.commitMax = max(r.commitMax, m.Commit)
 	r.advanceCommit(r.commitMax)
@@ -106,15 +105,15 @@ func (r *Replica) onCommit(m *Message) {
 	}
 }
 
-// heardPrimary handles what PREPARE and COMMIT have in common, and reports whether the message belongs to the view in
+// acceptFromPrimary does the view check of PREPARE and COMMIT. It reports whether the message belongs to the view in
 // which this replica is a normal backup. A message of a later view starts a state transfer (VRR 5.2).
-func (r *Replica) heardPrimary(m *Message) bool {
+func (r *Replica) acceptFromPrimary(m *Message) bool {
 	if m.View < r.view {
 		return false
 	}
 	if m.View > r.view || r.status != StatusNormal {
-		r.elapsed = 0 // there is a primary, whatever this replica still lacks
-		r.adopt(m.View, m.From)
+		r.elapsed = 0 // a primary exists, so do not time out during the transfer
+		r.fetchViewLog(m.View, m.From)
 		return false
 	}
 	r.elapsed = 0

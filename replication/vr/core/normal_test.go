@@ -14,7 +14,7 @@ func TestCommitWithQuorum(t *testing.T) {
 	first, err := b.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 	require.NoError(t, err)
 	require.Equal(t, OpNumber(1), first)
-	sent := of(b.act(), KindPrepare)
+	sent := ofKind(b.drain(), KindPrepare)
 	require.Len(t, sent, 1, "one PREPARE for both, to the backup that is in the view")
 	require.Len(t, sent[0].Entries, 2)
 	require.Empty(t, b.committed, "no commit without a quorum")
@@ -40,7 +40,7 @@ func TestOwnLogCountsWhenDurable(t *testing.T) {
 	require.Empty(t, b.committed)
 }
 
-// Only the leading primary of the view that is named takes anything (VRR 4).
+// Only the leading primary of the named view accepts requests (VRR 4).
 func TestProposalsToOthersAreRefused(t *testing.T) {
 	b := backup1(t, nil)
 	_, err := b.Propose(1, [][]byte{[]byte("a")})
@@ -56,7 +56,7 @@ func TestProposalsAreBounded(t *testing.T) {
 	b := primary2(t)
 	b.Replica.config.ProposalsBytesMax = 4
 	_, err := b.Propose(1, [][]byte{[]byte("abcdef")})
-	require.NoError(t, err, "a larger one alone is taken")
+	require.NoError(t, err, "a single larger proposal is accepted")
 	_, err = b.Propose(1, [][]byte{[]byte("g")})
 	require.ErrorIs(t, err, ErrOverloaded)
 }
@@ -66,12 +66,12 @@ func TestNoAcknowledgementAcrossAGap(t *testing.T) {
 	log := entries("a", 1, 1, 1)
 	b := backup1(t, log[:1])
 	sent := b.step(suffix(KindPrepare, 2, 1, log, 3))
-	require.Empty(t, of(sent, KindPrepareOK))
-	require.Equal(t, OpNumber(2), of(sent, KindGetState)[0].First)
+	require.Empty(t, ofKind(sent, KindPrepareOK))
+	require.Equal(t, OpNumber(2), ofKind(sent, KindGetState)[0].First)
 
 	if omit.Enabled {
 		broken := backup1(t, log[:1], RuleNoGap)
-		require.Equal(t, OpNumber(3), of(broken.step(suffix(KindPrepare, 2, 1, log, 3)), KindPrepareOK)[0].Op)
+		require.Equal(t, OpNumber(3), ofKind(broken.step(suffix(KindPrepare, 2, 1, log, 3)), KindPrepareOK)[0].Op)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestCommitNumberAboveTheLog(t *testing.T) {
 	require.Len(t, b.committed, 2)
 }
 
-// Schedule 27: PREPAREOK leaves only when the disk has what it acknowledges.
+// Schedule 27: PREPAREOK is sent only after the acknowledged entries are durable.
 func TestPrepareOKWaitsForTheDisk(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := backup1(t, nil, omitIf(broken, RulePrepareOKDurable)...)
@@ -101,7 +101,7 @@ func withTo(m Message, to ReplicaID) Message {
 	return m
 }
 
-// Schedule 28: an acknowledgement of an earlier view, in which the same replica was primary too, says nothing of this log.
+// Schedule 28: an acknowledgement from an earlier view of the same primary says nothing about the current log.
 func TestPrepareOKCountsInItsOwnView(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := primary2(t, omitIf(broken, RulePrepareOKView)...)
@@ -111,49 +111,49 @@ func TestPrepareOKCountsInItsOwnView(t *testing.T) {
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 4})
 		_, err := b.Propose(4, [][]byte{[]byte("x")})
 		require.NoError(t, err)
-		b.act()
+		b.drain()
 		b.step(Message{Kind: KindPrepareOK, From: 3, View: 1, Op: 1})
 		require.Equal(t, broken, len(b.committed) == 1)
 	}
 }
 
-// The primary asks about unacknowledged entries, and sends again only what is lost: the question is sent after them.
-func TestOnlyWhatIsLostIsSentAgain(t *testing.T) {
+// The primary checks whether unacknowledged entries have arrived, and resends only the lost ones.
+func TestOnlyLostPreparesAreResent(t *testing.T) {
 	for _, has := range []OpNumber{0, 1} {
 		b := primary2(t)
 		_, err := b.Propose(1, [][]byte{[]byte("a")})
 		require.NoError(t, err)
-		require.Len(t, of(b.act(), KindPrepare), 1)
-		var question Message
+		require.Len(t, ofKind(b.drain(), KindPrepare), 1)
+		var request Message
 		for range b.Replica.config.ResendTicks {
 			b.Tick()
 			ready := b.Ready()
-			require.Empty(t, of(ready.Messages, KindPrepare), "it may be on its way")
+			require.Empty(t, ofKind(ready.Messages, KindPrepare), "the PREPARE may be in flight")
 			for _, out := range ready.Messages {
 				if out.InOrder {
-					question = out.Message
+					request = out.Message
 				}
 			}
 			b.Advance()
 		}
-		require.Equal(t, KindCommit, question.Kind)
-		sent := b.step(Message{Kind: KindCommitOK, From: 1, View: 1, Op: has, Round: question.Round - 1})
-		require.Empty(t, of(sent, KindPrepare), "an answer to an earlier COMMIT, which may have overtaken the PREPARE")
-		sent = b.step(Message{Kind: KindCommitOK, From: 1, View: 1, Op: has, Round: question.Round})
-		require.Len(t, of(sent, KindPrepare), int(1-has))
+		require.Equal(t, KindCommit, request.Kind)
+		sent := b.step(Message{Kind: KindCommitOK, From: 1, View: 1, Op: has, Round: request.Round - 1})
+		require.Empty(t, ofKind(sent, KindPrepare), "an answer to an earlier COMMIT, which may have overtaken the PREPARE")
+		sent = b.step(Message{Kind: KindCommitOK, From: 1, View: 1, Op: has, Round: request.Round})
+		require.Len(t, ofKind(sent, KindPrepare), int(1-has))
 	}
 }
 
-// Of a backup that acknowledges nothing it is asked less and less often, until it does.
-func TestArrivalsAreAskedForLessOften(t *testing.T) {
+// Loss checks back off exponentially until the backup acknowledges something.
+func TestLossChecksBackOff(t *testing.T) {
 	b := primary2(t)
 	_, err := b.Propose(1, [][]byte{[]byte("a")})
 	require.NoError(t, err)
-	b.act()
+	b.drain()
 	resend := b.Replica.config.ResendTicks
 	count := func(ticks int) (times int) {
 		for range ticks {
-			b.step(Message{Kind: KindCommitOK, From: 1, View: 1}) // its link is full
+			b.step(Message{Kind: KindCommitOK, From: 1, View: 1}) // its link is saturated
 			b.Tick()
 			ready := b.Ready()
 			for _, out := range ready.Messages {
@@ -161,7 +161,7 @@ func TestArrivalsAreAskedForLessOften(t *testing.T) {
 					times++
 				}
 			}
-			require.Empty(t, of(ready.Messages, KindPrepare))
+			require.Empty(t, ofKind(ready.Messages, KindPrepare))
 			b.Advance()
 		}
 		return times
@@ -171,7 +171,7 @@ func TestArrivalsAreAskedForLessOften(t *testing.T) {
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 1})
 	_, err = b.Propose(1, [][]byte{[]byte("b")})
 	require.NoError(t, err)
-	b.act()
+	b.drain()
 	require.Equal(t, 1, count(resend+1))
 }
 
@@ -182,22 +182,22 @@ func TestManyPreparesInFlight(t *testing.T) {
 	for range 40 {
 		_, err := b.Propose(1, [][]byte{[]byte("a")})
 		require.NoError(t, err)
-		count += len(of(b.act(), KindPrepare))
+		count += len(ofKind(b.drain(), KindPrepare))
 	}
 	require.Equal(t, 40, count)
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 40})
 	require.Len(t, b.committed, 40)
 }
 
-// Schedule 33, a deaf primary: one that does not hear from a quorum stops leading and stops its heartbeats, so that the others choose one
-// that does.
+// Schedule 33: a primary that cannot hear a quorum stops leading and stops its heartbeats, so that the others elect a
+// new one.
 func TestCheckQuorum(t *testing.T) {
 	b := primary2(t)
 	require.NoError(t, b.ReadBarrier(1, 9))
 	b.ticks(b.Replica.config.ViewChangeTicksMin + 1)
 	require.False(t, b.leads)
 	require.Equal(t, []Read{{Token: 9}}, b.reads)
-	require.Empty(t, of(b.ticks(2*b.Replica.config.HeartbeatTicks), KindCommit))
+	require.Empty(t, ofKind(b.ticks(2*b.Replica.config.HeartbeatTicks), KindCommit))
 
 	if omit.Enabled {
 		broken := primary2(t, RuleCheckQuorum)
@@ -206,13 +206,13 @@ func TestCheckQuorum(t *testing.T) {
 	}
 }
 
-// A read is answered by a round that began after it was asked for.
+// A read completes only with a round that started after it.
 func TestReadWaitsForItsRound(t *testing.T) {
 	b := primary2(t)
 	require.NoError(t, b.ReadBarrier(1, 1))
-	round := of(b.act(), KindCommit)[0].Round
+	round := ofKind(b.drain(), KindCommit)[0].Round
 	require.NoError(t, b.ReadBarrier(1, 2))
-	later := of(b.act(), KindCommit)[0].Round
+	later := ofKind(b.drain(), KindCommit)[0].Round
 	require.Greater(t, later, round)
 	require.Empty(t, b.reads)
 	b.step(Message{Kind: KindCommitOK, From: 1, View: 1, Round: round})
@@ -223,20 +223,20 @@ func TestReadWaitsForItsRound(t *testing.T) {
 	if omit.Enabled {
 		broken := primary2(t, RuleReadRound)
 		require.NoError(t, broken.ReadBarrier(1, 1))
-		broken.act()
+		broken.drain()
 		require.Len(t, broken.reads, 1)
 	}
 }
 
 // A group of one commits what is durable.
 func TestGroupOfOne(t *testing.T) {
-	b := newBench(t, 1, Restored{})
+	b := newHarness(t, 1, Restored{})
 	b.config.Members = []ReplicaID{1}
 	b.restart(Restored{})
-	b.act()
+	b.drain()
 	require.True(t, b.leads)
 	_, err := b.Propose(1, [][]byte{[]byte("a")})
 	require.NoError(t, err)
-	b.act()
+	b.drain()
 	require.Len(t, b.committed, 1)
 }

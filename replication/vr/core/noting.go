@@ -1,26 +1,25 @@
 package core
 
-// The commit-number on a replica's disk is a hint, which is normally written together with something else. But it has
-// another use: after a restart, only this number tells a replica that its newest operations were committed, so that
-// it can notice if the others have lost them (ReplacedError). So it is written by itself after a time without other
-// writes, and before a replica ends.
+// The stored commit-number is a hint that is normally written along with other changes. After a restart, however, it is
+// a replica's only evidence that its newest operations were committed, and so its only way to detect that the others
+// have lost them (ReplacedError). It is therefore also written on its own, after an idle period and before shutdown.
 
-// noting is the state of the commit-number on disk.
-type noting struct {
+// commitHint is the state of the stored commit-number.
+type commitHint struct {
 	stored OpNumber
 	ticks  int  // since the last write
 	due    bool // the next Ready contains it
 }
 
-func (r *Replica) tickNoting() {
-	if r.noting.ticks++; r.config.NoteTicks > 0 && r.noting.ticks >= r.config.NoteTicks {
+func (r *Replica) tickCommitHint() {
+	if r.commitHint.ticks++; r.config.NoteTicks > 0 && r.commitHint.ticks >= r.config.NoteTicks {
 		r.NoteCommit()
 	}
 }
 
-// NoteCommit makes the next Ready store the commit-number, if storage has an older one: the replica is idle or about
-// to end. With DurabilityMemory there is no log on disk that it could refer to.
+// PersistCommit makes the next Ready store the commit-number, if storage has an older one. Call it before shutdown. It
+// does nothing with DurabilityMemory, where no log is on disk for the number to refer to.
 func (r *Replica) NoteCommit() {
-	takesPart := r.failure == nil && r.member && r.status != StatusRecovering && !r.renew && !r.full
-	r.noting.due = takesPart && r.config.Durability != DurabilityMemory && min(r.commit, r.log.last()) > r.noting.stored
+	takesPart := r.failure == nil && r.isMember && r.status != StatusRecovering && !r.replaceLog && !r.diskFull
+	r.commitHint.due = takesPart && r.config.Durability != DurabilityMemory && min(r.commit, r.log.last()) > r.commitHint.stored
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An idle replica writes its commit-number down, once: after a crash it is all that tells of the newest operations that they
+// An idle replica persists its commit-number once. After a crash, that is the only evidence that its newest operations
 // were committed.
-func TestAnIdleReplicaNotesWhatIsCommitted(t *testing.T) {
+func TestIdleReplicaPersistsItsCommitNumber(t *testing.T) {
 	for _, c := range []struct {
 		ticks int
 		want  OpNumber
@@ -32,24 +32,24 @@ func TestAnIdleReplicaNotesWhatIsCommitted(t *testing.T) {
 		require.Equal(t, c.want, noted)
 		require.Equal(t, min(c.ticks, 1), writes)
 		b.NoteCommit()
-		require.Equal(t, c.ticks == 0, b.HasReady(), "at its end a replica notes what is not noted yet")
+		require.Equal(t, c.ticks == 0, b.HasReady(), "the commit-number is persisted before shutdown")
 	}
 }
 
-// A replica that knows more to be committed than the primary's log holds asks for what follows, which is nothing. It is told
-// where that log ends, and stops; it would wait otherwise until the others have overwritten what was lost.
-func TestALogThatEndsBelowWhatIsCommittedIsNamed(t *testing.T) {
+// A replica whose commit-number is beyond the primary's log requests entries that do not exist. It is sent the end of
+// that log and stops. Otherwise it would wait until the others had overwritten the lost operations.
+func TestLogShorterThanTheCommitNumberIsDetected(t *testing.T) {
 	log := entries("a", 1, 1, 1)
-	returns := newBench(t, 1, Restored{HardState: HardState{View: 1, LastNormalView: 1, Commit: 3}, Entries: log})
-	asked := of(returns.step(Message{Kind: KindCommit, From: 3, View: 2, Commit: 2}), KindGetState)
+	returns := newHarness(t, 1, Restored{HardState: HardState{View: 1, LastNormalView: 1, Commit: 3}, Entries: log})
+	asked := ofKind(returns.step(Message{Kind: KindCommit, From: 3, View: 2, Commit: 2}), KindGetState)
 	require.Equal(t, OpNumber(4), asked[0].First)
 
-	primary := newBench(t, 3, Restored{HardState: HardState{View: 2, LastNormalView: 1}, Entries: log[:2]})
+	primary := newHarness(t, 3, Restored{HardState: HardState{View: 2, LastNormalView: 1}, Entries: log[:2]})
 	vote := suffix(KindDoViewChange, 2, 2, log[:2], 1)
 	vote.LastNormalView = 1
-	require.NotEmpty(t, of(primary.step(vote), KindStartView))
-	primary.ticks(10) // it was told just now
-	told := of(primary.step(asked[0]), KindStartView)
+	require.NotEmpty(t, ofKind(primary.step(vote), KindStartView))
+	primary.ticks(10) // wait out the STARTVIEW backoff
+	told := ofKind(primary.step(asked[0]), KindStartView)
 	require.Len(t, told, 1)
 	require.NoError(t, returns.Step(told[0]))
 	var lost *ReplacedError

@@ -2,79 +2,81 @@ package core
 
 import "slices"
 
-// The configured time-outs suit usual conditions. If messages or disks were slower, no replica could ever lead,
-// because every primary would be given up before it is heard. So replicas adapt: a view change that needs several
-// attempts, or an answer that arrives too late, makes the time-outs up to eight times longer. They become shorter again
-// when for some time all messages would have met the shorter time-outs.
+// The configured timeouts suit normal conditions. With slower links or disks no replica could ever lead, because every
+// primary would be suspected before its first message arrived. So the timeouts adapt. A view change that needs several
+// attempts, or a response that arrives too late, makes them up to eight times longer. They shrink again after a period
+// in which shorter timeouts would have sufficed.
 //
-// An answer may also come after a view has ended for want of it. Then the replica that was given up works, only slower
-// than that. Without this lesson the next view would end in the same way, and so on, for as long as disks are slow.
+// A response that arrives after its absence has ended a view also counts as late: the suspected replica was slow, not
+// down. Otherwise every view would end in the same way for as long as the disks are slow.
 
-// slowerMax bounds how often the time-outs are doubled.
-const slowerMax = 3
+// timeoutDoublingsMax bounds how often the timeouts are doubled.
+const timeoutDoublingsMax = 3
 
-// pacePatience: time-outs become shorter after everything has been fast for this many of the longest time-outs.
-const pacePatience = 16
+// backoffDecayTimeouts is for how many times ViewChangeTicksMax nothing may be late before the timeouts are halved.
+const backoffDecayTimeouts = 16
 
-// pace is what a replica has learned about the speed of messages and disks.
-type pace struct {
-	slower int // how often the time-outs are doubled
-	ticks  int // since that changed, or since something was late
+// timeoutBackoff adapts the view-change timeouts to the latency of links and disks.
+type timeoutBackoff struct {
+	doublings int // how often the timeouts are doubled
+	ticks     int // since doublings changed, or since a message was late
 
-	// lost is the primary that this replica has given up by its own time-out, and asked are the questions that it had not
-	// answered. deaf is the last view that this replica led and gave up, because it heard no quorum.
-	lost  ReplicaID
-	asked []uint64
-	deaf  ViewNumber
+	// suspect is the primary whose view this replica ended after a timeout, and probeNonces identify the probes that it
+	// had not answered. abandonedView is the last view in which this replica stepped down for lack of a quorum.
+	suspect       ReplicaID
+	probeNonces   []uint64
+	abandonedView ViewNumber
 }
 
-// probeAnswered takes the answer to a question that was asked before the view changed.
-func (p *pace) probeAnswered(m *Message) {
-	if m.From == p.lost && slices.Contains(p.asked, m.Nonce) {
-		p.lost, p.asked = 0, nil
-		p.lengthen(p.slower + 1)
+// onProbeOK lengthens the timeouts if a suspected primary responds to a probe after the view has changed.
+func (p *timeoutBackoff) onProbeOK(m *Message) {
+	if m.From == p.suspect && slices.Contains(p.probeNonces, m.Nonce) {
+		p.suspect, p.probeNonces = 0, nil
+		p.raiseTo(p.doublings + 1)
 	}
 }
 
-// roundAnswered takes a backup's answer in a view that this replica may have given up.
-func (p *pace) roundAnswered(m *Message) {
-	if p.deaf > 0 && m.View == p.deaf && !m.Agree {
-		p.deaf = 0
-		p.lengthen(p.slower + 1)
+// onCommitOK lengthens the timeouts if a backup responds after this primary has stepped down.
+func (p *timeoutBackoff) onCommitOK(m *Message) {
+	if p.abandonedView > 0 && m.View == p.abandonedView && !m.Agree {
+		p.abandonedView = 0
+		p.raiseTo(p.doublings + 1)
 	}
 }
 
-// lengthen doubles the time-outs at least this often in total.
-func (p *pace) lengthen(slower int) {
-	if slower = min(slower, slowerMax); slower > p.slower {
-		p.slower, p.ticks = slower, 0
+// raiseTo raises the number of doublings, up to timeoutDoublingsMax.
+func (p *timeoutBackoff) raiseTo(doublings int) {
+	if doublings = min(doublings, timeoutDoublingsMax); doublings > p.doublings {
+		p.doublings, p.ticks = doublings, 0
 	}
 }
 
-// slower returns how often the time-outs are doubled now; failed view changes count too.
-func (r *Replica) slower() int { return max(r.pace.slower, min(r.attempts-1, slowerMax)) }
+// timeoutDoublings returns how often the timeouts are currently doubled, failed view changes included.
+func (r *Replica) timeoutDoublings() int {
+	return max(r.backoff.doublings, min(r.attempts-1, timeoutDoublingsMax))
+}
 
-// timeoutMin is the number of ticks of silence after which a replica is considered lost, at the earliest.
-func (r *Replica) timeoutMin() int { return r.config.ViewChangeTicksMin << r.slower() }
+// timeoutMin returns the minimum number of ticks without a message after which a replica is suspected.
+func (r *Replica) timeoutMin() int { return r.config.ViewChangeTicksMin << r.timeoutDoublings() }
 
 // resetAttempts records that the present view works.
 func (r *Replica) resetAttempts() {
-	r.pace.lengthen(r.attempts - 1)
+	r.backoff.raiseTo(r.attempts - 1)
 	r.attempts = 0
 }
 
-// tickPace makes the time-outs shorter if no silence came close to the shorter ones, which means half of what remains
-// of them after a heartbeat. silent is how long the replicas that this one needs have not been heard from.
-func (r *Replica) tickPace(silent int) {
-	p := &r.pace
-	if p.slower == 0 {
+// tickBackoff halves the timeouts after a period in which no gap between messages came close to the halved timeout.
+// Close means more than halfway from the heartbeat interval to that timeout. silent is the current gap, in ticks.
+func (r *Replica) tickBackoff(silent int) {
+	p := &r.backoff
+	if p.doublings == 0 {
 		return
 	}
-	if shorter := r.config.ViewChangeTicksMin << (p.slower - 1); 2*silent > shorter+r.config.HeartbeatTicks {
+	if shorter := r.config.ViewChangeTicksMin << (p.doublings - 1); 2*silent > shorter+r.config.HeartbeatTicks {
 		p.ticks = 0
 		return
 	}
-	if p.ticks++; p.ticks >= pacePatience*r.config.ViewChangeTicksMax {
-		p.slower, p.ticks = p.slower-1, 0
+	if p.ticks++; p.ticks >= backoffDecayTimeouts*r.config.ViewChangeTicksMax {
+		p.doublings, p.ticks = p.doublings-1, 0
 	}
 }

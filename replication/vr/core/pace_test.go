@@ -6,9 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestTimeoutsLearn: they become longer with view changes that lead nowhere and with answers that come too late, up to a bound,
-// and shorter again when nothing has been slow for a while.
-func TestTimeoutsLearn(t *testing.T) {
+// Timeouts grow, up to a limit, with failed view changes and late responses. They shrink after a period without delays.
+func TestTimeoutsAdapt(t *testing.T) {
 	b := backup1(t, nil)
 	least := b.Replica.config.ViewChangeTicksMin
 	require.Equal(t, least, b.timeoutMin())
@@ -19,8 +18,8 @@ func TestTimeoutsLearn(t *testing.T) {
 	heartbeat := Message{Kind: KindCommit, From: 2, View: 13}
 	b.step(suffix(KindStartView, 2, 13, nil, 1))
 	b.step(heartbeat)
-	require.Equal(t, 8*least, b.timeoutMin(), "what was learnt stays when a view works")
-	calm := pacePatience * b.Replica.config.ViewChangeTicksMax
+	require.Equal(t, 8*least, b.timeoutMin(), "the backoff persists in a working view")
+	calm := backoffDecayTimeouts * b.Replica.config.ViewChangeTicksMax
 	for range 2 * calm {
 		b.step(heartbeat)
 		b.ticks(1)
@@ -33,24 +32,24 @@ func TestTimeoutsLearn(t *testing.T) {
 	require.Equal(t, 2*least, b.timeoutMin(), "heartbeats that come this late need it")
 
 	b = backup1(t, nil)
-	asked := of(b.ticks(3*b.Replica.config.ViewChangeTicksMax), KindProbe)
+	asked := ofKind(b.ticks(3*b.Replica.config.ViewChangeTicksMax), KindProbe)
 	first, last := asked[0].Nonce, asked[len(asked)-1].Nonce
 	require.NotEqual(t, first, last)
 	b.step(Message{Kind: KindProbeOK, From: 3, View: 1, Nonce: first})
-	require.Equal(t, 2*least, b.timeoutMin(), "an answer to one of the questions before")
+	require.Equal(t, 2*least, b.timeoutMin(), "a response to an earlier probe")
 }
 
-// TestTimeoutsLearnFromAnswersAfterTheView: who was given up and then answers what it was asked before was only late.
-func TestTimeoutsLearnFromAnswersAfterTheView(t *testing.T) {
+// A response from a suspected replica, after the view has changed, shows that it was only slow.
+func TestLateResponsesLengthenTimeouts(t *testing.T) {
 	b := backup1(t, nil)
 	least := b.Replica.config.ViewChangeTicksMin
-	asked := of(b.ticks(b.timeout), KindProbe)
-	answer := Message{Kind: KindProbeOK, From: 3, View: 1, Nonce: asked[0].Nonce, Agree: true}
-	b.step(answer)
+	asked := ofKind(b.ticks(b.timeout), KindProbe)
+	response := Message{Kind: KindProbeOK, From: 3, View: 1, Nonce: asked[0].Nonce, Agree: true}
+	b.step(response)
 	require.Equal(t, StatusViewChange, b.Status().Status)
-	b.step(answer)
+	b.step(response)
 	b.step(Message{Kind: KindProbeOK, From: 2, View: 2, Nonce: asked[0].Nonce + 1})
-	require.Equal(t, least, b.timeoutMin(), "no answer of the primary's to that question")
+	require.Equal(t, least, b.timeoutMin(), "neither is the primary's response to that probe")
 	for range 2 {
 		b.step(Message{Kind: KindProbeOK, From: 2, View: 1, Nonce: asked[0].Nonce})
 		require.Equal(t, 2*least, b.timeoutMin(), "once")
@@ -67,15 +66,14 @@ func TestTimeoutsLearnFromAnswersAfterTheView(t *testing.T) {
 	}
 }
 
-// TestTimeoutsThatWereLearntComeDown: also where heartbeats are as rare as they may be. A backup hears nothing between two of them,
-// which is no sign that anything is slow.
-func TestTimeoutsThatWereLearntComeDown(t *testing.T) {
+// Timeouts shrink even with the longest allowed heartbeat interval: the gap between two heartbeats is no sign of delay.
+func TestTimeoutBackoffDecays(t *testing.T) {
 	for _, test := range []struct{ heartbeat, least int }{{1, 3}, {10, 30}, {20, 40}, {5, 30}} {
 		b := backup1(t, nil)
 		b.config.HeartbeatTicks, b.config.ViewChangeTicksMin, b.config.ViewChangeTicksMax = test.heartbeat, test.least, 2*test.least
 		b.crash()
-		b.pace.lengthen(slowerMax)
-		for range slowerMax * pacePatience * 2 * test.least / test.heartbeat * 2 {
+		b.backoff.raiseTo(timeoutDoublingsMax)
+		for range timeoutDoublingsMax * backoffDecayTimeouts * 2 * test.least / test.heartbeat * 2 {
 			b.ticks(test.heartbeat)
 			b.step(Message{Kind: KindCommit, From: 2, View: 1})
 		}

@@ -2,25 +2,25 @@ package core
 
 import "slices"
 
-// probing is a replica's question to the others whether they have lost the primary too. It must be answered before a
-// replica's own time-out may start a view change. Otherwise a replica that was cut off would return with a much later
-// view, and interrupt a working group. Probes are not in the paper (docs/DIVERGENCE.md).
-type probing struct {
+// probeState is the state of a probe, which asks the other replicas whether they have lost contact with the primary
+// too. Like Raft's pre-vote, it must succeed before a timeout may start a view change. Otherwise a partitioned replica
+// would return with a much later view and disrupt a working group. Probes are not in the paper (docs/PAPER.md).
+type probeState struct {
 	nonce uint64
-	// earlier are the nonces of the questions before it, the latest first, until one is answered.
+	// earlier are the nonces of previous probes, latest first. They are kept until one gets a response.
 	earlier []uint64
 	agreed  map[ReplicaID]bool
-	// age and resend count ticks. Agreement with a question expires with the question: two replicas that lost the
-	// primary for a moment, at different times, must not add up hours later.
+	// age and resend count ticks. Votes expire with their probe, so that brief losses of contact at different times do
+	// not add up to a majority.
 	age, resend int
 }
 
-// earlierMax bounds by how many questions an answer may be late.
-const earlierMax = 8
+// probeHistoryMax bounds probeState.earlier.
+const probeHistoryMax = 8
 
-// tickProbe sends the question when the time-out is over, and repeats it if it is not answered.
+// tickProbe starts a probe after a timeout, and resends it until it expires.
 func (r *Replica) tickProbe() {
-	if r.primary != nil && !r.primary.deaf || r.elapsed < r.timeout || r.grants() {
+	if r.primary != nil && !r.primary.steppedDown || r.elapsed < r.timeout || r.grants() {
 		return
 	}
 	if r.probe != nil {
@@ -31,10 +31,10 @@ func (r *Replica) tickProbe() {
 	case r.probe == nil || r.probe.age >= r.timeoutMin():
 		var earlier []uint64
 		if p := r.probe; p != nil {
-			earlier = append([]uint64{p.nonce}, p.earlier[:min(len(p.earlier), earlierMax-1)]...)
+			earlier = append([]uint64{p.nonce}, p.earlier[:min(len(p.earlier), probeHistoryMax-1)]...)
 		}
-		r.probe = &probing{nonce: r.config.Rand(), earlier: earlier, agreed: map[ReplicaID]bool{r.config.Self: true}}
-		r.raiseView()
+		r.probe = &probeState{nonce: r.config.Rand(), earlier: earlier, agreed: map[ReplicaID]bool{r.config.Self: true}}
+		r.maybeStartViewChange()
 	case r.probe.resend < r.config.ResendTicks:
 		return
 	}
@@ -52,13 +52,13 @@ func (r *Replica) sendProbe() {
 	}
 }
 
-// lost reports whether this replica has lost its primary, or its view change does not succeed.
-func (r *Replica) lost() bool { return r.lostFor(r.timeoutMin()) }
+// primaryLost reports whether this replica has lost contact with its primary, or its view change has stalled.
+func (r *Replica) primaryLost() bool { return r.primaryLostFor(r.timeoutMin()) }
 
-func (r *Replica) lostFor(ticks int) bool {
+func (r *Replica) primaryLostFor(ticks int) bool {
 	switch {
 	case r.primary != nil:
-		return r.primary.deaf
+		return r.primary.steppedDown
 	case r.view == 0:
 		return true
 	default:
@@ -66,35 +66,35 @@ func (r *Replica) lostFor(ticks int) bool {
 	}
 }
 
-// onProbe agrees if this replica has lost the primary of that view or an earlier one.
+// onProbe agrees if this replica has lost contact with the primary of the probe's view or an earlier one.
 func (r *Replica) onProbe(m *Message) {
-	agree := m.View >= r.view && r.lost()
+	agree := m.View >= r.view && r.primaryLost()
 	r.send(m.From, Message{Kind: KindProbeOK, Nonce: m.Nonce, Agree: agree})
 }
 
-// onProbeOK counts the replicas that agree with the open question.
+// onProbeOK counts the votes for the current probe.
 func (r *Replica) onProbeOK(m *Message) {
-	r.pace.probeAnswered(m)
+	r.backoff.onProbeOK(m)
 	if r.probe != nil && slices.Contains(r.probe.earlier, m.Nonce) {
 		r.probe.earlier = nil
-		r.pace.lengthen(r.pace.slower + 1) // answers take longer than this replica waits
+		r.backoff.raiseTo(r.backoff.doublings + 1) // responses take longer than the timeout
 	}
 	if r.probe == nil || m.Nonce != r.probe.nonce || !m.Agree || m.View > r.view {
 		return
 	}
 	r.probe.agreed[m.From] = true
-	r.raiseView()
+	r.maybeStartViewChange()
 }
 
-// raiseView starts the next view once a majority has lost the primary of this one.
-func (r *Replica) raiseView() {
+// maybeStartViewChange moves to the next view once a majority has lost contact with the primary.
+func (r *Replica) maybeStartViewChange() {
 	if len(r.probe.agreed) >= r.quorum { // rule: Probe (true)
 		next := r.view + 1
 		if r.view == 0 {
 			next = max(next, r.config.FirstView)
 		}
 		if r.status == StatusNormal {
-			r.pace.lost, r.pace.asked = r.primaryOf(r.view), append(r.probe.earlier, r.probe.nonce)
+			r.backoff.suspect, r.backoff.probeNonces = r.primaryOf(r.view), append(r.probe.earlier, r.probe.nonce)
 		}
 		r.becomeViewChange(next)
 	}

@@ -26,7 +26,7 @@ func (r *Replica) ReadBarrier(view ViewNumber, token uint64) error {
 	}
 	p := r.primary
 	if len(p.asked)+len(p.waiting) >= r.config.ReadsMax {
-		return fmt.Errorf("%w: %d read barriers wait", ErrOverloaded, r.config.ReadsMax)
+		return fmt.Errorf("%w: %d read barriers are pending", ErrOverloaded, r.config.ReadsMax)
 	}
 	p.asked = append(p.asked, asked{token: token})
 	return nil
@@ -35,11 +35,11 @@ func (r *Replica) ReadBarrier(view ViewNumber, token uint64) error {
 // flushReads starts one round for all reads since the last one.
 func (r *Replica) flushReads() {
 	p := r.primary
-	if len(p.asked) == 0 && !p.fresh {
+	if len(p.asked) == 0 && !p.needsRound {
 		return
 	}
 	p.round++
-	p.fresh = false
+	p.needsRound = false
 	for _, a := range p.asked {
 		a.round = p.round
 		p.waiting = append(p.waiting, a)
@@ -51,7 +51,7 @@ func (r *Replica) flushReads() {
 
 // onCommitOK counts a backup's answer to a round.
 func (r *Replica) onCommitOK(m *Message) {
-	r.pace.roundAnswered(m)
+	r.backoff.onCommitOK(m)
 	p := r.primary
 	if p == nil || m.View != r.view || m.Round > p.round || m.Op > r.log.last() {
 		return
@@ -60,22 +60,22 @@ func (r *Replica) onCommitOK(m *Message) {
 	if m.Agree {
 		// This message only asks for a stamp, and does not answer the round: the backup may not hear this primary at
 		// all.
-		r.takeStamp(b, m)
+		r.onClockReading(b, m)
 		return
 	}
-	b.kept, b.full = max(b.kept, m.Kept), m.Full
-	r.acknowledged(b, m.Op)
+	b.checkpoint, b.diskFull = max(b.checkpoint, m.Kept), m.Full
+	r.recordAck(b, m.Op)
 	if r.primary != p {
 		return // the epoch is over
 	}
 	b.round = max(b.round, m.Round)
 	if m.Lease >= r.config.LeaseDuration {
-		b.granted = max(b.granted, m.Round)
+		b.leaseRound = max(b.leaseRound, m.Round)
 	}
 	r.sendLost(b, m)
-	r.takeLease()
+	r.renewLease()
 	r.finishReads()
-	r.takeStamp(b, m)
+	r.onClockReading(b, m)
 }
 
 // finishReads completes the reads whose round a quorum has answered. Rounds increase, so these are the first ones.

@@ -3,25 +3,26 @@ package core
 // Outgoing is a message to send.
 type Outgoing struct {
 	Message Message
-	// BeforePersist: it may be sent before this Ready is durable (a primary's PREPARE, a COMMIT). All other messages
-	// promise something that is in the Ready, and must wait.
+	// BeforePersist allows the message to be sent before this Ready is durable. It is set for a primary's PREPARE and
+	// COMMIT. All other messages promise something in the Ready, and must wait.
 	BeforePersist bool
-	// InOrder: it asks about earlier messages, and must not overtake them. All other messages without entries may
-	// overtake.
+	// InOrder marks a message that checks the delivery of earlier messages, and so must not overtake them. Any other
+	// message without entries may overtake.
 	InOrder bool
 }
 
-// Read is the answer to a ReadBarrier with this token.
+// Read is the result of the ReadBarrier with this token.
 type Read struct {
 	Token uint64
-	// OK: everything acknowledged before the call is in Committed of this Ready or an earlier one, and this replica
-	// was primary of the view at some moment after the call. Otherwise it was not the primary.
+	// OK means that this replica was primary of the view at some moment after the call, and that every operation
+	// acknowledged before the call is in Committed of this Ready or an earlier one. Otherwise the replica has stopped
+	// leading.
 	OK bool
-	// Lease: a lease answered it, at the last time given to SetTime before the call.
+	// Lease means that the read was served under a lease, at the last time given to SetTime before the call.
 	Lease bool
 }
 
-// Dropped is a range of proposals that this replica accepted but can no longer follow: another primary may still
+// Dropped is a range of accepted proposals whose outcome this replica can no longer report: another primary may still
 // commit them. Committed of the same Ready has no entries with these op-numbers, from any primary.
 type Dropped struct {
 	First, Last OpNumber // as Propose numbered them
@@ -29,7 +30,8 @@ type Dropped struct {
 
 // Leadership reports whether this replica leads, for Replicator.Events.
 type Leadership struct {
-	// Leading: a quorum is in the view, and everything inherited is in Committed of this Ready or an earlier one.
+	// Leading means that a quorum is in the view, and that the inherited log is in Committed of this Ready or an
+	// earlier one.
 	Leading bool
 	View    ViewNumber
 }
@@ -44,11 +46,11 @@ type Batch struct {
 	Entries       []Entry
 	// TruncateBelow is the first op-number to keep; 0: nothing to remove.
 	TruncateBelow OpNumber
-	// Replace, if set, is the checkpoint that the log now begins after: Entries replace the whole stored log, damaged
+	// Replace, if set, is the checkpoint after which the log now begins. Entries replace the whole stored log, damaged
 	// parts included, and all checkpoints but the newest intact one are removed. Truncate and TruncateBelow are then
 	// not set.
 	Replace *CheckpointMeta
-	// Sync: this change, and every earlier one, must be on disk when the write returns.
+	// Sync means that this change and all earlier ones must be on disk when the write returns.
 	Sync bool
 }
 
@@ -57,21 +59,21 @@ func (b Batch) Empty() bool {
 	return b.HardState == nil && !b.Truncate && len(b.Entries) == 0 && b.TruncateBelow == 0 && b.Replace == nil
 }
 
-// Ready is everything that the driver has to do, in this order:
+// Ready is the work that the driver must do, in this order:
 //
-//  1. tell the transport the Contacts; send the Messages (without Turn: only those that have BeforePersist);
-//  2. write the Batch. MustSync says whether it must reach the disk (not only the file) before step 3, with everything
-//     that was deferred, also where there is nothing to write;
-//  3. without Turn: send the other Messages;
+//  1. tell the transport the Contacts; send the Messages (without Process: only those that have BeforePersist);
+//  2. write the Batch. MustSync says whether it must reach the disk before step 3, together with all deferred
+//     writes, even if the Batch is empty;
+//  3. without Process: send the other Messages;
 //  4. if FetchCheckpoint is set, fetch that checkpoint from that replica in the background, make it durable
 //     and call CheckpointInstalled or CheckpointFailed;
 //  5. apply Committed, except that a RECONFIGURATION is not for the state machine;
 //  6. answer Reads, StaleReads and Dropped, and report Leadership, Handover, Reconfiguration and Membership;
-//  7. call Turn, or Advance.
+//  7. call Process, or Advance.
 //
 // The slices belong to the driver until then.
 type Ready struct {
-	// HardState to MustSync are the Batch, whose fields have the same names but for the last one.
+	// The fields from HardState to MustSync form the Batch; MustSync is Batch.Sync.
 	HardState     *HardState
 	Truncate      bool
 	TruncateAbove OpNumber
@@ -79,23 +81,23 @@ type Ready struct {
 	TruncateBelow OpNumber
 	Replace       *CheckpointMeta
 	MustSync      bool
-	// Deferrable: the driver may continue while storage writes Entries, and (without Turn) call Defer instead
-	// of Advance.
+	// Deferrable allows the driver to continue while storage writes Entries. A driver that does not use Process then
+	// calls Defer instead of Advance.
 	Deferrable bool
-	// More: Turn returns the rest of this Ready when this part is carried out.
+	// More means that the next call of Process returns the rest of this Ready.
 	More bool
 
 	Messages        []Outgoing
 	FetchCheckpoint *FetchCheckpoint
 	Committed       []Entry
 	Reads           []Read
-	// StaleReads do not depend on this Ready, and may be answered before its first step.
+	// StaleReads do not depend on this Ready, and may be answered before step 1.
 	StaleReads      []StaleRead
 	Dropped         []Dropped
 	Leadership      *Leadership
 	Handover        *Handover
 	Reconfiguration *Reconfiguration
-	// Membership is set when an epoch was entered.
+	// Membership is set when the replica has entered an epoch.
 	Membership *Membership
 	// Contacts, if not nil, are the replicas that the transport must be able to reach from now on. Set them before
 	// sending anything.

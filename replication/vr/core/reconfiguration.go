@@ -10,14 +10,14 @@ import (
 // Errors of Reconfigure, in addition to ErrNotPrimary, ErrHandingOver and ErrStopped. They guarantee that the call
 // had no effect.
 var (
-	// ErrReconfiguring: another reconfiguration is under way.
-	ErrReconfiguring = errors.New("vr: a reconfiguration is under way already")
+	// ErrReconfiguring: another reconfiguration is in progress.
+	ErrReconfiguring = errors.New("vr: a reconfiguration is already in progress")
 	// ErrMembership: the given members are not allowed in the next epoch.
-	ErrMembership = errors.New("vr: no members for an epoch")
-	// ErrNewcomer: a joining replica has not been heard from, or lacks more than one checkpoint, or the incarnation
-	// that it replaces has been heard from just now.
-	ErrNewcomer = errors.New("vr: a newcomer is not ready")
-	// ErrQuorum: fewer than a quorum of the next members have been heard from and are close to the end of the log.
+	ErrMembership = errors.New("vr: invalid members for the next epoch")
+	// ErrNewcomer: a learner is unreachable or has not reached the primary's checkpoint, or the incarnation that it
+	// replaces is still running.
+	ErrNewcomer = errors.New("vr: a joining replica is not ready")
+	// ErrQuorum: fewer than a quorum of the next members are reachable and caught up.
 	ErrQuorum = errors.New("vr: the next epoch would have no quorum")
 )
 
@@ -28,9 +28,9 @@ type ReconfigurationOutcome uint8
 const (
 	// ReconfigurationDone: the old group has committed it, and the epoch has begun.
 	ReconfigurationDone ReconfigurationOutcome = iota + 1
-	// ReconfigurationOvertaken: another entry took its place in the log; it certainly never happens.
+	// ReconfigurationOvertaken: another entry took its place in the log, so it will never take effect.
 	ReconfigurationOvertaken
-	// ReconfigurationUnknown: this replica cannot tell the outcome. The group's present members show it.
+	// ReconfigurationUnknown: this replica cannot tell the outcome. Check the group's current members.
 	ReconfigurationUnknown
 )
 
@@ -46,36 +46,35 @@ func (o ReconfigurationOutcome) String() string {
 // Reconfiguration is the result of a reconfiguration.
 type Reconfiguration struct {
 	Outcome ReconfigurationOutcome
-	Epoch   EpochNumber // the epoch that it was to begin
+	Epoch   EpochNumber // the epoch that it proposed
 }
 
-// reconfiguring is a RECONFIGURATION that this replica has proposed and whose outcome it has not reported yet.
-type reconfiguring struct {
+// pendingReconfiguration is a RECONFIGURATION that this replica has proposed and whose outcome it has not reported yet.
+type pendingReconfiguration struct {
 	epoch EpochNumber
 	op    OpNumber
 	view  ViewNumber
 	hash  Hash
 }
 
-// MemberReport is what a primary knows about a replica that is, will be or ceases to be a member.
+// MemberReport is the primary's view of a current or proposed member.
 type MemberReport struct {
 	ID ReplicaID
-	// Incarnation is the one described: the future member's, or otherwise the present one's.
+	// Incarnation is the proposed incarnation or, for a removed member, the current one.
 	Incarnation uint64
-	// Was and Will report whether it is a member before and after the change. Raised: both, with a larger
-	// incarnation, which counts as a joining replica.
+	// Was and Will report whether the replica is a member before and after the change. Raised means both, with a larger
+	// incarnation; such a replica counts as a learner.
 	Was, Will, Raised bool
-	// Heard: it has been heard from within the shortest time-out. Op is how far its log went then.
+	// Heard means that the replica sent a message within the minimum timeout. Op is the end of its log at that time.
 	Heard bool
 	Op    OpNumber
-	// Ready: it has been heard from, and has everything up to the primary's newest checkpoint.
+	// Ready means Heard, and caught up to the primary's newest checkpoint.
 	Ready bool
 }
 
-// Reconfigure proposes the members of the next epoch, in ascending order (VRR 7). It returns a report about each
-// replica concerned, also with an error. A dry run proposes nothing. Otherwise the field Reconfiguration of a later
-// Ready has the result. From the proposal on the primary accepts no operations, until the RECONFIGURATION is
-// committed and the first primary of the new epoch leads.
+// Reconfigure proposes the members of the next epoch, which must be in ascending order (VRR 7). It returns a report on
+// each affected replica, even with an error. A dry run proposes nothing. Otherwise a later Ready.Reconfiguration has
+// the result. The group accepts no operations from the proposal until the first primary of the new epoch leads.
 func (r *Replica) Reconfigure(members []Member, dryRun bool) ([]MemberReport, error) {
 	switch {
 	case r.failure != nil:
@@ -89,28 +88,28 @@ func (r *Replica) Reconfigure(members []Member, dryRun bool) ([]MemberReport, er
 	if err := r.checkNext(&next); err != nil {
 		return nil, err
 	}
-	report := r.reportOn(&next)
+	report := r.reportMembers(&next)
 	switch {
-	case r.handover != nil || r.handedOver != nil:
+	case r.handover != nil || r.handoverResult != nil:
 		return report, ErrHandingOver
-	case r.endsEpoch() || r.reconfigured != nil: // rule: OneReconfiguration
+	case r.endsEpoch() || r.reconfigurationResult != nil: // rule: OneReconfiguration
 		return report, ErrReconfiguring
 	}
-	if err := r.judge(&next, report); err != nil || dryRun {
+	if err := r.checkReadiness(&next, report); err != nil || dryRun {
 		return report, err
 	}
 	previous, _ := r.log.hashAt(r.log.last())
 	e := Entry{Op: r.log.last() + 1, View: r.view, Kind: EntryReconfiguration, Payload: next.payload()}
 	e.Hash = chain(previous, e.Op, e.View, e.Kind, e.Payload)
-	r.dropLease() // it does not bind the members of the next epoch
+	r.dropLease() // the lease does not bind the members of the next epoch
 	r.log.append(e)
 	r.primary.bytes += len(e.Payload)
-	r.reconfiguring = &reconfiguring{epoch: next.Epoch, op: e.Op, view: e.View, hash: e.Hash}
+	r.pendingReconfiguration = &pendingReconfiguration{epoch: next.Epoch, op: e.Op, view: e.View, hash: e.Hash}
 	return report, nil
 }
 
-// ExpectNext returns an error if the next reconfiguration begins another epoch than this one: then the members have
-// changed since the caller read them. Only the primary knows the next epoch.
+// ExpectNext returns an error unless the next reconfiguration would start the given epoch. It detects that the members
+// have changed since the caller read them. Only a leading primary makes the check.
 func (r *Replica) ExpectNext(epoch EpochNumber) error {
 	if r.failure == nil && r.leads && epoch != r.membership.Epoch+1 {
 		return fmt.Errorf("%w: epoch %d cannot begin in epoch %d", ErrMembership, epoch, r.membership.Epoch)
@@ -122,7 +121,7 @@ func (r *Replica) ExpectNext(epoch EpochNumber) error {
 func (r *Replica) checkNext(next *Membership) error {
 	ids := next.IDs()
 	if !ascending(ids) {
-		return fmt.Errorf("%w: %v do not ascend from 1, or are not 1 to %d", ErrMembership, ids, MembersMax)
+		return fmt.Errorf("%w: ids %v must be positive, in ascending order, and 1 to %d in number", ErrMembership, ids, MembersMax)
 	}
 	if err := next.checkMembers(); err != nil {
 		return fmt.Errorf("%w: %w", ErrMembership, err)
@@ -133,11 +132,11 @@ func (r *Replica) checkNext(next *Membership) error {
 		case len(member.Address) > AddressBytesMax:
 			return fmt.Errorf("%w: an address of %d bytes", ErrMembership, len(member.Address))
 		case !utf8.ValidString(member.Address):
-			return fmt.Errorf("%w: address %q is no text", ErrMembership, member.Address)
+			return fmt.Errorf("%w: address %q is not valid UTF-8", ErrMembership, member.Address)
 		case member.Incarnation < was.Incarnation:
-			return fmt.Errorf("%w: replica %d is of incarnation %d, and goes back to %d", ErrMembership, member.ID, was.Incarnation, member.Incarnation)
+			return fmt.Errorf("%w: the incarnation of replica %d cannot decrease from %d to %d", ErrMembership, member.ID, was.Incarnation, member.Incarnation)
 		case !known && member.ID <= r.membership.LargestID: // rule: IDsAreNew
-			return fmt.Errorf("%w: id %d was used before, a new one is above %d", ErrMembership, member.ID, r.membership.LargestID)
+			return fmt.Errorf("%w: id %d may have been used before; a new id must be above %d", ErrMembership, member.ID, r.membership.LargestID)
 		}
 	}
 	if err := r.checkWitnesses(next); err != nil {
@@ -150,8 +149,8 @@ func (r *Replica) checkNext(next *Membership) error {
 	return nil
 }
 
-// reportOn describes all present and next members, in ascending order.
-func (r *Replica) reportOn(next *Membership) []MemberReport {
+// reportMembers describes all current and proposed members, in ascending order.
+func (r *Replica) reportMembers(next *Membership) []MemberReport {
 	var report []MemberReport
 	ids := append(next.IDs(), r.membership.IDs()...)
 	slices.Sort(ids)
@@ -163,9 +162,9 @@ func (r *Replica) reportOn(next *Membership) []MemberReport {
 			m.Incarnation, m.Raised = will.Incarnation, isMember && will.Incarnation > was.Incarnation
 		}
 		if isMember && !m.Raised {
-			m.Heard, m.Op = r.heardOf(id)
+			m.Heard, m.Op = r.memberProgress(id)
 		} else {
-			m.Heard, m.Op = r.heardOfLearner(id, m.Incarnation, will.Witness)
+			m.Heard, m.Op = r.learnerProgress(id, m.Incarnation, will.Witness)
 		}
 		m.Ready = m.Heard && m.Op >= r.checkpoint.Op
 		report = append(report, m)
@@ -173,36 +172,37 @@ func (r *Replica) reportOn(next *Membership) []MemberReport {
 	return report
 }
 
-// heardOf reports whether a member was heard from lately, and how far its log goes.
-func (r *Replica) heardOf(id ReplicaID) (bool, OpNumber) {
+// memberProgress reports whether a member is reachable, and the end of its log.
+func (r *Replica) memberProgress(id ReplicaID) (bool, OpNumber) {
 	if id == r.config.Self {
 		return true, r.log.last()
 	}
 	if b := r.primary.backup(id); b != nil {
-		return b.joined && b.quiet < r.config.ViewChangeTicksMin, b.match
+		return b.joined && b.idleTicks < r.config.ViewChangeTicksMin, b.match
 	}
 	return false, 0
 }
 
-// heardOfLearner is the same for a replica that is to become a member.
-func (r *Replica) heardOfLearner(id ReplicaID, incarnation uint64, witness bool) (bool, OpNumber) {
+// learnerProgress is memberProgress for a learner.
+func (r *Replica) learnerProgress(id ReplicaID, incarnation uint64, witness bool) (bool, OpNumber) {
 	for _, l := range r.learners {
-		if l.id == id && l.incarnation == incarnation && l.witness == witness && (!witness || l.kept <= r.checkpoint.Op) {
-			return l.quiet < r.config.ViewChangeTicksMin, l.op
+		if l.id == id && l.incarnation == incarnation && l.witness == witness && (!witness || l.logBase <= r.checkpoint.Op) {
+			return l.idleTicks < r.config.ViewChangeTicksMin, l.op
 		}
 	}
 	return false, 0
 }
 
-// judge refuses a change that would leave the group, for long or for ever, without a quorum that has the log.
-func (r *Replica) judge(next *Membership, report []MemberReport) error {
+// checkReadiness refuses a change that would leave the group, for a long time or forever, without a quorum that has the
+// log.
+func (r *Replica) checkReadiness(next *Membership, report []MemberReport) error {
 	ready := 0
 	for _, m := range report {
-		if heard, _ := r.heardOf(m.ID); m.Raised && heard {
-			return fmt.Errorf("%w: replica %d needs no new incarnation, this one was heard just now", ErrNewcomer, m.ID)
+		if heard, _ := r.memberProgress(m.ID); m.Raised && heard {
+			return fmt.Errorf("%w: replica %d needs no new incarnation: its current one is still running", ErrNewcomer, m.ID)
 		}
 		if (!m.Was || m.Raised) && !m.Ready { // rule: NewcomersReady
-			return fmt.Errorf("%w: replica %d, heard %v, at %d; the checkpoint is at %d", ErrNewcomer, m.ID, m.Heard, m.Op, r.checkpoint.Op)
+			return fmt.Errorf("%w: replica %d (reachable: %v) is at op-number %d, and must reach the checkpoint at %d", ErrNewcomer, m.ID, m.Heard, m.Op, r.checkpoint.Op)
 		}
 		if m.Will && m.Ready {
 			ready++
@@ -211,11 +211,11 @@ func (r *Replica) judge(next *Membership, report []MemberReport) error {
 	if ready < next.quorum() { // rule: NextQuorum
 		return fmt.Errorf("%w: %d of %v are ready", ErrQuorum, ready, next.IDs())
 	}
-	return r.judgeWitnesses(next, report)
+	return r.checkWitnessReadiness(next, report)
 }
 
-// endsEpoch reports whether this log ends with a RECONFIGURATION that is not known to be committed: nothing may
-// follow it in this epoch (VRR 7.1). Later views inherit it until it is either committed or replaced.
+// endsEpoch reports whether the log ends with a RECONFIGURATION that is not known to be committed. Nothing may follow
+// that entry in this epoch (VRR 7.1). Later views inherit it until it is committed or replaced.
 func (r *Replica) endsEpoch() bool {
 	last := r.log.last()
 	return last > r.commit && r.log.at(last).Kind == EntryReconfiguration
@@ -223,7 +223,7 @@ func (r *Replica) endsEpoch() bool {
 
 // reportReconfiguration reports the outcome of this replica's own proposal, once that is certain.
 func (r *Replica) reportReconfiguration() {
-	p := r.reconfiguring
+	p := r.pendingReconfiguration
 	if p == nil {
 		return
 	}
@@ -241,5 +241,5 @@ func (r *Replica) reportReconfiguration() {
 	case !retained:
 		outcome = ReconfigurationUnknown
 	}
-	r.reconfiguring, r.reconfigured = nil, &Reconfiguration{Outcome: outcome, Epoch: p.epoch}
+	r.pendingReconfiguration, r.reconfigurationResult = nil, &Reconfiguration{Outcome: outcome, Epoch: p.epoch}
 }

@@ -16,27 +16,27 @@ func membersOf(ids ...ReplicaID) []Member {
 	return members
 }
 
-// heardFrom sends the primary a message from a joining replica.
-func heardFrom(b *bench, id ReplicaID, op OpNumber) {
+// reportLearner sends the primary a message from a joining replica.
+func reportLearner(b *harness, id ReplicaID, op OpNumber) {
 	b.step(Message{Kind: KindGetCommitted, From: id, Op: op})
 }
 
-// reconfiguring2 is replica 2 as the primary of view 1, with one operation committed and a RECONFIGURATION behind it.
-func reconfiguring2(t *testing.T, next []Member, rules ...omit.Rule) *bench {
+// reconfiguring2 is replica 2 as primary of view 1, with one committed operation followed by a RECONFIGURATION.
+func reconfiguring2(t *testing.T, next []Member, rules ...omit.Rule) *harness {
 	b := primary2(t, rules...)
 	_, err := b.Propose(1, [][]byte{[]byte("a")})
 	require.NoError(t, err)
-	b.act()
+	b.drain()
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 1})
-	heardFrom(b, 4, 1)
+	reportLearner(b, 4, 1)
 	_, err = b.Reconfigure(next, false)
 	require.NoError(t, err)
-	b.act()
+	b.drain()
 	require.Equal(t, EntryReconfiguration, b.log[1].Kind)
 	return b
 }
 
-// Once the RECONFIGURATION is in its log the primary takes nothing else (VRR 7.1).
+// The primary accepts no operation after a RECONFIGURATION (VRR 7.1).
 func TestNothingFollowsAReconfiguration(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := reconfiguring2(t, membersOf(1, 2), omitIf(broken, RuleReconfigurationIsLast)...)
@@ -46,20 +46,20 @@ func TestNothingFollowsAReconfiguration(t *testing.T) {
 			require.ErrorIs(t, err, ErrNotPrimary)
 			view, primary := b.Redirect()
 			require.Equal(t, ViewNumber(1), view)
-			require.Zero(t, primary, "nobody takes operations at this moment")
+			require.Zero(t, primary, "no replica accepts operations now")
 			require.NoError(t, b.ReadBarrier(1, 5), "reads go on")
 		}
 	}
 }
 
-// A later view that inherited a RECONFIGURATION takes nothing behind it either: its first commit ends the epoch.
+// A later view that inherits a RECONFIGURATION appends nothing after it: its first commit ends the epoch.
 func TestAnInheritedReconfigurationEndsTheEpoch(t *testing.T) {
 	next := Membership{Epoch: 1, Members: membersOf(1, 2), Previous: []ReplicaID{1, 2, 3}, LargestID: 3}
 	log := entries("a", 1)
 	e := Entry{Op: 2, View: 1, Kind: EntryReconfiguration, Payload: next.payload()}
 	e.Hash = chain(log[0].Hash, e.Op, e.View, e.Kind, e.Payload)
 	log = append(log, e)
-	b := newBench(t, 1, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log})
+	b := newHarness(t, 1, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log})
 	b.step(Message{Kind: KindStartViewChange, From: 2, View: 3})
 	b.step(Message{Kind: KindDoViewChange, From: 2, View: 3, LastNormalView: 1, Op: 1, Hash: log[0].Hash, First: 2, PreviousHash: log[0].Hash})
 	require.Equal(t, StatusNormal, b.Status().Status)
@@ -93,7 +93,7 @@ func TestAnEpochBeginsWhenTheOldGroupHasCommittedIt(t *testing.T) {
 	sent := b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 	require.Equal(t, EpochNumber(1), b.Status().Epoch)
 	require.Equal(t, []ReplicaID{2, 3, 4}, b.Status().Members)
-	told := of(sent, KindCommit)[0]
+	told := ofKind(sent, KindCommit)[0]
 	require.Equal(t, Message{Kind: KindCommit, From: 2, To: 1, View: 1, Op: 2, Commit: 2, Past: Past{View: 1, Normal: 1, Op: 2}}, told, "the old group hears of it in its own epoch")
 	if omit.Enabled {
 		broken := reconfiguring2(t, membersOf(2, 3, 4), RuleEpochIsCommitted)
@@ -101,32 +101,32 @@ func TestAnEpochBeginsWhenTheOldGroupHasCommittedIt(t *testing.T) {
 	}
 }
 
-func TestNewcomersAreReadyFirst(t *testing.T) {
+func TestLearnersMustCatchUpFirst(t *testing.T) {
 	b := primary2(t)
 	_, err := b.Reconfigure(membersOf(1, 2, 3, 4), false)
-	require.ErrorIs(t, err, ErrNewcomer, "it was never heard")
-	heardFrom(b, 4, 0)
+	require.ErrorIs(t, err, ErrNewcomer, "the learner has never been in contact")
+	reportLearner(b, 4, 0)
 	_, err = b.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 	require.NoError(t, err)
-	b.act()
+	b.drain()
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 2})
 	meta, _ := b.MetaAt(2)
 	b.CheckpointCreated(meta)
-	b.act()
+	b.drain()
 	report, err := b.Reconfigure(membersOf(1, 2, 3, 4), true)
 	require.ErrorIs(t, err, ErrNewcomer, "it lacks the newest checkpoint")
 	require.Equal(t, MemberReport{ID: 4, Will: true, Heard: true}, report[3])
 	require.Equal(t, MemberReport{ID: 1, Was: true, Will: true, Heard: true, Op: 2, Ready: true}, report[0])
 	require.Equal(t, MemberReport{ID: 3, Was: true, Will: true}, report[2])
-	heardFrom(b, 4, 2)
+	reportLearner(b, 4, 2)
 	_, err = b.Reconfigure(membersOf(1, 2, 3, 4), true)
 	require.NoError(t, err)
 	require.Equal(t, OpNumber(2), b.Status().Op, "a dry run proposes nothing")
 	b.ticks(30)
-	require.Equal(t, 30, b.learners[0].quiet)
+	require.Equal(t, 30, b.learners[0].idleTicks)
 	b.step(Message{Kind: KindCommitOK, From: 1, View: 1, Op: 2})
 	_, err = b.Reconfigure(membersOf(1, 2, 4), false)
-	require.ErrorIs(t, err, ErrNotPrimary, "nobody was heard for so long")
+	require.ErrorIs(t, err, ErrNotPrimary, "the primary has lost its quorum by now")
 
 	if omit.Enabled {
 		broken := primary2(t, RuleNewcomersReady)
@@ -150,9 +150,9 @@ func TestTheNextEpochHasAQuorum(t *testing.T) {
 	}
 }
 
-func TestSenselessMembersAreRefused(t *testing.T) {
+func TestInvalidMembersAreRefused(t *testing.T) {
 	b := primary2(t)
-	heardFrom(b, 4, 0)
+	reportLearner(b, 4, 0)
 	for _, members := range [][]Member{
 		nil,
 		membersOf(0),
@@ -175,7 +175,7 @@ func TestSenselessMembersAreRefused(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotPrimary)
 }
 
-// An id that was a member's is never another's: what its first owner said could count for the other.
+// An id is never reused, because messages from its first owner could count for the second.
 func TestNoIDIsUsedTwice(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := reconfiguring2(t, membersOf(1, 2, 4), omitIf(broken, RuleIDsAreNew)...)
@@ -194,9 +194,9 @@ func TestNoIDIsUsedTwice(t *testing.T) {
 	}
 }
 
-// The proposer is told that the change is done, that it certainly never happens, or that this replica cannot know.
+// The proposer learns that the change is done, will never happen, or has an unknown outcome.
 func TestOutcomesOfAReconfiguration(t *testing.T) {
-	outcome := func(b *bench) *Reconfiguration {
+	outcome := func(b *harness) *Reconfiguration {
 		if !b.HasReady() {
 			return nil
 		}

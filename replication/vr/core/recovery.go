@@ -2,45 +2,45 @@ package core
 
 import "slices"
 
-// recoveryPatience: an attempt to recover starts again after this many times ResendTicks without progress.
-const recoveryPatience = 4
+// recoveryTimeoutResends is how many times ResendTicks a recovery attempt may go without progress before it restarts.
+const recoveryTimeoutResends = 4
 
-// recovery is the state of a replica that may have lost operations that it acknowledged (VRR 4.3). It takes no part
-// in the protocol until it has the log of a view that is no older than its own promises.
+// recovery is the state of a replica that may have lost acknowledged operations (VRR 4.3). The replica does not
+// participate in the protocol until it has the log of a view at least as new as any that it has promised.
 type recovery struct {
-	// nonce distinguishes the answers to this attempt from answers to earlier ones, which may be older than what this
-	// replica has acknowledged since.
+	// nonce identifies this attempt. Responses to earlier attempts may predate operations that the replica has
+	// acknowledged since.
 	nonce uint64
-	// answers are the RECOVERYRESPONSEs to this attempt: the newest one of each member.
-	answers []Message
-	// still counts ticks since the last progress.
-	patience
-	still int
-	// attempts is the number of earlier attempts since the start. Each one gets more time than the previous one: over
-	// a slow link, every answer would otherwise arrive in a later attempt.
+	// responses has the newest RECOVERYRESPONSE of each member to this attempt.
+	responses []Message
+	// idleTicks counts ticks since the last progress.
+	retryTimer
+	idleTicks int
+	// attempts counts the earlier attempts since startup. Each attempt gets a longer timeout; otherwise, on a slow
+	// link, every response would arrive after its attempt had ended.
 	attempts int
 }
 
-// recovers reports whether a replica has to recover after its start. It need not if it was never normal in a view:
-// then it has acknowledged nothing, and its promises are durable. (Otherwise a whole group that crashes in its first
-// view change could not come back.) It also need not if only its checkpoint belongs to its epoch, since it has
+// needsRecovery reports whether a starting replica must recover. A replica that was never normal in a view need not: it
+// has acknowledged nothing, and its promises are durable. Without this exception, a group that crashes during its first
+// view change could never start. Nor need a replica that entered its epoch only through a checkpoint, since it has
 // acknowledged nothing in that epoch.
-func (r *Replica) recovers(restored Restored) bool {
+func (r *Replica) needsRecovery(restored Restored) bool {
 	lacks := restored.Recover || restored.Damaged // rule: Recover, Repair
 	promised, _ := restored.HardState.Membership.Decode()
 	return lacks && r.lastNormalView > 0 && promised.Epoch == r.membership.Epoch
 }
 
-// becomeRecovering begins to recover. Entries that this replica knows to be committed are the same everywhere and
-// need not be fetched. Later entries stay on disk until the log that replaces them has arrived, and are ignored.
+// becomeRecovering starts recovery. Entries known to be committed are identical everywhere and are not fetched again.
+// Later entries are ignored, but stay on disk until their replacement has arrived.
 func (r *Replica) becomeRecovering(restored Restored) {
 	r.status = StatusRecovering
-	// It was committed, even if it is lost here, so the fetched log has it.
+	// Operations up to the stored commit-number may be lost here, but the fetched log must have them.
 	r.commitMax = max(r.commitMax, restored.HardState.Commit)
 	r.attemptRecovery()
 }
 
-// attemptRecovery asks all other members, with a new nonce (VRR 4.3, step 1).
+// attemptRecovery sends RECOVERY to all other members, with a new nonce (VRR 4.3, step 1).
 func (r *Replica) attemptRecovery() {
 	r.transfer = nil
 	before := -1
@@ -51,24 +51,24 @@ func (r *Replica) attemptRecovery() {
 	r.sendRecovery()
 }
 
-// sendRecovery asks the members that have not answered yet. The message names the lowest view that this replica may
-// accept: the others have to reach the view that it promised.
+// sendRecovery sends RECOVERY to the members that have not responded. The message names the view that this replica has
+// promised, which the others must reach before they respond.
 func (r *Replica) sendRecovery() {
 	for _, to := range r.others {
-		if !slices.ContainsFunc(r.recovery.answers, func(m Message) bool { return m.From == to }) {
+		if !slices.ContainsFunc(r.recovery.responses, func(m Message) bool { return m.From == to }) {
 			r.send(to, Message{Kind: KindRecovery, Nonce: r.recovery.nonce, First: r.commit + 1})
 		}
 	}
 }
 
-// tickRecovery repeats the question, and starts a new attempt if there is no progress: the view may be over, or its
-// primary gone. Only the driver gives up the fetch of a checkpoint.
+// tickRecovery resends requests, and starts a new attempt if there is no progress: the view may be over, or its primary
+// down. Only the driver can abandon a checkpoint fetch.
 func (r *Replica) tickRecovery() {
 	c := r.recovery
-	if r.fetching || c == nil {
+	if r.fetchInFlight || c == nil {
 		return
 	}
-	if c.still++; c.still >= recoveryPatience*r.config.ResendTicks<<min(c.attempts, resendDoublingsMax) {
+	if c.idleTicks++; c.idleTicks >= recoveryTimeoutResends*r.config.ResendTicks<<min(c.attempts, resendDoublingsMax) {
 		r.attemptRecovery()
 		return
 	}
@@ -81,8 +81,8 @@ func (r *Replica) tickRecovery() {
 	}
 }
 
-// stepRecovering handles only what a recovering replica has asked for: any answer that it gave could count as a
-// promise that it has forgotten.
+// stepRecovering handles only responses to the replica's own requests. Any response from a recovering replica could
+// contradict a promise that it has forgotten.
 func (r *Replica) stepRecovering(m *Message) {
 	switch m.Kind { // rule: RecoveringTakesNoPart
 	case KindRecoveryResponse:
@@ -93,10 +93,10 @@ func (r *Replica) stepRecovering(m *Message) {
 	}
 }
 
-// onRecovery answers a recovering replica with the view in which this one is normal (VRR 4.3, step 2). If the other
-// one has promised a later view, that view has to begin first. Only the primary's log certainly has everything that
-// the other one acknowledged in this view. The primary need not be leading for that: while it is normal in its view,
-// no replica can have acknowledged anything in that view that it lacks, whether it hears the others or not.
+// onRecovery responds with the view in which this replica is normal (VRR 4.3, step 2). If the sender has promised a
+// later view, that view must start first. Only the primary reports its log, because only that log is certain to contain
+// everything that the sender acknowledged in this view. This holds even if the primary has stopped leading, as long as
+// it is normal in the view.
 func (r *Replica) onRecovery(m *Message) {
 	if m.View > r.view { // rule: RecoveryLeastView
 		r.becomeViewChange(m.View)
@@ -105,18 +105,18 @@ func (r *Replica) onRecovery(m *Message) {
 	if r.status != StatusNormal || r.view == 0 {
 		return
 	}
-	answer := Message{Kind: KindRecoveryResponse, Nonce: m.Nonce, LastNormalView: r.lastNormalView}
+	response := Message{Kind: KindRecoveryResponse, Nonce: m.Nonce, LastNormalView: r.lastNormalView}
 	if r.primary != nil { // rule: RecoveryPrimary (true)
-		answer.Op, answer.Commit = r.log.last(), r.commit
-		answer.Hash, _ = r.log.hashAt(answer.Op)
+		response.Op, response.Commit = r.log.last(), r.commit
+		response.Hash, _ = r.log.hashAt(response.Op)
 	}
-	r.send(m.From, answer)
+	r.send(m.From, response)
 }
 
-// onRecoveryResponse collects the answers (VRR 4.3, step 3).
+// onRecoveryResponse collects the responses (VRR 4.3, step 3).
 func (r *Replica) onRecoveryResponse(m *Message) {
 	c := r.recovery
-	if c == nil || r.transfer != nil || r.fetching {
+	if c == nil || r.transfer != nil || r.fetchInFlight {
 		return
 	}
 	if m.Nonce != c.nonce { // rule: RecoveryNonce
@@ -125,70 +125,70 @@ func (r *Replica) onRecoveryResponse(m *Message) {
 	if m.View < r.view { // rule: RecoveryLeastView
 		return
 	}
-	c.answers = slices.DeleteFunc(c.answers, func(a Message) bool { return a.From == m.From && a.View <= m.View })
-	if !slices.ContainsFunc(c.answers, func(a Message) bool { return a.From == m.From }) {
-		c.answers = append(c.answers, *m)
+	c.responses = slices.DeleteFunc(c.responses, func(a Message) bool { return a.From == m.From && a.View <= m.View })
+	if !slices.ContainsFunc(c.responses, func(a Message) bool { return a.From == m.From }) {
+		c.responses = append(c.responses, *m)
 	}
-	if best := r.recoveryChoice(); best != nil {
+	if best := r.chooseRecoveryResponse(); best != nil {
 		r.recoverFrom(*best)
 	}
 }
 
-// recoveryChoice returns, once f+1 others have answered, the answer of the primary of the largest view among them;
-// nil: not yet. As everywhere, a view far ahead counts only if f+1 members name it.
-func (r *Replica) recoveryChoice() *Message {
-	answers, enough := r.recovery.answers, len(r.others)/2+1
-	if len(answers) < enough { // rule: RecoveryQuorum
+// chooseRecoveryResponse returns the response from the primary of the largest reported view, once f+1 other replicas
+// have responded; until then it returns nil. As in acceptsView, a view far ahead counts only if f+1 members name it.
+func (r *Replica) chooseRecoveryResponse() *Message {
+	responses, enough := r.recovery.responses, len(r.others)/2+1
+	if len(responses) < enough { // rule: RecoveryQuorum
 		return nil
 	}
-	best := &answers[0]
-	for i := range answers {
-		if answers[i].View > best.View || answers[i].View == best.View && r.primaryOf(best.View) == answers[i].From {
-			best = &answers[i]
+	best := &responses[0]
+	for i := range responses {
+		if responses[i].View > best.View || responses[i].View == best.View && r.primaryOf(best.View) == responses[i].From {
+			best = &responses[i]
 		}
 	}
-	voices := 0
-	for i := range answers {
-		if answers[i].View == best.View {
-			voices++
+	votes := 0
+	for i := range responses {
+		if responses[i].View == best.View {
+			votes++
 		}
 	}
 	switch {
 	case best.From != r.primaryOf(best.View): // rule: RecoveryPrimary
 		return nil
-	case best.View > r.view+claimAheadMax && voices < enough:
+	case best.View > r.view+viewJumpMax && votes < enough:
 		return nil
 	}
 	return best
 }
 
-// recoverFrom makes this log the same as the primary's. It uses the present log if that is the same, and otherwise a
-// state transfer of the missing part, from any member that is normal in that view.
+// recoverFrom makes the local log equal to the primary's. Missing entries come by state transfer from any member that
+// is normal in that view.
 func (r *Replica) recoverFrom(m Message) {
-	r.recovery.still = 0
+	r.recovery.idleTicks = 0
 	if m.Op < r.commitMax {
-		r.ends(m.Op, r.commitMax, m.View) // such a log has everything that it knew to be committed
+		r.failOnShortLog(m.Op, r.commitMax, m.View) // the primary's log must contain every committed operation
 		return
 	}
-	if r.contradicts(&m) {
+	if r.conflictsWithCommitted(&m) {
 		return
 	}
 	if hash, ok := r.log.hashAt(m.Op); ok && hash == m.Hash {
 		r.replaceAbove(m.Op, nil)
 		r.commitMax = max(r.commitMax, m.Commit)
 		if r.failure == nil {
-			r.takePart(m.View)
+			r.becomeBackup(m.View)
 		}
 		return
 	}
-	r.beginTransfer(&transferring{kind: recovering, view: m.View, from: m.From, want: m.Op, wantHash: m.Hash, commit: m.Commit})
+	r.beginTransfer(&stateTransfer{kind: transferRecovery, view: m.View, from: m.From, want: m.Op, wantHash: m.Hash, commit: m.Commit})
 }
 
-// hasRecovered reports whether a fetched log is the primary's, up to the end that the primary's log had when it
-// answered. below is the op-number before its first entry. The content of a checkpoint was committed in that view or
-// later, and need not be compared.
-func (r *Replica) hasRecovered(t *transferring, below OpNumber) bool {
-	if t.want <= r.fetched { // rule: RecoveryHash (true)
+// matchesRecoveryTarget reports whether a fetched log matches the primary's up to the op-number in its
+// RECOVERYRESPONSE. below is the op-number before the first fetched entry. Operations covered by a checkpoint were
+// committed in that view or a later one, and need no comparison.
+func (r *Replica) matchesRecoveryTarget(t *stateTransfer, below OpNumber) bool {
+	if t.want <= r.installedOp { // rule: RecoveryHash (true)
 		return true
 	}
 	if t.want > below {

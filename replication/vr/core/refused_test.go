@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What no correct member sends is refused in every state of the replica, with ErrRefused, and has no effect.
-func TestWhatNoMemberSendsIsRefused(t *testing.T) {
+// An invalid message is refused with ErrRefused in every state, and has no effect.
+func TestInvalidMessagesAreRefused(t *testing.T) {
 	log := entries("a", 1, 1)
 	prepare := withTo(suffix(KindPrepare, 2, 1, log, 1), 1)
 	with := func(change func(m *Message)) Message {
@@ -32,9 +32,9 @@ func TestWhatNoMemberSendsIsRefused(t *testing.T) {
 		{with(func(m *Message) { m.LastNormalView = 2 }), "last-normal-view 2 above view 1"},
 		{with(func(m *Message) { m.From = 3 }), "not primary of view 1"},
 		{with(func(m *Message) { m.Entries = nil }), "empty PREPARE"},
-		{with(func(m *Message) { m.First, m.Entries = 0, m.Entries[:1] }), "entry 1 in the place of 0"},
-		{with(func(m *Message) { m.Entries = m.Entries[1:] }), "entry 2 in the place of 1"},
-		{with(func(m *Message) { m.Entries[1] = m.Entries[0] }), "entry 1 in the place of 2"},
+		{with(func(m *Message) { m.First, m.Entries = 0, m.Entries[:1] }), "entry 1 where 0 was expected"},
+		{with(func(m *Message) { m.Entries = m.Entries[1:] }), "entry 2 where 1 was expected"},
+		{with(func(m *Message) { m.Entries[1] = m.Entries[0] }), "entry 1 where 2 was expected"},
 		{with(func(m *Message) { m.Entries[0].View = 2 }), "of view 2 in a message of view 1"},
 		{with(func(m *Message) { m.Entries[0].View = 0 }), "of view 0"},
 		{with(func(m *Message) { m.Entries[1].Payload = []byte("other") }), "does not link"},
@@ -63,11 +63,11 @@ func TestWhatNoMemberSendsIsRefused(t *testing.T) {
 		require.False(t, b.HasReady(), c.why)
 	}
 	b := backup1(t, nil)
-	require.NotEmpty(t, of(b.step(prepare), KindPrepareOK), "the message that all of these were made from is taken")
+	require.NotEmpty(t, ofKind(b.step(prepare), KindPrepareOK), "the unmodified message is accepted")
 }
 
-// The two that a driver tells apart say so.
-func TestRefusalsThatAreToldApart(t *testing.T) {
+// Unknown peers and impossible views have their own errors, which the driver counts separately.
+func TestRefusalReasonsAreDistinct(t *testing.T) {
 	b := backup1(t, nil)
 	for _, m := range []Message{{Kind: KindCommit, From: 2, To: 3, View: 1}, {Kind: KindCommit, From: 4, To: 1, View: 1}} {
 		require.ErrorIs(t, b.Step(m), ErrStranger)
@@ -76,8 +76,7 @@ func TestRefusalsThatAreToldApart(t *testing.T) {
 	require.NotErrorIs(t, b.Step(Message{Kind: KindCommit, From: 3, To: 1, View: 1}), ErrViewNumber)
 }
 
-// Numbers that no group reaches are taken for what they are: nothing is executed that is not there, and no count
-// overflows.
+// Huge numbers cause no overflow, and no missing entry is executed.
 func TestEnormousNumbers(t *testing.T) {
 	const most = math.MaxUint64
 	log := entries("a", 1, 1)

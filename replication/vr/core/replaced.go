@@ -6,12 +6,12 @@ import (
 )
 
 // ErrReplaced matches every ReplacedError.
-var ErrReplaced = errors.New("the others have lost what was committed")
+var ErrReplaced = errors.New("the other replicas have lost committed operations")
 
-// ReplacedError means that this replica has committed operations that the others lack, or have replaced with other ones. A
-// crash cannot cause that. The cause is that members were started that had forgotten what they acknowledged: from an
-// old copy of a directory, or because an operator forced them. Following the others would remove what may be the last
-// copy of these operations.
+// ReplacedError means that the other replicas lack, or have overwritten, operations that this replica has committed. A
+// crash cannot cause that. It happens when members start without operations that they acknowledged, from an old copy of
+// a directory or because an operator forced them. The replica stops, because following the others would delete what may
+// be the last copy of those operations.
 type ReplacedError struct {
 	// First is the first operation that is known to differ, Last the last one committed here.
 	First, Last OpNumber
@@ -25,20 +25,20 @@ func (e *ReplacedError) Error() string {
 	if e.Last > e.First {
 		which = fmt.Sprintf("operations %d to %d were", e.First, e.Last)
 	}
-	return fmt.Sprintf("%v: %s committed, and the log of view %d ends before that or has something else there. A member was started from an "+
-		"old copy of its directory, or its group was forced. This replica may have the last copy of what was lost: copy its directory "+
-		"first. It comes back to its group, without that, from a new directory: %s", ErrReplaced, which, e.View, NewLife)
+	return fmt.Sprintf("%v: %s committed, but the log of view %d is shorter or differs. A member was started from an "+
+		"old copy of its directory, or its group was forced. This replica may have the last copy of the lost operations: back up its directory "+
+		"first. To discard them and rejoin the group with a new directory: %s", ErrReplaced, which, e.View, NewLife)
 }
 
 // Is makes every ReplacedError match ErrReplaced.
 func (e *ReplacedError) Is(target error) bool { return target == ErrReplaced }
 
-// contradiction stops the replica: another log has a different operation where this one has a committed operation. It
-// does not stop it if this replica got that operation with a checkpoint. A checkpoint may belong to a later view than
-// this replica's, and logs of the views in between, which are over, may differ from it.
-func (r *Replica) contradiction(op OpNumber, hash Hash, view ViewNumber) {
+// failOnConflict stops the replica because another log has a different operation at op. It ignores operations that came
+// with a checkpoint: the checkpoint may be of a later view than this replica's, and the logs of the finished views in
+// between may differ from it.
+func (r *Replica) failOnConflict(op OpNumber, hash Hash, view ViewNumber) {
 	switch {
-	case op <= r.fetched:
+	case op <= r.installedOp:
 	case op <= r.commit:
 		r.failWith(&ReplacedError{First: op, Last: r.commit, View: view})
 	default:
@@ -47,9 +47,9 @@ func (r *Replica) contradiction(op OpNumber, hash Hash, view ViewNumber) {
 	}
 }
 
-// ends is like contradiction, for a log that ends before an operation that is committed here.
-func (r *Replica) ends(last, committed OpNumber, view ViewNumber) {
-	if committed > r.fetched {
+// failOnShortLog is like failOnConflict, for a log that ends before an operation committed here.
+func (r *Replica) failOnShortLog(last, committed OpNumber, view ViewNumber) {
+	if committed > r.installedOp {
 		r.failWith(&ReplacedError{First: last + 1, Last: committed, View: view})
 	}
 }

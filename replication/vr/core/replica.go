@@ -8,100 +8,101 @@ import (
 // Replica is one replica's protocol state. It is not safe for concurrent use.
 type Replica struct {
 	config Config
-	// membership is that of the replica's epoch, record its encoding; empty as long as the replica does not know the
-	// members. config.Members are its members.
-	membership Membership
-	record     EncodedMembership
-	others     []ReplicaID // members, ascending
-	// advised are the members from the configuration, which are asked if no members are known that could answer.
-	advised []ReplicaID
+	// membership describes the replica's epoch, and config.Members lists its ids. encodedMembership is empty while the
+	// replica does not know the members.
+	membership        Membership
+	encodedMembership EncodedMembership
+	others            []ReplicaID // the other members, ascending
+	// seedMembers are the configured members. A learner asks them if it knows no other member.
+	seedMembers []ReplicaID
 	// quorum is f+1 of 2f+1 (a majority of an even number).
-	quorum int
-	member bool // this replica is one
-	flooring
+	quorum   int
+	isMember bool // this replica is a member of the epoch
+	activeSet
 
 	status Status
-	// view and lastNormalView: the paper's v and v'. Invariant: lastNormalView <= view.
+	// view and lastNormalView are the paper's v and v'. Invariant: lastNormalView <= view.
 	view, lastNormalView ViewNumber
 	log                  log
-	// Invariant: applied <= commit <= log.last(). commitMax is the largest commit-number heard of in this view or
-	// earlier, and may be above the end of the log.
+	// Invariant: applied <= commit <= log.last(). commitMax is the largest commit-number received in this view or an
+	// earlier one, and may be beyond the end of the log.
 	commit, commitMax, applied OpNumber
 	checkpoint                 CheckpointMeta
-	// fetched is up to where the log came from a checkpoint, possibly of a later view than this replica's.
-	fetched OpNumber
-	// renew: the storage is damaged, and its log is replaced as soon as this replica takes part.
-	renew   bool
-	failure error
+	// installedOp is the op-number of the last checkpoint that was restored or installed. That checkpoint may be of a
+	// later view than this replica's.
+	installedOp OpNumber
+	// replaceLog means that the stored log is damaged, and is replaced as soon as the replica has recovered.
+	replaceLog bool
+	failure    error
 
-	// elapsed counts ticks since the last message from the primary, or since the view change began; timeout is
-	// random. attempts counts view changes since the last normal view that worked.
+	// elapsed counts ticks since the last message from the primary, or since the view change began; timeout is its
+	// randomized limit. attempts counts view changes since the last view that worked.
 	elapsed, timeout, attempts int
-	pace                       pace
-	// claims are views that single members have named and that are too far ahead to follow one member's word.
-	claims map[ReplicaID]ViewNumber
+	backoff                    timeoutBackoff
+	// farViews has, for each member, the largest view that it named more than viewJumpMax ahead of this replica's.
+	farViews map[ReplicaID]ViewNumber
 
-	probe      *probing
-	viewChange *viewChanging // while status is view-change
-	transfer   *transferring
-	recovery   *recovery // while status is recovering
-	primary    *leading  // while this replica is primary and status is normal
-	handover   *handingOver
+	probe      *probeState
+	viewChange *viewChangeState // while status is view-change
+	transfer   *stateTransfer
+	recovery   *recovery     // while status is recovering
+	primary    *primaryState // while this replica is primary and status is normal
+	handover   *handoverState
 	leasing    leasing
 	staleness  staleness
 
-	// heard is a later epoch than this replica's, whose beginning has not arrived yet; epoch 0: none.
-	heard    Membership
-	learning *learning // while data is missing that only members of another epoch have
-	leaving  *leaving  // while status is leaving
-	learners []learner
-	// told are the replicas that this one has told about an epoch in the last toldTicks.
-	told      []ReplicaID
-	toldTicks int
-	// parting is for how many more ticks the members of the previous epoch are contacts; recontact: the contacts have
-	// changed.
-	parting       int
-	recontact     bool
-	reconfiguring *reconfiguring
-	noting        noting
-	memories      []memory
-	full          bool // see SetFull
+	// newerEpoch is a later epoch that this replica has heard of, but whose RECONFIGURATION it lacks. Epoch 0 means
+	// none.
+	newerEpoch     Membership
+	committedFetch *committedFetch // while the replica needs entries that it cannot get as a member
+	departure      *departure      // while status is leaving
+	learners       []learner
+	// notified are the replicas that were sent an epoch notification in the last notifiedTicks.
+	notified      []ReplicaID
+	notifiedTicks int
+	// oldContactTicks is how much longer the members of the previous epoch remain contacts.
+	oldContactTicks        int
+	contactsChanged        bool
+	pendingReconfiguration *pendingReconfiguration
+	commitHint             commitHint
+	peerStates             []peerState
+	diskFull               bool // see SetFull
 
-	// deferred are the deferred Readies that are not durable yet, deferrals is the number of the last one.
-	deferred  []deferral
-	deferrals uint64
+	// deferred are the deferred Readies that are not durable yet; lastDeferral numbers them.
+	deferred     []deferral
+	lastDeferral uint64
 
 	// The content of the next Ready.
-	hardState  HardState // as storage has it
-	out        []Outgoing
-	reads      []Read
-	dropped    []Dropped
-	leadership *Leadership
-	leads      bool
-	handedOver *Handover
-	// reconfigured is the result of a reconfiguration, entered an epoch that has begun.
-	reconfigured *Reconfiguration
-	entered      *Membership
-	fetch        *FetchCheckpoint
-	fetching     bool       // the driver is fetching a checkpoint: one at a time
-	compacted    OpNumber   // the first op-number to keep, if it has risen
-	retained     OpNumber   // see RetainAbove
-	spared       ViewNumber // one above the view in which the primary was spared; see askElsewhere
-	ready        bool       // the driver has a Ready
-	handed       OpNumber   // the last op-number in its Committed
-	synced       bool       // its Sync
-	later        Ready      // the second part of a Ready that Turn has divided
-	waits        bool       // there is one
-	applyMax     OpNumber   // if dropped is not empty: the last op-number that Committed may contain
+	hardState      HardState // as last persisted
+	out            []Outgoing
+	reads          []Read
+	dropped        []Dropped
+	leadership     *Leadership
+	leads          bool
+	handoverResult *Handover
+	// reconfigurationResult and enteredEpoch become Ready.Reconfiguration and Ready.Membership.
+	reconfigurationResult *Reconfiguration
+	enteredEpoch          *Membership
+	fetch                 *FetchCheckpoint
+	fetchInFlight         bool       // the driver is fetching a checkpoint; only one fetch runs at a time
+	truncateBelow         OpNumber   // the first op-number to keep, if it has risen
+	retainAbove           OpNumber   // see RetainAbove
+	offloadedView         ViewNumber // one above the view in which offloadPrimary last switched source
+	readyPending          bool       // the driver has a Ready and has not called Advance or Defer
+	readyCommit           OpNumber   // the last op-number in that Ready's Committed
+	readySyncs            bool       // that Ready's MustSync
+	secondReady           Ready      // the second part of a Ready that Process has split
+	hasSecondReady        bool
+	applyMax              OpNumber // if dropped is not empty: the last op-number that Committed may contain
 }
 
-// New makes a replica from the content of its storage, or from the zero Restored the first time. Errors are ErrConfig
+// New creates a replica from the content of its storage, or from the zero Restored the first time. Errors are ErrConfig
 // and ErrRestored.
 func New(config Config, restored Restored) (*Replica, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
-	r := &Replica{config: config.withDefaults(), claims: map[ReplicaID]ViewNumber{}}
+	r := &Replica{config: config.withDefaults(), farViews: map[ReplicaID]ViewNumber{}}
 	if err := r.restoreEpoch(restored); err != nil {
 		return nil, err
 	}
@@ -114,23 +115,23 @@ func New(config Config, restored Restored) (*Replica, error) {
 	if r.lastNormalView > r.view {
 		return nil, fmt.Errorf("%w: last-normal-view %d above view %d", ErrRestored, r.lastNormalView, r.view)
 	}
-	r.renew = restored.Damaged
+	r.replaceLog = restored.Damaged
 	r.commit = max(r.checkpoint.Op, min(restored.HardState.Commit, r.log.last()))
-	r.commitMax, r.applied, r.fetched = r.commit, r.checkpoint.Op, r.checkpoint.Op
-	r.noting.stored = restored.HardState.Commit
+	r.commitMax, r.applied, r.installedOp = r.commit, r.checkpoint.Op, r.checkpoint.Op
+	r.commitHint.stored = restored.HardState.Commit
 	r.skipApplying()
 	r.startLeases()
-	r.recontact = false // the driver asks for the first contacts itself
-	if r.joins() && len(r.teachers()) == 0 {
-		return nil, fmt.Errorf("%w: the only replica of its group is in a later incarnation, and nobody has what it knew", ErrRestored)
+	r.contactsChanged = false // the driver calls Contacts itself at startup
+	if r.isJoining() && len(r.learnSources()) == 0 {
+		return nil, fmt.Errorf("%w: the only replica of its group cannot rejoin as a later incarnation: no other replica has its log", ErrRestored)
 	}
-	if !r.member {
-		r.takeRole()
+	if !r.isMember {
+		r.assumeRole()
 		return r, nil
 	}
-	if r.recovers(restored) {
+	if r.needsRecovery(restored) {
 		if len(r.others) == 0 {
-			return nil, fmt.Errorf("%w: the only replica of its group may have lost what it acknowledged, and nobody has it", ErrRestored)
+			return nil, fmt.Errorf("%w: the only replica of its group may have lost acknowledged operations, and has no other replica to recover from", ErrRestored)
 		}
 		r.becomeRecovering(restored)
 		return r, nil
@@ -152,10 +153,10 @@ func (r *Replica) leadsView(view ViewNumber) bool {
 	return r.leads && r.view == view
 }
 
-// drawTimeout draws a new random time-out, longer after each failed view change.
-func (r *Replica) drawTimeout() {
+// resetTimeout restarts the timer with a new random timeout, which grows with each failed view change.
+func (r *Replica) resetTimeout() {
 	spread := uint64(r.config.ViewChangeTicksMax - r.config.ViewChangeTicksMin + 1)
-	r.timeout = (r.config.ViewChangeTicksMin + int(r.config.Rand()%spread)) << r.slower()
+	r.timeout = (r.config.ViewChangeTicksMin + int(r.config.Rand()%spread)) << r.timeoutDoublings()
 	r.elapsed = 0
 }
 
@@ -167,7 +168,7 @@ func (r *Replica) Step(m Message) error {
 	}
 	if err := r.check(&m); err != nil {
 		if errors.Is(err, ErrIncarnation) && m.From != r.config.Self {
-			r.tellEpoch(m.From) // it may not have heard that its incarnation is over
+			r.notifyEpoch(m.From) // the sender may not know that it has been superseded
 		}
 		return err
 	}
@@ -175,8 +176,8 @@ func (r *Replica) Step(m Message) error {
 	case m.Kind >= KindStartEpoch:
 		r.stepEpoch(&m)
 	case m.Epoch != r.membership.Epoch: // rule: EpochOfMessage
-		r.otherEpoch(&m)
-	case !r.member: // late
+		r.onOtherEpoch(&m)
+	case !r.isMember: // a late message
 	default:
 		r.stepMember(&m)
 	}
@@ -187,18 +188,18 @@ func (r *Replica) Step(m Message) error {
 
 // stepMember handles a message from another member of the epoch.
 func (r *Replica) stepMember(m *Message) {
-	if r.reminded(m); r.failure != nil {
+	if r.checkRollback(m); r.failure != nil {
 		return
 	}
-	if r.contradictsItself(m) {
-		r.send(m.From, Message{Kind: KindProbeOK}) // this answers no probe; it only carries a reminder
+	if r.hasRolledBack(m) {
+		r.send(m.From, Message{Kind: KindProbeOK}) // matches no probe; it only carries Message.Past
 		return
 	}
-	r.remember(m)
+	r.recordPeerState(m)
 	switch {
 	case r.status == StatusRecovering:
 		r.stepRecovering(m)
-	case r.withinReach(m) && !r.heldBack(m):
+	case r.acceptsView(m) && !r.blockedByLease(m):
 		r.handle(m)
 	}
 }
@@ -230,12 +231,12 @@ func (r *Replica) handle(m *Message) {
 		r.onProbeOK(m)
 	case KindRecovery:
 		r.onRecovery(m)
-	case KindRecoveryResponse: // late: it has recovered
+	case KindRecoveryResponse: // late: recovery has finished
 	case KindStartEpoch, KindEpochStarted, KindGetCommitted, KindNewCommitted: // handled by stepEpoch
 	}
 }
 
-// viewMax is the largest accepted view-number; it leaves room for further increments.
+// viewMax is the largest accepted view-number. It is low enough that increments cannot overflow.
 const viewMax = 1 << 62
 
 // Tick reports that one unit of time has passed.
@@ -246,7 +247,7 @@ func (r *Replica) Tick() {
 	r.tickLearning()
 	r.tickLeaving()
 	r.tickContacts()
-	if r.status == StatusRecovering || !r.member {
+	if r.status == StatusRecovering || !r.isMember {
 		r.tickRecovery()
 		r.checkInvariants()
 		return
@@ -255,12 +256,12 @@ func (r *Replica) Tick() {
 		r.tickPrimary()
 	} else {
 		r.elapsed++
-		r.tickPace(r.elapsed)
+		r.tickBackoff(r.elapsed)
 	}
 	r.tickProbe()
 	r.tickLeases()
 	r.tickStale()
-	r.tickNoting()
+	r.tickCommitHint()
 	r.tickViewChange()
 	r.tickTransfer()
 	r.tickHandover()
@@ -274,8 +275,8 @@ func (r *Replica) send(to ReplicaID, m Message) {
 	if m.View == 0 {
 		m.View = r.view
 	}
-	r.remind(&m)
-	// Only messages that promise nothing new may be sent before the disk write: a primary's PREPARE and COMMIT.
+	r.attachPeerState(&m)
+	// Only a primary's PREPARE and COMMIT promise nothing about its disk, so only they may precede the write.
 	before := m.Kind == KindPrepare || m.Kind == KindCommit // rule: PrepareOKDurable, ViewDurable
 	r.out = append(r.out, Outgoing{Message: m, BeforePersist: before})
 }
@@ -286,7 +287,7 @@ func (r *Replica) broadcast(m Message) {
 	}
 }
 
-// fail stops the replica: an invariant is broken, and continuing could destroy more.
+// fail stops the replica because an invariant is broken, and continuing could do more damage.
 func (r *Replica) fail(format string, arguments ...any) {
 	r.failWith(fmt.Errorf("broken invariant: "+format, arguments...))
 }
@@ -295,11 +296,12 @@ func (r *Replica) fail(format string, arguments ...any) {
 func (r *Replica) failWith(err error) {
 	if r.failure == nil {
 		r.failure = fmt.Errorf("vr: replica %d: %w", r.config.Self, err)
-		r.stopLeading()
+		r.clearPrimary()
 		r.status = StatusStopped
 		r.reportReconfiguration()
 	}
 }
 
-// Failure says which invariant was broken, or returns nil. A replica with a failure takes no part in the protocol.
+// Failure returns the reason why the replica has stopped, or nil. A stopped replica does not participate in the
+// protocol.
 func (r *Replica) Failure() error { return r.failure }

@@ -8,7 +8,7 @@ import (
 // restoreEpoch determines this replica's epoch and view. If the checkpoint belongs to a later epoch than the hard
 // state, it became durable just before the restart, and nothing was promised in its epoch yet.
 func (r *Replica) restoreEpoch(restored Restored) error {
-	r.hardState, r.advised = restored.HardState, r.config.Members
+	r.hardState, r.seedMembers = restored.HardState, r.config.Members
 	r.view, r.lastNormalView = r.hardState.View, r.hardState.LastNormalView
 	newest := Membership{}
 	for _, record := range []EncodedMembership{r.hardState.Membership, restored.Checkpoint.Membership} {
@@ -33,8 +33,8 @@ func (r *Replica) restoreEpoch(restored Restored) error {
 	return r.firstMembership()
 }
 
-// firstMembership uses the configuration. It lists the members of epoch 0 or, for a joining replica, the replicas to
-// ask.
+// firstMembership takes the membership from the configuration, which lists the members of epoch 0 or, for a learner,
+// the replicas to fetch from.
 func (r *Replica) firstMembership() error {
 	first := Membership{}
 	for _, id := range r.config.Members {
@@ -44,17 +44,17 @@ func (r *Replica) firstMembership() error {
 		}
 	}
 	r.setMembership(first)
-	if r.config.Joining && !r.member {
-		r.record = "" // the members are not known
-		if !r.joins() {
-			return fmt.Errorf("%w: replica %d cannot join %v: a new id is above all others", ErrConfig, r.config.Self, first.IDs())
+	if r.config.Joining && !r.isMember {
+		r.encodedMembership = "" // the members are not known
+		if !r.isJoining() {
+			return fmt.Errorf("%w: replica %d cannot join %v: a new id must be above all others", ErrConfig, r.config.Self, first.IDs())
 		}
 	}
 	return nil
 }
 
-// restoreLog takes over checkpoint and entries. Entries that contradict the checkpoint, or end before it, were
-// replaced by a checkpoint from another replica just before the restart, and are dropped.
+// restoreLog loads the checkpoint and the entries. Entries that contradict the checkpoint or end before it are dropped:
+// a checkpoint from another replica replaced them just before the restart.
 func (r *Replica) restoreLog(restored Restored) error {
 	r.checkpoint = restored.Checkpoint
 	entries := restored.Entries
@@ -64,17 +64,17 @@ func (r *Replica) restoreLog(restored Restored) error {
 		}
 	}
 	for i := range entries {
-		// A replica that is not a member has only committed entries, which may be of any view.
+		// A non-member has only committed entries, which may be of any view.
 		if e := &entries[i]; e.View > r.lastNormalView && e.Op > restored.HardState.Commit {
 			return fmt.Errorf("%w: entry %d is of view %d, above last-normal-view %d", ErrRestored, e.Op, e.View, r.lastNormalView)
 		}
 	}
 	r.log = log{base: r.checkpoint, unstable: r.checkpoint.Op + 1, persisted: r.checkpoint.Op}
 	if len(entries) == 0 {
-		// A checkpoint of another replica may have become durable just before the restart. Then the log in storage
-		// still ends somewhere before it, and storage must be told to continue from the checkpoint.
+		// A checkpoint from another replica may have become durable just before the restart. The stored log then ends
+		// before it, and storage must be told to continue from the checkpoint.
 		if r.checkpoint.Op > 0 {
-			r.compacted = r.checkpoint.Op + 1
+			r.truncateBelow = r.checkpoint.Op + 1
 		}
 		return nil
 	}
@@ -101,7 +101,7 @@ func (r *Replica) restoreLog(restored Restored) error {
 		}
 		if !ok || hash != r.checkpoint.Hash {
 			r.log.persisted = last.Op
-			r.compacted = r.checkpoint.Op + 1
+			r.truncateBelow = r.checkpoint.Op + 1
 			return nil
 		}
 		r.log = kept
@@ -110,17 +110,17 @@ func (r *Replica) restoreLog(restored Restored) error {
 	return nil
 }
 
-// restart decides how a replica rejoins whose log has everything that it acknowledged: it needs no recovery protocol
-// (docs/DIVERGENCE.md).
+// restart rejoins the group with a log that has every acknowledged operation, which needs no recovery protocol
+// (docs/PAPER.md).
 func (r *Replica) restart() {
 	r.status = StatusNormal
-	r.drawTimeout()
+	r.resetTimeout()
 	switch {
 	case r.view > r.lastNormalView:
 		r.becomeViewChange(r.view)
 	case r.view > 0 && r.primaryOf(r.view) == r.config.Self:
-		// It may have sent PREPAREs that it does not remember. In its old view it could give their op-numbers to
-		// other operations.
+		// The primary may have sent PREPAREs that it never persisted. In its old view, it could assign their op-numbers
+		// to other operations.
 		r.becomeViewChange(r.view + 1) // rule: NeverResume
 	case r.view == 0:
 		// The group has never had a primary, so there is none to wait for.

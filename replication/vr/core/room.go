@@ -2,20 +2,20 @@ package core
 
 import "slices"
 
-// SetFull reports whether this replica's disk has no room for more operations. It takes part as before; its answers
-// tell the primary, so that a primary without room does not hand over to it.
-func (r *Replica) SetFull(full bool) { r.full = full }
+// SetFull records whether this replica's disk is too full for more operations. The replica participates as before, but
+// tells the primary, so that a full primary does not hand over to it.
+func (r *Replica) SetFull(full bool) { r.diskFull = full }
 
-// Heir returns the backup to which a primary without room can hand over: of those that have a state and room and were
-// heard from lately, the most caught-up one; 0: none.
+// HandoverTarget returns the backup to which a primary with a full disk can hand over, or 0. It is the most up-to-date
+// of the reachable active backups that have free space.
 func (r *Replica) Heir() ReplicaID {
 	if !r.leads {
 		return 0
 	}
-	var best *backup
+	var best *progress
 	for i := range r.primary.backups {
 		b := &r.primary.backups[i]
-		fit := b.joined && !b.full && b.quiet < r.config.ViewChangeTicksMin && b.match >= r.commit && slices.Contains(r.sources, b.id)
+		fit := b.joined && !b.diskFull && b.idleTicks < r.config.ViewChangeTicksMin && b.match >= r.commit && slices.Contains(r.sources, b.id)
 		if fit && (best == nil || b.match > best.match) {
 			best = b
 		}
@@ -26,8 +26,8 @@ func (r *Replica) Heir() ReplicaID {
 	return best.id
 }
 
-// OthersFull reports whether this primary lacks a quorum with room for operations because of backups without room.
-// Operations that it accepted would get no result until there is room.
+// OthersFull reports whether this primary lacks a quorum because of backups with full disks. Accepted operations would
+// get no result until space is freed.
 func (r *Replica) OthersFull() bool {
 	if !r.leads {
 		return false
@@ -35,9 +35,9 @@ func (r *Replica) OthersFull() bool {
 	full, fit := 0, 1
 	for i := range r.primary.backups {
 		switch b := &r.primary.backups[i]; {
-		case b.full:
+		case b.diskFull:
 			full++
-		case b.quiet < r.timeoutMin():
+		case b.idleTicks < r.timeoutMin():
 			fit++
 		}
 	}

@@ -2,137 +2,139 @@ package core
 
 import "github.com/viewline/viewline/internal/omit"
 
-// The rules that protect committed operations. Tests disable single rules through Config.Omit, to see that the loss
-// is noticed.
+// The safety rules that protect committed operations. A mutation test disables one of them through Config.Omit and
+// checks that the resulting failure is detected (docs/MUTATIONS.md).
 const (
-	// RulePrepareOKDurable: PREPAREOK leaves only when everything up to its op-number is durable.
+	// RulePrepareOKDurable: a backup sends PREPAREOK only after its log is durable up to that op-number.
 	RulePrepareOKDurable omit.Rule = iota
-	// RuleViewDurable: a view-number is durable before any message that promises it leaves.
+	// RuleViewDurable: a view-number is durable before any message of that view is sent.
 	RuleViewDurable
-	// RuleNeverResume: a primary that restarts never goes on in a view that it was primary of.
+	// RuleNeverResume: a restarted primary never resumes the view that it led.
 	RuleNeverResume
-	// RuleLink: a suffix is joined only where the entry below it is the same in both logs.
+	// RuleLink: a log suffix is appended only if both logs have the same entry just before it.
 	RuleLink
-	// RuleLogChoice: the new primary takes the log with the largest last-normal view, not the longest.
+	// RuleLogChoice: the new primary chooses the log with the largest last-normal view, not the longest log.
 	RuleLogChoice
-	// RuleStartViewOnce: a STARTVIEW of the view that the replica is normal in already does nothing.
+	// RuleStartViewOnce: a replica that is already normal in a view ignores that view's STARTVIEW.
 	RuleStartViewOnce
-	// RuleOneDoViewChange: DOVIEWCHANGEs count once for each replica.
+	// RuleOneDoViewChange: only one DOVIEWCHANGE per replica counts towards the quorum.
 	RuleOneDoViewChange
-	// RuleNoGap: nothing above a gap is acknowledged.
+	// RuleNoGap: a backup acknowledges no entry after a gap in its log.
 	RuleNoGap
-	// RuleKeepBeforeTransfer: a state transfer removes nothing before its answer is here.
+	// RuleKeepBeforeTransfer: a state transfer does not truncate the log before the new entries have arrived.
 	RuleKeepBeforeTransfer
-	// RuleNewStateAsked: NEWSTATE is taken only as the answer to the question that is open.
+	// RuleNewStateAsked: a NEWSTATE is accepted only as the response to the pending GETSTATE.
 	RuleNewStateAsked
-	// RulePrepareOKView: PREPAREOK counts in its own view only.
+	// RulePrepareOKView: a PREPAREOK counts only in its own view.
 	RulePrepareOKView
 	// RulePrepareView: a PREPARE of a later view is not appended; it starts a state transfer.
 	RulePrepareView
-	// RuleWholeInherited: a replica is normal in a view only with everything that the view inherited.
+	// RuleWholeInherited: a replica becomes normal in a view only when it has the whole log that the view inherited.
 	RuleWholeInherited
-	// RuleReadRound: a read waits for a round of the quorum that began after it was asked for.
+	// RuleReadRound: a read without a lease waits for a quorum to answer a round that started after the read arrived.
 	RuleReadRound
-	// RuleLeadInherited: a primary leads only when a quorum of its own view has everything inherited.
+	// RuleLeadInherited: a primary leads only after a quorum of its own view has acknowledged the inherited log.
 	RuleLeadInherited
 	// RuleCheckQuorum: a primary that does not hear from a quorum stops leading.
 	RuleCheckQuorum
-	// RuleProbe: a replica's own timer raises the view only when a majority has lost the primary.
+	// RuleProbe: a timeout starts a view change only if a majority has lost contact with the primary.
 	RuleProbe
-	// RuleRecover: a replica that may have lost what it acknowledged recovers before it takes part.
+	// RuleRecover: a replica that may have lost acknowledged operations recovers before it participates.
 	RuleRecover
 	// RuleRecoveringTakesNoPart: a recovering replica joins no view change and acknowledges nothing.
 	RuleRecoveringTakesNoPart
-	// RuleRecoveryQuorum: a replica recovers by the answers of f+1 others.
+	// RuleRecoveryQuorum: recovery needs responses from f+1 other replicas.
 	RuleRecoveryQuorum
-	// RuleRecoveryPrimary: a replica recovers from the primary of the largest view among the answers.
+	// RuleRecoveryPrimary: a replica recovers the log of the primary of the largest view among the responses.
 	RuleRecoveryPrimary
-	// RuleRecoveryLeastView: a replica recovers in no view below its own promises.
+	// RuleRecoveryLeastView: a replica never recovers into a view below one that it has promised.
 	RuleRecoveryLeastView
-	// RuleRecoveryNonce: a replica recovers by answers to the question that is open.
+	// RuleRecoveryNonce: recovery counts only responses with the nonce of the current attempt.
 	RuleRecoveryNonce
-	// RuleRecoveryHash: a recovered log has all that the primary's had, with its hash.
+	// RuleRecoveryHash: a recovered log reaches the end of the primary's log and has the same hash there.
 	RuleRecoveryHash
-	// RuleHandoverFinished: a primary hands over only when all that it took is applied, and its successor has it.
+	// RuleHandoverFinished: a primary hands over only after it has applied all accepted proposals and the successor has
+	// them.
 	RuleHandoverFinished
-	// RuleRepair: a replica whose log or checkpoint is damaged recovers before it takes part.
+	// RuleRepair: a replica with a damaged log or checkpoint recovers before it participates.
 	RuleRepair
-	// RuleLeaseGrant: a lease that a replica granted keeps it from changes to later views.
+	// RuleLeaseGrant: a backup joins no view change while a lease that it granted is valid.
 	RuleLeaseGrant
-	// RuleLeaseAfterStart: after a start a replica changes the view only when no lease of before can stand.
+	// RuleLeaseAfterStart: a restarted backup joins no view change until any lease that it may have granted has
+	// expired.
 	RuleLeaseAfterStart
-	// RuleLeaseQuorum: a lease needs the grants of f backups.
+	// RuleLeaseQuorum: a lease needs grants from f backups.
 	RuleLeaseQuorum
-	// RuleLeaseFromSending: a primary counts a lease from when it sent the COMMIT that asked for it.
+	// RuleLeaseFromSending: a lease starts when the primary sent the COMMIT that requested it.
 	RuleLeaseFromSending
-	// RuleLeaseMargin: a primary counts on less than was granted, since clocks differ.
+	// RuleLeaseMargin: the primary shortens a granted lease by a margin for clock drift.
 	RuleLeaseMargin
-	// RuleLeaseLeads: only a primary that leads has a lease.
+	// RuleLeaseLeads: only a leading primary holds a lease.
 	RuleLeaseLeads
 	// RuleLeaseDropped: a primary drops its lease when it leaves its view or stops leading.
 	RuleLeaseDropped
-	// RuleLeaseClock: the clock is read after what it is compared for has arrived.
+	// RuleLeaseClock: a lease is checked against a clock reading taken after the request arrived.
 	RuleLeaseClock
 	// RuleReconfigurationIsLast: nothing follows a RECONFIGURATION in its epoch.
 	RuleReconfigurationIsLast
-	// RuleOneReconfiguration: no RECONFIGURATION is proposed before the one before it is committed.
+	// RuleOneReconfiguration: no RECONFIGURATION is proposed while another one is uncommitted.
 	RuleOneReconfiguration
 	// RuleEpochIsCommitted: an epoch begins only when the old group has committed its RECONFIGURATION.
 	RuleEpochIsCommitted
-	// RuleNewcomersReady: a replica becomes a member only if it is heard from, and within a checkpoint of the
-	// primary.
+	// RuleNewcomersReady: a learner becomes a member only if it is reachable and has reached the primary's checkpoint.
 	RuleNewcomersReady
 	// RuleNextQuorum: a quorum of the next epoch is ready before the RECONFIGURATION is proposed.
 	RuleNextQuorum
-	// RuleEpochOfMessage: a message counts in its own epoch only.
+	// RuleEpochOfMessage: a message counts only in its own epoch.
 	RuleEpochOfMessage
-	// RuleEpochDurable: an epoch is durable before any message of it leaves.
+	// RuleEpochDurable: an epoch is durable before any message of that epoch is sent.
 	RuleEpochDurable
-	// RuleOldMembersStay: a member that leaves stays until f'+1 of the new members have begun.
+	// RuleOldMembersStay: a removed member keeps running until f'+1 new members have started the epoch.
 	RuleOldMembersStay
-	// RuleLearnCommitted: a replica that is not a member of the epoch is given only what is committed.
+	// RuleLearnCommitted: a non-member receives only committed entries.
 	RuleLearnCommitted
-	// RuleIDsAreNew: the id of a new member was never another member's.
+	// RuleIDsAreNew: a new member never reuses the id of an earlier member.
 	RuleIDsAreNew
-	// RuleIncarnation: messages of an earlier incarnation of a member do not count, and that incarnation is over.
+	// RuleIncarnation: an earlier incarnation of a member is no member, and its messages are refused.
 	RuleIncarnation
-	// RuleWipedStays: a replica that has lost its storage takes part only in an epoch that names its new incarnation.
+	// RuleWipedStays: a replica that lost its storage participates only in an epoch that names its new incarnation.
 	RuleWipedStays
-	// RuleStaleConfirmed: a stamp is returned only if its receiver was certainly the primary after the stamp had
-	// arrived.
+	// RuleStaleConfirmed: the primary echoes a clock reading only after confirming that it was still primary when the
+	// reading arrived.
 	RuleStaleConfirmed
-	// RuleStaleRound: a round confirms only the stamps that arrived before it began.
+	// RuleStaleRound: a round confirms only the clock readings that arrived before it started.
 	RuleStaleRound
-	// RuleStaleLeads: a stamp is returned only by a primary that has committed everything it inherited.
+	// RuleStaleLeads: a primary echoes clock readings only after it has committed the inherited log.
 	RuleStaleLeads
-	// RuleStaleClock: a replica accepts returned stamps of its present clock only.
+	// RuleStaleClock: a replica accepts only echoed readings of its current clock.
 	RuleStaleClock
-	// RuleStaleFromStamp: the age of a state is counted from the stamp, not from its return.
+	// RuleStaleFromStamp: the age of the state is measured from the clock reading, not from the arrival of its echo.
 	RuleStaleFromStamp
-	// RuleStaleApplied: a state is as new as what is applied, not as what is known to be committed.
+	// RuleStaleApplied: the freshness of the state depends on what is applied, not on what is known to be committed.
 	RuleStaleApplied
-	// RuleStaleMargin: an age is measured as by the fastest clock.
+	// RuleStaleMargin: an age includes the margin for the fastest clock of the group.
 	RuleStaleMargin
 	// RuleWitnessNeverLeads: the primary of a view is an active member.
 	RuleWitnessNeverLeads
 	// RuleWitnessKeeps: a witness keeps the entries above the lowest checkpoint of the active members.
 	RuleWitnessKeeps
-	// RuleWitnessBase: the log of a witness that lost what it acknowledged continues from where active logs begin.
+	// RuleWitnessBase: a witness that lost acknowledged entries restarts its log where the active members' logs begin.
 	RuleWitnessBase
 	// RuleActivesKeep: in a group with a witness, active members keep their logs back to the same checkpoint as the
 	// witness.
 	RuleActivesKeep
-	// RuleActivesBegin: a member that leaves stays until active members have begun.
+	// RuleActivesBegin: a removed member keeps running until enough active members have started the epoch.
 	RuleActivesBegin
-	// RuleActivesReady: with new witnesses, enough active members are ready that one is in every quorum.
+	// RuleActivesReady: a membership with a witness needs enough ready active members that every quorum contains one.
 	RuleActivesReady
-	// RuleFloorStands: while a RECONFIGURATION is not committed, and until all active members of the epoch that it
-	// begins have reported a checkpoint of that epoch, a witness drops nothing that new members may lack.
+	// RuleFloorStands: a witness drops no entry that a new member may lack, from the proposal of a RECONFIGURATION
+	// until all active members of the new epoch have reported a checkpoint in it.
 	RuleFloorStands
-	// RuleOwnLogDurable: a primary counts its own log up to where it is durable.
+	// RuleOwnLogDurable: only the durable part of the primary's own log counts towards a quorum.
 	RuleOwnLogDurable
 	// RuleWitnessOwn: a witness keeps its own entries if another log begins above them.
 	RuleWitnessOwn
-	// RuleReminded: a replica that has less than it told others stops, and does not count in a view change.
+	// RuleReminded: a replica whose storage is older than what it reported to others stops, and does not count in a
+	// view change.
 	RuleReminded
 )

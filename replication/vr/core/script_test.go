@@ -13,10 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var rewriteFlag = flag.Bool("rewrite", false, "write down what the scripts in testdata/scripts do now, for the eye to compare")
+var rewriteFlag = flag.Bool("rewrite", false, "update the expected traces in testdata/scripts")
 
-// TestScripts plays whole groups by text commands; everything that any replica sends, writes, applies or answers
-// is expected, line by line, below the command that it comes of. What the commands are, newScripted says.
+// TestScripts runs whole groups from text commands. Each command is followed by its expected trace: every message,
+// write, applied entry and result. See newScriptedGroup and scriptedGroup.do for the commands.
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/scripts/*.txt")
 	require.NoError(t, err)
@@ -25,21 +25,20 @@ func TestScripts(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			text, err := os.ReadFile(file)
 			require.NoError(t, err)
-			played := play(t, string(text))
+			played := runScript(t, string(text))
 			if *rewriteFlag {
 				require.NoError(t, os.WriteFile(file, []byte(played), 0o600))
 				return
 			}
-			require.Equal(t, string(text), played, "look at the difference; -rewrite takes it over")
+			require.Equal(t, string(text), played, "review the difference; -rewrite accepts it")
 		})
 	}
 }
 
-// play runs the commands of a script, the lines that begin with "> ", and returns the script as it ought to be:
-// comments and commands as they are, and under each command what came of it.
-func play(t *testing.T, text string) string {
+// runScript executes the lines that start with "> ", and returns the script with the actual trace under each command.
+func runScript(t *testing.T, text string) string {
 	t.Helper()
-	var s *scripted
+	var s *scriptedGroup
 	var played strings.Builder
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
@@ -52,7 +51,7 @@ func play(t *testing.T, text string) string {
 		}
 		words := strings.Fields(command)
 		if words[0] == "group" {
-			s = newScripted(t, words[1:])
+			s = newScriptedGroup(t, words[1:])
 		} else {
 			s.do(words)
 		}
@@ -62,9 +61,9 @@ func play(t *testing.T, text string) string {
 	return played.String()
 }
 
-// do carries out one command. A message is "to be delivered" until deliver or drop names it: both take a kind
-// and a link, or nothing for all.
-func (s *scripted) do(words []string) {
+// do executes one command. A message stays pending until deliver or drop matches it. Both take a kind and a link, or no
+// argument to match all messages.
+func (s *scriptedGroup) do(words []string) {
 	s.Helper()
 	rest := words[1:]
 	switch words[0] {
@@ -74,13 +73,13 @@ func (s *scripted) do(words []string) {
 		token, err := strconv.ParseUint(rest[1], 10, 64)
 		require.NoError(s, err)
 		at := s.replica(rest[0])
-		s.say(at, "%v", errorOr(at.ReadBarrier(at.Status().View, token), "is asked for read %d", token))
-		s.act(at)
-	case "time": // that the clocks of all show
+		s.logf(at, "%v", errorOr(at.ReadBarrier(at.Status().View, token), "is asked for read %d", token))
+		s.drain(at)
+	case "time": // sets all clocks
 		s.time(rest[0])
-	case "stale": // a read at the replica, with the age that it allows
+	case "stale": // a stale read at a replica, with its maximum age
 		s.readStale(s.replica(rest[0]), rest[1])
-	case "begin": // view 1 of a new group, told in normal_commit.txt
+	case "begin": // starts view 1 of a new group, as traced in normal_commit.txt
 		s.tick([]string{"3", "r1"})
 		s.deliver(nil)
 		s.trace.Reset()
@@ -91,9 +90,9 @@ func (s *scripted) do(words []string) {
 	case "drop":
 		s.pending = slices.DeleteFunc(s.pending, func(m Message) bool { return matches(&m, rest) })
 	case "cut":
-		s.replica(rest[0]).cut = true
+		s.replica(rest[0]).partitioned = true
 	case "heal":
-		s.replica(rest[0]).cut = false
+		s.replica(rest[0]).partitioned = false
 	case "crash":
 		s.crash(s.replica(rest[0]), rest[1:])
 	case "start":
@@ -104,10 +103,10 @@ func (s *scripted) do(words []string) {
 		s.handOver(s.replica(rest[0]), rest[1])
 	case "cancel":
 		s.replica(rest[0]).CancelHandover()
-		s.act(s.replica(rest[0]))
-	case "join": // the next replica, told the members that are named
+		s.drain(s.replica(rest[0]))
+	case "join": // starts a learner that fetches from the named members
 		s.join(rest)
-	case "reconfigure": // by the first replica, to those that follow
+	case "reconfigure": // at the first replica, with the rest as the new members
 		s.reconfigure(s.replica(rest[0]), rest[1:])
 	case "install":
 		s.install(s.replica(rest[0]))
@@ -138,7 +137,7 @@ func matches(m *Message, words []string) bool {
 	return true
 }
 
-// line tells a message without hashes and nonces: its entries say by their payloads of which branch they are.
+// line formats a message without hashes and nonces. The payloads show which branch the entries belong to.
 func (m *Message) line() string {
 	epoch := ""
 	if m.Epoch > 0 {
@@ -167,16 +166,16 @@ func (m *Message) line() string {
 	if m.Agree {
 		text += " agree"
 	}
-	return text + listed(" :", m.Entries)
+	return text + formatEntries(" :", m.Entries)
 }
 
-func listed(head string, entries []Entry) string {
+func formatEntries(head string, entries []Entry) string {
 	if len(entries) == 0 {
 		return ""
 	}
 	for i := range entries {
 		payload := string(entries[i].Payload)
-		if m, err := begunBy(&entries[i]); entries[i].Kind == EntryReconfiguration && err == nil {
+		if m, err := membershipAfter(&entries[i]); entries[i].Kind == EntryReconfiguration && err == nil {
 			payload = fmt.Sprintf("RECONFIGURATION%v", m.IDs())
 		}
 		head += fmt.Sprintf(" %d/v%d=%s", entries[i].Op, entries[i].View, payload)

@@ -7,7 +7,7 @@ import (
 )
 
 // Any replica can answer a stale read from its own state, together with an upper bound on the age of that state.
-// Stale reads are not in the paper (docs/DIVERGENCE.md). Clocks of different replicas are never compared:
+// Stale reads are not in the paper (docs/PAPER.md). Clocks of different replicas are never compared:
 //
 // A backup puts a stamp, the time on its own clock, into each COMMITOK. The primary keeps it until it knows that it
 // was still the primary at some moment after the stamp arrived: by a round that began after that and was answered by
@@ -80,13 +80,15 @@ type StaleRead struct {
 	Age uint64
 }
 
-// stamp is a time on one of a backup's clocks. A round confirms it if the round's number is at least before.
-type stamp struct{ time, clock, before uint64 }
+// clockReading is a time on one of a backup's clocks. A round confirms it if the round's number is at least before.
+type clockReading struct{ time, clock, before uint64 }
 
 // covers reports whether a backup that gets this stamp back no longer needs the other one.
-func (s stamp) covers(other stamp) bool { return s.clock == other.clock && s.time >= other.time }
+func (s clockReading) covers(other clockReading) bool {
+	return s.clock == other.clock && s.time >= other.time
+}
 
-// stampsMax bounds the unconfirmed stamps of one backup: one for each round under way.
+// stampsMax bounds the unconfirmed stamps of one backup: one for each round in progress.
 const stampsMax = 4
 
 // ClockMargin is by how many thousandths a clock may be slower than another one.
@@ -126,13 +128,13 @@ func (r *Replica) ReadStale(token, atMost uint64) error {
 		s.waiting = slices.DeleteFunc(s.waiting, func(read staleRead) bool { return read.over })
 	}
 	if len(s.waiting) >= r.config.ReadsMax {
-		return fmt.Errorf("%w: %d stale reads wait", ErrOverloaded, r.config.ReadsMax)
+		return fmt.Errorf("%w: %d stale reads are pending", ErrOverloaded, r.config.ReadsMax)
 	}
 	read := staleRead{token: token, called: now}
 	if reach := r.clockMargin().Shortest(atMost); reach < now {
 		read.after = now - reach
 	}
-	if r.isSurelyPrimary() {
+	if r.isCertainlyPrimary() {
 		r.hear(now, r.commit)
 		read.after = min(read.after, max(now, 1)-1)
 	}
@@ -144,14 +146,14 @@ func (r *Replica) ReadStale(token, atMost uint64) error {
 	s.live++
 	s.needed = max(s.needed, read.after)
 	if p := r.primary; p != nil {
-		p.fresh = len(p.backups) > 0
+		p.needsRound = len(p.backups) > 0
 	}
-	r.askFresher()
+	r.requestEcho()
 	return nil
 }
 
-// isSurelyPrimary reports whether it is certain that nothing has been acknowledged in a later view until now.
-func (r *Replica) isSurelyPrimary() bool { return r.holdsLease(r.view) || r.leads && r.quorum == 1 }
+// isCertainlyPrimary reports whether it is certain that nothing has been acknowledged in a later view until now.
+func (r *Replica) isCertainlyPrimary() bool { return r.holdsLease(r.view) || r.leads && r.quorum == 1 }
 
 // CancelReadStale gives up a waiting read: its answer is not OK, and has the present age. A read that has been
 // answered is not affected.
@@ -228,32 +230,32 @@ func (r *Replica) answerStaleReads() {
 // answerStale answers a read for which the state is new enough. If the state is newer than the call, its age is 0.
 func (r *Replica) answerStale(read staleRead) {
 	s := &r.staleness
-	answer := StaleRead{Token: read.token, OK: true}
+	response := StaleRead{Token: read.token, OK: true}
 	if read.called > s.asOf {
-		answer.Age = r.clockMargin().Longest(read.called - s.asOf)
+		response.Age = r.clockMargin().Longest(read.called - s.asOf)
 	}
-	s.answered = append(s.answered, answer)
+	s.answered = append(s.answered, response)
 }
 
-// askFresher asks the primary for a later stamp, if a read needs one and none has been asked for.
-func (r *Replica) askFresher() {
+// requestEcho asks the primary for a later stamp, if a read needs one and none has been asked for.
+func (r *Replica) requestEcho() {
 	s := &r.staleness
-	if s.asking || r.primary != nil || r.status != StatusNormal || r.view == 0 || !r.member {
+	if s.asking || r.primary != nil || r.status != StatusNormal || r.view == 0 || !r.isMember {
 		return
 	}
 	if last := len(s.heard) - 1; last >= 0 && s.heard[last].stamp > s.needed {
 		return // it has arrived, and only has to be applied
 	}
-	if !r.giveStamp() {
+	if !r.reserveReading() {
 		return
 	}
 	s.asking, s.ticks = true, 0
 	r.send(r.primaryOf(r.view), Message{Kind: KindCommitOK, Stamp: s.askedAt, Clock: r.config.Clock, Agree: true})
 }
 
-// giveStamp makes the time on the clock the stamp for all waiting reads, unless there are none or that stamp has been
+// reserveReading makes the time on the clock the stamp for all waiting reads, unless there are none or that stamp has been
 // used.
-func (r *Replica) giveStamp() bool {
+func (r *Replica) reserveReading() bool {
 	s, now := &r.staleness, r.leasing.now
 	if s.live == 0 || now <= s.askedAt {
 		return false
@@ -265,17 +267,17 @@ func (r *Replica) giveStamp() bool {
 	return true
 }
 
-// commonStamp returns a stamp that was not made for a read; 0: none.
-func (r *Replica) commonStamp() uint64 { return max(r.leasing.now, 1) - 1 }
+// ordinaryReading returns a stamp that was not made for a read; 0: none.
+func (r *Replica) ordinaryReading() uint64 { return max(r.leasing.now, 1) - 1 }
 
 // stampRound records when this primary began a round.
 func (r *Replica) stampRound() {
 	p := r.primary
-	own := stamp{time: r.commonStamp(), before: p.round}
-	if r.giveStamp() {
+	own := clockReading{time: r.ordinaryReading(), before: p.round}
+	if r.reserveReading() {
 		own.time = r.staleness.askedAt
 	}
-	p.stamps = keepStamp(p.stamps, own)
+	p.readings = keepStamp(p.readings, own)
 }
 
 // tickStale repeats an unanswered question: the message may have been lost, or the view may have changed.
@@ -284,11 +286,11 @@ func (r *Replica) tickStale() {
 	if s.ticks++; s.ticks >= r.config.ResendTicks {
 		s.asking = false
 	}
-	r.askFresher()
+	r.requestEcho()
 }
 
-// takeEcho handles a stamp of this replica's own that a COMMIT has returned.
-func (r *Replica) takeEcho(m *Message) {
+// onEcho handles a stamp of this replica's own that a COMMIT has returned.
+func (r *Replica) onEcho(m *Message) {
 	s, now := &r.staleness, r.leasing.now
 	if r.config.Witness || m.Stamp == 0 || m.Clock != r.config.Clock || m.Stamp > now { // rule: StaleClock
 		return
@@ -297,24 +299,24 @@ func (r *Replica) takeEcho(m *Message) {
 		s.asking = false
 	}
 	r.hear(m.Stamp, m.Commit) // rule: StaleFromStamp
-	r.askFresher()
+	r.requestEcho()
 }
 
-// takeStamp keeps a backup's stamp until it is confirmed. A backup that asks for its stamp gets it as soon as it is
+// onClockReading keeps a backup's stamp until it is confirmed. A backup that asks for its stamp gets it as soon as it is
 // confirmed.
-func (r *Replica) takeStamp(b *backup, m *Message) {
+func (r *Replica) onClockReading(b *progress, m *Message) {
 	p := r.primary
-	if p.deaf {
+	if p.steppedDown {
 		return
 	}
-	taken := stamp{time: m.Stamp, clock: m.Clock, before: p.round + 1} // rule: StaleRound
+	taken := clockReading{time: m.Stamp, clock: m.Clock, before: p.round + 1} // rule: StaleRound
 	if taken.time > 0 && !b.echo.covers(taken) {
 		b.stamps = keepStamp(b.stamps, taken)
 	}
 	if m.Agree && taken.time > 0 && !(b.asks && b.asked.covers(taken)) {
 		b.asked, b.asks = taken, true
 	}
-	r.confirmStamps()
+	r.confirmReadings()
 	for i := range p.backups {
 		b := &p.backups[i]
 		switch {
@@ -322,13 +324,13 @@ func (r *Replica) takeStamp(b *backup, m *Message) {
 		case b.echo.covers(b.asked):
 			r.sendCommit(b, p.round, 0)
 		case p.round < b.asked.before:
-			p.fresh = true // no round has begun since
+			p.needsRound = true // no round has begun since
 		}
 	}
 }
 
 // keepStamp adds a stamp, and keeps only the newest one for each round that may confirm it.
-func keepStamp(stamps []stamp, taken stamp) []stamp {
+func keepStamp(stamps []clockReading, taken clockReading) []clockReading {
 	last := len(stamps) - 1
 	switch {
 	case last >= 0 && stamps[last].covers(taken):
@@ -340,24 +342,24 @@ func keepStamp(stamps []stamp, taken stamp) []stamp {
 	return stamps
 }
 
-// confirmStamps finds the stamps that arrived before a moment at which this replica was certainly the primary: before
+// confirmReadings finds the stamps that arrived before a moment at which this replica was certainly the primary: before
 // the beginning of a round that a quorum has answered, or under a lease.
-func (r *Replica) confirmStamps() {
+func (r *Replica) confirmReadings() {
 	p := r.primary
 	if !r.leads { // rule: StaleLeads
 		return
 	}
 	answered := p.round + 1
-	if !r.isSurelyPrimary() { // rule: StaleConfirmed
+	if !r.isCertainlyPrimary() { // rule: StaleConfirmed
 		answered = r.answeredRound()
 	}
-	var own stamp
-	if own, p.stamps = lastConfirmed(p.stamps, answered); own.time > 0 {
+	var own clockReading
+	if own, p.readings = lastConfirmed(p.readings, answered); own.time > 0 {
 		r.hear(own.time, r.commit)
 	}
 	for i := range p.backups {
 		b := &p.backups[i]
-		var confirmed stamp
+		var confirmed clockReading
 		if confirmed, b.stamps = lastConfirmed(b.stamps, answered); confirmed.time > 0 {
 			b.echo = confirmed
 		}
@@ -365,7 +367,7 @@ func (r *Replica) confirmStamps() {
 }
 
 // lastConfirmed removes the stamps that a round confirms, and returns the newest of them.
-func lastConfirmed(stamps []stamp, answered uint64) (newest stamp, rest []stamp) {
+func lastConfirmed(stamps []clockReading, answered uint64) (newest clockReading, rest []clockReading) {
 	n := 0
 	for n < len(stamps) && stamps[n].before <= answered {
 		newest = stamps[n]
@@ -377,8 +379,8 @@ func lastConfirmed(stamps []stamp, answered uint64) (newest stamp, rest []stamp)
 // answeredRound returns the last round that a quorum has answered, counting this replica.
 func (r *Replica) answeredRound() uint64 {
 	p := r.primary
-	var room [MembersMax]uint64
-	rounds := append(room[:0], p.round)
+	var buffer [MembersMax]uint64
+	rounds := append(buffer[:0], p.round)
 	for i := range p.backups {
 		rounds = append(rounds, p.backups[i].round)
 	}
@@ -388,7 +390,7 @@ func (r *Replica) answeredRound() uint64 {
 
 // sendCommit sends a COMMIT to one backup, with its newest confirmed stamp. If the backup asked for that, readers wait
 // there until everything committed is applied, so its entries do not wait either.
-func (r *Replica) sendCommit(b *backup, round, lease uint64) {
+func (r *Replica) sendCommit(b *progress, round, lease uint64) {
 	if b.asks && b.echo.covers(b.asked) {
 		b.asks, b.due = false, true
 	}

@@ -10,24 +10,24 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 )
 
-// clockNumber is that of the replicas under test here.
+// clockNumber identifies the clock of the replica under test.
 const clockNumber = 77
 
-// ageing makes a bench's replica one that tells ages, with clocks that may be slower than another by a tenth.
-func ageing(b *bench) *bench {
+// withClock gives the replica a clock id and a drift margin of 10 percent.
+func withClock(b *harness) *harness {
 	b.Replica.config.ClockMargin, b.Replica.config.Clock = 100, clockNumber
 	return b
 }
 
-// askedStale asks for a stale read and returns what is sent, and its answer; nil: it waits.
-func (b *bench) askedStale(token, atMost uint64) (sent []Outgoing, answer *StaleRead) {
+// readStale starts a stale read. It returns the messages sent and the result, which is nil while the read waits.
+func (b *harness) readStale(token, atMost uint64) (sent []Outgoing, answer *StaleRead) {
 	b.Helper()
 	require.NoError(b, b.ReadStale(token, atMost))
-	sent = b.act()
-	return sent, b.answerOf(token)
+	sent = b.drain()
+	return sent, b.staleResult(token)
 }
 
-func (b *bench) answerOf(token uint64) *StaleRead {
+func (b *harness) staleResult(token uint64) *StaleRead {
 	for i := range b.stale {
 		if b.stale[i].Token == token {
 			return &b.stale[i]
@@ -36,16 +36,16 @@ func (b *bench) answerOf(token uint64) *StaleRead {
 	return nil
 }
 
-// echo is the COMMIT of view 1 that brings a stamp back.
+// echo returns a COMMIT of view 1 that echoes a clock reading.
 func echo(stamp uint64, commit OpNumber) Message {
 	return Message{Kind: KindCommit, From: 2, View: 1, Op: commit, Commit: commit, Stamp: stamp, Clock: clockNumber}
 }
 
-// A backup says what its clock shows, and knows by what comes back how old its state is.
-func TestAgeIsCountedFromTheStamp(t *testing.T) {
+// A backup sends its clock reading, and computes the age of its state from the echo.
+func TestAgeIsMeasuredFromTheClockReading(t *testing.T) {
 	read := func(rules ...omit.Rule) *StaleRead {
-		b := ageing(leasedBackup(t, rules...))
-		answer := of(b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 1}), KindCommitOK)[0]
+		b := withClock(leasedBackup(t, rules...))
+		answer := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 1, Round: 1}), KindCommitOK)[0]
 		require.EqualValues(t, 4999, answer.Stamp)
 		require.EqualValues(t, clockNumber, answer.Clock)
 		b.SetTime(5899)
@@ -53,7 +53,7 @@ func TestAgeIsCountedFromTheStamp(t *testing.T) {
 		asOf, known := b.AsOf()
 		require.True(t, known)
 		require.LessOrEqual(t, asOf, uint64(5899))
-		_, stale := b.askedStale(1, 1002)
+		_, stale := b.readStale(1, 1002)
 		return stale
 	}
 	require.Equal(t, &StaleRead{Token: 1, OK: true, Age: 1000}, read(), "900 by a clock that is slower by a tenth")
@@ -87,9 +87,9 @@ func TestAgesAreThoseOfTheFastestClock(t *testing.T) {
 	}
 }
 
-// A COMMIT that is late or comes again makes nothing older, and nothing newer than it is.
-func TestEchoesThatAreLateAndRepeated(t *testing.T) {
-	b := ageing(leasedBackup(t))
+// A late or duplicate COMMIT does not change the age of the state.
+func TestLateAndDuplicateEchoesAreHarmless(t *testing.T) {
+	b := withClock(leasedBackup(t))
 	b.SetTime(6000)
 	for _, stamp := range []uint64{5100, 5300, 5200, 5300, 0} {
 		b.step(echo(stamp, 0))
@@ -99,17 +99,17 @@ func TestEchoesThatAreLateAndRepeated(t *testing.T) {
 	require.EqualValues(t, 5300, asOf)
 	b.step(echo(6001, 0))
 	asOf, _ = b.AsOf()
-	require.EqualValues(t, 5300, asOf, "nobody can have had that stamp")
+	require.EqualValues(t, 5300, asOf, "a reading from the future is ignored")
 	b.step(Message{Kind: KindStartView, From: 3, View: 2, First: 1})
 	asOf, known = b.AsOf()
 	require.True(t, known)
-	require.EqualValues(t, 5300, asOf, "another view takes nothing back")
+	require.EqualValues(t, 5300, asOf, "a view change does not affect the age")
 }
 
-// The clock of another process may have shown anything.
-func TestStampsOfAnotherClockCountForNothing(t *testing.T) {
+// The clock of an earlier process is unrelated to the current one.
+func TestReadingsOfAnotherClockAreIgnored(t *testing.T) {
 	known := func(rules ...omit.Rule) bool {
-		b := ageing(leasedBackup(t, rules...))
+		b := withClock(leasedBackup(t, rules...))
 		other := echo(5000, 0)
 		other.Clock++
 		b.step(other)
@@ -123,17 +123,17 @@ func TestStampsOfAnotherClockCountForNothing(t *testing.T) {
 }
 
 // Entries that are known to be committed but have not arrived here do not count.
-func TestAStateIsAsNewAsWhatIsApplied(t *testing.T) {
+func TestFreshnessDependsOnAppliedEntries(t *testing.T) {
 	answered := func(rules ...omit.Rule) (before, after bool) {
-		b := ageing(leasedBackup(t, rules...))
+		b := withClock(leasedBackup(t, rules...))
 		log := entries("a", 1, 1)
 		b.step(suffix(KindPrepare, 2, 1, log[:1], 1))
 		b.SetTime(5100)
 		b.step(echo(5050, 2))
-		_, answer := b.askedStale(1, 500)
+		_, answer := b.readStale(1, 500)
 		before = answer != nil
 		b.step(suffix(KindPrepare, 2, 1, log, 2))
-		return before, b.answerOf(1) != nil
+		return before, b.staleResult(1) != nil
 	}
 	before, after := answered()
 	require.False(t, before)
@@ -144,9 +144,9 @@ func TestAStateIsAsNewAsWhatIsApplied(t *testing.T) {
 	}
 }
 
-// Of stamps whose commit-numbers are far ahead, those count that are reached, one after the other.
-func TestStampsCountOneAfterTheOther(t *testing.T) {
-	b := ageing(leasedBackup(t))
+// Each echo takes effect when its commit-number is applied.
+func TestEchoesTakeEffectInOrder(t *testing.T) {
+	b := withClock(leasedBackup(t))
 	b.SetTime(6000)
 	log := entries("a", 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1)
 	for op := OpNumber(1); op <= 20; op++ {
@@ -160,19 +160,19 @@ func TestStampsCountOneAfterTheOther(t *testing.T) {
 	}
 	require.EqualValues(t, 5003, at(3))
 	require.EqualValues(t, 5015, at(15))
-	require.EqualValues(t, 5015, at(19), "the last of them has taken the place of those after 15")
+	require.EqualValues(t, 5015, at(19), "the newest echo has replaced those after 15")
 	require.EqualValues(t, 5020, at(20))
 }
 
-// stamped is the COMMITOK of a backup that says what its clock shows.
-func stamped(from ReplicaID, round, stamp uint64) Message {
+// commitOKWithReading returns a backup's COMMITOK with a clock reading.
+func commitOKWithReading(from ReplicaID, round, stamp uint64) Message {
 	return Message{Kind: KindCommitOK, From: from, View: 1, Round: round, Stamp: stamp, Clock: 10 + uint64(from)}
 }
 
-// stampFor is the stamp that the primary gives a backup back with its next heartbeat.
-func (b *bench) stampFor(backup ReplicaID) uint64 {
+// echoFor returns the clock reading that the primary's next heartbeat echoes to a backup.
+func (b *harness) echoFor(backup ReplicaID) uint64 {
 	b.Helper()
-	for _, m := range of(b.ticks(b.config.withDefaults().HeartbeatTicks), KindCommit) {
+	for _, m := range ofKind(b.ticks(b.config.withDefaults().HeartbeatTicks), KindCommit) {
 		if m.To == backup {
 			require.True(b, m.Stamp == 0 || m.Clock == 10+uint64(backup))
 			return m.Stamp
@@ -182,44 +182,44 @@ func (b *bench) stampFor(backup ReplicaID) uint64 {
 	return 0
 }
 
-// Without a lease a stamp goes back when a quorum has answered a round that began after it had come.
-func TestARoundConfirmsOnlyEarlierStamps(t *testing.T) {
-	b := fiveOf(t)
-	require.Zero(t, b.stampFor(1)) // round 1
-	b.step(stamped(1, 1, 900))
-	require.Zero(t, b.stampFor(1), "nobody has answered since") // round 2
-	b.step(stamped(1, 2, 901))
-	b.step(stamped(3, 2, 500))
-	require.EqualValues(t, 900, b.stampFor(1)) // round 3
-	b.step(stamped(4, 2, 600))
-	b.step(stamped(5, 2, 700))
-	require.EqualValues(t, 900, b.stampFor(1), "round 3 confirms what came with round 2, and nobody has answered it")
+// Without a lease, a reading is echoed once a quorum has responded to a round that started after the reading arrived.
+func TestRoundConfirmsOnlyEarlierReadings(t *testing.T) {
+	b := primaryOfFive(t)
+	require.Zero(t, b.echoFor(1)) // round 1
+	b.step(commitOKWithReading(1, 1, 900))
+	require.Zero(t, b.echoFor(1), "nobody has answered since") // round 2
+	b.step(commitOKWithReading(1, 2, 901))
+	b.step(commitOKWithReading(3, 2, 500))
+	require.EqualValues(t, 900, b.echoFor(1)) // round 3
+	b.step(commitOKWithReading(4, 2, 600))
+	b.step(commitOKWithReading(5, 2, 700))
+	require.EqualValues(t, 900, b.echoFor(1), "round 3 confirms what came with round 2, and nobody has answered it")
 
 	if omit.Enabled {
-		early := fiveOf(t, RuleStaleRound)
-		require.Zero(t, early.stampFor(1))
-		early.step(stamped(3, 1, 500))
-		early.step(stamped(1, 1, 900))
-		require.EqualValues(t, 900, early.stampFor(1))
+		early := primaryOfFive(t, RuleStaleRound)
+		require.Zero(t, early.echoFor(1))
+		early.step(commitOKWithReading(3, 1, 500))
+		early.step(commitOKWithReading(1, 1, 900))
+		require.EqualValues(t, 900, early.echoFor(1))
 	}
 }
 
-func TestAStampIsConfirmedFirst(t *testing.T) {
-	b := fiveOf(t)
+func TestReadingIsConfirmedBeforeItsEcho(t *testing.T) {
+	b := primaryOfFive(t)
 	b.heartbeat()
-	b.step(stamped(1, 1, 900))
-	require.Zero(t, b.stampFor(1))
+	b.step(commitOKWithReading(1, 1, 900))
+	require.Zero(t, b.echoFor(1))
 
 	if omit.Enabled {
-		b = fiveOf(t, RuleStaleConfirmed)
+		b = primaryOfFive(t, RuleStaleConfirmed)
 		b.heartbeat()
-		b.step(stamped(1, 1, 900))
-		require.EqualValues(t, 900, b.stampFor(1))
+		b.step(commitOKWithReading(1, 1, 900))
+		require.EqualValues(t, 900, b.echoFor(1))
 	}
 }
 
-// fiveOf is a primary of five without leases, which leads view 1.
-func fiveOf(t *testing.T, rules ...omit.Rule) *bench {
+// primaryOfFive is the leading primary of view 1 in a group of five without leases.
+func primaryOfFive(t *testing.T, rules ...omit.Rule) *harness {
 	t.Helper()
 	b := leased(t, 2, 5, rules...)
 	b.Replica.config.LeaseDuration = 0
@@ -233,39 +233,39 @@ func fiveOf(t *testing.T, rules ...omit.Rule) *bench {
 	return b
 }
 
-// Under a lease a stamp is returned with the next COMMIT, or at once to a backup that asks.
-func TestALeaseConfirmsStamps(t *testing.T) {
-	b := ageing(leasedPrimary(t))
+// Under a lease, a reading is echoed in the next COMMIT, or at once if the backup requests it.
+func TestLeaseConfirmsReadings(t *testing.T) {
+	b := withClock(leasedPrimary(t))
 	asked := b.heartbeat()
 	b.SetTime(5100)
 	b.grantLease(asked)
 	require.True(t, b.HoldsLease())
-	b.step(stamped(3, 0, 900))
-	require.EqualValues(t, 900, b.stampFor(3))
-	ask := stamped(3, 0, 950)
+	b.step(commitOKWithReading(3, 0, 900))
+	require.EqualValues(t, 900, b.echoFor(3))
+	ask := commitOKWithReading(3, 0, 950)
 	ask.Agree = true
-	sent := of(b.step(ask), KindCommit)
+	sent := ofKind(b.step(ask), KindCommit)
 	require.Len(t, sent, 1)
 	require.EqualValues(t, 3, sent[0].To)
 	require.EqualValues(t, 950, sent[0].Stamp)
 	require.Len(t, b.step(ask), 1, "the answer may have been lost")
 	b.SetTime(9000)
-	b.step(stamped(3, 0, 960))
-	require.EqualValues(t, 950, b.stampFor(3), "the lease is over")
+	b.step(commitOKWithReading(3, 0, 960))
+	require.EqualValues(t, 950, b.echoFor(3), "the lease is over")
 }
 
-// Without a lease, a question starts a round, and is answered when the round is.
-func TestAskingForAStampBeginsARound(t *testing.T) {
-	b := fiveOf(t)
-	ask := stamped(1, 0, 900)
+// Without a lease, an echo request starts a round, and is answered when the round completes.
+func TestEchoRequestStartsARound(t *testing.T) {
+	b := primaryOfFive(t)
+	ask := commitOKWithReading(1, 0, 900)
 	ask.Agree = true
-	sent := of(b.step(ask), KindCommit)
+	sent := ofKind(b.step(ask), KindCommit)
 	require.Len(t, sent, 4)
 	require.Zero(t, sent[0].Stamp)
 	round := sent[0].Round
-	require.Empty(t, b.step(ask), "the round is under way")
-	b.step(stamped(3, round, 500))
-	sent = of(b.step(stamped(4, round, 500)), KindCommit)
+	require.Empty(t, b.step(ask), "the round is in flight")
+	b.step(commitOKWithReading(3, round, 500))
+	sent = ofKind(b.step(commitOKWithReading(4, round, 500)), KindCommit)
 	require.Len(t, sent, 1)
 	require.EqualValues(t, 1, sent[0].To)
 	require.EqualValues(t, 900, sent[0].Stamp)
@@ -275,12 +275,12 @@ func TestAskingForAStampBeginsARound(t *testing.T) {
 		b.step(ask)
 	}
 	b.ticks(1)
-	require.False(t, b.leads, "who asks may well not hear this primary, and does not count")
-	require.Empty(t, b.step(ask), "a primary that is deaf answers nobody")
+	require.False(t, b.leads, "an echo request does not count towards the quorum")
+	require.Empty(t, b.step(ask), "a primary that has stepped down sends no echo")
 }
 
 // A primary that has not committed all that it inherited does not know what was acknowledged in earlier views.
-func TestOnlyALeadingPrimaryConfirmsStamps(t *testing.T) {
+func TestOnlyALeadingPrimaryConfirmsReadings(t *testing.T) {
 	confirmed := func(rules ...omit.Rule) uint64 {
 		b := leased(t, 2, 3, rules...)
 		b.Replica.config.LeaseDuration = 0
@@ -295,7 +295,7 @@ func TestOnlyALeadingPrimaryConfirmsStamps(t *testing.T) {
 			b.step(Message{Kind: KindCommitOK, From: 1, View: 4, Round: asked.Round, Op: 1, Stamp: 800 + asked.Round, Clock: 11})
 		}
 		require.False(t, b.leads)
-		return b.stampFor(1)
+		return b.echoFor(1)
 	}
 	require.Zero(t, confirmed())
 	if omit.Enabled {
@@ -303,66 +303,66 @@ func TestOnlyALeadingPrimaryConfirmsStamps(t *testing.T) {
 	}
 }
 
-// A stamp that came late is no reason to forget a newer one; those of another clock are apart.
-func TestStampsOfABackup(t *testing.T) {
-	var stamps []stamp
-	for _, taken := range []stamp{{5, 1, 1}, {4, 1, 1}, {6, 1, 1}, {7, 1, 2}, {3, 2, 2}, {8, 2, 3}, {9, 2, 4}, {10, 2, 5}} {
+// A late reading does not replace a newer one. Readings of different clocks are not compared.
+func TestReadingQueueKeepsTheNewestPerRound(t *testing.T) {
+	var stamps []clockReading
+	for _, taken := range []clockReading{{5, 1, 1}, {4, 1, 1}, {6, 1, 1}, {7, 1, 2}, {3, 2, 2}, {8, 2, 3}, {9, 2, 4}, {10, 2, 5}} {
 		stamps = keepStamp(stamps, taken)
 	}
-	require.Equal(t, []stamp{{6, 1, 1}, {3, 2, 2}, {8, 2, 3}, {10, 2, 5}}, stamps)
+	require.Equal(t, []clockReading{{6, 1, 1}, {3, 2, 2}, {8, 2, 3}, {10, 2, 5}}, stamps)
 	newest, rest := lastConfirmed(stamps, 3)
-	require.Equal(t, stamp{8, 2, 3}, newest)
-	require.Equal(t, []stamp{{10, 2, 5}}, rest)
+	require.Equal(t, clockReading{8, 2, 3}, newest)
+	require.Equal(t, []clockReading{{10, 2, 5}}, rest)
 	newest, rest = lastConfirmed(rest, 4)
 	require.Zero(t, newest)
 	require.Len(t, rest, 1)
 }
 
-// A backup whose state is too old asks, once for all who wait, and again when no answer comes.
-func TestABackupAsksForWhatItNeeds(t *testing.T) {
-	b := ageing(leasedBackup(t))
-	sent, answer := b.askedStale(1, 100)
+// A backup whose state is too old sends one echo request for all waiting reads, and retries it after a timeout.
+func TestBackupBatchesAndRetriesEchoRequests(t *testing.T) {
+	b := withClock(leasedBackup(t))
+	sent, answer := b.readStale(1, 100)
 	require.Nil(t, answer)
 	require.Len(t, sent, 1)
 	require.Equal(t, Message{Kind: KindCommitOK, From: 1, To: 2, View: 1, Stamp: 5000, Clock: clockNumber, Agree: true, Past: Past{View: 1}}, sent[0].Message)
 	b.SetTime(5001)
-	sent, answer = b.askedStale(2, 0)
+	sent, answer = b.readStale(2, 0)
 	require.Nil(t, answer)
-	require.Empty(t, sent, "a question is under way")
+	require.Empty(t, sent, "a request is in flight")
 	sent = b.step(echo(5000, 0))
-	require.Equal(t, &StaleRead{Token: 1, OK: true}, b.answerOf(1), "newer than the call is as good as no age")
-	require.Nil(t, b.answerOf(2), "it was asked for after that")
-	asks := of(sent, KindCommitOK)
-	require.Len(t, asks, 2, "the answer to the COMMIT, and another question")
+	require.Equal(t, &StaleRead{Token: 1, OK: true}, b.staleResult(1), "a state newer than the call has age 0")
+	require.Nil(t, b.staleResult(2), "it was asked for after that")
+	asks := ofKind(sent, KindCommitOK)
+	require.Len(t, asks, 2, "the response to the COMMIT, and another request")
 	require.EqualValues(t, 5001, asks[1].Stamp)
 	require.True(t, asks[1].Agree)
 	require.Empty(t, b.ticks(b.config.withDefaults().ResendTicks-1))
 	b.SetTime(5050)
-	again := of(b.ticks(1), KindCommitOK)
+	again := ofKind(b.ticks(1), KindCommitOK)
 	require.Len(t, again, 1)
 	require.EqualValues(t, 5050, again[0].Stamp)
 	b.step(echo(5001, 0))
-	require.NotNil(t, b.answerOf(2), "the answer to the first question will do")
-	require.Empty(t, of(b.ticks(b.config.withDefaults().ResendTicks), KindCommitOK))
+	require.NotNil(t, b.staleResult(2), "the response to the first request suffices")
+	require.Empty(t, ofKind(b.ticks(b.config.withDefaults().ResendTicks), KindCommitOK))
 }
 
-func TestAStaleReadIsGivenUp(t *testing.T) {
-	b := ageing(leasedBackup(t))
-	b.askedStale(3, 10)
-	b.askedStale(5, 10)
+func TestStaleReadIsCancelled(t *testing.T) {
+	b := withClock(leasedBackup(t))
+	b.readStale(3, 10)
+	b.readStale(5, 10)
 	for _, none := range []uint64{0, 4, 6} {
 		b.CancelReadStale(none)
 	}
-	require.Empty(t, b.act())
+	require.Empty(t, b.drain())
 	require.Empty(t, b.stale)
 	b.CancelReadStale(3)
 	b.CancelReadStale(3)
-	b.act()
-	require.Equal(t, []StaleRead{{Token: 3, Age: math.MaxUint64}}, b.stale, "nothing was ever heard")
+	b.drain()
+	require.Equal(t, []StaleRead{{Token: 3, Age: math.MaxUint64}}, b.stale, "no echo has arrived")
 	b.SetTime(5090)
 	b.step(echo(4900, 0))
 	b.CancelReadStale(5)
-	b.act()
+	b.drain()
 	require.Equal(t, StaleRead{Token: 5, Age: 212}, b.stale[1], "190 by the slowest clock")
 	b.step(echo(5090, 0))
 	require.Len(t, b.stale, 2)
@@ -370,10 +370,10 @@ func TestAStaleReadIsGivenUp(t *testing.T) {
 }
 
 func TestStaleReadsAreBounded(t *testing.T) {
-	b := ageing(leasedBackup(t))
+	b := withClock(leasedBackup(t))
 	b.Replica.config.ReadsMax = 2
-	b.askedStale(1, 0)
-	b.askedStale(2, 0)
+	b.readStale(1, 0)
+	b.readStale(2, 0)
 	require.ErrorIs(t, b.ReadStale(3, 0), ErrOverloaded)
 	b.CancelReadStale(1)
 	require.NoError(t, b.ReadStale(4, 0))
@@ -382,79 +382,79 @@ func TestStaleReadsAreBounded(t *testing.T) {
 	require.ErrorIs(t, b.ReadStale(6, 0), ErrStopped)
 }
 
-// A primary is asked like any other. Under a lease its state has no age, and otherwise it takes a round.
+// A primary serves stale reads too. Under a lease its state has age 0; otherwise a read may need a round.
 func TestAPrimaryAnswersStaleReads(t *testing.T) {
-	b := ageing(leasedPrimary(t))
+	b := withClock(leasedPrimary(t))
 	asked := b.heartbeat()
 	b.grantLease(asked)
 	b.SetTime(5100)
-	sent, answer := b.askedStale(1, 0)
+	sent, answer := b.readStale(1, 0)
 	require.Empty(t, sent)
 	require.Equal(t, &StaleRead{Token: 1, OK: true}, answer)
 
 	b.SetTime(9000)
-	sent, answer = b.askedStale(2, 1000)
+	sent, answer = b.readStale(2, 1000)
 	require.Nil(t, answer)
 	require.Len(t, sent, 2)
 	b.SetTime(9100)
-	b.step(stamped(1, of(sent, KindCommit)[0].Round, 5))
-	require.Equal(t, &StaleRead{Token: 2, OK: true}, b.answerOf(2))
+	b.step(commitOKWithReading(1, ofKind(sent, KindCommit)[0].Round, 5))
+	require.Equal(t, &StaleRead{Token: 2, OK: true}, b.staleResult(2))
 	b.SetTime(9500)
-	_, answer = b.askedStale(3, 1000)
+	_, answer = b.readStale(3, 1000)
 	require.Equal(t, &StaleRead{Token: 3, OK: true, Age: 556}, answer, "500 since the round was sent")
 }
 
 func TestAGroupOfOneAnswersStaleReads(t *testing.T) {
-	b := newBench(t, 1, Restored{})
+	b := newHarness(t, 1, Restored{})
 	b.config.Members = []ReplicaID{1}
 	b.restart(Restored{})
 	b.SetTime(100)
-	b.act()
+	b.drain()
 	require.True(t, b.leads)
-	_, answer := b.askedStale(1, 0)
+	_, answer := b.readStale(1, 0)
 	require.Equal(t, &StaleRead{Token: 1, OK: true}, answer)
 }
 
 // Times known before a restart belong to another clock.
 func TestARestartKnowsNoAge(t *testing.T) {
-	b := ageing(leasedBackup(t))
+	b := withClock(leasedBackup(t))
 	b.step(echo(5000, 0))
 	b.config.Now = 10_000
 	b.crash()
 	_, known := b.AsOf()
 	require.False(t, known)
-	_, answer := b.askedStale(1, math.MaxInt64)
-	require.Nil(t, answer, "a bound beyond its whole life does not make its state newer")
+	_, answer := b.readStale(1, math.MaxInt64)
+	require.Nil(t, answer, "an unknown age satisfies no bound")
 }
 
-// While the clock stands still, no stamp answers a read that was asked for after the stamp had left.
-func TestAClockThatStandsStill(t *testing.T) {
-	b := ageing(leasedBackup(t))
+// While the clock does not advance, a reading never satisfies a read that started after the reading was sent.
+func TestStaleReadsWithAStoppedClock(t *testing.T) {
+	b := withClock(leasedBackup(t))
 	b.SetTime(5100)
-	common := of(b.step(Message{Kind: KindCommit, From: 2, View: 1}), KindCommitOK)[0]
-	sent, _ := b.askedStale(1, 0)
-	own := of(sent, KindCommitOK)[0]
-	b.askedStale(2, 0)
+	common := ofKind(b.step(Message{Kind: KindCommit, From: 2, View: 1}), KindCommitOK)[0]
+	sent, _ := b.readStale(1, 0)
+	own := ofKind(sent, KindCommitOK)[0]
+	b.readStale(2, 0)
 	b.step(echo(common.Stamp, 0))
-	require.Nil(t, b.answerOf(1))
-	sent = asksOf(b.step(echo(own.Stamp, 0)))
-	require.NotNil(t, b.answerOf(1))
-	require.Nil(t, b.answerOf(2))
-	require.Empty(t, sent, "there is no stamp for another question")
-	_, answer := b.askedStale(3, 0)
+	require.Nil(t, b.staleResult(1))
+	sent = echoRequests(b.step(echo(own.Stamp, 0)))
+	require.NotNil(t, b.staleResult(1))
+	require.Nil(t, b.staleResult(2))
+	require.Empty(t, sent, "there is no unused reading for another request")
+	_, answer := b.readStale(3, 0)
 	require.Nil(t, answer)
 	b.SetTime(5101)
-	asks := asksOf(b.ticks(1))
+	asks := echoRequests(b.ticks(1))
 	require.Len(t, asks, 1)
 	b.step(echo(asks[0].Message.Stamp, 0))
-	require.NotNil(t, b.answerOf(2))
-	require.NotNil(t, b.answerOf(3))
+	require.NotNil(t, b.staleResult(2))
+	require.NotNil(t, b.staleResult(3))
 
-	p := fiveOf(t)
-	sent, _ = p.askedStale(1, 0)
-	first := of(sent, KindCommit)[0].Round
-	sent, _ = p.askedStale(2, 0)
-	second := of(sent, KindCommit)[0].Round
+	p := primaryOfFive(t)
+	sent, _ = p.readStale(1, 0)
+	first := ofKind(sent, KindCommit)[0].Round
+	sent, _ = p.readStale(2, 0)
+	second := ofKind(sent, KindCommit)[0].Round
 	require.Greater(t, second, first)
 	confirm := func(round uint64) {
 		for _, from := range []ReplicaID{1, 3} {
@@ -462,16 +462,16 @@ func TestAClockThatStandsStill(t *testing.T) {
 		}
 	}
 	confirm(first)
-	require.NotNil(t, p.answerOf(1))
-	require.Nil(t, p.answerOf(2))
+	require.NotNil(t, p.staleResult(1))
+	require.Nil(t, p.staleResult(2))
 	confirm(second)
-	require.Nil(t, p.answerOf(2), "its round has no stamp of its own")
+	require.Nil(t, p.staleResult(2), "its round has no reserved reading")
 	p.SetTime(5001)
 	confirm(p.heartbeat().Round)
-	require.NotNil(t, p.answerOf(2))
+	require.NotNil(t, p.staleResult(2))
 }
 
-// asksOf are the questions among what was sent.
-func asksOf(sent []Outgoing) []Outgoing {
+// echoRequests filters the echo requests from sent messages.
+func echoRequests(sent []Outgoing) []Outgoing {
 	return slices.DeleteFunc(sent, func(out Outgoing) bool { return !out.Message.Agree })
 }

@@ -8,23 +8,23 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 )
 
-// askedState makes the answer of a member to the GETSTATE that is open.
-func askedState(t *testing.T, sent []Outgoing, log []Entry) Message {
+// newStateFor returns a member's response to the pending GETSTATE.
+func newStateFor(t *testing.T, sent []Outgoing, log []Entry) Message {
 	t.Helper()
-	asked := of(sent, KindGetState)
+	asked := ofKind(sent, KindGetState)
 	require.NotEmpty(t, asked)
-	answer := suffix(KindNewState, asked[0].To, asked[0].View, log, asked[0].First)
-	answer.Nonce = asked[0].Nonce
-	return answer
+	response := suffix(KindNewState, asked[0].To, asked[0].View, log, asked[0].First)
+	response.Nonce = asked[0].Nonce
+	return response
 }
 
-// Schedule 26, state transfer truncates first: the paper (VRR 5.2) cuts the log to the commit-number before it
-// asks. What is cut may have been acknowledged.
+// Schedule 26: the paper (VRR 5.2) truncates the log to the commit-number before a state transfer. That can lose
+// acknowledged entries.
 func TestStateTransferRemovesNothingFirst(t *testing.T) {
 	old := entries("a", 1, 1, 1)
 	later := suffix(KindPrepare, 3, 2, entries("a", 1, 1, 1, 2, 2), 5)
 	b := backup1(t, old)
-	asked := of(b.step(later), KindGetState)
+	asked := ofKind(b.step(later), KindGetState)
 	require.Equal(t, ViewNumber(2), asked[0].View)
 	require.Equal(t, OpNumber(1), asked[0].First)
 	require.Equal(t, OpNumber(3), b.Status().Op)
@@ -37,47 +37,47 @@ func TestStateTransferRemovesNothingFirst(t *testing.T) {
 	}
 }
 
-// The suffix is replaced in one durable step, when all of it is here.
-func TestStateTransferIsOneStep(t *testing.T) {
+// The suffix is replaced in one durable write, once it is complete.
+func TestStateTransferIsAtomic(t *testing.T) {
 	whole := entries("b", 2, 2, 2, 2)
 	b := backup1(t, entries("a", 1, 1))
-	first := askedState(t, b.step(suffix(KindPrepare, 3, 2, whole, 4)), whole)
+	first := newStateFor(t, b.step(suffix(KindPrepare, 3, 2, whole, 4)), whole)
 	part := first
 	part.Entries = first.Entries[:2]
 	sent := b.step(part)
-	require.Empty(t, of(sent, KindPrepareOK))
+	require.Empty(t, ofKind(sent, KindPrepareOK))
 	require.Equal(t, OpNumber(2), b.Status().Op)
 	require.Equal(t, ViewNumber(1), b.hard.View)
-	sent = b.step(askedState(t, sent, whole))
-	require.Equal(t, OpNumber(4), of(sent, KindPrepareOK)[0].Op)
+	sent = b.step(newStateFor(t, sent, whole))
+	require.Equal(t, OpNumber(4), ofKind(sent, KindPrepareOK)[0].Op)
 	require.Equal(t, ViewNumber(2), b.hard.LastNormalView)
 	require.Equal(t, whole, b.log)
 
 	if omit.Enabled {
 		broken := backup1(t, entries("a", 1, 1), RuleWholeInherited)
-		first = askedState(t, broken.step(suffix(KindPrepare, 3, 2, whole, 4)), whole)
+		first = newStateFor(t, broken.step(suffix(KindPrepare, 3, 2, whole, 4)), whole)
 		first.Entries = first.Entries[:1]
 		broken.step(first)
 		require.Equal(t, ViewNumber(2), broken.Status().LastNormalView, "normal with a part of what the view inherited")
 	}
 }
 
-// An answer that takes longer than a question waits at first comes in time for a later one: each waits longer.
-func TestASlowAnswerIsTaken(t *testing.T) {
+// A response that is slower than the first timeout is still accepted.
+func TestSlowNewStateIsAccepted(t *testing.T) {
 	whole := entries("b", 2, 2, 2)
 	b := backup1(t, entries("a", 1))
 	asked := b.step(suffix(KindPrepare, 3, 2, whole, 3))
-	const late = 35 // ticks that an answer takes; the first questions wait 10 and 20
-	due := map[int]Message{late: askedState(t, asked, whole)}
+	const late = 35 // the response time in ticks; the first timeouts are 10 and 20
+	due := map[int]Message{late: newStateFor(t, asked, whole)}
 	questions := 1
 	for tick := 1; b.Status().View != 2 || b.Status().Status != StatusNormal; tick++ {
 		require.Less(t, tick, 200, "every answer is too late")
-		if sent := b.ticks(1); len(of(sent, KindGetState)) > 0 {
+		if sent := b.ticks(1); len(ofKind(sent, KindGetState)) > 0 {
 			questions++
-			due[tick+late] = askedState(t, sent, whole)
+			due[tick+late] = newStateFor(t, sent, whole)
 		}
-		if answer, arrives := due[tick]; arrives {
-			b.step(answer)
+		if response, arrives := due[tick]; arrives {
+			b.step(response)
 		}
 	}
 	require.Equal(t, whole, b.log)
@@ -94,8 +94,8 @@ func TestCommitOfALaterViewIsNotThisLogs(t *testing.T) {
 	require.Empty(t, b.committed)
 }
 
-// Schedule 28: NEWSTATE is taken only as the answer to the question that is open.
-func TestNewStateIsTakenOnlyWhenAsked(t *testing.T) {
+// Schedule 28: NEWSTATE is accepted only as the response to the pending request.
+func TestUnrequestedNewStateIsIgnored(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := backup1(t, entries("a", 1), omitIf(broken, RuleNewStateAsked)...)
 		b.step(Message{Kind: KindStartViewChange, From: 3, View: 2})
@@ -111,36 +111,36 @@ func TestPrepareOfALaterViewIsNotAppended(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := backup1(t, entries("dead", 1), omitIf(broken, RulePrepareView)...)
 		sent := b.step(suffix(KindPrepare, 3, 2, entries("live", 2, 2), 2))
-		require.Equal(t, broken, len(of(sent, KindPrepareOK)) > 0)
+		require.Equal(t, broken, len(ofKind(sent, KindPrepareOK)) > 0)
 	}
 }
 
 // A new primary that lacks a part of the chosen log fetches it before the view starts.
-func TestNewPrimaryGathersWhatItLacks(t *testing.T) {
+func TestNewPrimaryFetchesTheChosenLog(t *testing.T) {
 	whole := entries("a", 1, 1, 1, 1)
-	b := newBench(t, 2, Restored{})
+	b := newHarness(t, 2, Restored{})
 	b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
 	m := suffix(KindDoViewChange, 1, 4, whole, 4)
 	m.LastNormalView, m.Commit = 1, 3
 	sent := b.step(m)
-	require.Empty(t, of(sent, KindStartView))
-	sent = b.step(askedState(t, sent, whole))
-	require.Len(t, of(sent, KindStartView), 2)
+	require.Empty(t, ofKind(sent, KindStartView))
+	sent = b.step(newStateFor(t, sent, whole))
+	require.Len(t, ofKind(sent, KindStartView), 2)
 	require.Equal(t, whole, b.log)
 	require.Len(t, b.committed, 3)
 }
 
-// Entries before the sender's log come as a checkpoint; the log begins anew after it.
+// Entries before the sender's log arrive as a checkpoint, and the log restarts after it.
 func TestCheckpointInPlaceOfEntries(t *testing.T) {
 	whole := entries("a", 1, 1, 1, 1)
 	meta := CheckpointMeta{Op: 3, View: 1, Hash: hashOf(whole, 3)}
 	b := backup1(t, nil)
-	asked := of(b.step(suffix(KindPrepare, 2, 1, whole, 4)), KindGetState)[0]
+	asked := ofKind(b.step(suffix(KindPrepare, 2, 1, whole, 4)), KindGetState)[0]
 	require.NoError(t, b.Step(Message{
 		Kind: KindNewState, From: 2, To: 1, View: 1, Op: 4, Nonce: asked.Nonce, First: 1, Commit: 3, Checkpoint: meta,
 	}))
-	asked = of(b.act(), KindGetState)[0]
-	require.Equal(t, ReplicaID(3), asked.To, "the primary has the group's work to do")
+	asked = ofKind(b.drain(), KindGetState)[0]
+	require.Equal(t, ReplicaID(3), asked.To, "the transfer avoids the primary")
 	require.NoError(t, b.Step(Message{
 		Kind: KindNewState, From: 3, To: 1, View: 1, Op: 4, Nonce: asked.Nonce, First: 1, Commit: 3, Checkpoint: meta,
 	}))
@@ -151,25 +151,25 @@ func TestCheckpointInPlaceOfEntries(t *testing.T) {
 	require.NoError(t, b.Failure())
 	ready = b.Ready()
 	require.Equal(t, OpNumber(4), ready.TruncateBelow)
-	require.Equal(t, OpNumber(4), of(ready.Messages, KindGetState)[0].First)
+	require.Equal(t, OpNumber(4), ofKind(ready.Messages, KindGetState)[0].First)
 	b.Advance()
 	require.Equal(t, OpNumber(3), b.Status().Applied)
 }
 
-// The primary's checkpoint is fetched when no other member answers, and at once when it was so before in this view.
+// The primary's checkpoint is fetched only if no other member responds, or none did earlier in this view.
 func TestThePrimarysCheckpointIsTheLastResort(t *testing.T) {
 	whole := entries("a", 1, 1, 1, 1)
 	meta := CheckpointMeta{Op: 3, View: 1, Hash: hashOf(whole, 3)}
 	b := backup1(t, nil)
-	sent := of(b.step(suffix(KindPrepare, 2, 1, whole, 4)), KindGetState)
-	answer := func() *FetchCheckpoint {
+	sent := ofKind(b.step(suffix(KindPrepare, 2, 1, whole, 4)), KindGetState)
+	response := func() *FetchCheckpoint {
 		asked := sent[len(sent)-1]
 		require.Equal(t, ReplicaID(2), asked.To)
 		require.NoError(t, b.Step(Message{
 			Kind: KindNewState, From: 2, To: 1, View: 1, Op: 4, Nonce: asked.Nonce, First: 1, Commit: 3, Checkpoint: meta,
 		}))
 		ready := b.Ready()
-		sent = of(ready.Messages, KindGetState)
+		sent = ofKind(ready.Messages, KindGetState)
 		b.Advance()
 		return ready.FetchCheckpoint
 	}
@@ -177,45 +177,45 @@ func TestThePrimarysCheckpointIsTheLastResort(t *testing.T) {
 		for sent = nil; len(sent) == 0; {
 			b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 4})
 			b.Tick()
-			sent = of(b.act(), KindGetState)
+			sent = ofKind(b.drain(), KindGetState)
 		}
 	}
-	require.Nil(t, answer())
+	require.Nil(t, response())
 	require.Equal(t, ReplicaID(3), sent[0].To)
 	silence()
-	require.Equal(t, &FetchCheckpoint{From: 2, Meta: meta}, answer())
+	require.Equal(t, &FetchCheckpoint{From: 2, Meta: meta}, response())
 	b.CheckpointFailed()
 	silence()
 	require.Equal(t, ReplicaID(3), sent[0].To)
 	silence()
-	require.Equal(t, &FetchCheckpoint{From: 2, Meta: meta}, answer())
+	require.Equal(t, &FetchCheckpoint{From: 2, Meta: meta}, response())
 }
 
-// The primary gives only one answer if another member can supply the rest; otherwise it supplies everything.
-func TestABackupGivesWhatThePrimaryNeedNot(t *testing.T) {
+// The primary serves only the first response if another member can supply the rest; otherwise it serves all.
+func TestTransferIsOffloadedToABackup(t *testing.T) {
 	whole := entries("a", 1, 1, 1, 1, 1)
 	for _, answers := range []bool{true, false} {
 		b := backup1(t, nil)
 		sent := b.step(suffix(KindPrepare, 2, 1, whole, 5))
 		for _, from := range []ReplicaID{2, 3} {
-			require.Equal(t, from, of(sent, KindGetState)[0].To)
+			require.Equal(t, from, ofKind(sent, KindGetState)[0].To)
 			if from == 3 && !answers {
 				break
 			}
-			part := askedState(t, sent, whole)
+			part := newStateFor(t, sent, whole)
 			part.Entries = part.Entries[:2]
 			sent = b.step(part)
 		}
-		for ticks := 0; !answers && of(sent, KindGetState)[0].To != 2; ticks++ {
+		for ticks := 0; !answers && ofKind(sent, KindGetState)[0].To != 2; ticks++ {
 			require.Less(t, ticks, 100)
 			b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 5})
-			if again := b.ticks(1); len(of(again, KindGetState)) > 0 {
+			if again := b.ticks(1); len(ofKind(again, KindGetState)) > 0 {
 				sent = again
 			}
 		}
-		for len(of(sent, KindGetState)) > 0 {
-			require.Equal(t, answers, of(sent, KindGetState)[0].To == 3)
-			part := askedState(t, sent, whole)
+		for len(ofKind(sent, KindGetState)) > 0 {
+			require.Equal(t, answers, ofKind(sent, KindGetState)[0].To == 3)
+			part := newStateFor(t, sent, whole)
 			part.Entries = part.Entries[:1]
 			sent = b.step(part)
 		}
@@ -223,18 +223,18 @@ func TestABackupGivesWhatThePrimaryNeedNot(t *testing.T) {
 	}
 }
 
-// Two that lack the same would ask each other for ever.
-func TestWhoLacksTheSameIsPassedOver(t *testing.T) {
+// Two backups that lack the same entries would otherwise ask each other forever.
+func TestTransferSkipsASourceWithoutTheEntries(t *testing.T) {
 	whole := entries("a", 1, 1, 1, 1, 1)
 	b := backup1(t, nil)
 	sent := b.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 5, Commit: 5})
-	for _, answer := range []struct {
+	for _, response := range []struct {
 		from ReplicaID
 		has  int
 	}{{2, 2}, {3, 2}, {2, 3}, {2, 4}, {2, 5}} {
-		require.Equal(t, answer.from, of(sent, KindGetState)[0].To)
-		part := askedState(t, sent, whole[:answer.has])
-		if answer.from == 2 {
+		require.Equal(t, response.from, ofKind(sent, KindGetState)[0].To)
+		part := newStateFor(t, sent, whole[:response.has])
+		if response.from == 2 {
 			part.Op = 5
 		}
 		sent = b.step(part)
@@ -251,14 +251,14 @@ func TestLogIsTruncatedOneCheckpointBehind(t *testing.T) {
 		meta, ok := b.MetaAt(op)
 		require.True(t, ok)
 		b.CheckpointCreated(meta)
-		b.act()
+		b.drain()
 	}
 	require.Equal(t, OpNumber(3), b.Status().FirstRetained)
-	answer := of(b.step(Message{Kind: KindGetState, From: 3, View: 1, First: 1, Nonce: 4}), KindNewState)[0]
-	require.Equal(t, OpNumber(3), answer.Checkpoint.Op)
-	require.Empty(t, answer.Entries)
-	answer = of(b.step(Message{Kind: KindGetState, From: 3, View: 1, First: 3, Nonce: 4}), KindNewState)[0]
-	require.Len(t, answer.Entries, 2)
+	response := ofKind(b.step(Message{Kind: KindGetState, From: 3, View: 1, First: 1, Nonce: 4}), KindNewState)[0]
+	require.Equal(t, OpNumber(3), response.Checkpoint.Op)
+	require.Empty(t, response.Entries)
+	response = ofKind(b.step(Message{Kind: KindGetState, From: 3, View: 1, First: 3, Nonce: 4}), KindNewState)[0]
+	require.Len(t, response.Entries, 2)
 }
 
 // The log above a checkpoint that another replica is fetching is kept, however many checkpoints follow.
@@ -273,7 +273,7 @@ func TestLogIsRetainedForATransfer(t *testing.T) {
 		meta, ok := b.MetaAt(step.checkpoint)
 		require.True(t, ok)
 		b.CheckpointCreated(meta)
-		b.act()
+		b.drain()
 		require.Equal(t, step.first, b.Status().FirstRetained, "checkpoint %d", step.checkpoint)
 	}
 	require.NoError(t, b.Failure())
@@ -282,8 +282,8 @@ func TestLogIsRetainedForATransfer(t *testing.T) {
 	require.Equal(t, ViewNumber(1), meta.View)
 }
 
-// After a checkpoint the member that it came from is asked for what follows.
-func TestTransferGoesOnWhereTheCheckpointCameFrom(t *testing.T) {
+// The entries after a checkpoint are requested from the member that sent the checkpoint.
+func TestTransferResumesFromTheCheckpointSource(t *testing.T) {
 	whole := entries("a", 1, 1, 1, 1)
 	meta := CheckpointMeta{Op: 3, View: 1, Hash: hashOf(whole, 3)}
 	b := backup1(t, nil)
@@ -292,7 +292,7 @@ func TestTransferGoesOnWhereTheCheckpointCameFrom(t *testing.T) {
 		b.GoOnFrom(from)
 	}
 	b.CheckpointInstalled(meta)
-	asked := of(b.act(), KindGetState)
+	asked := ofKind(b.drain(), KindGetState)
 	require.Equal(t, ReplicaID(3), asked[0].To)
 	require.Equal(t, OpNumber(4), asked[0].First)
 }
@@ -307,7 +307,7 @@ func TestCommittedIsNeverReplaced(t *testing.T) {
 	require.ErrorIs(t, b.Step(Message{Kind: KindCommit, From: 3, To: 1, View: 2}), ErrStopped)
 }
 
-func TestRestoredMustMakeSense(t *testing.T) {
+func TestInconsistentRestoredStateIsRefused(t *testing.T) {
 	config := Config{Self: 1, Members: []ReplicaID{1, 2, 3}, Rand: func() uint64 { return 1 }}
 	log := entries("a", 1, 1, 1)
 	normal := HardState{View: 1, LastNormalView: 1}
@@ -321,7 +321,7 @@ func TestRestoredMustMakeSense(t *testing.T) {
 		_, err := New(config, restored)
 		require.ErrorIs(t, err, ErrRestored)
 	}
-	// A checkpoint from elsewhere overtook the log just before the restart.
+	// A checkpoint from another replica replaced the log just before the restart.
 	replica, err := New(config, Restored{HardState: HardState{View: 3, LastNormalView: 3}, Checkpoint: CheckpointMeta{Op: 9, View: 2, Hash: 7}, Entries: log})
 	require.NoError(t, err)
 	require.Equal(t, OpNumber(9), replica.Status().Op)
@@ -337,9 +337,9 @@ func TestCheckpointOfALaterViewContradictsNothing(t *testing.T) {
 	committed, between := entries("b", 3, 3, 3), entries("a", 1, 1, 1, 1)
 	meta := CheckpointMeta{Op: 3, View: 3, Hash: hashOf(committed, 3)}
 	b := backup1(t, nil)
-	b.step(suffix(KindPrepare, 2, 1, between, 4)) // a gap: a transfer is under way
+	b.step(suffix(KindPrepare, 2, 1, between, 4)) // a gap starts a transfer
 	b.CheckpointInstalled(meta)
-	b.act()
+	b.drain()
 	for _, m := range []Message{
 		suffix(KindPrepare, 2, 1, between, 3),
 		suffix(KindPrepare, 2, 1, between, 4),
@@ -354,12 +354,12 @@ func TestCheckpointOfALaterViewContradictsNothing(t *testing.T) {
 	}
 }
 
-// While a log of a later view comes in pieces, late messages of this view may commit operations, and checkpoints
-// may take them out of the log: what comes for their places is the same and is left out.
-func TestALogIsTakenOverAboveWhatIsCollectedMeanwhile(t *testing.T) {
+// During the transfer of a later view's log, late messages of the current view may commit entries and checkpoints may
+// remove them. The identical transferred entries are skipped.
+func TestTransferSkipsEntriesCompactedMeanwhile(t *testing.T) {
 	log, whole := entries("a", 1, 1, 1, 1), entries("a", 1, 1, 1, 1, 2, 2)
 	b := backup1(t, log)
-	part := askedState(t, b.step(suffix(KindPrepare, 3, 2, whole, 6)), whole)
+	part := newStateFor(t, b.step(suffix(KindPrepare, 3, 2, whole, 6)), whole)
 	part.Entries = part.Entries[:2]
 	sent := b.step(part)
 	for _, op := range []OpNumber{3, 4} {
@@ -367,20 +367,20 @@ func TestALogIsTakenOverAboveWhatIsCollectedMeanwhile(t *testing.T) {
 		meta, ok := b.MetaAt(op)
 		require.True(t, ok)
 		b.CheckpointCreated(meta)
-		b.act()
+		b.drain()
 	}
 	require.Equal(t, OpNumber(4), b.Status().FirstRetained)
-	require.Equal(t, OpNumber(6), of(b.step(askedState(t, sent, whole)), KindPrepareOK)[0].Op)
+	require.Equal(t, OpNumber(6), ofKind(b.step(newStateFor(t, sent, whole)), KindPrepareOK)[0].Op)
 	require.NoError(t, b.Failure())
 	require.Equal(t, ViewNumber(2), b.Status().LastNormalView)
 }
 
-// A checkpoint of another replica became durable, and then the process died: storage's log knows nothing of it, and is
-// told to go on from there.
-func TestACheckpointThatTheLogDoesNotKnowOf(t *testing.T) {
+// The process died after a fetched checkpoint became durable, but before the stored log was reset. The first Ready
+// resets it.
+func TestRestartResetsALogBehindItsCheckpoint(t *testing.T) {
 	log := entries("a", 1, 1, 1)
 	meta := CheckpointMeta{Op: 2, View: 1, Hash: hashOf(log, 2)}
-	b := newBench(t, 1, Restored{Checkpoint: meta})
+	b := newHarness(t, 1, Restored{Checkpoint: meta})
 	ready := b.Ready()
 	require.Equal(t, OpNumber(3), ready.TruncateBelow)
 	b.Advance()
@@ -388,21 +388,21 @@ func TestACheckpointThatTheLogDoesNotKnowOf(t *testing.T) {
 	require.Equal(t, log[2:], b.log)
 }
 
-// A fetch that fails, perhaps one for what was heard of another epoch, ends what a transfer has gathered; the rest of that,
-// which is on its way, has nothing to join.
-func TestWhatComesAfterAFailedFetchJoinsNothing(t *testing.T) {
+// A failed checkpoint fetch, perhaps one for another epoch, discards the transfer's buffer. Responses still in flight
+// do not connect to the log.
+func TestResponseAfterAFailedFetchIsIgnored(t *testing.T) {
 	log := entries("a", 1, 1, 2, 2, 2)
 	b := backup1(t, log[:1])
-	ask := of(b.step(Message{Kind: KindCommit, From: 3, View: 2, Op: 5}), KindGetState)[0]
+	ask := ofKind(b.step(Message{Kind: KindCommit, From: 3, View: 2, Op: 5}), KindGetState)[0]
 	require.Equal(t, OpNumber(1), ask.First)
-	answer := suffix(KindNewState, ask.To, 2, log, 1)
-	answer.Nonce, answer.Entries = ask.Nonce, log[:2]
-	ask = of(b.step(answer), KindGetState)[0]
+	response := suffix(KindNewState, ask.To, 2, log, 1)
+	response.Nonce, response.Entries = ask.Nonce, log[:2]
+	ask = ofKind(b.step(response), KindGetState)[0]
 	require.Equal(t, OpNumber(3), ask.First)
 	b.CheckpointFailed()
-	answer = suffix(KindNewState, ask.To, 2, log, 3)
-	answer.Nonce = ask.Nonce
-	b.step(answer)
+	response = suffix(KindNewState, ask.To, 2, log, 3)
+	response.Nonce = ask.Nonce
+	b.step(response)
 	require.Equal(t, log[:1], b.log)
-	require.Equal(t, OpNumber(1), of(b.ticks(10), KindGetState)[0].First)
+	require.Equal(t, OpNumber(1), ofKind(b.ticks(10), KindGetState)[0].First)
 }

@@ -2,37 +2,37 @@ package core
 
 import "slices"
 
-// In is what has arrived since the last turn.
+// In is the input that has arrived since the last call of Process.
 type In struct {
-	// Now is the time on the host's clock, as for SetTime; 0: as before.
+	// Now is the host's clock reading, as for SetTime. 0 keeps the previous reading.
 	Now uint64
-	// Written is how many deferred Readies are durable, of all since the start.
+	// Written is the total number of deferred Readies that have become durable.
 	Written uint64
-	// Messages are those of other replicas. Stepped, if set, is called after each one, with the replica's standing
-	// before it and the error of Step.
+	// Messages come from other replicas. Stepped, if set, is called after each message with the protocol state before
+	// it and the error of Step.
 	Messages []Message
 	Stepped  func(m *Message, before Standing, err error)
-	// Ticked: one unit of time has passed.
+	// Ticked means that one unit of time has passed.
 	Ticked bool
-	// Calls, if set, makes the waiting calls of the replica's methods, such as Propose and ReadBarrier.
+	// Calls, if set, makes the driver's queued calls, such as Propose and ReadBarrier.
 	Calls func()
 }
 
-// Turn is a replica as one function, from what has arrived to what is to be done. It reports whether there is anything
-// to do. Then the driver carries out the Ready, and calls Turn again with the same one. If there is nothing to do, the
-// next turn is when something arrives, and until then the replica's other methods may be called too.
+// Process runs one event-loop step: it consumes the input, and reports whether it has produced a Ready. If so, the
+// driver handles the Ready and calls Process again with the same out. If not, the driver waits for more input, and may
+// call the replica's other methods meanwhile.
 //
-// All messages of a Ready may be sent before it is written. Those that promise something which has to be written first
-// are in a second Ready: More is set in the first one, and the turn between them takes nothing in.
+// All messages of such a Ready may be sent before its write. Messages that must wait for the write come in a second
+// Ready: the first has More set, and the call that returns the second ignores its input.
 //
-// Time passes after the messages: a heartbeat that arrived during a long write counts before the time-out that it
-// prevents. Calls are judged last, so that all proposals form one batch.
+// The tick is handled after the messages, so a heartbeat that arrived during a long write prevents a timeout. Calls
+// come last, so that all proposals form one batch.
 func (r *Replica) Turn(in *In, out *Ready) bool {
-	if r.waits {
-		*out, r.later, r.waits = r.later, Ready{}, false
+	if r.hasSecondReady {
+		*out, r.secondReady, r.hasSecondReady = r.secondReady, Ready{}, false
 		return true
 	}
-	if r.ready {
+	if r.readyPending {
 		if out.Deferrable {
 			r.Defer()
 		} else {
@@ -61,23 +61,23 @@ func (r *Replica) Turn(in *In, out *Ready) bool {
 		return false
 	}
 	if *out = r.Ready(); hasPromise(out.Messages) && (out.MustSync || !out.Batch().Empty()) {
-		r.divide(out)
+		r.splitReady(out)
 	}
 	return true
 }
 
-// divide keeps what has to wait for a Ready's write, for the next turn.
-func (r *Replica) divide(out *Ready) {
+// splitReady moves everything that must wait for the Ready's write into a second Ready.
+func (r *Replica) splitReady(out *Ready) {
 	var early []Outgoing
-	r.later, r.waits = *out, true
-	r.later.Messages = slices.DeleteFunc(out.Messages, func(m Outgoing) bool {
+	r.secondReady, r.hasSecondReady = *out, true
+	r.secondReady.Messages = slices.DeleteFunc(out.Messages, func(m Outgoing) bool {
 		if m.BeforePersist {
 			early = append(early, m)
 		}
 		return m.BeforePersist
 	})
-	r.later.HardState, r.later.Truncate, r.later.Entries, r.later.TruncateBelow, r.later.Replace, r.later.MustSync = nil, false, nil, 0, nil, false
-	r.later.Contacts, r.later.StaleReads = nil, nil
+	r.secondReady.HardState, r.secondReady.Truncate, r.secondReady.Entries, r.secondReady.TruncateBelow, r.secondReady.Replace, r.secondReady.MustSync = nil, false, nil, 0, nil, false
+	r.secondReady.Contacts, r.secondReady.StaleReads = nil, nil
 	*out = Ready{
 		HardState: out.HardState, Truncate: out.Truncate, TruncateAbove: out.TruncateAbove, Entries: out.Entries, TruncateBelow: out.TruncateBelow,
 		Replace: out.Replace, MustSync: out.MustSync, Contacts: out.Contacts, StaleReads: out.StaleReads, Messages: early, More: true,

@@ -8,8 +8,8 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 )
 
-// TestAPromiseComesAfterItsWrite: all messages of a Ready leave before its write, so a PREPAREOK is in the next one. The turn
-// between the two takes nothing in.
+// All messages of a Ready are sent before its write, so a PREPAREOK comes in a second Ready. The step in between
+// ignores its input.
 func TestAPromiseComesAfterItsWrite(t *testing.T) {
 	prepare := withTo(suffix(KindPrepare, 2, 1, entries("a", 1), 1), 1)
 	b := backup1(t, nil)
@@ -33,9 +33,8 @@ func TestAPromiseComesAfterItsWrite(t *testing.T) {
 	}
 }
 
-// TestATurnsOrder: time passes after the messages, so a heartbeat that has arrived prevents a time-out, and calls are judged by
-// what both have done.
-func TestATurnsOrder(t *testing.T) {
+// The tick follows the messages, so a queued heartbeat prevents a timeout. Calls see the effects of both.
+func TestProcessHandlesMessagesThenTickThenCalls(t *testing.T) {
 	b := backup1(t, nil)
 	b.elapsed = b.timeout - 1
 	var out Ready
@@ -55,8 +54,8 @@ func TestATurnsOrder(t *testing.T) {
 	require.ErrorIs(t, stepped[1], ErrStranger)
 }
 
-// TestWhatIsDeferredIsBounded: a primary whose disk is too far behind waits for it.
-func TestWhatIsDeferredIsBounded(t *testing.T) {
+// A primary waits for a disk that is too far behind.
+func TestDeferredWritesAreBounded(t *testing.T) {
 	for name, limit := range map[string]func(c *Config){
 		"Readies": func(c *Config) { c.DeferredMax = 2 },
 		"bytes":   func(c *Config) { c.DeferredBytesMax = 2 },

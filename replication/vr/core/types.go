@@ -11,14 +11,14 @@ type ViewNumber uint64
 // OpNumber is the paper's op-number; the first operation is 1.
 type OpNumber uint64
 
-// Hash is the chained hash of an entry: over its op-number, view, kind and payload, and the hash of the entry before
-// it. Two logs with the same hash at an op-number are the same up to there.
+// Hash is the chained hash of an entry. It covers the entry's op-number, view, kind and payload, and the hash of the
+// previous entry. Two logs with the same hash at an op-number are identical up to that op-number.
 type Hash uint64
 
 // Entry is one operation of the log.
 type Entry struct {
 	Op OpNumber
-	// View is the view in which it was first proposed; it never changes, even if a later view commits it.
+	// View is the view in which the entry was first proposed. It never changes, even if a later view commits the entry.
 	View    ViewNumber
 	Kind    EntryKind
 	Payload []byte
@@ -36,16 +36,16 @@ const (
 	EntryReconfiguration
 )
 
-// Durability says what a crash may destroy of a replica's log. View-number and last-normal view are durable with all
-// three.
+// Durability says how much of a replica's log a crash may destroy. The view-number and the last-normal view are durable
+// in every mode.
 type Durability uint8
 
 const (
 	// DurabilitySync means that acknowledged entries are durable, and a replica restarts from its own log.
 	DurabilitySync Durability = iota
-	// DurabilityAsync means that the log is written at once, and becomes durable a little later.
+	// DurabilityAsync means that the log is written at once and synced shortly afterwards.
 	DurabilityAsync
-	// DurabilityMemory means that the log is in memory only, and is written at a clean end.
+	// DurabilityMemory means that the log is kept in memory and written only at a clean shutdown.
 	DurabilityMemory
 )
 
@@ -67,15 +67,15 @@ func (d Durability) String() string {
 type HardState struct {
 	View           ViewNumber
 	LastNormalView ViewNumber
-	// Commit is only a hint that saves work after a restart: it may be lower than what was committed.
+	// Commit is a hint that saves work after a restart. It may be lower than the true commit-number.
 	Commit OpNumber
-	// Membership is that of the replica's epoch. It is a promise, like the views, which belong to that epoch. Empty:
-	// the log is from a version without epochs, or the replica does not know the members.
+	// Membership identifies the epoch that the views belong to, and is a promise like them. It is empty if the log was
+	// written by a version without epochs, or if the replica does not know the members.
 	Membership EncodedMembership
 }
 
-// CheckpointMeta identifies a checkpoint: the state after applying everything up to Op, whose entry had
-// this view and hash. The zero value is the empty state before operation 1.
+// CheckpointMeta identifies a checkpoint: the state after applying all operations up to Op. View and Hash are those of
+// the entry at Op. The zero value is the empty state before operation 1.
 type CheckpointMeta struct {
 	Op   OpNumber
 	View ViewNumber
@@ -87,8 +87,8 @@ type CheckpointMeta struct {
 // Kind is the kind of a message.
 type Kind uint8
 
-// The paper's messages, and some more: CommitOK, the probe, and those by which a replica that is not in the epoch
-// learns what is committed (docs/DIVERGENCE.md).
+// The paper's messages, and these additions (docs/PAPER.md): COMMITOK, PROBE and PROBEOK, and GETCOMMITTED and
+// NEWCOMMITTED, by which a replica outside the epoch fetches committed entries.
 const (
 	KindPrepare Kind = iota + 1
 	KindPrepareOK
@@ -127,7 +127,7 @@ func (k Kind) String() string {
 type Message struct {
 	Kind     Kind
 	From, To ReplicaID
-	// Incarnation is the sender's, to distinguish it from an earlier incarnation.
+	// Incarnation is the sender's incarnation.
 	Incarnation    uint64
 	Epoch          EpochNumber
 	View           ViewNumber
@@ -136,13 +136,13 @@ type Message struct {
 	LastNormalView ViewNumber
 	Nonce          uint64
 	Round          uint64
-	// Lease is the duration of the lease that a COMMIT asks for, or a COMMITOK grants.
+	// Lease is the duration of the lease that a COMMIT requests or a COMMITOK grants.
 	Lease uint64
-	// Stamp, in a COMMITOK, is the time on the sender's clock with the number Clock; a COMMIT returns both. A
-	// COMMITOK with Agree asks for that.
+	// Stamp, in a COMMITOK, is a reading of the sender's clock, and Clock identifies that clock. A COMMIT echoes both
+	// (stale_reads.go).
 	Stamp, Clock uint64
-	// Kept is a checkpoint's op-number: that of an active member (PREPAREOK, COMMITOK), the lowest of all active
-	// members as far as the primary knows (COMMIT), or the beginning of a joining replica's log (GETCOMMITTED).
+	// Kept is the op-number of a checkpoint. In a PREPAREOK or COMMITOK it is the checkpoint of the active member that
+	// sends it. In a COMMIT it is the floor (witness.go). In a GETCOMMITTED it is the base of the learner's log.
 	Kept OpNumber
 	// First is the op-number of Entries[0] (in a GETSTATE, of the first entry wanted); PreviousHash is the hash of
 	// the entry before it.
@@ -152,14 +152,18 @@ type Message struct {
 	// Hash is the hash of the sender's log at Op.
 	Hash       Hash
 	Checkpoint CheckpointMeta
-	// Agree means, in a PROBEOK, that the primary is lost; in a COMMITOK, that the sender asks for a stamp; in a
-	// COMMIT, that what this backup lacks is on its way, and is sent again if it is lost.
+	// Agree is a flag whose meaning depends on Kind:
+	//   - PROBEOK: the sender has lost contact with the primary too.
+	//   - COMMITOK: the message only requests an echo of Stamp.
+	//   - COMMIT: the entries that the backup lacks are in flight or queued, and the primary resends them if necessary.
+	//   - GETSTATE: the sender is a recovering witness.
+	//   - GETCOMMITTED: the sender is joining as a witness.
 	Agree bool
-	// Membership, in a STARTEPOCH, is that of the epoch that has begun.
+	// Membership, in a STARTEPOCH, describes the epoch that has started.
 	Membership EncodedMembership
-	// Full, in a COMMITOK: the sender's disk has no room for operations.
+	// Full, in a COMMITOK, means that the sender's disk has no space for operations.
 	Full bool
-	// Past is what the receiver has said about its disk, as the sender remembers it.
+	// Past is the durable state that the receiver has previously reported to the sender (rollback.go).
 	Past Past
 }
 
@@ -170,14 +174,14 @@ type Status uint8
 const (
 	StatusNormal Status = iota + 1
 	StatusViewChange
-	// StatusRecovering: the replica may have lost operations that it acknowledged, and takes no part in the protocol.
+	// StatusRecovering: the replica may have lost acknowledged operations, and does not participate in the protocol.
 	StatusRecovering
 	// StatusStopped: the replica found a broken invariant; Replica.Failure says which.
 	StatusStopped
-	// StatusTransitioning: the replica is to become a member. It takes no part in the protocol yet, and learns what
-	// is committed.
+	// StatusTransitioning: the replica is a learner. It fetches committed entries in order to become a member, and does
+	// not participate in the protocol yet.
 	StatusTransitioning
-	// StatusLeaving: the replica is no longer a member, and helps the new epoch to begin.
+	// StatusLeaving: the replica is no longer a member, and helps the new epoch to start.
 	StatusLeaving
 	// StatusLeft: the replica is no longer a member, and no longer needed.
 	StatusLeft

@@ -2,69 +2,69 @@ package core
 
 import "slices"
 
-// claimAheadMax is how many views ahead a replica follows the word of a single member.
-const claimAheadMax = 1000
+// viewJumpMax is how many views ahead a message from a single member can move a replica.
+const viewJumpMax = 1000
 
-// viewChanging is the state of a view change.
-type viewChanging struct {
+// viewChangeState is the state of a view change.
+type viewChangeState struct {
 	// startViewChangeFrom are the members known to be in this view change, this replica included.
 	startViewChangeFrom map[ReplicaID]bool
-	// doViewChanges are the messages collected by the new primary: one for each replica, its own included.
+	// doViewChanges are the messages that the new primary has collected: one per replica, its own included.
 	doViewChanges []Message
-	patience
+	retryTimer
 }
 
-// withinReach reports whether one member's word is enough to change to the view that a message names. A view far
-// ahead must be named by f+1 members (or a later one), so that one faulty replica cannot use up the view-numbers.
-// While f replicas are down there may be no such f+1. So a replica without a primary moves towards such a view in
-// limited steps; once it is near, replicas in that view answer it.
-func (r *Replica) withinReach(m *Message) bool {
+// acceptsView reports whether the replica may move to the view that a message names. A view far ahead must be named by
+// f+1 members, so that one faulty replica cannot exhaust the view-numbers. While f replicas are down, there may be no
+// such f+1. A replica without a primary therefore approaches a far view in bounded jumps, until it is close enough for
+// the replicas in that view to respond.
+func (r *Replica) acceptsView(m *Message) bool {
 	switch m.Kind {
 	case KindPrepare, KindCommit, KindStartViewChange, KindDoViewChange, KindStartView, KindRecovery:
 	default:
 		return true // these kinds do not change the receiver's view
 	}
-	if m.View <= r.view+claimAheadMax {
+	if m.View <= r.view+viewJumpMax {
 		return true
 	}
-	r.claims[m.From] = max(r.claims[m.From], m.View)
-	voices := 0
+	r.farViews[m.From] = max(r.farViews[m.From], m.View)
+	votes := 0
 	for _, member := range r.others {
-		if r.claims[member] >= m.View {
-			voices++
+		if r.farViews[member] >= m.View {
+			votes++
 		}
 	}
-	if voices >= r.quorum {
+	if votes >= r.quorum {
 		return true
 	}
-	if r.lostFor(r.config.ViewChangeTicksMin) {
-		r.becomeViewChange(r.view + claimAheadMax)
+	if r.primaryLostFor(r.config.ViewChangeTicksMin) {
+		r.becomeViewChange(r.view + viewJumpMax)
 	}
 	return false
 }
 
-// becomeViewChange enters a view change (VRR 4.2, step 1). From then on the log is frozen until the replica knows
-// that of the new view.
+// becomeViewChange enters a view change (VRR 4.2, step 1). The log is frozen until the replica has the log of the new
+// view.
 func (r *Replica) becomeViewChange(view ViewNumber) {
-	r.stopLeading()
+	r.clearPrimary()
 	r.status = StatusViewChange
 	r.view = view
 	r.transfer, r.probe = nil, nil
-	r.viewChange = &viewChanging{startViewChangeFrom: map[ReplicaID]bool{r.config.Self: true}}
+	r.viewChange = &viewChangeState{startViewChangeFrom: map[ReplicaID]bool{r.config.Self: true}}
 	r.attempts++
-	r.drawTimeout()
+	r.resetTimeout()
 	r.broadcast(Message{Kind: KindStartViewChange})
-	r.doViewChange()
+	r.sendDoViewChange()
 }
 
-// tickViewChange repeats messages that may have been lost.
+// tickViewChange resends messages that may have been lost.
 func (r *Replica) tickViewChange() {
 	c := r.viewChange
 	if c == nil || r.status != StatusViewChange || !c.due(r.config.ResendTicks) {
 		return
 	}
 	r.broadcast(Message{Kind: KindStartViewChange})
-	r.doViewChange()
+	r.sendDoViewChange()
 }
 
 // onStartViewChange joins a later view change, and counts the members that are in this one (VRR 4.2, step 2).
@@ -74,7 +74,7 @@ func (r *Replica) onStartViewChange(m *Message) {
 		r.becomeViewChange(m.View)
 	case m.View < r.view || r.status == StatusNormal:
 		// The sender missed the end of its view change, or a later view change.
-		r.tellAgain(m.From, r.commit)
+		r.resendStartView(m.From, r.commit)
 		return
 	}
 	if r.viewChange.startViewChangeFrom[m.From] {
@@ -82,13 +82,13 @@ func (r *Replica) onStartViewChange(m *Message) {
 	}
 	r.viewChange.startViewChangeFrom[m.From] = true
 	if len(r.viewChange.startViewChangeFrom) == r.quorum {
-		r.doViewChange()
+		r.sendDoViewChange()
 	}
 }
 
-// doViewChange sends this replica's log to the new primary, once f others are in the view change too. The message has
-// as many of the newest entries as fit; the primary asks for what it lacks before them.
-func (r *Replica) doViewChange() {
+// sendDoViewChange sends this replica's log to the new primary, once f other replicas have joined the view change. The
+// message carries as many of the newest entries as fit; the primary fetches older ones if it lacks them.
+func (r *Replica) sendDoViewChange() {
 	if len(r.viewChange.startViewChangeFrom) < r.quorum {
 		return
 	}
@@ -112,7 +112,7 @@ func (r *Replica) doViewChange() {
 func (r *Replica) renewDoViewChange() {
 	c := r.viewChange
 	c.doViewChanges = slices.DeleteFunc(c.doViewChanges, func(m Message) bool { return m.From == r.config.Self })
-	r.doViewChange()
+	r.sendDoViewChange()
 }
 
 // onDoViewChange collects the logs of the others (VRR 4.2, step 3).
@@ -124,24 +124,24 @@ func (r *Replica) onDoViewChange(m *Message) {
 	case m.View < r.view:
 		return
 	case r.status != StatusViewChange:
-		r.tellAgain(m.From, m.Commit)
+		r.resendStartView(m.From, m.Commit)
 		return
 	}
 	// The sender of a DOVIEWCHANGE has sent a STARTVIEWCHANGE before.
 	if !r.viewChange.startViewChangeFrom[m.From] {
 		r.viewChange.startViewChangeFrom[m.From] = true
-		r.doViewChange()
+		r.sendDoViewChange()
 	}
 	if r.status == StatusViewChange && r.view == m.View {
 		r.recordDoViewChange(m)
 	}
 }
 
-// recordDoViewChange counts one DOVIEWCHANGE for each replica. The sender's log is frozen, so a second one says the
-// same.
+// recordDoViewChange counts one DOVIEWCHANGE per replica. The sender's log is frozen, so a second message has the same
+// content.
 func (r *Replica) recordDoViewChange(m *Message) {
 	c := r.viewChange
-	if t := r.transfer; t != nil && (t.kind == gather || t.view > r.view) {
+	if t := r.transfer; t != nil && (t.kind == transferChosenLog || t.view > r.view) {
 		return // the log is chosen already, or a later view has begun
 	}
 	known := false
@@ -160,8 +160,8 @@ func (r *Replica) recordDoViewChange(m *Message) {
 	}
 }
 
-// chooseLog chooses the log with the largest last-normal view, and among those the longest: it has everything that
-// was committed in any earlier view. If the message lacks a part of it, that part is fetched before the view starts.
+// chooseLog chooses the longest of the logs with the largest last-normal view, which contains every operation committed
+// in an earlier view. Entries missing from its DOVIEWCHANGE are fetched before the view starts.
 func (r *Replica) chooseLog() {
 	best := &r.viewChange.doViewChanges[0]
 	for i := range r.viewChange.doViewChanges {
@@ -171,13 +171,13 @@ func (r *Replica) chooseLog() {
 			best = m
 		}
 	}
-	if r.contradicts(best) {
+	if r.conflictsWithCommitted(best) {
 		return
 	}
 	if hash, ok := r.log.hashAt(best.Op); ok && hash == best.Hash {
-		r.replaceAbove(best.Op, nil) // up to there, the logs are the same
-	} else if !r.join(best) {
-		r.gather(best)
+		r.replaceAbove(best.Op, nil) // the logs are identical up to best.Op
+	} else if !r.joinSuffix(best) {
+		r.fetchChosenLog(best)
 		return
 	}
 	r.startView()
@@ -213,24 +213,24 @@ func (r *Replica) startView() {
 	}
 }
 
-// tellAgain repeats STARTVIEW for a backup that does not know of the view. The wait doubles each time: the message is
-// large, and a backup behind a slow link repeats its question several times while one is on its way.
-func (r *Replica) tellAgain(to ReplicaID, above OpNumber) {
-	if r.primary == nil || r.primary.deaf {
+// resendStartView resends STARTVIEW to a backup that has missed it, with exponential backoff: the message is large, and
+// a backup behind a slow link retries several times while one copy is in flight.
+func (r *Replica) resendStartView(to ReplicaID, above OpNumber) {
+	if r.primary == nil || r.primary.steppedDown {
 		return
 	}
 	b := r.primary.backup(to)
-	if b.told >= r.config.ResendTicks<<resendDoublingsMax {
-		b.toldAgain = 0 // the last time was long ago
+	if b.startViewTicks >= r.config.ResendTicks<<resendDoublingsMax {
+		b.startViewResends = 0 // the last time was long ago
 	}
-	if b.toldAgain > 0 && b.told < r.config.ResendTicks<<(b.toldAgain-1) {
+	if b.startViewResends > 0 && b.startViewTicks < r.config.ResendTicks<<(b.startViewResends-1) {
 		return
 	}
-	b.told, b.toldAgain = 0, min(b.toldAgain+1, resendDoublingsMax)
+	b.startViewTicks, b.startViewResends = 0, min(b.startViewResends+1, resendDoublingsMax)
 	r.sendStartView(to, above)
 }
 
-// sendStartView sends the end of the log, from where the receiver probably lacks it.
+// sendStartView sends the log suffix that the receiver probably lacks.
 func (r *Replica) sendStartView(to ReplicaID, above OpNumber) {
 	entries := r.log.tail(above+1, r.config.BatchEntriesMax, r.config.BatchBytesMax)
 	last := r.log.last()
@@ -242,33 +242,33 @@ func (r *Replica) sendStartView(to ReplicaID, above OpNumber) {
 	r.send(to, m)
 }
 
-// onStartView takes over the new view's log (VRR 4.2, step 5), once: a late copy would remove what was acknowledged
-// since. If the suffix does not connect to this log, the replica keeps its log and its promise, and asks for the
-// missing part.
+// onStartView adopts the new view's log (VRR 4.2, step 5). It does so only once per view, because a late duplicate
+// would remove entries acknowledged since. If the suffix does not connect to the local log, the replica keeps its log
+// and its promise, and starts a state transfer.
 func (r *Replica) onStartView(m *Message) {
 	if m.View < r.view || m.View == r.view && r.status != StatusViewChange { // rule: StartViewOnce
 		return
 	}
-	if r.contradicts(m) {
+	if r.conflictsWithCommitted(m) {
 		return
 	}
-	r.abdicate()
+	r.stepDown()
 	if hash, ok := r.log.hashAt(m.Op); ok && hash == m.Hash {
 		r.replaceAbove(m.Op, nil)
-	} else if !r.join(m) {
-		r.adopt(m.View, m.From)
+	} else if !r.joinSuffix(m) {
+		r.fetchViewLog(m.View, m.From)
 		return
 	}
 	if r.failure != nil {
 		return
 	}
 	r.commitMax = max(r.commitMax, m.Commit)
-	r.takePart(m.View)
+	r.becomeBackup(m.View)
 }
 
-// join replaces the end of this log with a message's suffix if the two logs are the same just before it, and reports
-// whether they are. Everything up to commit is the same in every log that can be chosen.
-func (r *Replica) join(m *Message) bool {
+// joinSuffix replaces the end of the log with a message's suffix if both logs have the same entry just before it, and
+// reports whether they do. Every log that can be chosen is identical up to the commit-number.
+func (r *Replica) joinSuffix(m *Message) bool {
 	if len(m.Entries) == 0 && m.Op != m.First-1 || len(m.Entries) > 0 && m.Entries[len(m.Entries)-1].Op != m.Op {
 		return false
 	}
@@ -289,11 +289,11 @@ func (r *Replica) join(m *Message) bool {
 	return true
 }
 
-// contradicts reports whether the log in a DOVIEWCHANGE or STARTVIEW differs from this one in a committed part. No
-// later view's log can differ there, so either the message's view is over, or an invariant is broken.
-func (r *Replica) contradicts(m *Message) bool {
+// conflictsWithCommitted reports whether the log in a message differs from the committed part of the local log. No
+// later view's log can differ there, so either the message's view is over or an invariant is broken.
+func (r *Replica) conflictsWithCommitted(m *Message) bool {
 	if m.Op < r.commit {
-		r.ends(m.Op, r.commit, m.View)
+		r.failOnShortLog(m.Op, r.commit, m.View)
 		return true
 	}
 	differs := func(op OpNumber, hash Hash) bool {
@@ -301,7 +301,7 @@ func (r *Replica) contradicts(m *Message) bool {
 		if !ok || op > r.commit || own == hash {
 			return false
 		}
-		r.contradiction(op, hash, m.View)
+		r.failOnConflict(op, hash, m.View)
 		return true
 	}
 	if differs(m.Op, m.Hash) || differs(m.First-1, m.PreviousHash) {
@@ -315,7 +315,7 @@ func (r *Replica) contradicts(m *Message) bool {
 	return false
 }
 
-// replaceAbove replaces the log above an op-number with entries, but keeps those that are the same.
+// replaceAbove replaces the log above an op-number with entries. Identical entries stay, so they are not rewritten.
 func (r *Replica) replaceAbove(below OpNumber, entries []Entry) {
 	same := 0
 	for same < len(entries) {

@@ -8,27 +8,26 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 )
 
-// Schedule 28: of the logs that are offered the one with the largest last-normal view is chosen, and of those the longest (VRR 4.2,
-// step 3).
+// Schedule 28: the new primary chooses the longest of the logs with the largest last-normal view (VRR 4.2, step 3).
 func TestChoiceOfLog(t *testing.T) {
 	long, right := entries("old", 1, 1, 1), entries("new", 1, 2)
 	for _, broken := range mutantModes() {
-		// Replica 1 is primary of view 3; itself it has the long log of view 1.
+		// Replica 1 is primary of view 3, and has the long log of view 1.
 		b := backup1(t, long, omitIf(broken, RuleLogChoice)...)
 		b.step(Message{Kind: KindStartViewChange, From: 3, View: 3})
 		m := suffix(KindDoViewChange, 3, 3, right, 1)
 		m.LastNormalView = 2
-		started := of(b.step(m), KindStartView)
+		started := ofKind(b.step(m), KindStartView)
 		require.NotEmpty(t, started)
 		require.Equal(t, broken, started[0].Hash == hashOf(long, 3))
 		require.Equal(t, !broken, started[0].Hash == hashOf(right, 2))
 	}
 }
 
-// Schedule 28, one DOVIEWCHANGE for each replica: a copy is no second voice.
+// Schedule 28: a duplicate DOVIEWCHANGE is not a second vote.
 func TestDoViewChangeCountsOnce(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := newBench(t, 2, Restored{}, omitIf(broken, RuleOneDoViewChange)...)
+		b := newHarness(t, 2, Restored{}, omitIf(broken, RuleOneDoViewChange)...)
 		b.config.Members = []ReplicaID{1, 2, 3, 4, 5}
 		b.restart(Restored{})
 		// View 6 is replica 2's in a group of five.
@@ -36,7 +35,7 @@ func TestDoViewChangeCountsOnce(t *testing.T) {
 		b.step(Message{Kind: KindStartViewChange, From: 3, View: 6})
 		m := Message{Kind: KindDoViewChange, From: 1, View: 6, First: 1}
 		sent := append(b.step(m), b.step(m)...)
-		require.Equal(t, broken, len(of(sent, KindStartView)) > 0)
+		require.Equal(t, broken, len(ofKind(sent, KindStartView)) > 0)
 	}
 }
 
@@ -52,26 +51,26 @@ func TestStartViewOnce(t *testing.T) {
 	}
 }
 
-// Schedule 29, a suffix without a link: the receiver's entry below the suffix is of a dead branch.
+// Schedule 29: the receiver's entry before the suffix belongs to an abandoned branch.
 func TestSuffixIsJoinedOnlyWhereItLinks(t *testing.T) {
 	dead, live := entries("dead", 1, 1), entries("live", 1, 2, 2)
 	for _, broken := range mutantModes() {
 		b := backup1(t, dead, omitIf(broken, RuleLink)...)
 		sent := b.step(suffix(KindStartView, 3, 2, live, 3))
-		require.Equal(t, broken, len(of(sent, KindPrepareOK)) > 0, "it must not acknowledge what it does not have")
+		require.Equal(t, broken, len(ofKind(sent, KindPrepareOK)) > 0, "it must not acknowledge what it does not have")
 		if !broken {
-			asked := of(sent, KindGetState)
+			asked := ofKind(sent, KindGetState)
 			require.Equal(t, OpNumber(1), asked[0].First, "from its commit-number plus one")
 			require.Equal(t, OpNumber(2), b.Status().Op, "it keeps what it has")
-			answer := suffix(KindNewState, 3, 2, live, 1)
-			answer.Nonce = asked[0].Nonce
-			require.Equal(t, OpNumber(3), of(b.step(answer), KindPrepareOK)[0].Op)
+			response := suffix(KindNewState, 3, 2, live, 1)
+			response.Nonce = asked[0].Nonce
+			require.Equal(t, OpNumber(3), ofKind(b.step(response), KindPrepareOK)[0].Op)
 			require.Equal(t, live, b.log)
 		}
 	}
 }
 
-// Schedule 27: a view-number is durable before a message that promises it leaves.
+// Schedule 27: a view-number is durable before any message of that view is sent.
 func TestViewIsDurableFirst(t *testing.T) {
 	for _, broken := range mutantModes() {
 		b := backup1(t, nil, omitIf(broken, RuleViewDurable)...)
@@ -107,14 +106,14 @@ func TestRestartKeepsThePromise(t *testing.T) {
 	b.step(Message{Kind: KindStartViewChange, From: 3, View: 2})
 	b.crash()
 	require.Equal(t, StatusViewChange, b.Status().Status)
-	require.Empty(t, of(b.step(suffix(KindPrepare, 2, 1, entries("a", 1, 1), 2)), KindPrepareOK), "nothing of view 1 any more")
+	require.Empty(t, ofKind(b.step(suffix(KindPrepare, 2, 1, entries("a", 1, 1), 2)), KindPrepareOK), "nothing of view 1 any more")
 	require.Equal(t, OpNumber(1), b.Status().Op)
 }
 
 // Inherited operations are committed by PREPAREOKs of the new view, and the primary leads only then.
 func TestLeadsOnlyWithEverythingInherited(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := newBench(t, 2, Restored{}, omitIf(broken, RuleLeadInherited)...)
+		b := newHarness(t, 2, Restored{}, omitIf(broken, RuleLeadInherited)...)
 		b.step(Message{Kind: KindStartViewChange, From: 1, View: 4})
 		m := suffix(KindDoViewChange, 1, 4, entries("a", 1, 1), 1)
 		m.LastNormalView = 1
@@ -132,12 +131,12 @@ func TestLeadsOnlyWithEverythingInherited(t *testing.T) {
 	}
 }
 
-// A primary that is replaced says which of its proposals it lost sight of, before it takes over another's log.
+// A replaced primary reports its uncommitted proposals as dropped before it adopts another log.
 func TestDroppedProposals(t *testing.T) {
 	b := primary2(t)
 	_, err := b.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 	require.NoError(t, err)
-	b.act()
+	b.drain()
 	b.step(suffix(KindStartView, 3, 2, entries("other", 2), 1))
 	require.Equal(t, []Dropped{{First: 1, Last: 2}}, b.dropped)
 	require.False(t, b.leads)
@@ -146,11 +145,11 @@ func TestDroppedProposals(t *testing.T) {
 // If another primary has put an entry in the place of a dropped proposal, that entry is committed by a later Ready
 // than the one that drops the proposal. So a driver that answers while it applies never takes the entry for the
 // proposal.
-func TestADroppedPlaceIsCommittedLater(t *testing.T) {
+func TestDroppedOpNumberIsCommittedInALaterReady(t *testing.T) {
 	b := primary2(t)
 	_, err := b.Propose(1, [][]byte{[]byte("a"), []byte("b")})
 	require.NoError(t, err)
-	b.act()
+	b.drain()
 	other := suffix(KindStartView, 3, 2, entries("other", 2), 1)
 	other.Commit = 1
 	require.NoError(t, b.Step(withTo(other, 2)))
@@ -159,36 +158,36 @@ func TestADroppedPlaceIsCommittedLater(t *testing.T) {
 	require.Empty(t, ready.Committed)
 	b.persist(&ready)
 	b.Advance()
-	b.act()
+	b.drain()
 	require.Equal(t, entries("other", 2), b.committed)
 }
 
-// A replica alone does not raise its view: its timer is gated by a probe.
+// A replica cannot start a view change alone: its timeout must be confirmed by a probe.
 func TestProbeGatesTheTimer(t *testing.T) {
 	b := backup1(t, nil)
 	sent := b.ticks(200)
-	require.NotEmpty(t, of(sent, KindProbe))
-	require.Empty(t, of(sent, KindStartViewChange))
+	require.NotEmpty(t, ofKind(sent, KindProbe))
+	require.Empty(t, ofKind(sent, KindStartViewChange))
 	require.Equal(t, ViewNumber(1), b.Status().View)
-	probes := of(sent, KindProbe)
+	probes := ofKind(sent, KindProbe)
 	sent = b.step(Message{Kind: KindProbeOK, From: 3, View: 1, Nonce: probes[len(probes)-1].Nonce, Agree: true})
-	require.NotEmpty(t, of(sent, KindStartViewChange))
+	require.NotEmpty(t, ofKind(sent, KindStartViewChange))
 	require.Equal(t, ViewNumber(2), b.Status().View)
 
 	if omit.Enabled {
 		broken := backup1(t, nil, RuleProbe)
-		require.NotEmpty(t, of(broken.ticks(200), KindStartViewChange))
+		require.NotEmpty(t, ofKind(broken.ticks(200), KindStartViewChange))
 	}
 }
 
-// Two who lost the primary at different times are no majority that has lost it.
-func TestAnAgreementIsForgotten(t *testing.T) {
-	b := newBench(t, 1, Restored{})
+// Two replicas that lost the primary at different times do not form a majority.
+func TestProbeVotesExpire(t *testing.T) {
+	b := newHarness(t, 1, Restored{})
 	b.config.Members = []ReplicaID{1, 2, 3, 4, 5}
 	b.restart(Restored{})
 	b.step(suffix(KindStartView, 2, 1, nil, 1))
 	agree := func(from ReplicaID, sent []Outgoing) {
-		probes := of(sent, KindProbe)
+		probes := ofKind(sent, KindProbe)
 		require.NotEmpty(t, probes)
 		b.step(Message{Kind: KindProbeOK, From: from, View: 1, Nonce: probes[len(probes)-1].Nonce, Agree: true})
 	}
@@ -196,26 +195,27 @@ func TestAnAgreementIsForgotten(t *testing.T) {
 	agree(4, b.ticks(2*b.Replica.config.ViewChangeTicksMin))
 	require.Equal(t, ViewNumber(1), b.Status().View)
 	agree(5, b.ticks(1+b.Replica.config.ResendTicks))
-	require.Equal(t, ViewNumber(2), b.Status().View, "two at one time, beside this one")
+	require.Equal(t, ViewNumber(2), b.Status().View, "two other replicas agree at the same time")
 }
 
-// A replica that hears its primary does not agree, one that has lost it does.
+// A replica agrees with a probe only if it has lost contact with the primary.
 func TestProbeIsAnsweredTruthfully(t *testing.T) {
 	b := backup1(t, nil)
-	require.False(t, of(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 5}), KindProbeOK)[0].Agree)
+	require.False(t, ofKind(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 5}), KindProbeOK)[0].Agree)
 	b.ticks(b.Replica.config.ViewChangeTicksMin)
-	require.True(t, of(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 5}), KindProbeOK)[0].Agree)
+	require.True(t, ofKind(b.step(Message{Kind: KindProbe, From: 3, View: 1, Nonce: 5}), KindProbeOK)[0].Agree)
 }
 
-// Schedule 32, a probe shuts out: a replica that durably promised a later view is followed at once.
+// Schedule 32: probing must not shut out a replica that has durably promised a later view, so the others follow it at
+// once.
 func TestALaterViewIsFollowed(t *testing.T) {
 	b := backup1(t, nil)
-	require.NotEmpty(t, of(b.step(Message{Kind: KindStartViewChange, From: 3, View: 2}), KindStartViewChange))
+	require.NotEmpty(t, ofKind(b.step(Message{Kind: KindStartViewChange, From: 3, View: 2}), KindStartViewChange))
 	require.Equal(t, ViewNumber(2), b.Status().View)
 }
 
-// Not to the end of the view-numbers, though, on the word of one.
-func TestAViewFarAheadNeedsMoreThanOneVoice(t *testing.T) {
+// A single member cannot move the group to a view far ahead.
+func TestFarViewNeedsAQuorum(t *testing.T) {
 	b := backup1(t, nil)
 	require.ErrorIs(t, b.Step(Message{Kind: KindStartViewChange, From: 3, To: 1, View: 1<<64 - 1}), ErrRefused)
 	far := ViewNumber(1 << 40)
@@ -225,23 +225,23 @@ func TestAViewFarAheadNeedsMoreThanOneVoice(t *testing.T) {
 	require.Equal(t, ViewNumber(5000), b.Status().View, "two others name such views")
 }
 
-// A replica that was away for more views than it follows on one member's word returns, even if another replica is
-// down: it moves towards the view of the running replicas, but never while it has a primary.
-func TestAReplicaFarBehindComesBack(t *testing.T) {
+// A replica that is more than viewJumpMax views behind catches up even if another replica is down. It jumps towards the
+// current view, but never while it has a primary.
+func TestReplicaFarBehindCatchesUp(t *testing.T) {
 	far := ViewNumber(1 + 3*2000) // replica 2's, as view 1 is
 	b := backup1(t, nil)
 	heartbeat := Message{Kind: KindCommit, From: 2, View: far}
 	b.step(heartbeat)
 	require.Equal(t, ViewNumber(1), b.Status().View, "it has a primary")
-	for view := ViewNumber(1 + claimAheadMax); view < far; view += claimAheadMax {
+	for view := ViewNumber(1 + viewJumpMax); view < far; view += viewJumpMax {
 		b.ticks(b.Replica.config.ViewChangeTicksMin)
-		require.Len(t, of(b.step(heartbeat), KindStartViewChange), 2, "who is far ahead answers this")
+		require.Len(t, ofKind(b.step(heartbeat), KindStartViewChange), 2, "the replicas far ahead respond to this")
 		require.Equal(t, view, b.Status().View)
 		require.Equal(t, view, b.hard.View)
-		if view+claimAheadMax < far {
+		if view+viewJumpMax < far {
 			b.step(heartbeat)
 			require.Equal(t, view, b.Status().View, "not as fast as messages come")
 		}
 	}
-	require.Equal(t, far, of(b.step(heartbeat), KindGetState)[0].View)
+	require.Equal(t, far, ofKind(b.step(heartbeat), KindGetState)[0].View)
 }

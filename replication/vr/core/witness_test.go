@@ -17,17 +17,17 @@ func witnessed() []Member {
 }
 
 // witness3 is replica 3 as the witness of a group of three.
-func witness3(t *testing.T, restored Restored, rules ...omit.Rule) *bench {
-	b := newBench(t, 1, Restored{}, rules...)
+func witness3(t *testing.T, restored Restored, rules ...omit.Rule) *harness {
+	b := newHarness(t, 1, Restored{}, rules...)
 	b.config.Self, b.config.Witness, b.config.FirstWitness = 3, true, 3
 	b.hard, b.log = restored.HardState, restored.Entries
 	b.restart(restored)
 	return b
 }
 
-// beside2 is replica 2 as the leading primary of view 1, in a group with the active replica 1 and witness 3.
-func beside2(t *testing.T, rules ...omit.Rule) *bench {
-	b := newBench(t, 2, Restored{}, rules...)
+// primaryWithWitness is replica 2 as the leading primary of view 1, with the active replica 1 and witness 3.
+func primaryWithWitness(t *testing.T, rules ...omit.Rule) *harness {
+	b := newHarness(t, 2, Restored{}, rules...)
 	b.config.FirstWitness = 3
 	b.restart(Restored{})
 	b.step(Message{Kind: KindStartViewChange, From: 1, View: 1})
@@ -38,10 +38,10 @@ func beside2(t *testing.T, rules ...omit.Rule) *bench {
 	return b
 }
 
-// aboveTwo is replica 2 with a checkpoint at 6, and the log above 2, as far as the other active member has told one.
-func aboveTwo(t *testing.T, rules ...omit.Rule) *bench {
-	b := beside2(t, rules...)
-	b.commits(6)
+// primaryWithFloor2 is replica 2 with a checkpoint at 6. Its log starts after 2, the other active member's checkpoint.
+func primaryWithFloor2(t *testing.T, rules ...omit.Rule) *harness {
+	b := primaryWithWitness(t, rules...)
+	b.commitOps(6)
 	b.checkpoint(2)
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 6, Kept: 2})
 	b.ticks(5)
@@ -51,26 +51,26 @@ func aboveTwo(t *testing.T, rules ...omit.Rule) *bench {
 	return b
 }
 
-func (b *bench) commits(count int) {
+func (b *harness) commitOps(count int) {
 	b.Helper()
 	for range count {
 		_, err := b.Propose(1, [][]byte{[]byte("a")})
 		require.NoError(b, err)
-		b.act()
+		b.drain()
 		b.step(Message{Kind: KindPrepareOK, From: 3, View: 1, Op: b.Status().Op})
 	}
 }
 
 // checkpoint has the replica make a checkpoint.
-func (b *bench) checkpoint(op OpNumber) {
+func (b *harness) checkpoint(op OpNumber) {
 	b.Helper()
 	meta, ok := b.MetaAt(op)
 	require.True(b, ok)
 	b.CheckpointCreated(meta)
-	b.act()
+	b.drain()
 }
 
-// The primary of each view is an active member, a handover goes to none else, and a witness applies nothing.
+// Only active members are primaries or handover targets, and a witness applies nothing.
 func TestAWitnessNeverLeads(t *testing.T) {
 	b := witness3(t, Restored{})
 	for view := ViewNumber(1); view < 10; view++ {
@@ -82,7 +82,7 @@ func TestAWitnessNeverLeads(t *testing.T) {
 	require.Equal(t, OpNumber(2), b.Status().Commit)
 	require.Empty(t, b.committed)
 	require.ErrorIs(t, b.ReadStale(1, 0), ErrWitness)
-	primary := beside2(t)
+	primary := primaryWithWitness(t)
 	require.ErrorIs(t, primary.HandOver(3), ErrNoMember)
 
 	if omit.Enabled {
@@ -91,21 +91,21 @@ func TestAWitnessNeverLeads(t *testing.T) {
 	}
 }
 
-// A witness keeps what is above the least checkpoint that all active members have told, of which the primary tells.
-func TestAWitnessKeepsWhatIsAboveTheFloor(t *testing.T) {
-	b := beside2(t)
-	b.commits(6)
+// A witness keeps the entries above the floor that the primary announces.
+func TestWitnessKeepsEntriesAboveTheFloor(t *testing.T) {
+	b := primaryWithWitness(t)
+	b.commitOps(6)
 	b.checkpoint(4)
-	require.Zero(t, of(b.ticks(5), KindCommit)[0].Kept, "replica 1 has told nothing")
+	require.Zero(t, ofKind(b.ticks(5), KindCommit)[0].Kept, "replica 1 has reported no checkpoint")
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 6, Kept: 3})
-	require.Equal(t, OpNumber(3), of(b.ticks(5), KindCommit)[0].Kept)
+	require.Equal(t, OpNumber(3), ofKind(b.ticks(5), KindCommit)[0].Kept)
 
 	log := entries("a", 1, 1, 1, 1, 1, 1)
 	for _, broken := range mutantModes() {
 		w := witness3(t, Restored{}, omitIf(broken, RuleWitnessKeeps)...)
 		w.step(suffix(KindStartView, 2, 1, log, 1))
 		sent := w.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 6, Commit: 6, Kept: 3})
-		require.Zero(t, of(sent, KindCommitOK)[0].Kept, "it has no checkpoint to tell")
+		require.Zero(t, ofKind(sent, KindCommitOK)[0].Kept, "a witness reports no checkpoint")
 		meta, ok := w.WitnessBase()
 		require.True(t, ok)
 		require.Equal(t, !broken, meta.Op == 3)
@@ -115,128 +115,129 @@ func TestAWitnessKeepsWhatIsAboveTheFloor(t *testing.T) {
 	}
 }
 
-// Active members keep their logs for a witness that may have to have them again.
+// Active members keep their logs down to the floor, because a witness may need those entries again.
 func TestActiveMembersKeepTheirLogsForAWitness(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := beside2(t, omitIf(broken, RuleActivesKeep)...)
-		b.commits(6)
+		b := primaryWithWitness(t, omitIf(broken, RuleActivesKeep)...)
+		b.commitOps(6)
 		b.checkpoint(2)
 		b.checkpoint(4)
 		b.checkpoint(6)
 		require.Equal(t, !broken, b.Status().FirstRetained == 1)
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 6, Kept: 6})
 		b.ticks(5)
-		b.commits(1)
+		b.commitOps(1)
 		b.checkpoint(7)
 		require.Equal(t, OpNumber(7), b.Status().FirstRetained)
 	}
 }
 
-// A witness that lost what it acknowledged goes on from where this log begins, and one that lost nothing from the newest
-// checkpoint.
-func TestAWitnessThatLostSomethingNeedsIt(t *testing.T) {
+// A witness that lost acknowledged entries restarts at the base of the sender's log. One that lost nothing restarts at
+// the newest checkpoint.
+func TestRecoveringWitnessRefetchesFromTheFloor(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := aboveTwo(t, omitIf(broken, RuleWitnessBase)...)
+		b := primaryWithFloor2(t, omitIf(broken, RuleWitnessBase)...)
 		ask := Message{Kind: KindGetState, From: 3, View: 1, First: 1, Nonce: 7}
-		require.Equal(t, OpNumber(6), of(b.step(ask), KindNewState)[0].Checkpoint.Op)
+		require.Equal(t, OpNumber(6), ofKind(b.step(ask), KindNewState)[0].Checkpoint.Op)
 		ask.Agree = true
-		given := of(b.step(ask), KindNewState)[0].Checkpoint
+		given := ofKind(b.step(ask), KindNewState)[0].Checkpoint
 		if broken {
 			require.Equal(t, OpNumber(6), given.Op)
 			continue
 		}
 		require.Equal(t, CheckpointMeta{Op: 2, View: 1, Hash: hashOf(b.log, 2)}, given)
 		ask.From = 1
-		require.Equal(t, OpNumber(6), of(b.step(ask), KindNewState)[0].Checkpoint.Op, "an active member gets a state")
+		require.Equal(t, OpNumber(6), ofKind(b.step(ask), KindNewState)[0].Checkpoint.Op, "an active member gets a state")
 	}
 	w := witness3(t, Restored{Checkpoint: CheckpointMeta{Op: 4, View: 1, Hash: 9}, HardState: HardState{View: 1, LastNormalView: 1, Commit: 4}})
-	answer := of(w.step(Message{Kind: KindGetState, From: 1, View: 1, First: 1, Nonce: 7}), KindNewState)[0]
-	require.Zero(t, answer.Checkpoint, "a witness has none to give")
-	require.Equal(t, OpNumber(5), answer.First)
-	require.Empty(t, of(w.step(Message{Kind: KindGetCommitted, From: 4, First: 1, Nonce: 7}), KindNewCommitted))
+	response := ofKind(w.step(Message{Kind: KindGetState, From: 1, View: 1, First: 1, Nonce: 7}), KindNewState)[0]
+	require.Zero(t, response.Checkpoint, "a witness has none to give")
+	require.Equal(t, OpNumber(5), response.First)
+	require.Empty(t, ofKind(w.step(Message{Kind: KindGetCommitted, From: 4, First: 1, Nonce: 7}), KindNewCommitted))
 }
 
-// After a restart the epoch of the place where a log begins may not be known, in a later epoch than the second: a witness that
-// lost something is not kept waiting for the next checkpoint, which an idle group never makes. It goes on from one that all
-// active members have.
-func TestAWitnessThatLostSomethingNeedsNoTrafficInALaterEpoch(t *testing.T) {
+// From epoch 2 on, a restarted replica may not know the epoch of its log's base. A witness that lost entries then
+// restarts at a checkpoint that all active members have. It cannot wait for the next checkpoint, which an idle group
+// never writes.
+func TestWitnessRecoversInAnIdleLaterEpoch(t *testing.T) {
 	log := chainOf(8, 2)
 	m := Membership{Epoch: 2, Op: 5, View: 3, Hash: log[4].Hash, Members: witnessed(), Previous: []ReplicaID{1, 2, 3}, LargestID: 3}
 	newest := CheckpointMeta{Op: 6, View: 2, Hash: log[5].Hash, Membership: m.Encode()}
-	b := newBench(t, 1, Restored{})
+	b := newHarness(t, 1, Restored{})
 	b.config.FirstWitness = 3
 	b.restart(Restored{
 		HardState: HardState{View: 3, LastNormalView: 3, Commit: 8, Membership: m.Encode()}, Checkpoint: newest, Entries: log[2:],
 	})
 	ask := Message{Kind: KindGetState, From: 3, Epoch: 2, View: 3, First: 1, Nonce: 7, Agree: true}
-	require.Empty(t, of(b.step(ask), KindNewState), "whether the other one has that checkpoint is not known yet")
+	require.Empty(t, ofKind(b.step(ask), KindNewState), "whether the other one has that checkpoint is not known yet")
 	b.step(Message{Kind: KindCommit, From: 2, Epoch: 2, View: 3, Op: 8, Commit: 8, Kept: 5, Round: 1})
-	require.Empty(t, of(b.step(ask), KindNewState), "it has an earlier one, and answers itself")
+	require.Empty(t, ofKind(b.step(ask), KindNewState), "it has an earlier one, and answers itself")
 	b.step(Message{Kind: KindCommit, From: 2, Epoch: 2, View: 3, Op: 8, Commit: 8, Kept: 6, Round: 2})
-	require.Equal(t, newest, of(b.step(ask), KindNewState)[0].Checkpoint)
+	require.Equal(t, newest, ofKind(b.step(ask), KindNewState)[0].Checkpoint)
 }
 
-// A newcomer is ready up to the checkpoint of the moment in which the change is proposed. What is above it the group may have
-// committed with the witness, which keeps it until all active members of the new epoch have told a checkpoint of theirs.
-func TestTheFloorStandsWhileMembersChange(t *testing.T) {
+// A learner is only known to have reached the checkpoint at the time of the proposal. Later entries may have been
+// committed with the witness, which keeps them until all active members of the new epoch have reported a checkpoint in
+// it.
+func TestFloorIsFrozenDuringReconfiguration(t *testing.T) {
 	for _, broken := range mutantModes() {
 		rules, kept := []omit.Rule{}, OpNumber(2)
 		if broken {
 			rules, kept = []omit.Rule{RuleFloorStands}, 6
 		}
-		b := beside2(t, rules...)
-		b.commits(6)
+		b := primaryWithWitness(t, rules...)
+		b.commitOps(6)
 		b.checkpoint(2)
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 6, Kept: 2})
 		b.ticks(5)
 		b.step(Message{Kind: KindGetCommitted, From: 4, Op: 2})
 		_, err := b.Reconfigure(append(witnessed(), membersOf(4)...), false)
 		require.NoError(t, err)
-		b.act()
+		b.drain()
 		b.checkpoint(4)
 		b.checkpoint(6)
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 6, Kept: 6})
-		require.Equal(t, kept, of(b.ticks(5), KindCommit)[0].Kept)
+		require.Equal(t, kept, ofKind(b.ticks(5), KindCommit)[0].Kept)
 		ask := Message{Kind: KindGetState, From: 3, View: 1, First: 1, Nonce: 7}
-		require.Equal(t, kept, of(b.step(ask), KindNewState)[0].Checkpoint.Op, "it never had what is above")
+		require.Equal(t, kept, ofKind(b.step(ask), KindNewState)[0].Checkpoint.Op, "it never had what is above")
 
 		b.step(Message{Kind: KindPrepareOK, From: 3, View: 1, Op: 7})
 		require.Equal(t, EpochNumber(1), b.Status().Epoch)
 		ask = Message{Kind: KindGetCommitted, From: 3, First: 1, Nonce: 8}
-		require.Equal(t, kept, of(b.step(ask), KindNewCommitted)[0].Checkpoint.Op, "it may have lost what is above")
+		require.Equal(t, kept, ofKind(b.step(ask), KindNewCommitted)[0].Checkpoint.Op, "it may have lost what is above")
 	}
 }
 
 // With only one other active member, which is in every quorum, a witness that has lost something continues from that
 // member's checkpoint. The epoch cannot begin without the witness, so no checkpoint of this epoch is reported.
-func TestAWitnessThatLostSomethingInAGroupOfTwo(t *testing.T) {
+func TestWitnessRecoversInAGroupOfTwo(t *testing.T) {
 	log := chainOf(8, 2)
 	members := witnessed()
 	before := Membership{Epoch: 1, Op: 2, View: 2, Hash: log[1].Hash, Members: members, Previous: []ReplicaID{1, 2}, LargestID: 3}
 	m := Membership{Epoch: 2, Op: 8, View: 3, Hash: log[7].Hash, Members: []Member{members[0], members[2]}, Previous: []ReplicaID{1, 2, 3}, LargestID: 3}
 	newest := CheckpointMeta{Op: 6, View: 2, Hash: log[5].Hash, Membership: before.Encode()}
-	b := newBench(t, 1, Restored{})
+	b := newHarness(t, 1, Restored{})
 	b.config.FirstWitness = 3
 	b.restart(Restored{
 		HardState: HardState{View: 3, LastNormalView: 2, Commit: 8, Membership: m.Encode()}, Checkpoint: newest, Entries: log[3:],
 	})
 	ask := Message{Kind: KindGetCommitted, From: 3, Epoch: 1, First: 1, Nonce: 7}
-	require.Equal(t, newest, of(b.step(ask), KindNewCommitted)[0].Checkpoint)
+	require.Equal(t, newest, ofKind(b.step(ask), KindNewCommitted)[0].Checkpoint)
 }
 
-// A witness may not know to be committed what was committed with it. It keeps that where another's log begins above it, whose
-// checkpoint it is offered: a third one may lack it.
-func TestAWitnessKeepsWhatItHasBelowAnothersLog(t *testing.T) {
+// A witness may hold committed entries without knowing that they are committed. If another member's log begins above
+// them and it is offered a checkpoint, it keeps them, because a third member may lack them.
+func TestWitnessKeepsEntriesBelowTheSourceLog(t *testing.T) {
 	for _, broken := range mutantModes() {
-		b := aboveTwo(t, omitIf(broken, RuleWitnessOwn)...)
+		b := primaryWithFloor2(t, omitIf(broken, RuleWitnessOwn)...)
 		for _, own := range [][]Entry{b.log[:5], b.log[:1], entries("of another branch", 1, 1, 1, 1, 1)} {
 			w := witness3(t, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: own})
-			asked := of(w.step(Message{Kind: KindCommit, From: 2, View: 3, Op: 6, Round: 1}), KindGetState)[0]
+			asked := ofKind(w.step(Message{Kind: KindCommit, From: 2, View: 3, Op: 6, Round: 1}), KindGetState)[0]
 			asked.From, asked.View, asked.Past = 3, 1, Past{}
-			answer := of(b.step(asked), KindNewState)[0]
-			require.Equal(t, OpNumber(6), answer.Checkpoint.Op)
-			answer.From, answer.View, answer.Past = 2, 3, Past{}
-			again := of(w.step(answer), KindGetState)
+			response := ofKind(b.step(asked), KindNewState)[0]
+			require.Equal(t, OpNumber(6), response.Checkpoint.Op)
+			response.From, response.View, response.Past = 2, 3, Past{}
+			again := ofKind(w.step(response), KindGetState)
 			joined := w.Status().View == 3
 			require.Equal(t, !broken && len(own) == 5 && own[0].Hash == b.log[0].Hash, joined)
 			if joined {
@@ -245,19 +246,19 @@ func TestAWitnessKeepsWhatItHasBelowAnothersLog(t *testing.T) {
 				continue
 			}
 			require.Len(t, again, 1, "another one is asked first")
-			answer.From, answer.Nonce = 1, again[0].Nonce
-			w.step(answer)
-			require.True(t, w.fetching, "it goes on from the checkpoint")
+			response.From, response.Nonce = 1, again[0].Nonce
+			w.step(response)
+			require.True(t, w.fetchInFlight, "it restarts at the checkpoint")
 		}
 	}
 }
 
-// Where a log begins is where it begins after a restart: what members keep for one another is kept to the last entry.
-func TestARestartKeepsWhereTheLogBegins(t *testing.T) {
-	b := beside2(t)
-	b.commits(6)
+// A restart preserves the exact start of the log, because other members rely on the retained entries.
+func TestRestartPreservesTheLogBase(t *testing.T) {
+	b := primaryWithWitness(t)
+	b.commitOps(6)
 	begins := func(meta CheckpointMeta) OpNumber {
-		after := newBench(t, 2, Restored{})
+		after := newHarness(t, 2, Restored{})
 		after.config.FirstWitness = 3
 		after.restart(Restored{HardState: b.hard, Checkpoint: meta, Entries: b.log[max(b.first, 1)-1:]})
 		return after.Status().FirstRetained
@@ -271,7 +272,7 @@ func TestARestartKeepsWhereTheLogBegins(t *testing.T) {
 	}
 }
 
-// chainOf is a log of so many entries of a view.
+// chainOf returns a log of count entries of one view.
 func chainOf(count int, view ViewNumber) (log []Entry) {
 	previous := Hash(0)
 	for op := OpNumber(1); int(op) <= count; op++ {
@@ -281,11 +282,11 @@ func chainOf(count int, view ViewNumber) (log []Entry) {
 	return log
 }
 
-// The log is kept for an active member that does not get on, and bounded by what is not proposed.
-func TestTheLogThatIsKeptIsBounded(t *testing.T) {
-	b := beside2(t)
+// The log is retained for a stalled active member, and bounded by refusing proposals.
+func TestRetainedLogIsBounded(t *testing.T) {
+	b := primaryWithWitness(t)
 	b.Replica.config.RetainedBytesMax = 3
-	b.commits(4)
+	b.commitOps(4)
 	_, err := b.Propose(1, [][]byte{[]byte("a")})
 	require.ErrorIs(t, err, ErrOverloaded)
 	require.ErrorContains(t, err, "replica 1")
@@ -294,19 +295,19 @@ func TestTheLogThatIsKeptIsBounded(t *testing.T) {
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 4, Kept: 4})
 	b.ticks(5)
 	b.Replica.config.RetainedBytesMax = 4
-	b.commits(1)
+	b.commitOps(1)
 	b.checkpoint(5)
 	require.Equal(t, 1, b.Replica.log.bytes)
-	b.commits(3)
+	b.commitOps(3)
 }
 
 // Everything that the old group has committed is on a quorum of the new one, its witness included, before any member
 // leaves.
-func TestWhoLeavesWaitsForAQuorumBesideAWitness(t *testing.T) {
-	b := beside2(t)
+func TestRemovedMemberWaitsForAQuorumWithAWitness(t *testing.T) {
+	b := primaryWithWitness(t)
 	_, err := b.Reconfigure([]Member{witnessed()[0], witnessed()[2]}, false)
 	require.NoError(t, err)
-	b.act()
+	b.drain()
 	b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 1})
 	for _, from := range []ReplicaID{1, 3} {
 		require.Equal(t, StatusLeaving, b.Status().Status)
@@ -315,8 +316,8 @@ func TestWhoLeavesWaitsForAQuorumBesideAWitness(t *testing.T) {
 	require.Equal(t, StatusLeft, b.Status().Status)
 }
 
-// Members that leave wait for those who have a state.
-func TestWhoLeavesWaitsForActiveMembers(t *testing.T) {
+// Removed members wait for the active members of the new epoch.
+func TestRemovedMemberWaitsForActiveMembers(t *testing.T) {
 	for _, broken := range mutantModes() {
 		rules := omitIf(broken, RuleActivesBegin)
 		b := primary2(t, rules...)
@@ -326,7 +327,7 @@ func TestWhoLeavesWaitsForActiveMembers(t *testing.T) {
 		b.step(Message{Kind: KindGetCommitted, From: 4, Agree: true})
 		_, err := b.Reconfigure(next, false)
 		require.NoError(t, err)
-		b.act()
+		b.drain()
 		b.step(Message{Kind: KindPrepareOK, From: 1, View: 1, Op: 1})
 		require.Equal(t, StatusLeaving, b.Status().Status)
 		b.step(Message{Kind: KindEpochStarted, Epoch: 1, From: 1})
@@ -359,10 +360,10 @@ func TestAWitnessJoins(t *testing.T) {
 		_, err = b.Reconfigure(away, true)
 		require.Equal(t, !broken, err != nil, "%v", err)
 	}
-	alone := newBench(t, 1, Restored{})
+	alone := newHarness(t, 1, Restored{})
 	alone.config.Members = []ReplicaID{1}
 	alone.restart(Restored{})
-	alone.act()
+	alone.drain()
 	alone.step(Message{Kind: KindGetCommitted, From: 2, Agree: true})
 	alone.step(Message{Kind: KindGetCommitted, From: 3})
 	grown := membersOf(1, 2, 3)
@@ -376,61 +377,61 @@ func TestAWitnessJoins(t *testing.T) {
 	require.ErrorIs(t, err, ErrMembership)
 }
 
-// A witness's entries bring a new primary up to what only it has kept.
+// A new primary fetches from a witness the entries that only the witness has.
 func TestANewPrimaryTakesTheLogOfAWitness(t *testing.T) {
 	log := entries("a", 1, 1, 1)
 	w := witness3(t, Restored{})
 	w.step(suffix(KindStartView, 2, 1, log, 1))
 	w.step(Message{Kind: KindCommit, From: 2, View: 1, Op: 3, Commit: 3})
 	sent := w.step(Message{Kind: KindStartViewChange, From: 1, View: 2})
-	told := of(sent, KindDoViewChange)[0]
+	told := ofKind(sent, KindDoViewChange)[0]
 	require.Equal(t, ReplicaID(1), told.To)
 	require.Equal(t, OpNumber(3), told.Op)
-	b := newBench(t, 1, Restored{})
+	b := newHarness(t, 1, Restored{})
 	b.config.FirstWitness = 3
 	b.restart(Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: log[:1]})
 	b.step(Message{Kind: KindStartViewChange, From: 3, View: 2})
 	sent = b.step(told)
-	ask := of(sent, KindGetState)[0]
+	ask := ofKind(sent, KindGetState)[0]
 	require.Equal(t, ReplicaID(3), ask.To)
 	ask.From = 1
-	b.step(of(w.step(ask), KindNewState)[0])
+	b.step(ofKind(w.step(ask), KindNewState)[0])
 	b.step(Message{Kind: KindPrepareOK, From: 3, View: 2, Op: 3})
 	require.True(t, b.leads)
 	require.Len(t, b.committed, 3)
 }
 
-// A witness that was away began with the checkpoint of another active member. What is below a new primary has in its own
-// log, above its commit-number: both logs have the same hash where the witness's begins.
+// A lagging witness restarted at another active member's checkpoint. The new primary has the earlier entries above its
+// own commit-number, and uses them because both logs have the same hash where the witness's begins.
 func TestANewPrimaryAddsItsOwnToTheLogOfAWitness(t *testing.T) {
 	log, dead := entries("a", 1, 1, 1, 1), entries("dead", 1, 1)
 	for _, own := range [][]Entry{log[:2], dead, log[:1]} {
-		b := newBench(t, 1, Restored{})
+		b := newHarness(t, 1, Restored{})
 		b.config.FirstWitness = 3
 		b.log = slices.Clone(own)
 		b.restart(Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: own})
 		b.step(Message{Kind: KindStartViewChange, From: 3, View: 2})
 		told := suffix(KindDoViewChange, 3, 2, log, 4)
 		told.LastNormalView, told.Commit = 1, 3
-		ask := of(b.step(told), KindGetState)[0]
+		ask := ofKind(b.step(told), KindGetState)[0]
 		require.Equal(t, OpNumber(1), ask.First)
 		w := witness3(t, Restored{
 			Checkpoint: CheckpointMeta{Op: 2, View: 1, Hash: hashOf(log, 2)}, HardState: HardState{View: 2, LastNormalView: 1, Commit: 3}, Entries: log[2:],
 		})
 		ask.From = 1
-		sent := b.step(of(w.step(ask), KindNewState)[0])
+		sent := b.step(ofKind(w.step(ask), KindNewState)[0])
 		if same := hashOf(own, OpNumber(len(own))) == hashOf(log, OpNumber(len(own))) && len(own) >= 2; same {
-			require.Len(t, of(sent, KindStartView), 2)
+			require.Len(t, ofKind(sent, KindStartView), 2)
 			require.Equal(t, log, b.log)
 		} else {
-			require.Empty(t, of(sent, KindStartView))
+			require.Empty(t, ofKind(sent, KindStartView))
 			require.Equal(t, own, b.log)
 		}
 	}
 }
 
 // A replica must be made with the same kind as in its group's membership.
-func TestAWitnessIsWhatItsGroupSays(t *testing.T) {
+func TestWitnessConfigMustMatchTheMembership(t *testing.T) {
 	members := Membership{Members: witnessed(), LargestID: 3}
 	config := Config{Self: 3, Members: []ReplicaID{1, 2, 3}, Rand: func() uint64 { return 1 }}
 	_, err := New(config, Restored{HardState: HardState{Membership: members.Encode()}})
@@ -443,19 +444,19 @@ func TestAWitnessIsWhatItsGroupSays(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A witness that learns is given the newest checkpoint's place, though it is a member by now of an epoch that it has not
-// heard of; one that is behind with what it promised, the place where this log begins.
-func TestAWitnessThatHasPromisedNothingMayBeginAnywhere(t *testing.T) {
+// A witness that is still a learner restarts at the newest checkpoint, even if an epoch unknown to it already includes
+// it. A lagging witness that has made promises restarts at the base of the sender's log.
+func TestJoiningWitnessStartsAtTheNewestCheckpoint(t *testing.T) {
 	next := append(membersOf(1, 2), Member{ID: 4, Witness: true})
 	log, m := epochLog(next, []ReplicaID{1, 2, 3}, 5)
 	base := CheckpointMeta{Op: 2, View: 1, Hash: hashOf(log, 2)}
-	b := newBench(t, 1, Restored{
+	b := newHarness(t, 1, Restored{
 		HardState: HardState{View: 2, LastNormalView: 2, Commit: 6, Membership: m.Encode()}, Checkpoint: base, Entries: log[2:],
 	})
-	b.act()
+	b.drain()
 	b.checkpoint(6)
 	ask := Message{Kind: KindGetCommitted, From: 4, First: 1, Nonce: 7, Agree: true}
-	require.Equal(t, OpNumber(6), of(b.step(ask), KindNewCommitted)[0].Checkpoint.Op)
+	require.Equal(t, OpNumber(6), ofKind(b.step(ask), KindNewCommitted)[0].Checkpoint.Op)
 	ask.Agree = false
-	require.Equal(t, base, of(b.step(ask), KindNewCommitted)[0].Checkpoint)
+	require.Equal(t, base, ofKind(b.step(ask), KindNewCommitted)[0].Checkpoint)
 }

@@ -21,7 +21,7 @@ func (r *Replica) appendUnlinked(m *Message) {
 		previous = e.Hash
 	}
 	r.view, r.lastNormalView = m.View, m.View
-	r.acknowledge()
+	r.sendPrepareOK()
 }
 
 // acceptUnrequested accepts a NEWSTATE that matches no pending request (RuleNewStateAsked).
