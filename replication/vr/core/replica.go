@@ -305,3 +305,82 @@ func (r *Replica) failWith(err error) {
 // Failure returns the reason why the replica has stopped, or nil. A stopped replica does not participate in the
 // protocol.
 func (r *Replica) Failure() error { return r.failure }
+
+// ReplicaStatus describes the state of a replica.
+type ReplicaStatus struct {
+	Status Status
+	// Epoch is the replica's epoch or, for a non-member, the last epoch that it knows. Members are in ascending order.
+	Epoch   EpochNumber
+	Members []ReplicaID
+	// Member says whether this replica is a member. Learners counts the learners that have recently contacted it.
+	Member         bool
+	Learners       int
+	View           ViewNumber
+	LastNormalView ViewNumber
+	Primary        ReplicaID // the primary of View; 0 in view 0
+	Op             OpNumber
+	Commit         OpNumber
+	Applied        OpNumber
+	FirstRetained  OpNumber
+	Checkpoint     CheckpointMeta
+	Leading        bool
+	Transferring   bool
+	// HandingOver means that a handover is in progress. Successor is its target once the view change has started, and 0
+	// before.
+	HandingOver bool
+	Successor   ReplicaID
+	// Awaited is a later view that a granted lease keeps this replica from joining; 0: none.
+	Awaited ViewNumber
+}
+
+// ProtocolState is the part of a replica's status that determines its role in the protocol. It is cheap enough to read
+// before and after every step.
+type Standing struct {
+	Status  Status
+	Epoch   EpochNumber
+	View    ViewNumber
+	Awaited ViewNumber // as in ReplicaStatus
+}
+
+// ProtocolState returns the replica's protocol state.
+func (r *Replica) Standing() Standing {
+	return Standing{Status: r.status, Epoch: r.membership.Epoch, View: r.view, Awaited: r.awaitedView()}
+}
+
+// awaitedView returns a later view that a lease keeps this replica from joining, or 0.
+func (r *Replica) awaitedView() ViewNumber {
+	if r.leasing.awaited > r.view {
+		return r.leasing.awaited
+	}
+	return 0
+}
+
+// Status describes the replica.
+func (r *Replica) Status() (status ReplicaStatus) {
+	r.Describe(&status)
+	return status
+}
+
+// Describe is like Status, but reuses the memory of an old status.
+func (r *Replica) Describe(status *ReplicaStatus) {
+	status.Status, status.Epoch, status.Members = r.status, r.membership.Epoch, r.config.Members
+	status.Member, status.Learners = r.isMember, len(r.learners)
+	status.View, status.LastNormalView, status.Primary = r.view, r.lastNormalView, r.primaryOf(r.view)
+	status.Op, status.Commit, status.Applied = r.log.last(), r.commit, r.applied
+	status.FirstRetained, status.Checkpoint = r.log.base.Op+1, r.checkpoint
+	status.Leading, status.Transferring, status.Awaited = r.leads, r.transfer != nil, r.awaitedView()
+	status.HandingOver, status.Successor = r.handover != nil, 0
+	if h := r.handover; h != nil && h.view > 0 {
+		status.Successor = h.to
+	}
+}
+
+// String describes the replica in one line, for logs and traces.
+func (r *Replica) String() string {
+	role := "backup"
+	if r.primary != nil {
+		role = "primary"
+	}
+	return fmt.Sprintf("replica %d %s %v view %d/%d op %d commit %d applied %d checkpoint %d base %d",
+		r.config.Self, role, r.status, r.view, r.lastNormalView, r.log.last(), r.commit, r.applied, r.checkpoint.Op, r.log.base.Op)
+}
