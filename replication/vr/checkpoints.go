@@ -202,7 +202,7 @@ func (o *owner) jobFinished(job *finishedJob) error {
 		o.core.CheckpointFailed()
 		return nil
 	}
-	o.core.GoOnFrom(job.from)
+	o.core.ResumeFrom(job.from)
 	o.install(job.meta)
 	return nil
 }

@@ -79,7 +79,7 @@ func (o *owner) passOn() {
 			o.lag.ticks = 0
 			o.lag.passedOn++
 			o.options.Logger.Info("passing the role of the primary on: the state is not here yet", "group", o.options.Group, "replica", o.options.Self)
-			o.core.PassOn()
+			o.core.YieldPrimary()
 		}
 	}
 }

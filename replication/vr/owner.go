@@ -56,7 +56,7 @@ type owner struct {
 	payloads [][]byte
 	// The functions for the core, made once and not for each turn.
 	calls    func()
-	stepping func(m *core.Message, before core.Standing, err error)
+	stepping func(m *core.Message, before core.ProtocolState, err error)
 }
 
 func newOwner(r *Replica, machine *core.Replica, loaded Loaded) *owner {
@@ -90,7 +90,7 @@ func (o *owner) loop() {
 		env.Yield(o.env) // callers that were just answered may submit again, into the same batch
 		o.taken = o.mailbox.take(o.taken)
 		if o.background.Err() != nil { // it closes; what has failed because of that is of no interest
-			o.core.NoteCommit()
+			o.core.PersistCommit()
 			err = o.carryOutAll(core.In{})
 			o.refuseWork(&o.taken, replication.ErrClosed)
 			break
@@ -170,7 +170,7 @@ func (o *owner) call(taken *work) {
 func (o *owner) carryOutAll(in core.In) error {
 	var ready core.Ready
 	in.Written = o.written
-	for o.core.Turn(&in, &ready) {
+	for o.core.Process(&in, &ready) {
 		o.observe(higherView)
 		if err := o.carryOut(&ready); err != nil {
 			return err

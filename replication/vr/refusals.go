@@ -36,7 +36,7 @@ func (r refusalReason) String() string {
 
 func whyRefused(err error) refusalReason {
 	for reason, target := range map[refusalReason]error{
-		refusedMalformed: errMalformed, refusedEpoch: errEpoch, refusedStranger: core.ErrStranger, refusedView: core.ErrViewNumber,
+		refusedMalformed: errMalformed, refusedEpoch: errEpoch, refusedStranger: core.ErrUnknownPeer, refusedView: core.ErrViewNumber,
 		refusedIncarnation: core.ErrIncarnation,
 	} {
 		if errors.Is(err, target) {

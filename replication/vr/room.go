@@ -106,7 +106,7 @@ func (o *owner) tickRoom() {
 	if o.room.resting--; o.room.resting > 0 || !o.core.Leads() || o.handing != nil {
 		return
 	}
-	if heir := o.core.Heir(); heir != 0 {
+	if heir := o.core.HandoverTarget(); heir != 0 {
 		o.room.resting = handOverEvery
 		o.beginHandover(&handover{to: heir, done: make(chan error, 1)})
 	}

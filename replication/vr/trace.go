@@ -95,7 +95,7 @@ func (o *owner) trace(event TraceEvent) {
 }
 
 // stepped counts and traces what a message did; before is the standing before it.
-func (o *owner) stepped(m *core.Message, before core.Standing, err error) {
+func (o *owner) stepped(m *core.Message, before core.ProtocolState, err error) {
 	o.traceMessage(TraceReceived, m, nil)
 	switch {
 	case err != nil && !errors.Is(err, core.ErrStopped):

@@ -58,7 +58,7 @@ func randomMessage(random *rand.Rand) core.Message {
 	}
 	m.Epoch, m.Incarnation, m.Kept = core.EpochNumber(number()), number(), core.OpNumber(number())
 	m.Full = random.IntN(2) == 0
-	m.Past = core.Past{View: core.ViewNumber(number()), Normal: core.ViewNumber(number()), Op: core.OpNumber(number())}
+	m.Past = core.DurableState{View: core.ViewNumber(number()), Normal: core.ViewNumber(number()), Op: core.OpNumber(number())}
 	if random.IntN(2) == 0 {
 		m.Membership, m.Checkpoint.Membership = membershipOf(m.Epoch, 1), membershipOf(m.Epoch+1, 2)
 	}

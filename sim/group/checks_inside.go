@@ -81,7 +81,7 @@ func (c *checks) sent(h *host, m *core.Message) {
 		c.s.violated(claimReady, "r%d sends %s", h.id, describe(m))
 		return
 	}
-	if h.running() && takesPart(m.Kind) && h.replica.Standing().Status == core.StatusRecovering {
+	if h.running() && takesPart(m.Kind) && h.replica.ProtocolState().Status == core.StatusRecovering {
 		c.s.violated(claimNoPart, "r%d recovers, and sends %s", h.id, describe(m))
 		return
 	}

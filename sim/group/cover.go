@@ -63,7 +63,7 @@ func (s *simulation) coverSent(h *host, m *core.Message) {
 }
 
 func (s *simulation) coverGetState(h *host, m *core.Message) {
-	status := h.replica.Standing()
+	status := h.replica.ProtocolState()
 	switch {
 	case status.Status == core.StatusRecovering:
 		h.asked = true

@@ -90,7 +90,7 @@ func newHost(s *simulation, number int) *host {
 	h.holding = transfer.NewHolding(s.mixture.chunks.behindMax, s.options.OmitTransfer)
 	h.disk.durability = s.mixture.durability
 	h.disk.inspect = func(b *core.Batch) { s.checks.aboutToChange(h, b) }
-	h.in.Stepped = func(m *core.Message, before core.Standing, err error) { s.stepped(h, m, before, err) }
+	h.in.Stepped = func(m *core.Message, before core.ProtocolState, err error) { s.stepped(h, m, before, err) }
 	h.in.Calls = func() { s.takeCalls(h) }
 	return h
 }
@@ -353,7 +353,7 @@ func (s *simulation) turn(h *host) bool {
 		in, h.in.Ticked = h.in, false
 		in.Now, in.Messages = s.clock(h), in.Messages[:min(len(in.Messages), s.mixture.limits.inputsMax)]
 	}
-	is := h.replica.Turn(&in, &h.ready)
+	is := h.replica.Process(&in, &h.ready)
 	if !h.running() || s.checks.violation != nil {
 		h.ready = core.Ready{}
 		return false // it died in between
@@ -381,10 +381,10 @@ func (s *simulation) takeCalls(h *host) {
 }
 
 // stepped looks at what a message did; before is the replica's standing before it.
-func (s *simulation) stepped(h *host, m *core.Message, before core.Standing, err error) {
+func (s *simulation) stepped(h *host, m *core.Message, before core.ProtocolState, err error) {
 	s.hash = mix(s.hash, uint64(m.Kind)<<56^uint64(m.From)<<48^uint64(m.View)<<32^uint64(m.Op)<<16^uint64(m.Commit))
 	s.coverSlow(m)
-	now := h.replica.Standing()
+	now := h.replica.ProtocolState()
 	s.coverEntry(h, before, now, m.Kind)
 	s.countIf(m.Kind == core.KindRecovery && before.Status == core.StatusNormal && before.View > 0 && now.View > before.View,
 		EventRecoveryRaisesView)

@@ -366,7 +366,7 @@ func (s *simulation) coverEpoch(h *host, m *core.Membership) {
 }
 
 // coverEntry counts which message made a replica enter an epoch.
-func (s *simulation) coverEntry(h *host, before, now core.Standing, kind core.Kind) {
+func (s *simulation) coverEntry(h *host, before, now core.ProtocolState, kind core.Kind) {
 	if now.Epoch == before.Epoch {
 		return
 	}

@@ -226,8 +226,8 @@ func (s *simulation) installCheckpoint(h *host, c checkpoint, from core.ReplicaI
 	}
 	h.installed = true
 	h.machine.restore(c)
-	before := h.replica.Standing()
-	h.replica.GoOnFrom(from)
+	before := h.replica.ProtocolState()
+	h.replica.ResumeFrom(from)
 	h.replica.CheckpointInstalled(c.meta)
-	s.countIf(h.replica.Standing().Epoch > before.Epoch, EventEnteredByCheckpoint)
+	s.countIf(h.replica.ProtocolState().Epoch > before.Epoch, EventEnteredByCheckpoint)
 }

@@ -60,7 +60,7 @@ func (s *simulation) takeBase(h *host, wanted *core.FetchCheckpoint) {
 // any later one. It may also hold for the previous epoch, as long as the members that are leaving are still there:
 // they go when enough members of the new epoch have begun.
 func (c *checks) witnessed(h *host, op core.OpNumber) {
-	if c.s.options.OutcomesOnly || h.replica.Standing().Status == core.StatusTransitioning {
+	if c.s.options.OutcomesOnly || h.replica.ProtocolState().Status == core.StatusTransitioning {
 		return // a joining witness has promised nothing yet
 	}
 	first := int(c.epochAt(op + 1).epoch)

@@ -132,7 +132,7 @@ func (r *Replica) reconcileInstalled(same bool) {
 
 // ResumeFrom names the member that a checkpoint came from, which also has the entries after it. Call it before
 // CheckpointInstalled.
-func (r *Replica) GoOnFrom(member ReplicaID) {
+func (r *Replica) ResumeFrom(member ReplicaID) {
 	if t := r.transfer; t != nil && t.kind != transferChosenLog && slices.Contains(r.others, member) {
 		t.from = member
 	}

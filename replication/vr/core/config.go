@@ -25,8 +25,8 @@ var (
 	ErrRefused = errors.New("vr: message refused")
 	// ErrUnknownPeer and ErrViewNumber accompany ErrRefused. The first means that the sender or the receiver is not a
 	// member, the second that the view-number is too large for any group to reach.
-	ErrStranger   = errors.New("sender or receiver is not a member")
-	ErrViewNumber = errors.New("impossible view-number")
+	ErrUnknownPeer = errors.New("sender or receiver is not a member")
+	ErrViewNumber  = errors.New("impossible view-number")
 )
 
 // Config configures a replica. Times are in ticks, the unit of Tick.

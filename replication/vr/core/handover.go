@@ -97,7 +97,7 @@ func (r *Replica) HandOver(to ReplicaID) error {
 
 // YieldPrimary starts a view change to the next active member. The driver calls it when the primary leads but cannot
 // serve. The next primary may still commit this replica's uncommitted proposals.
-func (r *Replica) PassOn() {
+func (r *Replica) YieldPrimary() {
 	if r.failure != nil || !r.leads || r.handover != nil || r.endsEpoch() || len(r.sources) == 0 {
 		return
 	}
@@ -227,7 +227,7 @@ func (r *Replica) SetFull(full bool) { r.diskFull = full }
 
 // HandoverTarget returns the backup to which a primary with a full disk can hand over, or 0. It is the most up-to-date
 // of the reachable active backups that have free space.
-func (r *Replica) Heir() ReplicaID {
+func (r *Replica) HandoverTarget() ReplicaID {
 	if !r.leads {
 		return 0
 	}

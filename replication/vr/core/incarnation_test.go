@@ -77,7 +77,7 @@ func TestUnadmittedIncarnationDoesNotCount(t *testing.T) {
 	_, err := b.Propose(1, [][]byte{[]byte("a")})
 	require.NoError(t, err)
 	b.drain()
-	require.ErrorIs(t, b.Step(promise), ErrStranger)
+	require.ErrorIs(t, b.Step(promise), ErrUnknownPeer)
 	b.drain()
 	require.Empty(t, b.committed)
 	b.step(Message{Kind: KindGetCommitted, From: 3, Incarnation: 1, Op: 1})

@@ -362,7 +362,7 @@ func (r *Replica) checkIncarnation(m *Message) error {
 	case m.Incarnation < member.Incarnation: // rule: Incarnation
 		return fmt.Errorf("%w: %w: %d of replica %d, which is in incarnation %d", ErrRefused, ErrIncarnation, m.Incarnation, m.From, member.Incarnation)
 	case m.Epoch == r.membership.Epoch && m.Kind < KindStartEpoch: // rule: WipedStays
-		return fmt.Errorf("%w: %w: replica %d is a member in incarnation %d, not in %d yet", ErrRefused, ErrStranger, m.From, member.Incarnation, m.Incarnation)
+		return fmt.Errorf("%w: %w: replica %d is a member in incarnation %d, not in %d yet", ErrRefused, ErrUnknownPeer, m.From, member.Incarnation, m.Incarnation)
 	default:
 		return nil
 	}

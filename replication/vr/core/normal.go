@@ -243,7 +243,7 @@ func (r *Replica) stepDown() {
 	}
 }
 
-// clearPrimary drops the lease, fails pending reads and reports uncommitted proposals as dropped. The replica may stay
+// stopLeading drops the lease, fails pending reads and reports uncommitted proposals as dropped. The replica may stay
 // in its view.
 func (r *Replica) stopLeading() {
 	p := r.primary

@@ -136,7 +136,7 @@ type In struct {
 	// Messages come from other replicas. Stepped, if set, is called after each message with the protocol state before
 	// it and the error of Step.
 	Messages []Message
-	Stepped  func(m *Message, before Standing, err error)
+	Stepped  func(m *Message, before ProtocolState, err error)
 	// Ticked means that one unit of time has passed.
 	Ticked bool
 	// Calls, if set, makes the driver's queued calls, such as Propose and ReadBarrier.
@@ -152,7 +152,7 @@ type In struct {
 //
 // The tick is handled after the messages, so a heartbeat that arrived during a long write prevents a timeout. Calls
 // come last, so that all proposals form one batch.
-func (r *Replica) Turn(in *In, out *Ready) bool {
+func (r *Replica) Process(in *In, out *Ready) bool {
 	if r.hasSecondReady {
 		*out, r.secondReady, r.hasSecondReady = r.secondReady, Ready{}, false
 		return true
@@ -170,7 +170,7 @@ func (r *Replica) Turn(in *In, out *Ready) bool {
 		r.SetTime(in.Now)
 	}
 	for i := range in.Messages {
-		before := r.Standing()
+		before := r.ProtocolState()
 		err := r.Step(in.Messages[i])
 		if in.Stepped != nil {
 			in.Stepped(&in.Messages[i], before, err)
@@ -425,13 +425,13 @@ type commitHint struct {
 
 func (r *Replica) tickCommitHint() {
 	if r.commitHint.ticks++; r.config.NoteTicks > 0 && r.commitHint.ticks >= r.config.NoteTicks {
-		r.NoteCommit()
+		r.PersistCommit()
 	}
 }
 
 // PersistCommit makes the next Ready store the commit-number, if storage has an older one. Call it before shutdown. It
 // does nothing with DurabilityMemory, where no log is on disk for the number to refer to.
-func (r *Replica) NoteCommit() {
+func (r *Replica) PersistCommit() {
 	takesPart := r.failure == nil && r.isMember && r.status != StatusRecovering && !r.replaceLog && !r.diskFull
 	r.commitHint.due = takesPart && r.config.Durability != DurabilityMemory && min(r.commit, r.log.last()) > r.commitHint.stored
 }

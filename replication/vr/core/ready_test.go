@@ -14,21 +14,21 @@ func TestAPromiseComesAfterItsWrite(t *testing.T) {
 	prepare := withTo(suffix(KindPrepare, 2, 1, entries("a", 1), 1), 1)
 	b := backup1(t, nil)
 	var first, second Ready
-	require.True(t, b.Turn(&In{Messages: []Message{prepare}}, &first))
+	require.True(t, b.Process(&In{Messages: []Message{prepare}}, &first))
 	require.Len(t, first.Entries, 1)
 	require.True(t, first.MustSync)
 	require.True(t, first.More)
 	require.Empty(t, first.Messages)
 	second = first
-	require.True(t, b.Turn(&In{}, &second))
+	require.True(t, b.Process(&In{}, &second))
 	require.True(t, second.Batch().Empty())
 	require.False(t, second.More)
 	require.Equal(t, KindPrepareOK, second.Messages[0].Message.Kind)
-	require.False(t, b.Turn(&In{}, &second))
+	require.False(t, b.Process(&In{}, &second))
 
 	if omit.Enabled {
 		broken := backup1(t, nil, RulePrepareOKDurable)
-		require.True(t, broken.Turn(&In{Messages: []Message{prepare}}, &first))
+		require.True(t, broken.Process(&In{Messages: []Message{prepare}}, &first))
 		require.Equal(t, KindPrepareOK, first.Messages[0].Message.Kind, "without the rule it leaves at once")
 	}
 }
@@ -41,17 +41,17 @@ func TestProcessHandlesMessagesThenTickThenCalls(t *testing.T) {
 	var stepped []error
 	in := In{
 		Messages: []Message{{Kind: KindCommit, From: 2, To: 1, View: 1}, {Kind: KindCommit, From: 7, To: 1, View: 1}}, Ticked: true,
-		Stepped: func(_ *Message, before Standing, err error) {
+		Stepped: func(_ *Message, before ProtocolState, err error) {
 			require.Equal(t, StatusNormal, before.Status)
 			stepped = append(stepped, err)
 		},
 		Calls: func() { require.Equal(t, 1, b.elapsed) },
 	}
-	b.Turn(&in, &out)
+	b.Process(&in, &out)
 	require.Equal(t, StatusNormal, b.Status().Status)
 	require.Len(t, stepped, 2)
 	require.NoError(t, stepped[0])
-	require.ErrorIs(t, stepped[1], ErrStranger)
+	require.ErrorIs(t, stepped[1], ErrUnknownPeer)
 }
 
 // A primary waits for a disk that is too far behind.
@@ -69,7 +69,7 @@ func TestDeferredWritesAreBounded(t *testing.T) {
 					_, err := b.Propose(1, [][]byte{[]byte("a")})
 					require.NoError(t, err)
 				}}
-				require.True(t, b.Turn(&in, &out))
+				require.True(t, b.Process(&in, &out))
 				return out.Deferrable
 			}
 			require.True(t, propose(0))
@@ -254,7 +254,7 @@ func TestIdleReplicaPersistsItsCommitNumber(t *testing.T) {
 		}
 		require.Equal(t, c.want, noted)
 		require.Equal(t, min(c.ticks, 1), writes)
-		b.NoteCommit()
+		b.PersistCommit()
 		require.Equal(t, c.ticks == 0, b.HasReady(), "the commit-number is persisted before shutdown")
 	}
 }

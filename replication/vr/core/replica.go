@@ -335,7 +335,7 @@ type ReplicaStatus struct {
 
 // ProtocolState is the part of a replica's status that determines its role in the protocol. It is cheap enough to read
 // before and after every step.
-type Standing struct {
+type ProtocolState struct {
 	Status  Status
 	Epoch   EpochNumber
 	View    ViewNumber
@@ -343,8 +343,8 @@ type Standing struct {
 }
 
 // ProtocolState returns the replica's protocol state.
-func (r *Replica) Standing() Standing {
-	return Standing{Status: r.status, Epoch: r.membership.Epoch, View: r.view, Awaited: r.awaitedView()}
+func (r *Replica) ProtocolState() ProtocolState {
+	return ProtocolState{Status: r.status, Epoch: r.membership.Epoch, View: r.view, Awaited: r.awaitedView()}
 }
 
 // awaitedView returns a later view that a lease keeps this replica from joining, or 0.

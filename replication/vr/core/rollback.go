@@ -14,7 +14,7 @@ import (
 // The records are kept only in memory, so a rollback can go undetected. ReplacedError covers that case.
 
 // RejoinHint tells an operator, in error messages, how a replica that has lost its promises can rejoin its group.
-const NewLife = "viewline init --join GROUP --replica ID (when embedding the library: an empty storage, and vr.Options with Joining and a larger Incarnation)"
+const RejoinHint = "viewline init --join GROUP --replica ID (when embedding the library: an empty storage, and vr.Options with Joining and a larger Incarnation)"
 
 // ErrForgotten matches every ForgottenError.
 var ErrForgotten = errors.New("the storage is an old copy")
@@ -23,14 +23,14 @@ var ErrForgotten = errors.New("the storage is an old copy")
 type ForgottenError struct {
 	// By is that member, Said the reported state, and Has the current state.
 	By        ReplicaID
-	Said, Has Past
+	Said, Has DurableState
 }
 
 // Error gives both states, and what an operator can do.
 func (e *ForgottenError) Error() string {
 	return fmt.Sprintf("%v: it is at %v, but replica %d has seen this replica at %v. A replica that has lost acknowledged state "+
 		"cannot participate. Start it from its newest directory, or rejoin it with a new directory: %s",
-		ErrForgotten, e.Has, e.By, e.Said, NewLife)
+		ErrForgotten, e.Has, e.By, e.Said, RejoinHint)
 }
 
 // Is makes every ForgottenError match ErrForgotten.
@@ -38,13 +38,13 @@ func (e *ForgottenError) Is(target error) bool { return target == ErrForgotten }
 
 // DurableState is what a replica's messages reveal about its disk: its latest view, its last-normal view, and the end
 // of its log in the last-normal view.
-type Past struct {
+type DurableState struct {
 	View, Normal ViewNumber
 	Op           OpNumber
 }
 
 // String describes it in one phrase.
-func (p Past) String() string {
+func (p DurableState) String() string {
 	return fmt.Sprintf("view %d and operation %d of view %d", p.View, p.Op, p.Normal)
 }
 
@@ -52,7 +52,7 @@ func (p Past) String() string {
 // reported the end of its log.
 type peerState struct {
 	id ReplicaID
-	Past
+	DurableState
 	reportedIn ViewNumber
 }
 
@@ -100,7 +100,7 @@ func (r *Replica) attachPeerState(m *Message) {
 		return
 	}
 	if known := r.findPeerState(m.To); known != nil {
-		m.Past = known.Past
+		m.Past = known.DurableState
 	}
 }
 
@@ -108,8 +108,8 @@ func (r *Replica) attachPeerState(m *Message) {
 // shorter for two reasons: an operator forced the replica, or a checkpoint of a later view replaced an abandoned
 // branch. In the second case the replica acknowledges nothing until it is in the later view.
 func (r *Replica) checkRollback(m *Message) {
-	reported, current := m.Past, Past{View: r.view, Normal: r.lastNormalView, Op: r.log.last()}
-	if reported == (Past{}) || r.config.Forced { // rule: Reminded (true)
+	reported, current := m.Past, DurableState{View: r.view, Normal: r.lastNormalView, Op: r.log.last()}
+	if reported == (DurableState{}) || r.config.Forced { // rule: Reminded (true)
 		return
 	}
 	shorter := reported.Normal == current.Normal && reported.Op > current.Op && current.Op != r.checkpoint.Op && r.status != StatusRecovering
@@ -155,7 +155,7 @@ func (e *ReplacedError) Error() string {
 	}
 	return fmt.Sprintf("%v: %s committed, but the log of view %d is shorter or differs. A member was started from an "+
 		"old copy of its directory, or its group was forced. This replica may have the last copy of the lost operations: back up its directory "+
-		"first. To discard them and rejoin the group with a new directory: %s", ErrReplaced, which, e.View, NewLife)
+		"first. To discard them and rejoin the group with a new directory: %s", ErrReplaced, which, e.View, RejoinHint)
 }
 
 // Is makes every ReplacedError match ErrReplaced.

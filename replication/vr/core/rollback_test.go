@@ -31,7 +31,7 @@ func TestRolledBackReplicaStops(t *testing.T) {
 			if !broken {
 				var forgotten *ForgottenError
 				require.ErrorAs(t, copied.Failure(), &forgotten)
-				require.Equal(t, Past{View: 1, Normal: 1, Op: 2}, forgotten.Said)
+				require.Equal(t, DurableState{View: 1, Normal: 1, Op: 2}, forgotten.Said)
 				require.Empty(t, copied.drain(), "a stopped replica sends nothing")
 			}
 		}
@@ -58,7 +58,7 @@ func TestVoteOfARolledBackReplicaIsIgnored(t *testing.T) {
 		require.Equal(t, broken, len(ofKind(sent, KindStartView)) > 0)
 		require.Equal(t, broken, b.Status().View == 4)
 		if !broken {
-			require.Equal(t, Past{View: 1, Normal: 1, Op: 2}, ofKind(sent, KindProbeOK)[0].Past)
+			require.Equal(t, DurableState{View: 1, Normal: 1, Op: 2}, ofKind(sent, KindProbeOK)[0].Past)
 		}
 		// The vote with the complete log counts.
 		vote = suffix(KindDoViewChange, 1, 7, log, 1)
@@ -71,7 +71,7 @@ func TestVoteOfARolledBackReplicaIsIgnored(t *testing.T) {
 // restart), or an operator forced the replica.
 func TestShorterLogIsNotAlwaysARollback(t *testing.T) {
 	dead, live := entries("dead", 1, 1, 1), entries("live", 1, 2)
-	reminder := Message{Kind: KindCommit, From: 2, View: 1, Past: Past{View: 1, Normal: 1, Op: 3}}
+	reminder := Message{Kind: KindCommit, From: 2, View: 1, Past: DurableState{View: 1, Normal: 1, Op: 3}}
 	meta := CheckpointMeta{Op: 2, View: 2, Hash: hashOf(live, 2)}
 	b := backup1(t, dead)
 	b.CheckpointInstalled(meta)

@@ -324,7 +324,7 @@ func TestBackupBatchesAndRetriesEchoRequests(t *testing.T) {
 	sent, answer := b.readStale(1, 100)
 	require.Nil(t, answer)
 	require.Len(t, sent, 1)
-	require.Equal(t, Message{Kind: KindCommitOK, From: 1, To: 2, View: 1, Stamp: 5000, Clock: clockNumber, Agree: true, Past: Past{View: 1}}, sent[0].Message)
+	require.Equal(t, Message{Kind: KindCommitOK, From: 1, To: 2, View: 1, Stamp: 5000, Clock: clockNumber, Agree: true, Past: DurableState{View: 1}}, sent[0].Message)
 	b.SetTime(5001)
 	sent, answer = b.readStale(2, 0)
 	require.Nil(t, answer)

@@ -289,7 +289,7 @@ func TestTransferResumesFromTheCheckpointSource(t *testing.T) {
 	b := backup1(t, nil)
 	b.step(suffix(KindPrepare, 2, 1, whole, 4))
 	for _, from := range []ReplicaID{99, 3} {
-		b.GoOnFrom(from)
+		b.ResumeFrom(from)
 	}
 	b.CheckpointInstalled(meta)
 	asked := ofKind(b.drain(), KindGetState)

@@ -164,7 +164,7 @@ type Message struct {
 	// Full, in a COMMITOK, means that the sender's disk has no space for operations.
 	Full bool
 	// Past is the durable state that the receiver has previously reported to the sender (rollback.go).
-	Past Past
+	Past DurableState
 }
 
 // Status is the paper's status of a replica.

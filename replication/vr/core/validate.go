@@ -11,7 +11,7 @@ func (r *Replica) check(m *Message) error {
 	case m.Kind < KindPrepare || m.Kind > KindNewCommitted:
 		return fmt.Errorf("%w: unknown kind %d", ErrRefused, m.Kind)
 	case m.To != r.config.Self:
-		return fmt.Errorf("%w: %w: it is for replica %d", ErrRefused, ErrStranger, m.To)
+		return fmt.Errorf("%w: %w: it is for replica %d", ErrRefused, ErrUnknownPeer, m.To)
 	}
 	if err := r.checkIncarnation(m); err != nil {
 		return err
@@ -24,7 +24,7 @@ func (r *Replica) check(m *Message) error {
 	case !r.isMember && (r.config.Incarnation > 0 || r.membership.Has(r.config.Self)):
 		return nil // it is meant for another incarnation of this replica
 	case !r.isMember || !slices.Contains(r.others, m.From):
-		return fmt.Errorf("%w: %w: replica %d is not another member", ErrRefused, ErrStranger, m.From)
+		return fmt.Errorf("%w: %w: replica %d is not another member", ErrRefused, ErrUnknownPeer, m.From)
 	case m.View == 0 && m.Kind != KindProbe && m.Kind != KindProbeOK:
 		return fmt.Errorf("%w: %v in view 0", ErrRefused, m.Kind)
 	case m.View > viewMax:

@@ -70,7 +70,7 @@ func TestInvalidMessagesAreRefused(t *testing.T) {
 func TestRefusalReasonsAreDistinct(t *testing.T) {
 	b := backup1(t, nil)
 	for _, m := range []Message{{Kind: KindCommit, From: 2, To: 3, View: 1}, {Kind: KindCommit, From: 4, To: 1, View: 1}} {
-		require.ErrorIs(t, b.Step(m), ErrStranger)
+		require.ErrorIs(t, b.Step(m), ErrUnknownPeer)
 	}
 	require.ErrorIs(t, b.Step(Message{Kind: KindCommit, From: 2, To: 1, View: math.MaxUint64}), ErrViewNumber)
 	require.NotErrorIs(t, b.Step(Message{Kind: KindCommit, From: 3, To: 1, View: 1}), ErrViewNumber)

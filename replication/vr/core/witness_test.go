@@ -233,10 +233,10 @@ func TestWitnessKeepsEntriesBelowTheSourceLog(t *testing.T) {
 		for _, own := range [][]Entry{b.log[:5], b.log[:1], entries("of another branch", 1, 1, 1, 1, 1)} {
 			w := witness3(t, Restored{HardState: HardState{View: 1, LastNormalView: 1}, Entries: own})
 			asked := ofKind(w.step(Message{Kind: KindCommit, From: 2, View: 3, Op: 6, Round: 1}), KindGetState)[0]
-			asked.From, asked.View, asked.Past = 3, 1, Past{}
+			asked.From, asked.View, asked.Past = 3, 1, DurableState{}
 			response := ofKind(b.step(asked), KindNewState)[0]
 			require.Equal(t, OpNumber(6), response.Checkpoint.Op)
-			response.From, response.View, response.Past = 2, 3, Past{}
+			response.From, response.View, response.Past = 2, 3, DurableState{}
 			again := ofKind(w.step(response), KindGetState)
 			joined := w.Status().View == 3
 			require.Equal(t, !broken && len(own) == 5 && own[0].Hash == b.log[0].Hash, joined)

@@ -39,7 +39,7 @@ const remedyRepair = "a replica that starts with it recovers from the other memb
 	"nothing is changed before what replaces it is here"
 
 // remedyJoin tells how a replica that has lost its promises can come back.
-const remedyJoin = "it comes back under its own id from a new directory: " + core.NewLife
+const remedyJoin = "it comes back under its own id from a new directory: " + core.RejoinHint
 
 // remedy is for all other damage: what was promised according to these files can no longer be known.
 const remedy = "keep the directory for inspection and do not start this replica from it again; the group goes on " +
