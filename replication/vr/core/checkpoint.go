@@ -19,7 +19,7 @@ func (r *Replica) CheckpointCreated(meta CheckpointMeta) {
 	}
 	keep = r.keepForWitnesses(keep)
 	if r.primary != nil {
-		r.primary.hurry() // the next checkpoint may remove entries that are still unsent
+		r.primary.backups.flush() // the next checkpoint may remove entries that are still unsent
 	}
 	if keep.Op > r.log.base.Op {
 		r.log.dropBelow(keep)
@@ -92,7 +92,7 @@ func (r *Replica) CheckpointInstalled(meta CheckpointMeta) {
 		r.reconcileInstalled(same)
 	}
 	r.reportReconfiguration()
-	r.answerStaleReads()
+	r.finishStaleReads()
 	r.resumeAfterCheckpoint()
 }
 
@@ -121,10 +121,7 @@ func (r *Replica) reconcileInstalled(same bool) {
 		// This primary's proposals are no longer part of the group's log.
 		r.becomeViewChange(r.view + 1)
 	case r.primary != nil:
-		r.primary.bytes = 0
-		for op := r.commit + 1; op <= r.log.last(); op++ {
-			r.primary.bytes += len(r.log.at(op).Payload)
-		}
+		r.primary.bytes = bytesOf(r.log.slice(r.commit+1, r.log.last()))
 	case r.status == StatusViewChange && r.transfer == nil:
 		r.renewDoViewChange()
 	}

@@ -189,15 +189,10 @@ func (r *Replica) finishProposals() {
 
 // chooseSuccessor returns the backup to hand over to, or nil if no candidate has responded since the handover began.
 func (r *Replica) chooseSuccessor() *progress {
-	var best *progress
-	for i := range r.primary.backups {
-		b := &r.primary.backups[i]
-		wanted := r.handover.to == 0 || r.handover.to == b.id
-		if wanted && slices.Contains(r.sources, b.id) && b.joined && b.round >= r.handover.round && (best == nil || b.match > best.match) {
-			best = b
-		}
-	}
-	return best
+	h := r.handover
+	return r.primary.backups.mostCaughtUp(func(b *progress) bool {
+		return (h.to == 0 || h.to == b.id) && b.round >= h.round && slices.Contains(r.sources, b.id)
+	})
 }
 
 // nextViewOf returns the next view whose primary is the given member. That view is fewer views ahead than the group has
@@ -231,14 +226,9 @@ func (r *Replica) HandoverTarget() ReplicaID {
 	if !r.leads {
 		return 0
 	}
-	var best *progress
-	for i := range r.primary.backups {
-		b := &r.primary.backups[i]
-		fit := b.joined && !b.diskFull && b.idleTicks < r.config.ViewChangeTicksMin && b.match >= r.commit && slices.Contains(r.sources, b.id)
-		if fit && (best == nil || b.match > best.match) {
-			best = b
-		}
-	}
+	best := r.primary.backups.mostCaughtUp(func(b *progress) bool {
+		return !b.diskFull && b.idleTicks < r.config.ViewChangeTicksMin && b.match >= r.commit && slices.Contains(r.sources, b.id)
+	})
 	if best == nil {
 		return 0
 	}

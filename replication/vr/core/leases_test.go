@@ -312,7 +312,7 @@ func TestGrantDoesNotDelayAStartedView(t *testing.T) {
 	b.step(Message{Kind: KindStartView, From: 3, View: 2, First: 1})
 	require.EqualValues(t, 2, b.Status().View)
 	require.Equal(t, StatusNormal, b.Status().Status)
-	require.False(t, b.grants())
+	require.False(t, b.boundByGrant())
 }
 
 // Schedule 31: grants are not durable, so after a start every replica that may have granted one behaves as if it had.
@@ -397,4 +397,44 @@ func TestGrantsEndWithTheirEpoch(t *testing.T) {
 	b.ticks(1)
 	require.Equal(t, m.View, b.Status().View)
 	require.NotEmpty(t, ofKind(b.step(Message{Kind: KindStartViewChange, Epoch: 1, From: 4, View: 3}), KindStartViewChange))
+}
+
+func TestLeaseGrantBindsOneViewUntilItExpires(t *testing.T) {
+	var g leaseGrant
+	require.False(t, g.binds(1, 0))
+	require.True(t, g.extend(1, 100))
+	require.True(t, g.extend(1, 50))
+	require.True(t, g.binds(1, 99), "a shorter grant does not shorten the promise")
+	require.False(t, g.binds(1, 100))
+	require.False(t, g.binds(2, 99))
+	g.awaited = 3
+	require.False(t, g.extend(1, 200), "a view change is waiting")
+	require.False(t, g.binds(1, 100))
+	require.Equal(t, ViewNumber(3), g.awaitedAfter(2))
+	require.Zero(t, g.awaitedAfter(3))
+}
+
+func TestPrimaryLeaseStartsAtTheNewestGrantedRequest(t *testing.T) {
+	var l primaryLease
+	for round := uint64(1); round <= leaseRequestsMax+4; round++ {
+		l.request(round, 10*round, 1000)
+	}
+	require.Len(t, l.requests, leaseRequestsMax)
+	sent, ok := l.takeGranted(2)
+	require.True(t, ok)
+	require.EqualValues(t, 20, sent)
+	_, ok = l.takeGranted(2)
+	require.False(t, ok, "a duplicate grant")
+	sent, _ = l.takeGranted(leaseRequestsMax + 4)
+	require.EqualValues(t, 10*leaseRequestsMax, sent, "a grant for an unrecorded round covers the earlier rounds")
+
+	l.request(30, 300, 1000)
+	l.request(31, 1300, 1000)
+	_, ok = l.takeGranted(30)
+	require.False(t, ok, "that lease would have expired")
+
+	l.extend(4, 500)
+	require.True(t, l.valid(4, 499))
+	require.False(t, l.valid(4, 500))
+	require.False(t, l.valid(5, 499))
 }

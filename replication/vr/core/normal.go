@@ -1,9 +1,6 @@
 package core
 
-import (
-	"fmt"
-	"slices"
-)
+import "fmt"
 
 // Propose appends operations as the primary of the given view, and returns the op-number of the first (VRR 4.1, steps 2
 // and 3). After ErrNotPrimary, ErrOverloaded or ErrStopped, none of the operations was accepted.
@@ -97,7 +94,8 @@ func (r *Replica) onCommit(m *Message) {
 	}
 	// The response also acknowledges the log, because a lost PREPAREOK is not resent.
 	r.send(m.From, Message{
-		Kind: KindCommitOK, Round: m.Round, Op: r.log.last(), Kept: r.reportedCheckpoint(), Lease: r.grant(m), Stamp: r.ordinaryReading(), Clock: r.config.Clock, Full: r.diskFull,
+		Kind: KindCommitOK, Round: m.Round, Op: r.log.last(), Kept: r.reportedCheckpoint(), Lease: r.grantLease(m),
+		Stamp: ordinaryReading(r.now), Clock: r.config.Clock, Full: r.diskFull,
 	})
 	r.onEcho(m)
 	r.floor = max(r.floor, min(m.Kept, m.Commit))
@@ -146,70 +144,35 @@ func (r *Replica) advanceCommit(to OpNumber) {
 
 // primaryState is the state of a primary that is normal in its view.
 type primaryState struct {
-	// inherited is the end of the log when the view began: the primary leads only after a quorum has all of that.
+	// inherited is the end of the log when the view began. The primary leads only once that is committed.
 	inherited OpNumber
-	backups   []progress // in the order of others
-	// durable is the end of the part of the primary's own log that counts.
+	backups   tracker
+	// durable is the end of the durable part of the primary's own log.
 	durable OpNumber
-	bytes   int // of payloads above commit
-	// slow: the backups write faster than this primary's own disk. owed is the first entry that its disk did not have
-	// at the last tick; 0: none.
+	bytes   int // of the uncommitted payloads
+	// slowDisk means that the backups write faster than the primary. overdue is the first entry that the primary's
+	// disk lacked at the last tick, or 0.
 	slowDisk       bool
 	overdue        OpNumber
-	heartbeatTicks int // ticks since the last COMMIT to all
-	// deaf: the primary has not heard from enough backups. It does not lead this view again, even if they return.
+	heartbeatTicks int // since the last COMMIT to all backups
+	// steppedDown means that the primary has lost its quorum or learned of a later view. It never leads this view
+	// again.
 	steppedDown bool
 
-	// round numbers the COMMITs that ask for an answer; waiting has the reads, with the round that each one waits
-	// for.
-	round   uint64
-	asked   []asked
-	waiting []asked
-	// readings are the times, on this replica's own clock, at which it sent the unanswered rounds; fresh: a round is
-	// needed to confirm stamps.
-	readings   []clockReading
+	// round numbers the COMMITs. A COMMITOK with that number shows that its sender was still in the view after the
+	// round started.
+	round uint64
+	reads readQueue
+	// readings are the primary's own clock readings at the start of unconfirmed rounds. needsRound means that a stale
+	// read is waiting for a new round.
+	readings   readingQueue
 	needsRound bool
-}
-
-// progress is what the primary knows about one backup in this view.
-type progress struct {
-	id ReplicaID
-	// joined: it has acknowledged something in this view.
-	joined bool
-	// match is the last op-number acknowledged, sent the last one sent. Invariant: match <= sent.
-	match, sent OpNumber
-	// inFlight are the last op-numbers of the PREPAREs that are not acknowledged.
-	inFlight []OpNumber
-	// late: its entries may wait (thrift.go), until they are due. owed is the first PREPARE that it had not acknowledged
-	// at the last tick; 0: none.
-	lazy, due bool
-	overdue   OpNumber
-	// idleTicks is the number of ticks since the last message from it.
-	idleTicks int
-	arrival   arrival
-	// startViewTicks is the number of ticks since it was sent a STARTVIEW, startViewResends how often it was sent again.
-	startViewTicks, startViewResends int
-	// checkpoint is its last reported checkpoint; full: its disk has no room for operations.
-	checkpoint OpNumber
-	diskFull   bool
-	// round is the last one that it answered, granted the last one that it answered with a lease.
-	round, leaseRound uint64
-	// stamps are its unconfirmed stamps, echo the newest confirmed one; asks: it waits for a COMMIT with the stamp
-	// asked.
-	stamps      []clockReading
-	echo, asked clockReading
-	asks        bool
 }
 
 // becomePrimary starts the view as its primary, with the current log (VRR 4.2, step 3).
 func (r *Replica) becomePrimary() {
-	p := &primaryState{inherited: r.log.last(), durable: r.durableOp()}
-	for op := r.commit + 1; op <= r.log.last(); op++ {
-		p.bytes += len(r.log.at(op).Payload)
-	}
-	for _, id := range r.others {
-		p.backups = append(p.backups, progress{id: id, sent: r.log.last()})
-	}
+	p := &primaryState{inherited: r.log.last(), durable: r.durableOp(), backups: newTracker(r.others, r.log.last())}
+	p.bytes = bytesOf(r.log.slice(r.commit+1, r.log.last()))
 	r.primary = p
 	r.becomeNormal(r.view)
 }
@@ -226,12 +189,10 @@ func (r *Replica) becomeNormal(view ViewNumber) {
 // clearPrimary ends this replica's role as primary. Pending reads fail, and a later primary decides the outcome of its
 // uncommitted proposals.
 func (r *Replica) clearPrimary() {
-	p := r.primary
-	if p == nil {
-		return
+	if r.primary != nil {
+		r.stopLeading()
+		r.primary = nil
 	}
-	r.stopLeading()
-	r.primary = nil
 }
 
 // stepDown stops a primary that has learned of another one. It must be called before any part of the other log is
@@ -246,12 +207,8 @@ func (r *Replica) stepDown() {
 // stopLeading drops the lease, fails pending reads and reports uncommitted proposals as dropped. The replica may stay
 // in its view.
 func (r *Replica) stopLeading() {
-	p := r.primary
 	r.dropLease()
-	for _, a := range append(p.waiting, p.asked...) {
-		r.reads = append(r.reads, Read{Token: a.token})
-	}
-	p.waiting, p.asked = nil, nil
+	r.reads = r.primary.reads.fail(r.reads)
 	if !r.leads {
 		return
 	}
@@ -265,70 +222,72 @@ func (r *Replica) stopLeading() {
 	}
 }
 
-func (p *primaryState) backup(id ReplicaID) *progress {
-	for i := range p.backups {
-		if p.backups[i].id == id {
-			return &p.backups[i]
-		}
-	}
-	return nil
-}
-
 // onPrepareOK counts a backup's acknowledgement, once per backup and only in its own view (VRR 4.1, step 5).
 func (r *Replica) onPrepareOK(m *Message) {
 	p := r.primary
 	if p == nil || m.View != r.view || m.Op > r.log.last() { // rule: PrepareOKView
 		return
 	}
-	b := p.backup(m.From)
-	b.checkpoint = max(b.checkpoint, m.Kept)
-	r.recordAck(b, m.Op)
+	r.recordAck(p.backups.get(m.From), m)
 }
 
-// recordAck records the end of a backup's durable log.
-func (r *Replica) recordAck(b *progress, op OpNumber) {
-	if b.idleTicks >= r.config.ResendTicks {
-		b.arrival.back(r.config.ResendTicks)
+// recordAck records the end of a backup's durable log and its checkpoint, from a PREPAREOK or COMMITOK.
+func (r *Replica) recordAck(b *progress, m *Message) {
+	p := r.primary
+	b.checkpoint = max(b.checkpoint, m.Kept)
+	b.ack(m.Op, r.config.ResendTicks)
+	if b.lazy {
+		p.slowDisk = p.slowDisk || p.overdue > p.durable && b.match >= p.overdue
+		p.backups.promote(b)
 	}
-	b.idleTicks = 0
-	if !b.joined {
-		b.joined, b.match, b.sent, b.inFlight = true, op, op, nil
-	}
-	if op > b.match {
-		b.match = op
-		b.arrival.gotOn()
-	}
-	b.sent = max(b.sent, b.match)
-	for len(b.inFlight) > 0 && b.inFlight[0] <= b.match {
-		b.inFlight = b.inFlight[1:]
-	}
-	r.overtake(b)
 	r.maybeCommit()
+}
+
+// onCommitOK handles a backup's response to a round. It acknowledges the backup's log, and may complete a loss check,
+// a lease request and reads.
+func (r *Replica) onCommitOK(m *Message) {
+	r.backoff.onCommitOK(m)
+	p := r.primary
+	if p == nil || m.View != r.view || m.Round > p.round || m.Op > r.log.last() {
+		return
+	}
+	b := p.backups.get(m.From)
+	if m.Agree {
+		// An echo request is no response: the backup may not be receiving this primary's messages at all.
+		r.onClockReading(b, m)
+		return
+	}
+	b.diskFull = m.Full
+	r.recordAck(b, m)
+	if r.primary != p {
+		return // the epoch is over
+	}
+	b.round = max(b.round, m.Round)
+	if m.Lease >= r.config.LeaseDuration {
+		b.leaseRound = max(b.leaseRound, m.Round)
+	}
+	b.finishLossCheck(m.Round)
+	r.renewLease()
+	r.finishReads()
+	r.onClockReading(b, m)
 }
 
 // maybeCommit commits the entries that a quorum has made durable. The primary starts leading once the inherited log is
 // committed.
 func (r *Replica) maybeCommit() {
 	p := r.primary
-	var buffer [MembersMax]OpNumber
-	have := append(buffer[:0], p.durable)
-	for i := range p.backups {
-		if p.backups[i].joined {
-			have = append(have, p.backups[i].match)
-		}
-	}
-	if len(have) < r.quorum {
+	durable, ok := p.backups.quorumMatch(p.durable, r.quorum)
+	if !ok {
 		return
 	}
-	slices.Sort(have)
-	r.advanceCommit(have[len(have)-r.quorum])
+	r.advanceCommit(durable)
 	if r.primary != p {
 		return // the epoch is over
 	}
 	p.slowDisk = p.slowDisk && p.durable < r.commit
 	if r.commit >= p.inherited && !p.steppedDown && !r.leads { // rule: LeadInherited
 		r.leads = true
-		r.beginThrift()
+		p.backups.chooseEager(r.quorum-1, r.config.Self, &r.membership)
 		r.resetAttempts()
 		r.leadership = &Leadership{Leading: true, View: r.view}
 		r.reportReconfiguration()
@@ -338,23 +297,19 @@ func (r *Replica) maybeCommit() {
 // tickPrimary sends heartbeats, checks for lost messages, and steps down if it has lost contact with a quorum.
 func (r *Replica) tickPrimary() {
 	p := r.primary
-	silent := 0
-	for i := range p.backups {
-		b := &p.backups[i]
-		b.idleTicks++
-		b.startViewTicks++
-		if b.idleTicks >= r.timeoutMin() {
-			silent++
-		}
-	}
+	reachable := 1 + p.backups.tick(r.timeoutMin())
 	if p.steppedDown {
 		r.elapsed++
 		return
 	}
-	r.tickBackoff(p.quietOf(r.quorum - 1))
-	r.tickArrivals()
-	r.tickThrift()
-	if len(p.backups)+1-silent < r.quorum { // rule: CheckQuorum
+	r.tickBackoff(p.backups.quorumIdleTicks(r.quorum - 1))
+	r.sendLossChecks()
+	p.backups.markOverdue()
+	p.backups.flush()
+	if p.overdue = 0; len(r.deferred) > 0 {
+		p.overdue = r.deferred[0].first
+	}
+	if reachable < r.quorum { // rule: CheckQuorum
 		// Its heartbeats would keep the backups from electing a primary that can reach a quorum.
 		r.stopLeading()
 		p.steppedDown, r.backoff.abandonedView = true, r.view
@@ -367,18 +322,45 @@ func (r *Replica) tickPrimary() {
 	}
 }
 
-// quietOf returns for how many ticks this primary has not heard from at least this many backups.
-func (p *primaryState) quietOf(backups int) int {
-	if backups == 0 {
-		return 0
-	}
-	var buffer [MembersMax]int
-	quiet := buffer[:0]
+// sendRound sends the COMMIT of the current round to all backups. It also requests the next lease.
+func (r *Replica) sendRound() {
+	p := r.primary
+	p.heartbeatTicks = 0
+	r.lease.request(p.round, r.now, r.config.LeaseDuration)
+	r.recordOwnReading()
+	r.confirmReadings()
+	r.raiseFloor()
 	for i := range p.backups {
-		quiet = append(quiet, p.backups[i].idleTicks)
+		r.sendCommit(&p.backups[i], p.round, r.config.LeaseDuration)
 	}
-	slices.Sort(quiet)
-	return quiet[backups-1]
+}
+
+// sendCommit sends a COMMIT to one backup, with the echo of its newest confirmed clock reading.
+func (r *Replica) sendCommit(b *progress, round, lease uint64) {
+	if b.echo.due() {
+		// Stale reads at the backup are waiting for the committed entries, so those must not be delayed.
+		b.echo.wanted, b.due = false, true
+	}
+	r.send(b.id, Message{
+		Kind: KindCommit, Op: r.log.last(), Commit: r.commit, Kept: min(r.floor, r.commit), Round: round, Lease: lease,
+		Stamp: b.echo.confirmed.time, Clock: b.echo.confirmed.clock, Agree: b.willCatchUp(&r.log),
+	})
+}
+
+// sendLossChecks sends a loss check (see lossCheck) to each backup whose acknowledgement has timed out.
+func (r *Replica) sendLossChecks() {
+	p := r.primary
+	for i := range p.backups {
+		b := &p.backups[i]
+		if !b.lossCheckDue(r.config.ResendTicks) {
+			continue
+		}
+		if b.startLossCheck(p.round + 1) {
+			p.round += 2 // so that no other COMMIT has the same round
+		}
+		r.sendCommit(b, b.check.round, 0)
+		r.out[len(r.out)-1].InOrder = true
+	}
 }
 
 // flushPrimary sends the proposals and reads since the last Ready: batches to each backup that can take them, and one
@@ -393,8 +375,7 @@ func (r *Replica) flushPrimary() {
 		for r.canSendPrepare(b) {
 			entries := r.log.batch(b.sent+1, r.config.BatchEntriesMax, r.config.BatchBytesMax)
 			previous, _ := r.log.hashAt(b.sent)
-			b.sent += OpNumber(len(entries))
-			b.inFlight = append(b.inFlight, b.sent)
+			b.recordPrepare(len(entries))
 			r.send(b.id, Message{
 				Kind: KindPrepare, First: entries[0].Op, PreviousHash: previous, Entries: entries, Op: b.sent, Commit: r.commit,
 			})
@@ -407,5 +388,24 @@ func (r *Replica) flushPrimary() {
 // canSendPrepare reports whether a backup can be sent a PREPARE now. A backup that lacks entries which are no longer
 // retained needs a state transfer instead.
 func (r *Replica) canSendPrepare(b *progress) bool {
-	return b.joined && b.sent < r.log.last() && len(b.inFlight) < r.config.InFlightMax && b.sent >= r.log.base.Op && !r.delaysEntries(b)
+	return b.canSend(&r.log, r.config.InFlightMax) && !r.delaysEntries(b)
+}
+
+// delayedEntriesMax and delayedBytesMax bound the entries that wait for the next tick.
+const (
+	delayedEntriesMax = 512
+	delayedBytesMax   = 128 << 10
+)
+
+// delaysEntries reports whether the entries for a lazy backup (see tracker) may wait for the next tick. They may not
+//   - before this primary leads, because it does not know yet which backups respond,
+//   - during a handover, whose target needs the whole log, or at the end of an epoch, when nothing else is served,
+//   - while the primary's disk is slower than the backups', because f+1 backups can commit without it,
+//   - if they already make a large batch, so that waiting would save little.
+func (r *Replica) delaysEntries(b *progress) bool {
+	if !b.lazy || b.due || r.config.AllAtOnce || !r.leads || r.primary.slowDisk || r.handover != nil || r.endsEpoch() {
+		return false
+	}
+	batch := r.log.batch(b.sent+1, min(delayedEntriesMax, r.config.BatchEntriesMax), min(delayedBytesMax, r.config.BatchBytesMax))
+	return b.sent+OpNumber(len(batch)) == r.log.last()
 }

@@ -2,142 +2,261 @@ package core
 
 import "slices"
 
-// A primary does not send a PREPARE again just because its acknowledgement is late: over a full link, or with a large
-// operation or a slow disk, everything would be sent twice, and be slower for it. It asks first. After the PREPAREs
-// in flight it sends a COMMIT with a round of its own, which costs next to nothing. The answer says what has arrived,
-// and only the rest is sent again. If the transport reorders messages, at worst a PREPARE is sent twice.
+// progress is the primary's record of one backup in the current view.
+type progress struct {
+	id ReplicaID
+	// joined means that the backup has sent an acknowledgement in this view.
+	joined bool
+	// match is the last op-number acknowledged, and sent the last one sent. Invariant: match <= sent.
+	match, sent OpNumber
+	// inFlight has the last op-number of each unacknowledged PREPARE.
+	inFlight []OpNumber
+	check    lossCheck
+	// lazy means that new entries may be delayed until due is set (see tracker). overdue is the first PREPARE that was
+	// in flight at the last tick, or 0.
+	lazy, due bool
+	overdue   OpNumber
+	// idleTicks counts the ticks since the last acknowledgement.
+	idleTicks int
+	// startViewTicks counts the ticks since STARTVIEW was last resent, and startViewResends the recent resends.
+	startViewTicks, startViewResends int
+	// round is the last round that the backup responded to, and leaseRound the last in which it granted a lease.
+	round, leaseRound uint64
+	// checkpoint and diskFull are as last reported.
+	checkpoint OpNumber
+	diskFull   bool
+	echo       echoState
+}
 
-// arrival is the primary's question to a backup whether the unacknowledged PREPAREs have arrived.
-type arrival struct {
-	// waited counts the ticks without an acknowledgement while something was in flight.
-	waited retryTimer
-	// round is the round of the question, 0: none is open; upTo is the last op-number that was sent before it.
+// lossCheck finds out whether unacknowledged PREPAREs were lost. A timeout alone does not resend them: with a saturated
+// link, a large operation or a slow disk, that would send everything twice and make the delay worse. Instead the
+// primary sends a small COMMIT behind the PREPAREs, with a round of its own. The response shows what has arrived, and
+// only the rest is resent. If the transport reorders messages, at worst a PREPARE is sent twice.
+type lossCheck struct {
+	// timer runs while PREPAREs are in flight and none is acknowledged.
+	timer retryTimer
+	// round identifies the pending check, or is 0. upTo is the last op-number sent before the check.
 	round uint64
 	upTo  OpNumber
 }
 
-// gotOn records an acknowledgement of something new.
-func (a *arrival) gotOn() { a.waited = retryTimer{} }
-
-// back makes the question due at once: the backup was away, and what was sent meanwhile is lost.
-func (a *arrival) back(wait int) { a.waited = retryTimer{ticks: wait} }
-
-// isOnItsWay reports whether a backup will get what it lacks without asking for it: it was sent, or waits to be sent.
-func (r *Replica) isOnItsWay(b *progress) bool {
-	return (len(b.inFlight) > 0 || b.joined && b.sent < r.log.last()) && b.match >= r.log.base.Op
+// canSend reports whether the log has unsent entries for the backup, and its window has space for a PREPARE.
+func (b *progress) canSend(l *log, inFlightMax int) bool {
+	return b.joined && b.sent < l.last() && len(b.inFlight) < inFlightMax && b.sent >= l.base.Op
 }
 
-// tickArrivals sends the question to backups that do not acknowledge.
-func (r *Replica) tickArrivals() {
-	p := r.primary
-	for i := range p.backups {
-		b := &p.backups[i]
-		if len(b.inFlight) == 0 || !b.arrival.waited.due(r.config.ResendTicks) {
-			continue
-		}
-		if b.arrival.round == 0 {
-			b.arrival.round, b.arrival.upTo = p.round+1, b.sent
-			p.round += 2 // so that no other COMMIT has the same round
-		}
-		r.sendCommit(b, b.arrival.round, 0)
-		r.out[len(r.out)-1].InOrder = true
+// recordPrepare records that a PREPARE with the next entries was sent.
+func (b *progress) recordPrepare(entries int) {
+	b.sent += OpNumber(entries)
+	b.inFlight = append(b.inFlight, b.sent)
+}
+
+// ack records that the backup's log is durable up to op.
+func (b *progress) ack(op OpNumber, resendTicks int) {
+	if b.idleTicks >= resendTicks {
+		// The backup was unreachable, so messages were probably lost. Check at the next tick.
+		b.check.timer = retryTimer{ticks: resendTicks}
+	}
+	b.idleTicks = 0
+	if !b.joined {
+		b.joined, b.match, b.sent, b.inFlight = true, op, op, nil
+	}
+	if op > b.match {
+		b.match, b.check.timer = op, retryTimer{}
+	}
+	b.sent = max(b.sent, b.match)
+	for len(b.inFlight) > 0 && b.inFlight[0] <= b.match {
+		b.inFlight = b.inFlight[1:]
 	}
 }
 
-// sendLost compares what has arrived at a backup with what was sent, and sends everything from the first loss on
-// again.
-func (r *Replica) sendLost(b *progress, m *Message) {
-	if b.arrival.round == 0 || m.Round != b.arrival.round {
+// willCatchUp reports whether the backup's missing entries are in flight or queued, so that it needs no state transfer.
+func (b *progress) willCatchUp(l *log) bool {
+	return (len(b.inFlight) > 0 || b.joined && b.sent < l.last()) && b.match >= l.base.Op
+}
+
+// lossCheckDue counts a tick, and reports whether to send or resend a loss check.
+func (b *progress) lossCheckDue(resendTicks int) bool {
+	return len(b.inFlight) > 0 && b.check.timer.due(resendTicks)
+}
+
+// startLossCheck starts a check with the given round. It returns false if a check is already pending.
+func (b *progress) startLossCheck(round uint64) bool {
+	if b.check.round != 0 {
+		return false
+	}
+	b.check.round, b.check.upTo = round, b.sent
+	return true
+}
+
+// finishLossCheck handles the response to a round, after ack. If that round is the pending check and entries are
+// missing, sending restarts from the first of them.
+func (b *progress) finishLossCheck(round uint64) {
+	if b.check.round == 0 || round != b.check.round {
 		return
 	}
-	if b.arrival.round = 0; b.match < b.arrival.upTo {
+	if b.check.round = 0; b.match < b.check.upTo {
 		b.sent, b.inFlight = b.match, nil
 	}
 }
 
-// An operation is committed when f+1 replicas have it. So a primary sends new entries at once only to the f backups
-// that answer soonest, as the thrifty optimization of EPaxos does. The others, which are late, get them once per tick:
-// what has gathered, or else the first entries that come after the tick. So the work of a replica that no client waits for
-// is done once per tick, and not once per batch, and a group with little to do sends everything to all at once
-// (docs/PAPER.md). This changes when a PREPARE is sent, and nothing else, so safety does not depend on it.
-//
-// A backup may be slow, stopped or cut off, and the primary's own disk may be slow. Then an operation waits for the
-// next tick. A backup that was late and answers before one that was not takes its place.
-
-// delayedEntriesMax and delayedBytesMax bound what waits for the next tick.
-const (
-	delayedEntriesMax = 512
-	delayedBytesMax   = 128 << 10
-)
-
-// delaysEntries reports whether entries for a backup may wait. All backups get everything at once
-//   - until this primary leads: only then is it known who answers,
-//   - before a handover, whose target needs the whole log, and at the end of an epoch, when nothing else is served,
-//   - while this primary's own disk is slower than the backups': f+1 of them can commit without it,
-//   - if much is waiting: a batch is large then, and there is little to save.
-func (r *Replica) delaysEntries(b *progress) bool {
-	if !b.lazy || b.due || r.config.AllAtOnce || !r.leads || r.primary.slowDisk || r.handover != nil || r.endsEpoch() {
+// mayResendStartView rate-limits STARTVIEW with exponential backoff, and counts a resend if it allows one.
+func (b *progress) mayResendStartView(resendTicks int) bool {
+	if b.startViewTicks >= resendTicks<<resendDoublingsMax {
+		b.startViewResends = 0 // the last resend was long ago
+	}
+	if b.startViewResends > 0 && b.startViewTicks < resendTicks<<(b.startViewResends-1) {
 		return false
 	}
-	little := r.log.batch(b.sent+1, min(delayedEntriesMax, r.config.BatchEntriesMax), min(delayedBytesMax, r.config.BatchBytesMax))
-	return b.sent+OpNumber(len(little)) == r.log.last()
+	b.startViewTicks, b.startViewResends = 0, min(b.startViewResends+1, resendDoublingsMax)
+	return true
 }
 
-// beginThrift chooses the first backups that are not late: the next ones after this replica, so that the primaries of
-// several groups on the same machines choose different ones. A witness is chosen only if it is needed: a backup with a
-// state can take over at once if it has everything.
-func (r *Replica) beginThrift() {
-	p, needed := r.primary, r.quorum-1
-	next := slices.IndexFunc(p.backups, func(b progress) bool { return b.id > r.config.Self })
-	for i := range p.backups {
-		p.backups[i].lazy = true
+// tracker has the progress of all backups, in ascending order of id, and computes what a quorum of them has reached.
+//
+// It also divides them into eager and lazy backups, like the thrifty optimization of EPaxos (docs/PAPER.md). A commit
+// needs only f backups, so only the f fastest get new entries at once. A lazy backup gets one batch per tick: the
+// backlog, or else the first entries after the tick. A backup that no client waits for thus works once per tick instead
+// of once per batch, while a nearly idle group still sends everything at once. Safety does not depend on this, because
+// it only changes when a PREPARE is sent.
+//
+// If an eager backup or the primary's disk is slow or fails, an operation waits for the next tick. A lazy backup that
+// acknowledges before an eager one replaces it.
+type tracker []progress
+
+// newTracker returns the tracker for a view whose log ends at last.
+func newTracker(backups []ReplicaID, last OpNumber) tracker {
+	t := make(tracker, len(backups))
+	for i, id := range backups {
+		t[i] = progress{id: id, sent: last}
+	}
+	return t
+}
+
+// get returns the progress of a backup, or nil.
+func (t tracker) get(id ReplicaID) *progress {
+	for i := range t {
+		if t[i].id == id {
+			return &t[i]
+		}
+	}
+	return nil
+}
+
+// tick counts a tick, and returns the number of backups that have responded within the timeout.
+func (t tracker) tick(timeout int) (reachable int) {
+	for i := range t {
+		t[i].startViewTicks++
+		if t[i].idleTicks++; t[i].idleTicks < timeout {
+			reachable++
+		}
+	}
+	return reachable
+}
+
+// quorumMatch returns the highest op-number that a quorum has, given the primary's own. It returns false until a quorum
+// has joined the view.
+func (t tracker) quorumMatch(own OpNumber, quorum int) (OpNumber, bool) {
+	var buffer [MembersMax]OpNumber
+	ops := append(buffer[:0], own)
+	for i := range t {
+		if t[i].joined {
+			ops = append(ops, t[i].match)
+		}
+	}
+	return nthLargest(ops, quorum), len(ops) >= quorum
+}
+
+// quorumRound returns the last round that a quorum has responded to, given the primary's own.
+func (t tracker) quorumRound(own uint64, quorum int) uint64 {
+	var buffer [MembersMax]uint64
+	rounds := append(buffer[:0], own)
+	for i := range t {
+		rounds = append(rounds, t[i].round)
+	}
+	return nthLargest(rounds, quorum)
+}
+
+// quorumLeaseRound returns the last round in or after which n backups have granted a lease. n must be positive.
+func (t tracker) quorumLeaseRound(n int) uint64 {
+	var buffer [MembersMax]uint64
+	rounds := buffer[:0]
+	for i := range t {
+		rounds = append(rounds, t[i].leaseRound)
+	}
+	return nthLargest(rounds, n)
+}
+
+// quorumIdleTicks returns the smallest number of ticks within which n backups have responded.
+func (t tracker) quorumIdleTicks(n int) int {
+	var buffer [MembersMax]int
+	ticks := buffer[:0]
+	for i := range t {
+		ticks = append(ticks, t[i].idleTicks)
+	}
+	return nthLargest(ticks, len(t)+1-n)
+}
+
+// nthLargest sorts values and returns the nth largest, counted from 1. It returns 0 if there are fewer than n.
+func nthLargest[T ~int | ~uint64](values []T, n int) T {
+	if n > len(values) {
+		return 0
+	}
+	slices.Sort(values)
+	return values[len(values)-n]
+}
+
+// mostCaughtUp returns the eligible backup with the longest log, or nil. A backup must have joined the view.
+func (t tracker) mostCaughtUp(eligible func(*progress) bool) (best *progress) {
+	for i := range t {
+		if b := &t[i]; b.joined && eligible(b) && (best == nil || b.match > best.match) {
+			best = b
+		}
+	}
+	return best
+}
+
+// chooseEager chooses the first n eager backups. It starts after the primary's own id, so that the primaries of several
+// groups on the same machines choose different ones. It prefers active members to a witness, because an up-to-date
+// active member can take over at once.
+func (t tracker) chooseEager(n int, self ReplicaID, m *Membership) {
+	next := max(0, slices.IndexFunc(t, func(b progress) bool { return b.id > self }))
+	for i := range t {
+		t[i].lazy = true
 	}
 	for _, witness := range []bool{false, true} {
-		for i := range p.backups {
-			b := &p.backups[(max(next, 0)+i)%len(p.backups)]
-			if needed > 0 && b.joined && r.membership.IsWitness(b.id) == witness {
+		for i := range t {
+			if b := &t[(next+i)%len(t)]; n > 0 && b.joined && m.IsWitness(b.id) == witness {
 				b.lazy = false
-				needed--
+				n--
 			}
 		}
 	}
 }
 
-// tickThrift makes all entries due, and notes what is unanswered already: a late backup has none of that sooner.
-func (r *Replica) tickThrift() {
-	p := r.primary
-	p.overdue = 0
-	if len(r.deferred) > 0 {
-		p.overdue = r.deferred[0].first
+// flush makes the delayed entries of all backups due.
+func (t tracker) flush() {
+	for i := range t {
+		t[i].due = true
 	}
-	p.hurry()
-	for i := range p.backups {
-		b := &p.backups[i]
-		b.overdue = 0
-		if len(b.inFlight) > 0 {
-			b.overdue = b.inFlight[0]
+}
+
+// markOverdue records each backup's oldest PREPARE in flight. Call it at each tick, before the lazy backups are sent
+// their entries.
+func (t tracker) markOverdue() {
+	for i := range t {
+		if t[i].overdue = 0; len(t[i].inFlight) > 0 {
+			t[i].overdue = t[i].inFlight[0]
 		}
 	}
 }
 
-// hurry makes the entries for all backups due.
-func (p *primaryState) hurry() {
-	for i := range p.backups {
-		p.backups[i].due = true
-	}
-}
-
-// overtake gives a late backup the place of one that has not answered what this one has, although it had it since
-// before the last tick. Equal backups hardly ever change places: the other one had a lead.
-func (r *Replica) overtake(b *progress) {
-	p := r.primary
-	if !b.lazy {
-		return
-	}
-	p.slowDisk = p.slowDisk || p.overdue > p.durable && b.match >= p.overdue
-	for i := range p.backups {
-		if other := &p.backups[i]; !other.lazy && other.overdue > other.match && b.match >= other.overdue {
-			other.lazy, b.lazy = true, false
+// promote swaps a lazy backup with an eager one whose overdue PREPARE the lazy one has acknowledged first. Equally fast
+// backups rarely swap, because the eager one got that PREPARE before the last tick.
+func (t tracker) promote(lazy *progress) {
+	for i := range t {
+		if eager := &t[i]; !eager.lazy && eager.overdue > eager.match && lazy.match >= eager.overdue {
+			eager.lazy, lazy.lazy = true, false
 			return
 		}
 	}

@@ -2,98 +2,89 @@ package core
 
 import "fmt"
 
-// asked is a read and the round that it waits for.
-type asked struct {
-	token uint64
-	round uint64
-}
-
-// ReadBarrier requests a Read with this token. It is OK at once under a lease, and otherwise after a quorum has
-// confirmed this primary's view in a round of COMMITs that began after the call. The state that the caller then reads
-// includes everything that had been acknowledged to any client before the call: while the quorum was still in this
-// view, or the lease valid, no later primary can have acknowledged anything. Errors are ErrNotPrimary, ErrOverloaded
-// and ErrStopped.
+// ReadBarrier requests a Read with this token. The Read is OK at once under a lease. Otherwise it is OK once a quorum
+// has confirmed this primary's view in a round of COMMITs that started after the call, as with Raft's ReadIndex. The
+// state that the caller then reads includes every operation acknowledged before the call: no later primary can have
+// acknowledged anything while the lease was valid or the quorum was still in this view. Errors are ErrNotPrimary,
+// ErrOverloaded and ErrStopped.
 func (r *Replica) ReadBarrier(view ViewNumber, token uint64) error {
-	if r.failure != nil {
+	switch {
+	case r.failure != nil:
 		return ErrStopped
-	}
-	if r.holdsLease(view) {
+	case r.lease.valid(view, r.now):
 		r.reads = append(r.reads, Read{Token: token, OK: true, Lease: true})
-		return nil
-	}
-	if !r.leadsView(view) {
+	case !r.leadsView(view):
 		return fmt.Errorf("%w: view %d, primary %d", ErrNotPrimary, r.view, r.primaryOf(r.view))
-	}
-	p := r.primary
-	if len(p.asked)+len(p.waiting) >= r.config.ReadsMax {
+	case r.primary.reads.len() >= r.config.ReadsMax:
 		return fmt.Errorf("%w: %d read barriers are pending", ErrOverloaded, r.config.ReadsMax)
+	default:
+		r.primary.reads.add(token)
 	}
-	p.asked = append(p.asked, asked{token: token})
 	return nil
 }
+
+// wantsRound reports whether a read is waiting for a round to start.
+func (p *primaryState) wantsRound() bool { return len(p.reads.queued) > 0 || p.needsRound }
 
 // flushReads starts one round for all reads since the last one.
 func (r *Replica) flushReads() {
 	p := r.primary
-	if len(p.asked) == 0 && !p.needsRound {
+	if !p.wantsRound() {
 		return
 	}
 	p.round++
 	p.needsRound = false
-	for _, a := range p.asked {
-		a.round = p.round
-		p.waiting = append(p.waiting, a)
-	}
-	p.asked = p.asked[:0]
+	p.reads.startRound(p.round)
 	r.sendRound()
 	r.finishReads()
 }
 
-// onCommitOK counts a backup's answer to a round.
-func (r *Replica) onCommitOK(m *Message) {
-	r.backoff.onCommitOK(m)
-	p := r.primary
-	if p == nil || m.View != r.view || m.Round > p.round || m.Op > r.log.last() {
-		return
+// finishReads completes the reads whose round a quorum has responded to.
+func (r *Replica) finishReads() {
+	if p := r.primary; len(p.reads.inFlight) > 0 {
+		confirmed := p.backups.quorumRound(p.round, r.quorum) // rule: ReadRound
+		r.reads = p.reads.complete(confirmed, r.reads)
 	}
-	b := p.backup(m.From)
-	if m.Agree {
-		// This message only asks for a stamp, and does not answer the round: the backup may not hear this primary at
-		// all.
-		r.onClockReading(b, m)
-		return
-	}
-	b.checkpoint, b.diskFull = max(b.checkpoint, m.Kept), m.Full
-	r.recordAck(b, m.Op)
-	if r.primary != p {
-		return // the epoch is over
-	}
-	b.round = max(b.round, m.Round)
-	if m.Lease >= r.config.LeaseDuration {
-		b.leaseRound = max(b.leaseRound, m.Round)
-	}
-	r.sendLost(b, m)
-	r.renewLease()
-	r.finishReads()
-	r.onClockReading(b, m)
 }
 
-// finishReads completes the reads whose round a quorum has answered. Rounds increase, so these are the first ones.
-func (r *Replica) finishReads() {
-	p := r.primary
-	done := 0
-	for _, a := range p.waiting {
-		answered := 1
-		for i := range p.backups {
-			if p.backups[i].round >= a.round {
-				answered++
-			}
-		}
-		if answered < r.quorum { // rule: ReadRound
-			break
-		}
-		r.reads = append(r.reads, Read{Token: a.token, OK: true})
-		done++
+// readQueue holds the read barriers that need a round. Invariant: a read joins the next round, never the one in flight.
+type readQueue struct {
+	queued   []uint64      // the tokens of the reads that wait for the next round
+	inFlight []pendingRead // in ascending order of round
+}
+
+// pendingRead is a read and the round that confirms it.
+type pendingRead struct{ token, round uint64 }
+
+func (q *readQueue) len() int { return len(q.queued) + len(q.inFlight) }
+
+func (q *readQueue) add(token uint64) { q.queued = append(q.queued, token) }
+
+// startRound assigns all queued reads to a new round.
+func (q *readQueue) startRound(round uint64) {
+	for _, token := range q.queued {
+		q.inFlight = append(q.inFlight, pendingRead{token: token, round: round})
 	}
-	p.waiting = p.waiting[done:]
+	q.queued = q.queued[:0]
+}
+
+// complete removes the reads of all rounds up to the confirmed one, and appends them to results.
+func (q *readQueue) complete(confirmed uint64, results []Read) []Read {
+	for len(q.inFlight) > 0 && q.inFlight[0].round <= confirmed {
+		results = append(results, Read{Token: q.inFlight[0].token, OK: true})
+		q.inFlight = q.inFlight[1:]
+	}
+	return results
+}
+
+// fail removes all reads, and appends them to results as failed.
+func (q *readQueue) fail(results []Read) []Read {
+	for _, read := range q.inFlight {
+		results = append(results, Read{Token: read.token})
+	}
+	for _, token := range q.queued {
+		results = append(results, Read{Token: token})
+	}
+	*q = readQueue{}
+	return results
 }

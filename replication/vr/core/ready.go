@@ -212,12 +212,12 @@ func (r *Replica) splitReady(out *Ready) {
 // HasReady reports whether Ready would return anything to do.
 func (r *Replica) HasReady() bool {
 	if r.failure != nil {
-		return len(r.reads) > 0 || len(r.staleness.answered) > 0 || len(r.dropped) > 0 || r.leadership != nil || r.handoverResult != nil || r.reconfigurationResult != nil
+		return len(r.reads) > 0 || len(r.staleness.results) > 0 || len(r.dropped) > 0 || r.leadership != nil || r.handoverResult != nil || r.reconfigurationResult != nil
 	}
 	return len(r.out) > 0 || r.stateChanged() || r.logChanged() || r.commitHint.due ||
-		r.commit > r.applied || len(r.reads) > 0 || len(r.staleness.answered) > 0 || len(r.dropped) > 0 || r.leadership != nil || r.fetch != nil ||
+		r.commit > r.applied || len(r.reads) > 0 || len(r.staleness.results) > 0 || len(r.dropped) > 0 || r.leadership != nil || r.fetch != nil ||
 		r.handoverResult != nil || r.reconfigurationResult != nil || r.enteredEpoch != nil ||
-		r.primary != nil && !r.primary.steppedDown && (len(r.primary.asked) > 0 || r.primary.needsRound || r.hasPrepareToSend())
+		r.primary != nil && !r.primary.steppedDown && (r.primary.wantsRound() || r.hasPrepareToSend())
 }
 
 // hasPrepareToSend reports whether any backup can be sent a PREPARE.
@@ -239,7 +239,7 @@ func (r *Replica) stateChanged() bool {
 func (r *Replica) Ready() Ready {
 	if r.failure != nil {
 		ready := Ready{
-			Reads: r.reads, StaleReads: r.staleness.answered, Dropped: r.dropped, Leadership: r.leadership, Handover: r.handoverResult,
+			Reads: r.reads, StaleReads: r.staleness.results, Dropped: r.dropped, Leadership: r.leadership, Handover: r.handoverResult,
 			Reconfiguration: r.reconfigurationResult,
 		}
 		r.readyPending, r.readySyncs, r.readyCommit = true, false, r.applied
@@ -247,7 +247,7 @@ func (r *Replica) Ready() Ready {
 	}
 	r.flushPrimary()
 	ready := Ready{
-		Messages: r.out, FetchCheckpoint: r.fetch, Reads: r.reads, StaleReads: r.staleness.answered, Dropped: r.dropped, Leadership: r.leadership,
+		Messages: r.out, FetchCheckpoint: r.fetch, Reads: r.reads, StaleReads: r.staleness.results, Dropped: r.dropped, Leadership: r.leadership,
 		Handover:        r.handoverResult,
 		Reconfiguration: r.reconfigurationResult, Membership: r.enteredEpoch,
 	}
@@ -303,7 +303,7 @@ func (r *Replica) advance() {
 	clear(r.out) // release what the messages refer to; the slice is reused
 	r.out = r.out[:0]
 	r.reads, r.dropped, r.leadership, r.fetch, r.truncateBelow, r.handoverResult = nil, nil, nil, nil, 0, nil
-	r.reconfigurationResult, r.enteredEpoch, r.staleness.answered = nil, nil, nil
+	r.reconfigurationResult, r.enteredEpoch, r.staleness.results = nil, nil, nil
 	r.applied = r.readyCommit
 	if r.failure != nil {
 		return
@@ -315,7 +315,7 @@ func (r *Replica) advance() {
 		r.primary.durable = r.durableOp()
 		r.maybeCommit()
 	}
-	r.answerStaleReads()
+	r.finishStaleReads()
 	r.advanceHandover()
 	r.checkInvariants()
 }
@@ -395,7 +395,7 @@ func (r *Replica) Durable(number uint64) {
 		r.primary.durable = r.durableOp()
 		r.maybeCommit()
 	}
-	r.answerStaleReads()
+	r.finishStaleReads()
 	r.advanceHandover()
 	r.checkInvariants()
 }

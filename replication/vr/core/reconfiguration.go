@@ -177,7 +177,7 @@ func (r *Replica) memberProgress(id ReplicaID) (bool, OpNumber) {
 	if id == r.config.Self {
 		return true, r.log.last()
 	}
-	if b := r.primary.backup(id); b != nil {
+	if b := r.primary.backups.get(id); b != nil {
 		return b.joined && b.idleTicks < r.config.ViewChangeTicksMin, b.match
 	}
 	return false, 0
@@ -310,7 +310,7 @@ func (r *Replica) leaveEpoch() {
 	}
 	r.viewChange, r.transfer, r.probe, r.recovery, r.committedFetch, r.departure = nil, nil, nil, nil, nil, nil
 	r.farViews, r.offloadedView = map[ReplicaID]ViewNumber{}, 0
-	r.leaveLeases()
+	r.clearLeases()
 }
 
 // assumeRole starts this replica's role in an epoch that it has just entered: member, learner or removed member.

@@ -48,8 +48,11 @@ type Replica struct {
 	recovery   *recovery     // while status is recovering
 	primary    *primaryState // while this replica is primary and status is normal
 	handover   *handoverState
-	leasing    leasing
-	staleness  staleness
+
+	now       uint64 // the clock reading of the last SetTime
+	lease     primaryLease
+	grant     leaseGrant
+	staleness stalenessTracker
 
 	// newerEpoch is a later epoch that this replica has heard of, but whose RECONFIGURATION it lacks. Epoch 0 means
 	// none.
@@ -102,7 +105,7 @@ func New(config Config, restored Restored) (*Replica, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
-	r := &Replica{config: config.withDefaults(), farViews: map[ReplicaID]ViewNumber{}}
+	r := &Replica{config: config.withDefaults(), now: config.Now, farViews: map[ReplicaID]ViewNumber{}}
 	if err := r.restoreEpoch(restored); err != nil {
 		return nil, err
 	}
@@ -120,7 +123,7 @@ func New(config Config, restored Restored) (*Replica, error) {
 	r.commitMax, r.applied, r.installedOp = r.commit, r.checkpoint.Op, r.checkpoint.Op
 	r.commitHint.stored = restored.HardState.Commit
 	r.skipApplying()
-	r.startLeases()
+	r.assumeGrant()
 	r.contactsChanged = false // the driver calls Contacts itself at startup
 	if r.isJoining() && len(r.learnSources()) == 0 {
 		return nil, fmt.Errorf("%w: the only replica of its group cannot rejoin as a later incarnation: no other replica has its log", ErrRestored)
@@ -344,15 +347,7 @@ type ProtocolState struct {
 
 // ProtocolState returns the replica's protocol state.
 func (r *Replica) ProtocolState() ProtocolState {
-	return ProtocolState{Status: r.status, Epoch: r.membership.Epoch, View: r.view, Awaited: r.awaitedView()}
-}
-
-// awaitedView returns a later view that a lease keeps this replica from joining, or 0.
-func (r *Replica) awaitedView() ViewNumber {
-	if r.leasing.awaited > r.view {
-		return r.leasing.awaited
-	}
-	return 0
+	return ProtocolState{Status: r.status, Epoch: r.membership.Epoch, View: r.view, Awaited: r.grant.awaitedAfter(r.view)}
 }
 
 // Status describes the replica.
@@ -368,7 +363,7 @@ func (r *Replica) Describe(status *ReplicaStatus) {
 	status.View, status.LastNormalView, status.Primary = r.view, r.lastNormalView, r.primaryOf(r.view)
 	status.Op, status.Commit, status.Applied = r.log.last(), r.commit, r.applied
 	status.FirstRetained, status.Checkpoint = r.log.base.Op+1, r.checkpoint
-	status.Leading, status.Transferring, status.Awaited = r.leads, r.transfer != nil, r.awaitedView()
+	status.Leading, status.Transferring, status.Awaited = r.leads, r.transfer != nil, r.grant.awaitedAfter(r.view)
 	status.HandingOver, status.Successor = r.handover != nil, 0
 	if h := r.handover; h != nil && h.view > 0 {
 		status.Successor = h.to

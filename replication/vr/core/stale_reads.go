@@ -1,100 +1,50 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
 )
 
-// Any replica can answer a stale read from its own state, together with an upper bound on the age of that state.
-// Stale reads are not in the paper (docs/PAPER.md). Clocks of different replicas are never compared:
+// Any active replica can serve a stale read from its own state, with an upper bound on the age of that state. Stale
+// reads are not in the paper (docs/PAPER.md). Clocks of different replicas are never compared.
 //
-// A backup puts a stamp, the time on its own clock, into each COMMITOK. The primary keeps it until it knows that it
-// was still the primary at some moment after the stamp arrived: by a round that began after that and was answered by
-// a quorum, or by a lease. From then on it returns the newest such stamp in each COMMIT to that backup, together with
-// the commit-number C. Then everything that had been acknowledged to any client before the backup's clock showed the
-// stamp is at or below C:
+// A backup puts a reading of its own clock into each COMMITOK. The primary keeps the reading until it has confirmed
+// that it was still primary at some moment after the reading arrived: by a lease, or by a quorum's response to a round
+// that started later. From then on, each COMMIT to that backup echoes the newest confirmed reading, along with the
+// commit-number C. Every operation acknowledged before the backup's clock showed that reading is at or below C:
 //
-//   - In later views and epochs nothing had been acknowledged at that moment, since a quorum was still in this view
-//     or the lease was valid. The proof is that of ReadBarrier.
-//   - In this view only the primary acknowledges, and only what it has committed. Its commit-number never decreases.
-//   - Everything acknowledged in earlier views is in the log that this view inherited, and a leading primary has
-//     committed all of that.
+//   - Later views and epochs had acknowledged nothing at that moment, because the lease was valid or a quorum was still
+//     in this view. The argument is that of ReadBarrier.
+//   - In this view only the primary acknowledges operations, and only committed ones. Its commit-number never
+//     decreases.
+//   - Operations acknowledged in earlier views are in the inherited log, which a leading primary has committed.
 //
-// This remains true for all that happens later to the message, the view, the epoch and the primary: a late or repeated
-// COMMIT is less useful, but never wrong. Once this replica has applied everything up to C, its state is as of the
-// stamp. The age is the time from the stamp to the call by this replica's own clock, increased by as much as another
-// clock may be faster.
+// This stays true whatever happens later to the message, the view, the epoch or the primary: a late or duplicate COMMIT
+// is less useful, but never wrong. Once the backup has applied C, its state is as of the reading. The age of the state
+// is the time from the reading to the call by the backup's own clock, plus a margin for faster clocks. A reading is
+// valid only for its own clock, and a restarted replica has a new clock.
 //
-// A stamp belongs to one clock: a restarted replica has another clock, which may show anything.
-//
-// A clock may show the same time twice, so a time read before a call says nothing about what happened just before the
-// call. So a read needs either a stamp later than the time of its call less its bound, or a stamp of its own.
-// Questions to the primary, and rounds that a primary begins, use a new stamp that was not used before; all other
-// stamps are the time on the clock less 1.
+// A clock may return the same time twice, so a reading equal to the time of a call may have been taken before the call.
+// A read therefore needs either a reading later than its call minus its bound, or a reading reserved for it. A reserved
+// reading is the current time, and is used only once, for an echo request or a primary's round. An ordinary reading is
+// the current time minus 1.
 
-// staleness is what a replica knows about the age of its own state.
-type staleness struct {
-	// asOf, if known: everything acknowledged before the clock showed this time is applied.
-	known bool
-	asOf  uint64
-	// heard are later ones that are not completely applied yet, in ascending order.
-	heard []heardCommit
-	// waiting are the reads, ascending by token; live of them have not been given up. A stamp later than needed is
-	// enough for all of them.
-	waiting []staleRead
-	live    int
-	needed  uint64
-	// askedAt is the last stamp that was made for reads; asking: a backup has sent it to the primary, this many ticks
-	// ago.
-	askedAt uint64
-	asking  bool
-	ticks   int
-	// answered is for the next Ready.
-	answered []StaleRead
-}
-
-// heardCommit: everything acknowledged before the clock showed stamp is at or below commit.
-type heardCommit struct {
-	stamp  uint64
-	commit OpNumber
-}
-
-// heardMax bounds the commit-numbers that wait to be applied. When it is reached, the newest replaces the previous
-// one.
-const heardMax = 16
-
-// staleRead is a read that waits until the state is as of a time later than after.
-type staleRead struct {
-	token, called, after uint64
-	over                 bool // it was given up
-}
-
-// StaleRead is the answer to a ReadStale.
+// StaleRead is the result of a ReadStale.
 type StaleRead struct {
 	Token uint64
-	// OK: everything that had been acknowledged to any client more than Age before the call of ReadStale was applied
-	// when this Ready was made. Otherwise the read was given up, and Age is the age of the state at that time.
+	// OK means that every operation acknowledged more than Age before the call had been applied when this Ready was
+	// made. Otherwise the read was cancelled, and Age is the age of the state at that time.
 	OK bool
-	// Age is in the unit of SetTime, as measured by the fastest clock of the group; math.MaxUint64: not known.
+	// Age is in the unit of SetTime, as measured by the fastest clock of the group. math.MaxUint64 means unknown.
 	Age uint64
 }
 
-// clockReading is a time on one of a backup's clocks. A round confirms it if the round's number is at least before.
-type clockReading struct{ time, clock, before uint64 }
-
-// covers reports whether a backup that gets this stamp back no longer needs the other one.
-func (s clockReading) covers(other clockReading) bool {
-	return s.clock == other.clock && s.time >= other.time
-}
-
-// stampsMax bounds the unconfirmed stamps of one backup: one for each round in progress.
-const stampsMax = 4
-
-// ClockMargin is by how many thousandths a clock may be slower than another one.
+// ClockMargin bounds clock drift: no clock of the group is slower than another by more than this many thousandths.
 type ClockMargin uint64
 
-// clockMarginMax is below 1000, so that a clock still counts for something.
+// clockMarginMax is below 1000, which would allow a clock to stand still.
 const clockMarginMax = 900
 
 // Longest returns the longest time that any clock of the group may measure when one of them measures elapsed.
@@ -113,38 +63,26 @@ func (m ClockMargin) Shortest(elapsed uint64) uint64 {
 // the group.
 func (m ClockMargin) Within(elapsed, atMost uint64) bool { return elapsed < m.Shortest(atMost) }
 
-// ReadStale requests a StaleRead with this token, which must be larger than any before. It is OK as soon as
-// everything is applied here that had been acknowledged to any client more than atMost before the call. Every replica
-// accepts it; a backup asks the primary if necessary. Errors are ErrOverloaded, ErrWitness and ErrStopped.
+// ReadStale requests a StaleRead with this token, which must be larger than all earlier tokens. The read is OK as soon
+// as this replica has applied every operation acknowledged more than atMost before the call. A backup contacts the
+// primary if necessary. Errors are ErrOverloaded, ErrWitness and ErrStopped.
 func (r *Replica) ReadStale(token, atMost uint64) error {
 	switch {
 	case r.failure != nil:
 		return ErrStopped
 	case r.config.Witness:
 		return ErrWitness
-	}
-	s, now := &r.staleness, r.leasing.now
-	if len(s.waiting) >= r.config.ReadsMax {
-		s.waiting = slices.DeleteFunc(s.waiting, func(read staleRead) bool { return read.over })
-	}
-	if len(s.waiting) >= r.config.ReadsMax {
+	case r.staleness.full(r.config.ReadsMax):
 		return fmt.Errorf("%w: %d stale reads are pending", ErrOverloaded, r.config.ReadsMax)
 	}
-	read := staleRead{token: token, called: now}
-	if reach := r.clockMargin().Shortest(atMost); reach < now {
-		read.after = now - reach
-	}
+	read := staleRead{token: token, called: r.now, after: r.now - min(r.now, r.clockMargin().Shortest(atMost))}
 	if r.isCertainlyPrimary() {
-		r.hear(now, r.commit)
-		read.after = min(read.after, max(now, 1)-1)
+		r.recordFreshness(r.now, r.commit)
+		read.after = min(read.after, ordinaryReading(r.now))
 	}
-	if s.known && s.asOf > read.after {
-		r.answerStale(read)
+	if waits := r.staleness.add(read, r.clockMargin()); !waits {
 		return nil
 	}
-	s.waiting = append(s.waiting, read)
-	s.live++
-	s.needed = max(s.needed, read.after)
 	if p := r.primary; p != nil {
 		p.needsRound = len(p.backups) > 0
 	}
@@ -152,250 +90,316 @@ func (r *Replica) ReadStale(token, atMost uint64) error {
 	return nil
 }
 
-// isCertainlyPrimary reports whether it is certain that nothing has been acknowledged in a later view until now.
-func (r *Replica) isCertainlyPrimary() bool { return r.holdsLease(r.view) || r.leads && r.quorum == 1 }
+// CancelReadStale cancels a waiting read. Its result is not OK, and has the current age of the state. A completed read
+// is not affected.
+func (r *Replica) CancelReadStale(token uint64) { r.staleness.cancel(token, r.now, r.clockMargin()) }
 
-// CancelReadStale gives up a waiting read: its answer is not OK, and has the present age. A read that has been
-// answered is not affected.
-func (r *Replica) CancelReadStale(token uint64) {
-	s := &r.staleness
-	at, found := slices.BinarySearchFunc(s.waiting, token, func(read staleRead, token uint64) int {
-		if read.token < token {
-			return -1
-		}
-		return int(min(read.token-token, 1))
-	})
-	if !found || s.waiting[at].over {
-		return
-	}
-	s.waiting[at].over = true
-	s.live--
-	age := uint64(math.MaxUint64)
-	if s.known {
-		age = r.clockMargin().Longest(r.leasing.now - s.asOf)
-	}
-	s.answered = append(s.answered, StaleRead{Token: token, Age: age})
-}
-
-// AsOf returns a time on this replica's clock such that everything acknowledged to any client before it is applied
-// here; false: not known.
+// AsOf returns a time on this replica's clock such that every operation acknowledged before it is applied here. It
+// returns false if no such time is known.
 func (r *Replica) AsOf() (uint64, bool) { return r.staleness.asOf, r.staleness.known }
+
+// isCertainlyPrimary reports whether no later view can have acknowledged anything yet.
+func (r *Replica) isCertainlyPrimary() bool { return r.HoldsLease() || r.leads && r.quorum == 1 }
 
 func (r *Replica) clockMargin() ClockMargin {
 	return r.config.ClockMargin // rule: StaleMargin
 }
 
-// hear records that everything acknowledged before the clock showed a stamp is at or below commit.
-func (r *Replica) hear(stamp uint64, commit OpNumber) {
-	s := &r.staleness
-	last := len(s.heard) - 1
-	switch {
-	case s.known && stamp <= s.asOf, last >= 0 && stamp <= s.heard[last].stamp:
-		return // late or repeated
-	case last >= 0 && (s.heard[last].commit >= commit || len(s.heard) == heardMax):
-		s.heard[last] = heardCommit{stamp: stamp, commit: max(commit, s.heard[last].commit)}
-	default:
-		s.heard = append(s.heard, heardCommit{stamp: stamp, commit: commit})
+// recordFreshness records that every operation acknowledged before a clock reading is at or below commit.
+func (r *Replica) recordFreshness(reading uint64, commit OpNumber) {
+	if r.staleness.record(reading, commit) {
+		r.finishStaleReads()
 	}
-	r.answerStaleReads()
 }
 
-// answerStaleReads answers the waiting reads for which the applied state is new enough.
-func (r *Replica) answerStaleReads() {
-	s := &r.staleness
-	applied, n := r.applied, 0 // rule: StaleApplied
-	for n < len(s.heard) && s.heard[n].commit <= applied {
-		s.known, s.asOf = true, s.heard[n].stamp
-		n++
+// finishStaleReads completes the waiting reads for which the applied state is fresh enough.
+func (r *Replica) finishStaleReads() {
+	r.staleness.advance(r.applied, r.clockMargin()) // rule: StaleApplied
+}
+
+// requestEcho makes a backup request the echo of a new clock reading, if a waiting read needs one.
+func (r *Replica) requestEcho() {
+	if r.primary == nil && r.status == StatusNormal && r.view > 0 && r.isMember && r.staleness.startRequest(r.now) {
+		r.send(r.primaryOf(r.view), Message{Kind: KindCommitOK, Stamp: r.now, Clock: r.config.Clock, Agree: true})
 	}
-	if n == 0 {
+}
+
+// tickStale retries an echo request: the message may have been lost, or the view may have changed.
+func (r *Replica) tickStale() {
+	r.staleness.tick(r.config.ResendTicks)
+	r.requestEcho()
+}
+
+// onEcho handles the echo of this backup's clock reading in a COMMIT.
+func (r *Replica) onEcho(m *Message) {
+	if r.config.Witness || m.Stamp == 0 || m.Clock != r.config.Clock || m.Stamp > r.now { // rule: StaleClock
 		return
 	}
-	s.heard = slices.Delete(s.heard, 0, n)
-	if len(s.waiting) == 0 {
+	r.staleness.finishRequest(m.Stamp)
+	r.recordFreshness(m.Stamp, m.Commit) // rule: StaleFromStamp
+	r.requestEcho()
+}
+
+// recordOwnReading records the primary's clock reading at the start of a round.
+func (r *Replica) recordOwnReading() {
+	own := clockReading{time: ordinaryReading(r.now), round: r.primary.round}
+	if r.staleness.reserve(r.now) {
+		own.time = r.now
+	}
+	r.primary.readings.add(own)
+}
+
+// onClockReading records the clock reading in a backup's COMMITOK. It then sends the requested echoes that are
+// confirmed, and schedules a round for the others.
+func (r *Replica) onClockReading(from *progress, m *Message) {
+	p := r.primary
+	if p.steppedDown {
+		return
+	}
+	from.echo.record(clockReading{time: m.Stamp, clock: m.Clock, round: p.round + 1}, m.Agree) // rule: StaleRound
+	r.confirmReadings()
+	for i := range p.backups {
+		if b := &p.backups[i]; b.echo.due() {
+			r.sendCommit(b, p.round, 0)
+		} else if b.echo.wanted && p.round < b.echo.requested.round {
+			p.needsRound = true
+		}
+	}
+}
+
+// confirmReadings confirms the clock readings that arrived before a moment at which this replica was certainly the
+// primary: now, under a lease, and otherwise the start of the last round that a quorum has responded to.
+func (r *Replica) confirmReadings() {
+	p := r.primary
+	if !r.leads { // rule: StaleLeads
+		return
+	}
+	confirmed := p.round + 1
+	if !r.isCertainlyPrimary() { // rule: StaleConfirmed
+		confirmed = p.backups.quorumRound(p.round, r.quorum)
+	}
+	if own := p.readings.confirm(confirmed); own.time > 0 {
+		r.recordFreshness(own.time, r.commit)
+	}
+	for i := range p.backups {
+		p.backups[i].echo.confirm(confirmed)
+	}
+}
+
+// ordinaryReading returns a clock reading that is not reserved for any read. 0 means none.
+func ordinaryReading(now uint64) uint64 { return max(now, 1) - 1 }
+
+// stalenessTracker knows how fresh a replica's state is, and holds the stale reads that wait for a fresher one. All
+// times are readings of the replica's own clock.
+type stalenessTracker struct {
+	// If known is set, every operation acknowledged before asOf is applied.
+	known bool
+	asOf  uint64
+	// unapplied are later bounds whose commit-numbers are not applied yet, in ascending order.
+	unapplied []freshnessBound
+	// waiting are the reads in ascending order of token, and live counts those that are not cancelled. A reading after
+	// needed satisfies all of them.
+	waiting []staleRead
+	live    int
+	needed  uint64
+	// reserved is the last reserved reading. requesting means that an echo request was sent requestTicks ago.
+	reserved     uint64
+	requesting   bool
+	requestTicks int
+	// results go into the next Ready.
+	results []StaleRead
+}
+
+// freshnessBound says that every operation acknowledged before a clock reading is at or below commit.
+type freshnessBound struct {
+	reading uint64
+	commit  OpNumber
+}
+
+// unappliedMax bounds stalenessTracker.unapplied. At the limit, a new bound replaces the newest one.
+const unappliedMax = 16
+
+// staleRead is a read that needs the state as of a time later than after.
+type staleRead struct {
+	token, called, after uint64
+	cancelled            bool
+}
+
+// full reports whether limit reads are waiting. It removes cancelled reads if necessary.
+func (s *stalenessTracker) full(limit int) bool {
+	if len(s.waiting) >= limit {
+		s.waiting = slices.DeleteFunc(s.waiting, func(read staleRead) bool { return read.cancelled })
+	}
+	return len(s.waiting) >= limit
+}
+
+// add completes a read if the state is fresh enough, and otherwise queues it.
+func (s *stalenessTracker) add(read staleRead, margin ClockMargin) (waits bool) {
+	if s.known && s.asOf > read.after {
+		s.complete(read, margin)
+		return false
+	}
+	s.waiting = append(s.waiting, read)
+	s.live++
+	s.needed = max(s.needed, read.after)
+	return true
+}
+
+// complete adds the result of a satisfied read. A state that is newer than the call has age 0.
+func (s *stalenessTracker) complete(read staleRead, margin ClockMargin) {
+	age := margin.Longest(read.called - min(read.called, s.asOf))
+	s.results = append(s.results, StaleRead{Token: read.token, OK: true, Age: age})
+}
+
+// cancel fails a waiting read with the current age of the state.
+func (s *stalenessTracker) cancel(token, now uint64, margin ClockMargin) {
+	at, found := slices.BinarySearchFunc(s.waiting, token, func(read staleRead, token uint64) int { return cmp.Compare(read.token, token) })
+	if !found || s.waiting[at].cancelled {
+		return
+	}
+	s.waiting[at].cancelled = true
+	s.live--
+	age := uint64(math.MaxUint64)
+	if s.known {
+		age = margin.Longest(now - s.asOf)
+	}
+	s.results = append(s.results, StaleRead{Token: token, Age: age})
+}
+
+// record adds a bound. It returns false for a late or duplicate one.
+func (s *stalenessTracker) record(reading uint64, commit OpNumber) bool {
+	switch last := len(s.unapplied) - 1; {
+	case s.known && reading <= s.asOf, last >= 0 && reading <= s.unapplied[last].reading:
+		return false
+	case last >= 0 && (s.unapplied[last].commit >= commit || len(s.unapplied) == unappliedMax):
+		s.unapplied[last] = freshnessBound{reading: reading, commit: max(commit, s.unapplied[last].commit)}
+	default:
+		s.unapplied = append(s.unapplied, freshnessBound{reading: reading, commit: commit})
+	}
+	return true
+}
+
+// advance moves asOf to the newest bound that is applied, and completes the reads that it satisfies.
+func (s *stalenessTracker) advance(applied OpNumber, margin ClockMargin) {
+	n := 0
+	for n < len(s.unapplied) && s.unapplied[n].commit <= applied {
+		s.known, s.asOf = true, s.unapplied[n].reading
+		n++
+	}
+	s.unapplied = slices.Delete(s.unapplied, 0, n)
+	if n == 0 || len(s.waiting) == 0 {
 		return
 	}
 	s.needed = 0
 	s.waiting = slices.DeleteFunc(s.waiting, func(read staleRead) bool {
-		if !read.over && s.asOf > read.after {
-			r.answerStale(read)
+		if !read.cancelled && s.asOf > read.after {
+			s.complete(read, margin)
 			s.live--
 			return true
 		}
 		s.needed = max(s.needed, read.after)
-		return read.over
+		return read.cancelled
 	})
 }
 
-// answerStale answers a read for which the state is new enough. If the state is newer than the call, its age is 0.
-func (r *Replica) answerStale(read staleRead) {
-	s := &r.staleness
-	response := StaleRead{Token: read.token, OK: true}
-	if read.called > s.asOf {
-		response.Age = r.clockMargin().Longest(read.called - s.asOf)
-	}
-	s.answered = append(s.answered, response)
-}
-
-// requestEcho asks the primary for a later stamp, if a read needs one and none has been asked for.
-func (r *Replica) requestEcho() {
-	s := &r.staleness
-	if s.asking || r.primary != nil || r.status != StatusNormal || r.view == 0 || !r.isMember {
-		return
-	}
-	if last := len(s.heard) - 1; last >= 0 && s.heard[last].stamp > s.needed {
-		return // it has arrived, and only has to be applied
-	}
-	if !r.reserveReading() {
-		return
-	}
-	s.asking, s.ticks = true, 0
-	r.send(r.primaryOf(r.view), Message{Kind: KindCommitOK, Stamp: s.askedAt, Clock: r.config.Clock, Agree: true})
-}
-
-// reserveReading makes the time on the clock the stamp for all waiting reads, unless there are none or that stamp has been
-// used.
-func (r *Replica) reserveReading() bool {
-	s, now := &r.staleness, r.leasing.now
-	if s.live == 0 || now <= s.askedAt {
+// reserve reserves the reading now for all waiting reads. It returns false if none waits or that reading is used.
+func (s *stalenessTracker) reserve(now uint64) bool {
+	if s.live == 0 || now <= s.reserved {
 		return false
 	}
-	s.askedAt, s.needed = now, min(s.needed, now-1)
+	s.reserved, s.needed = now, min(s.needed, now-1)
 	for i := range s.waiting {
 		s.waiting[i].after = min(s.waiting[i].after, now-1)
 	}
 	return true
 }
 
-// ordinaryReading returns a stamp that was not made for a read; 0: none.
-func (r *Replica) ordinaryReading() uint64 { return max(r.leasing.now, 1) - 1 }
-
-// stampRound records when this primary began a round.
-func (r *Replica) stampRound() {
-	p := r.primary
-	own := clockReading{time: r.ordinaryReading(), before: p.round}
-	if r.reserveReading() {
-		own.time = r.staleness.askedAt
+// startRequest reports whether to request an echo of the reading now, and records the request if so.
+func (s *stalenessTracker) startRequest(now uint64) bool {
+	last := len(s.unapplied) - 1
+	onlyUnapplied := last >= 0 && s.unapplied[last].reading > s.needed
+	if s.requesting || onlyUnapplied || !s.reserve(now) {
+		return false
 	}
-	p.readings = keepStamp(p.readings, own)
+	s.requesting, s.requestTicks = true, 0
+	return true
 }
 
-// tickStale repeats an unanswered question: the message may have been lost, or the view may have changed.
-func (r *Replica) tickStale() {
-	s := &r.staleness
-	if s.ticks++; s.ticks >= r.config.ResendTicks {
-		s.asking = false
-	}
-	r.requestEcho()
+// finishRequest ends the pending request if an echo covers it.
+func (s *stalenessTracker) finishRequest(echo uint64) {
+	s.requesting = s.requesting && echo < s.reserved
 }
 
-// onEcho handles a stamp of this replica's own that a COMMIT has returned.
-func (r *Replica) onEcho(m *Message) {
-	s, now := &r.staleness, r.leasing.now
-	if r.config.Witness || m.Stamp == 0 || m.Clock != r.config.Clock || m.Stamp > now { // rule: StaleClock
-		return
-	}
-	if m.Stamp >= s.askedAt {
-		s.asking = false
-	}
-	r.hear(m.Stamp, m.Commit) // rule: StaleFromStamp
-	r.requestEcho()
+// tick times out the pending request.
+func (s *stalenessTracker) tick(timeout int) {
+	s.requestTicks++
+	s.requesting = s.requesting && s.requestTicks < timeout
 }
 
-// onClockReading keeps a backup's stamp until it is confirmed. A backup that asks for its stamp gets it as soon as it is
-// confirmed.
-func (r *Replica) onClockReading(b *progress, m *Message) {
-	p := r.primary
-	if p.steppedDown {
-		return
-	}
-	taken := clockReading{time: m.Stamp, clock: m.Clock, before: p.round + 1} // rule: StaleRound
-	if taken.time > 0 && !b.echo.covers(taken) {
-		b.stamps = keepStamp(b.stamps, taken)
-	}
-	if m.Agree && taken.time > 0 && !(b.asks && b.asked.covers(taken)) {
-		b.asked, b.asks = taken, true
-	}
-	r.confirmReadings()
-	for i := range p.backups {
-		b := &p.backups[i]
-		switch {
-		case !b.asks:
-		case b.echo.covers(b.asked):
-			r.sendCommit(b, p.round, 0)
-		case p.round < b.asked.before:
-			p.needsRound = true // no round has begun since
-		}
-	}
+// clockReading is a time on one clock, as recorded by the primary. round is the first round that can confirm it.
+type clockReading struct{ time, clock, round uint64 }
+
+// covers reports whether the echo of c makes an echo of other unnecessary.
+func (c clockReading) covers(other clockReading) bool {
+	return c.clock == other.clock && c.time >= other.time
 }
 
-// keepStamp adds a stamp, and keeps only the newest one for each round that may confirm it.
-func keepStamp(stamps []clockReading, taken clockReading) []clockReading {
-	last := len(stamps) - 1
-	switch {
-	case last >= 0 && stamps[last].covers(taken):
-	case last >= 0 && (stamps[last].before == taken.before || len(stamps) == stampsMax):
-		stamps[last] = taken
+// readingQueue has the unconfirmed clock readings of one replica: the newest for each round in flight.
+type readingQueue []clockReading
+
+// readingsMax bounds a readingQueue. At the limit, a new reading replaces the newest one.
+const readingsMax = 4
+
+func (q *readingQueue) add(reading clockReading) {
+	switch readings, last := *q, len(*q)-1; {
+	case last >= 0 && readings[last].covers(reading):
+	case last >= 0 && (readings[last].round == reading.round || len(readings) == readingsMax):
+		readings[last] = reading
 	default:
-		stamps = append(stamps, taken)
-	}
-	return stamps
-}
-
-// confirmReadings finds the stamps that arrived before a moment at which this replica was certainly the primary: before
-// the beginning of a round that a quorum has answered, or under a lease.
-func (r *Replica) confirmReadings() {
-	p := r.primary
-	if !r.leads { // rule: StaleLeads
-		return
-	}
-	answered := p.round + 1
-	if !r.isCertainlyPrimary() { // rule: StaleConfirmed
-		answered = r.answeredRound()
-	}
-	var own clockReading
-	if own, p.readings = lastConfirmed(p.readings, answered); own.time > 0 {
-		r.hear(own.time, r.commit)
-	}
-	for i := range p.backups {
-		b := &p.backups[i]
-		var confirmed clockReading
-		if confirmed, b.stamps = lastConfirmed(b.stamps, answered); confirmed.time > 0 {
-			b.echo = confirmed
-		}
+		*q = append(readings, reading)
 	}
 }
 
-// lastConfirmed removes the stamps that a round confirms, and returns the newest of them.
-func lastConfirmed(stamps []clockReading, answered uint64) (newest clockReading, rest []clockReading) {
+// confirm removes the readings that a round confirms, and returns the newest of them or the zero value.
+func (q *readingQueue) confirm(round uint64) (newest clockReading) {
 	n := 0
-	for n < len(stamps) && stamps[n].before <= answered {
-		newest = stamps[n]
+	for n < len(*q) && (*q)[n].round <= round {
+		newest = (*q)[n]
 		n++
 	}
-	return newest, slices.Delete(stamps, 0, n)
+	*q = slices.Delete(*q, 0, n)
+	return newest
 }
 
-// answeredRound returns the last round that a quorum has answered, counting this replica.
-func (r *Replica) answeredRound() uint64 {
-	p := r.primary
-	var buffer [MembersMax]uint64
-	rounds := append(buffer[:0], p.round)
-	for i := range p.backups {
-		rounds = append(rounds, p.backups[i].round)
-	}
-	slices.Sort(rounds)
-	return rounds[len(rounds)-r.quorum]
+// echoState is the primary's record of one backup's clock readings.
+type echoState struct {
+	pending readingQueue
+	// confirmed is the newest confirmed reading, which every COMMIT echoes.
+	confirmed clockReading
+	// wanted means that the backup is waiting for an echo that covers requested.
+	wanted    bool
+	requested clockReading
 }
 
-// sendCommit sends a COMMIT to one backup, with its newest confirmed stamp. If the backup asked for that, readers wait
-// there until everything committed is applied, so its entries do not wait either.
-func (r *Replica) sendCommit(b *progress, round, lease uint64) {
-	if b.asks && b.echo.covers(b.asked) {
-		b.asks, b.due = false, true
+// record adds a reading. requested means that the backup wants its echo as soon as possible.
+func (e *echoState) record(reading clockReading, requested bool) {
+	if reading.time == 0 {
+		return
 	}
-	r.send(b.id, Message{
-		Kind: KindCommit, Op: r.log.last(), Commit: r.commit, Kept: min(r.floor, r.commit), Round: round, Lease: lease,
-		Stamp: b.echo.time, Clock: b.echo.clock, Agree: r.isOnItsWay(b),
-	})
+	if !e.confirmed.covers(reading) {
+		e.pending.add(reading)
+	}
+	if requested && !(e.wanted && e.requested.covers(reading)) {
+		e.requested, e.wanted = reading, true
+	}
 }
+
+// confirm confirms the readings that arrived before a round started.
+func (e *echoState) confirm(round uint64) {
+	if newest := e.pending.confirm(round); newest.time > 0 {
+		e.confirmed = newest
+	}
+}
+
+// due reports whether a requested echo can be sent.
+func (e *echoState) due() bool { return e.wanted && e.confirmed.covers(e.requested) }

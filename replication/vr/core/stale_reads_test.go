@@ -152,7 +152,7 @@ func TestEchoesTakeEffectInOrder(t *testing.T) {
 	for op := OpNumber(1); op <= 20; op++ {
 		b.step(echo(5000+uint64(op), op))
 	}
-	require.Len(t, b.staleness.heard, heardMax)
+	require.Len(t, b.staleness.unapplied, unappliedMax)
 	at := func(op OpNumber) uint64 {
 		b.step(suffix(KindPrepare, 2, 1, log[:op], b.Status().Op+1))
 		asOf, _ := b.AsOf()
@@ -305,17 +305,65 @@ func TestOnlyALeadingPrimaryConfirmsReadings(t *testing.T) {
 
 // A late reading does not replace a newer one. Readings of different clocks are not compared.
 func TestReadingQueueKeepsTheNewestPerRound(t *testing.T) {
-	var stamps []clockReading
-	for _, taken := range []clockReading{{5, 1, 1}, {4, 1, 1}, {6, 1, 1}, {7, 1, 2}, {3, 2, 2}, {8, 2, 3}, {9, 2, 4}, {10, 2, 5}} {
-		stamps = keepStamp(stamps, taken)
+	var q readingQueue
+	for _, reading := range []clockReading{{5, 1, 1}, {4, 1, 1}, {6, 1, 1}, {7, 1, 2}, {3, 2, 2}, {8, 2, 3}, {9, 2, 4}, {10, 2, 5}} {
+		q.add(reading)
 	}
-	require.Equal(t, []clockReading{{6, 1, 1}, {3, 2, 2}, {8, 2, 3}, {10, 2, 5}}, stamps)
-	newest, rest := lastConfirmed(stamps, 3)
-	require.Equal(t, clockReading{8, 2, 3}, newest)
-	require.Equal(t, []clockReading{{10, 2, 5}}, rest)
-	newest, rest = lastConfirmed(rest, 4)
-	require.Zero(t, newest)
-	require.Len(t, rest, 1)
+	require.Equal(t, readingQueue{{6, 1, 1}, {3, 2, 2}, {8, 2, 3}, {10, 2, 5}}, q)
+	require.Equal(t, clockReading{8, 2, 3}, q.confirm(3))
+	require.Equal(t, readingQueue{{10, 2, 5}}, q)
+	require.Zero(t, q.confirm(4))
+	require.Len(t, q, 1)
+}
+
+func TestEchoIsDueOnceARequestedReadingIsConfirmed(t *testing.T) {
+	var e echoState
+	e.record(clockReading{time: 5, clock: 1, round: 1}, false)
+	e.confirm(1)
+	require.False(t, e.due(), "no echo was requested")
+	e.record(clockReading{time: 7, clock: 1, round: 2}, true)
+	e.record(clockReading{time: 6, clock: 1, round: 2}, true) // a reordered request
+	require.False(t, e.due())
+	e.confirm(2)
+	require.True(t, e.due())
+	require.EqualValues(t, 7, e.confirmed.time)
+	e.record(clockReading{time: 3, clock: 2, round: 3}, true)
+	require.False(t, e.due(), "the backup has restarted with another clock")
+}
+
+func TestStalenessTrackerCompletesReadsWhenTheirBoundIsApplied(t *testing.T) {
+	var s stalenessTracker
+	require.True(t, s.add(staleRead{token: 1, called: 100, after: 50}, 0))
+	require.True(t, s.add(staleRead{token: 2, called: 100, after: 90}, 0))
+	require.True(t, s.record(60, 3))
+	require.True(t, s.record(95, 5))
+	require.False(t, s.record(95, 9), "a duplicate")
+	s.advance(2, 0)
+	require.Empty(t, s.results)
+	s.advance(4, 0)
+	require.Equal(t, []StaleRead{{Token: 1, OK: true, Age: 40}}, s.results)
+	require.False(t, s.startRequest(101), "the needed bound has arrived and only has to be applied")
+	s.advance(5, 0)
+	require.Equal(t, StaleRead{Token: 2, OK: true, Age: 5}, s.results[1])
+	require.False(t, s.add(staleRead{token: 3, called: 105, after: 90}, 500))
+	require.Equal(t, StaleRead{Token: 3, OK: true, Age: 20}, s.results[2], "10 on a clock that may run at half speed")
+}
+
+func TestStalenessTrackerHasOneRequestInFlight(t *testing.T) {
+	var s stalenessTracker
+	require.False(t, s.startRequest(10), "no read waits")
+	s.add(staleRead{token: 1, called: 10, after: 10}, 0)
+	require.True(t, s.startRequest(10))
+	s.finishRequest(9)
+	s.tick(2)
+	require.False(t, s.startRequest(11), "an older echo does not end the request")
+	s.tick(2)
+	require.False(t, s.startRequest(10), "a reserved reading is used only once")
+	require.True(t, s.startRequest(11))
+	s.finishRequest(11)
+	s.cancel(1, 12, 0)
+	require.False(t, s.startRequest(12), "the only read is cancelled")
+	require.False(t, s.full(1))
 }
 
 // A backup whose state is too old sends one echo request for all waiting reads, and retries it after a timeout.

@@ -216,18 +216,9 @@ func (r *Replica) startView() {
 // resendStartView resends STARTVIEW to a backup that has missed it, with exponential backoff: the message is large, and
 // a backup behind a slow link retries several times while one copy is in flight.
 func (r *Replica) resendStartView(to ReplicaID, above OpNumber) {
-	if r.primary == nil || r.primary.steppedDown {
-		return
+	if p := r.primary; p != nil && !p.steppedDown && p.backups.get(to).mayResendStartView(r.config.ResendTicks) {
+		r.sendStartView(to, above)
 	}
-	b := r.primary.backup(to)
-	if b.startViewTicks >= r.config.ResendTicks<<resendDoublingsMax {
-		b.startViewResends = 0 // the last time was long ago
-	}
-	if b.startViewResends > 0 && b.startViewTicks < r.config.ResendTicks<<(b.startViewResends-1) {
-		return
-	}
-	b.startViewTicks, b.startViewResends = 0, min(b.startViewResends+1, resendDoublingsMax)
-	r.sendStartView(to, above)
 }
 
 // sendStartView sends the log suffix that the receiver probably lacks.
@@ -354,7 +345,7 @@ const probeHistoryMax = 8
 
 // tickProbe starts a probe after a timeout, and resends it until it expires.
 func (r *Replica) tickProbe() {
-	if r.primary != nil && !r.primary.steppedDown || r.elapsed < r.timeout || r.grants() {
+	if r.primary != nil && !r.primary.steppedDown || r.elapsed < r.timeout || r.boundByGrant() {
 		return
 	}
 	if r.probe != nil {
@@ -396,7 +387,7 @@ func (r *Replica) primaryLostFor(ticks int) bool {
 	case r.view == 0:
 		return true
 	default:
-		return r.elapsed >= ticks && !r.grants()
+		return r.elapsed >= ticks && !r.boundByGrant()
 	}
 }
 
