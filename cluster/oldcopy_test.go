@@ -76,5 +76,5 @@ func testAnOldCopyOfADirectory(t *testing.T) {
 	require.NoError(t, c.Restart(1, 3))
 	requireValue(t, connected, "k", "old") // no replica can know that this is outdated
 	require.NoError(t, c.Restart(1, 2))
-	awaitFailure(t, c, 1, 0, "the others have lost what was committed")
+	awaitFailure(t, c, 1, 0, "the other replicas have lost committed operations")
 }

@@ -27,12 +27,12 @@ func TestOptionsAreValidated(t *testing.T) {
 		"no StateMachine":          func(o *vr.Options) { o.StateMachine = nil },
 		"no Transport":             func(o *vr.Options) { o.Transport = nil },
 		"not among the members":    func(o *vr.Options) { o.Self = 9 },
-		"do not ascend":            func(o *vr.Options) { o.Members = []replication.ReplicaID{1, 2, 2} },
+		"in ascending order":            func(o *vr.Options) { o.Members = []replication.ReplicaID{1, 2, 2} },
 		"0 members":                func(o *vr.Options) { o.Members, o.Transport = nil, nil },
 		"TickInterval is negative": func(o *vr.Options) { o.TickInterval = -1 },
 		"QueueMax is negative":     func(o *vr.Options) { o.QueueMax = -1 },
 		"QueueBytesMax 5":          func(o *vr.Options) { o.QueueBytesMax = 5 },
-		"have to ascend":           func(o *vr.Options) { o.HeartbeatInterval = time.Second },
+		"need 0 < heartbeat < minimum":           func(o *vr.Options) { o.HeartbeatInterval = time.Second },
 	} {
 		options := good
 		spoil(&options)
