@@ -23,7 +23,7 @@ func main() {
 	}
 	defer store.Close()
 	var visits int
-	err = store.Clerk().Update(ctx, func(tx *clerk.Txn) error { // runs again after a conflict
+	err = store.Clerk().Update(ctx, func(tx *clerk.Txn) error { // retried after a conflict
 		value, err := tx.Get(ctx, "visits")
 		if err != nil && !errors.Is(err, clerk.ErrNotFound) {
 			return err
