@@ -67,14 +67,14 @@ type arc struct {
 // stand for 'everything that had ended by then', so that real time needs only one or two arcs for each transaction.
 type graph struct {
 	history []Transaction
-	objects names
+	objects keyTable
 	arcs    [][]arc
 }
 
 // Graph builds the dependency graph of a history, with the versions of each object ordered by timestamp, and
 // returns a *Cycle if it has one. A read of a version that no transaction wrote gives a *Counterexample.
 func Graph(history []Transaction) error {
-	g := &graph{history: history, objects: names{numbers: make(map[string]int32)}, arcs: make([][]arc, len(history), 2*len(history))}
+	g := &graph{history: history, objects: keyTable{numbers: make(map[string]int32)}, arcs: make([][]arc, len(history), 2*len(history))}
 	if err := g.addDependencies(g.versions()); err != nil {
 		return err
 	}

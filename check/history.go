@@ -96,18 +96,18 @@ func inOrder(history []Transaction) []int32 {
 	sorted := true
 	for i := range history {
 		order[i] = int32(i)
-		sorted = sorted && (i == 0 || claimed(&history[i-1], &history[i]) <= 0)
+		sorted = sorted && (i == 0 || compareClaimed(&history[i-1], &history[i]) <= 0)
 	}
 	if !sorted {
-		slices.SortFunc(order, func(a, b int32) int { return claimed(&history[a], &history[b]) })
+		slices.SortFunc(order, func(a, b int32) int { return compareClaimed(&history[a], &history[b]) })
 	}
 	return order
 }
 
-// claimed compares two transactions in the claimed order: by timestamp, and a snapshot after a transaction with the
+// compareClaimed compares two transactions in the claimed order: by timestamp, and a snapshot after a transaction with the
 // same timestamp. Snapshots with the same timestamp have no claimed order, so they are ordered by their start,
 // which cannot contradict real time.
-func claimed(a, b *Transaction) int {
+func compareClaimed(a, b *Transaction) int {
 	if order := cmp.Compare(a.TS, b.TS); order != 0 {
 		return order
 	}
@@ -120,13 +120,13 @@ func claimed(a, b *Transaction) int {
 	return cmp.Compare(a.Start, b.Start)
 }
 
-// names numbers the objects.
-type names struct {
+// keyTable numbers the objects.
+type keyTable struct {
 	numbers map[string]int32
 	oids    []string
 }
 
-func (n *names) number(oid string) int32 {
+func (n *keyTable) number(oid string) int32 {
 	if number, ok := n.numbers[oid]; ok {
 		return number
 	}

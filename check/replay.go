@@ -7,8 +7,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// newest is the state of an object so far.
-type newest struct {
+// keyState is the state of an object so far.
+type keyState struct {
 	writer  int32 // index in the history, -1: none
 	version txn.Timestamp
 	present bool
@@ -19,7 +19,7 @@ type newest struct {
 }
 
 // at returns the state for a reader at a timestamp.
-func (n *newest) at(ts txn.Timestamp) newest {
+func (n *keyState) at(ts txn.Timestamp) keyState {
 	now := *n
 	if n.expires != 0 && n.expires <= ts {
 		now.present, now.value, now.bytes = false, 0, nil
@@ -28,9 +28,9 @@ func (n *newest) at(ts txn.Timestamp) newest {
 }
 
 // write applies a write, and reports whether it fits the value before it.
-func (n *newest) write(w *Write, ts txn.Timestamp, writer int32) (fits bool) {
+func (n *keyState) write(w *Write, ts txn.Timestamp, writer int32) (fits bool) {
 	before, e := n.at(ts), w.Entry
-	*n = newest{writer: writer, version: ts, present: !w.Delete, value: w.Value}
+	*n = keyState{writer: writer, version: ts, present: !w.Delete, value: w.Value}
 	if e == nil {
 		return true
 	}
@@ -52,16 +52,16 @@ func (n *newest) write(w *Write, ts txn.Timestamp, writer int32) (fits bool) {
 // not match the writes before it, for an atomic operation that does not fit, or for the second of two transactions with
 // the same timestamp. The history need not be sorted. All objects must be absent at its beginning.
 func Serializable(history []Transaction) error {
-	objects := names{numbers: make(map[string]int32)}
-	var state []newest
-	find := func(oid string) *newest {
+	objects := keyTable{numbers: make(map[string]int32)}
+	var state []keyState
+	find := func(oid string) *keyState {
 		number := objects.number(oid)
 		if int(number) == len(state) {
-			state = append(state, newest{writer: -1})
+			state = append(state, keyState{writer: -1})
 		}
 		return &state[number]
 	}
-	there := newPresent(history)
+	index := newKeyIndex(history)
 	last := int32(-1)
 	for _, i := range inOrder(history) {
 		t := &history[i]
@@ -73,12 +73,12 @@ func Serializable(history []Transaction) error {
 		}
 		for _, read := range t.Reads {
 			object := find(read.OID)
-			if found := object.at(t.TS); !found.is(read) {
+			if found := object.at(t.TS); !found.matches(read) {
 				return found.counterexample(history, t, read)
 			}
 			object.reader = i + 1
 		}
-		missed := there.missedIn(t.Ranges, func(number int32) bool {
+		missed := index.firstMissed(t.Ranges, func(number int32) bool {
 			return state[number].reader != i+1 && state[number].at(t.TS).present
 		})
 		if missed >= 0 {
@@ -94,16 +94,16 @@ func Serializable(history []Transaction) error {
 			if !object.write(&t.Writes[k], t.TS, i) {
 				return &Counterexample{Transaction: *t, OID: t.Writes[k].OID, Why: "it committed a write that does not fit the value before it"}
 			}
-			if there != nil && object.present != before {
-				there.change(numbered{oid: t.Writes[k].OID, number: objects.number(t.Writes[k].OID)}, object.present)
+			if index != nil && object.present != before {
+				index.setPresent(indexedKey{oid: t.Writes[k].OID, number: objects.number(t.Writes[k].OID)}, object.present)
 			}
 		}
 	}
 	return nil
 }
 
-// is reports whether a read matches this state.
-func (n *newest) is(read Read) bool {
+// matches reports whether a read matches this state.
+func (n *keyState) matches(read Read) bool {
 	if !n.present || !read.Present {
 		return n.present == read.Present
 	}
@@ -111,7 +111,7 @@ func (n *newest) is(read Read) bool {
 		(read.Bytes == nil || n.bytes == nil || bytes.Equal(*read.Bytes, n.bytes))
 }
 
-func (n *newest) counterexample(history []Transaction, t *Transaction, read Read) *Counterexample {
+func (n *keyState) counterexample(history []Transaction, t *Transaction, read Read) *Counterexample {
 	found := &Counterexample{
 		Transaction: *t, OID: read.OID, Read: read,
 		Want: Read{OID: read.OID, Version: n.version, Present: n.present, Value: n.value},

@@ -49,9 +49,9 @@ type Watch struct {
 // Watches compares what watchers were told with a history: every change once, in the order of timestamps; for one timestamp,
 // expiries before writes, each in the order of the names. The error is an ErrWatch.
 func Watches(history []Transaction, watches ...Watch) error {
-	happened := events(history)
+	expected := events(history)
 	for i := range watches {
-		if err := watches[i].compare(happened); err != nil {
+		if err := watches[i].compare(expected); err != nil {
 			return fmt.Errorf("%w: %s, of %d changes: %w", ErrWatch, watches[i].Name, len(watches[i].Events), err)
 		}
 	}
@@ -59,12 +59,12 @@ func Watches(history []Transaction, watches ...Watch) error {
 }
 
 // events returns all changes of a history in order.
-func events(history []Transaction) (happened []Event) {
-	objects := names{numbers: make(map[string]int32)}
-	var state []newest
+func events(history []Transaction) (expected []Event) {
+	objects := keyTable{numbers: make(map[string]int32)}
+	var state []keyState
 	expire := func(number int32, before txn.Timestamp) {
 		if expires := state[number].expires; expires != 0 && expires < before {
-			happened = append(happened, Event{OID: objects.oids[number], TS: expires, Expired: true})
+			expected = append(expected, Event{OID: objects.oids[number], TS: expires, Expired: true})
 		}
 	}
 	for _, i := range inOrder(history) {
@@ -72,19 +72,19 @@ func events(history []Transaction) (happened []Event) {
 		for k := range t.Writes {
 			number := objects.number(t.Writes[k].OID)
 			if int(number) == len(state) {
-				state = append(state, newest{writer: -1})
+				state = append(state, keyState{writer: -1})
 			}
 			expire(number, t.TS)
 			object := &state[number]
 			object.write(&t.Writes[k], t.TS, i)
-			happened = append(happened, Event{OID: t.Writes[k].OID, TS: t.TS, Present: object.present, Bytes: object.bytes})
+			expected = append(expected, Event{OID: t.Writes[k].OID, TS: t.TS, Present: object.present, Bytes: object.bytes})
 		}
 	}
 	for number := range state {
 		expire(int32(number), ^txn.Timestamp(0))
 	}
-	slices.SortFunc(happened, compareEvents)
-	return happened
+	slices.SortFunc(expected, compareEvents)
+	return expected
 }
 
 func compareEvents(a, b Event) int {
@@ -98,46 +98,46 @@ func compareEvents(a, b Event) int {
 	}
 }
 
-func (w *Watch) concerns(e Event) bool {
+func (w *Watch) covers(e Event) bool {
 	return e.TS > w.After && e.TS <= w.UpTo && slices.ContainsFunc(w.Ranges, func(r txn.Range) bool { return r.Contains(e.OID) })
 }
 
 // compare goes through what has happened and what the watcher was told, side by side.
-func (w *Watch) compare(happened []Event) error {
+func (w *Watch) compare(expected []Event) error {
 	next := 0 // of those that it was told
-	for _, want := range happened {
-		if !w.concerns(want) {
+	for _, want := range expected {
+		if !w.covers(want) {
 			continue
 		}
 		if next == len(w.Events) {
 			return fmt.Errorf("it missed %v", want)
 		}
 		if got := w.Events[next]; got.TS != want.TS || got.OID != want.OID {
-			return w.explain(happened, next, want)
-		} else if !got.is(want) {
+			return w.explain(expected, next, want)
+		} else if !got.matches(want) {
 			return fmt.Errorf("it was told %v, and what happened is %v", got, want)
 		}
 		next++
 	}
 	for ; next < len(w.Events); next++ {
 		if w.Events[next].TS <= w.UpTo {
-			return w.explain(happened, next, Event{})
+			return w.explain(expected, next, Event{})
 		}
 	}
 	return nil
 }
 
-// is reports whether a change that a watcher was told of is this one.
-func (e Event) is(happened Event) bool {
-	return e.Present == happened.Present && e.Expired == happened.Expired &&
-		(e.Bytes == nil || happened.Bytes == nil || bytes.Equal(e.Bytes, happened.Bytes))
+// matches reports whether a change that a watcher was told of is this one.
+func (e Event) matches(expected Event) bool {
+	return e.Present == expected.Present && e.Expired == expected.Expired &&
+		(e.Bytes == nil || expected.Bytes == nil || bytes.Equal(e.Bytes, expected.Bytes))
 }
 
 // explain says what is wrong with an event that came instead of another one, or of nothing.
-func (w *Watch) explain(happened []Event, at int, want Event) error {
+func (w *Watch) explain(expected []Event, at int, want Event) error {
 	got := w.Events[at]
 	same := func(e Event) bool { return compareEvents(e, got) == 0 }
-	_, known := slices.BinarySearchFunc(happened, got, compareEvents)
+	_, known := slices.BinarySearchFunc(expected, got, compareEvents)
 	switch {
 	case !known:
 		return fmt.Errorf("it was told %v, which is not in the history", got)

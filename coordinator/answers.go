@@ -15,23 +15,23 @@ func (s *Server) respond(requests ...*waiter) {
 		return
 	}
 	for _, w := range requests {
-		if w.answer == nil {
+		if w.response == nil {
 			s.counts.refused++
 		}
 	}
-	replicator, present := s.run.Replicator(), s.present()
+	replicator, layout := s.run.Replicator(), s.mapOrLayout()
 	s.run.Then(func() {
 		for _, w := range requests {
-			if w.answer == nil {
-				w.answer = errorResponse(s.redirect(replicator, present))
+			if w.response == nil {
+				w.response = errorResponse(s.redirect(replicator, layout))
 			}
-			w.respond(w.answer)
+			w.respond(w.response)
 		}
 	})
 }
 
 // redirect names the primary, if it is another replica.
-func (s *Server) redirect(replicator replication.Replicator, present *state.Map) *pb.Error {
+func (s *Server) redirect(replicator replication.Replicator, layout *state.Map) *pb.Error {
 	refusal := &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "no primary of the coordinator serves here yet"}
 	if replicator == nil {
 		return refusal
@@ -40,7 +40,7 @@ func (s *Server) redirect(replicator replication.Replicator, present *state.Map)
 	refusal.View, refusal.Epoch = uint64(status.View), status.Epoch
 	if status.Primary != 0 && status.Primary != status.Replica {
 		refusal.Code, refusal.Message = pb.Code_CODE_NOT_PRIMARY, "not the coordinator's primary"
-		refusal.PrimaryAddress = s.address(present, status.Primary)
+		refusal.PrimaryAddress = s.address(layout, status.Primary)
 	}
 	return refusal
 }
@@ -63,7 +63,7 @@ func invalid(format string, arguments ...any) *pb.Response {
 	return errorResponse(&pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: fmt.Sprintf(format, arguments...)})
 }
 
-func limited(limit *txn.LimitError) *pb.Response {
+func limitResponse(limit *txn.LimitError) *pb.Response {
 	return errorResponse(&pb.Error{
 		Code: pb.Code_CODE_LIMIT, Message: limit.Error(), LimitName: limit.Name, Limit: limit.Limit, Actual: limit.Actual,
 	})

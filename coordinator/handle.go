@@ -29,17 +29,17 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 		case *pb.Request_ChangeUser:
 			s.changeUser(w, body.ChangeUser)
 		case *pb.Request_Settings:
-			w.answer = s.tellSettings(body.Settings.GetGroup())
+			w.response = s.settingsResponse(body.Settings.GetGroup())
 			s.respond(w)
 		case *pb.Request_RecordSettings:
 			s.recordSettings(w, body.RecordSettings)
 		case *pb.Request_WhoServes:
-			w.answer = s.whoServes(body.WhoServes.GetOids())
+			w.response = s.whoServes(body.WhoServes.GetOids())
 			s.respond(w)
 		case *pb.Request_ReportPrimary:
 			s.reportPrimary(w, body.ReportPrimary)
 		default:
-			w.answer = invalid("the coordinator does not serve requests of this kind")
+			w.response = invalid("the coordinator does not serve requests of this kind")
 			s.respond(w)
 		}
 	})
@@ -48,9 +48,9 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 func (s *Server) timestamps(w *waiter, count uint32) {
 	switch {
 	case count == 0:
-		w.answer = invalid("a request for no timestamp")
+		w.response = invalid("a request for no timestamp")
 	case count > txn.TimestampsMax:
-		w.answer = limited(&txn.LimitError{Name: "most timestamps in a request", Limit: txn.TimestampsMax, Actual: uint64(count)})
+		w.response = limitResponse(&txn.LimitError{Name: "most timestamps in a request", Limit: txn.TimestampsMax, Actual: uint64(count)})
 	default:
 		w.count = count
 		s.enqueue(w)
@@ -62,11 +62,11 @@ func (s *Server) timestamps(w *waiter, count uint32) {
 func (s *Server) commonTimestamp(w *waiter, request *pb.CommonTimestampRequest) {
 	id, err := wire.ParseID(request.GetId())
 	if err != nil {
-		w.answer = invalid("%v", err)
+		w.response = invalid("%v", err)
 		s.respond(w)
 		return
 	}
-	w.count, w.common, w.earlier = 1, id, txn.Timestamp(request.GetEarlier())
+	w.count, w.common, w.placeholder = 1, id, txn.Timestamp(request.GetEarlier())
 	s.enqueue(w)
 }
 
@@ -74,10 +74,10 @@ func (s *Server) commonTimestamp(w *waiter, request *pb.CommonTimestampRequest) 
 // of the group is needed. It returns nil if this replica does not serve.
 func (s *Server) whoServes(oids [][]byte) *pb.Response {
 	if err := checkOIDs(oids); err != nil {
-		return limited(err)
+		return limitResponse(err)
 	}
 	current := s.state.Map()
-	if s.lead == nil || current == nil {
+	if s.term == nil || current == nil {
 		return nil
 	}
 	answer := &pb.WhoServesResponse{MapVersion: current.Version, Shards: make([]uint32, len(oids))}

@@ -10,64 +10,64 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// lead is one period of leading one view. Compare leads by pointer: a result from the group that belongs to another
+// term is one period of leading one view. Compare leads by pointer: a result from the group that belongs to another
 // lead comes too late.
-type lead struct {
+type term struct {
 	view replication.ViewNumber
 	// bootstrapping and raising: such an operation is in progress.
-	bootstrapping, raising bool
+	bootstrapping, raisingMark bool
 	// changingUser and recordingSettings: such an operation is in progress.
 	changingUser, recordingSettings bool
 	// serving: there are a map and timestamps below the mark.
 	serving bool
 	// waiting are the requests that wait for a round; round are those that share the round in progress.
-	waiting  []*waiter
-	round    []*waiter
-	underWay bool
-	// changing holds the membership changes in progress, by group, each with the reports that wait for it.
-	changing map[uint32][]*waiter
+	waiting       []*waiter
+	round         []*waiter
+	roundInFlight bool
+	// memberChanges holds the membership changes in progress, by group, each with the reports that wait for it.
+	memberChanges map[uint32][]*waiter
 }
 
-// follow begins and ends leading, as the group says.
-func (s *Server) follow(event replication.Event) {
+// onEvent begins and ends leading, as the group says.
+func (s *Server) onEvent(event replication.Event) {
 	leads := event.Leading && !s.closed
-	if s.lead == nil || !leads || s.lead.view != event.View {
-		s.unlead()
+	if s.term == nil || !leads || s.term.view != event.View {
+		s.stepDown()
 		if leads {
 			// Everything inherited is applied, so all timestamps issued by earlier primaries are at or below the mark.
 			mark := s.state.Mark()
 			s.oracle.Lead(mark)
 			s.common.Lead(mark)
-			s.compare()
-			s.time.Begin(mark, s.reading())
-			s.lead = &lead{view: event.View, changing: map[uint32][]*waiter{}}
-			s.counts.leads++
+			s.sampleClocks()
+			s.time.Begin(mark, s.readClocks())
+			s.term = &term{view: event.View, memberChanges: map[uint32][]*waiter{}}
+			s.counts.terms++
 			s.options.Logger.Info("the coordinator's primary", "view", event.View, "mark", uint64(mark))
 			s.run.Then(func() { s.options.Leads(event.View) })
 		}
 	}
-	s.look()
+	s.refresh()
 }
 
-// unlead stops leading and refuses the waiting requests.
-func (s *Server) unlead() {
-	gone := s.lead
-	if gone == nil {
+// stepDown stops leading and refuses the waiting requests.
+func (s *Server) stepDown() {
+	ended := s.term
+	if ended == nil {
 		return
 	}
-	s.lead = nil
+	s.term = nil
 	s.oracle.Unlead()
 	s.primaries.Forget()
-	gone.each(func(waiting []*waiter) []*waiter {
+	ended.updateWaiters(func(waiting []*waiter) []*waiter {
 		s.respond(waiting...)
 		return nil
 	})
 }
 
-// look asks the group for its primary and its members, and then does what is due. It is called after each event of
+// refresh asks the group for its primary and its members, and then does what is due. It is called after each event of
 // the group, and when the time has come that tend has set.
-func (s *Server) look() {
-	replicator, present := s.run.Replicator(), s.present()
+func (s *Server) refresh() {
+	replicator, layout := s.run.Replicator(), s.mapOrLayout()
 	if replicator == nil {
 		return
 	}
@@ -75,66 +75,66 @@ func (s *Server) look() {
 		status := replicator.Status()
 		own := state.Primary{Epoch: status.Epoch, View: uint64(status.View), Replica: uint32(status.Primary)}
 		if status.Primary != status.Replica || status.Leading { // otherwise it is not ready yet
-			own.Address = s.address(present, status.Primary)
+			own.Address = s.address(layout, status.Primary)
 		}
-		standing := s.membership(replicator, present, status.Replica)
+		members := s.readMembership(replicator, layout, status.Replica)
 		s.run.Step(func() {
-			if own != s.own || !standing.equal(s.standing) {
-				s.own, s.standing = own, standing
+			if own != s.primary || !members.equal(s.membership) {
+				s.primary, s.membership = own, members
 				s.publish()
 			}
-			s.expire()
-			s.compare()
-			s.tend()
+			s.expireWaiters()
+			s.sampleClocks()
+			s.maintain()
 		})
 	})
 }
 
-// tend proposes the operations that the primary needs: the layout, a mark ahead of the clock, and its own group's
+// maintain proposes the operations that the primary needs: the layout, a mark ahead of the clock, and its own group's
 // members. Each kind is proposed once at a time. It begins to serve as soon as there are a map and timestamps below
 // the mark, and sets the time for the next look.
-func (s *Server) tend() {
-	l := s.lead
-	if l == nil {
+func (s *Server) maintain() {
+	t := s.term
+	if t == nil {
 		if s.watchers > 0 {
-			s.lookIn(s.options.TickInterval) // a backup has no event when another replica becomes primary
+			s.refreshWithin(s.options.TickInterval) // a backup has no event when another replica becomes primary
 		}
 		return
 	}
 	now := s.nowMillis()
-	if s.state.Map() == nil && s.layout != nil && !l.bootstrapping {
-		l.bootstrapping = true
-		s.propose(l, state.Bootstrap{Map: s.layout, Format: s.options.Format}, func(bool) { l.bootstrapping = false })
+	if s.state.Map() == nil && s.layout != nil && !t.bootstrapping {
+		t.bootstrapping = true
+		s.propose(t, state.Bootstrap{Map: s.layout, Format: s.options.Format}, func(bool) { t.bootstrapping = false })
 	}
-	s.changeOwn(l)
-	if early := time.Duration(s.time.Early(s.reading())) * time.Microsecond; early > 0 {
-		s.lookIn(min(early, s.options.TickInterval))
+	s.changeOwnMembers(t)
+	if early := time.Duration(s.time.Early(s.readClocks())) * time.Microsecond; early > 0 {
+		s.refreshWithin(min(early, s.options.TickInterval))
 		return
 	}
-	s.raiseMark(l, now)
-	l.serving = l.serving || s.state.Map() != nil && s.oracle.Ready(now)
-	s.advance(l)
-	if len(l.waiting)+len(l.round)+len(l.changing) > 0 || s.own.View != uint64(l.view) || s.own.Address == "" {
-		s.lookIn(s.options.TickInterval) // the group's status may be a little older than its event
+	s.raiseMark(t, now)
+	t.serving = t.serving || s.state.Map() != nil && s.oracle.Ready(now)
+	s.startRound(t)
+	if len(t.waiting)+len(t.round)+len(t.memberChanges) > 0 || s.primary.View != uint64(t.view) || s.primary.Address == "" {
+		s.refreshWithin(s.options.TickInterval) // the group's status may be a little older than its event
 	}
-	if !l.raising {
-		s.lookIn(time.Duration(s.oracle.Rest(now)) * time.Millisecond)
+	if !t.raisingMark {
+		s.refreshWithin(time.Duration(s.oracle.Rest(now)) * time.Millisecond)
 	}
 }
 
 // raiseMark proposes the next mark if one is needed.
-func (s *Server) raiseMark(l *lead, nowMillis uint64) {
+func (s *Server) raiseMark(t *term, nowMillis uint64) {
 	mark, need := s.oracle.NeedMark(nowMillis)
-	if !need || l.raising {
+	if !need || t.raisingMark {
 		return
 	}
-	l.raising = true
+	t.raisingMark = true
 	proposed := s.run.Now()
-	s.propose(l, state.RaiseMark{Mark: mark}, func(took bool) {
-		l.raising = false
+	s.propose(t, state.RaiseMark{Mark: mark}, func(applied bool) {
+		t.raisingMark = false
 		// This lead may use the mark only when the group confirms that its own operation took effect: a mark that
 		// was merely applied here may be that of a later primary.
-		if took && s.lead == l {
+		if applied && s.term == t {
 			s.oracle.Raised(mark)
 			s.oracle.Replicated(uint64(s.run.Now().Sub(proposed).Milliseconds()))
 		}
@@ -147,27 +147,27 @@ func (s *Server) raiseMark(l *lead, nowMillis uint64) {
 func (s *Server) PrepareHandover(ctx context.Context) {
 	var wait time.Duration
 	s.run.Step(func() {
-		if s.lead != nil {
+		if s.term != nil {
 			wait = time.Duration(s.oracle.BeginHandover(s.nowMillis())) * time.Millisecond
 		}
 	})
 	_ = env.Sleep(ctx, s.options.Env, wait) // the caller finds out itself that ctx has ended
 }
 
-// lookIn asks for a look after some time at the latest.
-func (s *Server) lookIn(wait time.Duration) { s.run.WakeAt(s.run.Now().Add(wait)) }
+// refreshWithin asks for a look after some time at the latest.
+func (s *Server) refreshWithin(wait time.Duration) { s.run.WakeAt(s.run.Now().Add(wait)) }
 
 // propose replicates an operation. over is called when it has ended, with whether it took effect. An operation that
 // failed is proposed again after TickInterval, or by another primary.
-func (s *Server) propose(l *lead, operation state.Operation, over func(took bool)) {
+func (s *Server) propose(t *term, operation state.Operation, onResult func(applied bool)) {
 	done := func(result replication.Result) {
-		over(result.Err == nil && bytes.Equal(result.Value, tookEffect))
+		onResult(result.Err == nil && bytes.Equal(result.Value, tookEffect))
 		if result.Err != nil {
-			s.options.Logger.Debug("an operation of the coordinator failed", "view", l.view, "error", result.Err)
-			s.lookIn(s.options.TickInterval)
+			s.options.Logger.Debug("an operation of the coordinator failed", "view", t.view, "error", result.Err)
+			s.refreshWithin(s.options.TickInterval)
 			return
 		}
-		s.tend()
+		s.maintain()
 	}
 	encoded, err := encodeOperation(operation)
 	if err != nil {
@@ -175,5 +175,5 @@ func (s *Server) propose(l *lead, operation state.Operation, over func(took bool
 		return
 	}
 	s.counts.proposals++
-	s.run.Propose(l.view, encoded, done)
+	s.run.Propose(t.view, encoded, done)
 }

@@ -34,13 +34,13 @@ func (m machine) Apply(first replication.OpNumber, operations [][]byte) [][]byte
 				s.options.Logger.Debug("an operation had no effect", "op", uint64(first)+uint64(i), "reason", err)
 			}
 		}
-		s.changeTo(s.state, first+replication.OpNumber(len(operations))-1)
+		s.setState(s.state, first+replication.OpNumber(len(operations))-1)
 	})
 	return results
 }
 
-// changeTo continues with a state, which has changed.
-func (s *Server) changeTo(changed *state.State, applied replication.OpNumber) {
+// setState continues with a state, which has changed.
+func (s *Server) setState(changed *state.State, applied replication.OpNumber) {
 	s.state, s.applied = changed, applied
 	s.oracle.Applied(changed.Mark())
 	s.primaries.Keep(changed.Map())
@@ -72,7 +72,7 @@ func (m machine) Restore(r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	m.server.run.Step(func() { m.server.changeTo(restored, applied) })
+	m.server.run.Step(func() { m.server.setState(restored, applied) })
 	return nil
 }
 

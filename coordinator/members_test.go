@@ -174,6 +174,6 @@ func TestAMemberWithoutAnAddress(t *testing.T) {
 		g.lead(g.members[0], false)
 		time.Sleep(time.Second)
 		require.Zero(t, g.members[0].state().Map().Coordinator.Epoch)
-		require.Nil(t, g.members[0].server.standing.group)
+		require.Nil(t, g.members[0].server.membership.group)
 	})
 }

@@ -9,11 +9,11 @@ func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp
 	var err error
 	s.run.Step(func() {
 		switch {
-		case s.lead == nil:
+		case s.term == nil:
 			err = ErrNotServing
 		case s.nowMillis() <= floor.Millis():
-			s.time.Begin(txn.TimestampAt(floor.Millis()+1), s.reading())
-			s.tend()
+			s.time.Begin(txn.TimestampAt(floor.Millis()+1), s.readClocks())
+			s.maintain()
 		}
 	})
 	done(0, err)

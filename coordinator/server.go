@@ -15,7 +15,7 @@ type Server struct {
 	options Options
 	layout  *state.Map
 	run     *service.Runner
-	gone    chan struct{} // closed when the server is closed and has no watchers
+	done    chan struct{} // closed when the server is closed and has no watchers
 
 	// Only a turn may use the fields below.
 
@@ -29,11 +29,11 @@ type Server struct {
 	time      state.Time
 	clocks    clocks
 	primaries state.Primaries
-	// own is the coordinator's primary, and standing its membership, as the group last reported them.
-	own      state.Primary
-	standing standing
-	// lead is the view that this replica leads, or nil.
-	lead *lead
+	// primary is the coordinator's primary, and standing its membership, as the group last reported them.
+	primary    state.Primary
+	membership membership
+	// term is the view that this replica leads, or nil.
+	term *term
 	// watchers counts the watchers. changed is closed, and replaced, when there is a change for them.
 	watchers int
 	changed  chan struct{}
@@ -47,9 +47,9 @@ func New(options Options) (*Server, error) {
 	}
 	options = options.withDefaults()
 	return &Server{
-		options: options, layout: layout, run: service.New(options.Env), gone: make(chan struct{}), changed: make(chan struct{}),
+		options: options, layout: layout, run: service.New(options.Env), done: make(chan struct{}), changed: make(chan struct{}),
 		state: state.New(state.Options{}), oracle: state.NewOracle(state.Options{}), common: state.NewCommon(state.Options{}),
-		primaries: state.NewPrimaries(state.Options{}), clocks: clocks{began: options.Env.Now()},
+		primaries: state.NewPrimaries(state.Options{}), clocks: clocks{origin: options.Env.Now()},
 	}, nil
 }
 
@@ -59,7 +59,7 @@ func (s *Server) StateMachine() replication.StateMachine { return machine{server
 // Attach connects the server to its group and starts it. It must be called once. The server does not close the
 // Replicator.
 func (s *Server) Attach(replicator replication.Replicator) {
-	s.run.Attach(replicator, s.follow, s.look)
+	s.run.Attach(replicator, s.onEvent, s.refresh)
 }
 
 // Close ends the service. Waiting requests are answered that this replica does not serve, the watchers' streams
@@ -68,16 +68,16 @@ func (s *Server) Attach(replicator replication.Replicator) {
 func (s *Server) Close() error {
 	s.run.Close(func() {
 		s.closed = true
-		s.unlead()
+		s.stepDown()
 		s.publish()
-		s.endWatches()
+		s.signalIfDone()
 	})
-	env.Receive(context.Background(), s.options.Env, s.gone)
+	env.Receive(context.Background(), s.options.Env, s.done)
 	return nil
 }
 
-// present returns the replicated map, the layout if there is none yet, or nil.
-func (s *Server) present() *state.Map {
+// mapOrLayout returns the replicated map, the layout if there is none yet, or nil.
+func (s *Server) mapOrLayout() *state.Map {
 	if current := s.state.Map(); current != nil {
 		return current
 	}
@@ -86,13 +86,13 @@ func (s *Server) present() *state.Map {
 
 // address returns the address of a member of the coordinator's group, or "" if it is unknown. It must not be called
 // within a turn, because AddressOf may ask the group.
-func (s *Server) address(present *state.Map, replica replication.ReplicaID) string {
+func (s *Server) address(layout *state.Map, replica replication.ReplicaID) string {
 	if s.options.AddressOf != nil {
 		return s.options.AddressOf(replica)
 	}
-	if present == nil {
+	if layout == nil {
 		return ""
 	}
-	member, _ := present.Coordinator.Member(uint32(replica))
+	member, _ := layout.Coordinator.Member(uint32(replica))
 	return member.Address
 }

@@ -5,10 +5,10 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// tellSettings answers from the primary's state. That may be outdated for a moment, which its readers tolerate, so it
+// settingsResponse answers from the primary's state. That may be outdated for a moment, which its readers tolerate, so it
 // needs no round. It returns nil if this replica does not serve.
-func (s *Server) tellSettings(group uint32) *pb.Response {
-	if s.lead == nil || s.state.Map() == nil {
+func (s *Server) settingsResponse(group uint32) *pb.Response {
+	if s.term == nil || s.state.Map() == nil {
 		return nil
 	}
 	return &pb.Response{Body: &pb.Response_Settings{Settings: &pb.SettingsResponse{
@@ -19,19 +19,19 @@ func (s *Server) tellSettings(group uint32) *pb.Response {
 
 // recordSettings replicates the settings of a group. There is one such operation at a time.
 func (s *Server) recordSettings(w *waiter, request *pb.GroupSettings) {
-	l, next := s.lead, parseSettings(request)
+	t, next := s.term, parseSettings(request)
 	switch err := s.state.CheckSettings(next); {
-	case l == nil || s.state.Map() == nil:
+	case t == nil || s.state.Map() == nil:
 	case err != nil: // in particular, members of an earlier format must not get the operation
-		w.answer = invalid("%v", err)
-	case l.recordingSettings:
-		w.answer = s.refusal(pb.Code_CODE_OVERLOADED, "other settings are being recorded")
+		w.response = invalid("%v", err)
+	case t.recordingSettings:
+		w.response = s.refusal(pb.Code_CODE_OVERLOADED, "other settings are being recorded")
 	default:
-		l.recordingSettings = true
-		s.propose(l, state.RecordSettings{GroupSettings: next}, func(took bool) {
-			l.recordingSettings = false
-			if w.answer = s.tellSettings(next.Group); !took || w.answer == nil {
-				w.answer = errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the settings"})
+		t.recordingSettings = true
+		s.propose(t, state.RecordSettings{GroupSettings: next}, func(applied bool) {
+			t.recordingSettings = false
+			if w.response = s.settingsResponse(next.Group); !applied || w.response == nil {
+				w.response = errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the settings"})
 			}
 			s.respond(w)
 		})

@@ -19,11 +19,11 @@ var (
 	ErrFormat = errors.New("coordinator: impossible format")
 )
 
-// tellUsers answers with the users, unless the caller knows them. It is called after a round, so every change that was answered before the
+// usersResponse answers with the users, unless the caller knows them. It is called after a round, so every change that was answered before the
 // request came is among them.
-func (s *Server) tellUsers(asked *pb.UsersRequest) *pb.Response {
+func (s *Server) usersResponse(request *pb.UsersRequest) *pb.Response {
 	answer := &pb.UsersResponse{Version: s.state.Users().Version()}
-	if asked.Have == nil || asked.GetHave() != answer.GetVersion() {
+	if request.Have == nil || request.GetHave() != answer.GetVersion() {
 		answer = wire.Users(s.state.Users())
 	}
 	return &pb.Response{Body: &pb.Response_Users{Users: answer}}
@@ -31,23 +31,23 @@ func (s *Server) tellUsers(asked *pb.UsersRequest) *pb.Response {
 
 // changeUser replicates a change of the users. There is one at a time.
 func (s *Server) changeUser(w *waiter, request *pb.ChangeUserRequest) {
-	l := s.lead
+	t := s.term
 	switch {
-	case l == nil || s.state.Map() == nil:
-	case l.changingUser:
-		w.answer = s.refusal(pb.Code_CODE_OVERLOADED, "another change of the users is in progress")
+	case t == nil || s.state.Map() == nil:
+	case t.changingUser:
+		w.response = s.refusal(pb.Code_CODE_OVERLOADED, "another change of the users is in progress")
 	default:
 		change, refusal := s.checkUser(request)
 		if refusal == nil {
-			l.changingUser = true
-			s.propose(l, state.ChangeUser{Change: change}, func(took bool) {
-				l.changingUser = false
-				w.answer = s.changedUser(took)
+			t.changingUser = true
+			s.propose(t, state.ChangeUser{Change: change}, func(applied bool) {
+				t.changingUser = false
+				w.response = s.changeUserResponse(applied)
 				s.respond(w)
 			})
 			return
 		}
-		w.answer = errorResponse(refusal)
+		w.response = errorResponse(refusal)
 	}
 	s.respond(w)
 }
@@ -77,8 +77,8 @@ func (s *Server) checkUser(request *pb.ChangeUserRequest) (grants.Change, *pb.Er
 	return change, nil
 }
 
-func (s *Server) changedUser(took bool) *pb.Response {
-	if !took {
+func (s *Server) changeUserResponse(applied bool) *pb.Response {
+	if !applied {
 		return errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the change of the users"})
 	}
 	return &pb.Response{Body: &pb.Response_ChangeUser{ChangeUser: &pb.ChangeUserResponse{Version: s.state.Users().Version()}}}
@@ -88,18 +88,18 @@ func (s *Server) changedUser(took bool) *pb.Response {
 // all members can read it.
 func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
 	s.run.Step(func() {
-		l := s.lead
+		t := s.term
 		switch {
-		case l == nil || l.view != view || !l.serving:
+		case t == nil || t.view != view || !t.serving:
 			s.run.Then(func() { done(ErrNotServing) })
 		case format < state.FormatUsers || format > state.FormatSettings:
 			s.run.Then(func() { done(fmt.Errorf("%w: %d, the newest is %d", ErrFormat, format, state.FormatSettings)) })
 		case s.state.Format() >= format:
 			s.run.Then(func() { done(nil) })
 		default:
-			s.propose(l, state.RaiseFormat{Format: format}, func(took bool) {
+			s.propose(t, state.RaiseFormat{Format: format}, func(applied bool) {
 				var err error
-				if !took {
+				if !applied {
 					err = ErrNotServing
 				}
 				s.run.Then(func() { done(err) })

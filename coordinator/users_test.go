@@ -77,7 +77,7 @@ func TestUsers(t *testing.T) {
 		require.Equal(t, pb.Code_CODE_VERSION, code(changeUser(0, root(), false)), "the log has no users yet")
 		require.Empty(t, ask(usersSince()).GetUsers().GetUsers())
 
-		view := m.server.lead.view
+		view := m.server.term.view
 		upgrade := func(view replication.ViewNumber, format uint32) error {
 			done := make(chan error, 1)
 			m.server.Upgrade(view, format, func(err error) { done <- err })

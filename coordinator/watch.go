@@ -16,8 +16,8 @@ import (
 // wireVersion is the version of the map service.
 const wireVersion = 1
 
-// markLeadMax is how far the replicated mark can be ahead of a correct clock, with a second for clock skew.
-const markLeadMax = 4 * time.Second
+// markAheadMax is how far the replicated mark can be ahead of a correct clock, with a second for clock skew.
+const markAheadMax = 4 * time.Second
 
 // RegisterMapService registers the service that sends the map to watchers.
 func (s *Server) RegisterMapService(registrar grpc.ServiceRegistrar) {
@@ -40,23 +40,23 @@ func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStr
 	if cluster := request.GetCluster(); len(cluster) > 0 && string(cluster) != string(s.options.Cluster[:]) {
 		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", s.options.Cluster, cluster)
 	}
-	if err := s.refuseOlder(request); err != nil {
+	if err := s.checkPlacementSupport(request); err != nil {
 		return err
 	}
-	if err := s.enterWatch(stream.Context()); err != nil {
+	if err := s.addWatcher(stream.Context()); err != nil {
 		return err
 	}
-	defer s.run.Step(s.leaveWatch)
-	e, seen := s.options.Env, seen{}
+	defer s.run.Step(s.removeWatcher)
+	e, seen := s.options.Env, watcherState{}
 	for heartbeat := e.Now(); ; {
-		var news *pb.WatchMapResponse
+		var update *pb.WatchMapResponse
 		var changed <-chan struct{}
-		s.run.Step(func() { news, changed = s.newsFor(&seen, !s.run.Now().Before(heartbeat)) })
+		s.run.Step(func() { update, changed = s.nextUpdate(&seen, !s.run.Now().Before(heartbeat)) })
 		if changed == nil {
 			return nil
 		}
-		if news != nil {
-			if err := stream.Send(news); err != nil {
+		if update != nil {
+			if err := stream.Send(update); err != nil {
 				return err
 			}
 			heartbeat = e.Now().Add(s.options.HeartbeatInterval)
@@ -70,17 +70,17 @@ func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStr
 	}
 }
 
-// refuseOlder refuses a watcher that may not know how this cluster places objects. A clerk of an older release would take the map
+// checkPlacementSupport refuses a watcher that may not know how this cluster places objects. A clerk of an older release would take the map
 // for damaged, and go on asking; this error ends that. A newer one asks again, and says that it knows. So watchers of other
 // clusters say nothing about it.
-func (s *Server) refuseOlder(request *pb.WatchMapRequest) error {
+func (s *Server) checkPlacementSupport(request *pb.WatchMapRequest) error {
 	if request.GetPlacement() {
 		return nil
 	}
 	var names bool
 	s.run.Step(func() {
-		present := s.present()
-		names = present != nil && present.Technique == state.Names
+		layout := s.mapOrLayout()
+		names = layout != nil && layout.Technique == state.Names
 	})
 	if !names {
 		return nil
@@ -93,9 +93,9 @@ func (s *Server) refuseOlder(request *pb.WatchMapRequest) error {
 	return refusal.Err()
 }
 
-// enterWatch adds a watcher, and waits until the group was asked for news.
-func (s *Server) enterWatch(ctx context.Context) (err error) {
-	asked := make(chan struct{})
+// addWatcher adds a watcher, and waits until the group was asked for news.
+func (s *Server) addWatcher(ctx context.Context) (err error) {
+	refreshed := make(chan struct{})
 	s.run.Step(func() {
 		switch {
 		case s.closed:
@@ -104,23 +104,23 @@ func (s *Server) enterWatch(ctx context.Context) (err error) {
 			err = status.Errorf(codes.ResourceExhausted, "%d watchers are here already", s.watchers)
 		default:
 			s.watchers++
-			s.look()
+			s.refresh()
 		}
-		s.run.Then(func() { close(asked) })
+		s.run.Then(func() { close(refreshed) })
 	})
-	env.Receive(ctx, s.options.Env, asked)
+	env.Receive(ctx, s.options.Env, refreshed)
 	return err
 }
 
-func (s *Server) leaveWatch() {
+func (s *Server) removeWatcher() {
 	s.watchers--
-	s.endWatches()
+	s.signalIfDone()
 }
 
-// endWatches lets Close return when the last watcher has gone.
-func (s *Server) endWatches() {
+// signalIfDone lets Close return when the last watcher has gone.
+func (s *Server) signalIfDone() {
 	if s.closed && s.watchers == 0 {
-		close(s.gone)
+		close(s.done)
 	}
 }
 
@@ -130,66 +130,66 @@ func (s *Server) publish() {
 	s.changed = make(chan struct{})
 }
 
-// seen is the last state that was sent to a watcher.
-type seen struct {
+// watcherState is the last state that was sent to a watcher.
+type watcherState struct {
 	mapVersion uint64
 	primaries  []state.Primary // ascending by group
-	own        state.Primary
-	standing   standing
+	primary    state.Primary
+	membership membership
 	bound      uint64
 }
 
-// newsFor returns the changes since seen, or nil if there are none and no heartbeat is due, and a channel that is
+// nextUpdate returns the changes since seen, or nil if there are none and no heartbeat is due, and a channel that is
 // closed at the next change. That is nil when the server is closed.
-func (s *Server) newsFor(seen *seen, heartbeat bool) (*pb.WatchMapResponse, <-chan struct{}) {
+func (s *Server) nextUpdate(seen *watcherState, heartbeat bool) (*pb.WatchMapResponse, <-chan struct{}) {
 	if s.closed {
 		return nil, nil
 	}
-	news := &pb.WatchMapResponse{
-		Cluster: s.options.Cluster[:], Bound: uint64(s.state.Mark()), CoordinatorPrimary: s.own.Address, NotMember: s.standing.stranger,
+	update := &pb.WatchMapResponse{
+		Cluster: s.options.Cluster[:], Bound: uint64(s.state.Mark()), CoordinatorPrimary: s.primary.Address, NotMember: s.membership.removed,
 		ClockMillis: s.clockForWatchers(),
 	}
-	fresh := heartbeat || news.Bound != seen.bound || s.own != seen.own || s.standing != seen.standing
-	if s.standing.group != nil && s.standing != seen.standing {
-		news.Coordinator = groupMessage(s.standing.group)
+	changed := heartbeat || update.Bound != seen.bound || s.primary != seen.primary || s.membership != seen.membership
+	if s.membership.group != nil && s.membership != seen.membership {
+		update.Coordinator = groupMessage(s.membership.group)
 	}
 	if current := s.state.Map(); current != nil && current.Version != seen.mapVersion {
-		news.Map, seen.mapVersion, fresh = mapMessage(current), current.Version, true
+		update.Map, seen.mapVersion, changed = mapMessage(current), current.Version, true
 	}
-	if s.own != seen.own && s.own.Address != "" {
-		news.Primaries = append(news.Primaries, primaryMessage(s.own))
+	if s.primary != seen.primary && s.primary.Address != "" {
+		update.Primaries = append(update.Primaries, primaryMessage(s.primary))
 	}
 	known := s.primaries.All()
-	for _, primary := range unseen(known, seen.primaries) {
-		news.Primaries = append(news.Primaries, primaryMessage(primary))
-		fresh = true
+	for _, primary := range changedPrimaries(known, seen.primaries) {
+		update.Primaries = append(update.Primaries, primaryMessage(primary))
+		changed = true
 	}
-	seen.primaries, seen.own, seen.standing, seen.bound = known, s.own, s.standing, news.Bound
-	if !fresh {
+	seen.primaries, seen.primary, seen.membership, seen.bound = known, s.primary, s.membership, update.Bound
+	if !changed {
 		return nil, s.changed
 	}
-	return news, s.changed
+	return update, s.changed
 }
 
 // clockForWatchers returns this machine's clock in milliseconds, or 0 if the timestamps do not follow it.
 func (s *Server) clockForWatchers() uint64 {
 	now := s.options.Now()
-	if now.UnixMilli() <= 0 || s.state.Mark().Millis() > uint64(now.Add(markLeadMax).UnixMilli()) {
+	if now.UnixMilli() <= 0 || s.state.Mark().Millis() > uint64(now.Add(markAheadMax).UnixMilli()) {
 		return 0
 	}
 	return uint64(now.UnixMilli())
 }
 
-// unseen returns the entries of known that differ from seen; both are ascending by group.
-func unseen(known, seen []state.Primary) []state.Primary {
-	var fresh []state.Primary
+// changedPrimaries returns the entries of known that differ from seen; both are ascending by group.
+func changedPrimaries(known, seen []state.Primary) []state.Primary {
+	var changed []state.Primary
 	for _, primary := range known {
 		for len(seen) > 0 && seen[0].Group < primary.Group {
 			seen = seen[1:]
 		}
 		if len(seen) == 0 || seen[0] != primary {
-			fresh = append(fresh, primary)
+			changed = append(changed, primary)
 		}
 	}
-	return fresh
+	return changed
 }

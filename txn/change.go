@@ -39,21 +39,21 @@ func (w *WriteEntry) number(value []byte, present bool) (result []byte, exists, 
 	if !present {
 		return w.Value, ok, ok
 	}
-	now, isNumber := Number(value)
+	current, isNumber := Number(value)
 	if !ok || !isNumber {
 		return value, true, false
 	}
 	switch {
 	case w.Kind == Max:
-		now = max(now, argument)
+		current = max(current, argument)
 	case w.Kind == Min:
-		now = min(now, argument)
-	case argument > 0 && now > math.MaxInt64-argument, argument < 0 && now < math.MinInt64-argument:
+		current = min(current, argument)
+	case argument > 0 && current > math.MaxInt64-argument, argument < 0 && current < math.MinInt64-argument:
 		return value, true, false
 	default:
-		now += argument
+		current += argument
 	}
-	return strconv.AppendInt(nil, now, 10), true, true
+	return strconv.AppendInt(nil, current, 10), true, true
 }
 
 // Number parses a value that is the decimal text of a 64-bit number.

@@ -49,13 +49,13 @@ type RangeEntry struct {
 
 // KeyFingerprint is the part of one object in the print of a range, which is the sum over all objects that have a value. It is made of
 // the print of the value, or of 0 if only the name counts.
-func KeyFingerprint(oid string, print uint64) uint64 {
+func KeyFingerprint(oid string, value uint64) uint64 {
 	hash := uint64(14695981039346656037) // FNV-1a
 	for i := range len(oid) {
 		hash = (hash ^ uint64(oid[i])) * 1099511628211
 	}
 	// Sums of this hash alone could be equal for other objects.
-	hash = mix(hash) ^ print
+	hash = mix(hash) ^ value
 	return mix(hash)
 }
 

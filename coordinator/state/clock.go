@@ -9,13 +9,13 @@ import (
 
 // In microseconds, like all times in this file.
 const (
-	// nearby is a harmless difference. The primary's own clock is used if it is this close to the range that the
+	// skewToleranceMicros is a harmless difference. The primary's own clock is used if it is this close to the range that the
 	// other clocks allow. Timestamps that are ahead of the clock by this much stand still until it catches up.
-	nearby = 10_000_000
-	// stepMin is the smallest step of Time, so that rounding errors do not matter.
-	stepMin = 1000
+	skewToleranceMicros = 10_000_000
+	// stepMicrosMin is the smallest step of Time, so that rounding errors do not matter.
+	stepMicrosMin = 1000
 	// slower: Time runs slower by 1/slower while it is further ahead than nearby.
-	slower = 8
+	slowdownRatio = 8
 )
 
 // Reading is a set of clock readings.
@@ -45,8 +45,8 @@ func Read(steady, own int64, others []int64, members int) Reading {
 // rules.
 type Time struct {
 	now, steady int64
-	// reached is the steady time at which the clock reaches the inherited mark.
-	reached int64
+	// markReachedAt is the steady time at which the clock reaches the inherited mark.
+	markReachedAt int64
 }
 
 // Begin starts from the inherited mark, or from the clocks if there is no mark yet.
@@ -56,34 +56,34 @@ func (t *Time) Begin(mark txn.Timestamp, r Reading) {
 	if mark == 0 {
 		t.now = clock
 	}
-	t.reached = r.Steady + min(t.now-clock, aheadMillisMax*1000)
+	t.markReachedAt = r.Steady + min(t.now-clock, headroomMillisMax*1000)
 }
 
 // Early returns for how many more microseconds the inherited mark is in the future. Until then the primary must not issue a
 // timestamp, which would expire keys early, nor raise the mark, which would lengthen the wait of its successor. A mark that is
 // further ahead than any primary sets it comes from a wrong clock, and is not waited for in full.
-func (t *Time) Early(r Reading) int64 { return max(t.reached-r.Steady, 0) }
+func (t *Time) Early(r Reading) int64 { return max(t.markReachedAt-r.Steady, 0) }
 
 // Millis returns the time in milliseconds since the Unix epoch.
 func (t *Time) Millis(r Reading) uint64 {
-	if elapsed := r.Steady - t.steady; elapsed >= stepMin {
+	if elapsed := r.Steady - t.steady; elapsed >= stepMicrosMin {
 		t.steady = r.Steady
-		t.pass(elapsed, r)
+		t.advance(elapsed, r)
 	}
 	return uint64(t.now) / 1000
 }
 
-func (t *Time) pass(elapsed int64, r Reading) {
+func (t *Time) advance(elapsed int64, r Reading) {
 	expected := t.now + elapsed
 	clock := min(max(expected, r.Earliest), r.Latest)
-	if r.Own-clock <= nearby && clock-r.Own <= nearby {
+	if r.Own-clock <= skewToleranceMicros && clock-r.Own <= skewToleranceMicros {
 		clock = r.Own
 	}
 	switch {
 	case clock >= t.now:
 		t.now = clock
-	case t.now-clock > nearby:
-		t.now = expected - elapsed/slower
+	case t.now-clock > skewToleranceMicros:
+		t.now = expected - elapsed/slowdownRatio
 	default: // the clock catches up soon
 	}
 }

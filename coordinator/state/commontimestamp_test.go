@@ -38,17 +38,17 @@ func TestCommon(t *testing.T) {
 	require.ErrorIs(t, err, failure)
 	failure = nil
 
-	for sequence := uint64(3); sequence <= commonMax; sequence++ {
+	for sequence := uint64(3); sequence <= commonTimestampsMax; sequence++ {
 		require.NotZero(t, of(sequence, earlier))
 	}
-	require.Zero(t, of(commonMax+1, earlier), "there are too many")
+	require.Zero(t, of(commonTimestampsMax+1, earlier), "there are too many")
 	require.Equal(t, first, of(1, earlier))
 	last += 2 * txn.AttemptSpan
 	recent := last
-	require.NotZero(t, of(commonMax+2, recent))
-	require.Len(t, c.given, 1, "the others are forgotten")
+	require.NotZero(t, of(commonTimestampsMax+2, recent))
+	require.Len(t, c.issued, 1, "the others are forgotten")
 	require.Zero(t, of(1, earlier), "and get no other one")
 
 	c.Lead(last)
-	require.Zero(t, of(commonMax+2, recent), "another lead")
+	require.Zero(t, of(commonTimestampsMax+2, recent), "another lead")
 }

@@ -115,9 +115,9 @@ func (m *Map) Validate() error {
 	return nil
 }
 
-// change returns a new map with one group replaced. The new group must be valid, and a group with its number must
+// withGroup returns a new map with one group replaced. The new group must be valid, and a group with its number must
 // exist.
-func (m *Map) change(group Group) *Map {
+func (m *Map) withGroup(group Group) *Map {
 	next := *m
 	next.Version++
 	next.Shards = slices.Clone(m.Shards)

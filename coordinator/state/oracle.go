@@ -10,11 +10,11 @@ import (
 // How far the mark is set ahead of the clock, in milliseconds. It is raised again when half of that is left, so that normally no
 // request waits for a replication round. The next primary waits until its clock reaches the mark, so the distance is short.
 const (
-	aheadMillis = 600
-	// aheadMillisHandover applies for handoverMillis after BeginHandover.
-	aheadMillisHandover, handoverMillis = 20, 5000
+	headroomMillisDefault = 600
+	// headroomMillisHandover applies for handoverMillis after BeginHandover.
+	headroomMillisHandover, handoverMillis = 20, 5000
 	// A slow group sets the mark aheadRounds replication rounds ahead, up to aheadMillisMax.
-	aheadRounds, aheadMillisMax = 4, 3000
+	headroomRounds, headroomMillisMax = 4, 3000
 )
 
 // millisMax is the last millisecond that a Timestamp can hold.
@@ -72,22 +72,22 @@ func (o *Oracle) Replicated(millis uint64) { o.roundMillis = millis }
 // many milliseconds the present mark is that close.
 func (o *Oracle) BeginHandover(nowMillis uint64) (waitMillis uint64) {
 	o.handoverUntil = nowMillis + handoverMillis
-	left := o.left(nowMillis)
-	return min(left-min(left, o.ahead(nowMillis)), aheadMillisMax)
+	left := o.millisToMark(nowMillis)
+	return min(left-min(left, o.headroomMillis(nowMillis)), headroomMillisMax)
 }
 
-// ahead returns how far ahead of the clock the next mark is set.
-func (o *Oracle) ahead(nowMillis uint64) uint64 {
-	least := uint64(aheadMillis)
+// headroomMillis returns how far ahead of the clock the next mark is set.
+func (o *Oracle) headroomMillis(nowMillis uint64) uint64 {
+	least := uint64(headroomMillisDefault)
 	if nowMillis < o.handoverUntil {
-		least = aheadMillisHandover
+		least = headroomMillisHandover
 	}
-	return min(max(least, aheadRounds*o.roundMillis), aheadMillisMax)
+	return min(max(least, headroomRounds*o.roundMillis), headroomMillisMax)
 }
 
-// left returns the milliseconds until the mark is reached.
-func (o *Oracle) left(nowMillis uint64) uint64 {
-	return (o.mark - min(o.mark, max(at(nowMillis), o.last))).Millis()
+// millisToMark returns the milliseconds until the mark is reached.
+func (o *Oracle) millisToMark(nowMillis uint64) uint64 {
+	return (o.mark - min(o.mark, max(timestampAt(nowMillis), o.last))).Millis()
 }
 
 // Allocate issues count consecutive timestamps, starting at first. They correspond to the clock's time; or, if that
@@ -101,7 +101,7 @@ func (o *Oracle) Allocate(nowMillis uint64, count uint32) (first txn.Timestamp, 
 	if (count == 0 || count > txn.TimestampsMax) && !o.omit.Has(RuleCount) {
 		return 0, ErrCount
 	}
-	first = at(nowMillis)
+	first = timestampAt(nowMillis)
 	if first <= o.last && !o.omit.Has(RuleIncreasing) {
 		first = o.last + 1
 	}
@@ -118,7 +118,7 @@ func (o *Oracle) Allocate(nowMillis uint64, count uint32) (first txn.Timestamp, 
 
 // Ready reports whether the largest possible request could be served at the clock's time.
 func (o *Oracle) Ready(nowMillis uint64) bool {
-	largest := max(at(nowMillis), o.last) + txn.TimestampsMax
+	largest := max(timestampAt(nowMillis), o.last) + txn.TimestampsMax
 	return o.leading && (o.mark == math.MaxUint64 || largest >= o.last && largest <= o.mark)
 }
 
@@ -128,11 +128,11 @@ func (o *Oracle) NeedMark(nowMillis uint64) (mark txn.Timestamp, need bool) {
 	if !o.leading {
 		return 0, false
 	}
-	base, ahead := max(at(nowMillis), o.last), o.ahead(nowMillis)
-	if left := base + at(ahead/2); left >= base && left <= o.mark {
+	base, ahead := max(timestampAt(nowMillis), o.last), o.headroomMillis(nowMillis)
+	if left := base + timestampAt(ahead/2); left >= base && left <= o.mark {
 		return 0, false
 	}
-	mark = base + at(ahead)
+	mark = base + timestampAt(ahead)
 	if mark < base {
 		mark = math.MaxUint64
 	}
@@ -144,9 +144,9 @@ func (o *Oracle) NeedMark(nowMillis uint64) (mark txn.Timestamp, need bool) {
 
 // Rest returns after how many milliseconds a new mark is needed, if few timestamps are issued until then.
 func (o *Oracle) Rest(nowMillis uint64) uint64 {
-	left := o.left(nowMillis)
-	return min(left-min(left, o.ahead(nowMillis)/2)+1, aheadMillis)
+	left := o.millisToMark(nowMillis)
+	return min(left-min(left, o.headroomMillis(nowMillis)/2)+1, headroomMillisDefault)
 }
 
-// at returns the first timestamp of a millisecond, or of the last possible millisecond if the clock is beyond it.
-func at(millis uint64) txn.Timestamp { return txn.TimestampAt(min(millis, millisMax)) }
+// timestampAt returns the first timestamp of a millisecond, or of the last possible millisecond if the clock is beyond it.
+func timestampAt(millis uint64) txn.Timestamp { return txn.TimestampAt(min(millis, millisMax)) }

@@ -45,7 +45,7 @@ func NewPrimaries(options Options) Primaries { return Primaries{omit: options.Om
 // Check validates a primary's report about itself and, unless named is nil, about its group's members. If the map
 // must change before Report can accept the report, Check returns that change. Errors are ErrStranger, ErrEpoch and
 // ErrLayout.
-func (p *Primaries) Check(current *Map, primary Primary, named *Group) (*ChangeGroup, error) {
+func (p *Primaries) Check(current *Map, primary Primary, members *Group) (*ChangeGroup, error) {
 	if current == nil {
 		return nil, ErrStranger
 	}
@@ -56,25 +56,25 @@ func (p *Primaries) Check(current *Map, primary Primary, named *Group) (*ChangeG
 	case primary.Epoch < known.Epoch:
 		return nil, ErrEpoch
 	case primary.Epoch == known.Epoch:
-		return nil, p.member(known, primary)
-	case named == nil:
+		return nil, p.checkReporter(known, primary)
+	case members == nil:
 		return nil, ErrEpoch // it may be valid, but there is no way to tell
 	}
-	if named.ID != primary.Group || named.Epoch != primary.Epoch {
+	if members.ID != primary.Group || members.Epoch != primary.Epoch {
 		return nil, malformed("the primary of group %d in epoch %d names the members of group %d in epoch %d",
-			primary.Group, primary.Epoch, named.ID, named.Epoch)
+			primary.Group, primary.Epoch, members.ID, members.Epoch)
 	}
-	if err := named.Validate(); err != nil {
+	if err := members.Validate(); err != nil {
 		return nil, err
 	}
-	if err := p.member(named, primary); err != nil {
+	if err := p.checkReporter(members, primary); err != nil {
 		return nil, err
 	}
-	return &ChangeGroup{Group: *named}, nil
+	return &ChangeGroup{Group: *members}, nil
 }
 
-// member returns an error if the reporter is not a member of the group that may be primary.
-func (p *Primaries) member(group *Group, primary Primary) error {
+// checkReporter returns an error if the reporter is not a member of the group that may be primary.
+func (p *Primaries) checkReporter(group *Group, primary Primary) error {
 	member, found := group.Member(primary.Replica)
 	if (!found || member.Address != primary.Address || member.Witness) && !p.omit.Has(RuleReporterBelongs) {
 		return ErrStranger
@@ -84,7 +84,7 @@ func (p *Primaries) member(group *Group, primary Primary) error {
 
 // Report stores a report and returns whether it is new. The highest (epoch, view) wins, and a view has only one
 // primary. Only a primary of the map's epoch is accepted; see Check.
-func (p *Primaries) Report(current *Map, primary Primary) (news bool, err error) {
+func (p *Primaries) Report(current *Map, primary Primary) (isNew bool, err error) {
 	if _, err := p.Check(current, primary, nil); err != nil {
 		return false, err
 	}

@@ -94,7 +94,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		s := New(options)
 		p := newPrimary(options, s)
 		p.raise(1000)
-		first, err := p.oracle.Allocate(1001+aheadMillis, 1) // the clock has advanced, and the mark was not raised
+		first, err := p.oracle.Allocate(1001+headroomMillisDefault, 1) // the clock has advanced, and the mark was not raised
 		if err == nil && first > s.Mark() {
 			return fmt.Errorf("%d was handed out above the mark %d", first, s.Mark())
 		}
@@ -108,12 +108,12 @@ var scenarios = map[omit.Rule]func(Options) error{
 		old := newPrimary(options, s)
 		old.raise(1000)
 		next := newPrimary(options, s) // the old primary does not know about it
-		handedOut, err := next.next(1000+2*aheadMillis, 1)
+		handedOut, err := next.next(1000+2*headroomMillisDefault, 1)
 		if err != nil {
 			return err
 		}
 		old.oracle.Applied(s.Mark())
-		if again, err := old.oracle.Allocate(1000+2*aheadMillis, 1); !errors.Is(err, ErrMark) {
+		if again, err := old.oracle.Allocate(1000+2*headroomMillisDefault, 1); !errors.Is(err, ErrMark) {
 			return fmt.Errorf("its successor handed out %d, the old primary %d (%w)", handedOut, again, err)
 		}
 		return nil
@@ -249,7 +249,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		if err != nil {
 			return err
 		}
-		if second, err := newPrimary(options, s).commonOf(options, 1, earlier, 1000+aheadMillis); second != 0 || err != nil {
+		if second, err := newPrimary(options, s).commonOf(options, 1, earlier, 1000+headroomMillisDefault); second != 0 || err != nil {
 			return errors.Join(fmt.Errorf("one shard of a transaction got %d, and another one %d", first, second), err)
 		}
 		return nil

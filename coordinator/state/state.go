@@ -103,7 +103,7 @@ func (s *State) Apply(operation Operation) error {
 	case Bootstrap:
 		return s.bootstrap(o)
 	case RaiseMark:
-		return s.raise(o.Mark)
+		return s.raiseMark(o.Mark)
 	case ChangeGroup:
 		return s.changeGroup(o.Group)
 	case RaiseFormat:
@@ -151,9 +151,9 @@ func (s *State) changeUser(change grants.Change) error {
 	return nil
 }
 
-// raise sets the mark. The operation of an earlier primary may be applied after a later primary has raised the mark
+// raiseMark sets the mark. The operation of an earlier primary may be applied after a later primary has raised the mark
 // higher.
-func (s *State) raise(mark txn.Timestamp) error {
+func (s *State) raiseMark(mark txn.Timestamp) error {
 	if mark <= s.mark && !s.options.Omit.Has(RuleMarkRises) {
 		return fmt.Errorf("coordinator/state: the mark is at %d already", s.mark)
 	}
@@ -181,7 +181,7 @@ func (s *State) changeGroup(group Group) error {
 		return malformed("there is no later version")
 	}
 	version := s.current.Version
-	s.current = s.current.change(group)
+	s.current = s.current.withGroup(group)
 	if s.options.Omit.Has(RuleChangeIsNews) {
 		s.current.Version = version
 	}

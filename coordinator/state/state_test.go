@@ -109,16 +109,16 @@ func TestMarkIsRaisedAheadOfNeed(t *testing.T) {
 	p := newPrimary(Options{}, New(Options{}))
 	mark, need := p.oracle.NeedMark(10_000)
 	require.True(t, need)
-	require.Equal(t, txn.TimestampAt(10_000+aheadMillis), mark)
+	require.Equal(t, txn.TimestampAt(10_000+headroomMillisDefault), mark)
 	p.raise(10_000)
-	require.EqualValues(t, aheadMillis-aheadMillis/2+1, p.oracle.Rest(10_000))
-	require.EqualValues(t, 1, p.oracle.Rest(10_000+aheadMillis))
-	_, need = p.oracle.NeedMark(10_000 + aheadMillis - aheadMillis/2)
+	require.EqualValues(t, headroomMillisDefault-headroomMillisDefault/2+1, p.oracle.Rest(10_000))
+	require.EqualValues(t, 1, p.oracle.Rest(10_000+headroomMillisDefault))
+	_, need = p.oracle.NeedMark(10_000 + headroomMillisDefault - headroomMillisDefault/2)
 	require.False(t, need)
-	mark, need = p.oracle.NeedMark(10_001 + aheadMillis - aheadMillis/2)
+	mark, need = p.oracle.NeedMark(10_001 + headroomMillisDefault - headroomMillisDefault/2)
 	require.True(t, need)
-	require.Equal(t, txn.TimestampAt(10_001+2*aheadMillis-aheadMillis/2), mark)
-	_, err := p.oracle.Allocate(10_001+aheadMillis-aheadMillis/2, 1)
+	require.Equal(t, txn.TimestampAt(10_001+2*headroomMillisDefault-headroomMillisDefault/2), mark)
+	_, err := p.oracle.Allocate(10_001+headroomMillisDefault-headroomMillisDefault/2, 1)
 	require.NoError(t, err, "and meanwhile it serves")
 
 	_, need = NewOracle(Options{}).NeedMark(10_000)
@@ -131,14 +131,14 @@ func TestReady(t *testing.T) {
 	p := newPrimary(Options{}, New(Options{}))
 	require.False(t, p.oracle.Ready(10_000), "no mark yet")
 	p.raise(10_000)
-	for now := uint64(10_000); now < 10_100+aheadMillis; now += 7 {
+	for now := uint64(10_000); now < 10_100+headroomMillisDefault; now += 7 {
 		probe := *p.oracle
 		_, err := probe.Allocate(now, txn.TimestampsMax)
 		require.Equal(t, p.oracle.Ready(now), err == nil, "at %d ms", now)
 	}
-	require.False(t, p.oracle.Ready(10_100+aheadMillis))
-	p.raise(10_100 + aheadMillis)
-	require.True(t, p.oracle.Ready(10_100+aheadMillis))
+	require.False(t, p.oracle.Ready(10_100+headroomMillisDefault))
+	p.raise(10_100 + headroomMillisDefault)
+	require.True(t, p.oracle.Ready(10_100+headroomMillisDefault))
 	p.oracle.Unlead()
 	require.False(t, p.oracle.Ready(10_000))
 

@@ -2,11 +2,11 @@ package commit
 
 import "github.com/viewline/viewline/txn"
 
-// fence sends a fence to every participant whose state cannot be found out in another way, one fence at a time
+// sendFences sends a fence to every participant whose state cannot be found out in another way, one fence at a time
 // each.
-func (m *Machine) fence() {
-	for i := range m.members {
-		p := &m.members[i]
+func (m *Machine) sendFences() {
+	for i := range m.participants {
+		p := &m.participants[i]
 		if p.mustFence && !p.fencing {
 			p.fencing = true
 			p.fenceTries++
@@ -17,7 +17,7 @@ func (m *Machine) fence() {
 
 // retryFence repeats a fence after a pause: without limit while the caller waits, and TriesMax times after that.
 func (m *Machine) retryFence(i int) {
-	p := &m.members[i]
+	p := &m.participants[i]
 	if !p.mustFence {
 		return
 	}
@@ -27,52 +27,52 @@ func (m *Machine) retryFence(i int) {
 	}
 	p.fencing = true
 	number := m.attempt.Number
-	m.after(p.fenceTries, func() {
+	m.afterBackoff(p.fenceTries, func() {
 		if m.phase == preparing && m.attempt.Number == number {
-			m.members[i].fencing = false
-			m.fence()
+			m.participants[i].fencing = false
+			m.sendFences()
 		}
 	})
 }
 
-// onDead ends an attempt that one participant will never prepare. It sends an abort to every participant that may
+// abort ends an attempt that one participant will never prepare. It sends an abort to every participant that may
 // have prepared the attempt; then it begins the next attempt or answers the caller. An abort has to name the attempt's
 // timestamp. If that is not known, the terminators of the participants find out.
-func (m *Machine) onDead() {
-	verdict, retime, hopeless := m.cause()
-	m.phase, m.died = decided, verdict
-	for i := range m.members {
-		if m.members[i].mayHold() && !m.undated {
+func (m *Machine) abort() {
+	verdict, newTimestamp, permanent := m.abortCause()
+	m.phase, m.lastAbort = decided, verdict
+	for i := range m.participants {
+		if m.participants[i].mayHavePrepared() && !m.shardAssigned {
 			m.errand(AbortTxn, m.attempt, m.parts[i].Shard)
 		}
 	}
 	switch {
 	case m.answered:
-	case retime && m.attempt.Number < uint32(m.options.AttemptsMax):
+	case newTimestamp && m.attempt.Number < uint32(m.options.AttemptsMax):
 		m.nextAttempt(verdict)
 	default:
-		m.answer(Outcome{Kind: Aborted, Verdict: verdict, Rerun: !hopeless})
+		m.answer(Outcome{Kind: Aborted, Verdict: verdict, Rerun: !permanent})
 	}
 }
 
-// cause returns the verdict that explains why the attempt failed, and whether a new timestamp may help. A verdict
+// abortCause returns the verdict that explains why the attempt failed, and whether a new timestamp may help. A verdict
 // after which the function must run again takes precedence.
-func (m *Machine) cause() (verdict txn.Verdict, retime, hopeless bool) {
-	retime = true
-	for i := range m.members {
-		p := &m.members[i]
-		hopeless = hopeless || p.hopeless || p.verdict.Reason == txn.Invariant
-		known := p.vote == dead || p.verdict.Status == txn.StatusRefused
-		if !known && p.vote != forgotten {
+func (m *Machine) abortCause() (verdict txn.Verdict, newTimestamp, permanent bool) {
+	newTimestamp = true
+	for i := range m.participants {
+		p := &m.participants[i]
+		permanent = permanent || p.permanent || p.verdict.Reason == txn.Invariant
+		known := p.vote == voteAborted || p.verdict.Status == txn.StatusRefused
+		if !known && p.vote != voteForgotten {
 			continue
 		}
-		good := p.retimeable() && !p.wrongShard && !p.hopeless && p.vote != forgotten
-		if verdict.Status == txn.StatusUnknown || retime && !good {
+		fixable := p.needsOnlyNewTimestamp() && !p.wrongShard && !p.permanent && p.vote != voteForgotten
+		if verdict.Status == txn.StatusUnknown || newTimestamp && !fixable {
 			verdict = p.verdict
 		}
-		retime = retime && good
+		newTimestamp = newTimestamp && fixable
 	}
-	return verdict, retime, hopeless
+	return verdict, newTimestamp, permanent
 }
 
 // nextAttempt asks for a new timestamp: at once if the old timestamp was the problem, otherwise after a pause,
@@ -82,9 +82,9 @@ func (m *Machine) nextAttempt(verdict txn.Verdict) {
 	case txn.TooOld, txn.NeedsNewerTimestamp, txn.ReadByLater, txn.Fenced:
 		m.wantTimestamp()
 	default:
-		m.phase = pausing
-		m.after(int(m.attempt.Number), func() {
-			if m.phase == pausing {
+		m.phase = backingOff
+		m.afterBackoff(int(m.attempt.Number), func() {
+			if m.phase == backingOff {
 				m.wantTimestamp()
 			}
 		})

@@ -27,7 +27,7 @@ func (m *Machine) errand(kind Kind, attempt txn.Attempt, shard txn.ShardID) {
 func (m *Machine) commit() {
 	m.phase = decided
 	m.answer(Outcome{Kind: Committed})
-	if len(m.members) == 1 && m.members[0].vote == committed {
+	if len(m.participants) == 1 && m.participants[0].vote == voteCommitted {
 		return
 	}
 	m.errands = slices.Grow(m.errands, len(m.parts))
@@ -86,7 +86,7 @@ func (m *Machine) retryErrand(e *errand) {
 	}
 	e.tries++
 	kind, shard, attempt := e.kind, e.shard, e.attempt
-	m.after(e.tries-1, func() { m.send(kind, shard, attempt, nil) })
+	m.afterBackoff(e.tries-1, func() { m.send(kind, shard, attempt, nil) })
 }
 
 func (m *Machine) everyoneApplied() bool {

@@ -12,7 +12,7 @@ type phase uint8
 
 const (
 	waitingForTimestamp phase = iota + 1
-	pausing                   // before it asks for the timestamp of the next attempt
+	backingOff                // before it asks for the timestamp of the next attempt
 	preparing                 // the attempt may still commit or die
 	decided                   // committed, or dead with no attempt to follow
 	finished                  // Done was returned
@@ -20,22 +20,22 @@ const (
 
 // Machine drives one transaction. Create it with New.
 type Machine struct {
-	options      Options
-	id           txn.TxnID
-	parts        []Part
-	participants []txn.ShardID
-	mapVersion   uint64
+	options    Options
+	id         txn.TxnID
+	parts      []Part
+	shards     []txn.ShardID
+	mapVersion uint64
 
 	phase phase
 	// attempt is the last attempt that was sent; its Number is 0 before the first.
 	attempt txn.Attempt
 	// undated: its shard gives it its timestamp.
-	undated bool
-	// first is the timestamp of the first attempt; died is the reason why the last one failed.
-	first txn.Timestamp
-	died  txn.Verdict
-	// members are the participants' states in that attempt, in the order of parts.
-	members []member
+	shardAssigned bool
+	// firstTS is the timestamp of the first attempt; died is the reason why the last one failed.
+	firstTS   txn.Timestamp
+	lastAbort txn.Verdict
+	// participants are the participants' states in that attempt, in the order of parts.
+	participants []participant
 
 	answered      bool
 	cancelled     bool
@@ -65,10 +65,10 @@ func New(options Options, id txn.TxnID, parts []Part, mapVersion uint64) (*Machi
 	}
 	m := &Machine{
 		options: options.withDefaults(), id: id, parts: parts, mapVersion: mapVersion,
-		participants: make([]txn.ShardID, 0, len(parts)),
+		shards: make([]txn.ShardID, 0, len(parts)),
 	}
 	for _, part := range parts {
-		m.participants = append(m.participants, part.Shard)
+		m.shards = append(m.shards, part.Shard)
 	}
 	m.open, m.out = m.firstOpen[:0], m.firstOut[:0]
 	return m, nil
@@ -78,7 +78,7 @@ func New(options Options, id txn.TxnID, parts []Part, mapVersion uint64) (*Machi
 // valid until the next call.
 func (m *Machine) Start() []Action {
 	m.wantTimestamp()
-	return m.take()
+	return m.endStep()
 }
 
 // Step handles one event. Late, repeated and unknown events have no effect.
@@ -104,7 +104,7 @@ func (m *Machine) Step(event Event) []Action {
 	case Cancelled:
 		m.onCancelled()
 	}
-	return m.take()
+	return m.endStep()
 }
 
 // Attempt returns the last attempt that was sent; its Number is 0 before the first.
@@ -112,11 +112,11 @@ func (m *Machine) Attempt() txn.Attempt { return m.attempt }
 
 // String describes the machine for logs and traces.
 func (m *Machine) String() string {
-	return fmt.Sprintf("commit of %v over %v: phase %d, answered %t, open %v", m.attempt, m.participants, m.phase, m.answered, m.open)
+	return fmt.Sprintf("commit of %v over %v: phase %d, answered %t, open %v", m.attempt, m.shards, m.phase, m.answered, m.open)
 }
 
-// take ends a step. It adds Done when nothing is outstanding.
-func (m *Machine) take() []Action {
+// endStep ends a step. It adds Done when nothing is outstanding.
+func (m *Machine) endStep() []Action {
 	if m.answered && m.phase != finished && len(m.open) == 0 && len(m.timers) == 0 {
 		m.phase = finished
 		m.out = append(m.out, Done{Contradiction: m.contradiction})
@@ -126,7 +126,7 @@ func (m *Machine) take() []Action {
 
 func (m *Machine) send(kind Kind, shard txn.ShardID, attempt txn.Attempt, part *txn.Transaction) Send {
 	m.copies++
-	send := Send{Kind: kind, Shard: shard, Attempt: attempt, Copy: m.copies, Txn: part, Undated: part != nil && m.undated}
+	send := Send{Kind: kind, Shard: shard, Attempt: attempt, Copy: m.copies, Txn: part, Undated: part != nil && m.shardAssigned}
 	if kind != EndTxn {
 		m.open = append(m.open, send.Copy)
 	}
@@ -140,8 +140,8 @@ func (m *Machine) close(send Send) {
 	}
 }
 
-// after schedules do, with the backoff for this number of tries.
-func (m *Machine) after(tries int, do func()) {
+// afterBackoff schedules do, with the backoff for this number of tries.
+func (m *Machine) afterBackoff(tries int, do func()) {
 	millis := m.options.BackoffMillisMin
 	for range min(tries-1, 31) {
 		millis = min(2*millis, m.options.BackoffMillisMax)

@@ -26,7 +26,7 @@ func both() []txn.ShardID { return []txn.ShardID{1, 2} }
 func TestMachine(t *testing.T) {
 	for _, tests := range [][]scriptTest{committing(), fencing(), copied(), dying(), cancelling(), undated()} {
 		for _, test := range tests {
-			t.Run(test.name, func(t *testing.T) { require.NoError(t, play(t, test.options, test.shards, test.script)) })
+			t.Run(test.name, func(t *testing.T) { require.NoError(t, runScript(t, test.options, test.shards, test.script)) })
 		}
 	}
 }
@@ -257,7 +257,7 @@ func cancelling() []scriptTest {
 }
 
 func TestPrepareTxnCarriesThePartAndTheWholeList(t *testing.T) {
-	p := newPlayer(t, Options{}, 1, 2)
+	p := newScriptRunner(t, Options{}, 1, 2)
 	p.machine.Start()
 	for i, action := range p.machine.Step(Timestamp{TS: 10}) {
 		send := action.(Send)

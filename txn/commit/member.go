@@ -6,20 +6,20 @@ import "github.com/viewline/viewline/txn"
 type vote uint8
 
 const (
-	undecided vote = iota
-	prepared
-	committed
-	dead // it will never prepare the attempt
-	forgotten
+	voteUnknown vote = iota
+	votePrepared
+	voteCommitted
+	voteAborted // it will never prepare the attempt
+	voteForgotten
 )
 
 // copyState is the state of one copy of a PrepareTxn or CommitOnePhase.
 type copyState uint8
 
 const (
-	onItsWay copyState = iota
-	lost               // it may have had an effect, or still have one
-	harmless           // it had no effect and will have none
+	copyInFlight copyState = iota
+	copyLost               // it may have had an effect, or still have one
+	copyRefused            // it had no effect and will have none
 )
 
 type sentCopy struct {
@@ -27,8 +27,8 @@ type sentCopy struct {
 	state  copyState
 }
 
-// member is one participant in the current attempt.
-type member struct {
+// participant is one participant in the current attempt.
+type participant struct {
 	vote vote
 	// verdict is the last one with a reason: why the attempt is dead, or why it was refused.
 	verdict txn.Verdict
@@ -39,46 +39,46 @@ type member struct {
 	// fencing: a fence, or the timer before the next one, is outstanding.
 	fencing    bool
 	fenceTries int
-	hopeless   bool
+	permanent  bool
 	wrongShard bool
 }
 
-// mark records the state of a copy. A copy that is known to be harmless stays so.
-func (p *member) mark(number uint32, state copyState) {
+// setCopyState records the state of a copy. A copy that is known to be harmless stays so.
+func (p *participant) setCopyState(number uint32, state copyState) {
 	for i := range p.copies {
-		if p.copies[i].number == number && p.copies[i].state != harmless {
+		if p.copies[i].number == number && p.copies[i].state != copyRefused {
 			p.copies[i].state = state
 		}
 	}
 }
 
-// allHarmless reports whether no copy had or can have an effect.
-func (p *member) allHarmless() bool {
+// allCopiesRefused reports whether no copy had or can have an effect.
+func (p *participant) allCopiesRefused() bool {
 	for _, sent := range p.copies {
-		if sent.state != harmless {
+		if sent.state != copyRefused {
 			return false
 		}
 	}
 	return true
 }
 
-func (p *member) onItsWay() bool {
+func (p *participant) hasCopyInFlight() bool {
 	for _, sent := range p.copies {
-		if sent.state == onItsWay {
+		if sent.state == copyInFlight {
 			return true
 		}
 	}
 	return false
 }
 
-// mayHold reports whether the participant may have prepared the attempt, or may still do so.
-func (p *member) mayHold() bool {
-	return p.vote == prepared || p.vote != dead && !p.allHarmless()
+// mayHavePrepared reports whether the participant may have prepared the attempt, or may still do so.
+func (p *participant) mayHavePrepared() bool {
+	return p.vote == votePrepared || p.vote != voteAborted && !p.allCopiesRefused()
 }
 
-// retimeable reports whether a new timestamp is all that the participant needs. An attempt that was fenced (by this
+// needsOnlyNewTimestamp reports whether a new timestamp is all that the participant needs. An attempt that was fenced (by this
 // clerk after a lost copy, or by a terminator because it was too slow) may be repeated as it is.
-func (p *member) retimeable() bool {
+func (p *participant) needsOnlyNewTimestamp() bool {
 	reason := p.verdict.Reason
 	return reason.Retimeable() || reason == txn.Fenced || reason == txn.ReasonNone
 }

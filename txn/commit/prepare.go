@@ -12,26 +12,26 @@ func (m *Machine) onTimestamp(event Timestamp) {
 		return
 	}
 	if m.attempt.Number == 0 {
-		m.first = event.TS
+		m.firstTS = event.TS
 	}
-	if event.TS-m.first > m.options.AttemptSpan && !m.options.Omit.Has(RuleAttemptSpan) {
+	if event.TS-m.firstTS > m.options.AttemptSpan && !m.options.Omit.Has(RuleAttemptSpan) {
 		m.phase = decided
-		m.answer(Outcome{Kind: Aborted, Verdict: m.died, Rerun: true})
+		m.answer(Outcome{Kind: Aborted, Verdict: m.lastAbort, Rerun: true})
 		return
 	}
 	m.attempt = txn.Attempt{ID: m.id, Number: m.attempt.Number + 1, TS: event.TS}
-	m.undated = event.Earlier
+	m.shardAssigned = event.Earlier
 	m.phase = preparing
-	m.members = make([]member, len(m.parts))
+	m.participants = make([]participant, len(m.parts))
 	for i := range m.parts {
-		m.members[i].copies = m.members[i].first[:0]
+		m.participants[i].copies = m.participants[i].first[:0]
 		m.sendPrepare(i)
 	}
 }
 
 func (m *Machine) sendPrepare(i int) {
 	part := &m.parts[i]
-	kind, participants := PrepareTxn, m.participants
+	kind, participants := PrepareTxn, m.shards
 	if len(m.parts) == 1 {
 		kind = CommitOnePhase
 	}
@@ -42,15 +42,15 @@ func (m *Machine) sendPrepare(i int) {
 		Attempt: m.attempt, Participants: participants, MapVersion: m.mapVersion,
 		Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions,
 	})
-	m.members[i].copies = append(m.members[i].copies, sentCopy{number: sent.Copy})
+	m.participants[i].copies = append(m.participants[i].copies, sentCopy{number: sent.Copy})
 }
 
-// find returns the participant's state if the send belongs to the attempt that is being prepared. Its timestamp may have been learned since.
-func (m *Machine) find(send Send) (int, bool) {
+// participantOf returns the participant's state if the send belongs to the attempt that is being prepared. Its timestamp may have been learned since.
+func (m *Machine) participantOf(send Send) (int, bool) {
 	if m.phase != preparing || send.Attempt.Number != m.attempt.Number {
 		return 0, false
 	}
-	for i, shard := range m.participants {
+	for i, shard := range m.shards {
 		if shard == send.Shard {
 			return i, true
 		}
@@ -61,9 +61,9 @@ func (m *Machine) find(send Send) (int, bool) {
 func (m *Machine) onReply(event Reply) {
 	switch event.Send.Kind {
 	case PrepareTxn, CommitOnePhase, Fence:
-		if i, ok := m.find(event.Send); ok {
+		if i, ok := m.participantOf(event.Send); ok {
 			m.onVerdict(i, event.Send, event.Verdict)
-			m.judge()
+			m.decide()
 		}
 	case CommitTxn, AbortTxn:
 		m.onErrandReply(event)
@@ -73,21 +73,21 @@ func (m *Machine) onReply(event Reply) {
 
 // onVerdict handles a participant's answer about the attempt, to a copy or to a fence.
 func (m *Machine) onVerdict(i int, send Send, verdict txn.Verdict) {
-	p := &m.members[i]
+	p := &m.participants[i]
 	fence := send.Kind == Fence
 	if fence {
 		p.fencing = false
 	}
-	m.date(verdict.Attempt)
+	m.learnTimestamp(verdict.Attempt)
 	switch verdict.Status {
 	case txn.StatusPrepared:
-		m.recordVote(p, prepared, verdict)
+		m.recordVote(p, votePrepared, verdict)
 	case txn.StatusCommitted:
 		m.onCommitted(p, verdict)
 	case txn.StatusForgotten:
-		m.recordVote(p, forgotten, verdict)
+		m.recordVote(p, voteForgotten, verdict)
 	case txn.StatusAborted:
-		m.recordVote(p, dead, verdict)
+		m.recordVote(p, voteAborted, verdict)
 	case txn.StatusRefused:
 		if fence {
 			m.retryFence(i)
@@ -100,26 +100,26 @@ func (m *Machine) onVerdict(i int, send Send, verdict txn.Verdict) {
 	}
 }
 
-func (m *Machine) onCommitted(p *member, verdict txn.Verdict) {
-	if m.options.Omit.Has(RuleCommittedEverywhere) && len(m.members) > 1 {
-		m.recordVote(p, dead, verdict)
+func (m *Machine) onCommitted(p *participant, verdict txn.Verdict) {
+	if m.options.Omit.Has(RuleCommittedEverywhere) && len(m.participants) > 1 {
+		m.recordVote(p, voteAborted, verdict)
 		return
 	}
-	m.recordVote(p, committed, verdict)
+	m.recordVote(p, voteCommitted, verdict)
 }
 
-// date learns the timestamp that a shard was given for the attempt. All others get the same.
-func (m *Machine) date(attempt txn.Attempt) {
-	if m.undated && attempt.Number == m.attempt.Number && attempt.TS > m.attempt.TS {
-		m.attempt.TS, m.undated = attempt.TS, false
+// learnTimestamp learns the timestamp that a shard was given for the attempt. All others get the same.
+func (m *Machine) learnTimestamp(attempt txn.Attempt) {
+	if m.shardAssigned && attempt.Number == m.attempt.Number && attempt.TS > m.attempt.TS {
+		m.attempt.TS, m.shardAssigned = attempt.TS, false
 	}
 }
 
 // recordVote stores a vote that came from the log. It is final, except that a prepared attempt may turn out to be
 // committed; or, if the attempt is dead because of another participant, aborted or forgotten.
-func (m *Machine) recordVote(p *member, vote vote, verdict txn.Verdict) {
-	if p.vote == undecided || p.vote == prepared {
-		if vote == dead && p.verdict.Status == txn.StatusRefused && verdict.Reason == txn.Fenced {
+func (m *Machine) recordVote(p *participant, vote vote, verdict txn.Verdict) {
+	if p.vote == voteUnknown || p.vote == votePrepared {
+		if vote == voteAborted && p.verdict.Status == txn.StatusRefused && verdict.Reason == txn.Fenced {
 			verdict = p.verdict // the reason for the refusal says more than the later fence
 		}
 		p.vote, p.verdict = vote, verdict
@@ -130,9 +130,9 @@ func (m *Machine) recordVote(p *member, vote vote, verdict txn.Verdict) {
 // onRefused handles a refusal that was not logged: this copy had no effect. A participant that does not know the
 // attempt and calls it too old will never prepare it. Any other refusal proves that only if every other copy is
 // known to be harmless.
-func (m *Machine) onRefused(p *member, send Send, verdict txn.Verdict) {
-	p.mark(send.Copy, harmless)
-	if p.vote != undecided {
+func (m *Machine) onRefused(p *participant, send Send, verdict txn.Verdict) {
+	p.setCopyState(send.Copy, copyRefused)
+	if p.vote != voteUnknown {
 		return
 	}
 	if p.verdict.Status != txn.StatusRefused || verdict.Reason != txn.TooOld {
@@ -141,8 +141,8 @@ func (m *Machine) onRefused(p *member, send Send, verdict txn.Verdict) {
 	switch {
 	case p.wrongShard && !m.options.Omit.Has(RuleWrongShardFenced):
 		p.mustFence = true
-	case verdict.Reason == txn.TooOld, p.allHarmless(), p.wrongShard, m.options.Omit.Has(RuleEveryCopyRefused):
-		p.vote, p.mustFence = dead, false
+	case verdict.Reason == txn.TooOld, p.allCopiesRefused(), p.wrongShard, m.options.Omit.Has(RuleEveryCopyRefused):
+		p.vote, p.mustFence = voteAborted, false
 	default:
 		p.mustFence = true
 	}
@@ -151,15 +151,15 @@ func (m *Machine) onRefused(p *member, send Send, verdict txn.Verdict) {
 func (m *Machine) onFailed(event Failed) {
 	switch event.Send.Kind {
 	case PrepareTxn, CommitOnePhase:
-		i, ok := m.find(event.Send)
+		i, ok := m.participantOf(event.Send)
 		if !ok {
 			return
 		}
-		p := &m.members[i]
+		p := &m.participants[i]
 		switch {
 		case event.Certain || event.WrongShard || event.Hopeless:
 			p.wrongShard = p.wrongShard || event.WrongShard
-			p.hopeless = p.hopeless || event.Hopeless
+			p.permanent = p.permanent || event.Hopeless
 			verdict := txn.Verdict{Status: txn.StatusRefused, Attempt: m.attempt, Shard: event.Send.Shard}
 			if event.WrongShard {
 				verdict.Reason = txn.WrongShard
@@ -168,12 +168,12 @@ func (m *Machine) onFailed(event Failed) {
 		default:
 			m.onLost(i, event.Send)
 		}
-		m.judge()
+		m.decide()
 	case Fence:
-		if i, ok := m.find(event.Send); ok {
-			m.members[i].fencing = false
+		if i, ok := m.participantOf(event.Send); ok {
+			m.participants[i].fencing = false
 			m.retryFence(i)
-			m.judge()
+			m.decide()
 		}
 	case CommitTxn, AbortTxn:
 		m.onErrandFailed(event.Send)
@@ -184,37 +184,37 @@ func (m *Machine) onFailed(event Failed) {
 // onLost handles a copy whose fate is unknown. If the options allow it, another copy is sent; otherwise only a
 // fence can find out.
 func (m *Machine) onLost(i int, send Send) {
-	p := &m.members[i]
+	p := &m.participants[i]
 	if send.Kind == Fence {
 		m.retryFence(i)
 		return
 	}
-	p.mark(send.Copy, lost)
+	p.setCopyState(send.Copy, copyLost)
 	switch {
-	case p.vote != undecided || p.mustFence:
+	case p.vote != voteUnknown || p.mustFence:
 	case m.options.Omit.Has(RuleLostCopyFenced):
-		p.vote = dead
+		p.vote = voteAborted
 	case len(p.copies) < m.options.CopiesMax && !m.cancelled:
 		m.sendPrepare(i)
-	case !p.onItsWay():
+	case !p.hasCopyInFlight():
 		p.mustFence = true
 	}
 }
 
-// judge decides from the votes: committed, dead, or which participants to fence. The first decisive vote ends the
+// decide decides from the votes: committed, dead, or which participants to fence. The first decisive vote ends the
 // attempt. A participant that contradicts it is noticed when the decision is sent to it.
-func (m *Machine) judge() {
+func (m *Machine) decide() {
 	everyPrepared, anyCommitted, anyDead, anyForgotten := true, false, false, false
-	for i := range m.members {
-		switch m.members[i].vote {
-		case committed:
+	for i := range m.participants {
+		switch m.participants[i].vote {
+		case voteCommitted:
 			anyCommitted = true
-		case prepared:
-		case dead:
+		case votePrepared:
+		case voteAborted:
 			anyDead, everyPrepared = true, false
-		case forgotten:
+		case voteForgotten:
 			anyForgotten, everyPrepared = true, false
-		case undecided:
+		case voteUnknown:
 			everyPrepared = everyPrepared && m.options.Omit.Has(RuleEveryPrepared) && i > 0
 		}
 	}
@@ -223,24 +223,24 @@ func (m *Machine) judge() {
 		m.commit()
 		return
 	case anyDead:
-		m.onDead()
+		m.abort()
 		return
 	case anyForgotten && m.options.Omit.Has(RuleForgottenUnknown):
-		m.onDead()
+		m.abort()
 		return
 	case anyForgotten:
 		// The shard can never prepare the attempt again, but may have committed it before it forgot.
 		m.answerForgotten()
 	case m.options.Omit.Has(RuleDeadBeforeNext) && m.anyRefused():
-		m.onDead()
+		m.abort()
 		return
 	}
-	m.fence()
+	m.sendFences()
 }
 
 func (m *Machine) anyRefused() bool {
-	for i := range m.members {
-		if m.members[i].vote == undecided && m.members[i].mustFence {
+	for i := range m.participants {
+		if m.participants[i].vote == voteUnknown && m.participants[i].mustFence {
 			return true
 		}
 	}
@@ -248,9 +248,9 @@ func (m *Machine) anyRefused() bool {
 }
 
 func (m *Machine) answerForgotten() {
-	for i := range m.members {
-		if m.members[i].vote == forgotten {
-			m.answer(Outcome{Kind: Unknown, Verdict: m.members[i].verdict, Forgotten: true})
+	for i := range m.participants {
+		if m.participants[i].vote == voteForgotten {
+			m.answer(Outcome{Kind: Unknown, Verdict: m.participants[i].verdict, Forgotten: true})
 			return
 		}
 	}

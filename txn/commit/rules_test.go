@@ -23,12 +23,12 @@ func TestEveryRuleIsMissed(t *testing.T) {
 	for _, test := range ruleTests() {
 		covered |= omit.Of(test.rule)
 		t.Run(test.name, func(t *testing.T) {
-			require.NoError(t, play(t, Options{CopiesMax: test.copies}, test.shards, test.script))
-			require.Error(t, play(t, Options{CopiesMax: test.copies, Omit: omit.Of(test.rule)}, test.shards, test.script))
+			require.NoError(t, runScript(t, Options{CopiesMax: test.copies}, test.shards, test.script))
+			require.Error(t, runScript(t, Options{CopiesMax: test.copies, Omit: omit.Of(test.rule)}, test.shards, test.script))
 		})
 	}
 	t.Run("whole list", func(t *testing.T) {
-		p := newPlayer(t, Options{Omit: omit.Of(RuleWholeList)}, 1, 2)
+		p := newScriptRunner(t, Options{Omit: omit.Of(RuleWholeList)}, 1, 2)
 		p.machine.Start()
 		for _, action := range p.machine.Step(Timestamp{TS: 10}) {
 			require.Len(t, action.(Send).Txn.Participants, 1) // TestPrepareTxnCarriesThePartAndTheWholeList wants two

@@ -26,15 +26,15 @@ type script []line
 
 type line struct{ in, out string }
 
-// player runs scripts against one machine.
-type player struct {
+// scriptRunner runs scripts against one machine.
+type scriptRunner struct {
 	machine *Machine
 	sends   []Send
 	dates   bool // it shows the timestamps of attempts
 	timers  []Timer
 }
 
-func newPlayer(t *testing.T, options Options, shards ...txn.ShardID) *player {
+func newScriptRunner(t *testing.T, options Options, shards ...txn.ShardID) *scriptRunner {
 	t.Helper()
 	parts := make([]Part, 0, len(shards))
 	for _, shard := range shards {
@@ -42,13 +42,13 @@ func newPlayer(t *testing.T, options Options, shards ...txn.ShardID) *player {
 	}
 	machine, err := New(options, txn.TxnID{Sequence: 7, Home: shards[0]}, parts, 3)
 	require.NoError(t, err)
-	return &player{machine: machine}
+	return &scriptRunner{machine: machine}
 }
 
-// play returns the first difference between the machine's behaviour and the script.
-func play(t *testing.T, options Options, shards []txn.ShardID, script script) error {
+// runScript returns the first difference between the machine's behaviour and the script.
+func runScript(t *testing.T, options Options, shards []txn.ShardID, script script) error {
 	t.Helper()
-	p := newPlayer(t, options, shards...)
+	p := newScriptRunner(t, options, shards...)
 	p.dates = strings.HasPrefix(script[0].in, "earlier")
 	if got := p.show(p.machine.Start()); got != "WantTimestamp" {
 		return fmt.Errorf("start: %s", got)
@@ -65,7 +65,7 @@ func play(t *testing.T, options Options, shards []txn.ShardID, script script) er
 	return nil
 }
 
-func (p *player) show(actions []Action) string {
+func (p *scriptRunner) show(actions []Action) string {
 	var lines []string
 	for _, action := range actions {
 		switch action := action.(type) {
@@ -110,7 +110,7 @@ func (p *player) show(actions []Action) string {
 	return strings.Join(lines, ", ")
 }
 
-func (p *player) event(in string) (Event, error) {
+func (p *scriptRunner) event(in string) (Event, error) {
 	switch word, rest, _ := strings.Cut(in, " "); word {
 	case "timestamp":
 		stamp, err := strconv.ParseUint(rest, 10, 64)
@@ -153,7 +153,7 @@ func (p *player) event(in string) (Event, error) {
 	}
 }
 
-func (p *player) send(which string) (Send, error) {
+func (p *scriptRunner) send(which string) (Send, error) {
 	shard, copied, exact := strings.Cut(which, "#")
 	for i := len(p.sends) - 1; i >= 0; i-- {
 		send := p.sends[i]

@@ -2,18 +2,18 @@ package terminate
 
 import "github.com/viewline/viewline/txn"
 
-// ask fences one participant.
-func (m *Machine) ask(p *member) {
+// fence fences one participant.
+func (m *Machine) fence(p *participant) {
 	p.tries++
 	m.send(Fence, p.shard)
 }
 
-// askAll fences all participants that have not answered yet. A terminator fences its own shard too, because it
+// fenceAll fences all participants that have not answered yet. A terminator fences its own shard too, because it
 // needs an answer from the log, and not what the primary believed when it started the machine.
-func (m *Machine) askAll() {
-	for i := range m.members {
-		if m.members[i].status == txn.StatusUnknown {
-			m.ask(&m.members[i])
+func (m *Machine) fenceAll() {
+	for i := range m.participants {
+		if m.participants[i].status == txn.StatusUnknown {
+			m.fence(&m.participants[i])
 		}
 	}
 }
@@ -24,12 +24,12 @@ func (m *Machine) onReply(event Reply) {
 	case p == nil || event.Send.Attempt != m.attempt:
 	case event.Send.Kind == Fence:
 		m.onFenceReply(p, event)
-	case event.Send.Kind == m.decision && m.phase == carrying:
-		m.onCarried(p, event.Verdict)
+	case event.Send.Kind == m.decision && m.phase == delivering:
+		m.onDecisionReply(p, event.Verdict)
 	}
 }
 
-func (m *Machine) onFenceReply(p *member, event Reply) {
+func (m *Machine) onFenceReply(p *participant, event Reply) {
 	verdict := event.Verdict
 	switch verdict.Status {
 	case txn.StatusPrepared, txn.StatusCommitted, txn.StatusAborted, txn.StatusForgotten:
@@ -38,44 +38,44 @@ func (m *Machine) onFenceReply(p *member, event Reply) {
 		return
 	}
 	switch m.phase {
-	case askingHome:
-		m.onHome(p, verdict)
-	case asking:
-		m.note(p, verdict)
-		m.judge()
-	case askingOwn:
-		if event.Send.Copy == m.ownAsked && p.shard == m.self {
-			m.onOwn(p, verdict)
+	case fencingHome:
+		m.onHomeReply(p, verdict)
+	case fencingAll:
+		m.recordStatus(p, verdict)
+		m.decide()
+	case fencingSelf:
+		if event.Send.Copy == m.selfFence && p.shard == m.self {
+			m.onSelfReply(p, verdict)
 		}
-	case carrying, givenUp, finished:
+	case delivering, noDecision, finished:
 	}
 }
 
-// onHome handles the home shard's answer to an Outcome. The home shard takes part in every attempt: if it has
+// onHomeReply handles the home shard's answer to an Outcome. The home shard takes part in every attempt: if it has
 // aborted the attempt, the attempt is dead, and if it has prepared it, it knows all participants. The answer may be
 // about another attempt than the one in question, namely the one that committed or the one that is prepared. No
 // later attempt can follow that one and no earlier one can have committed, so its outcome is the outcome of the
 // transaction.
-func (m *Machine) onHome(p *member, verdict txn.Verdict) {
+func (m *Machine) onHomeReply(p *participant, verdict txn.Verdict) {
 	if verdict.Attempt.ID == m.attempt.ID && verdict.Attempt.Number > 0 {
 		m.attempt = verdict.Attempt
 	}
-	m.note(p, verdict)
-	m.join(verdict.Participants)
-	m.phase = asking
+	m.recordStatus(p, verdict)
+	m.addParticipants(verdict.Participants)
+	m.phase = fencingAll
 	if verdict.Status == txn.StatusPrepared && m.options.Omit.Has(RuleOutcomeAsksAll) {
-		m.carry(CommitTxn)
+		m.deliver(CommitTxn)
 		return
 	}
 	if verdict.Status == txn.StatusPrepared {
-		m.askAll()
+		m.fenceAll()
 	}
-	m.judge()
+	m.decide()
 }
 
-// note records a participant's answer. The first answer from the log is kept, except that a prepared attempt may
+// recordStatus records a participant's answer. The first answer from the log is kept, except that a prepared attempt may
 // turn out to be decided.
-func (m *Machine) note(p *member, verdict txn.Verdict) {
+func (m *Machine) recordStatus(p *participant, verdict txn.Verdict) {
 	if p.status == txn.StatusUnknown || p.status == txn.StatusPrepared {
 		p.status = verdict.Status
 	}
@@ -87,24 +87,24 @@ func (m *Machine) note(p *member, verdict txn.Verdict) {
 	}
 }
 
-// judge decides from the answers: any committed, all prepared, or any aborted. The first decisive answer ends the
+// decide decides from the answers: any committed, all prepared, or any aborted. The first decisive answer ends the
 // search. A participant that contradicts it is noticed when the decision is sent to it.
-func (m *Machine) judge() {
+func (m *Machine) decide() {
 	var counts [txn.StatusForgotten + 1]int
-	for i := range m.members {
-		counts[m.members[i].status]++
+	for i := range m.participants {
+		counts[m.participants[i].status]++
 	}
 	anyForgotten := counts[txn.StatusForgotten] > 0
 	committed := counts[txn.StatusCommitted] > 0 && !m.options.Omit.Has(RuleCommittedEverywhere)
-	prepared := counts[txn.StatusPrepared] == len(m.members) ||
+	prepared := counts[txn.StatusPrepared] == len(m.participants) ||
 		counts[txn.StatusPrepared] > 0 && m.options.Omit.Has(RuleEveryPrepared)
 	switch {
 	case committed || prepared:
-		m.carry(CommitTxn)
+		m.deliver(CommitTxn)
 	case counts[txn.StatusAborted] > 0, counts[txn.StatusCommitted] > 0:
-		m.carry(AbortTxn)
+		m.deliver(AbortTxn)
 	case anyForgotten && m.options.Omit.Has(RuleForgottenNotAborted):
-		m.carry(AbortTxn)
+		m.deliver(AbortTxn)
 	case anyForgotten && counts[txn.StatusUnknown] == 0:
 		m.onAnyForgotten()
 	}
@@ -119,32 +119,32 @@ func (m *Machine) onAnyForgotten() {
 		m.giveUp(Outcome{Kind: Forgotten, Verdict: m.forgotten})
 		return
 	}
-	own := m.find(m.self)
-	if own.status == txn.StatusPrepared && m.options.Omit.Has(RuleOwnAskedAfterForgotten) {
-		m.carry(AbortTxn)
+	self := m.find(m.self)
+	if self.status == txn.StatusPrepared && m.options.Omit.Has(RuleOwnAskedAfterForgotten) {
+		m.deliver(AbortTxn)
 		return
 	}
-	m.phase = askingOwn
-	own.tries = 0
-	m.ask(own)
-	m.ownAsked = m.copies
+	m.phase = fencingSelf
+	self.tries = 0
+	m.fence(self)
+	m.selfFence = m.copies
 }
 
-func (m *Machine) onOwn(own *member, verdict txn.Verdict) {
-	own.status = verdict.Status
+func (m *Machine) onSelfReply(self *participant, verdict txn.Verdict) {
+	self.status = verdict.Status
 	switch verdict.Status {
 	case txn.StatusPrepared:
-		m.carry(AbortTxn)
+		m.deliver(AbortTxn)
 	case txn.StatusCommitted:
-		m.carry(CommitTxn)
+		m.deliver(CommitTxn)
 	case txn.StatusAborted:
-		m.carry(AbortTxn)
+		m.deliver(AbortTxn)
 	case txn.StatusForgotten, txn.StatusUnknown, txn.StatusRefused:
 		m.giveUp(Outcome{Kind: Forgotten, Verdict: verdict}) // it was finished long ago
 	}
 }
 
 func (m *Machine) giveUp(outcome Outcome) {
-	m.phase = givenUp
+	m.phase = noDecision
 	m.answer(outcome)
 }

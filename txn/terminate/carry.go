@@ -2,16 +2,16 @@ package terminate
 
 import "github.com/viewline/viewline/txn"
 
-// carry sends the decision to every participant that has not applied it yet.
-func (m *Machine) carry(decision Kind) {
-	m.phase, m.decision = carrying, decision
+// deliver sends the decision to every participant that has not applied it yet.
+func (m *Machine) deliver(decision Kind) {
+	m.phase, m.decision = delivering, decision
 	outcome := Outcome{Kind: Committed}
 	if decision == AbortTxn {
 		outcome = Outcome{Kind: Aborted, Verdict: m.aborted}
 	}
 	m.answer(outcome)
-	for i := range m.members {
-		p := &m.members[i]
+	for i := range m.participants {
+		p := &m.participants[i]
 		p.tries = 0
 		p.applied = decision == CommitTxn && p.status == txn.StatusCommitted
 		p.over = p.applied || decision == AbortTxn && p.status == txn.StatusAborted
@@ -23,8 +23,8 @@ func (m *Machine) carry(decision Kind) {
 	m.endWhenApplied()
 }
 
-// onCarried handles a participant's answer to the decision.
-func (m *Machine) onCarried(p *member, verdict txn.Verdict) {
+// onDecisionReply handles a participant's answer to the decision.
+func (m *Machine) onDecisionReply(p *participant, verdict txn.Verdict) {
 	if p.over {
 		return
 	}
@@ -48,24 +48,24 @@ func (m *Machine) onCarried(p *member, verdict txn.Verdict) {
 // endWhenApplied sends the END of a commit when all participants have applied it. If it is lost, a later redrive
 // sends it again.
 func (m *Machine) endWhenApplied() {
-	if m.decision != CommitTxn || m.ended || len(m.members) == 1 {
+	if m.decision != CommitTxn || m.ended || len(m.participants) == 1 {
 		return
 	}
-	for i := range m.members {
-		if !m.members[i].applied && !m.options.Omit.Has(RuleEndWhenApplied) {
+	for i := range m.participants {
+		if !m.participants[i].applied && !m.options.Omit.Has(RuleEndWhenApplied) {
 			return
 		}
 	}
 	m.ended = true
-	for i := range m.members {
-		m.send(EndTxn, m.members[i].shard)
+	for i := range m.participants {
+		m.send(EndTxn, m.participants[i].shard)
 	}
 }
 
 func (m *Machine) onFailed(send Send) {
 	if p := m.find(send.Shard); p != nil && send.Attempt == m.attempt {
 		switch {
-		case send.Kind == Fence && m.phase <= askingOwn, send.Kind == m.decision && m.phase == carrying && !p.over:
+		case send.Kind == Fence && m.phase <= fencingSelf, send.Kind == m.decision && m.phase == delivering && !p.over:
 			m.retry(p)
 		}
 	}
@@ -73,12 +73,12 @@ func (m *Machine) onFailed(send Send) {
 
 // retry repeats a request to a participant after a pause. A fence is repeated without limit while a caller waits
 // for the outcome. Everything else stops after TriesMax tries and is left to the next terminator.
-func (m *Machine) retry(p *member) {
-	if m.phase != carrying && m.options.Omit.Has(RuleNoTimeout) && p.tries > 1 {
-		m.carry(AbortTxn)
+func (m *Machine) retry(p *participant) {
+	if m.phase != delivering && m.options.Omit.Has(RuleNoTimeout) && p.tries > 1 {
+		m.deliver(AbortTxn)
 		return
 	}
-	if waited := m.self == 0 && m.phase != carrying && !m.answered; !waited && p.tries >= m.options.TriesMax {
+	if callerWaits := m.self == 0 && m.phase != delivering && !m.answered; !callerWaits && p.tries >= m.options.TriesMax {
 		m.onExhausted(p)
 		return
 	}
@@ -91,8 +91,8 @@ func (m *Machine) retry(p *member) {
 	m.out = append(m.out, WantTimer{Millis: millis, Token: m.tokens})
 }
 
-func (m *Machine) onExhausted(p *member) {
-	if m.phase == carrying {
+func (m *Machine) onExhausted(p *participant) {
+	if m.phase == delivering {
 		p.over = true
 		return
 	}
@@ -107,17 +107,17 @@ func (m *Machine) onTimer(event Timer) {
 	delete(m.timers, event.Token)
 	p := m.find(shard)
 	switch m.phase {
-	case askingHome, asking, askingOwn:
-		if m.phase == askingOwn && shard != m.self || m.phase == asking && p.status != txn.StatusUnknown {
+	case fencingHome, fencingAll, fencingSelf:
+		if m.phase == fencingSelf && shard != m.self || m.phase == fencingAll && p.status != txn.StatusUnknown {
 			return
 		}
-		m.ask(p)
-		m.ownAsked = m.copies
-	case carrying:
+		m.fence(p)
+		m.selfFence = m.copies
+	case delivering:
 		if !p.over {
 			p.tries++
 			m.send(m.decision, p.shard)
 		}
-	case givenUp, finished:
+	case noDecision, finished:
 	}
 }

@@ -11,28 +11,28 @@ import (
 type phase uint8
 
 const (
-	askingHome phase = iota + 1 // an Outcome: the home shard names the participants
-	asking                      // fencing all participants
-	askingOwn                   // a participant has forgotten the attempt: does the own shard still have it prepared?
-	carrying                    // sending the decision to all participants
-	givenUp                     // answered, with no decision to send
-	finished                    // Done was returned
+	fencingHome phase = iota + 1 // an Outcome: the home shard names the participants
+	fencingAll                   // fencing all participants
+	fencingSelf                  // a participant has forgotten the attempt: does the own shard still have it prepared?
+	delivering                   // sending the decision to all participants
+	noDecision                   // answered, with no decision to send
+	finished                     // Done was returned
 )
 
 // Machine finishes one attempt, or finds out its outcome. Create it with New, NewRedrive or NewOutcome.
 type Machine struct {
 	options Options
 	// self is the shard that the machine works for; 0 for a clerk.
-	self    txn.ShardID
-	attempt txn.Attempt
-	members []member
+	self         txn.ShardID
+	attempt      txn.Attempt
+	participants []participant
 
 	phase phase
 	// decision is what is sent to the participants in the phase carrying.
 	decision      Kind
 	forgotten     txn.Verdict // the first such answer
 	aborted       txn.Verdict // the first such answer
-	ownAsked      uint32      // the copy number of the last fence to the own shard
+	selfFence     uint32      // the copy number of the last fence to the own shard
 	ended         bool        // the END was sent
 	answered      bool
 	cancelled     bool
@@ -45,8 +45,8 @@ type Machine struct {
 	out    []Action
 }
 
-// member is one participant.
-type member struct {
+// participant is one participant.
+type participant struct {
 	shard  txn.ShardID
 	status txn.Status // from its last answer; unknown before the first
 	tries  int        // of the current request
@@ -65,8 +65,8 @@ func New(options Options, self txn.ShardID, attempt txn.Attempt, participants []
 	if err != nil {
 		return nil, err
 	}
-	m.phase = asking
-	m.join(participants)
+	m.phase = fencingAll
+	m.addParticipants(participants)
 	return m, nil
 }
 
@@ -77,7 +77,7 @@ func NewRedrive(options Options, self txn.ShardID, attempt txn.Attempt, particip
 	if err != nil {
 		return nil, err
 	}
-	m.phase, m.decision = carrying, CommitTxn
+	m.phase, m.decision = delivering, CommitTxn
 	return m, nil
 }
 
@@ -88,8 +88,8 @@ func NewOutcome(options Options, attempt txn.Attempt) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.phase = askingHome
-	m.join([]txn.ShardID{attempt.ID.Home})
+	m.phase = fencingHome
+	m.addParticipants([]txn.ShardID{attempt.ID.Home})
 	return m, nil
 }
 
@@ -100,12 +100,12 @@ func newMachine(options Options, self txn.ShardID, attempt txn.Attempt) (*Machin
 	return &Machine{options: options.withDefaults(), self: self, attempt: attempt, timers: map[uint64]txn.ShardID{}}, nil
 }
 
-// join adds the participants that are not members yet, in ascending order.
-func (m *Machine) join(participants []txn.ShardID) {
+// addParticipants adds the participants that are not members yet, in ascending order.
+func (m *Machine) addParticipants(participants []txn.ShardID) {
 	for _, shard := range participants {
-		i, found := slices.BinarySearchFunc(m.members, shard, func(p member, s txn.ShardID) int { return int(p.shard) - int(s) })
+		i, found := slices.BinarySearchFunc(m.participants, shard, func(p participant, s txn.ShardID) int { return int(p.shard) - int(s) })
 		if !found {
-			m.members = slices.Insert(m.members, i, member{shard: shard})
+			m.participants = slices.Insert(m.participants, i, participant{shard: shard})
 		}
 	}
 }
@@ -114,12 +114,12 @@ func (m *Machine) join(participants []txn.ShardID) {
 // valid until the next call.
 func (m *Machine) Start() []Action {
 	switch m.phase {
-	case carrying:
-		m.carry(m.decision)
-	case askingHome, asking, askingOwn, givenUp, finished:
-		m.askAll()
+	case delivering:
+		m.deliver(m.decision)
+	case fencingHome, fencingAll, fencingSelf, noDecision, finished:
+		m.fenceAll()
 	}
-	return m.take()
+	return m.endStep()
 }
 
 // Step handles one event. Late, repeated and unknown events have no effect.
@@ -140,7 +140,7 @@ func (m *Machine) Step(event Event) []Action {
 	case Cancelled:
 		m.onCancelled()
 	}
-	return m.take()
+	return m.endStep()
 }
 
 // String describes the machine for logs and traces.
@@ -148,8 +148,8 @@ func (m *Machine) String() string {
 	return fmt.Sprintf("terminate by shard %d of %v: phase %d, answered %t, open %v", m.self, m.attempt, m.phase, m.answered, m.open)
 }
 
-// take ends a step. It adds Done when nothing is outstanding.
-func (m *Machine) take() []Action {
+// endStep ends a step. It adds Done when nothing is outstanding.
+func (m *Machine) endStep() []Action {
 	if m.answered && m.phase != finished && len(m.open) == 0 && len(m.timers) == 0 {
 		m.phase = finished
 		m.out = append(m.out, Done{Contradiction: m.contradiction})
@@ -174,10 +174,10 @@ func (m *Machine) close(send Send) {
 	}
 }
 
-func (m *Machine) find(shard txn.ShardID) *member {
-	for i := range m.members {
-		if m.members[i].shard == shard {
-			return &m.members[i]
+func (m *Machine) find(shard txn.ShardID) *participant {
+	for i := range m.participants {
+		if m.participants[i].shard == shard {
+			return &m.participants[i]
 		}
 	}
 	return nil

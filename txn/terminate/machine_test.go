@@ -21,7 +21,7 @@ type scriptTest struct {
 func TestMachine(t *testing.T) {
 	for _, tests := range [][]scriptTest{terminating(), forgetting(), outcomes()} {
 		for _, test := range tests {
-			t.Run(test.name, func(t *testing.T) { require.NoError(t, play(test.make(t, test.options), test.script)) })
+			t.Run(test.name, func(t *testing.T) { require.NoError(t, runScript(test.make(t, test.options), test.script)) })
 		}
 	}
 }

@@ -59,8 +59,8 @@ const (
 	fates
 )
 
-// game bounds what is enumerated.
-type game struct {
+// scenario bounds what is enumerated.
+type scenario struct {
 	shards   int
 	refusing int // a mask of shards that refuse the first attempt, because another transaction has read the object later
 	attempts int
@@ -72,15 +72,15 @@ type game struct {
 // states, no network but the fates.
 type dyingClerk struct {
 	*fork
-	t       testing.TB
-	states  []*history.State
-	machine *commit.Machine
-	game    // what is left of it
-	ts      txn.Timestamp
-	alive   bool
-	outcome commit.OutcomeKind
-	later   []commit.Send // late
-	heard   []commit.Reply
+	t        testing.TB
+	states   []*history.State
+	machine  *commit.Machine
+	scenario // what is left of it
+	ts       txn.Timestamp
+	alive    bool
+	outcome  commit.OutcomeKind
+	later    []commit.Send // late
+	heard    []commit.Reply
 
 	terminators []*terminator
 	rounds      int // the most that any of them needed to free its shard
@@ -343,11 +343,11 @@ func (d *dyingClerk) problem() string {
 	return ""
 }
 
-// playAllWays plays every way until one has a problem.
-func playAllWays(t testing.TB, g game, clerk, shard omit.Set) (roundCounts, string) {
+// exploreSchedules plays every way until one has a problem.
+func exploreSchedules(t testing.TB, g scenario, clerk, shard omit.Set) (roundCounts, string) {
 	counts, all := roundCounts{}, choices{}
 	for more := true; more; more = all.next() {
-		d := dyingClerk{fork: &fork{choices: &all}, t: t, states: make([]*history.State, g.shards), game: g, counts: &counts}
+		d := dyingClerk{fork: &fork{choices: &all}, t: t, states: make([]*history.State, g.shards), scenario: g, counts: &counts}
 		d.begin(clerk)
 		d.finish(shard)
 		if problem := d.problem(); problem != "" {
@@ -361,7 +361,7 @@ func playAllWays(t testing.TB, g game, clerk, shard omit.Set) (roundCounts, stri
 // loses contact, and the fates of each of its messages. Two replicated rounds after the in-doubt age nothing is
 // prepared any more, all shards agree, and the caller was told the truth.
 func TestTwoRoundsAfterTheInDoubtAge(t *testing.T) {
-	for _, g := range []game{
+	for _, g := range []scenario{
 		{shards: 1, attempts: 2, faults: 4, failures: 1},
 		{shards: 1, attempts: 2, faults: 4, refusing: 1},
 		{shards: 2, attempts: 1, faults: 4, failures: 1},
@@ -370,7 +370,7 @@ func TestTwoRoundsAfterTheInDoubtAge(t *testing.T) {
 		{shards: 2, attempts: 2, faults: 3, refusing: 2},
 		{shards: 3, attempts: 1, faults: 4},
 	} {
-		counts, problem := playAllWays(t, g, 0, 0)
+		counts, problem := exploreSchedules(t, g, 0, 0)
 		require.Empty(t, problem, "%+v", g)
 		t.Logf("%+v: %+v", g, counts)
 		require.NotZero(t, counts.committed)
@@ -389,7 +389,7 @@ func TestTwoRoundsAfterTheInDoubtAge(t *testing.T) {
 		"every prepared, terminator": {shard: omit.Of(terminate.RuleEveryPrepared)},
 		"committed everywhere":       {shard: omit.Of(terminate.RuleCommittedEverywhere)},
 	} {
-		_, problem := playAllWays(t, game{shards: 2, attempts: 2, faults: 3, failures: 1}, without.clerk, without.shard)
+		_, problem := exploreSchedules(t, scenario{shards: 2, attempts: 2, faults: 3, failures: 1}, without.clerk, without.shard)
 		t.Logf("without %q: %s", name, problem)
 		require.NotEmpty(t, problem, "without %q", name)
 	}

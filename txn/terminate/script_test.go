@@ -32,8 +32,8 @@ type player struct {
 	timers  []Timer
 }
 
-// play returns the first difference between the machine's behaviour and the script.
-func play(machine *Machine, script script) error {
+// runScript returns the first difference between the machine's behaviour and the script.
+func runScript(machine *Machine, script script) error {
 	p := &player{machine: machine}
 	for i, line := range script {
 		var actions []Action
