@@ -8,15 +8,6 @@ import (
 	"github.com/viewline/viewline/internal/access/grants"
 	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/replication"
-)
-
-// Errors of Upgrade.
-var (
-	// ErrNotServing: the replica does not lead this view, or the group has not confirmed the operation. It may be asked again.
-	ErrNotServing = errors.New("coordinator: not serving")
-	// ErrFormat: the coordinator's log cannot get this format.
-	ErrFormat = errors.New("coordinator: impossible format")
 )
 
 // usersResponse answers with the users, unless the caller knows them. It is called after a round, so every change that was answered before the
@@ -82,28 +73,4 @@ func (s *Server) changeUserResponse(applied bool) *pb.Response {
 		return errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the change of the users"})
 	}
 	return &pb.Response{Body: &pb.Response_ChangeUser{ChangeUser: &pb.ChangeUserResponse{Version: s.state.Users().Version()}}}
-}
-
-// Upgrade gives the group's log a format, on the primary of this view, and calls done when the group has it. The caller has made sure that
-// all members can read it.
-func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
-	s.run.Step(func() {
-		t := s.term
-		switch {
-		case t == nil || t.view != view || !t.serving:
-			s.run.Then(func() { done(ErrNotServing) })
-		case format < state.FormatUsers || format > state.FormatSettings:
-			s.run.Then(func() { done(fmt.Errorf("%w: %d, the newest is %d", ErrFormat, format, state.FormatSettings)) })
-		case s.state.Format() >= format:
-			s.run.Then(func() { done(nil) })
-		default:
-			s.propose(t, state.RaiseFormat{Format: format}, func(applied bool) {
-				var err error
-				if !applied {
-					err = ErrNotServing
-				}
-				s.run.Then(func() { done(err) })
-			})
-		}
-	})
 }

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/viewline/viewline/internal/placement"
@@ -156,4 +158,11 @@ func compare(a, b uint32) int {
 	default:
 		return 0
 	}
+}
+
+// ErrLayout matches every error of Map.Validate.
+var ErrLayout = errors.New("coordinator/state: malformed layout")
+
+func malformed(format string, arguments ...any) error {
+	return fmt.Errorf("%w: %s", ErrLayout, fmt.Sprintf(format, arguments...))
 }

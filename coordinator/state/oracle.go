@@ -1,10 +1,23 @@
 package state
 
 import (
+	"errors"
 	"math"
 
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
+)
+
+// Errors of Oracle.Allocate. In all cases no timestamp was issued.
+var (
+	// ErrNotLeading: the oracle does not lead.
+	ErrNotLeading = errors.New("coordinator/state: not leading")
+	// ErrMark: the mark must be raised first; try again after that.
+	ErrMark = errors.New("coordinator/state: the mark is too low")
+	// ErrExhausted: there are no larger timestamps.
+	ErrExhausted = errors.New("coordinator/state: timestamps are exhausted")
+	// ErrCount: the number of timestamps is zero or too large.
+	ErrCount = errors.New("coordinator/state: a request is for 1 to 65536 timestamps")
 )
 
 // How far the mark is set ahead of the clock, in milliseconds. It is raised again when half of that is left, so that normally no

@@ -2,6 +2,87 @@ package commit
 
 import "github.com/viewline/viewline/txn"
 
+// vote is what one participant is known to have done with the current attempt.
+type vote uint8
+
+const (
+	voteUnknown vote = iota
+	votePrepared
+	voteCommitted
+	voteAborted // it will never prepare the attempt
+	voteForgotten
+)
+
+// copyState is the state of one copy of a PrepareTxn or CommitOnePhase.
+type copyState uint8
+
+const (
+	copyInFlight copyState = iota
+	copyLost               // it may have had an effect, or still have one
+	copyRefused            // it had no effect and will have none
+)
+
+type sentCopy struct {
+	number uint32
+	state  copyState
+}
+
+// participant is one participant in the current attempt.
+type participant struct {
+	vote vote
+	// verdict is the last one with a reason: why the attempt is dead, or why it was refused.
+	verdict txn.Verdict
+	copies  []sentCopy
+	first   [1]sentCopy // where copies begins: mostly there is one
+	// mustFence: only a fence can find out the vote. It stays set until the vote is known.
+	mustFence bool
+	// fencing: a fence, or the timer before the next one, is outstanding.
+	fencing    bool
+	fenceTries int
+	permanent  bool
+	wrongShard bool
+}
+
+// setCopyState records the state of a copy. A copy that is known to be harmless stays so.
+func (p *participant) setCopyState(number uint32, state copyState) {
+	for i := range p.copies {
+		if p.copies[i].number == number && p.copies[i].state != copyRefused {
+			p.copies[i].state = state
+		}
+	}
+}
+
+// allCopiesRefused reports whether no copy had or can have an effect.
+func (p *participant) allCopiesRefused() bool {
+	for _, sent := range p.copies {
+		if sent.state != copyRefused {
+			return false
+		}
+	}
+	return true
+}
+
+func (p *participant) hasCopyInFlight() bool {
+	for _, sent := range p.copies {
+		if sent.state == copyInFlight {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHavePrepared reports whether the participant may have prepared the attempt, or may still do so.
+func (p *participant) mayHavePrepared() bool {
+	return p.vote == votePrepared || p.vote != voteAborted && !p.allCopiesRefused()
+}
+
+// needsOnlyNewTimestamp reports whether a new timestamp is all that the participant needs. An attempt that was fenced (by this
+// clerk after a lost copy, or by a terminator because it was too slow) may be repeated as it is.
+func (p *participant) needsOnlyNewTimestamp() bool {
+	reason := p.verdict.Reason
+	return reason.Retimeable() || reason == txn.Fenced || reason == txn.ReasonNone
+}
+
 // onTimestamp begins the next attempt by sending one copy to every participant.
 func (m *Machine) onTimestamp(event Timestamp) {
 	if m.phase != waitingForTimestamp {
@@ -201,57 +282,35 @@ func (m *Machine) onLost(i int, send Send) {
 	}
 }
 
-// decide decides from the votes: committed, dead, or which participants to fence. The first decisive vote ends the
-// attempt. A participant that contradicts it is noticed when the decision is sent to it.
-func (m *Machine) decide() {
-	everyPrepared, anyCommitted, anyDead, anyForgotten := true, false, false, false
+// sendFences sends a fence to every participant whose state cannot be found out in another way, one fence at a time
+// each.
+func (m *Machine) sendFences() {
 	for i := range m.participants {
-		switch m.participants[i].vote {
-		case voteCommitted:
-			anyCommitted = true
-		case votePrepared:
-		case voteAborted:
-			anyDead, everyPrepared = true, false
-		case voteForgotten:
-			anyForgotten, everyPrepared = true, false
-		case voteUnknown:
-			everyPrepared = everyPrepared && m.options.Omit.Has(RuleEveryPrepared) && i > 0
+		p := &m.participants[i]
+		if p.mustFence && !p.fencing {
+			p.fencing = true
+			p.fenceTries++
+			m.send(Fence, m.parts[i].Shard, m.attempt, nil)
 		}
 	}
-	switch {
-	case anyCommitted || everyPrepared:
-		m.commit()
-		return
-	case anyDead:
-		m.abort()
-		return
-	case anyForgotten && m.options.Omit.Has(RuleForgottenUnknown):
-		m.abort()
-		return
-	case anyForgotten:
-		// The shard can never prepare the attempt again, but may have committed it before it forgot.
-		m.answerForgotten()
-	case m.options.Omit.Has(RuleDeadBeforeNext) && m.anyRefused():
-		m.abort()
-		return
-	}
-	m.sendFences()
 }
 
-func (m *Machine) anyRefused() bool {
-	for i := range m.participants {
-		if m.participants[i].vote == voteUnknown && m.participants[i].mustFence {
-			return true
-		}
+// retryFence repeats a fence after a pause: without limit while the caller waits, and TriesMax times after that.
+func (m *Machine) retryFence(i int) {
+	p := &m.participants[i]
+	if !p.mustFence {
+		return
 	}
-	return false
-}
-
-func (m *Machine) answerForgotten() {
-	for i := range m.participants {
-		if m.participants[i].vote == voteForgotten {
-			m.answer(Outcome{Kind: Unknown, Verdict: m.participants[i].verdict, Forgotten: true})
-			return
-		}
+	if m.answered && p.fenceTries >= m.options.TriesMax {
+		p.mustFence = false
+		return
 	}
+	p.fencing = true
+	number := m.attempt.Number
+	m.afterBackoff(p.fenceTries, func() {
+		if m.phase == preparing && m.attempt.Number == number {
+			m.participants[i].fencing = false
+			m.sendFences()
+		}
+	})
 }

@@ -196,3 +196,63 @@ func (m *Machine) onCancelled() {
 	m.cancelled = true
 	m.answer(Outcome{Kind: Unknown})
 }
+
+func (m *Machine) onFailed(send Send) {
+	if p := m.find(send.Shard); p != nil && send.Attempt == m.attempt {
+		switch {
+		case send.Kind == Fence && m.phase <= fencingSelf, send.Kind == m.decision && m.phase == delivering && !p.over:
+			m.retry(p)
+		}
+	}
+}
+
+// retry repeats a request to a participant after a pause. A fence is repeated without limit while a caller waits
+// for the outcome. Everything else stops after TriesMax tries and is left to the next terminator.
+func (m *Machine) retry(p *participant) {
+	if m.phase != delivering && m.options.Omit.Has(RuleNoTimeout) && p.tries > 1 {
+		m.deliver(AbortTxn)
+		return
+	}
+	if callerWaits := m.self == 0 && m.phase != delivering && !m.answered; !callerWaits && p.tries >= m.options.TriesMax {
+		m.onExhausted(p)
+		return
+	}
+	millis := m.options.BackoffMillisMin
+	for range min(p.tries-1, 31) {
+		millis = min(2*millis, m.options.BackoffMillisMax)
+	}
+	m.tokens++
+	m.timers[m.tokens] = p.shard
+	m.out = append(m.out, WantTimer{Millis: millis, Token: m.tokens})
+}
+
+func (m *Machine) onExhausted(p *participant) {
+	if m.phase == delivering {
+		p.over = true
+		return
+	}
+	m.giveUp(Outcome{Kind: Unknown})
+}
+
+func (m *Machine) onTimer(event Timer) {
+	shard, ok := m.timers[event.Token]
+	if !ok {
+		return
+	}
+	delete(m.timers, event.Token)
+	p := m.find(shard)
+	switch m.phase {
+	case fencingHome, fencingAll, fencingSelf:
+		if m.phase == fencingSelf && shard != m.self || m.phase == fencingAll && p.status != txn.StatusUnknown {
+			return
+		}
+		m.fence(p)
+		m.selfFence = m.copies
+	case delivering:
+		if !p.over {
+			p.tries++
+			m.send(m.decision, p.shard)
+		}
+	case noDecision, finished:
+	}
+}

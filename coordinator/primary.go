@@ -3,6 +3,8 @@ package coordinator
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/viewline/viewline/coordinator/state"
@@ -176,4 +178,36 @@ func (s *Server) propose(t *term, operation state.Operation, onResult func(appli
 	}
 	s.counts.proposals++
 	s.run.Propose(t.view, encoded, done)
+}
+
+// Errors of Upgrade.
+var (
+	// ErrNotServing: the replica does not lead this view, or the group has not confirmed the operation. It may be asked again.
+	ErrNotServing = errors.New("coordinator: not serving")
+	// ErrFormat: the coordinator's log cannot get this format.
+	ErrFormat = errors.New("coordinator: impossible format")
+)
+
+// Upgrade gives the group's log a format, on the primary of this view, and calls done when the group has it. The caller has made sure that
+// all members can read it.
+func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
+	s.run.Step(func() {
+		t := s.term
+		switch {
+		case t == nil || t.view != view || !t.serving:
+			s.run.Then(func() { done(ErrNotServing) })
+		case format < state.FormatUsers || format > state.FormatSettings:
+			s.run.Then(func() { done(fmt.Errorf("%w: %d, the newest is %d", ErrFormat, format, state.FormatSettings)) })
+		case s.state.Format() >= format:
+			s.run.Then(func() { done(nil) })
+		default:
+			s.propose(t, state.RaiseFormat{Format: format}, func(applied bool) {
+				var err error
+				if !applied {
+					err = ErrNotServing
+				}
+				s.run.Then(func() { done(err) })
+			})
+		}
+	})
 }

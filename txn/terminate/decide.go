@@ -148,3 +148,63 @@ func (m *Machine) giveUp(outcome Outcome) {
 	m.phase = noDecision
 	m.answer(outcome)
 }
+
+// deliver sends the decision to every participant that has not applied it yet.
+func (m *Machine) deliver(decision Kind) {
+	m.phase, m.decision = delivering, decision
+	outcome := Outcome{Kind: Committed}
+	if decision == AbortTxn {
+		outcome = Outcome{Kind: Aborted, Verdict: m.aborted}
+	}
+	m.answer(outcome)
+	for i := range m.participants {
+		p := &m.participants[i]
+		p.tries = 0
+		p.applied = decision == CommitTxn && p.status == txn.StatusCommitted
+		p.over = p.applied || decision == AbortTxn && p.status == txn.StatusAborted
+		if !p.over {
+			p.tries++
+			m.send(decision, p.shard)
+		}
+	}
+	m.endWhenApplied()
+}
+
+// onDecisionReply handles a participant's answer to the decision.
+func (m *Machine) onDecisionReply(p *participant, verdict txn.Verdict) {
+	if p.over {
+		return
+	}
+	switch verdict.Status {
+	case txn.StatusCommitted:
+		p.over, p.applied = true, m.decision == CommitTxn
+		m.contradiction = m.contradiction || m.decision == AbortTxn
+	case txn.StatusAborted:
+		p.over = true
+		m.contradiction = m.contradiction || m.decision == CommitTxn
+	case txn.StatusForgotten:
+		// A shard forgets a commit only after an END, which is sent only when all participants have applied it.
+		p.over, p.applied = true, m.decision == CommitTxn
+	default:
+		m.retry(p)
+		return
+	}
+	m.endWhenApplied()
+}
+
+// endWhenApplied sends the END of a commit when all participants have applied it. If it is lost, a later redrive
+// sends it again.
+func (m *Machine) endWhenApplied() {
+	if m.decision != CommitTxn || m.ended || len(m.participants) == 1 {
+		return
+	}
+	for i := range m.participants {
+		if !m.participants[i].applied && !m.options.Omit.Has(RuleEndWhenApplied) {
+			return
+		}
+	}
+	m.ended = true
+	for i := range m.participants {
+		m.send(EndTxn, m.participants[i].shard)
+	}
+}

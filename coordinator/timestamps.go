@@ -143,3 +143,58 @@ func (s *Server) issue(now uint64, w *waiter) (*pb.TimestampsResponse, error) {
 	}
 	return &pb.TimestampsResponse{First: uint64(common), Count: 1}, err
 }
+
+// clocks is what this replica knows about the time.
+type clocks struct {
+	// origin is the origin of the steady time; only its monotonic reading is used.
+	origin time.Time
+	// others are the readings of the other members' clocks, relative to the steady time, in microseconds.
+	others    []int64
+	sampledAt int64
+}
+
+// sampleClocks updates the readings of the other members' clocks.
+func (s *Server) sampleClocks() {
+	s.clocks.others = s.clocks.others[:0]
+	for _, clock := range s.options.Clocks() {
+		s.clocks.others = append(s.clocks.others, clock.UnixMicro())
+	}
+	s.clocks.sampledAt = s.monotonicMicros()
+}
+
+func (s *Server) monotonicMicros() int64 { return s.run.Now().Sub(s.clocks.origin).Microseconds() }
+
+// readClocks returns the current readings of all clocks.
+func (s *Server) readClocks() state.Reading {
+	steady, members := s.monotonicMicros(), 0
+	others := make([]int64, len(s.clocks.others))
+	for i, clock := range s.clocks.others {
+		others[i] = clock + steady - s.clocks.sampledAt
+	}
+	if s.membership.group != nil {
+		members = len(s.membership.group.Members)
+	} else if layout := s.mapOrLayout(); layout != nil {
+		members = len(layout.Coordinator.Members)
+	}
+	return state.Read(steady, s.options.Now().UnixMicro(), others, members)
+}
+
+// nowMillis returns the time that timestamps follow while this replica leads.
+func (s *Server) nowMillis() uint64 { return s.time.Millis(s.readClocks()) }
+
+// ResetHistory makes the primary issue only timestamps above floor, that of a backup which is being restored. If its time is behind, it
+// continues as if it had inherited a mark there. That is durable once such a timestamp was issued, because the mark is raised first.
+// start is always 0: the coordinator keeps no history. The only error is ErrNotServing.
+func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp, err error)) {
+	var err error
+	s.run.Step(func() {
+		switch {
+		case s.term == nil:
+			err = ErrNotServing
+		case s.nowMillis() <= floor.Millis():
+			s.time.Begin(txn.TimestampAt(floor.Millis()+1), s.readClocks())
+			s.maintain()
+		}
+	})
+	done(0, err)
+}
