@@ -10,24 +10,24 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// stampError is by how much the difference of two timestamps may be less than the time between them. They count milliseconds.
+// timestampResolution bounds the error of a duration that is computed from two timestamps, which count milliseconds.
 const stampError = 2 * time.Millisecond
 
-// agoPatience is how long ViewAgo waits for the coordinator before it estimates its timestamp.
+// staleTimestampTimeout is how long ViewAgo waits for the coordinator before it estimates the timestamp.
 const agoPatience = 500 * time.Millisecond
 
-// ViewAgo is View on a snapshot of a while ago: it contains every commit that was acknowledged at least age before the call. Any
-// replica of a shard may answer its reads, so they go to the nearest one. The clerk asks the coordinator for nothing if it has had a
-// timestamp within the age.
+// ViewAgo is View with bounded staleness: the snapshot contains every commit that was acknowledged at least age before
+// the call. Reads go to the nearest replica of each shard. No request to the coordinator is needed if the clerk has
+// obtained a timestamp within the age.
 //
-// After a shard or the coordinator has lost its majority, ViewAgo keeps working for the age less about a second, also in a new
-// clerk. Without a primary of the coordinator, the age is measured by the clock of one of its replicas, and a user with grants
-// is served for 10 seconds only.
+// After a shard or the coordinator loses its quorum, ViewAgo keeps working for about the age minus one second, even in
+// a new clerk. Without a coordinator primary, the age is measured by the clock of a coordinator replica, and users with
+// grants are served for only 10 seconds.
 //
-// A read is never wrong, only slower, if its replica has not applied enough yet: then the primary answers.
+// If a replica has not applied enough of its log, the primary serves the read instead.
 //
-// An age of 0 is View. ViewAgo returns ErrFutureTimestamp for a negative one. The reads return an ErrSnapshotTooOld, which is also
-// a *txn.LimitError, if the shards do not keep any more what they need.
+// An age of 0 is equivalent to View, and a negative age returns ErrFutureTimestamp. If the shards no longer retain the
+// versions, reads return an ErrSnapshotTooOld that is also a *txn.LimitError.
 func (c *Clerk) ViewAgo(ctx context.Context, age time.Duration, read func(*Snapshot) error) error {
 	switch {
 	case age < 0:
@@ -43,8 +43,9 @@ func (c *Clerk) ViewAgo(ctx context.Context, age time.Duration, read func(*Snaps
 	return c.viewAt(began.Add(-age), &Snapshot{clerk: c, timestamp: timestamp, anywhere: true, estimated: estimated}, read)
 }
 
-// ago returns the timestamp of a while ago, by the clerk's clock since it asked for its last one. So it is never above the last one,
-// and surely was issued. If the coordinator does not answer, the timestamp is estimated.
+// staleTimestamp returns the timestamp of age ago, computed from the clerk's last timestamp and the local time since.
+// It is never above that last timestamp, so it has been issued. If the coordinator does not respond, the timestamp is
+// estimated.
 func (c *Clerk) ago(ctx context.Context, age time.Duration) (timestamp txn.Timestamp, estimated bool, err error) {
 	if c.closed.Load() {
 		return 0, false, ErrClosed
@@ -54,7 +55,7 @@ func (c *Clerk) ago(ctx context.Context, age time.Duration) (timestamp txn.Times
 	case last == 0 || since > age:
 		estimate := c.router.EstimateTimestamp(c.env.Now().Add(stampError - age))
 		if estimate != 0 && c.router.Away(route.CoordinatorGroup) {
-			c.router.AskTimestamp().Leave() // finds out when it is back
+			c.router.AskTimestamp().Leave() // detects when the coordinator is back
 			return estimate, true, nil
 		}
 		limited := ctx

@@ -11,21 +11,21 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// cachedBytes is the memory for an object in the cache, besides its name and value.
+// cacheEntryOverhead is the memory of a cache entry in addition to its key and value.
 const cachedBytes = 192
 
-// cache has values for the functions of Update. They may be out of date: the shards compare their prints when the transaction
-// commits. So it does not matter in which order several goroutines bring them. A nil cache is empty and stays so.
+// cache is an LRU cache for the reads of Update. Entries may be stale, because the shards validate their fingerprints
+// at commit; so the order of concurrent updates does not matter. A nil cache is valid and always empty.
 type cache struct {
 	most int
-	// old says how often values were out of date, as contended does for timestamps: so an object that others change all the time is
-	// mostly read from its shard, where functions wait for their turn.
+	// staleness tracks how often a key's cached value was stale. Frequently written keys mostly bypass the cache, and
+	// so join the shard's wait queue.
 	old contended
 
 	mu      sync.Mutex
-	bytes   int                      // guarded by mu, like the rest. Invariant: at most most.
-	objects map[string]*list.Element // of the list
-	list    list.List                // of *readValue; the one that was used last is in front
+	bytes   int // guarded by mu, like the rest; at most capacity
+	objects map[string]*list.Element // elements of list
+	list    list.List // of *readValue, most recently used first
 }
 
 func newCache(most int) *cache {
@@ -53,7 +53,7 @@ func (c *cache) get(oid string, e env.Env) (read readValue, found bool) {
 	return read, true
 }
 
-// served notes that the reads of a transaction were true.
+// recordValid records that the cached reads of a transaction were valid.
 func (c *cache) served(reads map[string]readValue) {
 	if c == nil {
 		return
@@ -65,7 +65,7 @@ func (c *cache) served(reads map[string]readValue) {
 	}
 }
 
-// refused notes which reads of a transaction were not.
+// recordStale records the cached reads that caused a conflict.
 func (c *cache) refused(reads map[string]readValue, verdict txn.Verdict) {
 	if c == nil || verdict.Reason.Retimeable() {
 		return
@@ -77,7 +77,7 @@ func (c *cache) refused(reads map[string]readValue, verdict txn.Verdict) {
 	}
 }
 
-// put replaces what the cache has of an object. The value must have memory of its own.
+// put inserts or replaces an entry. The cache takes ownership of the value.
 func (c *cache) put(read readValue) {
 	read.value = slices.Clip(read.value) // so that an append copies it
 	c.mu.Lock()
@@ -90,7 +90,7 @@ func (c *cache) put(read readValue) {
 		*old = read
 		c.list.MoveToFront(element)
 	} else if c.remove(element); size <= c.most {
-		read.entry.OID = strings.Clone(read.entry.OID) // it may be a part of something large
+		read.entry.OID = strings.Clone(read.entry.OID) // do not retain a larger buffer
 		c.objects[read.entry.OID] = c.list.PushFront(&read)
 		c.bytes += size
 	}
@@ -117,7 +117,7 @@ func (c *cache) remove(element *list.Element) {
 	}
 }
 
-// found takes what a shard has answered. A value that expires would soon be of no use.
+// addRead stores a value that a shard has returned, unless it expires.
 func (c *cache) found(read readValue) {
 	switch {
 	case c == nil:
@@ -128,7 +128,7 @@ func (c *cache) found(read readValue) {
 	}
 }
 
-// wrote takes the writes of a transaction that has committed. What others than a put have made of an object is not known here.
+// addWrites stores the puts of a committed transaction, and drops the keys whose new value is not known here.
 func (c *cache) wrote(ts txn.Timestamp, writes []txn.WriteEntry) {
 	if c == nil {
 		return
@@ -141,12 +141,12 @@ func (c *cache) wrote(ts txn.Timestamp, writes []txn.WriteEntry) {
 		}
 		c.put(readValue{
 			entry:   txn.ReadEntry{OID: w.OID, Version: ts, Print: txn.WriteFingerprint(ts), Printed: true},
-			present: true, value: bytes.Clone(w.Value), // which may be a part of something large too
+			present: true, value: bytes.Clone(w.Value), // do not retain a larger buffer
 		})
 	}
 }
 
-// doubt drops all that a transaction with an unknown outcome has used.
+// dropAll drops the keys of a transaction with an unknown outcome.
 func (c *cache) doubt(all content) {
 	for i := range all.reads {
 		c.drop(all.reads[i].OID)

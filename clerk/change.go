@@ -12,22 +12,23 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Add adds a number to the one that an object holds as decimal text: 1 makes "42" of "41". An object that is not there counts as
+// Add adds n to a key's value, which is a decimal number as text: adding 1 to "42" gives "43". An absent key counts as
 // 0.
 //
-// Add, Max, Min, Append and SetIfAbsent do not read the object. So transactions that change it at the same time do not conflict:
-// all of them commit, and each change counts. They conflict only with transactions that read it. A Get after them reads the
-// object, and returns what they make of it.
+// Add, Max, Min, Append and SetIfAbsent are atomic operations: they do not read the key. Concurrent atomic operations
+// on one key all commit and all take effect; they conflict only with transactions that read it. A later Get in the same
+// transaction reads the key and returns the result of the operations.
 //
-// If a change does not fit the object, such as an Add to a word or beyond 64 bits, nothing of the transaction takes effect: Commit
-// and Update return an *UnfitError. Concurrent changes that fit only in some orders conflict like reads.
+// If an operation cannot be applied, such as an Add to a non-number or one that overflows 64 bits, the transaction has
+// no effect, and Commit and Update return an *UnfitError. Concurrent operations that succeed only in some orders
+// conflict like reads.
 func (t *Txn) Add(oid string, n int64) error { return t.number(oid, txn.Add, n) }
 
-// ErrBounds means that a sum would be out of its bounds. Nothing was added.
+// ErrBounds means that the sum of AddWithin would be out of bounds. Nothing was added.
 var ErrBounds = errors.New("clerk: out of bounds")
 
-// AddWithin adds a number to the one that an object holds, if the sum is at least least and at most most, and returns the sum.
-// Otherwise the error is an ErrBounds, and nothing is added. It reads the object, so it conflicts with others that change it.
+// AddWithin adds n to a key's value and returns the sum, if that is between least and most inclusive. Otherwise it
+// returns ErrBounds and adds nothing. It reads the key, so it conflicts with concurrent writers.
 func (t *Txn) AddWithin(ctx context.Context, oid string, n, least, most int64) (sum int64, err error) {
 	values, err := t.GetMulti(ctx, oid)
 	if err != nil {
@@ -44,40 +45,39 @@ func (t *Txn) AddWithin(ctx context.Context, oid string, n, least, most int64) (
 	return sum, t.Add(oid, n)
 }
 
-// Max raises the number that an object holds to n, if it is smaller. See Add.
+// Max sets a key's value to n if it is smaller. See Add.
 func (t *Txn) Max(oid string, n int64) error { return t.number(oid, txn.Max, n) }
 
-// Min lowers the number that an object holds to n, if it is larger. See Add.
+// Min sets a key's value to n if it is larger. See Add.
 func (t *Txn) Min(oid string, n int64) error { return t.number(oid, txn.Min, n) }
 
 func (t *Txn) number(oid string, kind txn.WriteKind, n int64) error {
 	return t.write(txn.WriteEntry{OID: oid, Kind: kind, Value: strconv.AppendInt(nil, n, 10)})
 }
 
-// Append adds bytes to the end of an object's value. An object that is not there counts as empty. See Add.
+// Append appends bytes to a key's value. An absent key counts as empty. See Add.
 func (t *Txn) Append(oid string, value []byte) error {
 	return t.write(txn.WriteEntry{OID: oid, Kind: txn.Append, Value: value})
 }
 
-// SetIfAbsent writes an object if it is not there, and otherwise leaves it as it is. See Add. To commit only if the object is not
-// there, use Expect.
+// SetIfAbsent writes a key only if it is absent. See Add. To abort the transaction if the key exists, use Expect.
 func (t *Txn) SetIfAbsent(oid string, value []byte) error {
 	return t.write(txn.WriteEntry{OID: oid, Kind: txn.SetIfAbsent, Value: value})
 }
 
-// PutFor is Put for an object that expires: so long after the transaction's timestamp it is gone, for every reader at the same
-// moment. Another Put ends that, and changes such as Add keep it. A part of a millisecond counts as a whole one.
+// PutFor is Put with a time to live, which counts from the transaction's timestamp and is rounded up to a millisecond.
+// The key expires at the same timestamp for every reader. A later Put clears the expiry; atomic operations keep it.
 func (t *Txn) PutFor(oid string, value []byte, lasts time.Duration) error {
 	return t.writeFor(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value}, lasts)
 }
 
-// SetIfAbsentFor is SetIfAbsent for an object that expires, as one of PutFor does. If the object is there, it keeps its own time.
+// SetIfAbsentFor is SetIfAbsent with a time to live, as in PutFor. An existing key keeps its own expiry.
 func (t *Txn) SetIfAbsentFor(oid string, value []byte, lasts time.Duration) error {
 	return t.writeFor(txn.WriteEntry{OID: oid, Kind: txn.SetIfAbsent, Value: value}, lasts)
 }
 
-// PutUntil is PutFor for an object that expires at a timestamp, such as the Expires of an Object, to the millisecond. If that has passed
-// when the transaction commits, the object is deleted.
+// PutUntil is PutFor with an absolute expiry of millisecond precision, such as Object.Expires. If that has passed when
+// the transaction commits, the key is deleted.
 func (t *Txn) PutUntil(oid string, value []byte, expires txn.Timestamp) error {
 	if err := t.enter(); err != nil {
 		return err
@@ -101,28 +101,28 @@ func (t *Txn) writeFor(entry txn.WriteEntry, lasts time.Duration) error {
 	return t.add(entry)
 }
 
-// Add adds a number to that of one object, in a transaction of its own. See Txn.Add.
+// Add is Txn.Add in its own transaction.
 func (c *Clerk) Add(ctx context.Context, oid string, n int64) error {
 	return c.Update(ctx, func(t *Txn) error { return t.Add(oid, n) })
 }
 
-// AddWithin is Txn.AddWithin in a transaction of its own.
+// AddWithin is Txn.AddWithin in its own transaction.
 func (c *Clerk) AddWithin(ctx context.Context, oid string, n, least, most int64) (sum int64, err error) {
 	return Do(ctx, c, func(t *Txn) (int64, error) { return t.AddWithin(ctx, oid, n, least, most) })
 }
 
-// Append adds bytes to the end of one object's value, in a transaction of its own. See Txn.Append.
+// Append is Txn.Append in its own transaction.
 func (c *Clerk) Append(ctx context.Context, oid string, value []byte) error {
 	return c.Update(ctx, func(t *Txn) error { return t.Append(oid, value) })
 }
 
-// PutFor writes one object that expires, in a transaction of its own. See Txn.PutFor.
+// PutFor is Txn.PutFor in its own transaction.
 func (c *Clerk) PutFor(ctx context.Context, oid string, value []byte, lasts time.Duration) error {
 	return c.Update(ctx, func(t *Txn) error { return t.PutFor(oid, value, lasts) })
 }
 
-// join returns one write that does the same as two of an object, one after the other; or the second, if there is none. After a
-// put or a delete there always is one, unless the second does not fit: then join returns an *UnfitError.
+// mergeWrites returns one write that is equivalent to two consecutive writes of a key, or the second if there is none.
+// A write always merges with a preceding put or delete, unless it cannot be applied; then the error is an *UnfitError.
 func join(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err error) {
 	switch {
 	case second.Kind == txn.Put || second.Kind == txn.Delete:
@@ -137,12 +137,12 @@ func join(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err e
 		}
 		first.Kind, first.Value = txn.Put, value
 		return first, true, nil
-	case second.Kind == txn.SetIfAbsent: // the first leaves a value in any case
+	case second.Kind == txn.SetIfAbsent: // the first write leaves a value in any case
 		return first, true, nil
 	case first.Kind != second.Kind:
 		return second, false, nil
 	default:
-		value, _, fits := second.Apply(first.Value, true) // the sum of two numbers to add, and so on
+		value, _, fits := second.Apply(first.Value, true) // for example, two additions become one
 		if !fits {
 			return second, false, nil
 		}
@@ -151,7 +151,7 @@ func join(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err e
 	}
 }
 
-// made returns the put or delete to which the writes of an object come, given the value below them.
+// applyWrites returns the put or delete that results from applying a key's writes to its stored value.
 func made(below Value, first txn.WriteEntry, more []txn.WriteEntry) (txn.WriteEntry, error) {
 	start := txn.WriteEntry{OID: first.OID, Kind: txn.Delete}
 	if below.Present {
@@ -164,7 +164,7 @@ func made(below Value, first txn.WriteEntry, more []txn.WriteEntry) (txn.WriteEn
 	return result, err
 }
 
-// settle reads the objects whose writes join could not make one of, and puts one write in their place.
+// resolveLaterWrites reads the keys whose writes could not be merged, and replaces the writes by their result.
 func (t *Txn) settle(ctx context.Context) error {
 	if len(t.more) == 0 {
 		return nil
@@ -180,14 +180,15 @@ func (t *Txn) settle(ctx context.Context) error {
 		if err != nil {
 			return t.sure(ctx, err)
 		}
-		write.Until = read.expires // changes keep the expiry
+		write.Until = read.expires // atomic operations keep the expiry
 		t.writes[oid] = write
 	}
 	t.more = nil
 	return nil
 }
 
-// sure returns an error that is based on what the transaction has read; or the conflict, if that was not true.
+// validatedError returns an error that depends on the transaction's reads if they were valid, and otherwise the
+// conflict.
 func (t *Txn) sure(ctx context.Context, failure error) error {
 	if _, err := t.recheck(ctx); err != nil {
 		if conflict, other := conflictIn(err); conflict == nil {

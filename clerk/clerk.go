@@ -22,7 +22,6 @@ type Clerk struct {
 	options Options
 	router  *route.Router
 	env     env.Env
-	// Omitted rules.
 	ofCommit, ofOutcome omit.Set
 	id                  txn.ClerkID
 	sequence, claims    atomic.Uint64
@@ -31,20 +30,21 @@ type Clerk struct {
 	contended           contended
 	cache               *cache
 	slow                lograte.Limiter
-	upgraded            sync.Map // the shards that have answered a scan: see ensureKnown
-	ways                sync.Map // *ways, by shard
+	upgraded            sync.Map // shards known to support scans; see checkFeatures
+	ways                sync.Map // *commitLatency by shard
 	earlier             earlierStamps
 	watches             watchCounts
 	closed              atomic.Bool
 }
 
-// Dial connects to a cluster and returns when it has the cluster's shard map. ctx limits only Dial, not the life of
-// the Clerk; pass one with a deadline.
+// Dial connects to a cluster and returns once it has the shard map. ctx bounds only Dial, not the lifetime of the
+// Clerk, and should have a deadline.
 //
-// While no coordinator answers, Dial keeps trying, so it may be called while the cluster is still starting; see
-// Options.RefusedTimeout. It returns ErrOptions, ErrUnavailable, or ErrDenied if the cluster does not let this caller in. If every address belongs to some other server,
-// it fails at once, and the error is also ErrNoCoordinator. If the addresses belong to different clusters, it is also ErrWrongCluster,
-// unless Options.Cluster selects one.
+// Dial retries while no coordinator responds, so it may be called while the cluster is starting; see
+// Options.RefusedTimeout. Errors are ErrOptions, ErrUnavailable, and ErrDenied if the cluster rejects the credentials.
+// If every address belongs to another kind of server, Dial fails immediately and the error also matches
+// ErrNoCoordinator. If the addresses belong to different clusters, it also matches ErrWrongCluster, unless
+// Options.Cluster selects one.
 func Dial(ctx context.Context, options Options) (*Clerk, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
@@ -69,25 +69,24 @@ func Dial(ctx context.Context, options Options) (*Clerk, error) {
 	return Over(router, options, 0, 0), nil
 }
 
-// Over returns a clerk that uses a Router, and closes it at the end; options for the connection have no effect. The
-// simulator uses it, also without some rules of txn/commit and of txn/terminate; other programs call Dial.
+// Over returns a Clerk that uses and owns a Router; the connection options have no effect. It exists for the simulator,
+// which also passes the rules of txn/commit and txn/terminate to disable. Other programs call Dial.
 func Over(router *route.Router, options Options, ofCommit, ofOutcome omit.Set) *Clerk {
 	options.setDefaults()
 	c := &Clerk{
 		options: options, router: router, env: router.Env(), ofCommit: ofCommit, ofOutcome: ofOutcome, room: newRoom(options.BackgroundMax, router),
-		endings: newEndings(router), id: env.ID(router.Env()), cache: newCache(options.CacheBytes), // no two clerks may ever have the same
+		endings: newEndings(router), id: env.ID(router.Env()), cache: newCache(options.CacheBytes), // the id must be unique
 	}
 	if user := options.user(); user != "" {
-		mark := grants.Owner(user) // the shards let a user decide about transactions with its mark only
+		mark := grants.Owner(user) // a user may commit or abort only transactions whose id has this prefix
 		copy(c.id[:], mark[:])
 	}
-	c.claims.Store(router.Env().Uint64() >> 16) // probably no other clerk's: 48 bits
+	c.claims.Store(router.Env().Uint64() >> 16) // 48 random bits, so that clerks rarely collide
 	return c
 }
 
-// Close waits, for at most Options.DrainTimeout, until the shards know the outcome of every commit that has
-// returned, and then closes all connections. Shards that were not told by then find out by themselves. Closing
-// twice is harmless.
+// Close waits up to Options.DrainTimeout for the shards to receive the decision of every commit that has returned, and
+// then closes all connections. Shards resolve the remaining transactions themselves. Close is idempotent.
 func (c *Clerk) Close() error {
 	c.closed.Store(true)
 	c.room.close()
@@ -105,11 +104,11 @@ func (c *Clerk) Close() error {
 // Cluster returns the id of the cluster.
 func (c *Clerk) Cluster() [16]byte { return c.router.Cluster() }
 
-// ShardOf returns the shard that serves an object, according to the newest map this clerk has seen. Package cluster
-// and `viewline status` call the shard's group by the same number.
+// ShardOf returns the shard that serves a key, according to the clerk's current map. The number is also the shard's
+// group in package cluster and in `viewline status`.
 func (c *Clerk) ShardOf(oid string) uint32 { return uint32(c.router.Map().Locate(oid)) }
 
-// timestamp fetches a timestamp that is larger than every timestamp used before the call.
+// timestamp fetches a timestamp above every timestamp issued before the call.
 func (c *Clerk) timestamp(ctx context.Context) (txn.Timestamp, error) {
 	if c.closed.Load() {
 		return 0, ErrClosed
@@ -121,8 +120,7 @@ func (c *Clerk) timestamp(ctx context.Context) (txn.Timestamp, error) {
 	return timestamp, nil
 }
 
-// after calls a function after a delay, unless the clerk's connections are closed by then. The shards finish the
-// rest in that case.
+// afterDelay calls a function after a delay, unless the clerk has been closed. The shards then finish the transaction.
 func (c *Clerk) after(millis uint32, do func()) {
 	c.env.AfterFunc(time.Duration(millis)*time.Millisecond, func() {
 		if !c.router.Closed() {
@@ -131,7 +129,7 @@ func (c *Clerk) after(millis uint32, do func()) {
 	})
 }
 
-// pause waits for a random time up to most. It returns the context's cause if that ended first.
+// backoff sleeps for a random time up to limit. It returns the context's cause if the context ends first.
 func (c *Clerk) pause(ctx context.Context, most time.Duration) error {
 	return env.Sleep(ctx, c.env, time.Duration(c.env.Uint64()%uint64(most))+1)
 }
@@ -140,7 +138,7 @@ func (c *Clerk) unavailable(ctx context.Context, err error) error {
 	if c.closed.Load() {
 		return ErrClosed
 	}
-	if errors.Is(err, route.ErrDenied) { // the coordinator has answered
+	if errors.Is(err, route.ErrDenied) { // the coordinator did respond
 		return c.refused(err)
 	}
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
@@ -149,7 +147,7 @@ func (c *Clerk) unavailable(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w", ErrUnavailable, crowded(err))
 }
 
-// crowded adds ErrOverloaded to an overload error of the router.
+// wrapOverload adds ErrOverloaded to an overload error of the router.
 func crowded(err error) error {
 	if errors.Is(err, route.ErrOverloaded) {
 		return fmt.Errorf("%w: %w", ErrOverloaded, err)
@@ -157,7 +155,8 @@ func crowded(err error) error {
 	return err
 }
 
-// named is crowded for one part of a commit. If the part reached no primary, the error is also ErrUnavailable.
+// wrapCommitError is wrapOverload for a request of a commit. If the request reached no primary, the error also matches
+// ErrUnavailable.
 func named(err error) error {
 	if route.Certain(err) && unserved(err) {
 		return fmt.Errorf("%w: %w", ErrUnavailable, crowded(err))
@@ -165,7 +164,7 @@ func named(err error) error {
 	return crowded(err)
 }
 
-// unserved reports whether a request failed because no primary accepted it.
+// reachedNoPrimary reports whether a request failed because no primary accepted it.
 func unserved(err error) bool {
 	for _, reason := range []error{route.ErrNotConnected, route.ErrUnavailable, route.ErrNotPrimary, route.ErrDeadline} {
 		if errors.Is(err, reason) {
@@ -175,7 +174,7 @@ func unserved(err error) bool {
 	return false
 }
 
-// part is the request of one read to one shard, and its answer.
+// readPart is the request and response of one read at one shard.
 type part struct {
 	shard    txn.ShardID
 	oids     []string
@@ -185,8 +184,8 @@ type part struct {
 	answered time.Time
 }
 
-// readAll asks all shards concerned in parallel and passes each answer to take, in the caller's goroutine. If the
-// primary of a shard has changed, or objects have moved to another shard, readAll asks again until ctx ends.
+// readAll sends a read to all shards of the keys in parallel and passes each response to handle, on the caller's
+// goroutine. After a failover or a change of the map it retries until ctx ends.
 func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]string) *pb.Request, take func(*part) error) error {
 	pause := c.options.BackoffMin
 	for len(oids) > 0 {
@@ -232,7 +231,7 @@ func (c *Clerk) split(oids []string) []*part {
 	return parts
 }
 
-// askAll sends all parts and waits for their answers, until ctx ends.
+// sendAll sends all parts and waits for their responses until ctx ends.
 func (c *Clerk) askAll(ctx context.Context, parts []*part, request func([]string) *pb.Request) []*part {
 	var missing atomic.Int64
 	missing.Store(int64(len(parts)))
@@ -242,7 +241,7 @@ func (c *Clerk) askAll(ctx context.Context, parts []*part, request func([]string
 		p.sent = c.router.Send(route.Call{Group: uint32(p.shard), Request: request(p.oids), Deadline: deadline, Resend: true, Paced: true},
 			func(response *pb.Response, err error) {
 				p.response, p.err, p.answered = response, err, c.env.Now()
-				if missing.Add(-1) == 0 { // the caller wakes up once
+				if missing.Add(-1) == 0 { // wake the caller only once
 					answered <- struct{}{}
 				}
 			})
@@ -251,12 +250,12 @@ func (c *Clerk) askAll(ctx context.Context, parts []*part, request func([]string
 		for _, p := range parts {
 			p.sent.GiveUp()
 		}
-		env.Receive(context.Background(), c.env, answered) // the answers arrive soon now, with what is known
+		env.Receive(context.Background(), c.env, answered) // cancelled requests complete promptly
 	}
 	return parts
 }
 
-// askAgain reports whether a read may succeed when it is repeated, perhaps at another server.
+// retryable reports whether a retry of a read may succeed, possibly at another server.
 func askAgain(err error) bool {
 	if errors.Is(err, route.ErrClosed) || errors.Is(err, route.ErrFull) {
 		return false
@@ -274,7 +273,7 @@ func askAgain(err error) bool {
 	}
 }
 
-// denied translates a refusal with CODE_DENIED.
+// deniedError converts a server error with CODE_DENIED.
 func denied(refusal *route.Error) error {
 	if refusal.Unauthenticated {
 		return fmt.Errorf("%w: %s", ErrUnauthenticated, refusal.Message)
@@ -282,7 +281,7 @@ func denied(refusal *route.Error) error {
 	return fmt.Errorf("%w: %s", ErrDenied, refusal.Message)
 }
 
-// refused translates a final refusal into an error of this package.
+// clientError converts a non-retryable error of the router into an error of this package.
 func (c *Clerk) refused(err error) error {
 	var refusal *route.Error
 	switch {
@@ -292,7 +291,7 @@ func (c *Clerk) refused(err error) error {
 		return fmt.Errorf("%w: %w", ErrUnavailable, crowded(err))
 	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD && refusal.LimitName != "":
 		return fmt.Errorf("%w: %w", ErrSnapshotTooOld, &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual})
-	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD: // of an older server
+	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD: // older servers do not name the limit
 		return fmt.Errorf("%w: %w", ErrSnapshotTooOld, err)
 	case refusal.Code == pb.Code_CODE_LIMIT:
 		return &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual}

@@ -12,12 +12,12 @@ import (
 	"github.com/viewline/viewline/txn/commit"
 )
 
-// Commit commits the transaction's reads and writes and returns its timestamp, which is its place in the order of
-// all transactions. See Update for the errors. After an *AbortedError without a Cause the caller may begin a new
-// transaction. A transaction without reads and writes commits at timestamp zero.
+// Commit commits the transaction and returns its timestamp, which is its position in the serial order. See Update for
+// the errors. After an *AbortedError without a Cause, the caller may retry with a new transaction. A transaction
+// without reads and writes commits at timestamp zero.
 //
-// Commit returns the first *txn.LimitError of Put, Delete or Get, and ErrConcurrentUse if several goroutines used
-// the transaction at once. In both cases nothing happened.
+// Commit returns the first *txn.LimitError of Put, Delete or Get, and ErrConcurrentUse if several goroutines used the
+// transaction at once. In both cases the transaction has no effect.
 func (t *Txn) Commit(ctx context.Context) (txn.Timestamp, error) {
 	if err := t.enter(); err != nil {
 		return 0, err
@@ -79,8 +79,9 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 	}
 }
 
-// decide runs the commit protocol until it has an outcome. Only the first attempt of a transaction can have a shard-assigned
-// timestamp. So a commit that needs one later is aborted and restarted under a new id, with the same reads and writes.
+// runCommit runs the commit protocol until it has an outcome. Only the first attempt of a transaction can use a
+// shard-assigned timestamp, so a commit that needs one later is aborted and restarted under a new id, with the same
+// reads and writes.
 func (t *Txn) decide(ctx context.Context, all content) (*committing, commit.Outcome, error) {
 	t.dropUnusable()
 	for restarts := 0; ; restarts++ {
@@ -97,7 +98,8 @@ func (t *Txn) decide(ctx context.Context, all content) (*committing, commit.Outc
 	}
 }
 
-// commit starts the state machine of one transaction. What it has to do after its answer continues in the background.
+// startCommit starts the state machine of one transaction. The machine continues in the background after it has
+// produced the outcome.
 func (c *Clerk) commit(ctx context.Context, claim uint64, all content) (*committing, error) {
 	current := c.router.Map()
 	parts := splitParts(current, all)
@@ -163,16 +165,18 @@ func splitParts(current *route.Map, all content) []commit.Part {
 	return parts
 }
 
-// committing is a commit in progress: its state machine and what it waits for. It has no goroutine of its own: the
-// one that brings an event runs the machine.
+// commitCall drives the state machine of one commit. It has no goroutine: whichever goroutine delivers an event steps
+// the machine.
 type committing struct {
 	clerk *Clerk
 	claim uint64
-	// restarts counts the earlier ids of this commit. restarting: this one was aborted for another. See Txn.decide.
+	// restarts counts the earlier ids of this commit, and restarting is set when this one is aborted for a restart. See
+	// Txn.runCommit.
 	restarts   int
 	restarting bool
-	// ways are of the shards. first is when the first attempt was begun, and sent when the last one with a timestamp was sent. undated: for
-	// the first one the shards get the timestamp. See learn.
+	// latency belongs to the commit's shards. firstSent is the start of the first attempt, and lastSent that of the
+	// last attempt with a timestamp from the clerk. shardAssigned is set if the first attempt has a shard-assigned
+	// timestamp. See recordLatency.
 	ways        *ways
 	first, sent time.Time
 	undated     bool
@@ -181,26 +185,25 @@ type committing struct {
 	machine    *commit.Machine
 	parts      []commit.Part
 	stay       *stay
-	wanted     bool                  // the machine waits for a timestamp, which the caller has to fetch
-	newest     map[string]*readValue // see refusedBy
-	outcome    commit.Outcome        // the machine's answer; its Kind is 0 before that
-	prepares   []prepare             // those that have not ended
-	hopeless   error                 // an error that every other attempt would meet too
-	untimed    error                 // the error of the wait for a timestamp, when the caller's context ended it
+	wanted     bool // the caller must fetch a timestamp for the machine
+	newest     map[string]*readValue // see recordNewest
+	outcome    commit.Outcome // its Kind is 0 until the outcome is known
+	prepares   []prepare // in flight
+	hopeless   error // an error that every retry would get too
+	untimed    error // set if the context ended while fetching a timestamp
 	last       error                 // the error of the last request that got no verdict
-	refusal    *txn.Verdict          // the last one of any attempt
-	prefetched bool                  // the timestamp of the present attempt was issued before Commit was called
+	refusal    *txn.Verdict // the last rejection of any attempt
+	prefetched bool // the current attempt's timestamp was issued before Commit was called
 	done       bool                  // the machine has nothing left to send
 }
 
-// wait fetches the timestamps that the machine asks for, within the caller's context, until the machine has an
-// answer.
+// wait supplies the timestamps that the machine requests, within the caller's context, until there is an outcome.
 func (d *committing) wait(ctx context.Context, t *Txn) commit.Outcome {
 	for {
 		goesOn := d.stay.wait(ctx)
 		d.mu.Lock()
 		outcome, wanted := d.outcome, d.wanted
-		goesOn = goesOn && !errors.Is(d.hopeless, ErrWrongCluster) // no shard can be asked for the outcome
+		goesOn = goesOn && !errors.Is(d.hopeless, ErrWrongCluster) // no shard can report the outcome
 		d.wanted = false
 		d.mu.Unlock()
 		switch {
@@ -244,8 +247,8 @@ func (d *committing) fetch(ctx context.Context, t *Txn) {
 	}
 }
 
-// cancel makes the machine answer with what is certain by now, and stores the reason. It withdraws the prepares that
-// were not sent yet, so that a shard that could not be reached does not make the outcome unknown.
+// cancel stores the reason and makes the machine report what is certain so far. It first withdraws the prepares that
+// have not been sent, so that an unreachable shard does not make the outcome unknown.
 func (d *committing) cancel(reason *error, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -272,12 +275,12 @@ func (d *committing) lastRefusal() *txn.Verdict {
 	return d.refusal
 }
 
-// why returns why a transaction that did not commit is not tried again, and the error of the last request that got no
+// failure returns why a transaction that did not commit is not retried, and the error of the last request that got no
 // verdict. Both are nil for a plain conflict.
 func (d *committing) why(ctx context.Context, outcome commit.Outcome) (cause, last error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if outcome.Verdict.Reason == txn.ReasonNone { // otherwise the verdict says more
+	if outcome.Verdict.Reason == txn.ReasonNone { // otherwise the verdict is more specific
 		last = d.last
 	}
 	switch {
@@ -300,9 +303,9 @@ func (d *committing) why(ctx context.Context, outcome commit.Outcome) (cause, la
 	}
 }
 
-// step passes an event to the machine; the caller holds the lock. When a shard has answered, or certainly has not
-// received a prepare, nothing more is expected from it, unless the machine sends it another request. A failed request
-// that carries a decision, or asks for one, is repeated.
+// step passes an event to the machine; the caller holds the lock. A shard stops counting against the permit once it has
+// responded or certainly did not receive a prepare, unless the machine sends it another request. Failed decisions and
+// fences are retried, so they keep counting.
 func (d *committing) step(event commit.Event) {
 	var over commit.Send
 	switch event := event.(type) {
@@ -339,7 +342,7 @@ func (d *committing) perform(actions []commit.Action) {
 		case commit.Answer:
 			d.outcome = action.Outcome
 			d.stay.answer()
-			for i := range d.parts { // no other attempt will follow
+			for i := range d.parts { // release the values: no attempt follows
 				d.parts[i] = commit.Part{Shard: d.parts[i].Shard}
 			}
 		case commit.Done:

@@ -11,11 +11,12 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Expect lets the transaction commit only if an object has this value then, before the transaction's own writes; or, if value is
-// nil, only if the object is not there. An empty value is not nil. The object's shard looks when it decides about the
-// transaction, so that takes no more time than a Put.
+// Expect makes the commit conditional: the key must have this value before the transaction's own writes, or be absent
+// if value is nil. An empty value is not nil. The shard evaluates the condition during validation, so it costs no extra
+// round trip.
 //
-// Otherwise Commit and Update return a *ConditionError with the value that was found, and nothing happened.
+// If the condition fails, the transaction has no effect, and Commit and Update return a *ConditionError with the actual
+// value.
 func (t *Txn) Expect(oid string, value []byte) error {
 	if err := t.enter(); err != nil {
 		return err
@@ -45,8 +46,8 @@ func holds(condition txn.Condition, found Value) bool {
 	return condition.Present == found.Present && bytes.Equal(condition.Value, found.Bytes)
 }
 
-// CompareAndSet writes an object if it has the value old, and otherwise returns a *ConditionError with the value that was found.
-// If old is nil, the object must not be there; if value is nil, it is deleted. An empty value is not nil.
+// CompareAndSet writes a key if its value is old, and otherwise returns a *ConditionError with the actual value. A nil
+// old requires the key to be absent, and a nil value deletes it. An empty value is not nil.
 func (c *Clerk) CompareAndSet(ctx context.Context, oid string, old, value []byte) error {
 	return c.Update(ctx, func(t *Txn) error {
 		if err := t.Expect(oid, old); err != nil {
@@ -59,12 +60,12 @@ func (c *Clerk) CompareAndSet(ctx context.Context, oid string, old, value []byte
 	})
 }
 
-// explainedMax is how many of the objects are read for which a shard has refused a transaction. There may be thousands.
+// diagnosedKeysMax limits how many keys of a rejection diagnose reads. A verdict may have thousands.
 const explainedMax = 8
 
-// explain finds out what is wrong with the objects for which a shard has refused the transaction. The shard has looked at values
-// that may never commit. So explain reads them as of a moment at which all that the transaction has read was true. If it finds
-// nothing wrong, it returns the refusal: another try may succeed.
+// diagnose turns a failed condition or atomic operation into a specific error. The shard evaluated it against values
+// that may never commit, so diagnose reads the keys at a timestamp at which the transaction's reads were valid. If it
+// finds no fault there, it returns the rejection, and a retry may succeed.
 func (t *Txn) explain(ctx context.Context, refusal *AbortedError) error {
 	timestamp, err := t.recheck(ctx)
 	if err == nil && timestamp == 0 { // the transaction has read nothing
@@ -94,19 +95,20 @@ func (t *Txn) explain(ctx context.Context, refusal *AbortedError) error {
 	return refusal
 }
 
-// unexplained is the error when what a refusal was for could not be read.
+// undiagnosedError returns the error when diagnose could not read the keys.
 func unexplained(refusal *AbortedError, why error) error {
 	var unknown *UnknownError
-	if errors.As(why, &unknown) { // that was only the check of the reads
+	if errors.As(why, &unknown) { // only the validation of the reads is unknown
 		why = unknown.Cause
 	}
 	refusal.Cause = why
 	return refusal
 }
 
-// ensureKnown returns an ErrUpgrade unless the shards know the changes, conditions and expiry of a transaction. An older server
-// would overlook some of them. One that answers a scan knows them, and is asked once, for a name that the transaction has: users may
-// not read others. One that refuses a user knows them too, and the transaction gets the refusal that fits it.
+// checkFeatures returns ErrUpgrade unless the shards support the transaction's atomic operations, conditions and
+// expiry, which an older server would silently ignore. A server that supports scans supports those too. Each shard is
+// probed once, with a scan of one of the transaction's own keys, since the user may not read others. A server that
+// denies access supports them as well, and the commit then gets the proper error.
 func (c *Clerk) ensureKnown(ctx context.Context, all content) error {
 	var oids []string
 	ask := func(oid string) {

@@ -6,15 +6,15 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// DeleteRange deletes all objects of a range when the transaction commits, and returns how many there are. The transaction
-// commits only if no other transaction inserts or deletes objects there meanwhile. Errors are those of Scan; for more than 10,000 objects
-// it is a *txn.LimitError. Clerk.DeleteRange has no such limit.
+// DeleteRange deletes all keys of a range when the transaction commits, and returns their number. The transaction
+// conflicts with concurrent inserts and deletes in the range. Errors are those of Scan, including a *txn.LimitError
+// above 10,000 keys. Clerk.DeleteRange has no such limit.
 func (t *Txn) DeleteRange(ctx context.Context, within Range) (deleted int, err error) {
 	deleted, _, err = t.deleteFirst(ctx, within, 0)
 	return deleted, err
 }
 
-// deleteFirst deletes the first objects of a range, or all if limit is 0. It returns how many there are, and the last one.
+// deleteFirst deletes the first limit keys of a range, or all if limit is 0. It returns their number and the last key.
 func (t *Txn) deleteFirst(ctx context.Context, within Range, limit int) (deleted int, last string, err error) {
 	for object, err := range t.Scan(ctx, within, ScanOptions{Limit: limit, KeysOnly: true}) {
 		if err == nil {
@@ -28,12 +28,12 @@ func (t *Txn) deleteFirst(ctx context.Context, within Range, limit int) (deleted
 	return deleted, last, nil
 }
 
-// deletesMax is how many objects one transaction of Clerk.DeleteRange deletes.
+// deleteBatchMax is the number of keys that Clerk.DeleteRange deletes per transaction.
 const deletesMax = 1000
 
-// DeleteRange deletes all objects of a range, however many there are, and returns their number. It does so in several
-// transactions, from the first name to the last. So others see it half done meanwhile, and objects that they add behind its back
-// may stay. After an error, deleted is the number of those that are gone for sure.
+// DeleteRange deletes all keys of a range of any size, and returns their number. It is not atomic: it runs several
+// transactions in key order, so others may see it partly done, and keys inserted into the part already deleted remain.
+// After an error, deleted is the number of keys that were certainly deleted.
 func (c *Clerk) DeleteRange(ctx context.Context, within Range) (deleted int, err error) {
 	for {
 		some, last := 0, ""

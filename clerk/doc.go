@@ -1,17 +1,17 @@
-// Package clerk is viewline's client library: strictly serializable transactions over many keys and shards.
+// Package clerk is viewline's client library. It runs strictly serializable transactions over any number of keys and
+// shards.
 //
-// A Clerk is connected to a cluster. It writes and reads objects, which are bytes with a name:
+// A Clerk is a connection to a cluster. Keys are strings, called OIDs in the API, and values are bytes:
 //
 //	c, err := clerk.Dial(ctx, clerk.Options{Coordinators: []string{"127.0.0.1:7001"}})
 //	...
 //	defer c.Close()
 //	err = c.Put(ctx, "greeting", []byte("hello"))
-//	value, err := c.Get(ctx, "greeting") // ErrNotFound if it is not there
+//	value, err := c.Get(ctx, "greeting") // ErrNotFound if the key is absent
 //
 // # Transactions
 //
-// Update runs a function, and commits all that it has read and written as one transaction. If another transaction was in the way,
-// the function runs again:
+// Update runs a function and commits its reads and writes as one transaction. After a conflict it retries the function:
 //
 //	err = c.Update(ctx, func(tx *clerk.Txn) error {
 //		balance, err := tx.Get(ctx, "alice")
@@ -19,9 +19,8 @@
 //		return tx.Put("alice", newBalance)
 //	})
 //
-// View reads many objects as they were at one moment, and is in no other transaction's way. Scan finds the objects of a range, such as all
-// whose names begin with a prefix. An Update may scan too, and commits only if no other adds or changes objects there
-// meanwhile:
+// View reads from a consistent snapshot and never conflicts. Scan iterates over a range of keys, such as all keys with
+// a prefix. An Update may scan too; it then commits only if no other transaction has changed that range:
 //
 //	err = c.View(ctx, func(s *clerk.Snapshot) error {
 //		for object, err := range s.Scan(ctx, clerk.Prefix("user/"), clerk.ScanOptions{Limit: 100}) {
@@ -29,29 +28,29 @@
 //		}
 //	})
 //
-// # Without reading first
+// # Atomic operations, expiry and conditions
 //
-// Often a program need not know what is there. Add, Max, Min, Append and SetIfAbsent change an object without reading it, so any
-// number of clients can change the same one at the same time:
+// Add, Max, Min, Append and SetIfAbsent modify a value without reading it, so concurrent transactions can apply them to
+// the same key without conflict:
 //
 //	err = c.Add(ctx, "visitors", 1)
 //
-// PutFor writes an object that expires. Expect makes the transaction commit only if an object is as expected, or not there, and
-// otherwise the error is an ErrCondition. Together they are a lease, which one owner at a time can take:
+// PutFor writes a key with a time to live. Expect makes the commit conditional on a key's value or absence; otherwise
+// the error is ErrCondition. Together they implement a lease:
 //
 //	err = c.Update(ctx, func(tx *clerk.Txn) error {
 //		return errors.Join(tx.Expect("lease", nil), tx.PutFor("lease", []byte("me"), 10*time.Second))
 //	})
 //
-// If the owner's other transactions Expect the lease to be its own, they write nothing when it is over. CompareAndSet expects and
-// writes one object, and DeleteRange deletes all objects of a range.
+// If the owner's other transactions Expect the lease's value, they cannot write after it has expired. CompareAndSet is
+// Expect and Put on one key. DeleteRange deletes a range of keys.
 //
-// Packages in recipes have this and more ready to use: a lease, the election of a leader, a queue and counters.
+// The packages in recipes provide leases, leader election, queues and counters.
 //
-// # What changes, and what was
+// # Watches and historical reads
 //
-// Watch follows the changes of keys and ranges, each once and in order, also over broken connections and new primaries. From the
-// Timestamp of a View it goes on without a gap:
+// Watch streams the changes of keys and ranges, exactly once and in order, across reconnects and failovers. A watch
+// that starts at the Timestamp of a View misses nothing since that snapshot:
 //
 //	var after txn.Timestamp
 //	err = c.View(ctx, func(s *clerk.Snapshot) error {
@@ -62,13 +61,13 @@
 //		...
 //	}
 //
-// ViewAgo reads what was there a while ago, from the nearest replicas, and ViewAt at a certain Timestamp.
+// ViewAgo reads a snapshot of bounded staleness from the nearest replicas. ViewAt reads at a given timestamp.
 //
 // # Outcomes
 //
-// A commit has one of three outcomes: it happened; it certainly did not happen (ErrAborted; the *AbortedError names the rule and
-// the objects); or the outcome is unknown (ErrOutcomeUnknown; the *UnknownError has the id to pass to Outcome). Outcome needs a
-// new context, because the commit's context has ended:
+// A commit has one of three outcomes: it happened; it certainly did not happen (ErrAborted; the *AbortedError names the
+// reason and the keys); or the outcome is unknown (ErrOutcomeUnknown; the *UnknownError has the id to pass to Outcome).
+// Outcome needs a new context, because the commit's context has ended:
 //
 //	var unknown *clerk.UnknownError
 //	if errors.As(err, &unknown) {
@@ -78,7 +77,7 @@
 //		... // if err is nil, outcome.Committed is the final answer
 //	}
 //
-// # Rules
+// # Concurrency and dependencies
 //
 // A Clerk is safe for concurrent use. A Txn or a Snapshot must be used by one goroutine.
 //

@@ -15,27 +15,27 @@ import (
 )
 
 const (
-	// endingsPause is how long an EndTxn waits for others.
+	// endBatchDelay is how long an EndTxn waits for others to join its batch.
 	endingsPause = 100 * time.Millisecond
-	// endingsMost is how many transactions one EndTxn ends; it leaves at once when it is full.
+	// endBatchMax is the size at which a batch is sent immediately.
 	endingsMost = 256
 )
 
-// endings collects the transactions that all their shards have committed. No caller waits for an EndTxn, but each is an entry
-// in the shard's log, so one request ends many transactions.
+// endBatcher batches EndTxn requests for transactions that all their shards have committed. No caller waits for an
+// EndTxn, but each request costs a log entry.
 type endings struct {
 	router *route.Router
 
 	mu      sync.Mutex
-	waiting map[txn.ShardID][]*pb.TxnID // guarded by mu. Invariant: fewer than endingsMost for each shard.
-	set     bool                        // a timer will send them; guarded by mu
+	waiting map[txn.ShardID][]*pb.TxnID // guarded by mu; fewer than endBatchMax for each shard
+	set     bool // guarded by mu
 }
 
 func newEndings(router *route.Router) *endings {
 	return &endings{router: router, waiting: map[txn.ShardID][]*pb.TxnID{}}
 }
 
-// add ends a transaction at a shard, soon.
+// add queues an EndTxn for a shard.
 func (e *endings) add(shard txn.ShardID, id txn.TxnID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -56,7 +56,7 @@ func (e *endings) timeout() {
 	e.sendAll(func() {})
 }
 
-// sendAll sends what waits for each shard, and returns how many requests that are. Each calls done when it has ended.
+// sendAll sends every shard's batch and returns the number of requests. Each calls done when it completes.
 func (e *endings) sendAll(done func()) int {
 	shards := slices.Sorted(maps.Keys(e.waiting))
 	for _, shard := range shards {
@@ -65,14 +65,14 @@ func (e *endings) sendAll(done func()) int {
 	return len(shards)
 }
 
-// send sends what waits for a shard. The answer does not matter: a shard that misses an EndTxn finds out by itself.
+// send sends one shard's batch. The response is ignored, because a shard that misses an EndTxn recovers by itself.
 func (e *endings) send(shard txn.ShardID, done func()) {
 	request := &pb.Request{Body: &pb.Request_EndTxn{EndTxn: &pb.EndTxnRequest{Ids: e.waiting[shard]}}}
 	delete(e.waiting, shard)
 	e.router.Send(route.Call{Group: uint32(shard), Request: request, Paced: true}, func(*pb.Response, error) { done() })
 }
 
-// flush sends what waits, and returns when it is answered or ctx has ended.
+// flush sends all batches and waits for the responses until ctx ends.
 func (e *endings) flush(ctx context.Context) {
 	e.mu.Lock()
 	answered := make(chan struct{}, len(e.waiting))

@@ -11,46 +11,49 @@ import (
 
 // Errors that occur before a commit.
 var (
-	// ErrNotFound: the object has no value in the snapshot or version that was read.
+	// ErrNotFound means that the key has no value in the snapshot or version that was read.
 	ErrNotFound = errors.New("clerk: object not found")
-	// ErrUnavailable: no primary of a shard or of the coordinator answered before the context ended. Nothing
-	// happened.
+	// ErrUnavailable means that no primary of a shard or of the coordinator responded before the context ended. The
+	// call had no effect.
 	ErrUnavailable = errors.New("clerk: unavailable")
-	// ErrNoCoordinator: a server answers at every coordinator address, but none is a coordinator. The error says
-	// what each server is. It is always wrapped in an ErrUnavailable.
+	// ErrNoCoordinator means that every coordinator address belongs to another kind of server, which the error
+	// describes. It is always wrapped in ErrUnavailable.
 	ErrNoCoordinator = errors.New("clerk: no coordinator")
-	// ErrWrongCluster: the coordinator's addresses answer with different cluster ids, or only for another cluster than
-	// the clerk's, such as a restored one. The error names the ids. It is wrapped in an error that says what became of
-	// the call. Check the addresses, and Dial again.
+	// ErrWrongCluster means that the coordinator addresses belong to different clusters, or to another cluster than the
+	// clerk's, such as a restored one. The error names the cluster ids, and is wrapped in an error that gives the
+	// outcome of the call. Check the addresses, and call Dial again.
 	ErrWrongCluster = route.ErrWrongCluster
-	// ErrOverloaded: a server or this clerk had no capacity for a request until the context ended or the clerk
-	// stopped trying. Nothing happened. It is always wrapped in an ErrUnavailable or an ErrAborted.
+	// ErrOverloaded means that a server or the clerk had no capacity for a request before the context ended or the
+	// clerk stopped retrying. The call had no effect. It is always wrapped in ErrUnavailable or ErrAborted.
 	ErrOverloaded = errors.New("clerk: overloaded")
-	// ErrSnapshotTooOld: the snapshot is older than the versions that a shard still keeps. Begin a new one. The error
-	// says for about how long the shard keeps them.
+	// ErrSnapshotTooOld means that a shard no longer retains the versions that the snapshot needs. The error gives the
+	// approximate retention. Retry with a new snapshot.
 	ErrSnapshotTooOld = errors.New("clerk: snapshot too old")
-	// ErrFutureTimestamp: ViewAt was given a timestamp that was not issued yet, or ViewAgo a negative age.
+	// ErrFutureTimestamp means that ViewAt got a timestamp that has not been issued, or ViewAgo a negative age.
 	ErrFutureTimestamp = errors.New("clerk: timestamp was not issued yet")
-	// ErrScan: the range of a scan ends before it begins, or its Limit is negative.
+	// ErrScan means that the range of a scan ends before it begins, or that its Limit is negative.
 	ErrScan = errors.New("clerk: bad scan")
-	// ErrUpgrade: the cluster cannot do this yet. When all its nodes have a release that can, `viewline upgrade` allows it.
+	// ErrUpgrade means that the cluster's format does not support the feature. Update all nodes, then run `viewline
+	// upgrade`.
 	ErrUpgrade = errors.New("clerk: the cluster needs an upgrade")
-	// ErrExpiry: an object would last for no time at all, or less.
+	// ErrExpiry means that a time to live is not positive.
 	ErrExpiry = errors.New("clerk: bad expiry")
-	// ErrTxnDone: the transaction was already committed or aborted.
+	// ErrTxnDone means that the transaction has already committed or aborted.
 	ErrTxnDone = errors.New("clerk: transaction is done")
-	// ErrConcurrentUse: a method of a Txn was called while another goroutine's call was running. Nothing happened.
+	// ErrConcurrentUse means that a method of a Txn was called during another call. The call had no effect.
 	ErrConcurrentUse = errors.New("clerk: a Txn is used by several goroutines at once; it belongs to one")
-	// ErrDenied: this caller may not do that. The error says who asked for what, and which grant is missing. Nothing happened.
+	// ErrDenied means that the caller lacks a permission. The error names the user, the operation and the missing
+	// grant. The call had no effect.
 	ErrDenied = errors.New("clerk: denied")
-	// ErrUnauthenticated is the ErrDenied of a caller whose token or certificate is missing, unknown, revoked or expired. It needs new
-	// credentials; after any other ErrDenied it needs a grant.
+	// ErrUnauthenticated is the ErrDenied of a caller whose token or certificate is missing, unknown, revoked or
+	// expired. Such a caller needs new credentials; after any other ErrDenied it needs a grant.
 	ErrUnauthenticated = fmt.Errorf("%w: unauthenticated", ErrDenied)
-	// ErrClosed: the clerk is closed.
+	// ErrClosed means that the clerk is closed.
 	ErrClosed = errors.New("clerk: closed")
-	// ErrOptions: the options are invalid; see Options.Validate.
+	// ErrOptions means that the options are invalid; see Options.Validate.
 	ErrOptions = errors.New("clerk: bad options")
-	// ErrRefused: a server rejected a request as malformed. The cause is a wrong argument or a bug in the clerk.
+	// ErrRefused means that a server rejected a request as malformed, because of an invalid argument or a bug in the
+	// clerk.
 	ErrRefused = errors.New("clerk: refused by the server")
 )
 
@@ -65,27 +68,26 @@ var (
 	ErrCondition = errors.New("clerk: a condition does not hold")
 	// ErrUnfit matches every *UnfitError. It is also an ErrAborted.
 	ErrUnfit = errors.New("clerk: a change does not fit")
-	// ErrOutcomeForgotten: the transaction is older than the decisions that its shards remember. It may have
-	// happened; if it did not, it never will.
+	// ErrOutcomeForgotten means that the shards no longer retain the transaction's decision. It may have committed; if
+	// it has not, it never will.
 	ErrOutcomeForgotten = errors.New("clerk: outcome forgotten")
 )
 
-// AbortedError says why a transaction certainly did not happen.
+// AbortedError describes why a transaction certainly did not commit.
 type AbortedError struct {
 	// Attempt is the last attempt, or zero if no attempt was sent.
 	Attempt txn.Attempt
-	// Verdict is the refusal that decided. Its Reason, OIDs and Other name the conflict. It is zero if the clerk
-	// stopped before any shard refused.
+	// Verdict is the rejection that aborted the transaction; its Reason, OIDs and Other describe the conflict. It is
+	// zero if the clerk stopped before any shard rejected the transaction.
 	Verdict txn.Verdict
-	// Cause says why the transaction was not tried again: the context's error, ErrClosed, ErrUnavailable if no
-	// timestamp was available, or a refusal that every other attempt would meet too. It is nil after a plain
-	// conflict.
+	// Cause is why the transaction was not retried: the context's error, ErrClosed, ErrUnavailable if no timestamp was
+	// available, or an error that every retry would get too. It is nil after a plain conflict.
 	Cause error
 	// Last is the error of the last request that got no verdict, such as ErrOverloaded, or nil.
 	Last error
 }
 
-// Error names the rule, the first objects, the other transaction and the shard.
+// Error names the reason, the first keys, the conflicting transaction and the shard.
 func (e *AbortedError) Error() string {
 	text := ErrAborted.Error()
 	if e.Verdict.Reason != txn.ReasonNone {
@@ -101,10 +103,11 @@ func (e *AbortedError) Error() string {
 	return text
 }
 
-// oidsNamed is how many objects a refusal's text names. There may be thousands.
+// keysInErrorMax is the number of keys that an error lists. A verdict may have thousands.
 const oidsNamed = 5
 
-// refusalText names a refusal's rule, its first objects, the other transaction and the shard, as far as they are known.
+// verdictText formats the reason, the first keys, the conflicting transaction and the shard of a rejection, as far as
+// they are known.
 func refusalText(v txn.Verdict) (text string) {
 	if v.Reason != txn.ReasonNone {
 		text = v.Reason.String()
@@ -135,11 +138,11 @@ func (e *AbortedError) Unwrap() []error {
 // UnknownError means that the outcome of a commit is unknown. Pass its Attempt to Clerk.Outcome to find out.
 type UnknownError struct {
 	Attempt txn.Attempt
-	// Cause says why the clerk stopped asking: the context's error, ErrClosed, ErrWrongCluster or ErrOutcomeForgotten.
+	// Cause is why the clerk stopped waiting: the context's error, ErrClosed, ErrWrongCluster or ErrOutcomeForgotten.
 	Cause error
 	// Last is the error of the last request that got no verdict, or nil. It names the shard.
 	Last error
-	// Conflict is the conflict after which Update ran the function again, or nil if this was the first run.
+	// Conflict is the conflict that made Update retry the function, or nil in the first run.
 	Conflict *AbortedError
 }
 
@@ -158,18 +161,18 @@ func (e *UnknownError) Error() string {
 // Is reports that every UnknownError is an ErrOutcomeUnknown.
 func (e *UnknownError) Is(target error) bool { return target == ErrOutcomeUnknown }
 
-// Unwrap returns Cause. It leaves out Last, because an error that holds for one request need not hold for the
-// transaction.
+// Unwrap returns Cause. It omits Last, because the error of one request need not apply to the transaction.
 func (e *UnknownError) Unwrap() error { return e.Cause }
 
-// ConditionError means that an object had another value than Expect or CompareAndSet requires. Nothing happened.
+// ConditionError means that a key did not have the value that Expect or CompareAndSet requires. The transaction had no
+// effect.
 type ConditionError struct {
 	OID string
-	// Found is the value that the object had. Its Bytes must not be changed.
+	// Found is the key's actual value. Its Bytes must not be modified.
 	Found Value
 }
 
-// Error names the object and the beginning of its value.
+// Error names the key and the start of its value.
 func (e *ConditionError) Error() string {
 	if !e.Found.Present {
 		return fmt.Sprintf("%v: %.100q is not there", ErrCondition, e.OID)
@@ -180,22 +183,22 @@ func (e *ConditionError) Error() string {
 // Is reports that every ConditionError is an ErrCondition and an ErrAborted.
 func (e *ConditionError) Is(target error) bool { return target == ErrCondition || target == ErrAborted }
 
-// UnfitError means that a change cannot be made of the value that an object has: that is no number, the sum would be beyond 64
-// bits, or the value would be too long. Nothing happened.
+// UnfitError means that an atomic operation cannot be applied to a key's value: the value is not a number, the sum
+// overflows 64 bits, or the result is too long. The transaction had no effect.
 type UnfitError struct {
 	OID string
-	// Change is what the transaction wanted, and Found the value below it. Their bytes must not be changed.
+	// Change is the atomic operation, and Found the value that it was applied to. Their bytes must not be modified.
 	Change txn.WriteEntry
 	Found  []byte
 }
 
-// Error names the object, the change and the beginning of the value; and the limit, if that was broken.
+// Error names the key, the operation, the start of the value, and any exceeded limit.
 func (e *UnfitError) Error() string {
 	if limit := e.Unwrap(); limit != nil {
 		return fmt.Sprintf("%v: append to %.100q: %v", ErrUnfit, e.OID, limit)
 	}
 	text := fmt.Sprintf("%v: %v %s: %.100q is %.100q", ErrUnfit, e.Change.Kind, e.Change.Value, e.OID, e.Found)
-	if _, isNumber := txn.Number(e.Found); isNumber { // then only the sum can be wrong
+	if _, isNumber := txn.Number(e.Found); isNumber { // so the sum has overflowed
 		text += ", and the sum must be from -2^63 to 2^63-1"
 	}
 	return text

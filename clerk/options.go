@@ -25,49 +25,51 @@ type Options struct {
 	Cluster [16]byte
 	// Insecure allows plaintext connections to addresses other than loopback.
 	Insecure bool
-	// Identity is a directory with the files ca.crt, tls.crt and tls.key in PEM: the authorities of the cluster, and this user's
-	// certificate and key, as viewline cert user makes them. With it all connections are encrypted, and go to nodes of the cluster only. A
-	// caller with a token needs no more than ca.crt. New files are used without a restart. Empty: connections are in plaintext.
+	// Identity is a directory with the PEM files ca.crt, tls.crt and tls.key: the cluster's CAs, and the user's
+	// certificate and key as `viewline cert user` creates them. All connections then use TLS and accept only nodes of
+	// the cluster. A caller with a Token needs only ca.crt. Changed files are reloaded. If Identity is empty,
+	// connections are plaintext.
 	Identity string
-	// RefusedTimeout is how long Dial keeps trying while every coordinator address refuses connections, as happens
-	// while a cluster starts. 0 means until the context ends.
+	// RefusedTimeout is how long Dial retries while every coordinator address refuses connections, as happens while a
+	// cluster starts. Zero means until the context ends.
 	RefusedTimeout time.Duration
-	// Token is that of a user, as viewline user token prints it; line ends around it do no harm. It is sent over TLS only, and goes
-	// before a certificate.
+	// Token is a user's token, as `viewline user token` prints it; surrounding line breaks are ignored. It is sent only
+	// over TLS, and takes precedence over a certificate.
 	Token string
 	// DialOptions are added to the options of every gRPC connection.
 	DialOptions []grpc.DialOption
 	// Logger receives messages for operators. By default they are discarded.
 	Logger *slog.Logger
-	// SlowUpdate: the Logger gets a message at level Info about each call of Update that takes longer, at most 10 in a
-	// minute. Default 1 s; a negative time means never.
+	// SlowUpdate is the duration above which a call of Update is logged at level Info, at most 10 times a minute. The
+	// default is 1 s; a negative value disables the log.
 	SlowUpdate time.Duration
-	// BackoffMin and BackoffMax limit the pause before a function runs again. The upper bound of the pause doubles
-	// from BackoffMin to BackoffMax, and the pause is a random part of it. Defaults: 1 ms and 100 ms.
+	// BackoffMin and BackoffMax bound the backoff before a retry. The backoff is random, below a limit that doubles
+	// from BackoffMin to BackoffMax. The defaults are 1 ms and 100 ms.
 	BackoffMin, BackoffMax time.Duration
-	// BackgroundMax limits, for each shard, the commits that have returned but whose outcome the shard does not know
-	// yet. A Commit that needs a shard at its limit waits; if the shard has answered nothing for a second, it fails with
-	// an ErrOverloaded that names the shard. Default 4096.
+	// BackgroundMax limits, per shard, the commits that have returned but whose decision the shard has not
+	// acknowledged. A Commit that involves a shard at its limit waits; if the shard has been unresponsive for a second,
+	// it fails with an ErrOverloaded that names the shard. The default is 4096.
 	BackgroundMax int
-	// DrainTimeout is how long Close waits for this background work. The shards finish the rest. Default 2 s.
+	// DrainTimeout is how long Close waits for these decisions to be delivered. The shards resolve the rest. The
+	// default is 2 s.
 	DrainTimeout time.Duration
-	// CacheBytes is the memory for values that the functions of Update may read again without asking a shard. 0, the default, means
-	// no such cache. All functions of the Clerk share it. The shards compare what a function has read when it commits, so what
-	// commits is as true as without a cache; Get, GetLatest and View always ask the shards.
+	// CacheBytes is the size of a read cache that all functions of Update share. The default, 0, disables it. Shards
+	// validate cached reads at commit, so the cache does not weaken serializability. Get, GetLatest and View never use
+	// it.
 	//
-	// It pays for objects that are read often and change seldom, such as settings, directories and the upper nodes of trees: most
-	// of all where a function reads one object after another, which then costs no time, and where reads are much of the work of a
-	// shard. A function that reads once does not end sooner, because it gets its timestamp during that read.
+	// The cache helps with keys that are often read and rarely written, such as settings, directories and the upper
+	// nodes of trees. It helps most when a function reads keys one after another, or when reads dominate a shard's
+	// load. A function with a single read is no faster, because it fetches its timestamp during that read.
 	//
-	// In return a function more often sees old values, and values that never existed together, before it runs again with values
-	// from the shards. Objects that turn out to change all the time are mostly read from their shard at once. The shards' logs need
-	// the newest format (see docs/UPGRADING.md): with an older one, a function that reads what this Clerk has written may run twice. And
-	// a function that changes the bytes it has read, which is never allowed, changes them for others too.
+	// With the cache, a function sees stale or mutually inconsistent values more often, and is then retried with values
+	// from the shards. Frequently written keys mostly bypass the cache. The shards' logs should have the newest format
+	// (see docs/UPGRADING.md); otherwise a function that reads this Clerk's earlier writes may run twice. Cached bytes
+	// are shared, so a function that modifies a value it has read, which is never allowed, corrupts other transactions.
 	CacheBytes int
 	// Hooks are called after each transaction.
 	Hooks Hooks
 
-	certificates *certs.Source // those in Identity
+	certificates *certs.Source // loaded from Identity
 }
 
 // Hooks observe transactions. They are called from the goroutine that runs the transaction and must not block. Each
@@ -75,40 +77,39 @@ type Options struct {
 type Hooks struct {
 	// Committed is called for every update transaction that committed.
 	Committed func(Committed)
-	// Aborted is called with the verdict of every aborted run, whether or not the function runs again.
+	// Aborted is called with the verdict of every aborted run, whether or not the function is retried.
 	Aborted func(txn.Verdict)
 	// Viewed is called after every successful View, ViewAt and ViewAgo, and for each Txn.Snapshot at the end of its transaction.
 	Viewed func(Viewed)
 }
 
-// Committed describes a committed update transaction. The slices must not be changed.
+// Committed describes a committed read-write transaction. The slices must not be modified.
 type Committed struct {
 	Attempt txn.Attempt
 	Reads   []Read
 	Ranges  []Range // as in Viewed
-	// Conditions are those that held. Writes are as they were sent: a change of an object is one here too.
+	// Conditions all held. Writes are as they were sent, so they include unevaluated atomic operations.
 	Conditions []txn.Condition
 	Writes     []txn.WriteEntry
 	// Began and Answered are the start and end of the run that committed.
 	Began, Answered time.Time
 }
 
-// Viewed describes a View, ViewAt, ViewAgo or Txn.Snapshot. The slices must not be changed.
+// Viewed describes a View, ViewAt, ViewAgo or Txn.Snapshot. The slices must not be modified.
 type Viewed struct {
 	Timestamp txn.Timestamp
 	Reads     []Read
-	// Ranges are the ranges that it has scanned, as far as it has come, but not those of which it read only the names. Reads
-	// has all that it has found in them.
+	// Ranges are the parts of ranges that were scanned with values. Reads includes the keys found in them.
 	Ranges []Range
-	// Began is the time of the call, and for a ViewAgo earlier by the age: all that was acknowledged before is in the snapshot. Only a
-	// ViewAt may lack some of that.
+	// Began is the time of the call, minus the age for ViewAgo. Except for ViewAt, the snapshot contains every commit
+	// that was acknowledged before Began.
 	Began, Answered time.Time
 }
 
 // Read is one read, as the hooks report it.
 type Read struct {
 	OID string
-	// Version is the timestamp of the write that was read. For an absent object it is that of the delete, or 0.
+	// Version is the timestamp of the write that was read. For an absent key it is that of the delete, or 0.
 	Version txn.Timestamp
 	Value
 }
@@ -150,7 +151,7 @@ func (o *Options) Validate() error {
 	return nil
 }
 
-// secure opens the identity, and returns the credentials of every connection.
+// loadIdentity loads the certificates and adds them to DialOptions.
 func (o *Options) secure() error {
 	if o.Identity == "" {
 		return nil

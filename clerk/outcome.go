@@ -20,19 +20,18 @@ type Outcome struct {
 	Committed bool
 	// Attempt is the attempt that committed, or else the last one known. Its timestamp is that of the commit.
 	Attempt txn.Attempt
-	// Reason is the rule by which a transaction was aborted, and Shard the shard that said so. Fenced means that it was
-	// not decided, and was ended by this question or by a shard. Both are zero for one that committed.
+	// Reason is why the transaction was aborted, and Shard the shard that reported it. Fenced means that it was
+	// undecided, and that this call or a shard aborted it. Both are zero if it committed.
 	Reason txn.Reason
 	Shard  txn.ShardID
 }
 
-// Outcome finds out what became of a transaction, given the id in an *UnknownError. The answer is final: if the
-// transaction is still undecided, Outcome decides it. Asking about a transaction that is still running may
-// therefore abort it.
+// Outcome returns the outcome of a transaction, given the Attempt of an *UnknownError. The result is final: if the
+// transaction is undecided, Outcome decides it. Calling Outcome for a running transaction may therefore abort it.
 //
-// Errors are ErrOutcomeForgotten if the shards have forgotten it; ErrUnavailable if they did not answer before ctx
-// ended; txn.ErrMalformedID if the id names no shard of this cluster or has a timestamp that was never issued; and
-// ErrRefused if a shard rejects the request as malformed.
+// Errors are ErrOutcomeForgotten if the shards no longer retain the decision; ErrUnavailable if they did not respond
+// before ctx ended; txn.ErrMalformedID if the id names no shard of this cluster or a timestamp that was never issued;
+// and ErrRefused if a shard rejects the request as malformed.
 func (c *Clerk) Outcome(ctx context.Context, attempt txn.Attempt) (Outcome, error) {
 	if attempt.Number == 0 || attempt.TS == 0 || !c.router.Map().Has(attempt.ID.Home) {
 		return Outcome{}, fmt.Errorf("%w: %v", txn.ErrMalformedID, attempt)
@@ -73,19 +72,19 @@ func (c *Clerk) outcome(ctx context.Context, outcome terminate.Outcome, silent [
 	}
 }
 
-// asking is an Outcome call in progress, as committing is a commit in progress.
+// outcomeCall drives the state machine of one call of Outcome, as commitCall does for a commit.
 type asking struct {
 	clerk *Clerk
 
 	mu       sync.Mutex // guards all that follows
 	machine  *terminate.Machine
 	stay     *stay
-	outcome  terminate.Outcome // the machine's answer; its Kind is 0 before that
-	hopeless error             // the first refusal that would be the same on every retry
-	silent   []txn.ShardID     // they had not answered when the caller stopped waiting
+	outcome  terminate.Outcome // its Kind is 0 until the outcome is known
+	hopeless error // the first error that every retry would get too
+	silent   []txn.ShardID // had not responded when the caller stopped waiting
 }
 
-// wait returns the machine's answer, and the refusal because of which it stopped asking, if any.
+// wait returns the outcome, and the permanent error that stopped the call, if any.
 func (a *asking) wait(ctx context.Context) (terminate.Outcome, error) {
 	for {
 		goesOn := a.stay.wait(ctx)
@@ -108,8 +107,8 @@ func (a *asking) post(event terminate.Event) {
 	a.step(event)
 }
 
-// step passes an event to the machine; the caller holds the lock. When a shard has answered, nothing more is expected
-// from it, unless the machine sends it another request.
+// step passes an event to the machine; the caller holds the lock. A shard stops counting against the permit once it has
+// responded, unless the machine sends it another request.
 func (a *asking) step(event terminate.Event) {
 	actions := a.machine.Step(event)
 	if reply, ok := event.(terminate.Reply); ok && !slices.ContainsFunc(actions, func(action terminate.Action) bool {
@@ -165,8 +164,8 @@ func (a *asking) send(send terminate.Send) {
 	})
 }
 
-// finalAnswer returns an error if every retry would meet the same refusal, and nil if a retry may succeed. Before a
-// shard reports a timestamp from the future, it has asked the coordinator.
+// permanentError returns an error if every retry would fail too, and otherwise nil. A shard reports a future timestamp
+// only after it has checked with the coordinator.
 func (c *Clerk) finalAnswer(err error) error {
 	switch {
 	case errors.Is(err, route.ErrFutureTimestamp):

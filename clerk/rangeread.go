@@ -12,16 +12,16 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// rangeRead is what a transaction has scanned of a range.
+// rangeRead is the part of a range that a transaction has scanned.
 type rangeRead struct {
 	covers    Range
-	prints    map[txn.ShardID]uint64 // see txn.RangeEntry; of all shards that were asked
+	prints    map[txn.ShardID]uint64 // for every shard that was scanned; see txn.RangeEntry
 	namesOnly bool
 	reads     []Read // only for Hooks.Committed
 }
 
-// shards returns the shards that have to compare their print: those that may get an object where the transaction has scanned, and
-// any that had one.
+// shards returns the shards that must validate their fingerprint: those that can receive a key in the scanned range,
+// and those that had one.
 func (r *rangeRead) shards(current *route.Map) []txn.ShardID {
 	if current.Plan().ByHash() {
 		return slices.Collect(maps.Keys(r.prints))
@@ -35,12 +35,12 @@ func (r *rangeRead) shards(current *route.Map) []txn.ShardID {
 	return shards
 }
 
-// Scan returns the objects of a range in the order of their names, as Snapshot.Scan does, with the transaction's own writes
-// before the loop. The loop may write and delete objects, which it does not see.
+// Scan iterates over a range in key order, like Snapshot.Scan, and includes the writes that the transaction made before
+// the loop. The loop may write and delete keys, but does not see those changes.
 //
-// The transaction commits only if nothing was written, inserted or deleted by others where it has scanned: from where the scan began
-// to the last object that it has returned, or to the end of the range if there was no other. With KeysOnly, only which objects
-// exist counts. Every object counts as a key of the transaction, of which there are at most 10,000.
+// The transaction conflicts with concurrent writes, inserts and deletes in the scanned part of the range, which ends at
+// the last key returned, or at the end of the range if the scan was exhausted. With KeysOnly, only inserts and deletes
+// conflict. Every key returned counts towards the transaction's limit of 10,000.
 func (t *Txn) Scan(ctx context.Context, within Range, options ScanOptions) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		s, err := t.beginScan(ctx, within, options)
@@ -62,13 +62,13 @@ func (t *Txn) Scan(ctx context.Context, within Range, options ScanOptions) iter.
 	}
 }
 
-// overlay is a scan with the transaction's own writes laid over what the shards have.
+// txnScan merges the transaction's own writes into the results of the shards.
 type overlay struct {
 	txn    *Txn
 	within Range
 	shards *merge
-	ahead  *scanned         // the next object of the shards; nil: not known yet
-	writes []txn.WriteEntry // of the transaction, as far as they are to come, in the order of the scan
+	ahead  *scanned // the next result of the shards, or nil if not fetched yet
+	writes []txn.WriteEntry // the transaction's remaining writes, in scan order
 	more   map[string][]txn.WriteEntry
 	read   *rangeRead
 }
@@ -96,7 +96,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		}
 		s.writes = append(s.writes, write)
 		if options.Limit > 0 && options.Limit < math.MaxInt && write.Kind == txn.Delete {
-			options.Limit++ // the shards may have it
+			options.Limit++ // the delete may hide one result
 		}
 	}
 	slices.SortFunc(s.writes, func(a, b txn.WriteEntry) int { return options.compare(a.OID, b.OID) })
@@ -107,7 +107,7 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 	return s, nil
 }
 
-// compare compares two names in the order of the scan.
+// compare compares two keys in scan order.
 func (o ScanOptions) compare(a, b string) int {
 	if o.Reverse {
 		a, b = b, a
@@ -115,7 +115,7 @@ func (o ScanOptions) compare(a, b string) int {
 	return strings.Compare(a, b)
 }
 
-// next returns the next object, or nil if there is none.
+// next returns the next key and value, or nil at the end.
 func (s *overlay) next(ctx context.Context) (*Object, error) {
 	if err := s.txn.enter(); err != nil {
 		return nil, err
@@ -150,12 +150,12 @@ func (s *overlay) next(ctx context.Context) (*Object, error) {
 	}
 }
 
-// own returns what the transaction's next write makes of what the shards have, or nil if that is a delete.
+// applyOwnWrite applies the transaction's next write to the stored value. It returns nil for a delete.
 func (s *overlay) own(below Value) (*Object, error) {
 	write := s.writes[0]
 	s.writes = s.writes[1:]
 	s.coverTo(write.OID)
-	if s.read.namesOnly && write.Kind != txn.Delete { // after a change there is an object too
+	if s.read.namesOnly && write.Kind != txn.Delete { // the key exists after any atomic operation
 		return &Object{OID: write.OID}, nil
 	}
 	write, err := made(below, write, s.more[write.OID])
@@ -165,7 +165,7 @@ func (s *overlay) own(below Value) (*Object, error) {
 	return &Object{OID: write.OID, Value: valueOf(true, write.Value).Bytes}, nil
 }
 
-// take adds an object to what the transaction has read.
+// recordRead adds a scanned key to the transaction's reads.
 func (s *overlay) take(found *scanned) error {
 	t := s.txn
 	if err := t.count(found.OID, 0); err != nil { // the commit sends only a fingerprint
@@ -193,14 +193,14 @@ func (s *overlay) coverTo(oid string) {
 	s.cover(part)
 }
 
-// cover notes how far the scan has come.
+// cover records the part of the range that has been scanned.
 func (s *overlay) cover(part Range) {
 	if s.read.covers = part; !isEmpty(part) && !slices.Contains(s.txn.scans, s.read) {
 		s.txn.scans = append(s.txn.scans, s.read)
 	}
 }
 
-// scansSeen adds the scans to the reads for the hooks.
+// scansForHooks adds the scans to the reads that Hooks report.
 func (t *Txn) scansSeen(reads []Read) ([]Read, []Range) {
 	known, ranges := map[string]bool{}, []Range(nil)
 	for i := range reads {

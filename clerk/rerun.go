@@ -8,30 +8,30 @@ import (
 	"github.com/viewline/viewline/txn/commit"
 )
 
-// After a conflict the function runs again. The shard that refused its transaction sends the newest values of what it
-// had read, and keeps others from changing them for the time that a run takes. So most transactions run at most twice.
+// A shard that rejects a transaction for a conflict returns the current values of the keys it read, and reserves those
+// keys for the duration of a run. Most transactions therefore run at most twice.
 
-// begin starts a transaction of a call of Update, which knows the values of some objects already.
+// begin starts one run of Update, with the values that it need not read again.
 func (c *Clerk) begin(claim uint64, known map[string]readValue, course *course) *Txn {
 	t := c.Begin()
 	t.claim, t.known, t.course = claim, known, course
 	return t
 }
 
-// outdatedPart: a value is probably out of date when a wait of more than 1/outdatedPart of its age has followed. Reading it again
-// costs a message and its answer; a refusal costs a commit, for which others wait.
+// staleWaitDivisor decides when a value is probably stale: when the transaction has since waited for more than
+// 1/staleWaitDivisor of the value's age. Reading it again costs a round trip, but a conflict costs a commit that others
+// wait for.
 const outdatedPart = 8
 
-// outdated returns what one shard has answered long before another one, which let the transaction wait for its turn, and what
-// has probably been written since.
+// outdated returns the keys that have probably been overwritten while the transaction was queued at another shard.
 func (t *Txn) outdated(parts []*part) (oids []string) {
-	if len(parts) < 2 || t.given == 0 { // then it has not waited
+	if len(parts) < 2 || t.given == 0 { // the transaction was not queued
 		return nil
 	}
 	last := slices.MaxFunc(parts, func(a, b *part) int { return a.answered.Compare(b.answered) }).answered
 	for _, p := range parts {
 		waited := uint64(last.Sub(p.answered).Milliseconds())
-		since := t.given.Before((outdatedPart + 1) * waited) // t.given was issued just now
+		since := t.given.Before((outdatedPart + 1) * waited) // the piggybacked timestamp was just issued
 		if waited > 0 && slices.ContainsFunc(p.oids, func(oid string) bool { return t.reads[oid].entry.Version > since }) {
 			oids = append(oids, p.oids...)
 		}
@@ -39,7 +39,7 @@ func (t *Txn) outdated(parts []*part) (oids []string) {
 	return oids
 }
 
-// takeKnown moves what is known into the reads, and returns the other objects.
+// readLocally adds the known and cached values to the reads, and returns the remaining keys.
 func (t *Txn) takeKnown(oids []string) (others []string) {
 	if len(t.known) == 0 && t.cache == nil {
 		return oids
@@ -54,7 +54,7 @@ func (t *Txn) takeKnown(oids []string) (others []string) {
 				t.ask(oids)
 			}
 		}
-		if !known || t.check(t.new(oid), len(oid)) != nil { // then reading it reports the limit
+		if !known || t.check(t.new(oid), len(oid)) != nil { // the remote read reports the limit
 			others = append(others, oid)
 			continue
 		}
@@ -65,7 +65,7 @@ func (t *Txn) takeKnown(oids []string) (others []string) {
 	return others
 }
 
-// refusedBy keeps what a shard that refused its part of the transaction says of the present state of what that has read.
+// recordNewest keeps the current values that a shard returns when it rejects its part of the transaction.
 func (d *committing) refusedBy(send commit.Send, verdict txn.Verdict, newest *pb.ReadResponse) {
 	if send.Txn == nil || verdict.Status != txn.StatusRefused && verdict.Status != txn.StatusAborted || verdict.Reason.Retimeable() {
 		return
@@ -74,7 +74,7 @@ func (d *committing) refusedBy(send commit.Send, verdict txn.Verdict, newest *pb
 		d.newest = map[string]*readValue{}
 	}
 	for i, read := range send.Txn.Reads {
-		d.newest[read.OID] = nil // it has to be read again
+		d.newest[read.OID] = nil // must be read again
 		if len(newest.GetValues()) == len(send.Txn.Reads) {
 			value := readOf(read.OID, send.Shard, newest.GetValues()[i], newest.GetAt())
 			d.newest[read.OID] = &value
@@ -94,9 +94,9 @@ func readOf(oid string, shard txn.ShardID, value *pb.Value, at uint64) readValue
 	}
 }
 
-// knownAfter returns what the next run need not read again, or nil if the shard has sent no newer values. Over several
-// shards the next run reads everything again, after a pause: each shard gives turns of its own, so those who run at once are in
-// each other's way again.
+// knownForRetry returns the values that the retry need not read again, or nil if the shard sent no newer ones. A
+// multi-shard transaction backs off and reads everything again: the shards' wait queues are independent, so immediate
+// retries would conflict again.
 func (t *Txn) knownAfter(d *committing) map[string]readValue {
 	d.mu.Lock()
 	defer d.mu.Unlock()

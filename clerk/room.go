@@ -12,36 +12,36 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// roomPause is how long a commit waits before it looks for room again.
+// admissionRetryInterval is how often a waiting commit checks the limiter.
 const roomPause = 2 * time.Millisecond
 
-// room limits, for each shard, the transactions whose callers have their answer while the shard must still be told
-// the outcome, or asked for it. Each shard has its own limit, so an unreachable shard does not block commits on
-// others. A commit that needs a shard at its limit waits; but if the shard is away, it fails.
+// admissionLimiter bounds, per shard, the transactions that have returned to their callers but still have a decision or
+// fence in flight. The limits are separate, so that an unreachable shard does not block commits on other shards. A
+// commit that involves a shard at its limit waits, or fails if that shard is unreachable.
 type room struct {
 	most   int
 	router *route.Router
 
 	mu     sync.Mutex
 	taken  map[txn.ShardID]int
-	stays  []*stay       // of the machines that are not done
+	stays  []*stay // one for each running machine
 	closed bool          // no more machines may start
-	idle   chan struct{} // closed when closed is true and there are no stays
+	idle   chan struct{} // closed once the limiter is closed and has no permits
 }
 
 func newRoom(most int, router *route.Router) *room {
 	return &room{most: most, router: router, taken: map[txn.ShardID]int{}, idle: make(chan struct{})}
 }
 
-// enter admits a machine that needs these shards. Its stay must end. It returns ErrClosed, or an
-// ErrOverloaded that names the shards without room, together with the context's cause if that has ended.
+// acquire returns a permit for a machine that involves these shards; the caller must end it. The error is ErrClosed, or
+// an ErrOverloaded that names the full shards and wraps the context's cause if that has ended.
 func (r *room) enter(ctx context.Context, shards []txn.ShardID) (*stay, error) {
 	for {
 		admitted, full, err := r.try(shards)
 		if admitted != nil || err != nil {
 			return admitted, err
 		}
-		// Another shard may be full just now. The one that is away will be for long.
+		// A reachable shard will soon have capacity again; an unreachable one will not.
 		for _, f := range full {
 			if r.router.Away(uint32(f.shard)) {
 				return nil, fmt.Errorf("%w: %d earlier commits still wait for shard %d, which does not answer", ErrOverloaded, f.taken, f.shard)
@@ -57,13 +57,13 @@ func (r *room) enter(ctx context.Context, shards []txn.ShardID) (*stay, error) {
 	}
 }
 
-// fullShard is a shard without room, and how many places are taken there.
+// fullShard is a shard at its limit.
 type fullShard struct {
 	shard txn.ShardID
 	taken int
 }
 
-// try admits a machine, or returns the shards that have no room for it.
+// tryAcquire returns a permit, or the shards that are at their limit.
 func (r *room) try(shards []txn.ShardID) (admitted *stay, full []fullShard, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -84,7 +84,7 @@ func (r *room) try(shards []txn.ShardID) (admitted *stay, full []fullShard, err 
 	return admitted, nil, nil
 }
 
-// close admits no more machines. The channel idle is closed when all machines are done.
+// close stops admitting machines. The channel idle is closed when all permits have ended.
 func (r *room) close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -100,7 +100,7 @@ func (r *room) signal() {
 	}
 }
 
-// wake tells all callers that the clerk's connections are closed.
+// wake notifies all callers that the clerk's connections are closed.
 func (r *room) wake() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,19 +109,18 @@ func (r *room) wake() {
 	}
 }
 
-// stay lists the shards that one machine waits for. Each takes a place once the caller has its answer; until then
-// the caller's context bounds them. Except for wait, it is used by one goroutine at a time.
+// permit tracks the shards that one machine waits for. They count against the limit only after the caller has its
+// outcome; until then the caller's context bounds them. Except for wait, a permit is used by one goroutine at a time.
 type stay struct {
 	room     *room
-	place    int           // in the room's list; the room's lock guards it
-	news     chan struct{} // wakes the caller, which finds the news in the machine's driver
+	place    int // in limiter.permits; guarded by the limiter's lock
+	news     chan struct{} // wakes the caller to check the machine's driver
 	waits    []txn.ShardID
-	first    [2]txn.ShardID // where waits begins, which is enough for most
+	first    [2]txn.ShardID // initial storage of shards, which avoids an allocation
 	answered bool
 }
 
-// wait is called by the caller, and waits for news. It returns false if the caller must not wait any longer, because
-// ctx ended or the clerk's connections are closed.
+// wait blocks the caller until it is woken. It returns false if ctx has ended or the clerk's connections are closed.
 func (s *stay) wait(ctx context.Context) bool {
 	_, goesOn := env.Receive(ctx, s.room.router.Env(), s.news)
 	return goesOn && !s.room.router.Closed()
@@ -134,7 +133,7 @@ func (s *stay) wake() {
 	}
 }
 
-// count changes the number of places that these shards have taken.
+// count adjusts the usage of these shards.
 func (s *stay) count(change int, shards ...txn.ShardID) {
 	if !s.answered {
 		return
@@ -148,7 +147,7 @@ func (s *stay) count(change int, shards ...txn.ShardID) {
 	}
 }
 
-// asked records a request that the machine repeats until it is answered.
+// awaitShard records a request that the machine retries until the shard responds.
 func (s *stay) asked(shard txn.ShardID) {
 	if !slices.Contains(s.waits, shard) {
 		s.waits = append(s.waits, shard)
@@ -164,7 +163,7 @@ func (s *stay) release(shard txn.ShardID) {
 	}
 }
 
-// answer records that the machine's driver has the answer for the caller.
+// detach wakes the caller for its outcome, and starts counting against the limit.
 func (s *stay) answer() {
 	s.wake()
 	s.answered = true

@@ -13,38 +13,37 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Range is a part of the names of all objects, in the order of their bytes: from From on, and before To. An empty To means that
-// it has no end. So the zero Range has all objects.
+// Range is a range of keys in byte order, from From (inclusive) to To (exclusive). An empty To means no upper bound, so
+// the zero Range contains all keys.
 type Range = txn.Range
 
-// Prefix returns the range of all names that begin with a prefix.
+// Prefix returns the range of all keys that start with a prefix.
 func Prefix(prefix string) Range { return txn.Prefix(prefix) }
 
-// ScanOptions say what a scan returns. The zero value returns all objects of the range with their values.
+// ScanOptions configure a scan. The zero value returns all keys of the range with their values.
 type ScanOptions struct {
-	// Limit is the most objects that are returned; 0: all. The next page begins behind the last name: Range.From = name + "\x00";
-	// with Reverse, it ends before the last name: Range.To = name.
+	// Limit is the maximum number of results; 0 means no limit. For the next page, set Range.From to the last key plus
+	// "\x00", or with Reverse set Range.To to the last key.
 	Limit int
-	// Reverse begins with the last name of the range.
+	// Reverse scans in descending order.
 	Reverse bool
-	// KeysOnly leaves the values out.
+	// KeysOnly omits the values.
 	KeysOnly bool
-	// ChangedSince leaves out the values of objects that have not changed since a timestamp: their Version is at or below it. It has no
-	// effect in a transaction.
+	// ChangedSince omits the values whose Version is at or below this timestamp. It has no effect in a transaction.
 	ChangedSince txn.Timestamp
 }
 
-// Object is an object that a scan has found.
+// Object is a key with its value and metadata.
 type Object struct {
 	OID string
-	// Value must not be changed. It is nil only if KeysOnly or ChangedSince left it out.
+	// Value must not be modified. It is nil only if KeysOnly or ChangedSince omitted it.
 	Value []byte
-	// Version is the timestamp of the newest write, and Expires the one from which on the object is gone, or 0. Scans with KeysOnly
-	// return neither.
+	// Version is the timestamp of the latest write, and Expires the timestamp at which the key expires, or 0. Both are
+	// 0 with KeysOnly.
 	Version, Expires txn.Timestamp
 }
 
-// Scan returns the objects of a range in the snapshot, in the order of their names:
+// Scan iterates over a range of the snapshot in key order:
 //
 //	for object, err := range s.Scan(ctx, clerk.Prefix("user/"), clerk.ScanOptions{}) {
 //		if err != nil {
@@ -53,12 +52,12 @@ type Object struct {
 //		...
 //	}
 //
-// An error is the last thing that it returns. It is an ErrScan, or a *txn.LimitError, if the range ends before it begins or an
-// option makes no sense; an ErrUpgrade if the cluster cannot scan yet; and otherwise one of those of Get.
+// An error ends the iteration. It is ErrScan or a *txn.LimitError for an invalid range or option, ErrUpgrade if the
+// cluster does not support scans yet, or one of the errors of Get.
 //
-// The objects arrive in pages of about 1 MiB from all shards of the range at once, each one page ahead. The loop may do anything meanwhile,
-// also read from the snapshot, and may end at any time. A scan that may end early should have a Limit, so that the shards
-// send no more than that.
+// Results are fetched from all shards of the range in parallel, in pages of about 1 MiB, one page ahead. The loop body
+// may use the snapshot and may stop at any time. Set Limit if the loop may stop early, so that the shards send no more
+// than needed.
 func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		if err := options.check(within); err != nil {
@@ -83,7 +82,7 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 	}
 }
 
-// check returns an error for a scan that makes no sense.
+// check validates the range and options of a scan.
 func (o ScanOptions) check(within Range) error {
 	if isEmpty(within) {
 		within.To = "" // only the length of its ends can be wrong
@@ -99,10 +98,11 @@ func (o ScanOptions) check(within Range) error {
 	}
 }
 
-// isEmpty reports whether a range ends where it begins, as it does after the last page of a scan. The first name is "\x00".
+// isEmpty reports whether a range ends where it begins, as it does after the last page of a scan. The smallest key is
+// "\x00".
 func isEmpty(within Range) bool { return within.To == max(within.From, "\x00") }
 
-// checkRange is Range.Check, and also refuses a range that ends before the first name, such as Key("").
+// checkRange is Range.Check, but also rejects a range that ends before the smallest key, such as Key("").
 func checkRange(within Range) error {
 	if within.To == "\x00" {
 		return fmt.Errorf("%w: it ends before %q, and a name has at least one byte", txn.ErrRange, within.To)
@@ -110,27 +110,27 @@ func checkRange(within Range) error {
 	return within.Check()
 }
 
-// merge is what the shards have of a range, in one order.
+// scanMerger merges the pages of all shards of a range in key order.
 type merge struct {
 	clerk     *Clerk
-	timestamp txn.Timestamp // 0: the newest state, for an update
+	timestamp txn.Timestamp // 0 reads the latest state, for a transaction
 	anywhere  bool          // see ViewAgo
 	estimated bool
 	within    Range
 	options   ScanOptions
-	wanted    int // how many more objects
+	wanted    int // results still to return
 	shards    []*pages
-	ended     bool   // there are no others
-	reads     []Read // all objects that next has returned, for Hooks.Viewed
+	ended     bool // the range is exhausted
+	reads     []Read // everything that next has returned, for Hooks.Viewed
 }
 
-// pages is what one shard has of the range.
+// shardScan fetches the pages of one shard.
 type pages struct {
 	*merge
 	shard txn.ShardID
-	found []scanned // what is left of the last page
-	rest  Range     // what no page has covered yet
-	next  *page     // which was asked for; nil: none
+	found []scanned // the unread part of the last page
+	rest  Range // the part of the range that no page has covered
+	next  *page // the request in flight, or nil
 }
 
 type page struct {
@@ -168,7 +168,7 @@ func (c *Clerk) merge(ctx context.Context, at *Snapshot, within Range, options S
 	return m
 }
 
-// stop gives up the pages that are not needed any more.
+// stop cancels the requests in flight.
 func (m *merge) stop() {
 	for _, p := range m.shards {
 		if p.next != nil {
@@ -177,7 +177,7 @@ func (m *merge) stop() {
 	}
 }
 
-// next returns the next object, or nil if there is none. That is known only when every shard has come that far.
+// next returns the next result, or nil at the end. It needs a buffered result or the end of the range from every shard.
 func (m *merge) next(ctx context.Context) (*scanned, error) {
 	if m.wanted == 0 {
 		return nil, nil
@@ -206,7 +206,7 @@ func (m *merge) next(ctx context.Context) (*scanned, error) {
 	return object, nil
 }
 
-// covered returns the part of the range up to the last object that next has returned, or nothing.
+// covered returns the part of the range up to the last result, if any.
 func (m *merge) covered() []Range {
 	part, last := m.within, len(m.reads)-1
 	switch {
@@ -221,7 +221,7 @@ func (m *merge) covered() []Range {
 	return []Range{part}
 }
 
-// ask asks for the next page, unless the last one has all that is wanted.
+// requestPage requests the next page, unless the buffered results reach the limit.
 func (p *pages) ask(ctx context.Context) {
 	p.next = nil
 	limit := p.wanted - len(p.found)
@@ -258,15 +258,14 @@ func objectOf(oid string, value *pb.Value) Object {
 	}
 }
 
-// turn waits for the next page, and asks for the one after it. If the primary of the shard has changed, turn asks again until
-// ctx ends.
+// awaitPage waits for the next page and requests the one after it. After a failover it retries until ctx ends.
 func (p *pages) turn(ctx context.Context) error {
 	c := p.clerk
 	for pause := c.options.BackoffMin; ; pause = min(2*pause, c.options.BackoffMax) {
 		a, inTime := env.Receive(ctx, c.env, p.next.answer)
 		if !inTime {
 			p.next.sent.GiveUp()
-			a, _ = env.Receive(context.Background(), c.env, p.next.answer) // it arrives soon now, with what is known
+			a, _ = env.Receive(context.Background(), c.env, p.next.answer) // a cancelled request completes promptly
 		}
 		switch {
 		case a.err == nil:
@@ -287,7 +286,7 @@ func (p *pages) turn(ctx context.Context) error {
 	}
 }
 
-// take takes a page.
+// addPage validates and buffers a page.
 func (p *pages) take(response *pb.ScanResponse) error {
 	oids, values := response.GetOids(), response.GetValues()
 	if !p.options.KeysOnly && len(values) != len(oids) {
@@ -298,7 +297,7 @@ func (p *pages) take(response *pb.ScanResponse) error {
 		p.found[i].OID, p.found[i].shard = string(oid), p.shard
 		if !p.options.KeysOnly {
 			p.found[i].Object, p.found[i].print = objectOf(string(oid), values[i]), values[i].GetPrint()
-			if p.timestamp != 0 && p.found[i].Version <= p.options.ChangedSince { // older servers send it all the same
+			if p.timestamp != 0 && p.found[i].Version <= p.options.ChangedSince { // older servers ignore ChangedSince
 				p.found[i].Value = nil
 			}
 		}
@@ -319,7 +318,7 @@ func (p *pages) take(response *pb.ScanResponse) error {
 	return nil
 }
 
-// refusedScan is refused for a scan. Servers that do not know scans call one malformed.
+// scanError is clientError for a scan. Servers without scans reject them as malformed.
 func (c *Clerk) refusedScan(err error) error {
 	if errors.Is(err, route.ErrVersion) || errors.Is(err, route.ErrInvalidArgument) {
 		return fmt.Errorf("%w: %w", ErrUpgrade, err)

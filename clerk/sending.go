@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/txn/commit"
 )
 
-// prepare is a PrepareTxn or CommitOnePhase request in progress.
+// inFlightPrepare is a PrepareTxn or CommitOnePhase request without a response.
 type prepare struct {
 	send commit.Send
 	sent route.Sent
@@ -51,12 +51,12 @@ func (d *committing) send(send commit.Send) {
 	}
 }
 
-// ended tells the machine how a request ended.
+// handleResponse passes the result of a request to the machine.
 func (d *committing) ended(send commit.Send, response *pb.Response, err error) {
 	if send.Txn != nil {
 		i := slices.IndexFunc(d.prepares, func(p prepare) bool { return p.send.Copy == send.Copy })
 		if i < 0 {
-			return // it was recalled
+			return // it was withdrawn
 		}
 		d.prepares = slices.Delete(d.prepares, i, i+1)
 	}
@@ -64,7 +64,7 @@ func (d *committing) ended(send commit.Send, response *pb.Response, err error) {
 		var verdict txn.Verdict
 		if verdict, err = wire.ParseVerdict(response.GetVerdict(), send.Attempt.ID); err == nil {
 			if verdict.Status == txn.StatusRefused || verdict.Status == txn.StatusAborted {
-				refusal := verdict // otherwise every verdict would be on the heap
+				refusal := verdict // copied, so that only rejections escape to the heap
 				d.refusal = &refusal
 			}
 			d.refusedBy(send, verdict, response.GetNewest())
@@ -86,7 +86,7 @@ func (d *committing) ended(send commit.Send, response *pb.Response, err error) {
 	d.step(event)
 }
 
-// bytesOf is the approximate size of a request.
+// requestBytes returns the approximate size of a request.
 func bytesOf(part *txn.Transaction) int {
 	size := 0
 	if part != nil {
@@ -106,7 +106,7 @@ func bytesOf(part *txn.Transaction) int {
 	return size
 }
 
-// failed tells the machine what an error says about the request.
+// failureEvent classifies the error of a request for the machine.
 func failed(send commit.Send, err error) commit.Failed {
 	event := commit.Failed{Send: send, Certain: route.Certain(err)}
 	if event.Certain && errors.Is(err, route.ErrFull) {
@@ -127,8 +127,8 @@ func failed(send commit.Send, err error) commit.Failed {
 	return event
 }
 
-// tell adds to a prepare the size of the whole transaction and the longest time that any shard may need for its
-// part. The shard uses them to avoid treating the transaction as abandoned while another part is still being sent.
+// addSizeHints adds the size of the whole transaction and the longest timeout of any of its parts to a prepare. A shard
+// uses them so that it does not treat the transaction as abandoned while another part is still in flight.
 func (d *committing) tell(prepare *pb.PrepareTxnRequest) {
 	whole, slowest := 0, time.Duration(0)
 	for _, part := range d.parts {

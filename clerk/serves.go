@@ -9,37 +9,36 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Place says where an object lies, and which replicas serve it.
+// Place describes where a key is stored and which replicas serve it.
 type Place struct {
-	// Slot is one of 1,024 parts of all keys, numbered from 0. The key alone decides it, in the way that the cluster was set up
-	// with: by its hash, or by the range in which it lies.
+	// Slot is one of the 1,024 partitions of the key space, numbered from 0. It depends only on the key: on its hash or
+	// its range, as chosen when the cluster was created.
 	Slot uint16
 	// Shard serves the slot, according to this version of the cluster's map.
 	Shard      uint32
 	MapVersion uint64
-	// Pinned: the object has its slot because the cluster was set up so, and not by its hash or range.
+	// Pinned is set if the cluster's configuration assigns the key to its slot explicitly.
 	Pinned bool
-	// From and To are the range that decides: it begins with From, and ends before To. The first has no From, the last has no To,
-	// and both are empty if the hash decides, or if the object is Pinned.
+	// From (inclusive) and To (exclusive) bound the key's range. The first range has no From and the last no To. Both
+	// are empty with hash placement and for a Pinned key.
 	From, To string
-	// Primary is the shard's primary as the coordinator knows it. It is zero while the coordinator knows none, as it may
-	// be for a moment after a start or a failure.
+	// Primary is the shard's primary as known to the coordinator. It may be zero briefly after a start or a failure.
 	Primary Member
 	// Members are all replicas of the shard, ascending.
 	Members []Member
 }
 
-// Member is a replica of a shard, with the address of its node. A witness keeps no data, and is never primary.
+// Member is a replica of a shard and the address of its node. A witness stores no data and is never primary.
 type Member struct {
 	Replica uint32
 	Address string
 	Witness bool
 }
 
-// WhoServes asks the coordinator where an object lies. The object need not exist. To find only the shard, ShardOf is
-// faster: it asks no server.
+// WhoServes asks the coordinator where a key is stored. The key need not exist. ShardOf returns the shard without a
+// request.
 //
-// It returns a *txn.LimitError for an invalid oid, and ErrUnavailable if no coordinator answers before ctx ends.
+// It returns a *txn.LimitError for an invalid key, and ErrUnavailable if no coordinator responds before ctx ends.
 func (c *Clerk) WhoServes(ctx context.Context, oid string) (Place, error) {
 	if err := txn.CheckOID(oid); err != nil {
 		return Place{}, err

@@ -14,57 +14,57 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Txn is an update transaction. Its reads are known to be consistent with each other only when it has committed.
+// Txn is a read-write transaction. Its reads are guaranteed to be mutually consistent only if it commits.
 //
-// A Txn must be used by one goroutine at a time. A call during another call returns ErrConcurrentUse, and Commit
-// then fails with the same error, because the transaction lacks the refused call.
+// A Txn must be used by one goroutine at a time. A concurrent call returns ErrConcurrentUse, and so does Commit
+// afterwards, because the transaction lacks the rejected call.
 type Txn struct {
 	clerk   *Clerk
 	began   time.Time
 	early   early
-	given   txn.Timestamp // by a shard, for the first attempt; or 0
+	given   txn.Timestamp // sent by a shard with a read response, or 0
 	givenAt time.Time
 	reads   map[string]readValue
 	writes  map[string]txn.WriteEntry
-	// more are the writes of an object that follow the one in writes, if join cannot make one of them.
+	// laterWrites are the writes of a key that follow the one in writes and cannot be merged with it.
 	more        map[string][]txn.WriteEntry
 	conditions  map[string]txn.Condition
 	scans       []*rangeRead
 	scanned     map[string]struct{} // the keys that scans have returned
-	snapshotted bool                // Snapshot was called
-	snapshots   []func()            // tell the hook what was read in them
-	// claim is the number of the call of Update, or 0. known is what this run of the function need not read again, newest
-	// what the next one need not.
+	snapshotted bool // Snapshot was called
+	snapshots   []func() // report each snapshot's reads to Hooks.Viewed
+	// claim identifies the call of Update to the shards' wait queues, or is 0. known holds the values that this run
+	// need not read again, and newest those for the next run.
 	claim         uint64
 	known, newest map[string]readValue
-	cache         *cache  // that of the clerk, if this run may read from it; or nil
-	course        *course // of the call of Update, or nil
-	keys          int     // different oids in reads, scans, writes and conditions
-	bytes         int     // oids in reads, oids and values in writes and conditions, ends of ranges
+	cache         *cache // nil if this run must not read from the cache
+	course        *course // nil unless slow calls of Update are logged
+	keys          int // distinct keys in reads, scans, writes and conditions
+	bytes         int // size of the keys, values and range bounds to send
 	done          bool
-	// refused is the first limit error of a read or write. Commit returns it.
+	// limitErr is the first limit error of a read or write. Commit returns it.
 	refused error
-	// tried says that Commit was called; committed and result are what it returned.
+	// commitCalled is set by Commit; committed and result are its return values.
 	tried     bool
 	committed txn.Timestamp
 	result    error
 
 	working    atomic.Bool // a method is running
-	concurrent atomic.Bool // another method was called meanwhile
+	concurrent atomic.Bool // a concurrent call was rejected
 }
 
 type readValue struct {
 	entry   txn.ReadEntry
 	present bool
-	cached  bool // it comes from the cache
+	cached  bool // served from the cache
 	value   []byte
 	expires txn.Timestamp // 0: never
 }
 
-// Value is what GetMulti found for one object.
+// Value is the result of reading one key.
 type Value struct {
 	Present bool
-	// Bytes must not be changed. It is nil only if the object is absent: an empty value is not nil.
+	// Bytes must not be modified. It is nil only if the key is absent; an empty value is not nil.
 	Bytes []byte
 }
 
@@ -76,14 +76,14 @@ func valueOf(present bool, bytes []byte) Value {
 	return Value{Present: present, Bytes: bytes}
 }
 
-// Begin starts a transaction that the caller ends with Commit or Abort. Most programs should use Update, which also
-// repeats the transaction after a conflict.
+// Begin starts a transaction that the caller must end with Commit or Abort. Most programs should use Update, which also
+// retries after a conflict.
 func (c *Clerk) Begin() *Txn {
 	return &Txn{clerk: c, began: c.env.Now(), reads: map[string]readValue{}, writes: map[string]txn.WriteEntry{}}
 }
 
-// Get returns the value of an object, with the transaction's own writes to it. It returns ErrNotFound if the object
-// has no value, and a *txn.LimitError for an invalid oid. The value must not be changed.
+// Get returns the value of a key, including the transaction's own writes. It returns ErrNotFound if the key is absent,
+// and a *txn.LimitError if the key is invalid. The value must not be modified.
 func (t *Txn) Get(ctx context.Context, oid string) ([]byte, error) {
 	values, err := t.GetMulti(ctx, oid)
 	if err != nil {
@@ -95,12 +95,11 @@ func (t *Txn) Get(ctx context.Context, oid string) ([]byte, error) {
 	return values[0].Bytes, nil
 }
 
-// GetMulti reads several objects, from all their shards in parallel, and returns the values in the order of oids.
+// GetMulti reads several keys, from their shards in parallel, and returns the values in the same order.
 //
-// It returns a *txn.LimitError for an invalid oid, or when the transaction would exceed 10,000 different objects or
-// 16 MiB; the transaction cannot commit then, as after a refused Put. It also returns a *txn.LimitError when
-// one shard's answer would exceed 16 MiB; in that case the same transaction may read the objects in smaller
-// batches.
+// It returns a *txn.LimitError if a key is invalid or the transaction would exceed 10,000 distinct keys or 16 MiB; the
+// transaction then cannot commit. It also returns a *txn.LimitError if the response of one shard would exceed 16 MiB;
+// the transaction may then read the keys in smaller batches.
 func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 	if err := t.enter(); err != nil {
 		return nil, err
@@ -113,7 +112,7 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 		}
 		write, written := t.writes[oid]
 		_, read := t.reads[oid]
-		if (!written || write.Kind > txn.Delete) && !read { // a change needs the value below it
+		if (!written || write.Kind > txn.Delete) && !read { // an atomic operation needs the stored value
 			missing = append(missing, oid)
 		}
 	}
@@ -189,17 +188,17 @@ func (t *Txn) readOnce(ctx context.Context, oids []string) (parts []*part, err e
 	return parts, err
 }
 
-// Put writes an object when the transaction commits. The object need not have been read before. The value is
-// copied. Put returns a *txn.LimitError if the oid, the value or the transaction would be too large.
+// Put writes a key when the transaction commits. The key need not have been read. The value is copied. Put returns a
+// *txn.LimitError if the key, the value or the transaction is too large.
 //
-// After such an error of Put, Delete or Get, the transaction cannot commit: Commit and Update return the first such
-// error. A program that ignores the error therefore never writes half of a transaction.
+// After a limit error of Put, Delete or Get the transaction cannot commit, and Commit and Update return the first such
+// error. A program that ignores the error therefore never commits a partial transaction.
 func (t *Txn) Put(oid string, value []byte) error {
 	return t.write(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value})
 }
 
-// Delete removes an object when the transaction commits. Deleting an absent object is no error. It fails as Put
-// does.
+// Delete removes a key when the transaction commits. Deleting an absent key is not an error. The errors are those of
+// Put.
 func (t *Txn) Delete(oid string) error {
 	return t.write(txn.WriteEntry{OID: oid, Kind: txn.Delete})
 }
@@ -212,7 +211,7 @@ func (t *Txn) write(entry txn.WriteEntry) error {
 	return t.add(entry)
 }
 
-// add adds a write to the transaction, behind its earlier writes of the object.
+// add appends a write to the transaction's earlier writes of the key.
 func (t *Txn) add(entry txn.WriteEntry) (err error) {
 	if err := checkSizes(entry.OID, entry.Value); err != nil {
 		return t.refuse(err)
@@ -257,7 +256,7 @@ func checkSizes(oid string, value []byte) error {
 	return txn.CheckOID(oid)
 }
 
-// new returns 1 if an object is a new key of the transaction, and otherwise 0.
+// newKeys returns 1 if the transaction does not have this key yet, and otherwise 0.
 func (t *Txn) new(oid string) int {
 	_, read := t.reads[oid]
 	_, written := t.writes[oid]
@@ -269,7 +268,7 @@ func (t *Txn) new(oid string) int {
 	return 1
 }
 
-// count adds an object, which may be new, and this many bytes to the size of the transaction.
+// count adds a key, if it is new, and a number of bytes to the size of the transaction.
 func (t *Txn) count(oid string, bytes int) error {
 	keys := t.new(oid)
 	if err := t.check(keys, bytes); err != nil {
@@ -280,7 +279,7 @@ func (t *Txn) count(oid string, bytes int) error {
 	return nil
 }
 
-// check returns a *txn.LimitError if the transaction has no room for this many more keys or bytes.
+// checkLimits returns a *txn.LimitError if this many more keys or bytes exceed a limit of the transaction.
 func (t *Txn) check(keys, bytes int) error {
 	if keys > 0 && t.keys+keys > txn.KeysMax {
 		return &txn.LimitError{Name: "keys of a transaction", Limit: txn.KeysMax, Actual: uint64(t.keys + keys)}
@@ -291,7 +290,7 @@ func (t *Txn) check(keys, bytes int) error {
 	return nil
 }
 
-// refuse keeps the first limit error for Commit, and returns err.
+// poison records the first limit error for Commit, and returns err.
 func (t *Txn) refuse(err error) error {
 	if t.refused == nil {
 		t.refused = err
@@ -299,8 +298,7 @@ func (t *Txn) refuse(err error) error {
 	return err
 }
 
-// enter begins a method call; leave ends it. It fails while another call is running or when the transaction is
-// done.
+// enter begins a method call, and leave ends it. It fails during another call and after the transaction has ended.
 func (t *Txn) enter() error {
 	if !t.working.CompareAndSwap(false, true) {
 		t.concurrent.Store(true)
@@ -315,7 +313,7 @@ func (t *Txn) enter() error {
 
 func (t *Txn) leave() { t.working.Store(false) }
 
-// Abort ends the transaction without effect. Nothing was sent to the shards that would have to be undone.
+// Abort ends the transaction without effect. It sends no request, because writes are buffered until Commit.
 func (t *Txn) Abort() {
 	if t.enter() == nil {
 		t.done = true
@@ -325,7 +323,7 @@ func (t *Txn) Abort() {
 	}
 }
 
-// viewed tells the hook what was read in the transaction's snapshots.
+// reportSnapshots reports the reads of the transaction's snapshots to Hooks.Viewed.
 func (t *Txn) viewed() {
 	for _, tell := range t.snapshots {
 		tell()
@@ -333,11 +331,11 @@ func (t *Txn) viewed() {
 	t.snapshots = nil
 }
 
-// Timestamp returns the transaction's place in the order of all transactions, once Update or Commit has returned without an
-// error. Before that, and for a transaction without reads and writes, it is zero.
+// Timestamp returns the transaction's position in the serial order, after Update or Commit has succeeded. It is zero
+// before that, and for a transaction without reads and writes.
 func (t *Txn) Timestamp() txn.Timestamp { return t.committed }
 
-// content is what a transaction sends to the shards. All but the scans are ascending by oid.
+// content is what a commit sends to the shards. Everything except the scans is sorted by key.
 type content struct {
 	reads      []txn.ReadEntry
 	writes     []txn.WriteEntry
@@ -345,7 +343,7 @@ type content struct {
 	scans      []*rangeRead
 }
 
-// content returns an error if the transaction cannot commit.
+// content collects the reads and writes, or returns why the transaction cannot commit.
 func (t *Txn) content(ctx context.Context) (content, error) {
 	if t.refused != nil {
 		return content{}, t.refused
@@ -375,7 +373,7 @@ func oidBytes(oids []string) [][]byte {
 	return result
 }
 
-// seen lists the reads for the hooks.
+// readsForHooks converts the reads to the form that Hooks report.
 func (t *Txn) seen(reads []txn.ReadEntry) []Read {
 	found := make([]Read, len(reads))
 	for i, entry := range reads {

@@ -10,27 +10,26 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// confirmPanic limits how long a panic of a function is delayed while its reads are checked.
+// panicValidationTimeout bounds how long a function's panic is delayed while its reads are validated.
 const confirmPanic = time.Second
 
-// Update runs a function and commits its reads and writes as one transaction. After a conflict with another
-// transaction it runs the function again until the transaction commits or ctx ends. The function may therefore run
-// several times and must not have side effects. In a run that will not commit, its reads may be old, inconsistent, or
-// of a transaction that will not commit either.
+// Update runs a function and commits its reads and writes as one transaction. After a conflict it retries the function
+// until the transaction commits or ctx ends. The function may therefore run several times and must not have side
+// effects. In a run that does not commit, its reads may be stale, mutually inconsistent, or written by a transaction
+// that does not commit either.
 //
-// Update returns nil when the transaction committed. If the function returns an error, the transaction aborts.
-// Before Update returns that error, it checks that the function's reads were consistent; if they were not, it runs
-// the function again. A panic is treated in the same way. Errors such as ErrUnavailable, or the error of an ended
-// ctx, are returned without this check.
+// Update returns nil if the transaction committed. If the function returns an error, the transaction aborts. Update
+// first validates the function's reads, and retries the function if they were inconsistent. A panic is handled in the
+// same way. Errors such as ErrUnavailable or the error of ctx are returned without this validation.
 //
 // Otherwise the error is one of:
-//   - ErrAborted: the transaction certainly did not happen. If ctx ended it, the error wraps the context's error. If
-//     that was before the reads were checked, the function's own error is only in the text.
-//   - ErrCondition or ErrUnfit: an object is not as Txn.Expect or a change such as Txn.Add requires. Nothing happened.
-//   - ErrOutcomeUnknown: ask Outcome, with the id in the *UnknownError.
+//   - ErrAborted: the transaction certainly did not commit. If ctx ended, the error wraps the context's error. If
+//     it ended before the reads were validated, the function's own error appears only in the text.
+//   - ErrCondition or ErrUnfit: a condition or an atomic operation failed. The transaction had no effect.
+//   - ErrOutcomeUnknown: call Outcome with the Attempt of the *UnknownError.
 //   - an error from before the commit, such as ErrUnavailable.
 //
-// If ctx ended after conflicts with other transactions, the error names the last of them.
+// If ctx ends after conflicts, the error describes the last one.
 func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
 	course := c.newCourse(ctx)
 	err := c.update(ctx, course, update)
@@ -42,7 +41,7 @@ func (c *Clerk) update(ctx context.Context, course *course, update func(*Txn) er
 	pause := c.options.BackoffMin
 	var before *AbortedError
 	t := c.begin(c.claims.Add(1), nil, course)
-	t.cache = c.cache // for the first run: the others wait for their turn at the shards, and so do not go on for ever
+	t.cache = c.cache // only the first run uses the cache: retries queue at the shards, which prevents starvation
 	for ; ; t = c.begin(t.claim, t.newest, course) {
 		conflict, err := t.run(ctx, update)
 		course.ran(conflict)
@@ -50,7 +49,7 @@ func (c *Clerk) update(ctx context.Context, course *course, update func(*Txn) er
 			return after(ctx, before, err)
 		}
 		err = context.Cause(ctx)
-		if t.newest == nil { // nobody waits for the next run
+		if t.newest == nil { // the shard holds no reservation for the retry
 			began := course.now()
 			err = c.pause(ctx, pause)
 			course.spend(stagePauses, began)
@@ -64,7 +63,7 @@ func (c *Clerk) update(ctx context.Context, course *course, update func(*Txn) er
 	}
 }
 
-// after adds the conflict of the previous run to an error that came from the end of the context.
+// withConflict adds the conflict of the previous run to an error caused by the end of the context.
 func after(ctx context.Context, before *AbortedError, err error) error {
 	var aborted *AbortedError
 	var unknown *UnknownError
@@ -86,8 +85,8 @@ func after(ctx context.Context, before *AbortedError, err error) error {
 	}
 }
 
-// run runs the function once and ends the transaction. If the function panics, run first checks its reads: if they
-// were inconsistent, it returns the conflict, so that the function runs again; otherwise the panic continues.
+// run runs the function once and ends the transaction. If the function panics, run validates its reads. It returns the
+// conflict if they were inconsistent, and otherwise panics again.
 func (t *Txn) run(ctx context.Context, update func(*Txn) error) (conflict *AbortedError, err error) {
 	returned := false
 	defer t.Abort() // so that it cannot be used later
@@ -113,12 +112,11 @@ func (t *Txn) run(ctx context.Context, update func(*Txn) error) (conflict *Abort
 	return t.end(ctx, failure)
 }
 
-// end commits; or, if the function returned an error, checks the function's reads where needed. It returns either
-// the conflict after which the function must run again, or the result of Update. If the function called Commit
-// itself, the result is that of Commit.
+// end commits, or validates the reads of a function that returned an error. It returns either a conflict that calls for
+// a retry, or the result of Update. If the function called Commit itself, the result is that of Commit.
 func (t *Txn) end(ctx context.Context, failure error) (conflict *AbortedError, err error) {
 	if failure == nil {
-		failure = t.refused // which may be a result of inconsistent reads
+		failure = t.refused // it may be caused by inconsistent reads
 	}
 	switch {
 	case t.tried:
@@ -141,7 +139,7 @@ func (t *Txn) end(ctx context.Context, failure error) (conflict *AbortedError, e
 	}
 }
 
-// conflictIn separates a conflict, after which the function may run again, from other errors.
+// splitConflict separates a retryable conflict from other errors.
 func conflictIn(err error) (conflict *AbortedError, other error) {
 	if errors.As(err, &conflict) && conflict.Cause == nil {
 		return conflict, nil
@@ -149,8 +147,8 @@ func conflictIn(err error) (conflict *AbortedError, other error) {
 	return nil, err
 }
 
-// confirm checks that all reads were valid at one point in time. A goroutine that the function left behind may still be
-// reading; then nothing is checked.
+// validateReads checks that all reads were valid at one point in time. It checks nothing if a goroutine started by the
+// function is still using the transaction.
 func (t *Txn) confirm(ctx context.Context) error {
 	if !t.working.CompareAndSwap(false, true) {
 		return ErrConcurrentUse
@@ -163,7 +161,7 @@ func (t *Txn) confirm(ctx context.Context) error {
 	return err
 }
 
-// recheck commits the reads alone. It returns the timestamp at which all of them were valid, or 0 if there are none.
+// commitReads commits only the reads. It returns the timestamp at which they were valid, or 0 if there are none.
 func (t *Txn) recheck(ctx context.Context) (txn.Timestamp, error) {
 	check := t.clerk.begin(t.claim, nil, t.course)
 	check.began, check.reads, check.scans = t.began, t.reads, t.scans
@@ -172,9 +170,9 @@ func (t *Txn) recheck(ctx context.Context) (txn.Timestamp, error) {
 	return timestamp, err
 }
 
-// unconfirmed returns the error of Update when the function failed and its reads could not be checked. It wraps the
-// reason why they could not be checked, and has the function's error in its text only. It is always an
-// AbortedError: the check writes nothing, so nothing can have happened.
+// unvalidatedError returns the error of Update when the function failed and its reads could not be validated. It wraps
+// the reason, and includes the function's error only as text. It is always an AbortedError, because the validation
+// writes nothing.
 func unconfirmed(failure, why error) error {
 	result := &AbortedError{Cause: why}
 	var aborted *AbortedError
@@ -189,7 +187,7 @@ func unconfirmed(failure, why error) error {
 	return result
 }
 
-// doubtful reports whether the function's error may be the result of inconsistent reads.
+// needsValidation reports whether the function's error may be caused by inconsistent reads.
 func (t *Txn) doubtful(ctx context.Context, failure error) bool {
 	if len(t.reads)+len(t.scans) == 0 || ctx.Err() != nil && (errors.Is(failure, ctx.Err()) || errors.Is(failure, context.Cause(ctx))) {
 		return false
@@ -202,12 +200,12 @@ func (t *Txn) doubtful(ctx context.Context, failure error) bool {
 	return true
 }
 
-// Put writes one object, in a transaction of its own.
+// Put writes one key in its own transaction.
 func (c *Clerk) Put(ctx context.Context, oid string, value []byte) error {
 	return c.Update(ctx, func(t *Txn) error { return t.Put(oid, value) })
 }
 
-// Delete removes one object, in a transaction of its own. Deleting an absent object is no error.
+// Delete removes one key in its own transaction. Deleting an absent key is not an error.
 func (c *Clerk) Delete(ctx context.Context, oid string) error {
 	return c.Update(ctx, func(t *Txn) error { return t.Delete(oid) })
 }

@@ -11,19 +11,18 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Snapshot reads all objects as of one timestamp. It must be used by one goroutine.
+// Snapshot is a consistent, read-only view of all keys at one timestamp. It must be used by one goroutine.
 type Snapshot struct {
 	clerk     *Clerk
 	timestamp txn.Timestamp
-	anywhere  bool   // any replica may answer; see ViewAgo
+	anywhere  bool // any replica may serve the reads; see ViewAgo
 	estimated bool   // the timestamp may not have been issued
 	reads     []Read // only for Hooks.Viewed, like ranges
 	ranges    []Range
 }
 
-// View runs a read-only function on one snapshot, taken after View was called. The snapshot contains every commit
-// that was acknowledged before the call. View never conflicts with other transactions. The function runs once, and
-// its error is returned unchanged.
+// View runs a read-only function on a snapshot that contains every commit acknowledged before the call. View never
+// conflicts with other transactions. The function runs once, and its error is returned unchanged.
 func (c *Clerk) View(ctx context.Context, read func(*Snapshot) error) error {
 	began := c.env.Now()
 	timestamp, err := c.timestamp(ctx)
@@ -33,11 +32,11 @@ func (c *Clerk) View(ctx context.Context, read func(*Snapshot) error) error {
 	return c.viewAt(began, &Snapshot{clerk: c, timestamp: timestamp}, read)
 }
 
-// ViewAt is View at an earlier timestamp: that of a transaction (Txn.Timestamp) or of another View (Snapshot.Timestamp).
-// The snapshot contains that transaction and all that come before it in the order of all transactions.
+// ViewAt is View at an earlier timestamp, such as Txn.Timestamp or Snapshot.Timestamp. The snapshot contains that
+// transaction and all that precede it in the serial order.
 //
-// It returns ErrFutureTimestamp at once if the timestamp was not issued yet. The reads return ErrSnapshotTooOld if the
-// shards do not keep any more what they need for it; the error says for how long they keep it.
+// It returns ErrFutureTimestamp if the timestamp has not been issued. Reads return ErrSnapshotTooOld if the shards no
+// longer retain the versions; the error gives the retention.
 func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*Snapshot) error) error {
 	began := c.env.Now()
 	newest, err := c.timestamp(ctx)
@@ -52,9 +51,9 @@ func (c *Clerk) ViewAt(ctx context.Context, timestamp txn.Timestamp, read func(*
 	return c.viewAt(began, &Snapshot{clerk: c, timestamp: timestamp}, read)
 }
 
-// Snapshot returns a snapshot of now, from which the transaction can read what others may change before it commits. Its reads
-// cause no conflicts, so it is for what need not be true any more then, such as a list to choose from. It does not see the
-// transaction's own writes. The transaction comes after the snapshot in the order of all transactions.
+// Snapshot returns a current snapshot whose reads are not validated at commit and so cause no conflicts. Use it for
+// data that may change before the commit, such as a list of candidates. It does not see the transaction's own writes,
+// and precedes the transaction in the serial order.
 func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err := t.enter(); err != nil {
 		return nil, err
@@ -81,17 +80,17 @@ func (c *Clerk) viewAt(began time.Time, snapshot *Snapshot, read func(*Snapshot)
 	return nil
 }
 
-// viewed tells the hook what was read.
+// report passes the reads to Hooks.Viewed.
 func (s *Snapshot) viewed(began time.Time) {
 	if viewed := s.clerk.options.Hooks.Viewed; viewed != nil {
 		viewed(Viewed{Timestamp: s.timestamp, Reads: s.reads, Ranges: s.ranges, Began: began, Answered: s.clerk.env.Now()})
 	}
 }
 
-// Timestamp returns the snapshot's place in the order of all transactions.
+// Timestamp returns the snapshot's position in the serial order.
 func (s *Snapshot) Timestamp() txn.Timestamp { return s.timestamp }
 
-// Get returns the value of an object in the snapshot, or ErrNotFound if it has none. The value must not be changed.
+// Get returns the value of a key in the snapshot, or ErrNotFound. The value must not be modified.
 func (s *Snapshot) Get(ctx context.Context, oid string) ([]byte, error) {
 	values, err := s.GetMulti(ctx, oid)
 	if err != nil {
@@ -103,9 +102,9 @@ func (s *Snapshot) Get(ctx context.Context, oid string) ([]byte, error) {
 	return values[0].Bytes, nil
 }
 
-// GetMulti returns the values of several objects in the snapshot, in the order of oids. It returns a
-// *txn.LimitError for an invalid oid, and when one shard would have to read more than 10,000 objects or answer with
-// more than 16 MiB; read the objects in smaller batches then, from the same snapshot.
+// GetMulti returns the values of several keys in the snapshot, in the same order. It returns a *txn.LimitError if a key
+// is invalid, or if one shard would have to read more than 10,000 keys or return more than 16 MiB. In that case read
+// smaller batches from the same snapshot.
 func (s *Snapshot) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 	places := make(map[string]int, len(oids))
 	different := make([]string, 0, len(oids))
@@ -131,8 +130,7 @@ func (s *Snapshot) GetMulti(ctx context.Context, oids ...string) ([]Value, error
 	return values, nil
 }
 
-// Objects returns those of some objects that exist in the snapshot, by their names. It says more about each than GetMulti, and returns the
-// same errors.
+// Objects is GetMulti with versions and expiry times. The map contains the keys that exist in the snapshot.
 func (s *Snapshot) Objects(ctx context.Context, oids ...string) (map[string]Object, error) {
 	different := slices.Compact(slices.Sorted(slices.Values(oids)))
 	for _, oid := range different {
@@ -171,7 +169,7 @@ func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid strin
 	})
 }
 
-// Get reads one object. It is a View of one key, and so strictly serializable.
+// Get reads one key. It is a View, and therefore strictly serializable.
 func (c *Clerk) Get(ctx context.Context, oid string) ([]byte, error) {
 	values, err := c.GetMulti(ctx, oid)
 	if err != nil {
@@ -183,8 +181,8 @@ func (c *Clerk) Get(ctx context.Context, oid string) ([]byte, error) {
 	return values[0].Bytes, nil
 }
 
-// GetMulti reads several objects from one snapshot. If the snapshot becomes too old meanwhile, GetMulti begins
-// again with a new one. For more objects than Snapshot.GetMulti allows, use View.
+// GetMulti reads several keys from one snapshot, and retries with a new one if that becomes too old. For more keys than
+// Snapshot.GetMulti allows, use View.
 func (c *Clerk) GetMulti(ctx context.Context, oids ...string) (values []Value, err error) {
 	for {
 		err = c.View(ctx, func(s *Snapshot) (err error) {
@@ -197,9 +195,8 @@ func (c *Clerk) GetMulti(ctx context.Context, oids ...string) (values []Value, e
 	}
 }
 
-// GetLatest reads one object from its shard's primary, without a timestamp. It is linearizable for that object, but
-// not part of the order of all transactions: two GetLatest calls for two objects may see two transactions in an
-// order that no transaction sees.
+// GetLatest reads one key from its shard's primary, without a timestamp. It is linearizable for that key, but not
+// serializable: calls for two different keys may observe two transactions in an order that no transaction observes.
 func (c *Clerk) GetLatest(ctx context.Context, oid string) ([]byte, error) {
 	if err := txn.CheckOID(oid); err != nil {
 		return nil, err

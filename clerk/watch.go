@@ -14,16 +14,16 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// watchPatience is the timeout of a watch request. A shard answers after two seconds at the latest.
+// watchTimeout is the timeout of a watch request. A shard responds within two seconds.
 const watchPatience = 5 * time.Second
 
-// ErrWatch means that no name can lie in a range of a watch.
+// ErrWatch means that a range of a watch is empty.
 var ErrWatch = errors.New("clerk: bad watch")
 
 // ErrWatchStalled matches every *WatchStalledError.
 var ErrWatchStalled = errors.New("clerk: the watch cannot advance")
 
-// WatchStalledError says why a watch has made no progress; see WatchOptions.StallTimeout.
+// WatchStalledError describes why a watch has made no progress; see WatchOptions.StallTimeout.
 type WatchStalledError struct {
 	// Mark is where to resume: everything up to it has been returned. It is 0 if a watch from 0 got no timestamp.
 	Mark txn.Timestamp
@@ -37,40 +37,40 @@ func (e *WatchStalledError) Error() string { return ErrWatchStalled.Error() + ":
 // Is reports that the error is an ErrWatchStalled.
 func (e *WatchStalledError) Is(target error) bool { return target == ErrWatchStalled }
 
-// Key returns the range that has only this name.
+// Key returns the range that contains only this key.
 func Key(oid string) Range { return Range{From: oid, To: txn.Successor(oid)} }
 
-// WatchOptions say what a watch returns. The zero value returns all changes with their values.
+// WatchOptions configure a watch. The zero value returns all changes with their values.
 type WatchOptions struct {
-	// KeysOnly leaves the values out.
+	// KeysOnly omits the values.
 	KeysOnly bool
-	// Marks also returns events without an OID, which say how far the watch has come while nothing changes. The first one precedes
-	// all changes. It confirms that every shard has accepted the watch, and that no later commit can land below it. Others
-	// follow every few seconds, as long as the watch advances.
+	// Marks enables progress notifications: events without an OID that carry only a Mark. The first one precedes all
+	// changes, and confirms that every shard has accepted the watch and that no later commit can get a lower timestamp.
+	// More follow every few seconds while the watch advances.
 	Marks bool
-	// StallTimeout ends the watch with a *WatchStalledError when it has been unable to advance for this long, because a shard or
-	// the coordinator is unavailable, or a transaction that writes a watched object is undecided. An idle watch does advance.
-	// Less than 5 seconds count as 5 seconds. 0: wait until the context ends.
+	// StallTimeout ends the watch with a *WatchStalledError if it cannot advance for this long, because a shard or the
+	// coordinator is unavailable or a transaction that writes a watched key is undecided. An idle watch does advance.
+	// The minimum is 5 seconds; 0 waits until the context ends.
 	StallTimeout time.Duration
 }
 
-// Event is a change of an object.
+// Event is a change of a key, or a progress notification.
 type Event struct {
-	// OID is the object; "" if the event only has a Mark.
+	// OID is the key, or "" in a progress notification.
 	OID string
-	// Value is what the object is now. It is not Present after a delete. Otherwise its Bytes are not nil, except
-	// with KeysOnly. They must not be changed.
+	// Value is the new value, which is not Present after a delete. Otherwise its Bytes are nil only with KeysOnly. They
+	// must not be modified.
 	Value
-	// Expired: the object's time was over.
+	// Expired is set if the key's time to live has ended.
 	Expired bool
-	// Timestamp is the place of the change in the order of all transactions.
+	// Timestamp is the position of the change in the serial order.
 	Timestamp txn.Timestamp
-	// Mark: everything up to this timestamp has been returned, with this event. To go on another time, pass the last one to Watch.
+	// Mark is the resolved timestamp: with this event, all changes up to it have been returned. Pass it to Watch to
+	// resume.
 	Mark txn.Timestamp
 }
 
-// Watch returns the changes of all objects in some ranges, those of Key, Prefix or others, in the order of all transactions, until
-// ctx ends:
+// Watch streams the changes of all keys in the given ranges, in serial order, until ctx ends:
 //
 //	for event, err := range c.Watch(ctx, after, clerk.WatchOptions{}, clerk.Prefix("job/"), clerk.Key("config")) {
 //		if err != nil {
@@ -79,18 +79,18 @@ type Event struct {
 //		...
 //	}
 //
-// Each change is returned once, also if a connection breaks or a shard gets another primary meanwhile. All changes of a transaction
-// follow one another, after the expiries of the same timestamp. They arrive some 50 ms after the commit.
+// Each change is returned exactly once, even across reconnects and failovers. The changes of one transaction are
+// consecutive, and follow the expiries of the same timestamp. They arrive about 50 ms after the commit.
 //
-// The first changes are those above the timestamp after. To miss nothing since a scan, pass the Snapshot.Timestamp of the View
-// that has scanned. To go on with an earlier watch, pass its last Event.Mark. 0 means from now: Watch then waits for a timestamp,
-// and the loop sees every transaction that begins after Watch has returned.
+// The watch starts above the timestamp after. To miss nothing since a scan, pass the scan's Snapshot.Timestamp. To
+// resume a watch, pass its last Event.Mark. With 0, Watch fetches a timestamp before it returns, and the loop sees
+// every transaction that begins afterwards.
 //
-// An error is the last thing that it returns: the cause of ctx's end, or ErrClosed. It is an ErrSnapshotTooOld if the shards no
-// longer know what has changed since, because they keep their history for a limited time. Then scan again and watch from there.
-// If the watch was stalled when ctx ended, the error is also a *WatchStalledError. A *txn.LimitError means that there are not 1 to
-// 64 ranges, that this clerk has 4,096 watches on a shard already, or, with ErrOverloaded, that a shard takes no more. Other errors
-// are ErrFutureTimestamp, ErrWatch, ErrDenied and ErrUpgrade.
+// An error ends the iteration. It is the cause of ctx's end, which also matches *WatchStalledError if the watch was
+// stalled; ErrClosed; or ErrSnapshotTooOld if the shards no longer retain the changes, in which case scan again and
+// watch from there. A *txn.LimitError means that there are not 1 to 64 ranges, that this clerk already has 4,096
+// watches on a shard, or, with ErrOverloaded, that a shard is at its own limit. Other errors are ErrFutureTimestamp,
+// ErrWatch, ErrDenied and ErrUpgrade.
 func (c *Clerk) Watch(ctx context.Context, after txn.Timestamp, options WatchOptions, ranges ...Range) iter.Seq2[Event, error] {
 	if options.StallTimeout != 0 {
 		options.StallTimeout = max(options.StallTimeout, watchPatience)

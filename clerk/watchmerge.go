@@ -25,20 +25,21 @@ type watchMerge struct {
 	// returned is the position up to which all changes were returned, and mark the timestamp.
 	returned txn.ChangePosition
 	mark     txn.Timestamp
-	started  bool          // every shard has closed the timestamp at which the watch began
+	started  bool // every shard has resolved the start timestamp
 	stalled  time.Duration // spent waiting for shards since returned last advanced
 	backoff  time.Duration // after the next failure
 }
 
-// watchedShard is what one shard has sent.
+// watchedShard is the state of the watch at one shard.
 type watchedShard struct {
 	id txn.ShardID
 	// received is the position up to which all its changes have arrived; events are those that were not returned yet.
 	received txn.ChangePosition
 	events   []Event
-	// asked are the requests in flight: one that waits for changes and, when another shard has some, one that does not.
+	// inFlight holds at most two requests: a long poll and, when another shard has changes, one that returns without
+	// waiting.
 	asked    []*watchRequest
-	accepted bool   // it has answered a request
+	accepted bool // the shard has responded at least once
 	trouble  string // why its last response did not advance, if known
 }
 
@@ -54,8 +55,8 @@ type watchAnswer struct {
 	err      error
 }
 
-// positionAfter returns the position between the changes at a timestamp and all later ones. Every position up to which a watch has
-// come lies within the timestamp that follows its mark.
+// positionAfter returns the position between the changes at a timestamp and all later ones. A watch's position always
+// lies within the timestamp that follows its mark.
 func positionAfter(mark txn.Timestamp) txn.ChangePosition {
 	return txn.ChangePosition{TS: mark + 1, Expired: true}
 }
@@ -92,7 +93,8 @@ func (w *watchMerge) slowest() *watchedShard {
 	return slices.MinFunc(w.shards, func(a, b *watchedShard) int { return a.received.Compare(b.received) })
 }
 
-// pass yields the changes up to the position of the slowest shard: only these are complete. It returns false if the loop has ended.
+// deliver yields the changes up to the position of the slowest shard, since only those are complete. It returns false
+// if the caller has stopped iterating.
 func (w *watchMerge) pass(ctx context.Context, yield func(Event, error) bool) bool {
 	slowest := w.slowest()
 	if slowest.received == w.returned {
@@ -130,12 +132,12 @@ func (w *watchMerge) pass(ctx context.Context, yield func(Event, error) bool) bo
 	return true
 }
 
-// ask polls each shard whose changes were all returned. A shard has to respond as soon as it has closed a timestamp that the
-// caller waits for: that of another shard's changes, or one above the start for the first mark.
+// poll polls each shard that has no buffered changes. A shard must respond as soon as it has resolved a timestamp that
+// the caller waits for: that of another shard's changes, or one above the start for the first mark.
 func (w *watchMerge) ask() {
 	reach := txn.Timestamp(0)
 	if w.options.Marks && !w.started {
-		reach = w.mark + 1 // a response repeats the request's own timestamp even if that is not closed
+		reach = w.mark + 1 // a response echoes the request's timestamp even if that is not resolved
 	}
 	for _, s := range w.shards {
 		if last := len(s.events) - 1; last >= 0 {
@@ -200,7 +202,7 @@ func (w *watchMerge) stalledError() error {
 	return &WatchStalledError{Mark: w.mark, Reason: reason}
 }
 
-// handle takes a response. After a failure the shard is asked again, from the same position.
+// handle processes a response. After a failure, the next poll retries from the same position.
 func (w *watchMerge) handle(ctx context.Context, a watchAnswer) error {
 	s := a.request.of
 	s.asked = slices.DeleteFunc(s.asked, func(request *watchRequest) bool { return request == a.request })
@@ -211,7 +213,7 @@ func (w *watchMerge) handle(ctx context.Context, a watchAnswer) error {
 		s.take(a.response.GetWatch(), w.options.KeysOnly)
 		return nil
 	case !s.accepted && errors.As(a.err, &refusal) && strings.HasPrefix(refusal.LimitName, wire.WatchLimit):
-		// The router has retried for watchPatience, so the requests of cancelled watches are gone.
+		// The router has retried for watchTimeout, so the requests of cancelled watches have expired.
 		return fmt.Errorf("%w: shard %d: %w", ErrOverloaded, s.id, &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual})
 	case askAgain(a.err):
 		s.trouble = a.err.Error()
@@ -227,7 +229,7 @@ func (w *watchMerge) handle(ctx context.Context, a watchAnswer) error {
 	}
 }
 
-// take adds what is new in a response. Another response may have had a part of it.
+// addChanges buffers the new changes of a response, which may overlap with an earlier one.
 func (s *watchedShard) take(response *pb.WatchResponse, keysOnly bool) {
 	s.accepted, s.trouble = true, ""
 	if attempt, err := wire.ParseAttempt(response.GetUndecided()); err == nil {

@@ -16,16 +16,16 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// A Router serves one cluster, and two rules keep it from serving the wrong one, or from waiting for one that is gone:
+// Two checks keep a Router from using the wrong cluster or waiting for one that is gone:
 //
 //   - Unless Options.Cluster says which one is meant, all configured addresses are asked for their cluster id. If two ids
 //     differ, the Router fails for good: a node that was wiped and set up again answers at a member's address with an empty store.
 //   - While no coordinator address names a primary of the Router's cluster, and one answers for another cluster, requests fail.
 
 const (
-	// surveyGrace is the least time that Open waits for silent addresses after the first map.
+	// surveyGrace is the minimum time that Open waits for unresponsive addresses after the first map.
 	surveyGrace = 100 * time.Millisecond
-	// surveyPauseMax limits the backoff between two requests to an address that does not answer.
+	// surveyBackoffMax bounds the backoff between requests to an unresponsive address.
 	surveyPauseMax = 5 * time.Second
 )
 
@@ -53,7 +53,8 @@ func (r *Router) startSurvey() {
 	}
 }
 
-// surveyAddress asks until the address answers, or a majority of the addresses is known to be of the Router's cluster.
+// surveyAddress retries until the address responds, or a majority of the addresses is known to belong to the Router's
+// cluster.
 func (r *Router) surveyAddress(address string) {
 	pause := backoff{min: surveyGrace, max: surveyPauseMax}
 	for failures := 0; ; failures++ {
@@ -116,7 +117,7 @@ func (r *Router) awaitSurvey(ctx context.Context) error {
 	return nil
 }
 
-// compareIDs makes the Router fail for good if it has seen two ids. The caller holds the lock.
+// compareIDs fails the Router permanently if it has seen two ids. The caller holds the lock.
 func (r *Router) compareIDs() {
 	var ids [][16]byte
 	where := map[[16]byte][]string{}
@@ -190,7 +191,8 @@ func (r *Router) streamEnded(w *watch, address string, err error) {
 	}
 }
 
-// endRound makes requests fail for a reason, or no longer if it is empty, and begins the next round over the addresses.
+// endRound fails all requests with a reason, or stops doing so if it is empty, and starts the next round over the
+// addresses.
 func (r *Router) endRound(t *takeover, reason string) {
 	*t = takeover{}
 	r.mu.Lock()
@@ -207,6 +209,6 @@ func (r *Router) endRound(t *takeover, reason string) {
 // failRequests ends all requests, and refuses new ones. The caller holds the lock.
 func (r *Router) failRequests(reason string) {
 	r.wrongCluster = &Error{Code: pb.Code_CODE_WRONG_CLUSTER, Message: reason}
-	// Not the *Error: callers take that for a refusal without effect, and these requests may have been sent.
+	// Do not pass the *Error: callers treat it as a rejection without effect, but these requests may have been sent.
 	r.endRequests(fmt.Errorf("%w: %s", ErrWrongCluster, reason))
 }

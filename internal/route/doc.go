@@ -1,22 +1,21 @@
-// Package route is the client side of the request path: the map of shards and primaries, one stream to each node,
-// redirects and retries of requests, and the sharing of timestamps.
+// Package route is the client side of the request path. It tracks the shard map and the primaries, keeps one stream to
+// each node, follows redirects, retries requests, and batches timestamp requests.
 //
 // The clerk, the shard servers, the coordinator and the command line import it. It depends only on gRPC, protobuf
 // and the standard library.
 //
-// A Router has one table of all requests, and one lock. A request waits in the queue of its group (request.go,
-// group.go) until the group's node has room for it; then it is written to that node's stream (node.go), and counts as
-// written from that moment. Everything that happens to it is an event, after which next decides how it continues: it gets
-// another copy now or after a pause, or ends. That function alone decides whether an outcome is unknown. table.go
-// does what it says.
+// A Router has one table of all requests and one lock. A request waits in its group's queue (request.go, group.go)
+// until the node has capacity, and counts as written once it is on the node's stream (node.go). After each event,
+// retryState.next (retry.go) decides whether the request is retried at once, retried after a backoff, or completed.
+// Only that function decides whether an outcome is unknown; dispatch.go carries out its decisions.
 //
-// A read that any replica may answer waits for the nearest one instead of the group (near.go).
+// A read that any replica may serve goes to the nearest one (nearest.go).
 //
-// The decisions are in types without I/O or clock, which have table tests: tries (next), group (which member of a
-// group to ask), pace (how long it may take) and watch (which coordinator replica to listen to).
+// Decisions live in types without I/O or a clock, which have table tests: retryState, group (which member to contact),
+// rttEstimator (timeouts) and mapWatcher (which coordinator replica to subscribe to).
 //
-// A Router has a goroutine for each connected node and one for its writer, and one that listens to the coordinator. One
-// timer serves all deadlines and pauses. Requests have no goroutines. Close waits for everything.
+// A Router has a reader and a writer goroutine for each connected node, and one goroutine for map updates. One timer
+// serves all deadlines and backoffs. Requests have no goroutines. Close waits for all of them.
 //
 // All exported methods are safe for concurrent use. A Map is immutable.
 package route

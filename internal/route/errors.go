@@ -60,11 +60,11 @@ type full struct{}
 func (full) Error() string        { return "route: the node takes no more clients" }
 func (full) Is(target error) bool { return target == ErrOverloaded }
 
-// Error is a refusal by a server.
+// Error is an error response of a server.
 type Error struct {
 	Code    pb.Code
 	Message string
-	// PrimaryAddress, Epoch and View are what the refusing replica knows about its group. The address may be empty.
+	// PrimaryAddress, Epoch and View are what the responding replica knows about its group. The address may be empty.
 	PrimaryAddress string
 	Epoch          uint64
 	View           uint64
@@ -120,7 +120,7 @@ func Certain(err error) bool {
 	return err != nil && !errors.Is(err, ErrOutcomeUnknown)
 }
 
-// refusal converts an error of the wire format to an *Error.
+// serverError converts an error of the wire format to an *Error.
 func refusal(e *pb.Error) *Error {
 	return &Error{
 		Code: e.GetCode(), Message: e.GetMessage(), PrimaryAddress: e.GetPrimaryAddress(), Epoch: e.GetEpoch(), View: e.GetView(),
@@ -129,8 +129,8 @@ func refusal(e *pb.Error) *Error {
 	}
 }
 
-// noAnswer is the ErrOutcomeUnknown of a read-only request. It has its own text, because users know "outcome
-// unknown" as the result of a commit.
+// noResponseError is the ErrOutcomeUnknown of a read-only request. It has its own text, because users associate
+// "outcome unknown" with commits.
 type noAnswer struct{}
 
 func (noAnswer) Error() string        { return "route: no answer" }

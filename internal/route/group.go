@@ -11,45 +11,46 @@ import (
 // suspectAfter is how long a node may leave a request unanswered, without sending anything, before it is suspected.
 const suspectAfter = 200 * time.Millisecond
 
-// awayAfter is how long a group may answer nothing before it counts as away.
+// unreachableAfter is how long a group may leave all requests unanswered before it counts as unreachable.
 const awayAfter = time.Second
 
 // group is a group of replicas, with the requests that wait for it. It does no I/O and has no clock.
 //
-// It chooses the known primary unless that is suspected. Otherwise it tries the members in turn: one of them is the
-// primary or knows it. Information about the primary is replaced only if the new one has a higher (epoch, view), so
-// late messages do no harm.
+// It chooses the known primary unless that is suspected, and otherwise tries the members round-robin, since one of them
+// is the primary or knows it. The known primary is replaced only by one with a higher (epoch, view), so delayed
+// messages are harmless.
 type group struct {
 	id uint32
-	// epoch belongs to members, the addresses of the members that may be primary. Witnesses are never asked.
+	// members are the addresses of the replicas that can be primary in epoch. Witnesses are never contacted.
 	epoch   uint64
 	members []string
 	primary Primary
-	// suspected: the known primary did not answer, or says that it is not the primary.
+	// suspected is set if the known primary did not respond or denies being the primary.
 	suspected bool
-	// cursor is the next member to ask while no primary is known.
+	// cursor is the next member to try while no primary is known.
 	cursor int
 
 	// calls and bytes are the number and the size of its requests in the Router's table.
 	calls, bytes int
-	// ends are the waiting requests that end transactions, watches those that ask for changes, and others the rest.
+	// Queued requests are in ends if they end a transaction, in watches if they are long polls, and otherwise in
+	// others.
 	ends, watches, others queue
-	// reading counts the unanswered reads of each object. held are the reads that are held back, by the object that
-	// had too many. Invariant: a read of that object is unanswered or in others, and its end releases them.
+	// reading counts the reads in flight for each key. held holds back further reads of a key that has too many.
+	// Invariant: a read of that key is in flight or in others, and its completion releases them.
 	reading map[string]int
 	held    map[string]*queue
-	// node is where the waiting requests are sent to, since moved. It is nil if none waits.
+	// node has been the destination of the queued requests since the time moved. It is nil if the queues are empty.
 	node  *node
 	moved int64
 
-	// replicas are the members one by one, for the reads that any of them may answer; see near. replicasOf are the members that
-	// they were made for. alone is set in the group of such a replica.
+	// replicas are the individual members, for reads that any replica may serve; see nearest. replicasOf are the
+	// addresses that they were built from. single is set in the one-member group of such a replica.
 	replicas   []*replica
 	replicasOf []string
 	alone      *replica
 
 	pace pace
-	// mute is since when it was asked and has answered nothing; 0: it answers.
+	// silentSince is when the group's oldest unanswered period began, or 0 if it is responding.
 	mute int64
 }
 
@@ -76,7 +77,7 @@ func (g *group) setMembers(epoch uint64, members []Member) bool {
 	return true
 }
 
-// choose returns the address to ask, or "" if there is none.
+// choose returns the address to contact, or "" if there is none.
 func (g *group) choose() string {
 	switch {
 	case g.hasPrimary() || len(g.members) == 0:
@@ -105,9 +106,8 @@ func (g *group) learn(primary Primary) bool {
 	return true
 }
 
-// redirected handles the answer of a replica that is not the primary. The answer has an epoch and a view, and
-// perhaps the address of the primary in that view. It returns the address if it is new enough, and whether the view
-// is newer than the known one.
+// redirected handles a not-primary error, which has an epoch, a view, and possibly the address of that view's primary.
+// It returns the address if it is recent enough, and whether the view is newer than the known one.
 func (g *group) redirected(from string, told Primary) (redirect string, news bool) {
 	g.failed(from)
 	known := g.compare(told.Epoch, told.View)
@@ -122,8 +122,8 @@ func (g *group) redirected(from string, told Primary) (redirect string, news boo
 	return told.Address, known < 0
 }
 
-// failed records that an address could not be reached or does not serve. Often many requests fail there together.
-// Only the first moves the cursor, because the others failed at an address that is no longer in use.
+// failed records that an address is unreachable or not serving. Many requests often fail together; only the first moves
+// the cursor, because the address is then no longer the chosen one.
 func (g *group) failed(address string) {
 	if address != g.choose() {
 		return
@@ -134,8 +134,8 @@ func (g *group) failed(address string) {
 	}
 }
 
-// served records that an address answered as only a primary does. This counts only while no primary is known,
-// because the answer may be older than the news about the next primary.
+// served records a response that only a primary sends. It counts only while no primary is known, because the response
+// may predate the announcement of the next primary.
 func (g *group) served(address string) {
 	if g.hasPrimary() {
 		return
@@ -186,21 +186,20 @@ func (g *group) observe(e event) (redirect string, news bool) {
 	return "", false
 }
 
-// away reports whether the group has answered nothing for awayAfter, although it was asked.
+// unreachable reports whether the group has left its requests unanswered for unreachableAfter.
 func (g *group) away(now int64) bool { return g.mute != 0 && now-g.mute >= int64(awayAfter) }
 
-// waits reports whether a request can be sent as soon as its node has room.
+// hasQueued reports whether a request is ready to be sent.
 func (g *group) waits() bool { return g.first() != nil }
 
 func (g *group) first() *request { return cmp.Or(g.ends.first, g.others.first, g.watches.first) }
 
-// pick returns the request to send next, or nil. Of the free places at the node, only those that are open may be
-// used by requests that do not end a transaction.
+// pick returns the next request to send, or nil. The node has free slots, of which open may be used by requests that do
+// not end a transaction.
 //
-// A read may wait at the server, perhaps for long, for an undecided transaction that writes its object. Readers of
-// that object must not use up the places that readers of other objects need, so their number may be at most the
-// number of open places. One object gets half of the places then, two objects get a third each, and there is always
-// room for the next object.
+// A read may block at the server on an undecided writer of its key. So that readers of that key do not starve readers
+// of other keys, their number is limited to the number of open slots. One key then gets half of the slots, two keys get
+// a third each, and a slot always remains for another key.
 func (g *group) pick(free, open int) *request {
 	if free > 0 && g.ends.first != nil {
 		return g.ends.first
@@ -224,7 +223,7 @@ func (g *group) pick(free, open int) *request {
 	return nil
 }
 
-// read counts the unanswered reads of a request's objects, by 1 or -1.
+// countReads adjusts the number of reads in flight for these keys, by 1 or -1.
 func (g *group) read(objects []string, change int) {
 	if len(objects) > 0 && g.reading == nil {
 		g.reading = map[string]int{}
@@ -238,8 +237,8 @@ func (g *group) read(objects []string, change int) {
 	}
 }
 
-// release lets readers that were held back wait with the others when a read of their object has ended: two for
-// each one, so that their number can grow again when places have become free.
+// release requeues held reads when a read of their key completes. It releases two for each one, so that their number
+// can grow again when slots are free.
 func (g *group) release(objects []string) {
 	for _, object := range objects {
 		held := g.held[object]
@@ -260,6 +259,6 @@ func silent(waited, sinceHeard time.Duration) bool {
 	return waited >= suspectAfter && sinceHeard >= waited
 }
 
-// stalledAt returns when to give up a stream that has had an unanswered request since owedSince and last received
-// something at heard. A stream that was idle before the request gets the full timeout.
+// stalledAt returns when to close a stream that has had an unanswered request since owedSince and last received data at
+// heard. A stream that was idle before the request gets the full timeout.
 func stalledAt(owedSince, heard, timeout int64) int64 { return max(owedSince, heard) + timeout }

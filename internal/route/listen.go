@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// runWatch listens to the coordinator until the Router is closed.
+// watchMap subscribes to the coordinator's map updates until the Router is closed.
 func (r *Router) runWatch() {
 	w := &watch{}
 	w.know(nil, r.options.Coordinators)
@@ -39,8 +39,8 @@ func (r *Router) runWatch() {
 	}
 }
 
-// listen receives the updates of one coordinator replica. It returns when the stream ends or is silent for too
-// long, or (moved) when another replica should be used instead.
+// subscribe receives the updates of one coordinator replica. It returns when the stream ends or stalls, or with moved
+// set when another replica should be used.
 func (r *Router) listen(w *watch, address string) (moved bool, err error) {
 	connection, err := r.connect(address)
 	if err != nil {
@@ -77,7 +77,8 @@ func (r *Router) listen(w *watch, address string) (moved bool, err error) {
 	return false, err
 }
 
-// asksForNames reports whether a coordinator refuses watchers that do not say that they know Technique_TECHNIQUE_NAMES.
+// requiresPlacement reports whether a coordinator rejects clients that do not declare support for
+// Technique_TECHNIQUE_NAMES.
 func asksForNames(err error) bool {
 	return slices.ContainsFunc(status.Convert(err).Details(), func(detail any) bool {
 		refusal, is := detail.(*pb.Error)
@@ -96,7 +97,7 @@ func (r *Router) coordinatorPrimary(news *pb.WatchMapResponse) string {
 	return news.GetCoordinatorPrimary()
 }
 
-// take handles one update.
+// applyUpdate applies one update.
 func (r *Router) take(w *watch, news *pb.WatchMapResponse) error {
 	cluster, err := r.meetCluster(news.GetCluster())
 	if err != nil {
@@ -130,8 +131,7 @@ func (r *Router) take(w *watch, news *pb.WatchMapResponse) error {
 	return nil
 }
 
-// meetCluster compares the cluster id of a server with the known one. If none is known yet, it accepts the server's
-// id.
+// checkCluster compares a server's cluster id with the known one. The first id is accepted.
 func (r *Router) meetCluster(got []byte) ([16]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -21,8 +21,8 @@ type Member struct {
 	Witness bool
 }
 
-// Map assigns objects to shards and lists the members of the groups. It is only a hint: the shards' own logs decide
-// what they serve. A Map is immutable; Router.Map returns the newest one.
+// Map assigns keys to shards and lists the members of the groups. It is only a hint: the shards' own logs decide what
+// they serve. A Map is immutable; Router.Map returns the newest one.
 type Map struct {
 	// Version increases with every change.
 	Version uint64
@@ -41,7 +41,7 @@ type membership struct {
 	members []Member
 }
 
-// Locate returns the shard that serves an object.
+// Locate returns the shard that serves a key.
 func (m *Map) Locate(oid string) txn.ShardID {
 	if len(m.shards) == 1 { // it has every slot
 		return m.shards[0]
@@ -52,13 +52,13 @@ func (m *Map) Locate(oid string) txn.ShardID {
 // Owner returns the shard that serves a slot.
 func (m *Map) Owner(slot uint16) txn.ShardID { return m.slots[slot] }
 
-// Plan returns what decides the slots of objects. It must not be changed.
+// Plan returns the mapping from keys to slots. It must not be modified.
 func (m *Map) Plan() *placement.Plan { return &m.plan }
 
-// Holding returns the shards that may have objects of a range of names, ascending, in a new slice: from one name on, and before
-// another. If `to` is empty, the range has no end.
+// Holding returns, in ascending order and a new slice, the shards that may hold keys in [from, to). An empty to means
+// no upper bound.
 func (m *Map) Holding(from, to string) []txn.ShardID {
-	if to == txn.Successor(from) { // one name has one shard, also with placement by hash
+	if to == txn.Successor(from) { // a single key has one shard, even with hash placement
 		return []txn.ShardID{m.Locate(from)}
 	}
 	slots := m.plan.Between(from, to)
@@ -149,7 +149,7 @@ func newMap(cluster [16]byte, message *pb.ShardMap) (*Map, error) {
 	return m, nil
 }
 
-// planOf returns what decides the slots in a map.
+// planOf returns a map's mapping from keys to slots.
 func planOf(message *pb.ShardMap) (placement.Plan, error) {
 	plan, err := wire.ParsePlacement(message.GetPlacement())
 	technique := pb.Technique_TECHNIQUE_HASH

@@ -8,27 +8,28 @@ import (
 )
 
 const (
-	// measureEvery is how often one read finds out how near a replica is.
+	// probeInterval is how often one read measures the RTT to each replica.
 	measureEvery = time.Minute
-	// equalBy is by how much longer a replica may take, apart from a quarter, and still be as good as the nearest one.
+	// rttTolerance is how much slower than the nearest a replica may be, in addition to 25%, and still count as
+	// nearest.
 	equalBy = time.Millisecond
-	// A replica gets no reads for a while after it had not applied enough of its log, or after it did not answer.
+	// A replica receives no reads for a while after it was behind or did not respond.
 	behindRest  = 100 * time.Millisecond
 	troubleRest = 10 * time.Second
 )
 
-// replica gets the reads that any replica of its group may answer. They wait for it as for a group with one member. What no
-// replica answers goes to the whole group, as all other requests do: the primary always answers.
+// replica is a one-member group for reads that any replica may serve. A read that it rejects falls back to the whole
+// group, and so to the primary.
 type replica struct {
 	group
 	whole *group
-	// took is the shortest time of an answer since the last measurement; 0: it gets only the next measurement, when that is due.
+	// rtt is the minimum response time since the last probe. While it is 0, the replica receives only the next probe.
 	took     time.Duration
 	due      int64
 	measures bool
 }
 
-// answeredAnywhere reports whether any replica may answer a request.
+// servedAnywhere reports whether any replica may serve a request.
 func answeredAnywhere(request *pb.Request) bool {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Snapshot:
@@ -40,8 +41,8 @@ func answeredAnywhere(request *pb.Request) bool {
 	}
 }
 
-// near returns where to send a read that any replica may answer: to the first one that is hardly further than the nearest. Each
-// Router has its own order, so that replicas which are equally near share the work. random is any number.
+// nearest returns the destination of a read that any replica may serve: the first replica that is about as near as the
+// nearest. Each Router has its own random order, so that equally near replicas share the load.
 func (g *group) near(now int64, random uint64) *group {
 	if !slices.Equal(g.replicasOf, g.members) {
 		g.replicas, g.replicasOf = nil, g.members
@@ -73,18 +74,18 @@ func (g *group) near(now int64, random uint64) *group {
 	return g
 }
 
-// answered notes how long the replica took.
+// observe records a response time.
 func (one *replica) answered(took time.Duration) {
 	if one.measures || one.took == 0 || took < one.took {
 		one.took, one.measures = max(took, 1), false
 	}
 }
 
-// rest lets the replica have no reads for a while.
+// suspend stops reads to the replica for a while.
 func (one *replica) rest(now int64, while time.Duration) { one.took, one.due = 0, now+int64(while) }
 
-// passOn sends a read elsewhere if its replica did not answer it: to the whole group after a refusal, and otherwise to the next
-// replica. It reports whether that was so.
+// redirectRead resends a read that its replica did not serve: to the whole group after a rejection, and otherwise to
+// the next replica. It reports whether it did.
 func (r *Router) passOn(q *request, e event) bool {
 	one, now := q.group.alone, r.now()
 	if one == nil {
@@ -107,7 +108,7 @@ func (r *Router) passOn(q *request, e event) bool {
 		next = next.near(now, r.random())
 	}
 	r.withdraw(q)
-	q.tries.silences = 0 // another replica gets no longer for it because this one is silent
+	q.tries.silences = 0 // this replica's silence must not extend the next one's timeout
 	q.last, q.lastAt = e.err, e.address
 	q.group.calls, q.group.bytes = q.group.calls-1, q.group.bytes-q.size
 	next.calls, next.bytes = next.calls+1, next.bytes+q.size

@@ -7,7 +7,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// learn handles the coordinator's updates about primaries.
+// updatePrimaries applies the coordinator's updates about primaries.
 func (r *Router) learn(primaries []*pb.Primary) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -22,9 +22,8 @@ func (r *Router) learn(primaries []*pb.Primary) {
 	r.tidy(idleMax)
 }
 
-// adopt replaces the map if the new one has a higher version. From other maps it takes only the members of later
-// epochs: a coordinator that was forced to restart with partial data may have lost some versions, and may use their
-// numbers again.
+// updateMap replaces the map if the new one has a higher version. From other maps it takes only the members of later
+// epochs, because a coordinator that was forced to restart with partial data may reuse version numbers.
 func (r *Router) adopt(m *Map) {
 	r.mu.Lock()
 	old := r.current.Load()
@@ -52,7 +51,7 @@ func (r *Router) adopt(m *Map) {
 	r.once.Do(func() { close(r.arrived) })
 }
 
-// dissolve ends the requests that were not sent to a group which does not exist any more.
+// dropGroup fails the unsent requests of a group that no longer exists.
 func (r *Router) dissolve(g *group) {
 	for _, q := range slices.Clone(r.table) {
 		if q.group == g && q.at == nil {
@@ -62,8 +61,8 @@ func (r *Router) dissolve(g *group) {
 	}
 }
 
-// adoptCoordinator stores the coordinator's own members, which may be of a later epoch than those in the map: a
-// replica that has left the coordinator's group knows its successors, but gets no new maps.
+// updateCoordinator stores the coordinator's own members, which may be of a later epoch than those in the map: a
+// removed replica knows its successors, but receives no new maps.
 func (r *Router) adoptCoordinator(known *membership) {
 	r.mu.Lock()
 	defer r.unlock()

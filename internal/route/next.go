@@ -6,31 +6,30 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// hopsMax is how often a request may be sent again without a pause. It stops loops between replicas that redirect
-// to each other.
+// hopsMax is the number of consecutive retries without a backoff. It breaks redirect loops.
 const hopsMax = 3
 
-// fullMax is how often a request may meet a node that takes no session. A few retries are useful because old sessions may be
-// ending, or a new certificate be on its way; after that the caller should get the error.
+// sessionRejectionsMax is how often a request is tried at a node that rejects the session. A few retries help while old
+// sessions end or a new certificate is installed; after that the caller gets the error.
 const fullMax = 5
 
-// happening is what has happened to a request.
+// eventKind is what has happened to a request.
 type happening uint8
 
 const (
-	// answered: the server executed the request or answered it otherwise.
+	// eventResponse: the server returned a successful response.
 	answered happening = iota
-	// refused: the server answered with an error.
+	// eventRejected: the server returned an error.
 	refused
-	// broken: the request was written, and its stream broke.
+	// eventBroken: the stream broke after the request was written.
 	broken
-	// late: the request was written, and its node has not answered it in time.
+	// eventTimeout: the attempt was written and has timed out.
 	late
-	// crowded: the request waits for a node that has no room for another client, or denies this one a session.
+	// eventNoSession: the node is at its limit of sessions, or denies this client one.
 	crowded
-	// expired: the request's deadline has passed.
+	// eventDeadline: the request's deadline has passed.
 	expired
-	// ended: the Router is closed, or its addresses are those of another cluster.
+	// eventClosed: the Router is closed, or its addresses belong to another cluster.
 	ended
 )
 
@@ -39,52 +38,52 @@ type event struct {
 	kind happening
 	// address is the node that has or had the request, or should get it.
 	address string
-	// err says what happened, except for answered. For refused it is the *Error in refusal.
+	// err describes every event except eventResponse. For eventRejected it is the *Error in refusal.
 	err     error
 	refusal *Error
-	// away: the primary that the refusal names could not be reached a moment ago.
+	// unreachable is set if the primary named in a redirect was recently unreachable.
 	away bool
-	// written: the node may have the request, for expired and ended.
+	// written is set, for eventDeadline and eventClosed, if the node may have received the request.
 	written bool
-	// anywhere: any replica may have answered.
+	// anywhere is set if any replica may have served the request.
 	anywhere bool
-	// silent: the node has sent nothing for too long, for late and expired.
+	// silent is set, for eventTimeout and eventDeadline, if the node has sent nothing for too long.
 	silent bool
 }
 
 // step is what to do with a request.
 type step struct {
 	kind  stepKind
-	pause time.Duration // for stepPause
-	// news: the group has a new primary, so other requests need not pause any longer.
+	pause time.Duration // for stepBackoff
+	// newPrimary is set if the group has a new primary, so that other requests can stop backing off.
 	news bool
 }
 
 type stepKind uint8
 
 const (
-	// stepFinish: the caller gets the answer or the error.
+	// stepFinish: return the response or error to the caller.
 	stepFinish stepKind = iota
-	// stepAgain: send the request again now, to the node that the group chooses.
+	// stepRetry: retry now, at the node that the group chooses.
 	stepAgain
-	// stepPause: send it again after a pause.
+	// stepBackoff: retry after a backoff.
 	stepPause
 )
 
-// tries is what one request has met so far.
+// retryState is the retry history of one request.
 type tries struct {
-	// resend: another copy does no harm, even if an earlier one has had an effect.
+	// resend is set if a retry is safe even after an attempt has had an effect.
 	resend bool
-	// unknown: some copy may have had an effect, or may still have one. It is never reset, because the result of a
-	// later copy says nothing about an earlier one.
+	// unknown is set if some attempt may have had an effect, or may still have one. It is never reset, because the
+	// result of a later attempt says nothing about an earlier one.
 	unknown            bool
 	pauses, hops, full int
-	// silences counts the copies during which the group has answered nothing.
+	// silences counts the attempts during which the group did not respond at all.
 	silences int
 }
 
-// next decides how a request continues after an event, and what the event says about its group. All redirects,
-// retries, pauses and unknown outcomes are decided here, without I/O and clock. random is any number.
+// next decides how a request continues after an event, and updates its group. All redirects, retries, backoffs and
+// unknown outcomes are decided here, without I/O or a clock. random is a random number.
 func (t *tries) next(g *group, e event, pause backoff, random uint64) step {
 	redirect, news := g.observe(e)
 	s := step{news: news}
@@ -100,7 +99,7 @@ func (t *tries) next(g *group, e event, pause backoff, random uint64) step {
 	}
 	switch e.kind {
 	case refused:
-		// Unless the outcome is unknown, a refused copy certainly had no effect.
+		// Unless the error says otherwise, a rejected attempt had no effect.
 		t.unknown = t.unknown || !Certain(e.refusal)
 		switch e.refusal.Code {
 		case pb.Code_CODE_NOT_PRIMARY:
@@ -131,13 +130,12 @@ func (t *tries) next(g *group, e event, pause backoff, random uint64) step {
 	return s
 }
 
-// backoff is a pause that doubles with each consecutive failure. Half of it is random, so that clients which failed
-// together do not retry together.
+// backoff is an exponential backoff. Half of it is jitter, so that clients that failed together do not retry together.
 type backoff struct {
 	min, max time.Duration
 }
 
-// pause returns how long to wait after this number of earlier failures; random is any number.
+// delay returns the backoff after this number of earlier failures.
 func (b backoff) pause(failures int, random uint64) time.Duration {
 	delay := b.max
 	if failures < 30 && b.min<<failures < b.max {

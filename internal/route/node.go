@@ -49,32 +49,32 @@ var (
 // node is the connection to one address. The Router's lock guards it.
 type node struct {
 	address string
-	// groups are those whose waiting requests are sent here; the one at turn is the first to fill the next frame.
+	// groups are the groups whose queued requests go to this node. The one at rotation fills the next frame first.
 	groups []*group
 	turn   int
-	// wake tells the writing goroutine that there may be something to send.
+	// wake signals the writer goroutine that requests may be queued.
 	wake chan struct{}
 
-	// running: it has a goroutine. resting: that pauses before it connects again, after this number of consecutive
-	// failures.
+	// running is set while the node has a goroutine, and backingOff while that waits to reconnect after a number of
+	// consecutive failures.
 	running, resting bool
 	failures         int
-	// trouble is why the last connection ended or could not be made, until there is another one.
+	// lastFailure is why the last connection ended or failed. A new connection clears it.
 	trouble event
 	// end cancels the current stream; nil: there is none.
 	end context.CancelCauseFunc
 	// heard is when the stream last received something, or began.
 	heard int64
-	// sent holds the unanswered requests by id. Invariant: watches is the number of them that wait for changes, and
-	// others the number of the rest that do not end a transaction.
+	// sent holds the requests in flight by id. Invariant: watches is the number of long polls among them, and others
+	// the number of the rest that do not end a transaction.
 	sent            map[uint64]*request
 	watches, others int
 	// watchesMax is the node's separate limit for watches; 0 for a node of an older release, which has none.
 	watchesMax int
 }
 
-// pick returns the next request of a group for which the node has room, or nil. Where watches have no separate limit, they get
-// at most half of the places.
+// pick returns a group's next request for which the node has a slot, or nil. Without a separate limit, watches get at
+// most half of the slots.
 func (n *node) pick(g *group, most, reserved int) *request {
 	free, open := most-len(n.sent), most-reserved-n.others-n.watches
 	watch := n.watches < n.watchesMax
@@ -89,7 +89,7 @@ func (n *node) pick(g *group, most, reserved int) *request {
 	return g.watches.first
 }
 
-// poke makes the node look for waiting requests.
+// notify wakes the node's writer.
 func (n *node) poke() {
 	select {
 	case n.wake <- struct{}{}:
@@ -97,7 +97,7 @@ func (n *node) poke() {
 	}
 }
 
-// wanted reports whether requests wait for the node.
+// hasQueued reports whether requests are queued for the node.
 func (n *node) wanted() bool { return slices.ContainsFunc(n.groups, (*group).waits) }
 
 // connect makes one attempt to connect; the caller decides about retries.
@@ -139,7 +139,8 @@ func (r *Router) run(n *node) {
 	}
 }
 
-// session makes one connection, and passes requests and answers until it ends. lived: an answer was received.
+// session connects once, and exchanges requests and responses until the stream ends. It reports whether a response was
+// received.
 func (r *Router) session(n *node) (lived bool, err error) {
 	connection, err := r.connect(n.address)
 	if err != nil {
@@ -183,9 +184,8 @@ func (r *Router) session(n *node) (lived bool, err error) {
 	return lived, context.Cause(ctx)
 }
 
-// greet opens a stream, sends the client's handshake and waits for the server's, within the connection timeout.
-// Requests sent before that to a server of another cluster, or to one without room for another session, would have
-// an unknown outcome.
+// handshake opens a stream and exchanges handshakes within the connect timeout. No request is sent earlier, because its
+// outcome would be unknown if the server belongs to another cluster or rejects the session.
 func (r *Router) greet(
 	ctx context.Context, end context.CancelCauseFunc, address string, connection Connection,
 ) (pb.SessionService_SessionClient, *pb.SessionResponse, error) {
@@ -226,7 +226,7 @@ func (r *Router) greet(
 func (r *Router) write(ctx context.Context, n *node, stream pb.SessionService_SessionClient) error {
 	var frame []*pb.Request
 	for {
-		env.Yield(r.env) // goroutines that are about to add a request do so first
+		env.Yield(r.env) // let runnable goroutines add their requests to this frame
 		if frame = r.fill(n, frame[:0]); len(frame) == 0 {
 			if _, woken := env.Receive(ctx, r.env, n.wake); !woken {
 				return nil
@@ -241,8 +241,7 @@ func (r *Router) write(ctx context.Context, n *node, stream pb.SessionService_Se
 	}
 }
 
-// fill takes the requests of the next frame from the queues, up to the limit of unanswered ones. From now on they
-// count as written.
+// fill moves queued requests into the next frame, up to the in-flight limit. From now on they count as written.
 func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -275,13 +274,13 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 	return frame
 }
 
-// take gives a request a place at the node.
+// addInFlight assigns a slot at the node to a request.
 func (n *node) take(q *request) {
 	n.sent[q.id] = q
 	n.count(q, 1)
 }
 
-// count changes the numbers of unanswered requests, by 1 or -1.
+// count adjusts the numbers of requests in flight, by 1 or -1.
 func (n *node) count(q *request, change int) {
 	switch {
 	case q.watch:
@@ -292,7 +291,7 @@ func (n *node) count(q *request, change int) {
 	q.group.read(q.objects, change)
 }
 
-// free ends a request's place at its node.
+// free releases a request's slot at its node.
 func (r *Router) free(q *request) {
 	delete(q.at.sent, q.id)
 	q.at.count(q, -1)
@@ -301,7 +300,7 @@ func (r *Router) free(q *request) {
 	r.direct(q.group)
 }
 
-// abandon separates a request from its copy at a node, where that still takes a place.
+// abandon detaches a request from its attempt in flight, which keeps its slot at the node.
 func (r *Router) abandon(q *request) {
 	rest := &request{group: q.group, ends: q.ends, watch: q.watch, objects: q.objects, at: q.at, id: q.id, written: q.written, deadline: never}
 	rest.at.sent[rest.id], q.at = rest, nil
@@ -316,7 +315,7 @@ func remaining(deadline, now int64) uint32 {
 	return uint32(min(max((deadline-now+int64(time.Millisecond)-1)/int64(time.Millisecond), 1), math.MaxUint32))
 }
 
-// receive passes answers to their requests. Answers without a request are ignored.
+// receive passes responses to their requests, and ignores unknown ids.
 func (r *Router) receive(n *node, responses []*pb.Response) {
 	r.mu.Lock()
 	defer r.unlock()
@@ -353,8 +352,8 @@ func (r *Router) receive(n *node, responses []*pb.Response) {
 	}
 }
 
-// lost handles the end of a connection, or of the attempt to make one, and returns the pause before the next. The
-// waiting requests are sent elsewhere.
+// disconnected handles the end or failure of a connection, and returns the backoff before the next one. Queued requests
+// are sent elsewhere.
 func (r *Router) lost(n *node, lived bool, err error) time.Duration {
 	r.mu.Lock()
 	defer r.unlock()

@@ -12,7 +12,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// finding is what is known about a configured coordinator address while there is no map yet.
+// probeResult is what is known about a configured coordinator address before the first map.
 type finding struct {
 	text string
 	// other: the server at this address is not a coordinator.
@@ -23,13 +23,13 @@ type finding struct {
 	refused bool
 }
 
-// find interprets the error of an attempt to get updates.
+// classify interprets the error of a subscription.
 func (r *Router) find(address string, err error) finding {
 	message := status.Convert(err).Message()
 	switch _, refusal, refused := strings.Cut(message, "Error while dialing: "); {
 	case refused:
 		return finding{text: address + ": " + strings.TrimSuffix(refusal, `"`), refused: true}
-	case strings.Contains(message, certs.ErrPeer.Error()): // it will hardly get another certificate soon
+	case strings.Contains(message, certs.ErrPeer.Error()): // unlikely to change soon
 		_, why, _ := strings.Cut(message, "handshake failed: ")
 		return finding{text: strings.TrimSuffix(why, `"`), refused: true}
 	case status.Code(err) == codes.FailedPrecondition:
@@ -41,7 +41,7 @@ func (r *Router) find(address string, err error) finding {
 	}
 }
 
-// whoIs asks a node without the coordinator's service what it is.
+// describeServer describes a server that lacks the coordinator's service.
 func (r *Router) whoIs(address string) string {
 	node := r.nodeStatus(address)
 	if node == nil {
@@ -54,8 +54,9 @@ func (r *Router) whoIs(address string) string {
 	return strings.TrimSuffix("a node of "+strings.Join(groups, " and "), " of ")
 }
 
-// missed records why an address sent no updates. It returns false if there will never be a first map: only another
-// cluster answers, the server does not let the caller in, no address is a coordinator's, or all have refused connections for RefusedTimeout.
+// recordProbe records why an address sent no updates. It returns false if there will never be a first map: only another
+// cluster responds, the server denies access, no address is a coordinator, or all have refused connections for
+// RefusedTimeout.
 func (r *Router) missed(address string, err error) bool {
 	if r.current.Load() != nil {
 		return true
@@ -106,7 +107,7 @@ func (r *Router) missed(address string, err error) bool {
 	}
 }
 
-// giveUpOpening makes Open return the failure. The caller holds the lock.
+// failOpen makes Open return the failure. The caller holds the lock.
 func (r *Router) giveUpOpening() bool {
 	r.fatal = true
 	r.once.Do(func() { close(r.arrived) })

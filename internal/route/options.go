@@ -34,52 +34,51 @@ type Options struct {
 	// Coordinators are the addresses (host:port) of one or more coordinator replicas. One reachable replica is
 	// enough, because the map lists the others.
 	Coordinators []string
-	// CoordinatorsEpoch and KeepCoordinators let the caller store the coordinator's addresses for the next Router,
-	// when today's replicas may have been replaced. KeepCoordinators, if set, is called after every update with the
-	// epoch and the addresses of the coordinator's members. It is not called concurrently and may block; the slice
-	// must not be changed. CoordinatorsEpoch is the last stored epoch; members of earlier epochs are ignored. 0
-	// means that nothing was stored.
+	// CoordinatorsEpoch and KeepCoordinators let the caller persist the coordinator's addresses for a later Router, by
+	// when the configured replicas may have been replaced. KeepCoordinators, if set, is called after every update with
+	// the coordinator's epoch and addresses. It is never called concurrently, may block, and must not modify the slice.
+	// CoordinatorsEpoch is the last persisted epoch, or 0; members of earlier epochs are ignored.
 	CoordinatorsEpoch uint64
 	KeepCoordinators  func(epoch uint64, addresses []string)
-	// Cluster is the expected cluster id; with zero, all Coordinators that answer must have the same.
+	// Cluster is the expected cluster id. If it is zero, all Coordinators that respond must have the same id.
 	Cluster [16]byte
 	// Dial is added to the Router's own gRPC options for every connection, and overrides them. Without credentials,
 	// connections are plaintext.
 	Dial []grpc.DialOption
 	// Connect replaces gRPC, for the simulator. It makes one attempt to connect; the Router decides about retries.
 	Connect func(address string) (Connection, error)
-	// Env provides time, goroutines and random numbers; nil: the machine does.
+	// Env provides time, goroutines and random numbers. The default is the real environment.
 	Env env.Env
 	// Logger receives messages for operators. By default they are discarded.
 	Logger *slog.Logger
 
-	// OutstandingMax limits the unanswered requests on the stream to one node; further requests wait. Reads of one
-	// object get at most half of it. Watches have a separate limit, which the node announces. It must not exceed the
-	// limit of the servers. 256.
+	// OutstandingMax limits the requests in flight on the stream to one node; further requests are queued. Reads of one
+	// key get at most half of it. Watches have a separate limit, which the node announces. It must not exceed the
+	// servers' limit. The default is 256.
 	OutstandingMax int
 	// ReservedForEnd is the part of OutstandingMax that is reserved for requests that decide or end a transaction
 	// (CommitTxn, AbortTxn, Fence, EndTxn), so that these never wait behind requests that depend on them. 64.
 	ReservedForEnd int
-	// CallsMax and CallBytesMax limit the unanswered requests of the whole Router, in number and in marshalled size.
-	// Further ones are refused as ErrOverloaded; but each group always has an equal share, regardless of the others.
-	// 65,536 and 256 MiB.
+	// CallsMax and CallBytesMax limit the number and encoded size of the Router's pending requests. Further requests
+	// fail with ErrOverloaded, but each group always has an equal share. The defaults are 65,536 and 256 MiB.
 	CallsMax     int
 	CallBytesMax int
 
-	// BackoffMin and BackoffMax limit the pause before a refused request is sent again. It doubles from one to the
-	// other, and half of it is random. 5 ms and 100 ms.
+	// BackoffMin and BackoffMax bound the exponential backoff before a retry, half of which is jitter. The defaults are
+	// 5 ms and 100 ms.
 	BackoffMin time.Duration
 	BackoffMax time.Duration
 	// ConnectTimeout limits the first attempt to connect to a node. It doubles whenever it expires, up to four times as
 	// much. 1 s.
 	ConnectTimeout time.Duration
-	// RefusedTimeout is how long Open keeps trying while every coordinator address refuses connections, as happens
-	// while a cluster starts. 0 means until the context ends.
+	// RefusedTimeout is how long Open retries while every coordinator address refuses connections, as happens while a
+	// cluster starts. Zero means until the context ends.
 	RefusedTimeout time.Duration
-	// ReconnectMax limits the pause between two attempts to connect, which doubles from BackoffMin. 500 ms.
+	// ReconnectMax bounds the backoff between connection attempts, which doubles from BackoffMin. The default is 500
+	// ms.
 	ReconnectMax time.Duration
-	// StallTimeout is how long a stream may receive nothing, while a request on it is unanswered after its deadline
-	// or a heartbeat of the coordinator is due, before it is given up. 3 s.
+	// StallTimeout closes a stream that receives nothing for this long while a request is past its deadline or a
+	// coordinator heartbeat is due. The default is 3 s.
 	StallTimeout time.Duration
 }
 

@@ -18,44 +18,44 @@ const never = math.MaxInt64
 // messageBytesMax leaves room for the frame around a request.
 const messageBytesMax = txn.MessageBytesMax - 4096
 
-// manyObjects is the number of objects from which on reads are counted together, as reads of one object without a
-// name.
+// manyKeys is the number of keys above which a read counts as a read of one shared, unnamed key.
 const manyObjects = 64
 
-// request is in the Router's table from Send until its end. Meanwhile it is in a queue of its group, or at a node,
-// or pauses. The Router's lock guards it.
+// request is in the Router's table from Send until it completes. It is either in a queue of its group, in flight at a
+// node, or backing off. The Router's lock guards it.
 type request struct {
 	group *group
 	body  *pb.Request
-	done  func(*pb.Response, error) // nil: no caller waits for it, but it still takes a place at its node
+	done  func(*pb.Response, error) // nil if abandoned: no caller waits, but the request still occupies a slot at its node
 	paced bool
 	size  int
-	// ends: it decides or ends a transaction, so others may be waiting for it.
+	// endsTxn is set if the request decides or ends a transaction, so that other requests may be waiting for it.
 	ends bool
-	// watch: it waits for changes, so a group may leave it unanswered for a while although it is as fast as ever.
+	// watch is set for a long poll, whose response time says nothing about the group.
 	watch bool
-	// anywhere: any replica may answer it.
+	// anywhere is set if any replica may serve the request.
 	anywhere bool
-	// objects are the objects that it reads. Mostly there is one, in first.
+	// keys are the keys that it reads. first is their initial storage, which avoids an allocation.
 	objects  []string
 	first    [1]string
 	deadline int64
 	tries    tries
 
-	// due is when to look at it again: at its deadline, or earlier. slot is its place in the table, or -1.
+	// due is when the timer next checks the request, at the latest at its deadline. slot is its index in the table, or
+	// -1.
 	due  int64
 	slot int
-	// queue is the one that it waits in since asked, or nil.
+	// queue is the queue that the request has been in since the time enqueued, or nil.
 	queue      *queue
 	prev, next *request
 	asked      int64
-	// at is the node that it was written to, or nil; id is its number there, and written the time. If that takes longer
-	// than lasts, another copy is sent; that time doubles with each copy during which the group has answered nothing.
+	// node is where the request is in flight, or nil; id is its number there, and written the time of the write. It is
+	// retried after timeout, which doubles with each attempt during which the group did not respond at all.
 	at             *node
 	id             uint64
 	written, lasts int64
 
-	// last is the latest refusal or failure, and lastAt the node that it came from.
+	// last is the latest error, and lastAt the node that it came from.
 	last     error
 	lastAt   string
 	response *pb.Response
@@ -82,7 +82,7 @@ func endsTransaction(request *pb.Request) bool {
 	}
 }
 
-// appendObjects appends the objects that a request reads, if it is a read.
+// appendKeys appends the keys of a read request.
 func appendObjects(objects []string, request *pb.Request) []string {
 	var oids [][]byte
 	switch body := request.GetBody().(type) {
@@ -103,8 +103,8 @@ func appendObjects(objects []string, request *pb.Request) []string {
 	return objects
 }
 
-// failure returns the caller's error for a request that ends with err. It includes the group, the last node that
-// was asked, and the previous error.
+// failure returns the caller's error for a request that fails with err. It names the group, the last node, and the
+// previous error.
 func (q *request) failure(err error, address string) error {
 	place := groupName(q.group.id)
 	switch {
@@ -125,7 +125,7 @@ func (q *request) failure(err error, address string) error {
 	}
 }
 
-// onlyAsks reports whether a request has no effect on transactions.
+// isReadOnly reports whether a request has no effect on transactions.
 func onlyAsks(request *pb.Request) bool {
 	switch request.GetBody().(type) {
 	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch, *pb.Request_Timestamps, *pb.Request_CommonTimestamp,
@@ -151,7 +151,7 @@ func at(place, address string) string {
 	return place + " at " + address
 }
 
-// table is a heap of requests with the one that is due first at the top.
+// table is a min-heap of requests by due time.
 type table []*request
 
 func (t table) Len() int           { return len(t) }
@@ -170,7 +170,7 @@ func (t *table) Pop() any {
 	return q
 }
 
-// queue is a list of requests in order. A request is in one queue at most.
+// queue is an intrusive FIFO list. A request is in at most one queue.
 type queue struct{ first, last *request }
 
 func (l *queue) push(q *request) {

@@ -19,15 +19,16 @@ import (
 type Call struct {
 	// Group is the group whose primary receives the request: 0 for the coordinator, n for shard n.
 	Group uint32
-	// Request has the body. The Router sets id, group and remaining time. It must not be changed after the call.
+	// Request holds the body, and must not be modified after the call. The Router sets the id, group and remaining
+	// time.
 	Request *pb.Request
-	// Deadline ends the attempts; zero means no deadline.
+	// Deadline ends the retries; zero means no deadline.
 	Deadline time.Time
-	// Resend allows another copy after one that may have had an effect. Without it, a request ends with
+	// Resend allows a retry even if an earlier attempt may have had an effect. Without it, a request fails with
 	// ErrOutcomeUnknown if its stream breaks after it was written.
 	Resend bool
-	// Paced limits the time to what the group usually needs, too. With Resend, that is the time of one copy, after which
-	// another one is sent until the deadline.
+	// Paced also applies the group's adaptive timeout. With Resend, that timeout applies to each attempt, until the
+	// deadline.
 	Paced bool
 }
 
@@ -45,7 +46,7 @@ type Router struct {
 	options    Options
 	env        env.Env
 	start      time.Time
-	pause      backoff // between copies of a request
+	pause      backoff // between attempts of a request
 	redial     backoff // between attempts to connect
 	connecting *connectTimeouts
 
@@ -53,7 +54,7 @@ type Router struct {
 	bound   atomic.Uint64
 	last    atomic.Pointer[issued]
 	clock   atomic.Pointer[clockReading]
-	// question is the time of a question to the coordinator for timestamps.
+	// timestampRTT is the round-trip time of a timestamp request.
 	question Shortest
 	stamps   *shared
 	bounds   *shared
@@ -65,35 +66,37 @@ type Router struct {
 	once    sync.Once     // guards the closing of arrived
 
 	mu sync.Mutex
-	// table holds all requests. calls and bytes are the number and the size of those that callers wait for; copies
-	// numbers what is written.
+	// table holds all requests. calls and bytes are the number and size of those that a caller waits for. lastID
+	// numbers the attempts that are written.
 	table        table
 	calls, bytes int
 	copies       uint64
-	// over are the requests that have ended, until unlock calls their done.
+	// completed holds finished requests until unlock calls their done functions.
 	over queue
-	// timer runs out when the first request in the table is due, at alarm. It is nil until one is in the table.
+	// timer fires at timerDue, when the first request in the table is due. It is created with the first request.
 	timer env.Timer
 	alarm int64
-	// looking is held while the timer's function runs, so that Close can wait for it.
+	// timerMu is held while the timer's function runs, so that Close can wait for it.
 	looking sync.Mutex
 
 	groups  map[uint32]*group
 	nodes   map[string]*node
 	cluster [16]byte // all zero until it is known
-	// failure says why there is no map, and fatal that there will never be one. findings are by address.
+	// failure is why there is no map, and fatal is set if there never will be one. probes holds the result for each
+	// address.
 	failure  error
 	fatal    bool
 	findings map[string]finding
 	closed   bool
-	// survey is nil if the cluster ids of the addresses need not be compared. wrongCluster, if set, refuses every request.
+	// survey is nil if the addresses' cluster ids need not be compared. If wrongCluster is set, every request fails
+	// with it.
 	survey       *survey
 	wrongCluster *Error
 }
 
-// Open connects to a cluster and returns when it has the first map. ctx limits only Open, not the life of the
-// Router. Errors are ErrOptions; ErrWrongCluster and ErrNoCoordinator, once the addresses have answered; and the context's cause, or
-// ErrNotConnected after Options.RefusedTimeout, with the result for each address.
+// Open connects to a cluster and returns once it has the first map. ctx bounds only Open, not the lifetime of the
+// Router. Errors are ErrOptions; ErrWrongCluster and ErrNoCoordinator, once the addresses have responded; and the
+// context's cause, or ErrNotConnected after Options.RefusedTimeout, with the result for each address.
 func Open(ctx context.Context, options Options) (*Router, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
@@ -158,13 +161,12 @@ func (r *Router) Primaries() []Primary {
 	return primaries
 }
 
-// Send sends a request to the primary of its group. It follows redirects, and repeats the request after refusals
-// that had no effect, until the deadline. done is called exactly once, from another goroutine, and must not block. It
-// gets a response without an error in it, or an error; see Certain.
+// Send sends a request to the primary of its group. It follows redirects and retries rejections that had no effect,
+// until the deadline. done is called exactly once, on another goroutine, and must not block. It receives a successful
+// response or an error; see Certain.
 //
-// Requests from one goroutine to one node arrive in order, with these exceptions: requests that end a transaction
-// may overtake waiting requests; reads of an object with many unanswered reads may be overtaken; and a request that
-// is sent again loses its place.
+// Requests from one goroutine to one node arrive in order, except that requests that end a transaction may overtake
+// queued ones, reads of a key with many reads in flight may be overtaken, and a retry goes to the back of the queue.
 func (r *Router) Send(call Call, done func(*pb.Response, error)) Sent {
 	q := newRequest(call, r.moment(call.Deadline), done)
 	r.mu.Lock()
@@ -192,8 +194,8 @@ func (r *Router) Send(call Call, done func(*pb.Response, error)) Sent {
 	return Sent{router: r, request: q}
 }
 
-// count changes the number of requests that callers wait for, by 1 or -1. Watches do not count against CallsMax and CallBytesMax:
-// they wait all the time, and their callers limit them.
+// count adjusts the number of requests that callers wait for, by 1 or -1. Watches do not count against CallsMax and
+// CallBytesMax, because they are long polls that their callers limit.
 func (r *Router) count(q *request, change int) {
 	if !q.watch {
 		r.calls, r.bytes = r.calls+change, r.bytes+change*q.size
@@ -201,8 +203,8 @@ func (r *Router) count(q *request, change int) {
 	}
 }
 
-// refuse returns an error for a request that is not accepted at all. All groups that are away may together use half of
-// CallsMax and CallBytesMax. However much the others use, each group has an equal share, and at least one request.
+// admissionError returns an error if the Router cannot accept a request. All unreachable groups together may use half
+// of CallsMax and CallBytesMax. Each group always has an equal share, and at least one request.
 func (r *Router) refuse(q *request, group uint32, now int64) error {
 	switch {
 	case q.size > messageBytesMax:
@@ -240,16 +242,16 @@ type Sent struct {
 	request *request
 }
 
-// GiveUp ends the request's time now. If done was not called yet, it is called soon, with what is known by then.
-// GiveUp does not block.
+// Cancel expires the request's deadline. If done has not been called, it is called promptly with what is known. Cancel
+// does not block.
 func (s Sent) GiveUp() {
 	s.router.mu.Lock()
 	defer s.router.mu.Unlock()
 	s.router.giveUp(s.request)
 }
 
-// Recall withdraws the request if no copy of it can have had an effect. It then returns an error that is Certain, as
-// done gets it, at once or soon. Otherwise it returns nil, and nothing changes.
+// Withdraw cancels the request if no attempt can have had an effect, and then returns a Certain error, which done also
+// receives. Otherwise it does nothing and returns nil.
 func (s Sent) Recall() error {
 	s.router.mu.Lock()
 	defer s.router.mu.Unlock()
@@ -265,7 +267,7 @@ func (s Sent) Recall() error {
 	}
 }
 
-// trouble returns why the request has no answer yet.
+// pendingError describes why the request has no response yet.
 func (s Sent) trouble() error {
 	s.router.mu.Lock()
 	defer s.router.mu.Unlock()
@@ -273,7 +275,7 @@ func (s Sent) trouble() error {
 	return s.request.failure(errWaiting, s.request.address())
 }
 
-// moment converts a time to nanoseconds since the Router's start; the zero time becomes never.
+// sinceStart converts a time to nanoseconds since the Router's start; the zero time becomes never.
 func (r *Router) moment(at time.Time) int64 {
 	if at.IsZero() {
 		return never
@@ -281,7 +283,7 @@ func (r *Router) moment(at time.Time) int64 {
 	return int64(at.Sub(r.start))
 }
 
-// Do is Send for a caller that waits for the answer. If ctx ends first, the error also wraps the context's cause.
+// Do is a blocking Send. If ctx ends first, the error also wraps the context's cause.
 func (r *Router) Do(ctx context.Context, call Call) (*pb.Response, error) {
 	if until, ok := ctx.Deadline(); ok && (call.Deadline.IsZero() || until.Before(call.Deadline)) {
 		call.Deadline = until
@@ -304,7 +306,7 @@ func (r *Router) Do(ctx context.Context, call Call) (*pb.Response, error) {
 	return o.response, nil
 }
 
-// Allows returns how long a paced request of this size to a group may take.
+// Timeout returns the adaptive timeout for a request of this size to a group.
 func (r *Router) Allows(group uint32, bytes int) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -314,7 +316,7 @@ func (r *Router) Allows(group uint32, bytes int) time.Duration {
 	return paceMin
 }
 
-// Away reports whether a group has answered nothing for a while, although it was asked.
+// Unreachable reports whether a group has left its requests unanswered for unreachableAfter.
 func (r *Router) Away(group uint32) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -322,14 +324,13 @@ func (r *Router) Away(group uint32) bool {
 	return g != nil && g.away(r.now())
 }
 
-// Timestamp returns a new unique timestamp that the coordinator issues after the call. All waiting callers share a
-// request. It tries until ctx ends. Errors are ErrClosed, the context's cause, and refusals that would be the same
-// at the next try.
+// Timestamp returns a unique timestamp that the coordinator issues after the call. Concurrent callers share one
+// request. It retries until ctx ends. Errors are ErrClosed, the context's cause, and non-retryable server errors.
 func (r *Router) Timestamp(ctx context.Context) (txn.Timestamp, error) {
 	return r.Timestamps(ctx, 1)
 }
 
-// Timestamps is Timestamp for several timestamps, which follow the one that it returns.
+// Timestamps is Timestamp for count consecutive timestamps. It returns the first.
 func (r *Router) Timestamps(ctx context.Context, count int) (first txn.Timestamp, err error) {
 	answer, place, err := r.stamps.ask(ctx, count)
 	if err != nil {
@@ -338,8 +339,8 @@ func (r *Router) Timestamps(ctx context.Context, count int) (first txn.Timestamp
 	return txn.Timestamp(answer + uint64(place)), nil
 }
 
-// CommonTimestamp returns the timestamp that all shards of a transaction get, or 0 if it gets none. earlier is one that was issued before.
-// Errors are those of Do.
+// CommonTimestamp returns the shard-assigned timestamp that all shards of a transaction share, or 0 if the coordinator
+// assigns none. earlier is the transaction's placeholder timestamp. Errors are those of Do.
 func (r *Router) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.Timestamp) (txn.Timestamp, error) {
 	response, err := r.Do(ctx, Call{Group: CoordinatorGroup, Resend: true, Paced: true, Request: &pb.Request{
 		Body: &pb.Request_CommonTimestamp{CommonTimestamp: &pb.CommonTimestampRequest{Id: wire.ID(id), Earlier: uint64(earlier)}},
@@ -352,14 +353,14 @@ func (r *Router) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.
 	return common, nil
 }
 
-// issued is a timestamp, and when it was asked for.
+// issued is a timestamp and the time of its request.
 type issued struct {
 	timestamp txn.Timestamp
 	asked     time.Time
 }
 
-// LastTimestamp returns the largest timestamp that this Router knows to have been issued, and since when it may have been; or 0 if it
-// knows none.
+// LastTimestamp returns the highest timestamp known to have been issued and an upper bound on its age, or 0 if there is
+// none.
 func (r *Router) LastTimestamp() (timestamp txn.Timestamp, since time.Duration) {
 	last := r.last.Load()
 	if last == nil {
@@ -368,16 +369,17 @@ func (r *Router) LastTimestamp() (timestamp txn.Timestamp, since time.Duration) 
 	return last.timestamp, r.env.Now().Sub(last.asked)
 }
 
-// Asked is a timestamp that was asked for. Take or Leave must be called once, except for the zero value, which is none.
+// PendingTimestamp is a timestamp that has been requested. Wait or Discard must be called once. The zero value
+// represents no request.
 type Asked struct {
 	shared *shared
 	round  *round
 }
 
-// Question returns the shortest time in which the coordinator has given timestamps lately, or 0.
+// TimestampRTT returns the recent minimum round-trip time of a timestamp request, or 0.
 func (r *Router) Question() time.Duration { return r.question.At(r.env.Now()) }
 
-// Issued tells the Router of a timestamp that was issued since a time, and that it did not ask for itself.
+// ObserveTimestamp records a timestamp that was issued after the given time.
 func (r *Router) Issued(timestamp txn.Timestamp, since time.Time) {
 	next := &issued{timestamp: timestamp, asked: since}
 	for {
@@ -388,7 +390,8 @@ func (r *Router) Issued(timestamp txn.Timestamp, since time.Time) {
 	}
 }
 
-// AskTimestamp asks for a timestamp as Timestamp does, and does not wait for it. It returns none if too many callers wait.
+// PrefetchTimestamp requests a timestamp without waiting for it. It returns the zero value if too many callers are
+// waiting.
 func (r *Router) AskTimestamp() Asked {
 	round, err := r.stamps.join(1)
 	if err != nil {
@@ -397,7 +400,7 @@ func (r *Router) AskTimestamp() Asked {
 	return Asked{shared: r.stamps, round: round}
 }
 
-// Take waits for the timestamp. The coordinator issued it after AskTimestamp was called. Errors are those of Timestamp.
+// Wait returns the timestamp, which was issued after PrefetchTimestamp was called. Errors are those of Timestamp.
 func (a Asked) Take(ctx context.Context) (txn.Timestamp, error) {
 	answer, place, err := a.shared.take(ctx, a.round, 1)
 	if err != nil {
@@ -406,7 +409,7 @@ func (a Asked) Take(ctx context.Context) (txn.Timestamp, error) {
 	return txn.Timestamp(answer + uint64(place)), nil
 }
 
-// Ready reports whether the timestamp is there, or will not come.
+// Ready reports whether Wait would return without blocking.
 func (a Asked) Ready() bool {
 	select {
 	case <-a.round.ready:
@@ -416,7 +419,7 @@ func (a Asked) Ready() bool {
 	}
 }
 
-// Leave gives the timestamp up. If it was not requested from the coordinator yet, it will not be.
+// Discard abandons the timestamp. If its batch has not been sent, it is removed from the batch.
 func (a Asked) Leave() {
 	if a.round == nil {
 		return
@@ -426,12 +429,11 @@ func (a Asked) Leave() {
 	a.shared.leave(a.round, 1)
 }
 
-// Bound returns the largest known bound. Every timestamp issued before some moment in the past is at or below it,
-// and so is every one issued before the coordinator raises it.
+// Bound returns the highest known upper bound on issued timestamps. It holds until the coordinator raises it.
 func (r *Router) Bound() txn.Timestamp { return txn.Timestamp(r.bound.Load()) }
 
-// RefreshBound returns a bound that is at or above every timestamp issued before the call. It asks the coordinator
-// in a request that is sent after the call and shared by all waiting callers. Errors are those of Timestamp.
+// RefreshBound returns a bound at or above every timestamp issued before the call. Concurrent callers share one
+// request, which is sent after their calls. Errors are those of Timestamp.
 func (r *Router) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 	answer, _, err := r.bounds.ask(ctx, 1)
 	return txn.Timestamp(answer), err
@@ -456,7 +458,7 @@ func (r *Router) ReportPrimary(ctx context.Context, primary Primary, members []M
 	return err
 }
 
-// Env returns what Options.Env says.
+// Env returns Options.Env.
 func (r *Router) Env() env.Env { return r.env }
 
 // Closed reports whether the Router is closed.
@@ -465,9 +467,9 @@ func (r *Router) Closed() bool { return r.ctx.Err() != nil }
 // Done returns a channel that is closed when the Router is closed.
 func (r *Router) Done() <-chan struct{} { return r.ctx.Done() }
 
-// Close ends all waiting requests with ErrClosed; those that may have had an effect also with ErrOutcomeUnknown.
-// When Close returns, done has been called for every Send that has returned. Close must not be called from a done
-// function. Closing twice is harmless.
+// Close fails all pending requests with ErrClosed, and also with ErrOutcomeUnknown if they may have had an effect. When
+// it returns, done has been called for every Send that has returned. Close is idempotent, and must not be called from a
+// done function.
 func (r *Router) Close() error {
 	r.mu.Lock()
 	r.closed = true
@@ -483,7 +485,7 @@ func (r *Router) Close() error {
 	return nil
 }
 
-// endRequests ends every request that a caller waits for. The caller holds the lock.
+// failPending fails every request that a caller waits for. The caller holds the lock.
 func (r *Router) endRequests(err error) {
 	for _, q := range slices.Clone(r.table) {
 		if q.done != nil {

@@ -12,33 +12,33 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// errWaiting is the error of a caller that stops waiting for an answer.
+// errWaiting is the error of a caller that stops waiting for a response.
 var errWaiting = errors.New("route: no answer yet")
 
-// shared lets concurrent callers with the same question to the coordinator share one request. There is one request at a
-// time. A caller always joins the next one, because the answer must be from after the call.
+// batcher combines concurrent calls into one request to the coordinator, with one request in flight at a time.
+// Invariant: a caller joins the next request, never the one in flight, because the result must be from after its call.
 type shared struct {
 	router *Router
-	// request makes the message for a number of callers. read checks the answer and returns the number in it.
+	// request builds the message for a batch. parse validates the response and returns its value.
 	request func(callers int) *pb.Request
 	read    func(response *pb.Response, callers int) (uint64, error)
 
 	mu   sync.Mutex
 	next *round
-	sent *Sent // the request under way, or nil
+	sent *Sent // the request in flight, or nil
 }
 
-// round is one shared request and its answer.
+// batch is one request and its result.
 type round struct {
-	callers int           // or how many numbers they want
-	ready   chan struct{} // closed when answer and err are set
+	callers int // the number of values requested
+	ready   chan struct{} // closed when result and err are set
 	answer  uint64
 	err     error
-	taken   int // of those numbers
+	taken   int // the number of values handed out
 }
 
-// ask returns the answer to a request that is sent after the call, and the first of count places that are unique among the callers
-// that share it.
+// do returns the result of a request that is sent after the call, and the first of count offsets that are unique within
+// its batch.
 func (s *shared) ask(ctx context.Context, count int) (answer uint64, place int, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return 0, 0, err
@@ -50,7 +50,7 @@ func (s *shared) ask(ctx context.Context, count int) (answer uint64, place int, 
 	return s.take(ctx, mine, count)
 }
 
-// take waits for the answer to a round that the caller has joined.
+// wait waits for the result of a batch that the caller has joined.
 func (s *shared) take(ctx context.Context, mine *round, count int) (answer uint64, place int, err error) {
 	env.Receive(ctx, s.router.env, mine.ready)
 	s.mu.Lock()
@@ -65,15 +65,15 @@ func (s *shared) take(ctx context.Context, mine *round, count int) (answer uint6
 	return 0, 0, fmt.Errorf("%w: %w", context.Cause(ctx), s.sent.trouble())
 }
 
-// leave is called for a caller that does not want the answer any more. If the request was sent, it has simply asked for too many
-// numbers. The caller holds the lock.
+// leave removes a caller from a batch that has not been sent. A sent batch just has unused values. The caller holds the
+// lock.
 func (s *shared) leave(mine *round, count int) {
 	if s.next == mine {
 		mine.callers -= count
 	}
 }
 
-// join adds a caller that wants count numbers to the next request.
+// join adds a caller that needs count values to the next batch.
 func (s *shared) join(count int) (*round, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,8 +88,8 @@ func (s *shared) join(count int) (*round, error) {
 	return mine, nil
 }
 
-// send sends the next request. It may be repeated, because another copy is as good as the first; the result of a lost
-// copy is not used. The caller holds the lock.
+// send sends the next batch. Retries are safe, because the result of a lost attempt is never used. The caller holds the
+// lock.
 func (s *shared) send() {
 	mine, callers := s.next, s.next.callers
 	s.next = &round{ready: make(chan struct{})}
@@ -107,7 +107,7 @@ func (s *shared) send() {
 	s.sent = &sent
 }
 
-// newStamps shares requests for timestamps, one for each caller. Each answer must be higher than the last.
+// newTimestampBatcher batches timestamp requests, and checks that the timestamps increase.
 func newStamps(r *Router) *shared {
 	var highest uint64
 	var asked time.Time
@@ -131,7 +131,7 @@ func newStamps(r *Router) *shared {
 	}}
 }
 
-// newBounds shares requests for the bound.
+// newBoundBatcher batches requests for the bound.
 func newBounds(r *Router) *shared {
 	return &shared{router: r, next: &round{ready: make(chan struct{})}, request: func(int) *pb.Request {
 		return &pb.Request{Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}}
@@ -144,7 +144,7 @@ func newBounds(r *Router) *shared {
 	}}
 }
 
-// malformed returns the error for an invalid answer.
+// malformed returns the error for an invalid response.
 func malformed(format string, arguments ...any) error {
 	return &Error{Code: pb.Code_CODE_INTERNAL, Message: fmt.Sprintf(format, arguments...)}
 }

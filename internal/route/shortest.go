@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// shortestWindow is how long a time counts for Shortest, and at most twice that.
+// minRTTWindow is how long a sample counts at least; it counts for at most twice as long.
 const shortestWindow = time.Minute
 
-// Shortest is the shortest of some times that were measured lately. It shows how far something is: most answers take longer, because one
-// of the two is busy. The zero value is ready. It is safe for concurrent use.
+// MinRTT is a windowed minimum of round-trip times. It estimates network distance, since most samples also include
+// queueing. The zero value is ready, and it is safe for concurrent use.
 type Shortest struct {
 	mu            sync.Mutex
 	since         time.Time
-	last, present time.Duration // of the last window and of the present one; 0: there was none
+	last, present time.Duration // the minimum of each window, or 0
 }
 
-// Add adds a time that was measured just now.
+// Add adds a sample.
 func (s *Shortest) Add(now time.Time, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -26,7 +26,7 @@ func (s *Shortest) Add(now time.Time, took time.Duration) {
 	}
 }
 
-// At returns the shortest time, or 0 if there was none lately.
+// At returns the recent minimum, or 0 if there is no recent sample.
 func (s *Shortest) At(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -37,7 +37,7 @@ func (s *Shortest) At(now time.Time) time.Duration {
 	return min(s.last, s.present)
 }
 
-// move begins a new window when the present one is over. The caller holds the lock.
+// rotate starts a new window when the current one has ended. The caller holds the lock.
 func (s *Shortest) move(now time.Time) {
 	passed := now.Sub(s.since)
 	if passed < shortestWindow {

@@ -10,15 +10,14 @@ import (
 )
 
 const (
-	// tick is the resolution of deadlines and pauses.
+	// tick is the resolution of deadlines and backoffs.
 	tick = time.Millisecond
-	// nodesMax is the number of known nodes from which on those that are not in use are forgotten at once; otherwise
-	// they are after idleMax.
+	// nodesMax is the number of known nodes at which unused ones are evicted immediately, instead of after idleMax.
 	nodesMax = 4096
 	idleMax  = 10 * time.Second
 )
 
-// unlock releases the lock, and then tells the callers whose requests have ended. Nothing else calls done.
+// unlock releases the lock and then calls done for the completed requests. Nothing else calls done.
 func (r *Router) unlock() {
 	over := r.over
 	r.over = queue{}
@@ -35,10 +34,10 @@ func (r *Router) add(q *request, due int64) {
 	r.wakeAt(due)
 }
 
-// remove takes it out.
+// remove takes a request out of the table.
 func (r *Router) remove(q *request) { heap.Remove(&r.table, q.slot) }
 
-// lookAt sets when to look at a request again.
+// schedule sets when the timer next checks a request.
 func (r *Router) lookAt(q *request, due int64) {
 	if due = min(due, q.deadline); due != q.due {
 		q.due = due
@@ -59,7 +58,7 @@ func (r *Router) wakeAt(due int64) {
 	}
 }
 
-// lookAtAll looks at the requests that are due. It is the timer's function.
+// onTimer handles the requests that are due.
 func (r *Router) lookAtAll() {
 	r.looking.Lock()
 	defer r.looking.Unlock()
@@ -78,11 +77,11 @@ func (r *Router) lookAtAll() {
 	}
 }
 
-// look handles a request that is due.
+// handleDue handles one request that is due.
 func (r *Router) look(q *request, now int64) {
 	quiet := q.at != nil && silent(time.Duration(now-q.written), time.Duration(now-q.at.heard))
 	switch {
-	case q.done == nil: // its node has not answered it in time
+	case q.done == nil: // abandoned
 		due := stalledAt(q.written, q.at.heard, int64(r.options.StallTimeout))
 		if due <= now {
 			due = never
@@ -92,11 +91,11 @@ func (r *Router) look(q *request, now int64) {
 		}
 		r.lookAt(q, due)
 	case q.deadline <= now:
-		if q.at != nil && q.paced && !onlyAsks(q.body) { // a read may wait for a transaction while its group is as fast as ever
+		if q.at != nil && q.paced && !onlyAsks(q.body) { // a read may block on a transaction in a healthy group
 			q.group.pace.expired(q.asked, now, q.size)
 		}
 		r.happened(q, event{kind: expired, address: q.address(), err: ErrDeadline, written: q.at != nil, silent: quiet && !q.watch})
-	case q.at == nil && q.queue == nil: // its pause is over
+	case q.at == nil && q.queue == nil: // its backoff has ended
 		r.enqueue(q)
 	case q.at != nil && (now-q.written >= q.lasts || (quiet || q.watch) && q.at.address != q.group.choose()):
 		if q.group.mute != 0 && q.group.mute <= q.asked {
@@ -110,10 +109,10 @@ func (r *Router) look(q *request, now int64) {
 	}
 }
 
-// after returns the time after a while, which may be never.
+// after returns now plus a duration, saturating at never.
 func after(now, while int64) int64 { return now + min(while, never-now) }
 
-// note keeps the trouble with the node for which a request waits, if nothing else is known about the request.
+// noteNodeFailure attributes the node's last failure to a queued request that has no error of its own.
 func (q *request) note() {
 	if n := q.group.node; q.queue != nil && n != nil && q.last == nil {
 		q.last, q.lastAt = n.trouble.err, n.address
@@ -132,7 +131,7 @@ func (q *request) address() string {
 	}
 }
 
-// happened does what next decides about a request.
+// handleEvent carries out what retryState.next decides.
 func (r *Router) happened(q *request, e event) {
 	if r.passOn(q, e) {
 		return
@@ -166,14 +165,14 @@ func (r *Router) happened(q *request, e event) {
 	r.direct(g)
 }
 
-// finish ends a request.
+// finish completes a request.
 func (r *Router) finish(q *request) {
 	r.remove(q)
 	r.count(q, -1)
 	r.over.push(q)
 }
 
-// withdraw takes a request out of its queue or from its node, so that it pauses.
+// withdraw takes a request out of its queue or detaches it from its node.
 func (r *Router) withdraw(q *request) {
 	if q.queue != nil {
 		q.note()
@@ -185,7 +184,7 @@ func (r *Router) withdraw(q *request) {
 	}
 }
 
-// giveUp ends a request's time. It is not written any more.
+// expire sets a request's deadline to now, so that it is not written again.
 func (r *Router) giveUp(q *request) {
 	if q.slot < 0 {
 		return
@@ -197,7 +196,7 @@ func (r *Router) giveUp(q *request) {
 	r.lookAt(q, q.deadline)
 }
 
-// enqueue makes a request wait for the node that its group chooses.
+// enqueue queues a request for the node that its group chooses.
 func (r *Router) enqueue(q *request) {
 	g, now := q.group, r.now()
 	chosen := r.nodes[g.choose()]
@@ -230,8 +229,8 @@ func (r *Router) enqueue(q *request) {
 	r.direct(g)
 }
 
-// direct sends the waiting requests of a group to the node that it chooses, but not to one that could not be reached
-// a moment ago if there are others.
+// dispatch assigns a group's queued requests to its chosen node, skipping nodes that were recently unreachable if there
+// are others.
 func (r *Router) direct(g *group) {
 	if !g.waits() || r.closed {
 		return
@@ -269,7 +268,8 @@ func (r *Router) nodeAt(address string) *node {
 	return n
 }
 
-// tidy forgets nodes that no group chooses, that have no unanswered requests, and that have been idle for a while.
+// evictNodes drops the nodes that no group chooses, that have no requests in flight, and that have been idle for a
+// while.
 func (r *Router) tidy(idle time.Duration) {
 	chosen := map[string]bool{}
 	for _, g := range r.groups {
@@ -287,8 +287,8 @@ func (r *Router) tidy(idle time.Duration) {
 	}
 }
 
-// renew lets requests go on when their group has a new primary or other members. A former primary may hang, and would
-// not answer before their deadlines. If it is alive, it gets a moment to answer first.
+// resume retries a group's requests after its primary or members have changed. A former primary may hang until their
+// deadlines, so requests in flight there get only a short grace period.
 func (r *Router) renew(g *group) {
 	for _, q := range slices.Clone(r.table) {
 		switch {
@@ -302,7 +302,7 @@ func (r *Router) renew(g *group) {
 	r.direct(g)
 }
 
-// raise updates the bound if the new one is larger.
+// raiseBound updates the bound if the new one is higher.
 func (r *Router) raise(bound txn.Timestamp) {
 	for {
 		old := r.bound.Load()

@@ -5,31 +5,31 @@ import (
 	"time"
 )
 
-// alonePause is how long a watch listens to a replica that knows no primary before it tries another one.
+// noPrimaryTimeout is how long a mapWatcher stays with a replica that knows no primary.
 const alonePause = 5 * time.Second
 
-// preferPause is how long a watch keeps its replica after the coordinator's primary could not be reached.
+// primaryRetryDelay is how long a mapWatcher stays with its replica after the coordinator's primary was unreachable.
 const preferPause = 2 * time.Second
 
-// watch chooses the coordinator replica to listen to: the primary, because shards report to it, or any replica that
-// answers. It does no I/O and has no clock; the origin of now is arbitrary.
+// mapWatcher chooses the coordinator replica to subscribe to: the primary, because shards report to it, or else any
+// replica that responds. It has no I/O or clock; the origin of now is arbitrary.
 type watch struct {
 	addresses []string
 	cursor    int
 	// primary is the last reported primary; notBefore is when it may be tried again.
 	primary   string
 	notBefore time.Duration
-	// alone is since when no replica has named a primary, if that is the case.
+	// noPrimarySince is since when no replica has named a primary, if noPrimary is set.
 	alone   time.Duration
 	isAlone bool
 	// failures counts consecutive streams without any update, and moves those that only named another primary.
 	failures, moves int
-	// names: the cluster places objects by their names, and only sends its map to those who say that they know this.
+	// placement is set if the cluster uses range placement, and so requires clients to declare support for it.
 	names    bool
 	takeover takeover
 }
 
-// next returns the address to listen to.
+// next returns the address to subscribe to.
 func (w *watch) next(now time.Duration) string {
 	if w.primary != "" && now >= w.notBefore {
 		return w.primary
@@ -37,7 +37,7 @@ func (w *watch) next(now time.Duration) string {
 	return w.addresses[w.cursor%len(w.addresses)]
 }
 
-// know replaces the addresses by those in the map, followed by the configured ones.
+// setAddresses replaces the addresses by those in the map, followed by the configured ones.
 func (w *watch) know(members, configured []string) {
 	addresses := slices.Clone(members)
 	for _, address := range configured {
@@ -80,7 +80,7 @@ func (w *watch) heard(from, primary string, member bool, now time.Duration) bool
 	return now >= w.notBefore
 }
 
-// ended records that a stream has ended, for any reason, and returns how long to pause.
+// ended records the end of a stream, and returns the backoff before the next.
 func (w *watch) ended(address string, moved bool, now time.Duration, pause backoff, random uint64) time.Duration {
 	if moved {
 		// During a view change, two replicas may name each other.
@@ -100,8 +100,8 @@ func (w *watch) ended(address string, moved bool, now time.Duration, pause backo
 	return pause.pause(w.failures-2, random)
 }
 
-// tooLongAlone reports whether to leave a replica that knows no primary. It may be cut off from its group, or may
-// have been removed from it without knowing.
+// noPrimaryExpired reports whether to leave a replica that knows no primary. It may be partitioned from its group, or
+// have been removed without knowing.
 func (w *watch) tooLongAlone(from string, now time.Duration) bool {
 	if !w.isAlone {
 		w.isAlone, w.alone = true, now
@@ -117,7 +117,7 @@ func (w *watch) tooLongAlone(from string, now time.Duration) bool {
 	return true
 }
 
-// pass moves on to the next address, if the given address is the current one.
+// skip advances to the next address, if the given one is current.
 func (w *watch) pass(address string) {
 	if w.addresses[w.cursor%len(w.addresses)] == address {
 		w.cursor = (w.cursor + 1) % len(w.addresses)
