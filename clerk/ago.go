@@ -11,10 +11,10 @@ import (
 )
 
 // timestampResolution bounds the error of a duration that is computed from two timestamps, which count milliseconds.
-const stampError = 2 * time.Millisecond
+const timestampResolution = 2 * time.Millisecond
 
 // staleTimestampTimeout is how long ViewAgo waits for the coordinator before it estimates the timestamp.
-const agoPatience = 500 * time.Millisecond
+const staleTimestampTimeout = 500 * time.Millisecond
 
 // ViewAgo is View with bounded staleness: the snapshot contains every commit that was acknowledged at least age before
 // the call. Reads go to the nearest replica of each shard. No request to the coordinator is needed if the clerk has
@@ -36,7 +36,7 @@ func (c *Clerk) ViewAgo(ctx context.Context, age time.Duration, read func(*Snaps
 		return c.View(ctx, read)
 	}
 	began := c.env.Now()
-	timestamp, estimated, err := c.ago(ctx, age)
+	timestamp, estimated, err := c.staleTimestamp(ctx, age)
 	if err != nil {
 		return err
 	}
@@ -46,22 +46,22 @@ func (c *Clerk) ViewAgo(ctx context.Context, age time.Duration, read func(*Snaps
 // staleTimestamp returns the timestamp of age ago, computed from the clerk's last timestamp and the local time since.
 // It is never above that last timestamp, so it has been issued. If the coordinator does not respond, the timestamp is
 // estimated.
-func (c *Clerk) ago(ctx context.Context, age time.Duration) (timestamp txn.Timestamp, estimated bool, err error) {
+func (c *Clerk) staleTimestamp(ctx context.Context, age time.Duration) (timestamp txn.Timestamp, estimated bool, err error) {
 	if c.closed.Load() {
 		return 0, false, ErrClosed
 	}
 	last, since := c.router.LastTimestamp()
 	switch {
 	case last == 0 || since > age:
-		estimate := c.router.EstimateTimestamp(c.env.Now().Add(stampError - age))
-		if estimate != 0 && c.router.Away(route.CoordinatorGroup) {
-			c.router.AskTimestamp().Leave() // detects when the coordinator is back
+		estimate := c.router.EstimateTimestamp(c.env.Now().Add(timestampResolution - age))
+		if estimate != 0 && c.router.Unreachable(route.CoordinatorGroup) {
+			c.router.PrefetchTimestamp().Discard() // detects when the coordinator is back
 			return estimate, true, nil
 		}
 		limited := ctx
 		if estimate != 0 {
 			var cancel context.CancelFunc
-			limited, cancel = env.WithTimeout(ctx, c.env, agoPatience)
+			limited, cancel = env.WithTimeout(ctx, c.env, staleTimestampTimeout)
 			defer cancel()
 		}
 		if last, err = c.timestamp(limited); err != nil && limited.Err() != nil && ctx.Err() == nil {
@@ -71,7 +71,7 @@ func (c *Clerk) ago(ctx context.Context, age time.Duration) (timestamp txn.Times
 		}
 		since = 0
 	case since > age/2:
-		c.router.AskTimestamp().Leave() // for the next call
+		c.router.PrefetchTimestamp().Discard() // for the next call
 	}
-	return max(last.Before(uint64(max(age-since-stampError, 0).Milliseconds())), 1), false, nil
+	return max(last.Before(uint64(max(age-since-timestampResolution, 0).Milliseconds())), 1), false, nil
 }

@@ -37,7 +37,7 @@ func (s *store) costs(do func()) int {
 }
 
 // forget lets the cache forget that an object has changed often.
-func (c *cache) forget(oid string) { c.old.place(oid).Store(0) }
+func (c *cache) forget(oid string) { c.staleness.slot(oid).Store(0) }
 
 // copies copies a value. It returns what each run of the function has read.
 func copies(t *testing.T, c *Clerk, from, to string) (seen []string) {
@@ -154,7 +154,7 @@ func TestCacheOfWhatChangesAllTheTime(t *testing.T) {
 		}
 		require.Greater(t, runs, 200)
 		require.Less(t, runs, 250)
-		for tries := 0; c.cache.old.place("a").Load() > 0; tries++ {
+		for tries := 0; c.cache.staleness.slot("a").Load() > 0; tries++ {
 			require.Less(t, tries, 100_000)
 			copies(t, c, "a", "b")
 		}
@@ -188,7 +188,7 @@ func TestCacheAfterAnUnknownOutcome(t *testing.T) {
 		s, c := startCached(t)
 		s.overtake("a", "1")
 		copies(t, c, "a", "b")
-		require.Len(t, c.cache.objects, 2)
+		require.Len(t, c.cache.entries, 2)
 		s.shard = nil // it does not answer
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -197,7 +197,7 @@ func TestCacheAfterAnUnknownOutcome(t *testing.T) {
 			return errors.Join(err, tx.Put("b", nil))
 		})
 		require.ErrorIs(t, err, ErrOutcomeUnknown)
-		require.Empty(t, c.cache.objects)
+		require.Empty(t, c.cache.entries)
 		require.Zero(t, c.cache.bytes)
 	})
 }
@@ -209,7 +209,7 @@ func TestCacheOfWhatKeepsItsExpiry(t *testing.T) {
 		s.objects["a"] = stored{value: []byte("1"), version: 1, expires: 5000}
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error { return errors.Join(tx.Add("a", 1), tx.Max("a", 7), tx.Put("b", nil)) }))
 		require.Equal(t, 5*time.Second, s.lasting("a"))
-		require.Len(t, c.cache.objects, 1)
+		require.Len(t, c.cache.entries, 1)
 	})
 }
 
@@ -223,13 +223,13 @@ func TestWhatIsNotKept(t *testing.T) {
 	unprinted, expiring := valueFor("a", 1), valueFor("a", 1)
 	unprinted.entry.Printed, expiring.expires = false, 5
 	for name, bring := range map[string]func(*cache){
-		"a value that expires":  func(c *cache) { c.found(expiring) },
-		"one without a print":   func(c *cache) { c.found(unprinted) },
-		"one that is too large": func(c *cache) { c.found(valueFor("a", most)) },
-		"a put that expires":    func(c *cache) { c.wrote(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Lasts: 1}}) },
-		"a put too large":       func(c *cache) { c.wrote(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Value: make([]byte, most)}}) },
-		"a delete":              func(c *cache) { c.wrote(5, []txn.WriteEntry{{OID: "a", Kind: txn.Delete}}) },
-		"a change":              func(c *cache) { c.wrote(5, []txn.WriteEntry{{OID: "a", Kind: txn.Add, Value: []byte("1")}}) },
+		"a value that expires":  func(c *cache) { c.addRead(expiring) },
+		"one without a print":   func(c *cache) { c.addRead(unprinted) },
+		"one that is too large": func(c *cache) { c.addRead(valueFor("a", most)) },
+		"a put that expires":    func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Lasts: 1}}) },
+		"a put too large":       func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Put, Value: make([]byte, most)}}) },
+		"a delete":              func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Delete}}) },
+		"a change":              func(c *cache) { c.addWrites(5, []txn.WriteEntry{{OID: "a", Kind: txn.Add, Value: []byte("1")}}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCache(most)
@@ -244,18 +244,18 @@ func TestWhatIsNotKept(t *testing.T) {
 
 // TestCacheIsBounded: what was not used for the longest time goes first.
 func TestCacheIsBounded(t *testing.T) {
-	c := newCache(3 * (cachedBytes + 101))
+	c := newCache(3 * (cacheEntryOverhead + 101))
 	for _, oid := range []string{"a", "b", "c"} {
 		c.put(valueFor(oid, 100))
 	}
 	_, found := c.get("a", env.Machine())
 	require.True(t, found)
 	c.put(valueFor("d", 50))
-	require.Len(t, c.objects, 3)
+	require.Len(t, c.entries, 3)
 	_, found = c.get("b", env.Machine())
 	require.False(t, found)
 	c.put(valueFor("d", 101))
-	require.Len(t, c.objects, 2)
+	require.Len(t, c.entries, 2)
 	_, found = c.get("c", env.Machine())
 	require.False(t, found)
 
@@ -281,8 +281,8 @@ func TestCacheIsBounded(t *testing.T) {
 		bytes += element.Value.(*readValue).cachedBytes()
 	}
 	require.Equal(t, bytes, c.bytes)
-	require.LessOrEqual(t, bytes, c.most)
-	require.Len(t, c.objects, c.list.Len())
+	require.LessOrEqual(t, bytes, c.capacity)
+	require.Len(t, c.entries, c.list.Len())
 }
 
 // TestCachedBytesAreThoseOfTheHeap: names and values that are parts of something larger do not keep it in memory.
@@ -298,7 +298,7 @@ func TestCachedBytesAreThoseOfTheHeap(t *testing.T) {
 	c := newCache(10 << 20)
 	for i := range 100_000 {
 		large := fmt.Sprintf("object-%08d %s", i, strings.Repeat("x", 500))
-		c.wrote(txn.Timestamp(i), []txn.WriteEntry{{OID: large[:15], Kind: txn.Put, Value: []byte(large)[:64]}})
+		c.addWrites(txn.Timestamp(i), []txn.WriteEntry{{OID: large[:15], Kind: txn.Put, Value: []byte(large)[:64]}})
 	}
 	counted, with := c.bytes, heap()
 	runtime.KeepAlive(c)

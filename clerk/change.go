@@ -84,7 +84,7 @@ func (t *Txn) PutUntil(oid string, value []byte, expires txn.Timestamp) error {
 	}
 	defer t.leave()
 	if expires == 0 {
-		return t.refuse(fmt.Errorf("%w: %.100q would last until timestamp 0", ErrExpiry, oid))
+		return t.poison(fmt.Errorf("%w: %.100q would last until timestamp 0", ErrExpiry, oid))
 	}
 	return t.add(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: value, Until: expires})
 }
@@ -95,7 +95,7 @@ func (t *Txn) writeFor(entry txn.WriteEntry, lasts time.Duration) error {
 	}
 	defer t.leave()
 	if lasts <= 0 {
-		return t.refuse(fmt.Errorf("%w: %.100q would last for %v, and it must be more than 0", ErrExpiry, entry.OID, lasts))
+		return t.poison(fmt.Errorf("%w: %.100q would last for %v, and it must be more than 0", ErrExpiry, entry.OID, lasts))
 	}
 	entry.Lasts = uint64((lasts-1)/time.Millisecond) + 1
 	return t.add(entry)
@@ -123,7 +123,7 @@ func (c *Clerk) PutFor(ctx context.Context, oid string, value []byte, lasts time
 
 // mergeWrites returns one write that is equivalent to two consecutive writes of a key, or the second if there is none.
 // A write always merges with a preceding put or delete, unless it cannot be applied; then the error is an *UnfitError.
-func join(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err error) {
+func mergeWrites(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err error) {
 	switch {
 	case second.Kind == txn.Put || second.Kind == txn.Delete:
 		return second, true, nil
@@ -152,47 +152,47 @@ func join(first, second txn.WriteEntry) (both txn.WriteEntry, joined bool, err e
 }
 
 // applyWrites returns the put or delete that results from applying a key's writes to its stored value.
-func made(below Value, first txn.WriteEntry, more []txn.WriteEntry) (txn.WriteEntry, error) {
+func applyWrites(below Value, first txn.WriteEntry, more []txn.WriteEntry) (txn.WriteEntry, error) {
 	start := txn.WriteEntry{OID: first.OID, Kind: txn.Delete}
 	if below.Present {
 		start.Kind, start.Value = txn.Put, below.Bytes
 	}
-	result, _, err := join(start, first)
+	result, _, err := mergeWrites(start, first)
 	for i := 0; i < len(more) && err == nil; i++ {
-		result, _, err = join(result, more[i])
+		result, _, err = mergeWrites(result, more[i])
 	}
 	return result, err
 }
 
 // resolveLaterWrites reads the keys whose writes could not be merged, and replaces the writes by their result.
-func (t *Txn) settle(ctx context.Context) error {
-	if len(t.more) == 0 {
+func (t *Txn) resolveLaterWrites(ctx context.Context) error {
+	if len(t.laterWrites) == 0 {
 		return nil
 	}
-	oids := slices.Sorted(maps.Keys(t.more))
+	oids := slices.Sorted(maps.Keys(t.laterWrites))
 	missing := slices.DeleteFunc(slices.Clone(oids), func(oid string) bool { _, read := t.reads[oid]; return read })
-	if err := t.fetch(ctx, t.takeKnown(missing)); err != nil {
+	if err := t.fetch(ctx, t.readLocally(missing)); err != nil {
 		return err
 	}
 	for _, oid := range oids {
 		read := t.reads[oid]
-		write, err := made(Value{Present: read.present, Bytes: read.value}, t.writes[oid], t.more[oid])
+		write, err := applyWrites(Value{Present: read.present, Bytes: read.value}, t.writes[oid], t.laterWrites[oid])
 		if err != nil {
-			return t.sure(ctx, err)
+			return t.validatedError(ctx, err)
 		}
 		write.Until = read.expires // atomic operations keep the expiry
 		t.writes[oid] = write
 	}
-	t.more = nil
+	t.laterWrites = nil
 	return nil
 }
 
 // validatedError returns an error that depends on the transaction's reads if they were valid, and otherwise the
 // conflict.
-func (t *Txn) sure(ctx context.Context, failure error) error {
-	if _, err := t.recheck(ctx); err != nil {
-		if conflict, other := conflictIn(err); conflict == nil {
-			return unconfirmed(failure, other)
+func (t *Txn) validatedError(ctx context.Context, failure error) error {
+	if _, err := t.commitReads(ctx); err != nil {
+		if conflict, other := splitConflict(err); conflict == nil {
+			return unvalidatedError(failure, other)
 		}
 		return err
 	}

@@ -19,20 +19,20 @@ import (
 
 // Clerk is a client of one cluster. Create it with Dial and release it with Close.
 type Clerk struct {
-	options Options
-	router  *route.Router
-	env     env.Env
+	options             Options
+	router              *route.Router
+	env                 env.Env
 	ofCommit, ofOutcome omit.Set
 	id                  txn.ClerkID
 	sequence, claims    atomic.Uint64
-	room                *room
-	endings             *endings
-	contended           contended
+	limiter             *admissionLimiter
+	ends                *endBatcher
+	contention          contentionLevels
 	cache               *cache
 	slow                lograte.Limiter
 	upgraded            sync.Map // shards known to support scans; see checkFeatures
-	ways                sync.Map // *commitLatency by shard
-	earlier             earlierStamps
+	latencies           sync.Map // *commitLatency by shard
+	placeholders        placeholderRefresher
 	watches             watchCounts
 	closed              atomic.Bool
 }
@@ -50,7 +50,7 @@ func Dial(ctx context.Context, options Options) (*Clerk, error) {
 		return nil, err
 	}
 	options.setDefaults()
-	if err := options.secure(); err != nil {
+	if err := options.loadIdentity(); err != nil {
 		return nil, err
 	}
 	router, err := route.Open(ctx, route.Options{
@@ -58,7 +58,7 @@ func Dial(ctx context.Context, options Options) (*Clerk, error) {
 		RefusedTimeout: options.RefusedTimeout,
 	})
 	if refusal := (*route.Error)(nil); errors.As(err, &refusal) && refusal.Code == pb.Code_CODE_DENIED {
-		return nil, denied(refusal)
+		return nil, deniedError(refusal)
 	}
 	if errors.Is(err, route.ErrNoCoordinator) {
 		return nil, fmt.Errorf("%w: %w: %w", ErrUnavailable, ErrNoCoordinator, err)
@@ -74,8 +74,8 @@ func Dial(ctx context.Context, options Options) (*Clerk, error) {
 func Over(router *route.Router, options Options, ofCommit, ofOutcome omit.Set) *Clerk {
 	options.setDefaults()
 	c := &Clerk{
-		options: options, router: router, env: router.Env(), ofCommit: ofCommit, ofOutcome: ofOutcome, room: newRoom(options.BackgroundMax, router),
-		endings: newEndings(router), id: env.ID(router.Env()), cache: newCache(options.CacheBytes), // the id must be unique
+		options: options, router: router, env: router.Env(), ofCommit: ofCommit, ofOutcome: ofOutcome, limiter: newAdmissionLimiter(options.BackgroundMax, router),
+		ends: newEndBatcher(router), id: env.ID(router.Env()), cache: newCache(options.CacheBytes), // the id must be unique
 	}
 	if user := options.user(); user != "" {
 		mark := grants.Owner(user) // a user may commit or abort only transactions whose id has this prefix
@@ -89,15 +89,15 @@ func Over(router *route.Router, options Options, ofCommit, ofOutcome omit.Set) *
 // then closes all connections. Shards resolve the remaining transactions themselves. Close is idempotent.
 func (c *Clerk) Close() error {
 	c.closed.Store(true)
-	c.room.close()
+	c.limiter.close()
 	if !c.router.Closed() {
 		ctx, cancel := env.WithTimeout(context.Background(), c.env, c.options.DrainTimeout)
 		defer cancel()
-		env.Receive(ctx, c.env, c.room.idle)
-		c.endings.flush(ctx)
+		env.Receive(ctx, c.env, c.limiter.idle)
+		c.ends.flush(ctx)
 	}
 	err := c.router.Close()
-	c.room.wake()
+	c.limiter.wake()
 	return err
 }
 
@@ -121,7 +121,7 @@ func (c *Clerk) timestamp(ctx context.Context) (txn.Timestamp, error) {
 }
 
 // afterDelay calls a function after a delay, unless the clerk has been closed. The shards then finish the transaction.
-func (c *Clerk) after(millis uint32, do func()) {
+func (c *Clerk) afterDelay(millis uint32, do func()) {
 	c.env.AfterFunc(time.Duration(millis)*time.Millisecond, func() {
 		if !c.router.Closed() {
 			do()
@@ -130,7 +130,7 @@ func (c *Clerk) after(millis uint32, do func()) {
 }
 
 // backoff sleeps for a random time up to limit. It returns the context's cause if the context ends first.
-func (c *Clerk) pause(ctx context.Context, most time.Duration) error {
+func (c *Clerk) backoff(ctx context.Context, most time.Duration) error {
 	return env.Sleep(ctx, c.env, time.Duration(c.env.Uint64()%uint64(most))+1)
 }
 
@@ -139,16 +139,16 @@ func (c *Clerk) unavailable(ctx context.Context, err error) error {
 		return ErrClosed
 	}
 	if errors.Is(err, route.ErrDenied) { // the coordinator did respond
-		return c.refused(err)
+		return c.clientError(err)
 	}
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
-		return fmt.Errorf("%w: %w (last: %w)", ErrUnavailable, cause, crowded(err))
+		return fmt.Errorf("%w: %w (last: %w)", ErrUnavailable, cause, wrapOverload(err))
 	}
-	return fmt.Errorf("%w: %w", ErrUnavailable, crowded(err))
+	return fmt.Errorf("%w: %w", ErrUnavailable, wrapOverload(err))
 }
 
 // wrapOverload adds ErrOverloaded to an overload error of the router.
-func crowded(err error) error {
+func wrapOverload(err error) error {
 	if errors.Is(err, route.ErrOverloaded) {
 		return fmt.Errorf("%w: %w", ErrOverloaded, err)
 	}
@@ -157,15 +157,15 @@ func crowded(err error) error {
 
 // wrapCommitError is wrapOverload for a request of a commit. If the request reached no primary, the error also matches
 // ErrUnavailable.
-func named(err error) error {
-	if route.Certain(err) && unserved(err) {
-		return fmt.Errorf("%w: %w", ErrUnavailable, crowded(err))
+func wrapCommitError(err error) error {
+	if route.Certain(err) && reachedNoPrimary(err) {
+		return fmt.Errorf("%w: %w", ErrUnavailable, wrapOverload(err))
 	}
-	return crowded(err)
+	return wrapOverload(err)
 }
 
 // reachedNoPrimary reports whether a request failed because no primary accepted it.
-func unserved(err error) bool {
+func reachedNoPrimary(err error) bool {
 	for _, reason := range []error{route.ErrNotConnected, route.ErrUnavailable, route.ErrNotPrimary, route.ErrDeadline} {
 		if errors.Is(err, reason) {
 			return true
@@ -175,18 +175,18 @@ func unserved(err error) bool {
 }
 
 // readPart is the request and response of one read at one shard.
-type part struct {
+type readPart struct {
 	shard    txn.ShardID
 	oids     []string
 	sent     route.Sent
 	response *pb.Response
 	err      error
-	answered time.Time
+	received time.Time
 }
 
 // readAll sends a read to all shards of the keys in parallel and passes each response to handle, on the caller's
 // goroutine. After a failover or a change of the map it retries until ctx ends.
-func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]string) *pb.Request, take func(*part) error) error {
+func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]string) *pb.Request, take func(*readPart) error) error {
 	pause := c.options.BackoffMin
 	for len(oids) > 0 {
 		if c.closed.Load() {
@@ -194,20 +194,20 @@ func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]strin
 		}
 		var again []string
 		var reason error
-		for _, p := range c.askAll(ctx, c.split(oids), request) {
+		for _, p := range c.sendAll(ctx, c.split(oids), request) {
 			switch {
 			case p.err == nil:
 				if err := take(p); err != nil {
 					return err
 				}
-			case askAgain(p.err):
+			case retryable(p.err):
 				again, reason = append(again, p.oids...), p.err
 			default:
-				return c.refused(p.err)
+				return c.clientError(p.err)
 			}
 		}
 		if oids = again; len(oids) > 0 {
-			if err := c.pause(ctx, pause); err != nil {
+			if err := c.backoff(ctx, pause); err != nil {
 				return c.unavailable(ctx, reason)
 			}
 			pause = min(2*pause, c.options.BackoffMax)
@@ -216,14 +216,14 @@ func (c *Clerk) readAll(ctx context.Context, oids []string, request func([]strin
 	return nil
 }
 
-func (c *Clerk) split(oids []string) []*part {
+func (c *Clerk) split(oids []string) []*readPart {
 	current := c.router.Map()
-	var parts []*part
-	byShard := map[txn.ShardID]*part{}
+	var parts []*readPart
+	byShard := map[txn.ShardID]*readPart{}
 	for _, oid := range oids {
 		shard := current.Locate(oid)
 		if byShard[shard] == nil {
-			byShard[shard] = &part{shard: shard}
+			byShard[shard] = &readPart{shard: shard}
 			parts = append(parts, byShard[shard])
 		}
 		byShard[shard].oids = append(byShard[shard].oids, oid)
@@ -232,7 +232,7 @@ func (c *Clerk) split(oids []string) []*part {
 }
 
 // sendAll sends all parts and waits for their responses until ctx ends.
-func (c *Clerk) askAll(ctx context.Context, parts []*part, request func([]string) *pb.Request) []*part {
+func (c *Clerk) sendAll(ctx context.Context, parts []*readPart, request func([]string) *pb.Request) []*readPart {
 	var missing atomic.Int64
 	missing.Store(int64(len(parts)))
 	answered := make(chan struct{}, 1)
@@ -240,7 +240,7 @@ func (c *Clerk) askAll(ctx context.Context, parts []*part, request func([]string
 	for _, p := range parts {
 		p.sent = c.router.Send(route.Call{Group: uint32(p.shard), Request: request(p.oids), Deadline: deadline, Resend: true, Paced: true},
 			func(response *pb.Response, err error) {
-				p.response, p.err, p.answered = response, err, c.env.Now()
+				p.response, p.err, p.received = response, err, c.env.Now()
 				if missing.Add(-1) == 0 { // wake the caller only once
 					answered <- struct{}{}
 				}
@@ -248,7 +248,7 @@ func (c *Clerk) askAll(ctx context.Context, parts []*part, request func([]string
 	}
 	if _, inTime := env.Receive(ctx, c.env, answered); !inTime {
 		for _, p := range parts {
-			p.sent.GiveUp()
+			p.sent.Cancel()
 		}
 		env.Receive(context.Background(), c.env, answered) // cancelled requests complete promptly
 	}
@@ -256,7 +256,7 @@ func (c *Clerk) askAll(ctx context.Context, parts []*part, request func([]string
 }
 
 // retryable reports whether a retry of a read may succeed, possibly at another server.
-func askAgain(err error) bool {
+func retryable(err error) bool {
 	if errors.Is(err, route.ErrClosed) || errors.Is(err, route.ErrFull) {
 		return false
 	}
@@ -274,7 +274,7 @@ func askAgain(err error) bool {
 }
 
 // deniedError converts a server error with CODE_DENIED.
-func denied(refusal *route.Error) error {
+func deniedError(refusal *route.Error) error {
 	if refusal.Unauthenticated {
 		return fmt.Errorf("%w: %s", ErrUnauthenticated, refusal.Message)
 	}
@@ -282,13 +282,13 @@ func denied(refusal *route.Error) error {
 }
 
 // clientError converts a non-retryable error of the router into an error of this package.
-func (c *Clerk) refused(err error) error {
+func (c *Clerk) clientError(err error) error {
 	var refusal *route.Error
 	switch {
 	case errors.Is(err, route.ErrClosed):
 		return ErrClosed
 	case !errors.As(err, &refusal), errors.Is(err, route.ErrFull):
-		return fmt.Errorf("%w: %w", ErrUnavailable, crowded(err))
+		return fmt.Errorf("%w: %w", ErrUnavailable, wrapOverload(err))
 	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD && refusal.LimitName != "":
 		return fmt.Errorf("%w: %w", ErrSnapshotTooOld, &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual})
 	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD: // older servers do not name the limit
@@ -296,7 +296,7 @@ func (c *Clerk) refused(err error) error {
 	case refusal.Code == pb.Code_CODE_LIMIT:
 		return &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual}
 	case refusal.Code == pb.Code_CODE_DENIED:
-		return denied(refusal)
+		return deniedError(refusal)
 	default:
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}

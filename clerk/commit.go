@@ -24,8 +24,8 @@ func (t *Txn) Commit(ctx context.Context) (txn.Timestamp, error) {
 	}
 	defer t.leave()
 	defer t.early.leave()
-	t.done, t.tried = true, true
-	t.viewed()
+	t.done, t.commitCalled = true, true
+	t.reportSnapshots()
 	t.committed, t.result = t.commit(ctx)
 	return t.committed, t.result
 }
@@ -38,24 +38,24 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 	if err != nil || len(all.reads)+len(all.writes)+len(all.conditions)+len(all.scans) == 0 {
 		return 0, err
 	}
-	defer t.course.spend(stageCommit, t.course.now())
-	d, outcome, err := t.decide(ctx, all)
+	defer t.trace.spend(stageCommit, t.trace.now())
+	d, outcome, err := t.runCommit(ctx, all)
 	if err != nil {
 		return 0, err
 	}
-	cause, last := d.why(ctx, outcome)
+	cause, last := d.failure(ctx, outcome)
 	hooks := t.clerk.options.Hooks
 	switch outcome.Kind {
 	case commit.Committed:
-		d.learn(outcome.Attempt)
+		d.recordLatency(outcome.Attempt)
 		writes := txn.WritesAt(all.writes, outcome.Attempt.TS)
-		t.clerk.cache.served(t.reads)
-		t.clerk.cache.wrote(outcome.Attempt.TS, writes)
+		t.clerk.cache.recordValid(t.reads)
+		t.clerk.cache.addWrites(outcome.Attempt.TS, writes)
 		if t.early.used {
-			t.clerk.contended.served(t.reads)
+			t.clerk.contention.lowerAll(t.reads)
 		}
 		if hooks.Committed != nil {
-			seen, ranges := t.scansSeen(t.seen(all.reads))
+			seen, ranges := t.scansForHooks(t.readsForHooks(all.reads))
 			hooks.Committed(Committed{
 				Attempt: outcome.Attempt, Reads: seen, Ranges: ranges, Conditions: all.conditions, Writes: writes,
 				Began: t.began, Answered: t.clerk.env.Now(),
@@ -63,18 +63,18 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		}
 		return outcome.Attempt.TS, nil
 	case commit.Aborted:
-		t.newest = t.knownAfter(d)
-		t.clerk.cache.refused(t.reads, outcome.Verdict)
+		t.newest = t.knownForRetry(d)
+		t.clerk.cache.recordStale(t.reads, outcome.Verdict)
 		if hooks.Aborted != nil {
 			hooks.Aborted(outcome.Verdict)
 		}
 		aborted := &AbortedError{Attempt: outcome.Attempt, Verdict: outcome.Verdict, Cause: cause, Last: last}
 		if reason := outcome.Verdict.Reason; cause == nil && (reason == txn.ConditionFailed || reason == txn.Unfit) {
-			return 0, t.explain(ctx, aborted)
+			return 0, t.diagnose(ctx, aborted)
 		}
 		return 0, aborted
 	default:
-		t.clerk.cache.doubt(all)
+		t.clerk.cache.dropAll(all)
 		return 0, &UnknownError{Attempt: outcome.Attempt, Cause: cause, Last: last}
 	}
 }
@@ -82,16 +82,16 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 // runCommit runs the commit protocol until it has an outcome. Only the first attempt of a transaction can use a
 // shard-assigned timestamp, so a commit that needs one later is aborted and restarted under a new id, with the same
 // reads and writes.
-func (t *Txn) decide(ctx context.Context, all content) (*committing, commit.Outcome, error) {
+func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.Outcome, error) {
 	t.dropUnusable()
 	for restarts := 0; ; restarts++ {
-		d, err := t.clerk.commit(ctx, t.claim, all)
+		d, err := t.clerk.startCommit(ctx, t.claim, all)
 		if err != nil {
 			return nil, commit.Outcome{}, err
 		}
 		d.restarts = restarts
 		outcome := d.wait(ctx, t)
-		t.course.tried(outcome, d.lastRefusal())
+		t.trace.recordCommit(outcome, d.lastRefusal())
 		if !d.restarting || outcome.Kind != commit.Aborted || !d.awaitAborts(ctx) {
 			return d, outcome, nil
 		}
@@ -100,7 +100,7 @@ func (t *Txn) decide(ctx context.Context, all content) (*committing, commit.Outc
 
 // startCommit starts the state machine of one transaction. The machine continues in the background after it has
 // produced the outcome.
-func (c *Clerk) commit(ctx context.Context, claim uint64, all content) (*committing, error) {
+func (c *Clerk) startCommit(ctx context.Context, claim uint64, all content) (*commitCall, error) {
 	current := c.router.Map()
 	parts := splitParts(current, all)
 	shards := make([]txn.ShardID, len(parts))
@@ -112,14 +112,14 @@ func (c *Clerk) commit(ctx context.Context, claim uint64, all content) (*committ
 	if err != nil {
 		return nil, err
 	}
-	stay, err := c.room.enter(ctx, shards)
+	stay, err := c.limiter.acquire(ctx, shards)
 	if err != nil {
 		if !errors.Is(err, ErrClosed) {
 			err = &AbortedError{Cause: err}
 		}
 		return nil, err
 	}
-	d := &committing{clerk: c, machine: machine, parts: parts, stay: stay, claim: claim}
+	d := &commitCall{clerk: c, machine: machine, parts: parts, permit: stay, claim: claim}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.perform(machine.Start())
@@ -139,7 +139,7 @@ func splitParts(current *route.Map, all content) []commit.Part {
 	for _, scan := range all.scans {
 		for _, shard := range scan.shards(current) {
 			part := at(shard)
-			part.Ranges = append(part.Ranges, txn.RangeEntry{Range: scan.covers, Print: scan.prints[shard], NamesOnly: scan.namesOnly})
+			part.Ranges = append(part.Ranges, txn.RangeEntry{Range: scan.covers, Print: scan.fingerprints[shard], NamesOnly: scan.namesOnly})
 		}
 	}
 	for _, condition := range all.conditions {
@@ -167,7 +167,7 @@ func splitParts(current *route.Map, all content) []commit.Part {
 
 // commitCall drives the state machine of one commit. It has no goroutine: whichever goroutine delivers an event steps
 // the machine.
-type committing struct {
+type commitCall struct {
 	clerk *Clerk
 	claim uint64
 	// restarts counts the earlier ids of this commit, and restarting is set when this one is aborted for a restart. See
@@ -177,34 +177,34 @@ type committing struct {
 	// latency belongs to the commit's shards. firstSent is the start of the first attempt, and lastSent that of the
 	// last attempt with a timestamp from the clerk. shardAssigned is set if the first attempt has a shard-assigned
 	// timestamp. See recordLatency.
-	ways        *ways
-	first, sent time.Time
-	undated     bool
+	latency             *commitLatency
+	firstSent, lastSent time.Time
+	shardAssigned       bool
 
-	mu         sync.Mutex // guards all that follows
-	machine    *commit.Machine
-	parts      []commit.Part
-	stay       *stay
-	wanted     bool // the caller must fetch a timestamp for the machine
-	newest     map[string]*readValue // see recordNewest
-	outcome    commit.Outcome // its Kind is 0 until the outcome is known
-	prepares   []prepare // in flight
-	hopeless   error // an error that every retry would get too
-	untimed    error // set if the context ended while fetching a timestamp
-	last       error                 // the error of the last request that got no verdict
-	refusal    *txn.Verdict // the last rejection of any attempt
-	prefetched bool // the current attempt's timestamp was issued before Commit was called
-	done       bool                  // the machine has nothing left to send
+	mu             sync.Mutex // guards all that follows
+	machine        *commit.Machine
+	parts          []commit.Part
+	permit         *permit
+	needsTimestamp bool                  // the caller must fetch a timestamp for the machine
+	newest         map[string]*readValue // see recordNewest
+	outcome        commit.Outcome        // its Kind is 0 until the outcome is known
+	prepares       []inFlightPrepare     // in flight
+	permanentErr   error                 // an error that every retry would get too
+	timestampErr   error                 // set if the context ended while fetching a timestamp
+	lastErr        error                 // the error of the last request that got no verdict
+	refusal        *txn.Verdict          // the last rejection of any attempt
+	prefetched     bool                  // the current attempt's timestamp was issued before Commit was called
+	done           bool                  // the machine has nothing left to send
 }
 
 // wait supplies the timestamps that the machine requests, within the caller's context, until there is an outcome.
-func (d *committing) wait(ctx context.Context, t *Txn) commit.Outcome {
+func (d *commitCall) wait(ctx context.Context, t *Txn) commit.Outcome {
 	for {
-		goesOn := d.stay.wait(ctx)
+		goesOn := d.permit.wait(ctx)
 		d.mu.Lock()
-		outcome, wanted := d.outcome, d.wanted
-		goesOn = goesOn && !errors.Is(d.hopeless, ErrWrongCluster) // no shard can report the outcome
-		d.wanted = false
+		outcome, wanted := d.outcome, d.needsTimestamp
+		goesOn = goesOn && !errors.Is(d.permanentErr, ErrWrongCluster) // no shard can report the outcome
+		d.needsTimestamp = false
 		d.mu.Unlock()
 		switch {
 		case outcome.Kind != 0:
@@ -218,7 +218,7 @@ func (d *committing) wait(ctx context.Context, t *Txn) commit.Outcome {
 }
 
 // fetch gets the timestamp that the machine asks for, or cancels. If the shards are to get one, it needs only an earlier one.
-func (d *committing) fetch(ctx context.Context, t *Txn) {
+func (d *commitCall) fetch(ctx context.Context, t *Txn) {
 	if d.restarting = d.needsShardTimestamp(); d.restarting {
 		d.cancel(nil, nil)
 		return
@@ -227,49 +227,49 @@ func (d *committing) fetch(ctx context.Context, t *Txn) {
 		d.post(commit.Timestamp{TS: earlier, Earlier: true})
 		return
 	}
-	began := t.course.now()
+	began := t.trace.now()
 	timestamp, prefetched, err := t.timestamp(ctx)
-	t.course.spend(stageTimestamp, began)
+	t.trace.spend(stageTimestamp, began)
 	switch {
-	case err == nil && d.restarts > 0 && d.sent.IsZero() && !d.undated: // the restart had no recent timestamp to send along
-		d.undated = true
+	case err == nil && d.restarts > 0 && d.lastSent.IsZero() && !d.shardAssigned: // the restart had no recent timestamp to send along
+		d.shardAssigned = true
 		d.post(commit.Timestamp{TS: timestamp, Earlier: true})
 	case err == nil:
-		d.sent = d.clerk.env.Now()
+		d.lastSent = d.clerk.env.Now()
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.prefetched = prefetched
 		d.step(commit.Timestamp{TS: timestamp})
 	case ctx.Err() == nil:
-		d.cancel(&d.hopeless, d.clerk.unavailable(ctx, err))
+		d.cancel(&d.permanentErr, d.clerk.unavailable(ctx, err))
 	default:
-		d.cancel(&d.untimed, err)
+		d.cancel(&d.timestampErr, err)
 	}
 }
 
 // cancel stores the reason and makes the machine report what is certain so far. It first withdraws the prepares that
 // have not been sent, so that an unreachable shard does not make the outcome unknown.
-func (d *committing) cancel(reason *error, err error) {
+func (d *commitCall) cancel(reason *error, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if reason != nil {
 		*reason = err
 	}
 	for _, p := range slices.Clone(d.prepares) {
-		if err := p.sent.Recall(); err != nil {
-			d.ended(p.send, nil, err)
+		if err := p.sent.Withdraw(); err != nil {
+			d.handleResponse(p.send, nil, err)
 		}
 	}
 	d.step(commit.Cancelled{})
 }
 
-func (d *committing) post(event commit.Event) {
+func (d *commitCall) post(event commit.Event) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.step(event)
 }
 
-func (d *committing) lastRefusal() *txn.Verdict {
+func (d *commitCall) lastRefusal() *txn.Verdict {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.refusal
@@ -277,23 +277,23 @@ func (d *committing) lastRefusal() *txn.Verdict {
 
 // failure returns why a transaction that did not commit is not retried, and the error of the last request that got no
 // verdict. Both are nil for a plain conflict.
-func (d *committing) why(ctx context.Context, outcome commit.Outcome) (cause, last error) {
+func (d *commitCall) failure(ctx context.Context, outcome commit.Outcome) (cause, last error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if outcome.Verdict.Reason == txn.ReasonNone { // otherwise the verdict is more specific
-		last = d.last
+		last = d.lastErr
 	}
 	switch {
 	case outcome.Kind == commit.Committed || outcome.Kind == commit.Aborted && outcome.Rerun:
 		return nil, last
 	case outcome.Forgotten:
 		return ErrOutcomeForgotten, last
-	case d.hopeless != nil && outcome.Kind == commit.Aborted:
-		return d.hopeless, last
-	case errors.Is(d.hopeless, ErrWrongCluster):
+	case d.permanentErr != nil && outcome.Kind == commit.Aborted:
+		return d.permanentErr, last
+	case errors.Is(d.permanentErr, ErrWrongCluster):
 		return ErrWrongCluster, last
-	case d.untimed != nil:
-		return d.untimed, last
+	case d.timestampErr != nil:
+		return d.timestampErr, last
 	case ctx.Err() != nil:
 		return context.Cause(ctx), last
 	case d.clerk.closed.Load():
@@ -306,7 +306,7 @@ func (d *committing) why(ctx context.Context, outcome commit.Outcome) (cause, la
 // step passes an event to the machine; the caller holds the lock. A shard stops counting against the permit once it has
 // responded or certainly did not receive a prepare, unless the machine sends it another request. Failed decisions and
 // fences are retried, so they keep counting.
-func (d *committing) step(event commit.Event) {
+func (d *commitCall) step(event commit.Event) {
 	var over commit.Send
 	switch event := event.(type) {
 	case commit.Reply:
@@ -321,27 +321,27 @@ func (d *committing) step(event commit.Event) {
 		next, again := a.(commit.Send)
 		return again && next.Shard == over.Shard && next.Kind != commit.EndTxn
 	}) {
-		d.stay.release(over.Shard)
+		d.permit.release(over.Shard)
 	}
 	d.perform(actions)
 }
 
-func (d *committing) perform(actions []commit.Action) {
+func (d *commitCall) perform(actions []commit.Action) {
 	for _, action := range actions {
 		switch action := action.(type) {
 		case commit.Send:
 			if action.Kind != commit.EndTxn {
-				d.stay.asked(action.Shard)
+				d.permit.awaitShard(action.Shard)
 			}
 			d.send(action)
 		case commit.WantTimestamp:
-			d.wanted = true
-			d.stay.wake()
+			d.needsTimestamp = true
+			d.permit.wake()
 		case commit.WantTimer:
-			d.clerk.after(action.Millis, func() { d.post(commit.Timer{Token: action.Token}) })
+			d.clerk.afterDelay(action.Millis, func() { d.post(commit.Timer{Token: action.Token}) })
 		case commit.Answer:
 			d.outcome = action.Outcome
-			d.stay.answer()
+			d.permit.detach()
 			for i := range d.parts { // release the values: no attempt follows
 				d.parts[i] = commit.Part{Shard: d.parts[i].Shard}
 			}
@@ -350,8 +350,8 @@ func (d *committing) perform(actions []commit.Action) {
 				d.clerk.options.Logger.Error("shards contradict each other about a transaction", "attempt", d.machine.Attempt().String())
 			}
 			d.done = true
-			d.stay.wake()
-			d.stay.end()
+			d.permit.wake()
+			d.permit.end()
 		}
 	}
 }

@@ -23,12 +23,12 @@ func (t *Txn) Expect(oid string, value []byte) error {
 	}
 	defer t.leave()
 	if err := checkSizes(oid, value); err != nil {
-		return t.refuse(err)
+		return t.poison(err)
 	}
 	condition := txn.Condition{OID: oid, Present: value != nil, Value: bytes.Clone(value)}
 	if old, again := t.conditions[oid]; again {
 		if !holds(old, Value{Present: condition.Present, Bytes: value}) {
-			return t.refuse(fmt.Errorf("%w: %.100q is expected to have two different values", ErrCondition, oid))
+			return t.poison(fmt.Errorf("%w: %.100q is expected to have two different values", ErrCondition, oid))
 		}
 		return nil
 	}
@@ -61,33 +61,33 @@ func (c *Clerk) CompareAndSet(ctx context.Context, oid string, old, value []byte
 }
 
 // diagnosedKeysMax limits how many keys of a rejection diagnose reads. A verdict may have thousands.
-const explainedMax = 8
+const diagnosedKeysMax = 8
 
 // diagnose turns a failed condition or atomic operation into a specific error. The shard evaluated it against values
 // that may never commit, so diagnose reads the keys at a timestamp at which the transaction's reads were valid. If it
 // finds no fault there, it returns the rejection, and a retry may succeed.
-func (t *Txn) explain(ctx context.Context, refusal *AbortedError) error {
-	timestamp, err := t.recheck(ctx)
+func (t *Txn) diagnose(ctx context.Context, refusal *AbortedError) error {
+	timestamp, err := t.commitReads(ctx)
 	if err == nil && timestamp == 0 { // the transaction has read nothing
 		timestamp, err = t.clerk.timestamp(ctx)
 	}
-	if conflict, _ := conflictIn(err); conflict != nil {
+	if conflict, _ := splitConflict(err); conflict != nil {
 		return conflict
 	}
-	oids := refusal.Verdict.OIDs[:min(len(refusal.Verdict.OIDs), explainedMax)]
+	oids := refusal.Verdict.OIDs[:min(len(refusal.Verdict.OIDs), diagnosedKeysMax)]
 	var values []Value
 	if err == nil {
 		values, err = (&Snapshot{clerk: t.clerk, timestamp: timestamp}).GetMulti(ctx, oids...)
 	}
 	if err != nil {
-		return unexplained(refusal, err)
+		return undiagnosedError(refusal, err)
 	}
 	for i, oid := range oids {
 		if condition, ok := t.conditions[oid]; ok && !holds(condition, values[i]) {
 			return &ConditionError{OID: oid, Found: values[i]}
 		}
 		if write, ok := t.writes[oid]; ok {
-			if _, err := made(values[i], write, nil); err != nil {
+			if _, err := applyWrites(values[i], write, nil); err != nil {
 				return err
 			}
 		}
@@ -96,7 +96,7 @@ func (t *Txn) explain(ctx context.Context, refusal *AbortedError) error {
 }
 
 // undiagnosedError returns the error when diagnose could not read the keys.
-func unexplained(refusal *AbortedError, why error) error {
+func undiagnosedError(refusal *AbortedError, why error) error {
 	var unknown *UnknownError
 	if errors.As(why, &unknown) { // only the validation of the reads is unknown
 		why = unknown.Cause
@@ -109,7 +109,7 @@ func unexplained(refusal *AbortedError, why error) error {
 // expiry, which an older server would silently ignore. A server that supports scans supports those too. Each shard is
 // probed once, with a scan of one of the transaction's own keys, since the user may not read others. A server that
 // denies access supports them as well, and the commit then gets the proper error.
-func (c *Clerk) ensureKnown(ctx context.Context, all content) error {
+func (c *Clerk) checkFeatures(ctx context.Context, all content) error {
 	var oids []string
 	ask := func(oid string) {
 		if _, known := c.upgraded.Load(c.ShardOf(oid)); !known {
@@ -127,7 +127,7 @@ func (c *Clerk) ensureKnown(ctx context.Context, all content) error {
 	err := c.readAll(ctx, oids, func(oids []string) *pb.Request {
 		own := Key(oids[0])
 		return &pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{From: []byte(own.From), To: []byte(own.To), NamesOnly: true, Limit: 1}}}
-	}, func(p *part) error {
+	}, func(p *readPart) error {
 		c.upgraded.Store(uint32(p.shard), true)
 		return nil
 	})

@@ -29,7 +29,7 @@ func (t *Txn) deleteFirst(ctx context.Context, within Range, limit int) (deleted
 }
 
 // deleteBatchMax is the number of keys that Clerk.DeleteRange deletes per transaction.
-const deletesMax = 1000
+const deleteBatchMax = 1000
 
 // DeleteRange deletes all keys of a range of any size, and returns their number. It is not atomic: it runs several
 // transactions in key order, so others may see it partly done, and keys inserted into the part already deleted remain.
@@ -38,7 +38,7 @@ func (c *Clerk) DeleteRange(ctx context.Context, within Range) (deleted int, err
 	for {
 		some, last := 0, ""
 		err := c.Update(ctx, func(t *Txn) (err error) {
-			some, last, err = t.deleteFirst(ctx, within, deletesMax)
+			some, last, err = t.deleteFirst(ctx, within, deleteBatchMax)
 			return err
 		})
 		if err != nil {
@@ -46,7 +46,7 @@ func (c *Clerk) DeleteRange(ctx context.Context, within Range) (deleted int, err
 		}
 		deleted += some
 		within.From = txn.Successor(last)
-		if some < deletesMax || within.To != "" && within.From >= within.To {
+		if some < deleteBatchMax || within.To != "" && within.From >= within.To {
 			return deleted, nil
 		}
 	}

@@ -44,6 +44,6 @@ func TestLimitOfScans(t *testing.T) {
 // TestACommitDoesNotWaitForAShardThatIsAway tests this limit with a smaller option.
 func TestDefaultLimitOfBackgroundCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		require.Equal(t, 4096, dialFake(t, &fake{}).room.most)
+		require.Equal(t, 4096, dialFake(t, &fake{}).limiter.limit)
 	})
 }

@@ -136,7 +136,7 @@ func TestTimestampOfASlowFunction(t *testing.T) {
 		var after uint64
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
 			_, err := tx.Get(t.Context(), "a")
-			time.Sleep(earlyMax + 1)
+			time.Sleep(prefetchAgeMax + 1)
 			after = s.issued()
 			return err
 		}))

@@ -27,19 +27,19 @@ func TestOneRequestEndsManyTransactions(t *testing.T) {
 		}
 		end := func(shard txn.ShardID, count int) {
 			for i := range count {
-				c.endings.add(shard, txn.TxnID{Clerk: c.id, Sequence: uint64(i) + 1, Home: 1})
+				c.ends.add(shard, txn.TxnID{Clerk: c.id, Sequence: uint64(i) + 1, Home: 1})
 			}
 		}
-		end(1, endingsMost+3)
+		end(1, endBatchMax+3)
 		end(2, 5)
 		synctest.Wait()
-		requireEnded(map[uint32][]int{1: {endingsMost}})
-		time.Sleep(endingsPause)
+		requireEnded(map[uint32][]int{1: {endBatchMax}})
+		time.Sleep(endBatchDelay)
 		synctest.Wait()
-		requireEnded(map[uint32][]int{1: {endingsMost, 3}, 2: {5}})
+		requireEnded(map[uint32][]int{1: {endBatchMax, 3}, 2: {5}})
 		time.Sleep(time.Minute)
 		end(2, 7)
 		require.NoError(t, c.Close())
-		requireEnded(map[uint32][]int{1: {endingsMost, 3}, 2: {5, 7}})
+		requireEnded(map[uint32][]int{1: {endBatchMax, 3}, 2: {5, 7}})
 	})
 }

@@ -93,7 +93,7 @@ func (e *AbortedError) Error() string {
 	if e.Verdict.Reason != txn.ReasonNone {
 		text += ": "
 	}
-	text += refusalText(e.Verdict)
+	text += verdictText(e.Verdict)
 	if e.Cause != nil {
 		text += fmt.Sprintf(": %v", e.Cause)
 	}
@@ -104,18 +104,18 @@ func (e *AbortedError) Error() string {
 }
 
 // keysInErrorMax is the number of keys that an error lists. A verdict may have thousands.
-const oidsNamed = 5
+const keysInErrorMax = 5
 
 // verdictText formats the reason, the first keys, the conflicting transaction and the shard of a rejection, as far as
 // they are known.
-func refusalText(v txn.Verdict) (text string) {
+func verdictText(v txn.Verdict) (text string) {
 	if v.Reason != txn.ReasonNone {
 		text = v.Reason.String()
 	}
 	if len(v.OIDs) > 0 {
-		text += fmt.Sprintf(" on %.100q", v.OIDs[:min(len(v.OIDs), oidsNamed)])
+		text += fmt.Sprintf(" on %.100q", v.OIDs[:min(len(v.OIDs), keysInErrorMax)])
 	}
-	if more := len(v.OIDs) - oidsNamed; more > 0 {
+	if more := len(v.OIDs) - keysInErrorMax; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	if v.Other != (txn.Attempt{}) {

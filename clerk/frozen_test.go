@@ -23,6 +23,6 @@ func TestPatienceDoesNotCountAnElection(t *testing.T) {
 		}})
 		require.NoError(t, c.Put(t.Context(), "a", nil))
 		require.Greater(t, time.Now(), elected)
-		require.Equal(t, 500*time.Millisecond, c.router.Allows(1, 0))
+		require.Equal(t, 500*time.Millisecond, c.router.Timeout(1, 0))
 	})
 }

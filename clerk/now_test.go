@@ -63,9 +63,9 @@ func TestCommitInOneTrip(t *testing.T) {
 		s.refuse = []*pb.Error{denied, denied}
 		require.ErrorIs(t, c.Put(t.Context(), "secret", nil), ErrDenied)
 		require.Zero(t, takes(put), "it was not for the lack of a timestamp")
-		time.Sleep(earlierWanted - time.Second)
+		time.Sleep(placeholderIdleTimeout - time.Second)
 		require.Zero(t, takes(put), "it keeps a timestamp")
-		time.Sleep(2 * earlierWanted)
+		time.Sleep(2 * placeholderIdleTimeout)
 		require.Equal(t, far, takes(put), "after a long time")
 		require.Zero(t, takes(func(tx *Txn) error { return tx.PutUntil("a", nil, last+txn.TimestampAt(1000)) }), "the shard computes the duration")
 	})
@@ -138,9 +138,9 @@ func TestCachedFunctionOverShardsInOneTrip(t *testing.T) {
 					return took
 				}
 				takes()
-				slow := &ways{}
-				slow.dated.Add(time.Now(), time.Second) // as if it had to connect for the first one
-				c.ways.Store(severalShards, slow)
+				slow := &commitLatency{}
+				slow.withTimestamp.Add(time.Now(), time.Second) // as if it had to connect for the first one
+				c.latencies.Store(severalShards, slow)
 				takes() // it measures the other way
 				want := time.Duration(0)
 				if old != nil {
@@ -170,9 +170,9 @@ func TestCommitNearTheCoordinator(t *testing.T) {
 		for range 10 {
 			require.NoError(t, c.Put(t.Context(), "a", nil))
 		}
-		undated, question := c.waysTo(1).undated.At(time.Now()), c.router.Question()
+		undated, question := c.latencyOf(1).shardAssigned.At(time.Now()), c.router.TimestampRTT()
 		require.Equal(t, []time.Duration{1, 1}, []time.Duration{undated, question}, "it tries both")
-		require.False(t, c.waysTo(1).undatedIsFaster(time.Now(), question))
+		require.False(t, c.latencyOf(1).shardAssignedIsFaster(time.Now(), question))
 	})
 }
 
@@ -189,7 +189,7 @@ func TestCommitOnAnOldShard(t *testing.T) {
 		}
 		require.Equal(t, []int{1, 2, 1, 1}, []int{put(), put(), put(), put()})
 		require.Equal(t, uint32(2), s.attempts[1].GetNumber())
-		time.Sleep(undatedPause)
+		time.Sleep(unsupportedRetryDelay)
 		require.Equal(t, []int{2, 1, 1}, []int{put(), put(), put()}, "perhaps it was upgraded")
 	})
 }

@@ -152,7 +152,7 @@ func (o *Options) Validate() error {
 }
 
 // loadIdentity loads the certificates and adds them to DialOptions.
-func (o *Options) secure() error {
+func (o *Options) loadIdentity() error {
 	if o.Identity == "" {
 		return nil
 	}

@@ -40,11 +40,11 @@ func (c *Clerk) Outcome(ctx context.Context, attempt txn.Attempt) (Outcome, erro
 	if err != nil {
 		return Outcome{}, err
 	}
-	stay, err := c.room.enter(ctx, []txn.ShardID{attempt.ID.Home})
+	stay, err := c.limiter.acquire(ctx, []txn.ShardID{attempt.ID.Home})
 	if err != nil {
 		return Outcome{}, c.unavailable(ctx, err)
 	}
-	a := &asking{clerk: c, machine: machine, stay: stay}
+	a := &outcomeCall{clerk: c, machine: machine, permit: stay}
 	a.mu.Lock()
 	a.perform(machine.Start())
 	a.mu.Unlock()
@@ -52,7 +52,7 @@ func (c *Clerk) Outcome(ctx context.Context, attempt txn.Attempt) (Outcome, erro
 	if refused != nil && outcome.Kind == terminate.Unknown {
 		return Outcome{}, fmt.Errorf("%w (transaction %v)", refused, attempt)
 	}
-	return c.outcome(ctx, outcome, a.silent)
+	return c.outcome(ctx, outcome, a.unresponsive)
 }
 
 func (c *Clerk) outcome(ctx context.Context, outcome terminate.Outcome, silent []txn.ShardID) (Outcome, error) {
@@ -73,27 +73,27 @@ func (c *Clerk) outcome(ctx context.Context, outcome terminate.Outcome, silent [
 }
 
 // outcomeCall drives the state machine of one call of Outcome, as commitCall does for a commit.
-type asking struct {
+type outcomeCall struct {
 	clerk *Clerk
 
-	mu       sync.Mutex // guards all that follows
-	machine  *terminate.Machine
-	stay     *stay
-	outcome  terminate.Outcome // its Kind is 0 until the outcome is known
-	hopeless error // the first error that every retry would get too
-	silent   []txn.ShardID // had not responded when the caller stopped waiting
+	mu           sync.Mutex // guards all that follows
+	machine      *terminate.Machine
+	permit       *permit
+	outcome      terminate.Outcome // its Kind is 0 until the outcome is known
+	permanentErr error             // the first error that every retry would get too
+	unresponsive []txn.ShardID     // had not responded when the caller stopped waiting
 }
 
 // wait returns the outcome, and the permanent error that stopped the call, if any.
-func (a *asking) wait(ctx context.Context) (terminate.Outcome, error) {
+func (a *outcomeCall) wait(ctx context.Context) (terminate.Outcome, error) {
 	for {
-		goesOn := a.stay.wait(ctx)
+		goesOn := a.permit.wait(ctx)
 		a.mu.Lock()
-		if a.outcome.Kind == 0 && (!goesOn || a.hopeless != nil) {
-			a.silent = slices.Clone(a.stay.waits)
+		if a.outcome.Kind == 0 && (!goesOn || a.permanentErr != nil) {
+			a.unresponsive = slices.Clone(a.permit.shards)
 			a.step(terminate.Cancelled{})
 		}
-		outcome, refused := a.outcome, a.hopeless
+		outcome, refused := a.outcome, a.permanentErr
 		a.mu.Unlock()
 		if outcome.Kind != 0 {
 			return outcome, refused
@@ -101,7 +101,7 @@ func (a *asking) wait(ctx context.Context) (terminate.Outcome, error) {
 	}
 }
 
-func (a *asking) post(event terminate.Event) {
+func (a *outcomeCall) post(event terminate.Event) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.step(event)
@@ -109,40 +109,40 @@ func (a *asking) post(event terminate.Event) {
 
 // step passes an event to the machine; the caller holds the lock. A shard stops counting against the permit once it has
 // responded, unless the machine sends it another request.
-func (a *asking) step(event terminate.Event) {
+func (a *outcomeCall) step(event terminate.Event) {
 	actions := a.machine.Step(event)
 	if reply, ok := event.(terminate.Reply); ok && !slices.ContainsFunc(actions, func(action terminate.Action) bool {
 		next, again := action.(terminate.Send)
 		return again && next.Shard == reply.Send.Shard && next.Kind != terminate.EndTxn
 	}) {
-		a.stay.release(reply.Send.Shard)
+		a.permit.release(reply.Send.Shard)
 	}
 	a.perform(actions)
 }
 
-func (a *asking) perform(actions []terminate.Action) {
+func (a *outcomeCall) perform(actions []terminate.Action) {
 	for _, action := range actions {
 		switch action := action.(type) {
 		case terminate.Send:
 			if action.Kind != terminate.EndTxn {
-				a.stay.asked(action.Shard)
+				a.permit.awaitShard(action.Shard)
 			}
 			a.send(action)
 		case terminate.WantTimer:
-			a.clerk.after(action.Millis, func() { a.post(terminate.Timer{Token: action.Token}) })
+			a.clerk.afterDelay(action.Millis, func() { a.post(terminate.Timer{Token: action.Token}) })
 		case terminate.Answer:
 			a.outcome = action.Outcome
-			a.stay.answer()
+			a.permit.detach()
 		case terminate.Done:
 			if action.Contradiction {
 				a.clerk.options.Logger.Error("shards contradict each other about a transaction", "machine", a.machine.String())
 			}
-			a.stay.end()
+			a.permit.end()
 		}
 	}
 }
 
-func (a *asking) send(send terminate.Send) {
+func (a *outcomeCall) send(send terminate.Send) {
 	call := route.Call{Group: uint32(send.Shard), Request: terminationRequest(send), Paced: true}
 	a.clerk.router.Send(call, func(response *pb.Response, err error) {
 		if send.Kind == terminate.EndTxn {
@@ -156,9 +156,9 @@ func (a *asking) send(send terminate.Send) {
 		}
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		if final := a.clerk.finalAnswer(err); final != nil && a.hopeless == nil {
-			a.hopeless = final
-			a.stay.wake()
+		if final := a.clerk.permanentError(err); final != nil && a.permanentErr == nil {
+			a.permanentErr = final
+			a.permit.wake()
 		}
 		a.step(terminate.Failed{Send: send})
 	})
@@ -166,12 +166,12 @@ func (a *asking) send(send terminate.Send) {
 
 // permanentError returns an error if every retry would fail too, and otherwise nil. A shard reports a future timestamp
 // only after it has checked with the coordinator.
-func (c *Clerk) finalAnswer(err error) error {
+func (c *Clerk) permanentError(err error) error {
 	switch {
 	case errors.Is(err, route.ErrFutureTimestamp):
 		return fmt.Errorf("%w: its timestamp was never handed out: %w", txn.ErrMalformedID, err)
-	case failed(commit.Send{}, err).Hopeless:
-		return c.refused(err)
+	case failureEvent(commit.Send{}, err).Hopeless:
+		return c.clientError(err)
 	default:
 		return nil
 	}

@@ -14,20 +14,20 @@ import (
 
 // rangeRead is the part of a range that a transaction has scanned.
 type rangeRead struct {
-	covers    Range
-	prints    map[txn.ShardID]uint64 // for every shard that was scanned; see txn.RangeEntry
-	namesOnly bool
-	reads     []Read // only for Hooks.Committed
+	covers       Range
+	fingerprints map[txn.ShardID]uint64 // for every shard that was scanned; see txn.RangeEntry
+	namesOnly    bool
+	reads        []Read // only for Hooks.Committed
 }
 
 // shards returns the shards that must validate their fingerprint: those that can receive a key in the scanned range,
 // and those that had one.
 func (r *rangeRead) shards(current *route.Map) []txn.ShardID {
 	if current.Plan().ByHash() {
-		return slices.Collect(maps.Keys(r.prints))
+		return slices.Collect(maps.Keys(r.fingerprints))
 	}
 	shards := current.Holding(r.covers.From, r.covers.To)
-	for shard, print := range r.prints {
+	for shard, print := range r.fingerprints {
 		if print != 0 && !slices.Contains(shards, shard) {
 			shards = append(shards, shard)
 		}
@@ -63,33 +63,33 @@ func (t *Txn) Scan(ctx context.Context, within Range, options ScanOptions) iter.
 }
 
 // txnScan merges the transaction's own writes into the results of the shards.
-type overlay struct {
-	txn    *Txn
-	within Range
-	shards *merge
-	ahead  *scanned // the next result of the shards, or nil if not fetched yet
-	writes []txn.WriteEntry // the transaction's remaining writes, in scan order
-	more   map[string][]txn.WriteEntry
-	read   *rangeRead
+type txnScan struct {
+	txn         *Txn
+	within      Range
+	shards      *scanMerger
+	ahead       *scanResult      // the next result of the shards, or nil if not fetched yet
+	writes      []txn.WriteEntry // the transaction's remaining writes, in scan order
+	laterWrites map[string][]txn.WriteEntry
+	read        *rangeRead
 }
 
-func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) (*overlay, error) {
+func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) (*txnScan, error) {
 	if err := t.enter(); err != nil {
 		return nil, err
 	}
 	defer t.leave()
 	if err := options.check(within); err != nil {
-		return nil, t.refuse(err)
+		return nil, t.poison(err)
 	}
 	if len(t.scans) == txn.RangesMax {
-		return nil, t.refuse(&txn.LimitError{Name: "scans of a transaction", Limit: txn.RangesMax, Actual: txn.RangesMax + 1})
+		return nil, t.poison(&txn.LimitError{Name: "scans of a transaction", Limit: txn.RangesMax, Actual: txn.RangesMax + 1})
 	}
 	size := len(within.From) + len(within.To)
-	if err := t.check(0, size); err != nil {
-		return nil, t.refuse(err)
+	if err := t.checkLimits(0, size); err != nil {
+		return nil, t.poison(err)
 	}
 	t.bytes += size
-	s := &overlay{txn: t, within: within, more: maps.Clone(t.more), read: &rangeRead{prints: map[txn.ShardID]uint64{}, namesOnly: options.KeysOnly}}
+	s := &txnScan{txn: t, within: within, laterWrites: maps.Clone(t.laterWrites), read: &rangeRead{fingerprints: map[txn.ShardID]uint64{}, namesOnly: options.KeysOnly}}
 	for _, write := range t.writes {
 		if !within.Contains(write.OID) {
 			continue
@@ -100,9 +100,9 @@ func (t *Txn) beginScan(ctx context.Context, within Range, options ScanOptions) 
 		}
 	}
 	slices.SortFunc(s.writes, func(a, b txn.WriteEntry) int { return options.compare(a.OID, b.OID) })
-	s.shards = t.clerk.merge(ctx, nil, within, options)
+	s.shards = t.clerk.newScanMerger(ctx, nil, within, options)
 	for _, p := range s.shards.shards {
-		s.read.prints[p.shard] = 0
+		s.read.fingerprints[p.shard] = 0
 	}
 	return s, nil
 }
@@ -116,7 +116,7 @@ func (o ScanOptions) compare(a, b string) int {
 }
 
 // next returns the next key and value, or nil at the end.
-func (s *overlay) next(ctx context.Context) (*Object, error) {
+func (s *txnScan) next(ctx context.Context) (*Object, error) {
 	if err := s.txn.enter(); err != nil {
 		return nil, err
 	}
@@ -124,9 +124,9 @@ func (s *overlay) next(ctx context.Context) (*Object, error) {
 	for {
 		if s.ahead == nil && !s.shards.ended {
 			var err error
-			began := s.txn.course.now()
+			began := s.txn.trace.now()
 			s.ahead, err = s.shards.next(ctx)
-			if s.txn.course.spend(stageReads, began); err != nil {
+			if s.txn.trace.spend(stageReads, began); err != nil {
 				return nil, err
 			}
 		}
@@ -136,7 +136,7 @@ func (s *overlay) next(ctx context.Context) (*Object, error) {
 			s.cover(s.within)
 			return nil, nil
 		case found != nil && (!own || s.shards.options.compare(found.OID, s.writes[0].OID) <= 0):
-			if err := s.take(found); err != nil {
+			if err := s.recordRead(found); err != nil {
 				return nil, err
 			}
 			if s.ahead = nil; !own || found.OID != s.writes[0].OID {
@@ -144,21 +144,21 @@ func (s *overlay) next(ctx context.Context) (*Object, error) {
 			}
 			below = Value{Present: true, Bytes: found.Value}
 		}
-		if object, err := s.own(below); object != nil || err != nil {
+		if object, err := s.applyOwnWrite(below); object != nil || err != nil {
 			return object, err
 		}
 	}
 }
 
 // applyOwnWrite applies the transaction's next write to the stored value. It returns nil for a delete.
-func (s *overlay) own(below Value) (*Object, error) {
+func (s *txnScan) applyOwnWrite(below Value) (*Object, error) {
 	write := s.writes[0]
 	s.writes = s.writes[1:]
 	s.coverTo(write.OID)
 	if s.read.namesOnly && write.Kind != txn.Delete { // the key exists after any atomic operation
 		return &Object{OID: write.OID}, nil
 	}
-	write, err := made(below, write, s.more[write.OID])
+	write, err := applyWrites(below, write, s.laterWrites[write.OID])
 	if err != nil || write.Kind == txn.Delete {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func (s *overlay) own(below Value) (*Object, error) {
 }
 
 // recordRead adds a scanned key to the transaction's reads.
-func (s *overlay) take(found *scanned) error {
+func (s *txnScan) recordRead(found *scanResult) error {
 	t := s.txn
 	if err := t.count(found.OID, 0); err != nil { // the commit sends only a fingerprint
 		return err
@@ -175,7 +175,7 @@ func (s *overlay) take(found *scanned) error {
 		t.scanned = map[string]struct{}{}
 	}
 	t.scanned[found.OID] = struct{}{}
-	s.read.prints[found.shard] += txn.KeyFingerprint(found.OID, found.print)
+	s.read.fingerprints[found.shard] += txn.KeyFingerprint(found.OID, found.fingerprint)
 	if t.clerk.options.Hooks.Committed != nil {
 		s.read.reads = append(s.read.reads, Read{OID: found.OID, Version: found.Version, Value: Value{Present: true, Bytes: found.Value}})
 	}
@@ -183,7 +183,7 @@ func (s *overlay) take(found *scanned) error {
 	return nil
 }
 
-func (s *overlay) coverTo(oid string) {
+func (s *txnScan) coverTo(oid string) {
 	part := s.within
 	if s.shards.options.Reverse {
 		part.From = oid
@@ -194,14 +194,14 @@ func (s *overlay) coverTo(oid string) {
 }
 
 // cover records the part of the range that has been scanned.
-func (s *overlay) cover(part Range) {
+func (s *txnScan) cover(part Range) {
 	if s.read.covers = part; !isEmpty(part) && !slices.Contains(s.txn.scans, s.read) {
 		s.txn.scans = append(s.txn.scans, s.read)
 	}
 }
 
 // scansForHooks adds the scans to the reads that Hooks report.
-func (t *Txn) scansSeen(reads []Read) ([]Read, []Range) {
+func (t *Txn) scansForHooks(reads []Read) ([]Read, []Range) {
 	known, ranges := map[string]bool{}, []Range(nil)
 	for i := range reads {
 		known[reads[i].OID] = true

@@ -45,23 +45,23 @@ func TestEveryRefusalIsSorted(t *testing.T) {
 	for code, expected := range want {
 		t.Run(code.String(), func(t *testing.T) {
 			err := fmt.Errorf("wrapped: %w", &route.Error{Code: code, LimitName: "size", Limit: 1, Actual: 2})
-			require.Equal(t, expected.again, askAgain(err))
+			require.Equal(t, expected.again, retryable(err))
 			if !expected.again {
-				require.ErrorIs(t, new(Clerk).refused(err), expected.final)
+				require.ErrorIs(t, new(Clerk).clientError(err), expected.final)
 			}
-			event := failed(commit.Send{}, err)
+			event := failureEvent(commit.Send{}, err)
 			require.Equal(t, []bool{expected.certain, expected.hopeless, code == pb.Code_CODE_WRONG_SHARD},
 				[]bool{event.Certain, event.Hopeless, event.WrongShard})
 		})
 	}
-	require.False(t, askAgain(route.ErrClosed))
-	require.ErrorIs(t, new(Clerk).refused(route.ErrClosed), ErrClosed)
-	require.True(t, askAgain(route.ErrNotConnected))
-	require.True(t, failed(commit.Send{}, route.ErrNotConnected).Certain)
-	require.False(t, failed(commit.Send{}, errors.Join(route.ErrClosed, route.ErrOutcomeUnknown)).Certain)
-	require.ErrorIs(t, new(Clerk).refused(errors.New("else")), ErrUnavailable)
+	require.False(t, retryable(route.ErrClosed))
+	require.ErrorIs(t, new(Clerk).clientError(route.ErrClosed), ErrClosed)
+	require.True(t, retryable(route.ErrNotConnected))
+	require.True(t, failureEvent(commit.Send{}, route.ErrNotConnected).Certain)
+	require.False(t, failureEvent(commit.Send{}, errors.Join(route.ErrClosed, route.ErrOutcomeUnknown)).Certain)
+	require.ErrorIs(t, new(Clerk).clientError(errors.New("else")), ErrUnavailable)
 	var limit *txn.LimitError
-	require.ErrorAs(t, new(Clerk).refused(&route.Error{Code: pb.Code_CODE_LIMIT, LimitName: "size", Limit: 1, Actual: 2}), &limit)
+	require.ErrorAs(t, new(Clerk).clientError(&route.Error{Code: pb.Code_CODE_LIMIT, LimitName: "size", Limit: 1, Actual: 2}), &limit)
 	require.Equal(t, txn.LimitError{Name: "size", Limit: 1, Actual: 2}, *limit)
 }
 

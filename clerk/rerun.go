@@ -12,26 +12,26 @@ import (
 // keys for the duration of a run. Most transactions therefore run at most twice.
 
 // begin starts one run of Update, with the values that it need not read again.
-func (c *Clerk) begin(claim uint64, known map[string]readValue, course *course) *Txn {
+func (c *Clerk) begin(claim uint64, known map[string]readValue, course *updateTrace) *Txn {
 	t := c.Begin()
-	t.claim, t.known, t.course = claim, known, course
+	t.claim, t.known, t.trace = claim, known, course
 	return t
 }
 
 // staleWaitDivisor decides when a value is probably stale: when the transaction has since waited for more than
 // 1/staleWaitDivisor of the value's age. Reading it again costs a round trip, but a conflict costs a commit that others
 // wait for.
-const outdatedPart = 8
+const staleWaitDivisor = 8
 
 // outdated returns the keys that have probably been overwritten while the transaction was queued at another shard.
-func (t *Txn) outdated(parts []*part) (oids []string) {
-	if len(parts) < 2 || t.given == 0 { // the transaction was not queued
+func (t *Txn) outdated(parts []*readPart) (oids []string) {
+	if len(parts) < 2 || t.piggybacked == 0 { // the transaction was not queued
 		return nil
 	}
-	last := slices.MaxFunc(parts, func(a, b *part) int { return a.answered.Compare(b.answered) }).answered
+	last := slices.MaxFunc(parts, func(a, b *readPart) int { return a.received.Compare(b.received) }).received
 	for _, p := range parts {
-		waited := uint64(last.Sub(p.answered).Milliseconds())
-		since := t.given.Before((outdatedPart + 1) * waited) // the piggybacked timestamp was just issued
+		waited := uint64(last.Sub(p.received).Milliseconds())
+		since := t.piggybacked.Before((staleWaitDivisor + 1) * waited) // the piggybacked timestamp was just issued
 		if waited > 0 && slices.ContainsFunc(p.oids, func(oid string) bool { return t.reads[oid].entry.Version > since }) {
 			oids = append(oids, p.oids...)
 		}
@@ -40,7 +40,7 @@ func (t *Txn) outdated(parts []*part) (oids []string) {
 }
 
 // readLocally adds the known and cached values to the reads, and returns the remaining keys.
-func (t *Txn) takeKnown(oids []string) (others []string) {
+func (t *Txn) readLocally(oids []string) (others []string) {
 	if len(t.known) == 0 && t.cache == nil {
 		return oids
 	}
@@ -54,11 +54,11 @@ func (t *Txn) takeKnown(oids []string) (others []string) {
 				t.ask(oids)
 			}
 		}
-		if !known || t.check(t.new(oid), len(oid)) != nil { // the remote read reports the limit
+		if !known || t.checkLimits(t.newKeys(oid), len(oid)) != nil { // the remote read reports the limit
 			others = append(others, oid)
 			continue
 		}
-		t.keys += t.new(oid)
+		t.keys += t.newKeys(oid)
 		t.bytes += len(oid)
 		t.reads[oid] = read
 	}
@@ -66,7 +66,7 @@ func (t *Txn) takeKnown(oids []string) (others []string) {
 }
 
 // recordNewest keeps the current values that a shard returns when it rejects its part of the transaction.
-func (d *committing) refusedBy(send commit.Send, verdict txn.Verdict, newest *pb.ReadResponse) {
+func (d *commitCall) recordNewest(send commit.Send, verdict txn.Verdict, newest *pb.ReadResponse) {
 	if send.Txn == nil || verdict.Status != txn.StatusRefused && verdict.Status != txn.StatusAborted || verdict.Reason.Retimeable() {
 		return
 	}
@@ -78,7 +78,7 @@ func (d *committing) refusedBy(send commit.Send, verdict txn.Verdict, newest *pb
 		if len(newest.GetValues()) == len(send.Txn.Reads) {
 			value := readOf(read.OID, send.Shard, newest.GetValues()[i], newest.GetAt())
 			d.newest[read.OID] = &value
-			d.clerk.cache.found(value)
+			d.clerk.cache.addRead(value)
 		} else {
 			d.clerk.cache.drop(read.OID)
 		}
@@ -97,7 +97,7 @@ func readOf(oid string, shard txn.ShardID, value *pb.Value, at uint64) readValue
 // knownForRetry returns the values that the retry need not read again, or nil if the shard sent no newer ones. A
 // multi-shard transaction backs off and reads everything again: the shards' wait queues are independent, so immediate
 // retries would conflict again.
-func (t *Txn) knownAfter(d *committing) map[string]readValue {
+func (t *Txn) knownForRetry(d *commitCall) map[string]readValue {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.parts) > 1 {

@@ -19,7 +19,7 @@ func TestACommitDoesNotWaitForAShardThatIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{}
 		c := dialFake(t, f)
-		c.room.most = 2
+		c.limiter.limit = 2
 		put := func(limit time.Duration) (time.Duration, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
@@ -62,10 +62,10 @@ func TestACommitDoesNotWaitForAShardThatIsAway(t *testing.T) {
 func TestACommitNamesEveryShardWithoutRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{})
-		c.room.taken = map[txn.ShardID]int{1: c.room.most, 3: c.room.most + 1}
+		c.limiter.used = map[txn.ShardID]int{1: c.limiter.limit, 3: c.limiter.limit + 1}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		_, err := c.room.enter(ctx, []txn.ShardID{1, 2, 3})
+		_, err := c.limiter.acquire(ctx, []txn.ShardID{1, 2, 3})
 		require.ErrorIs(t, err, ErrOverloaded)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorContains(t, err, "wait for shard 1: ")

@@ -64,7 +64,7 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 			yield(Object{}, err)
 			return
 		}
-		m := s.clerk.merge(ctx, s, within, options)
+		m := s.clerk.newScanMerger(ctx, s, within, options)
 		defer m.stop()
 		if s.clerk.options.Hooks.Viewed != nil && !options.KeysOnly && options.ChangedSince == 0 {
 			defer func() { s.ranges, s.reads = append(s.ranges, m.covered()...), append(s.reads, m.reads...) }()
@@ -85,7 +85,7 @@ func (s *Snapshot) Scan(ctx context.Context, within Range, options ScanOptions) 
 // check validates the range and options of a scan.
 func (o ScanOptions) check(within Range) error {
 	if isEmpty(within) {
-		within.To = "" // only the length of its ends can be wrong
+		within.To = "" // only the length of the bound can be invalid
 	}
 	err := within.Check()
 	switch {
@@ -111,7 +111,7 @@ func checkRange(within Range) error {
 }
 
 // scanMerger merges the pages of all shards of a range in key order.
-type merge struct {
+type scanMerger struct {
 	clerk     *Clerk
 	timestamp txn.Timestamp // 0 reads the latest state, for a transaction
 	anywhere  bool          // see ViewAgo
@@ -119,38 +119,38 @@ type merge struct {
 	within    Range
 	options   ScanOptions
 	wanted    int // results still to return
-	shards    []*pages
-	ended     bool // the range is exhausted
+	shards    []*shardScan
+	ended     bool   // the range is exhausted
 	reads     []Read // everything that next has returned, for Hooks.Viewed
 }
 
 // shardScan fetches the pages of one shard.
-type pages struct {
-	*merge
+type shardScan struct {
+	*scanMerger
 	shard txn.ShardID
-	found []scanned // the unread part of the last page
-	rest  Range // the part of the range that no page has covered
-	next  *page // the request in flight, or nil
+	found []scanResult // the unread part of the last page
+	rest  Range        // the part of the range that no page has covered
+	next  *pageRequest // the request in flight, or nil
 }
 
-type page struct {
+type pageRequest struct {
 	sent   route.Sent
-	answer chan answer
+	result chan pageResult
 }
 
-type answer struct {
+type pageResult struct {
 	response *pb.Response
 	err      error
 }
 
-type scanned struct {
+type scanResult struct {
 	Object
-	print uint64 // of the value
-	shard txn.ShardID
+	fingerprint uint64 // of the value
+	shard       txn.ShardID
 }
 
-func (c *Clerk) merge(ctx context.Context, at *Snapshot, within Range, options ScanOptions) *merge {
-	m := &merge{clerk: c, within: within, options: options, wanted: options.Limit}
+func (c *Clerk) newScanMerger(ctx context.Context, at *Snapshot, within Range, options ScanOptions) *scanMerger {
+	m := &scanMerger{clerk: c, within: within, options: options, wanted: options.Limit}
 	if at != nil {
 		m.timestamp, m.anywhere, m.estimated = at.timestamp, at.anywhere, at.estimated
 	}
@@ -161,31 +161,31 @@ func (c *Clerk) merge(ctx context.Context, at *Snapshot, within Range, options S
 		return m
 	}
 	for _, shard := range c.router.Map().Holding(within.From, within.To) {
-		p := &pages{merge: m, shard: shard, rest: within}
+		p := &shardScan{scanMerger: m, shard: shard, rest: within}
 		m.shards = append(m.shards, p)
-		p.ask(ctx)
+		p.requestPage(ctx)
 	}
 	return m
 }
 
 // stop cancels the requests in flight.
-func (m *merge) stop() {
+func (m *scanMerger) stop() {
 	for _, p := range m.shards {
 		if p.next != nil {
-			p.next.sent.GiveUp()
+			p.next.sent.Cancel()
 		}
 	}
 }
 
 // next returns the next result, or nil at the end. It needs a buffered result or the end of the range from every shard.
-func (m *merge) next(ctx context.Context) (*scanned, error) {
+func (m *scanMerger) next(ctx context.Context) (*scanResult, error) {
 	if m.wanted == 0 {
 		return nil, nil
 	}
-	var first *pages
+	var first *shardScan
 	for _, p := range m.shards {
 		for len(p.found) == 0 && p.next != nil {
-			if err := p.turn(ctx); err != nil {
+			if err := p.awaitPage(ctx); err != nil {
 				return nil, err
 			}
 		}
@@ -207,7 +207,7 @@ func (m *merge) next(ctx context.Context) (*scanned, error) {
 }
 
 // covered returns the part of the range up to the last result, if any.
-func (m *merge) covered() []Range {
+func (m *scanMerger) covered() []Range {
 	part, last := m.within, len(m.reads)-1
 	switch {
 	case m.ended:
@@ -222,7 +222,7 @@ func (m *merge) covered() []Range {
 }
 
 // requestPage requests the next page, unless the buffered results reach the limit.
-func (p *pages) ask(ctx context.Context) {
+func (p *shardScan) requestPage(ctx context.Context) {
 	p.next = nil
 	limit := p.wanted - len(p.found)
 	if limit <= 0 {
@@ -231,7 +231,7 @@ func (p *pages) ask(ctx context.Context) {
 	if uint64(limit) > math.MaxUint32 {
 		limit = 0
 	}
-	next := &page{answer: make(chan answer, 1)}
+	next := &pageRequest{result: make(chan pageResult, 1)}
 	deadline, _ := ctx.Deadline()
 	next.sent = p.clerk.router.Send(route.Call{
 		Group: uint32(p.shard), Deadline: deadline, Resend: true, Paced: true,
@@ -240,12 +240,12 @@ func (p *pages) ask(ctx context.Context) {
 			Reverse: p.options.Reverse, NamesOnly: p.options.KeysOnly, Limit: uint32(limit), Anywhere: p.anywhere, Estimated: p.estimated,
 			ChangedSince: p.changedSince(),
 		}}},
-	}, func(response *pb.Response, err error) { next.answer <- answer{response, err} })
+	}, func(response *pb.Response, err error) { next.result <- pageResult{response, err} })
 	p.next = next
 }
 
 // changedSince returns 0 for a transaction, which needs all values.
-func (m *merge) changedSince() uint64 {
+func (m *scanMerger) changedSince() uint64 {
 	if m.timestamp == 0 {
 		return 0
 	}
@@ -259,44 +259,44 @@ func objectOf(oid string, value *pb.Value) Object {
 }
 
 // awaitPage waits for the next page and requests the one after it. After a failover it retries until ctx ends.
-func (p *pages) turn(ctx context.Context) error {
+func (p *shardScan) awaitPage(ctx context.Context) error {
 	c := p.clerk
 	for pause := c.options.BackoffMin; ; pause = min(2*pause, c.options.BackoffMax) {
-		a, inTime := env.Receive(ctx, c.env, p.next.answer)
+		a, inTime := env.Receive(ctx, c.env, p.next.result)
 		if !inTime {
-			p.next.sent.GiveUp()
-			a, _ = env.Receive(context.Background(), c.env, p.next.answer) // a cancelled request completes promptly
+			p.next.sent.Cancel()
+			a, _ = env.Receive(context.Background(), c.env, p.next.result) // a cancelled request completes promptly
 		}
 		switch {
 		case a.err == nil:
-			if err := p.take(a.response.GetScan()); err != nil {
+			if err := p.addPage(a.response.GetScan()); err != nil {
 				return err
 			}
 			if p.next != nil {
-				p.ask(ctx)
+				p.requestPage(ctx)
 			}
 			return nil
-		case !askAgain(a.err):
-			return c.refusedScan(a.err)
+		case !retryable(a.err):
+			return c.scanError(a.err)
 		}
-		if err := c.pause(ctx, pause); err != nil {
+		if err := c.backoff(ctx, pause); err != nil {
 			return c.unavailable(ctx, a.err)
 		}
-		p.ask(ctx)
+		p.requestPage(ctx)
 	}
 }
 
 // addPage validates and buffers a page.
-func (p *pages) take(response *pb.ScanResponse) error {
+func (p *shardScan) addPage(response *pb.ScanResponse) error {
 	oids, values := response.GetOids(), response.GetValues()
 	if !p.options.KeysOnly && len(values) != len(oids) {
 		return fmt.Errorf("%w: %d values for %d objects", ErrRefused, len(values), len(oids))
 	}
-	p.found = make([]scanned, len(oids))
+	p.found = make([]scanResult, len(oids))
 	for i, oid := range oids {
 		p.found[i].OID, p.found[i].shard = string(oid), p.shard
 		if !p.options.KeysOnly {
-			p.found[i].Object, p.found[i].print = objectOf(string(oid), values[i]), values[i].GetPrint()
+			p.found[i].Object, p.found[i].fingerprint = objectOf(string(oid), values[i]), values[i].GetPrint()
 			if p.timestamp != 0 && p.found[i].Version <= p.options.ChangedSince { // older servers ignore ChangedSince
 				p.found[i].Value = nil
 			}
@@ -319,9 +319,9 @@ func (p *pages) take(response *pb.ScanResponse) error {
 }
 
 // scanError is clientError for a scan. Servers without scans reject them as malformed.
-func (c *Clerk) refusedScan(err error) error {
+func (c *Clerk) scanError(err error) error {
 	if errors.Is(err, route.ErrVersion) || errors.Is(err, route.ErrInvalidArgument) {
 		return fmt.Errorf("%w: %w", ErrUpgrade, err)
 	}
-	return c.refused(err)
+	return c.clientError(err)
 }

@@ -273,7 +273,7 @@ func TestScanOfAnUpdateSeesItsOwnWrites(t *testing.T) {
 			for _, name := range got {
 				require.True(t, read.covers.Contains(name))
 			}
-			for shard, print := range read.prints {
+			for shard, print := range read.fingerprints {
 				for _, name := range s.names[shard] {
 					if read.covers.Contains(name) {
 						print -= txn.KeyFingerprint(name, map[bool]uint64{false: 9}[options.KeysOnly])

@@ -13,14 +13,14 @@ import (
 )
 
 // inFlightPrepare is a PrepareTxn or CommitOnePhase request without a response.
-type prepare struct {
+type inFlightPrepare struct {
 	send commit.Send
 	sent route.Sent
 }
 
-func (d *committing) send(send commit.Send) {
+func (d *commitCall) send(send commit.Send) {
 	if send.Kind == commit.EndTxn {
-		d.clerk.endings.add(send.Shard, send.Attempt.ID)
+		d.clerk.ends.add(send.Shard, send.Attempt.ID)
 		return
 	}
 	if send.Txn != nil && !send.Undated && txn.HasUntil(send.Txn.Writes) {
@@ -31,10 +31,10 @@ func (d *committing) send(send commit.Send) {
 	request := commitRequest(send)
 	switch body := request.GetBody().(type) {
 	case *pb.Request_PrepareTxn:
-		d.tell(body.PrepareTxn)
+		d.addSizeHints(body.PrepareTxn)
 		body.PrepareTxn.Claim, body.PrepareTxn.Prefetched = d.claim, d.prefetched
 	case *pb.Request_PrepareNow:
-		d.tell(body.PrepareNow)
+		d.addSizeHints(body.PrepareNow)
 		body.PrepareNow.Claim = d.claim
 	case *pb.Request_CommitOnePhase:
 		body.CommitOnePhase.Claim, body.CommitOnePhase.Prefetched = d.claim, d.prefetched
@@ -44,17 +44,17 @@ func (d *committing) send(send commit.Send) {
 	sent := d.clerk.router.Send(route.Call{Group: uint32(send.Shard), Request: request, Paced: true}, func(response *pb.Response, err error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.ended(send, response, err)
+		d.handleResponse(send, response, err)
 	})
 	if send.Txn != nil {
-		d.prepares = append(d.prepares, prepare{send: send, sent: sent})
+		d.prepares = append(d.prepares, inFlightPrepare{send: send, sent: sent})
 	}
 }
 
 // handleResponse passes the result of a request to the machine.
-func (d *committing) ended(send commit.Send, response *pb.Response, err error) {
+func (d *commitCall) handleResponse(send commit.Send, response *pb.Response, err error) {
 	if send.Txn != nil {
-		i := slices.IndexFunc(d.prepares, func(p prepare) bool { return p.send.Copy == send.Copy })
+		i := slices.IndexFunc(d.prepares, func(p inFlightPrepare) bool { return p.send.Copy == send.Copy })
 		if i < 0 {
 			return // it was withdrawn
 		}
@@ -67,27 +67,27 @@ func (d *committing) ended(send commit.Send, response *pb.Response, err error) {
 				refusal := verdict // copied, so that only rejections escape to the heap
 				d.refusal = &refusal
 			}
-			d.refusedBy(send, verdict, response.GetNewest())
+			d.recordNewest(send, verdict, response.GetNewest())
 			d.step(commit.Reply{Send: send, Verdict: verdict})
 			return
 		}
 	}
-	if d.refusesUndated(send, err) {
+	if d.fallBackFromShardAssigned(send, err) {
 		return
 	}
-	event := failed(send, err)
+	event := failureEvent(send, err)
 	if event.Hopeless {
-		if d.hopeless = d.clerk.refused(err); errors.Is(err, ErrWrongCluster) {
-			d.stay.wake()
+		if d.permanentErr = d.clerk.clientError(err); errors.Is(err, ErrWrongCluster) {
+			d.permit.wake()
 		}
 	} else {
-		d.last = named(err)
+		d.lastErr = wrapCommitError(err)
 	}
 	d.step(event)
 }
 
 // requestBytes returns the approximate size of a request.
-func bytesOf(part *txn.Transaction) int {
+func requestBytes(part *txn.Transaction) int {
 	size := 0
 	if part != nil {
 		for _, read := range part.Reads {
@@ -107,7 +107,7 @@ func bytesOf(part *txn.Transaction) int {
 }
 
 // failureEvent classifies the error of a request for the machine.
-func failed(send commit.Send, err error) commit.Failed {
+func failureEvent(send commit.Send, err error) commit.Failed {
 	event := commit.Failed{Send: send, Certain: route.Certain(err)}
 	if event.Certain && errors.Is(err, route.ErrFull) {
 		event.Hopeless = true
@@ -129,12 +129,12 @@ func failed(send commit.Send, err error) commit.Failed {
 
 // addSizeHints adds the size of the whole transaction and the longest timeout of any of its parts to a prepare. A shard
 // uses them so that it does not treat the transaction as abandoned while another part is still in flight.
-func (d *committing) tell(prepare *pb.PrepareTxnRequest) {
+func (d *commitCall) addSizeHints(prepare *pb.PrepareTxnRequest) {
 	whole, slowest := 0, time.Duration(0)
 	for _, part := range d.parts {
-		bytes := bytesOf(&txn.Transaction{Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions})
+		bytes := requestBytes(&txn.Transaction{Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions})
 		whole += bytes
-		slowest = max(slowest, d.clerk.router.Allows(uint32(part.Shard), bytes))
+		slowest = max(slowest, d.clerk.router.Timeout(uint32(part.Shard), bytes))
 	}
 	prepare.WholeBytes, prepare.PatienceMillis = uint64(whole), uint32(slowest.Milliseconds())
 }

@@ -46,10 +46,10 @@ func (c *Clerk) WhoServes(ctx context.Context, oid string) (Place, error) {
 	request := &pb.Request{Body: &pb.Request_WhoServes{WhoServes: &pb.WhoServesRequest{Oids: [][]byte{[]byte(oid)}}}}
 	response, err := c.router.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: request, Resend: true})
 	switch {
-	case err != nil && askAgain(err):
+	case err != nil && retryable(err):
 		return Place{}, c.unavailable(ctx, err)
 	case err != nil:
-		return Place{}, c.refused(err)
+		return Place{}, c.clientError(err)
 	}
 	answer := response.GetWhoServes()
 	if len(answer.GetShards()) != 1 || len(answer.GetGroups()) != 1 {

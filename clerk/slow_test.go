@@ -120,12 +120,12 @@ func TestOnlySlowUpdatesAreLogged(t *testing.T) {
 			lines.Reset()
 		}
 		take(time.Second, 1)
-		take(2*time.Second, slowLinesMax+3, slices.Repeat([]string{"result=failed"}, slowLinesMax)...)
+		take(2*time.Second, slowLogsPerMinute+3, slices.Repeat([]string{"result=failed"}, slowLogsPerMinute)...)
 		time.Sleep(time.Minute)
 		take(2*time.Second, 1, "held_back=3")
 		c.options.SlowUpdate = -1
 		take(10*time.Second, 1)
 		c.options.SlowUpdate, c.options.Logger = time.Second, slog.New(slog.DiscardHandler)
-		require.Nil(t, c.newCourse(t.Context()), "nothing is measured for nobody")
+		require.Nil(t, c.newTrace(t.Context()), "nothing is measured for nobody")
 	})
 }

@@ -19,37 +19,37 @@ import (
 // A Txn must be used by one goroutine at a time. A concurrent call returns ErrConcurrentUse, and so does Commit
 // afterwards, because the transaction lacks the rejected call.
 type Txn struct {
-	clerk   *Clerk
-	began   time.Time
-	early   early
-	given   txn.Timestamp // sent by a shard with a read response, or 0
-	givenAt time.Time
-	reads   map[string]readValue
-	writes  map[string]txn.WriteEntry
+	clerk         *Clerk
+	began         time.Time
+	early         early
+	piggybacked   txn.Timestamp // sent by a shard with a read response, or 0
+	piggybackedAt time.Time
+	reads         map[string]readValue
+	writes        map[string]txn.WriteEntry
 	// laterWrites are the writes of a key that follow the one in writes and cannot be merged with it.
-	more        map[string][]txn.WriteEntry
+	laterWrites map[string][]txn.WriteEntry
 	conditions  map[string]txn.Condition
 	scans       []*rangeRead
 	scanned     map[string]struct{} // the keys that scans have returned
-	snapshotted bool // Snapshot was called
-	snapshots   []func() // report each snapshot's reads to Hooks.Viewed
+	snapshotted bool                // Snapshot was called
+	snapshots   []func()            // report each snapshot's reads to Hooks.Viewed
 	// claim identifies the call of Update to the shards' wait queues, or is 0. known holds the values that this run
 	// need not read again, and newest those for the next run.
 	claim         uint64
 	known, newest map[string]readValue
-	cache         *cache // nil if this run must not read from the cache
-	course        *course // nil unless slow calls of Update are logged
-	keys          int // distinct keys in reads, scans, writes and conditions
-	bytes         int // size of the keys, values and range bounds to send
+	cache         *cache       // nil if this run must not read from the cache
+	trace         *updateTrace // nil unless slow calls of Update are logged
+	keys          int          // distinct keys in reads, scans, writes and conditions
+	bytes         int          // size of the keys, values and range bounds to send
 	done          bool
 	// limitErr is the first limit error of a read or write. Commit returns it.
-	refused error
+	limitErr error
 	// commitCalled is set by Commit; committed and result are its return values.
-	tried     bool
-	committed txn.Timestamp
-	result    error
+	commitCalled bool
+	committed    txn.Timestamp
+	result       error
 
-	working    atomic.Bool // a method is running
+	busy       atomic.Bool // a method is running
 	concurrent atomic.Bool // a concurrent call was rejected
 }
 
@@ -108,7 +108,7 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 	var missing []string
 	for _, oid := range oids {
 		if err := txn.CheckOID(oid); err != nil {
-			return nil, t.refuse(err)
+			return nil, t.poison(err)
 		}
 		write, written := t.writes[oid]
 		_, read := t.reads[oid]
@@ -116,7 +116,7 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 			missing = append(missing, oid)
 		}
 	}
-	if err := t.fetch(ctx, t.takeKnown(missing)); err != nil {
+	if err := t.fetch(ctx, t.readLocally(missing)); err != nil {
 		return nil, err
 	}
 	values := make([]Value, len(oids))
@@ -124,7 +124,7 @@ func (t *Txn) GetMulti(ctx context.Context, oids ...string) ([]Value, error) {
 		read := t.reads[oid]
 		values[i] = valueOf(read.present, read.value)
 		if write, written := t.writes[oid]; written {
-			write, err := made(values[i], write, t.more[oid])
+			write, err := applyWrites(values[i], write, t.laterWrites[oid])
 			if err != nil {
 				return nil, err
 			}
@@ -142,46 +142,46 @@ func (t *Txn) fetch(ctx context.Context, oids []string) error {
 	oids = slices.Compact(oids)
 	keys, size := 0, 0
 	for _, oid := range oids {
-		keys += t.new(oid)
+		keys += t.newKeys(oid)
 		size += len(oid)
 	}
-	if err := t.check(keys, size); err != nil {
-		return t.refuse(err)
+	if err := t.checkLimits(keys, size); err != nil {
+		return t.poison(err)
 	}
 	t.ask(oids)
-	began := t.course.now()
+	began := t.trace.now()
 	parts, err := t.readOnce(ctx, oids)
 	if err == nil {
 		if again := t.outdated(parts); len(again) > 0 {
 			_, err = t.readOnce(ctx, again)
 		}
 	}
-	t.course.read(parts, began)
+	t.trace.recordRead(parts, began)
 	return err
 }
 
-func (t *Txn) readOnce(ctx context.Context, oids []string) (parts []*part, err error) {
+func (t *Txn) readOnce(ctx context.Context, oids []string) (parts []*readPart, err error) {
 	err = t.clerk.readAll(ctx, oids, func(part []string) *pb.Request {
 		return &pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{
 			Mode: pb.ReadMode_READ_MODE_UPDATE, Oids: oidBytes(part), Claim: t.claim,
 		}}}
-	}, func(p *part) error {
+	}, func(p *readPart) error {
 		response := p.response.GetRead()
 		if len(response.GetValues()) != len(p.oids) {
 			return fmt.Errorf("%w: %d values for %d objects", ErrRefused, len(response.GetValues()), len(p.oids))
 		}
 		parts = append(parts, p)
-		if given := txn.Timestamp(response.GetTimestamp()); given > t.given {
-			t.given, t.givenAt = given, t.clerk.env.Now()
+		if given := txn.Timestamp(response.GetTimestamp()); given > t.piggybacked {
+			t.piggybacked, t.piggybackedAt = given, t.clerk.env.Now()
 		}
 		for i, value := range response.GetValues() {
 			if _, again := t.reads[p.oids[i]]; !again {
-				t.keys += t.new(p.oids[i])
+				t.keys += t.newKeys(p.oids[i])
 				t.bytes += len(p.oids[i])
 			}
 			read := readOf(p.oids[i], p.shard, value, response.GetAt())
 			t.reads[p.oids[i]] = read
-			t.clerk.cache.found(read)
+			t.clerk.cache.addRead(read)
 		}
 		return nil
 	})
@@ -214,17 +214,17 @@ func (t *Txn) write(entry txn.WriteEntry) error {
 // add appends a write to the transaction's earlier writes of the key.
 func (t *Txn) add(entry txn.WriteEntry) (err error) {
 	if err := checkSizes(entry.OID, entry.Value); err != nil {
-		return t.refuse(err)
+		return t.poison(err)
 	}
 	if entry.Kind != txn.Delete {
 		entry.Value = append([]byte{}, entry.Value...) // the caller may reuse its buffer
 	}
 	old, again := t.writes[entry.OID]
 	replaces := entry.Kind <= txn.Delete
-	more, joined := t.more[entry.OID], !again
+	more, joined := t.laterWrites[entry.OID], !again
 	if again && (more == nil || replaces) {
-		if entry, joined, err = join(old, entry); err != nil {
-			return t.refuse(err)
+		if entry, joined, err = mergeWrites(old, entry); err != nil {
+			return t.poison(err)
 		}
 	}
 	size := len(entry.OID) + len(entry.Value)
@@ -238,14 +238,14 @@ func (t *Txn) add(entry txn.WriteEntry) (err error) {
 		return err
 	}
 	if joined {
-		delete(t.more, entry.OID)
+		delete(t.laterWrites, entry.OID)
 		t.writes[entry.OID] = entry
 		return nil
 	}
-	if t.more == nil {
-		t.more = map[string][]txn.WriteEntry{}
+	if t.laterWrites == nil {
+		t.laterWrites = map[string][]txn.WriteEntry{}
 	}
-	t.more[entry.OID] = append(more, entry)
+	t.laterWrites[entry.OID] = append(more, entry)
 	return nil
 }
 
@@ -257,7 +257,7 @@ func checkSizes(oid string, value []byte) error {
 }
 
 // newKeys returns 1 if the transaction does not have this key yet, and otherwise 0.
-func (t *Txn) new(oid string) int {
+func (t *Txn) newKeys(oid string) int {
 	_, read := t.reads[oid]
 	_, written := t.writes[oid]
 	_, expected := t.conditions[oid]
@@ -270,9 +270,9 @@ func (t *Txn) new(oid string) int {
 
 // count adds a key, if it is new, and a number of bytes to the size of the transaction.
 func (t *Txn) count(oid string, bytes int) error {
-	keys := t.new(oid)
-	if err := t.check(keys, bytes); err != nil {
-		return t.refuse(err)
+	keys := t.newKeys(oid)
+	if err := t.checkLimits(keys, bytes); err != nil {
+		return t.poison(err)
 	}
 	t.keys += keys
 	t.bytes += bytes
@@ -280,7 +280,7 @@ func (t *Txn) count(oid string, bytes int) error {
 }
 
 // checkLimits returns a *txn.LimitError if this many more keys or bytes exceed a limit of the transaction.
-func (t *Txn) check(keys, bytes int) error {
+func (t *Txn) checkLimits(keys, bytes int) error {
 	if keys > 0 && t.keys+keys > txn.KeysMax {
 		return &txn.LimitError{Name: "keys of a transaction", Limit: txn.KeysMax, Actual: uint64(t.keys + keys)}
 	}
@@ -291,16 +291,16 @@ func (t *Txn) check(keys, bytes int) error {
 }
 
 // poison records the first limit error for Commit, and returns err.
-func (t *Txn) refuse(err error) error {
-	if t.refused == nil {
-		t.refused = err
+func (t *Txn) poison(err error) error {
+	if t.limitErr == nil {
+		t.limitErr = err
 	}
 	return err
 }
 
 // enter begins a method call, and leave ends it. It fails during another call and after the transaction has ended.
 func (t *Txn) enter() error {
-	if !t.working.CompareAndSwap(false, true) {
+	if !t.busy.CompareAndSwap(false, true) {
 		t.concurrent.Store(true)
 		return ErrConcurrentUse
 	}
@@ -311,20 +311,20 @@ func (t *Txn) enter() error {
 	return nil
 }
 
-func (t *Txn) leave() { t.working.Store(false) }
+func (t *Txn) leave() { t.busy.Store(false) }
 
 // Abort ends the transaction without effect. It sends no request, because writes are buffered until Commit.
 func (t *Txn) Abort() {
 	if t.enter() == nil {
 		t.done = true
-		t.viewed()
+		t.reportSnapshots()
 		t.early.leave()
 		t.leave()
 	}
 }
 
 // reportSnapshots reports the reads of the transaction's snapshots to Hooks.Viewed.
-func (t *Txn) viewed() {
+func (t *Txn) reportSnapshots() {
 	for _, tell := range t.snapshots {
 		tell()
 	}
@@ -345,10 +345,10 @@ type content struct {
 
 // content collects the reads and writes, or returns why the transaction cannot commit.
 func (t *Txn) content(ctx context.Context) (content, error) {
-	if t.refused != nil {
-		return content{}, t.refused
+	if t.limitErr != nil {
+		return content{}, t.limitErr
 	}
-	if err := t.settle(ctx); err != nil {
+	if err := t.resolveLaterWrites(ctx); err != nil {
 		return content{}, err
 	}
 	all := content{reads: make([]txn.ReadEntry, 0, len(t.reads)), scans: t.scans}
@@ -362,7 +362,7 @@ func (t *Txn) content(ctx context.Context) (content, error) {
 	if err := wire.CheckSize(all.reads, all.writes); err != nil {
 		return content{}, err
 	}
-	return all, t.clerk.ensureKnown(ctx, all)
+	return all, t.clerk.checkFeatures(ctx, all)
 }
 
 func oidBytes(oids []string) [][]byte {
@@ -374,7 +374,7 @@ func oidBytes(oids []string) [][]byte {
 }
 
 // readsForHooks converts the reads to the form that Hooks report.
-func (t *Txn) seen(reads []txn.ReadEntry) []Read {
+func (t *Txn) readsForHooks(reads []txn.ReadEntry) []Read {
 	found := make([]Read, len(reads))
 	for i, entry := range reads {
 		read := t.reads[entry.OID]

@@ -11,7 +11,7 @@ import (
 )
 
 // panicValidationTimeout bounds how long a function's panic is delayed while its reads are validated.
-const confirmPanic = time.Second
+const panicValidationTimeout = time.Second
 
 // Update runs a function and commits its reads and writes as one transaction. After a conflict it retries the function
 // until the transaction commits or ctx ends. The function may therefore run several times and must not have side
@@ -31,28 +31,28 @@ const confirmPanic = time.Second
 //
 // If ctx ends after conflicts, the error describes the last one.
 func (c *Clerk) Update(ctx context.Context, update func(*Txn) error) error {
-	course := c.newCourse(ctx)
+	course := c.newTrace(ctx)
 	err := c.update(ctx, course, update)
 	c.logIfSlow(ctx, course, err)
 	return err
 }
 
-func (c *Clerk) update(ctx context.Context, course *course, update func(*Txn) error) error {
+func (c *Clerk) update(ctx context.Context, course *updateTrace, update func(*Txn) error) error {
 	pause := c.options.BackoffMin
 	var before *AbortedError
 	t := c.begin(c.claims.Add(1), nil, course)
 	t.cache = c.cache // only the first run uses the cache: retries queue at the shards, which prevents starvation
 	for ; ; t = c.begin(t.claim, t.newest, course) {
 		conflict, err := t.run(ctx, update)
-		course.ran(conflict)
+		course.recordRun(conflict)
 		if conflict == nil {
-			return after(ctx, before, err)
+			return withConflict(ctx, before, err)
 		}
 		err = context.Cause(ctx)
 		if t.newest == nil { // the shard holds no reservation for the retry
 			began := course.now()
-			err = c.pause(ctx, pause)
-			course.spend(stagePauses, began)
+			err = c.backoff(ctx, pause)
+			course.spend(stageBackoff, began)
 			pause = min(2*pause, c.options.BackoffMax)
 		}
 		if err != nil {
@@ -64,7 +64,7 @@ func (c *Clerk) update(ctx context.Context, course *course, update func(*Txn) er
 }
 
 // withConflict adds the conflict of the previous run to an error caused by the end of the context.
-func after(ctx context.Context, before *AbortedError, err error) error {
+func withConflict(ctx context.Context, before *AbortedError, err error) error {
 	var aborted *AbortedError
 	var unknown *UnknownError
 	switch {
@@ -79,7 +79,7 @@ func after(ctx context.Context, before *AbortedError, err error) error {
 		}
 		return err
 	case errors.Is(err, ErrUnavailable):
-		return fmt.Errorf("%w (it ran again because of a conflict: %v)", err, before) //nolint:errorlint // what happened is err
+		return fmt.Errorf("%w (it ran again because of a conflict: %v)", err, before) //nolint:errorlint // only err describes the outcome
 	default:
 		return err
 	}
@@ -98,10 +98,10 @@ func (t *Txn) run(ctx context.Context, update func(*Txn) error) (conflict *Abort
 		if panicked == nil {
 			return // runtime.Goexit
 		}
-		bounded, cancel := env.WithTimeout(ctx, t.clerk.env, confirmPanic)
+		bounded, cancel := env.WithTimeout(ctx, t.clerk.env, panicValidationTimeout)
 		defer cancel()
-		if len(t.reads)+len(t.scans) > 0 && !t.tried {
-			conflict, _ = conflictIn(t.confirm(bounded))
+		if len(t.reads)+len(t.scans) > 0 && !t.commitCalled {
+			conflict, _ = splitConflict(t.validateReads(bounded))
 		}
 		if conflict == nil {
 			panic(panicked)
@@ -116,31 +116,31 @@ func (t *Txn) run(ctx context.Context, update func(*Txn) error) (conflict *Abort
 // a retry, or the result of Update. If the function called Commit itself, the result is that of Commit.
 func (t *Txn) end(ctx context.Context, failure error) (conflict *AbortedError, err error) {
 	if failure == nil {
-		failure = t.refused // it may be caused by inconsistent reads
+		failure = t.limitErr // it may be caused by inconsistent reads
 	}
 	switch {
-	case t.tried:
+	case t.commitCalled:
 		err = t.result
 	case failure == nil:
 		_, err = t.Commit(ctx)
-	case t.doubtful(ctx, failure):
-		err = t.confirm(ctx)
+	case t.needsValidation(ctx, failure):
+		err = t.validateReads(ctx)
 	}
-	conflict, err = conflictIn(err)
+	conflict, err = splitConflict(err)
 	switch {
 	case conflict != nil:
 		return conflict, nil
 	case err == nil, errors.Is(failure, err):
 		return nil, failure
-	case failure == nil || t.tried:
+	case failure == nil || t.commitCalled:
 		return nil, err
 	default:
-		return nil, unconfirmed(failure, err)
+		return nil, unvalidatedError(failure, err)
 	}
 }
 
 // splitConflict separates a retryable conflict from other errors.
-func conflictIn(err error) (conflict *AbortedError, other error) {
+func splitConflict(err error) (conflict *AbortedError, other error) {
 	if errors.As(err, &conflict) && conflict.Cause == nil {
 		return conflict, nil
 	}
@@ -149,21 +149,21 @@ func conflictIn(err error) (conflict *AbortedError, other error) {
 
 // validateReads checks that all reads were valid at one point in time. It checks nothing if a goroutine started by the
 // function is still using the transaction.
-func (t *Txn) confirm(ctx context.Context) error {
-	if !t.working.CompareAndSwap(false, true) {
+func (t *Txn) validateReads(ctx context.Context) error {
+	if !t.busy.CompareAndSwap(false, true) {
 		return ErrConcurrentUse
 	}
 	defer t.leave()
 	if t.concurrent.Load() {
 		return ErrConcurrentUse
 	}
-	_, err := t.recheck(ctx)
+	_, err := t.commitReads(ctx)
 	return err
 }
 
 // commitReads commits only the reads. It returns the timestamp at which they were valid, or 0 if there are none.
-func (t *Txn) recheck(ctx context.Context) (txn.Timestamp, error) {
-	check := t.clerk.begin(t.claim, nil, t.course)
+func (t *Txn) commitReads(ctx context.Context) (txn.Timestamp, error) {
+	check := t.clerk.begin(t.claim, nil, t.trace)
 	check.began, check.reads, check.scans = t.began, t.reads, t.scans
 	timestamp, err := check.Commit(ctx)
 	t.newest = check.newest
@@ -173,7 +173,7 @@ func (t *Txn) recheck(ctx context.Context) (txn.Timestamp, error) {
 // unvalidatedError returns the error of Update when the function failed and its reads could not be validated. It wraps
 // the reason, and includes the function's error only as text. It is always an AbortedError, because the validation
 // writes nothing.
-func unconfirmed(failure, why error) error {
+func unvalidatedError(failure, why error) error {
 	result := &AbortedError{Cause: why}
 	var aborted *AbortedError
 	var unknown *UnknownError
@@ -183,12 +183,12 @@ func unconfirmed(failure, why error) error {
 	case errors.As(why, &unknown):
 		*result = AbortedError{Attempt: unknown.Attempt, Cause: unknown.Cause, Last: unknown.Last}
 	}
-	result.Cause = fmt.Errorf("%w, before it was sure that what the function had read was true; the function's error was: %v", result.Cause, failure) //nolint:errorlint // it may not be true
+	result.Cause = fmt.Errorf("%w, before it was sure that what the function had read was true; the function's error was: %v", result.Cause, failure) //nolint:errorlint // it may be wrong
 	return result
 }
 
 // needsValidation reports whether the function's error may be caused by inconsistent reads.
-func (t *Txn) doubtful(ctx context.Context, failure error) bool {
+func (t *Txn) needsValidation(ctx context.Context, failure error) bool {
 	if len(t.reads)+len(t.scans) == 0 || ctx.Err() != nil && (errors.Is(failure, ctx.Err()) || errors.Is(failure, context.Cause(ctx))) {
 		return false
 	}

@@ -15,7 +15,7 @@ import (
 type Snapshot struct {
 	clerk     *Clerk
 	timestamp txn.Timestamp
-	anywhere  bool // any replica may serve the reads; see ViewAgo
+	anywhere  bool   // any replica may serve the reads; see ViewAgo
 	estimated bool   // the timestamp may not have been issued
 	reads     []Read // only for Hooks.Viewed, like ranges
 	ranges    []Range
@@ -67,7 +67,7 @@ func (t *Txn) Snapshot(ctx context.Context) (*Snapshot, error) {
 	t.snapshotted = true
 	s := &Snapshot{clerk: t.clerk, timestamp: timestamp}
 	if t.clerk.options.Hooks.Viewed != nil {
-		t.snapshots = append(t.snapshots, func() { s.viewed(began) })
+		t.snapshots = append(t.snapshots, func() { s.report(began) })
 	}
 	return s, nil
 }
@@ -76,12 +76,12 @@ func (c *Clerk) viewAt(began time.Time, snapshot *Snapshot, read func(*Snapshot)
 	if err := read(snapshot); err != nil {
 		return err
 	}
-	snapshot.viewed(began)
+	snapshot.report(began)
 	return nil
 }
 
 // report passes the reads to Hooks.Viewed.
-func (s *Snapshot) viewed(began time.Time) {
+func (s *Snapshot) report(began time.Time) {
 	if viewed := s.clerk.options.Hooks.Viewed; viewed != nil {
 		viewed(Viewed{Timestamp: s.timestamp, Reads: s.reads, Ranges: s.ranges, Began: began, Answered: s.clerk.env.Now()})
 	}
@@ -152,7 +152,7 @@ func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid strin
 		return &pb.Request{Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{
 			Timestamp: uint64(s.timestamp), Oids: oidBytes(part), Anywhere: s.anywhere, Estimated: s.estimated,
 		}}}
-	}, func(p *part) error {
+	}, func(p *readPart) error {
 		part, values := p.oids, p.response.GetSnapshot().GetValues()
 		if len(values) != len(part) {
 			return fmt.Errorf("%w: %d values for %d objects", ErrRefused, len(values), len(part))
@@ -204,7 +204,7 @@ func (c *Clerk) GetLatest(ctx context.Context, oid string) ([]byte, error) {
 	var found *pb.Value
 	err := c.readAll(ctx, []string{oid}, func(part []string) *pb.Request {
 		return &pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{Mode: pb.ReadMode_READ_MODE_LATEST, Oids: oidBytes(part)}}}
-	}, func(p *part) error {
+	}, func(p *readPart) error {
 		if values := p.response.GetRead().GetValues(); len(values) == 1 {
 			found = values[0]
 			return nil

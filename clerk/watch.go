@@ -15,7 +15,7 @@ import (
 )
 
 // watchTimeout is the timeout of a watch request. A shard responds within two seconds.
-const watchPatience = 5 * time.Second
+const watchTimeout = 5 * time.Second
 
 // ErrWatch means that a range of a watch is empty.
 var ErrWatch = errors.New("clerk: bad watch")
@@ -93,7 +93,7 @@ type Event struct {
 // ErrWatch, ErrDenied and ErrUpgrade.
 func (c *Clerk) Watch(ctx context.Context, after txn.Timestamp, options WatchOptions, ranges ...Range) iter.Seq2[Event, error] {
 	if options.StallTimeout != 0 {
-		options.StallTimeout = max(options.StallTimeout, watchPatience)
+		options.StallTimeout = max(options.StallTimeout, watchTimeout)
 	}
 	issued := after == 0
 	within, err := watchRanges(ranges)
@@ -163,11 +163,11 @@ func (c *Clerk) runWatch(ctx context.Context, after txn.Timestamp, options Watch
 	defer c.watches.remove(shards)
 	w := newWatchMerge(c, after, options, ranges, shards)
 	defer w.stop()
-	for w.pass(ctx, yield) {
+	for w.deliver(ctx, yield) {
 		if err := context.Cause(ctx); err != nil {
 			return err
 		}
-		w.ask()
+		w.poll()
 		if err := w.wait(ctx); err != nil {
 			return err
 		}

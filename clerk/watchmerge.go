@@ -21,11 +21,11 @@ type watchMerge struct {
 	options WatchOptions
 	ranges  []*pb.NameRange
 	shards  []*watchedShard
-	answers chan watchAnswer
+	results chan watchResult
 	// returned is the position up to which all changes were returned, and mark the timestamp.
 	returned txn.ChangePosition
 	mark     txn.Timestamp
-	started  bool // every shard has resolved the start timestamp
+	started  bool          // every shard has resolved the start timestamp
 	stalled  time.Duration // spent waiting for shards since returned last advanced
 	backoff  time.Duration // after the next failure
 }
@@ -38,18 +38,18 @@ type watchedShard struct {
 	events   []Event
 	// inFlight holds at most two requests: a long poll and, when another shard has changes, one that returns without
 	// waiting.
-	asked    []*watchRequest
-	accepted bool // the shard has responded at least once
-	trouble  string // why its last response did not advance, if known
+	inFlight    []*watchRequest
+	accepted    bool   // the shard has responded at least once
+	stallReason string // why its last response did not advance, if known
 }
 
 type watchRequest struct {
-	of    *watchedShard
+	shard *watchedShard
 	reach txn.Timestamp
 	sent  route.Sent
 }
 
-type watchAnswer struct {
+type watchResult struct {
 	request  *watchRequest
 	response *pb.Response
 	err      error
@@ -71,7 +71,7 @@ func (s *watchedShard) mark() txn.Timestamp { return s.received.TS - 1 }
 
 func newWatchMerge(c *Clerk, after txn.Timestamp, options WatchOptions, ranges []*pb.NameRange, shards []txn.ShardID) *watchMerge {
 	w := &watchMerge{
-		clerk: c, options: options, ranges: ranges, answers: make(chan watchAnswer, 2*len(shards)),
+		clerk: c, options: options, ranges: ranges, results: make(chan watchResult, 2*len(shards)),
 		returned: positionAfter(after), mark: after, backoff: c.options.BackoffMin,
 	}
 	for _, id := range shards {
@@ -83,8 +83,8 @@ func newWatchMerge(c *Clerk, after txn.Timestamp, options WatchOptions, ranges [
 // stop cancels the requests in flight.
 func (w *watchMerge) stop() {
 	for _, s := range w.shards {
-		for _, request := range s.asked {
-			request.sent.GiveUp()
+		for _, request := range s.inFlight {
+			request.sent.Cancel()
 		}
 	}
 }
@@ -95,7 +95,7 @@ func (w *watchMerge) slowest() *watchedShard {
 
 // deliver yields the changes up to the position of the slowest shard, since only those are complete. It returns false
 // if the caller has stopped iterating.
-func (w *watchMerge) pass(ctx context.Context, yield func(Event, error) bool) bool {
+func (w *watchMerge) deliver(ctx context.Context, yield func(Event, error) bool) bool {
 	slowest := w.slowest()
 	if slowest.received == w.returned {
 		return true
@@ -134,7 +134,7 @@ func (w *watchMerge) pass(ctx context.Context, yield func(Event, error) bool) bo
 
 // poll polls each shard that has no buffered changes. A shard must respond as soon as it has resolved a timestamp that
 // the caller waits for: that of another shard's changes, or one above the start for the first mark.
-func (w *watchMerge) ask() {
+func (w *watchMerge) poll() {
 	reach := txn.Timestamp(0)
 	if w.options.Marks && !w.started {
 		reach = w.mark + 1 // a response echoes the request's timestamp even if that is not resolved
@@ -145,15 +145,15 @@ func (w *watchMerge) ask() {
 		}
 	}
 	for _, s := range w.shards {
-		behind := reach > s.mark() && !slices.ContainsFunc(s.asked, func(request *watchRequest) bool { return request.reach > 0 })
-		if len(s.events) == 0 && (len(s.asked) == 0 || behind) {
-			w.send(&watchRequest{of: s, reach: reach})
+		behind := reach > s.mark() && !slices.ContainsFunc(s.inFlight, func(request *watchRequest) bool { return request.reach > 0 })
+		if len(s.events) == 0 && (len(s.inFlight) == 0 || behind) {
+			w.send(&watchRequest{shard: s, reach: reach})
 		}
 	}
 }
 
 func (w *watchMerge) send(request *watchRequest) {
-	s := request.of
+	s := request.shard
 	if request.reach <= s.mark() {
 		request.reach = 0
 	}
@@ -161,10 +161,10 @@ func (w *watchMerge) send(request *watchRequest) {
 	if s.received.OID != "" {
 		body.Last = &pb.Change{Timestamp: uint64(s.received.TS), Expired: s.received.Expired, Oid: []byte(s.received.OID)}
 	}
-	s.asked = append(s.asked, request)
+	s.inFlight = append(s.inFlight, request)
 	request.sent = w.clerk.router.Send(route.Call{
-		Group: uint32(s.id), Deadline: w.clerk.env.Now().Add(watchPatience), Resend: true, Request: &pb.Request{Body: &pb.Request_Watch{Watch: body}},
-	}, func(response *pb.Response, err error) { w.answers <- watchAnswer{request, response, err} })
+		Group: uint32(s.id), Deadline: w.clerk.env.Now().Add(watchTimeout), Resend: true, Request: &pb.Request{Body: &pb.Request_Watch{Watch: body}},
+	}, func(response *pb.Response, err error) { w.results <- watchResult{request, response, err} })
 }
 
 // wait handles the next response, or returns why the watch ends.
@@ -175,7 +175,7 @@ func (w *watchMerge) wait(ctx context.Context) error {
 		limited, cancel = env.WithTimeout(ctx, w.clerk.env, w.options.StallTimeout-w.stalled)
 		defer cancel()
 	}
-	a, ok := env.Receive(limited, w.clerk.env, w.answers)
+	a, ok := env.Receive(limited, w.clerk.env, w.results)
 	if ok && ctx.Err() == nil {
 		if err := w.handle(ctx, a); err != nil {
 			return err
@@ -183,7 +183,7 @@ func (w *watchMerge) wait(ctx context.Context) error {
 	}
 	w.stalled += w.clerk.env.Now().Sub(began)
 	switch cause := context.Cause(ctx); {
-	case cause != nil && w.stalled >= watchPatience:
+	case cause != nil && w.stalled >= watchTimeout:
 		return fmt.Errorf("%w: %w", cause, w.stalledError())
 	case cause == nil && !ok:
 		return w.stalledError()
@@ -194,7 +194,7 @@ func (w *watchMerge) wait(ctx context.Context) error {
 
 func (w *watchMerge) stalledError() error {
 	s := w.slowest()
-	reason := s.trouble
+	reason := s.stallReason
 	if reason == "" {
 		reason = fmt.Sprintf("shard %d has not closed a timestamp above %d: it or the coordinator is unavailable, or it waits for a slow commit",
 			s.id, s.mark())
@@ -203,25 +203,25 @@ func (w *watchMerge) stalledError() error {
 }
 
 // handle processes a response. After a failure, the next poll retries from the same position.
-func (w *watchMerge) handle(ctx context.Context, a watchAnswer) error {
-	s := a.request.of
-	s.asked = slices.DeleteFunc(s.asked, func(request *watchRequest) bool { return request == a.request })
+func (w *watchMerge) handle(ctx context.Context, a watchResult) error {
+	s := a.request.shard
+	s.inFlight = slices.DeleteFunc(s.inFlight, func(request *watchRequest) bool { return request == a.request })
 	var refusal *route.Error
 	switch {
 	case a.err == nil:
 		w.backoff = w.clerk.options.BackoffMin
-		s.take(a.response.GetWatch(), w.options.KeysOnly)
+		s.addChanges(a.response.GetWatch(), w.options.KeysOnly)
 		return nil
 	case !s.accepted && errors.As(a.err, &refusal) && strings.HasPrefix(refusal.LimitName, wire.WatchLimit):
 		// The router has retried for watchTimeout, so the requests of cancelled watches have expired.
 		return fmt.Errorf("%w: shard %d: %w", ErrOverloaded, s.id, &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual})
-	case askAgain(a.err):
-		s.trouble = a.err.Error()
-		_ = w.clerk.pause(ctx, w.backoff) // wait reports the end of ctx
+	case retryable(a.err):
+		s.stallReason = a.err.Error()
+		_ = w.clerk.backoff(ctx, w.backoff) // wait reports the end of ctx
 		w.backoff = min(2*w.backoff, w.clerk.options.BackoffMax)
 		return nil
 	default:
-		err := w.clerk.refusedScan(a.err)
+		err := w.clerk.scanError(a.err)
 		if errors.Is(err, ErrSnapshotTooOld) {
 			err = fmt.Errorf("%w; scan again and watch from there (old changes are kept as long as history in node.toml says, and not across a restore)", err)
 		}
@@ -230,10 +230,10 @@ func (w *watchMerge) handle(ctx context.Context, a watchAnswer) error {
 }
 
 // addChanges buffers the new changes of a response, which may overlap with an earlier one.
-func (s *watchedShard) take(response *pb.WatchResponse, keysOnly bool) {
-	s.accepted, s.trouble = true, ""
+func (s *watchedShard) addChanges(response *pb.WatchResponse, keysOnly bool) {
+	s.accepted, s.stallReason = true, ""
 	if attempt, err := wire.ParseAttempt(response.GetUndecided()); err == nil {
-		s.trouble = fmt.Sprintf("transaction %v, which writes a watched object, is undecided on shard %d", attempt, s.id)
+		s.stallReason = fmt.Sprintf("transaction %v, which writes a watched object, is undecided on shard %d", attempt, s.id)
 	}
 	first := len(s.events)
 	for _, change := range response.GetChanges() {

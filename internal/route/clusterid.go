@@ -26,7 +26,7 @@ const (
 	// surveyGrace is the minimum time that Open waits for unresponsive addresses after the first map.
 	surveyGrace = 100 * time.Millisecond
 	// surveyBackoffMax bounds the backoff between requests to an unresponsive address.
-	surveyPauseMax = 5 * time.Second
+	surveyBackoffMax = 5 * time.Second
 )
 
 // survey holds the cluster ids of the configured addresses. The Router's lock guards ids and conflict.
@@ -56,13 +56,13 @@ func (r *Router) startSurvey() {
 // surveyAddress retries until the address responds, or a majority of the addresses is known to belong to the Router's
 // cluster.
 func (r *Router) surveyAddress(address string) {
-	pause := backoff{min: surveyGrace, max: surveyPauseMax}
+	pause := backoff{min: surveyGrace, max: surveyBackoffMax}
 	for failures := 0; ; failures++ {
 		answered := r.noteID(address, r.nodeStatus(address).GetCluster())
 		if failures == 0 && r.survey.pending.Add(-1) == 0 {
 			close(r.survey.done)
 		}
-		if answered || env.Sleep(r.ctx, r.env, pause.pause(failures, r.random())) != nil || r.surveyDecided() {
+		if answered || env.Sleep(r.ctx, r.env, pause.delay(failures, r.random())) != nil || r.surveyDecided() {
 			return
 		}
 	}
@@ -137,7 +137,7 @@ func (r *Router) compareIDs() {
 	}
 	r.failRequests("the addresses belong to different clusters: " + strings.Join(clusters, "; "))
 	r.survey.conflict, r.failure = true, r.wrongCluster
-	r.giveUpOpening()
+	r.failOpen()
 }
 
 // nodeStatus returns the status of the node at an address, or nil if it does not answer.
@@ -172,13 +172,13 @@ func (r *Router) foreignCluster(address string, err error) string {
 			return fmt.Sprintf("%s: this is cluster %x, not %x", address, id, own)
 		}
 	case strings.Contains(message, certs.ErrPeer.Error()) && !strings.Contains(message, certs.ErrPeerExpired.Error()):
-		return fmt.Sprintf("%s, so it may not be of cluster %x", r.find(address, err).text, r.Cluster())
+		return fmt.Sprintf("%s, so it may not be of cluster %x", r.classify(address, err).text, r.Cluster())
 	}
 	return ""
 }
 
 // streamEnded records the end of a stream after the first map. Once all addresses were tried, it decides whether requests fail.
-func (r *Router) streamEnded(w *watch, address string, err error) {
+func (r *Router) streamEnded(w *mapWatcher, address string, err error) {
 	t := &w.takeover
 	if foreign := r.foreignCluster(address, err); foreign != "" {
 		t.foreign = "the cluster no longer answers at its addresses, but another one does: " + foreign
@@ -210,5 +210,5 @@ func (r *Router) endRound(t *takeover, reason string) {
 func (r *Router) failRequests(reason string) {
 	r.wrongCluster = &Error{Code: pb.Code_CODE_WRONG_CLUSTER, Message: reason}
 	// Do not pass the *Error: callers treat it as a rejection without effect, but these requests may have been sent.
-	r.endRequests(fmt.Errorf("%w: %s", ErrWrongCluster, reason))
+	r.failPending(fmt.Errorf("%w: %s", ErrWrongCluster, reason))
 }

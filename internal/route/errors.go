@@ -22,7 +22,7 @@ var (
 	// ErrOverloaded: too many requests are waiting, here or at the server.
 	ErrOverloaded = errors.New("route: overloaded")
 	// ErrFull: the node accepts no more clients. It is also an ErrOverloaded.
-	ErrFull error = full{}
+	ErrFull error = fullError{}
 	// ErrUnavailable: no replica serves the group at the moment.
 	ErrUnavailable = errors.New("route: unavailable")
 	// ErrNotPrimary: the replica is not the primary of its group.
@@ -55,10 +55,10 @@ var (
 	ErrInternal = errors.New("route: internal error of the server")
 )
 
-type full struct{}
+type fullError struct{}
 
-func (full) Error() string        { return "route: the node takes no more clients" }
-func (full) Is(target error) bool { return target == ErrOverloaded }
+func (fullError) Error() string        { return "route: the node takes no more clients" }
+func (fullError) Is(target error) bool { return target == ErrOverloaded }
 
 // Error is an error response of a server.
 type Error struct {
@@ -121,7 +121,7 @@ func Certain(err error) bool {
 }
 
 // serverError converts an error of the wire format to an *Error.
-func refusal(e *pb.Error) *Error {
+func serverError(e *pb.Error) *Error {
 	return &Error{
 		Code: e.GetCode(), Message: e.GetMessage(), PrimaryAddress: e.GetPrimaryAddress(), Epoch: e.GetEpoch(), View: e.GetView(),
 		MapVersion: e.GetMapVersion(), LimitName: e.GetLimitName(), Limit: e.GetLimit(), Actual: e.GetActual(),
@@ -131,10 +131,10 @@ func refusal(e *pb.Error) *Error {
 
 // noResponseError is the ErrOutcomeUnknown of a read-only request. It has its own text, because users associate
 // "outcome unknown" with commits.
-type noAnswer struct{}
+type noResponseError struct{}
 
-func (noAnswer) Error() string        { return "route: no answer" }
-func (noAnswer) Is(target error) bool { return target == ErrOutcomeUnknown }
+func (noResponseError) Error() string        { return "route: no answer" }
+func (noResponseError) Is(target error) bool { return target == ErrOutcomeUnknown }
 
 // unknown marks an error after which the outcome is unknown.
 func unknown(err error) error {

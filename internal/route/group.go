@@ -12,7 +12,7 @@ import (
 const suspectAfter = 200 * time.Millisecond
 
 // unreachableAfter is how long a group may leave all requests unanswered before it counts as unreachable.
-const awayAfter = time.Second
+const unreachableAfter = time.Second
 
 // group is a group of replicas, with the requests that wait for it. It does no I/O and has no clock.
 //
@@ -47,11 +47,11 @@ type group struct {
 	// addresses that they were built from. single is set in the one-member group of such a replica.
 	replicas   []*replica
 	replicasOf []string
-	alone      *replica
+	single     *replica
 
-	pace pace
+	estimator rttEstimator
 	// silentSince is when the group's oldest unanswered period began, or 0 if it is responding.
-	mute int64
+	silentSince int64
 }
 
 // setMembers stores the members of an epoch, unless a later epoch is known. It returns whether they have changed. A
@@ -162,35 +162,37 @@ func (g *group) compare(epoch, view uint64) int {
 // newer view became known.
 func (g *group) observe(e event) (redirect string, news bool) {
 	switch e.kind {
-	case refused:
+	case eventRejected:
 		switch e.refusal.Code {
 		case pb.Code_CODE_NOT_PRIMARY:
 			return g.redirected(e.address, Primary{Epoch: e.refusal.Epoch, View: e.refusal.View, Address: e.refusal.PrimaryAddress})
 		case pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_UNKNOWN_GROUP:
 			g.failed(e.address)
 		default:
-			g.mute = 0
+			g.silentSince = 0
 		}
-	case answered:
-		if g.mute = 0; !e.anywhere {
+	case eventResponse:
+		if g.silentSince = 0; !e.anywhere {
 			g.served(e.address)
 		}
-	case broken, crowded:
+	case eventBroken, eventNoSession:
 		g.failed(e.address)
-	case late, expired:
+	case eventTimeout, eventDeadline:
 		if e.silent {
 			g.failed(e.address)
 		}
-	case ended:
+	case eventClosed:
 	}
 	return "", false
 }
 
 // unreachable reports whether the group has left its requests unanswered for unreachableAfter.
-func (g *group) away(now int64) bool { return g.mute != 0 && now-g.mute >= int64(awayAfter) }
+func (g *group) unreachable(now int64) bool {
+	return g.silentSince != 0 && now-g.silentSince >= int64(unreachableAfter)
+}
 
 // hasQueued reports whether a request is ready to be sent.
-func (g *group) waits() bool { return g.first() != nil }
+func (g *group) hasQueued() bool { return g.first() != nil }
 
 func (g *group) first() *request { return cmp.Or(g.ends.first, g.others.first, g.watches.first) }
 
@@ -206,14 +208,14 @@ func (g *group) pick(free, open int) *request {
 	}
 	for free > 0 && open > 0 && g.others.first != nil {
 		q := g.others.first
-		crowded := slices.IndexFunc(q.objects, func(object string) bool { return g.reading[object] >= open })
+		crowded := slices.IndexFunc(q.keys, func(object string) bool { return g.reading[object] >= open })
 		if crowded < 0 {
 			return q
 		}
 		if g.held == nil {
 			g.held = map[string]*queue{}
 		}
-		object := q.objects[crowded]
+		object := q.keys[crowded]
 		if g.held[object] == nil {
 			g.held[object] = &queue{}
 		}
@@ -224,7 +226,7 @@ func (g *group) pick(free, open int) *request {
 }
 
 // countReads adjusts the number of reads in flight for these keys, by 1 or -1.
-func (g *group) read(objects []string, change int) {
+func (g *group) countReads(objects []string, change int) {
 	if len(objects) > 0 && g.reading == nil {
 		g.reading = map[string]int{}
 	}

@@ -103,7 +103,7 @@ func TestGroupRedirects(t *testing.T) {
 				g.epoch = 0
 			}
 			g.primary, g.suspected = c.known, c.suspect
-			follow, news := g.observe(event{kind: refused, address: c.from, refusal: &Error{
+			follow, news := g.observe(event{kind: eventRejected, address: c.from, refusal: &Error{
 				Code: pb.Code_CODE_NOT_PRIMARY, Epoch: c.told.Epoch, View: c.told.View, PrimaryAddress: c.told.Address,
 			}})
 			require.Equal(t, c.follow, follow)
@@ -172,7 +172,7 @@ func TestGroupAnswersOlderThanTheNews(t *testing.T) {
 	g := members()
 	g.learn(primaryAt(1, 3, "a"))
 	g.learn(primaryAt(1, 4, "b"))
-	g.observe(event{kind: answered, address: "a"})
+	g.observe(event{kind: eventResponse, address: "a"})
 	require.Equal(t, "b", g.choose())
 }
 
@@ -182,18 +182,18 @@ func TestGroupSuspects(t *testing.T) {
 		event   event
 		suspect bool
 	}{
-		{"broken", event{kind: broken}, true},
-		{"no room for another client", event{kind: crowded}, true},
-		{"silent", event{kind: expired, silent: true}, true},
-		{"expired, not silent", event{kind: expired}, false},
-		{"late and silent", event{kind: late, silent: true}, true},
-		{"late, not silent", event{kind: late}, false},
+		{"broken", event{kind: eventBroken}, true},
+		{"no room for another client", event{kind: eventNoSession}, true},
+		{"silent", event{kind: eventDeadline, silent: true}, true},
+		{"expired, not silent", event{kind: eventDeadline}, false},
+		{"late and silent", event{kind: eventTimeout, silent: true}, true},
+		{"late, not silent", event{kind: eventTimeout}, false},
 		{"not serving yet", denied(pb.Code_CODE_UNAVAILABLE), true},
 		{"no such group there", denied(pb.Code_CODE_UNKNOWN_GROUP), true},
 		{"overloaded", denied(pb.Code_CODE_OVERLOADED), false},
 		{"refused for the request's own sake", denied(pb.Code_CODE_LIMIT), false},
-		{"answered", event{kind: answered}, false},
-		{"closed", event{kind: ended}, false},
+		{"answered", event{kind: eventResponse}, false},
+		{"closed", event{kind: eventClosed}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			g := members()

@@ -16,19 +16,19 @@ import (
 )
 
 // watchMap subscribes to the coordinator's map updates until the Router is closed.
-func (r *Router) runWatch() {
-	w := &watch{}
-	w.know(nil, r.options.Coordinators)
+func (r *Router) watchMap() {
+	w := &mapWatcher{}
+	w.setAddresses(nil, r.options.Coordinators)
 	for r.ctx.Err() == nil {
 		address := w.next(time.Duration(r.now()))
-		moved, err := r.listen(w, address)
-		if !w.names && asksForNames(err) {
-			w.names = true
+		moved, err := r.subscribe(w, address)
+		if !w.placement && requiresPlacement(err) {
+			w.placement = true
 			continue
 		}
 		if !moved && r.ctx.Err() == nil {
 			r.options.Logger.Debug("the coordinator's news ended", "node", address, "error", err)
-			if !r.missed(address, err) {
+			if !r.recordProbe(address, err) {
 				return
 			}
 		}
@@ -41,7 +41,7 @@ func (r *Router) runWatch() {
 
 // subscribe receives the updates of one coordinator replica. It returns when the stream ends or stalls, or with moved
 // set when another replica should be used.
-func (r *Router) listen(w *watch, address string) (moved bool, err error) {
+func (r *Router) subscribe(w *mapWatcher, address string) (moved bool, err error) {
 	connection, err := r.connect(address)
 	if err != nil {
 		return false, err
@@ -52,7 +52,7 @@ func (r *Router) listen(w *watch, address string) (moved bool, err error) {
 	began, timeout, connected := r.now(), r.connecting.of(address), false
 	silence := r.env.AfterFunc(timeout, func() { cancel(errStalled) })
 	defer silence.Stop()
-	stream, err := pb.NewMapServiceClient(connection).WatchMap(ctx, &pb.WatchMapRequest{Version: version, Cluster: r.clusterBytes(), Placement: w.names})
+	stream, err := pb.NewMapServiceClient(connection).WatchMap(ctx, &pb.WatchMapRequest{Version: version, Cluster: r.clusterBytes(), Placement: w.placement})
 	for err == nil {
 		var news *pb.WatchMapResponse
 		if news, err = stream.Recv(); err != nil {
@@ -64,7 +64,7 @@ func (r *Router) listen(w *watch, address string) (moved bool, err error) {
 			r.connecting.observe(address, time.Duration(r.now()-began), true)
 		}
 		silence.Reset(r.options.StallTimeout)
-		if err = r.take(w, news); err == nil && w.heard(address, r.coordinatorPrimary(news), !news.GetNotMember(), time.Duration(r.now())) {
+		if err = r.applyUpdate(w, news); err == nil && w.heard(address, r.coordinatorPrimary(news), !news.GetNotMember(), time.Duration(r.now())) {
 			return true, nil
 		}
 	}
@@ -79,7 +79,7 @@ func (r *Router) listen(w *watch, address string) (moved bool, err error) {
 
 // requiresPlacement reports whether a coordinator rejects clients that do not declare support for
 // Technique_TECHNIQUE_NAMES.
-func asksForNames(err error) bool {
+func requiresPlacement(err error) bool {
 	return slices.ContainsFunc(status.Convert(err).Details(), func(detail any) bool {
 		refusal, is := detail.(*pb.Error)
 		return is && refusal.GetCode() == pb.Code_CODE_VERSION
@@ -98,8 +98,8 @@ func (r *Router) coordinatorPrimary(news *pb.WatchMapResponse) string {
 }
 
 // applyUpdate applies one update.
-func (r *Router) take(w *watch, news *pb.WatchMapResponse) error {
-	cluster, err := r.meetCluster(news.GetCluster())
+func (r *Router) applyUpdate(w *mapWatcher, news *pb.WatchMapResponse) error {
+	cluster, err := r.checkCluster(news.GetCluster())
 	if err != nil {
 		return err
 	}
@@ -108,31 +108,31 @@ func (r *Router) take(w *watch, news *pb.WatchMapResponse) error {
 		if err != nil {
 			return err
 		}
-		r.adopt(m)
+		r.updateMap(m)
 	}
 	if news.GetCoordinator() != nil {
 		known, err := newMembership(news.GetCoordinator())
 		if err != nil {
 			return err
 		}
-		r.adoptCoordinator(known)
+		r.updateCoordinator(known)
 	}
 	epoch, coordinators := r.coordinators()
-	w.know(coordinators, r.options.Coordinators)
+	w.setAddresses(coordinators, r.options.Coordinators)
 	if r.options.KeepCoordinators != nil {
 		r.options.KeepCoordinators(epoch, coordinators)
 	}
 	if news.GetCoordinatorPrimary() != "" && !news.GetNotMember() {
 		r.endRound(&w.takeover, "")
 	}
-	r.learn(news.GetPrimaries())
-	r.raise(txn.Timestamp(news.GetBound()))
+	r.updatePrimaries(news.GetPrimaries())
+	r.raiseBound(txn.Timestamp(news.GetBound()))
 	r.clock.Store(&clockReading{millis: news.GetClockMillis(), received: r.env.Now()})
 	return nil
 }
 
 // checkCluster compares a server's cluster id with the known one. The first id is accepted.
-func (r *Router) meetCluster(got []byte) ([16]byte, error) {
+func (r *Router) checkCluster(got []byte) ([16]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(got) != len(r.cluster) {

@@ -8,7 +8,7 @@ import (
 )
 
 // updatePrimaries applies the coordinator's updates about primaries.
-func (r *Router) learn(primaries []*pb.Primary) {
+func (r *Router) updatePrimaries(primaries []*pb.Primary) {
 	r.mu.Lock()
 	defer r.unlock()
 	for _, wire := range primaries {
@@ -16,15 +16,15 @@ func (r *Router) learn(primaries []*pb.Primary) {
 		if g != nil && g.learn(Primary{
 			Group: wire.GetGroup(), Epoch: wire.GetEpoch(), View: wire.GetView(), Replica: wire.GetReplica(), Address: wire.GetAddress(),
 		}) {
-			r.renew(g)
+			r.resume(g)
 		}
 	}
-	r.tidy(idleMax)
+	r.evictNodes(idleMax)
 }
 
 // updateMap replaces the map if the new one has a higher version. From other maps it takes only the members of later
 // epochs, because a coordinator that was forced to restart with partial data may reuse version numbers.
-func (r *Router) adopt(m *Map) {
+func (r *Router) updateMap(m *Map) {
 	r.mu.Lock()
 	old := r.current.Load()
 	newer := old == nil || old.Version < m.Version
@@ -35,26 +35,26 @@ func (r *Router) adopt(m *Map) {
 			r.groups[id] = g
 		}
 		if g != nil && (newer || known.epoch > g.epoch) && g.setMembers(known.epoch, known.members) {
-			r.renew(g)
+			r.resume(g)
 		}
 	}
 	if newer {
 		for _, id := range slices.Sorted(maps.Keys(r.groups)) {
 			if g := r.groups[id]; m.groups[id] == nil {
 				delete(r.groups, id)
-				r.dissolve(g)
+				r.dropGroup(g)
 			}
 		}
 		r.current.Store(m)
 	}
 	r.unlock()
-	r.once.Do(func() { close(r.arrived) })
+	r.once.Do(func() { close(r.opened) })
 }
 
 // dropGroup fails the unsent requests of a group that no longer exists.
-func (r *Router) dissolve(g *group) {
+func (r *Router) dropGroup(g *group) {
 	for _, q := range slices.Clone(r.table) {
-		if q.group == g && q.at == nil {
+		if q.group == g && q.node == nil {
 			r.withdraw(q)
 			r.enqueue(q)
 		}
@@ -63,11 +63,11 @@ func (r *Router) dissolve(g *group) {
 
 // updateCoordinator stores the coordinator's own members, which may be of a later epoch than those in the map: a
 // removed replica knows its successors, but receives no new maps.
-func (r *Router) adoptCoordinator(known *membership) {
+func (r *Router) updateCoordinator(known *membership) {
 	r.mu.Lock()
 	defer r.unlock()
 	if g := r.groups[CoordinatorGroup]; g.setMembers(known.epoch, known.members) {
-		r.renew(g)
+		r.resume(g)
 	}
 }
 

@@ -11,38 +11,38 @@ const hopsMax = 3
 
 // sessionRejectionsMax is how often a request is tried at a node that rejects the session. A few retries help while old
 // sessions end or a new certificate is installed; after that the caller gets the error.
-const fullMax = 5
+const sessionRejectionsMax = 5
 
 // eventKind is what has happened to a request.
-type happening uint8
+type eventKind uint8
 
 const (
 	// eventResponse: the server returned a successful response.
-	answered happening = iota
+	eventResponse eventKind = iota
 	// eventRejected: the server returned an error.
-	refused
+	eventRejected
 	// eventBroken: the stream broke after the request was written.
-	broken
+	eventBroken
 	// eventTimeout: the attempt was written and has timed out.
-	late
+	eventTimeout
 	// eventNoSession: the node is at its limit of sessions, or denies this client one.
-	crowded
+	eventNoSession
 	// eventDeadline: the request's deadline has passed.
-	expired
+	eventDeadline
 	// eventClosed: the Router is closed, or its addresses belong to another cluster.
-	ended
+	eventClosed
 )
 
 // event is an input of next.
 type event struct {
-	kind happening
+	kind eventKind
 	// address is the node that has or had the request, or should get it.
 	address string
 	// err describes every event except eventResponse. For eventRejected it is the *Error in refusal.
 	err     error
 	refusal *Error
 	// unreachable is set if the primary named in a redirect was recently unreachable.
-	away bool
+	unreachable bool
 	// written is set, for eventDeadline and eventClosed, if the node may have received the request.
 	written bool
 	// anywhere is set if any replica may have served the request.
@@ -54,9 +54,9 @@ type event struct {
 // step is what to do with a request.
 type step struct {
 	kind  stepKind
-	pause time.Duration // for stepBackoff
+	delay time.Duration // for stepBackoff
 	// newPrimary is set if the group has a new primary, so that other requests can stop backing off.
-	news bool
+	newPrimary bool
 }
 
 type stepKind uint8
@@ -65,67 +65,67 @@ const (
 	// stepFinish: return the response or error to the caller.
 	stepFinish stepKind = iota
 	// stepRetry: retry now, at the node that the group chooses.
-	stepAgain
+	stepRetry
 	// stepBackoff: retry after a backoff.
-	stepPause
+	stepBackoff
 )
 
 // retryState is the retry history of one request.
-type tries struct {
+type retryState struct {
 	// resend is set if a retry is safe even after an attempt has had an effect.
 	resend bool
 	// unknown is set if some attempt may have had an effect, or may still have one. It is never reset, because the
 	// result of a later attempt says nothing about an earlier one.
-	unknown            bool
-	pauses, hops, full int
+	unknown                           bool
+	backoffs, hops, sessionRejections int
 	// silences counts the attempts during which the group did not respond at all.
 	silences int
 }
 
 // next decides how a request continues after an event, and updates its group. All redirects, retries, backoffs and
 // unknown outcomes are decided here, without I/O or a clock. random is a random number.
-func (t *tries) next(g *group, e event, pause backoff, random uint64) step {
+func (t *retryState) next(g *group, e event, pause backoff, random uint64) step {
 	redirect, news := g.observe(e)
-	s := step{news: news}
+	s := step{newPrimary: news}
 	again := func(kind stepKind) step {
-		if kind == stepAgain {
+		if kind == stepRetry {
 			t.hops++
 		}
-		if s.kind = kind; kind == stepPause || t.hops > hopsMax {
-			s.kind, s.pause = stepPause, pause.pause(t.pauses, random)
-			t.hops, t.pauses = 0, t.pauses+1
+		if s.kind = kind; kind == stepBackoff || t.hops > hopsMax {
+			s.kind, s.delay = stepBackoff, pause.delay(t.backoffs, random)
+			t.hops, t.backoffs = 0, t.backoffs+1
 		}
 		return s
 	}
 	switch e.kind {
-	case refused:
+	case eventRejected:
 		// Unless the error says otherwise, a rejected attempt had no effect.
 		t.unknown = t.unknown || !Certain(e.refusal)
 		switch e.refusal.Code {
 		case pb.Code_CODE_NOT_PRIMARY:
-			if redirect != "" && redirect != e.address && !e.away {
-				return again(stepAgain)
+			if redirect != "" && redirect != e.address && !e.unreachable {
+				return again(stepRetry)
 			}
-			return again(stepPause)
+			return again(stepBackoff)
 		case pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_UNKNOWN_GROUP:
-			return again(stepPause)
+			return again(stepBackoff)
 		case pb.Code_CODE_OUTCOME_UNKNOWN, pb.Code_CODE_DEADLINE:
 			if t.resend {
-				return again(stepPause)
+				return again(stepBackoff)
 			}
 		default:
 		}
-	case broken, late:
+	case eventBroken, eventTimeout:
 		if t.unknown = true; t.resend {
-			return again(stepAgain)
+			return again(stepRetry)
 		}
-	case crowded:
-		if t.full++; t.full < fullMax {
-			return again(stepPause)
+	case eventNoSession:
+		if t.sessionRejections++; t.sessionRejections < sessionRejectionsMax {
+			return again(stepBackoff)
 		}
-	case expired, ended:
+	case eventDeadline, eventClosed:
 		t.unknown = t.unknown || e.written
-	case answered:
+	case eventResponse:
 	}
 	return s
 }
@@ -136,7 +136,7 @@ type backoff struct {
 }
 
 // delay returns the backoff after this number of earlier failures.
-func (b backoff) pause(failures int, random uint64) time.Duration {
+func (b backoff) delay(failures int, random uint64) time.Duration {
 	delay := b.max
 	if failures < 30 && b.min<<failures < b.max {
 		delay = b.min << failures

@@ -11,17 +11,17 @@ import (
 )
 
 func denied(code pb.Code) event {
-	return event{kind: refused, address: "a", refusal: &Error{Code: code}}
+	return event{kind: eventRejected, address: "a", refusal: &Error{Code: code}}
 }
 
 func redirectedTo(address string) event {
-	return event{kind: refused, address: "a", refusal: &Error{Code: pb.Code_CODE_NOT_PRIMARY, PrimaryAddress: address, View: 1}}
+	return event{kind: eventRejected, address: "a", refusal: &Error{Code: pb.Code_CODE_NOT_PRIMARY, PrimaryAddress: address, View: 1}}
 }
 
 const (
 	finish = stepFinish
-	again  = stepAgain
-	rest   = stepPause
+	again  = stepRetry
+	rest   = stepBackoff
 )
 
 // TestNextOfEveryEvent goes through all events, for requests that may and may not be sent again, and after an earlier
@@ -36,21 +36,21 @@ func TestNextOfEveryEvent(t *testing.T) {
 		event        event
 		once, resend result
 	}{
-		{"answered", event{kind: answered}, result{finish, false}, result{finish, false}},
-		{"written, and then its stream broke", event{kind: broken}, result{finish, true}, result{again, true}},
-		{"written, and not answered in time", event{kind: late}, result{finish, true}, result{again, true}},
-		{"no room for another client", event{kind: crowded}, result{rest, false}, result{rest, false}},
-		{"expired unwritten", event{kind: expired}, result{finish, false}, result{finish, false}},
-		{"expired and written", event{kind: expired, written: true}, result{finish, true}, result{finish, true}},
-		{"closed unwritten", event{kind: ended}, result{finish, false}, result{finish, false}},
-		{"closed and written", event{kind: ended, written: true}, result{finish, true}, result{finish, true}},
+		{"answered", event{kind: eventResponse}, result{finish, false}, result{finish, false}},
+		{"written, and then its stream broke", event{kind: eventBroken}, result{finish, true}, result{again, true}},
+		{"written, and not answered in time", event{kind: eventTimeout}, result{finish, true}, result{again, true}},
+		{"no room for another client", event{kind: eventNoSession}, result{rest, false}, result{rest, false}},
+		{"expired unwritten", event{kind: eventDeadline}, result{finish, false}, result{finish, false}},
+		{"expired and written", event{kind: eventDeadline, written: true}, result{finish, true}, result{finish, true}},
+		{"closed unwritten", event{kind: eventClosed}, result{finish, false}, result{finish, false}},
+		{"closed and written", event{kind: eventClosed, written: true}, result{finish, true}, result{finish, true}},
 
 		{"redirected", redirectedTo("b"), result{again, false}, result{again, false}},
 		{"redirected to nobody", redirectedTo(""), result{rest, false}, result{rest, false}},
 		{"redirected to itself", redirectedTo("a"), result{rest, false}, result{rest, false}},
 		{
 			"redirected to a node that was just not reached",
-			event{kind: refused, address: "a", away: true, refusal: redirectedTo("b").refusal},
+			event{kind: eventRejected, address: "a", unreachable: true, refusal: redirectedTo("b").refusal},
 			result{rest, false},
 			result{rest, false},
 		},
@@ -78,7 +78,7 @@ func TestNextOfEveryEvent(t *testing.T) {
 						want = c.resend
 					}
 					want.unknown = want.unknown || before
-					way, g := tries{resend: resend, unknown: before}, members()
+					way, g := retryState{resend: resend, unknown: before}, members()
 					require.Equal(t, want, result{way.next(&g, c.event, backoff{}, 0).kind, way.unknown})
 				})
 			}
@@ -94,10 +94,10 @@ func TestNextOfASequence(t *testing.T) {
 		steps []stepKind
 	}{
 		{"replicas that point at each other", redirectedTo("b"), []stepKind{again, again, again, rest, again}},
-		{"streams that break", event{kind: broken}, []stepKind{again, again, again, rest, again}},
-		{"a node that stays full", event{kind: crowded}, []stepKind{rest, rest, rest, rest, finish}},
+		{"streams that break", event{kind: eventBroken}, []stepKind{again, again, again, rest, again}},
+		{"a node that stays full", event{kind: eventNoSession}, []stepKind{rest, rest, rest, rest, finish}},
 	} {
-		way, g := tries{resend: true}, members()
+		way, g := retryState{resend: true}, members()
 		var steps []stepKind
 		for range c.steps {
 			steps = append(steps, way.next(&g, c.event, backoff{}, 0).kind)
@@ -107,11 +107,11 @@ func TestNextOfASequence(t *testing.T) {
 }
 
 func TestNextPausesDouble(t *testing.T) {
-	way, g, pause := tries{}, members(), backoff{min: 10 * time.Millisecond, max: 60 * time.Millisecond}
+	way, g, pause := retryState{}, members(), backoff{min: 10 * time.Millisecond, max: 60 * time.Millisecond}
 	for _, want := range []time.Duration{10, 20, 40, 60, 60, 60} {
 		want *= time.Millisecond
 		s := way.next(&g, denied(pb.Code_CODE_OVERLOADED), pause, uint64(want/2))
-		require.Equal(t, step{kind: stepPause, pause: want}, s)
+		require.Equal(t, step{kind: stepBackoff, delay: want}, s)
 	}
 }
 
@@ -120,10 +120,10 @@ func TestBackoffIsJitteredByHalfAndBounded(t *testing.T) {
 	for failures := range 100 {
 		full := min(time.Second, b.min<<min(failures, 20))
 		for _, random := range []uint64{0, 1, 12345678901, ^uint64(0)} {
-			pause := b.pause(failures, random)
+			pause := b.delay(failures, random)
 			require.GreaterOrEqual(t, pause, full/2)
 			require.LessOrEqual(t, pause, full)
 		}
 	}
-	require.Equal(t, time.Duration(0), backoff{}.pause(3, 7))
+	require.Equal(t, time.Duration(0), backoff{}.delay(3, 7))
 }

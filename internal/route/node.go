@@ -50,17 +50,17 @@ var (
 type node struct {
 	address string
 	// groups are the groups whose queued requests go to this node. The one at rotation fills the next frame first.
-	groups []*group
-	turn   int
+	groups   []*group
+	rotation int
 	// wake signals the writer goroutine that requests may be queued.
 	wake chan struct{}
 
 	// running is set while the node has a goroutine, and backingOff while that waits to reconnect after a number of
 	// consecutive failures.
-	running, resting bool
-	failures         int
+	running, backingOff bool
+	failures            int
 	// lastFailure is why the last connection ended or failed. A new connection clears it.
-	trouble event
+	lastFailure event
 	// end cancels the current stream; nil: there is none.
 	end context.CancelCauseFunc
 	// heard is when the stream last received something, or began.
@@ -90,7 +90,7 @@ func (n *node) pick(g *group, most, reserved int) *request {
 }
 
 // notify wakes the node's writer.
-func (n *node) poke() {
+func (n *node) notify() {
 	select {
 	case n.wake <- struct{}{}:
 	default:
@@ -98,7 +98,7 @@ func (n *node) poke() {
 }
 
 // hasQueued reports whether requests are queued for the node.
-func (n *node) wanted() bool { return slices.ContainsFunc(n.groups, (*group).waits) }
+func (n *node) hasQueued() bool { return slices.ContainsFunc(n.groups, (*group).hasQueued) }
 
 // connect makes one attempt to connect; the caller decides about retries.
 func (r *Router) connect(address string) (Connection, error) {
@@ -128,9 +128,9 @@ func (r *Router) run(n *node) {
 		if r.ctx.Err() == nil {
 			r.options.Logger.Debug("stream to node ended", "node", n.address, "error", err)
 		}
-		_ = env.Sleep(r.ctx, r.env, r.lost(n, lived, err)) // the only error is that the Router is closed
+		_ = env.Sleep(r.ctx, r.env, r.disconnected(n, lived, err)) // the only error is that the Router is closed
 		r.mu.Lock()
-		n.resting, n.running = false, n.wanted() && !r.closed
+		n.backingOff, n.running = false, n.hasQueued() && !r.closed
 		goesOn := n.running
 		r.mu.Unlock()
 		if !goesOn {
@@ -149,7 +149,7 @@ func (r *Router) session(n *node) (lived bool, err error) {
 	defer connection.Close() //nolint:errcheck // the only possible error is that it is already closed
 	ctx, end := context.WithCancelCause(r.ctx)
 	defer end(nil)
-	stream, greeting, err := r.greet(ctx, end, n.address, connection)
+	stream, greeting, err := r.handshake(ctx, end, n.address, connection)
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
@@ -157,7 +157,7 @@ func (r *Router) session(n *node) (lived bool, err error) {
 		return false, err
 	}
 	r.mu.Lock()
-	n.end, n.heard, n.trouble, n.watchesMax = end, r.now(), event{}, int(greeting.GetWatchesMax())
+	n.end, n.heard, n.lastFailure, n.watchesMax = end, r.now(), event{}, int(greeting.GetWatchesMax())
 	for _, g := range n.groups {
 		g.moved = n.heard
 	}
@@ -186,7 +186,7 @@ func (r *Router) session(n *node) (lived bool, err error) {
 
 // handshake opens a stream and exchanges handshakes within the connect timeout. No request is sent earlier, because its
 // outcome would be unknown if the server belongs to another cluster or rejects the session.
-func (r *Router) greet(
+func (r *Router) handshake(
 	ctx context.Context, end context.CancelCauseFunc, address string, connection Connection,
 ) (pb.SessionService_SessionClient, *pb.SessionResponse, error) {
 	began, timeout := r.now(), r.connecting.of(address)
@@ -249,24 +249,24 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 		return frame
 	}
 	now, size, most := r.now(), 0, r.options.OutstandingMax
-	n.turn++
+	n.rotation++
 	for i := range n.groups {
-		g := n.groups[(n.turn+i)%len(n.groups)]
+		g := n.groups[(n.rotation+i)%len(n.groups)]
 		for {
 			q := n.pick(g, most, r.options.ReservedForEnd)
 			if q == nil || size > 0 && size+q.size > frameBytesMax {
 				break
 			}
 			size += q.size
-			r.copies++
+			r.lastID++
 			q.queue.remove(q)
-			q.at, q.id, q.written, q.asked = n, r.copies, now, max(q.asked, g.moved)
-			n.take(q)
-			frame = append(frame, &pb.Request{Id: q.id, Group: g.id, RemainingMillis: remaining(min(q.deadline, after(now, q.lasts)), now), Body: q.body.GetBody()})
+			q.node, q.id, q.written, q.enqueued = n, r.lastID, now, max(q.enqueued, g.moved)
+			n.addInFlight(q)
+			frame = append(frame, &pb.Request{Id: q.id, Group: g.id, RemainingMillis: remaining(min(q.deadline, after(now, q.timeout)), now), Body: q.body.GetBody()})
 		}
 	}
 	n.groups = slices.DeleteFunc(n.groups, func(g *group) bool {
-		if !g.waits() {
+		if !g.hasQueued() {
 			g.node = nil
 		}
 		return g.node == nil
@@ -275,7 +275,7 @@ func (r *Router) fill(n *node, frame []*pb.Request) []*pb.Request {
 }
 
 // addInFlight assigns a slot at the node to a request.
-func (n *node) take(q *request) {
+func (n *node) addInFlight(q *request) {
 	n.sent[q.id] = q
 	n.count(q, 1)
 }
@@ -285,26 +285,26 @@ func (n *node) count(q *request, change int) {
 	switch {
 	case q.watch:
 		n.watches += change
-	case !q.ends:
+	case !q.endsTxn:
 		n.others += change
 	}
-	q.group.read(q.objects, change)
+	q.group.countReads(q.keys, change)
 }
 
 // free releases a request's slot at its node.
 func (r *Router) free(q *request) {
-	delete(q.at.sent, q.id)
-	q.at.count(q, -1)
-	q.at = nil
-	q.group.release(q.objects)
-	r.direct(q.group)
+	delete(q.node.sent, q.id)
+	q.node.count(q, -1)
+	q.node = nil
+	q.group.release(q.keys)
+	r.dispatch(q.group)
 }
 
 // abandon detaches a request from its attempt in flight, which keeps its slot at the node.
 func (r *Router) abandon(q *request) {
-	rest := &request{group: q.group, ends: q.ends, watch: q.watch, objects: q.objects, at: q.at, id: q.id, written: q.written, deadline: never}
-	rest.at.sent[rest.id], q.at = rest, nil
-	r.add(rest, stalledAt(rest.written, rest.at.heard, int64(r.options.StallTimeout)))
+	rest := &request{group: q.group, endsTxn: q.endsTxn, watch: q.watch, keys: q.keys, node: q.node, id: q.id, written: q.written, deadline: never}
+	rest.node.sent[rest.id], q.node = rest, nil
+	r.add(rest, stalledAt(rest.written, rest.node.heard, int64(r.options.StallTimeout)))
 }
 
 // remaining returns the time until a deadline in milliseconds, at least 1; or 0 if there is no deadline.
@@ -330,38 +330,38 @@ func (r *Router) receive(n *node, responses []*pb.Response) {
 			r.remove(q)
 			continue
 		}
-		e := event{kind: answered, address: n.address, anywhere: q.anywhere}
+		e := event{kind: eventResponse, address: n.address, anywhere: q.anywhere}
 		switch body := response.GetBody().(type) {
 		case *pb.Response_Error:
-			e.kind, e.refusal = refused, refusal(body.Error)
+			e.kind, e.refusal = eventRejected, serverError(body.Error)
 		case nil:
-			e.kind, e.refusal = refused, &Error{Code: pb.Code_CODE_INTERNAL, Message: "an answer without a body"}
+			e.kind, e.refusal = eventRejected, &Error{Code: pb.Code_CODE_INTERNAL, Message: "an answer without a body"}
 		default:
 			q.response = response
 			if q.paced {
-				q.group.pace.answered(time.Duration(n.heard-q.asked), q.size)
+				q.group.estimator.observe(time.Duration(n.heard-q.enqueued), q.size)
 			}
 		}
-		if e.kind == refused {
+		if e.kind == eventRejected {
 			e.err = e.refusal
 		}
-		r.happened(q, e)
+		r.handleEvent(q, e)
 	}
 	if len(n.groups) > 0 {
-		n.poke()
+		n.notify()
 	}
 }
 
 // disconnected handles the end or failure of a connection, and returns the backoff before the next one. Queued requests
 // are sent elsewhere.
-func (r *Router) lost(n *node, lived bool, err error) time.Duration {
+func (r *Router) disconnected(n *node, lived bool, err error) time.Duration {
 	r.mu.Lock()
 	defer r.unlock()
 	if lived {
 		n.failures = 0
 	}
 	n.failures++
-	n.resting = true
+	n.backingOff = true
 	groups := slices.Clone(n.groups)
 	for _, q := range slices.SortedFunc(maps.Values(n.sent), func(a, b *request) int { return cmp.Compare(a.id, b.id) }) {
 		r.free(q)
@@ -369,18 +369,18 @@ func (r *Router) lost(n *node, lived bool, err error) time.Duration {
 			r.remove(q)
 			continue
 		}
-		r.happened(q, event{kind: broken, address: n.address, err: fmt.Errorf("route: the stream to %s broke: %w", n.address, err)})
+		r.handleEvent(q, event{kind: eventBroken, address: n.address, err: fmt.Errorf("route: the stream to %s broke: %w", n.address, err)})
 	}
-	n.trouble = event{kind: crowded, address: n.address, err: err}
+	n.lastFailure = event{kind: eventNoSession, address: n.address, err: err}
 	if !errors.Is(err, ErrFull) && !errors.Is(err, ErrDenied) {
-		n.trouble = event{kind: broken, address: n.address, err: fmt.Errorf("%w: %s: %w", ErrNotConnected, n.address, err)}
+		n.lastFailure = event{kind: eventBroken, address: n.address, err: fmt.Errorf("%w: %s: %w", ErrNotConnected, n.address, err)}
 	}
 	for _, g := range groups {
-		for q := g.first(); q != nil && (n.trouble.kind == crowded || g.alone != nil); q = g.first() {
-			r.happened(q, n.trouble)
+		for q := g.first(); q != nil && (n.lastFailure.kind == eventNoSession || g.single != nil); q = g.first() {
+			r.handleEvent(q, n.lastFailure)
 		}
 		g.failed(n.address)
-		r.direct(g)
+		r.dispatch(g)
 	}
-	return r.redial.pause(n.failures-1, r.random())
+	return r.redial.delay(n.failures-1, r.random())
 }

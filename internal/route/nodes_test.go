@@ -18,8 +18,8 @@ import (
 // unconnected returns a Router that connects to nothing.
 func unconnected(t *testing.T) *Router {
 	r := &Router{
-		groups: map[uint32]*group{CoordinatorGroup: {}}, nodes: map[string]*node{}, arrived: make(chan struct{}), start: time.Now(),
-		env: env.Machine(), alarm: never,
+		groups: map[uint32]*group{CoordinatorGroup: {}}, nodes: map[string]*node{}, opened: make(chan struct{}), start: time.Now(),
+		env: env.Machine(), timerDue: never,
 	}
 	r.ctx, r.cancel = context.WithCancel(t.Context())
 	r.cancel()
@@ -49,20 +49,20 @@ func (r *Router) known() []string { return slices.Sorted(maps.Keys(r.nodes)) }
 func TestNodesOfNobodyAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := unconnected(t)
-		r.adopt(mapOf(t, 1, 0, "x", "y", "z"))
+		r.updateMap(mapOf(t, 1, 0, "x", "y", "z"))
 		for _, address := range []string{"c", "x", "y", "z"} {
 			r.nodeAt(address)
 		}
 		y, closed := r.nodes["y"], false
 		y.sent[1] = &request{}
 		y.end = func(error) { closed = true }
-		r.learn(nil)
+		r.updatePrimaries(nil)
 		require.Equal(t, []string{"c", "x", "y", "z"}, r.known(), "they may soon be used again")
 		time.Sleep(idleMax)
-		r.learn(nil)
+		r.updatePrimaries(nil)
 		require.Equal(t, []string{"c", "x", "y"}, r.known(), "an answer is to come from y")
 		delete(y.sent, 1)
-		r.learn([]*pb.Primary{{Group: 1, Epoch: 2, View: 9, Address: "z"}})
+		r.updatePrimaries([]*pb.Primary{{Group: 1, Epoch: 2, View: 9, Address: "z"}})
 		require.Equal(t, []string{"c"}, r.known())
 		require.True(t, closed)
 	})
@@ -73,11 +73,11 @@ func TestNodesOfNobodyAreClosed(t *testing.T) {
 func TestMembersOfALaterEpochCount(t *testing.T) {
 	r := unconnected(t)
 	newest := mapOf(t, 9, 2, "x", "y")
-	r.adopt(newest)
-	r.adopt(mapOf(t, 7, 1, "a", "b"))
-	r.adopt(mapOf(t, 9, 2, "a", "b"))
+	r.updateMap(newest)
+	r.updateMap(mapOf(t, 7, 1, "a", "b"))
+	r.updateMap(mapOf(t, 9, 2, "a", "b"))
 	require.Equal(t, []string{"x", "y"}, r.groups[1].members)
-	r.adopt(mapOf(t, 8, 3, "z"))
+	r.updateMap(mapOf(t, 8, 3, "z"))
 	require.Equal(t, []string{"z"}, r.groups[1].members)
 	require.Same(t, newest, r.Map())
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // probeResult is what is known about a configured coordinator address before the first map.
-type finding struct {
+type probeResult struct {
 	text string
 	// other: the server at this address is not a coordinator.
 	other bool
@@ -24,25 +24,25 @@ type finding struct {
 }
 
 // classify interprets the error of a subscription.
-func (r *Router) find(address string, err error) finding {
+func (r *Router) classify(address string, err error) probeResult {
 	message := status.Convert(err).Message()
 	switch _, refusal, refused := strings.Cut(message, "Error while dialing: "); {
 	case refused:
-		return finding{text: address + ": " + strings.TrimSuffix(refusal, `"`), refused: true}
+		return probeResult{text: address + ": " + strings.TrimSuffix(refusal, `"`), refused: true}
 	case strings.Contains(message, certs.ErrPeer.Error()): // unlikely to change soon
 		_, why, _ := strings.Cut(message, "handshake failed: ")
-		return finding{text: strings.TrimSuffix(why, `"`), refused: true}
+		return probeResult{text: strings.TrimSuffix(why, `"`), refused: true}
 	case status.Code(err) == codes.FailedPrecondition:
-		return finding{text: address + ": " + message, foreign: true}
+		return probeResult{text: address + ": " + message, foreign: true}
 	case status.Code(err) == codes.Unimplemented:
-		return finding{text: address + " is " + r.whoIs(address) + ", no coordinator", other: true}
+		return probeResult{text: address + " is " + r.describeServer(address) + ", no coordinator", other: true}
 	default:
-		return finding{text: address + ": " + message}
+		return probeResult{text: address + ": " + message}
 	}
 }
 
 // describeServer describes a server that lacks the coordinator's service.
-func (r *Router) whoIs(address string) string {
+func (r *Router) describeServer(address string) string {
 	node := r.nodeStatus(address)
 	if node == nil {
 		return "a server that is no node of a cluster"
@@ -57,11 +57,11 @@ func (r *Router) whoIs(address string) string {
 // recordProbe records why an address sent no updates. It returns false if there will never be a first map: only another
 // cluster responds, the server denies access, no address is a coordinator, or all have refused connections for
 // RefusedTimeout.
-func (r *Router) missed(address string, err error) bool {
+func (r *Router) recordProbe(address string, err error) bool {
 	if r.current.Load() != nil {
 		return true
 	}
-	found := r.find(address, err)
+	found := r.classify(address, err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.fatal { // the ids of the addresses conflict
@@ -70,17 +70,17 @@ func (r *Router) missed(address string, err error) bool {
 	switch status.Code(err) {
 	case codes.Unauthenticated, codes.PermissionDenied:
 		r.failure = &Error{Code: pb.Code_CODE_DENIED, Message: address + ": " + status.Convert(err).Message(), Unauthenticated: status.Code(err) == codes.Unauthenticated}
-		return r.giveUpOpening()
+		return r.failOpen()
 	default:
 	}
-	if r.findings == nil {
-		r.findings = map[string]finding{}
+	if r.probes == nil {
+		r.probes = map[string]probeResult{}
 	}
-	r.findings[address] = found
+	r.probes[address] = found
 	var texts []string
 	others, refused, foreign := 0, 0, false
 	for _, address := range r.options.Coordinators {
-		if found, asked := r.findings[address]; asked {
+		if found, asked := r.probes[address]; asked {
 			texts, foreign = append(texts, found.text), foreign || found.foreign
 			if found.other {
 				others++
@@ -95,21 +95,21 @@ func (r *Router) missed(address string, err error) bool {
 	switch {
 	case foreign && len(texts) == most:
 		r.failure = fmt.Errorf("%w: %w", ErrWrongCluster, r.failure)
-		return r.giveUpOpening()
+		return r.failOpen()
 	case others == most:
 		r.failure = fmt.Errorf("%w: %w", ErrNoCoordinator, r.failure)
-		return r.giveUpOpening()
+		return r.failOpen()
 	case patience > 0 && refused == most && r.now() >= int64(patience):
 		r.failure = fmt.Errorf("%w: %w", ErrNotConnected, r.failure)
-		return r.giveUpOpening()
+		return r.failOpen()
 	default:
 		return true
 	}
 }
 
 // failOpen makes Open return the failure. The caller holds the lock.
-func (r *Router) giveUpOpening() bool {
+func (r *Router) failOpen() bool {
 	r.fatal = true
-	r.once.Do(func() { close(r.arrived) })
+	r.once.Do(func() { close(r.opened) })
 	return false
 }

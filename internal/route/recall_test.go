@@ -44,7 +44,7 @@ func TestRecall(t *testing.T) {
 					synctest.Wait()
 				}
 				b := w.node("b", echo)
-				require.Equal(t, c.recalled, route.Certain(sent.Recall()))
+				require.Equal(t, c.recalled, route.Certain(sent.Withdraw()))
 				coordinator.tell(&pb.WatchMapResponse{Primaries: []*pb.Primary{shardPrimary(2, "b")}})
 				synctest.Wait()
 				if c.recalled {
@@ -67,7 +67,7 @@ func TestARecalledRequestIsNeverWritten(t *testing.T) {
 		sent := r.Send(read("two"), func(*pb.Response, error) {})
 		synctest.Wait()
 		require.Len(t, a.requests(), 1)
-		require.True(t, route.Certain(sent.Recall()))
+		require.True(t, route.Certain(sent.Withdraw()))
 		echo(first)
 		require.NoError(t, (<-one).err)
 		synctest.Wait()

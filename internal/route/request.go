@@ -19,7 +19,7 @@ const never = math.MaxInt64
 const messageBytesMax = txn.MessageBytesMax - 4096
 
 // manyKeys is the number of keys above which a read counts as a read of one shared, unnamed key.
-const manyObjects = 64
+const manyKeys = 64
 
 // request is in the Router's table from Send until it completes. It is either in a queue of its group, in flight at a
 // node, or backing off. The Router's lock guards it.
@@ -30,16 +30,16 @@ type request struct {
 	paced bool
 	size  int
 	// endsTxn is set if the request decides or ends a transaction, so that other requests may be waiting for it.
-	ends bool
+	endsTxn bool
 	// watch is set for a long poll, whose response time says nothing about the group.
 	watch bool
 	// anywhere is set if any replica may serve the request.
 	anywhere bool
 	// keys are the keys that it reads. first is their initial storage, which avoids an allocation.
-	objects  []string
+	keys     []string
 	first    [1]string
 	deadline int64
-	tries    tries
+	retry    retryState
 
 	// due is when the timer next checks the request, at the latest at its deadline. slot is its index in the table, or
 	// -1.
@@ -48,12 +48,12 @@ type request struct {
 	// queue is the queue that the request has been in since the time enqueued, or nil.
 	queue      *queue
 	prev, next *request
-	asked      int64
+	enqueued   int64
 	// node is where the request is in flight, or nil; id is its number there, and written the time of the write. It is
 	// retried after timeout, which doubles with each attempt during which the group did not respond at all.
-	at             *node
-	id             uint64
-	written, lasts int64
+	node             *node
+	id               uint64
+	written, timeout int64
 
 	// last is the latest error, and lastAt the node that it came from.
 	last     error
@@ -64,11 +64,11 @@ type request struct {
 
 func newRequest(call Call, deadline int64, done func(*pb.Response, error)) *request {
 	q := &request{
-		body: call.Request, done: done, paced: call.Paced, size: wire.RequestBytes(call.Request), ends: endsTransaction(call.Request),
-		deadline: deadline, tries: tries{resend: call.Resend}, slot: -1, anywhere: answeredAnywhere(call.Request),
+		body: call.Request, done: done, paced: call.Paced, size: wire.RequestBytes(call.Request), endsTxn: endsTransaction(call.Request),
+		deadline: deadline, retry: retryState{resend: call.Resend}, slot: -1, anywhere: servedAnywhere(call.Request),
 		watch: call.Request.GetWatch() != nil,
 	}
-	q.objects = appendObjects(q.first[:0], call.Request)
+	q.keys = appendKeys(q.first[:0], call.Request)
 	return q
 }
 
@@ -83,7 +83,7 @@ func endsTransaction(request *pb.Request) bool {
 }
 
 // appendKeys appends the keys of a read request.
-func appendObjects(objects []string, request *pb.Request) []string {
+func appendKeys(objects []string, request *pb.Request) []string {
 	var oids [][]byte
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Read:
@@ -93,7 +93,7 @@ func appendObjects(objects []string, request *pb.Request) []string {
 	case *pb.Request_Scan:
 		return append(objects, "")
 	}
-	if len(oids) > manyObjects {
+	if len(oids) > manyKeys {
 		return append(objects, "")
 	}
 	objects = slices.Grow(objects, len(oids))
@@ -116,17 +116,17 @@ func (q *request) failure(err error, address string) error {
 		err = fmt.Errorf("%s: %w; before, at %s: %w", at(place, address), err, q.lastAt, q.last)
 	}
 	switch {
-	case !q.tries.unknown:
+	case !q.retry.unknown:
 		return err
-	case onlyAsks(q.body):
-		return fmt.Errorf("%w: %w", noAnswer{}, err)
+	case isReadOnly(q.body):
+		return fmt.Errorf("%w: %w", noResponseError{}, err)
 	default:
 		return unknown(err)
 	}
 }
 
 // isReadOnly reports whether a request has no effect on transactions.
-func onlyAsks(request *pb.Request) bool {
+func isReadOnly(request *pb.Request) bool {
 	switch request.GetBody().(type) {
 	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch, *pb.Request_Timestamps, *pb.Request_CommonTimestamp,
 		*pb.Request_Bound:

@@ -43,51 +43,51 @@ type Primary struct {
 
 // Router sends requests to a cluster. Create it with Open and release it with Close.
 type Router struct {
-	options    Options
-	env        env.Env
-	start      time.Time
-	pause      backoff // between attempts of a request
-	redial     backoff // between attempts to connect
-	connecting *connectTimeouts
+	options      Options
+	env          env.Env
+	start        time.Time
+	retryBackoff backoff // between attempts of a request
+	redial       backoff // between attempts to connect
+	connecting   *connectTimeouts
 
 	current atomic.Pointer[Map]
 	bound   atomic.Uint64
 	last    atomic.Pointer[issued]
 	clock   atomic.Pointer[clockReading]
 	// timestampRTT is the round-trip time of a timestamp request.
-	question Shortest
-	stamps   *shared
-	bounds   *shared
+	timestampRTT MinRTT
+	timestamps   *batcher
+	bounds       *batcher
 
-	ctx     context.Context // cancelled when the Router is closed
-	cancel  context.CancelFunc
-	work    env.Group
-	arrived chan struct{} // closed when the first map has arrived, or when it is certain that none will
-	once    sync.Once     // guards the closing of arrived
+	ctx    context.Context // cancelled when the Router is closed
+	cancel context.CancelFunc
+	work   env.Group
+	opened chan struct{} // closed when the first map has arrived, or when it is certain that none will
+	once   sync.Once     // guards the closing of arrived
 
 	mu sync.Mutex
 	// table holds all requests. calls and bytes are the number and size of those that a caller waits for. lastID
 	// numbers the attempts that are written.
 	table        table
 	calls, bytes int
-	copies       uint64
+	lastID       uint64
 	// completed holds finished requests until unlock calls their done functions.
-	over queue
+	completed queue
 	// timer fires at timerDue, when the first request in the table is due. It is created with the first request.
-	timer env.Timer
-	alarm int64
+	timer    env.Timer
+	timerDue int64
 	// timerMu is held while the timer's function runs, so that Close can wait for it.
-	looking sync.Mutex
+	timerMu sync.Mutex
 
 	groups  map[uint32]*group
 	nodes   map[string]*node
 	cluster [16]byte // all zero until it is known
 	// failure is why there is no map, and fatal is set if there never will be one. probes holds the result for each
 	// address.
-	failure  error
-	fatal    bool
-	findings map[string]finding
-	closed   bool
+	failure error
+	fatal   bool
+	probes  map[string]probeResult
+	closed  bool
 	// survey is nil if the addresses' cluster ids need not be compared. If wrongCluster is set, every request fails
 	// with it.
 	survey       *survey
@@ -104,21 +104,21 @@ func Open(ctx context.Context, options Options) (*Router, error) {
 	options = options.withDefaults()
 	r := &Router{
 		options: options, env: options.Env, start: options.Env.Now(), cluster: options.Cluster,
-		pause:      backoff{min: options.BackoffMin, max: options.BackoffMax},
-		redial:     backoff{min: options.BackoffMin, max: options.ReconnectMax},
-		connecting: newConnectTimeouts(options.ConnectTimeout),
-		arrived:    make(chan struct{}),
+		retryBackoff: backoff{min: options.BackoffMin, max: options.BackoffMax},
+		redial:       backoff{min: options.BackoffMin, max: options.ReconnectMax},
+		connecting:   newConnectTimeouts(options.ConnectTimeout),
+		opened:       make(chan struct{}),
 		groups: map[uint32]*group{CoordinatorGroup: {
 			epoch: options.CoordinatorsEpoch, members: slices.Clone(options.Coordinators),
 		}},
-		nodes: map[string]*node{}, alarm: never,
+		nodes: map[string]*node{}, timerDue: never,
 	}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.stamps = newStamps(r)
-	r.bounds = newBounds(r)
+	r.timestamps = newTimestampBatcher(r)
+	r.bounds = newBoundBatcher(r)
 	r.startSurvey()
-	r.work.Go(r.env, r.runWatch)
-	env.Receive(ctx, r.env, r.arrived)
+	r.work.Go(r.env, r.watchMap)
+	env.Receive(ctx, r.env, r.opened)
 	if r.current.Load() != nil && r.awaitSurvey(ctx) == nil {
 		return r, nil
 	}
@@ -168,18 +168,18 @@ func (r *Router) Primaries() []Primary {
 // Requests from one goroutine to one node arrive in order, except that requests that end a transaction may overtake
 // queued ones, reads of a key with many reads in flight may be overtaken, and a retry goes to the back of the queue.
 func (r *Router) Send(call Call, done func(*pb.Response, error)) Sent {
-	q := newRequest(call, r.moment(call.Deadline), done)
+	q := newRequest(call, r.sinceStart(call.Deadline), done)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	q.group = r.groups[call.Group]
 	now := r.now()
 	if q.anywhere && q.group != nil {
-		q.group = q.group.near(now, r.random())
+		q.group = q.group.nearest(now, r.random())
 	}
 	if call.Paced && !call.Resend && q.group != nil {
-		q.deadline = min(q.deadline, now+int64(q.group.pace.allows(q.size)))
+		q.deadline = min(q.deadline, now+int64(q.group.estimator.timeout(q.size)))
 	}
-	if q.err = r.refuse(q, call.Group, now); q.err != nil {
+	if q.err = r.admissionError(q, call.Group, now); q.err != nil {
 		refused := func() { done(nil, q.err) }
 		if r.closed {
 			r.env.Go(refused)
@@ -205,7 +205,7 @@ func (r *Router) count(q *request, change int) {
 
 // admissionError returns an error if the Router cannot accept a request. All unreachable groups together may use half
 // of CallsMax and CallBytesMax. Each group always has an equal share, and at least one request.
-func (r *Router) refuse(q *request, group uint32, now int64) error {
+func (r *Router) admissionError(q *request, group uint32, now int64) error {
 	switch {
 	case q.size > messageBytesMax:
 		return &Error{Code: pb.Code_CODE_LIMIT, LimitName: "longest message in bytes", Limit: messageBytesMax, Actual: uint64(q.size)}
@@ -222,10 +222,10 @@ func (r *Router) refuse(q *request, group uint32, now int64) error {
 	}
 	calls, bytes, mostCalls, mostBytes := q.group.calls+1, q.group.bytes+q.size, r.options.CallsMax, r.options.CallBytesMax
 	allCalls, allBytes, groups := r.calls+1, r.bytes+q.size, len(r.groups)
-	if q.group.away(now) {
+	if q.group.unreachable(now) {
 		allCalls, allBytes, mostCalls, mostBytes = 1, q.size, mostCalls/2, mostBytes/2
 		for _, g := range r.groups {
-			if g.away(now) {
+			if g.unreachable(now) {
 				allCalls, allBytes = allCalls+g.calls, allBytes+g.bytes
 			}
 		}
@@ -244,39 +244,39 @@ type Sent struct {
 
 // Cancel expires the request's deadline. If done has not been called, it is called promptly with what is known. Cancel
 // does not block.
-func (s Sent) GiveUp() {
+func (s Sent) Cancel() {
 	s.router.mu.Lock()
 	defer s.router.mu.Unlock()
-	s.router.giveUp(s.request)
+	s.router.expire(s.request)
 }
 
 // Withdraw cancels the request if no attempt can have had an effect, and then returns a Certain error, which done also
 // receives. Otherwise it does nothing and returns nil.
-func (s Sent) Recall() error {
+func (s Sent) Withdraw() error {
 	s.router.mu.Lock()
 	defer s.router.mu.Unlock()
 	q := s.request
 	switch {
 	case q.slot < 0 && Certain(q.err):
 		return q.err
-	case q.slot < 0 || q.at != nil || q.tries.unknown:
+	case q.slot < 0 || q.node != nil || q.retry.unknown:
 		return nil
 	default:
-		s.router.giveUp(q)
+		s.router.expire(q)
 		return q.failure(ErrDeadline, "")
 	}
 }
 
 // pendingError describes why the request has no response yet.
-func (s Sent) trouble() error {
+func (s Sent) pendingError() error {
 	s.router.mu.Lock()
 	defer s.router.mu.Unlock()
-	s.request.note()
+	s.request.noteNodeFailure()
 	return s.request.failure(errWaiting, s.request.address())
 }
 
 // sinceStart converts a time to nanoseconds since the Router's start; the zero time becomes never.
-func (r *Router) moment(at time.Time) int64 {
+func (r *Router) sinceStart(at time.Time) int64 {
 	if at.IsZero() {
 		return never
 	}
@@ -298,7 +298,7 @@ func (r *Router) Do(ctx context.Context, call Call) (*pb.Response, error) {
 	if ended {
 		return o.response, o.err
 	}
-	sent.GiveUp()
+	sent.Cancel()
 	o, _ = env.Receive(context.Background(), r.env, outcomes)
 	if o.err != nil {
 		return nil, fmt.Errorf("%w: %w", context.Cause(ctx), o.err)
@@ -307,21 +307,21 @@ func (r *Router) Do(ctx context.Context, call Call) (*pb.Response, error) {
 }
 
 // Timeout returns the adaptive timeout for a request of this size to a group.
-func (r *Router) Allows(group uint32, bytes int) time.Duration {
+func (r *Router) Timeout(group uint32, bytes int) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if g := r.groups[group]; g != nil {
-		return g.pace.allows(bytes)
+		return g.estimator.timeout(bytes)
 	}
-	return paceMin
+	return timeoutMin
 }
 
 // Unreachable reports whether a group has left its requests unanswered for unreachableAfter.
-func (r *Router) Away(group uint32) bool {
+func (r *Router) Unreachable(group uint32) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	g := r.groups[group]
-	return g != nil && g.away(r.now())
+	return g != nil && g.unreachable(r.now())
 }
 
 // Timestamp returns a unique timestamp that the coordinator issues after the call. Concurrent callers share one
@@ -332,7 +332,7 @@ func (r *Router) Timestamp(ctx context.Context) (txn.Timestamp, error) {
 
 // Timestamps is Timestamp for count consecutive timestamps. It returns the first.
 func (r *Router) Timestamps(ctx context.Context, count int) (first txn.Timestamp, err error) {
-	answer, place, err := r.stamps.ask(ctx, count)
+	answer, place, err := r.timestamps.do(ctx, count)
 	if err != nil {
 		return 0, err
 	}
@@ -349,14 +349,14 @@ func (r *Router) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.
 		return 0, err
 	}
 	common := txn.Timestamp(response.GetTimestamps().GetFirst())
-	r.raise(common)
+	r.raiseBound(common)
 	return common, nil
 }
 
 // issued is a timestamp and the time of its request.
 type issued struct {
 	timestamp txn.Timestamp
-	asked     time.Time
+	requested time.Time
 }
 
 // LastTimestamp returns the highest timestamp known to have been issued and an upper bound on its age, or 0 if there is
@@ -366,22 +366,22 @@ func (r *Router) LastTimestamp() (timestamp txn.Timestamp, since time.Duration) 
 	if last == nil {
 		return 0, 0
 	}
-	return last.timestamp, r.env.Now().Sub(last.asked)
+	return last.timestamp, r.env.Now().Sub(last.requested)
 }
 
 // PendingTimestamp is a timestamp that has been requested. Wait or Discard must be called once. The zero value
 // represents no request.
-type Asked struct {
-	shared *shared
-	round  *round
+type PendingTimestamp struct {
+	batcher *batcher
+	batch   *batch
 }
 
 // TimestampRTT returns the recent minimum round-trip time of a timestamp request, or 0.
-func (r *Router) Question() time.Duration { return r.question.At(r.env.Now()) }
+func (r *Router) TimestampRTT() time.Duration { return r.timestampRTT.At(r.env.Now()) }
 
 // ObserveTimestamp records a timestamp that was issued after the given time.
-func (r *Router) Issued(timestamp txn.Timestamp, since time.Time) {
-	next := &issued{timestamp: timestamp, asked: since}
+func (r *Router) ObserveTimestamp(timestamp txn.Timestamp, since time.Time) {
+	next := &issued{timestamp: timestamp, requested: since}
 	for {
 		last := r.last.Load()
 		if last != nil && last.timestamp >= timestamp || r.last.CompareAndSwap(last, next) {
@@ -392,17 +392,17 @@ func (r *Router) Issued(timestamp txn.Timestamp, since time.Time) {
 
 // PrefetchTimestamp requests a timestamp without waiting for it. It returns the zero value if too many callers are
 // waiting.
-func (r *Router) AskTimestamp() Asked {
-	round, err := r.stamps.join(1)
+func (r *Router) PrefetchTimestamp() PendingTimestamp {
+	round, err := r.timestamps.join(1)
 	if err != nil {
-		return Asked{}
+		return PendingTimestamp{}
 	}
-	return Asked{shared: r.stamps, round: round}
+	return PendingTimestamp{batcher: r.timestamps, batch: round}
 }
 
 // Wait returns the timestamp, which was issued after PrefetchTimestamp was called. Errors are those of Timestamp.
-func (a Asked) Take(ctx context.Context) (txn.Timestamp, error) {
-	answer, place, err := a.shared.take(ctx, a.round, 1)
+func (a PendingTimestamp) Wait(ctx context.Context) (txn.Timestamp, error) {
+	answer, place, err := a.batcher.wait(ctx, a.batch, 1)
 	if err != nil {
 		return 0, err
 	}
@@ -410,9 +410,9 @@ func (a Asked) Take(ctx context.Context) (txn.Timestamp, error) {
 }
 
 // Ready reports whether Wait would return without blocking.
-func (a Asked) Ready() bool {
+func (a PendingTimestamp) Ready() bool {
 	select {
-	case <-a.round.ready:
+	case <-a.batch.ready:
 		return true
 	default:
 		return false
@@ -420,13 +420,13 @@ func (a Asked) Ready() bool {
 }
 
 // Discard abandons the timestamp. If its batch has not been sent, it is removed from the batch.
-func (a Asked) Leave() {
-	if a.round == nil {
+func (a PendingTimestamp) Discard() {
+	if a.batch == nil {
 		return
 	}
-	a.shared.mu.Lock()
-	defer a.shared.mu.Unlock()
-	a.shared.leave(a.round, 1)
+	a.batcher.mu.Lock()
+	defer a.batcher.mu.Unlock()
+	a.batcher.leave(a.batch, 1)
 }
 
 // Bound returns the highest known upper bound on issued timestamps. It holds until the coordinator raises it.
@@ -435,7 +435,7 @@ func (r *Router) Bound() txn.Timestamp { return txn.Timestamp(r.bound.Load()) }
 // RefreshBound returns a bound at or above every timestamp issued before the call. Concurrent callers share one
 // request, which is sent after their calls. Errors are those of Timestamp.
 func (r *Router) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
-	answer, _, err := r.bounds.ask(ctx, 1)
+	answer, _, err := r.bounds.do(ctx, 1)
 	return txn.Timestamp(answer), err
 }
 
@@ -473,23 +473,23 @@ func (r *Router) Done() <-chan struct{} { return r.ctx.Done() }
 func (r *Router) Close() error {
 	r.mu.Lock()
 	r.closed = true
-	r.endRequests(ErrClosed)
+	r.failPending(ErrClosed)
 	if r.timer != nil {
 		r.timer.Stop()
 	}
 	r.cancel()
 	r.unlock()
-	r.looking.Lock()
-	r.looking.Unlock() //nolint:staticcheck // after this, the timer's function does nothing
+	r.timerMu.Lock()
+	r.timerMu.Unlock() //nolint:staticcheck // after this, the timer's function does nothing
 	r.work.Wait(r.env)
 	return nil
 }
 
 // failPending fails every request that a caller waits for. The caller holds the lock.
-func (r *Router) endRequests(err error) {
+func (r *Router) failPending(err error) {
 	for _, q := range slices.Clone(r.table) {
 		if q.done != nil {
-			r.happened(q, event{kind: ended, address: q.address(), err: err, written: q.at != nil})
+			r.handleEvent(q, event{kind: eventClosed, address: q.address(), err: err, written: q.node != nil})
 		}
 	}
 }

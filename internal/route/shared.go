@@ -17,29 +17,29 @@ var errWaiting = errors.New("route: no answer yet")
 
 // batcher combines concurrent calls into one request to the coordinator, with one request in flight at a time.
 // Invariant: a caller joins the next request, never the one in flight, because the result must be from after its call.
-type shared struct {
+type batcher struct {
 	router *Router
 	// request builds the message for a batch. parse validates the response and returns its value.
 	request func(callers int) *pb.Request
-	read    func(response *pb.Response, callers int) (uint64, error)
+	parse   func(response *pb.Response, callers int) (uint64, error)
 
 	mu   sync.Mutex
-	next *round
+	next *batch
 	sent *Sent // the request in flight, or nil
 }
 
 // batch is one request and its result.
-type round struct {
-	callers int // the number of values requested
+type batch struct {
+	callers int           // the number of values requested
 	ready   chan struct{} // closed when result and err are set
-	answer  uint64
+	result  uint64
 	err     error
 	taken   int // the number of values handed out
 }
 
 // do returns the result of a request that is sent after the call, and the first of count offsets that are unique within
 // its batch.
-func (s *shared) ask(ctx context.Context, count int) (answer uint64, place int, err error) {
+func (s *batcher) do(ctx context.Context, count int) (answer uint64, place int, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return 0, 0, err
 	}
@@ -47,34 +47,34 @@ func (s *shared) ask(ctx context.Context, count int) (answer uint64, place int, 
 	if err != nil {
 		return 0, 0, err
 	}
-	return s.take(ctx, mine, count)
+	return s.wait(ctx, mine, count)
 }
 
 // wait waits for the result of a batch that the caller has joined.
-func (s *shared) take(ctx context.Context, mine *round, count int) (answer uint64, place int, err error) {
+func (s *batcher) wait(ctx context.Context, mine *batch, count int) (answer uint64, place int, err error) {
 	env.Receive(ctx, s.router.env, mine.ready)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
 	case <-mine.ready:
 		mine.taken += count
-		return mine.answer, mine.taken - count, mine.err
+		return mine.result, mine.taken - count, mine.err
 	default:
 	}
 	s.leave(mine, count)
-	return 0, 0, fmt.Errorf("%w: %w", context.Cause(ctx), s.sent.trouble())
+	return 0, 0, fmt.Errorf("%w: %w", context.Cause(ctx), s.sent.pendingError())
 }
 
 // leave removes a caller from a batch that has not been sent. A sent batch just has unused values. The caller holds the
 // lock.
-func (s *shared) leave(mine *round, count int) {
+func (s *batcher) leave(mine *batch, count int) {
 	if s.next == mine {
 		mine.callers -= count
 	}
 }
 
 // join adds a caller that needs count values to the next batch.
-func (s *shared) join(count int) (*round, error) {
+func (s *batcher) join(count int) (*batch, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	mine := s.next
@@ -90,14 +90,14 @@ func (s *shared) join(count int) (*round, error) {
 
 // send sends the next batch. Retries are safe, because the result of a lost attempt is never used. The caller holds the
 // lock.
-func (s *shared) send() {
+func (s *batcher) send() {
 	mine, callers := s.next, s.next.callers
-	s.next = &round{ready: make(chan struct{})}
+	s.next = &batch{ready: make(chan struct{})}
 	sent := s.router.Send(Call{Group: CoordinatorGroup, Request: s.request(callers), Resend: true, Paced: true}, func(response *pb.Response, err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if mine.err = err; err == nil {
-			mine.answer, mine.err = s.read(response, callers)
+			mine.result, mine.err = s.parse(response, callers)
 		}
 		close(mine.ready)
 		if s.sent = nil; s.next.callers > 0 {
@@ -108,13 +108,13 @@ func (s *shared) send() {
 }
 
 // newTimestampBatcher batches timestamp requests, and checks that the timestamps increase.
-func newStamps(r *Router) *shared {
+func newTimestampBatcher(r *Router) *batcher {
 	var highest uint64
 	var asked time.Time
-	return &shared{router: r, next: &round{ready: make(chan struct{})}, request: func(callers int) *pb.Request {
+	return &batcher{router: r, next: &batch{ready: make(chan struct{})}, request: func(callers int) *pb.Request {
 		asked = r.env.Now()
 		return &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: uint32(callers)}}}
-	}, read: func(response *pb.Response, callers int) (uint64, error) {
+	}, parse: func(response *pb.Response, callers int) (uint64, error) {
 		body := response.GetTimestamps()
 		first, last := body.GetFirst(), body.GetFirst()+uint64(callers)-1
 		switch {
@@ -124,22 +124,22 @@ func newStamps(r *Router) *shared {
 			return 0, malformed("timestamp %d is not above %d, which was handed out before", first, highest)
 		}
 		highest = last
-		r.raise(txn.Timestamp(last))
-		r.Issued(txn.Timestamp(last), asked)
-		r.question.Add(r.env.Now(), r.env.Now().Sub(asked))
+		r.raiseBound(txn.Timestamp(last))
+		r.ObserveTimestamp(txn.Timestamp(last), asked)
+		r.timestampRTT.Add(r.env.Now(), r.env.Now().Sub(asked))
 		return first, nil
 	}}
 }
 
 // newBoundBatcher batches requests for the bound.
-func newBounds(r *Router) *shared {
-	return &shared{router: r, next: &round{ready: make(chan struct{})}, request: func(int) *pb.Request {
+func newBoundBatcher(r *Router) *batcher {
+	return &batcher{router: r, next: &batch{ready: make(chan struct{})}, request: func(int) *pb.Request {
 		return &pb.Request{Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}}
-	}, read: func(response *pb.Response, _ int) (uint64, error) {
+	}, parse: func(response *pb.Response, _ int) (uint64, error) {
 		if response.GetBound() == nil {
 			return 0, malformed("asked for the bound and got another answer")
 		}
-		r.raise(txn.Timestamp(response.GetBound().GetBound()))
+		r.raiseBound(txn.Timestamp(response.GetBound().GetBound()))
 		return response.GetBound().GetBound(), nil
 	}}
 }

@@ -19,8 +19,8 @@ const (
 
 // unlock releases the lock and then calls done for the completed requests. Nothing else calls done.
 func (r *Router) unlock() {
-	over := r.over
-	r.over = queue{}
+	over := r.completed
+	r.completed = queue{}
 	r.mu.Unlock()
 	for q := over.first; q != nil; q = q.next {
 		q.done(q.response, q.err)
@@ -38,7 +38,7 @@ func (r *Router) add(q *request, due int64) {
 func (r *Router) remove(q *request) { heap.Remove(&r.table, q.slot) }
 
 // schedule sets when the timer next checks a request.
-func (r *Router) lookAt(q *request, due int64) {
+func (r *Router) schedule(q *request, due int64) {
 	if due = min(due, q.deadline); due != q.due {
 		q.due = due
 		heap.Fix(&r.table, q.slot)
@@ -47,11 +47,11 @@ func (r *Router) lookAt(q *request, due int64) {
 }
 
 func (r *Router) wakeAt(due int64) {
-	if due < r.alarm {
-		r.alarm = due
+	if due < r.timerDue {
+		r.timerDue = due
 		wait := max(time.Duration(due-r.now()), tick)
 		if r.timer == nil {
-			r.timer = r.env.AfterFunc(wait, r.lookAtAll)
+			r.timer = r.env.AfterFunc(wait, r.onTimer)
 		} else {
 			r.timer.Reset(wait)
 		}
@@ -59,9 +59,9 @@ func (r *Router) wakeAt(due int64) {
 }
 
 // onTimer handles the requests that are due.
-func (r *Router) lookAtAll() {
-	r.looking.Lock()
-	defer r.looking.Unlock()
+func (r *Router) onTimer() {
+	r.timerMu.Lock()
+	defer r.timerMu.Unlock()
 	r.mu.Lock()
 	defer r.unlock()
 	if r.closed {
@@ -69,43 +69,43 @@ func (r *Router) lookAtAll() {
 	}
 	now := r.now()
 	for len(r.table) > 0 && r.table[0].due <= now {
-		r.look(r.table[0], now)
+		r.handleDue(r.table[0], now)
 	}
-	r.alarm = never
+	r.timerDue = never
 	if len(r.table) > 0 {
 		r.wakeAt(r.table[0].due)
 	}
 }
 
 // handleDue handles one request that is due.
-func (r *Router) look(q *request, now int64) {
-	quiet := q.at != nil && silent(time.Duration(now-q.written), time.Duration(now-q.at.heard))
+func (r *Router) handleDue(q *request, now int64) {
+	quiet := q.node != nil && silent(time.Duration(now-q.written), time.Duration(now-q.node.heard))
 	switch {
 	case q.done == nil: // abandoned
-		due := stalledAt(q.written, q.at.heard, int64(r.options.StallTimeout))
+		due := stalledAt(q.written, q.node.heard, int64(r.options.StallTimeout))
 		if due <= now {
 			due = never
-			if q.at.end != nil {
-				q.at.end(errStalled)
+			if q.node.end != nil {
+				q.node.end(errStalled)
 			}
 		}
-		r.lookAt(q, due)
+		r.schedule(q, due)
 	case q.deadline <= now:
-		if q.at != nil && q.paced && !onlyAsks(q.body) { // a read may block on a transaction in a healthy group
-			q.group.pace.expired(q.asked, now, q.size)
+		if q.node != nil && q.paced && !isReadOnly(q.body) { // a read may block on a transaction in a healthy group
+			q.group.estimator.backOff(q.enqueued, now, q.size)
 		}
-		r.happened(q, event{kind: expired, address: q.address(), err: ErrDeadline, written: q.at != nil, silent: quiet && !q.watch})
-	case q.at == nil && q.queue == nil: // its backoff has ended
+		r.handleEvent(q, event{kind: eventDeadline, address: q.address(), err: ErrDeadline, written: q.node != nil, silent: quiet && !q.watch})
+	case q.node == nil && q.queue == nil: // its backoff has ended
 		r.enqueue(q)
-	case q.at != nil && (now-q.written >= q.lasts || (quiet || q.watch) && q.at.address != q.group.choose()):
-		if q.group.mute != 0 && q.group.mute <= q.asked {
-			q.tries.silences++
+	case q.node != nil && (now-q.written >= q.timeout || (quiet || q.watch) && q.node.address != q.group.choose()):
+		if q.group.silentSince != 0 && q.group.silentSince <= q.enqueued {
+			q.retry.silences++
 		}
-		r.happened(q, event{kind: late, address: q.at.address, err: ErrDeadline, silent: quiet})
-	case q.at != nil:
-		r.lookAt(q, after(q.written, q.lasts))
+		r.handleEvent(q, event{kind: eventTimeout, address: q.node.address, err: ErrDeadline, silent: quiet})
+	case q.node != nil:
+		r.schedule(q, after(q.written, q.timeout))
 	default:
-		r.lookAt(q, after(now, q.lasts))
+		r.schedule(q, after(now, q.timeout))
 	}
 }
 
@@ -113,17 +113,17 @@ func (r *Router) look(q *request, now int64) {
 func after(now, while int64) int64 { return now + min(while, never-now) }
 
 // noteNodeFailure attributes the node's last failure to a queued request that has no error of its own.
-func (q *request) note() {
+func (q *request) noteNodeFailure() {
 	if n := q.group.node; q.queue != nil && n != nil && q.last == nil {
-		q.last, q.lastAt = n.trouble.err, n.address
+		q.last, q.lastAt = n.lastFailure.err, n.address
 	}
 }
 
 // address returns the node that has the request or will get it, if that is known.
 func (q *request) address() string {
 	switch {
-	case q.at != nil:
-		return q.at.address
+	case q.node != nil:
+		return q.node.address
 	case q.queue != nil && q.group.node != nil:
 		return q.group.node.address
 	default:
@@ -132,60 +132,60 @@ func (q *request) address() string {
 }
 
 // handleEvent carries out what retryState.next decides.
-func (r *Router) happened(q *request, e event) {
-	if r.passOn(q, e) {
+func (r *Router) handleEvent(q *request, e event) {
+	if r.redirectRead(q, e) {
 		return
 	}
 	r.withdraw(q)
 	g := q.group
-	if e.kind == refused {
+	if e.kind == eventRejected {
 		named := r.nodes[e.refusal.PrimaryAddress]
-		e.away = named != nil && named.resting
+		e.unreachable = named != nil && named.backingOff
 	}
-	s := q.tries.next(g, e, r.pause, r.random())
+	s := q.retry.next(g, e, r.retryBackoff, r.random())
 	if s.kind == stepFinish {
-		if e.kind == refused && !q.tries.unknown {
+		if e.kind == eventRejected && !q.retry.unknown {
 			q.last = nil // the new error contains it
 		}
-		if e.kind != answered {
+		if e.kind != eventResponse {
 			q.err = q.failure(e.err, e.address)
 		}
 		r.finish(q)
 	} else {
 		q.last, q.lastAt = e.err, e.address
-		if s.kind == stepAgain {
+		if s.kind == stepRetry {
 			r.enqueue(q)
 		} else {
-			r.lookAt(q, r.now()+int64(s.pause))
+			r.schedule(q, r.now()+int64(s.delay))
 		}
 	}
-	if s.news {
-		r.renew(g)
+	if s.newPrimary {
+		r.resume(g)
 	}
-	r.direct(g)
+	r.dispatch(g)
 }
 
 // finish completes a request.
 func (r *Router) finish(q *request) {
 	r.remove(q)
 	r.count(q, -1)
-	r.over.push(q)
+	r.completed.push(q)
 }
 
 // withdraw takes a request out of its queue or detaches it from its node.
 func (r *Router) withdraw(q *request) {
 	if q.queue != nil {
-		q.note()
+		q.noteNodeFailure()
 		q.queue.remove(q)
-		q.group.release(q.objects)
+		q.group.release(q.keys)
 	}
-	if q.at != nil {
+	if q.node != nil {
 		r.abandon(q)
 	}
 }
 
 // expire sets a request's deadline to now, so that it is not written again.
-func (r *Router) giveUp(q *request) {
+func (r *Router) expire(q *request) {
 	if q.slot < 0 {
 		return
 	}
@@ -193,7 +193,7 @@ func (r *Router) giveUp(q *request) {
 		r.withdraw(q)
 	}
 	q.deadline = r.now()
-	r.lookAt(q, q.deadline)
+	r.schedule(q, q.deadline)
 }
 
 // enqueue queues a request for the node that its group chooses.
@@ -201,42 +201,42 @@ func (r *Router) enqueue(q *request) {
 	g, now := q.group, r.now()
 	chosen := r.nodes[g.choose()]
 	switch {
-	case r.groups[g.id] != g && g.alone == nil:
+	case r.groups[g.id] != g && g.single == nil:
 		q.err = q.failure(ErrUnknownGroup, "")
 		r.finish(q)
 		return
 	case q.deadline <= now:
-		r.lookAt(q, now)
+		r.schedule(q, now)
 		return
-	case chosen != nil && chosen.resting && (chosen.trouble.kind == crowded || g.alone != nil):
-		r.happened(q, chosen.trouble)
+	case chosen != nil && chosen.backingOff && (chosen.lastFailure.kind == eventNoSession || g.single != nil):
+		r.handleEvent(q, chosen.lastFailure)
 		return
-	case q.ends:
+	case q.endsTxn:
 		g.ends.push(q)
 	case q.watch:
 		g.watches.push(q)
 	default:
 		g.others.push(q)
 	}
-	q.asked = now
-	if g.mute == 0 && !q.watch {
-		g.mute = now
+	q.enqueued = now
+	if g.silentSince == 0 && !q.watch {
+		g.silentSince = now
 	}
-	if q.lasts = never; q.paced && q.tries.resend {
-		q.lasts = int64(min(g.pace.allows(0)<<min(q.tries.silences, 5), paceMax))
+	if q.timeout = never; q.paced && q.retry.resend {
+		q.timeout = int64(min(g.estimator.timeout(0)<<min(q.retry.silences, 5), timeoutMax))
 	}
-	r.lookAt(q, after(now, q.lasts))
-	r.direct(g)
+	r.schedule(q, after(now, q.timeout))
+	r.dispatch(g)
 }
 
 // dispatch assigns a group's queued requests to its chosen node, skipping nodes that were recently unreachable if there
 // are others.
-func (r *Router) direct(g *group) {
-	if !g.waits() || r.closed {
+func (r *Router) dispatch(g *group) {
+	if !g.hasQueued() || r.closed {
 		return
 	}
 	for range g.members {
-		if n := r.nodes[g.choose()]; n == nil || !n.resting {
+		if n := r.nodes[g.choose()]; n == nil || !n.backingOff {
 			break
 		}
 		g.failed(g.choose())
@@ -253,7 +253,7 @@ func (r *Router) direct(g *group) {
 		n.running = true
 		r.work.Go(r.env, func() { r.run(n) })
 	}
-	n.poke()
+	n.notify()
 }
 
 func (r *Router) nodeAt(address string) *node {
@@ -261,7 +261,7 @@ func (r *Router) nodeAt(address string) *node {
 		return n
 	}
 	if len(r.nodes) >= nodesMax {
-		r.tidy(0)
+		r.evictNodes(0)
 	}
 	n := &node{address: address, wake: make(chan struct{}, 1), sent: map[uint64]*request{}}
 	r.nodes[address] = n
@@ -270,14 +270,14 @@ func (r *Router) nodeAt(address string) *node {
 
 // evictNodes drops the nodes that no group chooses, that have no requests in flight, and that have been idle for a
 // while.
-func (r *Router) tidy(idle time.Duration) {
+func (r *Router) evictNodes(idle time.Duration) {
 	chosen := map[string]bool{}
 	for _, g := range r.groups {
 		chosen[g.choose()] = true
 	}
 	for _, address := range slices.Sorted(maps.Keys(r.nodes)) {
 		n := r.nodes[address]
-		if chosen[address] || n.wanted() || len(n.sent) > 0 || r.now()-n.heard < int64(idle) {
+		if chosen[address] || n.hasQueued() || len(n.sent) > 0 || r.now()-n.heard < int64(idle) {
 			continue
 		}
 		delete(r.nodes, address)
@@ -289,21 +289,21 @@ func (r *Router) tidy(idle time.Duration) {
 
 // resume retries a group's requests after its primary or members have changed. A former primary may hang until their
 // deadlines, so requests in flight there get only a short grace period.
-func (r *Router) renew(g *group) {
+func (r *Router) resume(g *group) {
 	for _, q := range slices.Clone(r.table) {
 		switch {
 		case q.group != g || q.done == nil || q.queue != nil:
-		case q.at == nil:
+		case q.node == nil:
 			r.enqueue(q)
-		case q.at.address != g.choose():
-			r.lookAt(q, r.now()+int64(suspectAfter))
+		case q.node.address != g.choose():
+			r.schedule(q, r.now()+int64(suspectAfter))
 		}
 	}
-	r.direct(g)
+	r.dispatch(g)
 }
 
 // raiseBound updates the bound if the new one is higher.
-func (r *Router) raise(bound txn.Timestamp) {
+func (r *Router) raiseBound(bound txn.Timestamp) {
 	for {
 		old := r.bound.Load()
 		if uint64(bound) <= old || r.bound.CompareAndSwap(old, uint64(bound)) {

@@ -194,29 +194,29 @@ func TestTimestampsAskedForBefore(t *testing.T) {
 		_, c, r := start(t, "", nil)
 		o := &oracle{next: 100}
 		c.handler(o.handle)
-		first, second, third := r.AskTimestamp(), r.AskTimestamp(), r.AskTimestamp()
+		first, second, third := r.PrefetchTimestamp(), r.PrefetchTimestamp(), r.PrefetchTimestamp()
 		synctest.Wait()
 		require.Equal(t, []uint32{1}, o.asked())
-		second.Leave()
+		second.Discard()
 		o.answer()
 		synctest.Wait()
 		require.Equal(t, []uint32{1, 1}, o.asked(), "nobody else waits")
-		third.Leave()
-		fourth := r.AskTimestamp()
+		third.Discard()
+		fourth := r.PrefetchTimestamp()
 		o.answer()
 		synctest.Wait()
 		o.answer()
-		for asked, want := range map[route.Asked]txn.Timestamp{first: 101, fourth: 103} {
-			timestamp, err := asked.Take(t.Context())
+		for asked, want := range map[route.PendingTimestamp]txn.Timestamp{first: 101, fourth: 103} {
+			timestamp, err := asked.Wait(t.Context())
 			require.NoError(t, err)
 			require.Equal(t, want, timestamp)
 		}
-		r.AskTimestamp().Leave()
+		r.PrefetchTimestamp().Discard()
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		_, err := r.AskTimestamp().Take(ctx)
+		_, err := r.PrefetchTimestamp().Wait(ctx)
 		require.ErrorIs(t, err, context.Canceled)
-		route.Asked{}.Leave()
+		route.PendingTimestamp{}.Discard()
 	})
 }
 
@@ -233,17 +233,17 @@ func TestATimestampIsIssuedAfterTheCall(t *testing.T) {
 				q.answer(&pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: first, Count: 1}}})
 			}
 		})
-		gaveUp := r.AskTimestamp()
+		gaveUp := r.PrefetchTimestamp()
 		synctest.Wait()
-		gaveUp.Leave()
+		gaveUp.Discard()
 		issued++ // the other client's
-		asked := r.AskTimestamp()
+		asked := r.PrefetchTimestamp()
 		(<-answers)()
 		synctest.Wait()
 		for len(answers) > 0 {
 			(<-answers)()
 		}
-		timestamp, err := asked.Take(t.Context())
+		timestamp, err := asked.Wait(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, txn.Timestamp(102), timestamp)
 	})

@@ -28,7 +28,7 @@ func TestWatchesLeaveRoom(t *testing.T) {
 			send(r, watch)
 		}
 		time.Sleep(2 * time.Second)
-		require.False(t, r.Away(1))
+		require.False(t, r.Unreachable(1))
 		_, err := r.Do(t.Context(), read("x"))
 		require.NoError(t, err)
 		coordinator.tell(&pb.WatchMapResponse{Primaries: []*pb.Primary{shardPrimary(2, "b")}})

@@ -11,16 +11,16 @@ import (
 
 // TestSharedRequestsAreBounded: the coordinator issues only so many timestamps for one request.
 func TestSharedRequestsAreBounded(t *testing.T) {
-	s := newStamps(nil)
+	s := newTimestampBatcher(nil)
 	s.next.callers = txn.TimestampsMax
-	_, _, err := s.ask(t.Context(), 1)
+	_, _, err := s.do(t.Context(), 1)
 	require.ErrorIs(t, err, ErrOverloaded)
 }
 
 func TestWatch(t *testing.T) {
 	pause := backoff{min: 10 * time.Millisecond, max: 80 * time.Millisecond}
-	w := &watch{}
-	w.know(nil, []string{"a", "b", "c"})
+	w := &mapWatcher{}
+	w.setAddresses(nil, []string{"a", "b", "c"})
 	require.Equal(t, "a", w.next(0))
 	require.Zero(t, w.ended("a", false, 0, pause, 0), "the next one is tried at once")
 	require.Equal(t, "b", w.next(0))
@@ -36,9 +36,9 @@ func TestWatch(t *testing.T) {
 	w.ended("c", false, time.Second, pause, 0)
 	require.Equal(t, "a", w.next(time.Second), "the primary was not reached: back to who answered")
 	require.False(t, w.heard("a", "c", true, time.Second), "and there it stays for a while")
-	require.True(t, w.heard("a", "c", true, time.Second+preferPause))
-	w.ended("a", true, time.Second+preferPause, pause, 0)
-	require.Equal(t, "c", w.next(time.Second+preferPause))
+	require.True(t, w.heard("a", "c", true, time.Second+primaryRetryDelay))
+	w.ended("a", true, time.Second+primaryRetryDelay, pause, 0)
+	require.Equal(t, "c", w.next(time.Second+primaryRetryDelay))
 	w.ended("c", false, 4*time.Second, pause, 0)
 	require.True(t, w.heard("a", "b", true, 4*time.Second), "another primary is tried at once")
 	require.False(t, w.heard("b", "b", true, 4*time.Second))
@@ -47,8 +47,8 @@ func TestWatch(t *testing.T) {
 // TestWatchDoesNotRunInCircles: if two replicas name each other, the watch pauses between its connections to them.
 func TestWatchDoesNotRunInCircles(t *testing.T) {
 	pause := backoff{min: 10 * time.Millisecond, max: 80 * time.Millisecond}
-	w := &watch{}
-	w.know(nil, []string{"a", "b"})
+	w := &mapWatcher{}
+	w.setAddresses(nil, []string{"a", "b"})
 	move := func() time.Duration {
 		from := w.next(0)
 		require.True(t, w.heard(from, map[string]string{"a": "b", "b": "a"}[from], true, 0))
@@ -68,25 +68,25 @@ func TestWatchDoesNotRunInCircles(t *testing.T) {
 // TestWatchLeavesWhoIsAlone: a replica that knows no primary for long may be cut off from its group, so the watch
 // tries another one.
 func TestWatchLeavesWhoIsAlone(t *testing.T) {
-	w := &watch{}
-	w.know(nil, []string{"a", "b"})
+	w := &mapWatcher{}
+	w.setAddresses(nil, []string{"a", "b"})
 	require.False(t, w.heard("a", "", true, time.Second))
-	require.False(t, w.heard("a", "", true, time.Second+alonePause-1))
-	require.True(t, w.heard("a", "", true, time.Second+alonePause))
-	require.Equal(t, "b", w.next(time.Second+alonePause))
-	require.False(t, w.heard("b", "", true, time.Second+alonePause), "which has its time, too")
-	require.False(t, w.heard("b", "b", true, time.Second+2*alonePause))
-	require.False(t, w.heard("b", "", true, time.Second+3*alonePause), "it was the primary in between")
-	require.True(t, w.heard("b", "", true, time.Second+4*alonePause))
-	require.Equal(t, "a", w.next(time.Second+4*alonePause))
+	require.False(t, w.heard("a", "", true, time.Second+noPrimaryTimeout-1))
+	require.True(t, w.heard("a", "", true, time.Second+noPrimaryTimeout))
+	require.Equal(t, "b", w.next(time.Second+noPrimaryTimeout))
+	require.False(t, w.heard("b", "", true, time.Second+noPrimaryTimeout), "which has its time, too")
+	require.False(t, w.heard("b", "b", true, time.Second+2*noPrimaryTimeout))
+	require.False(t, w.heard("b", "", true, time.Second+3*noPrimaryTimeout), "it was the primary in between")
+	require.True(t, w.heard("b", "", true, time.Second+4*noPrimaryTimeout))
+	require.Equal(t, "a", w.next(time.Second+4*noPrimaryTimeout))
 }
 
 // TestWatchLeavesWhoHasLeft: a former member names the current members, and is no longer used. If none of them can
 // be reached, the watch tries the next configured address, after a pause.
 func TestWatchLeavesWhoHasLeft(t *testing.T) {
 	pause := backoff{min: 10 * time.Millisecond, max: 80 * time.Millisecond}
-	w := &watch{}
-	w.know(nil, []string{"a", "b"})
+	w := &mapWatcher{}
+	w.setAddresses(nil, []string{"a", "b"})
 	require.True(t, w.heard(w.next(0), "d", false, 0))
 	require.Zero(t, w.ended("a", true, 0, pause, 0))
 	require.Equal(t, "d", w.next(0), "the primary that it knows")
@@ -103,7 +103,7 @@ func TestWatchLeavesWhoHasLeft(t *testing.T) {
 	}
 	require.Equal(t, 40*time.Millisecond, last, "slower and slower")
 
-	w.know([]string{"d", "e"}, []string{"a", "b"})
+	w.setAddresses([]string{"d", "e"}, []string{"a", "b"})
 	require.Equal(t, "d", w.next(0))
 	w.ended("d", false, 0, pause, 0)
 	require.Equal(t, "e", w.next(0), "those who came after")
@@ -114,8 +114,8 @@ func TestWatchLeavesWhoHasLeft(t *testing.T) {
 }
 
 func TestWatchKnowsMembersFirst(t *testing.T) {
-	w := &watch{}
-	w.know(nil, []string{"x", "b"})
-	w.know([]string{"a", "b"}, []string{"x", "b"})
+	w := &mapWatcher{}
+	w.setAddresses(nil, []string{"x", "b"})
+	w.setAddresses([]string{"a", "b"}, []string{"x", "b"})
 	require.Equal(t, []string{"a", "b", "x"}, w.addresses)
 }
