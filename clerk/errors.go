@@ -1,11 +1,13 @@
 package clerk
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/viewline/viewline/internal/route"
+	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -213,4 +215,73 @@ func (e *UnfitError) Unwrap() error {
 		return nil
 	}
 	return &txn.LimitError{Name: "value in bytes", Limit: txn.ValueBytesMax, Actual: uint64(len(e.Found) + len(e.Change.Value))}
+}
+
+func (c *Clerk) unavailable(ctx context.Context, err error) error {
+	if c.closed.Load() {
+		return ErrClosed
+	}
+	if errors.Is(err, route.ErrDenied) { // the coordinator did respond
+		return c.clientError(err)
+	}
+	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
+		return fmt.Errorf("%w: %w (last: %w)", ErrUnavailable, cause, wrapOverload(err))
+	}
+	return fmt.Errorf("%w: %w", ErrUnavailable, wrapOverload(err))
+}
+
+// wrapOverload adds ErrOverloaded to an overload error of the router.
+func wrapOverload(err error) error {
+	if errors.Is(err, route.ErrOverloaded) {
+		return fmt.Errorf("%w: %w", ErrOverloaded, err)
+	}
+	return err
+}
+
+// wrapCommitError is wrapOverload for a request of a commit. If the request reached no primary, the error also matches
+// ErrUnavailable.
+func wrapCommitError(err error) error {
+	if route.Certain(err) && reachedNoPrimary(err) {
+		return fmt.Errorf("%w: %w", ErrUnavailable, wrapOverload(err))
+	}
+	return wrapOverload(err)
+}
+
+// reachedNoPrimary reports whether a request failed because no primary accepted it.
+func reachedNoPrimary(err error) bool {
+	for _, reason := range []error{route.ErrNotConnected, route.ErrUnavailable, route.ErrNotPrimary, route.ErrDeadline} {
+		if errors.Is(err, reason) {
+			return true
+		}
+	}
+	return false
+}
+
+// deniedError converts a server error with CODE_DENIED.
+func deniedError(refusal *route.Error) error {
+	if refusal.Unauthenticated {
+		return fmt.Errorf("%w: %s", ErrUnauthenticated, refusal.Message)
+	}
+	return fmt.Errorf("%w: %s", ErrDenied, refusal.Message)
+}
+
+// clientError converts a non-retryable error of the router into an error of this package.
+func (c *Clerk) clientError(err error) error {
+	var refusal *route.Error
+	switch {
+	case errors.Is(err, route.ErrClosed):
+		return ErrClosed
+	case !errors.As(err, &refusal), errors.Is(err, route.ErrFull):
+		return fmt.Errorf("%w: %w", ErrUnavailable, wrapOverload(err))
+	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD && refusal.LimitName != "":
+		return fmt.Errorf("%w: %w", ErrSnapshotTooOld, &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual})
+	case refusal.Code == pb.Code_CODE_SNAPSHOT_TOO_OLD: // older servers do not name the limit
+		return fmt.Errorf("%w: %w", ErrSnapshotTooOld, err)
+	case refusal.Code == pb.Code_CODE_LIMIT:
+		return &txn.LimitError{Name: refusal.LimitName, Limit: refusal.Limit, Actual: refusal.Actual}
+	case refusal.Code == pb.Code_CODE_DENIED:
+		return deniedError(refusal)
+	default:
+		return fmt.Errorf("%w: %w", ErrRefused, err)
+	}
 }

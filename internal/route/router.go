@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
-	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
-	"github.com/viewline/viewline/txn"
 )
 
 // Call is one request to a group.
@@ -322,121 +320,6 @@ func (r *Router) Unreachable(group uint32) bool {
 	defer r.mu.Unlock()
 	g := r.groups[group]
 	return g != nil && g.unreachable(r.now())
-}
-
-// Timestamp returns a unique timestamp that the coordinator issues after the call. Concurrent callers share one
-// request. It retries until ctx ends. Errors are ErrClosed, the context's cause, and non-retryable server errors.
-func (r *Router) Timestamp(ctx context.Context) (txn.Timestamp, error) {
-	return r.Timestamps(ctx, 1)
-}
-
-// Timestamps is Timestamp for count consecutive timestamps. It returns the first.
-func (r *Router) Timestamps(ctx context.Context, count int) (first txn.Timestamp, err error) {
-	answer, place, err := r.timestamps.do(ctx, count)
-	if err != nil {
-		return 0, err
-	}
-	return txn.Timestamp(answer + uint64(place)), nil
-}
-
-// CommonTimestamp returns the shard-assigned timestamp that all shards of a transaction share, or 0 if the coordinator
-// assigns none. earlier is the transaction's placeholder timestamp. Errors are those of Do.
-func (r *Router) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.Timestamp) (txn.Timestamp, error) {
-	response, err := r.Do(ctx, Call{Group: CoordinatorGroup, Resend: true, Paced: true, Request: &pb.Request{
-		Body: &pb.Request_CommonTimestamp{CommonTimestamp: &pb.CommonTimestampRequest{Id: wire.ID(id), Earlier: uint64(earlier)}},
-	}})
-	if err != nil {
-		return 0, err
-	}
-	common := txn.Timestamp(response.GetTimestamps().GetFirst())
-	r.raiseBound(common)
-	return common, nil
-}
-
-// issued is a timestamp and the time of its request.
-type issued struct {
-	timestamp txn.Timestamp
-	requested time.Time
-}
-
-// LastTimestamp returns the highest timestamp known to have been issued and an upper bound on its age, or 0 if there is
-// none.
-func (r *Router) LastTimestamp() (timestamp txn.Timestamp, since time.Duration) {
-	last := r.last.Load()
-	if last == nil {
-		return 0, 0
-	}
-	return last.timestamp, r.env.Now().Sub(last.requested)
-}
-
-// PendingTimestamp is a timestamp that has been requested. Wait or Discard must be called once. The zero value
-// represents no request.
-type PendingTimestamp struct {
-	batcher *batcher
-	batch   *batch
-}
-
-// TimestampRTT returns the recent minimum round-trip time of a timestamp request, or 0.
-func (r *Router) TimestampRTT() time.Duration { return r.timestampRTT.At(r.env.Now()) }
-
-// ObserveTimestamp records a timestamp that was issued after the given time.
-func (r *Router) ObserveTimestamp(timestamp txn.Timestamp, since time.Time) {
-	next := &issued{timestamp: timestamp, requested: since}
-	for {
-		last := r.last.Load()
-		if last != nil && last.timestamp >= timestamp || r.last.CompareAndSwap(last, next) {
-			return
-		}
-	}
-}
-
-// PrefetchTimestamp requests a timestamp without waiting for it. It returns the zero value if too many callers are
-// waiting.
-func (r *Router) PrefetchTimestamp() PendingTimestamp {
-	round, err := r.timestamps.join(1)
-	if err != nil {
-		return PendingTimestamp{}
-	}
-	return PendingTimestamp{batcher: r.timestamps, batch: round}
-}
-
-// Wait returns the timestamp, which was issued after PrefetchTimestamp was called. Errors are those of Timestamp.
-func (a PendingTimestamp) Wait(ctx context.Context) (txn.Timestamp, error) {
-	answer, place, err := a.batcher.wait(ctx, a.batch, 1)
-	if err != nil {
-		return 0, err
-	}
-	return txn.Timestamp(answer + uint64(place)), nil
-}
-
-// Ready reports whether Wait would return without blocking.
-func (a PendingTimestamp) Ready() bool {
-	select {
-	case <-a.batch.ready:
-		return true
-	default:
-		return false
-	}
-}
-
-// Discard abandons the timestamp. If its batch has not been sent, it is removed from the batch.
-func (a PendingTimestamp) Discard() {
-	if a.batch == nil {
-		return
-	}
-	a.batcher.mu.Lock()
-	defer a.batcher.mu.Unlock()
-	a.batcher.leave(a.batch, 1)
-}
-
-// Bound returns the highest known upper bound on issued timestamps. It holds until the coordinator raises it.
-func (r *Router) Bound() txn.Timestamp { return txn.Timestamp(r.bound.Load()) }
-
-// RefreshBound returns a bound at or above every timestamp issued before the call. Concurrent callers share one
-// request, which is sent after their calls. Errors are those of Timestamp.
-func (r *Router) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
-	answer, _, err := r.bounds.do(ctx, 1)
-	return txn.Timestamp(answer), err
 }
 
 // ReportPrimary tells the coordinator the primary of a shard and the members of its epoch (nil: those in the map).

@@ -8,9 +8,125 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/internal/env"
+	"github.com/viewline/viewline/internal/wire"
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 	"github.com/viewline/viewline/txn"
 )
+
+// Timestamp returns a unique timestamp that the coordinator issues after the call. Concurrent callers share one
+// request. It retries until ctx ends. Errors are ErrClosed, the context's cause, and non-retryable server errors.
+func (r *Router) Timestamp(ctx context.Context) (txn.Timestamp, error) {
+	return r.Timestamps(ctx, 1)
+}
+
+// Timestamps is Timestamp for count consecutive timestamps. It returns the first.
+func (r *Router) Timestamps(ctx context.Context, count int) (first txn.Timestamp, err error) {
+	answer, place, err := r.timestamps.do(ctx, count)
+	if err != nil {
+		return 0, err
+	}
+	return txn.Timestamp(answer + uint64(place)), nil
+}
+
+// CommonTimestamp returns the shard-assigned timestamp that all shards of a transaction share, or 0 if the coordinator
+// assigns none. earlier is the transaction's placeholder timestamp. Errors are those of Do.
+func (r *Router) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.Timestamp) (txn.Timestamp, error) {
+	response, err := r.Do(ctx, Call{Group: CoordinatorGroup, Resend: true, Paced: true, Request: &pb.Request{
+		Body: &pb.Request_CommonTimestamp{CommonTimestamp: &pb.CommonTimestampRequest{Id: wire.ID(id), Earlier: uint64(earlier)}},
+	}})
+	if err != nil {
+		return 0, err
+	}
+	common := txn.Timestamp(response.GetTimestamps().GetFirst())
+	r.raiseBound(common)
+	return common, nil
+}
+
+// issued is a timestamp and the time of its request.
+type issued struct {
+	timestamp txn.Timestamp
+	requested time.Time
+}
+
+// LastTimestamp returns the highest timestamp known to have been issued and an upper bound on its age, or 0 if there is
+// none.
+func (r *Router) LastTimestamp() (timestamp txn.Timestamp, since time.Duration) {
+	last := r.last.Load()
+	if last == nil {
+		return 0, 0
+	}
+	return last.timestamp, r.env.Now().Sub(last.requested)
+}
+
+// PendingTimestamp is a timestamp that has been requested. Wait or Discard must be called once. The zero value
+// represents no request.
+type PendingTimestamp struct {
+	batcher *batcher
+	batch   *batch
+}
+
+// TimestampRTT returns the recent minimum round-trip time of a timestamp request, or 0.
+func (r *Router) TimestampRTT() time.Duration { return r.timestampRTT.At(r.env.Now()) }
+
+// ObserveTimestamp records a timestamp that was issued after the given time.
+func (r *Router) ObserveTimestamp(timestamp txn.Timestamp, since time.Time) {
+	next := &issued{timestamp: timestamp, requested: since}
+	for {
+		last := r.last.Load()
+		if last != nil && last.timestamp >= timestamp || r.last.CompareAndSwap(last, next) {
+			return
+		}
+	}
+}
+
+// PrefetchTimestamp requests a timestamp without waiting for it. It returns the zero value if too many callers are
+// waiting.
+func (r *Router) PrefetchTimestamp() PendingTimestamp {
+	round, err := r.timestamps.join(1)
+	if err != nil {
+		return PendingTimestamp{}
+	}
+	return PendingTimestamp{batcher: r.timestamps, batch: round}
+}
+
+// Wait returns the timestamp, which was issued after PrefetchTimestamp was called. Errors are those of Timestamp.
+func (a PendingTimestamp) Wait(ctx context.Context) (txn.Timestamp, error) {
+	answer, place, err := a.batcher.wait(ctx, a.batch, 1)
+	if err != nil {
+		return 0, err
+	}
+	return txn.Timestamp(answer + uint64(place)), nil
+}
+
+// Ready reports whether Wait would return without blocking.
+func (a PendingTimestamp) Ready() bool {
+	select {
+	case <-a.batch.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+// Discard abandons the timestamp. If its batch has not been sent, it is removed from the batch.
+func (a PendingTimestamp) Discard() {
+	if a.batch == nil {
+		return
+	}
+	a.batcher.mu.Lock()
+	defer a.batcher.mu.Unlock()
+	a.batcher.leave(a.batch, 1)
+}
+
+// Bound returns the highest known upper bound on issued timestamps. It holds until the coordinator raises it.
+func (r *Router) Bound() txn.Timestamp { return txn.Timestamp(r.bound.Load()) }
+
+// RefreshBound returns a bound at or above every timestamp issued before the call. Concurrent callers share one
+// request, which is sent after their calls. Errors are those of Timestamp.
+func (r *Router) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
+	answer, _, err := r.bounds.do(ctx, 1)
+	return txn.Timestamp(answer), err
+}
 
 // errWaiting is the error of a caller that stops waiting for a response.
 var errWaiting = errors.New("route: no answer yet")
@@ -147,4 +263,24 @@ func newBoundBatcher(r *Router) *batcher {
 // malformed returns the error for an invalid response.
 func malformed(format string, arguments ...any) error {
 	return &Error{Code: pb.Code_CODE_INTERNAL, Message: fmt.Sprintf(format, arguments...)}
+}
+
+// clockReading is the clock of a coordinator replica, or 0, and when it was received.
+type clockReading struct {
+	millis   uint64
+	received time.Time
+}
+
+// EstimateTimestamp returns the timestamp of a point in time by the clock of a coordinator replica, which need not have a primary.
+// The estimate may not have been issued. It is 0 if no clock is known, or if it would exceed Bound.
+func (r *Router) EstimateTimestamp(at time.Time) txn.Timestamp {
+	clock := r.clock.Load()
+	if clock == nil || clock.millis == 0 {
+		return 0
+	}
+	millis := max(int64(clock.millis)+at.Sub(clock.received).Milliseconds(), 1)
+	if uint64(millis) > r.Bound().Millis() {
+		return 0
+	}
+	return txn.TimestampAt(uint64(millis))
 }

@@ -1,0 +1,148 @@
+package route
+
+import (
+	"sync"
+	"time"
+)
+
+// A paused primary keeps its connections open without responding, and an overloaded one responds late. The request
+// timeout therefore adapts to the group's response times, like TCP's retransmission timer (RFC 6298). With a fixed
+// timeout, a slow group would receive endless retries and its responses would always arrive too late.
+const (
+	timeoutMin = 500 * time.Millisecond
+	timeoutMax = 16 * time.Second
+	// timeoutPerMiB is added for the size of a request, which is encoded, sent and synced several times. It adapts to
+	// the connection's throughput, up to timeoutPerMiBMax; otherwise a large request on a slow link would be retried
+	// forever.
+	timeoutPerMiB    = 250 * time.Millisecond
+	timeoutPerMiBMax = 2 * time.Second
+	// sampleBytesMax is the size of the largest request whose response time is an RTT sample.
+	sampleBytesMax = 64 << 10
+)
+
+// rttEstimator derives a group's request timeout from its response times. It has no clock.
+type rttEstimator struct {
+	smoothed, jitter time.Duration // of the response times; 0 before the first
+	current          time.Duration // lower values count as timeoutMin
+	raised           int64         // when current was last doubled
+	perMiB           time.Duration // lower values count as timeoutPerMiB
+}
+
+// timeout returns the timeout for a request of this size.
+func (p *rttEstimator) timeout(bytes int) time.Duration {
+	return max(p.current, timeoutMin) + time.Duration(bytes)*max(p.perMiB, timeoutPerMiB)/(1<<20)
+}
+
+// observe adds a response time.
+func (p *rttEstimator) observe(took time.Duration, bytes int) {
+	if bytes > sampleBytesMax {
+		p.perMiB = min(2*took*(1<<20)/time.Duration(bytes), timeoutPerMiBMax)
+		return
+	}
+	if p.smoothed == 0 {
+		p.smoothed, p.jitter = took, took/2
+	} else {
+		p.jitter += ((p.smoothed - took).Abs() - p.jitter) / 4
+		p.smoothed += (took - p.smoothed) / 8
+	}
+	p.current = min(p.smoothed+4*p.jitter, timeoutMax)
+}
+
+// backOff doubles the timeout after a request has timed out. Requests sent before the last doubling say nothing about
+// the new timeout.
+func (p *rttEstimator) backOff(asked, now int64, bytes int) {
+	if p.raised != 0 && asked <= p.raised {
+		return
+	}
+	p.current, p.raised = min(2*max(p.current, timeoutMin), timeoutMax), now
+	if bytes > sampleBytesMax {
+		p.perMiB = min(2*max(p.perMiB, timeoutPerMiB), timeoutPerMiBMax)
+	}
+}
+
+// minRTTWindow is how long a sample counts at least; it counts for at most twice as long.
+const minRTTWindow = time.Minute
+
+// MinRTT is a windowed minimum of round-trip times. It estimates network distance, since most samples also include
+// queueing. The zero value is ready, and it is safe for concurrent use.
+type MinRTT struct {
+	mu                sync.Mutex
+	since             time.Time
+	previous, current time.Duration // the minimum of each window, or 0
+}
+
+// Add adds a sample.
+func (s *MinRTT) Add(now time.Time, took time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.rotate(now)
+	if took = max(took, 1); s.current == 0 || took < s.current {
+		s.current = took
+	}
+}
+
+// At returns the recent minimum, or 0 if there is no recent sample.
+func (s *MinRTT) At(now time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.rotate(now)
+	if s.previous == 0 || s.current == 0 {
+		return max(s.previous, s.current)
+	}
+	return min(s.previous, s.current)
+}
+
+// rotate starts a new window when the current one has ended. The caller holds the lock.
+func (s *MinRTT) rotate(now time.Time) {
+	passed := now.Sub(s.since)
+	if passed < minRTTWindow {
+		return
+	}
+	s.previous = s.current
+	if passed >= 2*minRTTWindow {
+		s.previous = 0
+	}
+	s.since, s.current = now, 0
+}
+
+// connectGrowthMax limits a connect timeout to this multiple of Options.ConnectTimeout. Requests wait that long for an address that
+// drops all packets, unless the map names another one.
+const connectGrowthMax = 4
+
+// connectTimeouts adapts the connect timeout to the network. Connecting takes four round trips with TLS, so a timeout that detects
+// a dead node quickly on a local network is too short for a distant client. An address's timeout doubles whenever it expires, and
+// after a success is twice the time that connecting took.
+type connectTimeouts struct {
+	base time.Duration
+
+	mu        sync.Mutex
+	byAddress map[string]time.Duration
+	// initial is the timeout of addresses without history. It follows the last success; before the first, every expiry.
+	initial   time.Duration
+	connected bool
+}
+
+func newConnectTimeouts(base time.Duration) *connectTimeouts {
+	return &connectTimeouts{base: base, initial: base, byAddress: map[string]time.Duration{}}
+}
+
+// of returns the timeout of the next attempt.
+func (c *connectTimeouts) of(address string) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if timeout, known := c.byAddress[address]; known {
+		return timeout
+	}
+	return c.initial
+}
+
+// observe records an attempt that succeeded or timed out after this time.
+func (c *connectTimeouts) observe(address string, elapsed time.Duration, succeeded bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next := max(c.base, min(2*elapsed, connectGrowthMax*c.base))
+	c.byAddress[address] = next
+	if succeeded || !c.connected {
+		c.initial, c.connected = next, succeeded
+	}
+}
