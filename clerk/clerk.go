@@ -19,22 +19,21 @@ import (
 
 // Clerk is a client of one cluster. Create it with Dial and release it with Close.
 type Clerk struct {
-	options             Options
-	router              *route.Router
-	env                 env.Env
-	ofCommit, ofOutcome omit.Set
-	id                  txn.ClerkID
-	sequence, claims    atomic.Uint64
-	limiter             *admissionLimiter
-	ends                *endBatcher
-	contention          contentionLevels
-	cache               *cache
-	slow                lograte.Limiter
-	upgraded            sync.Map // shards known to support scans; see checkFeatures
-	latencies           sync.Map // *commitLatency by shard
-	placeholders        placeholderRefresher
-	watches             watchCounts
-	closed              atomic.Bool
+	options          Options
+	router           *route.Router
+	env              env.Env
+	id               txn.ClerkID
+	sequence, claims atomic.Uint64
+	limiter          *admissionLimiter
+	ends             *endBatcher
+	contention       contentionLevels
+	cache            *cache
+	slow             lograte.Limiter
+	upgraded         sync.Map // shards known to support scans; see checkFeatures
+	latencies        sync.Map // *commitLatency by shard
+	placeholders     placeholderRefresher
+	watches          watchCounts
+	closed           atomic.Bool
 }
 
 // Dial connects to a cluster and returns once it has the shard map. ctx bounds only Dial, not the lifetime of the
@@ -70,11 +69,11 @@ func Dial(ctx context.Context, options Options) (*Clerk, error) {
 }
 
 // Over returns a Clerk that uses and owns a Router; the connection options have no effect. It exists for the simulator,
-// which also passes the rules of txn/commit and txn/terminate to disable. Other programs call Dial.
-func Over(router *route.Router, options Options, ofCommit, ofOutcome omit.Set) *Clerk {
+// and the two sets have an effect only under `make mutants`. Other programs call Dial.
+func Over(router *route.Router, options Options, _, _ omit.Set) *Clerk {
 	options.setDefaults()
 	c := &Clerk{
-		options: options, router: router, env: router.Env(), ofCommit: ofCommit, ofOutcome: ofOutcome, limiter: newAdmissionLimiter(options.BackgroundMax, router),
+		options: options, router: router, env: router.Env(), limiter: newAdmissionLimiter(options.BackgroundMax, router),
 		ends: newEndBatcher(router), id: env.ID(router.Env()), cache: newCache(options.CacheBytes), // the id must be unique
 	}
 	if user := options.user(); user != "" {

@@ -25,7 +25,7 @@ func (t *Txn) Commit(ctx context.Context) (txn.Timestamp, error) {
 		return 0, err
 	}
 	defer t.leave()
-	defer t.early.leave()
+	defer t.prefetch.discard()
 	t.done, t.commitCalled = true, true
 	t.reportSnapshots()
 	t.committed, t.result = t.commit(ctx)
@@ -53,7 +53,7 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 		writes := txn.WritesAt(all.writes, outcome.Attempt.TS)
 		t.clerk.cache.recordValid(t.reads)
 		t.clerk.cache.addWrites(outcome.Attempt.TS, writes)
-		if t.early.used {
+		if t.prefetch.used {
 			t.clerk.contention.lowerAll(t.reads)
 		}
 		if hooks.Committed != nil {
@@ -85,7 +85,7 @@ func (t *Txn) commit(ctx context.Context) (txn.Timestamp, error) {
 // shard-assigned timestamp, so a commit that needs one later is aborted and restarted under a new id, with the same
 // reads and writes.
 func (t *Txn) runCommit(ctx context.Context, all content) (*commitCall, commit.Outcome, error) {
-	t.dropUnusable()
+	t.dropUnusableTimestamps()
 	for restarts := 0; ; restarts++ {
 		d, err := t.clerk.startCommit(ctx, t.claim, all)
 		if err != nil {
@@ -110,7 +110,7 @@ func (c *Clerk) startCommit(ctx context.Context, claim uint64, all content) (*co
 		shards[i] = parts[i].Shard
 	}
 	id := txn.TxnID{Clerk: c.id, Sequence: c.sequence.Add(1), Home: shards[0]}
-	machine, err := commit.New(commit.Options{Omit: c.ofCommit}, id, parts, current.Version)
+	machine, err := commit.New(commit.Options{}, id, parts, current.Version)
 	if err != nil {
 		return nil, err
 	}
@@ -214,38 +214,8 @@ func (d *commitCall) wait(ctx context.Context, t *Txn) commit.Outcome {
 		case !goesOn:
 			d.cancel(nil, nil)
 		case wanted:
-			d.fetch(ctx, t)
+			d.supplyTimestamp(ctx, t)
 		}
-	}
-}
-
-// fetch gets the timestamp that the machine asks for, or cancels. If the shards are to get one, it needs only an earlier one.
-func (d *commitCall) fetch(ctx context.Context, t *Txn) {
-	if d.restarting = d.needsShardTimestamp(); d.restarting {
-		d.cancel(nil, nil)
-		return
-	}
-	if earlier := d.earlier(t); earlier != 0 {
-		d.post(commit.Timestamp{TS: earlier, Earlier: true})
-		return
-	}
-	began := t.trace.now()
-	timestamp, prefetched, err := t.timestamp(ctx)
-	t.trace.spend(stageTimestamp, began)
-	switch {
-	case err == nil && d.restarts > 0 && d.lastSent.IsZero() && !d.shardAssigned: // the restart had no recent timestamp to send along
-		d.shardAssigned = true
-		d.post(commit.Timestamp{TS: timestamp, Earlier: true})
-	case err == nil:
-		d.lastSent = d.clerk.env.Now()
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.prefetched = prefetched
-		d.step(commit.Timestamp{TS: timestamp})
-	case ctx.Err() == nil:
-		d.cancel(&d.permanentErr, d.clerk.unavailable(ctx, err))
-	default:
-		d.cancel(&d.timestampErr, err)
 	}
 }
 

@@ -83,4 +83,10 @@
 //
 // The package depends only on gRPC and protobuf. gRPC registers handlers on http.DefaultServeMux (/debug/requests and
 // /debug/events), so a program that registers "GET /" there panics; give such a program a mux of its own.
+//
+// # Implementation
+//
+// Start with update.go (the retry loop), then txn.go (reads and buffered writes), timestamp.go (where a commit
+// timestamp comes from) and commit.go, which drives the two-phase commit of package txn/commit. If a clerk dies
+// during a commit, the shards finish the transaction; see package txn/terminate.
 package clerk

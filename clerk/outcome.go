@@ -36,7 +36,7 @@ func (c *Clerk) Outcome(ctx context.Context, attempt txn.Attempt) (Outcome, erro
 	if attempt.Number == 0 || attempt.TS == 0 || !c.router.Map().Has(attempt.ID.Home) {
 		return Outcome{}, fmt.Errorf("%w: %v", txn.ErrMalformedID, attempt)
 	}
-	machine, err := terminate.NewOutcome(terminate.Options{Omit: c.ofOutcome}, attempt)
+	machine, err := terminate.NewOutcome(terminate.Options{}, attempt)
 	if err != nil {
 		return Outcome{}, err
 	}

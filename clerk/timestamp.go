@@ -12,209 +12,208 @@ import (
 	"github.com/viewline/viewline/txn/commit"
 )
 
-// A transaction can get its timestamp at its shards: then its commit takes one message to each and its answer, and no question to the
-// coordinator before that. The shards ask instead. That saves time if the coordinator is nearer to them than to the clerk.
-//
-// It also keeps a distant or slow writer from starving. A timestamp that the clerk fetches is a round trip old when it reaches the
-// shard, and readers or watches may always have passed it by then.
-
 const (
-	// placeholderAgeMax is the age up to which a timestamp may stand for the one that a shard gives. It leaves time for the way to the shard,
-	// and for another attempt: see txn.AttemptSpan.
+	// prefetchAgeMax is the maximum age of a prefetched or piggybacked timestamp.
+	prefetchAgeMax = 100 * time.Millisecond
+	// placeholderAgeMax is the maximum age of a placeholder timestamp. It leaves time within txn.AttemptSpan for
+	// the request to reach the shard, and for another attempt.
 	placeholderAgeMax = 3 * time.Second
-	// The clerk asks for a timestamp every earlierPause, so that it has one, until earlierWanted after its last such commit.
+	// The clerk refreshes its placeholder every placeholderInterval, until it has been unused for
+	// placeholderIdleTimeout.
 	placeholderInterval    = 1500 * time.Millisecond
 	placeholderIdleTimeout = time.Minute
-	// shardAssignedMargin is by how much a commit has to be faster without a question, apart from an eighth. Many commits can share one question,
-	// which is less work for all.
+	// shardAssignedMargin is how much faster a shard-assigned timestamp must be, in addition to an eighth. The
+	// clerk's own requests are preferred otherwise, because many commits share one.
 	shardAssignedMargin = 200 * time.Microsecond
-	// unsupportedRetryDelay is how long a shard is not asked for timestamps after it did not know how to give one. It may be upgraded.
+	// unsupportedRetryDelay is how long the clerk avoids shard-assigned timestamps at a shard that does not
+	// support them. The shard may be upgraded meanwhile.
 	unsupportedRetryDelay = 10 * time.Second
 	// restartsMax limits how often one commit is restarted for a shard-assigned timestamp.
 	restartsMax = 4
-	// abortWait limits how long a restart waits for the shards to drop the previous attempt.
+	// abortWait bounds how long a restart waits for the shards to drop the previous attempt.
 	abortWait = time.Second
 )
 
-// severalShards stands for them among the ways.
-const severalShards txn.ShardID = 0
-
-// commitLatency are the times that commits on a shard take, or on several.
-type commitLatency struct {
-	withTimestamp    route.MinRTT // with a timestamp, without the question for that
-	shardAssigned    route.MinRTT // without one
-	unsupportedSince atomic.Int64 // when the shard did not know how to give one, as UnixNano
-}
-
-func (c *Clerk) latencyOf(shard txn.ShardID) *commitLatency {
-	if known, ok := c.latencies.Load(shard); ok {
-		return known.(*commitLatency)
-	}
-	known, _ := c.latencies.LoadOrStore(shard, &commitLatency{})
-	return known.(*commitLatency)
-}
-
-// shardAssignedIsFaster decides about the next commit. What was not measured lately is tried.
-func (w *commitLatency) shardAssignedIsFaster(now time.Time, question time.Duration) bool {
-	if w.unsupportedAt(now) {
-		return false
-	}
-	dated, undated := w.withTimestamp.At(now), w.shardAssigned.At(now)
-	return dated > 0 && (undated == 0 || undated+undated/8+shardAssignedMargin < question+dated)
-}
-
-// unsupportedAt reports whether a shard has refused lately to give a timestamp.
-func (w *commitLatency) unsupportedAt(now time.Time) bool {
-	return now.UnixNano()-w.unsupportedSince.Load() < int64(unsupportedRetryDelay)
-}
-
-// placeholderRefresher keeps a timestamp at hand that may stand for the one of the next commit.
-type placeholderRefresher struct {
-	used    atomic.Int64 // when the last one was, as UnixNano
-	running atomic.Bool  // keepEarlier goes on
-}
-
-// earlier returns a timestamp that was issued before, if the transaction's shards are to get its own; or 0.
-func (d *commitCall) earlier(t *Txn) txn.Timestamp {
-	d.mu.Lock()
-	first, shard := d.machine.Attempt().Number == 0, d.parts[0].Shard
-	if len(d.parts) > 1 {
-		shard = severalShards
-	}
-	d.mu.Unlock()
-	if !first {
-		return 0
-	}
-	d.latency, d.firstSent = d.clerk.latencyOf(shard), d.clerk.env.Now()
-	prefetched := t.piggybacked != 0 || t.early.asked != (route.PendingTimestamp{}) && t.early.asked.Ready()
-	if d.restarts == 0 && (prefetched || !d.latency.shardAssignedIsFaster(d.firstSent, d.clerk.router.TimestampRTT())) {
-		return 0
-	}
-	last, since := d.clerk.router.LastTimestamp()
-	if last == 0 || since > placeholderAgeMax {
-		return 0
-	}
-	t.early.leave()
-	d.shardAssigned = true
-	return last
-}
-
-// needsShardTimestamp reports whether the last attempt had a newly fetched timestamp that was too old when it arrived, and the
-// shards can assign a newer one.
-func (d *commitCall) needsShardTimestamp() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	refusal := d.refusal
-	if refusal == nil || refusal.Attempt.Number != d.machine.Attempt().Number || d.prefetched || d.lastSent.IsZero() {
-		return false
-	}
-	late := refusal.Reason == txn.ReadByLater || refusal.Reason == txn.TooOld || refusal.Reason == txn.NeedsNewerTimestamp
-	return late && d.restarts < restartsMax && !d.latency.unsupportedAt(d.clerk.env.Now())
-}
-
-// awaitAborts waits until the shards have dropped the aborted attempt, which would conflict with the restarted commit. It reports
-// whether the commit may go on.
-func (d *commitCall) awaitAborts(ctx context.Context) bool {
-	bounded, cancel := env.WithTimeout(ctx, d.clerk.env, abortWait)
-	defer cancel()
-	for {
-		d.mu.Lock()
-		done := d.done
-		d.mu.Unlock()
-		if done || !d.permit.wait(bounded) {
-			return ctx.Err() == nil && !d.clerk.closed.Load()
-		}
-	}
-}
-
-// recordLatency is called with the outcome of a commit. It notes how long that took, and keeps a timestamp that the shard has given as an earlier
-// one for the next commit.
-func (d *commitCall) recordLatency(attempt txn.Attempt) {
-	if d.latency == nil || attempt.Number > 1 && !d.shardAssigned {
-		return
-	}
-	c := d.clerk
-	now := c.env.Now()
-	if !d.shardAssigned || attempt.Number > 1 {
-		d.latency.withTimestamp.Add(now, now.Sub(d.lastSent))
-	}
-	if !d.shardAssigned {
-		return
-	}
-	if !d.latency.unsupportedAt(now) { // otherwise the time says nothing about a shard that was upgraded meanwhile
-		d.latency.shardAssigned.Add(now, now.Sub(d.firstSent)) // with the attempts that followed, if the shards got no timestamp
-	}
-	c.router.ObserveTimestamp(attempt.TS, d.firstSent)
-	c.placeholders.used.Store(now.UnixNano())
-	if !c.placeholders.running.Swap(true) {
-		c.afterDelay(uint32(placeholderInterval.Milliseconds()), c.refreshPlaceholder)
-	}
-}
-
-// refreshPlaceholder asks for a timestamp, unless there is a new one or none was used for a while.
-func (c *Clerk) refreshPlaceholder() {
-	if c.env.Now().UnixNano()-c.placeholders.used.Load() > int64(placeholderIdleTimeout) {
-		c.placeholders.running.Store(false)
-		return
-	}
-	if _, since := c.router.LastTimestamp(); since >= placeholderInterval/2 {
-		c.router.PrefetchTimestamp().Discard()
-	}
-	c.afterDelay(uint32(placeholderInterval.Milliseconds()), c.refreshPlaceholder)
-}
-
-// fallBackFromShardAssigned reports whether a shard has refused to give a timestamp because it is of an older release. The commit goes on with one
-// of the coordinator.
-func (d *commitCall) fallBackFromShardAssigned(send commit.Send, err error) bool {
-	if !d.shardAssigned || !errors.Is(err, route.ErrInvalidArgument) && !errors.Is(err, route.ErrDenied) {
-		return false
-	}
-	if !send.Undated { // the timestamp was not the reason, so others may go on without
-		d.latency.unsupportedSince.Store(0)
-		return false
-	}
-	d.latency.unsupportedSince.Store(d.clerk.env.Now().UnixNano())
-	d.step(commit.Reply{Send: send, Verdict: txn.Verdict{
-		Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp, Attempt: send.Attempt, Shard: send.Shard,
-	}})
-	return true
-}
-
-// prefetchAgeMax is the age up to which a prefetched timestamp is used.
-const prefetchAgeMax = 100 * time.Millisecond
-
-// early is the timestamp that a transaction asks for together with its first read, so that the commit need not wait for it. It
-// must not be older: a transaction that begins after another has ended needs the higher timestamp.
-type early struct {
-	asked route.PendingTimestamp
-	used  bool // the first attempt has it
-}
-
-// leave gives up a timestamp that was not taken.
-func (e *early) leave() {
-	e.asked.Discard()
-	e.asked = route.PendingTimestamp{}
-}
-
-// ask asks for an early timestamp before the transaction's first read, unless the objects are contended.
-func (t *Txn) ask(oids []string) {
-	if len(t.reads) == 0 && t.early == (early{}) && !t.clerk.closed.Load() && t.clerk.contention.sample(oids, t.clerk.env) {
-		t.early.asked = t.clerk.router.PrefetchTimestamp()
-	}
-}
-
-// dropUnusable gives up the prefetched timestamps that the commit cannot use.
+// timestampSource is how an attempt gets its commit timestamp.
 //
-// Such a timestamp is older than the call of Commit. The shards refuse it if a later transaction has written one of the keys that
-// this one reads or writes, so the caller cannot tell the difference. That check covers neither expiry nor scans, conditions and
-// snapshots, so a transaction with one of these needs a new timestamp.
-func (t *Txn) dropUnusable() {
-	if t.piggybacked == 0 && t.early.asked == (route.PendingTimestamp{}) {
+// The coordinator issues every timestamp. Strict serializability requires that it does so after the transaction
+// has begun, so that the timestamp is above that of every transaction that had already returned. The sources
+// differ in who sends the request and when.
+type timestampSource uint8
+
+const (
+	// sourceOnDemand: the clerk requests the timestamp during Commit, which costs a round trip.
+	sourceOnDemand timestampSource = iota
+	// sourcePrefetched: the clerk requested it together with the first read, after the function had started.
+	sourcePrefetched
+	// sourcePiggybacked: a shard returned it with a read that had been queued behind other writers. The shard
+	// requested it after the read had arrived.
+	sourcePiggybacked
+	// sourceShard: the shard requests it after the commit has arrived. Several shards request one common
+	// timestamp. This saves a round trip if the coordinator is nearer to the shards than to the clerk. Until the
+	// response, an earlier timestamp is the attempt's placeholder.
+	sourceShard
+	// sourceRestart: abort, and restart under a new id with sourceShard, which only a first attempt can use. An
+	// on-demand timestamp is a round trip old on arrival, so a distant writer could otherwise starve behind
+	// readers and watches.
+	sourceRestart
+)
+
+// timestampState is the input of chooseTimestamp.
+type timestampState struct {
+	firstAttempt bool // of this transaction id
+	restarted    bool // an earlier id of this commit was aborted by sourceRestart
+	// arrivedLate: the last attempt's on-demand timestamp was too old on arrival. mayRestart: the shards can
+	// assign timestamps, and restartsMax has not been reached.
+	arrivedLate, mayRestart bool
+	piggybacked             bool
+	// prefetchRequested: a prefetch is outstanding. prefetchReady: its response has arrived.
+	prefetchRequested, prefetchReady bool
+	// shardIsFaster: a shard-assigned timestamp is expected to be faster, and a recent placeholder is known.
+	shardIsFaster bool
+}
+
+// chooseTimestamp selects the source of the next attempt's timestamp. One that is already here costs nothing, and
+// so comes before the choice between the clerk's request and the shard's.
+func chooseTimestamp(s timestampState) timestampSource {
+	switch {
+	case s.arrivedLate && s.mayRestart:
+		return sourceRestart
+	case s.firstAttempt && s.restarted:
+		return sourceShard
+	case s.piggybacked:
+		return sourcePiggybacked
+	case s.prefetchReady:
+		return sourcePrefetched
+	case s.firstAttempt && s.shardIsFaster:
+		return sourceShard
+	case s.prefetchRequested:
+		return sourcePrefetched
+	default:
+		return sourceOnDemand
+	}
+}
+
+// supplyTimestamp passes the machine a timestamp for its next attempt, or cancels it.
+func (d *commitCall) supplyTimestamp(ctx context.Context, t *Txn) {
+	source := chooseTimestamp(d.timestampState(t))
+	if source == sourceRestart {
+		d.restarting = true
+		d.cancel(nil, nil)
+		return
+	}
+	began := t.trace.now()
+	timestamp, prefetched, err := t.timestampFrom(ctx, source)
+	t.trace.spend(stageTimestamp, began)
+	switch {
+	case err != nil && ctx.Err() == nil:
+		d.cancel(&d.permanentErr, d.clerk.unavailable(ctx, err))
+	case err != nil:
+		d.cancel(&d.timestampErr, err)
+	case source == sourceShard:
+		d.shardAssigned = true
+		d.post(commit.Timestamp{TS: timestamp, Earlier: true})
+	default:
+		d.lastSent = d.clerk.env.Now()
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.prefetched = prefetched
+		d.step(commit.Timestamp{TS: timestamp})
+	}
+}
+
+// timestampState collects the input of chooseTimestamp. For the first attempt it starts the latency measurement.
+func (d *commitCall) timestampState(t *Txn) timestampState {
+	d.mu.Lock()
+	attempt, refusal, shard := d.machine.Attempt().Number, d.refusal, d.parts[0].Shard
+	if len(d.parts) > 1 {
+		shard = multiShard
+	}
+	onDemand := !d.prefetched && !d.lastSent.IsZero()
+	d.mu.Unlock()
+
+	c, now := d.clerk, d.clerk.env.Now()
+	s := timestampState{
+		firstAttempt: attempt == 0, restarted: d.restarts > 0, piggybacked: t.piggybacked != 0,
+		prefetchRequested: t.prefetch.requested(), prefetchReady: t.prefetch.requested() && t.prefetch.pending.Ready(),
+	}
+	if !s.firstAttempt {
+		s.arrivedLate = onDemand && refusal != nil && refusal.Attempt.Number == attempt &&
+			(refusal.Reason == txn.ReadByLater || refusal.Reason == txn.TooOld || refusal.Reason == txn.NeedsNewerTimestamp)
+		s.mayRestart = d.restarts < restartsMax && !d.latency.unsupportedAt(now)
+		return s
+	}
+	d.latency, d.firstSent = c.latencyOf(shard), now
+	if !s.restarted && !s.piggybacked && !s.prefetchReady { // otherwise skip the locks of the statistics
+		s.shardIsFaster = d.latency.shardAssignedIsFaster(now, c.router.TimestampRTT()) && c.placeholder() != 0
+	}
+	return s
+}
+
+// timestampFrom returns the timestamp of a source, or the placeholder for sourceShard. It reports whether the
+// timestamp was issued before Commit was called.
+func (t *Txn) timestampFrom(ctx context.Context, source timestampSource) (timestamp txn.Timestamp, prefetched bool, err error) {
+	switch source {
+	case sourcePiggybacked:
+		timestamp, t.piggybacked = t.piggybacked, 0
+		if t.prefetch.requested() {
+			t.prefetch.discard()
+			t.clerk.contention.raiseAll(t.reads)
+		}
+		return timestamp, true, nil
+	case sourcePrefetched:
+		pending := t.prefetch.pending
+		t.prefetch = timestampPrefetch{used: true}
+		if timestamp, err = pending.Wait(ctx); err == nil && t.readBelow(timestamp) || ctx.Err() != nil {
+			return timestamp, true, err
+		}
+	case sourceShard:
+		t.prefetch.discard()
+		if timestamp = t.clerk.placeholder(); timestamp != 0 {
+			return timestamp, false, nil
+		}
+	default:
+	}
+	if t.prefetch.used { // it was too old
+		t.prefetch.used = false
+		t.clerk.contention.raiseAll(t.reads)
+	}
+	timestamp, err = t.clerk.router.Timestamp(ctx)
+	return timestamp, false, err
+}
+
+// timestampPrefetch is the state of sourcePrefetched in one transaction.
+type timestampPrefetch struct {
+	pending route.PendingTimestamp
+	used    bool // the current attempt has the prefetched timestamp
+}
+
+func (p *timestampPrefetch) requested() bool { return p.pending != route.PendingTimestamp{} }
+
+func (p *timestampPrefetch) discard() {
+	p.pending.Discard()
+	p.pending = route.PendingTimestamp{}
+}
+
+// prefetchTimestamp requests a timestamp at the transaction's first read, unless the keys are contended.
+func (t *Txn) prefetchTimestamp(oids []string) {
+	if len(t.reads) == 0 && t.prefetch == (timestampPrefetch{}) && !t.clerk.closed.Load() && t.clerk.contention.sample(oids, t.clerk.env) {
+		t.prefetch.pending = t.clerk.router.PrefetchTimestamp()
+	}
+}
+
+// dropUnusableTimestamps discards the prefetched and piggybacked timestamps that the commit cannot use.
+//
+// Such a timestamp predates the call of Commit. The caller cannot observe this, because the shards reject it if a
+// later transaction has written one of the keys that this one reads or writes. That check does not cover expiry,
+// scans, conditions or snapshots, so a transaction with any of these needs a new timestamp.
+func (t *Txn) dropUnusableTimestamps() {
+	if t.piggybacked == 0 && !t.prefetch.requested() {
 		return
 	}
 	now, plain := t.clerk.env.Now(), len(t.scans)+len(t.conditions) == 0 && !t.snapshotted && !t.expires()
 	if !plain || now.Sub(t.began) > prefetchAgeMax {
-		t.early.leave()
+		t.prefetch.discard()
 	}
 	if !plain || now.Sub(t.piggybackedAt) > prefetchAgeMax || !t.readBelow(t.piggybacked) {
 		t.piggybacked = 0
@@ -236,33 +235,7 @@ func (t *Txn) expires() bool {
 	return false
 }
 
-// timestamp returns the timestamp for the next attempt, and whether it was issued before Commit was called. Only the first attempt
-// can use such a timestamp.
-func (t *Txn) timestamp(ctx context.Context) (timestamp txn.Timestamp, prefetched bool, err error) {
-	if given := t.piggybacked; given != 0 {
-		t.piggybacked = 0
-		if t.early.asked != (route.PendingTimestamp{}) {
-			t.early.leave()
-			t.clerk.contention.raiseAll(t.reads)
-		}
-		return given, true, nil
-	}
-	if asked := t.early.asked; asked != (route.PendingTimestamp{}) {
-		t.early = early{used: true}
-		timestamp, err = asked.Wait(ctx)
-		if err == nil && t.readBelow(timestamp) || ctx.Err() != nil {
-			return timestamp, true, err
-		}
-	}
-	if t.early.used {
-		t.early.used = false
-		t.clerk.contention.raiseAll(t.reads)
-	}
-	timestamp, err = t.clerk.router.Timestamp(ctx)
-	return timestamp, false, err
-}
-
-// readBelow reports whether all versions that were read are older than a timestamp. A shard would refuse it otherwise.
+// readBelow reports whether all versions that were read are older than a timestamp, as validation requires.
 func (t *Txn) readBelow(timestamp txn.Timestamp) bool {
 	for _, read := range t.reads {
 		if read.entry.Version >= timestamp {
@@ -272,51 +245,117 @@ func (t *Txn) readBelow(timestamp txn.Timestamp) bool {
 	return true
 }
 
-// contentionLevels says how often the early timestamps of transactions over an object had to be replaced, because others used the
-// object meanwhile. An early timestamp is older when it arrives, so that happens to it more often. At level n, one of 2^n
-// transactions asks early. A level rises by 4 with each timestamp that was of no use, and falls by 1 with each that was: so
-// where more than every fifth is of no use, nearly all ask late. Objects share the places.
-type contentionLevels [1024]atomic.Uint32
+// multiShard is the key in Clerk.latencies for all commits with several shards.
+const multiShard txn.ShardID = 0
 
-const contentionLevelMax = 7
+// commitLatency holds the recent minimum latencies of commits at one shard.
+type commitLatency struct {
+	withTimestamp    route.MinRTT // excluding the clerk's request for the timestamp
+	shardAssigned    route.MinRTT
+	unsupportedSince atomic.Int64 // when the shard rejected sourceShard, as UnixNano
+}
 
-func (c *contentionLevels) slot(oid string) *atomic.Uint32 {
-	hash := uint32(2166136261) // FNV-1a
-	for i := range len(oid) {
-		hash = (hash ^ uint32(oid[i])) * 16777619
+func (c *Clerk) latencyOf(shard txn.ShardID) *commitLatency {
+	if known, ok := c.latencies.Load(shard); ok {
+		return known.(*commitLatency)
 	}
-	return &c[hash%uint32(len(c))]
+	known, _ := c.latencies.LoadOrStore(shard, &commitLatency{})
+	return known.(*commitLatency)
 }
 
-// sample decides whether a transaction that reads these objects asks early.
-func (c *contentionLevels) sample(oids []string, e env.Env) bool {
-	level := uint32(0)
-	for _, oid := range oids {
-		level = max(level, c.slot(oid).Load())
+// shardAssignedIsFaster compares sourceShard with sourceOnDemand. Without a recent sample it tries sourceShard.
+func (l *commitLatency) shardAssignedIsFaster(now time.Time, timestampRTT time.Duration) bool {
+	if l.unsupportedAt(now) {
+		return false
 	}
-	return level == 0 || e.Uint64()%(1<<level) == 0
+	own, assigned := l.withTimestamp.At(now), l.shardAssigned.At(now)
+	return own > 0 && (assigned == 0 || assigned+assigned/8+shardAssignedMargin < timestampRTT+own)
 }
 
-func (c *contentionLevels) raiseAll(reads map[string]readValue) {
-	for oid := range reads {
-		c.raise(oid)
+// unsupportedAt reports whether the shard has recently rejected sourceShard.
+func (l *commitLatency) unsupportedAt(now time.Time) bool {
+	return now.UnixNano()-l.unsupportedSince.Load() < int64(unsupportedRetryDelay)
+}
+
+// recordLatency records the latency of a successful commit, and keeps a shard-assigned timestamp as the next
+// placeholder.
+func (d *commitCall) recordLatency(attempt txn.Attempt) {
+	if d.latency == nil || attempt.Number > 1 && !d.shardAssigned {
+		return
+	}
+	c := d.clerk
+	now := c.env.Now()
+	if !d.shardAssigned || attempt.Number > 1 {
+		d.latency.withTimestamp.Add(now, now.Sub(d.lastSent))
+	}
+	if !d.shardAssigned {
+		return
+	}
+	if !d.latency.unsupportedAt(now) { // such a sample would not apply to an upgraded shard
+		d.latency.shardAssigned.Add(now, now.Sub(d.firstSent)) // includes any retries
+	}
+	c.router.ObserveTimestamp(attempt.TS, d.firstSent)
+	c.placeholders.used.Store(now.UnixNano())
+	if !c.placeholders.running.Swap(true) {
+		c.afterDelay(uint32(placeholderInterval.Milliseconds()), c.refreshPlaceholder)
 	}
 }
 
-func (c *contentionLevels) lowerAll(reads map[string]readValue) {
-	for oid := range reads {
-		c.lower(oid)
+// placeholderRefresher keeps a recent timestamp available while commits use sourceShard.
+type placeholderRefresher struct {
+	used    atomic.Int64 // the time of the last such commit, as UnixNano
+	running atomic.Bool  // refreshPlaceholder is scheduled
+}
+
+// placeholder returns a recent timestamp for sourceShard, or 0.
+func (c *Clerk) placeholder() txn.Timestamp {
+	if last, age := c.router.LastTimestamp(); age <= placeholderAgeMax {
+		return last
 	}
+	return 0
 }
 
-func (c *contentionLevels) raise(oid string) {
-	place := c.slot(oid)
-	place.Store(min(place.Load()+4, contentionLevelMax))
+// refreshPlaceholder requests a timestamp unless the last one is recent, and reschedules itself while placeholders are
+// in use.
+func (c *Clerk) refreshPlaceholder() {
+	if c.env.Now().UnixNano()-c.placeholders.used.Load() > int64(placeholderIdleTimeout) {
+		c.placeholders.running.Store(false)
+		return
+	}
+	if _, since := c.router.LastTimestamp(); since >= placeholderInterval/2 {
+		c.router.PrefetchTimestamp().Discard()
+	}
+	c.afterDelay(uint32(placeholderInterval.Milliseconds()), c.refreshPlaceholder)
 }
 
-func (c *contentionLevels) lower(oid string) {
-	place := c.slot(oid)
-	if level := place.Load(); level > 0 {
-		place.Store(level - 1)
+// fallBackFromShardAssigned handles the error of a shard whose release does not support sourceShard, by retrying with a
+// timestamp from the clerk. It reports whether the error was of that kind.
+func (d *commitCall) fallBackFromShardAssigned(send commit.Send, err error) bool {
+	if !d.shardAssigned || !errors.Is(err, route.ErrInvalidArgument) && !errors.Is(err, route.ErrDenied) {
+		return false
+	}
+	if !send.Undated { // the retry failed too, so the timestamp was not the cause
+		d.latency.unsupportedSince.Store(0)
+		return false
+	}
+	d.latency.unsupportedSince.Store(d.clerk.env.Now().UnixNano())
+	d.step(commit.Reply{Send: send, Verdict: txn.Verdict{
+		Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp, Attempt: send.Attempt, Shard: send.Shard,
+	}})
+	return true
+}
+
+// awaitAborts waits until the shards have dropped the aborted attempt, which would conflict with the restarted commit. It reports
+// whether the commit may go on.
+func (d *commitCall) awaitAborts(ctx context.Context) bool {
+	bounded, cancel := env.WithTimeout(ctx, d.clerk.env, abortWait)
+	defer cancel()
+	for {
+		d.mu.Lock()
+		done := d.done
+		d.mu.Unlock()
+		if done || !d.permit.wait(bounded) {
+			return ctx.Err() == nil && !d.clerk.closed.Load()
+		}
 	}
 }

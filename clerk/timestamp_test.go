@@ -298,7 +298,7 @@ func TestCachedFunctionOverShardsInOneTrip(t *testing.T) {
 				takes()
 				slow := &commitLatency{}
 				slow.withTimestamp.Add(time.Now(), time.Second) // as if it had to connect for the first one
-				c.latencies.Store(severalShards, slow)
+				c.latencies.Store(multiShard, slow)
 				takes() // it measures the other way
 				want := time.Duration(0)
 				if old != nil {
@@ -388,4 +388,25 @@ func TestUnknownWithoutATimestamp(t *testing.T) {
 		require.True(t, outcome.Committed)
 		require.Equal(t, txn.Timestamp(committed.GetTimestamp()), outcome.Attempt.TS)
 	})
+}
+
+func TestChooseTimestamp(t *testing.T) {
+	for _, test := range []struct {
+		name  string
+		state timestampState
+		want  timestampSource
+	}{
+		{"nothing is available", timestampState{firstAttempt: true}, sourceOnDemand},
+		{"a prefetch is in flight", timestampState{firstAttempt: true, prefetchRequested: true}, sourcePrefetched},
+		{"the shard beats a prefetch in flight", timestampState{firstAttempt: true, prefetchRequested: true, shardIsFaster: true}, sourceShard},
+		{"a completed prefetch beats the shard", timestampState{firstAttempt: true, prefetchReady: true, shardIsFaster: true}, sourcePrefetched},
+		{"piggybacked is newer than prefetched", timestampState{firstAttempt: true, prefetchReady: true, piggybacked: true}, sourcePiggybacked},
+		{"only a first attempt can be shard-assigned", timestampState{shardIsFaster: true, restarted: true}, sourceOnDemand},
+		{"a conflict needs no restart", timestampState{mayRestart: true}, sourceOnDemand},
+		{"a late timestamp restarts the commit", timestampState{arrivedLate: true, mayRestart: true}, sourceRestart},
+		{"restarts are limited", timestampState{arrivedLate: true}, sourceOnDemand},
+		{"a restart uses the shard even if it is slower", timestampState{firstAttempt: true, restarted: true}, sourceShard},
+	} {
+		require.Equal(t, test.want, chooseTimestamp(test.state), test.name)
+	}
 }

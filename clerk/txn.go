@@ -21,7 +21,7 @@ import (
 type Txn struct {
 	clerk         *Clerk
 	began         time.Time
-	early         early
+	prefetch      timestampPrefetch
 	piggybacked   txn.Timestamp // sent by a shard with a read response, or 0
 	piggybackedAt time.Time
 	reads         map[string]readValue
@@ -148,7 +148,7 @@ func (t *Txn) fetch(ctx context.Context, oids []string) error {
 	if err := t.checkLimits(keys, size); err != nil {
 		return t.poison(err)
 	}
-	t.ask(oids)
+	t.prefetchTimestamp(oids)
 	began := t.trace.now()
 	parts, err := t.readOnce(ctx, oids)
 	if err == nil {
@@ -318,7 +318,7 @@ func (t *Txn) Abort() {
 	if t.enter() == nil {
 		t.done = true
 		t.reportSnapshots()
-		t.early.leave()
+		t.prefetch.discard()
 		t.leave()
 	}
 }

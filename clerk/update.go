@@ -283,7 +283,7 @@ func (t *Txn) readLocally(oids []string) (others []string) {
 		read, known := t.known[oid]
 		if !known {
 			if read, known = t.cache.get(oid, t.clerk.env); known {
-				t.ask(oids)
+				t.prefetchTimestamp(oids)
 			}
 		}
 		if !known || t.checkLimits(t.newKeys(oid), len(oid)) != nil { // the remote read reports the limit
