@@ -21,27 +21,27 @@ var (
 //
 // Errors are ErrFormat and ErrNotServing. After the latter the group may get the format nevertheless.
 func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
-	s.turns.Step(func() {
+	s.loop.Step(func() {
 		now := s.state.Format()
 		switch {
 		case format == now:
-			s.turns.Then(func() { done(nil) })
+			s.loop.Then(func() { done(nil) })
 		case format < now || format > history.FormatNewest:
-			s.turns.Then(func() { done(fmt.Errorf("%w: %d, and it has format %d", ErrFormat, format, now)) })
-		case s.serving() == nil || s.lead.view != view:
-			s.turns.Then(func() { done(ErrNotServing) })
+			s.loop.Then(func() { done(fmt.Errorf("%w: %d, and it has format %d", ErrFormat, format, now)) })
+		case s.servingTerm() == nil || s.term.view != view:
+			s.loop.Then(func() { done(ErrNotServing) })
 		default:
-			s.view.format, s.view.upgraded = format, done
-			s.endLead(s.lead)
+			s.view.format, s.view.onUpgrade = format, done
+			s.endTerm(s.term)
 		}
 	})
 }
 
 // endUpgrade answers the caller of Upgrade, if there is one.
-func (s *Server) endUpgrade(in *view, err error) {
-	if done := in.upgraded; done != nil {
-		in.upgraded = nil
-		s.turns.Then(func() { done(err) })
+func (s *Server) endUpgrade(v *view, err error) {
+	if done := v.onUpgrade; done != nil {
+		v.onUpgrade = nil
+		s.loop.Then(func() { done(err) })
 	}
 }
 
@@ -51,20 +51,20 @@ var errNotReset = errors.New("shardserver: the history was not reset")
 // ResetHistory raises the version horizon to a new timestamp, which must be above floor, and calls done with it. From then on every
 // replica refuses older snapshots and watch positions. A restore calls it on the primary, and retries after any error.
 func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp, err error)) {
-	finish := func(start txn.Timestamp, err error) { s.turns.Then(func() { done(start, err) }) }
-	s.turns.Step(func() {
+	finish := func(start txn.Timestamp, err error) { s.loop.Then(func() { done(start, err) }) }
+	s.loop.Step(func() {
 		s.timestamps.fetch(func(start txn.Timestamp, err error) {
-			switch lead := s.serving(); {
+			switch term := s.servingTerm(); {
 			case err != nil:
 				finish(0, err)
-			case lead == nil:
+			case term == nil:
 				finish(0, ErrNotServing)
 			case start <= floor:
 				finish(0, fmt.Errorf("%w: the coordinator issued timestamp %d, which is not above %d", errNotReset, start, floor))
 			default:
-				target := history.Advance{Lead: lead.number, Threshold: start, VersionHorizon: start}
-				s.front.CloseTimestamp(start)
-				s.proposeOwn(lead.view, advanceOperation(target), target, func(_ bool, err error) {
+				target := history.Advance{Lead: term.number, Threshold: start, VersionHorizon: start}
+				s.primary.CloseTimestamp(start)
+				s.proposeInternal(term.view, advanceOperation(target), target, func(_ bool, err error) {
 					if err == nil && s.state.VersionHorizon() < start {
 						err = fmt.Errorf("%w: a transaction is undecided, or the primary has changed", errNotReset)
 					}
@@ -77,8 +77,8 @@ func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp
 
 // SetMemoryMax changes Options.MemoryMax.
 func (s *Server) SetMemoryMax(bytes int64) {
-	s.turns.Step(func() {
+	s.loop.Step(func() {
 		s.options.MemoryMax = bytes
-		s.front.SetMemoryMax(bytes)
+		s.primary.SetMemoryMax(bytes)
 	})
 }

@@ -8,28 +8,28 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// machine implements the group's state machine.
-type machine struct{ server *Server }
+// stateMachine implements the group's state machine.
+type stateMachine struct{ server *Server }
 
 // Apply executes operations. An invalid operation has no effect; history counts it and answers accordingly. The
 // results are nil if this replica has proposed nothing, because then they are not read.
-func (m *machine) Apply(first replication.OpNumber, encoded [][]byte) [][]byte {
+func (m *stateMachine) Apply(first replication.OpNumber, encoded [][]byte) [][]byte {
 	s, operations := m.server, make([]history.Operation, len(encoded))
 	var results []history.Result // nil: they are not read
 	var proposals []*proposal
 	known := false
-	s.turns.Step(func() {
+	s.loop.Step(func() {
 		if len(s.proposed) == 0 {
 			return
 		}
 		results = make([]history.Result, len(encoded))
-		if proposals, known = s.recall(encoded, operations); known {
+		if proposals, known = s.findProposals(encoded, operations); known {
 			s.apply(txn.OpNumber(first), operations, results)
 		}
 	})
 	if !known { // it was not all proposed here
 		s.decode(first, encoded, operations)
-		s.turns.Step(func() { s.apply(txn.OpNumber(first), operations, results) })
+		s.loop.Step(func() { s.apply(txn.OpNumber(first), operations, results) })
 	}
 	answers := make([][]byte, len(encoded))
 	for i, p := range proposals {
@@ -45,9 +45,9 @@ func (m *machine) Apply(first replication.OpNumber, encoded [][]byte) [][]byte {
 	return answers
 }
 
-// recall finds the operations that this replica has proposed, and so has parsed already. It reports whether these are
+// findProposals finds the operations that this replica has proposed, and so has parsed already. It reports whether these are
 // all.
-func (s *Server) recall(encoded [][]byte, into []history.Operation) (proposals []*proposal, all bool) {
+func (s *Server) findProposals(encoded [][]byte, into []history.Operation) (proposals []*proposal, all bool) {
 	proposals, all = make([]*proposal, len(encoded)), true
 	for i := range encoded {
 		if len(encoded[i]) > 0 {
@@ -80,33 +80,33 @@ func (s *Server) decode(first replication.OpNumber, encoded [][]byte, into []his
 // apply executes a batch, and writes its results into a slice if that is not nil. Requests that waited for its decisions
 // continue in the same turn.
 func (s *Server) apply(first txn.OpNumber, operations []history.Operation, results []history.Result) {
-	before, prepared := s.state.Counters(), s.counts.prepared
+	before, prepared := s.state.Counters(), s.counters.prepared
 	for i, operation := range operations {
 		result := s.state.Apply(first+txn.OpNumber(i), operation)
-		s.counts.applied(operation, &result)
+		s.counters.applied(operation, &result)
 		if results != nil {
 			results[i] = result
 		}
 		switch o := operation.(type) { // it is no longer in flight, if this primary admitted it under its present Lead
 		case history.PrepareTxn:
-			s.front.RemoveInFlight(o.Lead, o.Txn.Attempt)
+			s.primary.RemoveInFlight(o.Lead, o.Txn.Attempt)
 		case history.CommitOnePhase:
-			s.front.RemoveInFlight(o.Lead, o.Txn.Attempt)
+			s.primary.RemoveInFlight(o.Lead, o.Txn.Attempt)
 		case history.BeginTerm:
 			s.format.Store(s.state.Format())
 		}
 	}
-	if s.lead != nil && !s.front.Serving() {
-		s.endLead(s.lead) // another primary's Lead was applied before this replica heard that it no longer leads
+	if s.term != nil && !s.primary.Serving() {
+		s.endTerm(s.term) // another primary's Lead was applied before this replica heard that it no longer leads
 	}
-	s.release()
-	s.watches.follow()
+	s.resumeUnblocked()
+	s.watches.update()
 	after := s.state.Counters()
-	if s.counts.prepared > prepared {
-		s.terminator.scanSoon()
+	if s.counters.prepared > prepared {
+		s.terminator.scheduleScan()
 	}
-	if after.Unended > 0 && s.lead != nil {
-		s.terminator.redriveSoon()
+	if after.Unended > 0 && s.term != nil {
+		s.terminator.scheduleRedrive()
 	}
 	if broken := after.InvariantBreaks - before.InvariantBreaks; broken > 0 {
 		s.options.Logger.Error("the log contradicts what is recorded", "shard", s.options.Shard,
@@ -115,24 +115,24 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 }
 
 // Snapshot captures the state. It is written while later operations are applied.
-func (m *machine) Snapshot() (replication.Snapshot, error) {
+func (m *stateMachine) Snapshot() (replication.Snapshot, error) {
 	captured := &snapshot{}
-	m.server.turns.Step(func() { captured.state = m.server.state.Snapshot() })
+	m.server.loop.Step(func() { captured.state = m.server.state.Snapshot() })
 	return captured, nil
 }
 
 // Restore replaces the state by that of a checkpoint. Requests that wait on the old state are answered that this
 // replica is not the primary.
-func (m *machine) Restore(r io.Reader) error {
+func (m *stateMachine) Restore(r io.Reader) error {
 	s := m.server
 	state, err := readCheckpoint(s.historyOptions(), r)
 	if err != nil {
 		return err
 	}
-	s.turns.Step(func() {
-		s.endLead(s.lead)
+	s.loop.Step(func() {
+		s.endTerm(s.term)
 		err = s.install(state)
-		s.terminator.scanSoon()
+		s.terminator.scheduleScan()
 	})
 	return err
 }

@@ -14,7 +14,7 @@ import (
 
 // writing returns a transaction of shard 1 that writes an object in some way.
 func (s *sequence) writing(c *cluster, write txn.WriteEntry) *txn.Transaction {
-	t := s.transaction(c.stamp(), []txn.ShardID{1}, "", write.OID)
+	t := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", write.OID)
 	t.Writes = []txn.WriteEntry{write}
 	return t
 }
@@ -30,14 +30,14 @@ func TestChangesNeedFormat4(t *testing.T) {
 		} {
 			requireCode(t, pb.Code_CODE_VERSION, ask(t, server, onePhaseRequest(s.writing(c, write))))
 		}
-		provided := s.transaction(c.stamp(), []txn.ShardID{1}, "new", x)
+		provided := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", x)
 		provided.Conditions = []txn.Condition{{OID: x}}
 		requireCode(t, pb.Code_CODE_VERSION, ask(t, server, onePhaseRequest(provided)))
-		require.Zero(t, underWay(server))
-		require.NoError(t, upgrade(t, server, leadOf(server).view, history.FormatAtomicOps))
-		provided.TS = c.stamp()
+		require.Zero(t, requestBytesOf(server))
+		require.NoError(t, upgrade(t, server, termOf(server).view, history.FormatAtomicOps))
+		provided.TS = c.newTimestamp()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(provided)))
-		provided = s.transaction(c.stamp(), []txn.ShardID{1}, "new", x)
+		provided = s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", x)
 		provided.Conditions = []txn.Condition{{OID: x}}
 		verdict := requireStatus(t, txn.StatusRefused, txn.ConditionFailed, ask(t, server, onePhaseRequest(provided)))
 		require.Equal(t, [][]byte{[]byte(x)}, verdict.GetOids())
@@ -47,7 +47,7 @@ func TestChangesNeedFormat4(t *testing.T) {
 // Clerks that know no prints can use objects that others change or let expire.
 func TestOldClerksReadChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		server, s, x, lease := c.shards[1].primary(), &sequence{}, c.key(1, 0), c.key(1, 1)
 		commit := func(t2 *txn.Transaction) *pb.Verdict { return ask(t, server, onePhaseRequest(t2)).GetVerdict() }
@@ -58,7 +58,7 @@ func TestOldClerksReadChanges(t *testing.T) {
 		read := func(oid string) *txn.Transaction {
 			response := ask(t, server, readRequest(updateMode, oid))
 			value := response.GetRead().GetValues()[0]
-			reader := s.transaction(c.stamp(), []txn.ShardID{1}, "saw "+string(value.GetValue()), c.key(1, 2))
+			reader := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "saw "+string(value.GetValue()), c.key(1, 2))
 			reader.Reads = []txn.ReadEntry{{OID: oid, Version: txn.Timestamp(value.GetVersion()), At: txn.OpNumber(response.GetRead().GetAt()), Shard: 1}}
 			return reader
 		}
@@ -68,7 +68,7 @@ func TestOldClerksReadChanges(t *testing.T) {
 		require.Equal(t, pb.Status_STATUS_COMMITTED, commit(holder).GetStatus())
 
 		time.Sleep(2 * time.Second)
-		late.TS = c.stamp()
+		late.TS = c.newTimestamp()
 		require.Equal(t, pb.Reason_REASON_STALE_READ, commit(late).GetReason())
 		reader = read(lease)
 		require.Equal(t, uint64(held.TS+txn.TimestampAt(1000)), uint64(reader.Reads[0].Version), "when it expired")
@@ -78,7 +78,7 @@ func TestOldClerksReadChanges(t *testing.T) {
 
 func TestCheckpointHasChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, newest)
+		c := newCluster(t, 2, 1, withNewestFormat)
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		for i, kind := range []txn.WriteKind{txn.Put, txn.Add, txn.Max, txn.Min, txn.Append, txn.SetIfAbsent, txn.Delete, txn.SetIfAbsent} {
@@ -91,12 +91,12 @@ func TestCheckpointHasChanges(t *testing.T) {
 			}
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(s.writing(c, write))))
 		}
-		several := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "prepared", c.key(1, 3))
+		several := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "prepared", c.key(1, 3))
 		several.Writes[0].Lasts = 5
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(several)))
 		other := otherReplica(t)
 		require.NoError(t, other.Machine().Restore(checkpointOf(t, server)))
-		require.Equal(t, locked(server, server.state.Hash), locked(other, other.state.Hash))
+		require.Equal(t, inStep(server, server.state.Hash), inStep(other, other.state.Hash))
 	})
 
 	folded := history.Object{OID: "x", Versions: []history.Version{{TS: 9, Installed: 3, Kind: txn.Put, Value: []byte("ab"), Expires: 20, Print: 1 << 63}}}

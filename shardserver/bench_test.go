@@ -17,8 +17,8 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// benchmarked returns one shard on a fake group that costs almost nothing, in real time.
-func benchmarked(b *testing.B) (*cluster, *Server) {
+// newBenchmarkShard returns one shard on a fake group that costs almost nothing, in real time.
+func newBenchmarkShard(b *testing.B) (*cluster, *Server) {
 	ahead := txn.TimestampAt(uint64(time.Now().Add(time.Hour).UnixMilli())) // so that the bound is never requested
 	c := &cluster{t: b, shards: map[txn.ShardID]*shard{}, slots: placement.Even([]uint32{1}), bound: ahead}
 	c.start(1, 1, func(o *Options) {
@@ -38,7 +38,7 @@ func benchmarked(b *testing.B) (*cluster, *Server) {
 }
 
 func BenchmarkUpdateRead(b *testing.B) {
-	_, server := benchmarked(b)
+	_, server := newBenchmarkShard(b)
 	request := readRequest(updateMode, "object-1", "object-2")
 	b.ReportAllocs()
 	for b.Loop() {
@@ -47,8 +47,8 @@ func BenchmarkUpdateRead(b *testing.B) {
 }
 
 func BenchmarkSnapshotRead(b *testing.B) {
-	c, server := benchmarked(b)
-	request := snapshotRequest(c.stamp(), "object-1")
+	c, server := newBenchmarkShard(b)
+	request := snapshotRequest(c.newTimestamp(), "object-1")
 	b.ReportAllocs()
 	for b.Loop() {
 		server.Handle(request, time.Time{}, func(*pb.Response) {})
@@ -57,9 +57,9 @@ func BenchmarkSnapshotRead(b *testing.B) {
 
 // BenchmarkReadsOfManyCallers measures how much callers hold one another up.
 func BenchmarkReadsOfManyCallers(b *testing.B) {
-	c, server := benchmarked(b)
+	c, server := newBenchmarkShard(b)
 	requests := []*pb.Request{
-		readRequest(updateMode, "object-1", "object-2"), readRequest(latestMode, "object-3"), snapshotRequest(c.stamp(), "object-1"),
+		readRequest(updateMode, "object-1", "object-2"), readRequest(latestMode, "object-3"), snapshotRequest(c.newTimestamp(), "object-1"),
 	}
 	b.ReportAllocs()
 	b.SetParallelism(8)
@@ -99,12 +99,12 @@ func benchmarkedOIDs() []string {
 
 // BenchmarkCommitOnePhase measures transactions from the clerk's encoding to the answer, on a group of one.
 func BenchmarkCommitOnePhase(b *testing.B) {
-	c, server := benchmarked(b)
+	c, server := newBenchmarkShard(b)
 	s, value, oids := &sequence{}, string(make([]byte, 128)), benchmarkedOIDs()
 	measure(b, func() {
 		for i := range b.N {
 			j := i * 2 % len(oids)
-			t := s.transaction(c.stamp(), []txn.ShardID{1}, value, oids[j], oids[j+1])
+			t := s.transaction(c.newTimestamp(), []txn.ShardID{1}, value, oids[j], oids[j+1])
 			for _, oid := range oids[j : j+2] {
 				t.Reads = append(t.Reads, txn.ReadEntry{OID: oid, Version: server.state.Read(oid).Version, At: server.state.Applied(), Shard: 1})
 			}
@@ -153,6 +153,6 @@ func BenchmarkApply(b *testing.B) {
 			machine.Apply(first+replication.OpNumber(i), operations[i:i+1])
 		}
 	})
-	require.Equal(b, uint64(b.N), countsOf(server).committed)
+	require.Equal(b, uint64(b.N), countersOf(server).committed)
 	require.NoError(b, server.Close())
 }

@@ -42,7 +42,7 @@ type snapshot struct{ state *history.Snapshot }
 func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
 	w := recordWriter{to: to}
 	err := s.state.Each(func(record history.Record) error {
-		if w.writeFrequent(record) {
+		if w.writeFast(record) {
 			return w.flushIfFull()
 		}
 		message, err := checkpointRecord(record)
@@ -84,8 +84,8 @@ func (w *recordWriter) write(record *pb.CheckpointRecord) (err error) {
 	return w.flushIfFull()
 }
 
-// writeFrequent writes a record of a kind of which there are many, or returns false.
-func (w *recordWriter) writeFrequent(record history.Record) (frequent bool) {
+// writeFast writes a record of a kind of which there are many, or returns false.
+func (w *recordWriter) writeFast(record history.Record) (frequent bool) {
 	if w.buffer, frequent = appendRecord(w.buffer, record); frequent {
 		w.records++
 	}

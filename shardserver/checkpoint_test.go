@@ -42,18 +42,18 @@ func busyCheckpoint(t *testing.T) (checkpoint []byte, hash [32]byte) {
 		server, s := c.shards[1].primary(), &sequence{}
 		ts := s.put(t, c, 1, c.key(1, 0), "value")
 		s.put(t, c, 1, c.key(1, 0), "newer")
-		reader := s.transaction(c.stamp(), []txn.ShardID{1}, "", c.key(1, 1))
-		reader.Reads = []txn.ReadEntry{{OID: c.key(1, 2), Shard: 1, At: locked(server, server.state.Applied)}}
+		reader := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", c.key(1, 1))
+		reader.Reads = []txn.ReadEntry{{OID: c.key(1, 2), Shard: 1, At: inStep(server, server.state.Applied)}}
 		reader.Writes[0] = txn.WriteEntry{OID: c.key(1, 1), Kind: txn.Delete}
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(reader)))
-		several := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "prepared", c.key(1, 3))
+		several := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "prepared", c.key(1, 3))
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(several)))
-		committed := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "committed", c.key(1, 4))
+		committed := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "committed", c.key(1, 4))
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(committed)))
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(committed.Attempt)))
 		fenced := s.transaction(ts+1, []txn.ShardID{1, 2}, "fenced", c.key(1, 5))
 		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, server, fenceRequest(fenced.Attempt)))
-		checkpoint, hash = checkpointOf(t, server).Bytes(), locked(server, server.state.Hash)
+		checkpoint, hash = checkpointOf(t, server).Bytes(), inStep(server, server.state.Hash)
 	})
 	return checkpoint, hash
 }
@@ -94,7 +94,7 @@ func TestCheckpointRestoresTheWholeState(t *testing.T) {
 
 	server := otherReplica(t)
 	require.NoError(t, server.Machine().Restore(bytes.NewReader(checkpoint)))
-	require.Equal(t, hash, locked(server, server.state.Hash))
+	require.Equal(t, hash, inStep(server, server.state.Hash))
 	require.Equal(t, checkpoint, checkpointOf(t, server).Bytes())
 }
 
@@ -221,7 +221,7 @@ func FuzzRestore(f *testing.F) {
 		written := checkpointOf(t, server).Bytes()
 		again := otherReplica(t)
 		require.NoError(t, again.Machine().Restore(bytes.NewReader(written)))
-		require.Equal(t, locked(server, server.state.Hash), locked(again, again.state.Hash))
+		require.Equal(t, inStep(server, server.state.Hash), inStep(again, again.state.Hash))
 	})
 }
 

@@ -67,7 +67,7 @@ type place struct {
 	// late is how often it was back too late, and took how long it took the last time.
 	late  int
 	took  time.Duration
-	alarm alarm
+	timer timer
 	// ready: it is in the list of that name; seen: in this departure it was found not to be.
 	ready bool
 	seen  uint64
@@ -96,7 +96,7 @@ func (c *claims) come(claim uint64, wants []want, reads bool) (p *place, back bo
 	}
 	delete(c.owned, claim)
 	if !before.since.IsZero() {
-		took := c.server.turns.Now().Sub(before.since)
+		took := c.server.loop.Now().Sub(before.since)
 		if !before.holds {
 			before.late, before.took = before.late+1, took
 		}
@@ -180,7 +180,7 @@ func (c *claims) isWritten(oid string) bool {
 // the same object, one of the two to write it, and that either holds it or has waited for too long. The others let all pass
 // that need not wait, or an object that many want would stand idle while the first in its line waits for another one.
 func (c *claims) free(p *place) bool {
-	long := c.server.turns.Now().Add(-passedOver)
+	long := c.server.loop.Now().Add(-passedOver)
 	first := func(places []*place) bool { // none there holds the object, and the first one has waited longest
 		return len(places) > 0 && places[0].number < p.number && places[0].since.Before(long)
 	}
@@ -200,9 +200,9 @@ func (c *claims) learn(ofUse bool) {
 
 // wait calls resume when a place is free, or late when the patience of its owner ends.
 func (c *claims) wait(p *place, patience time.Duration, resume, late func()) {
-	p.resume, p.since = resume, c.server.turns.Now()
-	p.alarm.ring = late
-	c.server.ringAt(&p.alarm, p.since.Add(patience))
+	p.resume, p.since = resume, c.server.loop.Now()
+	p.timer.fire = late
+	c.server.setTimer(&p.timer, p.since.Add(patience))
 }
 
 // keep keeps a place as a claim, while the function of its owner runs.
@@ -214,9 +214,9 @@ func (c *claims) keep(p *place) {
 		c.leave(p)
 		return
 	}
-	p.since = c.server.turns.Now()
+	p.since = c.server.loop.Now()
 	c.owned[p.claim] = p
-	p.alarm.ring = func() {
+	p.timer.fire = func() {
 		c.remember(p)
 		c.release()
 	}
@@ -224,7 +224,7 @@ func (c *claims) keep(p *place) {
 	if p.late >= lateMany {
 		lasts = max(lasts, min(lateTimes*p.took, claimRemembered))
 	}
-	c.server.ringAt(&p.alarm, p.since.Add(lasts))
+	c.server.setTimer(&p.timer, p.since.Add(lasts))
 }
 
 // remember is leave for a transaction that may be back, and then has the same place again.
@@ -237,8 +237,8 @@ func (c *claims) remember(p *place) {
 		return
 	}
 	c.owned[p.claim] = p
-	p.alarm.ring = func() { delete(c.owned, p.claim) }
-	c.server.ringAt(&p.alarm, c.server.turns.Now().Add(claimRemembered))
+	p.timer.fire = func() { delete(c.owned, p.claim) }
+	c.server.setTimer(&p.timer, c.server.loop.Now().Add(claimRemembered))
 }
 
 // leave takes a place out of the lines. Those that it kept waiting continue with the next release.
@@ -246,7 +246,7 @@ func (c *claims) leave(p *place) {
 	if p == nil {
 		return
 	}
-	c.server.silence(&p.alarm)
+	c.server.stopTimer(&p.timer)
 	if p.holds {
 		p.count(-1)
 	}
@@ -324,7 +324,7 @@ func byNumber(a, b *place) int { return cmp.Compare(a.number, b.number) }
 func (c *claims) proceed(p *place) {
 	resume := p.resume
 	p.resume = nil
-	c.server.silence(&p.alarm)
+	c.server.stopTimer(&p.timer)
 	c.hold(p)
 	resume()
 }
@@ -343,7 +343,7 @@ func (c *claims) clear() {
 		c.leave(p)
 	}
 	for _, p := range c.owned {
-		c.server.silence(&p.alarm)
+		c.server.stopTimer(&p.timer)
 	}
 	clear(c.owned)
 }

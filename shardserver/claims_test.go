@@ -44,7 +44,7 @@ func (r *run) commit(letter string) *pending {
 func (r *run) request(letter string) *pb.Request {
 	ts := r.ts
 	if ts == 0 {
-		ts = r.c.stamp()
+		ts = r.c.newTimestamp()
 	}
 	t := r.s.transaction(ts, []txn.ShardID{1}, string(r.value.GetValue())+letter, r.oid)
 	t.Reads = []txn.ReadEntry{{OID: r.oid, Version: txn.Timestamp(r.value.GetVersion()), At: txn.OpNumber(r.at), Shard: 1}}
@@ -74,8 +74,8 @@ func withCluster(t *testing.T, play func(t *testing.T, c *cluster)) {
 		play(t, c)
 		pass(2 * time.Second)
 		server := c.shards[1].primary()
-		left := locked(server, func() string {
-			return fmt.Sprint(len(server.claims.lines), len(server.claims.owned), server.claims.wanted, server.underWay)
+		left := inStep(server, func() string {
+			return fmt.Sprint(len(server.claims.lines), len(server.claims.owned), server.claims.wanted, server.requestBytes)
 		})
 		require.Equal(t, "0 0 0 0", left, "lines, claims, objects, bytes under way")
 	})
@@ -91,14 +91,14 @@ func TestWhoIsRefusedComesNext(t *testing.T) {
 		require.Equal(t, "0a", string(refused.GetNewest().GetValues()[0].GetValue()))
 
 		waits := runs[2].commit("c")
-		require.False(t, waits.answered())
+		require.False(t, waits.done())
 		reads := (&run{c: c, oid: runs[0].oid, claim: 9}).read(t)
-		require.False(t, reads.answered())
+		require.False(t, reads.done())
 		runs[1].got(refused.GetNewest())
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, runs[1].commit("b").await(t))
 		refused = waits.await(t)
 		require.Equal(t, "0ab", string(refused.GetNewest().GetValues()[0].GetValue()))
-		require.False(t, reads.answered(), "the third one is next")
+		require.False(t, reads.done(), "the third one is next")
 		runs[2].got(refused.GetNewest())
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, runs[2].commit("c").await(t))
 		require.Equal(t, "0abc", string(reads.await(t).GetRead().GetValues()[0].GetValue()))
@@ -122,7 +122,7 @@ func TestReadsTakeTurns(t *testing.T) {
 			next.got(reads[i].await(t).GetRead())
 			require.Greater(t, next.ts, txn.Timestamp(next.value.GetVersion()))
 			if i < 2 {
-				require.False(t, reads[i+1].answered())
+				require.False(t, reads[i+1].done())
 			}
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, next.commit(string(rune('c'+i))).await(t))
 		}
@@ -143,12 +143,12 @@ func TestAReadIsHandedBack(t *testing.T) {
 		requireCode(t, pb.Code_CODE_DEADLINE, first.await(t))
 		runs[2].until = time.Time{}
 		first = runs[2].read(t)
-		require.False(t, first.answered())
+		require.False(t, first.done())
 
 		runs[1].got(refused.GetNewest())
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, runs[1].commit("b").await(t))
 		runs[2].got(first.await(t).GetRead())
-		require.False(t, second.answered(), "it came later")
+		require.False(t, second.done(), "it came later")
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, runs[2].commit("c").await(t))
 		require.Equal(t, "0abc", string(second.await(t).GetRead().GetValues()[0].GetValue()))
 	})
@@ -163,7 +163,7 @@ func TestWhoIsRefusedElsewhereComesNext(t *testing.T) {
 		refused := runs[1].commit("b").await(t)
 		waits := runs[2].read(t)
 		runs[1].got(refused.GetNewest())
-		prepared := runs[1].s.transaction(c.stamp(), []txn.ShardID{1, 2}, "0ab", runs[1].oid)
+		prepared := runs[1].s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "0ab", runs[1].oid)
 		request := prepareRequest(prepared)
 		request.GetPrepareTxn().Claim = runs[1].claim
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, c.shards[1].primary(), request))
@@ -173,7 +173,7 @@ func TestWhoIsRefusedElsewhereComesNext(t *testing.T) {
 		runs[2].got(waits.await(t).GetRead())
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, runs[2].commit("c").await(t))
 		runs[1].got(again.await(t).GetRead())
-		require.False(t, later.answered(), "it came later")
+		require.False(t, later.done(), "it came later")
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, runs[1].commit("b").await(t))
 		require.Equal(t, "0acb", string(later.await(t).GetRead().GetValues()[0].GetValue()))
 	})
@@ -188,7 +188,7 @@ func TestAClaimEnds(t *testing.T) {
 		runs[0].commit("a").await(t)
 		requireStatus(t, txn.StatusRefused, txn.StaleRead, runs[1].commit("b").await(t))
 		waits, old := runs[2].commit("c"), runs[3].commit("d")
-		require.False(t, waits.answered())
+		require.False(t, waits.done())
 		pass(claimMax)
 		refused := waits.await(t)
 		require.NotNil(t, refused.GetNewest())
@@ -208,9 +208,9 @@ func TestClaimsEndWithTheLead(t *testing.T) {
 		runs[0].commit("a").await(t)
 		runs[1].commit("b").await(t)
 		waits, reads := runs[2].commit("c"), runs[2].read(t)
-		require.False(t, waits.answered())
+		require.False(t, waits.done())
 		group := c.shards[1].group
-		group.lead(group.members[1])
+		group.elect(group.members[1])
 		requireCode(t, pb.Code_CODE_NOT_PRIMARY, waits.await(t))
 		requireCode(t, pb.Code_CODE_NOT_PRIMARY, reads.await(t))
 	})
@@ -222,7 +222,7 @@ func TestReadersOfOneObjectDoNotWait(t *testing.T) {
 		runs := contenders(t, c, 3)
 		runs[0].commit("a").await(t)
 		refused := func(r *run) *pb.Response {
-			reader := r.s.transaction(c.stamp(), []txn.ShardID{1}, "", c.key(1, int(r.claim)))
+			reader := r.s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", c.key(1, int(r.claim)))
 			reader.Reads = []txn.ReadEntry{{OID: r.oid, Version: txn.Timestamp(r.value.GetVersion()), At: txn.OpNumber(r.at), Shard: 1}}
 			request := onePhaseRequest(reader)
 			request.GetCommitOnePhase().Claim = r.claim
@@ -242,7 +242,7 @@ func TestATransactionThatNamesAnObjectTwice(t *testing.T) {
 		runs := contenders(t, c, 2)
 		runs[0].commit("a").await(t)
 		runs[1].commit("b").await(t)
-		twice := runs[1].s.transaction(c.stamp(), []txn.ShardID{1}, "", runs[0].oid, runs[0].oid)
+		twice := runs[1].s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", runs[0].oid, runs[0].oid)
 		response := ask(t, c.shards[1].primary(), onePhaseRequest(twice))
 		require.True(t, response.GetError() != nil || response.GetVerdict().GetStatus() == pb.Status_STATUS_REFUSED, "%v", response)
 	})
@@ -251,12 +251,12 @@ func TestATransactionThatNamesAnObjectTwice(t *testing.T) {
 // TestNobodyWaitsForANewTimestamp: a transaction that has to come back with another timestamp keeps nobody waiting.
 func TestNobodyWaitsForANewTimestamp(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
-		early := c.stamp()
+		early := c.newTimestamp()
 		runs := contenders(t, c, 2)
 		runs[0].ts = early
 		requireStatus(t, txn.StatusRefused, txn.NeedsNewerTimestamp, runs[0].commit("a").await(t))
 		other := runs[1].commit("b")
-		require.True(t, other.answered())
+		require.True(t, other.done())
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, other.await(t))
 	})
 }
@@ -281,7 +281,7 @@ func TestWhoIsAnsweredLeavesTheLines(t *testing.T) {
 			}
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(doubt.Attempt)))
 			pass(2 * time.Second)
-			require.Zero(t, locked(server, func() int { return len(server.claims.lines) + len(server.claims.owned) }))
+			require.Zero(t, inStep(server, func() int { return len(server.claims.lines) + len(server.claims.owned) }))
 		})
 	}
 }
@@ -298,7 +298,7 @@ func TestLargeTransactionsInLine(t *testing.T) {
 		used := processorTime(t)
 		var all []*pending
 		for i := range 6 {
-			large := s.transaction(c.stamp(), []txn.ShardID{1}, "", oids...)
+			large := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", oids...)
 			if i == 0 { // it is refused, and claims them all
 				large.Reads = []txn.ReadEntry{{OID: oids[0], Version: 1, Shard: 1}}
 			}

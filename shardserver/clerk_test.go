@@ -58,7 +58,7 @@ func (k *clerk) run() (lived bool) {
 				}
 				k.send(action)
 			case commit.WantTimestamp:
-				k.events <- commit.Timestamp{TS: k.cluster.stamp()}
+				k.events <- commit.Timestamp{TS: k.cluster.newTimestamp()}
 			case commit.WantTimer:
 				time.AfterFunc(time.Duration(action.Millis)*time.Millisecond, func() { k.events <- commit.Timer{Token: action.Token} })
 			case commit.Answer:
@@ -120,7 +120,7 @@ func clerkRequest(send commit.Send) *pb.Request {
 // contradictions. All shards must have the same value, which it returns.
 func requireAllDecided(t testing.TB, c *cluster) string {
 	t.Helper()
-	snapshot, values := c.stamp(), map[string]bool{}
+	snapshot, values := c.newTimestamp(), map[string]bool{}
 	value := ""
 	for shard := range c.shards {
 		for _, server := range c.shards[shard].servers {
@@ -128,7 +128,7 @@ func requireAllDecided(t testing.TB, c *cluster) string {
 			require.Zero(t, sizes.Prepared, "shard %d", shard)
 			require.Zero(t, sizes.Unended, "shard %d", shard)
 			require.Zero(t, sizes.InvariantBreaks, "shard %d", shard)
-			require.Zero(t, countsOf(server).contradictions, "shard %d", shard)
+			require.Zero(t, countersOf(server).contradictions, "shard %d", shard)
 		}
 		read := requireOne(t, ask(t, c.shards[shard].primary(), snapshotRequest(snapshot, c.key(shard, 0))))
 		value = string(read.GetValue())

@@ -30,35 +30,35 @@ func TestCloseAnswersWhoeverWaits(t *testing.T) {
 		}
 		synctest.Wait()
 		member.hold(true, true)
-		inFlight := begin(server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "v", c.key(1, 1))), time.Time{})
+		inFlight := begin(server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "v", c.key(1, 1))), time.Time{})
 		round := begin(server, readRequest(latestMode, c.key(1, 2)), time.Time{})
-		require.False(t, inFlight.answered() || round.answered())
+		require.False(t, inFlight.done() || round.done())
 		gate := make(chan struct{})
 		c.mu.Lock()
 		c.refresh = gate
 		c.mu.Unlock()
 		for range 2 { // wait for the bound: one whose question was sent, and one that came later
-			waiting = append(waiting, begin(server, snapshotRequest(c.stamp(), x), time.Time{}))
+			waiting = append(waiting, begin(server, snapshotRequest(c.newTimestamp(), x), time.Time{}))
 			synctest.Wait()
 		}
 		for _, request := range waiting {
-			require.False(t, request.answered())
+			require.False(t, request.done())
 		}
 
 		require.NoError(t, server.Close())
 		for _, request := range waiting {
 			require.NotNil(t, request.await(t).GetError())
 		}
-		require.False(t, inFlight.answered(), "the group still has it")
-		require.False(t, round.answered(), "the group still has it")
+		require.False(t, inFlight.done(), "the group still has it")
+		require.False(t, round.done(), "the group still has it")
 		member.release()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, inFlight.await(t))
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, round.await(t))
 
-		for _, request := range append(everyRead(c, x), snapshotRequest(c.stamp()+5, x)) {
+		for _, request := range append(everyRead(c, x), snapshotRequest(c.newTimestamp()+5, x)) {
 			requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, request))
 		}
-		require.Zero(t, underWay(server))
+		require.Zero(t, requestBytesOf(server))
 		require.NoError(t, server.Close())
 		c.close()
 	})
@@ -113,8 +113,8 @@ func TestManyCallersWhilePrimariesChange(t *testing.T) {
 					shard := c.shards[txn.ShardID(i%2+1)]
 					oid := c.key(shard.id, i%3)
 					for _, request := range []*pb.Request{
-						readRequest(updateMode, oid), readRequest(latestMode, oid), snapshotRequest(c.stamp(), oid),
-						onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{shard.id}, fmt.Sprint(caller, i), oid)),
+						readRequest(updateMode, oid), readRequest(latestMode, oid), snapshotRequest(c.newTimestamp(), oid),
+						onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{shard.id}, fmt.Sprint(caller, i), oid)),
 					} {
 						asked.Add(1)
 						done := make(chan *pb.Response, 2)
@@ -133,7 +133,7 @@ func TestManyCallersWhilePrimariesChange(t *testing.T) {
 		for i := range 10 {
 			time.Sleep(5 * time.Millisecond)
 			for _, shard := range c.shards {
-				shard.group.lead(shard.group.members[i%3])
+				shard.group.elect(shard.group.members[i%3])
 			}
 		}
 		callers.Wait()
@@ -141,12 +141,12 @@ func TestManyCallersWhilePrimariesChange(t *testing.T) {
 		require.GreaterOrEqual(t, committed.Load(), int64(8*15))
 		counted := uint64(0)
 		for _, shard := range c.shards {
-			hash := locked(shard.servers[0], shard.servers[0].state.Hash)
-			counted += countsOf(shard.servers[0]).committed
+			hash := inStep(shard.servers[0], shard.servers[0].state.Hash)
+			counted += countersOf(shard.servers[0]).committed
 			for _, server := range shard.servers {
-				require.Equal(t, hash, locked(server, server.state.Hash))
-				require.Zero(t, underWay(server))
-				require.Zero(t, locked(server, server.front.InFlight))
+				require.Equal(t, hash, inStep(server, server.state.Hash))
+				require.Zero(t, requestBytesOf(server))
+				require.Zero(t, inStep(server, server.primary.InFlight))
 			}
 		}
 		require.Equal(t, uint64(committed.Load()), counted)

@@ -27,18 +27,18 @@ type cluster struct {
 	slots  [placement.SlotCount]uint32
 	plan   placement.Plan
 
-	mu        sync.Mutex
-	last      txn.Timestamp // the last issued timestamp
-	bound     txn.Timestamp
-	refreshes int
-	silent    error // the coordinator's answer, if set
-	common    map[txn.TxnID]txn.Timestamp
-	began     txn.Timestamp // see CommonTimestamp
-	older     error         // the answer to that, if set
-	refresh   chan struct{} // RefreshBound waits for it, if set
-	reports   []route.Primary
-	reported  [][]route.Member // for each reported primary
-	noMap     bool
+	mu             sync.Mutex
+	last           txn.Timestamp // the last issued timestamp
+	bound          txn.Timestamp
+	refreshes      int
+	coordinatorErr error // the coordinator's answer, if set
+	common         map[txn.TxnID]txn.Timestamp
+	commonFrom     txn.Timestamp // see CommonTimestamp
+	commonErr      error         // the answer to that, if set
+	refresh        chan struct{} // RefreshBound waits for it, if set
+	reports        []route.Primary
+	reported       [][]route.Member // for each reported primary
+	noMap          bool
 	// lose, if set, decides which requests between shards are lost.
 	lose func(to txn.ShardID, request *pb.Request) bool
 }
@@ -51,7 +51,7 @@ type shard struct {
 	find    func() *Server // for a shard with a real group: finds the primary
 }
 
-var errSilent = errors.New("the coordinator does not answer")
+var errUnreachable = errors.New("the coordinator does not answer")
 
 // newCluster starts shards 1, 2 ... with some replicas each. When it returns, the first replica of each shard is
 // primary and serves. The test must run in a synctest bubble.
@@ -66,7 +66,7 @@ func newCluster(t testing.TB, shards, replicas int, tune func(*Options)) *cluste
 		c.start(txn.ShardID(id), replicas, tune)
 	}
 	for _, s := range c.shards {
-		s.group.lead(s.group.members[0])
+		s.group.elect(s.group.members[0])
 	}
 	synctest.Wait()
 	return c
@@ -107,8 +107,8 @@ func (c *cluster) close() {
 func (c *cluster) Timestamp(context.Context) (txn.Timestamp, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.silent != nil {
-		return 0, c.silent
+	if c.coordinatorErr != nil {
+		return 0, c.coordinatorErr
 	}
 	return c.allocate(), nil
 }
@@ -117,8 +117,8 @@ func (c *cluster) Timestamp(context.Context) (txn.Timestamp, error) {
 func (c *cluster) CommonTimestamp(_ context.Context, id txn.TxnID, earlier txn.Timestamp) (txn.Timestamp, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.older != nil || earlier < c.began {
-		return 0, c.older
+	if c.commonErr != nil || earlier < c.commonFrom {
+		return 0, c.commonErr
 	}
 	if c.common[id] == 0 {
 		c.common[id] = c.allocate()
@@ -151,8 +151,8 @@ func (c *cluster) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.silent != nil {
-		return 0, c.silent
+	if c.coordinatorErr != nil {
+		return 0, c.coordinatorErr
 	}
 	c.bound = max(c.bound, c.last)
 	return c.bound, nil
@@ -173,8 +173,8 @@ func (c *cluster) SlotsOf(shard txn.ShardID) (uint64, []uint16, placement.Plan) 
 func (c *cluster) ReportPrimary(_ context.Context, primary route.Primary, members []route.Member) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.silent != nil {
-		return c.silent
+	if c.coordinatorErr != nil {
+		return c.coordinatorErr
 	}
 	c.reports, c.reported = append(c.reports, primary), append(c.reported, members)
 	return nil
@@ -197,10 +197,10 @@ func (c *cluster) Send(shard txn.ShardID, request *pb.Request, deadline time.Tim
 	})
 }
 
-func (c *cluster) setSilent(err error) {
+func (c *cluster) setCoordinatorErr(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.silent = err
+	c.coordinatorErr = err
 }
 
 func (c *cluster) setLose(lose func(to txn.ShardID, request *pb.Request) bool) {
@@ -223,8 +223,8 @@ func (c *cluster) refreshCount() int {
 	return c.refreshes
 }
 
-// stamp issues a timestamp as for a clerk.
-func (c *cluster) stamp() txn.Timestamp {
+// newTimestamp issues a timestamp as for a clerk.
+func (c *cluster) newTimestamp() txn.Timestamp {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.allocate()
@@ -277,8 +277,8 @@ func begin(server *Server, request *pb.Request, deadline time.Time) *pending {
 	return p
 }
 
-// answered reports whether there is an answer after all goroutines are idle.
-func (p *pending) answered() bool {
+// done reports whether there is an answer after all goroutines are idle.
+func (p *pending) done() bool {
 	synctest.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -288,7 +288,7 @@ func (p *pending) answered() bool {
 // await returns the answer, which must come within a second and only once.
 func (p *pending) await(t testing.TB) *pb.Response {
 	t.Helper()
-	for deadline := time.Now().Add(time.Second); !p.answered() && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(time.Second); !p.done() && time.Now().Before(deadline); {
 		time.Sleep(time.Millisecond - 17) // virtual time; a moment at which nothing else is due
 	}
 	p.mu.Lock()

@@ -12,19 +12,19 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// preparing is a PrepareTxn or CommitOnePhase in progress. Its steps are begin, admit, which pre-validates and proposes
+// prepareCall is a PrepareTxn or CommitOnePhase in progress. Its steps are begin, admit, which pre-validates and proposes
 // it, and finish, when the log has decided.
-type preparing struct {
+type prepareCall struct {
 	contender
-	txn      *txn.Transaction
-	onePhase bool
-	told     held   // its bytes and patience, from its clerk
-	encoded  []byte // the operation; see underLead
-	format   uint32 // of the log for which it is encoded
-	lead     *lead  // the lead under which it was admitted
-	patient  bool   // it has waited for undecided transactions
-	// before stands for the attempt's timestamp if it came without one; or 0. See undated.
-	before txn.Timestamp
+	txn              *txn.Transaction
+	onePhase         bool
+	hints            prepareInfo // its bytes and patience, from its clerk
+	encoded          []byte      // the operation; see underLead
+	format           uint32      // of the log for which it is encoded
+	term             *term       // the lead under which it was admitted
+	awaitedDecisions bool        // it has waited for undecided transactions
+	// placeholder stands for the attempt's timestamp if it came without one; or 0. See undated.
+	placeholder txn.Timestamp
 	// writes are those of the request. The ones in txn depend on the timestamp: see txn.WritesAt.
 	writes []txn.WriteEntry
 	// prefetched: the timestamp was issued before the caller asked to commit.
@@ -32,20 +32,20 @@ type preparing struct {
 }
 
 // parsePrepare parses one shard's part of a commit. undated: the shard is to fetch the timestamp.
-func (c *call) parsePrepare(request *pb.PrepareTxnRequest, undated bool) (*preparing, error) {
-	p := &preparing{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), told: held{
-		bytes: request.GetWholeBytes(), patience: time.Duration(request.GetPatienceMillis()) * time.Millisecond,
+func (c *call) parsePrepare(request *pb.PrepareTxnRequest, shardAssigned bool) (*prepareCall, error) {
+	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), hints: prepareInfo{
+		bytes: request.GetWholeBytes(), timeout: time.Duration(request.GetPatienceMillis()) * time.Millisecond,
 	}}
-	return p, p.parse(request.GetTransaction(), prepareOperation, undated)
+	return p, p.parse(request.GetTransaction(), prepareOperation, shardAssigned)
 }
 
 // parseOnePhase parses a commit that needs no other shard.
-func (c *call) parseOnePhase(request *pb.CommitOnePhaseRequest, undated bool) (*preparing, error) {
-	p := &preparing{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), onePhase: true}
-	return p, p.parse(request.GetTransaction(), onePhaseOperation, undated)
+func (c *call) parseOnePhase(request *pb.CommitOnePhaseRequest, shardAssigned bool) (*prepareCall, error) {
+	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), onePhase: true}
+	return p, p.parse(request.GetTransaction(), onePhaseOperation, shardAssigned)
 }
 
-func (p *preparing) parse(message *pb.Transaction, operation func(uint64, *pb.Transaction) *pb.ShardOperation, undated bool) error {
+func (p *prepareCall) parse(message *pb.Transaction, operation func(uint64, *pb.Transaction) *pb.ShardOperation, shardAssigned bool) error {
 	t, err := wire.ParseTransaction(message)
 	p.format = p.server.format.Load()
 	switch {
@@ -56,10 +56,10 @@ func (p *preparing) parse(message *pb.Transaction, operation func(uint64, *pb.Tr
 	case p.onePhase && !t.OnePhase():
 		return fmt.Errorf("%w: transaction %v has %d participants and cannot commit in one phase",
 			wire.ErrMalformed, t.Attempt, len(t.Participants))
-	case undated && p.format < 2:
+	case shardAssigned && p.format < 2:
 		return fmt.Errorf("%w: shard %d logs the timestamps of clerks only, until viewline upgrade", wire.ErrMalformed, p.server.options.Shard)
-	case undated:
-		p.before, p.writes, t.Writes = t.TS, t.Writes, txn.WritesAt(t.Writes, t.TS)
+	case shardAssigned:
+		p.placeholder, p.writes, t.Writes = t.TS, t.Writes, txn.WritesAt(t.Writes, t.TS)
 	case txn.HasUntil(t.Writes):
 		return fmt.Errorf("%w: transaction %v has a timestamp, so its writes must expire after a duration", wire.ErrMalformed, t.Attempt)
 	}
@@ -82,72 +82,72 @@ func (p *preparing) parse(message *pb.Transaction, operation func(uint64, *pb.Tr
 	if p.format > 1 {
 		p.encoded = encodeDecided(t, p.onePhase)
 	} else {
-		p.encoded, err = encodeForLead(operation(0, message))
+		p.encoded, err = encodeWithoutTerm(operation(0, message))
 	}
 	return err
 }
 
-func (p *preparing) begin() {
+func (p *prepareCall) begin() {
 	if t := p.server.timestamps; t.isIssued(p.txn.TS) {
-		p.goOn()
+		p.proceed()
 	} else {
-		t.awaitIssued(p.call, p.txn.TS, p.goOn)
+		t.awaitIssued(p.call, p.txn.TS, p.proceed)
 	}
 }
 
-// goOn is called when the transaction need not wait for others, or has waited.
-func (p *preparing) goOn() {
+// proceed is called when the transaction need not wait for others, or has waited.
+func (p *prepareCall) proceed() {
 	switch {
-	case p.before == 0, !p.onePhase && p.txn.TS != p.before: // all shards get one timestamp, once
+	case p.placeholder == 0, !p.onePhase && p.txn.TS != p.placeholder: // all shards get one timestamp, once
 		p.admit()
 	case !p.waitsForItsTurn(): // after a wait, an earlier timestamp would be too old
 		p.server.timestamps.assign(p)
 	}
 }
 
-// dated gives the transaction its shard-assigned timestamp and encodes it again. It runs outside the event loop.
-func (p *preparing) dated(ts txn.Timestamp) {
+// setTimestamp gives the transaction its shard-assigned timestamp and encodes it again. It runs outside the event loop.
+func (p *prepareCall) setTimestamp(ts txn.Timestamp) {
 	t := *p.txn
 	t.TS, t.Writes = ts, txn.WritesAt(p.writes, ts)
 	p.txn, p.encoded = &t, encodeDecided(&t, p.onePhase)
 }
 
 // refuseWithoutTimestamp tells the clerk to retry with a timestamp of its own.
-func (p *preparing) refuseWithoutTimestamp() {
+func (p *prepareCall) refuseWithoutTimestamp() {
 	verdict := txn.Verdict{Status: txn.StatusRefused, Reason: txn.NeedsNewerTimestamp, Attempt: p.txn.Attempt, Shard: p.server.options.Shard}
-	p.server.counts.refused(verdict)
+	p.server.counters.refused(verdict)
 	p.leavesPlace()
-	p.answerVerdict(wire.Verdict(verdict))
+	p.replyVerdict(wire.Verdict(verdict))
 }
 
 // admit pre-validates the transaction and proposes it if it passes. A transaction that passes is in flight from this
 // turn on; therefore it is safe to propose it after the turn. Before that, it may have to wait for others that want the
 // same objects; then admit is called again.
-func (p *preparing) admit() {
+func (p *prepareCall) admit() {
 	s := p.server
 	mapVersion, owned := s.state.Owned()
-	if p.lead = s.serving(); p.lead == nil {
+	if p.term = s.servingTerm(); p.term == nil {
 		p.failNotServing()
 		return
 	}
 	if !owned {
-		p.failUnowned()
+		p.failNoSlots()
 		return
 	}
-	if len(p.txn.Ranges) > 0 && !p.mayScan() || history.NeedsAtomicOps(p.txn) && !p.mayChange() || p.waitsForItsTurn() {
+	if len(p.txn.Ranges) > 0 && !p.mayScan() || history.NeedsAtomicOps(p.txn) && !p.mayUseAtomicOps() || p.waitsForItsTurn() {
 		return
 	}
 	if s.state.Format() > 1 && (len(s.proposed) >= proposedMax || s.proposedBytes >= proposedBytesMax) {
-		s.counts.overloaded++
+		s.counters.overloaded++
 		p.fail(pb.Code_CODE_OVERLOADED, "%d operations of %d bytes are on their way into the log", len(s.proposed), s.proposedBytes)
 		s.claims.release()
 		return
 	}
-	s.marks.arrived(p.txn.TS, p.before)
-	verdict, admitted := p.enter()
+	s.resolver.observeArrival(p.txn.TS, p.placeholder)
+	verdict, admitted := p.validate()
 	switch {
 	case admitted:
-		s.terminator.note(p.txn.Attempt, p.told)
+		s.terminator.recordHints(p.txn.Attempt, p.hints)
 		p.propose()
 		p.leavesPlace()
 	case p.waitsForDecisions(verdict):
@@ -159,44 +159,44 @@ func (p *preparing) admit() {
 	s.claims.release()
 }
 
-func (p *preparing) enter() (verdict txn.Verdict, admitted bool) {
-	switch front := p.server.front; {
-	case p.before != 0:
-		return front.AdmitShardAssigned(p.txn, p.before, p.onePhase)
+func (p *prepareCall) validate() (verdict txn.Verdict, admitted bool) {
+	switch primary := p.server.primary; {
+	case p.placeholder != 0:
+		return primary.AdmitShardAssigned(p.txn, p.placeholder, p.onePhase)
 	case p.prefetched:
-		return front.AdmitPrefetched(p.txn, p.onePhase)
+		return primary.AdmitPrefetched(p.txn, p.onePhase)
 	default:
-		return front.Admit(p.txn, p.onePhase)
+		return primary.Admit(p.txn, p.onePhase)
 	}
 }
 
 // propose proposes the operation of a transaction that was admitted just now.
-func (p *preparing) propose() {
+func (p *prepareCall) propose() {
 	s := p.server
 	if p.format != s.state.Format() {
 		p.encoded = encodeDecided(p.txn, p.onePhase)
 	}
-	operation := s.front.Operation()
+	operation := s.primary.Operation()
 	fields, ok := operation.(history.PrepareTxn)
 	if !ok {
 		fields = history.PrepareTxn(operation.(history.CommitOnePhase))
 	}
-	s.propose(p.lead.view, underLead(p.encoded, fields), operation, p.finish)
+	s.propose(p.term.view, prependTerm(p.encoded, fields), operation, p.finish)
 }
 
 // refuse answers a transaction that was not admitted.
-func (p *preparing) refuse(verdict txn.Verdict) {
+func (p *prepareCall) refuse(verdict txn.Verdict) {
 	s := p.server
-	s.counts.refused(verdict)
-	s.hot.refused(s.turns.Now(), verdict.OIDs)
+	s.counters.refused(verdict)
+	s.hot.refused(s.loop.Now(), verdict.OIDs)
 	if verdict.Exceeded != nil { // trying again is in vain
-		s.counts.overloaded++
+		s.counters.overloaded++
 		p.failArgument(verdict.Exceeded)
 		return
 	}
 	if verdict.Detail != "" { // clerks retry by themselves, and pause for longer after an error than after a verdict
-		s.counts.overloaded++
-		p.fail(pb.Code_CODE_OVERLOADED, "%s%s", verdict.Detail, s.clockAhead())
+		s.counters.overloaded++
+		p.fail(pb.Code_CODE_OVERLOADED, "%s%s", verdict.Detail, s.clockSkewNote())
 		return
 	}
 	response := &pb.Response{Body: &pb.Response_Verdict{Verdict: wire.Verdict(verdict)}}
@@ -208,13 +208,13 @@ func (p *preparing) refuse(verdict txn.Verdict) {
 	default: // others need not wait until it is back with a new timestamp
 		p.leavesPlace()
 	}
-	p.answer(response)
+	p.reply(response)
 }
 
-// clockAhead returns a message if timestamps are far ahead of this machine's clock. In that case nothing becomes
+// clockSkewNote returns a message if timestamps are far ahead of this machine's clock. In that case nothing becomes
 // old at the normal rate, and the remembered records fill up.
-func (s *Server) clockAhead() string {
-	ahead := time.Duration(int64(s.options.Router.Bound().Millis())-s.turns.Now().UnixMilli()) * time.Millisecond
+func (s *Server) clockSkewNote() string {
+	ahead := time.Duration(int64(s.options.Router.Bound().Millis())-s.loop.Now().UnixMilli()) * time.Millisecond
 	if ahead < s.options.ThresholdLag {
 		return ""
 	}
@@ -223,96 +223,96 @@ func (s *Server) clockAhead() string {
 
 // finish answers with the result of the proposal. If that is unknown, the operation may still be applied under this
 // Lead, so the Lead must end before any read may pass it.
-func (p *preparing) finish(result outcome) {
+func (p *prepareCall) finish(result outcome) {
 	s := p.server
 	switch {
 	case result.Err == nil:
-		p.answerVerdict(result.verdict)
+		p.replyVerdict(result.verdict)
 		return
 	case replication.DidNotHappen(result.Err): // rule: UnknownEndsLead (true)
-		s.front.RemoveInFlight(p.lead.number, p.txn.Attempt)
-		s.release()
+		s.primary.RemoveInFlight(p.term.number, p.txn.Attempt)
+		s.resumeUnblocked()
 	default:
-		s.endLead(p.lead)
+		s.endTerm(p.term)
 	}
 	p.failReplication(result.Err)
 }
 
-// deciding is a CommitTxn, AbortTxn, Fence or EndTxn in progress. These always go through the log, whatever this
+// decisionCall is a CommitTxn, AbortTxn, Fence or EndTxn in progress. These always go through the log, whatever this
 // replica's state says about the transaction, because they are decided when they are applied. They do not depend on a
 // Lead, so they are served as soon as the replica leads.
-type deciding struct {
+type decisionCall struct {
 	*call
 	operation history.Operation
 	encoded   []byte
-	// ending is the attempt of an AbortTxn or a Fence. The log remembers these, if it does not know the transaction, until
+	// fenced is the attempt of an AbortTxn or a Fence. The log remembers these, if it does not know the transaction, until
 	// the record horizon passes the timestamp; therefore it must be one that was really issued.
-	ending txn.Attempt
+	fenced txn.Attempt
 }
 
-func (c *call) parseDecision(message *pb.ShardOperation) (*deciding, error) {
-	c.ends = true
+func (c *call) parseDecision(message *pb.ShardOperation) (*decisionCall, error) {
+	c.endsTxn = true
 	operation, err := parseOperation(message)
 	if err != nil {
 		return nil, err
 	}
-	d := &deciding{call: c, operation: operation}
+	d := &decisionCall{call: c, operation: operation}
 	switch operation := operation.(type) {
 	case history.AbortTxn:
-		d.ending = operation.Attempt
+		d.fenced = operation.Attempt
 	case history.Fence:
-		d.ending = operation.Attempt
+		d.fenced = operation.Attempt
 	}
 	d.encoded, err = encodeDecision(message, operation)
 	return d, err
 }
 
-func (d *deciding) begin() {
-	if t := d.server.timestamps; t.isIssued(d.ending.TS) {
+func (d *decisionCall) begin() {
+	if t := d.server.timestamps; t.isIssued(d.fenced.TS) {
 		d.propose()
 	} else {
-		t.awaitIssued(d.call, d.ending.TS, d.propose)
+		t.awaitIssued(d.call, d.fenced.TS, d.propose)
 	}
 }
 
-func (d *deciding) propose() {
+func (d *decisionCall) propose() {
 	if d.server.view == nil {
 		d.failNotServing()
 		return
 	}
-	if d.ending.Number > 0 {
-		d.server.front.AddPendingFence(d.ending)
+	if d.fenced.Number > 0 {
+		d.server.primary.AddPendingFence(d.fenced)
 	}
-	s, in := d.server, d.server.view.number
+	s, view := d.server, d.server.view.number
 	switch operation := d.operation.(type) {
 	case history.CommitTxn: // its clerk has answered the caller; others can read what was written, unless they wait already
-		s.front.AddPendingCommit(operation.Attempt)
-		s.proposeCommit(in, d.encoded, operation, d.finish)
-		if s.front.Waiting() > 0 {
-			s.proposeNow()
+		s.primary.AddPendingCommit(operation.Attempt)
+		s.proposeCommit(view, d.encoded, operation, d.finish)
+		if s.primary.Waiting() > 0 {
+			s.flushProposals()
 		}
 	case history.EndTxn:
-		s.proposeLater(in, d.encoded, operation, d.finish)
+		s.proposeDeferred(view, d.encoded, operation, d.finish)
 	default:
-		s.propose(in, d.encoded, operation, d.finish)
+		s.propose(view, d.encoded, operation, d.finish)
 	}
-	s.release()
+	s.resumeUnblocked()
 }
 
-func (d *deciding) finish(result outcome) {
-	if d.ending.Number > 0 {
-		d.server.front.RemovePendingFence(d.ending)
+func (d *decisionCall) finish(result outcome) {
+	if d.fenced.Number > 0 {
+		d.server.primary.RemovePendingFence(d.fenced)
 	}
 	_, end := d.operation.(history.EndTxn)
 	switch {
 	case result.Err != nil:
 		if commit, ok := d.operation.(history.CommitTxn); ok {
-			d.server.front.RemovePendingCommit(commit.Attempt)
+			d.server.primary.RemovePendingCommit(commit.Attempt)
 		}
 		d.failReplication(result.Err)
 	case end:
-		d.answer(&pb.Response{Body: &pb.Response_EndTxn{EndTxn: &pb.EndTxnResponse{}}})
+		d.reply(&pb.Response{Body: &pb.Response_EndTxn{EndTxn: &pb.EndTxnResponse{}}})
 	default:
-		d.answerVerdict(result.verdict)
+		d.replyVerdict(result.verdict)
 	}
 }

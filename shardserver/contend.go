@@ -44,16 +44,16 @@ func (c *contender) waitsForItsTurn(wants []want, patience time.Duration, again 
 		return false
 	}
 	if !c.deadline.IsZero() { // and then there has to be time for the rest
-		patience = min(patience, c.deadline.Sub(c.server.turns.Now())/2)
+		patience = min(patience, c.deadline.Sub(c.server.loop.Now())/2)
 	}
-	c.server.counts.queued++
-	c.server.hot.waits(c.server.turns.Now(), c.place.contended())
+	c.server.counters.queued++
+	c.server.hot.waits(c.server.loop.Now(), c.place.contended())
 	late := func() { claims.proceed(c.place) }
 	if c.reads {
 		late = c.handBack
 	}
 	claims.wait(c.place, patience, func() {
-		if !c.expired() {
+		if !c.failIfExpired() {
 			again()
 		}
 	}, late)
@@ -67,7 +67,7 @@ func (c *contender) handBack() {
 	c.place.resume, c.place.since = nil, time.Time{}
 	claims.remember(c.place)
 	c.place = nil
-	c.server.counts.handedBack++
+	c.server.counters.readsReturned++
 	c.fail(pb.Code_CODE_DEADLINE, "the read waits for others that want the same objects")
 	claims.release()
 }
@@ -81,7 +81,7 @@ func (c *contender) keepsPlace() {
 
 // leavesPlace lets others go on after a transaction that was admitted, or needs a new timestamp. A transaction of several shards
 // has the same place again if it is back, because another shard has refused it.
-func (p *preparing) leavesPlace() {
+func (p *prepareCall) leavesPlace() {
 	claims := &p.server.claims
 	if p.place == nil || p.onePhase || p.older {
 		claims.leave(p.place)
@@ -124,7 +124,7 @@ func wantsOf(t *txn.Transaction) []want {
 }
 
 // waitsForItsTurn reports whether a transaction has to wait for others. If so, goOn is called then.
-func (p *preparing) waitsForItsTurn() bool {
+func (p *prepareCall) waitsForItsTurn() bool {
 	claims := &p.server.claims
 	if p.waited || len(claims.lines)+len(claims.owned) == 0 {
 		p.waited = true
@@ -143,36 +143,36 @@ func (p *preparing) waitsForItsTurn() bool {
 
 // waitsForDecisions reports whether a transaction waits until others are decided that have written what it has read.
 // If they commit, it has to run again, and can then have their values.
-func (p *preparing) waitsForDecisions(verdict txn.Verdict) bool {
+func (p *prepareCall) waitsForDecisions(verdict txn.Verdict) bool {
 	s := p.server
-	if verdict.Reason != txn.ConflictWithPrepared || p.claim == 0 || p.older || p.patient {
+	if verdict.Reason != txn.ConflictWithPrepared || p.claim == 0 || p.older || p.awaitedDecisions {
 		return false
 	}
-	p.patient = true
+	p.awaitedDecisions = true
 	patience, goOn := p.patience(s.options.ReadWait)
 	p.takePlace()
-	s.hot.waits(s.turns.Now(), verdict.OIDs)
-	p.awaitNewest(s.front.Undecided(verdict.OIDs), patience, goOn)
+	s.hot.waits(s.loop.Now(), verdict.OIDs)
+	p.awaitNewest(s.primary.Undecided(verdict.OIDs), patience, goOn)
 	return true
 }
 
 // patience returns how long a transaction may wait for others, and what to do then.
-func (p *preparing) patience(most time.Duration) (patience time.Duration, goOn func()) {
+func (p *prepareCall) patience(most time.Duration) (patience time.Duration, goOn func()) {
 	if p.onePhase {
-		return most, p.goOn
+		return most, p.proceed
 	}
 	s := p.server
 	patience = min(most, s.claims.preparedWait)
-	until := s.turns.Now().Add(patience)
+	until := s.loop.Now().Add(patience)
 	return patience, func() {
-		s.claims.learn(s.turns.Now().Before(until))
-		p.goOn()
+		s.claims.learn(s.loop.Now().Before(until))
+		p.proceed()
 	}
 }
 
 // takePlace enters the lines of a transaction's objects, if it is not there yet. Clerks that do not know claims take part only
 // where others do: they pause before each run, and an object would stand idle meanwhile.
-func (p *preparing) takePlace() {
+func (p *prepareCall) takePlace() {
 	if p.place == nil && p.claim != 0 && !p.older {
 		p.place = p.server.claims.enter(p.claim, wantsOf(p.txn))
 		p.server.claims.hold(p.place)
@@ -186,24 +186,24 @@ func (p *preparing) takePlace() {
 
 // newest returns the present values of what the transaction has read, or nil if they are too large, or its clerk
 // does not expect them.
-func (p *preparing) newest() *pb.ReadResponse {
+func (p *prepareCall) newest() *pb.ReadResponse {
 	if p.claim == 0 || p.older {
 		return nil
 	}
-	front, values, size := p.server.front, make([]*pb.Value, len(p.txn.Reads)), 0
+	primary, values, size := p.server.primary, make([]*pb.Value, len(p.txn.Reads)), 0
 	for i := range p.txn.Reads {
-		value := front.Read(p.txn.Reads[i].OID)
+		value := primary.Read(p.txn.Reads[i].OID)
 		if size += len(value.Value); size > newestBytesMax {
 			return nil
 		}
 		values[i] = valueOf(value)
 	}
-	return &pb.ReadResponse{Values: values, At: uint64(front.ProposedOp())}
+	return &pb.ReadResponse{Values: values, At: uint64(primary.ProposedOp())}
 }
 
 // waitsForItsTurn reports whether a read for an update has to wait because others change its objects. If so, awaitWriters
 // is called again.
-func (r *reading) waitsForItsTurn() bool {
+func (r *readCall) waitsForItsTurn() bool {
 	claims := &r.server.claims
 	if r.kind != forUpdate || r.claim == 0 || r.waited || len(claims.lines)+len(claims.owned) == 0 {
 		return false
@@ -234,7 +234,7 @@ func (r *reading) waitsForItsTurn() bool {
 // needsTimestamp reports whether a read that had to wait is still without a timestamp for its commit. If so, finish is called
 // again. The others wait for that commit, so its clerk must not have to ask the coordinator first. Mostly the timestamp
 // is there already; it has to be larger than those of the versions that are read.
-func (r *reading) needsTimestamp() bool {
+func (r *readCall) needsTimestamp() bool {
 	s := r.server
 	if !r.queued {
 		return false
@@ -242,13 +242,13 @@ func (r *reading) needsTimestamp() bool {
 	r.queued = false
 	newest := txn.Timestamp(0)
 	for _, oid := range r.oids {
-		newest = max(newest, s.front.Read(oid).Version)
+		newest = max(newest, s.primary.Read(oid).Version)
 	}
-	if r.next = s.timestamps.takePrefetched(newest, r.place.since); r.next != 0 {
+	if r.commitTS = s.timestamps.takePrefetched(newest, r.place.since); r.commitTS != 0 {
 		return false
 	}
 	s.timestamps.fetch(func(ts txn.Timestamp, _ error) {
-		if r.next = ts; !r.expired() {
+		if r.commitTS = ts; !r.failIfExpired() {
 			r.finish()
 		}
 	})

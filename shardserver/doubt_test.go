@@ -30,7 +30,7 @@ func TestReadsDoNotShutOutWhatTheyWaitFor(t *testing.T) {
 			writer := prepared(t, c, &sequence{}, 0)
 			ctx, stop := context.WithCancel(t.Context())
 			var reading sync.WaitGroup
-			ts := c.stamp()
+			ts := c.newTimestamp()
 			for i := range readers {
 				reading.Go(func() {
 					random := rand.New(rand.NewPCG(1, uint64(i)))
@@ -46,13 +46,13 @@ func TestReadsDoNotShutOutWhatTheyWaitFor(t *testing.T) {
 				})
 			}
 			began := time.Now()
-			for holds(server, writer.Attempt) && time.Since(began) < time.Minute {
+			for isPreparedAt(server, writer.Attempt) && time.Since(began) < time.Minute {
 				pass(time.Millisecond)
 			}
 			require.Less(t, time.Since(began), 50*time.Millisecond, "with %d reads", readers)
 			stop()
 			reading.Wait()
-			require.Zero(t, underWay(server))
+			require.Zero(t, requestBytesOf(server))
 		})
 	}
 }
@@ -66,16 +66,16 @@ func TestWhatEndsATransactionHasItsOwnRoomBeforeTheBound(t *testing.T) {
 		c.mu.Lock()
 		c.refresh = late
 		c.mu.Unlock()
-		attempt := (&sequence{}).transaction(c.stamp(), []txn.ShardID{1, 2}, "new", c.key(1, 0)).Attempt
-		ts := c.stamp()
+		attempt := (&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", c.key(1, 0)).Attempt
+		ts := c.newTimestamp()
 		var reads []*pending
 		for range 8 {
 			reads = append(reads, begin(server, snapshotRequest(ts, c.key(1, 0)), time.Time{}))
 			synctest.Wait()
 		}
 		fence := begin(server, fenceRequest(attempt), time.Time{})
-		require.False(t, fence.answered(), "it waits for the coordinator")
-		require.True(t, reads[7].answered(), "there is no room for as many reads")
+		require.False(t, fence.done(), "it waits for the coordinator")
+		require.True(t, reads[7].done(), "there is no room for as many reads")
 		close(late)
 		requireStatus(t, txn.StatusAborted, txn.Fenced, fence.await(t))
 	})
@@ -94,27 +94,27 @@ func TestReadsOfWhatStaysInDoubtAreHandedBack(t *testing.T) {
 				if mode == "latest" {
 					return readRequest(latestMode, x)
 				}
-				return snapshotRequest(c.stamp(), x)
+				return snapshotRequest(c.newTimestamp(), x)
 			}
 			writer := prepared(t, c, s, 0)
 			soon := begin(server, read(), time.Time{})
 			pass(DefaultHandBackAfter - time.Millisecond)
-			require.False(t, soon.answered())
+			require.False(t, soon.done())
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(writer.Attempt)))
-			require.True(t, soon.answered(), "it is answered as soon as the transaction is decided")
+			require.True(t, soon.done(), "it is answered as soon as the transaction is decided")
 			requireValue(t, "new", soon.await(t))
 
 			writer = prepared(t, c, s, 0)
 			first := DefaultHandBackAfter
 			if mode == "latest" {
-				first *= latestTimes
+				first *= latestTimeoutFactor
 			}
-			for _, takes := range []time.Duration{first, lingerWait, lingerWait} {
+			for _, takes := range []time.Duration{first, stalledBlockerWait, stalledBlockerWait} {
 				waiting := begin(server, read(), time.Time{})
 				pass(takes - time.Millisecond)
-				require.False(t, waiting.answered())
+				require.False(t, waiting.done())
 				pass(time.Millisecond)
-				require.True(t, waiting.answered())
+				require.True(t, waiting.done())
 				refusal := requireCode(t, pb.Code_CODE_DEADLINE, waiting.await(t))
 				require.Contains(t, refusal.GetMessage(), writer.String())
 				pass(2 * DefaultScanInterval)
@@ -136,13 +136,13 @@ func TestReadsOfWhatStaysInDoubtLeaveRoomForOthers(t *testing.T) {
 		young := prepared(t, c, s, 1)
 		handedBack := 0
 		for range 30 {
-			if begin(server, snapshotRequest(c.stamp(), c.key(1, 0)), time.Time{}).answered() {
+			if begin(server, snapshotRequest(c.newTimestamp(), c.key(1, 0)), time.Time{}).done() {
 				handedBack++
 			}
 		}
 		require.Equal(t, 26, handedBack)
-		read := begin(server, snapshotRequest(c.stamp(), c.key(1, 1)), time.Time{})
-		require.False(t, read.answered(), "it waits")
+		read := begin(server, snapshotRequest(c.newTimestamp(), c.key(1, 1)), time.Time{})
+		require.False(t, read.done(), "it waits")
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(young.Attempt)))
 		requireValue(t, "new", read.await(t))
 	})
@@ -173,7 +173,7 @@ func TestLargeTransactionsHaveLonger(t *testing.T) {
 					c := newCluster(t, 2, 1, nil)
 					defer c.close()
 					server, s := c.shards[1].primary(), &sequence{}
-					transaction := s.transaction(c.stamp(), []txn.ShardID{1, 2}, string(make([]byte, test.part)), c.key(1, 0))
+					transaction := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, string(make([]byte, test.part)), c.key(1, 0))
 					transaction.Number = test.attempt
 					request := prepareRequest(transaction)
 					request.GetPrepareTxn().WholeBytes = test.whole
@@ -182,15 +182,15 @@ func TestLargeTransactionsHaveLonger(t *testing.T) {
 					requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, request))
 					if waited {
 						after = test.hurriedAt
-						begin(server, snapshotRequest(c.stamp(), c.key(1, 0)), time.Time{})
+						begin(server, snapshotRequest(c.newTimestamp(), c.key(1, 0)), time.Time{})
 					}
-					for holds(server, transaction.Attempt) && time.Since(began) < 2*time.Minute {
+					for isPreparedAt(server, transaction.Attempt) && time.Since(began) < 2*time.Minute {
 						pass(time.Millisecond)
 					}
 					require.InDelta(t, after.Seconds(), time.Since(began).Seconds(), (2 * DefaultScanInterval).Seconds())
 					require.GreaterOrEqual(t, time.Since(began), after)
 					pass(time.Second)
-					require.Zero(t, locked(server, func() int { return len(server.terminator.told) }))
+					require.Zero(t, inStep(server, func() int { return len(server.terminator.hints) }))
 				})
 			})
 		}
@@ -211,7 +211,7 @@ func TestAShardThatIsAwayDoesNotFillTheLineOfAnother(t *testing.T) {
 				defer c.close()
 				s, server := &sequence{}, c.shards[1].primary()
 				prepare := func(other txn.ShardID, n int) *pb.Response {
-					transaction := s.transaction(c.stamp(), []txn.ShardID{1, other}, string(make([]byte, 1<<10)), c.key(1, n))
+					transaction := s.transaction(c.newTimestamp(), []txn.ShardID{1, other}, string(make([]byte, 1<<10)), c.key(1, n))
 					return ask(t, server, prepareRequest(transaction))
 				}
 				c.setLose(func(to txn.ShardID, _ *pb.Request) bool { return to == 3 })
@@ -241,13 +241,13 @@ func TestAShardThatIsAwayDoesNotFillTheLineOfAnother(t *testing.T) {
 // A shard that did not answer, and is not asked any more because nothing needs it, does not count as unreachable
 // forever.
 func TestSilenceIsForgotten(t *testing.T) {
-	r := redriver{age: 10 * time.Second, silent: map[txn.ShardID]time.Time{}}
+	r := redriver{age: 10 * time.Second, unreachable: map[txn.ShardID]time.Time{}}
 	now := time.Now()
-	r.heard(3, false, now)
-	require.True(t, r.silentShards(now)[3])
-	require.False(t, r.silentShards(now.Add(11 * time.Second))[3])
-	r.heard(3, true, now)
-	require.False(t, r.silentShards(now)[3])
+	r.recordResponse(3, false, now)
+	require.True(t, r.unreachableShards(now)[3])
+	require.False(t, r.unreachableShards(now.Add(11 * time.Second))[3])
+	r.recordResponse(3, true, now)
+	require.False(t, r.unreachableShards(now)[3])
 }
 
 // While another shard is unreachable, one transaction that needs it keeps all old versions of this shard. Their
@@ -261,7 +261,7 @@ func TestWhatATransactionInDoubtHoldsBackIsBounded(t *testing.T) {
 		c.setLose(func(to txn.ShardID, _ *pb.Request) bool { return to == 2 })
 		put := func() *pb.Response {
 			pass(time.Second)
-			return ask(t, server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, string(make([]byte, 10<<10)), c.key(1, 1))))
+			return ask(t, server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, string(make([]byte, 10<<10)), c.key(1, 1))))
 		}
 		heldBack := func() uint64 {
 			status := &pb.ReplicaStatus{}
@@ -272,7 +272,7 @@ func TestWhatATransactionInDoubtHoldsBackIsBounded(t *testing.T) {
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, put())
 			require.Zero(t, heldBack())
 		}
-		stuck := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "stuck", c.key(1, 0))
+		stuck := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "stuck", c.key(1, 0))
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(stuck)))
 		committed := 0
 		response := put()

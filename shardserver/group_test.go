@@ -105,9 +105,9 @@ func (m *member) catchUp() [][]byte {
 	return m.machine.Apply(first, operations)
 }
 
-// lead makes a member the primary of the next view and waits until that has taken effect. Former primaries hear of
+// elect makes a member the primary of the next view and waits until that has taken effect. Former primaries hear of
 // it unless they are deaf.
-func (g *group) lead(m *member, deaf ...*member) {
+func (g *group) elect(m *member, deaf ...*member) {
 	g.change(m, deaf...)
 	synctest.Wait()
 }
@@ -122,13 +122,13 @@ func (g *group) change(m *member, deaf ...*member) {
 	g.mu.Unlock()
 	g.do(func() { m.catchUp() })
 	if before != nil && before != m && !slices.Contains(deaf, before) {
-		before.tell(replication.Event{View: view})
+		before.notify(replication.Event{View: view})
 	}
-	m.tell(replication.Event{Leading: true, View: view})
+	m.notify(replication.Event{Leading: true, View: view})
 }
 
-// tell keeps only the newest event, as the interface allows.
-func (m *member) tell(event replication.Event) {
+// notify keeps only the newest event, as the interface allows.
+func (m *member) notify(event replication.Event) {
 	select {
 	case <-m.events:
 	default:

@@ -34,7 +34,7 @@ func (s *sequence) transaction(ts txn.Timestamp, participants []txn.ShardID, val
 // put commits a value in one phase and returns the timestamp.
 func (s *sequence) put(t testing.TB, c *cluster, shard txn.ShardID, oid, value string) txn.Timestamp {
 	t.Helper()
-	ts := c.stamp()
+	ts := c.newTimestamp()
 	response := ask(t, c.shards[shard].primary(), onePhaseRequest(s.transaction(ts, []txn.ShardID{shard}, value, oid)))
 	requireStatus(t, txn.StatusCommitted, txn.ReasonNone, response)
 	return ts
@@ -72,29 +72,31 @@ func pass(duration time.Duration) {
 	synctest.Wait()
 }
 
-// locked calls a function in a server's turn.
-func locked[T any](server *Server, look func() T) (seen T) {
-	server.turns.Step(func() { seen = look() })
+// inStep calls a function in a server's turn.
+func inStep[T any](server *Server, look func() T) (seen T) {
+	server.loop.Step(func() { seen = look() })
 	return seen
 }
 
-func countsOf(server *Server) counts { return locked(server, func() counts { return server.counts }) }
-
-// underWay returns the size of all requests in progress.
-func underWay(server *Server) int64 {
-	return locked(server, func() int64 { return server.underWay + server.ending })
+func countersOf(server *Server) counters {
+	return inStep(server, func() counters { return server.counters })
 }
 
-func leadOf(server *Server) *lead { return locked(server, func() *lead { return server.lead }) }
-
-func sizesOf(server *Server) history.Counters { return locked(server, server.state.Counters) }
-
-// holds reports whether a server has an attempt prepared.
-func holds(server *Server, attempt txn.Attempt) bool {
-	return locked(server, func() bool { return server.state.IsPrepared(attempt) })
+// requestBytesOf returns the size of all requests in progress.
+func requestBytesOf(server *Server) int64 {
+	return inStep(server, func() int64 { return server.requestBytes + server.endingBytes })
 }
 
-// parkedAt returns the number of requests that are parked at a server.
-func parkedAt(server *Server) int {
-	return locked(server, func() int { return len(server.parked) })
+func termOf(server *Server) *term { return inStep(server, func() *term { return server.term }) }
+
+func sizesOf(server *Server) history.Counters { return inStep(server, server.state.Counters) }
+
+// isPreparedAt reports whether a server has an attempt prepared.
+func isPreparedAt(server *Server, attempt txn.Attempt) bool {
+	return inStep(server, func() bool { return server.state.IsPrepared(attempt) })
+}
+
+// blockedAt returns the number of requests that are parked at a server.
+func blockedAt(server *Server) int {
+	return inStep(server, func() int { return len(server.blocked) })
 }

@@ -20,7 +20,7 @@ func TestHotObjectsAgainstAModel(t *testing.T) {
 		objects := 1 + random.IntN(40*hotMax)
 		skewed := rand.NewZipf(random, 1.01+random.Float64(), 1, uint64(objects-1))
 		all, total := map[string][2]uint64{}, uint64(0)
-		var hot hotObjects
+		var hot hotKeyCounter
 		for i := range 5000 {
 			oid, now := fmt.Sprint("object-", skewed.Uint64()), began.Add(time.Duration(i)*time.Millisecond)
 			counted := all[oid]
@@ -55,7 +55,7 @@ func TestHotObjectsAgainstAModel(t *testing.T) {
 
 // TestHotObjectsForgetWhatIsOver after one to two periods.
 func TestHotObjectsForgetWhatIsOver(t *testing.T) {
-	var hot hotObjects
+	var hot hotKeyCounter
 	began := time.Unix(1_000_000, 0)
 	at := func(seconds int) time.Time { return began.Add(time.Duration(seconds) * time.Second) }
 	seen := func(now int) string {
@@ -87,7 +87,7 @@ func TestHotObjectsOfAShard(t *testing.T) {
 		refused := runs[1].commit("b").await(t)
 		requireStatus(t, txn.StatusRefused, txn.StaleRead, refused)
 		waits := runs[2].commit("c")
-		require.False(t, waits.answered())
+		require.False(t, waits.done())
 		pass(time.Second)
 		waits.await(t)
 		hot := server.HotObjects()
@@ -104,7 +104,7 @@ func TestReadsThatWaitAreHot(t *testing.T) {
 	inTwoShards(t, func(t *testing.T, c *cluster, s *sequence) {
 		prepared(t, c, s, 1)
 		read := begin(c.shards[1].primary(), readRequest(pb.ReadMode_READ_MODE_LATEST, c.key(1, 0), c.key(1, 1)), time.Time{})
-		require.False(t, read.answered())
+		require.False(t, read.done())
 		hot := c.shards[1].primary().HotObjects().GetObjects()
 		require.Len(t, hot, 1)
 		require.Equal(t, c.key(1, 1), string(hot[0].GetOid()))

@@ -28,8 +28,8 @@ func TestLimitsOfARead(t *testing.T) {
 			10_000:   slices.Repeat([]string{"small"}, 10_000),
 			16 << 20: slices.Repeat([]string{"large"}, 16),
 		} {
-			require.Equal(t, len(oids), len(ask(t, server, snapshotRequest(c.stamp(), oids...)).GetSnapshot().GetValues()))
-			refusal := ask(t, server, snapshotRequest(c.stamp(), append(oids, "small")...)).GetError()
+			require.Equal(t, len(oids), len(ask(t, server, snapshotRequest(c.newTimestamp(), oids...)).GetSnapshot().GetValues()))
+			refusal := ask(t, server, snapshotRequest(c.newTimestamp(), append(oids, "small")...)).GetError()
 			require.Equal(t, pb.Code_CODE_LIMIT, refusal.GetCode())
 			require.Equal(t, []uint64{limit, limit + 1}, []uint64{refusal.GetLimit(), refusal.GetActual()})
 		}
@@ -38,14 +38,14 @@ func TestLimitsOfARead(t *testing.T) {
 
 func TestLimitOfBytesInAPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		s.put(t, c, 1, "a", strings.Repeat("x", 1<<20-len("ab")))
 		s.put(t, c, 1, "b", "")
-		require.False(t, requirePage(t, ask(t, server, scanRequest(&pb.ScanRequest{Timestamp: uint64(c.stamp())})), "a", "b").GetMore())
+		require.False(t, requirePage(t, ask(t, server, scanRequest(&pb.ScanRequest{Timestamp: uint64(c.newTimestamp())})), "a", "b").GetMore())
 		s.put(t, c, 1, "b", "x")
-		require.True(t, requirePage(t, ask(t, server, scanRequest(&pb.ScanRequest{Timestamp: uint64(c.stamp())})), "a").GetMore())
+		require.True(t, requirePage(t, ask(t, server, scanRequest(&pb.ScanRequest{Timestamp: uint64(c.newTimestamp())})), "a").GetMore())
 	})
 }
 
@@ -85,7 +85,7 @@ func TestLimitsOfAge(t *testing.T) {
 				c := newCluster(t, 1, 1, nil)
 				defer c.close()
 				server, s := c.shards[1].primary(), &sequence{}
-				done, late := s.transaction(c.stamp(), []txn.ShardID{1}, "", "done"), s.transaction(c.stamp(), []txn.ShardID{1}, "", "late")
+				done, late := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", "done"), s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", "late")
 				requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(done)))
 				for range test.seconds {
 					if test.busy {
@@ -107,14 +107,14 @@ func TestLimitOfWaitingForADeadClient(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 2, 1, nil)
 			defer c.close()
-			server, abandoned := c.shards[1].primary(), (&sequence{}).transaction(c.stamp(), []txn.ShardID{1, 2}, "", c.key(1, 0))
+			server, abandoned := c.shards[1].primary(), (&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "", c.key(1, 0))
 			request := prepareRequest(abandoned)
 			request.GetPrepareTxn().WholeBytes = bytes
 			requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, request))
 			pass(limit - time.Millisecond)
-			require.True(t, holds(server, abandoned.Attempt), "%d bytes", bytes)
+			require.True(t, isPreparedAt(server, abandoned.Attempt), "%d bytes", bytes)
 			pass(2*DefaultScanInterval + time.Millisecond)
-			require.False(t, holds(server, abandoned.Attempt), "%d bytes", bytes)
+			require.False(t, isPreparedAt(server, abandoned.Attempt), "%d bytes", bytes)
 		})
 	}
 }
@@ -125,7 +125,7 @@ func TestLimitOfWaitingForASlowFunction(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server := c.shards[1].primary()
-		slow := locked(server, func() *place {
+		slow := inStep(server, func() *place {
 			p := server.claims.enter(1, []want{{oid: "x", writes: true}})
 			p.late, p.took = 4, 900*time.Millisecond
 			server.claims.hold(p)
@@ -133,9 +133,9 @@ func TestLimitOfWaitingForASlowFunction(t *testing.T) {
 			return p
 		})
 		pass(time.Second - time.Millisecond)
-		require.True(t, locked(server, func() bool { return slow.holds }))
+		require.True(t, inStep(server, func() bool { return slow.holds }))
 		pass(time.Millisecond)
-		require.False(t, locked(server, func() bool { return slow.holds }))
+		require.False(t, inStep(server, func() bool { return slow.holds }))
 	})
 }
 
@@ -148,9 +148,9 @@ func TestBytesUnderWayAreBounded(t *testing.T) {
 		var writes []*pending
 		refused := 0
 		for i := range 20 {
-			writer := s.transaction(c.stamp(), []txn.ShardID{1}, strings.Repeat("v", 8<<10), c.key(1, i))
+			writer := s.transaction(c.newTimestamp(), []txn.ShardID{1}, strings.Repeat("v", 8<<10), c.key(1, i))
 			write := begin(server, onePhaseRequest(writer), time.Time{})
-			if write.answered() {
+			if write.done() {
 				requireCode(t, pb.Code_CODE_OVERLOADED, write.await(t))
 				refused++
 				continue
@@ -159,12 +159,12 @@ func TestBytesUnderWayAreBounded(t *testing.T) {
 		}
 		require.Len(t, writes, 7)
 		require.Equal(t, 13, refused)
-		require.LessOrEqual(t, underWay(server), int64(64<<10))
+		require.LessOrEqual(t, requestBytesOf(server), int64(64<<10))
 		member.release()
 		for _, write := range writes {
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write.await(t))
 		}
-		require.Zero(t, underWay(server))
+		require.Zero(t, requestBytesOf(server))
 		s.put(t, c, 1, c.key(1, 0), "room again")
 	})
 }
@@ -174,12 +174,12 @@ func TestWaitsAreBounded(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.WaitsMax = 3; o.TerminateEarlyAfter = -1; o.ReadWait = time.Hour })
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
-		writer := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", x)
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(writer)))
 		var reads []*pending
 		for _, request := range everyRead(c, x) {
 			reads = append(reads, begin(server, request, time.Time{}))
-			require.False(t, reads[len(reads)-1].answered())
+			require.False(t, reads[len(reads)-1].done())
 		}
 		for _, request := range everyRead(c, x) {
 			refusal := requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, request))
@@ -200,17 +200,17 @@ func TestInFlightIsBounded(t *testing.T) {
 		member.hold(true, false)
 		var writes []*pending
 		for i := range 2 {
-			writer := s.transaction(c.stamp(), []txn.ShardID{1}, "new", c.key(1, i))
+			writer := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", c.key(1, i))
 			writes = append(writes, begin(server, onePhaseRequest(writer), time.Time{}))
-			require.False(t, writes[i].answered())
+			require.False(t, writes[i].done())
 		}
-		third := s.transaction(c.stamp(), []txn.ShardID{1}, "new", c.key(1, 2))
+		third := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", c.key(1, 2))
 		requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, onePhaseRequest(third)))
 		member.release()
 		for _, write := range writes {
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write.await(t))
 		}
-		third.TS = c.stamp()
+		third.TS = c.newTimestamp()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(third)))
 	})
 }
@@ -223,7 +223,7 @@ func TestReplyBytesAreBounded(t *testing.T) {
 		s.put(t, c, 1, x, "sixsix")
 		s.put(t, c, 1, y, "four")
 		for _, request := range []*pb.Request{
-			readRequest(updateMode, x, y, x), readRequest(latestMode, x, x), snapshotRequest(c.stamp(), x, x),
+			readRequest(updateMode, x, y, x), readRequest(latestMode, x, x), snapshotRequest(c.newTimestamp(), x, x),
 		} {
 			refusal := requireCode(t, pb.Code_CODE_LIMIT, ask(t, server, request))
 			require.Equal(t, uint64(10), refusal.GetLimit())
@@ -268,11 +268,11 @@ func TestMemoryIsBounded(t *testing.T) {
 		defer c.close()
 		server, s, value := c.shards[1].primary(), &sequence{}, string(make([]byte, 10<<10))
 		write := func(oid, value string) *pb.Response {
-			return ask(t, server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, value, oid)))
+			return ask(t, server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, value, oid)))
 		}
-		waiting := s.transaction(c.stamp(), []txn.ShardID{1, 2}, value, c.key(1, 100))
+		waiting := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, value, c.key(1, 100))
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(waiting)))
-		decided := s.transaction(c.stamp(), []txn.ShardID{1}, value, c.key(1, 0))
+		decided := s.transaction(c.newTimestamp(), []txn.ShardID{1}, value, c.key(1, 0))
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(decided)))
 		objects, response := 1, write(c.key(1, 1), value)
 		for ; response.GetVerdict() != nil; response = write(c.key(1, objects), value) {
@@ -284,7 +284,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		require.Equal(t, txn.ShardMemory, refusal.GetLimitName())
 		require.Equal(t, uint64(most), refusal.GetLimit())
 		require.Greater(t, refusal.GetActual(), uint64(most))
-		requireCode(t, pb.Code_CODE_LIMIT, ask(t, server, prepareRequest(s.transaction(c.stamp(), []txn.ShardID{1, 2}, value, "new"+c.key(1, 0)))))
+		requireCode(t, pb.Code_CODE_LIMIT, ask(t, server, prepareRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, value, "new"+c.key(1, 0)))))
 
 		status := &pb.ReplicaStatus{}
 		server.Describe(status, false)
@@ -296,13 +296,13 @@ func TestMemoryIsBounded(t *testing.T) {
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(waiting.Attempt)))
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write(c.key(1, 1), value))
 		for i := range 8 {
-			gone := s.transaction(c.stamp(), []txn.ShardID{1}, "", c.key(1, i))
+			gone := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", c.key(1, i))
 			gone.Writes[0] = txn.WriteEntry{OID: c.key(1, i), Kind: txn.Delete}
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(gone)))
 		}
 		requireCode(t, pb.Code_CODE_LIMIT, write(c.key(1, objects), value))
 		for range 4 * 60 { // other shards keep timestamps going
-			c.stamp()
+			c.newTimestamp()
 			_, err := c.RefreshBound(t.Context())
 			require.NoError(t, err)
 			pass(time.Second)

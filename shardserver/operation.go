@@ -34,12 +34,12 @@ func malformedOperation(format string, arguments ...any) error {
 // The constructors of replicated operations. They reuse the messages of the request, so that an operation is
 // encoded only once.
 
-func prepareOperation(lead uint64, transaction *pb.Transaction) *pb.ShardOperation {
-	return &pb.ShardOperation{Lead: lead, Body: &pb.ShardOperation_PrepareTxn{PrepareTxn: transaction}}
+func prepareOperation(term uint64, transaction *pb.Transaction) *pb.ShardOperation {
+	return &pb.ShardOperation{Lead: term, Body: &pb.ShardOperation_PrepareTxn{PrepareTxn: transaction}}
 }
 
-func onePhaseOperation(lead uint64, transaction *pb.Transaction) *pb.ShardOperation {
-	return &pb.ShardOperation{Lead: lead, Body: &pb.ShardOperation_CommitOnePhase{CommitOnePhase: transaction}}
+func onePhaseOperation(term uint64, transaction *pb.Transaction) *pb.ShardOperation {
+	return &pb.ShardOperation{Lead: term, Body: &pb.ShardOperation_CommitOnePhase{CommitOnePhase: transaction}}
 }
 
 func commitOperation(attempt *pb.Attempt) *pb.ShardOperation {
@@ -58,9 +58,9 @@ func endOperation(end *pb.EndTxnRequest) *pb.ShardOperation {
 	return &pb.ShardOperation{Body: &pb.ShardOperation_EndTxn{EndTxn: end}}
 }
 
-func leadOperation(lead history.BeginTerm) *pb.ShardOperation {
+func beginTermOperation(term history.BeginTerm) *pb.ShardOperation {
 	return &pb.ShardOperation{Body: &pb.ShardOperation_LeadOperation{LeadOperation: &pb.LeadOperation{
-		Number: lead.Number, View: lead.View, Floor: uint64(lead.Floor), Format: lead.Format,
+		Number: term.Number, View: term.View, Floor: uint64(term.Floor), Format: term.Format,
 	}}}
 }
 
@@ -71,7 +71,7 @@ func advanceOperation(advance history.Advance) *pb.ShardOperation {
 	}}}
 }
 
-func ownOperation(own history.AssignSlots) *pb.ShardOperation {
+func assignSlotsOperation(own history.AssignSlots) *pb.ShardOperation {
 	message := &pb.ShardOperation{Body: &pb.ShardOperation_Own{Own: &pb.OwnOperation{
 		MapVersion: own.MapVersion, Shard: uint32(own.Shard), Slots: slotNumbers(own.Slots), Placement: wire.Placement(&own.Plan),
 	}}}
@@ -112,13 +112,13 @@ func encodeMany(o history.CommitMany) []byte {
 	return wire.AppendAttempts(head, fieldCommitMany, o.Attempts)
 }
 
-// leadRoom is the room before an operation that encodeForLead leaves for the fields that only the Lead tells.
-const leadRoom = 32
+// termFieldsBytesMax is the room before an operation that encodeForLead leaves for the fields that only the Lead tells.
+const termFieldsBytesMax = 32
 
-// encodeForLead encodes a transaction's operation before it is known under which Lead it will be admitted.
-func encodeForLead(message *pb.ShardOperation) ([]byte, error) {
+// encodeWithoutTerm encodes a transaction's operation before it is known under which Lead it will be admitted.
+func encodeWithoutTerm(message *pb.ShardOperation) ([]byte, error) {
 	options := proto.MarshalOptions{UseCachedSize: true}
-	encoded, err := options.MarshalAppend(make([]byte, leadRoom, leadRoom+proto.Size(message)), message)
+	encoded, err := options.MarshalAppend(make([]byte, termFieldsBytesMax, termFieldsBytesMax+proto.Size(message)), message)
 	if err != nil {
 		return nil, fmt.Errorf("shardserver: encode an operation: %w", err)
 	}
@@ -131,19 +131,19 @@ func encodeDecided(t *txn.Transaction, onePhase bool) []byte {
 	if decided.Reads, decided.Ranges, decided.Conditions = nil, nil, nil; onePhase {
 		field = fieldCommitOnePhase
 	}
-	return wire.EncodeAsField(leadRoom, field, &decided)
+	return wire.EncodeAsField(termFieldsBytesMax, field, &decided)
 }
 
-// underLead completes the output of encodeForLead or encodeDecided in place, with the fields of this operation.
-func underLead(encoded []byte, o history.PrepareTxn) []byte {
-	start, version := make([]byte, 0, leadRoom), uint64(operationVersion)
+// prependTerm completes the output of encodeForLead or encodeDecided in place, with the fields of this operation.
+func prependTerm(encoded []byte, o history.PrepareTxn) []byte {
+	start, version := make([]byte, 0, termFieldsBytesMax), uint64(operationVersion)
 	if o.Decided {
 		version = decidedVersion
 	}
 	start = protofield.AppendVarint(start, fieldVersion, version)
-	start = protofield.AppendVarint(start, fieldLead, o.Lead)
+	start = protofield.AppendVarint(start, fieldTerm, o.Lead)
 	start = protofield.AppendVarint(start, fieldAfter, o.After)
-	encoded = encoded[leadRoom-len(start):]
+	encoded = encoded[termFieldsBytesMax-len(start):]
 	copy(encoded, start)
 	return encoded
 }
@@ -151,7 +151,7 @@ func underLead(encoded []byte, o history.PrepareTxn) []byte {
 // DecodeOperation parses a replicated operation and checks everything that history relies on. Every error is an
 // errOperation.
 func DecodeOperation(encoded []byte) (history.Operation, error) {
-	if operation := decodeFrequent(encoded); operation != nil {
+	if operation := decodeFast(encoded); operation != nil {
 		return operation, nil
 	}
 	if end := decodeEnd(encoded); end != nil {
@@ -188,7 +188,7 @@ func decodeMessage(encoded []byte) (history.Operation, error) {
 // The numbers of the fields of a ShardOperation with a transaction.
 const (
 	fieldVersion        protowire.Number = 1
-	fieldLead           protowire.Number = 2
+	fieldTerm           protowire.Number = 2
 	fieldAfter          protowire.Number = 3
 	fieldCommitMany     protowire.Number = 9
 	fieldPrepareTxn     protowire.Number = 11
@@ -197,9 +197,9 @@ const (
 	fieldEndTxn         protowire.Number = 16
 )
 
-// decodeFrequent is DecodeOperation for the most frequent operations, without the generated types. It returns nil for all
+// decodeFast is DecodeOperation for the most frequent operations, without the generated types. It returns nil for all
 // others, and for invalid ones.
-func decodeFrequent(encoded []byte) history.Operation {
+func decodeFast(encoded []byte) history.Operation {
 	fields := wire.ReadFields(encoded)
 	version := fields.Number(fieldVersion)
 	if version == manyVersion {
@@ -208,7 +208,7 @@ func decodeFrequent(encoded []byte) history.Operation {
 		}
 		return nil
 	}
-	o := history.PrepareTxn{Lead: fields.Number(fieldLead)}
+	o := history.PrepareTxn{Lead: fields.Number(fieldTerm)}
 	after := fields.Number(fieldAfter)
 	prepare, onePhase, commit := fields.Bytes(fieldPrepareTxn), fields.Bytes(fieldCommitOnePhase), fields.Bytes(fieldCommitTxn)
 	parse := wire.ParseEncodedTransaction
@@ -279,14 +279,14 @@ func parsePlanned(message *pb.ShardOperation) (history.Operation, error) {
 	if !ok {
 		return nil, malformedOperation("version %d has no slots", planVersion)
 	}
-	own, err := parseOwn(body.Own)
+	own, err := parseAssignSlots(body.Own)
 	if err == nil && own.Plan.ByHash() {
 		err = malformedOperation("version %d assigns slots without a placement", planVersion)
 	}
 	return own, err
 }
 
-func parseOwn(message *pb.OwnOperation) (history.AssignSlots, error) {
+func parseAssignSlots(message *pb.OwnOperation) (history.AssignSlots, error) {
 	slots, err := parseSlots(message.GetSlots())
 	if err != nil {
 		return history.AssignSlots{}, err
@@ -316,9 +316,9 @@ func parseOperation(message *pb.ShardOperation) (history.Operation, error) {
 		ids, err := parseIDs(body.EndTxn.GetIds())
 		return history.EndTxn{IDs: ids}, err
 	case *pb.ShardOperation_LeadOperation:
-		lead := body.LeadOperation
+		term := body.LeadOperation
 		return history.BeginTerm{
-			Number: lead.GetNumber(), View: lead.GetView(), Floor: txn.Timestamp(lead.GetFloor()), Format: lead.GetFormat(),
+			Number: term.GetNumber(), View: term.GetView(), Floor: txn.Timestamp(term.GetFloor()), Format: term.GetFormat(),
 		}, nil
 	case *pb.ShardOperation_Advance:
 		advance := body.Advance
@@ -327,7 +327,7 @@ func parseOperation(message *pb.ShardOperation) (history.Operation, error) {
 			VersionHorizon: txn.Timestamp(advance.GetVersionHorizon()), RecordHorizon: txn.Timestamp(advance.GetRecordHorizon()),
 		}, nil
 	case *pb.ShardOperation_Own:
-		own, err := parseOwn(body.Own)
+		own, err := parseAssignSlots(body.Own)
 		if err == nil && !own.Plan.ByHash() {
 			err = malformedOperation("version %d has no placement", operationVersion)
 		}

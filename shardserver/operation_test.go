@@ -56,8 +56,8 @@ func someOperations() map[string]struct {
 		"abort":     {abortOperation(wire.Attempt(t.Attempt)), history.AbortTxn{Attempt: t.Attempt}},
 		"fence":     {fenceOperation(fence), history.Fence{Attempt: t.Attempt, EveryLater: true}},
 		"end":       {endOperation(&pb.EndTxnRequest{Ids: []*pb.TxnID{wire.ID(t.ID)}}), history.EndTxn{IDs: []txn.TxnID{t.ID}}},
-		"lead":      {leadOperation(lead), lead},
-		"upgrade":   {leadOperation(newest), newest},
+		"lead":      {beginTermOperation(lead), lead},
+		"upgrade":   {beginTermOperation(newest), newest},
 		"advance":   {advanceOperation(advance), advance},
 		"decided": {
 			decided(onePhaseOperation(4, wire.Transaction(&installed)), 7),
@@ -66,8 +66,8 @@ func someOperations() map[string]struct {
 		"decided, and only read": {
 			decided(prepareOperation(4, wire.Transaction(&nothing)), 0), history.PrepareTxn{Lead: 4, Txn: &nothing, Decided: true},
 		},
-		"own":        {ownOperation(own), own},
-		"own a plan": {ownOperation(planned), planned},
+		"own":        {assignSlotsOperation(own), own},
+		"own a plan": {assignSlotsOperation(planned), planned},
 		"many": {
 			&pb.ShardOperation{Version: manyVersion, Body: &pb.ShardOperation_CommitMany{CommitMany: &pb.CommitManyRequest{
 				Attempts: []*pb.Attempt{wire.Attempt(t.Attempt), wire.Attempt(t.Attempt)},
@@ -84,15 +84,15 @@ func TestOperationsAreReadAsTheyWereWritten(t *testing.T) {
 		switch o := operation.want.(type) { // what the primary writes without the generated code
 		case history.PrepareTxn:
 			if o.Decided {
-				require.Equal(t, encoded, underLead(encodeDecided(o.Txn, false), o))
+				require.Equal(t, encoded, prependTerm(encodeDecided(o.Txn, false), o))
 			}
 		case history.CommitOnePhase:
 			if o.Decided {
-				require.Equal(t, encoded, underLead(encodeDecided(o.Txn, true), history.PrepareTxn(o)))
+				require.Equal(t, encoded, prependTerm(encodeDecided(o.Txn, true), history.PrepareTxn(o)))
 			}
 		case history.CommitMany:
 			require.Equal(t, encoded, encodeMany(o))
-			require.Equal(t, o, decodeFrequent(encoded))
+			require.Equal(t, o, decodeFast(encoded))
 		default:
 		}
 		got, err := DecodeOperation(encoded)
@@ -114,14 +114,14 @@ func TestTransactionsAreLoggedAsTheyCame(t *testing.T) {
 		got, err := encodeOperation(create(wire.EncodedTransaction(single)))
 		require.NoError(t, err)
 		require.Equal(t, want, got, name)
-		require.NotNil(t, decodeFrequent(got), name)
+		require.NotNil(t, decodeFast(got), name)
 		operation, err := decodeMessage(got)
 		require.NoError(t, err)
-		require.Equal(t, operation, decodeFrequent(got), name)
+		require.Equal(t, operation, decodeFast(got), name)
 	}
 	commit, err := encodeOperation(commitOperation(wire.Attempt(single.Attempt)))
 	require.NoError(t, err)
-	require.Equal(t, history.CommitTxn{Attempt: single.Attempt}, decodeFrequent(commit))
+	require.Equal(t, history.CommitTxn{Attempt: single.Attempt}, decodeFast(commit))
 }
 
 // Every log entry has a result, and an invalid one has no effect except that it is counted.
@@ -139,7 +139,7 @@ func TestNonsenseInTheLogHasAResult(t *testing.T) {
 		"nothing":         {},
 		"not a message":   {0xff, 0xff, 0xff},
 		"no body":         encode(&pb.ShardOperation{Version: operationVersion}),
-		"another version": encode(&pb.ShardOperation{Version: 2, Body: leadOperation(history.BeginTerm{Number: 1}).GetBody()}),
+		"another version": encode(&pb.ShardOperation{Version: 2, Body: beginTermOperation(history.BeginTerm{Number: 1}).GetBody()}),
 		"a plan in version 1": encode(&pb.ShardOperation{Version: 1, Body: &pb.ShardOperation_Own{Own: &pb.OwnOperation{
 			Shard: 1, Slots: []uint32{5}, Placement: &pb.Placement{Splits: [][]byte{[]byte("g")}},
 		}}}),
@@ -178,9 +178,9 @@ func TestNonsenseInTheLogHasAResult(t *testing.T) {
 		require.NoError(t, err, name)
 		require.False(t, result.GetTookEffect(), name)
 		require.Equal(t, op, sizesOf(server).InvariantBreaks, name)
-		require.Equal(t, txn.OpNumber(op), locked(server, server.state.Applied), name)
+		require.Equal(t, txn.OpNumber(op), inStep(server, server.state.Applied), name)
 	}
-	require.Zero(t, locked(server, server.state.Term))
+	require.Zero(t, inStep(server, server.state.Term))
 	require.NoError(t, server.Close())
 }
 
@@ -219,11 +219,11 @@ func FuzzApply(f *testing.F) {
 		f.Add(encoded, encoded)
 	}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
-		own, err := encodeOperation(ownOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1, 2, 3}}))
+		own, err := encodeOperation(assignSlotsOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1, 2, 3}}))
 		require.NoError(t, err)
-		lead, err := encodeOperation(leadOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5}))
+		lead, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5}))
 		require.NoError(t, err)
-		newest, err := encodeOperation(leadOperation(history.BeginTerm{Number: 2, View: 1, Floor: 5, Format: history.FormatNewest}))
+		newest, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 2, View: 1, Floor: 5, Format: history.FormatNewest}))
 		require.NoError(t, err)
 		log := [][]byte{own, lead, first, second, first, newest, second, first, second}
 		var results [2][][]byte
@@ -233,7 +233,7 @@ func FuzzApply(f *testing.F) {
 			require.NoError(t, err)
 			awaitResults(server)
 			results[i] = server.Machine().Apply(1, log)
-			hashes[i] = locked(server, server.state.Hash)
+			hashes[i] = inStep(server, server.state.Hash)
 			require.NoError(t, server.Close())
 		}
 		require.Equal(t, results[0], results[1])

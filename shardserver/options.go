@@ -190,24 +190,24 @@ func (o Options) withDefaults() Options {
 		o.AddressOf = func(replication.ReplicaID) string { return "" }
 	}
 	for _, field := range o.durations() {
-		*field.value = cmp.Or(*field.value, field.otherwise)
+		*field.value = cmp.Or(*field.value, field.fallback)
 	}
 	for _, field := range o.numbers() {
-		*field.value = cmp.Or(*field.value, field.otherwise)
+		*field.value = cmp.Or(*field.value, field.fallback)
 	}
 	o.UnderWayBytesMax = cmp.Or(o.UnderWayBytesMax, DefaultUnderWayBytesMax)
 	return o
 }
 
-// field is an option with its default.
-type field[T any] struct {
-	name      string
-	value     *T
-	otherwise T
+// optionField is an option with its default.
+type optionField[T any] struct {
+	name     string
+	value    *T
+	fallback T
 }
 
-func (o *Options) durations() []field[time.Duration] {
-	return []field[time.Duration]{
+func (o *Options) durations() []optionField[time.Duration] {
+	return []optionField[time.Duration]{
 		{"InDoubtAge", &o.InDoubtAge, DefaultInDoubtAge},
 		{"ReadWait", &o.ReadWait, DefaultReadWait},
 		{"HandBackAfter", &o.HandBackAfter, DefaultHandBackAfter},
@@ -223,8 +223,8 @@ func (o *Options) durations() []field[time.Duration] {
 	}
 }
 
-func (o *Options) numbers() []field[int] {
-	return []field[int]{
+func (o *Options) numbers() []optionField[int] {
+	return []optionField[int]{
 		{"EarlyTerminationsPerSecond", &o.EarlyTerminationsPerSecond, DefaultEarlyTerminations},
 		{"TerminationsMax", &o.TerminationsMax, DefaultTerminationsMax},
 		{"ReplyBytesMax", &o.ReplyBytesMax, DefaultReplyBytesMax},

@@ -16,7 +16,7 @@ import (
 // TestSlotsByHashAreStoredAsEver: what releases without plans have written, and read.
 func TestSlotsByHashAreStoredAsEver(t *testing.T) {
 	own := history.AssignSlots{MapVersion: 2, Shard: 1, Slots: []uint16{0, 5, 1023}}
-	operation, err := encodeOperation(ownOperation(own))
+	operation, err := encodeOperation(assignSlotsOperation(own))
 	require.NoError(t, err)
 	require.Equal(t, "080192010a080210011a040005ff07", hex.EncodeToString(operation))
 	record, err := checkpointRecord(history.Header{
@@ -47,19 +47,19 @@ func TestAShardServesItsRange(t *testing.T) {
 				for id := range c.shards {
 					server := c.shards[id].servers[0]
 					owns := format >= history.FormatPlan && uint32(id) == shard
-					require.Equal(t, owns, locked(server, func() bool { return server.state.Owns(oid) }), "%q on shard %d", oid, id)
+					require.Equal(t, owns, inStep(server, func() bool { return server.state.Owns(oid) }), "%q on shard %d", oid, id)
 				}
 			}
 			if format < history.FormatPlan {
 				server := c.shards[1].servers[0]
-				require.Zero(t, locked(server, func() uint64 { return server.state.Counters().InvariantBreaks }), "it does not even try")
+				require.Zero(t, inStep(server, func() uint64 { return server.state.Counters().InvariantBreaks }), "it does not even try")
 				return
 			}
 			server := c.shards[1].servers[0]
 			restored := otherReplica(t)
 			require.NoError(t, restored.Machine().Restore(checkpointOf(t, server)))
-			require.True(t, locked(restored, func() bool { return restored.state.Owns("a") && !restored.state.Owns("b") }))
-			require.Equal(t, locked(server, server.state.Hash), locked(restored, restored.state.Hash))
+			require.True(t, inStep(restored, func() bool { return restored.state.Owns("a") && !restored.state.Owns("b") }))
+			require.Equal(t, inStep(server, server.state.Hash), inStep(restored, restored.state.Hash))
 		})
 	}
 }

@@ -12,32 +12,32 @@ import (
 )
 
 const (
-	// laterPause is how long an operation that nobody waits for may wait for others, and laterMax how many may.
-	laterPause = 4 * time.Millisecond
-	laterMax   = 1024
+	// deferDelay is how long an operation that nobody waits for may wait for others, and laterMax how many may.
+	deferDelay  = 4 * time.Millisecond
+	deferredMax = 1024
 	// A Replicator takes 65,536 operations of 64 MiB at a time, and each has at most 20 MiB. If it refuses one that the
 	// primary has decided, others that have read its writes are in vain; so a primary that decides stays below that.
 	proposedMax      = 60_000
 	proposedBytesMax = 24 << 20
 )
 
-// later are operations that are not submitted yet, because nobody waits for them. Each batch of operations costs a round of
+// deferredProposals are operations that are not submitted yet, because nobody waits for them. Each batch of operations costs a round of
 // the group and a write to each disk, whatever is in it.
-type later struct {
+type deferredProposals struct {
 	proposals []*proposal
-	commits   commits
-	alarm     alarm
+	commits   commitBatch
+	timer     timer
 }
 
 // proposal is an operation that this replica has proposed.
 type proposal struct {
-	server  *Server
-	in      replication.ViewNumber
-	encoded []byte
-	parsed  history.Operation
-	place   uint64 // see Server.sent
-	done    func(outcome)
-	result  outcome // once it was applied here
+	server   *Server
+	view     replication.ViewNumber
+	encoded  []byte
+	parsed   history.Operation
+	sequence uint64 // see Server.sent
+	done     func(outcome)
+	result   outcome // once it was applied here
 }
 
 // outcome is what has become of a proposal: Err, or the result of applying it.
@@ -48,31 +48,31 @@ type outcome struct {
 	each       []outcome // of the commits in a CommitMany
 }
 
-// commits are CommitTxn of one view that will be one operation, in the place of the first.
-type commits struct {
+// commitBatch are CommitTxn of one view that will be one operation, in the place of the first.
+type commitBatch struct {
 	first    *proposal
 	attempts []txn.Attempt
 	done     []func(outcome)
 }
 
 // propose submits an operation, whose parsed form is known, and calls done in a later turn.
-func (s *Server) propose(in replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) {
-	s.line(in, encoded, parsed, done)
-	s.proposeNow()
+func (s *Server) propose(view replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) {
+	s.enqueue(view, encoded, parsed, done)
+	s.flushProposals()
 }
 
-// proposeLater is propose for an operation that nobody waits for. It goes into the log with the next one, or after
+// proposeDeferred is propose for an operation that nobody waits for. It goes into the log with the next one, or after
 // laterPause.
-func (s *Server) proposeLater(in replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) {
-	s.line(in, encoded, parsed, done)
-	s.proposeSoon()
+func (s *Server) proposeDeferred(view replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) {
+	s.enqueue(view, encoded, parsed, done)
+	s.scheduleFlush()
 }
 
-func (s *Server) proposeSoon() {
-	if len(s.later.proposals) >= laterMax || len(s.later.commits.attempts) >= history.CommitManyMax {
-		s.proposeNow()
-	} else if !s.later.alarm.isSet() {
-		s.ringAt(&s.later.alarm, s.turns.Now().Add(laterPause))
+func (s *Server) scheduleFlush() {
+	if len(s.deferred.proposals) >= deferredMax || len(s.deferred.commits.attempts) >= history.CommitManyMax {
+		s.flushProposals()
+	} else if !s.deferred.timer.isSet() {
+		s.setTimer(&s.deferred.timer, s.loop.Now().Add(deferDelay))
 	}
 }
 
@@ -80,46 +80,46 @@ func (s *Server) proposeSoon() {
 //
 // A read of the proposed state may already have named the place of that operation as seen. If it has missed what a later one of
 // these commits writes, validation finds that by the timestamps.
-func (s *Server) proposeCommit(in replication.ViewNumber, encoded []byte, commit history.CommitTxn, done func(outcome)) {
+func (s *Server) proposeCommit(view replication.ViewNumber, encoded []byte, commit history.CommitTxn, done func(outcome)) {
 	if s.state.Format() < history.FormatCommitMany {
-		s.proposeLater(in, encoded, commit, done)
+		s.proposeDeferred(view, encoded, commit, done)
 		return
 	}
-	c := &s.later.commits
-	if c.first != nil && c.first.in != in {
-		s.proposeNow()
+	c := &s.deferred.commits
+	if c.first != nil && c.first.view != view {
+		s.flushProposals()
 	}
 	if c.first == nil {
-		c.first = s.line(in, encoded, commit, done)
+		c.first = s.enqueue(view, encoded, commit, done)
 	}
 	c.attempts, c.done = append(c.attempts, commit.Attempt), append(c.done, done)
-	s.proposeSoon()
+	s.scheduleFlush()
 }
 
-// line gives an operation its place behind all others that were proposed.
-func (s *Server) line(in replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) *proposal {
-	s.sent++
-	p := &proposal{server: s, in: in, encoded: encoded, parsed: parsed, place: s.sent, done: done}
-	s.front.SetProposedOp(txn.OpNumber(p.place + s.ahead))
-	s.later.proposals = append(s.later.proposals, p)
+// enqueue gives an operation its place behind all others that were proposed.
+func (s *Server) enqueue(view replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) *proposal {
+	s.proposalCount++
+	p := &proposal{server: s, view: view, encoded: encoded, parsed: parsed, sequence: s.proposalCount, done: done}
+	s.primary.SetProposedOp(txn.OpNumber(p.sequence + s.opOffset))
+	s.deferred.proposals = append(s.deferred.proposals, p)
 	return p
 }
 
-// proposeNow submits the operations that are not submitted yet.
-func (s *Server) proposeNow() {
-	s.later.commits.join()
-	for _, p := range s.later.proposals {
+// flushProposals submits the operations that are not submitted yet.
+func (s *Server) flushProposals() {
+	s.deferred.commits.seal()
+	for _, p := range s.deferred.proposals {
 		s.proposed[&p.encoded[0]] = p
 		s.proposedBytes += len(p.encoded)
-		s.turns.Propose(p.in, p.encoded, p.finish)
+		s.loop.Propose(p.view, p.encoded, p.finish)
 	}
-	clear(s.later.proposals)
-	s.later.proposals = s.later.proposals[:0]
-	s.silence(&s.later.alarm)
+	clear(s.deferred.proposals)
+	s.deferred.proposals = s.deferred.proposals[:0]
+	s.stopTimer(&s.deferred.timer)
 }
 
-// join makes one operation of the commits, if there are several. Then others may come.
-func (c *commits) join() {
+// seal makes one operation of the commits, if there are several. Then others may come.
+func (c *commitBatch) seal() {
 	if len(c.attempts) > 1 {
 		many, done := history.CommitMany{Attempts: slices.Clone(c.attempts)}, slices.Clone(c.done)
 		c.first.encoded, c.first.parsed = encodeMany(many), many
@@ -134,7 +134,7 @@ func (c *commits) join() {
 		}
 	}
 	clear(c.done)
-	*c = commits{attempts: c.attempts[:0], done: c.done[:0]}
+	*c = commitBatch{attempts: c.attempts[:0], done: c.done[:0]}
 }
 
 // finish is called in a turn when the Replicator has answered.
@@ -146,10 +146,10 @@ func (p *proposal) finish(result replication.Result) {
 		p.done(outcome{Err: result.Err})
 		return
 	}
-	s.ahead = uint64(result.Op) - p.place // modulo 2^64
-	if p.result.verdict == nil {          // the backend has applied a copy of the operation
+	s.opOffset = uint64(result.Op) - p.sequence // modulo 2^64
+	if p.result.verdict == nil {                // the backend has applied a copy of the operation
 		decoded, _ := decodeResult(result.Value)
-		p.result = outcomeIn(decoded)
+		p.result = parseOutcome(decoded)
 	}
 	p.done(p.result)
 }
@@ -165,11 +165,11 @@ func outcomeOf(result *history.Result) outcome {
 	return o
 }
 
-// outcomeIn is outcomeOf for a result that was encoded.
-func outcomeIn(message *pb.OperationResult) outcome {
+// parseOutcome is outcomeOf for a result that was encoded.
+func parseOutcome(message *pb.OperationResult) outcome {
 	o := outcome{verdict: message.GetVerdict(), tookEffect: message.GetTookEffect()}
 	for _, one := range message.GetEach() {
-		o.each = append(o.each, outcomeIn(one))
+		o.each = append(o.each, parseOutcome(one))
 	}
 	return o
 }

@@ -24,7 +24,7 @@ func TestCommitsShareABatch(t *testing.T) {
 			writer := prepared(t, c, s, n)
 			before := member.submissions()
 			p := begin(server, commitRequest(writer.Attempt), time.Time{})
-			require.False(t, p.answered())
+			require.False(t, p.done())
 			require.Equal(t, before, member.submissions())
 			return p, before, time.Now()
 		}
@@ -38,21 +38,21 @@ func TestCommitsShareABatch(t *testing.T) {
 		committed(p, 0, began)
 
 		p, _, began = commit(2)
-		committed(p, laterPause, began)
+		committed(p, deferDelay, began)
 
 		p, _, began = commit(3)
 		requireValue(t, "new", ask(t, server, readRequest(pb.ReadMode_READ_MODE_LATEST, c.key(1, 3))))
 		committed(p, 0, began)
 
 		read := begin(server, readRequest(pb.ReadMode_READ_MODE_LATEST, c.key(1, 1)), time.Time{})
-		require.False(t, read.answered())
+		require.False(t, read.done())
 		began = time.Now()
 		committed(begin(server, commitRequest(other.Attempt), time.Time{}), 0, began)
 		requireValue(t, "new", read.await(t))
 
 		p, _, _ = commit(4)
 		require.NoError(t, server.Close())
-		require.True(t, p.answered())
+		require.True(t, p.done())
 	})
 }
 
@@ -65,11 +65,11 @@ func TestNextReadComesBeforeTheCommitIsApplied(t *testing.T) {
 		server := c.shards[1].primary()
 		writer := prepared(t, c, s, 0)
 		read := (&run{c: c, s: s, oid: c.key(1, 0), claim: 1}).read(t)
-		require.False(t, read.answered())
+		require.False(t, read.done())
 		c.shards[1].group.members[0].hold(true, false)
 		commit := begin(server, commitRequest(writer.Attempt), time.Time{})
-		require.True(t, read.answered())
-		require.False(t, commit.answered())
+		require.True(t, read.done())
+		require.False(t, commit.done())
 		requireValue(t, "new", read.await(t))
 		c.shards[1].group.members[0].release()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, commit.await(t))
@@ -79,7 +79,7 @@ func TestNextReadComesBeforeTheCommitIsApplied(t *testing.T) {
 // Each commit that shares an entry with others has its own answer, also when the others fail.
 func TestCommitsThatShareAnEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := newCluster(t, 2, 3, newest), &sequence{}
+		c, s := newCluster(t, 2, 3, withNewestFormat), &sequence{}
 		defer c.close()
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
 		one, dead, other := prepared(t, c, s, 0), prepared(t, c, s, 1), prepared(t, c, s, 2)
@@ -88,7 +88,7 @@ func TestCommitsThatShareAnEntry(t *testing.T) {
 			for _, writer := range []*txn.Transaction{one, dead, other, one} {
 				commits = append(commits, begin(server, commitRequest(writer.Attempt), time.Time{}))
 			}
-			require.False(t, commits[0].answered())
+			require.False(t, commits[0].done())
 			return commits
 		}
 		before := member.submissions()
@@ -97,7 +97,7 @@ func TestCommitsThatShareAnEntry(t *testing.T) {
 			requireCode(t, pb.Code_CODE_OVERLOADED, commit.await(t))
 		}
 		member.setRefuse(nil)
-		require.Len(t, locked(server, func() []txn.Attempt { return server.front.Undecided([]string{c.key(1, 0)}) }), 1)
+		require.Len(t, inStep(server, func() []txn.Attempt { return server.primary.Undecided([]string{c.key(1, 0)}) }), 1)
 
 		commits := begun()
 		for i, want := range []txn.Status{txn.StatusCommitted, txn.StatusRefused, txn.StatusCommitted, txn.StatusCommitted} {
@@ -106,15 +106,15 @@ func TestCommitsThatShareAnEntry(t *testing.T) {
 		require.Equal(t, before+1, member.submissions())
 		requireEqualStates(t, c.shards[1])
 		require.Equal(t, uint64(1), sizesOf(server).InvariantBreaks)
-		require.Equal(t, uint64(2), locked(server, func() uint64 { return server.counts.committed }))
-		require.Zero(t, locked(server, func() int { return len(server.proposed) + server.proposedBytes }))
+		require.Equal(t, uint64(2), inStep(server, func() uint64 { return server.counters.committed }))
+		require.Zero(t, inStep(server, func() int { return len(server.proposed) + server.proposedBytes }))
 	})
 }
 
 // An entry takes only so many commits, and only those of one view.
 func TestSharedEntriesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := newCluster(t, 2, 3, newest), &sequence{}
+		c, s := newCluster(t, 2, 3, withNewestFormat), &sequence{}
 		defer c.close()
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
 		writer := prepared(t, c, s, 0)
@@ -123,11 +123,11 @@ func TestSharedEntriesAreBounded(t *testing.T) {
 		for range history.CommitManyMax + 1 {
 			commits = append(commits, begin(server, commitRequest(writer.Attempt), time.Time{}))
 		}
-		require.True(t, commits[0].answered())
-		require.True(t, commits[history.CommitManyMax-1].answered())
-		require.False(t, commits[history.CommitManyMax].answered())
+		require.True(t, commits[0].done())
+		require.True(t, commits[history.CommitManyMax-1].done())
+		require.False(t, commits[history.CommitManyMax].done())
 		require.Equal(t, before+1, member.submissions())
-		c.shards[1].group.lead(member) // in another view
+		c.shards[1].group.elect(member) // in another view
 		again := begin(server, commitRequest(writer.Attempt), time.Time{})
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, commits[history.CommitManyMax].await(t))
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, again.await(t))
@@ -141,7 +141,7 @@ func awaitResults(server *Server) { server.proposed[new(byte)] = nil }
 func TestOnlyProposersMakeResults(t *testing.T) {
 	server, err := New(Options{Shard: 1, Replica: 1, Router: &cluster{}})
 	require.NoError(t, err)
-	encoded, err := encodeOperation(leadOperation(history.BeginTerm{Number: 1}))
+	encoded, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1}))
 	require.NoError(t, err)
 	require.Equal(t, [][]byte{nil, nil}, server.Machine().Apply(1, [][]byte{encoded, {}}))
 	server.proposed[&encoded[0]] = nil
@@ -159,7 +159,7 @@ func TestOnlyProposersMakeResults(t *testing.T) {
 
 // preparedValue returns the value that the only prepared transaction of a server writes.
 func preparedValue(server *Server) (value []byte) {
-	return locked(server, func() []byte {
+	return inStep(server, func() []byte {
 		server.state.Prepared(func(entry history.Prepared) bool {
 			value = entry.Txn.Writes[0].Value
 			return true
@@ -175,7 +175,7 @@ func TestThePrimaryParsesOnce(t *testing.T) {
 		defer real.close(t, c)
 		pass(2 * time.Second)
 		s := &sequence{}
-		writer := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "value", c.key(1, 0))
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "value", c.key(1, 0))
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, real.leader(), prepareRequest(writer)))
 		pass(100 * time.Millisecond) // until the backups know that it is committed
 		for _, server := range real.servers {
@@ -186,10 +186,10 @@ func TestThePrimaryParsesOnce(t *testing.T) {
 	})
 }
 
-// copying is the machine of a backend that applies copies of the operations.
-type copying struct{ replication.StateMachine }
+// copyingMachine is the machine of a backend that applies copies of the operations.
+type copyingMachine struct{ replication.StateMachine }
 
-func (m copying) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+func (m copyingMachine) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	copies := make([][]byte, len(operations))
 	for i := range operations {
 		copies[i] = bytes.Clone(operations[i])
@@ -200,14 +200,14 @@ func (m copying) Apply(first replication.OpNumber, operations [][]byte) [][]byte
 // A backend need not apply the memory that was proposed: then the result comes back through it.
 func TestResultsOfCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 2, newest)
+		c := newCluster(t, 2, 2, withNewestFormat)
 		defer c.close()
 		group := c.shards[1].group
 		s, next := &sequence{}, group.members[1]
-		next.machine = copying{next.machine}
-		group.lead(next) // which reads the result of its Lead
+		next.machine = copyingMachine{next.machine}
+		group.elect(next) // which reads the result of its Lead
 		verdict := requireStatus(t, txn.StatusCommitted, txn.ReasonNone,
-			ask(t, c.shards[1].primary(), onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "value", c.key(1, 0)))))
+			ask(t, c.shards[1].primary(), onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", c.key(1, 0)))))
 		require.NotZero(t, verdict.GetOp())
 
 		writers := []*txn.Transaction{prepared(t, c, s, 1), prepared(t, c, s, 2)}

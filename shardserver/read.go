@@ -26,38 +26,38 @@ const (
 )
 
 const (
-	// latestTimes is how many times HandBackAfter a read of the latest values waits. When the clerk tries again, the
+	// latestTimeoutFactor is how many times HandBackAfter a read of the latest values waits. When the clerk tries again, the
 	// read must wait for later transactions: if there is always an undecided one, it would never be answered.
-	latestTimes = 8
-	// lingerWait is how long a read waits for a transaction that has already been prepared for longer than such a
+	latestTimeoutFactor = 8
+	// stalledBlockerWait is how long a read waits for a transaction that has already been prepared for longer than such a
 	// read waits.
-	lingerWait = 10 * time.Millisecond
+	stalledBlockerWait = 10 * time.Millisecond
 )
 
-// reading is a read in progress. Its steps are begin, takeLead, confirm (not for an update), awaitWriters and finish,
+// readCall is a read in progress. Its steps are begin, takeLead, confirm (not for an update), awaitWriters and finish,
 // in this order; each is a turn, or part of one.
-type reading struct {
-	contender // for an update with a claim; it reads the versions that are on their way into the log, too
-	kind      readKind
-	queued    bool          // it had to wait for its turn
-	next      txn.Timestamp // for the commit, if it had to; or 0
-	oids      []string
-	ts        txn.Timestamp // of an asOf read
-	scan      *history.Scan // for an asOf read of a range instead of oids; see scan.go
-	anywhere  bool          // any replica may answer; see anywhere.go
-	here      bool          // and this one can, also as a backup
-	estimated bool          // ts may not have been issued
-	since     time.Time     // when it began to wait for undecided transactions
-	met       txn.Timestamp // the largest that the primary had met when it began, if it is not an asOf read
-	settled   bool          // it reads as of ts, too; see settle
-	timed     bool          // it has fetched a timestamp to decide what has expired; see expiry.go
-	// lead is the one under which the read began. The snapshot stamps and the in-flight list belong to it, so the
+type readCall struct {
+	contender     // for an update with a claim; it reads the versions that are on their way into the log, too
+	kind          readKind
+	queued        bool          // it had to wait for its turn
+	commitTS      txn.Timestamp // for the commit, if it had to; or 0
+	oids          []string
+	ts            txn.Timestamp // of an asOf read
+	scan          *history.Scan // for an asOf read of a range instead of oids; see scan.go
+	anyReplica    bool          // any replica may answer; see anywhere.go
+	resolved      bool          // and this one can, also as a backup
+	estimated     bool          // ts may not have been issued
+	waitStart     time.Time     // when it began to wait for undecided transactions
+	maxObserved   txn.Timestamp // the largest that the primary had met when it began, if it is not an asOf read
+	settled       bool          // it reads as of ts, too; see settle
+	expiryChecked bool          // it has fetched a timestamp to decide what has expired; see expiry.go
+	// term is the one under which the read began. The snapshot stamps and the in-flight list belong to it, so the
 	// read may not be answered under another lead.
-	lead *lead
+	term *term
 }
 
-func (c *call) parseRead(request *pb.ReadRequest) (*reading, error) {
-	r := &reading{contender: contender{call: c}}
+func (c *call) parseRead(request *pb.ReadRequest) (*readCall, error) {
+	r := &readCall{contender: contender{call: c}}
 	switch request.GetMode() {
 	case pb.ReadMode_READ_MODE_UPDATE:
 		r.kind, r.claim, r.reads = forUpdate, request.GetClaim(), true
@@ -69,8 +69,8 @@ func (c *call) parseRead(request *pb.ReadRequest) (*reading, error) {
 	return r, r.parseOIDs(request.GetOids())
 }
 
-func (c *call) parseSnapshot(request *pb.SnapshotRequest) (*reading, error) {
-	r := &reading{contender: contender{call: c}, kind: asOf, ts: txn.Timestamp(request.GetTimestamp()), anywhere: request.GetAnywhere()}
+func (c *call) parseSnapshot(request *pb.SnapshotRequest) (*readCall, error) {
+	r := &readCall{contender: contender{call: c}, kind: asOf, ts: txn.Timestamp(request.GetTimestamp()), anyReplica: request.GetAnywhere()}
 	r.estimated = request.GetEstimated()
 	if r.ts == 0 {
 		return nil, fmt.Errorf("%w: a snapshot has no timestamp", wire.ErrMalformed)
@@ -79,7 +79,7 @@ func (c *call) parseSnapshot(request *pb.SnapshotRequest) (*reading, error) {
 }
 
 // parseOIDs parses the objects: 1 to 10,000, in any order.
-func (r *reading) parseOIDs(messages [][]byte) error {
+func (r *readCall) parseOIDs(messages [][]byte) error {
 	if len(messages) == 0 {
 		return fmt.Errorf("%w: a read names no object", wire.ErrMalformed)
 	}
@@ -97,23 +97,23 @@ func (r *reading) parseOIDs(messages [][]byte) error {
 	return nil
 }
 
-func (r *reading) begin() {
-	r.server.counts.reads[r.kind]++
+func (r *readCall) begin() {
+	r.server.counters.reads[r.kind]++
 	switch {
-	case r.anywhere && r.beginAnywhere():
+	case r.anyReplica && r.beginAtAnyReplica():
 	case r.server.timestamps.isIssued(r.ts): // 0 if it has no timestamp
-		r.takeLead()
+		r.bindTerm()
 	default:
-		r.server.timestamps.awaitIssued(r.call, r.ts, r.takeLead)
+		r.server.timestamps.awaitIssued(r.call, r.ts, r.bindTerm)
 	}
 }
 
 // mayRead refuses the read if the shard does not serve its objects, or no scans.
-func (r *reading) mayRead() bool {
+func (r *readCall) mayRead() bool {
 	s := r.server
 	mapVersion, owned := s.state.Owned()
 	if !owned {
-		r.failUnowned()
+		r.failNoSlots()
 		return false
 	}
 	for _, oid := range r.oids {
@@ -125,41 +125,41 @@ func (r *reading) mayRead() bool {
 	return r.scan == nil || r.mayScan()
 }
 
-// takeLead begins the read under the current lead. A snapshot read first raises the snapshot stamps of its objects, so
+// bindTerm begins the read under the current lead. A snapshot read first raises the snapshot stamps of its objects, so
 // that from then on pre-validation refuses conflicting writes at or below its timestamp.
-func (r *reading) takeLead() {
+func (r *readCall) bindTerm() {
 	s := r.server
-	if r.lead = s.serving(); r.lead == nil {
+	if r.term = s.servingTerm(); r.term == nil {
 		r.failNotServing()
 		return
 	}
 	if !r.mayRead() {
 		return
 	}
-	r.met = s.front.MaxObserved()
+	r.maxObserved = s.primary.MaxObserved()
 	if r.kind == asOf { // rule: RaiseFirst
-		s.front.RecordSnapshotRead(r.oids, r.ts)
+		s.primary.RecordSnapshotRead(r.oids, r.ts)
 	}
 	if r.kind != forUpdate { // rule: Barrier
-		r.confirm()
+		r.confirmPrimary()
 		return
 	}
 	r.awaitWriters()
 }
 
-// confirm asks the group to confirm that this replica is still the primary, after the read began and its stamps
+// confirmPrimary asks the group to confirm that this replica is still the primary, after the read began and its stamps
 // were raised. Once is enough, however long the read waits afterwards: a later primary fetches its floor after this
 // round, so it lets only transactions above the snapshot prepare, and all transactions that may still commit below
 // it are already on this replica's lines.
-func (r *reading) confirm() {
-	if r.scan != nil && r.ts <= r.lead.confirmed { // the round for another page was late enough
+func (r *readCall) confirmPrimary() {
+	if r.scan != nil && r.ts <= r.term.confirmed { // the round for another page was late enough
 		r.awaitWriters()
 		return
 	}
-	r.server.turns.ReadBarrier(r.lead.view, func(err error) {
+	r.server.loop.ReadBarrier(r.term.view, func(err error) {
 		switch {
 		case err == nil:
-			r.lead.confirmed = max(r.lead.confirmed, r.ts)
+			r.term.confirmed = max(r.term.confirmed, r.ts)
 			r.awaitWriters()
 		case errors.Is(err, replication.ErrOverloaded):
 			r.failReplication(err)
@@ -172,9 +172,9 @@ func (r *reading) confirm() {
 // awaitWriters waits for undecided transactions that write the objects and may still commit before the read. If
 // there are none, it reads. Later writers need not be considered: they are refused by the snapshot stamps, or began
 // after a latest read, or are found by validation.
-func (r *reading) awaitWriters() {
+func (r *readCall) awaitWriters() {
 	s := r.server
-	if !r.leads() {
+	if !r.termIsCurrent() {
 		r.failNotServing()
 		return
 	}
@@ -188,17 +188,17 @@ func (r *reading) awaitWriters() {
 	var blockers []txn.Attempt
 	switch {
 	case r.kind == asOf:
-		blockers = s.front.BlockersAt(r.oids, r.ts)
+		blockers = s.primary.BlockersAt(r.oids, r.ts)
 	case r.claim != 0:
-		blockers = s.front.Undecided(r.oids)
+		blockers = s.primary.Undecided(r.oids)
 	default:
-		blockers = s.front.Blockers(r.oids)
+		blockers = s.primary.Blockers(r.oids)
 	}
 	if len(blockers) == 0 {
 		r.finish()
 		return
 	}
-	s.hot.waits(s.turns.Now(), r.contended())
+	s.hot.waits(s.loop.Now(), r.contended())
 	if r.kind == forUpdate && r.claim != 0 {
 		r.awaitNewest(blockers, s.options.ReadWait, r.finish)
 		return
@@ -207,59 +207,59 @@ func (r *reading) awaitWriters() {
 		r.awaitDecisions(blockers, s.options.ReadWait, r.finish, r.finish)
 		return
 	}
-	r.waitFor(blockers, r.finish)
+	r.awaitOrReturn(blockers, r.finish)
 }
 
-// waitFor waits until transactions are decided that a read must see or not see, and then calls resume.
-func (r *reading) waitFor(blockers []txn.Attempt, resume func()) {
+// awaitOrReturn waits until transactions are decided that a read must see or not see, and then calls resume.
+func (r *readCall) awaitOrReturn(blockers []txn.Attempt, resume func()) {
 	s := r.server
 	// handBack refuses the read with an error code after which every clerk tries again. A read that waited long would
 	// occupy capacity of its clerk, and many of them could block all other requests to the shard.
-	handBack := func() {
-		s.counts.handedBack++
+	giveUp := func() {
+		s.counters.readsReturned++
 		r.fail(pb.Code_CODE_DEADLINE, "the read waits for transaction %v, which is not decided yet", blockers[0])
 	}
-	patience := s.options.HandBackAfter
-	if s.terminator.linger(blockers, patience) && s.crowded() {
-		handBack()
+	timeout := s.options.HandBackAfter
+	if s.terminator.anyOlderThan(blockers, timeout) && s.congested() {
+		giveUp()
 		return
 	}
 	if r.kind == latest {
-		patience *= latestTimes
+		timeout *= latestTimeoutFactor
 	}
-	if s.terminator.linger(blockers, patience) {
-		patience = min(patience, lingerWait)
+	if s.terminator.anyOlderThan(blockers, timeout) {
+		timeout = min(timeout, stalledBlockerWait)
 	}
-	if r.since.IsZero() {
-		r.since = s.turns.Now()
+	if r.waitStart.IsZero() {
+		r.waitStart = s.loop.Now()
 	}
-	r.awaitDecisions(blockers, patience-s.turns.Now().Sub(r.since), resume, handBack)
+	r.awaitDecisions(blockers, timeout-s.loop.Now().Sub(r.waitStart), resume, giveUp)
 }
 
-// leads reports whether the lead under which the read began is still the current one, if it needs one.
-func (r *reading) leads() bool {
-	return r.here || r.lead == r.server.serving() // not nil, since it began
+// termIsCurrent reports whether the lead under which the read began is still the current one, if it needs one.
+func (r *readCall) termIsCurrent() bool {
+	return r.resolved || r.term == r.server.servingTerm() // not nil, since it began
 }
 
 // failTooOld refuses a request for values as of a timestamp that are not kept any more.
 func (c *call) failTooOld(ts txn.Timestamp) {
 	s := c.server
-	s.counts.snapshotsTooOld++
+	s.counters.snapshotsTooOld++
 	now, keeps := max(s.options.Router.Bound(), s.state.VersionHorizon()).Millis(), s.options.VersionHorizonLag
 	age := now - ts.Millis()
 	if age < uint64(keeps.Milliseconds()) { // the history is shorter than configured, as after a restore
 		keeps = time.Duration(now-s.state.VersionHorizon().Millis()) * time.Millisecond
 	}
-	c.answer(errorResponse(&pb.Error{
+	c.reply(errorResponse(&pb.Error{
 		Code: pb.Code_CODE_SNAPSHOT_TOO_OLD, Message: fmt.Sprintf("shard %d keeps old values for about %v", s.options.Shard, keeps),
 		LimitName: "age of a snapshot in milliseconds", Limit: uint64(keeps.Milliseconds()), Actual: age,
 	}))
 }
 
 // finish reads the values and answers, if the lead is still the one under which the read began.
-func (r *reading) finish() {
+func (r *readCall) finish() {
 	s := r.server
-	if !r.leads() {
+	if !r.termIsCurrent() {
 		r.failNotServing()
 		return
 	}
@@ -277,7 +277,7 @@ func (r *reading) finish() {
 			r.failArgument(&txn.LimitError{Name: "bytes of a read's values", Limit: uint64(s.options.ReplyBytesMax), Actual: uint64(size)})
 			return
 		}
-		values[i], composed, expires = valueOf(value), composed || value.Composed, least(expires, value.Expires)
+		values[i], composed, expires = valueOf(value), composed || value.Composed, minNonZero(expires, value.Expires)
 	}
 	if r.mayHaveExpired(expires) {
 		r.readAtCurrentTime()
@@ -288,43 +288,43 @@ func (r *reading) finish() {
 		return
 	}
 	if r.kind == asOf {
-		r.answer(&pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: values}}})
+		r.reply(&pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: values}}})
 		return
 	}
 	r.keepsPlace()
 	at := s.state.Applied()
 	if r.claim != 0 {
-		at = s.front.ProposedOp()
+		at = s.primary.ProposedOp()
 	}
-	r.answer(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values, At: uint64(at), Timestamp: uint64(r.next)}}})
+	r.reply(&pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values, At: uint64(at), Timestamp: uint64(r.commitTS)}}})
 }
 
-func (r *reading) value(oid string) (history.Value, error) {
+func (r *readCall) value(oid string) (history.Value, error) {
 	switch s := r.server; {
 	case r.kind == asOf || r.settled:
 		return s.state.ReadAt(oid, r.ts)
 	case r.claim != 0:
-		return s.front.Read(oid), nil
+		return s.primary.Read(oid), nil
 	default:
-		return s.front.ReadApplied(oid), nil
+		return s.primary.ReadApplied(oid), nil
 	}
 }
 
 // needsToSettle reports whether a read has to be as of a timestamp because of an object that changes or expires. A later write can land
 // below the newest one, and then the value becomes one that was not there before. The latest values would not be linearizable.
 // And clerks that know no claims know no prints either: the timestamp of the newest write must say enough for them.
-func (r *reading) needsToSettle() bool {
+func (r *readCall) needsToSettle() bool {
 	return !r.settled && (r.kind == latest || r.kind == forUpdate && r.claim == 0) // rule: Settle
 }
 
 // settle reads again, as a snapshot at the largest timestamp that the primary had met when the read began. That is not below any write
 // that was answered before, nor below the timestamp at which an object was seen to be expired.
-func (r *reading) settle() {
+func (r *readCall) settle() {
 	s := r.server
-	r.settled, r.ts = true, r.met
-	s.front.RecordSnapshotRead(r.oids, r.ts)
-	if blockers := s.front.BlockersAt(r.oids, r.ts); len(blockers) > 0 {
-		r.waitFor(blockers, r.finish)
+	r.settled, r.ts = true, r.maxObserved
+	s.primary.RecordSnapshotRead(r.oids, r.ts)
+	if blockers := s.primary.BlockersAt(r.oids, r.ts); len(blockers) > 0 {
+		r.awaitOrReturn(blockers, r.finish)
 		return
 	}
 	r.finish()
@@ -344,24 +344,24 @@ func valueOf(value history.Value) *pb.Value {
 // A read of stated age is as of a timestamp a while ago. Any replica answers it that has applied enough of the log to know that
 // nothing can commit up to there any more: without the group, and without stamps. Elsewhere the primary answers it as any snapshot.
 
-// beginAnywhere answers the read here, or refuses it if this is a backup that has not come so far. It returns false if the read
+// beginAtAnyReplica answers the read here, or refuses it if this is a backup that has not come so far. It returns false if the read
 // has to go on as at a primary.
-func (r *reading) beginAnywhere() bool {
+func (r *readCall) beginAtAnyReplica() bool {
 	s := r.server
-	switch r.here = s.state.ReadableAt(r.ts); {
-	case !r.here && s.serving() != nil:
-		s.marks.wanted() // so that any replica can answer the next ones
+	switch r.resolved = s.state.ReadableAt(r.ts); {
+	case !r.resolved && s.servingTerm() != nil:
+		s.resolver.activate() // so that any replica can answer the next ones
 		if !r.estimated {
 			return false
 		}
 		// The timestamp may not have been issued, so the floor of the next Lead would not protect the read.
 		r.fail(pb.Code_CODE_UNAVAILABLE, "the coordinator gave no timestamp, and shard %d has not resolved a snapshot this recent", s.options.Shard)
-	case !r.here:
+	case !r.resolved:
 		r.failNotServing()
 	case !r.mayRead(): // it is answered
 	case r.scan != nil:
-		page := s.front.PageAt(*r.scan)
-		r.answerWith(func() *pb.Response { return pageOf(page, r.scan) })
+		page := s.primary.PageAt(*r.scan)
+		r.replyWith(func() *pb.Response { return pageOf(page, r.scan) })
 	default:
 		r.finish()
 	}
@@ -375,36 +375,36 @@ func (r *reading) beginAnywhere() bool {
 const expiryMargin = time.Second
 
 // mayHaveExpired reports whether the read needs a timestamp before it can return a value with this expiry; 0 is none.
-func (r *reading) mayHaveExpired(expires txn.Timestamp) bool {
-	if expires == 0 || r.kind == asOf || r.timed {
+func (r *readCall) mayHaveExpired(expires txn.Timestamp) bool {
+	if expires == 0 || r.kind == asOf || r.expiryChecked {
 		return false
 	}
 	s := r.server
-	now := max(s.options.Router.Bound().Millis(), uint64(max(s.turns.Now().UnixMilli(), 0)))
+	now := max(s.options.Router.Bound().Millis(), uint64(max(s.loop.Now().UnixMilli(), 0)))
 	return expires.Before(uint64(expiryMargin.Milliseconds())).Millis() <= now
 }
 
 // readAtCurrentTime fetches a timestamp and repeats the read. That includes the confirmation of the primary: its successor may
 // have renewed the key below that timestamp.
-func (r *reading) readAtCurrentTime() {
+func (r *readCall) readAtCurrentTime() {
 	r.server.timestamps.awaitCurrent(r.call, func(ts txn.Timestamp) {
-		r.server.front.Observe(ts)
-		r.timed, r.settled, r.ts = true, false, 0
-		r.takeLead()
+		r.server.primary.Observe(ts)
+		r.expiryChecked, r.settled, r.ts = true, false, 0
+		r.bindTerm()
 	})
 }
 
 // A page of a scan is a reading whose objects are known only when it is read. So no stamps rise before that, and it looks for
 // undecided writers again after it has waited for some.
 
-func (c *call) parseScan(request *pb.ScanRequest) (*reading, error) {
+func (c *call) parseScan(request *pb.ScanRequest) (*readCall, error) {
 	scan := &history.Scan{
 		Range: txn.Range{From: string(request.GetFrom()), To: string(request.GetTo())}, At: txn.Timestamp(request.GetTimestamp()),
 		Reverse: request.GetReverse(), NamesOnly: request.GetNamesOnly(), Limit: int(request.GetLimit()), Bytes: c.server.options.PageBytesMax,
 		ChangedSince: txn.Timestamp(request.GetChangedSince()),
 	}
 	c.bytes += len(scan.Range.From) + len(scan.Range.To)
-	r := &reading{contender: contender{call: c}, kind: asOf, ts: scan.At, scan: scan, anywhere: request.GetAnywhere() && scan.At != 0}
+	r := &readCall{contender: contender{call: c}, kind: asOf, ts: scan.At, scan: scan, anyReplica: request.GetAnywhere() && scan.At != 0}
 	r.estimated = request.GetEstimated()
 	if scan.At == 0 {
 		r.kind = forUpdate
@@ -414,11 +414,11 @@ func (c *call) parseScan(request *pb.ScanRequest) (*reading, error) {
 
 // mayScan refuses a scan if the log has an older format.
 func (c *call) mayScan() bool {
-	return c.knows(history.FormatScans)
+	return c.requireFormat(history.FormatScans)
 }
 
-// knows refuses a request if the log has an older format than it needs.
-func (c *call) knows(needed uint32) bool {
+// requireFormat refuses a request if the log has an older format than it needs.
+func (c *call) requireFormat(needed uint32) bool {
 	format := c.server.state.Format()
 	if format < needed {
 		c.fail(pb.Code_CODE_VERSION, "the log of shard %d has format %d, and this request needs %d; the command is: viewline upgrade",
@@ -427,38 +427,38 @@ func (c *call) knows(needed uint32) bool {
 	return format >= needed
 }
 
-// mayChange refuses changes, conditions and objects that expire if the log has an older format.
-func (c *call) mayChange() bool {
-	return c.knows(history.FormatAtomicOps)
+// mayUseAtomicOps refuses changes, conditions and objects that expire if the log has an older format.
+func (c *call) mayUseAtomicOps() bool {
+	return c.requireFormat(history.FormatAtomicOps)
 }
 
 // readPage reads a page and answers, or waits for undecided transactions first.
-func (r *reading) readPage() {
+func (r *readCall) readPage() {
 	s := r.server
 	if r.kind == forUpdate {
 		r.readNewestPage(false)
 		return
 	}
-	page, writers, err := s.front.Scan(*r.scan)
+	page, writers, err := s.primary.Scan(*r.scan)
 	switch {
 	case errors.Is(err, history.ErrSnapshotTooOld):
 		r.failTooOld(r.ts)
 	case len(writers) > 0:
-		r.waitFor(writers, r.awaitWriters)
+		r.awaitOrReturn(writers, r.awaitWriters)
 	default:
-		r.answerWith(func() *pb.Response { return pageOf(page, r.scan) })
+		r.replyWith(func() *pb.Response { return pageOf(page, r.scan) })
 	}
 }
 
 // readNewestPage reads a page for an update transaction. It waits once for undecided transactions: validation makes it harmless if
 // the page lacks what they write.
-func (r *reading) readNewestPage(waited bool) {
+func (r *readCall) readNewestPage(waited bool) {
 	s := r.server
-	if !r.leads() {
+	if !r.termIsCurrent() {
 		r.failNotServing()
 		return
 	}
-	page, writers := s.front.ScanNewest(*r.scan)
+	page, writers := s.primary.ScanNewest(*r.scan)
 	if len(writers) > 0 && !waited {
 		r.awaitNewest(writers, s.options.ReadWait, func() { r.readNewestPage(true) })
 		return
@@ -467,7 +467,7 @@ func (r *reading) readNewestPage(waited bool) {
 		r.readAtCurrentTime()
 		return
 	}
-	r.answerWith(func() *pb.Response { return pageOf(page, r.scan) })
+	r.replyWith(func() *pb.Response { return pageOf(page, r.scan) })
 }
 
 func pageOf(page history.Page, scan *history.Scan) *pb.Response {

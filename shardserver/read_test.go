@@ -31,20 +31,20 @@ func TestReadsFindWhatWasCommitted(t *testing.T) {
 		for _, mode := range []pb.ReadMode{updateMode, latestMode} {
 			requireAbsent(t, ask(t, server, readRequest(mode, x)))
 		}
-		before := c.stamp()
+		before := c.newTimestamp()
 		first := s.put(t, c, 1, x, "one")
-		between := c.stamp()
+		between := c.newTimestamp()
 		second := s.put(t, c, 1, x, "two")
 
 		for _, mode := range []pb.ReadMode{updateMode, latestMode} {
 			response := ask(t, server, readRequest(mode, x))
 			require.Equal(t, uint64(second), requireValue(t, "two", response).GetVersion())
-			require.Equal(t, uint64(locked(server, server.state.Applied)), response.GetRead().GetAt())
+			require.Equal(t, uint64(inStep(server, server.state.Applied)), response.GetRead().GetAt())
 		}
 		requireAbsent(t, ask(t, server, snapshotRequest(before, x)))
 		require.Equal(t, uint64(first), requireValue(t, "one", ask(t, server, snapshotRequest(between, x))).GetVersion())
 		requireValue(t, "one", ask(t, server, snapshotRequest(first, x)))
-		requireValue(t, "two", ask(t, server, snapshotRequest(c.stamp(), x)))
+		requireValue(t, "two", ask(t, server, snapshotRequest(c.newTimestamp(), x)))
 	})
 }
 
@@ -55,7 +55,7 @@ func TestReadAnswersInTheOrderOfTheRequest(t *testing.T) {
 		server, x, y, s := c.shards[1].primary(), c.key(1, 0), c.key(1, 1), &sequence{}
 		s.put(t, c, 1, x, "x")
 		s.put(t, c, 1, y, "y")
-		for _, request := range []*pb.Request{readRequest(updateMode, y, x, y), snapshotRequest(c.stamp(), y, x, y)} {
+		for _, request := range []*pb.Request{readRequest(updateMode, y, x, y), snapshotRequest(c.newTimestamp(), y, x, y)} {
 			response := ask(t, server, request)
 			values := response.GetRead().GetValues()
 			if response.GetSnapshot() != nil {
@@ -75,23 +75,23 @@ func TestUpdateReadWaitsForWriters(t *testing.T) {
 		c := newCluster(t, 2, 1, nil)
 		defer c.close()
 		server, x, y, s := c.shards[1].primary(), c.key(1, 0), c.key(1, 1), &sequence{}
-		writer := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", x)
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
 		member := c.shards[1].group.members[0]
 		member.hold(true, false)
 		prepare := begin(server, prepareRequest(writer), time.Time{})
-		require.False(t, prepare.answered())
+		require.False(t, prepare.done())
 		read := begin(server, readRequest(updateMode, y, x), time.Time{})
-		require.False(t, read.answered(), "it is in flight")
+		require.False(t, read.done(), "it is in flight")
 		requireAbsent(t, ask(t, server, readRequest(updateMode, y)))
 
 		member.release()
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, prepare.await(t))
-		require.False(t, read.answered(), "it is prepared")
+		require.False(t, read.done(), "it is prepared")
 
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(writer.Attempt)))
 		response := read.await(t)
 		require.Equal(t, "new", string(response.GetRead().GetValues()[1].GetValue()))
-		require.Equal(t, uint64(locked(server, server.state.Applied)), response.GetRead().GetAt())
+		require.Equal(t, uint64(inStep(server, server.state.Applied)), response.GetRead().GetAt())
 	})
 }
 
@@ -101,8 +101,8 @@ func TestReadGoesOnWhenTheDecisionIsApplied(t *testing.T) {
 		c := newCluster(t, 2, 1, nil)
 		defer c.close()
 		writer, group := prepared(t, c, &sequence{}, 0), c.shards[1].group
-		read := begin(c.shards[1].primary(), snapshotRequest(c.stamp(), c.key(1, 0)), time.Time{})
-		require.False(t, read.answered())
+		read := begin(c.shards[1].primary(), snapshotRequest(c.newTimestamp(), c.key(1, 0)), time.Time{})
+		require.False(t, read.done())
 		decision, err := encodeOperation(commitOperation(commitRequest(writer.Attempt).GetCommitTxn().GetAttempt()))
 		require.NoError(t, err)
 		group.append(group.members[0], decision, func(replication.Result) {
@@ -121,7 +121,7 @@ func TestUpdateReadGivesUpWaiting(t *testing.T) {
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		s.put(t, c, 1, x, "old")
-		writer := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", x)
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(writer)))
 		began := time.Now()
 		read := begin(server, readRequest(updateMode, x), time.Time{})
@@ -142,13 +142,13 @@ func TestLatestReadConfirmsAndWaits(t *testing.T) {
 
 		member.hold(false, true)
 		read := begin(server, readRequest(latestMode, x), time.Time{})
-		require.False(t, read.answered(), "nobody has confirmed that this is the primary")
-		writer := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", x)
+		require.False(t, read.done(), "nobody has confirmed that this is the primary")
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(writer)))
 		member.release()
-		require.False(t, read.answered(), "a writer is prepared")
+		require.False(t, read.done(), "a writer is prepared")
 		pass(10 * DefaultReadWait)
-		require.False(t, read.answered(), "it is not decided yet, however long that takes")
+		require.False(t, read.done(), "it is not decided yet, however long that takes")
 		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, server, abortRequest(writer.Attempt)))
 		requireValue(t, "old", read.await(t))
 	})
@@ -161,14 +161,14 @@ func TestSnapshotWaitsForWhatIsInFlight(t *testing.T) {
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		member := c.shards[1].group.members[0]
-		writer, snapshot := s.transaction(c.stamp(), []txn.ShardID{1}, "new", x), c.stamp()
-		later := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "later", x)
+		writer, snapshot := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", x), c.newTimestamp()
+		later := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "later", x)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(later)))
 		member.hold(true, false)
 		write := begin(server, onePhaseRequest(writer), time.Time{})
-		require.False(t, write.answered())
+		require.False(t, write.done())
 		read := begin(server, snapshotRequest(snapshot, x), time.Time{})
-		require.False(t, read.answered())
+		require.False(t, read.done())
 
 		member.release()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write.await(t))
@@ -186,13 +186,13 @@ func TestSnapshotRaisesBeforeItWaits(t *testing.T) {
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		member := c.shards[1].group.members[0]
-		first := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "first", x)
+		first := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "first", x)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(first)))
-		slow, snapshot := c.stamp(), c.stamp()
+		slow, snapshot := c.newTimestamp(), c.newTimestamp()
 
 		member.hold(false, true)
 		read := begin(server, snapshotRequest(snapshot, x), time.Time{})
-		require.False(t, read.answered())
+		require.False(t, read.done())
 		refused := func() {
 			for _, ts := range []txn.Timestamp{slow, snapshot} {
 				late := s.transaction(ts, []txn.ShardID{1, 2}, "late", x)
@@ -202,7 +202,7 @@ func TestSnapshotRaisesBeforeItWaits(t *testing.T) {
 		}
 		refused() // during the round
 		member.release()
-		require.False(t, read.answered(), "the first one is prepared below the snapshot")
+		require.False(t, read.done(), "the first one is prepared below the snapshot")
 		refused() // while it waits
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(first.Attempt)))
 		requireValue(t, "first", read.await(t))
@@ -215,10 +215,10 @@ func TestWaitingEndsWithTheRequestsTime(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
-		writer := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", x)
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(writer)))
 		for _, request := range []*pb.Request{
-			readRequest(updateMode, x), readRequest(latestMode, x), snapshotRequest(c.stamp(), x),
+			readRequest(updateMode, x), readRequest(latestMode, x), snapshotRequest(c.newTimestamp(), x),
 		} {
 			began := time.Now()
 			read := begin(server, request, began.Add(20*time.Millisecond))
@@ -226,8 +226,8 @@ func TestWaitingEndsWithTheRequestsTime(t *testing.T) {
 			require.Equal(t, 20*time.Millisecond, time.Since(began).Truncate(time.Millisecond))
 			requireCode(t, pb.Code_CODE_DEADLINE, begin(server, request, time.Now()).await(t))
 		}
-		require.Zero(t, locked(server, server.front.Waiting))
-		require.Zero(t, parkedAt(server))
+		require.Zero(t, inStep(server, server.primary.Waiting))
+		require.Zero(t, blockedAt(server))
 	})
 }
 
@@ -244,12 +244,12 @@ func TestSnapshotBelowTheHorizonIsTooOld(t *testing.T) {
 			s.put(t, c, 1, x, "new")
 		}
 		requireCode(t, pb.Code_CODE_SNAPSHOT_TOO_OLD, ask(t, server, snapshotRequest(old, x)))
-		requireValue(t, "new", ask(t, server, snapshotRequest(c.stamp(), x)))
+		requireValue(t, "new", ask(t, server, snapshotRequest(c.newTimestamp(), x)))
 	})
 }
 
-// anywhere returns a read that any replica may answer.
-func anywhere(ts txn.Timestamp, oids ...string) *pb.Request {
+// anyReplicaRequest returns a read that any replica may answer.
+func anyReplicaRequest(ts txn.Timestamp, oids ...string) *pb.Request {
 	request := snapshotRequest(ts, oids...)
 	request.GetSnapshot().Anywhere = true
 	return request
@@ -259,32 +259,32 @@ func anywhere(ts txn.Timestamp, oids ...string) *pb.Request {
 // names the primary before that. Neither needs the group.
 func TestBackupsAnswerWhatIsResolved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, newest)
+		c := newCluster(t, 1, 3, withNewestFormat)
 		defer c.close()
 		group, backup, s := c.shards[1].group, c.shards[1].servers[2], &sequence{}
 		s.put(t, c, 1, "a", "1")
 		old := s.put(t, c, 1, "b", "2")
 		page := scanRequest(&pb.ScanRequest{Timestamp: uint64(old), Anywhere: true, Limit: 1})
-		for _, request := range []*pb.Request{anywhere(old, "b"), page} {
+		for _, request := range []*pb.Request{anyReplicaRequest(old, "b"), page} {
 			refusal := requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, backup, request))
 			require.Equal(t, "shard-1.replica-1:1", refusal.GetPrimaryAddress())
 		}
-		requireValue(t, "2", ask(t, c.shards[1].primary(), anywhere(old, "b")))
+		requireValue(t, "2", ask(t, c.shards[1].primary(), anyReplicaRequest(old, "b")))
 
-		group.lead(group.members[1])
+		group.elect(group.members[1])
 		s.put(t, c, 1, "b", "3")
 		for _, m := range group.members {
 			m.hold(true, true)
 		}
 		asked := c.refreshCount()
 		for _, server := range c.shards[1].servers {
-			requireValue(t, "2", ask(t, server, anywhere(old, "b")))
+			requireValue(t, "2", ask(t, server, anyReplicaRequest(old, "b")))
 			require.True(t, requirePage(t, ask(t, server, page), "a").GetMore())
 			requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, c.shards[1].servers[0], snapshotRequest(old, "b")))
 		}
-		requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, backup, anywhere(c.stamp(), "b")))
+		requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, backup, anyReplicaRequest(c.newTimestamp(), "b")))
 		require.Equal(t, asked, c.refreshCount(), "nobody asks the coordinator")
-		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, backup, anywhere(old)))
+		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, backup, anyReplicaRequest(old)))
 	})
 }
 
@@ -302,7 +302,7 @@ func TestAnyReplicaReadsTheSame(t *testing.T) {
 			answers, wrong := 0, ""
 			for seed := range uint64(60) {
 				synctest.Test(t, func(t *testing.T) {
-					p := newReplicas(t, seed, omitted)
+					p := newStaleReadWorkload(t, seed, omitted)
 					defer p.cluster.close()
 					for range 400 {
 						p.step()
@@ -320,8 +320,8 @@ func TestAnyReplicaReadsTheSame(t *testing.T) {
 	}
 }
 
-// replicas is a shard with writers and readers.
-type replicas struct {
+// staleReadWorkload is a shard with writers and readers.
+type staleReadWorkload struct {
 	t         *testing.T
 	cluster   *cluster
 	random    *rand.Rand
@@ -329,26 +329,26 @@ type replicas struct {
 	slow      []*txn.Transaction // not sent yet
 	prepared  []*txn.Transaction
 	committed []*txn.Transaction
-	seen      []seen
+	seen      []observedRead
 	atBackups int
 }
 
-type seen struct {
+type observedRead struct {
 	ts         txn.Timestamp
 	oid, value string
 	server     int
 }
 
-func newReplicas(t *testing.T, seed uint64, omitted omit.Set) *replicas {
-	return &replicas{t: t, random: rand.New(rand.NewPCG(seed, 1)), cluster: newCluster(t, 1, 3, func(o *Options) {
-		newest(o)
+func newStaleReadWorkload(t *testing.T, seed uint64, omitted omit.Set) *staleReadWorkload {
+	return &staleReadWorkload{t: t, random: rand.New(rand.NewPCG(seed, 1)), cluster: newCluster(t, 1, 3, func(o *Options) {
+		withNewestFormat(o)
 		o.OmitHistory, o.TerminateEarlyAfter, o.HandBackAfter = omitted, -1, time.Millisecond
 		o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag, o.AdvanceInterval = 50*time.Millisecond, 200*time.Millisecond, 20*time.Second, 5*time.Millisecond
 	})}
 }
 
 // take removes a random transaction from a list.
-func (p *replicas) take(from *[]*txn.Transaction) *txn.Transaction {
+func (p *staleReadWorkload) take(from *[]*txn.Transaction) *txn.Transaction {
 	i := p.random.IntN(len(*from))
 	taken := (*from)[i]
 	(*from)[i] = (*from)[len(*from)-1]
@@ -356,7 +356,7 @@ func (p *replicas) take(from *[]*txn.Transaction) *txn.Transaction {
 	return taken
 }
 
-func (p *replicas) step() {
+func (p *staleReadWorkload) step() {
 	group, servers := p.cluster.shards[1].group, p.cluster.shards[1].servers
 	oid := fmt.Sprint("object ", p.random.IntN(3))
 	switch n := p.random.IntN(20); {
@@ -365,7 +365,7 @@ func (p *replicas) step() {
 		if p.random.IntN(3) == 0 {
 			participants = []txn.ShardID{1, 2}
 		}
-		p.slow = append(p.slow, p.sequence.transaction(p.cluster.stamp(), participants, fmt.Sprint(p.sequence.last), oid))
+		p.slow = append(p.slow, p.sequence.transaction(p.cluster.newTimestamp(), participants, fmt.Sprint(p.sequence.last), oid))
 	case n < 9 && len(p.slow) > 0:
 		p.write(p.take(&p.slow))
 	case n < 11 && len(p.prepared) > 0:
@@ -374,7 +374,7 @@ func (p *replicas) step() {
 		p.committed = append(p.committed, decided)
 	case n == 11:
 		group.members[p.random.IntN(3)].lag()
-		group.lead(group.members[p.random.IntN(3)])
+		group.elect(group.members[p.random.IntN(3)])
 	case n == 12:
 		for _, m := range group.members {
 			group.mu.Lock()
@@ -385,11 +385,11 @@ func (p *replicas) step() {
 	case n < 16:
 		time.Sleep(time.Duration(p.random.IntN(20)) * time.Millisecond)
 	default:
-		p.read(servers, p.cluster.stamp().Before(p.random.Uint64N(300)), oid)
+		p.read(servers, p.cluster.newTimestamp().Before(p.random.Uint64N(300)), oid)
 	}
 }
 
-func (p *replicas) write(t *txn.Transaction) {
+func (p *staleReadWorkload) write(t *txn.Transaction) {
 	request := onePhaseRequest(t)
 	if !t.OnePhase() {
 		request = prepareRequest(t)
@@ -403,9 +403,9 @@ func (p *replicas) write(t *txn.Transaction) {
 	}
 }
 
-func (p *replicas) read(servers []*Server, ts txn.Timestamp, oid string) {
+func (p *staleReadWorkload) read(servers []*Server, ts txn.Timestamp, oid string) {
 	server := p.random.IntN(3)
-	response := ask(p.t, servers[server], anywhere(ts, oid))
+	response := ask(p.t, servers[server], anyReplicaRequest(ts, oid))
 	if p.random.IntN(2) == 0 {
 		response = ask(p.t, servers[server], scanRequest(&pb.ScanRequest{Timestamp: uint64(ts), From: []byte(oid), To: []byte(oid + "\x00"), Anywhere: true}))
 	}
@@ -416,7 +416,7 @@ func (p *replicas) read(servers []*Server, ts txn.Timestamp, oid string) {
 		p.atBackups++
 	}
 	values := append(response.GetSnapshot().GetValues(), response.GetScan().GetValues()...)
-	found := seen{ts: ts, oid: oid, server: server}
+	found := observedRead{ts: ts, oid: oid, server: server}
 	if len(values) > 0 {
 		found.value = string(values[0].GetValue())
 	}
@@ -424,7 +424,7 @@ func (p *replicas) read(servers []*Server, ts txn.Timestamp, oid string) {
 }
 
 // wrong returns a read that did not return what was there at its timestamp.
-func (p *replicas) wrong() string {
+func (p *staleReadWorkload) wrong() string {
 	for _, read := range p.seen {
 		want, newest := "", txn.Timestamp(0)
 		for _, t := range p.committed {
@@ -442,12 +442,12 @@ func (p *replicas) wrong() string {
 // TestOnlyAReadNearAnExpiryNeedsTheCoordinator: without a timestamp, it fails rather than return a value that may have expired.
 func TestOnlyAReadNearAnExpiryNeedsTheCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 0)
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(s.writing(c, txn.WriteEntry{OID: x, Kind: txn.Put, Lasts: 10_000}))))
 		read := func() *pb.Response { return ask(t, server, readRequest(pb.ReadMode_READ_MODE_LATEST, x)) }
-		c.setSilent(errors.New("no primary"))
+		c.setCoordinatorErr(errors.New("no primary"))
 		require.True(t, read().GetRead().GetValues()[0].GetPresent())
 		time.Sleep(11 * time.Second)
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, read())
@@ -458,7 +458,7 @@ func TestOnlyAReadNearAnExpiryNeedsTheCoordinator(t *testing.T) {
 // the key. So it reports the key as expired only after another confirmation.
 func TestAReadIsConfirmedAfterItsTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 0)
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(s.writing(c, txn.WriteEntry{OID: x, Kind: txn.Put, Lasts: 100}))))
@@ -472,7 +472,7 @@ func TestAReadIsConfirmedAfterItsTimestamp(t *testing.T) {
 		primary.barriers = nil
 		primary.group.mu.Unlock()
 		first()
-		require.False(t, read.answered(), "it needs a second round")
+		require.False(t, read.done(), "it needs a second round")
 		primary.release()
 		require.False(t, read.await(t).GetRead().GetValues()[0].GetPresent())
 	})

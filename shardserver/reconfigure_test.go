@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// become repeats a membership change until the group accepts it.
-func (r *realShard) become(t *testing.T, ids ...replication.ReplicaID) {
+// reconfigureTo repeats a membership change until the group accepts it.
+func (r *realShard) reconfigureTo(t *testing.T, ids ...replication.ReplicaID) {
 	t.Helper()
 	change := replication.Change{}
 	for _, id := range ids {
@@ -45,7 +45,7 @@ func TestDoubtOutlivesTheMembers(t *testing.T) {
 		pass(2 * time.Second)
 		s := &sequence{}
 		prepared(t, c, s, 0)
-		halfway := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "halfway", c.key(1, 1))
+		halfway := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "halfway", c.key(1, 1))
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, c.shards[1].primary(), prepareRequest(halfway)))
 
 		counter, count, stop := c.key(1, 5), 0, make(chan struct{})
@@ -67,8 +67,8 @@ func TestDoubtOutlivesTheMembers(t *testing.T) {
 			real.boot(t, c, true, nil)
 		}
 		pass(2 * time.Second)
-		real.become(t, 2, 3, 4)
-		real.become(t, 4, 5, 6)
+		real.reconfigureTo(t, 2, 3, 4)
+		real.reconfigureTo(t, 4, 5, 6)
 		for i, left := range real.servers[:3] { // the first one left earlier, so it may name another former member, which knows more
 			refusal := requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, left, readRequest(latestMode, counter)))
 			require.EqualValues(t, min(i+1, 2), refusal.GetEpoch())
@@ -91,6 +91,6 @@ func TestDoubtOutlivesTheMembers(t *testing.T) {
 		requireAbsent(t, ask(t, leader, readRequest(latestMode, c.key(1, 1))))
 		require.Zero(t, sizesOf(leader).Prepared)
 		require.Zero(t, sizesOf(leader).InvariantBreaks)
-		require.NotZero(t, countsOf(leader).terminations)
+		require.NotZero(t, countersOf(leader).terminations)
 	})
 }

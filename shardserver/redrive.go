@@ -21,40 +21,40 @@ const (
 // timestamp order, repeatedly, and skips those that need a shard which does not answer. However many these are,
 // every other commit gets its turn.
 type redriver struct {
-	alarm alarm // calls redrive while there are such commits
+	timer timer // calls redrive while there are such commits
 
 	age time.Duration
 	max int // the most concurrent terminations for these commits, which leaves room for transactions in doubt
 
 	running int
-	// sightings records up to which commit this process had seen at which time; ascending, at most
+	// samples records up to which commit this process had seen at which time; ascending, at most
 	// sightingsPerAge+1.
-	sightings []sighting
+	samples []timestampSample
 	// cursor is the last commit that was checked, and begun is when the current pass over all commits started.
-	cursor txn.Attempt
-	begun  time.Time
+	cursor    txn.Attempt
+	passStart time.Time
 	// more: the last scan did not reach the end.
 	more bool
-	// silent is when a shard last failed to answer, or was last tried after that.
-	silent map[txn.ShardID]time.Time
+	// unreachable is when a shard last failed to answer, or was last tried after that.
+	unreachable map[txn.ShardID]time.Time
 }
 
-// forget starts from the beginning, because another primary has been serving or will be.
-func (r *redriver) forget() {
-	r.running, r.sightings, r.cursor, r.begun, r.more = 0, nil, txn.Attempt{}, time.Time{}, false
-	clear(r.silent)
+// reset starts from the beginning, because another primary has been serving or will be.
+func (r *redriver) reset() {
+	r.running, r.samples, r.cursor, r.passStart, r.more = 0, nil, txn.Attempt{}, time.Time{}, false
+	clear(r.unreachable)
 }
 
-// see records the newest commit, and returns the commit that was the newest one RedriveAge ago.
-func (r *redriver) see(now time.Time, newest txn.Timestamp) txn.Timestamp {
-	last := len(r.sightings) - 1
-	if last < 0 || now.Sub(r.sightings[last].at) >= r.age/sightingsPerAge {
-		r.sightings = append(r.sightings, sighting{at: now, newest: newest})
+// sample records the newest commit, and returns the commit that was the newest one RedriveAge ago.
+func (r *redriver) sample(now time.Time, newest txn.Timestamp) txn.Timestamp {
+	last := len(r.samples) - 1
+	if last < 0 || now.Sub(r.samples[last].at) >= r.age/samplesPerAge {
+		r.samples = append(r.samples, timestampSample{at: now, newest: newest})
 	}
-	for len(r.sightings) > 1 && now.Sub(r.sightings[1].at) >= r.age {
-		r.sightings = r.sightings[1:]
+	for len(r.samples) > 1 && now.Sub(r.samples[1].at) >= r.age {
+		r.samples = r.samples[1:]
 	}
-	if first := r.sightings[0]; now.Sub(first.at) >= r.age {
+	if first := r.samples[0]; now.Sub(first.at) >= r.age {
 		return first.newest
 	}
 	return 0
@@ -63,70 +63,70 @@ func (r *redriver) see(now time.Time, newest txn.Timestamp) txn.Timestamp {
 // start returns the position at which to continue: where the last scan stopped; or the beginning, if the last pass
 // is complete and RedriveAge has passed since it started.
 func (r *redriver) start(now time.Time) txn.Attempt {
-	if !r.more && now.Sub(r.begun) >= r.age {
-		r.cursor, r.begun = txn.Attempt{}, now
+	if !r.more && now.Sub(r.passStart) >= r.age {
+		r.cursor, r.passStart = txn.Attempt{}, now
 	}
 	return r.cursor
 }
 
-// heard records whether a shard answered.
-func (r *redriver) heard(shard txn.ShardID, answered bool, now time.Time) {
+// recordResponse records whether a shard answered.
+func (r *redriver) recordResponse(shard txn.ShardID, answered bool, now time.Time) {
 	if answered {
-		delete(r.silent, shard)
+		delete(r.unreachable, shard)
 	} else {
-		r.silent[shard] = now
+		r.unreachable[shard] = now
 	}
 }
 
-// isSilent reports whether a shard did not answer when it was last asked.
-func (r *redriver) isSilent(shard txn.ShardID) bool {
-	_, silent := r.silent[shard]
-	return silent
+// isUnreachable reports whether a shard did not answer when it was last asked.
+func (r *redriver) isUnreachable(shard txn.ShardID) bool {
+	_, unreachable := r.unreachable[shard]
+	return unreachable
 }
 
-// silentShards returns the shards that did not answer when last asked, if that was within RedriveAge. If they have
+// unreachableShards returns the shards that did not answer when last asked, if that was within RedriveAge. If they have
 // not been asked for longer, they may be back.
-func (r *redriver) silentShards(now time.Time) map[txn.ShardID]bool {
-	shards := make(map[txn.ShardID]bool, len(r.silent))
-	for shard, at := range r.silent {
+func (r *redriver) unreachableShards(now time.Time) map[txn.ShardID]bool {
+	shards := make(map[txn.ShardID]bool, len(r.unreachable))
+	for shard, at := range r.unreachable {
 		shards[shard] = now.Sub(at) < r.age
 	}
 	return shards
 }
 
-// hopeful reports whether sending a commit again may succeed now. In each RedriveAge, one commit is let through to
+// mayRedrive reports whether sending a commit again may succeed now. In each RedriveAge, one commit is let through to
 // a silent shard, to find out whether the shard is back.
-func (r *redriver) hopeful(participants []txn.ShardID, now time.Time) bool {
+func (r *redriver) mayRedrive(participants []txn.ShardID, now time.Time) bool {
 	if slices.ContainsFunc(participants, func(shard txn.ShardID) bool {
-		at, silent := r.silent[shard]
-		return silent && now.Sub(at) < r.age
+		at, unreachable := r.unreachable[shard]
+		return unreachable && now.Sub(at) < r.age
 	}) {
 		return false
 	}
 	for _, shard := range participants {
-		if _, silent := r.silent[shard]; silent {
-			r.silent[shard] = now
+		if _, unreachable := r.unreachable[shard]; unreachable {
+			r.unreachable[shard] = now
 		}
 	}
 	return true
 }
 
-// redriveSoon makes the redriver look at the commits without an END after a while.
-func (t *terminator) redriveSoon() {
-	if s := t.server; !t.redriver.alarm.isSet() {
-		s.ringAt(&t.redriver.alarm, s.turns.Now().Add(redriveScanEvery*s.options.ScanInterval))
+// scheduleRedrive makes the redriver look at the commits without an END after a while.
+func (t *terminator) scheduleRedrive() {
+	if s := t.server; !t.redriver.timer.isSet() {
+		s.setTimer(&t.redriver.timer, s.loop.Now().Add(redriveScanEvery*s.options.ScanInterval))
 	}
 }
 
 // redrive starts the next terminations of commits without an END that this process has known for at least
 // RedriveAge.
 func (t *terminator) redrive() {
-	r, s, now := &t.redriver, t.server, t.server.turns.Now()
-	if s.serving() == nil {
+	r, s, now := &t.redriver, t.server, t.server.loop.Now()
+	if s.servingTerm() == nil {
 		return
 	}
 	unended := s.state.Unended(r.start(now), unendedScanMax)
-	old := r.see(now, s.state.NewestUnended())
+	old := r.sample(now, s.state.NewestUnended())
 	r.more = len(unended) == unendedScanMax
 	for _, commit := range unended {
 		if commit.Attempt.TS > old {
@@ -140,9 +140,9 @@ func (t *terminator) redrive() {
 		r.cursor = commit.Attempt
 	}
 	if r.more {
-		s.ringAt(&r.alarm, now.Add(s.options.ScanInterval))
+		s.setTimer(&r.timer, now.Add(s.options.ScanInterval))
 	} else if s.state.Counters().Unended > 0 {
-		t.redriveSoon()
+		t.scheduleRedrive()
 	}
 }
 
@@ -152,11 +152,11 @@ func (t *terminator) redriveOne(commit history.Unended, now time.Time) bool {
 	if t.running[commit.Attempt] != nil {
 		return true
 	}
-	if r.running >= min(r.max, t.free()) {
+	if r.running >= min(r.max, t.capacity()) {
 		return false
 	}
-	if r.hopeful(commit.Participants, now) {
-		t.begin(&termination{attempt: commit.Attempt, redrives: true}, commit.Participants)
+	if r.mayRedrive(commit.Participants, now) {
+		t.begin(&termination{attempt: commit.Attempt, isRedrive: true}, commit.Participants)
 	}
 	return true
 }

@@ -17,7 +17,7 @@ import (
 func commitWithoutEnd(t *testing.T, c *cluster, s *sequence, shards []txn.ShardID, count int) {
 	t.Helper()
 	for range count {
-		transaction := s.transaction(c.stamp(), shards, "new", c.key(shards[0], int(s.last%8)))
+		transaction := s.transaction(c.newTimestamp(), shards, "new", c.key(shards[0], int(s.last%8)))
 		for _, shard := range shards {
 			part := *transaction
 			part.Writes = []txn.WriteEntry{{OID: c.key(shard, int(s.last%8)), Kind: txn.Put, Value: []byte("new")}}
@@ -70,16 +70,16 @@ func TestCommitsThatWaitForAShardDoNotHoldTheOthersUp(t *testing.T) {
 func TestRedriverKnowsTheAge(t *testing.T) {
 	r, start := redriver{age: 16 * time.Second}, time.Unix(1000, 0)
 	at := func(millis int) time.Time { return start.Add(time.Duration(millis) * time.Millisecond) }
-	require.Zero(t, r.see(at(0), 10))
-	require.Zero(t, r.see(at(15_999), 20))
-	require.EqualValues(t, 10, r.see(at(16_000), 20))
+	require.Zero(t, r.sample(at(0), 10))
+	require.Zero(t, r.sample(at(15_999), 20))
+	require.EqualValues(t, 10, r.sample(at(16_000), 20))
 	for i := range 1000 {
-		r.see(at(16_000+10*i), txn.Timestamp(30+i))
-		require.LessOrEqual(t, len(r.sightings), sightingsPerAge+2)
+		r.sample(at(16_000+10*i), txn.Timestamp(30+i))
+		require.LessOrEqual(t, len(r.samples), samplesPerAge+2)
 	}
-	old := r.see(at(42_000), 5000)
+	old := r.sample(at(42_000), 5000)
 	require.Greater(t, old, txn.Timestamp(900), "at 25 to 26 s it was about 1,000")
 	require.LessOrEqual(t, old, txn.Timestamp(1029))
-	r.forget()
-	require.Zero(t, r.see(at(60_000), 7000), "another process may have begun all of them a moment ago")
+	r.reset()
+	require.Zero(t, r.sample(at(60_000), 7000), "another process may have begun all of them a moment ago")
 }

@@ -17,9 +17,9 @@ import (
 func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	c := &call{server: s, deadline: deadline, respond: respond, bytes: callBytes}
 	work, err := c.parse(request)
-	s.turns.Step(func() {
+	s.loop.Step(func() {
 		switch {
-		case !c.enter() || c.expired(): // it is answered
+		case !c.acquire() || c.failIfExpired(): // it is answered
 		case err != nil:
 			c.failArgument(err)
 		default:
@@ -28,11 +28,11 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 	})
 }
 
-// work is what a request asks for: a reading, a watching, a preparing or a deciding.
-type work interface{ begin() }
+// handler is what a request asks for: a reading, a watching, a preparing or a deciding.
+type handler interface{ begin() }
 
 // parse checks a request outside the turn.
-func (c *call) parse(request *pb.Request) (work, error) {
+func (c *call) parse(request *pb.Request) (handler, error) {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Read: // read.go
 		return c.parseRead(body.Read)
@@ -72,7 +72,7 @@ type call struct {
 	// bytes estimates the memory that the request uses until it is answered.
 	bytes int
 	// ends: the request decides or ends a transaction, so others may be waiting for it.
-	ends bool
+	endsTxn bool
 	// place is where it stands in the lines of its objects, if others want them too. See claims.
 	place   *place
 	respond func(*pb.Response)
@@ -84,30 +84,30 @@ const (
 	entryBytes = 64
 )
 
-// enter counts a new request, or refuses it if too many are in progress. Requests that end transactions have a
+// acquire counts a new request, or refuses it if too many are in progress. Requests that end transactions have a
 // separate count; otherwise the requests that wait for them could shut them out.
-func (c *call) enter() bool {
-	if c.count(c.bytes) <= c.server.options.UnderWayBytesMax {
+func (c *call) acquire() bool {
+	if c.addBytes(c.bytes) <= c.server.options.UnderWayBytesMax {
 		return true
 	}
-	c.server.counts.overloaded++
+	c.server.counters.overloaded++
 	c.fail(pb.Code_CODE_OVERLOADED, "more than %d bytes of requests are under way", c.server.options.UnderWayBytesMax)
 	return false
 }
 
-// count adds to the size of all requests of its kind, and returns it.
-func (c *call) count(bytes int) (underWay int64) {
-	counter := &c.server.underWay
-	if c.ends {
-		counter = &c.server.ending
+// addBytes adds to the size of all requests of its kind, and returns it.
+func (c *call) addBytes(bytes int) (underWay int64) {
+	counter := &c.server.requestBytes
+	if c.endsTxn {
+		counter = &c.server.endingBytes
 	}
 	*counter += int64(bytes)
 	return *counter
 }
 
-// over is called when the answer is known.
-func (c *call) over() {
-	c.count(-c.bytes)
+// release is called when the answer is known.
+func (c *call) release() {
+	c.addBytes(-c.bytes)
 	if c.place != nil {
 		c.server.claims.leave(c.place)
 		c.place = nil
@@ -115,24 +115,24 @@ func (c *call) over() {
 	}
 }
 
-func (c *call) answer(response *pb.Response) {
-	c.over()
-	c.server.turns.Then(func() { c.respond(response) })
+func (c *call) reply(response *pb.Response) {
+	c.release()
+	c.server.loop.Then(func() { c.respond(response) })
 }
 
-// answerWith makes the answer after the turn.
-func (c *call) answerWith(response func() *pb.Response) {
-	c.over()
-	c.server.turns.Then(func() { c.respond(response()) })
+// replyWith makes the answer after the turn.
+func (c *call) replyWith(response func() *pb.Response) {
+	c.release()
+	c.server.loop.Then(func() { c.respond(response()) })
 }
 
-// answerVerdict answers with the verdict on an operation that was applied.
-func (c *call) answerVerdict(verdict *pb.Verdict) {
+// replyVerdict answers with the verdict on an operation that was applied.
+func (c *call) replyVerdict(verdict *pb.Verdict) {
 	if verdict == nil {
 		c.fail(pb.Code_CODE_INTERNAL, "the result of an operation makes no sense")
 		return
 	}
-	c.answer(&pb.Response{Body: &pb.Response_Verdict{Verdict: verdict}})
+	c.reply(&pb.Response{Body: &pb.Response_Verdict{Verdict: verdict}})
 }
 
 func refusal(code pb.Code, format string, arguments ...any) *pb.Response {
@@ -144,14 +144,14 @@ func errorResponse(message *pb.Error) *pb.Response {
 }
 
 func (c *call) fail(code pb.Code, format string, arguments ...any) {
-	c.answer(refusal(code, format, arguments...))
+	c.reply(refusal(code, format, arguments...))
 }
 
 // failArgument refuses an invalid request or one that exceeds a limit.
 func (c *call) failArgument(err error) {
 	var limit *txn.LimitError
 	if errors.As(err, &limit) {
-		c.answer(errorResponse(&pb.Error{
+		c.reply(errorResponse(&pb.Error{
 			Code: pb.Code_CODE_LIMIT, Message: err.Error(), LimitName: limit.Name, Limit: limit.Limit, Actual: limit.Actual,
 		}))
 		return
@@ -161,13 +161,13 @@ func (c *call) failArgument(err error) {
 
 // failNotServing refuses a request that only a serving primary can handle, and names the present primary.
 func (c *call) failNotServing() {
-	replicator := c.server.turns.Replicator()
+	replicator := c.server.loop.Replicator()
 	if replicator == nil {
 		c.fail(pb.Code_CODE_UNAVAILABLE, "the replica does not serve")
 		return
 	}
 	options := &c.server.options
-	c.answerWith(func() *pb.Response {
+	c.replyWith(func() *pb.Response {
 		status := replicator.Status()
 		message := &pb.Error{View: uint64(status.View), Epoch: status.Epoch}
 		if status.Primary == options.Replica {
@@ -187,7 +187,7 @@ func (c *call) failReplication(err error) {
 	case !replication.DidNotHappen(err):
 		c.fail(pb.Code_CODE_OUTCOME_UNKNOWN, "%v", err)
 	case errors.Is(err, replication.ErrOverloaded):
-		c.server.counts.overloaded++
+		c.server.counters.overloaded++
 		c.fail(pb.Code_CODE_OVERLOADED, "%v", err)
 	case errors.Is(err, replication.ErrTooLarge):
 		c.fail(pb.Code_CODE_LIMIT, "%v", err)
@@ -199,24 +199,24 @@ func (c *call) failReplication(err error) {
 // failWrongShard names one object that the shard does not serve, and the map version from which the shard got its
 // slots.
 func (c *call) failWrongShard(oid string, mapVersion uint64) {
-	c.server.counts.wrongShard++
-	c.answer(errorResponse(&pb.Error{
+	c.server.counters.wrongShard++
+	c.reply(errorResponse(&pb.Error{
 		Code: pb.Code_CODE_WRONG_SHARD, MapVersion: mapVersion,
 		Message: fmt.Sprintf("shard %d does not serve %.100q", c.server.options.Shard, oid),
 	}))
 }
 
-// failUnowned refuses a request because the shard does not know yet which objects it serves.
-func (c *call) failUnowned() {
+// failNoSlots refuses a request because the shard does not know yet which objects it serves.
+func (c *call) failNoSlots() {
 	c.fail(pb.Code_CODE_UNAVAILABLE, "shard %d has not been given its slots yet", c.server.options.Shard)
 }
 
-// expired refuses a request whose deadline has passed.
-func (c *call) expired() bool {
-	if c.deadline.IsZero() || c.server.turns.Now().Before(c.deadline) {
+// failIfExpired refuses a request whose deadline has passed.
+func (c *call) failIfExpired() bool {
+	if c.deadline.IsZero() || c.server.loop.Now().Before(c.deadline) {
 		return false
 	}
-	c.server.counts.deadlines++
+	c.server.counters.deadlines++
 	c.fail(pb.Code_CODE_DEADLINE, "the request's time is used up")
 	return true
 }

@@ -66,7 +66,7 @@ func TestBadTransactionsAreRefused(t *testing.T) {
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
 		logged := member.submissions()
 		for name, bad := range badTransactions() {
-			good := onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "value", c.key(1, 0)))
+			good := onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", c.key(1, 0)))
 			bad.change(good.GetCommitOnePhase().GetTransaction())
 			refusal := requireCode(t, bad.code, ask(t, server, good))
 			if bad.code == pb.Code_CODE_LIMIT {
@@ -78,11 +78,11 @@ func TestBadTransactionsAreRefused(t *testing.T) {
 			}}}
 			requireCode(t, bad.code, ask(t, server, prepare))
 		}
-		several := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "value", c.key(1, 0))
+		several := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "value", c.key(1, 0))
 		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, server, onePhaseRequest(several)))
 		require.Equal(t, logged, member.submissions(), "none of it was logged")
 		require.Zero(t, sizesOf(server).InvariantBreaks)
-		require.Zero(t, underWay(server))
+		require.Zero(t, requestBytesOf(server))
 	})
 }
 
@@ -91,7 +91,7 @@ func TestBadRequestsAreRefused(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
-		logged, good := member.submissions(), c.stamp()
+		logged, good := member.submissions(), c.newTimestamp()
 		invalid, limit := pb.Code_CODE_INVALID_ARGUMENT, pb.Code_CODE_LIMIT
 		tooMany := strings.Split(strings.Repeat("x,", txn.KeysMax)+"x", ",")
 		for name, bad := range map[string]struct {
@@ -125,7 +125,7 @@ func TestBadRequestsAreRefused(t *testing.T) {
 			require.Equal(t, bad.code, response.GetError().GetCode(), "%s: %v", name, response)
 		}
 		require.Equal(t, logged, member.submissions())
-		require.Zero(t, underWay(server))
+		require.Zero(t, requestBytesOf(server))
 	})
 }
 
@@ -137,7 +137,7 @@ func TestTimestampFromNowhereIsRefused(t *testing.T) {
 		server, member, x, s := c.shards[1].primary(), c.shards[1].group.members[0], c.key(1, 0), &sequence{}
 		s.put(t, c, 1, x, "old")
 		logged := member.submissions()
-		for _, ts := range []txn.Timestamp{c.stamp() + 1, 1 << 63, math.MaxUint64} {
+		for _, ts := range []txn.Timestamp{c.newTimestamp() + 1, 1 << 63, math.MaxUint64} {
 			wild := s.transaction(ts, []txn.ShardID{1, 2}, "wild", x)
 			for _, request := range []*pb.Request{
 				snapshotRequest(ts, x), prepareRequest(wild), fenceRequest(wild.Attempt), abortRequest(wild.Attempt),
@@ -147,7 +147,7 @@ func TestTimestampFromNowhereIsRefused(t *testing.T) {
 		}
 		require.Equal(t, logged, member.submissions())
 		s.put(t, c, 1, x, "new")
-		requireValue(t, "new", ask(t, server, snapshotRequest(c.stamp(), x)))
+		requireValue(t, "new", ask(t, server, snapshotRequest(c.newTimestamp(), x)))
 	})
 }
 
@@ -162,13 +162,13 @@ func TestBoundIsAskedForTogether(t *testing.T) {
 		c.mu.Lock()
 		c.refresh = gate
 		c.mu.Unlock()
-		first := begin(server, snapshotRequest(c.stamp(), x), time.Time{})
-		require.False(t, first.answered())
+		first := begin(server, snapshotRequest(c.newTimestamp(), x), time.Time{})
+		require.False(t, first.done())
 		var others []*pending
 		for range 20 {
-			others = append(others, begin(server, snapshotRequest(c.stamp(), x), time.Time{}))
+			others = append(others, begin(server, snapshotRequest(c.newTimestamp(), x), time.Time{}))
 		}
-		require.False(t, others[0].answered())
+		require.False(t, others[0].done())
 		require.Equal(t, refreshes+1, c.refreshCount())
 		close(gate)
 		requireAbsent(t, first.await(t))
@@ -187,7 +187,7 @@ func TestSilentCoordinatorMakesNewTimestampsUnavailable(t *testing.T) {
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
 		known := s.put(t, c, 1, x, "old")
-		c.setSilent(errSilent)
+		c.setCoordinatorErr(errUnreachable)
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, snapshotRequest(known+1, x)))
 		requireValue(t, "old", ask(t, server, snapshotRequest(known, x)))
 	})
@@ -199,8 +199,8 @@ func TestWrongShard(t *testing.T) {
 		defer c.close()
 		server, mine, other, s := c.shards[1].primary(), c.key(1, 0), c.key(2, 0), &sequence{}
 		logged := c.shards[1].group.members[0].submissions()
-		writer := s.transaction(c.stamp(), []txn.ShardID{1}, "value", other)
-		reader := s.transaction(c.stamp(), []txn.ShardID{1}, "value", mine)
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", other)
+		reader := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", mine)
 		reader.Reads = []txn.ReadEntry{{OID: other, Shard: 1}}
 		for _, request := range append(everyRead(c, other), prepareRequest(writer), onePhaseRequest(reader)) {
 			refusal := requireCode(t, pb.Code_CODE_WRONG_SHARD, ask(t, server, request))
@@ -217,14 +217,14 @@ func TestCertainRefusalsOfTheGroup(t *testing.T) {
 		c := newCluster(t, 2, 3, nil)
 		defer c.close()
 		server, x, s := c.shards[1].primary(), c.key(1, 0), &sequence{}
-		lead := leadOf(server)
+		lead := termOf(server)
 		for err, code := range map[error]pb.Code{
 			replication.ErrOverloaded: pb.Code_CODE_OVERLOADED,
 			replication.ErrTooLarge:   pb.Code_CODE_LIMIT,
 			replication.ErrClosed:     pb.Code_CODE_UNAVAILABLE,
 		} {
 			c.shards[1].group.members[0].setRefuse(err)
-			writer := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", x)
+			writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
 			end := &pb.Request{Body: &pb.Request_EndTxn{EndTxn: &pb.EndTxnRequest{
 				Ids: []*pb.TxnID{prepareRequest(writer).GetPrepareTxn().GetTransaction().GetAttempt().GetId()},
 			}}}
@@ -232,10 +232,10 @@ func TestCertainRefusalsOfTheGroup(t *testing.T) {
 				requireCode(t, code, ask(t, server, request))
 			}
 		}
-		require.Zero(t, locked(server, server.front.InFlight))
-		require.Same(t, lead, leadOf(server))
+		require.Zero(t, inStep(server, server.primary.InFlight))
+		require.Same(t, lead, termOf(server))
 		c.shards[1].group.members[0].setRefuse(nil)
-		requireAbsent(t, ask(t, server, snapshotRequest(c.stamp(), x)))
+		requireAbsent(t, ask(t, server, snapshotRequest(c.newTimestamp(), x)))
 	})
 }
 
@@ -245,7 +245,7 @@ func TestBackupNamesThePrimary(t *testing.T) {
 		defer c.close()
 		s := &sequence{}
 		backup, x := c.shards[1].servers[2], c.key(1, 0)
-		writer := s.transaction(c.stamp(), []txn.ShardID{1}, "new", x)
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", x)
 		for _, request := range append(everyRead(c, x), onePhaseRequest(writer), fenceRequest(writer.Attempt)) {
 			refusal := requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, backup, request))
 			require.Equal(t, "shard-1.replica-1:1", refusal.GetPrimaryAddress())
@@ -258,7 +258,7 @@ func TestRequestIsNotChanged(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		s := &sequence{}
-		request := onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "new", c.key(1, 0)))
+		request := onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", c.key(1, 0)))
 		before := proto.Clone(request)
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, c.shards[1].primary(), request))
 		require.True(t, proto.Equal(before, request))

@@ -74,10 +74,10 @@ func snapshotTwice(t *testing.T, c *cluster, server *Server, ts txn.Timestamp, b
 func writeWhileASnapshotWaits(t *testing.T, c *cluster) string {
 	server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 0)
 	first := prepared(t, c, s, 0)
-	slow := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "slow", x)
-	ts := c.stamp()
+	slow := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "slow", x)
+	ts := c.newTimestamp()
 	read := begin(server, snapshotRequest(ts, x), time.Time{})
-	require.False(t, read.answered())
+	require.False(t, read.done())
 	ask(t, server, prepareRequest(slow))
 	ask(t, server, commitRequest(first.Attempt))
 	requireValue(t, "new", read.await(t))
@@ -91,7 +91,7 @@ func writeWhileASnapshotWaits(t *testing.T, c *cluster) string {
 func readAtAReplacedPrimary(t *testing.T, c *cluster) string {
 	replaced, group, x := c.shards[1].servers[0], c.shards[1].group, c.key(1, 0)
 	group.members[0].lag()
-	group.lead(group.members[1], group.members[0])
+	group.elect(group.members[1], group.members[0])
 	(&sequence{}).put(t, c, 1, x, "new")
 	if response := ask(t, replaced, readRequest(latestMode, x)); response.GetError() == nil {
 		return fmt.Sprintf("a read of the latest value returned %q after \"new\" was written", requireOne(t, response).GetValue())
@@ -102,22 +102,22 @@ func readAtAReplacedPrimary(t *testing.T, c *cluster) string {
 func serveUnderAnInheritedLead(t *testing.T, c *cluster) string {
 	group, s := c.shards[1].group, &sequence{}
 	group.members[0].hold(true, false)
-	slow := begin(c.shards[1].servers[0], onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "slow", c.key(1, 0))), time.Time{})
-	require.False(t, slow.answered())
-	ts := c.stamp()
+	slow := begin(c.shards[1].servers[0], onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "slow", c.key(1, 0))), time.Time{})
+	require.False(t, slow.done())
+	ts := c.newTimestamp()
 	_, err := c.RefreshBound(t.Context())
 	require.NoError(t, err)
-	c.setSilent(errSilent) // so that there is no floor for another Lead
-	group.lead(group.members[1])
+	c.setCoordinatorErr(errUnreachable) // so that there is no floor for another Lead
+	group.elect(group.members[1])
 	return snapshotTwice(t, c, c.shards[1].servers[1], ts, group.members[0].release)
 }
 
 func writeBelowAnEarlierSnapshot(t *testing.T, c *cluster) string {
 	group, s := c.shards[1].group, &sequence{}
-	late := s.transaction(c.stamp(), []txn.ShardID{1}, "late", c.key(1, 0))
-	ts := c.stamp()
+	late := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "late", c.key(1, 0))
+	ts := c.newTimestamp()
 	requireValue(t, "old", ask(t, c.shards[1].servers[0], snapshotRequest(ts, c.key(1, 0))))
-	group.lead(group.members[1])
+	group.elect(group.members[1])
 	ask(t, c.shards[1].servers[1], onePhaseRequest(late))
 	if value := requireOne(t, ask(t, c.shards[1].servers[1], snapshotRequest(ts, c.key(1, 0)))).GetValue(); string(value) != "old" {
 		return fmt.Sprintf("a snapshot changed from \"old\" to %q", value)
@@ -127,15 +127,15 @@ func writeBelowAnEarlierSnapshot(t *testing.T, c *cluster) string {
 
 func readPastAnUnknownOutcome(t *testing.T, c *cluster) string {
 	group, server, s := c.shards[1].group, c.shards[1].primary(), &sequence{}
-	request := onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "new", c.key(1, 0)))
-	operation, err := encodeOperation(onePhaseOperation(leadOf(server).number, request.GetCommitOnePhase().GetTransaction()))
+	request := onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", c.key(1, 0)))
+	operation, err := encodeOperation(onePhaseOperation(termOf(server).number, request.GetCommitOnePhase().GetTransaction()))
 	require.NoError(t, err)
 	group.members[0].hold(true, false)
 	write := begin(server, request, time.Time{})
-	require.False(t, write.answered())
+	require.False(t, write.done())
 	group.members[0].lose()
 	requireCode(t, pb.Code_CODE_OUTCOME_UNKNOWN, write.await(t))
-	return snapshotTwice(t, c, server, c.stamp(), func() {
+	return snapshotTwice(t, c, server, c.newTimestamp(), func() {
 		group.append(group.members[0], operation, func(replication.Result) {}) // it was on its way all the time
 	})
 }
@@ -143,7 +143,7 @@ func readPastAnUnknownOutcome(t *testing.T, c *cluster) string {
 func readInTheFuture(t *testing.T, c *cluster) string {
 	server, x := c.shards[1].primary(), c.key(1, 0)
 	ask(t, server, snapshotRequest(1<<62, x))
-	response := ask(t, server, onePhaseRequest((&sequence{}).transaction(c.stamp(), []txn.ShardID{1}, "new", x)))
+	response := ask(t, server, onePhaseRequest((&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1}, "new", x)))
 	if response.GetVerdict().GetStatus() != pb.Status_STATUS_COMMITTED {
 		return "nobody can write the object any more"
 	}
@@ -152,14 +152,14 @@ func readInTheFuture(t *testing.T, c *cluster) string {
 
 func appendBelowALatestRead(t *testing.T, c *cluster) string {
 	server, s, x := c.shards[1].primary(), &sequence{}, c.key(1, 1)
-	require.NoError(t, upgrade(t, server, leadOf(server).view, history.FormatAtomicOps))
+	require.NoError(t, upgrade(t, server, termOf(server).view, history.FormatAtomicOps))
 	add := func(ts txn.Timestamp, item string) {
 		write := s.transaction(ts, []txn.ShardID{1}, item, x)
 		write.Writes[0].Kind = txn.Append
 		ask(t, server, onePhaseRequest(write))
 	}
-	slow := c.stamp()
-	add(c.stamp(), "b")
+	slow := c.newTimestamp()
+	add(c.newTimestamp(), "b")
 	before := string(requireOne(t, ask(t, server, readRequest(latestMode, x))).GetValue())
 	add(slow, "a")
 	after := string(requireOne(t, ask(t, server, readRequest(latestMode, x))).GetValue())

@@ -28,21 +28,21 @@ func requirePage(t testing.TB, response *pb.Response, oids ...string) *pb.ScanRe
 // below the scan, in the range that it has read and nowhere else.
 func TestScanSeesNoPhantom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { newest(o); o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 1, 1, func(o *Options) { withNewestFormat(o); o.TerminateEarlyAfter = -1 })
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		s.put(t, c, 1, "b", "1")
 		s.put(t, c, 1, "d", "1")
-		slow, member := c.stamp(), c.shards[1].group.members[0]
-		writer := s.transaction(c.stamp(), []txn.ShardID{1}, "new", "c")
-		scan := scanRequest(&pb.ScanRequest{Timestamp: uint64(c.stamp()), From: []byte("a"), Limit: 2})
-		above := s.transaction(c.stamp(), []txn.ShardID{1}, "later", "ca")
+		slow, member := c.newTimestamp(), c.shards[1].group.members[0]
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", "c")
+		scan := scanRequest(&pb.ScanRequest{Timestamp: uint64(c.newTimestamp()), From: []byte("a"), Limit: 2})
+		above := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "later", "ca")
 
 		member.hold(true, false)
 		write, later := begin(server, onePhaseRequest(writer), time.Time{}), begin(server, onePhaseRequest(above), time.Time{})
-		require.False(t, write.answered())
+		require.False(t, write.done())
 		read := begin(server, scan, time.Time{})
-		require.False(t, read.answered())
+		require.False(t, read.done())
 		member.release()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write.await(t))
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, later.await(t))
@@ -64,19 +64,19 @@ func TestScanSeesNoPhantom(t *testing.T) {
 // The group confirms its primary once for all pages of a snapshot, after the snapshot was taken.
 func TestScanHasOneRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
-		ts := uint64(c.stamp())
+		ts := uint64(c.newTimestamp())
 		member.hold(false, true)
 		first := begin(server, scanRequest(&pb.ScanRequest{Timestamp: ts}), time.Time{})
-		require.False(t, first.answered())
+		require.False(t, first.done())
 		member.release()
 		requirePage(t, first.await(t))
 		member.hold(false, true)
 		requirePage(t, ask(t, server, scanRequest(&pb.ScanRequest{Timestamp: ts, From: []byte("x")})))
-		next := begin(server, scanRequest(&pb.ScanRequest{Timestamp: uint64(c.stamp())}), time.Time{})
-		require.False(t, next.answered())
+		next := begin(server, scanRequest(&pb.ScanRequest{Timestamp: uint64(c.newTimestamp())}), time.Time{})
+		require.False(t, next.done())
 		member.release()
 		requirePage(t, next.await(t))
 	})
@@ -85,13 +85,13 @@ func TestScanHasOneRound(t *testing.T) {
 // A page has about 1 MiB, and no values if only names are wanted.
 func TestPagesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		for _, oid := range []string{"a", "b", "c"} {
 			s.put(t, c, 1, oid, strings.Repeat("x", 700<<10))
 		}
-		scan := &pb.ScanRequest{Timestamp: uint64(c.stamp()), Reverse: true}
+		scan := &pb.ScanRequest{Timestamp: uint64(c.newTimestamp()), Reverse: true}
 		for _, oid := range []string{"c", "b"} {
 			page := requirePage(t, ask(t, server, scanRequest(scan)), oid)
 			require.Equal(t, oid, string(page.GetNext()))
@@ -107,16 +107,16 @@ func TestPagesAreBounded(t *testing.T) {
 func TestScansThatAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
-			newest(o)
+			withNewestFormat(o)
 			o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag = time.Second, 2*time.Second, 3*time.Second
 		})
 		defer c.close()
-		server, old, long := c.shards[1].primary(), uint64(c.stamp()), []byte(strings.Repeat("x", txn.OIDBytesMax+2))
+		server, old, long := c.shards[1].primary(), uint64(c.newTimestamp()), []byte(strings.Repeat("x", txn.OIDBytesMax+2))
 		for range 10 {
 			pass(time.Second)
-			(&sequence{last: uint64(c.stamp())}).put(t, c, 1, "a", "new")
+			(&sequence{last: uint64(c.newTimestamp())}).put(t, c, 1, "a", "new")
 		}
-		now := uint64(c.stamp())
+		now := uint64(c.newTimestamp())
 		for code, scans := range map[pb.Code][]*pb.ScanRequest{
 			pb.Code_CODE_INVALID_ARGUMENT: {{From: []byte("b"), To: []byte("a")}, {Timestamp: now, From: []byte("b"), To: []byte("a")}, {Timestamp: now, From: []byte("b"), To: []byte("b")}},
 			pb.Code_CODE_LIMIT:            {{Timestamp: now, From: long}, {Timestamp: now, To: long}},
@@ -127,7 +127,7 @@ func TestScansThatAreRefused(t *testing.T) {
 				requireCode(t, code, ask(t, server, scanRequest(scan)))
 			}
 		}
-		require.Zero(t, underWay(server))
+		require.Zero(t, requestBytesOf(server))
 	})
 }
 
@@ -136,9 +136,9 @@ func TestScanNeedsFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatScans - 1 })
 		defer c.close()
-		server, scan := c.shards[1].primary(), scanRequest(&pb.ScanRequest{Timestamp: uint64(c.stamp())})
+		server, scan := c.shards[1].primary(), scanRequest(&pb.ScanRequest{Timestamp: uint64(c.newTimestamp())})
 		require.Contains(t, requireCode(t, pb.Code_CODE_VERSION, ask(t, server, scan)).GetMessage(), "viewline upgrade")
-		require.NoError(t, upgrade(t, server, leadOf(server).view, history.FormatScans))
+		require.NoError(t, upgrade(t, server, termOf(server).view, history.FormatScans))
 		requirePage(t, ask(t, server, scan))
 	})
 }
@@ -146,22 +146,22 @@ func TestScanNeedsFormat4(t *testing.T) {
 // A scan for an update finds what is on its way into the log, and waits for a short while for what may still abort.
 func TestScanForAnUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, func(o *Options) { newest(o); o.TerminateEarlyAfter = -1 })
+		c := newCluster(t, 2, 1, func(o *Options) { withNewestFormat(o); o.TerminateEarlyAfter = -1 })
 		defer c.close()
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
 		a, b := c.key(1, 0), c.key(1, 1)
 		member.hold(true, false)
-		write := begin(server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "new", a)), time.Time{})
-		require.False(t, write.answered())
+		write := begin(server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", a)), time.Time{})
+		require.False(t, write.done())
 		scan := scanRequest(&pb.ScanRequest{})
 		requirePage(t, ask(t, server, scan), a)
 		member.release()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write.await(t))
 
-		writer := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", b)
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", b)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(writer)))
 		began, read := time.Now(), begin(server, scan, time.Time{})
-		require.False(t, read.answered())
+		require.False(t, read.done())
 		requirePage(t, read.await(t), a)
 		require.Equal(t, DefaultReadWait, time.Since(began).Truncate(time.Millisecond))
 		read = begin(server, scan, time.Time{})
@@ -175,9 +175,9 @@ func TestRangesNeedFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatScans - 1 })
 		defer c.close()
-		reader := (&sequence{}).transaction(c.stamp(), []txn.ShardID{1}, "new", "a")
+		reader := (&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1}, "new", "a")
 		reader.Ranges = []txn.RangeEntry{{}}
 		requireCode(t, pb.Code_CODE_VERSION, ask(t, c.shards[1].primary(), onePhaseRequest(reader)))
-		require.Zero(t, underWay(c.shards[1].primary()))
+		require.Zero(t, requestBytesOf(c.shards[1].primary()))
 	})
 }

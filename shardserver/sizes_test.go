@@ -31,8 +31,8 @@ func BenchmarkSizes(b *testing.B) {
 	}
 }
 
-// sized is a shard's replica with a number of objects, without a group.
-type sized struct {
+// sizedReplica is a shard's replica with a number of objects, without a group.
+type sizedReplica struct {
 	b       *testing.B
 	server  *Server
 	machine replication.StateMachine
@@ -44,10 +44,10 @@ type sized struct {
 	value   string
 }
 
-func newSized(b *testing.B, objects int) *sized {
+func newSized(b *testing.B, objects int) *sizedReplica {
 	server, err := New(Options{Shard: 1, Replica: 1, Router: &cluster{}})
 	require.NoError(b, err)
-	return &sized{
+	return &sizedReplica{
 		b: b, server: server, machine: server.Machine(), oids: make([]string, objects), newest: make([]txn.Timestamp, objects),
 		value: string(make([]byte, 128)),
 	}
@@ -81,7 +81,7 @@ func benchmarkSize(b *testing.B, objects int) {
 	began := time.Now()
 	require.NoError(b, newSized(b, 0).machine.Restore(file))
 	restored := time.Since(began)
-	require.Equal(b, uint64(s.count), countsOf(s.server).committed)
+	require.Equal(b, uint64(s.count), countersOf(s.server).committed)
 	b.ReportMetric(float64(used.Nanoseconds())/float64(b.N), "cpu-ns/txn")
 	b.ReportMetric(float64(perObject), "B/object")
 	b.ReportMetric(float64(stands.Microseconds())/1000, "ms-snapshot")
@@ -91,13 +91,13 @@ func benchmarkSize(b *testing.B, objects int) {
 }
 
 // fill writes every object once.
-func (s *sized) fill() {
+func (s *sizedReplica) fill() {
 	slots := make([]uint16, txn.SlotCount)
 	for i := range slots {
 		slots[i] = uint16(i)
 	}
-	s.apply(ownOperation(history.AssignSlots{Shard: 1, Slots: slots}))
-	s.apply(leadOperation(history.BeginTerm{Number: 1, View: 1}))
+	s.apply(assignSlotsOperation(history.AssignSlots{Shard: 1, Slots: slots}))
+	s.apply(beginTermOperation(history.BeginTerm{Number: 1, View: 1}))
 	const batch = 1000
 	for i := 0; i < len(s.oids); i += batch {
 		s.commit(false, i, batch)
@@ -106,7 +106,7 @@ func (s *sized) fill() {
 
 // checkpoint writes a checkpoint while transactions go on. It returns for how long they stood still at its beginning,
 // the CPU time of the longest one meanwhile, and how long the writing took.
-func (s *sized) checkpoint(into io.Writer, update func() time.Duration) (stands, longest, took time.Duration) {
+func (s *sizedReplica) checkpoint(into io.Writer, update func() time.Duration) (stands, longest, took time.Duration) {
 	began := threadTime(s.b)
 	snapshot, err := s.machine.Snapshot()
 	stands = threadTime(s.b) - began
@@ -129,7 +129,7 @@ func (s *sized) checkpoint(into io.Writer, update func() time.Duration) (stands,
 }
 
 // commit applies a transaction that writes, and perhaps reads, some objects, and returns the CPU time that it took.
-func (s *sized) commit(reads bool, first, objects int) time.Duration {
+func (s *sizedReplica) commit(reads bool, first, objects int) time.Duration {
 	const perSecond = 5000
 	s.count++
 	ts := txn.TimestampAt(1<<40) + txn.TimestampAt(1000)/perSecond*txn.Timestamp(s.count)
@@ -148,7 +148,7 @@ func (s *sized) commit(reads bool, first, objects int) time.Duration {
 	return s.apply(onePhaseOperation(1, wire.Transaction(t)))
 }
 
-func (s *sized) apply(operation *pb.ShardOperation) time.Duration {
+func (s *sizedReplica) apply(operation *pb.ShardOperation) time.Duration {
 	encoded, err := encodeOperation(operation)
 	require.NoError(s.b, err)
 	s.op++

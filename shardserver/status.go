@@ -12,19 +12,19 @@ import (
 	"github.com/viewline/viewline/txn/terminate"
 )
 
-// counts are totals since the process started. They belong to this replica, not to the shard.
-type counts struct {
+// counters are totals since the process started. They belong to this replica, not to the shard.
+type counters struct {
 	prepared, committed, aborted uint64
 	abortedFor, refusedFor       [txn.ReasonMax + 1]uint64
 	ended                        [terminate.Unknown + 1]uint64
 	reads                        [asOf + 1]uint64
 
-	watches, snapshotsTooOld, waits, queued, handedBack, overloaded, deadlines, wrongShard uint64
-	boundRefreshes, futureTimestamps, leads, terminations, contradictions                  uint64
+	watches, snapshotsTooOld, waits, queued, readsReturned, overloaded, deadlines, wrongShard uint64
+	boundRefreshes, futureTimestamps, terms, terminations, contradictions                     uint64
 }
 
 // applied counts the effect of a log operation.
-func (c *counts) applied(operation history.Operation, result *history.Result) {
+func (c *counters) applied(operation history.Operation, result *history.Result) {
 	switch operation.(type) {
 	case history.PrepareTxn, history.CommitOnePhase, history.CommitTxn, history.AbortTxn, history.Fence:
 	case history.CommitMany:
@@ -53,7 +53,7 @@ func (c *counts) applied(operation history.Operation, result *history.Result) {
 }
 
 // refused counts a transaction that pre-validation refused.
-func (c *counts) refused(verdict txn.Verdict) {
+func (c *counters) refused(verdict txn.Verdict) {
 	if verdict.Status == txn.StatusRefused {
 		c.refusedFor[min(verdict.Reason, txn.ReasonMax)]++
 	}
@@ -67,42 +67,42 @@ func (s *Server) Describe(status *pb.ReplicaStatus, stateHash bool) {
 		status.Counters = make(map[string]uint64, 64)
 	}
 	var snapshot *history.Snapshot
-	s.turns.Step(func() {
+	s.loop.Step(func() {
 		_, owned := s.state.Owned()
-		status.Serving = s.serving() != nil && owned
+		status.Serving = s.servingTerm() != nil && owned
 		status.Applied, status.Format = uint64(s.state.Applied()), s.state.Format()
 		s.describeState(status.Counters)
-		s.counts.describe(status.Counters)
+		s.counters.describe(status.Counters)
 		if stateHash && s.state.Counters().Versions <= s.options.HashVersionsMax {
 			snapshot = s.state.Snapshot()
 		}
 	})
 	if snapshot != nil {
-		status.StateHash = s.hashes.of(snapshot)
+		status.StateHash = s.hashCache.of(snapshot)
 	}
 }
 
 func (s *Server) describeState(into map[string]uint64) {
 	sizes := s.state.Counters()
 	into["versions"] = uint64(sizes.Versions)
-	into["memory_bytes"] = uint64(s.front.Bytes())
+	into["memory_bytes"] = uint64(s.primary.Bytes())
 	into["memory_max_bytes"] = uint64(s.options.MemoryMax)
 	into["history_bytes"] = uint64(s.state.HistoryBytes())
 	into["watching"] = uint64(s.watches.count())
 	into["held_back_bytes"] = uint64(s.state.HeldBack())
 	into["prepared"] = uint64(sizes.Prepared)
-	into["oldest_prepared_milliseconds"] = s.oldestPrepared()
+	into["oldest_prepared_milliseconds"] = s.oldestPreparedAge()
 	into["decisions"] = uint64(sizes.Decisions)
 	into["unended"] = uint64(sizes.Unended)
-	into["read_stamps"] = uint64(sizes.ReadStamps + s.front.ReadTimestampCount())
+	into["read_stamps"] = uint64(sizes.ReadStamps + s.primary.ReadTimestampCount())
 	into["invariant_breaks"] = sizes.InvariantBreaks
-	into["in_flight"] = uint64(s.front.InFlight())
-	into["waiting"] = uint64(s.front.Waiting())
+	into["in_flight"] = uint64(s.primary.InFlight())
+	into["waiting"] = uint64(s.primary.Waiting())
 	into["lead_number"] = s.state.Term()
 	into["threshold"] = uint64(s.state.Threshold())
 	into["version_horizon"] = uint64(s.state.VersionHorizon())
 	into["record_horizon"] = uint64(s.state.RecordHorizon())
-	into["bytes_under_way"] = uint64(s.underWay + s.ending)
+	into["bytes_under_way"] = uint64(s.requestBytes + s.endingBytes)
 }
 
 // reasonCounters are the names of the counters of each reason, such as txn_aborted.too_old.
@@ -114,7 +114,7 @@ var reasonCounters = func() (names [txn.ReasonMax + 1]struct{ aborted, refused s
 	return names
 }()
 
-func (c *counts) describe(into map[string]uint64) {
+func (c *counters) describe(into map[string]uint64) {
 	into["txn_prepared"] = c.prepared
 	into["txn_committed"] = c.committed
 	into["txn_aborted"] = c.aborted
@@ -125,13 +125,13 @@ func (c *counts) describe(into map[string]uint64) {
 	into["snapshots_too_old"] = c.snapshotsTooOld
 	into["waits"] = c.waits
 	into["commits_queued"] = c.queued
-	into["reads_handed_back"] = c.handedBack
+	into["reads_handed_back"] = c.readsReturned
 	into["overloaded"] = c.overloaded
 	into["deadlines"] = c.deadlines
 	into["wrong_shard"] = c.wrongShard
 	into["bound_refreshes"] = c.boundRefreshes
 	into["future_timestamps"] = c.futureTimestamps
-	into["leads"] = c.leads
+	into["leads"] = c.terms
 	into["terminations"] = c.terminations
 	into["contradictions"] = c.contradictions
 	for reason := txn.TooOld; reason <= txn.ReasonMax; reason++ {
@@ -143,11 +143,11 @@ func (c *counts) describe(into map[string]uint64) {
 	}
 }
 
-// boundAhead is the most, in milliseconds, by which the coordinator's bound is ahead of the timestamps it issues.
-const boundAhead = 3000
+// boundAheadMillis is the most, in milliseconds, by which the coordinator's bound is ahead of the timestamps it issues.
+const boundAheadMillis = 3000
 
-// oldestPrepared returns the age of the oldest prepared transaction in milliseconds, or 0 if there is none.
-func (s *Server) oldestPrepared() (age uint64) {
+// oldestPreparedAge returns the age of the oldest prepared transaction in milliseconds, or 0 if there is none.
+func (s *Server) oldestPreparedAge() (age uint64) {
 	s.state.Prepared(func(first history.Prepared) bool {
 		age = s.ageOf(first.Txn.TS)
 		return false
@@ -158,18 +158,18 @@ func (s *Server) oldestPrepared() (age uint64) {
 // ageOf returns the age of a timestamp in milliseconds. It is measured by this machine's clock, or by the coordinator's bound if
 // timestamps are ahead of that clock.
 func (s *Server) ageOf(ts txn.Timestamp) uint64 {
-	reached := max(s.turns.Now().UnixMilli(), int64(s.options.Router.Bound().Before(boundAhead).Millis()))
+	reached := max(s.loop.Now().UnixMilli(), int64(s.options.Router.Bound().Before(boundAheadMillis).Millis()))
 	return uint64(max(reached-int64(ts.Millis()), 0))
 }
 
-// hashes caches the last hash of a state. Its lock is for callers of Describe; the service never needs it.
-type hashes struct {
+// hashCache caches the last hash of a state. Its lock is for callers of Describe; the service never needs it.
+type hashCache struct {
 	mu      sync.Mutex
 	applied txn.OpNumber
 	hash    []byte
 }
 
-func (h *hashes) of(snapshot *history.Snapshot) []byte {
+func (h *hashCache) of(snapshot *history.Snapshot) []byte {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.hash == nil || h.applied != snapshot.Applied() {
@@ -181,15 +181,15 @@ func (h *hashes) of(snapshot *history.Snapshot) []byte {
 
 const (
 	// undecidedMax is how many prepared transactions UndecidedTxns describes, and undecidedOIDs how many objects of each it names.
-	undecidedMax  = 100
-	undecidedOIDs = 3
+	undecidedMax     = 100
+	undecidedKeysMax = 3
 )
 
 // UndecidedTxns describes the oldest transactions that the shard has prepared and that are not decided yet. It returns nil if this replica
 // does not serve.
 func (s *Server) UndecidedTxns() (response *pb.UndecidedTxnsResponse) {
-	s.turns.Step(func() {
-		if s.serving() == nil {
+	s.loop.Step(func() {
+		if s.servingTerm() == nil {
 			return
 		}
 		response = &pb.UndecidedTxnsResponse{Count: uint64(s.state.Counters().Prepared)}
@@ -206,7 +206,7 @@ func (s *Server) describeUndecided(t *txn.Transaction) *pb.UndecidedTxn {
 		Id: t.String(), Attempt: t.Number, Timestamp: uint64(t.TS), AgeMillis: s.ageOf(t.TS), Participants: wire.Shards(t.Participants),
 		Writes: uint32(len(t.Writes)), WaitsFor: wire.Shards(s.terminator.waitsFor(t)),
 	}
-	for i := range t.Writes[:min(len(t.Writes), undecidedOIDs)] {
+	for i := range t.Writes[:min(len(t.Writes), undecidedKeysMax)] {
 		described.Oids = append(described.Oids, []byte(t.Writes[i].OID))
 	}
 	return described
@@ -215,13 +215,13 @@ func (s *Server) describeUndecided(t *txn.Transaction) *pb.UndecidedTxn {
 // waitsFor returns the other shards for which a prepared transaction waits: those that did not answer when they were asked last, or else all
 // that are being asked. There are none as long as its client has time to decide it.
 func (t *terminator) waitsFor(prepared *txn.Transaction) []txn.ShardID {
-	known := t.seen[prepared.Attempt]
-	if t.running[prepared.Attempt] == nil && !known.from.After(known.since) {
+	info := t.prepared[prepared.Attempt]
+	if t.running[prepared.Attempt] == nil && !info.ageStart.After(info.firstSeen) {
 		return nil // no other shard has tried to decide it
 	}
-	others := t.others(prepared.Participants)
-	if slices.ContainsFunc(others, t.redriver.isSilent) {
-		return slices.DeleteFunc(others, func(shard txn.ShardID) bool { return !t.redriver.isSilent(shard) })
+	others := t.otherShards(prepared.Participants)
+	if slices.ContainsFunc(others, t.redriver.isUnreachable) {
+		return slices.DeleteFunc(others, func(shard txn.ShardID) bool { return !t.redriver.isUnreachable(shard) })
 	}
 	return others
 }

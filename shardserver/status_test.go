@@ -29,14 +29,14 @@ func TestUndecidedTxns(t *testing.T) {
 		c.setLose(func(to txn.ShardID, _ *pb.Request) bool { return to == 2 })
 		oids := []string{c.key(1, 0), c.key(1, 1), c.key(1, 2), c.key(1, 3)}
 		slices.Sort(oids)
-		left := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", oids...)
+		left := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", oids...)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(left)))
 		pass(time.Second)
 		seen := server.UndecidedTxns()
 		require.Equal(t, uint64(1), seen.GetCount())
 		require.Equal(t, []any{left.String(), uint32(1), uint64(left.TS), []uint32{1, 2}, uint32(4)},
 			[]any{seen.Txns[0].GetId(), seen.Txns[0].GetAttempt(), seen.Txns[0].GetTimestamp(), seen.Txns[0].GetParticipants(), seen.Txns[0].GetWrites()})
-		require.Equal(t, byteOIDs(oids[:undecidedOIDs]), seen.Txns[0].GetOids())
+		require.Equal(t, byteOIDs(oids[:undecidedKeysMax]), seen.Txns[0].GetOids())
 		require.InDelta(t, 1000, seen.Txns[0].GetAgeMillis(), 100)
 		require.Empty(t, seen.Txns[0].GetWaitsFor(), "its client has time yet")
 		for range 10 {
@@ -74,16 +74,16 @@ func TestDescribe(t *testing.T) {
 		prepared(t, c, s, 1)
 		ask(t, server, readRequest(updateMode, c.key(1, 0)))
 		ask(t, server, readRequest(latestMode, c.key(1, 0)))
-		ask(t, server, snapshotRequest(c.stamp(), c.key(1, 0)))
-		late := s.transaction(c.stamp(), []txn.ShardID{1}, "late", c.key(1, 0))
+		ask(t, server, snapshotRequest(c.newTimestamp(), c.key(1, 0)))
+		late := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "late", c.key(1, 0))
 		late.Reads = []txn.ReadEntry{{OID: c.key(1, 0), Shard: 1}}
 		requireStatus(t, txn.StatusRefused, txn.StaleRead, ask(t, server, onePhaseRequest(late)))
 
 		status := &pb.ReplicaStatus{Counters: map[string]uint64{"fsyncs": 3}}
 		server.Describe(status, true)
 		require.True(t, status.GetServing())
-		require.Equal(t, uint64(locked(server, server.state.Applied)), status.GetApplied())
-		hash := locked(server, server.state.Hash)
+		require.Equal(t, uint64(inStep(server, server.state.Applied)), status.GetApplied())
+		hash := inStep(server, server.state.Hash)
 		require.Equal(t, hash[:], status.GetStateHash())
 		for name, want := range map[string]uint64{
 			"fsyncs": 3, "txn_committed": 1, "txn_prepared": 1, "prepared": 1, "versions": 1, "decisions": 2, "lead_number": 1,
@@ -100,7 +100,7 @@ func TestDescribe(t *testing.T) {
 			s.put(t, c, 1, c.key(1, 2+i), "value")
 		}
 		server.Describe(again, true)
-		hash = locked(server, server.state.Hash)
+		hash = inStep(server, server.state.Hash)
 		require.Equal(t, hash[:], again.GetStateHash())
 		require.NotEqual(t, status.GetStateHash(), again.GetStateHash())
 		backup := &pb.ReplicaStatus{}
@@ -153,13 +153,13 @@ func TestOldestPreparedWhereTimestampsAreAhead(t *testing.T) {
 		c.mu.Unlock()
 		c.setLose(func(to txn.ShardID, _ *pb.Request) bool { return to == 2 })
 		server, s := c.shards[1].primary(), &sequence{}
-		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(s.transaction(c.stamp(), []txn.ShardID{1, 2}, "value", c.key(1, 0)))))
+		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "value", c.key(1, 0)))))
 		pass(time.Minute)
 		c.mu.Lock()
 		c.bound = ahead()
 		c.mu.Unlock()
 		status := &pb.ReplicaStatus{}
 		server.Describe(status, false)
-		require.InDelta(t, time.Minute.Milliseconds(), status.Counters["oldest_prepared_milliseconds"], boundAhead)
+		require.InDelta(t, time.Minute.Milliseconds(), status.Counters["oldest_prepared_milliseconds"], boundAheadMillis)
 	})
 }

@@ -15,8 +15,8 @@ import (
 
 // The pause before a primary tries again to establish its Lead. It doubles from the first value to the second.
 const (
-	leadBackoffMin = 5 * time.Millisecond
-	leadBackoffMax = 500 * time.Millisecond
+	termBackoffMin = 5 * time.Millisecond
+	termBackoffMax = 500 * time.Millisecond
 )
 
 // view is a view that this replica leads, from one event of the group to the next. Compare views by pointer.
@@ -24,27 +24,27 @@ type view struct {
 	number  replication.ViewNumber
 	backoff time.Duration
 	// seeking: the steps to a Lead are under way: fetchFloor, proposeLead, serve.
-	seeking bool
+	establishing bool
 	// format is that of the log which the next Lead is to begin, and upgraded is called when it has: see Upgrade.
-	format   uint32
-	upgraded func(error)
+	format    uint32
+	onUpgrade func(error)
 }
 
-// lead is an applied Lead of this replica. Compare leads by pointer.
-type lead struct {
+// term is an applied Lead of this replica. Compare leads by pointer.
+type term struct {
 	number uint64
 	view   replication.ViewNumber
 	floor  txn.Timestamp
 	// confirmed: the group has confirmed this primary after this timestamp was issued.
 	confirmed txn.Timestamp
 
-	// advanced is when threshold and horizons were last raised, and applied the last operation at that time.
-	advanced time.Time
-	applied  txn.OpNumber
-	// issued holds timestamps with the times at which they were issued, ascending, back to the longest lag; asking: for
+	// advancedAt is when threshold and horizons were last raised, and applied the last operation at that time.
+	advancedAt time.Time
+	applied    txn.OpNumber
+	// samples holds timestamps with the times at which they were issued, ascending, back to the longest lag; asking: for
 	// the next of them.
-	issued []sighting
-	asking bool
+	samples  []timestampSample
+	sampling bool
 }
 
 // onEvent follows the group's events.
@@ -56,111 +56,111 @@ func (s *Server) onEvent(event replication.Event) {
 		s.endUpgrade(s.view, ErrNotServing)
 	}
 	s.view = nil
-	s.endLead(s.lead)
+	s.endTerm(s.term)
 	if event.Leading {
-		s.view = &view{number: event.View, backoff: leadBackoffMin}
+		s.view = &view{number: event.View, backoff: termBackoffMin}
 		s.fetchFloor(s.view) // rule: OwnLead
 	}
 }
 
-// serving returns the lead under which the server serves, or nil.
-func (s *Server) serving() *lead {
-	if s.lead == nil || !s.front.Serving() {
+// servingTerm returns the lead under which the server serves, or nil.
+func (s *Server) servingTerm() *term {
+	if s.term == nil || !s.primary.Serving() {
 		return nil
 	}
-	return s.lead
+	return s.term
 }
 
-// endLead ends the service under a lead, if it is the present one, and releases all requests that wait under it. If
+// endTerm ends the service under a lead, if it is the present one, and releases all requests that wait under it. If
 // the view goes on, the replica establishes another Lead.
-func (s *Server) endLead(lead *lead) {
-	if lead == nil || s.lead != lead {
+func (s *Server) endTerm(term *term) {
+	if term == nil || s.term != term {
 		return
 	}
-	s.lead = nil
-	s.front.StopServing()
-	s.release()
+	s.term = nil
+	s.primary.StopServing()
+	s.resumeUnblocked()
 	s.claims.clear()
-	s.watches.end()
-	s.terminator.scanSoon()
-	if s.view != nil && !s.view.seeking {
+	s.watches.failAll()
+	s.terminator.scheduleScan()
+	if s.view != nil && !s.view.establishing {
 		s.fetchFloor(s.view)
 	}
 }
 
 // fetchFloor begins the way to a Lead. All inherited operations are applied at this point, so a timestamp fetched now
 // is higher than those of all reads that an earlier primary answered from memory.
-func (s *Server) fetchFloor(in *view) {
-	if s.view != in {
+func (s *Server) fetchFloor(v *view) {
+	if s.view != v {
 		return
 	}
-	in.seeking = true
+	v.establishing = true
 	s.timestamps.fetch(func(floor txn.Timestamp, err error) { // rule: FloorInView
 		if err != nil {
-			s.retryLead(in, fmt.Errorf("no timestamp from the coordinator: %w", err))
+			s.retryTerm(v, fmt.Errorf("no timestamp from the coordinator: %w", err))
 			return
 		}
-		s.proposeLead(in, floor)
+		s.proposeTerm(v, floor)
 	})
 }
 
 // errNoEffect: another Lead was applied first.
 var errNoEffect = errors.New("shardserver: the Lead had no effect")
 
-// proposeLead logs the next Lead. The service begins only when it is applied.
-func (s *Server) proposeLead(in *view, floor txn.Timestamp) {
-	if s.view != in {
+// proposeTerm logs the next Lead. The service begins only when it is applied.
+func (s *Server) proposeTerm(v *view, floor txn.Timestamp) {
+	if s.view != v {
 		return
 	}
-	next := history.BeginTerm{Number: s.state.Term() + 1, View: uint64(in.number), Floor: floor, Format: in.format}
+	next := history.BeginTerm{Number: s.state.Term() + 1, View: uint64(v.number), Floor: floor, Format: v.format}
 	if next.Number == 1 && s.options.Format > 1 {
 		next.Format = s.options.Format
 	}
-	s.proposeOwn(in.number, leadOperation(next), next, func(tookEffect bool, err error) {
+	s.proposeInternal(v.number, beginTermOperation(next), next, func(tookEffect bool, err error) {
 		switch {
 		case err != nil:
-			s.retryLead(in, err)
-		case s.view != in || !tookEffect || !s.front.StartServing(next.Number):
-			s.retryLead(in, errNoEffect)
+			s.retryTerm(v, err)
+		case s.view != v || !tookEffect || !s.primary.StartServing(next.Number):
+			s.retryTerm(v, errNoEffect)
 		default:
-			s.serve(in, &lead{number: next.Number, view: in.number, floor: floor})
+			s.startServing(v, &term{number: next.Number, view: v.number, floor: floor})
 		}
 	})
 }
 
-func (s *Server) retryLead(in *view, err error) {
-	if s.view != in {
+func (s *Server) retryTerm(v *view, err error) {
+	if s.view != v {
 		return
 	}
-	s.options.Logger.Warn("no lead yet", "shard", s.options.Shard, "view", in.number, "error", err)
-	s.after(in.backoff, func() { s.fetchFloor(in) })
-	in.backoff = min(2*in.backoff, leadBackoffMax)
+	s.options.Logger.Warn("no lead yet", "shard", s.options.Shard, "view", v.number, "error", err)
+	s.after(v.backoff, func() { s.fetchFloor(v) })
+	v.backoff = min(2*v.backoff, termBackoffMax)
 }
 
-// serve begins the service under an applied Lead, and the regular work of a primary. Each piece of it goes on until
+// startServing begins the service under an applied Lead, and the regular work of a primary. Each piece of it goes on until
 // the lead is over.
-func (s *Server) serve(in *view, lead *lead) {
-	in.seeking, in.backoff = false, leadBackoffMin
-	s.lead = lead
-	s.endUpgrade(in, nil)
-	s.counts.leads++
-	s.options.Logger.Info("serving as primary", "shard", s.options.Shard, "view", in.number, "lead", lead.number)
-	s.turns.Then(func() { s.options.Leads(in.number) })
-	s.takeSlots(lead)
-	s.report(lead)
-	s.after(s.options.AdvanceInterval, func() { s.advance(lead) })
-	s.terminator.scanSoon()
-	s.terminator.redriveSoon()
-	s.marks.soon()
+func (s *Server) startServing(v *view, term *term) {
+	v.establishing, v.backoff = false, termBackoffMin
+	s.term = term
+	s.endUpgrade(v, nil)
+	s.counters.terms++
+	s.options.Logger.Info("serving as primary", "shard", s.options.Shard, "view", v.number, "lead", term.number)
+	s.loop.Then(func() { s.options.Leads(v.number) })
+	s.assignSlots(term)
+	s.report(term)
+	s.after(s.options.AdvanceInterval, func() { s.advance(term) })
+	s.terminator.scheduleScan()
+	s.terminator.scheduleRedrive()
+	s.resolver.schedule()
 }
 
-// takeSlots proposes the slots that the map assigns to this shard, until its log has some. If there are several
+// assignSlots proposes the slots that the map assigns to this shard, until its log has some. If there are several
 // proposals, the first one in the log counts.
-func (s *Server) takeSlots(lead *lead) {
-	if _, owned := s.state.Owned(); owned || s.lead != lead {
+func (s *Server) assignSlots(term *term) {
+	if _, owned := s.state.Owned(); owned || s.term != term {
 		return
 	}
-	again := func() { s.after(s.options.ScanInterval, func() { s.takeSlots(lead) }) }
+	again := func() { s.after(s.options.ScanInterval, func() { s.assignSlots(term) }) }
 	mapVersion, slots, plan := s.options.Router.SlotsOf(s.options.Shard)
 	if len(slots) == 0 {
 		again()
@@ -173,7 +173,7 @@ func (s *Server) takeSlots(lead *lead) {
 		return
 	}
 	own := history.AssignSlots{MapVersion: mapVersion, Shard: s.options.Shard, Slots: slots, Plan: plan}
-	s.proposeOwn(lead.view, ownOperation(own), own, func(_ bool, err error) {
+	s.proposeInternal(term.view, assignSlotsOperation(own), own, func(_ bool, err error) {
 		if err != nil {
 			s.options.Logger.Warn("no slots yet", "shard", s.options.Shard, "error", err)
 		}
@@ -181,40 +181,40 @@ func (s *Server) takeSlots(lead *lead) {
 	})
 }
 
-// proposeOwn replicates one of the server's own operations.
-func (s *Server) proposeOwn(
-	in replication.ViewNumber, message *pb.ShardOperation, operation history.Operation, done func(tookEffect bool, err error),
+// proposeInternal replicates one of the server's own operations.
+func (s *Server) proposeInternal(
+	view replication.ViewNumber, message *pb.ShardOperation, operation history.Operation, done func(tookEffect bool, err error),
 ) {
 	encoded, err := encodeOperation(message)
 	if err != nil {
 		done(false, err)
 		return
 	}
-	s.propose(in, encoded, operation, func(result outcome) { done(result.tookEffect, result.Err) })
+	s.propose(view, encoded, operation, func(result outcome) { done(result.tookEffect, result.Err) })
 }
 
 // report tells the coordinator again and again the shard's primary and members, as long as the lead is the present
 // one. It always includes the members, because the coordinator's primary may be a new one that has not heard of them.
-func (s *Server) report(lead *lead) {
-	replicator := s.turns.Replicator()
-	if s.lead != lead || replicator == nil {
+func (s *Server) report(term *term) {
+	replicator := s.loop.Replicator()
+	if s.term != term || replicator == nil {
 		return
 	}
-	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
-		primary, members, ok := s.describeGroup(replicator, lead.view)
+	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+		primary, members, ok := s.describeGroup(replicator, term.view)
 		err := error(nil)
 		if ok { // otherwise the epoch is ending right now, and the lead with it
 			err = s.options.Router.ReportPrimary(ctx, primary, members)
 		}
 		return func() {
-			pause := s.options.ReportInterval
+			delay := s.options.ReportInterval
 			if err != nil || !ok {
-				pause = s.options.ScanInterval
+				delay = s.options.ScanInterval
 			}
-			if err != nil && s.lead == lead {
+			if err != nil && s.term == term {
 				s.options.Logger.Warn("the coordinator did not hear who is primary", "shard", s.options.Shard, "error", err)
 			}
-			s.after(pause, func() { s.report(lead) })
+			s.after(delay, func() { s.report(term) })
 		}
 	})
 }

@@ -18,7 +18,7 @@ import (
 
 // everyRead returns one read of each kind.
 func everyRead(c *cluster, oid string) []*pb.Request {
-	return []*pb.Request{readRequest(updateMode, oid), readRequest(latestMode, oid), snapshotRequest(c.stamp(), oid)}
+	return []*pb.Request{readRequest(updateMode, oid), readRequest(latestMode, oid), snapshotRequest(c.newTimestamp(), oid)}
 }
 
 // Schedule 5: pre-validated in one view, applied in another. The snapshot that the next primary served in between
@@ -30,23 +30,23 @@ func TestWhatWasPreValidatedUnderAnotherLeadHasNoEffect(t *testing.T) {
 		s, x, group := &sequence{}, c.key(1, 0), c.shards[1].group
 		first, second := c.shards[1].servers[0], c.shards[1].servers[1]
 		s.put(t, c, 1, x, "old")
-		slow := s.transaction(c.stamp(), []txn.ShardID{1}, "slow", x)
+		slow := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "slow", x)
 		group.members[0].hold(true, false)
 		write := begin(first, onePhaseRequest(slow), time.Time{})
-		require.False(t, write.answered())
+		require.False(t, write.done())
 		group.members[0].hold(false, false) // delayed requests stay delayed
 
-		group.lead(group.members[1])
-		snapshot := c.stamp()
+		group.elect(group.members[1])
+		snapshot := c.newTimestamp()
 		requireValue(t, "old", ask(t, second, snapshotRequest(snapshot, x)))
-		group.lead(group.members[0])
+		group.elect(group.members[0])
 		requireValue(t, "old", ask(t, first, snapshotRequest(snapshot, x)))
 
 		group.members[0].release()
 		verdict := requireStatus(t, txn.StatusRefused, txn.OtherLead, write.await(t))
 		require.Zero(t, verdict.GetOp())
 		for _, server := range []*Server{first, second} {
-			require.Equal(t, "old", locked(server, func() string { return string(server.state.Read(x).Value) }))
+			require.Equal(t, "old", inStep(server, func() string { return string(server.state.Read(x).Value) }))
 		}
 		requireValue(t, "old", ask(t, first, snapshotRequest(snapshot, x)))
 	})
@@ -61,11 +61,11 @@ func TestStoppedPrimaryServesNothingStale(t *testing.T) {
 		stopped, next := c.shards[1].servers[0], c.shards[1].servers[1]
 		s.put(t, c, 1, x, "old")
 		group.members[0].lag()
-		group.lead(group.members[1], group.members[0])
+		group.elect(group.members[1], group.members[0])
 		synctest.Wait()
 		s.put(t, c, 1, x, "new")
 
-		for _, request := range []*pb.Request{readRequest(latestMode, x), snapshotRequest(c.stamp(), x)} {
+		for _, request := range []*pb.Request{readRequest(latestMode, x), snapshotRequest(c.newTimestamp(), x)} {
 			refusal := requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, stopped, request))
 			require.Equal(t, "shard-1.replica-2:1", refusal.GetPrimaryAddress())
 			require.Equal(t, uint64(2), refusal.GetView())
@@ -73,7 +73,7 @@ func TestStoppedPrimaryServesNothingStale(t *testing.T) {
 		}
 		// A read for an update may return an old value: its transaction cannot commit here, and will be found stale.
 		stale := requireValue(t, "old", ask(t, stopped, readRequest(updateMode, x)))
-		writer := s.transaction(c.stamp(), []txn.ShardID{1}, "mine", x)
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "mine", x)
 		writer.Reads = []txn.ReadEntry{{OID: x, Version: txn.Timestamp(stale.GetVersion()), At: 3, Shard: 1}}
 		requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, stopped, onePhaseRequest(writer)))
 		requireStatus(t, txn.StatusRefused, txn.StaleRead, ask(t, next, onePhaseRequest(writer)))
@@ -89,11 +89,11 @@ func TestNothingIsServedBeforeTheLead(t *testing.T) {
 		s, x, group := &sequence{}, c.key(1, 0), c.shards[1].group
 		next := c.shards[1].servers[1]
 		s.put(t, c, 1, x, "old")
-		pending := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", x)
+		pending := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, c.shards[1].servers[0], prepareRequest(pending)))
 
-		c.setSilent(errSilent)
-		group.lead(group.members[1])
+		c.setCoordinatorErr(errUnreachable)
+		group.elect(group.members[1])
 		synctest.Wait()
 		late := s.transaction(c.Bound(), []txn.ShardID{1}, "late", c.key(1, 1))
 		requests := []*pb.Request{
@@ -105,7 +105,7 @@ func TestNothingIsServedBeforeTheLead(t *testing.T) {
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, next, fenceRequest(pending.Attempt)))
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, next, commitRequest(pending.Attempt)))
 
-		c.setSilent(nil)
+		c.setCoordinatorErr(nil)
 		pass(time.Second)
 		for _, request := range everyRead(c, x) {
 			requireValue(t, "new", ask(t, next, request))
@@ -121,9 +121,9 @@ func TestFloorRefusesWhatTheOldPrimaryMayHaveReadPast(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
 		defer c.close()
 		s, x, group := &sequence{}, c.key(1, 0), c.shards[1].group
-		slow, snapshot := c.stamp(), c.stamp()
+		slow, snapshot := c.newTimestamp(), c.newTimestamp()
 		requireAbsent(t, ask(t, c.shards[1].servers[0], snapshotRequest(snapshot, x)))
-		group.lead(group.members[1])
+		group.elect(group.members[1])
 		synctest.Wait()
 		late := s.transaction(slow, []txn.ShardID{1}, "late", x)
 		requireStatus(t, txn.StatusRefused, txn.TooOld, ask(t, c.shards[1].servers[1], onePhaseRequest(late)))
@@ -135,10 +135,10 @@ func TestFloorRefusesWhatTheOldPrimaryMayHaveReadPast(t *testing.T) {
 // elsewhere, and the in-flight list is gone.
 func TestReadsThatWaitEndWithTheLead(t *testing.T) {
 	ends := map[string]func(*cluster){
-		"event": func(c *cluster) { c.shards[1].group.lead(c.shards[1].group.members[1]) },
+		"event": func(c *cluster) { c.shards[1].group.elect(c.shards[1].group.members[1]) },
 		"another Lead in the log, no event yet": func(c *cluster) {
 			group := c.shards[1].group
-			group.lead(group.members[1], group.members[0])
+			group.elect(group.members[1], group.members[0])
 		},
 		"restored from a checkpoint": func(c *cluster) {
 			checkpoint := checkpointOf(c.t, c.shards[1].servers[0])
@@ -152,18 +152,18 @@ func TestReadsThatWaitEndWithTheLead(t *testing.T) {
 				defer c.close()
 				s, x := &sequence{}, c.key(1, 0)
 				server := c.shards[1].servers[0]
-				writer := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", x)
+				writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
 				requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(writer)))
 				var reads []*pending
 				for _, request := range everyRead(c, x) {
 					reads = append(reads, begin(server, request, time.Time{}))
-					require.False(t, reads[len(reads)-1].answered())
+					require.False(t, reads[len(reads)-1].done())
 				}
 				end(c)
 				for _, read := range reads {
 					require.NotNil(t, read.await(t).GetError())
 				}
-				require.Zero(t, parkedAt(server))
+				require.Zero(t, blockedAt(server))
 			})
 		})
 	}
@@ -181,14 +181,14 @@ func TestReadUnderAnEarlierLeadIsNotAnswered(t *testing.T) {
 		prepared(t, c, s, 0) // nor does it start to wait under a different lead
 		group.members[0].hold(false, true)
 		latest := begin(server, readRequest(latestMode, x), time.Time{})
-		snapshot := begin(server, snapshotRequest(c.stamp(), x), time.Time{})
-		require.False(t, latest.answered() || snapshot.answered())
-		before := leadOf(server)
-		server.turns.Step(func() { server.endLead(before) })
+		snapshot := begin(server, snapshotRequest(c.newTimestamp(), x), time.Time{})
+		require.False(t, latest.done() || snapshot.done())
+		before := termOf(server)
+		server.loop.Step(func() { server.endTerm(before) })
 		pass(time.Second)
-		require.NotNil(t, leadOf(server), "the view is still its own: it has led again")
-		require.NotSame(t, before, leadOf(server))
-		require.Equal(t, before.number+1, leadOf(server).number)
+		require.NotNil(t, termOf(server), "the view is still its own: it has led again")
+		require.NotSame(t, before, termOf(server))
+		require.Equal(t, before.number+1, termOf(server).number)
 		group.members[0].release() // the same view: the round itself succeeds
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, latest.await(t))
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, snapshot.await(t))
@@ -203,17 +203,17 @@ func TestUnknownOutcomeEndsTheLead(t *testing.T) {
 		defer c.close()
 		s, x, group := &sequence{}, c.key(1, 0), c.shards[1].group
 		server := c.shards[1].servers[0]
-		number := leadOf(server).number
+		number := termOf(server).number
 		group.members[0].hold(true, false)
-		writer := s.transaction(c.stamp(), []txn.ShardID{1}, "new", x)
+		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "new", x)
 		write := begin(server, onePhaseRequest(writer), time.Time{})
-		read := begin(server, snapshotRequest(c.stamp(), x), time.Time{})
-		require.False(t, write.answered() || read.answered())
+		read := begin(server, snapshotRequest(c.newTimestamp(), x), time.Time{})
+		require.False(t, write.done() || read.done())
 		group.members[0].lose()
 		requireCode(t, pb.Code_CODE_OUTCOME_UNKNOWN, write.await(t))
 		require.NotNil(t, read.await(t).GetError())
 		pass(time.Second)
-		require.Equal(t, number+1, leadOf(server).number)
+		require.Equal(t, number+1, termOf(server).number)
 		for _, request := range everyRead(c, x) {
 			requireAbsent(t, ask(t, server, request))
 		}
@@ -244,7 +244,7 @@ func TestLeadGivesSlotsAndReports(t *testing.T) {
 		pass(5*DefaultReportInterval + time.Millisecond)
 		require.GreaterOrEqual(t, len(c.takeReports()), 8, "again and again, for the coordinator may forget it")
 
-		group.lead(group.members[1])
+		group.elect(group.members[1])
 		synctest.Wait()
 		require.Contains(t, c.takeReports(), reportOf(2, 2, "shard-2.replica-2:1"))
 		backup := &pb.ReplicaStatus{}
@@ -258,14 +258,14 @@ func TestNoServiceWithoutSlots(t *testing.T) {
 		c := &cluster{t: t, shards: map[txn.ShardID]*shard{}, noMap: true}
 		c.start(1, 1, nil)
 		defer c.close()
-		c.shards[1].group.lead(c.shards[1].group.members[0])
+		c.shards[1].group.elect(c.shards[1].group.members[0])
 		synctest.Wait()
 		s := &sequence{}
 		server := c.shards[1].servers[0]
 		for _, request := range everyRead(c, "x") {
 			requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, request))
 		}
-		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "v", "x"))))
+		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "v", "x"))))
 		status := &pb.ReplicaStatus{}
 		server.Describe(status, true)
 		require.False(t, status.GetServing())
@@ -314,7 +314,7 @@ func TestAPrimaryReportsTheMembers(t *testing.T) {
 		require.Nil(t, members, "the group does not say who they are")
 
 		group.reconfigured(replication.Member{ID: 2}, replication.Member{ID: 3}, replication.Member{ID: 5, Witness: true})
-		group.lead(group.members[1])
+		group.elect(group.members[1])
 		primary, members = lastReport(t, c)
 		require.Equal(t, route.Primary{Group: 1, Epoch: 8, View: 2, Replica: 2, Address: "at-2:1"}, primary)
 		require.Equal(t, []route.Member{
@@ -366,12 +366,12 @@ func TestWhoHasLeftNamesTheMembers(t *testing.T) {
 			require.Equal(t, group.epoch, refusal.GetEpoch())
 			require.EqualValues(t, group.view, refusal.GetView())
 		}
-		group.lead(group.members[1])
+		group.elect(group.members[1])
 		refused("") // its information about the members and about the view is from different moments
 		present.Store(replication.ReplicaID(2), true)
 		group.reconfigured(replication.Member{ID: 2}, replication.Member{ID: 3})
 		refused("at-2:1")
-		group.lead(group.members[2])
+		group.elect(group.members[2])
 		refused("")
 		present.Store(replication.ReplicaID(3), true)
 		refused("at-3:1")

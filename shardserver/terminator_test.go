@@ -63,7 +63,7 @@ func TestTerminationTakesTwoRounds(t *testing.T) {
 				for shard := range c.shards {
 					c.shards[shard].group.members[0].round()
 				}
-				pass(laterPause)
+				pass(deferDelay)
 			}
 			require.LessOrEqual(t, rounds, 2, "died at %d", dieAt)
 			took[rounds]++
@@ -96,7 +96,7 @@ func TestClerkDiesWhileTheShardsAreApart(t *testing.T) {
 			c.setLose(func(txn.ShardID, *pb.Request) bool { return true })
 			k := newClerk(c, 2, "new", dieAt)
 			lived = k.run()
-			pass(2 * laterPause)
+			pass(2 * deferDelay)
 			prepared := make(map[txn.ShardID]int)
 			for shard := range c.shards {
 				prepared[shard] = sizesOf(c.shards[shard].primary()).Prepared
@@ -133,7 +133,7 @@ func TestTerminationRidesOverLostMessages(t *testing.T) {
 // prepared leaves a transaction prepared at shards 1 and 2, without a clerk.
 func prepared(t *testing.T, c *cluster, s *sequence, n int) *txn.Transaction {
 	t.Helper()
-	transaction := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", c.key(1, n))
+	transaction := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", c.key(1, n))
 	requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, c.shards[1].primary(), prepareRequest(transaction)))
 	transaction.Writes = []txn.WriteEntry{{OID: c.key(2, n), Kind: txn.Put, Value: []byte("new")}}
 	requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, c.shards[2].primary(), prepareRequest(transaction)))
@@ -151,13 +151,13 @@ func TestWaitersStartTerminationEarly(t *testing.T) {
 		began := time.Now()
 		var reads []*pending
 		for range 10 {
-			reads = append(reads, begin(c.shards[1].primary(), snapshotRequest(c.stamp(), c.key(1, 0)), time.Time{}))
+			reads = append(reads, begin(c.shards[1].primary(), snapshotRequest(c.newTimestamp(), c.key(1, 0)), time.Time{}))
 		}
 		for _, read := range reads {
 			requireValue(t, "new", read.await(t))
 		}
 		require.Equal(t, DefaultTerminateEarlyAfter, time.Since(began).Truncate(time.Millisecond))
-		require.Equal(t, uint64(1), countsOf(c.shards[1].primary()).terminations, "once for all who wait")
+		require.Equal(t, uint64(1), countersOf(c.shards[1].primary()).terminations, "once for all who wait")
 	})
 }
 
@@ -173,18 +173,18 @@ func TestEarlyTerminationsAreLimited(t *testing.T) {
 			prepared(t, c, s, i)
 		}
 		for i := range 5 {
-			reads = append(reads, begin(server, snapshotRequest(c.stamp(), c.key(1, i)), time.Time{}))
+			reads = append(reads, begin(server, snapshotRequest(c.newTimestamp(), c.key(1, i)), time.Time{}))
 		}
 		pass(100 * time.Millisecond)
 		for _, want := range []int{2, 4, 5} { // attempts above the rate limit wait for the next second, not until their in-doubt age
 			answered := 0
 			for _, read := range reads {
-				if read.answered() {
+				if read.done() {
 					answered++
 				}
 			}
 			require.Equal(t, want, answered)
-			require.Equal(t, uint64(want), countsOf(server).terminations)
+			require.Equal(t, uint64(want), countersOf(server).terminations)
 			pass(time.Second)
 		}
 	})
@@ -197,17 +197,17 @@ func TestHurriedAttemptsAreBounded(t *testing.T) {
 		defer c.close()
 		terminator := c.shards[1].primary().terminator
 		for round := range 3 {
-			attempts := make([]txn.Attempt, hurriedMax)
+			attempts := make([]txn.Attempt, expeditedMax)
 			for i := range attempts {
-				attempts[i].ID.Sequence = uint64(round*hurriedMax + i + 1)
+				attempts[i].ID.Sequence = uint64(round*expeditedMax + i + 1)
 			}
-			terminator.server.turns.Step(func() { terminator.hurry(attempts) })
+			terminator.server.loop.Step(func() { terminator.expedite(attempts) })
 			if round < 2 {
 				synctest.Wait()
 			}
 		}
 		synctest.Wait()
-		require.LessOrEqual(t, locked(terminator.server, func() int { return len(terminator.hurried) }), hurriedMax)
+		require.LessOrEqual(t, inStep(terminator.server, func() int { return len(terminator.expedited) }), expeditedMax)
 	})
 }
 
@@ -219,7 +219,7 @@ func TestTerminationsComeOncePerAge(t *testing.T) {
 		c.setLose(func(txn.ShardID, *pb.Request) bool { return true })
 		prepared(t, c, &sequence{}, 0)
 		pass(4*time.Minute + time.Second)
-		began := countsOf(c.shards[1].primary()).terminations
+		began := countersOf(c.shards[1].primary()).terminations
 		require.Greater(t, began, uint64(1), "it is tried again")
 		require.LessOrEqual(t, began, uint64(4))
 		c.setLose(nil)
@@ -238,7 +238,7 @@ func TestTerminationsAreBounded(t *testing.T) {
 			prepared(t, c, s, i)
 		}
 		pass(DefaultInDoubtAge + time.Second)
-		require.Equal(t, uint64(2), countsOf(server).terminations, "half of the places for one shard")
+		require.Equal(t, uint64(2), countersOf(server).terminations, "half of the places for one shard")
 		c.setLose(nil)
 		pass(10 * time.Minute)
 		require.Zero(t, sizesOf(server).Prepared)
@@ -254,13 +254,13 @@ func TestTransactionsInDoubtHaveTheirTurn(t *testing.T) {
 		s, server := &sequence{}, c.shards[1].primary()
 		c.setLose(func(to txn.ShardID, _ *pb.Request) bool { return to == 3 })
 		for i := range 6 {
-			stuck := s.transaction(c.stamp(), []txn.ShardID{1, 3}, "new", c.key(1, i))
+			stuck := s.transaction(c.newTimestamp(), []txn.ShardID{1, 3}, "new", c.key(1, i))
 			requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(stuck)))
 		}
-		free := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", c.key(1, 6))
+		free := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", c.key(1, 6))
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(free)))
 		pass(3 * time.Minute)
-		require.False(t, holds(server, free.Attempt))
+		require.False(t, isPreparedAt(server, free.Attempt))
 		require.Equal(t, 6, sizesOf(server).Prepared)
 	})
 }
@@ -275,14 +275,14 @@ func TestTransactionsOfWellShardsAreEndedAtTheirAge(t *testing.T) {
 			s, server := &sequence{}, c.shards[1].primary()
 			c.setLose(func(to txn.ShardID, _ *pb.Request) bool { return to >= 3 })
 			for i := range stuck {
-				waits := s.transaction(c.stamp(), []txn.ShardID{1, txn.ShardID(3 + i%2)}, "stuck", c.key(1, 0))
+				waits := s.transaction(c.newTimestamp(), []txn.ShardID{1, txn.ShardID(3 + i%2)}, "stuck", c.key(1, 0))
 				requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(waits)))
 			}
 			for round := range 3 { // all at once; when the shards are known to be unreachable; and after all were tried once
-				free := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "free", c.key(1, 1))
+				free := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "free", c.key(1, 1))
 				requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(free)))
 				pass(DefaultInDoubtAge + 2*DefaultScanInterval)
-				require.False(t, holds(server, free.Attempt), "behind %d others, in round %d", stuck, round)
+				require.False(t, isPreparedAt(server, free.Attempt), "behind %d others, in round %d", stuck, round)
 				pass(20 * time.Second)
 			}
 			require.Equal(t, stuck, sizesOf(server).Prepared)
@@ -303,15 +303,15 @@ func TestNewPrimaryTerminates(t *testing.T) {
 		c.setLose(func(txn.ShardID, *pb.Request) bool { return true })
 		transaction := prepared(t, c, s, 0)
 		pass(DefaultInDoubtAge + time.Second/2)
-		require.Equal(t, uint64(1), countsOf(c.shards[1].servers[0]).terminations, "under way, but nobody answers")
+		require.Equal(t, uint64(1), countersOf(c.shards[1].servers[0]).terminations, "under way, but nobody answers")
 		c.setLose(nil)
-		c.shards[2].group.members[0].setRefuse(errSilent) // shard 2 does not answer
-		group.lead(group.members[1])
+		c.shards[2].group.members[0].setRefuse(errUnreachable) // shard 2 does not answer
+		group.elect(group.members[1])
 		c.shards[2].group.members[0].setRefuse(nil)
 		pass(DefaultScanInterval)
 		synctest.Wait()
-		require.Equal(t, uint64(1), countsOf(c.shards[1].servers[1]).terminations)
-		require.False(t, holds(c.shards[1].servers[1], transaction.Attempt))
+		require.Equal(t, uint64(1), countersOf(c.shards[1].servers[1]).terminations)
+		require.False(t, isPreparedAt(c.shards[1].servers[1], transaction.Attempt))
 		require.Zero(t, sizesOf(c.shards[2].primary()).Prepared)
 		requireValue(t, "new", ask(t, c.shards[1].servers[1], readRequest(latestMode, c.key(1, 0))))
 	})
@@ -327,15 +327,15 @@ func TestDeposedPrimaryDropsItsTerminations(t *testing.T) {
 		c.setLose(func(txn.ShardID, *pb.Request) bool { sent.Add(1); return true })
 		pass(DefaultInDoubtAge + 5*time.Second)
 		require.Greater(t, sent.Load(), int64(4), "both shards ask, and ask again")
-		c.setSilent(errSilent) // no replica gets a new Lead
+		c.setCoordinatorErr(errUnreachable) // no replica gets a new Lead
 		for _, shard := range c.shards {
-			shard.group.lead(shard.group.members[1])
+			shard.group.elect(shard.group.members[1])
 		}
 		pass(DefaultScanInterval)
 		before := sent.Load()
 		pass(time.Minute)
 		require.Equal(t, before, sent.Load())
-		require.True(t, holds(c.shards[1].servers[1], transaction.Attempt))
+		require.True(t, isPreparedAt(c.shards[1].servers[1], transaction.Attempt))
 	})
 }
 
@@ -346,12 +346,12 @@ func TestInDoubtTransactionThatNeverPreparedElsewhereAborts(t *testing.T) {
 		c := newCluster(t, 2, 1, nil)
 		defer c.close()
 		s, server := &sequence{}, c.shards[1].primary()
-		half := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "new", c.key(1, 0))
+		half := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", c.key(1, 0))
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(half)))
 		pass(DefaultInDoubtAge - 2*DefaultScanInterval)
-		require.True(t, holds(server, half.Attempt))
+		require.True(t, isPreparedAt(server, half.Attempt))
 		pass(4 * DefaultScanInterval)
-		require.False(t, holds(server, half.Attempt))
+		require.False(t, isPreparedAt(server, half.Attempt))
 		requireAbsent(t, ask(t, server, readRequest(latestMode, c.key(1, 0))))
 		late := s.transaction(half.TS, []txn.ShardID{1, 2}, "new", c.key(2, 0))
 		late.Attempt = half.Attempt

@@ -20,7 +20,7 @@ func TestThresholdAndHorizonsFollow(t *testing.T) {
 		})
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
-		slow := s.transaction(c.stamp(), []txn.ShardID{1}, "slow", c.key(1, 1))
+		slow := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "slow", c.key(1, 1))
 		var last txn.Timestamp
 		for range 300 {
 			last = s.put(t, c, 1, c.key(1, 0), "value")
@@ -31,9 +31,9 @@ func TestThresholdAndHorizonsFollow(t *testing.T) {
 			distance := time.Duration(last.Millis()-mark.Millis()) * time.Millisecond
 			require.InDelta(t, lag.Seconds(), distance.Seconds(), 2.5)
 		}
-		near(time.Minute, locked(server, server.state.Threshold))
-		near(2*time.Minute, locked(server, server.state.VersionHorizon))
-		near(3*time.Minute, locked(server, server.state.RecordHorizon))
+		near(time.Minute, inStep(server, server.state.Threshold))
+		near(2*time.Minute, inStep(server, server.state.VersionHorizon))
+		near(3*time.Minute, inStep(server, server.state.RecordHorizon))
 		require.Less(t, sizesOf(server).Versions, 125)
 		require.Less(t, sizesOf(server).Decisions, 190)
 		requireStatus(t, txn.StatusForgotten, txn.Forgotten, ask(t, server, onePhaseRequest(slow)))
@@ -50,16 +50,16 @@ func TestQuietShardAdvancesSeldom(t *testing.T) {
 		pass(time.Minute)
 		logged := member.submissions()
 		for range 10 * 60 { // other shards keep the coordinator busy
-			c.stamp()
+			c.newTimestamp()
 			_, err := c.RefreshBound(t.Context())
 			require.NoError(t, err)
 			pass(time.Second)
 		}
-		const steps = 10 * 60 * quietPart / 60 // by the threshold, which has the shortest lag
+		const steps = 10 * 60 * idleLagDivisor / 60 // by the threshold, which has the shortest lag
 		require.LessOrEqual(t, member.submissions()-logged, 2*steps)
 		require.GreaterOrEqual(t, member.submissions()-logged, steps/2)
-		distance := time.Duration(c.stamp().Millis()-locked(server, server.state.Threshold).Millis()) * time.Millisecond
-		require.Less(t, distance, DefaultThresholdLag*(quietPart+2)/quietPart)
+		distance := time.Duration(c.newTimestamp().Millis()-inStep(server, server.state.Threshold).Millis()) * time.Millisecond
+		require.Less(t, distance, DefaultThresholdLag*(idleLagDivisor+2)/idleLagDivisor)
 		require.Greater(t, distance, DefaultThresholdLag)
 	})
 }
@@ -80,7 +80,7 @@ func TestAShardGetsOverAClockThatWasAhead(t *testing.T) {
 		ahead(8 * time.Hour)
 		put := func(n int) *pb.Response {
 			pass(time.Second)
-			return ask(t, server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "value", c.key(1, n%3))))
+			return ask(t, server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", c.key(1, n%3))))
 		}
 		for i := range 900 {
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, put(i))
@@ -118,26 +118,26 @@ func TestAShardWithoutWorkHardlyWakes(t *testing.T) {
 		s := &sequence{}
 		commitWithoutEnd(t, c, s, []txn.ShardID{1, 2}, 3) // some work, which ends
 		pass(3 * DefaultRedriveAge)
-		set := func(server *Server) uint64 { return locked(server, func() uint64 { return server.alarmsSet }) }
+		set := func(server *Server) uint64 { return inStep(server, func() uint64 { return server.timersSet }) }
 		primary, backup := c.shards[1].servers[0], c.shards[1].servers[1]
 		atPrimary, atBackup := set(primary), set(backup)
 		pass(time.Minute)
 		require.LessOrEqual(t, set(primary)-atPrimary, uint64(2*60+1))
 		require.Equal(t, atBackup, set(backup))
-		require.Empty(t, backup.alarms)
+		require.Empty(t, backup.timers)
 	})
 }
 
 // lagModel logs a mark every markPause, as a primary does for a busy watch.
 type lagModel struct {
-	markLag
+	lagEstimator
 	now, mark time.Time
 }
 
 func (m *lagModel) pass(d time.Duration) {
 	for end := m.now.Add(d); m.now.Before(end); {
-		m.now = m.now.Add(min(markPause, end.Sub(m.now)))
-		if mark := m.now.Add(-m.distance(m.now)); mark.After(m.mark) {
+		m.now = m.now.Add(min(resolveIntervalMin, end.Sub(m.now)))
+		if mark := m.now.Add(-m.next(m.now)); mark.After(m.mark) {
 			m.mark = mark
 		}
 	}
@@ -158,13 +158,13 @@ func TestMarkLagAdmitsTheThirdAttempt(t *testing.T) {
 	for takes := 40 * time.Millisecond; takes < time.Minute; takes += takes / 2 {
 		m := &lagModel{now: time.Unix(1000, 0)}
 		require.False(t, m.attempt(takes), "%v", takes)
-		require.Equal(t, markBehind, m.distance(m.now), "one late transaction delays no watch")
+		require.Equal(t, resolveLagMin, m.next(m.now), "one late transaction delays no watch")
 		m.attempt(takes)
 		for range 10 {
 			require.True(t, m.attempt(takes), "%v", takes)
 		}
 		m.pass(15*time.Second + 6*takes)
-		require.Equal(t, markBehind, m.distance(m.now), "%v", takes)
+		require.Equal(t, resolveLagMin, m.next(m.now), "%v", takes)
 	}
 }
 
@@ -175,17 +175,17 @@ func TestMarkLagIgnoresAPausedClient(t *testing.T) {
 		m.pass(time.Millisecond)
 		m.observe(m.now, 30*time.Second, true)
 	}
-	require.Equal(t, markBehind, m.distance(m.now))
+	require.Equal(t, resolveLagMin, m.next(m.now))
 }
 
 // TestMarksWaitForASlowUndatedCommit: its shard-assigned timestamp is new, but the one that it came with is too old for a close mark.
 func TestMarksWaitForASlowUndatedCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, func(o *Options) { newest(o); o.PeriodicMarks = true })
+		c := newCluster(t, 1, 1, func(o *Options) { withNewestFormat(o); o.PeriodicMarks = true })
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		for _, want := range []pb.Status{pb.Status_STATUS_REFUSED, pb.Status_STATUS_COMMITTED} {
-			request := onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "slow", "x"))
+			request := onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "slow", "x"))
 			pass(9 * time.Second)
 			response := ask(t, server, &pb.Request{Body: &pb.Request_CommitNow{CommitNow: request.GetCommitOnePhase()}})
 			require.Equal(t, want, response.GetVerdict().GetStatus())
@@ -196,7 +196,7 @@ func TestMarksWaitForASlowUndatedCommit(t *testing.T) {
 // TestPeriodicMarks: an idle shard logs one operation a second, and its backups can always answer a read as of 1.6 seconds ago.
 func TestPeriodicMarks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 2, func(o *Options) { newest(o); o.PeriodicMarks = true })
+		c := newCluster(t, 1, 2, func(o *Options) { withNewestFormat(o); o.PeriodicMarks = true })
 		defer c.close()
 		(&sequence{}).put(t, c, 1, "a", "1")
 		pass(3 * time.Minute)
@@ -204,7 +204,7 @@ func TestPeriodicMarks(t *testing.T) {
 		before := member.submissions()
 		for range 100 {
 			pass(100 * time.Millisecond)
-			requireValue(t, "1", ask(t, c.shards[1].servers[1], anywhere(c.stamp().Before(1600), "a")))
+			requireValue(t, "1", ask(t, c.shards[1].servers[1], anyReplicaRequest(c.newTimestamp().Before(1600), "a")))
 		}
 		require.InDelta(t, 10, member.submissions()-before, 2)
 	})
@@ -213,11 +213,11 @@ func TestPeriodicMarks(t *testing.T) {
 // TestEstimatedTimestampIsReadOnlyWhenResolved, also at the primary: it may not have been issued.
 func TestEstimatedTimestampIsReadOnlyWhenResolved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		(&sequence{}).put(t, c, 1, "a", "1")
-		server, ts := c.shards[1].primary(), c.stamp()
-		read := anywhere(ts, "a")
+		server, ts := c.shards[1].primary(), c.newTimestamp()
+		read := anyReplicaRequest(ts, "a")
 		read.GetSnapshot().Estimated = true
 		scan := &pb.Request{Body: &pb.Request_Scan{Scan: &pb.ScanRequest{Timestamp: uint64(ts), Anywhere: true, Estimated: true}}}
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, read))

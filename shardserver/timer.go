@@ -5,84 +5,84 @@ import (
 	"time"
 )
 
-// alarm calls a function in a turn at some time. All of a server's alarms share one timer.
-type alarm struct {
-	ring  func()
+// timer calls a function in a turn at some time. All of a server's alarms share one timer.
+type timer struct {
+	fire  func()
 	at    time.Time
 	order uint64 // alarms for the same time ring in the order in which they were set
-	place int    // in the heap, from 1; 0 while the alarm is not set
+	index int    // in the heap, from 1; 0 while the alarm is not set
 }
 
-func (a *alarm) isSet() bool { return a.place > 0 }
+func (a *timer) isSet() bool { return a.index > 0 }
 
-// ringAt sets an alarm. If it is set already, the earlier time counts.
-func (s *Server) ringAt(a *alarm, at time.Time) {
+// setTimer sets an alarm. If it is set already, the earlier time counts.
+func (s *Server) setTimer(a *timer, at time.Time) {
 	if a.isSet() && !at.Before(a.at) {
 		return
 	}
-	s.alarmsSet++
-	a.at, a.order = at, s.alarmsSet
+	s.timersSet++
+	a.at, a.order = at, s.timersSet
 	if a.isSet() {
-		heap.Fix(&s.alarms, a.place-1)
+		heap.Fix(&s.timers, a.index-1)
 	} else {
-		heap.Push(&s.alarms, a)
+		heap.Push(&s.timers, a)
 	}
-	if a.place == 1 {
-		s.turns.WakeAt(at)
+	if a.index == 1 {
+		s.loop.WakeAt(at)
 	}
 }
 
 // after calls a function once.
 func (s *Server) after(wait time.Duration, ring func()) {
-	s.ringAt(&alarm{ring: ring}, s.turns.Now().Add(wait))
+	s.setTimer(&timer{fire: ring}, s.loop.Now().Add(wait))
 }
 
-// silence unsets an alarm.
-func (s *Server) silence(a *alarm) {
+// stopTimer unsets an alarm.
+func (s *Server) stopTimer(a *timer) {
 	if a.isSet() {
-		heap.Remove(&s.alarms, a.place-1)
+		heap.Remove(&s.timers, a.index-1)
 	}
 }
 
-// wake rings the alarms that are due.
-func (s *Server) wake() {
-	for len(s.alarms) > 0 && !s.alarms[0].at.After(s.turns.Now()) {
-		heap.Pop(&s.alarms).(*alarm).ring()
+// fireTimers rings the alarms that are due.
+func (s *Server) fireTimers() {
+	for len(s.timers) > 0 && !s.timers[0].at.After(s.loop.Now()) {
+		heap.Pop(&s.timers).(*timer).fire()
 	}
-	if len(s.alarms) > 0 {
-		s.turns.WakeAt(s.alarms[0].at)
+	if len(s.timers) > 0 {
+		s.loop.WakeAt(s.timers[0].at)
 	}
 }
 
-// alarms is the heap of those that are set.
-type alarms []*alarm
+// timerHeap is the heap of those that are set.
+type timerHeap []*timer
 
 // Len implements heap.Interface.
-func (h alarms) Len() int { return len(h) }
+func (h timerHeap) Len() int { return len(h) }
 
 // Less implements heap.Interface.
-func (h alarms) Less(i, j int) bool {
+func (h timerHeap) Less(i, j int) bool {
 	return h[i].at.Before(h[j].at) || h[i].at.Equal(h[j].at) && h[i].order < h[j].order
 }
 
 // Swap implements heap.Interface.
-func (h alarms) Swap(i, j int) {
+func (h timerHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].place, h[j].place = i+1, j+1
+	h[i].index, h[j].index = i+1, j+1
 }
 
 // Push implements heap.Interface.
-func (h *alarms) Push(a any) {
-	*h = append(*h, a.(*alarm))
-	a.(*alarm).place = len(*h)
+func (h *timerHeap) Push(a any) {
+	*h = append(*h, a.(*timer))
+	a.(*timer).index = len(*h)
 }
 
 // Pop implements heap.Interface.
-func (h *alarms) Pop() any {
+func (h *timerHeap) Pop() any {
 	last := len(*h) - 1
 	a := (*h)[last]
 	(*h)[last] = nil
 	*h = (*h)[:last]
-	a.place = 0
+	a.index = 0
 	return a
 }

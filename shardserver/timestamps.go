@@ -54,7 +54,7 @@ type boundWaiter struct {
 // commitWaiter waits for the timestamp of a commit.
 type commitWaiter struct {
 	waiter
-	commit *preparing
+	commit *prepareCall
 }
 
 // pooledTimestamp is a timestamp that was issued after the time at which it was requested.
@@ -84,7 +84,7 @@ func newTimestamps(s *Server) *timestamps {
 // fetch requests one timestamp, and calls done in a later step.
 func (t *timestamps) fetch(done func(txn.Timestamp, error)) {
 	s := t.server
-	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
 		ts, err := s.options.Router.Timestamp(ctx)
 		return func() { done(ts, err) }
 	})
@@ -103,7 +103,7 @@ func (t *timestamps) reserve(w *waiter) bool {
 // afterFetch ends a wait for a timestamp, with the error of the request to the coordinator.
 func (w *waiter) afterFetch(err error) {
 	switch {
-	case w.expired():
+	case w.failIfExpired():
 	case err != nil && w.reason == waitExpiryCheck:
 		w.fail(pb.Code_CODE_UNAVAILABLE, "failed to fetch a timestamp to check whether a key has expired: %v", err)
 	case err != nil:
@@ -134,10 +134,10 @@ func (t *timestamps) isIssued(ts txn.Timestamp) bool {
 // invented timestamp cannot block writes, and a valid one costs at most one round trip.
 func (t *timestamps) awaitIssued(c *call, ts txn.Timestamp, resume func()) {
 	w := waiter{call: c, reason: waitBound, resume: resume}
-	if c.ends {
+	if c.endsTxn {
 		w.reason = waitBoundToEnd
 	}
-	if t.server.turns.Replicator() == nil {
+	if t.server.loop.Replicator() == nil {
 		c.failNotServing()
 	} else if t.reserve(&w) {
 		t.bounds.add(boundWaiter{w, ts})
@@ -147,8 +147,8 @@ func (t *timestamps) awaitIssued(c *call, ts txn.Timestamp, resume func()) {
 func (t *timestamps) refreshBound(batch []boundWaiter) {
 	s := t.server
 	t.waiting[waitBound], t.waiting[waitBoundToEnd] = 0, 0 // the batch is the whole queue
-	s.counts.boundRefreshes++
-	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+	s.counters.boundRefreshes++
+	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
 		refreshed, err := s.options.Router.RefreshBound(ctx)
 		return func() {
 			for i := range batch {
@@ -158,7 +158,7 @@ func (t *timestamps) refreshBound(batch []boundWaiter) {
 				case err != nil:
 					w.fail(pb.Code_CODE_UNAVAILABLE, "cannot verify that the coordinator issued the timestamp: %v", err)
 				default:
-					s.counts.futureTimestamps++
+					s.counters.futureTimestamps++
 					w.fail(pb.Code_CODE_FUTURE_TIMESTAMP, "timestamp %d has not been issued; the known upper bound is %d", w.ts, bound)
 				}
 			}
@@ -168,10 +168,10 @@ func (t *timestamps) refreshBound(batch []boundWaiter) {
 }
 
 // assign fetches the timestamp of a commit, and then admits the commit.
-func (t *timestamps) assign(p *preparing) {
+func (t *timestamps) assign(p *prepareCall) {
 	w := commitWaiter{waiter{call: p.call, reason: waitTimestamp, resume: p.admit}, p}
 	switch {
-	case t.server.serving() == nil:
+	case t.server.servingTerm() == nil:
 		p.failNotServing()
 	case !t.reserve(&w.waiter): // rejected
 	case p.onePhase:
@@ -185,7 +185,7 @@ func (t *timestamps) assign(p *preparing) {
 func (t *timestamps) assignBatch(batch []commitWaiter) {
 	s := t.server
 	t.waiting[waitTimestamp] -= len(batch)
-	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
 		err := setTimestamps(ctx, s.options.Router, batch)
 		return func() {
 			for i := range batch {
@@ -201,7 +201,7 @@ func setTimestamps(ctx context.Context, router Router, batch []commitWaiter) err
 	if router, ok := router.(batchRouter); ok {
 		first, err := router.Timestamps(ctx, len(batch))
 		for i := 0; err == nil && i < len(batch); i++ {
-			batch[i].commit.dated(first + txn.Timestamp(i))
+			batch[i].commit.setTimestamp(first + txn.Timestamp(i))
 		}
 		return err
 	}
@@ -210,7 +210,7 @@ func setTimestamps(ctx context.Context, router Router, batch []commitWaiter) err
 		if err != nil {
 			return err
 		}
-		batch[i].commit.dated(ts)
+		batch[i].commit.setTimestamp(ts)
 	}
 	return nil
 }
@@ -224,10 +224,10 @@ func (t *timestamps) assignCommon(w commitWaiter) {
 		t.finishCommon(w, 0, nil)
 		return
 	}
-	s.turns.Call(s.options.CallTimeout, func(ctx context.Context) func() {
-		ts, err := router.CommonTimestamp(ctx, p.txn.ID, p.before)
+	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
+		ts, err := router.CommonTimestamp(ctx, p.txn.ID, p.placeholder)
 		if ts > 0 {
-			p.dated(ts)
+			p.setTimestamp(ts)
 		}
 		return func() { t.finishCommon(w, ts, err) }
 	})
@@ -262,7 +262,7 @@ func (t *timestamps) prefetch() {
 		return
 	}
 	t.prefetches++
-	requested := t.server.turns.Now()
+	requested := t.server.loop.Now()
 	t.fetch(func(ts txn.Timestamp, err error) {
 		t.prefetches--
 		if err == nil {
@@ -275,7 +275,7 @@ func (t *timestamps) prefetch() {
 // takePrefetched removes and returns the smallest pooled timestamp that exceeds above and was not requested before since, or
 // returns 0. It also discards timestamps older than poolAgeMax.
 func (t *timestamps) takePrefetched(above txn.Timestamp, since time.Time) (ts txn.Timestamp) {
-	oldest := t.server.turns.Now().Add(-poolAgeMax)
+	oldest := t.server.loop.Now().Add(-poolAgeMax)
 	t.pool = slices.DeleteFunc(t.pool, func(next pooledTimestamp) bool {
 		if ts == 0 && next.ts > above && !next.requested.Before(since) {
 			ts = next.ts

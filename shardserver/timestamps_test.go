@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func nowRequest(t *txn.Transaction) *pb.Request {
+func commitNowRequest(t *txn.Transaction) *pb.Request {
 	return &pb.Request{Body: &pb.Request_CommitNow{CommitNow: &pb.CommitOnePhaseRequest{Transaction: wire.Transaction(t)}}}
 }
 
@@ -22,23 +22,23 @@ func nowRequest(t *txn.Transaction) *pb.Request {
 // earlier one.
 func TestCommitNow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		server, s, oid := c.shards[1].primary(), &sequence{}, c.key(1, 0)
-		earlier := c.stamp()
+		earlier := c.newTimestamp()
 		first := s.transaction(earlier, []txn.ShardID{1}, "1", oid)
-		between := c.stamp()
-		committed := txn.Timestamp(requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, nowRequest(first))).GetTimestamp())
+		between := c.newTimestamp()
+		committed := txn.Timestamp(requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitNowRequest(first))).GetTimestamp())
 		require.Greater(t, committed, between)
 		require.Equal(t, committed, txn.Timestamp(requireValue(t, "1", ask(t, server, readRequest(pb.ReadMode_READ_MODE_UPDATE, oid))).GetVersion()))
-		for name, again := range map[string]*pb.Request{"another copy": nowRequest(first), "a fence": fenceRequest(first.Attempt)} {
+		for name, again := range map[string]*pb.Request{"another copy": commitNowRequest(first), "a fence": fenceRequest(first.Attempt)} {
 			verdict := requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, again))
 			require.Equal(t, committed, txn.Timestamp(verdict.GetTimestamp()), name)
 		}
 		fenced := s.transaction(earlier, []txn.ShardID{1}, "2", oid)
 		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, server, fenceRequest(fenced.Attempt)))
-		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, server, nowRequest(fenced)))
-		requireCode(t, pb.Code_CODE_FUTURE_TIMESTAMP, ask(t, server, nowRequest(s.transaction(committed+txn.TimestampAt(1e9), []txn.ShardID{1}, "3", oid))))
+		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, server, commitNowRequest(fenced)))
+		requireCode(t, pb.Code_CODE_FUTURE_TIMESTAMP, ask(t, server, commitNowRequest(s.transaction(committed+txn.TimestampAt(1e9), []txn.ShardID{1}, "3", oid))))
 		requireValue(t, "1", ask(t, server, readRequest(pb.ReadMode_READ_MODE_UPDATE, oid)))
 	})
 }
@@ -48,17 +48,17 @@ func TestCommitNow(t *testing.T) {
 func TestCommitsNowWithoutTheCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
-			newest(o)
+			withNewestFormat(o)
 			o.WaitsMax = 2
 		})
 		defer c.close()
 		server, s, oid := c.shards[1].primary(), &sequence{}, c.key(1, 0)
-		earlier := c.stamp()
-		commit := func() *pb.Request { return nowRequest(s.transaction(earlier, []txn.ShardID{1}, "1", oid)) }
+		earlier := c.newTimestamp()
+		commit := func() *pb.Request { return commitNowRequest(s.transaction(earlier, []txn.ShardID{1}, "1", oid)) }
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commit()))
-		c.setSilent(errors.New("no primary"))
+		c.setCoordinatorErr(errors.New("no primary"))
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, commit()))
-		server.turns.Step(func() { server.timestamps.commits.inFlight = true }) // as if the coordinator did not answer
+		server.loop.Step(func() { server.timestamps.commits.inFlight = true }) // as if the coordinator did not answer
 		waiting := []*pending{begin(server, commit(), time.Time{}), begin(server, commit(), time.Time{})}
 		require.Contains(t, requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, commit())).GetMessage(), "wait for the coordinator to issue their commit timestamps")
 		require.NoError(t, server.Close())
@@ -74,7 +74,7 @@ func TestCommitNowInAnOldLog(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
 		s, oid := &sequence{}, c.key(1, 0)
-		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, c.shards[1].primary(), nowRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "1", oid))))
+		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, c.shards[1].primary(), commitNowRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "1", oid))))
 	})
 }
 
@@ -85,15 +85,15 @@ func prepareNowRequest(t *txn.Transaction) *pb.Request {
 // TestPrepareNow: both shards of a transaction without a timestamp get the same one, and say it. A fence and a late copy find what was decided.
 func TestPrepareNow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, newest)
+		c := newCluster(t, 2, 1, withNewestFormat)
 		defer c.close()
 		one, other, s, both := c.shards[1].primary(), c.shards[2].primary(), &sequence{}, []txn.ShardID{1, 2}
-		first := s.transaction(c.stamp(), both, "1", c.key(1, 0))
+		first := s.transaction(c.newTimestamp(), both, "1", c.key(1, 0))
 		second := *first
 		second.Writes = s.transaction(first.TS, both, "1", c.key(2, 0)).Writes
-		between := c.stamp()
+		between := c.newTimestamp()
 		prepared := requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, one, prepareNowRequest(first)))
-		later := c.stamp()
+		later := c.newTimestamp()
 		attempt := first.Attempt
 		attempt.TS = txn.Timestamp(prepared.GetTimestamp())
 		require.Greater(t, attempt.TS, between)
@@ -108,7 +108,7 @@ func TestPrepareNow(t *testing.T) {
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, other, prepareNowRequest(&second)))
 		requireValue(t, "1", ask(t, other, readRequest(pb.ReadMode_READ_MODE_UPDATE, c.key(2, 0))))
 
-		aborted := s.transaction(c.stamp(), both, "2", c.key(1, 0))
+		aborted := s.transaction(c.newTimestamp(), both, "2", c.key(1, 0))
 		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, one, fenceRequest(aborted.Attempt)))
 		requireStatus(t, txn.StatusAborted, txn.Fenced, ask(t, one, prepareNowRequest(aborted)))
 	})
@@ -118,29 +118,29 @@ func TestPrepareNow(t *testing.T) {
 func TestPrepareNowWithoutATimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) {
-			newest(o)
+			withNewestFormat(o)
 			o.WaitsMax = 2
 		})
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		prepare := func() *pb.Request {
-			return prepareNowRequest(s.transaction(c.stamp(), []txn.ShardID{1, 2}, "1", c.key(1, 0)))
+			return prepareNowRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "1", c.key(1, 0)))
 		}
 		late := prepare()
 		c.mu.Lock()
-		c.began = c.last + 1
+		c.commonFrom = c.last + 1
 		c.mu.Unlock()
 		requireStatus(t, txn.StatusRefused, txn.NeedsNewerTimestamp, ask(t, server, late))
 		c.mu.Lock()
-		c.older = &route.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "the coordinator does not serve requests of this kind"}
+		c.commonErr = &route.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "the coordinator does not serve requests of this kind"}
 		c.mu.Unlock()
 		requireStatus(t, txn.StatusRefused, txn.NeedsNewerTimestamp, ask(t, server, prepare()))
-		server.turns.Step(func() { require.Equal(t, uint64(2), server.counts.refusedFor[txn.NeedsNewerTimestamp]) })
+		server.loop.Step(func() { require.Equal(t, uint64(2), server.counters.refusedFor[txn.NeedsNewerTimestamp]) })
 		c.mu.Lock()
-		c.older = errors.New("no primary")
+		c.commonErr = errors.New("no primary")
 		c.mu.Unlock()
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, prepare()))
-		server.turns.Step(func() { server.timestamps.waiting[waitTimestamp] = 2 }) // as if the coordinator did not answer
+		server.loop.Step(func() { server.timestamps.waiting[waitTimestamp] = 2 }) // as if the coordinator did not answer
 		requireCode(t, pb.Code_CODE_OVERLOADED, begin(server, prepare(), time.Time{}).await(t))
 	})
 }
@@ -151,10 +151,10 @@ func TestStock(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		server := c.shards[1].primary()
 		take := func(above txn.Timestamp, since time.Time) txn.Timestamp {
-			return locked(server, func() txn.Timestamp { return server.timestamps.takePrefetched(above, since) })
+			return inStep(server, func() txn.Timestamp { return server.timestamps.takePrefetched(above, since) })
 		}
 		order := func(count int) {
-			locked(server, func() any {
+			inStep(server, func() any {
 				for range count {
 					server.timestamps.prefetch()
 				}
@@ -162,7 +162,7 @@ func TestStock(t *testing.T) {
 			})
 			pass(time.Millisecond)
 		}
-		before := c.stamp()
+		before := c.newTimestamp()
 		order(3)
 		later := time.Now()
 		require.Zero(t, take(0, later), "they were asked for earlier")
@@ -176,7 +176,7 @@ func TestStock(t *testing.T) {
 		take(0, time.Now()) // throws away what is old
 		require.Zero(t, take(0, time.Time{}))
 		order(2 * prefetchesMax)
-		require.Len(t, locked(server, func() []pooledTimestamp { return server.timestamps.pool }), prefetchesMax)
+		require.Len(t, inStep(server, func() []pooledTimestamp { return server.timestamps.pool }), prefetchesMax)
 	})
 }
 

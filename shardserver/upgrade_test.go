@@ -17,8 +17,8 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// newest lets a new group begin with the newest format.
-func newest(o *Options) { o.Format, o.InDoubtAge = history.FormatNewest, time.Hour }
+// withNewestFormat lets a new group begin with the newest format.
+func withNewestFormat(o *Options) { o.Format, o.InDoubtAge = history.FormatNewest, time.Hour }
 
 // upgrade calls Upgrade and returns its answer, which must come within a second.
 func upgrade(t *testing.T, server *Server, view replication.ViewNumber, format uint32) error {
@@ -38,13 +38,13 @@ func upgrade(t *testing.T, server *Server, view replication.ViewNumber, format u
 func requireEqualStates(t *testing.T, s *shard) {
 	t.Helper()
 	synctest.Wait()
-	hash := locked(s.servers[0], s.servers[0].state.Hash)
+	hash := inStep(s.servers[0], s.servers[0].state.Hash)
 	for _, server := range s.servers[1:] {
-		require.Equal(t, hash, locked(server, server.state.Hash))
+		require.Equal(t, hash, inStep(server, server.state.Hash))
 	}
 	restored := otherReplica(t)
 	require.NoError(t, restored.Machine().Restore(checkpointOf(t, s.servers[0])))
-	require.Equal(t, hash, locked(restored, restored.state.Hash))
+	require.Equal(t, hash, inStep(restored, restored.state.Hash))
 }
 
 func TestUpgrade(t *testing.T) {
@@ -53,8 +53,8 @@ func TestUpgrade(t *testing.T) {
 		defer c.close()
 		group, servers, s := c.shards[1].group, c.shards[1].servers, &sequence{}
 		s.put(t, c, 1, c.key(1, 0), "before")
-		reader := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "", c.key(1, 1))
-		reader.Reads, reader.Writes = []txn.ReadEntry{{OID: c.key(1, 2), Shard: 1, At: locked(servers[0], servers[0].state.Applied)}}, nil
+		reader := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "", c.key(1, 1))
+		reader.Reads, reader.Writes = []txn.ReadEntry{{OID: c.key(1, 2), Shard: 1, At: inStep(servers[0], servers[0].state.Applied)}}, nil
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, servers[0], prepareRequest(reader)))
 
 		require.ErrorIs(t, upgrade(t, servers[0], 2, 2), ErrNotServing, "of another view")
@@ -62,16 +62,16 @@ func TestUpgrade(t *testing.T) {
 		require.ErrorIs(t, upgrade(t, servers[0], 1, history.FormatNewest+1), ErrFormat)
 		require.NoError(t, upgrade(t, servers[0], 1, 1), "that is what it has")
 
-		c.setSilent(errSilent) // there is no floor for the Lead
+		c.setCoordinatorErr(errUnreachable) // there is no floor for the Lead
 		waiting := make(chan error, 1)
 		servers[0].Upgrade(1, 2, func(err error) { waiting <- err })
 		pass(time.Second)
 		require.Empty(t, waiting)
-		group.lead(group.members[1])
+		group.elect(group.members[1])
 		require.ErrorIs(t, <-waiting, ErrNotServing)
-		c.setSilent(nil)
+		c.setCoordinatorErr(nil)
 		pass(time.Second)
-		require.Equal(t, uint32(1), locked(servers[1], servers[1].state.Format))
+		require.Equal(t, uint32(1), inStep(servers[1], servers[1].state.Format))
 
 		require.NoError(t, upgrade(t, servers[1], 2, 2))
 		require.NoError(t, upgrade(t, servers[1], 2, 2), "it has it")
@@ -79,9 +79,9 @@ func TestUpgrade(t *testing.T) {
 		require.ErrorIs(t, upgrade(t, servers[1], 2, 1), ErrFormat, "it never falls")
 		s.put(t, c, 1, c.key(1, 0), "after")
 		requireEqualStates(t, c.shards[1])
-		group.lead(group.members[2])
+		group.elect(group.members[2])
 		s.put(t, c, 1, c.key(1, 0), "and after that")
-		require.Equal(t, uint32(2), locked(servers[2], servers[2].state.Format))
+		require.Equal(t, uint32(2), inStep(servers[2], servers[2].state.Format))
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, servers[2], commitRequest(reader.Attempt)))
 		requireEqualStates(t, c.shards[1])
 		require.Zero(t, sizesOf(servers[0]).InvariantBreaks)
@@ -92,12 +92,12 @@ func TestUpgrade(t *testing.T) {
 // A participant that only reads has nothing to install, and is prepared on every replica nevertheless.
 func TestADecidedParticipantMayOnlyRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, newest)
+		c := newCluster(t, 2, 3, withNewestFormat)
 		defer c.close()
 		server, s := c.shards[1].primary(), &sequence{}
 		for _, participants := range [][]txn.ShardID{{1, 2}, {1}} {
-			reader := s.transaction(c.stamp(), participants, "", c.key(1, 1))
-			reader.Reads, reader.Writes = []txn.ReadEntry{{OID: c.key(1, 2), Shard: 1, At: locked(server, server.state.Applied)}}, nil
+			reader := s.transaction(c.newTimestamp(), participants, "", c.key(1, 1))
+			reader.Reads, reader.Writes = []txn.ReadEntry{{OID: c.key(1, 2), Shard: 1, At: inStep(server, server.state.Applied)}}, nil
 			if len(participants) == 1 {
 				requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(reader)))
 			} else {
@@ -114,17 +114,17 @@ func TestADecidedParticipantMayOnlyRead(t *testing.T) {
 // whose disk is full could begin no other Lead, and must answer reads.
 func TestTheLogRefusesADecidedCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 3, newest)
+		c := newCluster(t, 2, 3, withNewestFormat)
 		defer c.close()
 		server, member, s, x := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}, c.key(1, 0)
 		s.put(t, c, 1, x, "old")
-		lead := leadOf(server)
+		lead := termOf(server)
 
-		lost, next := s.transaction(c.stamp(), []txn.ShardID{1}, "lost", x), s.transaction(c.stamp(), []txn.ShardID{1}, "next", x)
-		next.Reads = []txn.ReadEntry{{OID: x, Version: lost.TS, Shard: 1, At: locked(server, server.state.Applied) + 1}}
+		lost, next := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "lost", x), s.transaction(c.newTimestamp(), []txn.ShardID{1}, "next", x)
+		next.Reads = []txn.ReadEntry{{OID: x, Version: lost.TS, Shard: 1, At: inStep(server, server.state.Applied) + 1}}
 		member.hold(true, false)
-		first := begin(server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "first", c.key(1, 1))), time.Time{})
-		require.False(t, first.answered())
+		first := begin(server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "first", c.key(1, 1))), time.Time{})
+		require.False(t, first.done())
 		member.setRefuse(replication.ErrOverloaded)
 		requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, onePhaseRequest(lost)))
 		member.setRefuse(nil)
@@ -135,14 +135,14 @@ func TestTheLogRefusesADecidedCommit(t *testing.T) {
 
 		member.setRefuse(replication.ErrOverloaded)
 		for range 3 {
-			requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "no room", x))))
+			requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "no room", x))))
 			for _, request := range everyRead(c, x) {
 				requireValue(t, "old", ask(t, server, request))
 			}
 		}
 		member.setRefuse(nil)
 		s.put(t, c, 1, x, "new")
-		require.Same(t, lead, leadOf(server))
+		require.Same(t, lead, termOf(server))
 		requireEqualStates(t, c.shards[1])
 	})
 }
@@ -150,17 +150,17 @@ func TestTheLogRefusesADecidedCommit(t *testing.T) {
 // A commit that comes behind a fence is refused before others read what it writes.
 func TestACommitBehindAFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, newest)
+		c := newCluster(t, 2, 1, withNewestFormat)
 		defer c.close()
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
-		late := s.transaction(c.stamp(), []txn.ShardID{1}, "late", c.key(1, 0))
-		other := s.transaction(c.stamp(), []txn.ShardID{1}, "other", c.key(1, 1))
+		late := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "late", c.key(1, 0))
+		other := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "other", c.key(1, 1))
 		member.hold(true, false)
 		fence := begin(server, fenceRequest(late.Attempt), time.Time{})
-		require.False(t, fence.answered())
+		require.False(t, fence.done())
 		requireStatus(t, txn.StatusRefused, txn.OtherLead, ask(t, server, onePhaseRequest(late)))
 		write := begin(server, onePhaseRequest(other), time.Time{})
-		require.False(t, write.answered())
+		require.False(t, write.done())
 		member.release()
 		requireStatus(t, txn.StatusAborted, txn.Fenced, fence.await(t))
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write.await(t))
@@ -171,23 +171,23 @@ func TestACommitBehindAFence(t *testing.T) {
 // A primary that decides proposes no more than its log takes.
 func TestDecidedCommitsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, newest)
+		c := newCluster(t, 2, 1, withNewestFormat)
 		defer c.close()
 		server, member, s := c.shards[1].primary(), c.shards[1].group.members[0], &sequence{}
 		member.hold(true, false)
 		large := string(make([]byte, txn.ValueBytesMax))
 		var writes []*pending
 		for i := 0; len(writes)*len(large) < proposedBytesMax; i++ {
-			writes = append(writes, begin(server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, large, c.key(1, i))), time.Time{}))
-			require.False(t, writes[i].answered())
+			writes = append(writes, begin(server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, large, c.key(1, i))), time.Time{}))
+			require.False(t, writes[i].done())
 		}
-		refused := ask(t, server, onePhaseRequest(s.transaction(c.stamp(), []txn.ShardID{1}, "small", c.key(1, 0))))
+		refused := ask(t, server, onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "small", c.key(1, 0))))
 		requireCode(t, pb.Code_CODE_OVERLOADED, refused)
 		member.release()
 		for _, write := range writes {
 			requireStatus(t, txn.StatusCommitted, txn.ReasonNone, write.await(t))
 		}
-		require.Zero(t, locked(server, func() int { return server.proposedBytes }))
+		require.Zero(t, inStep(server, func() int { return server.proposedBytes }))
 		s.put(t, c, 1, c.key(1, 0), "small")
 	})
 }
@@ -222,15 +222,15 @@ func TestBytesOfFormat2(t *testing.T) {
 	slices.Sort(slots)
 	var log [][]byte
 	for _, message := range []*pb.ShardOperation{
-		ownOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: slots}),
-		leadOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 2}),
+		assignSlotsOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: slots}),
+		beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 2}),
 	} {
 		encoded, err := encodeOperation(message)
 		require.NoError(t, err)
 		log = append(log, encoded)
 	}
-	log = append(log, underLead(encodeDecided(single, true), history.PrepareTxn{Lead: 1, Decided: true}),
-		underLead(encodeDecided(several, false), history.PrepareTxn{Lead: 1, Decided: true, After: 1}))
+	log = append(log, prependTerm(encodeDecided(single, true), history.PrepareTxn{Lead: 1, Decided: true}),
+		prependTerm(encodeDecided(several, false), history.PrepareTxn{Lead: 1, Decided: true, After: 1}))
 	server := otherReplica(t)
 	server.Machine().Apply(1, log)
 	require.Equal(t, history.Counters{Versions: 3, Prepared: 1, Decisions: 2}, sizesOf(server))
@@ -253,7 +253,7 @@ func TestBytesOfFormat3(t *testing.T) {
 	many := history.CommitMany{Attempts: []txn.Attempt{attempt, other}}
 	require.Equal(t, "08034a460a210a160a1001000000000000000000000000000000100118011001188080808080200a210a160a100100000000000000000000"+
 		"000000000010021801100118818080808020", hex.EncodeToString(encodeMany(many)))
-	lead, err := encodeOperation(leadOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 3}))
+	lead, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 3}))
 	require.NoError(t, err)
 	server := otherReplica(t)
 	server.Machine().Apply(1, [][]byte{lead})
@@ -263,10 +263,10 @@ func TestBytesOfFormat3(t *testing.T) {
 // TestBytesOfFormat4: nor these.
 func TestBytesOfFormat4(t *testing.T) {
 	plan := placement.Plan{Splits: []string{"m"}, Pins: []placement.Pin{{OID: "b", Slot: 1}}}
-	own, err := encodeOperation(ownOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{0}, Plan: plan}))
+	own, err := encodeOperation(assignSlotsOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{0}, Plan: plan}))
 	require.NoError(t, err)
 	require.Equal(t, "0804920113080110011a0100220a0a016d12050a01621001", hex.EncodeToString(own))
-	lead, err := encodeOperation(leadOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 4}))
+	lead, err := encodeOperation(beginTermOperation(history.BeginTerm{Number: 1, View: 1, Floor: 5, Format: 4}))
 	require.NoError(t, err)
 	server := otherReplica(t)
 	server.Machine().Apply(1, [][]byte{lead, own})

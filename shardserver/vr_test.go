@@ -21,23 +21,23 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// wires connect the replicas of a real group. A test may cut off one replica.
-type wires struct {
+// network connect the replicas of a real group. A test may cut off one replica.
+type network struct {
 	mu   sync.Mutex
-	ends map[core.ReplicaID]*wireEnd
+	ends map[core.ReplicaID]*endpoint
 	cut  core.ReplicaID // 0: none
 }
 
-// wireEnd is one replica's vr.Transport.
-type wireEnd struct {
-	wires   *wires
+// endpoint is one replica's vr.Transport.
+type endpoint struct {
+	wires   *network
 	id      core.ReplicaID
 	mu      sync.RWMutex
 	deliver func(from core.ReplicaID, payload []byte)
 	open    vr.OpenFunc
 }
 
-func (w *wires) to(from, id core.ReplicaID) *wireEnd {
+func (w *network) to(from, id core.ReplicaID) *endpoint {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.cut == from || w.cut == id {
@@ -46,13 +46,13 @@ func (w *wires) to(from, id core.ReplicaID) *wireEnd {
 	return w.ends[id]
 }
 
-func (w *wires) cutOff(id core.ReplicaID) {
+func (w *network) cutOff(id core.ReplicaID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.cut = id
 }
 
-func (e *wireEnd) Send(to core.ReplicaID, payload []byte) {
+func (e *endpoint) Send(to core.ReplicaID, payload []byte) {
 	if other := e.wires.to(e.id, to); other != nil {
 		other.mu.RLock()
 		defer other.mu.RUnlock()
@@ -62,36 +62,36 @@ func (e *wireEnd) Send(to core.ReplicaID, payload []byte) {
 	}
 }
 
-func (e *wireEnd) Receive(deliver func(core.ReplicaID, []byte)) {
+func (e *endpoint) Receive(deliver func(core.ReplicaID, []byte)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.deliver = deliver
 }
 
-func (e *wireEnd) Reach([]core.Member) {}
+func (e *endpoint) Reach([]core.Member) {}
 
-func (e *wireEnd) ServeCheckpoints(open vr.OpenFunc) {
+func (e *endpoint) ServeCheckpoints(open vr.OpenFunc) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.open = open
 }
 
-func (e *wireEnd) FetchCheckpoint(_ context.Context, from core.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+func (e *endpoint) FetchCheckpoint(_ context.Context, from core.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
 	other := e.wires.to(e.id, from)
 	if other == nil {
-		return nil, nil, errSilent
+		return nil, nil, errUnreachable
 	}
 	other.mu.RLock()
 	defer other.mu.RUnlock()
 	if other.open == nil {
-		return nil, nil, errSilent
+		return nil, nil, errUnreachable
 	}
 	return other.open(e.id, request)
 }
 
 // realShard is a shard on a real group of three.
 type realShard struct {
-	wires    *wires
+	wires    *network
 	mu       sync.Mutex // guards the fields below against boot
 	servers  []*Server
 	replicas []*vr.Replica
@@ -102,8 +102,8 @@ func newReal(t *testing.T, tune func(*Options)) (*cluster, *realShard) {
 	c := &cluster{t: t, shards: map[txn.ShardID]*shard{}}
 	c.slots = placement.Even([]uint32{1, 2})
 	c.start(2, 1, tune)
-	c.shards[2].group.lead(c.shards[2].group.members[0])
-	real := &realShard{wires: &wires{ends: map[core.ReplicaID]*wireEnd{}}}
+	c.shards[2].group.elect(c.shards[2].group.members[0])
+	real := &realShard{wires: &network{ends: map[core.ReplicaID]*endpoint{}}}
 	for range 3 {
 		real.boot(t, c, false, tune)
 	}
@@ -122,7 +122,7 @@ func (r *realShard) boot(t *testing.T, c *cluster, joining bool, tune func(*Opti
 	}
 	server, err := New(options)
 	require.NoError(t, err)
-	end := &wireEnd{wires: r.wires, id: core.ReplicaID(id)}
+	end := &endpoint{wires: r.wires, id: core.ReplicaID(id)}
 	r.wires.mu.Lock()
 	r.wires.ends[end.id] = end
 	r.wires.mu.Unlock()
@@ -188,7 +188,7 @@ func increment(c *cluster, s *sequence, oid string) (bool, error) {
 	}
 	value := read.GetRead().GetValues()[0]
 	count, _ := strconv.Atoi(string(value.GetValue()))
-	t := s.transaction(c.stamp(), []txn.ShardID{1}, strconv.Itoa(count+1), oid)
+	t := s.transaction(c.newTimestamp(), []txn.ShardID{1}, strconv.Itoa(count+1), oid)
 	t.Reads = []txn.ReadEntry{{
 		OID: oid, Version: txn.Timestamp(value.GetVersion()), At: txn.OpNumber(read.GetRead().GetAt()), Shard: 1,
 	}}
@@ -237,7 +237,7 @@ func TestRealGroupFailsOver(t *testing.T) {
 		s, views := &sequence{}, map[replication.ViewNumber]bool{}
 		for i := range 4 {
 			pass(500 * time.Millisecond)
-			doubt := s.transaction(c.stamp(), []txn.ShardID{1, 2}, fmt.Sprint(i), c.key(1, 0))
+			doubt := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, fmt.Sprint(i), c.key(1, 0))
 			prepare := ask(t, c.shards[1].primary(), prepareRequest(doubt))
 			if prepare.GetVerdict() == nil {
 				require.NotNil(t, prepare.GetError())
@@ -257,10 +257,10 @@ func TestRealGroupFailsOver(t *testing.T) {
 		require.Greater(t, committed, 300)
 		requireValue(t, strconv.Itoa(committed), ask(t, c.shards[1].primary(), readRequest(latestMode, counter)))
 		pass(time.Second)
-		hash := locked(real.servers[0], real.servers[0].state.Hash)
+		hash := inStep(real.servers[0], real.servers[0].state.Hash)
 		for i, server := range real.servers {
 			require.NoError(t, real.replicas[i].Status().Failure)
-			require.Equal(t, hash, locked(server, server.state.Hash))
+			require.Equal(t, hash, inStep(server, server.state.Hash))
 			sizes := sizesOf(server)
 			require.Zero(t, sizes.Prepared)
 			require.Zero(t, sizes.InvariantBreaks)
@@ -284,13 +284,13 @@ func TestRealReplicaRestoresACheckpoint(t *testing.T) {
 		for i := range 200 {
 			s.put(t, c, 1, c.key(1, i%7), fmt.Sprint(i))
 		}
-		before := locked(real.servers[away], real.servers[away].state.Applied)
+		before := inStep(real.servers[away], real.servers[away].state.Applied)
 		real.wires.cutOff(0)
 		pass(5 * time.Second)
 		require.Less(t, before, txn.OpNumber(20))
-		require.Greater(t, locked(real.servers[away], real.servers[away].state.Applied), txn.OpNumber(200))
+		require.Greater(t, inStep(real.servers[away], real.servers[away].state.Applied), txn.OpNumber(200))
 		leader = c.shards[1].primary()
-		require.Equal(t, locked(leader, leader.state.Hash), locked(real.servers[away], real.servers[away].state.Hash))
+		require.Equal(t, inStep(leader, leader.state.Hash), inStep(real.servers[away], real.servers[away].state.Hash))
 		require.NoError(t, real.replicas[away].Status().Failure)
 	})
 }

@@ -41,12 +41,12 @@ type waiter struct {
 	resume func()    // continues the request after the event; nil for a watch, which its index resumes in paced batches
 	cancel func()    // removes the waiter from its index at until, and continues or fails the request
 	until  time.Time // the deadline of the wait
-	alarm  alarm
+	timer  timer
 }
 
 // setTimeout sets the deadline of the wait, but not beyond the deadline of the request.
 func (w *waiter) setTimeout(timeout time.Duration) {
-	w.until = w.server.turns.Now().Add(timeout)
+	w.until = w.server.loop.Now().Add(timeout)
 	if !w.deadline.IsZero() && w.deadline.Before(w.until) {
 		w.until = w.deadline
 	}
@@ -54,34 +54,34 @@ func (w *waiter) setTimeout(timeout time.Duration) {
 
 // cancelAt schedules a call of cancel.
 func (w *waiter) cancelAt(at time.Time) {
-	w.alarm.ring = w.cancel
-	w.server.ringAt(&w.alarm, at)
+	w.timer.fire = w.cancel
+	w.server.setTimer(&w.timer, at)
 }
 
 // wake ends the wait. It resumes the request, or fails it if its deadline has passed.
 func (w *waiter) wake() {
-	w.server.silence(&w.alarm)
-	if !w.expired() {
+	w.server.stopTimer(&w.timer)
+	if !w.failIfExpired() {
 		w.resume()
 	}
 }
 
 // reject fails the request because the budget of its reason, Options.WaitsMax, is exhausted.
 func (w *waiter) reject() {
-	w.server.counts.overloaded++
+	w.server.counters.overloaded++
 	w.fail(pb.Code_CODE_OVERLOADED, "%d requests wait for %v", w.server.options.WaitsMax, w.reason)
 }
 
 // awaitDecisions suspends a request until the blockers are decided, and then calls resume. After the timeout it calls timedOut
 // instead.
 func (c *call) awaitDecisions(blockers []txn.Attempt, timeout time.Duration, resume, timedOut func()) {
-	c.awaitBlockers(c.server.front.Wait, blockers, timeout, resume, timedOut)
+	c.awaitBlockers(c.server.primary.Wait, blockers, timeout, resume, timedOut)
 }
 
 // awaitNewest is awaitDecisions for a request that reads the proposed state, and so can resume as soon as the commits of its
 // blockers are proposed. It also resumes after the timeout.
 func (c *call) awaitNewest(blockers []txn.Attempt, timeout time.Duration, resume func()) {
-	c.awaitBlockers(c.server.front.WaitForNewest, blockers, timeout, resume, resume)
+	c.awaitBlockers(c.server.primary.WaitForNewest, blockers, timeout, resume, resume)
 }
 
 // awaitBlockers registers a waiter with history.Primary, which indexes waiters by blocker and enforces their budget. After
@@ -90,46 +90,46 @@ func (c *call) awaitBlockers(
 	register func(uint64, []txn.Attempt) bool, blockers []txn.Attempt, timeout time.Duration, resume, timedOut func(),
 ) {
 	s, w := c.server, &waiter{call: c, reason: waitDecision, resume: resume}
-	s.lastParked++
-	id := s.lastParked
+	s.lastBlockedID++
+	id := s.lastBlockedID
 	if !register(id, blockers) {
 		w.reject()
 		return
 	}
-	s.counts.waits++
-	s.proposeNow() // the awaited decision may be among the deferred proposals
-	s.parked[id] = w
+	s.counters.waits++
+	s.flushProposals() // the awaited decision may be among the deferred proposals
+	s.blocked[id] = w
 	w.setTimeout(timeout)
 	w.cancel = func() {
-		if s.turns.Now().Before(w.until) { // the early call
-			s.terminator.hurry(blockers)
+		if s.loop.Now().Before(w.until) { // the early call
+			s.terminator.expedite(blockers)
 			w.cancelAt(w.until)
 			return
 		}
-		s.front.DropWait(id)
-		delete(s.parked, id)
+		s.primary.DropWait(id)
+		delete(s.blocked, id)
 		w.resume = timedOut
 		w.wake()
 	}
-	if early := s.turns.Now().Add(s.options.TerminateEarlyAfter); s.options.TerminateEarlyAfter > 0 && early.Before(w.until) {
+	if early := s.loop.Now().Add(s.options.TerminateEarlyAfter); s.options.TerminateEarlyAfter > 0 && early.Before(w.until) {
 		w.cancelAt(early)
 	} else {
 		w.cancelAt(w.until)
 	}
-	s.release()
+	s.resumeUnblocked()
 }
 
-// release resumes the requests whose blockers are decided. Every step that can decide a transaction must call it. The end of a
+// resumeUnblocked resumes the requests whose blockers are decided. Every step that can decide a transaction must call it. The end of a
 // term releases all requests; each then detects that its term is over.
-func (s *Server) release() {
-	for _, id := range s.front.TakeReleased() {
-		w := s.parked[id]
-		delete(s.parked, id)
+func (s *Server) resumeUnblocked() {
+	for _, id := range s.primary.TakeReleased() {
+		w := s.blocked[id]
+		delete(s.blocked, id)
 		w.wake()
 	}
 }
 
-// crowded reports whether waiting requests use half of the available capacity.
-func (s *Server) crowded() bool {
-	return s.front.Waiting() >= s.options.WaitsMax/2 || s.underWay >= s.options.UnderWayBytesMax/2
+// congested reports whether waiting requests use half of the available capacity.
+func (s *Server) congested() bool {
+	return s.primary.Waiting() >= s.options.WaitsMax/2 || s.requestBytes >= s.options.UnderWayBytesMax/2
 }

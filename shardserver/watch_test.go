@@ -28,14 +28,14 @@ func watchRequest(after, reach txn.Timestamp) *pb.Request {
 func TestWatch(t *testing.T) {
 	for seed := range uint64(40) {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 2, 3, newest)
+			c := newCluster(t, 2, 3, withNewestFormat)
 			defer c.close()
 			random, s, group := rand.New(rand.NewPCG(seed, 1)), &sequence{}, c.shards[1].group
-			began := c.stamp()
+			began := c.newTimestamp()
 			after, want, got := began, []string{}, []string{}
 			waiting := begin(c.shards[1].primary(), watchRequest(after, 0), time.Time{})
 			follow := func() {
-				for waiting.answered() {
+				for waiting.done() {
 					if answer := waiting.response.GetWatch(); answer != nil {
 						for _, change := range answer.GetChanges() {
 							require.Greater(t, change.GetTimestamp(), uint64(after))
@@ -50,7 +50,7 @@ func TestWatch(t *testing.T) {
 				}
 			}
 			for i := range 100 {
-				ts, value, oid := c.stamp(), fmt.Sprint(i), c.key(1, random.IntN(5))
+				ts, value, oid := c.newTimestamp(), fmt.Sprint(i), c.key(1, random.IntN(5))
 				pass(time.Duration(random.IntN(15)) * time.Millisecond)
 				server, committed := c.shards[1].primary(), false
 				if random.IntN(2) == 0 {
@@ -67,7 +67,7 @@ func TestWatch(t *testing.T) {
 					want = append(want, fmt.Sprintf("%d %s %s", ts, oid, value))
 				}
 				if follow(); i%30 == 20 {
-					group.lead(group.members[random.IntN(3)])
+					group.elect(group.members[random.IntN(3)])
 					pass(time.Millisecond)
 				}
 			}
@@ -86,34 +86,34 @@ func TestWatch(t *testing.T) {
 // replica is no longer primary.
 func TestWatchesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 2, newest)
+		c := newCluster(t, 1, 2, withNewestFormat)
 		defer c.close()
-		server, now := c.shards[1].primary(), c.stamp()
+		server, now := c.shards[1].primary(), c.newTimestamp()
 		first := begin(server, watchRequest(now, 0), time.Time{})
-		pass(watchWait - 2*time.Millisecond)
-		require.False(t, first.answered())
-		require.Equal(t, 1, locked(server, server.watches.count))
+		pass(watchTimeout - 2*time.Millisecond)
+		require.False(t, first.done())
+		require.Equal(t, 1, inStep(server, server.watches.count))
 		mark := first.await(t).GetWatch().GetMark()
 		require.Greater(t, mark, uint64(now))
 
 		began := time.Now()
-		reach := c.stamp()
+		reach := c.newTimestamp()
 		require.GreaterOrEqual(t, ask(t, server, watchRequest(now, reach)).GetWatch().GetMark(), uint64(reach))
 		require.Less(t, time.Since(began), 50*time.Millisecond)
 
-		last := begin(server, watchRequest(c.stamp(), 0), time.Time{})
-		require.False(t, last.answered())
-		c.shards[1].group.lead(c.shards[1].group.members[1])
+		last := begin(server, watchRequest(c.newTimestamp(), 0), time.Time{})
+		require.False(t, last.done())
+		c.shards[1].group.elect(c.shards[1].group.members[1])
 		requireCode(t, pb.Code_CODE_NOT_PRIMARY, last.await(t))
-		require.Zero(t, underWay(server))
-		require.Zero(t, locked(server, func() int { return server.watches.bytes }))
+		require.Zero(t, requestBytesOf(server))
+		require.Zero(t, inStep(server, func() int { return server.watches.bytes }))
 	})
 }
 
 // TestWatchesCostLittle: without watches there are no marks, and on a quiet shard with one there is one in a second.
 func TestWatchesCostLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		server, member := c.shards[1].primary(), c.shards[1].group.members[0]
 		pass(time.Minute)
@@ -121,21 +121,21 @@ func TestWatchesCostLittle(t *testing.T) {
 		pass(5 * time.Second)
 		require.LessOrEqual(t, member.submissions()-before, 1)
 		before = member.submissions()
-		for after := c.stamp(); member.submissions()-before < 12; {
+		for after := c.newTimestamp(); member.submissions()-before < 12; {
 			waiting := begin(server, watchRequest(after, 0), time.Time{})
-			pass(watchWait)
+			pass(watchTimeout)
 			after = txn.Timestamp(waiting.await(t).GetWatch().GetMark())
 		}
-		require.Less(t, locked(server, server.turns.Now).Sub(leadOf(server).advanced), time.Minute)
+		require.Less(t, inStep(server, server.loop.Now).Sub(termOf(server).advancedAt), time.Minute)
 
-		locked(server, func() any { server.marks.wanted(); return nil })
+		inStep(server, func() any { server.resolver.activate(); return nil })
 		pass(100 * time.Millisecond)
 		for range 20 {
 			pass(100 * time.Millisecond)
-			behind := c.stamp().Millis() - locked(server, server.state.Resolved).Millis()
+			behind := c.newTimestamp().Millis() - inStep(server, server.state.Resolved).Millis()
 			require.LessOrEqual(t, behind, uint64(90))
 		}
-		pass(2 * marksWanted)
+		pass(2 * resolveActiveFor)
 		before = member.submissions()
 		pass(5 * time.Second)
 		require.LessOrEqual(t, member.submissions()-before, 1)
@@ -146,9 +146,9 @@ func TestWatchesCostLittle(t *testing.T) {
 func TestWatcherWasAwayForAnHour(t *testing.T) {
 	for history, found := range map[time.Duration]bool{0: false, 2 * time.Hour: true} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1, 1, func(o *Options) { newest(o); o.VersionHorizonLag = history })
+			c := newCluster(t, 1, 1, func(o *Options) { withNewestFormat(o); o.VersionHorizonLag = history })
 			defer c.close()
-			after, s, want := c.stamp(), &sequence{}, []uint64{}
+			after, s, want := c.newTimestamp(), &sequence{}, []uint64{}
 			for range 60 {
 				want = append(want, uint64(s.put(t, c, 1, "a", "new")))
 				pass(time.Minute)
@@ -170,15 +170,15 @@ func TestWatcherWasAwayForAnHour(t *testing.T) {
 // TestWatchHearsWhatExpires, soon after it has, on a shard where nothing else happens.
 func TestWatchHearsWhatExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
-		server, lease := c.shards[1].primary(), (&sequence{}).transaction(c.stamp(), []txn.ShardID{1}, "mine", "lease")
+		server, lease := c.shards[1].primary(), (&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1}, "mine", "lease")
 		lease.Writes[0].Lasts = 4300
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, onePhaseRequest(lease)))
 		began, before := time.Now(), c.shards[1].group.members[0].submissions()
 		for after := lease.TS; ; {
 			waiting := begin(server, watchRequest(after, 0), time.Time{})
-			for !waiting.answered() {
+			for !waiting.done() {
 				time.Sleep(time.Millisecond)
 			}
 			answer := waiting.response.GetWatch()
@@ -197,11 +197,11 @@ func TestWatchHearsWhatExpires(t *testing.T) {
 // TestMarksForReadsOfStatedAge: when the primary had to answer one, backups can answer the next.
 func TestMarksForReadsOfStatedAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 3, newest)
+		c := newCluster(t, 1, 3, withNewestFormat)
 		defer c.close()
 		(&sequence{}).put(t, c, 1, "a", "1")
 		pass(time.Second)
-		ago := func() *pb.Request { return anywhere(c.stamp().Before(100), "a") }
+		ago := func() *pb.Request { return anyReplicaRequest(c.newTimestamp().Before(100), "a") }
 		requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, c.shards[1].servers[1], ago()))
 		requireValue(t, "1", ask(t, c.shards[1].primary(), ago()))
 		for range 20 {
@@ -215,14 +215,18 @@ func TestMarksForReadsOfStatedAge(t *testing.T) {
 // Later the marks are close again.
 func TestMarksWaitForTheSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
 		server, s, slow := c.shards[1].primary(), &sequence{}, 1500*time.Millisecond
-		locked(server, func() any { server.marks.until = server.turns.Now().Add(time.Hour); server.marks.soon(); return nil })
+		inStep(server, func() any {
+			server.resolver.activeUntil = server.loop.Now().Add(time.Hour)
+			server.resolver.schedule()
+			return nil
+		})
 		pass(time.Second)
 		writer := s.transaction(0, []txn.ShardID{1}, "slow", "x")
 		for {
-			writer.TS = c.stamp()
+			writer.TS = c.newTimestamp()
 			pass(slow)
 			response := ask(t, server, onePhaseRequest(writer))
 			if response.GetVerdict().GetStatus() == pb.Status_STATUS_COMMITTED {
@@ -234,34 +238,34 @@ func TestMarksWaitForTheSlow(t *testing.T) {
 		}
 		require.Greater(t, writer.Number, uint32(1))
 		pass(time.Minute)
-		require.LessOrEqual(t, c.stamp().Millis()-locked(server, server.state.Resolved).Millis(), uint64(90))
+		require.LessOrEqual(t, c.newTimestamp().Millis()-inStep(server, server.state.Resolved).Millis(), uint64(90))
 	})
 }
 
 func TestWatchesThatAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
-			newest(o)
+			withNewestFormat(o)
 			o.ThresholdLag, o.VersionHorizonLag, o.RecordHorizonLag = time.Second, 2*time.Second, 3*time.Second
 		})
 		defer c.close()
-		server, old := c.shards[1].primary(), c.stamp()
+		server, old := c.shards[1].primary(), c.newTimestamp()
 		for range 10 {
 			pass(time.Second)
-			(&sequence{last: uint64(c.stamp())}).put(t, c, 1, "a", "new")
+			(&sequence{last: uint64(c.newTimestamp())}).put(t, c, 1, "a", "new")
 		}
 		request := func(ranges ...*pb.NameRange) *pb.Request {
-			return &pb.Request{Body: &pb.Request_Watch{Watch: &pb.WatchRequest{After: uint64(c.stamp()), Ranges: ranges}}}
+			return &pb.Request{Body: &pb.Request_Watch{Watch: &pb.WatchRequest{After: uint64(c.newTimestamp()), Ranges: ranges}}}
 		}
 		requireCode(t, pb.Code_CODE_SNAPSHOT_TOO_OLD, ask(t, server, watchRequest(old, 0)))
 		requireCode(t, pb.Code_CODE_FUTURE_TIMESTAMP, ask(t, server, watchRequest(1<<62, 0)))
-		requireCode(t, pb.Code_CODE_FUTURE_TIMESTAMP, ask(t, server, watchRequest(c.stamp(), 1<<62)))
+		requireCode(t, pb.Code_CODE_FUTURE_TIMESTAMP, ask(t, server, watchRequest(c.newTimestamp(), 1<<62)))
 		requireCode(t, pb.Code_CODE_LIMIT, ask(t, server, request()))
 		refusal := requireCode(t, pb.Code_CODE_LIMIT, ask(t, server, request(make([]*pb.NameRange, 65)...)))
 		require.Equal(t, []uint64{64, 65}, []uint64{refusal.GetLimit(), refusal.GetActual()})
 		requireCode(t, pb.Code_CODE_LIMIT, ask(t, server, request(&pb.NameRange{From: []byte(strings.Repeat("x", 5000))})))
 		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, server, request(&pb.NameRange{From: []byte("b"), To: []byte("a")})))
-		require.Zero(t, underWay(server))
+		require.Zero(t, requestBytesOf(server))
 	})
 }
 
@@ -271,18 +275,18 @@ func TestWatchNeedsFormat4(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatScans - 1 })
 		defer c.close()
 		server := c.shards[1].primary()
-		require.Contains(t, requireCode(t, pb.Code_CODE_VERSION, ask(t, server, watchRequest(c.stamp(), 0))).GetMessage(), "viewline upgrade")
-		require.NoError(t, upgrade(t, server, leadOf(server).view, history.FormatScans))
-		require.False(t, begin(server, watchRequest(c.stamp(), 0), time.Time{}).answered())
+		require.Contains(t, requireCode(t, pb.Code_CODE_VERSION, ask(t, server, watchRequest(c.newTimestamp(), 0))).GetMessage(), "viewline upgrade")
+		require.NoError(t, upgrade(t, server, termOf(server).view, history.FormatScans))
+		require.False(t, begin(server, watchRequest(c.newTimestamp(), 0), time.Time{}).done())
 	})
 }
 
 // TestWatchesAreBounded in number and in size.
 func TestWatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
-		server, now := c.shards[1].primary(), c.stamp()
+		server, now := c.shards[1].primary(), c.newTimestamp()
 		var waiting []*pending
 		for range watchesMax {
 			waiting = append(waiting, begin(server, watchRequest(now, 0), time.Time{}))
@@ -295,7 +299,7 @@ func TestWatchesAreBounded(t *testing.T) {
 		for _, one := range waiting {
 			require.Equal(t, uint64(ts), one.await(t).GetWatch().GetChanges()[0].GetTimestamp())
 		}
-		require.Zero(t, underWay(server))
+		require.Zero(t, requestBytesOf(server))
 		large := watchRequest(now, 0)
 		large.GetWatch().Ranges = []*pb.NameRange{{From: []byte(strings.Repeat("x", txn.OIDBytesMax))}}
 		large.GetWatch().Ranges = slices.Repeat(large.GetWatch().GetRanges(), txn.WatchRangesMax)
@@ -315,9 +319,9 @@ func watchKeyRequest(after txn.Timestamp, key string) *pb.Request {
 // TestIdleWatchesDoNotExamineUnrelatedChanges: the shard examines each change once, for all of them.
 func TestIdleWatchesDoNotExamineUnrelatedChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, 1, newest)
+		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
-		server, s, now := c.shards[1].primary(), &sequence{}, c.stamp()
+		server, s, now := c.shards[1].primary(), &sequence{}, c.newTimestamp()
 		var idle []*pending
 		for i := range 100 {
 			idle = append(idle, begin(server, watchKeyRequest(now, fmt.Sprint("idle", i)), time.Time{}))
@@ -327,31 +331,31 @@ func TestIdleWatchesDoNotExamineUnrelatedChanges(t *testing.T) {
 			last = s.put(t, c, 1, fmt.Sprint("busy", i), "v")
 			pass(time.Millisecond)
 		}
-		pass(watchWait)
+		pass(watchTimeout)
 		for _, one := range idle {
 			require.Greater(t, one.await(t).GetWatch().GetMark(), uint64(last))
 		}
-		require.Zero(t, locked(server, func() int { return server.watches.steps }))
+		require.Zero(t, inStep(server, func() int { return server.watches.steps }))
 	})
 }
 
 // TestWatchIsWokenByADecisionBelowOtherWatches: idle watches have passed the transaction's timestamp by then.
 func TestWatchIsWokenByADecisionBelowOtherWatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, 1, newest)
+		c := newCluster(t, 2, 1, withNewestFormat)
 		defer c.close()
-		server, s, now := c.shards[1].primary(), &sequence{}, c.stamp()
+		server, s, now := c.shards[1].primary(), &sequence{}, c.newTimestamp()
 		key, other := c.key(1, 0), c.key(1, 1)
 		held, unrelated := begin(server, watchKeyRequest(now, key), time.Time{}), begin(server, watchKeyRequest(now, other), time.Time{})
-		both := s.transaction(c.stamp(), []txn.ShardID{1, 2}, "v", key)
+		both := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "v", key)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(both)))
 		s.put(t, c, 1, other, "v")
 		pass(100 * time.Millisecond)
-		require.True(t, unrelated.answered())
-		require.False(t, held.answered())
+		require.True(t, unrelated.done())
+		require.False(t, held.done())
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, ask(t, server, commitRequest(both.Attempt)))
 		pass(time.Millisecond)
-		require.True(t, held.answered())
+		require.True(t, held.done())
 		require.Equal(t, uint64(both.TS), held.response.GetWatch().GetChanges()[0].GetTimestamp())
 	})
 }
