@@ -13,40 +13,39 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 )
 
-// TestBackendUsage: unknown backends, and settings that Raft does not support, are refused before anything is
-// started or created.
-func TestBackendUsage(t *testing.T) {
+// Unknown backends, and settings that Raft does not support, are rejected before anything is started or created.
+func TestUnsupportedBackendSettingsAreRejected(t *testing.T) {
 	example, err := filepath.Abs(filepath.Join("..", "..", "examples", "cluster.toml"))
 	require.NoError(t, err)
 	text, err := os.ReadFile(example)
 	require.NoError(t, err)
 	witness := filepath.Join(t.TempDir(), "witness.toml")
 	require.NoError(t, os.WriteFile(witness, append(text, "witness = true\n"...), 0o600))
-	for _, c := range []struct{ line, says string }{
+	for _, c := range []struct{ line, want string }{
 		{"init --backend paxos " + example, "there are vr and raft"},
 		{"init --backend raft " + witness, "leave witness away"},
-		{"init --backend raft --join 1 --address 127.0.0.1:1", "leave --backend out"},
+		{"init --backend raft --join 1 --address 127.0.0.1:1", "--backend cannot be used with --join"},
 		{"demo --backend paxos", "there are vr and raft"},
 		{"chaos --backend paxos", "there are vr and raft"},
 		{"chaos --backend raft --durability async", "neither durability async, nor witnesses, nor log wal"},
 		{"chaos --backend raft --witness", "neither durability async, nor witnesses, nor log wal"},
 		{"bench --backend paxos", "there are vr and raft"},
 		{"bench --backend raft --log wal", "leave log away"},
-		{"bench --backend raft --leases", "leave --leases away"},
+		{"bench --backend raft --leases", "--leases is not supported with --backend raft"},
 	} {
 		t.Run(c.line, func(t *testing.T) {
 			got := execute(t, "", strings.Fields(c.line)...)
 			require.Equal(t, cli.ExitUsage, got.code, got.err)
-			require.Contains(t, got.err, c.says)
+			require.Contains(t, got.err, c.want)
 			require.Empty(t, got.out)
 		})
 	}
 	require.NoDirExists(t, filepath.Join(filepath.Dir(witness), "viewline-data"))
 }
 
-// TestInitWithABackend: the flag takes precedence over the file, and a group's own key over both. A directory
-// belongs to one backend.
-func TestInitWithABackend(t *testing.T) {
+// --backend overrides the file's top-level key, and a group's own key overrides both. A directory belongs to one
+// backend.
+func TestInitBackendPrecedence(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "examples", "cluster.toml"))
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "cluster.toml")
@@ -65,7 +64,7 @@ func TestInitWithABackend(t *testing.T) {
 	t.Setenv("VIEWLINE_BACKEND", "raft")
 	got = execute(t, "", "init", path)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Contains(t, got.out, "nothing is changed")
+	require.Contains(t, got.out, "nothing was changed")
 
 	file := filepath.Join(directories, "shard-1-1", cluster.NodeFile)
 	config, err := os.ReadFile(file)
@@ -74,14 +73,14 @@ func TestInitWithABackend(t *testing.T) {
 	got = execute(t, "", "shardserver", "--config", file)
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "was made for backend raft, and this node's file says vr")
-	require.Contains(t, got.err, "set backend in the node's file as it was")
+	require.Contains(t, got.err, "restore the original backend in node.toml")
 	require.NoError(t, os.WriteFile(file, config, 0o600))
 	got = execute(t, "", "force", filepath.Dir(file))
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
-	require.Contains(t, got.err, "shard 1 has backend raft\n  put the disks of a majority back")
+	require.Contains(t, got.err, "shard 1 has backend raft\n  restore the disks of a majority")
 }
 
-// TestCommandsOnRaft uses the commands for operators with Raft groups.
+// TestCommandsOnRaft runs the operator commands against Raft groups.
 func TestCommandsOnRaft(t *testing.T) { synctest.Test(t, testCommandsOnRaft) }
 
 func testCommandsOnRaft(t *testing.T) {

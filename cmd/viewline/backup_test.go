@@ -29,7 +29,7 @@ func TestBackupCommands(t *testing.T) { synctest.Test(t, testBackupCommands) }
 func testBackupCommands(t *testing.T) {
 	small := cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(startCluster(t, small).Endpoints(), ","))
-	place := filepath.Join(t.TempDir(), "backups")
+	location := filepath.Join(t.TempDir(), "backups")
 	want := func(code int, text string, arguments ...string) {
 		t.Helper()
 		got := execute(t, "", arguments...)
@@ -37,21 +37,21 @@ func testBackupCommands(t *testing.T) {
 		require.Regexp(t, "^"+text+"$", got.out+got.err)
 	}
 	const moment = `\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z`
-	none := regexp.QuoteMeta("viewline: backup: there is no backup in "+place+": ") + `.*\n  make one: .*\n`
-	want(cli.ExitNotFound, none, "backup", "--incremental", place)
-	want(cli.ExitNotFound, none, "backup", "list", place)
-	want(cli.ExitNotFound, none, "backup", "verify", place)
+	none := regexp.QuoteMeta("viewline: backup: there is no backup in "+location+": ") + `.*\n  check the location, .*\n`
+	want(cli.ExitNotFound, none, "backup", "--incremental", location)
+	want(cli.ExitNotFound, none, "backup", "list", location)
+	want(cli.ExitNotFound, none, "backup", "verify", location)
 	want(cli.ExitOK, "", "put", "a", "1")
-	want(cli.ExitOK, "saved the state of "+moment+`, timestamp \d+: 1 objects, 32 bytes`+"\n", "backup", place)
+	want(cli.ExitOK, "saved the state as of "+moment+`, timestamp \d+: 1 keys, 32 bytes`+"\n", "backup", location)
 	want(cli.ExitOK, "", "put", "a", "2")
 	want(cli.ExitOK, "", "put", "b", "3")
 	var second backup.Backup
-	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "backup", place, "--incremental", "-o", "json").out), &second))
+	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "backup", location, "--incremental", "-o", "json").out), &second))
 	require.EqualValues(t, 2, second.Objects)
 	want(cli.ExitOK, `TIME +TIMESTAMP +KIND +OBJECTS +SIZE\n`+moment+` +\d+ +full +1 +\d+ bytes\n`+moment+` +`+
-		strconv.FormatUint(uint64(second.Timestamp), 10)+` +incremental +2 +\d+ bytes\n`, "backup", "list", place)
-	want(cli.ExitOK, `2 backups, 2 files, \d+ bytes: all as they were written\n`, "backup", "verify", place)
-	want(cli.ExitRefused, `(?s)viewline: the cluster was not set up for a restore: the node at .* serves everybody.*\n  nothing is changed; .*`, "restore", place)
+		strconv.FormatUint(uint64(second.Timestamp), 10)+` +incremental +2 +\d+ bytes\n`, "backup", "list", location)
+	want(cli.ExitOK, `2 backups, 2 files, \d+ bytes: all checksums match\n`, "backup", "verify", location)
+	want(cli.ExitRefused, `(?s)viewline: the cluster was not set up for a restore: the node at .* serves everybody.*\n  nothing was changed; .*`, "restore", location)
 
 	small.ForRestore, small.Admin = true, true
 	restored := startCluster(t, small)
@@ -69,36 +69,36 @@ func testBackupCommands(t *testing.T) {
 	want(cli.ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "backup", filepath.Join(t.TempDir(), "none"), "--timeout", "1s")
 	want(cli.ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "get", "a", "--timeout", "1s")
 	want(cli.ExitOK, `(?s).*The cluster was set up for a restore, and serves nobody else.*`, "status")
-	want(cli.ExitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", place, "--at", "1999-01-01T00:00:00Z")
-	want(cli.ExitOK, "restored the state of "+moment+`, timestamp \d+: 1 objects; the cluster serves`+"\n",
-		"restore", place, "--at", strconv.FormatUint(uint64(second.Timestamp-1), 10))
+	want(cli.ExitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", location, "--at", "1999-01-01T00:00:00Z")
+	want(cli.ExitOK, "restored the state as of "+moment+`, timestamp \d+: 1 keys; the cluster is serving`+"\n",
+		"restore", location, "--at", strconv.FormatUint(uint64(second.Timestamp-1), 10))
 	want(cli.ExitOK, "1\n", "get", "a")
 	require.Equal(t, http.StatusOK, ready())
-	want(cli.ExitRefused, `(?s)viewline: the cluster was not set up for a restore, or that has ended\n.*`, "restore", place)
+	want(cli.ExitRefused, `(?s)viewline: the cluster was not set up for a restore, or that has ended\n.*`, "restore", location)
 
-	file := filepath.Join(place, second.Files[0].Name)
+	file := filepath.Join(location, second.Files[0].Name)
 	require.NoError(t, os.Truncate(file, 20))
-	want(cli.ExitVerification, `viewline: backup: damaged: `+regexp.QuoteMeta(second.Files[0].Name)+` has 20 bytes of \d+\n`, "backup", "verify", place)
+	want(cli.ExitVerification, `viewline: backup: damaged: `+regexp.QuoteMeta(second.Files[0].Name)+` has 20 bytes of \d+\n`, "backup", "verify", location)
 }
 
 func TestBackupUsage(t *testing.T) {
 	requireUsageErrors(t, []usageCase{
-		{"backup", "wrong number of arguments, 0; usage: viewline backup PLACE"},
-		{"backup x --rate 0.01", "--rate is 0.01, need 0.1 or more"},
-		{"backup x --rate NaN", "--rate is NaN"},
-		{"restore x --at yesterday", `--at is "yesterday", need a time`},
+		{"backup", "wrong number of arguments (0); usage: viewline backup LOCATION"},
+		{"backup x --rate 0.01", "invalid --rate 0.01: must be at least 0.1"},
+		{"backup x --rate NaN", "invalid --rate NaN"},
+		{"restore x --at yesterday", `invalid --at "yesterday": must be a time`},
 		{"backup list s3:///x", "need s3://BUCKET/PREFIX"},
-		{"init --for-restore --join 1 --address 127.0.0.1:7101", "--for-restore is for a new cluster"},
+		{"init --for-restore --join 1 --address 127.0.0.1:7101", "--for-restore cannot be used with --join"},
 	})
 }
 
-// TestBackupMaintenance: metrics, a broken chain, the check of the age, and prune.
+// TestBackupMaintenance covers the metrics file, a broken chain of backups, --max-age and prune.
 func TestBackupMaintenance(t *testing.T) { synctest.Test(t, testBackupMaintenance) }
 
 func testBackupMaintenance(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
-	place, metrics := t.TempDir(), filepath.Join(t.TempDir(), "backup.prom")
+	location, metrics := t.TempDir(), filepath.Join(t.TempDir(), "backup.prom")
 	want := func(code int, text string, arguments ...string) {
 		t.Helper()
 		got := execute(t, "", arguments...)
@@ -106,48 +106,48 @@ func testBackupMaintenance(t *testing.T) {
 		require.Regexp(t, text, got.out+got.err)
 	}
 	want(cli.ExitOK, "", "put", "a", "1")
-	want(cli.ExitOK, "^saved", "backup", place, "--rate", "0.1", "--metrics-file", metrics)
+	want(cli.ExitOK, "^saved", "backup", location, "--rate", "0.1", "--metrics-file", metrics)
 	text, err := os.ReadFile(metrics)
 	require.NoError(t, err)
 	require.Regexp(t, `(?m)^viewline_backup_last_success_timestamp_seconds\{cluster="[0-9a-f]{32}"\} \d{9,10}$`, string(text))
-	want(cli.ExitOK, "full", "backup", "list", place, "--max-age", "1h")
-	want(cli.ExitVerification, "the newest backup is too old", "backup", "list", place, "--max-age", "1ms")
+	want(cli.ExitOK, "full", "backup", "list", location, "--max-age", "1h")
+	want(cli.ExitVerification, "the newest backup is too old", "backup", "list", location, "--max-age", "1ms")
 
-	parts, err := filepath.Glob(filepath.Join(place, "*.part"))
+	parts, err := filepath.Glob(filepath.Join(location, "*.part"))
 	require.NoError(t, err)
 	require.NoError(t, os.Remove(parts[0]))
-	want(cli.ExitOK, "warning: the newest backup cannot be restored", "backup", "list", place)
-	want(cli.ExitVerification, "is missing", "backup", "list", place, "--max-age", "1h")
-	want(cli.ExitOK, "warning: making a full backup.* is missing", "backup", place, "--incremental")
+	want(cli.ExitOK, "warning: the newest backup cannot be restored", "backup", "list", location)
+	want(cli.ExitVerification, "is missing", "backup", "list", location, "--max-age", "1h")
+	want(cli.ExitOK, "warning: making a full backup.* is missing", "backup", location, "--incremental")
 
-	want(cli.ExitOK, "^removed 0 backups, 0 bytes; 2 remain", "backup", "prune", place, "--keep-within", "1h")
-	want(cli.ExitVerification, "^removed 0 backups.*\nviewline: backup: damaged: "+filepath.Base(parts[0]), "backup", "prune", place, "--keep-full", "2")
-	want(cli.ExitOK, "\nwould remove 1 backups", "backup", "prune", place, "--keep-full", "1", "--dry-run")
-	want(cli.ExitOK, "\nremoved 1 backups, .*; 1 remain", "backup", "prune", place, "--keep-full", "1")
-	want(cli.ExitOK, `"removed": \[\]`, "backup", "prune", place, "--keep-full", "1", "-o", "json")
-	want(cli.ExitOK, "^1 backups", "backup", "verify", place)
-	want(cli.ExitNotFound, "there is no backup", "backup", "prune", filepath.Join(place, "none"), "--keep-full", "1")
+	want(cli.ExitOK, "^removed 0 backups, 0 bytes; 2 remain", "backup", "prune", location, "--keep-within", "1h")
+	want(cli.ExitVerification, "^removed 0 backups.*\nviewline: backup: damaged: "+filepath.Base(parts[0]), "backup", "prune", location, "--keep-full", "2")
+	want(cli.ExitOK, "\nwould remove 1 backups", "backup", "prune", location, "--keep-full", "1", "--dry-run")
+	want(cli.ExitOK, "\nremoved 1 backups, .*; 1 remain", "backup", "prune", location, "--keep-full", "1")
+	want(cli.ExitOK, `"removed": \[\]`, "backup", "prune", location, "--keep-full", "1", "-o", "json")
+	want(cli.ExitOK, "^1 backups", "backup", "verify", location)
+	want(cli.ExitNotFound, "there is no backup", "backup", "prune", filepath.Join(location, "none"), "--keep-full", "1")
 	want(cli.ExitOK, `--rate float .*\(default 12\)`, "backup", "--help")
 }
 
 func TestBackupMaintenanceUsage(t *testing.T) {
 	lines := []usageCase{
-		{"backup prune x", "say what to keep"},
-		{"backup prune x --keep-full -1 --keep-within 1h", "say what to keep"},
-		{"backup list x --max-age -1h", "need a positive duration"},
-		{"backup x --rate 0.099", "need 0.1 or more"},
+		{"backup prune x", "a retention policy is required"},
+		{"backup prune x --keep-full -1 --keep-within 1h", "a retention policy is required"},
+		{"backup list x --max-age -1h", "must be positive"},
+		{"backup x --rate 0.099", "must be at least 0.1"},
 	}
-	for _, place := range []string{"nfs://127.0.0.1/main", "gs://b", "S3://b", "s3:/b", "s3:b", "file:///tmp/b", "root@localhost:/b"} {
-		lines = append(lines, usageCase{"backup " + place, "is not a directory or s3://"}, usageCase{"restore " + place, "is not a directory or s3://"})
+	for _, location := range []string{"nfs://127.0.0.1/main", "gs://b", "S3://b", "s3:/b", "s3:b", "file:///tmp/b", "root@localhost:/b"} {
+		lines = append(lines, usageCase{"backup " + location, "is not a directory or s3://"}, usageCase{"restore " + location, "is not a directory or s3://"})
 	}
 	requireUsageErrors(t, lines)
 }
 
-// TestRestoreIntoAStandaloneStore takes a backup from one store of cluster.Open to another.
+// TestRestoreIntoAStandaloneStore restores a backup of one cluster.Open store into another.
 func TestRestoreIntoAStandaloneStore(t *testing.T) { synctest.Test(t, testRestoreIntoAStandaloneStore) }
 
 func testRestoreIntoAStandaloneStore(t *testing.T) {
-	ctx, place, directory := t.Context(), t.TempDir(), filepath.Join(t.TempDir(), "restored")
+	ctx, location, directory := t.Context(), t.TempDir(), filepath.Join(t.TempDir(), "restored")
 	want := func(code int, text string, arguments ...string) string {
 		t.Helper()
 		got := execute(t, "", arguments...)
@@ -155,15 +155,15 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 		require.Regexp(t, text, got.out+got.err)
 		return got.out + got.err
 	}
-	time.Sleep(466 * time.Millisecond) // the backup must not be of a whole second
+	time.Sleep(466 * time.Millisecond) // the backup's time must not be a whole second
 	old, err := cluster.Open(ctx, t.TempDir(), cluster.OpenOptions{Network: network})
 	require.NoError(t, err)
 	t.Setenv("VIEWLINE_COORDINATORS", old.Addr())
 	want(cli.ExitOK, "", "put", "a", "1")
 	var saved backup.Backup
-	require.NoError(t, json.Unmarshal([]byte(want(cli.ExitOK, "", "backup", place, "-o", "json")), &saved))
+	require.NoError(t, json.Unmarshal([]byte(want(cli.ExitOK, "", "backup", location, "-o", "json")), &saved))
 	require.NotZero(t, saved.Time.Nanosecond())
-	want(cli.ExitRefused, "viewline start --for-restore", "restore", place)
+	want(cli.ExitRefused, "viewline start --for-restore", "restore", location)
 	require.NoError(t, old.Close())
 
 	require.NoError(t, startForRestore(t, directory, "127.0.0.1:9001")())
@@ -172,11 +172,11 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 
 	stop := startForRestore(t, directory, "127.0.0.1:9002")
 	want(cli.ExitUnavailable, "being restored", "get", "a", "--timeout", "1s")
-	refusal := want(cli.ExitNotFound, "the first one is of", "restore", place, "--at", "1999-01-01T00:00:00Z")
-	want(cli.ExitOK, "1 objects; the cluster serves", "restore", place, "--at", regexp.MustCompile(`is of (\S+)`).FindStringSubmatch(refusal)[1])
+	refusal := want(cli.ExitNotFound, "the first one is of", "restore", location, "--at", "1999-01-01T00:00:00Z")
+	want(cli.ExitOK, "1 keys; the cluster is serving", "restore", location, "--at", regexp.MustCompile(`is of (\S+)`).FindStringSubmatch(refusal)[1])
 	before := strconv.FormatUint(uint64(saved.Timestamp), 10)
 	for _, arguments := range [][]string{{"get", "a", "--at", before}, {"get", "a", "--age", "30s"}, {"watch", "a", "--from", before}} {
-		want(cli.ExitRefused, "history also begins anew at a restore", arguments...)
+		want(cli.ExitRefused, "a restore also discards all earlier history", arguments...)
 	}
 	require.NoError(t, stop())
 
@@ -195,7 +195,7 @@ func forRestore(directory, address string) server.StandaloneOptions {
 	return server.StandaloneOptions{Directory: directory, Listen: address, ForRestore: true, Node: server.NodeOptions{Network: network}}
 }
 
-// startForRestore does what start --for-restore does, without its changes to the process, and directs commands to that store.
+// startForRestore is `start --for-restore` without its process-wide settings. It points later commands at the store.
 func startForRestore(t *testing.T, directory, address string) (stop func() error) {
 	t.Helper()
 	store, err := server.OpenStandalone(t.Context(), forRestore(directory, address))

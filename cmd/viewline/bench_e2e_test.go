@@ -26,8 +26,8 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 )
 
-// TestBenchWithFaults: a primary is killed and another cut off while transactions run over links with delays. The run shows when that
-// was, and nothing that committed is lost.
+// TestBenchWithFaults kills one primary and isolates another while transactions run over delayed links. The result must
+// record the faults and lose no commit.
 func TestBenchWithFaults(t *testing.T) {
 	regions := filepath.Join(t.TempDir(), "regions")
 	require.NoError(t, os.WriteFile(regions, []byte("replica 1 in a\nreplica 2 in b\nreplica 3 in b\nclients in a\na b 20ms\n"), 0o600))
@@ -51,15 +51,14 @@ func TestBenchWithFaults(t *testing.T) {
 	require.Zero(t, result.CPUPerThousand)
 }
 
-// TestBenchOnAClusterThatExists: an existing cluster is measured only if the command line names it, and no data
-// remains in it.
-func TestBenchOnAClusterThatExists(t *testing.T) {
+// An existing cluster is benchmarked only if the command line names it, and no data remains in it.
+func TestBenchOnAnExistingCluster(t *testing.T) {
 	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1})
-	own := clustertest.Clerk(t, c)
+	client := clustertest.Clerk(t, c)
 	address := strings.Join(c.Endpoints(), ",")
-	t.Run("a variable names none", func(t *testing.T) {
+	t.Run("the environment does not select a cluster", func(t *testing.T) {
 		t.Setenv("VIEWLINE_COORDINATORS", address)
-		require.NoError(t, own.Put(t.Context(), "a", nil))
+		require.NoError(t, client.Put(t.Context(), "a", nil))
 		before := committed(t, c)
 		require.Positive(t, before)
 		got := execute(t, "", "bench", "--keys", "50", "--callers", "2", "--duration", "100ms", "--shards", "1")
@@ -67,20 +66,20 @@ func TestBenchOnAClusterThatExists(t *testing.T) {
 		require.Contains(t, got.out, "SERIALIZABLE")
 		require.Regexp(t, `\n\d+ transactions were recorded and checked; recording took `, got.out)
 		require.Regexp(t, `(?m)^run 1 of 1, second 1: \d+ commits, \d+ aborts, worst [0-9.]+ ms$`, got.err)
-		require.Contains(t, got.err, "on a cluster of its own; to measure yours, name it: --coordinators "+address)
+		require.Contains(t, got.err, "using a temporary cluster; to benchmark yours, pass --coordinators "+address)
 		require.Equal(t, before, committed(t, c), "the user's cluster was written to")
 	})
-	t.Run("a run ends", func(t *testing.T) {
+	t.Run("a completed run deletes its keys", func(t *testing.T) {
 		got := execute(t, "", "bench", "--coordinators", address, "--keys", "1500", "--callers", "2", "--duration", "100ms", "--timeout", "0", "-o", "json", "--backend", "raft")
 		require.Equal(t, cli.ExitOK, got.code, got.err)
-		require.Contains(t, got.err, "on the cluster at "+address)
-		require.Contains(t, got.err, "--backend is for a cluster that bench starts: this one stays as it is\n")
+		require.Contains(t, got.err, "using the cluster at "+address)
+		require.Contains(t, got.err, "--backend is ignored: it applies only to a temporary cluster\n")
 		require.NotContains(t, got.err, "--leases")
 		var results []bench.Result
 		require.NoError(t, json.Unmarshal([]byte(got.out), &results))
-		requireDeleted(t, own, results[0].Options.Prefix, 1500)
+		requireDeleted(t, client, results[0].Options.Prefix, 1500)
 	})
-	t.Run("lines for programs", func(t *testing.T) {
+	t.Run("jsonl output", func(t *testing.T) {
 		got := execute(t, "", "bench", "--coordinators", address, "--keys", "50", "--callers", "1,2", "--duration", "50ms", "--format", "jsonl", "--progress=false")
 		require.Equal(t, cli.ExitOK, got.code, got.err)
 		require.NotContains(t, got.err, "second 1")
@@ -97,11 +96,11 @@ func TestBenchOnAClusterThatExists(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		prefixes := make(chan string, 1)
-		errs := &triggerWriter{trigger: "when it ends\n", call: func(so string) {
-			_, rest, _ := strings.Cut(so, "1500 objects, ")
+		errs := &triggerWriter{trigger: "when it ends\n", call: func(output string) {
+			_, rest, _ := strings.Cut(output, "1500 keys under ")
 			prefix, _, _ := strings.Cut(rest, "/...")
 			for last := (clerk.Value{}); !last.Present; { // until everything is written
-				values, err := own.GetMulti(ctx, prefix+"/0/00001499")
+				values, err := client.GetMulti(ctx, prefix+"/0/00001499")
 				if err != nil {
 					break
 				}
@@ -113,14 +112,14 @@ func TestBenchOnAClusterThatExists(t *testing.T) {
 		code := run(ctx, []string{"bench", "--coordinators", address, "--keys", "1500", "--duration", "1h"}, cli.Streams{In: strings.NewReader(""), Out: io.Discard, Err: errs})
 		require.Equal(t, cli.ExitInterrupted, code, errs.text.String())
 		require.Contains(t, errs.text.String(), cli.HintCleanedUp)
-		requireDeleted(t, own, <-prefixes, 1500)
+		requireDeleted(t, client, <-prefixes, 1500)
 	})
 	t.Run("a shard is down", func(t *testing.T) {
 		require.NoError(t, c.Kill(2, 1))
 		got := execute(t, "", "bench", "--coordinators", address, "--keys", "50", "--callers", "2", "--duration", "1h")
 		require.Equal(t, cli.ExitUnavailable, got.code, got.err)
 		require.Contains(t, got.err, "every replica has to answer: replica 1 of group 2")
-		require.NotContains(t, got.err, "on the cluster at", "nothing was written")
+		require.NotContains(t, got.err, "using the cluster at", "nothing was written")
 	})
 }
 
@@ -195,25 +194,24 @@ func TestBenchReplication(t *testing.T) {
 	require.Contains(t, got.out, "| sync | 3 | 128 | 2 |")
 	_, err := os.Stat(filepath.Join(plots, "throughput-sync-3-128.svg"))
 	require.NoError(t, err)
-	require.NotContains(t, execute(t, "", "bench", "replication", "--help").out, "replica  ", "that command is for nobody")
+	require.NotContains(t, execute(t, "", "bench", "replication", "--help").out, "replica  ", "the replica subcommand is hidden")
 }
 
-// TestSweepAfterAKill measures on real clusters, is killed in the middle, and goes on.
-func TestSweepAfterAKill(t *testing.T) {
+func TestSweepResumesAfterAKill(t *testing.T) {
 	temporary, directory := t.TempDir(), filepath.Join(t.TempDir(), "results")
 	t.Setenv("TMPDIR", temporary)
 	binary, err := os.Executable()
 	require.NoError(t, err)
 	command := exec.Command(binary, smallSweep(directory)...)
-	said, err := command.StderrPipe()
+	stderr, err := command.StderrPipe()
 	require.NoError(t, err)
 	require.NoError(t, command.Start())
-	lines := bufio.NewScanner(said)
+	lines := bufio.NewScanner(stderr)
 	for lines.Scan() && !strings.HasPrefix(lines.Text(), "run 3 of 6") {
 		require.Contains(t, lines.Text(), "of 6: callers=")
 	}
 	require.NoError(t, command.Process.Kill())
-	_, _ = io.Copy(io.Discard, said)
+	_, _ = io.Copy(io.Discard, stderr)
 	require.Error(t, command.Wait())
 	_, before, err := sweep.Read(directory)
 	require.NoError(t, err)

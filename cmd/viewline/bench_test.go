@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 )
 
-func TestUsageErrorsOfBench(t *testing.T) {
+func TestBenchUsageErrors(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "bad.jsonl")
 	require.NoError(t, os.WriteFile(config, []byte("colour = 1\n"), 0o600))
 	requireUsageErrors(t, []usageCase{
@@ -23,9 +23,9 @@ func TestUsageErrorsOfBench(t *testing.T) {
 		{"bench replication --scenario sleep", "there are [throughput failover catchup]"},
 		{"bench replication --durability async", "there are [sync memory]"},
 		{"bench replication --replicas 2", "need 3 to 7"},
-		{"bench replication --runs 0", "need more than 0"},
-		{"bench replication --warmup 0", "need more than 0"},
-		{"bench replication --report", "--report needs --results FILE"},
+		{"bench replication --runs 0", "must be greater than 0"},
+		{"bench replication --warmup 0", "must be greater than 0"},
+		{"bench replication --report", "--report requires --results FILE"},
 		{"bench replication --report --results /does/not/exist", "no such file"},
 		{"bench replication --results " + config, "line 1"},
 		{"bench replication --profile /does/not/exist", "no such file"},
@@ -34,8 +34,8 @@ func TestUsageErrorsOfBench(t *testing.T) {
 	})
 }
 
-// TestBenchRefusesContradictions before it starts a cluster, and names the flag or the line.
-func TestBenchRefusesContradictions(t *testing.T) {
+// Flags are validated before a cluster is started, and the error names the flag or the line.
+func TestBenchRejectsInvalidFlags(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "workload")
 	require.NoError(t, os.WriteFile(file, []byte("recordcount=10\nreadproportoin=1\n"), 0o600))
 	for _, c := range []struct {
@@ -43,32 +43,32 @@ func TestBenchRefusesContradictions(t *testing.T) {
 		message   string
 	}{
 		{[]string{"--kind", "scan"}, `kind "scan" is none of [txn put get counter transfer append queue retwis ycsb]`},
-		{[]string{"--kind", "ycsb"}, "--kind ycsb needs --ycsb"},
-		{[]string{"--kind", "put", "--ycsb", "a"}, "--ycsb is for --kind ycsb, not for --kind put"},
+		{[]string{"--kind", "ycsb"}, "--kind ycsb requires --ycsb"},
+		{[]string{"--kind", "put", "--ycsb", "a"}, "--ycsb requires --kind ycsb, not --kind put"},
 		{[]string{"--ycsb", "g"}, `"g" is no standard workload of YCSB, which are a to f`},
 		{[]string{"--ycsb", "workloadz"}, "--ycsb workloadz: no such file; the standard workloads are a to f"},
 		{[]string{"--ycsb", file}, "workload: bench: bad options: line 2: readproportoin: it is no property of YCSB's core workload"},
-		{[]string{"--ycsb", "a", "--theta", "1"}, "--theta has no meaning with --ycsb"},
-		{[]string{"--kind", "queue", "--keys", "3"}, "--keys has no meaning with --kind queue"},
-		{[]string{"--kind", "counter", "--reads", "3"}, "--reads is for --kind txn, not for --kind counter"},
+		{[]string{"--ycsb", "a", "--theta", "1"}, "--theta cannot be used with --ycsb"},
+		{[]string{"--kind", "queue", "--keys", "3"}, "--keys cannot be used with --kind queue"},
+		{[]string{"--kind", "counter", "--reads", "3"}, "--reads requires --kind txn, not --kind counter"},
 		{[]string{"--kind", "counter", "--spread", "2"}, "an operation of kind counter has too few objects for 2 shards"},
 		{[]string{"--rate", "-1"}, "rate: -1, need 0.001 to 1000000"},
-		{[]string{"--value-bytes", "0"}, "--value-bytes 0: it must be more"},
-		{[]string{"--callers", "0,4", "--keys", "0"}, "--callers 0: it must be more\n--keys 0: it must be more"},
-		{[]string{"--duration", "0"}, "--duration 0s: it must be more"},
-		{[]string{"--reads", "0", "--writes", "0"}, "--reads 0 and --writes 0: a transaction reads or writes something"},
-		{[]string{"--spread", "2", "--shards", "1"}, "--spread 2 needs --shards 2 or more, not 1"},
+		{[]string{"--value-bytes", "0"}, "--value-bytes 0: must be greater than 0"},
+		{[]string{"--callers", "0,4", "--keys", "0"}, "--callers 0: must be greater than 0\ninvalid --keys 0: must be greater than 0"},
+		{[]string{"--duration", "0"}, "--duration 0s: must be greater than 0"},
+		{[]string{"--reads", "0", "--writes", "0"}, "--reads and --writes cannot both be 0"},
+		{[]string{"--spread", "2", "--shards", "1"}, "--spread 2 requires --shards 2 or more, not 1"},
 		{[]string{"--shards", "0"}, "0 shards, need 1 to 1024\n  see: viewline bench --help"},
-		{[]string{"--format", "csv"}, `--format is "csv", need jsonl or benchstat; --output has table and json`},
-		{[]string{"--format", "jsonl", "-o", "table"}, "--format jsonl and --output table contradict each other"},
+		{[]string{"--format", "csv"}, `invalid --format "csv": must be jsonl or benchstat; for table or json, use --output`},
+		{[]string{"--format", "jsonl", "-o", "table"}, "--format jsonl and --output table cannot be used together"},
 		{[]string{"--fault", "kill it at 1s"}, `--fault: bench: bad options: line 1: "it" is not understood`},
 		{[]string{"--fault", "kill primary at 9s"}, "kill primary of shard 1 is at 9s, and the run lasts 5s"},
-		{[]string{"--fault", "faults.txt"}, "--fault: faults.txt: there is no such file, and a fault is such as: kill primary at 5s"},
+		{[]string{"--fault", "faults.txt"}, "--fault: faults.txt: no such file, and not a fault such as 'kill primary at 5s'"},
 		{[]string{"--fault", strings.Repeat("kill primary at 1s\n", 20) + "kill"}, "line 21: it lacks a time"},
-		{[]string{"--fault", "heal of shard 5 at 1s"}, "heal of shard 5: the cluster has 2 shards"},
-		{[]string{"--fault", "heal at 1s", "--coordinators", "127.0.0.1:1"}, "need a cluster that bench starts"},
-		{[]string{"--placement", "rnage"}, `--placement is "rnage", need hash or range`},
-		{[]string{"--placement", "range", "--callers", "1,2"}, "for several, take viewline bench sweep"},
+		{[]string{"--fault", "heal of shard 5 at 1s"}, "heal of shard 5: the cluster has only 2 shards"},
+		{[]string{"--fault", "heal at 1s", "--coordinators", "127.0.0.1:1"}, "require a temporary cluster"},
+		{[]string{"--placement", "rnage"}, `invalid --placement "rnage": must be hash or range`},
+		{[]string{"--placement", "range", "--callers", "1,2"}, "for several runs, use viewline bench sweep"},
 		{[]string{"--regions", "nowhere"}, "--regions: open nowhere"},
 		{[]string{"--regions", file}, "line 1: [\"recordcount=10\"] is none of"},
 	} {
@@ -78,31 +78,31 @@ func TestBenchRefusesContradictions(t *testing.T) {
 	}
 }
 
-// TestSweepRefusesContradictions before it makes a directory.
-func TestSweepRefusesContradictions(t *testing.T) {
+// Flags are validated before the results directory is created.
+func TestSweepRejectsInvalidFlags(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "results")
 	for line, message := range map[string]string{
-		"--vary theta":                                   "--vary theta has no values, as in theta=0,0.9",
-		"--vary colour=red":                              "a run has no flag --colour",
+		"--vary theta":                                   "--vary theta has no values; for example: theta=0,0.9",
+		"--vary colour=red":                              "unknown flag --colour",
 		"--vary theta=0,x":                               `invalid argument "x" for "--theta" flag`,
 		"--vary theta=":                                  `invalid argument ""`,
 		"--vary theta=0.9,0.90":                          "knob theta has a value twice",
-		"--vary theta=0 --vary theta=1":                  "knob theta is varied twice",
+		"--vary theta=0 --vary theta=1":                  "theta is varied twice",
 		"--vary backend+log=vr":                          `"vr" has 1 values for 2 flags`,
-		"--vary log=wal,bbolt --vary backend+log=vr+wal": "knob log is varied twice",
-		"--theta 1 --vary theta=0,1":                     "--theta has one value and is varied too",
+		"--vary log=wal,bbolt --vary backend+log=vr+wal": "log is varied twice",
+		"--theta 1 --vary theta=0,1":                     "--theta is both fixed and varied",
 		"--vary theta=0,-1":                              "theta=-1: bench: bad options",
 		"--vary backend=vr,paxos":                        "paxos",
-		"--vary backend=vr,raft --leases":                "backend=raft: backend raft has no leases",
-		"--vary kind=txn,put --reads 3":                  "kind=put: --reads is for --kind txn",
-		"--vary value-bytes=0,128":                       "value-bytes=0: --value-bytes 0: it must be more",
+		"--vary backend=vr,raft --leases":                "backend=raft: --leases is not supported",
+		"--vary kind=txn,put --reads 3":                  "kind=put: --reads requires --kind txn",
+		"--vary value-bytes=0,128":                       "value-bytes=0: invalid --value-bytes 0: must be greater than 0",
 		"--vary shards=0,1":                              "0 shards",
 		"--repeats 0":                                    "0 repeats",
-		"--callers 1,16":                                 "several values are for --vary callers=1,16",
-		"--coordinators 127.0.0.1:1":                     "a sweep has clusters of its own",
-		"other":                                          "wrong number of arguments, 2; usage: viewline bench sweep DIR",
+		"--callers 1,16":                                 "for several values, use --vary callers=1,16",
+		"--coordinators 127.0.0.1:1":                     "a sweep starts its own clusters",
+		"other":                                          "wrong number of arguments (2); usage: viewline bench sweep DIR",
 		"--vary callers=1 --format jsonl":                "unknown flag: --format",
-		"--vary ycsb=a,b --theta 1":                      "--theta has no meaning with --ycsb",
+		"--vary ycsb=a,b --theta 1":                      "--theta cannot be used with --ycsb",
 	} {
 		got := execute(t, "", append([]string{"bench", "sweep", directory}, strings.Fields(line)...)...)
 		require.Equal(t, cli.ExitUsage, got.code, "%s: %s", line, got.err)
@@ -111,8 +111,7 @@ func TestSweepRefusesContradictions(t *testing.T) {
 	}
 }
 
-// TestReplicaWithoutParent: a replica's process ends if nothing connects to it, and gives the reason.
-func TestReplicaWithoutParent(t *testing.T) {
+func TestBenchReplicaExitsWithoutParent(t *testing.T) {
 	got := execute(t, "", "bench", "replication", "replica")
 	require.Equal(t, cli.ExitServer, got.code)
 	require.Contains(t, got.err, "the parent is gone")

@@ -16,21 +16,21 @@ const someCluster = "00112233445566778899aabbccddeeff"
 
 func TestCertCommands(t *testing.T) {
 	t.Chdir(t.TempDir())
-	ends := time.Now().UTC().AddDate(1, 0, 0).Format(time.DateOnly)
+	expiry := time.Now().UTC().AddDate(1, 0, 0).Format(time.DateOnly)
 	for _, step := range []struct {
 		line string
 		code int
-		says string
+		want string
 	}{
-		{"cert authority --out ca", cli.ExitUsage, "--cluster ID and --out DIRECTORY are needed"},
+		{"cert authority --out ca", cli.ExitUsage, "--cluster ID and --out DIRECTORY are required"},
 		{"cert authority --cluster 12 --out ca", cli.ExitUsage, `cluster "12" is not 32 hexadecimal digits`},
-		{"cert authority --cluster " + someCluster + " --out ca", cli.ExitOK, "the authority of cluster " + someCluster + " is in ca\n"},
+		{"cert authority --cluster " + someCluster + " --out ca", cli.ExitOK, "the CA of cluster " + someCluster + " is in ca\n"},
 		{"cert authority --cluster " + someCluster + " --out ca", cli.ExitRefused, "there is a certificate already: ca/ca.crt"},
-		{"cert user ann", cli.ExitUsage, "--authority DIRECTORY and --out DIRECTORY are needed"},
+		{"cert user ann", cli.ExitUsage, "--authority DIRECTORY and --out DIRECTORY are required"},
 		{"cert user ann --authority nowhere --out ann", cli.ExitUsage, "nowhere/ca.crt: there is no such file; an authority has ca.crt and ca.key"},
 		{"cert user a/b --authority ca --out ann", cli.ExitUsage, `not a valid user: "a/b"`},
-		{"cert user ann --authority ca --out ann", cli.ExitOK, "ann: user ann of cluster " + someCluster + ", until " + ends + "\n"},
-		{"cert user ann --authority ca --out ann", cli.ExitRefused, "to replace it by a new one: --renew"},
+		{"cert user ann --authority ca --out ann", cli.ExitOK, "ann: user ann of cluster " + someCluster + ", valid until " + expiry + "\n"},
+		{"cert user ann --authority ca --out ann", cli.ExitRefused, "to replace it, pass --renew"},
 		{"cert user ann --authority ca --out ann --renew", cli.ExitOK, "ann: user ann"},
 		{"cert user bob --authority ca --out ann --renew", cli.ExitUsage, "ann/tls.crt: it is that of user ann, and stays so"},
 		{"cert node db:7001 --authority ca --out ann --renew", cli.ExitUsage, "choose another directory for node db:7001"},
@@ -39,21 +39,22 @@ func TestCertCommands(t *testing.T) {
 		{"cert node db --authority ca --out other", cli.ExitUsage, `"db" is not HOST:PORT`},
 		{"cert show db", cli.ExitOK, "db: node db:7001, 10.0.0.1:7001, db:7002 of cluster"},
 		{"cert show db -o json", cli.ExitOK, `"addresses": [`},
-		{"cert show ca", cli.ExitOK, "a caller with a token needs no more"},
+		{"cert show ca", cli.ExitOK, "enough for a client with a token"},
 		{"cert show nowhere", cli.ExitUsage, "nowhere/ca.crt: there is no such file"},
 		{"get a --identity nowhere", cli.ExitUsage, "nowhere/ca.crt: there is no such file"},
 		{"cert nosuch", cli.ExitUsage, `unknown command "nosuch"`},
 	} {
 		got := execute(t, "", strings.Fields(step.line)...)
 		require.Equal(t, step.code, got.code, "%s: %s", step.line, got.err)
-		require.Contains(t, got.out+got.err, step.says, step.line)
+		require.Contains(t, got.out+got.err, step.want, step.line)
 	}
 }
 
-// TestCommandsOnAClusterWithTLS: each command that talks to nodes uses the identity for all its connections.
-func TestCommandsOnAClusterWithTLS(t *testing.T) { synctest.Test(t, testCommandsOnAClusterWithTLS) }
+func TestCommandsUseTheIdentityForAllConnections(t *testing.T) {
+	synctest.Test(t, testCommandsUseTheIdentityForAllConnections)
+}
 
-func testCommandsOnAClusterWithTLS(t *testing.T) {
+func testCommandsUseTheIdentityForAllConnections(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3, TLS: true})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	t.Setenv("VIEWLINE_IDENTITY", c.Identity())
@@ -69,7 +70,7 @@ func testCommandsOnAClusterWithTLS(t *testing.T) {
 	token := strings.TrimSpace(execute(t, "", "user", "token", "ann").out)
 	for _, line := range []string{"put a 2", "user list"} {
 		got := execute(t, "", append(strings.Fields(line), "--token", token)...)
-		require.Equal(t, cli.ExitRefused, got.code, "%s: the token counts, not the administrator's certificate", line)
+		require.Equal(t, cli.ExitRefused, got.code, "%s: the token applies, not the administrator's certificate", line)
 		require.Contains(t, got.err, "ann", line)
 	}
 	t.Setenv("VIEWLINE_IDENTITY", "")
@@ -77,6 +78,6 @@ func testCommandsOnAClusterWithTLS(t *testing.T) {
 		got := execute(t, "", strings.Fields(line)...)
 		require.Equal(t, cli.ExitRefused, got.code, line)
 		require.Contains(t, got.err, "this node speaks TLS only: the client needs an identity directory (viewline --identity", line)
-		require.NotContains(t, got.err, "no coordinator answers", line)
+		require.NotContains(t, got.err, "no coordinator is reachable", line)
 	}
 }

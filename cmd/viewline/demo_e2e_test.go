@@ -39,17 +39,17 @@ func TestDemo(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	used, ports := make(chan result, 1), make(chan int, 1)
-	out := &triggerWriter{trigger: "| viewline txn", call: func(so string) {
-		_, rest, _ := strings.Cut(so, "VIEWLINE_COORDINATORS=")
+	out := &triggerWriter{trigger: "| viewline txn", call: func(output string) {
+		_, rest, _ := strings.Cut(output, "VIEWLINE_COORDINATORS=")
 		coordinators, _, _ := strings.Cut(rest, "\n")
 		used <- execute(t, "", "status", "--coordinators", coordinators)
-		ports <- adminPorts(so)
+		ports <- adminPorts(output)
 		cancel()
 	}}
 	var errs bytes.Buffer
 	code := run(ctx, []string{"demo", "--keep", "--dir", directory}, cli.Streams{In: strings.NewReader(""), Out: out, Err: &errs})
 	require.Equal(t, cli.ExitOK, code, errs.String())
-	for _, said := range []string{"You can use it already", "Killed the primary shard-1-", "Killed the primary coordinator-", "Audited the money", "Every check held"} {
+	for _, said := range []string{"You can use it already", "Killed the primary shard-1-", "Killed the primary coordinator-", "Audited the money", "All checks passed"} {
 		require.Contains(t, out.text.String(), said)
 	}
 	require.Contains(t, (<-used).out, "Every group can lose 1 replica and go on.")
@@ -80,7 +80,7 @@ func TestDemoInterrupted(t *testing.T) {
 	var errs bytes.Buffer
 	code := run(ctx, []string{"demo", "--dir", directory}, cli.Streams{In: strings.NewReader(""), Out: out, Err: &errs})
 	require.Equal(t, cli.ExitInterrupted, code, errs.String())
-	require.Equal(t, "viewline: interrupted\n  everything is cleaned up\n", errs.String())
+	require.Equal(t, "viewline: interrupted\n  everything was cleaned up\n", errs.String())
 	requireEmpty(t, temporary)
 }
 
@@ -131,12 +131,12 @@ func requireEmpty(t *testing.T, directory string) {
 	require.Empty(t, left, "nothing is left behind")
 }
 
-// triggerWriter is an output that calls a function when it contains some text.
+// triggerWriter calls a function once, when the output so far contains trigger.
 type triggerWriter struct {
 	mu      sync.Mutex
 	text    bytes.Buffer
 	trigger string
-	call    func(so string)
+	call    func(output string)
 }
 
 func (w *triggerWriter) Write(text []byte) (int, error) {

@@ -16,8 +16,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// crashedShard returns the node directories of a shard in async, whose replicas have 3, 5 and 4 operations and did not
-// stop cleanly.
+// crashedShard returns the node directories of a shard with async durability, whose replicas have 3, 5 and 4 operations
+// and did not shut down cleanly.
 func crashedShard(t *testing.T) []string {
 	t.Helper()
 	layout, err := cluster.LocalLayout(t.TempDir(), 3, 1, 3)
@@ -70,43 +70,43 @@ func TestForceCommand(t *testing.T) {
 	require.Contains(t, got.err, "nothing was changed")
 	require.Contains(t, got.err, "--accept-loss")
 	require.Contains(t, got.out, "Durability async")
-	require.Contains(t, got.out, "would go on from operation 5")
+	require.Contains(t, got.out, "would continue from operation 5")
 	require.Zero(t, forced())
 
 	// Two of three are enough; the third is reported as missing. One is too few.
 	got = force(directories[0], filepath.Join(directories[2], cluster.NodeFile))
 	require.Contains(t, got.out, "1 of the group's 3 replicas are not given")
-	require.Contains(t, got.out, "would go on from operation 4")
+	require.Contains(t, got.out, "would continue from operation 4")
 	got = force("--accept-loss", directories[0])
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
 	require.Contains(t, got.err, "2 of the group's 3 replicas are needed, and 1 are here")
 	require.Equal(t, cli.ExitRefused, force("--accept-loss", directories[0], directories[0]).code)
 	require.Zero(t, forced())
 
-	var said struct {
+	var output struct {
 		Plan    cluster.Forcing `json:"plan"`
 		Changed bool            `json:"changed"`
 	}
 	got = force(append(directories, "--accept-loss", "-o", "json")...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.NoError(t, json.Unmarshal([]byte(got.out), &said))
-	require.True(t, said.Changed)
-	require.EqualValues(t, 5, said.Plan.Op)
-	require.EqualValues(t, 3, said.Plan.View)
-	require.Equal(t, []uint32{2, 3, 1}, []uint32{said.Plan.Replicas[0].Replica, said.Plan.Replicas[1].Replica, said.Plan.Replicas[2].Replica})
+	require.NoError(t, json.Unmarshal([]byte(got.out), &output))
+	require.True(t, output.Changed)
+	require.EqualValues(t, 5, output.Plan.Op)
+	require.EqualValues(t, 3, output.Plan.View)
+	require.Equal(t, []uint32{2, 3, 1}, []uint32{output.Plan.Replicas[0].Replica, output.Plan.Replicas[1].Replica, output.Plan.Replicas[2].Replica})
 	require.Equal(t, 2, forced())
 
 	for _, again := range [][]string{directories, append([]string{"--accept-loss"}, directories...)} {
 		got = force(again...)
 		require.Equal(t, cli.ExitOK, got.code, got.err)
-		require.Contains(t, got.out, "the group starts without this")
+		require.Contains(t, got.out, "for the group to start without force")
 		require.Contains(t, got.out, "was forced")
 	}
 	require.Equal(t, 2, forced())
 }
 
 // An unreadable directory does not count, and the reason is shown.
-func TestForceWithoutViews(t *testing.T) {
+func TestForceIgnoresUnreadableDirectories(t *testing.T) {
 	directories := crashedShard(t)
 	for _, directory := range directories[:2] {
 		config, err := cluster.ReadNodeConfig(filepath.Join(directory, cluster.NodeFile))

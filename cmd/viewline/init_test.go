@@ -25,9 +25,9 @@ func TestInitCommand(t *testing.T) {
 	require.True(t, strings.HasSuffix(first.out, "\n  export VIEWLINE_COORDINATORS=127.0.0.1:7000\n  viewline status\n"), first.out)
 	second := execute(t, "", "init", path)
 	require.Equal(t, cli.ExitOK, second.code)
-	require.Contains(t, second.out, "nothing is changed")
-	require.Contains(t, second.out, "Leave out the --config of a replica that has left, and delete its directory.")
-	require.NotContains(t, first.out, "has left")
+	require.Contains(t, second.out, "nothing was changed")
+	require.Contains(t, second.out, "Omit the --config of a removed replica, and delete its directory.")
+	require.NotContains(t, first.out, "removed replica")
 	require.NoError(t, os.RemoveAll(filepath.Join(filepath.Dir(path), "viewline-data", "shard-1-1", "data")))
 	third := execute(t, "", "init", path)
 	require.Equal(t, cli.ExitRefused, third.code)
@@ -46,7 +46,8 @@ func TestExampleFile(t *testing.T) {
 	require.Len(t, layout.Shards, 2)
 }
 
-// TestInitForRestore: a run that goes on after an interrupted one marks all directories as that has, and a later one none.
+// A rerun after an interrupted init marks all directories for a restore, as the first run did. A rerun after a complete
+// init marks none.
 func TestInitForRestore(t *testing.T) {
 	layout, err := cluster.LocalLayout(t.TempDir(), 1, 1, 1)
 	require.NoError(t, err)
@@ -67,7 +68,7 @@ func TestInitForRestore(t *testing.T) {
 	require.NoFileExists(t, mark("shard-1-1"), "the cluster was set up before")
 }
 
-// TestInitWithTLS: what init prints for a cluster on several machines needs no --insecure, also when it is run again without --tls.
+// With TLS, the commands that init prints for several machines need no --insecure, even if init is rerun without --tls.
 func TestInitWithTLS(t *testing.T) {
 	const layout = "[[coordinator]]\nreplica = 1\naddress = \"10.0.0.1:7401\"\n[[shard]]\nid = 1\n[[shard.replica]]\nreplica = 1\naddress = \"10.0.0.1:7401\"\n"
 	directory := t.TempDir()
@@ -82,18 +83,18 @@ func TestInitWithTLS(t *testing.T) {
 	}
 }
 
-// TestInitWithTLSLater: the certificates for a cluster in plaintext change nothing by themselves, and init says so each time. Nor does
-// --for-restore.
-func TestInitWithTLSLater(t *testing.T) {
+// On an existing plaintext cluster, --tls only creates certificates, and init says so each time. --for-restore has no
+// effect either.
+func TestInitWithTLSOnAnExistingCluster(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "cluster.toml")
 	require.NoError(t, os.WriteFile(file, []byte("[[coordinator]]\nreplica = 1\naddress = \"127.0.0.1:7401\"\n"+
 		"[[shard]]\nid = 1\n[[shard.replica]]\nreplica = 1\naddress = \"127.0.0.1:7401\"\n"), 0o600))
 	for i, arguments := range [][]string{{"init", file}, {"init", "--tls", file}, {"init", "--tls", file}} {
 		got := execute(t, "", arguments...)
 		require.Zero(t, got.code, got.err)
-		require.Equal(t, i > 0, strings.Contains(got.out, "To switch the running cluster over, see docs/SECURITY.md"), got.out)
+		require.Equal(t, i > 0, strings.Contains(got.out, "To enable TLS on the running cluster, see docs/SECURITY.md"), got.out)
 	}
-	require.Contains(t, execute(t, "", "init", "--for-restore", file).out, "For a new one, write another directory into the file")
+	require.Contains(t, execute(t, "", "init", "--for-restore", file).out, "To create a new one, set another directory in the file")
 }
 
 // TestInitForSeveralMachines: the commands that init prints work without changes, also for addresses that nodes and
@@ -108,12 +109,12 @@ func TestInitForSeveralMachines(t *testing.T) {
 		for _, command := range []string{"viewline coordinator", "viewline shardserver", "viewline status"} {
 			require.Equal(t, insecure, strings.Contains(got.out, command+" --insecure"), got.out)
 		}
-		require.Equal(t, insecure, strings.Contains(got.out, "in plaintext"))
+		require.Equal(t, insecure, strings.Contains(got.out, "not encrypted"))
 	}
 }
 
-// TestCommandsHaveTheNameOfTheProgram: a command that init prints works as it is, if it is for this machine.
-func TestCommandsHaveTheNameOfTheProgram(t *testing.T) {
+// A command for this machine starts with the name by which the program was called.
+func TestSuggestedCommandsUseTheProgramName(t *testing.T) {
 	for program, want := range map[string]string{"./viewline": "./viewline", "viewline": "viewline", "/tmp/go-build1/exe/viewline": "viewline", "./my tool": "viewline"} {
 		require.Equal(t, want, cli.ProgramName(program))
 	}

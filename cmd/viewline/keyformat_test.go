@@ -86,11 +86,11 @@ func testCommandsAcceptTheKeysThatTheyPrint(t *testing.T) {
 	}
 }
 
-func TestUsageErrorsOfKeyFormat(t *testing.T) {
+func TestKeyFormatUsageErrors(t *testing.T) {
 	t.Setenv("VIEWLINE_COORDINATORS", "none") // nothing may connect
 	t.Setenv("VIEWLINE_KEY_FORMAT", "text")
 	requireUsageErrors(t, []usageCase{
-		{"get a --key-format hex", "need raw or text"},
+		{"get a --key-format hex", "must be raw or text"},
 		{"get (order)", "viewline get --help"},
 		{`put a\x00 v`, "need double quotes"},
 		{"add (1 1", "invalid key"},

@@ -75,7 +75,8 @@ func testGetReturnsValueUnchanged(t *testing.T) {
 	}
 }
 
-// testGetAt: a timestamp is the one of the transaction that wrote the value, and an hour from now is none.
+// testGetAt checks that --at reads the version of a commit timestamp, and rejects timestamps that are too old or in the
+// future.
 func testGetAt(t *testing.T, c *cluster.Cluster) {
 	written, err := clerk.Do(t.Context(), clustertest.Clerk(t, c), func(tx *clerk.Txn) (*clerk.Txn, error) { return tx, tx.Put("at", []byte("old")) })
 	require.NoError(t, err)
@@ -95,7 +96,7 @@ func testGetAt(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-// testGetByAge: what was written before that is there. What was there an hour ago is forgotten.
+// testGetByAge checks that --age sees earlier writes, and rejects an age beyond the retained history.
 func testGetByAge(t *testing.T) {
 	require.Equal(t, result{}, execute(t, "", "put", "age", "1"))
 	for _, age := range []string{"0s", "1ms"} {
@@ -105,7 +106,7 @@ func testGetByAge(t *testing.T) {
 	}
 	for _, command := range []string{"get", "scan"} {
 		var old result
-		require.Eventually(t, func() bool { // the shard says so from its second second on
+		require.Eventually(t, func() bool { // the shard enforces the limit only after its first second
 			old = execute(t, "", command, "age", "--age", "1h")
 			return old.code == cli.ExitRefused
 		}, time.Minute, 100*time.Millisecond)
@@ -127,11 +128,11 @@ func testWritesAsJSON(t *testing.T) {
 		var errs bytes.Buffer
 		code := run(t.Context(), strings.Fields(line), cli.Streams{In: strings.NewReader("get alice"), Out: fullDisk{}, Err: &errs, Network: network})
 		require.Equal(t, cli.ExitServer, code, line)
-		require.Contains(t, errs.String(), "it is committed, and its result cannot be written", line)
+		require.Contains(t, errs.String(), "the transaction committed, but its result could not be written", line)
 	}
 }
 
-// testAddAndExpire: the number is text as that of a put, and an object with --for is gone after that time.
+// testAddAndExpire checks that add works on decimal text, and that a key written with --for expires.
 func testAddAndExpire(t *testing.T) {
 	require.Equal(t, result{}, execute(t, "", "add", "visitors", "41"))
 	require.Equal(t, result{}, execute(t, "", "add", "visitors", "+2"))
@@ -147,15 +148,15 @@ func testAddAndExpire(t *testing.T) {
 	require.Eventually(t, func() bool { return execute(t, "", "get", "short").code == cli.ExitNotFound }, time.Minute, time.Millisecond)
 	require.Equal(t, result{}, execute(t, "", "put", "long", "x", "--for", "1h"))
 	require.Equal(t, result{out: "x\n"}, execute(t, "", "get", "long"))
-	for _, lasts := range []string{"0s", "-1s"} {
-		got := execute(t, "", "put", "never", "x", "--for", lasts)
+	for _, ttl := range []string{"0s", "-1s"} {
+		got := execute(t, "", "put", "never", "x", "--for", ttl)
 		require.Equal(t, cli.ExitUsage, got.code, got.err)
-		require.Contains(t, got.err, `"never" would last for `+lasts)
+		require.Contains(t, got.err, `"never" would last for `+ttl)
 	}
 	require.Equal(t, cli.ExitNotFound, execute(t, "", "get", "never").code)
 }
 
-// testScan: names and values are written as get writes those of several objects.
+// testScan checks that scan prints its entries in the format of get.
 func testScan(t *testing.T) {
 	for _, oid := range []string{"scan/a", "scan/b c", "scan/\xff"} {
 		require.Equal(t, result{}, execute(t, "", "put", oid, "1"))
@@ -169,12 +170,12 @@ func testScan(t *testing.T) {
 	require.Equal(t, cli.ExitUsage, execute(t, "", "scan").code)
 }
 
-// TestAWriteThatNoCoordinatorServes certainly did not happen, and the message says where to look.
-func TestAWriteThatNoCoordinatorServes(t *testing.T) {
-	synctest.Test(t, testAWriteThatNoCoordinatorServes)
+// The write certainly did not commit, and the hint says how to diagnose the cluster.
+func TestWriteWithoutCoordinatorQuorumIsUnavailable(t *testing.T) {
+	synctest.Test(t, testWriteWithoutCoordinatorQuorumIsUnavailable)
 }
 
-func testAWriteThatNoCoordinatorServes(t *testing.T) {
+func testWriteWithoutCoordinatorQuorumIsUnavailable(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	require.Equal(t, result{}, execute(t, "", "put", "a", "1"))
@@ -182,7 +183,7 @@ func testAWriteThatNoCoordinatorServes(t *testing.T) {
 	require.NoError(t, c.Kill(0, 2))
 	got := execute(t, "", "put", "a", "2", "--timeout", "3s") // long enough for a map from the third coordinator
 	require.Equal(t, cli.ExitUnavailable, got.code, got.err)
-	require.Contains(t, got.err, "see which nodes answer: viewline status")
+	require.Contains(t, got.err, "check which nodes are reachable with: viewline status")
 }
 
 func testTxn(t *testing.T) {
@@ -202,7 +203,7 @@ func testTxn(t *testing.T) {
 	got = execute(t, "put d 1\nput "+strings.Repeat("x", 5000)+" 1", "txn")
 	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "line 2 of the script: ")
-	require.Equal(t, cli.ExitNotFound, execute(t, "", "get", "d").code, "a transaction happens whole or not at all")
+	require.Equal(t, cli.ExitNotFound, execute(t, "", "get", "d").code, "the transaction is atomic")
 	// The id of a transaction that never existed, with a recent timestamp, because an older one may count as
 	// forgotten.
 	recent := txn.Attempt{ID: txn.TxnID{Home: 1, Sequence: 1}, Number: 1, TS: txn.TimestampAt(uint64(time.Now().UnixMilli()))}
@@ -237,7 +238,7 @@ func testWhere(t *testing.T, c *cluster.Cluster) {
 		require.Equal(t, members[i].Address, replica.Address)
 		text += fmt.Sprintf("shard 1 %d %s %s ", replica.Replica, replica.Address, replica.Role)
 	}
-	text += fmt.Sprintf("alice is in slot 175, which shard 1 serves by version %d of the map.", place.MapVersion)
+	text += fmt.Sprintf("alice is in slot 175, which shard 1 serves (shard map version %d).", place.MapVersion)
 	got = execute(t, "", "where", "alice")
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Equal(t, text, strings.Join(strings.Fields(got.out), " "))

@@ -68,7 +68,7 @@ func testLoadWarnsBeforeReplacing(t *testing.T) {
 	require.Equal(t, "", execute(t, "", "load", second, "--name", "others").err)
 	got := execute(t, "", "load", second)
 	require.Equal(t, cli.ExitOK, got.code)
-	require.Equal(t, `"docs" was the listing of `+first+" until now: that of "+second+" takes its place; to keep both, load one with --name NAME\n", got.err)
+	require.Equal(t, `warning: the listing "docs" of `+first+" is replaced by that of "+second+"; use --name NAME to keep both\n", got.err)
 	require.Equal(t, "", execute(t, "", "load", second).err)
 	require.Equal(t, "", execute(t, "", "load", first, "--name", "docs").err, "the name was chosen")
 }

@@ -1,4 +1,33 @@
 // Command viewline sets up, runs and uses viewline clusters.
+//
+// This package has only main, the command tree (root.go), and the tests that run whole command lines. Package internal/cli
+// has what all commands share: global flags, connections, output and exit codes. The commands are in:
+//
+//	internal/kvcmd      get, scan, watch, put, add, delete, txn, outcome, where, load, verify
+//	internal/admincmd   status, txns, hot, member, transfer, upgrade, user, cert, backup, restore
+//	internal/servercmd  start, init, node, coordinator, shardserver, force
+//	internal/benchcmd   bench and its subcommands
+//	internal/testcmd    demo, chaos, sim
+//
+// # Adding a command
+//
+// A command parses its flags, calls another package, and prints the result; the logic belongs in that other package.
+// internal/kvcmd/where.go is an example that uses a clerk, and internal/admincmd/transfer.go one that uses the admin API.
+//
+//  1. In one of the packages above, create NAME.go with a method `func (a *app) NAMECommand() *cobra.Command`, and add it
+//     to that package's Commands. GroupID selects the section of the help: "use" (data), "run" (cluster) or "try" (testing).
+//  2. Define flags on the command. Each one can then also be set with the environment variable VIEWLINE_FLAG_NAME.
+//  3. Connect with a.WithClerk for keys, or with a.Groups and a.DialOptions for package internal/operator. These apply
+//     --coordinators and the credentials. a.WithClerk also applies --timeout; otherwise use a.WithTimeout. Parse and print
+//     keys with a.KeyFormat.
+//  4. Print the result with a.WriteJSON if a.Output is "json", and otherwise with a.WriteTable or to a.Out. Warnings and
+//     progress go to a.Err. JSON keys, table columns, flags and exit codes must stay compatible across releases.
+//  5. Return errors instead of printing them. Use cli.Usagef for a bad command line, and cli.NewError for a failure with
+//     its own exit code. For a sentinel error of another package, add a row to the table in internal/cli/exit.go; an error
+//     that is not listed exits with code 5.
+//  6. Add a test to this package. In main_test.go, execute runs a command line, and startCluster starts a cluster, which
+//     runs in memory inside synctest.Test. Test formatting in the command's own package.
+//  7. Add a line to CHANGELOG.md.
 package main
 
 import (
@@ -13,11 +42,12 @@ import (
 )
 
 func main() {
+	// Only the commands that run a node tune the runtime. This may re-execute the process, so it comes first.
 	if len(os.Args) > 1 && slices.Contains([]string{"start", "node", "coordinator", "shardserver"}, os.Args[1]) {
 		threads.Rest()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second interrupt ends the process at once
+	context.AfterFunc(ctx, stop) // a second interrupt kills the process
 	code := run(ctx, os.Args[1:], cli.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Program: cli.ProgramName(os.Args[0])})
 	stop()
 	os.Exit(code)

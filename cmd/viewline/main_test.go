@@ -24,7 +24,7 @@ import (
 // network is in memory for the tests that run in virtual time.
 var network = memnet.NewHybrid()
 
-// TestMain makes this test binary run as a node if it was started by a demo in a test.
+// TestMain runs main instead of the tests if an e2e test has started this binary as a node or a command.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && slices.Contains([]string{"start", "coordinator", "shardserver", "node", "bench", "demo"}, os.Args[1]) {
 		main()
@@ -81,8 +81,8 @@ func testUnavailable(t *testing.T) {
 	}
 }
 
-// TestNobodyListens: if there is no cluster, a command does not wait forever, nor for the whole --timeout.
-func TestNobodyListens(t *testing.T) {
+// If every address refuses connections, a command fails after cli.RefusedTimeout, even with --timeout 0.
+func TestRefusedConnectionsFailFast(t *testing.T) {
 	for _, line := range []string{"get a", "status"} {
 		testutil.RunVirtual(t, line, func(t *testing.T) {
 			got := execute(t, "", append(strings.Fields(line), "--coordinators", "127.0.0.1:1", "--timeout", "0")...)
@@ -106,14 +106,14 @@ func TestRefusesPlaintext(t *testing.T) {
 	require.Equal(t, cli.ExitUsage, execute(t, "", "member", "add", "--group", "1", "nowhere").code)
 }
 
-// TestOnACluster uses every command that needs a cluster.
-func TestOnACluster(t *testing.T) { synctest.Test(t, testOnACluster) }
+// TestCommandsOnACluster uses every command that needs a cluster.
+func TestCommandsOnACluster(t *testing.T) { synctest.Test(t, testCommandsOnACluster) }
 
-func testOnACluster(t *testing.T) {
+func testCommandsOnACluster(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 3})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	testutil.Step(t, "keys", testKeys)
-	testutil.Step(t, "get gives back", testGetReturnsValueUnchanged)
+	testutil.Step(t, "get returns the value unchanged", testGetReturnsValueUnchanged)
 	testutil.Step(t, "get at a timestamp", func(t *testing.T) { testGetAt(t, c) })
 	testutil.Step(t, "get and scan by age", testGetByAge)
 	testutil.Step(t, "writes as JSON", testWritesAsJSON)
@@ -124,7 +124,7 @@ func testOnACluster(t *testing.T) {
 	testutil.Step(t, "txn", testTxn)
 	testutil.Step(t, "tree", testTree)
 	testutil.Step(t, "verify as JSON", testVerifyAsJSON)
-	testutil.Step(t, "trees of one name", testLoadWarnsBeforeReplacing)
+	testutil.Step(t, "load warns before replacing", testLoadWarnsBeforeReplacing)
 	testutil.Step(t, "wrong address", func(t *testing.T) { testWrongAddress(t, c) })
 	testutil.Step(t, "status", func(t *testing.T) { testStatus(t, c) })
 }

@@ -42,33 +42,33 @@ func testMemberCommands(t *testing.T, backend string) {
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	t.Setenv("VIEWLINE_TIMEOUT", "30s")
 	require.Equal(t, cli.ExitOK, execute(t, "", "put", "alice", "100").code)
-	newcomer := joinByCommand(t, c)
+	learner := joinByCommand(t, c)
 
-	got := execute(t, "", "member", "add", "--group", "1", newcomer, "--dry-run")
+	got := execute(t, "", "member", "add", "--group", "1", learner, "--dry-run")
 	require.Equal(t, cli.ExitUnavailable, got.code, got.err)
 	require.Contains(t, got.err, "the node of a new replica has to run")
 	require.NoError(t, c.Restart(1, 4))
-	awaitDryRun(t, newcomer)
+	awaitDryRun(t, learner)
 	require.Equal(t, []uint64{0, 0, 0}, epochs(t), "a dry run changes nothing")
 
-	got = execute(t, "", "member", "add", "--group", "1", newcomer)
+	got = execute(t, "", "member", "add", "--group", "1", learner)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Regexp(t, `^epoch 1 of shard 1 has begun; its members: 1, 2, 3, 4; replica [1-4] serves\n$`, got.out)
+	require.Regexp(t, `^epoch 1 of shard 1 has started with members 1, 2, 3, 4; replica [1-4] is serving\n$`, got.out)
 	require.Equal(t, "note: a group of 4 can lose no more members than one of 3: an odd number is best\n", got.err)
 	require.Equal(t, []uint64{1, 1, 1, 1}, epochs(t))
-	got = execute(t, "", "member", "add", "--group", "1", newcomer)
+	got = execute(t, "", "member", "add", "--group", "1", learner)
 	require.Equal(t, cli.ExitRefused, got.code)
 	require.Contains(t, got.err, "replica 4, a member already")
-	got = execute(t, "", "init", "--join", "1", "--address", newcomer, "--directory", c.NodeDirectory(1, 4))
+	got = execute(t, "", "init", "--join", "1", "--address", learner, "--directory", c.NodeDirectory(1, 4))
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Contains(t, got.out, "nothing is changed")
-	require.Contains(t, got.out, "It is a member already.")
+	require.Contains(t, got.out, "nothing was changed")
+	require.Contains(t, got.out, "It is already a member.")
 
 	require.NoError(t, c.AwaitMembers(t.Context(), 1))
 	got = execute(t, "", "member", "remove", "--group", "1", "3")
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Regexp(t, `^epoch 2 of shard 1 has begun; its members: 1, 2, 4; replica [124] serves\n`+
-		`replica 3 has left: its node can be stopped, and its directory deleted\n$`, got.out)
+	require.Regexp(t, `^epoch 2 of shard 1 has started with members 1, 2, 4; replica [124] is serving\n`+
+		`replica 3 has left: you can stop its node and delete its directory\n$`, got.out)
 	require.NoError(t, c.Kill(1, 3))
 	got = execute(t, "", "member", "remove", "--group", "1", "3")
 	require.Equal(t, cli.ExitRefused, got.code)
@@ -90,12 +90,12 @@ func joinByCommand(t *testing.T, c *cluster.Cluster) (address string) {
 	line := []string{"init", "--join", "1", "--address", address, "--directory", directory}
 	got := execute(t, "", line...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Regexp(t, `^shard-1-4 of cluster [0-9a-f]{32} is set up; start it, in a terminal or service of its own:\n`+
-		`  viewline shardserver --config `+directory+`/node.toml\nThen let it in:\n  viewline member add --group 1 `+address+
-		`\nor, in the place of replica N:\n  viewline member replace --group 1 N `+address+`\n$`, got.out)
+	require.Regexp(t, `^created shard-1-4 of cluster [0-9a-f]{32}; start it in its own terminal or service:\n`+
+		`  viewline shardserver --config `+directory+`/node.toml\nThen make it a member:\n  viewline member add --group 1 `+address+
+		`\nor, to replace replica N:\n  viewline member replace --group 1 N `+address+`\n$`, got.out)
 	got = execute(t, "", line...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Contains(t, got.out, "was set up before; nothing is changed")
+	require.Contains(t, got.out, "already exists; nothing was changed")
 	var done cluster.Joined
 	got = execute(t, "", append(line, "-o", "json")...)
 	require.NoError(t, json.Unmarshal([]byte(got.out), &done))
@@ -104,15 +104,15 @@ func joinByCommand(t *testing.T, c *cluster.Cluster) (address string) {
 }
 
 // awaitDryRun repeats a dry run until the change would be accepted.
-func awaitDryRun(t *testing.T, newcomer string) {
+func awaitDryRun(t *testing.T, learner string) {
 	t.Helper()
 	require.NoError(t, operator.Poll(t.Context(), func() error {
-		got := execute(t, "", "member", "add", "--group", "1", newcomer, "--dry-run")
+		got := execute(t, "", "member", "add", "--group", "1", learner, "--dry-run")
 		if got.code == cli.ExitUnavailable {
 			return fmt.Errorf("it says: %s", got.err)
 		}
 		require.Equal(t, cli.ExitOK, got.code, got.err)
-		require.Regexp(t, `(?s)^REPLICA  ADDRESS .*\n      4  `+newcomer+`  joins  yes .*\nepoch 1 would begin; nothing was changed\n$`, got.out)
+		require.Regexp(t, `(?s)^REPLICA  ADDRESS .*\n      4  `+learner+`  joins  yes .*\nepoch 1 would start; nothing was changed\n$`, got.out)
 		return nil
 	}))
 }
@@ -124,7 +124,7 @@ func rejoinAfterDiskLoss(t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, err)
 	line := []string{"init", "--join", "1", "--replica", "2", "--address", config.Address(), "--directory", c.NodeDirectory(1, 2)}
 	got := execute(t, "", line...)
-	require.Contains(t, got.out, "It is a member already", got.err)
+	require.Contains(t, got.out, "It is already a member", got.err)
 	require.NoError(t, c.Kill(1, 2))
 	require.NoError(t, os.RemoveAll(config.Data))
 	got = execute(t, "", line...)
@@ -136,7 +136,7 @@ func rejoinAfterDiskLoss(t *testing.T, c *cluster.Cluster) {
 	require.Contains(t, got.err, "viewline member replace --group 1 2 "+config.Address())
 	got = execute(t, "", "member", "replace", "--group", "1", "2", config.Address())
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Regexp(t, `^epoch 3 of shard 1 has begun; its members: 1, 2, 4; replica [124] serves\n$`, got.out)
+	require.Regexp(t, `^epoch 3 of shard 1 has started with members 1, 2, 4; replica [124] is serving\n$`, got.out)
 	require.Equal(t, []uint64{3, 3, 3}, epochs(t))
 }
 

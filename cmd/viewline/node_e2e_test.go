@@ -21,7 +21,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-// startCommand runs a command that goes on until the returned function stops it.
+// startCommand runs a command in the background until the returned function stops it.
 func startCommand(t *testing.T, arguments ...string) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -80,15 +80,15 @@ func TestReplicasInOneProcess(t *testing.T) {
 	got = execute(t, "", "init", "--join", "1", "--address", second, "--directory", filepath.Join(layout.Directory, "shard-1-2"))
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	together := "viewline node --config " + file("shard-1-2") + " --config " + file("shard-2-1") + "\n"
-	require.Contains(t, got.out, "with the other replicas at "+second+": stop that if it runs, and start it with all of them:\n  "+together)
+	require.Contains(t, got.out, "with the other replicas at "+second+": stop that process if it is running, and start it with all of them:\n  "+together)
 	alone := execute(t, "", "shardserver", "--config", file("shard-1-2"))
 	require.Equal(t, cli.ExitRefused, alone.code)
-	require.Contains(t, alone.err, "replicas with one address run in one process: stop the other one, then: "+together)
+	require.Contains(t, alone.err, "replicas that share an address must run in one process: stop the other process, then run: "+together)
 	stop()
 	startCommand(t, commandIn(t, got.out)...)
 	got = execute(t, "", "member", "replace", "--group", "1", "1", second)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Contains(t, got.out, "its members: 2; replica 2 serves\nreplica 1 has left")
+	require.Contains(t, got.out, "with members 2; replica 2 is serving\nreplica 1 has left")
 	require.Contains(t, execute(t, "", "status").out, "shard 1            2  "+second)
 
 	third, directory := freeAddress(t), t.TempDir() // a new node with replicas of two groups, which does not run yet
@@ -97,7 +97,7 @@ func TestReplicasInOneProcess(t *testing.T) {
 	together = "\n  viewline node --config " + filepath.Join(one, cluster.NodeFile) + " --config " + filepath.Join(two, cluster.NodeFile) + "\n"
 	line := []string{"init", "--join", "2", "--address", third, "--directory", two}
 	require.Contains(t, execute(t, "", line...).out, "start it with all of them:"+together)
-	require.Contains(t, execute(t, "", line...).out, "nothing is changed. Its node:"+together)
+	require.Contains(t, execute(t, "", line...).out, "nothing was changed. Its node:"+together)
 	require.Equal(t, "OID  VALUE\na    \"1\"\nb    \"1\"\nc    \"1\"\n", execute(t, "", "get", "a", "b", "c").out)
 }
 
@@ -117,15 +117,15 @@ func TestNodeCommandDrains(t *testing.T) {
 	require.NoError(t, err)
 	again := execute(t, "", "coordinator", "--config", done.Nodes[0])
 	require.Equal(t, cli.ExitRefused, again.code)
-	require.Contains(t, again.err, "another process runs this replica")
+	require.Contains(t, again.err, "another process is running this replica")
 	cancel()
 	require.Equal(t, cli.ExitOK, <-codes, log.String())
 	require.Contains(t, log.String(), `"msg":"draining"`)
 }
 
-// TestObjectsPlacedByRange: a cluster with a split and a pin, from its file to a new member of the coordinator. A directory that
-// an older release could open too is not taken for one.
-func TestObjectsPlacedByRange(t *testing.T) {
+// TestRangePlacement follows a split and a pin from cluster.toml to a new coordinator replica. That replica is rejected
+// if its directory has a format that older releases could open.
+func TestRangePlacement(t *testing.T) {
 	layout, err := cluster.LocalLayout(t.TempDir(), 1, 2, 1)
 	require.NoError(t, err)
 	text := "directory = \".\"\nplacement = \"range\"\nsplits = [\"M\"]\n[[pin]]\noid = \"Zoe\"\nshard = 1\n"
@@ -135,11 +135,11 @@ func TestObjectsPlacedByRange(t *testing.T) {
 	}
 	path := filepath.Join(layout.Directory, "cluster.toml")
 	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-	const said = "Objects are placed by range: below M on shard 1, from M on shard 2.\nPinned: Zoe to shard 1.\n"
+	const summary = "Keys are placed by range: below M on shard 1, from M on shard 2.\nPinned: Zoe to shard 1.\n"
 	for range 2 {
 		got := execute(t, "", "init", path)
 		require.Equal(t, cli.ExitOK, got.code, got.err)
-		require.Contains(t, got.out, said)
+		require.Contains(t, got.out, summary)
 	}
 	file := func(name string) string { return filepath.Join(layout.Directory, name, cluster.NodeFile) }
 	t.Setenv("VIEWLINE_COORDINATORS", layout.Coordinator[0].Address)
@@ -148,13 +148,13 @@ func TestObjectsPlacedByRange(t *testing.T) {
 	startCommand(t, "shardserver", "--config", file("shard-2-1"))
 	require.NoError(t, operator.AwaitWhole(t.Context(), layout.Groups()))
 	for oid, where := range map[string]string{
-		"Lea": "Lea is in slot 0 (names below M), which shard 1 serves", "Max": "Max is in slot 1 (names from M), which shard 2 serves",
+		"Lea": "Lea is in slot 0 (keys below M), which shard 1 serves", "Max": "Max is in slot 1 (keys from M), which shard 2 serves",
 		"Zoe": "Zoe is pinned to slot 0, which shard 1 serves",
 	} {
 		require.Equal(t, result{}, execute(t, "", "put", oid, "1"))
 		require.Contains(t, execute(t, "", "where", oid).out, where)
 	}
-	require.Contains(t, execute(t, "", "status").out, said)
+	require.Contains(t, execute(t, "", "status").out, summary)
 	var status struct{ Placement cli.Placement }
 	require.NoError(t, json.Unmarshal([]byte(execute(t, "", "status", "-o", "json").out), &status))
 	require.Equal(t, cli.Placement{Ranges: []cli.PlacementRange{{Shard: 1}, {From: "M", Shard: 2}}, Pins: []config.Pin{{OID: "Zoe", Shard: 1}}}, status.Placement)
@@ -178,5 +178,5 @@ func TestObjectsPlacedByRange(t *testing.T) {
 	startCommand(t, "coordinator", "--config", file("coordinator-2"))
 	got = execute(t, "", "member", "add", "--group", "0", address)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
-	require.Contains(t, execute(t, "", "where", "Max").out, "which shard 2 serves by version 2 of the map")
+	require.Contains(t, execute(t, "", "where", "Max").out, "which shard 2 serves (shard map version 2)")
 }

@@ -15,20 +15,23 @@ import (
 )
 
 // run executes one command line and returns its exit code.
-func run(ctx context.Context, arguments []string, io cli.Streams) int {
-	return cli.Run(ctx, arguments, io, rootCommand)
+func run(ctx context.Context, arguments []string, streams cli.Streams) int {
+	return cli.Run(ctx, arguments, streams, rootCommand)
 }
 
+// rootCommand returns the command tree. cli.Run adds the global flags.
 func rootCommand(a *cli.App) *cobra.Command {
 	var showVersion bool
 	root := &cobra.Command{
 		Use:   "viewline",
-		Short: "A replicated, sharded store with strictly serializable transactions",
-		Long: `viewline is a replicated, sharded key-value store with strictly serializable transactions over any
-number of keys and shards. Every group of replicas runs Viewstamped Replication, or Raft where it was set up so.
+		Short: "A replicated, sharded key-value store with strictly serializable transactions",
+		Long: `viewline is a replicated, sharded key-value store with strictly serializable transactions across any
+number of keys and shards. Each group of replicas runs Viewstamped Replication or, optionally, Raft.
 
-Run a store on this machine:        viewline start
-See a cluster survive failures:     viewline demo
+  viewline start    run a store on this machine
+  viewline demo     watch a cluster survive failures
+
+Every flag can also be set with an environment variable: --log-level is VIEWLINE_LOG_LEVEL.
 
 ` + cli.ExitCodesHelp,
 		Args: cli.RejectUnknownCommand,
@@ -41,8 +44,8 @@ See a cluster survive failures:     viewline demo
 	}
 	root.Flags().BoolVar(&showVersion, "version", false, "print the version")
 	root.AddGroup(
-		&cobra.Group{ID: "use", Title: "Use a cluster:"}, &cobra.Group{ID: "run", Title: "Run a cluster:"},
-		&cobra.Group{ID: "try", Title: "Try it:"})
+		&cobra.Group{ID: "use", Title: "Data commands:"}, &cobra.Group{ID: "run", Title: "Cluster commands:"},
+		&cobra.Group{ID: "try", Title: "Testing and benchmarking commands:"})
 	root.AddCommand(kvcmd.Commands(a)...)
 	root.AddCommand(admincmd.Commands(a)...)
 	root.AddCommand(servercmd.Commands(a)...)
@@ -55,7 +58,7 @@ See a cluster survive failures:     viewline demo
 func versionCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version", Args: cobra.NoArgs,
-		Long: "Print the version of this program, the revision of its source, and the version of Go that built it.",
+		Long: "Print the version, the source revision, and the Go version of this binary.",
 		RunE: func(*cobra.Command, []string) error { return writeVersion(a) },
 	}
 }

@@ -56,7 +56,7 @@ func TestStartKeepsItsDataAcrossKills(t *testing.T) {
 
 	got := execute(t, "", "start", "--listen", first.Address)
 	require.Equal(t, cli.ExitRefused, got.code)
-	require.Contains(t, got.err, "another process runs this store")
+	require.Contains(t, got.err, "another process is running this store")
 
 	store := first
 	for _, listen := range []string{first.Address, "localhost:0", "127.0.0.1:0"} {
@@ -70,29 +70,29 @@ func TestStartKeepsItsDataAcrossKills(t *testing.T) {
 	require.NoError(t, store.command.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, store.command.Wait())
 
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	occupied, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer taken.Close()
-	got = execute(t, "", "start", "--listen", taken.Addr().String())
+	defer occupied.Close()
+	got = execute(t, "", "start", "--listen", occupied.Addr().String())
 	require.Equal(t, cli.ExitRefused, got.code)
-	require.Contains(t, got.err, "give another address with --listen")
-	require.Equal(t, cli.ExitRefused, execute(t, "", "start", "--dir", "other", "--listen", taken.Addr().String()).code)
+	require.Contains(t, got.err, "pass another address with --listen")
+	require.Equal(t, cli.ExitRefused, execute(t, "", "start", "--dir", "other", "--listen", occupied.Addr().String()).code)
 	require.NoDirExists(t, "other")
-	got = execute(t, "", "start", "--listen", "127.0.0.1:0", "--admin", taken.Addr().String())
-	require.Contains(t, got.err, "give another address with --admin")
+	got = execute(t, "", "start", "--listen", "127.0.0.1:0", "--admin", occupied.Addr().String())
+	require.Contains(t, got.err, "pass another address with --admin")
 	require.Contains(t, startStore(t, "127.0.0.1:0").run(t, "get", "greeting"), "hello")
 }
 
 func TestStartForRestore(t *testing.T) {
-	place := t.TempDir()
+	location := t.TempDir()
 	t.Chdir(t.TempDir())
 	old := startStore(t, "127.0.0.1:0")
 	old.run(t, "put", "greeting", "hello")
-	old.run(t, "backup", place)
+	old.run(t, "backup", location)
 
 	t.Chdir(t.TempDir())
 	store := startStore(t, "127.0.0.1:0", "--for-restore")
-	store.run(t, "restore", place)
+	store.run(t, "restore", location)
 	require.NoError(t, store.command.Process.Kill())
 	got := execute(t, "", "start", "--listen", "127.0.0.1:0", "--for-restore")
 	require.Equal(t, cli.ExitRefused, got.code)
@@ -136,7 +136,7 @@ func TestStartInAnUnwritableDirectory(t *testing.T) {
 		}
 		out, _ := command.CombinedOutput()
 		require.Contains(t, string(out), "permission denied")
-		require.Contains(t, string(out), "run it as the user who owns these files")
+		require.Contains(t, string(out), "run the command as the user who owns these files")
 		require.Equal(t, cli.ExitServer, command.ProcessState.ExitCode())
 	}
 }

@@ -30,7 +30,7 @@ func TestStartRefusesBadAddresses(t *testing.T) {
 	}
 }
 
-func TestStartAndNodeExplainADirectoryOfInit(t *testing.T) {
+func TestStartAndNodeExplainADirectoryCreatedByInit(t *testing.T) {
 	t.Chdir(t.TempDir())
 	require.Equal(t, cli.ExitOK, execute(t, "", "init", layoutFile(t, ".", "", "127.0.0.1:9001", "127.0.0.1:9002")).code)
 	const second = "viewline node --config viewline-data/coordinator-2/node.toml --config viewline-data/shard-1-2/node.toml"

@@ -28,8 +28,8 @@ func testWrongAddress(t *testing.T, c *cluster.Cluster) {
 		got := execute(t, "", line...)
 		require.Equal(t, cli.ExitUnavailable, got.code)
 		require.Contains(t, got.err, "is a node of shard 1")
-		require.Contains(t, got.err, "give the coordinator's own addresses")
-		require.NotContains(t, got.err, "no coordinator answers")
+		require.Contains(t, got.err, "pass the addresses of the coordinator")
+		require.NotContains(t, got.err, "no coordinator is reachable")
 	}
 }
 
@@ -81,7 +81,7 @@ func TestUserListAndStatusShowTheAdministratorsOfTheNodes(t *testing.T) {
 		t.Setenv("VIEWLINE_IDENTITY", c.Identity())
 		shard := c.Groups()[1].Members[0].Address
 
-		require.Contains(t, execute(t, "", "user", "list").out, "Administrators by node.toml at "+shard+": admin, ops\n")
+		require.Contains(t, execute(t, "", "user", "list").out, "Administrators in node.toml at "+shard+": admin, ops\n")
 		require.Contains(t, execute(t, "", "status").out, `Nodes differ in administrators: "admin" at `+c.Endpoints()[0]+`; "admin,ops" at `+shard)
 	})
 }

@@ -34,9 +34,9 @@ func testTransferCommand(t *testing.T) {
 	require.NotZero(t, done.Primary)
 	require.NotEqual(t, done.From, done.Primary)
 
-	away := 6 - done.Primary - done.From
-	require.NoError(t, c.Kill(1, away))
-	got = execute(t, "", "transfer", "1", fmt.Sprint(away))
+	down := 6 - done.Primary - done.From
+	require.NoError(t, c.Kill(1, down))
+	got = execute(t, "", "transfer", "1", fmt.Sprint(down))
 	require.Equal(t, cli.ExitUnavailable, got.code, got.err)
 	require.Contains(t, got.err, "not up to date in time")
 	for _, refused := range [][]string{{"1", "9"}, {"7", "1"}} {

@@ -20,22 +20,24 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestATransactionThatWaits: while a shard hangs, txns shows what waits for it at the other one, and resolve cannot decide it. When the shard
-// is back, it can.
-func TestATransactionThatWaits(t *testing.T) { synctest.Test(t, testATransactionThatWaits) }
+// While one shard is paused, txns lists the prepared transaction at the other, and resolve cannot decide it until the
+// shard resumes.
+func TestTxnsShowsATransactionBlockedOnAShard(t *testing.T) {
+	synctest.Test(t, testTxnsShowsATransactionBlockedOnAShard)
+}
 
-func testATransactionThatWaits(t *testing.T) {
+func testTxnsShowsATransactionBlockedOnAShard(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1, Tuning: cluster.Tuning{InDoubtAge: 100 * time.Millisecond}})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
-	require.Equal(t, result{out: "no transaction is undecided\n"}, execute(t, "", "txns"))
-	program := clustertest.Clerk(t, c)
+	require.Equal(t, result{out: "no undecided transactions\n"}, execute(t, "", "txns"))
+	client := clustertest.Clerk(t, c)
 	oids := map[uint32]string{}
 	for i := 0; len(oids) < 2; i++ {
 		oid := fmt.Sprint("key ", i)
-		oids[program.ShardOf(oid)] = oid
+		oids[client.ShardOf(oid)] = oid
 	}
 	write := func(ctx context.Context, value string) error {
-		return program.Update(ctx, func(t *clerk.Txn) error {
+		return client.Update(ctx, func(t *clerk.Txn) error {
 			return errors.Join(t.Put(oids[1], []byte(value)), t.Put(oids[2], []byte(value)))
 		})
 	}
@@ -55,7 +57,7 @@ func testATransactionThatWaits(t *testing.T) {
 		return nil
 	}))
 	require.Equal(t, cli.ExitUnavailable, got.code)
-	require.Contains(t, got.err, "not every shard is shown: shard 2: it has no serving primary")
+	require.Contains(t, got.err, "some shards are missing from the result: shard 2: it has no serving primary")
 	require.Regexp(t, `^ID .*\n`+unknown.Attempt.String()+` +1  [0-9.]+m?s +1  1,2 +1  "`+oids[1]+`" +shard 2\n$`, got.out)
 	refused := execute(t, fmt.Sprintf("get %q\nput %q mine", oids[1], oids[1]), "txn", "--timeout", "2s")
 	require.NotZero(t, refused.code)
@@ -69,24 +71,23 @@ func testATransactionThatWaits(t *testing.T) {
 	require.Zero(t, got.code, got.err)
 	var outcome struct{ Committed bool }
 	require.NoError(t, json.Unmarshal([]byte(got.out), &outcome))
-	value, err := program.Get(t.Context(), oids[2])
+	value, err := client.Get(t.Context(), oids[2])
 	require.NoError(t, err)
 	require.Equal(t, map[bool]string{true: "new", false: "old"}[outcome.Committed], string(value))
-	require.Equal(t, result{out: "no transaction is undecided\n"}, execute(t, "", "txns"))
+	require.Equal(t, result{out: "no undecided transactions\n"}, execute(t, "", "txns"))
 }
 
-// TestHotObjectsOfACluster: hot names the object whose change was refused.
-func TestHotObjectsOfACluster(t *testing.T) { synctest.Test(t, testHotObjectsOfACluster) }
+func TestHotShowsAConflictingKey(t *testing.T) { synctest.Test(t, testHotShowsAConflictingKey) }
 
-func testHotObjectsOfACluster(t *testing.T) {
+func testHotShowsAConflictingKey(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	require.Equal(t, result{out: "no transactions have conflicted in the last minute\n"}, execute(t, "", "hot"))
-	program, runs := clustertest.Clerk(t, c), 0
-	change := func(meanwhile func() error) error {
-		return program.Update(t.Context(), func(tx *clerk.Txn) error {
+	client, runs := clustertest.Clerk(t, c), 0
+	change := func(concurrently func() error) error {
+		return client.Update(t.Context(), func(tx *clerk.Txn) error {
 			_, err := tx.GetMulti(t.Context(), "b\xfe")
-			return errors.Join(err, meanwhile(), tx.Put("b\xfe", []byte("changed")))
+			return errors.Join(err, concurrently(), tx.Put("b\xfe", []byte("changed")))
 		})
 	}
 	require.NoError(t, change(func() error {
@@ -98,5 +99,5 @@ func testHotObjectsOfACluster(t *testing.T) {
 	require.Equal(t, 2, runs)
 	got := execute(t, "", "hot")
 	require.Zero(t, got.code, got.err)
-	require.Regexp(t, `^OID +SHARD  REFUSALS/S  WAITS/S\n"b\\xfe" +`+fmt.Sprint(program.ShardOf("b\xfe"))+` +[1-9]\.\d +0\.0\n$`, got.out)
+	require.Regexp(t, `^OID +SHARD  REFUSALS/S  WAITS/S\n"b\\xfe" +`+fmt.Sprint(client.ShardOf("b\xfe"))+` +[1-9]\.\d +0\.0\n$`, got.out)
 }

@@ -19,7 +19,7 @@ import (
 func TestUpgradeCommand(t *testing.T) { synctest.Test(t, testUpgradeCommand) }
 
 func testUpgradeCommand(t *testing.T) {
-	directory := t.TempDir() // as an older release has left it, which was interrupted
+	directory := t.TempDir() // as left by an interrupted init of an older release
 	require.NoError(t, os.WriteFile(filepath.Join(directory, "cluster-id"), []byte("01"+strings.Repeat("0", 30)+"\n"), 0o600))
 	require.NoError(t, datadir.FormatDirectory(filepath.Join(directory, "shard-1-1", "data"), datadir.Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1}))
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
@@ -41,7 +41,7 @@ func testUpgradeCommand(t *testing.T) {
 	require.NoError(t, c.Restart(2, 1))
 	require.NoError(t, c.AwaitWhole(t.Context()))
 	require.Equal(t, result{out: "shard 1 has format 4 now\nshard 2 has format 4 now\n"}, execute(t, "", "upgrade"))
-	require.Equal(t, result{out: "nothing to do: all shards have format 4, the newest that their nodes know\n"}, execute(t, "", "upgrade"))
+	require.Equal(t, result{out: "nothing to do: all shards have format 4, the newest that their nodes support\n"}, execute(t, "", "upgrade"))
 	require.NotContains(t, execute(t, "", "status").out, "format")
 	require.Equal(t, cli.ExitUsage, execute(t, "", "upgrade", "2").code)
 }

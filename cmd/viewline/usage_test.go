@@ -21,64 +21,63 @@ func TestUsageErrors(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "bad.toml")
 	require.NoError(t, os.WriteFile(config, []byte("colour = 1\n"), 0o600))
 	requireUsageErrors(t, []usageCase{
-		{"member add --group 1 4 127.0.0.1:1", `the address of the node is "4", need HOST:PORT`},
-		{"member replace --group 1 3 127.0.0.1:99999", `the address of the node is "127.0.0.1:99999", need HOST:PORT`},
-		{"get", "wrong number of arguments, 0; usage: viewline get OID..."},
-		{"where", "wrong number of arguments, 0; usage: viewline where OID"},
-		{"where -x", "an oid that begins with - goes after --: viewline where -- -x"},
-		{"put a", "wrong number of arguments, 1; usage: viewline put OID VALUE|-"},
-		{"get a --timeout -1s", "need 0 or more"},
+		{"member add --group 1 4 127.0.0.1:1", `invalid node address "4": must be HOST:PORT`},
+		{"member replace --group 1 3 127.0.0.1:99999", `invalid node address "127.0.0.1:99999": must be HOST:PORT`},
+		{"get", "wrong number of arguments (0); usage: viewline get KEY..."},
+		{"where", "wrong number of arguments (0); usage: viewline where KEY"},
+		{"where -x", "a key that starts with - must follow --: viewline where -- -x"},
+		{"put a", "wrong number of arguments (1); usage: viewline put KEY VALUE|-"},
+		{"get a --timeout -1s", "must not be negative"},
 		{"load . --name a/b --coordinators 127.0.0.1:1 --timeout 10ms", "no slash"},
 		{"load /dev/null", "not a directory"},
 		{"putt a b", "did you mean put"},
 		{"frobnicate", `unknown command "frobnicate"`},
 		{"get a --colour red", "unknown flag"},
-		{"get a -o xml", "need table or json"},
-		{"get a b --latest -o JSON", "--latest reads one object"},
-		{"get a b --latest", "--latest reads one object"},
+		{"get a -o xml", "must be table or json"},
+		{"get a b --latest -o JSON", "--latest accepts only one key"},
+		{"get a b --latest", "--latest accepts only one key"},
 		{"get a --coordinators nowhere", "missing port"},
 		{"outcome 17", "malformed transaction id"},
 		{"txn /does/not/exist", "no such file"},
-		{"coordinator", "--config is missing"},
+		{"coordinator", "--config is required"},
 		{"shardserver --config " + config, "unknown key colour"},
 		{"init /does/not/exist", "no such file"},
 		{"load /does/not/exist", "no such file"},
 		{"chaos --durability iron", "sync, async and memory"},
 		{"chaos --partitions walls", "namespaces, proxy and off"},
 		{"chaos --replicas 2", "need 3 or more"},
-		{"sim vr --seeds -1", `invalid argument "-1" for "--seeds" flag: need a whole number, 0 or more`},
+		{"sim vr --seeds -1", `invalid argument "-1" for "--seeds" flag: must be a non-negative integer`},
 		{"sim vr --seed 99999999999999999999", "the number is out of range"},
-		{"sim vr --reduce x", `"--reduce" flag: need a whole number` + "\n"},
-		{"sim vr --trace=x", "need true or false"},
-		{"bench --theta x", "need a number"},
-		{"sim cluster --seeds 0", "--seeds is 0, need more than 0"},
-		{"sim cluster --trace", "--trace needs --seed N"},
-		{"get a --timeout 5", "a time has a unit, as in 5s or 2m"},
-		{"put k -5", "a value that begins with - goes after --: viewline put -- k -5"},
-		{"put k -5 --timeout 1s", "goes after --: viewline put -- OID VALUE|-"},
-		{"put k --5", "a value that begins with - goes after --"},
-		{"put k v --for 5", "a time has a unit, as in 5s or 2m"},
-		{"add k", "wrong number of arguments, 1; usage: viewline add OID NUMBER"},
-		{"add k one", `"one" is no whole number from -2^63 to 2^63-1`},
-		{"add k 9223372036854775808", "is no whole number"},
-		{"add k 1.5", "is no whole number"},
-		{"add k -5", "a number that begins with - goes after --: viewline add -- k -5"},
-		{"get -x", "an oid that begins with - goes after --: viewline get -- -x"},
+		{"sim vr --reduce x", `"--reduce" flag: must be an integer` + "\n"},
+		{"sim vr --trace=x", "must be true or false"},
+		{"bench --theta x", "must be a number"},
+		{"sim cluster --seeds 0", "--seeds must be greater than 0"},
+		{"sim cluster --trace", "--trace requires --seed N"},
+		{"get a --timeout 5", "a duration needs a unit, such as 5s or 2m"},
+		{"put k -5", "a value that starts with - must follow --: viewline put -- k -5"},
+		{"put k -5 --timeout 1s", "must follow --: viewline put -- KEY VALUE|-"},
+		{"put k --5", "a value that starts with - must follow --"},
+		{"put k v --for 5", "a duration needs a unit, such as 5s or 2m"},
+		{"add k", "wrong number of arguments (1); usage: viewline add KEY NUMBER"},
+		{"add k one", `"one" is not an integer from -2^63 to 2^63-1`},
+		{"add k 9223372036854775808", "is not an integer"},
+		{"add k 1.5", "is not an integer"},
+		{"add k -5", "a number that starts with - must follow --: viewline add -- k -5"},
+		{"get -x", "a key that starts with - must follow --: viewline get -- -x"},
 		{"completion bash extra", "usage: viewline completion bash"},
 		{"completion nosuch", `unknown command "nosuch"`},
 		{"help nosuch", `unknown command "nosuch"`},
 		{"help member lisst", "did you mean list"},
 		{"member nosuch", `unknown command "nosuch"`},
 		{"demo --dir /does/not/exist", "no such file"},
-		{"demo extra", "wrong number of arguments, 1; usage: viewline demo"},
+		{"demo extra", "wrong number of arguments (1); usage: viewline demo"},
 	})
 	got := execute(t, "fetch a", "txn", "-")
 	require.Equal(t, cli.ExitUsage, got.code)
 	require.Contains(t, got.err, "line 1")
 }
 
-// TestInputsThatCannotBeRead: errors in the input are usage errors, not server errors.
-func TestInputsThatCannotBeRead(t *testing.T) {
+func TestUnreadableInputIsAUsageError(t *testing.T) {
 	directory, err := os.Open(t.TempDir())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, directory.Close()) }()
@@ -122,8 +121,7 @@ func TestInterrupt(t *testing.T) {
 	}
 }
 
-// TestOutputCannotBeWritten: if a command cannot write its output, it fails.
-func TestOutputCannotBeWritten(t *testing.T) {
+func TestUnwritableOutputFailsTheCommand(t *testing.T) {
 	for _, line := range []string{"--help", "help get", "get --help", "version", "--version", "completion fish", "version -o json"} {
 		var errs bytes.Buffer
 		code := run(t.Context(), strings.Fields(line), cli.Streams{In: strings.NewReader(""), Out: fullDisk{}, Err: &errs})

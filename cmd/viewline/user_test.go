@@ -17,7 +17,8 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// TestUserCommands: users, grants and tokens from the first to the last, in a cluster whose coordinator was set up by an older release.
+// TestUserCommands covers the life cycle of users, grants and tokens, in a cluster whose coordinator was created by an
+// older release.
 func TestUserCommands(t *testing.T) { synctest.Test(t, testUserCommands) }
 
 func testUserCommands(t *testing.T) {
@@ -41,7 +42,7 @@ func testUserCommands(t *testing.T) {
 	require.Equal(t, result{out: "bob: write:c/\n"}, user("revoke", "bob", "read:", "write:a b/"))
 	got = user("revoke", "bob", "read:")
 	require.Equal(t, cli.ExitRefused, got.code)
-	require.Contains(t, got.err, "bob has no grant read:, but: write:c/")
+	require.Contains(t, got.err, "bob has no grant read:; it has: write:c/")
 
 	got = user("token", "bob", "--for", "1h")
 	require.Regexp(t, regexp.MustCompile(`^vl_bob_[0-9a-f]{64}\n$`), got.out, got.err)
@@ -67,7 +68,7 @@ func testUserCommands(t *testing.T) {
 	require.Equal(t, result{}, user("remove", "bob"))
 	require.Equal(t, cli.ExitNotFound, user("remove", "bob").code)
 	require.Equal(t, cli.ExitNotFound, user("show", "bob").code)
-	require.Equal(t, result{}, user("remove", "alice"), "over plaintext everybody administers")
+	require.Equal(t, result{}, user("remove", "alice"), "plaintext connections have full access")
 	require.JSONEq(t, "[]", user("list", "-o", "json").out)
 }
 
@@ -77,23 +78,23 @@ func unquoted(r result) result {
 	return r
 }
 
-func TestUsageErrorsOfUser(t *testing.T) {
+func TestUserUsageErrors(t *testing.T) {
 	requireUsageErrors(t, []usageCase{
 		{"user lisst", "did you mean list"},
 		{"user add a/b", "a name has letters, digits"},
 		{"user add bob reads:a", "they are read:PREFIX, write:PREFIX and administer"},
-		{"user grant bob", "wrong number of arguments, 1; usage: viewline user grant NAME GRANT..."},
-		{"user token bob --for -1h", "need more than 0"},
-		{"user token bob --for 1h --revoke 00", "--for is for a new token"},
+		{"user grant bob", "wrong number of arguments (1); usage: viewline user grant NAME GRANT..."},
+		{"user token bob --for -1h", "must be greater than 0"},
+		{"user token bob --for 1h --revoke 00", "--for and --revoke cannot be used together"},
 	})
 }
 
-func TestABadToken(t *testing.T) {
+func TestUnusableTokenIsAUsageError(t *testing.T) {
 	for _, token := range []string{"nonsense", "vl_ann_5ec4e7"} {
 		got := execute(t, "", "--token", token, "get", "x")
 		require.Equal(t, cli.ExitUsage, got.code)
 		require.Contains(t, got.err, "oken")
-		require.NotContains(t, got.err, "--coordinators", "they are right")
+		require.NotContains(t, got.err, "--coordinators", "the addresses are not the cause")
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// lineLimitWriter cancels a command when it has written so many lines.
+// lineLimitWriter cancels a command after it has written a number of lines.
 type lineLimitWriter struct {
 	bytes.Buffer
 	lines  int
@@ -32,7 +32,7 @@ func (u *lineLimitWriter) Write(text []byte) (int, error) {
 	return u.Buffer.Write(text)
 }
 
-// watchLines runs viewline watch until it has written so many lines.
+// watchLines runs `viewline watch` until it has printed a number of lines.
 func watchLines(t *testing.T, lines int, arguments ...string) (out, errs string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -44,7 +44,7 @@ func watchLines(t *testing.T, lines int, arguments ...string) (out, errs string)
 	return written.String(), failed.String()
 }
 
-// testWatch: changes are written as scan writes objects, and an interrupted watch goes on where it was.
+// testWatch checks the output of watch, and that it resumes from the position printed after an interrupt.
 func testWatch(t *testing.T, c *cluster.Cluster) {
 	connected, from := clustertest.Clerk(t, c), txn.Timestamp(0)
 	require.NoError(t, connected.View(t.Context(), func(s *clerk.Snapshot) error {
@@ -57,7 +57,7 @@ func testWatch(t *testing.T, c *cluster.Cluster) {
 	since := fmt.Sprint("--from=", from)
 	out, errs := watchLines(t, 2, "watch/", since)
 	require.Equal(t, "watch/a  \"1\"\n\"watch/b c\"  \"two\\nlines\"\n", out)
-	next := regexp.MustCompile(`to go on from here: (--from) (\d+)`).FindStringSubmatch(errs)
+	next := regexp.MustCompile(`to resume: (--from) (\d+)`).FindStringSubmatch(errs)
 	require.Len(t, next, 3, errs)
 	out, _ = watchLines(t, 3, "watch/", "--key", "watched", next[1], next[2])
 	require.Equal(t, "watch/a  (deleted)\n\"watch/\\xff\"  \"\\xff\"\nwatched  \"1\"\n", out)

@@ -1,4 +1,6 @@
-// Package admincmd has the commands that inspect and manage a cluster.
+// Package admincmd implements the commands that inspect and manage a cluster: status, txns, hot, member, transfer,
+// upgrade, user, cert, backup and restore. Each has a file of its name. They parse flags and print results; the work is
+// in internal/operator, internal/certs and internal/backup.
 package admincmd
 
 import (
@@ -32,7 +34,7 @@ func Commands(shared *cli.App) []*cobra.Command {
 	}
 }
 
-// withGroups asks the coordinator for the groups, and uses them within --timeout.
+// withGroups fetches the groups from the coordinator and calls use. --timeout limits both.
 func (a *app) withGroups(cmd *cobra.Command, use func(context.Context, []operator.Group) error) (err error) {
 	defer func() { err = cli.InterruptedRequest(cmd.Context(), err) }()
 	ctx, cancel := a.WithTimeout(cmd.Context())
@@ -44,7 +46,7 @@ func (a *app) withGroups(cmd *cobra.Command, use func(context.Context, []operato
 	return use(ctx, groups)
 }
 
-// selectGroups finds a group by its name on the command line; "" means all groups.
+// selectGroups returns the group with a name from the command line, or all groups if the name is empty.
 func (a *app) selectGroups(ctx context.Context, name string) ([]operator.Group, error) {
 	if name == "" {
 		return a.Groups(ctx)

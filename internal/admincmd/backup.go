@@ -18,10 +18,11 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 )
 
-// locationHelp is the part of a command's help about where backups are.
-const locationHelp = `PLACE is a directory, or s3://BUCKET/PREFIX for an S3-compatible object store. That is configured by AWS_ACCESS_KEY_ID,
-AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE, or by the address:
-s3://BUCKET/PREFIX?endpoint=https://HOST:PORT&region=NAME&credentials=env|profile|role.`
+// locationHelp is the help text for the LOCATION argument.
+const locationHelp = `LOCATION is a directory, or s3://BUCKET/PREFIX for an S3-compatible object store. Configure S3 with
+AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE, or in the
+URL:
+  s3://BUCKET/PREFIX?endpoint=https://HOST:PORT&region=NAME&credentials=env|profile|role`
 
 // urlPattern matches an argument that looks like a URL or like HOST:/PATH. One letter before the colon is a Windows drive.
 const urlPattern = `^\s*[A-Za-z0-9][A-Za-z0-9+.@_-]+:/|^(?i:s3):`
@@ -34,37 +35,38 @@ func (a *app) backupCommand() *cobra.Command {
 	var rate float64
 	var metricsFile string
 	command := &cobra.Command{
-		Use: "backup PLACE", GroupID: "run", Short: "Save all objects of a cluster, as of one timestamp, while it serves",
-		Long: `Save all objects of a cluster as of one timestamp, while it serves, however long it takes. With --incremental save only what has
-changed since the last backup in the same place; if a file of that one is missing or truncated, a full backup is made instead. If the
-command is interrupted, the place has the backups that it had before. A second command on the same place is refused.
+		Use: "backup LOCATION", GroupID: "run", Short: "Back up a running cluster at one timestamp",
+		Long: `Back up all keys as of one timestamp while the cluster keeps serving, however long the backup takes.
+--incremental saves only the changes since the last backup in LOCATION; if a file of that backup is
+missing or truncated, a full backup is made instead. An interrupted backup leaves the existing
+backups intact. A concurrent backup to the same location is refused.
 
 ` + locationHelp + `
 
---timeout is for connecting, and for the first answer of the shards.`,
+--timeout applies to connecting and to the shards' first response.`,
 		Example: `  viewline backup /mnt/backups
   viewline backup /mnt/backups --incremental
   viewline backup verify /mnt/backups`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, places []string) error {
+		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if rate != 0 && !(rate*megabyte >= backup.RateMin && rate <= math.MaxInt64/megabyte) {
-				return cli.Usagef("--rate is %v, need %v or more, or 0 for no limit", rate, backup.RateMin/megabyte)
+				return cli.Usagef("invalid --rate %v: must be at least %v, or 0 for no limit", rate, backup.RateMin/megabyte)
 			}
-			store, err := a.openLocation(places[0])
+			store, err := a.openLocation(arguments[0])
 			if err != nil {
 				return err
 			}
 			return a.backup(cmd.Context(), store, backup.Options{Incremental: incremental, Rate: int64(rate * megabyte)}, metricsFile)
 		},
 	}
-	command.Flags().BoolVar(&incremental, "incremental", false, "save only what has changed since the last backup there (VIEWLINE_INCREMENTAL)")
-	command.Flags().Float64Var(&rate, "rate", 12, "read at most so many MB in a second, each object counted with 1000 bytes more; 0: no limit (VIEWLINE_RATE)")
+	command.Flags().BoolVar(&incremental, "incremental", false, "save only the changes since the last backup in LOCATION (VIEWLINE_INCREMENTAL)")
+	command.Flags().Float64Var(&rate, "rate", 12, "read limit in MB/s, counting 1000 extra bytes per key; 0 means no limit (VIEWLINE_RATE)")
 	command.Flags().StringVar(&metricsFile, "metrics-file", "", "after a successful backup, write Prometheus metrics to this file (VIEWLINE_METRICS_FILE)")
 	command.AddCommand(a.backupListCommand(), a.backupVerifyCommand(), a.backupPruneCommand())
 	return command
 }
 
-// openLocation returns the store of an argument.
+// openLocation returns the backup store for a LOCATION argument.
 func (a *app) openLocation(argument string) (backup.Store, error) {
 	switch {
 	case strings.HasPrefix(argument, bucket.Scheme):
@@ -72,16 +74,16 @@ func (a *app) openLocation(argument string) (backup.Store, error) {
 			fmt.Fprintf(a.Err, "warning: retrying in %v: %q\n", delay.Round(time.Millisecond), err)
 		}})
 	case regexp.MustCompile(urlPattern).MatchString(argument):
-		return nil, cli.Usagef("%q is not a directory or %sBUCKET/PREFIX; for a directory of that name, begin with ./", argument, bucket.Scheme)
+		return nil, cli.Usagef("%q is not a directory or %sBUCKET/PREFIX; to use a directory of that name, prefix it with ./", argument, bucket.Scheme)
 	case argument == "":
-		return nil, cli.Usagef("the place is empty: need a directory, or %sBUCKET/PREFIX", bucket.Scheme)
+		return nil, cli.Usagef("the location is empty: pass a directory or %sBUCKET/PREFIX", bucket.Scheme)
 	default:
 		return backup.NewDirectory(argument), nil
 	}
 }
 
 func (a *app) backup(ctx context.Context, store backup.Store, options backup.Options, metricsFile string) (err error) {
-	defer func() { err = cli.Interrupted(ctx, err, "the place has the backups that it had before") }()
+	defer func() { err = cli.Interrupted(ctx, err, "the existing backups are intact") }()
 	c, err := a.Dial(ctx)
 	if err != nil {
 		return err
@@ -90,46 +92,47 @@ func (a *app) backup(ctx context.Context, store backup.Store, options backup.Opt
 	if err := a.checkShardsServe(ctx, c); err != nil {
 		return err
 	}
-	shown := a.Progress()
+	progress := a.Progress()
 	options.Program = cli.BuildVersion().Version
 	options.BrokenChain = func(err error) {
 		fmt.Fprintf(a.Err, "warning: making a full backup, because the last one cannot be restored: %v\n", err)
 	}
 	options.Progress = func(p backup.Progress) {
-		where := "what has changed meanwhile"
+		where := "catching up with recent changes"
 		if p.Name != "" {
 			where = "at " + a.KeyFormat.Display(p.Name)
 		}
-		shown.Show("%d objects, %s; %s", p.Objects, cli.FormatBytes(p.Bytes), where)
+		progress.Show("%d keys, %s; %s", p.Objects, cli.FormatBytes(p.Bytes), where)
 	}
-	done, err := backup.Run(ctx, c, store, options)
-	shown.Clear()
+	result, err := backup.Run(ctx, c, store, options)
+	progress.Clear()
 	if err != nil {
 		return err
 	}
 	if metricsFile != "" {
-		if err := backup.WriteMetrics(metricsFile, c.Cluster(), done); err != nil {
-			return fmt.Errorf("the backup is saved, but --metrics-file was not written: %w", err)
+		if err := backup.WriteMetrics(metricsFile, c.Cluster(), result); err != nil {
+			return fmt.Errorf("the backup succeeded, but --metrics-file could not be written: %w", err)
 		}
 	}
 	if a.Output == "json" {
-		return a.WriteJSON(done)
+		return a.WriteJSON(result)
 	}
-	_, err = fmt.Fprintf(a.Out, "saved the state of %s, timestamp %d: %d objects, %s\n", formatTime(done.Time), done.Timestamp, done.Objects, cli.FormatBytes(done.Bytes))
+	_, err = fmt.Fprintf(a.Out, "saved the state as of %s, timestamp %d: %d keys, %s\n", formatTime(result.Time), result.Timestamp, result.Objects, cli.FormatBytes(result.Bytes))
 	return err
 }
 
-// checkShardsServe returns an error if the shards do not answer within --timeout. A backup itself waits for one that fails meanwhile.
+// checkShardsServe fails if the shards do not respond within --timeout. Once the backup has started, it waits for a
+// failed shard instead.
 func (a *app) checkShardsServe(ctx context.Context, c *clerk.Clerk) error {
-	limited, cancel := a.WithTimeout(ctx)
+	bounded, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	err := c.ViewAgo(limited, time.Second, func(s *clerk.Snapshot) error { // one of now would refuse transactions that are under way
-		for _, err := range s.Scan(limited, clerk.Range{}, clerk.ScanOptions{KeysOnly: true, Limit: 1}) {
+	err := c.ViewAgo(bounded, time.Second, func(s *clerk.Snapshot) error { // a current snapshot would abort transactions in flight
+		for _, err := range s.Scan(bounded, clerk.Range{}, clerk.ScanOptions{KeysOnly: true, Limit: 1}) {
 			return err
 		}
 		return nil
 	})
-	if errors.Is(err, clerk.ErrSnapshotTooOld) { // a restore has just ended
+	if errors.Is(err, clerk.ErrSnapshotTooOld) { // a restore has just completed
 		return nil
 	}
 	return err
@@ -143,24 +146,25 @@ var errBackupAge = cli.NewError(cli.ExitVerification, "the newest backup is too 
 func (a *app) backupListCommand() *cobra.Command {
 	var maxAge time.Duration
 	command := &cobra.Command{
-		Use: "list PLACE", Short: "List the backups in a place",
-		Long: `List the backups in a place, oldest first. An incremental one needs those before it, back to a full one. With --max-age the command
-fails if the newest backup is older than that, or if a file that it needs is missing or truncated.
+		Use: "list LOCATION", Short: "List the backups in a location",
+		Long: `List the backups in LOCATION, oldest first. An incremental backup depends on all earlier backups
+back to the last full one. With --max-age, the command fails if the newest backup is older than
+that, or if a file that it depends on is missing or truncated.
 
 ` + locationHelp,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, places []string) error {
+		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if maxAge < 0 {
-				return cli.Usagef("--max-age is %v, need a positive duration", maxAge)
+				return cli.Usagef("invalid --max-age %v: must be positive", maxAge)
 			}
-			store, err := a.openLocation(places[0])
+			store, err := a.openLocation(arguments[0])
 			if err != nil {
 				return err
 			}
 			return cli.Interrupted(cmd.Context(), a.listBackups(cmd.Context(), store, maxAge), cli.NoHint)
 		},
 	}
-	command.Flags().DurationVar(&maxAge, "max-age", 0, "exit with 8 unless the newest backup is complete and at most this old (VIEWLINE_MAX_AGE)")
+	command.Flags().DurationVar(&maxAge, "max-age", 0, "exit with code 8 unless the newest backup is complete and at most this old (VIEWLINE_MAX_AGE)")
 	return command
 }
 
@@ -210,28 +214,31 @@ func backupKind(b backup.Backup) string {
 
 func (a *app) backupVerifyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "verify PLACE", Short: "Read all backups in a place, and compare their checksums",
-		Long: "Read all backups in a place, and name each file that is missing, truncated, altered or of a newer release. This needs no cluster.\n\n" +
+		Use: "verify LOCATION", Short: "Verify the checksums of all backups in a location",
+		Long: `Read all backups in LOCATION, and report each file that is missing, truncated, corrupt or written by
+a newer release. No cluster is needed.
+
+` +
 			locationHelp,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, places []string) error {
-			store, err := a.openLocation(places[0])
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			store, err := a.openLocation(arguments[0])
 			if err != nil {
 				return err
 			}
-			files, bytes, shown := 0, int64(0), a.Progress()
-			manifest, wrong, err := backup.Verify(cmd.Context(), store, func(file backup.File) {
+			files, bytes, progress := 0, int64(0), a.Progress()
+			manifest, damage, err := backup.Verify(cmd.Context(), store, func(file backup.File) {
 				files, bytes = files+1, bytes+file.Bytes
-				shown.Show("%d files, %s", files, cli.FormatBytes(bytes))
+				progress.Show("%d files, %s", files, cli.FormatBytes(bytes))
 			})
-			shown.Clear()
-			if err = errors.Join(append(wrong, err)...); err != nil {
+			progress.Clear()
+			if err = errors.Join(append(damage, err)...); err != nil {
 				return cli.Interrupted(cmd.Context(), err, cli.NoHint)
 			}
 			if a.Output == "json" {
 				return a.WriteJSON(map[string]any{"backups": len(manifest.Backups), "files": files, "bytes": bytes})
 			}
-			_, err = fmt.Fprintf(a.Out, "%d backups, %d files, %s: all as they were written\n", len(manifest.Backups), files, cli.FormatBytes(bytes))
+			_, err = fmt.Fprintf(a.Out, "%d backups, %d files, %s: all checksums match\n", len(manifest.Backups), files, cli.FormatBytes(bytes))
 			return err
 		},
 	}
@@ -241,45 +248,46 @@ func (a *app) backupPruneCommand() *cobra.Command {
 	var options backup.PruneOptions
 	var within time.Duration
 	command := &cobra.Command{
-		Use: "prune PLACE", Short: "Remove old backups",
-		Long: `Remove old full backups together with their incremental backups. A backup stays if --keep-full or --keep-within needs it, and the
-newest intact full backup always stays. Full backups count only after their checksums are verified. If one is damaged, prune still
-removes what it safely can, names the damaged files, and exits with 8. This needs no cluster.
+		Use: "prune LOCATION", Short: "Remove old backups",
+		Long: `Remove old full backups and their incremental backups. A backup is kept if --keep-full or
+--keep-within requires it, and the newest intact full backup is always kept. A full backup counts as
+kept only after its checksums are verified. If one is damaged, prune still removes what it safely
+can, reports the damaged files, and exits with code 8. No cluster is needed.
 
 ` + locationHelp,
 		Example: `  viewline backup prune /mnt/backups --keep-full 4
   viewline backup prune /mnt/backups --keep-within 720h --dry-run`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, places []string) error {
+		RunE: func(cmd *cobra.Command, arguments []string) error {
 			if options.KeepFull < 0 || within < 0 || options.KeepFull == 0 && within == 0 {
-				return cli.Usagef("say what to keep: --keep-full with 1 or more, --keep-within with a positive duration, or both")
+				return cli.Usagef("a retention policy is required: --keep-full of at least 1, a positive --keep-within, or both")
 			}
-			store, err := a.openLocation(places[0])
+			store, err := a.openLocation(arguments[0])
 			if err != nil {
 				return err
 			}
 			if within > 0 {
 				options.KeepSince = time.Now().Add(-within)
 			}
-			verified, shown := int64(0), a.Progress()
+			verified, progress := int64(0), a.Progress()
 			options.Progress = func(file backup.File) {
 				verified += file.Bytes
-				shown.Show("%s verified", cli.FormatBytes(verified))
+				progress.Show("%s verified", cli.FormatBytes(verified))
 			}
 			pruned, err := backup.Prune(cmd.Context(), store, options)
-			shown.Clear()
+			progress.Clear()
 			if err != nil {
-				return cli.Interrupted(cmd.Context(), err, "every listed backup is complete; run it again")
+				return cli.Interrupted(cmd.Context(), err, "every listed backup is complete; rerun the command")
 			}
 			if err := a.writePruned(pruned, options.DryRun); err != nil || len(pruned.Damage) == 0 {
 				return err
 			}
-			return cli.WithHint(errors.Join(pruned.Damage...), "a damaged full backup does not count as kept; make a new one: viewline backup PLACE")
+			return cli.WithHint(errors.Join(pruned.Damage...), "a damaged full backup does not count as kept; make a new one: viewline backup LOCATION")
 		},
 	}
 	command.Flags().IntVar(&options.KeepFull, "keep-full", 0, "keep this many full backups, and all later backups (VIEWLINE_KEEP_FULL)")
-	command.Flags().DurationVar(&within, "keep-within", 0, "keep what is needed to restore any time within this duration (VIEWLINE_KEEP_WITHIN)")
-	command.Flags().BoolVar(&options.DryRun, "dry-run", false, "show what would be removed, and change nothing (VIEWLINE_DRY_RUN)")
+	command.Flags().DurationVar(&within, "keep-within", 0, "keep the backups needed to restore any time within this duration (VIEWLINE_KEEP_WITHIN)")
+	command.Flags().BoolVar(&options.DryRun, "dry-run", false, "show what would be removed without removing it (VIEWLINE_DRY_RUN)")
 	return command
 }
 
@@ -299,7 +307,7 @@ func (a *app) writePruned(pruned *backup.Pruned, dryRun bool) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(a.Out, "%s %d backups, %s; %d remain, the oldest of %s\n",
+	_, err := fmt.Fprintf(a.Out, "%s %d backups, %s; %d remain, the oldest from %s\n",
 		verb, len(pruned.Removed), cli.FormatBytes(bytes), len(pruned.Kept), formatTime(pruned.Kept[0].Time))
 	return err
 }

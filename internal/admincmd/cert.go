@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 )
 
-// certFlags say where certificates come from and go to.
+// certFlags are the flags of the subcommands that create certificates.
 type certFlags struct {
 	authority, out, cluster string
 	renew                   bool
@@ -21,10 +21,12 @@ type certFlags struct {
 
 func (a *app) certCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use: "cert", GroupID: "run", Short: "Make and show the certificates of nodes and users",
-		Long: `Make and show the certificates with which nodes and users prove who they are. viewline init --tls makes those of a new cluster.
-Each is in an identity directory: ca.crt, the authorities that count; tls.crt, the certificate; tls.key, its private key. Nodes
-and clients read new files while they run.`,
+		Use: "cert", GroupID: "run", Short: "Create and inspect the certificates of nodes and users",
+		Long: `Create and inspect the certificates that authenticate nodes and users. viewline init --tls creates
+those of a new cluster.
+
+Each certificate is in an identity directory, which holds ca.crt (the trusted CAs), tls.crt (the
+certificate) and tls.key (its private key). Nodes and clients reload these files without a restart.`,
 		Args: cli.RejectUnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -33,131 +35,132 @@ and clients read new files while they run.`,
 }
 
 func (a *app) certAuthorityCommand() *cobra.Command {
-	var chosen certFlags
+	var f certFlags
 	command := &cobra.Command{
-		Use: "authority --cluster ID --out DIRECTORY", Short: "Make an authority, which signs certificates",
-		Long: `Make an authority for a cluster: ca.crt, which all nodes and users need, and ca.key, with which certificates are signed. Whoever
-has ca.key can be anybody: keep it on no machine of the cluster. viewline status -o json shows the cluster's id.`,
+		Use: "authority --cluster ID --out DIRECTORY", Short: "Create a certificate authority (CA)",
+		Long: `Create a CA for a cluster: ca.crt, which all nodes and users need, and ca.key, which signs
+certificates. Anyone who has ca.key can impersonate any node or user, so keep it off the cluster's
+machines. viewline status -o json shows the cluster ID.`,
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			if chosen.cluster == "" || chosen.out == "" {
-				return cli.Usagef("--cluster ID and --out DIRECTORY are needed")
+			if f.cluster == "" || f.out == "" {
+				return cli.Usagef("--cluster ID and --out DIRECTORY are required")
 			}
-			authority, err := certs.NewAuthority(strings.ToLower(chosen.cluster))
+			authority, err := certs.NewAuthority(strings.ToLower(f.cluster))
 			if err != nil {
 				return err
 			}
-			if err := authority.Write(chosen.out); err != nil {
+			if err := authority.Write(f.out); err != nil {
 				return err
 			}
 			if a.Output == "json" {
-				return a.WriteJSON(map[string]any{"directory": chosen.out, "cluster": authority.Cluster})
+				return a.WriteJSON(map[string]any{"directory": f.out, "cluster": authority.Cluster})
 			}
-			_, err = fmt.Fprintf(a.Out, "the authority of cluster %s is in %s\n", authority.Cluster, chosen.out)
+			_, err = fmt.Fprintf(a.Out, "the CA of cluster %s is in %s\n", authority.Cluster, f.out)
 			return err
 		},
 	}
-	command.Flags().StringVar(&chosen.cluster, "cluster", "", "the cluster's id (VIEWLINE_CLUSTER)")
-	command.Flags().StringVar(&chosen.out, "out", "", "the new directory (VIEWLINE_OUT)")
+	command.Flags().StringVar(&f.cluster, "cluster", "", "cluster ID (VIEWLINE_CLUSTER)")
+	command.Flags().StringVar(&f.out, "out", "", "directory to create (VIEWLINE_OUT)")
 	return command
 }
 
 func (a *app) certNodeCommand() *cobra.Command {
-	var chosen certFlags
+	var f certFlags
 	command := &cobra.Command{
-		Use: "node HOST:PORT... --authority DIRECTORY --out DIRECTORY", Short: "Make the certificate of a node",
-		Long: `Make the certificate of a node that is reached at these addresses: that of its replicas, and those of proxies or separate networks,
-if others have them as [[peer]].`,
+		Use: "node HOST:PORT... --authority DIRECTORY --out DIRECTORY", Short: "Create a node certificate",
+		Long: `Create a certificate for a node at the given addresses. List the address of its replicas, and any
+proxy or separate-network address that other nodes use for it in [[peer]].`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, addresses []string) error {
-			return a.issueCertificate(&chosen, certs.Names{Addresses: addresses})
+			return a.issueCertificate(&f, certs.Names{Addresses: addresses})
 		},
 	}
-	chosen.add(command)
+	f.add(command)
 	return command
 }
 
 func (a *app) certUserCommand() *cobra.Command {
-	var chosen certFlags
+	var f certFlags
 	command := &cobra.Command{
-		Use: "user NAME --authority DIRECTORY --out DIRECTORY", Short: "Make the certificate of a user",
+		Use: "user NAME --authority DIRECTORY --out DIRECTORY", Short: "Create a user certificate",
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, names []string) error {
-			return a.issueCertificate(&chosen, certs.Names{User: names[0]})
+			return a.issueCertificate(&f, certs.Names{User: names[0]})
 		},
 	}
-	chosen.add(command)
+	f.add(command)
 	return command
 }
 
 func (f *certFlags) add(command *cobra.Command) {
 	flags := command.Flags()
-	flags.StringVar(&f.authority, "authority", "", "the directory of the authority, with ca.crt and ca.key (VIEWLINE_AUTHORITY)")
-	flags.StringVar(&f.out, "out", "", "the identity directory to write (VIEWLINE_OUT)")
-	flags.StringVar(&f.cluster, "cluster", "", "the cluster's id; default: that of the authority (VIEWLINE_CLUSTER)")
+	flags.StringVar(&f.authority, "authority", "", "directory of the CA, with ca.crt and ca.key (VIEWLINE_AUTHORITY)")
+	flags.StringVar(&f.out, "out", "", "identity directory to write (VIEWLINE_OUT)")
+	flags.StringVar(&f.cluster, "cluster", "", "cluster ID (default: that of the CA) (VIEWLINE_CLUSTER)")
 	flags.BoolVar(&f.renew, "renew", false, "replace the existing certificate; a different CA also replaces its key (VIEWLINE_RENEW)")
 }
 
-func (a *app) issueCertificate(chosen *certFlags, names certs.Names) error {
-	if chosen.authority == "" || chosen.out == "" {
-		return cli.Usagef("--authority DIRECTORY and --out DIRECTORY are needed")
+func (a *app) issueCertificate(f *certFlags, names certs.Names) error {
+	if f.authority == "" || f.out == "" {
+		return cli.Usagef("--authority DIRECTORY and --out DIRECTORY are required")
 	}
-	authority, err := certs.ReadAuthority(chosen.authority)
+	authority, err := certs.ReadAuthority(f.authority)
 	if err != nil {
 		return err
 	}
-	if names.Cluster = strings.ToLower(cmp.Or(chosen.cluster, authority.Cluster)); names.Cluster == "" {
-		return cli.Usagef("the authority does not say for which cluster it is: give --cluster ID")
+	if names.Cluster = strings.ToLower(cmp.Or(f.cluster, authority.Cluster)); names.Cluster == "" {
+		return cli.Usagef("the CA does not name a cluster: pass --cluster ID")
 	}
-	if err := authority.Issue(chosen.out, names, chosen.renew); err != nil {
+	if err := authority.Issue(f.out, names, f.renew); err != nil {
 		return err
 	}
-	return a.showIdentity(chosen.out)
+	return a.showIdentity(f.out)
 }
 
 func (a *app) certShowCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "show DIRECTORY", Short: "Say whose an identity directory is, until when, and what is wrong with it",
+		Use: "show DIRECTORY", Short: "Show a certificate's subject, expiry and validation errors",
 		Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, directories []string) error { return a.showIdentity(directories[0]) },
 	}
 }
 
 func (a *app) showIdentity(directory string) error {
-	found, err := certs.Read(directory)
-	if file, ok := errors.AsType[*certs.FileError](err); ok { // its usual hint is this command
+	identity, err := certs.Read(directory)
+	if file, ok := errors.AsType[*certs.FileError](err); ok { // the default hint would suggest this same command
 		return cli.Usagef("%v", file)
 	}
 	if err != nil {
 		return err
 	}
-	if found.Warning != nil {
-		fmt.Fprintf(a.Err, "viewline: %v\n", found.Warning)
+	if identity.Warning != nil {
+		fmt.Fprintf(a.Err, "viewline: %v\n", identity.Warning)
 	}
 	if a.Output == "json" {
-		said := map[string]any{"directory": directory, "cluster": found.Cluster}
-		if found.User != "" {
-			said["user"] = found.User
+		result := map[string]any{"directory": directory, "cluster": identity.Cluster}
+		if identity.User != "" {
+			result["user"] = identity.User
 		}
-		if len(found.Addresses) > 0 {
-			said["addresses"] = found.Addresses
+		if len(identity.Addresses) > 0 {
+			result["addresses"] = identity.Addresses
 		}
-		if !found.Ends.IsZero() {
-			said["ends"] = found.Ends.UTC().Format(time.RFC3339)
+		if !identity.Ends.IsZero() {
+			result["ends"] = identity.Ends.UTC().Format(time.RFC3339)
 		}
-		if found.EndsWithCA {
-			said["ends_with_ca"] = true
+		if identity.EndsWithCA {
+			result["ends_with_ca"] = true
 		}
-		return a.WriteJSON(said)
+		return a.WriteJSON(result)
 	}
-	if found.Ends.IsZero() {
-		_, err = fmt.Fprintf(a.Out, "%s has authorities, and no certificate: a caller with a token needs no more\n", directory)
+	if identity.Ends.IsZero() {
+		_, err = fmt.Fprintf(a.Out, "%s has CA certificates and no tls.crt, which is enough for a client with a token\n", directory)
 		return err
 	}
-	until := found.Ends.UTC().Format(time.DateOnly)
-	if found.EndsWithCA {
-		until += ", when its CA expires"
+	expiry := identity.Ends.UTC().Format(time.DateOnly)
+	if identity.EndsWithCA {
+		expiry += ", when its CA expires"
 	}
-	_, err = fmt.Fprintf(a.Out, "%s: %v of cluster %s, until %s\n", directory, found.Names, found.Cluster, until)
+	_, err = fmt.Fprintf(a.Out, "%s: %v of cluster %s, valid until %s\n", directory, identity.Names, identity.Cluster, expiry)
 	return err
 }

@@ -17,28 +17,32 @@ import (
 
 func (a *app) memberCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use: "member", GroupID: "run", Short: "Show and change the members of a group, while it serves",
-		Long: `Show and change the members of a group, while the cluster serves. A group is a shard, by its number, or the coordinator.
+		Use: "member", GroupID: "run", Short: "List and change the members of a group",
+		Long: `List and change the members of a group while the cluster keeps serving. GROUP is a shard number or
+"coordinator".
 
-To add a replica, or to put a new machine in the place of one:
+To add a replica, or to replace one with a new machine:
 
-  viewline init --join 1 --address HOST:PORT        # on its machine: makes the node's directory
-  viewline shardserver --config shard-1-4/node.toml # copies the data; not a member yet
-  viewline member add --group 1 HOST:PORT           # or: member replace --group 1 3 HOST:PORT
+  viewline init --join 1 --address HOST:PORT         # on the new machine: creates its directory
+  viewline shardserver --config shard-1-4/node.toml  # catches up as a learner
+  viewline member add --group 1 HOST:PORT            # or: member replace --group 1 3 HOST:PORT
 
-A command makes all its changes in one step, when the new replicas have caught up. It is refused if the group would have no
-quorum afterwards; --dry-run shows what would happen. A removed replica is needed until the command says that it has left;
-then stop its node and delete its directory. If the node has replicas of other groups too, start it again without that one's
---config. Dead replicas can be removed too, and so can the primary: the group is then without one for a short time. There is
-no need to hand its role over first.
+Each command applies all of its changes atomically, once the new replicas have caught up. A change
+that would leave the group without a quorum is refused; --dry-run previews it. Keep a removed
+replica running until the command reports that it has left, then stop its node and delete its
+directory. If the node also runs replicas of other groups, restart it without the removed replica's
+--config. Dead replicas can be removed, and so can the primary, without transferring its role first;
+the group is then briefly without a primary.
 
-A member whose disk was lost comes back under its own number: init --join 1 --replica 3, then replace.
+A member that has lost its disk rejoins under its own number: run init --join 1 --replica 3, then
+member replace.
 
-A member whose address has changed keeps its data: in its node.toml replace the old address by the new one everywhere, start it,
-and replace it by itself (member replace --group 1 3 NEWHOST:PORT). Where all nodes have moved at once, write the new addresses into
-every node.toml, start all, and do the same for one replica of each group, the coordinator first. In a group whose members
-had been changed before, each node needs the others' new addresses from --peer 1=HOST:PORT,2=HOST:PORT until then, and
-replace those of all its replicas. A HOST may be a name: then none of this is needed when its address changes.`,
+A member whose address has changed keeps its data. Update every occurrence of the address in its
+node.toml, start it, and replace it with itself: member replace --group 1 3 NEWHOST:PORT. If all
+nodes have moved at once, update every node.toml, start all nodes, and do this for one replica of
+each group, the coordinator first. If a group's membership has changed before, start its nodes with
+the others' new addresses in --peer 1=HOST:PORT,2=HOST:PORT, and replace all of its replicas. None
+of this is needed if HOST is a name and only its IP address changes.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -49,7 +53,7 @@ replace those of all its replicas. A HOST may be a name: then none of this is ne
 func (a *app) memberListCommand() *cobra.Command {
 	var name string
 	command := &cobra.Command{
-		Use: "list", Short: "Show the members of a group, or of all",
+		Use: "list", Short: "List the members of one group or of all groups",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			defer func() { err = cli.InterruptedRequest(cmd.Context(), err) }()
@@ -70,11 +74,11 @@ func (a *app) memberListCommand() *cobra.Command {
 			return a.writeMembers(rows)
 		},
 	}
-	command.Flags().StringVar(&name, "group", "", "a shard's number, or coordinator; default: all (VIEWLINE_GROUP)")
+	command.Flags().StringVar(&name, "group", "", "shard number or \"coordinator\" (default: all groups) (VIEWLINE_GROUP)")
 	return command
 }
 
-// memberRow is a member in a list.
+// memberRow is a row of `member list`.
 type memberRow struct {
 	Group uint32 `json:"group"`
 	Epoch uint64 `json:"epoch"`
@@ -90,12 +94,12 @@ func memberRows(found *operator.Members) []memberRow {
 	for i, member := range found.Members {
 		r := found.Replicas[i]
 		rows[i] = memberRow{found.Group, found.Epoch, member, r.Role, r.Status, r.Op, r.Lag}
-		life, answered := found.Lives[member.Replica]
+		incarnation, responded := found.Lives[member.Replica]
 		switch {
 		case r.Error != "":
 			rows[i].Status = "no answer"
-		case answered && life != member.Incarnation:
-			rows[i].Status = fmt.Sprintf("another incarnation answers: %d", life)
+		case responded && incarnation != member.Incarnation:
+			rows[i].Status = fmt.Sprintf("another incarnation answers: %d", incarnation)
 		case r.Failure != "":
 			rows[i].Status += ": " + r.Failure
 		case r.Serving:
@@ -120,37 +124,38 @@ func (a *app) writeMembers(members []memberRow) error {
 	return a.WriteTable([]string{"group", "epoch", "replica", "address", "incarnation", "witness", "role", "state", "op", "lag"}, rows)
 }
 
-// memberChangeCommand returns a command that changes members; read derives the change from the arguments.
+// memberChangeCommand returns a subcommand that changes a group's membership. read parses the change from the
+// arguments.
 func (a *app) memberChangeCommand(use, short string, args cobra.PositionalArgs, read func([]string) (operator.Changing, error)) *cobra.Command {
 	var group string
 	var dryRun bool
 	command := &cobra.Command{
 		Use: use, Short: short, Args: args,
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			changing, err := read(arguments)
+			change, err := read(arguments)
 			if err == nil && group == "" {
-				err = cli.Usagef("--group is missing: a shard's number, or coordinator")
+				err = cli.Usagef("--group is required: a shard number or \"coordinator\"")
 			}
 			if err != nil {
 				return err
 			}
-			return a.changeMembers(cmd.Context(), group, changing, dryRun)
+			return a.changeMembers(cmd.Context(), group, change, dryRun)
 		},
 	}
-	command.Flags().StringVar(&group, "group", "", "a shard's number, or coordinator (VIEWLINE_GROUP)")
-	command.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing, and show what would happen (VIEWLINE_DRY_RUN)")
+	command.Flags().StringVar(&group, "group", "", "shard number or \"coordinator\" (VIEWLINE_GROUP)")
+	command.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen without changing anything (VIEWLINE_DRY_RUN)")
 	return command
 }
 
 func (a *app) memberAddCommand() *cobra.Command {
-	return a.memberChangeCommand("add --group GROUP ADDRESS...", "Make the nodes at these addresses members", cobra.MinimumNArgs(1),
+	return a.memberChangeCommand("add --group GROUP ADDRESS...", "Add the replicas at these addresses to a group", cobra.MinimumNArgs(1),
 		func(arguments []string) (operator.Changing, error) {
 			return operator.Changing{Add: arguments}, checkAddresses(arguments)
 		})
 }
 
 func (a *app) memberRemoveCommand() *cobra.Command {
-	return a.memberChangeCommand("remove --group GROUP REPLICA...", "Remove these replicas from the group", cobra.MinimumNArgs(1),
+	return a.memberChangeCommand("remove --group GROUP REPLICA...", "Remove replicas from a group", cobra.MinimumNArgs(1),
 		func(arguments []string) (operator.Changing, error) {
 			replicas, err := parseReplicas(arguments)
 			return operator.Changing{Remove: replicas}, err
@@ -159,7 +164,7 @@ func (a *app) memberRemoveCommand() *cobra.Command {
 
 func (a *app) memberReplaceCommand() *cobra.Command {
 	return a.memberChangeCommand("replace --group GROUP REPLICA ADDRESS [REPLICA ADDRESS]...",
-		"Replace a replica by the node at an address: a new replica, or the same one with a new disk or address", requirePairs,
+		"Replace a replica with a new one, or with itself after a disk or address change", requirePairs,
 		func(arguments []string) (operator.Changing, error) {
 			var names, addresses []string
 			for pair := range slices.Chunk(arguments, 2) {
@@ -173,10 +178,10 @@ func (a *app) memberReplaceCommand() *cobra.Command {
 		})
 }
 
-// requirePairs accepts two arguments, or a multiple of two.
+// requirePairs accepts a positive, even number of arguments.
 func requirePairs(_ *cobra.Command, arguments []string) error {
 	if len(arguments) == 0 || len(arguments)%2 != 0 {
-		return errors.New("no pairs")
+		return errors.New("the arguments are not pairs")
 	}
 	return nil
 }
@@ -186,7 +191,7 @@ func checkAddresses(arguments []string) error {
 	for _, argument := range arguments {
 		host, port, err := net.SplitHostPort(argument)
 		if number, bad := strconv.ParseUint(port, 10, 16); err != nil || host == "" || bad != nil || number == 0 {
-			return cli.Usagef("the address of the node is %q, need HOST:PORT", argument)
+			return cli.Usagef("invalid node address %q: must be HOST:PORT", argument)
 		}
 	}
 	return nil
@@ -197,97 +202,97 @@ func parseReplicas(arguments []string) ([]uint32, error) {
 	for _, argument := range arguments {
 		number, err := strconv.ParseUint(argument, 10, 32)
 		if err != nil || number == 0 {
-			return nil, cli.Usagef("the replica is %q, need its number", argument)
+			return nil, cli.Usagef("invalid replica %q: must be a replica number", argument)
 		}
 		if slices.Contains(replicas, uint32(number)) {
-			return nil, cli.Usagef("replica %d is named twice", number)
+			return nil, cli.Usagef("replica %d is listed twice", number)
 		}
 		replicas = append(replicas, uint32(number))
 	}
 	return replicas, nil
 }
 
-func (a *app) changeMembers(ctx context.Context, name string, changing operator.Changing, dryRun bool) (err error) {
+func (a *app) changeMembers(ctx context.Context, name string, change operator.Changing, dryRun bool) (err error) {
 	defer func() {
 		if !errors.Is(err, operator.ErrChangeUnknown) {
 			err = cli.Interrupted(ctx, err, "nothing was changed")
 		}
 	}()
-	if err := a.PrepareConnection(changing.Add...); err != nil {
+	if err := a.PrepareConnection(change.Add...); err != nil {
 		return err
 	}
-	limited, cancel := a.WithTimeout(ctx)
+	bounded, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	groups, err := a.selectGroups(limited, name)
+	groups, err := a.selectGroups(bounded, name)
 	if err != nil {
 		return err
 	}
-	shown := a.Progress()
-	done, err := operator.ChangeMembers(limited, groups[0], changing, operator.ChangeOptions{
-		Dial: a.DialOptions, DryRun: dryRun, Progress: func(report []operator.ReplicaReport, why error) { shown.Show("%s", describeWait(report, why)) },
+	progress := a.Progress()
+	result, err := operator.ChangeMembers(bounded, groups[0], change, operator.ChangeOptions{
+		Dial: a.DialOptions, DryRun: dryRun, Progress: func(report []operator.ReplicaReport, reason error) { progress.Show("%s", describeWait(report, reason)) },
 	})
-	shown.Clear()
-	if done.Advice != "" {
-		fmt.Fprintf(a.Err, "note: %s\n", done.Advice)
+	progress.Clear()
+	if result.Advice != "" {
+		fmt.Fprintf(a.Err, "note: %s\n", result.Advice)
 	}
-	if errors.Is(err, operator.ErrUnsettled) { // the change was made nevertheless
+	if errors.Is(err, operator.ErrUnsettled) { // the change has committed nevertheless
 		fmt.Fprintf(a.Err, "note: %v; see: viewline member list --group %s\n", err, name)
 		err = nil
 	}
-	if err != nil && !(dryRun && len(done.Report) > 0) {
+	if err != nil && !(dryRun && len(result.Report) > 0) {
 		return err
 	}
-	return errors.Join(a.writeChanged(&done, err), err)
+	return errors.Join(a.writeChanged(&result, err), err)
 }
 
-// describeWait returns one line that says what prevents a change.
-func describeWait(report []operator.ReplicaReport, why error) string {
+// describeWait returns a progress line that says what a membership change is waiting for.
+func describeWait(report []operator.ReplicaReport, reason error) string {
 	var parts []string
 	for _, row := range report {
 		switch {
 		case row.Was && row.Ready || !row.Will:
 		case !row.Heard:
-			parts = append(parts, fmt.Sprintf("replica %d is not heard", row.Replica))
+			parts = append(parts, fmt.Sprintf("replica %d is not responding", row.Replica))
 		default:
-			parts = append(parts, fmt.Sprintf("replica %d lacks %d operations", row.Replica, row.Lag))
+			parts = append(parts, fmt.Sprintf("replica %d is %d operations behind", row.Replica, row.Lag))
 		}
 	}
-	if len(parts) == 0 && why != nil {
-		parts = append(parts, why.Error())
+	if len(parts) == 0 && reason != nil {
+		parts = append(parts, reason.Error())
 	}
 	return "waiting: " + strings.Join(parts, ", ")
 }
 
-func (a *app) writeChanged(done *operator.Changed, refusal error) error {
+func (a *app) writeChanged(result *operator.Changed, refusal error) error {
 	if a.Output == "json" {
-		return a.WriteJSON(done)
+		return a.WriteJSON(result)
 	}
-	if done.DryRun {
-		return a.writeDryRun(done, refusal)
+	if result.DryRun {
+		return a.writeDryRun(result, refusal)
 	}
-	ids := make([]uint32, len(done.Members))
-	for i, member := range done.Members {
+	ids := make([]uint32, len(result.Members))
+	for i, member := range result.Members {
 		ids[i] = member.Replica
 	}
-	text := fmt.Sprintf("epoch %d of %s has begun; its members: %s", done.Epoch, cli.GroupTitle(done.Group), joinReplicas(ids))
-	if done.Primary != 0 {
-		text += fmt.Sprintf("; replica %d serves", done.Primary)
+	text := fmt.Sprintf("epoch %d of %s has started with members %s", result.Epoch, cli.GroupTitle(result.Group), joinReplicas(ids))
+	if result.Primary != 0 {
+		text += fmt.Sprintf("; replica %d is serving", result.Primary)
 	}
 	text += "\n"
-	for _, replica := range done.Left {
-		text += fmt.Sprintf("replica %d has left: its node can be stopped, and its directory deleted\n", replica)
+	for _, replica := range result.Left {
+		text += fmt.Sprintf("replica %d has left: you can stop its node and delete its directory\n", replica)
 	}
-	for _, replica := range done.Silent {
-		text += fmt.Sprintf("replica %d does not answer, and is not needed: its directory can be deleted\n", replica)
+	for _, replica := range result.Silent {
+		text += fmt.Sprintf("replica %d is unreachable and no longer needed: you can delete its directory\n", replica)
 	}
 	_, err := fmt.Fprint(a.Out, text)
 	return err
 }
 
 // writeDryRun prints the result of a dry run.
-func (a *app) writeDryRun(done *operator.Changed, refusal error) error {
-	rows := make([][]any, len(done.Report))
-	for i, r := range done.Report {
+func (a *app) writeDryRun(result *operator.Changed, refusal error) error {
+	rows := make([][]any, len(result.Report))
+	for i, r := range result.Report {
 		part := "stays"
 		switch {
 		case !r.Was:
@@ -300,16 +305,16 @@ func (a *app) writeDryRun(done *operator.Changed, refusal error) error {
 	if err := a.WriteTable([]string{"replica", "address", "part", "heard", "op", "lag", "ready"}, rows); err != nil {
 		return err
 	}
-	verdict := fmt.Sprintf("epoch %d would begin; nothing was changed", done.Epoch)
+	verdict := fmt.Sprintf("epoch %d would start; nothing was changed", result.Epoch)
 	if refusal != nil {
-		verdict = "it would be refused now"
+		verdict = "the change would be refused now"
 	}
 	_, err := fmt.Fprintf(a.Out, "\n%s\n", verdict)
 	return err
 }
 
-func yesNo(it bool) string {
-	if it {
+func yesNo(value bool) string {
+	if value {
 		return "yes"
 	}
 	return "no"

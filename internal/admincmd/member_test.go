@@ -37,14 +37,14 @@ shard 2      5        6  h:6                9  witness  backup   stopped: the di
 `, out.String())
 }
 
-func TestChangedIsTold(t *testing.T) {
+func TestMembershipChangeOutput(t *testing.T) {
 	a, out := &app{&cli.App{Output: "table"}}, &strings.Builder{}
 	a.Out = out
 	members := []operator.EpochMember{{Replica: 1}, {Replica: 4}}
 	require.NoError(t, a.writeChanged(&operator.Changed{Epoch: 3, Members: members, Primary: 4, Left: []uint32{2}, Silent: []uint32{3}}, nil))
-	require.Equal(t, `epoch 3 of coordinator has begun; its members: 1, 4; replica 4 serves
-replica 2 has left: its node can be stopped, and its directory deleted
-replica 3 does not answer, and is not needed: its directory can be deleted
+	require.Equal(t, `epoch 3 of coordinator has started with members 1, 4; replica 4 is serving
+replica 2 has left: you can stop its node and delete its directory
+replica 3 is unreachable and no longer needed: you can delete its directory
 `, out.String())
 	out.Reset()
 	report := []operator.ReplicaReport{
@@ -58,10 +58,10 @@ replica 3 does not answer, and is not needed: its directory can be deleted
       2  h:2      leaves  no      0    0  no
       4  h:4      joins   yes     0    9  no
 
-it would be refused now
+the change would be refused now
 `, out.String())
-	require.Equal(t, "waiting: replica 4 lacks 9 operations", describeWait(report, operator.ErrNotChanged))
+	require.Equal(t, "waiting: replica 4 is 9 operations behind", describeWait(report, operator.ErrNotChanged))
 	require.Equal(t, "waiting: "+operator.ErrNotChanged.Error(), describeWait(nil, operator.ErrNotChanged))
 	report[2].Heard = false
-	require.Equal(t, "waiting: replica 4 is not heard", describeWait(report, nil))
+	require.Equal(t, "waiting: replica 4 is not responding", describeWait(report, nil))
 }

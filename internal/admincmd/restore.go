@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// parseRestorePoint returns the last timestamp of a time, or the timestamp itself.
+// parseRestorePoint parses --at. A time maps to the last timestamp of its millisecond, and "" to the largest timestamp.
 func parseRestorePoint(text string) (txn.Timestamp, error) {
 	if text == "" {
 		return math.MaxUint64, nil
@@ -28,12 +28,12 @@ func parseRestorePoint(text string) (txn.Timestamp, error) {
 	}
 	at, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil || at.UnixMilli() < 0 {
-		return 0, cli.Usagef("--at is %q, need a time such as 2027-01-31T12:00:00Z, or a timestamp", text)
+		return 0, cli.Usagef("invalid --at %q: must be a time such as 2027-01-31T12:00:00Z, or a timestamp", text)
 	}
 	return txn.TimestampAt(uint64(at.UnixMilli())+1) - 1, nil
 }
 
-// withRestoreClerk connects a clerk that may write into a cluster which is being restored.
+// withRestoreClerk calls use with a clerk that may write to a cluster that is being restored.
 func (a *app) withRestoreClerk(ctx context.Context, use func(*clerk.Clerk) error) (err error) {
 	a.Restoring = true
 	c, err := a.Dial(ctx)
@@ -47,82 +47,85 @@ func (a *app) withRestoreClerk(ctx context.Context, use func(*clerk.Clerk) error
 func (a *app) restoreCommand() *cobra.Command {
 	var at string
 	command := &cobra.Command{
-		Use: "restore PLACE", GroupID: "run", Short: "Write a backup into a new cluster",
-		Long: `Write the newest backup into a new cluster, or the newest one at or before --at, and compare. The cluster may have any number of shards,
-any backend and any placement. It must be set up for this, and all of its nodes must run:
+		Use: "restore LOCATION", GroupID: "run", Short: "Restore a backup into a new cluster",
+		Long: `Restore the newest backup, or the newest at or before --at, into a new cluster, and verify the
+result. The cluster may have any number of shards, any backend and any placement. It must have been
+created for a restore, and all of its nodes must be running:
 
   viewline start --for-restore --dir NEW      # one node; cluster.Open can open it afterwards
   viewline init --for-restore CLUSTER.toml    # any other cluster
 
-Such a cluster serves nobody else until everything is written and compared. If the command is cut short, run it again: it starts afresh.
-Keys that have expired since the backup are not restored. Afterwards timestamps are above those of the backup, and older snapshots and
-watch positions are refused.
+The cluster rejects other clients until all data is written and verified. If the restore is
+interrupted, rerun it; it starts from the beginning. Keys that have expired since the backup are not
+restored. Afterwards, new timestamps are greater than those in the backup, and older snapshots and
+watch positions are rejected.
 
 ` + locationHelp + `
 
---timeout is for connecting, and for telling all nodes at the end.`,
+--timeout applies to connecting, and to notifying all nodes at the end.`,
 		Example: `  viewline restore /mnt/backups
   viewline restore /mnt/backups --at 2027-01-31T12:00:00Z`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, places []string) error {
+		RunE: func(cmd *cobra.Command, arguments []string) error {
 			until, err := parseRestorePoint(at)
 			if err != nil {
 				return err
 			}
-			store, err := a.openLocation(places[0])
+			store, err := a.openLocation(arguments[0])
 			if err != nil {
 				return err
 			}
 			err = a.restore(cmd.Context(), store, until)
-			return cli.Interrupted(cmd.Context(), err, "the cluster serves nobody yet; run it again to start afresh")
+			return cli.Interrupted(cmd.Context(), err, "the cluster is not serving yet; rerun the command to restart the restore")
 		},
 	}
-	command.Flags().StringVar(&at, "at", "", "restore the newest backup at or before this time or timestamp; default: the newest (VIEWLINE_AT)")
+	command.Flags().StringVar(&at, "at", "", "restore the newest backup at or before this time or timestamp (default: the newest) (VIEWLINE_AT)")
 	return command
 }
 
 func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp) error {
-	limited, cancel := a.WithTimeout(ctx)
+	bounded, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	groups, err := a.Groups(limited)
+	groups, err := a.Groups(bounded)
 	if err != nil {
 		return err
 	}
-	may, err := operator.Restoring(operator.Ask(limited, groups, a.DialOptions...))
+	pending, err := operator.Restoring(operator.Ask(bounded, groups, a.DialOptions...))
 	if err != nil {
 		return err
 	}
-	var done *backup.Restored
-	if may {
-		shown := a.Progress()
+	var result *backup.Restored
+	if pending {
+		progress := a.Progress()
 		options := backup.RestoreOptions{ResetHistory: a.historyReset(groups), Progress: func(p backup.RestoreProgress) {
-			what := "verified"
+			verb := "verified"
 			if p.Writing {
-				what = "written"
+				verb = "written"
 			}
-			shown.Show("%d of %d files %s", p.Files, p.Of, what)
+			progress.Show("%d of %d files %s", p.Files, p.Of, verb)
 		}}
 		err = a.withRestoreClerk(ctx, func(c *clerk.Clerk) (err error) {
-			done, err = backup.Restore(ctx, c, store, at, options)
+			result, err = backup.Restore(ctx, c, store, at, options)
 			return err
 		})
-		shown.Clear()
+		progress.Clear()
 		if err != nil {
 			return err
 		}
 	}
-	telling, cancel := a.WithTimeout(ctx)
+	finishing, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	if err := operator.EndRestore(telling, groups[0].Cluster, groups, a.DialOptions...); err != nil {
+	if err := operator.EndRestore(finishing, groups[0].Cluster, groups, a.DialOptions...); err != nil {
 		return err
 	}
-	return a.writeRestored(done)
+	return a.writeRestored(result)
 }
 
 // resetTimeout bounds each reset of the history, which may have to wait for a failover.
 const resetTimeout = time.Minute
 
-// historyReset returns RestoreOptions.ResetHistory. Nodes of older releases are restored without it, and with a warning.
+// historyReset returns RestoreOptions.ResetHistory. If the nodes run an older release that cannot reset its history,
+// the function warns and succeeds.
 func (a *app) historyReset(groups []operator.Group) func(context.Context, txn.Timestamp) error {
 	var warn sync.Once
 	return func(ctx context.Context, floor txn.Timestamp) error {
@@ -137,18 +140,18 @@ func (a *app) historyReset(groups []operator.Group) func(context.Context, txn.Ti
 	}
 }
 
-// writeRestored says what was restored; nothing, if only some nodes had to be told that the restore has ended.
-func (a *app) writeRestored(done *backup.Restored) error {
+// writeRestored prints the result. It is nil if the data was already restored and some nodes only had to be notified.
+func (a *app) writeRestored(result *backup.Restored) error {
 	switch {
-	case a.Output == "json" && done == nil:
+	case a.Output == "json" && result == nil:
 		return a.WriteJSON(struct{}{})
 	case a.Output == "json":
-		return a.WriteJSON(done)
-	case done == nil:
-		_, err := fmt.Fprintln(a.Out, "everything was restored before; now all nodes serve")
+		return a.WriteJSON(result)
+	case result == nil:
+		_, err := fmt.Fprintln(a.Out, "the data was already restored; all nodes are now serving")
 		return err
 	default:
-		_, err := fmt.Fprintf(a.Out, "restored the state of %s, timestamp %d: %d objects; the cluster serves\n", formatTime(done.Time), done.Timestamp, done.Objects)
+		_, err := fmt.Fprintf(a.Out, "restored the state as of %s, timestamp %d: %d keys; the cluster is serving\n", formatTime(result.Time), result.Timestamp, result.Objects)
 		return err
 	}
 }

@@ -13,28 +13,31 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-// errNotServing: a group of the cluster does not serve.
-var errNotServing = cli.NewError(cli.ExitUnavailable, "not every group serves", "")
+// errNotServing means that at least one group is not serving.
+var errNotServing = cli.NewError(cli.ExitUnavailable, "not every group is serving", "")
 
 func (a *app) statusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", GroupID: "use", Short: "Show every replica, and what the cluster can still lose",
-		Long: `Ask every node for the state of its replica: its role, its view, the ends of its log (op) and of what is committed, and how
-far it lags. If the members of a group were ever changed, its epoch says how many times. If some groups run on Raft, there is
-a column for the backend. If the nodes are on several machines, a line says how many primaries each of them has.
-The last line says which failures the cluster can still survive. The exit code is 2 while a group does not serve.`,
+		Use: "status", GroupID: "use", Short: "Show the state of every replica and the cluster's fault tolerance",
+		Long: `Show the state of every replica: its role, its view, the last operation in its log (OP), the last
+committed operation (COMMIT), and its lag. EPOCH, the number of membership changes, appears once a
+group has had one. BACKEND appears if a group uses Raft. If the nodes are on several machines, a
+line shows the number of primaries on each.
+
+The last line states which further failures the cluster can tolerate. The exit code is 2 if a group
+is not serving.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			defer func() { err = cli.InterruptedRequest(cmd.Context(), err) }()
 			ctx, cancel := a.WithTimeout(cmd.Context())
 			defer cancel()
-			groups, by, err := a.Topology(ctx)
+			groups, placement, err := a.Topology(ctx)
 			if err != nil {
 				return err
 			}
 			replicas := operator.Ask(ctx, groups, a.DialOptions...)
 			assessment := operator.Assess(replicas)
-			if err := a.writeStatus(replicas, assessment, by); err != nil {
+			if err := a.writeStatus(replicas, assessment, placement); err != nil {
 				return err
 			}
 			if assessment.Health == operator.Waiting || assessment.Health == operator.Down {
@@ -45,30 +48,30 @@ The last line says which failures the cluster can still survive. The exit code i
 	}
 }
 
-func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Assessment, by *cli.Placement) error {
+func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Assessment, placement *cli.Placement) error {
 	if a.Output == "json" {
-		said := map[string]any{"replicas": replicas, "assessment": assessment, "machines": operator.Machines(replicas)}
-		if by.Text(a.KeyFormat) != "" {
-			said["placement"] = by.JSON(a.KeyFormat)
+		result := map[string]any{"replicas": replicas, "assessment": assessment, "machines": operator.Machines(replicas)}
+		if placement.Text(a.KeyFormat) != "" {
+			result["placement"] = placement.JSON(a.KeyFormat)
 		}
-		return a.WriteJSON(said)
+		return a.WriteJSON(result)
 	}
 	columns := []string{"group", "replica", "address", "role", "state", "durability", "log", "view", "op", "commit", "lag"}
 	// Most clusters have one backend, and most groups still have their initial members.
-	others := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Backend != "" && r.Backend != config.BackendVR })
-	epochs := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Epoch > 0 })
-	if epochs {
+	showBackend := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Backend != "" && r.Backend != config.BackendVR })
+	showEpoch := slices.ContainsFunc(replicas, func(r operator.Replica) bool { return r.Epoch > 0 })
+	if showEpoch {
 		columns = slices.Insert(columns, epochColumn, "epoch")
 	}
-	if others {
+	if showBackend {
 		columns = slices.Insert(columns, backendColumn, "backend")
 	}
 	rows := make([][]any, len(replicas))
 	for i := range replicas {
-		if rows[i] = statusRow(&replicas[i]); epochs {
+		if rows[i] = statusRow(&replicas[i]); showEpoch {
 			rows[i] = slices.Insert(rows[i], epochColumn, epochOf(&replicas[i]))
 		}
-		if others {
+		if showBackend {
 			rows[i] = slices.Insert(rows[i], backendColumn, any(cli.OrDash(replicas[i].Backend)))
 		}
 	}
@@ -81,7 +84,7 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 			text = line + "\n" + text
 		}
 	}
-	_, err := fmt.Fprintf(a.Out, "\n%s\n", by.Text(a.KeyFormat)+a.WithProgramName(text))
+	_, err := fmt.Fprintf(a.Out, "\n%s\n", placement.Text(a.KeyFormat)+a.WithProgramName(text))
 	return err
 }
 
@@ -116,7 +119,7 @@ func statusRow(r *operator.Replica) []any {
 		state += ", serving"
 	}
 	if total := r.Counters["checkpoint_fetch_total_bytes"]; total > 0 {
-		state += fmt.Sprintf(", has %s of a checkpoint of %s", cli.FormatBytes(int64(r.Counters["checkpoint_fetch_done_bytes"])), cli.FormatBytes(int64(total)))
+		state += fmt.Sprintf(", fetched %s of a %s checkpoint", cli.FormatBytes(int64(r.Counters["checkpoint_fetch_done_bytes"])), cli.FormatBytes(int64(total)))
 	}
 	if r.Counters["forced"] > 0 {
 		state += ", was forced"

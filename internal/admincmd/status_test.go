@@ -10,14 +10,12 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// TestStatusOfAFetch: while a replica fetches a checkpoint, the status shows the progress.
-func TestStatusOfAFetch(t *testing.T) {
+func TestStatusShowsCheckpointFetchProgress(t *testing.T) {
 	row := statusRow(&operator.Replica{Status: "transferring", Counters: map[string]uint64{"checkpoint_fetch_done_bytes": 120_000_000, "checkpoint_fetch_total_bytes": 350_000_000}})
-	require.Equal(t, "transferring, has 120.0 MB of a checkpoint of 350.0 MB", row[4])
+	require.Equal(t, "transferring, fetched 120.0 MB of a 350.0 MB checkpoint", row[4])
 	require.Equal(t, "normal", statusRow(&operator.Replica{Status: "normal"})[4])
 }
 
-// TestStatusTable compares the output of status with the page for operators.
 func TestStatusTable(t *testing.T) {
 	replicas := []operator.Replica{
 		{Group: 0, Replica: 1, Address: "10.0.0.1:7001", Role: "primary", Durability: "sync", Log: "wal", Status: "normal", Serving: true, View: 3, Op: 12, Commit: 11},
@@ -44,9 +42,7 @@ Shard 2 is down: it needs 2 of its 3 replicas and has 0 (replica 1 is in state v
 `, out.String())
 }
 
-// TestStatusTableOfEpochs: when the members of a group have changed, the table shows the number of changes; it also
-// shows which replica is a witness.
-func TestStatusTableOfEpochs(t *testing.T) {
+func TestStatusTableShowsEpochsAndWitnesses(t *testing.T) {
 	replicas := []operator.Replica{
 		{Group: 1, Replica: 2, Address: "a:1", Role: "primary", Durability: "sync", Log: "wal", Status: "normal", Serving: true, Epoch: 2, View: 9, Op: 12, Commit: 12},
 		{Group: 1, Replica: 4, Address: "b:1", Role: "witness", Witness: true, Durability: "sync", Log: "wal", Status: "normal", Epoch: 2, View: 9, Op: 12, Commit: 12},

@@ -13,13 +13,13 @@ import (
 
 func (a *app) transferCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer GROUP REPLICA", GroupID: "run", Short: "Make another replica the primary of its group",
-		Long: `Have the primary of a group hand its role over to another replica: GROUP is the shard's number, or coordinator;
-REPLICA is the replica's, or 0 for the one that is most caught up. The primary finishes what it has taken first, and
-whoever asks it afterwards is sent on: no request fails. A replica that lags behind too far is refused, and the
-primary goes on.
+		Use: "transfer GROUP REPLICA", GroupID: "run", Short: "Transfer the primary role of a group to another replica",
+		Long: `Transfer the primary role of a group to another replica. GROUP is a shard number or "coordinator".
+REPLICA is a replica number, or 0 for the most up-to-date replica.
 
-A node that is ended by SIGTERM does this by itself.`,
+The primary first completes the requests in flight and redirects later ones, so no request fails. If
+the target lags too far behind, the transfer is refused and the primary keeps its role. A node does
+this automatically when it receives SIGTERM.`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) (err error) {
 			group, replica, err := parseTransfer(arguments)
@@ -37,14 +37,14 @@ A node that is ended by SIGTERM does this by itself.`,
 			if at < 0 {
 				return fmt.Errorf("%w: no group %d", operator.ErrNoReplica, group)
 			}
-			done, err := operator.Transfer(ctx, groups[at], replica, a.DialOptions...)
+			result, err := operator.Transfer(ctx, groups[at], replica, a.DialOptions...)
 			if err != nil {
 				return err
 			}
 			if a.Output == "json" {
-				return a.WriteJSON(done)
+				return a.WriteJSON(result)
 			}
-			_, err = fmt.Fprintf(a.Out, "replica %d is the primary of view %d\n", done.Primary, done.View)
+			_, err = fmt.Fprintf(a.Out, "replica %d is the primary of view %d\n", result.Primary, result.View)
 			return err
 		},
 	}
@@ -56,7 +56,7 @@ func parseTransfer(arguments []string) (group, replica uint32, err error) {
 	}
 	number, err := strconv.ParseUint(arguments[1], 10, 32)
 	if err != nil {
-		return 0, 0, cli.Usagef("the replica is %q, need its number, or 0 for the best", arguments[1])
+		return 0, 0, cli.Usagef("invalid replica %q: must be a replica number, or 0 for the most up-to-date one", arguments[1])
 	}
 	return group, uint32(number), nil
 }

@@ -13,39 +13,41 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// errUnseen: the primary of a shard did not say what goes wrong with its transactions.
-var errShardsMissing = cli.NewError(cli.ExitUnavailable, "not every shard is shown", "see what is wrong with the group: viewline status")
+// errShardsMissing means that txns or hot got no response from the primary of some shard.
+var errShardsMissing = cli.NewError(cli.ExitUnavailable, "some shards are missing from the result", "check the group with: viewline status")
 
 func (a *app) txnsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "txns", GroupID: "run", Short: "Show the transactions that are not decided yet",
-		Long: `Show the transactions over several shards that are prepared and not decided yet, oldest first: 100 for each shard, and how many more
-there are. Each shard has a row of its own: how many objects the transaction writes there, and the first three.
+		Use: "txns", GroupID: "run", Short: "List undecided transactions",
+		Long: `List the cross-shard transactions that are prepared but not yet decided, oldest first. Each shard
+reports up to 100, and the number of further ones. A transaction has one row per shard, with the
+number of keys that it writes there and the first three of them.
 
-Most are a few milliseconds old, and wait for their client. If that is gone, the shards decide after about two seconds. An older one
-waits for the shards in the last column, which do not answer: bring them back. To find out how it ends: viewline resolve ID.
+Most are a few milliseconds old and wait for their client. If the client has crashed, the shards
+decide after about two seconds. An older transaction waits for the unreachable shards in the last
+column; restore those shards. To get its outcome, run viewline resolve ID.
 
-The exit code is 2 if a shard cannot be shown. The others are shown.`,
+The exit code is 2 if a shard cannot be queried. The other shards are still listed.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withGroups(cmd, func(ctx context.Context, groups []operator.Group) error {
-				txns, more, unseen := operator.UndecidedTxns(ctx, groups, a.DialOptions...)
-				return errors.Join(a.writeTxns(txns, more, unseen), missingShardsError(unseen))
+				txns, more, missing := operator.UndecidedTxns(ctx, groups, a.DialOptions...)
+				return errors.Join(a.writeTxns(txns, more, missing), missingShardsError(missing))
 			})
 		},
 	}
 }
 
-func missingShardsError(unseen []operator.Unseen) error {
-	if len(unseen) == 0 {
+func missingShardsError(missing []operator.Unseen) error {
+	if len(missing) == 0 {
 		return nil
 	}
-	reasons := make([]string, len(unseen))
-	for i, one := range unseen {
-		reasons[i] = fmt.Sprintf("shard %d: %s", one.Shard, one.Why)
+	reasons := make([]string, len(missing))
+	for i, shard := range missing {
+		reasons[i] = fmt.Sprintf("shard %d: %s", shard.Shard, shard.Why)
 	}
-	if !slices.ContainsFunc(unseen, func(one operator.Unseen) bool { return !one.Denied }) {
-		return fmt.Errorf("%w%s", operator.ErrDenied, strings.TrimPrefix(unseen[0].Why, operator.ErrDenied.Error())) // all say the same
+	if !slices.ContainsFunc(missing, func(shard operator.Unseen) bool { return !shard.Denied }) {
+		return fmt.Errorf("%w%s", operator.ErrDenied, strings.TrimPrefix(missing[0].Why, operator.ErrDenied.Error())) // all shards give the same reason
 	}
 	return fmt.Errorf("%w: %s", errShardsMissing, strings.Join(reasons, "; "))
 }
@@ -62,19 +64,19 @@ type txnRow struct {
 	WaitsFor     []uint32      `json:"waits_for"`
 }
 
-func (a *app) writeTxns(txns []operator.UndecidedTxn, more []operator.More, unseen []operator.Unseen) error {
+func (a *app) writeTxns(txns []operator.UndecidedTxn, more []operator.More, missing []operator.Unseen) error {
 	if a.Output == "json" {
-		shown := make([]txnRow, len(txns))
+		entries := make([]txnRow, len(txns))
 		for i, t := range txns {
-			shown[i] = txnRow{t.ID, t.Attempt, t.Age.Seconds(), t.Shard, t.Participants, t.Writes, make([]cli.JSONKey, len(t.OIDs)), t.WaitsFor}
+			entries[i] = txnRow{t.ID, t.Attempt, t.Age.Seconds(), t.Shard, t.Participants, t.Writes, make([]cli.JSONKey, len(t.OIDs)), t.WaitsFor}
 			for j, oid := range t.OIDs {
-				shown[i].Objects[j] = a.KeyFormat.JSON(oid)
+				entries[i].Objects[j] = a.KeyFormat.JSON(oid)
 			}
 		}
-		return a.WriteJSON(map[string]any{"transactions": shown, "more": more, "unseen": unseen})
+		return a.WriteJSON(map[string]any{"transactions": entries, "more": more, "unseen": missing})
 	}
 	if len(txns) == 0 {
-		return a.writeEmpty("no transaction is undecided", unseen)
+		return a.writeEmpty("no undecided transactions", missing)
 	}
 	rows := make([][]any, len(txns))
 	for i, t := range txns {
@@ -91,8 +93,8 @@ func (a *app) writeTxns(txns []operator.UndecidedTxn, more []operator.More, unse
 	if err := a.WriteTable([]string{"id", "attempt", "age", "shard", "participants", "writes", "objects", "waits for"}, rows); err != nil {
 		return err
 	}
-	for _, one := range more {
-		if _, err := fmt.Fprintf(a.Out, "and %d more at shard %d\n", one.Count, one.Shard); err != nil {
+	for _, shard := range more {
+		if _, err := fmt.Fprintf(a.Out, "and %d more at shard %d\n", shard.Count, shard.Shard); err != nil {
 			return err
 		}
 	}
@@ -104,9 +106,9 @@ func joinShards(shards []uint32) string {
 	return strings.ReplaceAll(strings.Trim(fmt.Sprint(shards), "[]"), " ", ",")
 }
 
-// writeEmpty says that there is nothing to show, if all shards say so.
-func (a *app) writeEmpty(text string, unseen []operator.Unseen) error {
-	if len(unseen) > 0 {
+// writeEmpty prints the text for an empty result, unless a shard is missing from it.
+func (a *app) writeEmpty(text string, missing []operator.Unseen) error {
+	if len(missing) > 0 {
 		return nil
 	}
 	_, err := fmt.Fprintln(a.Out, text)

@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-// renderBoth returns what a command writes as a table and as JSON.
+// renderBoth returns the output of write as a table and as JSON.
 func renderBoth(t *testing.T, write func(*app) error) (table, json string) {
 	t.Helper()
 	var texts [2]strings.Builder
@@ -47,9 +47,9 @@ and 17 more at shard 1
 		"unseen": [{"shard": 3, "why": "because"}]
 	}`, text)
 	table, _ = renderBoth(t, func(a *app) error { return a.writeTxns(nil, nil, nil) })
-	require.Equal(t, "no transaction is undecided\n", table)
+	require.Equal(t, "no undecided transactions\n", table)
 	table, _ = renderBoth(t, func(a *app) error { return a.writeTxns(nil, nil, []operator.Unseen{{}}) })
-	require.Empty(t, table, "a shard may have some")
+	require.Empty(t, table, "the missing shard may have some")
 }
 
 func TestWriteHot(t *testing.T) {
@@ -68,8 +68,7 @@ counter      2        12.3   1000.0
 	require.Equal(t, "no transactions have conflicted in the last minute\n", table)
 }
 
-// TestShardsThatAreNotShown: a caller who may not see any shard learns that, and not that something is wrong with them.
-func TestShardsThatAreNotShown(t *testing.T) {
+func TestDeniedOnAllShardsIsNotReportedAsUnavailable(t *testing.T) {
 	denied, silent := operator.Unseen{Shard: 1, Why: "denied", Denied: true}, operator.Unseen{Shard: 2, Why: "no answer"}
 	require.NoError(t, missingShardsError(nil))
 	require.ErrorIs(t, missingShardsError([]operator.Unseen{denied, denied}), operator.ErrDenied)
@@ -78,13 +77,13 @@ func TestShardsThatAreNotShown(t *testing.T) {
 
 func TestReportsPrintKeysInTextForm(t *testing.T) {
 	const key = "\x02order\x00\x15\x07"
-	by := &cli.Placement{Ranges: []cli.PlacementRange{{Shard: 1}, {From: key, Shard: 2}}, Pins: []config.Pin{{OID: key, Shard: 1}}}
+	placement := &cli.Placement{Ranges: []cli.PlacementRange{{Shard: 1}, {From: key, Shard: 2}}, Pins: []config.Pin{{OID: key, Shard: 1}}}
 	for output, want := range map[string]string{"table": `("order",7)`, "json": `"(\"order\",7)"`} {
 		var out strings.Builder
 		a := &app{&cli.App{Streams: cli.Streams{Out: &out}, Output: output, KeyFormat: cli.TextKeys}}
 		require.NoError(t, a.writeHot([]operator.HotObject{{OID: key}}, nil))
 		require.NoError(t, a.writeTxns([]operator.UndecidedTxn{{OIDs: []string{key}}}, nil, nil))
-		require.NoError(t, a.writeStatus(nil, operator.Assessment{}, by))
+		require.NoError(t, a.writeStatus(nil, operator.Assessment{}, placement))
 		require.GreaterOrEqual(t, strings.Count(out.String(), want), 4, out.String())
 		require.NotContains(t, out.String(), `order\`+"u0000")
 		require.NotContains(t, out.String(), `\x02`)

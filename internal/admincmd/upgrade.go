@@ -14,68 +14,71 @@ import (
 func (a *app) upgradeCommand() *cobra.Command {
 	var dryRun bool
 	command := &cobra.Command{
-		Use: "upgrade", GroupID: "run", Short: "Give the logs the newest format, after all nodes were replaced by a new release",
-		Long: `Give the logs of the coordinator and of all shards the newest format that the nodes know. Run it when every node runs the new release, and you do not want
-to go back: older releases cannot read the format, and refuse the directories with an error from then on.
+		Use: "upgrade", GroupID: "run", Short: "Finalize an upgrade by switching to the newest log format",
+		Long: `Switch the logs of the coordinator and all shards to the newest format that the nodes support. Run
+this once every node runs the new release and you no longer need to roll back: older releases cannot
+read the new format, and refuse to open the data directories afterwards.
 
-It first looks at all groups. As long as a replica does not answer, or runs an older program, it names that, changes nothing and ends with
-code 2. Then it takes one group after the other: all members confirm that they can read the format, and the primary begins to use it.
-The cluster serves meanwhile. Run it again at any time: it goes on where it ended, and changes nothing when all is done.
+The command first checks all groups. If a replica is unreachable or runs an older release, it
+reports that replica, changes nothing, and exits with code 2. It then upgrades one group at a time:
+all members confirm that they can read the format, and the primary switches to it. The cluster keeps
+serving. The command is idempotent, and resumes where it stopped.
 
---timeout is for each group. With --dry-run it only looks.`,
+--timeout applies to each group. --dry-run runs only the checks.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			defer func() { err = cli.Interrupted(cmd.Context(), err, "run it again to go on: viewline upgrade") }()
-			limited, cancel := a.WithTimeout(cmd.Context())
+			defer func() { err = cli.Interrupted(cmd.Context(), err, "to resume: viewline upgrade") }()
+			bounded, cancel := a.WithTimeout(cmd.Context())
 			defer cancel()
-			groups, err := a.Groups(limited)
+			groups, err := a.Groups(bounded)
 			if err != nil {
 				return err
 			}
-			shown := a.Progress()
-			done, err := operator.Upgrade(cmd.Context(), groups, operator.UpgradeOptions{
-				Dial: a.DialOptions, DryRun: dryRun, Timeout: a.Timeout, Progress: func(group operator.GroupFormat, why error) {
-					shown.Show("%s", describeUpgrade(group, why))
+			progress := a.Progress()
+			result, err := operator.Upgrade(cmd.Context(), groups, operator.UpgradeOptions{
+				Dial: a.DialOptions, DryRun: dryRun, Timeout: a.Timeout, Progress: func(group operator.GroupFormat, reason error) {
+					progress.Show("%s", describeUpgrade(group, reason))
 				},
 			})
-			shown.Clear()
-			return errors.Join(a.writeUpgraded(&done), err)
+			progress.Clear()
+			return errors.Join(a.writeUpgraded(&result), err)
 		},
 	}
-	command.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing, and show what would happen (VIEWLINE_DRY_RUN)")
+	command.Flags().BoolVar(&dryRun, "dry-run", false, "show what would happen without changing anything (VIEWLINE_DRY_RUN)")
 	return command
 }
 
-// describeUpgrade returns one line about the group that is being upgraded.
-func describeUpgrade(group operator.GroupFormat, why error) string {
+// describeUpgrade returns the progress line for the group that is being upgraded.
+func describeUpgrade(group operator.GroupFormat, reason error) string {
 	text := "upgrading " + group.Title()
-	if why != nil {
-		text += ": " + why.Error()
+	if reason != nil {
+		text += ": " + reason.Error()
 	}
 	return text
 }
 
-// writeUpgraded prints what has changed, or would in a dry run. What is missing is in the error.
-func (a *app) writeUpgraded(done *operator.Upgraded) error {
+// writeUpgraded prints the formats that changed, or would change in a dry run. The caller's error reports what blocked
+// the rest.
+func (a *app) writeUpgraded(result *operator.Upgraded) error {
 	if a.Output == "json" {
-		return a.WriteJSON(done)
+		return a.WriteJSON(result)
 	}
-	text, whole := "", len(done.Hindrances) == 0
-	for _, group := range done.Groups {
+	text, unblocked := "", len(result.Hindrances) == 0
+	for _, group := range result.Groups {
 		switch {
 		case group.Format > group.Before:
 			text += fmt.Sprintf("%s has format %d now\n", group.Title(), group.Format)
-		case group.Format >= done.Newest(group.Group):
-		case done.DryRun && whole:
-			text += fmt.Sprintf("%s has format %d, and would get format %d\n", group.Title(), group.Format, done.Newest(group.Group))
+		case group.Format >= result.Newest(group.Group):
+		case result.DryRun && unblocked:
+			text += fmt.Sprintf("%s has format %d, and would get format %d\n", group.Title(), group.Format, result.Newest(group.Group))
 		default:
-			whole = false
+			unblocked = false
 		}
 	}
-	if text == "" && whole {
-		text = fmt.Sprintf("nothing to do: all shards have format %d, the newest that their nodes know\n", done.Format)
-		if done.Format < datadir.FormatNewest {
-			text += fmt.Sprintf("format %d is newer: run the release of this command on all nodes, and then this again\n", datadir.FormatNewest)
+	if text == "" && unblocked {
+		text = fmt.Sprintf("nothing to do: all shards have format %d, the newest that their nodes support\n", result.Format)
+		if result.Format < datadir.FormatNewest {
+			text += fmt.Sprintf("format %d is newer: deploy this command's release on all nodes, then rerun it\n", datadir.FormatNewest)
 		}
 	}
 	_, err := fmt.Fprint(a.Out, text)

@@ -10,11 +10,10 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// TestNothingToUpgradeYet: nodes of an older release know no newer format, and the command does.
-func TestNothingToUpgradeYet(t *testing.T) {
+func TestUpgradeReportsThatTheNodesAreOlderThanTheCommand(t *testing.T) {
 	var out strings.Builder
 	a := &app{&cli.App{Streams: cli.Streams{Out: &out}, Output: "table"}}
 	require.NoError(t, a.writeUpgraded(&operator.Upgraded{Format: 3, Groups: []operator.GroupFormat{{Group: 1, Before: 3, Format: 3}}}))
 	require.Contains(t, out.String(), "nothing to do: all shards have format 3")
-	require.Contains(t, out.String(), "\nformat 4 is newer: run the release of this command on all nodes")
+	require.Contains(t, out.String(), "\nformat 4 is newer: deploy this command's release on all nodes")
 }

@@ -25,29 +25,30 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Errors of the commands about users.
+// Errors of the user commands.
 var (
-	errNoUser  = cli.NewError(cli.ExitNotFound, "there is no such user", "see which there are: viewline user list; or add it: viewline user add")
-	errNoToken = cli.NewError(cli.ExitNotFound, "there is no such token", "see which there are: viewline user show")
+	errNoUser  = cli.NewError(cli.ExitNotFound, "no such user", "list the users with: viewline user list; add one with: viewline user add")
+	errNoToken = cli.NewError(cli.ExitNotFound, "no such token", "list the user's tokens with: viewline user show")
 )
 
 func (a *app) userCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use: "user", GroupID: "run", Short: "Show and change the users of a cluster, and what they may do",
-		Long: `Show and change the users of a cluster, and what they may do. It counts for connections over TLS; over plaintext everybody may do
-everything. A grant is one of these; PREFIX is how the names of objects begin, and may be empty:
+		Use: "user", GroupID: "run", Short: "Manage users, grants and tokens",
+		Long: `Manage users, their grants and their tokens. Access control applies only to TLS connections;
+plaintext connections have full access. A grant is one of the following, where PREFIX may be empty:
 
-  read:PREFIX     read these objects
-  write:PREFIX    read and write them
-  administer      everything, also change users and members
+  read:PREFIX     read the keys that start with PREFIX
+  write:PREFIX    read and write those keys
+  administer      full access, including changes to users and membership
 
-  viewline user add alice read: write:accounts/    # read everything, write below accounts/
+  viewline user add alice read: write:accounts/    # read all keys, write under accounts/
   viewline user grant alice --key-format text 'write:("tenant","acme")'
-  viewline user token alice                        # prints a token, for programs without a certificate
+  viewline user token alice                        # a token, for clients without a certificate
 
-Each change is in force on all nodes within 10 seconds.
+A change takes effect on all nodes within 10 seconds.
 
-With -o json and without --key-format text, a grant whose prefix is not UTF-8 is in grants_base64 in place of grants.`,
+With -o json and without --key-format text, a grant whose prefix is not valid UTF-8 is in
+grants_base64 instead of grants.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -60,7 +61,7 @@ With -o json and without --key-format text, a grant whose prefix is not UTF-8 is
 type userRow struct {
 	Name   string   `json:"name"`
 	Grants []string `json:"grants"`
-	// GrantsBase64 are the grants whose prefixes are not valid UTF-8, like name.OIDBase64.
+	// GrantsBase64 are the grants whose prefixes are not valid UTF-8, like cli.JSONKey.OIDBase64.
 	GrantsBase64 [][]byte   `json:"grants_base64,omitempty"`
 	Tokens       []tokenRow `json:"tokens"`
 }
@@ -91,12 +92,12 @@ func (a *app) userRow(user *grants.User) userRow {
 	return row
 }
 
-// tokenID names a token: the beginning of its hash.
+// tokenID returns the ID of a token: a prefix of its hash.
 func tokenID(token *grants.Token) string { return hex.EncodeToString(token.Hash[:4]) }
 
 func (a *app) userListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "Show all users", Args: cobra.NoArgs,
+		Use: "list", Short: "List all users", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
 				table, err := users.read(ctx)
@@ -122,7 +123,7 @@ func (a *app) userListCommand() *cobra.Command {
 	}
 }
 
-// formatGrants returns a user's grants in one line. Prefixes may have any bytes.
+// formatGrants returns a user's grants on one line, quoted where needed, because a prefix may contain any bytes.
 func (a *app) formatGrants(user *grants.User) string {
 	quoted := make([]string, len(user.Grants))
 	for i, grant := range user.Grants {
@@ -136,7 +137,7 @@ func (a *app) formatGrants(user *grants.User) string {
 
 func (a *app) userShowCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "show NAME", Short: "Show a user with its tokens", Args: cobra.ExactArgs(1),
+		Use: "show NAME", Short: "Show a user's grants and tokens", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
 				table, err := users.read(ctx)
@@ -160,9 +161,9 @@ func (a *app) writeUser(user *grants.User) error {
 	}
 	fmt.Fprintf(a.Out, "%s: %s\n", row.Name, orNoGrants(a.formatGrants(user)))
 	for _, token := range row.Tokens {
-		ends := "never ends"
+		ends := "never expires"
 		if token.Expires != nil {
-			ends = "ends " + token.Expires.Format(time.RFC3339)
+			ends = "expires " + token.Expires.Format(time.RFC3339)
 		}
 		fmt.Fprintf(a.Out, "token %s %s\n", token.ID, ends)
 	}
@@ -176,30 +177,31 @@ func orNoGrants(text string) string {
 	return text
 }
 
-// userUpdate returns the user after a change with the given grants. nil stands for no user, before and after.
-type userUpdate func(name string, user *grants.User, given []grants.Grant) (*grants.User, error)
+// userUpdate computes a user's new state from the current one and the grants on the command line. A nil user means that
+// the user does not exist, before or after the change.
+type userUpdate func(name string, user *grants.User, requested []grants.Grant) (*grants.User, error)
 
-// userChangeCommand returns a command that changes the user who is its first argument.
+// userChangeCommand returns a subcommand that applies change to the user named by its first argument.
 func (a *app) userChangeCommand(use, short string, args cobra.PositionalArgs, change userUpdate) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: args,
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			var given []grants.Grant
+			var requested []grants.Grant
 			for _, text := range arguments[1:] {
 				grant, err := a.KeyFormat.ParseGrant(text)
 				if err != nil {
 					return cli.Usage(err)
 				}
 				if a.KeyFormat.LooksEscaped(grant.Prefix) {
-					fmt.Fprintf(a.Err, "viewline: the prefix %q is taken byte for byte; for binary and tuple keys use --key-format text\n", grant.Prefix)
+					fmt.Fprintf(a.Err, "viewline: the prefix %q is used literally; for binary and tuple keys, use --key-format text\n", grant.Prefix)
 				}
-				given = append(given, grant)
+				requested = append(requested, grant)
 			}
 			if err := grants.CheckName(arguments[0]); err != nil {
 				return cli.Usage(err)
 			}
 			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
-				changed, err := users.update(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return change(arguments[0], user, given) })
+				changed, err := users.update(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return change(arguments[0], user, requested) })
 				if err != nil || changed == nil {
 					return err
 				}
@@ -210,36 +212,36 @@ func (a *app) userChangeCommand(use, short string, args cobra.PositionalArgs, ch
 }
 
 func (a *app) userAddCommand() *cobra.Command {
-	return a.userChangeCommand("add NAME [GRANT]...", "Add a user", cobra.MinimumNArgs(1), func(name string, user *grants.User, given []grants.Grant) (*grants.User, error) {
+	return a.userChangeCommand("add NAME [GRANT]...", "Add a user", cobra.MinimumNArgs(1), func(name string, user *grants.User, requested []grants.Grant) (*grants.User, error) {
 		if user != nil {
-			return nil, fmt.Errorf("%w: there is a user %s already; to change what it may do: viewline user grant, viewline user revoke", cli.ErrUnchanged, name)
+			return nil, fmt.Errorf("%w: user %s already exists; change its grants with: viewline user grant, viewline user revoke", cli.ErrUnchanged, name)
 		}
-		added := grants.User{Name: name}.Grant(given...)
+		added := grants.User{Name: name}.Grant(requested...)
 		return &added, nil
 	})
 }
 
 func (a *app) userGrantCommand() *cobra.Command {
-	return a.userChangeCommand("grant NAME GRANT...", "Let a user do more", cobra.MinimumNArgs(2), func(_ string, user *grants.User, given []grants.Grant) (*grants.User, error) {
+	return a.userChangeCommand("grant NAME GRANT...", "Add grants to a user", cobra.MinimumNArgs(2), func(_ string, user *grants.User, requested []grants.Grant) (*grants.User, error) {
 		if user == nil {
 			return nil, errNoUser
 		}
-		changed := user.Grant(given...)
+		changed := user.Grant(requested...)
 		return &changed, nil
 	})
 }
 
 func (a *app) userRevokeCommand() *cobra.Command {
-	return a.userChangeCommand("revoke NAME GRANT...", "Take grants from a user", cobra.MinimumNArgs(2), func(_ string, user *grants.User, given []grants.Grant) (*grants.User, error) {
+	return a.userChangeCommand("revoke NAME GRANT...", "Revoke grants from a user", cobra.MinimumNArgs(2), func(_ string, user *grants.User, requested []grants.Grant) (*grants.User, error) {
 		if user == nil {
 			return nil, errNoUser
 		}
-		for _, grant := range given {
+		for _, grant := range requested {
 			if !slices.Contains(user.Grants, grant) {
-				return nil, fmt.Errorf("%w: %s has no grant %s, but: %s", cli.ErrUnchanged, user.Name, a.KeyFormat.Grant(grant), orNoGrants(a.formatGrants(user)))
+				return nil, fmt.Errorf("%w: %s has no grant %s; it has: %s", cli.ErrUnchanged, user.Name, a.KeyFormat.Grant(grant), orNoGrants(a.formatGrants(user)))
 			}
 		}
-		changed := user.Revoke(given...)
+		changed := user.Revoke(requested...)
 		return &changed, nil
 	})
 }
@@ -249,41 +251,43 @@ func (a *app) userRemoveCommand() *cobra.Command {
 		if user == nil {
 			return nil, errNoUser
 		}
-		return nil, nil //nolint:nilnil // there is none afterwards
+		return nil, nil //nolint:nilnil // nil removes the user
 	})
 }
 
-// secretBytes is how random a token is.
+// secretBytes is the number of random bytes in a token.
 const secretBytes = 32
 
 func (a *app) userTokenCommand() *cobra.Command {
-	var lasts time.Duration
+	var ttl time.Duration
 	var revoked string
 	command := &cobra.Command{
-		Use: "token NAME", Short: "Make a token for a user, or revoke one",
-		Long: `Make a token for a user and print it. Nobody can see it again: the cluster keeps only a hash. Whoever has it may do what the user may do,
-over TLS: viewline --token, VIEWLINE_TOKEN, or clerk.Options.Token.
+		Use: "token NAME", Short: "Create or revoke a token",
+		Long: `Create a token for a user and print it. The cluster stores only its hash, so it cannot be shown
+again. Anyone who has the token can act as the user over TLS, with --token, VIEWLINE_TOKEN or
+clerk.Options.Token.
 
-viewline user show NAME lists a user's tokens by their ids; --revoke ID takes one back. Making a token removes the user's expired ones.`,
+viewline user show NAME lists the IDs of a user's tokens, and --revoke ID revokes one. Creating a
+token removes the user's expired tokens.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			switch {
-			case cmd.Flags().Changed("for") && lasts <= 0:
-				return cli.Usagef("--for is %v, need more than 0", lasts)
-			case revoked != "" && lasts > 0:
-				return cli.Usagef("--for is for a new token, and --revoke ends one")
+			case cmd.Flags().Changed("for") && ttl <= 0:
+				return cli.Usagef("invalid --for %v: must be greater than 0", ttl)
+			case revoked != "" && ttl > 0:
+				return cli.Usagef("--for and --revoke cannot be used together")
 			}
 			return a.withUsers(cmd.Context(), func(ctx context.Context, users *userClient) error {
 				if revoked != "" {
 					_, err := users.update(ctx, arguments[0], func(user *grants.User) (*grants.User, error) { return withoutToken(user, revoked) })
 					return err
 				}
-				return a.newToken(ctx, users, arguments[0], lasts)
+				return a.newToken(ctx, users, arguments[0], ttl)
 			})
 		},
 	}
-	command.Flags().DurationVar(&lasts, "for", 0, "how long the token is valid, such as 720h; default: until it is revoked (VIEWLINE_FOR)")
-	command.Flags().StringVar(&revoked, "revoke", "", "the id of a token to take back (VIEWLINE_REVOKE)")
+	command.Flags().DurationVar(&ttl, "for", 0, "lifetime of the token, such as 720h (default: until revoked) (VIEWLINE_FOR)")
+	command.Flags().StringVar(&revoked, "revoke", "", "ID of a token to revoke (VIEWLINE_REVOKE)")
 	return command
 }
 
@@ -294,18 +298,18 @@ func withoutToken(user *grants.User, id string) (*grants.User, error) {
 	changed := *user
 	changed.Tokens = slices.DeleteFunc(slices.Clone(user.Tokens), func(t grants.Token) bool { return tokenID(&t) == id })
 	if len(changed.Tokens) == len(user.Tokens) {
-		return nil, fmt.Errorf("%w: %s has no %.100q", errNoToken, user.Name, id)
+		return nil, fmt.Errorf("%w: %s has no token %.100q", errNoToken, user.Name, id)
 	}
 	return &changed, nil
 }
 
-func (a *app) newToken(ctx context.Context, users *userClient, name string, lasts time.Duration) error {
+func (a *app) newToken(ctx context.Context, users *userClient, name string, ttl time.Duration) error {
 	random := make([]byte, secretBytes)
 	_, _ = rand.Read(random) // it never fails
 	secret := hex.EncodeToString(random)
 	token := grants.Token{Hash: sha256.Sum256([]byte(secret))}
-	if lasts > 0 {
-		token.Ends = uint64(time.Now().Add(lasts).UnixMilli())
+	if ttl > 0 {
+		token.Ends = uint64(time.Now().Add(ttl).UnixMilli())
 	}
 	now, err := users.now(ctx)
 	if err != nil {
@@ -328,7 +332,7 @@ func (a *app) newToken(ctx context.Context, users *userClient, name string, last
 	return err
 }
 
-// writeAdministrators prints the administrators that the nodes' files name, who are not in the table of users.
+// writeAdministrators prints the administrators from the nodes' node.toml files, who are not in the user table.
 func (a *app) writeAdministrators(ctx context.Context) error {
 	groups, err := a.Groups(ctx)
 	if err != nil {
@@ -338,24 +342,24 @@ func (a *app) writeAdministrators(ctx context.Context) error {
 	text := ""
 	for _, names := range slices.Sorted(maps.Keys(nodes)) {
 		if names != "" {
-			text += fmt.Sprintf("Administrators by node.toml at %s: %s\n", strings.Join(nodes[names], ", "), strings.ReplaceAll(names, ",", ", "))
+			text += fmt.Sprintf("Administrators in node.toml at %s: %s\n", strings.Join(nodes[names], ", "), strings.ReplaceAll(names, ",", ", "))
 		}
 	}
 	_, err = fmt.Fprint(a.Out, text)
 	return err
 }
 
-// userClient are those of a cluster, at its coordinator.
+// userClient reads and changes the user table at the coordinator.
 type userClient struct {
 	router interface {
 		Do(ctx context.Context, call route.Call) (*pb.Response, error)
 	}
 }
 
-// withUsers connects to the coordinator; --timeout limits everything.
+// withUsers connects to the coordinator and calls use. --timeout limits both.
 func (a *app) withUsers(ctx context.Context, use func(context.Context, *userClient) error) (err error) {
-	whole := ctx
-	defer func() { err = cli.InterruptedRequest(whole, err) }()
+	parent := ctx
+	defer func() { err = cli.InterruptedRequest(parent, err) }()
 	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	if err := a.PrepareConnection(); err != nil {
@@ -381,7 +385,7 @@ func (u *userClient) read(ctx context.Context) (*grants.Table, error) {
 		Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_Users{Users: &pb.UsersRequest{}}}, Resend: true,
 	})
 	if errors.Is(err, route.ErrInvalidArgument) { // an older release does not know the request
-		return nil, fmt.Errorf("%w: the coordinator's primary runs a release without users", clerk.ErrUpgrade)
+		return nil, fmt.Errorf("%w: the coordinator's primary runs a release that does not support users", clerk.ErrUpgrade)
 	}
 	if err != nil {
 		return nil, cli.CoordinatorError(err)
@@ -401,29 +405,29 @@ func (u *userClient) now(ctx context.Context) (uint64, error) {
 	return min(txn.Timestamp(response.GetTimestamps().GetFirst()).Millis(), uint64(time.Now().UnixMilli())), nil
 }
 
-// update reads a user, and replaces it by what want returns, if the users do not change meanwhile; otherwise it does so again. nil stands for
-// no user.
-func (u *userClient) update(ctx context.Context, name string, want func(*grants.User) (*grants.User, error)) (*grants.User, error) {
-	var wanted *grants.User
+// update applies modify to a user with compare-and-set on the table's version, and retries on a conflict or a lost
+// response. A nil user means that the user does not exist.
+func (u *userClient) update(ctx context.Context, name string, modify func(*grants.User) (*grants.User, error)) (*grants.User, error) {
+	var updated *grants.User
 	for unknown := false; ; {
 		table, err := u.read(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if unknown && wanted.Equal(table.User(name)) {
-			return wanted, nil // it has happened, although no answer said so
+		if unknown && updated.Equal(table.User(name)) {
+			return updated, nil // the change was applied, but its response was lost
 		}
-		if wanted, err = want(table.User(name)); err != nil {
+		if updated, err = modify(table.User(name)); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		change := grants.Change{Seen: table.Version(), User: grants.User{Name: name}, Remove: wanted == nil}
-		if wanted != nil {
-			change.User = *wanted
+		change := grants.Change{Seen: table.Version(), User: grants.User{Name: name}, Remove: updated == nil}
+		if updated != nil {
+			change.User = *updated
 		}
 		_, err = u.router.Do(ctx, route.Call{Group: route.CoordinatorGroup, Request: &pb.Request{Body: &pb.Request_ChangeUser{ChangeUser: wire.ChangeUser(&change)}}})
 		unknown = unknown || errors.Is(err, route.ErrOutcomeUnknown)
 		if err == nil || !errors.Is(err, route.ErrStale) && !errors.Is(err, route.ErrOutcomeUnknown) {
-			return wanted, cli.CoordinatorError(err)
+			return updated, cli.CoordinatorError(err)
 		}
 	}
 }

@@ -18,8 +18,9 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// withTokens runs a test on a cluster whose user job may write below job/. issue makes a token as `viewline user token job` does.
-func withTokens(t *testing.T, test func(t *testing.T, c *cluster.Cluster, issue func(lasts time.Duration) (string, error))) {
+// withTokens runs a test on a cluster with a user "job" that may write under job/. issue creates a token as `viewline
+// user token job` does.
+func withTokens(t *testing.T, test func(t *testing.T, c *cluster.Cluster, issue func(ttl time.Duration) (string, error))) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, TLS: true}, func(t *testing.T, c *cluster.Cluster) {
 		router, err := route.Open(t.Context(), route.Options{Coordinators: c.Endpoints(), Dial: c.DialOptions()})
 		require.NoError(t, err)
@@ -29,9 +30,9 @@ func withTokens(t *testing.T, test func(t *testing.T, c *cluster.Cluster, issue 
 			return &grants.User{Name: "job", Grants: []grants.Grant{{Right: grants.Write, Prefix: "job/"}}}, nil
 		})
 		require.NoError(t, err)
-		test(t, c, func(lasts time.Duration) (string, error) {
+		test(t, c, func(ttl time.Duration) (string, error) {
 			var out strings.Builder
-			err := (&app{&cli.App{Streams: cli.Streams{Out: &out}}}).newToken(t.Context(), table, "job", lasts)
+			err := (&app{&cli.App{Streams: cli.Streams{Out: &out}}}).newToken(t.Context(), table, "job", ttl)
 			return strings.TrimSpace(out.String()), err
 		})
 	})
@@ -39,7 +40,7 @@ func withTokens(t *testing.T, test func(t *testing.T, c *cluster.Cluster, issue 
 
 func TestExpiredTokensDoNotCountTowardsTheLimit(t *testing.T) {
 	withTokens(t, func(t *testing.T, _ *cluster.Cluster, issue func(time.Duration) (string, error)) {
-		requireRoom := func(tokens int) {
+		requireCapacity := func(tokens int) {
 			for range tokens {
 				_, err := issue(2 * time.Second)
 				require.NoError(t, err)
@@ -47,17 +48,17 @@ func TestExpiredTokensDoNotCountTowardsTheLimit(t *testing.T) {
 			_, err := issue(time.Second)
 			require.ErrorContains(t, err, "17 tokens")
 		}
-		for _, lasts := range []time.Duration{0, time.Hour} {
-			_, err := issue(lasts)
+		for _, ttl := range []time.Duration{0, time.Hour} {
+			_, err := issue(ttl)
 			require.NoError(t, err)
 		}
-		requireRoom(grants.TokensMax - 2)
+		requireCapacity(grants.TokensMax - 2)
 		time.Sleep(3 * time.Second)
-		requireRoom(grants.TokensMax - 2)
+		requireCapacity(grants.TokensMax - 2)
 	})
 }
 
-func TestAProgramCanTellBadCredentialsFromAMissingGrant(t *testing.T) {
+func TestBadCredentialsDifferFromAMissingGrant(t *testing.T) {
 	withTokens(t, func(t *testing.T, c *cluster.Cluster, issue func(time.Duration) (string, error)) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -103,18 +104,18 @@ func TestAProgramCanTellBadCredentialsFromAMissingGrant(t *testing.T) {
 	})
 }
 
-// lossyCoordinator is a coordinator that does what it is asked for, and the first answer to a change is lost.
+// lossyCoordinator applies every change, but loses the response to the first one.
 type lossyCoordinator struct {
 	table *grants.Table
 	lost  bool
 }
 
 func (f *lossyCoordinator) Do(_ context.Context, call route.Call) (*pb.Response, error) {
-	asked := call.Request.GetChangeUser()
-	if asked == nil {
+	request := call.Request.GetChangeUser()
+	if request == nil {
 		return &pb.Response{Body: &pb.Response_Users{Users: wire.Users(f.table)}}, nil
 	}
-	change, err := wire.ParseChangeUser(asked)
+	change, err := wire.ParseChangeUser(request)
 	if err == nil {
 		f.table, err = f.table.Change(change)
 	}
@@ -124,14 +125,14 @@ func (f *lossyCoordinator) Do(_ context.Context, call route.Call) (*pb.Response,
 	return &pb.Response{}, err
 }
 
-// TestAChangeWhoseAnswerIsLost: it has happened, also if the user has no grants afterwards.
-func TestAChangeWhoseAnswerIsLost(t *testing.T) {
+// The retry must recognize the applied change, even if it leaves the user without grants.
+func TestUpdateSucceedsWhenItsResponseIsLost(t *testing.T) {
 	grant := grants.Grant{Right: grants.Read}
 	table, err := grants.NewTable(1, []grants.User{grants.User{Name: "ann"}.Grant(grant)})
 	require.NoError(t, err)
 	coordinator := &lossyCoordinator{table: table}
 	_, err = (&userClient{router: coordinator}).update(t.Context(), "ann", func(user *grants.User) (*grants.User, error) {
-		require.Contains(t, user.Grants, grant, "it was asked a second time")
+		require.Contains(t, user.Grants, grant, "the change was computed twice")
 		changed := user.Revoke(grant)
 		return &changed, nil
 	})

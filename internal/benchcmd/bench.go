@@ -1,4 +1,6 @@
-// Package benchcmd has the bench command and its subcommands.
+// Package benchcmd implements `viewline bench` and its subcommands sweep, report and replication. It turns flags into
+// the options of package bench and its subpackages, and prints their results. flags.go has the flags of a single run,
+// which bench and sweep share.
 package benchcmd
 
 import (
@@ -29,27 +31,31 @@ func Commands(shared *cli.App) []*cobra.Command {
 func (a *app) benchCommand() *cobra.Command {
 	var f benchFlags
 	command := &cobra.Command{
-		Use: "bench", GroupID: "try", Short: "Measure transactions under contention, and check every run",
-		Long: `Measure one run for each combination of --callers and --theta. Every caller sends its next operation when the last one
-has ended: a transaction that reads and writes some objects on one or two shards, a single put, or a single get.
+		Use: "bench", GroupID: "try", Short: "Benchmark transactions under contention, and verify every run",
+		Long: `Run one benchmark for each combination of --callers and --theta. The load is a closed loop: each
+caller starts an operation when its previous one completes. An operation is a transaction that reads
+and writes keys on one or two shards, a single put, or a single get.
 
-The load runs on a cluster of its own: three coordinators and --shards shards of three replicas each, on free loopback
-ports. It is started for this and removed at the end. To measure a cluster that you have, name it with --coordinators
-on this command line; VIEWLINE_COORDINATORS is not enough. There the command writes --keys objects for each run, and
-deletes them when the run has ended, failed or was interrupted. That load slows down whatever else uses the cluster.
+By default the command starts a temporary cluster on free loopback ports, with three coordinator
+replicas and --shards shards of three replicas each, and removes it at the end. To benchmark an
+existing cluster, pass --coordinators on the command line; VIEWLINE_COORDINATORS is ignored. Each
+run then writes --keys keys, and deletes them when it completes, fails or is interrupted. The load
+slows down the cluster's other clients.
 
---fault 'kill primary at 2s' is for a cluster of its own. Others kill or cut 'replica 1' and transfer the role of the primary,
-'of shard 2' or 'of coordinator'; 'restart at 4s' and 'heal at 4s' end what they did. --regions names a file with lines such as 'replica 1 in eu', 'clients in eu' and 'eu us
-80ms', the time for a message and its answer.
+--fault injects a fault into the temporary cluster, such as 'kill primary at 2s'. A fault can kill
+or cut off the primary or 'replica 1', or transfer the primary role, optionally 'of shard 2' or 'of
+coordinator'. 'restart at 4s' and 'heal at 4s' undo earlier faults. --regions adds network latency
+from a file with lines such as 'replica 1 in eu', 'clients in eu' and 'eu us 80ms' (the round-trip
+time).
 
-Every run is recorded, and checked afterwards: the verdict is SERIALIZABLE, or a counterexample with exit code 8. Frames,
-fsyncs and CPU time are those of all nodes together.
+The history of every run is recorded and checked. The verdict is SERIALIZABLE, or a counterexample
+with exit code 8. Frames, fsyncs and CPU time are summed over all nodes.
 
-For other programs, --format writes each run as soon as it has ended: jsonl as one line of JSON, benchstat as a line for
-golang.org/x/perf/cmd/benchstat.`,
+--format streams each result as soon as its run completes: jsonl as one line of JSON, benchstat as a
+line for golang.org/x/perf/cmd/benchstat.`,
 		Example: `  viewline bench --callers 1,16,64 --theta 0,0.9
   viewline bench --coordinators 127.0.0.1:7001 --keys 1000 --duration 2s
-  viewline bench --format benchstat >> new.txt   # several times, then: benchstat old.txt new.txt`,
+  viewline bench --format benchstat >> new.txt   # repeat, then run: benchstat old.txt new.txt`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			defer a.CancelOnClosedOutput(cmd)()
@@ -70,11 +76,11 @@ golang.org/x/perf/cmd/benchstat.`,
 	}
 	flags := command.Flags()
 	f.add(flags)
-	flags.IntSliceVar(&f.callers, "callers", []int{64}, "how many operations are under way at once; several numbers make several runs")
-	flags.Float64SliceVar(&f.thetas, "theta", []float64{0}, "Zipf skew of the keys, from 0 (uniform); several numbers make several runs")
-	flags.BoolVar(&f.echo, "echo", false, "measure plain unary gRPC calls too, as a baseline")
-	flags.BoolVar(&f.progress, "progress", false, "write a line to standard error for each second of a run; the default if that is no terminal")
-	flags.StringVar(&f.format, "format", "", "write each run when it has ended: jsonl or benchstat")
+	flags.IntSliceVar(&f.callers, "callers", []int{64}, "number of concurrent operations; one run per value")
+	flags.Float64SliceVar(&f.thetas, "theta", []float64{0}, "Zipf skew of the key distribution (0: uniform); one run per value")
+	flags.BoolVar(&f.echo, "echo", false, "also measure plain unary gRPC calls, as a baseline")
+	flags.BoolVar(&f.progress, "progress", false, "print a line to standard error every second (default: true if it is not a terminal)")
+	flags.StringVar(&f.format, "format", "", "stream each result in this format: jsonl or benchstat")
 	command.AddCommand(a.benchReplicationCommand(), a.benchSweepCommand(), a.benchReportCommand())
 	return command
 }
@@ -100,11 +106,11 @@ func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 		fmt.Fprint(a.Out, benchstatHeader())
 	}
 	var results []*bench.Result
-	watch := a.Progress()
-	defer watch.Clear()
+	progress := a.Progress()
+	defer progress.Clear()
 	for i, options := range runs {
 		name := fmt.Sprintf("run %d of %d", i+1, len(runs))
-		watch.Show("%s: %s, %d callers, theta %g", name, options.Kind, options.Callers, options.Theta)
+		progress.Show("%s: %s, %d callers, theta %g", name, options.Kind, options.Callers, options.Theta)
 		if f.echo && (i == 0 || runs[i-1].Callers != options.Callers) {
 			result, err := bench.Echo(ctx, options.Callers, options.ValueBytes, options.Duration)
 			if err == nil {
@@ -115,49 +121,51 @@ func (a *app) bench(cmd *cobra.Command, f *benchFlags) (err error) {
 			}
 			results = append(results, result)
 		}
-		options.Progress = a.reportSeconds(f, watch, name)
-		result, left, err := a.benchRun(ctx, watch, target, options)
+		options.Progress = a.reportSeconds(f, progress, name)
+		result, leftover, err := a.benchRun(ctx, progress, target, options)
 		if result != nil {
 			results = append(results, result)
 			err = errors.Join(err, a.writeRun(f, result))
 		}
 		if err != nil {
-			watch.Clear()
-			return cli.Interrupted(ctx, errors.Join(err, a.writeAllRuns(f, results)), left)
+			progress.Clear()
+			return cli.Interrupted(ctx, errors.Join(err, a.writeAllRuns(f, results)), leftover)
 		}
 	}
-	watch.Clear()
+	progress.Clear()
 	return a.writeAllRuns(f, results)
 }
 
-// benchRun measures one run, and deletes what it wrote if the cluster is not removed anyway. left says what remains.
-func (a *app) benchRun(ctx context.Context, watch cli.Progress, target bench.Target, options bench.Options) (result *bench.Result, left string, err error) {
+// benchRun measures one run. On an existing cluster it then deletes the run's keys; leftover tells the user what
+// remains.
+func (a *app) benchRun(ctx context.Context, progress cli.Progress, target bench.Target, options bench.Options) (result *bench.Result, leftover string, err error) {
 	result, err = bench.Run(ctx, target, options)
 	if result != nil && result.Unmeasured != "" {
-		watch.Clear()
+		progress.Clear()
 		fmt.Fprintf(a.Err, "fsyncs, frames and CPU time were not measured: %s\n", result.Unmeasured)
 	}
 	if !a.CoordinatorsExplicit {
 		return result, cli.HintCleanedUp, err
 	}
-	watch.Show("deleting what the run wrote")
+	progress.Show("deleting the benchmark's keys")
 	if failure := bench.Delete(context.WithoutCancel(ctx), target, options); failure != nil {
-		left = a.cleanupHint(options)
-		return result, left, errors.Join(err, fmt.Errorf("%w\n%s", failure, left))
+		leftover = a.cleanupHint(options)
+		return result, leftover, errors.Join(err, fmt.Errorf("%w\n%s", failure, leftover))
 	}
 	return result, cli.HintCleanedUp, err
 }
 
-// reportSeconds returns what shows each second of a run: in a line of its own, or else at the terminal.
-func (a *app) reportSeconds(f *benchFlags, watch cli.Progress, name string) func(bench.Second) {
+// reportSeconds returns a callback that reports each second of a run: on a new line with --progress, otherwise on the
+// terminal's progress line.
+func (a *app) reportSeconds(f *benchFlags, progress cli.Progress, name string) func(bench.Second) {
 	return func(s bench.Second) {
 		line := fmt.Sprintf("%s, second %d: %d commits, %d aborts, worst %s ms", name, s.Number, s.Commits, s.Aborts, millis(s.Worst))
 		if f.progress {
-			watch.Clear()
+			progress.Clear()
 			fmt.Fprintln(a.Err, line)
 			return
 		}
-		watch.Show("%s", line)
+		progress.Show("%s", line)
 	}
 }
 
@@ -183,11 +191,11 @@ func (a *app) cleanupHint(options bench.Options) string {
 	if a.Insecure {
 		insecure = " --insecure"
 	}
-	if options.Kind == bench.Queue { // a shell cannot write the names of all items
-		return a.WithProgramName(fmt.Sprintf("what the run wrote may still be in the cluster; to list it:\n  viewline scan %s/ --keys-only --coordinators %s%s",
+	if options.Kind == bench.Queue { // queue keys cannot be enumerated with seq
+		return a.WithProgramName(fmt.Sprintf("the benchmark's keys may remain in the cluster; to list them:\n  viewline scan %s/ --keys-only --coordinators %s%s",
 			options.Prefix, strings.Join(a.Coordinators, ","), insecure))
 	}
-	return a.WithProgramName(fmt.Sprintf(`what the run wrote may still be in the cluster; to delete it:
+	return a.WithProgramName(fmt.Sprintf(`the benchmark's keys may remain in the cluster; to delete them:
   seq -f '%s/%%08.0f' 0 %d | xargs -n 1000 viewline delete --coordinators %s%s`,
 		options.Prefix, options.Names()-1, strings.Join(a.Coordinators, ","), insecure))
 }
@@ -208,29 +216,29 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, given func(flag st
 			return bench.Target{}, nil, err
 		}
 		for _, flag := range []string{"shards", "backend", "leases", "log", "together", "placement", "tls"} {
-			if _, set := os.LookupEnv(cli.EnvName(flag)); given(flag) && !set { // a variable may be meant for other commands
-				fmt.Fprintf(a.Err, "--%s is for a cluster that bench starts: this one stays as it is\n", flag)
+			if _, set := os.LookupEnv(cli.EnvName(flag)); given(flag) && !set { // the environment variable may be set for other commands
+				fmt.Fprintf(a.Err, "--%s is ignored: it applies only to a temporary cluster\n", flag)
 			}
 		}
-		objects := fmt.Sprintf("%d objects", f.Names())
+		objects := fmt.Sprintf("%d keys", f.Names())
 		if f.Kind == bench.Queue {
 			objects = "items"
 		}
-		fmt.Fprintf(a.Err, "on the cluster at %s: each run writes %s, %s/..., and deletes them when it ends\n",
+		fmt.Fprintf(a.Err, "using the cluster at %s: each run writes %s under %s/... and deletes them when it ends\n",
 			strings.Join(a.Coordinators, ", "), objects, f.Prefix)
 		return target, func() error { return nil }, nil
 	}
 	if _, set := os.LookupEnv(cli.EnvName("coordinators")); set {
-		fmt.Fprintf(a.Err, "on a cluster of its own; to measure yours, name it: --coordinators %s\n", strings.Join(a.Coordinators, ","))
+		fmt.Fprintf(a.Err, "using a temporary cluster; to benchmark yours, pass --coordinators %s\n", strings.Join(a.Coordinators, ","))
 	}
 	binary, err := os.Executable()
 	if err != nil {
 		return bench.Target{}, nil, err
 	}
 	f.temporary = true
-	own, err := bench.StartOwn(ctx, binary, f.cluster)
+	temporary, err := bench.StartOwn(ctx, binary, f.cluster)
 	if err != nil {
 		return bench.Target{}, nil, err
 	}
-	return own.Target, own.Close, nil
+	return temporary.Target, temporary.Close, nil
 }

@@ -18,14 +18,14 @@ import (
 	"github.com/viewline/viewline/cluster"
 )
 
-// addSingle adds the flags of a single run.
+// addSingle registers the flags of a single run: those of add, and one value each for --callers and --theta.
 func (f *benchFlags) addSingle(flags *pflag.FlagSet) {
 	f.add(flags)
-	flags.IntVar(&f.Callers, "callers", 64, "how many operations are under way at once")
-	flags.Float64Var(&f.Theta, "theta", 0, "Zipf skew of the keys, from 0 (uniform)")
+	flags.IntVar(&f.Callers, "callers", 64, "number of concurrent operations")
+	flags.Float64Var(&f.Theta, "theta", 0, "Zipf skew of the key distribution (0: uniform)")
 }
 
-// valuesOf returns what a flag was set to: several values only for one that can be given several times.
+// valuesOf returns the values of a flag: several for a slice flag, otherwise one.
 func valuesOf(flag *pflag.Flag) []string {
 	if several, ok := flag.Value.(pflag.SliceValue); ok {
 		return several.GetSlice()
@@ -33,7 +33,7 @@ func valuesOf(flag *pflag.Flag) []string {
 	return []string{flag.Value.String()}
 }
 
-// benchFlags are the flags that do not belong to a single run.
+// benchFlags holds the flags of `viewline bench`, and the options of a run that they produce.
 type benchFlags struct {
 	bench.Options
 	kind      string
@@ -44,48 +44,48 @@ type benchFlags struct {
 	thetas    []float64
 	cluster   bench.OwnOptions
 	placement string // hash or range
-	temporary bool   // it is measured on a cluster that is started for it
+	temporary bool   // the command started the cluster
 	echo      bool
-	// progress: write a line to standard error for each second of a run.
+	// progress prints a line to standard error for each second of a run.
 	progress bool
 	format   string
-	// ycsbFile is what --ycsb names.
+	// ycsbFile is the parsed workload of --ycsb.
 	ycsbFile bench.YCSBFile
 }
 
-// add adds the flags that have one value for all runs.
+// add registers the flags that have the same value for all runs.
 func (f *benchFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.kind, "kind", string(bench.Transaction), "what an operation does: txn, put, get, counter, transfer, append, queue, retwis or ycsb")
-	flags.StringVar(&f.ycsb, "ycsb", "", "workload of YCSB: a letter from a to f, or a property file")
-	flags.IntVar(&f.Reads, "reads", 2, "how many objects a transaction reads")
-	flags.IntVar(&f.Writes, "writes", 2, "how many objects it writes; they are the first of those that it reads")
-	flags.IntVar(&f.Shards, "spread", 1, "how many shards a transaction touches: 1 or 2")
-	flags.Float64Var(&f.OneShard, "one-shard", 0, "part of the transactions that touch one shard all the same, from 0 to 1; the others touch --spread")
-	flags.IntVar(&f.Clerks, "clerks", 1, "how many clients (clerks) the callers share")
-	flags.Float64Var(&f.Rate, "rate", 0, "operations that begin in a second, at even intervals; 0: each caller begins one when its last one has ended")
-	flags.IntVar(&f.Keys, "keys", 100_000, "how many objects there are; counter has one by default")
-	flags.IntVar(&f.ValueBytes, "value-bytes", 128, "size of each value")
-	flags.DurationVar(&f.WarmUp, "warm-up", 0, "how long the load runs before it is measured")
-	flags.DurationVar(&f.Duration, "duration", 5*time.Second, "how long each run is measured")
-	flags.StringArrayVar(&f.faults, "fault", nil, "what happens during the run, such as 'kill primary at 5s'; or a file with such lines")
-	flags.StringVar(&f.regions, "regions", "", "file that says where replicas and clients are, and how far apart")
-	flags.Uint64Var(&f.Seed, "seed", 1, "seed of the random choice of keys")
-	flags.IntVar(&f.cluster.Shards, "shards", 2, "how many shards the cluster that is started has")
-	flags.StringVar(&f.cluster.Backend, "backend", cluster.BackendVR, "what replicates the groups of the cluster that is started: vr or raft (VIEWLINE_BACKEND)")
-	flags.BoolVar(&f.cluster.Leases, "leases", true, "let the primaries of the cluster that is started read under leases")
-	flags.BoolVar(&f.cluster.Together, "together", true, "three processes, each with a replica of every group, as on three machines; "+
-		"false, and always with --fault or --regions: one process for each replica")
-	flags.BoolVar(&f.cluster.TLS, "tls", false, "encrypt all connections of the cluster that is started")
-	flags.StringVar(&f.placement, "placement", cluster.PlacementHash, "how the cluster that is started places the objects of a run on its shards: hash or range")
-	flags.StringVar(&f.cluster.Log, "log", "", "how the replicas of the cluster that is started keep their logs: wal (the default) or bbolt; raft has only bbolt")
+	flags.StringVar(&f.kind, "kind", string(bench.Transaction), "workload: txn, put, get, counter, transfer, append, queue, retwis or ycsb")
+	flags.StringVar(&f.ycsb, "ycsb", "", "YCSB workload: a letter from a to f, or a property file")
+	flags.IntVar(&f.Reads, "reads", 2, "number of keys that a transaction reads")
+	flags.IntVar(&f.Writes, "writes", 2, "number of keys that a transaction writes, starting with those that it reads")
+	flags.IntVar(&f.Shards, "spread", 1, "number of shards that a transaction touches: 1 or 2")
+	flags.Float64Var(&f.OneShard, "one-shard", 0, "fraction of transactions (0 to 1) that touch one shard regardless of --spread")
+	flags.IntVar(&f.Clerks, "clerks", 1, "number of clients (clerks) that the callers share")
+	flags.Float64Var(&f.Rate, "rate", 0, "start this many operations per second, evenly spaced (0: closed loop)")
+	flags.IntVar(&f.Keys, "keys", 100_000, "number of keys; --kind counter uses one by default")
+	flags.IntVar(&f.ValueBytes, "value-bytes", 128, "value size in bytes")
+	flags.DurationVar(&f.WarmUp, "warm-up", 0, "time to run the load before measuring")
+	flags.DurationVar(&f.Duration, "duration", 5*time.Second, "measured time of each run")
+	flags.StringArrayVar(&f.faults, "fault", nil, "fault to inject, such as 'kill primary at 5s', or a file with one fault per line")
+	flags.StringVar(&f.regions, "regions", "", "file with the regions of replicas and clients, and their round-trip times")
+	flags.Uint64Var(&f.Seed, "seed", 1, "random seed of the key choice")
+	flags.IntVar(&f.cluster.Shards, "shards", 2, "number of shards of the temporary cluster")
+	flags.StringVar(&f.cluster.Backend, "backend", cluster.BackendVR, "replication backend of the temporary cluster: vr or raft (VIEWLINE_BACKEND)")
+	flags.BoolVar(&f.cluster.Leases, "leases", true, "enable lease-based reads in the temporary cluster")
+	flags.BoolVar(&f.cluster.Together, "together", true, "run three processes with one replica of every group each; "+
+		"if false, or with --fault or --regions, run one process per replica")
+	flags.BoolVar(&f.cluster.TLS, "tls", false, "use TLS in the temporary cluster")
+	flags.StringVar(&f.placement, "placement", cluster.PlacementHash, "key placement in the temporary cluster: hash or range")
+	flags.StringVar(&f.cluster.Log, "log", "", "log store of the temporary cluster: wal or bbolt (default: wal; raft supports only bbolt)")
 }
 
-// applyWorkload sets the workload that the flags name, and refuses flags that have no meaning for it.
-func (f *benchFlags) applyWorkload(given func(flag string) bool) error {
+// applyWorkload selects the workload, and rejects flags that do not apply to it.
+func (f *benchFlags) applyWorkload(changed func(flag string) bool) error {
 	f.Kind = bench.Kind(strings.ToLower(f.kind))
-	if given("ycsb") {
-		if given("kind") && f.Kind != bench.RunYCSB {
-			return fmt.Errorf("--ycsb is for --kind %s, not for --kind %s", bench.RunYCSB, f.Kind)
+	if changed("ycsb") {
+		if changed("kind") && f.Kind != bench.RunYCSB {
+			return fmt.Errorf("--ycsb requires --kind %s, not --kind %s", bench.RunYCSB, f.Kind)
 		}
 		f.Kind = bench.RunYCSB
 		file, err := readYCSB(f.ycsb)
@@ -94,20 +94,20 @@ func (f *benchFlags) applyWorkload(given func(flag string) bool) error {
 		}
 		f.ycsbFile, f.YCSB = file, &file.Workload
 	} else if f.Kind == bench.RunYCSB {
-		return fmt.Errorf("--kind %s needs --ycsb: a letter from a to f, or a property file", bench.RunYCSB)
+		return fmt.Errorf("--kind %s requires --ycsb: a letter from a to f, or a property file", bench.RunYCSB)
 	}
-	if (f.Kind == bench.Counter || f.Kind == bench.Queue) && !given("keys") {
+	if (f.Kind == bench.Counter || f.Kind == bench.Queue) && !changed("keys") {
 		f.Keys = 0
 	}
-	if err := f.checkUnusedFlags(given); err != nil {
+	if err := f.checkUnusedFlags(changed); err != nil {
 		return err
 	}
 	if f.Kind != bench.Transaction {
 		f.Reads, f.Writes = 0, 0
 	} else if f.Reads == 0 && f.Writes == 0 {
-		return errors.New("--reads 0 and --writes 0: a transaction reads or writes something")
+		return errors.New("--reads and --writes cannot both be 0")
 	}
-	if f.cluster.Log == "" { // the results name it
+	if f.cluster.Log == "" { // resolve the default, because the results record it
 		f.cluster.Log = "wal"
 		if f.cluster.Backend == cluster.BackendRaft {
 			f.cluster.Log = "bbolt"
@@ -116,27 +116,27 @@ func (f *benchFlags) applyWorkload(given func(flag string) bool) error {
 	return nil
 }
 
-// checkUnusedFlags names a flag that was given although the workload does not use it.
-func (f *benchFlags) checkUnusedFlags(given func(flag string) bool) error {
+// checkUnusedFlags rejects flags that the selected workload would ignore.
+func (f *benchFlags) checkUnusedFlags(changed func(flag string) bool) error {
 	for _, flag := range []string{"reads", "writes"} {
-		if given(flag) && f.Kind != bench.Transaction {
-			return fmt.Errorf("--%s is for --kind %s, not for --kind %s", flag, bench.Transaction, f.Kind)
+		if changed(flag) && f.Kind != bench.Transaction {
+			return fmt.Errorf("--%s requires --kind %s, not --kind %s", flag, bench.Transaction, f.Kind)
 		}
 	}
 	for _, flag := range []string{"keys", "value-bytes", "theta", "spread", "one-shard"} {
-		if given(flag) && f.Kind == bench.RunYCSB {
-			return fmt.Errorf("--%s has no meaning with --ycsb, whose workload says it", flag)
+		if changed(flag) && f.Kind == bench.RunYCSB {
+			return fmt.Errorf("--%s cannot be used with --ycsb, whose workload defines it", flag)
 		}
 	}
 	for _, flag := range []string{"keys", "theta", "spread", "one-shard", "placement"} {
-		if given(flag) && f.Kind == bench.Queue {
-			return fmt.Errorf("--%s has no meaning with --kind %s", flag, bench.Queue)
+		if changed(flag) && f.Kind == bench.Queue {
+			return fmt.Errorf("--%s cannot be used with --kind %s", flag, bench.Queue)
 		}
 	}
 	return nil
 }
 
-// rejectZeros names a flag that was set to 0 although a run cannot have that: in the options of a run, 0 stands for the default.
+// rejectZeros rejects an explicit 0 for flags where bench.Options would silently take 0 as the default.
 func rejectZeros(flags *pflag.FlagSet) (err error) {
 	flags.Visit(func(flag *pflag.Flag) {
 		if !slices.Contains([]string{"callers", "clerks", "keys", "value-bytes", "spread", "duration"}, flag.Name) {
@@ -144,45 +144,45 @@ func rejectZeros(flags *pflag.FlagSet) (err error) {
 		}
 		for _, value := range valuesOf(flag) {
 			if value == "0" || value == "0s" {
-				err = errors.Join(err, fmt.Errorf("--%s %s: it must be more", flag.Name, value))
+				err = errors.Join(err, fmt.Errorf("invalid --%s %s: must be greater than 0", flag.Name, value))
 			}
 		}
 	})
 	return err
 }
 
-// checkCluster refuses a cluster that cannot be started, and leases that were asked for where there are none.
-func (f *benchFlags) checkCluster(given func(flag string) bool, own bool) error {
-	if f.cluster.Backend == cluster.BackendRaft && f.cluster.Leases && given("leases") {
-		return errors.New("backend raft has no leases: leave --leases away")
+// checkCluster validates the options of the temporary cluster, and rejects an explicit --leases with Raft.
+func (f *benchFlags) checkCluster(changed func(flag string) bool, temporary bool) error {
+	if f.cluster.Backend == cluster.BackendRaft && f.cluster.Leases && changed("leases") {
+		return errors.New("--leases is not supported with --backend raft")
 	}
-	if !own {
+	if !temporary {
 		return nil
 	}
 	if f.Shards > f.cluster.Shards && f.cluster.Shards > 0 {
-		return fmt.Errorf("--spread %d needs --shards %d or more, not %d", f.Shards, f.Shards, f.cluster.Shards)
+		return fmt.Errorf("--spread %d requires --shards %d or more, not %d", f.Shards, f.Shards, f.cluster.Shards)
 	}
 	return f.cluster.Validate()
 }
 
-// applyPlacement sets how the cluster that is started places the objects of a run.
-func (f *benchFlags) applyPlacement(own bool) error {
+// applyPlacement configures the key placement of the temporary cluster.
+func (f *benchFlags) applyPlacement(temporary bool) error {
 	switch {
 	case f.placement != cluster.PlacementHash && f.placement != cluster.PlacementRange:
-		return fmt.Errorf("--placement is %q, need %s or %s", f.placement, cluster.PlacementHash, cluster.PlacementRange)
-	case f.placement == cluster.PlacementHash || !own:
+		return fmt.Errorf("invalid --placement %q: must be %s or %s", f.placement, cluster.PlacementHash, cluster.PlacementRange)
+	case f.placement == cluster.PlacementHash || !temporary:
 		return nil
 	case len(f.callers)*len(f.thetas) > 1:
-		return errors.New("--placement range has a cluster for each run: for several, take viewline bench sweep")
+		return errors.New("--placement range needs a new cluster for each run: for several runs, use viewline bench sweep")
 	}
 	f.Prefix, f.cluster.Ranged = bench.RangedPrefix, f.Names()
 	return nil
 }
 
-// applyFaults sets the faults and the regions that the flags name.
-func (f *benchFlags) applyFaults(ownCluster bool) error {
-	if !ownCluster && (len(f.faults) > 0 || f.regions != "") {
-		return errors.New("--fault and --regions need a cluster that bench starts: leave --coordinators away")
+// applyFaults parses --fault and --regions into the options.
+func (f *benchFlags) applyFaults(temporary bool) error {
+	if !temporary && (len(f.faults) > 0 || f.regions != "") {
+		return errors.New("--fault and --regions require a temporary cluster: omit --coordinators")
 	}
 	for _, text := range f.faults {
 		faults, err := readFaults(text)
@@ -198,7 +198,7 @@ func (f *benchFlags) applyFaults(ownCluster bool) error {
 	f.cluster.Cuttable = slices.ContainsFunc(f.Faults, bench.Fault.CutsLinks)
 	for _, fault := range f.Faults {
 		if int(fault.Group) > f.cluster.Shards {
-			return fmt.Errorf("--fault: %v: the cluster has %d shards", fault, f.cluster.Shards)
+			return fmt.Errorf("--fault: %v: the cluster has only %d shards", fault, f.cluster.Shards)
 		}
 	}
 	if f.regions == "" || f.regions == sweep.None {
@@ -212,7 +212,7 @@ func (f *benchFlags) applyFaults(ownCluster bool) error {
 	return nil
 }
 
-// readFaults returns the faults in a file, or those that the text itself names.
+// readFaults parses text as the path of a fault file or, if there is no such file, as a fault.
 func readFaults(text string) ([]bench.Fault, error) {
 	if _, err := os.Stat(text); err == nil {
 		return parseFile(text, bench.ParseFaults)
@@ -222,7 +222,7 @@ func readFaults(text string) ([]bench.Fault, error) {
 	case text == sweep.None:
 		return nil, nil
 	case len(words) == 1:
-		return nil, fmt.Errorf("%s: there is no such file, and a fault is such as: kill primary at 5s", text)
+		return nil, fmt.Errorf("%s: no such file, and not a fault such as 'kill primary at 5s'", text)
 	}
 	return bench.ParseFaults(strings.NewReader(text))
 }
@@ -240,7 +240,7 @@ func parseFile[T any](path string, parse func(io.Reader) (T, error)) (parsed T, 
 	return parsed, nil
 }
 
-// countedRunMax limits a run of a number of operations, unless its file has maxexecutiontime.
+// countedRunMax bounds a run with an operationcount, unless its YCSB file sets maxexecutiontime.
 const countedRunMax = time.Hour
 
 // readYCSB returns a standard workload by its letter, or the one in a property file.
@@ -256,24 +256,24 @@ func readYCSB(name string) (bench.YCSBFile, error) {
 	return file, err
 }
 
-// applyYCSBFile takes the settings of the run from the property file, unless a flag says otherwise. If timed, the run lasts
-// --duration in any case. It returns a note that names the properties without an effect, or "".
-func (f *benchFlags) applyYCSBFile(given func(flag string) bool, timed bool) (note string) {
+// applyYCSBFile applies the run settings of the YCSB property file, except those that a flag overrides. If timed is
+// set, the run always lasts --duration. It returns a note that lists the ignored properties, or "".
+func (f *benchFlags) applyYCSBFile(changed func(flag string) bool, timed bool) (note string) {
 	file, ignored := f.ycsbFile, []string(nil)
 	for _, name := range file.Ignored {
 		ignored = append(ignored, strings.Trim(strconv.Quote(name), `"`)) // no control characters reach the terminal
 	}
-	timed = timed || given("duration")
+	timed = timed || changed("duration")
 	applies := func(property string, set, overridden bool, flag string) bool {
 		if set && overridden {
 			ignored = append(ignored, fmt.Sprintf("%s (--%s applies)", property, flag))
 		}
 		return set && !overridden
 	}
-	if applies("threadcount", file.Callers > 0, given("callers"), "callers") {
+	if applies("threadcount", file.Callers > 0, changed("callers"), "callers") {
 		f.Callers, f.callers = file.Callers, []int{file.Callers}
 	}
-	if applies("target", file.Rate > 0, given("rate"), "rate") {
+	if applies("target", file.Rate > 0, changed("rate"), "rate") {
 		f.Rate = file.Rate
 	}
 	if applies("operationcount", file.Operations > 0, timed, "duration") {

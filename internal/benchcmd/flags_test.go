@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestYCSBFileSetsTheRun: the file's settings apply unless a flag overrides them, and a note names those without an effect.
+// TestYCSBFileSetsTheRun checks that the file's settings apply unless a flag overrides them, and that a note lists the
+// ignored ones.
 func TestYCSBFileSetsTheRun(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "workload")
 	text := "operationcount=500\nthreadcount=3\ntarget=200\nreadallfields=true\nwriteallfields=false\nmaxscanrate=1\n"

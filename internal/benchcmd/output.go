@@ -13,26 +13,26 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 )
 
-// The values of --format: both are written run by run.
+// The values of --format. Both formats are streamed, one run at a time.
 const (
 	formatLines     = "jsonl"
 	formatBenchstat = "benchstat"
 )
 
-// checkFormat refuses an unknown --format, and one together with --output.
+// checkFormat rejects an unknown --format, and --format combined with --output.
 func (a *app) checkFormat(format string) error {
 	switch {
 	case format == "":
 		return nil
 	case format != formatLines && format != formatBenchstat:
-		return cli.Usagef("--format is %q, need %s or %s; --output has table and json", format, formatLines, formatBenchstat)
+		return cli.Usagef("invalid --format %q: must be %s or %s; for table or json, use --output", format, formatLines, formatBenchstat)
 	case a.OutputExplicit:
-		return cli.Usagef("--format %s and --output %s contradict each other: give one of them", format, a.Output)
+		return cli.Usagef("--format %s and --output %s cannot be used together", format, a.Output)
 	}
 	return nil
 }
 
-// writeRun writes a run that has ended, if the format has no need of the others.
+// writeRun prints a completed run if --format streams the results.
 func (a *app) writeRun(f *benchFlags, result *bench.Result) error {
 	switch f.format {
 	case formatLines:
@@ -46,7 +46,8 @@ func (a *app) writeRun(f *benchFlags, result *bench.Result) error {
 	return nil
 }
 
-// jsonRun is a run in JSON, with the cluster that was started for it: otherwise a run on Raft would look like one on VR.
+// jsonRun is a run in JSON output. It includes the temporary cluster's options, so that a Raft run can be told from a
+// VR run.
 type jsonRun struct {
 	*bench.Result
 	Cluster *bench.OwnOptions `json:"cluster,omitempty"`
@@ -59,7 +60,7 @@ func (f *benchFlags) withCluster(result *bench.Result) jsonRun {
 	return jsonRun{result, &f.cluster}
 }
 
-// writeAllRuns writes all runs, unless addBench has done that.
+// writeAllRuns prints all runs, unless writeRun has already streamed them.
 func (a *app) writeAllRuns(f *benchFlags, results []*bench.Result) error {
 	switch {
 	case f.format != "":
@@ -99,7 +100,8 @@ func (a *app) benchTable(results []*bench.Result) error {
 	return a.WriteTable(header, rows)
 }
 
-// recordingSummary says what the verdicts are based on, and what recording has cost; nothing if no run was recorded.
+// recordingSummary reports how many transactions the verdicts cover and the overhead of recording them. It returns ""
+// if no run was recorded.
 func recordingSummary(results []*bench.Result) string {
 	recorded, commits, seconds, runs := 0, 0.0, 0.0, uint64(0)
 	for _, r := range results {
@@ -113,20 +115,20 @@ func recordingSummary(results []*bench.Result) string {
 	if recorded == 0 {
 		return ""
 	}
-	text := fmt.Sprintf("\n%d transactions were recorded and checked; recording took %.1f µs of the client's time for each commit.\n",
+	text := fmt.Sprintf("\n%d transactions were recorded and checked; recording took %.1f µs of client time per commit.\n",
 		recorded, 1e6*seconds/max(commits, 1))
 	if runs > 0 {
-		text += fmt.Sprintf("The function of one transaction ran %d times at most.\n", runs)
+		text += fmt.Sprintf("No transaction needed more than %d attempts.\n", runs)
 	}
 	return text
 }
 
-// hasCosts reports whether a run has measured what a commit costs.
+// hasCosts reports whether a run measured fsyncs, frames and CPU time per commit.
 func hasCosts(r *bench.Result) bool {
 	return len(r.Options.Faults) == 0 && r.Verdict != bench.Baseline && r.Unmeasured == ""
 }
 
-// formatMeasured writes one that was measured, or a dash.
+// formatMeasured formats a value, or returns a dash if it was not measured.
 func formatMeasured(measured bool, format string, value float64) string {
 	if !measured {
 		return "-"
@@ -147,15 +149,16 @@ func formatAbortReasons(aborts map[string]uint64) string {
 	return strings.Join(parts, ", ")
 }
 
-// benchstatHeader comes before the results. It says which units are better when they are higher.
+// benchstatHeader returns the lines that precede the results. They declare the units for which higher is better.
 func benchstatHeader() string {
 	return fmt.Sprintf("goos: %s\ngoarch: %s\npkg: github.com/viewline/viewline/bench\nUnit commits/s better=higher\n", runtime.GOOS, runtime.GOARCH)
 }
 
-// benchstatWord returns the end of a path, or another text, as it can be in the name of a benchmark.
+// benchstatWord makes a text, or the last element of a path, usable in a benchmark name.
 func benchstatWord(text string) string { return strings.Join(strings.Fields(filepath.Base(text)), "_") }
 
-// benchstatLine returns a run as a line of a Go benchmark; nothing for a void or wrong run, whose figures do not count.
+// benchstatLine formats a run as a Go benchmark line. It returns "" for a run that committed nothing or failed
+// verification.
 func benchstatLine(f *benchFlags, r *bench.Result) string {
 	if r.Commits == 0 || r.Verdict != bench.Serializable && r.Verdict != bench.Baseline {
 		return ""
@@ -163,33 +166,33 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 	var line strings.Builder
 	o := r.Options
 	fmt.Fprintf(&line, "Benchmark%s%s", strings.ToUpper(string(o.Kind[:1])), o.Kind[1:])
-	knob := func(name string, value any) { fmt.Fprintf(&line, "/%s=%v", name, value) }
+	setting := func(name string, value any) { fmt.Fprintf(&line, "/%s=%v", name, value) }
 	if o.Kind == bench.Transaction {
-		knob("reads", o.Reads)
-		knob("writes", o.Writes)
+		setting("reads", o.Reads)
+		setting("writes", o.Writes)
 	}
 	if o.YCSB != nil {
-		knob("ycsb", benchstatWord(f.ycsb))
+		setting("ycsb", benchstatWord(f.ycsb))
 	}
-	knob("callers", o.Callers)
+	setting("callers", o.Callers)
 	if r.Verdict != bench.Baseline {
-		knob("spread", o.Shards)
+		setting("spread", o.Shards)
 		if o.OneShard > 0 {
-			knob("one-shard", o.OneShard)
+			setting("one-shard", o.OneShard)
 		}
-		knob("clerks", o.Clerks)
-		knob("theta", o.Theta)
-		knob("rate", o.Rate)
-		knob("keys", o.Keys)
+		setting("clerks", o.Clerks)
+		setting("theta", o.Theta)
+		setting("rate", o.Rate)
+		setting("keys", o.Keys)
 	}
-	knob("value-bytes", o.ValueBytes)
+	setting("value-bytes", o.ValueBytes)
 	if r.Verdict != bench.Baseline && f.temporary {
-		knob("shards", f.cluster.Shards)
-		knob("backend", f.cluster.Backend)
-		knob("leases", f.cluster.Leases)
-		knob("log", f.cluster.Log)
-		knob("together", f.cluster.Together)
-		f.addOptionalSettings(o, knob)
+		setting("shards", f.cluster.Shards)
+		setting("backend", f.cluster.Backend)
+		setting("leases", f.cluster.Leases)
+		setting("log", f.cluster.Log)
+		setting("together", f.cluster.Together)
+		f.addOptionalSettings(o, setting)
 	}
 	// The number at the end is GOMAXPROCS, as in every Go benchmark.
 	fmt.Fprintf(&line, "-%d\t%d\t%.0f ns/op", runtime.GOMAXPROCS(0), r.Commits, 1e9*r.Seconds/float64(r.Commits))
@@ -210,7 +213,7 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 		if !value.measured {
 			continue
 		}
-		digits := 6 // after the point, for the small ones; nanoseconds have none
+		digits := 6 // decimal places; large values, such as nanoseconds, get none
 		if value.of >= 1000 {
 			digits = 0
 		}
@@ -219,18 +222,18 @@ func benchstatLine(f *benchFlags, r *bench.Result) string {
 	return line.String() + "\n"
 }
 
-// addOptionalSettings tells the settings of a cluster that most runs do without.
-func (f *benchFlags) addOptionalSettings(o bench.Options, knob func(name string, value any)) {
+// addOptionalSettings adds the settings that appear in a benchmark name only when they are used.
+func (f *benchFlags) addOptionalSettings(o bench.Options, setting func(name string, value any)) {
 	if f.cluster.TLS {
-		knob("tls", true)
+		setting("tls", true)
 	}
 	if f.cluster.Ranged > 0 {
-		knob("placement", f.placement)
+		setting("placement", f.placement)
 	}
 	for _, fault := range o.Faults {
-		knob("fault", benchstatWord(fmt.Sprintf("%v at %v", fault, fault.At)))
+		setting("fault", benchstatWord(fmt.Sprintf("%v at %v", fault, fault.At)))
 	}
 	if f.cluster.Regions != nil {
-		knob("regions", benchstatWord(f.regions))
+		setting("regions", benchstatWord(f.regions))
 	}
 }

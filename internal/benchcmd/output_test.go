@@ -13,8 +13,7 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 )
 
-// TestBenchstatLines holds them against the parser of benchstat.
-func TestBenchstatLines(t *testing.T) {
+func TestBenchstatParsesTheOutput(t *testing.T) {
 	f := &benchFlags{temporary: true, cluster: bench.OwnOptions{Shards: 2, Backend: cluster.BackendRaft, Log: "wal"}, ycsb: "/tmp/my load/a"}
 	run := &bench.Result{
 		Options: bench.Options{Theta: 1e-7, Callers: 16}.WithDefaults(), Commits: 2000, Seconds: 2, CommitsPerSecond: 1000,
@@ -42,7 +41,7 @@ func TestBenchstatLines(t *testing.T) {
 		}
 	}
 	require.NoError(t, reader.Err())
-	require.Len(t, results, 4, "a wrong run has no figures")
+	require.Len(t, results, 4, "a run that failed verification has no line")
 	require.Equal(t, 1, reader.Units().GetBetter("commits/s"))
 	name, parts := results[0].Name.Parts()
 	require.Equal(t, "Txn", string(name))
@@ -63,8 +62,7 @@ func TestBenchstatLines(t *testing.T) {
 	require.Contains(t, string(results[3].Name), "/fault=kill_primary_of_shard_1_at_1s/fault=restart_of_shard_1_at_2s-")
 }
 
-// TestFiguresThatWereNotMeasured are no zeros.
-func TestFiguresThatWereNotMeasured(t *testing.T) {
+func TestUnmeasuredValuesAreDashes(t *testing.T) {
 	var text strings.Builder
 	a := &app{&cli.App{Streams: cli.Streams{Out: &text}}}
 	faults := bench.Options{Faults: []bench.Fault{{Action: "heal"}}}.WithDefaults()
@@ -75,8 +73,8 @@ func TestFiguresThatWereNotMeasured(t *testing.T) {
 	require.Regexp(t, `- +- +0\.00 +0\.00 +4\.0 +0\.00 *$`, strings.TrimRight(lines[2], " "))
 }
 
-func TestChecked(t *testing.T) {
+func TestRecordingSummary(t *testing.T) {
 	require.Empty(t, recordingSummary([]*bench.Result{{Commits: 5}}))
-	require.Equal(t, "\n30 transactions were recorded and checked; recording took 2.5 µs of the client's time for each commit.\n",
+	require.Equal(t, "\n30 transactions were recorded and checked; recording took 2.5 µs of client time per commit.\n",
 		recordingSummary([]*bench.Result{{Commits: 10, Recorded: 15, RecordingPerThousand: 0.002}, {Commits: 10, Recorded: 15, RecordingPerThousand: 0.003}, {Commits: 99}}))
 }

@@ -25,31 +25,34 @@ type replicationFlags struct {
 func (a *app) benchReplicationCommand() *cobra.Command {
 	var f replicationFlags
 	command := &cobra.Command{
-		Use: "replication", Short: "Measure the backends of replication against each other, on equal terms",
-		Long: `Compare what replicates a group: run a group with one backend, then one with the other, in turn. Each replica is a process
-of its own on loopback, with a directory of its own. State machine, transport, time-outs and batches are the same, and
-the load comes from within the primary's process. There is one run for each combination of --scenario, --durability,
---replicas, --value-bytes, --proposers and --backends, repeated --runs times.
+		Use: "replication", Short: "Compare the replication backends under identical conditions",
+		Long: `Compare replication backends on a single group, with interleaved runs. Each replica is a separate
+process on loopback with its own directory. All backends use the same state machine, transport,
+timeouts and batching, and the load is generated in the primary's process. Each combination of
+--scenario, --durability, --replicas, --value-bytes, --proposers and --backends is run --runs times.
+The scenarios are:
 
-  throughput  operations a second, latencies, and CPU, fsyncs, messages and bytes for one operation, of all replicas
-  failover    the time from kill -9 of a primary under load to the next commit
-  catchup     a replica that was down while --behind-mib were written: time, bytes, and what the group does meanwhile
+  throughput  operations per second, latency, and the CPU time, fsyncs, messages and bytes per
+              operation, summed over all replicas
+  failover    time from kill -9 of a loaded primary to the next commit
+  catchup     time and bytes that a replica needs to catch up after missing --behind-mib of writes,
+              and the group's performance meanwhile
 
-The tables have the median of the ratios between the first backend's runs and the other's, with its 95 % confidence
-interval (with fewer than 6 runs: the smallest and the largest ratio). vr/wal is vr with one fsync for each batch. No other
-backend has that, so it is shown in addition.
+The tables show the median ratio of the first backend's runs to the other's, with its 95% confidence
+interval (with fewer than 6 runs, the smallest and largest ratio). vr/wal is vr with one fsync per
+batch. No other backend has an equivalent, so it is reported separately.
 
-Before the runs, the command watches when each backend syncs to disk (on Linux, through the kernel). The exit code is 8 if
-a backend acknowledges before a majority has synced, or syncs in memory; and if the replicas of a run end in different
-states, or without something that was acknowledged.`,
+Before the runs, the command traces when each backend syncs to disk (on Linux, through the kernel).
+The exit code is 8 if a backend acknowledges a write before a majority has synced it or syncs in
+memory mode, or if the replicas of a run diverge or lose an acknowledged write.`,
 		Example: `  viewline bench replication --backends vr,raft --proposers 1,64
   viewline bench replication --scenario failover --kills 20
-  viewline bench replication --results runs.jsonl            # run again, it goes on where it was interrupted
-  viewline bench replication --results runs.jsonl --report   # tables in markdown, nothing is run`,
+  viewline bench replication --results runs.jsonl            # resumes after an interruption
+  viewline bench replication --results runs.jsonl --report   # prints Markdown tables; runs nothing`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.Runs < 1 || f.Kills < 1 || f.Duration <= 0 || f.Warmup <= 0 || f.behindMiB < 1 || f.timeout <= 0 {
-				return cli.Usagef("--runs, --kills, --duration, --warmup, --behind-mib and --view-change-timeout need more than 0")
+				return cli.Usagef("--runs, --kills, --duration, --warmup, --behind-mib and --view-change-timeout must be greater than 0")
 			}
 			f.BehindBytes = f.behindMiB << 20
 			f.Terms.ViewChangeTimeout = f.timeout
@@ -60,23 +63,23 @@ states, or without something that was acknowledged.`,
 		},
 	}
 	flags := command.Flags()
-	flags.StringSliceVar(&f.Backends, "backends", []string{"vr", "raft"}, "what is measured: vr, raft, vr/wal")
-	flags.StringSliceVar(&f.Scenarios, "scenario", []string{backends.Throughput}, "throughput, failover, catchup")
-	flags.StringSliceVar(&f.Durabilities, "durability", []string{backends.Sync}, "sync, memory")
-	flags.IntSliceVar(&f.Replicas, "replicas", []int{3}, "how many replicas a group has: 3, 5 or 7")
-	flags.IntSliceVar(&f.Proposers, "proposers", []int{1, 16, 64, 256}, "how many operations are under way at once")
-	flags.IntSliceVar(&f.ValueBytes, "value-bytes", []int{128}, "size of each value")
-	flags.IntVar(&f.Runs, "runs", 5, "how many runs each backend makes")
-	flags.IntVar(&f.Kills, "kills", 20, "how many runs of failover each backend makes")
-	flags.DurationVar(&f.Duration, "duration", 5*time.Second, "how long each run is measured")
-	flags.DurationVar(&f.Warmup, "warmup", time.Second, "how long the load runs before that")
-	flags.Int64Var(&f.behindMiB, "behind-mib", 256, "how many MiB are written while a replica is down")
-	flags.DurationVar(&f.timeout, "view-change-timeout", 300*time.Millisecond, "a primary that is silent for this time, or up to twice as long, is replaced")
-	flags.StringVar(&f.Results, "results", "", "add every run to this file, one line of JSON each; runs that it has already are not made again")
-	flags.BoolVar(&f.report, "report", false, "run nothing, and write the tables of --results in markdown")
-	flags.StringVar(&f.plots, "plots", "", "with --report: write plots to this directory, as SVG")
+	flags.StringSliceVar(&f.Backends, "backends", []string{"vr", "raft"}, "backends to measure: vr, raft, vr/wal")
+	flags.StringSliceVar(&f.Scenarios, "scenario", []string{backends.Throughput}, "scenarios to run: throughput, failover, catchup")
+	flags.StringSliceVar(&f.Durabilities, "durability", []string{backends.Sync}, "durability modes: sync, memory")
+	flags.IntSliceVar(&f.Replicas, "replicas", []int{3}, "group sizes: 3, 5 or 7")
+	flags.IntSliceVar(&f.Proposers, "proposers", []int{1, 16, 64, 256}, "numbers of concurrent operations")
+	flags.IntSliceVar(&f.ValueBytes, "value-bytes", []int{128}, "value sizes in bytes")
+	flags.IntVar(&f.Runs, "runs", 5, "number of runs per backend")
+	flags.IntVar(&f.Kills, "kills", 20, "number of failover runs per backend")
+	flags.DurationVar(&f.Duration, "duration", 5*time.Second, "measured time of each run")
+	flags.DurationVar(&f.Warmup, "warmup", time.Second, "time to run the load before measuring")
+	flags.Int64Var(&f.behindMiB, "behind-mib", 256, "MiB to write while a replica is down")
+	flags.DurationVar(&f.timeout, "view-change-timeout", 300*time.Millisecond, "replace a primary after it has been silent for one to two times this duration")
+	flags.StringVar(&f.Results, "results", "", "append each run to this file as a line of JSON, and skip runs that it already has")
+	flags.BoolVar(&f.report, "report", false, "run nothing; print the tables of --results as Markdown")
+	flags.StringVar(&f.plots, "plots", "", "with --report: write SVG plots to this directory")
 	flags.StringVar(&f.Profiles, "profile", "", "write a CPU profile of every process to this directory")
-	flags.StringVar(&f.Directory, "dir", "", "make the replicas' directories here; default: where temporary files go")
+	flags.StringVar(&f.Directory, "dir", "", "parent of the replicas' data directories (default: the temporary directory)")
 	command.AddCommand(benchReplicaCommand(a))
 	return command
 }
@@ -84,7 +87,7 @@ states, or without something that was acknowledged.`,
 // benchReplicaCommand runs one replica's process.
 func benchReplicaCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "replica", Hidden: true, Short: "Be a replica that is measured", Args: cobra.NoArgs,
+		Use: "replica", Hidden: true, Short: "Run one replica of the replication benchmark", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return backends.Serve(a.In, a.Out) },
 	}
 }
@@ -125,7 +128,7 @@ func (a *app) writeReplication(records []backends.Record) error {
 // reportReplication prints a report of a results file.
 func (a *app) reportReplication(f *replicationFlags) error {
 	if f.Results == "" {
-		return cli.Usagef("--report needs --results FILE")
+		return cli.Usagef("--report requires --results FILE")
 	}
 	records, err := backends.ReadResults(f.Results)
 	if err != nil {

@@ -16,17 +16,18 @@ import (
 func (a *app) benchReportCommand() *cobra.Command {
 	var to, into string
 	command := &cobra.Command{
-		Use: "report [OLD] DIR", Short: "Make a page of a sweep's results, or compare two sweeps",
-		Long: `Write one HTML page with plots of a sweep and what they say: what contention costs, how far it scales, why transactions
-are repeated, how long callers wait, what a fault costs, and VR beside Raft. Each plot needs runs that differ in that.
-The page needs no network, so that it can be sent to others.
+		Use: "report [OLD] DIR", Short: "Generate an HTML report of a sweep, or compare two sweeps",
+		Long: `Write a self-contained HTML report of a sweep. Its plots show the cost of contention, scalability,
+the reasons for retries, latency, the impact of faults, and VR compared with Raft. A plot appears
+only if the sweep varied the relevant setting. The page needs no network access.
 
-With two directories, the page says what has changed from the first to the second, in the settings that both have, and
-which changes are larger than the noise. The versions may differ, and the flags of the cluster. Another load or another
-machine is refused.
+With two directories, the report shows what changed from the first sweep to the second for the
+settings that both contain, and which changes exceed the noise. The versions and cluster flags may
+differ; the workload and the machine must be the same.
 
-With --into, the tables of any number of sweeps are written into a Markdown document, each between the lines
-<!-- begin NAME --> and <!-- end NAME -->, where NAME is the last part of the directory's name.`,
+With --into, the tables of any number of sweeps are inserted into a Markdown document, each between
+the lines <!-- begin NAME --> and <!-- end NAME -->, where NAME is the base name of the sweep's
+directory.`,
 		Example: `  viewline bench report results
   viewline bench report before after --to change.html
   viewline bench report --into BENCHMARKS.md results/*`,
@@ -34,18 +35,18 @@ With --into, the tables of any number of sweeps are written into a Markdown docu
 		RunE: func(_ *cobra.Command, directories []string) error {
 			switch {
 			case into != "" && to != "":
-				return cli.Usagef("--into writes a document and --to a page: give one of them")
+				return cli.Usagef("--into and --to cannot be used together")
 			case into != "":
 				return a.insertSweeps(directories, into)
 			case len(directories) > 2:
-				return cli.Usagef("a page has one sweep, or compares two: %d directories are too many", len(directories))
+				return cli.Usagef("a report covers one sweep or compares two, but %d directories were given", len(directories))
 			default:
 				return a.benchReport(directories, to)
 			}
 		},
 	}
-	command.Flags().StringVar(&into, "into", "", "write the sweeps' tables into this Markdown document")
-	command.Flags().StringVar(&to, "to", "", "write the page to this file; default: "+report.FileName+" or "+report.ComparisonName+" in DIR")
+	command.Flags().StringVar(&into, "into", "", "insert the sweeps' tables into this Markdown document")
+	command.Flags().StringVar(&to, "to", "", "output file (default: "+report.FileName+" or "+report.ComparisonName+" in DIR)")
 	return command
 }
 
@@ -107,11 +108,11 @@ func (a *app) benchReport(directories []string, to string) error {
 	return a.writePage(page, cmp.Or(to, filepath.Join(last.Name, report.FileName)))
 }
 
-// writePage writes a page to a file, and its name to the output.
+// writePage writes a report to a file, and prints the file's name.
 func (a *app) writePage(page report.Page, to string) error {
 	file, err := os.Create(to)
 	if err != nil {
-		return cli.Usage(fmt.Errorf("%w; --to FILE writes the page somewhere else", err))
+		return cli.Usage(fmt.Errorf("%w; use --to FILE to write the report elsewhere", err))
 	}
 	err = page.Write(file)
 	if closed := file.Close(); err == nil {

@@ -21,17 +21,17 @@ import (
 	"github.com/viewline/viewline/internal/keytext"
 )
 
-// What --quick changes, unless a flag says it.
+// The defaults under --quick. Explicit flags override them.
 const (
-	quickRuns     = 30 // at most, if there are not more combinations
+	quickRuns     = 30 // total budget of runs; each combination still runs once
 	quickKeys     = 10_000
 	quickDuration = time.Second
 	quickSkews    = "theta=0,0.6,0.9,0.99,1.2"
-	// bothBackends measures VR on Raft's terms, VR with its defaults, and Raft.
+	// bothBackends measures VR configured like Raft, VR with its defaults, and Raft.
 	bothBackends = "backend+log+leases=vr+bbolt+false,vr+wal+true,raft+bbolt+false"
 )
 
-// sweepFlags are the flags of `viewline bench sweep`, with those of a run.
+// sweepFlags are the flags of `viewline bench sweep`, including those of a single run.
 type sweepFlags struct {
 	benchFlags
 	vary    []string
@@ -43,22 +43,24 @@ type sweepFlags struct {
 func (a *app) benchSweepCommand() *cobra.Command {
 	var f sweepFlags
 	command := &cobra.Command{
-		Use: "sweep DIR", Short: "Measure many settings, several times each, and keep the results in a directory",
-		Long: `Measure every combination of the values that --vary names, --repeats times each, and keep the results in DIR. Any other
-flag of a run can be varied, those of the cluster too, or has one value for all.
+		Use: "sweep DIR", Short: "Benchmark many configurations repeatedly, and save the results",
+		Long: `Measure every combination of the --vary values --repeats times, and save the results in DIR. Any
+flag of a run, including the cluster flags, can be varied or fixed.
 
-The runs go in turns: all combinations once, then all again in another order, so that a machine that becomes slower harms
-all alike. Each setting of the cluster gets a cluster of its own, one at a time. Every run begins without stored objects,
-and is checked like those of viewline bench.
+The runs are interleaved: each round runs every combination once, in a different order, so that a
+drift in machine speed affects all of them equally. Each cluster configuration gets its own
+temporary cluster, one at a time. Every run starts with no stored keys, and is verified as in
+viewline bench.
 
-After an interruption, or a kill, the same command goes on where it was. DIR takes only runs that can be compared: with the
-same flags, on the same machine, with the same versions of Go and viewline.
+After an interrupt or a crash, the same command resumes the sweep. DIR accepts only comparable runs:
+the same flags, the same machine, and the same versions of Go and viewline.
 
-At the end there is a table with the medians and their 95 % confidence intervals, which need six repeats. Where a knob has
-two values, or words such as vr and raft, others have the ratios of the first to each of the rest, from runs of the same turn.
+The final table shows medians with 95% confidence intervals, which need six repeats. For a flag with
+two values, or with non-numeric values such as vr and raft, further tables show the ratio of the
+first value to each other value, paired by round.
 
-By default VR has the wal log and leases, and Raft has bbolt and none. The examples therefore also measure VR on Raft's
-terms, and the results show that comparison first.`,
+By default VR uses the wal log and leases, and Raft uses bbolt and no leases. The examples therefore
+also measure VR configured like Raft, and the results show that comparison first.`,
 		Example: `  viewline bench sweep results --quick          # both backends at five skews, within two minutes
   viewline bench sweep results --vary ` + quickSkews + ` --vary callers=1,16,64 --duration 3s \
     --vary ` + bothBackends,
@@ -71,22 +73,22 @@ terms, and the results show that comparison first.`,
 	command.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		var invalid *pflag.InvalidValueError
 		if errors.As(err, &invalid) && strings.Contains(invalid.GetValue(), ",") {
-			return cli.Usagef("%w; several values are for --vary %s=%s", err, invalid.GetFlag().Name, invalid.GetValue())
+			return cli.Usagef("%w; for several values, use --vary %s=%s", err, invalid.GetFlag().Name, invalid.GetValue())
 		}
 		return a.FlagError(cmd, err)
 	})
 	flags := command.Flags()
 	f.addSingle(flags)
-	flags.StringArrayVar(&f.vary, "vary", nil, "a flag of a run and its values, as in theta=0,0.9; several make every combination (default callers=1,16,64 and theta=0,0.9,1.2); flags that change together are joined, as in backend+log=vr+wal,raft+bbolt")
-	flags.IntVar(&f.repeats, "repeats", 6, "how often each combination is measured")
-	flags.BoolVar(&f.quick, "quick", false, "up to 3 repeats of 1 s on 10,000 keys, unless a flag says otherwise; "+
-		"without --vary, both backends at five skews; with it, the first and the last of its values, and every backend")
+	flags.StringArrayVar(&f.vary, "vary", nil, "flag to vary and its values, such as theta=0,0.9; repeat to run all combinations; join flags that change together with +, as in backend+log=vr+wal,raft+bbolt (default: callers=1,16,64 and theta=0,0.9,1.2)")
+	flags.IntVar(&f.repeats, "repeats", 6, "number of runs per combination")
+	flags.BoolVar(&f.quick, "quick", false, "default to at most 3 repeats of 1s on 10,000 keys; "+
+		"without --vary, run both backends at five skews; with it, only the first and last values, but every backend")
 	return command
 }
 
 func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) error {
 	if a.CoordinatorsExplicit {
-		return cli.Usagef("a sweep has clusters of its own: leave --coordinators away")
+		return cli.Usagef("a sweep starts its own clusters: omit --coordinators")
 	}
 	fixed := map[string][]string{}
 	single := newSingleRun()
@@ -119,45 +121,45 @@ func (a *app) benchSweep(cmd *cobra.Command, f *sweepFlags, directory string) er
 	if options.Viewline, err = measuredVersion(options.Binary); err != nil {
 		return err
 	}
-	watch := a.Progress()
-	defer watch.Clear()
+	progress := a.Progress()
+	defer progress.Clear()
 	options.Progress = func(s sweep.Step) {
 		line := fmt.Sprintf("run %d of %d: %s, repeat %d; about %v left", s.Number, s.Of, sweep.KnobsOf(s.Knobs), s.Repeat, s.Left.Round(time.Second))
 		if !cli.IsTerminal(a.Err) {
 			fmt.Fprintln(a.Err, line)
 			return
 		}
-		watch.Show("%s", line)
+		progress.Show("%s", line)
 	}
 	header, runs, err := sweep.Measure(cmd.Context(), options)
-	watch.Clear()
+	progress.Clear()
 	if errors.Is(err, bench.ErrVoid) && len(runs) > 0 && cmd.Context().Err() == nil {
 		return errors.Join(a.writeSweep(directory, header, runs), fmt.Errorf(
-			"%w\n%d runs are in %s; the same command repeats the missing ones, and a longer --duration needs another directory", err, len(runs), directory))
+			"%w\n%d runs are saved in %s; the same command retries the missing runs, and a longer --duration needs a new directory", err, len(runs), directory))
 	}
 	if err != nil {
-		left := cli.NoHint
+		resume := cli.NoHint
 		if header != nil {
-			left = fmt.Sprintf("%d runs are in %s; the same command goes on from there", len(runs), directory)
+			resume = fmt.Sprintf("%d runs are saved in %s; run the same command to resume", len(runs), directory)
 		}
-		return withResumeNote(cli.Interrupted(cmd.Context(), err, left), left)
+		return withResumeNote(cli.Interrupted(cmd.Context(), err, resume), resume)
 	}
 	return a.writeSweep(directory, header, runs)
 }
 
-// withResumeNote says what remains after an error; an interrupt has a hint that does.
-func withResumeNote(err error, left string) error {
-	if left == "" || cli.IsInterrupted(err) {
+// withResumeNote appends to an error how to resume the sweep. An interrupt already carries that as its hint.
+func withResumeNote(err error, resume string) error {
+	if resume == "" || cli.IsInterrupted(err) {
 		return err
 	}
-	return fmt.Errorf("%w\n%s", err, left)
+	return fmt.Errorf("%w\n%s", err, resume)
 }
 
-// axes reads --vary.
-func (f *sweepFlags) axes(given func(flag string) bool) ([]sweep.Axis, error) {
+// axes parses --vary.
+func (f *sweepFlags) axes(changed func(flag string) bool) ([]sweep.Axis, error) {
 	vary := f.vary
 	if len(vary) == 0 {
-		vary = f.defaultVary(given)
+		vary = f.defaultVary(changed)
 	}
 	axes, varied := make([]sweep.Axis, 0, len(vary)), map[string]bool{}
 	for _, text := range vary {
@@ -166,11 +168,11 @@ func (f *sweepFlags) axes(given func(flag string) bool) ([]sweep.Axis, error) {
 			return nil, err
 		}
 		for _, name := range flagsOf(axis.Knob) {
-			if given(name) {
-				return nil, fmt.Errorf("--%s has one value and is varied too: leave one of them away", name)
+			if changed(name) {
+				return nil, fmt.Errorf("--%s is both fixed and varied: use either the flag or --vary", name)
 			}
 			if varied[name] {
-				return nil, fmt.Errorf("knob %s is varied twice: name it in one --vary", name)
+				return nil, fmt.Errorf("%s is varied twice: name it in only one --vary", name)
 			}
 			varied[name] = true
 		}
@@ -182,19 +184,19 @@ func (f *sweepFlags) axes(given func(flag string) bool) ([]sweep.Axis, error) {
 	return axes, nil
 }
 
-// defaultVary returns what is varied without --vary.
-func (f *sweepFlags) defaultVary(given func(flag string) bool) (vary []string) {
+// defaultVary returns the default of --vary, which leaves out the flags that are set explicitly.
+func (f *sweepFlags) defaultVary(changed func(flag string) bool) (vary []string) {
 	skews := "theta=0,0.9,1.2"
 	if f.quick {
 		skews = quickSkews
 	}
 	switch {
-	case !f.quick && !given("callers"):
+	case !f.quick && !changed("callers"):
 		vary = append(vary, "callers=1,16,64")
-	case f.quick && !slices.ContainsFunc([]string{"backend", "log", "leases"}, given):
+	case f.quick && !slices.ContainsFunc([]string{"backend", "log", "leases"}, changed):
 		vary = append(vary, bothBackends)
 	}
-	if !given("theta") && !given("ycsb") && !strings.EqualFold(f.kind, string(bench.Queue)) {
+	if !changed("theta") && !changed("ycsb") && !strings.EqualFold(f.kind, string(bench.Queue)) {
 		vary = append(vary, skews)
 	}
 	return vary
@@ -209,7 +211,7 @@ func quickRepeats(axes []sweep.Axis) int {
 	return max(1, min(3, quickRuns/combinations))
 }
 
-// singleRun has the flags of one run.
+// singleRun is a flag set for one run. A sweep applies its fixed and varied values to a new one for each combination.
 type singleRun struct {
 	benchFlags
 	flags *pflag.FlagSet
@@ -221,7 +223,7 @@ func newSingleRun() *singleRun {
 	return s
 }
 
-// setting returns what is measured with these flags.
+// setting returns the validated cluster and workload options of one combination.
 func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string) (sweep.Setting, error) {
 	s := newSingleRun()
 	if f.quick {
@@ -260,7 +262,7 @@ func (f *sweepFlags) setting(fixed map[string][]string, knobs map[string]string)
 	return sweep.Setting{Cluster: s.cluster, Load: s.WithDefaults()}, nil
 }
 
-// measuredVersion identifies a program. Its version is not enough while its source changes.
+// measuredVersion identifies the binary by version and content hash, because development builds share a version.
 func measuredVersion(binary string) (string, error) {
 	build := cli.BuildVersion()
 	file, err := os.Open(binary)
@@ -275,7 +277,7 @@ func measuredVersion(binary string) (string, error) {
 	return fmt.Sprintf("%s (%s), program %x", build.Version, build.Revision, digest.Sum(nil)[:6]), nil
 }
 
-// writeSweep prints what a sweep has found.
+// writeSweep prints the medians and ratios of a sweep.
 func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Run) error {
 	points, ratios := sweep.Summarise(runs), [][]sweep.Ratio{}
 	var caveats []string
@@ -305,15 +307,15 @@ func (a *app) writeSweep(directory string, header *sweep.Header, runs []sweep.Ru
 			return err
 		}
 	}
-	known := "95 % confidence interval"
+	interval := "95% confidence interval"
 	if header.Plan.Repeats < sweep.RepeatsForInterval {
-		known = fmt.Sprintf("smallest to largest value; a confidence interval needs %d repeats", sweep.RepeatsForInterval)
+		interval = fmt.Sprintf("smallest to largest value; a confidence interval needs %d repeats", sweep.RepeatsForInterval)
 	}
-	_, err := fmt.Fprintf(a.Out, "\nmedian (%s)\nfor a page with plots: viewline bench report %s\n", known, keytext.ShellQuote(directory))
+	_, err := fmt.Fprintf(a.Out, "\nmedian (%s)\nfor a report with plots: viewline bench report %s\n", interval, keytext.ShellQuote(directory))
 	return err
 }
 
-// writeRatios prints how two values of a knob compare.
+// writeRatios prints the ratios between two values of a varied flag.
 func (a *app) writeRatios(names []string, ratios []sweep.Ratio, caveat string) error {
 	if len(ratios) == 0 {
 		return nil
@@ -342,7 +344,7 @@ func knobCells(names []string, knobs map[string]string) []any {
 	return cells
 }
 
-// formatInterval returns a median and its interval, if that is one.
+// formatInterval formats a median, followed by its interval unless that is a single point.
 func formatInterval(i sweep.Interval, digits int) string {
 	if i.Low == i.High {
 		return fmt.Sprintf("%.*f", digits, i.Median)
@@ -350,7 +352,8 @@ func formatInterval(i sweep.Interval, digits int) string {
 	return fmt.Sprintf("%.*f (%.*f to %.*f)", digits, i.Median, digits, i.Low, digits, i.High)
 }
 
-// formatIntervalOrDash is span for what is never 0, unless it was not measured: the CPU time of a run with faults.
+// formatIntervalOrDash is formatInterval for a quantity where 0 means not measured, such as the CPU time of a run with
+// faults.
 func formatIntervalOrDash(i sweep.Interval) string {
 	if i.High == 0 {
 		return "-"
@@ -358,11 +361,12 @@ func formatIntervalOrDash(i sweep.Interval) string {
 	return formatInterval(i, 2)
 }
 
-// parseAxis reads a value of --vary, such as theta=0,0.9. Flags that change together are one axis: backend+log=vr+wal,raft+bbolt.
+// parseAxis parses a value of --vary, such as theta=0,0.9. Flags that change together form one axis:
+// backend+log=vr+wal,raft+bbolt.
 func parseAxis(text string) (sweep.Axis, error) {
 	knob, values, found := strings.Cut(text, "=")
 	if !found {
-		return sweep.Axis{}, fmt.Errorf("--vary %s has no values, as in theta=0,0.9", text)
+		return sweep.Axis{}, fmt.Errorf("--vary %s has no values; for example: theta=0,0.9", text)
 	}
 	names := flagsOf(knob)
 	axis := sweep.Axis{Knob: strings.Join(names, "+")}
@@ -374,12 +378,12 @@ func parseAxis(text string) (sweep.Axis, error) {
 		single := newSingleRun()
 		for i, name := range names {
 			if single.flags.Lookup(name) == nil {
-				return sweep.Axis{}, fmt.Errorf("--vary %s: a run has no flag --%s", text, name)
+				return sweep.Axis{}, fmt.Errorf("--vary %s: unknown flag --%s", text, name)
 			}
 			if err := single.flags.Set(name, strings.TrimSpace(parts[i])); err != nil {
 				return sweep.Axis{}, fmt.Errorf("--vary %s: %w", text, cli.ExplainFlagError(err))
 			}
-			parts[i] = strings.Join(valuesOf(single.flags.Lookup(name)), "") // 0.90 is 0.9
+			parts[i] = strings.Join(valuesOf(single.flags.Lookup(name)), "") // normalize, so that 0.90 equals 0.9
 		}
 		axis.Values = append(axis.Values, strings.Join(parts, "+"))
 	}
@@ -395,10 +399,10 @@ func flagsOf(knob string) []string {
 	return names
 }
 
-// partsOf returns the value of each flag.
+// partsOf splits a value of an axis into one value per flag.
 func partsOf(knob, value string) []string {
 	if !strings.Contains(knob, "+") {
-		return []string{value} // which may have a + of its own
+		return []string{value} // the value itself may contain a +
 	}
 	return strings.Split(value, "+")
 }

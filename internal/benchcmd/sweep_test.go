@@ -23,8 +23,7 @@ func TestQuickRepeats(t *testing.T) {
 	}
 }
 
-// TestQuickSweep takes fewer values, unless a flag says otherwise.
-func TestQuickSweep(t *testing.T) {
+func TestQuickSweepUsesSmallDefaults(t *testing.T) {
 	f := &sweepFlags{quick: true, vary: []string{"--theta=0, 0.50,0.9", "kind=txn,counter"}}
 	axes, err := f.axes(func(string) bool { return false })
 	require.NoError(t, err)
@@ -47,13 +46,12 @@ func TestQuickSweep(t *testing.T) {
 	}
 }
 
-// TestSweepOfFaults: faults can be varied, or be the same for all.
-func TestSweepOfFaults(t *testing.T) {
+func TestFaultsCanBeVariedOrFixed(t *testing.T) {
 	axis, err := parseAxis("fault=,kill primary at 1s")
 	require.NoError(t, err)
 	require.Equal(t, []string{"", "kill primary at 1s"}, axis.Values)
 	f := &sweepFlags{}
-	without, err := f.setting(nil, map[string]string{"fault": "none", "regions": "none"}) // as the tables say it
+	without, err := f.setting(nil, map[string]string{"fault": "none", "regions": "none"}) // the spelling that the tables print
 	require.NoError(t, err)
 	require.Empty(t, without.Load.Faults)
 	require.Nil(t, without.Cluster.Regions)
@@ -68,8 +66,7 @@ func TestSweepOfFaults(t *testing.T) {
 	require.True(t, setting.Cluster.Cuttable)
 }
 
-// TestSweepOfPlacements: only a cluster that places objects by range is made for the names of its run.
-func TestSweepOfPlacements(t *testing.T) {
+func TestOnlyRangePlacementDependsOnTheKeyCount(t *testing.T) {
 	f := &sweepFlags{}
 	for place, names := range map[string]int{"hash": 0, "range": 101_100} { // 1,000 records, and the keys reserved for 5 s of inserts
 		setting, err := f.setting(map[string][]string{"ycsb": {"e"}}, map[string]string{"placement": place})
@@ -79,8 +76,7 @@ func TestSweepOfPlacements(t *testing.T) {
 	}
 }
 
-// TestFlagsThatChangeTogether: whole configurations are compared, where their combinations would make no sense.
-func TestFlagsThatChangeTogether(t *testing.T) {
+func TestJoinedFlagsFormOneAxis(t *testing.T) {
 	axis, err := parseAxis("backend + --log+leases=vr+wal+true, raft+bbolt+0")
 	require.NoError(t, err)
 	require.Equal(t, sweep.Axis{Knob: "backend+log+leases", Values: []string{"vr+wal+true", "raft+bbolt+false"}}, axis)
@@ -93,7 +89,7 @@ func TestFlagsThatChangeTogether(t *testing.T) {
 	require.Equal(t, []any{"raft", "bbolt", false}, []any{raft.Cluster.Backend, raft.Cluster.Log, raft.Cluster.Leases})
 }
 
-func TestSpans(t *testing.T) {
+func TestFormatInterval(t *testing.T) {
 	require.Equal(t, "2.5 (1.0 to 4.0)", formatInterval(sweep.Interval{Median: 2.5, Low: 1, High: 4}, 1))
 	require.Equal(t, "7", formatInterval(sweep.Interval{Median: 7, Low: 7, High: 7}, 0))
 	require.Equal(t, "0.00", formatInterval(sweep.Interval{}, 2))
@@ -123,7 +119,7 @@ func TestQuickSweepCoversBothBackends(t *testing.T) {
 	require.Len(t, axes, 1, "a flag names the backend")
 }
 
-// TestReportedFlagsCanBePasted: the flags on the page are accepted, and give the setting that was measured.
+// TestReportedFlagsCanBePasted checks that the flags shown in a report reproduce the measured setting.
 func TestReportedFlagsCanBePasted(t *testing.T) {
 	parse := func(line string) sweep.Setting {
 		var words []string

@@ -1,4 +1,9 @@
-// Package cli holds what all commands share.
+// Package cli holds what all commands of viewline share: the global flags and Run (cli.go), connections to a cluster
+// (connect.go), tables, JSON and progress lines (output.go), key notation (keyformat.go), and the mapping from errors
+// to exit codes and hints (exit.go).
+//
+// Results go to App.Out; warnings and progress go to App.Err. A command returns its error instead of printing it, and
+// Run prints it with a hint. The comment of cmd/viewline explains how to add a command.
 package cli
 
 import (
@@ -20,7 +25,8 @@ import (
 	"github.com/viewline/viewline/internal/server"
 )
 
-// DefaultCoordinators is the default coordinator address: that of examples/cluster.toml. The first is that of start.
+// DefaultCoordinators returns the default of --coordinators: the addresses in examples/cluster.toml. `viewline start`
+// listens on the first one by default.
 func DefaultCoordinators() []string {
 	return []string{"127.0.0.1:7001", "127.0.0.1:7002", "127.0.0.1:7003"}
 }
@@ -29,13 +35,13 @@ func DefaultCoordinators() []string {
 type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
-	Program  string // by which the program was called; empty: viewline
+	Program  string // the name to use in suggested commands; empty means viewline
 	// Network carries the connections to a cluster, for tests. nil is TCP.
 	Network server.Network
 }
 
-// ProgramName returns the name for commands that the program prints. Only a relative path differs from viewline, as in the manual: an
-// absolute one may be a file that go run removes.
+// ProgramName returns the name to use in suggested commands, given os.Args[0]. It keeps a relative path such as
+// ./viewline, but not an absolute one, which may be a temporary file of `go run`, nor one that needs quoting.
 func ProgramName(program string) string {
 	if filepath.IsAbs(program) || strings.ContainsAny(program, " \t'\"$&;") {
 		return "viewline"
@@ -43,50 +49,55 @@ func ProgramName(program string) string {
 	return program
 }
 
-// WithProgramName returns a text whose commands are for this machine: they begin with the name by which the program was called.
+// WithProgramName rewrites the suggested commands in text to start with Program. Use it only for commands that are to
+// run on this machine.
 func (s *Streams) WithProgramName(text string) string {
 	return strings.ReplaceAll(text, "viewline ", cmp.Or(s.Program, "viewline")+" ")
 }
 
-// App is the state that all commands share, with the persistent flags.
+// App is the state that all commands share: the streams, the global flags, and the connection settings derived from
+// them.
 type App struct {
 	Streams
 	arguments    []string // the command line
 	Coordinators []string
-	// coordinatorsNamed: the coordinators were given on the command line, not by a variable or by default.
+	// CoordinatorsExplicit is set if --coordinators was on the command line, rather than from the environment or the
+	// default.
 	CoordinatorsExplicit bool
 	Output               string
-	OutputExplicit       bool // on the command line, like coordinatorsNamed
+	OutputExplicit       bool // --output was on the command line
 	KeyFormat            KeyFormat
 	Timeout              time.Duration
 	Insecure             bool
-	token                string            // of a user
-	Identity             string            // the directory of a user's certificate
-	DialOptions          []grpc.DialOption // for connections to nodes
-	authenticated        bool              // dialing has the credentials of identity
+	token                string            // a user's bearer token
+	Identity             string            // the directory with a user's certificate
+	DialOptions          []grpc.DialOption // for connections to nodes; complete after PrepareConnection
+	authenticated        bool              // DialOptions has the credentials of Identity
 	Notice               Notice
-	Restoring            bool // the clerk is that of a restore
+	Restoring            bool // clerks may write to a cluster that is being restored
 }
 
 // Run builds a command tree with newRoot, adds the global flags, executes one command line, and returns its exit code.
-func Run(ctx context.Context, arguments []string, io Streams, newRoot func(*App) *cobra.Command) int {
-	a := &App{Streams: io, arguments: arguments, DialOptions: server.DialThrough(io.Network, "")}
+func Run(ctx context.Context, arguments []string, streams Streams, newRoot func(*App) *cobra.Command) int {
+	a := &App{Streams: streams, arguments: arguments, DialOptions: server.DialThrough(streams.Network, "")}
 	a.Notice.to = a.Progress()
-	out := &outputWriter{Writer: io.Out, notice: &a.Notice}
+	out := &outputWriter{Writer: streams.Out, notice: &a.Notice}
 	a.Out = out
 	root := newRoot(a)
 	a.configure(root)
 	root.SetArgs(arguments)
 	command, err := root.ExecuteContextC(ctx)
-	var stopped interruptedError // also by an output that closed, as with `| head -1`, but not by one that is full
-	if err == nil || errors.As(err, &stopped) && out.err != nil && !errors.Is(out.err, syscall.EPIPE) {
+	var interrupt interruptedError
+	// A failed write cancels some commands. A closed pipe, as with `| head -1`, counts as an interrupt; any other write error,
+	// such as a full disk, is reported as itself.
+	if err == nil || errors.As(err, &interrupt) && out.err != nil && !errors.Is(out.err, syscall.EPIPE) {
 		err = out.err
 	}
 	code, hint := Classify(err, command.CommandPath())
 	if err != nil {
-		fmt.Fprintf(io.Err, "viewline: %s\n", a.KeyFormat.errorText(err))
+		fmt.Fprintf(streams.Err, "viewline: %s\n", a.KeyFormat.errorText(err))
 		if hint != "" {
-			fmt.Fprintf(io.Err, "  %s\n", io.WithProgramName(hint))
+			fmt.Fprintf(streams.Err, "  %s\n", streams.WithProgramName(hint))
 		}
 	}
 	return code
@@ -109,32 +120,32 @@ func (a *App) configure(root *cobra.Command) {
 	root.SetFlagErrorFunc(a.FlagError)
 	flags := root.PersistentFlags()
 	flags.StringSliceVar(&a.Coordinators, "coordinators", DefaultCoordinators(),
-		"addresses of the coordinator's replicas; one that answers is enough (VIEWLINE_COORDINATORS)")
-	flags.StringVarP(&a.Output, "output", "o", "table", "how to write results: table or json (VIEWLINE_OUTPUT)")
-	flags.Var(&a.KeyFormat, "key-format", "raw, or text to accept and print binary and tuple keys: see viewline get --help (VIEWLINE_KEY_FORMAT)")
-	flags.DurationVar(&a.Timeout, "timeout", 10*time.Second, "give up after this time; 0: never (VIEWLINE_TIMEOUT)")
-	flags.BoolVar(&a.Insecure, "insecure", false, "allow plaintext on addresses that other machines reach (VIEWLINE_INSECURE)")
-	flags.StringVar(&a.token, "token", "", "what viewline user token has printed, to act as that user; of --identity only ca.crt counts then (VIEWLINE_TOKEN)")
-	flags.StringVar(&a.Identity, "identity", "", "speak TLS, as the user whose certificate is in this directory: ca.crt, tls.crt, tls.key (VIEWLINE_IDENTITY)")
+		"addresses of the coordinator's replicas; one reachable address is enough (VIEWLINE_COORDINATORS)")
+	flags.StringVarP(&a.Output, "output", "o", "table", "output format: table or json (VIEWLINE_OUTPUT)")
+	flags.Var(&a.KeyFormat, "key-format", "key notation: raw, or text for binary and tuple keys; see viewline get --help (VIEWLINE_KEY_FORMAT)")
+	flags.DurationVar(&a.Timeout, "timeout", 10*time.Second, "timeout of the command; 0 means none (VIEWLINE_TIMEOUT)")
+	flags.BoolVar(&a.Insecure, "insecure", false, "allow plaintext connections on non-loopback addresses (VIEWLINE_INSECURE)")
+	flags.StringVar(&a.token, "token", "", "authenticate with a token from viewline user token; only ca.crt of --identity is then used (VIEWLINE_TOKEN)")
+	flags.StringVar(&a.Identity, "identity", "", "use TLS with the ca.crt, tls.crt and tls.key in this directory (VIEWLINE_IDENTITY)")
 	root.SetHelpCommand(helpCommand())
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	wrapArgumentErrors(root)
 }
 
-// validate checks the persistent flags.
+// validate checks the global flags.
 func (a *App) validate() error {
 	a.Output = strings.ToLower(a.Output)
 	if a.Output != "table" && a.Output != "json" {
-		return Usagef("--output is %q, need table or json", a.Output)
+		return Usagef("invalid --output %q: must be table or json", a.Output)
 	}
 	if a.Timeout < 0 {
-		return Usagef("--timeout is %v, need 0 or more", a.Timeout)
+		return Usagef("invalid --timeout %v: must not be negative", a.Timeout)
 	}
 	return nil
 }
 
-// WithTimeout limits a command to --timeout.
+// WithTimeout returns a context that ends after --timeout.
 func (a *App) WithTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if a.Timeout == 0 {
 		return context.WithCancel(ctx)

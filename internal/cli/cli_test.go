@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
-func TestFlagsComeBeforeVariables(t *testing.T) {
+func TestFlagsOverrideTheEnvironment(t *testing.T) {
 	flags := pflag.NewFlagSet("test", pflag.ContinueOnError)
 	both := flags.String("log-level", "info", "")
 	variable := flags.Int("rounds", 1, "")
@@ -36,8 +36,7 @@ func TestFlagsComeBeforeVariables(t *testing.T) {
 	require.Equal(t, ExitUsage, code)
 }
 
-// TestACertificateThatEndsSoon: the command warns its user, and goes on.
-func TestACertificateThatEndsSoon(t *testing.T) {
+func TestWarnsOfAnExpiringCertificate(t *testing.T) {
 	const someCluster = "00112233445566778899aabbccddeeff"
 	directory := t.TempDir()
 	authority, err := certs.NewAuthority(someCluster)
@@ -51,7 +50,7 @@ func TestACertificateThatEndsSoon(t *testing.T) {
 	}
 }
 
-func TestThePrefixLimitOfAGrantCountsDecodedBytes(t *testing.T) {
+func TestGrantPrefixLimitCountsDecodedBytes(t *testing.T) {
 	grant := func(bytes int) string { return `read:"` + strings.Repeat(`\xff`, bytes) + `"` }
 	_, err := TextKeys.ParseGrant(grant(grants.PrefixBytesMax))
 	require.NoError(t, err)
@@ -59,7 +58,7 @@ func TestThePrefixLimitOfAGrantCountsDecodedBytes(t *testing.T) {
 	require.ErrorIs(t, err, grants.ErrGrant)
 }
 
-func TestWriting(t *testing.T) {
+func TestFormatting(t *testing.T) {
 	for oid, want := range map[string]string{"a/b": "a/b", "é": "é", "a b": `"a b"`, "a\nb": `"a\nb"`, "\x1b[31m": `"\x1b[31m"`, `"`: `"\""`, "#": `"#"`, "\xff": `"\xff"`} {
 		require.Equal(t, want, quoteIfNeeded(oid))
 	}
@@ -94,8 +93,7 @@ func TestVersionOf(t *testing.T) {
 	}
 }
 
-// TestNotice: a command that waits long says what it is waiting for, and removes that text before it writes its
-// result.
+// TestNotice checks that a notice appears only after noticeDelay, and is erased before other output.
 func TestNotice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var written bytes.Buffer
@@ -110,10 +108,10 @@ func TestNotice(t *testing.T) {
 		require.Empty(t, shown.String(), "neither took long")
 		time.Sleep(noticeDelay)
 		synctest.Wait()
-		require.Equal(t, "\r\x1b[Kwaiting for another; Ctrl-C ends it", shown.String())
+		require.Equal(t, "\r\x1b[Kwaiting for another; press Ctrl-C to cancel", shown.String())
 		_, err := out.Write([]byte("result"))
 		require.NoError(t, err)
-		require.Equal(t, "\r\x1b[Kwaiting for another; Ctrl-C ends it\r\x1b[Kresult", shown.String())
+		require.Equal(t, "\r\x1b[Kwaiting for another; press Ctrl-C to cancel\r\x1b[Kresult", shown.String())
 		n.Stop()
 		require.Equal(t, "result", written.String())
 	})

@@ -21,34 +21,35 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// errInsecure: a coordinator's address is not on loopback, and the connection would be plaintext.
+// errInsecure means that a connection to a non-loopback address would be plaintext, and --insecure is not set.
 var errInsecure = errors.New("refusing plaintext")
 
 // Dial connects a clerk. Connecting is limited by --timeout, even for commands that may run longer.
 func (a *App) Dial(ctx context.Context) (*clerk.Clerk, error) {
-	limited, cancel := a.WithTimeout(ctx)
+	bounded, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	if err := a.PrepareConnection(); err != nil {
 		return nil, err
 	}
 	defer a.NoteConnecting()()
-	c, err := clerk.Dial(limited, a.ClerkOptions())
+	c, err := clerk.Dial(bounded, a.ClerkOptions())
 	if errors.Is(err, clerk.ErrUnavailable) && !errors.Is(err, clerk.ErrNoCoordinator) && !errors.Is(err, clerk.ErrWrongCluster) {
 		err = fmt.Errorf("%w at %s: %w", ErrNoCoordinator, strings.Join(a.Coordinators, ", "), err)
 	}
 	return c, err
 }
 
-// RefusedTimeout is how long a command waits while every address refuses connections, because the cluster may be
+// RefusedTimeout is how long a command retries while every address refuses connections, in case the cluster is still
 // starting.
 const RefusedTimeout = 3 * time.Second
 
-// NoteConnecting shows a message until the returned function is called.
+// NoteConnecting shows a notice if connecting to the coordinator is slow, until the returned function is called.
 func (a *App) NoteConnecting() (end func()) {
 	a.Notice.Start("waiting for the coordinator at " + strings.Join(a.Coordinators, ", "))
 	return a.Notice.Stop
 }
 
+// ClerkOptions returns the clerk options that the global flags select.
 func (a *App) ClerkOptions() clerk.Options {
 	options := clerk.Options{
 		Coordinators: a.Coordinators, Insecure: a.Insecure, RefusedTimeout: RefusedTimeout, Identity: a.Identity, Token: a.token,
@@ -60,8 +61,8 @@ func (a *App) ClerkOptions() clerk.Options {
 	return options
 }
 
-// PrepareConnection checks the coordinator's addresses and further ones. The error is errInsecure if --insecure would allow
-// them.
+// PrepareConnection validates the token, the coordinator's addresses and any others, and adds the user's credentials to
+// DialOptions. It returns errInsecure if only --insecure is missing.
 func (a *App) PrepareConnection(others ...string) error {
 	if err := a.checkToken(); err != nil {
 		return err
@@ -73,18 +74,18 @@ func (a *App) PrepareConnection(others ...string) error {
 		return a.authenticate()
 	}
 	if options.Insecure = true; options.Validate() == nil {
-		return fmt.Errorf("%w to %s: not all of it is on loopback", errInsecure, strings.Join(options.Coordinators, ","))
+		return fmt.Errorf("%w to %s: not every address is a loopback address", errInsecure, strings.Join(options.Coordinators, ","))
 	}
 	if options.Insecure, options.Token = false, ""; options.Validate() == nil {
-		return Usage(err) // it is about --token
+		return Usage(err) // the token is the cause
 	}
 	return err
 }
 
-// WithClerk calls a function with a clerk; --timeout limits both connecting and the function.
+// WithClerk connects a clerk and calls use. --timeout limits both.
 func (a *App) WithClerk(ctx context.Context, use func(context.Context, *clerk.Clerk) error) (err error) {
-	whole := ctx
-	defer func() { err = InterruptedRequest(whole, err) }()
+	parent := ctx
+	defer func() { err = InterruptedRequest(parent, err) }()
 	ctx, cancel := a.WithTimeout(ctx)
 	defer cancel()
 	c, err := a.Dial(ctx)
@@ -92,7 +93,7 @@ func (a *App) WithClerk(ctx context.Context, use func(context.Context, *clerk.Cl
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	a.Notice.Start(a.WithProgramName("waiting for the shards' answer; what is wrong shows: viewline status"))
+	a.Notice.Start(a.WithProgramName("waiting for the shards; to diagnose, run viewline status"))
 	defer a.Notice.Stop()
 	return use(ctx, c)
 }
@@ -100,24 +101,24 @@ func (a *App) WithClerk(ctx context.Context, use func(context.Context, *clerk.Cl
 // ErrUnchanged means that a change of users was rejected.
 var ErrUnchanged = NewError(ExitRefused, "nothing was changed", "")
 
-// checkToken returns an error for a token that cannot be used.
+// checkToken rejects a malformed token, and a token without TLS.
 func (a *App) checkToken() error {
-	_, _, is := grants.SplitToken(a.token)
+	_, _, valid := grants.SplitToken(a.token)
 	switch {
 	case a.token == "":
 		return nil
-	case !is:
-		return Usagef("--token is none that viewline user token has printed: they begin with vl_ and the user's name")
+	case !valid:
+		return Usagef("invalid --token: a token from viewline user token starts with vl_ and the user name")
 	case a.Identity == "":
-		return Usagef("a token is sent over TLS only: give --identity DIRECTORY too, with the cluster's ca.crt")
+		return Usagef("a token requires TLS: also pass --identity DIRECTORY with the cluster's ca.crt")
 	}
 	return nil
 }
 
-// authenticate opens the user's identity directory once, if there is one, and warns if its certificate ends soon.
+// authenticate loads the identity directory, if there is one, at most once. It warns if the certificate expires soon.
 func (a *App) authenticate() error { return a.loadIdentity(operator.CertificateWarning) }
 
-func (a *App) loadIdentity(least time.Duration) error {
+func (a *App) loadIdentity(warnWithin time.Duration) error {
 	if a.authenticated {
 		return nil
 	}
@@ -133,25 +134,25 @@ func (a *App) loadIdentity(least time.Duration) error {
 	if a.token != "" {
 		a.DialOptions = append(a.DialOptions, grpc.WithPerRPCCredentials(access.Bearer(a.token)))
 	}
-	own := source.Identity()
-	if left := time.Until(own.Ends); !own.Ends.IsZero() && left < least {
-		fmt.Fprintf(a.Err, "viewline: the certificate in %s ends at %s; %s\n",
-			a.Identity, own.Ends.UTC().Format("2006-01-02 15:04 MST"), own.Remedy())
+	identity := source.Identity()
+	if left := time.Until(identity.Ends); !identity.Ends.IsZero() && left < warnWithin {
+		fmt.Fprintf(a.Err, "viewline: the certificate in %s expires at %s; %s\n",
+			a.Identity, identity.Ends.UTC().Format("2006-01-02 15:04 MST"), identity.Remedy())
 	}
 	return nil
 }
 
-// errNoCoordinator: no coordinator could be asked for the members of the cluster.
-var ErrNoCoordinator = errors.New("no coordinator answers")
+// ErrNoCoordinator means that no replica of the coordinator could be reached.
+var ErrNoCoordinator = errors.New("no coordinator is reachable")
 
-// Groups asks the coordinator for the groups and their members.
+// Groups fetches the groups and their members from the coordinator. The first group is the coordinator.
 func (a *App) Groups(ctx context.Context) ([]operator.Group, error) {
 	groups, _, err := a.Topology(ctx)
 	return groups, err
 }
 
-// Topology is groups, and also returns where objects lie.
-func (a *App) Topology(ctx context.Context) (groups []operator.Group, by *Placement, err error) {
+// Topology is like Groups, and also returns the key placement.
+func (a *App) Topology(ctx context.Context) (groups []operator.Group, placement *Placement, err error) {
 	if err := a.PrepareConnection(); err != nil {
 		return nil, nil, err
 	}
@@ -182,7 +183,8 @@ func (a *App) Topology(ctx context.Context) (groups []operator.Group, by *Placem
 	return groups, placementOfMap(current), nil
 }
 
-// CoordinatorError returns a refusal of the coordinator in its own words.
+// CoordinatorError converts a rejection by the coordinator to the matching sentinel error with the coordinator's
+// message. It returns other errors unchanged.
 func CoordinatorError(err error) error {
 	var refusal *route.Error
 	if !errors.As(err, &refusal) {

@@ -38,25 +38,25 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// classifyCertificateError says what to do about an error of certificates; code is 0 if it is none.
+// classifyCertificateError is Classify for certificate errors. code is 0 for other errors.
 func classifyCertificateError(err error) (code int, hint string) {
 	var file *certs.FileError
 	switch {
 	case errors.Is(err, certs.ErrExists):
-		return ExitRefused, "to replace it by a new one: --renew"
+		return ExitRefused, "to replace it, pass --renew"
 	case errors.As(err, &file):
-		return ExitUsage, "see what is in the directory: viewline cert show " + filepath.Dir(file.File)
+		return ExitUsage, "inspect the directory with: viewline cert show " + filepath.Dir(file.File)
 	case errors.Is(err, certs.ErrName):
 		return ExitUsage, ""
 	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeerExpired.Error()):
 		return ExitUnavailable, "renew the node's certificate and copy it to the node: viewline cert node HOST:PORT --renew; if its CA has expired, see docs/SECURITY.md"
-	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeer.Error()): // gRPC keeps only the text
-		return ExitUnavailable, "give an identity directory of that cluster: --identity; ca.crt in it has the authorities that are trusted"
+	case errors.Is(err, ErrNoCoordinator) && strings.Contains(err.Error(), certs.ErrPeer.Error()): // gRPC does not preserve the wrapped error
+		return ExitUnavailable, "pass an identity directory of that cluster with --identity; its ca.crt lists the trusted CAs"
 	}
 	return 0, ""
 }
 
-// The exit codes; exitCodesHelp documents them.
+// The exit codes. Scripts rely on them; ExitCodesHelp documents them.
 const (
 	ExitOK = iota
 	ExitUsage
@@ -70,16 +70,17 @@ const (
 	ExitInterrupted = 130
 )
 
+// ExitCodesHelp is the help text for the exit codes.
 const ExitCodesHelp = `Exit codes:
-  0  done
-  1  usage: the command line, a configuration, a script or an input is wrong
-  2  unavailable: no primary answered in time; nothing happened
-  3  refused: a limit, an insecure address, one that is taken, a directory of another replica
-  4  aborted: the transaction certainly did not happen
-  5  another error, of a server or of this machine, such as an output that cannot be written
-  6  outcome unknown: the transaction may have happened
-  7  not found
-  8  verification failed
+  0    success
+  1    usage error: invalid command line, configuration, script or input
+  2    unavailable: no primary responded in time; nothing was changed
+  3    refused: for example a limit, an insecure or occupied address, another replica's directory
+  4    aborted: the transaction did not commit
+  5    other error, on a server or on this machine, such as unwritable output
+  6    outcome unknown: the transaction may have committed
+  7    not found
+  8    verification failed
   130  interrupted`
 
 // usageError is an error in the command line.
@@ -91,6 +92,7 @@ func (e usageError) Error() string { return e.err.Error() }
 // Unwrap returns the wrapped error.
 func (e usageError) Unwrap() error { return e.err }
 
+// Usagef formats an error in the command line.
 func Usagef(format string, arguments ...any) error {
 	return usageError{fmt.Errorf(format, arguments...)}
 }
@@ -113,22 +115,23 @@ func NewError(code int, text, hint string) error { return &commandError{code, te
 // WithHint replaces the hint of err. The exit code does not change.
 func WithHint(err error, hint string) error { return hintedError{err, hint} }
 
-// errorClass is one row of the table of exit codes: which errors it applies to, the code, and a hint.
+// errorClass maps sentinel errors of other packages to an exit code and a hint.
 type errorClass struct {
 	errors []error
 	code   int
 	hint   string
 }
 
-// errorClasses returns the rows in order; the first match counts.
+// errorClasses returns the table of exit codes. An error may wrap several sentinels, so the order matters: the first
+// match wins.
 func errorClasses() []errorClass {
 	return slices.Concat(resultErrors(), unavailableErrors(), refusedErrors(), inputErrors())
 }
 
-// resultErrors are results that a cluster or a check has reported.
+// resultErrors are failures that a cluster or a checker reported.
 func resultErrors() []errorClass {
 	return []errorClass{
-		{[]error{clerk.ErrOutcomeForgotten}, ExitUnknown, "the transaction is older than its shards remember: read what it would have written"},
+		{[]error{clerk.ErrOutcomeForgotten}, ExitUnknown, "its shards no longer have a record of the transaction: read the keys that it would have written"},
 		{
 			[]error{
 				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrHeldUp, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrWrong,
@@ -139,117 +142,117 @@ func resultErrors() []errorClass {
 		},
 		{[]error{tree.ErrNoTree}, ExitNotFound, "load it first: viewline load DIR"},
 		{[]error{clerk.ErrNotFound, tree.ErrNoEntry}, ExitNotFound, ""},
-		{[]error{clerk.ErrUnauthenticated}, ExitRefused, "give a valid --identity or --token; a new token counts after 10 seconds at most"},
-		{[]error{clerk.ErrDenied, operator.ErrDenied}, ExitRefused, "ask an administrator of the cluster; a new grant counts after 10 seconds at most"},
-		{[]error{backup.ErrNone}, ExitNotFound, "make one: viewline backup PLACE, without --incremental; or give the place that has them"},
-		{[]error{backup.ErrEarlier}, ExitNotFound, "see what there is: viewline backup list PLACE"},
-		{[]error{operator.ErrRestoreBlocked}, ExitUnavailable, "start the nodes that do not answer, and run it again"},
-		{[]error{operator.ErrRestoreNotEnded}, ExitUnavailable, "start the nodes that do not answer, and run it again: it only tells them"},
+		{[]error{clerk.ErrUnauthenticated}, ExitRefused, "pass a valid --identity or --token; a new token takes effect within 10 seconds"},
+		{[]error{clerk.ErrDenied, operator.ErrDenied}, ExitRefused, "ask a cluster administrator for access; a new grant takes effect within 10 seconds"},
+		{[]error{backup.ErrNone}, ExitNotFound, "check the location, or create a full backup: viewline backup LOCATION"},
+		{[]error{backup.ErrEarlier}, ExitNotFound, "list the backups with: viewline backup list LOCATION"},
+		{[]error{operator.ErrRestoreBlocked}, ExitUnavailable, "start the unreachable nodes, and retry"},
+		{[]error{operator.ErrRestoreNotEnded}, ExitUnavailable, "start the unreachable nodes, and retry: the data is restored, and they only need to be notified"},
 		{[]error{clerk.ErrCondition, clerk.ErrUnfit}, ExitRefused, ""},
-		{[]error{txn.ErrMemory}, ExitRefused, "nothing happened; delete objects, or raise the limit, memory in node.toml: viewline status shows the shard"},
-		{[]error{operator.ErrNoPrimary}, ExitUnavailable, "see what is wrong with the group: viewline status"},
-		{[]error{operator.ErrTransferUnknown}, ExitUnknown, "see who is primary: viewline status"},
-		{[]error{operator.ErrChangeUnknown}, ExitUnknown, "see who is a member: viewline member list"},
-		{[]error{operator.ErrMoved}, ExitRefused, "see who is a member now: viewline member list; and run it again if it is still what you want"},
-		{[]error{operator.ErrNotChanged}, ExitUnavailable, "nothing was changed; allow more time: --timeout, or see what is wrong: viewline member list"},
-		{[]error{operator.ErrHindered}, ExitUnavailable, "nothing was changed; start those nodes, or replace them by the new release, and run it again"},
-		{[]error{operator.ErrNotUpgraded}, ExitUnavailable, "run it again to go on; see what is wrong with the group: viewline status"},
-		{[]error{operator.ErrNotTransferred}, ExitUnavailable, "see which replicas lag: viewline status"},
+		{[]error{txn.ErrMemory}, ExitRefused, "nothing was written; delete keys, or raise memory in node.toml; viewline status shows which shard is full"},
+		{[]error{operator.ErrNoPrimary}, ExitUnavailable, "check the group with: viewline status"},
+		{[]error{operator.ErrTransferUnknown}, ExitUnknown, "check which replica is the primary with: viewline status"},
+		{[]error{operator.ErrChangeUnknown}, ExitUnknown, "check the membership with: viewline member list"},
+		{[]error{operator.ErrMoved}, ExitRefused, "check the current membership with: viewline member list; then retry if the change is still needed"},
+		{[]error{operator.ErrNotChanged}, ExitUnavailable, "nothing was changed; increase --timeout, or check the group with: viewline member list"},
+		{[]error{operator.ErrHindered}, ExitUnavailable, "nothing was changed; start those nodes, or upgrade them to the new release, and retry"},
+		{[]error{operator.ErrNotUpgraded}, ExitUnavailable, "retry to resume; check the group with: viewline status"},
+		{[]error{operator.ErrNotTransferred}, ExitUnavailable, "check replication lag with: viewline status"},
 	}
 }
 
-// unavailableErrors are errors about something that could not be reached. An abort comes last, because an abort for lack of
-// an answer belongs here.
+// unavailableErrors mean that a node could not be reached. ErrAborted comes last, so that an abort caused by an
+// unreachable node counts as unavailable.
 func unavailableErrors() []errorClass {
 	return []errorClass{
 		{
 			[]error{bench.ErrUnmeasured},
 			ExitUnavailable,
-			"see which replicas answer: viewline status",
+			"check which replicas are reachable with: viewline status",
 		},
 		{
 			[]error{clerk.ErrNoCoordinator, route.ErrNoCoordinator},
 			ExitUnavailable,
-			"give the coordinator's own addresses: --coordinators HOST:PORT,...",
+			"pass the addresses of the coordinator, not of a shard: --coordinators HOST:PORT,...",
 		},
 		{
 			[]error{ErrNoCoordinator},
 			ExitUnavailable,
-			"start the coordinator's nodes, or give their addresses: --coordinators HOST:PORT,...; to run a store on this machine: viewline start",
+			"start the coordinator's nodes, or pass their addresses: --coordinators HOST:PORT,...; to run a store on this machine: viewline start",
 		},
 		{
 			[]error{clerk.ErrUnavailable, route.ErrUnavailable, route.ErrNotPrimary, route.ErrNotConnected},
 			ExitUnavailable,
-			"see which nodes answer: viewline status",
+			"check which nodes are reachable with: viewline status",
 		},
 		{
 			[]error{clerk.ErrAborted},
 			ExitAborted,
-			"nothing happened: run it again",
+			"the transaction had no effect, and is safe to retry",
 		},
 	}
 }
 
-// refusedErrors are errors about things that the program deliberately does not do.
+// refusedErrors are requests that viewline rejects on purpose.
 func refusedErrors() []errorClass {
 	return []errorClass{
 		{
 			[]error{provision.ErrDataMissing, datadir.ErrNotFormatted},
 			ExitRefused,
-			"set a new cluster up with: viewline init CLUSTER.toml; a replica that has lost its data comes back with: viewline init --join GROUP --replica N, and never with an old copy",
+			"create a new cluster with: viewline init CLUSTER.toml; a replica that has lost its data must rejoin with: viewline init --join GROUP --replica N, never from an old copy",
 		},
-		{[]error{clerk.ErrUpgrade}, ExitRefused, "when all nodes run this release: viewline upgrade"},
-		{[]error{operator.ErrNotForRestore}, ExitRefused, "nothing is changed; restore into a new store: viewline start --for-restore --dir NEW, or viewline init --for-restore CLUSTER.toml"},
-		{[]error{backup.ErrClock}, ExitRefused, "run this release on all nodes, or correct their clocks, and run it again"},
-		{[]error{backup.ErrFormat}, ExitRefused, "use the release that has made the backup, or a later one"},
-		{[]error{backup.ErrOther}, ExitRefused, "nothing was changed; choose another place"},
-		{[]error{backup.ErrCluster}, ExitRefused, "choose another place, one for each cluster"},
-		{[]error{backup.ErrBusy}, ExitRefused, "wait until it has ended, or choose another place"},
-		{[]error{bucket.ErrInsecure}, ExitRefused, "pass --insecure if only trusted machines reach that network"},
+		{[]error{clerk.ErrUpgrade}, ExitRefused, "once all nodes run this release, run: viewline upgrade"},
+		{[]error{operator.ErrNotForRestore}, ExitRefused, "nothing was changed; restore into a new store: viewline start --for-restore --dir NEW, or viewline init --for-restore CLUSTER.toml"},
+		{[]error{backup.ErrClock}, ExitRefused, "upgrade all nodes to this release, or correct their clocks, and retry"},
+		{[]error{backup.ErrFormat}, ExitRefused, "use the release that created the backup, or a later one"},
+		{[]error{backup.ErrOther}, ExitRefused, "nothing was changed; choose another location"},
+		{[]error{backup.ErrCluster}, ExitRefused, "use a separate location for each cluster"},
+		{[]error{backup.ErrBusy}, ExitRefused, "wait for it to finish, or choose another location"},
+		{[]error{bucket.ErrInsecure}, ExitRefused, "pass --insecure if only trusted machines can reach that network"},
 		{
 			[]error{provision.ErrForce},
 			ExitRefused,
-			"give the directories of all the group's nodes that there are: viewline force --help",
+			"pass the directories of all surviving nodes of the group; see: viewline force --help",
 		},
 		{
 			[]error{provision.ErrForceBackend},
 			ExitRefused,
-			"put the disks of a majority back and start their nodes; if they are lost for good, so is the group: set up a new cluster",
+			"restore the disks of a majority and start their nodes; if those disks are lost, the group cannot be recovered: create a new cluster",
 		},
 		{
 			[]error{provision.ErrBackend},
 			ExitRefused,
-			"set backend in the node's file as it was, or point --data at the right directory",
+			"restore the original backend in node.toml, or point --data at the right directory",
 		},
 		{
 			[]error{operator.ErrUnchangeable},
 			ExitRefused,
-			"the group keeps the members that it began with; for others, set up a new cluster, and see: viewline init --help",
+			"this group's membership cannot change; for other members, create a new cluster; see: viewline init --help",
 		},
-		{[]error{datadir.ErrInUse}, ExitRefused, "another process runs this replica: stop it first"},
-		{[]error{syscall.EADDRINUSE}, ExitRefused, "another program listens there: stop it, or give this node another address"},
-		{[]error{errInsecure}, ExitRefused, "pass --insecure if only trusted machines reach that network"},
+		{[]error{datadir.ErrInUse}, ExitRefused, "another process is running this replica: stop it first"},
+		{[]error{syscall.EADDRINUSE}, ExitRefused, "another program is listening there: stop it, or use another address for this node"},
+		{[]error{errInsecure}, ExitRefused, "pass --insecure if only trusted machines can reach that network"},
 		{
 			[]error{clerk.ErrSnapshotTooOld},
 			ExitRefused,
-			"history in node.toml sets how long old values are kept (docs/CONFIGURATION.md); history also begins anew at a restore, whatever that setting",
+			"history in node.toml sets how long old versions are kept (docs/CONFIGURATION.md); a restore also discards all earlier history",
 		},
 		{
 			[]error{txn.ErrLimit},
 			ExitRefused,
-			"an oid has 1 to 4,096 bytes, a value up to 1 MiB, a transaction up to 10,000 keys and 16 MiB",
+			"the limits are 1 to 4,096 bytes per key, 1 MiB per value, and 10,000 keys and 16 MiB per transaction",
 		},
 		{
 			[]error{provision.ErrLayoutChanged},
 			ExitRefused,
-			"a running cluster's members are changed with: viewline member; or use the old layout, or another directory",
+			"change the members of an existing cluster with: viewline member; or use the original layout, or another directory",
 		},
 		{
 			[]error{operator.ErrClusters},
 			ExitRefused,
-			"stop the node that does not belong to this cluster, and start the replica whose address it has",
+			"stop the node that belongs to another cluster, and start the correct replica at its address",
 		},
-		{[]error{operator.ErrNoReplica}, ExitRefused, "see which replicas there are: viewline member list"},
+		{[]error{operator.ErrNoReplica}, ExitRefused, "list the replicas with: viewline member list"},
 		{
 			[]error{sweep.ErrOther, report.ErrIncomparable, clerk.ErrRefused, operator.ErrChange, provision.ErrJoin, datadir.ErrNotEmpty, datadir.ErrIdentity},
 			ExitRefused, "",
@@ -264,19 +267,19 @@ func inputErrors() []errorClass {
 		{
 			[]error{clerk.ErrOptions},
 			ExitUsage,
-			"give the coordinator's addresses: --coordinators HOST:PORT,...",
+			"pass the coordinator's addresses: --coordinators HOST:PORT,...",
 		},
 		{
 			[]error{config.ErrConfig},
 			ExitUsage,
-			"for a whole cluster's file see: viewline init --help; a node's file is as init wrote it",
+			"for the format of a cluster file, see: viewline init --help; node.toml files are generated by init",
 		},
-		{[]error{keytext.ErrSyntax}, ExitUsage, "the forms of --key-format text are in: viewline get --help"},
+		{[]error{keytext.ErrSyntax}, ExitUsage, "for the syntax of --key-format text, see: viewline get --help"},
 		{[]error{clerk.ErrFutureTimestamp}, ExitUsage, ""},
 		{
 			[]error{txn.ErrMalformedID},
 			ExitUsage,
-			"copy the id from the error that said that an outcome is unknown, or from: viewline txns",
+			"copy the ID from the \"outcome unknown\" error, or from: viewline txns",
 		},
 		{
 			[]error{script.ErrSyntax},
@@ -286,12 +289,12 @@ func inputErrors() []errorClass {
 		{
 			[]error{tree.ErrSource},
 			ExitUsage,
-			"mend that and run it again: what is stored already is not stored again",
+			"fix the cause and retry; entries that are already stored are kept",
 		},
 		{
 			[]error{tree.ErrName},
 			ExitUsage,
-			"choose another: --name NAME",
+			"choose another name with --name NAME",
 		},
 		{
 			[]error{cluster.ErrOptions, rpc.ErrOptions, chaos.ErrOptions, demo.ErrOptions, bench.ErrOptions, sweep.ErrDirectory, report.ErrNothing, backends.ErrOptions, backends.ErrResults},
@@ -300,16 +303,16 @@ func inputErrors() []errorClass {
 	}
 }
 
-const permissionHint = "run it as the user who owns these files, or give them to this one"
+const permissionHint = "run the command as the user who owns these files, or change their owner"
 
-// isPermissionDenied reports whether this user may not use a file or a directory.
+// isPermissionDenied reports whether err is a file permission error.
 func isPermissionDenied(err error) bool {
 	var file *fs.PathError
 	return errors.As(err, &file) && errors.Is(file, fs.ErrPermission)
 }
 
-// isTransientAtBoot reports whether a node cannot start for a reason that is common at boot. Its exit code must not be exitUsage, after
-// which a service manager gives up.
+// isTransientAtBoot reports whether a node failed to start because DNS or the clock is not ready, which is common at
+// boot. The exit code must not be ExitUsage, after which the service manager does not restart the node.
 func isTransientAtBoot(err error) bool {
 	var lookup *net.DNSError
 	starting := errors.Is(err, config.ErrConfig) || errors.Is(err, rpc.ErrOptions)
@@ -325,58 +328,58 @@ type hintedError struct {
 // Unwrap returns the wrapped error.
 func (e hintedError) Unwrap() error { return e.error }
 
-// Classify returns an error's exit code and, if something can be done, a hint. command is the name by which the
-// program was called.
+// Classify returns the exit code for an error, and a hint on what to do next, if there is one. command is the path of
+// the command that failed, such as "viewline get".
 func Classify(err error, command string) (code int, hint string) {
 	var usage usageError
 	var insecure *rpc.InsecureListenError
 	var identity *datadir.IdentityError
-	var stopped interruptedError
-	var advised hintedError
-	var made *provision.InitDirectoryError
-	var own *commandError
+	var interrupt interruptedError
+	var hinted hintedError
+	var initialized *provision.InitDirectoryError
+	var coded *commandError
 	var unknown *clerk.UnknownError
 	switch {
 	case err == nil:
 		return ExitOK, ""
-	case errors.As(err, &stopped):
-		return ExitInterrupted, stopped.hint
-	case errors.As(err, &advised):
-		code, _ = Classify(advised.error, command)
-		return code, advised.hint
-	case errors.As(err, &made), errors.Is(err, server.ErrJoined):
+	case errors.As(err, &interrupt):
+		return ExitInterrupted, interrupt.hint
+	case errors.As(err, &hinted):
+		code, _ = Classify(hinted.error, command)
+		return code, hinted.hint
+	case errors.As(err, &initialized), errors.Is(err, server.ErrJoined):
 		return ExitRefused, ""
 	case errors.Is(err, bench.ErrNotSerializable), errors.Is(err, bench.ErrVoid) && !errors.Is(err, clerk.ErrUnavailable):
 		return ExitVerification, ""
 	case errors.As(err, &unknown) && !errors.Is(err, clerk.ErrOutcomeForgotten):
-		return ExitUnknown, "ask what became of it: viewline outcome " + unknown.Attempt.String()
+		return ExitUnknown, "find its outcome with: viewline outcome " + unknown.Attempt.String()
 	case errors.Is(err, clerk.ErrWrongCluster) && !errors.Is(err, clerk.ErrOutcomeUnknown):
-		return ExitRefused, "stop the node that does not belong to the cluster, or give only the addresses of one cluster: --coordinators HOST:PORT,..."
+		return ExitRefused, "stop the node that belongs to another cluster, or pass the addresses of only one cluster: --coordinators HOST:PORT,..."
 	case errors.As(err, &usage):
 		return ExitUsage, "see: " + command + " --help"
 	case errors.As(err, &insecure):
-		return ExitRefused, "pass --insecure if only trusted machines reach that network"
-	case errors.As(err, &own):
-		return own.code, own.hint
+		return ExitRefused, "pass --insecure if only trusted machines can reach that network"
+	case errors.As(err, &coded):
+		return coded.code, coded.hint
 	case errors.As(err, &identity):
 		return ExitRefused, "point --data at this replica's own directory"
 	case isTransientAtBoot(err):
-		return ExitServer, "this may pass once the machine's clock is set and its network is up: start the node again"
+		return ExitServer, "this may be temporary: restart the node once the machine's clock is set and its network is up"
 	case isPermissionDenied(err) && errors.Is(err, config.ErrConfig):
 		return ExitUsage, permissionHint
 	}
 	if code, hint := classifyCertificateError(err); code != 0 {
 		return code, hint
 	}
-	for _, v := range errorClasses() {
-		for _, target := range v.errors {
+	for _, class := range errorClasses() {
+		for _, target := range class.errors {
 			if errors.Is(err, target) {
-				return v.code, v.hint
+				return class.code, class.hint
 			}
 		}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return ExitUnavailable, "allow more time: --timeout"
+		return ExitUnavailable, "increase --timeout"
 	}
 	if isPermissionDenied(err) {
 		return ExitServer, permissionHint

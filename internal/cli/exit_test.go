@@ -35,7 +35,7 @@ func canceledContext() context.Context {
 	return ctx
 }
 
-func TestJudge(t *testing.T) {
+func TestClassify(t *testing.T) {
 	attempt := txn.Attempt{ID: txn.TxnID{Home: 2, Sequence: 3}, Number: 1, TS: 4}
 	for _, c := range []struct {
 		err  error
@@ -51,16 +51,16 @@ func TestJudge(t *testing.T) {
 		{&rpc.InsecureListenError{}, ExitRefused, "--insecure"},
 		{&datadir.IdentityError{}, ExitRefused, "--data"},
 		{operator.ErrHindered, ExitUnavailable, "nothing was changed"},
-		{operator.ErrNotUpgraded, ExitUnavailable, "run it again"},
+		{operator.ErrNotUpgraded, ExitUnavailable, "retry"},
 		{cluster.ErrDataMissing, ExitRefused, "viewline init"},
-		{&clerk.AbortedError{Cause: context.DeadlineExceeded}, ExitAborted, "run it again"},
+		{&clerk.AbortedError{Cause: context.DeadlineExceeded}, ExitAborted, "retry"},
 		{&clerk.AbortedError{Cause: context.DeadlineExceeded, Last: clerk.ErrUnavailable}, ExitUnavailable, "viewline status"},
 		{&clerk.AbortedError{Cause: fmt.Errorf("%w: %w", context.DeadlineExceeded, route.ErrNotPrimary)}, ExitUnavailable, "viewline status"},
 		{operator.ErrNoReplica, ExitRefused, "viewline member list"},
 		{operator.ErrClusters, ExitRefused, "stop the node"},
 		{errors.New("something else"), ExitServer, ""},
 		{&clerk.UnknownError{Attempt: attempt, Cause: context.DeadlineExceeded}, ExitUnknown, "viewline outcome " + attempt.String()},
-		{&clerk.UnknownError{Attempt: attempt, Cause: clerk.ErrOutcomeForgotten}, ExitUnknown, "read what it would have written"},
+		{&clerk.UnknownError{Attempt: attempt, Cause: clerk.ErrOutcomeForgotten}, ExitUnknown, "read the keys that it would have written"},
 		{clerk.ErrNotFound, ExitNotFound, ""},
 		{tree.ErrNoTree, ExitNotFound, "viewline load"},
 		{tree.ErrDiffers, ExitVerification, ""},
@@ -70,25 +70,25 @@ func TestJudge(t *testing.T) {
 		{fmt.Errorf("%w: nothing committed", bench.ErrVoid), ExitVerification, ""},
 		{fmt.Errorf("%w: 3 operations failed, the first: %w", bench.ErrVoid, clerk.ErrUnavailable), ExitUnavailable, "viewline status"},
 		{interruptedError{errors.New("x"), ""}, ExitInterrupted, ""},
-		{Interrupted(canceledContext(), clerk.ErrUnavailable, "run it again"), ExitInterrupted, "run it again"},
+		{Interrupted(canceledContext(), clerk.ErrUnavailable, "retry"), ExitInterrupted, "retry"},
 		{InterruptedRequest(canceledContext(), clerk.ErrUnavailable), ExitInterrupted, ""},
 		{InterruptedRequest(canceledContext(), &clerk.UnknownError{Attempt: attempt, Cause: context.Canceled}), ExitUnknown, "viewline outcome " + attempt.String()},
 		{bench.ErrUnmeasured, ExitUnavailable, "viewline status"},
 		{ErrNoCoordinator, ExitUnavailable, "start the coordinator's nodes"},
-		{fmt.Errorf("%w: %s", ErrNoCoordinator, certs.ErrPeer.Error()), ExitUnavailable, "give an identity directory of that cluster"},
+		{fmt.Errorf("%w: %s", ErrNoCoordinator, certs.ErrPeer.Error()), ExitUnavailable, "pass an identity directory of that cluster"},
 		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EADDRINUSE)}, ExitRefused, "another address"},
 		{errInsecure, ExitRefused, "--insecure"},
 		{&fs.PathError{Op: "open", Path: "LOCK", Err: syscall.EACCES}, ExitServer, "as the user who owns these files"},
 		{fmt.Errorf("%w: %w", cluster.ErrConfig, &fs.PathError{Err: syscall.EACCES}), ExitUsage, "as the user who owns these files"},
 		{&net.OpError{Err: os.NewSyscallError("bind", syscall.EACCES)}, ExitServer, ""},
 		{script.ErrSyntax, ExitUsage, "txn --help"},
-		{txn.ErrMalformedID, ExitUsage, "copy the id"},
-		{tree.ErrSource, ExitUsage, "run it again"},
+		{txn.ErrMalformedID, ExitUsage, "copy the ID"},
+		{tree.ErrSource, ExitUsage, "retry"},
 		{tree.ErrName, ExitUsage, "--name"},
 		{rpc.ErrOptions, ExitUsage, ""},
 		{operator.ErrChangeUnknown, ExitUnknown, "viewline member list"},
 		{fmt.Errorf("%w: %w", operator.ErrChangeUnknown, operator.ErrMoved), ExitUnknown, "viewline member list"},
-		{fmt.Errorf("%w: %w", operator.ErrNotChanged, operator.ErrMoved), ExitRefused, "run it again"},
+		{fmt.Errorf("%w: %w", operator.ErrNotChanged, operator.ErrMoved), ExitRefused, "retry"},
 		{operator.ErrNotChanged, ExitUnavailable, "nothing was changed"},
 		{operator.ErrChange, ExitRefused, ""},
 		{operator.ErrNoPrimary, ExitUnavailable, "viewline status"},
@@ -105,11 +105,11 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// TestJudgeAFullShard: it is a limit, and running the command again does not help.
-func TestJudgeAFullShard(t *testing.T) {
+// Retrying does not help, so the hint must not suggest it.
+func TestFullShardIsRefusedRatherThanAborted(t *testing.T) {
 	code, hint := Classify(&clerk.AbortedError{Cause: &txn.LimitError{Name: txn.ShardMemory}}, "viewline put")
 	require.Equal(t, ExitRefused, code)
-	require.Contains(t, hint, "delete objects")
+	require.Contains(t, hint, "delete keys")
 }
 
 // The systemd unit does not restart a node after exitUsage.

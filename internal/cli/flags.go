@@ -35,47 +35,49 @@ func setFromEnvironment(flags *pflag.FlagSet, lookup func(string) (string, bool)
 	return failure
 }
 
-// ExplainFlagError returns the error of a flag's value. For a number, strconv's error names a function of Go: say what is needed.
+// ExplainFlagError replaces the strconv error in a flag error, which names a Go function, with the kind of value that
+// the flag requires.
 func ExplainFlagError(err error) error {
 	var invalid *pflag.InvalidValueError
 	var number *strconv.NumError
 	if !errors.As(err, &invalid) || !errors.As(err, &number) {
 		return err
 	}
-	need := "need a whole number"
+	need := "must be an integer"
 	switch kind := invalid.GetFlag().Value.Type(); {
 	case errors.Is(err, strconv.ErrRange):
 		need = "the number is out of range"
 	case kind == "bool":
-		need = "need true or false"
+		need = "must be true or false"
 	case strings.HasPrefix(kind, "uint"):
-		need = "need a whole number, 0 or more"
+		need = "must be a non-negative integer"
 	case strings.HasPrefix(kind, "float"):
-		need = "need a number"
+		need = "must be a number"
 	}
 	return fmt.Errorf("%s%s", strings.TrimSuffix(err.Error(), number.Error()), need)
 }
 
-// ParseGroup parses such a name.
+// ParseGroup parses a group argument: a shard number, or "coordinator".
 func ParseGroup(text string) (uint32, error) {
 	if text == "coordinator" {
 		return config.CoordinatorGroup, nil
 	}
 	number, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return 0, Usagef("the group is %q, need a shard's number or coordinator", text)
+		return 0, Usagef("invalid group %q: must be a shard number or \"coordinator\"", text)
 	}
 	return uint32(number), nil
 }
 
-// TreeDirectory returns the given directory, or the source directory of the Go installation.
+// TreeDirectory returns the absolute path of the first argument or, without one, the source tree of the Go
+// installation.
 func TreeDirectory(ctx context.Context, arguments []string) (string, error) {
 	if len(arguments) > 0 {
 		return filepath.Abs(arguments[0])
 	}
 	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
-		return "", Usagef("no directory given, and the Go installation's was not found: %w", err)
+		return "", Usagef("no directory was given, and the Go installation was not found: %w", err)
 	}
 	return filepath.Join(strings.TrimSpace(string(root)), "src"), nil
 }

@@ -12,25 +12,26 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// What remains after an interrupt.
+// Hints for Interrupted.
 const (
-	HintCleanedUp = "everything is cleaned up"
+	HintCleanedUp = "everything was cleaned up"
 	NoHint        = ""
 )
 
-// errInterrupted: the user interrupted the command.
+// interruptedError marks an error as caused by an interrupt.
 type interruptedError struct {
 	err  error
 	hint string
 }
 
-// Error says so.
+// Error implements error.
 func (e interruptedError) Error() string { return "interrupted" }
 
 // Unwrap returns the error that the interrupt caused.
 func (e interruptedError) Unwrap() error { return e.err }
 
-// Interrupted marks an error that was caused by an interrupt.
+// Interrupted marks err as caused by an interrupt if ctx, the command's context, has ended. hint tells the user what
+// state remains.
 func Interrupted(ctx context.Context, err error, hint string) error {
 	if err != nil && ctx.Err() != nil {
 		return interruptedError{err, hint}
@@ -44,7 +45,8 @@ func IsInterrupted(err error) bool {
 	return is
 }
 
-// InterruptedRequest is interrupted for a single transaction. If its outcome is unknown, the message must say so.
+// InterruptedRequest is Interrupted for a single request. An unknown outcome is returned unchanged, because the user
+// must learn of it.
 func InterruptedRequest(ctx context.Context, err error) error {
 	if errors.Is(err, clerk.ErrOutcomeUnknown) {
 		return err
@@ -52,12 +54,12 @@ func InterruptedRequest(ctx context.Context, err error) error {
 	return Interrupted(ctx, err, NoHint)
 }
 
-// CancelOnClosedOutput makes a closed output, as with `| head -1`, end a command like an interrupt. Otherwise the next
-// write would kill the process without any cleanup. The signal alone is not enough, because a broken network
-// connection sends it too.
+// CancelOnClosedOutput makes a closed standard output, as with `| head -1`, cancel the command like an interrupt.
+// Otherwise SIGPIPE would kill the process without cleanup. The failed write cancels, not the signal, because a broken
+// network connection raises SIGPIPE too.
 func (a *App) CancelOnClosedOutput(cmd *cobra.Command) (stop func()) {
-	survived := make(chan os.Signal, 1)
-	signal.Notify(survived, syscall.SIGPIPE)
+	ignored := make(chan os.Signal, 1)
+	signal.Notify(ignored, syscall.SIGPIPE)
 	ctx, cancel := context.WithCancel(cmd.Context())
 	cmd.SetContext(ctx)
 	if out, ok := a.Out.(*outputWriter); ok {
@@ -65,6 +67,6 @@ func (a *App) CancelOnClosedOutput(cmd *cobra.Command) (stop func()) {
 	}
 	return func() {
 		cancel()
-		signal.Stop(survived)
+		signal.Stop(ignored)
 	}
 }

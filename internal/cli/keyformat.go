@@ -13,12 +13,13 @@ import (
 	"github.com/viewline/viewline/keys"
 )
 
-// JSONKey is an oid in JSON output. A raw oid that is not valid UTF-8 is in OIDBase64 instead.
+// JSONKey is a key in JSON output. A raw key that is not valid UTF-8 is in OIDBase64 instead of OID.
 type JSONKey struct {
 	OID       string `json:"oid,omitempty"`
 	OIDBase64 []byte `json:"oid_base64,omitempty"`
 }
 
+// JSON formats a key for JSON output.
 func (f KeyFormat) JSON(oid string) JSONKey {
 	if f == TextKeys {
 		return JSONKey{OID: f.Display(oid)}
@@ -29,7 +30,7 @@ func (f KeyFormat) JSON(oid string) JSONKey {
 	return JSONKey{OIDBase64: []byte(oid)}
 }
 
-// quoteIfNeeded formats an oid as in a script: without quotes where possible, otherwise quoted, so that no oid can disturb a
+// quoteIfNeeded formats a key as in a txn script: bare if possible, otherwise quoted, so that no key can corrupt a
 // table or a terminal.
 func quoteIfNeeded(oid string) string {
 	if quoted := strconv.Quote(oid); len(quoted) != len(oid)+2 || strings.ContainsAny(oid, " #`") {
@@ -42,9 +43,9 @@ func quoteIfNeeded(oid string) string {
 type KeyFormat int
 
 const (
-	// rawKeys: an argument is the key's bytes, and keys are printed in quotes or base64 where necessary.
+	// RawKeys takes an argument as the bytes of the key, and prints keys quoted or in base64 where necessary.
 	RawKeys KeyFormat = iota
-	// textKeys: the form of package keytext, everywhere.
+	// TextKeys uses the notation of package keytext for input and output.
 	TextKeys
 )
 
@@ -62,10 +63,10 @@ func (f *KeyFormat) Set(text string) error {
 			return nil
 		}
 	}
-	return errors.New("need raw or text")
+	return errors.New("must be raw or text")
 }
 
-// ParseKeys returns the keys that arguments name.
+// ParseKeys converts arguments to keys.
 func (f KeyFormat) ParseKeys(arguments ...string) ([]string, error) {
 	if f == RawKeys {
 		return arguments, nil
@@ -80,7 +81,7 @@ func (f KeyFormat) ParseKeys(arguments ...string) ([]string, error) {
 	return parsed, nil
 }
 
-// ParsePrefix returns the keys that begin with an argument.
+// ParsePrefix returns the range of the keys that start with an argument.
 func (f KeyFormat) ParsePrefix(argument string) (clerk.Range, error) {
 	if f == RawKeys {
 		return clerk.Prefix(argument), nil
@@ -88,7 +89,7 @@ func (f KeyFormat) ParsePrefix(argument string) (clerk.Range, error) {
 	return keytext.ParsePrefix(argument)
 }
 
-// ParseGrant returns the grant that an argument names.
+// ParseGrant parses a grant whose prefix is in this format.
 func (f KeyFormat) ParseGrant(argument string) (grants.Grant, error) {
 	if right, prefix, found := strings.Cut(argument, ":"); found {
 		parsed, err := f.ParseKeys(prefix)
@@ -100,15 +101,15 @@ func (f KeyFormat) ParseGrant(argument string) (grants.Grant, error) {
 	return grants.Parse(argument)
 }
 
-// LooksEscaped reports whether a raw prefix was probably meant as a binary one: it has the look of an escape or of a tuple, or it is a
-// packed tuple that a shell has cut at its first NUL.
+// LooksEscaped reports whether a raw prefix was probably meant to be binary: it looks like an escape sequence or a
+// tuple, or it is a packed tuple that a shell truncated at its first NUL.
 func (f KeyFormat) LooksEscaped(prefix string) bool {
 	_, err := keys.Unpack(prefix)
-	cut := errors.Is(err, keys.ErrTruncated) && prefix[0] < ' '
-	return f == RawKeys && (cut || strings.Contains(prefix, `\x`) || strings.HasPrefix(prefix, "("))
+	truncated := errors.Is(err, keys.ErrTruncated) && prefix[0] < ' '
+	return f == RawKeys && (truncated || strings.Contains(prefix, `\x`) || strings.HasPrefix(prefix, "("))
 }
 
-// Display returns a key for a table or a line of text.
+// Display formats a key for a table or a line of text.
 func (f KeyFormat) Display(key string) string {
 	if f == RawKeys {
 		return quoteIfNeeded(key)
@@ -116,7 +117,7 @@ func (f KeyFormat) Display(key string) string {
 	return keytext.Format(key)
 }
 
-// Quote returns a key for an error message.
+// Quote formats a key for an error message.
 func (f KeyFormat) Quote(key string) string {
 	if f == RawKeys {
 		return fmt.Sprintf("%.100q", key)
@@ -124,26 +125,26 @@ func (f KeyFormat) Quote(key string) string {
 	return keytext.Format(key)
 }
 
-// errorText returns the text of an error, with the keys that the clerk names in this format.
+// errorText returns the message of err, with the keys in clerk errors converted to this format.
 func (f KeyFormat) errorText(err error) string {
-	var named []string
+	var quoted []string
 	if unfit, ok := errors.AsType[*clerk.UnfitError](err); ok {
-		named = append(named, unfit.OID)
+		quoted = append(quoted, unfit.OID)
 	}
 	if condition, ok := errors.AsType[*clerk.ConditionError](err); ok {
-		named = append(named, condition.OID)
+		quoted = append(quoted, condition.OID)
 	}
 	if aborted, ok := errors.AsType[*clerk.AbortedError](err); ok {
-		named = append(named, aborted.Verdict.OIDs...)
+		quoted = append(quoted, aborted.Verdict.OIDs...)
 	}
 	text := err.Error()
-	for _, key := range named {
+	for _, key := range quoted {
 		text = strings.Replace(text, RawKeys.Quote(key), f.Quote(key), 1)
 	}
 	return text
 }
 
-// Bound returns a prefix or the end of a range, for JSON. An empty one, which means no bound, stays empty.
+// Bound formats a prefix or a range bound for JSON. An empty one means unbounded, and stays empty.
 func (f KeyFormat) Bound(key string) string {
 	if f == RawKeys || key == "" {
 		return key
@@ -151,7 +152,7 @@ func (f KeyFormat) Bound(key string) string {
 	return keytext.Format(key)
 }
 
-// Grant returns a grant as parseGrant accepts it.
+// Grant formats a grant so that ParseGrant accepts it.
 func (f KeyFormat) Grant(grant grants.Grant) string {
 	grant.Prefix = f.Bound(grant.Prefix)
 	return grant.String()

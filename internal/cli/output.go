@@ -15,6 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/testkit/tree"
 )
 
+// WriteJSON prints a value as indented JSON.
 func (a *App) WriteJSON(value any) error {
 	encoder := json.NewEncoder(a.Out)
 	encoder.SetIndent("", "  ")
@@ -22,7 +23,7 @@ func (a *App) WriteJSON(value any) error {
 	return encoder.Encode(value)
 }
 
-// WriteTable prints rows below a header, in columns.
+// WriteTable prints rows in aligned columns under an upper-case header.
 func (a *App) WriteTable(header []string, rows [][]any) error {
 	writer := table.NewWriter()
 	style := table.StyleDefault
@@ -43,7 +44,7 @@ func (a *App) WriteTable(header []string, rows [][]any) error {
 	return err
 }
 
-// alignNumbers aligns columns of numbers to the right, also where "-" says that there is none.
+// alignNumbers right-aligns the columns that contain only numbers and "-" placeholders.
 func alignNumbers(rows [][]any, columns int) (configs []table.ColumnConfig) {
 	for i := range columns {
 		some, only := false, true
@@ -61,9 +62,10 @@ func alignNumbers(rows [][]any, columns int) (configs []table.ColumnConfig) {
 	return configs
 }
 
-// Progress shows the progress of a long command on one line that is overwritten, if the output is a terminal.
+// Progress is a status line on standard error that each update overwrites. The zero value prints nothing.
 type Progress struct{ to io.Writer }
 
+// Progress returns the status line. It prints nothing unless standard error is a terminal.
 func (a *App) Progress() Progress {
 	if !IsTerminal(a.Err) {
 		return Progress{}
@@ -74,16 +76,16 @@ func (a *App) Progress() Progress {
 // PromptStdin tells a user at a terminal that the command is reading standard input.
 func (a *App) PromptStdin(what string) {
 	if IsTerminal(a.In) {
-		fmt.Fprintf(a.Err, "reading %s from here; end it with Ctrl-D\n", what)
+		fmt.Fprintf(a.Err, "reading %s from standard input; end with Ctrl-D\n", what)
 	}
 }
 
 // barWidth is the width of a full bar in characters.
 const barWidth = 30
 
-// ShowTree shows the progress of a load or a verification.
+// ShowTree shows a progress bar for loading or verifying a directory tree with total entries.
 func (p Progress) ShowTree(done tree.Report, total int) {
-	// The directory may change meanwhile.
+	// The directory may have grown since it was counted.
 	share := min(1, float64(done.Entries())/float64(max(1, total)))
 	full := int(share * barWidth)
 	p.Show("[%s%s] %3.0f %%  %d directories, %d files", strings.Repeat("=", full), strings.Repeat(" ", barWidth-full), 100*share, done.Directories, done.Files)
@@ -103,18 +105,21 @@ func FormatBytes(bytes int64) string {
 	}
 }
 
+// Show replaces the status line.
 func (p Progress) Show(format string, arguments ...any) {
 	if p.to != nil {
 		fmt.Fprintf(p.to, "\r\x1b[K"+format, arguments...)
 	}
 }
 
+// Clear erases the status line. Call it before other output.
 func (p Progress) Clear() {
 	if p.to != nil {
 		fmt.Fprint(p.to, "\r\x1b[K")
 	}
 }
 
+// OrDash returns text, or "-" for an empty table cell.
 func OrDash(text string) string {
 	if text == "" {
 		return "-"
@@ -133,7 +138,7 @@ func GroupTitle(group uint32) string {
 // noticeDelay is how long a command waits before it shows a notice.
 const noticeDelay = 2 * time.Second
 
-// Notice tells a user at a terminal what a command is waiting for, if it takes long.
+// Notice tells a user at a terminal what a slow command is waiting for.
 type Notice struct {
 	to    Progress
 	mu    sync.Mutex
@@ -141,7 +146,7 @@ type Notice struct {
 	shown bool
 }
 
-// Start starts to wait. The text is shown after noticeAfter, until end. Another call replaces the text.
+// Start shows a text after noticeDelay, until Stop is called. It replaces any earlier text.
 func (n *Notice) Start(what string) {
 	n.Stop()
 	n.mu.Lock()
@@ -151,13 +156,14 @@ func (n *Notice) Start(what string) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if n.timer == timer {
-			n.to.Show("%s; Ctrl-C ends it", what)
+			n.to.Show("%s; press Ctrl-C to cancel", what)
 			n.shown = true
 		}
 	})
 	n.timer = timer
 }
 
+// Stop cancels or erases the notice.
 func (n *Notice) Stop() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -171,8 +177,8 @@ func (n *Notice) Stop() {
 	}
 }
 
-// outputWriter is standard output. It removes the notice before it writes, and keeps the first error, because cobra
-// ignores errors when it writes a help text.
+// outputWriter wraps standard output. It erases the notice before each write, and records the first error, because
+// cobra ignores write errors when it prints help.
 type outputWriter struct {
 	io.Writer
 	notice  *Notice

@@ -9,16 +9,16 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-// placementListMax is how many ranges and pins the text about them names.
+// placementListMax is the maximum number of ranges, and of pins, that Placement.Text lists.
 const placementListMax = 8
 
-// Placement says where objects lie that are not placed by their hash. It is empty in most clusters.
+// Placement describes range placement and pinned keys. It is empty if all keys are placed by hash.
 type Placement struct {
 	Ranges []PlacementRange `json:"ranges,omitempty"`
 	Pins   []config.Pin     `json:"pins,omitempty"`
 }
 
-// PlacementRange is the names from one on, until the next range begins.
+// PlacementRange is a key range that ends where the next one starts.
 type PlacementRange struct {
 	From  string `json:"from"`
 	Shard uint32 `json:"shard"`
@@ -35,7 +35,7 @@ func PlacementOfLayout(layout *config.Layout) *Placement {
 	return p
 }
 
-// placementOfMap returns the placement in a map.
+// placementOfMap returns the placement in a shard map.
 func placementOfMap(m *route.Map) *Placement {
 	p, plan := &Placement{}, m.Plan()
 	for i, split := range append([]string{""}, plan.Splits...) {
@@ -49,7 +49,7 @@ func placementOfMap(m *route.Map) *Placement {
 	return p
 }
 
-// Text returns lines about the placement, or "" if the hash decides.
+// Text describes the placement in up to two lines. It returns "" if all keys are placed by hash.
 func (p *Placement) Text(format KeyFormat) string {
 	var ranges, pins []string
 	for i, r := range p.Ranges {
@@ -62,7 +62,7 @@ func (p *Placement) Text(format KeyFormat) string {
 	for _, pin := range p.Pins {
 		pins = append(pins, fmt.Sprintf("%s to shard %d", format.Display(pin.OID), pin.Shard))
 	}
-	return listLine("Objects are placed by range: ", ranges) + listLine("Pinned: ", pins)
+	return listLine("Keys are placed by range: ", ranges) + listLine("Pinned: ", pins)
 }
 
 // JSON returns the placement for JSON output.
@@ -77,13 +77,13 @@ func (p *Placement) JSON(format KeyFormat) *Placement {
 	return shown
 }
 
-// listLine returns a line with the first parts, or "" if there are none.
-func listLine(what string, parts []string) string {
+// listLine returns a line with a label and the first parts, or "" if there are none.
+func listLine(label string, parts []string) string {
 	if len(parts) == 0 {
 		return ""
 	}
 	if more := len(parts) - placementListMax; more > 0 {
 		parts = append(slices.Clone(parts[:placementListMax]), fmt.Sprintf("and %d more", more))
 	}
-	return what + strings.Join(parts, ", ") + ".\n"
+	return label + strings.Join(parts, ", ") + ".\n"
 }

@@ -21,8 +21,8 @@ func RejectUnknownCommand(parent *cobra.Command, arguments []string) error {
 	// The largest edit distance between an unknown command and a suggestion.
 	parent.SuggestionsMinimumDistance = 2
 	err := Usagef("unknown command %q", arguments[0])
-	if meant := parent.SuggestionsFor(arguments[0]); len(meant) > 0 {
-		err = Usagef("unknown command %q; did you mean %s?", arguments[0], strings.Join(meant, " or "))
+	if matches := parent.SuggestionsFor(arguments[0]); len(matches) > 0 {
+		err = Usagef("unknown command %q; did you mean %s?", arguments[0], strings.Join(matches, " or "))
 	}
 	return err
 }
@@ -44,7 +44,7 @@ func wrapArgumentErrors(root *cobra.Command) {
 				if usage := (usageError{}); err == nil || errors.As(err, &usage) {
 					return err
 				}
-				return Usagef("wrong number of arguments, %d; usage: %s", len(arguments), cmd.UseLine())
+				return Usagef("wrong number of arguments (%d); usage: %s", len(arguments), cmd.UseLine())
 			}
 		}
 	}
@@ -52,44 +52,44 @@ func wrapArgumentErrors(root *cobra.Command) {
 
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "help [COMMAND]", Short: "Show the help of a command",
+		Use: "help [COMMAND]", Short: "Show help for a command",
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			meant, rest, err := cmd.Root().Find(arguments)
+			target, rest, err := cmd.Root().Find(arguments)
 			if err != nil {
 				return usageError{err}
 			}
-			if err := RejectUnknownCommand(meant, rest); err != nil {
+			if err := RejectUnknownCommand(target, rest); err != nil {
 				return err
 			}
-			meant.InitDefaultHelpFlag()
-			return meant.Help()
+			target.InitDefaultHelpFlag()
+			return target.Help()
 		},
 	}
 }
 
-// FlagError handles flags that cannot be parsed. For a command with free-form arguments, the flag may have been
-// meant as one of these.
+// FlagError turns a flag parsing error into a usage error. If the command takes free-form arguments, the unknown flag
+// may be one of them, and the error suggests using --.
 func (a *App) FlagError(cmd *cobra.Command, err error) error {
 	var invalid *pflag.InvalidValueError
 	if errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration" {
-		return Usagef("%w; a time has a unit, as in 5s or 2m", err)
+		return Usagef("%w; a duration needs a unit, such as 5s or 2m", err)
 	}
 	err = ExplainFlagError(err)
 	var unknown *pflag.NotExistError
-	what, takesWords := map[string]string{
-		"put": "a value", "add": "a number", "get": "an oid", "scan": "a prefix", "watch": "a prefix", "delete": "an oid", "where": "an oid",
+	argumentKind, freeForm := map[string]string{
+		"put": "a value", "add": "a number", "get": "a key", "scan": "a prefix", "watch": "a prefix", "delete": "a key", "where": "a key",
 	}[cmd.Name()]
-	if !takesWords || !errors.As(err, &unknown) {
+	if !freeForm || !errors.As(err, &unknown) {
 		return usageError{err}
 	}
 	if unknown.GetSpecifiedShortnames() == "" && unicode.IsLetter(rune(unknown.GetSpecifiedName()[0])) {
 		return usageError{err} // a misspelt long flag
 	}
-	return Usagef("%w; %s that begins with - goes after --: %s", err, what, a.suggestDoubleDash(cmd))
+	return Usagef("%w; %s that starts with - must follow --: %s", err, argumentKind, a.suggestDoubleDash(cmd))
 }
 
-// suggestDoubleDash returns the command line as it was probably meant, or else its general form.
+// suggestDoubleDash returns the command line with -- inserted or, if the intent is unclear, the usage line with it.
 func (a *App) suggestDoubleDash(cmd *cobra.Command) string {
 	words := []string{cmd.CommandPath()}
 	var arguments []string

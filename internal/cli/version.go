@@ -5,12 +5,14 @@ import (
 	"strings"
 )
 
+// Version identifies a build of viewline.
 type Version struct {
 	Version  string `json:"version"`
 	Revision string `json:"revision"`
 	Go       string `json:"go"`
 }
 
+// BuildVersion returns the version of the running binary.
 func BuildVersion() Version {
 	info, _ := debug.ReadBuildInfo()
 	return versionOf(info)
@@ -39,15 +41,15 @@ func versionOf(info *debug.BuildInfo) Version {
 
 // pseudoRevision returns the revision at the end of a pseudo-version, such as v0.0.0-20261218103000-80e8a3a1b2c3. A
 // binary built by go install MODULE@COMMIT has no other record of its commit.
-func pseudoRevision(of string) string {
-	of, _, _ = strings.Cut(of, "+")
-	parts := strings.Split(of, "-")
+func pseudoRevision(version string) string {
+	version, _, _ = strings.Cut(version, "+")
+	parts := strings.Split(version, "-")
 	if len(parts) < 3 {
 		return ""
 	}
-	revision, moment := parts[len(parts)-1], parts[len(parts)-2]
-	moment = moment[strings.LastIndex(moment, ".")+1:]
-	if len(revision) != 12 || len(moment) != 14 || strings.Trim(revision, "0123456789abcdef") != "" || strings.Trim(moment, "0123456789") != "" {
+	revision, date := parts[len(parts)-1], parts[len(parts)-2]
+	date = date[strings.LastIndex(date, ".")+1:]
+	if len(revision) != 12 || len(date) != 14 || strings.Trim(revision, "0123456789abcdef") != "" || strings.Trim(date, "0123456789") != "" {
 		return ""
 	}
 	return revision

@@ -10,9 +10,11 @@ import (
 
 func (a *app) deleteCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "delete OID...", GroupID: "use", Short: "Delete objects, all or none",
-		Long: `Delete objects in one transaction. It is no error if one of them is not there. Nothing is written to standard output,
-but with -o json: {"committed": true, "timestamp": "...", "objects": [{"oid": ...}, ...]}.`,
+		Use: "delete KEY...", GroupID: "use", Short: "Delete keys atomically",
+		Long: `Delete keys in one transaction. Deleting a key that does not exist is not an error.
+
+The command prints nothing, except with -o json:
+  {"committed": true, "timestamp": "...", "objects": [{"oid": ...}, ...]}`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			oids, err := a.KeyFormat.ParseKeys(arguments...)

@@ -19,17 +19,18 @@ func (a *app) getCommand() *cobra.Command {
 	var latest, raw bool
 	var from *snapshotFlags
 	command := &cobra.Command{
-		Use: "get OID...", GroupID: "use", Short: "Read objects, all at one snapshot",
-		Long: `Read objects, all at one snapshot that holds everything acknowledged before. An object that is not there makes the
-exit code 7.
+		Use: "get KEY...", GroupID: "use", Short: "Read keys from one snapshot",
+		Long: `Read keys from one snapshot that includes every previously acknowledged write. The exit code is 7 if
+a key does not exist.
 
-One object's value is written as it was stored, and a text that does not end with a newline gets one. --raw adds
-nothing, whatever the value is. Several objects are written as a table.
+A single value is printed as stored, except that a newline is appended to text that lacks one. --raw
+never appends anything. Several keys are printed as a table.
 
 ` + snapshotHelp + `
 
-With -o json each object has the fields oid, present and, when it is there, value_base64: the bytes of its value.
-Where they are UTF-8 text, value has that text too. An oid that is not UTF-8 is in oid_base64 in place of oid.
+With -o json, each entry has the fields oid (the key), present and, if the key exists, value_base64.
+A value that is valid UTF-8 is also in value. A key that is not valid UTF-8 is in oid_base64 instead
+of oid.
 
 ` + keyFormatHelp,
 		Example: `  viewline get alice
@@ -44,21 +45,21 @@ Where they are UTF-8 text, value has that text too. An oid that is not UTF-8 is 
 				return err
 			}
 			if latest && len(oids) > 1 {
-				return cli.Usagef("--latest reads one object")
+				return cli.Usagef("--latest accepts only one key")
 			}
-			past := from.changed("at") || from.changed("age")
-			if latest && past {
-				return cli.Usagef("--latest reads the newest value, and --at or --age an older one: choose one of them")
+			historical := from.changed("at") || from.changed("age")
+			if latest && historical {
+				return cli.Usagef("--latest cannot be used with --at or --age")
 			}
 			if err := from.validate(); err != nil {
 				return err
 			}
 			if raw && (len(oids) > 1 || a.Output == "json") {
-				return cli.Usagef("--raw writes one object's value and nothing else: several need -o json, without --raw")
+				return cli.Usagef("--raw prints a single value: it cannot be used with several keys or with -o json")
 			}
 			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
 				values, err := []clerk.Value(nil), error(nil)
-				if past {
+				if historical {
 					err = from.view(ctx, c, func(s *clerk.Snapshot) (err error) {
 						values, err = s.GetMulti(ctx, oids...)
 						return err
@@ -73,9 +74,9 @@ Where they are UTF-8 text, value has that text too. An oid that is not UTF-8 is 
 			})
 		},
 	}
-	command.Flags().BoolVar(&latest, "latest", false, "read the newest value from the shard's primary alone, without a snapshot (linearizable for this one object)")
+	command.Flags().BoolVar(&latest, "latest", false, "read one key from its shard's primary without a snapshot (linearizable)")
 	from = addSnapshotFlags(command)
-	command.Flags().BoolVar(&raw, "raw", false, "write the value's bytes and nothing else, no newline either")
+	command.Flags().BoolVar(&raw, "raw", false, "print only the bytes of the value, without a trailing newline")
 	return command
 }
 
@@ -90,7 +91,7 @@ func readKeys(ctx context.Context, c *clerk.Clerk, oids []string, latest bool) (
 	return []clerk.Value{{Present: true, Bytes: value}}, err
 }
 
-// writeValues writes the value of a single object without any decoration, so that it can be used directly.
+// writeValues prints a single value bare, so that scripts can use it directly, and several as a table.
 func (a *app) writeValues(oids []string, values []clerk.Value, raw bool) error {
 	if a.Output == "json" || len(oids) > 1 {
 		return a.writeEntries(oids, values)

@@ -1,4 +1,5 @@
-// Package kvcmd has the commands that read and write keys.
+// Package kvcmd implements the commands that read and write keys: get, scan, watch, put, add, delete, txn, outcome,
+// where, load and verify. Each has a file of its name; this file has what they share.
 package kvcmd
 
 import (
@@ -36,8 +37,8 @@ func Commands(shared *cli.App) []*cobra.Command {
 	}
 }
 
-// jsonEntry is an object in JSON output. ValueBase64 is always set, so that scripts can read all values in the same
-// way.
+// jsonEntry is a key and its value in JSON output. ValueBase64 is set for every value, so that scripts can read all
+// values in the same way.
 type jsonEntry struct {
 	cli.JSONKey
 	Present     bool    `json:"present"`
@@ -78,7 +79,8 @@ func (a *app) writeEntries(oids []string, values []clerk.Value) error {
 	return a.WriteTable([]string{"oid", "value"}, rows)
 }
 
-// commitWrites runs a transaction that changes some objects, and reports it in JSON output. In text output, only the exit code does so.
+// commitWrites runs a write transaction. It prints the result only with -o json; otherwise the exit code is the only
+// output.
 func (a *app) commitWrites(ctx context.Context, change func(*clerk.Txn) error, oids ...string) error {
 	return a.WithClerk(ctx, func(ctx context.Context, c *clerk.Clerk) error {
 		committed, err := clerk.Do(ctx, c, func(t *clerk.Txn) (*clerk.Txn, error) { return t, change(t) })
@@ -104,29 +106,29 @@ func (a *app) writeCommitted(timestamp txn.Timestamp, oids []string) error {
 	}{true, timestamp, names}))
 }
 
-// committedOutputError is the error when a result could not be written after its transaction had committed. Running the command
-// again would repeat the transaction.
+// committedOutputError wraps an error in writing the result of a committed transaction. The message must say that it
+// committed, because rerunning the command would repeat the transaction.
 func committedOutputError(err error) error {
 	if err != nil {
-		return fmt.Errorf("it is committed, and its result cannot be written: %w", err)
+		return fmt.Errorf("the transaction committed, but its result could not be written: %w", err)
 	}
 	return nil
 }
 
-// awaitInput runs a function that cannot be interrupted, such as reading from a terminal, and returns without it when
-// ctx ends. The process ends soon after.
+// awaitInput runs a blocking read that cannot be canceled, such as one from a terminal. If ctx ends first, it abandons
+// the goroutine; the process exits soon afterwards.
 func awaitInput[T any](ctx context.Context, do func() (T, error)) (T, error) {
-	type answer struct {
+	type result struct {
 		value T
 		err   error
 	}
-	answers := make(chan answer, 1)
+	results := make(chan result, 1)
 	go func() {
 		value, err := do()
-		answers <- answer{value, err}
+		results <- result{value, err}
 	}()
 	select {
-	case got := <-answers:
+	case got := <-results:
 		return got.value, got.err
 	case <-ctx.Done():
 		var none T
@@ -134,19 +136,22 @@ func awaitInput[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	}
 }
 
-const keyFormatHelp = `With --key-format text, all commands accept and print keys, prefixes and grants in one form, also with -o json:
+const keyFormatHelp = `With --key-format text, all commands accept and print keys, prefixes and grants in one notation,
+also with -o json:
   user/7          printable text
   "a b\x00"       any bytes, as a Go string literal
-  ("order",12)    a tuple of package keys: "text", b"bytes", 12, 1.5, float32(1.5), true, false, nil, uuid(...), (nested)
+  ("order",12)    a tuple of package keys, with elements "text", b"bytes", 12, 1.5, float32(1.5),
+                  true, false, nil, uuid(...) or (nested)
 Quote them for the shell: viewline get --key-format text '("order",12)'`
 
-// snapshotHelp is the part of a command's help about --at and --age.
-const snapshotHelp = `--at reads what was there at an earlier timestamp: that of a transaction, which viewline put -o json writes, or of a
-program's Txn.Timestamp or Snapshot.Timestamp. A timestamp is a time in milliseconds since 1970, times 262144.
---age reads what was there a while ago. Any replica of a shard answers that, for about that age after a majority is
-lost. Old values are kept for about two minutes; see history in docs/CONFIGURATION.md.`
+// snapshotHelp is the help text for --at and --age.
+const snapshotHelp = `--at reads at an earlier timestamp, such as one that viewline put -o json prints, or a program's
+Txn.Timestamp or Snapshot.Timestamp. A timestamp is Unix time in milliseconds, times 262144. --age
+does a stale read, which any replica of a shard can serve, even for about that long after the shard
+has lost its quorum. Old versions are kept for about two minutes; see history in
+docs/CONFIGURATION.md.`
 
-// snapshotFlags says which snapshot a command reads.
+// snapshotFlags are --at and --age, which select the snapshot that a command reads.
 type snapshotFlags struct {
 	command *cobra.Command
 	at      uint64
@@ -155,8 +160,8 @@ type snapshotFlags struct {
 
 func addSnapshotFlags(command *cobra.Command) *snapshotFlags {
 	p := &snapshotFlags{command: command}
-	command.Flags().Uint64Var(&p.at, "at", 0, "read what was there at this timestamp")
-	command.Flags().DurationVar(&p.age, "age", 0, "read what was there so long ago, from any replica")
+	command.Flags().Uint64Var(&p.at, "at", 0, "read at this timestamp")
+	command.Flags().DurationVar(&p.age, "age", 0, "read the state of this long ago, from any replica")
 	return p
 }
 
@@ -164,12 +169,12 @@ func (p *snapshotFlags) changed(flag string) bool { return p.command.Flags().Cha
 
 func (p *snapshotFlags) validate() error {
 	if p.changed("at") && p.changed("age") {
-		return cli.Usagef("--at and --age both say which snapshot to read: choose one of them")
+		return cli.Usagef("--at and --age cannot be used together")
 	}
 	return nil
 }
 
-// view reads from that snapshot, or from one of now if no flag is set.
+// view calls read with the selected snapshot, or with a current one if neither flag is set.
 func (p *snapshotFlags) view(ctx context.Context, c *clerk.Clerk, read func(*clerk.Snapshot) error) error {
 	switch {
 	case p.changed("at"):

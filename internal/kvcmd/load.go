@@ -15,20 +15,22 @@ import (
 )
 
 // hintResumeLoad is the hint after an interrupted load or verify.
-const hintResumeLoad = "run it again to go on: what is stored stays"
+const hintResumeLoad = "rerun the command to resume; stored entries are kept"
 
 func (a *app) loadCommand() *cobra.Command {
 	var name string
 	command := &cobra.Command{
 		Use: "load [DIR]", GroupID: "use", Short: "Store the listing of a directory tree",
-		Long: `Store the listing of a directory tree: every directory, file and link, and of each file its size, mode and SHA-256. The
-bytes of the files are read for that and are not stored: load is for comparing, with viewline verify, and no backup.
+		Long: `Store the listing of a directory tree: every directory, file and symbolic link, with the size, mode
+and SHA-256 of each file. File contents are hashed but not stored, so this is not a backup; the
+listing is for viewline verify.
 
-There is one transaction for each directory. The command can be interrupted and run again: what is stored as it should
-be is not written again, and what is gone from the directory is removed.
+Each directory is stored in one transaction. The command can be interrupted and rerun: unchanged
+entries are not rewritten, and entries that no longer exist are removed.
 
-The listing is stored under the directory's own name. Loading another directory of the same name takes its place, with a
-warning; to keep both, give one of them another name with --name. DIR defaults to the source of the Go installation.`,
+The listing is stored under the directory's base name. Loading another directory with the same base
+name replaces it, with a warning; use --name to keep both. DIR defaults to the source tree of the Go
+installation.`,
 		Example: `  viewline load ./docs
   viewline load ./old/docs --name old-docs`,
 		Args: cobra.MaximumNArgs(1),
@@ -46,24 +48,24 @@ warning; to keep both, give one of them another name with --name. DIR defaults t
 			})
 		},
 	}
-	command.Flags().StringVar(&name, "name", "", "what to call the tree; default: the directory's own name (VIEWLINE_NAME)")
+	command.Flags().StringVar(&name, "name", "", "name of the listing (default: the directory's base name) (VIEWLINE_NAME)")
 	return command
 }
 
-// warnIfReplacing warns before a directory replaces another stored directory that happens to have the same name.
+// warnIfReplacing warns before a listing replaces that of a different directory with the same base name.
 func (a *app) warnIfReplacing(ctx context.Context, job *treeJob) error {
 	origin, err := job.stored.Origin(ctx)
 	if err != nil || job.explicitName || origin == "" || origin == job.directory {
 		return err
 	}
-	fmt.Fprintf(a.Err, "%q was the listing of %s until now: that of %s takes its place; to keep both, load one with --name NAME\n", job.name, origin, job.directory)
+	fmt.Fprintf(a.Err, "warning: the listing %q of %s is replaced by that of %s; use --name NAME to keep both\n", job.name, origin, job.directory)
 	return nil
 }
 
 // treeJob is a load or a verification in progress.
 type treeJob struct {
 	directory, name string
-	explicitName    bool // the name was given explicitly, and is not the directory's
+	explicitName    bool // --name was set
 	stored          *tree.Tree
 	source          *tree.Source
 	total           int // number of entries in the directory
@@ -119,11 +121,11 @@ func (j *treeJob) report(report tree.Report) treeReport {
 	return treeReport{j.directory, j.name, report, time.Since(j.began).Seconds()}
 }
 
-// formatCounts returns the counts that load and verify have in common.
+// formatCounts formats the counts that both load and verify print.
 func formatCounts(r treeReport) string {
 	text := fmt.Sprintf("%d directories, %d files, %d links; hashed %s in %.1f s\n", r.Directories, r.Files, r.Links, cli.FormatBytes(r.Bytes), r.Seconds)
 	if r.Skipped > 0 {
-		text += fmt.Sprintf("skipped %d entries that are no directory, file or link\n", r.Skipped)
+		text += fmt.Sprintf("skipped %d entries that are not directories, files or links\n", r.Skipped)
 	}
 	return text
 }

@@ -13,20 +13,21 @@ import (
 
 func (a *app) outcomeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "outcome ID", Aliases: []string{"resolve"}, GroupID: "use", Short: "Find out what became of a transaction; also: resolve",
-		Long: `Find out what became of a transaction: it committed, was aborted (it did not happen), or is forgotten. Its id is in the error of the
-command that ended with exit code 6, outcome unknown, or in the list of viewline txns.
+		Use: "outcome ID", Aliases: []string{"resolve"}, GroupID: "use", Short: "Resolve a transaction with an unknown outcome (alias: resolve)",
+		Long: `Report whether a transaction committed, aborted, or is forgotten. Its ID is in the error message of
+the command that exited with code 6 (outcome unknown), or in the output of viewline txns.
 
-A transaction that is still undecided is decided now, so the answer does not change any more. It commits if all its shards have
-prepared it. Otherwise it is aborted, even if its client is just sending it to the others. An Update then runs its function again, as a
-new transaction with another id; a program that calls Commit itself gets ErrAborted. So ask about a transaction when its client is gone
-or has given up. As long as a shard that is needed does not answer, there is no answer.
+An undecided transaction is decided now, so the result is final. It commits if all of its shards
+have prepared it. Otherwise it aborts, even if its client is still sending the prepare requests.
+Update then retries as a new transaction with a new ID, and an explicit Commit returns ErrAborted.
+So use this command only after the client has crashed or given up. It cannot decide while a required
+shard is unavailable.
 
 Exit codes:
-  0  committed or aborted: the output says which
-  1  this is no id of a transaction
-  2  a shard did not answer in time: ask again later
-  6  forgotten: older than its shards remember; it may have happened, and if not, it never will`,
+  0  committed or aborted, as printed
+  1  invalid transaction ID
+  2  a shard did not respond in time; retry later
+  6  forgotten: its shards no longer have its record; it may have committed, but cannot commit later`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			attempt, err := txn.ParseAttempt(arguments[0])
@@ -44,13 +45,13 @@ Exit codes:
 	}
 }
 
-func (a *app) writeOutcome(asked txn.Attempt, outcome clerk.Outcome, forgotten bool) error {
-	what, text := "aborted", "aborted: it did not happen"
+func (a *app) writeOutcome(attempt txn.Attempt, outcome clerk.Outcome, forgotten bool) error {
+	status, text := "aborted", "aborted: it did not happen"
 	switch {
 	case forgotten:
-		what, text, outcome.Attempt = "forgotten", "forgotten: it may have happened", asked
+		status, text, outcome.Attempt = "forgotten", "forgotten: it may have happened", attempt
 	case outcome.Committed:
-		what, text = "committed", "committed"
+		status, text = "committed", "committed"
 	case outcome.Reason != txn.ReasonNone && outcome.Reason != txn.Fenced:
 		text += fmt.Sprintf(" (%v, shard %d)", outcome.Reason, outcome.Shard)
 	}
@@ -58,11 +59,11 @@ func (a *app) writeOutcome(asked txn.Attempt, outcome clerk.Outcome, forgotten b
 		_, err := fmt.Fprintln(a.Out, text)
 		return err
 	}
-	result := map[string]any{"outcome": what, "id": outcome.Attempt.String()}
+	result := map[string]any{"outcome": status, "id": outcome.Attempt.String()}
 	if !forgotten {
 		result["committed"] = outcome.Committed
 	}
-	if what == "aborted" {
+	if status == "aborted" {
 		result["reason"], result["shard"] = outcome.Reason.String(), outcome.Shard
 	}
 	return a.WriteJSON(result)

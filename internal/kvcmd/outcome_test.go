@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestWriteOutcome: every outcome has a word of its own.
+// TestWriteOutcome checks that each outcome has its own word in text and JSON.
 func TestWriteOutcome(t *testing.T) {
 	asked := txn.Attempt{ID: txn.TxnID{Home: 1, Sequence: 2}, Number: 3, TS: 4}
 	id := asked.String()
@@ -38,7 +38,7 @@ func TestWriteOutcome(t *testing.T) {
 	}
 }
 
-// renderBoth returns what a command writes as a table and as JSON.
+// renderBoth returns the output of write as a table and as JSON.
 func renderBoth(t *testing.T, write func(*app) error) (table, json string) {
 	t.Helper()
 	var texts [2]strings.Builder

@@ -13,17 +13,20 @@ import (
 )
 
 func (a *app) putCommand() *cobra.Command {
-	var lasts time.Duration
+	var ttl time.Duration
 	command := &cobra.Command{
-		Use: "put OID VALUE|-", GroupID: "use", Short: "Write one object",
-		Long: `Write one object, whatever it held before. The value - stands for standard input, every byte of it, a newline at its
-end too. Nothing is written to standard output, but with -o json:
-{"committed": true, "timestamp": "...", "objects": [{"oid": ...}]}. The timestamp is for --at and --from of other commands.`,
+		Use: "put KEY VALUE|-", GroupID: "use", Short: "Set the value of a key",
+		Long: `Set the value of a key, overwriting any previous value. If VALUE is -, the value is all of standard
+input, including a trailing newline.
+
+The command prints nothing, except with -o json:
+  {"committed": true, "timestamp": "...", "objects": [{"oid": ...}]}
+The timestamp can be passed to --at and --from of other commands.`,
 		Example: `  viewline put alice 100
-  viewline put -- alice -100                  # -- goes before a value that begins with -
-  viewline put lease/7 me --for 10s           # it is gone after 10 seconds
+  viewline put -- alice -100                  # use -- before a value that starts with -
+  viewline put lease/7 me --for 10s           # expires after 10 seconds
   viewline put picture - <picture.png
-  viewline get picture --raw >picture.png     # and back`,
+  viewline get picture --raw >picture.png     # read it back`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			oids, err := a.KeyFormat.ParseKeys(arguments[0])
@@ -40,24 +43,24 @@ end too. Nothing is written to standard output, but with -o json:
 			}
 			return a.commitWrites(cmd.Context(), func(t *clerk.Txn) error {
 				if cmd.Flags().Changed("for") {
-					return t.PutFor(oids[0], value, lasts)
+					return t.PutFor(oids[0], value, ttl)
 				}
 				return t.Put(oids[0], value)
 			}, oids...)
 		},
 	}
-	command.Flags().DurationVar(&lasts, "for", 0, "let the object expire so long after it is written; without it, it stays")
+	command.Flags().DurationVar(&ttl, "for", 0, "time to live of the key (default: no expiry)")
 	return command
 }
 
-// readValue reads standard input, but stops when the value is too long.
+// readValue reads a value from standard input, and stops as soon as it exceeds the size limit.
 func (a *app) readValue() ([]byte, error) {
 	value, err := io.ReadAll(io.LimitReader(a.In, txn.ValueBytesMax+1))
 	switch {
 	case err != nil:
 		return nil, cli.Usagef("standard input: %w", err)
 	case len(value) > txn.ValueBytesMax:
-		return nil, fmt.Errorf("%w: standard input has more than the %d bytes of a value", txn.ErrLimit, txn.ValueBytesMax)
+		return nil, fmt.Errorf("%w: standard input exceeds the maximum value size of %d bytes", txn.ErrLimit, txn.ValueBytesMax)
 	}
 	return value, nil
 }

@@ -13,13 +13,14 @@ func (a *app) scanCommand() *cobra.Command {
 	var options clerk.ScanOptions
 	var from *snapshotFlags
 	command := &cobra.Command{
-		Use: "scan PREFIX", GroupID: "use", Short: "List the objects whose names begin with a prefix",
-		Long: `List the objects whose names begin with a prefix, in the order of their names, all at one snapshot that holds everything
-acknowledged before. The prefix "" is that of all objects. It is no error if there is none.
+		Use: "scan PREFIX", GroupID: "use", Short: "List the keys with a prefix, and their values",
+		Long: `List the keys that start with PREFIX and their values, in key order, from one snapshot that includes
+every previously acknowledged write. The prefix "" matches all keys. An empty result is not an
+error.
 
 ` + snapshotHelp + `
 
-With -o json the objects are as those of viewline get, and with --keys-only they have only their names.
+With -o json, the entries have the same fields as in viewline get; with --keys-only, only the key.
 
 ` + keyFormatHelp,
 		Example: `  viewline scan user/
@@ -39,11 +40,11 @@ With -o json the objects are as those of viewline get, and with --keys-only they
 			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
 				oids, values := []string{}, []clerk.Value{}
 				err := from.view(ctx, c, func(s *clerk.Snapshot) error {
-					for object, err := range s.Scan(ctx, prefix, options) {
+					for entry, err := range s.Scan(ctx, prefix, options) {
 						if err != nil {
 							return err
 						}
-						oids, values = append(oids, object.OID), append(values, clerk.Value{Present: true, Bytes: object.Value})
+						oids, values = append(oids, entry.OID), append(values, clerk.Value{Present: true, Bytes: entry.Value})
 					}
 					return nil
 				})
@@ -59,9 +60,9 @@ With -o json the objects are as those of viewline get, and with --keys-only they
 		},
 	}
 	from = addSnapshotFlags(command)
-	command.Flags().IntVar(&options.Limit, "limit", 0, "list at most so many objects; 0: all")
-	command.Flags().BoolVar(&options.Reverse, "reverse", false, "begin with the last name")
-	command.Flags().BoolVar(&options.KeysOnly, "keys-only", false, "list the names without the values")
+	command.Flags().IntVar(&options.Limit, "limit", 0, "maximum number of keys to list (0: no limit)")
+	command.Flags().BoolVar(&options.Reverse, "reverse", false, "list in descending key order")
+	command.Flags().BoolVar(&options.KeysOnly, "keys-only", false, "list keys without their values")
 	return command
 }
 

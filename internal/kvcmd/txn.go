@@ -17,37 +17,39 @@ import (
 func (a *app) txnCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "txn [FILE|-]", GroupID: "use", Short: "Run a script as one transaction",
-		Long: `Run a script as one strictly serializable transaction. Each line is one step:
+		Long: `Run a script as one strictly serializable transaction. Each line is one operation:
 
-  get OID
-  scan PREFIX           the objects whose names begin with it
-  put OID VALUE
-  add OID NUMBER
-  append OID VALUE
-  delete OID
+  get KEY
+  scan PREFIX
+  put KEY VALUE
+  add KEY NUMBER
+  append KEY VALUE
+  delete KEY
 
-A word with spaces stands in double quotes, as in Go: "two words", "a \"quote\"", "\x00"; or in back quotes, where a
-backslash is a backslash. Other quotes are part of the word. # begins a comment. The file is text in UTF-8, or in UTF-16
-as Windows writes it. With --key-format text, an OID or a PREFIX may also be a tuple: get ("order", 12).
+Quote a word that contains spaces as in Go: with double quotes and escapes ("two words", "a
+\"quote\"", "\x00"), or with back quotes, which have no escapes. Other quotes are part of the word.
+# starts a comment. The script is UTF-8, or UTF-16 as written by Windows. With --key-format text, a
+KEY or PREFIX may also be a tuple: get ("order", 12).
 
-A read sees the script's own earlier writes. When another transaction is in the way the whole script runs again; what it
-read is written only once it has committed: as a table, or with -o json with the fields of viewline get.`,
+Reads see the script's earlier writes. On a conflict the whole script is retried. The results of the
+reads are printed only after the commit, as a table or, with -o json, with the fields of viewline
+get.`,
 		Example: `  printf 'get alice\nput bob 7\n' | viewline txn
   viewline txn steps.txt -o json`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			read, err := awaitInput(cmd.Context(), func() (script.Script, error) { return a.readScript(arguments) })
+			parsed, err := awaitInput(cmd.Context(), func() (script.Script, error) { return a.readScript(arguments) })
 			if err != nil {
 				return err
 			}
-			for _, warning := range read.Warnings {
+			for _, warning := range parsed.Warnings {
 				fmt.Fprintf(a.Err, "%s\n", warning)
 			}
 			return a.WithClerk(cmd.Context(), func(ctx context.Context, c *clerk.Clerk) error {
 				var oids []string
 				var values []clerk.Value
 				err := c.Update(ctx, func(t *clerk.Txn) (err error) {
-					oids, values, err = runScript(ctx, t, read.Steps)
+					oids, values, err = runScript(ctx, t, parsed.Steps)
 					return err
 				})
 				if err != nil || len(oids) == 0 && a.Output == "table" {
@@ -77,7 +79,7 @@ func (a *app) readScript(arguments []string) (script.Script, error) {
 	}
 	parsed, err := parse(source)
 	if err != nil && !errors.Is(err, script.ErrSyntax) {
-		err = cli.Usagef("the script cannot be read: %w", err)
+		err = cli.Usagef("cannot read the script: %w", err)
 	}
 	return parsed, err
 }
@@ -94,11 +96,11 @@ func runScript(ctx context.Context, t *clerk.Txn, steps []script.Step) (oids []s
 			}
 			oids, values = append(oids, step.OID), append(values, found[0])
 		case script.Scan:
-			for object, err := range t.Scan(ctx, step.Range(), clerk.ScanOptions{}) {
+			for entry, err := range t.Scan(ctx, step.Range(), clerk.ScanOptions{}) {
 				if err != nil {
 					return nil, nil, withScriptLine(step, err)
 				}
-				oids, values = append(oids, object.OID), append(values, clerk.Value{Present: true, Bytes: object.Value})
+				oids, values = append(oids, entry.OID), append(values, clerk.Value{Present: true, Bytes: entry.Value})
 			}
 		case script.Put:
 			err = t.Put(step.OID, []byte(step.Value))

@@ -13,15 +13,17 @@ import (
 func (a *app) verifyCommand() *cobra.Command {
 	var name string
 	command := &cobra.Command{
-		Use: "verify [DIR]", GroupID: "use", Short: "Compare a directory tree with what is stored",
-		Long: `Compare a directory tree with the listing that viewline load stored: every entry, size, mode, SHA-256 and link. The exit
-code is 8 when anything differs. Nothing is written.
+		Use: "verify [DIR]", GroupID: "use", Short: "Compare a directory tree with its stored listing",
+		Long: `Compare a directory tree with the listing that viewline load stored: every entry, size, mode,
+SHA-256 and link target. The exit code is 8 if anything differs. Nothing is written.
 
-Everything is compared with the listing as it was at one moment, or, when that takes more than about two minutes, at a few
-moments, one after the other. So the answer is right as long as the listing does not change meanwhile. Where another load
-runs at the same time, what that changes can be reported as a difference, or pass unseen: run verify again after it.
+The listing is read from one snapshot, or from several consecutive snapshots if the comparison takes
+more than about two minutes. The result is therefore exact only if the listing does not change
+meanwhile. The changes of a concurrent load may be reported as differences or be missed, so verify
+again after it.
 
-With -o json the result has the fields same, different (how many places differ) and differences (the first ten).`,
+With -o json, the result has the fields same, different (the number of differences) and differences
+(the first ten).`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			return a.withTree(cmd, arguments, name, func(ctx context.Context, job *treeJob) error {
@@ -35,7 +37,7 @@ With -o json the result has the fields same, different (how many places differ) 
 			})
 		},
 	}
-	command.Flags().StringVar(&name, "name", "", "what the tree is called; default: the directory's own name (VIEWLINE_NAME)")
+	command.Flags().StringVar(&name, "name", "", "name of the listing (default: the directory's base name) (VIEWLINE_NAME)")
 	return command
 }
 
@@ -58,6 +60,6 @@ func (a *app) writeVerified(job *treeJob, done tree.Report, differs *tree.Differ
 	if differs != nil {
 		return nil //nolint:nilerr // the caller returns it
 	}
-	_, err := fmt.Fprintf(a.Out, "verified %s: the listing %q is the same: %s", job.directory, job.name, formatCounts(report))
+	_, err := fmt.Fprintf(a.Out, "verified %s: the listing %q matches: %s", job.directory, job.name, formatCounts(report))
 	return err
 }

@@ -18,27 +18,29 @@ func (a *app) watchCommand() *cobra.Command {
 	var keys []string
 	var from uint64
 	command := &cobra.Command{
-		Use: "watch [PREFIX...]", GroupID: "use", Short: "Print what changes, as it changes",
-		Long: `Print each change of the objects whose names begin with a prefix, in the order of all transactions, until it is interrupted:
-the name and the new value, (deleted) or (expired). The prefix "" is that of all objects. --timeout limits only connecting.
-While the watch cannot advance, a warning on standard error gives the reason every 10 seconds.
+		Use: "watch [PREFIX...]", GroupID: "use", Short: "Stream the changes to keys or prefixes",
+		Long: `Print every change to the keys that start with a PREFIX, in commit order, until interrupted. Each
+line has the key and its new value, (deleted) or (expired). The prefix "" matches all keys.
+--timeout applies only to connecting. While the watch cannot advance, a warning with the reason is
+printed to standard error every 10 seconds.
 
-After an interrupt, the exit code 130, the last line says with which --from to go on without a gap. --from also takes the timestamp
-of a transaction, which viewline put -o json writes, or of a program's Snapshot.Timestamp. How long shards know what has changed
-says history in docs/CONFIGURATION.md; the exit code is 3 if they do not any more.
+After an interrupt (exit code 130), the last line gives the --from value that resumes without a gap.
+--from also accepts a commit timestamp, as viewline put -o json prints it, or a program's
+Snapshot.Timestamp. The exit code is 3 if the shards no longer have the changes since then; see
+history in docs/CONFIGURATION.md.
 
-With -o json each change is one line. Its object has the fields of viewline get, and timestamp and mark, which are texts. mark
-is for --from.`,
+With -o json, each change is one line with the fields of viewline get and two strings: timestamp,
+the commit timestamp, and mark, the resolved timestamp to pass to --from.`,
 		Example: `  viewline watch job/
   viewline watch --key config --key limits
   viewline watch job/ -o json | jq -r 'select(.present) | .oid'
 
-  # list what there is, and then what changes, without a gap:
+  # list the existing keys, then stream later changes without a gap:
   now=$(viewline put list/begun yes -o json | jq -r .timestamp)
   viewline scan job/ --at $now && viewline watch job/ --from $now`,
 		Args: func(_ *cobra.Command, arguments []string) error {
 			if len(arguments)+len(keys) == 0 {
-				return cli.Usagef("nothing to watch: give a prefix, \"\" for all objects, or --key OID")
+				return cli.Usagef("nothing to watch: pass a prefix, \"\" for all keys, or --key KEY")
 			}
 			return nil
 		},
@@ -65,26 +67,26 @@ is for --from.`,
 			return a.watch(cmd.Context(), txn.Timestamp(from), ranges)
 		},
 	}
-	command.Flags().StringArrayVar(&keys, "key", nil, "watch this object; may be given several times")
-	command.Flags().Uint64Var(&from, "from", 0, "begin with what has changed after this timestamp; 0: now")
+	command.Flags().StringArrayVar(&keys, "key", nil, "watch this key (repeatable)")
+	command.Flags().Uint64Var(&from, "from", 0, "start with the changes after this timestamp (0: now)")
 	return command
 }
 
 // watchStallWarning is how long a watch may make no progress before the command warns.
 const watchStallWarning = 10 * time.Second
 
-// watchCursor is how far the command has come.
+// watchCursor is the position of a watch: where to resume, and the last change printed.
 type watchCursor struct {
 	resumeFrom txn.Timestamp
 	printed    txn.ChangePosition
 }
 
 func (a *app) watch(ctx context.Context, from txn.Timestamp, ranges []clerk.Range) (err error) {
-	at := watchCursor{resumeFrom: from}
+	cursor := watchCursor{resumeFrom: from}
 	defer func() {
 		hint := cli.NoHint
-		if at.resumeFrom > 0 {
-			hint = fmt.Sprintf("to go on from here: --from %d", at.resumeFrom)
+		if cursor.resumeFrom > 0 {
+			hint = fmt.Sprintf("to resume: --from %d", cursor.resumeFrom)
 		}
 		err = cli.Interrupted(ctx, err, hint)
 	}()
@@ -93,37 +95,38 @@ func (a *app) watch(ctx context.Context, from txn.Timestamp, ranges []clerk.Rang
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	return a.followChanges(ctx, c, &at, ranges)
+	return a.followChanges(ctx, c, &cursor, ranges)
 }
 
-// followChanges prints changes until an error. It warns of a stall and resumes.
-func (a *app) followChanges(ctx context.Context, c *clerk.Clerk, at *watchCursor, ranges []clerk.Range) error {
+// followChanges prints changes until an error occurs. After a stall it prints a warning and resumes.
+func (a *app) followChanges(ctx context.Context, c *clerk.Clerk, cursor *watchCursor, ranges []clerk.Range) error {
 	for {
 		var stalled *clerk.WatchStalledError
-		if err := a.printChanges(ctx, c, at, ranges); ctx.Err() != nil || !errors.As(err, &stalled) {
+		if err := a.printChanges(ctx, c, cursor, ranges); ctx.Err() != nil || !errors.As(err, &stalled) {
 			return err
 		}
-		at.resumeFrom = stalled.Mark
+		cursor.resumeFrom = stalled.Mark
 		fmt.Fprintf(a.Err, "warning: no progress for %v, still watching: %s\n", watchStallWarning, stalled.Reason)
 	}
 }
 
-// printChanges runs one watch, until its error. It skips what was printed before a stall in the middle of a transaction.
-func (a *app) printChanges(ctx context.Context, c *clerk.Clerk, at *watchCursor, ranges []clerk.Range) error {
-	for event, err := range c.Watch(ctx, at.resumeFrom, clerk.WatchOptions{Marks: true, StallTimeout: watchStallWarning}, ranges...) {
+// printChanges runs one watch until it fails. After a stall in the middle of a transaction, it skips the changes that
+// were already printed.
+func (a *app) printChanges(ctx context.Context, c *clerk.Clerk, cursor *watchCursor, ranges []clerk.Range) error {
+	for event, err := range c.Watch(ctx, cursor.resumeFrom, clerk.WatchOptions{Marks: true, StallTimeout: watchStallWarning}, ranges...) {
 		position := txn.ChangePosition{TS: event.Timestamp, Expired: event.Expired, OID: event.OID}
-		if err == nil && position.Compare(at.printed) > 0 {
-			at.printed, err = position, a.writeEvent(&event)
+		if err == nil && position.Compare(cursor.printed) > 0 {
+			cursor.printed, err = position, a.writeEvent(&event)
 		}
 		if err != nil {
 			return err
 		}
-		at.resumeFrom = event.Mark
+		cursor.resumeFrom = event.Mark
 	}
 	return nil
 }
 
-// jsonEvent is a change in JSON output. The timestamps are texts, because many programs round numbers of that size.
+// jsonEvent is a change in JSON output. Timestamps are strings, because many JSON parsers round integers of that size.
 type jsonEvent struct {
 	jsonEntry
 	Expired   bool          `json:"expired,omitempty"`

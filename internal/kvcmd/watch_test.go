@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/cli"
 )
 
-// TestWatchWarnsOfAStallAndResumes without a gap or a repeated line.
+// After a stall, the watch resumes without a gap or a duplicate line.
 func TestWatchWarnsOfAStallAndResumes(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -12,9 +12,9 @@ import (
 
 func (a *app) whereCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "where OID", GroupID: "use", Short: "Show which shard serves an object, and at which addresses",
-		Long: `Ask the coordinator for the shard that serves an object, and for the shard's replicas. The object need not exist. While the
-coordinator knows no primary of the shard, the replicas have no role.`,
+		Use: "where KEY", GroupID: "use", Short: "Show the shard and replicas that serve a key",
+		Long: `Show the shard that serves a key, and the shard's replicas. The key need not exist. Roles are shown
+only if the coordinator knows the shard's primary.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
 			oids, err := a.KeyFormat.ParseKeys(arguments...)
@@ -80,21 +80,21 @@ func (a *app) writeLocation(oid string, place clerk.Place) error {
 	if place.Pinned {
 		how = "pinned to"
 	}
-	_, err := fmt.Fprintf(a.Out, "\n%s is %s slot %d%s, which shard %d serves by version %d of the map.\n",
+	_, err := fmt.Fprintf(a.Out, "\n%s is %s slot %d%s, which shard %d serves (shard map version %d).\n",
 		a.KeyFormat.Display(oid), how, place.Slot, a.rangeOf(place), place.Shard, place.MapVersion)
 	return err
 }
 
-// rangeOf names the range of an object, if that has decided where it lies.
+// rangeOf describes the key range that contains the key, if the cluster uses range placement.
 func (a *app) rangeOf(place clerk.Place) string {
 	switch {
 	case place.From+place.To == "":
 		return ""
 	case place.From == "":
-		return fmt.Sprintf(" (names below %s)", a.KeyFormat.Display(place.To))
+		return fmt.Sprintf(" (keys below %s)", a.KeyFormat.Display(place.To))
 	case place.To == "":
-		return fmt.Sprintf(" (names from %s)", a.KeyFormat.Display(place.From))
+		return fmt.Sprintf(" (keys from %s)", a.KeyFormat.Display(place.From))
 	default:
-		return fmt.Sprintf(" (names from %s and below %s)", a.KeyFormat.Display(place.From), a.KeyFormat.Display(place.To))
+		return fmt.Sprintf(" (keys from %s and below %s)", a.KeyFormat.Display(place.From), a.KeyFormat.Display(place.To))
 	}
 }

@@ -12,23 +12,26 @@ import (
 	"github.com/viewline/viewline/internal/server/provision"
 )
 
-// errNotForced: a group is forced only after explicit confirmation.
-var errNotForced = cli.NewError(cli.ExitRefused, "nothing was changed", "read what may be lost; to go on: --accept-loss")
+// errNotForced means that force is needed, but --accept-loss was not given.
+var errNotForced = cli.NewError(cli.ExitRefused, "nothing was changed", "review the possible data loss; to proceed, pass --accept-loss")
 
 func (a *app) forceCommand() *cobra.Command {
 	var accept bool
 	command := &cobra.Command{
-		Use: "force NODE...", GroupID: "run", Short: "Start a group that has lost too much, from what is left",
-		Long: `The last resort for a group that stays stopped, because more than a minority of its replicas may lack what they had
-acknowledged: all crashed at once in async or memory, or the disks of too many are damaged. Stop all nodes of the group, and
-give the directory of each (the one with node.toml): as many as there are, and at least f+1 of 2f+1.
+		Use: "force NODE...", GroupID: "run", Short: "Force a group to restart after losing its quorum (may lose data)",
+		Long: `Force a group to restart from its surviving data. This is the last resort for a group that stays
+down because more than a minority of its replicas may have lost acknowledged operations: all of them
+crashed at once with async or memory durability, or too many disks are damaged. Stop all nodes of
+the group, and pass the directory (with node.toml) of every surviving one, at least f+1 of 2f+1.
 
-The newest epoch in these directories says who the members are. Other replicas, and earlier incarnations of members, are
-left alone. A witness counts, but nothing starts without a replica that has a state.
+The newest epoch in these directories determines the membership. Other replicas, and earlier
+incarnations of members, are not changed. A witness counts towards f+1, but at least one replica
+with a full state is required.
 
-Without --accept-loss the command shows what each directory holds and what may be lost, and changes nothing. With it, the
-f+1 best replicas are marked to start from what they have. Then start all nodes: the others recover from them. Each marked
-replica says so for good, in the file FORCED, in its node's log and in viewline status. Running it again changes nothing.`,
+Without --accept-loss, the command shows what each directory contains and what may be lost, and
+changes nothing. With it, the f+1 most up-to-date replicas are marked to start from their own data.
+Then start all nodes; the others recover from the marked replicas. The mark is permanent, and
+appears in the file FORCED, in the node's log and in viewline status. The command is idempotent.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, arguments []string) (err error) {
 			plan, err := provision.PlanForce(arguments)
@@ -36,28 +39,28 @@ replica says so for good, in the file FORCED, in its node's log and in viewline 
 				return err
 			}
 			defer func() { err = errors.Join(err, plan.Close()) }()
-			done := accept && plan.Needed
-			if done {
+			changed := accept && plan.Needed
+			if changed {
 				if err := plan.Execute(time.Now()); err != nil {
 					return err
 				}
 			}
-			if err := a.writeForcePlan(plan, done); err != nil {
+			if err := a.writeForcePlan(plan, changed); err != nil {
 				return err
 			}
 			if plan.Needed && !accept {
-				return fmt.Errorf("%w: group %d can be forced, and may lose what is said above", errNotForced, plan.Group)
+				return fmt.Errorf("%w: group %d can be forced, with the possible data loss shown above", errNotForced, plan.Group)
 			}
 			return nil
 		},
 	}
-	command.Flags().BoolVar(&accept, "accept-loss", false, "go on, and lose what is said to be lost (VIEWLINE_ACCEPT_LOSS)")
+	command.Flags().BoolVar(&accept, "accept-loss", false, "proceed, and accept the possible data loss (VIEWLINE_ACCEPT_LOSS)")
 	return command
 }
 
-func (a *app) writeForcePlan(plan *provision.Forcing, done bool) error {
+func (a *app) writeForcePlan(plan *provision.Forcing, changed bool) error {
 	if a.Output == "json" {
-		return a.WriteJSON(map[string]any{"plan": plan, "changed": done})
+		return a.WriteJSON(map[string]any{"plan": plan, "changed": changed})
 	}
 	rows := make([][]any, len(plan.Replicas))
 	for i := range plan.Replicas {
@@ -73,32 +76,32 @@ func (a *app) writeForcePlan(plan *provision.Forcing, done bool) error {
 	}
 	switch {
 	case !plan.Needed:
-		text = "Enough of these replicas are whole: the group starts without this. Nothing was changed.\n"
-	case done:
-		text += fmt.Sprintf("Done: group %d goes on from operation %d. Start all its nodes.\n", plan.Group, plan.Op)
+		text = "Enough of these replicas are intact for the group to start without force. Nothing was changed.\n"
+	case changed:
+		text += fmt.Sprintf("Done: group %d continues from operation %d. Start all of its nodes.\n", plan.Group, plan.Op)
 	default:
-		text += fmt.Sprintf("Group %d would go on from operation %d. To have that: --accept-loss\n", plan.Group, plan.Op)
+		text += fmt.Sprintf("Group %d would continue from operation %d. To proceed, pass --accept-loss.\n", plan.Group, plan.Op)
 	}
 	_, err := fmt.Fprintf(a.Out, "\n%s", text)
 	return err
 }
 
-// describeData describes the content of a directory for the plan.
+// describeData returns the HOLDS column: the condition of a replica's data.
 func describeData(r *provision.ForcedReplica) string {
-	text := "may lack something"
+	text := "may be incomplete"
 	switch {
 	case r.Error != "":
 		text = "cannot be used: " + r.Error
 	case len(r.Damage) > 0:
 		text = "damaged: " + strings.Join(r.Damage, "; ")
 	case r.Whole:
-		text = "whole"
+		text = "intact"
 	}
 	if !r.Member {
 		text = r.Standing + ": " + text
 	}
 	if r.Witness {
-		text = "a log without a state: " + text
+		text = "witness: " + text
 	}
 	if len(r.Forced) > 0 {
 		text += ", was forced"
@@ -106,17 +109,17 @@ func describeData(r *provision.ForcedReplica) string {
 	return text
 }
 
-// describeAction says what will happen to a directory.
+// describeAction returns the THEN column: what the replica does after the group is forced.
 func describeAction(plan *provision.Forcing, r *provision.ForcedReplica) string {
 	switch {
 	case !r.Member:
-		return "is left alone"
+		return "is not changed"
 	case !plan.Needed:
-		return "as it is"
+		return "starts normally"
 	case r.Nothing:
-		return "starts with nothing"
+		return "starts empty"
 	case r.Chosen:
-		return "starts from it"
+		return "starts from its data"
 	default:
 		return "recovers"
 	}

@@ -18,16 +18,16 @@ import (
 )
 
 func (a *app) initCommand() *cobra.Command {
-	var newcomer joinFlags
+	var joining joinFlags
 	var backend string
-	var secured bool
+	var useTLS bool
 	command := &cobra.Command{
-		Use: "init CLUSTER.toml | --join GROUP", GroupID: "run", Short: "Set up the directories of a new cluster, or of one more node",
-		Long: `Set up a new cluster: make its id, and for each replica a directory with its configuration (node.toml) and an empty data
-directory. Running it again changes nothing. The file lists the replicas; those of different groups may have the same address, and
-then run in one process:
+		Use: "init CLUSTER.toml | --join GROUP", GroupID: "run", Short: "Create the directories of a new cluster, or of a node that joins one",
+		Long: `Create a new cluster: generate its ID and, for each replica, a directory with its configuration
+(node.toml) and an empty data directory. The command is idempotent. CLUSTER.toml lists the replicas.
+Replicas of different groups may share an address, and then run in one process:
 
-  directory = "viewline-data"      # where the replicas' directories go; this is the default
+  directory = "viewline-data"      # parent of the replicas' directories (default)
 
   [[coordinator]]
   replica = 1
@@ -41,43 +41,47 @@ then run in one process:
   address = "127.0.0.1:7001"
   # ... and so on
 
-  [timeouts]                       # for machines far from each other; these are the defaults
-  heartbeat = "50ms"               # how often an idle primary gives a sign of life
-  view_change = "300ms"            # after how long without one, to twice that, it is replaced
+  [timeouts]                       # defaults; raise them for high-latency networks
+  heartbeat = "50ms"               # heartbeat interval of an idle primary
+  view_change = "300ms"            # a primary that is silent for 1 to 2 times this is replaced
 
-[timeouts], and above all tables sessions_max = 4096 (how many clients a node takes), memory = "2GiB" (the limit of each
-shard's memory) and history = "2m" (how long it keeps old versions there, for watches and reads of the past), may be changed in
-every node.toml later, and count from that node's next start.
+[timeouts] and these top-level settings can be changed later in each node.toml, and take effect when
+that node restarts:
 
-With witness = true a replica keeps the log that the others need and has no state: one of a group at most, beside one to
-three others.
+  sessions_max = 4096              # maximum number of clients per node
+  memory = "2GiB"                  # memory limit of each shard
+  history = "2m"                   # retention of old versions, for watches and historical reads
 
-` + initPlacementHelp + `backend = "raft" above all that, or --backend raft, makes hashicorp/raft replicate every group instead of Viewstamped
-Replication (vr); backend under a [[shard]] is for that shard, and coordinator_backend for the coordinator. A group's backend
-cannot be changed later. Raft has durability sync and memory, and neither leases, witnesses, log = "wal" nor viewline force.
+witness = true makes a replica store only the log, without the state. A group can have at most one
+witness, alongside one to three full replicas.
+
+` + initPlacementHelp + `A top-level backend = "raft", or --backend raft, replicates every group with hashicorp/raft instead
+of Viewstamped Replication (vr). backend in a [[shard]] applies to that shard, and
+coordinator_backend to the coordinator. A group's backend cannot be changed later. Raft supports
+sync and memory durability; it does not support leases, witnesses, log = "wal" or viewline force.
 ` + initTLSHelp + initJoinHelp,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, arguments []string) error {
-			if newcomer.requested() {
+			if joining.requested() {
 				if backend != "" {
-					return cli.Usagef("a new replica has the backend of its group: leave --backend out")
+					return cli.Usagef("--backend cannot be used with --join: a new replica uses the backend of its group")
 				}
-				return a.join(cmd.Context(), &newcomer, arguments)
+				return a.join(cmd.Context(), &joining, arguments)
 			}
 			if len(arguments) != 1 {
-				return cli.Usagef("wrong number of arguments, %d; usage: %s", len(arguments), cmd.UseLine())
+				return cli.Usagef("wrong number of arguments (%d); usage: %s", len(arguments), cmd.UseLine())
 			}
-			return a.initialise(arguments[0], backend, secured, newcomer.forRestore)
+			return a.initialise(arguments[0], backend, useTLS, joining.forRestore)
 		},
 	}
-	newcomer.add(command)
-	command.Flags().BoolVar(&secured, "tls", false, "make certificates for the nodes and a first user, and encrypt all connections (VIEWLINE_TLS)")
-	command.Flags().StringVar(&backend, "backend", "", "vr or raft: what replicates the groups of which the file does not say it by themselves; "+
-		"default: the file's (VIEWLINE_BACKEND)")
+	joining.add(command)
+	command.Flags().BoolVar(&useTLS, "tls", false, "create certificates for the nodes and a first user, and encrypt all connections (VIEWLINE_TLS)")
+	command.Flags().StringVar(&backend, "backend", "", "replication backend, vr or raft, of the groups that do not set their own "+
+		"(default: the file's backend) (VIEWLINE_BACKEND)")
 	return command
 }
 
-func (a *app) initialise(file, backend string, secured, forRestore bool) error {
+func (a *app) initialise(file, backend string, useTLS, forRestore bool) error {
 	layout, err := config.ReadLayout(file)
 	if err != nil {
 		return err
@@ -85,25 +89,25 @@ func (a *app) initialise(file, backend string, secured, forRestore bool) error {
 	if backend != "" {
 		layout.Backend = strings.ToLower(backend)
 	}
-	layout.TLS, layout.ForRestore = secured, forRestore
-	done, err := provision.Initialise(layout)
+	layout.TLS, layout.ForRestore = useTLS, forRestore
+	result, err := provision.Initialise(layout)
 	if err != nil {
 		return err
 	}
-	return a.writeInitialised(layout, done)
+	return a.writeInitialised(layout, result)
 }
 
-func (a *app) writeInitialised(layout *config.Layout, done *provision.Initialised) error {
+func (a *app) writeInitialised(layout *config.Layout, result *provision.Initialised) error {
 	if a.Output == "json" {
-		return a.WriteJSON(a.initialisedJSON(layout, done))
+		return a.WriteJSON(a.initialisedJSON(layout, result))
 	}
-	said := "cluster %s is set up in %s; start its nodes, each in a terminal or service of its own:\n"
-	if !done.Changed {
-		said = "cluster %s was set up in %s before; nothing is changed. Its nodes:\n"
+	message := "created cluster %s in %s; start each node in its own terminal or service:\n"
+	if !result.Changed {
+		message = "cluster %s already exists in %s; nothing was changed. Its nodes:\n"
 	}
-	text := cli.PlacementOfLayout(layout).Text(a.KeyFormat) + fmt.Sprintf(said, done.Cluster, layout.Directory)
-	if layout.ForRestore && !done.Changed {
-		text = "A cluster that exists does not become one for a restore. For a new one, write another directory into the file.\n" + text
+	text := cli.PlacementOfLayout(layout).Text(a.KeyFormat) + fmt.Sprintf(message, result.Cluster, layout.Directory)
+	if layout.ForRestore && !result.Changed {
+		text = "--for-restore has no effect on an existing cluster. To create a new one, set another directory in the file.\n" + text
 	}
 	var addresses []string
 	for _, group := range layout.Groups() {
@@ -111,36 +115,36 @@ func (a *app) writeInitialised(layout *config.Layout, done *provision.Initialise
 			addresses = append(addresses, member.Address)
 		}
 	}
-	processes, err := config.Processes(done.Nodes...)
+	processes, err := config.Processes(result.Nodes...)
 	if err != nil {
 		return err
 	}
-	secured := slices.ContainsFunc(processes, func(p *config.Process) bool { return p.Configs[0].TLS != nil })
-	insecure, why := "", ""
-	if !secured {
-		insecure, why = insecureFlag(addresses...)
+	useTLS := slices.ContainsFunc(processes, func(p *config.Process) bool { return p.Configs[0].TLS != nil })
+	insecure, notes := "", ""
+	if !useTLS {
+		insecure, notes = insecureFlag(addresses...)
 	}
 	text += a.runCommands(processes)
-	for _, edit := range done.Ignored {
+	for _, edit := range result.Ignored {
 		text += "Ignored: " + edit + ".\n"
 	}
-	if !done.Changed {
-		text += a.WithProgramName(fmt.Sprintf("If the members of a group were changed since, viewline member list%s shows them. "+
-			"Leave out the --config of a replica that has left, and delete its directory.\n", insecure))
+	if !result.Changed {
+		text += a.WithProgramName(fmt.Sprintf("If the membership has changed since, viewline member list%s shows the current members. "+
+			"Omit the --config of a removed replica, and delete its directory.\n", insecure))
 	}
-	if len(done.Missing) > 0 {
-		text += fmt.Sprintf("Not here any more: %s. A member that was removed needs nothing; one whose data is lost comes back with: viewline init --join GROUP --replica N\n",
-			strings.Join(done.Missing, ", "))
+	if len(result.Missing) > 0 {
+		text += fmt.Sprintf("Missing: %s. That is expected for a removed member; a member that has lost its data rejoins with: viewline init --join GROUP --replica N\n",
+			strings.Join(result.Missing, ", "))
 	}
 	var coordinators []string
 	for _, member := range layout.Coordinator {
 		coordinators = append(coordinators, member.Address)
 	}
-	text += "Then, in another:\n"
+	text += "Then, in another terminal:\n"
 	if !slices.Equal(coordinators, cli.DefaultCoordinators()) {
 		text += fmt.Sprintf("  export VIEWLINE_COORDINATORS=%s\n", strings.Join(coordinators, ","))
 	}
-	if secured {
+	if useTLS {
 		identity, err := filepath.Abs(filepath.Join(layout.Directory, "users", config.FirstUser))
 		if err != nil {
 			return err
@@ -148,173 +152,175 @@ func (a *app) writeInitialised(layout *config.Layout, done *provision.Initialise
 		text += "  export VIEWLINE_IDENTITY=" + keytext.ShellQuote(identity) + "\n"
 	}
 	text += a.WithProgramName("  viewline status") + insecure + "\n"
-	if layout.ForRestore && done.Changed {
-		text += a.WithProgramName("  viewline restore PLACE") + insecure + "      # until that has ended, the nodes serve nobody else\n"
+	if layout.ForRestore && result.Changed {
+		text += a.WithProgramName("  viewline restore LOCATION") + insecure + "      # the nodes reject other clients until this completes\n"
 	}
-	text += why + certificateAdvice(done, secured)
+	text += notes + certificateAdvice(result, useTLS)
 	_, err = fmt.Fprint(a.Out, text)
 	return err
 }
 
-func (a *app) initialisedJSON(layout *config.Layout, done *provision.Initialised) map[string]any {
-	said := map[string]any{"cluster": done.Cluster, "changed": done.Changed, "nodes": done.Nodes, "missing": done.Missing}
-	if len(done.Ignored) > 0 {
-		said["ignored"] = done.Ignored
+func (a *app) initialisedJSON(layout *config.Layout, result *provision.Initialised) map[string]any {
+	fields := map[string]any{"cluster": result.Cluster, "changed": result.Changed, "nodes": result.Nodes, "missing": result.Missing}
+	if len(result.Ignored) > 0 {
+		fields["ignored"] = result.Ignored
 	}
-	if done.TLS != nil {
-		said["tls"] = done.TLS
+	if result.TLS != nil {
+		fields["tls"] = result.TLS
 	}
-	if by := cli.PlacementOfLayout(layout); by.Text(a.KeyFormat) != "" {
-		said["placement"] = by.JSON(a.KeyFormat)
+	if placement := cli.PlacementOfLayout(layout); placement.Text(a.KeyFormat) != "" {
+		fields["placement"] = placement.JSON(a.KeyFormat)
 	}
-	return said
+	return fields
 }
 
-// certificateAdvice says what to do with the certificates of a cluster.
-func certificateAdvice(done *provision.Initialised, secured bool) string {
-	made := done.TLS
+// certificateAdvice tells the operator what to do with the certificates that init created.
+func certificateAdvice(result *provision.Initialised, useTLS bool) string {
+	created := result.TLS
 	switch {
-	case made == nil:
+	case created == nil:
 		return ""
-	case !secured: // said until it is done
-		return fmt.Sprintf("The certificates are in %s and %s, but the nodes' files do not name them yet. To switch the running cluster over, see docs/SECURITY.md.\n",
-			made.Nodes, filepath.Dir(made.User))
-	case !made.Changed:
+	case !useTLS: // repeated until the nodes use the certificates
+		return fmt.Sprintf("The certificates are in %s and %s, but the node.toml files do not use them yet. To enable TLS on the running cluster, see docs/SECURITY.md.\n",
+			created.Nodes, filepath.Dir(created.User))
+	case !created.Changed:
 		return ""
 	}
-	return fmt.Sprintf("Each node needs its replicas' directories, and beside them its own in %s. Whoever has the key in %s can be any node and any user:\n"+
-		"move that directory to a safe place off this machine. It is needed for new certificates only (viewline cert).\n", made.Nodes, made.Authority)
+	return fmt.Sprintf("Each node needs its replicas' directories and, next to them, its identity directory from %s. Anyone with the CA key in %s can impersonate any node or user:\n"+
+		"move that directory to a safe place off this machine. It is needed only to issue certificates (viewline cert).\n", created.Nodes, created.Authority)
 }
 
 const initTLSHelp = `
-With --tls it makes certificates too: an authority, one for each node, and one for a first user, admin, who may do everything.
-Then all connections are encrypted, and only who has a certificate of the cluster gets in.
+--tls also creates a CA, a certificate for each node, and one for the user admin, who has full
+access. All connections are then encrypted and authenticated with the cluster's certificates.
 `
 
-// isNodeDirectory reports whether a directory has the certificate of a node at an address.
+// isNodeDirectory reports whether an identity directory has a node certificate for an address.
 func isNodeDirectory(directory, address string) bool {
 	found, err := certs.Read(directory)
 	return err == nil && found.For(address)
 }
 
 const initJoinHelp = `
-With --join it sets up one more node of a running cluster: a new replica of a group, which is a shard's number or
-coordinator. It asks the cluster (--coordinators) for all that the node has to know, its settings too, and makes one directory, on the machine
-where it runs. Then start the node: it copies the data, and is no member until viewline member add or replace.
+--join creates a new replica for a group (a shard number or "coordinator") of a running cluster. Run
+it on the new machine: it fetches the configuration and settings from the cluster (--coordinators),
+and creates one directory. Then start the node. It catches up as a learner, and becomes a member
+with viewline member add or viewline member replace.
 
   viewline init --join 2 --address 10.0.0.9:7101
 
-The address may be that of a node with replicas of other groups, which then runs the new one too.
+The address may be that of a node with replicas of other groups, which then also runs the new one.
 
---replica N is for a member whose disk was lost or replaced: it comes back under its own number, as a later incarnation,
-once viewline member replace lets it in. Without --replica the new replica gets the next number that was never used. To set
-up two before either is a member, give the second one its number.
+--replica N is for a member whose disk was lost or replaced: it rejoins under its own number, as a
+new incarnation, with viewline member replace. Without --replica, the new replica gets the next
+unused number. To create two replicas before either is a member, pass a number for the second.
 
-Where connections are encrypted, the new node needs a certificate too: --authority DIRECTORY makes it, or --identity is a directory
-that has it (viewline cert node).`
+In a cluster with TLS, the new node needs a certificate: --authority DIRECTORY issues one, or
+--identity names a directory that already has it (see viewline cert node).`
 
-// joinFlags are the flags of init for a new replica.
+// joinFlags are the flags of `viewline init --join`.
 type joinFlags struct {
 	group, address, directory, authority string
 	replica                              uint32
 	witness                              bool
-	forRestore                           bool // of a new cluster, not of a new replica
+	forRestore                           bool // applies to a new cluster, not to --join
 }
 
 func (f *joinFlags) add(command *cobra.Command) {
 	flags := command.Flags()
-	flags.StringVar(&f.group, "join", "", "set up a new replica of this group: a shard's number, or coordinator (VIEWLINE_JOIN)")
-	flags.StringVar(&f.address, "address", "", "where the new replica listens and is reached, HOST:PORT (VIEWLINE_ADDRESS)")
-	flags.StringVar(&f.authority, "authority", "", "the directory of the cluster's authority, which makes the new node's certificate (VIEWLINE_AUTHORITY)")
-	flags.Uint32Var(&f.replica, "replica", 0, "its number: a new one, or that of a member which has lost its data; 0: the next (VIEWLINE_REPLICA)")
-	flags.BoolVar(&f.witness, "witness", false, "the new replica keeps the log, and has no state (VIEWLINE_WITNESS)")
-	flags.BoolVar(&f.forRestore, "for-restore", false, "the new cluster serves nobody until viewline restore has ended (VIEWLINE_FOR_RESTORE)")
-	flags.StringVar(&f.directory, "directory", "", "the new replica's directory; default: the node's name, here (VIEWLINE_DIRECTORY)")
+	flags.StringVar(&f.group, "join", "", "create a new replica of this group: a shard number or \"coordinator\" (VIEWLINE_JOIN)")
+	flags.StringVar(&f.address, "address", "", "HOST:PORT of the new replica (VIEWLINE_ADDRESS)")
+	flags.StringVar(&f.authority, "authority", "", "directory of the CA that issues the new node's certificate (VIEWLINE_AUTHORITY)")
+	flags.Uint32Var(&f.replica, "replica", 0, "number of the new replica: an unused one, or that of a member that has lost its data; 0 picks the next (VIEWLINE_REPLICA)")
+	flags.BoolVar(&f.witness, "witness", false, "make the new replica a witness, which stores only the log (VIEWLINE_WITNESS)")
+	flags.BoolVar(&f.forRestore, "for-restore", false, "create a cluster that rejects clients until viewline restore completes (VIEWLINE_FOR_RESTORE)")
+	flags.StringVar(&f.directory, "directory", "", "directory of the new replica (default: the node's name, in the current directory) (VIEWLINE_DIRECTORY)")
 }
 
-// requested reports whether a new replica is wanted. The variable for the authority is one of other commands too.
+// requested reports whether any flag asks for a new replica. --authority does not count, because VIEWLINE_AUTHORITY may
+// be set for other commands.
 func (f *joinFlags) requested() bool {
 	return *f != joinFlags{forRestore: f.forRestore, authority: f.authority}
 }
 
-func (a *app) join(ctx context.Context, chosen *joinFlags, arguments []string) (err error) {
-	if chosen.group == "" || chosen.address == "" || len(arguments) > 0 {
-		return cli.Usagef("a new replica needs --join GROUP and --address HOST:PORT, and no file")
+func (a *app) join(ctx context.Context, f *joinFlags, arguments []string) (err error) {
+	if f.group == "" || f.address == "" || len(arguments) > 0 {
+		return cli.Usagef("a new replica requires --join GROUP and --address HOST:PORT, and takes no cluster file")
 	}
-	if chosen.forRestore {
-		return cli.Usagef("--for-restore is for a new cluster, and --join for one that serves")
+	if f.forRestore {
+		return cli.Usagef("--for-restore cannot be used with --join: it applies only to a new cluster")
 	}
-	group, err := cli.ParseGroup(chosen.group)
+	group, err := cli.ParseGroup(f.group)
 	if err != nil {
 		return err
 	}
-	defer func() { err = cli.Interrupted(ctx, err, "run it again: it goes on where it was") }()
-	limited, cancel := a.WithTimeout(ctx)
+	defer func() { err = cli.Interrupted(ctx, err, "rerun the command to resume") }()
+	bounded, cancel := a.WithTimeout(ctx)
 	defer cancel()
-	groups, err := a.Groups(limited)
+	groups, err := a.Groups(bounded)
 	if err != nil {
 		return err
 	}
-	own := ""
-	if isNodeDirectory(a.Identity, chosen.address) {
-		own = a.Identity
+	nodeIdentity := ""
+	if isNodeDirectory(a.Identity, f.address) {
+		nodeIdentity = a.Identity
 	}
-	if a.Identity != "" && own == "" && chosen.authority == "" {
-		return cli.Usagef("the new node needs a certificate of its own: give --authority DIRECTORY, or as --identity a directory with the certificate of node %s", chosen.address)
+	if a.Identity != "" && nodeIdentity == "" && f.authority == "" {
+		return cli.Usagef("the new node needs its own certificate: pass --authority DIRECTORY, or --identity with the certificate of node %s", f.address)
 	}
-	done, err := provision.Join(limited, provision.JoinOptions{
-		Dial: a.DialOptions, Identity: own, Authority: chosen.authority,
-		Groups: groups, Group: group, Replica: chosen.replica, Address: chosen.address, Witness: chosen.witness, Directory: chosen.directory,
+	result, err := provision.Join(bounded, provision.JoinOptions{
+		Dial: a.DialOptions, Identity: nodeIdentity, Authority: f.authority,
+		Groups: groups, Group: group, Replica: f.replica, Address: f.address, Witness: f.witness, Directory: f.directory,
 	})
 	if err != nil {
 		return err
 	}
-	return a.writeJoined(done)
+	return a.writeJoined(result)
 }
 
-func (a *app) writeJoined(done *provision.Joined) error {
+func (a *app) writeJoined(result *provision.Joined) error {
 	if a.Output == "json" {
-		return a.WriteJSON(done)
+		return a.WriteJSON(result)
 	}
-	name := config.NodeName(done.Group, done.Replica)
-	said := fmt.Sprintf("%s of cluster %s is set up; start it, in a terminal or service of its own:\n", name, done.Cluster)
-	if !done.Changed {
-		said = fmt.Sprintf("%s of cluster %s was set up before; nothing is changed. Its node:\n", name, done.Cluster)
+	name := config.NodeName(result.Group, result.Replica)
+	message := fmt.Sprintf("created %s of cluster %s; start it in its own terminal or service:\n", name, result.Cluster)
+	if !result.Changed {
+		message = fmt.Sprintf("%s of cluster %s already exists; nothing was changed. Its node:\n", name, result.Cluster)
 	}
-	insecure, why := "", ""
+	insecure, notes := "", ""
 	if a.Identity == "" {
-		insecure, why = insecureFlag(done.Address)
+		insecure, notes = insecureFlag(result.Address)
 	}
-	files, err := config.FilesOfProcess(done.Node) // also those of new replicas, which are not members yet
+	files, err := config.FilesOfProcess(result.Node) // includes new replicas that are not members yet
 	if err != nil {
 		return err
 	}
-	command := runCommand(insecure, done.Group, files...)
-	if done.Changed && (done.Shares || len(files) > 1) {
-		said = fmt.Sprintf("%s of cluster %s is set up. It runs in one process with the other replicas at %s: stop that if it runs, and start it with all of them:\n",
-			name, done.Cluster, done.Address)
+	command := runCommand(insecure, result.Group, files...)
+	if result.Changed && (result.Shares || len(files) > 1) {
+		message = fmt.Sprintf("created %s of cluster %s. It shares a process with the other replicas at %s: stop that process if it is running, and start it with all of them:\n",
+			name, result.Cluster, result.Address)
 	}
-	if done.Shares && len(files) == 1 { // the others' files are elsewhere
-		command = "viewline node" + insecure + " --config " + done.Node + " --config FILE ..."
+	if result.Shares && len(files) == 1 { // the other replicas' files are in another directory
+		command = "viewline node" + insecure + " --config " + result.Node + " --config FILE ..."
 	}
-	said += "  " + command + "\n"
-	switch group := groupArgument(done.Group); {
-	case done.Member:
-		said += "It is a member already.\n"
-	case done.Returns:
-		said += fmt.Sprintf("Then let it in:\n  viewline member replace%s --group %s %d %s\n", insecure, group, done.Replica, done.Address)
+	message += "  " + command + "\n"
+	switch group := groupArgument(result.Group); {
+	case result.Member:
+		message += "It is already a member.\n"
+	case result.Returns:
+		message += fmt.Sprintf("Then make it a member:\n  viewline member replace%s --group %s %d %s\n", insecure, group, result.Replica, result.Address)
 	default:
-		said += fmt.Sprintf("Then let it in:\n  viewline member add%s --group %s %s\n", insecure, group, done.Address)
-		said += fmt.Sprintf("or, in the place of replica N:\n  viewline member replace%s --group %s N %s\n", insecure, group, done.Address)
+		message += fmt.Sprintf("Then make it a member:\n  viewline member add%s --group %s %s\n", insecure, group, result.Address)
+		message += fmt.Sprintf("or, to replace replica N:\n  viewline member replace%s --group %s N %s\n", insecure, group, result.Address)
 	}
-	for note := range strings.Lines(done.Note) {
-		why += "Note: " + strings.TrimSpace(note) + ".\n"
+	for note := range strings.Lines(result.Note) {
+		notes += "Note: " + strings.TrimSpace(note) + ".\n"
 	}
-	_, err = fmt.Fprint(a.Out, a.WithProgramName(said+why))
+	_, err = fmt.Fprint(a.Out, a.WithProgramName(message+notes))
 	return err
 }
 
-// groupArgument returns the name of a group on the command line.
+// groupArgument formats a group as cli.ParseGroup accepts it.
 func groupArgument(group uint32) string {
 	if group == config.CoordinatorGroup {
 		return "coordinator"
@@ -322,7 +328,8 @@ func groupArgument(group uint32) string {
 	return strconv.FormatUint(uint64(group), 10)
 }
 
-const initPlacementHelp = `placement = "range" with splits = ["g", "n"] puts the names below g on the first shard, those from g on the second, and those
-from n on the third. [[pin]] with oid and shard puts a single object on a shard. Neither can be changed later.
+const initPlacementHelp = `placement = "range" with splits = ["g", "n"] puts the keys below g on the first shard, those from g
+on the second, and those from n on the third. [[pin]] with oid and shard pins one key to a shard.
+Neither can be changed later.
 
 `

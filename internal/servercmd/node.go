@@ -22,10 +22,10 @@ import (
 	"github.com/viewline/viewline/internal/threads"
 )
 
-// nodeFlags are the flags that supplement the configuration files of a node's replicas.
+// nodeFlags are the flags that override the node.toml files of a node's replicas.
 type nodeFlags struct {
-	configs             []string // of command node
-	config, data        string   // of the commands for one replica, as are the peers
+	configs             []string // for `viewline node`
+	config, data        string   // for the single-replica commands, like peers
 	peers               map[string]string
 	listen, admin       string
 	logLevel, logFormat string
@@ -33,126 +33,130 @@ type nodeFlags struct {
 	refuseDamage        bool
 }
 
-const nodeHelp = `A flag goes before its variable, that before
-the file, that before the default. Interrupt or SIGTERM finishes what is under way and ends in order. SIGHUP is ignored:
-new certificates are loaded without a signal.
+const nodeHelp = `Flags override environment variables, which override node.toml, which overrides the defaults. On
+SIGINT or SIGTERM, the node completes the requests in flight and shuts down. SIGHUP is ignored;
+certificates are reloaded automatically.
 
-A replica whose disk is full stops, and is opened again when there is room; viewline status says so meanwhile.
+A replica whose disk is full stops, and restarts when there is free space again. viewline status
+shows this.
 
-Without [tls] in its file a node speaks plaintext, and refuses an address that other machines reach unless --insecure is given.`
+Without [tls] in node.toml, the node uses plaintext, and refuses a non-loopback address unless
+--insecure is set.`
 
 // replicaCommand returns the command that runs a node with one replica; verb is coordinator or shardserver.
 func (a *app) replicaCommand(verb string) *cobra.Command {
-	var chosen nodeFlags
+	var f nodeFlags
 	command := &cobra.Command{
 		Use: verb + " --config FILE", GroupID: "run", Short: "Run one replica of " + map[string]string{
 			"coordinator": "the coordinator", "shardserver": "a shard",
 		}[verb],
-		Long: "Run one node in the foreground, from the node.toml that init wrote. " + nodeHelp,
+		Long: "Run a node with one replica in the foreground, from the node.toml that viewline init created.\n\n" + nodeHelp,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cfg, err := chosen.read(verb)
+			cfg, err := f.read(verb)
 			if err != nil {
 				return err
 			}
-			return a.runNode(cmd.Context(), &chosen, []string{chosen.config}, []*config.NodeConfig{cfg})
+			return a.runNode(cmd.Context(), &f, []string{f.config}, []*config.NodeConfig{cfg})
 		},
 	}
 	flags := command.Flags()
-	flags.StringVar(&chosen.config, "config", "", "the node's file (VIEWLINE_CONFIG)")
-	flags.StringVar(&chosen.data, "data", "", "the replica's data directory, instead of the file's (VIEWLINE_DATA)")
-	flags.StringToStringVar(&chosen.peers, "peer", nil, "reach these members of the group at other addresses: REPLICA=HOST:PORT,... (VIEWLINE_PEER)")
-	chosen.add(flags)
+	flags.StringVar(&f.config, "config", "", "path of the replica's node.toml (VIEWLINE_CONFIG)")
+	flags.StringVar(&f.data, "data", "", "data directory, overriding that in node.toml (VIEWLINE_DATA)")
+	flags.StringToStringVar(&f.peers, "peer", nil, "override the addresses of group members: REPLICA=HOST:PORT,... (VIEWLINE_PEER)")
+	f.add(flags)
 	return command
 }
 
 // nodeCommand returns the command that runs a node with replicas of several groups.
 func (a *app) nodeCommand() *cobra.Command {
-	var chosen nodeFlags
+	var f nodeFlags
 	command := &cobra.Command{
 		Use: "node DIRECTORY... | --config FILE...", GroupID: "run", Short: "Run replicas of several groups in one process",
-		Long: `Run one node in the foreground, with the replicas of several groups, from the directories that init made. Give the directory of
-each replica, the directory that contains them, or their node.toml files:
+		Long: `Run a node with replicas of several groups in the foreground, from the directories that viewline
+init created. Pass the replicas' directories, their parent directory, or their node.toml files:
 
   viewline node /var/lib/viewline
   viewline node coordinator-1 shard-1-1 shard-2-1
-  viewline node --config coordinator-1/node.toml --config shard-1-1/node.toml --config shard-2-1/node.toml
+  viewline node --config coordinator-1/node.toml --config shard-1-1/node.toml
 
-They have the same address, and share its connections. What the files say of the process (listen, admin, sessions_max) has to be
-the same in all, or in one only. ` + nodeHelp,
+The replicas have the same address and share its connections. Each process-wide setting (listen,
+admin, sessions_max) must be equal in all files, or be set in only one.
+
+` + nodeHelp,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, arguments []string) (err error) {
-			if chosen.configs, err = a.nodeFiles(append(chosen.configs, arguments...)); err != nil {
+			if f.configs, err = a.nodeFiles(append(f.configs, arguments...)); err != nil {
 				return err
 			}
-			configs, err := chosen.readAll()
+			configs, err := f.readAll()
 			if err != nil {
 				return err
 			}
-			return a.runNode(cmd.Context(), &chosen, chosen.configs, configs)
+			return a.runNode(cmd.Context(), &f, f.configs, configs)
 		},
 	}
 	flags := command.Flags()
-	flags.StringSliceVar(&chosen.configs, "config", nil, "the file of each replica (VIEWLINE_CONFIG, with commas)")
-	chosen.add(flags)
+	flags.StringSliceVar(&f.configs, "config", nil, "node.toml of a replica; repeatable (VIEWLINE_CONFIG, comma-separated)")
+	f.add(flags)
 	return command
 }
 
-// add adds the flags for any number of replicas.
+// add registers the flags that node, coordinator and shardserver share.
 func (f *nodeFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.listen, "listen", "", "listen here instead of the replica's address (VIEWLINE_LISTEN)")
+	flags.StringVar(&f.listen, "listen", "", "listen on this address instead of the replica's (VIEWLINE_LISTEN)")
 	flags.BoolVar(&f.refuseDamage, "refuse-damage", false,
-		"do not start with a damaged log or checkpoint, instead of repairing it from the other replicas (VIEWLINE_REFUSE_DAMAGE)")
+		"exit if a log or checkpoint is damaged, instead of repairing it from other replicas (VIEWLINE_REFUSE_DAMAGE)")
 	f.addProcess(flags, "info")
 }
 
-// addProcess adds the flags that start has too.
+// addProcess registers the flags that start shares too.
 func (f *nodeFlags) addProcess(flags *pflag.FlagSet, logLevel string) {
-	flags.StringVar(&f.admin, "admin", "", "serve /metrics, /healthz, /readyz and /debug/pprof/ here: a loopback address, or any address with TLS or --insecure; "+
+	flags.StringVar(&f.admin, "admin", "", "address for /metrics, /healthz, /readyz and /debug/pprof/; a non-loopback address requires TLS or --insecure; "+
 		"port 0 picks a free port (VIEWLINE_ADMIN)")
-	flags.StringVar(&f.logLevel, "log-level", logLevel, "debug, info, warn or error (VIEWLINE_LOG_LEVEL)")
-	flags.StringVar(&f.logFormat, "log-format", "text", "text or json (VIEWLINE_LOG_FORMAT)")
-	flags.DurationVar(&f.drain, "drain", 10*time.Second, "how long SIGTERM waits for what is under way (VIEWLINE_DRAIN)")
+	flags.StringVar(&f.logLevel, "log-level", logLevel, "log level: debug, info, warn or error (VIEWLINE_LOG_LEVEL)")
+	flags.StringVar(&f.logFormat, "log-format", "text", "log format: text or json (VIEWLINE_LOG_FORMAT)")
+	flags.DurationVar(&f.drain, "drain", 10*time.Second, "how long to wait for requests in flight at shutdown (VIEWLINE_DRAIN)")
 }
 
-// runNode runs a node until the context ends. files are those of the replicas.
-func (a *app) runNode(ctx context.Context, chosen *nodeFlags, files []string, configs []*config.NodeConfig) error {
-	logger, err := chosen.logger(a)
+// runNode runs a node until ctx ends. files are the paths of configs.
+func (a *app) runNode(ctx context.Context, f *nodeFlags, files []string, configs []*config.NodeConfig) error {
+	logger, err := f.logger(a)
 	if err != nil {
 		return err
 	}
 	defer ignoreSignals()()
 	adapting, stop := context.WithCancel(ctx)
 	defer stop()
-	go threads.Adapt(adapting) // here, because this process is the node's alone
+	go threads.Adapt(adapting) // a process-wide setting, so it belongs to the command and not to the server
 	server.CollectInTime(configs)
 	err = server.RunReplicas(ctx, configs, server.NodeOptions{
-		Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version, RefuseDamage: chosen.refuseDamage,
-	}, chosen.drain)
+		Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version, RefuseDamage: f.refuseDamage,
+	}, f.drain)
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err
 	}
-	// Perhaps another process runs other replicas of this address.
+	// The address may be held by a process that runs other replicas of this node.
 	if all, failed := config.FilesOfProcess(files[0]); failed == nil && len(all) > len(files) {
 		insecure := ""
 		if configs[0].TLS == nil {
 			insecure, _ = insecureFlag(configs[0].Address())
 		}
-		return cli.WithHint(err, "replicas with one address run in one process: stop the other one, then: "+runCommand(insecure, configs[0].Group, all...))
+		return cli.WithHint(err, "replicas that share an address must run in one process: stop the other process, then run: "+runCommand(insecure, configs[0].Group, all...))
 	}
 	return err
 }
 
 func (f *nodeFlags) read(verb string) (*config.NodeConfig, error) {
 	if f.config == "" {
-		return nil, cli.Usagef("--config is missing: the node.toml that `viewline init` wrote for this node")
+		return nil, cli.Usagef("--config is required: the node.toml that `viewline init` created for this node")
 	}
 	cfg, err := config.ReadNodeConfig(f.config)
 	if err != nil {
 		return nil, err
 	}
-	if right := replicaVerb(cfg.Group); verb != right {
-		return nil, cli.Usagef("%s is the file of a node of another kind: use viewline %s", f.config, right)
+	if expected := replicaVerb(cfg.Group); verb != expected {
+		return nil, cli.Usagef("%s configures another kind of node: use viewline %s", f.config, expected)
 	}
 	if f.data != "" {
 		cfg.Data = f.data
@@ -161,7 +165,7 @@ func (f *nodeFlags) read(verb string) (*config.NodeConfig, error) {
 	return cfg, f.readPeers(cfg)
 }
 
-// nodeFiles replaces each directory among the paths by the node files in it, which must be those of one process.
+// nodeFiles expands each directory in paths to the node.toml files in it, which must all belong to one process.
 func (a *app) nodeFiles(paths []string) (files []string, err error) {
 	for _, path := range paths {
 		if info, err := os.Stat(path); err != nil || !info.IsDir() {
@@ -172,10 +176,10 @@ func (a *app) nodeFiles(paths []string) (files []string, err error) {
 		case err != nil:
 			return nil, err
 		case len(processes) == 0:
-			return nil, cli.Usagef("there is no %s in %s or its subdirectories: viewline init makes them, and viewline start needs none", config.NodeFile, path)
+			return nil, cli.Usagef("there is no %s in %s or its subdirectories: create them with viewline init, or use viewline start", config.NodeFile, path)
 		case len(processes) > 1:
 			several := fmt.Errorf("%w: %s has the replicas of %d nodes", config.ErrConfig, path, len(processes))
-			return nil, cli.WithHint(several, "run each in a terminal or service of its own:\n"+strings.TrimRight(a.runCommands(processes), "\n"))
+			return nil, cli.WithHint(several, "run each in its own terminal or service:\n"+strings.TrimRight(a.runCommands(processes), "\n"))
 		default:
 			files = append(files, processes[0].Files...)
 		}
@@ -183,10 +187,10 @@ func (a *app) nodeFiles(paths []string) (files []string, err error) {
 	return files, nil
 }
 
-// readAll reads the files of command node.
+// readAll reads the node.toml files of `viewline node`.
 func (f *nodeFlags) readAll() ([]*config.NodeConfig, error) {
 	if len(f.configs) == 0 {
-		return nil, cli.Usagef("a directory or --config is missing: the node.toml that `viewline init` wrote for each replica of this node")
+		return nil, cli.Usagef("a directory or --config is required: the node.toml that `viewline init` created for each replica of this node")
 	}
 	configs := make([]*config.NodeConfig, len(f.configs))
 	for i, file := range f.configs {
@@ -200,7 +204,7 @@ func (f *nodeFlags) readAll() ([]*config.NodeConfig, error) {
 	return configs, config.CheckTogether(f.configs, configs)
 }
 
-// override replaces the settings of the process by those of the flags.
+// override applies --listen and --admin to a configuration.
 func (f *nodeFlags) override(cfg *config.NodeConfig) {
 	if f.listen != "" {
 		cfg.Listen = f.listen
@@ -210,7 +214,7 @@ func (f *nodeFlags) override(cfg *config.NodeConfig) {
 	}
 }
 
-// readPeers replaces the peers of the file by those of --peer.
+// readPeers replaces the peers in node.toml with those of --peer.
 func (f *nodeFlags) readPeers(cfg *config.NodeConfig) error {
 	if len(f.peers) == 0 {
 		return nil
@@ -219,7 +223,7 @@ func (f *nodeFlags) readPeers(cfg *config.NodeConfig) error {
 	for name, address := range f.peers {
 		replica, err := strconv.ParseUint(name, 10, 32)
 		if err != nil {
-			return cli.Usagef("--peer %s=%s: %q is not a replica", name, address, name)
+			return cli.Usagef("--peer %s=%s: %q is not a replica number", name, address, name)
 		}
 		cfg.Peers = append(cfg.Peers, config.Member{Replica: uint32(replica), Address: address})
 	}
@@ -239,6 +243,6 @@ func (f *nodeFlags) logger(a *app) (*slog.Logger, error) {
 	case "json":
 		return slog.New(slog.NewJSONHandler(a.Err, options)), nil
 	default:
-		return nil, cli.Usagef("--log-format is %q, need text or json", f.logFormat)
+		return nil, cli.Usagef("invalid --log-format %q: must be text or json", f.logFormat)
 	}
 }

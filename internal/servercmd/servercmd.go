@@ -1,4 +1,6 @@
-// Package servercmd has the commands that set up and run nodes.
+// Package servercmd implements the commands that create and run nodes: start, init, force, and node with its
+// single-replica forms coordinator and shardserver. They parse flags and print instructions; the work is in
+// internal/server. This file builds the command lines that those instructions contain.
 package servercmd
 
 import (
@@ -32,7 +34,7 @@ func Commands(shared *cli.App) []*cobra.Command {
 	}
 }
 
-// runCommands returns a line with the command for each process. A comment names the host of each that is not on loopback.
+// runCommands returns one command line per process. A process that is not on loopback gets a comment with its host.
 func (a *app) runCommands(processes []*config.Process) (text string) {
 	for _, process := range processes {
 		cfg := process.Configs[0]
@@ -51,7 +53,8 @@ func (a *app) runCommands(processes []*config.Process) (text string) {
 	return text
 }
 
-// runCommand returns the command that runs the replicas of these files in one process. group is that of the first.
+// runCommand returns the command line that runs the replicas of these node files in one process. group is the group of
+// the first file.
 func runCommand(insecure string, group uint32, files ...string) string {
 	verb := "node"
 	if len(files) == 1 {
@@ -64,14 +67,14 @@ func runCommand(insecure string, group uint32, files ...string) string {
 	return command
 }
 
-// insecureFlag returns the additional flags for commands that talk to these addresses, and a line that explains them;
-// nothing if all addresses are on loopback.
+// insecureFlag returns " --insecure" and a line that explains it, or two empty strings if all addresses are on
+// loopback.
 func insecureFlag(addresses ...string) (flag, why string) {
 	options := clerk.Options{Coordinators: addresses}
 	if options.Validate() == nil {
 		return "", ""
 	}
-	return " --insecure", "Other machines reach these addresses, and the connections are in plaintext: --insecure (or VIEWLINE_INSECURE=1) says that only trusted ones do.\n"
+	return " --insecure", "These addresses are reachable from other machines, and connections are not encrypted. --insecure (or VIEWLINE_INSECURE=1) confirms that the network is trusted.\n"
 }
 
 // ignoreSignals keeps a node running after the SIGHUP of a certificate renewal hook, and after the reader of its log has exited.
@@ -81,7 +84,7 @@ func ignoreSignals() (stop func()) {
 	return func() { signal.Stop(ignored) }
 }
 
-// replicaVerb returns the command that runs a node of a group.
+// replicaVerb returns the command that runs a single replica of a group.
 func replicaVerb(group uint32) string {
 	if group == config.CoordinatorGroup {
 		return "coordinator"

@@ -28,30 +28,32 @@ type startFlags struct {
 }
 
 func (a *app) startCommand() *cobra.Command {
-	var chosen startFlags
+	var f startFlags
 	command := &cobra.Command{
-		Use: "start", GroupID: "run", Short: "Run a persistent store on this machine, with nothing to set up",
-		Long: `Run a store with one node in the foreground. It creates --dir, or reopens it with its data, and prints what to try next.
-Every acknowledged write is on disk. On the default address, the other commands need no flags.
+		Use: "start", GroupID: "run", Short: "Run a persistent single-node store, without any setup",
+		Long: `Run a single-node store in the foreground. The command creates --dir, or reopens it with its data,
+and prints what to try next. Every acknowledged write is on disk. On the default address, the other
+commands need no flags.
 
-The address may change from one run to the next. Connections are in plaintext, so an address that other machines reach needs
---insecure. For TLS, several shards or several machines, see: viewline init --help
+The address may change between runs. Connections are not encrypted, so a non-loopback address
+requires --insecure. For TLS, several shards or several machines, see viewline init --help.
 
-A directory that viewline init has made is not changed: start prints the command that runs it, and exits with code 3.`,
+If --dir was created by viewline init, start leaves it unchanged, prints the command that runs it,
+and exits with code 3.`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.start(cmd.Context(), &chosen) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.start(cmd.Context(), &f) },
 	}
 	flags := command.Flags()
-	flags.StringVar(&chosen.directory, "dir", "viewline-data", "the directory of the store (VIEWLINE_DIR)")
-	flags.StringVar(&chosen.listen, "listen", cli.DefaultCoordinators()[0], "listen on this HOST:PORT; port 0 picks a free port (VIEWLINE_LISTEN)")
-	flags.StringVar(&chosen.advertise, "advertise", "", "the HOST:PORT that clients use, if it is not that of --listen (VIEWLINE_ADVERTISE)")
-	flags.BoolVar(&chosen.forRestore, "for-restore", false, "create a store that serves nobody until viewline restore has ended (VIEWLINE_FOR_RESTORE)")
-	chosen.addProcess(flags, "warn")
+	flags.StringVar(&f.directory, "dir", "viewline-data", "data directory (VIEWLINE_DIR)")
+	flags.StringVar(&f.listen, "listen", cli.DefaultCoordinators()[0], "listen on this HOST:PORT; port 0 picks a free port (VIEWLINE_LISTEN)")
+	flags.StringVar(&f.advertise, "advertise", "", "HOST:PORT that clients connect to, if different from --listen (VIEWLINE_ADVERTISE)")
+	flags.BoolVar(&f.forRestore, "for-restore", false, "create a store that rejects clients until viewline restore completes (VIEWLINE_FOR_RESTORE)")
+	f.addProcess(flags, "warn")
 	return command
 }
 
-func (a *app) start(ctx context.Context, chosen *startFlags) error {
-	logger, err := chosen.logger(a)
+func (a *app) start(ctx context.Context, f *startFlags) error {
+	logger, err := f.logger(a)
 	if err != nil {
 		return err
 	}
@@ -59,43 +61,43 @@ func (a *app) start(ctx context.Context, chosen *startFlags) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(ctx)
-	a.Notice.Start("opening " + chosen.directory)
+	a.Notice.Start("opening " + f.directory)
 	store, err := server.OpenStandalone(ctx, server.StandaloneOptions{
-		Directory: chosen.directory, Listen: chosen.listen, Advertise: chosen.advertise, Admin: chosen.admin, ForRestore: chosen.forRestore,
+		Directory: f.directory, Listen: f.listen, Advertise: f.advertise, Admin: f.admin, ForRestore: f.forRestore,
 		Node: server.NodeOptions{Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version},
 	})
 	a.Notice.Stop()
 	if err != nil {
-		return cli.Interrupted(ctx, a.addStartHint(chosen, err), "run it again: nothing is lost")
+		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
 	}
 	server.CollectInTime(store.Configs())
-	if err = a.writeStarted(chosen.directory, store); err != nil {
+	if err = a.writeStarted(f.directory, store); err != nil {
 		stop()
 	}
-	return errors.Join(err, store.Run(ctx, chosen.drain))
+	return errors.Join(err, store.Run(ctx, f.drain))
 }
 
-// addStartHint adds to an error of start the advice that fits a store with one node.
-func (a *app) addStartHint(chosen *startFlags, err error) error {
-	var made *provision.InitDirectoryError
+// addStartHint replaces the hint of a startup error with one that fits a single-node store.
+func (a *app) addStartHint(f *startFlags, err error) error {
+	var initialized *provision.InitDirectoryError
 	switch {
-	case errors.As(err, &made) && len(made.Processes) == 0:
-		return cli.WithHint(err, "it has no replica: run viewline init again, or give start another --dir")
-	case errors.As(err, &made):
-		return cli.WithHint(err, "give start another --dir, or run this cluster with:\n"+strings.TrimRight(a.runCommands(made.Processes), "\n"))
+	case errors.As(err, &initialized) && len(initialized.Processes) == 0:
+		return cli.WithHint(err, "it contains no replica: rerun viewline init, or pass another --dir")
+	case errors.As(err, &initialized):
+		return cli.WithHint(err, "pass another --dir, or run this cluster with:\n"+strings.TrimRight(a.runCommands(initialized.Processes), "\n"))
 	case errors.Is(err, server.ErrJoined):
-		insecure, _ := insecureFlag(chosen.listen)
-		return cli.WithHint(err, "run it with: viewline node"+insecure+" "+keytext.ShellQuote(chosen.directory))
+		insecure, _ := insecureFlag(f.listen)
+		return cli.WithHint(err, "run it with: viewline node"+insecure+" "+keytext.ShellQuote(f.directory))
 	case errors.Is(err, operator.ErrNotForRestore):
 		return cli.WithHint(err, "nothing was changed; restore into a new --dir, or run this store without --for-restore")
 	case errors.Is(err, datadir.ErrInUse):
-		return cli.WithHint(err, "another process runs this store: use that one, stop it, or give another --dir")
+		return cli.WithHint(err, "another process is running this store: use it, stop it, or pass another --dir")
 	case errors.Is(err, syscall.EADDRINUSE) && errors.Is(err, server.ErrAdminPort):
-		return cli.WithHint(err, "another program listens there: stop it, or give another address with --admin HOST:PORT")
+		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --admin HOST:PORT")
 	case errors.Is(err, syscall.EADDRINUSE):
-		return cli.WithHint(err, "another program listens there: stop it, or give another address with --listen HOST:PORT")
+		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --listen HOST:PORT")
 	case errors.Is(err, provision.ErrDataMissing), errors.Is(err, datadir.ErrNotFormatted), errors.Is(err, datadir.ErrNotEmpty):
-		return cli.WithHint(err, "nothing was changed; for a new store, give another --dir")
+		return cli.WithHint(err, "nothing was changed; for a new store, pass another --dir")
 	}
 	return err
 }
@@ -114,7 +116,7 @@ func (a *app) writeStarted(directory string, store *server.Standalone) error {
 	if !slices.Equal(a.Coordinators, cli.DefaultCoordinators()) || store.Address != a.Coordinators[0] {
 		next = "  export VIEWLINE_COORDINATORS=" + keytext.ShellQuote(store.Address) + "\n"
 	}
-	for _, name := range []string{cli.EnvName("identity"), cli.EnvName("token")} { // they are of another cluster
+	for _, name := range []string{cli.EnvName("identity"), cli.EnvName("token")} { // they belong to another cluster
 		if os.Getenv(name) != "" {
 			next += "  unset " + name + "\n"
 		}
@@ -122,7 +124,7 @@ func (a *app) writeStarted(directory string, store *server.Standalone) error {
 	insecure, _ := insecureFlag(store.Address)
 	intro, commands := "In another terminal, try", []string{"put%s greeting hello", "get%s greeting", "status%s"}
 	if store.Restoring {
-		intro, commands = "It serves no other client until a backup is restored. In another terminal, run", []string{"restore%s PLACE"}
+		intro, commands = "It rejects other clients until a backup is restored. In another terminal, run", []string{"restore%s LOCATION"}
 	}
 	for _, command := range commands {
 		next += a.WithProgramName("  viewline ") + fmt.Sprintf(command, insecure) + "\n"

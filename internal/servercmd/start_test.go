@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/server"
 )
 
-func TestStartListensWhereClientsLookFirst(t *testing.T) {
+func TestStartListensOnTheDefaultCoordinatorAddress(t *testing.T) {
 	flags := (&app{new(cli.App)}).startCommand().Flags()
 	require.Equal(t, "127.0.0.1:7001", flags.Lookup("listen").DefValue)
 	require.Equal(t, "127.0.0.1:7001", cli.DefaultCoordinators()[0])
@@ -26,20 +26,20 @@ func TestStartPrintsWhatToTryNext(t *testing.T) {
 		require.NoError(t, a.writeStarted("data", &server.Standalone{Address: address, Created: true}))
 		return out.String()
 	}
-	usual := cli.DefaultCoordinators()
-	require.Contains(t, printed(usual[0], usual...), "try:\n  viewline put greeting hello\n  viewline get greeting\n")
-	require.Contains(t, printed(usual[0], "127.0.0.1:9"), "export VIEWLINE_COORDINATORS="+usual[0], "the variable names another cluster")
-	require.Contains(t, printed(usual[1], usual...), "export VIEWLINE_COORDINATORS="+usual[1])
-	require.Contains(t, printed("192.0.2.1:9", usual...), "viewline get --insecure greeting")
+	defaults := cli.DefaultCoordinators()
+	require.Contains(t, printed(defaults[0], defaults...), "try:\n  viewline put greeting hello\n  viewline get greeting\n")
+	require.Contains(t, printed(defaults[0], "127.0.0.1:9"), "export VIEWLINE_COORDINATORS="+defaults[0], "the variable names another cluster")
+	require.Contains(t, printed(defaults[1], defaults...), "export VIEWLINE_COORDINATORS="+defaults[1])
+	require.Contains(t, printed("192.0.2.1:9", defaults...), "viewline get --insecure greeting")
 	t.Setenv("VIEWLINE_IDENTITY", "of-another-cluster")
-	require.Contains(t, printed(usual[0], usual...), "unset VIEWLINE_IDENTITY\n")
+	require.Contains(t, printed(defaults[0], defaults...), "unset VIEWLINE_IDENTITY\n")
 }
 
 func TestStartForRestoreSuggestsTheNextStep(t *testing.T) {
 	var out bytes.Buffer
 	a := &app{&cli.App{Streams: cli.Streams{Out: &out}}}
 	require.NoError(t, a.writeStarted("data", &server.Standalone{Address: "127.0.0.1:9001", Restoring: true}))
-	require.Contains(t, out.String(), "viewline restore PLACE\n")
+	require.Contains(t, out.String(), "viewline restore LOCATION\n")
 
 	code, hint := cli.Classify(a.addStartHint(&startFlags{}, operator.ErrNotForRestore), "viewline")
 	require.Equal(t, cli.ExitRefused, code)

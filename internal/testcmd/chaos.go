@@ -18,32 +18,37 @@ import (
 func (a *app) chaosCommand() *cobra.Command {
 	var options chaos.Options
 	command := &cobra.Command{
-		Use: "chaos", GroupID: "try", Short: "Hurt a cluster of processes under load in every way, and check every answer",
-		Long: `Start a cluster of processes on free loopback ports (nine with 3 replicas a group), and hurt it while 16 clients (clerks)
-move money:
+		Use: "chaos", GroupID: "try", Short: "Inject faults into a local cluster under load, and verify every result",
+		Long: `Start a cluster of processes on free loopback ports (nine with 3 replicas per group), and inject
+faults while 16 clients transfer money between accounts:
 
-  1. Processes. The primary of each shard in turn, that of the coordinator, and all of one shard are killed (kill -9; all of
-     a shard by SIGTERM in async and memory, which do not survive the other). A primary gets SIGTERM. A shard's and the
-     coordinator's primary are stopped (SIGSTOP) until others have replaced them, and go on.
-  2. Links between replicas, over the groups in turn. Primaries are cut off, one way and both; groups are divided; links are
-     slow, stand still, break, and alter bytes.
-  3. Links of half the clients to a primary, of a shard to the coordinator, and between shards. They are cut, slow, break, or
-     stand still until all of it arrives late.
-  4. Members, by the commands of an operator. A replica of a shard, a primary and a replica of the coordinator are replaced by
-     new ones; a replica whose disk is wiped comes back; a group grows by two and shrinks by any two. Meanwhile another
-     replica, sometimes the primary or the new one, is killed, stopped or cut off. A replica that has left must serve nobody.
+  1. Process faults. The primary of each shard, the coordinator's primary, and all replicas of one
+     shard are killed with SIGKILL. With async or memory durability, which do not survive that, the
+     whole shard gets SIGTERM instead. A primary gets SIGTERM. A shard's primary and the
+     coordinator's primary are paused with SIGSTOP until they are replaced, and then resumed.
+  2. Network faults between replicas, one group at a time. Primaries are isolated in one or both
+     directions, groups are partitioned, and links are delayed, stalled, reset or corrupted.
+  3. Network faults between half of the clients and a primary, between a shard and the coordinator,
+     and between shards. Links are cut, delayed, reset, or stalled so that all data arrives late.
+  4. Membership changes through the operator commands. A shard replica, a primary and a coordinator
+     replica are replaced; a replica rejoins with a wiped disk; a group gains two replicas and loses
+     any two. Meanwhile another replica, sometimes the primary or the new one, is killed, paused or
+     isolated. A removed replica must not serve any request.
 
-As root on Linux, each node has a network namespace of its own, and packets between them are dropped (--partitions
-namespaces). Otherwise proxies discard what passes (proxy): then the links between two groups are left alone, and members
-change once, at the end. Nothing of this is left when the command ends, however it ends.
+As root on Linux, each node gets its own network namespace, and partitions drop packets
+(--partitions namespaces). Otherwise proxies discard the traffic (--partitions proxy); links between
+groups are then not faulted, and membership changes once, at the end. Namespaces and proxies are
+removed however the command ends.
 
-With --shards 3 or more, all replicas of one shard are stopped for minutes while the same clients go on sending it a third
-of their load (shard-away). Transactions of the other shards must keep 80 % of the rate that they have with all shards.
+With --shards 3 or more, all replicas of one shard are stopped for minutes while the clients keep
+sending it a third of their load (shard-away). Transactions on the other shards must keep 80% of
+their normal throughput.
 
-In the end every acknowledged transaction is compared with what is stored, and the replicas' states with each other; the
-reads and writes of single objects must have been linearizable. Other clients scan, insert and delete, count and append, hold
-leases that expire, and read the past: all that must have been strictly serializable. Those that watch must have been told every
-change once and in order. The exit code is 0 only if all holds, and enough happened to prove anything.`,
+At the end, every acknowledged transaction is compared with the stored data, and the replicas'
+states are compared with each other. Single-key reads and writes must be linearizable. A mixed
+workload of scans, inserts, deletes, counters, appends, expiring leases and historical reads must be
+strictly serializable. Watchers must receive every change exactly once and in order. The exit code
+is 0 only if all checks pass and enough operations committed for the result to be meaningful.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			defer a.CancelOnClosedOutput(cmd)()
@@ -60,22 +65,22 @@ change once and in order. The exit code is 0 only if all holds, and enough happe
 		},
 	}
 	flags := command.Flags()
-	flags.IntVar(&options.Rounds, "rounds", 1, "how often to go through all faults")
-	flags.DurationVar(&options.Duration, "duration", 0, "begin further rounds until this time is over")
-	flags.IntVar(&options.Shards, "shards", 0, "how many; 0: 2, or 3 with --kinds shard-away")
-	flags.DurationVar(&options.Away, "away", 2*time.Minute, "how long shard-away keeps a shard away, each of two times")
-	flags.IntVar(&options.Replicas, "replicas", 3, "of each group")
-	flags.StringVar(&options.Backend, "backend", cluster.BackendVR, "what replicates the groups: vr or raft (VIEWLINE_BACKEND)")
-	flags.BoolVar(&options.Witness, "witness", false, "one replica of each group is a witness, without a state")
-	flags.StringVar(&options.Durability, "durability", "sync", "sync, async or memory")
-	flags.StringVar(&options.Log, "log", "", "how the replicas keep their logs: wal (the default) or bbolt; raft has only bbolt")
-	flags.StringVar(&options.Placement, "placement", cluster.PlacementHash, "how the cluster places objects on its shards: hash or range")
-	flags.StringVar(&options.Partitions, "partitions", chaos.PartitionsNamespaces, "namespaces, proxy or off")
-	flags.StringSliceVar(&options.Kinds, "kinds", nil, "only these kinds of faults: "+strings.Join(chaos.Kinds(), ", ")+
-		"; clerks, coordinator, shards: all of that family")
-	flags.IntVar(&options.Clerks, "clerks", 16, "how many clerks move money")
-	flags.IntVar(&options.Accounts, "accounts", 1000, "between how many accounts")
-	flags.Uint64Var(&options.Seed, "seed", 1, "draws the transfers")
+	flags.IntVar(&options.Rounds, "rounds", 1, "number of passes through all faults")
+	flags.DurationVar(&options.Duration, "duration", 0, "keep starting rounds until this much time has passed")
+	flags.IntVar(&options.Shards, "shards", 0, "number of shards (0: 2, or 3 with --kinds shard-away)")
+	flags.DurationVar(&options.Away, "away", 2*time.Minute, "length of each of the two outages of shard-away")
+	flags.IntVar(&options.Replicas, "replicas", 3, "number of replicas per group")
+	flags.StringVar(&options.Backend, "backend", cluster.BackendVR, "replication backend: vr or raft (VIEWLINE_BACKEND)")
+	flags.BoolVar(&options.Witness, "witness", false, "make one replica of each group a witness, which stores only the log")
+	flags.StringVar(&options.Durability, "durability", "sync", "durability mode: sync, async or memory")
+	flags.StringVar(&options.Log, "log", "", "log store: wal or bbolt (default: wal; raft supports only bbolt)")
+	flags.StringVar(&options.Placement, "placement", cluster.PlacementHash, "key placement: hash or range")
+	flags.StringVar(&options.Partitions, "partitions", chaos.PartitionsNamespaces, "how to partition the network: namespaces, proxy or off")
+	flags.StringSliceVar(&options.Kinds, "kinds", nil, "inject only these kinds of faults: "+strings.Join(chaos.Kinds(), ", ")+
+		"; or a whole family: clerks, coordinator, shards")
+	flags.IntVar(&options.Clerks, "clerks", 16, "number of clients that transfer money")
+	flags.IntVar(&options.Accounts, "accounts", 1000, "number of accounts")
+	flags.Uint64Var(&options.Seed, "seed", 1, "random seed of the transfers")
 	return command
 }
 
@@ -94,19 +99,19 @@ func (a *app) writeChaos(result chaos.Result) error {
 	fmt.Fprintln(a.Out)
 	for _, fault := range result.Faults {
 		if fault.Kept > 0 {
-			fmt.Fprintf(a.Out, "%s: the other shards kept %.0f %% of their rate (at least 80 %%)\n", fault.Name, 100*fault.Kept)
+			fmt.Fprintf(a.Out, "%s: the other shards kept %.0f%% of their throughput (required: 80%%)\n", fault.Name, 100*fault.Kept)
 		}
 	}
 	if result.Median > 0 {
-		fmt.Fprintf(a.Out, "median time to the next commit: %d ms (aim: under 700 ms)\n", result.Median.Milliseconds())
+		fmt.Fprintf(a.Out, "median time to the next commit: %d ms (target: under 700 ms)\n", result.Median.Milliseconds())
 	}
 	audit := result.Audit
 	_, err := fmt.Fprintf(a.Out, `%d commits, %d conflicts, %d snapshot reads checked for staleness, in %.0f s
-%d transfers acknowledged and there, %d aborted and not there; of those whose outcome was unknown %d are there and %d not
-%d in %d accounts, to the last unit; all replicas of each group have the same state
-%d writes and %d reads of single objects are linearizable; %d writes had an unknown outcome at first
-%d updates and %d snapshots of all kinds, with %d scans, are strictly serializable (placement: %s)
-%d watchers were told %d changes, each once and in order; %d of these are objects that had expired
+%d acknowledged transfers are stored, %d aborted transfers are not; unknown outcomes: %d committed, %d aborted
+the balances add up to %d in %d accounts; the replicas of each group have identical state
+%d writes and %d reads of single keys are linearizable; %d writes initially had an unknown outcome
+%d updates and %d snapshots of the mixed workload, with %d scans, are strictly serializable (placement: %s)
+%d watchers received %d changes exactly once and in order, including %d expirations
 faults: %s (partitions: %s)
 `, result.Commits, result.Conflicts, result.Gets, result.Took.Seconds(),
 		audit.Committed, audit.Aborted, audit.UnknownCommitted, audit.UnknownAborted, audit.Total, audit.Accounts,
@@ -116,7 +121,7 @@ faults: %s (partitions: %s)
 	return err
 }
 
-// formatFaultCounts lists the numbers of faults by kind.
+// formatFaultCounts lists the number of faults of each kind.
 func formatFaultCounts(result chaos.Result) string {
 	var parts []string
 	for _, kind := range slices.Sorted(maps.Keys(result.Kinds)) {

@@ -14,20 +14,22 @@ import (
 )
 
 func (a *app) demoCommand() *cobra.Command {
-	var keep, secured bool
+	var keep, useTLS bool
 	var directory, backend string
 	var seed uint64
 	command := &cobra.Command{
-		Use: "demo", GroupID: "try", Short: "Start a whole cluster here, hurt it, and check that nothing was lost",
-		Long: `Start a cluster of nine processes on free loopback ports, with its data in a temporary directory, disturb it, and check
-that nothing is lost:
+		Use: "demo", GroupID: "try", Short: "Run a local cluster, inject faults, and verify that no data is lost",
+		Long: `Start a cluster of nine processes on free loopback ports, with its data in a temporary directory,
+inject faults, and verify that no data is lost:
 
-  1. store the listing of a directory tree
-  2. move directories within the stored tree, and money between accounts, with several clients at once; meanwhile kill the
-     primary of a shard and that of the coordinator, and start them again
-  3. compare the stored tree with the directory, move everything back, compare again, and add up the money
+  1. Store the listing of a directory tree.
+  2. Let concurrent clients move directories within the stored tree and transfer money between
+     accounts. Meanwhile, kill and restart the primaries of a shard and of the coordinator.
+  3. Compare the stored tree with the directory, undo the moves, compare again, and audit the
+     account balances.
 
-The exit code is 0 only if every check holds. At the end the cluster and its data are removed, unless --keep lets it run.`,
+The exit code is 0 only if every check passes. The cluster and its data are then removed, unless
+--keep is set.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			defer a.CancelOnClosedOutput(cmd)()
@@ -41,31 +43,31 @@ The exit code is 0 only if every check holds. At the end the cluster and its dat
 			if _, err := tree.Open(directory); err != nil {
 				return err
 			}
-			watch := a.Progress()
+			progress := a.Progress()
 			options := demo.Options{
-				Binary: binary, Backend: backend, TLS: secured, Tree: directory, Seed: seed, Say: a.linePrinter(watch),
-				Progress: func(done tree.Report, total int) { watch.ShowTree(done, total) },
+				Binary: binary, Backend: backend, TLS: useTLS, Tree: directory, Seed: seed, Say: a.linePrinter(progress),
+				Progress: func(done tree.Report, total int) { progress.ShowTree(done, total) },
 			}
 			if keep {
 				options.Ready = a.printKeepInstructions
 			}
 			result, err := demo.Run(cmd.Context(), options)
-			watch.Clear()
+			progress.Clear()
 			if err != nil {
 				return cli.Interrupted(cmd.Context(), err, cli.HintCleanedUp)
 			}
 			if keep && a.Output != "json" {
-				return nil // keep has already printed everything
+				return nil // printKeepInstructions has already printed the result
 			}
 			return a.writeDemo(result)
 		},
 	}
 	flags := command.Flags()
-	flags.BoolVar(&keep, "keep", false, "let the cluster run on after the checks, until Ctrl-C")
-	flags.StringVar(&directory, "dir", "", "the directory whose listing is stored; default: the source of the Go installation")
-	flags.StringVar(&backend, "backend", cluster.BackendVR, "what replicates the groups: vr or raft (VIEWLINE_BACKEND)")
-	flags.BoolVar(&secured, "tls", false, "encrypt all connections (VIEWLINE_TLS)")
-	flags.Uint64Var(&seed, "seed", 1, "seed of the random choice of what moves where")
+	flags.BoolVar(&keep, "keep", false, "keep the cluster running after the checks, until Ctrl-C")
+	flags.StringVar(&directory, "dir", "", "directory whose listing is stored (default: the Go installation's source tree)")
+	flags.StringVar(&backend, "backend", cluster.BackendVR, "replication backend: vr or raft (VIEWLINE_BACKEND)")
+	flags.BoolVar(&useTLS, "tls", false, "use TLS for all connections (VIEWLINE_TLS)")
+	flags.Uint64Var(&seed, "seed", 1, "random seed of the workload")
 	return command
 }
 
@@ -76,19 +78,19 @@ func nonEmpty(text string) []string {
 	return []string{text}
 }
 
-// printKeepInstructions prints how to use a cluster that continues to run.
+// printKeepInstructions explains how to use the cluster that --keep leaves running.
 func (a *app) printKeepInstructions(coordinators []string, directory string) {
 	to := a.Out
 	if a.Output == "json" {
 		to = a.Err
 	}
 	fmt.Fprint(to, a.WithProgramName(fmt.Sprintf(`
-Every check held. The cluster runs on, in %s, until you press Ctrl-C. In another terminal:
+All checks passed. The cluster keeps running in %s until you press Ctrl-C. In another terminal:
   export VIEWLINE_COORDINATORS=%s
   viewline status
   viewline put greeting hello && viewline get greeting
   printf 'get greeting\nput greeting goodbye\n' | viewline txn
-  grep -h 'admin port' %s/*/log    # each of these has /metrics and /debug/pprof/
+  grep -h 'admin port' %s/*/log    # each admin port serves /metrics and /debug/pprof/
 `, directory, strings.Join(coordinators, ","), directory)))
 }
 
@@ -96,12 +98,12 @@ func (a *app) writeDemo(result demo.Result) error {
 	if a.Output == "json" {
 		return a.WriteJSON(result)
 	}
-	_, err := fmt.Fprint(a.Out, a.WithProgramName(fmt.Sprintf(`Every check held, in %.0f s.
+	_, err := fmt.Fprint(a.Out, a.WithProgramName(fmt.Sprintf(`All checks passed in %.0f s.
 
 Try next:
-  viewline demo --keep     the same, and the cluster stays for you to use
-  viewline init --help     set up a cluster of your own
-  viewline --help          everything else
+  viewline demo --keep     run the demo and keep its cluster running
+  viewline init --help     set up your own cluster
+  viewline --help          list all commands
 `, result.Took.Seconds())))
 	return err
 }

@@ -28,9 +28,10 @@ type simFlags struct {
 
 func (a *app) simCommand() *cobra.Command {
 	command := &cobra.Command{
-		Use: "sim", GroupID: "try", Short: "Simulate groups and whole clusters with faults, and check every answer",
-		Long: `Simulate groups and whole clusters: the code that runs in production, one function at a time, on a network, disks and
-clocks that fail. A number, the seed, determines all that happens: the same seed always goes the same way.`,
+		Use: "sim", GroupID: "try", Short: "Run deterministic simulations with fault injection",
+		Long: `Run the production code of a replica group or a whole cluster on a single thread, with a simulated
+network, disks and clocks that inject faults. The simulation is deterministic: the same seed always
+produces the same run.`,
 		Args: cli.RejectUnknownCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	command.AddCommand(a.simGroupCommand(), a.simClusterCommand())
@@ -40,10 +41,13 @@ clocks that fail. A number, the seed, determines all that happens: the same seed
 func (a *app) simGroupCommand() *cobra.Command {
 	var f simFlags
 	command := &cobra.Command{
-		Use: "vr", Short: "Play a group of Viewstamped Replication",
-		Long: `Play seeds of a group of 1 to 7 replicas, each with its own mixture of faults, and check every message, disk and answer.
-A seed that fails is printed with the command that replays it: then --seed plays that one alone, --trace shows what
-happens in it, and --reduce looks for less trouble that leads to the same failure. Exit code 8: a claim is broken.`,
+		Use: "vr", Short: "Simulate one Viewstamped Replication group",
+		Long: `Simulate a group of 1 to 7 replicas. Each seed has its own fault profile, and every message, disk
+write and response is checked.
+
+A failing seed is printed with the command that replays it. --seed runs one seed, --trace prints its
+events, and --reduce searches for a smaller fault schedule that fails too. The exit code is 8 if an
+invariant is violated.`,
 		Example: `  viewline sim vr --seeds 100000
   viewline sim vr --seed 4711 --trace`,
 		Args: cobra.NoArgs,
@@ -59,14 +63,14 @@ happens in it, and --reduce looks for less trouble that leads to the same failur
 		},
 	}
 	flags := command.Flags()
-	flags.Uint64Var(&f.seeds, "seeds", 10_000, "how many seeds to play")
-	flags.Uint64Var(&f.start, "start", 1, "the first of them")
-	flags.Uint64Var(&f.seed, "seed", 0, "play this one alone")
-	flags.StringVar(&f.durability, "durability", "drawn", "of the replicas: drawn by each seed, sync, async or memory")
-	flags.StringVar(&f.calm, "calm", "", "troubles to do without, such as loss,clog,partition")
-	flags.IntVar(&f.troubleTicks, "trouble-ticks", 0, "how long the troubles go on at the most; 0: as the seed draws it")
-	flags.IntVar(&f.reduce, "reduce", 0, "with --seed: look for less that fails too, in at most so many runs")
-	flags.BoolVar(&f.trace, "trace", false, "with --seed: write every event; to standard error with -o json")
+	flags.Uint64Var(&f.seeds, "seeds", 10_000, "number of seeds to run")
+	flags.Uint64Var(&f.start, "start", 1, "first seed")
+	flags.Uint64Var(&f.seed, "seed", 0, "run only this seed")
+	flags.StringVar(&f.durability, "durability", "drawn", "durability mode: drawn (chosen by the seed), sync, async or memory")
+	flags.StringVar(&f.calm, "calm", "", "fault kinds to disable, such as loss,clog,partition")
+	flags.IntVar(&f.troubleTicks, "trouble-ticks", 0, "maximum number of ticks during which faults are injected (0: chosen by the seed)")
+	flags.IntVar(&f.reduce, "reduce", 0, "with --seed: search for a smaller failing case, in at most this many runs")
+	flags.BoolVar(&f.trace, "trace", false, "with --seed: print every event (to standard error with -o json)")
 	return command
 }
 
@@ -80,10 +84,10 @@ func (f *simFlags) options() (group.Options, error) {
 	}
 	durability, known := choices[f.durability]
 	if !known {
-		return group.Options{}, cli.Usagef("--durability is %q, need drawn, sync, async or memory", f.durability)
+		return group.Options{}, cli.Usagef("invalid --durability %q: must be drawn, sync, async or memory", f.durability)
 	}
 	if f.troubleTicks < 0 || f.reduce < 0 {
-		return group.Options{}, cli.Usagef("--trouble-ticks and --reduce are not negative")
+		return group.Options{}, cli.Usagef("--trouble-ticks and --reduce must not be negative")
 	}
 	return group.Options{Seed: f.seed, Durability: durability, Calm: calm, TroubleTicks: f.troubleTicks}, nil
 }
@@ -212,14 +216,16 @@ type simClusterFlags struct {
 func (a *app) simClusterCommand() *cobra.Command {
 	var f simClusterFlags
 	command := &cobra.Command{
-		Use: "cluster", Short: "Play whole clusters: coordinator, shards and clients",
-		Long: `Play seeds of a whole cluster: a coordinator, up to three shards on Viewstamped Replication, and clients that make
-transactions, each seed with its own mixture of faults. At the end everything is healed and has to finish; the history must
-be strictly serializable, and every client must have been told the truth.
-A seed that fails is printed with the command that replays it: then --seed plays that one alone, and --trace shows what
-happens in it: each fault, each start and end of a machine, and most calls of clients, when they end. Every try of an update
-is a run with a number of its own, and writes that number: object1:run7 is the value that run 7 wrote.
-Exit code 8: a guarantee is broken.`,
+		Use: "cluster", Short: "Simulate a whole cluster: coordinator, shards and clients",
+		Long: `Simulate a cluster: a coordinator, up to three shards on Viewstamped Replication, and clients that
+run transactions. Each seed has its own fault profile. At the end all faults are healed and all work
+must finish. The history must be strictly serializable, and every outcome reported to a client must
+be correct.
+
+A failing seed is printed with the command that replays it. --seed runs one seed, and --trace prints
+each fault, each machine start and stop, and most client calls as they complete. Each attempt of an
+update has a unique run number, which it writes as the value: object1:run7 is the value that run 7
+wrote. The exit code is 8 if a guarantee is violated.`,
 		Example: `  viewline sim cluster --seeds 10000
   viewline sim cluster --seed 4711 --trace`,
 		Args: cobra.NoArgs,
@@ -228,18 +234,18 @@ Exit code 8: a guarantee is broken.`,
 			case cmd.Flags().Changed("seed"):
 				return a.simOneCluster(&f)
 			case f.trace:
-				return cli.Usagef("--trace needs --seed N")
+				return cli.Usagef("--trace requires --seed N")
 			case f.seeds == 0:
-				return cli.Usagef("--seeds is 0, need more than 0")
+				return cli.Usagef("--seeds must be greater than 0")
 			}
 			return a.simClusters(cmd, &f)
 		},
 	}
 	flags := command.Flags()
-	flags.Uint64Var(&f.seeds, "seeds", 1000, "how many seeds to play")
-	flags.Uint64Var(&f.start, "start", 1, "the first of them")
-	flags.Uint64Var(&f.seed, "seed", 0, "play this one alone")
-	flags.BoolVar(&f.trace, "trace", false, "with --seed: write what happens; to standard error with -o json")
+	flags.Uint64Var(&f.seeds, "seeds", 1000, "number of seeds to run")
+	flags.Uint64Var(&f.start, "start", 1, "first seed")
+	flags.Uint64Var(&f.seed, "seed", 0, "run only this seed")
+	flags.BoolVar(&f.trace, "trace", false, "with --seed: print the events (to standard error with -o json)")
 	return command
 }
 

@@ -15,8 +15,7 @@ import (
 	"github.com/viewline/viewline/txn/terminate"
 )
 
-// TestSimClusterFails: a seed that fails is printed with the command that replays it.
-func TestSimClusterFails(t *testing.T) {
+func TestFailingClusterSeedPrintsReplayCommand(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	totals := cluster.Play{Start: 1, Count: 500, FailuresMax: 1, Params: func(seed uint64) cluster.Params {
 		params := cluster.Ordinary(seed)
@@ -28,8 +27,7 @@ func TestSimClusterFails(t *testing.T) {
 	require.Contains(t, text, fmt.Sprintf("viewline sim cluster --seed %d --trace", totals.Failures[0].Seed))
 }
 
-// TestSimFails: if the core lacks a rule, the command fails and prints how to reproduce the failure.
-func TestSimFails(t *testing.T) {
+func TestFailingGroupSeedPrintsReplayCommand(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	a := &app{&cli.App{Output: "table"}}
 	f := &simFlags{durability: "sync", reduce: 50}

@@ -1,4 +1,6 @@
-// Package testcmd has the demo, chaos and sim commands.
+// Package testcmd implements the commands that test viewline itself: demo and chaos, which inject faults into a local
+// cluster of processes, and sim, which runs the deterministic simulators. They only parse flags and print results; the
+// work is in internal/demo, internal/chaos and sim.
 package testcmd
 
 import (
@@ -22,13 +24,13 @@ func Commands(shared *cli.App) []*cobra.Command {
 	}
 }
 
-// linePrinter prints progress messages line by line, unless the output is JSON.
-func (a *app) linePrinter(watch cli.Progress) func(string) {
+// linePrinter returns a function that prints one progress message per line, or nil if the output is JSON.
+func (a *app) linePrinter(progress cli.Progress) func(string) {
 	if a.Output == "json" {
 		return nil
 	}
 	return func(line string) {
-		watch.Clear()
+		progress.Clear()
 		fmt.Fprintf(a.Out, "%s\n", line)
 	}
 }
