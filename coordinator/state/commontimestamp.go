@@ -1,9 +1,6 @@
 package state
 
-import (
-	"github.com/viewline/viewline/internal/omit"
-	"github.com/viewline/viewline/txn"
-)
+import "github.com/viewline/viewline/txn"
 
 // commonTimestampsMax limits the transactions whose timestamp is known. Others get none.
 const commonTimestampsMax = 1 << 16
@@ -15,14 +12,13 @@ const commonTimestampsMax = 1 << 16
 // first one: a transaction with one of an earlier lead may have got its timestamp from that, and one with an old one may be forgotten here.
 // So the two are at most txn.AttemptSpan apart, and shards remember for so long what they have decided by the earlier one.
 type Common struct {
-	omit   omit.Set
 	floor  txn.Timestamp // no earlier lead has issued one above it
 	issued map[txn.TxnID]txn.Timestamp
 	order  []txn.TxnID // those in given, ascending by timestamp
 }
 
 // NewCommon returns one that gives nothing before Lead.
-func NewCommon(options Options) *Common { return &Common{omit: options.Omit} }
+func NewCommon(Options) *Common { return &Common{} }
 
 // Lead begins to lead. mark is as for Oracle.Lead.
 func (c *Common) Lead(mark txn.Timestamp) {
@@ -34,7 +30,7 @@ func (c *Common) Of(id txn.TxnID, placeholder txn.Timestamp, next func() (txn.Ti
 	if known, ok := c.issued[id]; ok {
 		return known, nil
 	}
-	if placeholder <= c.floor && !c.omit.Has(RuleCommonOfThisLead) {
+	if placeholder <= c.floor { // rule: CommonOfThisLead
 		return 0, nil
 	}
 	issued, err := next()
@@ -45,7 +41,10 @@ func (c *Common) Of(id txn.TxnID, placeholder txn.Timestamp, next func() (txn.Ti
 		delete(c.issued, c.order[0])
 		c.order = c.order[1:]
 	}
-	if issued-placeholder > txn.AttemptSpan && !c.omit.Has(RuleCommonIsYoung) || len(c.order) >= commonTimestampsMax {
+	if issued-placeholder > txn.AttemptSpan { // rule: CommonIsYoung
+		return 0, nil
+	}
+	if len(c.order) >= commonTimestampsMax {
 		return 0, nil
 	}
 	c.issued[id], c.order = issued, append(c.order, id)

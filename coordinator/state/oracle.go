@@ -4,7 +4,6 @@ import (
 	"errors"
 	"math"
 
-	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -36,7 +35,6 @@ const millisMax = math.MaxUint64 >> txn.CounterBits
 // Oracle issues timestamps while its replica leads. A replica that has lost its role may apply marks of its
 // successor before it hears of the change, so the oracle uses only marks that its own lead proposed.
 type Oracle struct {
-	omit    omit.Set
 	leading bool
 	// mark is the inherited mark, or the newest one that this lead proposed and saw applied. Invariant: last <=
 	// mark.
@@ -50,17 +48,13 @@ type Oracle struct {
 }
 
 // NewOracle returns an oracle that does not lead.
-func NewOracle(options Options) *Oracle { return &Oracle{omit: options.Omit} }
+func NewOracle(Options) *Oracle { return &Oracle{} }
 
 // Lead begins to lead. mark is the replicated mark after all inherited operations are applied: earlier primaries
 // may have issued every timestamp up to it, and none above it.
 func (o *Oracle) Lead(mark txn.Timestamp) {
 	o.leading, o.mark, o.applied, o.handoverUntil = true, mark, mark, 0
-	if o.omit.Has(RuleAboveInherited) {
-		o.last = 0
-		return
-	}
-	o.last = max(o.last, mark)
+	o.last = max(o.last, mark) // rule: AboveInherited
 }
 
 // Unlead stops leading.
@@ -68,10 +62,7 @@ func (o *Oracle) Unlead() { o.leading = false }
 
 // Applied records that the replicated mark has risen, whichever lead proposed it.
 func (o *Oracle) Applied(mark txn.Timestamp) {
-	o.applied = max(o.applied, mark)
-	if o.omit.Has(RuleOwnMark) {
-		o.mark = max(o.mark, mark)
-	}
+	o.applied = max(o.applied, mark) // rule: OwnMark
 }
 
 // Raised records that a mark proposed by this lead took effect in its own view, so that a later lead starts above
@@ -108,21 +99,21 @@ func (o *Oracle) millisToMark(nowMillis uint64) uint64 {
 // behind that of an earlier primary, or if all counter values of a millisecond are used, the timestamps simply run
 // ahead of the clock.
 func (o *Oracle) Allocate(nowMillis uint64, count uint32) (first txn.Timestamp, err error) {
-	if !o.leading && !o.omit.Has(RuleOwnLead) {
+	if !o.leading { // rule: OwnLead
 		return 0, ErrNotLeading
 	}
-	if (count == 0 || count > txn.TimestampsMax) && !o.omit.Has(RuleCount) {
+	if count == 0 || count > txn.TimestampsMax { // rule: Count
 		return 0, ErrCount
 	}
 	first = timestampAt(nowMillis)
-	if first <= o.last && !o.omit.Has(RuleIncreasing) {
+	if first <= o.last { // rule: Increasing
 		first = o.last + 1
 	}
 	last := first + txn.Timestamp(count) - 1
-	if (first == 0 || last < first) && !o.omit.Has(RuleRange) {
+	if first == 0 || last < first { // rule: Range
 		return 0, ErrExhausted
 	}
-	if last > o.mark && !o.omit.Has(RuleBelowMark) {
+	if last > o.mark { // rule: BelowMark
 		return 0, ErrMark
 	}
 	o.last = last

@@ -3,8 +3,6 @@ package state
 import (
 	"errors"
 	"slices"
-
-	"github.com/viewline/viewline/internal/omit"
 )
 
 // Errors for a report that is rejected.
@@ -35,12 +33,11 @@ func (p Primary) newer(other Primary) bool {
 // Primaries holds the reported primaries. They are never logged, are lost when the process ends, and are only hints
 // for readers. There is at most one for each group of the map. The zero value is ready to use.
 type Primaries struct {
-	omit  omit.Set
 	known []Primary // ascending by group
 }
 
 // NewPrimaries returns an empty Primaries.
-func NewPrimaries(options Options) Primaries { return Primaries{omit: options.Omit} }
+func NewPrimaries(Options) Primaries { return Primaries{} }
 
 // Check validates a primary's report about itself and, unless named is nil, about its group's members. If the map
 // must change before Report can accept the report, Check returns that change. Errors are ErrStranger, ErrEpoch and
@@ -76,7 +73,7 @@ func (p *Primaries) Check(current *Map, primary Primary, members *Group) (*Chang
 // checkReporter returns an error if the reporter is not a member of the group that may be primary.
 func (p *Primaries) checkReporter(group *Group, primary Primary) error {
 	member, found := group.Member(primary.Replica)
-	if (!found || member.Address != primary.Address || member.Witness) && !p.omit.Has(RuleReporterBelongs) {
+	if !found || member.Address != primary.Address || member.Witness { // rule: ReporterBelongs
 		return ErrStranger
 	}
 	return nil
@@ -102,9 +99,10 @@ func (p *Primaries) Report(current *Map, primary Primary) (isNew bool, err error
 
 // Keep removes the primaries whose epoch is no longer that of the map.
 func (p *Primaries) Keep(current *Map) {
-	if current == nil || p.omit.Has(RulePresentEpoch) {
+	if current == nil {
 		return
 	}
+	// rule: PresentEpoch
 	p.known = slices.DeleteFunc(p.known, func(k Primary) bool {
 		group := current.Group(k.Group)
 		return group == nil || group.Epoch != k.Epoch

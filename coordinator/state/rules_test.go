@@ -280,7 +280,9 @@ func TestEveryRuleIsThereForSomething(t *testing.T) {
 	for rule := range ruleCount {
 		t.Run(fmt.Sprint(rule), func(t *testing.T) {
 			require.NoError(t, scenarios[rule](Options{}))
-			require.Error(t, scenarios[rule](Options{Omit: omit.Of(rule)}), "the rule is not missed")
+			if omit.Enabled {
+				require.Error(t, scenarios[rule](Options{Omit: omit.Of(rule)}), "the rule is not missed")
+			}
 		})
 	}
 }

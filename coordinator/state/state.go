@@ -52,7 +52,6 @@ func (ChangeUser) operation()  {}
 
 // State is the replicated state.
 type State struct {
-	options Options
 	current *Map
 	mark    txn.Timestamp
 	format  uint32 // FormatUsers or later, or 0 for an earlier one
@@ -62,16 +61,16 @@ type State struct {
 }
 
 // New returns the empty state.
-func New(options Options) *State { return &State{options: options} }
+func New(Options) *State { return &State{} }
 
 // Restore returns the state from a checkpoint; current may be nil. The error is an ErrLayout.
-func Restore(options Options, mark txn.Timestamp, current *Map) (*State, error) {
+func Restore(_ Options, mark txn.Timestamp, current *Map) (*State, error) {
 	if current != nil {
 		if err := current.Validate(); err != nil {
 			return nil, err
 		}
 	}
-	return &State{options: options, current: current, mark: mark}, nil
+	return &State{current: current, mark: mark}, nil
 }
 
 // RestoreUsers is Restore for a checkpoint of FormatUsers.
@@ -122,7 +121,7 @@ func (s *State) Apply(operation Operation) error {
 // wins.
 func (s *State) bootstrap(first Bootstrap) error {
 	layout := first.Map
-	if s.current != nil && !s.options.Omit.Has(RuleFirstLayout) {
+	if s.current != nil { // rule: FirstLayout
 		return fmt.Errorf("coordinator/state: there is a layout already")
 	}
 	if layout == nil {
@@ -140,10 +139,7 @@ func (s *State) changeUser(change grants.Change) error {
 	if s.format < FormatUsers {
 		return fmt.Errorf("coordinator/state: the log has no users yet")
 	}
-	if s.options.Omit.Has(RuleUsersSeen) {
-		change.Seen = s.users.Version()
-	}
-	changed, err := s.users.Change(change)
+	changed, err := s.users.Change(change) // rule: UsersSeen
 	if err != nil {
 		return err
 	}
@@ -154,7 +150,7 @@ func (s *State) changeUser(change grants.Change) error {
 // raiseMark sets the mark. The operation of an earlier primary may be applied after a later primary has raised the mark
 // higher.
 func (s *State) raiseMark(mark txn.Timestamp) error {
-	if mark <= s.mark && !s.options.Omit.Has(RuleMarkRises) {
+	if mark <= s.mark { // rule: MarkRises
 		return fmt.Errorf("coordinator/state: the mark is at %d already", s.mark)
 	}
 	s.mark = mark
@@ -174,16 +170,12 @@ func (s *State) changeGroup(group Group) error {
 	if err := group.Validate(); err != nil {
 		return err
 	}
-	if group.Epoch <= known.Epoch && !s.options.Omit.Has(RuleLaterEpoch) {
+	if group.Epoch <= known.Epoch { // rule: LaterEpoch
 		return fmt.Errorf("coordinator/state: group %d is in epoch %d already", group.ID, known.Epoch)
 	}
 	if s.current.Version == math.MaxUint64 {
 		return malformed("there is no later version")
 	}
-	version := s.current.Version
-	s.current = s.current.withGroup(group)
-	if s.options.Omit.Has(RuleChangeIsNews) {
-		s.current.Version = version
-	}
+	s.current = s.current.withGroup(group) // rule: ChangeIsNews
 	return nil
 }

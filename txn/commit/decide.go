@@ -9,47 +9,32 @@ import (
 // decide decides from the votes: committed, dead, or which participants to fence. The first decisive vote ends the
 // attempt. A participant that contradicts it is noticed when the decision is sent to it.
 func (m *Machine) decide() {
-	everyPrepared, anyCommitted, anyDead, anyForgotten := true, false, false, false
+	everyPrepared, anyCommitted, anyAborted, anyForgotten := true, false, false, false
 	for i := range m.participants {
 		switch m.participants[i].vote {
 		case voteCommitted:
 			anyCommitted = true
 		case votePrepared:
 		case voteAborted:
-			anyDead, everyPrepared = true, false
+			anyAborted, everyPrepared = true, false
 		case voteForgotten:
 			anyForgotten, everyPrepared = true, false
 		case voteUnknown:
-			everyPrepared = everyPrepared && m.options.Omit.Has(RuleEveryPrepared) && i > 0
+			everyPrepared = false // rule: EveryPrepared
 		}
 	}
 	switch {
 	case anyCommitted || everyPrepared:
 		m.commit()
 		return
-	case anyDead:
+	case anyAborted: // rule: DeadBeforeNext
 		m.abort()
 		return
-	case anyForgotten && m.options.Omit.Has(RuleForgottenUnknown):
-		m.abort()
-		return
-	case anyForgotten:
+	case anyForgotten: // rule: ForgottenUnknown
 		// The shard can never prepare the attempt again, but may have committed it before it forgot.
 		m.answerForgotten()
-	case m.options.Omit.Has(RuleDeadBeforeNext) && m.anyRefused():
-		m.abort()
-		return
 	}
 	m.sendFences()
-}
-
-func (m *Machine) anyRefused() bool {
-	for i := range m.participants {
-		if m.participants[i].vote == voteUnknown && m.participants[i].mustFence {
-			return true
-		}
-	}
-	return false
 }
 
 func (m *Machine) answerForgotten() {
@@ -72,9 +57,6 @@ func (m *Machine) commit() {
 	m.errands = slices.Grow(m.errands, len(m.parts))
 	for _, part := range m.parts {
 		m.errand(CommitTxn, m.attempt, part.Shard)
-	}
-	if m.options.Omit.Has(RuleEndWhenApplied) {
-		m.end()
 	}
 }
 
@@ -179,7 +161,7 @@ func (m *Machine) onErrandReply(event Reply) {
 		m.retryErrand(e)
 		return
 	}
-	if e.kind == CommitTxn && m.everyoneApplied() && !m.options.Omit.Has(RuleEndWhenApplied) {
+	if e.kind == CommitTxn && m.everyoneApplied() { // rule: EndWhenApplied
 		m.end()
 	}
 }

@@ -180,9 +180,7 @@ func (m *Machine) onCancelled() {
 		// No attempt was sent, or the last one is dead: nothing of this transaction can take effect any more.
 		m.phase = decided
 		m.answer(Outcome{Kind: Aborted})
-	case m.options.Omit.Has(RuleCancelledUnknown):
-		m.answer(Outcome{Kind: Aborted, Rerun: true})
-	default:
+	default: // rule: CancelledUnknown
 		m.answer(Outcome{Kind: Unknown})
 	}
 }

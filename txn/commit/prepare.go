@@ -95,7 +95,7 @@ func (m *Machine) onTimestamp(event Timestamp) {
 	if m.attempt.Number == 0 {
 		m.firstTS = event.TS
 	}
-	if event.TS-m.firstTS > m.options.AttemptSpan && !m.options.Omit.Has(RuleAttemptSpan) {
+	if event.TS-m.firstTS > m.options.AttemptSpan { // rule: AttemptSpan
 		m.phase = decided
 		m.answer(Outcome{Kind: Aborted, Verdict: m.lastAbort, Rerun: true})
 		return
@@ -112,15 +112,13 @@ func (m *Machine) onTimestamp(event Timestamp) {
 
 func (m *Machine) sendPrepare(i int) {
 	part := &m.parts[i]
-	kind, participants := PrepareTxn, m.shards
+	kind := PrepareTxn
 	if len(m.parts) == 1 {
 		kind = CommitOnePhase
 	}
-	if m.options.Omit.Has(RuleWholeList) {
-		participants = []txn.ShardID{part.Shard}
-	}
+	// rule: WholeList
 	sent := m.send(kind, part.Shard, m.attempt, &txn.Transaction{
-		Attempt: m.attempt, Participants: participants, MapVersion: m.mapVersion,
+		Attempt: m.attempt, Participants: m.shards, MapVersion: m.mapVersion,
 		Reads: part.Reads, Writes: part.Writes, Ranges: part.Ranges, Conditions: part.Conditions,
 	})
 	m.participants[i].copies = append(m.participants[i].copies, sentCopy{number: sent.Copy})
@@ -164,7 +162,7 @@ func (m *Machine) onVerdict(i int, send Send, verdict txn.Verdict) {
 	case txn.StatusPrepared:
 		m.recordVote(p, votePrepared, verdict)
 	case txn.StatusCommitted:
-		m.onCommitted(p, verdict)
+		m.recordVote(p, voteCommitted, verdict) // rule: CommittedEverywhere
 	case txn.StatusForgotten:
 		m.recordVote(p, voteForgotten, verdict)
 	case txn.StatusAborted:
@@ -179,14 +177,6 @@ func (m *Machine) onVerdict(i int, send Send, verdict txn.Verdict) {
 	default:
 		m.onLost(i, send)
 	}
-}
-
-func (m *Machine) onCommitted(p *participant, verdict txn.Verdict) {
-	if m.options.Omit.Has(RuleCommittedEverywhere) && len(m.participants) > 1 {
-		m.recordVote(p, voteAborted, verdict)
-		return
-	}
-	m.recordVote(p, voteCommitted, verdict)
 }
 
 // learnTimestamp learns the timestamp that a shard was given for the attempt. All others get the same.
@@ -220,9 +210,9 @@ func (m *Machine) onRefused(p *participant, send Send, verdict txn.Verdict) {
 		p.verdict = verdict
 	}
 	switch {
-	case p.wrongShard && !m.options.Omit.Has(RuleWrongShardFenced):
+	case p.wrongShard: // rule: WrongShardFenced
 		p.mustFence = true
-	case verdict.Reason == txn.TooOld, p.allCopiesRefused(), p.wrongShard, m.options.Omit.Has(RuleEveryCopyRefused):
+	case verdict.Reason == txn.TooOld, p.allCopiesRefused(): // rule: EveryCopyRefused
 		p.vote, p.mustFence = voteAborted, false
 	default:
 		p.mustFence = true
@@ -273,11 +263,9 @@ func (m *Machine) onLost(i int, send Send) {
 	p.setCopyState(send.Copy, copyLost)
 	switch {
 	case p.vote != voteUnknown || p.mustFence:
-	case m.options.Omit.Has(RuleLostCopyFenced):
-		p.vote = voteAborted
 	case len(p.copies) < m.options.CopiesMax && !m.cancelled:
 		m.sendPrepare(i)
-	case !p.hasCopyInFlight():
+	case !p.hasCopyInFlight(): // rule: LostCopyFenced
 		p.mustFence = true
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -24,10 +25,13 @@ func TestEveryRuleIsMissed(t *testing.T) {
 		covered |= omit.Of(test.rule)
 		t.Run(test.name, func(t *testing.T) {
 			require.NoError(t, runScript(t, Options{CopiesMax: test.copies}, test.shards, test.script))
-			require.Error(t, runScript(t, Options{CopiesMax: test.copies, Omit: omit.Of(test.rule)}, test.shards, test.script))
+			if omit.Enabled {
+				require.Error(t, runScript(t, Options{CopiesMax: test.copies, Omit: omit.Of(test.rule)}, test.shards, test.script))
+			}
 		})
 	}
 	t.Run("whole list", func(t *testing.T) {
+		testutil.SkipUnlessMutants(t)
 		p := newScriptRunner(t, Options{Omit: omit.Of(RuleWholeList)}, 1, 2)
 		p.machine.Start()
 		for _, action := range p.machine.Step(Timestamp{TS: 10}) {

@@ -63,11 +63,7 @@ func (m *Machine) onHomeReply(p *participant, verdict txn.Verdict) {
 	m.recordStatus(p, verdict)
 	m.addParticipants(verdict.Participants)
 	m.phase = fencingAll
-	if verdict.Status == txn.StatusPrepared && m.options.Omit.Has(RuleOutcomeAsksAll) {
-		m.deliver(CommitTxn)
-		return
-	}
-	if verdict.Status == txn.StatusPrepared {
+	if verdict.Status == txn.StatusPrepared { // rule: OutcomeAsksAll
 		m.fenceAll()
 	}
 	m.decide()
@@ -94,18 +90,14 @@ func (m *Machine) decide() {
 	for i := range m.participants {
 		counts[m.participants[i].status]++
 	}
-	anyForgotten := counts[txn.StatusForgotten] > 0
-	committed := counts[txn.StatusCommitted] > 0 && !m.options.Omit.Has(RuleCommittedEverywhere)
-	prepared := counts[txn.StatusPrepared] == len(m.participants) ||
-		counts[txn.StatusPrepared] > 0 && m.options.Omit.Has(RuleEveryPrepared)
 	switch {
-	case committed || prepared:
+	case counts[txn.StatusCommitted] > 0: // rule: CommittedEverywhere
 		m.deliver(CommitTxn)
-	case counts[txn.StatusAborted] > 0, counts[txn.StatusCommitted] > 0:
+	case counts[txn.StatusPrepared] == len(m.participants): // rule: EveryPrepared
+		m.deliver(CommitTxn)
+	case counts[txn.StatusAborted] > 0:
 		m.deliver(AbortTxn)
-	case anyForgotten && m.options.Omit.Has(RuleForgottenNotAborted):
-		m.deliver(AbortTxn)
-	case anyForgotten && counts[txn.StatusUnknown] == 0:
+	case counts[txn.StatusForgotten] > 0 && counts[txn.StatusUnknown] == 0: // rule: ForgottenNotAborted
 		m.onAnyForgotten()
 	}
 }
@@ -120,11 +112,7 @@ func (m *Machine) onAnyForgotten() {
 		return
 	}
 	self := m.find(m.self)
-	if self.status == txn.StatusPrepared && m.options.Omit.Has(RuleOwnAskedAfterForgotten) {
-		m.deliver(AbortTxn)
-		return
-	}
-	m.phase = fencingSelf
+	m.phase = fencingSelf // rule: OwnAskedAfterForgotten
 	self.tries = 0
 	m.fence(self)
 	m.selfFence = m.copies
@@ -199,7 +187,7 @@ func (m *Machine) endWhenApplied() {
 		return
 	}
 	for i := range m.participants {
-		if !m.participants[i].applied && !m.options.Omit.Has(RuleEndWhenApplied) {
+		if !m.participants[i].applied { // rule: EndWhenApplied
 			return
 		}
 	}

@@ -164,7 +164,7 @@ func (m *Machine) send(kind Kind, shard txn.ShardID) {
 	}
 	m.out = append(m.out, Send{
 		Kind: kind, Shard: shard, Attempt: m.attempt, Copy: m.copies,
-		EveryLater: kind == Fence && m.self == 0 && shard == m.attempt.ID.Home && !m.options.Omit.Has(RuleEveryLaterFenced),
+		EveryLater: kind == Fence && m.self == 0 && shard == m.attempt.ID.Home, // rule: EveryLaterFenced
 	})
 }
 
@@ -209,10 +209,7 @@ func (m *Machine) onFailed(send Send) {
 // retry repeats a request to a participant after a pause. A fence is repeated without limit while a caller waits
 // for the outcome. Everything else stops after TriesMax tries and is left to the next terminator.
 func (m *Machine) retry(p *participant) {
-	if m.phase != delivering && m.options.Omit.Has(RuleNoTimeout) && p.tries > 1 {
-		m.deliver(AbortTxn)
-		return
-	}
+	// rule: NoTimeout
 	if callerWaits := m.self == 0 && m.phase != delivering && !m.answered; !callerWaits && p.tries >= m.options.TriesMax {
 		m.onExhausted(p)
 		return

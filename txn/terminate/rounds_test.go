@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/txn"
 	"github.com/viewline/viewline/txn/commit"
 	"github.com/viewline/viewline/txn/history"
@@ -381,6 +382,10 @@ func TestTwoRoundsAfterTheInDoubtAge(t *testing.T) {
 			require.NotZero(t, counts.late)
 		}
 	}
+}
+
+func TestAFailedClerkExposesEachMutant(t *testing.T) {
+	testutil.SkipUnlessMutants(t)
 	for name, without := range map[string]struct{ clerk, shard omit.Set }{
 		"every prepared, clerk":      {clerk: omit.Of(commit.RuleEveryPrepared)},
 		"dead before next":           {clerk: omit.Of(commit.RuleDeadBeforeNext)},

@@ -58,7 +58,9 @@ func TestEveryRuleIsMissed(t *testing.T) {
 		covered |= omit.Of(test.rule)
 		t.Run(test.name, func(t *testing.T) {
 			require.NoError(t, runScript(test.make(t, Options{}), test.script))
-			require.Error(t, runScript(test.make(t, Options{Omit: omit.Of(test.rule)}), test.script))
+			if omit.Enabled {
+				require.Error(t, runScript(test.make(t, Options{Omit: omit.Of(test.rule)}), test.script))
+			}
 		})
 	}
 	for rule := range ruleCount {

@@ -1,0 +1,26 @@
+package commit
+
+import (
+	"github.com/viewline/viewline/internal/omit"
+	"github.com/viewline/viewline/txn"
+)
+
+func (m *Machine) omits(rule omit.Rule) bool { return m.options.Omit.Has(rule) }
+
+// anyRefused reports whether a participant needs a fence before its vote is known.
+func (m *Machine) anyRefused() bool {
+	for i := range m.participants {
+		if m.participants[i].vote == voteUnknown && m.participants[i].mustFence {
+			return true
+		}
+	}
+	return false
+}
+
+// namedShards returns the participants that the PrepareTxn of part i names.
+func (m *Machine) namedShards(i int) []txn.ShardID {
+	if m.omits(RuleWholeList) {
+		return m.shards[i : i+1]
+	}
+	return m.shards
+}

@@ -1,0 +1,5 @@
+package terminate
+
+import "github.com/viewline/viewline/internal/omit"
+
+func (m *Machine) omits(rule omit.Rule) bool { return m.options.Omit.Has(rule) }
