@@ -50,7 +50,8 @@ var bans = []struct {
 
 // pure lists the packages that make decisions and have no side effects.
 var pure = []string{
-	"txn", "txn/commit", "txn/terminate", "txn/history", "check", "keys", "replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
+	"txn", "txn/commit", "txn/terminate", "txn/history", "txn/internal/delivery", "check", "keys",
+	"replication/vr/core", "replication/vr/transfer", "replication/vr/force", "coordinator/state",
 	"replication/sessions/table", "internal/access/grants",
 	"internal/omit", "internal/placement", "internal/spec",
 }

@@ -1,9 +1,8 @@
 package commit
 
 import (
-	"slices"
-
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/delivery"
 )
 
 // decide decides from the votes: committed, dead, or which participants to fence. The first decisive vote ends the
@@ -54,9 +53,9 @@ func (m *Machine) commit() {
 	if len(m.participants) == 1 && m.participants[0].vote == voteCommitted {
 		return
 	}
-	m.errands = slices.Grow(m.errands, len(m.parts))
+	m.decisions.Grow(len(m.parts))
 	for _, part := range m.parts {
-		m.errand(CommitTxn, m.attempt, part.Shard)
+		m.deliver(CommitTxn, part.Shard)
 	}
 }
 
@@ -68,7 +67,7 @@ func (m *Machine) abort() {
 	m.phase, m.lastAbort = decided, verdict
 	for i := range m.participants {
 		if m.participants[i].mayHavePrepared() && !m.shardAssigned {
-			m.errand(AbortTxn, m.attempt, m.parts[i].Shard)
+			m.deliver(AbortTxn, m.parts[i].Shard)
 		}
 	}
 	switch {
@@ -116,80 +115,25 @@ func (m *Machine) nextAttempt(verdict txn.Verdict) {
 	}
 }
 
-// errand is one CommitTxn or AbortTxn for one participant. The request is idempotent, so it is repeated until it is
-// answered.
-type errand struct {
-	kind    Kind
-	attempt txn.Attempt
-	shard   txn.ShardID
-	tries   int
-	over    bool // answered, or given up
-	applied bool // for a commit: the participant has applied it
+// deliver sends a CommitTxn or AbortTxn for the current attempt. Delivery continues after the caller has its answer.
+func (m *Machine) deliver(kind Kind, shard txn.ShardID) {
+	m.decisions.Add(delivery.Decision{Attempt: m.attempt, Shard: shard, Commit: kind == CommitTxn}, txn.StatusUnknown)
+	m.send(kind, shard, m.attempt, nil)
 }
 
-func (m *Machine) errand(kind Kind, attempt txn.Attempt, shard txn.ShardID) {
-	m.errands = append(m.errands, errand{kind: kind, attempt: attempt, shard: shard, tries: 1})
-	m.send(kind, shard, attempt, nil)
-}
-
-func (m *Machine) findErrand(send Send) *errand {
-	for i := range m.errands {
-		e := &m.errands[i]
-		if e.kind == send.Kind && e.shard == send.Shard && e.attempt == send.Attempt && !e.over {
-			return e
-		}
+// onDecisionResult handles the result of a CommitTxn or AbortTxn; the status is StatusUnknown if the request failed.
+func (m *Machine) onDecisionResult(send Send, status txn.Status) {
+	kind, d := send.Kind, delivery.Decision{Attempt: send.Attempt, Shard: send.Shard, Commit: send.Kind == CommitTxn}
+	if tries, retry := m.decisions.Record(d, status, m.options.TriesMax); retry {
+		m.afterBackoff(tries, func() {
+			if m.decisions.Retry(d) {
+				m.send(kind, d.Shard, d.Attempt, nil)
+			}
+		})
 	}
-	return nil
-}
-
-func (m *Machine) onErrandReply(event Reply) {
-	e := m.findErrand(event.Send)
-	if e == nil {
-		return
-	}
-	switch event.Verdict.Status {
-	case txn.StatusCommitted:
-		e.over, e.applied = true, e.kind == CommitTxn
-		m.contradiction = m.contradiction || e.kind == AbortTxn
-	case txn.StatusAborted:
-		e.over = true
-		m.contradiction = m.contradiction || e.kind == CommitTxn
-	case txn.StatusForgotten:
-		// A shard forgets a commit only after an END, which is sent only when all participants have applied it.
-		e.over, e.applied = true, e.kind == CommitTxn
-	default:
-		m.retryErrand(e)
-		return
-	}
-	if e.kind == CommitTxn && m.everyoneApplied() { // rule: EndWhenApplied
+	if m.decisions.TakeEnd() { // rule: EndWhenApplied
 		m.end()
 	}
-}
-
-func (m *Machine) onErrandFailed(send Send) {
-	if e := m.findErrand(send); e != nil {
-		m.retryErrand(e)
-	}
-}
-
-func (m *Machine) retryErrand(e *errand) {
-	if e.tries >= m.options.TriesMax {
-		e.over = true
-		return
-	}
-	e.tries++
-	kind, shard, attempt := e.kind, e.shard, e.attempt
-	m.afterBackoff(e.tries-1, func() { m.send(kind, shard, attempt, nil) })
-}
-
-func (m *Machine) everyoneApplied() bool {
-	applied := 0
-	for _, e := range m.errands {
-		if e.kind == CommitTxn && e.applied {
-			applied++
-		}
-	}
-	return applied == len(m.parts)
 }
 
 // end tells all participants that no one will ask them about this transaction again. If the message is lost, the

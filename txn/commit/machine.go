@@ -2,9 +2,9 @@ package commit
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/delivery"
 )
 
 // phase is the state of the machine.
@@ -37,21 +37,16 @@ type Machine struct {
 	// participants are the participants' states in that attempt, in the order of parts.
 	participants []participant
 
-	answered      bool
-	cancelled     bool
-	contradiction bool
-	// errands are the CommitTxn and AbortTxn requests that must arrive, whether or not the caller still waits.
-	errands []errand
+	answered  bool
+	cancelled bool
 
-	copies uint32            // numbers the sends
-	open   []uint32          // sends that have neither Reply nor Failed, ascending
-	tokens uint64            // numbers the timers
-	timers map[uint64]func() // what each timer does; at most one for each fence and errand, and the pause
-	out    []Action
+	decisions delivery.Tracker
+	requests  delivery.Requests
+	tokens    uint64            // numbers the timers
+	timers    map[uint64]func() // what each timer does; at most one for each fence and errand, and the pause
+	out       []Action
 
-	// The lists begin here, which is enough for most transactions.
-	firstOpen [2]uint32
-	firstOut  [4]Action
+	firstOut [4]Action // saves most transactions an allocation
 }
 
 // New returns the machine for one transaction. The home shard in its id must be one of the parts' shards. Parts
@@ -70,7 +65,7 @@ func New(options Options, id txn.TxnID, parts []Part, mapVersion uint64) (*Machi
 	for _, part := range parts {
 		m.shards = append(m.shards, part.Shard)
 	}
-	m.open, m.out = m.firstOpen[:0], m.firstOut[:0]
+	m.out = m.firstOut[:0]
 	return m, nil
 }
 
@@ -91,10 +86,10 @@ func (m *Machine) Step(event Event) []Action {
 	case Timestamp:
 		m.onTimestamp(event)
 	case Reply:
-		m.close(event.Send)
+		m.requests.Finish(event.Send.Copy)
 		m.onReply(event)
 	case Failed:
-		m.close(event.Send)
+		m.requests.Finish(event.Send.Copy)
 		m.onFailed(event)
 	case Timer:
 		if do, ok := m.timers[event.Token]; ok {
@@ -112,40 +107,28 @@ func (m *Machine) Attempt() txn.Attempt { return m.attempt }
 
 // String describes the machine for logs and traces.
 func (m *Machine) String() string {
-	return fmt.Sprintf("commit of %v over %v: phase %d, answered %t, open %v", m.attempt, m.shards, m.phase, m.answered, m.open)
+	return fmt.Sprintf("commit of %v over %v: phase %d, answered %t, open %v", m.attempt, m.shards, m.phase, m.answered, m.requests.InFlight())
 }
 
 // endStep ends a step. It adds Done when nothing is outstanding.
 func (m *Machine) endStep() []Action {
-	if m.answered && m.phase != finished && len(m.open) == 0 && len(m.timers) == 0 {
+	if m.answered && m.phase != finished && len(m.requests.InFlight()) == 0 && len(m.timers) == 0 {
 		m.phase = finished
-		m.out = append(m.out, Done{Contradiction: m.contradiction})
+		m.out = append(m.out, Done{Contradiction: m.decisions.Contradiction()})
 	}
 	return m.out
 }
 
 func (m *Machine) send(kind Kind, shard txn.ShardID, attempt txn.Attempt, part *txn.Transaction) Send {
-	m.copies++
-	send := Send{Kind: kind, Shard: shard, Attempt: attempt, Copy: m.copies, Txn: part, Undated: part != nil && m.shardAssigned}
-	if kind != EndTxn {
-		m.open = append(m.open, send.Copy)
-	}
+	number := m.requests.Next(kind != EndTxn)
+	send := Send{Kind: kind, Shard: shard, Attempt: attempt, Copy: number, Txn: part, Undated: part != nil && m.shardAssigned}
 	m.out = append(m.out, send)
 	return send
 }
 
-func (m *Machine) close(send Send) {
-	if i, found := slices.BinarySearch(m.open, send.Copy); found {
-		m.open = slices.Delete(m.open, i, i+1)
-	}
-}
-
 // afterBackoff schedules do, with the backoff for this number of tries.
 func (m *Machine) afterBackoff(tries int, do func()) {
-	millis := m.options.BackoffMillisMin
-	for range min(tries-1, 31) {
-		millis = min(2*millis, m.options.BackoffMillisMax)
-	}
+	millis := delivery.BackoffMillis(tries, m.options.BackoffMillisMin, m.options.BackoffMillisMax)
 	if m.timers == nil {
 		m.timers = map[uint64]func(){} // most transactions need none
 	}

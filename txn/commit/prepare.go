@@ -145,7 +145,7 @@ func (m *Machine) onReply(event Reply) {
 			m.decide()
 		}
 	case CommitTxn, AbortTxn:
-		m.onErrandReply(event)
+		m.onDecisionResult(event.Send, event.Verdict.Status)
 	case EndTxn:
 	}
 }
@@ -247,7 +247,7 @@ func (m *Machine) onFailed(event Failed) {
 			m.decide()
 		}
 	case CommitTxn, AbortTxn:
-		m.onErrandFailed(event.Send)
+		m.onDecisionResult(event.Send, txn.StatusUnknown)
 	case EndTxn:
 	}
 }

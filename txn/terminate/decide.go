@@ -1,11 +1,24 @@
 package terminate
 
-import "github.com/viewline/viewline/txn"
+import (
+	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/delivery"
+)
 
 // fence fences one participant.
-func (m *Machine) fence(p *participant) {
+func (m *Machine) fence(p *participant) uint32 {
 	p.tries++
-	m.send(Fence, p.shard)
+	return m.send(Fence, p.shard)
+}
+
+// retryFence retries a failed fence after a backoff: without limit while a clerk waits for the outcome, and otherwise
+// up to TriesMax tries, after which a later terminator continues. A failure never decides the attempt.
+func (m *Machine) retryFence(p *participant) {
+	if clerkWaits := m.self == 0 && !m.answered; !clerkWaits && p.tries >= m.options.TriesMax { // rule: NoTimeout
+		m.giveUp(Outcome{Kind: Unknown})
+		return
+	}
+	m.startBackoff(p.shard, p.tries)
 }
 
 // fenceAll fences all participants that have not answered yet. A terminator fences its own shard too, because it
@@ -15,17 +28,6 @@ func (m *Machine) fenceAll() {
 		if m.participants[i].status == txn.StatusUnknown {
 			m.fence(&m.participants[i])
 		}
-	}
-}
-
-func (m *Machine) onReply(event Reply) {
-	p := m.find(event.Send.Shard)
-	switch {
-	case p == nil || event.Send.Attempt != m.attempt:
-	case event.Send.Kind == Fence:
-		m.onFenceReply(p, event)
-	case event.Send.Kind == m.decision && m.phase == delivering:
-		m.onDecisionReply(p, event.Verdict)
 	}
 }
 
@@ -114,8 +116,7 @@ func (m *Machine) onAnyForgotten() {
 	self := m.find(m.self)
 	m.phase = fencingSelf // rule: OwnAskedAfterForgotten
 	self.tries = 0
-	m.fence(self)
-	m.selfFence = m.copies
+	m.selfFence = m.fence(self)
 }
 
 func (m *Machine) onSelfReply(self *participant, verdict txn.Verdict) {
@@ -145,54 +146,32 @@ func (m *Machine) deliver(decision Kind) {
 		outcome = Outcome{Kind: Aborted, Verdict: m.aborted}
 	}
 	m.answer(outcome)
-	for i := range m.participants {
-		p := &m.participants[i]
-		p.tries = 0
-		p.applied = decision == CommitTxn && p.status == txn.StatusCommitted
-		p.over = p.applied || decision == AbortTxn && p.status == txn.StatusAborted
-		if !p.over {
-			p.tries++
+	for _, p := range m.participants {
+		if m.decisions.Add(m.decisionFor(p.shard), p.status) {
 			m.send(decision, p.shard)
 		}
 	}
 	m.endWhenApplied()
 }
 
-// onDecisionReply handles a participant's answer to the decision.
-func (m *Machine) onDecisionReply(p *participant, verdict txn.Verdict) {
-	if p.over {
-		return
-	}
-	switch verdict.Status {
-	case txn.StatusCommitted:
-		p.over, p.applied = true, m.decision == CommitTxn
-		m.contradiction = m.contradiction || m.decision == AbortTxn
-	case txn.StatusAborted:
-		p.over = true
-		m.contradiction = m.contradiction || m.decision == CommitTxn
-	case txn.StatusForgotten:
-		// A shard forgets a commit only after an END, which is sent only when all participants have applied it.
-		p.over, p.applied = true, m.decision == CommitTxn
-	default:
-		m.retry(p)
-		return
+func (m *Machine) decisionFor(shard txn.ShardID) delivery.Decision {
+	return delivery.Decision{Attempt: m.attempt, Shard: shard, Commit: m.decision == CommitTxn}
+}
+
+// onDecisionResult handles the result of a CommitTxn or AbortTxn; the status is StatusUnknown if the request failed.
+func (m *Machine) onDecisionResult(shard txn.ShardID, status txn.Status) {
+	if tries, retry := m.decisions.Record(m.decisionFor(shard), status, m.options.TriesMax); retry {
+		m.startBackoff(shard, tries)
 	}
 	m.endWhenApplied()
 }
 
-// endWhenApplied sends the END of a commit when all participants have applied it. If it is lost, a later redrive
-// sends it again.
+// endWhenApplied sends EndTxn once every participant has applied the commit. If it is lost, a later redrive sends it
+// again. A transaction with one participant needs none.
 func (m *Machine) endWhenApplied() {
-	if m.decision != CommitTxn || m.ended || len(m.participants) == 1 {
-		return
-	}
-	for i := range m.participants {
-		if !m.participants[i].applied { // rule: EndWhenApplied
-			return
+	if len(m.participants) > 1 && m.decisions.TakeEnd() { // rule: EndWhenApplied
+		for _, p := range m.participants {
+			m.send(EndTxn, p.shard)
 		}
-	}
-	m.ended = true
-	for i := range m.participants {
-		m.send(EndTxn, m.participants[i].shard)
 	}
 }

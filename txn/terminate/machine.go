@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/viewline/viewline/txn"
+	"github.com/viewline/viewline/txn/internal/delivery"
 )
 
 // phase is the state of the machine.
@@ -29,30 +30,24 @@ type Machine struct {
 
 	phase phase
 	// decision is what is sent to the participants in the phase carrying.
-	decision      Kind
-	forgotten     txn.Verdict // the first such answer
-	aborted       txn.Verdict // the first such answer
-	selfFence     uint32      // the copy number of the last fence to the own shard
-	ended         bool        // the END was sent
-	answered      bool
-	cancelled     bool
-	contradiction bool
+	decision  Kind
+	forgotten txn.Verdict // the first such answer
+	aborted   txn.Verdict // the first such answer
+	selfFence uint32      // the copy number of the last fence to the own shard
+	answered  bool
 
-	copies uint32   // numbers the sends
-	open   []uint32 // sends that have neither Reply nor Failed, ascending
-	tokens uint64   // numbers the timers
-	timers map[uint64]txn.ShardID
-	out    []Action
+	decisions delivery.Tracker
+	requests  delivery.Requests
+	tokens    uint64 // numbers the timers
+	timers    map[uint64]txn.ShardID
+	out       []Action
 }
 
 // participant is one participant.
 type participant struct {
 	shard  txn.ShardID
 	status txn.Status // from its last answer; unknown before the first
-	tries  int        // of the current request
-	// over: it has applied the decision, or the machine has stopped trying.
-	over    bool
-	applied bool
+	tries  int        // of its fence
 }
 
 // New returns a terminator for an attempt that the shard self has prepared. Participants are those named in its
@@ -130,10 +125,10 @@ func (m *Machine) Step(event Event) []Action {
 	}
 	switch event := event.(type) {
 	case Reply:
-		m.close(event.Send)
+		m.requests.Finish(event.Send.Copy)
 		m.onReply(event)
 	case Failed:
-		m.close(event.Send)
+		m.requests.Finish(event.Send.Copy)
 		m.onFailed(event.Send)
 	case Timer:
 		m.onTimer(event)
@@ -145,33 +140,25 @@ func (m *Machine) Step(event Event) []Action {
 
 // String describes the machine for logs and traces.
 func (m *Machine) String() string {
-	return fmt.Sprintf("terminate by shard %d of %v: phase %d, answered %t, open %v", m.self, m.attempt, m.phase, m.answered, m.open)
+	return fmt.Sprintf("terminate by shard %d of %v: phase %d, answered %t, open %v", m.self, m.attempt, m.phase, m.answered, m.requests.InFlight())
 }
 
 // endStep ends a step. It adds Done when nothing is outstanding.
 func (m *Machine) endStep() []Action {
-	if m.answered && m.phase != finished && len(m.open) == 0 && len(m.timers) == 0 {
+	if m.answered && m.phase != finished && len(m.requests.InFlight()) == 0 && len(m.timers) == 0 {
 		m.phase = finished
-		m.out = append(m.out, Done{Contradiction: m.contradiction})
+		m.out = append(m.out, Done{Contradiction: m.decisions.Contradiction()})
 	}
 	return m.out
 }
 
-func (m *Machine) send(kind Kind, shard txn.ShardID) {
-	m.copies++
-	if kind != EndTxn {
-		m.open = append(m.open, m.copies)
-	}
+func (m *Machine) send(kind Kind, shard txn.ShardID) uint32 {
+	number := m.requests.Next(kind != EndTxn)
 	m.out = append(m.out, Send{
-		Kind: kind, Shard: shard, Attempt: m.attempt, Copy: m.copies,
+		Kind: kind, Shard: shard, Attempt: m.attempt, Copy: number,
 		EveryLater: kind == Fence && m.self == 0 && shard == m.attempt.ID.Home, // rule: EveryLaterFenced
 	})
-}
-
-func (m *Machine) close(send Send) {
-	if i, found := slices.BinarySearch(m.open, send.Copy); found {
-		m.open = slices.Delete(m.open, i, i+1)
-	}
+	return number
 }
 
 func (m *Machine) find(shard txn.ShardID) *participant {
@@ -193,42 +180,35 @@ func (m *Machine) answer(outcome Outcome) {
 
 // onCancelled answers Unknown. Requests in progress continue and may still decide the attempt.
 func (m *Machine) onCancelled() {
-	m.cancelled = true
 	m.answer(Outcome{Kind: Unknown})
 }
 
+func (m *Machine) onReply(event Reply) {
+	switch p := m.find(event.Send.Shard); {
+	case p == nil || event.Send.Attempt != m.attempt:
+	case event.Send.Kind == Fence:
+		m.onFenceReply(p, event)
+	case event.Send.Kind == m.decision && m.phase == delivering:
+		m.onDecisionResult(p.shard, event.Verdict.Status)
+	}
+}
+
 func (m *Machine) onFailed(send Send) {
-	if p := m.find(send.Shard); p != nil && send.Attempt == m.attempt {
-		switch {
-		case send.Kind == Fence && m.phase <= fencingSelf, send.Kind == m.decision && m.phase == delivering && !p.over:
-			m.retry(p)
-		}
+	switch p := m.find(send.Shard); {
+	case p == nil || send.Attempt != m.attempt:
+	case send.Kind == Fence && m.phase <= fencingSelf:
+		m.retryFence(p)
+	case send.Kind == m.decision && m.phase == delivering:
+		m.onDecisionResult(p.shard, txn.StatusUnknown)
 	}
 }
 
-// retry repeats a request to a participant after a pause. A fence is repeated without limit while a caller waits
-// for the outcome. Everything else stops after TriesMax tries and is left to the next terminator.
-func (m *Machine) retry(p *participant) {
-	// rule: NoTimeout
-	if callerWaits := m.self == 0 && m.phase != delivering && !m.answered; !callerWaits && p.tries >= m.options.TriesMax {
-		m.onExhausted(p)
-		return
-	}
-	millis := m.options.BackoffMillisMin
-	for range min(p.tries-1, 31) {
-		millis = min(2*millis, m.options.BackoffMillisMax)
-	}
+// startBackoff asks for a timer after which the current request to a shard is retried.
+func (m *Machine) startBackoff(shard txn.ShardID, tries int) {
 	m.tokens++
-	m.timers[m.tokens] = p.shard
+	m.timers[m.tokens] = shard
+	millis := delivery.BackoffMillis(tries, m.options.BackoffMillisMin, m.options.BackoffMillisMax)
 	m.out = append(m.out, WantTimer{Millis: millis, Token: m.tokens})
-}
-
-func (m *Machine) onExhausted(p *participant) {
-	if m.phase == delivering {
-		p.over = true
-		return
-	}
-	m.giveUp(Outcome{Kind: Unknown})
 }
 
 func (m *Machine) onTimer(event Timer) {
@@ -237,18 +217,16 @@ func (m *Machine) onTimer(event Timer) {
 		return
 	}
 	delete(m.timers, event.Token)
-	p := m.find(shard)
 	switch m.phase {
 	case fencingHome, fencingAll, fencingSelf:
+		p := m.find(shard)
 		if m.phase == fencingSelf && shard != m.self || m.phase == fencingAll && p.status != txn.StatusUnknown {
 			return
 		}
-		m.fence(p)
-		m.selfFence = m.copies
+		m.selfFence = m.fence(p)
 	case delivering:
-		if !p.over {
-			p.tries++
-			m.send(m.decision, p.shard)
+		if m.decisions.Retry(m.decisionFor(shard)) {
+			m.send(m.decision, shard)
 		}
 	case noDecision, finished:
 	}
