@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
+
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // voidMax is how many consecutive runs may be void before the comparison is given up.
@@ -15,10 +16,9 @@ const voidMax = 5
 // comparison is the state of one call of Compare.
 type comparison struct {
 	options  Options
-	results  *results
 	policies map[policyKey]Policy
-	done     int // runs
-	total    int
+	total    int // runs
+	void     int // void attempts of the current run
 }
 
 // policyKey identifies a measured policy.
@@ -35,70 +35,67 @@ func Compare(ctx context.Context, o Options) (records []Record, err error) {
 		return nil, err
 	}
 	o = o.WithDefaults()
-	kept, err := openResults(o.Results)
-	if err != nil {
-		return nil, err
+	var stored results
+	c := &comparison{options: o, policies: map[policyKey]Policy{}}
+	job := runner.Job[candidate, Record]{
+		Run: c.run, Void: ErrVoid, VoidMax: voidMax, RetryVoid: true,
+		Stored: func(s step) (*Record, error) { return stored.find(c.newRecord(s)) },
 	}
-	defer func() { err = errors.Join(err, kept.close()) }()
-	c := &comparison{options: o, results: kept, policies: map[policyKey]Policy{}}
-	for _, cell := range o.cells() {
-		c.total += o.runs(cell) * len(o.having(cell.Durability))
-	}
-	for _, cell := range o.cells() {
-		of, err := c.compare(ctx, cell)
-		if records = append(records, of...); err != nil {
-			return records, err
+	if o.Results != "" {
+		if job.File, err = runner.Open(o.Results, stored.decode); err != nil {
+			return nil, fmt.Errorf("%w: %s: %w", ErrResults, o.Results, err)
 		}
+		defer func() { err = errors.Join(err, job.File.Close()) }()
 	}
-	return records, nil
+	for _, cell := range o.cells() {
+		var group []candidate
+		for _, name := range o.having(cell.Durability) {
+			group = append(group, candidate{cell, name})
+		}
+		job.Steps = append(job.Steps, runner.Schedule([][]candidate{group}, o.runs(cell), nil)...)
+	}
+	c.total = len(job.Steps)
+	if records, err = runner.Run(ctx, job); errors.Is(err, runner.ErrNotStored) {
+		err = fmt.Errorf("%w: %w", ErrResults, err)
+	}
+	return records, err
 }
 
-// compare runs one cell with all backends in turn. A different one begins in each run.
-func (c *comparison) compare(ctx context.Context, cell Cell) (records []Record, err error) {
-	names := c.options.having(cell.Durability)
-	for run := 1; run <= c.options.runs(cell); run++ {
-		order := slices.Clone(names)
-		if run%2 == 0 {
-			slices.Reverse(order)
-		}
-		for _, name := range order {
-			record, err := c.run(ctx, cell, name, run)
-			if err != nil {
-				return records, fmt.Errorf("%v, %s, run %d: %w", cell, name, run, err)
-			}
-			records = append(records, *record)
-		}
-	}
-	return records, nil
+// candidate is a backend in one cell.
+type candidate struct {
+	cell    Cell
+	backend string
 }
 
-// run makes one run, unless the results have it already.
-func (c *comparison) run(ctx context.Context, cell Cell, name string, run int) (*Record, error) {
+// String identifies the candidate in progress messages and errors.
+func (c candidate) String() string { return fmt.Sprintf("%v, %s", c.cell, c.backend) }
+
+type step = runner.Step[candidate]
+
+// newRecord returns a step's record without its measurements.
+func (c *comparison) newRecord(s step) *Record {
 	o := c.options
-	record := &Record{Cell: cell, Backend: name, Run: run, Duration: o.Duration, Warmup: o.Warmup, Terms: o.Terms}
-	if cell.Scenario == Catchup {
+	record := &Record{Cell: s.Setting.cell, Backend: s.Setting.backend, Run: s.Round, Duration: o.Duration, Warmup: o.Warmup, Terms: o.Terms}
+	if record.Scenario == Catchup {
 		record.Behind = o.BehindBytes
 	}
-	c.done++
-	if have, err := c.results.has(record); have != nil || err != nil {
-		return have, err
+	return record
+}
+
+// run makes one attempt at a step.
+func (c *comparison) run(ctx context.Context, s step, number int) (Record, error) {
+	record := c.newRecord(s)
+	if err := c.agree(ctx, record.Cell); err != nil {
+		return Record{}, err
 	}
-	if err := c.agree(ctx, cell); err != nil {
-		return nil, err
+	c.options.Progress(fmt.Sprintf("run %d of %d: %v, run %d", number, c.total, s.Setting, s.Round))
+	record.Policy, record.Place, record.Void = c.policies[policyKey{record.Backend, record.Durability, record.Replicas}], here(), c.void
+	err := c.measure(ctx, record)
+	if c.void = 0; errors.Is(err, ErrVoid) {
+		c.void = record.Void + 1
+		c.options.Progress(fmt.Sprintf("run %d of %d: %v", number, c.total, err))
 	}
-	record.Policy = c.policies[policyKey{name, cell.Durability, cell.Replicas}]
-	o.Progress(fmt.Sprintf("run %d of %d: %v, %s, run %d", c.done, c.total, cell, name, run))
-	for {
-		record.Place = here()
-		err := c.measure(ctx, record)
-		if err == nil {
-			return record, c.results.add(record)
-		}
-		if record.Void++; !errors.Is(err, ErrVoid) || record.Void >= voidMax || ctx.Err() != nil {
-			return nil, err
-		}
-		o.Progress(fmt.Sprintf("run %d of %d again: %v", c.done, c.total, err))
-	}
+	return *record, err
 }
 
 // agree measures the policy of every backend, once for each durability and group size, and returns an error if one of

@@ -79,16 +79,11 @@ func (p Policy) check() error {
 
 // probe measures what a backend does.
 func probe(ctx context.Context, o Options, name, durability string, replicas int) (Policy, error) {
-	for void := 1; ; void++ {
-		p := Policy{Backend: name, Durability: durability, Replicas: replicas, SyncedCopies: replicas}
-		err := p.look(ctx, o)
-		if err == nil {
-			return p, p.check()
-		}
-		if !errors.Is(err, ErrVoid) || void == voidMax || ctx.Err() != nil {
-			return Policy{}, fmt.Errorf("when %s syncs: %w", name, err)
-		}
+	p := Policy{Backend: name, Durability: durability, Replicas: replicas, SyncedCopies: replicas}
+	if err := p.look(ctx, o); err != nil {
+		return Policy{}, fmt.Errorf("checking when %s syncs: %w", name, err)
 	}
+	return p, p.check()
 }
 
 // look runs one proposer and then several on a separate group.

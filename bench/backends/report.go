@@ -2,15 +2,20 @@ package backends
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // Report is a report about records.
 type Report struct {
 	// Markdown is the text. It refers to the plots by their names, in the directory plots.
 	Markdown string
+	// CSV has the same figures, one per record, after comment lines (#) that describe the runs.
+	CSV string
 	// Plots are SVG files by name.
 	Plots map[string]string
 }
@@ -34,39 +39,70 @@ func reportOf(records []Record, known []backend) (*Report, error) {
 		}
 	}
 	sortRecords(records, known)
-	report := &Report{Plots: map[string]string{}}
-	var text strings.Builder
-	fmt.Fprintf(&text, "On the same terms: %v. %s\n\n", records[0].Terms, placesOf(records))
-	for _, line := range policiesOf(records) {
-		fmt.Fprintf(&text, "- %s\n", line)
-	}
 	summaries := summarize(records, known)
-	for _, scenario := range []string{Throughput, Failover, Catchup} {
-		of := slices.DeleteFunc(slices.Clone(summaries), func(s Summary) bool { return s.Scenario != scenario })
-		if len(of) == 0 {
-			continue
+	results := runner.Results{Notes: notesOf(records, summaries), Parameters: []string{"scenario", "durability", "replicas", "bytes", "proposers", "backend"}}
+	var first Summary // of the current cell
+	for _, s := range summaries {
+		if s.Cell != first.Cell {
+			first = s
 		}
-		runs := records[slices.IndexFunc(records, func(r Record) bool { return r.Scenario == scenario })]
-		switch scenario {
-		case Throughput:
-			fmt.Fprintf(&text, "\nThroughput: medians of runs of %v after %v.\n\n", runs.Duration, runs.Warmup)
-			for _, figures := range [][]string{{"ops/s", "CPU us/op"}, {"p50 ms", "p99 ms", "p99.9 ms", "max ms"}, {"fsyncs/op", "messages/op", "flushes/op", "bytes/op"}} {
-				text.WriteString(beside(of, figures).Markdown() + "\n")
-			}
-			for _, name := range plotThroughput(of, report.Plots) {
-				fmt.Fprintf(&text, "![%s](%s%s)\n", strings.TrimSuffix(name, ".svg"), plotsDirectory, name)
-			}
-		case Failover:
-			text.WriteString("\nFailover: milliseconds from kill -9 of the primary to the next commit, of every kill.\n\n")
-			text.WriteString(beside(of, []string{"ms to the next commit"}).Markdown())
-			text.WriteString(allValues(of))
-		default:
-			fmt.Fprintf(&text, "\nCatching up: a replica that was down while %d MiB were written.\n\n", runs.Behind>>20)
-			text.WriteString(tableOf(scenario, of).Markdown())
+		cell := []string{s.Scenario, s.Durability, strconv.Itoa(s.Replicas), strconv.Itoa(s.ValueBytes), strconv.Itoa(s.Proposers)}
+		row, ratios := runner.Row{Setting: append(slices.Clip(cell), s.Backend)}, runner.Row{Setting: append(cell, runner.Versus(first.Backend, s.Backend))}
+		for _, f := range s.Figures {
+			row.Figures = append(row.Figures, runner.Figure{Name: f.Name, Interval: runner.Interval(f.Spread)})
+		}
+		for _, f := range s.Ratios {
+			ratios.Figures = append(ratios.Figures, runner.Ratio(f.Name, runner.Interval(f.Spread)))
+		}
+		if results.Rows = append(results.Rows, row); len(s.Ratios) > 0 {
+			results.Rows = append(results.Rows, ratios)
 		}
 	}
-	report.Markdown = text.String()
+	report := &Report{Markdown: results.Markdown(), CSV: results.CSV(), Plots: plotsOf(summaries)}
+	for _, name := range slices.Sorted(maps.Keys(report.Plots)) {
+		report.Markdown += fmt.Sprintf("\n![%s](%s%s)\n", strings.TrimSuffix(name, ".svg"), plotsDirectory, name)
+	}
 	return report, nil
+}
+
+// notesOf describes the conditions of the runs, and lists the time of every failover.
+func notesOf(records []Record, summaries []Summary) []string {
+	notes := append([]string{fmt.Sprintf("All backends: %v.", records[0].Terms), placesOf(records)}, policiesOf(records)...)
+	for i, r := range records {
+		if i == 0 || r.Scenario != records[i-1].Scenario {
+			notes = append(notes, map[string]string{
+				Throughput: fmt.Sprintf("Throughput: runs of %v after a warm-up of %v.", r.Duration, r.Warmup),
+				Failover:   "Failover: the time from kill -9 of the primary to the next commit.",
+				Catchup:    fmt.Sprintf("Catchup: a replica was down while %d MiB were written.", r.Behind>>20),
+			}[r.Scenario])
+		}
+	}
+	for _, s := range summaries {
+		if s.Scenario == Failover {
+			var times []string
+			for _, value := range slices.Sorted(slices.Values(s.Figures[0].Values)) {
+				times = append(times, number(value, 0))
+			}
+			notes = append(notes, fmt.Sprintf("%s (%v): %s", s.Backend, s.Cell, strings.Join(times, ", ")))
+		}
+	}
+	return append(notes, runner.BracketsNote)
+}
+
+// plotsOf plots throughput by the number of proposers, once for each combination of the other parameters.
+func plotsOf(summaries []Summary) map[string]string {
+	bars, plots := map[Cell][]runner.Bar{}, map[string]string{}
+	for _, s := range summaries {
+		if cell := s.Cell; cell.Scenario == Throughput {
+			cell.Proposers = 0
+			bars[cell] = append(bars[cell], runner.Bar{Group: strconv.Itoa(s.Proposers), Series: s.Backend, Interval: runner.Interval(s.Figures[0].Spread)})
+		}
+	}
+	for c := range bars {
+		title := fmt.Sprintf("operations per second by proposers: %s, %d replicas, %d bytes", c.Durability, c.Replicas, c.ValueBytes)
+		plots[fmt.Sprintf("throughput-%s-%d-%d.svg", c.Durability, c.Replicas, c.ValueBytes)] = runner.Plot(title, bars[c])
+	}
+	return plots
 }
 
 // sortRecords sorts records by cells, and within a cell by the order of the known backends.
@@ -123,80 +159,4 @@ func policiesOf(records []Record) (lines []string) {
 		}
 	}
 	return lines
-}
-
-// beside makes a table with a row for each cell and the backends next to each other, for some figures. Each ratio to
-// another backend has its own column.
-func beside(summaries []Summary, figures []string) Table {
-	var names []string
-	var cells []Cell
-	for _, s := range summaries {
-		if !slices.Contains(names, s.Backend) {
-			names = append(names, s.Backend)
-		}
-		if !slices.Contains(cells, s.Cell) {
-			cells = append(cells, s.Cell)
-		}
-	}
-	t := Table{Header: []string{"durability", "replicas", "bytes", "proposers"}}
-	paired := map[string]bool{} // by figure and backend
-	for _, s := range summaries {
-		for _, ratio := range s.Ratios {
-			paired[ratio.Name+" "+s.Backend] = true
-		}
-	}
-	for _, figure := range figures {
-		for _, name := range names {
-			t.Header = append(t.Header, name+": "+figure)
-		}
-		for _, name := range names {
-			if paired[figure+" "+name] {
-				t.Header = append(t.Header, names[0]+" : "+name+", "+figure)
-			}
-		}
-	}
-	for _, cell := range cells {
-		row := []string{cell.Durability, strconv.Itoa(cell.Replicas), strconv.Itoa(cell.ValueBytes), strconv.Itoa(cell.Proposers)}
-		for _, figure := range figures {
-			for _, name := range names {
-				row = append(row, look(summaries, cell, name, func(s Summary) []Figure { return s.Figures }, figure, Figure.Shown))
-			}
-			for _, name := range names {
-				if paired[figure+" "+name] {
-					row = append(row, look(summaries, cell, name, func(s Summary) []Figure { return s.Ratios }, figure, Figure.ShownSpread))
-				}
-			}
-		}
-		t.Rows = append(t.Rows, row)
-	}
-	return t
-}
-
-// look finds one figure and formats it; empty if it does not exist.
-func look(summaries []Summary, cell Cell, name string, of func(Summary) []Figure, figure string, show func(Figure) string) string {
-	for _, s := range summaries {
-		if s.Cell != cell || s.Backend != name {
-			continue
-		}
-		for _, f := range of(s) {
-			if f.Name == figure {
-				return show(f)
-			}
-		}
-	}
-	return ""
-}
-
-// allValues lists the first figure's values, in ascending order.
-func allValues(summaries []Summary) string {
-	var text strings.Builder
-	for _, s := range summaries {
-		f := s.Figures[0]
-		shown := make([]string, len(f.Values))
-		for i, value := range slices.Sorted(slices.Values(f.Values)) {
-			shown[i] = number(value, f.Digits)
-		}
-		fmt.Fprintf(&text, "\n%s (%v): %s\n", s.Backend, s.Cell, strings.Join(shown, ", "))
-	}
-	return text.String()
 }

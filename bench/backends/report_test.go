@@ -60,16 +60,21 @@ func TestReport(t *testing.T) {
 	report, err := reportOf(records, pair())
 	require.NoError(t, err)
 	for _, says := range []string{
-		"| durability | replicas | bytes | proposers | vr: ops/s | raft: ops/s | vr/wal: ops/s | vr : raft, ops/s | vr: CPU us/op |",
-		"| sync | 3 | 128 | 64 | 400 | 150 | 900 | 2.50 [2.00, 3.00] | 10.0 | 30.0 | 5.0 | 0.38 [0.25, 0.50] |",
+		"| scenario | durability | replicas | bytes | proposers | backend | ops/s | p50 ms |",
+		"| throughput | sync | 3 | 128 | 64 | vr | 400 [300, 500] | 0 | 0 | 0 | 0 | 0 | 10 |",
+		"| throughput | sync | 3 | 128 | 64 | raft | 150 [100, 200] | 0 | 0 | 0 | 0 | 0 | 30 [20, 40] |",
+		"| throughput | sync | 3 | 128 | 64 | vr/wal | 900 | 0 | 0 | 0 | 0 | 0 | 5 |",
+		"| proposers | backend | ratio of ops/s | ratio of CPU us/op |",
+		"| throughput | sync | 3 | 128 | 64 | vr : raft | 2.5 [2, 3] | 0.375 [0.25, 0.5] |",
 		"- raft, sync, 3 replicas: 200 operations, each with an fsync on 2 replicas or more before it was acknowledged",
 		"vr (failover, sync, 3 replicas, 128 bytes, 16 proposers): 400, 500, 700",
-		"| sync | 3 | 4096 | 16 | vr | 1 | 2.00 | 3.0 | 1.0 | 100 | 110 | 75 | 0.75 |",
+		"| catchup | sync | 3 | 4096 | 16 | vr | 2 | 3 | 1 | 100 | 110 | 75 | 0.75 |",
 		"a load average of 1.5 to 1.5 before each; 3 more were void",
 		"![throughput-sync-3-128](plots/throughput-sync-3-128.svg)",
 	} {
 		require.Contains(t, report.Markdown, says)
 	}
+	require.Contains(t, report.CSV, "\nthroughput,sync,3,128,64,vr : raft,ratio of ops/s,2,2.5,2,3\n")
 	require.Len(t, report.Plots, 1)
 	plot := report.Plots["throughput-sync-3-128.svg"]
 	requireXML(t, plot)
@@ -89,11 +94,5 @@ func requireXML(t *testing.T, text string) {
 			return
 		}
 		require.NoError(t, err)
-	}
-}
-
-func TestSteps(t *testing.T) {
-	for top, step := range map[float64]float64{0: 1, 4: 1, 9: 2, 24: 5, 49: 10, 102_000: 50_000, 80_000: 20_000} {
-		require.InDelta(t, step, niceStep(top), 1e-9*step, top)
 	}
 }

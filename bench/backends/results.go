@@ -1,17 +1,16 @@
 package backends
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // ErrResults matches every error about a file of results.
@@ -39,11 +38,10 @@ func (p Place) String() string {
 }
 
 func here() Place {
-	p := Place{At: time.Now().UTC().Truncate(time.Second), Go: runtime.Version(), OS: runtime.GOOS + "/" + runtime.GOARCH, CPU: runtime.NumCPU(), Revision: revision()}
-	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
-		p.Load, _, _ = strings.Cut(string(text), " ")
+	return Place{
+		At: time.Now().UTC().Truncate(time.Second), Go: runtime.Version(), OS: runtime.GOOS + "/" + runtime.GOARCH, CPU: runtime.NumCPU(),
+		Revision: revision(), Load: runner.LoadAverage(),
 	}
-	return p
 }
 
 func revision() string {
@@ -85,15 +83,6 @@ type Record struct {
 	Return   *Return       `json:"return,omitempty"`
 }
 
-// key identifies a run.
-type key struct {
-	cell    Cell
-	backend string
-	run     int
-}
-
-func (r *Record) key() key { return key{r.Cell, r.Backend, r.Run} }
-
 // terms are the conditions that must be the same for records to be compared.
 type terms struct {
 	duration, warmup time.Duration
@@ -103,38 +92,8 @@ type terms struct {
 
 func (r *Record) terms() terms { return terms{r.Duration, r.Warmup, r.Behind, r.Terms} }
 
-// results are the records of a file, and the open file for adding more.
-type results struct {
-	records []Record
-	file    *os.File // nil: they are not stored
-	unended bool     // the last line is complete except for its newline
-}
-
-// openResults reads a file, or makes it if it does not exist. An incomplete last line is removed.
-func openResults(path string) (*results, error) {
-	if path == "" {
-		return &results{}, nil
-	}
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrResults, err)
-	}
-	r := &results{file: file}
-	whole, err := r.read()
-	if err == nil {
-		err = file.Truncate(whole)
-	}
-	if err == nil {
-		_, err = file.Seek(whole, io.SeekStart)
-	}
-	if err == nil && r.unended {
-		_, err = file.WriteString("\n")
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%w: %s: %w", ErrResults, path, err), file.Close())
-	}
-	return r, nil
-}
+// results are the records of a file.
+type results []Record
 
 // ReadResults reads the records of a file.
 func ReadResults(path string) ([]Record, error) {
@@ -142,57 +101,35 @@ func ReadResults(path string) ([]Record, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrResults, err)
 	}
-	r := &results{file: file}
-	_, err = r.read()
+	var all results
+	_, err = runner.ReadLines(file, all.decode)
 	if err = errors.Join(err, file.Close()); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrResults, path, err)
 	}
-	return r.records, nil
+	return all, nil
 }
 
-// read reads all complete lines, and returns where they end. It accepts what an editor may change: a byte-order mark,
-// empty lines, and a missing last newline.
-func (r *results) read() (whole int64, err error) {
-	text, err := io.ReadAll(r.file)
-	if err != nil {
-		return 0, err
+func (r *results) decode(line []byte) error {
+	var record Record
+	if err := json.Unmarshal(line, &record); err != nil {
+		return err
 	}
-	if mark := []byte("\ufeff"); bytes.HasPrefix(text, mark) {
-		whole = int64(len(mark))
+	if record.Backend == "" || record.Run < 1 || record.Speed == nil && record.Outage == nil && record.Return == nil {
+		return errors.New("not a record of a run")
 	}
-	for number := 1; ; number++ {
-		line, rest, found := bytes.Cut(text[whole:], []byte("\n"))
-		if r.unended = !found && json.Valid(line); !found && !r.unended {
-			return whole, nil
-		}
-		if len(bytes.TrimSpace(line)) == 0 {
-			whole = int64(len(text) - len(rest))
-			continue
-		}
-		var record Record
-		if err := json.Unmarshal(line, &record); err != nil {
-			return 0, fmt.Errorf("line %d: %w", number, err)
-		}
-		if record.Backend == "" || record.Run < 1 || record.Speed == nil && record.Outage == nil && record.Return == nil {
-			return 0, fmt.Errorf("line %d is no record of a run", number)
-		}
-		r.records = append(r.records, record)
-		whole = int64(len(text) - len(rest))
-		if r.unended {
-			return whole, nil
-		}
-	}
+	*r = append(*r, record)
+	return nil
 }
 
-// has looks up an earlier run. It returns an error if the runs of its scenario were made under other terms, because
-// they could not be compared.
-func (r *results) has(want *Record) (found *Record, err error) {
-	for i := range r.records {
-		have := &r.records[i]
+// find returns the stored record of a run, or nil. It fails if a record of the same scenario has other terms, because the two could not
+// be compared.
+func (r *results) find(want *Record) (found *Record, err error) {
+	for i := range *r {
+		have := &(*r)[i]
 		if err := have.like(want); err != nil {
 			return nil, err
 		}
-		if have.key() == want.key() {
+		if have.Cell == want.Cell && have.Backend == want.Backend && have.Run == want.Run {
 			found = have
 		}
 	}
@@ -206,27 +143,4 @@ func (r *Record) like(other *Record) error {
 	}
 	return fmt.Errorf("%w: run %d of %s (%v) was made on other terms than run %d of %s (%v), %+v and %+v: use another file",
 		ErrResults, r.Run, r.Backend, r.Cell, other.Run, other.Backend, other.Cell, r.terms(), other.terms())
-}
-
-// add stores a record.
-func (r *results) add(record *Record) error {
-	r.records = append(r.records, *record)
-	if r.file == nil {
-		return nil
-	}
-	line, err := json.Marshal(record)
-	if err == nil {
-		_, err = r.file.Write(append(line, '\n'))
-	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrResults, err)
-	}
-	return nil
-}
-
-func (r *results) close() error {
-	if r.file == nil {
-		return nil
-	}
-	return r.file.Close()
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // recorded is a run of a cell.
@@ -22,25 +24,26 @@ func recorded(backend string, run int, perSecond, cpu float64) Record {
 func TestResultsGoOn(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "results")
 	one, two := recorded("vr", 1, 10, 1), recorded("vr", 2, 20, 2)
-	kept, err := openResults(path)
+	var stored results
+	kept, err := runner.Open(path, stored.decode)
 	require.NoError(t, err)
-	require.NoError(t, kept.add(&one))
-	require.NoError(t, kept.close())
+	require.NoError(t, kept.Append(one))
+	require.NoError(t, kept.Close())
 	first, err := os.ReadFile(path)
 	require.NoError(t, err)
 
 	// A run that was interrupted while it was written was not made.
 	require.NoError(t, os.WriteFile(path, append(first, `{"scenario":"thr`...), 0o600))
-	kept, err = openResults(path)
+	kept, err = runner.Open(path, stored.decode)
 	require.NoError(t, err)
-	have, err := kept.has(&one)
+	have, err := stored.find(&one)
 	require.NoError(t, err)
 	require.Equal(t, &one, have)
-	have, err = kept.has(&two)
+	have, err = stored.find(&two)
 	require.NoError(t, err)
 	require.Nil(t, have)
-	require.NoError(t, kept.add(&two))
-	require.NoError(t, kept.close())
+	require.NoError(t, kept.Append(two))
+	require.NoError(t, kept.Close())
 	records, err := ReadResults(path)
 	require.NoError(t, err)
 	require.Equal(t, []Record{one, two}, records)
@@ -48,10 +51,10 @@ func TestResultsGoOn(t *testing.T) {
 	other := one
 	other.Terms.Heartbeat++
 	other.Run = 3
-	_, err = (&results{records: records}).has(&other)
+	_, err = (*results)(&records).find(&other)
 	require.ErrorIs(t, err, ErrResults, "it would stand beside those in a table")
 	other.Scenario = Failover
-	_, err = (&results{records: records}).has(&other)
+	_, err = (*results)(&records).find(&other)
 	require.NoError(t, err)
 }
 
@@ -59,11 +62,12 @@ func TestResultsGoOn(t *testing.T) {
 func TestResultsThatWereEdited(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "results")
 	one, two, three := recorded("vr", 1, 10, 1), recorded("vr", 2, 20, 2), recorded("vr", 3, 30, 3)
-	kept, err := openResults(path)
+	var stored results
+	kept, err := runner.Open(path, stored.decode)
 	require.NoError(t, err)
-	require.NoError(t, kept.add(&one))
-	require.NoError(t, kept.add(&two))
-	require.NoError(t, kept.close())
+	require.NoError(t, kept.Append(one))
+	require.NoError(t, kept.Append(two))
+	require.NoError(t, kept.Close())
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
 	lines := strings.Split(string(text), "\n")
@@ -71,10 +75,10 @@ func TestResultsThatWereEdited(t *testing.T) {
 	records, err := ReadResults(path)
 	require.NoError(t, err)
 	require.Equal(t, []Record{one, two}, records)
-	kept, err = openResults(path)
+	kept, err = runner.Open(path, stored.decode)
 	require.NoError(t, err)
-	require.NoError(t, kept.add(&three))
-	require.NoError(t, kept.close())
+	require.NoError(t, kept.Append(three))
+	require.NoError(t, kept.Close())
 	records, err = ReadResults(path)
 	require.NoError(t, err)
 	require.Equal(t, []Record{one, two, three}, records)
@@ -82,11 +86,11 @@ func TestResultsThatWereEdited(t *testing.T) {
 
 func TestResultsThatAreNone(t *testing.T) {
 	for name, text := range map[string]string{
-		"not JSON": "perhaps\n", "no run": "{}\n", "no figures": `{"backend":"vr","run":1}` + "\n",
+		"not JSON": "perhaps\n", "no newline": "shopping list", "no run": "{}\n", "no figures": `{"backend":"vr","run":1}` + "\n",
 	} {
 		path := filepath.Join(t.TempDir(), "results")
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-		_, err := openResults(path)
+		_, err := Compare(t.Context(), Options{Command: []string{"x"}, Results: path})
 		require.ErrorIs(t, err, ErrResults, name)
 		_, err = ReadResults(path)
 		require.ErrorIs(t, err, ErrResults, name)
@@ -94,7 +98,7 @@ func TestResultsThatAreNone(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, text, string(left), "what is not understood is left alone")
 	}
-	_, err := openResults(t.TempDir())
+	_, err := Compare(t.Context(), Options{Command: []string{"x"}, Results: t.TempDir()})
 	require.ErrorIs(t, err, ErrResults)
 }
 

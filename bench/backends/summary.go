@@ -3,7 +3,20 @@ package backends
 import (
 	"slices"
 	"time"
+
+	"github.com/viewline/viewline/bench/internal/runner"
 )
+
+// Spread describes the distribution of a value over several runs.
+type Spread struct {
+	Runs   int     `json:"runs"`
+	Median float64 `json:"median"`
+	// Low and High are a distribution-free confidence interval for the median, at the level Confidence. With fewer than six runs they are
+	// the minimum and the maximum, and Confidence is below 95 %.
+	Low        float64 `json:"low"`
+	High       float64 `json:"high"`
+	Confidence float64 `json:"confidence"`
+}
 
 // Figure is one measured value, over the runs of a cell.
 type Figure struct {
@@ -111,11 +124,7 @@ func summaryOf(records []*Record) Summary {
 	slices.SortStableFunc(records, func(a, b *Record) int { return a.Run - b.Run })
 	s := Summary{Cell: records[0].Cell, Backend: records[0].Backend}
 	for _, m := range measures(s.Scenario) {
-		values := make([]float64, len(records))
-		for i, r := range records {
-			values[i] = m.of(r)
-		}
-		s.Figures = append(s.Figures, Figure{Name: m.name, Digits: m.digits, Spread: spreadOf(values), Values: values})
+		s.Figures = append(s.Figures, figureOf(m.name, m.digits, runner.Values(records, m.of)))
 	}
 	var loads []float64
 	for _, r := range records {
@@ -128,23 +137,17 @@ func summaryOf(records []*Record) Summary {
 	return s
 }
 
-// ratiosOf returns the ratios of runs with the same number. Both arguments are sorted by it.
+// ratiosOf returns the ratios between runs of the same round.
 func ratiosOf(first, second []*Record) (ratios []Figure) {
+	pairs := runner.Pairs(first, second, func(r *Record) int { return r.Run })
 	for _, m := range measures(first[0].Scenario) {
-		if !m.compared {
-			continue
-		}
-		var values []float64
-		for _, a := range first {
-			for _, b := range second {
-				if divisor := m.of(b); a.Run == b.Run && divisor > 0 {
-					values = append(values, m.of(a)/divisor)
-				}
-			}
-		}
-		if len(values) > 0 {
-			ratios = append(ratios, Figure{Name: m.name, Digits: 2, Spread: spreadOf(values), Values: values})
+		if values := runner.PairedRatios(pairs, m.of); m.compared && len(values) > 0 {
+			ratios = append(ratios, figureOf(m.name, 2, values))
 		}
 	}
 	return ratios
+}
+
+func figureOf(name string, digits int, values []float64) Figure {
+	return Figure{Name: name, Digits: digits, Spread: Spread(runner.Summarize(values)), Values: values}
 }

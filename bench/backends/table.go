@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
+
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 func number(value float64, digits int) string { return strconv.FormatFloat(value, 'f', digits, 64) }
@@ -82,13 +83,4 @@ func rowOf(s Summary) []string {
 }
 
 // Markdown writes the table.
-func (t Table) Markdown() string {
-	var text strings.Builder
-	line := func(cells []string) { fmt.Fprintf(&text, "| %s |\n", strings.Join(cells, " | ")) }
-	line(t.Header)
-	line(slices.Repeat([]string{"---"}, len(t.Header)))
-	for _, row := range t.Rows {
-		line(row)
-	}
-	return text.String()
-}
+func (t Table) Markdown() string { return runner.MarkdownTable(t.Header, t.Rows) }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
@@ -55,7 +56,7 @@ func newData(runs []sweep.Run) *data {
 	}
 	d.axes = slices.DeleteFunc(d.axes, func(a axis) bool { return len(a.values) < 2 })
 	for _, a := range d.axes {
-		slices.SortFunc(a.values, compareValues)
+		slices.SortFunc(a.values, runner.CompareValues)
 	}
 	slices.SortFunc(d.axes, func(a, b axis) int { return strings.Compare(a.knob, b.knob) })
 	d.chooseRival()

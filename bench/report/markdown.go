@@ -1,13 +1,13 @@
 package report
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
@@ -22,7 +22,7 @@ func Insert(document []byte, sweeps []Sweep) ([]byte, error) {
 			return nil, fmt.Errorf("%w: %s: no run has ended yet", ErrNothing, s.Name)
 		}
 		var err error
-		if document, err = InsertText(document, s.Name, tables(s)); err != nil {
+		if document, err = InsertText(document, s.Name, resultsOf(s).Markdown()); err != nil {
 			return nil, err
 		}
 	}
@@ -31,98 +31,70 @@ func Insert(document []byte, sweeps []Sweep) ([]byte, error) {
 
 // InsertText writes lines into a Markdown document, in place of those that Insert would replace for a sweep of this name.
 func InsertText(document []byte, name, lines string) ([]byte, error) {
-	begin, end := []byte("<!-- begin "+name+" -->\n"), []byte("<!-- end "+name+" -->")
-	before, rest, found := bytes.Cut(document, begin)
-	_, after, closed := bytes.Cut(rest, end)
-	if !found || !closed {
-		return nil, fmt.Errorf("%w: it needs the lines %q and %q", ErrDocument, bytes.TrimSpace(begin), end)
+	document, err := runner.ReplaceBlock(document, name, lines)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrDocument, err)
 	}
-	return slices.Concat(before, begin, []byte(lines), end, after), nil
+	return document, nil
 }
 
-// tables describes a sweep, and has a table of its settings and one for each choice between two words, such as vr and raft.
-func tables(s Sweep) string {
+// CSV returns the figures of Insert's tables, one per record, after comment lines (#) that describe the sweep.
+func CSV(s Sweep) (string, error) {
+	if len(s.Runs) == 0 {
+		return "", fmt.Errorf("%w: %s: no run has ended yet", ErrNothing, s.Name)
+	}
+	return resultsOf(s).CSV(), nil
+}
+
+// resultsOf returns a row for each setting, and rows of ratios for each axis whose values are names, such as vr and raft.
+func resultsOf(s Sweep) (r runner.Results) {
 	d := newData(s.Runs)
-	var text strings.Builder
-	for _, fact := range append([]Fact{{Value: checked(d).Text}}, d.facts(s.Header)...) {
-		switch {
-		case len(fact.Flags) > 0:
-			fmt.Fprintf(&text, "- %s: `%s`\n", fact.Name, strings.ReplaceAll(strings.Join(fact.Flags, " "), "`", "'"))
-		case fact.Name != "":
-			fmt.Fprintf(&text, "- %s: %s\n", fact.Name, plain(fact.Value))
-		case fact.Value != "":
-			fmt.Fprintf(&text, "- %s\n", plain(fact.Value))
+	r.Notes = []string{checked(d).Text}
+	for _, fact := range d.facts(s.Header) {
+		if len(fact.Flags) > 0 {
+			fact.Value = "`" + strings.ReplaceAll(strings.Join(fact.Flags, " "), "`", "'") + "`"
 		}
-	}
-	knobs := make([]string, len(s.Header.Plan.Axes))
-	for i, axis := range s.Header.Plan.Axes {
-		knobs[i] = axis.Knob
-	}
-	text.WriteString("\n")
-	row(&text, append(slices.Clone(knobs), "commits/s", "p50 ms", "p99 ms", "max ms", "aborts/commit", "CPU ms/commit"))
-	row(&text, slices.Repeat([]string{"---"}, len(knobs)+6))
-	for _, p := range d.points {
-		row(&text, append(cellsOf(knobs, p.Knobs), between(p.Throughput), between(p.P50), between(p.P99), between(p.Max), between(p.AbortsPerCommit), cost(p.CPU)))
+		if fact.Value != "" {
+			r.Notes = append(r.Notes, fact.Name+": "+fact.Value)
+		}
 	}
 	for _, axis := range s.Header.Plan.Axes {
-		if axis.Numbers() { // the plots are for them
-			continue
+		r.Parameters = append(r.Parameters, axis.Knob)
+	}
+	add := func(knobs map[string]string, figures ...runner.Figure) {
+		row := runner.Row{Figures: figures}
+		for _, knob := range r.Parameters {
+			row.Setting = append(row.Setting, cmp.Or(knobs[knob], sweep.None))
 		}
+		if cpu := &figures[len(figures)-1]; cpu.High == 0 { // runs with faults do not measure CPU time
+			cpu.Runs = 0
+		}
+		r.Rows = append(r.Rows, row)
+	}
+	for _, p := range d.points {
+		of := func(name string, i sweep.Interval) runner.Figure {
+			return runner.Figure{Name: name, Interval: intervalOf(i, p.Runs)}
+		}
+		add(p.Knobs, of("commits/s", p.Throughput), of("p50 ms", p.P50), of("p99 ms", p.P99), of("max ms", p.Max),
+			of("aborts/commit", p.AbortsPerCommit), of("CPU ms/commit", p.CPU))
+	}
+	for _, axis := range slices.DeleteFunc(slices.Clone(s.Header.Plan.Axes), sweep.Axis.Numbers) {
 		for _, c := range sweep.Comparisons(d.runs, axis) {
-			ratioTable(&text, knobs, c, d.runs)
+			versus := runner.Versus(cmp.Or(c.Values[0], sweep.None), cmp.Or(c.Values[1], sweep.None))
+			if c.Backends() {
+				r.Notes = append(r.Notes, fmt.Sprintf("%s: %s (%s)", c.Knob, versus, c.Caveat()))
+			}
+			for _, p := range sweep.Ratios(d.runs, c.Knob, c.Values[0], c.Values[1]) {
+				of := func(name string, i sweep.Interval) runner.Figure { return runner.Ratio(name, intervalOf(i, p.Pairs)) }
+				p.Others[c.Knob] = versus
+				add(p.Others, of("commits/s", p.Throughput), of("p50 ms", p.P50), of("p99 ms", p.P99), of("CPU ms/commit", p.CPU))
+			}
 		}
 	}
-	return text.String()
+	r.Notes = append(r.Notes, runner.BracketsNote)
+	return r
 }
 
-// ratioTable compares two values of a knob.
-func ratioTable(text *strings.Builder, knobs []string, c sweep.Comparison, runs []sweep.Run) {
-	knob, first, second, caveat := c.Knob, c.Values[0], c.Values[1], ""
-	if c.Backends() {
-		caveat = " (" + plain(c.Caveat()) + ")"
-	}
-	others := slices.DeleteFunc(slices.Clone(knobs), func(other string) bool { return other == knob })
-	fmt.Fprintf(text, "\n%s: %s divided by %s%s\n\n", plain(knob), plain(cmp.Or(first, sweep.None)), plain(cmp.Or(second, sweep.None)), caveat)
-	row(text, append(slices.Clone(others), "commits/s", "p50", "p99", "CPU/commit"))
-	row(text, slices.Repeat([]string{"---"}, len(others)+4))
-	for _, r := range sweep.Ratios(runs, knob, first, second) {
-		row(text, append(cellsOf(others, r.Others), between(r.Throughput), between(r.P50), between(r.P99), cost(r.CPU)))
-	}
-}
-
-func cellsOf(knobs []string, of map[string]string) []string {
-	values := make([]string, len(knobs))
-	for i, knob := range knobs {
-		values[i] = cmp.Or(of[knob], sweep.None)
-	}
-	return values
-}
-
-// plain keeps text from becoming HTML, or another line.
-func plain(text string) string {
-	return strings.NewReplacer("&", "&amp;", "<", "&lt;", "\n", " ").Replace(text)
-}
-
-// row writes a row of a table. A vertical bar would end a cell.
-func row(text *strings.Builder, cells []string) {
-	for _, cell := range cells {
-		text.WriteString("| " + strings.ReplaceAll(plain(cell), "|", `\|`) + " ")
-	}
-	text.WriteString("|\n")
-}
-
-// cost is between for what is never 0, unless it was not measured: the CPU time of runs with faults.
-func cost(i sweep.Interval) string {
-	if i.High == 0 {
-		return "-"
-	}
-	return between(i)
-}
-
-// between writes a median with its interval.
-func between(i sweep.Interval) string {
-	if i.Low == i.High {
-		return number(i.Median)
-	}
-	return fmt.Sprintf("%s [%s, %s]", number(i.Median), number(i.Low), number(i.High))
+func intervalOf(i sweep.Interval, runs int) runner.Interval {
+	return runner.Interval{Runs: runs, Median: i.Median, Low: i.Low, High: i.High}
 }

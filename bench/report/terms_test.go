@@ -39,7 +39,7 @@ func TestEqualTermsComeFirst(t *testing.T) {
 	require.Equal(t, "VR or Raft, on unequal terms?", page.Plots[1].Title)
 	require.Regexp(t, `^VR runs with the wal log and leases, and Raft with the bbolt log and no leases: .* VR \(wal \+ leases\) gives (2|9\d %)`, page.Plots[1].Answer)
 	require.Len(t, page.Charts(), len(page.Plots), "each plot has its own id")
-	require.Regexp(t, `(?s)\(equal terms: both with the bbolt log and no leases\).*\(unequal terms: vr with the wal log`, tables(Sweep{Header: header, Runs: runs}))
+	require.Regexp(t, `(?s)\(equal terms: both with the bbolt log and no leases\).*\(unequal terms: vr with the wal log`, resultsOf(Sweep{Header: header, Runs: runs}).Markdown())
 }
 
 // TestDefaultsAreUnequalTerms: with --vary backend=vr,raft the stored flags say leases for both, and Raft has none.

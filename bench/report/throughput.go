@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 )
 
@@ -38,7 +39,7 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 	}
 	slices.Sort(chart.Ticks)
 	for _, line := range lines {
-		slices.SortFunc(line, func(a, b sweep.Point) int { return compareValues(a.Knobs[knob], b.Knobs[knob]) })
+		slices.SortFunc(line, func(a, b sweep.Point) int { return runner.CompareValues(a.Knobs[knob], b.Knobs[knob]) })
 	}
 	chart.YLog = lowest > 0 && highest/lowest > yLogRatio
 	plot := Plot{ID: "throughput-by-" + knob, Chart: chart, Notes: slices.Concat(d.noteBands(), v.notes()), CSV: d.throughputTable()}
@@ -176,7 +177,7 @@ func (d *data) enoughCallers(v *view, panel int, thetas axis) string {
 		if len(line) == 0 {
 			continue
 		}
-		slices.SortFunc(line, func(a, b sweep.Point) int { return compareValues(a.Knobs[knobCallers], b.Knobs[knobCallers]) })
+		slices.SortFunc(line, func(a, b sweep.Point) int { return runner.CompareValues(a.Knobs[knobCallers], b.Knobs[knobCallers]) })
 		best := slices.MaxFunc(line, func(a, b sweep.Point) int { return cmp.Compare(a.Throughput.Median, b.Throughput.Median) })
 		enough := line[slices.IndexFunc(line, func(p sweep.Point) bool { return overlap(p.Throughput, best.Throughput) })]
 		callers := enough.Knobs[knobCallers]

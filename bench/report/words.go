@@ -1,30 +1,15 @@
 package report
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/viewline/viewline/bench/internal/runner"
 	"github.com/viewline/viewline/bench/sweep"
 )
-
-// compareValues orders the values of a knob: numbers by size, before others.
-func compareValues(a, b string) int {
-	x, errX := strconv.ParseFloat(a, 64)
-	y, errY := strconv.ParseFloat(b, 64)
-	switch {
-	case errX == nil && errY == nil:
-		return cmp.Or(cmp.Compare(x, y), cmp.Compare(a, b))
-	case errX == nil:
-		return -1
-	case errY == nil:
-		return 1
-	}
-	return cmp.Compare(a, b)
-}
 
 // say returns a knob's value in words.
 func say(knob, value string) string {
@@ -106,28 +91,7 @@ func count(value, what string) string {
 	return value + " " + what + "s"
 }
 
-// number writes three digits or all those before the point, with commas.
-func number(value float64) string {
-	size := math.Abs(value)
-	switch {
-	case size == 0:
-		return "0"
-	case size < 100:
-		text := strconv.FormatFloat(value, 'f', max(0, 2-int(math.Floor(math.Log10(size)))), 64)
-		if strings.Contains(text, ".") {
-			text = strings.TrimRight(strings.TrimRight(text, "0"), ".")
-		}
-		return text
-	}
-	digits := strconv.FormatFloat(size, 'f', 0, 64)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
-	if value < 0 {
-		return "-" + digits
-	}
-	return digits
-}
+func number(value float64) string { return runner.Number(value) }
 
 // times writes a ratio, with as many digits as one can remember.
 func times(ratio float64) string {

@@ -4,8 +4,6 @@
 package sweep
 
 import (
-	"bufio"
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +14,7 @@ import (
 	"time"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // FileName is the file of a sweep in its directory.
@@ -23,9 +22,6 @@ const FileName = "sweep.jsonl"
 
 // Format is the version of the file that this package writes.
 const Format = 1
-
-// lineMax bounds a line of the file.
-const lineMax = 16 << 20
 
 // ErrDirectory matches the errors for a directory that does not hold a sweep, or a damaged one.
 var ErrDirectory = errors.New("sweep: not a sweep's directory")
@@ -99,58 +95,45 @@ func Read(directory string) (*Header, []Run, error) {
 }
 
 func read(r io.Reader) (*Header, []Run, error) {
-	lines := bufio.NewReaderSize(r, 1<<16)
-	header := &Header{}
-	first, err := readLine(lines)
-	if errors.Is(err, io.EOF) {
-		return nil, nil, errors.New("no line is complete; the command of the sweep begins it again")
+	var c contents
+	if _, err := runner.ReadLines(r, c.decode); err != nil {
+		return nil, nil, withAdvice(err)
 	}
-	if err == nil {
-		err = json.Unmarshal(first, header)
+	if c.header == nil {
+		return nil, nil, errors.New("no line is complete; run the sweep's command again to start over")
 	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("line 1: %w", err)
-	}
-	if header.Format != Format {
-		return nil, nil, fmt.Errorf("line 1: format %d; this version reads %d", header.Format, Format)
-	}
-	var runs []Run
-	for number := 2; ; number++ {
-		line, err := readLine(lines)
-		if errors.Is(err, io.EOF) {
-			return header, runs, nil
-		}
-		if len(bytes.TrimSpace(line)) == 0 && err == nil {
-			continue
-		}
-		var run Run
-		if err == nil {
-			err = json.Unmarshal(line, &run)
-		}
-		if err == nil && run.Result == nil {
-			err = errors.New("a run without a result")
-		}
-		if err != nil {
-			return nil, nil, fmt.Errorf("line %d: %w; without that line, the command of the sweep measures the run again", number, err)
-		}
-		runs = append(runs, run)
-	}
+	return c.header, c.runs, nil
 }
 
-// readLine returns the next complete line, or io.EOF.
-func readLine(r *bufio.Reader) ([]byte, error) {
-	var line []byte
-	for {
-		part, err := r.ReadSlice('\n')
-		line = append(line, part...)
-		switch {
-		case len(line) > lineMax:
-			return nil, fmt.Errorf("longer than %d bytes", lineMax)
-		case errors.Is(err, bufio.ErrBufferFull):
-		case err != nil:
-			return nil, err
-		default:
-			return line, nil
+// contents are the decoded lines of a sweep's file.
+type contents struct {
+	header *Header
+	runs   []Run
+}
+
+func (c *contents) decode(line []byte) error {
+	if c.header == nil {
+		c.header = &Header{}
+		if err := json.Unmarshal(line, c.header); err != nil || c.header.Format == Format {
+			return err
 		}
+		return fmt.Errorf("format %d; this version reads %d", c.header.Format, Format)
 	}
+	var run Run
+	if err := json.Unmarshal(line, &run); err != nil {
+		return err
+	}
+	if run.Result == nil {
+		return errors.New("a run without a result")
+	}
+	c.runs = append(c.runs, run)
+	return nil
+}
+
+// withAdvice tells the user how to repair a damaged run.
+func withAdvice(err error) error {
+	if damaged, ok := errors.AsType[*runner.LineError](err); ok && damaged.Line > 1 {
+		return fmt.Errorf("%w; delete that line and run the sweep's command again to repeat the run", err)
+	}
+	return err
 }

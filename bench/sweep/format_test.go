@@ -52,9 +52,9 @@ func TestRead(t *testing.T) {
 	require.Len(t, runs, 2)
 
 	for text, message := range map[string]string{
-		"":                                    "no line is complete; the command of the sweep begins it again",
+		"":                                    "no line is complete; run the sweep's command again to start over",
 		lines(t, Header{Format: 9}):           "line 1: format 9; this version reads 1",
-		lines(t, header, run) + "{\n":         "line 3: unexpected end of JSON input; without that line, the command of the sweep measures the run again",
+		lines(t, header, run) + "{\n":         "line 3: unexpected end of JSON input; delete that line and run the sweep's command again to repeat the run",
 		lines(t, header, map[string]int{}):    "line 2: a run without a result",
 		"# some other file\nthat is no sweep": "line 1: invalid character",
 	} {

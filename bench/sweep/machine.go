@@ -30,11 +30,3 @@ func Here(viewline string) Machine {
 	}
 	return m
 }
-
-// loadAverage returns the machine's load of the last minute, or 0 if it is not known.
-func loadAverage() (load float64) {
-	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
-		_, _ = fmt.Sscan(string(text), &load)
-	}
-	return load
-}

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // runsMax bounds the runs of a plan: more would take weeks.
@@ -23,17 +26,16 @@ func (p Plan) Runs() int {
 	return runs
 }
 
-// step is one run that has to be made.
-type step struct {
+// variant is a setting with the values of the axes that select it.
+type variant struct {
 	Setting
-	knobs  map[string]string
-	repeat int
+	knobs map[string]string
 }
 
-// String names the knobs in the order of the alphabet, like the keys of a map in JSON.
-func (s step) String() string {
-	return fmt.Sprintf("%s, repeat %d", KnobsOf(s.knobs), s.repeat)
-}
+// String lists the values of the axes.
+func (v variant) String() string { return KnobsOf(v.knobs) }
+
+type step = runner.Step[variant]
 
 // None stands for an empty value of a knob, such as no fault.
 const None = "none"
@@ -84,45 +86,21 @@ func newPlan(o Options) (*Plan, []step, error) {
 			return nil, nil, fmt.Errorf("%w: knob %s has a value twice: %s", bench.ErrOptions, axis.Knob, strings.Join(axis.Values, ","))
 		}
 	}
-	var first []step
+	// Settings that share a cluster run back to back, so that each round starts the cluster once.
+	var groups [][]variant
 	for _, knobs := range combinations(o.Axes) {
 		setting, err := o.Setting(knobs)
 		if err != nil {
 			return nil, nil, fmt.Errorf("%s: %w", KnobsOf(knobs), err)
 		}
-		first = append(first, step{Setting: setting, knobs: knobs})
-	}
-	plan := &Plan{Base: first[0].Setting, Axes: o.Axes, Repeats: o.Repeats}
-	var steps []step
-	for repeat := 1; repeat <= o.Repeats; repeat++ {
-		steps = append(steps, turn(first, repeat, plan.Base.Load.Seed)...)
-	}
-	return plan, steps, nil
-}
-
-// turn returns every setting once. Its order is random, so that a machine that becomes slower harms all alike, but settings of one
-// cluster stay together, so that it is started once.
-func turn(settings []step, repeat int, seed uint64) []step {
-	random := rand.New(rand.NewPCG(seed, uint64(repeat)))
-	var clusters []string
-	of := map[string][]step{}
-	for _, s := range settings {
-		options, _ := json.Marshal(s.Cluster)
-		cluster := string(options)
-		if of[cluster] == nil {
-			clusters = append(clusters, cluster)
+		i := slices.IndexFunc(groups, func(group []variant) bool { return reflect.DeepEqual(group[0].Cluster, setting.Cluster) })
+		if i < 0 {
+			i, groups = len(groups), append(groups, nil)
 		}
-		s.repeat = repeat
-		of[cluster] = append(of[cluster], s)
+		groups[i] = append(groups[i], variant{setting, knobs})
 	}
-	random.Shuffle(len(clusters), func(i, j int) { clusters[i], clusters[j] = clusters[j], clusters[i] })
-	var steps []step
-	for _, cluster := range clusters {
-		same := of[cluster]
-		random.Shuffle(len(same), func(i, j int) { same[i], same[j] = same[j], same[i] })
-		steps = append(steps, same...)
-	}
-	return steps
+	plan := &Plan{Base: groups[0][0].Setting, Axes: o.Axes, Repeats: o.Repeats}
+	return plan, runner.Schedule(groups, o.Repeats, rand.New(rand.NewPCG(plan.Base.Load.Seed, 0))), nil
 }
 
 // difference names the first thing in which two sweeps differ, so that their runs cannot be compared; empty if there is none.
@@ -160,15 +138,7 @@ func axesOf(plan Plan) string {
 // settingDifference names the first field in which two settings differ.
 func settingDifference(have, want Setting) string {
 	a, b := fields(have), fields(want)
-	names := slices.Collect(func(yield func(string) bool) {
-		for _, of := range []map[string]string{a, b} {
-			for name := range of {
-				if !yield(name) {
-					return
-				}
-			}
-		}
-	})
+	names := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
 	slices.Sort(names)
 	for _, name := range names {
 		if a[name] != b[name] {

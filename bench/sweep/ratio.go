@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // Ratio compares two values of a knob while the other knobs stay the same. Only runs of the same turn are divided by each other, so that
@@ -34,19 +36,14 @@ func (a Axis) Numbers() bool {
 func Ratios(runs []Run, knob, first, second string) []Ratio {
 	var ratios []Ratio
 	for _, same := range groups(runs, knob) {
-		pairs := pairsOf(same, knob, first, second)
+		having := func(value string) []Run {
+			return slices.DeleteFunc(slices.Clone(same), func(run Run) bool { return run.Knobs[knob] != value })
+		}
+		pairs := runner.Pairs(having(first), having(second), func(run Run) int { return run.Repeat })
 		if len(pairs) == 0 {
 			continue
 		}
-		divided := func(of func(Run) float64) Interval {
-			var all []float64
-			for _, pair := range pairs {
-				if above, below := of(pair[0]), of(pair[1]); above > 0 && below > 0 { // 0: it was not measured
-					all = append(all, above/below)
-				}
-			}
-			return IntervalOf(all)
-		}
+		divided := func(of func(Run) float64) Interval { return IntervalOf(runner.PairedRatios(pairs, of)) }
 		others := maps.Clone(same[0].Knobs)
 		delete(others, knob)
 		ratios = append(ratios, Ratio{
@@ -55,17 +52,4 @@ func Ratios(runs []Run, knob, first, second string) []Ratio {
 		})
 	}
 	return ratios
-}
-
-func pairsOf(runs []Run, knob, first, second string) (pairs [][2]Run) {
-	for _, run := range runs {
-		if run.Knobs[knob] != first {
-			continue
-		}
-		other := slices.IndexFunc(runs, func(r Run) bool { return r.Knobs[knob] == second && r.Repeat == run.Repeat })
-		if other >= 0 {
-			pairs = append(pairs, [2]Run{run, runs[other]})
-		}
-	}
-	return pairs
 }

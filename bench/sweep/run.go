@@ -7,9 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strconv"
 	"time"
 
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // voidInARowMax is the number of consecutive void runs that ends a sweep.
@@ -91,11 +93,12 @@ type host struct {
 	directory string
 	running   subject // nil: none
 	options   bench.OwnOptions
+	spent     bool // the running cluster must not be measured again
 }
 
 // get returns a cluster with these options: the one that runs, if it has them.
 func (h *host) get(ctx context.Context, options bench.OwnOptions) (subject, error) {
-	if h.running != nil && reflect.DeepEqual(h.options, options) {
+	if h.running != nil && !h.spent && reflect.DeepEqual(h.options, options) {
 		return h.running, nil
 	}
 	if err := h.close(); err != nil {
@@ -118,115 +121,74 @@ func (h *host) close() error {
 	return ending.Close()
 }
 
+// run measures one step.
+func (h *host) run(ctx context.Context, s step) (Run, error) {
+	cluster, err := h.get(ctx, s.Setting.Cluster)
+	if err != nil {
+		return Run{}, err
+	}
+	run := Run{Setting: s.Setting.Setting, Knobs: s.Setting.knobs, Repeat: s.Round, Began: time.Now().UTC()}
+	run.LoadAverage, _ = strconv.ParseFloat(runner.LoadAverage(), 64) // 0 if unknown
+	run.Result, err = cluster.run(ctx, run.Load)
+	// A void run leaves its keys behind, faults move the primaries, and range splits suit only one run.
+	h.spent = err != nil || len(run.Load.Faults) > 0 || run.Cluster.Ranged > 0
+	return run, err
+}
+
 func measure(ctx context.Context, options Options, start starter) (header *Header, runs []Run, err error) {
 	plan, steps, err := newPlan(options)
 	if err != nil {
 		return nil, nil, err
 	}
 	header = &Header{Format: Format, Began: time.Now().UTC(), Machine: Here(options.Viewline), Plan: *plan}
-	file, err := open(options.Directory, header)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer func() { err = errors.Join(err, file.file.Close()) }()
-	missing, err := file.missing(steps)
+	file, runs, err := open(options.Directory, header)
 	if err != nil {
 		return nil, nil, err
 	}
 	// The name is always the same for a sweep, so that the next call removes what a killed one has left.
 	clusters := &host{start: start, directory: filepath.Join(os.TempDir(), fmt.Sprintf("viewline-sweep-%x", header.Began.UnixNano()))}
-	defer func() { err = errors.Join(err, clusters.close()) }()
-	clock := newClock(missing)
-	var void []error
-	inARow := 0
-	for i, s := range missing {
-		if options.Progress != nil {
-			options.Progress(Step{Number: len(steps) - len(missing) + i + 1, Of: len(steps), Repeat: s.repeat, Knobs: s.knobs, Left: clock.left()})
-		}
-		switch err := file.measure(ctx, clusters, s); {
-		case err == nil:
-			inARow = 0
-		case !errors.Is(err, bench.ErrVoid) || ctx.Err() != nil:
-			return header, file.runs, fmt.Errorf("%v: %w", s, err)
-		default:
-			void = append(void, fmt.Errorf("%v: %w", s, err))
-			err = clusters.close() // the run has left its objects there
-			if inARow++; err != nil || inARow == voidInARowMax {
-				return header, file.runs, errors.Join(append(void, err)...)
+	stored := map[string]*Run{}
+	for _, run := range runs {
+		stored[step{Setting: variant{knobs: run.Knobs}, Round: run.Repeat}.String()] = &run
+	}
+	progress := estimate{began: time.Now()}
+	runs, err = runner.Run(ctx, runner.Job[variant, Run]{
+		Steps: steps, File: file, Void: bench.ErrVoid, VoidMax: voidInARowMax,
+		Stored: func(s step) (*Run, error) {
+			run := stored[s.String()]
+			if run == nil {
+				progress.planned += loadTime(s)
+			} else if different := settingDifference(run.Setting, s.Setting.Setting); different != "" { // a workload file has changed
+				return nil, fmt.Errorf("%w: the run with %v cannot be compared with these; %s", ErrOther, s, different)
 			}
-		}
-		clock.done(s)
+			return run, nil
+		},
+		Run: func(ctx context.Context, s step, number int) (Run, error) {
+			if options.Progress != nil {
+				options.Progress(Step{Number: number, Of: len(steps), Repeat: s.Round, Knobs: s.Setting.knobs, Left: progress.left()})
+			}
+			progress.done += loadTime(s)
+			return clusters.run(ctx, s)
+		},
+	})
+	if errors.Is(err, ErrOther) {
+		header = nil // the directory is not this sweep's
 	}
-	return header, file.runs, errors.Join(void...)
+	return header, runs, errors.Join(err, clusters.close(), file.Close())
 }
 
-// measure makes a run and stores it.
-func (s *store) measure(ctx context.Context, clusters *host, next step) error {
-	cluster, err := clusters.get(ctx, next.Cluster)
-	if err != nil {
-		return err
-	}
-	run := Run{Setting: next.Setting, Knobs: next.knobs, Repeat: next.repeat, Began: time.Now().UTC(), LoadAverage: loadAverage()}
-	if run.Result, err = cluster.run(ctx, next.Load); err != nil {
-		return err
-	}
-	if err := s.add(run); err != nil {
-		return err
-	}
-	s.runs = append(s.runs, run)
-	if len(next.Load.Faults) > 0 || next.Cluster.Ranged > 0 { // it has other primaries now than a new one, or is for one run
-		return clusters.close()
-	}
-	return nil
+// estimate predicts the remaining time of a sweep.
+type estimate struct {
+	began         time.Time
+	planned, done time.Duration // the load time of all steps to run, and of the completed ones
 }
 
-// missing returns the steps that the file does not have. It refuses runs that do not belong to the plan: a workload's file may have
-// changed, whose name is the same.
-func (s *store) missing(steps []step) ([]step, error) {
-	done := map[string]Run{}
-	for _, run := range s.runs {
-		done[step{knobs: run.Knobs, repeat: run.Repeat}.String()] = run
+func loadTime(s step) time.Duration { return s.Setting.Load.WarmUp + s.Setting.Load.Duration }
+
+// left assumes that the overhead of starting, loading and checking stays the same.
+func (e *estimate) left() time.Duration {
+	if e.done == 0 {
+		return e.planned
 	}
-	var missing []step
-	for _, next := range steps {
-		run, found := done[next.String()]
-		if !found {
-			missing = append(missing, next)
-			continue
-		}
-		if different := settingDifference(run.Setting, next.Setting); different != "" {
-			return nil, fmt.Errorf("%w: the run with %v cannot be compared with these; %s", ErrOther, next, different)
-		}
-	}
-	return missing, nil
-}
-
-// clock estimates how long a sweep takes.
-type clock struct {
-	began   time.Time
-	planned time.Duration // the measured time of the steps to come
-	past    time.Duration // and of those that were made since began
-}
-
-func newClock(steps []step) *clock {
-	c := &clock{began: time.Now()}
-	for _, s := range steps {
-		c.planned += measured(s)
-	}
-	return c
-}
-
-func measured(s step) time.Duration { return s.Load.WarmUp + s.Load.Duration }
-
-func (c *clock) done(s step) {
-	c.planned -= measured(s)
-	c.past += measured(s)
-}
-
-// left assumes that starting, loading and checking go on to take as much time as so far.
-func (c *clock) left() time.Duration {
-	if c.past == 0 {
-		return c.planned
-	}
-	return time.Duration(float64(c.planned) * float64(time.Since(c.began)) / float64(c.past))
+	return time.Duration(float64(e.planned-e.done) * float64(time.Since(e.began)) / float64(e.done))
 }

@@ -116,7 +116,7 @@ func TestGoesOn(t *testing.T) {
 	}}
 	_, runs, err := measure(t.Context(), planned(directory), f.start)
 	require.ErrorIs(t, err, broken)
-	require.ErrorContains(t, err, "repeat 2")
+	require.ErrorContains(t, err, "round 2")
 	require.Len(t, runs, 7)
 	require.Equal(t, "end", f.log[len(f.log)-1])
 
@@ -267,18 +267,4 @@ func TestOneProcessAtATime(t *testing.T) {
 	}}
 	_, _, err := measure(t.Context(), planned(directory), f.start)
 	require.NoError(t, err)
-}
-
-// TestAddLeavesNoPart: a run that cannot be stored leaves the file as it was.
-func TestAddLeavesNoPart(t *testing.T) {
-	directory := t.TempDir()
-	s, err := open(directory, &Header{Format: Format})
-	require.NoError(t, err)
-	require.NoError(t, s.file.Close())
-	size := s.size
-	require.ErrorContains(t, s.add(Run{}), "the last run is not stored")
-	require.Equal(t, size, s.size)
-	_, runs, err := Read(directory)
-	require.NoError(t, err)
-	require.Empty(t, runs)
 }

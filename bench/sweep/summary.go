@@ -1,18 +1,12 @@
 package sweep
 
 import (
-	"cmp"
 	"maps"
-	"math"
 	"slices"
-	"strconv"
 	"time"
 
-	"golang.org/x/perf/benchmath"
+	"github.com/viewline/viewline/bench/internal/runner"
 )
-
-// confidence is the probability with which an interval holds the true median.
-const confidence = 0.95
 
 // RepeatsForInterval is how many runs an interval needs.
 const RepeatsForInterval = 6
@@ -46,13 +40,7 @@ type Point struct {
 func Summarise(runs []Run) []Point {
 	var points []Point
 	for _, same := range groups(runs, "") {
-		values := func(of func(Run) float64) Interval {
-			all := make([]float64, len(same))
-			for i, run := range same {
-				all[i] = of(run)
-			}
-			return IntervalOf(all)
-		}
+		values := func(of func(Run) float64) Interval { return IntervalOf(runner.Values(same, of)) }
 		points = append(points, Point{
 			Knobs: same[0].Knobs, Setting: same[0].Setting, Runs: len(same),
 			Throughput: values(throughput), P50: values(p50), P99: values(p99), Max: values(longest), AbortsPerCommit: values(abortsPerCommit), CPU: values(cpu),
@@ -94,36 +82,16 @@ func compareKnobs(a, b map[string]string) int {
 		return order
 	}
 	for _, name := range names {
-		if order := compareValues(a[name], b[name]); order != 0 {
+		if order := runner.CompareValues(a[name], b[name]); order != 0 {
 			return order
 		}
 	}
 	return 0
 }
 
-func compareValues(a, b string) int {
-	x, errX := strconv.ParseFloat(a, 64)
-	y, errY := strconv.ParseFloat(b, 64)
-	switch {
-	case errX == nil && errY == nil:
-		return cmp.Or(cmp.Compare(x, y), cmp.Compare(a, b))
-	case errX == nil:
-		return -1 // numbers come first, so that this is an order
-	case errY == nil:
-		return 1
-	}
-	return cmp.Compare(a, b)
-}
-
 // IntervalOf summarises values, and sorts them. For none it returns the zero value.
 func IntervalOf(values []float64) Interval {
-	if len(values) == 0 {
-		return Interval{}
-	}
-	sample := benchmath.NewSample(values, &benchmath.DefaultThresholds)
-	summary := benchmath.AssumeNothing.Summary(sample, confidence)
-	if math.IsInf(summary.Lo, 0) || math.IsInf(summary.Hi, 0) {
-		return Interval{Median: summary.Center, Low: values[0], High: values[len(values)-1]}
-	}
-	return Interval{Median: summary.Center, Low: summary.Lo, High: summary.Hi, Known: true}
+	slices.Sort(values)
+	i := runner.Summarize(values)
+	return Interval{Median: i.Median, Low: i.Low, High: i.High, Known: i.Confident()}
 }

@@ -4,17 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"os"
 
-	"golang.org/x/perf/benchmath"
-
 	"github.com/viewline/viewline/bench"
+	"github.com/viewline/viewline/bench/internal/runner"
 )
-
-// confidence is that of the intervals.
-const confidence = 0.95
 
 // system is one of the two that are compared.
 type system string
@@ -50,65 +45,46 @@ type figure struct {
 	// probability of at least 95 %, whatever the distribution; none if there are too few pairs.
 	Ratio    float64   `json:"ratio"`
 	Interval []float64 `json:"ratio_interval,omitempty"`
+
+	intervals [3]runner.Interval // of viewline, etcd and their ratio
 }
 
-// runner measures one system once. Equal seeds choose equal keys.
-type runner func(ctx context.Context, s system, r row, seed uint64) (run, error)
+// candidate is a row on one of the systems.
+type candidate struct {
+	row    *row
+	system system
+}
 
-// takeTurns measures pairs of every row. All rows have their first pair before any has its second, so that a busy minute
-// of the machine does not fall on one row alone. With an error, it returns the pairs that are complete.
-func takeTurns(ctx context.Context, chosen []row, pairs int, measureOnce runner) ([]*comparison, error) {
-	results, first := make([]*comparison, len(chosen)), make([][]system, len(chosen))
+// String identifies the candidate in progress messages and errors.
+func (c candidate) String() string { return fmt.Sprintf("%s, %s", c.row.name, c.system) }
+
+// measureFunc measures one system once. Equal seeds choose equal keys.
+type measureFunc func(ctx context.Context, s system, r row, seed uint64) (run, error)
+
+// takeTurns measures a pair of every row in each round. With an error, it returns the pairs that are complete.
+func takeTurns(ctx context.Context, chosen []row, pairs int, measureOnce measureFunc) (all []*comparison, err error) {
+	var groups [][]candidate
+	byRow := map[*row]*comparison{}
 	for i, r := range chosen {
-		results[i] = &comparison{Row: r.name, What: r.what, Callers: r.callers}
-		first[i] = drawOrders(pairs)
+		groups = append(groups, []candidate{{&chosen[i], isViewline}, {&chosen[i], isEtcd}})
+		byRow[&chosen[i]] = &comparison{Row: r.name, What: r.what, Callers: r.callers}
+		all = append(all, byRow[&chosen[i]])
 	}
-	for number := range pairs {
-		for i, r := range chosen {
-			fmt.Fprintf(os.Stderr, "pair %d of %d, %s\n", number+1, pairs, r.name)
-			p, err := measurePair(ctx, first[i][number], r, uint64(number+1), measureOnce)
-			if err != nil {
-				return results, err
-			}
-			results[i].Pairs = append(results[i].Pairs, p)
-			results[i].Figures = figuresOf(results[i].Pairs)
+	steps := runner.Schedule(groups, pairs, rand.New(rand.NewPCG(rand.Uint64(), 0)))
+	runs, err := runner.Run(ctx, runner.Job[candidate, run]{Steps: steps, Run: func(ctx context.Context, s runner.Step[candidate], number int) (run, error) {
+		fmt.Fprintf(os.Stderr, "run %d of %d: %v\n", number, len(steps), s)
+		return measureOnce(ctx, s.Setting.system, *s.Setting.row, uint64(s.Round))
+	}})
+	for i := 0; i+1 < len(runs); i += 2 {
+		p := pair{First: steps[i].Setting.system, Viewline: runs[i], Etcd: runs[i+1]}
+		if p.First == isEtcd {
+			p.Viewline, p.Etcd = p.Etcd, p.Viewline
 		}
+		c := byRow[steps[i].Setting.row]
+		c.Pairs = append(c.Pairs, p)
+		c.Figures = figuresOf(c.Pairs)
 	}
-	return results, nil
-}
-
-func measurePair(ctx context.Context, first system, r row, seed uint64, measureOnce runner) (pair, error) {
-	p := pair{First: first}
-	order := []system{isViewline, isEtcd}
-	if first == isEtcd {
-		order = []system{isEtcd, isViewline}
-	}
-	for _, s := range order {
-		done, err := measureOnce(ctx, s, r, seed)
-		if err != nil {
-			return pair{}, fmt.Errorf("%s, %s: %w", r.name, s, err)
-		}
-		if s == isViewline {
-			p.Viewline = done
-		} else {
-			p.Etcd = done
-		}
-	}
-	return p, nil
-}
-
-// drawOrders draws which system begins each pair. Each begins half of them, so that being first has no effect on the
-// median.
-func drawOrders(pairs int) []system {
-	first, toss := make([]system, pairs), rand.IntN(2)
-	for i := range first {
-		first[i] = isViewline
-		if i%2 == toss {
-			first[i] = isEtcd
-		}
-	}
-	rand.Shuffle(pairs, func(i, j int) { first[i], first[j] = first[j], first[i] })
-	return first
+	return all, err
 }
 
 func figuresOf(pairs []pair) []figure {
@@ -122,21 +98,14 @@ func figuresOf(pairs []pair) []figure {
 }
 
 func figureOf(name string, pairs []pair, of func(run) float64) figure {
-	var own, others, ratios []float64
-	for _, p := range pairs {
-		own, others = append(own, of(p.Viewline)), append(others, of(p.Etcd))
-		ratios = append(ratios, of(p.Viewline)/of(p.Etcd))
-	}
-	ratio := summary(ratios)
-	f := figure{Name: name, Viewline: summary(own).Center, Etcd: summary(others).Center, Ratio: ratio.Center}
-	if !math.IsInf(ratio.Lo, 0) && !math.IsInf(ratio.Hi, 0) {
-		f.Interval = []float64{ratio.Lo, ratio.Hi}
+	ours := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) }))
+	theirs := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Etcd) }))
+	ratio := runner.Summarize(runner.Values(pairs, func(p pair) float64 { return of(p.Viewline) / of(p.Etcd) }))
+	f := figure{Name: name, Viewline: ours.Median, Etcd: theirs.Median, Ratio: ratio.Median, intervals: [3]runner.Interval{ours, theirs, ratio}}
+	if ratio.Confident() {
+		f.Interval = []float64{ratio.Low, ratio.High}
 	}
 	return f
-}
-
-func summary(values []float64) benchmath.Summary {
-	return benchmath.AssumeNothing.Summary(benchmath.NewSample(values, &benchmath.DefaultThresholds), confidence)
 }
 
 // measureOnce starts a new cluster, writes all keys, runs the load and ends the cluster.

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 // TestSystemsTakeTurns: each pair measures both systems with the same seed, and each system begins half of the pairs.
@@ -42,6 +44,7 @@ func TestSystemsTakeTurns(t *testing.T) {
 	}
 	for _, c := range results {
 		require.Len(t, c.Pairs, pairs)
+		c.Figures[0].intervals = [3]runner.Interval{}
 		require.Equal(t, figure{Name: "operations/s", Viewline: 300, Etcd: 100, Ratio: 3, Interval: []float64{3, 3}}, c.Figures[0])
 	}
 }

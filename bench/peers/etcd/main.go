@@ -32,6 +32,7 @@ type settings struct {
 	toAll    bool
 	viewline string
 	json     string
+	csv      string
 	into     string
 }
 
@@ -74,6 +75,7 @@ func parse(arguments []string) (*settings, error) {
 	flags.BoolVar(&s.toAll, "etcd-all-members", false, "let etcd's client use all members in turn, as is its default, and not only the leader")
 	flags.StringVar(&s.viewline, "viewline", "viewline", "viewline's program")
 	flags.StringVar(&s.json, "json", "", "also write everything to this file")
+	flags.StringVar(&s.csv, "csv", "", "also write the medians and ratios to this CSV file")
 	flags.StringVar(&s.into, "into", "", "also write a table into this Markdown document, between the lines <!-- begin etcd --> and <!-- end etcd -->")
 	if err := flags.Parse(arguments); err != nil {
 		return nil, err
@@ -116,7 +118,10 @@ func compareAll(ctx context.Context, s *settings) error {
 	}
 	fmt.Printf("%s, %s, %d cores\n", r.Viewline, r.Etcd, r.Cores)
 	r.Rows, err = takeTurns(ctx, s.rows, s.pairs, s.measureOnce)
-	err = errors.Join(err, writeTable(os.Stdout, r.Rows), writeJSON(s.json, r))
+	err = errors.Join(err, writeText(os.Stdout, r.summary()), writeJSON(s.json, r))
+	if err == nil && s.csv != "" {
+		err = os.WriteFile(s.csv, []byte(r.summary().CSV()), 0o644)
+	}
 	if err != nil || s.into == "" {
 		return err
 	}

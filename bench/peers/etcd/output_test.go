@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/viewline/viewline/bench/internal/runner"
 )
 
 func TestInsertInto(t *testing.T) {
@@ -26,11 +28,16 @@ func TestInsertInto(t *testing.T) {
 	require.Equal(t, `a
 <!-- begin etcd -->
 - viewline 1, etcd 3.7.4; 2 cores, 1970-01-01 00:00 UTC
-- 6 pairs of 2s after 1s; ratios are viewline's figure divided by etcd's: the median of the pairs, and its 95 % interval
+- Runs of 2s after a warm-up of 1s. `+runner.BracketsNote+`
 
-| load | callers | viewline: operations/s | etcd | operations/s: ratio | p50: ratio |
-|---|---|---|---|---|---|
-| put | 256 | 202 | 100 | 2.02 [2.00, 2.05] | 0.50 [0.50, 0.50] |
+| row | load | callers | system | operations/s | p50 ms |
+| --- | --- | --- | --- | --- | --- |
+| put | put | 256 | viewline | 202 [200, 205] | 1 |
+| put | put | 256 | etcd | 100 | 2 |
+
+| row | load | callers | system | ratio of operations/s | ratio of p50 ms |
+| --- | --- | --- | --- | --- | --- |
+| put | put | 256 | viewline : etcd | 2.02 [2, 2.05] | 0.5 |
 <!-- end etcd -->
 b
 `, string(text))

@@ -1,0 +1,119 @@
+// Package runner compares benchmark runs. Sweeps, the replication benchmark and the comparison with etcd all use it.
+//
+// Schedule interleaves the settings in rounds, so that a machine that slows down affects all of them alike. Run executes the steps, and
+// skips those whose results are already in a File. Summarize and PairedRatios compute the statistics, and Results formats them as text,
+// Markdown or CSV. To add a system under test, write a Job whose Run function measures one setting.
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+)
+
+// Step is one run of a setting.
+type Step[S fmt.Stringer] struct {
+	Setting S
+	Round   int // from 1
+}
+
+// String identifies the step in errors.
+func (s Step[S]) String() string { return fmt.Sprintf("%v, round %d", s.Setting, s.Round) }
+
+// Schedule returns rounds that each run every setting once. The settings of a group run back to back. Each even round reverses the round
+// before it, so that of any two settings each runs first equally often. Odd rounds are shuffled, unless random is nil.
+func Schedule[S fmt.Stringer](groups [][]S, rounds int, random *rand.Rand) (steps []Step[S]) {
+	var order []S
+	for round := 1; round <= rounds; round++ {
+		if round%2 == 0 {
+			slices.Reverse(order)
+		} else {
+			order = nil
+			for _, group := range shuffled(groups, random) {
+				order = append(order, shuffled(group, random)...)
+			}
+		}
+		for _, setting := range order {
+			steps = append(steps, Step[S]{setting, round})
+		}
+	}
+	return steps
+}
+
+func shuffled[T any](values []T, random *rand.Rand) []T {
+	values = slices.Clone(values)
+	if random != nil {
+		random.Shuffle(len(values), func(i, j int) { values[i], values[j] = values[j], values[i] })
+	}
+	return values
+}
+
+// Job is a list of steps and the system under test. S is a setting and R the result of a run. Only Steps and Run are required.
+type Job[S fmt.Stringer, R any] struct {
+	Steps []Step[S]
+	// Run measures one step. number is the step's position for progress messages, from 1; stored steps count first.
+	Run func(ctx context.Context, step Step[S], number int) (R, error)
+	// Stored returns the result that an earlier call stored for a step, or nil. It is called for all steps before the first run.
+	Stored func(Step[S]) (*R, error)
+	// File receives each new result.
+	File *File
+	// Void matches the error of a run that measured nothing. VoidMax consecutive void runs end the job. Until then, the step is retried if
+	// RetryVoid is set. Otherwise it is skipped, and its error is returned at the end.
+	Void      error
+	VoidMax   int
+	RetryVoid bool
+}
+
+// Run executes the steps that have no stored result. It returns the stored and the new results in the order of the steps, also with an
+// error.
+func Run[S fmt.Stringer, R any](ctx context.Context, job Job[S, R]) (results []R, err error) {
+	byStep, number := make([]*R, len(job.Steps)), 1
+	for i := 0; job.Stored != nil && i < len(job.Steps); i++ {
+		if byStep[i], err = job.Stored(job.Steps[i]); err != nil {
+			return nil, err
+		} else if byStep[i] != nil {
+			number++
+		}
+	}
+	err = job.runMissing(ctx, byStep, number)
+	for _, result := range byStep {
+		if result != nil {
+			results = append(results, *result)
+		}
+	}
+	return results, err
+}
+
+func (job Job[S, R]) runMissing(ctx context.Context, byStep []*R, number int) (skipped error) {
+	void := 0
+	for i, step := range job.Steps {
+		if byStep[i] != nil {
+			continue
+		}
+		for byStep[i] == nil {
+			result, err := job.Run(ctx, step, number)
+			if err == nil && job.File != nil {
+				err = job.File.Append(result)
+			}
+			if err == nil {
+				byStep[i], void = &result, 0
+				break
+			}
+			err = fmt.Errorf("%v: %w", step, err)
+			if !errors.Is(err, job.Void) || ctx.Err() != nil {
+				return err
+			}
+			if void++; void >= job.VoidMax {
+				return errors.Join(skipped, err)
+			}
+			if !job.RetryVoid {
+				skipped = errors.Join(skipped, err)
+				break
+			}
+		}
+		number++
+	}
+	return skipped
+}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/viewline/viewline/bench/internal/runner"
+)
+
+// summary returns the figures of each load on both systems and their ratios, with a note for each run that had failed operations.
+func (r *results) summary() runner.Results {
+	s := runner.Results{Parameters: []string{"row", "load", "callers", "system"}, Notes: []string{
+		fmt.Sprintf("%s, %s; %d cores, %s", r.Viewline, r.Etcd, r.Cores, r.Began.UTC().Format("2006-01-02 15:04 UTC")),
+		fmt.Sprintf("Runs of %v after a warm-up of %v. %s", r.Duration, r.WarmUp, runner.BracketsNote),
+	}}
+	for _, c := range r.Rows {
+		if len(c.Pairs) == 0 {
+			continue
+		}
+		for i, name := range []string{string(isViewline), string(isEtcd), runner.Versus(string(isViewline), string(isEtcd))} {
+			row := runner.Row{Setting: []string{c.Row, c.What, strconv.Itoa(c.Callers), name}}
+			for _, f := range c.Figures {
+				figure := runner.Figure{Name: f.Name, Interval: f.intervals[i]}
+				if i == 2 {
+					figure = runner.Ratio(f.Name, f.intervals[i])
+				}
+				row.Figures = append(row.Figures, figure)
+			}
+			s.Rows = append(s.Rows, row)
+		}
+		for i, p := range c.Pairs {
+			for j, run := range []run{p.Viewline, p.Etcd} {
+				if run.Failures > 0 {
+					s.Notes = append(s.Notes, fmt.Sprintf("%s, pair %d: %d operations of %s failed, the first: %s",
+						c.Row, i+1, run.Failures, []system{isViewline, isEtcd}[j], run.FirstFailure))
+				}
+			}
+		}
+	}
+	return s
+}
+
+// writeText writes the tables and the notes for a terminal.
+func writeText(w io.Writer, s runner.Results) error {
+	aligned := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	for _, table := range s.Tables() {
+		for _, row := range table {
+			fmt.Fprintln(aligned, strings.Join(row, "\t"))
+		}
+		fmt.Fprintln(aligned)
+	}
+	fmt.Fprintln(aligned, strings.Join(s.Notes[1:], "\n")) // the first note was printed before the runs
+	return aligned.Flush()
+}
+
+// insertInto writes the figures into a Markdown document.
+func (r *results) insertInto(path string) error {
+	document, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	if document, err = runner.ReplaceBlock(document, "etcd", r.summary().Markdown()); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return os.WriteFile(path, document, 0o644)
+}
