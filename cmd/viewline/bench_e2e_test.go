@@ -189,6 +189,7 @@ func TestBenchReplication(t *testing.T) {
 
 	require.Equal(t, got.out, execute(t, "", append(line, "--report", "-o", "json")...).out)
 
+	require.Contains(t, execute(t, "", append(line, "--report", "--csv")...).out, "\nthroughput,sync,3,128,2,vr,ops/s,1,")
 	got = execute(t, "", append(line, "--report", "--plots", plots)...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "| sync | 3 | 128 | 2 |")

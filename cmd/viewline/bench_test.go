@@ -26,6 +26,7 @@ func TestBenchUsageErrors(t *testing.T) {
 		{"bench replication --runs 0", "must be greater than 0"},
 		{"bench replication --warmup 0", "must be greater than 0"},
 		{"bench replication --report", "--report requires --results FILE"},
+		{"bench report --csv before after", "--csv requires exactly one directory"},
 		{"bench replication --report --results /does/not/exist", "no such file"},
 		{"bench replication --results " + config, "line 1"},
 		{"bench replication --profile /does/not/exist", "no such file"},

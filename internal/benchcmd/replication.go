@@ -20,6 +20,7 @@ type replicationFlags struct {
 	timeout   time.Duration
 	report    bool
 	plots     string
+	csv       bool
 }
 
 func (a *app) benchReplicationCommand() *cobra.Command {
@@ -78,6 +79,7 @@ memory mode, or if the replicas of a run diverge or lose an acknowledged write.`
 	flags.StringVar(&f.Results, "results", "", "append each run to this file as a line of JSON, and skip runs that it already has")
 	flags.BoolVar(&f.report, "report", false, "run nothing; print the tables of --results as Markdown")
 	flags.StringVar(&f.plots, "plots", "", "with --report: write SVG plots to this directory")
+	flags.BoolVar(&f.csv, "csv", false, "with --report: print CSV instead of Markdown")
 	flags.StringVar(&f.Profiles, "profile", "", "write a CPU profile of every process to this directory")
 	flags.StringVar(&f.Directory, "dir", "", "parent of the replicas' data directories (default: the temporary directory)")
 	command.AddCommand(benchReplicaCommand(a))
@@ -149,6 +151,10 @@ func (a *app) reportReplication(f *replicationFlags) error {
 			return cli.Usage(err)
 		}
 	}
-	_, err = fmt.Fprint(a.Out, report.Markdown)
+	text := report.Markdown
+	if f.csv {
+		text = report.CSV
+	}
+	_, err = fmt.Fprint(a.Out, text)
 	return err
 }

@@ -15,6 +15,7 @@ import (
 
 func (a *app) benchReportCommand() *cobra.Command {
 	var to, into string
+	var csv bool
 	command := &cobra.Command{
 		Use: "report [OLD] DIR", Short: "Generate an HTML report of a sweep, or compare two sweeps",
 		Long: `Write a self-contained HTML report of a sweep. Its plots show the cost of contention, scalability,
@@ -34,6 +35,10 @@ directory.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, directories []string) error {
 			switch {
+			case csv && (into != "" || to != "" || len(directories) > 1):
+				return cli.Usagef("--csv requires exactly one directory, and cannot be combined with --into or --to")
+			case csv:
+				return a.writeSweepCSV(directories)
 			case into != "" && to != "":
 				return cli.Usagef("--into and --to cannot be used together")
 			case into != "":
@@ -47,7 +52,20 @@ directory.`,
 	}
 	command.Flags().StringVar(&into, "into", "", "insert the sweeps' tables into this Markdown document")
 	command.Flags().StringVar(&to, "to", "", "output file (default: "+report.FileName+" or "+report.ComparisonName+" in DIR)")
+	command.Flags().BoolVar(&csv, "csv", false, "print the sweep's medians and ratios as CSV instead of writing a page")
 	return command
+}
+
+func (a *app) writeSweepCSV(directories []string) error {
+	sweeps, err := readSweeps(directories)
+	if err != nil {
+		return err
+	}
+	text, err := report.CSV(sweeps[0])
+	if err == nil {
+		_, err = fmt.Fprint(a.Out, text)
+	}
+	return err
 }
 
 func readSweeps(directories []string) ([]report.Sweep, error) {
