@@ -64,26 +64,27 @@ sim: ## $(SEEDS) seeds of the group simulator, and a hundredth of that of whole 
 chaos: ## kill, stop and divide real processes under load
 	scripts/chaos.sh
 
-benchmarks: bench ## measure everything in docs/BENCHMARKS.md, and write its tables: two hours on an idle machine, with etcd on the PATH
-	$(MAKE) bench-peers PEERS="--duration 2s --into docs/BENCHMARKS.md"
+benchmarks: bench ## measure again and rewrite docs/results and the figures in the docs: two hours on an idle machine, with etcd on the PATH
+	$(MAKE) bench-peers PEERS="--duration 2s --csv $(TOOLS)/etcd.csv"
+	scripts/bench-save.sh etcd 'make bench-peers PEERS="--duration 2s"' cat $(TOOLS)/etcd.csv
 	$(MAKE) bench-replication
 	$(MAKE) readme
 
-readme: ## regenerate the Speed table of README.md from docs/BENCHMARKS.md
-	VIEWLINE_UPDATE_README=1 go test -count=1 -run TestReadmeHasTheMeasuredFigures ./internal/archtest
+readme: ## regenerate the tables and plots of docs/BENCHMARKS.md and README.md from docs/results
+	VIEWLINE_UPDATE_README=1 go test -count=1 -run TestDocsHaveTheMeasuredFigures ./bench/internal/runner
 
-bench: ## measure transactions, and write the tables of docs/BENCHMARKS.md
+bench: ## run the sweeps of transactions and write them to docs/results: half an hour, resumable
 	scripts/bench.sh
 
-bench-peers: build ## viewline beside etcd, in turns, about 20 minutes; PEERS="--help" lists flags, PEERS="--rows put1" sets one
+bench-peers: build ## compare with etcd in interleaved runs: 20 minutes; PEERS="--help" lists flags, PEERS="--rows put1" sets one
 	cd bench/peers && go build -o $(TOOLS)/bench-peers ./etcd
 	$(TOOLS)/bench-peers --viewline $(TOOLS)/viewline $(PEERS)
 
-bench-release: ## this tree beside a released version, in turns
+bench-release: ## compare this tree with a release in interleaved runs
 	scripts/bench-release.sh
 
 bench-peers-replication: ## one group of lni/dragonboat, to be compared with `viewline bench replication`
 	cd bench/peers && go run ./dragonboat
 
-bench-replication: ## the backends of replication against each other: an hour, goes on where it was interrupted
+bench-replication: ## compare the replication backends and write docs/results: an hour, resumable
 	scripts/bench-replication.sh

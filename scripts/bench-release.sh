@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Measures this tree beside a released version, in turns: `viewline bench` of both programs, each with its own servers and client.
-# Prints the CPU time of 1,000 commits and the commits in a second, and the ratio of each pair (this tree / the release).
+# Compares this tree with a release in interleaved runs of `viewline bench`; each version uses its own servers and client.
+# Prints the CPU time per 1,000 commits, the commits per second, and the ratio of each pair (this tree / the release).
 # usage: scripts/bench-release.sh [RELEASE [PAIRS [FLAG...]]]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -13,7 +13,7 @@ git archive "$release" | tar x -C "$work/source"
 (cd "$work/source" && go build -buildvcs=false -o "$work/released" ./cmd/viewline)
 go build -o "$work/today" ./cmd/viewline
 
-measure() { # measure PROGRAM: prints CPU seconds for 1,000 commits, and commits in a second
+measure() { # measure PROGRAM: prints CPU seconds per 1,000 commits, and commits per second
   "$1" bench -o json --shards 1 --keys 20000 --duration 3s "${flags[@]}" 2>/dev/null |
     awk -F'[:,]' '/"cpu_seconds_per_1000"/ { cpu = $2 } /"commits_per_second"/ { rate = $2 } /"verdict"/ { verdict = $2 }
       END { if (verdict !~ /"SERIALIZABLE"/) exit 1; print cpu, rate }'

@@ -1,21 +1,20 @@
 #!/usr/bin/env bash
-# Measures everything that docs/BENCHMARKS.md says of transactions, in about half an hour, and writes the figures into that page.
-# After an interrupt the same command goes on where it was; to measure again, remove the directory bench-results.
+# Runs the sweeps of docs/BENCHMARKS.md, in about half an hour, and writes them to docs/results. After an interrupt the same command
+# resumes; to measure again, remove the directory bench-results. Variables: DURATION (2s), RESULTS (bench-results).
 set -euo pipefail
 cd "$(dirname "$0")/.."
 results=${RESULTS:-bench-results}
 mkdir -p "$results" bin
 go build -o bin/viewline ./cmd/viewline
-sweeps=()
 load=(--keys 20000)
 sweep() {
   name=$1
   shift
   bin/viewline bench sweep "$results/$name" "${load[@]}" --warm-up 500ms --duration "${DURATION:-2s}" --repeats 6 "$@" >"$results/$name.txt"
   bin/viewline bench report "$results/$name"
-  sweeps+=("$results/$name")
+  scripts/bench-save.sh "$name" "viewline bench sweep DIR --repeats 6, with the flags below (make bench)" bin/viewline bench report --csv "$results/$name"
 }
-equal=vr+bbolt+false,raft+bbolt+false,vr+wal+true # VR and Raft on equal terms, and VR at its best
+equal=vr+bbolt+false,raft+bbolt+false,vr+wal+true # VR and Raft on equal terms, and VR with its defaults
 sweep contention --vary callers=1,64 --vary theta=0,0.6,0.9,1.2 --vary spread=1,2
 sweep operations --vary kind=put,get --vary callers=1,64
 sweep leases --kind get --vary leases=true,false --vary callers=1,64
@@ -28,4 +27,3 @@ sweep regions --regions examples/regions.txt --keys 1000 --callers 1 --duration 
 sweep far --regions examples/far.txt --keys 1000 --callers 1 --duration 4s --vary reads+spread=0+1,0+2,2+1,2+2
 load=(--ycsb e)
 sweep scans --vary placement=hash,range --vary callers=1,64
-bin/viewline bench report --into docs/BENCHMARKS.md "${sweeps[@]}"
