@@ -44,13 +44,13 @@ func (r *admissionLimiter) acquire(ctx context.Context, shards []txn.ShardID) (*
 		// A reachable shard will soon have capacity again; an unreachable one will not.
 		for _, f := range full {
 			if r.router.Unreachable(uint32(f.shard)) {
-				return nil, fmt.Errorf("%w: %d earlier commits still wait for shard %d, which does not answer", ErrOverloaded, f.used, f.shard)
+				return nil, fmt.Errorf("%w: %d earlier commits are pending at shard %d, which is unreachable", ErrOverloaded, f.used, f.shard)
 			}
 		}
 		if err := env.Sleep(ctx, r.router.Env(), admissionRetryInterval); err != nil {
 			err = fmt.Errorf("%w: %w", err, ErrOverloaded)
 			for _, f := range full {
-				err = fmt.Errorf("%w: %d earlier commits still wait for shard %d", err, f.used, f.shard)
+				err = fmt.Errorf("%w: %d earlier commits are pending at shard %d", err, f.used, f.shard)
 			}
 			return nil, err
 		}

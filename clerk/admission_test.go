@@ -12,10 +12,10 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestACommitDoesNotWaitForAShardThatIsAway: earlier commits fill the room that a shard has in the background. While it
+// TestCommitDoesNotWaitForAnUnreachableShard: earlier commits fill the room that a shard has in the background. While it
 // answers, another commit waits for room; when it has answered nothing for a second, the commit fails at once, and the
 // error names the shard. It succeeds as soon as the shard is back.
-func TestACommitDoesNotWaitForAShardThatIsAway(t *testing.T) {
+func TestCommitDoesNotWaitForAnUnreachableShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{}
 		c := dialFake(t, f)
@@ -57,9 +57,9 @@ func TestACommitDoesNotWaitForAShardThatIsAway(t *testing.T) {
 	})
 }
 
-// TestACommitNamesEveryShardWithoutRoom: one shard may be full for a moment, and another one because it is cut off. Who
+// TestOverloadErrorNamesEveryFullShard: one shard may be full for a moment, and another one because it is cut off. Who
 // gives up waiting learns of both.
-func TestACommitNamesEveryShardWithoutRoom(t *testing.T) {
+func TestOverloadErrorNamesEveryFullShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{})
 		c.limiter.used = map[txn.ShardID]int{1: c.limiter.limit, 3: c.limiter.limit + 1}
@@ -68,7 +68,7 @@ func TestACommitNamesEveryShardWithoutRoom(t *testing.T) {
 		_, err := c.limiter.acquire(ctx, []txn.ShardID{1, 2, 3})
 		require.ErrorIs(t, err, ErrOverloaded)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.ErrorContains(t, err, "wait for shard 1: ")
-		require.ErrorContains(t, err, "wait for shard 3")
+		require.ErrorContains(t, err, "are pending at shard 1: ")
+		require.ErrorContains(t, err, "are pending at shard 3")
 	})
 }

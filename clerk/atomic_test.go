@@ -16,9 +16,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestChangesReadNothing: a transaction of changes alone is one request to the shard, without reads, and reports its writes as
+// TestAtomicOperationsSendNoRead: a transaction of changes alone is one request to the shard, without reads, and reports its writes as
 // they were sent.
-func TestChangesReadNothing(t *testing.T) {
+func TestAtomicOperationsSendNoRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
 		var seen Committed
@@ -59,10 +59,10 @@ func TestAddWithin(t *testing.T) {
 			text           string
 		}{
 			{"stock", -5, 0, 10, 0, ""},
-			{"stock", -1, 0, 10, 0, `"stock" would become -1, and it must be 0 to 10`},
+			{"stock", -1, 0, 10, 0, `"stock" would become -1, outside the range 0 to 10`},
 			{"stock", 10, 0, 10, 10, ""},
-			{"stock", 1, 0, 10, 0, `"stock" would become 11, and it must be 0 to 10`},
-			{"stock", 0, 3, 2, 0, `"stock" would become 10, and it must be 3 to 2`},
+			{"stock", 1, 0, 10, 0, `"stock" would become 11, outside the range 0 to 10`},
+			{"stock", 0, 3, 2, 0, `"stock" would become 10, outside the range 3 to 2`},
 			{"new", 3, 0, 10, 3, ""},
 			{"word", 3, 0, 10, 0, `add 3: "word" is "cheap"`},
 		} {
@@ -111,9 +111,9 @@ func someWrite(random *rand.Rand, tx *Txn, oid string) (txn.WriteEntry, error) {
 	}
 }
 
-// TestWritesOfOneObject: all that a transaction does to an object is seen by its reads, and the object is as if the shard had done
+// TestWritesOfOneKeyAreMerged: all that a transaction does to an object is seen by its reads, and the object is as if the shard had done
 // one write after the other. That includes when it expires.
-func TestWritesOfOneObject(t *testing.T) {
+func TestWritesOfOneKeyAreMerged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
 		random := rand.New(rand.NewPCG(1, 2))
@@ -164,9 +164,9 @@ func TestWritesOfOneObject(t *testing.T) {
 	})
 }
 
-// TestChangesThatDoNotFit: the error names the object, the change and what is there, wherever it is found out, and nothing
+// TestInapplicableAtomicOperations: the error names the object, the change and what is there, wherever it is found out, and nothing
 // happens.
-func TestChangesThatDoNotFit(t *testing.T) {
+func TestInapplicableAtomicOperations(t *testing.T) {
 	long := make([]byte, txn.ValueBytesMax)
 	for name, test := range map[string]struct {
 		change func(context.Context, *Txn) error
@@ -199,8 +199,8 @@ func TestChangesThatDoNotFit(t *testing.T) {
 	}
 }
 
-// TestBadInputOfChanges: each call refuses it at once with the limit and the actual value, and the transaction cannot commit.
-func TestBadInputOfChanges(t *testing.T) {
+// TestInvalidAtomicOperations: each call refuses it at once with the limit and the actual value, and the transaction cannot commit.
+func TestInvalidAtomicOperations(t *testing.T) {
 	long, large := strings.Repeat("x", txn.OIDBytesMax+1), make([]byte, txn.ValueBytesMax+1)
 	for name, test := range map[string]struct {
 		call func(*Txn) error
@@ -212,9 +212,9 @@ func TestBadInputOfChanges(t *testing.T) {
 		"min, long name":           {func(tx *Txn) error { return tx.Min(long, 1) }, txn.ErrLimit, "oid in bytes is 4097, the limit is 4096"},
 		"append, large":            {func(tx *Txn) error { return tx.Append("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
 		"set if absent, large":     {func(tx *Txn) error { return tx.SetIfAbsent("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
-		"put for no time":          {func(tx *Txn) error { return tx.PutFor("a", nil, 0) }, ErrExpiry, `"a" would last for 0s, and it must be more than 0`},
-		"put for less":             {func(tx *Txn) error { return tx.PutFor("a", nil, -time.Second) }, ErrExpiry, `"a" would last for -1s, and it must be more than 0`},
-		"set if absent for less":   {func(tx *Txn) error { return tx.SetIfAbsentFor("a", nil, -1) }, ErrExpiry, `"a" would last for -1ns, and it must be more than 0`},
+		"put for no time":          {func(tx *Txn) error { return tx.PutFor("a", nil, 0) }, ErrExpiry, `"a" has a time to live of 0s; it must be positive`},
+		"put for less":             {func(tx *Txn) error { return tx.PutFor("a", nil, -time.Second) }, ErrExpiry, `"a" has a time to live of -1s; it must be positive`},
+		"set if absent for less":   {func(tx *Txn) error { return tx.SetIfAbsentFor("a", nil, -1) }, ErrExpiry, `"a" has a time to live of -1ns; it must be positive`},
 		"put for a while, large":   {func(tx *Txn) error { return tx.PutFor("a", large, 1) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
 		"expect, no name":          {func(tx *Txn) error { return tx.Expect("", nil) }, txn.ErrLimit, "oid in bytes is 0, the least is 1"},
 		"expect, large":            {func(tx *Txn) error { return tx.Expect("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
@@ -244,8 +244,8 @@ func TestExpiryRoundsUp(t *testing.T) {
 	}
 }
 
-// TestSizeOfChanges: what is joined counts once, and what is not counts in full.
-func TestSizeOfChanges(t *testing.T) {
+// TestSizeOfAtomicOperations: what is joined counts once, and what is not counts in full.
+func TestSizeOfAtomicOperations(t *testing.T) {
 	tx := unconnected().Begin()
 	size := func() []int { return []int{tx.keys, tx.bytes} }
 	require.NoError(t, errors.Join(tx.Append("a", []byte("123")), tx.Append("a", []byte("45"))))

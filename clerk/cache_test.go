@@ -53,9 +53,9 @@ func copies(t *testing.T, c *Clerk, from, to string) (seen []string) {
 	return seen
 }
 
-// TestCachedReadsCostNothing: a transaction that finds all in the cache sends only its commit. What it finds are reads of others, also
+// TestCachedReadsSendNoRequest: a transaction that finds all in the cache sends only its commit. What it finds are reads of others, also
 // of objects that are absent, and what was written. It asks for its timestamp at its first read.
-func TestCachedReadsCostNothing(t *testing.T) {
+func TestCachedReadsSendNoRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
 		s.overtake("settings", "blue")
@@ -80,9 +80,9 @@ func TestCachedReadsCostNothing(t *testing.T) {
 	})
 }
 
-// TestOldValuesInTheCache: a function that has read one runs again, with the newest value, and so does one that has failed because of it.
+// TestStaleCacheEntriesCauseARetry: a function that has read one runs again, with the newest value, and so does one that has failed because of it.
 // All but an Update see the newest value at once.
-func TestOldValuesInTheCache(t *testing.T) {
+func TestStaleCacheEntriesCauseARetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
 		for _, s.newest = range []bool{true, false} {
@@ -123,8 +123,8 @@ func TestOldValuesInTheCache(t *testing.T) {
 	})
 }
 
-// TestOneRunReadsFromTheCache: the next ones read from the shards, also what other transactions have brought into the cache meanwhile.
-func TestOneRunReadsFromTheCache(t *testing.T) {
+// TestOnlyTheFirstRunUsesTheCache: the next ones read from the shards, also what other transactions have brought into the cache meanwhile.
+func TestOnlyTheFirstRunUsesTheCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
 		copies(t, c, "a", "b")
@@ -143,8 +143,8 @@ func TestOneRunReadsFromTheCache(t *testing.T) {
 	})
 }
 
-// TestCacheOfWhatChangesAllTheTime: such an object is mostly read from its shard, until it is found to have stayed the same.
-func TestCacheOfWhatChangesAllTheTime(t *testing.T) {
+// TestHotKeysBypassTheCache: such an object is mostly read from its shard, until it is found to have stayed the same.
+func TestHotKeysBypassTheCache(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
 		runs := 0
@@ -202,8 +202,8 @@ func TestCacheAfterAnUnknownOutcome(t *testing.T) {
 	})
 }
 
-// TestCacheOfWhatKeepsItsExpiry: a put that the clerk has made of several changes may expire too.
-func TestCacheOfWhatKeepsItsExpiry(t *testing.T) {
+// TestCacheOfAWriteThatKeepsItsExpiry: a put that the clerk has made of several changes may expire too.
+func TestCacheOfAWriteThatKeepsItsExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
 		s.objects["a"] = stored{value: []byte("1"), version: 1, expires: 5000}
@@ -217,8 +217,8 @@ func valueFor(oid string, size int) readValue {
 	return readValue{entry: txn.ReadEntry{OID: oid, Printed: true}, present: true, value: make([]byte, size)}
 }
 
-// TestWhatIsNotKept: the cache also forgets what it had of such an object.
-func TestWhatIsNotKept(t *testing.T) {
+// TestUncacheableValues: the cache also forgets what it had of such an object.
+func TestUncacheableValues(t *testing.T) {
 	const most = 1000
 	unprinted, expiring := valueFor("a", 1), valueFor("a", 1)
 	unprinted.entry.Printed, expiring.expires = false, 5
@@ -285,8 +285,8 @@ func TestCacheIsBounded(t *testing.T) {
 	require.Len(t, c.entries, c.list.Len())
 }
 
-// TestCachedBytesAreThoseOfTheHeap: names and values that are parts of something larger do not keep it in memory.
-func TestCachedBytesAreThoseOfTheHeap(t *testing.T) {
+// TestCacheSizeMatchesHeapUsage: names and values that are parts of something larger do not keep it in memory.
+func TestCacheSizeMatchesHeapUsage(t *testing.T) {
 	heap := func() int {
 		for range 2 { // the first one leaves what is in a sync.Pool
 			runtime.GC()

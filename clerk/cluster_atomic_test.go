@@ -189,7 +189,7 @@ func testChangeErrors(t *testing.T, c *cluster.Cluster) {
 		return errors.Join(tx.Expect("word", []byte("cheap")), tx.Expect("word/other", []byte{}), tx.Delete("word"))
 	})
 	require.ErrorIs(t, err, clerk.ErrCondition)
-	require.ErrorContains(t, err, `"word/other" is not there`)
+	require.ErrorContains(t, err, `"word/other" is absent`)
 	require.NoError(t, connected.Update(within(t), func(tx *clerk.Txn) error {
 		return errors.Join(tx.Expect(onShard(connected, 1, "nothing"), nil), tx.Expect(onShard(connected, 2, "nothing"), nil))
 	}), "conditions alone")

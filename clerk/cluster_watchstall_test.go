@@ -101,8 +101,8 @@ func TestClerkHoldsTheMaximumOfWatches(t *testing.T) {
 	})
 }
 
-// TestCancelledWatchesMakeRoomAtOnce, and the next ones all get a value that does not fit the node's buffers so many times.
-func TestCancelledWatchesMakeRoomAtOnce(t *testing.T) {
+// TestCancelledWatchesFreeTheirSlots, and the next ones all get a value that does not fit the node's buffers so many times.
+func TestCancelledWatchesFreeTheirSlots(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	watchCluster(t, 1, func(t *testing.T, c *cluster.Cluster) {
 		k, streams := clustertest.Clerk(t, c), make([]*watchStream, txn.WatchesMax)

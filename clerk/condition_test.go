@@ -26,10 +26,10 @@ func TestExpect(t *testing.T) {
 		"no value":        {oid: "none"},
 		"an empty one":    {oid: "empty", value: []byte{}},
 		"another":         {oid: "a", value: []byte("2"), found: &Value{Present: true, Bytes: []byte("1")}, text: `"a" is "1"`},
-		"absent":          {oid: "none", value: []byte("2"), found: &Value{}, text: `"none" is not there`},
+		"absent":          {oid: "none", value: []byte("2"), found: &Value{}, text: `"none" is absent`},
 		"present":         {oid: "a", found: &Value{Present: true, Bytes: []byte("1")}, text: `"a" is "1"`},
 		"empty is not no": {oid: "empty", found: &Value{Present: true, Bytes: []byte{}}, text: `"empty" is ""`},
-		"no is not empty": {oid: "none", value: []byte{}, found: &Value{}, text: `"none" is not there`},
+		"no is not empty": {oid: "none", value: []byte{}, found: &Value{}, text: `"none" is absent`},
 		"a large one":     {oid: "large", found: &Value{Present: true, Bytes: make([]byte, 1000)}, text: `"large" is "\x00`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -84,9 +84,9 @@ func TestCompareAndSet(t *testing.T) {
 	})
 }
 
-// TestARefusalThatIsNotTrue: a shard has refused a condition and a change because of values that never committed. So there is no
+// TestSpuriousConditionFailureIsRetried: a shard has refused a condition and a change because of values that never committed. So there is no
 // error, but another try.
-func TestARefusalThatIsNotTrue(t *testing.T) {
+func TestSpuriousConditionFailureIsRetried(t *testing.T) {
 	for _, reason := range []pb.Reason{pb.Reason_REASON_CONDITION, pb.Reason_REASON_UNFIT} {
 		synctest.Test(t, func(t *testing.T) {
 			s, c := startStore(t)
@@ -106,9 +106,9 @@ func TestARefusalThatIsNotTrue(t *testing.T) {
 	}
 }
 
-// TestAConditionAfterAnOldRead: what a function has read was changed meanwhile, together with the object of its condition. Then
+// TestConditionAfterAStaleRead: what a function has read was changed meanwhile, together with the object of its condition. Then
 // the condition proves nothing, and the function runs again.
-func TestAConditionAfterAnOldRead(t *testing.T) {
+func TestConditionAfterAStaleRead(t *testing.T) {
 	for name, update := range map[string]func(tx *Txn, limit string) error{
 		"condition": func(tx *Txn, limit string) error { return tx.Expect("same", []byte(limit)) },
 		"change": func(tx *Txn, limit string) error {
@@ -141,9 +141,9 @@ func TestAConditionAfterAnOldRead(t *testing.T) {
 	}
 }
 
-// TestNobodySaysWhatIsWrong: if the object cannot be read after a refusal, the transaction is known not to have happened all the
+// TestConditionFailureCannotBeDiagnosed: if the object cannot be read after a refusal, the transaction is known not to have happened all the
 // same.
-func TestNobodySaysWhatIsWrong(t *testing.T) {
+func TestConditionFailureCannotBeDiagnosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStore(t)
 		s.put("a", "1")
@@ -163,9 +163,9 @@ func TestNobodySaysWhatIsWrong(t *testing.T) {
 	})
 }
 
-// TestAnOldClusterOverlooksNothing: an old server would ignore a condition or an expiry, and commit the rest. So it gets no such
+// TestOldClusterRejectsUnsupportedFeatures: an old server would ignore a condition or an expiry, and commit the rest. So it gets no such
 // transaction.
-func TestAnOldClusterOverlooksNothing(t *testing.T) {
+func TestOldClusterRejectsUnsupportedFeatures(t *testing.T) {
 	for name, update := range map[string]func(*Txn) error{
 		"expect":    func(tx *Txn) error { return errors.Join(tx.Expect("a", nil), tx.Put("b", nil)) },
 		"put for":   func(tx *Txn) error { return tx.PutFor("a", nil, time.Second) },

@@ -24,7 +24,7 @@ func testDialAShard(t *testing.T, c *cluster.Cluster) {
 		began := time.Now()
 		_, err := clerk.Dial(within(t), clerk.Options{DialOptions: c.DialOptions(), Coordinators: []string{replica.Address}})
 		require.ErrorIs(t, err, clerk.ErrNoCoordinator)
-		require.ErrorContains(t, err, replica.Address+" is a node of shard 1, no coordinator")
+		require.ErrorContains(t, err, replica.Address+" is a node of shard 1, not a coordinator")
 		require.Less(t, time.Since(began), 5*time.Second)
 	}
 }

@@ -24,8 +24,8 @@ func refusesFirst(conflicts int) func(*pb.Request) *pb.Response {
 	}
 }
 
-// TestDoReturnsWhatCommitted: the result and the timestamp are those of the run that committed, not of one before.
-func TestDoReturnsWhatCommitted(t *testing.T) {
+// TestDoReturnsTheCommittedResult: the result and the timestamp are those of the run that committed, not of one before.
+func TestDoReturnsTheCommittedResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answer, committed := refusesFirst(2), txn.Timestamp(0)
 		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response {

@@ -41,7 +41,7 @@ func TestLimitOfScans(t *testing.T) {
 	})
 }
 
-// TestACommitDoesNotWaitForAShardThatIsAway tests this limit with a smaller option.
+// TestCommitDoesNotWaitForAnUnreachableShard tests this limit with a smaller option.
 func TestDefaultLimitOfBackgroundCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		require.Equal(t, 4096, dialFake(t, &fake{}).limiter.limit)

@@ -43,7 +43,7 @@ var (
 	// ErrTxnDone means that the transaction has already committed or aborted.
 	ErrTxnDone = errors.New("clerk: transaction is done")
 	// ErrConcurrentUse means that a method of a Txn was called during another call. The call had no effect.
-	ErrConcurrentUse = errors.New("clerk: a Txn is used by several goroutines at once; it belongs to one")
+	ErrConcurrentUse = errors.New("clerk: concurrent use of a Txn by several goroutines")
 	// ErrDenied means that the caller lacks a permission. The error names the user, the operation and the missing
 	// grant. The call had no effect.
 	ErrDenied = errors.New("clerk: denied")
@@ -69,7 +69,7 @@ var (
 	// ErrCondition matches every *ConditionError. It is also an ErrAborted.
 	ErrCondition = errors.New("clerk: a condition does not hold")
 	// ErrUnfit matches every *UnfitError. It is also an ErrAborted.
-	ErrUnfit = errors.New("clerk: a change does not fit")
+	ErrUnfit = errors.New("clerk: atomic operation cannot be applied")
 	// ErrOutcomeForgotten means that the shards no longer retain the transaction's decision. It may have committed; if
 	// it has not, it never will.
 	ErrOutcomeForgotten = errors.New("clerk: outcome forgotten")
@@ -155,9 +155,9 @@ func (e *UnknownError) Error() string {
 		last = fmt.Sprintf(" (last: %v)", e.Last)
 	}
 	if e.Conflict != nil {
-		last += fmt.Sprintf(" (it ran again because of a conflict: %v)", e.Conflict)
+		last += fmt.Sprintf(" (retried after a conflict: %v)", e.Conflict)
 	}
-	return fmt.Sprintf("%v: transaction %v: %v%s; ask Outcome for it", ErrOutcomeUnknown, e.Attempt, e.Cause, last)
+	return fmt.Sprintf("%v: transaction %v: %v%s; call Outcome to resolve it", ErrOutcomeUnknown, e.Attempt, e.Cause, last)
 }
 
 // Is reports that every UnknownError is an ErrOutcomeUnknown.
@@ -177,7 +177,7 @@ type ConditionError struct {
 // Error names the key and the start of its value.
 func (e *ConditionError) Error() string {
 	if !e.Found.Present {
-		return fmt.Sprintf("%v: %.100q is not there", ErrCondition, e.OID)
+		return fmt.Sprintf("%v: %.100q is absent", ErrCondition, e.OID)
 	}
 	return fmt.Sprintf("%v: %.100q is %.100q", ErrCondition, e.OID, e.Found.Bytes)
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/viewline/viewline/txn/terminate"
 )
 
-// TestEveryRefusalIsSorted goes through all error codes: whether a read is repeated, which error it returns
+// TestEveryErrorCodeIsClassified goes through all error codes: whether a read is repeated, which error it returns
 // otherwise, and what the state machine of a commit is told.
-func TestEveryRefusalIsSorted(t *testing.T) {
+func TestEveryErrorCodeIsClassified(t *testing.T) {
 	type sorted struct {
 		again             bool
 		final             error
@@ -65,9 +65,9 @@ func TestEveryRefusalIsSorted(t *testing.T) {
 	require.Equal(t, txn.LimitError{Name: "size", Limit: 1, Actual: 2}, *limit)
 }
 
-// TestEveryRequestIsMade: every kind of request of both state machines is converted to the message of the same
+// TestEveryRequestKindIsEncoded: every kind of request of both state machines is converted to the message of the same
 // name.
-func TestEveryRequestIsMade(t *testing.T) {
+func TestEveryRequestKindIsEncoded(t *testing.T) {
 	attempt := txn.Attempt{ID: txn.TxnID{Home: 1}, Number: 2, TS: 3}
 	part := &txn.Transaction{Attempt: attempt, Participants: []txn.ShardID{1}}
 	for kind := commit.PrepareTxn; kind < commit.EndTxn; kind++ { // see endings

@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// Any number of clients can count one thing at the same time. None of them reads the number, so none is in the way of another.
+// Concurrent clients can increment one counter. None of them reads it, so they do not conflict.
 func ExampleClerk_Add() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -50,7 +50,7 @@ func ExampleTxn_Add() {
 	// <nil>
 }
 
-// Append keeps a short log in one object, in the order of the transactions.
+// Append maintains a short log under one key, in serial order.
 func ExampleClerk_Append() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -62,7 +62,7 @@ func ExampleClerk_Append() {
 	// opened. closed. <nil>
 }
 
-// The first one to set a value sets it for all. It is no error to come later.
+// The first writer sets the value. Later writers succeed without changing it.
 func ExampleTxn_SetIfAbsent() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -89,7 +89,7 @@ func ExampleClerk_PutFor() {
 	// true
 }
 
-// Each user may make three requests in a minute. The count begins again when it has expired.
+// A rate limit of three requests per user and minute. The count restarts when its key expires.
 func ExampleTxn_SetIfAbsentFor() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -112,8 +112,8 @@ func ExampleTxn_SetIfAbsentFor() {
 	// false <nil>
 }
 
-// A lease belongs to one owner at a time, and is free again after ten seconds. What the owner writes meanwhile expects it to be
-// still there, so nothing is written too late.
+// A lease has one owner at a time and expires after ten seconds. The owner's writes are conditional on the lease, so
+// none commits after it has expired.
 func ExampleTxn_Expect() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -138,7 +138,7 @@ func ExampleTxn_Expect() {
 	// it belongs to alice
 }
 
-// CompareAndSet writes only what has not changed meanwhile.
+// CompareAndSet writes only if the value is unchanged.
 func ExampleClerk_CompareAndSet() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -151,7 +151,7 @@ func ExampleClerk_CompareAndSet() {
 	// clerk: a condition does not hold: "title" is "The end"
 }
 
-// A user and all that belongs to her go at once.
+// A user and all related keys are deleted atomically.
 func ExampleTxn_DeleteRange() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -170,7 +170,7 @@ func ExampleTxn_DeleteRange() {
 	// Output: 2 <nil>
 }
 
-// The clerk's DeleteRange is for any number of objects.
+// Clerk.DeleteRange deletes a range of any size.
 func ExampleClerk_DeleteRange() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -181,8 +181,8 @@ func ExampleClerk_DeleteRange() {
 	// 2 <nil>
 }
 
-// An order notes how many visitors there are. That number changes all the time, and need not be exact. So it is read from a
-// snapshot, and visitors who come meanwhile are not in the way of the order.
+// An order records the number of visitors, which changes constantly and need not be exact. Reading it from a snapshot
+// avoids conflicts with new visitors.
 func ExampleTxn_Snapshot() {
 	ctx, c, end := exampleCluster()
 	defer end()

@@ -8,8 +8,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// With a cache, a function that reads what seldom changes costs no messages for that: here the tariff that is in force, and its price.
-// If another client has changed one of them, the function runs again with the new values, so no ticket gets an old price.
+// With a cache, reads of rarely written keys need no request: here the current tariff and its price. If another client
+// has changed either, the function is retried with the new values, so no ticket gets a stale price.
 func ExampleOptions_cacheBytes() {
 	ctx, c, end := exampleClusterWith(clerk.Options{CacheBytes: 64 << 20})
 	defer end()

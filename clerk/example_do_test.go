@@ -55,7 +55,7 @@ func ExampleTxn_Timestamp() {
 	// Output: true
 }
 
-// ViewAgo reads from the nearest replicas, for what need not have the changes of the last moment.
+// ViewAgo reads slightly stale data from the nearest replicas.
 func ExampleClerk_ViewAgo() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -75,7 +75,7 @@ func ExampleClerk_ViewAgo() {
 	// Output: hello
 }
 
-// ViewAt reads what was there when a transaction committed.
+// ViewAt reads the state as of a transaction's commit.
 func ExampleClerk_ViewAt() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -102,7 +102,7 @@ func ExampleClerk_ViewAt() {
 	// Output: 12
 }
 
-// ExampleClerk_Watch lists what there is and then follows what changes, without a gap between the two.
+// ExampleClerk_Watch scans a range and then watches it, without a gap between the two.
 func ExampleClerk_Watch() {
 	ctx, c, end := exampleCluster()
 	defer end()

@@ -9,7 +9,8 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// A team has room for two. Each transaction that joins scans its members, so two who join at the same time cannot both get the last place.
+// A team has at most two members. Each joining transaction scans the members, so two concurrent ones cannot both take
+// the last position.
 func ExampleTxn_Scan() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -36,7 +37,7 @@ func ExampleTxn_Scan() {
 	// the team is full
 }
 
-// AddWithin takes something from the stock only if there is enough.
+// AddWithin decrements the stock only if it stays non-negative.
 func ExampleClerk_AddWithin() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -47,10 +48,10 @@ func ExampleClerk_AddWithin() {
 	// Output:
 	// <nil>
 	// 2 <nil>
-	// true clerk: out of bounds: "stock" would become -1, and it must be 0 to 100
+	// true clerk: out of bounds: "stock" would become -1, outside the range 0 to 100
 }
 
-// A session gets another name, and ends when it would have ended.
+// A session is moved to another key and keeps its expiry.
 func ExampleTxn_PutUntil() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -94,7 +95,7 @@ func ExampleKey() {
 	// Output: colour is blue <nil>
 }
 
-// The newest value of one object, without a question for a timestamp.
+// GetLatest reads one key without fetching a timestamp.
 func ExampleClerk_GetLatest() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -106,7 +107,7 @@ func ExampleClerk_GetLatest() {
 	// Output: hello <nil>
 }
 
-// What a copy of some objects needs: who has them can ask later which have changed, by their versions.
+// Objects returns versions, so that a replica of the data can later detect which keys have changed.
 func ExampleSnapshot_Objects() {
 	ctx, c, end := exampleCluster()
 	defer end()

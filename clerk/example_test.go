@@ -81,7 +81,7 @@ func ExampleClerk_Update() {
 	// Output: 10 <nil>
 }
 
-// A View reads many objects from one snapshot, which contains everything that was acknowledged before.
+// A View reads several keys from one snapshot, which contains every commit acknowledged before the call.
 func ExampleClerk_View() {
 	ctx, c, end := exampleCluster()
 	defer end()
@@ -105,8 +105,8 @@ func ExampleClerk_View() {
 	// Output: 100 <nil>
 }
 
-// A caller that uses Begin and Commit has to handle conflicts: the error names the rule and the objects. In this
-// example, both transactions read what the first one then writes.
+// A caller that uses Begin and Commit must handle conflicts; the error names the reason and the keys. Here both
+// transactions read a key that the first one then writes.
 func ExampleTxn_Commit() {
 	ctx, c, end := exampleCluster()
 	defer end()

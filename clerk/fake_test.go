@@ -213,9 +213,9 @@ func TestReadsEndWithTheirContext(t *testing.T) {
 	}
 }
 
-// TestOverloadHasAName: if a request is refused because of overload, the error says that, and that nothing
+// TestOverloadMatchesErrOverloaded: if a request is refused because of overload, the error says that, and that nothing
 // happened.
-func TestOverloadHasAName(t *testing.T) {
+func TestOverloadMatchesErrOverloaded(t *testing.T) {
 	for name, work := range map[string]func(context.Context, *Clerk) error{
 		"Get": func(ctx context.Context, c *Clerk) error { _, err := c.Get(ctx, "a"); return err },
 		"Put": func(ctx context.Context, c *Clerk) error { return c.Put(ctx, "a", nil) },
@@ -238,9 +238,9 @@ func TestOverloadHasAName(t *testing.T) {
 	}
 }
 
-// TestOutcomeOfWhatCannotBe: a refusal that would be the same on every retry ends Outcome immediately, although
+// TestOutcomeRejectsImpossibleIDs: a refusal that would be the same on every retry ends Outcome immediately, although
 // nothing else would.
-func TestOutcomeOfWhatCannotBe(t *testing.T) {
+func TestOutcomeRejectsImpossibleIDs(t *testing.T) {
 	for code, want := range map[pb.Code]error{
 		pb.Code_CODE_FUTURE_TIMESTAMP: txn.ErrMalformedID,
 		pb.Code_CODE_INVALID_ARGUMENT: ErrRefused,
@@ -274,9 +274,9 @@ func TestWithoutATimestamp(t *testing.T) {
 	})
 }
 
-// TestCloseEndsWhatWaits: a caller that waits for a shard that does not answer returns as soon as the clerk's connections are
+// TestCloseUnblocksCalls: a caller that waits for a shard that does not answer returns as soon as the clerk's connections are
 // closed.
-func TestCloseEndsWhatWaits(t *testing.T) {
+func TestCloseUnblocksCalls(t *testing.T) {
 	for name, work := range map[string]func(context.Context, *Clerk) error{
 		"Put": func(ctx context.Context, c *Clerk) error { return c.Put(ctx, "a", nil) },
 		"Outcome": func(ctx context.Context, c *Clerk) error {

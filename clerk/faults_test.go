@@ -49,7 +49,7 @@ func testUnknownOutcomes(t *testing.T, c *cluster.Cluster) {
 	defer cancel()
 	_, err = connected.Outcome(short, unknown.Attempt)
 	require.ErrorIs(t, err, clerk.ErrUnavailable, "without a quorum there is no answer")
-	require.ErrorContains(t, err, "shard 2 did not answer")
+	require.ErrorContains(t, err, "shard 2 did not respond")
 	require.NotContains(t, err.Error(), "shard 1 ")
 
 	for replica := uint32(1); replica <= 3; replica++ {

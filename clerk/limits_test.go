@@ -88,7 +88,7 @@ func TestOwnWritesAreVisible(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotFound)
 }
 
-func TestEmptyTransactionCommitsWithoutAWord(t *testing.T) {
+func TestEmptyTransactionSendsNoRequest(t *testing.T) {
 	timestamp, err := unconnected().Begin().Commit(t.Context())
 	require.NoError(t, err)
 	require.Zero(t, timestamp)

@@ -32,9 +32,9 @@ func found(value []byte) func(*pb.Request) *pb.Response {
 	}
 }
 
-// TestARefusalThatIsOverlookedSticks: if a program ignores the error of a Put, Delete or Get, the rest of the
+// TestIgnoredLimitErrorFailsTheCommit: if a program ignores the error of a Put, Delete or Get, the rest of the
 // transaction is not committed either, and the error is returned later.
-func TestARefusalThatIsOverlookedSticks(t *testing.T) {
+func TestIgnoredLimitErrorFailsTheCommit(t *testing.T) {
 	long := strings.Repeat("x", txn.OIDBytesMax+1)
 	for name, overlook := range map[string]func(context.Context, *Txn){
 		"a value too large":       func(_ context.Context, tx *Txn) { _ = tx.Put("new", make([]byte, txn.ValueBytesMax+1)) },
@@ -71,9 +71,9 @@ func TestARefusalThatIsOverlookedSticks(t *testing.T) {
 	}
 }
 
-// TestCommitTakesWhatPutTook reads objects and writes them back until the limit is reached. The error then comes
+// TestCommitAcceptsWhatPutAccepted reads objects and writes them back until the limit is reached. The error then comes
 // from Put, and everything that Put accepted before can be committed. The oids of reads count too.
-func TestCommitTakesWhatPutTook(t *testing.T) {
+func TestCommitAcceptsWhatPutAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		value := make([]byte, txn.ValueBytesMax-16)
 		c := dialFake(t, &fake{shard: found(value)})
@@ -127,9 +127,9 @@ func TestATxnOfSeveralGoroutines(t *testing.T) {
 	})
 }
 
-// TestAReadThatItsFunctionLeavesBehind: the function of an Update returns an error while a goroutine of its own still reads.
+// TestReadOutlivesItsFunction: the function of an Update returns an error while a goroutine of its own still reads.
 // Update does not check the reads then, because that goroutine may change them at any moment.
-func TestAReadThatItsFunctionLeavesBehind(t *testing.T) {
+func TestReadOutlivesItsFunction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{shard: func(request *pb.Request) *pb.Response {
 			if oids := request.GetRead().GetOids(); len(oids) > 0 && string(oids[0]) == "slow" {

@@ -117,11 +117,11 @@ type Read struct {
 // Validate returns an error for the first invalid option, or nil.
 func (o *Options) Validate() error {
 	if len(o.Coordinators) == 0 {
-		return fmt.Errorf("%w: no coordinator's address", ErrOptions)
+		return fmt.Errorf("%w: no coordinator address", ErrOptions)
 	}
 	for _, address := range o.Coordinators {
 		if strings.TrimSpace(address) == "" { // what strings.Split returns for an unset variable
-			return fmt.Errorf("%w: a coordinator's address is empty: is VIEWLINE_COORDINATORS set, or whatever it comes from?", ErrOptions)
+			return fmt.Errorf("%w: a coordinator address is empty; check its source, such as VIEWLINE_COORDINATORS", ErrOptions)
 		}
 		host, port, err := net.SplitHostPort(strings.TrimSpace(address))
 		if err != nil {
@@ -136,7 +136,7 @@ func (o *Options) Validate() error {
 		}
 	}
 	if _, _, is := grants.SplitToken(grants.TrimToken(o.Token)); o.Token != "" && !is {
-		return fmt.Errorf("%w: Token is none: they begin with vl_ and the user's name", ErrOptions)
+		return fmt.Errorf("%w: Token is malformed: a token starts with vl_ and the user's name", ErrOptions)
 	}
 	if o.Token != "" && o.Identity == "" && len(o.DialOptions) == 0 {
 		return fmt.Errorf("%w: a Token needs TLS: set Identity to a directory with the cluster's ca.crt", ErrOptions)

@@ -64,7 +64,7 @@ func TestDefaultsKeepTheBackoffInOrder(t *testing.T) {
 	require.NoError(t, options.Validate())
 }
 
-func TestDialNobody(t *testing.T) {
+func TestDialWithoutAServer(t *testing.T) {
 	_, err := Dial(t.Context(), Options{})
 	require.ErrorIs(t, err, ErrOptions)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
@@ -74,7 +74,7 @@ func TestDialNobody(t *testing.T) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 }
 
-func TestErrorsSayWhatHappened(t *testing.T) {
+func TestErrorMessages(t *testing.T) {
 	attempt := txn.Attempt{ID: txn.TxnID{Home: 2, Sequence: 5}, Number: 1, TS: 9}
 	other := txn.Attempt{ID: txn.TxnID{Home: 1, Sequence: 6}, Number: 3, TS: 8}
 	aborted := error(&AbortedError{Attempt: attempt, Cause: context.Canceled, Verdict: txn.Verdict{

@@ -66,7 +66,7 @@ func (c *Clerk) outcome(ctx context.Context, outcome terminate.Outcome, silent [
 	default:
 		err := ErrOutcomeUnknown
 		for _, shard := range silent {
-			err = fmt.Errorf("%w: shard %d did not answer", err, shard)
+			err = fmt.Errorf("%w: shard %d did not respond", err, shard)
 		}
 		return Outcome{}, c.unavailable(ctx, err)
 	}
@@ -169,7 +169,7 @@ func (a *outcomeCall) send(send terminate.Send) {
 func (c *Clerk) permanentError(err error) error {
 	switch {
 	case errors.Is(err, route.ErrFutureTimestamp):
-		return fmt.Errorf("%w: its timestamp was never handed out: %w", txn.ErrMalformedID, err)
+		return fmt.Errorf("%w: its timestamp was never issued: %w", txn.ErrMalformedID, err)
 	case failureEvent(commit.Send{}, err).Hopeless:
 		return c.clientError(err)
 	default:

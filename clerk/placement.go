@@ -53,7 +53,7 @@ func (c *Clerk) WhoServes(ctx context.Context, oid string) (Place, error) {
 	}
 	answer := response.GetWhoServes()
 	if len(answer.GetShards()) != 1 || len(answer.GetGroups()) != 1 {
-		return Place{}, fmt.Errorf("%w: %d shards for one object", ErrRefused, len(answer.GetShards()))
+		return Place{}, fmt.Errorf("%w: %d shards for one key", ErrRefused, len(answer.GetShards()))
 	}
 	plan := c.router.Map().Plan()
 	place := Place{Slot: plan.Slot(oid), Shard: answer.GetShards()[0], MapVersion: answer.GetMapVersion(), Pinned: plan.Pinned(oid)}

@@ -9,9 +9,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestReadsAreNamedByTheirPrint: a transaction sends the print that the shard has answered, also that of an absent object, and
+// TestReadsCarryTheirFingerprint: a transaction sends the print that the shard has answered, also that of an absent object, and
 // says so if there was none.
-func TestReadsAreNamedByTheirPrint(t *testing.T) {
+func TestReadsCarryTheirFingerprint(t *testing.T) {
 	seven, zero := uint64(7), uint64(0)
 	for _, test := range []struct {
 		value *pb.Value

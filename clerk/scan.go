@@ -92,7 +92,7 @@ func (o ScanOptions) check(within Range) error {
 	case errors.Is(err, txn.ErrRange):
 		return fmt.Errorf("%w: %w", ErrScan, err)
 	case err == nil && o.Limit < 0:
-		return fmt.Errorf("%w: its Limit is %d, the least is 0, for all objects", ErrScan, o.Limit)
+		return fmt.Errorf("%w: Limit is %d; it must be positive, or 0 for no limit", ErrScan, o.Limit)
 	default:
 		return err
 	}
@@ -105,7 +105,7 @@ func isEmpty(within Range) bool { return within.To == max(within.From, "\x00") }
 // checkRange is Range.Check, but also rejects a range that ends before the smallest key, such as Key("").
 func checkRange(within Range) error {
 	if within.To == "\x00" {
-		return fmt.Errorf("%w: it ends before %q, and a name has at least one byte", txn.ErrRange, within.To)
+		return fmt.Errorf("%w: it ends before %q, but a key has at least one byte", txn.ErrRange, within.To)
 	}
 	return within.Check()
 }
@@ -290,7 +290,7 @@ func (p *shardScan) awaitPage(ctx context.Context) error {
 func (p *shardScan) addPage(response *pb.ScanResponse) error {
 	oids, values := response.GetOids(), response.GetValues()
 	if !p.options.KeysOnly && len(values) != len(oids) {
-		return fmt.Errorf("%w: %d values for %d objects", ErrRefused, len(values), len(oids))
+		return fmt.Errorf("%w: %d values for %d keys", ErrRefused, len(values), len(oids))
 	}
 	p.found = make([]scanResult, len(oids))
 	for i, oid := range oids {

@@ -298,7 +298,7 @@ func TestScanErrors(t *testing.T) {
 	}{
 		"inverted":      {within: Range{From: "b", To: "a"}, want: ErrScan, text: `begins at "b" and ends before "a"`},
 		"too long":      {within: Prefix(long), want: txn.ErrLimit, text: "4098, the limit is 4097"},
-		"limit":         {options: ScanOptions{Limit: -1}, want: ErrScan, text: "Limit is -1, the least is 0"},
+		"limit":         {options: ScanOptions{Limit: -1}, want: ErrScan, text: "Limit is -1; it must be positive"},
 		"too old":       {code: pb.Code_CODE_SNAPSHOT_TOO_OLD, want: ErrSnapshotTooOld},
 		"old release":   {code: pb.Code_CODE_INVALID_ARGUMENT, want: ErrUpgrade},
 		"old format":    {code: pb.Code_CODE_VERSION, want: ErrUpgrade},

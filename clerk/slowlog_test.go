@@ -78,8 +78,8 @@ func TestASlowUpdateIsLogged(t *testing.T) {
 	})
 }
 
-// TestAScanIsNoTimeOfTheFunction.
-func TestAScanIsNoTimeOfTheFunction(t *testing.T) {
+// TestScanTimeCountsAsReads.
+func TestScanTimeCountsAsReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response {
 			time.Sleep(300 * time.Millisecond)

@@ -157,7 +157,7 @@ func (s *Snapshot) fetch(ctx context.Context, oids []string, take func(oid strin
 	}, func(p *readPart) error {
 		part, values := p.oids, p.response.GetSnapshot().GetValues()
 		if len(values) != len(part) {
-			return fmt.Errorf("%w: %d values for %d objects", ErrRefused, len(values), len(part))
+			return fmt.Errorf("%w: %d values for %d keys", ErrRefused, len(values), len(part))
 		}
 		for i, value := range values {
 			take(part[i], value)
@@ -243,7 +243,7 @@ const staleTimestampTimeout = 500 * time.Millisecond
 func (c *Clerk) ViewAgo(ctx context.Context, age time.Duration, read func(*Snapshot) error) error {
 	switch {
 	case age < 0:
-		return fmt.Errorf("%w: the age is %v, the least is 0", ErrFutureTimestamp, age)
+		return fmt.Errorf("%w: the age is %v; it must not be negative", ErrFutureTimestamp, age)
 	case age == 0:
 		return c.View(ctx, read)
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestViewAgoAsksTheCoordinatorInTheBackground: only the first call waits for it, and the snapshot is as old as it should be also
+// TestViewAgoRefreshesItsTimestampInTheBackground: only the first call waits for it, and the snapshot is as old as it should be also
 // while the coordinator does not answer. All reads have the same timestamp and may go to any replica.
-func TestViewAgoAsksTheCoordinatorInTheBackground(t *testing.T) {
+func TestViewAgoRefreshesItsTimestampInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, away := 0, false
 		stamp := func() txn.Timestamp { return txn.TimestampAt(uint64(time.Now().UnixMilli())) }
@@ -83,7 +83,7 @@ func TestViewAgoWithABadAge(t *testing.T) {
 		}
 		err := c.ViewAgo(t.Context(), -time.Second, read)
 		require.ErrorIs(t, err, ErrFutureTimestamp)
-		require.ErrorContains(t, err, "the age is -1s, the least is 0")
+		require.ErrorContains(t, err, "the age is -1s; it must not be negative")
 		for _, age := range []time.Duration{time.Hour, 1<<63 - 1} {
 			err = c.ViewAgo(t.Context(), age, read)
 			require.ErrorIs(t, err, ErrSnapshotTooOld)

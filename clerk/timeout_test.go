@@ -10,9 +10,9 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestPatienceDoesNotCountAnElection: a shard had no primary for a while, and answered quickly when it had one. It
+// TestTimeoutExcludesAnElection: a shard had no primary for a while, and answered quickly when it had one. It
 // does not count as slow: if its primary hangs later, the clerk soon asks other replicas.
-func TestPatienceDoesNotCountAnElection(t *testing.T) {
+func TestTimeoutExcludesAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		elected := time.Now().Add(300 * time.Millisecond)
 		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response {

@@ -68,8 +68,8 @@ func (s *stamped) change(t *testing.T, c *Clerk, oid string) (early bool) {
 	return early
 }
 
-// TestTimestampBesideTheFirstRead: it is asked for before the commit, once for each transaction.
-func TestTimestampBesideTheFirstRead(t *testing.T) {
+// TestTimestampIsPrefetchedWithTheFirstRead: it is asked for before the commit, once for each transaction.
+func TestTimestampIsPrefetchedWithTheFirstRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
 		require.True(t, s.change(t, c, "a"))
@@ -87,9 +87,9 @@ func TestTimestampBesideTheFirstRead(t *testing.T) {
 	})
 }
 
-// TestTimestampIsOfThisRun: it is never one that was issued before this run of the function began, even if no other has used
+// TestEachRunFetchesItsOwnTimestamp: it is never one that was issued before this run of the function began, even if no other has used
 // that one. Otherwise a later transaction could be ordered before one that its caller has seen.
-func TestTimestampIsOfThisRun(t *testing.T) {
+func TestEachRunFetchesItsOwnTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
 		for _, end := range []func(*Txn) error{
@@ -116,9 +116,9 @@ func TestTimestampIsOfThisRun(t *testing.T) {
 	})
 }
 
-// TestTimestampAboveWhatWasRead: if another transaction wrote the object after the timestamp was issued, another one is used, and the
+// TestTimestampIsAboveTheVersionsRead: if another transaction wrote the object after the timestamp was issued, another one is used, and the
 // shard gets no attempt that it would have to refuse.
-func TestTimestampAboveWhatWasRead(t *testing.T) {
+func TestTimestampIsAboveTheVersionsRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
 		require.NoError(t, c.Update(t.Context(), func(tx *Txn) error {
@@ -148,9 +148,9 @@ func TestTimestampOfASlowFunction(t *testing.T) {
 	})
 }
 
-// TestTimestampsOfContendedObjects: after a refusal, the next attempt has a timestamp from after it. Where that happens again
+// TestContendedKeysSkipThePrefetch: after a refusal, the next attempt has a timestamp from after it. Where that happens again
 // and again, few transactions ask early; when it happens no more, all do.
-func TestTimestampsOfContendedObjects(t *testing.T) {
+func TestContendedKeysSkipThePrefetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startStamped(t)
 		changes := func(oid string, reasons ...pb.Reason) (early int) {
@@ -196,9 +196,9 @@ func (s *commits) serve(request *pb.Request) *pb.Response {
 	return verdictOn(request, pb.Status_STATUS_COMMITTED, 0, attempt)
 }
 
-// TestCommitInOneTrip: if the coordinator is far away, a commit on one shard waits for its shard only. A clerk that has not been used for a
+// TestCommitInOneRoundTrip: if the coordinator is far away, a commit on one shard waits for its shard only. A clerk that has not been used for a
 // while has no timestamp that may stand for the shard's, and asks first.
-func TestCommitInOneTrip(t *testing.T) {
+func TestCommitInOneRoundTrip(t *testing.T) {
 	const far = 40 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		s := &commits{}
@@ -229,8 +229,8 @@ func TestCommitInOneTrip(t *testing.T) {
 	})
 }
 
-// TestCachedFunctionInOneTrip: a function that reads from memory, and writes on the same shard, costs one message and its answer.
-func TestCachedFunctionInOneTrip(t *testing.T) {
+// TestCachedFunctionInOneRoundTrip: a function that reads from memory, and writes on the same shard, costs one message and its answer.
+func TestCachedFunctionInOneRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := startCached(t)
 		s.far = 40 * time.Millisecond
@@ -245,9 +245,9 @@ func TestCachedFunctionInOneTrip(t *testing.T) {
 	})
 }
 
-// TestCachedFunctionOverShardsInOneTrip: the same over two shards. Both get the transaction's timestamp. Shards of an older release refuse
+// TestCachedMultiShardFunctionInOneRoundTrip: the same over two shards. Both get the transaction's timestamp. Shards of an older release refuse
 // to get one, and those whose coordinator is older get none: then the clerk goes on asking for timestamps itself.
-func TestCachedFunctionOverShardsInOneTrip(t *testing.T) {
+func TestCachedMultiShardFunctionInOneRoundTrip(t *testing.T) {
 	const far = 40 * time.Millisecond
 	for name, old := range map[string]func(*pb.Request) *pb.Response{
 		"": nil, "shards of an older release": refuse(pb.Code_CODE_INVALID_ARGUMENT), "a coordinator of an older release": refuseUndated,

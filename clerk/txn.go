@@ -168,7 +168,7 @@ func (t *Txn) readOnce(ctx context.Context, oids []string) (parts []*readPart, e
 	}, func(p *readPart) error {
 		response := p.response.GetRead()
 		if len(response.GetValues()) != len(p.oids) {
-			return fmt.Errorf("%w: %d values for %d objects", ErrRefused, len(response.GetValues()), len(p.oids))
+			return fmt.Errorf("%w: %d values for %d keys", ErrRefused, len(response.GetValues()), len(p.oids))
 		}
 		parts = append(parts, p)
 		if given := txn.Timestamp(response.GetTimestamp()); given > t.piggybacked {

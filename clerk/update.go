@@ -82,7 +82,7 @@ func withConflict(ctx context.Context, before *AbortedError, err error) error {
 		}
 		return err
 	case errors.Is(err, ErrUnavailable):
-		return fmt.Errorf("%w (it ran again because of a conflict: %v)", err, before) //nolint:errorlint // only err describes the outcome
+		return fmt.Errorf("%w (retried after a conflict: %v)", err, before) //nolint:errorlint // only err describes the outcome
 	default:
 		return err
 	}
@@ -186,7 +186,7 @@ func unvalidatedError(failure, why error) error {
 	case errors.As(why, &unknown):
 		*result = AbortedError{Attempt: unknown.Attempt, Cause: unknown.Cause, Last: unknown.Last}
 	}
-	result.Cause = fmt.Errorf("%w, before it was sure that what the function had read was true; the function's error was: %v", result.Cause, failure) //nolint:errorlint // it may be wrong
+	result.Cause = fmt.Errorf("%w before the function's reads were validated; the function's error was: %v", result.Cause, failure) //nolint:errorlint // it may be wrong
 	return result
 }
 

@@ -125,7 +125,7 @@ func TestWatchErrors(t *testing.T) {
 		text   string
 	}{
 		"inverted":    {ranges: []Range{{}, {From: "b", To: "a"}}, want: ErrWatch, text: `begins at "b" and ends before "a"`},
-		"no name":     {ranges: []Range{{}, Key("")}, want: ErrWatch, text: "a name has at least one byte"},
+		"no name":     {ranges: []Range{{}, Key("")}, want: ErrWatch, text: "a key has at least one byte"},
 		"too long":    {ranges: []Range{long}, want: txn.ErrLimit, text: "4098, the limit is 4097"},
 		"none":        {want: txn.ErrLimit, text: "ranges of a watch is 0, the least is 1"},
 		"too many":    {ranges: make([]Range, 65), want: txn.ErrLimit, text: "ranges of a watch is 65, the limit is 64"},

@@ -196,7 +196,7 @@ func (w *watchMerge) stalledError() error {
 	s := w.slowest()
 	reason := s.stallReason
 	if reason == "" {
-		reason = fmt.Sprintf("shard %d has not closed a timestamp above %d: it or the coordinator is unavailable, or it waits for a slow commit",
+		reason = fmt.Sprintf("shard %d has not resolved a timestamp above %d: the shard or the coordinator is unavailable, or a commit is slow",
 			s.id, s.mark())
 	}
 	return &WatchStalledError{Mark: w.mark, Reason: reason}
@@ -223,7 +223,7 @@ func (w *watchMerge) handle(ctx context.Context, a watchResult) error {
 	default:
 		err := w.clerk.scanError(a.err)
 		if errors.Is(err, ErrSnapshotTooOld) {
-			err = fmt.Errorf("%w; scan again and watch from there (old changes are kept as long as history in node.toml says, and not across a restore)", err)
+			err = fmt.Errorf("%w; scan again and watch from there (history in node.toml sets the retention, and a restore discards old changes)", err)
 		}
 		return err
 	}
@@ -233,7 +233,7 @@ func (w *watchMerge) handle(ctx context.Context, a watchResult) error {
 func (s *watchedShard) addChanges(response *pb.WatchResponse, keysOnly bool) {
 	s.accepted, s.stallReason = true, ""
 	if attempt, err := wire.ParseAttempt(response.GetUndecided()); err == nil {
-		s.stallReason = fmt.Sprintf("transaction %v, which writes a watched object, is undecided on shard %d", attempt, s.id)
+		s.stallReason = fmt.Sprintf("transaction %v, which writes a watched key, is undecided on shard %d", attempt, s.id)
 	}
 	first := len(s.events)
 	for _, change := range response.GetChanges() {

@@ -103,8 +103,8 @@ func TestWatchReportsARefusalBeforeAnyMark(t *testing.T) {
 	}
 }
 
-// TestWatchesLeaveRoomAtAnOlderNode, which counts them as any other request.
-func TestWatchesLeaveRoomAtAnOlderNode(t *testing.T) {
+// TestWatchesLeaveSlotsFreeAtAnOlderNode, which counts them as any other request.
+func TestWatchesLeaveSlotsFreeAtAnOlderNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var parked atomic.Int64
 		c := dialFake(t, &fake{shard: func(request *pb.Request) *pb.Response {

@@ -142,7 +142,7 @@ func testAddAndExpire(t *testing.T) {
 	require.Equal(t, result{}, execute(t, "", "put", "word", "cheap"))
 	got := execute(t, "", "add", "word", "1")
 	require.Equal(t, cli.ExitRefused, got.code)
-	require.Contains(t, got.err, `a change does not fit: add 1: "word" is "cheap"`)
+	require.Contains(t, got.err, `atomic operation cannot be applied: add 1: "word" is "cheap"`)
 
 	require.Equal(t, result{}, execute(t, "", "put", "short", "x", "--for", "1ms"))
 	require.Eventually(t, func() bool { return execute(t, "", "get", "short").code == cli.ExitNotFound }, time.Minute, time.Millisecond)
@@ -151,7 +151,7 @@ func testAddAndExpire(t *testing.T) {
 	for _, ttl := range []string{"0s", "-1s"} {
 		got := execute(t, "", "put", "never", "x", "--for", ttl)
 		require.Equal(t, cli.ExitUsage, got.code, got.err)
-		require.Contains(t, got.err, `"never" would last for `+ttl)
+		require.Contains(t, got.err, `"never" has a time to live of `+ttl)
 	}
 	require.Equal(t, cli.ExitNotFound, execute(t, "", "get", "never").code)
 }

@@ -35,9 +35,9 @@ func backlog(t *testing.T, behind int, deadline time.Time) (w *world, a *fakeNod
 	return w, a, r, written, rest
 }
 
-// TestWhatWasNotWrittenGoesOn: the stream breaks during requests. Those that had not been written certainly did not
+// TestUnsentRequestsAreRetried: the stream breaks during requests. Those that had not been written certainly did not
 // happen, and are sent again, each of them once.
-func TestWhatWasNotWrittenGoesOn(t *testing.T) {
+func TestUnsentRequestsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, a, _, written, rest := backlog(t, 100, time.Time{})
 		a.stop()
@@ -57,9 +57,9 @@ func TestWhatWasNotWrittenGoesOn(t *testing.T) {
 	})
 }
 
-// TestWhatWasNotWrittenInTimeNeverIs: such a request is never written later, because its caller was told that it
+// TestExpiredRequestsAreNeverSent: such a request is never written later, because its caller was told that it
 // certainly did not happen.
-func TestWhatWasNotWrittenInTimeNeverIs(t *testing.T) {
+func TestExpiredRequestsAreNeverSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, a, r, written, rest := backlog(t, 10, time.Now().Add(time.Second))
 		for _, outcomes := range rest {
@@ -78,9 +78,9 @@ func TestWhatWasNotWrittenInTimeNeverIs(t *testing.T) {
 	})
 }
 
-// TestNewsReleaseWhoPauses: when one request is redirected to a newer view, all paused requests of the group
+// TestRedirectResumesBackedOffRequests: when one request is redirected to a newer view, all paused requests of the group
 // continue.
-func TestNewsReleaseWhoPauses(t *testing.T) {
+func TestRedirectResumesBackedOffRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", func(o *route.Options) { o.BackoffMin, o.BackoffMax, o.ReconnectMax = time.Hour, time.Hour, time.Hour })
 		a := w.node("a", deny(&pb.Error{Code: pb.Code_CODE_OVERLOADED}))
@@ -97,9 +97,9 @@ func TestNewsReleaseWhoPauses(t *testing.T) {
 	})
 }
 
-// TestAGroupThatIsAwayLeavesRoom: requests for a shard that does not answer use up CallsMax or CallBytesMax; when it has
+// TestUnreachableGroupLeavesCapacityForOthers: requests for a shard that does not answer use up CallsMax or CallBytesMax; when it has
 // answered nothing for a second, they may use half of that. Requests to the coordinator are still accepted.
-func TestAGroupThatIsAwayLeavesRoom(t *testing.T) {
+func TestUnreachableGroupLeavesCapacityForOthers(t *testing.T) {
 	for _, change := range []func(*route.Options){
 		func(o *route.Options) { o.CallsMax = 8 },
 		func(o *route.Options) { o.CallBytesMax = 8 * wire.RequestBytes(read("x").Request) },
@@ -138,8 +138,8 @@ func TestAGroupThatIsAwayLeavesRoom(t *testing.T) {
 	}
 }
 
-// TestACopyHasItsTimeFromWhenItIsWritten: a paced read that has waited for room is not sent twice for that reason.
-func TestACopyHasItsTimeFromWhenItIsWritten(t *testing.T) {
+// TestAttemptTimeoutStartsAtTheWrite: a paced read that has waited for room is not sent twice for that reason.
+func TestAttemptTimeoutStartsAtTheWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", func(o *route.Options) { o.OutstandingMax, o.ReservedForEnd = 2, 1 })
 		a := w.node("a", func(q received) { time.AfterFunc(400*time.Millisecond, func() { echo(q) }) })

@@ -181,7 +181,7 @@ func (r *Router) foreignCluster(address string, err error) string {
 func (r *Router) streamEnded(w *mapWatcher, address string, err error) {
 	t := &w.takeover
 	if foreign := r.foreignCluster(address, err); foreign != "" {
-		t.foreign = "the cluster no longer answers at its addresses, but another one does: " + foreign
+		t.foreign = "another cluster has replaced this one at its addresses: " + foreign
 	}
 	if !slices.Contains(t.tried, address) {
 		t.tried = append(t.tried, address)

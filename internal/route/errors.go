@@ -36,7 +36,7 @@ var (
 	// ErrWrongCluster: the server belongs to another cluster.
 	ErrWrongCluster = errors.New("route: wrong cluster")
 	// ErrNoCoordinator: a server answers at every coordinator address, but none is a coordinator.
-	ErrNoCoordinator = errors.New("route: no address is a coordinator's")
+	ErrNoCoordinator = errors.New("route: no address belongs to a coordinator")
 	// ErrFutureTimestamp: the shard does not know that this timestamp was issued.
 	ErrFutureTimestamp = errors.New("route: future timestamp")
 	// ErrSnapshotTooOld: the snapshot lies below the shard's version horizon.
@@ -46,7 +46,7 @@ var (
 	// ErrLimit: the request exceeds a limit, which is named in the *Error.
 	ErrLimit = errors.New("route: limit exceeded")
 	// ErrVersion: the server does not support this version of the wire format.
-	ErrVersion = errors.New("route: wire version not spoken")
+	ErrVersion = errors.New("route: unsupported wire version")
 	// ErrDenied: the caller may not do that.
 	ErrDenied = errors.New("route: denied")
 	// ErrStale: what the request was based on has changed.
@@ -57,7 +57,7 @@ var (
 
 type fullError struct{}
 
-func (fullError) Error() string        { return "route: the node takes no more clients" }
+func (fullError) Error() string        { return "route: the node has reached its session limit" }
 func (fullError) Is(target error) bool { return target == ErrOverloaded }
 
 // Error is an error response of a server.
@@ -133,7 +133,7 @@ func serverError(e *pb.Error) *Error {
 // "outcome unknown" with commits.
 type noResponseError struct{}
 
-func (noResponseError) Error() string        { return "route: no answer" }
+func (noResponseError) Error() string        { return "route: no response" }
 func (noResponseError) Is(target error) bool { return target == ErrOutcomeUnknown }
 
 // unknown marks an error after which the outcome is unknown.

@@ -11,10 +11,10 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestAPrimaryThatStandsStillIsLeft: a request waits at a shard's primary that hangs. When the coordinator reports
+// TestPausedPrimaryIsAbandoned: a request waits at a shard's primary that hangs. When the coordinator reports
 // the next primary, the request is soon sent there, and not only after its deadline. A request that may not be sent
 // twice ends with an unknown outcome.
-func TestAPrimaryThatStandsStillIsLeft(t *testing.T) {
+func TestPausedPrimaryIsAbandoned(t *testing.T) {
 	for _, after := range []time.Duration{time.Millisecond, time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			w, coordinator, r := start(t, "a", nil)
@@ -35,8 +35,8 @@ func TestAPrimaryThatStandsStillIsLeft(t *testing.T) {
 	}
 }
 
-// TestAPrimaryThatAnswersIsNotLeft: the primary answers other requests of the group, and this one just takes long.
-func TestAPrimaryThatAnswersIsNotLeft(t *testing.T) {
+// TestResponsivePrimaryIsKept: the primary answers other requests of the group, and this one just takes long.
+func TestResponsivePrimaryIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, coordinator, r := start(t, "a", nil)
 		w.node("a", func(request received) {

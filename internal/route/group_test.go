@@ -15,7 +15,7 @@ func primaryAt(epoch, view uint64, address string) Primary {
 	return Primary{Group: 1, Epoch: epoch, View: view, Replica: 9, Address: address}
 }
 
-func TestGroupAsksThePrimaryElseTheMembersInTurn(t *testing.T) {
+func TestGroupChoosesThePrimaryElseRoundRobin(t *testing.T) {
 	g := members()
 	require.Equal(t, "a", g.choose())
 	g.failed("b")
@@ -59,7 +59,7 @@ func TestGroupNewestViewWins(t *testing.T) {
 	}
 }
 
-func TestGroupOldNewsDoNotClearASuspicion(t *testing.T) {
+func TestGroupStaleUpdateDoesNotClearASuspicion(t *testing.T) {
 	g := members()
 	g.learn(primaryAt(1, 4, "b"))
 	g.failed("b")
@@ -166,9 +166,9 @@ func TestGroupForgetsEpochs(t *testing.T) {
 	require.True(t, g.learn(primaryAt(1, 10, "d")))
 }
 
-// TestGroupAnswersOlderThanTheNews: an answer of the old primary that arrives after the news about the new one does
+// TestGroupIgnoresResponsesOlderThanAnUpdate: an answer of the old primary that arrives after the news about the new one does
 // not restore the old one.
-func TestGroupAnswersOlderThanTheNews(t *testing.T) {
+func TestGroupIgnoresResponsesOlderThanAnUpdate(t *testing.T) {
 	g := members()
 	g.learn(primaryAt(1, 3, "a"))
 	g.learn(primaryAt(1, 4, "b"))
@@ -216,7 +216,7 @@ func TestStall(t *testing.T) {
 	require.EqualValues(t, 15, stalledAt(10, 12, 3), "whatever it brings is a sign of life")
 }
 
-func TestGroupWithoutMembersStaysWithWhatItKnows(t *testing.T) {
+func TestGroupWithoutMembersKeepsItsPrimary(t *testing.T) {
 	g := group{}
 	require.Equal(t, "", g.choose())
 	g.learn(primaryAt(1, 3, "a"))

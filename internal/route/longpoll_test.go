@@ -11,9 +11,9 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestWatchesLeaveRoom: requests that wait for changes say nothing about their group's health, leave half of the places to others,
+// TestWatchesLeaveSlotsFree: requests that wait for changes say nothing about their group's health, leave half of the places to others,
 // and go to the next primary at once when there is one.
-func TestWatchesLeaveRoom(t *testing.T) {
+func TestWatchesLeaveSlotsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, coordinator, r := start(t, "a", func(o *route.Options) { o.OutstandingMax, o.ReservedForEnd = 9, 1 })
 		watches := func(q received) {

@@ -68,8 +68,8 @@ func TestMapFromTheWire(t *testing.T) {
 	}
 }
 
-// TestMapByNames: the map's splits and pins decide, and only the shards that may have names of a range are asked for it.
-func TestMapByNames(t *testing.T) {
+// TestMapWithRangePlacement: the map's splits and pins decide, and only the shards that may have names of a range are asked for it.
+func TestMapWithRangePlacement(t *testing.T) {
 	message := goodMap()
 	for slot := range message.Slots {
 		message.Slots[slot] = uint32(min(slot, 1) + 1)

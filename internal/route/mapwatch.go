@@ -30,7 +30,7 @@ func (r *Router) watchMap() {
 			continue
 		}
 		if !moved && r.ctx.Err() == nil {
-			r.options.Logger.Debug("the coordinator's news ended", "node", address, "error", err)
+			r.options.Logger.Debug("map subscription ended", "node", address, "error", err)
 			if !r.recordProbe(address, err) {
 				return
 			}
@@ -374,7 +374,7 @@ func (r *Router) classify(address string, err error) probeResult {
 	case status.Code(err) == codes.FailedPrecondition:
 		return probeResult{text: address + ": " + message, foreign: true}
 	case status.Code(err) == codes.Unimplemented:
-		return probeResult{text: address + " is " + r.describeServer(address) + ", no coordinator", other: true}
+		return probeResult{text: address + " is " + r.describeServer(address) + ", not a coordinator", other: true}
 	default:
 		return probeResult{text: address + ": " + message}
 	}
@@ -384,7 +384,7 @@ func (r *Router) classify(address string, err error) probeResult {
 func (r *Router) describeServer(address string) string {
 	node := r.nodeStatus(address)
 	if node == nil {
-		return "a server that is no node of a cluster"
+		return "not a viewline node"
 	}
 	var groups []string
 	for _, replica := range node.GetReplicas() {

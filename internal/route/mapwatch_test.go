@@ -9,8 +9,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestSharedRequestsAreBounded: the coordinator issues only so many timestamps for one request.
-func TestSharedRequestsAreBounded(t *testing.T) {
+// TestBatchesAreBounded: the coordinator issues only so many timestamps for one request.
+func TestBatchesAreBounded(t *testing.T) {
 	s := newTimestampBatcher(nil)
 	s.next.callers = txn.TimestampsMax
 	_, _, err := s.do(t.Context(), 1)
@@ -44,8 +44,8 @@ func TestWatch(t *testing.T) {
 	require.False(t, w.heard("b", "b", true, 4*time.Second))
 }
 
-// TestWatchDoesNotRunInCircles: if two replicas name each other, the watch pauses between its connections to them.
-func TestWatchDoesNotRunInCircles(t *testing.T) {
+// TestMapWatcherBreaksRedirectLoops: if two replicas name each other, the watch pauses between its connections to them.
+func TestMapWatcherBreaksRedirectLoops(t *testing.T) {
 	pause := backoff{min: 10 * time.Millisecond, max: 80 * time.Millisecond}
 	w := &mapWatcher{}
 	w.setAddresses(nil, []string{"a", "b"})
@@ -65,9 +65,9 @@ func TestWatchDoesNotRunInCircles(t *testing.T) {
 	require.Zero(t, move())
 }
 
-// TestWatchLeavesWhoIsAlone: a replica that knows no primary for long may be cut off from its group, so the watch
+// TestMapWatcherLeavesAReplicaWithoutAPrimary: a replica that knows no primary for long may be cut off from its group, so the watch
 // tries another one.
-func TestWatchLeavesWhoIsAlone(t *testing.T) {
+func TestMapWatcherLeavesAReplicaWithoutAPrimary(t *testing.T) {
 	w := &mapWatcher{}
 	w.setAddresses(nil, []string{"a", "b"})
 	require.False(t, w.heard("a", "", true, time.Second))
@@ -81,9 +81,9 @@ func TestWatchLeavesWhoIsAlone(t *testing.T) {
 	require.Equal(t, "a", w.next(time.Second+4*noPrimaryTimeout))
 }
 
-// TestWatchLeavesWhoHasLeft: a former member names the current members, and is no longer used. If none of them can
+// TestMapWatcherLeavesAFormerMember: a former member names the current members, and is no longer used. If none of them can
 // be reached, the watch tries the next configured address, after a pause.
-func TestWatchLeavesWhoHasLeft(t *testing.T) {
+func TestMapWatcherLeavesAFormerMember(t *testing.T) {
 	pause := backoff{min: 10 * time.Millisecond, max: 80 * time.Millisecond}
 	w := &mapWatcher{}
 	w.setAddresses(nil, []string{"a", "b"})
@@ -113,7 +113,7 @@ func TestWatchLeavesWhoHasLeft(t *testing.T) {
 	require.Equal(t, "a", w.next(0), "a primary that says it is no member is none")
 }
 
-func TestWatchKnowsMembersFirst(t *testing.T) {
+func TestMapWatcherPrefersCurrentMembers(t *testing.T) {
 	w := &mapWatcher{}
 	w.setAddresses(nil, []string{"x", "b"})
 	w.setAddresses([]string{"a", "b"}, []string{"x", "b"})

@@ -143,10 +143,10 @@ func TestTheWatchMovesToNewCoordinators(t *testing.T) {
 	})
 }
 
-// TestACoordinatorThatWasAway: a replica that does not know that it is no longer a member is not believed by
+// TestCoordinatorReturnsAfterAnOutage: a replica that does not know that it is no longer a member is not believed by
 // clients with newer information. They ask the last known members; and if a replica knows no primary for a while,
 // they try the next address.
-func TestACoordinatorThatWasAway(t *testing.T) {
+func TestCoordinatorReturnsAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		away := w.node("c1", deny(&pb.Error{Code: pb.Code_CODE_UNAVAILABLE}))

@@ -42,7 +42,7 @@ const (
 
 // errStalled ends a stream on which nothing was received for too long, and errIdle one that is no longer used.
 var (
-	errStalled = errors.New("route: silent for too long")
+	errStalled = errors.New("route: stream stalled")
 	errIdle    = errors.New("route: not in use")
 )
 
@@ -211,7 +211,7 @@ func (r *Router) handshake(
 	case err != nil:
 		return nil, nil, err
 	case greeting.GetVersion() != version:
-		return nil, nil, fmt.Errorf("%w: the server answers in version %d", ErrVersion, greeting.GetVersion())
+		return nil, nil, fmt.Errorf("%w: the server uses version %d", ErrVersion, greeting.GetVersion())
 	case len(cluster) > 0 && string(greeting.GetCluster()) != string(cluster):
 		return nil, nil, fmt.Errorf("%w: %x", ErrWrongCluster, greeting.GetCluster())
 	case !late.Stop():
@@ -335,7 +335,7 @@ func (r *Router) receive(n *node, responses []*pb.Response) {
 		case *pb.Response_Error:
 			e.kind, e.refusal = eventRejected, serverError(body.Error)
 		case nil:
-			e.kind, e.refusal = eventRejected, &Error{Code: pb.Code_CODE_INTERNAL, Message: "an answer without a body"}
+			e.kind, e.refusal = eventRejected, &Error{Code: pb.Code_CODE_INTERNAL, Message: "a response without a body"}
 		default:
 			q.response = response
 			if q.paced {

@@ -44,9 +44,9 @@ func mapOf(t *testing.T, version, epoch uint64, addresses ...string) *Map {
 
 func (r *Router) known() []string { return slices.Sorted(maps.Keys(r.nodes)) }
 
-// TestNodesOfNobodyAreClosed: if no group chooses a node any more, its connection is closed as soon as no request waits
+// TestUnusedNodesAreClosed: if no group chooses a node any more, its connection is closed as soon as no request waits
 // for an answer, and it was idle for a while.
-func TestNodesOfNobodyAreClosed(t *testing.T) {
+func TestUnusedNodesAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := unconnected(t)
 		r.updateMap(mapOf(t, 1, 0, "x", "y", "z"))

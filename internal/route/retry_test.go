@@ -24,9 +24,9 @@ const (
 	rest   = stepBackoff
 )
 
-// TestNextOfEveryEvent goes through all events, for requests that may and may not be sent again, and after an earlier
+// TestRetryDecisionForEveryEvent goes through all events, for requests that may and may not be sent again, and after an earlier
 // copy that may have had an effect. What happens to a later copy never makes such a request certain.
-func TestNextOfEveryEvent(t *testing.T) {
+func TestRetryDecisionForEveryEvent(t *testing.T) {
 	type result struct {
 		kind    stepKind
 		unknown bool
@@ -86,8 +86,8 @@ func TestNextOfEveryEvent(t *testing.T) {
 	}
 }
 
-// TestNextOfASequence: the number of tries without a pause, and at a full node, is limited.
-func TestNextOfASequence(t *testing.T) {
+// TestRetryDecisionsInSequence: the number of tries without a pause, and at a full node, is limited.
+func TestRetryDecisionsInSequence(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		event event
@@ -106,7 +106,7 @@ func TestNextOfASequence(t *testing.T) {
 	}
 }
 
-func TestNextPausesDouble(t *testing.T) {
+func TestBackoffDoubles(t *testing.T) {
 	way, g, pause := retryState{}, members(), backoff{min: 10 * time.Millisecond, max: 60 * time.Millisecond}
 	for _, want := range []time.Duration{10, 20, 40, 60, 60, 60} {
 		want *= time.Millisecond

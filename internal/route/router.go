@@ -229,7 +229,7 @@ func (r *Router) admissionError(q *request, group uint32, now int64) error {
 		}
 	}
 	if calls > 1 && (allCalls > mostCalls && calls > mostCalls/groups || allBytes > mostBytes && bytes > mostBytes/groups) {
-		return fmt.Errorf("%w: %d requests of %d bytes are waiting here for the %s", ErrOverloaded, calls, bytes, groupName(group))
+		return fmt.Errorf("%w: %d requests of %d bytes are pending in this client for the %s", ErrOverloaded, calls, bytes, groupName(group))
 	}
 	return nil
 }

@@ -122,9 +122,9 @@ func TestSendFollowsRedirects(t *testing.T) {
 	})
 }
 
-// TestSendRetriesWhatCertainlyDidNotHappen: a request is repeated until it succeeds or its deadline passes; the
+// TestSendRetriesRejectionsWithoutEffect: a request is repeated until it succeeds or its deadline passes; the
 // error then has the last refusal.
-func TestSendRetriesWhatCertainlyDidNotHappen(t *testing.T) {
+func TestSendRetriesRejectionsWithoutEffect(t *testing.T) {
 	for _, code := range []pb.Code{
 		pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_NOT_PRIMARY, pb.Code_CODE_UNKNOWN_GROUP,
 	} {
@@ -155,7 +155,7 @@ func TestSendRetriesWhatCertainlyDidNotHappen(t *testing.T) {
 	}
 }
 
-func TestSendDoesNotRetryWhatWillNotChange(t *testing.T) {
+func TestSendDoesNotRetryPermanentErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", nil)
 		a := w.node("a", deny(&pb.Error{Code: pb.Code_CODE_LIMIT, LimitName: "keys", Limit: 3, Actual: 4, Message: "no"}))
@@ -257,9 +257,9 @@ func TestDeadlines(t *testing.T) {
 	})
 }
 
-// TestWhatEndsATransactionHasAPlace: requests that wait at the server for a decision must not block the request
+// TestDecisionsHaveReservedSlots: requests that wait at the server for a decision must not block the request
 // that decides.
-func TestWhatEndsATransactionHasAPlace(t *testing.T) {
+func TestDecisionsHaveReservedSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", func(o *route.Options) { o.OutstandingMax, o.ReservedForEnd = 4, 1 })
 		a := w.node("a", nil)
@@ -321,10 +321,10 @@ func TestOrder(t *testing.T) {
 	})
 }
 
-// TestNothingIsWrittenBeforeTheGreeting: no requests are sent to a server of another cluster that has taken over
+// TestNothingIsWrittenBeforeTheHandshake: no requests are sent to a server of another cluster that has taken over
 // the primary's address, nor to one that accepts connections but sends no handshake. The requests certainly did not
 // happen, and other replicas are asked.
-func TestNothingIsWrittenBeforeTheGreeting(t *testing.T) {
+func TestNothingIsWrittenBeforeTheHandshake(t *testing.T) {
 	for name, change := range map[string]func(*fakeNode){
 		"another cluster": func(n *fakeNode) { n.cluster = make([]byte, 16) },
 		"mute":            func(n *fakeNode) { n.mute = true },
@@ -416,8 +416,8 @@ func TestSilentPrimaryIsLeft(t *testing.T) {
 	})
 }
 
-// TestIdleStreamIsNotGivenUpForOneLateAnswer: the stream was silent because there were no requests.
-func TestIdleStreamIsNotGivenUpForOneLateAnswer(t *testing.T) {
+// TestIdleStreamSurvivesOneLateResponse: the stream was silent because there were no requests.
+func TestIdleStreamSurvivesOneLateResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", nil)
 		a := w.node("a", echo)
@@ -472,8 +472,8 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// TestCloseWaitsForWhatHasExpired: Close returns after done, also if done is being called because of a deadline.
-func TestCloseWaitsForWhatHasExpired(t *testing.T) {
+// TestCloseWaitsForExpiredRequests: Close returns after done, also if done is being called because of a deadline.
+func TestCloseWaitsForExpiredRequests(t *testing.T) {
 	w := newWorld(t)
 	w.node("c1", never).tell(&pb.WatchMapResponse{Map: theMap(1)})
 	w.node("a", never)

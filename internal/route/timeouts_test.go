@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPace(t *testing.T) {
+func TestRTTEstimator(t *testing.T) {
 	p := &rttEstimator{}
 	require.Equal(t, timeoutMin, p.timeout(0))
 	require.Equal(t, timeoutMin+4*time.Second, p.timeout(16<<20), "large requests get more time")
@@ -25,7 +25,7 @@ func TestPace(t *testing.T) {
 	require.Equal(t, timeoutMin, p.timeout(0))
 }
 
-func TestPaceOfASlowGroup(t *testing.T) {
+func TestTimeoutAdaptsToASlowGroup(t *testing.T) {
 	p := &rttEstimator{}
 	for range 50 {
 		p.observe(3*time.Second, 0)
@@ -39,9 +39,9 @@ func TestPaceOfASlowGroup(t *testing.T) {
 	require.Equal(t, timeoutMax, p.timeout(0))
 }
 
-// TestPaceOfASlowLine: if a connection is too slow for large requests, their time grows until they arrive; a request that
+// TestTimeoutAdaptsToASlowLink: if a connection is too slow for large requests, their time grows until they arrive; a request that
 // is sent again and again would never arrive. The longer time is forgotten when a request arrives sooner.
-func TestPaceOfASlowLine(t *testing.T) {
+func TestTimeoutAdaptsToASlowLink(t *testing.T) {
 	p, now := &rttEstimator{}, int64(0)
 	for tries := 0; p.timeout(16<<20) < 10*time.Second; tries++ {
 		require.Less(t, tries, 5)
@@ -59,8 +59,8 @@ func TestPaceOfASlowLine(t *testing.T) {
 	require.Equal(t, timeoutMin+16*timeoutPerMiB, p.timeout(16<<20))
 }
 
-// TestShortest: a time counts for one to two minutes.
-func TestShortest(t *testing.T) {
+// TestMinRTT: a time counts for one to two minutes.
+func TestMinRTT(t *testing.T) {
 	s, begin := &MinRTT{}, time.Unix(1e9, 0)
 	at := func(after time.Duration) time.Duration { return s.At(begin.Add(after)) }
 	require.Zero(t, at(0))

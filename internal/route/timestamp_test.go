@@ -47,10 +47,10 @@ func (o *oracle) asked() []uint32 {
 	return append([]uint32(nil), o.counts...)
 }
 
-// TestTimestampsAreShared: there is one request at a time. Callers that arrive meanwhile share the next one, which
+// TestTimestampRequestsAreBatched: there is one request at a time. Callers that arrive meanwhile share the next one, which
 // asks for as many timestamps as there are callers. No caller gets a timestamp from a request that was sent before
 // its call.
-func TestTimestampsAreShared(t *testing.T) {
+func TestTimestampRequestsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c, r := start(t, "", nil)
 		o := &oracle{next: 1000}
@@ -97,9 +97,9 @@ func TestTimestampsAreShared(t *testing.T) {
 	})
 }
 
-// TestTimestampsGoOnAfterFailures: a lost request is repeated, if necessary at another replica, as long as a caller
+// TestTimestampRequestsAreRetried: a lost request is repeated, if necessary at another replica, as long as a caller
 // waits.
-func TestTimestampsGoOnAfterFailures(t *testing.T) {
+func TestTimestampRequestsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, c, r := start(t, "", nil)
 		c.handler(never)
@@ -123,7 +123,7 @@ func TestTimestampsGoOnAfterFailures(t *testing.T) {
 	})
 }
 
-func TestTimestampsThatCannotBe(t *testing.T) {
+func TestInvalidTimestampResponses(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		answer *pb.Response
@@ -188,8 +188,8 @@ func TestReportPrimary(t *testing.T) {
 	})
 }
 
-// TestTimestampsAskedForBefore: a caller that asks and does not wait counts like the others, until it gives up.
-func TestTimestampsAskedForBefore(t *testing.T) {
+// TestPrefetchTimestamp: a caller that asks and does not wait counts like the others, until it gives up.
+func TestPrefetchTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c, r := start(t, "", nil)
 		o := &oracle{next: 100}

@@ -129,7 +129,7 @@ func (r *Router) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 }
 
 // errWaiting is the error of a caller that stops waiting for a response.
-var errWaiting = errors.New("route: no answer yet")
+var errWaiting = errors.New("route: no response yet")
 
 // batcher combines concurrent calls into one request to the coordinator, with one request in flight at a time.
 // Invariant: a caller joins the next request, never the one in flight, because the result must be from after its call.
@@ -195,7 +195,7 @@ func (s *batcher) join(count int) (*batch, error) {
 	defer s.mu.Unlock()
 	mine := s.next
 	if mine.callers+count > txn.TimestampsMax {
-		return nil, fmt.Errorf("%w: %d are waiting for the coordinator", ErrOverloaded, mine.callers)
+		return nil, fmt.Errorf("%w: %d timestamp requests are pending", ErrOverloaded, mine.callers)
 	}
 	mine.callers += count
 	if s.sent == nil {
@@ -237,7 +237,7 @@ func newTimestampBatcher(r *Router) *batcher {
 		case first == 0 || body.GetCount() != uint32(callers) || last < first:
 			return 0, malformed("asked for %d timestamps and got %d from %d on", callers, body.GetCount(), first)
 		case first <= highest:
-			return 0, malformed("timestamp %d is not above %d, which was handed out before", first, highest)
+			return 0, malformed("timestamp %d is not above %d, which was issued earlier", first, highest)
 		}
 		highest = last
 		r.raiseBound(txn.Timestamp(last))
@@ -253,7 +253,7 @@ func newBoundBatcher(r *Router) *batcher {
 		return &pb.Request{Body: &pb.Request_Bound{Bound: &pb.BoundRequest{}}}
 	}, parse: func(response *pb.Response, _ int) (uint64, error) {
 		if response.GetBound() == nil {
-			return 0, malformed("asked for the bound and got another answer")
+			return 0, malformed("the response to a bound request has no bound")
 		}
 		r.raiseBound(txn.Timestamp(response.GetBound().GetBound()))
 		return response.GetBound().GetBound(), nil

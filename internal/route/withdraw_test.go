@@ -11,9 +11,9 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestRecall: a request can be withdrawn only while no copy of it can have had an effect. Then none is ever written,
+// TestWithdraw: a request can be withdrawn only while no copy of it can have had an effect. Then none is ever written,
 // even if its group becomes reachable at the same moment.
-func TestRecall(t *testing.T) {
+func TestWithdraw(t *testing.T) {
 	for name, c := range map[string]struct {
 		handle   func(received) // nil: the node is down
 		resend   bool
@@ -57,8 +57,8 @@ func TestRecall(t *testing.T) {
 	}
 }
 
-// TestARecalledRequestIsNeverWritten: its node gets room for it at the moment at which it is withdrawn.
-func TestARecalledRequestIsNeverWritten(t *testing.T) {
+// TestWithdrawnRequestIsNeverWritten: its node gets room for it at the moment at which it is withdrawn.
+func TestWithdrawnRequestIsNeverWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _, r := start(t, "a", func(o *route.Options) { o.OutstandingMax, o.ReservedForEnd = 2, 1 })
 		var first received
