@@ -12,8 +12,8 @@ import (
 // tailMax is the number of entries that a list keeps, so that values stay small in long runs.
 const tailMax = 64
 
-// appender appends entries to lists. An object holds the length of its list and the last entries. Invariant: no entry is lost,
-// duplicated or out of order.
+// appender appends entries to lists. Each value holds the length of its list and the last entries. Invariant: no entry
+// is lost, duplicated or out of order.
 type appender struct {
 	keys     *Keyspace
 	appended atomic.Uint64

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// counter increments objects: a single hot one, unless the run has more keys. Invariant: the counters add up to the number of
+// counter increments keys: a single hot key, unless the run has more. Invariant: the counters add up to the number of
 // commits.
 type counter struct {
 	keys  *Keyspace

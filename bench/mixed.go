@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// mixed is the workload of transactions, puts or gets of a fixed size.
+// mixed is the workload of fixed-size transactions, puts or gets.
 type mixed struct {
 	keys    *Keyspace
 	options Options
@@ -34,7 +34,7 @@ func (*mixed) final(int, []byte) {}
 // audit has nothing to add to the check of the history, which covers the final values too.
 func (*mixed) audit() error { return nil }
 
-// readAndWrite executes a transaction that reads and writes these objects.
+// readAndWrite runs a transaction that reads and writes the given keys.
 func readAndWrite(ctx context.Context, c *caller, reads, writes []string, bytes int) error {
 	value := uniqueValue(c, bytes)
 	return c.update(ctx, func(tx *clerk.Txn) error {

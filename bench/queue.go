@@ -9,8 +9,9 @@ import (
 	"github.com/viewline/viewline/recipes/queue"
 )
 
-// queued passes items through a queue, which is empty before and after the run: each operation adds an item and takes one. Invariant:
-// what was added was taken, once. Each clerk has a queue of its own for the same items, as a process has.
+// queued passes items through a queue that is empty before and after the run: each operation adds one item and takes
+// one. Invariant: every item is taken exactly once. Each clerk has its own handle to the queue, as separate processes
+// would.
 type queued struct {
 	queues       map[*clerk.Clerk]*queue.Queue
 	bytes        int

@@ -99,17 +99,18 @@ func (r *run) keysPerBatch() int { return max(1, min(500, (4<<20)/(r.options.Val
 
 // kindWorkload is the part of the workload that depends on the Kind: the values, the operation and the invariant.
 type kindWorkload interface {
-	// initial returns the value that an object has before the run.
+	// initial returns the value of a key before the run.
 	initial(key int) []byte
-	// operation executes one operation; many callers do so at once. An error means that it failed, or that its outcome is unknown.
+	// operation runs one operation; callers run it concurrently. An error means that it failed or that its outcome is
+	// unknown.
 	operation(ctx context.Context, c *caller) error
-	// final receives the value of each object after the run, one at a time; nil if the object does not exist.
+	// final receives the value of each key after the run, one at a time; nil if the key does not exist.
 	final(key int, value []byte)
 	// audit returns an error if the final values break the invariant. It is called only if every operation succeeded.
 	audit() error
 }
 
-// newWorkload makes the workload of a run for these clerks.
+// newWorkload returns the workload for options.Kind.
 func newWorkload(options Options, keys *Keyspace, clerks []*clerk.Clerk) (kindWorkload, error) {
 	switch options.Kind {
 	case Queue:
@@ -136,11 +137,11 @@ type caller struct {
 	random  *rand.Rand
 	zipf    *Zipf
 	latency *hdrhistogram.Histogram
-	number  uint64 // of its operations, from 1
-	runs    uint64 // the most runs of a function until its transaction ended
+	number  uint64 // of the current operation, from 1
+	runs    uint64 // the largest number of attempts of one transaction
 }
 
-// update is clerk.Update, and counts how many times it runs the function.
+// update calls clerk.Update and counts its attempts.
 func (c *caller) update(ctx context.Context, f func(*clerk.Txn) error) error {
 	runs := uint64(0)
 	err := c.clerk.Update(ctx, func(tx *clerk.Txn) error {

@@ -152,11 +152,11 @@ load() { # load CLIENT-BINARY...: begins a load by a client of each, and adds to
   done
 }
 
-judge() { # ends the loads, and judges all histories
+check_histories() { # stops the loads and checks all histories
   local client
   for client in "${loads[@]}"; do kill "$client"; wait "$client"; done
   loads=()
-  "$work/today-load" judge "$everybody" "${histories[@]}"
+  "$work/today-load" check "$everybody" "${histories[@]}"
 }
 
 replace() { # replace BINARY MACHINE: runs the nodes of that machine with another binary
@@ -175,7 +175,7 @@ rolling() { # rolling RELEASE OLD-BINARY NEW-BINARY BACKEND [LOG]
   for binary in "$3" "$2"; do
     load "$2" "$3"
     for machine in 1 2 3; do replace "$binary" "$machine"; done
-    judge
+    check_histories
   done
   echo "nodes of $1 were replaced by today's, and back, under load on ${*:4}"
 }
@@ -201,7 +201,7 @@ upgrade() { # upgrade RELEASE OLD-BINARY NEW-BINARY BACKEND
   "$3" upgrade
   "$3" upgrade | grep 'nothing to do'
   for machine in 1 2 3; do replace "$3" "$machine"; done
-  judge
+  check_histories
   stop
   diff <(formats "$directory") - <<<"$newest"
   for replica in $(comm -13 <(echo "$before") <(echo "$newest") | cut -d/ -f1); do

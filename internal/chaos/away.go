@@ -13,46 +13,44 @@ import (
 	"github.com/viewline/viewline/cluster/process"
 )
 
-// The fault that makes a whole shard unavailable, and the number of shards it needs: transactions of the other
-// shards may need two.
+// The fault that makes a whole shard unavailable. It needs three shards, because a transaction on the healthy shards
+// may use two.
 const (
-	awayKind      = "shard-away"
-	awayShardsMin = 3
+	outageKind      = "shard-away"
+	outageShardsMin = 3
 )
 
 const (
-	// awayTimes is how often the shard is unavailable in one fault. Before each time there is a phase in which it is
-	// available.
-	awayTimes = 2
-	// keptMin is the fraction of their rate that transactions of the other shards must keep.
+	// outagesPerFault is the number of outages. Each one follows a baseline phase with all shards available.
+	outagesPerFault = 2
+	// keptMin is the fraction of their throughput that the healthy shards must keep.
 	keptMin = 0.8
-	// awayWarmUp is how long the load runs at full speed, to measure the maximum rate.
-	awayWarmUp = 10 * time.Second
-	// awayPaceMax ensures enough transactions on a slow machine.
-	awayPaceMax = 250 * time.Millisecond
-	// awayPatience is the timeout of a request to the shard that may be unavailable.
-	awayPatience = 500 * time.Millisecond
-	// awayCommitsMin is the number of commits in a phase with all shards that is needed for a meaningful rate.
-	awayCommitsMin = 500
-	// awayKeys is the number of objects used on each shard.
-	awayKeys = 200
+	// outageWarmUp is how long the load runs unthrottled to measure the maximum throughput.
+	outageWarmUp = 10 * time.Second
+	// outageIntervalMax limits the interval between transactions, so that a slow machine runs enough of them.
+	outageIntervalMax = 250 * time.Millisecond
+	// outageTimeout is the timeout of a request to the shard that may be unavailable.
+	outageTimeout = 500 * time.Millisecond
+	// baselineCommitsMin is the number of commits that the baseline phases need for a meaningful rate.
+	baselineCommitsMin = 500
+	// outageKeys is the number of keys used on each shard.
+	outageKeys = 200
 )
 
-// awayTrial compares the rate of transactions on healthy shards while another shard is unavailable with their rate
-// under the same load while it is available. Each clerk has two callers for the healthy shards. It also sends half
-// as many requests to the other shard, or for objects that were written together with objects there, whether or not
-// these requests are answered.
-type awayTrial struct {
+// outageLoad measures the throughput of the healthy shards, with the same load whether or not another shard is
+// available. Each clerk has two clients on the healthy shards. It also sends half as many requests for keys on the
+// failing shard, or for keys that are written together with those, whether or not it gets responses.
+type outageLoad struct {
 	clerks []*clerk.Clerk
-	// well are objects of the healthy shards, by shard, and away those of the unavailable one. mixed are written
-	// together with objects in away.
-	well        [][]string
-	away, mixed []string
-	// pace is the time between the starts of a caller's transactions; 0 means no pause.
-	pace time.Duration
+	// healthy holds the keys of each healthy shard, and failing those of the shard that is stopped. The linked keys are
+	// on healthy shards, and are written together with failing keys.
+	healthy         [][]string
+	failing, linked []string
+	// interval is the time between the starts of a client's transactions; 0 means no throttling.
+	interval time.Duration
 }
 
-// phase is the result of the callers on the healthy shards.
+// phase holds the results of the clients on the healthy shards.
 type phase struct {
 	took  time.Duration
 	times []time.Duration // duration of each committed transaction
@@ -67,34 +65,34 @@ func (p *phase) add(other phase) {
 
 func (p *phase) String() string {
 	if len(p.times) == 0 {
-		return fmt.Sprintf("nothing in %.0f s, %d failed", p.took.Seconds(), p.fails)
+		return fmt.Sprintf("no commits in %.0f s, %d failed", p.took.Seconds(), p.fails)
 	}
 	slices.Sort(p.times)
-	return fmt.Sprintf("%.0f/s (median %v, 99 %% within %v, %d failed)", p.rate(),
+	return fmt.Sprintf("%.0f/s (median %v, p99 %v, %d failed)", p.rate(),
 		p.times[len(p.times)/2].Round(100*time.Microsecond), p.times[len(p.times)*99/100].Round(100*time.Microsecond), p.fails)
 }
 
-func newAwayTrial(clerks []*clerk.Clerk, shards []uint32, away uint32, name func(n int, name string) string) *awayTrial {
+func newOutageLoad(clerks []*clerk.Clerk, shards []uint32, away uint32, name func(n int, name string) string) *outageLoad {
 	keysOn := func(shard uint32, stem string) (oids []string) {
-		for n := 0; len(oids) < awayKeys; n++ {
+		for n := 0; len(oids) < outageKeys; n++ {
 			if oid := name(n, fmt.Sprintf("%s/%d", stem, n)); clerks[0].ShardOf(oid) == shard {
 				oids = append(oids, oid)
 			}
 		}
 		return oids
 	}
-	t := &awayTrial{clerks: clerks, away: keysOn(away, "away")}
+	t := &outageLoad{clerks: clerks, failing: keysOn(away, "away")}
 	for _, shard := range shards {
 		if shard != away {
-			t.well = append(t.well, keysOn(shard, "well"))
-			t.mixed = append(t.mixed, keysOn(shard, "mixed")...)
+			t.healthy = append(t.healthy, keysOn(shard, "well"))
+			t.linked = append(t.linked, keysOn(shard, "mixed")...)
 		}
 	}
 	return t
 }
 
 // run applies the load for this duration.
-func (t *awayTrial) run(ctx context.Context, span time.Duration) phase {
+func (t *outageLoad) run(ctx context.Context, span time.Duration) phase {
 	ctx, end := context.WithTimeout(ctx, span)
 	defer end()
 	phases := make(chan phase, 2*len(t.clerks))
@@ -102,10 +100,10 @@ func (t *awayTrial) run(ctx context.Context, span time.Duration) phase {
 	for i, c := range t.clerks {
 		for n := range uint64(2) {
 			random := rand.New(rand.NewPCG(uint64(i), n))
-			go func() { phases <- t.callWell(ctx, c, random) }()
+			go func() { phases <- t.runHealthyClient(ctx, c, random) }()
 		}
 		random := rand.New(rand.NewPCG(uint64(i), 2))
-		sending.Go(func() { t.sendAway(ctx, c, random) })
+		sending.Go(func() { t.runFailingClient(ctx, c, random) })
 	}
 	all := phase{}
 	for range cap(phases) {
@@ -116,15 +114,15 @@ func (t *awayTrial) run(ctx context.Context, span time.Duration) phase {
 	return all
 }
 
-// callWell runs one transaction after another on one or two of the healthy shards.
-func (t *awayTrial) callWell(ctx context.Context, c *clerk.Clerk, random *rand.Rand) (done phase) {
+// runHealthyClient runs transactions in sequence, each on one or two of the healthy shards.
+func (t *outageLoad) runHealthyClient(ctx context.Context, c *clerk.Clerk, random *rand.Rand) (done phase) {
 	for next := time.Now(); pauseUntil(ctx, next); {
 		var oids []string
-		for _, shard := range random.Perm(len(t.well))[:1+random.IntN(2)] {
-			oids = append(oids, t.well[shard][random.IntN(awayKeys)])
+		for _, shard := range random.Perm(len(t.healthy))[:1+random.IntN(2)] {
+			oids = append(oids, t.healthy[shard][random.IntN(outageKeys)])
 		}
 		began := time.Now()
-		next = began.Add(t.pace)
+		next = began.Add(t.interval)
 		err := c.Update(ctx, func(tx *clerk.Txn) error {
 			_, err := tx.GetMulti(ctx, oids...)
 			for _, oid := range oids {
@@ -142,16 +140,15 @@ func (t *awayTrial) callWell(ctx context.Context, c *clerk.Clerk, random *rand.R
 	return done
 }
 
-// sendAway sends one request after another to the shard that may be unavailable. If there is a pace, it does not
-// wait for the answers.
-func (t *awayTrial) sendAway(ctx context.Context, c *clerk.Clerk, random *rand.Rand) {
+// runFailingClient sends requests that involve the failing shard. With an interval, it does not wait for the responses.
+func (t *outageLoad) runFailingClient(ctx context.Context, c *clerk.Clerk, random *rand.Rand) {
 	var sent sync.WaitGroup
 	defer sent.Wait()
 	for next := time.Now(); pauseUntil(ctx, next); {
-		next = time.Now().Add(t.pace)
-		away, mixed, kind := t.away[random.IntN(len(t.away))], t.mixed[random.IntN(len(t.mixed))], random.IntN(4)
+		next = time.Now().Add(t.interval)
+		away, mixed, kind := t.failing[random.IntN(len(t.failing))], t.linked[random.IntN(len(t.linked))], random.IntN(4)
 		request := func() {
-			limited, cancel := context.WithTimeout(ctx, awayPatience)
+			limited, cancel := context.WithTimeout(ctx, outageTimeout)
 			defer cancel()
 			// The result does not matter; the request is there only for its side effects on other requests.
 			switch kind {
@@ -159,13 +156,13 @@ func (t *awayTrial) sendAway(ctx context.Context, c *clerk.Clerk, random *rand.R
 				_, _ = c.Get(limited, away)
 			case 1:
 				_ = c.Put(limited, away, []byte(mixed))
-			case 2: // it may be in doubt
+			case 2: // the key may be locked by a transaction in doubt
 				_, _ = c.Get(limited, mixed)
 			default:
 				_ = c.Update(limited, func(tx *clerk.Txn) error { return errors.Join(tx.Put(away, nil), tx.Put(mixed, nil)) })
 			}
 		}
-		if t.pace == 0 {
+		if t.interval == 0 {
 			request()
 		} else {
 			sent.Go(request)
@@ -185,20 +182,20 @@ func pauseUntil(ctx context.Context, at time.Time) bool {
 	}
 }
 
-// awayFault makes the last shard unavailable, and measures the effect on the others.
-func (r *run) awayFault() fault {
+// outageFault stops the last shard and measures the effect on the others.
+func (r *run) outageFault() fault {
 	shards := r.cluster.Shards()
 	away, kept := shards[len(shards)-1], 0.0
 	return fault{
-		kind: awayKind, name: fmt.Sprintf("all of shard %d stopped for %v, twice", away, r.options.Away), group: away, early: true,
-		hurt: func(ctx context.Context, group uint32) (nodes []process.Node, err error) {
-			err = r.calmly(ctx, func() (err error) {
-				kept, err = r.compareAway(ctx, shards, group)
+		kind: outageKind, name: fmt.Sprintf("all of shard %d stopped for %v, twice", away, r.options.Away), group: away, blocking: true,
+		inject: func(ctx context.Context, group uint32) (nodes []process.Node, err error) {
+			err = r.withoutLoad(ctx, func() (err error) {
+				kept, err = r.measureOutage(ctx, shards, group)
 				return err
 			})
 			return r.cluster.Nodes(group), err
 		},
-		mend: func(_ context.Context, nodes []process.Node, done *Fault) error {
+		heal: func(_ context.Context, nodes []process.Node, done *Fault) error {
 			done.Kept = kept
 			return r.continueAll(nodes)
 		},
@@ -223,20 +220,19 @@ func (r *run) continueAll(nodes []process.Node) error {
 	return nil
 }
 
-// compareAway returns the fraction of their rate that transactions of the other shards keep. It leaves the shard
-// stopped.
-func (r *run) compareAway(ctx context.Context, shards []uint32, away uint32) (kept float64, err error) {
-	trial, nodes := newAwayTrial(r.clerks, shards, away, r.options.spread), r.cluster.Nodes(away)
-	fast := trial.run(ctx, awayWarmUp)
+// measureOutage returns the fraction of their throughput that the other shards keep. It leaves the shard stopped.
+func (r *run) measureOutage(ctx context.Context, shards []uint32, away uint32) (kept float64, err error) {
+	trial, nodes := newOutageLoad(r.clerks, shards, away, r.options.spreadKey), r.cluster.Nodes(away)
+	fast := trial.run(ctx, outageWarmUp)
 	if len(fast.times) == 0 {
-		return 0, fmt.Errorf("%w: no transaction in %v with all shards there, %d failed", ErrVoid, awayWarmUp, fast.fails)
+		return 0, fmt.Errorf("%w: no transaction in %v with all shards available, %d failed", ErrVoid, outageWarmUp, fast.fails)
 	}
 	// Use half of the maximum rate: when a shard stops, the others do not get more capacity than before.
-	trial.pace = min(2*awayWarmUp*2*time.Duration(len(r.clerks))/time.Duration(len(fast.times)), awayPaceMax)
+	trial.interval = min(2*outageWarmUp*2*time.Duration(len(r.clerks))/time.Duration(len(fast.times)), outageIntervalMax)
 	var with, without phase
-	for n := range awayTimes {
+	for n := range outagesPerFault {
 		if n > 0 {
-			if err := errors.Join(r.continueAll(nodes), r.awaitWhole(ctx)); err != nil {
+			if err := errors.Join(r.continueAll(nodes), r.awaitHealthy(ctx)); err != nil {
 				return 0, err
 			}
 		}
@@ -252,23 +248,23 @@ func (r *run) compareAway(ctx context.Context, shards []uint32, away uint32) (ke
 		with.add(there)
 		without.add(gone)
 	}
-	return judgeAway(with, without)
+	return checkThroughput(with, without)
 }
 
-// judgeAway compares the phases with and without the shard.
-func judgeAway(with, without phase) (kept float64, err error) {
-	if len(with.times) < awayCommitsMin {
-		return 0, fmt.Errorf("%w: %d transactions with all shards there, need %d", ErrVoid, len(with.times), awayCommitsMin)
+// checkThroughput compares the phases with and without the shard.
+func checkThroughput(with, without phase) (kept float64, err error) {
+	if len(with.times) < baselineCommitsMin {
+		return 0, fmt.Errorf("%w: %d transactions with all shards available, need %d", ErrVoid, len(with.times), baselineCommitsMin)
 	}
 	if kept = without.rate() / with.rate(); kept < keptMin {
-		return kept, fmt.Errorf("%w: the others kept %.0f %% of their rate, need %.0f %%: %v before, %v then",
-			ErrHeldUp, 100*kept, 100*keptMin, &with, &without)
+		return kept, fmt.Errorf("%w: the other shards kept %.0f %% of their throughput, need %.0f %%: %v before the outage, %v during it",
+			ErrSlowdown, 100*kept, 100*keptMin, &with, &without)
 	}
 	return kept, nil
 }
 
-func (r *run) awaitWhole(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, wholeTimeout)
+func (r *run) awaitHealthy(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, healthyTimeout)
 	defer cancel()
 	return r.cluster.AwaitWhole(limited)
 }

@@ -7,9 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestJudgeAway: a run passes only if the other shards kept at least four fifths of their rate, and that rate was
-// measurable.
-func TestJudgeAway(t *testing.T) {
+func TestHealthyShardsMustKeepTheirThroughput(t *testing.T) {
 	phaseOf := func(commits int, took time.Duration) phase {
 		return phase{took: took, times: make([]time.Duration, commits)}
 	}
@@ -21,12 +19,12 @@ func TestJudgeAway(t *testing.T) {
 	}{
 		{"as before", phaseOf(1000, time.Minute), phaseOf(2000, 2*time.Minute), 1, nil},
 		{"just enough", phaseOf(1000, time.Minute), phaseOf(1610, 2*time.Minute), 0.805, nil},
-		{"held up", phaseOf(1000, time.Minute), phaseOf(1580, 2*time.Minute), 0.79, ErrHeldUp},
-		{"nothing went on", phaseOf(1000, time.Minute), phaseOf(0, 2*time.Minute), 0, ErrHeldUp},
-		{"too little to compare with", phaseOf(awayCommitsMin-1, time.Minute), phaseOf(2000, time.Minute), 0, ErrVoid},
+		{"too slow", phaseOf(1000, time.Minute), phaseOf(1580, 2*time.Minute), 0.79, ErrSlowdown},
+		{"no commits", phaseOf(1000, time.Minute), phaseOf(0, 2*time.Minute), 0, ErrSlowdown},
+		{"too little to compare with", phaseOf(baselineCommitsMin-1, time.Minute), phaseOf(2000, time.Minute), 0, ErrVoid},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			kept, err := judgeAway(c.with, c.without)
+			kept, err := checkThroughput(c.with, c.without)
 			require.ErrorIs(t, err, c.err)
 			require.InDelta(t, c.kept, kept, 1e-9)
 		})

@@ -9,38 +9,38 @@ import (
 	"github.com/viewline/viewline/cluster/process"
 )
 
-// blowAfterMax is the longest time between the start of a membership change and the fault that disturbs it.
-const blowAfterMax = 800 * time.Millisecond
+// replicaFaultDelayMax is the longest delay between the start of a membership change and the fault injected during it.
+const replicaFaultDelayMax = 800 * time.Millisecond
 
-// blow is a fault of one replica during a membership change, and its repair.
-type blow struct {
-	story string
-	mend  func() error
+// replicaFault is a fault of one replica during a membership change.
+type replicaFault struct {
+	description string
+	heal        func() error
 }
 
-// changing is a membership change in progress.
-type changing struct {
+// memberChange is a membership change in progress.
+type memberChange struct {
 	cancel context.CancelFunc
-	done   chan error // gets one value
-	blow   blow
-	// times is how often the command was given, and took how long the change took; read them only after done.
-	times int
-	took  time.Duration
+	done   chan error // receives one value
+	fault  replicaFault
+	// attempts is the number of times that the command ran. Read attempts and took only after receiving from done.
+	attempts int
+	took     time.Duration
 }
 
-// begin starts a change and disturbs a random replica: it is killed, if that is allowed, stopped, or cut off from
-// its group.
-func (r *run) begin(ctx context.Context, victims []process.Node, kill bool, change func(context.Context) (int, error)) (*changing, error) {
+// startChange starts a membership change in the background, and injects a fault into one of the victims. The victim is
+// stopped, partitioned from its group, or killed if kill is set.
+func (r *run) startChange(ctx context.Context, victims []process.Node, kill bool, change func(context.Context) (int, error)) (*memberChange, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	c := &changing{cancel: cancel, done: make(chan error, 1)}
+	c := &memberChange{cancel: cancel, done: make(chan error, 1)}
 	go func() {
 		began := time.Now()
 		times, err := change(ctx)
-		c.times, c.took = times, time.Since(began)
+		c.attempts, c.took = times, time.Since(began)
 		c.done <- err
 	}()
 	r.pending = c
-	after := time.NewTimer(time.Duration(r.random.Int64N(int64(blowAfterMax))))
+	after := time.NewTimer(time.Duration(r.random.Int64N(int64(replicaFaultDelayMax))))
 	defer after.Stop()
 	select {
 	case <-after.C:
@@ -48,35 +48,35 @@ func (r *run) begin(ctx context.Context, victims []process.Node, kill bool, chan
 		return c, context.Cause(ctx)
 	}
 	var err error
-	c.blow, err = r.strike(ctx, r.draw(victims), kill)
+	c.fault, err = r.injectReplicaFault(ctx, r.randomNode(victims), kill)
 	return c, err
 }
 
-// strike injects the fault into one replica.
-func (r *run) strike(ctx context.Context, victim process.Node, kill bool) (blow, error) {
-	stop := blow{fmt.Sprintf("%v stopped", victim), func() error { return r.cluster.Continue(victim) }}
-	ways := []func() (blow, error){func() (blow, error) { return stop, r.cluster.Stop(ctx, victim) }}
+// injectReplicaFault injects a random fault into one replica.
+func (r *run) injectReplicaFault(ctx context.Context, victim process.Node, kill bool) (replicaFault, error) {
+	stop := replicaFault{fmt.Sprintf("%v stopped", victim), func() error { return r.cluster.Continue(victim) }}
+	choices := []func() (replicaFault, error){func() (replicaFault, error) { return stop, r.cluster.Stop(ctx, victim) }}
 	if kill {
-		dead := blow{fmt.Sprintf("%v killed", victim), func() error { return r.cluster.Restart(victim) }}
-		ways = append(ways, func() (blow, error) { return dead, r.cluster.Kill(victim) })
+		dead := replicaFault{fmt.Sprintf("%v killed", victim), func() error { return r.cluster.Restart(victim) }}
+		choices = append(choices, func() (replicaFault, error) { return dead, r.cluster.Kill(victim) })
 	}
-	if r.network.spaces != nil {
-		cut := blow{fmt.Sprintf("%v cut off", victim), r.network.heal}
-		ways = append(ways, func() (blow, error) {
+	if r.network.namespaces != nil {
+		cut := replicaFault{fmt.Sprintf("%v partitioned", victim), r.network.heal}
+		choices = append(choices, func() (replicaFault, error) {
 			return cut, r.network.drop(between([]process.Node{victim}, r.network.peersOf(victim), true)...)
 		})
 	}
-	return ways[r.random.IntN(len(ways))]()
+	return choices[r.random.IntN(len(choices))]()
 }
 
-// finish repairs the replica after a while, and waits until the change is complete.
-func (r *run) finish(ctx context.Context, c *changing, done *Fault) error {
-	if err := errors.Join(r.last(ctx), c.blow.mend()); err != nil {
+// finishChange heals the replica after a random delay and waits for the change to complete.
+func (r *run) finishChange(ctx context.Context, c *memberChange, done *Fault) error {
+	if err := errors.Join(r.waitFaultDuration(ctx), c.fault.heal()); err != nil {
 		return err
 	}
 	err := r.awaitPending(ctx)
-	done.Repeated, done.Changed = done.Repeated+max(c.times-1, 0), max(done.Changed, c.took)
-	done.Nodes = append(done.Nodes, c.blow.story)
+	done.Repeated, done.Changed = done.Repeated+max(c.attempts-1, 0), max(done.Changed, c.took)
+	done.Nodes = append(done.Nodes, c.fault.description)
 	if err != nil && ctx.Err() == nil {
 		err = fmt.Errorf("%w: %s: %w", ErrMembers, done.Name, err)
 	}

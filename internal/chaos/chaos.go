@@ -19,50 +19,50 @@ import (
 	"github.com/viewline/viewline/internal/testkit/workload"
 )
 
-// Timeouts after which something counts as failed.
+// Timeouts after which the test fails.
 const (
-	startTimeout  = 30 * time.Second
-	commitTimeout = 40 * time.Second
-	wholeTimeout  = 2 * time.Minute
-	changeTimeout = 2 * time.Minute
-	probeTimeout  = 2 * time.Minute
-	endTimeout    = 20 * time.Second
-	auditTimeout  = 5 * time.Minute
-	enoughTimeout = 2 * time.Minute
+	startTimeout     = 30 * time.Second
+	commitTimeout    = 40 * time.Second
+	healthyTimeout   = 2 * time.Minute
+	changeTimeout    = 2 * time.Minute
+	probeTimeout     = 2 * time.Minute
+	terminateTimeout = 20 * time.Second
+	auditTimeout     = 5 * time.Minute
+	activityTimeout  = 2 * time.Minute
 )
 
-// run is one run.
+// run is the state of one chaos test.
 type run struct {
-	options   Options
-	result    Result
-	network   *network
-	cluster   *process.Cluster
-	random    *rand.Rand   // for the choice of faults
-	victim    process.Node // is dead during a fault of links
-	clerks    []*clerk.Clerk
-	ledger    *bank.Ledger
-	watch     *witness
-	history   *registers.History
-	variety   *mixed.History
-	various   []*clerk.Clerk // of the variety
-	probe     *probe         // for the currently stopped primary, if there is one
-	jobs      []job
-	driver    *workload.Driver
-	loadSeeds uint64 // the number of seeds given to jobs so far
-	loadErr   error  // of the drivers before the current one
-	directory string
-	pending   *changing         // the membership change in progress, if there is one
-	largest   map[uint32]uint32 // the largest replica id so far, by group
-	commits   atomic.Uint64
-	conflicts atomic.Uint64
-	// farCommits counts the commits of the far clerks.
-	farCommits atomic.Uint64
+	options     Options
+	result      Result
+	network     *network
+	cluster     *process.Cluster
+	random      *rand.Rand   // chooses the faults
+	victim      process.Node // the backup that is down during a link fault, if any
+	clerks      []*clerk.Clerk
+	ledger      *bank.Ledger
+	checker     *stalenessChecker
+	registers   *registers.History
+	mixed       *mixed.History
+	mixedClerks []*clerk.Clerk // with the hooks of the mixed workload
+	probe       *probe         // of the primary that is being deposed, if any
+	jobs        []job
+	driver      *workload.Driver
+	loadSeeds   uint64 // the number of seeds given to jobs so far
+	loadErr     error  // of the drivers before the current one
+	directory   string
+	pending     *memberChange     // the membership change in progress, if there is one
+	largest     map[uint32]uint32 // the largest replica id so far, by group
+	commits     atomic.Uint64
+	conflicts   atomic.Uint64
+	// remoteCommits counts the commits of the remote clerks.
+	remoteCommits atomic.Uint64
 }
 
 // Run runs the test in a temporary directory. At the end it removes the directory and all processes. If something
 // failed, and not because ctx ended, the directory is kept and the error names it. Errors are ErrOptions, ErrVoid,
-// ErrStale, ErrDiverged, ErrStuck, bank.ErrBooks, registers.ErrNotLinearizable, registers.ErrUndecided,
-// mixed.ErrWrong, and those of starting the cluster.
+// ErrStale, ErrDiverged, ErrStuck, bank.ErrAudit, registers.ErrNotLinearizable, registers.ErrUndecided,
+// mixed.ErrViolation, and those of starting the cluster.
 func Run(ctx context.Context, options Options) (Result, error) {
 	if err := options.Validate(); err != nil {
 		return Result{}, err
@@ -97,53 +97,53 @@ func (r *run) run(ctx context.Context, directory string) error {
 		return err
 	}
 	r.startLoad(ctx)
-	err := r.rounds(ctx)
+	err := r.runRounds(ctx)
 	r.stopLoad()
-	r.result.Commits, r.result.Conflicts, r.result.Gets = r.commits.Load(), r.conflicts.Load(), int(r.watch.gets.Load())
-	r.result.Fails, r.result.Registers, r.result.Variety = r.ledger.Failures(), r.history.Counts(), r.variety.Counts()
+	r.result.Commits, r.result.Conflicts, r.result.Gets = r.commits.Load(), r.conflicts.Load(), int(r.checker.gets.Load())
+	r.result.Fails, r.result.Registers, r.result.Mixed = r.ledger.Failures(), r.registers.Counts(), r.mixed.Counts()
 	if err = errors.Join(err, r.loadErr, context.Cause(ctx)); err != nil {
 		return err
 	}
 	return r.check(ctx)
 }
 
-// rounds injects all kinds of faults, as often as the options say.
-func (r *run) rounds(ctx context.Context) error {
+// runRounds injects the requested faults for the requested number of rounds and duration.
+func (r *run) runRounds(ctx context.Context) error {
 	began := time.Now()
 	wanted := slices.Clone(r.options.Kinds)
 	for round := 0; round < r.options.Rounds || time.Since(began) < r.options.Duration; round++ {
 		for _, fault := range r.faults(round) {
 			wanted = append(wanted, fault.kind)
-			if err := r.suffer(ctx, fault); err != nil {
+			if err := r.injectAndHeal(ctx, fault); err != nil {
 				return err
 			}
 		}
 	}
 	if r.result.Partitions == PartitionsProxy {
-		for _, fault := range r.chosen(r.memberFaults(0)) {
+		for _, fault := range r.requested(r.memberFaults(0)) {
 			wanted = append(wanted, fault.kind)
-			if err := r.suffer(ctx, fault); err != nil {
+			if err := r.injectAndHeal(ctx, fault); err != nil {
 				return err
 			}
 		}
 	}
-	if kind := r.result.lacks(wanted); kind != "" {
+	if kind := r.result.missingKind(wanted); kind != "" {
 		return fmt.Errorf("%w: no fault of kind %s", ErrVoid, kind)
 	}
-	return r.enough(ctx)
+	return r.awaitMinimumActivity(ctx)
 }
 
-// enough continues the load until the minimum for a valid run is reached, even on a slow machine. If it is not
-// reached in time, the run is void.
-func (r *run) enough(ctx context.Context) error {
-	limited, cancel := context.WithTimeout(ctx, enoughTimeout)
+// awaitMinimumActivity lets the load continue until the run is valid, which takes longer on a slow machine. On a
+// timeout it returns nil, and check reports that the run is void.
+func (r *run) awaitMinimumActivity(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, activityTimeout)
 	defer cancel()
 	err := operator.Poll(limited, func() error {
 		done := Result{
-			Commits: r.commits.Load(), Conflicts: r.conflicts.Load(), Gets: int(r.watch.gets.Load()), Registers: r.history.Counts(),
-			Variety: r.variety.Counts(),
+			Commits: r.commits.Load(), Conflicts: r.conflicts.Load(), Gets: int(r.checker.gets.Load()), Registers: r.registers.Counts(),
+			Mixed: r.mixed.Counts(),
 		}
-		return done.void()
+		return done.checkActivity()
 	})
 	if ctx.Err() != nil {
 		return err
@@ -151,7 +151,7 @@ func (r *run) enough(ctx context.Context) error {
 	return nil
 }
 
-// check evaluates the whole run after the load has ended.
+// check verifies the results after the load has stopped.
 func (r *run) check(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
@@ -163,20 +163,20 @@ func (r *run) check(ctx context.Context) error {
 			return err
 		}
 	}
-	r.result.Audit, r.result.Variety = r.ledger.Audit(), r.variety.Counts()
+	r.result.Audit, r.result.Mixed = r.ledger.Audit(), r.mixed.Counts()
 	if err := r.compareStates(limited); err != nil {
 		return err
 	}
 	var times []time.Duration
 	for _, fault := range r.result.Faults {
-		if ofProcesses(fault.Kind) {
+		if isProcessFault(fault.Kind) {
 			times = append(times, fault.NextCommit)
 		}
 	}
 	if len(times) > 0 {
 		r.result.Median = median(times)
 	}
-	return r.result.void()
+	return r.result.checkActivity()
 }
 
 // median returns the median of some durations, and sorts them.
@@ -185,8 +185,8 @@ func median(times []time.Duration) time.Duration {
 	return (times[(len(times)-1)/2] + times[len(times)/2]) / 2
 }
 
-// void returns the reason why a run proves nothing, or nil.
-func (r *Result) void() error {
+// checkActivity returns an ErrVoid if the run did too little to prove anything.
+func (r *Result) checkActivity() error {
 	if r.Commits < commitsMin {
 		return fmt.Errorf("%w: %d commits, need %d", ErrVoid, r.Commits, commitsMin)
 	}
@@ -197,17 +197,17 @@ func (r *Result) void() error {
 		return fmt.Errorf("%w: %d reads were checked, need %d", ErrVoid, r.Gets, probesMin)
 	}
 	if least := min(r.Registers.Puts, r.Registers.Gets); least < registersMin {
-		return fmt.Errorf("%w: %d reads or writes of single objects, need %d of each", ErrVoid, least, registersMin)
+		return fmt.Errorf("%w: %d reads or writes of single keys, need %d of each", ErrVoid, least, registersMin)
 	}
-	if least := min(r.Variety.Updates, r.Variety.Views, r.Variety.Changes); least < varietyMin {
-		return fmt.Errorf("%w: %d updates or views of all kinds, or changes that watchers were told of, need %d of each", ErrVoid, least, varietyMin)
+	if least := min(r.Mixed.Updates, r.Mixed.Views, r.Mixed.Changes); least < mixedMin {
+		return fmt.Errorf("%w: %d updates, views or watch events in the mixed workload, need %d of each", ErrVoid, least, mixedMin)
 	}
 	for _, fault := range r.Faults {
 		if fault.Commits < commitsAfterFaultMin {
 			return fmt.Errorf("%w: %d commits after %s, need %d", ErrVoid, fault.Commits, fault.Name, commitsAfterFaultMin)
 		}
-		if fault.Probed && min(fault.Asked(), fault.Gets) < probesMin {
-			return fmt.Errorf("%w: %d direct questions and %d reads after %s, need %d of each", ErrVoid, fault.Asked(), fault.Gets, fault.Name, probesMin)
+		if fault.Probed && min(fault.Probes(), fault.Gets) < probesMin {
+			return fmt.Errorf("%w: %d direct requests and %d reads after %s, need %d of each", ErrVoid, fault.Probes(), fault.Gets, fault.Name, probesMin)
 		}
 	}
 	return nil
@@ -215,10 +215,10 @@ func (r *Result) void() error {
 
 func (r *run) close() error {
 	var err error
-	if r.variety != nil {
-		r.variety.Close()
+	if r.mixed != nil {
+		r.mixed.Close()
 	}
-	for _, c := range slices.Concat(r.clerks, r.various) {
+	for _, c := range slices.Concat(r.clerks, r.mixedClerks) {
 		err = errors.Join(err, c.Close())
 	}
 	if r.pending != nil {
@@ -228,8 +228,8 @@ func (r *run) close() error {
 	if r.probe != nil {
 		err = errors.Join(err, r.probe.close())
 	}
-	if r.watch != nil {
-		err = errors.Join(err, r.watch.close())
+	if r.checker != nil {
+		err = errors.Join(err, r.checker.close())
 	}
 	if r.cluster != nil {
 		err = errors.Join(err, r.cluster.Close())

@@ -13,33 +13,33 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func TestVoid(t *testing.T) {
+func TestTooLittleActivityVoidsTheRun(t *testing.T) {
 	good := func() Result {
-		all := mixed.Counts{Updates: varietyMin, Views: varietyMin, Changes: varietyMin}
+		all := mixed.Counts{Updates: mixedMin, Views: mixedMin, Changes: mixedMin}
 		single := registers.Counts{Puts: registersMin, Gets: registersMin}
-		return Result{Commits: commitsMin, Conflicts: conflictsMin, Gets: probesMin, Registers: single, Variety: all, Faults: []Fault{
+		return Result{Commits: commitsMin, Conflicts: conflictsMin, Gets: probesMin, Registers: single, Mixed: all, Faults: []Fault{
 			{Name: "f", Commits: commitsAfterFaultMin},
 			{Name: "g", Commits: commitsAfterFaultMin, Probed: true, Answered: 1, Refused: probesMin - 1, Gets: probesMin},
 		}}
 	}
 	enough := good()
-	require.NoError(t, enough.void())
+	require.NoError(t, enough.checkActivity())
 	for name, change := range map[string]func(*Result){
 		"commits":       func(r *Result) { r.Commits-- },
 		"conflicts":     func(r *Result) { r.Conflicts-- },
 		"reads":         func(r *Result) { r.Gets-- },
 		"single reads":  func(r *Result) { r.Registers.Gets-- },
 		"single writes": func(r *Result) { r.Registers.Puts-- },
-		"updates":       func(r *Result) { r.Variety.Updates-- },
-		"changes":       func(r *Result) { r.Variety.Changes-- },
+		"updates":       func(r *Result) { r.Mixed.Updates-- },
+		"changes":       func(r *Result) { r.Mixed.Changes-- },
 		"commits after": func(r *Result) { r.Faults[0].Commits-- },
-		"questions":     func(r *Result) { r.Faults[1].Refused-- },
+		"probes":        func(r *Result) { r.Faults[1].Refused-- },
 		"reads after":   func(r *Result) { r.Faults[1].Gets-- },
 	} {
 		t.Run(name, func(t *testing.T) {
 			result := good()
 			change(&result)
-			require.ErrorIs(t, result.void(), ErrVoid)
+			require.ErrorIs(t, result.checkActivity(), ErrVoid)
 		})
 	}
 }
@@ -57,18 +57,18 @@ func TestOptionsValidate(t *testing.T) {
 	}
 }
 
-// note records a request in a probe without sending it.
-func (p *probe) note(id, acked, highest uint64) {
-	p.open[id] = expected{acked: acked, highest: highest}
+// expect registers a request in a probe without sending it.
+func (p *probe) expect(id, acked, highest uint64) {
+	p.inFlight[id] = lowerBound{acked: acked, highest: highest}
 }
 
 func newProbe() *probe {
-	return &probe{witness: &witness{}, place: &place{shard: 1, oid: "x"}, open: map[uint64]expected{}}
+	return &probe{checker: &stalenessChecker{}, counter: &counter{shard: 1, oid: "x"}, inFlight: map[uint64]lowerBound{}}
 }
 
 func values(text string) []*pb.Value { return []*pb.Value{{Present: true, Value: []byte(text)}} }
 
-func TestProbeFindsStaleAnswers(t *testing.T) {
+func TestProbeDetectsStaleResponses(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		response *pb.Response
@@ -78,31 +78,31 @@ func TestProbeFindsStaleAnswers(t *testing.T) {
 		{"a newer read", &pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values("8")}}}, false},
 		{"an old read", &pb.Response{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values("6")}}}, true},
 		{"an old snapshot", &pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: values("6")}}}, true},
-		{"an object that is gone", &pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: []*pb.Value{{}}}}}, true},
+		{"a missing key", &pb.Response{Body: &pb.Response_Snapshot{Snapshot: &pb.SnapshotResponse{Values: []*pb.Value{{}}}}}, true},
 		{"a new timestamp", &pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: 101, Count: 1}}}, false},
 		{"the same timestamp", &pb.Response{Body: &pb.Response_Timestamps{Timestamps: &pb.TimestampsResponse{First: 100, Count: 1}}}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newProbe()
-			p.note(1, 7, 100)
+			p.expect(1, 7, 100)
 			c.response.Id = 1
-			err := p.judge(c.response)
+			err := p.checkResponse(c.response)
 			if c.stale {
 				require.ErrorIs(t, err, ErrStale)
 				return
 			}
 			require.NoError(t, err)
 			require.Equal(t, 1, p.answered)
-			require.Error(t, p.judge(c.response), "one answer for each question")
+			require.Error(t, p.checkResponse(c.response), "a second response to the same request")
 		})
 	}
 }
 
-func TestProbeTakesOnlyHonestRefusals(t *testing.T) {
+func TestProbeAcceptsOnlyExpectedErrors(t *testing.T) {
 	for code := range pb.Code_name {
 		p := newProbe()
-		p.note(1, 7, 100)
-		err := p.judge(&pb.Response{Id: 1, Body: &pb.Response_Error{Error: &pb.Error{Code: pb.Code(code)}}})
+		p.expect(1, 7, 100)
+		err := p.checkResponse(&pb.Response{Id: 1, Body: &pb.Response_Error{Error: &pb.Error{Code: pb.Code(code)}}})
 		switch pb.Code(code) {
 		case pb.Code_CODE_NOT_PRIMARY, pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_DEADLINE, pb.Code_CODE_FUTURE_TIMESTAMP:
 			require.NoError(t, err)
@@ -113,10 +113,10 @@ func TestProbeTakesOnlyHonestRefusals(t *testing.T) {
 	}
 }
 
-func TestWitnessOnlyRises(t *testing.T) {
-	w := &witness{}
+func TestCheckerKeepsTheHighestTimestamp(t *testing.T) {
+	w := &stalenessChecker{}
 	for _, timestamp := range []txn.Timestamp{5, 9, 3, 9} {
-		w.raise(timestamp)
+		w.observe(timestamp)
 	}
 	require.Equal(t, uint64(9), w.highest.Load())
 }
@@ -140,7 +140,7 @@ func TestOptions(t *testing.T) {
 		{Binary: "b", Replicas: 5, Witness: true},
 		{Binary: "b", Kinds: []string{"kill", "hail"}},
 		{Binary: "b", Shards: 1},
-		{Binary: "b", Shards: 2, Kinds: []string{awayKind}},
+		{Binary: "b", Shards: 2, Kinds: []string{outageKind}},
 		{Binary: "b", Away: -1},
 	} {
 		_, err := Run(t.Context(), options)
@@ -152,31 +152,31 @@ func TestOptions(t *testing.T) {
 		Rounds: 1, Shards: 2, Away: 2 * time.Minute, Replicas: 3, Durability: "sync", Backend: "vr", Log: "wal", Placement: "hash", Partitions: PartitionsNamespaces,
 		Clerks: 16, Accounts: 1000,
 	}, options)
-	options = Options{Kinds: []string{awayKind}}
+	options = Options{Kinds: []string{outageKind}}
 	options.setDefaults()
-	require.Equal(t, awayShardsMin, options.Shards)
+	require.Equal(t, outageShardsMin, options.Shards)
 }
 
 func TestKinds(t *testing.T) {
 	options := Options{Binary: "b"}
 	for _, kind := range Kinds() {
-		require.True(t, options.asksFor(kind), "all, if none is named")
+		require.True(t, options.requests(kind), "all, if none is named")
 	}
 	options.Kinds = []string{"kill", "shards", "clerks-slow"}
 	require.NoError(t, options.Validate())
 	var asked []string
 	for _, kind := range Kinds() {
-		if options.asksFor(kind) {
+		if options.requests(kind) {
 			asked = append(asked, kind)
 		}
 	}
 	require.Equal(t, []string{"kill", "kill-all", "clerks-slow", "shards-apart", "shards-stall", "shards-slow", "shards-break"}, asked)
 	had := Result{Kinds: map[string]int{"kill-all": 1, "shards-slow": 2, "clerks-slow": 0}}
-	require.Empty(t, had.lacks([]string{"kill", "shards", "shards-slow"}))
-	require.Equal(t, "clerks-slow", had.lacks(options.Kinds), "a run that had none of a kind proves nothing about it")
+	require.Empty(t, had.missingKind([]string{"kill", "shards", "shards-slow"}))
+	require.Equal(t, "clerks-slow", had.missingKind(options.Kinds), "a run that had none of a kind proves nothing about it")
 }
 
-func TestHowLargeGroupsGrow(t *testing.T) {
+func TestLargestGroupSize(t *testing.T) {
 	for _, c := range []struct {
 		options Options
 		most    int
@@ -192,21 +192,20 @@ func TestHowLargeGroupsGrow(t *testing.T) {
 	}
 }
 
-func TestMembersAreKnownByTheirLives(t *testing.T) {
+func TestMemberLookup(t *testing.T) {
 	members := []member{{Replica: 2, Incarnation: 1}, {Replica: 4, Incarnation: 17}}
 	require.True(t, has(members, 4))
 	require.False(t, has(members, 1))
-	require.EqualValues(t, 17, lifeOf(members, 4))
-	require.Zero(t, lifeOf(members, 3))
+	require.EqualValues(t, 17, incarnationOf(members, 4))
+	require.Zero(t, incarnationOf(members, 3))
 }
 
-// If a change is no longer awaited, it is cancelled and leaves nothing behind.
-func TestChangesThatAreGivenUp(t *testing.T) {
+func TestAbandonedChangeIsCanceled(t *testing.T) {
 	r := &run{}
-	require.NoError(t, r.awaitPending(t.Context()), "none is on its way")
-	wait := func() *changing {
+	require.NoError(t, r.awaitPending(t.Context()), "no change is pending")
+	wait := func() *memberChange {
 		ctx, cancel := context.WithCancel(t.Context())
-		c := &changing{cancel: cancel, done: make(chan error, 1)}
+		c := &memberChange{cancel: cancel, done: make(chan error, 1)}
 		go func() {
 			<-ctx.Done()
 			c.done <- context.Cause(ctx)
@@ -219,5 +218,5 @@ func TestChangesThatAreGivenUp(t *testing.T) {
 	require.ErrorIs(t, r.awaitPending(ended), context.Canceled)
 	require.Nil(t, r.pending)
 	r.pending = wait()
-	require.NoError(t, r.close(), "it waits for what is on its way")
+	require.NoError(t, r.close(), "close waits for the pending change")
 }

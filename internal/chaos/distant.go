@@ -12,97 +12,96 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// farCommitsMin is the number of commits that the far clerks must have after their links were repaired.
-const farCommitsMin = 50
+// remoteCommitsMin is the number of commits that the remote clerks must complete after their links are healed.
+const remoteCommitsMin = 50
 
-// manner is a kind of fault of links.
-type manner string
+// linkMode is a way in which links fail. Its value is the suffix of the fault's kind.
+type linkMode string
 
-// The manners: no data passes; no data passes until the repair, but then all of it does; all data is late; and
-// connections break as soon as they are made.
+// The link modes: data is dropped; data is held until the fault is healed; data is delayed; connections are reset as
+// soon as they are made.
 const (
-	apart  manner = "apart"
-	stall  manner = "stall"
-	slowed manner = "slow"
-	breaks manner = "break"
+	modePartition linkMode = "apart"
+	modeStall     linkMode = "stall"
+	modeSlow      linkMode = "slow"
+	modeReset     linkMode = "break"
 )
 
-// manners returns all manners, in the order in which the rounds use them.
-func manners() []manner { return []manner{apart, stall, slowed, breaks} }
+// linkModes returns all modes, in the order in which the rounds use them.
+func linkModes() []linkMode { return []linkMode{modePartition, modeStall, modeSlow, modeReset} }
 
-// story describes the fault.
-func (m manner) story() string {
-	return map[manner]string{apart: "cut", stall: "standing still", slowed: "slow", breaks: "breaking"}[m]
+// describe returns the adjective for links in this mode.
+func (m linkMode) describe() string {
+	return map[linkMode]string{modePartition: "partitioned", modeStall: "stalled", modeSlow: "slow", modeReset: "reset"}[m]
 }
 
-// harm returns the part of the harm that this manner causes.
-func (m manner) harm() func(harm) (uint64, string) {
+// effect returns a function that selects the effect of this mode.
+func (m linkMode) effect() func(linkEffects) (uint64, string) {
 	switch m {
-	case stall:
-		return func(h harm) (uint64, string) { return h.held, "pieces were held" }
-	case slowed:
-		return func(h harm) (uint64, string) { return h.delayed, "pieces were delayed" }
-	case breaks:
-		return func(h harm) (uint64, string) { return h.broken, "connections were broken" }
+	case modeStall:
+		return func(h linkEffects) (uint64, string) { return h.held, "chunks were held" }
+	case modeSlow:
+		return func(h linkEffects) (uint64, string) { return h.delayed, "chunks were delayed" }
+	case modeReset:
+		return func(h linkEffects) (uint64, string) { return h.broken, "connections were broken" }
 	default:
-		return harm.dropped
+		return linkEffects.dropped
 	}
 }
 
-// distantFaults are the faults of links between groups and of links to clerks. In the first round, some clerks are
-// cut off, others are slow, and groups are cut off from each other. Every later round uses the next manner for
-// each. If specific kinds were requested, every round uses all manners.
-func (r *run) distantFaults(round int) (all []fault) {
+// crossGroupFaults returns the faults of links between groups and of links to clerks. The first round partitions groups
+// and clerks, and stalls the clerks' links to another shard. Each later round advances to the next mode. If specific
+// kinds were requested, every round uses all modes.
+func (r *run) crossGroupFaults(round int) (all []fault) {
 	shards := r.cluster.Shards()
 	shard, other := shards[round%len(shards)], shards[(round+1)%len(shards)]
-	add := func(forClerks, forGroups manner) {
+	add := func(forClerks, forGroups linkMode) {
 		all = append(all, r.clerksFault(forClerks, shard))
 		if r.result.Partitions == PartitionsNamespaces { // otherwise nodes cannot be told to use proxies to other groups
 			all = append(all, r.groupsFault(forGroups, shard, cluster.CoordinatorGroup), r.groupsFault(forGroups, other, shard))
 		}
 	}
 	if len(r.options.Kinds) > 0 {
-		for _, m := range manners() {
+		for _, m := range linkModes() {
 			add(m, m)
 		}
 		return all
 	}
-	at := func(after int) manner { return manners()[(round+after)%len(manners())] }
+	at := func(after int) linkMode { return linkModes()[(round+after)%len(linkModes())] }
 	add(at(0), at(0))
 	return append(all, r.clerksFault(at(1), other))
 }
 
-// clerksFault disturbs the links between the far clerks and a group's primary. The links of other clerks are not
-// affected.
-func (r *run) clerksFault(m manner, group uint32) fault {
-	hurt := func(ctx context.Context, group uint32) ([]process.Node, error) {
+// clerksFault affects the links between the remote clerks and a group's primary, and no other clerks.
+func (r *run) clerksFault(m linkMode, group uint32) fault {
+	inject := func(ctx context.Context, group uint32) ([]process.Node, error) {
 		primary, err := r.cluster.Primary(ctx, group)
 		if err != nil {
 			return nil, err
 		}
-		return []process.Node{primary}, r.impose(m, []process.Node{far()}, []process.Node{primary})
+		return []process.Node{primary}, r.failLinks(m, []process.Node{remote()}, []process.Node{primary})
 	}
-	heal := r.healOf(m.harm())
-	mend := func(ctx context.Context, nodes []process.Node, done *Fault) error {
-		if err := heal(ctx, nodes, done); err != nil {
+	healLinks := r.healAfterEffect(m.effect())
+	heal := func(ctx context.Context, nodes []process.Node, done *Fault) error {
+		if err := healLinks(ctx, nodes, done); err != nil {
 			return err
 		}
-		return r.awaitFar(ctx)
+		return r.awaitRemoteCommits(ctx)
 	}
 	return fault{
-		kind: "clerks-" + string(m), name: fmt.Sprintf("links of clerks to %s's primary %s", groupName(group), m.story()),
-		group: group, hurt: hurt, mend: mend,
+		kind: "clerks-" + string(m), name: fmt.Sprintf("links of clerks to %s's primary %s", groupName(group), m.describe()),
+		group: group, inject: inject, heal: heal,
 	}
 }
 
-// awaitFar waits until the far clerks commit again.
-func (r *run) awaitFar(ctx context.Context) error {
+// awaitRemoteCommits waits until the remote clerks commit again.
+func (r *run) awaitRemoteCommits(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	before := r.farCommits.Load()
+	before := r.remoteCommits.Load()
 	err := operator.Poll(limited, func() error {
-		if now := r.farCommits.Load(); now < before+farCommitsMin {
-			return fmt.Errorf("chaos: %d commits of clerks whose links were mended, need %d", now-before, farCommitsMin)
+		if now := r.remoteCommits.Load(); now < before+remoteCommitsMin {
+			return fmt.Errorf("chaos: %d commits of clerks whose links were healed, need %d", now-before, remoteCommitsMin)
 		}
 		return nil
 	})
@@ -112,11 +111,11 @@ func (r *run) awaitFar(ctx context.Context) error {
 	return err
 }
 
-// groupsFault disturbs all links between a shard and another group; if that is the coordinator's, sometimes only
-// those of the shard's primary. A shard that is cut off from the coordinator stops serving when it has used up its
-// timestamps.
-func (r *run) groupsFault(m manner, shard, other uint32) fault {
-	hurt := func(ctx context.Context, shard uint32) ([]process.Node, error) {
+// groupsFault affects all links between a shard and another group. If the other group is the coordinator, it sometimes
+// affects only the links of the shard's primary. A shard that cannot reach the coordinator stops serving when it runs
+// out of timestamps.
+func (r *run) groupsFault(m linkMode, shard, other uint32) fault {
+	inject := func(ctx context.Context, shard uint32) ([]process.Node, error) {
 		nodes := r.cluster.Nodes(shard)
 		if other == cluster.CoordinatorGroup && r.random.IntN(2) == 0 {
 			primary, err := r.cluster.Primary(ctx, shard)
@@ -125,11 +124,11 @@ func (r *run) groupsFault(m manner, shard, other uint32) fault {
 			}
 			nodes = []process.Node{primary}
 		}
-		return nodes, r.impose(m, nodes, r.cluster.Nodes(other))
+		return nodes, r.failLinks(m, nodes, r.cluster.Nodes(other))
 	}
-	heal := r.healOf(m.harm())
-	mend := func(ctx context.Context, nodes []process.Node, done *Fault) error {
-		if err := heal(ctx, nodes, done); err != nil {
+	healLinks := r.healAfterEffect(m.effect())
+	heal := func(ctx context.Context, nodes []process.Node, done *Fault) error {
+		if err := healLinks(ctx, nodes, done); err != nil {
 			return err
 		}
 		return r.awaitCommit(ctx, shard)
@@ -139,8 +138,8 @@ func (r *run) groupsFault(m manner, shard, other uint32) fault {
 		kind = "coordinator-" + string(m)
 	}
 	return fault{
-		kind: kind, name: fmt.Sprintf("links between %s and %s %s", groupName(shard), groupName(other), m.story()), group: shard, hurt: hurt,
-		mend: mend, early: other == cluster.CoordinatorGroup && m != slowed,
+		kind: kind, name: fmt.Sprintf("links between %s and %s %s", groupName(shard), groupName(other), m.describe()), group: shard, inject: inject,
+		heal: heal, blocking: other == cluster.CoordinatorGroup && m != modeSlow,
 	}
 }
 
@@ -150,24 +149,24 @@ func (r *run) awaitCommit(ctx context.Context, shard uint32) error {
 	defer cancel()
 	_, err := r.ledger.NextCommit(txn.ShardID(shard))(limited)
 	if err != nil && ctx.Err() == nil {
-		err = fmt.Errorf("%w: links were mended: %w", ErrStuck, err)
+		err = fmt.Errorf("%w: links were healed: %w", ErrStuck, err)
 	}
 	return err
 }
 
-// impose disturbs the links between two sets of nodes, in both directions.
-func (r *run) impose(m manner, some, others []process.Node) error {
-	ways := between(some, others, true)
+// failLinks applies a mode to the links between two sets of nodes, in both directions.
+func (r *run) failLinks(m linkMode, some, others []process.Node) error {
+	links := between(some, others, true)
 	switch m {
-	case apart:
-		return r.network.drop(ways...)
-	case stall:
+	case modePartition:
+		return r.network.drop(links...)
+	case modeStall:
 		still := faultproxy.Condition{Hold: true}
-		r.setAll(ways, func() faultproxy.Conditions { return faultproxy.Conditions{Forward: still, Backward: still} })
-	case slowed:
-		r.setAll(ways, func() faultproxy.Conditions { return faultproxy.Slow(r.random) })
-	case breaks:
-		r.setAll(ways, func() faultproxy.Conditions { return faultproxy.Conditions{Cut: true} })
+		r.setAll(links, func() faultproxy.Conditions { return faultproxy.Conditions{Forward: still, Backward: still} })
+	case modeSlow:
+		r.setAll(links, func() faultproxy.Conditions { return faultproxy.Slow(r.random) })
+	case modeReset:
+		r.setAll(links, func() faultproxy.Conditions { return faultproxy.Conditions{Cut: true} })
 	}
 	return nil
 }

@@ -1,15 +1,16 @@
-// Package chaos tests a cluster of separate processes on one machine by injecting faults under load:
-//   - It kills primaries and whole shards, and stops primaries until they are replaced and then continues them.
-//   - It cuts replicas, groups and clerks off from each other, and makes links slow, stalled, broken or corrupting.
-//   - It changes the members of groups with the program's own commands, and disturbs another replica meanwhile.
-//   - It deletes the data of replicas.
-//   - It makes a whole shard unavailable for minutes, and measures the effect on transactions of the other shards.
+// Package chaos injects faults into a cluster of processes on one machine, under load, and checks the results. The
+// faults are:
+//   - Processes: primaries and whole shards are killed, and primaries are stopped until another replica has taken over.
+//   - Links: replicas, groups and clerks are partitioned, and links are slowed, stalled, reset or corrupted.
+//   - Membership: members are changed with the viewline commands while another replica fails.
+//   - Disks: the data of a replica is deleted.
+//   - Outages: a whole shard is unavailable for minutes, and the throughput of the other shards is measured.
 //
-// In the end, every answer that a clerk received is compared with the stored data, the states of the replicas are
-// compared with each other, and the history of single objects is checked for linearizability. Most of these checks
-// also run after each membership change. Some clients use all kinds of transactions, whose history must be strictly serializable, and
-// watchers must have been told every change once and in order, whatever happened to their connections and to the primaries.
+// The workloads are in load.go. At the end, every result that a clerk returned is compared with the stored data, the
+// replicas of each group must have equal states, the history of single keys must be linearizable, and the history of
+// the mixed workload must be strictly serializable. Watchers must have received every change once and in order, despite
+// broken connections and failovers. The balances and the replica states are also checked after each membership change.
 //
-// If too little happened to prove anything, the run is void, which is an error too. The command line imports this
-// package.
+// A run with too little activity to prove anything is void, which is also an error. Start reading at Run, and then at
+// run.injectAndHeal.
 package chaos

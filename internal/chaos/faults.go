@@ -14,37 +14,37 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// mending repairs a fault, and records its effects.
-type mending func(ctx context.Context, nodes []process.Node, done *Fault) error
+// healFunc heals a fault and records its effects in done.
+type healFunc func(ctx context.Context, nodes []process.Node, done *Fault) error
 
-// fault is one kind of fault of a group.
+// fault describes how to inject and heal one fault in a group.
 type fault struct {
 	kind  string
 	name  string
 	group uint32
-	// hurt injects the fault and returns the affected nodes; mend repairs it.
-	hurt func(ctx context.Context, group uint32) ([]process.Node, error)
-	mend mending
-	// early: no transaction can commit before the repair.
-	early bool
+	// inject returns the affected nodes.
+	inject func(ctx context.Context, group uint32) ([]process.Node, error)
+	heal   healFunc
+	// blocking means that no transaction can commit on the group until the fault is healed.
+	blocking bool
 }
 
 // faults returns the requested faults of one round.
 func (r *run) faults(round int) []fault {
 	all := r.allFaults(round)
-	if r.options.Shards >= awayShardsMin {
-		all = append(all, r.awayFault())
+	if r.options.Shards >= outageShardsMin {
+		all = append(all, r.outageFault())
 	}
-	return r.chosen(all)
+	return r.requested(all)
 }
 
-func (r *run) chosen(faults []fault) []fault {
-	return slices.DeleteFunc(faults, func(f fault) bool { return !r.options.asksFor(f.kind) })
+func (r *run) requested(faults []fault) []fault {
+	return slices.DeleteFunc(faults, func(f fault) bool { return !r.options.requests(f.kind) })
 }
 
-// allFaults returns the faults in a fixed order for the first round, which every run has, and in random order after
-// that. In later rounds, faults of processes may happen while links are slow, and two at a time if the group can
-// survive that.
+// allFaults returns the faults of a round: in a fixed order for the first round, which every run has, and shuffled
+// after that. Later rounds combine process faults with slow links, and link faults with a failed backup if the group
+// can survive both.
 func (r *run) allFaults(round int) []fault {
 	all, members := r.processFaults(), r.memberFaults(round)
 	switch r.result.Partitions {
@@ -58,11 +58,11 @@ func (r *run) allFaults(round int) []fault {
 		return slices.Concat(all, links, members)
 	}
 	for i := range all {
-		all[i] = r.inWeather(all[i])
+		all[i] = r.withSlowLinks(all[i])
 	}
 	if r.options.Replicas >= twoFaultsMin {
 		for i := range links {
-			links[i] = r.withVictim(links[i])
+			links[i] = r.withBackupDown(links[i])
 		}
 	}
 	all = slices.Concat(all, links, members)
@@ -70,29 +70,29 @@ func (r *run) allFaults(round int) []fault {
 	return all
 }
 
-// processFaults are the faults of processes.
+// processFaults returns the faults that kill, terminate or stop processes.
 func (r *run) processFaults() []fault {
 	var all []fault
 	for _, shard := range r.cluster.Shards() {
-		all = append(all, fault{kind: "kill", name: fmt.Sprintf("kill -9 of shard %d's primary", shard), group: shard, hurt: r.killPrimary, mend: r.restart})
+		all = append(all, fault{kind: "kill", name: fmt.Sprintf("kill -9 of shard %d's primary", shard), group: shard, inject: r.killPrimary, heal: r.restart})
 	}
-	all = append(all, fault{kind: "kill", name: "kill -9 of the coordinator's primary", group: cluster.CoordinatorGroup, hurt: r.killPrimary, mend: r.restart})
+	all = append(all, fault{kind: "kill", name: "kill -9 of the coordinator's primary", group: cluster.CoordinatorGroup, inject: r.killPrimary, heal: r.restart})
 	shards := r.cluster.Shards()
-	whole := shards[len(shards)-1]
-	ofAll := fault{kind: "kill-all", name: fmt.Sprintf("kill -9 of all of shard %d", whole), group: whole, hurt: r.killAll, mend: r.restart, early: true}
+	last := shards[len(shards)-1]
+	ofAll := fault{kind: "kill-all", name: fmt.Sprintf("kill -9 of all of shard %d", last), group: last, inject: r.killAll, heal: r.restart, blocking: true}
 	if r.options.Durability != "sync" {
-		ofAll.kind, ofAll.name, ofAll.hurt = "end-all", fmt.Sprintf("SIGTERM of all of shard %d", whole), r.endAll
+		ofAll.kind, ofAll.name, ofAll.inject = "end-all", fmt.Sprintf("SIGTERM of all of shard %d", last), r.terminateAll
 	}
 	return append(all, ofAll,
-		fault{kind: "end", name: fmt.Sprintf("SIGTERM of shard %d's primary", whole), group: whole, hurt: r.endPrimary, mend: r.restart},
-		fault{kind: "stop", name: fmt.Sprintf("SIGSTOP of shard %d's primary", shards[0]), group: shards[0], hurt: r.stopPrimary, mend: r.continueProbed},
-		fault{kind: "stop", name: "SIGSTOP of the coordinator's primary", group: cluster.CoordinatorGroup, hurt: r.stopPrimary, mend: r.continueProbed})
+		fault{kind: "end", name: fmt.Sprintf("SIGTERM of shard %d's primary", last), group: last, inject: r.terminatePrimary, heal: r.restart},
+		fault{kind: "stop", name: fmt.Sprintf("SIGSTOP of shard %d's primary", shards[0]), group: shards[0], inject: r.stopPrimary, heal: r.continueAndProbe},
+		fault{kind: "stop", name: "SIGSTOP of the coordinator's primary", group: cluster.CoordinatorGroup, inject: r.stopPrimary, heal: r.continueAndProbe})
 }
 
-// suffer injects one fault, measures its effect, repairs it, and waits until the cluster is healthy and has done
-// enough work.
-func (r *run) suffer(ctx context.Context, f fault) error {
-	nodes, err := f.hurt(ctx, f.group)
+// injectAndHeal injects one fault, measures the time to the next commit, heals the fault, and waits until the cluster
+// is healthy and has committed enough transactions.
+func (r *run) injectAndHeal(ctx context.Context, f fault) error {
+	nodes, err := f.inject(ctx, f.group)
 	if err != nil {
 		return err
 	}
@@ -102,8 +102,8 @@ func (r *run) suffer(ctx context.Context, f fault) error {
 	for _, node := range nodes {
 		done.Nodes = append(done.Nodes, node.String())
 	}
-	if f.early {
-		if err := f.mend(ctx, nodes, &done); err != nil {
+	if f.blocking {
+		if err := f.heal(ctx, nodes, &done); err != nil {
 			return err
 		}
 	}
@@ -113,12 +113,12 @@ func (r *run) suffer(ctx context.Context, f fault) error {
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrStuck, f.name, err)
 	}
-	if !f.early {
-		if err := f.mend(ctx, nodes, &done); err != nil {
+	if !f.blocking {
+		if err := f.heal(ctx, nodes, &done); err != nil {
 			return err
 		}
 	}
-	limited, cancel = context.WithTimeout(ctx, wholeTimeout)
+	limited, cancel = context.WithTimeout(ctx, healthyTimeout)
 	defer cancel()
 	if err := r.cluster.AwaitWhole(limited); err != nil {
 		return fmt.Errorf("chaos: after %s: %w", f.name, err)
@@ -132,33 +132,33 @@ func (r *run) suffer(ctx context.Context, f fault) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.ledger.Resolve(limited, r.clerks[0]), r.variety.Resolve(limited, r.various[0])); err != nil {
+	if err := errors.Join(r.ledger.Resolve(limited, r.clerks[0]), r.mixed.Resolve(limited, r.mixedClerks[0])); err != nil {
 		return err
 	}
 	r.result.Faults = append(r.result.Faults, done)
 	r.result.Kinds[done.Kind]++
-	r.say("%s.", done.story())
+	r.say("%s.", done.describe())
 	return nil
 }
 
-// story describes a fault in a sentence.
-func (f *Fault) story() string {
-	text := fmt.Sprintf("%s (%s): the next commit came after %d ms", f.Name, strings.Join(f.Nodes, ", "), f.NextCommit.Milliseconds())
-	if f.Asked() > 0 {
-		text += fmt.Sprintf("; deposed it was asked %d times past every redirect, refused %d and answered %d, "+
-			"and clerks read %d times meanwhile: nothing was stale", f.Asked(), f.Refused, f.Answered, f.Gets)
+// describe returns the progress message for a fault.
+func (f *Fault) describe() string {
+	text := fmt.Sprintf("%s (%s): next commit after %d ms", f.Name, strings.Join(f.Nodes, ", "), f.NextCommit.Milliseconds())
+	if f.Probes() > 0 {
+		text += fmt.Sprintf("; the deposed primary got %d direct requests, rejected %d and served %d, "+
+			"and clerks did %d reads meanwhile; none was stale", f.Probes(), f.Refused, f.Answered, f.Gets)
 	}
 	if f.Changed > 0 {
-		text += fmt.Sprintf("; the members were changed after %d ms", f.Changed.Milliseconds())
+		text += fmt.Sprintf("; the membership change took %d ms", f.Changed.Milliseconds())
 	}
 	if f.Repeated > 0 {
-		text += fmt.Sprintf(", the command given %d times more", f.Repeated)
+		text += fmt.Sprintf(" and %d retries", f.Repeated)
 	}
 	if f.Kept > 0 {
-		text += fmt.Sprintf("; the other shards kept %.0f %% of their rate, at least %.0f %% are needed", 100*f.Kept, 100*keptMin)
+		text += fmt.Sprintf("; the other shards kept %.0f %% of their throughput (minimum %.0f %%)", 100*f.Kept, 100*keptMin)
 	}
-	if f.Harm > 0 {
-		text += fmt.Sprintf("; %d %s", f.Harm, f.HarmOf)
+	if f.Effects > 0 {
+		text += fmt.Sprintf("; %d %s", f.Effects, f.EffectsUnit)
 	}
 	return text
 }
@@ -181,21 +181,21 @@ func (r *run) killAll(_ context.Context, group uint32) ([]process.Node, error) {
 	return nodes, nil
 }
 
-// endPrimary shuts a primary down gracefully, so that it first hands over its role.
-func (r *run) endPrimary(ctx context.Context, group uint32) ([]process.Node, error) {
+// terminatePrimary shuts a primary down gracefully, so that it first transfers its role.
+func (r *run) terminatePrimary(ctx context.Context, group uint32) ([]process.Node, error) {
 	primary, err := r.cluster.Primary(ctx, group)
 	if err != nil {
 		return nil, err
 	}
-	return []process.Node{primary}, r.end(ctx, primary)
+	return []process.Node{primary}, r.terminate(ctx, primary)
 }
 
-// endAll shuts all nodes of a group down gracefully, at the same time.
-func (r *run) endAll(ctx context.Context, group uint32) ([]process.Node, error) {
+// terminateAll shuts all nodes of a group down gracefully, at the same time.
+func (r *run) terminateAll(ctx context.Context, group uint32) ([]process.Node, error) {
 	nodes := r.cluster.Nodes(group)
 	ended := make(chan error, len(nodes))
 	for _, node := range nodes {
-		go func() { ended <- r.end(ctx, node) }()
+		go func() { ended <- r.terminate(ctx, node) }()
 	}
 	var err error
 	for range nodes {
@@ -204,8 +204,8 @@ func (r *run) endAll(ctx context.Context, group uint32) ([]process.Node, error) 
 	return nodes, err
 }
 
-func (r *run) end(ctx context.Context, node process.Node) error {
-	limited, cancel := context.WithTimeout(ctx, endTimeout)
+func (r *run) terminate(ctx context.Context, node process.Node) error {
+	limited, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
 	return r.cluster.Terminate(limited, node)
 }
@@ -219,17 +219,17 @@ func (r *run) restart(_ context.Context, nodes []process.Node, _ *Fault) error {
 	return nil
 }
 
-// primaryWithProbe finds a primary and opens a session with prepared requests; askDeposed closes it.
+// primaryWithProbe finds a primary and opens a probe to it. probeDeposed closes the probe.
 func (r *run) primaryWithProbe(ctx context.Context, group uint32) (process.Node, error) {
 	primary, err := r.cluster.Primary(ctx, group)
 	if err != nil {
 		return primary, err
 	}
-	r.probe, err = r.watch.openProbe(ctx, r.cluster.Address(primary), group, r.network.dialOptions())
+	r.probe, err = r.checker.openProbe(ctx, r.cluster.Address(primary), group, r.network.dialOptions())
 	return primary, err
 }
 
-// stopPrimary stops a primary that has a session with prepared requests. continueProbed is its repair.
+// stopPrimary opens a probe to a primary and stops the process. continueAndProbe heals this fault.
 func (r *run) stopPrimary(ctx context.Context, group uint32) ([]process.Node, error) {
 	primary, err := r.primaryWithProbe(ctx, group)
 	if err != nil {
@@ -238,16 +238,15 @@ func (r *run) stopPrimary(ctx context.Context, group uint32) ([]process.Node, er
 	return []process.Node{primary}, r.cluster.Stop(ctx, primary)
 }
 
-// continueProbed continues a stopped primary after another one has taken over, and sends requests directly to it.
-// The first requests are already in its socket buffers while it still believes to be the primary.
-func (r *run) continueProbed(ctx context.Context, nodes []process.Node, done *Fault) error {
-	return r.askDeposed(ctx, nodes[0], done, func() error { return r.cluster.Continue(nodes[0]) })
+// continueAndProbe continues a stopped primary after another replica has taken over, and probes it. The first requests
+// are already in its socket buffers while it still believes that it is the primary.
+func (r *run) continueAndProbe(ctx context.Context, nodes []process.Node, done *Fault) error {
+	return r.probeDeposed(ctx, nodes[0], done, func() error { return r.cluster.Continue(nodes[0]) })
 }
 
-// askDeposed sends requests directly to a former primary after another one has taken over. It continues the process
-// when the first requests have been sent. The answers must include everything that was acknowledged before the
-// requests.
-func (r *run) askDeposed(ctx context.Context, primary process.Node, done *Fault, goOn func() error) (err error) {
+// probeDeposed sends requests directly to a deposed primary, and calls resume when the first requests have been sent.
+// The responses must reflect every write that was acknowledged before the requests.
+func (r *run) probeDeposed(ctx context.Context, primary process.Node, done *Fault, resume func() error) (err error) {
 	defer func() {
 		err = errors.Join(err, r.probe.close())
 		r.probe = nil
@@ -257,16 +256,16 @@ func (r *run) askDeposed(ctx context.Context, primary process.Node, done *Fault,
 	if err := r.awaitDeposed(limited, primary); err != nil {
 		return err
 	}
-	if err := r.watch.await(limited, time.Now()); err != nil {
+	if err := r.checker.awaitWrites(limited, time.Now()); err != nil {
 		return err
 	}
-	for range probesWaiting {
-		if err := r.probe.ask(limited); err != nil {
+	for range probesInFlight {
+		if err := r.probe.send(limited); err != nil {
 			return err
 		}
 	}
-	before := r.watch.gets.Load()
-	if err := goOn(); err != nil {
+	before := r.checker.gets.Load()
+	if err := resume(); err != nil {
 		return err
 	}
 	if err := r.probe.finish(limited); err != nil {
@@ -275,8 +274,8 @@ func (r *run) askDeposed(ctx context.Context, primary process.Node, done *Fault,
 	done.Probed, done.Answered, done.Refused = true, r.probe.answered, r.probe.refused
 	// Clerks may still use the old primary, so their reads are checked too.
 	return operator.Poll(limited, func() error {
-		if done.Gets = int(r.watch.gets.Load() - before); done.Gets < probesMin {
-			return fmt.Errorf("%w: %d reads since it went on, need %d", ErrVoid, done.Gets, probesMin)
+		if done.Gets = int(r.checker.gets.Load() - before); done.Gets < probesMin {
+			return fmt.Errorf("%w: %d reads since the deposed primary resumed, need %d", ErrVoid, done.Gets, probesMin)
 		}
 		if err := errors.Join(r.loadErr, r.driver.Err()); err != nil {
 			return operator.Final{Err: err}
@@ -286,11 +285,11 @@ func (r *run) askDeposed(ctx context.Context, primary process.Node, done *Fault,
 }
 
 // awaitDeposed waits until another replica has replaced a primary.
-func (r *run) awaitDeposed(ctx context.Context, hurt process.Node) error {
+func (r *run) awaitDeposed(ctx context.Context, old process.Node) error {
 	return operator.Poll(ctx, func() error {
-		primary, err := r.cluster.Primary(ctx, hurt.Group)
-		if err == nil && primary == hurt {
-			err = fmt.Errorf("chaos: %v is still primary", hurt)
+		primary, err := r.cluster.Primary(ctx, old.Group)
+		if err == nil && primary == old {
+			err = fmt.Errorf("chaos: %v is still primary", old)
 		}
 		return err
 	})

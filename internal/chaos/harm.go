@@ -6,30 +6,30 @@ import (
 	"github.com/viewline/viewline/internal/testkit/faultproxy"
 )
 
-// harm counts the effects of faulty links since the last heal.
-type harm struct {
-	// packets were dropped between namespaces. swallowed and altered are bytes of connections through the proxies,
-	// held and delayed are pieces, and broken are connections that were reset or half-closed.
-	packets, swallowed, altered, held, delayed, broken uint64
+// linkEffects counts the effects of link faults since the last heal.
+type linkEffects struct {
+	// packets were dropped between namespaces. The proxies count the rest: discarded and corrupted bytes, held and
+	// delayed chunks, and connections that were reset or half-closed.
+	packets, discarded, corrupted, held, delayed, broken uint64
 }
 
-// dropped is the harm of a partition.
-func (h harm) dropped() (uint64, string) {
+// dropped returns the effect of a partition, with its unit.
+func (h linkEffects) dropped() (uint64, string) {
 	if h.packets > 0 {
 		return h.packets, "packets were dropped"
 	}
-	return h.swallowed, "bytes were swallowed"
+	return h.discarded, "bytes were discarded"
 }
 
-func (n *network) harm() (harm, error) {
+func (n *network) effects() (linkEffects, error) {
 	now := n.counts()
-	h := harm{
-		swallowed: now.Swallowed - n.before.Swallowed, altered: now.Altered - n.before.Altered, held: now.Held - n.before.Held,
-		delayed: now.Delayed - n.before.Delayed, broken: now.Cut + now.HalfClosed - n.before.Cut - n.before.HalfClosed,
+	h := linkEffects{
+		discarded: now.Discarded - n.countsAtHeal.Discarded, corrupted: now.Corrupted - n.countsAtHeal.Corrupted, held: now.Held - n.countsAtHeal.Held,
+		delayed: now.Delayed - n.countsAtHeal.Delayed, broken: now.Cut + now.HalfClosed - n.countsAtHeal.Cut - n.countsAtHeal.HalfClosed,
 	}
 	var err error
-	if n.spaces != nil {
-		h.packets, err = n.spaces.Dropped()
+	if n.namespaces != nil {
+		h.packets, err = n.namespaces.Dropped()
 	}
 	return h, err
 }
@@ -37,23 +37,23 @@ func (n *network) harm() (harm, error) {
 func (n *network) counts() faultproxy.Counts {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	total := n.ended
+	total := n.removedCounts
 	for _, proxy := range n.links {
 		total = total.Plus(proxy.Counts())
 	}
 	return total
 }
 
-// heal ends all faults of links.
+// heal ends all link faults.
 func (n *network) heal() error {
 	for _, l := range n.all() {
 		n.set(l, faultproxy.Conditions{})
 	}
-	n.before = n.counts()
-	if n.spaces == nil {
+	n.countsAtHeal = n.counts()
+	if n.namespaces == nil {
 		return nil
 	}
-	_, err := n.spaces.Heal()
+	_, err := n.namespaces.Heal()
 	return err
 }
 
@@ -64,8 +64,8 @@ func (n *network) close() error {
 	for _, proxy := range n.links {
 		err = errors.Join(err, proxy.Close())
 	}
-	if n.spaces != nil {
-		err = errors.Join(err, n.spaces.Close())
+	if n.namespaces != nil {
+		err = errors.Join(err, n.namespaces.Close())
 	}
 	return err
 }

@@ -10,15 +10,15 @@ import (
 func Kinds() []string {
 	kinds := []string{"kill", "kill-all", "end", "end-all", "stop", "alone", "one-way", "split", "pair", "slow", "corrupting", "stall", "broken"}
 	for _, family := range []string{"clerks", "coordinator", "shards"} {
-		for _, m := range manners() {
+		for _, m := range linkModes() {
 			kinds = append(kinds, family+"-"+string(m))
 		}
 	}
-	return append(kinds, "replace", "replace-primary", "replace-coordinator", "grow", "wipe", awayKind)
+	return append(kinds, "replace", "replace-primary", "replace-coordinator", "grow", "wipe", outageKind)
 }
 
-// ofProcesses reports whether a kind affects only processes.
-func ofProcesses(kind string) bool {
+// isProcessFault reports whether a kind of fault affects only processes.
+func isProcessFault(kind string) bool {
 	return slices.ContainsFunc([]string{"kill", "end", "stop"}, func(family string) bool { return matches(kind, family) })
 }
 
@@ -27,22 +27,22 @@ func matches(kind, asked string) bool {
 	return kind == asked || strings.HasPrefix(kind, asked+"-")
 }
 
-// asksFor reports whether a kind of fault was requested. If none were named, all are.
-func (o *Options) asksFor(kind string) bool {
+// requests reports whether the options select a kind of fault. An empty Kinds selects all.
+func (o *Options) requests(kind string) bool {
 	return len(o.Kinds) == 0 || slices.ContainsFunc(o.Kinds, func(asked string) bool { return matches(kind, asked) })
 }
 
 func (o *Options) validateKinds() error {
 	for _, asked := range o.Kinds {
 		if !slices.ContainsFunc(Kinds(), func(kind string) bool { return matches(kind, asked) }) {
-			return fmt.Errorf("%w: no faults of kind %q, there are %s", ErrOptions, asked, strings.Join(Kinds(), ", "))
+			return fmt.Errorf("%w: unknown kind of fault %q; the kinds are %s", ErrOptions, asked, strings.Join(Kinds(), ", "))
 		}
 	}
 	return nil
 }
 
-// lacks returns a requested kind of fault that did not happen, or "".
-func (r *Result) lacks(wanted []string) string {
+// missingKind returns a requested kind of fault that was never injected, or "".
+func (r *Result) missingKind(wanted []string) string {
 	for _, asked := range wanted {
 		had := false
 		for kind, times := range r.Kinds {

@@ -24,15 +24,15 @@ func (n *network) hasProxy(l link) bool {
 	case PartitionsNamespaces:
 		return l.from != l.to
 	case PartitionsProxy:
-		named := slices.Contains(n.first, l.from) && slices.Contains(n.first, l.to)
-		return l.from == far() || named && l.from.Group == l.to.Group && l.from != l.to
+		named := slices.Contains(n.initial, l.from) && slices.Contains(n.initial, l.to)
+		return l.from == remote() || named && l.from.Group == l.to.Group && l.from != l.to
 	default:
 		return false
 	}
 }
 
-// lay creates a link's proxy and redirects the connections to it. n.mu must be held.
-func (n *network) lay(l link) error {
+// addProxy creates a link's proxy and redirects the link's connections to it. n.mu must be held.
+func (n *network) addProxy(l link) error {
 	var listener net.Listener
 	from, address := n.hosts[l.from], n.address[l.to]
 	err := inside(from, func() (err error) {
@@ -42,8 +42,8 @@ func (n *network) lay(l link) error {
 	if err != nil {
 		return fmt.Errorf("chaos: link: %w", err)
 	}
-	n.laid++
-	proxy, err := faultproxy.Start(faultproxy.Options{Listener: listener, Seed: n.seed + n.laid, Dial: func(ctx context.Context) (net.Conn, error) {
+	n.proxiesCreated++
+	proxy, err := faultproxy.Start(faultproxy.Options{Listener: listener, Seed: n.seed + n.proxiesCreated, Dial: func(ctx context.Context) (net.Conn, error) {
 		limited, cancel := context.WithTimeout(ctx, linkDialTimeout)
 		defer cancel()
 		if from != nil {
@@ -58,7 +58,7 @@ func (n *network) lay(l link) error {
 	if from == nil {
 		return nil
 	}
-	return n.spaces.Turn(from, n.hosts[l.to], uint16(listener.Addr().(*net.TCPAddr).Port))
+	return n.namespaces.Redirect(from, n.hosts[l.to], uint16(listener.Addr().(*net.TCPAddr).Port))
 }
 
 // inside calls a function in a host's namespace, or here if there is none.
@@ -77,8 +77,8 @@ func (n *network) host(node process.Node) *namespaces.Host {
 
 // outside calls a function outside all partitions.
 func (n *network) outside(do func() error) error {
-	if n.spaces != nil {
-		return n.spaces.Do(do)
+	if n.namespaces != nil {
+		return n.namespaces.Do(do)
 	}
 	return do()
 }
@@ -121,7 +121,7 @@ func (n *network) peers(node process.Node) (peers []string) {
 
 // dialOptions are for connections to nodes from outside all partitions.
 func (n *network) dialOptions() []grpc.DialOption {
-	if n.spaces == nil {
+	if n.namespaces == nil {
 		return nil
 	}
 	return dialer(func(ctx context.Context, address string) (c net.Conn, err error) {
@@ -133,15 +133,15 @@ func (n *network) dialOptions() []grpc.DialOption {
 	})
 }
 
-// farDialOptions are for connections of the far clerks, through their links.
-func (n *network) farDialOptions() []grpc.DialOption {
+// remoteDialOptions returns the dial options of the remote clerks, which connect through their links.
+func (n *network) remoteDialOptions() []grpc.DialOption {
 	if n.partitions == PartitionsOff {
 		return nil
 	}
-	host := n.host(far())
+	host := n.host(remote())
 	return dialer(func(ctx context.Context, address string) (c net.Conn, err error) {
 		if host == nil {
-			address = n.viaFar(address)
+			address = n.remoteAddress(address)
 		}
 		err = inside(host, func() (err error) {
 			c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)
@@ -155,12 +155,13 @@ func dialer(dial func(context.Context, string) (net.Conn, error)) []grpc.DialOpt
 	return []grpc.DialOption{grpc.WithContextDialer(dial)}
 }
 
-// viaFar returns the address of the far clerks' link to an address, or the address itself if there is no link.
-func (n *network) viaFar(address string) string {
+// remoteAddress returns the address of the remote clerks' proxy for an address, or the address itself if there is no
+// proxy.
+func (n *network) remoteAddress(address string) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for node, other := range n.address {
-		if via := n.via[link{far(), node}]; other == address && via != "" {
+		if via := n.via[link{remote(), node}]; other == address && via != "" {
 			return via
 		}
 	}
@@ -169,7 +170,7 @@ func (n *network) viaFar(address string) string {
 
 // clerkOptions returns the options of a clerk with the given dial options.
 func (n *network) clerkOptions(coordinators []string, dial []grpc.DialOption) clerk.Options {
-	return clerk.Options{Coordinators: coordinators, DialOptions: dial, Insecure: n.spaces != nil}
+	return clerk.Options{Coordinators: coordinators, DialOptions: dial, Insecure: n.namespaces != nil}
 }
 
 // all returns the links that have a proxy, in order.
@@ -209,20 +210,20 @@ func (n *network) halfClose(l link) {
 
 // drop blocks all data from one end to another. With namespaces, packets are dropped. Otherwise the connections
 // remain open, but their data in this direction is discarded.
-func (n *network) drop(ways ...link) error {
-	if n.spaces != nil {
-		for _, way := range ways {
-			if err := n.spaces.Drop(n.host(way.from), n.host(way.to)); err != nil {
+func (n *network) drop(links ...link) error {
+	if n.namespaces != nil {
+		for _, l := range links {
+			if err := n.namespaces.Drop(n.host(l.from), n.host(l.to)); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
 	conditions := map[link]faultproxy.Conditions{}
-	for _, way := range ways {
-		there, back := conditions[way], conditions[way.reverse()]
-		there.Forward.Swallow, back.Backward.Swallow = true, true
-		conditions[way], conditions[way.reverse()] = there, back
+	for _, l := range links {
+		there, back := conditions[l], conditions[l.reverse()]
+		there.Forward.Discard, back.Backward.Discard = true, true
+		conditions[l], conditions[l.reverse()] = there, back
 	}
 	for l, c := range conditions {
 		n.set(l, c)

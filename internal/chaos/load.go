@@ -56,33 +56,33 @@ type job struct {
 // setUpLoad creates the workloads and starts the watchers, which run until the end of the test.
 func (r *run) setUpLoad(ctx context.Context) error {
 	began := time.Now()
-	r.ledger, r.variety = bank.NewLedger(r.options.Accounts), mixed.New(r.options.borders()...)
-	r.history = registers.New(func(random *rand.Rand) string {
+	r.ledger, r.mixed = bank.NewLedger(r.options.Accounts), mixed.New(r.options.boundaryPrefixes()...)
+	r.registers = registers.New(func(random *rand.Rand) string {
 		n := random.IntN(registerKeys)
-		return r.options.spread(n*r.options.Accounts/registerKeys, fmt.Sprintf("register/%d/%d", n, time.Since(began)/registerPeriod))
+		return r.options.spreadKey(n*r.options.Accounts/registerKeys, fmt.Sprintf("register/%d/%d", n, time.Since(began)/registerPeriod))
 	}, registerCheckTimeout)
-	for _, far := range []bool{false, true} {
+	for _, isRemote := range []bool{false, true} {
 		options := r.clerkOptions()
-		if options.Hooks = r.variety.Hooks(); far {
-			options.DialOptions = r.network.farDialOptions()
+		if options.Hooks = r.mixed.Hooks(); isRemote {
+			options.DialOptions = r.network.remoteDialOptions()
 		}
 		c, err := clerk.Dial(ctx, options)
 		if err != nil {
 			return err
 		}
-		r.various = append(r.various, c)
+		r.mixedClerks = append(r.mixedClerks, c)
 	}
 	for i, options := range []mixed.WatchOptions{
 		{Name: "the local watcher"}, {Name: "the remote watcher"}, {Name: "the restarting watcher", Restart: watchRestart, KeysOnly: true},
 	} {
-		if err := r.variety.Watch(ctx, r.various[i%len(r.various)], options); err != nil {
+		if err := r.mixed.Watch(ctx, r.mixedClerks[i%len(r.mixedClerks)], options); err != nil {
 			return err
 		}
 	}
 	r.jobs = []job{
 		{r.ledger, workload.Options{Clerks: r.clerks, Timeout: transferTimeout}},
-		{r.history, workload.Options{Clerks: r.clerks, Clients: registerClients, Timeout: registerTimeout, Pause: registerPause}},
-		{r.variety, workload.Options{Clerks: r.various, Clients: mixedClients, Timeout: mixed.StepTimeout, Pause: mixedPause}},
+		{r.registers, workload.Options{Clerks: r.clerks, Clients: registerClients, Timeout: registerTimeout, Pause: registerPause}},
+		{r.mixed, workload.Options{Clerks: r.mixedClerks, Clients: mixedClients, Timeout: mixed.StepTimeout, Pause: mixedPause}},
 	}
 	for _, j := range r.jobs {
 		if err := j.workload.Setup(ctx, j.options.Clerks[0]); err != nil {
@@ -100,16 +100,16 @@ func (r *run) startLoad(ctx context.Context) {
 		j.options.Seed, j.options.ShortTimeout = r.options.Seed+r.loadSeeds, shortTimeout
 		r.driver.Start(j.workload.Step, j.options)
 	}
-	own := []*clerk.Clerk{r.watch.clerk}
-	r.driver.Start(r.watch.step, workload.Options{Clerks: own, Clients: len(r.watch.places) * (1 + readers), CancelOnStop: true})
+	own := []*clerk.Clerk{r.checker.clerk}
+	r.driver.Start(r.checker.step, workload.Options{Clerks: own, Clients: len(r.checker.counters) * (1 + readersPerKey), CancelOnStop: true})
 	r.driver.Start(r.crashClerk, workload.Options{Clerks: own, Seed: r.options.Seed + r.loadSeeds, Pause: crashPause, CancelOnStop: true})
 }
 
 // stopLoad stops the clients and waits for their operations in flight. It adds their errors to r.loadErr.
 func (r *run) stopLoad() { r.loadErr = errors.Join(r.loadErr, r.driver.Finish()) }
 
-// calmly calls a function while the load is stopped.
-func (r *run) calmly(ctx context.Context, do func() error) error {
+// withoutLoad stops the load, calls do, and starts the load again.
+func (r *run) withoutLoad(ctx context.Context, do func() error) error {
 	r.stopLoad()
 	defer r.startLoad(ctx)
 	return do()

@@ -12,14 +12,14 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// memberFaults change the members of the shards, one after the other, and of the coordinator.
+// memberFaults returns the membership changes of a round. The rounds rotate through the shards.
 func (r *run) memberFaults(round int) []fault {
 	shards := r.cluster.Shards()
 	shard, other := shards[round%len(shards)], shards[(round+1)%len(shards)]
 	all := []fault{
-		r.replaceFault("replace", "a replica of %s replaced", shard, r.backup),
+		r.replaceFault("replace", "a replica of %s replaced", shard, r.randomBackup),
 		r.replaceFault("replace-primary", "%s's primary replaced", other, r.cluster.Primary),
-		r.replaceFault("replace-coordinator", "a replica of %s replaced", cluster.CoordinatorGroup, r.anyone),
+		r.replaceFault("replace-coordinator", "a replica of %s replaced", cluster.CoordinatorGroup, r.randomMember),
 		r.wipeFault(other),
 	}
 	if most := r.options.largestGroup(); most > r.options.Replicas {
@@ -28,24 +28,24 @@ func (r *run) memberFaults(round int) []fault {
 	return all
 }
 
-// backup returns a random replica that has a state and is not the primary.
-func (r *run) backup(ctx context.Context, group uint32) (process.Node, error) {
+// randomBackup returns a random member that is neither a witness nor the primary.
+func (r *run) randomBackup(ctx context.Context, group uint32) (process.Node, error) {
 	primary, err := r.cluster.Primary(ctx, group)
 	if err != nil {
 		return primary, err
 	}
-	return r.draw(r.states(group, primary)), nil
+	return r.randomNode(r.fullMembers(group, primary)), nil
 }
 
-// anyone returns a random replica that has a state.
-func (r *run) anyone(_ context.Context, group uint32) (process.Node, error) {
-	return r.draw(r.states(group)), nil
+// randomMember returns a random member that is not a witness.
+func (r *run) randomMember(_ context.Context, group uint32) (process.Node, error) {
+	return r.randomNode(r.fullMembers(group)), nil
 }
 
-func (r *run) draw(nodes []process.Node) process.Node { return nodes[r.random.IntN(len(nodes))] }
+func (r *run) randomNode(nodes []process.Node) process.Node { return nodes[r.random.IntN(len(nodes))] }
 
-// states returns the members of a group that have a state, except the given ones.
-func (r *run) states(group uint32, but ...process.Node) (nodes []process.Node) {
+// fullMembers returns the members of a group that are not witnesses, except the given ones.
+func (r *run) fullMembers(group uint32, but ...process.Node) (nodes []process.Node) {
 	for _, g := range r.cluster.Groups() {
 		for _, m := range g.Members {
 			if node := (process.Node{Group: g.ID, Replica: m.Replica}); g.ID == group && !m.Witness && !slices.Contains(but, node) {
@@ -56,7 +56,7 @@ func (r *run) states(group uint32, but ...process.Node) (nodes []process.Node) {
 	return nodes
 }
 
-func lifeOf(members []member, replica uint32) uint64 {
+func incarnationOf(members []member, replica uint32) uint64 {
 	for _, m := range members {
 		if m.Replica == replica {
 			return m.Incarnation
@@ -69,21 +69,21 @@ func without(nodes []process.Node, some ...process.Node) []process.Node {
 	return slices.DeleteFunc(nodes, func(node process.Node) bool { return slices.Contains(some, node) })
 }
 
-// dismiss checks that a removed replica does not serve, stops its node, and deletes its directory.
-func (r *run) dismiss(ctx context.Context, node process.Node) error {
-	if err := r.refuses(ctx, node); err != nil {
+// decommission checks that a removed replica serves no requests, stops its node, and deletes its directory.
+func (r *run) decommission(ctx context.Context, node process.Node) error {
+	if err := r.checkRejectsAll(ctx, node); err != nil {
 		return err
 	}
-	if err := r.end(ctx, node); err != nil {
+	if err := r.terminate(ctx, node); err != nil {
 		return err
 	}
-	return errors.Join(r.cluster.Forget(node), r.network.leave(node), os.RemoveAll(r.home(node)))
+	return errors.Join(r.cluster.Forget(node), r.network.leave(node), os.RemoveAll(r.directoryOf(node)))
 }
 
-// verify checks the cluster without load: all replicas are healthy, also according to the operator's commands; the
-// total amount of money is right; and the members of each group have equal states.
+// verify stops the load and checks that all replicas are healthy, also according to `viewline status`, that the
+// balances add up, and that the members of each group have equal states.
 func (r *run) verify(ctx context.Context) error {
-	return r.calmly(ctx, func() error {
+	return r.withoutLoad(ctx, func() error {
 		limited, cancel := context.WithTimeout(ctx, changeTimeout)
 		defer cancel()
 		if err := r.cluster.AwaitWhole(limited); err != nil {
@@ -106,7 +106,7 @@ func (r *run) awaitStatus(ctx context.Context) error {
 			Replicas   []operator.Replica  `json:"replicas"`
 			Assessment operator.Assessment `json:"assessment"`
 		}
-		if err := r.operate(ctx, &status, "status"); err != nil {
+		if err := r.runCommand(ctx, &status, "status"); err != nil {
 			return err
 		}
 		var seen, present []process.Node
@@ -117,7 +117,7 @@ func (r *run) awaitStatus(ctx context.Context) error {
 			present = append(present, r.cluster.Nodes(group.ID)...)
 		}
 		if !slices.Equal(seen, present) || status.Assessment.Health != operator.Whole {
-			return fmt.Errorf("%w: the status is of %v, not %v: %s", ErrMembers, seen, present, status.Assessment.Sentence)
+			return fmt.Errorf("%w: the status lists %v, want %v: %s", ErrMembers, seen, present, status.Assessment.Sentence)
 		}
 		return nil
 	})

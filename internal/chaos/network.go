@@ -21,32 +21,32 @@ const nodePort = "7000"
 // linkDialTimeout limits how long a link tries to connect to its target.
 const linkDialTimeout = 2 * time.Second
 
-// far is the location of the clerks whose links can be disturbed: half of the clerks that transfer money. All other
-// clients are outside all partitions.
-func far() process.Node { return process.Node{Group: math.MaxUint32} }
+// remote returns the pseudo-node of the clerks whose links are subject to faults: half of the workloads' clerks. All
+// other clients are outside all partitions.
+func remote() process.Node { return process.Node{Group: math.MaxUint32} }
 
-// link is the connection from one node, or from the far clerks, to another node.
+// link is the path from one node, or from the remote clerks, to another node.
 type link struct{ from, to process.Node }
 
 func (l link) reverse() link { return link{l.to, l.from} }
 
-// network connects the nodes with each other and with the far clerks. If namespaces are available, each node and
-// the far clerks have one, every link has a proxy, and packets between namespaces can be dropped. Otherwise only
-// the links within the groups of the layout and those of the far clerks have proxies.
+// network connects the nodes with each other and with the remote clerks. With namespaces, each node and the remote
+// clerks have their own, every link has a proxy, and packets can be dropped. Otherwise only the links within the
+// initial groups and those of the remote clerks have proxies.
 type network struct {
 	partitions string
-	spaces     *namespaces.Network // nil if not available
+	namespaces *namespaces.Network // nil if not available
 	seed       uint64
 
-	mu      sync.Mutex     // guards the fields below
-	first   []process.Node // the nodes of the layout
-	hosts   map[process.Node]*namespaces.Host
-	address map[process.Node]string
-	links   map[link]*faultproxy.Proxy
-	via     map[link]string   // the address where the link begins
-	laid    uint64            // number of links so far
-	ended   faultproxy.Counts // the counts of removed links
-	before  faultproxy.Counts // at the last heal
+	mu             sync.Mutex     // guards the fields below
+	initial        []process.Node // the nodes of the layout
+	hosts          map[process.Node]*namespaces.Host
+	address        map[process.Node]string
+	links          map[link]*faultproxy.Proxy
+	via            map[link]string   // the address of the link's proxy
+	proxiesCreated uint64            // the number of proxies created so far
+	removedCounts  faultproxy.Counts // the counts of removed links
+	countsAtHeal   faultproxy.Counts // at the last heal
 }
 
 // openNetwork creates the links of a layout. If the nodes get namespaces, it changes their addresses in the layout.
@@ -57,12 +57,12 @@ func openNetwork(partitions string, layout *cluster.Layout, seed uint64) (n *net
 		links: map[link]*faultproxy.Proxy{}, via: map[link]string{},
 	}
 	if partitions == PartitionsNamespaces {
-		if n.spaces, err = namespaces.Open(); errors.Is(err, namespaces.ErrUnavailable) {
-			n.spaces, n.partitions, reason, err = nil, PartitionsProxy, err.Error(), nil
+		if n.namespaces, err = namespaces.Open(); errors.Is(err, namespaces.ErrUnavailable) {
+			n.namespaces, n.partitions, reason, err = nil, PartitionsProxy, err.Error(), nil
 		}
 	}
 	if err == nil {
-		err = n.place(layout)
+		err = n.addLayout(layout)
 	}
 	if err != nil {
 		return nil, "", errors.Join(err, n.close())
@@ -70,19 +70,19 @@ func openNetwork(partitions string, layout *cluster.Layout, seed uint64) (n *net
 	return n, reason, nil
 }
 
-// place assigns each node to its location and creates the links.
-func (n *network) place(layout *cluster.Layout) error {
-	if n.spaces != nil {
-		host, err := n.spaces.Add()
+// addLayout adds the remote clerks and the nodes of a layout.
+func (n *network) addLayout(layout *cluster.Layout) error {
+	if n.namespaces != nil {
+		host, err := n.namespaces.Add()
 		if err != nil {
 			return err
 		}
-		n.hosts[far()] = host
+		n.hosts[remote()] = host
 	}
 	add := func(group uint32, members []cluster.Member) (err error) {
 		for i := range members {
 			member, node := &members[i], process.Node{Group: group, Replica: members[i].Replica}
-			n.first = append(n.first, node)
+			n.initial = append(n.initial, node)
 			if member.Address, err = n.join(node, member.Address); err != nil {
 				return err
 			}
@@ -100,8 +100,8 @@ func (n *network) place(layout *cluster.Layout) error {
 func (n *network) join(node process.Node, address string) (string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.spaces != nil {
-		host, err := n.spaces.Add()
+	if n.namespaces != nil {
+		host, err := n.namespaces.Add()
 		if err != nil {
 			return "", err
 		}
@@ -113,13 +113,13 @@ func (n *network) join(node process.Node, address string) (string, error) {
 			if !n.hasProxy(l) {
 				continue
 			}
-			if err := n.lay(l); err != nil {
+			if err := n.addProxy(l); err != nil {
 				return "", err
 			}
 		}
 	}
-	if l := (link{far(), node}); n.hasProxy(l) {
-		return address, n.lay(l)
+	if l := (link{remote(), node}); n.hasProxy(l) {
+		return address, n.addProxy(l)
 	}
 	return address, nil
 }
@@ -132,13 +132,13 @@ func (n *network) leave(node process.Node) error {
 	for l, proxy := range n.links {
 		if l.from == node || l.to == node {
 			err = errors.Join(err, proxy.Close())
-			n.ended = n.ended.Plus(proxy.Counts())
+			n.removedCounts = n.removedCounts.Plus(proxy.Counts())
 			delete(n.links, l)
 			delete(n.via, l)
 		}
 	}
 	if host := n.hosts[node]; host != nil {
-		err = errors.Join(err, n.spaces.Remove(host))
+		err = errors.Join(err, n.namespaces.Remove(host))
 	}
 	delete(n.hosts, node)
 	delete(n.address, node)

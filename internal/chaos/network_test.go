@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const moment = 300 * time.Millisecond
+const shortWait = 300 * time.Millisecond
 
 // netOf returns a network with nodes 1 and 2 of shard 1, which echo what they receive.
 func netOf(t *testing.T, partitions string) *network {
@@ -86,30 +86,30 @@ func echoes(t *testing.T, n *network, l link, within time.Duration) bool {
 	return read == 1
 }
 
-func TestLinksAreDividedAndHealed(t *testing.T) {
+func TestLinksArePartitionedAndHealed(t *testing.T) {
 	there, back := link{node(1), node(2)}, link{node(2), node(1)}
 	for _, partitions := range []string{PartitionsProxy, PartitionsNamespaces} {
 		t.Run(partitions, func(t *testing.T) {
 			n := netOf(t, partitions)
-			require.True(t, echoes(t, n, there, patience) && echoes(t, n, back, patience))
+			require.True(t, echoes(t, n, there, testTimeout) && echoes(t, n, back, testTimeout))
 			require.NoError(t, n.drop(there))
-			require.False(t, echoes(t, n, there, moment), "what it sends is lost")
-			require.False(t, echoes(t, n, back, moment), "what it answers is lost too")
-			h, err := n.harm()
+			require.False(t, echoes(t, n, there, shortWait), "requests are dropped")
+			require.False(t, echoes(t, n, back, shortWait), "responses are dropped too")
+			h, err := n.effects()
 			require.NoError(t, err)
 			dropped, _ := h.dropped()
 			require.Positive(t, dropped)
 			require.NoError(t, n.heal())
-			require.True(t, echoes(t, n, there, patience) && echoes(t, n, back, patience))
-			h, err = n.harm()
+			require.True(t, echoes(t, n, there, testTimeout) && echoes(t, n, back, testTimeout))
+			h, err = n.effects()
 			require.NoError(t, err)
-			require.Zero(t, h, "it counts anew")
+			require.Zero(t, h, "heal resets the counts")
 
 			n.set(there, faultproxy.Conditions{Cut: true})
-			require.False(t, echoes(t, n, there, moment))
-			require.True(t, echoes(t, n, back, patience))
+			require.False(t, echoes(t, n, there, shortWait))
+			require.True(t, echoes(t, n, back, testTimeout))
 			require.NoError(t, n.heal())
-			require.True(t, echoes(t, n, there, patience))
+			require.True(t, echoes(t, n, there, testTimeout))
 		})
 	}
 }
@@ -123,7 +123,7 @@ func TestNodesAreStartedWithTheirLinks(t *testing.T) {
 	require.Empty(t, n.dialOptions())
 	coordinator := process.Node{Replica: 1}
 	require.Equal(t, []link{
-		{node(1), node(2)}, {node(2), node(1)}, {far(), coordinator}, {far(), node(1)}, {far(), node(2)},
+		{node(1), node(2)}, {node(2), node(1)}, {remote(), coordinator}, {remote(), node(1)}, {remote(), node(2)},
 	}, n.all(), "groups have no links between them")
 
 	off := netOf(t, PartitionsOff)
@@ -133,26 +133,26 @@ func TestNodesAreStartedWithTheirLinks(t *testing.T) {
 	require.Equal(t, []string{"true"}, command.Args)
 }
 
-// A node that joins gets the same links as all others. They are removed when it leaves, and their counts are kept.
+// A new node gets the same links as the others. When it leaves, its links are removed and their counts are kept.
 func TestNodesJoinAndLeave(t *testing.T) {
 	n := netOf(t, PartitionsNamespaces)
 	links := n.all()
 	require.Len(t, links, 3*2+3)
-	newcomer := node(3)
-	address, err := n.join(newcomer, "")
+	added := node(3)
+	address, err := n.join(added, "")
 	require.NoError(t, err)
-	echo(t, n, newcomer)
-	for _, l := range []link{{node(1), newcomer}, {newcomer, node(2)}, {newcomer, process.Node{Replica: 1}}, {far(), newcomer}} {
+	echo(t, n, added)
+	for _, l := range []link{{node(1), added}, {added, node(2)}, {added, process.Node{Replica: 1}}, {remote(), added}} {
 		require.Contains(t, n.all(), l)
 	}
-	require.True(t, echoes(t, n, link{newcomer, node(1)}, patience) && echoes(t, n, link{far(), newcomer}, patience))
-	require.NoError(t, n.drop(link{node(1), newcomer}))
-	require.False(t, echoes(t, n, link{node(1), newcomer}, moment))
+	require.True(t, echoes(t, n, link{added, node(1)}, testTimeout) && echoes(t, n, link{remote(), added}, testTimeout))
+	require.NoError(t, n.drop(link{node(1), added}))
+	require.False(t, echoes(t, n, link{node(1), added}, shortWait))
 	require.NoError(t, n.heal())
-	n.set(link{node(1), newcomer}, faultproxy.Conditions{Cut: true})
-	require.False(t, echoes(t, n, link{node(1), newcomer}, moment))
-	require.NoError(t, n.leave(newcomer))
-	h, err := n.harm()
+	n.set(link{node(1), added}, faultproxy.Conditions{Cut: true})
+	require.False(t, echoes(t, n, link{node(1), added}, shortWait))
+	require.NoError(t, n.leave(added))
+	h, err := n.effects()
 	require.NoError(t, err)
 	require.Positive(t, h.broken)
 	require.Equal(t, links, n.all())
@@ -161,31 +161,31 @@ func TestNodesJoinAndLeave(t *testing.T) {
 	require.NotEqual(t, address, n.address[node(4)])
 }
 
-// Without namespaces, the only links of a new replica that can be disturbed are those of the far clerks.
-func TestNewcomersWithoutNamespaces(t *testing.T) {
+// Without namespaces, only the remote clerks have a proxy to a new replica.
+func TestNewReplicaWithoutNamespaces(t *testing.T) {
 	n := netOf(t, PartitionsProxy)
 	before := len(n.all())
 	address, err := n.join(node(3), "127.0.0.1:9")
 	require.NoError(t, err)
 	require.Equal(t, "127.0.0.1:9", address)
 	require.Len(t, n.all(), before+1)
-	require.NotEqual(t, address, n.viaFar(address))
+	require.NotEqual(t, address, n.remoteAddress(address))
 	require.NoError(t, n.drop(link{node(1), node(3)}))
 	require.Empty(t, n.peers(node(3)))
 }
 
-// The connections between the nodes use their links, although the nodes do not know about them.
-func TestConnectionsAreLedOverTheLinks(t *testing.T) {
+// Connections between nodes pass through the proxies, although the nodes are not configured to use them.
+func TestConnectionsAreRedirectedToProxies(t *testing.T) {
 	n := netOf(t, PartitionsNamespaces)
 	var c net.Conn
 	require.NoError(t, inside(n.host(node(1)), func() (err error) {
-		c, err = net.DialTimeout("tcp", n.address[node(2)], patience)
+		c, err = net.DialTimeout("tcp", n.address[node(2)], testTimeout)
 		return err
 	}))
 	defer func() { require.NoError(t, c.Close()) }()
 	_, err := c.Write([]byte("x"))
 	require.NoError(t, err)
-	require.NoError(t, c.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(t, c.SetReadDeadline(time.Now().Add(testTimeout)))
 	_, err = c.Read(make([]byte, 1))
 	require.NoError(t, err)
 	require.EqualValues(t, 1, n.links[link{node(1), node(2)}].Counts().Connections)

@@ -22,28 +22,28 @@ import (
 // commandTimeout is the --timeout of the commands.
 const commandTimeout = 20 * time.Second
 
-// operate runs one of the program's commands, like an operator, from outside all partitions, and parses its output.
-func (r *run) operate(ctx context.Context, into any, arguments ...string) error {
+// runCommand runs a viewline command from outside all partitions, as an operator would, and decodes its JSON output.
+func (r *run) runCommand(ctx context.Context, into any, arguments ...string) error {
 	command := exec.CommandContext(ctx, r.options.Binary, append(arguments, "--output", "json", "--timeout", commandTimeout.String(),
 		"--coordinators", strings.Join(r.cluster.Coordinators(), ","))...)
-	if r.network.spaces != nil {
+	if r.network.namespaces != nil {
 		command.Args = append(command.Args, "--insecure")
 	}
 	command.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "VIEWLINE_") })
-	var answer, complaint bytes.Buffer
-	command.Stdout, command.Stderr = &answer, &complaint
+	var stdout, stderr bytes.Buffer
+	command.Stdout, command.Stderr = &stdout, &stderr
 	err := r.network.outside(command.Start)
 	if err == nil {
 		err = command.Wait()
 	}
 	if err != nil {
-		return fmt.Errorf("chaos: viewline %s: %w: %s", strings.Join(arguments, " "), err, strings.TrimSpace(complaint.String()))
+		return fmt.Errorf("chaos: viewline %s: %w: %s", strings.Join(arguments, " "), err, strings.TrimSpace(stderr.String()))
 	}
 	if into == nil {
 		return nil
 	}
-	if err := json.Unmarshal(answer.Bytes(), into); err != nil {
-		return fmt.Errorf("chaos: viewline %s answered %.200q: %w", strings.Join(arguments, " "), answer.String(), err)
+	if err := json.Unmarshal(stdout.Bytes(), into); err != nil {
+		return fmt.Errorf("chaos: viewline %s printed %.200q: %w", strings.Join(arguments, " "), stdout.String(), err)
 	}
 	return nil
 }
@@ -65,54 +65,54 @@ type member struct {
 	Epoch       uint64 `json:"epoch"`
 }
 
-// list asks for the members of a group.
-func (r *run) list(ctx context.Context, group uint32) (members []member, err error) {
-	return members, r.operate(ctx, &members, "member", "list", "--group", groupArgument(group))
+// listMembers runs `viewline member list`.
+func (r *run) listMembers(ctx context.Context, group uint32) (members []member, err error) {
+	return members, r.runCommand(ctx, &members, "member", "list", "--group", groupArgument(group))
 }
 
-// change changes the members of a group. It repeats the command as long as that reports no change, until the group
-// has the wanted members, and returns the number of times.
-func (r *run) change(ctx context.Context, group uint32, wanted func([]member) bool, arguments ...string) (times int, err error) {
+// changeMembers runs a `viewline member` command until the group has the wanted members, and returns the number of
+// attempts.
+func (r *run) changeMembers(ctx context.Context, group uint32, wanted func([]member) bool, arguments ...string) (times int, err error) {
 	arguments = append([]string{"member", arguments[0], "--group", groupArgument(group)}, arguments[1:]...)
 	return times, operator.Poll(ctx, func() error {
 		times++
-		changing := r.operate(ctx, nil, arguments...)
-		members, err := r.list(ctx, group)
+		changeErr := r.runCommand(ctx, nil, arguments...)
+		members, err := r.listMembers(ctx, group)
 		switch {
 		case err == nil && wanted(members):
-			r.take(group, members)
+			r.setMembers(group, members)
 			return nil
-		case changing == nil && err == nil: // a list from a time without a primary may be outdated
-			return fmt.Errorf("%w: viewline %s succeeded, and the members are %v", ErrMembers, strings.Join(arguments, " "), members)
+		case changeErr == nil && err == nil: // a list from a time without a primary may be outdated
+			return fmt.Errorf("%w: viewline %s succeeded, but the members are %v", ErrMembers, strings.Join(arguments, " "), members)
 		default:
-			return errors.Join(changing, err)
+			return errors.Join(changeErr, err)
 		}
 	})
 }
 
-// take uses the given members of a group for surveys.
-func (r *run) take(group uint32, members []member) {
-	var those []cluster.GroupMember
+// setMembers tells the cluster which members to query from now on.
+func (r *run) setMembers(group uint32, members []member) {
+	var converted []cluster.GroupMember
 	for _, m := range members {
-		those = append(those, cluster.GroupMember{Replica: m.Replica, Address: m.Address, Witness: m.Witness})
+		converted = append(converted, cluster.GroupMember{Replica: m.Replica, Address: m.Address, Witness: m.Witness})
 	}
-	r.cluster.SetMembers(group, those)
+	r.cluster.SetMembers(group, converted)
 }
 
 func has(members []member, replica uint32) bool {
 	return slices.ContainsFunc(members, func(m member) bool { return m.Replica == replica })
 }
 
-// newcomer sets up and starts the node of a new replica. If several join at the same time, each must have an
-// explicit id, because the group does not know any of them yet.
-func (r *run) newcomer(ctx context.Context, group uint32, named bool) (node process.Node, err error) {
+// startNewReplica sets up and starts the node of a new replica. If several join at once, each needs an explicit ID
+// (named), because the group does not know any of them yet.
+func (r *run) startNewReplica(ctx context.Context, group uint32, named bool) (node process.Node, err error) {
 	if len(r.largest) == 0 {
 		r.largest = map[uint32]uint32{}
 	}
 	r.largest[group] = max(r.largest[group], uint32(r.options.Replicas)) + 1
 	node = process.Node{Group: group, Replica: r.largest[group]}
 	var address string
-	if r.network.spaces == nil {
+	if r.network.namespaces == nil {
 		if address, err = cluster.FreeAddress(); err != nil {
 			return node, err
 		}
@@ -139,14 +139,14 @@ func (r *run) setUp(ctx context.Context, node process.Node, address string, more
 		Replica uint32 `json:"replica"`
 		Node    string `json:"node"`
 	}
-	err = r.operate(ctx, &done, append([]string{
-		"init", "--join", groupArgument(node.Group), "--address", address, "--directory", r.home(node),
+	err = r.runCommand(ctx, &done, append([]string{
+		"init", "--join", groupArgument(node.Group), "--address", address, "--directory", r.directoryOf(node),
 	}, more...)...)
 	if err == nil && done.Replica != node.Replica {
-		err = fmt.Errorf("%w: the newcomer is replica %d of group %d, not %d", ErrMembers, done.Replica, node.Group, node.Replica)
+		err = fmt.Errorf("%w: the new node is replica %d of group %d, want replica %d", ErrMembers, done.Replica, node.Group, node.Replica)
 	}
 	return done.Node, err
 }
 
-// home returns a node's directory.
-func (r *run) home(node process.Node) string { return filepath.Join(r.directory, node.String()) }
+// directoryOf returns a node's directory.
+func (r *run) directoryOf(node process.Node) string { return filepath.Join(r.directory, node.String()) }

@@ -14,12 +14,12 @@ import (
 	"github.com/viewline/viewline/cluster/process"
 )
 
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
 func node(replica uint32) process.Node { return process.Node{Group: 1, Replica: replica} }
 
-// operatorOf returns a run whose program is a script; $D is its own directory.
-func operatorOf(t *testing.T, script string) *run {
+// runWithScript returns a run whose viewline binary is a shell script; $D is the script's directory.
+func runWithScript(t *testing.T, script string) *run {
 	t.Helper()
 	directory := t.TempDir()
 	binary := filepath.Join(directory, "viewline")
@@ -27,8 +27,8 @@ func operatorOf(t *testing.T, script string) *run {
 	return &run{options: Options{Binary: binary, Replicas: 3}, network: &network{}, cluster: &process.Cluster{}}
 }
 
-func TestACommandIsGivenUntilTheMembersAreThose(t *testing.T) {
-	r := operatorOf(t, `
+func TestMemberCommandIsRetriedUntilApplied(t *testing.T) {
+	r := runWithScript(t, `
 case "$1 $2" in
 "member list")
 	if [ -f $D/3 ]; then echo '[{"replica":2,"epoch":1},{"replica":4,"epoch":1,"address":"b:1"}]'; else echo '[{"replica":1},{"replica":2}]'; fi ;;
@@ -39,31 +39,31 @@ case "$1 $2" in
 	touch $D/3; echo "unknown" >&2; exit 6 ;;
 esac`)
 	wanted := func(members []member) bool { return has(members, 4) && !has(members, 1) }
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	times, err := r.change(ctx, 0, wanted, "replace", "1", "b:1")
+	times, err := r.changeMembers(ctx, 0, wanted, "replace", "1", "b:1")
 	require.NoError(t, err)
 	require.Equal(t, 3, times, "refused, not seen, unknown and seen")
 }
 
-func TestAChangeThatDoesNotComeEnds(t *testing.T) { synctest.Test(t, testAChangeThatDoesNotComeEnds) }
+func TestMemberChangeTimesOut(t *testing.T) { synctest.Test(t, testMemberChangeTimesOut) }
 
-func testAChangeThatDoesNotComeEnds(t *testing.T) {
-	r := operatorOf(t, `if [ "$2" = list ]; then echo '[]'; else exit 3; fi`)
+func testMemberChangeTimesOut(t *testing.T) {
+	r := runWithScript(t, `if [ "$2" = list ]; then echo '[]'; else exit 3; fi`)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	_, err := r.change(ctx, 1, func([]member) bool { return false }, "remove", "1")
+	_, err := r.changeMembers(ctx, 1, func([]member) bool { return false }, "remove", "1")
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 }
 
-func TestTheNewcomerIsWhoItIsToBe(t *testing.T) {
-	r := operatorOf(t, `echo '{"replica":5,"node":"'$D'/node.toml"}'`)
+func TestSetUpChecksTheReplicaID(t *testing.T) {
+	r := runWithScript(t, `echo '{"replica":5,"node":"'$D'/node.toml"}'`)
 	file, err := r.setUp(t.Context(), node(5), "a:1")
 	require.NoError(t, err)
 	require.Equal(t, filepath.Join(filepath.Dir(r.options.Binary), "node.toml"), file)
 	_, err = r.setUp(t.Context(), node(4), "a:1")
 	require.ErrorIs(t, err, ErrMembers)
-	r = operatorOf(t, "echo nonsense")
+	r = runWithScript(t, "echo nonsense")
 	_, err = r.setUp(t.Context(), node(4), "a:1")
 	require.ErrorContains(t, err, "nonsense")
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/viewline/viewline/internal/testkit/registers"
 )
 
-// The minimum that a run must do to be valid.
+// The minimum activity of a valid run.
 const (
 	commitsMin           = 2000
 	conflictsMin         = 100
 	commitsAfterFaultMin = 100
 	registersMin         = 200
-	varietyMin           = 200
+	mixedMin             = 200
 	probesMin            = 1000
 )
 
 // witnessedMax is the largest number of replicas in a group with a witness.
 const witnessedMax = 4
 
-// The ways to disturb links.
+// The mechanisms that inject link faults.
 const (
 	// PartitionsNamespaces: each node and half of the clerks have their own network namespaces. Packets between them
 	// can be dropped, and every link has a proxy that can delay, stall, corrupt and break connections. If namespaces
@@ -35,7 +35,7 @@ const (
 	// proxies, because nodes cannot be configured to use them. New replicas have none either, so membership changes
 	// come at the end.
 	PartitionsProxy = "proxy"
-	// PartitionsOff: links are not disturbed.
+	// PartitionsOff: there are no link faults.
 	PartitionsOff = "off"
 )
 
@@ -49,7 +49,7 @@ type Options struct {
 	Duration time.Duration
 	// Shards is the number of shards, at least 2; the default is 2, or 3 if Kinds names shard-away, which needs 3.
 	Shards int
-	// Away is how long shard-away makes a shard unavailable, each time; default 2 minutes.
+	// Away is the duration of each outage of shard-away; default 2 minutes.
 	Away time.Duration
 	// Replicas is the number of replicas of each group, at least 3; default 3. Durability is sync (default), async
 	// or memory. With the last two, a group survives a stop of all its processes only if they shut down gracefully,
@@ -63,8 +63,8 @@ type Options struct {
 	Witness bool
 	// Log is the format of the replicas' logs: bbolt (default) or wal.
 	Log string
-	// Placement is how the cluster places objects on its shards: cluster.PlacementHash (default) or PlacementRange, which needs
-	// as many accounts as shards.
+	// Placement assigns keys to shards: cluster.PlacementHash (default) or PlacementRange, which needs at least as many
+	// accounts as shards.
 	Placement string
 	// Partitions are PartitionsNamespaces (default), PartitionsProxy or PartitionsOff.
 	Partitions string
@@ -73,66 +73,64 @@ type Options struct {
 	Kinds []string
 	// Clerks and Accounts determine the load; defaults 16 and 1,000.
 	Clerks, Accounts int
-	// Seed determines the transfers and the faults of links.
+	// Seed determines the operations of the workloads and the link faults.
 	Seed uint64
-	// Say is called for each event with one line of text without a newline; may be nil.
+	// Say receives each progress message, one line without a newline; may be nil.
 	Say func(line string)
 }
 
-// Errors of Run, in addition to bank.ErrBooks, registers.ErrNotLinearizable, registers.ErrUndecided and mixed.ErrWrong.
+// Errors of Run, in addition to those of the workloads.
 var (
 	// ErrOptions: the options are invalid.
 	ErrOptions = errors.New("chaos: bad options")
 	// ErrVoid: the run did too little to prove anything.
 	ErrVoid = errors.New("chaos: the run is void")
-	// ErrStale: a replica answered with an overwritten value, or with an old timestamp.
-	ErrStale = errors.New("chaos: stale answer")
+	// ErrStale: a replica returned an overwritten value or an old timestamp.
+	ErrStale = errors.New("chaos: stale response")
 	// ErrDiverged: two replicas have different states after the same operations.
 	ErrDiverged = errors.New("chaos: replicas diverged")
-	// ErrMembers: the members of a group were not changed in time, or are not the expected ones, or a removed
-	// replica answered.
-	ErrMembers = errors.New("chaos: members")
+	// ErrMembers: a membership change timed out or had the wrong result, or a removed replica served a request.
+	ErrMembers = errors.New("chaos: membership change failed")
 	// ErrStuck: no transaction committed within 40 s after a fault.
 	ErrStuck = errors.New("chaos: no commit after a fault")
-	// ErrHeldUp: while one shard was unavailable, the rate of transactions on other shards fell by more than a
-	// fifth.
-	ErrHeldUp = errors.New("chaos: a shard that was away held the others up")
+	// ErrSlowdown: while one shard was unavailable, the throughput of the other shards fell by more than a fifth.
+	ErrSlowdown = errors.New("chaos: an unavailable shard slowed down the others")
 )
 
 // Validate returns an error for the first invalid option, or nil.
 func (o *Options) Validate() error {
 	if o.Binary == "" {
-		return fmt.Errorf("%w: no Binary", ErrOptions)
+		return fmt.Errorf("%w: Binary is required", ErrOptions)
 	}
 	if o.Replicas < 0 || o.Replicas == 1 || o.Replicas == 2 {
-		return fmt.Errorf("%w: %d replicas survive nothing, need 3 or more", ErrOptions, o.Replicas)
+		return fmt.Errorf("%w: a group of %d replicas tolerates no fault, need 3 or more", ErrOptions, o.Replicas)
 	}
 	if o.Shards < 0 || o.Shards == 1 {
 		return fmt.Errorf("%w: %d shards, need 2 or more", ErrOptions, o.Shards)
 	}
-	if o.Shards == 2 && slices.Contains(o.Kinds, awayKind) {
-		return fmt.Errorf("%w: 2 shards, and faults of kind %s need %d or more", ErrOptions, awayKind, awayShardsMin)
+	if o.Shards == 2 && slices.Contains(o.Kinds, outageKind) {
+		return fmt.Errorf("%w: faults of kind %s need %d or more shards, not 2", ErrOptions, outageKind, outageShardsMin)
 	}
 	if o.Witness && o.Replicas > witnessedMax {
-		return fmt.Errorf("%w: a group of %d has no witness, at most %d have one", ErrOptions, o.Replicas, witnessedMax)
+		return fmt.Errorf("%w: a witness is not supported in a group of %d replicas; the limit is %d", ErrOptions, o.Replicas, witnessedMax)
 	}
 	if !slices.Contains([]string{"", "sync", "async", "memory"}, o.Durability) {
-		return fmt.Errorf("%w: Durability %q, there are sync, async and memory", ErrOptions, o.Durability)
+		return fmt.Errorf("%w: Durability is %q, need sync, async or memory", ErrOptions, o.Durability)
 	}
 	if !slices.Contains([]string{"", "bbolt", "wal"}, o.Log) {
-		return fmt.Errorf("%w: Log %q, there are bbolt and wal", ErrOptions, o.Log)
+		return fmt.Errorf("%w: Log is %q, need bbolt or wal", ErrOptions, o.Log)
 	}
 	if err := o.validateBackend(); err != nil {
 		return err
 	}
 	if !slices.Contains([]string{"", cluster.PlacementHash, cluster.PlacementRange}, o.Placement) {
-		return fmt.Errorf("%w: Placement %q, there are hash and range", ErrOptions, o.Placement)
+		return fmt.Errorf("%w: Placement is %q, need hash or range", ErrOptions, o.Placement)
 	}
 	if o.Placement == cluster.PlacementRange && o.Accounts > 0 && o.Accounts < o.Shards {
-		return fmt.Errorf("%w: %d accounts for %d shards, which are divided by range", ErrOptions, o.Accounts, o.Shards)
+		return fmt.Errorf("%w: %d accounts are too few for %d shards with range placement", ErrOptions, o.Accounts, o.Shards)
 	}
 	if !slices.Contains([]string{"", PartitionsNamespaces, PartitionsProxy, PartitionsOff}, o.Partitions) {
-		return fmt.Errorf("%w: Partitions %q, there are namespaces, proxy and off", ErrOptions, o.Partitions)
+		return fmt.Errorf("%w: Partitions is %q, need namespaces, proxy or off", ErrOptions, o.Partitions)
 	}
 	if o.Rounds < 0 || o.Duration < 0 || o.Away < 0 || o.Clerks < 0 || o.Accounts < 0 || o.Accounts == 1 {
 		return fmt.Errorf("%w: Rounds %d, Duration %v, Away %v, Clerks %d, Accounts %d", ErrOptions, o.Rounds, o.Duration, o.Away, o.Clerks, o.Accounts)
@@ -143,9 +141,9 @@ func (o *Options) Validate() error {
 func (o *Options) validateBackend() error {
 	switch {
 	case !slices.Contains([]string{"", cluster.BackendVR, cluster.BackendRaft}, o.Backend):
-		return fmt.Errorf("%w: Backend %q, there are vr and raft", ErrOptions, o.Backend)
+		return fmt.Errorf("%w: Backend is %q, need vr or raft", ErrOptions, o.Backend)
 	case o.Backend == cluster.BackendRaft && (o.Durability == "async" || o.Witness || o.Log == "wal"):
-		return fmt.Errorf("%w: backend raft has neither durability async, nor witnesses, nor log wal", ErrOptions)
+		return fmt.Errorf("%w: backend raft does not support durability async, witnesses or log wal", ErrOptions)
 	default:
 		return nil
 	}
@@ -174,8 +172,8 @@ func (o *Options) setDefaults() {
 	}
 	if o.Shards == 0 {
 		o.Shards = 2
-		if slices.Contains(o.Kinds, awayKind) {
-			o.Shards = awayShardsMin
+		if slices.Contains(o.Kinds, outageKind) {
+			o.Shards = outageShardsMin
 		}
 	}
 	if o.Away == 0 {
@@ -209,33 +207,33 @@ type Fault struct {
 	Nodes []string `json:"nodes"`
 	// NextCommit is the time until a transaction that began after the fault committed on that group.
 	NextCommit time.Duration `json:"next_commit_ns"`
-	// Probed: the primary was stopped or cut off, replaced, and then asked directly.
+	// Probed means that the primary was stopped or partitioned, was replaced, and then received direct requests.
 	Probed bool `json:"probed,omitempty"`
-	// Harm counts the effects of faulty links, such as dropped packets.
-	Harm   uint64 `json:"harm,omitempty"`
-	HarmOf string `json:"harm_of,omitempty"`
-	// Repeated is how often the command to change the members was repeated. Changed is how long the change took,
-	// including the time in which new replicas caught up; if there were several changes, the longest.
+	// Effects counts the effects of a link fault, such as dropped packets. EffectsUnit describes them.
+	Effects     uint64 `json:"harm,omitempty"`
+	EffectsUnit string `json:"harm_of,omitempty"`
+	// Repeated is the number of retries of the membership command. Changed is the duration of the change, including the
+	// time that new replicas needed to catch up; of several changes, the longest.
 	Repeated int           `json:"repeated,omitempty"`
 	Changed  time.Duration `json:"changed_ns,omitempty"`
-	// Kept is the fraction of their rate that transactions of the other shards kept while one shard was unavailable.
+	// Kept is the fraction of their throughput that the other shards kept while one shard was unavailable.
 	Kept float64 `json:"kept,omitempty"`
 	// Commits is the number of commits until the next fault.
 	Commits int `json:"commits"`
-	// Answered and Refused count the direct requests to a former primary by result, and Gets the reads through
-	// clerks meanwhile. All answers were up to date.
+	// Answered and Refused count the direct requests to a deposed primary by result, and Gets the concurrent reads
+	// through clerks. No response was stale.
 	Answered int `json:"answered,omitempty"`
 	Refused  int `json:"refused,omitempty"`
 	Gets     int `json:"gets,omitempty"`
 }
 
-// Asked returns the number of direct requests to a former primary.
-func (f *Fault) Asked() int { return f.Answered + f.Refused }
+// Probes returns the number of direct requests to a deposed primary.
+func (f *Fault) Probes() int { return f.Answered + f.Refused }
 
 // Result is the result of a run.
 type Result struct {
 	Placement string `json:"placement"`
-	// Partitions is the way in which links were disturbed.
+	// Partitions is the mechanism that injected the link faults.
 	Partitions string  `json:"partitions"`
 	Faults     []Fault `json:"faults"`
 	// Kinds counts the faults by kind.
@@ -245,11 +243,12 @@ type Result struct {
 	Conflicts uint64         `json:"conflicts"`
 	// Gets is the number of reads through clerks that were checked for staleness.
 	Gets int `json:"gets"`
-	// Registers counts the reads and writes of single objects, which were found linearizable.
+	// Registers counts the reads and writes of single keys, which were checked for linearizability.
 	Registers registers.Counts `json:"registers"`
-	// Variety counts the transactions of all kinds, which were found strictly serializable, and what watchers were told.
-	Variety mixed.Counts   `json:"variety"`
-	Audit   bank.Audit     `json:"audit"`
-	Took    time.Duration  `json:"took_ns"`
-	Fails   map[string]int `json:"failures,omitempty"` // transfers that did not happen, by error
+	// Mixed counts the transactions of the mixed workload, which were checked for strict serializability, and the watch
+	// events.
+	Mixed mixed.Counts   `json:"variety"`
+	Audit bank.Audit     `json:"audit"`
+	Took  time.Duration  `json:"took_ns"`
+	Fails map[string]int `json:"failures,omitempty"` // transfers that did not happen, by error
 }

@@ -12,32 +12,32 @@ import (
 	"github.com/viewline/viewline/internal/testkit/faultproxy"
 )
 
-// The duration of a fault of links is chosen between these; it may last longer.
+// The minimum duration of a link fault is chosen from this range.
 const (
-	hurtMin = time.Second
-	hurtMax = 3 * time.Second
+	linkFaultMin = time.Second
+	linkFaultMax = 3 * time.Second
 )
 
-// linkFaults are the faults of links within a group. Each round uses the next group for each fault.
+// linkFaults returns the link faults of a round. The rounds rotate each fault through the groups.
 func (r *run) linkFaults(round int) []fault {
 	groups := append([]uint32{cluster.CoordinatorGroup}, r.cluster.Shards()...)
 	var all []fault
-	add := func(kind, name string, hurt func(context.Context, uint32) ([]process.Node, error), mend mending) {
+	add := func(kind, name string, inject func(context.Context, uint32) ([]process.Node, error), heal healFunc) {
 		group := groups[(round+len(all))%len(groups)]
-		all = append(all, fault{kind: kind, name: fmt.Sprintf(name, groupName(group)), group: group, hurt: hurt, mend: mend})
+		all = append(all, fault{kind: kind, name: fmt.Sprintf(name, groupName(group)), group: group, inject: inject, heal: heal})
 	}
-	dropped := r.healOf(harm.dropped)
-	add("alone", "%s's primary alone", r.alone, r.healProbed)
-	add("alone", "%s's primary alone", r.alone, r.healProbed)
-	add("one-way", "nobody hears %s's primary", r.mute, dropped)
-	add("one-way", "%s's primary hears nobody", r.deaf, dropped)
-	add("split", "%s in two parts", r.split, dropped)
-	add("pair", "%s's primary and a backup apart", r.pair, dropped)
-	add("slow", "slow links of %s", r.slow, r.healOf(func(h harm) (uint64, string) { return h.delayed, "pieces were delayed" }))
-	add("corrupting", "links that alter bytes of %s", r.corrupting, r.healOf(func(h harm) (uint64, string) { return h.altered, "bytes were altered" }))
-	add("stall", "links of %s's primary standing still", r.stall, r.healOf(func(h harm) (uint64, string) { return h.held, "pieces were held" }))
-	add("broken", "all connections within %s broken", r.breakAll, r.healOf(func(h harm) (uint64, string) { return h.broken, "connections were broken" }))
-	return append(all, r.distantFaults(round)...)
+	dropped := r.healAfterEffect(linkEffects.dropped)
+	add("alone", "%s's primary isolated", r.isolatePrimary, r.probeAndHeal)
+	add("alone", "%s's primary isolated", r.isolatePrimary, r.probeAndHeal)
+	add("one-way", "messages from %s's primary dropped", r.dropFromPrimary, dropped)
+	add("one-way", "messages to %s's primary dropped", r.dropToPrimary, dropped)
+	add("split", "%s split into two partitions", r.split, dropped)
+	add("pair", "%s's primary partitioned from a backup", r.partitionPair, dropped)
+	add("slow", "slow links of %s", r.slowLinks, r.healAfterEffect(func(h linkEffects) (uint64, string) { return h.delayed, "chunks were delayed" }))
+	add("corrupting", "corrupting links of %s", r.corruptLinks, r.healAfterEffect(func(h linkEffects) (uint64, string) { return h.corrupted, "bytes were corrupted" }))
+	add("stall", "links of %s's primary stalled", r.stallPrimary, r.healAfterEffect(func(h linkEffects) (uint64, string) { return h.held, "chunks were held" }))
+	add("broken", "all connections within %s broken", r.breakAll, r.healAfterEffect(func(h linkEffects) (uint64, string) { return h.broken, "connections were broken" }))
+	return append(all, r.crossGroupFaults(round)...)
 }
 
 func groupName(group uint32) string {
@@ -50,23 +50,23 @@ func groupName(group uint32) string {
 // between returns the links from the first nodes to the second, and with both also those in the other direction. It
 // leaves out links from a node to itself.
 func between(from, to []process.Node, both bool) []link {
-	var ways []link
+	var links []link
 	for _, a := range from {
 		for _, b := range to {
 			if a == b {
 				continue
 			}
-			if ways = append(ways, link{a, b}); both {
-				ways = append(ways, link{b, a})
+			if links = append(links, link{a, b}); both {
+				links = append(links, link{b, a})
 			}
 		}
 	}
-	return ways
+	return links
 }
 
-// alone cuts a primary off from its group in both directions. Clerks can still reach it, and a session has prepared
-// requests for it.
-func (r *run) alone(ctx context.Context, group uint32) ([]process.Node, error) {
+// isolatePrimary partitions a primary from its group in both directions, and opens a probe to it. Clerks can still
+// reach it.
+func (r *run) isolatePrimary(ctx context.Context, group uint32) ([]process.Node, error) {
 	primary, err := r.primaryWithProbe(ctx, group)
 	if err != nil {
 		return nil, err
@@ -74,8 +74,8 @@ func (r *run) alone(ctx context.Context, group uint32) ([]process.Node, error) {
 	return []process.Node{primary}, r.network.drop(between([]process.Node{primary}, r.others(primary), true)...)
 }
 
-// mute blocks the messages from a primary to the others, but not those to it.
-func (r *run) mute(ctx context.Context, group uint32) ([]process.Node, error) {
+// dropFromPrimary drops the messages that a primary sends to its group.
+func (r *run) dropFromPrimary(ctx context.Context, group uint32) ([]process.Node, error) {
 	primary, err := r.cluster.Primary(ctx, group)
 	if err != nil {
 		return nil, err
@@ -83,8 +83,8 @@ func (r *run) mute(ctx context.Context, group uint32) ([]process.Node, error) {
 	return []process.Node{primary}, r.network.drop(between([]process.Node{primary}, r.others(primary), false)...)
 }
 
-// deaf blocks the messages from the others to a primary, but not those from it.
-func (r *run) deaf(ctx context.Context, group uint32) ([]process.Node, error) {
+// dropToPrimary drops the messages that a primary receives from its group.
+func (r *run) dropToPrimary(ctx context.Context, group uint32) ([]process.Node, error) {
 	primary, err := r.cluster.Primary(ctx, group)
 	if err != nil {
 		return nil, err
@@ -100,8 +100,8 @@ func (r *run) split(_ context.Context, group uint32) ([]process.Node, error) {
 	return nodes[:few], r.network.drop(between(nodes[:few], nodes[few:], true)...)
 }
 
-// pair cuts a primary and one backup off from each other; both can still reach the others.
-func (r *run) pair(ctx context.Context, group uint32) ([]process.Node, error) {
+// partitionPair partitions a primary from one backup; both can still reach the other members.
+func (r *run) partitionPair(ctx context.Context, group uint32) ([]process.Node, error) {
 	both, err := r.primaryAndBackup(ctx, group)
 	if err != nil {
 		return nil, err
@@ -118,15 +118,15 @@ func (r *run) primaryAndBackup(ctx context.Context, group uint32) ([]process.Nod
 	return []process.Node{primary, others[r.random.IntN(len(others))]}, nil
 }
 
-// slow makes every link of a group slow, each in a different way.
-func (r *run) slow(_ context.Context, group uint32) ([]process.Node, error) {
+// slowLinks gives every link of a group a random delay and bandwidth limit.
+func (r *run) slowLinks(_ context.Context, group uint32) ([]process.Node, error) {
 	nodes := r.cluster.Nodes(group)
 	r.setAll(between(nodes, nodes, false), func() faultproxy.Conditions { return faultproxy.Slow(r.random) })
 	return nodes, nil
 }
 
-// corrupting makes the links between a primary and a backup corrupt data.
-func (r *run) corrupting(ctx context.Context, group uint32) ([]process.Node, error) {
+// corruptLinks makes the links between a primary and a backup corrupt data.
+func (r *run) corruptLinks(ctx context.Context, group uint32) ([]process.Node, error) {
 	both, err := r.primaryAndBackup(ctx, group)
 	if err != nil {
 		return nil, err
@@ -135,18 +135,18 @@ func (r *run) corrupting(ctx context.Context, group uint32) ([]process.Node, err
 	return both, nil
 }
 
-// stall delays all data to and from a primary until another one has taken over; then all of it arrives.
-func (r *run) stall(ctx context.Context, group uint32) ([]process.Node, error) {
+// stallPrimary holds all data to and from a primary until the fault is healed.
+func (r *run) stallPrimary(ctx context.Context, group uint32) ([]process.Node, error) {
 	primary, err := r.cluster.Primary(ctx, group)
 	if err != nil {
 		return nil, err
 	}
-	return []process.Node{primary}, r.impose(stall, []process.Node{primary}, r.others(primary))
+	return []process.Node{primary}, r.failLinks(modeStall, []process.Node{primary}, r.others(primary))
 }
 
-// setAll sets the conditions of links; conditions is called for each.
-func (r *run) setAll(ways []link, draw func() faultproxy.Conditions) {
-	for _, l := range ways {
+// setAll sets the conditions of each link to a new result of draw.
+func (r *run) setAll(links []link, draw func() faultproxy.Conditions) {
+	for _, l := range links {
 		r.network.set(l, draw())
 	}
 }
@@ -165,21 +165,21 @@ func (r *run) breakAll(_ context.Context, group uint32) ([]process.Node, error) 
 	return nodes, nil
 }
 
-// healOf returns a repair that lets a fault last for its duration and until it has had an effect.
-func (r *run) healOf(felt func(harm) (uint64, string)) mending {
+// healAfterEffect returns a healFunc that waits for the fault's minimum duration and for an observable effect.
+func (r *run) healAfterEffect(effect func(linkEffects) (uint64, string)) healFunc {
 	return func(ctx context.Context, _ []process.Node, done *Fault) error {
 		limited, cancel := context.WithTimeout(ctx, commitTimeout)
 		defer cancel()
-		if err := r.last(limited); err != nil {
+		if err := r.waitFaultDuration(limited); err != nil {
 			return err
 		}
 		err := operator.Poll(limited, func() error {
-			h, err := r.network.harm()
+			h, err := r.network.effects()
 			if err != nil {
 				return operator.Final{Err: err}
 			}
-			if done.Harm, done.HarmOf = felt(h); done.Harm == 0 {
-				return fmt.Errorf("%w: %s did no harm", ErrVoid, done.Name)
+			if done.Effects, done.EffectsUnit = effect(h); done.Effects == 0 {
+				return fmt.Errorf("%w: %s had no effect", ErrVoid, done.Name)
 			}
 			return nil
 		})
@@ -187,9 +187,9 @@ func (r *run) healOf(felt func(harm) (uint64, string)) mending {
 	}
 }
 
-// last waits for the duration of a fault of links.
-func (r *run) last(ctx context.Context) error {
-	timer := time.NewTimer(hurtMin + time.Duration(r.random.Int64N(int64(hurtMax-hurtMin))))
+// waitFaultDuration waits for the minimum duration of a link fault.
+func (r *run) waitFaultDuration(ctx context.Context) error {
+	timer := time.NewTimer(linkFaultMin + time.Duration(r.random.Int64N(int64(linkFaultMax-linkFaultMin))))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -199,9 +199,8 @@ func (r *run) last(ctx context.Context) error {
 	}
 }
 
-// healProbed sends requests to an isolated primary after another one has taken over. The answers must include
-// everything that was acknowledged before the requests.
-func (r *run) healProbed(ctx context.Context, nodes []process.Node, done *Fault) error {
-	err := r.askDeposed(ctx, nodes[0], done, func() error { return nil })
-	return errors.Join(err, r.healOf(harm.dropped)(ctx, nodes, done))
+// probeAndHeal probes an isolated primary after another replica has taken over, and then heals the partition.
+func (r *run) probeAndHeal(ctx context.Context, nodes []process.Node, done *Fault) error {
+	err := r.probeDeposed(ctx, nodes[0], done, func() error { return nil })
+	return errors.Join(err, r.healAfterEffect(linkEffects.dropped)(ctx, nodes, done))
 }

@@ -6,23 +6,24 @@ import (
 	"github.com/viewline/viewline/internal/testkit/mixed"
 )
 
-// place divides the objects among the shards of a layout. By range, each shard has a part of the accounts with all that is beside them, and
-// the objects with each prefix of the variety lie on two shards.
-func (o *Options) place(layout *cluster.Layout) {
+// configurePlacement sets the placement of a layout. With range placement, each shard has a share of the accounts and
+// of the keys next to them, and each key range of the mixed workload spans two shards.
+func (o *Options) configurePlacement(layout *cluster.Layout) {
 	if layout.Placement = o.Placement; o.Placement == cluster.PlacementRange {
-		for _, prefix := range o.borders() {
+		for _, prefix := range o.boundaryPrefixes() {
 			layout.Splits = append(layout.Splits, mixed.Middle(prefix))
 		}
 	}
 }
 
-// borders returns a prefix for each border between two shards. It is beside the last account of the first of them, behind all else that is there.
-func (o *Options) borders() (prefixes []string) {
+// boundaryPrefixes returns a key prefix at each boundary between two shards. The prefix sorts after the last account of
+// the lower shard and after all other keys next to that account.
+func (o *Options) boundaryPrefixes() (prefixes []string) {
 	for i := 1; i < o.Shards; i++ {
-		prefixes = append(prefixes, bank.Beside((o.Accounts*i-1)/o.Shards, "~"))
+		prefixes = append(prefixes, bank.KeyNextTo((o.Accounts*i-1)/o.Shards, "~"))
 	}
 	return prefixes
 }
 
-// spread returns the nth of any number of names, which lie on all shards.
-func (o *Options) spread(n int, name string) string { return bank.Beside(n%o.Accounts, name) }
+// spreadKey returns a key for name. Keys for successive values of n cover all shards.
+func (o *Options) spreadKey(n int, name string) string { return bank.KeyNextTo(n%o.Accounts, name) }

@@ -9,28 +9,28 @@ import (
 	"github.com/viewline/viewline/internal/testkit/bank"
 )
 
-// TestPlaceByRange: each shard has a part of the accounts, and the objects of the variety lie on both sides of each border.
+// Each shard has a share of the accounts, and the keys of the mixed workload lie on both sides of each boundary.
 func TestPlaceByRange(t *testing.T) {
 	for _, options := range []Options{{Shards: 2}, {Shards: 3}, {Shards: 5, Accounts: 5}} {
 		options.Placement = cluster.PlacementRange
 		options.setDefaults()
 		layout, err := cluster.LocalLayout(t.TempDir(), 1, options.Shards, 1)
 		require.NoError(t, err)
-		options.place(layout)
+		options.configurePlacement(layout)
 		require.NoError(t, layout.Validate())
 		last := ""
 		for i, split := range layout.Splits {
 			some := false
 			for n := range options.Accounts {
-				name := bank.Beside(n, "register")
+				name := bank.KeyNextTo(n, "register")
 				some = some || name > last && name < split
 			}
 			require.True(t, some, "shard %d", i+1)
 			last = split
-			prefix := options.borders()[i]
+			prefix := options.boundaryPrefixes()[i]
 			require.Greater(t, split, prefix+"00")
 			require.Less(t, split, prefix+"23")
 		}
-		require.Greater(t, bank.Beside(options.Accounts-1, ""), last)
+		require.Greater(t, bank.KeyNextTo(options.Accounts-1, ""), last)
 	}
 }

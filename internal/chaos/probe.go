@@ -15,37 +15,36 @@ import (
 )
 
 const (
-	// probesWaiting is the number of requests that a stopped primary has in its socket buffers; a session accepts
-	// 256.
-	probesWaiting = 200
+	// probesInFlight is the number of requests that a stopped primary has in its socket buffers; a session accepts 256.
+	probesInFlight = 200
 	// probeMillis is the timeout of each request.
 	probeMillis = 5000
 )
 
 // probe sends requests directly to one node, without following redirects, in its own session.
 type probe struct {
-	witness    *witness
+	checker    *stalenessChecker
 	group      uint32
-	place      *place // on the group's shard; nil for the coordinator
+	counter    *counter // on the group's shard; nil for the coordinator
 	connection *grpc.ClientConn
 	stream     grpc.BidiStreamingClient[pb.SessionRequest, pb.SessionResponse]
 
-	sent uint64
-	open map[uint64]expected
+	sent     uint64
+	inFlight map[uint64]lowerBound
 	// results of the requests after openProbe
 	answered, refused int
 }
 
-// expected is the oldest state that an answer may show.
-type expected struct{ acked, highest uint64 }
+// lowerBound is the oldest state that a response may show.
+type lowerBound struct{ acked, highest uint64 }
 
-// openProbe opens the session and sends a first request, so that the node knows the session. Its context limits the
-// whole life of the probe.
-func (w *witness) openProbe(ctx context.Context, address string, group uint32, dial []grpc.DialOption) (*probe, error) {
-	p := &probe{witness: w, group: group, open: map[uint64]expected{}}
-	for _, candidate := range w.places {
+// openProbe opens the session and sends a first request, so that the node knows the session. ctx limits the lifetime of
+// the probe.
+func (w *stalenessChecker) openProbe(ctx context.Context, address string, group uint32, dial []grpc.DialOption) (*probe, error) {
+	p := &probe{checker: w, group: group, inFlight: map[uint64]lowerBound{}}
+	for _, candidate := range w.counters {
 		if uint32(candidate.shard) == group {
-			p.place = candidate
+			p.counter = candidate
 		}
 	}
 	var err error
@@ -54,8 +53,8 @@ func (w *witness) openProbe(ctx context.Context, address string, group uint32, d
 		return nil, fmt.Errorf("chaos: probe: %w", err)
 	}
 	if p.stream, err = pb.NewSessionServiceClient(p.connection).Session(ctx); err == nil {
-		if err = p.ask(ctx); err == nil {
-			err = p.take()
+		if err = p.send(ctx); err == nil {
+			err = p.receive()
 		}
 	}
 	if err != nil {
@@ -65,19 +64,19 @@ func (w *witness) openProbe(ctx context.Context, address string, group uint32, d
 	return p, nil
 }
 
-// ask sends one request.
-func (p *probe) ask(ctx context.Context) error {
-	request, err := p.question(ctx)
+// send sends one request.
+func (p *probe) send(ctx context.Context) error {
+	request, err := p.nextRequest(ctx)
 	if err != nil {
 		return err
 	}
 	p.sent++
 	request.Id, request.Group, request.RemainingMillis = p.sent, p.group, probeMillis
-	now := expected{highest: p.witness.highest.Load()}
-	if p.place != nil {
-		now.acked = p.place.acked.Load()
+	now := lowerBound{highest: p.checker.highest.Load()}
+	if p.counter != nil {
+		now.acked = p.counter.acked.Load()
 	}
-	p.open[p.sent] = now
+	p.inFlight[p.sent] = now
 	frame := &pb.SessionRequest{Requests: []*pb.Request{request}}
 	if p.sent == 1 {
 		frame.Version = 1
@@ -88,32 +87,33 @@ func (p *probe) ask(ctx context.Context) error {
 	return nil
 }
 
-// question returns the next request: a timestamp for the coordinator; for a shard, each kind of read in turn.
-func (p *probe) question(ctx context.Context) (*pb.Request, error) {
-	if p.place == nil {
+// nextRequest returns a timestamp request for the coordinator. For a shard, it alternates between the two kinds of
+// read.
+func (p *probe) nextRequest(ctx context.Context) (*pb.Request, error) {
+	if p.counter == nil {
 		return &pb.Request{Body: &pb.Request_Timestamps{Timestamps: &pb.TimestampsRequest{Count: 1}}}, nil
 	}
-	oids := [][]byte{[]byte(p.place.oid)}
+	oids := [][]byte{[]byte(p.counter.oid)}
 	if p.sent%2 == 0 {
 		return &pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{Mode: pb.ReadMode_READ_MODE_LATEST, Oids: oids}}}, nil
 	}
 	var timestamp txn.Timestamp
-	err := p.witness.clerk.View(ctx, func(s *clerk.Snapshot) error {
+	err := p.checker.clerk.View(ctx, func(s *clerk.Snapshot) error {
 		timestamp = s.Timestamp()
 		return nil
 	})
 	return &pb.Request{Body: &pb.Request_Snapshot{Snapshot: &pb.SnapshotRequest{Timestamp: uint64(timestamp), Oids: oids}}}, err
 }
 
-// take receives answers, at least one, and checks them.
-func (p *probe) take() error {
+// receive receives and checks at least one response.
+func (p *probe) receive() error {
 	for {
 		frame, err := p.stream.Recv()
 		if err != nil {
 			return fmt.Errorf("chaos: probe: %w", err)
 		}
 		for _, response := range frame.GetResponses() {
-			if err := p.judge(response); err != nil {
+			if err := p.checkResponse(response); err != nil {
 				return err
 			}
 		}
@@ -123,85 +123,85 @@ func (p *probe) take() error {
 	}
 }
 
-func (p *probe) judge(response *pb.Response) error {
-	then, known := p.open[response.GetId()]
+func (p *probe) checkResponse(response *pb.Response) error {
+	bound, known := p.inFlight[response.GetId()]
 	if !known {
-		return fmt.Errorf("chaos: probe: answer %d to no question", response.GetId())
+		return fmt.Errorf("chaos: probe: response %d matches no request", response.GetId())
 	}
-	delete(p.open, response.GetId())
+	delete(p.inFlight, response.GetId())
 	switch body := response.GetBody().(type) {
 	case *pb.Response_Error:
 		p.refused++
-		return refusal(body.Error)
+		return checkRejection(body.Error)
 	case *pb.Response_Timestamps:
 		p.answered++
-		p.witness.raise(txn.Timestamp(body.Timestamps.GetFirst()))
-		return rising(body.Timestamps.GetFirst(), then.highest)
+		p.checker.observe(txn.Timestamp(body.Timestamps.GetFirst()))
+		return checkIncreasing(body.Timestamps.GetFirst(), bound.highest)
 	case *pb.Response_Read:
 		p.answered++
-		return p.freshValue(body.Read.GetValues(), then)
+		return p.checkValue(body.Read.GetValues(), bound)
 	case *pb.Response_Snapshot:
 		p.answered++
-		return p.freshValue(body.Snapshot.GetValues(), then)
+		return p.checkValue(body.Snapshot.GetValues(), bound)
 	default:
-		return fmt.Errorf("chaos: probe: answer of kind %T", body)
+		return fmt.Errorf("chaos: probe: unexpected response %T", body)
 	}
 }
 
-func (p *probe) freshValue(values []*pb.Value, then expected) error {
+func (p *probe) checkValue(values []*pb.Value, bound lowerBound) error {
 	if len(values) != 1 {
 		return fmt.Errorf("chaos: probe: %d values", len(values))
 	}
-	return fresh(p.place.shard, parse(values[0].GetValue()), then.acked)
+	return checkFresh(p.counter.shard, parseCounter(values[0].GetValue()), bound.acked)
 }
 
-// refusal accepts only errors that a former primary may return.
-func refusal(e *pb.Error) error {
+// checkRejection accepts only the errors that a deposed primary may return.
+func checkRejection(e *pb.Error) error {
 	switch e.GetCode() {
 	case pb.Code_CODE_NOT_PRIMARY, pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_DEADLINE, pb.Code_CODE_FUTURE_TIMESTAMP:
 		return nil
 	default:
-		return fmt.Errorf("chaos: probe: refused: %v: %s", e.GetCode(), e.GetMessage())
+		return fmt.Errorf("chaos: probe: unexpected error: %v: %s", e.GetCode(), e.GetMessage())
 	}
 }
 
-// leftQuestions is the number of requests to a removed replica.
-const leftQuestions = 20
+// removedProbes is the number of requests sent to a removed replica.
+const removedProbes = 20
 
-// refuses checks that a node whose replica is not a member answers no requests.
-func (r *run) refuses(ctx context.Context, node process.Node) (err error) {
+// checkRejectsAll checks that a removed replica rejects every request.
+func (r *run) checkRejectsAll(ctx context.Context, node process.Node) (err error) {
 	limited, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	p, err := r.watch.openProbe(limited, r.network.addressOf(node), node.Group, r.network.dialOptions())
+	p, err := r.checker.openProbe(limited, r.network.addressOf(node), node.Group, r.network.dialOptions())
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
-	for range leftQuestions {
-		if err := p.ask(limited); err != nil {
+	for range removedProbes {
+		if err := p.send(limited); err != nil {
 			return err
 		}
 	}
-	for p.answered+p.refused < leftQuestions {
-		if err := p.take(); err != nil {
+	for p.answered+p.refused < removedProbes {
+		if err := p.receive(); err != nil {
 			return err
 		}
 	}
 	if p.answered > 0 {
-		return fmt.Errorf("%w: %v, which has left, answered %d of %d questions", ErrMembers, node, p.answered, leftQuestions)
+		return fmt.Errorf("%w: %v was removed, but served %d of %d requests", ErrMembers, node, p.answered, removedProbes)
 	}
 	return nil
 }
 
-// finish continues until 1,000 requests were answered or refused.
+// finish sends requests until probesMin responses have arrived.
 func (p *probe) finish(ctx context.Context) error {
 	for p.answered+p.refused < probesMin {
-		for len(p.open) < probesWaiting && p.answered+p.refused+len(p.open) < probesMin {
-			if err := p.ask(ctx); err != nil {
+		for len(p.inFlight) < probesInFlight && p.answered+p.refused+len(p.inFlight) < probesMin {
+			if err := p.send(ctx); err != nil {
 				return err
 			}
 		}
-		if err := p.take(); err != nil {
+		if err := p.receive(); err != nil {
 			return err
 		}
 	}

@@ -20,9 +20,9 @@ func (r *run) start(ctx context.Context, directory string) error {
 	if layout.Backend, layout.Durability, layout.Log = r.options.Backend, r.options.Durability, r.options.Log; r.options.Witness {
 		layout.MarkWitnesses()
 	}
-	r.options.place(layout)
-	if r.options.Shards >= awayShardsMin && r.options.asksFor(awayKind) {
-		layout.History = r.options.Away + 2*time.Minute // so that watchers can go on after it
+	r.options.configurePlacement(layout)
+	if r.options.Shards >= outageShardsMin && r.options.requests(outageKind) {
+		layout.History = r.options.Away + 2*time.Minute // so that watchers can resume after the outage
 	}
 	if err := r.openNetwork(layout); err != nil {
 		return err
@@ -35,8 +35,8 @@ func (r *run) start(ctx context.Context, directory string) error {
 	if err != nil {
 		return err
 	}
-	if r.watch, err = newWitness(limited, r.cluster, r.clerkOptions(), func(n int) string {
-		return r.options.spread(n, fmt.Sprintf("witness/%d", n))
+	if r.checker, err = newStalenessChecker(limited, r.cluster, r.clerkOptions(), func(n int) string {
+		return r.options.spreadKey(n, fmt.Sprintf("staleness/%d", n))
 	}); err != nil {
 		return err
 	}
@@ -47,8 +47,8 @@ func (r *run) start(ctx context.Context, directory string) error {
 		}
 		r.clerks = append(r.clerks, c)
 	}
-	r.say("%d coordinator replicas and %d shards of %d replicas, replicated by %s, run in %s with their logs in %s, each a process of its own; "+
-		"%d clerks move money between %d accounts, which are placed by %s.",
+	r.say("Started %d coordinator replicas and %d shards of %d replicas, one process each (backend %s, durability %s, log %s). "+
+		"%d clerks transfer money between %d accounts (placement %s).",
 		r.options.Replicas, r.options.Shards, r.options.Replicas, r.options.Backend, r.options.Durability, r.options.Log, r.options.Clerks, r.options.Accounts, r.options.Placement)
 	return r.setUpLoad(limited)
 }
@@ -62,16 +62,16 @@ func (r *run) openNetwork(layout *cluster.Layout) error {
 	}
 	if reason != "" {
 		r.result.Partitions = PartitionsProxy
-		r.say("There are no network namespaces for the nodes (%s): proxies cut links instead.", reason)
+		r.say("Network namespaces are not available (%s); using proxies instead.", reason)
 	}
 	switch r.result.Partitions {
 	case PartitionsNamespaces:
-		r.say("Partitions: each node has a network namespace of its own, and half the clerks have one; packets between them are dropped.")
+		r.say("Partitions: each node has its own network namespace, and half of the clerks share another; faults drop packets between them.")
 	case PartitionsProxy:
-		r.say("Partitions: a proxy on each link between the replicas of a group, and from half the clerks to each node, swallows what " +
-			"passes. The links between groups are left alone.")
+		r.say("Partitions: proxies discard data on the links within each group, and on the links of half of the clerks. " +
+			"Links between groups have no faults.")
 	default:
-		r.say("Partitions: none, the links are left alone.")
+		r.say("Partitions: off; links have no faults.")
 	}
 	return nil
 }
@@ -81,27 +81,27 @@ func (r *run) clerkOptions() clerk.Options {
 	return r.network.clerkOptions(r.cluster.Coordinators(), r.network.dialOptions())
 }
 
-// dial returns a clerk that transfers money. If far is set, its links can be disturbed.
-func (r *run) dial(ctx context.Context, far bool) (*clerk.Clerk, error) {
+// dial returns a clerk for the bank and register workloads. The links of a remote clerk are subject to faults.
+func (r *run) dial(ctx context.Context, isRemote bool) (*clerk.Clerk, error) {
 	options := r.clerkOptions()
 	options.Hooks = r.hooks()
-	if far {
-		options.DialOptions = r.network.farDialOptions()
+	if isRemote {
+		options.DialOptions = r.network.remoteDialOptions()
 		committed := options.Hooks.Committed
 		options.Hooks.Committed = func(c clerk.Committed) {
-			r.farCommits.Add(1)
+			r.remoteCommits.Add(1)
 			committed(c)
 		}
 	}
 	return clerk.Dial(ctx, options)
 }
 
-// hooks count for all clerks that transfer money.
+// hooks returns the hooks that count commits and conflicts, and that pass timestamps to the staleness checker.
 func (r *run) hooks() clerk.Hooks {
 	return clerk.Hooks{
 		Committed: func(c clerk.Committed) {
 			r.commits.Add(1)
-			r.watch.raise(c.Attempt.TS)
+			r.checker.observe(c.Attempt.TS)
 		},
 		Aborted: func(txn.Verdict) { r.conflicts.Add(1) },
 	}

@@ -12,36 +12,37 @@ import (
 const (
 	// twoFaultsMin is the number of replicas with which a group survives two faults.
 	twoFaultsMin = 5
-	// slowChance: one link in slowChance is slow during a fault of processes.
+	// slowChance: during a process fault, one link in slowChance is slow.
 	slowChance = 4
 )
 
-// inWeather injects a fault of processes while some links of any group are slow.
-func (r *run) inWeather(f fault) fault {
-	hurt, mend := f.hurt, f.mend
+// withSlowLinks extends a process fault so that random links of all groups are slow while it lasts.
+func (r *run) withSlowLinks(f fault) fault {
+	inject, heal := f.inject, f.heal
 	f.name += ", some links slow"
-	f.hurt = func(ctx context.Context, group uint32) ([]process.Node, error) {
+	f.inject = func(ctx context.Context, group uint32) ([]process.Node, error) {
 		for _, l := range r.network.all() {
 			if r.random.IntN(slowChance) == 0 {
 				r.network.set(l, faultproxy.Slow(r.random))
 			}
 		}
-		return hurt(ctx, group)
+		return inject(ctx, group)
 	}
-	f.mend = func(ctx context.Context, nodes []process.Node, done *Fault) error {
-		return errors.Join(mend(ctx, nodes, done), r.network.heal())
+	f.heal = func(ctx context.Context, nodes []process.Node, done *Fault) error {
+		return errors.Join(heal(ctx, nodes, done), r.network.heal())
 	}
 	return f
 }
 
-// withVictim keeps a backup dead during a fault of the group's links. A partitioned group cannot survive more.
-func (r *run) withVictim(f fault) fault {
+// withBackupDown extends a link fault so that a backup of the group is down while it lasts. A split is left unchanged,
+// because the group could not survive both.
+func (r *run) withBackupDown(f fault) fault {
 	if f.kind == "split" {
 		return f
 	}
-	hurt, mend := f.hurt, f.mend
-	f.name += ", a backup dead"
-	f.hurt = func(ctx context.Context, group uint32) ([]process.Node, error) {
+	inject, heal := f.inject, f.heal
+	f.name += ", a backup down"
+	f.inject = func(ctx context.Context, group uint32) ([]process.Node, error) {
 		primary, err := r.cluster.Primary(ctx, group)
 		if err != nil {
 			return nil, err
@@ -51,11 +52,11 @@ func (r *run) withVictim(f fault) fault {
 		if err := r.cluster.Kill(r.victim); err != nil {
 			return nil, err
 		}
-		return hurt(ctx, group)
+		return inject(ctx, group)
 	}
-	f.mend = func(ctx context.Context, nodes []process.Node, done *Fault) error {
-		done.Nodes = append(done.Nodes, r.victim.String()+" dead")
-		err := errors.Join(mend(ctx, nodes, done), r.cluster.Restart(r.victim))
+	f.heal = func(ctx context.Context, nodes []process.Node, done *Fault) error {
+		done.Nodes = append(done.Nodes, r.victim.String()+" down")
+		err := errors.Join(heal(ctx, nodes, done), r.cluster.Restart(r.victim))
 		r.victim = process.Node{}
 		return err
 	}

@@ -15,21 +15,21 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// readers is the number of goroutines that read each place through the clerk, in addition to its writer.
-const readers = 4
+// readersPerKey is the number of clients that read each counter, in addition to its writer.
+const readersPerKey = 4
 
-// witness writes increasing numbers to an object on each shard, remembers what was acknowledged, and reads the
-// objects through a clerk. An answer with less than what was acknowledged before the request is stale.
-type witness struct {
-	clerk  *clerk.Clerk
-	places []*place
+// stalenessChecker increments one counter on each shard and reads the counters through a clerk. A response is stale if
+// it has a lower value or timestamp than was acknowledged before the request was sent.
+type stalenessChecker struct {
+	clerk    *clerk.Clerk
+	counters []*counter
 	// highest is the largest timestamp that any clerk has received so far.
 	highest atomic.Uint64
 	gets    atomic.Int64
 }
 
-// place is the witness's object on one shard.
-type place struct {
+// counter is the key of the staleness checker on one shard.
+type counter struct {
 	shard txn.ShardID
 	oid   string
 	acked atomic.Uint64 // the largest acknowledged number
@@ -37,18 +37,18 @@ type place struct {
 	began atomic.Int64
 }
 
-// newWitness takes the first of these names that lies on a shard for the object there.
-func newWitness(ctx context.Context, cluster *process.Cluster, options clerk.Options, name func(n int) string) (*witness, error) {
-	w := &witness{}
+// newStalenessChecker uses, for each shard, the first key that name generates on that shard.
+func newStalenessChecker(ctx context.Context, cluster *process.Cluster, options clerk.Options, name func(n int) string) (*stalenessChecker, error) {
+	w := &stalenessChecker{}
 	var err error
-	options.Hooks = clerk.Hooks{Committed: func(c clerk.Committed) { w.raise(c.Attempt.TS) }}
+	options.Hooks = clerk.Hooks{Committed: func(c clerk.Committed) { w.observe(c.Attempt.TS) }}
 	if w.clerk, err = clerk.Dial(ctx, options); err != nil {
 		return nil, err
 	}
 	for _, shard := range cluster.Shards() {
 		for n := 0; ; n++ {
 			if oid := name(n); w.clerk.ShardOf(oid) == shard {
-				w.places = append(w.places, &place{shard: txn.ShardID(shard), oid: oid})
+				w.counters = append(w.counters, &counter{shard: txn.ShardID(shard), oid: oid})
 				break
 			}
 		}
@@ -56,8 +56,8 @@ func newWitness(ctx context.Context, cluster *process.Cluster, options clerk.Opt
 	return w, nil
 }
 
-// raise records an issued timestamp.
-func (w *witness) raise(timestamp txn.Timestamp) {
+// observe records an issued timestamp.
+func (w *stalenessChecker) observe(timestamp txn.Timestamp) {
 	for {
 		known := w.highest.Load()
 		if uint64(timestamp) <= known || w.highest.CompareAndSwap(known, uint64(timestamp)) {
@@ -67,9 +67,9 @@ func (w *witness) raise(timestamp txn.Timestamp) {
 }
 
 // step writes or reads one key. The first client of each key is its only writer.
-func (w *witness) step(ctx context.Context, client *workload.Client) error {
-	p := w.places[client.ID%len(w.places)]
-	if client.ID < len(w.places) {
+func (w *stalenessChecker) step(ctx context.Context, client *workload.Client) error {
+	p := w.counters[client.ID%len(w.counters)]
+	if client.ID < len(w.counters) {
 		return w.write(ctx, p)
 	}
 	return w.read(ctx, p)
@@ -77,20 +77,20 @@ func (w *witness) step(ctx context.Context, client *workload.Client) error {
 
 // write increases the number by one. The transaction reads the number first, because validation against an old
 // version would be as wrong as returning one.
-func (w *witness) write(ctx context.Context, p *place) error {
+func (w *stalenessChecker) write(ctx context.Context, p *counter) error {
 	began, acked := time.Now(), p.acked.Load()
 	err := w.clerk.Update(ctx, func(tx *clerk.Txn) error {
 		values, err := tx.GetMulti(ctx, p.oid)
 		if err != nil {
 			return err
 		}
-		if err := fresh(p.shard, parse(values[0].Bytes), acked); err != nil {
+		if err := checkFresh(p.shard, parseCounter(values[0].Bytes), acked); err != nil {
 			return err
 		}
 		return tx.Put(p.oid, []byte(strconv.FormatUint(acked+1, 10)))
 	})
 	if err != nil {
-		return fmt.Errorf("chaos: witness: %w", err)
+		return fmt.Errorf("chaos: staleness checker: %w", err)
 	}
 	p.acked.Store(acked + 1)
 	p.began.Store(began.UnixNano())
@@ -98,7 +98,7 @@ func (w *witness) write(ctx context.Context, p *place) error {
 }
 
 // read compares one snapshot with what was acknowledged before the request.
-func (w *witness) read(ctx context.Context, p *place) error {
+func (w *stalenessChecker) read(ctx context.Context, p *counter) error {
 	acked, highest := p.acked.Load(), w.highest.Load()
 	var number uint64
 	var timestamp txn.Timestamp
@@ -108,21 +108,21 @@ func (w *witness) read(ctx context.Context, p *place) error {
 		if errors.Is(err, clerk.ErrNotFound) {
 			return nil
 		}
-		number = parse(value)
+		number = parseCounter(value)
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("chaos: witness: %w", err)
+		return fmt.Errorf("chaos: staleness checker: %w", err)
 	}
-	w.raise(timestamp)
+	w.observe(timestamp)
 	w.gets.Add(1)
-	if err := fresh(p.shard, number, acked); err != nil {
+	if err := checkFresh(p.shard, number, acked); err != nil {
 		return err
 	}
-	return rising(uint64(timestamp), highest)
+	return checkIncreasing(uint64(timestamp), highest)
 }
 
-func parse(value []byte) uint64 {
+func parseCounter(value []byte) uint64 {
 	number, err := strconv.ParseUint(string(value), 10, 64)
 	if err != nil {
 		return 0 // an invalid number counts as stale
@@ -130,30 +130,30 @@ func parse(value []byte) uint64 {
 	return number
 }
 
-func fresh(shard txn.ShardID, number, acked uint64) error {
+func checkFresh(shard txn.ShardID, number, acked uint64) error {
 	if number < acked {
-		return fmt.Errorf("%w: shard %d answered %d after %d was acknowledged", ErrStale, shard, number, acked)
+		return fmt.Errorf("%w: shard %d returned %d after %d was acknowledged", ErrStale, shard, number, acked)
 	}
 	return nil
 }
 
-func rising(timestamp, highest uint64) error {
+func checkIncreasing(timestamp, highest uint64) error {
 	if timestamp <= highest {
-		return fmt.Errorf("%w: timestamp %d was handed out after %d", ErrStale, timestamp, highest)
+		return fmt.Errorf("%w: timestamp %d was issued after %d", ErrStale, timestamp, highest)
 	}
 	return nil
 }
 
-// await waits until a write that began after the given time was acknowledged on every shard.
-func (w *witness) await(ctx context.Context, since time.Time) error {
+// awaitWrites waits until every shard has acknowledged a write that began after since.
+func (w *stalenessChecker) awaitWrites(ctx context.Context, since time.Time) error {
 	return operator.Poll(ctx, func() error {
-		for _, p := range w.places {
+		for _, p := range w.counters {
 			if p.began.Load() <= since.UnixNano() {
-				return fmt.Errorf("chaos: witness: nothing was acknowledged on shard %d", p.shard)
+				return fmt.Errorf("chaos: staleness checker: no write was acknowledged on shard %d", p.shard)
 			}
 		}
 		return nil
 	})
 }
 
-func (w *witness) close() error { return w.clerk.Close() }
+func (w *stalenessChecker) close() error { return w.clerk.Close() }

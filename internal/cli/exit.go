@@ -134,9 +134,9 @@ func resultErrors() []errorClass {
 		{[]error{clerk.ErrOutcomeForgotten}, ExitUnknown, "its shards no longer have a record of the transaction: read the keys that it would have written"},
 		{
 			[]error{
-				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrHeldUp, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrWrong,
+				chaos.ErrStale, chaos.ErrDiverged, chaos.ErrVoid, chaos.ErrStuck, chaos.ErrSlowdown, registers.ErrNotLinearizable, registers.ErrUndecided, mixed.ErrViolation,
 				backup.ErrDamaged, backup.ErrDiffers,
-				tree.ErrDiffers, tree.ErrFormat, bank.ErrBooks, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
+				tree.ErrDiffers, tree.ErrFormat, bank.ErrAudit, backends.ErrPolicy, backends.ErrVoid, backends.ErrDiffers,
 			},
 			ExitVerification, "",
 		},

@@ -64,7 +64,7 @@ func TestClassify(t *testing.T) {
 		{clerk.ErrNotFound, ExitNotFound, ""},
 		{tree.ErrNoTree, ExitNotFound, "viewline load"},
 		{tree.ErrDiffers, ExitVerification, ""},
-		{bank.ErrBooks, ExitVerification, ""},
+		{bank.ErrAudit, ExitVerification, ""},
 		{chaos.ErrStale, ExitVerification, ""},
 		{bench.ErrNotSerializable, ExitVerification, ""},
 		{fmt.Errorf("%w: nothing committed", bench.ErrVoid), ExitVerification, ""},

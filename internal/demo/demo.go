@@ -29,18 +29,18 @@ const (
 	treeName     = "demo"
 )
 
-// Timeouts. Slowness alone is no failure before these have passed.
+// Timeouts. They are generous, so that a slow machine does not fail the demo.
 const (
-	startTimeout  = 30 * time.Second
-	commitTimeout = 30 * time.Second
-	wholeTimeout  = 60 * time.Second
+	startTimeout   = 30 * time.Second
+	commitTimeout  = 30 * time.Second
+	healthyTimeout = 60 * time.Second
 	// transferTimeout limits one transfer. A transfer that times out is audited like any other.
 	transferTimeout = 10 * time.Second
-	// calm is how long the work continues undisturbed before each kill.
-	calm = time.Second
+	// faultInterval is how long the workloads run without a fault before and after each kill.
+	faultInterval = time.Second
 )
 
-// demo is one run.
+// demo is the state of one run.
 type demo struct {
 	options   Options
 	began     time.Time
@@ -57,7 +57,7 @@ type demo struct {
 
 // Run runs the demo in a temporary directory. At the end it removes the directory and all processes. If something
 // failed, and not because ctx ended, the directory is kept and the error names it. If a check failed, the error is
-// tree.ErrDiffers or bank.ErrBooks.
+// tree.ErrDiffers or bank.ErrAudit.
 func Run(ctx context.Context, options Options) (Result, error) {
 	if err := options.Validate(); err != nil {
 		return Result{}, err
@@ -77,7 +77,7 @@ func Run(ctx context.Context, options Options) (Result, error) {
 func (d *demo) run(ctx context.Context, directory string) error {
 	for _, act := range []func(context.Context) error{
 		func(ctx context.Context) error { return d.start(ctx, directory) },
-		d.load, d.disturb, d.check,
+		d.load, d.runWorkloads, d.check,
 	} {
 		if err := act(ctx); err != nil {
 			return err
@@ -125,7 +125,7 @@ func (d *demo) start(ctx context.Context, directory string) error {
 		d.clerks = append(d.clerks, c)
 	}
 	d.result.Start = time.Since(began)
-	d.say("Started %d coordinator replicas and %d shards of %d replicas, each a process of its own, replicated by %s, in %s.",
+	d.say("Started %d coordinator replicas and %d shards of %d replicas, one process each, with backend %s, in %s.",
 		coordinators, shards, replicas, layout.Backend, seconds(d.result.Start))
 	if d.options.Ready != nil {
 		d.say("You can use it already, in another terminal:\n  export VIEWLINE_COORDINATORS=%s", strings.Join(d.cluster.Coordinators(), ","))
@@ -162,7 +162,7 @@ func (d *demo) load(ctx context.Context) (err error) {
 	}
 	d.result.Loaded = time.Since(began)
 	load := d.result.Load
-	d.say("Stored %s: %d directories and %d files with their SHA-256, a transaction for each directory: %d in %s (%.0f/s).",
+	d.say("Stored %s: %d directories and %d files with their SHA-256, one transaction per directory: %d transactions in %s (%.0f/s).",
 		d.options.Tree, load.Directories, load.Files, load.Transactions, seconds(d.result.Loaded),
 		float64(load.Transactions)/d.result.Loaded.Seconds())
 	d.mover, d.ledger = tree.NewMover(d.tree, d.source, moves), bank.NewLedger(accounts)
@@ -177,7 +177,7 @@ func (d *demo) check(ctx context.Context) error {
 		return fmt.Errorf("demo: verify the tree %w", err)
 	}
 	report := d.mover.Report()
-	d.say("Verified the tree with its moves in place: all %d directories, %d files and %d links are as they should be.",
+	d.say("Verified the tree with all moves applied: %d directories, %d files and %d links match.",
 		report.Directories, report.Files, report.Links)
 	again, err := d.tree.Load(ctx, d.source, tree.LoadOptions{})
 	if err != nil {
@@ -186,7 +186,7 @@ func (d *demo) check(ctx context.Context) error {
 	if again.Transactions != 0 {
 		return fmt.Errorf("%w: storing the unchanged tree again took %d write transactions", tree.ErrDiffers, again.Transactions)
 	}
-	d.say("Moved everything back: the tree is the directory again, entry by entry; storing it once more wrote nothing.")
+	d.say("Reverted the moves: the stored tree matches the directory, and loading it again wrote nothing.")
 	return nil
 }
 

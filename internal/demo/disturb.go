@@ -12,27 +12,27 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// disturb moves directories and money with all clerks while it kills and restarts primaries.
-func (d *demo) disturb(ctx context.Context) error {
+// runWorkloads moves directories and transfers money while it kills and restarts primaries.
+func (d *demo) runWorkloads(ctx context.Context) error {
 	began, commits, conflicts := time.Now(), d.commits.Load(), d.conflicts.Load()
 	driver := workload.NewDriver(ctx)
 	driver.Start(d.ledger.Step, workload.Options{Clerks: d.clerks, Clients: 2 * clerkCount, Seed: d.options.Seed, Timeout: transferTimeout})
-	driver.Start(d.mover.Step, workload.Options{Clerks: d.clerks, Timeout: wholeTimeout})
+	driver.Start(d.mover.Step, workload.Options{Clerks: d.clerks, Timeout: healthyTimeout})
 	err := errors.Join(d.killPrimaries(ctx), driver.Finish())
-	d.result.Disturbed = time.Since(began)
+	d.result.WorkloadTime = time.Since(began)
 	d.result.Commits, d.result.Conflicts = d.commits.Load()-commits, d.conflicts.Load()-conflicts
 	d.result.Moves = d.mover.Moves()
 	if err != nil {
 		return err
 	}
-	d.say("Meanwhile: %d moves of directories between parents, and money transfers over both shards; %d commits in %s (%.0f/s), %d conflicts run again.",
-		d.result.Moves, d.result.Commits, seconds(d.result.Disturbed), float64(d.result.Commits)/d.result.Disturbed.Seconds(), d.result.Conflicts)
+	d.say("Meanwhile, clerks moved %d directories and transferred money across both shards: %d commits in %s (%.0f/s), %d retries after conflicts.",
+		d.result.Moves, d.result.Commits, seconds(d.result.WorkloadTime), float64(d.result.Commits)/d.result.WorkloadTime.Seconds(), d.result.Conflicts)
 	if err := d.ledger.Check(ctx, d.clerks[0]); err != nil {
 		return err
 	}
 	audit := d.ledger.Audit()
 	d.result.Audit = audit
-	d.say("Audited the money: %d in %d accounts, to the last unit; each of %d acknowledged transfers is there on both its shards, and of %d aborted ones none is.",
+	d.say("Audited the money: the total is still %d in %d accounts; all %d committed transfers are stored on both shards, and none of the %d aborted ones is.",
 		audit.Total, audit.Accounts, audit.Committed+audit.UnknownCommitted, audit.Aborted+audit.UnknownAborted)
 	return nil
 }
@@ -40,7 +40,7 @@ func (d *demo) disturb(ctx context.Context) error {
 // killPrimaries kills the primary of a shard, and then that of the coordinator.
 func (d *demo) killPrimaries(ctx context.Context) error {
 	for _, group := range []uint32{1, cluster.CoordinatorGroup} {
-		if err := env.Sleep(ctx, env.Machine(), calm); err != nil {
+		if err := env.Sleep(ctx, env.Machine(), faultInterval); err != nil {
 			return err
 		}
 		primary, err := d.cluster.Primary(ctx, group)
@@ -57,17 +57,17 @@ func (d *demo) killPrimaries(ctx context.Context) error {
 			return fmt.Errorf("demo: after the kill of %v: %w", primary, err)
 		}
 		d.result.Kills = append(d.result.Kills, Kill{Node: primary.String(), NextCommit: after})
-		d.say("Killed the primary %v (SIGKILL): the next commit that needed its group came after %d ms. Started it again.",
+		d.say("Killed the primary %v (SIGKILL): its group committed again after %d ms. Restarted the replica.",
 			primary, after.Milliseconds())
 		if err := d.cluster.Restart(primary); err != nil {
 			return err
 		}
-		limited, cancel = context.WithTimeout(ctx, wholeTimeout)
+		limited, cancel = context.WithTimeout(ctx, healthyTimeout)
 		err = d.cluster.AwaitWhole(limited)
 		cancel()
 		if err != nil {
 			return err
 		}
 	}
-	return env.Sleep(ctx, env.Machine(), calm)
+	return env.Sleep(ctx, env.Machine(), faultInterval)
 }

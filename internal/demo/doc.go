@@ -1,5 +1,5 @@
-// Package demo demonstrates a cluster on one machine. It starts nine processes, stores a directory tree, moves
-// directories and money with several clerks while it kills primaries, and finally checks all data.
+// Package demo demonstrates a cluster on one machine. It starts nine processes, stores a directory tree, runs the tree
+// and bank workloads while it kills primaries, and then verifies all data.
 //
-// The command line imports it. It reports its progress through Options.Say and returns its measurements.
+// It reports progress through Options.Say and returns its measurements.
 package demo

@@ -21,7 +21,7 @@ type Options struct {
 	TLS bool
 	// Tree is the directory to store.
 	Tree string
-	// Say is called with each progress message, one line without a newline; may be nil.
+	// Say receives each progress message, one line without a newline; may be nil.
 	Say func(line string)
 	// Progress is called while the tree is stored, with the counts so far and the total number of entries; may be
 	// nil.
@@ -39,10 +39,10 @@ var ErrOptions = errors.New("demo: bad options")
 // Validate returns an error for the first missing option, or nil.
 func (o *Options) Validate() error {
 	if o.Binary == "" || o.Tree == "" {
-		return fmt.Errorf("%w: Binary and Tree are needed", ErrOptions)
+		return fmt.Errorf("%w: Binary and Tree are required", ErrOptions)
 	}
 	if !slices.Contains([]string{"", cluster.BackendVR, cluster.BackendRaft}, o.Backend) {
-		return fmt.Errorf("%w: Backend %q, there are vr and raft", ErrOptions, o.Backend)
+		return fmt.Errorf("%w: Backend is %q, need vr or raft", ErrOptions, o.Backend)
 	}
 	return nil
 }
@@ -59,12 +59,12 @@ type Result struct {
 	Start  time.Duration `json:"start_ns"`
 	Load   tree.Report   `json:"load"`
 	Loaded time.Duration `json:"load_ns"`
-	// Disturbed is how long moves and transfers ran while primaries were killed.
-	Disturbed time.Duration `json:"disturbed_ns"`
-	Moves     int           `json:"moves"`
-	Commits   uint64        `json:"commits"`
-	Conflicts uint64        `json:"conflicts"`
-	Kills     []Kill        `json:"kills"`
-	Audit     bank.Audit    `json:"audit"`
-	Took      time.Duration `json:"took_ns"`
+	// WorkloadTime is how long the moves and transfers ran.
+	WorkloadTime time.Duration `json:"disturbed_ns"`
+	Moves        int           `json:"moves"`
+	Commits      uint64        `json:"commits"`
+	Conflicts    uint64        `json:"conflicts"`
+	Kills        []Kill        `json:"kills"`
+	Audit        bank.Audit    `json:"audit"`
+	Took         time.Duration `json:"took_ns"`
 }

@@ -116,8 +116,8 @@ faults: %s (partitions: %s)
 `, result.Commits, result.Conflicts, result.Gets, result.Took.Seconds(),
 		audit.Committed, audit.Aborted, audit.UnknownCommitted, audit.UnknownAborted, audit.Total, audit.Accounts,
 		result.Registers.Puts, result.Registers.Gets, result.Registers.Unknown,
-		result.Variety.Updates, result.Variety.Views, result.Variety.Scans, result.Placement,
-		result.Variety.Watchers, result.Variety.Changes, result.Variety.Expired, formatFaultCounts(result), result.Partitions)
+		result.Mixed.Updates, result.Mixed.Views, result.Mixed.Scans, result.Placement,
+		result.Mixed.Watchers, result.Mixed.Changes, result.Mixed.Expired, formatFaultCounts(result), result.Partitions)
 	return err
 }
 

@@ -17,14 +17,14 @@ const Initial = 1000
 // batch is the number of accounts that one transaction opens or one read fetches.
 const batch = 500
 
-// ErrBooks matches every error of a failed audit.
-var ErrBooks = errors.New("bank: the books are wrong")
+// ErrAudit means that the stored data contradicts the results of the transfers.
+var ErrAudit = errors.New("bank: audit failed")
 
 func account(n int) string { return fmt.Sprintf("bank/account/%06d", n) }
 
-// Beside returns the name of another object, which is next to an account. So if a cluster places objects by range, they lie on the same
-// shard, unless it is divided right there.
-func Beside(n int, name string) string { return account(n) + "/" + name }
+// KeyNextTo returns a key that sorts directly after account n. With range placement both are on the same shard, unless
+// a split falls between them.
+func KeyNextTo(n int, name string) string { return account(n) + "/" + name }
 
 // Setup creates the accounts with their initial balance. Existing accounts are not changed.
 func (l *Ledger) Setup(ctx context.Context, c *clerk.Clerk) error {
@@ -62,20 +62,20 @@ type Transfer struct {
 	ID       string
 	From, To int
 	Amount   int64
-	// records are the two objects that prove the transfer. shards are all shards that it uses.
+	// markers are the two keys that prove the transfer. shards are all shards that the transfer uses.
 	shards  []txn.ShardID
-	records [2]string
+	markers [2]string
 }
 
-// NewTransfer describes a transfer. It uses the clerk's map to find oids for the two records: one on the shard of
-// the paying account, and one on the shard of the receiving account, or on another shard if both accounts are on
-// the same one. So every transfer uses two shards, unless the cluster has only one or places objects by range.
+// NewTransfer describes a transfer and chooses its markers: one on the shard of the paying account, and one on the
+// shard of the receiving account, or on another shard if both accounts share one. So every transfer uses two shards,
+// unless the cluster has only one or uses range placement.
 func NewTransfer(c *clerk.Clerk, id string, from, to int, amount int64) Transfer {
 	t := Transfer{ID: id, From: from, To: to, Amount: amount}
 	payer, paid := shardOf(c, account(from)), shardOf(c, account(to))
-	t.records[0] = recordWhere(c, Beside(from, "transfer/"+id+"/0"), func(s txn.ShardID) bool { return s == payer })
-	t.records[1] = recordWhere(c, Beside(to, "transfer/"+id+"/1"), func(s txn.ShardID) bool { return s != payer && (s == paid || paid == payer) })
-	for _, shard := range []txn.ShardID{payer, paid, shardOf(c, t.records[0]), shardOf(c, t.records[1])} {
+	t.markers[0] = findMarkerKey(c, KeyNextTo(from, "transfer/"+id+"/0"), func(s txn.ShardID) bool { return s == payer })
+	t.markers[1] = findMarkerKey(c, KeyNextTo(to, "transfer/"+id+"/1"), func(s txn.ShardID) bool { return s != payer && (s == paid || paid == payer) })
+	for _, shard := range []txn.ShardID{payer, paid, shardOf(c, t.markers[0]), shardOf(c, t.markers[1])} {
 		if !slices.Contains(t.shards, shard) {
 			t.shards = append(t.shards, shard)
 		}
@@ -85,14 +85,13 @@ func NewTransfer(c *clerk.Clerk, id string, from, to int, amount int64) Transfer
 
 func shardOf(c *clerk.Clerk, oid string) txn.ShardID { return txn.ShardID(c.ShardOf(oid)) }
 
-// recordTriesMax limits the names that are tried for a record. With two shards, the probability that none fits is
-// 2^-64.
-const recordTriesMax = 64
+// markerTriesMax limits the keys that are tried for a marker. With two shards, the probability that none fits is 2^-64.
+const markerTriesMax = 64
 
-// recordWhere tries names until one lies on a suitable shard. The average number of tries is the number of shards.
-// If none is suitable, it returns the last one.
-func recordWhere(c *clerk.Clerk, stem string, fits func(txn.ShardID) bool) string {
-	for n := range recordTriesMax {
+// findMarkerKey tries keys until one is on a suitable shard, which takes as many tries on average as there are shards.
+// If it finds none, it returns stem.
+func findMarkerKey(c *clerk.Clerk, stem string, fits func(txn.ShardID) bool) string {
+	for n := range markerTriesMax {
 		if oid := fmt.Sprintf("%s/%d", stem, n); fits(shardOf(c, oid)) {
 			return oid
 		}
@@ -120,22 +119,22 @@ func (t Transfer) Do(ctx context.Context, c *clerk.Clerk) error {
 		return errors.Join(
 			tx.Put(account(t.From), []byte(strconv.FormatInt(from-amount, 10))),
 			tx.Put(account(t.To), []byte(strconv.FormatInt(to+amount, 10))),
-			tx.Put(t.records[0], text), tx.Put(t.records[1], text))
+			tx.Put(t.markers[0], text), tx.Put(t.markers[1], text))
 	})
 }
 
 func balance(value clerk.Value) (int64, error) {
 	if !value.Present {
-		return 0, fmt.Errorf("%w: an account is gone", ErrBooks)
+		return 0, fmt.Errorf("%w: an account is missing", ErrAudit)
 	}
 	amount, err := strconv.ParseInt(string(value.Bytes), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %w", ErrBooks, err)
+		return 0, fmt.Errorf("%w: %w", ErrAudit, err)
 	}
 	return amount, nil
 }
 
-// CheckTotal returns the sum of all balances in one snapshot. If the sum has changed, the error is ErrBooks.
+// CheckTotal returns the sum of all balances in one snapshot. If the sum has changed, the error is ErrAudit.
 func (l *Ledger) CheckTotal(ctx context.Context, c *clerk.Clerk) (int64, error) {
 	total, count := int64(0), l.accounts
 	err := c.View(ctx, func(s *clerk.Snapshot) error {
@@ -155,7 +154,7 @@ func (l *Ledger) CheckTotal(ctx context.Context, c *clerk.Clerk) (int64, error) 
 		return nil
 	})
 	if want := int64(count) * Initial; err == nil && total != want {
-		err = fmt.Errorf("%w: the balances add up to %d, want %d", ErrBooks, total, want)
+		err = fmt.Errorf("%w: the balances add up to %d, want %d", ErrAudit, total, want)
 	}
 	return total, err
 }

@@ -60,10 +60,10 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 	require.Equal(t, Audit{Accounts: accountsInTests, Total: audit.Total, Committed: ledger.Counts().Committed}, audit)
 	require.GreaterOrEqual(t, audit.Committed, 50)
 
-	testutil.Step(t, "every transfer has its records on both shards", func(t *testing.T) {
+	testutil.Step(t, "every transfer has its markers on both shards", func(t *testing.T) {
 		within := 0
 		for _, transfer := range ledger.committed {
-			require.NotEqual(t, connected.ShardOf(transfer.records[0]), connected.ShardOf(transfer.records[1]))
+			require.NotEqual(t, connected.ShardOf(transfer.markers[0]), connected.ShardOf(transfer.markers[1]))
 			require.Len(t, transfer.shards, 2)
 			if connected.ShardOf(account(transfer.From)) == connected.ShardOf(account(transfer.To)) {
 				within++
@@ -76,32 +76,32 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 		err := ledger.Check(ctx, connected)
 		require.NoError(t, err)
 	})
-	testutil.Step(t, "an acknowledged transfer that is not there", func(t *testing.T) {
-		record := ledger.committed[7].records[1]
+	testutil.Step(t, "an acknowledged transfer is missing", func(t *testing.T) {
+		record := ledger.committed[7].markers[1]
 		value, err := connected.Get(ctx, record)
 		require.NoError(t, err)
 		require.NoError(t, connected.Delete(ctx, record))
 		err = ledger.Check(ctx, connected)
-		require.ErrorIs(t, err, ErrBooks)
+		require.ErrorIs(t, err, ErrAudit)
 		require.ErrorContains(t, err, record)
 		require.NoError(t, connected.Put(ctx, record, value))
 	})
-	testutil.Step(t, "an aborted transfer that is there", func(t *testing.T) {
+	testutil.Step(t, "an aborted transfer is stored", func(t *testing.T) {
 		lying := NewLedger(accountsInTests)
-		lying.note(ledger.committed[3], time.Now(), clerk.ErrUnavailable)
+		lying.record(ledger.committed[3], time.Now(), clerk.ErrUnavailable)
 		require.Equal(t, map[string]int{clerk.ErrUnavailable.Error(): 1}, lying.Failures())
 		err := lying.Check(ctx, connected)
-		require.ErrorIs(t, err, ErrBooks)
+		require.ErrorIs(t, err, ErrAudit)
 	})
-	testutil.Step(t, "money made", func(t *testing.T) {
+	testutil.Step(t, "the total has changed", func(t *testing.T) {
 		value, err := connected.Get(ctx, account(5))
 		require.NoError(t, err)
 		require.NoError(t, connected.Put(ctx, account(5), []byte("1000000")))
 		err = ledger.Check(ctx, connected)
-		require.ErrorIs(t, err, ErrBooks)
+		require.ErrorIs(t, err, ErrAudit)
 		require.NoError(t, connected.Put(ctx, account(5), value))
 	})
-	testutil.Step(t, "unknown outcomes are asked for", func(t *testing.T) {
+	testutil.Step(t, "unknown outcomes are looked up", func(t *testing.T) {
 		testUnknown(t, c)
 	})
 }
@@ -113,34 +113,34 @@ func testUnknown(t *testing.T, c *cluster.Cluster) {
 	ledger := NewLedger(accountsInTests)
 	sent, never := NewTransfer(connected, "unknown-1", 1, 2, 5), NewTransfer(connected, "unknown-2", 1, 2, 5)
 	require.NoError(t, sent.Do(t.Context(), connected))
-	ledger.note(sent, time.Now(), fmt.Errorf("wrapped: %w", &clerk.UnknownError{Attempt: committed.Attempt}))
+	ledger.record(sent, time.Now(), fmt.Errorf("wrapped: %w", &clerk.UnknownError{Attempt: committed.Attempt}))
 	unsent := committed.Attempt
 	unsent.ID.Sequence += 100
-	ledger.note(never, time.Now(), &clerk.UnknownError{Attempt: unsent})
+	ledger.record(never, time.Now(), &clerk.UnknownError{Attempt: unsent})
 	require.NoError(t, ledger.Resolve(t.Context(), connected))
-	require.Equal(t, []int{1, 1}, []int{len(ledger.settledCommitted), len(ledger.settledAborted)}, "a long run does not wait for the audit to ask")
+	require.Equal(t, []int{1, 1}, []int{len(ledger.resolvedCommitted), len(ledger.resolvedAborted)}, "a long run does not wait for the audit to ask")
 	require.Equal(t, Counts{Unknown: 2}, ledger.Counts())
 	require.NoError(t, ledger.Check(t.Context(), connected))
 	audit := ledger.Audit()
 	require.Equal(t, []int{1, 1, 2}, []int{audit.UnknownCommitted, audit.UnknownAborted, ledger.Counts().Unknown})
 }
 
-func TestLedgerBoundsWhatItKeepsOfErrors(t *testing.T) {
+func TestLedgerLimitsDistinctErrors(t *testing.T) {
 	ledger := NewLedger(2)
 	for n := range 2 * failuresMax {
-		ledger.note(Transfer{}, time.Now(), fmt.Errorf("error %d", n))
+		ledger.record(Transfer{}, time.Now(), fmt.Errorf("error %d", n))
 	}
 	require.Len(t, ledger.Failures(), failuresMax)
-	ledger.note(Transfer{ID: "t"}, time.Now(), ErrBooks)
+	ledger.record(Transfer{ID: "t"}, time.Now(), ErrAudit)
 	err := ledger.Check(t.Context(), nil)
-	require.ErrorIs(t, err, ErrBooks, "an impossible balance is found by the audit, whatever else is in order")
+	require.ErrorIs(t, err, ErrAudit, "an impossible balance is found by the audit, whatever else is in order")
 }
 
-func TestWhatIsNotSettledStays(t *testing.T) { synctest.Test(t, testWhatIsNotSettledStays) }
+func TestFailedLookupIsRetried(t *testing.T) { synctest.Test(t, testFailedLookupIsRetried) }
 
-func testWhatIsNotSettledStays(t *testing.T) {
+func testFailedLookupIsRetried(t *testing.T) {
 	ledger := NewLedger(2)
-	ledger.note(Transfer{ID: "t"}, time.Now(), &clerk.UnknownError{})
+	ledger.record(Transfer{ID: "t"}, time.Now(), &clerk.UnknownError{})
 	c := clustertest.Clerk(t, clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1, Network: memnet.New()}))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -150,14 +150,14 @@ func testWhatIsNotSettledStays(t *testing.T) {
 	require.Error(t, err)
 }
 
-func TestNextCommitGivesUp(t *testing.T) {
+func TestNextCommitIsCanceled(t *testing.T) {
 	ledger := NewLedger(2)
 	ctx, cancel := context.WithCancel(t.Context())
 	wait := ledger.NextCommit(1)
-	ledger.note(Transfer{shards: []txn.ShardID{2, 3}}, time.Now(), nil)
-	ledger.note(Transfer{shards: []txn.ShardID{1, 1}}, time.Now().Add(-time.Hour), nil)
+	ledger.record(Transfer{shards: []txn.ShardID{2, 3}}, time.Now(), nil)
+	ledger.record(Transfer{shards: []txn.ShardID{1, 1}}, time.Now().Add(-time.Hour), nil)
 	cancel()
 	_, err := wait(ctx)
 	require.ErrorIs(t, err, context.Canceled)
-	require.Empty(t, ledger.waiting)
+	require.Empty(t, ledger.waiters)
 }

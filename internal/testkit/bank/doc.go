@@ -1,7 +1,7 @@
-// Package bank transfers money between accounts and keeps a record of the results. It is the workload of the demo
-// and of the chaos tests. Every transfer also writes a record with its own id on two shards. So in the end every
-// answer can be checked against the stored data: transfers reported as committed are there, transfers reported as
-// aborted are not, and the total amount of money is unchanged.
+// Package bank is a workload that transfers money between accounts. Every transfer also writes a marker key with its ID
+// on two shards, so every result can be checked against the stored data: the markers of committed transfers exist,
+// those of aborted transfers do not, and the sum of all balances is unchanged.
 //
-// It uses only the clerk. A Ledger is safe for concurrent use.
+// A Ledger is safe for concurrent use. Only one Ledger may run on a cluster, because transfer IDs are unique only
+// within it.
 package bank

@@ -30,19 +30,19 @@ type Ledger struct {
 	committed []Transfer
 	aborted   []Transfer
 	unknown   int // transfers whose outcome was unknown at first
-	// These had an unknown outcome at first, which was later found out.
-	settledCommitted, settledAborted []Transfer
-	failures                         map[string]int // at most failuresMax
-	broken                           error          // the first transfer that met an impossible balance
-	waiting                          []*waiting
-	audit                            Audit // of the last Check
+	// The transfers whose unknown outcome has been resolved.
+	resolvedCommitted, resolvedAborted []Transfer
+	failures                           map[string]int // at most failuresMax
+	invalidBalance                     error          // of the first transfer that read an invalid balance
+	waiters                            []*commitWaiter
+	audit                              Audit // of the last Check
 }
 
-// waiting is a caller that waits for a commit on a shard.
-type waiting struct {
+// commitWaiter is a caller of NextCommit.
+type commitWaiter struct {
 	shard txn.ShardID // 0: any
 	since time.Time
-	after chan time.Duration // gets one value
+	after chan time.Duration // receives one value
 }
 
 // NewLedger returns an empty ledger for this number of accounts.
@@ -56,26 +56,26 @@ func (l *Ledger) Step(ctx context.Context, client *workload.Client) error {
 	to := (from + 1 + client.Random.IntN(l.accounts-1)) % l.accounts
 	transfer := NewTransfer(client.Clerk, strconv.FormatUint(l.lastID.Add(1), 10), from, to, 1+client.Random.Int64N(100))
 	began := time.Now()
-	l.note(transfer, began, transfer.Do(ctx, client.Clerk))
+	l.record(transfer, began, transfer.Do(ctx, client.Clerk))
 	return nil
 }
 
-func (l *Ledger) note(transfer Transfer, began time.Time, err error) {
+func (l *Ledger) record(transfer Transfer, began time.Time, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var lost *clerk.UnknownError
 	switch {
 	case err == nil:
 		l.committed = append(l.committed, transfer)
-		l.tell(transfer, began)
+		l.notifyWaiters(transfer, began)
 	case errors.As(err, &lost):
 		l.unknown++
 		l.unresolved.Add(lost.Attempt, transfer)
 	default:
-		// Every other error means that nothing has happened, which the audit also checks.
+		// Any other error means that the transfer had no effect, which Check verifies.
 		l.aborted = append(l.aborted, transfer)
-		if errors.Is(err, ErrBooks) && l.broken == nil {
-			l.broken = fmt.Errorf("transfer %s: %w", transfer.ID, err)
+		if errors.Is(err, ErrAudit) && l.invalidBalance == nil {
+			l.invalidBalance = fmt.Errorf("transfer %s: %w", transfer.ID, err)
 		}
 		if text := err.Error(); len(l.failures) < failuresMax || l.failures[text] > 0 {
 			l.failures[text]++
@@ -83,9 +83,9 @@ func (l *Ledger) note(transfer Transfer, began time.Time, err error) {
 	}
 }
 
-// tell notifies the callers that wait for such a commit.
-func (l *Ledger) tell(transfer Transfer, began time.Time) {
-	l.waiting = slices.DeleteFunc(l.waiting, func(w *waiting) bool {
+// notifyWaiters wakes the callers of NextCommit that a committed transfer satisfies.
+func (l *Ledger) notifyWaiters(transfer Transfer, began time.Time) {
+	l.waiters = slices.DeleteFunc(l.waiters, func(w *commitWaiter) bool {
 		fits := began.After(w.since) && (w.shard == 0 || slices.Contains(transfer.shards, w.shard))
 		if fits {
 			w.after <- time.Since(w.since)
@@ -94,13 +94,13 @@ func (l *Ledger) tell(transfer Transfer, began time.Time) {
 	})
 }
 
-// NextCommit watches for the first commit of a transfer that begins after this call and uses the given shard, or
-// any shard if it is 0. The returned function waits for that commit and returns the time since the call. Run must
-// be active.
+// NextCommit watches for the first commit of a transfer that begins after this call and uses the given shard, or any
+// shard if it is 0. The returned function waits for that commit and returns the time since the call. The workload must
+// be running.
 func (l *Ledger) NextCommit(shard txn.ShardID) func(context.Context) (time.Duration, error) {
-	w := &waiting{shard: shard, since: time.Now(), after: make(chan time.Duration, 1)}
+	w := &commitWaiter{shard: shard, since: time.Now(), after: make(chan time.Duration, 1)}
 	l.mu.Lock()
-	l.waiting = append(l.waiting, w)
+	l.waiters = append(l.waiters, w)
 	l.mu.Unlock()
 	return func(ctx context.Context) (time.Duration, error) {
 		select {
@@ -110,7 +110,7 @@ func (l *Ledger) NextCommit(shard txn.ShardID) func(context.Context) (time.Durat
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.waiting = slices.DeleteFunc(l.waiting, func(other *waiting) bool { return other == w })
+		l.waiters = slices.DeleteFunc(l.waiters, func(other *commitWaiter) bool { return other == w })
 		return 0, fmt.Errorf("bank: no commit for %v: %w", time.Since(w.since).Round(time.Millisecond), context.Cause(ctx))
 	}
 }
@@ -118,14 +118,14 @@ func (l *Ledger) NextCommit(shard txn.ShardID) func(context.Context) (time.Durat
 // Counts are the results so far.
 type Counts struct{ Committed, Aborted, Unknown int }
 
-// Counts returns the results so far. It may be called during Run.
+// Counts returns the results so far. It may be called while the workload runs.
 func (l *Ledger) Counts() Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return Counts{Committed: len(l.committed), Aborted: len(l.aborted), Unknown: l.unknown}
 }
 
-// Failures returns the errors of transfers that did not happen, with their numbers.
+// Failures counts the failed transfers by error message.
 func (l *Ledger) Failures() map[string]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

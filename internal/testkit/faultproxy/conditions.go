@@ -15,22 +15,22 @@ type Conditions struct {
 
 // Condition is the condition of one direction of a link.
 type Condition struct {
-	// Delay is the delay of all data, and Jitter the largest additional delay, which is chosen for each piece. The
-	// order of the data is kept.
+	// Delay applies to all data. Jitter is the largest additional delay, which is chosen for each chunk. The order of
+	// the data is preserved.
 	Delay, Jitter time.Duration
 	// BytesPerSecond limits the rate of each connection; 0 means no limit.
 	BytesPerSecond int
-	// Hold: data is kept back, but not lost. It is transmitted later.
+	// Hold buffers the data until the condition ends.
 	Hold bool
-	// Swallow: data is discarded, and the sender does not notice. The connection is reset when this condition ends.
-	Swallow bool
+	// Discard drops the data without the sender noticing. The connection is reset when this condition ends.
+	Discard bool
 	// CorruptEvery is the average number of bytes after which one is altered; 0 means none. The connection is reset
 	// when this condition ends.
 	CorruptEvery int
 }
 
 // damages reports whether data on a connection may be lost or altered.
-func (c Condition) damages() bool { return c.Swallow || c.CorruptEvery > 0 }
+func (c Condition) damages() bool { return c.Discard || c.CorruptEvery > 0 }
 
 // The ranges of Slow. A protocol with timeouts of about one second still works with them.
 const (

@@ -28,11 +28,11 @@ type Counts struct {
 	Connections, Failed uint64
 	// Cut connections were reset by Conditions.Cut, and Damaged ones because their data was lost or altered.
 	Cut, Damaged uint64
-	// Forward and Backward are transmitted bytes. Swallowed bytes were discarded, and Altered ones changed.
-	Forward, Backward, Swallowed, Altered uint64
-	// Held and Delayed are pieces of up to 8 KiB that were kept back by Hold or by Delay.
+	// Forward and Backward count transmitted bytes, Discarded and Corrupted the bytes that were dropped or changed.
+	Forward, Backward, Discarded, Corrupted uint64
+	// Held and Delayed count the chunks of up to 8 KiB that Hold or Delay affected.
 	Held, Delayed uint64
-	// HalfClosed is a number of connections.
+	// HalfClosed counts the connections that HalfClose affected.
 	HalfClosed uint64
 }
 
@@ -41,7 +41,7 @@ func (c Counts) Plus(other Counts) Counts {
 	return Counts{
 		Connections: c.Connections + other.Connections, Failed: c.Failed + other.Failed, Cut: c.Cut + other.Cut, Damaged: c.Damaged + other.Damaged,
 		Forward: c.Forward + other.Forward, Backward: c.Backward + other.Backward,
-		Swallowed: c.Swallowed + other.Swallowed, Altered: c.Altered + other.Altered,
+		Discarded: c.Discarded + other.Discarded, Corrupted: c.Corrupted + other.Corrupted,
 		Held: c.Held + other.Held, Delayed: c.Delayed + other.Delayed, HalfClosed: c.HalfClosed + other.HalfClosed,
 	}
 }
@@ -55,23 +55,23 @@ type Proxy struct {
 	counts  counts
 
 	mu          sync.Mutex
-	conditions  Conditions         // guarded by mu
-	changed     chan struct{}      // closed when conditions change; guarded by mu
-	connections map[*pair]struct{} // guarded by mu
-	made        uint64             // connections so far; guarded by mu
-	closed      bool               // guarded by mu
+	conditions  Conditions             // guarded by mu
+	changed     chan struct{}          // closed when conditions change; guarded by mu
+	connections map[*connPair]struct{} // guarded by mu
+	made        uint64                 // connections so far; guarded by mu
+	closed      bool                   // guarded by mu
 }
 
 type counts struct {
-	connections, failed, cut, damaged, forward, backward, swallowed, altered, held, delayed, halfClosed atomic.Uint64
+	connections, failed, cut, damaged, forward, backward, discarded, corrupted, held, delayed, halfClosed atomic.Uint64
 }
 
 // Start starts a link.
 func Start(options Options) (*Proxy, error) {
 	if options.Listener == nil || options.Dial == nil {
-		return nil, fmt.Errorf("%w: Listener and Dial have to be set", ErrOptions)
+		return nil, fmt.Errorf("%w: Listener and Dial are required", ErrOptions)
 	}
-	p := &Proxy{options: options, changed: make(chan struct{}), connections: map[*pair]struct{}{}}
+	p := &Proxy{options: options, changed: make(chan struct{}), connections: map[*connPair]struct{}{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.running.Go(p.accept)
 	return p, nil
@@ -95,8 +95,8 @@ func (p *Proxy) Set(conditions Conditions) {
 	}
 }
 
-// HalfClose closes the forward direction of all existing connections, as if the clients had finished sending.
-// Answers are still transmitted.
+// HalfClose closes the forward direction of all existing connections, as if the clients had finished sending. Responses
+// are still transmitted.
 func (p *Proxy) HalfClose() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,7 +112,7 @@ func (p *Proxy) Counts() Counts {
 	c := &p.counts
 	return Counts{
 		Connections: c.connections.Load(), Failed: c.failed.Load(), Cut: c.cut.Load(), Damaged: c.damaged.Load(),
-		Forward: c.forward.Load(), Backward: c.backward.Load(), Swallowed: c.swallowed.Load(), Altered: c.altered.Load(),
+		Forward: c.forward.Load(), Backward: c.backward.Load(), Discarded: c.discarded.Load(), Corrupted: c.corrupted.Load(),
 		Held: c.held.Load(), Delayed: c.delayed.Load(), HalfClosed: c.halfClosed.Load(),
 	}
 }
@@ -138,8 +138,8 @@ func (p *Proxy) Close() error {
 	return nil
 }
 
-// now returns the conditions, and a channel that is closed when they change.
-func (p *Proxy) now() (Conditions, <-chan struct{}) {
+// currentConditions returns the conditions, and a channel that is closed when they change.
+func (p *Proxy) currentConditions() (Conditions, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.conditions, p.changed
@@ -147,29 +147,29 @@ func (p *Proxy) now() (Conditions, <-chan struct{}) {
 
 func (p *Proxy) accept() {
 	for {
-		near, err := p.options.Listener.Accept()
+		client, err := p.options.Listener.Accept()
 		if err != nil {
 			return // closed
 		}
-		p.running.Go(func() { p.connect(near) })
+		p.running.Go(func() { p.connect(client) })
 	}
 }
 
 // connect transmits one connection until it ends.
-func (p *Proxy) connect(near net.Conn) {
+func (p *Proxy) connect(client net.Conn) {
 	p.counts.connections.Add(1)
-	if conditions, _ := p.now(); conditions.Cut {
+	if conditions, _ := p.currentConditions(); conditions.Cut {
 		p.counts.cut.Add(1)
-		reset(near)
+		reset(client)
 		return
 	}
-	far, err := p.options.Dial(p.ctx)
+	target, err := p.options.Dial(p.ctx)
 	if err != nil {
 		p.counts.failed.Add(1)
-		reset(near)
+		reset(client)
 		return
 	}
-	c := newPair(p, near, far)
+	c := newPair(p, client, target)
 	if !p.add(c) {
 		p.counts.cut.Add(1)
 		c.reset()
@@ -182,7 +182,7 @@ func (p *Proxy) connect(near net.Conn) {
 }
 
 // add registers a connection, and returns false if the link is cut or closed.
-func (p *Proxy) add(c *pair) bool {
+func (p *Proxy) add(c *connPair) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed || p.conditions.Cut {

@@ -18,16 +18,18 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// lobby is an in-memory listener.
-type lobby struct {
+// memListener is an in-memory listener.
+type memListener struct {
 	coming chan net.Conn
 	once   sync.Once
 	closed chan struct{}
 }
 
-func newLobby() *lobby { return &lobby{coming: make(chan net.Conn), closed: make(chan struct{})} }
+func newMemListener() *memListener {
+	return &memListener{coming: make(chan net.Conn), closed: make(chan struct{})}
+}
 
-func (l *lobby) Accept() (net.Conn, error) {
+func (l *memListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.coming:
 		return c, nil
@@ -36,23 +38,23 @@ func (l *lobby) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *lobby) Close() error {
+func (l *memListener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return nil
 }
 
-func (l *lobby) Addr() net.Addr { return &net.TCPAddr{} }
+func (l *memListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // link is a proxy with in-memory connections at both ends.
 type link struct {
 	*Proxy
-	lobby *lobby
+	lobby *memListener
 	ends  chan net.Conn // at the target, one for each connection
 }
 
 func open(t *testing.T) *link {
 	t.Helper()
-	l := &link{lobby: newLobby(), ends: make(chan net.Conn, 10)}
+	l := &link{lobby: newMemListener(), ends: make(chan net.Conn, 10)}
 	var err error
 	l.Proxy, err = Start(Options{Listener: l.lobby, Seed: 7, Dial: func(context.Context) (net.Conn, error) {
 		near, far := net.Pipe()
@@ -98,7 +100,7 @@ func inBubble(t *testing.T, test func(t *testing.T, l *link, near, far net.Conn)
 	})
 }
 
-func TestCarriesBothWays(t *testing.T) {
+func TestForwardsBothDirections(t *testing.T) {
 	inBubble(t, func(t *testing.T, l *link, near, far net.Conn) {
 		write(t, near, []byte("there"))
 		require.Equal(t, "there", string(read(t, far, 5)))
@@ -137,10 +139,10 @@ func TestDelayAndJitter(t *testing.T) {
 
 func TestRate(t *testing.T) {
 	inBubble(t, func(t *testing.T, l *link, near, far net.Conn) {
-		l.Set(Conditions{Forward: Condition{BytesPerSecond: pieceBytes}})
+		l.Set(Conditions{Forward: Condition{BytesPerSecond: chunkBytes}})
 		began := time.Now()
-		go func() { _, _ = near.Write(make([]byte, 10*pieceBytes+1)) }()
-		read(t, far, 10*pieceBytes+1)
+		go func() { _, _ = near.Write(make([]byte, 10*chunkBytes+1)) }()
+		read(t, far, 10*chunkBytes+1)
 		require.Equal(t, 10*time.Second, time.Since(began))
 	})
 }
@@ -148,44 +150,44 @@ func TestRate(t *testing.T) {
 func TestHoldLosesNothingAndIsBounded(t *testing.T) {
 	inBubble(t, func(t *testing.T, l *link, near, far net.Conn) {
 		l.Set(Conditions{Forward: Condition{Hold: true}})
-		sent := make([]byte, 4*piecesMax*pieceBytes)
+		sent := make([]byte, 4*chunksMax*chunkBytes)
 		for i := range sent {
 			sent[i] = byte(i * 7)
 		}
 		var taken int
 		go func() {
-			for part := sent; len(part) > 0; part = part[pieceBytes:] {
-				if _, err := near.Write(part[:pieceBytes]); err != nil {
+			for part := sent; len(part) > 0; part = part[chunkBytes:] {
+				if _, err := near.Write(part[:chunkBytes]); err != nil {
 					return
 				}
-				taken += pieceBytes
+				taken += chunkBytes
 			}
 		}()
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		require.LessOrEqual(t, taken, (piecesMax+2)*pieceBytes, "who sends is held up")
-		require.GreaterOrEqual(t, taken, piecesMax*pieceBytes)
+		require.LessOrEqual(t, taken, (chunksMax+2)*chunkBytes, "the sender blocks")
+		require.GreaterOrEqual(t, taken, chunksMax*chunkBytes)
 		require.EqualValues(t, 1, l.Counts().Held)
 		write(t, far, []byte("x"))
 		read(t, near, 1)
 		l.Set(Conditions{})
 		require.True(t, bytes.Equal(sent, read(t, far, len(sent))))
 		synctest.Wait()
-		require.Equal(t, []uint64{1, 0, 0}, []uint64{l.Counts().Held, l.Counts().Delayed, l.Counts().Swallowed})
+		require.Equal(t, []uint64{1, 0, 0}, []uint64{l.Counts().Held, l.Counts().Delayed, l.Counts().Discarded})
 	})
 }
 
-func TestSwallowIsOneWayAndEndsInAReset(t *testing.T) {
+func TestDiscardIsOneWayAndEndsInAReset(t *testing.T) {
 	inBubble(t, func(t *testing.T, l *link, near, far net.Conn) {
-		l.Set(Conditions{Forward: Condition{Swallow: true}})
+		l.Set(Conditions{Forward: Condition{Discard: true}})
 		write(t, near, []byte("lost"))
 		write(t, far, []byte("heard"))
 		require.Equal(t, "heard", string(read(t, near, 5)))
 		synctest.Wait()
-		require.EqualValues(t, 4, l.Counts().Swallowed)
+		require.EqualValues(t, 4, l.Counts().Discarded)
 		l.Set(Conditions{})
 		_, err := far.Read(make([]byte, 1))
-		require.Error(t, err, "a gap is never passed over")
+		require.Error(t, err, "the stream must not continue after a gap")
 		require.EqualValues(t, 1, l.Counts().Damaged)
 
 		next := l.connect()
@@ -194,9 +196,9 @@ func TestSwallowIsOneWayAndEndsInAReset(t *testing.T) {
 	})
 }
 
-func TestSwallowThatHitNothingLeavesTheConnection(t *testing.T) {
+func TestDiscardWithoutDataKeepsTheConnection(t *testing.T) {
 	inBubble(t, func(t *testing.T, l *link, near, far net.Conn) {
-		l.Set(Conditions{Forward: Condition{Swallow: true}})
+		l.Set(Conditions{Forward: Condition{Discard: true}})
 		l.Set(Conditions{})
 		write(t, near, []byte("x"))
 		read(t, far, 1)
@@ -216,7 +218,7 @@ func altered(t *testing.T, size int) (arrived []byte) {
 				wrong++
 			}
 		}
-		require.EqualValues(t, wrong, l.Counts().Altered)
+		require.EqualValues(t, wrong, l.Counts().Corrupted)
 		require.InDelta(t, size/100, wrong, float64(size/300))
 		l.Set(Conditions{})
 		_, err := far.Read(make([]byte, 1))
@@ -225,7 +227,7 @@ func altered(t *testing.T, size int) (arrived []byte) {
 	return arrived
 }
 
-func TestAlteredBytesAreDrawnFromTheSeed(t *testing.T) {
+func TestCorruptionIsDeterministic(t *testing.T) {
 	require.True(t, bytes.Equal(altered(t, 100_000), altered(t, 100_000)))
 }
 
@@ -246,9 +248,9 @@ func TestCut(t *testing.T) {
 	})
 }
 
-func TestTargetThatIsNotThere(t *testing.T) {
+func TestUnreachableTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		lobby := newLobby()
+		lobby := newMemListener()
 		p, err := Start(Options{Listener: lobby, Dial: func(context.Context) (net.Conn, error) { return nil, errors.New("nobody") }})
 		require.NoError(t, err)
 		near, far := net.Pipe()
@@ -293,7 +295,7 @@ func TestHalfClose(t *testing.T) {
 	require.NoError(t, errors.Join(near.Close(), far.Close(), target.Close()))
 }
 
-func TestDraws(t *testing.T) {
+func TestRandomConditions(t *testing.T) {
 	slow, corrupting := map[Conditions]bool{}, map[Conditions]bool{}
 	for seed := range uint64(50) {
 		s, c := Slow(rand.New(rand.NewPCG(seed, 0))), Corrupting(rand.New(rand.NewPCG(seed, 0)))

@@ -8,29 +8,28 @@ import (
 	"time"
 )
 
-// The buffer for one direction of a connection has at most piecesMax pieces of up to pieceBytes, plus one piece at
-// either end.
+// Each direction of a connection buffers at most chunksMax chunks of up to chunkBytes, plus one chunk at either end.
 const (
-	pieceBytes = 8 << 10
-	piecesMax  = 64
+	chunkBytes = 8 << 10
+	chunksMax  = 64
 )
 
-// pair is a client's connection and the corresponding connection to the target.
-type pair struct {
-	proxy     *Proxy
-	near, far net.Conn
-	seed      uint64
-	done      chan struct{} // closed by reset
-	once      sync.Once
-	ways      [2]*way // forward and backward
+// connPair is a client's connection and the corresponding connection to the target.
+type connPair struct {
+	proxy          *Proxy
+	client, target net.Conn
+	seed           uint64
+	done           chan struct{} // closed by reset
+	once           sync.Once
+	pipes          [2]*pipe // forward and backward
 }
 
-// way is one direction of a pair.
-type way struct {
-	pair     *pair
+// pipe is one direction of a connPair.
+type pipe struct {
+	pair     *connPair
 	forward  bool
 	from, to net.Conn
-	pieces   chan piece
+	chunks   chan chunk
 	damaged  atomic.Bool   // something was lost or altered
 	cut      chan struct{} // closed by halfClose
 	halfOnce sync.Once
@@ -40,27 +39,27 @@ type way struct {
 	toFlip int // bytes until the next one is altered; 0: not chosen yet
 }
 
-type piece struct {
-	data []byte
-	came time.Time
+type chunk struct {
+	data    []byte
+	arrived time.Time
 }
 
-func newPair(p *Proxy, near, far net.Conn) *pair {
-	c := &pair{proxy: p, near: near, far: far, done: make(chan struct{})}
-	for i := range c.ways {
-		w := &way{pair: c, forward: i == 0, from: near, to: far, pieces: make(chan piece, piecesMax), cut: make(chan struct{})}
+func newPair(p *Proxy, client, target net.Conn) *connPair {
+	c := &connPair{proxy: p, client: client, target: target, done: make(chan struct{})}
+	for i := range c.pipes {
+		w := &pipe{pair: c, forward: i == 0, from: client, to: target, chunks: make(chan chunk, chunksMax), cut: make(chan struct{})}
 		if !w.forward {
-			w.from, w.to = far, near
+			w.from, w.to = target, client
 		}
-		c.ways[i] = w
+		c.pipes[i] = w
 	}
 	return c
 }
 
 // run transmits both directions until both have ended.
-func (c *pair) run() {
+func (c *connPair) run() {
 	var work sync.WaitGroup
-	for i, w := range c.ways {
+	for i, w := range c.pipes {
 		w.random = rand.New(rand.NewPCG(c.proxy.options.Seed, c.seed<<1|uint64(i)))
 		work.Go(w.read)
 		work.Go(w.write)
@@ -70,20 +69,20 @@ func (c *pair) run() {
 }
 
 // reset resets both connections, and reports whether they were still open.
-func (c *pair) reset() (done bool) {
+func (c *connPair) reset() (done bool) {
 	c.once.Do(func() {
 		done = true
 		close(c.done)
-		reset(c.near)
-		reset(c.far)
+		reset(c.client)
+		reset(c.target)
 	})
 	return done
 }
 
 // damagedBefore reports whether a direction was damaged under conditions that have ended.
-func (c *pair) damagedBefore(before, now Conditions) bool {
+func (c *connPair) damagedBefore(before, now Conditions) bool {
 	for i, conditions := range [2][2]Condition{{before.Forward, now.Forward}, {before.Backward, now.Backward}} {
-		if c.ways[i].damaged.Load() && conditions[0].damages() && conditions[0] != conditions[1] {
+		if c.pipes[i].damaged.Load() && conditions[0].damages() && conditions[0] != conditions[1] {
 			return true
 		}
 	}
@@ -91,8 +90,8 @@ func (c *pair) damagedBefore(before, now Conditions) bool {
 }
 
 // halfClose reports whether the forward direction was still open.
-func (c *pair) halfClose() (done bool) {
-	w := c.ways[0]
+func (c *connPair) halfClose() (done bool) {
+	w := c.pipes[0]
 	w.halfOnce.Do(func() {
 		done = true
 		close(w.cut)
@@ -101,14 +100,14 @@ func (c *pair) halfClose() (done bool) {
 }
 
 // read reads incoming data. When the buffer is full it waits, which blocks the sender.
-func (w *way) read() {
-	defer close(w.pieces)
+func (w *pipe) read() {
+	defer close(w.chunks)
 	for {
-		data := make([]byte, pieceBytes)
+		data := make([]byte, chunkBytes)
 		n, err := w.from.Read(data)
 		if n > 0 {
 			select {
-			case w.pieces <- piece{data[:n], time.Now()}:
+			case w.chunks <- chunk{data[:n], time.Now()}:
 			case <-w.pair.done:
 				return
 			}
@@ -120,12 +119,12 @@ func (w *way) read() {
 }
 
 // write transmits the data according to the conditions, and finally closes the direction.
-func (w *way) write() {
+func (w *pipe) write() {
 	defer w.end()
 	for {
 		select {
-		case next, more := <-w.pieces:
-			if !more || !w.carry(next) {
+		case next, more := <-w.chunks:
+			if !more || !w.transmit(next) {
 				return
 			}
 		case <-w.cut:
@@ -137,7 +136,7 @@ func (w *way) write() {
 }
 
 // end closes one direction. Data that the sender still sends is read and discarded.
-func (w *way) end() {
+func (w *pipe) end() {
 	select {
 	case <-w.pair.done:
 		return // it was reset and not closed normally
@@ -148,24 +147,24 @@ func (w *way) end() {
 	} else {
 		_ = w.to.Close()
 	}
-	for p := range w.pieces {
-		w.pair.proxy.counts.swallowed.Add(uint64(len(p.data)))
+	for p := range w.chunks {
+		w.pair.proxy.counts.discarded.Add(uint64(len(p.data)))
 	}
 }
 
-// carry transmits one piece, and reports whether the direction is still open.
-func (w *way) carry(p piece) bool {
+// transmit sends one chunk and reports whether the direction is still open.
+func (w *pipe) transmit(p chunk) bool {
 	condition, alive := w.await(p)
 	counts := &w.pair.proxy.counts
 	switch {
 	case !alive:
 		return false
-	case condition.Swallow:
-		counts.swallowed.Add(uint64(len(p.data)))
+	case condition.Discard:
+		counts.discarded.Add(uint64(len(p.data)))
 		w.damaged.Store(true)
 		return true
 	case condition.CorruptEvery > 0:
-		counts.altered.Add(uint64(w.alter(p.data, condition.CorruptEvery)))
+		counts.corrupted.Add(uint64(w.corrupt(p.data, condition.CorruptEvery)))
 	}
 	if _, err := w.to.Write(p.data); err != nil {
 		w.pair.reset()
@@ -182,17 +181,17 @@ func (w *way) carry(p piece) bool {
 	return true
 }
 
-// await waits until a piece is due. The conditions may change meanwhile; await returns the final ones.
-func (w *way) await(p piece) (Condition, bool) {
+// await waits until a chunk is due. The conditions may change meanwhile; await returns the final ones.
+func (w *pipe) await(p chunk) (Condition, bool) {
 	jitter := w.random.Float64()
-	held, delayed := &w.pair.proxy.counts.held, &w.pair.proxy.counts.delayed // nil: this piece was already counted
+	held, delayed := &w.pair.proxy.counts.held, &w.pair.proxy.counts.delayed // nil once this chunk has been counted
 	for {
-		conditions, changed := w.pair.proxy.now()
+		conditions, changed := w.pair.proxy.currentConditions()
 		condition := conditions.Backward
 		if w.forward {
 			condition = conditions.Forward
 		}
-		due := p.came.Add(condition.Delay + time.Duration(jitter*float64(condition.Jitter)))
+		due := p.arrived.Add(condition.Delay + time.Duration(jitter*float64(condition.Jitter)))
 		wait := time.Until(due)
 		if !condition.Hold && wait <= 0 {
 			return condition, true
@@ -226,7 +225,7 @@ func countOnce(counter *atomic.Uint64) *atomic.Uint64 {
 	return nil
 }
 
-func (w *way) sleep(d time.Duration) bool {
+func (w *pipe) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -238,8 +237,8 @@ func (w *way) sleep(d time.Duration) bool {
 	return false
 }
 
-// alter flips one bit in every so many bytes, and returns the number of altered bytes.
-func (w *way) alter(data []byte, every int) int {
+// corrupt flips one bit per the given number of bytes, on average, and returns the number of changed bytes.
+func (w *pipe) corrupt(data []byte, every int) int {
 	altered := 0
 	for at := 0; ; {
 		if w.toFlip == 0 {

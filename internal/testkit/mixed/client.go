@@ -17,20 +17,20 @@ import (
 const (
 	// StepTimeout is the longest timeout that a Step may have. The history recognizes a ViewAgo by its longer duration.
 	StepTimeout = 2 * time.Second
-	// Objects that expire last at most lastsMax.
-	lastsMax = 3 * time.Second
-	// scanMost is the largest Limit of a scan.
-	scanMost = 8
-	// A View is repeated for pastMax. Shards keep what that needs for two minutes.
-	pastMax = time.Minute
-	// writesMost is the most objects that one transaction changes, apart from those that it deletes by their range.
-	writesMost = 3
+	// ttlMax is the longest TTL of a write.
+	ttlMax = 3 * time.Second
+	// scanLimitMax is the largest Limit of a scan.
+	scanLimitMax = 8
+	// viewAtAgeMax is the age up to which a snapshot is read again. Shards retain the versions for two minutes.
+	viewAtAgeMax = time.Minute
+	// writesMax is the largest number of keys that one transaction writes, not counting DeleteRange.
+	writesMax = 3
 )
 
 // client holds the state of one Step.
 type client struct {
 	id      int
-	Clerk   *clerk.Clerk
+	clerk   *clerk.Clerk
 	history *History
 	random  *rand.Rand
 	written []txn.WriteEntry // by the last attempt of an update
@@ -38,70 +38,71 @@ type client struct {
 
 // Step runs one transaction of a random kind. The client's clerk must have the history's Hooks.
 func (h *History) Step(ctx context.Context, wc *workload.Client) error {
-	if !h.room() {
+	if !h.canContinue() {
 		return workload.ErrDone
 	}
-	c := &client{id: wc.ID, Clerk: wc.Clerk, history: h, random: wc.Random}
+	c := &client{id: wc.ID, clerk: wc.Clerk, history: h, random: wc.Random}
 	began := time.Now()
 	var err error
 	switch c.random.IntN(10) {
 	case 0:
-		err = c.Clerk.View(ctx, func(s *clerk.Snapshot) error {
+		err = c.clerk.View(ctx, func(s *clerk.Snapshot) error {
 			h.lastViews.Store(c.id, lastView{s.Timestamp(), time.Now()})
-			return c.look(ctx, s)
+			return c.readSnapshot(ctx, s)
 		})
 	case 1:
-		err = c.Clerk.ViewAgo(ctx, agoMin+time.Duration(c.random.IntN(1000))*time.Millisecond, func(s *clerk.Snapshot) error { return c.look(ctx, s) })
+		err = c.clerk.ViewAgo(ctx, agoMin+time.Duration(c.random.IntN(1000))*time.Millisecond, func(s *clerk.Snapshot) error { return c.readSnapshot(ctx, s) })
 	case 2:
-		err = c.Clerk.Update(ctx, func(tx *clerk.Txn) error { return c.scanAndWrite(ctx, tx) })
+		err = c.clerk.Update(ctx, func(tx *clerk.Txn) error { return c.scanAndWrite(ctx, tx) })
 	case 3:
-		err = c.Clerk.Update(ctx, func(tx *clerk.Txn) error { return c.deleteSome(ctx, tx) })
+		err = c.clerk.Update(ctx, func(tx *clerk.Txn) error { return c.deleteRange(ctx, tx) })
 	case 4:
 		err = c.compareAndSet(ctx)
 	case 5:
-		err = c.Clerk.Update(ctx, c.lease)
+		err = c.clerk.Update(ctx, c.lease)
 	case 6:
 		err = c.addWithin(ctx)
 	case 7:
-		err = c.lookBack(ctx)
+		err = c.rereadLastView(ctx)
 	default:
-		err = c.Clerk.Update(ctx, func(tx *clerk.Txn) error {
+		err = c.clerk.Update(ctx, func(tx *clerk.Txn) error {
 			c.written = nil
 			return c.write(tx)
 		})
 	}
 	if err != nil {
-		h.note(err, began, c.written)
+		h.recordFailure(err, began, c.written)
 	}
 	return nil
 }
 
-// lookBack reads what was there at the client's last View, if that was not long ago.
-func (c *client) lookBack(ctx context.Context) error {
+// rereadLastView reads from the snapshot of the client's last View, if that is recent enough.
+func (c *client) rereadLastView(ctx context.Context) error {
 	stored, _ := c.history.lastViews.Load(c.id)
 	last, ok := stored.(lastView)
-	if !ok || time.Since(last.taken) > pastMax {
+	if !ok || time.Since(last.taken) > viewAtAgeMax {
 		return nil
 	}
-	defer c.history.lookBack(last.timestamp)()
-	return c.Clerk.ViewAt(ctx, last.timestamp, func(s *clerk.Snapshot) error { return c.look(ctx, s) })
+	defer c.history.beginViewAt(last.timestamp)()
+	return c.clerk.ViewAt(ctx, last.timestamp, func(s *clerk.Snapshot) error { return c.readSnapshot(ctx, s) })
 }
 
-// look reads a part of a range, and one object.
-func (c *client) look(ctx context.Context, s *clerk.Snapshot) error {
-	within, options := c.part()
+// readSnapshot scans part of a range and gets one key.
+func (c *client) readSnapshot(ctx context.Context, s *clerk.Snapshot) error {
+	within, options := c.randomScan()
 	for _, err := range s.Scan(ctx, within, options) {
 		if err != nil {
 			return err
 		}
 	}
-	if _, err := s.Get(ctx, c.some()); !errors.Is(err, clerk.ErrNotFound) {
+	if _, err := s.Get(ctx, c.randomKey()); !errors.Is(err, clerk.ErrNotFound) {
 		return err
 	}
 	return nil
 }
 
-// scanAndWrite reads a part of a range, and writes objects there or elsewhere. Before that it may look around without conflicts.
+// scanAndWrite scans part of a range and writes random keys. It may first do a snapshot read, which causes no
+// conflicts.
 func (c *client) scanAndWrite(ctx context.Context, tx *clerk.Txn) error {
 	c.written = nil
 	if c.random.IntN(2) == 0 {
@@ -109,11 +110,11 @@ func (c *client) scanAndWrite(ctx context.Context, tx *clerk.Txn) error {
 		if err != nil {
 			return err
 		}
-		if err := c.look(ctx, around); err != nil {
+		if err := c.readSnapshot(ctx, around); err != nil {
 			return err
 		}
 	}
-	within, options := c.part()
+	within, options := c.randomScan()
 	for _, err := range tx.Scan(ctx, within, options) {
 		if err != nil {
 			return err
@@ -122,13 +123,13 @@ func (c *client) scanAndWrite(ctx context.Context, tx *clerk.Txn) error {
 	return c.write(tx)
 }
 
-// deleteSome deletes the objects between two that are close to each other.
-func (c *client) deleteSome(ctx context.Context, tx *clerk.Txn) error {
+// deleteRange deletes a short range of keys.
+func (c *client) deleteRange(ctx context.Context, tx *clerk.Txn) error {
 	c.written = nil
-	first := c.random.IntN(len(c.history.objects))
-	last := min(first+c.random.IntN(4), len(c.history.objects)-1)
-	within := clerk.Range{From: c.history.objects[first], To: txn.Successor(c.history.objects[last])}
-	for object, err := range tx.Scan(ctx, within, clerk.ScanOptions{KeysOnly: true}) { // to know them if the outcome is unknown
+	first := c.random.IntN(len(c.history.keys))
+	last := min(first+c.random.IntN(4), len(c.history.keys)-1)
+	within := clerk.Range{From: c.history.keys[first], To: txn.Successor(c.history.keys[last])}
+	for object, err := range tx.Scan(ctx, within, clerk.ScanOptions{KeysOnly: true}) { // the history needs the keys if the outcome is unknown
 		if err != nil {
 			return err
 		}
@@ -138,25 +139,26 @@ func (c *client) deleteSome(ctx context.Context, tx *clerk.Txn) error {
 	return err
 }
 
-// compareAndSet raises a number by one, if no other has changed it meanwhile.
+// compareAndSet increments a number, unless another client has changed it meanwhile.
 func (c *client) compareAndSet(ctx context.Context) error {
-	oid := c.number()
-	old, err := c.Clerk.Get(ctx, oid)
+	oid := c.numericKey()
+	old, err := c.clerk.Get(ctx, oid)
 	if err != nil && !errors.Is(err, clerk.ErrNotFound) {
 		return err
 	}
 	number, _ := txn.Number(old)
 	next := strconv.AppendInt(nil, number+1, 10)
 	c.written = []txn.WriteEntry{{OID: oid, Kind: txn.Put, Value: next}}
-	return c.Clerk.CompareAndSet(ctx, oid, old, next)
+	return c.clerk.CompareAndSet(ctx, oid, old, next)
 }
 
-// addWithin adds to a number, unless the sum would leave its bounds. Others have to read that sum right after the transaction.
+// addWithin adds to a number, unless the sum would exceed its bounds. The history records the returned sum as a read
+// right after the transaction.
 func (c *client) addWithin(ctx context.Context) error {
 	const most = 500
-	oid, n := c.number(), int64(c.random.IntN(most)-most/2)
+	oid, n := c.numericKey(), int64(c.random.IntN(most)-most/2)
 	var sum int64
-	tx, err := clerk.Do(ctx, c.Clerk, func(tx *clerk.Txn) (_ *clerk.Txn, err error) {
+	tx, err := clerk.Do(ctx, c.clerk, func(tx *clerk.Txn) (_ *clerk.Txn, err error) {
 		c.written = []txn.WriteEntry{{OID: oid, Kind: txn.Add, Value: strconv.AppendInt(nil, n, 10)}}
 		sum, err = tx.AddWithin(ctx, oid, n, 0, most)
 		return tx, err
@@ -165,37 +167,37 @@ func (c *client) addWithin(ctx context.Context) error {
 	case err != nil:
 		return err
 	case sum < 0 || sum > most:
-		return fmt.Errorf("%w: AddWithin made %d of %s, and it must be 0 to %d", ErrWrong, sum, oid, most)
+		return fmt.Errorf("%w: AddWithin returned %d for %s, want 0 to %d", ErrViolation, sum, oid, most)
 	default:
-		c.history.after(tx.Timestamp(), check.Read{OID: oid, Present: true, AnyVersion: true, Bytes: new(strconv.AppendInt(nil, sum, 10))})
+		c.history.addReadAfter(tx.Timestamp(), check.Read{OID: oid, Present: true, AnyVersion: true, Bytes: new(strconv.AppendInt(nil, sum, 10))})
 		return nil
 	}
 }
 
-// lease takes an object for a while, if it is not there.
+// lease writes a key with a TTL, on the condition that the key is absent.
 func (c *client) lease(tx *clerk.Txn) error {
 	c.written = nil
-	oid := c.some()
-	return errors.Join(tx.Expect(oid, nil), c.apply(tx, txn.WriteEntry{OID: oid, Kind: txn.Put, Value: c.value(), Lasts: c.lasts()}))
+	oid := c.randomKey()
+	return errors.Join(tx.Expect(oid, nil), c.apply(tx, txn.WriteEntry{OID: oid, Kind: txn.Put, Value: c.randomValue(), Lasts: c.randomTTL()}))
 }
 
-// write changes some objects without reading them.
+// write does blind writes and atomic operations on random keys.
 func (c *client) write(tx *clerk.Txn) error {
 	var err error
-	objects := c.history.objects
-	for _, n := range c.random.Perm(len(objects))[:1+c.random.IntN(writesMost)] {
-		w := txn.WriteEntry{OID: objects[n], Kind: txn.Put, Value: c.value()}
+	keys := c.history.keys
+	for _, n := range c.random.Perm(len(keys))[:1+c.random.IntN(writesMax)] {
+		w := txn.WriteEntry{OID: keys[n], Kind: txn.Put, Value: c.randomValue()}
 		switch draw := c.random.IntN(8); {
 		case draw == 0:
 			w.Kind, w.Value = txn.Delete, nil
 		case draw == 1:
 			w.Kind = txn.SetIfAbsent
 		case draw == 2:
-			w.Kind, w.Lasts = txn.SetIfAbsent, c.lasts()
+			w.Kind, w.Lasts = txn.SetIfAbsent, c.randomTTL()
 		case draw == 3:
-			w.Lasts = c.lasts()
+			w.Lasts = c.randomTTL()
 		case draw > 5:
-		case n%2 == 1: // it need not be a number
+		case n%2 == 1: // keys with an odd index need not hold a number
 			w.Kind = txn.Append
 		default:
 			w.Kind = []txn.WriteKind{txn.Add, txn.Max, txn.Min}[c.random.IntN(3)]
@@ -232,25 +234,25 @@ func (c *client) apply(tx *clerk.Txn, w txn.WriteEntry) error {
 	}
 }
 
-func (c *client) some() string { return c.history.objects[c.random.IntN(len(c.history.objects))] }
+func (c *client) randomKey() string { return c.history.keys[c.random.IntN(len(c.history.keys))] }
 
-// number returns an object that always holds a number.
-func (c *client) number() string {
-	return c.history.objects[2*c.random.IntN(len(c.history.objects)/2)]
+// numericKey returns a key that always holds a number.
+func (c *client) numericKey() string {
+	return c.history.keys[2*c.random.IntN(len(c.history.keys)/2)]
 }
 
-func (c *client) value() []byte { return strconv.AppendInt(nil, int64(c.random.IntN(1000)), 10) }
+func (c *client) randomValue() []byte { return strconv.AppendInt(nil, int64(c.random.IntN(1000)), 10) }
 
-func (c *client) lasts() uint64 { return 1 + c.random.Uint64N(uint64(lastsMax/time.Millisecond)) }
+func (c *client) randomTTL() uint64 { return 1 + c.random.Uint64N(uint64(ttlMax/time.Millisecond)) }
 
-// part returns a part of one of the ranges, and how to scan it.
-func (c *client) part() (clerk.Range, clerk.ScanOptions) {
+// randomScan returns a random part of one of the ranges, and options for scanning it.
+func (c *client) randomScan() (clerk.Range, clerk.ScanOptions) {
 	within := c.history.ranges[c.random.IntN(len(c.history.ranges))]
-	if from := c.some(); within.Contains(from) {
+	if from := c.randomKey(); within.Contains(from) {
 		within.From = from
 	}
-	if to := c.some(); within.Contains(to) && to > within.From {
+	if to := c.randomKey(); within.Contains(to) && to > within.From {
 		within.To = to
 	}
-	return within, clerk.ScanOptions{Limit: c.random.IntN(scanMost + 1), Reverse: c.random.IntN(2) == 0, KeysOnly: c.random.IntN(8) == 0}
+	return within, clerk.ScanOptions{Limit: c.random.IntN(scanLimitMax + 1), Reverse: c.random.IntN(2) == 0, KeysOnly: c.random.IntN(8) == 0}
 }

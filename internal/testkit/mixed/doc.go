@@ -1,8 +1,7 @@
-// Package mixed lets clients use all kinds of transactions on a few objects: scans during inserts and deletes, changes such as Add,
-// conditions, sums within bounds, objects that expire, DeleteRange, CompareAndSet, and reads of a while ago and as of an
-// earlier snapshot. Watchers follow the objects
-// all the time.
+// Package mixed is a workload that runs all kinds of transactions on a few keys: scans concurrent with inserts and
+// deletes, atomic operations, conditions, bounded additions, writes with a TTL, DeleteRange, CompareAndSet, ViewAgo and
+// ViewAt. Watchers follow the keys throughout.
 //
-// It records what the clients and the watchers were told, and checks in the end that the history is strictly serializable, and that
-// every watcher was told every change once and in order.
+// Check verifies that the history is strictly serializable, and that every watcher received every change once and in
+// order.
 package mixed

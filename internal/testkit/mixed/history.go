@@ -14,28 +14,29 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// ErrWrong means that the history is not strictly serializable, a watcher was told something else, or a clerk returned an error that no fault explains.
-var ErrWrong = errors.New("variety: a client was told something wrong")
+// ErrViolation means that the history is not strictly serializable, that a watcher's events do not match it, or that a
+// clerk returned an error that no fault explains.
+var ErrViolation = errors.New("mixed workload: consistency violation")
 
 // transactionsMax limits the length of a history, and so its memory to some 700 MB. Clients stop when it is reached.
 const transactionsMax = 1_000_000
 
 // Counts are the transactions and changes of a history.
 type Counts struct {
-	// Updates and Views are the transactions that were checked. Scans are the ranges that they have read.
+	// Updates and Views count the checked transactions, and Scans the ranges that they read.
 	Updates int `json:"updates"`
 	Views   int `json:"views"`
 	Scans   int `json:"scans"`
-	// Past are the Views as of an earlier snapshot.
+	// Past counts the calls of ViewAt.
 	Past int `json:"past"`
-	// Sums are the additions within bounds whose sum was checked.
+	// Sums counts the calls of AddWithin whose result was checked.
 	Sums int `json:"sums"`
-	// Unknown counts the updates whose outcome was unknown at first. Settled of them turned out to have happened.
+	// Unknown counts the updates whose outcome was unknown at first. Settled of them turned out to have committed.
 	Unknown int `json:"unknown"`
 	Settled int `json:"settled"`
-	// Refused counts updates that certainly did not happen, and reads without an answer.
+	// Refused counts the updates that definitely had no effect, and the reads that failed.
 	Refused int `json:"refused"`
-	// Watchers were told of Changes, all together. Expired of them are objects whose time was over.
+	// Changes counts the events that all Watchers together received. Expired of them report an expired key.
 	Watchers int `json:"watchers"`
 	Changes  int `json:"changes"`
 	Expired  int `json:"expired"`
@@ -43,7 +44,7 @@ type Counts struct {
 
 // History is the mixed workload. It records the results of clients and the events of watchers. It is safe for concurrent use.
 type History struct {
-	objects   []string
+	keys      []string
 	ranges    []clerk.Range
 	recorder  *recorder.Recorder
 	lastViews sync.Map // client ID -> lastView
@@ -61,22 +62,22 @@ type lastView struct {
 	taken     time.Time
 }
 
-// objectsEach is the number of objects with each prefix.
-const objectsEach = 24
+// keysPerPrefix is the number of keys with each prefix.
+const keysPerPrefix = 24
 
-// object returns the name of the nth object with a prefix.
-func object(prefix string, n int) string { return fmt.Sprintf("%s%02d", prefix, n) }
+// key returns the nth key with a prefix.
+func key(prefix string, n int) string { return fmt.Sprintf("%s%02d", prefix, n) }
 
-// Middle returns the name by which a cluster that places objects by range can divide those with a prefix among two shards.
-func Middle(prefix string) string { return object(prefix, objectsEach/2) }
+// Middle returns the split key that divides the keys with a prefix evenly between two shards.
+func Middle(prefix string) string { return key(prefix, keysPerPrefix/2) }
 
-// New returns an empty history that begins now, for objects with some prefixes. There must be no such objects yet.
+// New returns an empty history that begins now. It uses keys with the given prefixes, which must not exist yet.
 func New(prefixes ...string) *History {
 	h := &History{recorder: recorder.New(recorder.Options{KeepValues: true}), past: map[txn.Timestamp]int{}}
 	for _, prefix := range prefixes {
 		h.ranges = append(h.ranges, clerk.Prefix(prefix))
-		for n := range objectsEach {
-			h.objects = append(h.objects, object(prefix, n))
+		for n := range keysPerPrefix {
+			h.keys = append(h.keys, key(prefix, n))
 		}
 	}
 	return h
@@ -90,15 +91,15 @@ func (h *History) Hooks() clerk.Hooks {
 // Setup does nothing, because the keys start out absent. Watchers are started with Watch.
 func (*History) Setup(context.Context, *clerk.Clerk) error { return nil }
 
-// agoMin is the least age of a ViewAgo. Another View does not take that long. agoSlack is how much older than its age a snapshot may be
-// after changes of the coordinator's primary.
+// agoMin is the smallest age of a ViewAgo, and longer than any View can take. agoSlack is how much older than requested
+// the snapshot may be after the coordinator's primary has changed.
 const (
 	agoMin   = StepTimeout + time.Second
 	agoSlack = 10 * time.Second
 )
 
-// lookBack notes that a client reads as of an earlier snapshot, until it calls what is returned.
-func (h *History) lookBack(ts txn.Timestamp) (end func()) {
+// beginViewAt registers a ViewAt call until end is called.
+func (h *History) beginViewAt(ts txn.Timestamp) (end func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.past[ts]++
@@ -111,8 +112,8 @@ func (h *History) lookBack(ts txn.Timestamp) (end func()) {
 	}
 }
 
-// isPast reports whether a client reads as of this snapshot again, and counts that.
-func (h *History) isPast(ts txn.Timestamp) bool {
+// countViewAt reports whether a ViewAt call is reading this snapshot, and if so counts it.
+func (h *History) countViewAt(ts txn.Timestamp) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.past[ts] == 0 {
@@ -123,8 +124,8 @@ func (h *History) isPast(ts txn.Timestamp) bool {
 }
 
 func (h *History) viewed(v clerk.Viewed) {
-	if h.isPast(v.Timestamp) {
-		v.Began = time.Time{} // it need not have what was acknowledged since
+	if h.countViewAt(v.Timestamp) {
+		v.Began = time.Time{} // the snapshot need not contain recent writes
 	}
 	if v.Answered.Sub(v.Began) >= agoMin {
 		v.Began = v.Began.Add(-agoSlack)
@@ -132,30 +133,30 @@ func (h *History) viewed(v clerk.Viewed) {
 	h.recorder.Viewed(v)
 }
 
-// after records what an object was right after a transaction, as that was told.
-func (h *History) after(ts txn.Timestamp, seen check.Read) {
+// addReadAfter records the value that a transaction returned for a key as a read right after that transaction.
+func (h *History) addReadAfter(ts txn.Timestamp, seen check.Read) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.recorder.Add(check.Transaction{TS: ts, Snapshot: true, Reads: []check.Read{seen}})
 	h.counts.Sums++
 }
 
-func (h *History) room() bool {
+func (h *History) canContinue() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.recorder.History()) < transactionsMax && h.err == nil
 }
 
-// isImpossible reports whether no fault of the cluster explains an error.
-func isImpossible(err error) bool {
+// isUnexpected reports whether an error cannot be explained by a fault.
+func isUnexpected(err error) bool {
 	return slices.ContainsFunc([]error{
-		ErrWrong, clerk.ErrRefused, clerk.ErrUnfit, clerk.ErrUpgrade, clerk.ErrSnapshotTooOld, clerk.ErrFutureTimestamp, clerk.ErrScan, clerk.ErrExpiry,
+		ErrViolation, clerk.ErrRefused, clerk.ErrUnfit, clerk.ErrUpgrade, clerk.ErrSnapshotTooOld, clerk.ErrFutureTimestamp, clerk.ErrScan, clerk.ErrExpiry,
 		clerk.ErrConcurrentUse, clerk.ErrTxnDone,
 	}, func(wrong error) bool { return errors.Is(err, wrong) })
 }
 
-// note records how a transaction ended that the hooks have not seen.
-func (h *History) note(err error, began time.Time, writes []txn.WriteEntry) {
+// recordFailure records a transaction that returned an error, which the hooks do not report.
+func (h *History) recordFailure(err error, began time.Time, writes []txn.WriteEntry) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var unknown *clerk.UnknownError
@@ -164,8 +165,8 @@ func (h *History) note(err error, began time.Time, writes []txn.WriteEntry) {
 		return
 	}
 	h.counts.Refused++
-	if h.err == nil && isImpossible(err) {
-		h.err = fmt.Errorf("%w: %w", ErrWrong, err)
+	if h.err == nil && isUnexpected(err) {
+		h.err = fmt.Errorf("%w: %w", ErrViolation, err)
 	}
 }
 
@@ -184,20 +185,20 @@ func (h *History) Counts() Counts {
 	return counts
 }
 
-// Check asks for the outcomes that are still unknown, lets the watchers come to the end of what has happened, and compares everything.
-// No client may be running. The errors are an ErrWrong, which also has what package check says, and those of Settle.
+// Check resolves the unknown outcomes, waits for the watchers to catch up, and checks the history and the watch events.
+// The error is an ErrViolation, which wraps the error of package check, or an error of Resolve.
 func (h *History) Check(ctx context.Context, c *clerk.Clerk) error {
 	if err := h.Resolve(ctx, c); err != nil {
 		return err
 	}
-	watches, err := h.endWatches(ctx, c)
+	watches, err := h.stopWatchers(ctx, c)
 	if err != nil {
 		return err
 	}
-	return h.judge(watches)
+	return h.checkHistory(watches)
 }
 
-func (h *History) judge(watches []check.Watch) error {
+func (h *History) checkHistory(watches []check.Watch) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.err != nil {
@@ -209,7 +210,7 @@ func (h *History) judge(watches []check.Watch) error {
 		err = check.Watches(history, watches...)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrWrong, err)
+		return fmt.Errorf("%w: %w", ErrViolation, err)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestOnACluster: clients and watchers agree with the history. What a watcher has missed, or a client has read wrongly, is found.
+// The check passes on a correct cluster, and detects a missed watch event and a wrong read.
 func TestOnACluster(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testOnACluster)
 }
@@ -30,35 +30,35 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, h.Watch(t.Context(), connected, WatchOptions{Name: "one"}))
 	require.NoError(t, h.Watch(t.Context(), connected, WatchOptions{Name: "another", KeysOnly: true, Restart: 10}))
 	runUntilEnough(t, h, connected)
-	watches, err := h.endWatches(t.Context(), connected)
+	watches, err := h.stopWatchers(t.Context(), connected)
 	require.NoError(t, err)
-	require.NoError(t, h.judge(watches))
+	require.NoError(t, h.checkHistory(watches))
 	counts := h.Counts()
 	t.Logf("%+v", counts)
 	require.Greater(t, least(counts), 3)
 
 	watches[1].Events = slices.Delete(watches[1].Events, 5, 6)
-	require.ErrorIs(t, h.judge(watches), check.ErrWatch)
+	require.ErrorIs(t, h.checkHistory(watches), check.ErrWatch)
 	history := h.recorder.History()
 	changed := slices.IndexFunc(history, func(t check.Transaction) bool { return len(t.Reads) > 0 && t.Reads[0].Present })
 	history[changed].Reads[0].Present = false
-	require.ErrorContains(t, h.judge(watches), "should have read")
+	require.ErrorContains(t, h.checkHistory(watches), "should have read")
 }
 
-// runUntilEnough runs clients until there is enough of everything, or for a minute.
+// runUntilEnough runs clients until every kind of event has occurred several times, or for a minute.
 func runUntilEnough(t *testing.T, h *History, connected *clerk.Clerk) {
 	ctx, end := context.WithTimeout(t.Context(), time.Minute)
 	defer end()
 	driver := workload.NewDriver(t.Context())
 	for seed := range uint64(4) {
-		// How long an update has to last for an unknown outcome depends on the machine.
+		// The timeout that leaves an outcome unknown depends on the machine, so try several.
 		driver.Start(h.Step, workload.Options{Clerks: []*clerk.Clerk{connected}, Seed: seed, Timeout: StepTimeout, ShortTimeout: time.Millisecond << seed})
 	}
-	look := time.NewTicker(50 * time.Millisecond)
-	defer look.Stop()
+	ticker := time.NewTicker(50 * time.Millisecond)
+	defer ticker.Stop()
 	var err error
 	for err == nil && least(h.Counts()) <= 3 && ctx.Err() == nil {
-		<-look.C
+		<-ticker.C
 		err = h.Resolve(t.Context(), connected)
 	}
 	require.NoError(t, driver.Finish())

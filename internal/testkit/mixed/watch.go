@@ -15,29 +15,29 @@ import (
 type WatchOptions struct {
 	Name     string
 	KeysOnly bool
-	// Restart: after this many changes it ends its watch, and goes on with a new one; 0: never.
+	// Restart is the number of events after which the watcher ends its watch and resumes with a new one; 0 means never.
 	Restart int
 }
 
-// watcher watches all objects.
+// watcher watches all keys of the workload.
 type watcher struct {
-	options WatchOptions
-	clerk   *clerk.Clerk
-	after   txn.Timestamp
-	ended   chan error
-	stop    context.CancelFunc
-	mark    atomic.Uint64 // it has been told everything up to here
-	events  []check.Event // until it has ended, only for the watcher
+	options  WatchOptions
+	clerk    *clerk.Clerk
+	after    txn.Timestamp
+	ended    chan error
+	stop     context.CancelFunc
+	resolved atomic.Uint64 // all events up to this timestamp have been received
+	events   []check.Event // owned by the watcher's goroutine until it ends
 }
 
-// Watch starts a watcher, within the time of ctx. It watches until Check or Close.
+// Watch starts a watcher, which runs until Check or Close. ctx limits only the start.
 func (h *History) Watch(ctx context.Context, c *clerk.Clerk, options WatchOptions) error {
 	w := &watcher{options: options, clerk: c, ended: make(chan error, 1)}
 	var err error
 	if w.after, err = now(ctx, c); err != nil {
 		return err
 	}
-	w.mark.Store(uint64(w.after))
+	w.resolved.Store(uint64(w.after))
 	ctx, w.stop = context.WithCancel(context.WithoutCancel(ctx))
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -64,27 +64,27 @@ func (h *History) watch(ctx context.Context, w *watcher) error {
 	}
 }
 
-// watchOnce watches from where the last call has ended. It returns nil when it is time for a new watch.
+// watchOnce resumes from the watcher's resolved timestamp. It returns nil when a restart is due.
 func (h *History) watchOnce(ctx context.Context, w *watcher) error {
-	told := 0
+	received := 0
 	options := clerk.WatchOptions{KeysOnly: w.options.KeysOnly, Marks: true}
-	for event, err := range w.clerk.Watch(ctx, txn.Timestamp(w.mark.Load()), options, h.ranges...) {
+	for event, err := range w.clerk.Watch(ctx, txn.Timestamp(w.resolved.Load()), options, h.ranges...) {
 		if err != nil {
 			return err
 		}
 		if event.OID != "" {
-			h.told(w, event)
-			told++
+			h.recordEvent(w, event)
+			received++
 		}
-		w.mark.Store(uint64(event.Mark))
-		if w.options.Restart > 0 && told >= w.options.Restart && event.Mark >= event.Timestamp { // a whole transaction
+		w.resolved.Store(uint64(event.Mark))
+		if w.options.Restart > 0 && received >= w.options.Restart && event.Mark >= event.Timestamp { // at the end of a transaction
 			return nil
 		}
 	}
 	return nil
 }
 
-func (h *History) told(w *watcher, event clerk.Event) {
+func (h *History) recordEvent(w *watcher, event clerk.Event) {
 	seen := check.Event{OID: event.OID, TS: event.Timestamp, Present: event.Present, Expired: event.Expired}
 	if event.Present && !w.options.KeysOnly {
 		seen.Bytes = append([]byte{}, event.Bytes...)
@@ -98,8 +98,8 @@ func (h *History) told(w *watcher, event clerk.Event) {
 	}
 }
 
-// endWatches waits until each watcher has been told everything up to now, and ends them.
-func (h *History) endWatches(ctx context.Context, c *clerk.Clerk) (watches []check.Watch, err error) {
+// stopWatchers waits until each watcher has received all events up to now, and stops it.
+func (h *History) stopWatchers(ctx context.Context, c *clerk.Clerk) (watches []check.Watch, err error) {
 	upTo, err := now(ctx, c)
 	if err != nil {
 		return nil, err
@@ -108,26 +108,26 @@ func (h *History) endWatches(ctx context.Context, c *clerk.Clerk) (watches []che
 	watchers := h.watchers
 	h.mu.Unlock()
 	for _, w := range watchers {
-		if err := w.await(ctx, upTo); err != nil {
-			return nil, fmt.Errorf("%w: %s came to %d and not to %d: %w", ErrWrong, w.options.Name, txn.Timestamp(w.mark.Load()), upTo, err)
+		if err := w.stopAt(ctx, upTo); err != nil {
+			return nil, fmt.Errorf("%w: %s reached timestamp %d, want %d: %w", ErrViolation, w.options.Name, txn.Timestamp(w.resolved.Load()), upTo, err)
 		}
 		watches = append(watches, check.Watch{Name: w.options.Name, Ranges: h.ranges, After: w.after, UpTo: upTo, Events: w.events})
 	}
 	return watches, nil
 }
 
-// await waits until the watcher has come to a timestamp, and ends it.
-func (w *watcher) await(ctx context.Context, upTo txn.Timestamp) error {
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
-	for w.mark.Load() < uint64(upTo) {
+// stopAt waits until the watcher has reached a timestamp, and stops it.
+func (w *watcher) stopAt(ctx context.Context, upTo txn.Timestamp) error {
+	ticker := time.NewTicker(10 * time.Millisecond)
+	defer ticker.Stop()
+	for w.resolved.Load() < uint64(upTo) {
 		select {
 		case err := <-w.ended:
 			w.ended <- err // for Close
 			return err
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-look.C:
+		case <-ticker.C:
 		}
 	}
 	w.stop()
@@ -143,6 +143,6 @@ func (h *History) Close() {
 	h.mu.Unlock()
 	for _, w := range watchers {
 		w.stop()
-		<-w.ended //nolint:errcheck // what a watcher that is stopped here says does not matter
+		<-w.ended //nolint:errcheck // the error of a stopped watcher does not matter
 	}
 }

@@ -20,18 +20,18 @@ const killedVariable = "NAMESPACES_TEST_KILLED"
 
 // The process that created a network is killed. All its hosts disappear with it, including one that was added
 // later.
-func TestNothingIsLeftOfWhoIsKilled(t *testing.T) {
+func TestNamespacesDisappearWithTheirProcess(t *testing.T) {
 	if os.Getenv(killedVariable) != "" {
 		makeAndWait(t)
 		return
 	}
 	open(t)
-	command := exec.Command(os.Args[0], "-test.run=^TestNothingIsLeftOfWhoIsKilled$")
+	command := exec.Command(os.Args[0], "-test.run=^TestNamespacesDisappearWithTheirProcess$")
 	command.Env = append(os.Environ(), killedVariable+"=1")
-	told, err := command.StdoutPipe()
+	stdout, err := command.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, command.Start())
-	lines := bufio.NewScanner(told)
+	lines := bufio.NewScanner(stdout)
 	var hosts []string
 	for len(hosts) < 2 && lines.Scan() {
 		hosts = append(hosts, lines.Text())
@@ -43,7 +43,7 @@ func TestNothingIsLeftOfWhoIsKilled(t *testing.T) {
 	require.NoError(t, command.Process.Kill())
 	require.Error(t, command.Wait())
 	for _, host := range hosts {
-		require.Eventually(t, func() bool { return !inUse(host) }, patience, 20*time.Millisecond, host)
+		require.Eventually(t, func() bool { return !inUse(host) }, testTimeout, 20*time.Millisecond, host)
 	}
 }
 

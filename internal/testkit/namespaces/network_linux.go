@@ -22,9 +22,9 @@ const (
 
 // Network is a switch with hosts. Create it with Open and release it with Close.
 type Network struct {
-	hub     netns.NsHandle
-	control *netlink.Handle // of the switch's namespace
-	most    int             // hosts
+	hub      netns.NsHandle
+	control  *netlink.Handle // of the switch's namespace
+	hostsMax int             // hosts
 
 	mu    sync.Mutex
 	hosts []*Host // guarded by mu
@@ -38,7 +38,7 @@ type Host struct {
 	address   string
 	namespace netns.NsHandle
 	filter    *filter
-	turns     *turns
+	redirects *redirects
 }
 
 // Open creates a network without hosts. The error is an ErrUnavailable with the reason.
@@ -47,7 +47,7 @@ func Open() (n *Network, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	n = &Network{hub: hub, most: HostsMax}
+	n = &Network{hub: hub, hostsMax: HostsMax}
 	defer func() {
 		if err != nil {
 			err = errors.Join(fmt.Errorf("%w: %w", ErrUnavailable, err), n.Close())
@@ -61,15 +61,15 @@ func Open() (n *Network, err error) {
 	if err := n.control.LinkAdd(bridge); err != nil {
 		return n, fmt.Errorf("switch: %w", err)
 	}
-	if err := try(hub); err != nil {
+	if err := probeSupport(hub); err != nil {
 		return n, err
 	}
 	return n, bringUp(n.control, switchName, address(1))
 }
 
-// try tests the filter and the redirections in a place where they do no harm, because the network is useless
-// without them.
-func try(hub netns.NsHandle) error {
+// probeSupport checks in the switch's namespace that filters and redirects work, because the network is useless without
+// them.
+func probeSupport(hub netns.NsHandle) error {
 	filter, err := newFilter(hub)
 	if err != nil {
 		return err
@@ -77,11 +77,11 @@ func try(hub netns.NsHandle) error {
 	if _, err := filter.heal(); err != nil {
 		return err
 	}
-	turns, err := newTurns(hub)
+	rules, err := newRedirects(hub)
 	if err != nil {
 		return err
 	}
-	return turns.set(address(0), 1)
+	return rules.set(address(0), 1)
 }
 
 func address(host int) string { return fmt.Sprintf("%s%d", subnet, host) }
@@ -113,8 +113,8 @@ func bringUp(control *netlink.Handle, name, address string) error {
 func (n *Network) Add() (*Host, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.hosts) >= n.most {
-		return nil, fmt.Errorf("namespaces: more than %d hosts", n.most)
+	if len(n.hosts) >= n.hostsMax {
+		return nil, fmt.Errorf("namespaces: more than %d hosts", n.hostsMax)
 	}
 	namespace, err := newNamespace()
 	if err != nil {
@@ -127,7 +127,7 @@ func (n *Network) Add() (*Host, error) {
 		h.filter, err = newFilter(namespace)
 	}
 	if err == nil {
-		h.turns, err = newTurns(namespace)
+		h.redirects, err = newRedirects(namespace)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("namespaces: host %s: %w", h.address, err)
@@ -137,7 +137,7 @@ func (n *Network) Add() (*Host, error) {
 
 // number returns the number for a new host; 1 is the switch.
 func (n *Network) number() int {
-	if n.added < n.most {
+	if n.added < n.hostsMax {
 		n.added++
 		return n.added + 1
 	}
@@ -160,7 +160,7 @@ func (n *Network) Remove(h *Host) error {
 	n.free = append(n.free, h.number)
 	var err error
 	for _, other := range n.hosts {
-		err = errors.Join(err, other.turns.set(h.address, 0))
+		err = errors.Join(err, other.redirects.set(h.address, 0))
 	}
 	cable, failed := n.control.LinkByName(h.port())
 	if failed == nil {
@@ -265,7 +265,7 @@ func (n *Network) Close() error {
 // newNamespace creates an unused namespace.
 func newNamespace() (made netns.NsHandle, err error) {
 	made = netns.None()
-	err = elsewhere(func() error {
+	err = restoringNamespace(func() error {
 		made, err = netns.New()
 		return err
 	})
@@ -274,7 +274,7 @@ func newNamespace() (made netns.NsHandle, err error) {
 
 // within calls a function with its thread in a namespace.
 func within(namespace netns.NsHandle, f func() error) error {
-	return elsewhere(func() error {
+	return restoringNamespace(func() error {
 		if err := netns.Set(namespace); err != nil {
 			return fmt.Errorf("namespaces: enter: %w", err)
 		}
@@ -282,9 +282,9 @@ func within(namespace netns.NsHandle, f func() error) error {
 	})
 }
 
-// elsewhere calls a function that may change the namespace of its thread, and restores the namespace afterwards. If
-// that fails, the thread stays locked, so that it ends with its goroutine.
-func elsewhere(f func() error) error {
+// restoringNamespace calls a function that may change the namespace of its thread, and restores the namespace
+// afterwards. If that fails, the thread stays locked, so that it ends with its goroutine.
+func restoringNamespace(f func() error) error {
 	runtime.LockOSThread()
 	home, err := netns.Get()
 	if err != nil {

@@ -27,7 +27,7 @@ func open(t *testing.T) *Network {
 	return n
 }
 
-// listen accepts and answers all connections at a host, and returns its address.
+// listen accepts all connections at a host, and returns its address.
 func listen(t *testing.T, h *Host) string {
 	t.Helper()
 	var listener net.Listener
@@ -50,8 +50,8 @@ func listen(t *testing.T, h *Host) string {
 
 // patience is how long a test waits for an expected event, and moment how long for one that must not happen.
 const (
-	patience = 30 * time.Second
-	moment   = 300 * time.Millisecond
+	testTimeout = 30 * time.Second
+	shortWait   = 300 * time.Millisecond
 )
 
 // reach connects from a host, with a timeout.
@@ -81,38 +81,38 @@ func TestDropsBetweenHosts(t *testing.T) {
 	a, b := hosts[0], hosts[1]
 	everything := func(want func(require.TestingT, error, ...any), within time.Duration) {
 		for i, h := range hosts {
-			require.NoError(t, reach(n.Do, addresses[i], patience), "the switch reaches every host")
+			require.NoError(t, reach(n.Do, addresses[i], testTimeout), "the switch reaches every host")
 			for j := range hosts {
 				if i == j || i+j > 1 {
-					require.NoError(t, reach(h.Do, addresses[j], patience), "%d to %d", i, j)
+					require.NoError(t, reach(h.Do, addresses[j], testTimeout), "%d to %d", i, j)
 				} else {
 					want(t, reach(h.Do, addresses[j], within), "%d to %d", i, j)
 				}
 			}
 		}
 	}
-	everything(require.NoError, patience)
+	everything(require.NoError, testTimeout)
 	dropped, err := n.Dropped()
 	require.NoError(t, err)
 	require.Zero(t, dropped)
 
-	// For TCP it is enough to block one direction: without the answers, no connection is established.
+	// For TCP it is enough to block one direction: without the responses, no connection is established.
 	require.NoError(t, n.Drop(a, b))
-	everything(require.Error, moment)
+	everything(require.Error, shortWait)
 	dropped, err = n.Dropped()
 	require.NoError(t, err)
 	require.Positive(t, dropped)
 	healed, err := n.Heal()
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, healed, dropped)
-	everything(require.NoError, patience)
+	everything(require.NoError, testTimeout)
 
 	require.NoError(t, n.Drop(a, b))
 	require.NoError(t, n.Drop(b, a))
-	everything(require.Error, moment)
+	everything(require.Error, shortWait)
 	_, err = n.Heal()
 	require.NoError(t, err)
-	everything(require.NoError, patience)
+	everything(require.NoError, testTimeout)
 
 	after, err := net.Interfaces()
 	require.NoError(t, err)
@@ -141,14 +141,14 @@ func TestOneWayIsOneWay(t *testing.T) {
 		_, _, err = ends[to].ReadFrom(make([]byte, 1))
 		return err == nil
 	}
-	require.True(t, hears(0, 1, patience) && hears(1, 0, patience))
+	require.True(t, hears(0, 1, testTimeout) && hears(1, 0, testTimeout))
 	require.NoError(t, n.Drop(hosts[0], hosts[1]))
-	require.False(t, hears(0, 1, moment))
-	require.True(t, hears(1, 0, patience))
+	require.False(t, hears(0, 1, shortWait))
+	require.True(t, hears(1, 0, testTimeout))
 	packets, err := n.Heal()
 	require.NoError(t, err)
 	require.EqualValues(t, 1, packets)
-	require.True(t, hears(0, 1, patience))
+	require.True(t, hears(0, 1, testTimeout))
 }
 
 func TestProcessesRunInTheirHost(t *testing.T) {
@@ -182,7 +182,7 @@ func TestProcessesRunInTheirHost(t *testing.T) {
 func heard(t *testing.T, c net.Conn, err error) string {
 	t.Helper()
 	require.NoError(t, err)
-	require.NoError(t, c.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(t, c.SetReadDeadline(time.Now().Add(testTimeout)))
 	said, err := io.ReadAll(c)
 	require.NoError(t, err)
 	require.NoError(t, c.Close())
@@ -218,7 +218,7 @@ func say(t *testing.T, inside func(func() error) error, address, word string) *n
 
 // A redirection is valid for the connections from one host to one other, until it is removed, and not for those of
 // Dial.
-func TestTurns(t *testing.T) {
+func TestRedirects(t *testing.T) {
 	n := open(t)
 	var hosts [3]*Host
 	for i := range hosts {
@@ -233,47 +233,47 @@ func TestTurns(t *testing.T) {
 	ask := func(from *Host, address string) string {
 		var c net.Conn
 		err := from.Do(func() (err error) {
-			c, err = net.DialTimeout("tcp", address, patience)
+			c, err = net.DialTimeout("tcp", address, testTimeout)
 			return err
 		})
 		return heard(t, c, err)
 	}
 	require.Equal(t, "target", ask(from, target))
-	require.NoError(t, n.Turn(from, to, uint16(proxy.Port)))
+	require.NoError(t, n.Redirect(from, to, uint16(proxy.Port)))
 	require.Equal(t, "proxy", ask(from, target))
 	require.Equal(t, "target", ask(other, target), "nobody else's")
 	require.Equal(t, "third", ask(from, third), "to nobody else")
 	c, err := from.Dial(t.Context(), target)
 	require.Equal(t, "target", heard(t, c, err))
-	require.NoError(t, n.Turn(from, to, 0))
+	require.NoError(t, n.Redirect(from, to, 0))
 	require.Equal(t, "target", ask(from, target))
 }
 
 // Any number of hosts can be added and removed. A host that reuses an address is a different one.
 func TestHostsAreRemoved(t *testing.T) {
 	n := open(t)
-	n.most = 5
+	n.hostsMax = 5
 	first, err := n.Add()
 	require.NoError(t, err)
 	gone := map[string]bool{}
 	var last *Host
-	for range n.most + 3 {
+	for range n.hostsMax + 3 {
 		last, err = n.Add()
 		require.NoError(t, err)
-		require.NoError(t, n.Turn(first, last, 9))
+		require.NoError(t, n.Redirect(first, last, 9))
 		require.NoError(t, n.Drop(first, last))
 		address := listen(t, last)
-		require.NoError(t, reach(n.Do, address, patience))
+		require.NoError(t, reach(n.Do, address, testTimeout))
 		require.NoError(t, n.Remove(last))
 		require.NoError(t, n.Remove(last), "twice is harmless")
-		require.Error(t, reach(n.Do, address, moment/10))
+		require.Error(t, reach(n.Do, address, shortWait/10))
 		gone[last.Address()] = true
 	}
-	require.Len(t, gone, n.most-1)
-	require.Empty(t, first.turns.ports)
+	require.Len(t, gone, n.hostsMax-1)
+	require.Empty(t, first.redirects.ports)
 	_, err = n.Heal()
 	require.NoError(t, err)
-	for range n.most - 1 {
+	for range n.hostsMax - 1 {
 		_, err = n.Add()
 		require.NoError(t, err)
 	}

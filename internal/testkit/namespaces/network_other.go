@@ -43,8 +43,8 @@ func (*Host) Address() string { return "" }
 // Do is never called.
 func (*Host) Do(func() error) error { return ErrUnavailable }
 
-// Turn is never called.
-func (*Network) Turn(_, _ *Host, _ uint16) error { return ErrUnavailable }
+// Redirect is never called.
+func (*Network) Redirect(_, _ *Host, _ uint16) error { return ErrUnavailable }
 
 // Dial is never called.
 func (*Host) Dial(context.Context, string) (net.Conn, error) { return nil, ErrUnavailable }

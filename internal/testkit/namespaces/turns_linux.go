@@ -24,33 +24,33 @@ const (
 	receiverBytes  = 4
 )
 
-// turns redirect new connections from one namespace, by their destination address, to local ports.
-type turns struct {
+// redirects holds the rules that redirect new connections from one namespace to local ports, by destination address.
+type redirects struct {
 	netlink *nftables.Conn
 	table   *nftables.Table
 	chain   *nftables.Chain
 	ports   map[string]uint16 // by address
 }
 
-func newTurns(namespace netns.NsHandle) (*turns, error) {
+func newRedirects(namespace netns.NsHandle) (*redirects, error) {
 	connection, err := nftables.New(nftables.WithNetNSFd(int(namespace)))
 	if err != nil {
-		return nil, fmt.Errorf("turns: %w", err)
+		return nil, fmt.Errorf("redirects: %w", err)
 	}
-	t := &turns{netlink: connection, ports: map[string]uint16{}}
-	t.table = connection.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: "turns"})
+	t := &redirects{netlink: connection, ports: map[string]uint16{}}
+	t.table = connection.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: "redirects"})
 	t.chain = connection.AddChain(&nftables.Chain{
 		Name: "out", Table: t.table, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityNATDest,
 	})
 	if err := connection.Flush(); err != nil {
-		return nil, fmt.Errorf("turns: %w", err)
+		return nil, fmt.Errorf("redirects: %w", err)
 	}
 	return t, nil
 }
 
 // set redirects the connections to an address to a port; 0 removes the redirection. All rules are replaced
 // atomically.
-func (t *turns) set(address string, port uint16) error {
+func (t *redirects) set(address string, port uint16) error {
 	if t.ports[address] == port {
 		return nil
 	}
@@ -79,13 +79,13 @@ func rule(address string, port uint16) []expr.Any {
 	}
 }
 
-// Turn redirects new connections from one host to another to a port on the first host's loopback; 0 removes the
+// Redirect redirects new connections from one host to another to a port on the first host's loopback; 0 removes the
 // redirection. Host.Dial still reaches the other host.
-func (n *Network) Turn(from, to *Host, port uint16) error {
+func (n *Network) Redirect(from, to *Host, port uint16) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if err := from.turns.set(to.address, port); err != nil {
-		return fmt.Errorf("namespaces: turn from %s to %s: %w", from.address, to.address, err)
+	if err := from.redirects.set(to.address, port); err != nil {
+		return fmt.Errorf("namespaces: redirect from %s to %s: %w", from.address, to.address, err)
 	}
 	return nil
 }

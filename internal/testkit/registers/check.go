@@ -13,10 +13,10 @@ import (
 
 // Errors of Check.
 var (
-	// ErrNotLinearizable: no order of the operations explains the answers.
+	// ErrNotLinearizable: no order of the operations explains their results.
 	ErrNotLinearizable = errors.New("registers: not linearizable")
-	// ErrUndecided: the time was not sufficient to find out.
-	ErrUndecided = errors.New("registers: not judged in time")
+	// ErrUndecided: the check timed out.
+	ErrUndecided = errors.New("registers: the linearizability check timed out")
 )
 
 // Check verifies that the history is linearizable.
@@ -28,21 +28,21 @@ func (h *History) Check(context.Context, *clerk.Clerk) error {
 	case porcupine.Ok:
 		return nil
 	case porcupine.Illegal:
-		return fmt.Errorf("%w: %s", ErrNotLinearizable, h.culprits(timeout))
+		return fmt.Errorf("%w: %s", ErrNotLinearizable, h.failedKeys(timeout))
 	default:
 		return fmt.Errorf("%w: %d operations in %v", ErrUndecided, len(h.operations), timeout)
 	}
 }
 
-// culpritsMax limits the number of objects in an error.
-const culpritsMax = 5
+// failedKeysMax limits the number of keys that an error lists.
+const failedKeysMax = 5
 
-// culprits returns the objects whose own operations are not linearizable.
-func (h *History) culprits(timeout time.Duration) string {
+// failedKeys lists the keys whose operations are not linearizable.
+func (h *History) failedKeys(timeout time.Duration) string {
 	names := ""
 	found := 0
 	for _, part := range model().Partition(h.operations) {
-		if found == culpritsMax {
+		if found == failedKeysMax {
 			break
 		}
 		if porcupine.CheckOperationsTimeout(model(), part, timeout) == porcupine.Illegal {
@@ -53,10 +53,10 @@ func (h *History) culprits(timeout time.Duration) string {
 	return names
 }
 
-// model describes objects that contain the last written value.
+// model describes registers that hold the last value written.
 func model() porcupine.Model {
 	return porcupine.Model{
-		Partition: byObject,
+		Partition: partitionByKey,
 		Init:      func() any { return "" },
 		Step: func(state, _, output any) (bool, any) {
 			a := output.(access)
@@ -66,8 +66,8 @@ func model() porcupine.Model {
 	}
 }
 
-// byObject splits a history by object, in the order of their first operations.
-func byObject(all []porcupine.Operation) [][]porcupine.Operation {
+// partitionByKey splits a history by key, in the order of each key's first operation.
+func partitionByKey(all []porcupine.Operation) [][]porcupine.Operation {
 	at := map[string]int{}
 	var partitions [][]porcupine.Operation
 	for _, operation := range all {

@@ -31,15 +31,15 @@ func TestCheck(t *testing.T) {
 		{"absent, then what was written", []porcupine.Operation{get("a", "", 1, 2), put("a", "x", 3, 4), get("a", "x", 5, 6)}, true},
 		{"during the put either", []porcupine.Operation{put("a", "x", 1, 9), get("a", "", 2, 3), get("a", "x", 4, 5)}, true},
 		{"back again during the put", []porcupine.Operation{put("a", "x", 1, 9), get("a", "x", 2, 3), get("a", "", 4, 5)}, false},
-		{"what was overwritten", []porcupine.Operation{put("a", "x", 1, 2), put("a", "y", 3, 4), get("a", "x", 5, 6)}, false},
+		{"an overwritten value", []porcupine.Operation{put("a", "x", 1, 2), put("a", "y", 3, 4), get("a", "x", 5, 6)}, false},
 		{"a lost write", []porcupine.Operation{put("a", "x", 1, 2), get("a", "", 3, 4)}, false},
-		{"what nobody wrote", []porcupine.Operation{get("a", "x", 1, 2)}, false},
+		{"a value that was never written", []porcupine.Operation{get("a", "x", 1, 2)}, false},
 		{"an unknown put that happens late", []porcupine.Operation{put("a", "x", 1, math.MaxInt64), get("a", "", 2, 3), get("a", "x", 4, 5)}, true},
 		{"an unknown put that happens twice", []porcupine.Operation{
 			put("a", "x", 1, math.MaxInt64), get("a", "x", 2, 3), put("a", "y", 4, 5), get("a", "x", 6, 7),
 		}, false},
-		{"objects apart", []porcupine.Operation{put("a", "x", 1, 2), put("b", "y", 3, 4), get("a", "x", 5, 6), get("b", "y", 7, 8)}, true},
-		{"one of two objects", []porcupine.Operation{put("a", "x", 1, 2), put("b", "y", 3, 4), get("a", "x", 5, 6), get("b", "", 7, 8)}, false},
+		{"independent keys", []porcupine.Operation{put("a", "x", 1, 2), put("b", "y", 3, 4), get("a", "x", 5, 6), get("b", "y", 7, 8)}, true},
+		{"one of two keys is wrong", []porcupine.Operation{put("a", "x", 1, 2), put("b", "y", 3, 4), get("a", "x", 5, 6), get("b", "", 7, 8)}, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := &History{checkTimeout: enough, operations: c.operations}
@@ -52,15 +52,15 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-func TestCheckNamesTheObject(t *testing.T) {
+func TestCheckNamesTheKey(t *testing.T) {
 	h := &History{checkTimeout: enough, operations: []porcupine.Operation{get("good", "", 1, 2), get("bad", "x", 3, 4)}}
 	require.ErrorContains(t, h.Check(t.Context(), nil), "bad, 1 operations")
 	require.NotContains(t, h.Check(t.Context(), nil).Error(), "good")
 }
 
-// TestUndecidedIsNoPass: a history with many puts of unknown outcome, and a read of a value that none of them
-// wrote, cannot be decided quickly.
-func TestUndecidedIsNoPass(t *testing.T) {
+// A history with many puts of unknown outcome, and a read of a value that none of them wrote, cannot be decided
+// quickly.
+func TestTimeoutFailsTheCheck(t *testing.T) {
 	h := New(nil, time.Millisecond)
 	for range 40 {
 		h.operations = append(h.operations, put("a", "same", 1, math.MaxInt64), put("a", "other", 1, math.MaxInt64))

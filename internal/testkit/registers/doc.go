@@ -1,4 +1,4 @@
-// Package registers lets clients read and write single objects, records the operations with their times, and checks
-// that the history is linearizable: every operation can have happened at one moment between its call and its
-// answer. A history that cannot be checked in time does not count as correct.
+// Package registers is a workload that reads and writes single keys and checks that the history is linearizable: each
+// operation appears to take effect at one instant between its call and its return. A history that cannot be checked in
+// time fails the check.
 package registers

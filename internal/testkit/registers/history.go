@@ -22,24 +22,24 @@ const operationsMax = 4_000_000
 // outcomeTimeout limits the lookup of a put's unknown outcome.
 const outcomeTimeout = 30 * time.Second
 
-// access is the input and the result of one operation on one object.
+// access is the input and the result of one operation on one key.
 type access struct {
 	oid   string
 	put   bool
-	value string // written, or read; empty: the object was absent
+	value string // written or read; empty if the key was absent
 }
 
 // Counts are the operations of a history.
 type Counts struct {
-	// Puts and Gets are the operations with an answer.
+	// Puts and Gets count the operations that succeeded.
 	Puts int `json:"puts"`
 	Gets int `json:"gets"`
-	// Unknown counts the puts without a known outcome at first. Settled of them turned out to have happened and
-	// Fenced not to have happened; the others may have happened at any later time.
+	// Unknown counts the puts whose outcome was unknown at first. Settled of them turned out to have committed and
+	// Fenced to have aborted; the others may take effect at any later time.
 	Unknown int `json:"unknown"`
 	Settled int `json:"settled"`
 	Fenced  int `json:"fenced"`
-	// Refused counts puts that certainly did not happen, and gets without an answer.
+	// Refused counts the puts that definitely had no effect, and the gets that failed.
 	Refused int `json:"refused"`
 }
 
@@ -66,7 +66,7 @@ func (*History) Setup(context.Context, *clerk.Clerk) error { return nil }
 
 // Step runs one Put, Get or GetLatest. Every value is written only once, so each read identifies its writer.
 func (h *History) Step(ctx context.Context, client *workload.Client) error {
-	if !h.room() {
+	if !h.belowLimit() {
 		return workload.ErrDone
 	}
 	a := access{oid: h.chooseKey(client.Random), put: client.Random.IntN(2) == 0}
@@ -82,7 +82,7 @@ func (h *History) Step(ctx context.Context, client *workload.Client) error {
 	return nil
 }
 
-func (h *History) room() bool {
+func (h *History) belowLimit() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.operations) < operationsMax
@@ -90,14 +90,14 @@ func (h *History) room() bool {
 
 func (h *History) now() int64 { return time.Since(h.began).Nanoseconds() }
 
-// put writes within its context's time. If the outcome is unknown, it asks for it at once; that answer is final.
-// Puts that certainly did not happen are not part of the history.
-func (h *History) put(patient context.Context, client *workload.Client, a access) {
+// put writes a key. If the outcome is unknown, it looks the outcome up at once; that result is final. Puts that
+// definitely had no effect are left out of the history.
+func (h *History) put(ctx context.Context, client *workload.Client, a access) {
 	call := h.now()
-	err := client.Clerk.Put(patient, a.oid, []byte(a.value))
+	err := client.Clerk.Put(ctx, a.oid, []byte(a.value))
 	var lost *clerk.UnknownError
 	if !errors.As(err, &lost) {
-		h.note(client.ID, a, call, h.now(), func(c *Counts) bool {
+		h.record(client.ID, a, call, h.now(), func(c *Counts) bool {
 			if err != nil {
 				c.Refused++
 				return false
@@ -107,14 +107,14 @@ func (h *History) put(patient context.Context, client *workload.Client, a access
 		})
 		return
 	}
-	limited, cancel := context.WithTimeout(context.WithoutCancel(patient), outcomeTimeout)
+	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), outcomeTimeout)
 	defer cancel()
 	outcome, err := client.Clerk.Outcome(limited, lost.Attempt)
 	returned := h.now()
 	if err != nil {
 		returned = math.MaxInt64 // it may happen at any later time
 	}
-	h.note(client.ID, a, call, returned, func(c *Counts) bool {
+	h.record(client.ID, a, call, returned, func(c *Counts) bool {
 		c.Unknown++
 		switch {
 		case err != nil:
@@ -132,7 +132,7 @@ func (h *History) get(ctx context.Context, id int, a access, get func(context.Co
 	call := h.now()
 	value, err := get(ctx, a.oid)
 	a.value = string(value)
-	h.note(id, a, call, h.now(), func(c *Counts) bool {
+	h.record(id, a, call, h.now(), func(c *Counts) bool {
 		if err != nil && !errors.Is(err, clerk.ErrNotFound) {
 			c.Refused++
 			return false
@@ -142,8 +142,8 @@ func (h *History) get(ctx context.Context, id int, a access, get func(context.Co
 	})
 }
 
-// note counts an operation, and records it if it belongs to the history.
-func (h *History) note(id int, a access, call, returned int64, count func(*Counts) bool) {
+// record calls count with the lock held, and appends the operation to the history if count returns true.
+func (h *History) record(id int, a access, call, returned int64, count func(*Counts) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if count(&h.counts) {

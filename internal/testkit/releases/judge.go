@@ -16,27 +16,27 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// least is how many transactions a history needs to prove something.
-const least = 20
+// transactionsMin is the length of the shortest history that proves anything.
+const transactionsMin = 20
 
 var (
 	errShort    = errors.New("too few transactions to prove anything")
 	errDiverged = errors.New("replicas of one group have different states")
 	errBehind   = errors.New("replicas of one group have not applied the same operations")
-	errSum      = errors.New("the sum is not that of all additions")
+	errSum      = errors.New("the counter does not match the number of additions")
 	errNoStates = errors.New("a replica has no state hash")
 )
 
-// judge checks that the histories together are strictly serializable. The objects are read once more after them, so that a lost write
-// is found even if no transaction read it. Then it compares the sum of all additions, and the replicas' states.
-func judge(ctx context.Context, nodes, histories []string) error {
+// verify checks that the histories together are strictly serializable. It appends a read of all keys, so that a lost
+// write is found even if no transaction read it. Then it checks the counter and compares the replicas' states.
+func verify(ctx context.Context, nodes, histories []string) error {
 	recorder := &recorder{}
 	for _, path := range histories {
 		before := recorder.count()
 		if err := recorder.read(path); err != nil {
 			return err
 		}
-		if recorder.count()-before < least {
+		if recorder.count()-before < transactionsMin {
 			return fmt.Errorf("%s: %w", path, errShort)
 		}
 	}
@@ -61,11 +61,11 @@ func readAll(ctx context.Context, recorder *recorder) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	oids := make([]string, objects)
-	for object := range oids {
-		oids[object] = oid(object)
+	oids := make([]string, keyCount)
+	for n := range oids {
+		oids[n] = oid(n)
 	}
 	err = c.View(ctx, func(s *clerk.Snapshot) error {
 		_, err := s.GetMulti(ctx, oids...)
@@ -74,27 +74,27 @@ func readAll(ctx context.Context, recorder *recorder) error {
 	return errors.Join(err, c.Close())
 }
 
-// compareSum checks that each addition counts once.
+// compareSum checks that each addition was applied exactly once.
 func compareSum(ctx context.Context, added int) error {
 	c, err := dial(ctx, &recorder{})
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	value, err := c.Get(ctx, sum)
 	if errors.Is(err, clerk.ErrNotFound) {
 		value, err = []byte("0"), nil
 	}
 	if err == nil && string(value) != strconv.Itoa(added) {
-		err = fmt.Errorf("%w: it is %s, and %d were acknowledged", errSum, value, added)
+		err = fmt.Errorf("%w: it is %s, but %d were acknowledged", errSum, value, added)
 	}
 	return errors.Join(err, c.Close())
 }
 
 // awaitEqualStates waits until the replicas of each group have applied the same operations, and compares their states.
 func awaitEqualStates(ctx context.Context, nodes []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		err := compareStates(ctx, nodes)

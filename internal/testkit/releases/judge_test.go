@@ -16,8 +16,8 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 )
 
-// TestJudge: the judge accepts what two loads did at the same time, and finds it when one history is missing.
-func TestJudge(t *testing.T) {
+// The check accepts the histories of two concurrent loads, and fails if one history is missing.
+func TestCheckNeedsAllHistories(t *testing.T) {
 	started := clustertest.Start(t, cluster.Options{})
 	coordinators := strings.Join(started.Endpoints(), ",")
 	t.Setenv("VIEWLINE_COORDINATORS", coordinators)
@@ -31,10 +31,10 @@ func TestJudge(t *testing.T) {
 	}
 	require.NoError(t, <-errs)
 	require.NoError(t, <-errs)
-	require.NoError(t, run(t.Context(), []string{"judge", coordinators, first, second}))
+	require.NoError(t, run(t.Context(), []string{"check", coordinators, first, second}))
 
 	var found *check.Counterexample
-	require.ErrorAs(t, run(t.Context(), []string{"judge", coordinators, first}), &found)
-	require.ErrorIs(t, run(t.Context(), []string{"judge"}), errUsage)
+	require.ErrorAs(t, run(t.Context(), []string{"check", coordinators, first}), &found)
+	require.ErrorIs(t, run(t.Context(), []string{"check"}), errUsage)
 	require.ErrorIs(t, compareSum(t.Context(), 1), errSum)
 }

@@ -13,17 +13,19 @@ import (
 )
 
 const (
-	// There are few objects, so that every write is soon read by other clients.
-	objects = 100
-	callers = 4
-	// pause is the time between two transactions of a caller: the load is steady, and leaves the machine to the nodes.
+	// There are few keys, so that other clients soon read every write.
+	keyCount = 100
+	callers  = 4
+	// pause is the delay between two transactions of a caller. It keeps the load steady and leaves CPU time for the
+	// nodes.
 	pause = 20 * time.Millisecond
 )
 
-// sum is an object to which loads add, in transactions of their own that are in no history: the judge compares it with their number.
+// sum is a counter that the loads increment in separate transactions, which are not part of any history. verify
+// compares it with the number of those transactions.
 const sum = "releases/sum"
 
-// adder is a client of a release that can change objects without a read.
+// adder is the clerk of a release that supports atomic operations.
 type adder interface {
 	Add(ctx context.Context, oid string, n int64) error
 }
@@ -34,7 +36,7 @@ func asAdder(ctx context.Context, c any) (adder, error) {
 	if !ok {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := able.Add(ctx, sum, 1)
 	if err != nil && strings.Contains(err.Error(), "the cluster needs an upgrade") { // not every release has the error
@@ -43,9 +45,10 @@ func asAdder(ctx context.Context, c any) (adder, error) {
 	return able, err
 }
 
-func oid(object int) string { return fmt.Sprintf("releases/%d", object) }
+func oid(n int) string { return fmt.Sprintf("releases/%d", n) }
 
-// load makes transactions until ctx ends, and writes the history of those that committed. It fails if one of them does.
+// load runs transactions until ctx ends, and writes the history of those that committed. It fails if any transaction
+// fails.
 func load(ctx context.Context, name, path string) error {
 	recorder := &recorder{}
 	c, err := dial(ctx, recorder)
@@ -76,17 +79,17 @@ func load(ctx context.Context, name, path string) error {
 }
 
 func add(ctx context.Context, able adder) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return able.Add(ctx, sum, 1)
 }
 
-// transact reads some objects and, most times, writes some of them. The value is different for each call.
+// transact reads two keys and usually writes one or both. The value is different for each call.
 func transact(ctx context.Context, c *clerk.Clerk, value string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	first := rand.IntN(objects)
-	oids := []string{oid(first), oid((first + 1 + rand.IntN(objects-1)) % objects)}
+	first := rand.IntN(keyCount)
+	oids := []string{oid(first), oid((first + 1 + rand.IntN(keyCount-1)) % keyCount)}
 	var err error
 	if rand.IntN(4) == 0 {
 		err = c.View(ctx, func(s *clerk.Snapshot) error {

@@ -1,11 +1,13 @@
-// Command releases is the load and the judge of scripts/promises.sh, for a cluster whose nodes and clients are of several releases.
-// It uses only what every release exports, so that it can be built with each of them.
+// Command releases generates and checks the load of scripts/promises.sh, on a cluster whose nodes and clients come from
+// several releases. It uses only the API that every release exports, so that it builds with each of them. That is why
+// it does not use the packages recorder and workload.
 //
-//	releases load NAME HISTORY         make transactions until SIGTERM, and write their history into a file
-//	releases judge NODES HISTORY...    read all objects, check all histories as one, and compare the replicas' states
+//	releases load NAME HISTORY         run transactions until SIGTERM, and write their history into a file
+//	releases check NODES HISTORY...    read all keys, check all histories as one, and compare the replicas' states
 //	releases ports COUNT               print free loopback ports, one per line
 //
-// NODES are the addresses of all nodes, with commas between them; VIEWLINE_COORDINATORS has those of the coordinator.
+// NODES is a comma-separated list of the addresses of all nodes. VIEWLINE_COORDINATORS holds the coordinator's
+// addresses.
 package main
 
 import (
@@ -21,10 +23,10 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// patience bounds each transaction. While a quorum of every group runs, none may need more.
-const patience = 15 * time.Second
+// timeout limits each transaction. None may take longer while every group has a quorum.
+const timeout = 15 * time.Second
 
-var errUsage = errors.New("usage: releases load NAME HISTORY | judge NODES HISTORY... | ports COUNT")
+var errUsage = errors.New("usage: releases load NAME HISTORY | check NODES HISTORY... | ports COUNT")
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -40,8 +42,8 @@ func run(ctx context.Context, arguments []string) error {
 	switch {
 	case len(arguments) == 3 && arguments[0] == "load":
 		return load(ctx, arguments[1], arguments[2])
-	case len(arguments) > 2 && arguments[0] == "judge":
-		return judge(ctx, strings.Split(arguments[1], ","), arguments[2:])
+	case len(arguments) > 2 && arguments[0] == "check":
+		return verify(ctx, strings.Split(arguments[1], ","), arguments[2:])
 	case len(arguments) == 2 && arguments[0] == "ports":
 		return printPorts(arguments[1])
 	default:
@@ -50,7 +52,7 @@ func run(ctx context.Context, arguments []string) error {
 }
 
 func dial(ctx context.Context, recorder *recorder) (*clerk.Clerk, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return clerk.Dial(ctx, clerk.Options{
 		Coordinators: strings.Split(os.Getenv("VIEWLINE_COORDINATORS"), ","),

@@ -20,7 +20,7 @@ type recorder struct {
 	recorded
 }
 
-// recorded is what a file has: a history, and how many times 1 was added to the sum.
+// recorded is the content of a history file: the transactions, and the number of increments of the sum.
 type recorded struct {
 	History []check.Transaction
 	Added   int
@@ -72,7 +72,7 @@ func (r *recorder) write(path string) error {
 	return errors.Join(err, os.WriteFile(path, text, 0o600))
 }
 
-// read adds what a file has.
+// read appends the content of a history file.
 func (r *recorder) read(path string) error {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -89,5 +89,5 @@ func (r *recorder) read(path string) error {
 func hashOf(value []byte) uint64 {
 	digest := fnv.New64a()
 	_, _ = digest.Write(value)
-	return digest.Sum64() | 1 // 0 would be compared with nothing
+	return digest.Sum64() | 1 // the checker skips the comparison for 0
 }

@@ -1,9 +1,10 @@
-// Package tree stores a directory tree in viewline, and compares a directory with a stored tree. This is the data
-// set of `viewline load`, `viewline verify` and the demo.
+// Package tree stores a directory tree in viewline, and compares a directory with a stored tree. It implements
+// `viewline load` and `viewline verify`, and the demo's Mover workload.
 //
-// Objects are identified by ids, not by paths. A directory object contains the names, kinds and ids of its entries;
-// a file object its size, mode and SHA-256; a symbolic link its target. So moving a directory changes only its two
-// parents. Each directory is written by one transaction; a very large one by one transaction for each page.
+// Each entry is stored under a random ID, not under its path. The value of a directory holds the names, kinds and IDs
+// of its entries; that of a file its size, mode and SHA-256; that of a symbolic link its target. So moving a directory
+// changes only its two parents. Each directory is written by one transaction, or by one for each page if it is very
+// large.
 //
 // The package uses only the clerk. Its functions are safe for concurrent use.
 package tree

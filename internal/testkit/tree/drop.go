@@ -9,7 +9,7 @@ import (
 )
 
 // dropDirectories removes stored directories with their content, deepest first, so that an interrupted run leaves
-// no unreachable objects.
+// no unreachable keys.
 func (t *Tree) dropDirectories(ctx context.Context, ids []string, report *Report) error {
 	for _, id := range ids {
 		var pages []*page

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// ErrFormat means that a stored object does not have the format that its place in the tree requires.
+// ErrFormat means that a stored value does not have the format that its place in the tree requires.
 var ErrFormat = errors.New("tree: malformed object")
 
 // Kind is the kind of an entry.
@@ -36,7 +36,7 @@ func (k Kind) String() string {
 	}
 }
 
-// idBytes is the number of random bytes in an object's id.
+// idBytes is the number of random bytes in an entry's ID.
 const idBytes = 16
 
 // pageEntriesMax is the number of entries in one page of a directory. A name has up to 255 bytes, which quoting can
@@ -44,7 +44,7 @@ const idBytes = 16
 // and a page of links with their targets below the 16 MiB limit of a transaction.
 const pageEntriesMax = 900
 
-// entry is one line of a directory object.
+// entry is one line of a stored directory.
 type entry struct {
 	name string
 	kind Kind
@@ -84,7 +84,7 @@ func (p *page) encode() []byte {
 func decodePage(text []byte) (*page, error) {
 	lines := strings.Split(string(text), "\n")
 	if len(lines) < 2 || lines[len(lines)-1] != "" {
-		return nil, fmt.Errorf("%w: a directory's text is cut short", ErrFormat)
+		return nil, fmt.Errorf("%w: a directory is truncated", ErrFormat)
 	}
 	count, ok := strings.CutPrefix(lines[0], "directory ")
 	pages, err := strconv.Atoi(count)
@@ -98,7 +98,7 @@ func decodePage(text []byte) (*page, error) {
 			return nil, err
 		}
 		if last := len(p.entries) - 1; last >= 0 && p.entries[last].name >= e.name {
-			return nil, fmt.Errorf("%w: the names of a directory do not ascend at %.80q", ErrFormat, e.name)
+			return nil, fmt.Errorf("%w: the names in a directory are out of order at %.80q", ErrFormat, e.name)
 		}
 		p.entries = append(p.entries, e)
 	}

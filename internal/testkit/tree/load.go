@@ -55,8 +55,8 @@ func (t *Tree) Load(ctx context.Context, source *Source, options LoadOptions) (R
 	if options.Workers <= 0 {
 		options.Workers = 16
 	}
-	work := &loading{tree: t, source: source, options: options}
-	work.turn = sync.NewCond(&work.mu)
+	work := &loader{tree: t, source: source, options: options}
+	work.changed = sync.NewCond(&work.mu)
 	id, err := t.ensureRoot(ctx, &work.report)
 	if err == nil {
 		err = t.setOrigin(ctx, options.Origin, &work.report)
@@ -64,7 +64,7 @@ func (t *Tree) Load(ctx context.Context, source *Source, options LoadOptions) (R
 	if err != nil {
 		return work.report, err
 	}
-	work.pending = []place{{id: id}}
+	work.pending = []directoryRef{{id: id}}
 	var workers sync.WaitGroup
 	for range options.Workers {
 		workers.Go(func() { work.run(ctx) })
@@ -73,24 +73,24 @@ func (t *Tree) Load(ctx context.Context, source *Source, options LoadOptions) (R
 	return work.report, work.err
 }
 
-// place is a directory to store: its path in the source, and its id.
-type place struct{ at, id string }
+// directoryRef identifies a directory by its path in the source and its ID in the store.
+type directoryRef struct{ path, id string }
 
-// loading is the state that the workers of a load share.
-type loading struct {
+// loader is the state that the workers of a load share.
+type loader struct {
 	tree    *Tree
 	source  *Source
 	options LoadOptions
 
 	mu      sync.Mutex
-	turn    *sync.Cond
-	pending []place // at most one for each directory of the source
+	changed *sync.Cond
+	pending []directoryRef // at most one for each directory of the source
 	active  int
 	report  Report
 	err     error
 }
 
-func (l *loading) run(ctx context.Context) {
+func (l *loader) run(ctx context.Context) {
 	for {
 		next, ok := l.take()
 		if !ok {
@@ -101,14 +101,14 @@ func (l *loading) run(ctx context.Context) {
 	}
 }
 
-func (l *loading) take() (place, bool) {
+func (l *loader) take() (directoryRef, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for len(l.pending) == 0 && l.active > 0 && l.err == nil {
-		l.turn.Wait()
+		l.changed.Wait()
 	}
 	if len(l.pending) == 0 || l.err != nil {
-		return place{}, false
+		return directoryRef{}, false
 	}
 	last := len(l.pending) - 1
 	next := l.pending[last]
@@ -117,7 +117,7 @@ func (l *loading) take() (place, bool) {
 	return next, true
 }
 
-func (l *loading) finish(children []place, report Report, err error) {
+func (l *loader) finish(children []directoryRef, report Report, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.active--
@@ -129,36 +129,36 @@ func (l *loading) finish(children []place, report Report, err error) {
 	if l.options.Progress != nil && err == nil {
 		l.options.Progress(l.report)
 	}
-	l.turn.Broadcast()
+	l.changed.Broadcast()
 }
 
 // storeDirectory updates one stored directory, in one transaction for each page that differs, and returns its
 // subdirectories.
-func (t *Tree) storeDirectory(ctx context.Context, source *Source, at place) ([]place, Report, error) {
-	entries, skipped, err := source.list(ctx, at.at)
+func (t *Tree) storeDirectory(ctx context.Context, source *Source, at directoryRef) ([]directoryRef, Report, error) {
+	entries, skipped, err := source.list(ctx, at.path)
 	if err != nil {
 		return nil, Report{}, err
 	}
 	report := countEntries(entries)
 	report.Directories, report.Skipped = 1, skipped
-	want, err := newDesired(entries)
+	want, err := newDesiredDirectory(entries)
 	if err != nil {
 		return nil, report, err
 	}
 	for number := 0; ; {
-		var arranged *arrangement
+		var arranged *pageLayout
 		var next *plan
 		err := t.clerk.View(ctx, func(s *clerk.Snapshot) (err error) {
 			arranged, number, next, err = t.firstDifference(ctx, s, at.id, number, want)
 			return err
 		})
 		if err != nil {
-			return nil, report, fmt.Errorf("tree: %s: %w", at.at, err)
+			return nil, report, fmt.Errorf("tree: %s: %w", at.path, err)
 		}
 		if next == nil {
 			return childrenOf(arranged.pages, at), report, nil
 		}
-		if err := t.dropDirectories(ctx, next.gone, &report); err != nil {
+		if err := t.dropDirectories(ctx, next.droppedDirs, &report); err != nil {
 			return nil, report, err
 		}
 		err = t.clerk.Update(ctx, func(tx *clerk.Txn) (err error) {
@@ -166,10 +166,10 @@ func (t *Tree) storeDirectory(ctx context.Context, source *Source, at place) ([]
 			return err
 		})
 		switch {
-		case errors.Is(err, errMoved):
+		case errors.Is(err, errPlanOutdated):
 			continue
 		case err != nil:
-			return nil, report, fmt.Errorf("tree: %s: %w", at.at, err)
+			return nil, report, fmt.Errorf("tree: %s: %w", at.path, err)
 		}
 		if len(next.writes) > 0 {
 			report.Transactions++
@@ -182,7 +182,7 @@ func (t *Tree) storeDirectory(ctx context.Context, source *Source, at place) ([]
 }
 
 // countEntries counts files and links; directories are counted when they are stored.
-func countEntries(entries []found) Report {
+func countEntries(entries []sourceEntry) Report {
 	var report Report
 	for _, e := range entries {
 		switch e.kind {
@@ -199,13 +199,13 @@ func countEntries(entries []found) Report {
 
 // firstDifference returns the plan for the first page, starting at from, that must be changed, or nil if there is
 // none.
-func (t *Tree) firstDifference(ctx context.Context, r reader, id string, from int, want *desired) (*arrangement, int, *plan, error) {
+func (t *Tree) firstDifference(ctx context.Context, r reader, id string, from int, want *desiredDirectory) (*pageLayout, int, *plan, error) {
 	arranged, err := t.arrange(ctx, r, id, want)
 	if err != nil {
 		return nil, from, nil, err
 	}
 	// Another client may have shrunk the directory, and pages must be added without a gap.
-	for number := min(from, arranged.stood); number < len(arranged.pages); number++ {
+	for number := min(from, arranged.storedPages); number < len(arranged.pages); number++ {
 		next, err := t.planPage(ctx, r, arranged, number, want)
 		if err != nil || !next.empty() {
 			return arranged, number, next, err
@@ -214,42 +214,42 @@ func (t *Tree) firstDifference(ctx context.Context, r reader, id string, from in
 	return arranged, len(arranged.pages), nil, nil
 }
 
-func childrenOf(pages []*page, at place) []place {
-	var children []place
+func childrenOf(pages []*page, at directoryRef) []directoryRef {
+	var children []directoryRef
 	for _, p := range pages {
 		for _, e := range p.entries {
 			if e.kind == Directory {
-				children = append(children, place{at: path.Join(at.at, e.name), id: e.id})
+				children = append(children, directoryRef{path: path.Join(at.path, e.name), id: e.id})
 			}
 		}
 	}
 	return children
 }
 
-// errMoved means that the directory has changed since the plan was made, and a new plan is needed: a subdirectory
-// would be dropped that is not empty, or the page no longer has a place.
-var errMoved = errors.New("tree: directory changed meanwhile")
+// errPlanOutdated means that the directory has changed since the plan was made: a subdirectory to be dropped is not
+// empty, or the page no longer exists.
+var errPlanOutdated = errors.New("tree: directory changed meanwhile")
 
 // storePage writes a page that differs, in a transaction, and returns what it changed.
-func (t *Tree) storePage(ctx context.Context, tx *clerk.Txn, id string, number int, want *desired) (*arrangement, *plan, error) {
+func (t *Tree) storePage(ctx context.Context, tx *clerk.Txn, id string, number int, want *desiredDirectory) (*pageLayout, *plan, error) {
 	arranged, err := t.arrange(ctx, tx, id, want)
 	if err != nil {
 		return nil, nil, err
 	}
-	if number > arranged.stood || number >= len(arranged.pages) {
-		return nil, nil, errMoved
+	if number > arranged.storedPages || number >= len(arranged.pages) {
+		return nil, nil, errPlanOutdated
 	}
 	next, err := t.planPage(ctx, tx, arranged, number, want)
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, directory := range next.gone {
+	for _, directory := range next.droppedDirs {
 		values, err := tx.GetMulti(ctx, t.oid(directory))
 		if err != nil {
 			return nil, nil, err
 		}
 		if values[0].Present {
-			return nil, nil, errMoved
+			return nil, nil, errPlanOutdated
 		}
 	}
 	for _, oid := range slices.Sorted(maps.Keys(next.writes)) {
@@ -262,7 +262,7 @@ func (t *Tree) storePage(ctx context.Context, tx *clerk.Txn, id string, number i
 	return arranged, next, err
 }
 
-// putIfDifferent writes an object unless it already has that content.
+// putIfDifferent writes a key unless it already has that value.
 func (p *plan) putIfDifferent(oid string, text []byte, stored clerk.Value) {
 	if !stored.Present || !bytes.Equal(stored.Bytes, text) {
 		p.writes[oid] = text

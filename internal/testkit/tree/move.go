@@ -55,18 +55,18 @@ func (t *Tree) Move(ctx context.Context, from, to string) error {
 	})
 }
 
-// stored is a directory as read in a transaction.
-type stored struct {
+// storedDirectory is a directory as read in a transaction.
+type storedDirectory struct {
 	id    string
 	pages []*page
 }
 
-func (t *Tree) put(tx *clerk.Txn, d *stored, number int) error {
+func (t *Tree) put(tx *clerk.Txn, d *storedDirectory, number int) error {
 	return tx.Put(t.pageOID(d.id, number), d.pages[number].encode())
 }
 
 // walk follows a path from the root to a directory.
-func (t *Tree) walk(ctx context.Context, r reader, at string) (*stored, error) {
+func (t *Tree) walk(ctx context.Context, r reader, at string) (*storedDirectory, error) {
 	id, err := t.root(ctx, r)
 	if err != nil {
 		return nil, err
@@ -76,12 +76,12 @@ func (t *Tree) walk(ctx context.Context, r reader, at string) (*stored, error) {
 		return nil, err
 	}
 	if at == "" {
-		return &stored{id, pages}, nil
+		return &storedDirectory{id, pages}, nil
 	}
 	for _, name := range strings.Split(at, "/") {
 		_, e, ok := lookup(pages, name)
 		if !ok || e.kind != Directory {
-			return nil, fmt.Errorf("%w: %s is no directory of %s", ErrNoEntry, name, at)
+			return nil, fmt.Errorf("%w: %s is not a directory in %s", ErrNoEntry, name, at)
 		}
 		id = e.id
 		if pages, err = t.pages(ctx, r, id); err != nil {
@@ -91,5 +91,5 @@ func (t *Tree) walk(ctx context.Context, r reader, at string) (*stored, error) {
 			return nil, fmt.Errorf("%w: directory %s is not stored", ErrFormat, at)
 		}
 	}
-	return &stored{id, pages}, nil
+	return &storedDirectory{id, pages}, nil
 }

@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// desired is the content that a directory should have.
-type desired struct {
+// desiredDirectory is the content that a directory should have.
+type desiredDirectory struct {
 	names   []string // ascending
-	entries map[string]found
+	entries map[string]sourceEntry
 	fresh   map[string]string // an id for each name, for use if it is new
 }
 
-func newDesired(entries []found) (*desired, error) {
-	d := &desired{entries: make(map[string]found, len(entries)), fresh: make(map[string]string, len(entries))}
+func newDesiredDirectory(entries []sourceEntry) (*desiredDirectory, error) {
+	d := &desiredDirectory{entries: make(map[string]sourceEntry, len(entries)), fresh: make(map[string]string, len(entries))}
 	for _, e := range entries {
 		id, err := newID()
 		if err != nil {
@@ -26,13 +26,13 @@ func newDesired(entries []found) (*desired, error) {
 	return d, nil
 }
 
-// arrangement is a directory with its pages as they should be, and the entries to remove.
-type arrangement struct {
+// pageLayout is a directory with its pages as they should be, and the entries to remove.
+type pageLayout struct {
 	id    string
 	pages []*page
-	// stood is the number of stored pages; first are the stored entries of page 0.
-	stood int
-	first []entry
+	// storedPages is the number of stored pages, and firstPage holds the stored entries of page 0.
+	storedPages int
+	firstPage   []entry
 	// dropped and removed are lists by page. removed counts only entries that are not replaced by one with the same
 	// name.
 	dropped [][]entry
@@ -41,7 +41,7 @@ type arrangement struct {
 
 // arrange reads a directory's pages, but not its files. It removes entries that no longer exist or have another
 // kind, and inserts new ones.
-func (t *Tree) arrange(ctx context.Context, r reader, id string, want *desired) (*arrangement, error) {
+func (t *Tree) arrange(ctx context.Context, r reader, id string, want *desiredDirectory) (*pageLayout, error) {
 	pages, err := t.pages(ctx, r, id)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (t *Tree) arrange(ctx context.Context, r reader, id string, want *desired) 
 	if len(pages) == 0 {
 		pages = []*page{{pages: 1}}
 	}
-	a := &arrangement{id: id, pages: pages, stood: len(pages), first: slices.Clone(pages[0].entries)}
+	a := &pageLayout{id: id, pages: pages, storedPages: len(pages), firstPage: slices.Clone(pages[0].entries)}
 	a.dropped, a.removed = make([][]entry, len(pages)), make([]int, len(pages))
 	stays := map[string]bool{}
 	for number, p := range pages {
@@ -76,29 +76,29 @@ func (t *Tree) arrange(ctx context.Context, r reader, id string, want *desired) 
 
 // plan is the work of one transaction on a directory: one page, with the files of that page.
 type plan struct {
-	// writes are the objects to write; nil means delete.
+	// writes holds the new value of each key; nil means delete.
 	writes map[string][]byte
-	// gone are directories that must be empty and removed before the page may drop them.
-	gone    []string
-	removed int
+	// droppedDirs are the directories that must be emptied and deleted before the page can drop them.
+	droppedDirs []string
+	removed     int
 }
 
-func (p *plan) empty() bool { return len(p.writes) == 0 && len(p.gone) == 0 }
+func (p *plan) empty() bool { return len(p.writes) == 0 && len(p.droppedDirs) == 0 }
 
-// planPage compares one page, its files and its links with the stored objects. It reads only these, so a
+// planPage compares one page, its files and its links with the stored values. It reads only these, so a
 // transaction never needs more keys than one page has, however large the directory is.
-func (t *Tree) planPage(ctx context.Context, r reader, a *arrangement, number int, want *desired) (*plan, error) {
+func (t *Tree) planPage(ctx context.Context, r reader, a *pageLayout, number int, want *desiredDirectory) (*plan, error) {
 	next := &plan{writes: map[string][]byte{}}
-	if number < a.stood {
+	if number < a.storedPages {
 		next.drop(t, a.dropped[number])
 		next.removed = a.removed[number]
 	}
 	if err := t.comparePage(ctx, r, next, a, number, want); err != nil {
 		return nil, err
 	}
-	if number >= a.stood {
+	if number >= a.storedPages {
 		// Only the number of pages in page 0 changes, to include the added page.
-		counted := &page{pages: number + 1, entries: a.first}
+		counted := &page{pages: number + 1, entries: a.firstPage}
 		next.writes[t.pageOID(a.id, 0)] = counted.encode()
 	}
 	return next, nil
@@ -107,7 +107,7 @@ func (t *Tree) planPage(ctx context.Context, r reader, a *arrangement, number in
 func (p *plan) drop(t *Tree, entries []entry) {
 	for _, e := range entries {
 		if e.kind == Directory {
-			p.gone = append(p.gone, e.id)
+			p.droppedDirs = append(p.droppedDirs, e.id)
 		} else {
 			p.writes[t.oid(e.id)] = nil
 		}
@@ -115,7 +115,7 @@ func (p *plan) drop(t *Tree, entries []entry) {
 }
 
 // comparePage finds the differences in one page, its files, links and new directories.
-func (t *Tree) comparePage(ctx context.Context, r reader, next *plan, a *arrangement, number int, want *desired) error {
+func (t *Tree) comparePage(ctx context.Context, r reader, next *plan, a *pageLayout, number int, want *desiredDirectory) error {
 	p := a.pages[number]
 	oids := []string{t.pageOID(a.id, number)}
 	for _, e := range p.entries {
@@ -128,7 +128,7 @@ func (t *Tree) comparePage(ctx context.Context, r reader, next *plan, a *arrange
 	text := p.encode()
 	if number == 0 {
 		// The number of pages increases only together with the added page.
-		text = (&page{pages: a.stood, entries: p.entries}).encode()
+		text = (&page{pages: a.storedPages, entries: p.entries}).encode()
 	}
 	next.putIfDifferent(oids[0], text, values[0])
 	for i, e := range p.entries {

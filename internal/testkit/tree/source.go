@@ -20,8 +20,8 @@ var ErrSource = errors.New("tree: cannot read the directory")
 
 func unreadable(err error) error { return fmt.Errorf("%w: %w", ErrSource, err) }
 
-// found is one entry of a real directory, with its stored form.
-type found struct {
+// sourceEntry is one entry of a directory in the file system, with its stored form.
+type sourceEntry struct {
 	name string
 	kind Kind
 	text []byte // of a file or a link
@@ -65,9 +65,9 @@ func (s *Source) real(at string) string {
 }
 
 // list reads one directory, ascending by name, and returns the number of entries of an unsupported kind.
-func (s *Source) list(ctx context.Context, at string) (entries []found, skipped int, err error) {
-	place := s.real(at)
-	names, err := os.ReadDir(place)
+func (s *Source) list(ctx context.Context, at string) (entries []sourceEntry, skipped int, err error) {
+	location := s.real(at)
+	names, err := os.ReadDir(location)
 	if err != nil {
 		return nil, 0, unreadable(err)
 	}
@@ -75,7 +75,7 @@ func (s *Source) list(ctx context.Context, at string) (entries []found, skipped 
 		if s.movedAway(path.Join(at, name.Name())) {
 			continue
 		}
-		e, ok, err := inspect(ctx, filepath.Join(place, name.Name()), name)
+		e, ok, err := inspect(ctx, filepath.Join(location, name.Name()), name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // it was removed after the directory was read
 		}
@@ -90,10 +90,10 @@ func (s *Source) list(ctx context.Context, at string) (entries []found, skipped 
 	}
 	for _, move := range s.moves {
 		if parent(move.To) == at {
-			entries = append(entries, found{name: path.Base(move.To), kind: Directory})
+			entries = append(entries, sourceEntry{name: path.Base(move.To), kind: Directory})
 		}
 	}
-	slices.SortFunc(entries, func(a, b found) int { return strings.Compare(a.name, b.name) })
+	slices.SortFunc(entries, func(a, b sourceEntry) int { return strings.Compare(a.name, b.name) })
 	return entries, skipped, nil
 }
 
@@ -143,13 +143,13 @@ func parent(at string) string {
 	return ""
 }
 
-func inspect(ctx context.Context, place string, name fs.DirEntry) (found, bool, error) {
-	e := found{name: name.Name()}
+func inspect(ctx context.Context, location string, name fs.DirEntry) (sourceEntry, bool, error) {
+	e := sourceEntry{name: name.Name()}
 	switch name.Type() {
 	case fs.ModeDir:
 		e.kind = Directory
 	case fs.ModeSymlink:
-		target, err := os.Readlink(place)
+		target, err := os.Readlink(location)
 		if err != nil {
 			return e, false, unreadable(err)
 		}
@@ -159,7 +159,7 @@ func inspect(ctx context.Context, place string, name fs.DirEntry) (found, bool, 
 		if err != nil {
 			return e, false, unreadable(err)
 		}
-		sum, size, err := hash(ctx, place)
+		sum, size, err := hash(ctx, location)
 		if err != nil {
 			return e, false, err
 		}
@@ -170,14 +170,14 @@ func inspect(ctx context.Context, place string, name fs.DirEntry) (found, bool, 
 	return e, true, nil
 }
 
-func hash(ctx context.Context, place string) (sum string, size int64, err error) {
-	file, err := os.Open(place)
+func hash(ctx context.Context, location string) (sum string, size int64, err error) {
+	file, err := os.Open(location)
 	if err != nil {
 		return "", 0, unreadable(err)
 	}
 	defer func() { _ = file.Close() }()
 	digest := sha256.New()
-	size, err = io.Copy(digest, bounded{ctx, file})
+	size, err = io.Copy(digest, contextReader{ctx, file})
 	if err != nil && ctx.Err() != nil {
 		return "", 0, err
 	}
@@ -187,13 +187,13 @@ func hash(ctx context.Context, place string) (sum string, size int64, err error)
 	return hex.EncodeToString(digest.Sum(nil)), size, nil
 }
 
-// bounded is a reader that stops when a context ends, so that a large file does not delay an interrupt.
-type bounded struct {
+// contextReader stops reading when a context ends, so that a large file does not delay an interrupt.
+type contextReader struct {
 	ctx context.Context
 	io.Reader
 }
 
-func (b bounded) Read(into []byte) (int, error) {
+func (b contextReader) Read(into []byte) (int, error) {
 	if err := context.Cause(b.ctx); err != nil {
 		return 0, err
 	}

@@ -47,8 +47,8 @@ type reader interface {
 	GetMulti(ctx context.Context, oids ...string) ([]clerk.Value, error)
 }
 
-// pagesAtOnce is the number of pages in one read. Each has up to 1 MiB, and the answer must fit into one message.
-const pagesAtOnce = 16
+// pagesPerRead is the number of pages in one read. Each has up to 1 MiB, and the response must fit into one message.
+const pagesPerRead = 16
 
 // pages reads all pages of a directory, or returns none if it is not stored.
 func (t *Tree) pages(ctx context.Context, r reader, id string) ([]*page, error) {
@@ -61,9 +61,9 @@ func (t *Tree) pages(ctx context.Context, r reader, id string) ([]*page, error) 
 		return nil, fmt.Errorf("%s: %w", t.oid(id), err)
 	}
 	pages := []*page{first}
-	for n := 1; n < first.pages; n += pagesAtOnce {
+	for n := 1; n < first.pages; n += pagesPerRead {
 		var oids []string
-		for number := n; number < min(n+pagesAtOnce, first.pages); number++ {
+		for number := n; number < min(n+pagesPerRead, first.pages); number++ {
 			oids = append(oids, t.pageOID(id, number))
 		}
 		if pages, err = appendPages(ctx, r, pages, oids); err != nil {

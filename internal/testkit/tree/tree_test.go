@@ -79,7 +79,7 @@ func testOnACluster(t *testing.T, c *cluster.Cluster) {
 	}{
 		{"load and verify", testLoadAndVerify},
 		{"load again", testLoadAgain},
-		{"what changes is found and mended", testChanges},
+		{"changes are detected and stored", testChanges},
 		{"interrupted", testInterrupted},
 		{"pages", testPages},
 		{"pages shrink", testPagesShrink},
@@ -158,11 +158,11 @@ func testChanges(t *testing.T, s *suite) {
 		"a file's mode":        {func(t *testing.T, root string) { require.NoError(t, os.Chmod(filepath.Join(root, "a.txt"), 0o600)) }, `"a.txt"`, 0},
 		"a new file":           {func(t *testing.T, root string) { write(t, root, "empty/new", "new") }, `"empty/new"`, 0},
 		"a new tree":           {func(t *testing.T, root string) { write(t, root, "x/y/z", "new") }, `"x"`, 0},
-		"a file gone":          {remove("a.txt"), `"a.txt" is stored and is not there`, 1},
-		"an empty directory":   {remove("empty"), `"empty" is stored and is not there`, 1},
-		"a tree gone":          {remove("f"), `"f" is stored and is not there`, 1},
+		"a file gone":          {remove("a.txt"), `"a.txt" is stored but does not exist`, 1},
+		"an empty directory":   {remove("empty"), `"empty" is stored but does not exist`, 1},
+		"a tree gone":          {remove("f"), `"f" is stored but does not exist`, 1},
 		"a link's target":      {func(t *testing.T, root string) { remove("b/d/link")(t, root); write(t, root, "b/d/link", "->e.txt") }, `"b/d/link"`, 0},
-		"a file for a tree":    {func(t *testing.T, root string) { remove("b")(t, root); write(t, root, "b", "text") }, `"b" is stored as a directory and is a file`, 0},
+		"a file for a tree":    {func(t *testing.T, root string) { remove("b")(t, root); write(t, root, "b", "text") }, `"b" is stored as a directory but is a file`, 0},
 		"a tree for a file":    {func(t *testing.T, root string) { remove("a.txt")(t, root); write(t, root, "a.txt/in", "text") }, `"a.txt"`, 0},
 		"a link for a file":    {func(t *testing.T, root string) { remove("a.txt")(t, root); write(t, root, "a.txt", "->b") }, `"a.txt"`, 0},
 		"a link for directory": {func(t *testing.T, root string) { remove("f")(t, root); write(t, root, "f", "->b") }, `"f"`, 0},
@@ -200,7 +200,7 @@ func requireNothingElse(t *testing.T, tree *Tree) {
 	}
 }
 
-// reach returns the oids of all objects that are reachable from the root.
+// reach returns all keys that are reachable from the root.
 func reach(t *testing.T, tree *Tree) map[string]bool {
 	t.Helper()
 	all := map[string]bool{tree.rootOID(): true}
@@ -327,7 +327,7 @@ func testContentGone(t *testing.T, s *suite) {
 	}))
 	_, err := tree.Verify(t.Context(), open(t, root), VerifyOptions{})
 	require.ErrorIs(t, err, ErrDiffers)
-	require.ErrorContains(t, err, `"b/c.txt" has its name stored and no content`)
+	require.ErrorContains(t, err, `"b/c.txt" has a directory entry but no stored content`)
 	require.Equal(t, 1, load(t, tree, root).Transactions)
 	verify(t, tree, open(t, root))
 }
@@ -353,7 +353,7 @@ func testMoves(t *testing.T, s *suite) {
 	require.NoError(t, tree.Move(t.Context(), "b/empty2", "empty"))
 	after := reach(t, tree)
 	for oid := range before {
-		require.Contains(t, after, oid, "a move leaves all objects where they are")
+		require.Contains(t, after, oid, "a move leaves all keys where they are")
 	}
 }
 

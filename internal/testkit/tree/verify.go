@@ -18,8 +18,9 @@ const (
 	// A part ends when it has this many entries, or this many bytes of files.
 	partEntriesMax = 500
 	partBytesMax   = 64 << 20
-	// vainMax is the number of consecutive snapshots that may become too old before a single part was compared.
-	vainMax = 4
+	// stalledSnapshotsMax is the number of consecutive snapshots that may expire before a single part has been
+	// compared.
+	stalledSnapshotsMax = 4
 )
 
 // VerifyOptions configure a verification; the zero value is valid.
@@ -38,15 +39,15 @@ type VerifyOptions struct {
 // reported as differences, or missed.
 func (t *Tree) Verify(ctx context.Context, source *Source, options VerifyOptions) (Report, error) {
 	v := &verification{tree: t, source: source, progress: options.Progress}
-	for vain := 1; ; vain++ {
+	for stalled := 1; ; stalled++ {
 		v.report.Snapshots++
 		before := v.parts
 		err := t.clerk.View(ctx, func(s *clerk.Snapshot) error { return v.proceed(ctx, s) })
 		if v.parts > before {
-			vain = 0
+			stalled = 0
 		}
 		switch {
-		case errors.Is(err, clerk.ErrSnapshotTooOld) && ctx.Err() == nil && vain < vainMax:
+		case errors.Is(err, clerk.ErrSnapshotTooOld) && ctx.Err() == nil && stalled < stalledSnapshotsMax:
 			continue
 		case err == nil && v.found > 0:
 			err = &DifferenceError{Count: v.found, First: v.differences, Snapshots: v.report.Snapshots}
@@ -62,18 +63,18 @@ type verification struct {
 	progress func(Report)
 
 	begun       bool
-	waiting     []place  // directories to compare
-	part        []listed // directories already read from the file system, to be compared next with one snapshot
-	parts       int      // number of compared parts
+	waiting     []directoryRef    // directories to compare
+	part        []sourceDirectory // directories already read from the file system, to be compared next with one snapshot
+	parts       int               // number of compared parts
 	report      Report
 	differences []string
 	found       int
 }
 
-// listed is a directory of the file system, with its entries.
-type listed struct {
-	place
-	entries []found
+// sourceDirectory is a directory of the file system, with its entries.
+type sourceDirectory struct {
+	directoryRef
+	entries []sourceEntry
 	skipped int
 }
 
@@ -84,7 +85,7 @@ func (v *verification) proceed(ctx context.Context, s *clerk.Snapshot) error {
 		if err != nil {
 			return err
 		}
-		v.begun, v.waiting = true, []place{{id: root}}
+		v.begun, v.waiting = true, []directoryRef{{id: root}}
 	}
 	for len(v.part) > 0 || len(v.waiting) > 0 {
 		if err := v.readPart(ctx); err != nil {
@@ -116,12 +117,12 @@ func (v *verification) readPart(ctx context.Context) error {
 	entries, size := 0, int64(0)
 	for len(v.waiting) > 0 && entries < partEntriesMax && size < partBytesMax {
 		at := v.waiting[0]
-		found, skipped, err := v.source.list(ctx, at.at)
+		found, skipped, err := v.source.list(ctx, at.path)
 		if err != nil {
 			return err
 		}
 		v.waiting = v.waiting[1:]
-		v.part = append(v.part, listed{place: at, entries: found, skipped: skipped})
+		v.part = append(v.part, sourceDirectory{directoryRef: at, entries: found, skipped: skipped})
 		entries += 1 + len(found)
 		size += countEntries(found).Bytes
 	}
@@ -153,7 +154,7 @@ func (e *DifferenceError) Error() string {
 		text += fmt.Sprintf("\n  and %d more", more)
 	}
 	if e.Snapshots > 1 {
-		text += fmt.Sprintf("\nit was read at %d snapshots, one after the other: if it was changed meanwhile, verify it again", e.Snapshots)
+		text += fmt.Sprintf("\nthe tree was read from %d successive snapshots; if it changed meanwhile, verify it again", e.Snapshots)
 	}
 	return text
 }

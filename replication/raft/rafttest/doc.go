@@ -5,9 +5,9 @@
 //	defer group.Close()
 //	result := group.Propose(ctx, operation)
 //
-// A Group has a Network with connections that you can cut, and its replicas can be killed and restarted; their
-// storage is in memory and survives that. If your program opens its replicas itself, it can use a Network alone, as
-// their raft.Transport. Package replication/vr/vrtest is the same for the other backend.
+// A Group has a Network whose links can be cut. Its replicas can be killed and restarted; their in-memory storage
+// survives a restart. A program that opens its own replicas can use a Network alone, as their raft.Transport. Package
+// replication/vr/vrtest does the same for the VR backend.
 //
 // Do not use it in production: messages are function calls, and the storage ends with the process.
 package rafttest

@@ -14,14 +14,14 @@ import (
 var (
 	// ErrClosed: the group is closed.
 	ErrClosed = errors.New("rafttest: group is closed")
-	// ErrRunning: Restart was called for a replica that runs.
+	// ErrRunning: Restart was called for a running replica.
 	ErrRunning = errors.New("rafttest: replica is running")
-	// ErrNotRunning: Kill was called for a replica that does not run.
+	// ErrNotRunning: Kill was called for a stopped replica.
 	ErrNotRunning = errors.New("rafttest: replica is not running")
 )
 
 // Group runs the replicas of one group, 1 to n. Its methods are safe for concurrent use, except that replicas must be
-// started and stopped one at a time. Naming a replica that is not in the group is a mistake in the test, and panics.
+// started and stopped one at a time. An unknown replica ID causes a panic.
 type Group struct {
 	// Network connects the replicas.
 	Network *Network
@@ -29,8 +29,8 @@ type Group struct {
 	replicas *testgroup.Group[*raft.Replica]
 }
 
-// Start starts a group of n replicas. machine makes the state machine at each start of a replica. Errors are those of
-// raft.Open.
+// Start starts a group of n replicas. It calls machine for a new state machine at each start of a replica. The errors
+// are those of raft.Open.
 func Start(n int, machine func() replication.StateMachine) (*Group, error) {
 	if n < 1 {
 		return nil, fmt.Errorf("%w: a group of %d", raft.ErrOptions, n)

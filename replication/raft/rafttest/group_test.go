@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// ledger sums what it is told, and answers with the sum.
+// ledger sums the lengths of its operations and returns the sum.
 type ledger struct {
 	mu  sync.Mutex
 	sum uint64
@@ -73,8 +73,8 @@ func start(t *testing.T, n int) (*rafttest.Group, context.Context) {
 	return g, ctx
 }
 
-// propose has one operation done that is acknowledged. What it adds may be there twice where an outcome was unknown: a
-// leader that loses its place on a busy machine leaves such. So it only rises.
+// propose retries an operation until it is acknowledged. An attempt with an unknown outcome may also have been applied,
+// so callers can rely only on the sum increasing.
 func propose(ctx context.Context, t *testing.T, g *rafttest.Group) uint64 {
 	t.Helper()
 	for {
@@ -87,16 +87,15 @@ func propose(ctx context.Context, t *testing.T, g *rafttest.Group) uint64 {
 	}
 }
 
-// await waits until a replica has applied so much.
+// await waits until a replica has reached the given sum.
 func await(t *testing.T, g *rafttest.Group, id replication.ReplicaID, sum uint64) {
 	t.Helper()
 	require.Eventually(t, func() bool { return g.StateMachine(id).(*ledger).read() >= sum }, 30*time.Second, time.Millisecond, "replica %d", id)
 }
 
-// TestEveryReplicaDiesOnce: what was acknowledged is there under every primary, and in the end on every replica.
-func TestEveryReplicaDiesOnce(t *testing.T) { synctest.Test(t, testEveryReplicaDiesOnce) }
+func TestAcknowledgedOperationsSurviveFailovers(t *testing.T) { synctest.Test(t, testAcknowledgedOperationsSurviveFailovers) }
 
-func testEveryReplicaDiesOnce(t *testing.T) {
+func testAcknowledgedOperationsSurviveFailovers(t *testing.T) {
 	g, ctx := start(t, 3)
 	sum := uint64(0)
 	for range 3 {
@@ -109,7 +108,7 @@ func testEveryReplicaDiesOnce(t *testing.T) {
 		require.ErrorIs(t, g.Kill(primary), rafttest.ErrNotRunning)
 		require.Nil(t, g.Replica(primary))
 		sum = propose(ctx, t, g)
-		require.Greater(t, sum, next, "two of three go on")
+		require.Greater(t, sum, next, "two of three replicas are a quorum")
 		require.NoError(t, g.Restart(primary))
 		require.ErrorIs(t, g.Restart(primary), rafttest.ErrRunning)
 	}
@@ -118,10 +117,9 @@ func testEveryReplicaDiesOnce(t *testing.T) {
 	}
 }
 
-// TestAPrimaryThatIsCutOff acknowledges nothing, and another one takes its place.
-func TestAPrimaryThatIsCutOff(t *testing.T) { synctest.Test(t, testAPrimaryThatIsCutOff) }
+func TestIsolatedPrimaryIsReplaced(t *testing.T) { synctest.Test(t, testIsolatedPrimaryIsReplaced) }
 
-func testAPrimaryThatIsCutOff(t *testing.T) {
+func testIsolatedPrimaryIsReplaced(t *testing.T) {
 	g, ctx := start(t, 3)
 	sum := propose(ctx, t, g)
 	old, view, err := g.Primary(ctx)
@@ -139,9 +137,9 @@ func testAPrimaryThatIsCutOff(t *testing.T) {
 	await(t, g, old, sum2)
 }
 
-func TestAGroupThatIsClosed(t *testing.T) { synctest.Test(t, testAGroupThatIsClosed) }
+func TestClosedGroupReturnsErrClosed(t *testing.T) { synctest.Test(t, testClosedGroupReturnsErrClosed) }
 
-func testAGroupThatIsClosed(t *testing.T) {
+func testClosedGroupReturnsErrClosed(t *testing.T) {
 	g, ctx := start(t, 1)
 	require.EqualValues(t, 1, propose(ctx, t, g))
 	require.NoError(t, g.Close())
@@ -151,9 +149,9 @@ func testAGroupThatIsClosed(t *testing.T) {
 	require.ErrorIs(t, g.Restart(1), rafttest.ErrClosed)
 }
 
-func TestOptionsAreRefused(t *testing.T) { synctest.Test(t, testOptionsAreRefused) }
+func TestEmptyGroupIsRejected(t *testing.T) { synctest.Test(t, testEmptyGroupIsRejected) }
 
-func testOptionsAreRefused(t *testing.T) {
+func testEmptyGroupIsRejected(t *testing.T) {
 	_, err := rafttest.Start(0, func() replication.StateMachine { return &ledger{} })
 	require.Error(t, err)
 }

@@ -9,9 +9,9 @@ import (
 )
 
 // ErrCut means that a snapshot cannot be fetched, because the other replica cannot be reached.
-var ErrCut = errors.New("rafttest: no way there")
+var ErrCut = errors.New("rafttest: peer is unreachable")
 
-// Network connects the replicas of one group within a process. Sending a message delivers or loses it at once. Its
+// Network connects the replicas of one group within a process. It delivers or drops each message immediately. Its
 // methods are safe for concurrent use.
 type Network struct {
 	network testgroup.Network[replication.ReplicaID]

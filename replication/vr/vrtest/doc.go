@@ -6,9 +6,8 @@
 //	defer group.Close()
 //	result := group.Propose(ctx, operation)
 //
-// A Group has a Network with connections that you can cut, and its replicas can be killed and restarted; their
-// storage is in memory and survives that. If your program opens its replicas itself, it can use a Network alone, as
-// their vr.Transport.
+// A Group has a Network whose links can be cut. Its replicas can be killed and restarted; their in-memory storage
+// survives a restart. A program that opens its own replicas can use a Network alone, as their vr.Transport.
 //
 // Do not use it in production: messages are function calls, and the storage ends with the process.
 package vrtest

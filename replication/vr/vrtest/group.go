@@ -17,15 +17,14 @@ import (
 var (
 	// ErrClosed: the group is closed.
 	ErrClosed = errors.New("vrtest: group is closed")
-	// ErrRunning: Restart was called for a replica that runs.
+	// ErrRunning: Restart was called for a running replica.
 	ErrRunning = errors.New("vrtest: replica is running")
-	// ErrNotRunning: Kill was called for a replica that does not run.
+	// ErrNotRunning: Kill or ReadStale was called for a stopped replica.
 	ErrNotRunning = errors.New("vrtest: replica is not running")
 )
 
-// Group runs the replicas of one group, 1 to n and those that were added. Its methods are safe for concurrent use,
-// except that replicas must be started and stopped one at a time. Naming a replica that is not in the group is a
-// mistake in the test, and panics.
+// Group runs the replicas of one group: 1 to n, and those that Add starts. Its methods are safe for concurrent use,
+// except that replicas must be started and stopped one at a time. An unknown replica ID causes a panic.
 type Group struct {
 	// Network connects the replicas.
 	Network *Network
@@ -34,14 +33,14 @@ type Group struct {
 	joined   sync.Map // ID of a replica that Add started -> the members at that time
 }
 
-// Start starts a group of n replicas. machine makes the state machine at each start of a replica. Errors are those of
-// vr.Open.
+// Start starts a group of n replicas. It calls machine for a new state machine at each start of a replica. The errors
+// are those of vr.Open.
 func Start(n int, machine func() replication.StateMachine) (*Group, error) {
 	return StartWith(n, machine, func(*vr.Options) {})
 }
 
-// StartWith is like Start, with other options than the defaults: change is called with the options of each replica at
-// each of its starts. It may also wrap the Storage.
+// StartWith is like Start, but calls change with the options of a replica before each start. change may also wrap the
+// Storage.
 func StartWith(n int, machine func() replication.StateMachine, change func(*vr.Options)) (*Group, error) {
 	if n < 1 {
 		return nil, fmt.Errorf("%w: a group of %d", vr.ErrOptions, n)

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// ledger counts what it was given, and shows it to other goroutines.
+// ledger sums its operations. Other goroutines may read the sum.
 type ledger struct {
 	mu  sync.Mutex
 	sum uint64
@@ -74,16 +74,15 @@ func propose(ctx context.Context, t *testing.T, g *vrtest.Group) uint64 {
 	return binary.BigEndian.Uint64(result.Value)
 }
 
-// await waits until a replica has applied so much.
+// await waits until a replica has reached the given sum.
 func await(t *testing.T, g *vrtest.Group, id replication.ReplicaID, sum uint64) {
 	t.Helper()
 	require.Eventually(t, func() bool { return g.StateMachine(id).(*ledger).read() == sum }, 30*time.Second, time.Millisecond, "replica %d", id)
 }
 
-// TestEveryReplicaDiesOnce: what was acknowledged is there under every primary, and in the end on every replica.
-func TestEveryReplicaDiesOnce(t *testing.T) { synctest.Test(t, testEveryReplicaDiesOnce) }
+func TestAcknowledgedOperationsSurviveFailovers(t *testing.T) { synctest.Test(t, testAcknowledgedOperationsSurviveFailovers) }
 
-func testEveryReplicaDiesOnce(t *testing.T) {
+func testAcknowledgedOperationsSurviveFailovers(t *testing.T) {
 	g, ctx := start(t, 3)
 	sum := uint64(0)
 	for range 3 {
@@ -96,7 +95,7 @@ func testEveryReplicaDiesOnce(t *testing.T) {
 		require.ErrorIs(t, g.Kill(primary), vrtest.ErrNotRunning)
 		require.Nil(t, g.Replica(primary))
 		sum++
-		require.Equal(t, sum, propose(ctx, t, g), "two of three go on")
+		require.Equal(t, sum, propose(ctx, t, g), "two of three replicas are a quorum")
 		_, later, err := g.Primary(ctx)
 		require.NoError(t, err)
 		require.Greater(t, later, view)
@@ -108,10 +107,9 @@ func testEveryReplicaDiesOnce(t *testing.T) {
 	}
 }
 
-// TestAPrimaryThatIsCutOff acknowledges nothing, and another one takes its place.
-func TestAPrimaryThatIsCutOff(t *testing.T) { synctest.Test(t, testAPrimaryThatIsCutOff) }
+func TestIsolatedPrimaryIsReplaced(t *testing.T) { synctest.Test(t, testIsolatedPrimaryIsReplaced) }
 
-func testAPrimaryThatIsCutOff(t *testing.T) {
+func testIsolatedPrimaryIsReplaced(t *testing.T) {
 	g, ctx := start(t, 3)
 	require.EqualValues(t, 1, propose(ctx, t, g))
 	old, view, err := g.Primary(ctx)
@@ -124,12 +122,12 @@ func testAPrimaryThatIsCutOff(t *testing.T) {
 		primary, _, err := g.Primary(ctx)
 		return err == nil && primary != old
 	}, 30*time.Second, time.Millisecond)
-	require.EqualValues(t, 2, propose(ctx, t, g), "what the old one had is gone with its branch")
+	require.EqualValues(t, 2, propose(ctx, t, g), "the old primary's uncommitted operation is discarded")
 	g.Network.Heal()
 	await(t, g, old, 2)
 }
 
-// TestACutIsOneWay: a backup that can hear and not speak still applies what the others commit.
+// A backup that can receive but not send still applies what the others commit.
 func TestACutIsOneWay(t *testing.T) { synctest.Test(t, testACutIsOneWay) }
 
 func testACutIsOneWay(t *testing.T) {
@@ -138,7 +136,7 @@ func testACutIsOneWay(t *testing.T) {
 	primary, _, err := g.Primary(ctx)
 	require.NoError(t, err)
 	mute := primary%3 + 1
-	await(t, g, mute, 1) // it has joined the view: else it would have to ask
+	await(t, g, mute, 1) // the backup has joined the view, so it does not need to send a request
 	for id := replication.ReplicaID(1); id <= 3; id++ {
 		g.Network.Cut(mute, id)
 	}
@@ -146,9 +144,9 @@ func testACutIsOneWay(t *testing.T) {
 	await(t, g, mute, 2)
 }
 
-func TestAGroupThatIsClosed(t *testing.T) { synctest.Test(t, testAGroupThatIsClosed) }
+func TestClosedGroupReturnsErrClosed(t *testing.T) { synctest.Test(t, testClosedGroupReturnsErrClosed) }
 
-func testAGroupThatIsClosed(t *testing.T) {
+func testClosedGroupReturnsErrClosed(t *testing.T) {
 	g, ctx := start(t, 1)
 	require.EqualValues(t, 1, propose(ctx, t, g))
 	require.NoError(t, g.Close())
@@ -158,10 +156,9 @@ func testAGroupThatIsClosed(t *testing.T) {
 	require.ErrorIs(t, g.Restart(1), vrtest.ErrClosed)
 }
 
-// TestWithoutAQuorum: who waits is told so when the context ends, and the operation certainly did not happen.
-func TestWithoutAQuorum(t *testing.T) { synctest.Test(t, testWithoutAQuorum) }
+func TestProposeTimesOutWithoutQuorum(t *testing.T) { synctest.Test(t, testProposeTimesOutWithoutQuorum) }
 
-func testWithoutAQuorum(t *testing.T) {
+func testProposeTimesOutWithoutQuorum(t *testing.T) {
 	g, ctx := start(t, 3)
 	require.NoError(t, g.Kill(1))
 	require.NoError(t, g.Kill(2))
@@ -171,14 +168,14 @@ func testWithoutAQuorum(t *testing.T) {
 	require.ErrorIs(t, result.Err, context.DeadlineExceeded)
 }
 
-func TestOptionsAreRefused(t *testing.T) { synctest.Test(t, testOptionsAreRefused) }
+func TestEmptyGroupIsRejected(t *testing.T) { synctest.Test(t, testEmptyGroupIsRejected) }
 
-func testOptionsAreRefused(t *testing.T) {
+func testEmptyGroupIsRejected(t *testing.T) {
 	_, err := vrtest.Start(0, func() replication.StateMachine { return &ledger{} })
 	require.Error(t, err)
 }
 
-// TestStaleReads at every replica, and none of one that does not run.
+// Stale reads work at every running replica.
 func TestStaleReads(t *testing.T) { synctest.Test(t, testStaleReads) }
 
 func testStaleReads(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// linkBytesMax bounds the queue of one link, like that of replication/transport; more is lost.
+// linkBytesMax bounds the queue of one link, as replication/transport does. Further messages are dropped.
 const linkBytesMax = 64 << 20
 
 // Link is the speed of messages between two replicas, the same in each direction. Within testing/synctest the time is
@@ -23,17 +23,18 @@ type Link struct {
 func (n *Network) SetLinks(speed Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.speed, n.links = speed, map[way]*link{}
+	n.speed, n.links = speed, map[linkKey]*link{}
 }
 
-// way is one direction between two replicas; ahead: for messages that may overtake the others.
-type way struct {
+// linkKey identifies one direction between two replicas. Messages of SendAhead have their own link, so that they can
+// overtake the others.
+type linkKey struct {
 	from, to core.ReplicaID
 	ahead    bool
 }
 
-// link returns the link for a way; nil: messages take no time.
-func (n *Network) link(name way) *link {
+// link returns the link for a key, or nil if messages have no delay.
+func (n *Network) link(name linkKey) *link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.speed == (Link{}) {
@@ -45,12 +46,12 @@ func (n *Network) link(name way) *link {
 	return n.links[name]
 }
 
-// link carries messages in one direction, in their order.
+// link delivers messages in one direction, in order.
 type link struct {
 	speed Link
 
 	mu      sync.Mutex // guards what follows
-	free    time.Time  // when it has carried everything queued so far
+	free    time.Time  // when the last queued message will have been transmitted
 	waiting int        // bytes
 	queue   []func()
 
@@ -67,14 +68,14 @@ func (l *link) send(bytes int, arrive func()) {
 	if l.free.Before(now) {
 		l.free = now
 	}
-	l.free = l.free.Add(l.speed.takes(bytes))
+	l.free = l.free.Add(l.speed.transmitTime(bytes))
 	l.waiting += bytes
 	l.queue = append(l.queue, arrive)
 	time.AfterFunc(l.free.Add(l.speed.Delay).Sub(now), func() { l.deliver(bytes) })
 }
 
-// takes returns how long the link needs for this many bytes.
-func (l Link) takes(bytes int) time.Duration {
+// transmitTime returns the time that the link needs for this many bytes.
+func (l Link) transmitTime(bytes int) time.Duration {
 	if l.BytesPerSecond == 0 {
 		return 0
 	}

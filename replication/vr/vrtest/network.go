@@ -11,16 +11,16 @@ import (
 )
 
 // ErrCut means that a checkpoint cannot be fetched, because the other replica cannot be reached.
-var ErrCut = errors.New("vrtest: no way there")
+var ErrCut = errors.New("vrtest: peer is unreachable")
 
-// Network connects the replicas of one group within a process. Sending a message delivers or loses it at once, unless
-// a Link delays it. Its methods are safe for concurrent use.
+// Network connects the replicas of one group within a process. It delivers or drops each message immediately, unless
+// SetLinks has configured a delay. Its methods are safe for concurrent use.
 type Network struct {
 	network testgroup.Network[core.ReplicaID]
 
 	mu    sync.Mutex // guards the fields below
 	speed Link
-	links map[way]*link // created on first use, unless speed is zero
+	links map[linkKey]*link // created on first use, unless speed is zero
 }
 
 // NewNetwork returns a network without replicas.
@@ -57,7 +57,7 @@ func (t transport) SendAhead(to core.ReplicaID, payload []byte) { t.send(to, pay
 
 // send delivers a delayed message only if the replicas are connected both when it is sent and when it arrives.
 func (t transport) send(to core.ReplicaID, payload []byte, ahead bool) {
-	if l := t.network.link(way{t.id, to, ahead}); l == nil {
+	if l := t.network.link(linkKey{t.id, to, ahead}); l == nil {
 		t.Endpoint.Send(to, payload)
 	} else if t.Connected(to) {
 		l.send(len(payload), func() { t.Endpoint.Send(to, payload) })

@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/replication/vr"
 )
 
-// Add starts a new replica and returns its id, which is above all others. It learns from the members, and becomes one
-// by Reconfigure.
+// Add starts a new replica as a learner and returns its ID, which is higher than all others. Reconfigure makes it a
+// member.
 func (g *Group) Add(ctx context.Context) (replication.ReplicaID, error) {
 	primary, err := g.replicas.Primary(ctx)
 	if err != nil {
@@ -22,9 +22,9 @@ func (g *Group) Add(ctx context.Context) (replication.ReplicaID, error) {
 	return id, g.Restart(id)
 }
 
-// Reconfigure makes these replicas the members, once the new ones are ready. It tries again if the leading replica no
-// longer leads. It returns when one of the new members leads: from then on f of them may fail. If ctx ends first, the
-// membership at the leading replica shows the outcome.
+// Reconfigure makes these replicas the members, once the new ones have caught up. It retries if the primary changes. It
+// returns when a member of the new configuration is the primary; from then on, f of the members may fail. If ctx ends
+// first, the primary's Membership shows the outcome.
 func (g *Group) Reconfigure(ctx context.Context, members ...replication.ReplicaID) (replication.Report, error) {
 	members = slices.Sorted(slices.Values(members))
 	change := replication.Change{}
@@ -49,7 +49,7 @@ func (g *Group) Reconfigure(ctx context.Context, members ...replication.ReplicaI
 			made = report
 		case errors.Is(err, replication.ErrOutcomeUnknown):
 			made.Epoch = change.Epoch
-		case !again(err):
+		case !isRetryable(err):
 			return report, err
 		}
 		select {
@@ -68,8 +68,8 @@ func idsOf(members []replication.Member) []replication.ReplicaID {
 	return ids
 }
 
-// again reports whether a refused change may succeed a little later.
-func again(err error) bool {
+// isRetryable reports whether a rejected change may succeed a little later.
+func isRetryable(err error) bool {
 	for _, later := range []error{
 		replication.ErrNewcomer, replication.ErrQuorum, replication.ErrReconfiguring, replication.ErrTransferUnderWay, replication.ErrNotPrimary,
 		replication.ErrClosed,
@@ -83,20 +83,20 @@ func again(err error) bool {
 
 // Remove removes a member from the group, waits until it is no longer needed, and stops it.
 func (g *Group) Remove(ctx context.Context, id replication.ReplicaID) error {
-	rest, err := g.without(ctx, id)
+	rest, err := g.membersExcept(ctx, id)
 	if err != nil {
 		return err
 	}
 	if _, err := g.Reconfigure(ctx, rest...); err != nil {
 		return err
 	}
-	return g.end(ctx, id)
+	return g.killAfterLeaving(ctx, id)
 }
 
-// Replace replaces a member, running or not, with a new replica, stops the old one like Remove, and returns the new
-// one's id.
+// Replace replaces a running or stopped member with a new replica, stops the old one as Remove does, and returns the
+// new ID.
 func (g *Group) Replace(ctx context.Context, id replication.ReplicaID) (replication.ReplicaID, error) {
-	rest, err := g.without(ctx, id)
+	rest, err := g.membersExcept(ctx, id)
 	if err != nil {
 		return 0, err
 	}
@@ -107,11 +107,11 @@ func (g *Group) Replace(ctx context.Context, id replication.ReplicaID) (replicat
 	if _, err := g.Reconfigure(ctx, append(rest, fresh)...); err != nil {
 		return fresh, err
 	}
-	return fresh, g.end(ctx, id)
+	return fresh, g.killAfterLeaving(ctx, id)
 }
 
-// without returns the present members except one.
-func (g *Group) without(ctx context.Context, id replication.ReplicaID) ([]replication.ReplicaID, error) {
+// membersExcept returns the current members except one.
+func (g *Group) membersExcept(ctx context.Context, id replication.ReplicaID) ([]replication.ReplicaID, error) {
 	primary, err := g.replicas.Primary(ctx)
 	if err != nil {
 		return nil, err
@@ -119,8 +119,8 @@ func (g *Group) without(ctx context.Context, id replication.ReplicaID) ([]replic
 	return slices.DeleteFunc(primary.Replica.Status().Members, func(member replication.ReplicaID) bool { return member == id }), nil
 }
 
-// end stops a replica, if it runs, once it has left.
-func (g *Group) end(ctx context.Context, id replication.ReplicaID) error {
+// killAfterLeaving waits until a running replica has left the group, and stops it.
+func (g *Group) killAfterLeaving(ctx context.Context, id replication.ReplicaID) error {
 	pause := time.NewTicker(vr.TickIntervalDefault)
 	defer pause.Stop()
 	for replica := g.Replica(id); replica != nil && replica.Status().Protocol != "left"; {

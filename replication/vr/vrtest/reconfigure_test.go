@@ -11,9 +11,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/vrtest"
 )
 
-// TestAGroupInWhichNobodyIsLeftOfTheFirst: it grows, has a dead member and then its primary replaced, and each one
-// removed that it began with; what was acknowledged is there all along.
-func TestAGroupInWhichNobodyIsLeftOfTheFirst(t *testing.T) {
+// The group grows, replaces a failed member and its primary, and loses all of its original members. Every acknowledged
+// operation survives.
+func TestAllOriginalMembersCanBeReplaced(t *testing.T) {
 	g, ctx := start(t, 1)
 	sum := uint64(0)
 	acknowledged := func() {
@@ -60,7 +60,7 @@ func TestAGroupInWhichNobodyIsLeftOfTheFirst(t *testing.T) {
 	}
 }
 
-func TestMembersThatCannotBe(t *testing.T) {
+func TestInvalidMembershipIsRejected(t *testing.T) {
 	g, ctx := start(t, 3)
 	acknowledged := propose(ctx, t, g)
 	_, err := g.Reconfigure(ctx, 1, 2, 3)
@@ -69,7 +69,7 @@ func TestMembersThatCannotBe(t *testing.T) {
 	defer cancel()
 	_, err = g.Reconfigure(short, 1, 2, 9)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.True(t, replication.DidNotHappen(err), "nobody has heard of 9")
+	require.True(t, replication.DidNotHappen(err), "replica 9 does not exist")
 	require.Equal(t, acknowledged+1, propose(ctx, t, g))
 	require.NoError(t, g.Close())
 	_, err = g.Add(ctx)
