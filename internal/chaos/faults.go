@@ -11,6 +11,7 @@ import (
 	"github.com/viewline/viewline/cluster"
 	"github.com/viewline/viewline/cluster/process"
 	"github.com/viewline/viewline/internal/operator"
+	"github.com/viewline/viewline/internal/testkit/faultproxy"
 	"github.com/viewline/viewline/txn"
 )
 
@@ -293,4 +294,112 @@ func (r *run) awaitDeposed(ctx context.Context, old process.Node) error {
 		}
 		return err
 	})
+}
+
+const (
+	// twoFaultsMin is the number of replicas with which a group survives two faults.
+	twoFaultsMin = 5
+	// slowChance: during a process fault, one link in slowChance is slow.
+	slowChance = 4
+)
+
+// withSlowLinks extends a process fault so that random links of all groups are slow while it lasts.
+func (r *run) withSlowLinks(f fault) fault {
+	inject, heal := f.inject, f.heal
+	f.name += ", some links slow"
+	f.inject = func(ctx context.Context, group uint32) ([]process.Node, error) {
+		for _, l := range r.network.all() {
+			if r.random.IntN(slowChance) == 0 {
+				r.network.set(l, faultproxy.Slow(r.random))
+			}
+		}
+		return inject(ctx, group)
+	}
+	f.heal = func(ctx context.Context, nodes []process.Node, done *Fault) error {
+		return errors.Join(heal(ctx, nodes, done), r.network.heal())
+	}
+	return f
+}
+
+// withBackupDown extends a link fault so that a backup of the group is down while it lasts. A split is left unchanged,
+// because the group could not survive both.
+func (r *run) withBackupDown(f fault) fault {
+	if f.kind == "split" {
+		return f
+	}
+	inject, heal := f.inject, f.heal
+	f.name += ", a backup down"
+	f.inject = func(ctx context.Context, group uint32) ([]process.Node, error) {
+		primary, err := r.cluster.Primary(ctx, group)
+		if err != nil {
+			return nil, err
+		}
+		others := r.others(primary)
+		r.victim = others[r.random.IntN(len(others))]
+		if err := r.cluster.Kill(r.victim); err != nil {
+			return nil, err
+		}
+		return inject(ctx, group)
+	}
+	f.heal = func(ctx context.Context, nodes []process.Node, done *Fault) error {
+		done.Nodes = append(done.Nodes, r.victim.String()+" down")
+		err := errors.Join(heal(ctx, nodes, done), r.cluster.Restart(r.victim))
+		r.victim = process.Node{}
+		return err
+	}
+	return f
+}
+
+// others returns the other replicas of a node's group, without the one that was killed as an additional fault.
+func (r *run) others(node process.Node) []process.Node {
+	return slices.DeleteFunc(r.cluster.Nodes(node.Group), func(other process.Node) bool { return other == node || other == r.victim })
+}
+
+// Kinds returns the names of all kinds of faults. The part before a hyphen is the name of a family.
+func Kinds() []string {
+	kinds := []string{"kill", "kill-all", "end", "end-all", "stop", "alone", "one-way", "split", "pair", "slow", "corrupting", "stall", "broken"}
+	for _, family := range []string{"clerks", "coordinator", "shards"} {
+		for _, m := range linkModes() {
+			kinds = append(kinds, family+"-"+string(m))
+		}
+	}
+	return append(kinds, "replace", "replace-primary", "replace-coordinator", "grow", "wipe", outageKind)
+}
+
+// isProcessFault reports whether a kind of fault affects only processes.
+func isProcessFault(kind string) bool {
+	return slices.ContainsFunc([]string{"kill", "end", "stop"}, func(family string) bool { return matches(kind, family) })
+}
+
+// matches reports whether a kind has the given name or belongs to the given family.
+func matches(kind, asked string) bool {
+	return kind == asked || strings.HasPrefix(kind, asked+"-")
+}
+
+// requests reports whether the options select a kind of fault. An empty Kinds selects all.
+func (o *Options) requests(kind string) bool {
+	return len(o.Kinds) == 0 || slices.ContainsFunc(o.Kinds, func(asked string) bool { return matches(kind, asked) })
+}
+
+func (o *Options) validateKinds() error {
+	for _, asked := range o.Kinds {
+		if !slices.ContainsFunc(Kinds(), func(kind string) bool { return matches(kind, asked) }) {
+			return fmt.Errorf("%w: unknown kind of fault %q; the kinds are %s", ErrOptions, asked, strings.Join(Kinds(), ", "))
+		}
+	}
+	return nil
+}
+
+// missingKind returns a requested kind of fault that was never injected, or "".
+func (r *Result) missingKind(wanted []string) string {
+	for _, asked := range wanted {
+		had := false
+		for kind, times := range r.Kinds {
+			had = had || times > 0 && matches(kind, asked)
+		}
+		if !had {
+			return asked
+		}
+	}
+	return ""
 }

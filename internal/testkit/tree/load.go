@@ -8,6 +8,8 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/viewline/viewline/clerk"
@@ -267,4 +269,90 @@ func (p *plan) putIfDifferent(oid string, text []byte, stored clerk.Value) {
 	if !stored.Present || !bytes.Equal(stored.Bytes, text) {
 		p.writes[oid] = text
 	}
+}
+
+// dropDirectories removes stored directories with their content, deepest first, so that an interrupted run leaves
+// no unreachable keys.
+func (t *Tree) dropDirectories(ctx context.Context, ids []string, report *Report) error {
+	for _, id := range ids {
+		var pages []*page
+		err := t.clerk.View(ctx, func(s *clerk.Snapshot) (err error) {
+			pages, err = t.pages(ctx, s, id)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		var below []string
+		for _, p := range pages {
+			for _, e := range p.entries {
+				if e.kind == Directory {
+					below = append(below, e.id)
+				}
+			}
+		}
+		if err := t.dropDirectories(ctx, below, report); err != nil {
+			return err
+		}
+		// Remove the last page first, because page 0 contains the number of pages.
+		for number := len(pages) - 1; number >= 0; number-- {
+			if err := t.clerk.Update(ctx, func(tx *clerk.Txn) error { return t.dropPage(ctx, tx, id, number) }); err != nil {
+				return err
+			}
+			report.Transactions++
+		}
+	}
+	return nil
+}
+
+// dropPage removes a directory's last page and the files on it.
+func (t *Tree) dropPage(ctx context.Context, tx *clerk.Txn, id string, number int) error {
+	pages, err := t.pages(ctx, tx, id)
+	if err != nil || number >= len(pages) {
+		return err
+	}
+	if number != len(pages)-1 {
+		return fmt.Errorf("tree: directory %s grew while it was removed", id)
+	}
+	for _, e := range pages[number].entries {
+		if e.kind != Directory {
+			err = errors.Join(err, tx.Delete(t.oid(e.id)))
+		}
+	}
+	if number > 0 {
+		pages[0].pages = number
+		err = errors.Join(err, tx.Put(t.pageOID(id, 0), pages[0].encode()))
+	}
+	return errors.Join(err, tx.Delete(t.pageOID(id, number)))
+}
+
+// originOID returns the oid of the tree's origin. It cannot be that of an entry, whose ids are hexadecimal.
+func (t *Tree) originOID() string { return "tree/" + t.name + "/origin" }
+
+// Origin returns where the stored tree was loaded from, according to LoadOptions.Origin, or "" if that is unknown.
+func (t *Tree) Origin(ctx context.Context) (string, error) {
+	values, err := t.clerk.GetMulti(ctx, t.originOID())
+	if err != nil || !values[0].Present {
+		return "", err
+	}
+	quoted, ok := strings.CutPrefix(strings.TrimSuffix(string(values[0].Bytes), "\n"), "origin ")
+	origin, err := strconv.Unquote(quoted)
+	if !ok || err != nil {
+		return "", fmt.Errorf("%w: %.40q is not an origin", ErrFormat, values[0].Bytes)
+	}
+	return origin, nil
+}
+
+// setOrigin writes the origin only if it differs, so that loading an unchanged tree writes nothing.
+func (t *Tree) setOrigin(ctx context.Context, origin string, count *Report) error {
+	if origin == "" {
+		return nil
+	}
+	if stored, err := t.Origin(ctx); err != nil || stored == origin {
+		return err
+	}
+	count.Transactions++
+	return t.clerk.Update(ctx, func(tx *clerk.Txn) error {
+		return tx.Put(t.originOID(), fmt.Appendf(nil, "origin %s\n", strconv.Quote(origin)))
+	})
 }
