@@ -38,7 +38,7 @@ lint: ## vet and the other linters, in their pinned version, also on the end-to-
 
 cross: ## compile everything for macOS and Windows, and vet the code that is specific to them
 	for target in darwin/arm64 windows/amd64; do \
-		export GOOS=$${target%/*} GOARCH=$${target#*/}; go build ./... && go vet ./internal/platform ./internal/proc || exit 1; \
+		export GOOS=$${target%/*} GOARCH=$${target#*/}; go build ./... && go vet ./internal/platform ./internal/fsutil ./internal/proc || exit 1; \
 	done
 
 generate: ## regenerate the protobuf code (needs npm)

@@ -7,7 +7,7 @@
 //
 // # Markers
 //
-// A package declares its rules in rules.go. A comment marks each statement that implements one, either at the end
+// A package declares its rules as constants of type omit.Rule, in rules.go. A comment marks each statement that implements one, either at the end
 // of the statement's line or on the line above. The marker omits the prefix Rule, and may follow other text:
 //
 //	if m.First > r.log.last()+1 { // rule: NoGap
@@ -38,7 +38,7 @@
 // mutants need.
 //
 // The command fails if an edit does not match exactly one place, if a marker names no rule, or if a rule has no
-// marker. With -docs it prints docs/MUTATIONS.md instead, and fails if no test disables some rule.
+// marker. Its tests fail if no test disables some rule.
 package main
 
 import (
@@ -51,14 +51,11 @@ import (
 )
 
 func main() {
-	var err error
-	switch {
-	case len(os.Args) != 2:
-		err = errors.New("usage: go run ./internal/mutants DIRECTORY|-docs")
-	default:
-		err = writeOverlay(".", os.Args[1])
+	if len(os.Args) != 2 {
+		fmt.Fprintln(os.Stderr, "usage: go run ./internal/mutants DIRECTORY")
+		os.Exit(2)
 	}
-	if err != nil {
+	if err := writeOverlay(".", os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

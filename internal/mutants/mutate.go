@@ -72,7 +72,7 @@ func (p *sourcePackage) checkRules() (failures []error) {
 		}
 	}
 	for _, r := range p.rules {
-		if len(p.markers) > 0 && !slices.ContainsFunc(p.markers, func(m *marker) bool { return m.rule == r.name }) && p.helpers != "" {
+		if !slices.ContainsFunc(p.markers, func(m *marker) bool { return m.rule == r.name }) {
 			failures = append(failures, fmt.Errorf("%s: Rule%s has no marker", p.directory, r.name))
 		}
 	}

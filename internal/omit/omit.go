@@ -31,6 +31,3 @@ func (s Set) Apply(value any) {
 		value.(interface{ SetOmitted(Set) }).SetOmitted(s)
 	}
 }
-
-// Has reports whether the rule is disabled.
-func (s Set) Has(rule Rule) bool { return s&(1<<rule) != 0 }

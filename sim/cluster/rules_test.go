@@ -197,7 +197,7 @@ func TestEveryRuleIsMissed(t *testing.T) {
 		seen = strings.TrimPrefix(seen, "check: ")
 		t.Logf("| `%s` | %s | %d | %s |", r.name, nameOf(r.mix), first.Seed, seen)
 		if *update {
-			r.record(t, first.Seed, seen)
+			r.record(t, first.Seed)
 		}
 	}
 }

@@ -11,18 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "write the seeds that TestEveryRuleIsMissed searches for into its table and into docs/MUTATIONS.md")
+var update = flag.Bool("update", false, "write the seeds that TestEveryRuleIsMissed searches for into its table")
 
-// record writes the first seed that misses a rule, and what was seen, into the two tables.
-func (r *row) record(t *testing.T, seed uint64, seen string) {
+// record writes the first seed that misses a rule into the table.
+func (r *row) record(t *testing.T, seed uint64) {
 	t.Helper()
 	pkg, rule, _ := strings.Cut(r.name, ".")
 	rewrite(t, "rules_test.go", `(\n\t+\{"`+pkg+`\.`+rule+`", [^\n]*, )\d+(\},\n)`, func(parts []string) string {
 		return fmt.Sprint(parts[1], seed, parts[2])
-	})
-	heading, cell := "\n## [^\n]*`(?:txn/)?"+pkg+"`\\)\n", `[^|]*\|`
-	rewrite(t, "../../docs/MUTATIONS.md", "(?s)("+heading+".*?\n\\| `"+rule+"` \\|"+cell+cell+")"+cell+cell, func(parts []string) string {
-		return fmt.Sprintf("%s %d | %s |", parts[1], seed, strings.ReplaceAll(seen, "|", "…"))
 	})
 }
 

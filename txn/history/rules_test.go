@@ -40,7 +40,7 @@ func TestRules(t *testing.T) {
 		}
 	}
 	for rule := range ruleCount {
-		require.True(t, covered.Has(rule), "rule %d has no test", rule)
+		require.NotZero(t, covered&omit.Of(rule), "rule %d has no test", rule)
 	}
 }
 

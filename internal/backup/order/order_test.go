@@ -198,16 +198,16 @@ func TestBackupIsTheStateAtOneTimestamp(t *testing.T) {
 	for seed := range uint64(seeds) {
 		require.NoError(t, play(seed, 0), "seed %d", seed)
 	}
-	for rule, name := range []string{"RuleAscend", "RuleUpToSnapshot", "RuleReadAgain", "RuleAllSeen", "RuleSinceSeen", "RuleFollow"} {
-		t.Run(name, func(t *testing.T) {
+	for rule := range ruleCount {
+		t.Run(fmt.Sprint("without rule ", rule), func(t *testing.T) {
 			testutil.SkipUnlessMutants(t)
 			for seed := range uint64(seeds) {
-				if err := play(seed, omit.Of(omit.Rule(rule))); err != nil {
+				if err := play(seed, omit.Of(rule)); err != nil {
 					t.Logf("seed %d: %v", seed, err)
 					return
 				}
 			}
-			t.Errorf("nothing goes wrong without %s", name)
+			t.Error("the mutant survives")
 		})
 	}
 }

@@ -16,4 +16,6 @@ const (
 	RuleSinceSeen
 	// RuleFollow: only the first snapshot needs no watch up to its timestamp.
 	RuleFollow
+
+	ruleCount
 )

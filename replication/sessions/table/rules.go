@@ -36,5 +36,5 @@ const (
 	// RuleFrozen: a captured snapshot is immutable.
 	RuleFrozen
 
-	rules // the number of rules
+	ruleCount
 )

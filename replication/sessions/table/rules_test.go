@@ -38,7 +38,7 @@ func TestTableIsTheModel(t *testing.T) {
 // TestEachRuleIsNeeded takes out one rule after the other: the plays notice within so many seeds.
 func TestEachRuleIsNeeded(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	for rule := range rules {
+	for rule := range ruleCount {
 		var err error
 		for seed := uint64(0); seed < 50 && err == nil; seed++ {
 			if err = newPlayer(seed, omit.Of(rule)).play(playBatches); err != nil {
