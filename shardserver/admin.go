@@ -10,16 +10,18 @@ import (
 )
 
 var (
-	// ErrNotServing means that this replica does not serve as the primary of that view, or the view has ended meanwhile.
+	// ErrNotServing means that this replica does not serve as the primary of the given view, or that the view has
+	// ended.
 	ErrNotServing = errors.New("shardserver: this replica does not serve as primary of that view")
-	// ErrFormat means that the group's log cannot get this format.
-	ErrFormat = errors.New("shardserver: impossible format")
+	// ErrFormat means that the requested log format is older than the current one, or unknown.
+	ErrFormat = errors.New("shardserver: unsupported log format")
 )
 
-// Upgrade raises the format of the group's log, on the primary of this view, and calls done when the group has it, at once if
-// it has it already. For that the primary begins another Lead. Every member of the view, witnesses too, must know the format.
+// Upgrade raises the format of the group's log by beginning a new term. It must be called on the primary of the given
+// view, and every member of that view, witnesses included, must support the format. It calls done when the log has the
+// format, which may be at once.
 //
-// Errors are ErrFormat and ErrNotServing. After the latter the group may get the format nevertheless.
+// The errors are ErrFormat and ErrNotServing. After ErrNotServing, the upgrade may still take effect.
 func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
 	s.loop.Step(func() {
 		now := s.state.Format()
@@ -27,7 +29,7 @@ func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(e
 		case format == now:
 			s.loop.Then(func() { done(nil) })
 		case format < now || format > history.FormatNewest:
-			s.loop.Then(func() { done(fmt.Errorf("%w: %d, and it has format %d", ErrFormat, format, now)) })
+			s.loop.Then(func() { done(fmt.Errorf("%w: cannot change to format %d from format %d", ErrFormat, format, now)) })
 		case s.servingTerm() == nil || s.term.view != view:
 			s.loop.Then(func() { done(ErrNotServing) })
 		default:
@@ -37,7 +39,7 @@ func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(e
 	})
 }
 
-// endUpgrade answers the caller of Upgrade, if there is one.
+// endUpgrade completes the pending Upgrade, if there is one.
 func (s *Server) endUpgrade(v *view, err error) {
 	if done := v.onUpgrade; done != nil {
 		v.onUpgrade = nil
@@ -45,7 +47,7 @@ func (s *Server) endUpgrade(v *view, err error) {
 	}
 }
 
-// errNotReset: the version horizon cannot move yet.
+// errNotReset means that the version horizon cannot move yet.
 var errNotReset = errors.New("shardserver: the history was not reset")
 
 // ResetHistory raises the version horizon to a new timestamp, which must be above floor, and calls done with it. From then on every

@@ -8,14 +8,14 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// stateMachine implements the group's state machine.
+// stateMachine adapts a Server to replication.StateMachine.
 type stateMachine struct{ server *Server }
 
-// Apply executes operations. An invalid operation has no effect; history counts it and answers accordingly. The
-// results are nil if this replica has proposed nothing, because then they are not read.
+// Apply executes a batch of operations. An invalid operation has no effect, but package history counts it and gives it
+// a result. If this replica has no proposals in flight, the results are nil, because nothing reads them.
 func (m *stateMachine) Apply(first replication.OpNumber, encoded [][]byte) [][]byte {
 	s, operations := m.server, make([]history.Operation, len(encoded))
-	var results []history.Result // nil: they are not read
+	var results []history.Result // nil if nothing reads them
 	var proposals []*proposal
 	known := false
 	s.loop.Step(func() {
@@ -27,26 +27,26 @@ func (m *stateMachine) Apply(first replication.OpNumber, encoded [][]byte) [][]b
 			s.apply(txn.OpNumber(first), operations, results)
 		}
 	})
-	if !known { // it was not all proposed here
+	if !known { // some operations were proposed elsewhere
 		s.decode(first, encoded, operations)
 		s.loop.Step(func() { s.apply(txn.OpNumber(first), operations, results) })
 	}
-	answers := make([][]byte, len(encoded))
+	encodedResults := make([][]byte, len(encoded))
 	for i, p := range proposals {
-		// A nil answer would mean 'nothing known'.
-		if p != nil { // it gets the result itself, which is not used before it is answered
+		// A nil result would mean that none was computed.
+		if p != nil { // hand the result over directly; the proposal reads it only after the Replicator has responded
 			p.result = outcomeOf(&results[i])
-			answers[i] = []byte{}
+			encodedResults[i] = []byte{}
 			continue
 		}
 		// A Verdict has only numbers and byte strings, so encoding cannot fail.
-		answers[i], _ = encodeResult(results[i])
+		encodedResults[i], _ = encodeResult(results[i])
 	}
-	return answers
+	return encodedResults
 }
 
-// findProposals finds the operations that this replica has proposed, and so has parsed already. It reports whether these are
-// all.
+// findProposals looks up the operations that this replica has proposed, and therefore has parsed already. It reports
+// whether it found all of them.
 func (s *Server) findProposals(encoded [][]byte, into []history.Operation) (proposals []*proposal, all bool) {
 	proposals, all = make([]*proposal, len(encoded)), true
 	for i := range encoded {
@@ -61,7 +61,7 @@ func (s *Server) findProposals(encoded [][]byte, into []history.Operation) (prop
 	return proposals, all
 }
 
-// decode parses the operations that are not known yet, outside the turn.
+// decode parses the operations that findProposals did not find. It runs outside the event loop.
 func (s *Server) decode(first replication.OpNumber, encoded [][]byte, into []history.Operation) {
 	for i := range encoded {
 		if into[i] != nil {
@@ -69,7 +69,7 @@ func (s *Server) decode(first replication.OpNumber, encoded [][]byte, into []his
 		}
 		operation, err := DecodeOperation(encoded[i])
 		if err != nil {
-			s.options.Logger.Error("an operation of the log makes no sense", "shard", s.options.Shard,
+			s.options.Logger.Error("cannot decode a log operation", "shard", s.options.Shard,
 				"op", uint64(first)+uint64(i), "error", err)
 			continue
 		}
@@ -77,8 +77,8 @@ func (s *Server) decode(first replication.OpNumber, encoded [][]byte, into []his
 	}
 }
 
-// apply executes a batch, and writes its results into a slice if that is not nil. Requests that waited for its decisions
-// continue in the same turn.
+// apply executes a batch and stores its results, unless results is nil. Requests that waited for its decisions resume
+// in the same step.
 func (s *Server) apply(first txn.OpNumber, operations []history.Operation, results []history.Result) {
 	before, prepared := s.state.Counters(), s.counters.prepared
 	for i, operation := range operations {
@@ -87,7 +87,7 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 		if results != nil {
 			results[i] = result
 		}
-		switch o := operation.(type) { // it is no longer in flight, if this primary admitted it under its present Lead
+		switch o := operation.(type) { // a transaction admitted in the current term is no longer in flight
 		case history.PrepareTxn:
 			s.primary.RemoveInFlight(o.Lead, o.Txn.Attempt)
 		case history.CommitOnePhase:
@@ -97,7 +97,7 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 		}
 	}
 	if s.term != nil && !s.primary.Serving() {
-		s.endTerm(s.term) // another primary's Lead was applied before this replica heard that it no longer leads
+		s.endTerm(s.term) // a newer primary's BeginTerm was applied before the view change was reported
 	}
 	s.resumeUnblocked()
 	s.watches.update()
@@ -109,20 +109,19 @@ func (s *Server) apply(first txn.OpNumber, operations []history.Operation, resul
 		s.terminator.scheduleRedrive()
 	}
 	if broken := after.InvariantBreaks - before.InvariantBreaks; broken > 0 {
-		s.options.Logger.Error("the log contradicts what is recorded", "shard", s.options.Shard,
+		s.options.Logger.Error("the log contradicts the transaction records", "shard", s.options.Shard,
 			"first op", uint64(first), "operations", len(operations), "contradictions", broken)
 	}
 }
 
-// Snapshot captures the state. It is written while later operations are applied.
+// Snapshot captures the state, which can then be written concurrently with later operations.
 func (m *stateMachine) Snapshot() (replication.Snapshot, error) {
 	captured := &snapshot{}
 	m.server.loop.Step(func() { captured.state = m.server.state.Snapshot() })
 	return captured, nil
 }
 
-// Restore replaces the state by that of a checkpoint. Requests that wait on the old state are answered that this
-// replica is not the primary.
+// Restore replaces the state with a checkpoint. It ends the current term, so waiting requests fail.
 func (m *stateMachine) Restore(r io.Reader) error {
 	s := m.server
 	state, err := readCheckpoint(s.historyOptions(), r)

@@ -17,15 +17,15 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// checkpointVersion is the version of the checkpoint format: a stream of CheckpointRecords, each preceded by its
-// length, from one header record to one end record, which contains the number of records before it. It is
-// decidedCheckpointVersion from format 2 of the log on, so that older releases refuse it.
+// A checkpoint is a stream of length-prefixed CheckpointRecords. The first is the header, and the last is an end record
+// with the number of records before it. From log format 2 on, the header has decidedCheckpointVersion, so that older
+// releases refuse the checkpoint.
 const (
 	checkpointVersion        = 1
 	decidedCheckpointVersion = 2
 )
 
-// checkpointBufferBytes is the size of a read or write.
+// checkpointBufferBytes is the size of the read and write buffers.
 const checkpointBufferBytes = 256 << 10
 
 // ErrCheckpoint means that the data is not a checkpoint of this shard.
@@ -35,7 +35,7 @@ func malformedCheckpoint(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %s", ErrCheckpoint, fmt.Sprintf(format, arguments...))
 }
 
-// snapshot is the state at one point, to be written as a checkpoint.
+// snapshot is an immutable view of the state, which can be written as a checkpoint.
 type snapshot struct{ state *history.Snapshot }
 
 // WriteTo writes the checkpoint.
@@ -66,7 +66,7 @@ func (s *snapshot) WriteTo(to io.Writer) (int64, error) {
 // Release does nothing: the snapshot holds only memory.
 func (s *snapshot) Release() {}
 
-// recordWriter collects records until there are enough for a write. A small checkpoint needs little memory.
+// recordWriter buffers records. Its buffer grows on demand, so a small checkpoint needs little memory.
 type recordWriter struct {
 	to      io.Writer
 	buffer  []byte
@@ -84,12 +84,12 @@ func (w *recordWriter) write(record *pb.CheckpointRecord) (err error) {
 	return w.flushIfFull()
 }
 
-// writeFast writes a record of a kind of which there are many, or returns false.
-func (w *recordWriter) writeFast(record history.Record) (frequent bool) {
-	if w.buffer, frequent = appendRecord(w.buffer, record); frequent {
+// writeFast writes a record with appendRecord, and reports whether that supports its type.
+func (w *recordWriter) writeFast(record history.Record) (ok bool) {
+	if w.buffer, ok = appendRecord(w.buffer, record); ok {
 		w.records++
 	}
-	return frequent
+	return ok
 }
 
 func (w *recordWriter) flushIfFull() error {
@@ -109,8 +109,7 @@ func (w *recordWriter) flush() error {
 	return err
 }
 
-// readCheckpoint builds a state from the output of WriteTo. Every error, except those of the reader, is an
-// ErrCheckpoint.
+// readCheckpoint builds a state from the output of WriteTo. Every error that is not the reader's matches ErrCheckpoint.
 func readCheckpoint(options history.Options, r io.Reader) (*history.State, error) {
 	source := &checkpointSource{reader: bufio.NewReaderSize(r, checkpointBufferBytes)}
 	state, err := history.Restore(options, source.next)
@@ -121,7 +120,7 @@ func readCheckpoint(options history.Options, r io.Reader) (*history.State, error
 		return nil, fmt.Errorf("shardserver: restore: %w", err)
 	}
 	if !source.ended {
-		return nil, malformedCheckpoint("it was not read to its end")
+		return nil, malformedCheckpoint("the end record was not reached")
 	}
 	return state, nil
 }
@@ -142,7 +141,7 @@ func (c *checkpointSource) next() (history.Record, error) {
 	options := protodelim.UnmarshalOptions{MaxSize: txn.MessageBytesMax}
 	switch err := options.UnmarshalFrom(c.reader, &message); {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, malformedCheckpoint("it stops after %d records, before its end", c.records)
+		return nil, malformedCheckpoint("truncated after %d records", c.records)
 	case err != nil:
 		return nil, fmt.Errorf("%w: record %d: %w", ErrCheckpoint, c.records, err)
 	}
@@ -154,7 +153,7 @@ func (c *checkpointSource) next() (history.Record, error) {
 		return nil, fmt.Errorf("%w: record %d: %w", ErrCheckpoint, c.records, err)
 	}
 	if _, header := record.(history.Header); header != (c.records == 0) {
-		return nil, malformedCheckpoint("record %d: the header is the first record and no other", c.records)
+		return nil, malformedCheckpoint("record %d: the header must be the first record and appear once", c.records)
 	}
 	c.records++
 	return record, nil
@@ -163,11 +162,11 @@ func (c *checkpointSource) next() (history.Record, error) {
 // end returns io.EOF if the end record has the right count and nothing follows it.
 func (c *checkpointSource) end(records uint64) error {
 	if records != c.records {
-		return malformedCheckpoint("its end says %d records, there are %d", records, c.records)
+		return malformedCheckpoint("the end record counts %d records, but there are %d", records, c.records)
 	}
 	switch _, err := c.reader.ReadByte(); {
 	case err == nil:
-		return malformedCheckpoint("something comes after its end")
+		return malformedCheckpoint("data after the end record")
 	case !errors.Is(err, io.EOF):
 		return fmt.Errorf("shardserver: read a checkpoint: %w", err)
 	}
@@ -175,7 +174,7 @@ func (c *checkpointSource) end(records uint64) error {
 	return io.EOF
 }
 
-// checkpointRecord converts one element of a checkpoint.
+// checkpointRecord converts a record to its message.
 func checkpointRecord(record history.Record) (*pb.CheckpointRecord, error) {
 	switch record := record.(type) {
 	case history.Header:
@@ -196,7 +195,7 @@ func checkpointRecord(record history.Record) (*pb.CheckpointRecord, error) {
 			Oid: []byte(record.OID), Timestamp: uint64(record.TS),
 		}}}, nil
 	default:
-		return nil, fmt.Errorf("shardserver: a checkpoint's record of type %T", record)
+		return nil, fmt.Errorf("shardserver: unknown checkpoint record type %T", record)
 	}
 }
 
@@ -242,7 +241,7 @@ func parseCheckpointRecord(message *pb.CheckpointRecord) (history.Record, error)
 		oid := string(body.ReadStamp.GetOid())
 		return history.ReadStamp{OID: oid, TS: txn.Timestamp(body.ReadStamp.GetTimestamp())}, txn.CheckOID(oid)
 	default:
-		return nil, malformedCheckpoint("a record has no body that is known here")
+		return nil, malformedCheckpoint("unknown record type")
 	}
 }
 
@@ -252,10 +251,10 @@ func parseHeader(message *pb.CheckpointHeader) (history.Record, error) {
 	case checkpointVersion:
 	case decidedCheckpointVersion:
 		if format, commits = message.GetFormat(), message.GetCommits(); format < 2 {
-			return nil, malformedCheckpoint("format version %d of a log of format %d", decidedCheckpointVersion, format)
+			return nil, malformedCheckpoint("version %d is invalid for log format %d", decidedCheckpointVersion, format)
 		}
 	default:
-		return nil, malformedCheckpoint("format version %d, not %d or %d", message.GetVersion(), checkpointVersion, decidedCheckpointVersion)
+		return nil, malformedCheckpoint("unsupported version %d (supported: %d and %d)", message.GetVersion(), checkpointVersion, decidedCheckpointVersion)
 	}
 	slots, err := parseSlots(message.GetSlots())
 	if err != nil {
@@ -309,10 +308,11 @@ func parseDecision(message *pb.CheckpointDecision) (history.Record, error) {
 	}, nil
 }
 
-// A checkpoint has a record for each object and each remembered transaction: millions, which all replicas of a machine write at the same
-// time while they serve. The code here writes these two without the generated types. A test compares it with the generated code.
+// A checkpoint has one record per key and one per decided transaction. There can be millions, and all replicas on a
+// machine write them at the same time while they serve. So these two types bypass the generated code; a test compares
+// the output.
 
-// The numbers of the fields of a CheckpointRecord, and of the messages in it.
+// The field numbers of CheckpointRecord and of the messages in it.
 const (
 	recordObject   protowire.Number = 2
 	recordDecision protowire.Number = 4
@@ -336,7 +336,8 @@ const (
 	decisionOp           protowire.Number = 7
 )
 
-// appendRecord appends an object or a decision as a CheckpointRecord with its length. It returns false for any other record.
+// appendRecord appends a history.Object or a history.Decision as a length-prefixed CheckpointRecord. It returns false
+// for any other type.
 func appendRecord(data []byte, record history.Record) ([]byte, bool) {
 	data, whole := protofield.BeginLength(data)
 	switch record := record.(type) {

@@ -12,26 +12,28 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// prepareCall is a PrepareTxn or CommitOnePhase in progress. Its steps are begin, admit, which pre-validates and proposes
-// it, and finish, when the log has decided.
+// prepareCall is a PrepareTxn or CommitOnePhase request in progress. Its steps are begin, which checks that the
+// timestamp was issued; proceed, which fetches a shard-assigned timestamp if needed; admit, which validates and
+// proposes the transaction; and finish, which responds with the result from the log.
 type prepareCall struct {
 	contender
 	txn              *txn.Transaction
 	onePhase         bool
-	hints            prepareInfo // its bytes and patience, from its clerk
-	encoded          []byte      // the operation; see underLead
-	format           uint32      // of the log for which it is encoded
-	term             *term       // the lead under which it was admitted
-	awaitedDecisions bool        // it has waited for undecided transactions
-	// placeholder stands for the attempt's timestamp if it came without one; or 0. See undated.
+	hints            prepareInfo // the size and timeout that the clerk reported
+	encoded          []byte      // the log operation, still without its term; see prependTerm
+	format           uint32      // the log format for which encoded was built
+	term             *term       // the term in which the transaction was admitted
+	awaitedDecisions bool        // the transaction has waited for undecided writers once
+	// placeholder is nonzero if the shard assigns the timestamp. It is the earlier timestamp that the clerk sent
+	// instead.
 	placeholder txn.Timestamp
-	// writes are those of the request. The ones in txn depend on the timestamp: see txn.WritesAt.
+	// writes are the writes as requested. Those in txn depend on the assigned timestamp; see txn.WritesAt.
 	writes []txn.WriteEntry
-	// prefetched: the timestamp was issued before the caller asked to commit.
+	// prefetched is set if the timestamp was issued before the application asked to commit.
 	prefetched bool
 }
 
-// parsePrepare parses one shard's part of a commit. undated: the shard is to fetch the timestamp.
+// parsePrepare parses this shard's part of a multi-shard commit.
 func (c *call) parsePrepare(request *pb.PrepareTxnRequest, shardAssigned bool) (*prepareCall, error) {
 	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), hints: prepareInfo{
 		bytes: request.GetWholeBytes(), timeout: time.Duration(request.GetPatienceMillis()) * time.Millisecond,
@@ -39,12 +41,13 @@ func (c *call) parsePrepare(request *pb.PrepareTxnRequest, shardAssigned bool) (
 	return p, p.parse(request.GetTransaction(), prepareOperation, shardAssigned)
 }
 
-// parseOnePhase parses a commit that needs no other shard.
+// parseOnePhase parses a single-shard commit.
 func (c *call) parseOnePhase(request *pb.CommitOnePhaseRequest, shardAssigned bool) (*prepareCall, error) {
 	p := &prepareCall{contender: contender{call: c, claim: request.GetClaim()}, prefetched: request.GetPrefetched(), onePhase: true}
 	return p, p.parse(request.GetTransaction(), onePhaseOperation, shardAssigned)
 }
 
+// parse checks the transaction, estimates its memory and encodes its log operation.
 func (p *prepareCall) parse(message *pb.Transaction, operation func(uint64, *pb.Transaction) *pb.ShardOperation, shardAssigned bool) error {
 	t, err := wire.ParseTransaction(message)
 	p.format = p.server.format.Load()
@@ -52,16 +55,16 @@ func (p *prepareCall) parse(message *pb.Transaction, operation func(uint64, *pb.
 	case err != nil:
 		return err
 	case !slices.Contains(t.Participants, p.server.options.Shard):
-		return fmt.Errorf("%w: shard %d takes no part in transaction %v", wire.ErrMalformed, p.server.options.Shard, t.Attempt)
+		return fmt.Errorf("%w: shard %d is not a participant of transaction %v", wire.ErrMalformed, p.server.options.Shard, t.Attempt)
 	case p.onePhase && !t.OnePhase():
 		return fmt.Errorf("%w: transaction %v has %d participants and cannot commit in one phase",
 			wire.ErrMalformed, t.Attempt, len(t.Participants))
 	case shardAssigned && p.format < 2:
-		return fmt.Errorf("%w: shard %d logs the timestamps of clerks only, until viewline upgrade", wire.ErrMalformed, p.server.options.Shard)
+		return fmt.Errorf("%w: shard %d cannot assign a timestamp; to fix it, run viewline upgrade", wire.ErrMalformed, p.server.options.Shard)
 	case shardAssigned:
 		p.placeholder, p.writes, t.Writes = t.TS, t.Writes, txn.WritesAt(t.Writes, t.TS)
 	case txn.HasUntil(t.Writes):
-		return fmt.Errorf("%w: transaction %v has a timestamp, so its writes must expire after a duration", wire.ErrMalformed, t.Attempt)
+		return fmt.Errorf("%w: transaction %v has a timestamp, so its writes need a TTL instead of an expiry time", wire.ErrMalformed, t.Attempt)
 	}
 	for i := range t.Reads {
 		p.bytes += entryBytes + len(t.Reads[i].OID)
@@ -95,12 +98,13 @@ func (p *prepareCall) begin() {
 	}
 }
 
-// proceed is called when the transaction need not wait for others, or has waited.
+// proceed admits the transaction, or first fetches its shard-assigned timestamp. It is called again after each wait for
+// other transactions.
 func (p *prepareCall) proceed() {
 	switch {
-	case p.placeholder == 0, !p.onePhase && p.txn.TS != p.placeholder: // all shards get one timestamp, once
+	case p.placeholder == 0, !p.onePhase && p.txn.TS != p.placeholder: // all participants share one timestamp, which is fetched once
 		p.admit()
-	case !p.waitsForItsTurn(): // after a wait, an earlier timestamp would be too old
+	case !p.waitsForItsTurn(): // queue first: a timestamp fetched before the wait would be too old
 		p.server.timestamps.assign(p)
 	}
 }
@@ -120,9 +124,9 @@ func (p *prepareCall) refuseWithoutTimestamp() {
 	p.replyVerdict(wire.Verdict(verdict))
 }
 
-// admit pre-validates the transaction and proposes it if it passes. A transaction that passes is in flight from this
-// turn on; therefore it is safe to propose it after the turn. Before that, it may have to wait for others that want the
-// same objects; then admit is called again.
+// admit validates the transaction and proposes it if it passes. history.Primary counts it as in flight from this step
+// on, so it is safe that the proposal is submitted only after the step. If the transaction must first wait for hot
+// keys, admit is called again later.
 func (p *prepareCall) admit() {
 	s := p.server
 	mapVersion, owned := s.state.Owned()
@@ -139,7 +143,7 @@ func (p *prepareCall) admit() {
 	}
 	if s.state.Format() > 1 && (len(s.proposed) >= proposedMax || s.proposedBytes >= proposedBytesMax) {
 		s.counters.overloaded++
-		p.fail(pb.Code_CODE_OVERLOADED, "%d operations of %d bytes are on their way into the log", len(s.proposed), s.proposedBytes)
+		p.fail(pb.Code_CODE_OVERLOADED, "%d operations of %d bytes are waiting for replication", len(s.proposed), s.proposedBytes)
 		s.claims.release()
 		return
 	}
@@ -159,6 +163,7 @@ func (p *prepareCall) admit() {
 	s.claims.release()
 }
 
+// validate runs the optimistic validation of history.Primary that matches the origin of the timestamp.
 func (p *prepareCall) validate() (verdict txn.Verdict, admitted bool) {
 	switch primary := p.server.primary; {
 	case p.placeholder != 0:
@@ -170,7 +175,7 @@ func (p *prepareCall) validate() (verdict txn.Verdict, admitted bool) {
 	}
 }
 
-// propose proposes the operation of a transaction that was admitted just now.
+// propose logs the transaction that validate has just admitted.
 func (p *prepareCall) propose() {
 	s := p.server
 	if p.format != s.state.Format() {
@@ -184,17 +189,17 @@ func (p *prepareCall) propose() {
 	s.propose(p.term.view, prependTerm(p.encoded, fields), operation, p.finish)
 }
 
-// refuse answers a transaction that was not admitted.
+// refuse responds to a transaction that failed validation.
 func (p *prepareCall) refuse(verdict txn.Verdict) {
 	s := p.server
 	s.counters.refused(verdict)
 	s.hot.refused(s.loop.Now(), verdict.OIDs)
-	if verdict.Exceeded != nil { // trying again is in vain
+	if verdict.Exceeded != nil { // a retry cannot succeed
 		s.counters.overloaded++
 		p.failArgument(verdict.Exceeded)
 		return
 	}
-	if verdict.Detail != "" { // clerks retry by themselves, and pause for longer after an error than after a verdict
+	if verdict.Detail != "" { // clerks back off longer after an error than after a verdict
 		s.counters.overloaded++
 		p.fail(pb.Code_CODE_OVERLOADED, "%s%s", verdict.Detail, s.clockSkewNote())
 		return
@@ -205,14 +210,14 @@ func (p *prepareCall) refuse(verdict txn.Verdict) {
 		response.Newest = p.newest()
 		p.takePlace()
 		p.keepsPlace()
-	default: // others need not wait until it is back with a new timestamp
+	default: // do not hold the keys while the clerk fetches a new timestamp
 		p.leavesPlace()
 	}
 	p.reply(response)
 }
 
-// clockSkewNote returns a message if timestamps are far ahead of this machine's clock. In that case nothing becomes
-// old at the normal rate, and the remembered records fill up.
+// clockSkewNote returns a suffix for an error message if timestamps are far ahead of this machine's clock. Timestamps
+// then advance slowly, so transaction records are not collected at the normal rate and reach their limit.
 func (s *Server) clockSkewNote() string {
 	ahead := time.Duration(int64(s.options.Router.Bound().Millis())-s.loop.Now().UnixMilli()) * time.Millisecond
 	if ahead < s.options.ThresholdLag {
@@ -221,8 +226,8 @@ func (s *Server) clockSkewNote() string {
 	return fmt.Sprintf("; the coordinator's timestamps are %v ahead of this machine's clock", ahead.Round(time.Second))
 }
 
-// finish answers with the result of the proposal. If that is unknown, the operation may still be applied under this
-// Lead, so the Lead must end before any read may pass it.
+// finish responds with the result of the proposal. If the outcome is unknown, the operation may still be applied in
+// this term. The term must then end before any read can overlook the operation.
 func (p *prepareCall) finish(result outcome) {
 	s := p.server
 	switch {
@@ -238,15 +243,15 @@ func (p *prepareCall) finish(result outcome) {
 	p.failReplication(result.Err)
 }
 
-// decisionCall is a CommitTxn, AbortTxn, Fence or EndTxn in progress. These always go through the log, whatever this
-// replica's state says about the transaction, because they are decided when they are applied. They do not depend on a
-// Lead, so they are served as soon as the replica leads.
+// decisionCall is a CommitTxn, AbortTxn, Fence or EndTxn request in progress. These always go through the log, whatever
+// the local state says, because their effect is determined when they are applied. They do not depend on a term, so a
+// new primary serves them at once.
 type decisionCall struct {
 	*call
 	operation history.Operation
 	encoded   []byte
-	// fenced is the attempt of an AbortTxn or a Fence. The log remembers these, if it does not know the transaction, until
-	// the record horizon passes the timestamp; therefore it must be one that was really issued.
+	// fenced is the attempt of an AbortTxn or a Fence. If the shard does not know the transaction, it keeps a record
+	// until the record horizon passes the timestamp, so that timestamp must really have been issued.
 	fenced txn.Attempt
 }
 
@@ -285,7 +290,7 @@ func (d *decisionCall) propose() {
 	}
 	s, view := d.server, d.server.view.number
 	switch operation := d.operation.(type) {
-	case history.CommitTxn: // its clerk has answered the caller; others can read what was written, unless they wait already
+	case history.CommitTxn: // the clerk has already reported the commit, so its writes are readable now
 		s.primary.AddPendingCommit(operation.Attempt)
 		s.proposeCommit(view, d.encoded, operation, d.finish)
 		if s.primary.Waiting() > 0 {

@@ -1,45 +1,57 @@
 // Package shardserver serves one replica of a shard. It replicates the transaction history of package txn/history,
-// answers requests of clerks and of other shards, terminates transactions whose client has failed, and regularly
-// raises the threshold and the horizons.
+// handles the requests of clerks and of other shards, terminates transactions whose clerk has failed, and advances the
+// threshold and the horizons.
 //
-// It makes no decisions about transactions. Package history (State and Front) validates them, and package terminate
-// derives decisions from the shards' answers. The Server passes requests to these packages, waits and replicates as
-// they require, and answers. What it must do for the data to be safe has numbers in rules.go.
+// Package history validates transactions, and package terminate derives the outcome of an abandoned one. This package
+// decides when a replica may serve, which requests wait and for how long, which transactions to terminate, and how far
+// the threshold advances. The invariants that it must maintain for safety are the rules in rules.go.
 //
-// # Turns
+// # Concurrency
 //
-// A Server is a service in turns (package internal/service): requests, applied operations, results, events of the
-// group and alarms come one at a time, so its fields need no lock. Answers and proposals leave after the turn. Nothing
-// in a turn may wait: what has to wait for something leaves a function behind, which a later turn calls.
+// A Server runs on an event loop (package internal/service). Requests, applied operations, proposal results, view
+// changes and timers are steps that run one at a time, so the Server's state needs no lock. Responses and proposals
+// are sent after the step. A step never blocks: a request that must wait leaves a continuation, which a later step calls.
 //
-// # One read
+// # A commit
 //
-//   - handle.go: Handle checks the request, and begins its first turn.
-//   - read.go: takeLead notes under which Lead (see below) the read begins, and raises the stamps of a snapshot read;
-//     confirm asks the group whether this is still the primary, except for the reads of an update; awaitWriters waits for
-//     undecided transactions; finish reads and answers.
-//   - wait.go: park keeps the read until these transactions are decided.
-//   - scan.go: readPage does the last two steps for a page of a range, in one turn.
-//   - anywhere.go: a read as of a while ago needs none of these steps, and no primary.
-//   - watch.go: a request for changes waits until there are some below a mark (marks.go).
+//  1. Server.Handle (request.go) parses the request outside the event loop.
+//  2. If the commit has no timestamp, timestamps.assign (timestamps.go) fetches one from the coordinator.
+//  3. prepareCall.admit (commit.go) validates the transaction with history.Primary, and proposes it (propose.go).
+//  4. Every replica applies the operation (apply.go), which resumes the requests that waited for it.
+//  5. prepareCall.finish responds with the result.
 //
-// # One commit
+// For a multi-shard transaction this was only the prepare phase. The CommitTxn or AbortTxn that follows is a
+// decisionCall (commit.go). If it does not arrive in time, the terminator (terminator.go) decides the transaction.
 //
-//   - handle.go: Handle checks the request, and begins its first turn.
-//   - prepare.go: admit validates the transaction against everything that this primary knows, and proposes it.
-//   - apply.go: every replica applies the operation. Requests that waited for that go on.
-//   - prepare.go: finish answers with the result.
+// # A read
 //
-// With several shards this was a PrepareTxn. The CommitTxn that follows goes through decide.go and the log.
+// After Server.Handle, a readCall (read.go) takes these steps:
+//
+//  1. bindTerm ties the read to the current term and records the read timestamps of a snapshot.
+//  2. confirmPrimary waits for a read barrier, unless the read belongs to an update transaction.
+//  3. awaitWriters waits for undecided transactions that write the keys.
+//  4. finish reads the values and responds.
+//
+// A snapshot at or below the resolved timestamp (threshold.go) skips the first three steps, and any replica can serve
+// it. A watch (watch.go) returns the changes up to the resolved timestamp.
+//
+// # Waiting
+//
+// Besides the log and the read barrier, a request can wait for:
+//
+//   - undecided transactions (wait.go);
+//   - the coordinator, to confirm or to issue a timestamp (timestamps.go);
+//   - changes in a watched range (watch.go);
+//   - other transactions that want the same hot keys (claims.go and contend.go). There, a "line" is the wait queue of a
+//     key, a "place" is a transaction's entry in such queues, and a "claim" reserves the keys for its retry.
 //
 // # A new primary
 //
-// When the group reports that this replica leads, it fetches a timestamp, logs an operation with it, the Lead, and serves
-// when that is applied: nothing at or below the timestamp can prepare any more (lead.go). From then on it reports itself
-// to the coordinator (report.go), raises threshold and horizons (advance.go), and looks for transactions that were left
-// prepared (terminator.go, which uses termination.go for each of them) and for commits that some shard may not know of
-// (redrive.go). All of this is driven by alarms (alarms.go): a shard without work hardly wakes, and a backup without work
-// not at all.
+// A replica that becomes primary fetches a timestamp, the floor, and logs a history.BeginTerm with it (term.go). Once that
+// is applied, nothing can prepare at or below the floor, and the replica serves. During its term it reports itself to the
+// coordinator, advances the threshold and the horizons (threshold.go), terminates transactions in doubt (terminator.go),
+// and resends commits that a participant may have missed (redrive.go). Timers drive this work (timer.go), so an idle
+// primary rarely wakes, and an idle backup never does.
 //
-// The cluster and its tests import this package.
+// The encodings of the log and of checkpoints are in operation.go and checkpoint.go.
 package shardserver

@@ -10,18 +10,20 @@ import (
 )
 
 const (
-	// Conflicts are counted for one to two hotPeriods.
+	// hotPeriod is the length of a window. A report covers the current window and the previous one.
 	hotPeriod = 30 * time.Second
-	// hotMax is how many objects are counted in a period, and hotEach how many of one request. hotShown is how many HotObjects returns.
+	// hotMax limits the keys tracked in a window, hotPerRequestMax those counted for one request, and hotReportedMax
+	// those that HotObjects returns.
 	hotMax, hotPerRequestMax, hotReportedMax = 64, 64, 20
 )
 
-// hotKeyCounter counts for which objects transactions are refused, and who waits for others that want them, at a primary. Its methods are
-// called only when that happens.
+// hotKeyCounter counts, for each key, the refusals and waits that conflicts cause at the primary. Requests without a
+// conflict do not touch it.
 type hotKeyCounter struct{ previous, current conflictWindow }
 
-// conflictWindow are those of one period. If there are more objects than places, a new one takes the place of the object with the fewest, and
-// its weight too. So every object that has more than one conflict in hotMax is there, in whichever order they come.
+// conflictWindow counts the conflicts of one period with the Space-Saving algorithm: when the table is full, a new key
+// replaces the key with the lowest weight and inherits that weight. So the table contains every key with more than
+// 1/hotMax of the conflicts, whatever their order.
 type conflictWindow struct {
 	began time.Time
 	keys  []hotKey
@@ -29,18 +31,18 @@ type conflictWindow struct {
 
 type hotKey struct {
 	oid             string
-	refusals, waits uint64 // since it has its place
+	refusals, waits uint64 // since the key entered the table
 	inherited       uint64
 }
 
 func (o *hotKey) weight() uint64 { return o.refusals + o.waits + o.inherited }
 
-// refused counts the refusal of a transaction because of these objects.
+// refused counts a refusal that these keys caused.
 func (h *hotKeyCounter) refused(now time.Time, oids []string) {
 	h.count(now, oids, func(o *hotKey) { o.refusals++ })
 }
 
-// waits counts a transaction that waits for others that want these objects.
+// waits counts a wait for these keys.
 func (h *hotKeyCounter) waits(now time.Time, oids []string) {
 	h.count(now, oids, func(o *hotKey) { o.waits++ })
 }
@@ -52,7 +54,7 @@ func (h *hotKeyCounter) count(now time.Time, oids []string, add func(*hotKey)) {
 	}
 }
 
-// rotate begins the next period when it is time.
+// rotate starts a new window if the current one has ended.
 func (h *hotKeyCounter) rotate(now time.Time) {
 	switch passed := now.Sub(h.current.began); {
 	case passed >= 2*hotPeriod:
@@ -62,7 +64,7 @@ func (h *hotKeyCounter) rotate(now time.Time) {
 	}
 }
 
-// entry returns the place of an object.
+// entry returns the entry of a key, and adds it if necessary.
 func (c *conflictWindow) entry(oid string) *hotKey {
 	least := 0
 	for i := range c.keys {
@@ -73,7 +75,7 @@ func (c *conflictWindow) entry(oid string) *hotKey {
 			least = i
 		}
 	}
-	next := hotKey{oid: strings.Clone(oid)} // it may be a part of a large request
+	next := hotKey{oid: strings.Clone(oid)} // oid may point into a large request
 	if len(c.keys) < hotMax {
 		c.keys = append(c.keys, next)
 		return &c.keys[len(c.keys)-1]
@@ -83,7 +85,7 @@ func (c *conflictWindow) entry(oid string) *hotKey {
 	return &c.keys[least]
 }
 
-// hottest returns the objects with the most conflicts first, and since when these are counted.
+// hottest returns the keys in descending order of conflicts, and the start of the period covered.
 func (h *hotKeyCounter) hottest(now time.Time) (keys []hotKey, since time.Time) {
 	h.rotate(now)
 	since = h.current.began
@@ -105,7 +107,7 @@ func (h *hotKeyCounter) hottest(now time.Time) (keys []hotKey, since time.Time) 
 	return keys, since
 }
 
-// HotObjects returns the objects about which transactions conflicted most lately. It returns nil if this replica does not serve.
+// HotObjects returns the keys that caused the most conflicts recently. It returns nil if this replica does not serve.
 func (s *Server) HotObjects() (response *pb.HotObjectsResponse) {
 	s.loop.Step(func() {
 		if s.servingTerm() == nil {
@@ -120,7 +122,7 @@ func (s *Server) HotObjects() (response *pb.HotObjectsResponse) {
 	return response
 }
 
-// contended returns the objects of a place that others want too.
+// contended returns the keys of a queue entry that other transactions also want.
 func (p *place) contended() (oids []string) {
 	for _, w := range p.wants {
 		if writers := len(w.line.writers); writers > 0 && writers+len(w.line.readers) > 1 && len(oids) < hotPerRequestMax {
@@ -130,7 +132,7 @@ func (p *place) contended() (oids []string) {
 	return oids
 }
 
-// contended returns the objects of a read that undecided transactions write.
+// contended returns the keys of a read that undecided transactions write.
 func (r *readCall) contended() (oids []string) {
 	if len(r.oids) == 1 {
 		return r.oids

@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// The versions of a replicated operation: decidedVersion is that of a transaction that the primary has decided, manyVersion
-// that of a CommitMany, and planVersion that of an Own with a Plan.
+// The versions of a ShardOperation. An operation has operationVersion unless it is a transaction that the primary has
+// decided (decidedVersion), a CommitMany (manyVersion), or an AssignSlots with a placement plan (planVersion).
 const (
 	operationVersion = 1
 	decidedVersion   = 2
@@ -31,8 +31,7 @@ func malformedOperation(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %s", errOperation, fmt.Sprintf(format, arguments...))
 }
 
-// The constructors of replicated operations. They reuse the messages of the request, so that an operation is
-// encoded only once.
+// The constructors of log operations reuse the request's messages, so that an operation is encoded only once.
 
 func prepareOperation(term uint64, transaction *pb.Transaction) *pb.ShardOperation {
 	return &pb.ShardOperation{Lead: term, Body: &pb.ShardOperation_PrepareTxn{PrepareTxn: transaction}}
@@ -112,10 +111,10 @@ func encodeMany(o history.CommitMany) []byte {
 	return wire.AppendAttempts(head, fieldCommitMany, o.Attempts)
 }
 
-// termFieldsBytesMax is the room before an operation that encodeForLead leaves for the fields that only the Lead tells.
+// termFieldsBytesMax is the space reserved in front of an encoded transaction for the fields that prependTerm adds.
 const termFieldsBytesMax = 32
 
-// encodeWithoutTerm encodes a transaction's operation before it is known under which Lead it will be admitted.
+// encodeWithoutTerm encodes a transaction's operation outside the event loop, before its term is known.
 func encodeWithoutTerm(message *pb.ShardOperation) ([]byte, error) {
 	options := proto.MarshalOptions{UseCachedSize: true}
 	encoded, err := options.MarshalAppend(make([]byte, termFieldsBytesMax, termFieldsBytesMax+proto.Size(message)), message)
@@ -125,7 +124,8 @@ func encodeWithoutTerm(message *pb.ShardOperation) ([]byte, error) {
 	return encoded, nil
 }
 
-// encodeDecided is encodeForLead for a transaction that the primary decides. The others need no reads.
+// encodeDecided is encodeWithoutTerm for a transaction that the primary decides. Backups do not validate it, so its
+// reads and conditions are omitted.
 func encodeDecided(t *txn.Transaction, onePhase bool) []byte {
 	decided, field := *t, fieldPrepareTxn
 	if decided.Reads, decided.Ranges, decided.Conditions = nil, nil, nil; onePhase {
@@ -134,7 +134,8 @@ func encodeDecided(t *txn.Transaction, onePhase bool) []byte {
 	return wire.EncodeAsField(termFieldsBytesMax, field, &decided)
 }
 
-// prependTerm completes the output of encodeForLead or encodeDecided in place, with the fields of this operation.
+// prependTerm completes the output of encodeWithoutTerm or encodeDecided in place, with the version, term and After of
+// o.
 func prependTerm(encoded []byte, o history.PrepareTxn) []byte {
 	start, version := make([]byte, 0, termFieldsBytesMax), uint64(operationVersion)
 	if o.Decided {
@@ -148,8 +149,7 @@ func prependTerm(encoded []byte, o history.PrepareTxn) []byte {
 	return encoded
 }
 
-// DecodeOperation parses a replicated operation and checks everything that history relies on. Every error is an
-// errOperation.
+// DecodeOperation parses a replicated operation, and checks everything that package history relies on.
 func DecodeOperation(encoded []byte) (history.Operation, error) {
 	if operation := decodeFast(encoded); operation != nil {
 		return operation, nil
@@ -160,7 +160,7 @@ func DecodeOperation(encoded []byte) (history.Operation, error) {
 	return decodeMessage(encoded)
 }
 
-// decodeMessage is DecodeOperation with the generated code.
+// decodeMessage is the slow path of DecodeOperation, which uses the generated code.
 func decodeMessage(encoded []byte) (history.Operation, error) {
 	var message pb.ShardOperation
 	if err := proto.Unmarshal(encoded, &message); err != nil {
@@ -176,7 +176,7 @@ func decodeMessage(encoded []byte) (history.Operation, error) {
 	case planVersion:
 		parse = parsePlanned
 	default:
-		return nil, malformedOperation("format version %d, not %d to %d", message.GetVersion(), operationVersion, planVersion)
+		return nil, malformedOperation("unsupported version %d (supported: %d to %d)", message.GetVersion(), operationVersion, planVersion)
 	}
 	operation, err := parse(&message)
 	if err != nil {
@@ -185,7 +185,7 @@ func decodeMessage(encoded []byte) (history.Operation, error) {
 	return operation, nil
 }
 
-// The numbers of the fields of a ShardOperation with a transaction.
+// The field numbers of ShardOperation.
 const (
 	fieldVersion        protowire.Number = 1
 	fieldTerm           protowire.Number = 2
@@ -197,8 +197,8 @@ const (
 	fieldEndTxn         protowire.Number = 16
 )
 
-// decodeFast is DecodeOperation for the most frequent operations, without the generated types. It returns nil for all
-// others, and for invalid ones.
+// decodeFast is the fast path of DecodeOperation for prepares and commits. It returns nil for any other or invalid
+// operation. Tests compare it with the generated code.
 func decodeFast(encoded []byte) history.Operation {
 	fields := wire.ReadFields(encoded)
 	version := fields.Number(fieldVersion)
@@ -333,7 +333,7 @@ func parseOperation(message *pb.ShardOperation) (history.Operation, error) {
 		}
 		return own, err
 	default:
-		return nil, malformedOperation("it has no body that is known here")
+		return nil, malformedOperation("unknown operation type")
 	}
 }
 
@@ -380,7 +380,7 @@ func parseSlots(numbers []uint32) ([]uint16, error) {
 	slots := make([]uint16, len(numbers))
 	for i, number := range numbers {
 		if number >= txn.SlotCount || i > 0 && numbers[i-1] >= number {
-			return nil, malformedOperation("the slots are not ascending below %d", txn.SlotCount)
+			return nil, malformedOperation("slots must be ascending and below %d", txn.SlotCount)
 		}
 		slots[i] = uint16(number)
 	}
@@ -395,7 +395,7 @@ func slotNumbers(slots []uint16) []uint32 {
 	return numbers
 }
 
-// encodeResult encodes the result of applying an operation, for the replica that has proposed it.
+// encodeResult encodes the result of an operation for the replica that proposed it.
 func encodeResult(result history.Result) ([]byte, error) {
 	encoded, err := proto.Marshal(resultMessage(outcomeOf(&result)))
 	if err != nil {

@@ -38,105 +38,105 @@ const (
 	DefaultHashVersionsMax     = 1 << 20
 )
 
-// Options configure a Server. Shard, Replica and Router are required. For every other field, zero means the default
-// named in its comment.
+// Options configure a Server. Shard, Replica and Router are required. For every other field, zero selects the default.
 type Options struct {
 	// Shard is the number of the shard and of its group, from 1.
 	Shard txn.ShardID
 	// Replica is this replica's number in the group.
 	Replica replication.ReplicaID
-	// Format is the format of a new group's log, 1 to 3, which every release that may read the log must know. All
-	// replicas of a new group have the same; an existing group has its own. 0: 1.
+	// Format is the log format of a new group, from 1 to history.FormatNewest. Every release that may read the log must
+	// support it, and all replicas of a new group must use the same value. An existing group keeps its format. Default:
+	// 1.
 	Format uint32
-	// AddressOf returns the address of a member of the group, for redirects and for the coordinator, or "" if the
-	// replica is not a member or its address is unknown. It is called concurrently and must not block. nil: no
-	// address is known.
+	// AddressOf returns the address of a group member, for redirects and for reports to the coordinator. It returns ""
+	// if the replica is not a member or its address is unknown. It is called concurrently and must not block. By
+	// default, no address is known.
 	AddressOf func(replication.ReplicaID) string
 	// Router connects to the coordinator and the other shards. The Server does not close it.
 	Router Router
 	// Logger receives messages for operators. By default they are discarded.
 	Logger *slog.Logger
-	// Leads is called whenever this replica has begun to serve as primary. By default nothing is.
+	// Leads, if set, is called whenever this replica starts to serve as primary.
 	Leads func(replication.ViewNumber)
-	// Env is the clock, and what runs work beside the turns. nil: those of the machine.
+	// Env provides the clock and runs goroutines. By default, they are the real ones.
 	Env env.Env
 
-	// InDoubtAge is how long a transaction may be prepared before the primary terminates it, measured by this
-	// process since it first saw the transaction. A large transaction, or one that needed several attempts, has
-	// longer, up to a minute. 2 s.
+	// InDoubtAge is how long a transaction may stay prepared before the primary terminates it, measured from when this
+	// process first saw it. Large and retried transactions get more time, up to a minute. Default: 2 s.
 	InDoubtAge time.Duration
-	// ReadWait limits how long a read of an update transaction waits for writers of its keys. 50 ms.
+	// ReadWait limits how long a read of an update transaction waits for writers of its keys. Default: 50 ms.
 	ReadWait time.Duration
-	// HandBackAfter is how long any other read waits for writers. Then the server refuses it and the clerk tries
-	// again, so that reads waiting for one transaction do not take the capacity that others need. Reads of the latest
-	// values wait eight times as long. 250 ms.
+	// HandBackAfter limits how long any other read waits for writers. The read then fails and the clerk retries it, so
+	// that reads blocked by one transaction do not exhaust the capacity for others. Reads of the latest values wait
+	// eight times as long. Default: 250 ms.
 	HandBackAfter time.Duration
-	// TerminateEarlyAfter is how long a request waits for a prepared transaction before the transaction is
-	// terminated early. It is longer for large transactions and for those that needed several attempts. 10 ms;
-	// negative: never.
+	// TerminateEarlyAfter is how long a prepared transaction may block a request before it is terminated early. Large
+	// and retried transactions get more time. A negative value disables early termination. Default: 10 ms.
 	TerminateEarlyAfter time.Duration
-	// EarlyTerminationsPerSecond limits the early terminations. 20.
+	// EarlyTerminationsPerSecond limits the rate of early terminations. Default: 20.
 	EarlyTerminationsPerSecond int
-	// TerminationsMax limits the concurrent terminations. At most half of them may be for commits without an END.
-	// 256.
+	// TerminationsMax limits the concurrent terminations. At most half of them resend commits (see RedriveAge).
+	// Default: 256.
 	TerminationsMax int
-	// RedriveAge is how long a commit of several shards may be without an END before the primary sends the commit to
-	// the other shards again, measured since the primary first saw it. 10 s.
+	// RedriveAge is how long a multi-shard commit may lack its EndTxn before the primary resends it to the other
+	// participants, measured from when the primary first saw it. Default: 10 s.
 	RedriveAge time.Duration
 
-	// ThresholdLag, VersionHorizonLag and RecordHorizonLag are how far the primary keeps these three behind the
-	// coordinator's timestamps. The lags of the horizons must not be smaller than that of the threshold, which must
-	// be much more than the few seconds by which the coordinator's bound runs ahead. 60 s, 2 min, 10 min.
+	// ThresholdLag, VersionHorizonLag and RecordHorizonLag are how far the threshold and the two horizons trail the
+	// coordinator's timestamps. The horizons' lags must be at least ThresholdLag, which must be much longer than the
+	// few seconds by which the coordinator's bound runs ahead. Defaults: 60 s, 2 min, 10 min.
 	ThresholdLag      time.Duration
 	VersionHorizonLag time.Duration
 	RecordHorizonLag  time.Duration
-	// PeriodicMarks raises the threshold every second to half a second behind the newest timestamp, so that every replica can
-	// answer reads of a stated age, also after it has lost its group. Otherwise that happens only while there are watches. Nodes
-	// set it.
+	// PeriodicMarks advances the resolved timestamp every second, to half a second behind the newest timestamp. Every
+	// replica can then serve stale reads, even when it is cut off from its group. Otherwise the resolved timestamp is
+	// kept recent only on demand. Nodes enable it.
 	PeriodicMarks bool
 
-	// ScanInterval is how often the prepared transactions are checked. 100 ms.
+	// ScanInterval is how often the terminator checks the prepared transactions. Default: 100 ms.
 	ScanInterval time.Duration
-	// AdvanceInterval is how often the primary considers raising threshold and horizons. 1 s.
+	// AdvanceInterval is how often the primary considers raising the threshold and the horizons. Default: 1 s.
 	AdvanceInterval time.Duration
-	// ReportInterval is how often the primary reports itself to the coordinator. 1 s.
+	// ReportInterval is how often the primary reports itself to the coordinator. Default: 1 s.
 	ReportInterval time.Duration
-	// CallTimeout limits one call to the coordinator or to another shard. 2 s.
+	// CallTimeout limits one request to the coordinator or to another shard. Default: 2 s.
 	CallTimeout time.Duration
 
-	// UnderWayBytesMax limits the total size of all waiting requests. Requests that end transactions (CommitTxn,
-	// AbortTxn, Fence, EndTxn) have a separate limit of the same size. 256 MiB. Answers are passed on as soon as
-	// they are complete; the receiver must limit those that wait to be read.
+	// UnderWayBytesMax limits the total size of the requests in progress. Requests that end transactions (CommitTxn,
+	// AbortTxn, Fence, EndTxn) have a separate budget of the same size. Responses do not count: the caller of Handle
+	// must bound those that it queues. Default: 256 MiB.
 	UnderWayBytesMax int64
-	// ReplyBytesMax limits the values in one reply. 16 MiB.
+	// ReplyBytesMax limits the values in the response to one read. Default: 16 MiB.
 	ReplyBytesMax int
-	// PageBytesMax limits the names and values in a page of a scan, but for its last object. 1 MiB.
+	// PageBytesMax limits the keys and values in one page of a scan, except for its last entry. Default: 1 MiB.
 	PageBytesMax int
-	// WaitsMax limits the requests that wait for transactions to be decided. InFlightMax limits the transactions
-	// between pre-validation and their log entry. 65,536 each.
+	// WaitsMax limits the requests that wait for transactions to be decided and, separately, each kind of request that
+	// waits for the coordinator. InFlightMax limits the transactions that are admitted but not yet applied. Default:
+	// 65,536 each.
 	WaitsMax    int
 	InFlightMax int
-	// PreparedBytesMax limits the size of all prepared transactions; above it, the primary admits no more. 512 MiB.
+	// PreparedBytesMax limits the total size of the prepared transactions; above it, the primary admits no more.
+	// Default: 512 MiB.
 	PreparedBytesMax int
 	// HeldBackBytesMax limits the old versions that are kept only because a transaction is undecided. While another
-	// shard is unreachable, one such transaction may keep all old versions of this shard. Above the limit the shard
-	// refuses writes. 4 GiB.
+	// shard is unreachable, one such transaction can retain every old version of this shard. Above the limit, the shard
+	// refuses writes. Default: 4 GiB.
 	HeldBackBytesMax int64
-	// MemoryMax limits the memory for objects, transactions and decisions, in bytes as history.Front.Bytes estimates
-	// them. Above it the shard refuses writes that make an object larger. 0: no limit.
+	// MemoryMax limits the memory for keys, values, transactions and decisions, in bytes as history.Primary.Bytes
+	// estimates them. Above it, the shard refuses writes that increase the size of an entry. Default: no limit.
 	MemoryMax int64
-	// HashVersionsMax is the number of versions above which Describe omits the hash of the state. 1,048,576.
+	// HashVersionsMax is the number of versions above which Describe omits the hash of the state. Default: 1,048,576.
 	HashVersionsMax int
-	// PreparedMax, DecisionsMax and ReadStampsMax limit the replicated state: prepared transactions, decision
-	// records and read stamps. They must be the same on every replica of the shard. The defaults are those of
-	// package history. The transactions that need one particular other shard may use at most half of PreparedMax and
+	// PreparedMax, DecisionsMax and ReadStampsMax limit the replicated state: prepared transactions, decision records
+	// and read timestamps. They must be the same on every replica of the shard. The defaults are those of package
+	// history. The transactions that involve any one other shard may use at most half of PreparedMax and of
 	// PreparedBytesMax.
 	PreparedMax   int
 	DecisionsMax  int
 	ReadStampsMax int
 
-	// Omit disables rules of this package (rules.go), OmitHistory those of package history, and OmitTerminator those
-	// of package terminate; in tests and the simulator only.
+	// Omit disables safety rules of this package (rules.go), OmitHistory those of package history, and OmitTerminator
+	// those of package terminate. They have an effect only in the build of `make mutants`.
 	Omit, OmitHistory, OmitTerminator omit.Set
 }
 
@@ -153,25 +153,25 @@ func (o Options) Validate() error {
 	case o.Shard == 0:
 		return bad("Shard is 0, which is the coordinator's group")
 	case o.Replica == 0:
-		return bad("Replica is 0")
+		return bad("Replica is 0; replicas are numbered from 1")
 	case o.Router == nil:
-		return bad("no Router")
+		return bad("Router is nil")
 	case o.Format > history.FormatNewest:
-		return bad("Format is %d, at most %d", o.Format, history.FormatNewest)
+		return bad("Format is %d; the maximum is %d", o.Format, history.FormatNewest)
 	case o.VersionHorizonLag < o.ThresholdLag, o.RecordHorizonLag < o.ThresholdLag:
 		return bad("VersionHorizonLag %v and RecordHorizonLag %v may not be smaller than ThresholdLag %v",
 			o.VersionHorizonLag, o.RecordHorizonLag, o.ThresholdLag)
 	case o.UnderWayBytesMax < 1:
-		return bad("UnderWayBytesMax is %d", o.UnderWayBytesMax)
+		return bad("UnderWayBytesMax is %d; it must be positive", o.UnderWayBytesMax)
 	}
 	for _, field := range o.durations() {
 		if *field.value <= 0 && field.value != &o.TerminateEarlyAfter {
-			return bad("%s is %v", field.name, *field.value)
+			return bad("%s is %v; it must be positive", field.name, *field.value)
 		}
 	}
 	for _, field := range o.numbers() {
 		if *field.value < 1 {
-			return bad("%s is %d", field.name, *field.value)
+			return bad("%s is %d; it must be positive", field.name, *field.value)
 		}
 	}
 	return nil

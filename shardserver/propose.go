@@ -12,17 +12,18 @@ import (
 )
 
 const (
-	// deferDelay is how long an operation that nobody waits for may wait for others, and laterMax how many may.
+	// deferDelay is how long a deferred proposal waits for a batch, and deferredMax limits the deferred proposals.
 	deferDelay  = 4 * time.Millisecond
 	deferredMax = 1024
-	// A Replicator takes 65,536 operations of 64 MiB at a time, and each has at most 20 MiB. If it refuses one that the
-	// primary has decided, others that have read its writes are in vain; so a primary that decides stays below that.
+	// A Replicator accepts 65,536 operations and 64 MiB at a time, and an operation has at most 20 MiB. If it rejected
+	// a transaction that the primary has already decided, the transactions that have read its writes would fail too. So
+	// the primary stays below these limits.
 	proposedMax      = 60_000
 	proposedBytesMax = 24 << 20
 )
 
-// deferredProposals are operations that are not submitted yet, because nobody waits for them. Each batch of operations costs a round of
-// the group and a write to each disk, whatever is in it.
+// deferredProposals holds operations that no request urgently needs, so that they can share a batch. Each batch costs a
+// replication round and a write to every disk, whatever its size.
 type deferredProposals struct {
 	proposals []*proposal
 	commits   commitBatch
@@ -35,34 +36,35 @@ type proposal struct {
 	view     replication.ViewNumber
 	encoded  []byte
 	parsed   history.Operation
-	sequence uint64 // see Server.sent
+	sequence uint64 // see Server.proposalCount
 	done     func(outcome)
-	result   outcome // once it was applied here
+	result   outcome // set when this replica applies the operation
 }
 
-// outcome is what has become of a proposal: Err, or the result of applying it.
+// outcome is the result of a proposal: either Err, or the result of applying the operation.
 type outcome struct {
 	Err        error
-	verdict    *pb.Verdict // nil if the result cannot be read
+	verdict    *pb.Verdict // nil if the result cannot be decoded
 	tookEffect bool
-	each       []outcome // of the commits in a CommitMany
+	each       []outcome // one for each commit of a CommitMany
 }
 
-// commitBatch are CommitTxn of one view that will be one operation, in the place of the first.
+// commitBatch collects the CommitTxn operations of one view into one CommitMany, which takes the log position of the
+// first.
 type commitBatch struct {
 	first    *proposal
 	attempts []txn.Attempt
 	done     []func(outcome)
 }
 
-// propose submits an operation, whose parsed form is known, and calls done in a later turn.
+// propose submits an operation, after any deferred ones, and calls done in a later step.
 func (s *Server) propose(view replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) {
 	s.enqueue(view, encoded, parsed, done)
 	s.flushProposals()
 }
 
-// proposeDeferred is propose for an operation that nobody waits for. It goes into the log with the next one, or after
-// laterPause.
+// proposeDeferred is propose for an operation that is not urgent. It is submitted with the next urgent one, or after
+// deferDelay.
 func (s *Server) proposeDeferred(view replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) {
 	s.enqueue(view, encoded, parsed, done)
 	s.scheduleFlush()
@@ -76,10 +78,11 @@ func (s *Server) scheduleFlush() {
 	}
 }
 
-// proposeCommit is proposeLater for a CommitTxn. From format 3 on, those that are submitted together are one operation.
+// proposeCommit is proposeDeferred for a CommitTxn. From log format 3 on, commits that are submitted together form one
+// operation.
 //
-// A read of the proposed state may already have named the place of that operation as seen. If it has missed what a later one of
-// these commits writes, validation finds that by the timestamps.
+// A read of the proposed state may already have reported that operation's number as seen. If it missed the writes of a
+// commit that joined the batch later, validation detects that from the timestamps.
 func (s *Server) proposeCommit(view replication.ViewNumber, encoded []byte, commit history.CommitTxn, done func(outcome)) {
 	if s.state.Format() < history.FormatCommitMany {
 		s.proposeDeferred(view, encoded, commit, done)
@@ -96,7 +99,7 @@ func (s *Server) proposeCommit(view replication.ViewNumber, encoded []byte, comm
 	s.scheduleFlush()
 }
 
-// enqueue gives an operation its place behind all others that were proposed.
+// enqueue appends an operation to the deferred proposals, which fixes its order in the log.
 func (s *Server) enqueue(view replication.ViewNumber, encoded []byte, parsed history.Operation, done func(outcome)) *proposal {
 	s.proposalCount++
 	p := &proposal{server: s, view: view, encoded: encoded, parsed: parsed, sequence: s.proposalCount, done: done}
@@ -105,7 +108,7 @@ func (s *Server) enqueue(view replication.ViewNumber, encoded []byte, parsed his
 	return p
 }
 
-// flushProposals submits the operations that are not submitted yet.
+// flushProposals submits all deferred proposals.
 func (s *Server) flushProposals() {
 	s.deferred.commits.seal()
 	for _, p := range s.deferred.proposals {
@@ -118,7 +121,7 @@ func (s *Server) flushProposals() {
 	s.stopTimer(&s.deferred.timer)
 }
 
-// seal makes one operation of the commits, if there are several. Then others may come.
+// seal turns the batch into a CommitMany, if it has several commits, and starts an empty batch.
 func (c *commitBatch) seal() {
 	if len(c.attempts) > 1 {
 		many, done := history.CommitMany{Attempts: slices.Clone(c.attempts)}, slices.Clone(c.done)
@@ -137,7 +140,7 @@ func (c *commitBatch) seal() {
 	*c = commitBatch{attempts: c.attempts[:0], done: c.done[:0]}
 }
 
-// finish is called in a turn when the Replicator has answered.
+// finish handles the Replicator's response.
 func (p *proposal) finish(result replication.Result) {
 	s := p.server
 	delete(s.proposed, &p.encoded[0])
@@ -165,7 +168,7 @@ func outcomeOf(result *history.Result) outcome {
 	return o
 }
 
-// parseOutcome is outcomeOf for a result that was encoded.
+// parseOutcome is outcomeOf for an encoded result.
 func parseOutcome(message *pb.OperationResult) outcome {
 	o := outcome{verdict: message.GetVerdict(), tookEffect: message.GetTookEffect()}
 	for _, one := range message.GetEach() {

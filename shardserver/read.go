@@ -13,46 +13,46 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// readKind is the guarantee of a read.
+// readKind is the consistency guarantee of a read.
 type readKind uint8
 
 const (
-	// forUpdate: the newest committed version that this primary knows; the transaction validates it later.
+	// forUpdate reads the newest committed version that this primary knows. The transaction validates it at commit.
 	forUpdate readKind = iota + 1
-	// latest: linearizable for each of its objects.
+	// latest is linearizable for each key.
 	latest
-	// asOf: every committed version up to a timestamp, and none after it.
+	// asOf is a snapshot: it sees every version committed up to its timestamp, and none after it.
 	asOf
 )
 
 const (
-	// latestTimeoutFactor is how many times HandBackAfter a read of the latest values waits. When the clerk tries again, the
-	// read must wait for later transactions: if there is always an undecided one, it would never be answered.
+	// latestTimeoutFactor multiplies Options.HandBackAfter for a latest read. Its retry has to wait for newer
+	// transactions, so with a short timeout it could starve on a busy key.
 	latestTimeoutFactor = 8
-	// stalledBlockerWait is how long a read waits for a transaction that has already been prepared for longer than such a
-	// read waits.
+	// stalledBlockerWait is the timeout of a read whose blocker has already been prepared for longer than the normal
+	// timeout.
 	stalledBlockerWait = 10 * time.Millisecond
 )
 
-// readCall is a read in progress. Its steps are begin, takeLead, confirm (not for an update), awaitWriters and finish,
-// in this order; each is a turn, or part of one.
+// readCall is a read or one page of a scan in progress. Its steps are begin, bindTerm, confirmPrimary (except for
+// forUpdate), awaitWriters and finish.
 type readCall struct {
-	contender     // for an update with a claim; it reads the versions that are on their way into the log, too
+	contender     // a forUpdate read with a claim also sees proposed versions
 	kind          readKind
-	queued        bool          // it had to wait for its turn
-	commitTS      txn.Timestamp // for the commit, if it had to; or 0
+	queued        bool          // the read has waited in the hot-key queue
+	commitTS      txn.Timestamp // the timestamp piggybacked on the response after such a wait, or 0
 	oids          []string
-	ts            txn.Timestamp // of an asOf read
-	scan          *history.Scan // for an asOf read of a range instead of oids; see scan.go
-	anyReplica    bool          // any replica may answer; see anywhere.go
-	resolved      bool          // and this one can, also as a backup
-	estimated     bool          // ts may not have been issued
-	waitStart     time.Time     // when it began to wait for undecided transactions
-	maxObserved   txn.Timestamp // the largest that the primary had met when it began, if it is not an asOf read
-	settled       bool          // it reads as of ts, too; see settle
-	expiryChecked bool          // it has fetched a timestamp to decide what has expired; see expiry.go
-	// term is the one under which the read began. The snapshot stamps and the in-flight list belong to it, so the
-	// read may not be answered under another lead.
+	ts            txn.Timestamp // the snapshot's timestamp
+	scan          *history.Scan // set instead of oids for a scan
+	anyReplica    bool          // the client allows any replica to respond
+	resolved      bool          // ts is resolved here, so this replica needs no term
+	estimated     bool          // the clerk estimated ts, which may not have been issued
+	waitStart     time.Time     // when the read began to wait for undecided transactions
+	maxObserved   txn.Timestamp // the largest timestamp that the primary had observed when the read began
+	settled       bool          // the read has become a snapshot at ts; see settle
+	expiryChecked bool          // the read has fetched a timestamp; see readAtCurrentTime
+	// term is the term in which the read began. The read timestamps and the in-flight list belong to that term, so the
+	// read must not finish in another.
 	term *term
 }
 
@@ -64,7 +64,7 @@ func (c *call) parseRead(request *pb.ReadRequest) (*readCall, error) {
 	case pb.ReadMode_READ_MODE_LATEST:
 		r.kind = latest
 	default:
-		return nil, fmt.Errorf("%w: a read has mode %d", wire.ErrMalformed, request.GetMode())
+		return nil, fmt.Errorf("%w: unknown read mode %d", wire.ErrMalformed, request.GetMode())
 	}
 	return r, r.parseOIDs(request.GetOids())
 }
@@ -78,10 +78,10 @@ func (c *call) parseSnapshot(request *pb.SnapshotRequest) (*readCall, error) {
 	return r, r.parseOIDs(request.GetOids())
 }
 
-// parseOIDs parses the objects: 1 to 10,000, in any order.
+// parseOIDs parses 1 to txn.KeysMax keys, in any order.
 func (r *readCall) parseOIDs(messages [][]byte) error {
 	if len(messages) == 0 {
-		return fmt.Errorf("%w: a read names no object", wire.ErrMalformed)
+		return fmt.Errorf("%w: a read has no keys", wire.ErrMalformed)
 	}
 	if len(messages) > txn.KeysMax {
 		return &txn.LimitError{Name: "keys of a read", Limit: txn.KeysMax, Actual: uint64(len(messages))}
@@ -101,14 +101,14 @@ func (r *readCall) begin() {
 	r.server.counters.reads[r.kind]++
 	switch {
 	case r.anyReplica && r.beginAtAnyReplica():
-	case r.server.timestamps.isIssued(r.ts): // 0 if it has no timestamp
+	case r.server.timestamps.isIssued(r.ts): // ts is 0 unless the read is a snapshot
 		r.bindTerm()
 	default:
 		r.server.timestamps.awaitIssued(r.call, r.ts, r.bindTerm)
 	}
 }
 
-// mayRead refuses the read if the shard does not serve its objects, or no scans.
+// mayRead fails the read and returns false if the shard does not own its keys, or if the log format has no scans.
 func (r *readCall) mayRead() bool {
 	s := r.server
 	mapVersion, owned := s.state.Owned()
@@ -125,8 +125,8 @@ func (r *readCall) mayRead() bool {
 	return r.scan == nil || r.mayScan()
 }
 
-// bindTerm begins the read under the current lead. A snapshot read first raises the snapshot stamps of its objects, so
-// that from then on pre-validation refuses conflicting writes at or below its timestamp.
+// bindTerm ties the read to the current term. A snapshot read records its timestamp on its keys before it waits for
+// anything, so that validation refuses later writes at or below that timestamp.
 func (r *readCall) bindTerm() {
 	s := r.server
 	if r.term = s.servingTerm(); r.term == nil {
@@ -147,12 +147,12 @@ func (r *readCall) bindTerm() {
 	r.awaitWriters()
 }
 
-// confirmPrimary asks the group to confirm that this replica is still the primary, after the read began and its stamps
-// were raised. Once is enough, however long the read waits afterwards: a later primary fetches its floor after this
-// round, so it lets only transactions above the snapshot prepare, and all transactions that may still commit below
-// it are already on this replica's lines.
+// confirmPrimary waits for a read barrier, which proves that this replica was still the primary after the read recorded
+// its timestamp. One barrier suffices, however long the read waits afterwards: a later primary fetches its floor after
+// the barrier, so it admits only transactions above the snapshot, and this replica already knows every transaction that
+// can still commit below it.
 func (r *readCall) confirmPrimary() {
-	if r.scan != nil && r.ts <= r.term.confirmed { // the round for another page was late enough
+	if r.scan != nil && r.ts <= r.term.confirmed { // the barrier for an earlier page covers this snapshot
 		r.awaitWriters()
 		return
 	}
@@ -169,9 +169,9 @@ func (r *readCall) confirmPrimary() {
 	})
 }
 
-// awaitWriters waits for undecided transactions that write the objects and may still commit before the read. If
-// there are none, it reads. Later writers need not be considered: they are refused by the snapshot stamps, or began
-// after a latest read, or are found by validation.
+// awaitWriters waits for the undecided transactions that write the keys and may commit before the read, and then reads.
+// Later writers do not matter: the read timestamps refuse them for a snapshot, they are concurrent with a latest read,
+// and validation detects them for an update.
 func (r *readCall) awaitWriters() {
 	s := r.server
 	if !r.termIsCurrent() {
@@ -210,11 +210,12 @@ func (r *readCall) awaitWriters() {
 	r.awaitOrReturn(blockers, r.finish)
 }
 
-// awaitOrReturn waits until transactions are decided that a read must see or not see, and then calls resume.
+// awaitOrReturn waits until the blockers are decided, and then calls resume. After a timeout it returns the read to the
+// clerk, which retries.
 func (r *readCall) awaitOrReturn(blockers []txn.Attempt, resume func()) {
 	s := r.server
-	// handBack refuses the read with an error code after which every clerk tries again. A read that waited long would
-	// occupy capacity of its clerk, and many of them could block all other requests to the shard.
+	// Every clerk retries after this error code. A long wait would occupy the clerk's capacity, and many such waits
+	// could block all its other requests to the shard.
 	giveUp := func() {
 		s.counters.readsReturned++
 		r.fail(pb.Code_CODE_DEADLINE, "the read waits for transaction %v, which is not decided yet", blockers[0])
@@ -236,12 +237,12 @@ func (r *readCall) awaitOrReturn(blockers []txn.Attempt, resume func()) {
 	r.awaitDecisions(blockers, timeout-s.loop.Now().Sub(r.waitStart), resume, giveUp)
 }
 
-// termIsCurrent reports whether the lead under which the read began is still the current one, if it needs one.
+// termIsCurrent reports whether the term in which the read began is still current, or the read needs none.
 func (r *readCall) termIsCurrent() bool {
-	return r.resolved || r.term == r.server.servingTerm() // not nil, since it began
+	return r.resolved || r.term == r.server.servingTerm() // bindTerm has set r.term
 }
 
-// failTooOld refuses a request for values as of a timestamp that are not kept any more.
+// failTooOld fails a request for a timestamp below the version horizon.
 func (c *call) failTooOld(ts txn.Timestamp) {
 	s := c.server
 	s.counters.snapshotsTooOld++
@@ -256,7 +257,7 @@ func (c *call) failTooOld(ts txn.Timestamp) {
 	}))
 }
 
-// finish reads the values and answers, if the lead is still the one under which the read began.
+// finish reads the values and responds, provided that the read's term is still current.
 func (r *readCall) finish() {
 	s := r.server
 	if !r.termIsCurrent() {
@@ -310,15 +311,16 @@ func (r *readCall) value(oid string) (history.Value, error) {
 	}
 }
 
-// needsToSettle reports whether a read has to be as of a timestamp because of an object that changes or expires. A later write can land
-// below the newest one, and then the value becomes one that was not there before. The latest values would not be linearizable.
-// And clerks that know no claims know no prints either: the timestamp of the newest write must say enough for them.
+// needsToSettle reports whether a read that has found the result of an atomic operation or a TTL must be repeated as a
+// snapshot. A later write can commit below the newest version and change its value retroactively, so a latest read
+// would not be linearizable. Clerks without claims have no fingerprints either, so for them the version's timestamp
+// must identify the value.
 func (r *readCall) needsToSettle() bool {
 	return !r.settled && (r.kind == latest || r.kind == forUpdate && r.claim == 0) // rule: Settle
 }
 
-// settle reads again, as a snapshot at the largest timestamp that the primary had met when the read began. That is not below any write
-// that was answered before, nor below the timestamp at which an object was seen to be expired.
+// settle repeats the read as a snapshot at the largest timestamp that the primary had observed when the read began.
+// That is at least the timestamp of every acknowledged write, and of every read that saw a key as expired.
 func (r *readCall) settle() {
 	s := r.server
 	r.settled, r.ts = true, r.maxObserved
@@ -341,24 +343,24 @@ func valueOf(value history.Value) *pb.Value {
 	return message
 }
 
-// A read of stated age is as of a timestamp a while ago. Any replica answers it that has applied enough of the log to know that
-// nothing can commit up to there any more: without the group, and without stamps. Elsewhere the primary answers it as any snapshot.
+// Stale reads. Any replica whose resolved timestamp covers a snapshot can serve it, without a read barrier and without
+// recording read timestamps. Otherwise the primary serves it like any other snapshot.
 
-// beginAtAnyReplica answers the read here, or refuses it if this is a backup that has not come so far. It returns false if the read
-// has to go on as at a primary.
+// beginAtAnyReplica serves a stale read from the applied state, or fails it if this backup is too far behind. It
+// returns false if the read must continue as a normal snapshot at the primary.
 func (r *readCall) beginAtAnyReplica() bool {
 	s := r.server
 	switch r.resolved = s.state.ReadableAt(r.ts); {
 	case !r.resolved && s.servingTerm() != nil:
-		s.resolver.activate() // so that any replica can answer the next ones
+		s.resolver.activate() // so that backups can serve the next ones
 		if !r.estimated {
 			return false
 		}
-		// The timestamp may not have been issued, so the floor of the next Lead would not protect the read.
+		// The timestamp may not have been issued, so the floor of the next term would not protect the read.
 		r.fail(pb.Code_CODE_UNAVAILABLE, "the coordinator gave no timestamp, and shard %d has not resolved a snapshot this recent", s.options.Shard)
 	case !r.resolved:
 		r.failNotServing()
-	case !r.mayRead(): // it is answered
+	case !r.mayRead(): // the read has failed
 	case r.scan != nil:
 		page := s.primary.PageAt(*r.scan)
 		r.replyWith(func() *pb.Response { return pageOf(page, r.scan) })
@@ -368,13 +370,15 @@ func (r *readCall) beginAtAnyReplica() bool {
 	return true
 }
 
-// A read without a timestamp treats a key as expired by the largest timestamp that the primary has met, which can be a minute old on
-// an idle shard. If the read finds a key that may have expired since, it fetches a timestamp and starts again.
+// Expiry. A read without a timestamp compares TTLs with the largest timestamp that the primary has observed, which can
+// be a minute old on an idle shard. If the read finds a key that may have expired since then, it fetches a timestamp
+// and starts again.
 
 // expiryMargin covers the age of the coordinator's bound and the skew of this machine's clock.
 const expiryMargin = time.Second
 
-// mayHaveExpired reports whether the read needs a timestamp before it can return a value with this expiry; 0 is none.
+// mayHaveExpired reports whether the read needs a new timestamp before it can return a value with this expiry. 0 means
+// no TTL.
 func (r *readCall) mayHaveExpired(expires txn.Timestamp) bool {
 	if expires == 0 || r.kind == asOf || r.expiryChecked {
 		return false
@@ -384,8 +388,8 @@ func (r *readCall) mayHaveExpired(expires txn.Timestamp) bool {
 	return expires.Before(uint64(expiryMargin.Milliseconds())).Millis() <= now
 }
 
-// readAtCurrentTime fetches a timestamp and repeats the read. That includes the confirmation of the primary: its successor may
-// have renewed the key below that timestamp.
+// readAtCurrentTime fetches a timestamp and repeats the read, including the read barrier: a newer primary may have
+// renewed the key below that timestamp.
 func (r *readCall) readAtCurrentTime() {
 	r.server.timestamps.awaitCurrent(r.call, func(ts txn.Timestamp) {
 		r.server.primary.Observe(ts)
@@ -394,8 +398,8 @@ func (r *readCall) readAtCurrentTime() {
 	})
 }
 
-// A page of a scan is a reading whose objects are known only when it is read. So no stamps rise before that, and it looks for
-// undecided writers again after it has waited for some.
+// Scans. The keys of a page are known only when it is read. So a scan records no read timestamps in advance, and after
+// each wait it looks for undecided writers again.
 
 func (c *call) parseScan(request *pb.ScanRequest) (*readCall, error) {
 	scan := &history.Scan{
@@ -412,27 +416,27 @@ func (c *call) parseScan(request *pb.ScanRequest) (*readCall, error) {
 	return r, scan.Range.Check()
 }
 
-// mayScan refuses a scan if the log has an older format.
+// mayScan fails the request and returns false if the log format has no scans.
 func (c *call) mayScan() bool {
 	return c.requireFormat(history.FormatScans)
 }
 
-// requireFormat refuses a request if the log has an older format than it needs.
+// requireFormat fails the request and returns false if the log format is older than needed.
 func (c *call) requireFormat(needed uint32) bool {
 	format := c.server.state.Format()
 	if format < needed {
-		c.fail(pb.Code_CODE_VERSION, "the log of shard %d has format %d, and this request needs %d; the command is: viewline upgrade",
+		c.fail(pb.Code_CODE_VERSION, "the log of shard %d has format %d, and this request needs %d; to fix it, run: viewline upgrade",
 			c.server.options.Shard, format, needed)
 	}
 	return format >= needed
 }
 
-// mayUseAtomicOps refuses changes, conditions and objects that expire if the log has an older format.
+// mayUseAtomicOps fails the request and returns false if the log format has no atomic operations, conditions and TTLs.
 func (c *call) mayUseAtomicOps() bool {
 	return c.requireFormat(history.FormatAtomicOps)
 }
 
-// readPage reads a page and answers, or waits for undecided transactions first.
+// readPage reads one page and responds, or first waits for undecided writers.
 func (r *readCall) readPage() {
 	s := r.server
 	if r.kind == forUpdate {
@@ -450,8 +454,8 @@ func (r *readCall) readPage() {
 	}
 }
 
-// readNewestPage reads a page for an update transaction. It waits once for undecided transactions: validation makes it harmless if
-// the page lacks what they write.
+// readNewestPage reads one page for an update transaction. It waits for undecided writers only once: if the page misses
+// their writes, validation detects it.
 func (r *readCall) readNewestPage(waited bool) {
 	s := r.server
 	if !r.termIsCurrent() {

@@ -9,43 +9,41 @@ import (
 )
 
 const (
-	// unendedScanMax is how many commits without an END are checked at a time, with the server's lock held.
+	// unendedScanMax limits the commits without an EndTxn that one step examines.
 	unendedScanMax = 1024
-	// redriveScanEvery is how many times ScanInterval passes between two scans of these commits, as long as one scan
+	// redriveScanEvery is the time between two scans of these commits, in units of ScanInterval, as long as one scan
 	// covers all of them.
 	redriveScanEvery = 10
 )
 
-// redriver chooses the commits without an END that are sent to their participants again. There may be as many as
-// the shard keeps decisions, so the redriver stores nothing for each commit. It goes through all of them in
-// timestamp order, repeatedly, and skips those that need a shard which does not answer. However many these are,
-// every other commit gets its turn.
+// redriver resends commits without an EndTxn to their participants. There can be as many of them as the shard keeps
+// decisions, so it stores nothing per commit. It cycles through them in timestamp order and skips those that involve an
+// unreachable shard, so these cannot starve the others.
 type redriver struct {
 	timer timer // calls redrive while there are such commits
 
 	age time.Duration
-	max int // the most concurrent terminations for these commits, which leaves room for transactions in doubt
+	max int // limits running, to leave capacity for transactions in doubt
 
 	running int
-	// samples records up to which commit this process had seen at which time; ascending, at most
-	// sightingsPerAge+1.
+	// samples records the newest commit known at each time, in ascending order. It has at most samplesPerAge+1 entries.
 	samples []timestampSample
-	// cursor is the last commit that was checked, and begun is when the current pass over all commits started.
+	// cursor is the last commit examined, and passStart is when the current pass over all commits started.
 	cursor    txn.Attempt
 	passStart time.Time
-	// more: the last scan did not reach the end.
+	// more is set if the last scan stopped before the end.
 	more bool
-	// unreachable is when a shard last failed to answer, or was last tried after that.
+	// unreachable holds the shards that failed to respond, with the time of the last failure or probe.
 	unreachable map[txn.ShardID]time.Time
 }
 
-// reset starts from the beginning, because another primary has been serving or will be.
+// reset discards all progress when this replica stops serving.
 func (r *redriver) reset() {
 	r.running, r.samples, r.cursor, r.passStart, r.more = 0, nil, txn.Attempt{}, time.Time{}, false
 	clear(r.unreachable)
 }
 
-// sample records the newest commit, and returns the commit that was the newest one RedriveAge ago.
+// sample records the timestamp of the newest commit, and returns the one that was newest RedriveAge ago, or 0.
 func (r *redriver) sample(now time.Time, newest txn.Timestamp) txn.Timestamp {
 	last := len(r.samples) - 1
 	if last < 0 || now.Sub(r.samples[last].at) >= r.age/samplesPerAge {
@@ -60,8 +58,8 @@ func (r *redriver) sample(now time.Time, newest txn.Timestamp) txn.Timestamp {
 	return 0
 }
 
-// start returns the position at which to continue: where the last scan stopped; or the beginning, if the last pass
-// is complete and RedriveAge has passed since it started.
+// start returns the position for the next scan: the cursor, or the beginning if the last pass is complete and started
+// at least RedriveAge ago.
 func (r *redriver) start(now time.Time) txn.Attempt {
 	if !r.more && now.Sub(r.passStart) >= r.age {
 		r.cursor, r.passStart = txn.Attempt{}, now
@@ -69,23 +67,23 @@ func (r *redriver) start(now time.Time) txn.Attempt {
 	return r.cursor
 }
 
-// recordResponse records whether a shard answered.
-func (r *redriver) recordResponse(shard txn.ShardID, answered bool, now time.Time) {
-	if answered {
+// recordResponse records whether a shard responded.
+func (r *redriver) recordResponse(shard txn.ShardID, responded bool, now time.Time) {
+	if responded {
 		delete(r.unreachable, shard)
 	} else {
 		r.unreachable[shard] = now
 	}
 }
 
-// isUnreachable reports whether a shard did not answer when it was last asked.
+// isUnreachable reports whether the last request to a shard failed.
 func (r *redriver) isUnreachable(shard txn.ShardID) bool {
 	_, unreachable := r.unreachable[shard]
 	return unreachable
 }
 
-// unreachableShards returns the shards that did not answer when last asked, if that was within RedriveAge. If they have
-// not been asked for longer, they may be back.
+// unreachableShards returns the shards whose last request failed within RedriveAge. After a longer time they may have
+// recovered.
 func (r *redriver) unreachableShards(now time.Time) map[txn.ShardID]bool {
 	shards := make(map[txn.ShardID]bool, len(r.unreachable))
 	for shard, at := range r.unreachable {
@@ -94,8 +92,8 @@ func (r *redriver) unreachableShards(now time.Time) map[txn.ShardID]bool {
 	return shards
 }
 
-// mayRedrive reports whether sending a commit again may succeed now. In each RedriveAge, one commit is let through to
-// a silent shard, to find out whether the shard is back.
+// mayRedrive reports whether resending a commit can succeed now. Once per RedriveAge it lets one commit through to an
+// unreachable shard, as a probe.
 func (r *redriver) mayRedrive(participants []txn.ShardID, now time.Time) bool {
 	if slices.ContainsFunc(participants, func(shard txn.ShardID) bool {
 		at, unreachable := r.unreachable[shard]
@@ -111,15 +109,14 @@ func (r *redriver) mayRedrive(participants []txn.ShardID, now time.Time) bool {
 	return true
 }
 
-// scheduleRedrive makes the redriver look at the commits without an END after a while.
+// scheduleRedrive schedules the next scan of the commits without an EndTxn.
 func (t *terminator) scheduleRedrive() {
 	if s := t.server; !t.redriver.timer.isSet() {
 		s.setTimer(&t.redriver.timer, s.loop.Now().Add(redriveScanEvery*s.options.ScanInterval))
 	}
 }
 
-// redrive starts the next terminations of commits without an END that this process has known for at least
-// RedriveAge.
+// redrive continues the scan, and resends the commits that this process has known for at least RedriveAge.
 func (t *terminator) redrive() {
 	r, s, now := &t.redriver, t.server, t.server.loop.Now()
 	if s.servingTerm() == nil {
@@ -130,7 +127,7 @@ func (t *terminator) redrive() {
 	r.more = len(unended) == unendedScanMax
 	for _, commit := range unended {
 		if commit.Attempt.TS > old {
-			r.more = false // all later commits are younger still
+			r.more = false // all later commits are younger
 			break
 		}
 		if !t.redriveOne(commit, now) {
@@ -146,7 +143,7 @@ func (t *terminator) redrive() {
 	}
 }
 
-// redriveOne returns false if there is no room for another termination now.
+// redriveOne resends one commit, if appropriate. It returns false if there is no capacity for another termination.
 func (t *terminator) redriveOne(commit history.Unended, now time.Time) bool {
 	r := &t.redriver
 	if t.running[commit.Attempt] != nil {

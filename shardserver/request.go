@@ -11,15 +11,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Handle serves one request. It never blocks. It calls respond exactly once, from any goroutine, possibly before
-// Handle returns; respond must not block. The request must not be changed afterwards. A zero deadline means that
-// the caller waits without limit.
+// Handle serves one request without blocking. It calls respond exactly once, from any goroutine, possibly before Handle
+// returns; respond must not block. The caller must not modify the request afterwards. A zero deadline means no limit.
 func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	c := &call{server: s, deadline: deadline, respond: respond, bytes: callBytes}
 	work, err := c.parse(request)
 	s.loop.Step(func() {
 		switch {
-		case !c.acquire() || c.failIfExpired(): // it is answered
+		case !c.acquire() || c.failIfExpired(): // the request has failed
 		case err != nil:
 			c.failArgument(err)
 		default:
@@ -28,29 +27,29 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 	})
 }
 
-// handler is what a request asks for: a reading, a watching, a preparing or a deciding.
+// handler serves a parsed request. It is a readCall, watchCall, prepareCall or decisionCall.
 type handler interface{ begin() }
 
-// parse checks a request outside the turn.
+// parse decodes and checks a request. It runs outside the event loop.
 func (c *call) parse(request *pb.Request) (handler, error) {
 	switch body := request.GetBody().(type) {
-	case *pb.Request_Read: // read.go
+	case *pb.Request_Read:
 		return c.parseRead(body.Read)
 	case *pb.Request_Snapshot:
 		return c.parseSnapshot(body.Snapshot)
-	case *pb.Request_Scan: // scan.go
+	case *pb.Request_Scan:
 		return c.parseScan(body.Scan)
-	case *pb.Request_Watch: // watch.go
+	case *pb.Request_Watch:
 		return c.parseWatch(body.Watch)
-	case *pb.Request_PrepareTxn: // prepare.go
+	case *pb.Request_PrepareTxn:
 		return c.parsePrepare(body.PrepareTxn, false)
-	case *pb.Request_PrepareNow: // commontimestamp.go
+	case *pb.Request_PrepareNow: // with a shard-assigned timestamp
 		return c.parsePrepare(body.PrepareNow, true)
 	case *pb.Request_CommitOnePhase:
 		return c.parseOnePhase(body.CommitOnePhase, false)
-	case *pb.Request_CommitNow: // now.go
+	case *pb.Request_CommitNow: // with a shard-assigned timestamp
 		return c.parseOnePhase(body.CommitNow, true)
-	case *pb.Request_CommitTxn: // decide.go
+	case *pb.Request_CommitTxn:
 		return c.parseDecision(commitOperation(body.CommitTxn.GetAttempt()))
 	case *pb.Request_AbortTxn:
 		return c.parseDecision(abortOperation(body.AbortTxn.GetAttempt()))
@@ -64,39 +63,40 @@ func (c *call) parse(request *pb.Request) (handler, error) {
 	}
 }
 
-// call is a request in progress. It is answered exactly once, in a turn; the answer leaves after the turn.
+// call holds the state common to all requests in progress. Exactly one step calls reply or one of its variants; the
+// response is sent after that step.
 type call struct {
 	server *Server
 	// deadline is when the caller stops waiting; zero means never.
 	deadline time.Time
-	// bytes estimates the memory that the request uses until it is answered.
+	// bytes is the estimated memory that the request holds until its response.
 	bytes int
-	// ends: the request decides or ends a transaction, so others may be waiting for it.
+	// endsTxn is set if the request decides or ends a transaction, so that other requests may be waiting for it.
 	endsTxn bool
-	// place is where it stands in the lines of its objects, if others want them too. See claims.
+	// place is the request's entry in the hot-key queue, or nil. See claims.
 	place   *place
 	respond func(*pb.Response)
 }
 
-// callBytes is the fixed cost of a request, entryBytes that of each of its entries.
+// callBytes is the estimated fixed memory of a request, and entryBytes that of each key or range in it.
 const (
 	callBytes  = 512
 	entryBytes = 64
 )
 
-// acquire counts a new request, or refuses it if too many are in progress. Requests that end transactions have a
-// separate count; otherwise the requests that wait for them could shut them out.
+// acquire charges a new request to Options.UnderWayBytesMax, and fails it if that is exceeded. Requests that end
+// transactions have a separate budget, or the requests that wait for them could starve them.
 func (c *call) acquire() bool {
 	if c.addBytes(c.bytes) <= c.server.options.UnderWayBytesMax {
 		return true
 	}
 	c.server.counters.overloaded++
-	c.fail(pb.Code_CODE_OVERLOADED, "more than %d bytes of requests are under way", c.server.options.UnderWayBytesMax)
+	c.fail(pb.Code_CODE_OVERLOADED, "more than %d bytes of requests are in flight", c.server.options.UnderWayBytesMax)
 	return false
 }
 
-// addBytes adds to the size of all requests of its kind, and returns it.
-func (c *call) addBytes(bytes int) (underWay int64) {
+// addBytes adjusts the request's budget and returns the new total.
+func (c *call) addBytes(bytes int) (total int64) {
 	counter := &c.server.requestBytes
 	if c.endsTxn {
 		counter = &c.server.endingBytes
@@ -105,7 +105,7 @@ func (c *call) addBytes(bytes int) (underWay int64) {
 	return *counter
 }
 
-// release is called when the answer is known.
+// release undoes acquire and leaves the hot-key queue.
 func (c *call) release() {
 	c.addBytes(-c.bytes)
 	if c.place != nil {
@@ -120,16 +120,16 @@ func (c *call) reply(response *pb.Response) {
 	c.server.loop.Then(func() { c.respond(response) })
 }
 
-// replyWith makes the answer after the turn.
+// replyWith is reply for a response that is expensive to build. It builds the response outside the event loop.
 func (c *call) replyWith(response func() *pb.Response) {
 	c.release()
 	c.server.loop.Then(func() { c.respond(response()) })
 }
 
-// replyVerdict answers with the verdict on an operation that was applied.
+// replyVerdict responds with the verdict of an applied operation.
 func (c *call) replyVerdict(verdict *pb.Verdict) {
 	if verdict == nil {
-		c.fail(pb.Code_CODE_INTERNAL, "the result of an operation makes no sense")
+		c.fail(pb.Code_CODE_INTERNAL, "cannot decode the result of the operation")
 		return
 	}
 	c.reply(&pb.Response{Body: &pb.Response_Verdict{Verdict: verdict}})
@@ -147,7 +147,7 @@ func (c *call) fail(code pb.Code, format string, arguments ...any) {
 	c.reply(refusal(code, format, arguments...))
 }
 
-// failArgument refuses an invalid request or one that exceeds a limit.
+// failArgument fails a request that is invalid or exceeds a limit.
 func (c *call) failArgument(err error) {
 	var limit *txn.LimitError
 	if errors.As(err, &limit) {
@@ -159,7 +159,7 @@ func (c *call) failArgument(err error) {
 	c.fail(pb.Code_CODE_INVALID_ARGUMENT, "%v", err)
 }
 
-// failNotServing refuses a request that only a serving primary can handle, and names the present primary.
+// failNotServing fails a request that only a serving primary can handle, with a redirect to the current primary.
 func (c *call) failNotServing() {
 	replicator := c.server.loop.Replicator()
 	if replicator == nil {
@@ -181,7 +181,7 @@ func (c *call) failNotServing() {
 	})
 }
 
-// failReplication translates an error of the Replicator for the caller.
+// failReplication fails a request with the code that corresponds to an error of the Replicator.
 func (c *call) failReplication(err error) {
 	switch {
 	case !replication.DidNotHappen(err):
@@ -196,8 +196,8 @@ func (c *call) failReplication(err error) {
 	}
 }
 
-// failWrongShard names one object that the shard does not serve, and the map version from which the shard got its
-// slots.
+// failWrongShard fails a request for a key of another shard. mapVersion is the version of the shard map that assigned
+// this shard's slots.
 func (c *call) failWrongShard(oid string, mapVersion uint64) {
 	c.server.counters.wrongShard++
 	c.reply(errorResponse(&pb.Error{
@@ -206,17 +206,17 @@ func (c *call) failWrongShard(oid string, mapVersion uint64) {
 	}))
 }
 
-// failNoSlots refuses a request because the shard does not know yet which objects it serves.
+// failNoSlots fails a request because no slots have been assigned to the shard yet.
 func (c *call) failNoSlots() {
 	c.fail(pb.Code_CODE_UNAVAILABLE, "shard %d has not been given its slots yet", c.server.options.Shard)
 }
 
-// failIfExpired refuses a request whose deadline has passed.
+// failIfExpired fails the request and returns true if its deadline has passed.
 func (c *call) failIfExpired() bool {
 	if c.deadline.IsZero() || c.server.loop.Now().Before(c.deadline) {
 		return false
 	}
 	c.server.counters.deadlines++
-	c.fail(pb.Code_CODE_DEADLINE, "the request's time is used up")
+	c.fail(pb.Code_CODE_DEADLINE, "deadline exceeded for request")
 	return true
 }

@@ -15,18 +15,18 @@ import (
 type Router interface {
 	// Timestamp returns a timestamp that the coordinator issued after the call.
 	Timestamp(ctx context.Context) (txn.Timestamp, error)
-	// Bound returns an upper bound of all timestamps issued until some moment. It never decreases.
+	// Bound returns the last known upper bound on the issued timestamps. It never decreases.
 	Bound() txn.Timestamp
 	// RefreshBound raises Bound to at least every timestamp issued before the call, and returns it.
 	RefreshBound(ctx context.Context) (txn.Timestamp, error)
-	// SlotsOf returns the slots that the map assigns to a shard, ascending, the map's version, and what decides the slots of
-	// objects.
+	// SlotsOf returns the version of the shard map, the slots that it assigns to a shard in ascending order, and the
+	// plan that maps keys to slots.
 	SlotsOf(shard txn.ShardID) (mapVersion uint64, slots []uint16, plan placement.Plan)
 	// ReportPrimary tells the coordinator the primary of a group, and the members of the group in the primary's
 	// epoch (nil if they never change). It returns when the map contains them.
 	ReportPrimary(ctx context.Context, primary route.Primary, members []route.Member) error
-	// Send sends a request to the current primary of another shard; the request may arrive more than once. Send does
-	// not block. done is called once, soon after the deadline at the latest, and must not block.
+	// Send sends a request to the current primary of another shard, without blocking. The request may be delivered more
+	// than once. done is called once, at the latest shortly after the deadline, and must not block.
 	Send(shard txn.ShardID, request *pb.Request, deadline time.Time, done func(*pb.Response, error))
 }
 

@@ -2,22 +2,24 @@ package shardserver
 
 import "github.com/viewline/viewline/internal/omit"
 
-// The rules of the service itself, for Options.Omit. Only tests and the simulator disable them, to show what goes
-// wrong without each.
+// The safety rules of the server. In the build of `make mutants`, Options.Omit disables them, so that tests can show
+// that each is needed.
 const (
-	// RuleRaiseFirst: a snapshot read raises the stamps of its objects before it waits for anything.
+	// RuleRaiseFirst: a snapshot read records its timestamp on its keys before it waits for anything.
 	RuleRaiseFirst omit.Rule = iota
-	// RuleBarrier: a latest read or a snapshot read is answered only after a read barrier that began after it came.
+	// RuleBarrier: a latest read or a snapshot read responds only after a read barrier that began after the read
+	// arrived.
 	RuleBarrier
-	// RuleOwnLead: a primary serves only under a Lead that it proposed itself in its view, and that is applied.
+	// RuleOwnLead: a primary serves only after a BeginTerm that it proposed in its own view has been applied.
 	RuleOwnLead
-	// RuleFloorInView: the floor of a Lead was fetched after the view began.
+	// RuleFloorInView: the floor of a term is fetched after the view began.
 	RuleFloorInView
-	// RuleUnknownEndsLead: a proposal with an unknown outcome ends the Lead under which it was made.
+	// RuleUnknownEndsLead: a proposal with an unknown outcome ends the term in which it was made.
 	RuleUnknownEndsLead
-	// RuleIssued: a timestamp that the coordinator has not issued yet is refused.
+	// RuleIssued: a request with a timestamp that the coordinator has not issued is refused.
 	RuleIssued
-	// RuleSettle: the latest value of an object that changes or expires is read as of a timestamp below which nothing lands any more.
+	// RuleSettle: a latest read of a key with atomic operations or a TTL is served as a snapshot, so that no write can
+	// commit below it.
 	RuleSettle
 
 	ruleCount

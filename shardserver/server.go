@@ -10,38 +10,40 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// Server serves one replica of one shard. Create it with New, pass Machine to the group's Replicator, and the
+// Server serves one replica of one shard. Create it with New, pass its Machine to the group's Replicator, and pass that
 // Replicator to Attach.
 type Server struct {
 	options   Options
 	loop      *service.Runner
 	hashCache hashCache
-	// format is that of the state, for requests that are parsed before their first turn. It never falls.
+	// format is the log format, for parsing requests outside the event loop. It never decreases.
 	format atomic.Uint32
 
-	// All other fields are used only in turns.
+	// The remaining fields belong to the event loop.
 
 	state   *history.State
 	primary *history.Primary
-	// view is the view that this replica leads, according to the group's last event, or nil; lead is the Lead under
-	// which it serves, or nil.
+	// view is the view in which this replica is the primary, according to the group's last event, and term is the term
+	// in which it serves. Either can be nil.
 	view *view
 	term *term
-	// proposed holds the operations that this replica has proposed and that are not answered yet, by the
-	// address of their first byte. The Replicator limits their number. Operations never change, so the same memory is
-	// the same operation when it is applied. If a backend applies a copy, that is parsed again.
+	// proposed holds the proposals in flight, by the address of their first byte. The Replicator limits their number.
+	// Operations are immutable, so Apply can recognize a proposal by its memory and need not parse it. If a backend
+	// applies a copy, Apply parses that.
 	proposed      map[*byte]*proposal
 	proposedBytes int
-	// proposalCount is how many operations this replica has proposed. The last known op-number of one is its place among them plus
-	// ahead. This tells the numbers of those that are on their way, unless the group uses an entry itself.
+	// proposalCount numbers this replica's proposals. opOffset is the op-number of the last completed proposal minus
+	// its sequence number. Together they predict the op-numbers of proposals in flight, unless the group logs an entry
+	// of its own.
 	proposalCount uint64
 	opOffset      uint64
 	deferred      deferredProposals
 
-	// requestBytes is the size of all requests in progress, except those that end transactions, which are counted in ending.
+	// requestBytes is the memory of the requests in progress, except for those that end transactions, which endingBytes
+	// counts.
 	requestBytes, endingBytes int64
-	blocked                   map[uint64]*waiter
-	lastBlockedID             uint64 // the last number of a parked request
+	blocked                   map[uint64]*waiter // requests that wait for decisions
+	lastBlockedID             uint64             // the last key used in blocked
 	timestamps                *timestamps
 	claims                    claims
 	hot                       hotKeyCounter
@@ -49,11 +51,11 @@ type Server struct {
 	resolver                  resolver
 	terminator                *terminator
 	timers                    timerHeap
-	timersSet                 uint64 // how many alarms were ever set
+	timersSet                 uint64 // the number of timers ever set
 	counters                  counters
 }
 
-// New returns the server of an empty replica; Attach starts it. Every error is an ErrOptions.
+// New returns the server of an empty replica; Attach starts it. Every error matches ErrOptions.
 func New(options Options) (*Server, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
@@ -76,7 +78,7 @@ func New(options Options) (*Server, error) {
 	return s, nil
 }
 
-// install replaces the whole history.
+// install replaces the replicated state and the primary's volatile state.
 func (s *Server) install(state *history.State) error {
 	primary, err := history.NewPrimary(state, history.PrimaryOptions{
 		InFlightMax: s.options.InFlightMax, WaitsMax: s.options.WaitsMax, PreparedBytesMax: s.options.PreparedBytesMax,
@@ -100,14 +102,14 @@ func (s *Server) historyOptions() history.Options {
 // Machine returns the state machine that the shard's group replicates. It may be used before Attach.
 func (s *Server) Machine() replication.StateMachine { return &stateMachine{server: s} }
 
-// Attach connects the server to its group and starts it. It must be called once, before the first Handle that should
-// be served. The server does not close the Replicator.
+// Attach connects the server to its group and starts it. Call it once; until then, Handle fails every request. The
+// server does not close the Replicator.
 func (s *Server) Attach(replicator replication.Replicator) {
 	s.loop.Attach(replicator, s.onEvent, s.fireTimers)
 }
 
-// Close ends the service. Waiting requests are answered that this replica is not the primary. Operations that the
-// Replicator still has are answered when it finishes them. Closing twice is harmless.
+// Close stops the server and fails all waiting requests. A request whose operation is with the Replicator gets its
+// response when the Replicator finishes it. Close is idempotent.
 func (s *Server) Close() error {
 	s.loop.Close(func() {
 		s.onEvent(replication.Event{})

@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/txn/terminate"
 )
 
-// counters are totals since the process started. They belong to this replica, not to the shard.
+// counters are this replica's totals since the process started. They are not replicated.
 type counters struct {
 	prepared, committed, aborted uint64
 	abortedFor, refusedFor       [txn.ReasonMax + 1]uint64
@@ -52,16 +52,16 @@ func (c *counters) applied(operation history.Operation, result *history.Result) 
 	}
 }
 
-// refused counts a transaction that pre-validation refused.
+// refused counts a transaction that the primary refused without logging it.
 func (c *counters) refused(verdict txn.Verdict) {
 	if verdict.Status == txn.StatusRefused {
 		c.refusedFor[min(verdict.Reason, txn.ReasonMax)]++
 	}
 }
 
-// Describe adds the shard's part to the status of its replica: whether it serves, its counters and, on request, the
-// hash of its state at `applied`, unless the state is too large. Computing the hash reads the whole state without
-// blocking the service; one caller at a time may do it.
+// Describe adds the shard's fields to the status of its replica: whether it serves, its counters and, if stateHash is
+// set and the state has at most Options.HashVersionsMax versions, the hash of the applied state. Hashing reads the
+// whole state without blocking requests; concurrent callers hash one at a time.
 func (s *Server) Describe(status *pb.ReplicaStatus, stateHash bool) {
 	if status.Counters == nil {
 		status.Counters = make(map[string]uint64, 64)
@@ -143,7 +143,7 @@ func (c *counters) describe(into map[string]uint64) {
 	}
 }
 
-// boundAheadMillis is the most, in milliseconds, by which the coordinator's bound is ahead of the timestamps it issues.
+// boundAheadMillis is the maximum by which the coordinator's bound exceeds the timestamps it has issued.
 const boundAheadMillis = 3000
 
 // oldestPreparedAge returns the age of the oldest prepared transaction in milliseconds, or 0 if there is none.
@@ -155,14 +155,14 @@ func (s *Server) oldestPreparedAge() (age uint64) {
 	return age
 }
 
-// ageOf returns the age of a timestamp in milliseconds. It is measured by this machine's clock, or by the coordinator's bound if
-// timestamps are ahead of that clock.
+// ageOf returns the age of a timestamp in milliseconds, by the local clock or, if timestamps are ahead of that clock,
+// by the coordinator's bound.
 func (s *Server) ageOf(ts txn.Timestamp) uint64 {
 	reached := max(s.loop.Now().UnixMilli(), int64(s.options.Router.Bound().Before(boundAheadMillis).Millis()))
 	return uint64(max(reached-int64(ts.Millis()), 0))
 }
 
-// hashCache caches the last hash of a state. Its lock is for callers of Describe; the service never needs it.
+// hashCache holds the last hash of the state. Its lock serializes callers of Describe; the event loop never takes it.
 type hashCache struct {
 	mu      sync.Mutex
 	applied txn.OpNumber
@@ -180,12 +180,12 @@ func (h *hashCache) of(snapshot *history.Snapshot) []byte {
 }
 
 const (
-	// undecidedMax is how many prepared transactions UndecidedTxns describes, and undecidedOIDs how many objects of each it names.
+	// undecidedMax limits the transactions that UndecidedTxns lists, and undecidedKeysMax the keys of each.
 	undecidedMax     = 100
 	undecidedKeysMax = 3
 )
 
-// UndecidedTxns describes the oldest transactions that the shard has prepared and that are not decided yet. It returns nil if this replica
+// UndecidedTxns describes the oldest prepared transactions that are still undecided. It returns nil if this replica
 // does not serve.
 func (s *Server) UndecidedTxns() (response *pb.UndecidedTxnsResponse) {
 	s.loop.Step(func() {
@@ -212,12 +212,12 @@ func (s *Server) describeUndecided(t *txn.Transaction) *pb.UndecidedTxn {
 	return described
 }
 
-// waitsFor returns the other shards for which a prepared transaction waits: those that did not answer when they were asked last, or else all
-// that are being asked. There are none as long as its client has time to decide it.
+// waitsFor returns the shards that delay the termination of a prepared transaction: the unreachable participants or, if
+// there are none, all other participants. It returns nil while the clerk still has time to decide the transaction.
 func (t *terminator) waitsFor(prepared *txn.Transaction) []txn.ShardID {
 	info := t.prepared[prepared.Attempt]
 	if t.running[prepared.Attempt] == nil && !info.ageStart.After(info.firstSeen) {
-		return nil // no other shard has tried to decide it
+		return nil // no termination has started
 	}
 	others := t.otherShards(prepared.Participants)
 	if slices.ContainsFunc(others, t.redriver.isUnreachable) {

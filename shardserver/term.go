@@ -13,41 +13,43 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// The pause before a primary tries again to establish its Lead. It doubles from the first value to the second.
+// The bounds of the exponential backoff between attempts to begin a term.
 const (
 	termBackoffMin = 5 * time.Millisecond
 	termBackoffMax = 500 * time.Millisecond
 )
 
-// view is a view that this replica leads, from one event of the group to the next. Compare views by pointer.
+// view is a view in which this replica is the primary. A view can have several terms. Compare views by pointer.
 type view struct {
 	number  replication.ViewNumber
 	backoff time.Duration
-	// seeking: the steps to a Lead are under way: fetchFloor, proposeLead, serve.
+	// establishing is set from fetchFloor, through proposeTerm, until startServing.
 	establishing bool
-	// format is that of the log which the next Lead is to begin, and upgraded is called when it has: see Upgrade.
+	// format is the log format for the next term, and onUpgrade is called when that term has begun. See Upgrade.
 	format    uint32
 	onUpgrade func(error)
 }
 
-// term is an applied Lead of this replica. Compare leads by pointer.
+// term is a period in which this replica serves as primary. It starts when the replica's own history.BeginTerm is
+// applied. Compare terms by pointer.
 type term struct {
 	number uint64
 	view   replication.ViewNumber
 	floor  txn.Timestamp
-	// confirmed: the group has confirmed this primary after this timestamp was issued.
+	// confirmed is the largest timestamp that was issued before a successful read barrier began.
 	confirmed txn.Timestamp
 
-	// advancedAt is when threshold and horizons were last raised, and applied the last operation at that time.
+	// advancedAt is when advance last raised the threshold and the horizons, and applied is the last operation at that
+	// time.
 	advancedAt time.Time
 	applied    txn.OpNumber
-	// samples holds timestamps with the times at which they were issued, ascending, back to the longest lag; asking: for
-	// the next of them.
+	// samples are timestamps with the times at which they were received, in ascending order, back to the longest lag.
+	// sampling is set while the next one is being fetched.
 	samples  []timestampSample
 	sampling bool
 }
 
-// onEvent follows the group's events.
+// onEvent handles a change of this replica's role in the group.
 func (s *Server) onEvent(event replication.Event) {
 	if s.view == nil && !event.Leading || s.view != nil && event.Leading && s.view.number == event.View {
 		return
@@ -63,7 +65,7 @@ func (s *Server) onEvent(event replication.Event) {
 	}
 }
 
-// servingTerm returns the lead under which the server serves, or nil.
+// servingTerm returns the current term, or nil if this replica does not serve.
 func (s *Server) servingTerm() *term {
 	if s.term == nil || !s.primary.Serving() {
 		return nil
@@ -71,8 +73,8 @@ func (s *Server) servingTerm() *term {
 	return s.term
 }
 
-// endTerm ends the service under a lead, if it is the present one, and releases all requests that wait under it. If
-// the view goes on, the replica establishes another Lead.
+// endTerm ends a term, if it is the current one, and releases all requests that wait in it. If the replica is still the
+// primary, it begins a new term.
 func (s *Server) endTerm(term *term) {
 	if term == nil || s.term != term {
 		return
@@ -88,8 +90,8 @@ func (s *Server) endTerm(term *term) {
 	}
 }
 
-// fetchFloor begins the way to a Lead. All inherited operations are applied at this point, so a timestamp fetched now
-// is higher than those of all reads that an earlier primary answered from memory.
+// fetchFloor is the first step towards a new term. All inherited operations are applied at this point, so a timestamp
+// fetched now exceeds those of all reads that an earlier primary recorded only in memory.
 func (s *Server) fetchFloor(v *view) {
 	if s.view != v {
 		return
@@ -104,10 +106,10 @@ func (s *Server) fetchFloor(v *view) {
 	})
 }
 
-// errNoEffect: another Lead was applied first.
-var errNoEffect = errors.New("shardserver: the Lead had no effect")
+// errNoEffect means that another BeginTerm was applied first.
+var errNoEffect = errors.New("shardserver: another term began first")
 
-// proposeTerm logs the next Lead. The service begins only when it is applied.
+// proposeTerm logs the next BeginTerm. The replica serves only after it is applied.
 func (s *Server) proposeTerm(v *view, floor txn.Timestamp) {
 	if s.view != v {
 		return
@@ -132,13 +134,13 @@ func (s *Server) retryTerm(v *view, err error) {
 	if s.view != v {
 		return
 	}
-	s.options.Logger.Warn("no lead yet", "shard", s.options.Shard, "view", v.number, "error", err)
+	s.options.Logger.Warn("cannot begin a term yet", "shard", s.options.Shard, "view", v.number, "error", err)
 	s.after(v.backoff, func() { s.fetchFloor(v) })
 	v.backoff = min(2*v.backoff, termBackoffMax)
 }
 
-// startServing begins the service under an applied Lead, and the regular work of a primary. Each piece of it goes on until
-// the lead is over.
+// startServing makes an applied term current and starts the primary's periodic tasks. Each task stops when the term
+// ends.
 func (s *Server) startServing(v *view, term *term) {
 	v.establishing, v.backoff = false, termBackoffMin
 	s.term = term
@@ -154,8 +156,8 @@ func (s *Server) startServing(v *view, term *term) {
 	s.resolver.schedule()
 }
 
-// assignSlots proposes the slots that the map assigns to this shard, until its log has some. If there are several
-// proposals, the first one in the log counts.
+// assignSlots proposes the slots that the shard map gives this shard, and retries until the log has an assignment. Only
+// the first assignment in the log takes effect.
 func (s *Server) assignSlots(term *term) {
 	if _, owned := s.state.Owned(); owned || s.term != term {
 		return
@@ -167,7 +169,7 @@ func (s *Server) assignSlots(term *term) {
 		return
 	}
 	if !plan.ByHash() && s.state.Format() < history.FormatPlan {
-		s.options.Logger.Error("no slots: the map places objects by name, and this log is too old for that",
+		s.options.Logger.Error("cannot assign slots: the shard map places keys by range, which this log format does not support",
 			"shard", s.options.Shard, "format", s.state.Format(), "needed", history.FormatPlan)
 		again()
 		return
@@ -175,13 +177,13 @@ func (s *Server) assignSlots(term *term) {
 	own := history.AssignSlots{MapVersion: mapVersion, Shard: s.options.Shard, Slots: slots, Plan: plan}
 	s.proposeInternal(term.view, assignSlotsOperation(own), own, func(_ bool, err error) {
 		if err != nil {
-			s.options.Logger.Warn("no slots yet", "shard", s.options.Shard, "error", err)
+			s.options.Logger.Warn("cannot assign slots yet", "shard", s.options.Shard, "error", err)
 		}
 		again()
 	})
 }
 
-// proposeInternal replicates one of the server's own operations.
+// proposeInternal proposes an operation that no client has requested.
 func (s *Server) proposeInternal(
 	view replication.ViewNumber, message *pb.ShardOperation, operation history.Operation, done func(tookEffect bool, err error),
 ) {
@@ -193,8 +195,8 @@ func (s *Server) proposeInternal(
 	s.propose(view, encoded, operation, func(result outcome) { done(result.tookEffect, result.Err) })
 }
 
-// report tells the coordinator again and again the shard's primary and members, as long as the lead is the present
-// one. It always includes the members, because the coordinator's primary may be a new one that has not heard of them.
+// report sends the shard's primary and members to the coordinator, periodically until the term ends. Every report
+// includes the members, because a new coordinator primary may not know them.
 func (s *Server) report(term *term) {
 	replicator := s.loop.Replicator()
 	if s.term != term || replicator == nil {
@@ -203,7 +205,7 @@ func (s *Server) report(term *term) {
 	s.loop.Call(s.options.CallTimeout, func(ctx context.Context) func() {
 		primary, members, ok := s.describeGroup(replicator, term.view)
 		err := error(nil)
-		if ok { // otherwise the epoch is ending right now, and the lead with it
+		if ok { // otherwise the epoch is ending, and the term with it
 			err = s.options.Router.ReportPrimary(ctx, primary, members)
 		}
 		return func() {
@@ -212,20 +214,20 @@ func (s *Server) report(term *term) {
 				delay = s.options.ScanInterval
 			}
 			if err != nil && s.term == term {
-				s.options.Logger.Warn("the coordinator did not hear who is primary", "shard", s.options.Shard, "error", err)
+				s.options.Logger.Warn("cannot report the primary to the coordinator", "shard", s.options.Shard, "error", err)
 			}
 			s.after(delay, func() { s.report(term) })
 		}
 	})
 }
 
-// describeGroup returns the data to report. Epoch, view and members must be from the same moment: a primary of a
-// past epoch must not report the members of the next.
+// describeGroup returns the content of a report. The epoch, view and members must be consistent: the primary of a past
+// epoch must not report the members of the next.
 func (s *Server) describeGroup(replicator replication.Replicator, view replication.ViewNumber) (
 	primary route.Primary, members []route.Member, ok bool,
 ) {
 	membership, epoch := replication.Membership{}, uint64(0)
-	changes, can := replicator.(replication.Reconfigurer) // the members of other groups never change
+	changes, can := replicator.(replication.Reconfigurer) // other backends have fixed members
 	if can {
 		membership = changes.Membership()
 		epoch = membership.Epoch
@@ -241,7 +243,7 @@ func (s *Server) describeGroup(replicator replication.Replicator, view replicati
 	for _, member := range membership.Members {
 		address := s.options.AddressOf(member.ID)
 		if address == "" {
-			return primary, nil, true // without an address, nothing could reach it
+			return primary, nil, true // report all members or none
 		}
 		members = append(members, route.Member{Replica: uint32(member.ID), Address: address, Witness: member.Witness})
 	}

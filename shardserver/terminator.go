@@ -12,53 +12,52 @@ import (
 )
 
 const (
-	// expeditedMax limits the attempts that wait for an early termination. Any others wait until InDoubtAge.
+	// expeditedMax limits the attempts queued for early termination. Further ones wait until InDoubtAge.
 	expeditedMax = 1024
-	// scanIntervalMin is the shortest time between two scans, however many requests are in a hurry.
+	// scanIntervalMin is the minimum time between two scans, however many requests ask for early termination.
 	scanIntervalMin = time.Millisecond
 )
 
-// A transaction may be prepared at one shard while its part for another shard is still being sent. Terminating it
-// at that point would abort it, and its next attempt would fail in the same way. So a transaction has more time if
-// it is large or needed several attempts.
+// A transaction may be prepared at one shard while the clerk is still sending its part to another. Terminating it then
+// would abort it, and every retry would fail in the same way. So the timeouts grow with the transaction's size and its
+// attempt number.
 const (
-	// agePerMiB is added to InDoubtAge for each MiB: the time that a 34 Mbit/s connection needs for it.
+	// agePerMiB is added to InDoubtAge for each MiB. It is the transfer time at 34 Mbit/s.
 	agePerMiB = 250 * time.Millisecond
-	// ageMax is the longest time for an attempt, unless InDoubtAge is longer.
+	// ageMax caps the in-doubt age of an attempt, unless InDoubtAge is longer.
 	ageMax = time.Minute
-	// earlyPerMiB is added to TerminateEarlyAfter for each MiB: the time that half of a gigabit connection needs for
-	// it.
+	// earlyPerMiB is added to TerminateEarlyAfter for each MiB. It is the transfer time at 500 Mbit/s.
 	earlyPerMiB = 16 * time.Millisecond
-	// earlyDoublingsMax limits how often that time is doubled.
+	// earlyDoublingsMax caps the doubling of that timeout with each attempt.
 	earlyDoublingsMax = 16
 )
 
-// terminator finishes transactions that clerks have abandoned: it decides which, and when (this file), and runs a
-// state machine of package terminate for each of them (termination.go).
+// terminator finishes transactions that their clerks have abandoned. It scans the prepared transactions, selects those
+// that are in doubt or that block a request, and runs a terminate.Machine for each.
 type terminator struct {
 	server *Server
-	// scanTimer calls scan while transactions are prepared, every ScanInterval, or at once if a request is in a hurry.
+	// scanTimer calls scan every ScanInterval while transactions are prepared, and sooner after expedite.
 	scanTimer timer
-	lastScan  time.Time // the last scan
-	// prepared holds the currently prepared transactions. Every replica keeps it, so that after a change of primary the
-	// age of an attempt is still known.
+	lastScan  time.Time
+	// prepared describes the currently prepared transactions. Backups maintain it too, so that a new primary knows
+	// their ages.
 	prepared map[txn.Attempt]prepareInfo
-	// hints is what clerks said about undecided attempts that may take long.
+	// hints holds what clerks reported about undecided attempts that may take long.
 	hints   map[txn.Attempt]prepareInfo
 	running map[txn.Attempt]*termination
-	// perShard counts, for each other shard, the transactions in doubt under termination that need its answer.
+	// perShard counts, for each other shard, the running terminations of in-doubt transactions that involve it.
 	perShard   map[txn.ShardID]int
 	earlyLimit rateLimiter
-	expedited  map[txn.Attempt]time.Time // attempts that requests wait for, with the time since which; at most hurriedMax
+	expedited  map[txn.Attempt]time.Time // attempts that block requests, and since when; at most expeditedMax
 	redriver   redriver
 }
 
-// prepareInfo is what the terminator knows about an undecided transaction.
+// prepareInfo holds the data that determine when an undecided transaction is in doubt.
 type prepareInfo struct {
 	firstSeen time.Time // when this process first saw it prepared
-	ageStart  time.Time // the start of its age: since, or the last time that its termination began
-	// bytes is the size of all parts, and patience the time allowed for the slowest one. Only the clerk knows them, and
-	// tells the primary in the PrepareTxn. Otherwise bytes is the size of this shard's part.
+	ageStart  time.Time // firstSeen, or the start of its last termination
+	// bytes is the size of the whole transaction, and timeout the clerk's timeout for the slowest participant. The
+	// clerk sends both in PrepareTxn. Without them, bytes is the size of this shard's part.
 	bytes   uint64
 	timeout time.Duration
 }
@@ -73,7 +72,7 @@ func newTerminator(s *Server) *terminator {
 	return t
 }
 
-// recordHints stores what the clerk said about an attempt that is about to be proposed, if it makes a difference.
+// recordHints stores the clerk's hints for an attempt that is about to be proposed, if they extend its timeouts.
 func (t *terminator) recordHints(attempt txn.Attempt, hints prepareInfo) {
 	hints.bytes = min(hints.bytes, txn.TxnBytesMax)
 	if perMiB(hints.bytes, earlyPerMiB) > 0 || hints.timeout > t.server.options.InDoubtAge {
@@ -87,8 +86,8 @@ func perMiB(bytes uint64, each time.Duration) time.Duration {
 	return (time.Duration(bytes) * each >> 20).Truncate(time.Millisecond)
 }
 
-// anyOlderThan reports whether any of the attempts has been prepared for at least age, so that its decision may take long
-// too.
+// anyOlderThan reports whether one of the attempts has been prepared for at least age, which suggests that it will not
+// be decided soon.
 func (t *terminator) anyOlderThan(attempts []txn.Attempt, age time.Duration) bool {
 	return slices.ContainsFunc(attempts, func(attempt txn.Attempt) bool {
 		info, ok := t.prepared[attempt]
@@ -96,11 +95,11 @@ func (t *terminator) anyOlderThan(attempts []txn.Attempt, age time.Duration) boo
 	})
 }
 
-// expedite asks for early termination of attempts that are prepared, as soon as the rate limit allows it.
+// expedite queues prepared attempts for early termination, subject to the rate limit.
 func (t *terminator) expedite(attempts []txn.Attempt) {
 	now := t.server.loop.Now()
 	for _, attempt := range attempts {
-		if _, info := t.expedited[attempt]; !info && len(t.expedited) < expeditedMax {
+		if _, ok := t.expedited[attempt]; !ok && len(t.expedited) < expeditedMax {
 			t.expedited[attempt] = now
 		}
 	}
@@ -109,14 +108,14 @@ func (t *terminator) expedite(attempts []txn.Attempt) {
 	}
 }
 
-// scheduleScan makes the next scan come ScanInterval after the last one.
+// scheduleScan schedules a scan for ScanInterval after the last one, unless one is scheduled.
 func (t *terminator) scheduleScan() {
 	if !t.scanTimer.isSet() {
 		t.scheduleScanAt(t.lastScan.Add(t.server.options.ScanInterval))
 	}
 }
 
-// scheduleScanAt makes the next scan come at the given time, or now if that is over.
+// scheduleScanAt schedules a scan for the given time, or for now if that has passed.
 func (t *terminator) scheduleScanAt(at time.Time) {
 	if now := t.server.loop.Now(); at.Before(now) {
 		at = now
@@ -131,7 +130,7 @@ func (t *terminator) scan() {
 	prepared := t.refresh(now)
 	if s.servingTerm() == nil {
 		t.stopAll()
-		return // other replicas only note when they first saw a transaction
+		return // a backup only tracks the ages
 	}
 	t.startDue(now, t.due(now, prepared))
 	if len(t.prepared)+len(t.hints)+len(t.running) > 0 {
@@ -139,7 +138,7 @@ func (t *terminator) scan() {
 	}
 }
 
-// refresh updates seen and told, and returns the prepared transactions in ascending timestamp order.
+// refresh updates t.prepared and t.hints, and returns the prepared transactions in ascending timestamp order.
 func (t *terminator) refresh(now time.Time) (prepared []*txn.Transaction) {
 	s, infos := t.server, make(map[txn.Attempt]prepareInfo, len(t.prepared))
 	s.state.Prepared(func(entry history.Prepared) bool {
@@ -177,16 +176,15 @@ func (t *terminator) inDoubt(now time.Time, attempt txn.Attempt) bool {
 	return now.Sub(info.ageStart) >= min(age, max(minimum, ageMax))
 }
 
-// mayTerminateEarly reports whether a request has waited long enough for a transaction to have it terminated early.
+// mayTerminateEarly reports whether an attempt has blocked a request for long enough to be terminated early.
 func (t *terminator) mayTerminateEarly(now time.Time, attempt txn.Attempt) bool {
 	since, expedited := t.expedited[attempt]
-	waited := t.server.options.TerminateEarlyAfter // already waited by the request that asked for it
+	waited := t.server.options.TerminateEarlyAfter // the request waited this long before it called expedite
 	needs := (waited + perMiB(t.prepared[attempt].bytes, earlyPerMiB)) << min(attempt.Number-1, earlyDoublingsMax)
 	return expedited && now.Sub(since)+waited >= needs
 }
 
-// due returns the transactions that are in doubt or that a request waits for. Transactions whose termination failed
-// before come last.
+// due returns the transactions that are in doubt or expedited. Those whose termination has failed before come last.
 func (t *terminator) due(now time.Time, prepared []*txn.Transaction) []*txn.Transaction {
 	due := slices.DeleteFunc(prepared, func(entry *txn.Transaction) bool {
 		_, expedited := t.expedited[entry.Attempt]
@@ -198,15 +196,15 @@ func (t *terminator) due(now time.Time, prepared []*txn.Transaction) []*txn.Tran
 	return due
 }
 
-// startDue starts as many terminations as allowed. Hurried attempts that cannot start yet continue to wait, except those
-// that need a shard which does not answer: these wait until InDoubtAge.
+// startDue starts as many terminations as the limits allow. Expedited attempts that cannot start stay queued, unless
+// they need an unreachable shard; those wait until InDoubtAge.
 func (t *terminator) startDue(now time.Time, due []*txn.Transaction) {
 	expedited := make(map[txn.Attempt]time.Time, len(t.expedited))
 	for _, entry := range due {
 		since, waitedFor := t.expedited[entry.Attempt]
 		inDoubt, others := t.inDoubt(now, entry.Attempt), t.otherShards(entry.Participants)
 		if t.hasCapacityFor(others) && (inDoubt || t.mayTerminateEarly(now, entry.Attempt) && t.earlyLimit.allow(now)) {
-			if inDoubt { // if this termination fails, the next one starts after another such age
+			if inDoubt { // if this termination fails, retry after another in-doubt age
 				info := t.prepared[entry.Attempt]
 				info.ageStart = now
 				t.prepared[entry.Attempt] = info
@@ -222,18 +220,18 @@ func (t *terminator) startDue(now time.Time, due []*txn.Transaction) {
 // capacity returns how many more terminations may start.
 func (t *terminator) capacity() int { return t.server.options.TerminationsMax - len(t.running) }
 
-// hasCapacityFor reports whether the termination of a transaction in doubt may start that needs these other shards. The
-// terminations that need one shard may take at most half of the free places, so that there is always room for others.
-// For a shard that is known not to answer, one at a time is allowed, to find out whether the shard is back.
+// hasCapacityFor reports whether a termination that involves these other shards may start. The terminations that
+// involve one shard may use at most half of the capacity left to them, so that others can always start. An unreachable
+// shard gets one at a time, as a probe.
 func (t *terminator) hasCapacityFor(others []txn.ShardID) bool {
 	free := t.capacity()
 	return free > 0 && !slices.ContainsFunc(others, func(shard txn.ShardID) bool {
-		asked := t.perShard[shard]
-		return asked >= free || asked > 0 && t.redriver.isUnreachable(shard)
+		running := t.perShard[shard]
+		return running >= free || running > 0 && t.redriver.isUnreachable(shard)
 	})
 }
 
-// otherShards returns the participants without this shard.
+// otherShards returns the participants other than this shard.
 func (t *terminator) otherShards(participants []txn.ShardID) []txn.ShardID {
 	return slices.DeleteFunc(slices.Clone(participants), func(shard txn.ShardID) bool { return shard == t.server.options.Shard })
 }
@@ -246,7 +244,7 @@ func (t *terminator) stopAll() {
 	t.redriver.reset()
 }
 
-// rateLimiter allows a number of events in each second, counted from the first event.
+// rateLimiter allows a fixed number of events per one-second window. A window starts with its first event.
 type rateLimiter struct {
 	perSecond int
 	window    time.Time
@@ -273,7 +271,7 @@ func (r *rateLimiter) allow(now time.Time) bool {
 type termination struct {
 	attempt     txn.Attempt
 	machine     *terminate.Machine
-	isRedrive   bool          // counts towards the redriver's limit
+	isRedrive   bool          // counts against the redriver's limit
 	otherShards []txn.ShardID // the other participants, for a transaction in doubt
 }
 
@@ -285,7 +283,7 @@ func (t *terminator) begin(job *termination, participants []txn.ShardID) {
 	}
 	machine, err := create(terminate.Options{Omit: s.options.OmitTerminator}, s.options.Shard, attempt, participants)
 	if err != nil {
-		s.options.Logger.Error("a transaction cannot be terminated", "shard", s.options.Shard, "transaction", attempt.String(), "error", err)
+		s.options.Logger.Error("cannot terminate a transaction", "shard", s.options.Shard, "transaction", attempt.String(), "error", err)
 		return
 	}
 	s.counters.terminations++
@@ -301,14 +299,14 @@ func (t *terminator) begin(job *termination, participants []txn.ShardID) {
 	t.execute(job, machine.Start())
 }
 
-// step passes an event to a termination, unless that has ended.
+// step passes an event to a termination, unless it has ended.
 func (t *terminator) step(job *termination, event terminate.Event) {
 	if t.running[job.attempt] == job {
 		t.execute(job, job.machine.Step(event))
 	}
 }
 
-// execute carries out the actions of a machine. What comes of them is another turn.
+// execute performs the actions of a termination's state machine. Their results arrive in later steps.
 func (t *terminator) execute(job *termination, actions []terminate.Action) {
 	s := t.server
 	for _, action := range actions {
@@ -336,14 +334,13 @@ func (t *terminator) execute(job *termination, actions []terminate.Action) {
 	}
 }
 
-// send sends a request to a shard. A request to the server's own shard takes the same path as any other, and so
-// goes through its log.
+// send sends a request to a participant. A request to this shard goes through Handle and the log like any other.
 func (t *terminator) send(job *termination, send terminate.Send) {
 	s := t.server
 	request, deadline := terminationRequest(send), s.loop.Now().Add(s.options.CallTimeout)
-	answered := func(response *pb.Response, err error) {
+	onResponse := func(response *pb.Response, err error) {
 		if send.Kind == terminate.EndTxn {
-			return // the machine does not wait for it
+			return // the state machine expects no response
 		}
 		event := terminate.Event(terminate.Failed{Send: send})
 		if verdict := response.GetVerdict(); err == nil && verdict != nil {
@@ -361,9 +358,9 @@ func (t *terminator) send(job *termination, send terminate.Send) {
 	}
 	s.loop.Then(func() {
 		if send.Shard == s.options.Shard {
-			s.Handle(request, deadline, func(response *pb.Response) { answered(response, nil) })
+			s.Handle(request, deadline, func(response *pb.Response) { onResponse(response, nil) })
 		} else {
-			s.options.Router.Send(send.Shard, request, deadline, answered)
+			s.options.Router.Send(send.Shard, request, deadline, onResponse)
 		}
 	})
 }

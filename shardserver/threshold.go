@@ -8,32 +8,30 @@ import (
 )
 
 const (
-	// quietPart: on a shard without traffic, the threshold or a horizon may fall behind by a further 1/quietPart of
-	// its lag before an operation is logged for it.
+	// idleLagDivisor keeps an idle shard from logging often: the threshold and each horizon may fall behind by a
+	// further 1/idleLagDivisor of their lag.
 	idleLagDivisor = 8
-	// samplesPerAge is the resolution with which an age is known.
+	// samplesPerAge is the number of timestamp samples per lag or age, and so the resolution with which it is measured.
 	samplesPerAge = 16
 )
 
-// timestampSample is the newest timestamp of some kind at one time.
+// timestampSample pairs a local time with the newest timestamp known at that time.
 type timestampSample struct {
 	at     time.Time
 	newest txn.Timestamp
 }
 
-// advance makes the threshold and the horizons follow the coordinator's timestamps, every AdvanceInterval, as long as
-// the lead is the present one. With traffic it takes small steps, so that no single step has much to collect; without
-// traffic it acts rarely.
+// advance keeps the threshold and the horizons at their lags behind the coordinator's timestamps. It runs every
+// AdvanceInterval until the term ends. Under load it takes small steps, so that no step has much garbage to collect.
 //
-// A lag is measured both in timestamps and by this process's clock. If a coordinator's clock was ahead for a moment,
-// timestamps may hardly advance for hours afterwards, although the ones issued earlier become old.
+// Each lag is measured both in timestamps and on the local clock. After a coordinator's clock has jumped ahead,
+// timestamps may barely advance for hours, although those issued earlier grow old.
 func (s *Server) advance(term *term) {
 	if s.term != term {
 		return
 	}
 	s.sampleTimestamp(term)
-	// The coordinator's known bound is at most a little ahead of the timestamps it has issued, and every lag is far
-	// longer.
+	// The bound is slightly ahead of the issued timestamps, but by far less than any lag.
 	now := max(term.floor, s.options.Router.Bound())
 	behind := func(lag time.Duration) txn.Timestamp {
 		return max(before(now, lag), term.issuedBefore(s.loop.Now().Add(-lag)))
@@ -52,13 +50,13 @@ func (s *Server) advance(term *term) {
 		if err == nil {
 			term.applied, term.advancedAt = s.state.Applied(), s.loop.Now()
 		} else if s.term == term {
-			s.options.Logger.Warn("threshold and horizons stay behind", "shard", s.options.Shard, "error", err)
+			s.options.Logger.Warn("cannot advance the threshold and the horizons", "shard", s.options.Shard, "error", err)
 		}
 		again()
 	})
 }
 
-// sampleTimestamp fetches a timestamp now and then, and drops those older than the longest lag.
+// sampleTimestamp fetches a timestamp if the last sample is old enough, and drops samples older than the longest lag.
 func (s *Server) sampleTimestamp(term *term) {
 	last := len(term.samples) - 1
 	if term.sampling || last >= 0 && s.loop.Now().Sub(term.samples[last].at) < s.options.ThresholdLag/samplesPerAge {
@@ -78,7 +76,7 @@ func (s *Server) sampleTimestamp(term *term) {
 	})
 }
 
-// issuedBefore returns the newest timestamp that is known to have been issued up to a time, or zero.
+// issuedBefore returns the newest timestamp known to have been issued by the given time, or 0.
 func (l *term) issuedBefore(when time.Time) (newest txn.Timestamp) {
 	for _, one := range l.samples {
 		if !one.at.After(when) {
@@ -115,47 +113,51 @@ func before(ts txn.Timestamp, lag time.Duration) txn.Timestamp {
 	return ts.Before(uint64(lag.Milliseconds()))
 }
 
-// A mark is a timestamp at or below which nothing can commit any more: the threshold, unless a prepared transaction is below it.
-// The primary logs a close one when a watch or a read of a recent snapshot waits for it, and otherwise a periodic one.
+// The resolved timestamp is the timestamp at or below which nothing can commit any more: the threshold, unless a
+// prepared transaction is below it. Watches and stale reads at backups are served up to it. While they need it, the
+// primary logs a threshold close to the newest timestamp; otherwise it does so periodically, if Options.PeriodicMarks
+// is set.
 const (
-	// resolveLagMin is how far a mark is behind the newest timestamp, at least, and markBehindPeriodic how far a periodic one is. A
-	// transaction that arrives later needs another timestamp.
+	// resolveLagMin is the minimum lag of the resolved timestamp behind the newest timestamp, and resolveLagPeriodic
+	// the minimum for a periodic advance. A transaction that arrives below the resolved timestamp must retry with a new
+	// timestamp.
 	resolveLagMin      = 20 * time.Millisecond
 	resolveLagPeriodic = 500 * time.Millisecond
-	// resolveIntervalMin is the least time between two marks, markPauseSteady the time while they are wanted, and markPauseMax that
-	// between periodic ones.
+	// resolveIntervalMin is the minimum time between two advances. resolveIntervalActive is the interval after
+	// activate, and resolveIntervalIdle the interval otherwise.
 	resolveIntervalMin    = 10 * time.Millisecond
 	resolveIntervalActive = 50 * time.Millisecond
 	resolveIntervalIdle   = time.Second
-	// resolveActiveFor is how long marks are kept close after the last call of wanted.
+	// resolveActiveFor is how long a call of activate has effect.
 	resolveActiveFor = 5 * time.Second
 )
 
+// resolver advances the resolved timestamp.
 type resolver struct {
 	server      *Server
-	timer       timer           // rings for the next mark
-	inFlight    bool            // the next one is in flight
-	activeUntil time.Time       // see wanted
-	requestedAt time.Time       // when the last timestamp for one was asked for
-	proposedAt  time.Time       // when the last one was proposed, or a periodic one was skipped
-	newest      timestampSample // the last timestamp that was received, and when it was asked for
+	timer       timer           // calls tick
+	inFlight    bool            // an advance is in flight
+	activeUntil time.Time       // see activate
+	requestedAt time.Time       // when the last timestamp was requested
+	proposedAt  time.Time       // when the last advance was proposed, or a periodic one was skipped
+	newest      timestampSample // the last timestamp received, with the time of its request
 	lag         lagEstimator
 }
 
-// activate keeps the marks close for a while, whether anything changes or not.
+// activate keeps the resolved timestamp recent for a while, even if no key changes.
 func (r *resolver) activate() {
 	r.activeUntil = r.server.loop.Now().Add(resolveActiveFor)
 	r.schedule()
 }
 
-// schedule makes the next mark after a pause. Others follow as long as they are needed.
+// schedule arranges for a tick. Further ticks follow for as long as they are needed.
 func (r *resolver) schedule() {
 	if !r.inFlight {
 		r.server.setTimer(&r.timer, r.requestedAt.Add(resolveIntervalMin))
 	}
 }
 
-// tick asks for a timestamp for a mark, if one is needed now.
+// tick fetches a timestamp and advances the resolved timestamp, if that is due.
 func (r *resolver) tick() {
 	s, now := r.server, r.server.loop.Now()
 	term, interval := s.servingTerm(), resolveIntervalIdle
@@ -186,7 +188,7 @@ func (r *resolver) tick() {
 	})
 }
 
-// choose returns the mark to log now, or 0.
+// choose returns the resolved timestamp to log now, or 0.
 func (r *resolver) choose(interval time.Duration) txn.Timestamp {
 	now := r.server.loop.Now()
 	lag := r.lag.next(now)
@@ -201,7 +203,7 @@ func (r *resolver) choose(interval time.Duration) txn.Timestamp {
 	switch {
 	case now.Before(r.activeUntil):
 		return resolved
-	case r.server.watches.count() == 0: // nobody is delayed, so one late transaction is reason enough
+	case r.server.watches.count() == 0: // no watch is delayed, so one late transaction justifies a longer lag
 		lag = max(lag, r.lag.suspected(now))
 	}
 	return before(r.newest.newest, max(lag, resolveLagPeriodic))
@@ -212,7 +214,7 @@ func (r *resolver) done() {
 	r.schedule()
 }
 
-// neededByWatches returns the first timestamp above the last mark that a watch waits for, or 0.
+// neededByWatches returns the first timestamp above the threshold for which a watch waits, or 0.
 func (r *resolver) neededByWatches() txn.Timestamp {
 	if r.server.watches.count() == 0 {
 		return 0
@@ -221,7 +223,7 @@ func (r *resolver) neededByWatches() txn.Timestamp {
 	return minNonZero(r.server.state.FirstChange(threshold), r.server.watches.minReach(threshold))
 }
 
-// nextExpiry returns when the next object may expire, for watches, or 0.
+// nextExpiry returns the next timestamp at which a key may expire, or 0 if there is none or no watch to notify.
 func (r *resolver) nextExpiry() txn.Timestamp {
 	if r.server.watches.count() == 0 {
 		return 0
@@ -229,7 +231,7 @@ func (r *resolver) nextExpiry() txn.Timestamp {
 	return r.server.state.FirstExpiry(r.server.state.Threshold())
 }
 
-// due returns when the next mark is due that no request waits for: after a pause, or when an object expires.
+// due returns the time of the next advance if no request needs one: after the interval, or when a key expires.
 func (r *resolver) due(interval time.Duration) time.Time {
 	due := r.proposedAt.Add(interval)
 	if expiry := r.nextExpiry(); expiry > 0 {
@@ -261,15 +263,16 @@ func (r *resolver) propose(term *term, resolved txn.Timestamp) {
 	r.proposedAt = s.loop.Now()
 	s.primary.CloseTimestamp(resolved)
 	s.proposeDeferred(term.view, encoded, target, func(outcome) {
-		if s.state.Applied() == term.applied+1 { // marks alone are no traffic for advance
+		if s.state.Applied() == term.applied+1 { // advance must not count this operation as traffic
 			term.applied++
 		}
 		r.done()
 	})
 }
 
-// observeArrival is called with each transaction that is validated. If a shard has given it its timestamp, stoodFor is the one that it came
-// with, which marks must not pass by more than txn.AttemptSpan: see history.Front.AdmitNow.
+// observeArrival feeds the lag estimator with a transaction that is about to be validated. A transaction with a
+// shard-assigned timestamp is also late if the threshold exceeds its placeholder by more than txn.AttemptSpan; see
+// history.Primary.AdmitShardAssigned.
 func (r *resolver) observeArrival(ts, placeholder txn.Timestamp) {
 	s := r.server
 	if placeholder != 0 {
@@ -283,15 +286,16 @@ func (r *resolver) observeArrival(ts, placeholder txn.Timestamp) {
 	r.lag.observe(now, min(age, s.options.ThresholdLag), ts <= s.primary.Closed())
 }
 
-// lagEstimator decides how far marks stay behind, so that they do not starve transactions that take long to arrive. It has no clock.
+// lagEstimator chooses the lag of the resolved timestamp, so that transactions on slow links do not starve. It reads no
+// clock.
 //
-// One late transaction proves little: its client may have been paused, or may retry with a timestamp that the shard assigns. If
-// another one is late too, about as much later as a retry takes, the lag covers its age. The lag shrinks again when no
-// transaction needs it.
+// One late transaction is weak evidence: its client may have been paused, or may retry with a shard-assigned timestamp.
+// If a second one is late about one retry later, the lag grows to cover its age. The lag decays when no transaction
+// needs it.
 type lagEstimator struct {
 	current  time.Duration
-	neededAt time.Time // when behind was last set, or a transaction used more than half of it
-	// late is the largest age of a recent late transaction, lateAt when that was refused, and lateUntil when it is forgotten.
+	neededAt time.Time // when current last decayed, or a transaction needed more than half of it
+	// late is the largest age of a recent late transaction. It was refused at lateAt, and is forgotten at lateUntil.
 	late              time.Duration
 	lateAt, lateUntil time.Time
 }
@@ -299,18 +303,18 @@ type lagEstimator struct {
 // withMargin returns the lag that a transaction of some age needs.
 func withMargin(age time.Duration) time.Duration { return age + age/2 }
 
-// observe records the age of a transaction's timestamp on arrival, and whether a mark had passed it.
+// observe records the age of a transaction's timestamp on arrival, and whether the resolved timestamp had passed it.
 func (l *lagEstimator) observe(now time.Time, age time.Duration, late bool) {
 	if !now.Before(l.lateUntil) {
 		l.late = 0
 	}
-	if late && now.Sub(l.lateAt) > age/2 { // not one of a burst
+	if late && now.Sub(l.lateAt) > age/2 { // not part of the same burst
 		l.current = max(l.current, withMargin(min(age, l.late)))
 	}
 	if late && age > l.late {
 		l.late, l.lateAt = age, now
 	}
-	if age > l.late/2 { // until the next attempt can have arrived
+	if age > l.late/2 { // remember it until the retry can have arrived
 		l.lateUntil = now.Add(time.Second + 2*l.late)
 	}
 	if age > l.current/2 {
@@ -318,7 +322,7 @@ func (l *lagEstimator) observe(now time.Time, age time.Duration, late bool) {
 	}
 }
 
-// next returns the lag for the next mark.
+// next returns the lag for the next advance.
 func (l *lagEstimator) next(now time.Time) time.Duration {
 	if now.Sub(l.neededAt) >= max(time.Second, 2*l.current) {
 		l.current, l.neededAt = l.current/2, now

@@ -5,46 +5,46 @@ import (
 	"time"
 )
 
-// timer calls a function in a turn at some time. All of a server's alarms share one timer.
+// timer calls a function on the event loop at a given time. All timers of a server share the loop's one system timer.
 type timer struct {
 	fire  func()
 	at    time.Time
-	order uint64 // alarms for the same time ring in the order in which they were set
-	index int    // in the heap, from 1; 0 while the alarm is not set
+	order uint64 // timers with the same time fire in the order in which they were set
+	index int    // position in the heap, from 1; 0 if the timer is not set
 }
 
-func (a *timer) isSet() bool { return a.index > 0 }
+func (t *timer) isSet() bool { return t.index > 0 }
 
-// setTimer sets an alarm. If it is set already, the earlier time counts.
-func (s *Server) setTimer(a *timer, at time.Time) {
-	if a.isSet() && !at.Before(a.at) {
+// setTimer sets a timer. If it is already set, the earlier time wins.
+func (s *Server) setTimer(t *timer, at time.Time) {
+	if t.isSet() && !at.Before(t.at) {
 		return
 	}
 	s.timersSet++
-	a.at, a.order = at, s.timersSet
-	if a.isSet() {
-		heap.Fix(&s.timers, a.index-1)
+	t.at, t.order = at, s.timersSet
+	if t.isSet() {
+		heap.Fix(&s.timers, t.index-1)
 	} else {
-		heap.Push(&s.timers, a)
+		heap.Push(&s.timers, t)
 	}
-	if a.index == 1 {
+	if t.index == 1 {
 		s.loop.WakeAt(at)
 	}
 }
 
-// after calls a function once.
-func (s *Server) after(wait time.Duration, ring func()) {
-	s.setTimer(&timer{fire: ring}, s.loop.Now().Add(wait))
+// after calls a function once, after a delay.
+func (s *Server) after(wait time.Duration, fire func()) {
+	s.setTimer(&timer{fire: fire}, s.loop.Now().Add(wait))
 }
 
-// stopTimer unsets an alarm.
-func (s *Server) stopTimer(a *timer) {
-	if a.isSet() {
-		heap.Remove(&s.timers, a.index-1)
+// stopTimer cancels a timer, if it is set.
+func (s *Server) stopTimer(t *timer) {
+	if t.isSet() {
+		heap.Remove(&s.timers, t.index-1)
 	}
 }
 
-// fireTimers rings the alarms that are due.
+// fireTimers calls the functions of the timers that are due.
 func (s *Server) fireTimers() {
 	for len(s.timers) > 0 && !s.timers[0].at.After(s.loop.Now()) {
 		heap.Pop(&s.timers).(*timer).fire()
@@ -54,7 +54,7 @@ func (s *Server) fireTimers() {
 	}
 }
 
-// timerHeap is the heap of those that are set.
+// timerHeap orders the pending timers by time.
 type timerHeap []*timer
 
 // Len implements heap.Interface.
@@ -72,17 +72,17 @@ func (h timerHeap) Swap(i, j int) {
 }
 
 // Push implements heap.Interface.
-func (h *timerHeap) Push(a any) {
-	*h = append(*h, a.(*timer))
-	a.(*timer).index = len(*h)
+func (h *timerHeap) Push(t any) {
+	*h = append(*h, t.(*timer))
+	t.(*timer).index = len(*h)
 }
 
 // Pop implements heap.Interface.
 func (h *timerHeap) Pop() any {
 	last := len(*h) - 1
-	a := (*h)[last]
+	t := (*h)[last]
 	(*h)[last] = nil
 	*h = (*h)[:last]
-	a.index = 0
-	return a
+	t.index = 0
+	return t
 }

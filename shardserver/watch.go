@@ -11,40 +11,42 @@ import (
 )
 
 const (
-	// watchTimeout is how long a watch waits for changes before it is answered without any. It is less than the time after which a
-	// client gives up a connection that has not answered (route.DefaultStallTimeout).
+	// watchTimeout is how long a watch request waits before it gets an empty response. It is shorter than the time
+	// after which a client abandons a silent connection (route.DefaultStallTimeout).
 	watchTimeout = 2 * time.Second
-	// watchesMax and watchBytesMax limit the watch requests that wait, and their size. A watch of several shards can have two.
+	// watchesMax and watchBytesMax limit the number and the size of waiting watch requests. A multi-shard watch can
+	// have two requests at one shard.
 	watchesMax    = 4 * txn.WatchesMax
 	watchBytesMax = 32 << 20
-	// watchStepsMax is how many changes watches look at in a turn, and watchPause the time until the next one goes on.
+	// watchStepsMax limits the changes that watches examine in one step of the event loop. The rest follows after
+	// watchYield.
 	watchStepsMax = 4096
 	watchYield    = time.Millisecond
 )
 
-// watchCall is a request for changes. The server keeps nothing about who watches but the requests that wait.
+// watchCall is a long poll for changes. The server keeps no state about a watch between its requests.
 type watchCall struct {
 	waiter
 	watch history.Watch
-	reach txn.Timestamp // as in a WatchRequest
-	index int           // among those that wait
-	// undecided is the prepared transaction that holds its mark back, or zero.
+	reach txn.Timestamp // respond when the resolved timestamp gets here; 0 if unset
+	index int           // position in watchIndex.idle
+	// undecided is the prepared transaction that holds back the resolved timestamp of the watched ranges, or zero.
 	undecided txn.Attempt
 }
 
-// watchIndex are the requests that wait for changes.
+// watchIndex holds the waiting watch requests.
 //
-// Invariant: nothing in the ranges of a parked request has changed, or can change, above its After up to seen, unless the request
-// waits for an undecided transaction. So the changes of the shard are examined once, and not by each idle watch.
+// Invariant: the ranges of an idle request have no changes in (After, checkedUpTo], and can get none, unless the
+// request waits for an undecided transaction. So the shard examines each change once, not once per idle watch.
 type watchIndex struct {
 	server      *Server
 	idle        []*watchCall
 	bytes       int
 	checkedUpTo txn.Timestamp
-	// undecided are the transactions for which parked requests wait or have waited.
+	// undecided lists the transactions for which idle requests wait or have waited.
 	undecided []txn.Attempt
-	steps     int // the changes that single requests have examined
-	// woken are those for which there may be something.
+	steps     int // the number of changes that individual requests have examined
+	// woken holds the requests that may have changes and must be polled.
 	woken []*watchCall
 	timer timer
 }
@@ -78,7 +80,7 @@ func (w *watchCall) begin() {
 	}
 }
 
-// start needs no confirmation that this is still the primary: what has been applied up to the mark is the same everywhere.
+// start needs no read barrier: the changes up to the resolved timestamp are the same on every replica.
 func (w *watchCall) start() {
 	s := w.server
 	if s.servingTerm() == nil {
@@ -95,8 +97,8 @@ func (w *watchCall) start() {
 	}
 }
 
-// poll answers if there is something to say, or if the time is over, and waits otherwise. It returns how many changes it has
-// looked at.
+// poll responds if there are changes, the requested timestamp is resolved, or the request has timed out. Otherwise it
+// adds the request to the index. It returns the number of changes examined.
 func (w *watchCall) poll(timedOut bool) (steps int) {
 	s := w.server
 	page, err := s.state.Changes(w.watch)
@@ -130,7 +132,7 @@ func changesOf(page history.Changes, keysOnly bool) *pb.Response {
 
 func (x *watchIndex) count() int { return len(x.idle) + len(x.woken) }
 
-// add makes a request wait, for which there is nothing up to its After.
+// add suspends a request that has no changes up to its After.
 func (x *watchIndex) add(w *watchCall) {
 	s := x.server
 	if x.count() >= watchesMax || x.bytes+w.bytes > watchBytesMax {
@@ -153,7 +155,7 @@ func (x *watchIndex) add(w *watchCall) {
 	s.resolver.schedule()
 }
 
-// overloaded names the limit that another request would exceed.
+// overloaded returns the error for a request that would exceed a limit of the index.
 func (x *watchIndex) overloaded(w *watchCall) *pb.Error {
 	refusal := &pb.Error{
 		Code: pb.Code_CODE_OVERLOADED, Message: "too many watches wait for " + w.reason.String(),
@@ -165,7 +167,7 @@ func (x *watchIndex) overloaded(w *watchCall) *pb.Error {
 	return refusal
 }
 
-// remove removes a request from those that wait, and moves it past the changes that are known not to concern it.
+// remove takes a request out of the index, and advances it past the changes known not to affect it.
 func (x *watchIndex) remove(w *watchCall) {
 	if w.undecided == (txn.Attempt{}) {
 		w.watch.After = max(w.watch.After, x.checkedUpTo)
@@ -177,7 +179,7 @@ func (x *watchIndex) remove(w *watchCall) {
 	x.server.stopTimer(&w.timer)
 }
 
-// minReach returns the smallest timestamp above another one that a watch wants to reach, or 0.
+// minReach returns the smallest reach of an idle request that exceeds above, or 0.
 func (x *watchIndex) minReach(above txn.Timestamp) (lowest txn.Timestamp) {
 	for _, w := range x.idle {
 		if w.reach > above && (lowest == 0 || w.reach < lowest) {
@@ -187,7 +189,7 @@ func (x *watchIndex) minReach(above txn.Timestamp) (lowest txn.Timestamp) {
 	return lowest
 }
 
-// update is called when operations were applied. It wakes the watches that they concern.
+// update wakes the watches that newly applied operations affect.
 func (x *watchIndex) update() {
 	s := x.server
 	if x.count() == 0 {
@@ -211,7 +213,7 @@ func (x *watchIndex) update() {
 	x.serveWoken()
 }
 
-// wakeMatching moves the parked requests that match to those that are served next.
+// wakeMatching moves the matching idle requests to woken.
 func (x *watchIndex) wakeMatching(matches func(*watchCall) bool) {
 	first := len(x.woken)
 	for _, w := range x.idle {
@@ -224,7 +226,7 @@ func (x *watchIndex) wakeMatching(matches func(*watchCall) bool) {
 	}
 }
 
-// matchesAny reports whether one of these names, which ascend, lies in a range of the watch.
+// matchesAny reports whether a watched range contains one of the keys, which must be sorted.
 func (w *watchCall) matchesAny(keys []string) bool {
 	return slices.ContainsFunc(w.watch.Ranges, func(r txn.Range) bool {
 		first, _ := slices.BinarySearch(keys, r.From)
@@ -232,7 +234,7 @@ func (w *watchCall) matchesAny(keys []string) bool {
 	})
 }
 
-// serveWoken answers those that were woken, a part of them if there are many.
+// serveWoken polls the woken requests, up to watchStepsMax at a time.
 func (x *watchIndex) serveWoken() {
 	for steps := 0; len(x.woken) > 0; {
 		if steps >= watchStepsMax {
@@ -248,7 +250,7 @@ func (x *watchIndex) serveWoken() {
 	x.woken = nil
 }
 
-// failAll answers all at the end of the Lead. Their clerks go on at the next primary.
+// failAll fails all requests at the end of a term. Their clerks continue at the next primary.
 func (x *watchIndex) failAll() {
 	for _, w := range slices.Concat(x.woken, x.idle) {
 		x.server.stopTimer(&w.timer)
