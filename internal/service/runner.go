@@ -1,9 +1,12 @@
-// Package service runs what a group of replicas offers to clients, on any replication.Replicator.
+// Package service provides the event loop for a replicated service, such as a shard or the coordinator, on any
+// replication.Replicator.
 //
-// A service is a state machine that also serves requests. It has no goroutines, locks or timers: everything that
-// happens to it is a turn, and a Runner runs one turn at a time. What a service wants to have done, such as an answer or
-// a proposal, begins when the turn has ended, in the order in which it was asked for; what comes of it is another turn.
-// So within a turn nothing changes by itself, and operations are proposed in the order in which they were admitted.
+// A service is a state machine that also handles requests. It has no goroutines, locks or timers of its own: every
+// event is a step, and a Runner runs one step at a time. Side effects, such as responses and proposals, are queued
+// during a step and run after it, in order; their results arrive as later steps. So the state cannot change
+// concurrently with a step, and operations are proposed in the order in which they were admitted.
+//
+// The loop has no goroutine either. A step runs on its caller's goroutine, under a mutex.
 package service
 
 import (
@@ -16,22 +19,23 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// Runner runs the turns of one service. Turn, Attach and Close may be called from any goroutine, but not within a turn;
-// all other methods only within a turn.
+// Runner is the event loop of one service. Step, Attach and Close may be called from any goroutine, but not within a
+// step. All other methods may be called only within a step.
 type Runner struct {
 	env    env.Env
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	calls  env.Group // and the goroutines that carry out effects
+	calls  env.Group // all goroutines that the Runner has started
 
 	mu         sync.Mutex
 	replicator replication.Replicator // nil before Attach
 	wake       func()
 	closed     bool
-	now        time.Time // of the present turn; zero until it is asked for
+	now        time.Time // cached for the current step; zero until Now is called
 	timer      env.Timer
-	due        time.Time // when the timer runs out; zero: never
-	// effects are to be carried out after the turn. carrying: a goroutine does that.
+	due        time.Time // when the timer fires; zero if it is not set
+	// effects are queued to run after the step, and spare is a buffer for reuse. runningEffects is set while a
+	// goroutine drains the queue.
 	effects, spare []func()
 	runningEffects bool
 }
@@ -43,9 +47,9 @@ func New(e env.Env) *Runner {
 	return r
 }
 
-// Attach gives the Runner its Replicator. From now on, lead is called in a turn after each of its events, and wake when
-// the time of a WakeAt has come. It returns false if the Runner is closed or has a Replicator already.
-func (r *Runner) Attach(replicator replication.Replicator, lead func(replication.Event), wake func()) bool {
+// Attach gives the Runner its Replicator. From then on, each event of the Replicator is passed to onEvent, and wake is
+// called at the time set by WakeAt, each in a step. Attach returns false if the Runner is closed or already attached.
+func (r *Runner) Attach(replicator replication.Replicator, onEvent func(replication.Event), wake func()) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed || r.replicator != nil {
@@ -53,7 +57,7 @@ func (r *Runner) Attach(replicator replication.Replicator, lead func(replication
 	}
 	r.replicator, r.wake = replicator, wake
 	if !r.due.IsZero() {
-		r.timer.Reset(max(0, r.due.Sub(r.env.Now()))) // it may have run out already
+		r.timer.Reset(max(0, r.due.Sub(r.env.Now()))) // it may have fired before Attach
 	}
 	r.calls.Go(r.env, func() {
 		for {
@@ -62,7 +66,7 @@ func (r *Runner) Attach(replicator replication.Replicator, lead func(replication
 				if r.closed {
 					event = replication.Event{}
 				}
-				lead(event) // the zero event, if the Replicator or the Runner has ended
+				onEvent(event) // the zero event once the Replicator or the Runner is closed
 			})
 			if !ok {
 				return
@@ -72,7 +76,7 @@ func (r *Runner) Attach(replicator replication.Replicator, lead func(replication
 	return true
 }
 
-// Step calls do alone, and then carries out what was asked for meanwhile.
+// Step runs do as one step, and then runs the queued effects, unless another goroutine is already doing so.
 func (r *Runner) Step(do func()) {
 	r.begin()
 	do()
@@ -87,20 +91,21 @@ func (r *Runner) begin() {
 func (r *Runner) end() {
 	if r.runningEffects {
 		r.mu.Unlock()
-		return // the goroutine that does it will see the new effects
+		return // that goroutine will see the new effects
 	}
 	r.runningEffects = true
 	r.runEffects(inlineEffectsMax)
 }
 
-// inlineEffectsMax is how many effects a caller of Turn carries out, including those of other callers, before a goroutine
-// takes over. On a busy machine there may always be more.
+// inlineEffectsMax limits the effects, including those of other callers, that a caller of Step runs before a new
+// goroutine takes over. Under load, the queue may never become empty.
 const inlineEffectsMax = 256
 
-// runEffects carries out effects until there are no more. It is called with mu held, and releases it.
-func (r *Runner) runEffects(most int) {
+// runEffects drains the queue of effects, and hands over to a new goroutine after limit of them. It is called with mu
+// held, and releases it.
+func (r *Runner) runEffects(limit int) {
 	for len(r.effects) > 0 {
-		if most <= 0 {
+		if limit <= 0 {
 			r.mu.Unlock()
 			r.calls.Go(r.env, func() {
 				r.mu.Lock()
@@ -108,7 +113,7 @@ func (r *Runner) runEffects(most int) {
 			})
 			return
 		}
-		most -= len(r.effects)
+		limit -= len(r.effects)
 		effects := r.effects
 		r.effects = r.spare[:0]
 		r.mu.Unlock()
@@ -123,7 +128,7 @@ func (r *Runner) runEffects(most int) {
 	r.mu.Unlock()
 }
 
-// Now returns the time of the turn, which does not change until its end. Turns that do not ask need no clock.
+// Now returns the time of the current step. It reads the clock at most once per step.
 func (r *Runner) Now() time.Time {
 	if r.now.IsZero() {
 		r.now = r.env.Now()
@@ -131,11 +136,11 @@ func (r *Runner) Now() time.Time {
 	return r.now
 }
 
-// Then calls effect after the turn. It must not block.
+// Then queues an effect, which runs after the step and must not block.
 func (r *Runner) Then(effect func()) { r.effects = append(r.effects, effect) }
 
-// Replicator returns that of Attach, or nil before Attach and after Close. Its methods may be called only from an
-// effect, because they may call back at once, which is another turn.
+// Replicator returns the attached Replicator, or nil before Attach and after Close. Call its methods only from an
+// effect: they may call back synchronously, which starts another step.
 func (r *Runner) Replicator() replication.Replicator {
 	if r.closed {
 		return nil
@@ -143,19 +148,19 @@ func (r *Runner) Replicator() replication.Replicator {
 	return r.replicator
 }
 
-// Propose submits an operation after the turn, and calls done in a later one.
+// Propose submits an operation after the step, and calls done in a later step.
 func (r *Runner) Propose(view replication.ViewNumber, operation []byte, done func(replication.Result)) {
 	replicator := r.replicator
 	r.Then(func() {
 		replicator.Submit(view, operation, func(result replication.Result) {
-			r.begin() // and not Turn, which would need another allocation for each operation
+			r.begin() // Step would allocate a closure for each operation
 			done(result)
 			r.end()
 		})
 	})
 }
 
-// ReadBarrier asks for a barrier after the turn, and calls done in a later one.
+// ReadBarrier requests a read barrier after the step, and calls done in a later step.
 func (r *Runner) ReadBarrier(view replication.ViewNumber, done func(error)) {
 	replicator := r.replicator
 	r.Then(func() {
@@ -167,20 +172,20 @@ func (r *Runner) ReadBarrier(view replication.ViewNumber, done func(error)) {
 	})
 }
 
-// Call runs work, which may block until its context ends, concurrently with the turns. What work returns is called in a later turn,
-// also after Close.
-func (r *Runner) Call(most time.Duration, work func(ctx context.Context) (then func())) {
+// Call runs work on a new goroutine, where it may block until its context ends. The function that work returns runs as
+// a later step, even after Close.
+func (r *Runner) Call(timeout time.Duration, work func(ctx context.Context) (then func())) {
 	r.Then(func() {
 		r.calls.Go(r.env, func() {
-			ctx, cancel := env.WithTimeout(r.ctx, r.env, most)
+			ctx, cancel := env.WithTimeout(r.ctx, r.env, timeout)
 			defer cancel()
 			r.Step(work(ctx))
 		})
 	})
 }
 
-// WakeAt asks for a turn at some time, but not before Attach. The earliest of all such times counts; after it, the
-// service asks again.
+// WakeAt schedules a call of Attach's wake function, at the given time but not before Attach. Only the earliest time is
+// kept, so wake must schedule the next one.
 func (r *Runner) WakeAt(at time.Time) {
 	if r.closed || !r.due.IsZero() && !at.Before(r.due) {
 		return
@@ -202,15 +207,15 @@ func (r *Runner) timeout() {
 		}
 		r.due = time.Time{}
 		if r.Now().Before(due) {
-			r.WakeAt(due) // it was set to a later time just when it ran out
+			r.WakeAt(due) // the timer was reset just as it fired
 			return
 		}
 		r.wake()
 	})
 }
 
-// Close runs a last turn, ends the contexts of all Calls, and waits for them. Operations that the Replicator still has
-// are answered when it finishes them. Closing twice is harmless.
+// Close runs last as a final step, cancels the contexts of all Calls, and waits for them. Operations still with the
+// Replicator complete when it finishes them. Close is idempotent.
 func (r *Runner) Close(last func()) {
 	r.Step(func() {
 		if r.closed {

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// replicator answers at once, within Submit and ReadBarrier.
+// replicator responds synchronously, within Submit and ReadBarrier.
 type replicator struct {
 	replication.Replicator
 	events    chan replication.Event
@@ -29,8 +29,8 @@ func (r *replicator) Submit(_ replication.ViewNumber, operation []byte, done fun
 
 func (r *replicator) ReadBarrier(_ replication.ViewNumber, done func(error)) { done(nil) }
 
-// What a turn asks for happens after it, in order, and its results are turns of their own.
-func TestTurnsDoNotOverlap(t *testing.T) {
+// Effects run after their step, in order, and their results are separate steps.
+func TestStepsDoNotOverlap(t *testing.T) {
 	r, runner := &replicator{events: make(chan replication.Event)}, service.New(env.Machine())
 	require.True(t, runner.Attach(r, func(replication.Event) {}, func() {}))
 	require.False(t, runner.Attach(r, nil, nil), "it has a Replicator")
@@ -42,14 +42,14 @@ func TestTurnsDoNotOverlap(t *testing.T) {
 		})
 		runner.Propose(1, []byte("b"), func(replication.Result) { order = append(order, "b is done") })
 		runner.ReadBarrier(1, func(error) { order = append(order, "barrier") })
-		order = append(order, "the turn ends")
+		order = append(order, "the step ends")
 	})
 	runner.Close(func() { order = append(order, "closed") })
-	require.Equal(t, []string{"the turn ends", "a is done", "b is done", "barrier", "c is done", "closed"}, order)
+	require.Equal(t, []string{"the step ends", "a is done", "b is done", "barrier", "c is done", "closed"}, order)
 	require.Equal(t, []string{"a", "b", "c"}, r.submitted)
 }
 
-// The earliest time that was asked for counts.
+// The earliest requested time wins.
 func TestWakeAtAndEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, runner, began := &replicator{events: make(chan replication.Event)}, service.New(env.Machine()), time.Now()
@@ -73,7 +73,7 @@ func TestWakeAtAndEvents(t *testing.T) {
 	})
 }
 
-// Close ends the contexts of calls and waits for them.
+// Close cancels the contexts of calls and waits for them.
 func TestCallsEndWithClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		runner, ended := service.New(env.Machine()), []error{}
@@ -91,8 +91,8 @@ func TestCallsEndWithClose(t *testing.T) {
 	})
 }
 
-// A caller of Turn is not kept for as long as others have work.
-func TestACallerReturnsWhileThereIsMore(t *testing.T) {
+// A caller of Step returns even if other callers keep queueing effects.
+func TestStepReturnsUnderContinuousLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		runner, returned, count := service.New(env.Machine()), make(chan struct{}), 0
 		var again func()

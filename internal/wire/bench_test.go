@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// BenchmarkTransaction measures a transaction that reads two objects and writes them, with values of 128 bytes, with the
-// generated code and without it.
+// BenchmarkTransaction compares the fast path with the generated code, for a transaction that reads and writes two keys
+// with 128-byte values.
 func BenchmarkTransaction(b *testing.B) {
 	t := &txn.Transaction{
 		Attempt:      txn.Attempt{ID: txn.TxnID{Clerk: txn.ClerkID{1, 2, 3}, Sequence: 77_777, Home: 1}, Number: 1, TS: 248167742046208000},

@@ -8,7 +8,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// Codec is gRPC's own codec, except that it reads and writes the frames of sessions with the code of this package.
+// Codec is gRPC's protobuf codec, with this package's fast paths for the frames of sessions.
 type Codec struct{ encoding.CodecV2 }
 
 // NewCodec returns a Codec.
@@ -24,7 +24,7 @@ func (c Codec) Marshal(message any) (mem.BufferSlice, error) {
 	}
 }
 
-// Unmarshal decodes a message. The data's memory is used again afterwards.
+// Unmarshal decodes a message. It does not retain data, which gRPC reuses.
 func (c Codec) Unmarshal(data mem.BufferSlice, message any) error {
 	switch message.(type) {
 	case *pb.SessionRequest, *pb.SessionResponse:

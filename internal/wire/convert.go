@@ -18,7 +18,7 @@ func malformed(format string, arguments ...any) error {
 	return fmt.Errorf("%w: %s", ErrMalformed, fmt.Sprintf(format, arguments...))
 }
 
-// ID converts a transaction id.
+// ID converts a transaction id to its message.
 func ID(id txn.TxnID) *pb.TxnID {
 	return &pb.TxnID{Clerk: id.Clerk[:], Sequence: id.Sequence, Home: uint32(id.Home)}
 }
@@ -27,7 +27,7 @@ func ID(id txn.TxnID) *pb.TxnID {
 func ParseID(message *pb.TxnID) (txn.TxnID, error) {
 	id := txn.TxnID{Sequence: message.GetSequence(), Home: txn.ShardID(message.GetHome())}
 	if len(message.GetClerk()) != len(id.Clerk) {
-		return txn.TxnID{}, malformed("a clerk's id has %d bytes, not %d", len(message.GetClerk()), len(id.Clerk))
+		return txn.TxnID{}, malformed("clerk id has %d bytes, want %d", len(message.GetClerk()), len(id.Clerk))
 	}
 	if id.Home == 0 {
 		return txn.TxnID{}, malformed("a transaction has no home shard")
@@ -36,7 +36,7 @@ func ParseID(message *pb.TxnID) (txn.TxnID, error) {
 	return id, nil
 }
 
-// Attempt converts an attempt.
+// Attempt converts an attempt to its message.
 func Attempt(a txn.Attempt) *pb.Attempt {
 	return &pb.Attempt{Id: ID(a.ID), Number: a.Number, Timestamp: uint64(a.TS)}
 }
@@ -56,7 +56,7 @@ func ParseAttempt(message *pb.Attempt) (txn.Attempt, error) {
 	return txn.Attempt{ID: id, Number: message.GetNumber(), TS: txn.Timestamp(message.GetTimestamp())}, nil
 }
 
-// Verdict converts a shard's answer.
+// Verdict converts a shard's verdict to its message.
 func Verdict(v txn.Verdict) *pb.Verdict {
 	message := &pb.Verdict{
 		Status: pb.Status(v.Status), Reason: pb.Reason(v.Reason), Shard: uint32(v.Shard), View: v.View, Op: uint64(v.Op),
@@ -71,17 +71,17 @@ func Verdict(v txn.Verdict) *pb.Verdict {
 	return message
 }
 
-// ParseVerdict parses a shard's answer about an attempt of the transaction with the given id.
+// ParseVerdict parses a shard's verdict on an attempt of the transaction with the given id.
 func ParseVerdict(message *pb.Verdict, id txn.TxnID) (txn.Verdict, error) {
 	v := txn.Verdict{
 		Status: txn.Status(message.GetStatus()), Reason: txn.Reason(message.GetReason()), Shard: txn.ShardID(message.GetShard()),
 		View: message.GetView(), Op: txn.OpNumber(message.GetOp()), Participants: ParseShards(message.GetParticipants()),
 		Attempt: txn.Attempt{ID: id, Number: message.GetAttempt(), TS: txn.Timestamp(message.GetTimestamp())},
 	}
-	// The message fields have more bits than our types, so check them before the conversion.
+	// The message's enums are wider than our types, so check their ranges.
 	if status, reason := message.GetStatus(), message.GetReason(); status <= 0 || status > pb.Status(txn.StatusForgotten) ||
 		reason < 0 || reason > pb.Reason(txn.ReasonMax) {
-		return txn.Verdict{}, malformed("a verdict has status %d and reason %d", message.GetStatus(), message.GetReason())
+		return txn.Verdict{}, malformed("invalid verdict: status %d, reason %d", message.GetStatus(), message.GetReason())
 	}
 	for _, oid := range message.GetOids() {
 		v.OIDs = append(v.OIDs, string(oid))
@@ -120,15 +120,15 @@ func ParseShards(message []uint32) []txn.ShardID {
 	return shards
 }
 
-// WatchLimit begins the LimitName of a refusal because too many watch requests wait.
+// WatchLimit is the prefix of the LimitName of an error that reports too many waiting watch requests.
 const WatchLimit = "watch requests"
 
-// ChangePosition returns the position of a change; that of nil is before all changes.
+// ChangePosition returns the position of a change. The position of nil precedes all changes.
 func ChangePosition(change *pb.Change) txn.ChangePosition {
 	return txn.ChangePosition{TS: txn.Timestamp(change.GetTimestamp()), Expired: change.GetExpired(), OID: string(change.GetOid())}
 }
 
-// Placement converts a plan; where the hash alone decides, there is no message.
+// Placement converts a placement plan to its message. It returns nil for placement by hash.
 func Placement(plan *placement.Plan) *pb.Placement {
 	if plan.ByHash() {
 		return nil
@@ -143,7 +143,7 @@ func Placement(plan *placement.Plan) *pb.Placement {
 	return message
 }
 
-// ParsePlacement parses and validates a plan. Only an absent one may be empty.
+// ParsePlacement parses and validates a placement plan. A nil message means placement by hash; an empty one is invalid.
 func ParsePlacement(message *pb.Placement) (plan placement.Plan, err error) {
 	if message == nil {
 		return plan, nil
@@ -152,7 +152,7 @@ func ParsePlacement(message *pb.Placement) (plan placement.Plan, err error) {
 		plan.Splits = append(plan.Splits, string(split))
 	}
 	for _, pin := range message.GetPins() {
-		slot := min(pin.GetSlot(), placement.SlotCount) // which is none
+		slot := min(pin.GetSlot(), placement.SlotCount) // out of range, so Validate rejects it
 		plan.Pins = append(plan.Pins, placement.Pin{OID: string(pin.GetOid()), Slot: uint16(slot)})
 	}
 	if plan.ByHash() {

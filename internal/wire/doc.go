@@ -1,9 +1,12 @@
-// Package wire converts between protobuf messages (proto/viewline/v1) and the types of package txn. It validates
-// incoming messages completely: every limit, every order, and every reference between fields.
+// Package wire converts between protobuf messages (proto/viewline/v1) and the types of package txn. It fully validates
+// incoming messages: limits, sort orders, and references between fields. Start with convert.go and transaction.go.
 //
-// Transactions are encoded once, by the clerk, and parsed once on each replica. The code for that, in encoded.go, does
-// without the generated types. So does most of the code for the frames of sessions, in session.go and write.go.
+// The hot paths bypass the generated code: encoded.go handles transactions, which the clerk encodes once and each replica
+// parses once, and frame_read.go and frame_write.go handle the frames of sessions. These fast paths write the same bytes
+// as the generated code. They read only canonical input (see Fields) and fall back to the generated code for the rest.
+// Fuzz tests compare the two.
 //
-// The clerk, the sessions of a node and the shard server may import it. Its functions have no side effects. Byte slices
-// are shared with the messages that are converted; what is parsed from encoded bytes has its own memory.
+// A converted value shares byte slices with its source. A value parsed from encoded bytes owns its memory.
+//
+// The clerk links this package, so it must not import txn/history.
 package wire

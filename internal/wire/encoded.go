@@ -12,17 +12,16 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The code in this file reads and writes viewline.v1.Transaction field by field, without the generated types. Tests
-// compare it with the generated code.
+// This file encodes and decodes viewline.v1.Transaction and its parts without the generated code.
 
-// The numbers of the fields.
+// Field numbers.
 const (
 	transactionAttempt protowire.Number = iota + 1
 	transactionParticipants
 	transactionReads
 	transactionWrites
 	transactionMapVersion
-	transactionRanges // these and the conditions are left to the generated code
+	transactionRanges // ranges and conditions use the generated code
 	transactionConditions
 )
 
@@ -53,14 +52,13 @@ const (
 	writeLasts
 )
 
-// EncodedTransaction is Transaction for the frequent messages: the result holds the transaction in its encoded form.
-// The generated code copies that into the message around it, and ParseTransaction parses it. The getters of the result
-// return nothing.
-func EncodedTransaction(t *txn.Transaction) *pb.Transaction { return holding(encodeTransaction(t)) }
+// EncodedTransaction is the fast variant of Transaction. The returned message is opaque: it holds the encoded
+// transaction, and its getters return zero values. Marshaling copies those bytes, and ParseTransaction parses them.
+func EncodedTransaction(t *txn.Transaction) *pb.Transaction { return wrapEncoded(encodeTransaction(t)) }
 
-// holding returns a message with encoded fields in the place of its unknown fields. The generated code writes those as
-// they are. Without any there is no message.
-func holding(encoded []byte) *pb.Transaction {
+// wrapEncoded returns a message that stores encoded fields as its unknown fields, which the generated code writes
+// verbatim. It returns nil if encoded is nil.
+func wrapEncoded(encoded []byte) *pb.Transaction {
 	if encoded == nil {
 		return nil
 	}
@@ -69,9 +67,9 @@ func holding(encoded []byte) *pb.Transaction {
 	return message
 }
 
-// encodedIn returns the encoded fields that a message holds, or nil if it has other fields. A message that the generated
-// code has read has an attempt, unless it is invalid in any case.
-func encodedIn(message *pb.Transaction) []byte {
+// unwrapEncoded is the inverse of wrapEncoded. It returns nil if the message has known fields, as every valid message
+// from the generated code does.
+func unwrapEncoded(message *pb.Transaction) []byte {
 	others := len(message.GetParticipants()) + len(message.GetReads()) + len(message.GetWrites()) +
 		len(message.GetRanges()) + len(message.GetConditions())
 	if message.GetAttempt() != nil || others > 0 || message.GetMapVersion() != 0 {
@@ -81,17 +79,18 @@ func encodedIn(message *pb.Transaction) []byte {
 }
 
 func encodeTransaction(t *txn.Transaction) []byte {
-	if len(t.Ranges)+len(t.Conditions) > 0 || txn.HasUntil(t.Writes) { // the generated code knows them
-		encoded, _ := proto.Marshal(Transaction(t)) // it fails only for text that is not UTF-8, of which there is none
+	if len(t.Ranges)+len(t.Conditions) > 0 || txn.HasUntil(t.Writes) { // no fast path for these
+		encoded, _ := proto.Marshal(Transaction(t)) // only invalid UTF-8 fails, and there are no string fields
 		return encoded
 	}
 	return appendTransaction(make([]byte, 0, transactionBytes(t)), t)
 }
 
-// EncodeAsField encodes a transaction as a field of the message around it, behind some free bytes.
-func EncodeAsField(free int, field protowire.Number, t *txn.Transaction) []byte {
+// EncodeAsField encodes a transaction as a field of an enclosing message, after reserved zero bytes for the caller's
+// use.
+func EncodeAsField(reserved int, field protowire.Number, t *txn.Transaction) []byte {
 	size := transactionBytes(t)
-	return appendTransaction(protofield.AppendHeader(make([]byte, free, free+protofield.SizeMessage(field, size)), field, size), t)
+	return appendTransaction(protofield.AppendHeader(make([]byte, reserved, reserved+protofield.SizeMessage(field, size)), field, size), t)
 }
 
 func participantBytes(t *txn.Transaction) (size int) {
@@ -183,14 +182,14 @@ func writeBytes(write *txn.WriteEntry) int {
 
 // ParseEncodedTransaction is ParseTransaction for an encoded message.
 //
-// The result has its own memory. The data may be part of a frame with many other messages, and a small value that
-// pointed into it would keep all of it in memory for as long as the value is the newest one of its object.
+// The result owns its memory. data may be part of a large frame, which a small value would otherwise keep alive for as
+// long as it is the newest version of its key.
 func ParseEncodedTransaction(data []byte) (*txn.Transaction, error) {
 	t, err := ParseEncodedDecided(data)
 	if err != nil {
 		return nil, err
 	}
-	return checked(t)
+	return validate(t)
 }
 
 // ParseEncodedDecided is ParseDecided for an encoded message.
@@ -205,8 +204,8 @@ func ParseEncodedDecided(data []byte) (*txn.Transaction, error) {
 	return ParseDecided(message)
 }
 
-// readTransaction reads canonical bytes with a valid attempt. For everything else it returns nil. The caller must
-// check the rest.
+// readTransaction decodes a canonical transaction with a valid attempt, and returns nil for any other input. The caller
+// must validate the other fields.
 func readTransaction(data []byte) *txn.Transaction {
 	fields := ReadFields(data)
 	t := &txn.Transaction{}
@@ -223,7 +222,7 @@ func readTransaction(data []byte) *txn.Transaction {
 		t.Participants = append(t.Participants, txn.ShardID(shard))
 	}
 	reads := fields.count(transactionReads)
-	if participants.odd || reads > txn.KeysMax || !readReads(&fields, t, reads) {
+	if participants.nonCanonical || reads > txn.KeysMax || !readReads(&fields, t, reads) {
 		return nil
 	}
 	writes := fields.count(transactionWrites)
@@ -237,7 +236,7 @@ func readTransaction(data []byte) *txn.Transaction {
 	return t
 }
 
-// ReadAttempt reads an encoded Attempt. It returns false if that is invalid, or not canonical.
+// ReadAttempt decodes an Attempt. It returns false for invalid or non-canonical data.
 func ReadAttempt(data []byte) (a txn.Attempt, ok bool) {
 	ok = readAttempt(data, &a)
 	return a, ok
@@ -289,7 +288,7 @@ func readWrites(fields *Fields, t *txn.Transaction, count int) bool {
 		}
 		write := &t.Writes[i]
 		if len(reads) > 0 && reads[0].OID == string(oid) {
-			write.OID = reads[0].OID // most objects that are written were read: one string for both
+			write.OID = reads[0].OID // most written keys were also read: share the string
 		} else {
 			write.OID = string(oid)
 		}
@@ -298,10 +297,10 @@ func readWrites(fields *Fields, t *txn.Transaction, count int) bool {
 	return true
 }
 
-// manyAttempts is the number of the only field of a viewline.v1.CommitManyRequest.
+// manyAttempts is the only field of CommitManyRequest.
 const manyAttempts protowire.Number = 1
 
-// AppendAttempts appends attempts as a field of the message around them, which has the type CommitManyRequest.
+// AppendAttempts appends a CommitManyRequest as a field of the enclosing message.
 func AppendAttempts(data []byte, field protowire.Number, attempts []txn.Attempt) []byte {
 	size := 0
 	for i := range attempts {

@@ -78,8 +78,8 @@ func randomTransaction(random *rand.Rand) *txn.Transaction {
 	return t
 }
 
-// What is written by hand is what the generated code writes, and all of it is read by hand.
-func TestEncodedTransactionsAreTransactions(t *testing.T) {
+// The fast path writes the same bytes as the generated code, and reads them without falling back.
+func TestFastPathMatchesGeneratedCode(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 1000 {
 		want := randomTransaction(random)
@@ -96,7 +96,7 @@ func TestEncodedTransactionsAreTransactions(t *testing.T) {
 	}
 }
 
-// The parsed transaction does not change with the data, which a transport may use again.
+// A parsed transaction does not alias its input, which a transport may reuse.
 func TestParsedTransactionsHaveTheirOwnMemory(t *testing.T) {
 	data := encodeTransaction(sample())
 	parsed, err := ParseEncodedTransaction(data)
@@ -105,8 +105,8 @@ func TestParsedTransactionsHaveTheirOwnMemory(t *testing.T) {
 	require.Equal(t, sample(), parsed)
 }
 
-// A field that is added to the .proto is added here too.
-func TestEveryFieldOfATransactionTravels(t *testing.T) {
+// A field added to the .proto file must be added to the fast path too.
+func TestFastPathCoversEveryField(t *testing.T) {
 	for _, known := range []struct {
 		message proto.Message
 		last    protowire.Number
@@ -121,7 +121,7 @@ func TestEveryFieldOfATransactionTravels(t *testing.T) {
 	}
 }
 
-// unusual returns encodings that are valid for the generated code, but not those that it writes.
+// unusual returns valid but non-canonical encodings.
 func unusual(t testing.TB) map[string][]byte {
 	data := encodeTransaction(sample())
 	fields := func(message proto.Message) []byte { return marshal(t, message) }
@@ -140,7 +140,7 @@ func unusual(t testing.TB) map[string][]byte {
 	}
 }
 
-func TestUnusualTransactionsAreReadByTheGeneratedCode(t *testing.T) {
+func TestNonCanonicalTransactionsFallBackToGeneratedCode(t *testing.T) {
 	for name, data := range unusual(t) {
 		require.Nil(t, readTransaction(data), name)
 		want, err := parseGenerated(data)
@@ -153,8 +153,8 @@ func TestUnusualTransactionsAreReadByTheGeneratedCode(t *testing.T) {
 	require.ErrorIs(t, err, ErrMalformed)
 }
 
-// FuzzParseTransaction: for any bytes, both parsers return the same error, or the same transaction, which fulfils the
-// contract of its type. What is read by hand is written again as the same bytes.
+// FuzzParseTransaction checks that both parsers return the same error or the same valid transaction, and that input
+// accepted by the fast path encodes to the same bytes again.
 func FuzzParseTransaction(f *testing.F) {
 	f.Add(encodeTransaction(sample()))
 	for _, data := range unusual(f) {
@@ -215,7 +215,7 @@ func TestConditionsOfATransaction(t *testing.T) {
 	require.ErrorIs(t, err, txn.ErrLimit)
 }
 
-func TestWritesThatCannotBe(t *testing.T) {
+func TestInvalidWritesAreRefused(t *testing.T) {
 	for name, write := range map[string]txn.WriteEntry{
 		"a delete that lasts": {Kind: txn.Delete, Lasts: 1},
 		"a number that lasts": {Kind: txn.Add, Value: []byte("1"), Lasts: 1},

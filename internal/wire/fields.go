@@ -6,25 +6,25 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Fields reads the fields of an encoded message one by one, without the generated types. The caller asks for the
-// fields in ascending order.
+// Fields decodes a message field by field, without the generated code. The caller must request the fields in ascending
+// order.
 //
-// It reads canonical bytes only, which are those that the generated code writes: each field at most once, in ascending
-// order, numbers as short as possible, and nothing that is zero or empty. Everything else makes Complete return false,
-// and is left to the generated code. So there is one opinion about the meaning of unusual bytes.
+// Fields accepts only canonical input, as the generated code writes it: each field at most once, in ascending order,
+// with minimal varints and no zero or empty values. For any other input Complete returns false, and the caller falls
+// back to the generated code. So only one decoder defines the meaning of unusual input.
 type Fields struct {
-	rest []byte
-	odd  bool
+	rest         []byte
+	nonCanonical bool
 }
 
 // ReadFields returns the fields of an encoded message.
 func ReadFields(data []byte) Fields { return Fields{rest: data} }
 
-// Complete reports whether everything was read, and was canonical. Before that, no result may be relied on.
-func (f *Fields) Complete() bool { return !f.odd && len(f.rest) == 0 }
+// Complete reports whether all input was consumed and was canonical. Decoded values are valid only if it returns true.
+func (f *Fields) Complete() bool { return !f.nonCanonical && len(f.rest) == 0 }
 
-// next reports whether the next field is this one, and skips its tag. Field numbers are below 32, so that a tag is one
-// byte, or two of which the second is 1.
+// next consumes the tag of the given field, if it comes next. Field numbers must be below 32, so that a tag is one
+// byte, or two bytes of which the second is 1.
 func (f *Fields) next(field protowire.Number, kind protowire.Type) bool {
 	tag := protowire.EncodeTag(field, kind)
 	size := 1 + int(tag>>7)
@@ -35,8 +35,8 @@ func (f *Fields) next(field protowire.Number, kind protowire.Type) bool {
 	return true
 }
 
-// peek returns the number of the next field if that is below 32, or 0 at the end. For a larger one it returns any number,
-// for which there is no value then.
+// peek returns the number of the next field, or 0 at the end. For a number above 31 the result is arbitrary, and next
+// does not match it.
 func (f *Fields) peek() protowire.Number {
 	if len(f.rest) == 0 {
 		return 0
@@ -44,23 +44,23 @@ func (f *Fields) peek() protowire.Number {
 	return protowire.Number(f.rest[0] >> 3)
 }
 
-// varint reads a number or a length. The last byte of a canonical one is zero only if the value is.
+// varint consumes a nonzero varint. The last byte of a minimal one is never zero.
 func (f *Fields) varint() uint64 {
-	if len(f.rest) > 0 && f.rest[0] > 0 && f.rest[0] < 0x80 { // most have one byte
+	if len(f.rest) > 0 && f.rest[0] > 0 && f.rest[0] < 0x80 { // fast path for one byte
 		value := f.rest[0]
 		f.rest = f.rest[1:]
 		return uint64(value)
 	}
 	value, n := protowire.ConsumeVarint(f.rest)
 	if n <= 0 || f.rest[n-1] == 0 {
-		f.odd, f.rest = true, nil
+		f.nonCanonical, f.rest = true, nil
 		return 0
 	}
 	f.rest = f.rest[n:]
 	return value
 }
 
-// Number returns the value of a number, or 0 if there is none.
+// Number returns the value of a varint field, or 0 if it is absent.
 func (f *Fields) Number(field protowire.Number) uint64 {
 	if !f.next(field, protowire.VarintType) {
 		return 0
@@ -68,38 +68,37 @@ func (f *Fields) Number(field protowire.Number) uint64 {
 	return f.varint()
 }
 
-// fixed64 returns the value of a number with an explicit presence and 8 bytes, and whether there is one.
+// fixed64 returns the value of an optional fixed64 field, and whether it is present.
 func (f *Fields) fixed64(field protowire.Number) (value uint64, present bool) {
 	if !f.next(field, protowire.Fixed64Type) {
 		return 0, false
 	}
 	value, n := protowire.ConsumeFixed64(f.rest)
 	if n < 0 {
-		f.odd, f.rest = true, nil
+		f.nonCanonical, f.rest = true, nil
 		return 0, false
 	}
 	f.rest = f.rest[n:]
 	return value, true
 }
 
-// Number32 is Number for fields with 32 bits.
+// Number32 is Number for a 32-bit field.
 func (f *Fields) Number32(field protowire.Number) uint32 {
 	value := f.Number(field)
 	if value > math.MaxUint32 {
-		f.odd = true
+		f.nonCanonical = true
 	}
 	return uint32(value)
 }
 
-// Bytes returns the value of bytes or the encoding of a message, or nil if there is none. It shares the memory of the
-// data.
+// Bytes returns the content of a length-delimited field, or nil if it is absent. The result aliases the input.
 func (f *Fields) Bytes(field protowire.Number) []byte {
 	if !f.next(field, protowire.BytesType) {
 		return nil
 	}
 	size := f.varint()
 	if size > uint64(len(f.rest)) {
-		f.odd, f.rest = true, nil
+		f.nonCanonical, f.rest = true, nil
 		return nil
 	}
 	value := f.rest[:size:size]
@@ -107,16 +106,16 @@ func (f *Fields) Bytes(field protowire.Number) []byte {
 	return value
 }
 
-// boolean returns the value of a bool, or false if there is none.
+// boolean returns the value of a bool field, or false if it is absent.
 func (f *Fields) boolean(field protowire.Number) bool {
 	value := f.Number(field)
 	if value > 1 {
-		f.odd = true
+		f.nonCanonical = true
 	}
 	return value == 1
 }
 
-// each returns the values of a repeated field of bytes or messages.
+// each returns the elements of a repeated length-delimited field.
 func (f *Fields) each(field protowire.Number) [][]byte {
 	values := make([][]byte, f.count(field))
 	for i := range values {
@@ -125,7 +124,7 @@ func (f *Fields) each(field protowire.Number) [][]byte {
 	return values
 }
 
-// count returns how often a repeated field of bytes or messages comes next.
+// count returns the number of elements of a repeated length-delimited field, without consuming them.
 func (f *Fields) count(field protowire.Number) int {
 	ahead, count := *f, 0
 	for ahead.Bytes(field) != nil {

@@ -10,10 +10,9 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// The code in this file reads the frames of sessions, and the frequent requests and responses in them, field by field.
-// Everything else is left to the generated code, with which tests compare it.
+// This file decodes the frames of sessions, and the common requests and responses in them, without the generated code.
 
-// The numbers of the fields of SessionRequest and SessionResponse.
+// The field numbers of SessionRequest and SessionResponse.
 const (
 	frameVersion    protowire.Number = 1
 	frameCluster    protowire.Number = 2
@@ -21,7 +20,7 @@ const (
 	frameWatchesMax protowire.Number = 4
 )
 
-// The numbers of the fields of Request, and of its frequent bodies.
+// The field numbers of Request and of its common bodies.
 const (
 	requestID              protowire.Number = 1
 	requestGroup           protowire.Number = 2
@@ -56,7 +55,7 @@ const (
 	timestampsCount       protowire.Number = 1
 )
 
-// The numbers of the fields of Response, and of its frequent bodies.
+// The field numbers of Response and of its common bodies.
 const (
 	responseID         protowire.Number = 1
 	responseNewest     protowire.Number = 3
@@ -66,9 +65,9 @@ const (
 	responseEndTxn     protowire.Number = 17
 	responseTimestamps protowire.Number = 30
 
-	answerValues    protowire.Number = 1
-	answerAt        protowire.Number = 2
-	answerTimestamp protowire.Number = 3
+	resultValues    protowire.Number = 1
+	resultAt        protowire.Number = 2
+	resultTimestamp protowire.Number = 3
 	valuePresent    protowire.Number = 1
 	valueValue      protowire.Number = 2
 	valueVersion    protowire.Number = 3
@@ -90,8 +89,8 @@ const (
 	issuedCount protowire.Number = 2
 )
 
-// Unmarshal is proto.Unmarshal for a *pb.SessionRequest or *pb.SessionResponse, which must be empty. Transactions in it stay
-// encoded until ParseTransaction parses them. The frame has its own memory.
+// Unmarshal is proto.Unmarshal for an empty *pb.SessionRequest or *pb.SessionResponse. Transactions in it stay encoded
+// until ParseTransaction parses them. The frame does not alias data.
 func Unmarshal(data []byte, frame any) error {
 	fields := ReadFields(data)
 	version, cluster := fields.Number32(frameVersion), bytes.Clone(fields.Bytes(frameCluster))
@@ -130,8 +129,8 @@ func readItems[T any, Item interface {
 	return items, nil
 }
 
-// together returns a field and the message in it, in one allocation.
-func together[Field, Message any]() (*Field, *Message) {
+// allocPair allocates two values with one allocation, such as a oneof wrapper and its message.
+func allocPair[Field, Message any]() (*Field, *Message) {
 	both := &struct {
 		field   Field
 		message Message
@@ -139,7 +138,7 @@ func together[Field, Message any]() (*Field, *Message) {
 	return &both.field, &both.message
 }
 
-// readRequest reads a canonical request of a frequent kind into an empty one. For everything else it returns false.
+// readRequest decodes a canonical request of a common type into an empty message. It returns false for any other input.
 func readRequest(data []byte, request *pb.Request) bool {
 	fields := ReadFields(data)
 	request.Id, request.Group = fields.Number(requestID), fields.Number32(requestGroup)
@@ -148,35 +147,35 @@ func readRequest(data []byte, request *pb.Request) bool {
 	body := ReadFields(bytes.Clone(fields.Bytes(kind)))
 	switch kind {
 	case requestRead:
-		field, read := together[pb.Request_Read, pb.ReadRequest]()
+		field, read := allocPair[pb.Request_Read, pb.ReadRequest]()
 		*read = pb.ReadRequest{Mode: pb.ReadMode(body.Number32(readMode)), Oids: body.each(readOIDs), Claim: body.Number(readClaim)}
 		field.Read, request.Body = read, field
 	case requestPrepareTxn:
-		field, prepare := together[pb.Request_PrepareTxn, pb.PrepareTxnRequest]()
+		field, prepare := allocPair[pb.Request_PrepareTxn, pb.PrepareTxnRequest]()
 		readPrepare(&body, prepare)
 		field.PrepareTxn, request.Body = prepare, field
 	case requestPrepareNow:
-		field, prepare := together[pb.Request_PrepareNow, pb.PrepareTxnRequest]()
+		field, prepare := allocPair[pb.Request_PrepareNow, pb.PrepareTxnRequest]()
 		readPrepare(&body, prepare)
 		field.PrepareNow, request.Body = prepare, field
 	case requestCommitOnePhase:
-		field, commit := together[pb.Request_CommitOnePhase, pb.CommitOnePhaseRequest]()
+		field, commit := allocPair[pb.Request_CommitOnePhase, pb.CommitOnePhaseRequest]()
 		readOnePhase(&body, commit)
 		field.CommitOnePhase, request.Body = commit, field
 	case requestCommitNow:
-		field, commit := together[pb.Request_CommitNow, pb.CommitOnePhaseRequest]()
+		field, commit := allocPair[pb.Request_CommitNow, pb.CommitOnePhaseRequest]()
 		readOnePhase(&body, commit)
 		field.CommitNow, request.Body = commit, field
 	case requestCommitTxn:
-		field, commit := together[pb.Request_CommitTxn, pb.CommitTxnRequest]()
+		field, commit := allocPair[pb.Request_CommitTxn, pb.CommitTxnRequest]()
 		commit.Attempt = readAttemptMessage(&body, commitAttempt)
 		field.CommitTxn, request.Body = commit, field
 	case requestEndTxn:
-		field, end := together[pb.Request_EndTxn, pb.EndTxnRequest]()
+		field, end := allocPair[pb.Request_EndTxn, pb.EndTxnRequest]()
 		end.Ids = readIDMessages(&body)
 		field.EndTxn, request.Body = end, field
 	case requestTimestamps:
-		field, timestamps := together[pb.Request_Timestamps, pb.TimestampsRequest]()
+		field, timestamps := allocPair[pb.Request_Timestamps, pb.TimestampsRequest]()
 		timestamps.Count = body.Number32(timestampsCount)
 		field.Timestamps, request.Body = timestamps, field
 	default:
@@ -187,18 +186,18 @@ func readRequest(data []byte, request *pb.Request) bool {
 
 func readPrepare(body *Fields, prepare *pb.PrepareTxnRequest) {
 	*prepare = pb.PrepareTxnRequest{
-		Transaction: holding(body.Bytes(prepareTransaction)), WholeBytes: body.Number(prepareWholeBytes),
+		Transaction: wrapEncoded(body.Bytes(prepareTransaction)), WholeBytes: body.Number(prepareWholeBytes),
 		PatienceMillis: body.Number32(preparePatienceMillis), Claim: body.Number(prepareClaim), Prefetched: body.boolean(preparePrefetched),
 	}
 }
 
 func readOnePhase(body *Fields, commit *pb.CommitOnePhaseRequest) {
 	*commit = pb.CommitOnePhaseRequest{
-		Transaction: holding(body.Bytes(onePhaseTransaction)), Claim: body.Number(onePhaseClaim), Prefetched: body.boolean(onePhasePrefetched),
+		Transaction: wrapEncoded(body.Bytes(onePhaseTransaction)), Claim: body.Number(onePhaseClaim), Prefetched: body.boolean(onePhasePrefetched),
 	}
 }
 
-// readIDMessages reads the transactions of an EndTxn. They share the memory of the data.
+// readIDMessages decodes the ids of an EndTxnRequest. They alias the input.
 func readIDMessages(fields *Fields) []*pb.TxnID {
 	all := make([]pb.TxnID, fields.count(endIDs)) // one allocation for all
 	ids := make([]*pb.TxnID, len(all))
@@ -206,13 +205,13 @@ func readIDMessages(fields *Fields) []*pb.TxnID {
 		id := ReadFields(fields.Bytes(endIDs))
 		all[i].Clerk, all[i].Sequence, all[i].Home = id.Bytes(idClerk), id.Number(idSequence), id.Number32(idHome)
 		if ids[i] = &all[i]; !id.Complete() {
-			fields.odd = true
+			fields.nonCanonical = true
 		}
 	}
 	return ids
 }
 
-// readAttemptMessage reads an Attempt with an id, or returns nil if there is none. It shares the memory of the data.
+// readAttemptMessage decodes an Attempt field, or returns nil if it is absent. The result aliases the input.
 func readAttemptMessage(fields *Fields, field protowire.Number) *pb.Attempt {
 	data := fields.Bytes(field)
 	if data == nil {
@@ -220,30 +219,31 @@ func readAttemptMessage(fields *Fields, field protowire.Number) *pb.Attempt {
 	}
 	attempt := ReadFields(data)
 	id := ReadFields(attempt.Bytes(attemptID))
-	message, transaction := together[pb.Attempt, pb.TxnID]()
+	message, transaction := allocPair[pb.Attempt, pb.TxnID]()
 	*transaction = pb.TxnID{Clerk: id.Bytes(idClerk), Sequence: id.Number(idSequence), Home: id.Number32(idHome)}
 	*message = pb.Attempt{Id: transaction, Number: attempt.Number32(attemptNumber), Timestamp: attempt.Number(attemptTimestamp)}
-	if !id.Complete() || !attempt.Complete() || len(transaction.GetClerk()) == 0 { // perhaps there is no id at all
-		fields.odd = true
+	if !id.Complete() || !attempt.Complete() || len(transaction.GetClerk()) == 0 { // the id may be absent
+		fields.nonCanonical = true
 	}
 	return message
 }
 
-// endTxnResponse is the field responseEndTxn, whose message is always empty.
+// endTxnResponse is the encoding of the field responseEndTxn, whose message is always empty.
 const endTxnResponse = "\x8a\x01\x00"
 
-// readResponse reads a canonical response of a frequent kind into an empty one. For everything else it returns false.
+// readResponse decodes a canonical response of a common type into an empty message. It returns false for any other
+// input.
 func readResponse(data []byte, response *pb.Response) bool {
 	fields := ReadFields(data)
 	response.Id = fields.Number(responseID)
 	if fields.peek() == responseNewest {
 		response.Newest = &pb.ReadResponse{}
-		if !readAnswer(fields.Bytes(responseNewest), response.GetNewest()) {
+		if !readReadResponse(fields.Bytes(responseNewest), response.GetNewest()) {
 			return false
 		}
 	}
 	if string(fields.rest) == endTxnResponse {
-		field, end := together[pb.Response_EndTxn, pb.EndTxnResponse]()
+		field, end := allocPair[pb.Response_EndTxn, pb.EndTxnResponse]()
 		field.EndTxn, response.Body = end, field
 		return true
 	}
@@ -251,15 +251,15 @@ func readResponse(data []byte, response *pb.Response) bool {
 	data = fields.Bytes(kind)
 	switch kind {
 	case responseRead:
-		field, read := together[pb.Response_Read, pb.ReadResponse]()
+		field, read := allocPair[pb.Response_Read, pb.ReadResponse]()
 		field.Read, response.Body = read, field
-		return readAnswer(data, read) && fields.Complete()
+		return readReadResponse(data, read) && fields.Complete()
 	case responseVerdict:
-		field, verdict := together[pb.Response_Verdict, pb.Verdict]()
+		field, verdict := allocPair[pb.Response_Verdict, pb.Verdict]()
 		field.Verdict, response.Body = verdict, field
 		return readVerdict(data, verdict) && fields.Complete()
 	case responseTimestamps:
-		field, issued := together[pb.Response_Timestamps, pb.TimestampsResponse]()
+		field, issued := allocPair[pb.Response_Timestamps, pb.TimestampsResponse]()
 		field.Timestamps, response.Body = issued, field
 		body := ReadFields(data)
 		issued.First, issued.Count = body.Number(issuedFirst), body.Number32(issuedCount)
@@ -269,19 +269,19 @@ func readResponse(data []byte, response *pb.Response) bool {
 	}
 }
 
-// readAnswer reads what was read. Each value has its own memory, because a caller may keep it for long.
-func readAnswer(data []byte, answer *pb.ReadResponse) bool {
+// readReadResponse decodes a ReadResponse. Each value is copied, because the application may retain it.
+func readReadResponse(data []byte, result *pb.ReadResponse) bool {
 	body := ReadFields(data)
-	type printed struct { // one allocation for all
+	type valueWithFingerprint struct { // one allocation for all
 		pb.Value
 		print uint64
 	}
-	all := make([]printed, body.count(answerValues))
-	answer.Values = make([]*pb.Value, len(all))
+	all := make([]valueWithFingerprint, body.count(resultValues))
+	result.Values = make([]*pb.Value, len(all))
 	for i := range all {
-		value, into, present := ReadFields(body.Bytes(answerValues)), &all[i].Value, false
+		value, into, present := ReadFields(body.Bytes(resultValues)), &all[i].Value, false
 		into.Present, into.Value = value.boolean(valuePresent), bytes.Clone(value.Bytes(valueValue))
-		into.Version, answer.Values[i] = value.Number(valueVersion), into
+		into.Version, result.Values[i] = value.Number(valueVersion), into
 		if all[i].print, present = value.fixed64(valuePrint); present {
 			into.Print = &all[i].print
 		}
@@ -290,7 +290,7 @@ func readAnswer(data []byte, answer *pb.ReadResponse) bool {
 			return false
 		}
 	}
-	answer.At, answer.Timestamp = body.Number(answerAt), body.Number(answerTimestamp)
+	result.At, result.Timestamp = body.Number(resultAt), body.Number(resultTimestamp)
 	return body.Complete()
 }
 
@@ -306,8 +306,8 @@ func readVerdict(data []byte, verdict *pb.Verdict) bool {
 	return body.Complete()
 }
 
-// RequestBytes returns an upper estimate of a request's size on the wire, close to the real size. It avoids the slow
-// computation by reflection for the frequent requests.
+// RequestBytes returns a close upper bound on the encoded size of a request. It avoids reflection for the common
+// requests.
 func RequestBytes(request *pb.Request) int {
 	const fields = 128 // the request, its body, and all numbers in them
 	var encoded []byte
@@ -319,13 +319,13 @@ func RequestBytes(request *pb.Request) int {
 		}
 		return size
 	case *pb.Request_PrepareTxn:
-		encoded = encodedIn(body.PrepareTxn.GetTransaction())
+		encoded = unwrapEncoded(body.PrepareTxn.GetTransaction())
 	case *pb.Request_PrepareNow:
-		encoded = encodedIn(body.PrepareNow.GetTransaction())
+		encoded = unwrapEncoded(body.PrepareNow.GetTransaction())
 	case *pb.Request_CommitOnePhase:
-		encoded = encodedIn(body.CommitOnePhase.GetTransaction())
+		encoded = unwrapEncoded(body.CommitOnePhase.GetTransaction())
 	case *pb.Request_CommitNow:
-		encoded = encodedIn(body.CommitNow.GetTransaction())
+		encoded = unwrapEncoded(body.CommitNow.GetTransaction())
 	case *pb.Request_CommitTxn, *pb.Request_Timestamps, *pb.Request_Bound:
 		return fields
 	case *pb.Request_EndTxn:

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// frameOf returns a client's frame with one request of each kind that matters here.
+// frameOf returns a client's frame with one request of each relevant type.
 func frameOf(transaction *pb.Transaction) *pb.SessionRequest {
 	return &pb.SessionRequest{Version: 1, Cluster: []byte("cluster"), Requests: []*pb.Request{
 		{Id: 1, Group: 2, RemainingMillis: 300, Body: &pb.Request_Read{Read: &pb.ReadRequest{Mode: 1, Oids: [][]byte{[]byte("a")}}}},
@@ -28,8 +28,8 @@ func frameOf(transaction *pb.Transaction) *pb.SessionRequest {
 	}}
 }
 
-// answersOf returns a server's frame with one response of each kind that matters here.
-func answersOf() *pb.SessionResponse {
+// responseFrame returns a server's frame with one response of each relevant type.
+func responseFrame() *pb.SessionResponse {
 	verdict := txn.Verdict{Status: txn.StatusPrepared, Shard: 2, View: 3, Op: 4, Attempt: sample().Attempt}
 	refusal := txn.Verdict{Status: txn.StatusAborted, Reason: txn.StaleRead, Shard: 2, OIDs: []string{"a", "b"}, Other: sample().Attempt}
 	read := &pb.ReadResponse{Values: []*pb.Value{{Present: true, Value: []byte("x"), Version: 9}, {Version: 7}}, At: 5, Timestamp: 6}
@@ -46,11 +46,11 @@ func answersOf() *pb.SessionResponse {
 	}}
 }
 
-// held returns the transactions of a frame that are still encoded.
-func held(frame *pb.SessionRequest) (all []*pb.Transaction) {
+// encodedTransactions returns the transactions of a frame that are still encoded.
+func encodedTransactions(frame *pb.SessionRequest) (all []*pb.Transaction) {
 	for _, request := range frame.GetRequests() {
 		for _, transaction := range []*pb.Transaction{request.GetPrepareTxn().GetTransaction(), request.GetCommitOnePhase().GetTransaction()} {
-			if transaction != nil && encodedIn(transaction) != nil {
+			if transaction != nil && unwrapEncoded(transaction) != nil {
 				all = append(all, transaction)
 			}
 		}
@@ -66,8 +66,8 @@ func TestTransactionsOfAFrameStayEncoded(t *testing.T) {
 	require.NoError(t, Unmarshal(data, frame))
 	require.Equal(t, data, marshal(t, frame))
 	clear(data) // a transport uses it again
-	require.Len(t, held(frame), 2)
-	for _, transaction := range held(frame) {
+	require.Len(t, encodedTransactions(frame), 2)
+	for _, transaction := range encodedTransactions(frame) {
 		parsed, err := ParseTransaction(transaction)
 		require.NoError(t, err)
 		require.Equal(t, sample(), parsed)
@@ -83,20 +83,20 @@ func TestTransactionsOfAFrameStayEncoded(t *testing.T) {
 	}
 }
 
-func TestAnswersAreReadAsTheyWereWritten(t *testing.T) {
-	data, frame := marshal(t, answersOf()), &pb.SessionResponse{}
+func TestResponsesRoundTrip(t *testing.T) {
+	data, frame := marshal(t, responseFrame()), &pb.SessionResponse{}
 	require.NoError(t, Unmarshal(data, frame))
 	clear(data) // a transport uses it again
-	require.True(t, proto.Equal(answersOf(), frame))
+	require.True(t, proto.Equal(responseFrame(), frame))
 	for _, frequent := range []int{0, 2, 3, 5, 7} {
-		response := answersOf().GetResponses()[frequent]
+		response := responseFrame().GetResponses()[frequent]
 		require.True(t, readResponse(marshal(t, response), &pb.Response{}), "this one is left to the generated code: %v", response)
 	}
 }
 
-// FuzzUnmarshalAnswers: a server's frame has the meaning that the generated code finds in it, and is written as by that.
+// FuzzUnmarshalAnswers checks that a server's frame is decoded and encoded as by the generated code.
 func FuzzUnmarshalAnswers(f *testing.F) {
-	data := marshal(f, answersOf())
+	data := marshal(f, responseFrame())
 	f.Add(data)
 	f.Add(append(data[:len(data):len(data)], 0x08, 3))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -110,22 +110,22 @@ func FuzzUnmarshalAnswers(f *testing.F) {
 	})
 }
 
-// FuzzUnmarshalFrame: a frame has the meaning that the generated code finds in it. Only a malformed transaction does
-// not make the whole frame malformed: its request is refused. The frame is written as by the generated code.
+// FuzzUnmarshalFrame checks that a client's frame is decoded and encoded as by the generated code, except that a
+// malformed transaction fails only its own request, not the frame.
 func FuzzUnmarshalFrame(f *testing.F) {
 	data := marshal(f, frameOf(Transaction(sample())))
 	f.Add(data)
 	f.Add(append(data[:len(data):len(data)], 0x08, 3))
 	for _, encoded := range unusual(f) {
-		f.Add(marshal(f, frameOf(holding(encoded))))
+		f.Add(marshal(f, frameOf(wrapEncoded(encoded))))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		want, got := &pb.SessionRequest{}, &pb.SessionRequest{}
 		wrong, err := proto.Unmarshal(data, want), Unmarshal(data, got)
 		if wrong != nil && err == nil {
 			malformed := 0
-			for _, transaction := range held(got) {
-				if proto.Unmarshal(encodedIn(transaction), &pb.Transaction{}) != nil {
+			for _, transaction := range encodedTransactions(got) {
+				if proto.Unmarshal(unwrapEncoded(transaction), &pb.Transaction{}) != nil {
 					_, err := ParseTransaction(transaction)
 					require.ErrorIs(t, err, ErrMalformed)
 					malformed++

@@ -11,22 +11,22 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// The code in this file writes the frames of sessions, and the frequent requests and responses in them, field by field.
-// Everything else is left to the generated code. The bytes are those of proto.Marshal, with which tests compare them.
+// This file encodes the frames of sessions, and the common requests and responses in them, without the generated code.
+// The output equals that of proto.Marshal.
 
 const (
-	// firstBytes and nextBytes are the sizes of a writer's buffers. Most frames fit into the first one.
+	// firstBytes and nextBytes are the sizes of a writer's first and later buffers. Most frames fit into the first.
 	firstBytes = 4 << 10
 	nextBytes  = 16 << 10
 )
 
-// writer writes fields from the last one to the first, so that the size of a message is known when its head is written.
+// writer encodes back to front, so that the length of a message is known when its header is written.
 type writer struct {
 	pool   mem.BufferPool
 	buffer *[]byte
-	// free is the part of the buffer that is not filled yet, from its beginning.
+	// free is the unused prefix of buffer.
 	free []byte
-	// full are the buffers that were filled before, and fullBytes is the size of their content.
+	// full holds the completed buffers, and fullBytes the size of their content.
 	full      mem.BufferSlice
 	fullBytes int
 	err       error
@@ -38,7 +38,7 @@ func encodeFrame(frame any) (mem.BufferSlice, error) {
 	w.open(firstBytes)
 	w.frame(frame)
 	if w.err == nil && mem.IsBelowBufferPoolingThreshold(w.size()) {
-		// A client that does not read its answers must not keep a whole buffer for each small one.
+		// Copy a small frame, so that a client that stops reading does not pin a pooled buffer for each response.
 		data := slices.Clone((*w.buffer)[len(w.free):])
 		w.pool.Put(w.buffer)
 		return mem.BufferSlice{mem.SliceBuffer(data)}, nil
@@ -52,20 +52,20 @@ func encodeFrame(frame any) (mem.BufferSlice, error) {
 	return w.full, nil
 }
 
-// open begins a buffer with room for so many bytes.
+// open starts a new buffer of the given size.
 func (w *writer) open(size int) {
 	w.buffer = w.pool.Get(size)
 	w.free = *w.buffer
 }
 
-// close adds the buffer to the full ones.
+// close appends the current buffer to full.
 func (w *writer) close() {
 	size, whole := w.size(), mem.NewBuffer(w.buffer, w.pool)
 	w.full, w.fullBytes = append(w.full, whole.Slice(len(w.free), whole.Len())), size
 	whole.Free()
 }
 
-// size returns how much is written.
+// size returns the number of bytes written.
 func (w *writer) size() int { return w.fullBytes + len(*w.buffer) - len(w.free) }
 
 func (w *writer) frame(frame any) {
@@ -76,7 +76,7 @@ func (w *writer) frame(frame any) {
 		for i := len(requests) - 1; i >= 0; i-- {
 			end := w.size()
 			w.request(requests[i])
-			w.head(frameItems, end)
+			w.header(frameItems, end)
 		}
 		w.bytes(frameCluster, frame.GetCluster())
 		w.number(frameVersion, uint64(frame.GetVersion()))
@@ -87,7 +87,7 @@ func (w *writer) frame(frame any) {
 		for i := len(responses) - 1; i >= 0; i-- {
 			end := w.size()
 			w.response(responses[i])
-			w.head(frameItems, end)
+			w.header(frameItems, end)
 		}
 		w.bytes(frameCluster, frame.GetCluster())
 		w.number(frameVersion, uint64(frame.GetVersion()))
@@ -107,41 +107,41 @@ func (w *writer) request(request *pb.Request) {
 		w.number(readClaim, read.GetClaim())
 		w.values(readOIDs, read.GetOids())
 		w.number(readMode, uint64(read.GetMode()))
-		w.head(requestRead, end)
+		w.header(requestRead, end)
 	case *pb.Request_Snapshot:
 		w.unknown(body.Snapshot)
 		w.number(snapshotEstimated, protowire.EncodeBool(body.Snapshot.GetEstimated()))
 		w.number(snapshotAnywhere, protowire.EncodeBool(body.Snapshot.GetAnywhere()))
 		w.values(snapshotOIDs, body.Snapshot.GetOids())
 		w.number(snapshotTimestamp, body.Snapshot.GetTimestamp())
-		w.head(requestSnapshot, end)
+		w.header(requestSnapshot, end)
 	case *pb.Request_PrepareTxn:
 		w.prepare(body.PrepareTxn)
-		w.head(requestPrepareTxn, end)
+		w.header(requestPrepareTxn, end)
 	case *pb.Request_PrepareNow:
 		w.prepare(body.PrepareNow)
-		w.head(requestPrepareNow, end)
+		w.header(requestPrepareNow, end)
 	case *pb.Request_CommitOnePhase:
 		w.onePhase(body.CommitOnePhase)
-		w.head(requestCommitOnePhase, end)
+		w.header(requestCommitOnePhase, end)
 	case *pb.Request_CommitNow:
 		w.onePhase(body.CommitNow)
-		w.head(requestCommitNow, end)
+		w.header(requestCommitNow, end)
 	case *pb.Request_CommitTxn:
 		w.unknown(body.CommitTxn)
 		w.attempt(commitAttempt, body.CommitTxn.GetAttempt())
-		w.head(requestCommitTxn, end)
+		w.header(requestCommitTxn, end)
 	case *pb.Request_EndTxn:
 		w.unknown(body.EndTxn)
 		ids := body.EndTxn.GetIds()
 		for i := len(ids) - 1; i >= 0; i-- {
 			w.id(endIDs, ids[i])
 		}
-		w.head(requestEndTxn, end)
+		w.header(requestEndTxn, end)
 	case *pb.Request_Timestamps:
 		w.unknown(body.Timestamps)
 		w.number(timestampsCount, uint64(body.Timestamps.GetCount()))
-		w.head(requestTimestamps, end)
+		w.header(requestTimestamps, end)
 	default:
 		w.generated(request)
 		return
@@ -178,20 +178,20 @@ func (w *writer) response(response *pb.Response) {
 	case *pb.Response_Snapshot:
 		end := w.size()
 		w.unknown(body.Snapshot)
-		w.objects(body.Snapshot.GetValues())
-		w.head(responseSnapshot, end)
+		w.readValues(body.Snapshot.GetValues())
+		w.header(responseSnapshot, end)
 	case *pb.Response_Verdict:
 		w.verdict(responseVerdict, body.Verdict)
 	case *pb.Response_EndTxn:
 		end := w.size()
 		w.unknown(body.EndTxn)
-		w.head(responseEndTxn, end)
+		w.header(responseEndTxn, end)
 	case *pb.Response_Timestamps:
 		end := w.size()
 		w.unknown(body.Timestamps)
 		w.number(issuedCount, uint64(body.Timestamps.GetCount()))
 		w.number(issuedFirst, body.Timestamps.GetFirst())
-		w.head(responseTimestamps, end)
+		w.header(responseTimestamps, end)
 	default:
 		w.generated(response)
 		return
@@ -205,14 +205,14 @@ func (w *writer) response(response *pb.Response) {
 func (w *writer) read(field protowire.Number, read *pb.ReadResponse) {
 	end := w.size()
 	w.unknown(read)
-	w.number(answerTimestamp, read.GetTimestamp())
-	w.number(answerAt, read.GetAt())
-	w.objects(read.GetValues())
-	w.head(field, end)
+	w.number(resultTimestamp, read.GetTimestamp())
+	w.number(resultAt, read.GetAt())
+	w.readValues(read.GetValues())
+	w.header(field, end)
 }
 
-// objects writes the values of a read, or those of a snapshot, which have the same number.
-func (w *writer) objects(values []*pb.Value) {
+// readValues writes the values of a ReadResponse or SnapshotResponse, which use the same field number.
+func (w *writer) readValues(values []*pb.Value) {
 	for i := len(values) - 1; i >= 0; i-- {
 		value, end := values[i], w.size()
 		w.unknown(value)
@@ -223,7 +223,7 @@ func (w *writer) objects(values []*pb.Value) {
 		w.number(valueVersion, value.GetVersion())
 		w.bytes(valueValue, value.GetValue())
 		w.number(valuePresent, protowire.EncodeBool(value.GetPresent()))
-		w.head(answerValues, end)
+		w.header(resultValues, end)
 	}
 }
 
@@ -236,7 +236,7 @@ func (w *writer) verdict(field protowire.Number, verdict *pb.Verdict) {
 		for i := len(shards) - 1; i >= 0; i-- {
 			w.varint(uint64(shards[i]))
 		}
-		w.head(verdictParticipants, end)
+		w.header(verdictParticipants, end)
 	}
 	w.number(verdictTimestamp, verdict.GetTimestamp())
 	w.number(verdictOp, verdict.GetOp())
@@ -246,7 +246,7 @@ func (w *writer) verdict(field protowire.Number, verdict *pb.Verdict) {
 	w.values(verdictOIDs, verdict.GetOids())
 	w.number(verdictReason, uint64(verdict.GetReason()))
 	w.number(verdictStatus, uint64(verdict.GetStatus()))
-	w.head(field, end)
+	w.header(field, end)
 }
 
 func (w *writer) attempt(field protowire.Number, attempt *pb.Attempt) {
@@ -260,7 +260,7 @@ func (w *writer) attempt(field protowire.Number, attempt *pb.Attempt) {
 	if id := attempt.GetId(); id != nil {
 		w.id(attemptID, id)
 	}
-	w.head(field, end)
+	w.header(field, end)
 }
 
 func (w *writer) id(field protowire.Number, id *pb.TxnID) {
@@ -269,7 +269,7 @@ func (w *writer) id(field protowire.Number, id *pb.TxnID) {
 	w.number(idHome, uint64(id.GetHome()))
 	w.number(idSequence, id.GetSequence())
 	w.bytes(idClerk, id.GetClerk())
-	w.head(field, end)
+	w.header(field, end)
 }
 
 // transaction copies a transaction that is already encoded.
@@ -278,15 +278,15 @@ func (w *writer) transaction(field protowire.Number, transaction *pb.Transaction
 		return
 	}
 	end := w.size()
-	if encoded := encodedIn(transaction); encoded != nil {
+	if encoded := unwrapEncoded(transaction); encoded != nil {
 		w.raw(encoded)
 	} else {
 		w.generated(transaction)
 	}
-	w.head(field, end)
+	w.header(field, end)
 }
 
-// generated leaves a message to the generated code.
+// generated writes a message with the generated code.
 func (w *writer) generated(message proto.Message) {
 	data, err := proto.Marshal(message)
 	if err != nil && w.err == nil {
@@ -319,7 +319,7 @@ func (w *writer) varint(value uint64) {
 		w.open(nextBytes)
 	}
 	start := len(w.free) - 1
-	if value < 0x80 { // most are
+	if value < 0x80 { // fast path for one byte
 		w.free[start] = byte(value)
 	} else {
 		start = len(w.free) - protowire.SizeVarint(value)
@@ -328,13 +328,13 @@ func (w *writer) varint(value uint64) {
 	w.free = w.free[:start]
 }
 
-// head writes the tag and the length of what was written since the size was end.
-func (w *writer) head(field protowire.Number, end int) {
+// header writes the tag and length of a field. end is the value of size before its content was written.
+func (w *writer) header(field protowire.Number, end int) {
 	w.varint(uint64(w.size() - end))
 	w.varint(protowire.EncodeTag(field, protowire.BytesType))
 }
 
-// number and bytes omit what is zero or empty, as in proto3.
+// number writes a varint field. Like bytes, it omits a zero value, as proto3 does.
 func (w *writer) number(field protowire.Number, value uint64) {
 	if value != 0 {
 		w.varint(value)
@@ -342,7 +342,7 @@ func (w *writer) number(field protowire.Number, value uint64) {
 	}
 }
 
-// fixed64 writes a number with 8 bytes, also 0.
+// fixed64 writes a fixed64 field, even if it is zero.
 func (w *writer) fixed64(field protowire.Number, value uint64) {
 	w.raw(binary.LittleEndian.AppendUint64(make([]byte, 0, 8), value))
 	w.varint(protowire.EncodeTag(field, protowire.Fixed64Type))
@@ -352,15 +352,15 @@ func (w *writer) bytes(field protowire.Number, value []byte) {
 	if len(value) > 0 {
 		end := w.size()
 		w.raw(value)
-		w.head(field, end)
+		w.header(field, end)
 	}
 }
 
-// values writes a repeated field, in which an empty value counts too.
+// values writes a repeated bytes field, including empty elements.
 func (w *writer) values(field protowire.Number, values [][]byte) {
 	for i := len(values) - 1; i >= 0; i-- {
 		end := w.size()
 		w.raw(values[i])
-		w.head(field, end)
+		w.header(field, end)
 	}
 }

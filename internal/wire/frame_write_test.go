@@ -103,7 +103,7 @@ func TestUnusualFramesAreWrittenAsByTheGeneratedCode(t *testing.T) {
 	for i := range 16 {
 		large.Writes = append(large.Writes, txn.WriteEntry{OID: string(rune('a' + i)), Kind: txn.Put, Value: make([]byte, txn.ValueBytesMax-1)})
 	}
-	half := holding(encodeTransaction(sample()))
+	half := wrapEncoded(encodeTransaction(sample()))
 	half.MapVersion = 1
 	values := make([]*pb.Value, 20_000)
 	for i := range values {
@@ -116,7 +116,7 @@ func TestUnusualFramesAreWrittenAsByTheGeneratedCode(t *testing.T) {
 		"all kinds":              frameOf(Transaction(sample())),
 		"all kinds, encoded":     frameOf(EncodedTransaction(sample())),
 		"all kinds, half":        frameOf(half),
-		"all kinds of answers":   answersOf(),
+		"all kinds of answers":   responseFrame(),
 		"the largest":            frameOf(EncodedTransaction(large)),
 		"the largest, generated": frameOf(Transaction(large)),
 		"the largest answer":     &pb.SessionResponse{Responses: []*pb.Response{{Body: &pb.Response_Read{Read: &pb.ReadResponse{Values: values}}}}},
@@ -151,7 +151,7 @@ func TestUnusualFramesAreWrittenAsByTheGeneratedCode(t *testing.T) {
 	}
 }
 
-func TestFramesThatCannotBeWritten(t *testing.T) {
+func TestInvalidFramesFailToEncode(t *testing.T) {
 	frame := &pb.SessionResponse{Responses: []*pb.Response{{Body: &pb.Response_Error{Error: &pb.Error{Message: "\xff"}}}, {Id: 1}}}
 	_, want := proto.Marshal(frame)
 	_, err := NewCodec().Marshal(frame)

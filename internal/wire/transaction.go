@@ -41,26 +41,26 @@ func Transaction(t *txn.Transaction) *pb.Transaction {
 	return message
 }
 
-// ParseTransaction parses one participant's part of an attempt, also a result of EncodedTransaction. It checks
-// everything that txn.Transaction guarantees, and all limits (*txn.LimitError).
+// ParseTransaction parses one participant's part of an attempt, including the result of EncodedTransaction. It checks
+// all invariants of txn.Transaction, and returns a *txn.LimitError if a limit is exceeded.
 func ParseTransaction(message *pb.Transaction) (*txn.Transaction, error) {
-	if encoded := encodedIn(message); encoded != nil {
+	if encoded := unwrapEncoded(message); encoded != nil {
 		return ParseEncodedTransaction(encoded)
 	}
 	return parseMessage(message)
 }
 
-// parseMessage parses what the generated code has read.
+// parseMessage is ParseTransaction for a message that the generated code has decoded.
 func parseMessage(message *pb.Transaction) (*txn.Transaction, error) {
 	t, err := ParseDecided(message)
 	if err != nil {
 		return nil, err
 	}
-	return checked(t)
+	return validate(t)
 }
 
-// ParseDecided parses a transaction that a shard has decided or prepared before, and that may have no reads and writes
-// any more. It checks the attempt; package history checks what else it relies on.
+// ParseDecided parses a transaction that a shard has already decided or prepared, and whose reads and writes may have
+// been dropped. It checks the attempt; package history checks whatever else it relies on.
 func ParseDecided(message *pb.Transaction) (*txn.Transaction, error) {
 	attempt, err := ParseAttempt(message.GetAttempt())
 	if err != nil {
@@ -109,20 +109,20 @@ func parseWrite(entry *pb.WriteEntry) (txn.WriteEntry, error) {
 	case kind >= 0 && kind <= pb.WriteKind_WRITE_KIND_SET_IF_ABSENT:
 		write.Kind = txn.WriteKind(kind)
 	default:
-		return write, malformed("a write has kind %d", kind)
+		return write, malformed("unknown write kind %d", kind)
 	}
 	return write, nil
 }
 
-// checked returns the transaction, or the first reason why it is invalid. Its attempt must be valid.
-func checked(t *txn.Transaction) (*txn.Transaction, error) {
+// validate returns the transaction, or its first violation of an invariant or limit. The attempt must be valid.
+func validate(t *txn.Transaction) (*txn.Transaction, error) {
 	for _, check := range []func(*txn.Transaction) error{checkParticipants, checkReads, checkRanges, checkWrites, checkConditions} {
 		if err := check(t); err != nil {
 			return nil, err
 		}
 	}
 	if len(t.Reads)+len(t.Writes)+len(t.Ranges)+len(t.Conditions) == 0 {
-		return nil, malformed("a participant neither reads nor writes")
+		return nil, malformed("a participant has no reads and no writes")
 	}
 	if err := CheckSize(t.Reads, t.Writes); err != nil {
 		return nil, err
@@ -162,11 +162,11 @@ func checkParticipants(t *txn.Transaction) error {
 	}
 	for i, shard := range t.Participants {
 		if shard == 0 || i > 0 && t.Participants[i-1] >= shard {
-			return malformed("the participants are not ascending shards")
+			return malformed("participants must be nonzero and in ascending order")
 		}
 	}
 	if !slices.Contains(t.Participants, t.ID.Home) {
-		return malformed("the home shard %d takes no part", t.ID.Home)
+		return malformed("the home shard %d is not a participant", t.ID.Home)
 	}
 	return nil
 }
@@ -178,7 +178,7 @@ func checkReads(t *txn.Transaction) error {
 			return err
 		}
 		if i > 0 && t.Reads[i-1].OID >= oid {
-			return malformed("the reads are not ascending by oid")
+			return malformed("reads must be sorted by key, without duplicates")
 		}
 	}
 	return nil
@@ -205,7 +205,7 @@ func checkWrites(t *txn.Transaction) error {
 			return err
 		}
 		if i > 0 && t.Writes[i-1].OID >= write.OID {
-			return malformed("the writes are not ascending by oid")
+			return malformed("writes must be sorted by key, without duplicates")
 		}
 		if err := write.Check(); err != nil {
 			return malformed("%v", err)
@@ -223,9 +223,9 @@ func checkConditions(t *txn.Transaction) error {
 		}
 		switch {
 		case i > 0 && t.Conditions[i-1].OID >= condition.OID:
-			return malformed("the conditions are not ascending by oid")
+			return malformed("conditions must be sorted by key, without duplicates")
 		case !condition.Present && len(condition.Value) > 0:
-			return malformed("an absent object is to have a value")
+			return malformed("a condition expects a value for an absent key")
 		}
 		size += len(condition.OID) + len(condition.Value)
 	}
