@@ -2,17 +2,17 @@ package replication
 
 import "errors"
 
-// ErrCheckpointGone means that the checkpoint that a fetch was to continue with has been removed. A newer one exists.
-var ErrCheckpointGone = errors.New("replication: that checkpoint is not there any more")
+// ErrCheckpointGone means that the checkpoint of a resumed transfer has been removed. A newer one exists.
+var ErrCheckpointGone = errors.New("replication: the checkpoint has been removed")
 
-// CheckpointRequest says which checkpoint a replica wants from another.
+// CheckpointRequest selects the checkpoint that a replica fetches from another.
 type CheckpointRequest struct {
 	// AtLeast is the smallest op-number that the newest checkpoint may have. It does not apply with Resume.
 	AtLeast OpNumber
-	// Resume is the header of the one checkpoint that is wanted, as it was received with its first chunks. Empty: the
-	// newest checkpoint is wanted.
+	// Resume is the header of a partly received checkpoint, to resume its transfer. If it is empty, the newest
+	// checkpoint is sent.
 	Resume []byte
-	// First is the index of the first chunk that is wanted.
+	// First is the index of the first chunk to send.
 	First uint64
 }
 
@@ -20,7 +20,7 @@ type CheckpointRequest struct {
 type Chunk struct {
 	// Index counts from 0.
 	Index uint64
-	// Checksum covers index and bytes, in the backend's own way. It is computed when the checkpoint is written, and
+	// Checksum is a backend-specific checksum of the index and data. It is computed when the checkpoint is written, and
 	// verified where the chunk is stored.
 	Checksum uint32
 	Data     []byte
@@ -31,6 +31,6 @@ type ChunkReader interface {
 	// Next returns the next chunk, which is valid until the next call. It returns io.EOF after the last chunk, and
 	// only then.
 	Next() (Chunk, error)
-	// Close ends the reading, at any point. Closing twice is harmless.
+	// Close may be called at any point, and is idempotent.
 	Close() error
 }

@@ -11,7 +11,7 @@ import (
 var (
 	// ErrOutcomeUnknown: the operation may have happened or may happen later.
 	ErrOutcomeUnknown = errors.New("replication: outcome unknown")
-	// ErrOverloaded: the queue is full; try again later.
+	// ErrOverloaded: the queue is full; retry later.
 	ErrOverloaded = errors.New("replication: overloaded")
 	// ErrClosed: the replica is closed or has stopped.
 	ErrClosed = errors.New("replication: replica is closed")
@@ -57,7 +57,7 @@ func Propose(ctx context.Context, r Replicator, view ViewNumber, operation []byt
 	}
 }
 
-// AwaitReadBarrier calls ReadBarrier and waits for its answer.
+// AwaitReadBarrier calls ReadBarrier and waits for its result.
 func AwaitReadBarrier(ctx context.Context, r Replicator, view ViewNumber) error {
 	errs := make(chan error, 1)
 	r.ReadBarrier(view, func(err error) { errs <- err })

@@ -2,8 +2,7 @@ package replication
 
 // Measures are a replica's metrics, in the detail that a monitoring system needs. Status has only the totals.
 type Measures struct {
-	// Values are totals since the start, and current values. A name that is counted by kind or reason has it after a
-	// dot: view_changes.restart.
+	// Values are counters and gauges. A label such as a kind or reason follows a dot: view_changes.restart.
 	Values map[string]uint64
 	// Histograms are distributions since the start.
 	Histograms map[string]Histogram

@@ -9,24 +9,23 @@ import (
 // Errors of Reconfigure, in addition to ErrNotPrimary, ErrTransferUnderWay, ErrOverloaded and ErrClosed. They
 // guarantee that this call does not change the members.
 var (
-	// ErrReconfiguring: another reconfiguration is under way.
-	ErrReconfiguring = errors.New("replication: a reconfiguration is under way already")
+	// ErrReconfiguring: another reconfiguration is in progress.
+	ErrReconfiguring = errors.New("replication: a reconfiguration is in progress already")
 	// ErrMembership: the given members are not allowed in the next epoch; the text says why.
-	ErrMembership = errors.New("replication: these cannot be the members")
-	// ErrNewcomer: a new member has not been heard from lately, or lacks more than the primary's newest checkpoint.
-	// The report says which one. Try again a little later.
-	ErrNewcomer = errors.New("replication: a newcomer is not ready")
-	// ErrQuorum: too few of the next members can be reached and are up to date, so the group would stop.
+	ErrMembership = errors.New("replication: invalid membership")
+	// ErrNewcomer: a new member (a learner) is unreachable or has not caught up to the primary's newest checkpoint. The
+	// report identifies it. Retry later.
+	ErrNewcomer = errors.New("replication: a new member is not ready")
+	// ErrQuorum: too few members of the next epoch are reachable and up to date, so the group would become unavailable.
 	ErrQuorum = errors.New("replication: the next epoch would have no quorum")
 )
 
 // Member is one replica of a group's epoch.
 type Member struct {
 	ID ReplicaID
-	// Incarnation increases each time a replica has lost its storage and starts anew; it never decreases from one
-	// epoch to the next. Witness: the replica stores log entries and counts in quorums, but has no state machine.
-	// That never changes within an incarnation. In a Change that does not concern the replica, both must be as in the
-	// Membership.
+	// Incarnation increases each time a replica rejoins after losing its storage. Witness is set if the replica stores
+	// log entries and counts in quorums but has no state machine; it never changes within an incarnation. A Change that
+	// does not concern the replica must keep both as they are in the Membership.
 	Incarnation uint64
 	Witness     bool
 	// Address is where other replicas reach it, in the format of the group's transport (HOST:PORT for
@@ -69,12 +68,12 @@ type ReplicaReport struct {
 	Member
 	// Was and Will report whether it is a member before and after the change.
 	Was, Will bool
-	// Heard: the primary has heard from it within the shortest time-out. Op is the end of its log at that time, and
-	// Lag how many entries it lacks of the primary's log.
+	// Heard is set if the primary has received a message from the replica within the minimum election timeout. Op is
+	// the end of its log at that time, and Lag the number of entries that it is behind the primary.
 	Heard bool
 	Op    OpNumber
 	Lag   uint64
-	// Ready: it has been heard from, and has at least everything up to the primary's newest checkpoint.
+	// Ready is set if the replica is reachable and has caught up to the primary's newest checkpoint.
 	Ready bool
 }
 
@@ -94,8 +93,7 @@ type Reconfigurer interface {
 	//     context's error too), or the replica closed or stopped. Status or Membership of a leading replica shows the outcome:
 	//     either it is in the change's epoch with the change's members, or the change never happens.
 	//
-	// When ctx ends, the call returns as soon as the replica has noticed, which may take until its present disk write
-	// is done.
+	// When ctx ends, the call may take until the current disk write completes to return.
 	//
 	// The report is also returned with ErrReconfiguring, ErrNewcomer, ErrQuorum and ErrTransferUnderWay.
 	Reconfigure(ctx context.Context, change Change) (Report, error)
@@ -108,7 +106,7 @@ type Reconfigurer interface {
 type NotMemberError struct {
 	// NotPrimaryError names the epoch's first view and its primary.
 	NotPrimaryError
-	// Membership is the newest that this replica knows; ask those members instead.
+	// Membership is the newest that this replica knows. Retry at those members.
 	Membership Membership
 }
 

@@ -35,10 +35,10 @@ type Replicator interface {
 	// The operation must not be changed afterwards.
 	Submit(view ViewNumber, operation []byte, done func(Result))
 
-	// ReadBarrier calls done with nil once everything that any client had seen acknowledged before the call is
-	// applied here, and this replica was still the primary of that view at some moment after the call. A lease may
-	// answer it; otherwise all waiting callers share one round of messages that began after their calls. It never
-	// blocks; done must not block and may be called before ReadBarrier returns.
+	// ReadBarrier calls done with nil once every operation that was acknowledged before the call has been applied here,
+	// and this replica was still the primary of the view at some point after the call. With a lease this needs no
+	// messages; otherwise concurrent callers share one quorum round that starts after their calls. ReadBarrier never
+	// blocks. done must not block, and may be called before ReadBarrier returns.
 	ReadBarrier(view ViewNumber, done func(error))
 
 	// Events reports when this replica starts and stops leading. A slow reader gets only the newest event. Close
@@ -51,8 +51,8 @@ type Replicator interface {
 	// Checkpoint writes a checkpoint now and waits until it is durable.
 	Checkpoint(ctx context.Context) error
 
-	// Close stops the replica and waits until all its goroutines have ended. Waiting operations end with
-	// ErrOutcomeUnknown or an error that guarantees they did not happen. Closing twice is harmless.
+	// Close stops the replica and waits for its goroutines. Pending operations fail with ErrOutcomeUnknown or with an
+	// error that guarantees they had no effect. Close is idempotent.
 	Close() error
 }
 
@@ -111,7 +111,7 @@ type Status struct {
 	Leading bool
 	// Reason says why the replica is recovering, or accepts no operations; empty if neither is so.
 	Reason string
-	// Failure is the error that stopped the replica for good, or nil.
+	// Failure is the error that stopped the replica permanently, or nil.
 	Failure error
 	// Counters are totals since the start: fsyncs, messages, bytes, view changes ...
 	Counters map[string]uint64

@@ -12,8 +12,7 @@ var ErrTooStale = errors.New("replication: state is too old")
 
 // TooStaleError means that the replica's state is older than the read allows.
 type TooStaleError struct {
-	// Age is the age of the state when the read was given up. 0: not known, since the replica has heard nothing since
-	// its start.
+	// Age is the age of the state when the read failed, or 0 if the replica has had no contact since it started.
 	Age time.Duration
 	// Primary is the replica with the newest state, as far as this replica knows; 0: not known.
 	Primary ReplicaID
@@ -46,9 +45,8 @@ type StaleReader interface {
 	// and Age is at most atMost. What the caller then reads from the state machine is at least as new. With an atMost
 	// of 0 or less, the read is linearizable.
 	//
-	// It returns at once if the state is known to be new enough. Otherwise this replica asks the primary, which takes
-	// a round of messages, and waits until ctx ends; the error then is a TooStaleError that also wraps the context's
-	// error. With a context that has already ended it does not wait at all. Other errors are ErrOverloaded and
-	// ErrClosed.
+	// It returns immediately if the state is known to be recent enough. Otherwise it asks the primary, which takes a
+	// round trip, and waits until ctx ends; the error is then a TooStaleError that also wraps the context's error. It
+	// never waits if ctx has already ended. Other errors are ErrOverloaded and ErrClosed.
 	ReadStale(ctx context.Context, atMost time.Duration) (Staleness, error)
 }

@@ -1,16 +1,16 @@
-// Package env is what servers and clients need from the machine that they run on, apart from network and disk: the
-// time, goroutines, waiting, and random numbers.
+// Package env abstracts time, goroutines, blocking and random numbers, so that servers and clients can run in a
+// deterministic simulator.
 //
-// Code that takes all of this from an Env also runs in the simulator of whole clusters (sim/cluster). There, one seed
-// determines the time and who runs next, and only one function runs at a time. Such code
+// In sim/cluster, one seed determines the time and the scheduling, and only one goroutine runs at a time. Code that
+// runs there
 //
-//   - does not use what an Env or this package has for it: package time's clock and timers, contexts with a time-out,
+//   - does not use what an Env or this package has for it: package time's clock and timers, contexts with a timeout,
 //     random numbers, go statements, sync.WaitGroup and sync.Cond;
-//   - receives from a channel with Receive, or in a select with a default case, and sends only where there is room;
+//   - receives from a channel with Receive, or in a select with a default case, and sends only to a channel with free capacity;
 //   - never waits while it holds a lock.
 //
-// A test in internal/archtest (env_test.go) lists the packages that this holds for, and finds what breaks the first rule
-// and receives that block. For the rest there is no test.
+// internal/archtest (env_test.go) lists the packages concerned, and checks the first rule and blocking receives. The
+// other rules are not checked.
 package env
 
 import (
@@ -22,9 +22,9 @@ import (
 	"time"
 )
 
-// Env is a machine. Its methods are safe for concurrent use.
+// Env is the real or a simulated environment. Its methods are safe for concurrent use.
 type Env interface {
-	// Now returns the time. The difference of two of them is that of a steady clock.
+	// Now returns the current time, with a monotonic reading.
 	Now() time.Time
 	// AfterFunc is time.AfterFunc.
 	AfterFunc(wait time.Duration, run func()) Timer
@@ -43,7 +43,7 @@ type Timer interface {
 // Simulator is an Env that runs one function at a time.
 type Simulator interface {
 	Env
-	// Block lets others run until ready returns true. ready has no effects until then.
+	// Block runs other goroutines until ready returns true. ready must have no effect while it returns false.
 	Block(ready func() bool)
 }
 
@@ -65,8 +65,8 @@ func (machine) AfterFunc(d time.Duration, f func()) Timer { return time.AfterFun
 func (machine) Go(run func())                             { go run() }
 func (machine) Uint64() uint64                            { return rand.Uint64() }
 
-// ID returns an id that no other program has. The kernel provides it: when a virtual machine is copied while it runs,
-// both copies would go on with the same numbers from Uint64.
+// ID returns a globally unique id. It comes from the kernel, because two clones of a running virtual machine would get
+// the same numbers from Uint64.
 func ID(e Env) (id [16]byte) {
 	if _, simulated := e.(Simulator); simulated {
 		binary.BigEndian.PutUint64(id[:8], e.Uint64())
@@ -107,7 +107,7 @@ func receiveSimulated[T any](ctx context.Context, simulator Simulator, from <-ch
 	return value, ok
 }
 
-// Yield lets goroutines run first that are ready to. In a simulator the seed decides that anyway.
+// Yield lets other runnable goroutines run first. In a simulator it does nothing, since the seed decides the order.
 func Yield(e Env) {
 	if _, simulated := e.(Simulator); !simulated {
 		runtime.Gosched()

@@ -13,7 +13,7 @@ type Writer[T any] struct {
 	options Options[T]
 	flush   func([]T) error
 	done    chan struct{}
-	wake    chan struct{} // has room for one; wakes the goroutine if it is idle
+	wake    chan struct{} // capacity 1; wakes the goroutine if it is idle
 
 	mu     sync.Mutex
 	idle   bool // the goroutine waits for wake, which is empty
@@ -33,8 +33,8 @@ func NewWriter[T any](options Options[T], flush func([]T) error) *Writer[T] {
 	return w
 }
 
-// Put adds an item if there is room and never blocks. It returns false if the queue is full or the writer has
-// ended; the item was not accepted then.
+// Put adds an item without blocking. It returns false, and does not accept the item, if the queue is full or the writer
+// has ended.
 func (w *Writer[T]) Put(item T) bool {
 	size := w.options.Size(item)
 	w.mu.Lock()
@@ -42,8 +42,8 @@ func (w *Writer[T]) Put(item T) bool {
 	return w.put(item, size)
 }
 
-// PutWait adds an item as soon as there is room, and then returns nil. Otherwise it returns the context's cause,
-// ErrTooLarge or ErrClosed, and the item was not accepted.
+// PutWait blocks until it can add an item. If it returns the context's cause, ErrTooLarge or ErrClosed, the item was
+// not accepted.
 func (w *Writer[T]) PutWait(ctx context.Context, item T) error {
 	size := w.options.Size(item)
 	if size > w.options.BytesMax {
@@ -77,12 +77,12 @@ func (w *Writer[T]) put(item T, size int) bool {
 	}
 	w.items = append(w.items, item)
 	w.bytes += size
-	w.rouse()
+	w.wakeIfIdle()
 	return true
 }
 
-// rouse wakes the goroutine if it is idle. The caller holds the lock.
-func (w *Writer[T]) rouse() {
+// wakeIfIdle wakes the goroutine if it is idle. The caller holds the lock.
+func (w *Writer[T]) wakeIfIdle() {
 	if w.idle {
 		w.idle = false
 		w.wake <- struct{}{}
@@ -94,7 +94,7 @@ func (w *Writer[T]) rouse() {
 func (w *Writer[T]) Close() {
 	w.mu.Lock()
 	w.end(nil)
-	w.rouse()
+	w.wakeIfIdle()
 	w.mu.Unlock()
 	env.Receive(context.Background(), w.options.Env, w.done)
 }
@@ -126,7 +126,7 @@ func (w *Writer[T]) end(err error) {
 	w.release()
 }
 
-// release wakes all goroutines that wait for room. The caller holds the lock.
+// release wakes all goroutines that are blocked in PutWait. The caller holds the lock.
 func (w *Writer[T]) release() {
 	if w.space != nil {
 		close(w.space)
@@ -185,7 +185,7 @@ func (w *Writer[T]) fail(err error) {
 // flushAll flushes a batch, in several calls if it exceeds the limits of one.
 func (w *Writer[T]) flushAll(batch []T, bytes int) error {
 	for len(batch) > 0 {
-		count := w.piece(batch, bytes)
+		count := w.nextFlushSize(batch, bytes)
 		if count < len(batch) {
 			for _, item := range batch[:count] {
 				bytes -= w.options.Size(item)
@@ -199,8 +199,8 @@ func (w *Writer[T]) flushAll(batch []T, bytes int) error {
 	return nil
 }
 
-// piece returns the number of items for the next flush; bytes is the total size of all items.
-func (w *Writer[T]) piece(batch []T, bytes int) int {
+// nextFlushSize returns the number of items for the next flush; bytes is the total size of all items.
+func (w *Writer[T]) nextFlushSize(batch []T, bytes int) int {
 	count := len(batch)
 	if most := w.options.FlushItemsMax; most > 0 {
 		count = min(count, most)

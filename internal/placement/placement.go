@@ -14,11 +14,11 @@ const slotBits = 10
 // HashBytes is the size of a hash.
 const HashBytes = 16
 
-// Hash returns the first 128 bits of the SHA-256 of an oid. A weaker hash would put names that differ only in their
-// last digits into a few slots, and such names are common.
+// Hash returns the first 128 bits of a key's SHA-256. A weaker hash would put keys that differ only in their last
+// digits, which are common, into a few slots.
 func Hash(oid string) [HashBytes]byte {
-	var room [128]byte // spares an allocation for names that are not longer
-	sum := sha256.Sum256(append(room[:0], oid...))
+	var buffer [128]byte // avoids an allocation for short keys
+	sum := sha256.Sum256(append(buffer[:0], oid...))
 	return [HashBytes]byte(sum[:HashBytes])
 }
 

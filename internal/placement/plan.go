@@ -7,36 +7,36 @@ import (
 	"strings"
 )
 
-// The limits of a Plan. With them it fits into every map and into one operation of a log.
+// These limits keep a Plan small enough for every map and for one log entry.
 const (
-	// PinsMax is the most objects that have a slot of their own choice.
+	// PinsMax is the maximum number of pinned keys.
 	PinsMax = 1000
-	// PlanBytesMax limits all names in a Plan together.
+	// PlanBytesMax limits the total size of the keys in a Plan.
 	PlanBytesMax = 256 << 10
 )
 
 // ErrPlan matches every error of Plan.Validate.
 var ErrPlan = errors.New("placement: bad plan")
 
-// Plan decides the slot of every object. It never changes during the life of a cluster. The zero Plan leaves all to the hash.
+// Plan maps every key to a slot. It never changes during the life of a cluster. The zero Plan places all keys by hash.
 type Plan struct {
-	// Splits divide the names, in the order of their bytes, into ranges. An object has the slot with the number of its range:
-	// 0 below the first split, 1 from that on and below the next. Without any, the hash decides. They ascend.
+	// Splits are the ascending boundaries of key ranges. A key's slot is the index of its range: 0 below the first
+	// split, 1 from there to the second, and so on. Without splits, keys are placed by hash.
 	Splits []string
-	// Pins are single objects with another slot. They ascend by name.
+	// Pins override the slots of single keys. They are sorted by key.
 	Pins []Pin
 }
 
-// Pin gives a slot to one object.
+// Pin assigns one key to a slot.
 type Pin struct {
 	OID  string
 	Slot uint16
 }
 
-// ByHash reports whether the hash alone decides.
+// ByHash reports whether all keys are placed by hash.
 func (p *Plan) ByHash() bool { return len(p.Splits) == 0 && len(p.Pins) == 0 }
 
-// Slot returns the slot of an object.
+// Slot returns the slot of a key.
 func (p *Plan) Slot(oid string) uint16 {
 	if at, pinned := p.pin(oid); pinned {
 		return p.Pins[at].Slot
@@ -47,7 +47,7 @@ func (p *Plan) Slot(oid string) uint16 {
 	return uint16(p.number(oid))
 }
 
-// number returns the number of the range in which a name lies.
+// number returns the index of a key's range.
 func (p *Plan) number(oid string) int {
 	at, found := slices.BinarySearch(p.Splits, oid)
 	if found { // a range begins with its split
@@ -56,8 +56,7 @@ func (p *Plan) number(oid string) int {
 	return at
 }
 
-// Range returns where the range of a name begins, and before which name it ends. The first begins with the empty name, and the
-// last has no end, which is also empty.
+// Range returns the bounds of a key's range, [from, to). An empty bound means no limit.
 func (p *Plan) Range(oid string) (from, to string) {
 	at := p.number(oid)
 	if at > 0 {
@@ -69,19 +68,18 @@ func (p *Plan) Range(oid string) (from, to string) {
 	return from, to
 }
 
-// Pinned reports whether an object has a slot of its own choice.
+// Pinned reports whether a key is pinned.
 func (p *Plan) Pinned(oid string) bool {
 	_, pinned := p.pin(oid)
 	return pinned
 }
 
-// pin returns the place of the first pin from a name on, and whether it is that of the name.
+// pin returns the index of the first pin at or after a key, and whether it is that key's.
 func (p *Plan) pin(oid string) (at int, found bool) {
 	return slices.BinarySearchFunc(p.Pins, oid, func(pin Pin, oid string) int { return strings.Compare(pin.OID, oid) })
 }
 
-// Between returns the slots that objects from one name on and before another may have, ascending. If `to` is empty, the range
-// has no end.
+// Between returns, in ascending order, the slots that keys in [from, to) may have. An empty to means no upper bound.
 func (p *Plan) Between(from, to string) []uint16 {
 	first, last := 0, SlotCount-1
 	if len(p.Splits) > 0 {
@@ -110,7 +108,7 @@ func (p *Plan) Equal(other *Plan) bool {
 	return slices.Equal(p.Splits, other.Splits) && slices.Equal(p.Pins, other.Pins)
 }
 
-// Validate returns an ErrPlan for the first thing that is wrong, or nil.
+// Validate returns an ErrPlan for the first problem, or nil.
 func (p *Plan) Validate() error {
 	if len(p.Splits) >= SlotCount || len(p.Pins) > PinsMax {
 		return fmt.Errorf("%w: %d splits and %d pins, at most %d and %d", ErrPlan, len(p.Splits), len(p.Pins), SlotCount-1, PinsMax)
