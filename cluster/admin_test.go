@@ -352,7 +352,7 @@ func testMetricsOfRaft(t *testing.T) {
 	text, err := os.ReadFile(metricsDocument)
 	require.NoError(t, err)
 	for name := range shown.families {
-		require.Contains(t, string(text), "\n| `"+name+"` | ")
+		require.Regexp(t, "\n\\| `"+name+"[`{]", string(text))
 	}
 	for _, name := range []string{
 		"viewline_serving", "viewline_replication_leading", "viewline_replication_view", "viewline_replication_op_number", "viewline_replication_commit_number",

@@ -91,14 +91,14 @@ func testADirectoryIsOfOneBackend(t *testing.T) {
 			config.Backend = other
 			_, err := cluster.StartNode(&config, cluster.NodeOptions{Network: network})
 			require.ErrorIs(t, err, cluster.ErrBackend)
-			require.ErrorContains(t, err, config.Data+" was made for backend "+made)
-			require.ErrorContains(t, err, `set backend = "`+made+`" there again`)
+			require.ErrorContains(t, err, config.Data+" was created for backend "+made)
+			require.ErrorContains(t, err, `set backend = "`+made+`" again`)
 
 			changed := *layout
 			changed.Backend = other
 			_, err = cluster.Initialise(&changed)
 			require.ErrorIs(t, err, cluster.ErrLayoutChanged)
-			require.ErrorContains(t, err, "has backend "+made+", and by this one it would have "+other)
+			require.ErrorContains(t, err, "has backend "+made+", but the layout has "+other)
 			require.Equal(t, before, tree(t, layout.Directory))
 
 			for _, config := range configs { // as if init had been interrupted, and then run again with another backend
@@ -175,7 +175,7 @@ func testMixedBackendsDoNotHearEachOther(t *testing.T) {
 			}))
 			require.Equal(t, []any{uint64(0), false, odd}, []any{replicas[2].Commit, replicas[2].Serving, replicas[2].Backend})
 			sentence := operator.Assess(replicas).Sentence
-			require.Contains(t, sentence, "replica 3 was set up with backend "+odd+", and its group has "+most)
+			require.Contains(t, sentence, "replica 3 was created with backend "+odd+", but its group uses "+most)
 			require.Eventually(t, func() bool { return said.has("another backend", "there="+most, "here="+odd) }, patience, 10*time.Millisecond)
 			for i := range replicas {
 				require.Empty(t, replicas[i].Failure)
@@ -192,10 +192,10 @@ func TestWhatRaftDoesNotHave(t *testing.T) {
 		change func(*cluster.Layout)
 		says   string
 	}{
-		{"async", func(l *cluster.Layout) { l.Durability = "async" }, "choose sync or memory"},
-		{"wal", func(l *cluster.Layout) { l.Log = "wal" }, "leave log away"},
-		{"leases", func(l *cluster.Layout) { l.Leases = &yes }, "leave leases away"},
-		{"a witness", func(l *cluster.Layout) { l.Shards[0].Replicas[1].Witness = true }, "leave witness away"},
+		{"async", func(l *cluster.Layout) { l.Durability = "async" }, "use \"sync\" or \"memory\""},
+		{"wal", func(l *cluster.Layout) { l.Log = "wal" }, "remove the log key"},
+		{"leases", func(l *cluster.Layout) { l.Leases = &yes }, "remove the leases key"},
+		{"a witness", func(l *cluster.Layout) { l.Shards[0].Replicas[1].Witness = true }, "remove the witness key"},
 		{"hope", func(l *cluster.Layout) { l.Durability = "hope" }, "sync and memory"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -208,7 +208,7 @@ func TestWhatRaftDoesNotHave(t *testing.T) {
 			require.ErrorContains(t, err, c.says)
 			require.NoDirExists(t, layout.Directory)
 			if c.name != "hope" {
-				require.ErrorContains(t, err, "shard 1 has backend raft")
+				require.ErrorContains(t, err, "shard 1 uses backend raft")
 				layout.Shards[0].Backend = ""
 				require.NoError(t, layout.Validate(), "Viewstamped Replication has it")
 			}
@@ -232,7 +232,7 @@ func TestRaftIsNotForced(t *testing.T) {
 	}
 	_, err := cluster.PlanForce(directories)
 	require.ErrorIs(t, err, cluster.ErrForceBackend)
-	require.ErrorContains(t, err, "shard 1 has backend raft")
+	require.ErrorContains(t, err, "shard 1 uses backend raft")
 }
 
 // TestNewcomersHaveTheBackendOfTheirGroup: Join uses the backend of the group, and a replica that is configured
@@ -246,7 +246,7 @@ func testNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
 	options := cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: t.TempDir(), Witness: true}
 	_, err := cluster.Join(within(t), options)
 	require.ErrorIs(t, err, cluster.ErrConfig)
-	require.ErrorContains(t, err, "no witnesses")
+	require.ErrorContains(t, err, "does not support witnesses")
 	require.Empty(t, tree(t, options.Parent))
 	options.Witness = false
 	options.Address, err = config.FreeAddressOn(network)
@@ -276,7 +276,7 @@ func testNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
 	startNodes(t, cluster.NodeOptions{Network: network}, config)
 	_, err = operator.ChangeMembers(within(t), c.Groups()[1], operator.Changing{Add: []string{config.Address()}}, operator.ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, operator.ErrChange)
-	require.ErrorContains(t, err, "set up with backend vr, and group 1 has raft")
+	require.ErrorContains(t, err, "created with backend vr, but group 1 uses raft")
 	require.NoError(t, c.AwaitMembers(within(t), 1))
 	require.Len(t, c.Groups()[1].Members, 3)
 }

@@ -47,7 +47,7 @@ type Options struct {
 }
 
 // ErrOptions matches every error of Options.Validate.
-var ErrOptions = errors.New("cluster: bad options")
+var ErrOptions = errors.New("cluster: invalid options")
 
 // Validate returns an error for the first invalid option, or nil.
 func (o *Options) Validate() error {
@@ -120,7 +120,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 	layout.TLS = options.TLS
 	set, err := Initialise(layout)
 	if errors.Is(err, ErrLayoutChanged) {
-		return nil, fmt.Errorf("%w; Start needs a new directory, and Open makes a store that can be reopened", err)
+		return nil, fmt.Errorf("%w; Start needs a new directory: use Open for a store that can be reopened", err)
 	}
 	if err != nil {
 		return nil, err
@@ -152,7 +152,7 @@ func (c *Cluster) Restart(group, replica uint32) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.nodes[name] != nil {
-		return fmt.Errorf("cluster: %s runs already", name)
+		return fmt.Errorf("cluster: %s is already running", name)
 	}
 	config, err := ReadNodeConfig(c.nodeFile(group, replica))
 	if err != nil {
@@ -209,7 +209,7 @@ func (c *Cluster) take(group, replica uint32) (*localNode, error) {
 	defer c.mu.Unlock()
 	node := c.nodes[name]
 	if node == nil {
-		return nil, fmt.Errorf("cluster: %s does not run", name)
+		return nil, fmt.Errorf("cluster: %s is not running", name)
 	}
 	delete(c.nodes, name)
 	c.faults.pause(end{group, replica}, false)

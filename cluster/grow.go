@@ -51,7 +51,7 @@ func (c *Cluster) RenewNode(ctx context.Context, group, replica uint32) error {
 	runs := c.nodes[name] != nil
 	c.mu.Unlock()
 	if runs {
-		return fmt.Errorf("cluster: %s runs", name)
+		return fmt.Errorf("cluster: %s is still running", name)
 	}
 	config, err := ReadNodeConfig(c.nodeFile(group, replica))
 	if err != nil {

@@ -85,7 +85,7 @@ func testJoinRefuses(t *testing.T) {
 	}{
 		{"no address", func(o *cluster.JoinOptions) { o.Address = "nowhere" }, cluster.ErrConfig, "not host:port"},
 		{"no such group", func(o *cluster.JoinOptions) { o.Group = 7 }, cluster.ErrJoin, "no group 7"},
-		{"a member that is well", func(o *cluster.JoinOptions) { o.Replica = 2 }, cluster.ErrJoin, "is well"},
+		{"a member that is well", func(o *cluster.JoinOptions) { o.Replica = 2 }, cluster.ErrJoin, "is healthy"},
 		{"the only member", func(o *cluster.JoinOptions) { o.Group, o.Replica = 0, 1 }, cluster.ErrJoin, "only member"},
 		{"a member's address", func(o *cluster.JoinOptions) { o.Address = address(1, 1) }, cluster.ErrJoin, "--replica 2"},
 		{"another member's address", func(o *cluster.JoinOptions) { o.Replica, o.Address = 1, address(1, 1) }, cluster.ErrJoin, "address of replica 2"},

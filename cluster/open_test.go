@@ -190,13 +190,13 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		"foreign files": {func(s *storeTest) {
 			require.NoError(s, os.MkdirAll(s.directory, 0o700))
 			require.NoError(s, os.WriteFile(filepath.Join(s.directory, "notes.txt"), nil, 0o600))
-		}, "has notes.txt"},
+		}, "contains notes.txt"},
 		"made by init": {func(s *storeTest) {
 			layout, err := config.LayoutOn(s.network, s.directory, 1, 1, 1)
 			require.NoError(s, err)
 			_, err = cluster.Initialise(layout)
 			require.NoError(s, err)
-		}, "was made by viewline init"},
+		}, "was created by viewline init"},
 		"the address is in use": {func(s *storeTest) {
 			s.count("", 1)
 			listener, err := s.network.Listen("127.0.0.1:9001")
@@ -302,7 +302,7 @@ func TestAStoreThatOtherMachinesReachIsNeverAMemberAmongOthers(t *testing.T) {
 		stopped, stop := context.WithCancel(s.ctx)
 		stop()
 		require.NoError(s, standalone.Run(stopped, time.Second))
-		require.ErrorContains(s, refusal, "admits no other member")
+		require.ErrorContains(s, refusal, "accepts no other members")
 
 		processes, err := config.ProcessesIn(s.directory) // what viewline node DIRECTORY runs
 		require.NoError(s, err)

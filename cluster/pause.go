@@ -26,7 +26,7 @@ func (c *Cluster) setPaused(group, replica uint32, paused bool) error {
 	defer c.mu.Unlock()
 	node := c.nodes[name]
 	if node == nil {
-		return fmt.Errorf("cluster: %s does not run", name)
+		return fmt.Errorf("cluster: %s is not running", name)
 	}
 	c.faults.pause(end{group, replica}, paused)
 	node.gate.set(paused)

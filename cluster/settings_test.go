@@ -53,7 +53,7 @@ func TestARetiredAdministratorDoesNotReturnWithANewNode(t *testing.T) {
 		require.Contains(t, operator.DifferentSettings(c.Survey(aMinute(t))), `"ops" at `+c.Groups()[1].Members[0].Address)
 		config, note := joinShard(t, c)
 		require.Equal(t, []string{"ops"}, config.TLS.Administrators)
-		require.Contains(t, note, "the members differ in administrators")
+		require.Contains(t, note, "the members disagree on administrators")
 
 		editAndRestart(t, c, `["ops", "admin"]`, `["ops"]`, 2)
 		require.NoError(t, c.Kill(1, 3))
@@ -80,10 +80,10 @@ func TestANewNodeGetsTheSettingsOfItsGroup(t *testing.T) {
 			_, err := c.Transfer(aMinute(t), 1, 1)
 			require.NoError(t, err)
 			time.Sleep(2 * time.Second)
-			require.Contains(t, operator.DifferentSettings(c.Survey(aMinute(t))), `Nodes differ in memory: "1GiB" at `+c.Groups()[1].Members[2].Address)
+			require.Contains(t, operator.DifferentSettings(c.Survey(aMinute(t))), `Nodes disagree on memory: "1GiB" at `+c.Groups()[1].Members[2].Address)
 			config, note = joinShard(t, c)
 			require.Equal(t, cluster.Size(1<<30), config.Memory, "not that of the primary and the majority")
-			require.Contains(t, note, "on which they last agreed")
+			require.Contains(t, note, "that they agreed on")
 		})
 	}
 }
@@ -98,7 +98,7 @@ func TestJoinRefusesAnAuthorityThatTheClusterDoesNotTrust(t *testing.T) {
 		require.NoError(t, retired.Write(options.Authority))
 		_, err = cluster.Join(aMinute(t), options)
 		require.ErrorIs(t, err, cluster.ErrJoin)
-		require.ErrorContains(t, err, "give its current authority")
+		require.ErrorContains(t, err, "give its current CA")
 		written, err := os.ReadDir(options.Parent)
 		require.NoError(t, err)
 		require.Empty(t, written)

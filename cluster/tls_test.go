@@ -118,19 +118,19 @@ func visitors(t *testing.T, c *cluster.Cluster, directory, address string) []vis
 		visit(t, "another cluster's user", issued(t, other, certs.Names{User: "admin"}, trusted)),
 		visit(t, "another cluster's node", issued(t, other, certs.Names{Addresses: []string{address}}, trusted)),
 		visit(t, "an expired certificate", expired(t, filepath.Join(directory, "authority"), &url.URL{Scheme: "viewline", Host: authority.Cluster, Path: "/user/admin"})),
-		{who: "plaintext", dial: insecure.NewCredentials(), http: web, scheme: "http", refused: "TLS only"},
+		{who: "plaintext", dial: insecure.NewCredentials(), http: web, scheme: "http", refused: "requires TLS"},
 		visit(t, "the administrator", c.Identity()),
 		visit(t, "a node of another address", issued(t, authority, certs.Names{Addresses: []string{"127.0.0.1:1"}}, trusted)),
 	}
-	all[0].refused = "has shown no certificate"
-	all[1].refused, all[2].refused = "was not signed by an authority in ca.crt", "was not signed by an authority in ca.crt"
-	all[3].refused = "the certificate has ended"
+	all[0].refused = "presented no certificate"
+	all[1].refused, all[2].refused = "was not signed by a CA in ca.crt", "was not signed by a CA in ca.crt"
+	all[3].refused = "the certificate has expired"
 	for i := range all {
 		all[i].peer, all[i].profile = all[i].refused, all[i].refused
 	}
 	all[5].peer = "only nodes may replicate"
 	all[6].peer = "the certificate is for 127.0.0.1:1, but replica"
-	all[6].profile = "only administrators may make profiles"
+	all[6].profile = "only administrators may collect profiles"
 	return all
 }
 
@@ -236,8 +236,8 @@ func testClientsWithoutAnIdentity(t *testing.T) {
 	other, err := certs.NewAuthority("ffeeddccbbaa99887766554433221100")
 	require.NoError(t, err)
 	for identity, want := range map[string]string{
-		"": "this node speaks TLS only",
-		issued(t, other, certs.Names{User: "ann"}, nil): "the node that answers is not trusted",
+		"": "this node requires TLS",
+		issued(t, other, certs.Names{User: "ann"}, nil): "the node is not trusted",
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		_, err := clerk.Dial(ctx, clerk.Options{DialOptions: onNetwork, Coordinators: c.Endpoints(), Identity: identity, RefusedTimeout: time.Millisecond})
@@ -246,7 +246,7 @@ func testClientsWithoutAnIdentity(t *testing.T) {
 	}
 	_, err = clerk.Dial(t.Context(), clerk.Options{DialOptions: onNetwork, Coordinators: c.Endpoints(), Identity: t.TempDir()})
 	require.ErrorIs(t, err, clerk.ErrOptions)
-	require.ErrorContains(t, err, "ca.crt: there is no such file")
+	require.ErrorContains(t, err, "ca.crt: no such file")
 }
 
 // TestMembersChangeWithTLS: a new node gets its certificate from the authority, and one that lost its disk keeps its own.

@@ -44,7 +44,7 @@ func testTwoNewcomers(t *testing.T) {
 		defer cancel()
 		for _, address := range []string{one, other} {
 			_, err := operator.ChangeMembers(ctx, c.Groups()[1], operator.Changing{Add: []string{address}}, operator.ChangeOptions{Dial: onNetwork, DryRun: true})
-			if err != nil && contains(err, one, other, "were all set up as replica 4") {
+			if err != nil && contains(err, one, other, "were all created as replica 4") {
 				return true
 			}
 		}

@@ -55,8 +55,8 @@ func NewFaults(t testing.TB, c *cluster.Cluster) *Faults {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if len(f.waiting) > 0 && !t.Failed() {
-			t.Errorf("clustertest: faults that have met no commit: %d; make the program's clerk with Faults.Options, "+
-				"and note that NextCommitConflicts needs a commit that has read something", len(f.waiting))
+			t.Errorf("clustertest: %d faults were never injected; create the program's clerk with Faults.Options, "+
+				"and note that NextCommitConflicts needs a commit with at least one read", len(f.waiting))
 		}
 	})
 	return f

@@ -138,7 +138,7 @@ func killTooMany(t *testing.T, c *process.Cluster, connected *clerk.Clerk) {
 		require.NoError(t, c.Restart(node))
 	}
 	require.NoError(t, operator.Poll(within(t), func() error {
-		if sentence := operator.Assess(c.Survey(t.Context())).Sentence; !strings.HasPrefix(sentence, "Shard 1 stays stopped: replicas 1 and 2") {
+		if sentence := operator.Assess(c.Survey(t.Context())).Sentence; !strings.HasPrefix(sentence, "Shard 1 cannot restart: replicas 1 and 2") {
 			return fmt.Errorf("it says: %s", sentence)
 		}
 		return nil

@@ -22,15 +22,15 @@ func TestUnsupportedBackendSettingsAreRejected(t *testing.T) {
 	witness := filepath.Join(t.TempDir(), "witness.toml")
 	require.NoError(t, os.WriteFile(witness, append(text, "witness = true\n"...), 0o600))
 	for _, c := range []struct{ line, want string }{
-		{"init --backend paxos " + example, "there are vr and raft"},
-		{"init --backend raft " + witness, "leave witness away"},
+		{"init --backend paxos " + example, "the backends are vr and raft"},
+		{"init --backend raft " + witness, "remove the witness key"},
 		{"init --backend raft --join 1 --address 127.0.0.1:1", "--backend cannot be used with --join"},
 		{"demo --backend paxos", "there are vr and raft"},
 		{"chaos --backend paxos", "there are vr and raft"},
 		{"chaos --backend raft --durability async", "neither durability async, nor witnesses, nor log wal"},
 		{"chaos --backend raft --witness", "neither durability async, nor witnesses, nor log wal"},
-		{"bench --backend paxos", "there are vr and raft"},
-		{"bench --backend raft --log wal", "leave log away"},
+		{"bench --backend paxos", "the backends are vr and raft"},
+		{"bench --backend raft --log wal", "remove the log key"},
 		{"bench --backend raft --leases", "--leases is not supported with --backend raft"},
 	} {
 		t.Run(c.line, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestInitBackendPrecedence(t *testing.T) {
 	}
 	got = execute(t, "", "init", path)
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
-	require.Contains(t, got.err, "has backend raft, and by this one it would have vr")
+	require.Contains(t, got.err, "has backend raft, but the layout has vr")
 	t.Setenv("VIEWLINE_BACKEND", "raft")
 	got = execute(t, "", "init", path)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
@@ -72,12 +72,12 @@ func TestInitBackendPrecedence(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(config), `backend = "raft"`, `backend = "vr"`, 1)), 0o600))
 	got = execute(t, "", "shardserver", "--config", file)
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
-	require.Contains(t, got.err, "was made for backend raft, and this node's file says vr")
+	require.Contains(t, got.err, "was created for backend raft, but node.toml has vr")
 	require.Contains(t, got.err, "restore the original backend in node.toml")
 	require.NoError(t, os.WriteFile(file, config, 0o600))
 	got = execute(t, "", "force", filepath.Dir(file))
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
-	require.Contains(t, got.err, "shard 1 has backend raft\n  restore the disks of a majority")
+	require.Contains(t, got.err, "shard 1 uses backend raft\n  restore the disks of a majority")
 }
 
 // TestCommandsOnRaft runs the operator commands against Raft groups.
@@ -107,5 +107,5 @@ func testCommandsOnRaft(t *testing.T) {
 	require.Equal(t, 4, strings.Count(got.out, "\n"), got.out)
 	got = execute(t, "", "init", "--join", "1", "--address", "127.0.0.1:9", "--witness", "--directory", filepath.Join(t.TempDir(), "n"))
 	require.Equal(t, cli.ExitUsage, got.code, got.err)
-	require.Contains(t, got.err, "the new replica has a state as the others")
+	require.Contains(t, got.err, "add the replica without --witness")
 }

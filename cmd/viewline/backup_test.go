@@ -51,7 +51,7 @@ func testBackupCommands(t *testing.T) {
 	want(cli.ExitOK, `TIME +TIMESTAMP +KIND +OBJECTS +SIZE\n`+moment+` +\d+ +full +1 +\d+ bytes\n`+moment+` +`+
 		strconv.FormatUint(uint64(second.Timestamp), 10)+` +incremental +2 +\d+ bytes\n`, "backup", "list", location)
 	want(cli.ExitOK, `2 backups, 2 files, \d+ bytes: all checksums match\n`, "backup", "verify", location)
-	want(cli.ExitRefused, `(?s)viewline: the cluster was not set up for a restore: the node at .* serves everybody.*\n  nothing was changed; .*`, "restore", location)
+	want(cli.ExitRefused, `(?s)viewline: the cluster is not waiting for a restore: the node at .* is serving clients.*\n  nothing was changed; .*`, "restore", location)
 
 	small.ForRestore, small.Admin = true, true
 	restored := startCluster(t, small)
@@ -68,13 +68,13 @@ func testBackupCommands(t *testing.T) {
 	require.Equal(t, http.StatusServiceUnavailable, ready())
 	want(cli.ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "backup", filepath.Join(t.TempDir(), "none"), "--timeout", "1s")
 	want(cli.ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "get", "a", "--timeout", "1s")
-	want(cli.ExitOK, `(?s).*The cluster was set up for a restore, and serves nobody else.*`, "status")
+	want(cli.ExitOK, `(?s).*The cluster is waiting for a restore, and serves no clients.*`, "status")
 	want(cli.ExitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", location, "--at", "1999-01-01T00:00:00Z")
 	want(cli.ExitOK, "restored the state as of "+moment+`, timestamp \d+: 1 keys; the cluster is serving`+"\n",
 		"restore", location, "--at", strconv.FormatUint(uint64(second.Timestamp-1), 10))
 	want(cli.ExitOK, "1\n", "get", "a")
 	require.Equal(t, http.StatusOK, ready())
-	want(cli.ExitRefused, `(?s)viewline: the cluster was not set up for a restore, or that has ended\n.*`, "restore", location)
+	want(cli.ExitRefused, `(?s)viewline: the cluster is not waiting for a restore: its restore has already finished\n.*`, "restore", location)
 
 	file := filepath.Join(location, second.Files[0].Name)
 	require.NoError(t, os.Truncate(file, 20))

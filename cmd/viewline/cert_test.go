@@ -25,14 +25,14 @@ func TestCertCommands(t *testing.T) {
 		{"cert authority --out ca", cli.ExitUsage, "--cluster ID and --out DIRECTORY are required"},
 		{"cert authority --cluster 12 --out ca", cli.ExitUsage, `cluster "12" is not 32 hexadecimal digits`},
 		{"cert authority --cluster " + someCluster + " --out ca", cli.ExitOK, "the CA of cluster " + someCluster + " is in ca\n"},
-		{"cert authority --cluster " + someCluster + " --out ca", cli.ExitRefused, "there is a certificate already: ca/ca.crt"},
+		{"cert authority --cluster " + someCluster + " --out ca", cli.ExitRefused, "a certificate already exists: ca/ca.crt"},
 		{"cert user ann", cli.ExitUsage, "--authority DIRECTORY and --out DIRECTORY are required"},
-		{"cert user ann --authority nowhere --out ann", cli.ExitUsage, "nowhere/ca.crt: there is no such file; an authority has ca.crt and ca.key"},
+		{"cert user ann --authority nowhere --out ann", cli.ExitUsage, "nowhere/ca.crt: no such file; a CA directory contains ca.crt and ca.key"},
 		{"cert user a/b --authority ca --out ann", cli.ExitUsage, `not a valid user: "a/b"`},
 		{"cert user ann --authority ca --out ann", cli.ExitOK, "ann: user ann of cluster " + someCluster + ", valid until " + expiry + "\n"},
 		{"cert user ann --authority ca --out ann", cli.ExitRefused, "to replace it, pass --renew"},
 		{"cert user ann --authority ca --out ann --renew", cli.ExitOK, "ann: user ann"},
-		{"cert user bob --authority ca --out ann --renew", cli.ExitUsage, "ann/tls.crt: it is that of user ann, and stays so"},
+		{"cert user bob --authority ca --out ann --renew", cli.ExitUsage, "ann/tls.crt: the certificate belongs to user ann"},
 		{"cert node db:7001 --authority ca --out ann --renew", cli.ExitUsage, "choose another directory for node db:7001"},
 		{"cert node db:7001 10.0.0.1:7001 --authority ca --out db", cli.ExitOK, "db: node db:7001, 10.0.0.1:7001 of cluster"},
 		{"cert node db:7001 10.0.0.1:7001 db:7002 --authority ca --out db --renew", cli.ExitOK, "db: node db:7001, 10.0.0.1:7001, db:7002 of cluster"},
@@ -40,8 +40,8 @@ func TestCertCommands(t *testing.T) {
 		{"cert show db", cli.ExitOK, "db: node db:7001, 10.0.0.1:7001, db:7002 of cluster"},
 		{"cert show db -o json", cli.ExitOK, `"addresses": [`},
 		{"cert show ca", cli.ExitOK, "enough for a client with a token"},
-		{"cert show nowhere", cli.ExitUsage, "nowhere/ca.crt: there is no such file"},
-		{"get a --identity nowhere", cli.ExitUsage, "nowhere/ca.crt: there is no such file"},
+		{"cert show nowhere", cli.ExitUsage, "nowhere/ca.crt: no such file"},
+		{"get a --identity nowhere", cli.ExitUsage, "nowhere/ca.crt: no such file"},
 		{"cert nosuch", cli.ExitUsage, `unknown command "nosuch"`},
 	} {
 		got := execute(t, "", strings.Fields(step.line)...)
@@ -65,7 +65,7 @@ func testCommandsUseTheIdentityForAllConnections(t *testing.T) {
 	} {
 		got := execute(t, "", strings.Fields(line)...)
 		require.Zero(t, got.code, "%s: %s", line, got.err)
-		require.NotContains(t, got.out+got.err, "TLS only", line)
+		require.NotContains(t, got.out+got.err, "requires TLS", line)
 	}
 	token := strings.TrimSpace(execute(t, "", "user", "token", "ann").out)
 	for _, line := range []string{"put a 2", "user list"} {
@@ -77,7 +77,7 @@ func testCommandsUseTheIdentityForAllConnections(t *testing.T) {
 	for _, line := range []string{"get a", "status", "user list"} {
 		got := execute(t, "", strings.Fields(line)...)
 		require.Equal(t, cli.ExitRefused, got.code, line)
-		require.Contains(t, got.err, "this node speaks TLS only: the client needs an identity directory (viewline --identity", line)
+		require.Contains(t, got.err, "this node requires TLS: give the client an identity directory (viewline --identity", line)
 		require.NotContains(t, got.err, "no coordinator is reachable", line)
 	}
 }

@@ -75,11 +75,11 @@ func TestForceCommand(t *testing.T) {
 
 	// Two of three are enough; the third is reported as missing. One is too few.
 	got = force(directories[0], filepath.Join(directories[2], cluster.NodeFile))
-	require.Contains(t, got.out, "1 of the group's 3 replicas are not given")
+	require.Contains(t, got.out, "1 of the group's 3 replicas were not given")
 	require.Contains(t, got.out, "would continue from operation 4")
 	got = force("--accept-loss", directories[0])
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
-	require.Contains(t, got.err, "2 of the group's 3 replicas are needed, and 1 are here")
+	require.Contains(t, got.err, "2 of the group's 3 replicas are required, but only 1 of the given ones")
 	require.Equal(t, cli.ExitRefused, force("--accept-loss", directories[0], directories[0]).code)
 	require.Zero(t, forced())
 

@@ -128,14 +128,14 @@ func TestANodeReportsItsExpiredCertificateUntilItIsRenewed(t *testing.T) {
 	}
 	s.setValidity(-time.Hour, 10*time.Second)
 	awaitLog(`level=ERROR msg="the certificate has expired"`)
-	require.Regexp(t, "^503 .*the certificate has ended", ready())
+	require.Regexp(t, "^503 .*the certificate has expired", ready())
 	got := s.client("put", "k", "v")
 	require.Equal(t, cli.ExitUnavailable, got.code)
 	require.Contains(t, got.err, "renew the node's certificate")
 	require.NotContains(t, got.err, "--identity")
 
 	require.Equal(t, cli.ExitOK, execute(t, "", "cert", "node", s.address, "--authority", s.authority, "--out", s.identity, "--renew").code)
-	awaitLog("new certificates are in use")
+	awaitLog("loaded new certificates")
 	require.Equal(t, result{}, s.client("put", "k", "v"))
 	require.Equal(t, "200 OK: ok\n", ready())
 }

@@ -96,7 +96,7 @@ func TestStartForRestore(t *testing.T) {
 	require.NoError(t, store.command.Process.Kill())
 	got := execute(t, "", "start", "--listen", "127.0.0.1:0", "--for-restore")
 	require.Equal(t, cli.ExitRefused, got.code)
-	require.Contains(t, got.err, "has a store already")
+	require.Contains(t, got.err, "already contains a store")
 	require.Contains(t, startStore(t, "127.0.0.1:0").run(t, "get", "greeting"), "hello")
 }
 

@@ -37,7 +37,7 @@ func TestStartAndNodeExplainADirectoryCreatedByInit(t *testing.T) {
 
 	got := execute(t, "", "start", "--listen", "127.0.0.1:0")
 	require.Equal(t, cli.ExitRefused, got.code)
-	require.Contains(t, got.err, "was made by viewline init; nothing was changed")
+	require.Contains(t, got.err, "was created by viewline init; nothing was changed")
 	require.Contains(t, got.err, second)
 
 	got = execute(t, "", "node", "viewline-data")

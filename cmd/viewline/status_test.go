@@ -82,6 +82,6 @@ func TestUserListAndStatusShowTheAdministratorsOfTheNodes(t *testing.T) {
 		shard := c.Groups()[1].Members[0].Address
 
 		require.Contains(t, execute(t, "", "user", "list").out, "Administrators in node.toml at "+shard+": admin, ops\n")
-		require.Contains(t, execute(t, "", "status").out, `Nodes differ in administrators: "admin" at `+c.Endpoints()[0]+`; "admin,ops" at `+shard)
+		require.Contains(t, execute(t, "", "status").out, `Nodes disagree on administrators: "admin" at `+c.Endpoints()[0]+`; "admin,ops" at `+shard)
 	})
 }

@@ -25,13 +25,13 @@ func testUpgradeCommand(t *testing.T) {
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 
-	require.Contains(t, execute(t, "", "status").out, "\n2 shards have format 1, and all nodes know format 4, which older releases cannot read. To use it: viewline upgrade.\n")
+	require.Contains(t, execute(t, "", "status").out, "\n2 shards have format 1, and all nodes support format 4, which older releases cannot read. To use it: viewline upgrade.\n")
 	require.Equal(t, result{out: "shard 1 has format 1, and would get format 4\nshard 2 has format 1, and would get format 4\n"}, execute(t, "", "upgrade", "--dry-run"))
 	require.NoError(t, c.Kill(2, 1))
 	got := execute(t, "", "upgrade")
 	require.Equal(t, cli.ExitUnavailable, got.code)
 	require.Empty(t, got.out)
-	require.Contains(t, got.err, "replica 1 of shard 2 at "+c.Groups()[2].Members[0].Address+" does not answer\n  nothing was changed")
+	require.Contains(t, got.err, "replica 1 of shard 2 at "+c.Groups()[2].Members[0].Address+" is unreachable\n  nothing was changed")
 	var done operator.Upgraded
 	got = execute(t, "", "upgrade", "-o", "json")
 	require.Equal(t, cli.ExitUnavailable, got.code)

@@ -37,8 +37,8 @@ shard 2            1  10.0.0.1:7201  backup   view-change                sync   
 shard 2            2  10.0.0.2:7201  backup   stopped: the disk is full  sync        wal     7      5       5      0
 shard 2            3  10.0.0.3:7201  -        no answer                  -           -       -      -       -      -
 
-Groups led by each machine: 10.0.0.1 1, 10.0.0.2 1, 10.0.0.3 0.
-Shard 2 is down: it needs 2 of its 3 replicas and has 0 (replica 1 is in state view-change, replica 2 has stopped: the disk is full, replica 3 does not answer); start replicas 1, 2 and 3; shard 1 can lose no more replicas (replica 1 lags by 19600 operations); no other group can lose a replica.
+Primaries on each machine: 10.0.0.1 1, 10.0.0.2 1, 10.0.0.3 0.
+Shard 2 is down: it needs 2 of its 3 replicas and has 0 (replica 1 is in state view-change, replica 2 has stopped: the disk is full, replica 3 is unreachable); start replicas 1, 2 and 3; shard 1 can lose no more replicas (replica 1 lags by 19600 operations); no other group can lose a replica.
 `, out.String())
 }
 
@@ -55,6 +55,6 @@ shard 1        2  a:1      primary  normal, serving  sync        wal      2     
 shard 1        4  b:1      witness  normal           sync        wal      2     9  12      12    0
 shard 1        5  c:1      -        no answer        -           -        -     -   -       -    -
 
-Shard 1 can lose no more replicas (replica 5 does not answer; of those that are well only replica 2 has the state).
+Shard 1 can lose no more replicas (replica 5 is unreachable; replica 2 is the only healthy replica with the data).
 `, out.String())
 }

@@ -31,7 +31,7 @@ const (
 )
 
 // ErrExists means that there is a certificate already, and it was not asked to replace it.
-var ErrExists = errors.New("certs: there is a certificate already")
+var ErrExists = errors.New("certs: a certificate already exists")
 
 // Authority signs certificates.
 type Authority struct {
@@ -80,9 +80,9 @@ func ReadAuthority(directory string) (*Authority, error) {
 	case err != nil:
 		return nil, err
 	case a.file == nil:
-		return nil, wrong(certificates, "there is no such file; an authority has ca.crt and ca.key")
+		return nil, wrong(certificates, "no such file; a CA directory contains ca.crt and ca.key")
 	case secret == nil:
-		return nil, wrong(key, "there is no such file; without the authority's key nothing can be signed")
+		return nil, wrong(key, "no such file; signing requires the CA's private key")
 	}
 	if a.key, err = parseKey(key, secret); err != nil {
 		return nil, err
@@ -93,10 +93,10 @@ func ReadAuthority(directory string) (*Authority, error) {
 	}
 	at := slices.IndexFunc(found, func(c *x509.Certificate) bool { return belongs(a.key, c) })
 	if at < 0 {
-		return nil, wrong(key, "it is the key of another certificate than those in %s", AuthoritiesFile)
+		return nil, wrong(key, "the key matches no certificate in %s", AuthoritiesFile)
 	}
 	if a.own = found[at]; !a.own.IsCA {
-		return nil, wrong(certificates, "the certificate of the key is not one of an authority")
+		return nil, wrong(certificates, "the certificate that matches the key is not a CA")
 	}
 	if err := inForce(a.own, time.Now()); err != nil {
 		return nil, &FileError{File: certificates, Cause: err}
@@ -255,7 +255,7 @@ func checkOwner(path string, there []byte, names Names) error {
 		return nil //nolint:nilerr // it is replaced because it is damaged
 	}
 	if was, err := namesOf(found[0]); err == nil && was.User != names.User {
-		return wrong(path, "it is that of %v, and stays so: choose another directory for %v", was, names)
+		return wrong(path, "the certificate belongs to %v: choose another directory for %v", was, names)
 	}
 	return nil
 }
@@ -274,7 +274,7 @@ func (a *Authority) shareAuthorities(path string) error {
 		return err
 	}
 	if !slices.ContainsFunc(trusted, a.own.Equal) {
-		return wrong(path, "it does not have the authority that signs: add that first, here and for all other nodes and users")
+		return wrong(path, "the signing CA is missing from this file: add it first, here and for all other nodes and users")
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ const (
 )
 
 // ErrPeer means that the other end of a connection has no valid certificate for its address.
-var ErrPeer = errors.New("the node that answers is not trusted")
+var ErrPeer = errors.New("the node is not trusted")
 
 // ErrPeerExpired is an ErrPeer for a node whose certificate, or a CA above it, has expired.
 var ErrPeerExpired = errors.New("the node's certificate needs to be renewed")
@@ -70,14 +70,14 @@ func (c *client) ClientHandshake(ctx context.Context, address string, raw net.Co
 	connection := tls.Client(raw, c.source.Identity().clientConfig(address, &c.options, protocol))
 	err := connection.HandshakeContext(ctx)
 	if err == nil && connection.ConnectionState().NegotiatedProtocol != protocol {
-		err = fmt.Errorf("%w: %s does not speak HTTP/2", ErrPeer, address)
+		err = fmt.Errorf("%w: %s does not support HTTP/2", ErrPeer, address)
 	}
 	if err == nil {
 		return connection, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, access.Identity{Kind: access.Node}, nil}, nil
 	}
 	if plaintext := (tls.RecordHeaderError{}); errors.As(err, &plaintext) {
 		c.setPlain(address)
-		err = fmt.Errorf("%w: %s does not speak TLS", ErrPeer, address)
+		err = fmt.Errorf("%w: %s does not use TLS", ErrPeer, address)
 	}
 	return nil, nil, errors.Join(err, connection.Close())
 }
@@ -130,13 +130,13 @@ func (i *Identity) checkServer(chain []*x509.Certificate, address, host string, 
 	}
 	switch {
 	case names.User != "":
-		return fmt.Errorf("%w: %s shows the certificate of a user, %s", ErrPeer, address, names.User)
+		return fmt.Errorf("%w: %s presents the certificate of user %s", ErrPeer, address, names.User)
 	case cluster != "" && names.Cluster != cluster:
-		return fmt.Errorf("%w: %s is a node of cluster %s, not of %s", ErrPeer, address, names.Cluster, cluster)
+		return fmt.Errorf("%w: %s belongs to cluster %s, not %s", ErrPeer, address, names.Cluster, cluster)
 	case names.For(address), !options.Exact && chain[0].VerifyHostname(host) == nil:
 		return nil
 	}
-	return fmt.Errorf("%w: %s shows the certificate of %v", ErrPeer, address, names)
+	return fmt.Errorf("%w: %s presents the certificate of %v", ErrPeer, address, names)
 }
 
 // ServerHandshake is for servers.

@@ -60,7 +60,7 @@ func readFile(path string) ([]byte, error) {
 		return nil, &FileError{File: path, Cause: withoutPath(err)}
 	}
 	if len(data) > fileBytesMax {
-		return nil, wrong(path, "it is larger than %d bytes", fileBytesMax)
+		return nil, wrong(path, "the file is larger than %d bytes", fileBytesMax)
 	}
 	if data == nil {
 		data = []byte{} // it is there
@@ -109,17 +109,17 @@ func blocks(path string, data []byte) ([]*pem.Block, error) {
 	case len(found) > 0:
 		return found, nil
 	case len(bytes.TrimSpace(data)) == 0:
-		return nil, wrong(path, "it is empty")
+		return nil, wrong(path, "the file is empty")
 	case bytes.Contains(data, []byte("-----BEGIN")):
-		return nil, wrong(path, "it is damaged: there is no whole block from -----BEGIN to -----END")
+		return nil, wrong(path, "the file is damaged: it has no complete block from -----BEGIN to -----END")
 	case isPKCS12(data):
-		return nil, wrong(path, "it is PKCS#12, not PEM; to convert it: openssl pkcs12 -in %s -nodes -out ALL.pem", name)
+		return nil, wrong(path, "the file is PKCS#12, not PEM; to convert it: openssl pkcs12 -in %s -nodes -out ALL.pem", name)
 	case data[0] == 0x30 && strings.HasSuffix(name, ".key"):
-		return nil, wrong(path, "it is DER, not PEM; to convert it: openssl pkey -inform der -in %s -out KEY.pem", name)
+		return nil, wrong(path, "the file is DER, not PEM; to convert it: openssl pkey -inform der -in %s -out KEY.pem", name)
 	case data[0] == 0x30:
-		return nil, wrong(path, "it is DER, not PEM; to convert it: openssl x509 -inform der -in %s -out CERTIFICATE.pem", name)
+		return nil, wrong(path, "the file is DER, not PEM; to convert it: openssl x509 -inform der -in %s -out CERTIFICATE.pem", name)
 	}
-	return nil, wrong(path, "it is not PEM: there is no line that begins with -----BEGIN")
+	return nil, wrong(path, "the file is not PEM: no line starts with -----BEGIN")
 }
 
 // skippedBlocks returns an error if a file has damaged PEM blocks beside usable ones. The decoder skips them silently.
@@ -156,16 +156,16 @@ func parseCertificates(path string, data []byte) ([]*x509.Certificate, error) {
 		}
 		certificate, err := x509.ParseCertificate(block.Bytes)
 		if err != nil && block.Type == "TRUSTED CERTIFICATE" {
-			return nil, wrong(path, "it has a TRUSTED CERTIFICATE, whose OpenSSL trust settings are not supported; "+
+			return nil, wrong(path, "the file contains a TRUSTED CERTIFICATE, whose OpenSSL trust settings are not supported; "+
 				"to convert each such certificate: openssl x509 -in %s -out CERTIFICATE.pem", filepath.Base(path))
 		}
 		if err != nil {
-			return nil, wrong(path, "a certificate in it is damaged: %w", err)
+			return nil, wrong(path, "a certificate is damaged: %w", err)
 		}
 		certificates = append(certificates, certificate)
 	}
 	if len(certificates) == 0 {
-		return nil, wrong(path, "it has no certificate, but %s", strings.ToLower(found[0].Type))
+		return nil, wrong(path, "expected a certificate, found %s", strings.ToLower(found[0].Type))
 	}
 	return certificates, nil
 }
@@ -196,9 +196,9 @@ func parseKey(path string, data []byte) (crypto.Signer, error) {
 		if signer, ok := key.(crypto.Signer); ok {
 			return signer, nil
 		}
-		return nil, wrong(path, "TLS cannot use a key of this kind, %T", key)
+		return nil, wrong(path, "key type %T is not supported by TLS", key)
 	}
-	return nil, wrong(path, "it has no private key, but %s", strings.ToLower(found[0].Type))
+	return nil, wrong(path, "expected a private key, found %s", strings.ToLower(found[0].Type))
 }
 
 // publicKey is what the public keys of all kinds have in common.

@@ -109,12 +109,12 @@ func TestServerJudgesItsCallers(t *testing.T) {
 	}{
 		{"a user", open(t, issue(t, a, Names{User: "ann"})).Client(ClientOptions{}), access.Identity{Kind: access.User, Name: "ann"}},
 		{"a node", open(t, issue(t, a, Names{Addresses: []string{"x:1"}})).Client(ClientOptions{Exact: true}), access.Identity{Kind: access.Node, Addresses: []string{"x:1"}}},
-		{"nobody", trusting(alone).Client(ClientOptions{}), access.Identity{Refusal: "the caller has shown no certificate"}},
-		{"plaintext", insecure.NewCredentials(), access.Identity{Refusal: "this node speaks TLS only"}},
-		{"an expired one", expired.Client(ClientOptions{}), access.Identity{Refusal: "the certificate has ended, at 2001"}},
+		{"nobody", trusting(alone).Client(ClientOptions{}), access.Identity{Refusal: "the client presented no certificate"}},
+		{"plaintext", insecure.NewCredentials(), access.Identity{Refusal: "this node requires TLS"}},
+		{"an expired one", expired.Client(ClientOptions{}), access.Identity{Refusal: "the certificate has expired (valid until 2001"}},
 		{
 			"another cluster's", trusting(issue(t, b, Names{User: "ann"})).Client(ClientOptions{Cluster: idOf(t, ours)}),
-			access.Identity{Refusal: "the certificate of user ann, cluster " + theirs + ", was not signed by an authority in ca.crt"},
+			access.Identity{Refusal: "the certificate of user ann, cluster " + theirs + ", was not signed by a CA in ca.crt"},
 		},
 	} {
 		t.Run(test.what, func(t *testing.T) {
@@ -147,10 +147,10 @@ func TestClientTrustsOnlyTheRightNode(t *testing.T) {
 		want    string
 	}{
 		"its host":         {Names{Addresses: []string{"127.0.0.1:1"}}, ClientOptions{}, ""},
-		"its address":      {Names{Addresses: []string{"127.0.0.1:1"}}, ClientOptions{Exact: true}, "shows the certificate of node 127.0.0.1:1"},
+		"its address":      {Names{Addresses: []string{"127.0.0.1:1"}}, ClientOptions{Exact: true}, "presents the certificate of node 127.0.0.1:1"},
 		"over loopback":    {Names{Addresses: []string{"10.0.0.1:1"}}, ClientOptions{}, ""},
-		"a user":           {Names{User: "ann"}, ClientOptions{}, "is not made for this use"},
-		"of which cluster": {Names{Addresses: []string{"127.0.0.1:1"}}, ClientOptions{Cluster: idOf(t, theirs)}, "is a node of cluster " + ours},
+		"a user":           {Names{User: "ann"}, ClientOptions{}, "has the wrong extended key usage"},
+		"of which cluster": {Names{Addresses: []string{"127.0.0.1:1"}}, ClientOptions{Cluster: idOf(t, theirs)}, "belongs to cluster " + ours},
 	} {
 		t.Run(what, func(t *testing.T) {
 			server := serve(t, listen(t), grpc.Creds(open(t, issue(t, a, test.names)).Server(ServerOptions{Cluster: idOf(t, ours)})))
@@ -169,7 +169,7 @@ func TestPreferTakesBoth(t *testing.T) {
 	a := newAuthority(t, ours)
 	client := open(t, issue(t, a, Names{Addresses: []string{"x:1"}}))
 	plain := serve(t, listen(t))
-	require.ErrorContains(t, call(t, plain.address, client.Client(ClientOptions{})), "does not speak TLS")
+	require.ErrorContains(t, call(t, plain.address, client.Client(ClientOptions{})), "does not use TLS")
 	with := client.Client(ClientOptions{Prefer: true})
 	require.NoError(t, call(t, plain.address, with, grpc.WaitForReady(true)), "the second attempt is in plaintext")
 	require.Equal(t, access.Unchecked, plain.who.Kind)
@@ -211,7 +211,7 @@ func TestNewFilesAreUsedWhenTheyAreWhole(t *testing.T) {
 	require.Same(t, first, source.Identity(), "it was looked at just now")
 	require.Same(t, first, look())
 	require.Same(t, first, look())
-	require.Equal(t, 1, strings.Count(log.String(), "of no use"), log.String())
+	require.Equal(t, 1, strings.Count(log.String(), "are invalid"), log.String())
 	put(CertificateFile, content(t, next, CertificateFile))
 	require.NotSame(t, first, look())
 	require.Same(t, look(), look())

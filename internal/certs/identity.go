@@ -53,23 +53,23 @@ func validityOf(chains [][]*x509.Certificate) (best Validity) {
 // Remedy says how to get an identity that lasts longer.
 func (v Validity) Remedy() string {
 	if v.EndsWithCA {
-		return "its CA expires then: replace the CA (docs/SECURITY.md)"
+		return "the CA is what expires: replace it (docs/SECURITY.md)"
 	}
 	return "renew it with: viewline cert ... --renew"
 }
 
 // Errors for a certificate, or a CA above it, outside its validity period.
 var (
-	ErrExpired     = errors.New("the certificate has ended")
+	ErrExpired     = errors.New("the certificate has expired")
 	ErrNotYetValid = errors.New("the certificate is not valid yet")
 )
 
 func inForce(certificate *x509.Certificate, now time.Time) error {
 	switch { // with the time here, because others read it too, and either clock may be wrong
 	case now.After(certificate.NotAfter):
-		return fmt.Errorf("%w, at %s; the clock here says %s", ErrExpired, moment(certificate.NotAfter), moment(now))
+		return fmt.Errorf("%w (valid until %s; the local time is %s)", ErrExpired, moment(certificate.NotAfter), moment(now))
 	case now.Before(certificate.NotBefore):
-		return fmt.Errorf("%w, but from %s; the clock here says %s", ErrNotYetValid, moment(certificate.NotBefore), moment(now))
+		return fmt.Errorf("%w (valid from %s; the local time is %s)", ErrNotYetValid, moment(certificate.NotBefore), moment(now))
 	}
 	return nil
 }
@@ -101,11 +101,11 @@ func parse(directory string, read files, now time.Time) (*Identity, error) {
 	authoritiesPath, certificatePath, keyPath := filepath.Join(directory, AuthoritiesFile), filepath.Join(directory, CertificateFile), filepath.Join(directory, KeyFile)
 	switch {
 	case read[0] == nil:
-		return nil, wrong(authoritiesPath, "there is no such file; an identity directory has ca.crt, tls.crt and tls.key")
+		return nil, wrong(authoritiesPath, "no such file; an identity directory contains ca.crt, tls.crt and tls.key")
 	case read[1] == nil && read[2] != nil:
-		return nil, wrong(certificatePath, "there is no such file, but a key for it")
+		return nil, wrong(certificatePath, "no such file, although tls.key exists")
 	case read[1] != nil && read[2] == nil:
-		return nil, wrong(keyPath, "there is no such file; a certificate is of no use without its key")
+		return nil, wrong(keyPath, "no such file; a certificate requires its private key")
 	}
 	authorities, err := parseCertificates(authoritiesPath, read[0])
 	if err != nil {
@@ -114,7 +114,7 @@ func parse(directory string, read files, now time.Time) (*Identity, error) {
 	i := &Identity{authorities: x509.NewCertPool(), Warning: skippedBlocks(authoritiesPath, read[0])}
 	for _, authority := range authorities {
 		if !authority.IsCA {
-			return nil, wrong(authoritiesPath, "%q in it is not an authority", authority.Subject)
+			return nil, wrong(authoritiesPath, "%q is not a CA", authority.Subject)
 		}
 		i.authorities.AddCert(authority)
 	}
@@ -131,7 +131,7 @@ func parse(directory string, read files, now time.Time) (*Identity, error) {
 	}
 	own := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return belongs(key, c) })
 	if own < 0 {
-		return nil, wrong(keyPath, "it is the key of another certificate than the one in %s", CertificateFile)
+		return nil, wrong(keyPath, "the key does not match the certificate in %s", CertificateFile)
 	}
 	chain[0], chain[own] = chain[own], chain[0] // the order of the others does not matter to those who verify them
 	if err := i.own(chain, now); err != nil {
@@ -150,11 +150,11 @@ func (s *Source) CheckNode(cluster [16]byte, address string) error {
 	i, file := s.Identity(), filepath.Join(s.directory, CertificateFile)
 	switch id := hex.EncodeToString(cluster[:]); {
 	case i.certificate == nil:
-		return wrong(file, "there is no such file; a node needs a certificate")
+		return wrong(file, "no such file; a node needs a certificate")
 	case i.User != "":
-		return wrong(file, "it is the certificate of user %s; a node needs one of its own", i.User)
+		return wrong(file, "the certificate belongs to user %s; a node needs a node certificate", i.User)
 	case i.Cluster != id:
-		return wrong(file, "it is for cluster %s, and this node is of cluster %s", i.Cluster, id)
+		return wrong(file, "the certificate is for cluster %s, but this node belongs to cluster %s", i.Cluster, id)
 	case !i.For(address):
 		return wrongNode(s.directory, i, address)
 	}
@@ -165,7 +165,7 @@ func (s *Source) CheckNode(cluster [16]byte, address string) error {
 }
 
 func wrongNode(directory string, found *Identity, address string) error {
-	return wrong(filepath.Join(directory, CertificateFile), "it is that of %v, and this node is reached at %s", found.Names, address)
+	return wrong(filepath.Join(directory, CertificateFile), "the certificate belongs to %v, but this node's address is %s", found.Names, address)
 }
 
 // own checks the certificate as others will, and takes its names.
@@ -200,11 +200,11 @@ func (i *Identity) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now
 	case err == nil:
 		return names, validityOf(chains), nil
 	case errors.As(err, &unknown):
-		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was not signed by an authority in %s", names, names.Cluster, AuthoritiesFile)
+		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was not signed by a CA in %s", names, names.Cluster, AuthoritiesFile)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return Names{}, Validity{}, fmt.Errorf("the CA %q: %w", invalid.Cert.Subject, inForce(invalid.Cert, now))
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
-		return Names{}, Validity{}, fmt.Errorf("the certificate of %v is not made for this use: a user's is for clients, a node's for clients and servers", names)
+		return Names{}, Validity{}, fmt.Errorf("the certificate of %v has the wrong extended key usage: a user needs clientAuth, a node clientAuth and serverAuth", names)
 	default:
 		return Names{}, Validity{}, fmt.Errorf("the certificate of %v: %w", names, err)
 	}

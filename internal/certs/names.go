@@ -16,7 +16,7 @@ import (
 const scheme = "viewline"
 
 // ErrName means that a name cannot be that of a node, a user or a cluster.
-var ErrName = errors.New("certs: bad name")
+var ErrName = errors.New("certs: invalid name")
 
 // Names are what a certificate says about whose it is: either Addresses or User is set.
 type Names struct {
@@ -109,7 +109,7 @@ func namesOf(certificate *x509.Certificate) (Names, error) {
 		}
 	}
 	if n.Cluster == "" {
-		return Names{}, fmt.Errorf("%w: the certificate does not say whose it is: it has no name like viewline://CLUSTER/user/NAME", ErrName)
+		return Names{}, fmt.Errorf("%w: the certificate has no URI name such as viewline://CLUSTER/user/NAME", ErrName)
 	}
 	return n, n.validate()
 }

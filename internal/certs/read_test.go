@@ -80,7 +80,7 @@ func TestRenewingKeepsTheKey(t *testing.T) {
 	require.NotEqual(t, first, content(t, directory, CertificateFile))
 	require.Equal(t, key, content(t, directory, KeyFile))
 	err := newAuthority(t, ours).Issue(directory, Names{Cluster: ours, User: "ann"}, true)
-	require.ErrorContains(t, err, "does not have the authority that signs")
+	require.ErrorContains(t, err, "the signing CA is missing")
 }
 
 func content(t *testing.T, directory, name string) []byte {
@@ -120,21 +120,21 @@ func TestBadFilesSayWhatIsWrong(t *testing.T) {
 		{"UTF-16", AuthoritiesFile, utf16le, ""},
 		{"wrong order", CertificateFile, func(d []byte) []byte { return append(bytes.Clone(a.file), d...) }, ""},
 		{"text around it", CertificateFile, func(d []byte) []byte { return append([]byte("subject: ann\n"), d...) }, ""},
-		{"no authority", AuthoritiesFile, nil, "ca.crt: there is no such file"},
-		{"no key", KeyFile, nil, "tls.key: there is no such file; a certificate is of no use without its key"},
-		{"only a key", CertificateFile, nil, "tls.crt: there is no such file, but a key for it"},
-		{"empty", CertificateFile, set([]byte("\n")), "tls.crt: it is empty"},
-		{"another key", KeyFile, set(content(t, other, KeyFile)), "tls.key: it is the key of another certificate"},
-		{"DER", CertificateFile, der("certificate"), "tls.crt: it is DER, not PEM; to convert it: openssl x509"},
-		{"a key as DER", KeyFile, der("key"), "tls.key: it is DER, not PEM; to convert it: openssl pkey"},
-		{"PKCS#12", KeyFile, set([]byte{0x30, 0x82, 4, 0, 2, 1, 3, 0x30, 0}), "tls.key: it is PKCS#12"},
+		{"no authority", AuthoritiesFile, nil, "ca.crt: no such file"},
+		{"no key", KeyFile, nil, "tls.key: no such file; a certificate requires its private key"},
+		{"only a key", CertificateFile, nil, "tls.crt: no such file, although tls.key exists"},
+		{"empty", CertificateFile, set([]byte("\n")), "tls.crt: the file is empty"},
+		{"another key", KeyFile, set(content(t, other, KeyFile)), "tls.key: the key does not match the certificate"},
+		{"DER", CertificateFile, der("certificate"), "tls.crt: the file is DER, not PEM; to convert it: openssl x509"},
+		{"a key as DER", KeyFile, der("key"), "tls.key: the file is DER, not PEM; to convert it: openssl pkey"},
+		{"PKCS#12", KeyFile, set([]byte{0x30, 0x82, 4, 0, 2, 1, 3, 0x30, 0}), "tls.key: the file is PKCS#12"},
 		{"encrypted", KeyFile, set([]byte("-----BEGIN ENCRYPTED PRIVATE KEY-----\nMAA=\n-----END ENCRYPTED PRIVATE KEY-----\n")), "encrypted with a password"},
-		{"exchanged", CertificateFile, set(content(t, other, KeyFile)), "tls.crt: it has no certificate, but private key"},
-		{"cut short", CertificateFile, func(d []byte) []byte { return d[:len(d)/2] }, "tls.crt: it is damaged"},
-		{"no PEM", CertificateFile, set([]byte("hello")), "tls.crt: it is not PEM"},
-		{"another authority", AuthoritiesFile, set(newAuthority(t, theirs).file), "not signed by an authority in ca.crt"},
-		{"no authority but a user", AuthoritiesFile, set(content(t, other, CertificateFile)), "is not an authority"},
-		{"larger than any", AuthoritiesFile, set(make([]byte, fileBytesMax+1)), "ca.crt: it is larger than"},
+		{"exchanged", CertificateFile, set(content(t, other, KeyFile)), "tls.crt: expected a certificate, found private key"},
+		{"cut short", CertificateFile, func(d []byte) []byte { return d[:len(d)/2] }, "tls.crt: the file is damaged"},
+		{"no PEM", CertificateFile, set([]byte("hello")), "tls.crt: the file is not PEM"},
+		{"another authority", AuthoritiesFile, set(newAuthority(t, theirs).file), "not signed by a CA in ca.crt"},
+		{"no authority but a user", AuthoritiesFile, set(content(t, other, CertificateFile)), "is not a CA"},
+		{"larger than any", AuthoritiesFile, set(make([]byte, fileBytesMax+1)), "ca.crt: the file is larger than"},
 	} {
 		t.Run(test.what, func(t *testing.T) {
 			directory := issue(t, a, Names{User: "ann"})
@@ -160,13 +160,13 @@ func TestNamesAndTimesOfACertificate(t *testing.T) {
 	a := newAuthority(t, ours)
 	node, user := Names{Cluster: ours, Addresses: []string{"a:1"}}, Names{Cluster: ours, User: "ann"}
 	for want, change := range map[string]func(*x509.Certificate){
-		"does not say whose it is":        func(c *x509.Certificate) { c.URIs = nil },
+		"has no URI name":        func(c *x509.Certificate) { c.URIs = nil },
 		"cannot be for a node and a user": func(c *x509.Certificate) { c.URIs = append(node.uris(), user.uris()...) },
 		"is for two users":                func(c *x509.Certificate) { c.URIs = append(user.uris(), Names{Cluster: ours, User: "bob"}.uris()...) },
 		"is for two clusters":             func(c *x509.Certificate) { c.URIs = append(user.uris(), Names{Cluster: theirs, User: "ann"}.uris()...) },
-		"the certificate has ended, at 2001-01-01 00:00 UTC; the clock here says ": func(c *x509.Certificate) { c.NotBefore, c.NotAfter = date(2000), date(2001) },
-		"not valid yet, but from 2998-01-01 00:00 UTC; the clock here says ":       func(c *x509.Certificate) { c.NotBefore, c.NotAfter = date(2998), date(2999) },
-		"not made for this use":                  func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning} },
+		"the certificate has expired (valid until 2001-01-01 00:00 UTC; the local time is ": func(c *x509.Certificate) { c.NotBefore, c.NotAfter = date(2000), date(2001) },
+		"not valid yet (valid from 2998-01-01 00:00 UTC; the local time is ":       func(c *x509.Certificate) { c.NotBefore, c.NotAfter = date(2998), date(2999) },
+		"wrong extended key usage":                  func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning} },
 		"is not 32 hexadecimal digits":           func(c *x509.Certificate) { c.URIs = Names{Cluster: "ab", User: "ann"}.uris() },
 		"need viewline://CLUSTER/node/HOST:PORT": func(c *x509.Certificate) { c.URIs = user.uris(); c.URIs[0].Path = "/admin/ann" },
 	} {

@@ -87,7 +87,7 @@ func TestAnIdentityEndsWithItsCA(t *testing.T) {
 		identity := open(t, directory).Identity()
 		require.WithinDuration(t, time.Now().Add(48*time.Hour), identity.Ends, 0)
 		require.True(t, identity.EndsWithCA)
-		require.Contains(t, identity.Remedy(), "replace the CA")
+		require.Contains(t, identity.Remedy(), "the CA is what expires")
 
 		overwrite(t, directory, AuthoritiesFile, short, a.file)
 		identity = open(t, directory).Identity()
@@ -139,7 +139,7 @@ func TestANodeCertificateNamesItsHostAndLoopback(t *testing.T) {
 		require.NoError(t, leaf.VerifyHostname(host))
 	}
 	err := identity.checkServer([]*x509.Certificate{leaf}, "10.0.0.2:1", "10.0.0.2", &ClientOptions{})
-	require.ErrorContains(t, err, "shows the certificate of node 10.0.0.1:1", "a client refuses another host")
+	require.ErrorContains(t, err, "presents the certificate of node 10.0.0.1:1", "a client refuses another host")
 	err = identity.checkServer([]*x509.Certificate{leaf}, "127.0.0.1:1", "127.0.0.1", &ClientOptions{Exact: true})
 	require.ErrorIs(t, err, ErrPeer, "between nodes, the loopback names do not count")
 }

@@ -87,7 +87,7 @@ func (u *unusable) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, er
 func (u *unusable) Clone() credentials.TransportCredentials { return u }
 
 // plaintextRefusal is what a caller without TLS is told.
-const plaintextRefusal = "this node speaks TLS only: the client needs an identity directory (viewline --identity, clerk.Options.Identity)"
+const plaintextRefusal = "this node requires TLS: give the client an identity directory (viewline --identity, clerk.Options.Identity)"
 
 // ServerHandshake finds out who is calling. gRPC has set a deadline on the connection.
 func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -109,7 +109,7 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 	}
 	state := connection.ConnectionState()
 	if state.NegotiatedProtocol != protocol {
-		return nil, nil, errors.Join(errors.New("certs: the caller does not speak HTTP/2"), connection.Close())
+		return nil, nil, errors.Join(errors.New("certs: the client does not support HTTP/2"), connection.Close())
 	}
 	who, validity := identity.judge(state.PeerCertificates, s.options.Cluster)
 	ending := &endingConn{Conn: connection}
@@ -126,7 +126,7 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 const rejectionGrace = 3 * time.Second
 
 // errReconnect ends a connection whose certificate has expired or was rejected.
-var errReconnect = errors.New("certs: the caller's certificate has to be verified again")
+var errReconnect = errors.New("certs: the client's certificate must be verified again")
 
 // endingConn is a connection that may have an end, after which the client reconnects with its current certificate. Certificates are
 // verified once per connection, so a user's connection ends when its certificate expires, and a rejected one ends soon: the files
@@ -174,7 +174,7 @@ func (s *Source) Judge(state *tls.ConnectionState, cluster [16]byte) access.Iden
 // judge says whom a client's certificates make it. TLS has checked that it has the key of the first.
 func (i *Identity) judge(chain []*x509.Certificate, cluster [16]byte) (access.Identity, Validity) {
 	if len(chain) == 0 {
-		return access.Identity{Kind: access.Stranger, Refusal: "the caller has shown no certificate"}, Validity{}
+		return access.Identity{Kind: access.Stranger, Refusal: "the client presented no certificate"}, Validity{}
 	}
 	names, validity, err := i.verify(chain, x509.ExtKeyUsageClientAuth, time.Now())
 	if err == nil && names.Cluster != hex.EncodeToString(cluster[:]) {

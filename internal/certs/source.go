@@ -84,11 +84,11 @@ func (s *Source) Identity() *Identity {
 	}
 	if s.useless = err != nil; s.useless {
 		if changed {
-			s.logger.Warn("the new certificates are of no use; the old ones stay in use", "directory", s.directory, "error", err)
+			s.logger.Warn("the new certificates are invalid; keeping the old ones", "directory", s.directory, "error", err)
 		}
 		return s.current
 	}
-	s.logger.Info("new certificates are in use", "of", found.String(), "ends", found.Ends)
+	s.logger.Info("loaded new certificates", "of", found.String(), "ends", found.Ends)
 	s.current = found
 	s.logWarning()
 	return found
@@ -100,7 +100,7 @@ func (s *Source) replacement(read files, now time.Time) (*Identity, error) {
 	switch {
 	case err != nil:
 	case found.Cluster != s.current.Cluster || found.User != s.current.User:
-		err = wrong(filepath.Join(s.directory, CertificateFile), "it is that of %v of cluster %s, and was that of %v of cluster %s",
+		err = wrong(filepath.Join(s.directory, CertificateFile), "the certificate belongs to %v of cluster %s, but the previous one to %v of cluster %s",
 			found.Names, found.Cluster, s.current.Names, s.current.Cluster)
 	case s.address != "" && !found.For(s.address):
 		err = wrongNode(s.directory, found, s.address)
@@ -114,7 +114,7 @@ func (s *Source) Expired() error {
 	if i.Ends.IsZero() || !time.Now().After(i.Ends) {
 		return nil
 	}
-	return fmt.Errorf("%w, at %s, and new connections fail; %s", ErrExpired, moment(i.Ends), i.Remedy())
+	return fmt.Errorf("%w (valid until %s), so new connections fail; %s", ErrExpired, moment(i.Ends), i.Remedy())
 }
 
 // LogExpiry logs an error once the identity has expired, and a warning before: in the last quarter of its lifetime, for 30 days at

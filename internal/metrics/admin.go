@@ -33,10 +33,10 @@ const (
 // Errors of Open.
 var (
 	// ErrOptions: the options are invalid.
-	ErrOptions = errors.New("metrics: bad options")
+	ErrOptions = errors.New("metrics: invalid options")
 	// ErrInsecure: the address is reachable from other machines, and the port has no encryption and no
 	// authentication.
-	ErrInsecure = errors.New("metrics: the admin port is for loopback addresses only, unless insecure is allowed")
+	ErrInsecure = errors.New("metrics: without TLS, the admin port must be on a loopback address unless insecure is set")
 )
 
 // Options describe an admin port.
@@ -156,7 +156,7 @@ func (a *Admin) count(_ net.Conn, state http.ConnState) {
 
 func (a *Admin) serve() {
 	if err := a.server.Serve(a.listener); !errors.Is(err, http.ErrServerClosed) {
-		a.logger.Warn("the admin port no longer serves", "error", err)
+		a.logger.Warn("the admin port has stopped serving", "error", err)
 	}
 }
 
@@ -204,7 +204,7 @@ func byAddress(next http.Handler) http.Handler {
 			host = r.Host
 		}
 		if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			http.Error(w, "ask by address or as localhost", http.StatusForbidden)
+			http.Error(w, "the host name must be localhost or a loopback address", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -217,7 +217,7 @@ func (a *Admin) bounded(next http.Handler) http.Handler {
 		select {
 		case a.places <- struct{}{}:
 		default:
-			http.Error(w, "too many requests at the same time", http.StatusServiceUnavailable)
+			http.Error(w, "too many concurrent requests", http.StatusServiceUnavailable)
 			return
 		}
 		defer func() { <-a.places }()

@@ -43,15 +43,15 @@ func (r *report) unready() string {
 	case r.status.Protocol != "normal":
 		return "is in state " + r.status.Protocol
 	case r.status.Reason != "":
-		return "takes no operations: " + r.status.Reason
+		return "is rejecting operations: " + r.status.Reason
 	case r.status.Role == replication.RolePrimary && !r.served.GetServing():
-		return "is the primary, and does not serve: it waits for a majority, or for the coordinator"
+		return "is the primary, but is not serving: it is waiting for a majority or for the coordinator"
 	case lag > lagMax:
 		return fmt.Sprintf("lags by %d operations", lag)
 	case r.status.Role == replication.RoleBackup && r.status.Backend == "vr" && !ageKnown:
 		return "has not caught up with a primary since it started"
 	case r.status.Role == replication.RoleBackup && age > silenceMax:
-		return fmt.Sprintf("has heard nothing of its primary for %d s", age/1000)
+		return fmt.Sprintf("has not heard from its primary for %d s", age/1000)
 	default:
 		return ""
 	}
@@ -60,7 +60,7 @@ func (r *report) unready() string {
 // unready returns why the node refuses clients although its replicas may be ready. It does not affect viewline_ready and its alerts.
 func (o *Options) unready() (lines []string) {
 	if o.Restoring != nil && o.Restoring() {
-		lines = append(lines, "the cluster is being restored, and serves when that has ended: viewline restore")
+		lines = append(lines, "the cluster is being restored, and serves no requests until viewline restore has finished")
 	}
 	if o.Expired != nil {
 		if err := o.Expired(); err != nil {

@@ -31,11 +31,11 @@ func TestProbes(t *testing.T) {
 		},
 		"a backup that is cut off": {
 			status: replication.Status{Protocol: "normal"}, age: 12_345, healthy: ok,
-			ready: "replica 2 of shard 4 has heard nothing of its primary for 12 s\n",
+			ready: "replica 2 of shard 4 has not heard from its primary for 12 s\n",
 		},
 		"a new primary": {
 			status: replication.Status{Protocol: "normal", Role: replication.RolePrimary}, healthy: ok,
-			ready: "replica 2 of shard 4 is the primary, and does not serve: it waits for a majority, or for the coordinator\n",
+			ready: "replica 2 of shard 4 is the primary, but is not serving: it is waiting for a majority or for the coordinator\n",
 		},
 		"an election": {status: replication.Status{Protocol: "view-change"}, healthy: ok, ready: "replica 2 of shard 4 is in state view-change\n"},
 		"a repair": {
@@ -43,7 +43,7 @@ func TestProbes(t *testing.T) {
 		},
 		"a full disk": {
 			status: replication.Status{Protocol: "normal", Reason: "the disk is full"}, healthy: ok,
-			ready: "replica 2 of shard 4 takes no operations: the disk is full\n",
+			ready: "replica 2 of shard 4 is rejecting operations: the disk is full\n",
 		},
 		"a failure": {
 			status:  replication.Status{Protocol: "stopped", Failure: errors.New("bad disk")},
@@ -79,10 +79,10 @@ func TestProbes(t *testing.T) {
 
 // A restart does not renew a certificate, so only /readyz fails.
 func TestAnExpiredCertificateFailsReadiness(t *testing.T) {
-	admin := open(t, metrics.Options{Expired: func() error { return errors.New("the certificate has ended") }})
+	admin := open(t, metrics.Options{Expired: func() error { return errors.New("the certificate has expired") }})
 	code, text := get(t, "http://"+admin.Addr()+"/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Equal(t, "the certificate has ended\n", text)
+	require.Equal(t, "the certificate has expired\n", text)
 	code, _ = get(t, "http://"+admin.Addr()+"/healthz")
 	require.Equal(t, http.StatusOK, code)
 }

@@ -160,7 +160,7 @@ func (r *Replica) read(response *pb.NodeStatusResponse, cluster string, err erro
 		return
 	}
 	if of := hex.EncodeToString(response.GetCluster()); cluster != "" && of != cluster {
-		r.stranger, r.Error, r.clock = of, "a node of another cluster has the address: "+of, reading{}
+		r.stranger, r.Error, r.clock = of, "the node at this address belongs to another cluster: "+of, reading{}
 		return
 	}
 	at := slices.IndexFunc(response.GetReplicas(), func(s *pb.ReplicaStatus) bool {

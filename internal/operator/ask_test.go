@@ -95,5 +95,5 @@ func testANodeOfAnotherClusterIsNoMember(t *testing.T) {
 	group.Cluster = "cd02"
 	assessment := Assess(Ask(t.Context(), []Group{group}, onNetwork...))
 	require.Equal(t, Down, assessment.Health)
-	require.Contains(t, assessment.Sentence, "replica 1 does not answer: a node of another cluster has its address, stop that one")
+	require.Contains(t, assessment.Sentence, "replica 1 is unreachable: a node of another cluster is using its address, stop that node")
 }

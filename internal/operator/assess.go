@@ -209,11 +209,11 @@ func (r *Replica) outside() string {
 	case r.Error != "" || r.Failure != "":
 		return ""
 	case r.Status == "transitioning":
-		return "was set up anew, and is no member yet: viewline member replace"
+		return "was recreated and is not a member yet: run viewline member replace"
 	case r.Status == "leaving":
-		return "is a member no more, and is needed until those that are have begun"
+		return "was removed, but is needed until the new members have started"
 	case r.Status == "left":
-		return "is a member no more: its node can be stopped, and its directory removed"
+		return "was removed: its node can be stopped and its directory deleted"
 	default:
 		return ""
 	}
@@ -227,21 +227,21 @@ func (r *Replica) recovers() bool {
 func (r *Replica) trouble(newest place) string {
 	switch {
 	case r.stranger != "":
-		return "does not answer: a node of another cluster has its address, stop that one"
+		return "is unreachable: a node of another cluster is using its address, stop that node"
 	case r.Error != "":
-		return "does not answer"
+		return "is unreachable"
 	case r.foreign(newest):
-		return fmt.Sprintf("was set up with backend %s, and its group has %s: it takes part in nothing, put its own directory back", r.Backend, newest.backend)
+		return fmt.Sprintf("was created with backend %s, but its group uses %s: it cannot participate, put back its original directory", r.Backend, newest.backend)
 	case r.Failure != "":
 		return "has stopped: " + r.Failure
 	case r.recovers() && r.Reason != "":
-		return "recovers from the others: " + r.Reason
+		return "is recovering from the others: " + r.Reason
 	case r.recovers():
-		return "recovers from the others"
+		return "is recovering from the others"
 	case r.outside() != "":
 		return r.outside()
 	case r.Reason != "":
-		return "takes no operations: " + r.Reason
+		return "is rejecting operations: " + r.Reason
 	case r.Status != "normal":
 		return "is in state " + r.Status
 	case r.Epoch < newest.epoch:
@@ -305,7 +305,7 @@ func troubled(groups []GroupHealth, health Health) (parts []string) {
 	for _, text := range texts {
 		part := names[text] + text
 		if len(others[text]) > 0 {
-			part += "; the same holds for " + numbered("shard", others[text])
+			part += "; the same applies to " + numbered("shard", others[text])
 		}
 		parts = append(parts, part)
 	}
@@ -315,26 +315,26 @@ func troubled(groups []GroupHealth, health Health) (parts []string) {
 func (g *GroupHealth) sentence() string {
 	why := strings.Join(g.troubles, ", ")
 	if g.keeper != 0 {
-		why += fmt.Sprintf("; of those that are well only replica %d has the state", g.keeper)
+		why += fmt.Sprintf("; replica %d is the only healthy replica with the data", g.keeper)
 	}
 	if mayLose := (g.Members - 1) / 2; len(g.recovering) > mayLose {
-		return fmt.Sprintf("%s stays stopped: %s may have lost what they had acknowledged, and no more than %d of its %d replicas may at a time (if that is lost for good%s)",
+		return fmt.Sprintf("%s cannot restart: %s may have lost acknowledged writes, and it tolerates that on only %d of its %d replicas at a time (if the data is permanently lost%s)",
 			g.name(), list(g.recovering), mayLose, g.Members, g.wayOut())
 	}
 	switch g.Health {
 	case Down:
 		if len(g.full) > 0 && len(g.unwell) == 0 {
-			return fmt.Sprintf("%s takes no operations: it needs %d of its %d replicas and has %d (%s); make room on the disk of %s",
+			return fmt.Sprintf("%s is rejecting operations: it needs %d of its %d replicas and has %d (%s); free up disk space on %s",
 				g.name(), g.Members/2+1, g.Members, g.Well, why, list(g.full))
 		}
 		if len(g.unwell) == 0 {
-			return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); ask again in a second",
+			return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); retry in a second",
 				g.name(), g.Members/2+1, g.Members, g.Well, why)
 		}
 		return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); start %s",
 			g.name(), g.Members/2+1, g.Members, g.Well, why, list(g.unwell))
 	case Waiting:
-		text := g.name() + " has no serving primary yet: it is changing views, ask again in a second"
+		text := g.name() + " has no serving primary yet: a view change is in progress, retry in a second"
 		if why != "" {
 			text += " (" + why + ")"
 		}
@@ -347,7 +347,7 @@ func (g *GroupHealth) sentence() string {
 // wayOut says how a group can continue if acknowledged data is lost for good.
 func (g *GroupHealth) wayOut() string {
 	if g.Backend == "raft" {
-		return ", so is the group: backend raft has no way to go on from what is left"
+		return ", so is the group: backend raft cannot be forced to restart"
 	}
 	return ": viewline force --help"
 }

@@ -62,20 +62,20 @@ func TestAssess(t *testing.T) {
 		{"one replica", cluster()[:1], Whole, "No group can lose a replica."},
 		{
 			"a backup lost", cluster(lost(5)), Reduced,
-			"Shard 1 can lose no more replicas (replica 3 does not answer); every other group can lose 1 replica and go on.",
+			"Shard 1 can lose no more replicas (replica 3 is unreachable); every other group can lose 1 replica and go on.",
 		},
 		{
 			"a replica of every group lost", cluster(lost(1, 4, 7)), Reduced,
-			"The coordinator can lose no more replicas (replica 2 does not answer); the same holds for shards 1 and 2.",
+			"The coordinator can lose no more replicas (replica 2 is unreachable); the same applies to shards 1 and 2.",
 		},
 		{
 			"two replicas lost", cluster(lost(4, 5)), Down,
-			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 2 does not answer, replica 3 does not answer); " +
+			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 2 is unreachable, replica 3 is unreachable); " +
 				"start replicas 2 and 3; every other group can lose 1 replica and go on.",
 		},
 		{
 			"the primary lost, nobody serves yet", cluster(lost(6)), Waiting,
-			"Shard 2 has no serving primary yet: it is changing views, ask again in a second (replica 1 does not answer); " +
+			"Shard 2 has no serving primary yet: a view change is in progress, retry in a second (replica 1 is unreachable); " +
 				"every other group can lose 1 replica and go on.",
 		},
 		{
@@ -96,7 +96,7 @@ func TestAssess(t *testing.T) {
 		},
 		{
 			"an old primary that still believes in itself", cluster(change(6, func(r *Replica) { r.View = 6 })), Waiting,
-			"Shard 2 has no serving primary yet: it is changing views, ask again in a second (replica 1 is still in view 6 of 7); " +
+			"Shard 2 has no serving primary yet: a view change is in progress, retry in a second (replica 1 is still in view 6 of 7); " +
 				"every other group can lose 1 replica and go on.",
 		},
 		{
@@ -121,12 +121,12 @@ func TestAssessExtremes(t *testing.T) {
 	}{
 		{
 			"no quorum anywhere", cluster(lost(0, 1, 3, 4, 6, 7)), Down,
-			"The coordinator is down: it needs 2 of its 3 replicas and has 1 (replica 1 does not answer, replica 2 does not answer); start replicas 1 and 2; " +
-				"the same holds for shards 1 and 2.",
+			"The coordinator is down: it needs 2 of its 3 replicas and has 1 (replica 1 is unreachable, replica 2 is unreachable); start replicas 1 and 2; " +
+				"the same applies to shards 1 and 2.",
 		},
 		{
 			"one of five lost", five(lost(4)), Reduced,
-			"The coordinator can lose 1 more replica (replica 5 does not answer).",
+			"The coordinator can lose 1 more replica (replica 5 is unreachable).",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -157,17 +157,17 @@ func TestAssessRecovering(t *testing.T) {
 	}{
 		{
 			"one recovers", cluster(change(1, func(r *Replica) { r.Status = "recovering" })), Reduced,
-			"The coordinator can lose no more replicas (replica 2 recovers from the others); every other group can lose 1 replica and go on.",
+			"The coordinator can lose no more replicas (replica 2 is recovering from the others); every other group can lose 1 replica and go on.",
 		},
 		{
 			"one recovers and one is lost", cluster(lost(5), change(4, func(r *Replica) { r.Status = "recovering" })), Down,
-			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 2 recovers from the others, replica 3 does not answer); " +
+			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 2 is recovering from the others, replica 3 is unreachable); " +
 				"start replica 3; every other group can lose 1 replica and go on.",
 		},
 		{
 			"more than f recover", cluster(change(3, func(r *Replica) { r.Status = "recovering" }), change(4, func(r *Replica) { r.Status = "recovering" })), Down,
-			"Shard 1 stays stopped: replicas 1 and 2 may have lost what they had acknowledged, and no more than 1 of its " +
-				"3 replicas may at a time (if that is lost for good: viewline force --help); every other group can lose 1 replica and go on.",
+			"Shard 1 cannot restart: replicas 1 and 2 may have lost acknowledged writes, and it tolerates that on only 1 of its " +
+				"3 replicas at a time (if the data is permanently lost: viewline force --help); every other group can lose 1 replica and go on.",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -200,21 +200,21 @@ func TestAssessWitnesses(t *testing.T) {
 		{"all well", cluster(withWitness), Whole, "Every group can lose 1 replica and go on."},
 		{
 			"a witness lost", cluster(withWitness, lost(5), change(5, func(r *Replica) { r.Witness = true })), Reduced,
-			"Shard 1 can lose no more replicas (replica 3 does not answer); every other group can lose 1 replica and go on.",
+			"Shard 1 can lose no more replicas (replica 3 is unreachable); every other group can lose 1 replica and go on.",
 		},
 		{
 			"a state lost", cluster(withWitness, lostState), Reduced,
-			"Shard 1 can lose no more replicas (replica 2 does not answer; of those that are well only replica 1 has the state); " +
+			"Shard 1 can lose no more replicas (replica 2 is unreachable; replica 1 is the only healthy replica with the data); " +
 				"every other group can lose 1 replica and go on.",
 		},
 		{
 			"a state and the witness lost", cluster(withWitness, lostState, lost(5), change(5, func(r *Replica) { r.Witness = true })), Down,
-			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 2 does not answer, replica 3 does not answer; " +
-				"of those that are well only replica 1 has the state); start replicas 2 and 3; every other group can lose 1 replica and go on.",
+			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 2 is unreachable, replica 3 is unreachable; " +
+				"replica 1 is the only healthy replica with the data); start replicas 2 and 3; every other group can lose 1 replica and go on.",
 		},
 		{
 			"both states lost", cluster(withWitness, lost(3), lostState), Down,
-			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 1 does not answer, replica 2 does not answer); " +
+			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 1 is unreachable, replica 2 is unreachable); " +
 				"start replicas 1 and 2; every other group can lose 1 replica and go on.",
 		},
 	} {
@@ -251,20 +251,20 @@ func TestAssessEpochs(t *testing.T) {
 		},
 		{
 			"an old primary", cluster(later, change(0, func(r *Replica) { r.Epoch, r.View = 1, 30 })), Waiting,
-			"The coordinator has no serving primary yet: it is changing views, ask again in a second (replica 1 is still in epoch 1 of 2)" + rest,
+			"The coordinator has no serving primary yet: a view change is in progress, retry in a second (replica 1 is still in epoch 1 of 2)" + rest,
 		},
 		{
 			"a later life that waits", cluster(later, status(2, "transitioning")), Reduced,
-			"The coordinator can lose no more replicas (replica 3 was set up anew, and is no member yet: viewline member replace)" + rest,
+			"The coordinator can lose no more replicas (replica 3 was recreated and is not a member yet: run viewline member replace)" + rest,
 		},
 		{
 			"one that leaves", cluster(later, status(2, "leaving")), Reduced,
-			"The coordinator can lose no more replicas (replica 3 is a member no more, and is needed until those that are have begun)" + rest,
+			"The coordinator can lose no more replicas (replica 3 was removed, but is needed until the new members have started)" + rest,
 		},
 		{
 			"one that has left, and one that is lost", cluster(later, status(2, "left"), lost(1)), Down,
-			"The coordinator is down: it needs 2 of its 3 replicas and has 1 (replica 2 does not answer, " +
-				"replica 3 is a member no more: its node can be stopped, and its directory removed); start replica 2" + rest,
+			"The coordinator is down: it needs 2 of its 3 replicas and has 1 (replica 2 is unreachable, " +
+				"replica 3 was removed: its node can be stopped and its directory deleted); start replica 2" + rest,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -295,26 +295,26 @@ func TestAssessBackends(t *testing.T) {
 		{"a backend for each group", cluster(backend("vr", 0, 1, 2, 6, 7, 8), backend("raft", 3, 4, 5)), Whole, "Every group can lose 1 replica and go on."},
 		{
 			"a stranger", cluster(backend("vr", all...), change(5, stranger)), Reduced,
-			"Shard 1 can lose no more replicas (replica 3 was set up with backend raft, and its group has vr: it takes part in nothing, " +
-				"put its own directory back); every other group can lose 1 replica and go on.",
+			"Shard 1 can lose no more replicas (replica 3 was created with backend raft, but its group uses vr: it cannot participate, " +
+				"put back its original directory); every other group can lose 1 replica and go on.",
 		},
 		{
 			"a stranger as the first", cluster(backend("vr", all...), change(4, func(r *Replica) { r.Serving, r.Role = true, "primary" }), change(3, func(r *Replica) {
 				stranger(r)
 				r.Serving, r.Role = false, "backup"
 			})), Reduced,
-			"Shard 1 can lose no more replicas (replica 1 was set up with backend raft, and its group has vr: it takes part in nothing, " +
-				"put its own directory back); every other group can lose 1 replica and go on.",
+			"Shard 1 can lose no more replicas (replica 1 was created with backend raft, but its group uses vr: it cannot participate, " +
+				"put back its original directory); every other group can lose 1 replica and go on.",
 		},
 		{
 			"a stranger, and one lost", cluster(backend("vr", all...), change(5, stranger), lost(4)), Down,
-			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 2 does not answer, replica 3 was set up with backend raft, " +
-				"and its group has vr: it takes part in nothing, put its own directory back); start replica 2; every other group can lose 1 replica and go on.",
+			"Shard 1 is down: it needs 2 of its 3 replicas and has 1 (replica 2 is unreachable, replica 3 was created with backend raft, " +
+				"but its group uses vr: it cannot participate, put back its original directory); start replica 2; every other group can lose 1 replica and go on.",
 		},
 		{
 			"too much forgotten in raft", cluster(backend("raft", all...), change(3, func(r *Replica) { r.Status, r.Serving = "recovering", false }), change(4, func(r *Replica) { r.Status = "recovering" })), Down,
-			"Shard 1 stays stopped: replicas 1 and 2 may have lost what they had acknowledged, and no more than 1 of its 3 replicas may at a time " +
-				"(if that is lost for good, so is the group: backend raft has no way to go on from what is left); every other group can lose 1 replica and go on.",
+			"Shard 1 cannot restart: replicas 1 and 2 may have lost acknowledged writes, and it tolerates that on only 1 of its 3 replicas at a time " +
+				"(if the data is permanently lost, so is the group: backend raft cannot be forced to restart); every other group can lose 1 replica and go on.",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

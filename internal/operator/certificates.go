@@ -27,6 +27,6 @@ func Certificates(replicas []Replica, now time.Time) string {
 		return ""
 	}
 	slices.Sort(soon)
-	return fmt.Sprintf("Certificates end soon, the first at %s: those of %s. To renew them: viewline cert node HOST:PORT --renew",
+	return fmt.Sprintf("Certificates expire soon, the first at %s, on %s. To renew them: viewline cert node HOST:PORT --renew",
 		first.UTC().Format("2006-01-02 15:04 MST"), strings.Join(soon, ", "))
 }

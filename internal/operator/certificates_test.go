@@ -14,7 +14,7 @@ func TestCertificatesThatEndSoon(t *testing.T) {
 		return &at
 	}
 	replicas := []Replica{{Address: "c:1", CertificateEnds: in(29)}, {Address: "a:1", CertificateEnds: in(31)}, {Address: "b:1"}, {Address: "c:1", CertificateEnds: in(29)}}
-	require.Equal(t, "Certificates end soon, the first at 2030-01-30 00:00 UTC: those of c:1. To renew them: viewline cert node HOST:PORT --renew", Certificates(replicas, now))
+	require.Equal(t, "Certificates expire soon, the first at 2030-01-30 00:00 UTC, on c:1. To renew them: viewline cert node HOST:PORT --renew", Certificates(replicas, now))
 	require.Empty(t, Certificates(replicas[1:3], now))
 }
 

@@ -8,7 +8,7 @@ import (
 
 // ErrChange means that this membership change is not possible. The text says why, and what to do. Nothing was
 // changed.
-var ErrChange = errors.New("operator: the members cannot be changed so")
+var ErrChange = errors.New("operator: invalid membership change")
 
 // Changing describes a membership change.
 type Changing struct {
@@ -34,7 +34,7 @@ func (c *Changing) plan(now *Membership, newcomers []Membership, known []Member)
 	for _, replica := range c.Remove {
 		at := slices.IndexFunc(next, func(m EpochMember) bool { return m.Replica == replica })
 		if at < 0 {
-			return nil, fmt.Errorf("%w: replica %d is no member of group %d (its members: %s)", ErrChange, replica, now.Group, idsOf(now.Members))
+			return nil, fmt.Errorf("%w: replica %d is not a member of group %d (its members: %s)", ErrChange, replica, now.Group, idsOf(now.Members))
 		}
 		next = slices.Delete(next, at, at+1)
 	}
@@ -46,10 +46,10 @@ func (c *Changing) plan(now *Membership, newcomers []Membership, known []Member)
 		for _, other := range next {
 			switch {
 			case other.Replica == self.Replica:
-				return nil, fmt.Errorf("%w: %s and %s both are replica %d: of two nodes that were set up with one id only one can become a member; "+
-					"set the other up again, in a new directory", ErrChange, other.Address, self.Address, self.Replica)
+				return nil, fmt.Errorf("%w: %s and %s are both replica %d, and only one of them can become a member; "+
+					"create the other again in a new directory", ErrChange, other.Address, self.Address, self.Replica)
 			case other.Address == self.Address:
-				return nil, fmt.Errorf("%w: replicas %d and %d both say that they are reached at %s", ErrChange, other.Replica, self.Replica, self.Address)
+				return nil, fmt.Errorf("%w: replicas %d and %d both advertise %s", ErrChange, other.Replica, self.Replica, self.Address)
 			}
 		}
 		next = append(next, self)
@@ -61,11 +61,10 @@ func (c *Changing) plan(now *Membership, newcomers []Membership, known []Member)
 	case slices.Equal(next, now.Members) && !readdressed(next, known):
 		for i := range newcomers {
 			if told := newcomers[i].Self.Address; told != c.Add[i] {
-				return nil, fmt.Errorf("%w: the node at %s says that it is reached at %s, as before: write the new address into its node.toml "+
-					"wherever the old one is, and start it again", ErrChange, c.Add[i], told)
+				return nil, fmt.Errorf("%w: the node at %s still advertises %s: replace the old address everywhere in its node.toml, and restart it", ErrChange, c.Add[i], told)
 			}
 		}
-		return nil, fmt.Errorf("%w: %s are the members of group %d already", ErrChange, idsOf(next), now.Group)
+		return nil, fmt.Errorf("%w: %s are already the members of group %d", ErrChange, idsOf(next), now.Group)
 	}
 	return next, nil
 }
@@ -83,9 +82,9 @@ func (c *Changing) admits(now, newcomer *Membership, address string) error {
 	member, present := now.Member(self.Replica)
 	switch {
 	case newcomer.Cluster != now.Cluster:
-		return fmt.Errorf("%w: the node at %s is of cluster %s, not of %s: set it up with viewline init --join", ErrChange, address, newcomer.Cluster, now.Cluster)
+		return fmt.Errorf("%w: the node at %s belongs to cluster %s, not %s: create it with viewline init --join", ErrChange, address, newcomer.Cluster, now.Cluster)
 	case newcomer.Backend != now.Backend:
-		return fmt.Errorf("%w: the node at %s was set up with backend %s, and group %d has %s: remove its directory, and set it up again with viewline init --join",
+		return fmt.Errorf("%w: the node at %s was created with backend %s, but group %d uses %s: remove its directory, and create it again with viewline init --join",
 			ErrChange, address, newcomer.Backend, now.Group, now.Backend)
 	case present && self.Incarnation == member.Incarnation && c.moves(self):
 		return nil
@@ -93,18 +92,18 @@ func (c *Changing) admits(now, newcomer *Membership, address string) error {
 		return fmt.Errorf("%w: the node at %s is replica %d, whose address was %s: viewline member replace --group %s %d %s",
 			ErrChange, address, self.Replica, member.Address, groupArgument(now.Group), self.Replica, address)
 	case present && self.Incarnation == member.Incarnation:
-		return fmt.Errorf("%w: the node at %s is replica %d, a member already", ErrChange, address, self.Replica)
+		return fmt.Errorf("%w: the node at %s is replica %d, which is already a member", ErrChange, address, self.Replica)
 	case present && self.Incarnation < member.Incarnation:
-		return fmt.Errorf("%w: the node at %s is an earlier incarnation of replica %d, which is over: remove its directory, and set it up with viewline init --join",
+		return fmt.Errorf("%w: the node at %s is an obsolete incarnation of replica %d: remove its directory, and create it again with viewline init --join",
 			ErrChange, address, self.Replica)
 	case present && !(c.Return && slices.Contains(c.Remove, self.Replica)):
-		return fmt.Errorf("%w: the node at %s is a later life of replica %d, which is a member: viewline member replace --group %s %d %s",
+		return fmt.Errorf("%w: the node at %s is a new incarnation of replica %d, which is a member: viewline member replace --group %s %d %s",
 			ErrChange, address, self.Replica, groupArgument(now.Group), self.Replica, address)
 	case !present && self.Replica <= now.Largest:
-		return fmt.Errorf("%w: the node at %s is replica %d, an id that was a member's before and is never used again: set it up again with viewline init --join",
+		return fmt.Errorf("%w: the node at %s is replica %d, the id of a former member, and ids are never reused: create it again with viewline init --join",
 			ErrChange, address, self.Replica)
 	case self.Address == "":
-		return fmt.Errorf("%w: the node at %s does not say where it is reached", ErrChange, address)
+		return fmt.Errorf("%w: the node at %s advertises no address", ErrChange, address)
 	}
 	return nil
 }
@@ -113,10 +112,10 @@ func (c *Changing) admits(now, newcomer *Membership, address string) error {
 func Advice(now, next []EpochMember) string {
 	before, after := len(now), len(next)
 	if after == 1 && before > 1 {
-		return "1 member survives no loss: the group stops when it does, and what is lost with its disk is nowhere else"
+		return "a group of 1 tolerates no failure: it stops with its member, and no other copy of its data exists"
 	}
 	if after%2 == 0 && before != after {
-		return fmt.Sprintf("a group of %d can lose no more members than one of %d: an odd number is best", after, after-1)
+		return fmt.Sprintf("a group of %d tolerates no more failures than a group of %d: prefer an odd number", after, after-1)
 	}
 	return ""
 }

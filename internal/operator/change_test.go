@@ -40,18 +40,18 @@ func TestPlan(t *testing.T) {
 		{"an address that only the group knows", []Membership{newcomer(member(1, "a"))}, []uint32{1}, true, now.Members, ""},
 
 		{"nobody", nil, []uint32{1, 2, 5}, false, nil, "would have no members"},
-		{"one who is none", nil, []uint32{3}, false, nil, "replica 3 is no member of group 2 (its members: replicas 1, 2 and 5)"},
-		{"another cluster", []Membership{{Cluster: "d", Self: life(6, "f", 90)}}, nil, false, nil, "of cluster d, not of c"},
-		{"another backend", []Membership{{Cluster: "c", Backend: "vr", Self: life(6, "f", 90)}}, nil, false, nil, "set up with backend vr, and group 2 has raft"},
-		{"a member", []Membership{newcomer(member(2, "b"))}, nil, false, nil, "a member already"},
+		{"one who is none", nil, []uint32{3}, false, nil, "replica 3 is not a member of group 2 (its members: replicas 1, 2 and 5)"},
+		{"another cluster", []Membership{{Cluster: "d", Self: life(6, "f", 90)}}, nil, false, nil, "cluster d, not c"},
+		{"another backend", []Membership{{Cluster: "c", Backend: "vr", Self: life(6, "f", 90)}}, nil, false, nil, "created with backend vr, but group 2 uses raft"},
+		{"a member", []Membership{newcomer(member(2, "b"))}, nil, false, nil, "already a member"},
 		{"a member that has moved", []Membership{newcomer(member(2, "bb"))}, nil, false, nil, "whose address was b: viewline member replace --group 2 2 at0"},
-		{"a life that is over", []Membership{newcomer(life(5, "e", 6))}, []uint32{5}, true, nil, "earlier incarnation"},
+		{"a life that is over", []Membership{newcomer(life(5, "e", 6))}, []uint32{5}, true, nil, "obsolete incarnation"},
 		{"a later life beside the earlier", []Membership{newcomer(life(2, "bb", 80))}, nil, false, nil, "viewline member replace --group 2 2 at0"},
 		{"a later life for another", []Membership{newcomer(life(2, "bb", 80))}, []uint32{1}, true, nil, "viewline member replace --group 2 2 at0"},
-		{"an id of somebody who left", []Membership{newcomer(life(4, "d", 80))}, nil, false, nil, "never used again"},
-		{"one id twice", []Membership{six, newcomer(life(6, "x", 99))}, nil, false, nil, "f and x both are replica 6"},
-		{"one address twice", []Membership{newcomer(life(6, "a", 99))}, nil, false, nil, "replicas 1 and 6 both say"},
-		{"no address", []Membership{newcomer(life(6, "", 99))}, nil, false, nil, "does not say where"},
+		{"an id of somebody who left", []Membership{newcomer(life(4, "d", 80))}, nil, false, nil, "never reused"},
+		{"one id twice", []Membership{six, newcomer(life(6, "x", 99))}, nil, false, nil, "f and x are both replica 6"},
+		{"one address twice", []Membership{newcomer(life(6, "a", 99))}, nil, false, nil, "replicas 1 and 6 both advertise"},
+		{"no address", []Membership{newcomer(life(6, "", 99))}, nil, false, nil, "advertises no address"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before := append([]EpochMember(nil), now.Members...)
@@ -78,7 +78,7 @@ func TestNoChange(t *testing.T) {
 	for _, changing := range []Changing{{}, {Add: []string{"b"}, Remove: []uint32{2}, Return: true}} {
 		_, err := changing.plan(now, []Membership{{Self: member(2, "b")}}[:len(changing.Add)], now.AsGroup().Members)
 		require.ErrorIs(t, err, ErrChange)
-		require.ErrorContains(t, err, "replicas 1 and 2 are the members of group 2 already")
+		require.ErrorContains(t, err, "replicas 1 and 2 are already the members of group 2")
 	}
 }
 
@@ -88,7 +88,7 @@ func TestHalfMoved(t *testing.T) {
 	changing := Changing{Add: []string{"c"}, Remove: []uint32{2}, Return: true}
 	_, err := changing.plan(now, []Membership{{Self: member(2, "b")}}, now.AsGroup().Members)
 	require.ErrorIs(t, err, ErrChange)
-	require.ErrorContains(t, err, "the node at c says that it is reached at b, as before")
+	require.ErrorContains(t, err, "the node at c still advertises b")
 }
 
 func TestAdvice(t *testing.T) {
@@ -97,5 +97,5 @@ func TestAdvice(t *testing.T) {
 		advice := Advice(members[:c.before], members[:c.after])
 		require.Equal(t, c.worth > 0, advice != "", "%d to %d", c.before, c.after)
 	}
-	require.Equal(t, "a group of 4 can lose no more members than one of 3: an odd number is best", Advice(members[:3], members[:4]))
+	require.Equal(t, "a group of 4 tolerates no more failures than a group of 3: prefer an odd number", Advice(members[:3], members[:4]))
 }

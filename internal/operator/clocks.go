@@ -65,7 +65,7 @@ func clocksOff(replicas []Replica) string {
 		if r.Group != 0 {
 			name = fmt.Sprintf("replica %d of shard %d", r.Replica, r.Group)
 		}
-		sentences = append(sentences, fmt.Sprintf(" The clock of %s is %s %s the others: set it.", name, brief(off), direction))
+		sentences = append(sentences, fmt.Sprintf(" The clock of %s is %s %s the others: synchronize it.", name, brief(off), direction))
 	}
 	return strings.Join(sentences, "")
 }

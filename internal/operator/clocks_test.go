@@ -36,8 +36,8 @@ func TestStatusNamesAClockThatIsOff(t *testing.T) {
 		sentence string
 	}{
 		{"all well", []*time.Duration{ahead(0), ahead(time.Second), ahead(0)}, ""},
-		{"ahead", []*time.Duration{ahead(0), ahead(8 * time.Hour), ahead(0)}, " The clock of coordinator 2 is 8h0m ahead of the others: set it."},
-		{"behind", []*time.Duration{ahead(0), ahead(0), ahead(-42 * time.Second)}, " The clock of coordinator 3 is 42s behind the others: set it."},
+		{"ahead", []*time.Duration{ahead(0), ahead(8 * time.Hour), ahead(0)}, " The clock of coordinator 2 is 8h0m ahead of the others: synchronize it."},
+		{"behind", []*time.Duration{ahead(0), ahead(0), ahead(-42 * time.Second)}, " The clock of coordinator 3 is 42s behind the others: synchronize it."},
 		{"the asker's own is off", []*time.Duration{ahead(time.Hour), ahead(time.Hour), ahead(time.Hour)}, ""},
 		{"nodes that tell no clock", []*time.Duration{nil, ahead(time.Hour), nil}, ""},
 	} {

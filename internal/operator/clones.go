@@ -16,7 +16,7 @@ func clonesHeard(replicas []Replica) string {
 			if _, err := fmt.Sscanf(name, "peers_clones.%d.%d", &group, &replica); err != nil {
 				continue
 			}
-			sentence := fmt.Sprintf(" Two processes speak for replica %d of group %d: a copy of its directory was started beside it; end that one.", replica, group)
+			sentence := fmt.Sprintf(" Two processes run as replica %d of group %d: a copy of its directory was started; stop the copy.", replica, group)
 			if !slices.Contains(sentences, sentence) {
 				sentences = append(sentences, sentence)
 			}

@@ -19,7 +19,7 @@ func (c *attempt) awaitEpoch(ctx context.Context) error {
 			return err
 		}
 		if found.Epoch < c.done.Epoch || found.Primary == 0 {
-			return errors.New("no primary serves the new epoch yet")
+			return errors.New("the new epoch has no serving primary yet")
 		}
 		c.done.Primary = found.Primary
 		return c.dismiss(ctx)
@@ -51,7 +51,7 @@ func (c *attempt) dismiss(ctx context.Context) error {
 		case r.Error != "" || r.Failure != "":
 			c.done.Silent = append(c.done.Silent, r.Replica)
 		case r.Status != left:
-			return fmt.Errorf("replica %d is in state %s, and still needed", r.Replica, r.Status)
+			return fmt.Errorf("replica %d is in state %s and is still needed", r.Replica, r.Status)
 		default:
 			c.done.Left = append(c.done.Left, r.Replica)
 		}

@@ -12,5 +12,5 @@ func Foreign(replicas []Replica) string {
 	if foreign < 0 || own < 0 {
 		return ""
 	}
-	return fmt.Sprintf("This is cluster %s, but the node at %s is of cluster %s.", replicas[own].Cluster, replicas[foreign].Address, replicas[foreign].stranger)
+	return fmt.Sprintf("This is cluster %s, but the node at %s belongs to cluster %s.", replicas[own].Cluster, replicas[foreign].Address, replicas[foreign].stranger)
 }

@@ -17,7 +17,7 @@ import (
 const confirmTimeout = 5 * time.Second
 
 // errOlder: the node runs a release that has no formats.
-var errOlder = errors.New("its program is of an older release")
+var errOlder = errors.New("its node runs an older release")
 
 // ConfirmFormat asks the node at an address to give a format to the data directory of a replica. It returns nil only when
 // that is durable. Only the primary of the group may ask.
@@ -25,7 +25,7 @@ func ConfirmFormat(ctx context.Context, address string, request *pb.ConfirmForma
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	if address == "" {
-		return errors.New("operator: its address is not known")
+		return errors.New("operator: its address is unknown")
 	}
 	response, err := askAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.ConfirmFormatResponse, error) {
 		return client.ConfirmFormat(ctx, request)

@@ -14,10 +14,10 @@ func TestAFullDiskIsNamed(t *testing.T) {
 	other.Replica = 3
 	said := Assess([]Replica{well, full, other})
 	require.Equal(t, Down, said.Health)
-	require.Contains(t, said.Sentence, "make room on the disk of replicas 2 and 3")
+	require.Contains(t, said.Sentence, "free up disk space on replicas 2 and 3")
 	require.NotContains(t, said.Sentence, "start")
 	well.Replica, other = 3, well
 	said = Assess([]Replica{other, full, well})
 	require.Equal(t, Reduced, said.Health)
-	require.Contains(t, said.Sentence, "replica 2 takes no operations: the disk is full")
+	require.Contains(t, said.Sentence, "replica 2 is rejecting operations: the disk is full")
 }

@@ -56,7 +56,7 @@ func Crowded(replicas []Replica) string {
 	if len(nodes) == 0 {
 		return ""
 	}
-	return "Full, and refusing new clients: " + strings.Join(nodes, ", ") + ". For more: sessions_max in node.toml, and a restart."
+	return "At the session limit and refusing new clients: " + strings.Join(nodes, ", ") + ". To allow more, raise sessions_max in node.toml and restart."
 }
 
 // HeldBack returns one line about the shards that keep old versions because of an undecided transaction, in
@@ -66,7 +66,7 @@ func HeldBack(replicas []Replica) string {
 	if shards == "" {
 		return ""
 	}
-	return "Old versions are kept for a transaction that waits for another shard: " + shards + "."
+	return "Old versions are retained for a transaction that is waiting for another shard: " + shards + "."
 }
 
 // History returns one line about the memory that old versions take, in millions of bytes, or "".
@@ -75,7 +75,7 @@ func History(replicas []Replica) string {
 	if shards == "" {
 		return ""
 	}
-	return "Memory for the history, which watches and reads of the past need: " + shards + ". Its length: history in node.toml."
+	return "Memory used by old versions, for watches and historical reads: " + shards + ". To change the retention, set history in node.toml."
 }
 
 // megabytes lists the shards whose counter is a million or more, each with the millions of the replica that has most.
@@ -120,8 +120,8 @@ func Memory(replicas []Replica) string {
 		r := fullest[group]
 		shards = append(shards, fmt.Sprintf("shard %d (%d %% of %d MB)", group, percent(r), r.Counters["memory_max_bytes"]/1_000_000))
 	}
-	return "Memory is nearly full, and then larger objects are refused: " + strings.Join(shards, ", ") +
-		". Delete objects, or raise memory in node.toml and restart."
+	return "Memory is nearly full; at the limit, writes that add data are rejected: " + strings.Join(shards, ", ") +
+		". Delete keys, or raise memory in node.toml and restart."
 }
 
 // Leaders returns one line with the number of primaries on each machine, or "" if there is only one machine or one
@@ -139,7 +139,7 @@ func Leaders(machines []Machine) string {
 	if len(machines) < 2 || groups < 2 {
 		return ""
 	}
-	text := "Groups led by each machine: " + strings.Join(parts, ", ") + "."
+	text := "Primaries on each machine: " + strings.Join(parts, ", ") + "."
 	if most.Leads == groups {
 		text += " To spread them: viewline transfer GROUP REPLICA."
 	}

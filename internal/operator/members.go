@@ -19,11 +19,11 @@ import (
 // Errors of FindMembers and AskMembership, in addition to those of the context and the network.
 var (
 	// ErrNoPrimary: no replica of the group serves, or the serving one cannot be found.
-	ErrNoPrimary = errors.New("operator: no primary serves")
+	ErrNoPrimary = errors.New("operator: no serving primary")
 	// ErrUnchangeable: the group's backend does not support membership changes.
 	ErrUnchangeable = errors.New("operator: the members of this group cannot be changed")
 	// ErrClusters: the node at a member's address belongs to another cluster.
-	ErrClusters = errors.New("operator: nodes of two clusters answer")
+	ErrClusters = errors.New("operator: the addresses belong to different clusters")
 )
 
 // roundsMax limits how often FindMembers continues with newly found members.
@@ -231,7 +231,7 @@ func (f *finding) askNew(ctx context.Context, patience time.Duration, dial []grp
 func (f *finding) newest() (newest Membership, err error) {
 	for address, m := range f.asked {
 		if newest.Members != nil && m.Cluster != newest.Cluster {
-			return Membership{}, fmt.Errorf("%w: %s is of cluster %s, %s is of %s", ErrClusters, address, m.Cluster, newest.Self.Address, newest.Cluster)
+			return Membership{}, fmt.Errorf("%w: %s is in cluster %s, %s is in %s", ErrClusters, address, m.Cluster, newest.Self.Address, newest.Cluster)
 		}
 		if newest.Members == nil || m.newer(&newest) {
 			newest = m
@@ -309,5 +309,5 @@ func (f *finding) nobody() error {
 	if others > 0 && others == len(reasons) {
 		why = ErrNoReplica
 	}
-	return fmt.Errorf("%w: nobody of group %d answers (%s)", why, f.group.ID, strings.Join(reasons, "; "))
+	return fmt.Errorf("%w: no replica of group %d responded (%s)", why, f.group.ID, strings.Join(reasons, "; "))
 }

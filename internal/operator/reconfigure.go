@@ -18,9 +18,9 @@ var (
 	// ErrNotChanged: the members were certainly not changed; the text says why.
 	ErrNotChanged = errors.New("operator: the members were not changed")
 	// ErrMoved is an ErrNotChanged: the members were changed by another caller meanwhile.
-	ErrMoved = errors.New("somebody else has changed the members meanwhile")
+	ErrMoved = errors.New("the membership was changed concurrently")
 	// ErrChangeUnknown: the result of the change could not be found out; the group's membership will show it.
-	ErrChangeUnknown = errors.New("operator: it is not known whether the members were changed")
+	ErrChangeUnknown = errors.New("operator: the outcome of the membership change is unknown")
 	// ErrUnsettled: the members were changed, but waiting for the group afterwards timed out.
 	ErrUnsettled = errors.New("operator: the members were changed, but")
 )
@@ -163,9 +163,9 @@ func (c *attempt) meet(ctx context.Context, group uint32, address string) (self 
 			if errors.Is(err, ErrNoReplica) && !c.options.DryRun && time.Since(began) < openingMost {
 				then = later
 			}
-			return then, fmt.Errorf("%w: %w: set its node up with viewline init --join", ErrChange, err)
+			return then, fmt.Errorf("%w: %w: create its node with viewline init --join", ErrChange, err)
 		}
-		err = fmt.Errorf("%w: the node of a new replica has to run, and be set up with viewline init --join: %w", ErrNotChanged, err)
+		err = fmt.Errorf("%w: the node of a new replica must be created with viewline init --join, and be running: %w", ErrNotChanged, err)
 		if c.options.DryRun {
 			return never, err
 		}
@@ -195,7 +195,7 @@ func (c *attempt) rehearse(ctx context.Context) (verdict, error) {
 	for _, row := range c.done.Report {
 		before, was := c.before.Member(row.Replica)
 		if comes := row.Will && (!was || before.Incarnation < row.Incarnation); err == nil && comes && row.Lag > lagMax {
-			then, err = later, fmt.Errorf("%w: replica %d lacks %d operations", ErrNotChanged, row.Replica, row.Lag)
+			then, err = later, fmt.Errorf("%w: replica %d lags by %d operations", ErrNotChanged, row.Replica, row.Lag)
 		}
 	}
 	if c.options.Progress != nil {
@@ -295,9 +295,9 @@ func (c *attempt) look(ctx context.Context) (verdict, error) {
 	case found.Epoch == c.done.Epoch && c.unknown != nil && slices.Equal(found.Members, c.done.Members):
 		return never, errBegun
 	case found.Epoch > c.done.Epoch && c.unknown != nil:
-		return never, fmt.Errorf("%w: %w: by now epoch %d has begun, with %s", ErrChangeUnknown, ErrMoved, found.Epoch, idsOf(found.Members))
+		return never, fmt.Errorf("%w: %w: the group is now in epoch %d, with %s", ErrChangeUnknown, ErrMoved, found.Epoch, idsOf(found.Members))
 	case found.Epoch >= c.done.Epoch:
-		return never, fmt.Errorf("%w: %w: epoch %d has begun, with %s", ErrNotChanged, ErrMoved, found.Epoch, idsOf(found.Members))
+		return never, fmt.Errorf("%w: %w: the group is in epoch %d, with %s", ErrNotChanged, ErrMoved, found.Epoch, idsOf(found.Members))
 	case found.Primary == 0:
 		return elsewhere, fmt.Errorf("%w: %w", ErrNotChanged, ErrNoPrimary)
 	}

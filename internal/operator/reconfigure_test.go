@@ -255,7 +255,7 @@ func testChangesThatAreNotAskedFor(t *testing.T) {
 		})
 		cancel()
 		require.ErrorIs(t, err, ErrNotChanged)
-		require.ErrorContains(t, err, "has to run")
+		require.ErrorContains(t, err, "and be running")
 	}
 	_, err := ChangeMembers(t.Context(), Group{ID: 2, Members: g.original.Members}, Changing{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrNoReplica)
@@ -287,7 +287,7 @@ func testFindMembers(t *testing.T) {
 	require.ErrorIs(t, err, ErrNoPrimary)
 	_, err = FindMembers(t.Context(), Group{ID: 1, Members: []Member{{Replica: 1, Address: unused(t)}}}, onNetwork...)
 	require.ErrorIs(t, err, ErrNoPrimary)
-	require.ErrorContains(t, err, "nobody of group 1 answers")
+	require.ErrorContains(t, err, "no replica of group 1 responded")
 }
 
 // unused returns an address at which nothing listens.

@@ -18,9 +18,9 @@ import (
 
 var (
 	// ErrNotForRestore means that the cluster serves already, or was not set up for a restore.
-	ErrNotForRestore = errors.New("the cluster was not set up for a restore")
+	ErrNotForRestore = errors.New("the cluster is not waiting for a restore")
 	// ErrRestoreNotEnded means that everything was restored, but not all nodes know it yet.
-	ErrRestoreNotEnded = errors.New("everything is restored, but not all nodes know that they may serve")
+	ErrRestoreNotEnded = errors.New("all data is restored, but some nodes have not been told to start serving")
 	// ErrRestoreBlocked means that a replica does not answer or is behind.
 	ErrRestoreBlocked = errors.New("a restore needs every replica")
 	// ErrNoReset means that a node runs a release without ResetHistory.
@@ -41,11 +41,11 @@ func Restoring(replicas []Replica) (bool, error) {
 		case r.Restored:
 			ended++
 		case !r.Restoring:
-			return false, fmt.Errorf("%w: the node at %s serves everybody, or runs an older release", ErrNotForRestore, r.Address)
+			return false, fmt.Errorf("%w: the node at %s is serving clients, or runs an older release", ErrNotForRestore, r.Address)
 		}
 	}
 	if ended == len(replicas) {
-		return false, fmt.Errorf("%w, or that has ended", ErrNotForRestore)
+		return false, fmt.Errorf("%w: its restore has already finished", ErrNotForRestore)
 	}
 	return ended == 0, nil
 }
@@ -141,5 +141,5 @@ func BeingRestored(replicas []Replica) string {
 	if !slices.ContainsFunc(replicas, func(r Replica) bool { return r.Restoring }) {
 		return ""
 	}
-	return "The cluster was set up for a restore, and serves nobody else until that has ended: viewline restore PLACE."
+	return "The cluster is waiting for a restore, and serves no clients until it has finished: viewline restore LOCATION."
 }

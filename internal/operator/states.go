@@ -40,7 +40,7 @@ func Differing(replicas []Replica) string {
 	if len(sentences) == 0 {
 		return ""
 	}
-	return strings.Join(sentences, " ") + " Bring the one that differs from the majority back like one whose disk was lost."
+	return strings.Join(sentences, " ") + " Replace the replica that differs from the majority, as if its disk were lost."
 }
 
 // naming names replicas of one group: "replicas 1, 2".

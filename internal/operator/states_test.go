@@ -20,7 +20,7 @@ func TestDiffering(t *testing.T) {
 		"one differs": {
 			[]Replica{holds(1, 3, 10, 5), holds(1, 2, 10, 6), holds(1, 1, 10, 5), holds(2, 1, 10, 7)},
 			"Replicas of group 1 hold different data after the same operations: replicas 1, 3 and replica 2." +
-				" Bring the one that differs from the majority back like one whose disk was lost.",
+				" Replace the replica that differs from the majority, as if its disk were lost.",
 		},
 	} {
 		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, Differing(c.replicas)) })

@@ -152,7 +152,7 @@ func askPrimary[T interface{ GetError() *pb.Error }](
 	answer, err = askAdmin(address, dial, func(admin pb.AdminServiceClient) (T, error) { return ask(ctx, admin, group.Group) })
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return answer, fmt.Errorf("the node at %s runs an older release, which cannot say it", address)
+		return answer, fmt.Errorf("the node at %s runs an older release, which does not support this request", address)
 	case err != nil:
 		return answer, err
 	case answer.GetError() != nil:

@@ -61,7 +61,7 @@ func testTransactionsOfAllShards(t *testing.T) {
 		groups = append(groups, Group{ID: uint32(id), Members: []Member{{Replica: 1, Address: address}}})
 	}
 	missing := []Unseen{
-		{3, "the node at " + old + " runs an older release, which cannot say it", false},
+		{3, "the node at " + old + " runs an older release, which does not support this request", false},
 		{4, "it has no serving primary", false},
 		{5, "the node at " + addresses[5] + ": it is a backup now", false},
 	}

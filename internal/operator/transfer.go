@@ -13,9 +13,9 @@ import (
 // Errors of Transfer, in addition to those of the context.
 var (
 	// ErrNotTransferred: the role was certainly not transferred; the text says why.
-	ErrNotTransferred = errors.New("operator: the primary's role was not transferred")
+	ErrNotTransferred = errors.New("operator: the primary role was not transferred")
 	// ErrTransferUnknown: the result is unknown; the status of the replicas will show it.
-	ErrTransferUnknown = errors.New("operator: it is not known whether the primary's role was transferred")
+	ErrTransferUnknown = errors.New("operator: the outcome of the primary transfer is unknown")
 	// ErrNoReplica: the group has no such replica.
 	ErrNoReplica = errors.New("operator: no such replica")
 )

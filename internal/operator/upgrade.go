@@ -17,9 +17,9 @@ import (
 // Errors of Upgrade, in addition to those of the context.
 var (
 	// ErrHindered: a replica does not answer, or its program is of an older release. Nothing was changed.
-	ErrHindered = errors.New("operator: the format needs every replica")
+	ErrHindered = errors.New("operator: an upgrade needs every replica")
 	// ErrNotUpgraded: a group has not got the format yet. Those before it have.
-	ErrNotUpgraded = errors.New("operator: not every group has the format yet")
+	ErrNotUpgraded = errors.New("operator: some groups are not upgraded yet")
 )
 
 // coordinatorGroup is the group of the coordinator, whose log has formats of its own.
@@ -141,7 +141,7 @@ func planUpgrade(replicas []Replica) Upgraded {
 func (r *Replica) hinders(format uint32) string {
 	switch {
 	case r.Error != "":
-		return "does not answer"
+		return "is unreachable"
 	case r.NewestFormat < format:
 		return "runs an older program"
 	case r.Failure != "":
@@ -228,7 +228,7 @@ func Upgradable(groups []GroupHealth) string {
 		if len(alike) > 1 {
 			have = fmt.Sprintf("%d shards have", len(alike))
 		}
-		return fmt.Sprintf("%s format %d, and all nodes know format %d, which older releases cannot read. To use it: viewline upgrade.",
+		return fmt.Sprintf("%s format %d, and all nodes support format %d, which older releases cannot read. To use it: viewline upgrade.",
 			have, alike[0].Format, newest)
 	}
 	return ""

@@ -66,7 +66,7 @@ func testUpgrade(t *testing.T) {
 	rehearsed, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork, DryRun: true})
 	require.NoError(t, err)
 	require.Equal(t, Upgraded{Format: 2, DryRun: true, Groups: []GroupFormat{{1, 1, 1}, {2, 2, 2}, {3, 1, 1}}, Hindrances: []Hindrance{}}, rehearsed)
-	require.Equal(t, "2 shards have format 1, and all nodes know format 2, which older releases cannot read. To use it: viewline upgrade.",
+	require.Equal(t, "2 shards have format 1, and all nodes support format 2, which older releases cannot read. To use it: viewline upgrade.",
 		Upgradable(Assess(Ask(t.Context(), u.groups, onNetwork...)).Groups))
 
 	u.refuse = []pb.Code{pb.Code_CODE_NOT_PRIMARY, pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_OUTCOME_UNKNOWN}
@@ -98,7 +98,7 @@ func testUpgradeNeedsEveryReplica(t *testing.T) {
 	done, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrHindered)
 	require.ErrorContains(t, err, "replica 1 of shard 2 at "+u.groups[2].Members[0].Address+" runs an older program")
-	require.ErrorContains(t, err, "replica 2 of shard 3 at "+u.groups[3].Members[1].Address+" does not answer")
+	require.ErrorContains(t, err, "replica 2 of shard 3 at "+u.groups[3].Members[1].Address+" is unreachable")
 	require.Len(t, done.Hindrances, 2)
 	require.Empty(t, u.raised)
 	require.Empty(t, Upgradable(Assess(Ask(t.Context(), u.groups, onNetwork...)).Groups), "a node has to be replaced first")

@@ -23,7 +23,7 @@ func TestNodesThatDenyTheCaller(t *testing.T) {
 				w, _, r := start(t, "a", nil)
 				for _, address := range []string{"a", "b", "c"} {
 					n := w.node(address, after(time.Millisecond))
-					n.denies = status.Error(codes.Unauthenticated, "the certificate has ended")
+					n.denies = status.Error(codes.Unauthenticated, "the certificate has expired")
 					if passes {
 						time.AfterFunc(20*time.Millisecond, func() {
 							n.mu.Lock()
@@ -40,7 +40,7 @@ func TestNodesThatDenyTheCaller(t *testing.T) {
 					return
 				}
 				require.ErrorIs(t, err, route.ErrDenied)
-				require.ErrorContains(t, err, "the certificate has ended")
+				require.ErrorContains(t, err, "the certificate has expired")
 				require.True(t, route.Certain(err))
 			})
 		})

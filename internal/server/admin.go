@@ -93,7 +93,7 @@ func (n *RunningNode) mayProfile(state *tls.ConnectionState) error {
 	if err != nil {
 		return err
 	}
-	return n.guard.MayAdminister(who, "make profiles")
+	return n.guard.MayAdminister(who, "collect profiles")
 }
 
 // measured returns what the admin port exports of each replica.

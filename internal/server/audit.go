@@ -64,7 +64,7 @@ func (a *auditFile) Write(record []byte) (n int, err error) {
 		err = errors.Join(err, problem)
 	}
 	if err != nil {
-		a.logger.Warn("the audit file was not written as it should", "file", a.path, "error", err)
+		a.logger.Warn("cannot write the audit file", "file", a.path, "error", err)
 	}
 	return n, err
 }

@@ -47,19 +47,19 @@ func recallCoordinators(data string, configured []config.Member, logger *slog.Lo
 		m.epoch, m.known, err = parseCoordinators(text)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		logger.Warn("the coordinators that were written down are not taken, but those of the node's file", "file", m.path, "error", err)
+		logger.Warn("ignoring the saved coordinator addresses; using those in node.toml", "file", m.path, "error", err)
 	}
 	return m
 }
 
 // errCoordinators describes the format of such a file.
-var errCoordinators = errors.New(`need "epoch N", and below it an address HOST:PORT on each line`)
+var errCoordinators = errors.New(`expected "epoch N", followed by one HOST:PORT on each line`)
 
 // parseCoordinators parses the output of encodeCoordinators, also after manual edits that added spaces or removed
 // the last newline.
 func parseCoordinators(text string) (epoch uint64, addresses []string, err error) {
 	if len(text) > coordinatorsBytesMax {
-		return 0, nil, fmt.Errorf("%d bytes are too many: %w", len(text), errCoordinators)
+		return 0, nil, fmt.Errorf("the file is too large (%d bytes): %w", len(text), errCoordinators)
 	}
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
@@ -117,9 +117,9 @@ func (m *coordinatorMemory) remember(epoch uint64, addresses []string) {
 		return
 	}
 	if err := datadir.WriteFile(m.path, []byte(encodeCoordinators(epoch, addresses))); err != nil {
-		m.logger.Warn("the coordinators are others, and that could not be written down", "epoch", epoch, "coordinators", addresses, "error", err)
+		m.logger.Warn("cannot save the new coordinator addresses", "epoch", epoch, "coordinators", addresses, "error", err)
 		return // the next change tries again
 	}
-	m.logger.Info("the coordinators are others now", "epoch", epoch, "coordinators", addresses)
+	m.logger.Info("coordinator membership changed", "epoch", epoch, "coordinators", addresses)
 	m.epoch, m.known = epoch, slices.Clone(addresses)
 }

@@ -70,7 +70,7 @@ func TestCoordinatorsThatCannotBeWrittenDown(t *testing.T) {
 	var log strings.Builder
 	m := recallCoordinators(data, []config.Member{{Replica: 1, Address: "one:1"}}, slog.New(slog.NewTextHandler(&log, nil)))
 	m.remember(1, []string{"two:1"})
-	require.Contains(t, log.String(), "could not be written down")
+	require.Contains(t, log.String(), "cannot save")
 	require.NoError(t, os.Remove(data))
 	m.remember(1, []string{"two:1"})
 	require.Equal(t, []string{"two:1"}, recallCoordinators(data, nil, nil).known)

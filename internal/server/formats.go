@@ -41,7 +41,7 @@ type raiser interface {
 // has returns an error if the log of the replica's group cannot have a format. The coordinator's can be raised only to those with users.
 func (f *formats) has(format uint32) error {
 	if f.directory.Identity().Group == config.CoordinatorGroup && format != datadir.FormatUsers && format != datadir.FormatSettings {
-		return fmt.Errorf("%w: the coordinator can get format %d or %d, not %d", rpc.ErrFormat, datadir.FormatUsers, datadir.FormatSettings, format)
+		return fmt.Errorf("%w: the coordinator can be upgraded to format %d or %d, not %d", rpc.ErrFormat, datadir.FormatUsers, datadir.FormatSettings, format)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func (f *formats) Raise(ctx context.Context, format uint32) error {
 		return err
 	}
 	if open := f.open.Load(); open != nil && at.Epoch < open.epoch && at.View <= open.view {
-		return fmt.Errorf("%w: its outcome is not known yet", replication.ErrReconfiguring)
+		return fmt.Errorf("%w: its outcome is still unknown", replication.ErrReconfiguring)
 	}
 	// A former member of a Raft group that still votes gets the log too, and is not asked.
 	if group, says := f.replicator.(interface{ Settled() bool }); says && !group.Settled() {
@@ -135,7 +135,7 @@ func (f *formats) Raise(ctx context.Context, format uint32) error {
 		return err
 	}
 	if now := f.replicator.Status(); now.Epoch != at.Epoch || now.View != at.View || !now.Leading {
-		return fmt.Errorf("%w: primary or members have changed meanwhile", replication.ErrNotPrimary)
+		return fmt.Errorf("%w: the primary or the membership changed during the upgrade", replication.ErrNotPrimary)
 	}
 	done := make(chan error, 1)
 	f.upgrade(at.View, format, func(err error) { done <- err })
@@ -200,7 +200,7 @@ func (f *formats) confirmOthers(ctx context.Context, at *replication.Status, for
 // Reconfigure is node.Formats's.
 func (f *formats) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
 	if !f.changing.TryRLock() {
-		return replication.Report{}, fmt.Errorf("%w: the format of the group's log is being raised", replication.ErrReconfiguring)
+		return replication.Report{}, fmt.Errorf("%w: the group's format is being upgraded", replication.ErrReconfiguring)
 	}
 	defer f.changing.RUnlock()
 	if err := f.admit(ctx, change.Members); err != nil {
@@ -234,8 +234,8 @@ func (f *formats) admit(ctx context.Context, members []replication.Member) error
 			return fmt.Errorf("%w: the node at %s is replica %d in incarnation %d", replication.ErrMembership,
 				member.Address, newcomer.Self.Replica, newcomer.Self.Incarnation)
 		case newcomer.Format < format:
-			return fmt.Errorf("%w: the directory of replica %d has format %d, and the group needs %d: remove it, and set it up again with "+
-				"viewline init --join, of this release", replication.ErrMembership, member.ID, newcomer.Format, format)
+			return fmt.Errorf("%w: the directory of replica %d has format %d, and the group requires %d: remove it, and create it again with "+
+				"viewline init --join of this release", replication.ErrMembership, member.ID, newcomer.Format, format)
 		}
 	}
 	return nil

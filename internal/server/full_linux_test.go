@@ -108,7 +108,7 @@ func testAFullDiskOfOneGroup(t *testing.T, group uint32) {
 	}
 	working()
 	free := fill(t, small)
-	for log.count("the replica has stopped; it is opened again") == 0 {
+	for log.count("the replica has stopped; it restarts") == 0 {
 		require.NoError(t, limited.Err())
 		_ = putAll()
 	}
@@ -119,7 +119,7 @@ func testAFullDiskOfOneGroup(t *testing.T, group uint32) {
 		if name == config.NodeName(group, 1) {
 			want = 1
 		}
-		require.Equal(t, want, log.count(`msg="the replica is open again" node=`+name), name)
+		require.Equal(t, want, log.count(`msg="the replica has restarted" node=`+name), name)
 	}
 	require.Zero(t, log.count("node closed"))
 }

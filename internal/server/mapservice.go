@@ -43,7 +43,7 @@ func (m *mapService) close() {
 func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
 	present := m.present.Load()
 	if present == nil {
-		return status.Error(codes.Unavailable, "this replica of the coordinator is being opened")
+		return status.Error(codes.Unavailable, "this coordinator replica is starting")
 	}
 	// While a watcher does not read, the replica's own service is blocked in its stream until this function returns.
 	ended := make(chan error, 1)
@@ -52,6 +52,6 @@ func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStr
 	case err := <-ended:
 		return err
 	case <-present.over:
-		return status.Error(codes.Unavailable, "this replica of the coordinator is closing")
+		return status.Error(codes.Unavailable, "this coordinator replica is shutting down")
 	}
 }

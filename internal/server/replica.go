@@ -284,7 +284,7 @@ func awaitLeases(data string, next time.Duration, logger *slog.Logger) error {
 		return nil
 	}
 	if next < before {
-		logger.Info("waiting until promises of the last run are over, which had a longer view_change", "for", before)
+		logger.Info("view_change was reduced; waiting for leases granted before the restart to expire", "for", before)
 		time.Sleep(before)
 	}
 	return datadir.WriteFile(path, []byte(next.String()+"\n"))

@@ -81,7 +81,7 @@ func TestHistoryOfALayout(t *testing.T) {
 		`history = "1m"`:  `history is 1m0s, need 2m0s to 24h0m0s, with the unit: "2h"`,
 		`history = "25h"`: "history is 25h0m0s",
 		`history = 3600`:  "history is 3.6µs",
-		"history = \"5m\"\ntimeouts = { snapshot = \"10m\" }": "leave snapshot out",
+		"history = \"5m\"\ntimeouts = { snapshot = \"10m\" }": "remove snapshot",
 	} {
 		_, err := config.ReadLayout(writeLayout(t, text+"\n"+goodLayout))
 		require.ErrorIs(t, err, config.ErrConfig, text)

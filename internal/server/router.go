@@ -100,9 +100,9 @@ func openLateRouter(options route.Options, guard *rpc.Guard) *lateRouter {
 // side refuses the other's messages.
 func unreached(err error) string {
 	if errors.Is(err, route.ErrWrongCluster) {
-		return "another cluster has the coordinator's addresses: stop its nodes there, or stop this node if its --config is of the wrong cluster; trying again"
+		return "another cluster is listening at the coordinator addresses: stop its nodes, or stop this node if its --config is for the wrong cluster; retrying"
 	}
-	return "the coordinator cannot be reached; trying again"
+	return "the coordinator is unreachable; retrying"
 }
 
 func wait(ctx context.Context, pause time.Duration) {

@@ -89,7 +89,7 @@ func (r *localReplica) keepOpen(ctx context.Context) error {
 		if time.Since(began) > reopenPauseMax {
 			pause = reopenPauseMin
 		}
-		r.options.Logger.Error("the disk is full, and the replica has stopped; it is opened again when there is room", "data", r.config.Data, "error", full)
+		r.options.Logger.Error("the disk is full and the replica has stopped; it restarts when there is free space", "data", r.config.Data, "error", full)
 		if err := r.reopen(ctx, &pause); err != nil {
 			return err
 		}
@@ -120,21 +120,21 @@ func (r *localReplica) reopen(ctx context.Context, pause *time.Duration) error {
 	for wait(ctx, *pause); ctx.Err() == nil; wait(ctx, *pause) {
 		*pause = min(2**pause, reopenPauseMax)
 		if err := hasRoom(r.config.Data); err != nil {
-			logger.Warn("there is still no room", "error", err)
+			logger.Warn("the disk is still full", "error", err)
 			continue
 		}
 		if err := r.close(); err != nil {
-			logger.Warn("closing the replica that has stopped", "error", err)
+			logger.Warn("cannot close the stopped replica", "error", err)
 		}
 		err := r.openAgain()
 		if err == nil {
-			logger.Info("the replica is open again")
+			logger.Info("the replica has restarted")
 			return nil
 		}
 		if !isFull(err) && len(r.of.replicas) == 1 {
 			return err
 		}
-		logger.Error("the replica cannot be opened again yet", "error", errors.Join(err, r.close()))
+		logger.Error("cannot restart the replica; retrying", "error", errors.Join(err, r.close()))
 	}
 	return nil
 }

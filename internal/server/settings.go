@@ -44,7 +44,7 @@ func (r *localReplica) keepSettingsRecorded(ctx context.Context) {
 		} else if !time.Now().Before(due) {
 			due = time.Now().Add(settingsRecheck)
 			if err := r.recordSettings(ctx); err != nil {
-				r.options.Logger.Debug("the group's settings are not recorded", "reason", err)
+				r.options.Logger.Debug("cannot record the group's settings", "reason", err)
 				due = time.Now().Add(settingsRetry)
 			}
 		}
@@ -77,11 +77,11 @@ func (r *localReplica) recordSettings(ctx context.Context) error {
 			continue
 		}
 		if agreeing++; !maps.Equal(member.Settings, own) {
-			return fmt.Errorf("replica %d has other settings", member.Replica)
+			return fmt.Errorf("replica %d has different settings", member.Replica)
 		}
 	}
 	if agreeing <= (len(others.Members)+1)/2 {
-		return errors.New("too few members answer")
+		return errors.New("fewer than a majority of the members responded")
 	}
 	record := &pb.GroupSettings{Group: r.config.Group}
 	for _, key := range slices.Sorted(maps.Keys(own)) {

@@ -111,7 +111,7 @@ func (o *StandaloneOptions) validate() error {
 	case isWildcard(o.Listen) && !o.Node.Insecure:
 		return &rpc.InsecureListenError{Address: net.JoinHostPort(cmp.Or(host, "0.0.0.0"), portOf(o.Listen))}
 	case isWildcard(o.Listen) && o.Advertise == "":
-		return fmt.Errorf("%w: %s is every address of this machine: listen on one of them, or give the one that clients use with --advertise",
+		return fmt.Errorf("%w: %s is a wildcard address: listen on a specific one, or give the address that clients use with --advertise",
 			rpc.ErrOptions, o.Listen)
 	}
 	return nil
@@ -188,9 +188,9 @@ func (s *Standalone) listen(o *StandaloneOptions) (err error) {
 func (s *Standalone) checkJoined(stored []string) error {
 	switch {
 	case !s.loopback:
-		return fmt.Errorf("%w, and a command that would found a new cluster if the directory were lost must not run it", ErrJoined)
+		return fmt.Errorf("%w, so it must be run with viewline node: this command would create a new cluster if the directory were lost", ErrJoined)
 	case slices.ContainsFunc(stored, func(address string) bool { return address != s.Address }):
-		return fmt.Errorf("%w: they know it at %s, and it cannot move to %s by itself", ErrJoined, stored[0], s.Address)
+		return fmt.Errorf("%w: their address for it is %s, so it cannot move to %s automatically", ErrJoined, stored[0], s.Address)
 	}
 	return nil
 }
@@ -200,8 +200,8 @@ func (s *Standalone) checkMembers(self uint32, members []replication.Member) err
 	if s.loopback || !slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
 		return nil
 	}
-	return errors.New("viewline start would found a new cluster at this address if the directory were lost, so this node admits no other member: " +
-		"stop it, and run it from now on with: viewline node --insecure DIRECTORY")
+	return errors.New("a node run by viewline start accepts no other members, because it would create a new cluster at this address if its directory were lost: " +
+		"stop it, and from now on run it with: viewline node --insecure DIRECTORY")
 }
 
 // awaitServing moves each group to the node's address, and waits until all serve and the map has that address. stored
@@ -217,7 +217,7 @@ func (s *Standalone) awaitServing(ctx context.Context, stored []string) error {
 		for _, r := range s.node.replicas {
 			router := s.node.router.connected()
 			if router == nil || !r.describe().GetServing() || router.Map().Members(r.config.Group)[0].Address != s.Address {
-				return fmt.Errorf("cluster: %s does not serve yet", config.GroupName(r.config.Group))
+				return fmt.Errorf("cluster: %s is not serving yet", config.GroupName(r.config.Group))
 			}
 		}
 		return nil
@@ -236,7 +236,7 @@ func (s *Standalone) move(ctx context.Context, r *localReplica, stored string) e
 		return nil
 	}
 	if len(membership.Members) > 1 { // a change of members from before a crash has committed since the start
-		return operator.Final{Err: fmt.Errorf("%w: it cannot move to %s by itself", ErrJoined, s.Address)}
+		return operator.Final{Err: fmt.Errorf("%w: it cannot move to %s automatically", ErrJoined, s.Address)}
 	}
 	member.Address = s.Address
 	_, err := hosted.Formats.Reconfigure(ctx, replication.Change{Members: []replication.Member{member}, Epoch: membership.Epoch + 1})

@@ -42,7 +42,7 @@ func (f *follower) run(ctx context.Context) {
 		err := f.renew(ctx, asked, heard)
 		// After a failure it asks for everything: a coordinator that was started by force may have lost changes, and count them again.
 		if heard = err == nil; !heard {
-			f.logger.Debug("the coordinator has not told the users", "error", err)
+			f.logger.Debug("cannot fetch the users from the coordinator", "error", err)
 			wait(ctx, askUsersAgain)
 			continue
 		}

@@ -35,7 +35,7 @@ func (w *witness) Attach(replicator replication.Replicator) { w.replicator.Store
 
 // Handle refuses a request; nothing has happened. The node adds the primary's address to the answer.
 func (w *witness) Handle(_ *pb.Request, _ time.Time, respond func(*pb.Response)) {
-	refusal := &pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, Message: "a witness has no state and serves nobody"}
+	refusal := &pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, Message: "this replica is a witness and serves no requests"}
 	if replicator := w.replicator.Load(); replicator != nil {
 		status := (*replicator).Status()
 		refusal.View, refusal.Epoch = uint64(status.View), status.Epoch
@@ -51,7 +51,7 @@ func (w *witness) WatchMap(request *pb.WatchMapRequest, _ grpc.ServerStreamingSe
 	if asked := request.GetCluster(); len(asked) > 0 && string(asked) != string(w.cluster[:]) {
 		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", w.cluster, asked)
 	}
-	return status.Error(codes.Unavailable, "this replica of the coordinator is a witness and has no map: ask another")
+	return status.Error(codes.Unavailable, "this coordinator replica is a witness and has no shard map: use another replica")
 }
 
 // Close does nothing.

@@ -88,7 +88,7 @@ func testNodesWithIdentitiesSpeakForTheirOwnPlacesOnly(t *testing.T) {
 		life    uint64
 		want    string // nothing: it may speak
 	}{
-		{"plaintext", insecure.NewCredentials(), "", 1, 7, "this node speaks TLS only"},
+		{"plaintext", insecure.NewCredentials(), "", 1, 7, "this node requires TLS"},
 		{"a user", with.client(t, certs.Names{User: "ann"}), "", 1, 7, "only nodes may replicate, and this is the certificate of user ann"},
 		{"a member at another place", with.client(t, certs.Names{Addresses: []string{other}}), other, 1, 7, "but replica 1 of group 5 is at \"" + a.address},
 		{"a member without a handshake's address", with.client(t, certs.Names{Addresses: []string{other}}), "", 1, 7, "but replica 1 of group 5 is at"},
@@ -152,9 +152,9 @@ func testAMemberThatWasReplacedIsNotHeardAnyMore(t *testing.T) {
 func TestIdentityThatIsNotTheNodes(t *testing.T) {
 	with := newIdentities(t)
 	for directory, want := range map[string]string{
-		t.TempDir():                             "ca.crt: there is no such file",
-		with.issue(t, certs.Names{User: "ann"}): "it is the certificate of user ann",
-		with.issue(t, certs.Names{Addresses: []string{"a:1", "b:1"}}): "and this node is reached at c:1",
+		t.TempDir():                             "ca.crt: no such file",
+		with.issue(t, certs.Names{User: "ann"}): "the certificate belongs to user ann",
+		with.issue(t, certs.Names{Addresses: []string{"a:1", "b:1"}}): "but this node's address is c:1",
 	} {
 		_, err := transport.New(transport.Options{Cluster: cluster(1), Address: "c:1", Identity: directory})
 		require.ErrorIs(t, err, transport.ErrOptions)

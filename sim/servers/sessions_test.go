@@ -21,7 +21,7 @@ type sessions struct {
 
 func (s *sessions) Session(stream grpc.BidiStreamingServer[pb.SessionRequest, pb.SessionResponse]) error {
 	if time.Now().Before(s.node.w.until(s.node.w.full, s.node.address)) {
-		return status.Error(codes.ResourceExhausted, "this node is full")
+		return status.Error(codes.ResourceExhausted, "reached its limit of")
 	}
 	out, ended := make(chan *pb.Response, 1<<12), make(chan struct{})
 	var writing sync.WaitGroup

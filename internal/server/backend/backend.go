@@ -23,7 +23,7 @@ const (
 )
 
 // ErrConfig matches every error about a configuration file. Package config exports it too.
-var ErrConfig = errors.New("cluster: bad configuration")
+var ErrConfig = errors.New("cluster: invalid configuration")
 
 // All returns every backend.
 func All() []Backend { return []Backend{vrBackend{}, raftBackend{}} }
@@ -37,7 +37,7 @@ func Lookup(name string) (Backend, error) {
 		}
 		known = append(known, b.Name())
 	}
-	return nil, fmt.Errorf("%w: backend is %q, there are %s", ErrConfig, name, strings.Join(known, " and "))
+	return nil, fmt.Errorf("%w: unknown backend %q; the backends are %s", ErrConfig, name, strings.Join(known, " and "))
 }
 
 // Backend is a replication protocol with its storage.

@@ -26,18 +26,18 @@ func (raftBackend) Validate(group *Group) error {
 	unsupported := ""
 	switch ids := witnesses(group.Members); {
 	case group.Durability == "async":
-		unsupported = "no durability async: choose sync or memory"
+		unsupported = "durability \"async\": use \"sync\" or \"memory\""
 	case group.Log != "" && group.Log != "bbolt":
-		unsupported = fmt.Sprintf("no log %q, but one in bbolt: leave log away", group.Log)
+		unsupported = fmt.Sprintf("log %q: remove the log key to use bbolt", group.Log)
 	case group.Leases != nil && *group.Leases:
-		unsupported = "no leases: leave leases away, and every read asks a majority"
+		unsupported = "leases: remove the leases key, and every read is confirmed by a majority"
 	case len(ids) > 0:
-		unsupported = fmt.Sprintf("no witnesses: leave witness away, and replica %d has a state as the others", ids[0])
+		unsupported = fmt.Sprintf("witnesses: remove the witness key from replica %d", ids[0])
 	case group.JoinsAsWitness:
-		unsupported = "no witnesses: leave it out, and the new replica has a state as the others"
+		unsupported = "witnesses: add the replica without --witness"
 	}
 	if unsupported != "" {
-		return fmt.Errorf("%w: %s has backend raft, which has %s; or give it backend vr", ErrConfig, group.Name, unsupported)
+		return fmt.Errorf("%w: %s uses backend raft, which does not support %s; or use backend vr", ErrConfig, group.Name, unsupported)
 	}
 	if _, err := raft.ParseDurability(group.Durability); err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
@@ -108,7 +108,7 @@ func (s *raftStorage) OpenReplica(o *ReplicaOptions) (replication.Replicator, er
 func electionTimeout(o *ReplicaOptions) (time.Duration, error) {
 	shortest, longest := cmp.Or(o.ViewChangeTimeoutMin, raft.ViewChangeTimeoutDefault), o.ViewChangeTimeoutMax
 	if longest != 0 && longest != 2*shortest {
-		return 0, fmt.Errorf("%w: backend raft draws time-outs between ViewChangeTimeoutMin and twice that, and %v is not twice %v", ErrConfig, longest, shortest)
+		return 0, fmt.Errorf("%w: backend raft requires ViewChangeTimeoutMax to be twice ViewChangeTimeoutMin, and %v is not twice %v", ErrConfig, longest, shortest)
 	}
 	return shortest, nil
 }

@@ -41,9 +41,9 @@ func (vrBackend) Validate(group *Group) error {
 	count := len(witnesses(group.Members))
 	switch others := len(group.Members) - count; {
 	case count > 1:
-		return fmt.Errorf("%w: %s has %d witnesses, at most one can be had", ErrConfig, group.Name, count)
+		return fmt.Errorf("%w: %s has %d witnesses; a group can have only one", ErrConfig, group.Name, count)
 	case count == 1 && (others == 0 || others > dataReplicasMax):
-		return fmt.Errorf("%w: %s has a witness and %d other replicas, need 1 to %d beside it", ErrConfig, group.Name, others, dataReplicasMax)
+		return fmt.Errorf("%w: %s has a witness and %d other replicas; a witness requires 1 to %d others", ErrConfig, group.Name, others, dataReplicasMax)
 	}
 	return nil
 }

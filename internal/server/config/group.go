@@ -42,7 +42,7 @@ func (g *groupConfig) validate() error {
 // validateDurability refuses a durability under which the crash of a single replica would stop the group for good.
 func (g *groupConfig) validateDurability() error {
 	if g.durability != "sync" && len(g.members) < 3 {
-		return fmt.Errorf("%w: %s has %d replicas; durability %s needs 3, so that those that crash can recover from the others",
+		return fmt.Errorf("%w: %s has %d replicas; durability %s needs 3, so that a crashed replica can recover from the others",
 			ErrConfig, g.name, len(g.members), g.durability)
 	}
 	return nil
@@ -65,13 +65,13 @@ func validateMembers(group string, members []Member) error {
 	addresses := map[string]uint32{}
 	for i, member := range members {
 		if member.Replica == 0 || i > 0 && members[i-1].Replica >= member.Replica {
-			return fmt.Errorf("%w: replica ids of %s start at 1 and ascend, %d does not", ErrConfig, group, member.Replica)
+			return fmt.Errorf("%w: the replica ids of %s must be positive and ascending, and %d is not", ErrConfig, group, member.Replica)
 		}
 		if err := CheckAddress(member.Address); err != nil {
 			return fmt.Errorf("%w: %s replica %d", err, group, member.Replica)
 		}
 		if other, taken := addresses[member.Address]; taken {
-			return fmt.Errorf("%w: replicas %d and %d of %s both have address %s: a node may have replicas of several groups, but only one of each",
+			return fmt.Errorf("%w: replicas %d and %d of %s both have address %s; a node can host only one replica of each group",
 				ErrConfig, other, member.Replica, group, member.Address)
 		}
 		addresses[member.Address] = member.Replica
@@ -84,7 +84,7 @@ func CheckAddress(address string) error {
 		return fmt.Errorf("%w: address %q is not host:port", ErrConfig, address)
 	}
 	if len(address) > addressBytesMax {
-		return fmt.Errorf("%w: address %.40q... has %d bytes, at most %d", ErrConfig, address, len(address), addressBytesMax)
+		return fmt.Errorf("%w: address %.40q... has %d bytes; the limit is %d", ErrConfig, address, len(address), addressBytesMax)
 	}
 	return nil
 }

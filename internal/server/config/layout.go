@@ -148,7 +148,7 @@ func (l *Layout) Validate() error {
 	}
 	for i, shard := range l.Shards {
 		if shard.ID == 0 || i > 0 && l.Shards[i-1].ID >= shard.ID {
-			return fmt.Errorf("%w: shard ids start at 1 and ascend, shard %d does not", ErrConfig, shard.ID)
+			return fmt.Errorf("%w: shard ids must be positive and ascending, and %d is not", ErrConfig, shard.ID)
 		}
 		if err := l.group(shard.ID, shard.Backend, shard.Replicas).validate(); err != nil {
 			return err

@@ -254,8 +254,8 @@ func TestMembersThatAClusterRefuses(t *testing.T) {
 // TestTimeoutsThatDoNotFit: a primary that sends too few heartbeats would be replaced again and again.
 func TestTimeoutsThatDoNotFit(t *testing.T) {
 	for text, message := range map[string]string{
-		`heartbeat = "200ms"`:                      "view_change is 300ms, with a heartbeat of 200ms it needs 600ms",
-		`view_change = "100ms"`:                    "view_change is 100ms, with a heartbeat of 50ms it needs 150ms",
+		`heartbeat = "200ms"`:                      "view_change is 300ms, but a heartbeat of 200ms requires at least 600ms",
+		`view_change = "100ms"`:                    "view_change is 100ms, but a heartbeat of 50ms requires at least 150ms",
 		`view_change = 500`:                        `view_change is 500ns, need 10ms to 1m0s, with the unit: "500ms"`,
 		`heartbeat = "-1s"`:                        "heartbeat is -1s",
 		`view_change = "2h"`:                       "view_change is 2h0m0s",

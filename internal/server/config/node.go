@@ -88,7 +88,8 @@ func ReadNodeConfig(path string) (*NodeConfig, error) {
 		return cfg, nil
 	}
 	if layout, failed := ReadLayout(path); failed == nil {
-		return nil, fmt.Errorf("%w: %s describes a whole cluster, not a node: run `viewline init %[2]s`, which makes the nodes' directories in %s and prints their commands",
+		return nil, fmt.Errorf("%w: %s describes a whole cluster, not a node: run `viewline init %[2]s`, "+
+			"which creates the node directories in %s and prints the commands that start them",
 			ErrConfig, path, layout.Directory)
 	}
 	return cfg, err
@@ -146,7 +147,7 @@ func (c *NodeConfig) Validate() error {
 		return fmt.Errorf("%w: no data directory", ErrConfig)
 	}
 	if c.Group == CoordinatorGroup && len(c.Shards) == 0 {
-		return fmt.Errorf("%w: a coordinator's file names no shard", ErrConfig)
+		return fmt.Errorf("%w: the node.toml of a coordinator must list the shards", ErrConfig)
 	}
 	if c.Group != CoordinatorGroup || c.Joining {
 		return nil
@@ -169,11 +170,11 @@ func (c *NodeConfig) validateOwn() error {
 	case c.Address() == "":
 		return fmt.Errorf("%w: replica %d is not among its group's members", ErrConfig, c.Replica)
 	case !c.Joining && (c.Own != "" || c.Incarnation > 1 || c.Witness):
-		return fmt.Errorf("%w: only one that joins says its own address, incarnation, or that it is a witness", ErrConfig)
+		return fmt.Errorf("%w: address, incarnation and witness are allowed only with joining = true", ErrConfig)
 	case !c.Joining:
 		return nil
 	case c.Replica == 0 || c.Own == "" || c.Incarnation < 2 || c.Incarnation > incarnationMax:
-		return fmt.Errorf("%w: replica %d at %q in incarnation %d cannot join", ErrConfig, c.Replica, c.Own, c.Incarnation)
+		return fmt.Errorf("%w: invalid joining replica: id %d, address %q, incarnation %d", ErrConfig, c.Replica, c.Own, c.Incarnation)
 	}
 	for _, member := range c.Members {
 		if member.Address == c.Own && member.Replica != c.Replica {
@@ -194,7 +195,7 @@ func (c *NodeConfig) validatePeers() error {
 			return fmt.Errorf("%w: peer %d is this replica", ErrConfig, peer.Replica)
 		}
 		if peer.Witness {
-			return fmt.Errorf("%w: peer %d is only another address; the members say who is a witness", ErrConfig, peer.Replica)
+			return fmt.Errorf("%w: peer %d cannot be marked as a witness; set witness in its [[member]] table", ErrConfig, peer.Replica)
 		}
 	}
 	return validateMembers("peers", c.Peers)

@@ -53,7 +53,7 @@ func misplaced(key toml.Key, into any) string {
 	if len(key) == 1 || err == nil && len(meta.Undecoded()) > 0 {
 		return ""
 	}
-	return fmt.Sprintf(": write %s above all tables, which begin with [", name)
+	return fmt.Sprintf(": move %s above the first [table] header", name)
 }
 
 // ReadText reads a text file of a bounded size, in any form that package textfile decodes.
@@ -71,7 +71,7 @@ func ReadText(path string) (string, error) {
 		return "", err
 	}
 	if len(data) > fileBytesMax {
-		return "", fmt.Errorf("more than %d bytes: that is another kind of file", fileBytesMax)
+		return "", fmt.Errorf("the file is too large: the limit is %d bytes", fileBytesMax)
 	}
 	return textfile.Decode(data)
 }

@@ -98,9 +98,9 @@ func TestKeyGivenTwice(t *testing.T) {
 // TestKeyBelowATable: a key of the whole file that was added at its end belongs to the last table there, and the error says so.
 func TestKeyBelowATable(t *testing.T) {
 	for text, message := range map[string]string{
-		"placement = \"range\"\n":        "unknown key shard.replica.placement: write placement above all tables, which begin with [",
+		"placement = \"range\"\n":        "unknown key shard.replica.placement: move placement above the first [table] header",
 		"[[pin]]\nkey = \"a\"\n":         "unknown key pin.key",
-		"[timeouts]\nhistory = \"2h\"\n": "unknown key timeouts.history: write history above",
+		"[timeouts]\nhistory = \"2h\"\n": "unknown key timeouts.history: move history above",
 	} {
 		_, err := ReadLayout(writeLayout(t, goodLayout+text))
 		require.ErrorIs(t, err, ErrConfig)

@@ -68,7 +68,7 @@ func planOf(method string, splits []string, pins []Pin, shards []ShardLayout) (s
 func validateSplits(method string, splits []string, shards int) error {
 	if method == PlacementHash {
 		if len(splits) > 0 {
-			return fmt.Errorf("%w: splits are for placement = %q, and it is %q", ErrConfig, PlacementRange, method)
+			return fmt.Errorf("%w: splits require placement = %q, not %q", ErrConfig, PlacementRange, method)
 		}
 		return nil
 	}
@@ -76,7 +76,7 @@ func validateSplits(method string, splits []string, shards int) error {
 	for _, split := range splits {
 		switch err := txn.CheckOID(split); {
 		case split == "":
-			return fmt.Errorf("%w: a split is empty, and no name lies below that", ErrConfig)
+			return fmt.Errorf("%w: a split is empty; no key sorts below it", ErrConfig)
 		case err != nil:
 			return fmt.Errorf("%w: the split that begins with %q: %v", ErrConfig, split[:min(len(split), 20)], err) //nolint:errorlint // the file is wrong
 		case seen[split]:
@@ -85,7 +85,7 @@ func validateSplits(method string, splits []string, shards int) error {
 		seen[split] = true
 	}
 	if len(splits) != shards-1 {
-		return fmt.Errorf("%w: %d shards need %d splits, one between each and the next, and there are %d", ErrConfig, shards, shards-1, len(splits))
+		return fmt.Errorf("%w: %d shards need %d splits, found %d", ErrConfig, shards, shards-1, len(splits))
 	}
 	return nil
 }
@@ -135,7 +135,7 @@ func InitialShardMap(c *NodeConfig, format uint32) (*pb.ShardMap, error) {
 		return result, nil
 	}
 	if result.Technique = pb.Technique_TECHNIQUE_NAMES; format < datadir.FormatPlacement {
-		return nil, fmt.Errorf("%w: the splits or pins were added after `viewline init`; they cannot be changed", ErrConfig)
+		return nil, fmt.Errorf("%w: splits and pins cannot be added after `viewline init`", ErrConfig)
 	}
 	return result, nil
 }

@@ -51,13 +51,13 @@ func TestBadSplitsAndPins(t *testing.T) {
 	long := strings.Repeat("x", 5000)
 	pin := func(oid, shard string) string { return "[[pin]]\noid = \"" + oid + "\"\nshard = " + shard + "\n" }
 	for top, says := range map[string]string{
-		"placement = \"range\"":                                     "3 shards need 2 splits, one between each and the next, and there are 0",
-		"placement = \"range\"\nsplits = [\"a\"]":                   "there are 1",
-		"placement = \"range\"\nsplits = [\"a\", \"b\", \"c\"]":     "there are 3",
+		"placement = \"range\"":                                     "3 shards need 2 splits, found 0",
+		"placement = \"range\"\nsplits = [\"a\"]":                   "found 1",
+		"placement = \"range\"\nsplits = [\"a\", \"b\", \"c\"]":     "found 3",
 		"placement = \"range\"\nsplits = [\"a\", \"a\"]":            "split \"a\" is given twice",
 		"placement = \"range\"\nsplits = [\"\", \"a\"]":             "a split is empty",
 		"placement = \"range\"\nsplits = [\"a\", \"" + long + "\"]": "oid in bytes is 5000",
-		"splits = [\"a\", \"b\"]":                                   "splits are for placement = \"range\"",
+		"splits = [\"a\", \"b\"]":                                   "splits require placement = \"range\"",
 		pin("a", "2"):                                               "\"a\" is pinned to shard 2, which does not exist",
 		pin("a", "0"):                                               "\"a\" is pinned to shard 0",
 		pin("a", "1") + pin("a", "4"):                               "\"a\" is pinned twice",

@@ -38,7 +38,7 @@ func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettin
 			return nil, fmt.Errorf("%w: %s is given twice", ErrConfig, names[i])
 		}
 		if twice {
-			return nil, fmt.Errorf("%w: %s and %s are both of %s, and a process runs one replica of a group", ErrConfig, other, names[i], GroupName(cfg.Group))
+			return nil, fmt.Errorf("%w: %s and %s both belong to %s; a process can host only one replica of each group", ErrConfig, other, names[i], GroupName(cfg.Group))
 		}
 		groups[cfg.Group] = names[i]
 	}
@@ -50,13 +50,13 @@ func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettin
 		into *string
 		mend string
 	}{
-		{"cluster", func(c *NodeConfig) string { return c.Cluster }, &cluster, "run each cluster's replicas in processes of their own"},
-		{"address", (*NodeConfig).Address, &p.Address, "run replicas with different addresses in processes of their own"},
-		{"listen", (*NodeConfig).listens, &p.Listen, "write the same into both, or only into one"},
-		{"admin", func(c *NodeConfig) string { return c.Admin }, &p.Admin, "write the same into both, or only into one"},
-		{"audit", func(c *NodeConfig) string { return c.Audit }, &p.Audit, "write it into one file only"},
-		{"sessions_max", (*NodeConfig).sessions, &sessions, "write the same into both, or only into one"},
-		{"[tls]", func(c *NodeConfig) string { return c.TLS.String() }, &secured, "write the same into both, or only into one"},
+		{"cluster", func(c *NodeConfig) string { return c.Cluster }, &cluster, "run each cluster in its own processes"},
+		{"address", (*NodeConfig).Address, &p.Address, "run replicas with different addresses in separate processes"},
+		{"listen", (*NodeConfig).listens, &p.Listen, "use the same value in both files, or set it in only one"},
+		{"admin", func(c *NodeConfig) string { return c.Admin }, &p.Admin, "use the same value in both files, or set it in only one"},
+		{"audit", func(c *NodeConfig) string { return c.Audit }, &p.Audit, "set it in only one file"},
+		{"sessions_max", (*NodeConfig).sessions, &sessions, "use the same value in both files, or set it in only one"},
+		{"[tls]", func(c *NodeConfig) string { return c.TLS.String() }, &secured, "use the same value in both files, or set it in only one"},
 	} {
 		first := ""
 		for i, cfg := range configs {

@@ -119,7 +119,7 @@ func validateNode(timeouts Timeouts, sessions int, memory Size, history time.Dur
 		return fmt.Errorf("%w: history is %v, need %v to %v, with the unit: \"2h\"",
 			ErrConfig, history, shardserver.DefaultVersionHorizonLag, historyMax)
 	case history != 0 && timeouts.Snapshot != 0:
-		return fmt.Errorf("%w: history is %v, and snapshot in [timeouts], its older name, is %v: leave snapshot out",
+		return fmt.Errorf("%w: both history (%v) and its deprecated name, snapshot in [timeouts] (%v), are set: remove snapshot",
 			ErrConfig, history, timeouts.Snapshot)
 	}
 	if sessions < 0 || sessions > sessionsMax {
@@ -168,7 +168,7 @@ func (t Timeouts) validate() error {
 		return fmt.Errorf("%w: [timeouts] snapshot is %v, need %v to %v", ErrConfig, t.Snapshot, shardserver.DefaultVersionHorizonLag, snapshotMax)
 	}
 	if least := heartbeatsMin * full.Heartbeat; full.ViewChange < least {
-		return fmt.Errorf("%w: [timeouts] view_change is %v, with a heartbeat of %v it needs %v: every primary would be taken for lost",
+		return fmt.Errorf("%w: [timeouts] view_change is %v, but a heartbeat of %v requires at least %v; otherwise backups time out on a healthy primary",
 			ErrConfig, full.ViewChange, full.Heartbeat, least)
 	}
 	return nil
@@ -244,7 +244,7 @@ func (s *Size) UnmarshalTOML(value any) error {
 		*s = Size(number * unit.bytes)
 		return nil
 	}
-	return fmt.Errorf("%w: %.80q is not a size with its unit, such as \"2GiB\"", ErrConfig, text)
+	return fmt.Errorf("%w: %.80q is not a size with a unit, such as \"2GiB\"", ErrConfig, text)
 }
 
 func validateMemory(memory Size) error {

@@ -129,7 +129,7 @@ func FormatDirectory(path string, identity Identity) error {
 		return err
 	}
 	if err := os.Chmod(path, 0o700); err != nil { // it may have existed before
-		return fmt.Errorf("node: closing a data directory to others: %w", err)
+		return fmt.Errorf("node: restricting access to a data directory: %w", err)
 	}
 	return writeIdentity(path, identity)
 }
@@ -246,14 +246,14 @@ func writeIdentity(path string, identity Identity) error {
 var (
 	// ErrNotFormatted: the directory has no identity. Only an operator can set it up. A node must not do it by
 	// itself, because a replica that has lost its disk has forgotten its promises to the group.
-	ErrNotFormatted = errors.New("node: directory is not set up")
+	ErrNotFormatted = errors.New("node: data directory is not initialized")
 	// ErrNotEmpty: the directory has other files but no identity. It may belong to a replica whose identity file was
 	// lost.
-	ErrNotEmpty = errors.New("node: directory has files but no identity")
+	ErrNotEmpty = errors.New("node: directory is not empty and has no IDENTITY file")
 	// ErrInUse: another process, or another part of this one, has locked the directory.
 	ErrInUse = errors.New("node: directory is in use")
 	// ErrIdentity matches every error about the content of an identity file.
-	ErrIdentity = errors.New("node: identity file damaged or unknown")
+	ErrIdentity = errors.New("node: invalid IDENTITY file")
 )
 
 // IdentityError means that a directory belongs to another replica.

@@ -78,13 +78,13 @@ func decodeIdentity(data []byte) (Identity, error) {
 	}
 	lines := strings.Split(string(data), "\n")
 	if len(lines) != 8 || lines[0] != "viewline identity" || lines[7] != "" {
-		return Identity{}, fmt.Errorf("%w: not an identity", ErrIdentity)
+		return Identity{}, fmt.Errorf("%w: unrecognized content", ErrIdentity)
 	}
 	var fields [5]string
 	for at, name := range []string{"format", "cluster", "group", "replica", "incarnation"} {
 		value, found := strings.CutPrefix(lines[at+1], name+" ")
 		if !found {
-			return Identity{}, fmt.Errorf("%w: line %d is not its %s", ErrIdentity, at+2, name)
+			return Identity{}, fmt.Errorf("%w: line %d does not start with %s", ErrIdentity, at+2, name)
 		}
 		fields[at] = value
 	}
@@ -94,7 +94,7 @@ func decodeIdentity(data []byte) (Identity, error) {
 	}
 	// Numbers have only one valid form, and the checksum covers exactly these bytes, so any difference means damage.
 	if string(i.encode()) != string(data) {
-		return Identity{}, fmt.Errorf("%w: checksum or spelling is wrong", ErrIdentity)
+		return Identity{}, fmt.Errorf("%w: checksum mismatch or noncanonical content", ErrIdentity)
 	}
 	return i, i.validate()
 }

@@ -122,7 +122,7 @@ func (j *joining) checkAuthority(ctx context.Context) (err error) {
 	}
 	if _, err := operator.AskMembership(ctx, j.options.Group, j.found.Replicas[at].Address, slices.Concat(j.options.Dial, dial)...); err != nil {
 		// The cause is only text: it is not about the caller's identity.
-		return fmt.Errorf("%w: a certificate of the authority in %s does not work in this cluster; give its current authority: %s",
+		return fmt.Errorf("%w: the cluster rejects certificates from the CA in %s; give its current CA: %s",
 			ErrJoin, j.options.Authority, err.Error())
 	}
 	return nil

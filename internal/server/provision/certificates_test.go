@@ -48,7 +48,7 @@ func TestInitialiseMakesCertificatesOnce(t *testing.T) {
 	layout.TLS = true
 	require.NoError(t, os.RemoveAll(first.TLS.User))
 	_, err = Initialise(layout)
-	require.ErrorContains(t, err, "ca.crt: there is no such file", "another authority would split the cluster")
+	require.ErrorContains(t, err, "ca.crt: no such file", "another authority would split the cluster")
 }
 
 // TestCertificatesForAClusterInPlaintext: they are made, and an operator decides when the nodes use them.

@@ -17,10 +17,10 @@ import (
 )
 
 // ErrForce means that there are too few directories, or that they do not belong to one group.
-var ErrForce = errors.New("cluster: cannot be forced")
+var ErrForce = errors.New("cluster: cannot force the group")
 
 // ErrForceBackend means that the group's backend cannot continue from the data of a minority.
-var ErrForceBackend = errors.New("cluster: only a group of Viewstamped Replication can be forced")
+var ErrForceBackend = errors.New("cluster: only a group with backend vr can be forced")
 
 // Forcing is the plan for restarting a group that has lost data on more than a minority of its replicas. Such a
 // group does not start by itself, because acknowledged writes may be missing; the operator has to accept their
@@ -117,14 +117,14 @@ func (f *Forcing) open(paths []string) error {
 			f.Cluster, f.Group, f.Durability, f.first = cfg.Cluster, cfg.Group, cfg.Durability, cfg.Members
 		}
 		if cfg.Cluster != f.Cluster || cfg.Group != f.Group || cfg.Durability != f.Durability {
-			return fmt.Errorf("%w: %s is not of the same group as %s, or says otherwise of it", ErrForce, path, paths[0])
+			return fmt.Errorf("%w: %s differs in cluster, group or durability from %s", ErrForce, path, paths[0])
 		}
 		impl, err := backend.Lookup(cfg.Backend)
 		if err != nil {
 			return err
 		}
 		if !impl.CanForce() {
-			return fmt.Errorf("%w: %s has backend %s", ErrForceBackend, config.GroupName(cfg.Group), impl.Name())
+			return fmt.Errorf("%w: %s uses backend %s", ErrForceBackend, config.GroupName(cfg.Group), impl.Name())
 		}
 		if err := f.examine(cfg); err != nil {
 			return err
@@ -195,9 +195,9 @@ func (f *Forcing) choose() error {
 	f.Replicas = ordered
 	switch {
 	case plan.Usable < plan.Quorum():
-		return fmt.Errorf("%w: %d of the group's %d replicas are needed, and %d are here and can be read%s", ErrForce, plan.Quorum(), f.Members, plan.Usable, f.useless())
+		return fmt.Errorf("%w: %d of the group's %d replicas are required, but only %d of the given ones are usable%s", ErrForce, plan.Quorum(), f.Members, plan.Usable, f.useless())
 	case plan.Hopeless():
-		return fmt.Errorf("%w: its members had changed, and nothing is left of what they had: set up a new cluster", ErrForce)
+		return fmt.Errorf("%w: the membership has changed, and none of the current members has any data left: create a new cluster", ErrForce)
 	case f.Needed:
 		f.Loss = f.losses()
 	}
@@ -213,7 +213,7 @@ func (f *Forcing) useless() (text string) {
 		case !r.Member:
 			text += fmt.Sprintf("; replica %d is %s", r.Replica, r.Standing)
 		case r.Witness:
-			text += fmt.Sprintf("; replica %d is a witness: it has no state, and begins nothing alone", r.Replica)
+			text += fmt.Sprintf("; replica %d is a witness, which has no state and cannot restart a group alone", r.Replica)
 		}
 	}
 	return text
@@ -222,15 +222,17 @@ func (f *Forcing) useless() (text string) {
 func (f *Forcing) losses() []string {
 	var loss []string
 	if f.Known > f.Op {
-		loss = append(loss, fmt.Sprintf("Operations %d to %d are known to have been, and are lost.", f.Op+1, f.Known))
+		loss = append(loss, fmt.Sprintf("Operations %d to %d are known to have existed, and are lost.", f.Op+1, f.Known))
 	}
 	switch f.Durability {
 	case vr.DurabilityAsync.String():
-		loss = append(loss, "Durability async: what was acknowledged in the last moments before the crash (100 ms, or what the disks were behind) may be lost. Nobody can say what it was.")
+		loss = append(loss, "Durability async: writes acknowledged shortly before the crash (100 ms, or longer if the disks lagged) may be lost. "+
+			"They cannot be identified.")
 	case vr.DurabilityMemory.String():
-		loss = append(loss, "Durability memory: everything that was acknowledged since these replicas last stopped cleanly may be lost. Nobody can say what it was.")
+		loss = append(loss, "Durability memory: any write acknowledged since the last clean shutdown of these replicas may be lost. "+
+			"They cannot be identified.")
 	default:
-		loss = append(loss, "Durability sync: what was acknowledged and stood only in what is damaged is lost.")
+		loss = append(loss, "Durability sync: acknowledged writes that existed only in the damaged data are lost.")
 	}
 	missing := f.Members
 	for i := range f.Replicas {
@@ -238,16 +240,16 @@ func (f *Forcing) losses() []string {
 			missing--
 		}
 		if r := &f.Replicas[i]; r.Nothing {
-			loss = append(loss, fmt.Sprintf("The log of the witness, replica %d, begins above all that is left of the states, and is lost.", r.Replica))
+			loss = append(loss, fmt.Sprintf("The log of the witness, replica %d, starts after the end of all surviving data, and is discarded.", r.Replica))
 		}
 	}
 	if missing > 0 {
-		loss = append(loss, fmt.Sprintf("%d of the group's %d replicas are not given here. What only they have is lost, and they stop when they find that out.", missing, f.Members))
+		loss = append(loss, fmt.Sprintf("%d of the group's %d replicas were not given. Data that exists only there is lost, and they stop when they detect this.", missing, f.Members))
 	}
 	if f.Group == config.CoordinatorGroup {
-		return append(loss, "This is the coordinator: time-stamps that it has handed out may be handed out again, and the order of transactions may no longer be their order in time.")
+		return append(loss, "This is the coordinator: timestamps may be issued twice, and the order of transactions may no longer match real time.")
 	}
-	return append(loss, "Transactions whose commit was answered may be undone here, and stay done on other shards.")
+	return append(loss, "Acknowledged transactions may be undone on this shard and remain committed on others.")
 }
 
 // Execute marks the chosen directories and records in each of them that it was forced, with the time. If a run was

@@ -255,7 +255,7 @@ func TestForceGoesByTheNewestEpoch(t *testing.T) {
 
 			_, err := PlanForce(g.paths(1, 2, 3))
 			require.ErrorIs(t, err, ErrForce)
-			require.ErrorContains(t, err, "2 of the group's 3 replicas are needed, and 1 are here")
+			require.ErrorContains(t, err, "2 of the group's 3 replicas are required, but only 1 of the given ones")
 			require.ErrorContains(t, err, "replica 1 is no member of this epoch")
 			plan := forced(t, g.paths(1, 2, 3, 4, 5))
 			g.requireMembersForced(plan)
@@ -344,7 +344,7 @@ func TestForceWithAWitness(t *testing.T) {
 
 			_, err := PlanForce(g.paths(3))
 			require.ErrorIs(t, err, ErrForce)
-			require.ErrorContains(t, err, "replica 3 is a witness: it has no state")
+			require.ErrorContains(t, err, "replica 3 is a witness, which has no state")
 			plan := forced(t, g.paths(1, 2, 3))
 			for _, r := range plan.Replicas {
 				require.Equal(t, r.Replica == 3, r.Witness)
@@ -352,7 +352,7 @@ func TestForceWithAWitness(t *testing.T) {
 				require.False(t, r.Nothing && !r.Chosen)
 			}
 			loss := strings.Join(plan.Loss, " ")
-			require.Equal(t, durability == "memory", strings.Contains(loss, "The log of the witness, replica 3, begins above"), loss)
+			require.Equal(t, durability == "memory", strings.Contains(loss, "The log of the witness, replica 3, starts after"), loss)
 			if durability == "memory" {
 				require.EqualValues(t, 15, plan.Op)
 			} else {

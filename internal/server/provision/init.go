@@ -35,7 +35,7 @@ const (
 )
 
 // ErrLayoutChanged means that the cluster already exists and was set up from a different layout.
-var ErrLayoutChanged = errors.New("cluster: the directory holds a cluster of another layout")
+var ErrLayoutChanged = errors.New("cluster: the directory contains a cluster with a different layout")
 
 // ErrDataMissing means that a replica's data directory is missing in a cluster that was set up before.
 var ErrDataMissing = errors.New("cluster: a replica's data directory is missing")
@@ -126,7 +126,7 @@ func initialFormats(l *config.Layout, id string) (shards, coordinators uint32, e
 		case err != nil:
 			return 0, 0, fmt.Errorf("cluster: init: %w", err)
 		case have.Format < formatMin(l):
-			return 0, 0, fmt.Errorf("%w: %s was begun for one without splits or pins: remove it", ErrLayoutChanged, data)
+			return 0, 0, fmt.Errorf("%w: an interrupted init created %s for a layout without splits or pins: remove it", ErrLayoutChanged, data)
 		case cfg.Group == config.CoordinatorGroup:
 			coordinators = cmp.Or(coordinators, have.Format)
 		default:
@@ -206,7 +206,7 @@ func setUpNode(directory string, cfg *config.NodeConfig, format uint32, done boo
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	case done:
-		return fmt.Errorf("%w: %s is not there: %w", ErrLayoutChanged, file, err)
+		return fmt.Errorf("%w: %s does not exist: %w", ErrLayoutChanged, file, err)
 	}
 	if err := formatReplica(data, cfg, format); err != nil {
 		return err
@@ -218,10 +218,10 @@ func setUpNode(directory string, cfg *config.NodeConfig, format uint32, done boo
 // a different backend.
 func layoutChanged(file string, cfg *config.NodeConfig) error {
 	if stands, err := config.ReadNodeConfig(file); err == nil && stands.Backend != cfg.Backend {
-		return fmt.Errorf("%w: %s has backend %s, and by this one it would have %s: a group keeps the backend it began with",
+		return fmt.Errorf("%w: %s has backend %s, but the layout has %s: a group cannot change its backend",
 			ErrLayoutChanged, file, stands.Backend, cfg.Backend)
 	}
-	return fmt.Errorf("%w: %s differs from it", ErrLayoutChanged, file)
+	return fmt.Errorf("%w: %s does not match the layout", ErrLayoutChanged, file)
 }
 
 // formatMin returns the oldest format that the cluster's directories may have.

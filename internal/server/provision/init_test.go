@@ -230,7 +230,7 @@ func TestWitnessesOfALayout(t *testing.T) {
 		"two and a witness":    {3, 1, ""},
 		"one and a witness":    {2, 1, ""},
 		"three and a witness":  {4, 1, ""},
-		"four and a witness":   {5, 1, "shard 1 has a witness and 4 other replicas, need 1 to 3 beside it"},
+		"four and a witness":   {5, 1, "shard 1 has a witness and 4 other replicas; a witness requires 1 to 3 others"},
 		"nobody with a state":  {1, 1, "shard 1 has a witness and 0 other replicas"},
 		"more than one":        {3, 2, "shard 1 has 2 witnesses"},
 		"nobody but witnesses": {2, 2, "shard 1 has 2 witnesses"},

@@ -25,7 +25,7 @@ import (
 )
 
 // ErrJoin means that no directory was created for a new replica. The text says why, and what to do.
-var ErrJoin = errors.New("cluster: nothing is set up")
+var ErrJoin = errors.New("cluster: cannot create the new replica")
 
 // JoinOptions describe the new replica for which Join creates a directory. Groups, Group and Address are required.
 type JoinOptions struct {
@@ -181,7 +181,8 @@ func (j *joining) inspect() error {
 			o.Replica = cfg.Replica
 		}
 		if cfg.Cluster != j.found.Cluster || cfg.Group != o.Group || cfg.Replica != o.Replica || cfg.Own != "" && cfg.Own != o.Address {
-			return fmt.Errorf("%w: %s is that of %s at %s, of cluster %s: choose another --directory, or remove it; one more new replica needs a number of its own, too (--replica)", ErrJoin,
+			return fmt.Errorf("%w: %s belongs to %s at %s in cluster %s: remove it, or choose another --directory; "+
+				"each additional new replica also needs its own id (--replica)", ErrJoin,
 				j.directory, config.NodeName(cfg.Group, cfg.Replica), cfg.Address(), cfg.Cluster)
 		}
 	}
@@ -244,26 +245,26 @@ func (j *joining) life(now uint64) (uint64, error) {
 	member, present := j.found.Member(o.Replica)
 	switch {
 	case !present && o.Replica <= j.found.Largest:
-		return 0, fmt.Errorf("%w: replica %d of %s was a member and has left, and no id is used again: leave --replica away",
+		return 0, fmt.Errorf("%w: replica %d was removed from %s, and ids are never reused: omit --replica",
 			ErrJoin, o.Replica, config.GroupName(o.Group))
 	case present && o.Witness && !member.Witness:
-		return 0, fmt.Errorf("%w: replica %d has a state, and cannot come back as a witness", ErrJoin, o.Replica)
+		return 0, fmt.Errorf("%w: replica %d stores data, and cannot be replaced by a witness with the same id", ErrJoin, o.Replica)
 	case j.have != 0 && j.have < member.Incarnation:
-		return 0, fmt.Errorf("%w: %s is of an earlier incarnation of replica %d, which is over: remove it", ErrJoin, j.directory, o.Replica)
+		return 0, fmt.Errorf("%w: %s belongs to an obsolete incarnation of replica %d: remove it", ErrJoin, j.directory, o.Replica)
 	case j.have == 1 && j.config == nil:
-		return 0, fmt.Errorf("%w: %s is a replica's that its group began with, and lacks its %s: put that back", ErrJoin, j.directory, config.NodeFile)
+		return 0, fmt.Errorf("%w: %s belongs to an initial member of its group, but its %s is missing: put the file back", ErrJoin, j.directory, config.NodeFile)
 	case j.have != 0 && j.have != member.Incarnation && j.format != 0 && j.format < j.found.NewestFormat:
-		return 0, fmt.Errorf("%w: %s has format %d, and the log of %s needs %d by now: remove it", ErrJoin, j.directory, j.format,
+		return 0, fmt.Errorf("%w: %s has format %d, but the log of %s now requires %d: remove the directory", ErrJoin, j.directory, j.format,
 			config.GroupName(o.Group), j.found.NewestFormat)
 	case j.have != 0:
 		return j.have, nil
 	case j.implied:
-		return 0, fmt.Errorf("%w: %s is the address of replica %d; should that have lost its data: --replica %d", ErrJoin, o.Address, o.Replica, o.Replica)
+		return 0, fmt.Errorf("%w: %s is the address of replica %d; if that replica has lost its data, add --replica %d", ErrJoin, o.Address, o.Replica, o.Replica)
 	case present && len(j.found.Members) == 1:
-		return 0, fmt.Errorf("%w: replica %d is the only member of %s, and nobody else has its data", ErrJoin, o.Replica, config.GroupName(o.Group))
+		return 0, fmt.Errorf("%w: replica %d is the only member of %s, so no other replica has its data", ErrJoin, o.Replica, config.GroupName(o.Group))
 	case present && j.isWell(member):
-		return 0, fmt.Errorf("%w: replica %d answers at %s and is well, so that it needs no new incarnation: to move it with its data, write the new "+
-			"address into its node.toml, start it there, then: viewline member replace", ErrJoin, o.Replica, member.Address)
+		return 0, fmt.Errorf("%w: replica %d at %s is healthy and needs no new incarnation; to move it with its data, put the new "+
+			"address in its node.toml, start it there, and run: viewline member replace", ErrJoin, o.Replica, member.Address)
 	}
 	return max(now, member.Incarnation+1), nil
 }
@@ -380,7 +381,7 @@ func groupSettings(members []operator.Replica, primary uint32, recorded func() m
 		if len(reported) == 0 {
 			continue
 		}
-		value, source := reported[0], "those whom all of them name"
+		value, source := reported[0], "the names that all members list"
 		if key == operator.SettingAdministrators { // a name that was removed anywhere must not come back
 			value = strings.Join(slices.DeleteFunc(config.SplitNames(value), func(name string) bool {
 				return slices.ContainsFunc(reported, func(names string) bool { return !slices.Contains(config.SplitNames(names), name) })
@@ -389,7 +390,7 @@ func groupSettings(members []operator.Replica, primary uint32, recorded func() m
 			value, source = resolveSetting(members, primary, key, recorded())
 		}
 		if values[key] = value; len(reported) > 1 {
-			notes = append(notes, fmt.Sprintf("the members differ in %s, so the new replica has %q: %s", key, value, source))
+			notes = append(notes, fmt.Sprintf("the members disagree on %s, so the new replica uses %q: %s", key, value, source))
 		}
 	}
 	return values, notes
@@ -398,7 +399,7 @@ func groupSettings(members []operator.Replica, primary uint32, recorded func() m
 // resolveSetting chooses among the different values that members report.
 func resolveSetting(members []operator.Replica, primary uint32, key string, recorded map[string]string) (value, source string) {
 	if value, known := recorded[key]; known {
-		return value, "the value on which they last agreed"
+		return value, "the last value that they agreed on"
 	}
 	for i := range members {
 		if reported, has := members[i].Settings[key]; has && (source == "" || members[i].Replica == primary) {

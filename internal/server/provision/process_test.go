@@ -76,8 +76,8 @@ func TestSettingsOfAProcess(t *testing.T) {
 		"two admin ports": {func(a, b *config.NodeConfig) { a.Admin, b.Admin = "127.0.0.1:1", "127.0.0.1:2" }, config.ProcessSettings{}, "admin is 127.0.0.1:1 in one.toml"},
 		"two listeners":   {func(a, b *config.NodeConfig) { a.Listen, b.Listen = "127.0.0.1:1", "127.0.0.1:2" }, config.ProcessSettings{}, "listen is 127.0.0.1:1 in one.toml"},
 		"two clusters":    {func(a, _ *config.NodeConfig) { a.Cluster = "000102030405060708090a0b0c0d0e0f" }, config.ProcessSettings{}, "cluster is 0001"},
-		"two addresses":   {func(a, _ *config.NodeConfig) { *a = *readAll(t, set.Nodes[2])[0] }, config.ProcessSettings{}, "run replicas with different addresses in processes of their own"},
-		"one group":       {func(a, b *config.NodeConfig) { *a = *b }, config.ProcessSettings{}, "one.toml and other.toml are both of shard 1"},
+		"two addresses":   {func(a, _ *config.NodeConfig) { *a = *readAll(t, set.Nodes[2])[0] }, config.ProcessSettings{}, "run replicas with different addresses in separate processes"},
+		"one group":       {func(a, b *config.NodeConfig) { *a = *b }, config.ProcessSettings{}, "one.toml and other.toml both belong to shard 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			configs := readAll(t, set.Nodes[:2]...)

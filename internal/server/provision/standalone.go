@@ -39,7 +39,7 @@ type InitDirectoryError struct {
 
 // Error names the directory.
 func (e *InitDirectoryError) Error() string {
-	return fmt.Sprintf("cluster: %s was made by viewline init; nothing was changed", e.Directory)
+	return fmt.Sprintf("cluster: %s was created by viewline init; nothing was changed", e.Directory)
 }
 
 // StandaloneFiles returns the node files of a standalone store, the coordinator's first.
@@ -87,7 +87,7 @@ func checkStandalone(directory string) error {
 	}
 	for _, entry := range entries {
 		if name := entry.Name(); name != "lost+found" && name != standaloneFile+".new" && !strings.HasPrefix(name, ".") {
-			return fmt.Errorf("%w: %s has %s; a new store needs an empty directory or a new one", datadir.ErrNotEmpty, directory, name)
+			return fmt.Errorf("%w: %s contains %s; a new store needs an empty or new directory", datadir.ErrNotEmpty, directory, name)
 		}
 	}
 	return nil
@@ -118,7 +118,7 @@ func CreateStandalone(directory, address string, forRestore bool) (created bool,
 		if forRestore && !slices.ContainsFunc(files, func(file string) bool {
 			return datadir.IsRestoring(filepath.Join(filepath.Dir(file), config.DataDirectory))
 		}) {
-			return false, fmt.Errorf("%w: %s has a store already", operator.ErrNotForRestore, directory)
+			return false, fmt.Errorf("%w: %s already contains a store", operator.ErrNotForRestore, directory)
 		}
 		return false, nil
 	}

@@ -48,8 +48,8 @@ func checkReplica(data string, cfg *config.NodeConfig) error {
 	case errors.Is(err, datadir.ErrInUse):
 		return nil
 	case errors.Is(err, datadir.ErrNotFormatted):
-		return fmt.Errorf("%w: %s; a replica that forgot its promises must not vote again under its old name: "+
-			"put the directory itself back, never an old copy of it", ErrDataMissing, data)
+		return fmt.Errorf("%w: %s; a replica that has lost its log must not vote again under the same identity: "+
+			"put back the original directory, never an older copy", ErrDataMissing, data)
 	case err != nil:
 		return fmt.Errorf("cluster: init: %w", err)
 	}
@@ -108,7 +108,7 @@ func CreateStorage(cfg *config.NodeConfig) error {
 }
 
 // ErrBackend means that a data directory was created for a different backend than the one in its node's file.
-var ErrBackend = errors.New("cluster: the data directory is another backend's")
+var ErrBackend = errors.New("cluster: the data directory belongs to a different backend")
 
 // checkHolder returns an error if a data directory was created for another backend.
 func checkHolder(own backend.Backend, data string) error {
@@ -124,8 +124,8 @@ func checkHolder(own backend.Backend, data string) error {
 		case err != nil:
 			return fmt.Errorf("cluster: %w", err)
 		case exists, intended == other.Name():
-			return fmt.Errorf("%w: %s was made for backend %s, and this node's file says %s: a group keeps the backend it began with, so set "+
-				"backend = %q there again; for a group with another, set up a new cluster and copy what is stored", ErrBackend, data, other.Name(), own.Name(), other.Name())
+			return fmt.Errorf("%w: %s was created for backend %s, but node.toml has %s. A group cannot change its backend: set "+
+				"backend = %q again, or create a new cluster and copy the data into it", ErrBackend, data, other.Name(), own.Name(), other.Name())
 		}
 	}
 	return nil

@@ -99,7 +99,7 @@ func (r *Replica) prepareHandover(ctx context.Context) {
 }
 
 // errNoTransfers: the backend does not support it.
-var errNoTransfers = errors.New("node: this backend does not transfer the primary's role")
+var errNoTransfers = errors.New("node: this backend does not support primary transfer")
 
 // transferred returns the response for the result of a transfer.
 func (r *Replica) transferred(err error) *pb.TransferPrimaryResponse {
@@ -150,11 +150,11 @@ func askTransactions[T any](a *adminServer, group uint32, ask func(Transactions)
 	if response := ask(hosted.Transactions); response != nil {
 		return response, nil
 	}
-	return nil, hosted.redirect(refusalOf(fmt.Errorf("%w: replica %d does not serve", replication.ErrNotPrimary, hosted.Replica)))
+	return nil, hosted.redirect(refusalOf(fmt.Errorf("%w: replica %d is not serving", replication.ErrNotPrimary, hosted.Replica)))
 }
 
 // errUnknownGroup: the node has no replica of that group.
-var errUnknownGroup = errors.New("node: no replica of that group is here")
+var errUnknownGroup = errors.New("node: this node has no replica of the group")
 
 // refusalOf converts an error of a replicator, or of the node itself, to the wire format.
 func refusalOf(err error) *pb.Error { return &pb.Error{Code: codeOf(err), Message: err.Error()} }

@@ -17,7 +17,7 @@ const raiseTimeout = 10 * time.Second
 // Errors of Formats, in addition to those of the replicator.
 var (
 	// ErrFormat: the group or the directory cannot get this format.
-	ErrFormat = errors.New("node: impossible format")
+	ErrFormat = errors.New("node: unsupported format")
 	// ErrUnconfirmed: a member has not confirmed the format; the text names it.
 	ErrUnconfirmed = errors.New("node: not every member has confirmed the format")
 )
@@ -36,7 +36,7 @@ type Formats interface {
 }
 
 // errNoFormats: the replica was added without Formats.
-var errNoFormats = fmt.Errorf("%w: there is only one for this replica", ErrFormat)
+var errNoFormats = fmt.Errorf("%w: this replica cannot be upgraded", ErrFormat)
 
 // RaiseFormat gives a group's log a newer format. The result is in the response; the error is always nil.
 func (a *adminServer) RaiseFormat(ctx context.Context, request *pb.RaiseFormatRequest) (*pb.RaiseFormatResponse, error) {
@@ -64,7 +64,7 @@ func (a *adminServer) ConfirmFormat(_ context.Context, request *pb.ConfirmFormat
 	case hosted == nil:
 		err = fmt.Errorf("%w: group %d", errUnknownGroup, request.GetGroup())
 	case string(a.node.options.Cluster[:]) != string(request.GetCluster()):
-		err = fmt.Errorf("%w: this node is of cluster %x", errMember, a.node.options.Cluster)
+		err = fmt.Errorf("%w: this node belongs to cluster %x", errMember, a.node.options.Cluster)
 	case hosted.Replica != request.GetReplica() || hosted.Incarnation != request.GetIncarnation():
 		err = fmt.Errorf("%w: this is replica %d of group %d in incarnation %d", errMember, hosted.Replica, hosted.Group, hosted.Incarnation)
 	case hosted.Formats != nil:

@@ -55,13 +55,13 @@ func (g *Guard) Users() *grants.Table { return g.users.Load().Latest() }
 // Refusals of a guard.
 var (
 	// errStranger: the caller is nobody that this cluster knows.
-	errStranger = errors.New("this node answers only to callers with a certificate or a token of its cluster")
+	errStranger = errors.New("this node requires a certificate or a token of its cluster")
 	// errNobody: no role is stated for the method.
-	errNobody = errors.New("there is no such method")
+	errNobody = errors.New("unknown method")
 	// errNoNode: a user calls what only nodes do.
 	errNoNode = errors.New("only nodes may replicate")
 	// errSilent: the node cannot know whether the user's grants still hold.
-	errSilent = fmt.Errorf("this node has not heard from the coordinator for %d s which users may do what", grants.ValidMillis/1000)
+	errSilent = fmt.Errorf("this node cannot check permissions: it has not reached the coordinator for %d s", grants.ValidMillis/1000)
 )
 
 // caller is who opened a connection or a session. nil stands for one who may do everything.
@@ -103,7 +103,7 @@ func (c *caller) readToken(ctx context.Context) {
 	}
 	name, secret, is := grants.SplitToken(strings.TrimPrefix(values[0], "Bearer "))
 	if !is {
-		c.who.Refusal = "what it sends as a token is none"
+		c.who.Refusal = "the token is malformed"
 		return
 	}
 	hash := sha256.Sum256([]byte(secret))
@@ -125,7 +125,7 @@ func (c *caller) rights() (*grants.Rights, error) {
 		c.known.Store(known)
 	}
 	if !known.ends.IsZero() && !now.Before(known.ends) {
-		return nil, fmt.Errorf("%w: the token of %s has ended", errStranger, c.who.Name)
+		return nil, fmt.Errorf("%w: the token of %s has expired", errStranger, c.who.Name)
 	}
 	return known.rights, known.err
 }
@@ -143,7 +143,7 @@ func (c *caller) lookUp(table *grants.Table) *permitted {
 			at = slices.IndexFunc(user.Tokens, func(t grants.Token) bool { return t.Hash == *c.token })
 		}
 		if at < 0 {
-			found.err = fmt.Errorf("%w: there is no such token of %s", errStranger, c.who.Name)
+			found.err = fmt.Errorf("%w: unknown token for user %s", errStranger, c.who.Name)
 			return found
 		}
 		if ends := user.Tokens[at].Ends; ends != 0 {
@@ -172,7 +172,7 @@ func (c *caller) mayCall(method string, request any) error {
 	case role == roles.Known && c.token == nil:
 		return nil
 	case role == roles.Unstated:
-		return fmt.Errorf("%w: nobody may call %s", errNobody, method)
+		return fmt.Errorf("%w: %s is not available to any caller", errNobody, method)
 	}
 	rights, err := c.rights()
 	switch {

@@ -124,7 +124,7 @@ func TestGrantsInASession(t *testing.T) {
 		time.Sleep(2 * time.Millisecond)
 		refusal = alice.refuse(readOf("a/1"))
 		require.Equal(t, pb.Code_CODE_UNAVAILABLE, refusal.GetCode())
-		require.Contains(t, refusal.GetMessage(), "has not heard from the coordinator for 10 s")
+		require.Contains(t, refusal.GetMessage(), "has not reached the coordinator for 10 s")
 		require.Nil(t, alice.refuse(&pb.Request{Body: &pb.Request_Timestamps{}}))
 		require.Nil(t, root.refuse(readOf("a/1")))
 		require.Nil(t, node.refuse(readOf("a/1")))

@@ -18,8 +18,8 @@ type InsecureListenError struct {
 
 // Error includes advice.
 func (e *InsecureListenError) Error() string {
-	return fmt.Sprintf("node: refusing to listen on %s: whoever reaches it may read and write everything; "+
-		"listen on a loopback address, or set insecure if the network is closed to others", e.Address)
+	return fmt.Sprintf("node: refusing to listen on %s without TLS: anyone who can connect could read and write all data; "+
+		"configure [tls], listen on a loopback address, or set insecure if the network is trusted", e.Address)
 }
 
 const (

@@ -67,7 +67,7 @@ func Open(options Options) (*Node, error) {
 		return nil, errors.Join(err, listener.Close(), streams.Close())
 	}
 	if connections < options.ConnectionsMax {
-		options.Logger.Info("fewer connections are taken, for want of file descriptors", "most", connections, "wanted", options.ConnectionsMax)
+		options.Logger.Info("lowering the connection limit to fit the limit on open files", "most", connections, "wanted", options.ConnectionsMax)
 	}
 	n := &Node{Sessions: newSessions(options), listener: newConnections(listener, connections), transport: streams}
 	n.server = grpc.NewServer(n.serverOptions()...)
@@ -255,10 +255,10 @@ func (n *Node) checkpoint(ctx context.Context) {
 		writing.Go(func() {
 			began := time.Now()
 			if err := hosted.Replicator.Checkpoint(ctx); err != nil {
-				n.options.Logger.Warn("no checkpoint before the end", "group", group, "error", err)
+				n.options.Logger.Warn("cannot write a checkpoint at shutdown", "group", group, "error", err)
 				return
 			}
-			n.options.Logger.Info("wrote a checkpoint before the end", "group", group, "op", status.Applied, "after", time.Since(began))
+			n.options.Logger.Info("wrote a checkpoint at shutdown", "group", group, "op", status.Applied, "after", time.Since(began))
 		})
 	}
 }
@@ -283,9 +283,9 @@ func (n *Node) handOver(ctx context.Context) {
 			defer cancel()
 			switch err := primary.TransferPrimary(ctx, 0); {
 			case err == nil:
-				n.options.Logger.Info("handed the primary's role over", "group", group, "after", time.Since(began))
+				n.options.Logger.Info("transferred the primary role", "group", group, "after", time.Since(began))
 			case !errors.Is(err, replication.ErrNoMember): // a group with one member has no other replica
-				n.options.Logger.Warn("the primary's role was not handed over", "group", group, "error", err)
+				n.options.Logger.Warn("cannot transfer the primary role", "group", group, "error", err)
 			}
 		})
 	}

@@ -18,9 +18,9 @@ import (
 // Errors of Open, AddReplica, Serve and Drain.
 var (
 	// ErrOptions: Options or a Replica are invalid; the text says why.
-	ErrOptions = errors.New("node: bad options")
+	ErrOptions = errors.New("node: invalid options")
 	// ErrDuplicate: the node already hosts a replica of that group.
-	ErrDuplicate = errors.New("node: group hosted twice")
+	ErrDuplicate = errors.New("node: a replica of this group is already hosted")
 )
 
 // SessionVersion is the version of the session format that this package speaks.
@@ -113,7 +113,7 @@ type Options struct {
 // Validate returns an ErrOptions or *InsecureListenError for the first invalid option, or nil.
 func (o Options) Validate() error {
 	if (o.Listen == "") == (o.Listener == nil) {
-		return fmt.Errorf("%w: one of Listen and Listener has to be set", ErrOptions)
+		return fmt.Errorf("%w: exactly one of Listen and Listener must be set", ErrOptions)
 	}
 	if o.Certificates != nil {
 		if err := o.Certificates.CheckNode(o.Cluster, cmp.Or(o.Advertise, o.Listen)); err != nil {
@@ -142,15 +142,15 @@ func (o Options) validateSessions() error {
 		{"ConnectionsMax", o.ConnectionsMax},
 	} {
 		if field.value < 0 {
-			return fmt.Errorf("%w: %s is %d, less than 0", ErrOptions, field.name, field.value)
+			return fmt.Errorf("%w: %s is negative: %d", ErrOptions, field.name, field.value)
 		}
 	}
 	o = o.withDefaults()
 	if least := MessageBytesMax + o.verdictsBytes(); o.AnswerBytesMax < least {
-		return fmt.Errorf("%w: AnswerBytesMax %d is less than one answer and some small ones, %d", ErrOptions, o.AnswerBytesMax, least)
+		return fmt.Errorf("%w: AnswerBytesMax is %d; the largest response and the reserve for small ones need %d", ErrOptions, o.AnswerBytesMax, least)
 	}
 	if least := int(kinds) * (shares + 1) * MessageBytesMax; o.AnswerBytesTotal < least {
-		return fmt.Errorf("%w: AnswerBytesTotal %d leaves no session one answer, less than %d", ErrOptions, o.AnswerBytesTotal, least)
+		return fmt.Errorf("%w: AnswerBytesTotal is %d; a session's share fits the largest response only from %d", ErrOptions, o.AnswerBytesTotal, least)
 	}
 	return nil
 }

@@ -19,9 +19,9 @@ const membersMax = 64
 
 var (
 	// errNoReconfigurations: the backend does not support it.
-	errNoReconfigurations = errors.New("node: this backend does not change the members of a group")
+	errNoReconfigurations = errors.New("node: this backend does not support membership changes")
 	// errMember: a request describes an invalid member.
-	errMember = errors.New("node: no member of a group")
+	errMember = errors.New("node: invalid member")
 )
 
 // Membership returns the members of a group, as far as the local replica knows them. Failures are reported in the
@@ -87,8 +87,8 @@ func (a *adminServer) twinOf(group uint32, report *replication.Report) string {
 	for i := range report.Replicas {
 		row := &report.Replicas[i]
 		if speakers := a.node.transport.SpeakersOf(group, uint32(row.ID)); row.Will && !row.Ready && len(speakers) > 1 {
-			return fmt.Sprintf("the nodes at %s were all set up as replica %d: end all but one of them, remove their directories, and set them up "+
-				"again with numbers of their own: viewline init --join GROUP --replica NUMBER", strings.Join(speakers, " and "), row.ID)
+			return fmt.Sprintf("the nodes at %s were all created as replica %d: stop all but one, remove their directories, and create them "+
+				"again with distinct ids: viewline init --join GROUP --replica ID", strings.Join(speakers, " and "), row.ID)
 		}
 	}
 	return ""
@@ -110,12 +110,12 @@ func (a *adminServer) reconfigurer(group uint32) (*Replica, replication.Reconfig
 // readMembers converts members from the wire format, in which the first incarnation is 1.
 func readMembers(asked []*pb.GroupMember) ([]replication.Member, error) {
 	if len(asked) > membersMax {
-		return nil, fmt.Errorf("%w: %d are too many", errMember, len(asked))
+		return nil, fmt.Errorf("%w: too many members (%d)", errMember, len(asked))
 	}
 	var members []replication.Member
 	for _, member := range asked {
 		if member.GetReplica() == 0 || member.GetIncarnation() == 0 {
-			return nil, fmt.Errorf("%w: replica %d in incarnation %d, both begin at 1", errMember, member.GetReplica(), member.GetIncarnation())
+			return nil, fmt.Errorf("%w: replica %d, incarnation %d: both must be at least 1", errMember, member.GetReplica(), member.GetIncarnation())
 		}
 		members = append(members, replication.Member{
 			ID: replication.ReplicaID(member.GetReplica()), Incarnation: member.GetIncarnation() - 1, Witness: member.GetWitness(), Address: member.GetAddress(),

@@ -29,7 +29,7 @@ func (c *call) respond(response *pb.Response) {
 	s := c.session
 	if response == nil || response.GetBody() == nil {
 		response = &pb.Response{Body: &pb.Response_Error{Error: &pb.Error{
-			Code: pb.Code_CODE_INTERNAL, Message: "the handler gave no answer",
+			Code: pb.Code_CODE_INTERNAL, Message: "the handler returned an empty response",
 		}}}
 	}
 	c.host.addPrimary(response)
@@ -87,7 +87,7 @@ func (s *session) queue(response *pb.Response) bool {
 
 // cutOff ends the session of a client that does not read its answers.
 func (s *session) cutOff() {
-	s.end(status.Error(codes.ResourceExhausted, "answers are not taken"))
+	s.end(status.Error(codes.ResourceExhausted, "the client is not reading its responses"))
 	s.cutNow()
 }
 
@@ -105,7 +105,7 @@ func withoutEffect(response *pb.Response) bool {
 
 func overloaded(response *pb.Response) *pb.Response {
 	return &pb.Response{Id: response.GetId(), Body: &pb.Response_Error{Error: &pb.Error{
-		Code: pb.Code_CODE_OVERLOADED, Message: "too many answers wait to be read",
+		Code: pb.Code_CODE_OVERLOADED, Message: "too many responses are waiting to be read",
 	}}}
 }
 
@@ -119,7 +119,7 @@ func limited(response *pb.Response) *pb.Response {
 		return response
 	}
 	refusal := &pb.Error{
-		Code: pb.Code_CODE_INTERNAL, Message: fmt.Sprintf("the answer has %d bytes, at most %d can be sent", size, MessageBytesMax),
+		Code: pb.Code_CODE_INTERNAL, Message: fmt.Sprintf("the response has %d bytes; the limit is %d", size, MessageBytesMax),
 		LimitName: "answer_bytes", Limit: MessageBytesMax, Actual: uint64(size),
 	}
 	if withoutEffect(response) {

@@ -43,7 +43,7 @@ func (s *session) outside(request *pb.Request) *pb.Error {
 	}
 	message := "this cluster is not being restored"
 	if restoring {
-		message = "this cluster is being restored, and serves when that has ended: viewline restore"
+		message = "this cluster is being restored, and serves no requests until viewline restore has finished"
 	}
 	return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: message}
 }
@@ -96,7 +96,7 @@ func (a *adminServer) EndRestore(_ context.Context, request *pb.EndRestoreReques
 			return nil, status.Error(codes.Internal, err.Error())
 		}
 		n.restoring.Store(false)
-		n.options.Logger.Info("the restore has ended, and the node serves everybody")
+		n.options.Logger.Info("the restore has finished; serving all clients")
 	}
 	return &pb.EndRestoreResponse{}, nil
 }

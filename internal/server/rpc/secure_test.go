@@ -63,7 +63,7 @@ func testNothingButHealthChecksAnswersStrangers(t *testing.T) {
 		with credentials.TransportCredentials
 		want string
 	}{
-		{"plaintext", insecure.NewCredentials(), "this node speaks TLS only"},
+		{"plaintext", insecure.NewCredentials(), "this node requires TLS"},
 		{"a user", identity(t, authority, certs.Names{User: "ann"}).Client(certs.ClientOptions{}), ""},
 	} {
 		testutil.Step(t, test.who, func(t *testing.T) {
@@ -99,8 +99,8 @@ func testANodeNeedsItsOwnCertificate(t *testing.T) {
 		names certs.Names
 		want  string
 	}{
-		{certs.Names{User: "ann"}, "it is the certificate of user ann"},
-		{certs.Names{Addresses: []string{"127.0.0.1:2"}}, "it is that of node 127.0.0.1:2, and this node is reached at 127.0.0.1:1"},
+		{certs.Names{User: "ann"}, "the certificate belongs to user ann"},
+		{certs.Names{Addresses: []string{"127.0.0.1:2"}}, "belongs to node 127.0.0.1:2, but this node's address is 127.0.0.1:1"},
 	} {
 		_, err := rpc.Open(rpc.Options{Listen: "127.0.0.1:1", Cluster: clusterOne, Certificates: identity(t, authority, test.names)})
 		require.ErrorIs(t, err, rpc.ErrOptions)

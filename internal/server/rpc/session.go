@@ -90,7 +90,7 @@ func (s *sessionServer) Session(stream pb.SessionService_SessionServer) error {
 // errFull refuses a client because the node has no room. The status has a *pb.Error in its details, so that the
 // client can try another node and report the reason.
 func errFull(sessions int) error {
-	message := fmt.Sprintf("this node is full: %d clients have a session here, and it takes no more (sessions_max in its node.toml)", sessions)
+	message := fmt.Sprintf("this node has reached its limit of %d client sessions (sessions_max in its node.toml)", sessions)
 	full, err := status.New(codes.ResourceExhausted, message).WithDetails(&pb.Error{
 		Code: pb.Code_CODE_OVERLOADED, Message: message, LimitName: "sessions", Limit: uint64(sessions), Actual: uint64(sessions) + 1,
 	})
@@ -100,7 +100,7 @@ func errFull(sessions int) error {
 	return full.Err()
 }
 
-func errClosing() error { return status.Error(codes.Unavailable, "node is closing") }
+func errClosing() error { return status.Error(codes.Unavailable, "the node is shutting down") }
 
 // fromNode reports whether another node of the cluster opened the stream. Nodes of older versions count as clients.
 func fromNode(ctx context.Context, who *caller) bool {
@@ -139,7 +139,7 @@ func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session
 	s.cut, s.cutNow = context.WithCancel(context.Background())
 	// A client that opens sessions without sending anything must not use up the places of others.
 	s.mute = n.options.Env.AfterFunc(n.options.HandshakeTimeout, func() {
-		s.end(status.Error(codes.DeadlineExceeded, "no first frame came"))
+		s.end(status.Error(codes.DeadlineExceeded, "timed out waiting for the first frame"))
 	})
 	s.late = n.options.Env.AfterFunc(n.options.AnswerTimeout, s.cutOff)
 	s.late.Stop()
@@ -242,7 +242,7 @@ func (n *Sessions) checkHandshake(first *pb.SessionRequest) *pb.Error {
 	if version := first.GetVersion(); version != SessionVersion {
 		return &pb.Error{
 			Code:    pb.Code_CODE_VERSION,
-			Message: fmt.Sprintf("session version %d is not spoken here, only %d", version, SessionVersion),
+			Message: fmt.Sprintf("unsupported session version %d; this node supports %d", version, SessionVersion),
 		}
 	}
 	if id := first.GetCluster(); len(id) > 0 && string(id) != string(n.options.Cluster[:]) {
@@ -308,16 +308,16 @@ func (s *session) fault(request *pb.Request, host *Replica) *pb.Error {
 	}
 	switch {
 	case repeated:
-		return &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "a request with that id is not answered yet"}
+		return &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "a request with this id is already in flight"}
 	case request.GetBody() == nil:
-		return &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "the request has no body that is known here"}
+		return &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: "the request has no body, or a type that this node does not support"}
 	case s.node.draining.Load():
-		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "node is closing"}
+		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "the node is shutting down"}
 	case host == nil:
-		return &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP, Message: fmt.Sprintf("group %d is not here", request.GetGroup())}
+		return &pb.Error{Code: pb.Code_CODE_UNKNOWN_GROUP, Message: fmt.Sprintf("this node has no replica of group %d", request.GetGroup())}
 	case pending >= most:
 		return &pb.Error{
-			Code: pb.Code_CODE_OVERLOADED, Message: "too many unanswered requests on one session",
+			Code: pb.Code_CODE_OVERLOADED, Message: "too many requests in flight on one session",
 			LimitName: limit, Limit: uint64(most), Actual: uint64(pending) + 1,
 		}
 	}

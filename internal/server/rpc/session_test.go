@@ -301,7 +301,7 @@ func testTooManySessions(t *testing.T) {
 	h.handler.take(1)
 	_, err := h.bare(t).Recv()
 	require.Equal(t, codes.ResourceExhausted, status.Code(err))
-	require.ErrorContains(t, err, "this node is full: 1 clients have a session here")
+	require.ErrorContains(t, err, "reached its limit of 1 client sessions")
 	require.Len(t, status.Convert(err).Details(), 1)
 	full, typed := status.Convert(err).Details()[0].(*pb.Error)
 	require.True(t, typed)
