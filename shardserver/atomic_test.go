@@ -12,14 +12,14 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// writing returns a transaction of shard 1 that writes an object in some way.
+// writing returns a transaction of shard 1 with one write of the given kind.
 func (s *sequence) writing(c *cluster, write txn.WriteEntry) *txn.Transaction {
 	t := s.transaction(c.newTimestamp(), []txn.ShardID{1}, "", write.OID)
 	t.Writes = []txn.WriteEntry{write}
 	return t
 }
 
-func TestChangesNeedFormat4(t *testing.T) {
+func TestAtomicOpsNeedFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatAtomicOps - 1 })
 		defer c.close()
@@ -44,8 +44,8 @@ func TestChangesNeedFormat4(t *testing.T) {
 	})
 }
 
-// Clerks that know no prints can use objects that others change or let expire.
-func TestOldClerksReadChanges(t *testing.T) {
+// Clerks without fingerprints can use keys on which other clerks use atomic operations or TTLs.
+func TestOldClerksReadResultsOfAtomicOps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
@@ -63,7 +63,7 @@ func TestOldClerksReadChanges(t *testing.T) {
 			return reader
 		}
 		reader, holder, late := read(x), read(lease), read(lease)
-		require.Equal(t, pb.Reason_REASON_READ_BY_LATER, commit(slow).GetReason(), "nothing lands below what they have read")
+		require.Equal(t, pb.Reason_REASON_READ_BY_LATER, commit(slow).GetReason(), "no write commits below their read")
 		require.Equal(t, pb.Status_STATUS_COMMITTED, commit(reader).GetStatus())
 		require.Equal(t, pb.Status_STATUS_COMMITTED, commit(holder).GetStatus())
 
@@ -76,7 +76,7 @@ func TestOldClerksReadChanges(t *testing.T) {
 	})
 }
 
-func TestCheckpointHasChanges(t *testing.T) {
+func TestCheckpointKeepsAtomicOps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, withNewestFormat)
 		defer c.close()

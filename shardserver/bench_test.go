@@ -55,7 +55,7 @@ func BenchmarkSnapshotRead(b *testing.B) {
 	}
 }
 
-// BenchmarkReadsOfManyCallers measures how much callers hold one another up.
+// BenchmarkReadsOfManyCallers measures the contention between concurrent callers.
 func BenchmarkReadsOfManyCallers(b *testing.B) {
 	c, server := newBenchmarkShard(b)
 	requests := []*pb.Request{
@@ -72,7 +72,7 @@ func BenchmarkReadsOfManyCallers(b *testing.B) {
 	})
 }
 
-// measure reports the CPU time of b.N operations besides the time, which says little on a busy machine.
+// measure also reports the CPU time of b.N operations, because wall time is unreliable on a busy machine.
 func measure(b *testing.B, work func()) {
 	used := func() time.Duration {
 		var usage syscall.Rusage
@@ -87,7 +87,7 @@ func measure(b *testing.B, work func()) {
 	b.ReportMetric(float64((used()-before).Nanoseconds())/float64(b.N), "cpu-ns/op")
 }
 
-// benchmarkedOIDs are the objects of the benchmarks below. Their transactions read two and write two of them, with
+// benchmarkedOIDs are the keys of the benchmarks below. Their transactions read two and write two of them, with
 // values of 128 bytes.
 func benchmarkedOIDs() []string {
 	oids := make([]string, 10_000)

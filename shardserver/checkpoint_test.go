@@ -99,7 +99,7 @@ func TestCheckpointRestoresTheWholeState(t *testing.T) {
 }
 
 // A snapshot does not change when later operations are applied.
-func TestSnapshotIsWrittenBesideLaterOperations(t *testing.T) {
+func TestSnapshotIsIsolatedFromLaterOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
@@ -142,7 +142,7 @@ type failingReader struct{}
 
 func (failingReader) Read([]byte) (int, error) { return 0, errReader }
 
-func TestCheckpointThatCannotBeIsRefused(t *testing.T) {
+func TestInvalidCheckpointIsRefused(t *testing.T) {
 	header := func(change func(*pb.CheckpointHeader)) *pb.CheckpointRecord {
 		message := &pb.CheckpointHeader{Version: checkpointVersion, Shard: 1}
 		if change != nil {
@@ -225,7 +225,8 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// someRecords has objects and decisions with absent, small and large fields, and of sizes at which a length gets another byte.
+// someRecords returns keys and decisions with absent, small and large fields, including sizes at which a length prefix
+// grows.
 func someRecords() (records []history.Record) {
 	clerk := [16]byte{1, 2, 3}
 	full := history.Version{
@@ -252,7 +253,7 @@ func someRecords() (records []history.Record) {
 	return records
 }
 
-// Our code writes the same bytes as the generated code, behind what is there already.
+// appendRecord appends the same bytes as the generated code.
 func TestRecordsAreWrittenAsByTheGeneratedCode(t *testing.T) {
 	for i, record := range someRecords() {
 		message, err := checkpointRecord(record)

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// run is one run of a function that adds a letter to an object of shard 1, with a claim.
+// run is one run of a function that adds a letter to a key of shard 1, with a claim.
 type run struct {
 	c     *cluster
 	s     *sequence
@@ -53,7 +53,7 @@ func (r *run) request(letter string) *pb.Request {
 	return request
 }
 
-// contenders returns runs that have all read the object, which has the value "0".
+// contenders returns runs that have all read the key, which has the value "0".
 func contenders(t *testing.T, c *cluster, count int) []*run {
 	t.Helper()
 	s := &sequence{}
@@ -77,12 +77,12 @@ func withCluster(t *testing.T, play func(t *testing.T, c *cluster)) {
 		left := inStep(server, func() string {
 			return fmt.Sprint(len(server.claims.lines), len(server.claims.owned), server.claims.wanted, server.requestBytes)
 		})
-		require.Equal(t, "0 0 0 0", left, "lines, claims, objects, bytes under way")
+		require.Equal(t, "0 0 0 0", left, "queues, claims, keys, request bytes")
 	})
 }
 
-// TestWhoIsRefusedComesNext: a refusal has the newest value, and the next run comes before the commits of others.
-func TestWhoIsRefusedComesNext(t *testing.T) {
+// A refusal carries the newest value, and the retry precedes the commits of other transactions.
+func TestRefusedTransactionIsFirstInQueue(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := contenders(t, c, 3)
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, runs[0].commit("a").await(t))
@@ -105,9 +105,8 @@ func TestWhoIsRefusedComesNext(t *testing.T) {
 	})
 }
 
-// TestReadsTakeTurns: while others want to change an object, its value is given to one after the other, with a timestamp for
-// its commit.
-func TestReadsTakeTurns(t *testing.T) {
+// While transactions contend for a key, they get its value one at a time, each with a timestamp for its commit.
+func TestReadsOfHotKeyAreQueued(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := contenders(t, c, 5)
 		runs[0].commit("a").await(t)
@@ -130,9 +129,9 @@ func TestReadsTakeTurns(t *testing.T) {
 	})
 }
 
-// TestAReadIsHandedBack: if its time ends before its turn has come, it is not given the values that another has, but has the same place
-// when it asks again.
-func TestAReadIsHandedBack(t *testing.T) {
+// A read that times out in the queue does not get the value that another transaction holds, but keeps its position when
+// it retries.
+func TestTimedOutReadKeepsQueuePosition(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := contenders(t, c, 4)
 		runs[0].commit("a").await(t)
@@ -154,9 +153,8 @@ func TestAReadIsHandedBack(t *testing.T) {
 	})
 }
 
-// TestWhoIsRefusedElsewhereComesNext: a transaction that this shard has prepared and another one has refused has the same place
-// in its next run.
-func TestWhoIsRefusedElsewhereComesNext(t *testing.T) {
+// A transaction that this shard has prepared and another shard has refused keeps its position when it retries.
+func TestTransactionRefusedElsewhereKeepsQueuePosition(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := contenders(t, c, 4)
 		runs[0].commit("a").await(t)
@@ -179,9 +177,8 @@ func TestWhoIsRefusedElsewhereComesNext(t *testing.T) {
 	})
 }
 
-// TestAClaimEnds: somebody who does not come back keeps the others waiting for a moment, and so does one that never
-// claims anything.
-func TestAClaimEnds(t *testing.T) {
+// A transaction that never retries delays the others only briefly, as does one that makes no claim.
+func TestClaimExpires(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := contenders(t, c, 4)
 		runs[3].claim = 0
@@ -193,16 +190,16 @@ func TestAClaimEnds(t *testing.T) {
 		refused := waits.await(t)
 		require.NotNil(t, refused.GetNewest())
 		pass(claimMax)
-		require.Nil(t, old.await(t).GetNewest(), "its clerk does not know what that is")
+		require.Nil(t, old.await(t).GetNewest(), "its clerk does not support claims")
 
-		// Whoever is late need not wait, although the third one has the object now.
+		// The late transaction does not wait, although the third one holds the key now.
 		runs[2].got(refused.GetNewest())
 		requireStatus(t, txn.StatusRefused, txn.StaleRead, runs[1].commit("b").await(t))
 	})
 }
 
-// TestClaimsEndWithTheLead: whoever waits hears that another replica is the primary.
-func TestClaimsEndWithTheLead(t *testing.T) {
+// Queued requests are redirected to the new primary.
+func TestClaimsEndWithTheTerm(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := contenders(t, c, 3)
 		runs[0].commit("a").await(t)
@@ -216,8 +213,8 @@ func TestClaimsEndWithTheLead(t *testing.T) {
 	})
 }
 
-// TestReadersOfOneObjectDoNotWait: transactions that only read what many read do not wait for each other.
-func TestReadersOfOneObjectDoNotWait(t *testing.T) {
+// Transactions that only read a hot key do not wait for each other.
+func TestReadersOfOneKeyDoNotWait(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := contenders(t, c, 3)
 		runs[0].commit("a").await(t)
@@ -236,8 +233,8 @@ func TestReadersOfOneObjectDoNotWait(t *testing.T) {
 	})
 }
 
-// TestATransactionThatNamesAnObjectTwice is refused, also where others wait.
-func TestATransactionThatNamesAnObjectTwice(t *testing.T) {
+// A transaction with a duplicate key is refused, even if that key has a queue.
+func TestDuplicateKeyIsRefused(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		runs := contenders(t, c, 2)
 		runs[0].commit("a").await(t)
@@ -248,8 +245,8 @@ func TestATransactionThatNamesAnObjectTwice(t *testing.T) {
 	})
 }
 
-// TestNobodyWaitsForANewTimestamp: a transaction that has to come back with another timestamp keeps nobody waiting.
-func TestNobodyWaitsForANewTimestamp(t *testing.T) {
+// A transaction that must retry with a new timestamp does not block the queue.
+func TestRetryForNewTimestampDoesNotBlockQueue(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		early := c.newTimestamp()
 		runs := contenders(t, c, 2)
@@ -261,10 +258,9 @@ func TestNobodyWaitsForANewTimestamp(t *testing.T) {
 	})
 }
 
-// TestWhoIsAnsweredLeavesTheLines: whatever ends a request that waits for a transaction in doubt, nobody has to wait for it
-// afterwards.
-func TestWhoIsAnsweredLeavesTheLines(t *testing.T) {
-	for _, waits := range []int{1, 100} { // no room to wait, and too little time
+// However a request that waits for an in-doubt transaction ends, it no longer blocks the queue afterwards.
+func TestFinishedRequestLeavesQueue(t *testing.T) {
+	for _, waits := range []int{1, 100} { // the wait budget is exhausted; the deadline passes
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter, o.InDoubtAge, o.WaitsMax = -1, time.Hour, waits })
 			defer c.close()
@@ -286,8 +282,8 @@ func TestWhoIsAnsweredLeavesTheLines(t *testing.T) {
 	}
 }
 
-// TestLargeTransactionsInLine: what it takes to let them continue grows with their size, not with its square.
-func TestLargeTransactionsInLine(t *testing.T) {
+// The cost of resuming queued transactions is linear in their size, not quadratic.
+func TestQueueCostIsLinearInTransactionSize(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		server, s := c.shards[1].primary(), &sequence{}
 		oids := make([]string, txn.KeysMax)

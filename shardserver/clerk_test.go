@@ -24,7 +24,7 @@ type clerk struct {
 	outcome  *commit.Outcome
 }
 
-// newClerk returns a clerk that reads an object of every shard and writes a value to it.
+// newClerk returns a clerk that reads a key of every shard and writes a value to it.
 func newClerk(c *cluster, id uint64, value string, dieAt int) *clerk {
 	var parts []commit.Part
 	for shard := txn.ShardID(1); int(shard) <= len(c.shards); shard++ {
@@ -46,7 +46,7 @@ func newClerk(c *cluster, id uint64, value string, dieAt int) *clerk {
 	return &clerk{cluster: c, machine: machine, events: make(chan commit.Event, 1024), dieAt: dieAt}
 }
 
-// run runs the transaction to its end, and reports whether the clerk did not stop before.
+// run drives the transaction to its end, and reports whether the clerk survived.
 func (k *clerk) run() (lived bool) {
 	actions := k.machine.Start()
 	for {
@@ -116,7 +116,7 @@ func clerkRequest(send commit.Send) *pb.Request {
 	}
 }
 
-// requireAllDecided checks that nothing is prepared, that no commit lacks its END, and that there are no
+// requireAllDecided checks that nothing is prepared, that no commit lacks its EndTxn, and that there are no
 // contradictions. All shards must have the same value, which it returns.
 func requireAllDecided(t testing.TB, c *cluster) string {
 	t.Helper()

@@ -17,8 +17,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// Close answers all waiting requests, whatever they wait for, and leaves nothing running.
-func TestCloseAnswersWhoeverWaits(t *testing.T) {
+// Close responds to all waiting requests, whatever they wait for, and leaves no goroutine running.
+func TestCloseFailsAllWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1; o.ReadWait = time.Hour })
 		s, server, member := &sequence{}, c.shards[1].primary(), c.shards[1].group.members[0]
@@ -37,7 +37,7 @@ func TestCloseAnswersWhoeverWaits(t *testing.T) {
 		c.mu.Lock()
 		c.refresh = gate
 		c.mu.Unlock()
-		for range 2 { // wait for the bound: one whose question was sent, and one that came later
+		for range 2 { // wait for the bound: one in the batch in flight, and one queued
 			waiting = append(waiting, begin(server, snapshotRequest(c.newTimestamp(), x), time.Time{}))
 			synctest.Wait()
 		}
@@ -49,8 +49,8 @@ func TestCloseAnswersWhoeverWaits(t *testing.T) {
 		for _, request := range waiting {
 			require.NotNil(t, request.await(t).GetError())
 		}
-		require.False(t, inFlight.done(), "the group still has it")
-		require.False(t, round.done(), "the group still has it")
+		require.False(t, inFlight.done(), "the proposal is still in flight")
+		require.False(t, round.done(), "the proposal is still in flight")
 		member.release()
 		requireStatus(t, txn.StatusCommitted, txn.ReasonNone, inFlight.await(t))
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, round.await(t))
@@ -98,8 +98,8 @@ func TestReplicatorThatClosesFirst(t *testing.T) {
 	})
 }
 
-// Many concurrent callers while the primaries change: every request is answered once, and committed increments
-// count exactly once.
+// With many concurrent callers and view changes, every request gets one response, and each committed increment counts
+// exactly once.
 func TestManyCallersWhilePrimariesChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 3, nil)

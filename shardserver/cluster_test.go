@@ -31,10 +31,10 @@ type cluster struct {
 	last           txn.Timestamp // the last issued timestamp
 	bound          txn.Timestamp
 	refreshes      int
-	coordinatorErr error // the coordinator's answer, if set
+	coordinatorErr error // if set, the coordinator fails with this error
 	common         map[txn.TxnID]txn.Timestamp
 	commonFrom     txn.Timestamp // see CommonTimestamp
-	commonErr      error         // the answer to that, if set
+	commonErr      error         // if set, CommonTimestamp fails with this error
 	refresh        chan struct{} // RefreshBound waits for it, if set
 	reports        []route.Primary
 	reported       [][]route.Member // for each reported primary
@@ -51,7 +51,7 @@ type shard struct {
 	find    func() *Server // for a shard with a real group: finds the primary
 }
 
-var errUnreachable = errors.New("the coordinator does not answer")
+var errUnreachable = errors.New("the coordinator is unreachable")
 
 // newCluster starts shards 1, 2 ... with some replicas each. When it returns, the first replica of each shard is
 // primary and serves. The test must run in a synctest bubble.
@@ -113,7 +113,8 @@ func (c *cluster) Timestamp(context.Context) (txn.Timestamp, error) {
 	return c.allocate(), nil
 }
 
-// CommonTimestamp gives none without an earlier one, as a coordinator that has begun to lead since.
+// CommonTimestamp returns 0 for a placeholder below commonFrom, like a coordinator that became primary after it was
+// issued.
 func (c *cluster) CommonTimestamp(_ context.Context, id txn.TxnID, earlier txn.Timestamp) (txn.Timestamp, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -244,7 +245,7 @@ func (s *shard) primary() *Server {
 	return s.servers[0]
 }
 
-// key returns the nth object of a shard.
+// key returns the nth key of a shard.
 func (c *cluster) key(shard txn.ShardID, n int) string {
 	for i := 0; ; i++ {
 		oid := fmt.Sprintf("object-%d", i)
@@ -277,7 +278,7 @@ func begin(server *Server, request *pb.Request, deadline time.Time) *pending {
 	return p
 }
 
-// done reports whether there is an answer after all goroutines are idle.
+// done reports whether the response has arrived once all goroutines are idle.
 func (p *pending) done() bool {
 	synctest.Wait()
 	p.mu.Lock()
@@ -285,7 +286,7 @@ func (p *pending) done() bool {
 	return p.answers > 0
 }
 
-// await returns the answer, which must come within a second and only once.
+// await returns the response, which must arrive within a second and only once.
 func (p *pending) await(t testing.TB) *pb.Response {
 	t.Helper()
 	for deadline := time.Now().Add(time.Second); !p.done() && time.Now().Before(deadline); {

@@ -15,9 +15,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// However many reads wait for a transaction, and however much capacity they use, requests that end the transaction
-// are accepted. Its clerk has failed; the shards are healthy. The refused reads are repeated, as clerks do.
-func TestReadsDoNotShutOutWhatTheyWaitFor(t *testing.T) {
+// Requests that end a transaction are accepted, however much capacity the reads that wait for it use. Its clerk has
+// failed; the shards are healthy. The test retries refused reads, as clerks do.
+func TestWaitingReadsDoNotStarveDecisions(t *testing.T) {
 	for _, readers := range []int{10, 80, 400} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 2, 1, func(o *Options) { o.UnderWayBytesMax = 64 << 10 })
@@ -57,8 +57,8 @@ func TestReadsDoNotShutOutWhatTheyWaitFor(t *testing.T) {
 	}
 }
 
-// Requests that end a transaction do not wait behind requests that wait for the coordinator either.
-func TestWhatEndsATransactionHasItsOwnRoomBeforeTheBound(t *testing.T) {
+// Requests that end a transaction also have their own budget when they wait for the coordinator.
+func TestDecisionsHaveOwnBudgetForBoundWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.WaitsMax = 3 })
 		defer c.close()
@@ -75,16 +75,15 @@ func TestWhatEndsATransactionHasItsOwnRoomBeforeTheBound(t *testing.T) {
 		}
 		fence := begin(server, fenceRequest(attempt), time.Time{})
 		require.False(t, fence.done(), "it waits for the coordinator")
-		require.True(t, reads[7].done(), "there is no room for as many reads")
+		require.True(t, reads[7].done(), "the budget for reads is exhausted")
 		close(late)
 		requireStatus(t, txn.StatusAborted, txn.Fenced, fence.await(t))
 	})
 }
 
-// A read waits a while for a transaction to be decided, and is answered immediately after the decision. If that
-// takes longer, the read is refused with an error after which clerks try again; from then on, reads of that object
-// are refused sooner.
-func TestReadsOfWhatStaysInDoubtAreHandedBack(t *testing.T) {
+// A read waits for a transaction to be decided, and finishes immediately after the decision. If that takes too long, it
+// fails with a retryable error; later reads of that key then fail sooner.
+func TestReadsBlockedByInDoubtTransactionTimeOut(t *testing.T) {
 	for _, mode := range []string{"latest", "snapshot"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1; o.InDoubtAge = time.Hour })
@@ -126,7 +125,7 @@ func TestReadsOfWhatStaysInDoubtAreHandedBack(t *testing.T) {
 }
 
 // Reads that wait for a transaction in doubt leave half of the capacity to reads that wait for other transactions.
-func TestReadsOfWhatStaysInDoubtLeaveRoomForOthers(t *testing.T) {
+func TestReadsBlockedByInDoubtTransactionLeaveCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1; o.InDoubtAge = time.Hour; o.WaitsMax = 8 })
 		defer c.close()
@@ -148,10 +147,10 @@ func TestReadsOfWhatStaysInDoubtLeaveRoomForOthers(t *testing.T) {
 	})
 }
 
-// If the other part of a transaction may still be on its way, the transaction has more time before it is
-// terminated, depending on its size and its number of attempts; also if a request waits for it. The clerk reports
-// the size; without that, the size of the shard's own part counts.
-func TestLargeTransactionsHaveLonger(t *testing.T) {
+// A transaction whose other part may still be in flight gets more time before termination, even if it blocks a request.
+// The time depends on its size and its attempt number. The clerk reports the size; otherwise the size of the shard's
+// own part counts.
+func TestLargeTransactionsHaveLongerTimeouts(t *testing.T) {
 	const mib = 1 << 20
 	for _, test := range []struct {
 		whole, part    uint64
@@ -197,10 +196,10 @@ func TestLargeTransactionsHaveLonger(t *testing.T) {
 	}
 }
 
-// While a shard is unreachable, transactions that need it do not use up the capacity of another shard, neither in
-// number nor in bytes. The other shard continues to accept transactions of healthy shards. It refuses more of the
-// others, with the reason, and accepts them again when the shard is back.
-func TestAShardThatIsAwayDoesNotFillTheLineOfAnother(t *testing.T) {
+// Transactions that involve an unreachable shard cannot exhaust another shard's capacity, in number or in bytes. That
+// shard still accepts transactions of healthy shards. It refuses the others with the reason, and accepts them again
+// after the recovery.
+func TestUnreachableShardDoesNotExhaustPreparedLimit(t *testing.T) {
 	for name, tune := range map[string]func(*Options){
 		"in number": func(o *Options) { o.PreparedMax = 100 },
 		"in bytes":  func(o *Options) { o.PreparedBytesMax = 100 << 10 },
@@ -238,9 +237,8 @@ func TestAShardThatIsAwayDoesNotFillTheLineOfAnother(t *testing.T) {
 	}
 }
 
-// A shard that did not answer, and is not asked any more because nothing needs it, does not count as unreachable
-// forever.
-func TestSilenceIsForgotten(t *testing.T) {
+// A shard that once failed to respond, and gets no more requests, does not count as unreachable forever.
+func TestUnreachableStatusExpires(t *testing.T) {
 	r := redriver{age: 10 * time.Second, unreachable: map[txn.ShardID]time.Time{}}
 	now := time.Now()
 	r.recordResponse(3, false, now)
@@ -253,7 +251,7 @@ func TestSilenceIsForgotten(t *testing.T) {
 // While another shard is unreachable, one transaction that needs it keeps all old versions of this shard. Their
 // size is limited, and `status` shows it. Above the limit, writes are refused, with the names of the transaction
 // and its shards. Reads continue, and everything works again when the transaction is decided.
-func TestWhatATransactionInDoubtHoldsBackIsBounded(t *testing.T) {
+func TestVersionsRetainedByInDoubtTransactionAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.HeldBackBytesMax = 1 << 20 })
 		defer c.close()

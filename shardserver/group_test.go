@@ -53,7 +53,7 @@ func newGroup(machines ...replication.StateMachine) *group {
 	return g
 }
 
-// do runs a piece of work in its turn. It does not wait for the work to finish.
+// do queues work to run in order. It does not wait for the work to finish.
 func (g *group) do(work func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -72,7 +72,7 @@ func (g *group) do(work func()) {
 	g.draining = false
 }
 
-// append logs an operation and lets all members apply what they lack; at gets its position and result.
+// append logs an operation and lets all members catch up. It passes the op-number and the result to at.
 func (g *group) append(by *member, operation []byte, done func(replication.Result)) {
 	g.do(func() {
 		g.mu.Lock()
@@ -105,8 +105,8 @@ func (m *member) catchUp() [][]byte {
 	return m.machine.Apply(first, operations)
 }
 
-// elect makes a member the primary of the next view and waits until that has taken effect. Former primaries hear of
-// it unless they are deaf.
+// elect makes a member the primary of the next view, and waits until that has taken effect. It notifies former
+// primaries, except for the deaf ones.
 func (g *group) elect(m *member, deaf ...*member) {
 	g.change(m, deaf...)
 	synctest.Wait()

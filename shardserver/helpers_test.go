@@ -16,7 +16,7 @@ import (
 type sequence struct{ last uint64 }
 
 // transaction returns a new transaction on some shards, the first of which is its home. It puts a value into
-// objects.
+// keys.
 func (s *sequence) transaction(ts txn.Timestamp, participants []txn.ShardID, value string, oids ...string) *txn.Transaction {
 	s.last++
 	t := &txn.Transaction{
@@ -40,7 +40,7 @@ func (s *sequence) put(t testing.TB, c *cluster, shard txn.ShardID, oid, value s
 	return ts
 }
 
-// requireValue checks that a read of one object returned this value.
+// requireValue checks that a read of one key returned this value.
 func requireValue(t testing.TB, want string, response *pb.Response) *pb.Value {
 	t.Helper()
 	value := requireOne(t, response)
@@ -72,7 +72,7 @@ func pass(duration time.Duration) {
 	synctest.Wait()
 }
 
-// inStep calls a function in a server's turn.
+// inStep calls a function on a server's event loop.
 func inStep[T any](server *Server, look func() T) (seen T) {
 	server.loop.Step(func() { seen = look() })
 	return seen
@@ -96,7 +96,7 @@ func isPreparedAt(server *Server, attempt txn.Attempt) bool {
 	return inStep(server, func() bool { return server.state.IsPrepared(attempt) })
 }
 
-// blockedAt returns the number of requests that are parked at a server.
+// blockedAt returns the number of requests that wait for decisions at a server.
 func blockedAt(server *Server) int {
 	return inStep(server, func() int { return len(server.blocked) })
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestHotObjectsAgainstAModel compares the bounded table with one that counts everything.
-func TestHotObjectsAgainstAModel(t *testing.T) {
+// TestHotKeyCounterMatchesModel compares the bounded table with one that counts everything.
+func TestHotKeyCounterMatchesModel(t *testing.T) {
 	began := time.Unix(1_000_000, 0)
 	for seed := range uint64(50) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -53,8 +53,8 @@ func TestHotObjectsAgainstAModel(t *testing.T) {
 	}
 }
 
-// TestHotObjectsForgetWhatIsOver after one to two periods.
-func TestHotObjectsForgetWhatIsOver(t *testing.T) {
+// Conflicts are forgotten after one to two periods.
+func TestHotKeyCountsExpire(t *testing.T) {
 	var hot hotKeyCounter
 	began := time.Unix(1_000_000, 0)
 	at := func(seconds int) time.Time { return began.Add(time.Duration(seconds) * time.Second) }
@@ -76,8 +76,8 @@ func TestHotObjectsForgetWhatIsOver(t *testing.T) {
 	require.Equal(t, "since 150", seen(150))
 }
 
-// TestHotObjectsOfAShard: refusals and waits are counted for the object that others want, and for no other.
-func TestHotObjectsOfAShard(t *testing.T) {
+// Refusals and waits are counted only for the contended key.
+func TestOnlyContendedKeysAreHot(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		server := c.shards[1].primary()
 		runs := contenders(t, c, 3)
@@ -99,7 +99,7 @@ func TestHotObjectsOfAShard(t *testing.T) {
 	})
 }
 
-// TestReadsThatWaitAreHot: a read of two objects waits for a prepared transaction that writes one of them.
+// A read of two keys waits for a prepared transaction that writes one of them. Only that key counts.
 func TestReadsThatWaitAreHot(t *testing.T) {
 	inTwoShards(t, func(t *testing.T, c *cluster, s *sequence) {
 		prepared(t, c, s, 1)

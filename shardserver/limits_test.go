@@ -119,7 +119,7 @@ func TestLimitOfWaitingForADeadClient(t *testing.T) {
 	}
 }
 
-// A function that was too slow four times is waited for, but for at most a second.
+// A transaction function that was late four times keeps its keys for longer, but for at most a second.
 func TestLimitOfWaitingForASlowFunction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
@@ -139,7 +139,7 @@ func TestLimitOfWaitingForASlowFunction(t *testing.T) {
 	})
 }
 
-func TestBytesUnderWayAreBounded(t *testing.T) {
+func TestRequestBytesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.UnderWayBytesMax = 64 << 10 })
 		defer c.close()
@@ -259,8 +259,9 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 }
 
-// TestMemoryIsBounded: a shard without memory refuses what needs more, with the numbers. It still reads, deletes, overwrites,
-// answers for what was decided, and finishes what is prepared. When deleted objects are gone, it accepts all writes again.
+// A shard at its memory limit refuses writes that need more, and reports the numbers. It still serves reads, deletes
+// and overwrites, reports earlier decisions, and finishes prepared transactions. Once deleted keys are collected, it
+// accepts all writes again.
 func TestMemoryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const most = 200 << 10

@@ -77,7 +77,7 @@ func someOperations() map[string]struct {
 	}
 }
 
-func TestOperationsAreReadAsTheyWereWritten(t *testing.T) {
+func TestOperationsRoundTrip(t *testing.T) {
 	for name, operation := range someOperations() {
 		encoded, err := encodeOperation(operation.message)
 		require.NoError(t, err, name)
@@ -101,8 +101,8 @@ func TestOperationsAreReadAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-// What a client's frame contains is logged as it came, and means the same to replicas of all versions.
-func TestTransactionsAreLoggedAsTheyCame(t *testing.T) {
+// The transaction in a client's frame is logged verbatim, and means the same to replicas of all releases.
+func TestTransactionsAreLoggedVerbatim(t *testing.T) {
 	single := someTransaction()
 	single.Participants = []txn.ShardID{1}
 	for name, create := range map[string]func(*pb.Transaction) *pb.ShardOperation{
@@ -125,7 +125,7 @@ func TestTransactionsAreLoggedAsTheyCame(t *testing.T) {
 }
 
 // Every log entry has a result, and an invalid one has no effect except that it is counted.
-func TestNonsenseInTheLogHasAResult(t *testing.T) {
+func TestInvalidLogEntryHasAResult(t *testing.T) {
 	encode := func(message *pb.ShardOperation) []byte {
 		encoded, err := proto.Marshal(message)
 		require.NoError(t, err)
@@ -257,7 +257,7 @@ func someEnds() (messages []*pb.ShardOperation) {
 	return messages
 }
 
-// Our code and the generated code write the same bytes, and read the same from them.
+// The fast path and the generated code write the same bytes, and decode them to the same operation.
 func TestDecisionsAreLoggedAsByTheGeneratedCode(t *testing.T) {
 	messages := someEnds()
 	for _, operation := range someOperations() {
@@ -282,7 +282,7 @@ func TestDecisionsAreLoggedAsByTheGeneratedCode(t *testing.T) {
 	}
 }
 
-// What is not exactly an EndTxn is left to the generated code, which knows what is wrong with it.
+// decodeEnd accepts only input that the generated code decodes to the same EndTxn.
 func FuzzDecodeEnd(f *testing.F) {
 	for _, message := range someEnds() {
 		encoded, err := encodeOperation(message)

@@ -13,8 +13,8 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// TestSlotsByHashAreStoredAsEver: what releases without plans have written, and read.
-func TestSlotsByHashAreStoredAsEver(t *testing.T) {
+// Placement by hash is stored as releases without placement plans wrote it.
+func TestHashPlacementEncodingIsStable(t *testing.T) {
 	own := history.AssignSlots{MapVersion: 2, Shard: 1, Slots: []uint16{0, 5, 1023}}
 	operation, err := encodeOperation(assignSlotsOperation(own))
 	require.NoError(t, err)
@@ -28,8 +28,8 @@ func TestSlotsByHashAreStoredAsEver(t *testing.T) {
 	require.Equal(t, "0a1908021001180220035009580160026a040005ff077803800104", hex.EncodeToString(header))
 }
 
-// TestAShardServesItsRange: it refuses the names of others, and so does a replica that has its state from a checkpoint. A log of
-// an older format takes no plan, and the shard does not serve then.
+// A shard refuses keys outside its range, also after restoring a checkpoint. A log with an older format accepts no
+// placement plan, and the shard then does not serve.
 func TestAShardServesItsRange(t *testing.T) {
 	for _, format := range []uint32{history.FormatPlan - 1, history.FormatPlan} {
 		synctest.Test(t, func(t *testing.T) {

@@ -56,8 +56,7 @@ func TestCommitsShareABatch(t *testing.T) {
 	})
 }
 
-// TestNextReadComesBeforeTheCommitIsApplied: a read for an update with a claim waits only until the CommitTxn of
-// the writer has arrived.
+// A read with a claim waits only until the writer's CommitTxn has arrived.
 func TestNextReadComesBeforeTheCommitIsApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newCluster(t, 2, 1, nil), &sequence{}
@@ -76,7 +75,7 @@ func TestNextReadComesBeforeTheCommitIsApplied(t *testing.T) {
 	})
 }
 
-// Each commit that shares an entry with others has its own answer, also when the others fail.
+// Each commit in a shared log entry gets its own response, even if the others fail.
 func TestCommitsThatShareAnEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newCluster(t, 2, 3, withNewestFormat), &sequence{}
@@ -111,7 +110,7 @@ func TestCommitsThatShareAnEntry(t *testing.T) {
 	})
 }
 
-// An entry takes only so many commits, and only those of one view.
+// A log entry holds a bounded number of commits, all of one view.
 func TestSharedEntriesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newCluster(t, 2, 3, withNewestFormat), &sequence{}
@@ -137,7 +136,7 @@ func TestSharedEntriesAreBounded(t *testing.T) {
 // awaitResults makes a server return the results of Apply, as if it had proposed an operation.
 func awaitResults(server *Server) { server.proposed[new(byte)] = nil }
 
-// Nobody reads the results of a replica that has proposed nothing.
+// A replica without proposals computes no results, because nothing would read them.
 func TestOnlyProposersMakeResults(t *testing.T) {
 	server, err := New(Options{Shard: 1, Replica: 1, Router: &cluster{}})
 	require.NoError(t, err)
@@ -197,15 +196,15 @@ func (m copyingMachine) Apply(first replication.OpNumber, operations [][]byte) [
 	return m.StateMachine.Apply(first, copies)
 }
 
-// A backend need not apply the memory that was proposed: then the result comes back through it.
-func TestResultsOfCopies(t *testing.T) {
+// A backend may apply a copy of the proposed bytes. The result then comes back encoded, through the backend.
+func TestResultsWhenBackendAppliesCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 2, withNewestFormat)
 		defer c.close()
 		group := c.shards[1].group
 		s, next := &sequence{}, group.members[1]
 		next.machine = copyingMachine{next.machine}
-		group.elect(next) // which reads the result of its Lead
+		group.elect(next) // which reads the result of its BeginTerm
 		verdict := requireStatus(t, txn.StatusCommitted, txn.ReasonNone,
 			ask(t, c.shards[1].primary(), onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "value", c.key(1, 0)))))
 		require.NotZero(t, verdict.GetOp())

@@ -69,7 +69,7 @@ func TestReadAnswersInTheOrderOfTheRequest(t *testing.T) {
 	})
 }
 
-// A read for an update waits for prepared and in-flight writers of its objects, and then sees their writes.
+// A read for an update waits for prepared and in-flight writers of its keys, and then sees their writes.
 func TestUpdateReadWaitsForWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, nil)
@@ -95,8 +95,8 @@ func TestUpdateReadWaitsForWriters(t *testing.T) {
 	})
 }
 
-// A read goes on as soon as the decision that it waits for is applied, before anybody hears of the decision.
-func TestReadGoesOnWhenTheDecisionIsApplied(t *testing.T) {
+// A read resumes as soon as the awaited decision is applied, before the decision is acknowledged.
+func TestReadResumesWhenDecisionIsApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, nil)
 		defer c.close()
@@ -114,8 +114,8 @@ func TestReadGoesOnWhenTheDecisionIsApplied(t *testing.T) {
 	})
 }
 
-// It does not wait for long, because validation makes an old value harmless.
-func TestUpdateReadGivesUpWaiting(t *testing.T) {
+// The wait is short, because validation detects a stale value.
+func TestUpdateReadWaitTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
 		defer c.close()
@@ -130,8 +130,8 @@ func TestUpdateReadGivesUpWaiting(t *testing.T) {
 	})
 }
 
-// A latest read needs a round that began after it arrived. It waits for every prepared transaction, because the
-// clerk may already have reported that one as committed.
+// A latest read needs a read barrier that began after it arrived. It waits for every prepared writer, because that
+// writer's clerk may already have reported the commit.
 func TestLatestReadConfirmsAndWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter, o.HandBackAfter = -1, time.Hour })
@@ -142,7 +142,7 @@ func TestLatestReadConfirmsAndWaits(t *testing.T) {
 
 		member.hold(false, true)
 		read := begin(server, readRequest(latestMode, x), time.Time{})
-		require.False(t, read.done(), "nobody has confirmed that this is the primary")
+		require.False(t, read.done(), "the read barrier has not completed")
 		writer := s.transaction(c.newTimestamp(), []txn.ShardID{1, 2}, "new", x)
 		requireStatus(t, txn.StatusPrepared, txn.ReasonNone, ask(t, server, prepareRequest(writer)))
 		member.release()
@@ -155,7 +155,7 @@ func TestLatestReadConfirmsAndWaits(t *testing.T) {
 }
 
 // Schedule 2: a snapshot read sees a transaction that is proposed but not yet applied.
-func TestSnapshotWaitsForWhatIsInFlight(t *testing.T) {
+func TestSnapshotWaitsForInFlightWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
 		defer c.close()
@@ -178,9 +178,9 @@ func TestSnapshotWaitsForWhatIsInFlight(t *testing.T) {
 	})
 }
 
-// Schedule 3: the stamps are raised first, so that no writer gets in while the read waits, either for other writers
-// or for the round that confirms the primary.
-func TestSnapshotRaisesBeforeItWaits(t *testing.T) {
+// Schedule 3: the read timestamp is recorded first, so that no writer is admitted while the read waits for other
+// writers or for the read barrier.
+func TestSnapshotRecordsReadTimestampBeforeWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
 		defer c.close()
@@ -210,7 +210,7 @@ func TestSnapshotRaisesBeforeItWaits(t *testing.T) {
 	})
 }
 
-func TestWaitingEndsWithTheRequestsTime(t *testing.T) {
+func TestWaitEndsAtRequestDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.TerminateEarlyAfter = -1 })
 		defer c.close()
@@ -248,16 +248,16 @@ func TestSnapshotBelowTheHorizonIsTooOld(t *testing.T) {
 	})
 }
 
-// anyReplicaRequest returns a read that any replica may answer.
+// anyReplicaRequest returns a stale read that any replica may serve.
 func anyReplicaRequest(ts txn.Timestamp, oids ...string) *pb.Request {
 	request := snapshotRequest(ts, oids...)
 	request.GetSnapshot().Anywhere = true
 	return request
 }
 
-// A backup answers as soon as it has applied that nothing can commit any more up to the timestamp, also if there is no primary, and
-// names the primary before that. Neither needs the group.
-func TestBackupsAnswerWhatIsResolved(t *testing.T) {
+// A backup serves a snapshot once its timestamp is resolved, even without a primary, and redirects to the primary
+// before that. Neither needs a replication round.
+func TestBackupsServeResolvedSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, withNewestFormat)
 		defer c.close()
@@ -283,13 +283,13 @@ func TestBackupsAnswerWhatIsResolved(t *testing.T) {
 			requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, c.shards[1].servers[0], snapshotRequest(old, "b")))
 		}
 		requireCode(t, pb.Code_CODE_NOT_PRIMARY, ask(t, backup, anyReplicaRequest(c.newTimestamp(), "b")))
-		require.Equal(t, asked, c.refreshCount(), "nobody asks the coordinator")
+		require.Equal(t, asked, c.refreshCount(), "no request goes to the coordinator")
 		requireCode(t, pb.Code_CODE_INVALID_ARGUMENT, ask(t, backup, anyReplicaRequest(old)))
 	})
 }
 
-// TestAnyReplicaReadsTheSame lets writers that are slow, backups that lag, and new primaries meet reads at any replica. Each read has
-// to return what was there at its timestamp when all is over. Without one of the rules some do not.
+// TestAnyReplicaReadsTheSame mixes slow writers, lagging backups and view changes with stale reads at all replicas.
+// Each read must return the final value at its timestamp. If a rule is disabled, some read must fail that check.
 func TestAnyReplicaReadsTheSame(t *testing.T) {
 	for name, omitted := range map[string]omit.Set{
 		"with all rules": 0, "not resolved that far": omit.Of(history.RuleResolved),
@@ -423,7 +423,7 @@ func (p *staleReadWorkload) read(servers []*Server, ts txn.Timestamp, oid string
 	p.seen = append(p.seen, found)
 }
 
-// wrong returns a read that did not return what was there at its timestamp.
+// wrong describes a read that did not return the value at its timestamp, or returns "".
 func (p *staleReadWorkload) wrong() string {
 	for _, read := range p.seen {
 		want, newest := "", txn.Timestamp(0)
@@ -439,7 +439,7 @@ func (p *staleReadWorkload) wrong() string {
 	return ""
 }
 
-// TestOnlyAReadNearAnExpiryNeedsTheCoordinator: without a timestamp, it fails rather than return a value that may have expired.
+// Without a timestamp from the coordinator, a read fails rather than return a value that may have expired.
 func TestOnlyAReadNearAnExpiryNeedsTheCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
@@ -454,9 +454,9 @@ func TestOnlyAReadNearAnExpiryNeedsTheCoordinator(t *testing.T) {
 	})
 }
 
-// TestAReadIsConfirmedAfterItsTimestamp: the primary may be replaced after it has confirmed the read, and its successor may renew
-// the key. So it reports the key as expired only after another confirmation.
-func TestAReadIsConfirmedAfterItsTimestamp(t *testing.T) {
+// The primary may be replaced after the read barrier, and its successor may renew the key. So the read reports the key
+// as expired only after a second barrier.
+func TestExpiryCheckRepeatsReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
@@ -472,7 +472,7 @@ func TestAReadIsConfirmedAfterItsTimestamp(t *testing.T) {
 		primary.barriers = nil
 		primary.group.mu.Unlock()
 		first()
-		require.False(t, read.done(), "it needs a second round")
+		require.False(t, read.done(), "the read needs a second barrier")
 		primary.release()
 		require.False(t, read.await(t).GetRead().GetValues()[0].GetPresent())
 	})

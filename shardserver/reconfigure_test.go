@@ -36,9 +36,9 @@ func (r *realShard) reconfigureTo(t *testing.T, ids ...replication.ReplicaID) {
 	pass(2 * time.Second)
 }
 
-// TestDoubtOutlivesTheMembers: transactions that clerks left prepared are finished by replicas that were not
-// members at that time. While the members change, every acknowledged increment counts exactly once.
-func TestDoubtOutlivesTheMembers(t *testing.T) {
+// Transactions that clerks left prepared are terminated by replicas that joined later. During the reconfigurations,
+// every acknowledged increment counts exactly once.
+func TestInDoubtTransactionsSurviveReconfiguration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, real := newReal(t, func(o *Options) { o.InDoubtAge = time.Hour }) // none of these replicas finishes a transaction
 		defer real.close(t, c)

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// commitWithoutEnd leaves this many commits of two shards whose END was lost.
+// commitWithoutEnd leaves this many commits of two shards whose EndTxn was lost.
 func commitWithoutEnd(t *testing.T, c *cluster, s *sequence, shards []txn.ShardID, count int) {
 	t.Helper()
 	for range count {
@@ -29,9 +29,9 @@ func commitWithoutEnd(t *testing.T, c *cluster, s *sequence, shards []txn.ShardI
 	}
 }
 
-// While a shard is unreachable for long, commits that wait for it accumulate before all others. The others are
-// still ended, and so are these as soon as the shard is back.
-func TestCommitsThatWaitForAShardDoNotHoldTheOthersUp(t *testing.T) {
+// During a long outage of one shard, the oldest commits without an EndTxn all involve it. Newer commits are still
+// ended, and so are the old ones after the recovery.
+func TestUnreachableShardDoesNotBlockOtherRedrives(t *testing.T) {
 	for _, stuck := range []int{300, unendedScanMax + 100} {
 		t.Run(fmt.Sprint(stuck), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestCommitsThatWaitForAShardDoNotHoldTheOthersUp(t *testing.T) {
 				require.Zero(t, sizesOf(c.shards[2].primary()).Unended)
 				before := away.Load()
 				pass(5 * time.Minute)
-				require.Less(t, away.Load()-before, int64(350), "one commit at a time finds out whether the shard is back")
+				require.Less(t, away.Load()-before, int64(350), "one commit at a time probes the shard")
 				c.setLose(nil)
 				pass(2 * time.Minute)
 				require.Zero(t, sizesOf(server).Unended)

@@ -130,7 +130,7 @@ func TestBadRequestsAreRefused(t *testing.T) {
 }
 
 // Schedule 15: an invented timestamp would block all other writers of its keys forever.
-func TestTimestampFromNowhereIsRefused(t *testing.T) {
+func TestUnissuedTimestampIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, nil)
 		defer c.close()
@@ -151,8 +151,8 @@ func TestTimestampFromNowhereIsRefused(t *testing.T) {
 	})
 }
 
-// All requests that wait for the bound share one question, which is sent after they arrived.
-func TestBoundIsAskedForTogether(t *testing.T) {
+// All requests that wait for the bound share one request to the coordinator, which is sent after they arrived.
+func TestBoundRequestsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
@@ -177,11 +177,11 @@ func TestBoundIsAskedForTogether(t *testing.T) {
 		}
 		require.Equal(t, refreshes+2, c.refreshCount())
 		requireAbsent(t, ask(t, server, snapshotRequest(c.last, x)))
-		require.Equal(t, refreshes+2, c.refreshCount(), "a timestamp known to be good needs no question")
+		require.Equal(t, refreshes+2, c.refreshCount(), "a timestamp below the bound needs no request")
 	})
 }
 
-func TestSilentCoordinatorMakesNewTimestampsUnavailable(t *testing.T) {
+func TestNewTimestampsFailWithoutCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
@@ -211,8 +211,8 @@ func TestWrongShard(t *testing.T) {
 	})
 }
 
-// If a proposal certainly did not happen, the group's error is passed on, and nothing stays in flight.
-func TestCertainRefusalsOfTheGroup(t *testing.T) {
+// If a proposal definitely failed, the group's error is returned, and nothing stays in flight.
+func TestDefiniteProposalFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 3, nil)
 		defer c.close()
@@ -239,7 +239,7 @@ func TestCertainRefusalsOfTheGroup(t *testing.T) {
 	})
 }
 
-func TestBackupNamesThePrimary(t *testing.T) {
+func TestBackupRedirectsToPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
 		defer c.close()

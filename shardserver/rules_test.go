@@ -17,21 +17,21 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// TestEachRuleIsNeeded plays one scenario for each rule, with the rule and without it. A scenario returns what its
-// user saw that must never be.
+// TestEachRuleIsNeeded runs one scenario for each rule, with and without the rule. A scenario returns the anomaly that
+// it observed, or "".
 func TestEachRuleIsNeeded(t *testing.T) {
 	scenarios := []struct {
 		name string
 		rule omit.Rule
 		play func(*testing.T, *cluster) (wrong string)
 	}{
-		{"a snapshot raises its stamps first", RuleRaiseFirst, writeWhileASnapshotWaits},
+		{"a snapshot records its read timestamp first", RuleRaiseFirst, writeWhileASnapshotWaits},
 		{"a read has a barrier", RuleBarrier, readAtAReplacedPrimary},
-		{"a primary serves under its own Lead", RuleOwnLead, serveUnderAnInheritedLead},
+		{"a primary serves only in its own term", RuleOwnLead, serveInAnInheritedTerm},
 		{"the floor was fetched in the view", RuleFloorInView, writeBelowAnEarlierSnapshot},
-		{"an unknown outcome ends the Lead", RuleUnknownEndsLead, readPastAnUnknownOutcome},
+		{"an unknown outcome ends the term", RuleUnknownEndsLead, readPastAnUnknownOutcome},
 		{"timestamps were issued", RuleIssued, readInTheFuture},
-		{"the latest value of a list stays its beginning", RuleSettle, appendBelowALatestRead},
+		{"a latest read of a list stays a prefix", RuleSettle, appendBelowALatestRead},
 	}
 	require.Len(t, scenarios, int(ruleCount))
 	for _, scenario := range scenarios {
@@ -53,7 +53,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// snapshotTwice reads an object as of a timestamp, lets something happen, and reads it again.
+// snapshotTwice reads a key at a timestamp before and after calling between, and describes any difference.
 func snapshotTwice(t *testing.T, c *cluster, server *Server, ts txn.Timestamp, between func()) (wrong string) {
 	t.Helper()
 	read := func() string {
@@ -99,7 +99,7 @@ func readAtAReplacedPrimary(t *testing.T, c *cluster) string {
 	return ""
 }
 
-func serveUnderAnInheritedLead(t *testing.T, c *cluster) string {
+func serveInAnInheritedTerm(t *testing.T, c *cluster) string {
 	group, s := c.shards[1].group, &sequence{}
 	group.members[0].hold(true, false)
 	slow := begin(c.shards[1].servers[0], onePhaseRequest(s.transaction(c.newTimestamp(), []txn.ShardID{1}, "slow", c.key(1, 0))), time.Time{})
@@ -107,7 +107,7 @@ func serveUnderAnInheritedLead(t *testing.T, c *cluster) string {
 	ts := c.newTimestamp()
 	_, err := c.RefreshBound(t.Context())
 	require.NoError(t, err)
-	c.setCoordinatorErr(errUnreachable) // so that there is no floor for another Lead
+	c.setCoordinatorErr(errUnreachable) // so that no new term can get a floor
 	group.elect(group.members[1])
 	return snapshotTwice(t, c, c.shards[1].servers[1], ts, group.members[0].release)
 }
@@ -136,7 +136,7 @@ func readPastAnUnknownOutcome(t *testing.T, c *cluster) string {
 	group.members[0].lose()
 	requireCode(t, pb.Code_CODE_OUTCOME_UNKNOWN, write.await(t))
 	return snapshotTwice(t, c, server, c.newTimestamp(), func() {
-		group.append(group.members[0], operation, func(replication.Result) {}) // it was on its way all the time
+		group.append(group.members[0], operation, func(replication.Result) {}) // it was in flight all along
 	})
 }
 
@@ -145,7 +145,7 @@ func readInTheFuture(t *testing.T, c *cluster) string {
 	ask(t, server, snapshotRequest(1<<62, x))
 	response := ask(t, server, onePhaseRequest((&sequence{}).transaction(c.newTimestamp(), []txn.ShardID{1}, "new", x)))
 	if response.GetVerdict().GetStatus() != pb.Status_STATUS_COMMITTED {
-		return "nobody can write the object any more"
+		return "the key can no longer be written"
 	}
 	return ""
 }

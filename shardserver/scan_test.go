@@ -24,8 +24,8 @@ func requirePage(t testing.TB, response *pb.Response, oids ...string) *pb.ScanRe
 	return response.GetScan()
 }
 
-// A scan waits for undecided transactions below it, although what they insert does not exist yet. What comes later is refused
-// below the scan, in the range that it has read and nowhere else.
+// A scan waits for undecided transactions below its timestamp, although the keys that they insert do not exist yet.
+// Later writes below the scan are refused, but only in the range that it has read.
 func TestScanSeesNoPhantom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { withNewestFormat(o); o.TerminateEarlyAfter = -1 })
@@ -61,8 +61,8 @@ func TestScanSeesNoPhantom(t *testing.T) {
 	})
 }
 
-// The group confirms its primary once for all pages of a snapshot, after the snapshot was taken.
-func TestScanHasOneRound(t *testing.T) {
+// One read barrier, begun after the snapshot's timestamp was issued, covers all pages of the snapshot.
+func TestScanNeedsOneReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
@@ -82,7 +82,7 @@ func TestScanHasOneRound(t *testing.T) {
 	})
 }
 
-// A page has about 1 MiB, and no values if only names are wanted.
+// A page has about 1 MiB. A keys-only scan returns no values.
 func TestPagesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
@@ -131,7 +131,7 @@ func TestScansThatAreRefused(t *testing.T) {
 	})
 }
 
-// Below format 4 an older release may become primary, which knows no scans.
+// Below log format 4, an older release without scans may become primary.
 func TestScanNeedsFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatScans - 1 })
@@ -143,7 +143,7 @@ func TestScanNeedsFormat4(t *testing.T) {
 	})
 }
 
-// A scan for an update finds what is on its way into the log, and waits for a short while for what may still abort.
+// A scan in an update transaction sees proposed writes, and waits briefly for transactions that may still abort.
 func TestScanForAnUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { withNewestFormat(o); o.TerminateEarlyAfter = -1 })

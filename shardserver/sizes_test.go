@@ -20,9 +20,9 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// BenchmarkSizes measures what grows with the number of objects: the CPU time of a transaction that reads and writes two
-// of them, the memory of an object beside its key and value, how long transactions stand still for a checkpoint, and how
-// long writing and reading one takes.
+// BenchmarkSizes measures the costs that grow with the number of keys: the CPU time of a transaction that reads and
+// writes two keys, the memory overhead per key, the pause for a checkpoint, and the time to write and read a
+// checkpoint.
 //
 //	go test ./shardserver -run xxx -bench Sizes -benchtime 100000x -timeout 1h
 func BenchmarkSizes(b *testing.B) {
@@ -31,13 +31,13 @@ func BenchmarkSizes(b *testing.B) {
 	}
 }
 
-// sizedReplica is a shard's replica with a number of objects, without a group.
+// sizedReplica is a shard's replica with a number of keys, without a group.
 type sizedReplica struct {
 	b       *testing.B
 	server  *Server
 	machine replication.StateMachine
 	oids    []string
-	newest  []txn.Timestamp // version of each object
+	newest  []txn.Timestamp // version of each key
 	count   int
 	op      replication.OpNumber
 	clerk   sequence
@@ -90,7 +90,7 @@ func benchmarkSize(b *testing.B, objects int) {
 	b.ReportMetric(restored.Seconds(), "s-restore")
 }
 
-// fill writes every object once.
+// fill writes every key once.
 func (s *sizedReplica) fill() {
 	slots := make([]uint16, txn.SlotCount)
 	for i := range slots {
@@ -104,8 +104,8 @@ func (s *sizedReplica) fill() {
 	}
 }
 
-// checkpoint writes a checkpoint while transactions go on. It returns for how long they stood still at its beginning,
-// the CPU time of the longest one meanwhile, and how long the writing took.
+// checkpoint writes a checkpoint concurrently with transactions. It returns the initial pause, the CPU time of the
+// slowest concurrent transaction, and the duration of the write.
 func (s *sizedReplica) checkpoint(into io.Writer, update func() time.Duration) (stands, longest, took time.Duration) {
 	began := threadTime(s.b)
 	snapshot, err := s.machine.Snapshot()
@@ -128,7 +128,7 @@ func (s *sizedReplica) checkpoint(into io.Writer, update func() time.Duration) (
 	}
 }
 
-// commit applies a transaction that writes, and perhaps reads, some objects, and returns the CPU time that it took.
+// commit applies a transaction that writes, and perhaps reads, some keys, and returns the CPU time that it took.
 func (s *sizedReplica) commit(reads bool, first, objects int) time.Duration {
 	const perSecond = 5000
 	s.count++

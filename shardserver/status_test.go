@@ -21,7 +21,7 @@ func inTwoShards(t *testing.T, play func(t *testing.T, c *cluster, s *sequence))
 	})
 }
 
-// TestUndecidedTxns: a transaction waits for its client first, and then for the shard that does not answer.
+// A transaction first waits for its clerk, and then for the unreachable shard.
 func TestUndecidedTxns(t *testing.T) {
 	inTwoShards(t, func(t *testing.T, c *cluster, s *sequence) {
 		server := c.shards[1].primary()
@@ -38,7 +38,7 @@ func TestUndecidedTxns(t *testing.T) {
 			[]any{seen.Txns[0].GetId(), seen.Txns[0].GetAttempt(), seen.Txns[0].GetTimestamp(), seen.Txns[0].GetParticipants(), seen.Txns[0].GetWrites()})
 		require.Equal(t, byteOIDs(oids[:undecidedKeysMax]), seen.Txns[0].GetOids())
 		require.InDelta(t, 1000, seen.Txns[0].GetAgeMillis(), 100)
-		require.Empty(t, seen.Txns[0].GetWaitsFor(), "its client has time yet")
+		require.Empty(t, seen.Txns[0].GetWaitsFor(), "its clerk has not timed out")
 		for range 10 {
 			pass(DefaultInDoubtAge)
 			require.Equal(t, []uint32{2}, server.UndecidedTxns().Txns[0].GetWaitsFor())
@@ -50,7 +50,7 @@ func TestUndecidedTxns(t *testing.T) {
 	})
 }
 
-// TestUndecidedTxnsAreBounded: the oldest are described, and all are counted.
+// The oldest transactions are listed, and all are counted.
 func TestUndecidedTxnsAreBounded(t *testing.T) {
 	inTwoShards(t, func(t *testing.T, c *cluster, s *sequence) {
 		first := prepared(t, c, s, 0)
@@ -111,7 +111,7 @@ func TestDescribe(t *testing.T) {
 		s.put(t, c, 1, c.key(1, 5), "value")
 		large := &pb.ReplicaStatus{}
 		server.Describe(large, true)
-		require.Empty(t, large.GetStateHash(), "too large to be read whole for a status")
+		require.Empty(t, large.GetStateHash(), "the state is too large to hash")
 	})
 }
 

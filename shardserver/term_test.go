@@ -21,9 +21,9 @@ func everyRead(c *cluster, oid string) []*pb.Request {
 	return []*pb.Request{readRequest(updateMode, oid), readRequest(latestMode, oid), snapshotRequest(c.newTimestamp(), oid)}
 }
 
-// Schedule 5: pre-validated in one view, applied in another. The snapshot that the next primary served in between
-// must stay valid.
-func TestWhatWasPreValidatedUnderAnotherLeadHasNoEffect(t *testing.T) {
+// Schedule 5: a transaction is validated in one view and applied in the next. A snapshot that the new primary served in
+// between must stay valid.
+func TestTransactionValidatedInEarlierTermHasNoEffect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
 		defer c.close()
@@ -80,9 +80,9 @@ func TestStoppedPrimaryServesNothingStale(t *testing.T) {
 	})
 }
 
-// Schedule 36: a new primary reads and pre-validates nothing before its Lead is applied. Requests that need no Lead
-// are already served.
-func TestNothingIsServedBeforeTheLead(t *testing.T) {
+// Schedule 36: a new primary serves no read and validates nothing before its BeginTerm is applied. It already serves
+// requests that need no term.
+func TestNothingIsServedBeforeTheTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 3, nil)
 		defer c.close()
@@ -116,7 +116,7 @@ func TestNothingIsServedBeforeTheLead(t *testing.T) {
 
 // The floor covers reads that earlier primaries served from memory. It is fetched only when everything inherited is
 // applied, so an attempt with an earlier timestamp can no longer prepare.
-func TestFloorRefusesWhatTheOldPrimaryMayHaveReadPast(t *testing.T) {
+func TestFloorProtectsReadsOfEarlierPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
 		defer c.close()
@@ -131,12 +131,12 @@ func TestFloorRefusesWhatTheOldPrimaryMayHaveReadPast(t *testing.T) {
 	})
 }
 
-// Requests that wait when the lead ends are refused: the transaction that they wait for may have been decided
-// elsewhere, and the in-flight list is gone.
-func TestReadsThatWaitEndWithTheLead(t *testing.T) {
+// Waiting requests fail when the term ends: their blockers may have been decided elsewhere, and the in-flight list is
+// gone.
+func TestWaitingReadsFailWhenTermEnds(t *testing.T) {
 	ends := map[string]func(*cluster){
 		"event": func(c *cluster) { c.shards[1].group.elect(c.shards[1].group.members[1]) },
-		"another Lead in the log, no event yet": func(c *cluster) {
+		"a newer term in the log, no event yet": func(c *cluster) {
 			group := c.shards[1].group
 			group.elect(group.members[1], group.members[0])
 		},
@@ -169,16 +169,16 @@ func TestReadsThatWaitEndWithTheLead(t *testing.T) {
 	}
 }
 
-// The lead is checked in the same critical section in which the values are read. If the primary has lost its role
-// and got it back in between, the read must not continue as if nothing had happened.
-func TestReadUnderAnEarlierLeadIsNotAnswered(t *testing.T) {
+// A read checks its term in the step in which it reads the values. It must fail if the primary has lost and regained
+// its role since the read began.
+func TestReadFromEarlierTermFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 3, func(o *Options) { o.TerminateEarlyAfter = -1; o.InDoubtAge = time.Hour })
 		defer c.close()
 		s, x, group := &sequence{}, c.key(1, 0), c.shards[1].group
 		server := c.shards[1].servers[0]
 		s.put(t, c, 1, x, "old")
-		prepared(t, c, s, 0) // nor does it start to wait under a different lead
+		prepared(t, c, s, 0) // nor does it start to wait in a different term
 		group.members[0].hold(false, true)
 		latest := begin(server, readRequest(latestMode, x), time.Time{})
 		snapshot := begin(server, snapshotRequest(c.newTimestamp(), x), time.Time{})
@@ -186,7 +186,7 @@ func TestReadUnderAnEarlierLeadIsNotAnswered(t *testing.T) {
 		before := termOf(server)
 		server.loop.Step(func() { server.endTerm(before) })
 		pass(time.Second)
-		require.NotNil(t, termOf(server), "the view is still its own: it has led again")
+		require.NotNil(t, termOf(server), "the replica has begun a new term in the same view")
 		require.NotSame(t, before, termOf(server))
 		require.Equal(t, before.number+1, termOf(server).number)
 		group.members[0].release() // the same view: the round itself succeeds
@@ -195,9 +195,9 @@ func TestReadUnderAnEarlierLeadIsNotAnswered(t *testing.T) {
 	})
 }
 
-// A proposal with an unknown outcome may still be applied, so it must stay in flight. Because it is unknown for how
-// long, the primary establishes a new Lead, which makes the proposal harmless.
-func TestUnknownOutcomeEndsTheLead(t *testing.T) {
+// A proposal with an unknown outcome may still be applied at any later time. The primary begins a new term, in which
+// the proposal has no effect.
+func TestUnknownOutcomeEndsTheTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
@@ -226,7 +226,7 @@ func TestUnknownOutcomeEndsTheLead(t *testing.T) {
 	})
 }
 
-func TestLeadGivesSlotsAndReports(t *testing.T) {
+func TestNewTermAssignsSlotsAndReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 3, nil)
 		defer c.close()
@@ -242,7 +242,7 @@ func TestLeadGivesSlotsAndReports(t *testing.T) {
 
 		c.takeReports()
 		pass(5*DefaultReportInterval + time.Millisecond)
-		require.GreaterOrEqual(t, len(c.takeReports()), 8, "again and again, for the coordinator may forget it")
+		require.GreaterOrEqual(t, len(c.takeReports()), 8, "reports repeat, because the coordinator may lose them")
 
 		group.elect(group.members[1])
 		synctest.Wait()
@@ -295,7 +295,7 @@ func lastReport(t *testing.T, c *cluster) (route.Primary, []route.Member) {
 	return primary, members
 }
 
-// TestAPrimaryReportsTheMembers: a primary reports either all members of its epoch or none.
+// A primary reports either all members of its epoch or none.
 func TestAPrimaryReportsTheMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var unknown atomic.Uint32
@@ -311,7 +311,7 @@ func TestAPrimaryReportsTheMembers(t *testing.T) {
 		group := c.shards[1].group
 		primary, members := lastReport(t, c)
 		require.Equal(t, route.Primary{Group: 1, Epoch: 7, View: 1, Replica: 1, Address: "at-1:1"}, primary)
-		require.Nil(t, members, "the group does not say who they are")
+		require.Nil(t, members, "the group does not report its members")
 
 		group.reconfigured(replication.Member{ID: 2}, replication.Member{ID: 3}, replication.Member{ID: 5, Witness: true})
 		group.elect(group.members[1])
@@ -323,13 +323,12 @@ func TestAPrimaryReportsTheMembers(t *testing.T) {
 
 		unknown.Store(3)
 		_, members = lastReport(t, c)
-		require.Nil(t, members, "where one of them is, nobody knows")
+		require.Nil(t, members, "one member's address is unknown")
 	})
 }
 
-// TestAnEarlierEpochsPrimaryIsSilent: a primary that does not know yet that its epoch has ended reports nothing
-// about the members of the next one.
-func TestAnEarlierEpochsPrimaryIsSilent(t *testing.T) {
+// A primary that does not know yet that its epoch has ended must not report the members of the next one.
+func TestPrimaryOfPastEpochDoesNotReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, nil)
 		defer c.close()
@@ -344,9 +343,9 @@ func TestAnEarlierEpochsPrimaryIsSilent(t *testing.T) {
 	})
 }
 
-// TestWhoHasLeftNamesTheMembers: a replica that is not a member any more, or not yet, redirects requests to the
-// primary of the newest epoch that it knows, and never to a replica that is not a member.
-func TestWhoHasLeftNamesTheMembers(t *testing.T) {
+// A former or future member redirects requests to the primary of the newest epoch that it knows, and never to a
+// non-member.
+func TestNonMemberRedirectsToPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var present sync.Map
 		c := newCluster(t, 1, 3, func(o *Options) {

@@ -87,7 +87,7 @@ func preparedAnywhere(c *cluster) bool {
 }
 
 // The shards cannot communicate for a while after the clerk's failure: no shard decides alone.
-func TestClerkDiesWhileTheShardsAreApart(t *testing.T) {
+func TestClerkDiesDuringPartition(t *testing.T) {
 	for dieAt, lived := 0, false; !lived; dieAt++ {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3, 1, nil)
@@ -113,8 +113,8 @@ func TestClerkDiesWhileTheShardsAreApart(t *testing.T) {
 	}
 }
 
-// Some requests between the terminators are lost, of one kind or the other: they try again.
-func TestTerminationRidesOverLostMessages(t *testing.T) {
+// Terminators retry when their requests of either type are lost.
+func TestTerminationRetriesLostMessages(t *testing.T) {
 	for every := 2; every <= 4; every++ {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3, 1, nil)
@@ -157,7 +157,7 @@ func TestWaitersStartTerminationEarly(t *testing.T) {
 			requireValue(t, "new", read.await(t))
 		}
 		require.Equal(t, DefaultTerminateEarlyAfter, time.Since(began).Truncate(time.Millisecond))
-		require.Equal(t, uint64(1), countersOf(c.shards[1].primary()).terminations, "once for all who wait")
+		require.Equal(t, uint64(1), countersOf(c.shards[1].primary()).terminations, "one termination for all waiters")
 	})
 }
 
@@ -191,7 +191,7 @@ func TestEarlyTerminationsAreLimited(t *testing.T) {
 }
 
 // The number of attempts that wait for an early termination is limited; the others wait until their in-doubt age.
-func TestHurriedAttemptsAreBounded(t *testing.T) {
+func TestExpeditedAttemptsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.EarlyTerminationsPerSecond = 1; o.ScanInterval = time.Hour })
 		defer c.close()
@@ -212,7 +212,7 @@ func TestHurriedAttemptsAreBounded(t *testing.T) {
 }
 
 // If a termination stopped because another shard did not answer, the next one starts after another in-doubt age.
-func TestTerminationsComeOncePerAge(t *testing.T) {
+func TestTerminationIsRetriedOncePerInDoubtAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) { o.InDoubtAge = time.Minute })
 		defer c.close()
@@ -220,7 +220,7 @@ func TestTerminationsComeOncePerAge(t *testing.T) {
 		prepared(t, c, &sequence{}, 0)
 		pass(4*time.Minute + time.Second)
 		began := countersOf(c.shards[1].primary()).terminations
-		require.Greater(t, began, uint64(1), "it is tried again")
+		require.Greater(t, began, uint64(1), "the termination is retried")
 		require.LessOrEqual(t, began, uint64(4))
 		c.setLose(nil)
 		pass(2 * time.Minute)
@@ -238,7 +238,7 @@ func TestTerminationsAreBounded(t *testing.T) {
 			prepared(t, c, s, i)
 		}
 		pass(DefaultInDoubtAge + time.Second)
-		require.Equal(t, uint64(2), countersOf(server).terminations, "half of the places for one shard")
+		require.Equal(t, uint64(2), countersOf(server).terminations, "half of the capacity for one shard")
 		c.setLose(nil)
 		pass(10 * time.Minute)
 		require.Zero(t, sizesOf(server).Prepared)
@@ -246,8 +246,8 @@ func TestTerminationsAreBounded(t *testing.T) {
 	})
 }
 
-// Transactions in doubt that wait for an unreachable shard do not take the places of those that can be ended.
-func TestTransactionsInDoubtHaveTheirTurn(t *testing.T) {
+// In-doubt transactions that involve an unreachable shard do not use the capacity of those that can be terminated.
+func TestInDoubtTransactionsDoNotStarve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, 1, func(o *Options) { o.TerminationsMax = 2 })
 		defer c.close()
@@ -267,7 +267,7 @@ func TestTransactionsInDoubtHaveTheirTurn(t *testing.T) {
 
 // However many transactions wait for unreachable shards, a transaction of healthy shards is ended as soon as it is
 // in doubt; also if all of them become doubtful at the same moment, before anything is known about those shards.
-func TestTransactionsOfWellShardsAreEndedAtTheirAge(t *testing.T) {
+func TestTransactionsOfHealthyShardsAreTerminatedOnTime(t *testing.T) {
 	for _, stuck := range []int{0, 30, 300} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 4, 1, func(o *Options) { o.TerminationsMax = 8 })
@@ -303,7 +303,7 @@ func TestNewPrimaryTerminates(t *testing.T) {
 		c.setLose(func(txn.ShardID, *pb.Request) bool { return true })
 		transaction := prepared(t, c, s, 0)
 		pass(DefaultInDoubtAge + time.Second/2)
-		require.Equal(t, uint64(1), countersOf(c.shards[1].servers[0]).terminations, "under way, but nobody answers")
+		require.Equal(t, uint64(1), countersOf(c.shards[1].servers[0]).terminations, "running, but without a response")
 		c.setLose(nil)
 		c.shards[2].group.members[0].setRefuse(errUnreachable) // shard 2 does not answer
 		group.elect(group.members[1])
@@ -326,8 +326,8 @@ func TestDeposedPrimaryDropsItsTerminations(t *testing.T) {
 		var sent atomic.Int64
 		c.setLose(func(txn.ShardID, *pb.Request) bool { sent.Add(1); return true })
 		pass(DefaultInDoubtAge + 5*time.Second)
-		require.Greater(t, sent.Load(), int64(4), "both shards ask, and ask again")
-		c.setCoordinatorErr(errUnreachable) // no replica gets a new Lead
+		require.Greater(t, sent.Load(), int64(4), "both shards retry")
+		c.setCoordinatorErr(errUnreachable) // no replica can begin a term
 		for _, shard := range c.shards {
 			shard.group.elect(shard.group.members[1])
 		}
@@ -363,8 +363,8 @@ func TestInDoubtTransactionThatNeverPreparedElsewhereAborts(t *testing.T) {
 	})
 }
 
-// Commits of several shards whose END was lost are sent to all of them again, and then ended.
-func TestCommitsWithoutAnEndAreDrivenAgain(t *testing.T) {
+// Multi-shard commits whose EndTxn was lost are resent to all participants, and then ended.
+func TestCommitsWithoutEndTxnAreResent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, nil)
 		defer c.close()

@@ -11,8 +11,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The threshold and the horizons follow the coordinator's timestamps at their lags, and what they pass is
-// forgotten.
+// The threshold and the horizons trail the coordinator's timestamps by their lags, and older data is collected.
 func TestThresholdAndHorizonsFollow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
@@ -41,7 +40,7 @@ func TestThresholdAndHorizonsFollow(t *testing.T) {
 }
 
 // A shard without traffic logs almost nothing, and still reaches the same horizons.
-func TestQuietShardAdvancesSeldom(t *testing.T) {
+func TestIdleShardRarelyAdvances(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
@@ -64,10 +63,10 @@ func TestQuietShardAdvancesSeldom(t *testing.T) {
 	})
 }
 
-// A coordinator's clock was eight hours ahead for a moment, and timestamps have hardly advanced since. Old versions
-// are still dropped. Decisions cannot be forgotten before timestamps advance a little; when there is no room for
-// more, refusals name the cause. The shard continues by itself as soon as timestamps advance, however slowly.
-func TestAShardGetsOverAClockThatWasAhead(t *testing.T) {
+// A coordinator's clock jumped eight hours ahead, and timestamps have barely advanced since. Old versions are still
+// collected. Decisions cannot be collected until timestamps advance; when they reach their limit, the errors name the
+// cause. The shard recovers as soon as timestamps advance, however slowly.
+func TestShardRecoversFromClockJump(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.DecisionsMax = 1000 })
 		defer c.close()
@@ -110,8 +109,8 @@ func TestBackupDoesNotAdvance(t *testing.T) {
 	})
 }
 
-// A shard without work wakes for its reports and its horizons, and a backup never.
-func TestAShardWithoutWorkHardlyWakes(t *testing.T) {
+// An idle primary wakes only for its reports and its horizons, and an idle backup never wakes.
+func TestIdleShardRarelyWakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 3, nil)
 		defer c.close()
@@ -128,7 +127,7 @@ func TestAShardWithoutWorkHardlyWakes(t *testing.T) {
 	})
 }
 
-// lagModel logs a mark every markPause, as a primary does for a busy watch.
+// lagModel advances the resolved timestamp every resolveIntervalMin, as a primary does for a busy watch.
 type lagModel struct {
 	lagEstimator
 	now, mark time.Time
@@ -153,8 +152,8 @@ func (m *lagModel) attempt(takes time.Duration) bool {
 	return admitted
 }
 
-// TestMarkLagAdmitsTheThirdAttempt, however slow the link is, and then every later commit. Afterwards the marks get close again.
-func TestMarkLagAdmitsTheThirdAttempt(t *testing.T) {
+// However slow the link is, the third attempt is admitted, and so is every later commit. Afterwards the lag decays.
+func TestLagEstimatorAdmitsThirdAttempt(t *testing.T) {
 	for takes := 40 * time.Millisecond; takes < time.Minute; takes += takes / 2 {
 		m := &lagModel{now: time.Unix(1000, 0)}
 		require.False(t, m.attempt(takes), "%v", takes)
@@ -168,8 +167,8 @@ func TestMarkLagAdmitsTheThirdAttempt(t *testing.T) {
 	}
 }
 
-// TestMarkLagIgnoresAPausedClient, all of whose transactions arrive late at once.
-func TestMarkLagIgnoresAPausedClient(t *testing.T) {
+// The transactions of a paused client all arrive late at once, and must not increase the lag.
+func TestLagEstimatorIgnoresPausedClient(t *testing.T) {
 	m := &lagModel{now: time.Unix(1000, 0)}
 	for range 100 {
 		m.pass(time.Millisecond)
@@ -178,8 +177,8 @@ func TestMarkLagIgnoresAPausedClient(t *testing.T) {
 	require.Equal(t, resolveLagMin, m.next(m.now))
 }
 
-// TestMarksWaitForASlowUndatedCommit: its shard-assigned timestamp is new, but the one that it came with is too old for a close mark.
-func TestMarksWaitForASlowUndatedCommit(t *testing.T) {
+// The commit's shard-assigned timestamp is new, but its placeholder is too old for a short lag.
+func TestLagCoversSlowShardAssignedCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { withNewestFormat(o); o.PeriodicMarks = true })
 		defer c.close()
@@ -193,8 +192,8 @@ func TestMarksWaitForASlowUndatedCommit(t *testing.T) {
 	})
 }
 
-// TestPeriodicMarks: an idle shard logs one operation a second, and its backups can always answer a read as of 1.6 seconds ago.
-func TestPeriodicMarks(t *testing.T) {
+// An idle shard logs one operation per second, and its backups can always serve a read as of 1.6 seconds ago.
+func TestResolvedTimestampAdvancesPeriodically(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 2, func(o *Options) { withNewestFormat(o); o.PeriodicMarks = true })
 		defer c.close()
@@ -210,7 +209,7 @@ func TestPeriodicMarks(t *testing.T) {
 	})
 }
 
-// TestEstimatedTimestampIsReadOnlyWhenResolved, also at the primary: it may not have been issued.
+// This holds even at the primary, because an estimated timestamp may not have been issued.
 func TestEstimatedTimestampIsReadOnlyWhenResolved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)

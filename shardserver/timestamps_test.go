@@ -18,9 +18,9 @@ func commitNowRequest(t *txn.Transaction) *pb.Request {
 	return &pb.Request{Body: &pb.Request_CommitNow{CommitNow: &pb.CommitOnePhaseRequest{Transaction: wire.Transaction(t)}}}
 }
 
-// TestCommitNow: the shard asks for a timestamp after the commit has come, and says which one it is. Requests about the attempt have the
-// earlier one.
-func TestCommitNow(t *testing.T) {
+// The shard fetches a timestamp after the commit has arrived, and reports it. Later requests identify the attempt by
+// its placeholder.
+func TestShardAssignsCommitTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
@@ -43,9 +43,8 @@ func TestCommitNow(t *testing.T) {
 	})
 }
 
-// TestCommitsNowWithoutTheCoordinator: commits wait for the coordinator for a limited time, and only so many at once. They certainly have no
-// effect then.
-func TestCommitsNowWithoutTheCoordinator(t *testing.T) {
+// Commits wait for the coordinator for a bounded time and in bounded numbers. Those that fail have no effect.
+func TestShardAssignedCommitFailsWithoutCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) {
 			withNewestFormat(o)
@@ -63,13 +62,13 @@ func TestCommitsNowWithoutTheCoordinator(t *testing.T) {
 		require.Contains(t, requireCode(t, pb.Code_CODE_OVERLOADED, ask(t, server, commit())).GetMessage(), "wait for the coordinator to issue their commit timestamps")
 		require.NoError(t, server.Close())
 		for _, one := range waiting {
-			require.NotNil(t, one.await(t).GetError(), "the end of the service")
+			require.NotNil(t, one.await(t).GetError(), "the server has closed")
 		}
 	})
 }
 
-// TestCommitNowInAnOldLog: in its first format, the log has what the clerk has sent, with its timestamp.
-func TestCommitNowInAnOldLog(t *testing.T) {
+// Log format 1 stores the transaction as the clerk sent it, so it cannot have a shard-assigned timestamp.
+func TestShardAssignedTimestampNeedsFormat2(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, nil)
 		defer c.close()
@@ -82,8 +81,9 @@ func prepareNowRequest(t *txn.Transaction) *pb.Request {
 	return &pb.Request{Body: &pb.Request_PrepareNow{PrepareNow: &pb.PrepareTxnRequest{Transaction: wire.Transaction(t)}}}
 }
 
-// TestPrepareNow: both shards of a transaction without a timestamp get the same one, and say it. A fence and a late copy find what was decided.
-func TestPrepareNow(t *testing.T) {
+// Both shards of a transaction without a timestamp get the same one, and report it. A fence and a late duplicate find
+// the decision.
+func TestParticipantsShareAssignedTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, withNewestFormat)
 		defer c.close()
@@ -114,8 +114,8 @@ func TestPrepareNow(t *testing.T) {
 	})
 }
 
-// TestPrepareNowWithoutATimestamp: a transaction that gets none is refused, and its clerk asks for one.
-func TestPrepareNowWithoutATimestamp(t *testing.T) {
+// A transaction for which the coordinator issues no timestamp is refused, so that its clerk fetches one.
+func TestPrepareIsRefusedWithoutCommonTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, func(o *Options) {
 			withNewestFormat(o)
@@ -145,9 +145,9 @@ func TestPrepareNowWithoutATimestamp(t *testing.T) {
 	})
 }
 
-// TestStock: a timestamp is given once, only if it was asked for after the request began to wait, and not when it is old. A
-// commit with another one could come before a transaction that ended before it began.
-func TestStock(t *testing.T) {
+// A pooled timestamp is used once, only while it is recent, and only if it was requested after the transaction began to
+// wait. Otherwise a commit could be ordered before a transaction that finished before it began.
+func TestTimestampPoolIsFreshAndBounded(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		server := c.shards[1].primary()
 		take := func(above txn.Timestamp, since time.Time) txn.Timestamp {
@@ -165,15 +165,15 @@ func TestStock(t *testing.T) {
 		before := c.newTimestamp()
 		order(3)
 		later := time.Now()
-		require.Zero(t, take(0, later), "they were asked for earlier")
+		require.Zero(t, take(0, later), "they were requested earlier")
 		first := take(before, time.Time{})
 		require.Greater(t, first, before)
 		second := take(first, time.Time{})
 		require.Greater(t, second, first)
 		order(1)
-		require.Greater(t, take(0, later), second, "the third one was asked for too early")
+		require.Greater(t, take(0, later), second, "the third one was requested too early")
 		pass(2 * poolAgeMax)
-		take(0, time.Now()) // throws away what is old
+		take(0, time.Now()) // discards the old timestamps
 		require.Zero(t, take(0, time.Time{}))
 		order(2 * prefetchesMax)
 		require.Len(t, inStep(server, func() []pooledTimestamp { return server.timestamps.pool }), prefetchesMax)

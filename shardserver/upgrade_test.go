@@ -62,7 +62,7 @@ func TestUpgrade(t *testing.T) {
 		require.ErrorIs(t, upgrade(t, servers[0], 1, history.FormatNewest+1), ErrFormat)
 		require.NoError(t, upgrade(t, servers[0], 1, 1), "that is what it has")
 
-		c.setCoordinatorErr(errUnreachable) // there is no floor for the Lead
+		c.setCoordinatorErr(errUnreachable) // the new term cannot get a floor
 		waiting := make(chan error, 1)
 		servers[0].Upgrade(1, 2, func(err error) { waiting <- err })
 		pass(time.Second)
@@ -110,8 +110,8 @@ func TestADecidedParticipantMayOnlyRead(t *testing.T) {
 	})
 }
 
-// The log refuses a commit whose write others have read. They are refused too, and after that the primary goes on. A primary
-// whose disk is full could begin no other Lead, and must answer reads.
+// The log rejects a commit whose write other transactions have read. Those are refused too, and the primary continues
+// in the same term: with a full disk it could not begin another, and it must still serve reads.
 func TestTheLogRefusesADecidedCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 3, withNewestFormat)
@@ -147,8 +147,8 @@ func TestTheLogRefusesADecidedCommit(t *testing.T) {
 	})
 }
 
-// A commit that comes behind a fence is refused before others read what it writes.
-func TestACommitBehindAFence(t *testing.T) {
+// A commit that arrives after its fence is refused before other transactions can read its writes.
+func TestCommitAfterFenceIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, withNewestFormat)
 		defer c.close()
@@ -168,7 +168,7 @@ func TestACommitBehindAFence(t *testing.T) {
 	})
 }
 
-// A primary that decides proposes no more than its log takes.
+// A primary that decides transactions proposes no more than the Replicator accepts.
 func TestDecidedCommitsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 1, withNewestFormat)
@@ -214,7 +214,7 @@ func TestUpgradeFromFormat2(t *testing.T) {
 	})
 }
 
-// TestBytesOfFormat2: these may never change, because logs and checkpoints have them.
+// These bytes must never change, because stored logs and checkpoints contain them.
 func TestBytesOfFormat2(t *testing.T) {
 	single, several := someTransaction(), someTransaction()
 	single.Participants, several.ID.Sequence, several.TS = []txn.ShardID{1}, 2, several.TS+1
@@ -245,7 +245,7 @@ func TestBytesOfFormat2(t *testing.T) {
 		"8080808020100222010138030432020806", hex.EncodeToString(checkpointOf(t, server).Bytes()))
 }
 
-// TestBytesOfFormat3: nor may these.
+// These bytes must never change either.
 func TestBytesOfFormat3(t *testing.T) {
 	attempt := someTransaction().Attempt
 	other := attempt
@@ -260,7 +260,7 @@ func TestBytesOfFormat3(t *testing.T) {
 	require.Equal(t, "100a0e08021001180120012805500178030432020801", hex.EncodeToString(checkpointOf(t, server).Bytes()))
 }
 
-// TestBytesOfFormat4: nor these.
+// These bytes must never change either.
 func TestBytesOfFormat4(t *testing.T) {
 	plan := placement.Plan{Splits: []string{"m"}, Pins: []placement.Pin{{OID: "b", Slot: 1}}}
 	own, err := encodeOperation(assignSlotsOperation(history.AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{0}, Plan: plan}))

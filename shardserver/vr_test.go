@@ -21,7 +21,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// network connect the replicas of a real group. A test may cut off one replica.
+// network connects the replicas of a real group. A test may cut off one replica.
 type network struct {
 	mu   sync.Mutex
 	ends map[core.ReplicaID]*endpoint
@@ -269,7 +269,7 @@ func TestRealGroupFailsOver(t *testing.T) {
 	})
 }
 
-// A replica that was away for longer than the log reaches back restores a checkpoint in this format.
+// A replica that falls behind the retained log restores a checkpoint in this package's format.
 func TestRealReplicaRestoresACheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, real := newReal(t, nil)

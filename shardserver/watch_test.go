@@ -16,15 +16,15 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// watchRequest asks for the changes of all objects.
+// watchRequest asks for the changes of all keys.
 func watchRequest(after, reach txn.Timestamp) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Watch{Watch: &pb.WatchRequest{
 		After: uint64(after), Reach: uint64(reach), Ranges: []*pb.NameRange{{}},
 	}}}
 }
 
-// TestWatch: two writers commit, with transactions on one shard and on two, and the primary changes. A watcher gets each change of
-// its shard once, in order, soon after it has happened.
+// Two writers commit single-shard and two-shard transactions while the primary changes. A watcher promptly gets each
+// change of its shard, once and in order.
 func TestWatch(t *testing.T) {
 	for seed := range uint64(40) {
 		synctest.Test(t, func(t *testing.T) {
@@ -82,8 +82,8 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// TestWatchesWait: without changes a watch is answered after a while, and earlier if another shard has come further, or when this
-// replica is no longer primary.
+// A watch without changes gets its response after a timeout, or earlier if its reach is resolved or the replica is no
+// longer the primary.
 func TestWatchesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 2, withNewestFormat)
@@ -110,7 +110,7 @@ func TestWatchesWait(t *testing.T) {
 	})
 }
 
-// TestWatchesCostLittle: without watches there are no marks, and on a quiet shard with one there is one in a second.
+// Without watches the resolved timestamp is not logged. With one watch, an idle shard logs it once per second.
 func TestWatchesCostLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
@@ -142,8 +142,8 @@ func TestWatchesCostLittle(t *testing.T) {
 	})
 }
 
-// TestWatcherWasAwayForAnHour: it goes on if the shard keeps its history for longer.
-func TestWatcherWasAwayForAnHour(t *testing.T) {
+// A watch resumes after an hour if the shard retains its history for longer.
+func TestWatchResumesAfterAnHour(t *testing.T) {
 	for history, found := range map[time.Duration]bool{0: false, 2 * time.Hour: true} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1, 1, func(o *Options) { withNewestFormat(o); o.VersionHorizonLag = history })
@@ -167,8 +167,8 @@ func TestWatcherWasAwayForAnHour(t *testing.T) {
 	}
 }
 
-// TestWatchHearsWhatExpires, soon after it has, on a shard where nothing else happens.
-func TestWatchHearsWhatExpires(t *testing.T) {
+// An expiry is reported promptly, even on an idle shard.
+func TestWatchReportsExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
@@ -194,8 +194,8 @@ func TestWatchHearsWhatExpires(t *testing.T) {
 	})
 }
 
-// TestMarksForReadsOfStatedAge: when the primary had to answer one, backups can answer the next.
-func TestMarksForReadsOfStatedAge(t *testing.T) {
+// After the primary had to serve a stale read, backups can serve the next.
+func TestStaleReadAdvancesResolvedTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 3, withNewestFormat)
 		defer c.close()
@@ -211,9 +211,8 @@ func TestMarksForReadsOfStatedAge(t *testing.T) {
 	})
 }
 
-// TestMarksWaitForTheSlow: a transaction that needs long to arrive commits after a few attempts, although there is a watch.
-// Later the marks are close again.
-func TestMarksWaitForTheSlow(t *testing.T) {
+// A transaction on a slow link commits after a few attempts, despite a watch. Afterwards the lag decays.
+func TestLagCoversSlowTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
 		defer c.close()
@@ -269,7 +268,7 @@ func TestWatchesThatAreRefused(t *testing.T) {
 	})
 }
 
-// TestWatchNeedsFormat4: below it an older release may become primary, which knows no watches.
+// Below log format 4, an older release without watches may become primary.
 func TestWatchNeedsFormat4(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, func(o *Options) { o.Format = history.FormatScans - 1 })
@@ -281,7 +280,7 @@ func TestWatchNeedsFormat4(t *testing.T) {
 	})
 }
 
-// TestWatchesAreBounded in number and in size.
+// Waiting watch requests are bounded in number and in size.
 func TestWatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, 1, withNewestFormat)
