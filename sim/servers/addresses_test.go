@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// dial is one clerk.Dial, and how long it took.
+// dial calls clerk.Dial and measures how long it takes.
 func (w *world) dial(t *testing.T, limit, refused time.Duration, coordinators ...string) (*clerk.Clerk, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
@@ -23,9 +23,9 @@ func (w *world) dial(t *testing.T, limit, refused time.Duration, coordinators ..
 	return c, time.Since(began), err
 }
 
-// TestDialNamesWhatIsWrong: addresses that are all shards' say so at once. Where all refuse connections, Dial goes on as long
-// as it may, because the cluster may just be starting, and names them all.
-func TestDialNamesWhatIsWrong(t *testing.T) {
+// Dial fails at once if all addresses belong to shards. If all refuse connections, it retries until its deadline,
+// because the cluster may be starting, and then names them all.
+func TestDialErrorNamesTheCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 1)
 		shard := []string{address(1, 1), address(1, 2)}
@@ -61,9 +61,9 @@ func TestDialNamesWhatIsWrong(t *testing.T) {
 	})
 }
 
-// TestANodeThatTakesNoMoreClients: if the only node that can serve has no room for a new client, the client soon gets
-// an error that names the node, and certainly nothing has happened. Connected clients continue.
-func TestANodeThatTakesNoMoreClients(t *testing.T) {
+// If the only node that can serve is at its client limit, a new client soon gets a definite error that names the node.
+// Connected clients continue.
+func TestNodeAtClientLimitRefusesNewClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 1)
 		w.start()

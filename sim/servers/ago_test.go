@@ -14,9 +14,9 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// aheadMost is by how much timestamps may be ahead of the time after changes of the coordinator's primary. While they wait for it, a
-// ViewAgo may be older than it says by as much.
-const aheadMost = 10 * time.Second
+// aheadMax is how far timestamps may be ahead of the clock after coordinator failovers. Until the clock catches up, a
+// ViewAgo may be older than requested by that much.
+const aheadMax = 10 * time.Second
 
 // view is View, or now and then ViewAgo.
 func (h *history) view(ctx context.Context, w *world, c *clerk.Clerk, read func(*clerk.Snapshot) error) error {
@@ -31,7 +31,7 @@ func (h *history) view(ctx context.Context, w *world, c *clerk.Clerk, read func(
 	})
 }
 
-// began returns since when acknowledged transactions have to be in a snapshot.
+// began returns the time before which every acknowledged transaction must be in the snapshot.
 func (h *history) began(v clerk.Viewed) time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -39,11 +39,11 @@ func (h *history) began(v clerk.Viewed) time.Time {
 		return v.Began
 	}
 	h.counts["viewed by age"]++
-	return v.Began.Add(-aheadMost)
+	return v.Began.Add(-aheadMax)
 }
 
-// TestViewAgoIsNotOlderThanItSays, while the coordinator keeps its primary.
-func TestViewAgoIsNotOlderThanItSays(t *testing.T) {
+// ViewAgo meets its staleness bound while the coordinator's primary does not change.
+func TestViewAgoMeetsItsStalenessBound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.start()

@@ -16,11 +16,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestATransferToAClosedAccountHasNoEffect: the transaction that closed it is acknowledged, and still only prepared at its shards.
+// The transaction that closed the account is acknowledged, but still only prepared at its shards.
 func TestATransferToAClosedAccountHasNoEffect(t *testing.T) {
 	scenario(t, 2, func(t *testing.T, w *world) {
 		k, ctx := w.client(t), limit(t, time.Minute)
-		alice, bob, audit := objectOn(k, 1, "alice"), objectOn(k, 1, "bob"), objectOn(k, 2, "audit")
+		alice, bob, audit := keyOn(k, 1, "alice"), keyOn(k, 1, "bob"), keyOn(k, 2, "audit")
 		require.NoError(t, k.Add(ctx, alice, 100))
 		require.NoError(t, k.Update(ctx, func(tx *clerk.Txn) error {
 			return errors.Join(tx.Put(bob, []byte("closed")), tx.Put(audit, []byte("bob has left")))
@@ -31,7 +31,7 @@ func TestATransferToAClosedAccountHasNoEffect(t *testing.T) {
 	})
 }
 
-// TestExactlyTheOperationsThatFitCommit: callers fill a key that has room for five operations, and count them in another key.
+// Callers append to a key that has space for five operations, and count them in another key.
 func TestExactlyTheOperationsThatFitCommit(t *testing.T) {
 	record := make([]byte, 1000)
 	for name, kind := range map[string]struct {
@@ -49,7 +49,7 @@ func TestExactlyTheOperationsThatFitCommit(t *testing.T) {
 			t.Run(fmt.Sprintf("%s %+v", name, c), func(t *testing.T) {
 				scenario(t, 2, func(t *testing.T, w *world) {
 					k, ctx := w.client(t), limit(t, time.Minute)
-					key, counter := objectOn(k, 1, "key"), objectOn(k, c.counterShard, "counter")
+					key, counter := keyOn(k, 1, "key"), keyOn(k, c.counterShard, "counter")
 					require.NoError(t, k.Put(ctx, key, kind.initial))
 					var acknowledged atomic.Int64
 					var callers sync.WaitGroup
@@ -84,8 +84,8 @@ func TestAtomicOperationsDoNotConflict(t *testing.T) {
 		var runs atomic.Int64
 		var callers sync.WaitGroup
 		k := w.client(t)
-		counter, log := objectOn(k, 1, "counter"), objectOn(k, 2, "log")
-		for _, k := range []*clerk.Clerk{k, w.client(t, w.over(3*time.Millisecond, 0))} {
+		counter, log := keyOn(k, 1, "counter"), keyOn(k, 2, "log")
+		for _, k := range []*clerk.Clerk{k, w.client(t, w.withLink(3*time.Millisecond, 0))} {
 			for range 16 {
 				callers.Go(func() {
 					for range 10 {

@@ -49,7 +49,7 @@ func TestBackupsUnderFaults(t *testing.T) {
 		var others sync.WaitGroup
 		others.Go(func() {
 			for running.Err() == nil {
-				harm(ctx, t, w, h, 8*time.Second)
+				injectFaults(ctx, t, w, h, 8*time.Second)
 			}
 		})
 		others.Go(func() {

@@ -13,11 +13,10 @@ import (
 	"github.com/viewline/viewline/shardserver"
 )
 
-// TestClocksOfCoordinatorsThatAreOff: a coordinator leads whose clock is eight hours ahead, and then one whose clock is eight
-// hours behind.
-// Shards forget decisions by timestamps, and refuse transactions when they hold too many: they go on forgetting, and none is
-// refused.
-func TestClocksOfCoordinatorsThatAreOff(t *testing.T) {
+// The coordinator's primary has a clock that is eight hours ahead, and the next one a clock that is eight hours behind.
+// Shards collect decisions by timestamp, and refuse transactions if they hold too many. Collection must continue, so
+// that none is refused.
+func TestCoordinatorClockSkewDoesNotStopCollection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 1)
 		w.skews = []time.Duration{0, 8 * time.Hour, -8 * time.Hour}

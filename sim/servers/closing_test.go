@@ -11,15 +11,15 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// No replica of shard 2 runs, so that the commits of many callers cannot be sent. When their clerk is closed, each of them
-// learns that nothing happened.
+// No replica of shard 2 runs, so many commits cannot be sent. When the clerk is closed, each fails with a definite
+// error.
 func TestCloseWithCommitsThatWereNeverSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "closed", func(o *clerk.Options) { o.DrainTimeout = 100 * time.Millisecond })
-		two := objectOn(c, 2, "two")
+		two := keyOn(c, 2, "two")
 		_, err := put(t, c, 30*time.Second, two)
 		require.NoError(t, err)
 		for r := uint32(1); r <= 3; r++ {

@@ -1,8 +1,8 @@
-// Package servers has tests that run a whole cluster in one process and in virtual time (testing/synctest).
-// Coordinator, shard servers, backends, gRPC sessions and clerks are the real ones; network, disks and clocks are
-// simulated.
+// Package servers holds tests that run a whole cluster in one process and in virtual time (testing/synctest). The
+// coordinator, shard servers, backends, gRPC sessions and clerks are real; the network, disks and clocks are simulated.
+// Start with world_test.go, which builds the cluster, and scenario_test.go.
 //
-// TestHistories simulates random faults from a seed, and checks what all clerks have seen:
+// TestHistories injects random faults from a seed, and checks the history that the clerks observed:
 //
 //	go test ./sim/servers -run TestHistories -seed 1 -seeds 20 -raft=false -lasts 40s
 package servers

@@ -12,16 +12,16 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// freeze stops a node's process for a time: it takes connections, breaks none, and answers nothing.
+// freeze pauses a node's process for a time: it accepts and keeps connections, but never responds.
 func (w *world) freeze(address string, lasts time.Duration) {
 	w.set(w.stalled, address, lasts)
 	w.set(w.mute, address, lasts)
 }
 
-// TestAFrozenPrimaryIsLeft: the primary of the coordinator, of the shard, or of both stands still, and others lead for a while
-// already. A client that knows nothing of that, and one that was there before, write well within their ten seconds. Where both
-// stand still the shard has to find the coordinator first.
-func TestAFrozenPrimaryIsLeft(t *testing.T) {
+// The primary of the coordinator, of the shard, or of both is frozen, and successors were elected a while ago. Both a
+// new client and an existing one write well within their ten-second timeout. If both are frozen, the shard must first
+// find the coordinator.
+func TestClientsFailOverFromFrozenPrimary(t *testing.T) {
 	for _, raft := range []bool{false, true} {
 		for _, frozen := range [][]uint32{{0}, {1}, {0, 1}} {
 			if !testutil.Full() && len(frozen) == 1 {

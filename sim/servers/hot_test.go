@@ -19,11 +19,11 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// TestManyAddToOneCounter: most functions run once, whether the counter is all that they want or
-// each of them writes to another shard too; and nobody has to wait for much longer than the others.
+// Most functions run once, whether they write only the counter or also a key on another shard, and no caller waits much
+// longer than the others.
 func TestManyAddToOneCounter(t *testing.T) {
 	const clerks, each, rounds = 4, 12, 5
-	// It is mostly 1.1. Over two shards, in one of two hundred runs, the goroutines take turns in an order that makes it nearly 2.
+	// The usual value is 1.1. With two shards, about one run in 200 has a goroutine order that makes it nearly 2.
 	for shards, most := range map[int]float64{1: 1.5, 2: 2.5} {
 		t.Run(fmt.Sprintf("%d shards", shards), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -36,9 +36,9 @@ func TestManyAddToOneCounter(t *testing.T) {
 				for i := range clerks {
 					c := w.clerk(t, fmt.Sprint("clerk ", i))
 					defer func() { require.NoError(t, c.Close()) }()
-					counter := objectOn(c, 1, "counter")
+					counter := keyOn(c, 1, "counter")
 					for caller := range each {
-						own := objectOn(c, uint32(shards), fmt.Sprintf("clerk-%d-caller-%d", i, caller))
+						own := keyOn(c, uint32(shards), fmt.Sprintf("clerk-%d-caller-%d", i, caller))
 						callers.Go(func() {
 							for range rounds {
 								began := time.Now()
@@ -53,7 +53,7 @@ func TestManyAddToOneCounter(t *testing.T) {
 				}
 				callers.Wait()
 				c := w.clerk(t, "reader")
-				sum, err := c.Get(t.Context(), objectOn(c, 1, "counter"))
+				sum, err := c.Get(t.Context(), keyOn(c, 1, "counter"))
 				require.NoError(t, err)
 				require.Equal(t, clerks*each*rounds, number(sum))
 				require.NoError(t, c.Close())
@@ -66,8 +66,7 @@ func TestManyAddToOneCounter(t *testing.T) {
 	}
 }
 
-// TestManyAddToTwoCounters: transactions that want the same objects of several shards, in any order, do not keep each other
-// waiting.
+// Transactions that use the same keys on several shards, in any order, do not block each other.
 func TestManyAddToTwoCounters(t *testing.T) {
 	const callers, rounds = 24, 5
 	synctest.Test(t, func(t *testing.T) {
@@ -75,7 +74,7 @@ func TestManyAddToTwoCounters(t *testing.T) {
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "clerk")
-		counters := []string{objectOn(c, 1, "a"), objectOn(c, 2, "b")}
+		counters := []string{keyOn(c, 1, "a"), keyOn(c, 2, "b")}
 		began := time.Now()
 		var work sync.WaitGroup
 		for caller := range callers {
@@ -93,8 +92,8 @@ func TestManyAddToTwoCounters(t *testing.T) {
 	})
 }
 
-// TestTransactionsByHandBesideUpdate: who uses Begin and Commit, or a clerk that does not know claims, gets a turn too.
-func TestTransactionsByHandBesideUpdate(t *testing.T) {
+// Callers of Begin and Commit, and clerks without claims, do not starve next to Update.
+func TestManualTransactionsDoNotStarve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 1)
 		w.start()
@@ -129,7 +128,7 @@ func TestTransactionsByHandBesideUpdate(t *testing.T) {
 	})
 }
 
-// add adds one to some objects.
+// add adds one to some keys.
 func add(ctx context.Context, tx *clerk.Txn, oids ...string) error {
 	for _, oid := range oids {
 		value, err := tx.Get(ctx, oid)
@@ -143,9 +142,9 @@ func add(ctx context.Context, tx *clerk.Txn, oids ...string) error {
 	return nil
 }
 
-// TestHotObjectsOfTwoShards: most functions want one object that many want, and another one on another shard. A transaction
-// that has waited for its turn commits then, and does not wait twice.
-func TestHotObjectsOfTwoShards(t *testing.T) {
+// Most functions use one hot key and another key on another shard. A transaction that has waited in the queue then
+// commits, without waiting again.
+func TestHotKeysOnTwoShards(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	const callers, lasts = 48, 2 * time.Second
 	synctest.Test(t, func(t *testing.T) {
@@ -156,7 +155,7 @@ func TestHotObjectsOfTwoShards(t *testing.T) {
 		var objects [2][]string
 		for shard := range objects {
 			for i := range 300 {
-				objects[shard] = append(objects[shard], objectOn(c, uint32(shard+1), fmt.Sprint("object ", i)))
+				objects[shard] = append(objects[shard], keyOn(c, uint32(shard+1), fmt.Sprint("object ", i)))
 			}
 		}
 		var work sync.WaitGroup
@@ -189,8 +188,8 @@ func TestHotObjectsOfTwoShards(t *testing.T) {
 	})
 }
 
-// TestASlowFunctionBesideFastOnes: who takes much longer than the others that want an object has its turn too.
-func TestASlowFunctionBesideFastOnes(t *testing.T) {
+// A function that is much slower than its competitors for a key does not starve.
+func TestSlowFunctionDoesNotStarve(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	for shards := 1; shards <= 2; shards++ {
 		for _, takes := range []time.Duration{20 * time.Millisecond, 300 * time.Millisecond} {
@@ -199,7 +198,7 @@ func TestASlowFunctionBesideFastOnes(t *testing.T) {
 				w.start()
 				defer w.close()
 				c := w.clerk(t, "clerk")
-				counter, own := objectOn(c, 1, "counter"), objectOn(c, uint32(shards), "own")
+				counter, own := keyOn(c, 1, "counter"), keyOn(c, uint32(shards), "own")
 				ctx, stop := context.WithCancel(t.Context())
 				var work sync.WaitGroup
 				for range 8 {

@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/shardserver"
 )
 
-// put writes an object within a time, and says how long it took.
+// put writes a key with a timeout, and returns how long that took.
 func put(t *testing.T, c *clerk.Clerk, limit time.Duration, oids ...string) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
@@ -31,17 +31,17 @@ func put(t *testing.T, c *clerk.Clerk, limit time.Duration, oids ...string) (tim
 	return time.Since(began), err
 }
 
-// isolate takes a shard's quorum away: its primary goes on taking requests and decides nothing.
+// isolate cuts a shard's primary off from its quorum: it still accepts requests, but commits nothing.
 func (w *world) isolate(shard uint32) {
 	for r := range replication.ReplicaID(3) {
 		w.nets[shard].Isolate(r + 1)
 	}
 }
 
-// TestAShardThatIsAwayTakesNothingFromOthers: a service goes on writing to shards 2 and 3, which have no quorum, alone and
-// together with shard 1, by many more callers than BackgroundMax. It writes to shard 1 as fast as before. Who finds no room
-// at a shard that is away learns which one that is, and that nothing happened.
-func TestAShardThatIsAwayTakesNothingFromOthers(t *testing.T) {
+// Many more callers than BackgroundMax keep writing to shards 2 and 3, which have no quorum, with and without shard 1.
+// Writes to shard 1 alone stay as fast as before. A caller that exceeds the limit for an unreachable shard gets a
+// definite error that names the shard.
+func TestUnreachableShardDoesNotSlowOthers(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 3)
@@ -50,7 +50,7 @@ func TestAShardThatIsAwayTakesNothingFromOthers(t *testing.T) {
 		c := w.clerk(t, "service", func(o *clerk.Options) { o.BackgroundMax = 8 })
 		var on [4]string
 		for shard := uint32(1); shard <= 3; shard++ {
-			on[shard] = objectOn(c, shard, "a")
+			on[shard] = keyOn(c, shard, "a")
 			_, err := put(t, c, 30*time.Second, on[shard])
 			require.NoError(t, err)
 		}
@@ -63,7 +63,7 @@ func TestAShardThatIsAwayTakesNothingFromOthers(t *testing.T) {
 		crowded := map[uint32]int{}
 		for i := range 60 {
 			shard := uint32(2 + i%2)
-			oids := []string{on[shard], objectOn(c, 1, fmt.Sprint("with", i))}[:1+i/2%2]
+			oids := []string{on[shard], keyOn(c, 1, fmt.Sprint("with", i))}[:1+i/2%2]
 			limit := []time.Duration{500 * time.Millisecond, 7 * time.Second}[i/4%2]
 			writing.Go(func() {
 				for ctx.Err() == nil {
@@ -94,15 +94,15 @@ func TestAShardThatIsAwayTakesNothingFromOthers(t *testing.T) {
 	})
 }
 
-// TestAShardThatWasNeverReachedLeavesNoDoubt: every connection to shard 2 is refused, or none gets an answer. Writes
-// there certainly did not happen, with or without shard 1, and fail with ErrUnavailable, like reads.
-func TestAShardThatWasNeverReachedLeavesNoDoubt(t *testing.T) {
+// Every connection to shard 2 is refused or hangs. Writes that involve it definitely have no effect, and fail with
+// ErrUnavailable, like reads.
+func TestWritesToNeverReachedShardFailDefinitely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "service")
-		one, two := objectOn(c, 1, "a"), objectOn(c, 2, "b")
+		one, two := keyOn(c, 1, "a"), keyOn(c, 2, "b")
 		_, err := put(t, c, 30*time.Second, one, two)
 		require.NoError(t, err)
 		for r := uint32(1); r <= 3; r++ {
@@ -127,22 +127,22 @@ func TestAShardThatWasNeverReachedLeavesNoDoubt(t *testing.T) {
 	})
 }
 
-// TestAnObjectInDoubtTakesNothingFromOthers: a transaction of shards 1 and 2 stays in doubt because shard 2 has no
-// quorum. Hundreds of callers of one clerk want the objects of shard 1 that it writes, with every kind of read. The
-// same clerk still reads and writes another object of shard 1 as fast as before.
-func TestAnObjectInDoubtTakesNothingFromOthers(t *testing.T) {
+// A transaction of shards 1 and 2 stays in doubt because shard 2 has no quorum. Hundreds of callers of one clerk read
+// its keys on shard 1, with every kind of read. The same clerk still reads and writes another key of shard 1 as fast as
+// before.
+func TestInDoubtKeyDoesNotSlowOtherKeys(t *testing.T) {
 	for _, objects := range []int{1, 3} {
 		t.Run(fmt.Sprint(objects), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, 1, 2)
-				w.tune = func(o *shardserver.Options) { o.HandBackAfter = time.Hour } // as released servers, which hand no read back
+				w.tune = func(o *shardserver.Options) { o.HandBackAfter = time.Hour } // like older releases, whose reads do not time out
 				w.start()
 				defer w.close()
 				c := w.clerk(t, "service")
-				quiet, two := objectOn(c, 1, "quiet"), objectOn(c, 2, "b")
+				quiet, two := keyOn(c, 1, "quiet"), keyOn(c, 2, "b")
 				var doubtful []string
 				for i := range objects {
-					doubtful = append(doubtful, objectOn(c, 1, fmt.Sprint("doubtful", i)))
+					doubtful = append(doubtful, keyOn(c, 1, fmt.Sprint("doubtful", i)))
 				}
 				_, err := put(t, c, 30*time.Second, append(doubtful, quiet, two)...)
 				require.NoError(t, err)
@@ -163,7 +163,7 @@ func TestAnObjectInDoubtTakesNothingFromOthers(t *testing.T) {
 						case 1:
 							_, err = c.GetLatest(ctx, oid)
 						case 2:
-							_, err = c.GetMulti(ctx, objectOn(c, 1, fmt.Sprint(i)), oid)
+							_, err = c.GetMulti(ctx, keyOn(c, 1, fmt.Sprint(i)), oid)
 						}
 						require.ErrorIs(t, err, context.Canceled)
 						require.NotContains(t, err.Error(), "outcome unknown")

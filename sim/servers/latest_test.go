@@ -11,20 +11,20 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Many write an object of shard 1 together with one of shard 2, which takes long to agree, so that some of these transactions
-// are always undecided. GetLatest has its answer all the same: it does not wait for one after another.
-func TestLatestReadsOfWhatIsWrittenAllTheTime(t *testing.T) {
+// Many callers write a key of shard 1 together with a key of shard 2, which replicates slowly, so some writer is always
+// undecided. GetLatest still finishes: it does not wait for writers that arrive after it.
+func TestGetLatestDoesNotStarveOnBusyKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.slow = map[uint32]time.Duration{2: 160 * time.Millisecond}
 		w.start()
 		defer w.close()
 		writer, reader := w.clerk(t, "writer"), w.clerk(t, "reader")
-		hot := objectOn(writer, 1, "hot")
+		hot := keyOn(writer, 1, "hot")
 		ctx, stop := context.WithCancel(t.Context())
 		var writing sync.WaitGroup
 		for i := range 32 {
-			own := objectOn(writer, 2, fmt.Sprint("own", i))
+			own := keyOn(writer, 2, fmt.Sprint("own", i))
 			writing.Go(func() {
 				for ctx.Err() == nil {
 					time.Sleep(w.between(0, 100*time.Millisecond))

@@ -26,7 +26,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The second letter says what an object holds: a number or text. Those that end with e may expire.
+// The second letter says what a key holds: a number or text. Those that end with e may expire.
 var modelOIDs = []string{"an", "bt", "cne", "dte", "hn", "it", "jne", "kte"}
 
 type cell struct {
@@ -41,7 +41,8 @@ type model struct {
 	written     map[string]bool
 }
 
-// replay has what one run of a function did. Each step does it again on the model, and returns what differs.
+// replay records one run of a transaction function. Each step repeats an action on the model, and describes any
+// difference.
 type replay struct {
 	ts         txn.Timestamp
 	view, past bool
@@ -175,8 +176,8 @@ func (r *replay) update(ctx context.Context, w *world, c *clerk.Clerk, tx *clerk
 	return err
 }
 
-// once runs one transaction, and returns nil if it certainly did not happen.
-func once(ctx context.Context, w *world, c *clerk.Clerk) *replay {
+// runOnce runs one transaction, and returns nil if it definitely had no effect.
+func runOnce(ctx context.Context, w *world, c *clerk.Clerk) *replay {
 	ctx, cancel := context.WithTimeout(ctx, []time.Duration{30 * time.Millisecond, 400 * time.Millisecond, 5 * time.Second}[w.below(3)])
 	defer cancel()
 	r, tx, err := &replay{start: time.Now()}, c.Begin(), error(nil)
@@ -206,13 +207,13 @@ func once(ctx context.Context, w *world, c *clerk.Clerk) *replay {
 	return r
 }
 
-// counting counts the kinds of commit, and the timestamps that shards give.
-type counting struct {
+// countingStream counts the kinds of commit, and the timestamps that shards piggyback.
+type countingStream struct {
 	grpc.ClientStream
 	h *history
 }
 
-func (s counting) SendMsg(message any) error {
+func (s countingStream) SendMsg(message any) error {
 	frame, _ := message.(*pb.SessionRequest)
 	for _, request := range frame.GetRequests() {
 		if request.GetCommitNow() != nil {
@@ -224,7 +225,7 @@ func (s counting) SendMsg(message any) error {
 	return s.ClientStream.SendMsg(message)
 }
 
-func (s counting) RecvMsg(message any) error {
+func (s countingStream) RecvMsg(message any) error {
 	err := s.ClientStream.RecvMsg(message)
 	frame, _ := message.(*pb.SessionResponse)
 	for _, response := range frame.GetResponses() {
@@ -235,18 +236,18 @@ func (s counting) RecvMsg(message any) error {
 	return err
 }
 
-// stretch has the events of a watch, which was resumed from its marks, between two timestamps.
-type stretch struct {
+// watchSegment holds the events of a watch between two timestamps. The watch was resumed from its resolved timestamps.
+type watchSegment struct {
 	from, to txn.Timestamp
 	events   []clerk.Event
 }
 
-func follow(ctx context.Context, w *world, c *clerk.Clerk) (all []*stretch) {
-	for s := (&stretch{}); ctx.Err() == nil; time.Sleep(w.between(0, 200*time.Millisecond)) {
+func follow(ctx context.Context, w *world, c *clerk.Clerk) (all []*watchSegment) {
+	for s := (&watchSegment{}); ctx.Err() == nil; time.Sleep(w.between(0, 200*time.Millisecond)) {
 		s.events = slices.DeleteFunc(s.events, func(e clerk.Event) bool { return e.Timestamp > s.to })
 		for event, err := range c.Watch(ctx, s.to, clerk.WatchOptions{Marks: true}, clerk.Range{To: "j"}, clerk.Range{From: "c"}) {
 			if errors.Is(err, clerk.ErrSnapshotTooOld) {
-				s = &stretch{}
+				s = &watchSegment{}
 			}
 			if err != nil {
 				break
@@ -291,12 +292,12 @@ func startModelWorld(t *testing.T, seed uint64) (w *world, format uint32) {
 func (w *world) modelClerk(t *testing.T, h *history, n int) *clerk.Clerk {
 	return w.clerk(t, fmt.Sprint("clerk ", n), func(o *clerk.Options) {
 		if o.CacheBytes = n % 2 << 20; n >= 2 {
-			w.over(w.between(3*time.Millisecond, 20*time.Millisecond), 0)(o)
+			w.withLink(w.between(3*time.Millisecond, 20*time.Millisecond), 0)(o)
 		}
 		o.DialOptions = append(o.DialOptions, grpc.WithStreamInterceptor(
 			func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 				stream, err := streamer(ctx, desc, cc, method, opts...)
-				return counting{stream, h}, err
+				return countingStream{stream, h}, err
 			}))
 	})
 }
@@ -321,7 +322,7 @@ func runModel(t *testing.T, seed uint64) {
 	defer stop()
 	var callers sync.WaitGroup
 	var replays []*replay
-	var stretches []*stretch
+	var stretches []*watchSegment
 	var clerks []*clerk.Clerk
 	for n := range 4 {
 		c := w.modelClerk(t, h, n)
@@ -329,7 +330,7 @@ func runModel(t *testing.T, seed uint64) {
 		for range 3 {
 			callers.Go(func() {
 				for ; running.Err() == nil; time.Sleep(w.between(0, 30*time.Millisecond)) {
-					if r := once(running, w, c); r != nil {
+					if r := runOnce(running, w, c); r != nil {
 						h.mu.Lock()
 						replays = append(replays, r)
 						h.mu.Unlock()
@@ -340,10 +341,10 @@ func runModel(t *testing.T, seed uint64) {
 	}
 	callers.Go(func() { stretches = follow(running, w, clerks[0]) })
 	if format < 4 {
-		harm(running, t, w, h, 4*time.Second)
+		injectFaults(running, t, w, h, 4*time.Second)
 		w.upgradeShards(h)
 	}
-	harm(running, t, w, h, *lasts)
+	injectFaults(running, t, w, h, *lasts)
 	stop()
 	callers.Wait()
 	for _, r := range replays {
@@ -358,7 +359,7 @@ func runModel(t *testing.T, seed uint64) {
 	for range 30 {
 		time.Sleep(time.Second)
 		w.compareReplicas(t, h)
-		if r := once(t.Context(), w, clerks[1]); r != nil && r.unknown.Number == 0 {
+		if r := runOnce(t.Context(), w, clerks[1]); r != nil && r.unknown.Number == 0 {
 			replays = append(replays, r)
 		} else if r != nil {
 			if outcome, _ := clerks[1].Outcome(t.Context(), r.unknown); outcome.Committed {
@@ -395,7 +396,7 @@ func modelEvent(present, expired bool, value string) string {
 	return fmt.Sprintf(": present %t, expired %t, %q", present, expired, value)
 }
 
-func checkModel(t *testing.T, h *history, replays []*replay, stretches []*stretch) {
+func checkModel(t *testing.T, h *history, replays []*replay, stretches []*watchSegment) {
 	last := map[bool]int{true: 1}
 	slices.SortFunc(replays, func(a, b *replay) int { return cmp.Or(cmp.Compare(a.ts, b.ts), last[a.view]-last[b.view]) })
 	m, started := &model{now: map[string]cell{}}, time.Time{}

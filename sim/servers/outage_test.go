@@ -17,9 +17,10 @@ import (
 	"github.com/viewline/viewline/shardserver"
 )
 
-// Shard 3 has no quorum for a while, and very many go on with transactions of shards 1 and 3. The line of shard 1 is short. Meanwhile
-// another clerk writes to shards 1 and 2 as before, and when shard 3 is back everything that waited for it goes through.
-func TestAnOutageStaysWithItsShard(t *testing.T) {
+// Shard 3 has no quorum for a while, and many callers keep running transactions of shards 1 and 3. Shard 1 has a low
+// limit on prepared transactions. Another clerk writes to shards 1 and 2 as before, and after shard 3 recovers, all
+// blocked transactions finish.
+func TestOutageIsConfinedToItsShard(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 3)
@@ -40,7 +41,7 @@ func TestAnOutageStaysWithItsShard(t *testing.T) {
 			})
 			return time.Since(began), err
 		}
-		one, two, three := objectOn(well, 1, "one"), objectOn(well, 2, "two"), objectOn(well, 3, "three")
+		one, two, three := keyOn(well, 1, "one"), keyOn(well, 2, "two"), keyOn(well, 3, "three")
 		for _, c := range []*clerk.Clerk{waits, well} {
 			_, err := write(c, 30*time.Second, one, two, three)
 			require.NoError(t, err)
@@ -52,7 +53,7 @@ func TestAnOutageStaysWithItsShard(t *testing.T) {
 		failed := make(chan error, 100)
 		for i := range 100 {
 			waiting.Go(func() {
-				if _, err := write(waits, 2*time.Minute, objectOn(waits, 1, fmt.Sprint("a", i)), objectOn(waits, 3, fmt.Sprint("b", i))); err != nil {
+				if _, err := write(waits, 2*time.Minute, keyOn(waits, 1, fmt.Sprint("a", i)), keyOn(waits, 3, fmt.Sprint("b", i))); err != nil {
 					failed <- err
 				}
 			})
@@ -64,12 +65,12 @@ func TestAnOutageStaysWithItsShard(t *testing.T) {
 			slowest = max(slowest, took)
 			time.Sleep(200 * time.Millisecond)
 		}
-		t.Logf("the slowest transaction of well shards: %v", slowest)
+		t.Logf("the slowest transaction of healthy shards: %v", slowest)
 		require.Less(t, slowest, 200*time.Millisecond)
 		w.nets[3].Heal()
 		back := time.Now()
 		waiting.Wait()
-		t.Logf("what waited is through after %v", time.Since(back))
+		t.Logf("the blocked transactions finished after %v", time.Since(back))
 		require.Less(t, time.Since(back), 20*time.Second)
 		require.Empty(t, failed)
 	})

@@ -41,7 +41,7 @@ func TestPagingEndsWithAnEmptyPage(t *testing.T) {
 		require.NoError(t, k.View(ctx, func(s *clerk.Snapshot) error { return check(s) }))
 		require.NoError(t, k.Update(ctx, func(tx *clerk.Txn) error { return errors.Join(check(tx), tx.Put("a", nil)) }))
 		require.ErrorIs(t, k.View(ctx, func(s *clerk.Snapshot) error {
-			return through(s.Scan(ctx, clerk.Range{From: "b", To: "a"}, clerk.ScanOptions{}))
+			return drain(s.Scan(ctx, clerk.Range{From: "b", To: "a"}, clerk.ScanOptions{}))
 		}), clerk.ErrScan)
 	})
 }
@@ -61,7 +61,7 @@ func TestAKeyCountsOnceInATransaction(t *testing.T) {
 					return err
 				}
 			}
-			return through(tx.Scan(ctx, clerk.Prefix("k"), clerk.ScanOptions{KeysOnly: true}))
+			return drain(tx.Scan(ctx, clerk.Prefix("k"), clerk.ScanOptions{KeysOnly: true}))
 		}
 		require.NoError(t, k.Update(ctx, rewrite))
 		require.NoError(t, k.Put(ctx, "k", nil))

@@ -14,9 +14,9 @@ import (
 	shard "github.com/viewline/viewline/txn/history"
 )
 
-// TestObjectsPlacedByRange: three shards divide the names at g and n, and two objects are pinned. Transactions over all of them
-// commit, also after every shard has got another primary and every coordinator was restarted from its log.
-func TestObjectsPlacedByRange(t *testing.T) {
+// Three shards split the key space at g and n, and two keys are pinned. Transactions over all shards commit, even after
+// every shard has changed its primary and every coordinator replica has restarted from its log.
+func TestRangePlacementSurvivesFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 3)
 		w.layout.Technique = pb.Technique_TECHNIQUE_NAMES

@@ -20,8 +20,8 @@ import (
 	shard "github.com/viewline/viewline/txn/history"
 )
 
-// scans lets clerks insert and delete objects of two shards, often with an old timestamp, while others scan them. It returns the
-// first mistake in what they saw, and how many scans there were.
+// scans runs clerks that insert and delete keys on two shards, often with an old timestamp, while others scan them. It
+// returns the number of scans and the first anomaly.
 func scans(t *testing.T, seed uint64, omitted omit.Set) (scanned int, wrong error) {
 	w := newWorld(t, seed, 2)
 	w.tune = func(o *shardserver.Options) { o.Format, o.OmitHistory = shard.FormatScans, omitted }
@@ -52,18 +52,18 @@ func scans(t *testing.T, seed uint64, omitted omit.Set) (scanned int, wrong erro
 		})
 		loop(func() error {
 			return c.View(ctx, func(s *clerk.Snapshot) error {
-				return through(s.Scan(ctx, clerk.Range{From: name(), To: "x"}, clerk.ScanOptions{Reverse: w.below(2) == 0, Limit: w.below(8)}))
+				return drain(s.Scan(ctx, clerk.Range{From: name(), To: "x"}, clerk.ScanOptions{Reverse: w.below(2) == 0, Limit: w.below(8)}))
 			})
 		})
 		loop(func() error {
 			time.Sleep(w.between(0, 20*time.Millisecond))
 			return c.Update(ctx, func(tx *clerk.Txn) error {
 				first := name()
-				err := through(tx.Scan(ctx, clerk.Range{From: first, To: first[:1] + "~"}, clerk.ScanOptions{Reverse: w.below(2) == 0, Limit: w.below(3)}))
+				err := drain(tx.Scan(ctx, clerk.Range{From: first, To: first[:1] + "~"}, clerk.ScanOptions{Reverse: w.below(2) == 0, Limit: w.below(3)}))
 				if err != nil || w.below(3) == 0 { // then it only reads
 					return err
 				}
-				return errors.Join(tx.Delete(name()), tx.Put(name(), []byte("x")), through(tx.Scan(ctx, clerk.Prefix(name()), clerk.ScanOptions{})))
+				return errors.Join(tx.Delete(name()), tx.Put(name(), []byte("x")), drain(tx.Scan(ctx, clerk.Prefix(name()), clerk.ScanOptions{})))
 			})
 		})
 	}
@@ -74,8 +74,8 @@ func scans(t *testing.T, seed uint64, omitted omit.Set) (scanned int, wrong erro
 	return h.Counts().Views, check.Serializable(h.History())
 }
 
-// through goes through a scan.
-func through(scan iter.Seq2[clerk.Object, error]) error {
+// drain consumes a scan.
+func drain(scan iter.Seq2[clerk.Object, error]) error {
 	for _, err := range scan {
 		if err != nil {
 			return err
@@ -84,8 +84,7 @@ func through(scan iter.Seq2[clerk.Object, error]) error {
 	return nil
 }
 
-// TestScansMissRules: scans beside inserts and deletes are a part of the order of all transactions. Without one of the rules for
-// them, they are not.
+// Scans are serializable with concurrent inserts and deletes, but not if one of the rules for ranges is disabled.
 func TestScansMissRules(t *testing.T) {
 	for name, rule := range map[string]omit.Set{
 		"none": 0, "RuleWritersOfRange": omit.Of(shard.RuleWritersOfRange), "RuleRangeStamp": omit.Of(shard.RuleRangeStamp),
@@ -106,7 +105,7 @@ func TestScansMissRules(t *testing.T) {
 					if wrong != nil || rule == 0 && seed == 3 {
 						return
 					}
-					require.Less(t, seed, uint64(10), "nobody misses the rule")
+					require.Less(t, seed, uint64(10), "no seed fails without the rule")
 				}
 			})
 		})

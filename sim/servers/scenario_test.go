@@ -63,8 +63,8 @@ func (w *world) handOver(t *testing.T, group uint32) {
 	}
 }
 
-// over gives a clerk a link with this round trip, on which each byte that it sends takes perByte.
-func (w *world) over(roundTrip, perByte time.Duration) func(*clerk.Options) {
+// withLink gives a clerk a link with this round-trip time, on which sending a byte takes perByte.
+func (w *world) withLink(roundTrip, perByte time.Duration) func(*clerk.Options) {
 	return func(o *clerk.Options) {
 		o.DialOptions = append(o.DialOptions, grpc.WithContextDialer(func(ctx context.Context, to string) (net.Conn, error) {
 			w.mu.Lock()
@@ -77,7 +77,7 @@ func (w *world) over(roundTrip, perByte time.Duration) func(*clerk.Options) {
 			if err != nil {
 				return nil, err
 			}
-			l := &slowLink{Conn: conn, delay: roundTrip, perByte: perByte, queue: make(chan parcel, 1<<12), closed: make(chan struct{})}
+			l := &slowLink{Conn: conn, delay: roundTrip, perByte: perByte, queue: make(chan delayedMessage, 1<<12), closed: make(chan struct{})}
 			go l.carry()
 			return l, nil
 		}))
@@ -87,7 +87,7 @@ func (w *world) over(roundTrip, perByte time.Duration) func(*clerk.Options) {
 type slowLink struct {
 	net.Conn
 	delay, perByte time.Duration
-	queue          chan parcel
+	queue          chan delayedMessage
 	closed         chan struct{}
 	once           sync.Once
 }
@@ -95,7 +95,7 @@ type slowLink struct {
 func (l *slowLink) Write(b []byte) (int, error) {
 	time.Sleep(time.Duration(len(b)) * l.perByte)
 	select {
-	case l.queue <- parcel{at: time.Now().Add(l.delay), payload: bytes.Clone(b)}:
+	case l.queue <- delayedMessage{at: time.Now().Add(l.delay), payload: bytes.Clone(b)}:
 		return len(b), nil
 	case <-l.closed:
 		return 0, net.ErrClosed

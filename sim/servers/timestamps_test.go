@@ -20,7 +20,7 @@ func TestACommitFollowsWritesThatFinishedBeforeIt(t *testing.T) {
 		t.Run(fmt.Sprint(shards, " shards"), func(t *testing.T) {
 			scenario(t, shards, func(t *testing.T, w *world) {
 				k, ctx := w.client(t), limit(t, time.Minute)
-				input, status := objectOn(k, 1, "input"), objectOn(k, uint32(shards), "status")
+				input, status := keyOn(k, 1, "input"), keyOn(k, uint32(shards), "status")
 				tx := k.Begin()
 				_, err := tx.GetMulti(ctx, input)
 				require.NoError(t, errors.Join(err, k.Put(ctx, status, []byte("running")), tx.Put(status, []byte("done"))))
@@ -81,7 +81,7 @@ func TestADurationBeginsAtTheCommit(t *testing.T) {
 // lease that has another holder by then.
 func TestASlowFunctionDoesNotKeepAPiggybackedTimestamp(t *testing.T) {
 	scenario(t, 1, func(t *testing.T, w *world) {
-		a, b, ctx, busy := w.client(t), w.client(t, w.over(time.Millisecond, 0)), limit(t, time.Minute), limit(t, 300*time.Millisecond)
+		a, b, ctx, busy := w.client(t), w.client(t, w.withLink(time.Millisecond, 0)), limit(t, time.Minute), limit(t, 300*time.Millisecond)
 		require.NoError(t, a.PutFor(ctx, "lease", []byte("a"), time.Second))
 		for range 8 {
 			background(t, func(context.Context) {
@@ -105,7 +105,7 @@ func TestReadersDoNotStarveADistantWriter(t *testing.T) {
 	reads := map[string]func(context.Context, *clerk.Clerk, string){
 		"Get": func(ctx context.Context, k *clerk.Clerk, key string) { _, _ = k.Get(ctx, key) },
 		"Scan": func(ctx context.Context, k *clerk.Clerk, _ string) {
-			_ = k.View(ctx, func(s *clerk.Snapshot) error { return through(s.Scan(ctx, clerk.Prefix("job"), clerk.ScanOptions{})) })
+			_ = k.View(ctx, func(s *clerk.Snapshot) error { return drain(s.Scan(ctx, clerk.Prefix("job"), clerk.ScanOptions{})) })
 		},
 		"Expect": func(ctx context.Context, k *clerk.Clerk, key string) {
 			_ = k.Update(ctx, func(tx *clerk.Txn) error { return tx.Expect(key, nil) })
@@ -115,7 +115,7 @@ func TestReadersDoNotStarveADistantWriter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			scenario(t, 2, func(t *testing.T, w *world) {
 				reader, ctx := w.client(t), limit(t, time.Minute)
-				until, other := txn.TimestampAt(uint64(time.Now().Add(time.Hour).UnixMilli())), objectOn(reader, 2, "other")
+				until, other := txn.TimestampAt(uint64(time.Now().Add(time.Hour).UnixMilli())), keyOn(reader, 2, "other")
 				for kind, write := range map[string]func(tx *clerk.Txn, key string) error{
 					"Put":      func(tx *clerk.Txn, key string) error { return tx.Put(key, nil) },
 					"PutUntil": func(tx *clerk.Txn, key string) error { return tx.PutUntil(key, nil, until) },
@@ -124,7 +124,7 @@ func TestReadersDoNotStarveADistantWriter(t *testing.T) {
 						return errors.Join(err, tx.PutUntil(key, nil, until), tx.Put(other, nil))
 					},
 				} {
-					key, writer := objectOn(reader, 1, "job "+kind), w.client(t, w.over(20*time.Millisecond, 0))
+					key, writer := keyOn(reader, 1, "job "+kind), w.client(t, w.withLink(20*time.Millisecond, 0))
 					reading, stop := context.WithCancel(ctx)
 					background(t, func(context.Context) {
 						for ; reading.Err() == nil; time.Sleep(5 * time.Millisecond) {

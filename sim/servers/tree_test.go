@@ -14,15 +14,15 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// TestVerifyOutlivesItsSnapshot: a verification that takes longer than the shards keep what one snapshot needs, two
-// minutes, goes on at newer ones, and still finds what differs.
+// A verification that outlasts the two minutes for which shards keep a snapshot continues at newer snapshots, and still
+// finds every difference.
 func TestVerifyOutlivesItsSnapshot(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	root := t.TempDir()
 	file := func(n int) string { return filepath.Join(root, strconv.Itoa(n), "file") }
 	for n := range 3 {
 		require.NoError(t, os.Mkdir(filepath.Dir(file(n)), 0o755))
-		// A part of the verification ends with so large a file.
+		// A file of this size ends one part of the verification.
 		require.NoError(t, os.WriteFile(file(n), nil, 0o600))
 		require.NoError(t, os.Truncate(file(n), 64<<20))
 	}

@@ -13,17 +13,17 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-var errLost = errors.New("there are not 100 in all")
+var errLost = errors.New("the total is not 100")
 
-// complaint is a way of a function to say that what it had read cannot be.
-type complaint struct {
+// failureMode is a way in which a transaction function reports that its reads are inconsistent.
+type failureMode struct {
 	how      string
 	complain func(ctx context.Context, end func(), tx *clerk.Txn) error
 	ended    bool
 }
 
-func complaints(t *testing.T) []complaint {
-	return []complaint{
+func failureModes(t *testing.T) []failureMode {
+	return []failureMode{
 		{how: "it returns the error", complain: func(context.Context, func(), *clerk.Txn) error { return errLost }},
 		{how: "it has called Abort", complain: func(_ context.Context, _ func(), tx *clerk.Txn) error {
 			tx.Abort()
@@ -42,15 +42,15 @@ func complaints(t *testing.T) []complaint {
 	}
 }
 
-// TestUpdateOfAStateThatNeverWas moves money between the two reads of a function. However the function complains that there
-// are not 100 in all, which was never so, Update does not return that as the truth.
-func TestUpdateOfAStateThatNeverWas(t *testing.T) {
+// The test moves money between the two reads of a function, which then sees a total that never existed. However the
+// function reports that, Update does not return it as a validated result.
+func TestUpdateDoesNotTrustInconsistentReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.start()
 		defer w.close()
 		c, other := w.clerk(t, "one"), w.clerk(t, "other")
-		one, two := objectOn(c, 1, "a"), objectOn(c, 2, "b")
+		one, two := keyOn(c, 1, "a"), keyOn(c, 2, "b")
 		within := func(t *testing.T) context.Context {
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			t.Cleanup(cancel)
@@ -61,7 +61,7 @@ func TestUpdateOfAStateThatNeverWas(t *testing.T) {
 				return errors.Join(tx.Put(one, []byte(a)), tx.Put(two, []byte(b)))
 			}))
 		}
-		for _, test := range complaints(t) {
+		for _, test := range failureModes(t) {
 			share("100", "0")
 			ctx, end := context.WithCancel(within(t))
 			runs := 0
@@ -88,10 +88,10 @@ func TestUpdateOfAStateThatNeverWas(t *testing.T) {
 			require.NotErrorIs(t, err, errLost)
 			require.ErrorIs(t, err, clerk.ErrAborted)
 			require.ErrorIs(t, err, context.Canceled)
-			require.ErrorContains(t, err, errLost.Error(), "it is told, as what may not be so")
+			require.ErrorContains(t, err, errLost.Error(), "the error is reported as unvalidated")
 		}
 
-		// What was true is returned as it is.
+		// An error based on consistent reads is returned unchanged.
 		share("1", "1")
 		lost := func(tx *clerk.Txn) error {
 			a, err := tx.Get(within(t), one)
@@ -113,9 +113,8 @@ func number(value []byte) int {
 	return n
 }
 
-// TestUpdateInsideAnother: the inner Update is in the way of the outer one each time. When the context ends that, the error
-// names the object.
-func TestUpdateInsideAnother(t *testing.T) {
+// The inner Update conflicts with the outer one on every attempt. When the context ends, the error names the key.
+func TestNestedUpdateErrorNamesTheKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 1)
 		w.start()

@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestHowLongAViewMayLast: just under the time for which the shards keep versions, and with the writes of others all the while.
-func TestHowLongAViewMayLast(t *testing.T) {
+// A view can last almost as long as the shards keep versions, under concurrent writes.
+func TestViewLastsUntilVersionHorizon(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	for keeps, lasts := range map[time.Duration]time.Duration{0: 115 * time.Second, 3 * time.Minute: 175 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -26,7 +26,7 @@ func TestHowLongAViewMayLast(t *testing.T) {
 			defer w.close()
 			c := w.clerk(t, "reader")
 			defer func() { require.NoError(t, c.Close()) }()
-			oids := []string{objectOn(c, 1, "a"), objectOn(c, 2, "b")}
+			oids := []string{keyOn(c, 1, "a"), keyOn(c, 2, "b")}
 			_, err := put(t, c, 30*time.Second, oids...)
 			require.NoError(t, err)
 			view := func(lasts time.Duration) error {
@@ -48,7 +48,7 @@ func TestHowLongAViewMayLast(t *testing.T) {
 	}
 }
 
-// TestAViewOfThePast sees what was there at its timestamp, again and again, until the shards have dropped it.
+// A view of the past repeatedly sees the state at its timestamp, until the shards collect it.
 func TestAViewOfThePast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
@@ -58,7 +58,7 @@ func TestAViewOfThePast(t *testing.T) {
 		defer func() { require.NoError(t, c.Close()) }()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		oids := []string{objectOn(c, 1, "a"), objectOn(c, 2, "b")}
+		oids := []string{keyOn(c, 1, "a"), keyOn(c, 2, "b")}
 		write := func(value string) txn.Timestamp {
 			written, err := clerk.Do(ctx, c, func(tx *clerk.Txn) (*clerk.Txn, error) {
 				return tx, errors.Join(tx.Put(oids[0], []byte(value)), tx.Put(oids[1], []byte(value)))

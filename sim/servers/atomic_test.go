@@ -17,11 +17,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// changes is a history of transactions that change objects without reading them, expect values, and let objects expire.
-type changes struct{ *history }
+// atomicHistory is a history of transactions with atomic operations, conditions and TTLs.
+type atomicHistory struct{ *history }
 
-// write writes an object somehow. Those whose names begin with n hold numbers.
-func (h changes) write(w *world, tx *clerk.Txn, oid string) (txn.WriteEntry, error) {
+// write applies a random kind of write to a key. Keys that begin with n hold numbers.
+func (h atomicHistory) write(w *world, tx *clerk.Txn, oid string) (txn.WriteEntry, error) {
 	n, lasts := int64(w.below(100)-50), w.between(time.Millisecond, 3*time.Second).Truncate(time.Millisecond)
 	entry := txn.WriteEntry{OID: oid, Value: fmt.Append(nil, n)}
 	switch kind := w.below(9); {
@@ -52,7 +52,7 @@ func (h changes) write(w *world, tx *clerk.Txn, oid string) (txn.WriteEntry, err
 	}
 }
 
-func (h changes) work(living context.Context, w *world, c *clerk.Clerk, oids []string) {
+func (h atomicHistory) work(living context.Context, w *world, c *clerk.Clerk, oids []string) {
 	ctx, cancel := context.WithTimeout(living, []time.Duration{30 * time.Millisecond, 400 * time.Millisecond, 5 * time.Second}[w.below(3)])
 	defer cancel()
 	first := w.below(len(oids))
@@ -60,7 +60,7 @@ func (h changes) work(living context.Context, w *world, c *clerk.Clerk, oids []s
 	if w.below(4) == 0 {
 		_ = c.View(ctx, func(s *clerk.Snapshot) error {
 			_, err := s.GetMulti(ctx, some...)
-			return errors.Join(err, through(s.Scan(ctx, clerk.Range{From: some[0]}, clerk.ScanOptions{Limit: w.below(4)})))
+			return errors.Join(err, drain(s.Scan(ctx, clerk.Range{From: some[0]}, clerk.ScanOptions{Limit: w.below(4)})))
 		})
 		return
 	}
@@ -111,14 +111,14 @@ func (h changes) work(living context.Context, w *world, c *clerk.Clerk, oids []s
 	}
 }
 
-func playChanges(t *testing.T, seed uint64) {
+func runAtomicHistory(t *testing.T, seed uint64) {
 	w := newWorld(t, seed, 2)
 	w.raft = *onRaft
 	w.tune = func(o *shardserver.Options) {
 		o.ThresholdLag, o.VersionHorizonLag, o.Format = 5*time.Second, 6*time.Second, 4
 	}
 	w.start()
-	h := changes{newHistory()}
+	h := atomicHistory{newHistory()}
 	dial := func(name string) *clerk.Clerk {
 		return w.clerk(t, name, h.record)
 	}
@@ -135,7 +135,7 @@ func playChanges(t *testing.T, seed uint64) {
 			require.NoError(t, c.Close())
 		})
 	}
-	harm(running, t, w, h.history, *lasts)
+	injectFaults(running, t, w, h.history, *lasts)
 	stop()
 	callers.Wait()
 	time.Sleep(15 * time.Second)
@@ -150,12 +150,12 @@ func playChanges(t *testing.T, seed uint64) {
 	require.Greater(t, h.Counts().Updates, 100)
 }
 
-// TestHistoriesOfChanges: as TestHistories, with changes that do not read, conditions, and objects that expire.
-func TestHistoriesOfChanges(t *testing.T) {
+// This is TestHistories with atomic operations, conditions and TTLs.
+func TestHistoriesOfAtomicOps(t *testing.T) {
 	for i := range *seeds {
 		seed := *firstSeed + uint64(i)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { playChanges(t, seed) })
+			synctest.Test(t, func(t *testing.T) { runAtomicHistory(t, seed) })
 		})
 	}
 }

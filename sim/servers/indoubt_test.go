@@ -18,18 +18,18 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// silentAboutSize makes a clerk one of an earlier version, which does not tell how much its transactions carry.
-func silentAboutSize(o *clerk.Options) {
+// withoutSizeHints makes a clerk behave like an older release, which does not report the size of its transactions.
+func withoutSizeHints(o *clerk.Options) {
 	o.DialOptions = append(o.DialOptions, grpc.WithStreamInterceptor(
 		func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 			stream, err := streamer(ctx, desc, cc, method, opts...)
-			return sizeless{stream}, err
+			return hintlessStream{stream}, err
 		}))
 }
 
-type sizeless struct{ grpc.ClientStream }
+type hintlessStream struct{ grpc.ClientStream }
 
-func (s sizeless) SendMsg(message any) error {
+func (s hintlessStream) SendMsg(message any) error {
 	if frame, ok := message.(*pb.SessionRequest); ok {
 		for _, request := range frame.GetRequests() {
 			if prepare := request.GetPrepareTxn(); prepare != nil {
@@ -40,14 +40,14 @@ func (s sizeless) SendMsg(message any) error {
 	return s.ClientStream.SendMsg(message)
 }
 
-// large writes a byte to shard 1 and so many MiB to shard 2 in one transaction.
+// large writes one byte to shard 1 and the given number of MiB to shard 2, in one transaction.
 func large(t *testing.T, c *clerk.Clerk, small string, mib int, limit time.Duration) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	began, value := time.Now(), make([]byte, 1<<20)
 	err := c.Update(ctx, func(tx *clerk.Txn) error {
 		for i := range mib {
-			if err := tx.Put(objectOn(c, 2, fmt.Sprint("large", i)), value); err != nil {
+			if err := tx.Put(keyOn(c, 2, fmt.Sprint("large", i)), value); err != nil {
 				return err
 			}
 		}
@@ -56,10 +56,10 @@ func large(t *testing.T, c *clerk.Clerk, small string, mib int, limit time.Durat
 	return time.Since(began), err
 }
 
-// Those who read the small object of a large transaction all the time do not keep it from committing: its part for the other shard
-// needs longer to get there than they wait before they have it terminated. Clients' connections carry a gigabit a second.
+// Continuous reads of a large transaction's small key do not starve it, although its other part takes longer to arrive
+// than a read waits before it asks for early termination. Client links carry 1 Gbit/s.
 func TestReadersDoNotStarveALargeWriter(t *testing.T) {
-	for name, tune := range map[string]func(*clerk.Options){"today's clerk": func(*clerk.Options) {}, "an earlier one": silentAboutSize} {
+	for name, tune := range map[string]func(*clerk.Options){"current clerk": func(*clerk.Options) {}, "older clerk": withoutSizeHints} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, 1, 2)
@@ -67,7 +67,7 @@ func TestReadersDoNotStarveALargeWriter(t *testing.T) {
 				w.start()
 				defer w.close()
 				writer, reader := w.clerk(t, "writer", tune), w.clerk(t, "reader")
-				small := objectOn(writer, 1, "small")
+				small := keyOn(writer, 1, "small")
 				_, err := large(t, writer, small, 0, 30*time.Second)
 				require.NoError(t, err)
 				ctx, stop := context.WithCancel(t.Context())
@@ -95,16 +95,16 @@ func TestReadersDoNotStarveALargeWriter(t *testing.T) {
 	}
 }
 
-// A transaction of two shards commits however long its line needs for it: the shard that has it at once does not take it for left
-// behind while the other part is on its way.
-func TestALargeTransactionCommitsOverASlowLine(t *testing.T) {
+// A two-shard transaction commits however slow the link is: the shard that gets its part first does not consider it
+// abandoned while the other part is in flight.
+func TestLargeTransactionCommitsOverSlowLink(t *testing.T) {
 	testutil.SkipUnlessFull(t)
 	for name, clerks := range map[string]struct {
 		tune  func(*clerk.Options)
 		lines []time.Duration // megabits a second
 	}{
-		"today's clerk":  {func(*clerk.Options) {}, []time.Duration{100, 50, 20, 10}},
-		"an earlier one": {silentAboutSize, []time.Duration{100, 50}},
+		"current clerk": {func(*clerk.Options) {}, []time.Duration{100, 50, 20, 10}},
+		"older clerk":   {withoutSizeHints, []time.Duration{100, 50}},
 	} {
 		for _, megabits := range clerks.lines {
 			t.Run(fmt.Sprintf("%s, %d Mbit/s", name, megabits), func(t *testing.T) {
@@ -115,9 +115,9 @@ func TestALargeTransactionCommitsOverASlowLine(t *testing.T) {
 					defer w.close()
 					c := w.clerk(t, "writer", clerks.tune)
 					defer func() { require.NoError(t, c.Close()) }()
-					_, err := large(t, c, objectOn(c, 2, "who leads"), 0, time.Minute)
+					_, err := large(t, c, keyOn(c, 2, "find the primaries"), 0, time.Minute)
 					require.NoError(t, err)
-					took, err := large(t, c, objectOn(c, 1, "small"), 15, time.Minute)
+					took, err := large(t, c, keyOn(c, 1, "small"), 15, time.Minute)
 					t.Logf("15 MiB: %v", took)
 					require.NoError(t, err)
 				})
@@ -126,15 +126,15 @@ func TestALargeTransactionCommitsOverASlowLine(t *testing.T) {
 	}
 }
 
-// Shard 2 has no quorum, and a transaction of shards 1 and 2 is in doubt. However many read its object of shard 1, the same clerk
-// reads other objects of that shard as before; and they have their answer soon after the decision.
-func TestReadersOfOneObjectInDoubtLeaveTheOthersAlone(t *testing.T) {
+// Shard 2 has no quorum, so a transaction of shards 1 and 2 is in doubt. However many callers read its key on shard 1,
+// the same clerk reads other keys of that shard as fast as before. The blocked reads finish soon after the decision.
+func TestReadsOfInDoubtKeyDoNotBlockOtherReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 2)
 		w.start()
 		defer w.close()
 		c := w.clerk(t, "service")
-		one, quiet, two := objectOn(c, 1, "one"), objectOn(c, 1, "quiet"), objectOn(c, 2, "two")
+		one, quiet, two := keyOn(c, 1, "one"), keyOn(c, 1, "quiet"), keyOn(c, 2, "two")
 		for _, oid := range []string{one, quiet, two} {
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			require.NoError(t, c.Put(ctx, oid, []byte("before")))
