@@ -69,7 +69,7 @@ func testBackupCommands(t *testing.T) {
 	want(cli.ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "backup", filepath.Join(t.TempDir(), "none"), "--timeout", "1s")
 	want(cli.ExitUnavailable, `(?s)viewline: .*this cluster is being restored.*`, "get", "a", "--timeout", "1s")
 	want(cli.ExitOK, `(?s).*The cluster is waiting for a restore, and serves no clients.*`, "status")
-	want(cli.ExitNotFound, `(?s)viewline: backup: there is no such backup: the first one is of .*`, "restore", location, "--at", "1999-01-01T00:00:00Z")
+	want(cli.ExitNotFound, `(?s)viewline: backup: there is no such backup: the oldest one is from .*`, "restore", location, "--at", "1999-01-01T00:00:00Z")
 	want(cli.ExitOK, "restored the state as of "+moment+`, timestamp \d+: 1 keys; the cluster is serving`+"\n",
 		"restore", location, "--at", strconv.FormatUint(uint64(second.Timestamp-1), 10))
 	want(cli.ExitOK, "1\n", "get", "a")
@@ -172,7 +172,7 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 
 	stop := startForRestore(t, directory, "127.0.0.1:9002")
 	want(cli.ExitUnavailable, "being restored", "get", "a", "--timeout", "1s")
-	refusal := want(cli.ExitNotFound, "the first one is of", "restore", location, "--at", "1999-01-01T00:00:00Z")
+	refusal := want(cli.ExitNotFound, "the oldest one is from", "restore", location, "--at", "1999-01-01T00:00:00Z")
 	want(cli.ExitOK, "1 keys; the cluster is serving", "restore", location, "--at", regexp.MustCompile(`is of (\S+)`).FindStringSubmatch(refusal)[1])
 	before := strconv.FormatUint(uint64(saved.Timestamp), 10)
 	for _, arguments := range [][]string{{"get", "a", "--at", before}, {"get", "a", "--age", "30s"}, {"watch", "a", "--from", before}} {

@@ -38,7 +38,7 @@ func testTransferCommand(t *testing.T) {
 	require.NoError(t, c.Kill(1, down))
 	got = execute(t, "", "transfer", "1", fmt.Sprint(down))
 	require.Equal(t, cli.ExitUnavailable, got.code, got.err)
-	require.Contains(t, got.err, "not up to date in time")
+	require.Contains(t, got.err, "did not catch up in time")
 	for _, refused := range [][]string{{"1", "9"}, {"7", "1"}} {
 		require.Equal(t, cli.ExitRefused, execute(t, "", append([]string{"transfer"}, refused...)...).code)
 	}

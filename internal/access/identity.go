@@ -1,4 +1,4 @@
-// Package access says who is at the other end of a connection, and what they may do.
+// Package access identifies the peer of a connection. Its subpackages decide what the peer may do.
 package access
 
 import (
@@ -7,14 +7,14 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// Kind is what an Identity stands for.
+// Kind is the type of an Identity.
 type Kind int
 
 // The kinds of identities.
 const (
-	// Unchecked: the connection is plaintext, and this node allows that. Its caller may do everything.
+	// Unchecked: the connection is plaintext, which this node allows. The caller has full access.
 	Unchecked Kind = iota
-	// Stranger: the caller has shown no valid certificate. It may still have a token.
+	// Stranger: the caller has presented no valid certificate. It may still have a token.
 	Stranger
 	// Node: a node of this cluster.
 	Node
@@ -22,14 +22,14 @@ const (
 	User
 )
 
-// Identity is who opened a connection.
+// Identity is the authenticated peer of a connection.
 type Identity struct {
 	Kind Kind
 	// Name is that of a User.
 	Name string
 	// Addresses are those at which a Node may be reached, each HOST:PORT.
 	Addresses []string
-	// Refusal says why a Stranger's certificate does not count.
+	// Refusal is why a Stranger's certificate was rejected.
 	Refusal string
 }
 

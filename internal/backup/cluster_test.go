@@ -349,7 +349,7 @@ func testBadBackups(t *testing.T, source *cluster.Cluster) {
 	require.NoError(t, os.Rename(manifest, manifest+".lost"))
 	_, err = Run(within(t), connected, store, Options{})
 	require.ErrorIs(t, err, ErrDamaged, "it does not take the files for those of a backup that did not end")
-	require.ErrorContains(t, err, "put that back")
+	require.ErrorContains(t, err, "restore that file")
 	require.NoError(t, os.Rename(manifest+".lost", manifest))
 
 	into := target(t, small())
@@ -450,8 +450,8 @@ func TestBrokenChain(t *testing.T) {
 
 // TestRate: each key counts with 1,000 bytes more than its size.
 func TestRate(t *testing.T) {
-	require.Equal(t, 90*time.Second, holdMost)
-	require.Less(t, holdMost+age, shardserver.DefaultVersionHorizonLag)
+	require.Equal(t, 90*time.Second, holdMax)
+	require.Less(t, holdMax+age, shardserver.DefaultVersionHorizonLag)
 	clustertest.Run(t, small(), func(t *testing.T, source *cluster.Cluster) {
 		c := clustertest.Clerk(t, source)
 		require.NoError(t, c.Update(within(t), func(tx *clerk.Txn) (err error) {

@@ -21,15 +21,15 @@ const (
 	headerBytes  = len(fileMagic) + 4
 	filePrefix   = "backup-"
 	fileSuffix   = ".part"
-	fileBytes    = 16 << 20  // a file ends with the record that makes it longer
-	partBytes    = 256 << 10 // and a record with the object that does
+	fileBytes    = 16 << 20  // a file is closed after the record that exceeds this size
+	partBytes    = 256 << 10 // a record is closed after the key that exceeds this size
 	partMax      = 4 << 20
 	fileMax      = fileBytes + partMax + 8
-	objectBytes  = 64 // roughly what a record needs for an object beside its bytes
+	objectBytes  = 64 // approximate encoding overhead per key
 	recordHeader = 8
 )
 
-// part is a record that is being made.
+// part is a record under construction.
 type part struct {
 	*pb.BackupPart
 	bytes int
@@ -45,7 +45,7 @@ func (p *part) full() bool { return p.bytes >= partBytes }
 // writer writes the records of a backup into files.
 type writer struct {
 	store   Store
-	stem    string // of the files' names
+	stem    string // prefix of the file names
 	file    bytes.Buffer
 	files   []File
 	objects int64
@@ -87,7 +87,7 @@ func (w *writer) write(ctx context.Context, p *part) error {
 // written returns how many bytes the backup has so far.
 func (w *writer) written() int64 { return w.bytes + int64(w.file.Len()) }
 
-// flush writes the file that was begun.
+// flush writes the current file.
 func (w *writer) flush(ctx context.Context) error {
 	if w.file.Len() == 0 {
 		return nil
@@ -102,7 +102,7 @@ func (w *writer) flush(ctx context.Context) error {
 	return nil
 }
 
-// discard removes what was written, as far as the store allows. The next backup removes the rest.
+// discard removes the written files on a best-effort basis. The next backup removes the rest.
 func (w *writer) discard(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
@@ -111,7 +111,8 @@ func (w *writer) discard(ctx context.Context) {
 	}
 }
 
-// each calls do for the records of a file. It returns an ErrDamaged or ErrFormat that says what is wrong with the file, or the error of do.
+// each calls do for every record of a file. It returns the error of do, or an ErrDamaged or ErrFormat that describes
+// the fault.
 func each(ctx context.Context, store Store, file File, do func(*pb.BackupPart) error) error {
 	data, err := store.Read(ctx, file.Name, fileMax)
 	switch {
@@ -138,7 +139,7 @@ func each(ctx context.Context, store Store, file File, do func(*pb.BackupPart) e
 	return nil
 }
 
-// intact returns an error if something is wrong with a file.
+// intact verifies a file.
 func intact(ctx context.Context, store Store, file File) error {
 	return each(ctx, store, file, func(*pb.BackupPart) error { return nil })
 }
@@ -146,7 +147,7 @@ func intact(ctx context.Context, store Store, file File) error {
 // records returns what follows the header of a file.
 func records(data []byte) ([]byte, error) {
 	if len(data) < headerBytes || string(data[:len(fileMagic)]) != fileMagic {
-		return nil, fmt.Errorf("%w: no file of a backup", ErrDamaged)
+		return nil, fmt.Errorf("%w: not a backup file", ErrDamaged)
 	}
 	if format := binary.LittleEndian.Uint32(data[len(fileMagic):]); format != FormatNewest {
 		return nil, fmt.Errorf("%w: %d, and this release knows %d", ErrFormat, format, FormatNewest)
@@ -157,7 +158,7 @@ func records(data []byte) ([]byte, error) {
 // nextPart returns the first record, and what follows it.
 func nextPart(data []byte) (part *pb.BackupPart, rest []byte, err error) {
 	if len(data) < recordHeader {
-		return nil, nil, fmt.Errorf("%w: it ends within a record", ErrDamaged)
+		return nil, nil, fmt.Errorf("%w: truncated record", ErrDamaged)
 	}
 	size, sum := binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint32(data[4:])
 	if data = data[recordHeader:]; size > partMax || int(size) > len(data) {
@@ -165,7 +166,7 @@ func nextPart(data []byte) (part *pb.BackupPart, rest []byte, err error) {
 	}
 	record, part := data[:size], &pb.BackupPart{}
 	if crc32.Checksum(record, crc32.MakeTable(crc32.Castagnoli)) != sum {
-		return nil, nil, fmt.Errorf("%w: a record with another checksum", ErrDamaged)
+		return nil, nil, fmt.Errorf("%w: a record has a checksum mismatch", ErrDamaged)
 	}
 	if err := proto.Unmarshal(record, part); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -173,7 +174,7 @@ func nextPart(data []byte) (part *pb.BackupPart, rest []byte, err error) {
 	return part, data[size:], check(part)
 }
 
-// check returns an ErrDamaged for a record that no backup writes.
+// check returns ErrDamaged for an invalid record.
 func check(p *pb.BackupPart) error {
 	within, last := txn.Range{From: string(p.GetFrom()), To: string(p.GetTo())}, ""
 	if err := within.Check(); err != nil {
@@ -182,7 +183,7 @@ func check(p *pb.BackupPart) error {
 	for _, object := range p.GetObjects() {
 		oid := string(object.GetOid())
 		if txn.CheckOID(oid) != nil || txn.CheckValue(object.GetValue()) != nil || oid <= last || p.GetCovers() && !within.Contains(oid) {
-			return fmt.Errorf("%w: a record has %.100q in the wrong place, or too large", ErrDamaged, oid)
+			return fmt.Errorf("%w: a record has %.100q out of order, or too large", ErrDamaged, oid)
 		}
 		switch object.GetState() {
 		case pb.BackupState_BACKUP_STATE_PRESENT, pb.BackupState_BACKUP_STATE_ABSENT, pb.BackupState_BACKUP_STATE_UNCHANGED:

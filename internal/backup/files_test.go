@@ -49,13 +49,13 @@ func TestBadFiles(t *testing.T) {
 		want   error
 		says   string
 	}{
-		"empty":              {func([]byte) []byte { return nil }, ErrDamaged, "no file of a backup"},
-		"another file":       {func(data []byte) []byte { data[0]++; return data }, ErrDamaged, "no file of a backup"},
+		"empty":              {func([]byte) []byte { return nil }, ErrDamaged, "not a backup file"},
+		"another file":       {func(data []byte) []byte { data[0]++; return data }, ErrDamaged, "not a backup file"},
 		"newer":              {func(data []byte) []byte { data[headerBytes-4]++; return data }, ErrFormat, "2, and this release knows 1"},
-		"half a header":      {func(data []byte) []byte { return data[:headerBytes+3] }, ErrDamaged, "ends within a record"},
+		"half a header":      {func(data []byte) []byte { return data[:headerBytes+3] }, ErrDamaged, "truncated record"},
 		"half a record":      {func(data []byte) []byte { return data[:len(data)-1] }, ErrDamaged, "a record of 8 bytes"},
 		"a record too large": {func(data []byte) []byte { binary.LittleEndian.PutUint32(data[headerBytes:], 1<<31); return data }, ErrDamaged, "a record of 2147483648 bytes"},
-		"an altered record":  {func(data []byte) []byte { data[len(data)-1]++; return data }, ErrDamaged, "another checksum"},
+		"an altered record":  {func(data []byte) []byte { data[len(data)-1]++; return data }, ErrDamaged, "checksum mismatch"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			data := bad.change([]byte(string(good)))

@@ -91,7 +91,7 @@ func (e *editor) acquire(ctx context.Context, names []string, admit func(*Manife
 	found, stored, err := readManifest(ctx, e.store)
 	switch {
 	case errors.Is(err, ErrNone) && slices.ContainsFunc(names, isPart): // even a first backup writes the manifest before its files
-		return fmt.Errorf("%w: %s has files of backups, and no %s: put that back, or give another place", ErrDamaged, e.store, ManifestFile)
+		return fmt.Errorf("%w: %s has backup files, but no %s: restore that file, or use another location", ErrDamaged, e.store, ManifestFile)
 	case err != nil && !errors.Is(err, ErrNone):
 		return err
 	}

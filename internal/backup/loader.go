@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// A transaction of a restore has at most loadObjects keys, and ends with the one that makes it larger than loadBytes.
+	// A restore transaction has at most loadObjects keys, and is closed after the key that exceeds loadBytes.
 	loadObjects = 500
 	loadBytes   = 256 << 10
 	// loadsMax bounds the bytes of all batches that are not sent yet.
@@ -32,12 +32,12 @@ type loader struct {
 	sending sync.WaitGroup
 }
 
-// load is what is to be written to one shard.
+// load is the queue of writes for one shard.
 type load struct {
-	objects []*pb.BackupObject
-	bytes   int
-	queue   chan []*pb.BackupObject
-	under   sync.WaitGroup // transactions that are under way
+	objects  []*pb.BackupObject
+	bytes    int
+	queue    chan []*pb.BackupObject
+	inFlight sync.WaitGroup // transactions in flight
 }
 
 func newLoader(ctx context.Context, c *clerk.Clerk) *loader {
@@ -70,16 +70,16 @@ func (l *loader) add(object *pb.BackupObject) error {
 	return l.passAll()
 }
 
-// pass gives what there is for a shard to its goroutine.
+// pass hands a shard's current batch to its goroutine.
 func (l *loader) pass(to *load) error {
 	if len(to.objects) == 0 {
 		return context.Cause(l.ctx)
 	}
-	to.under.Add(1)
+	to.inFlight.Add(1)
 	select {
 	case to.queue <- to.objects:
 	case <-l.ctx.Done():
-		to.under.Done()
+		to.inFlight.Done()
 		return context.Cause(l.ctx)
 	}
 	l.waiting -= to.bytes
@@ -96,16 +96,16 @@ func (l *loader) passAll() error {
 	return nil
 }
 
-// settle waits until everything was written.
+// settle waits until all batches are committed.
 func (l *loader) settle() error {
 	err := l.passAll()
 	for _, to := range l.loads {
-		to.under.Wait()
+		to.inFlight.Wait()
 	}
 	return errors.Join(err, context.Cause(l.ctx))
 }
 
-// end is settle, and ends the goroutines.
+// end calls settle and stops the goroutines.
 func (l *loader) end() error {
 	err := l.settle()
 	for _, to := range l.loads {
@@ -124,7 +124,7 @@ func (l *loader) send(to *load) {
 				l.fail(err)
 			}
 		}
-		to.under.Done()
+		to.inFlight.Done()
 	}
 }
 

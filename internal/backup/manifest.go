@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// ManifestFile is the name of the file that names all others. It is written last, so that a backup which was cut short is none.
+	// ManifestFile lists all other files. It is written last, so an interrupted backup is never visible.
 	ManifestFile = "manifest.json"
 	manifestMax  = 256 << 20
 	// FormatNewest is the newest format that this program reads, and the one that it writes.
@@ -24,11 +24,11 @@ const (
 var (
 	// ErrNone means that there is no backup in the store.
 	ErrNone = errors.New("backup: there is no backup")
-	// ErrEarlier means that all backups in the store are newer.
+	// ErrEarlier means that all backups in the store are newer than the requested time.
 	ErrEarlier = errors.New("backup: there is no such backup")
-	// ErrOther means that the store has a file of another program in the place of the manifest.
+	// ErrOther means that the store's manifest.json belongs to another program.
 	ErrOther = errors.New("backup: another program keeps its files there")
-	// ErrDamaged means that a file is not what was written.
+	// ErrDamaged means that a file is missing or corrupt.
 	ErrDamaged = errors.New("backup: damaged")
 	// ErrFormat means that the backup was made by a newer release.
 	ErrFormat = errors.New("backup: it has a newer format")
@@ -40,7 +40,7 @@ var (
 type Manifest struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster"`
-	// Backups are ascending by their Timestamp. An incremental one needs those before it, back to one that is not.
+	// Backups are in timestamp order. An incremental backup needs its predecessors back to the last full one.
 	Backups []Backup `json:"backups"`
 	// Sum is the SHA-256 of this file with an empty Sum and no Lease.
 	Sum string `json:"sha256"`
@@ -53,8 +53,8 @@ type Backup struct {
 	Timestamp   txn.Timestamp `json:"timestamp,string"`
 	Time        time.Time     `json:"time"` // that of the Timestamp
 	Incremental bool          `json:"incremental"`
-	Program     string        `json:"program"` // the version that has made it
-	Objects     int64         `json:"objects"` // how many values it has; of an object that changed meanwhile there may be several
+	Program     string        `json:"program"` // the version of viewline that wrote it
+	Objects     int64         `json:"objects"` // values; a key that changed during the backup may count several times
 	Bytes       int64         `json:"bytes"`   // of all Files
 	Files       []File        `json:"files"`
 }
@@ -70,12 +70,12 @@ type File struct {
 func ReadManifest(ctx context.Context, store Store) (*Manifest, error) {
 	m, _, err := readManifest(ctx, store)
 	if err == nil && len(m.Backups) == 0 {
-		return nil, fmt.Errorf("%w in %s: the first one did not end", ErrNone, store)
+		return nil, fmt.Errorf("%w in %s: the first backup did not complete", ErrNone, store)
 	}
 	return m, err
 }
 
-// readManifest is ReadManifest for one that may have no backup yet. It also returns the file's bytes.
+// readManifest is ReadManifest, but accepts an empty list of backups. It also returns the file's bytes.
 func readManifest(ctx context.Context, store Store) (*Manifest, []byte, error) {
 	data, err := store.Read(ctx, ManifestFile, manifestMax)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -97,7 +97,7 @@ func decodeManifest(data []byte, store Store) (*Manifest, error) {
 		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, ManifestFile, err)
 	}
 	if format.Format == 0 && format.Backups == nil {
-		return nil, fmt.Errorf("%w: %s in %s is none of viewline backup", ErrOther, ManifestFile, store)
+		return nil, fmt.Errorf("%w: %s in %s was not written by viewline backup", ErrOther, ManifestFile, store)
 	}
 	if format.Format > FormatNewest {
 		return nil, fmt.Errorf("%w: %s has format %d, and this release knows %d", ErrFormat, ManifestFile, format.Format, FormatNewest)
@@ -107,12 +107,12 @@ func decodeManifest(data []byte, store Store) (*Manifest, error) {
 		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, ManifestFile, err)
 	}
 	if sum, err := m.sum(); err != nil || sum != m.Sum {
-		return nil, errors.Join(fmt.Errorf("%w: %s is not what was written", ErrDamaged, ManifestFile), err)
+		return nil, errors.Join(fmt.Errorf("%w: %s has a checksum mismatch", ErrDamaged, ManifestFile), err)
 	}
 	return m, nil
 }
 
-// sum returns what Sum has to be.
+// sum computes the value of Sum.
 func (m *Manifest) sum() (string, error) {
 	bare := *m
 	bare.Sum, bare.Lease = "", nil
@@ -142,7 +142,7 @@ func (m *Manifest) encode() (data []byte, err error) {
 // TimeLayout formats the time of a backup. It has milliseconds, so that a printed time selects that backup.
 const TimeLayout = "2006-01-02T15:04:05.000Z07:00"
 
-// Until returns the backups that together are the state of the newest one at or before a timestamp.
+// Until returns the chain of backups needed to restore the newest one at or before a timestamp.
 func (m *Manifest) Until(at txn.Timestamp) ([]Backup, error) {
 	first, end := -1, 0
 	for i := range m.Backups {
@@ -157,7 +157,7 @@ func (m *Manifest) Until(at txn.Timestamp) ([]Backup, error) {
 	case len(m.Backups) == 0:
 		return nil, ErrNone
 	case end == 0:
-		return nil, fmt.Errorf("%w: the first one is of %s", ErrEarlier, m.Backups[0].Time.UTC().Format(TimeLayout))
+		return nil, fmt.Errorf("%w: the oldest one is from %s", ErrEarlier, m.Backups[0].Time.UTC().Format(TimeLayout))
 	case first < 0:
 		return nil, fmt.Errorf("%w: %s begins with an incremental backup", ErrDamaged, ManifestFile)
 	default:

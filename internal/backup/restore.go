@@ -40,7 +40,7 @@ type RestoreProgress struct {
 type Restored struct {
 	Timestamp txn.Timestamp `json:"timestamp,string"`
 	Time      time.Time     `json:"time"`
-	Objects   int64         `json:"objects"` // that are there now
+	Objects   int64         `json:"objects"` // keys in the restored cluster
 }
 
 // restore is a call of Restore.

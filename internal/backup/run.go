@@ -18,55 +18,57 @@ import (
 )
 
 const (
-	// age is that of the snapshots. One of now would refuse the transactions that are under way, and any replica can answer an older one.
+	// age is the staleness of the snapshots. A current snapshot would abort transactions in flight, and any replica can
+	// serve an older one.
 	age = time.Second
-	// holdMost is how long one snapshot is read. The shards keep it, and what has changed since, for two minutes by default, so that
-	// there is time for the watch that goes on from there. Each further snapshot means to read again what has changed meanwhile.
-	// holdLeast is the time where shards forget much sooner.
-	holdMost  = 90 * time.Second
-	holdLeast = 5 * time.Second
-	// At most so many objects wait until they are read again, with names of so many bytes.
+	// holdMax is how long one snapshot is read. Shards retain it and its later changes for two minutes by default,
+	// which leaves time for the watch that continues from it. Each further snapshot requires reading the changed keys
+	// again. holdMin applies where the retention is much shorter.
+	holdMax = 90 * time.Second
+	holdMin = 5 * time.Second
+	// These limit the number and size of the keys that are waiting to be read again.
 	waitingMax      = 200_000
 	waitingBytesMax = 16 << 20
 	batchObjects    = 1000
-	// objectCost is as how many bytes each object counts for the rate, beside its own. So much work it is for a shard to find it.
-	objectCost = 1000
-	lostMost   = 10 // watches that may end because the backup is slower than those who write
-	tooOldMost = 10 // rounds in a row that may end without any progress
-	// RateMin is the least Options.Rate. Slower, a snapshot would be good for less than a record.
+	// objectCost is the number of bytes that the rate limit charges for each key in addition to its size, for the
+	// shard's work to find it.
+	objectCost       = 1000
+	lostWatchesMax   = 10 // watches that may fall behind the retention
+	stalledRoundsMax = 10 // consecutive rounds without progress
+	// RateMin is the minimum Options.Rate. At a lower rate a snapshot would expire before one record is read.
 	RateMin = 100_000
 )
 
-// Options say what Run does.
+// Options configure Run.
 type Options struct {
 	// Incremental reads only what has changed since the last backup in the store. If a file that this backup needs is missing or
 	// truncated, Run makes a full backup instead, and calls BrokenChain, if set, with the reason.
 	Incremental bool
 	BrokenChain func(error)
-	// Rate is how many bytes of names and values are read in a second, each object counted with 1,000 more; 0: no limit. The least
-	// is RateMin.
+	// Rate limits the bytes of keys and values read per second, with an extra 1,000 per key. It is 0 for no limit, or
+	// at least RateMin.
 	Rate int64
 	// Program is the version of the program, for the manifest.
 	Program string
-	// Progress is called about every second. It must not block. nil: nobody wants to know.
+	// Progress, if set, is called about once a second. It must not block.
 	Progress func(Progress)
-	// hold is how long one snapshot is read; 0: holdMost. Tests make it short.
+	// hold is how long one snapshot is read; 0: holdMax. Tests make it short.
 	hold time.Duration
 }
 
-// Progress says how far a backup has come.
+// Progress describes how far a backup has come.
 type Progress struct {
 	Objects, Bytes int64
-	Name           string // all names below it have been read; "" if all have
+	Name           string // all keys below it have been read; "" once all have
 }
 
-// running is a backup that is being made.
-type running struct {
+// backupRun is a backup in progress.
+type backupRun struct {
 	options   Options
 	clerk     *clerk.Clerk
 	copy      *order.Copy
 	out       *writer
-	due       time.Time // when the next names may be read, for the rate
+	due       time.Time // when the rate limit allows the next read
 	shown     time.Time
 	hold      time.Duration // how long one snapshot is read
 	advanced  bool          // since the last snapshot that was too old
@@ -74,18 +76,18 @@ type running struct {
 	lost      int // watches
 }
 
-// errWatch: the shards have forgotten changes that the backup has not seen yet.
+// errWatch means that the shards no longer retain changes that the backup has not seen.
 var errWatch = errors.New("backup: others write faster than it reads")
 
-// Run makes a backup of a whole cluster. When it returns an error, the store has the backups that it had before. Errors are those of this
-// package, of the store and of the clerk.
+// Run backs up a whole cluster. After an error the store contains the same backups as before. Errors come from this
+// package, the store or the clerk.
 func Run(ctx context.Context, c *clerk.Clerk, store Store, options Options) (done *Backup, err error) {
 	id := c.Cluster()
 	cluster := hex.EncodeToString(id[:])
 	admit := func(found *Manifest) (*Manifest, error) {
 		switch {
 		case found != nil && found.Cluster != cluster:
-			return nil, fmt.Errorf("%w: they are of %s, and this is %s", ErrCluster, found.Cluster, cluster)
+			return nil, fmt.Errorf("%w: they belong to cluster %s, but this is cluster %s", ErrCluster, found.Cluster, cluster)
 		case options.Incremental && (found == nil || len(found.Backups) == 0):
 			return nil, fmt.Errorf("%w in %s: an incremental backup needs a full one", ErrNone, store)
 		case found == nil:
@@ -134,7 +136,7 @@ func save(ctx context.Context, c *clerk.Clerk, store Store, base []Backup, optio
 	if err != nil {
 		return nil, err
 	}
-	r := &running{options: options, clerk: c, copy: order.New(now), out: newWriter(store, now), hold: cmp.Or(options.hold, holdMost)}
+	r := &backupRun{options: options, clerk: c, copy: order.New(now), out: newWriter(store, now), hold: cmp.Or(options.hold, holdMax)}
 	if len(base) > 0 {
 		r.copy = order.Since(base[len(base)-1].Timestamp, now)
 	}
@@ -168,7 +170,7 @@ func timestamp(ctx context.Context, c *clerk.Clerk) (now txn.Timestamp, err erro
 }
 
 // run reads until the backup is complete, and returns its timestamp.
-func (r *running) run(ctx context.Context) (at txn.Timestamp, err error) {
+func (r *backupRun) run(ctx context.Context) (at txn.Timestamp, err error) {
 	for {
 		err := r.clerk.ViewAgo(ctx, age, func(s *clerk.Snapshot) error {
 			complete, err := r.round(ctx, s)
@@ -192,12 +194,13 @@ func (r *running) run(ctx context.Context) (at txn.Timestamp, err error) {
 	}
 }
 
-// tooOld goes on with shorter rounds after the shards have forgotten a snapshot or changes. It returns the error if that happens again and again.
-func (r *running) tooOld(ctx context.Context, err error) error {
-	r.hold = max(r.hold/2, holdLeast)
+// tooOld continues with shorter rounds after the shards have dropped a snapshot or its changes. It returns the error if
+// that keeps happening.
+func (r *backupRun) tooOld(ctx context.Context, err error) error {
+	r.hold = max(r.hold/2, holdMin)
 	switch {
 	case errors.Is(err, errWatch):
-		if r.lost++; r.lost == lostMost {
+		if r.lost++; r.lost == lostWatchesMax {
 			return err
 		}
 		now, err := timestamp(ctx, r.clerk)
@@ -208,7 +211,7 @@ func (r *running) tooOld(ctx context.Context, err error) error {
 	case r.advanced:
 		r.fruitless = 0
 	default:
-		if r.fruitless++; r.fruitless == tooOldMost {
+		if r.fruitless++; r.fruitless == stalledRoundsMax {
 			return err
 		}
 		return env.Sleep(ctx, env.Machine(), time.Second)
@@ -216,8 +219,8 @@ func (r *running) tooOld(ctx context.Context, err error) error {
 	return nil
 }
 
-// round reads one snapshot until it gets old, and reports whether the backup is complete with it.
-func (r *running) round(ctx context.Context, s *clerk.Snapshot) (complete bool, err error) {
+// round reads from one snapshot until it ages out, and reports whether the backup is complete.
+func (r *backupRun) round(ctx context.Context, s *clerk.Snapshot) (complete bool, err error) {
 	end := time.Now().Add(r.hold)
 	if !r.copy.Begin(s.Timestamp()) {
 		return false, env.Sleep(ctx, env.Machine(), age/10)
@@ -240,8 +243,8 @@ func (r *running) round(ctx context.Context, s *clerk.Snapshot) (complete bool, 
 	return true, r.readAgain(ctx, s)
 }
 
-// pages reads the next objects, until all are read or the snapshot gets old.
-func (r *running) pages(ctx context.Context, s *clerk.Snapshot, end time.Time) error {
+// pages reads further keys until all are read or the snapshot ages out.
+func (r *backupRun) pages(ctx context.Context, s *clerk.Snapshot, end time.Time) error {
 	if now := time.Now(); r.due.Before(now) {
 		r.due = now
 	}
@@ -272,9 +275,9 @@ func covering(from string) *part {
 	return &part{BackupPart: &pb.BackupPart{Covers: true, From: []byte(from)}}
 }
 
-// covered writes a part of the names, which ends before another one. Then it waits as long as the rate demands, but not longer than the
-// snapshot is read: the next one begins with what has changed, and that must be read as fast as others write.
-func (r *running) covered(ctx context.Context, p *part, to string, end time.Time) error {
+// covered writes a record for the keys below to. It then throttles, but not beyond the end of the round: the next round
+// starts with the changed keys, which must be read as fast as they are written.
+func (r *backupRun) covered(ctx context.Context, p *part, to string, end time.Time) error {
 	p.To = []byte(to)
 	if err := r.write(ctx, p); err != nil {
 		return err
@@ -287,14 +290,14 @@ func (r *running) covered(ctx context.Context, p *part, to string, end time.Time
 	return env.Sleep(ctx, env.Machine(), min(time.Until(r.due), time.Until(end)))
 }
 
-// full reports whether no more objects may wait until they are read again.
-func (r *running) full() bool {
+// full reports whether the set of keys to read again is at its limit.
+func (r *backupRun) full() bool {
 	objects, bytes := r.copy.Waiting()
 	return objects >= waitingMax || bytes >= waitingBytesMax
 }
 
-// follow finds out what has changed up to the snapshot, or until no more objects may wait.
-func (r *running) follow(ctx context.Context) error {
+// follow watches for changes up to the snapshot, or until the set of keys to read again is full.
+func (r *backupRun) follow(ctx context.Context) error {
 	after, within := r.copy.Watch()
 	for event, err := range r.clerk.Watch(ctx, after, clerk.WatchOptions{KeysOnly: true, Marks: true}, within) {
 		if errors.Is(err, clerk.ErrSnapshotTooOld) {
@@ -310,8 +313,8 @@ func (r *running) follow(ctx context.Context) error {
 	return nil
 }
 
-// readAgain reads the objects that have changed since they were read.
-func (r *running) readAgain(ctx context.Context, s *clerk.Snapshot) error {
+// readAgain reads the keys that have changed since they were read.
+func (r *backupRun) readAgain(ctx context.Context, s *clerk.Snapshot) error {
 	for oids := range slices.Chunk(r.copy.Again(), batchObjects) {
 		if err := r.readObjects(ctx, s, oids); err != nil {
 			return err
@@ -321,9 +324,9 @@ func (r *running) readAgain(ctx context.Context, s *clerk.Snapshot) error {
 	return nil
 }
 
-func (r *running) readObjects(ctx context.Context, s *clerk.Snapshot, oids []string) error {
+func (r *backupRun) readObjects(ctx context.Context, s *clerk.Snapshot, oids []string) error {
 	found, err := s.Objects(ctx, oids...)
-	if errors.Is(err, txn.ErrLimit) && len(oids) > 1 { // they are too large together
+	if errors.Is(err, txn.ErrLimit) && len(oids) > 1 { // the batch is too large
 		if err := r.readObjects(ctx, s, oids[:len(oids)/2]); err != nil {
 			return err
 		}
@@ -349,8 +352,8 @@ func (r *running) readObjects(ctx context.Context, s *clerk.Snapshot, oids []str
 	return r.write(ctx, p)
 }
 
-// write writes a part, and says how far the backup has come.
-func (r *running) write(ctx context.Context, p *part) error {
+// write writes a record and reports progress.
+func (r *backupRun) write(ctx context.Context, p *part) error {
 	if err := r.out.write(ctx, p); err != nil {
 		return err
 	}

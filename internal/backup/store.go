@@ -17,9 +17,10 @@ import (
 
 // Store keeps the files of backups.
 type Store interface {
-	// Write writes a whole file, or nothing. When it returns, the file is durable.
+	// Write writes a file atomically and durably.
 	Write(ctx context.Context, name string, data []byte) error
-	// Replace is Write if the file still holds old; nil: if it does not exist. Otherwise it returns ErrBusy.
+	// Replace is a compare-and-swap: it writes the file if its content is old, or if it does not exist and old is nil.
+	// Otherwise it returns ErrBusy.
 	Replace(ctx context.Context, name string, old, data []byte) error
 	// Read returns a file. The error is an fs.ErrNotExist if there is none, and an ErrDamaged if it is longer than most.
 	Read(ctx context.Context, name string, most int64) ([]byte, error)
@@ -34,7 +35,7 @@ type Store interface {
 // ErrBusy means that another command is changing the same store.
 var ErrBusy = errors.New("backup: another backup is being made there")
 
-// temporary is the end of the name of a file that is not complete.
+// temporary is the suffix of an incomplete file.
 const temporary = ".new"
 
 // Directory is a Store in the file system.
@@ -46,7 +47,7 @@ func NewDirectory(path string) *Directory { return &Directory{path: path} }
 // String is part of Store.
 func (d *Directory) String() string { return d.path }
 
-// Lock makes the directory, and keeps other backups out of it until unlock is called.
+// Lock creates the directory and locks it against other commands until unlock is called.
 func (d *Directory) Lock() (unlock func() error, err error) {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
@@ -95,7 +96,7 @@ func (d *Directory) Read(_ context.Context, name string, most int64) ([]byte, er
 	return data, errors.Join(err, file.Close())
 }
 
-// ReadLimited reads a file to its end, but not if it is longer than most.
+// ReadLimited reads a whole file, and fails if it is longer than most.
 func ReadLimited(file io.Reader, name string, most int64) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(file, most+1))
 	switch {
@@ -134,8 +135,8 @@ func (d *Directory) Remove(_ context.Context, name string) error {
 	return nil
 }
 
-// isOurs reports whether a file that no manifest names was left by a backup that did not end. The directory may have files of others too, so
-// only names that a writer makes count.
+// isOurs reports whether a file that no manifest lists is left over from an interrupted backup. The directory may hold
+// unrelated files, so only the names that a writer generates count.
 func isOurs(name string) bool {
 	return isPart(strings.TrimSuffix(name, temporary)) || name == ManifestFile+temporary
 }

@@ -1,7 +1,5 @@
-// Package grants decides what the users of a cluster may do. It has no side effects: the coordinator replicates a Table, and every
-// node answers by its copy.
-//
-// The packages that replicate, distribute and apply the table import it.
+// Package grants defines the users of a cluster and their permissions. It has no side effects. The coordinator
+// replicates a Table, and each node authorizes requests with its Copy.
 package grants
 
 import (
@@ -20,18 +18,18 @@ type Right uint8
 
 // The rights. Their numbers are part of the wire format.
 const (
-	// Read allows to read the objects whose names begin with the prefix.
+	// Read permits reading the keys with the prefix.
 	Read Right = 1
-	// Write allows to read and to write them.
+	// Write permits reading and writing them.
 	Write Right = 2
 	// Administer allows everything. It has no prefix.
 	Administer Right = 3
 )
 
-// ErrGrant means that a text or a message is no grant.
+// ErrGrant means that a grant is malformed.
 var ErrGrant = errors.New("no such grant")
 
-// Grant allows one thing.
+// Grant is one permission.
 type Grant struct {
 	Right  Right
 	Prefix string
@@ -51,7 +49,7 @@ func (g Grant) String() string {
 	}
 }
 
-// Parse reads a grant: read:PREFIX, write:PREFIX or administer. An empty prefix means all objects.
+// Parse parses read:PREFIX, write:PREFIX or administer. An empty prefix covers all keys.
 func Parse(text string) (Grant, error) {
 	right, prefix, split := strings.Cut(text, ":")
 	grant := Grant{Prefix: prefix}
@@ -63,7 +61,7 @@ func Parse(text string) (Grant, error) {
 	case text == "administer":
 		grant.Right = Administer
 	default:
-		return Grant{}, fmt.Errorf("%w: %.100q; they are read:PREFIX, write:PREFIX and administer", ErrGrant, text)
+		return Grant{}, fmt.Errorf("%w: %.100q; valid grants are read:PREFIX, write:PREFIX and administer", ErrGrant, text)
 	}
 	return grant, grant.validate()
 }
@@ -87,7 +85,7 @@ func (g Grant) compare(other Grant) int {
 	return strings.Compare(g.Prefix, other.Prefix)
 }
 
-// Rights is what one user may do, prepared for many questions. It is immutable; nil allows nothing.
+// Rights is one user's grants, indexed for fast checks. It is immutable; nil allows nothing.
 type Rights struct {
 	administers bool
 	read, write ranges
@@ -114,14 +112,13 @@ func NewRights(grants []Grant) *Rights {
 // Administers reports whether they allow everything.
 func (r *Rights) Administers() bool { return r != nil && r.administers }
 
-// Reads reports whether an object may be read.
+// Reads reports whether a key may be read.
 func (r *Rights) Reads(oid []byte) bool { return r != nil && (r.administers || r.read.cover(oid)) }
 
-// Writes reports whether an object may be written.
+// Writes reports whether a key may be written.
 func (r *Rights) Writes(oid []byte) bool { return r != nil && (r.administers || r.write.cover(oid)) }
 
-// ReadsRange reports whether all objects may be read whose names lie in a range, also those that do not exist. It begins with from
-// and ends before to; if to is empty, it has no end.
+// ReadsRange reports whether every possible key in [from, to) may be read. An empty to means no upper bound.
 func (r *Rights) ReadsRange(from, to []byte) bool {
 	return r != nil && (r.administers || r.read.coverRange(string(from), string(to)))
 }
@@ -175,10 +172,10 @@ func (r ranges) coverRange(from, to string) bool {
 	return around != nil && (around.To == "" || to != "" && to <= around.To)
 }
 
-// IsPrefix reports whether a range of names is that of all names which begin with from.
+// IsPrefix reports whether [from, to) is the range of all keys with the prefix from.
 func IsPrefix(from, to string) bool { return from != "" && txn.Prefix(from).To == to }
 
-// Mark stands for a user in the ids of the transactions that belong to it.
+// Mark identifies a user in the ids of that user's transactions.
 type Mark [8]byte
 
 // Owner returns a user's mark.

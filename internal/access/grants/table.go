@@ -9,14 +9,15 @@ import (
 	"strings"
 )
 
-// The limits of a Table. All replicas of the coordinator apply the same ones, so another limit is a new format.
+// The limits of a Table. All coordinator replicas must apply the same ones, so changing a limit requires a new format.
 const (
 	UsersMax       = 1000
 	GrantsMax      = 100 // of a user
 	TokensMax      = 16  // of a user
 	NameBytesMax   = 64
 	PrefixBytesMax = 1024
-	// BytesMax limits all names, prefixes and tokens together: every node has a copy, and every checkpoint of the coordinator.
+	// BytesMax limits the total size of names, prefixes and tokens, since every node and every coordinator checkpoint
+	// has a copy.
 	BytesMax = 1 << 20
 )
 
@@ -24,10 +25,10 @@ var (
 	// ErrUser means that a user or a table is invalid, or beyond a limit.
 	ErrUser = errors.New("not a valid user")
 	// ErrChanged means that the table has changed since the caller read it.
-	ErrChanged = errors.New("the users were changed meanwhile")
+	ErrChanged = errors.New("the user table was changed concurrently")
 )
 
-// Token lets whoever knows its secret act as a user.
+// Token is a bearer token of a user.
 type Token struct {
 	Hash [sha256.Size]byte // of the secret
 	Ends uint64            // milliseconds since the Unix epoch; 0: never
@@ -67,7 +68,7 @@ func (u *User) Validate() error {
 			return err
 		}
 		if i > 0 && u.Grants[i-1].compare(grant) >= 0 {
-			return fmt.Errorf("%w: the grants of %s are not in their order", ErrUser, u.Name)
+			return fmt.Errorf("%w: the grants of %s are not sorted", ErrUser, u.Name)
 		}
 	}
 	return nil
@@ -93,7 +94,7 @@ func (u User) AddToken(token Token, now uint64) User {
 	return u
 }
 
-// Equal reports whether two users are the same in all. nil stands for no user.
+// Equal reports whether two users are identical. nil represents no user.
 func (u *User) Equal(other *User) bool {
 	if u == nil || other == nil {
 		return u == other
@@ -125,7 +126,7 @@ func NewTable(version uint64, users []User) (*Table, error) {
 			return nil, err
 		}
 		if i > 0 && users[i-1].Name >= users[i].Name {
-			return nil, fmt.Errorf("%w: %s is not in its place", ErrUser, users[i].Name)
+			return nil, fmt.Errorf("%w: %s is out of order", ErrUser, users[i].Name)
 		}
 		size += users[i].bytes()
 	}
@@ -164,12 +165,12 @@ func (t *Table) User(name string) *User {
 	return &t.users[at]
 }
 
-// Administered reports whether a user of the table administers.
+// Administered reports whether the table has an administrator.
 func (t *Table) Administered() bool {
 	return slices.ContainsFunc(t.Users(), func(u User) bool { return u.administers() })
 }
 
-// Change puts a user into the table, in place of the one with that name, or removes it.
+// Change adds, replaces or removes a user.
 type Change struct {
 	// Seen is the version of the table that the change was made from.
 	Seen   uint64
@@ -180,7 +181,7 @@ type Change struct {
 // Change returns the table after a change. Errors are ErrChanged, and those of NewTable.
 func (t *Table) Change(change Change) (*Table, error) {
 	if change.Seen != t.Version() {
-		return nil, fmt.Errorf("%w: they have version %d, not %d", ErrChanged, t.Version(), change.Seen)
+		return nil, fmt.Errorf("%w: its version is %d, not %d", ErrChanged, t.Version(), change.Seen)
 	}
 	at, found := t.find(change.User.Name)
 	users := slices.Clone(t.Users())

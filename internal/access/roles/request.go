@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// DeniedError says who may not do what, and which grant would allow it.
+// DeniedError names the user, the denied operation, and the grant that would allow it.
 type DeniedError struct {
 	User, What string
 	Grant      string // the arguments of `viewline user grant USER`, quoted for a shell
@@ -168,7 +168,7 @@ func (c *check) transaction(message *pb.Transaction) error {
 	return nil
 }
 
-// owns refuses transactions of others: a user sees their ids in verdicts.
+// owns rejects the ids of other users' transactions, which a user can learn from verdicts.
 func (c *check) owns(ids ...*pb.TxnID) error {
 	for _, message := range ids {
 		id, err := wire.ParseID(message)

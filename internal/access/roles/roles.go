@@ -1,6 +1,5 @@
-// Package roles says who may call which method of a node, and whether a user's grants cover a request. It has no side effects.
-//
-// A node asks it, for each call and each request.
+// Package roles authorizes every gRPC call and every request of a node: it defines the role that a method requires, and
+// checks a user's grants against a request. It has no side effects.
 package roles
 
 import pb "github.com/viewline/viewline/proto/viewline/v1"
@@ -10,15 +9,15 @@ type Role int
 
 // The roles. A caller whose connection is Unchecked has all of them.
 const (
-	// Unstated: nobody has said who may do it, so nobody may.
+	// Unstated is the role of an unlisted method, which no caller may use.
 	Unstated Role = iota
-	// Anybody, also a Stranger.
+	// Anybody includes a Stranger.
 	Anybody
 	// Known is every node and every user.
 	Known
-	// Granted is a user with grants for all objects that the request names; and every node.
+	// Granted is every node, and a user with grants for all keys of the request.
 	Granted
-	// Administrator is a user who administers; and every node.
+	// Administrator is every node, and a user with the administer grant.
 	Administrator
 	// OnlyNode is a node, and no user.
 	OnlyNode
@@ -35,7 +34,7 @@ func OfMethod(name string) Role {
 		return Known
 	case pb.AdminService_TransferPrimary_FullMethodName, pb.AdminService_Reconfigure_FullMethodName, pb.AdminService_RaiseFormat_FullMethodName,
 		pb.AdminService_EndRestore_FullMethodName, pb.AdminService_ResetHistory_FullMethodName,
-		pb.AdminService_UndecidedTxns_FullMethodName, pb.AdminService_HotObjects_FullMethodName: // these two name objects of everybody
+		pb.AdminService_UndecidedTxns_FullMethodName, pb.AdminService_HotObjects_FullMethodName: // these two reveal the keys of all users
 		return Administrator
 	case pb.PeerService_Exchange_FullMethodName, pb.PeerService_FetchCheckpoint_FullMethodName, pb.AdminService_ConfirmFormat_FullMethodName:
 		return OnlyNode
@@ -52,7 +51,7 @@ func OfCall(name string, request any) Role {
 	return OfMethod(name)
 }
 
-// Deed says what a method for administrators does, for the refusal of others.
+// Deed describes an administrative method, for the error that other callers get.
 func Deed(method string) string {
 	switch method {
 	case pb.AdminService_TransferPrimary_FullMethodName:

@@ -1,9 +1,9 @@
 // Package order decides what a backup has to read, and when it is complete.
 //
-// A backup keeps no old versions of a cluster. It reads all objects in the order of their names, from one snapshot as long as the shards
-// have that. If all names were read by then, the backup is complete, as of that snapshot. Otherwise it goes on with a later one, and a
-// watch says what has changed between the two. Objects that were read before that are read again. The last reading is as of one
-// snapshot, and with it everything that was written down is the state as of that timestamp.
+// A backup does not pin old versions in the cluster. It reads all keys in order from one snapshot, for as long as the
+// shards retain it. If it reaches the end, the backup is complete as of that snapshot. Otherwise it continues from a
+// later snapshot, and a watch reports what has changed between the two. Changed keys that were already read are read
+// again. The final reads use one snapshot, and the backup is the state at its timestamp.
 package order
 
 import (
@@ -13,19 +13,19 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Copy is the state of a backup that is being made.
+// Copy is the state of a backup in progress.
 type Copy struct {
 	at   txn.Timestamp // of the newest snapshot
 	seen txn.Timestamp // all changes up to here are known
-	// fresh: no names were read yet, so the changes up to the snapshot do not matter.
+	// fresh is set while no key has been read, so that changes up to the snapshot do not matter.
 	fresh bool
-	next  string // all names below it have been read
-	all   bool   // all names have been read
-	// Of the names below known, or all, earlier records have the state as of since or a later one.
+	next  string // all keys below it have been read
+	all   bool   // all keys have been read
+	// Earlier records have the keys below known, or all keys if knownAll is set, as of since or later.
 	known    string
 	knownAll bool
 	since    txn.Timestamp
-	again    map[string]struct{} // what must be read again
+	again    map[string]struct{} // keys to read again
 	bytes    int
 }
 
@@ -34,13 +34,13 @@ func New(now txn.Timestamp) *Copy {
 	return &Copy{at: now, fresh: true, again: map[string]struct{}{}}
 }
 
-// Since begins a backup of what has changed since an earlier one. The watch has to begin at the timestamp of that.
+// Since begins an incremental backup. The watch must start at the timestamp of the earlier backup.
 func Since(earlier, now txn.Timestamp) *Copy {
 	return &Copy{at: now, seen: earlier, all: true, again: map[string]struct{}{}}
 }
 
-// Lost says that the watch cannot go on because the history does not reach back so far. All names have to be looked at again, from
-// snapshots of now or later, but not all values.
+// Lost records that the watch has fallen behind the retention. All keys must be scanned again from a snapshot of now or
+// later, but unchanged values need not be.
 func (c *Copy) Lost(now txn.Timestamp) {
 	if c.all || !c.knownAll && c.next >= c.known {
 		c.known, c.knownAll, c.since = c.next, c.all, c.seen // rule: SinceSeen
@@ -49,7 +49,7 @@ func (c *Copy) Lost(now txn.Timestamp) {
 	c.at = max(c.at, now)
 }
 
-// Begin reports whether a snapshot may be read from now on. One that is too early may not.
+// Begin switches to a snapshot. It returns false if the snapshot is too old.
 func (c *Copy) Begin(at txn.Timestamp) bool {
 	if at < c.at { // rule: Ascend
 		return false
@@ -60,7 +60,8 @@ func (c *Copy) Begin(at txn.Timestamp) bool {
 	return true
 }
 
-// Next returns the range that has to be read next, and since when its objects may be unchanged; 0: all values are needed.
+// Next returns the range to read next. Values that have not changed since the returned timestamp can be skipped; 0
+// means that all are needed.
 func (c *Copy) Next() (within txn.Range, since txn.Timestamp) {
 	switch {
 	case c.knownAll:
@@ -72,13 +73,13 @@ func (c *Copy) Next() (within txn.Range, since txn.Timestamp) {
 	}
 }
 
-// Read says that the names up to the end of a range were read, from the snapshot of the last Begin. An empty end is that of all names.
+// Read records that the keys below to were read from the current snapshot. An empty to means all keys.
 func (c *Copy) Read(to string) { c.next, c.all, c.fresh = to, to == "", false }
 
-// ReadAll reports whether all names have been read.
+// ReadAll reports whether all keys have been read.
 func (c *Copy) ReadAll() bool { return c.all }
 
-// Watch returns from where on, and in which names, the changes matter now: not in those that will be read from the newest snapshot, or a
+// Watch returns the timestamp and range to watch. It excludes the keys that will be read from the current snapshot or a
 // later one.
 func (c *Copy) Watch() (after txn.Timestamp, within txn.Range) {
 	if c.all {
@@ -87,12 +88,12 @@ func (c *Copy) Watch() (after txn.Timestamp, within txn.Range) {
 	return c.seen, txn.Range{To: c.next}
 }
 
-// Take takes the next event of the watch: a change, or only a mark if the oid is empty. When all are Seen, the watch has to end. The next one
-// brings again what is above the newest snapshot.
+// Take records an event of the watch: a change, or only a mark if oid is empty. The watch must end once Seen is true;
+// the next one repeats the changes above the current snapshot.
 func (c *Copy) Take(oid string, timestamp, mark txn.Timestamp) {
 	known := mark
 	if oid != "" {
-		known = max(mark, timestamp-1) // they come in order
+		known = max(mark, timestamp-1) // changes arrive in timestamp order
 	}
 	known = min(known, c.at) // rule: UpToSnapshot
 	c.seen = max(c.seen, known)
@@ -102,20 +103,20 @@ func (c *Copy) Take(oid string, timestamp, mark txn.Timestamp) {
 	}
 }
 
-// Seen reports whether all changes up to the newest snapshot are known. Those up to the first one are, without any watch.
+// Seen reports whether all changes up to the current snapshot are known. The first snapshot needs no watch.
 func (c *Copy) Seen() bool {
 	return c.seen >= c.at // rule: AllSeen (true)
 }
 
-// Again returns the objects that have to be read again, ascending.
+// Again returns the keys to read again, in ascending order.
 func (c *Copy) Again() []string { return slices.Sorted(maps.Keys(c.again)) }
 
-// ReadAgain says that all objects of Again were read, from the snapshot of the last Begin, and no event was taken since. If all names
-// were read too, and Seen was true before, the backup is complete, with the timestamp of that snapshot.
+// ReadAgain records that all keys of Again were read from the current snapshot, with no call of Take since. If ReadAll
+// and Seen were true too, the backup is complete as of that snapshot.
 func (c *Copy) ReadAgain() {
 	clear(c.again)
 	c.bytes = 0
 }
 
-// Waiting returns how many objects have to be read again, and the size of their names.
+// Waiting returns the number and total size of the keys to read again.
 func (c *Copy) Waiting() (objects, bytes int) { return len(c.again), c.bytes }
