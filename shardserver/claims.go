@@ -329,7 +329,7 @@ func (c *claims) proceed(p *place) {
 	resume()
 }
 
-// clear forgets all claims and lets everybody else continue, at the end of a Lead.
+// clear forgets all claims and lets everybody else continue, at the end of a term.
 func (c *claims) clear() {
 	var all []*place
 	for _, l := range c.lines {

@@ -60,7 +60,7 @@ func (p *prepareCall) parse(message *pb.Transaction, operation func(uint64, *pb.
 		return fmt.Errorf("%w: transaction %v has %d participants and cannot commit in one phase",
 			wire.ErrMalformed, t.Attempt, len(t.Participants))
 	case shardAssigned && p.format < 2:
-		return fmt.Errorf("%w: shard %d cannot assign a timestamp; to fix it, run viewline upgrade", wire.ErrMalformed, p.server.options.Shard)
+		return fmt.Errorf("%w: the log format of shard %d has no shard-assigned timestamps; run `viewline upgrade`", wire.ErrMalformed, p.server.options.Shard)
 	case shardAssigned:
 		p.placeholder, p.writes, t.Writes = t.TS, t.Writes, txn.WritesAt(t.Writes, t.TS)
 	case txn.HasUntil(t.Writes):

@@ -68,7 +68,7 @@ func (c *contender) handBack() {
 	claims.remember(c.place)
 	c.place = nil
 	c.server.counters.readsReturned++
-	c.fail(pb.Code_CODE_DEADLINE, "the read waits for others that want the same objects")
+	c.fail(pb.Code_CODE_DEADLINE, "the read timed out in the queue for a hot key")
 	claims.release()
 }
 

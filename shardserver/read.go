@@ -218,7 +218,7 @@ func (r *readCall) awaitOrReturn(blockers []txn.Attempt, resume func()) {
 	// could block all its other requests to the shard.
 	giveUp := func() {
 		s.counters.readsReturned++
-		r.fail(pb.Code_CODE_DEADLINE, "the read waits for transaction %v, which is not decided yet", blockers[0])
+		r.fail(pb.Code_CODE_DEADLINE, "the read is blocked by undecided transaction %v", blockers[0])
 	}
 	timeout := s.options.HandBackAfter
 	if s.terminator.anyOlderThan(blockers, timeout) && s.congested() {
@@ -357,7 +357,7 @@ func (r *readCall) beginAtAnyReplica() bool {
 			return false
 		}
 		// The timestamp may not have been issued, so the floor of the next term would not protect the read.
-		r.fail(pb.Code_CODE_UNAVAILABLE, "the coordinator gave no timestamp, and shard %d has not resolved a snapshot this recent", s.options.Shard)
+		r.fail(pb.Code_CODE_UNAVAILABLE, "the coordinator issued no timestamp for the snapshot, and shard %d has not resolved the estimated one", s.options.Shard)
 	case !r.resolved:
 		r.failNotServing()
 	case !r.mayRead(): // the read has failed
@@ -425,7 +425,7 @@ func (c *call) mayScan() bool {
 func (c *call) requireFormat(needed uint32) bool {
 	format := c.server.state.Format()
 	if format < needed {
-		c.fail(pb.Code_CODE_VERSION, "the log of shard %d has format %d, and this request needs %d; to fix it, run: viewline upgrade",
+		c.fail(pb.Code_CODE_VERSION, "shard %d has log format %d, but this request needs format %d; run `viewline upgrade`",
 			c.server.options.Shard, format, needed)
 	}
 	return format >= needed

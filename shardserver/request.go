@@ -163,7 +163,7 @@ func (c *call) failArgument(err error) {
 func (c *call) failNotServing() {
 	replicator := c.server.loop.Replicator()
 	if replicator == nil {
-		c.fail(pb.Code_CODE_UNAVAILABLE, "the replica does not serve")
+		c.fail(pb.Code_CODE_UNAVAILABLE, "the replica is not running")
 		return
 	}
 	options := &c.server.options
@@ -172,7 +172,7 @@ func (c *call) failNotServing() {
 		message := &pb.Error{View: uint64(status.View), Epoch: status.Epoch}
 		if status.Primary == options.Replica {
 			message.Code = pb.Code_CODE_UNAVAILABLE
-			message.Message = fmt.Sprintf("the primary of view %d of shard %d does not serve yet", status.View, options.Shard)
+			message.Message = fmt.Sprintf("the primary of view %d of shard %d is not ready to serve yet", status.View, options.Shard)
 		} else {
 			message.Code, message.PrimaryAddress = pb.Code_CODE_NOT_PRIMARY, options.AddressOf(status.Primary)
 			message.Message = fmt.Sprintf("replica %d is not the primary of view %d of shard %d", options.Replica, status.View, options.Shard)
@@ -202,13 +202,13 @@ func (c *call) failWrongShard(oid string, mapVersion uint64) {
 	c.server.counters.wrongShard++
 	c.reply(errorResponse(&pb.Error{
 		Code: pb.Code_CODE_WRONG_SHARD, MapVersion: mapVersion,
-		Message: fmt.Sprintf("shard %d does not serve %.100q", c.server.options.Shard, oid),
+		Message: fmt.Sprintf("shard %d does not own key %.100q", c.server.options.Shard, oid),
 	}))
 }
 
 // failNoSlots fails a request because no slots have been assigned to the shard yet.
 func (c *call) failNoSlots() {
-	c.fail(pb.Code_CODE_UNAVAILABLE, "shard %d has not been given its slots yet", c.server.options.Shard)
+	c.fail(pb.Code_CODE_UNAVAILABLE, "shard %d has no slots assigned yet", c.server.options.Shard)
 }
 
 // failIfExpired fails the request and returns true if its deadline has passed.
@@ -217,6 +217,6 @@ func (c *call) failIfExpired() bool {
 		return false
 	}
 	c.server.counters.deadlines++
-	c.fail(pb.Code_CODE_DEADLINE, "deadline exceeded for request")
+	c.fail(pb.Code_CODE_DEADLINE, "request deadline exceeded")
 	return true
 }
