@@ -100,3 +100,9 @@ func isPreparedAt(server *Server, attempt txn.Attempt) bool {
 func blockedAt(server *Server) int {
 	return inStep(server, func() int { return len(server.blocked) })
 }
+
+// requireNoCoordinatorWaits checks that finished waits for the coordinator have returned their budget.
+func requireNoCoordinatorWaits(t *testing.T, server *Server) {
+	t.Helper()
+	require.Zero(t, inStep(server, func() [waitReasonCount]int { return server.timestamps.waiting }))
+}

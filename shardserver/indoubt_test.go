@@ -76,8 +76,11 @@ func TestDecisionsHaveOwnBudgetForBoundWaits(t *testing.T) {
 		fence := begin(server, fenceRequest(attempt), time.Time{})
 		require.False(t, fence.done(), "it waits for the coordinator")
 		require.True(t, reads[7].done(), "the budget for reads is exhausted")
+		refusal := requireCode(t, pb.Code_CODE_OVERLOADED, reads[7].await(t))
+		require.Equal(t, "3 requests wait for the coordinator to confirm their timestamps", refusal.GetMessage())
 		close(late)
 		requireStatus(t, txn.StatusAborted, txn.Fenced, fence.await(t))
+		requireNoCoordinatorWaits(t, server)
 	})
 }
 

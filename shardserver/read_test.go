@@ -451,6 +451,7 @@ func TestOnlyAReadNearAnExpiryNeedsTheCoordinator(t *testing.T) {
 		require.True(t, read().GetRead().GetValues()[0].GetPresent())
 		time.Sleep(11 * time.Second)
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, read())
+		requireNoCoordinatorWaits(t, server)
 	})
 }
 

@@ -64,6 +64,7 @@ func TestShardAssignedCommitFailsWithoutCoordinator(t *testing.T) {
 		for _, one := range waiting {
 			require.NotNil(t, one.await(t).GetError(), "the server has closed")
 		}
+		requireNoCoordinatorWaits(t, server)
 	})
 }
 
@@ -140,6 +141,7 @@ func TestPrepareIsRefusedWithoutCommonTimestamp(t *testing.T) {
 		c.commonErr = errors.New("no primary")
 		c.mu.Unlock()
 		requireCode(t, pb.Code_CODE_UNAVAILABLE, ask(t, server, prepare()))
+		requireNoCoordinatorWaits(t, server)
 		server.loop.Step(func() { server.timestamps.waiting[waitTimestamp] = 2 }) // as if the coordinator did not answer
 		requireCode(t, pb.Code_CODE_OVERLOADED, begin(server, prepare(), time.Time{}).await(t))
 	})

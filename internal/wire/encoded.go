@@ -176,8 +176,8 @@ func readBytes(read *txn.ReadEntry) int {
 }
 
 func writeBytes(write *txn.WriteEntry) int {
-	return protofield.SizeBytes(writeOID, len(write.OID)) + protofield.SizeVarint(writeKind, uint64(write.Kind)) + protofield.SizeBytes(writeValue, len(write.Value)) +
-		protofield.SizeVarint(writeLasts, write.Lasts)
+	return protofield.SizeBytes(writeOID, len(write.OID)) + protofield.SizeVarint(writeKind, uint64(write.Kind)) +
+		protofield.SizeBytes(writeValue, len(write.Value)) + protofield.SizeVarint(writeLasts, write.Lasts)
 }
 
 // ParseEncodedTransaction is ParseTransaction for an encoded message.
