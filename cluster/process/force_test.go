@@ -146,7 +146,7 @@ func requireForced(t *testing.T, c *process.Cluster, layout *cluster.Layout) {
 		require.EqualValues(t, 1, r.Counters["forced"])
 		log, err := os.ReadFile(filepath.Join(layout.Directory, process.Node{Group: r.Group, Replica: r.Replica}.String(), "log"))
 		require.NoError(t, err)
-		require.Contains(t, string(log), "was forced to start from what it had")
+		require.Contains(t, string(log), "was forced to start with incomplete data")
 	}
 	require.Equal(t, 2, forced)
 }

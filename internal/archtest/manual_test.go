@@ -13,7 +13,7 @@ import (
 )
 
 // foreign is the heading of the section that contains names of another library.
-const foreign = "# For those who know hashicorp/raft"
+const foreign = "# Comparison with hashicorp/raft"
 
 // TestTheManualNamesWhatExists: every identifier in the package documentation of replication/vr exists in
 // replication or a package below it. An identifier is recognised by a package name before it, or by capitals inside

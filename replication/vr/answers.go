@@ -14,7 +14,7 @@ var (
 	errClosing = errors.New("vr: replica is closing")
 )
 
-// pendingProposal is an operation that the core has accepted and that has not been answered.
+// pendingProposal is an operation that the core has accepted and that has no result yet.
 type pendingProposal struct {
 	view core.ViewNumber
 	op   core.OpNumber
@@ -27,16 +27,14 @@ func (p *pendingProposal) before(view core.ViewNumber, op core.OpNumber) bool {
 	return p.view < view || p.view == view && p.op < op
 }
 
-// pendings is a queue in ascending order of view and op-number: views rise, and within a view the primary numbers its
-// proposals in order.
-type pendings struct {
+// proposalQueue holds pending proposals in ascending order of view and op-number, which is the order of acceptance.
+type proposalQueue struct {
 	queue []pendingProposal
 	head  int
 }
 
-func (q *pendings) push(p pendingProposal) {
-	// Move the queue only when at least half of it is free, so that adding and removing one at a time does not move
-	// it each time.
+func (q *proposalQueue) push(p pendingProposal) {
+	// Compact only when at least half of the slice is free, so that the cost is amortized.
 	if q.head > 0 && q.head >= len(q.queue)/2 && len(q.queue) == cap(q.queue) {
 		moved := copy(q.queue, q.queue[q.head:])
 		clear(q.queue[moved:])
@@ -45,15 +43,15 @@ func (q *pendings) push(p pendingProposal) {
 	q.queue = append(q.queue, p)
 }
 
-// first returns the oldest, or nil.
-func (q *pendings) first() *pendingProposal {
+// first returns the oldest proposal, or nil.
+func (q *proposalQueue) first() *pendingProposal {
 	if q.head == len(q.queue) {
 		return nil
 	}
 	return &q.queue[q.head]
 }
 
-func (q *pendings) pop() pendingProposal {
+func (q *proposalQueue) pop() pendingProposal {
 	p := q.queue[q.head]
 	q.queue[q.head] = pendingProposal{}
 	if q.head++; q.head == len(q.queue) {
@@ -63,7 +61,7 @@ func (q *pendings) pop() pendingProposal {
 }
 
 // takeRange removes the proposals with op-numbers in a range.
-func (q *pendings) takeRange(first, last core.OpNumber) []pendingProposal {
+func (q *proposalQueue) takeRange(first, last core.OpNumber) []pendingProposal {
 	var taken, kept []pendingProposal
 	for _, p := range q.queue[q.head:] {
 		if p.op >= first && p.op <= last {
@@ -78,37 +76,37 @@ func (q *pendings) takeRange(first, last core.OpNumber) []pendingProposal {
 	return taken
 }
 
-func (q *pendings) takeAll() []pendingProposal {
+func (q *proposalQueue) takeAll() []pendingProposal {
 	taken := q.queue[q.head:]
 	q.queue, q.head = nil, 0
 	return taken
 }
 
-// propose gives the core all operations of one view at once, so that they form one batch.
-func (o *owner) propose(proposals []proposal) {
+// propose passes all operations of one view to the core at once, so that they form one batch.
+func (l *eventLoop) propose(proposals []proposal) {
 	for len(proposals) > 0 {
 		view, n := proposals[0].view, 1
 		for n < len(proposals) && proposals[n].view == view {
 			n++
 		}
-		o.proposeBatch(view, proposals[:n])
+		l.proposeBatch(view, proposals[:n])
 		proposals = proposals[n:]
 	}
 }
 
-func (o *owner) proposeBatch(view core.ViewNumber, batch []proposal) {
-	if o.refuseForRoom(batch) {
+func (l *eventLoop) proposeBatch(view core.ViewNumber, batch []proposal) {
+	if l.refuseIfFull(batch) {
 		return
 	}
-	o.payloads = o.payloads[:0]
+	l.payloads = l.payloads[:0]
 	for i := range batch {
-		o.payloads = append(o.payloads, batch[i].operation)
+		l.payloads = append(l.payloads, batch[i].operation)
 	}
-	first, err := o.core.Propose(view, o.payloads)
-	clear(o.payloads)
+	first, err := l.core.Propose(view, l.payloads)
+	clear(l.payloads)
 	if err == nil {
 		for i := range batch {
-			o.pending.push(pendingProposal{
+			l.pending.push(pendingProposal{
 				view: view, op: first + core.OpNumber(i), size: len(batch[i].operation), done: batch[i].done,
 			})
 		}
@@ -118,20 +116,19 @@ func (o *owner) proposeBatch(view core.ViewNumber, batch []proposal) {
 	for i := range batch {
 		size += len(batch[i].operation)
 	}
-	o.mailbox.release(len(batch), size, 0)
-	refusal := o.translate(err)
+	l.mailbox.release(len(batch), size, 0)
+	refusal := l.translate(err)
 	for i := range batch {
-		o.countRefusal(refusal)
+		l.countRefusal(refusal)
 		batch[i].done(replication.Result{Err: refusal})
 	}
 }
 
-// translate turns an error of the core into one of the contract. All these errors mean that the operation did not
-// happen.
-func (o *owner) translate(err error) error {
+// translate converts an error of the core to one of package replication. Each means that the operation did not happen.
+func (l *eventLoop) translate(err error) error {
 	switch {
 	case errors.Is(err, core.ErrNotPrimary):
-		return o.notPrimary()
+		return l.notPrimary()
 	case errors.Is(err, core.ErrOverloaded):
 		return fmt.Errorf("%w: %w", replication.ErrOverloaded, err)
 	case errors.Is(err, core.ErrNoMember):
@@ -151,24 +148,23 @@ func (o *owner) translate(err error) error {
 	}
 }
 
-func (o *owner) notPrimary() error {
-	view, primary := o.core.Redirect()
+func (l *eventLoop) notPrimary() error {
+	view, primary := l.core.Redirect()
 	refusal := replication.NotPrimaryError{View: replication.ViewNumber(view), Primary: replication.ReplicaID(primary)}
-	if !o.core.Status().Member {
-		return &replication.NotMemberError{NotPrimaryError: refusal, Membership: describeMembership(o.core.Membership())}
+	if !l.core.Status().Member {
+		return &replication.NotMemberError{NotPrimaryError: refusal, Membership: describeMembership(l.core.Membership())}
 	}
 	return &refusal
 }
 
-// callersOf removes from the queue, and returns, the callers whose proposals are among the committed entries. An
-// entry is a proposal of this replica only if both view and op-number match: another primary may have given the
-// op-number to another operation.
-func (o *owner) callersOf(entries []core.Entry) (callers []caller) {
+// takeCallers removes and returns the callers whose proposals are among the committed entries. Both view and op-number
+// must match, because another primary may have assigned the op-number to another operation.
+func (l *eventLoop) takeCallers(entries []core.Entry) (callers []caller) {
 	var overtaken []pendingProposal
 	for i := range entries {
 		e := &entries[i]
-		for p := o.pending.first(); p != nil && p.before(e.View, e.Op+1); p = o.pending.first() {
-			if taken := o.pending.pop(); taken.view == e.View && taken.op == e.Op {
+		for p := l.pending.first(); p != nil && p.before(e.View, e.Op+1); p = l.pending.first() {
+			if taken := l.pending.pop(); taken.view == e.View && taken.op == e.Op {
 				if callers == nil {
 					callers = make([]caller, 0, len(entries)-i)
 				}
@@ -179,18 +175,18 @@ func (o *owner) callersOf(entries []core.Entry) (callers []caller) {
 		}
 	}
 	if len(overtaken) > 0 {
-		o.answerUnknown(overtaken, errDropped)
+		l.failUnknown(overtaken, errDropped)
 	}
 	return callers
 }
 
-// answerUnknown answers proposals that another primary may commit.
-func (o *owner) answerUnknown(proposals []pendingProposal, reason error) {
+// failUnknown completes, with ErrOutcomeUnknown, proposals that another primary may still commit.
+func (l *eventLoop) failUnknown(proposals []pendingProposal, reason error) {
 	size := 0
 	for i := range proposals {
 		size += proposals[i].size
 	}
-	o.mailbox.release(len(proposals), size, 0)
+	l.mailbox.release(len(proposals), size, 0)
 	each(proposals, func(p pendingProposal) { p.done(unknown(reason)) })
 }
 
@@ -198,34 +194,34 @@ func unknown(reason error) replication.Result {
 	return replication.Result{Err: fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, reason)}
 }
 
-// askReads gives all waiting reads of one view the same token, so that they share one round of messages.
-func (o *owner) askReads(reads []read) {
+// startReads gives all queued reads of one view the same token, so that they share one round of messages.
+func (l *eventLoop) startReads(reads []read) {
 	for len(reads) > 0 {
 		view, n := reads[0].view, 1
 		for n < len(reads) && reads[n].view == view {
 			n++
 		}
-		o.token++
-		if err := o.core.ReadBarrier(view, o.token); err != nil {
-			o.finishReads(reads[:n], o.translate(err))
+		l.token++
+		if err := l.core.ReadBarrier(view, l.token); err != nil {
+			l.finishReads(reads[:n], l.translate(err))
 		} else {
-			o.reads[o.token] = append([]read(nil), reads[:n]...)
+			l.reads[l.token] = append([]read(nil), reads[:n]...)
 		}
 		reads = reads[n:]
 	}
 }
 
-// answerReads answers all reads that share the token of the core's answer.
-func (o *owner) answerReads(answers []core.Read) {
-	for _, answer := range answers {
-		waiting := o.reads[answer.Token]
-		delete(o.reads, answer.Token)
-		o.counters.countReads(answer, len(waiting))
-		if !answer.OK {
-			o.finishReads(waiting, o.notPrimary())
+// completeReads completes the reads that the core has confirmed or failed.
+func (l *eventLoop) completeReads(results []core.Read) {
+	for _, result := range results {
+		waiting := l.reads[result.Token]
+		delete(l.reads, result.Token)
+		l.counters.countReads(result, len(waiting))
+		if !result.OK {
+			l.finishReads(waiting, l.notPrimary())
 			continue
 		}
-		o.executor.after(func() { o.finishReads(waiting, nil) }, func(err error) { o.finishReads(waiting, stoppedBy(err)) })
+		l.executor.after(func() { l.finishReads(waiting, nil) }, func(err error) { l.finishReads(waiting, stoppedBy(err)) })
 	}
 }
 

@@ -8,42 +8,42 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// behindMax bounds the batches that wait for the entry writer.
-const behindMax = 64
+// deferredBatchesMax bounds the batches queued for the entry writer.
+const deferredBatchesMax = 64
 
-// entryWriter writes the deferred entries of a primary on a goroutine of its own, while the owner sends the next
-// operations to the backups. Everything that arrives during one fsync becomes the next write.
+// entryWriter writes a primary's deferred entries on its own goroutine, while the event loop sends the next operations
+// to the backups. All entries that arrive during one fsync form the next write.
 type entryWriter struct {
 	mu sync.Mutex // guards what follows
-	// next is what to write next: batches that were given meanwhile, as one.
+	// next merges the batches queued since the last write began.
 	next    Batch
 	batches uint64
-	writing bool // run runs, or has failed
-	// written is how many batches are durable, since the start, and last the end of their entries.
+	writing bool // run is running, or has failed
+	// written counts the durable batches since Open, and last is the op-number of their last entry.
 	written uint64
 	last    core.OpNumber
 	failure error
 	spare   []core.Entry // memory for next
 }
 
-// writeBehind gives the entry writer a batch.
-func (o *owner) writeBehind(batch Batch) {
-	b := &o.behind
+// writeDeferred queues a batch for the entry writer.
+func (l *eventLoop) writeDeferred(batch Batch) {
+	b := &l.writer
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.next.HardState, b.next.Entries, b.next.Sync = batch.HardState, append(b.next.Entries, batch.Entries...), batch.Sync
 	b.batches++
 	if !b.writing {
 		b.writing = true
-		o.writes.Go(o.env, func() { b.run(o.Replica) })
+		l.writes.Go(l.env, func() { b.run(l.Replica) })
 	}
 }
 
 // run writes until nothing is left, or until a write fails.
 func (b *entryWriter) run(r *Replica) {
 	for more := true; more; {
-		// Yield first, so that the messages with these entries are sent before this thread waits for the disk, and
-		// more batches may arrive.
+		// Yield first, so that the PREPAREs with these entries are sent before this thread blocks on the disk, and so
+		// that more batches can arrive.
 		env.Yield(r.env)
 		b.mu.Lock()
 		batch, batches := b.next, b.batches
@@ -62,27 +62,27 @@ func (b *entryWriter) run(r *Replica) {
 		more = b.batches > 0 && err == nil
 		b.writing = more || err != nil
 		b.mu.Unlock()
-		r.mailbox.note(func(*work) {})
+		r.mailbox.post(func(*work) {})
 	}
 }
 
-// wrote takes note of what the entry writer has written.
-func (o *owner) wrote() error {
-	o.behind.mu.Lock()
-	written, last, err := o.behind.written, o.behind.last, o.behind.failure
-	o.behind.mu.Unlock()
+// pollWrites picks up the entry writer's progress, or its error.
+func (l *eventLoop) pollWrites() error {
+	l.writer.mu.Lock()
+	written, last, err := l.writer.written, l.writer.last, l.writer.failure
+	l.writer.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("vr: write: %w", err)
 	}
-	if written > o.written {
-		o.written = written
-		o.trace(TraceEvent{Kind: TraceDurable, Durable: last})
+	if written > l.written {
+		l.written = written
+		l.trace(TraceEvent{Kind: TraceDurable, Durable: last})
 	}
 	return nil
 }
 
 // awaitWrites waits until the entry writer has written everything.
-func (o *owner) awaitWrites() error {
-	o.writes.Wait(o.env)
-	return o.wrote()
+func (l *eventLoop) awaitWrites() error {
+	l.writes.Wait(l.env)
+	return l.pollWrites()
 }

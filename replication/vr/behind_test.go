@@ -16,12 +16,12 @@ import (
 
 var errDisk = errors.New("the disk is gone")
 
-// gatedDisk is a storage whose writes of entries can be made to wait, and then to fail.
+// gatedDisk is a storage whose entry writes can be blocked, and then made to fail.
 type gatedDisk struct {
 	vr.Storage
 
 	mu      sync.Mutex
-	opens   chan struct{} // nil: it is open
+	opens   chan struct{} // nil while writes are not blocked
 	failure error
 }
 
@@ -47,7 +47,7 @@ func (g *gatedDisk) shut() {
 	g.opens = make(chan struct{})
 }
 
-// open lets all writes go on; with an error they fail.
+// open unblocks all writes. If failure is not nil, they return it.
 func (g *gatedDisk) open(failure error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -58,7 +58,7 @@ func (g *gatedDisk) open(failure error) {
 	}
 }
 
-// newGatedGroup is a group of three that keeps its primary, with the primary's storage, which is shut.
+// newGatedGroup returns a group of three with a stable primary, and the primary's storage, which is blocked.
 func newGatedGroup(t *testing.T) (*group, *vr.Replica, replication.ViewNumber, *gatedDisk) {
 	t.Helper()
 	storages, gates := make([]vr.Storage, 3), make([]*gatedDisk, 3)
@@ -84,9 +84,8 @@ func newGatedGroup(t *testing.T) (*group, *vr.Replica, replication.ViewNumber, *
 	return g, g.replicas[leader], view, gate
 }
 
-// TestAPrimaryDoesNotWaitForItsOwnDisk: operations are committed and answered, one after the other, as soon as the
-// two backups have them on disk. When the writes that the primary's disk owes reach their limit, the next operation
-// waits, and nothing is lost.
+// Operations commit as soon as both backups have them on disk. When the primary's deferred writes reach their limit,
+// the next operation waits, and nothing is lost.
 func TestAPrimaryDoesNotWaitForItsOwnDisk(t *testing.T) {
 	synctest.Test(t, testAPrimaryDoesNotWaitForItsOwnDisk)
 }
@@ -94,11 +93,11 @@ func TestAPrimaryDoesNotWaitForItsOwnDisk(t *testing.T) {
 func testAPrimaryDoesNotWaitForItsOwnDisk(t *testing.T) {
 	g, primary, view, gate := newGatedGroup(t)
 	before := primary.Status().Counters["entries_persisted"]
-	for range vr.BehindMax {
+	for range vr.DeferredBatchesMax {
 		require.NoError(t, replication.Propose(t.Context(), primary, view, []byte("answered")).Err)
 	}
 	require.Equal(t, before, primary.Status().Counters["entries_persisted"])
-	results := make(chan replication.Result, 2*vr.BehindMax)
+	results := make(chan replication.Result, 2*vr.DeferredBatchesMax)
 	for range cap(results) {
 		primary.Submit(view, []byte("waits"), func(result replication.Result) { results <- result })
 	}
@@ -107,17 +106,17 @@ func testAPrimaryDoesNotWaitForItsOwnDisk(t *testing.T) {
 		require.NoError(t, (<-results).Err)
 	}
 	g.eventually("the primary's disk has everything", func() bool {
-		return primary.Status().Counters["entries_persisted"] == before+3*vr.BehindMax
+		return primary.Status().Counters["entries_persisted"] == before+3*vr.DeferredBatchesMax
 	})
 	require.True(t, primary.Status().Leading)
 }
 
-// TestAFailedWriteBehindStopsThePrimary, though what it had written so was answered.
-func TestAFailedWriteBehindStopsThePrimary(t *testing.T) {
-	synctest.Test(t, testAFailedWriteBehindStopsThePrimary)
+// A failed deferred write stops the primary, although its operations were acknowledged.
+func TestAFailedDeferredWriteStopsThePrimary(t *testing.T) {
+	synctest.Test(t, testAFailedDeferredWriteStopsThePrimary)
 }
 
-func testAFailedWriteBehindStopsThePrimary(t *testing.T) {
+func testAFailedDeferredWriteStopsThePrimary(t *testing.T) {
 	g, primary, view, gate := newGatedGroup(t)
 	require.NoError(t, replication.Propose(t.Context(), primary, view, []byte("answered")).Err)
 	gate.open(errDisk)
@@ -126,10 +125,10 @@ func testAFailedWriteBehindStopsThePrimary(t *testing.T) {
 	require.ErrorIs(t, replication.Propose(t.Context(), primary, view, []byte("refused")).Err, replication.ErrClosed)
 }
 
-// TestCloseWritesWhatIsBehind: what a primary has applied is in its log when it has been closed.
-func TestCloseWritesWhatIsBehind(t *testing.T) { synctest.Test(t, testCloseWritesWhatIsBehind) }
+// After Close, the primary's log contains every operation that it applied.
+func TestCloseFlushesDeferredWrites(t *testing.T) { synctest.Test(t, testCloseFlushesDeferredWrites) }
 
-func testCloseWritesWhatIsBehind(t *testing.T) {
+func testCloseFlushesDeferredWrites(t *testing.T) {
 	g, primary, view, gate := newGatedGroup(t)
 	for range 3 {
 		require.NoError(t, replication.Propose(t.Context(), primary, view, []byte("answered")).Err)

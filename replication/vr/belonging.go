@@ -10,12 +10,12 @@ import (
 
 // Owner identifies the replica that a storage belongs to.
 type Owner struct {
-	// Cluster is Options.Cluster; all zero: not given.
+	// Cluster is Options.Cluster. All zero means unspecified.
 	Cluster     [16]byte
 	Group       replication.GroupID
 	Replica     replication.ReplicaID
 	Incarnation uint64
-	// Witness: the owner is a witness, and the checkpoints have no state.
+	// Witness means that the owner is a witness, whose checkpoints have no state.
 	Witness bool
 }
 
@@ -32,10 +32,10 @@ func (o Owner) String() string {
 }
 
 // ErrOwner matches every OwnerError (errors.Is).
-var ErrOwner = errors.New("vr: the storage is another replica's")
+var ErrOwner = errors.New("vr: the storage belongs to another replica")
 
-// OwnerError means that a replica was opened with the storage of another replica, or of a later incarnation of itself, so it
-// did not make the promises that are recorded there. Nothing was read or changed.
+// OwnerError means that a replica was opened with the storage of another replica, or of a later incarnation of itself.
+// The promises recorded there are not its own. Nothing was read or changed.
 type OwnerError struct {
 	// Have is the owner of the storage, Want the replica that was to be opened.
 	Have, Want Owner
@@ -49,10 +49,10 @@ func (e *OwnerError) Error() string {
 // Is makes every OwnerError match ErrOwner.
 func (e *OwnerError) Is(target error) bool { return target == ErrOwner }
 
-// Succeeds decides for Storage.Claim whether o may take over a storage that belongs to have (the zero value: no owner
-// yet). It returns the owner to record, or an *OwnerError. A later incarnation of the same replica may continue with
-// the data, since it takes part only after its group has accepted it; an earlier incarnation may not. A witness and a
-// replica with a state cannot take over each other's storage, because a witness has no state.
+// Succeeds decides, for Storage.Claim, whether o may take over a storage that belongs to have; the zero value means no
+// owner yet. It returns the owner to record, or an *OwnerError. A later incarnation of the same replica may reuse the
+// data, because it participates only after its group has admitted it. An earlier incarnation may not. A witness has no
+// state, so a witness and an active replica cannot use each other's storage.
 func (o Owner) Succeeds(have Owner) (Owner, error) {
 	if have == (Owner{}) {
 		return o, nil

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// A replica is opened over its own storage only, and in the life that this storage is of, or a later one.
+// A replica can be opened only with its own storage, in the same or a later incarnation.
 func TestAStorageHasAnOwner(t *testing.T) { synctest.Test(t, testAStorageHasAnOwner) }
 
 func testAStorageHasAnOwner(t *testing.T) {
@@ -36,7 +36,7 @@ func testAStorageHasAnOwner(t *testing.T) {
 	for name, change := range map[string]func(options *vr.Options){
 		"another cluster's": func(options *vr.Options) { options.Cluster = [16]byte{8} },
 		"another group's":   func(options *vr.Options) { options.Group = 5 },
-		"another replica's": func(options *vr.Options) { options.Self, options.Members = 3, []replication.ReplicaID{3} },
+		"belongs to another replica": func(options *vr.Options) { options.Self, options.Members = 3, []replication.ReplicaID{3} },
 	} {
 		err := open(change)
 		require.ErrorIs(t, err, vr.ErrOwner, name)

@@ -22,8 +22,7 @@ func (*echo) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	return make([][]byte, len(operations))
 }
 
-// BenchmarkCommit has proposers, each with one operation of 192 bytes under way, in a group of three in one
-// process.
+// BenchmarkCommit runs proposers, each with one operation of 192 bytes in flight, against an in-process group of three.
 func BenchmarkCommit(b *testing.B) {
 	for _, kind := range []string{"memory", "disk"} {
 		for _, proposers := range []int{1, 64, 256} {
@@ -98,8 +97,8 @@ func leading(replicas []*vr.Replica) (*vr.Replica, replication.Event) {
 	return replicas[i], found[i]
 }
 
-// BenchmarkReadStale reads at a backup of an idle group of three in one process: what is known already, and what the
-// primary has to be asked for.
+// BenchmarkReadStale reads at a backup of an idle in-process group of three, with a bound that the known age satisfies
+// and with one that needs a request to the primary.
 func BenchmarkReadStale(b *testing.B) {
 	network, replicas := newNetwork(), make([]*vr.Replica, 3)
 	for i := range replicas {

@@ -105,7 +105,7 @@ func (g gated) Next() (replication.Chunk, error) {
 	return g.ChunkReader.Next()
 }
 
-// bulkGroup is three replicas to be started, each in a directory, and what stops all checkpoints on their way.
+// bulkGroup returns three unstarted replicas with directories, and a gate that blocks all checkpoint transfers.
 func bulkGroup(t *testing.T) (replicas []*vr.Replica, start func(i int), gate *sync.Mutex) {
 	network, gate := newNetwork(), &sync.Mutex{}
 	network.tamper = func(header []byte, chunks replication.ChunkReader) ([]byte, replication.ChunkReader, error) {
@@ -132,14 +132,14 @@ func bulkGroup(t *testing.T) (replicas []*vr.Replica, start func(i int), gate *s
 	return replicas, start, gate
 }
 
-// rates are operations a second.
+// rates are in operations per second.
 type rates struct {
 	going, resting []float64
 	took           time.Duration
 }
 
-// Windows in which a fetch goes on take turns with such in which it is held up, so that both see the same machine. What
-// still goes on of the one before does not count.
+// Windows with a running fetch are interleaved with windows in which it is blocked, so that both see the same machine
+// load. Work left over from the previous window is not counted.
 const (
 	catchUpWindow  = time.Second
 	catchUpSettles = 200 * time.Millisecond
@@ -167,8 +167,8 @@ func alternate(t *testing.T, gate *sync.Mutex, done *atomic.Int64, caughtUp func
 	return r
 }
 
-// share is what is done in all windows with the fetch, as a part of what is done in as many without it; median is that of
-// each window with it and the one before.
+// share returns the throughput with the fetch as a fraction of the throughput without it: over all windows, and as the
+// median over adjacent pairs.
 func (r *rates) share() (share, median float64) {
 	shares, going, resting := make([]float64, len(r.going)), 0.0, 0.0
 	for i := range shares {
@@ -179,8 +179,8 @@ func (r *rates) share() (share, median float64) {
 	return going / resting, shares[len(shares)/2]
 }
 
-// TestCatchingUpWhileTheGroupWorks measures what the catching up of a replica costs the others: their throughput with and
-// without, in turns, on real files. All three share one disk and one machine here.
+// TestCatchingUpWhileTheGroupWorks measures how much a checkpoint fetch slows down the other replicas, in interleaved
+// windows and on real files. All three replicas share one disk and one machine.
 //
 //	go test ./replication/vr -timeout 20m -run TestCatchingUpWhileTheGroupWorks -v -behind 1073741824
 func TestCatchingUpWhileTheGroupWorks(t *testing.T) {
@@ -210,7 +210,7 @@ func TestCatchingUpWhileTheGroupWorks(t *testing.T) {
 		running.Go(work)
 	}
 	others := []int{(late + 1) % 3, (late + 2) % 3}
-	for range 2 { // after the second the log does not reach down to the beginning
+	for range 2 { // the second checkpoint compacts the start of the log
 		before := done.Load()
 		require.Eventually(t, func() bool { return done.Load() > before+1000 }, time.Minute, time.Millisecond)
 		for _, i := range others {
@@ -223,7 +223,7 @@ func TestCatchingUpWhileTheGroupWorks(t *testing.T) {
 	})
 	close(stop)
 	running.Wait()
-	require.NotEmpty(t, measured.going, "it was over before anything was measured")
+	require.NotEmpty(t, measured.going, "the fetch ended before the first measurement")
 	require.Eventually(t, func() bool { return leader.Status().Commit == replicas[late].Status().Applied }, time.Minute, time.Millisecond)
 	share, median := measured.share()
 	t.Logf("%d MiB in %v, half of it at rest, %d windows: %.0f %% of the operations, median %.0f %%", *behindFlag>>20,

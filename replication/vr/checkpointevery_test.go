@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/replication/vr"
 )
 
-// TestCheckpointsOfALargeState: while the operations since the last checkpoint are smaller than that, the next one waits for more of them.
+// While the operations since the last checkpoint are smaller than that checkpoint, the next one is postponed.
 func TestCheckpointsOfALargeState(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -10,107 +10,105 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// checkpointRest is the pause after a checkpoint that the disk had no space for. Calls of Checkpoint do not wait for
-// it.
-const checkpointRest = 10 * time.Second
+// noSpaceBackoff is the delay before a checkpoint that failed for lack of space is retried. Calls of Checkpoint do not
+// wait for it.
+const noSpaceBackoff = 10 * time.Second
 
-// jobKind is the kind of the background job. Only one runs at a time, so that each checkpoint is newer than the one
-// before.
+// jobKind is the kind of the background job. Only one job runs at a time, so each checkpoint is newer than the last.
 type jobKind uint8
 
 const (
 	jobNone jobKind = iota
-	jobWrites
-	jobFetches
-	jobRestores
+	jobWrite
+	jobFetch
+	jobRestore
 )
 
-// finishedJob is the result of a background job: a checkpoint of this replica was written, or one of another replica
-// was fetched.
-type finishedJob struct {
+// jobResult is the result of a background job, which writes, fetches or restores a checkpoint.
+type jobResult struct {
 	meta    core.CheckpointMeta
 	fetched bool
-	// restored: the state machine has the state of the fetched checkpoint.
+	// restored means that the state machine has been restored from the fetched checkpoint.
 	restored bool
 	from     core.ReplicaID // the replica that it was fetched from
-	// missed: the peer or the connection to it failed, and the core asks again. err: this replica's own storage or
-	// state machine failed, and the replica stops.
-	missed, err error
-	size        uint64 // bytes that were written
+	// peerErr is a failure of the peer or the connection, after which the core retries. err is a failure of the local
+	// storage or state machine, after which the replica stops.
+	peerErr, err error
+	size         uint64 // bytes that were written
 }
 
-// askCheckpoints accepts callers of Checkpoint. Their checkpoint must include everything that is applied now.
-func (o *owner) askCheckpoints(callers []chan<- error) {
+// queueCheckpointCalls queues callers of Checkpoint, whose checkpoint must include everything applied so far.
+func (l *eventLoop) queueCheckpointCalls(callers []chan<- error) {
 	for _, done := range callers {
-		if o.given == o.checkpointed || o.options.isWitness() {
+		if l.dispatched == l.checkpointed || l.options.isWitness() {
 			done <- nil
 		} else {
-			o.asking = append(o.asking, done)
+			l.nextCheckpointWaiters = append(l.nextCheckpointWaiters, done)
 		}
 	}
 }
 
-// askAgain answers callers of Checkpoint for whom the checkpoint that has just become durable is new enough, although
-// it was begun before they asked.
-func (o *owner) askAgain() {
-	asking := o.asking
-	o.asking = nil
-	o.askCheckpoints(asking)
+// recheckCheckpointCalls completes the queued calls of Checkpoint that the newest checkpoint satisfies, although it was
+// started before them.
+func (l *eventLoop) recheckCheckpointCalls() {
+	waiters := l.nextCheckpointWaiters
+	l.nextCheckpointWaiters = nil
+	l.queueCheckpointCalls(waiters)
 }
 
-// startJob starts the next background job, if none runs. Fetching a checkpoint comes first: without it this replica
-// is of no use to the group.
-func (o *owner) startJob() error {
-	o.passOver()
-	if o.job != jobNone {
-		o.hurry()
+// startJob starts the next background job, if none is running. A fetch has priority, because the replica is useless to
+// its group without that checkpoint.
+func (l *eventLoop) startJob() error {
+	l.skipApplying()
+	if l.job != jobNone {
+		l.unthrottleIfUrgent()
 		return nil
 	}
-	if wanted := o.wanted; wanted != nil {
-		o.wanted = nil
-		if wanted.Meta.Op <= o.given || o.resting > 0 {
-			o.core.CheckpointFailed() // it is not needed any more, or there is no space for it
+	if wanted := l.pendingFetch; wanted != nil {
+		l.pendingFetch = nil
+		if wanted.Meta.Op <= l.dispatched || l.checkpointBackoff > 0 {
+			l.core.CheckpointFailed() // it is no longer needed, or there is no space for it
 			return nil
 		}
-		o.job = jobFetches
-		o.counters.fetchesBegun.Add(1)
-		o.trace(TraceEvent{Kind: TraceFetch, From: wanted.From, Checkpoint: wanted.Meta})
-		o.options.Logger.Info("fetching a checkpoint", "group", o.options.Group, "replica", o.options.Self, "from", wanted.From, "op", wanted.Meta.Op)
-		o.jobs.Go(o.env, o.fetching(wanted))
+		l.job = jobFetch
+		l.counters.fetchesBegun.Add(1)
+		l.trace(TraceEvent{Kind: TraceFetch, From: wanted.From, Checkpoint: wanted.Meta})
+		l.options.Logger.Info("fetching a checkpoint", "group", l.options.Group, "replica", l.options.Self, "from", wanted.From, "op", wanted.Meta.Op)
+		l.jobs.Go(l.env, l.fetchJob(wanted))
 		return nil
 	}
-	to := o.checkpointTo()
-	since := uint64(to - o.checkpointed)
-	due := o.resting == 0 && (o.renewing || o.options.isWitness() || since >= o.checkpointEvery() || o.givenBytes >= o.options.CheckpointBytes)
-	if since == 0 && !o.renewing || len(o.asking) == 0 && !due {
+	to := l.checkpointOp()
+	since := uint64(to - l.checkpointed)
+	due := l.checkpointBackoff == 0 && (l.rewriteCheckpoint || l.options.isWitness() || since >= l.checkpointEvery() || l.dispatchedBytes >= l.options.CheckpointBytes)
+	if since == 0 && !l.rewriteCheckpoint || len(l.nextCheckpointWaiters) == 0 && !due {
 		return nil
 	}
-	meta, ok := o.core.MetaAt(to)
-	if !ok && to < o.core.Membership().Op {
-		return nil // the replica is leaving and lacks the end of a past epoch: it will have no checkpoint before that
+	meta, ok := l.core.MetaAt(to)
+	if !ok && to < l.core.Membership().Op {
+		return nil // a leaving replica that lacks the end of a past epoch cannot checkpoint before it
 	}
 	if !ok {
 		return fmt.Errorf("vr: broken invariant: operation %d is applied and not in the log", to)
 	}
-	o.job, o.givenBytes, o.renewing = jobWrites, 0, false
-	o.counters.checkpointsBegun.Add(1)
-	o.writing, o.asking, o.writingAt = o.asking, nil, to
-	o.hurries.Store(false)
-	o.hurry()
-	// The snapshot waits behind all entries given so far, so it has the state at exactly that operation.
-	o.executor.give(task{what: "Snapshot", run: func() error { return o.beginCheckpoint(meta) }})
+	l.job, l.dispatchedBytes, l.rewriteCheckpoint = jobWrite, 0, false
+	l.counters.checkpointsBegun.Add(1)
+	l.checkpointWaiters, l.nextCheckpointWaiters, l.snapshotOp = l.nextCheckpointWaiters, nil, to
+	l.unthrottled.Store(false)
+	l.unthrottleIfUrgent()
+	// The snapshot is queued behind all dispatched entries, so it has the state at exactly that operation.
+	l.executor.enqueue(task{method: "Snapshot", run: func() error { return l.beginCheckpoint(meta) }})
 	return nil
 }
 
 // checkpointEvery returns after how many operations the next checkpoint is due.
-func (o *owner) checkpointEvery() uint64 {
-	if uint64(o.givenBytes) < o.checkpointSize {
-		return max(o.options.CheckpointEvery, o.options.CheckpointEveryMax)
+func (l *eventLoop) checkpointEvery() uint64 {
+	if uint64(l.dispatchedBytes) < l.checkpointSize {
+		return max(l.options.CheckpointEvery, l.options.CheckpointEveryMax)
 	}
-	return o.options.CheckpointEvery
+	return l.options.CheckpointEvery
 }
 
-// beginCheckpoint takes a snapshot and starts a job that writes it during later operations.
+// beginCheckpoint takes a snapshot and starts a job that writes it while later operations are applied.
 func (r *Replica) beginCheckpoint(meta core.CheckpointMeta) error {
 	snapshot, err := r.options.StateMachine.Snapshot()
 	if err == nil && snapshot == nil {
@@ -120,8 +118,8 @@ func (r *Replica) beginCheckpoint(meta core.CheckpointMeta) error {
 		return fmt.Errorf("%w: snapshot at operation %d: %w", errStateMachine, meta.Op, err)
 	}
 	r.jobs.Go(r.env, func() {
-		job, before := finishedJob{meta: meta}, r.counters.checkpointBytes.Load()
-		guard("WriteTo or Release of a snapshot", func() { job.err = r.writeCheckpoint(meta, snapshot) }, func(gone error) { r.finishJob(finishedJob{meta: meta, err: gone}) })
+		job, before := jobResult{meta: meta}, r.counters.checkpointBytes.Load()
+		guard("WriteTo or Release of a snapshot", func() { job.err = r.writeCheckpoint(meta, snapshot) }, func(err error) { r.finishJob(jobResult{meta: meta, err: err}) })
 		job.size = r.counters.checkpointBytes.Load() - before
 		r.finishJob(job)
 	})
@@ -129,19 +127,19 @@ func (r *Replica) beginCheckpoint(meta core.CheckpointMeta) error {
 }
 
 // finishJob reports the result of the background job.
-func (r *Replica) finishJob(job finishedJob) {
-	r.mailbox.note(func(w *work) { w.finished = &job })
+func (r *Replica) finishJob(job jobResult) {
+	r.mailbox.post(func(w *work) { w.finished = &job })
 }
 
-// fetching returns the job that fetches a checkpoint.
-func (o *owner) fetching(wanted *core.FetchCheckpoint) func() {
-	members := o.core.Membership()
-	above, others := o.given, slices.DeleteFunc(memberIDs(o.core.Contacts()), members.IsWitness)
+// fetchJob returns the job that fetches a checkpoint.
+func (l *eventLoop) fetchJob(wanted *core.FetchCheckpoint) func() {
+	members := l.core.Membership()
+	above, others := l.dispatched, slices.DeleteFunc(memberIDs(l.core.Contacts()), members.IsWitness)
 	return func() {
-		if o.options.isWitness() {
-			o.finishJob(o.takePlace(wanted))
+		if l.options.isWitness() {
+			l.finishJob(l.adoptPosition(wanted))
 		} else {
-			o.finishJob(o.fetchCheckpoint(wanted, others, above))
+			l.finishJob(l.fetchCheckpoint(wanted, others, above))
 		}
 	}
 }
@@ -153,7 +151,7 @@ func (r *Replica) writeCheckpoint(meta core.CheckpointMeta, snapshot replication
 	if err != nil {
 		return fmt.Errorf("vr: checkpoint at operation %d: %w", meta.Op, err)
 	}
-	if _, err = snapshot.WriteTo(r.newUnhurriedWriter(writer)); err == nil {
+	if _, err = snapshot.WriteTo(r.newThrottledWriter(writer)); err == nil {
 		err = writer.Commit()
 	}
 	if err != nil {
@@ -163,80 +161,80 @@ func (r *Replica) writeCheckpoint(meta core.CheckpointMeta, snapshot replication
 }
 
 // jobFinished handles the result of a background job.
-func (o *owner) jobFinished(job *finishedJob) error {
-	o.job = jobNone
-	o.passOver()
+func (l *eventLoop) jobFinished(job *jobResult) error {
+	l.job = jobNone
+	l.skipApplying()
 	switch {
 	case errors.Is(job.err, ErrNoSpace):
-		o.rest(job)
+		l.backOffCheckpoints(job)
 		return nil
 	case job.err != nil:
 		return job.err
 	case job.restored:
 		return nil
 	case !job.fetched:
-		o.counters.checkpoints.Add(1)
-		o.checkpointed, o.checkpointSize = job.meta.Op, job.size
-		o.core.RetainAbove(o.serving.replaced(job.meta.Op))
-		o.core.CheckpointCreated(job.meta)
-		o.observe(overtaken)
-		o.publish() // callers of Checkpoint must find the new checkpoint in the status
-		for _, done := range o.writing {
+		l.counters.checkpoints.Add(1)
+		l.checkpointed, l.checkpointSize = job.meta.Op, job.size
+		l.core.RetainAbove(l.checkpointServer.advance(job.meta.Op))
+		l.core.CheckpointCreated(job.meta)
+		l.observe(overtaken)
+		l.publish() // callers of Checkpoint must find the new checkpoint in the status
+		for _, done := range l.checkpointWaiters {
 			done <- nil
 		}
-		o.writing = nil
-		o.askAgain()
+		l.checkpointWaiters = nil
+		l.recheckCheckpointCalls()
 		return nil
-	case job.missed != nil:
-		o.options.Logger.Warn("checkpoint not fetched", "group", o.options.Group, "replica", o.options.Self, "reason", job.missed)
-		o.counters.fetchesFailed.Add(1)
-		o.trace(TraceEvent{Kind: TraceFetchFailed, Err: job.missed})
-		o.core.CheckpointFailed()
+	case job.peerErr != nil:
+		l.options.Logger.Warn("checkpoint not fetched", "group", l.options.Group, "replica", l.options.Self, "reason", job.peerErr)
+		l.counters.fetchesFailed.Add(1)
+		l.trace(TraceEvent{Kind: TraceFetchFailed, Err: job.peerErr})
+		l.core.CheckpointFailed()
 		return nil //nolint:nilerr // the peer failed, not this replica
 	}
-	o.counters.fetches.Add(1)
-	o.trace(TraceEvent{Kind: TraceFetched, Checkpoint: job.meta})
-	o.checkpointed = job.meta.Op
-	if job.meta.Op <= o.given {
-		// Meanwhile entries arrived in another way, and the state is already beyond the checkpoint.
-		o.core.CheckpointFailed()
+	l.counters.fetches.Add(1)
+	l.trace(TraceEvent{Kind: TraceFetched, Checkpoint: job.meta})
+	l.checkpointed = job.meta.Op
+	if job.meta.Op <= l.dispatched {
+		// Entries have arrived by another path meanwhile, and the state is already past the checkpoint.
+		l.core.CheckpointFailed()
 		return nil
 	}
-	o.core.ResumeFrom(job.from)
-	o.install(job.meta)
+	l.core.ResumeFrom(job.from)
+	l.install(job.meta)
 	return nil
 }
 
-// rest gives up a checkpoint that the disk has no space for, and pauses. The log continues without it: otherwise
-// replicas with equal disks would all stop together.
-func (o *owner) rest(job *finishedJob) {
-	o.resting = max(1, int(checkpointRest/o.options.TickInterval))
-	o.options.Logger.Error("no space left for a checkpoint; the log grows until there is", "group", o.options.Group, "replica", o.options.Self,
+// backOffCheckpoints abandons a checkpoint that the disk has no space for, and delays the next attempt. The replica
+// keeps running; otherwise replicas with equal disks would all stop together.
+func (l *eventLoop) backOffCheckpoints(job *jobResult) {
+	l.checkpointBackoff = max(1, int(noSpaceBackoff/l.options.TickInterval))
+	l.options.Logger.Error("no space left for a checkpoint; the log grows until space is freed", "group", l.options.Group, "replica", l.options.Self,
 		"op", job.meta.Op, "error", job.err)
 	if job.fetched {
-		o.counters.fetchesFailed.Add(1)
-		o.trace(TraceEvent{Kind: TraceFetchFailed, Err: job.err})
-		o.core.CheckpointFailed()
+		l.counters.fetchesFailed.Add(1)
+		l.trace(TraceEvent{Kind: TraceFetchFailed, Err: job.err})
+		l.core.CheckpointFailed()
 		return
 	}
-	for _, done := range o.writing {
+	for _, done := range l.checkpointWaiters {
 		done <- job.err
 	}
-	o.writing = nil
+	l.checkpointWaiters = nil
 }
 
-// install replaces the state with the fetched one, which is durable. Meanwhile the replica continues: it accepts the
-// entries after the checkpoint while others still have them, and committed ones wait behind the Restore.
-func (o *owner) install(meta core.CheckpointMeta) {
-	o.job = jobRestores // no other checkpoint may replace this one before it is read
-	o.given, o.givenBytes = meta.Op, 0
-	o.restoring.Store(true)
-	o.executor.replace(task{what: "Restore", run: func() error { return o.restoreFetched(meta) }}, errDropped)
-	// The state does not show whether the operations below it were this replica's own proposals.
-	o.answerUnknown(o.pending.takeRange(0, meta.Op), errDropped)
-	o.core.CheckpointInstalled(meta)
-	o.observe(overtaken)
-	o.askAgain()
+// install restores the state machine from a fetched, durable checkpoint. Meanwhile the replica keeps accepting the
+// entries after the checkpoint, while others still have them. Committed entries queue behind the Restore.
+func (l *eventLoop) install(meta core.CheckpointMeta) {
+	l.job = jobRestore // no other checkpoint may replace this one before it is read
+	l.dispatched, l.dispatchedBytes = meta.Op, 0
+	l.restoring.Store(true)
+	l.executor.replace(task{method: "Restore", run: func() error { return l.restoreFetched(meta) }}, errDropped)
+	// The checkpoint does not show whether it includes this replica's pending proposals.
+	l.failUnknown(l.pending.takeRange(0, meta.Op), errDropped)
+	l.core.CheckpointInstalled(meta)
+	l.observe(overtaken)
+	l.recheckCheckpointCalls()
 }
 
 // restoreFetched is the part of install that runs on the executor.
@@ -246,12 +244,12 @@ func (r *Replica) restoreFetched(meta core.CheckpointMeta) error {
 	}
 	r.applied.Store(uint64(meta.Op))
 	r.restoring.Store(false)
-	r.finishJob(finishedJob{meta: meta, restored: true})
+	r.finishJob(jobResult{meta: meta, restored: true})
 	return nil
 }
 
-func (r *Replica) noteDamage(err error) {
+func (r *Replica) reportDamage(err error) {
 	if errors.Is(err, ErrDamaged) {
-		r.mailbox.note(func(w *work) { w.damage = err })
+		r.mailbox.post(func(w *work) { w.damage = err })
 	}
 }

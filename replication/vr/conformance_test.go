@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// TestConformance runs what every backend has to pass.
+// TestConformance runs the suite that every backend must pass.
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	for i, backend := range backends() {
@@ -39,7 +39,7 @@ func durabilities() []vr.Durability {
 	return []vr.Durability{vr.DurabilitySync, vr.DurabilityAsync, vr.DurabilityMemory}
 }
 
-// backends are this one, in each durability.
+// backends returns this backend in each durability mode.
 func backends() (all []replicationtest.Backend) {
 	for _, durability := range durabilities() {
 		all = append(all, replicationtest.Backend{
@@ -54,11 +54,11 @@ func backends() (all []replicationtest.Backend) {
 
 // openForSuite opens a replica on its directory.
 func openForSuite(directory string, durability vr.Durability, o replicationtest.Options) (replication.Replicator, func(), error) {
-	disk, err := storage.Open(directory, storage.Options{Durability: durability, LockTimeout: patience})
+	disk, err := storage.Open(directory, storage.Options{Durability: durability, LockTimeout: waitTimeout})
 	if err != nil {
 		return nil, nil, err
 	}
-	kept := &mortal{Storage: disk}
+	kept := &killableStorage{Storage: disk}
 	options := vr.Options{
 		Group: 7, Self: o.Self, Members: o.Members, Joining: o.Joining, Incarnation: o.Incarnation, Storage: kept, Durability: durability,
 		StateMachine: o.StateMachine, CheckpointEvery: o.CheckpointEvery, QueueMax: o.QueueMax, OperationBytesMax: o.OperationBytesMax,
@@ -79,7 +79,7 @@ func openForSuite(directory string, durability vr.Durability, o replicationtest.
 	return replica, func() { kept.dead = true }, nil
 }
 
-// suiteEnd is an end of the suite's network in this backend's words.
+// suiteEnd adapts an endpoint of the suite's network to vr.Transport.
 type suiteEnd struct{ end *replicationtest.End }
 
 func (e suiteEnd) Send(to core.ReplicaID, payload []byte) {

@@ -23,16 +23,16 @@ func TestOptionsAreValidated(t *testing.T) {
 	}
 	require.NoError(t, good.Validate(), "members come in any order")
 	for says, spoil := range map[string]func(*vr.Options){
-		"no Storage":               func(o *vr.Options) { o.Storage = nil },
-		"no StateMachine":          func(o *vr.Options) { o.StateMachine = nil },
-		"no Transport":             func(o *vr.Options) { o.Transport = nil },
-		"not among the members":    func(o *vr.Options) { o.Self = 9 },
-		"in ascending order":            func(o *vr.Options) { o.Members = []replication.ReplicaID{1, 2, 2} },
-		"0 members":                func(o *vr.Options) { o.Members, o.Transport = nil, nil },
-		"TickInterval is negative": func(o *vr.Options) { o.TickInterval = -1 },
-		"QueueMax is negative":     func(o *vr.Options) { o.QueueMax = -1 },
-		"QueueBytesMax 5":          func(o *vr.Options) { o.QueueBytesMax = 5 },
-		"need 0 < heartbeat < minimum":           func(o *vr.Options) { o.HeartbeatInterval = time.Second },
+		"no Storage":                   func(o *vr.Options) { o.Storage = nil },
+		"no StateMachine":              func(o *vr.Options) { o.StateMachine = nil },
+		"no Transport":                 func(o *vr.Options) { o.Transport = nil },
+		"not among the members":        func(o *vr.Options) { o.Self = 9 },
+		"in ascending order":           func(o *vr.Options) { o.Members = []replication.ReplicaID{1, 2, 2} },
+		"0 members":                    func(o *vr.Options) { o.Members, o.Transport = nil, nil },
+		"TickInterval is negative":     func(o *vr.Options) { o.TickInterval = -1 },
+		"QueueMax is negative":         func(o *vr.Options) { o.QueueMax = -1 },
+		"QueueBytesMax 5":              func(o *vr.Options) { o.QueueBytesMax = 5 },
+		"need 0 < heartbeat < minimum": func(o *vr.Options) { o.HeartbeatInterval = time.Second },
 	} {
 		options := good
 		spoil(&options)
@@ -111,7 +111,7 @@ func TestStateMachineThatBreaksItsContractStopsTheReplica(t *testing.T) {
 			require.ErrorIs(t, replica.Checkpoint(t.Context()), replication.ErrClosed)
 			require.Error(t, replica.Status().Failure)
 			require.NoError(t, replica.Close())
-			require.Error(t, replica.Status().Failure, "Close does not forget why")
+			require.Error(t, replica.Status().Failure, "Close preserves the failure")
 		})
 	}
 }

@@ -22,26 +22,25 @@ type counters struct {
 	checkpointsBegun, checkpoints, checkpointBytes   atomic.Uint64
 	fetchesBegun, fetches, fetchesFailed, fetchBytes atomic.Uint64
 	serves, serveBytes                               atomic.Uint64
-	// Fetches that were resumed, fetches given up for a newer checkpoint, and chunks refused; then the progress of
-	// the present fetch, 0 of 0 without one.
+	// Resumed fetches, fetches abandoned for a newer checkpoint, and refused chunks. fetchDone and fetchTotal are the
+	// progress of the current fetch, or 0.
 	fetchResumes, fetchesReplaced, chunksRefused atomic.Uint64
 	fetchDone, fetchTotal                        atomic.Uint64
 	// State transfers that consist of log entries only, without a checkpoint.
 	transfersBegun, transfersEnded, transferEntries atomic.Uint64
-	// handovers are those that this replica was asked for, by outcome; 0: refused.
+	// handovers counts the requested handovers by outcome; index 0 counts refusals.
 	handovers [core.HandoverUnknown + 1]atomic.Uint64
-	// reconfigurations are those that this replica was asked for, by outcome; 0: refused. epochsEntered counts all
-	// epochs that it entered, however it learned of them.
+	// reconfigurations counts the requested reconfigurations in the same way. epochsEntered counts all epochs that the
+	// replica entered, however it learned of them.
 	reconfigurations [core.ReconfigurationUnknown + 1]atomic.Uint64
 	epochsEntered    atomic.Uint64
 	// damages counts damaged parts found in the storage, repairs the completed recoveries from damage.
 	damages, repairs atomic.Uint64
-	// forced is how often an operator forced this replica to start from the data that it had, since its storage was
-	// created.
+	// forced is how often an operator has forced this replica since its storage was created.
 	forced atomic.Uint64
 	// Reads answered by a lease and by a round of messages, and leases granted to primaries.
 	readsByLease, readsByRound, leasesGranted atomic.Uint64
-	// Stale reads that were answered at once, answered after waiting, and given up.
+	// Stale reads that were served at once, served after waiting, and cancelled.
 	staleAtOnce, staleWaited, staleTooOld atomic.Uint64
 	// commitHeard is the largest commit-number received from any replica.
 	commitHeard atomic.Uint64
@@ -121,7 +120,7 @@ func (r *Replica) Measure() replication.Measures {
 	c.received.describe(values, "received")
 	c.refused.describe(values)
 	r.mailbox.describe(values)
-	values["checkpoints_held"] = uint64(r.serving.count())
+	values["checkpoints_held"] = uint64(r.checkpointServer.count())
 	r.mu.Lock()
 	applied, transferring, lease := r.applied.Load(), r.status.Transferring || r.restoring.Load(), r.lease
 	values["epoch"], values["learners"] = uint64(r.status.Epoch), uint64(r.status.Learners)
@@ -135,19 +134,19 @@ func (r *Replica) Measure() replication.Measures {
 	return replication.Measures{Values: values, Histograms: map[string]replication.Histogram{"durable_write_seconds": c.durableWrites.Histogram()}}
 }
 
-func oneIf(so bool) uint64 {
-	if so {
+func oneIf(condition bool) uint64 {
+	if condition {
 		return 1
 	}
 	return 0
 }
 
-// countReads counts the reads that one answer of the core settles.
-func (c *counters) countReads(answer core.Read, count int) {
+// countReads counts the reads that one core.Read completes.
+func (c *counters) countReads(result core.Read, count int) {
 	switch {
-	case answer.Lease:
+	case result.Lease:
 		c.readsByLease.Add(uint64(count))
-	case answer.OK:
+	case result.OK:
 		c.readsByRound.Add(uint64(count))
 	}
 }
@@ -229,8 +228,8 @@ func (r viewChangeReason) String() string {
 	}[r]
 }
 
-// whyStepped returns the likely reason for a view change that a handled message caused.
-func whyStepped(kind core.Kind) viewChangeReason {
+// reasonForMessage returns the likely reason for a view change that a message caused.
+func reasonForMessage(kind core.Kind) viewChangeReason {
 	if kind == core.KindProbeOK {
 		return primaryLost // it completed a majority
 	}

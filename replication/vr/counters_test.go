@@ -32,7 +32,7 @@ func TestMeasuringAllocatesNothing(t *testing.T) {
 	options := Options{Self: 1, Members: []replication.ReplicaID{1, 2, 3}}.withDefaults()
 	machine, err := core.New(options.core(), core.Restored{})
 	require.NoError(t, err)
-	o := &owner{Replica: &Replica{options: options}, core: machine}
+	o := &eventLoop{Replica: &Replica{options: options}, core: machine}
 	message := &core.Message{Kind: core.KindPrepareOK, From: 2, To: 1, View: 1}
 	require.Zero(t, testing.AllocsPerRun(100, func() {
 		o.observe(higherView)
@@ -46,7 +46,7 @@ func BenchmarkObserve(b *testing.B) {
 	options := Options{Self: 1, Members: []replication.ReplicaID{1, 2, 3}}.withDefaults()
 	machine, err := core.New(options.core(), core.Restored{})
 	require.NoError(b, err)
-	o := &owner{Replica: &Replica{options: options}, core: machine}
+	o := &eventLoop{Replica: &Replica{options: options}, core: machine}
 	b.ReportAllocs()
 	for b.Loop() {
 		o.observe(higherView)

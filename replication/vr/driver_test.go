@@ -104,14 +104,14 @@ func testCheckpointNow(t *testing.T) {
 	g.converged(11)
 }
 
-// TestACheckpointThatTheLogDoesNotKnowOf is what a kill leaves between the end of a fetch and the log's going on from
-// there: the next life goes on. (The log that it had is left out; the others are a quorum without its promises.)
-func TestACheckpointThatTheLogDoesNotKnowOf(t *testing.T) {
+// A kill after a fetched checkpoint became durable, but before the log was reset, does not prevent a restart. (The test
+// omits the old log; the other replicas form a quorum without its promises.)
+func TestRestartResetsALogBehindItsCheckpoint(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testACheckpointThatTheLogDoesNotKnowOf)
+	synctest.Test(t, testRestartResetsALogBehindItsCheckpoint)
 }
 
-func testACheckpointThatTheLogDoesNotKnowOf(t *testing.T) {
+func testRestartResetsALogBehindItsCheckpoint(t *testing.T) {
 	g := newGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 20 })
 	g.mustCommit(1, 10)
 	leader, _ := g.primary()

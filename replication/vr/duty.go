@@ -7,32 +7,32 @@ import (
 	"github.com/viewline/viewline/internal/env"
 )
 
-// dutyRestMin is the shortest pause, so that timers cost little.
-const dutyRestMin = 5 * time.Millisecond
+// throttleSleepMin is the shortest sleep, so that timers cost little.
+const throttleSleepMin = 5 * time.Millisecond
 
-// duty limits the share of time in which a fetch keeps the disk busy, or the writer of a checkpoint the processor too. It measures how
-// long the writes take, so the speed of the machine need not be configured.
-type duty struct {
-	percent int
-	restMax time.Duration // a longer pause would look like a stalled fetch
-	owed    time.Duration
+// throttle limits the share of time that a checkpoint fetch or write keeps the disk or CPU busy. It measures how long
+// the work takes, so the speed of the machine need not be configured.
+type throttle struct {
+	percent  int
+	sleepMax time.Duration // a longer sleep would look like a stalled fetch
+	debt     time.Duration
 }
 
-// rest pauses after a write that took the given time. It returns early with the context's cause when ctx ends.
-func (d *duty) rest(ctx context.Context, e env.Env, took time.Duration) error {
-	if pause := d.pause(took); pause > 0 {
+// sleep waits in proportion to work that took the given time. It returns the context's cause if ctx ends first.
+func (d *throttle) sleep(ctx context.Context, e env.Env, took time.Duration) error {
+	if pause := d.delay(took); pause > 0 {
 		return env.Sleep(ctx, e, pause)
 	}
 	return nil
 }
 
-// pause returns how long to pause now. Short pauses are added up until they are worth a timer.
-func (d *duty) pause(took time.Duration) time.Duration {
-	d.owed += took * time.Duration(100-d.percent) / time.Duration(d.percent)
-	if d.owed < dutyRestMin {
+// delay returns how long to sleep now. Short delays accumulate until they are worth a timer.
+func (d *throttle) delay(took time.Duration) time.Duration {
+	d.debt += took * time.Duration(100-d.percent) / time.Duration(d.percent)
+	if d.debt < throttleSleepMin {
 		return 0
 	}
-	pause := min(d.owed, d.restMax)
-	d.owed = 0
+	pause := min(d.debt, d.sleepMax)
+	d.debt = 0
 	return pause
 }

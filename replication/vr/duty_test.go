@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/env"
 )
 
-func TestADutyRestsInProportion(t *testing.T) {
+func TestThrottleSleepsInProportion(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		percent int
@@ -27,24 +27,24 @@ func TestADutyRestsInProportion(t *testing.T) {
 		{"nothing was written", 20, []time.Duration{0}, []time.Duration{0}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			d := duty{percent: test.percent, restMax: 2 * time.Second}
+			d := throttle{percent: test.percent, sleepMax: 2 * time.Second}
 			for i, took := range test.took {
-				require.Equal(t, test.rests[i], d.pause(took), "write %d", i)
+				require.Equal(t, test.rests[i], d.delay(took), "write %d", i)
 			}
 		})
 	}
 }
 
-func TestADutyEndsWithItsContext(t *testing.T) {
+func TestThrottleEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		d := duty{percent: 20, restMax: time.Minute}
-		require.NoError(t, d.rest(t.Context(), env.Machine(), time.Second))
+		d := throttle{percent: 20, sleepMax: time.Minute}
+		require.NoError(t, d.sleep(t.Context(), env.Machine(), time.Second))
 		require.Equal(t, 4*time.Second, time.Since(began))
 		ended := errors.New("it ended")
 		ctx, end := context.WithCancelCause(t.Context())
 		end(ended)
-		require.ErrorIs(t, d.rest(ctx, env.Machine(), time.Second), ended)
+		require.ErrorIs(t, d.sleep(ctx, env.Machine(), time.Second), ended)
 		require.Equal(t, 4*time.Second, time.Since(began))
 	})
 }

@@ -10,8 +10,7 @@ import (
 var (
 	// ErrNoCheckpoint: a Storage has no checkpoint, or none that is new enough.
 	ErrNoCheckpoint = errors.New("vr: no checkpoint")
-	// ErrDamaged matches the errors of a Storage that read something other than what was written. The replica then
-	// stops.
+	// ErrDamaged matches the errors of a Storage that has found corrupt data. The replica then stops.
 	ErrDamaged = errors.New("vr: storage is damaged")
 	// ErrOptions: Options are contradictory or incomplete.
 	ErrOptions = errors.New("vr: bad options")
@@ -23,7 +22,7 @@ var (
 	errMalformed = errors.New("vr: malformed message")
 )
 
-// ErrWitness is a witness's answer to reads: it has no state.
+// ErrWitness is the error for reads on a witness, which has no state.
 var ErrWitness = core.ErrWitness
 
 // errStateMachine: a state machine broke its contract.

@@ -12,8 +12,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/vrtest"
 )
 
-// openReplica opens a replica of a group of three on a directory of its own. Create is done once in a replica's life,
-// here because its life is one example long.
+// openReplica opens one replica of a group of three in a new directory. Create must be called only once per replica;
+// here the replica lasts only as long as the example.
 func openReplica(id replication.ReplicaID, network *vrtest.Network) (replica *vr.Replica, remove func(), err error) {
 	directory, err := os.MkdirTemp("", "counter")
 	if err != nil {
@@ -31,13 +31,13 @@ func openReplica(id replication.ReplicaID, network *vrtest.Network) (replica *vr
 		Self: id, Members: []replication.ReplicaID{1, 2, 3}, Transport: network.Join(id), Storage: disk, StateMachine: &counter{},
 	})
 	if err != nil {
-		_ = disk.Close() // still the caller's
+		_ = disk.Close() // the caller still owns the storage
 	}
 	return replica, remove, err
 }
 
-// Three replicas on disk. Each program that holds one reads its Events: only where the newest of them says Leading is
-// an operation accepted, and only in that view.
+// Three replicas on disk. Each program reads its replica's Events. A replica accepts operations only if its newest
+// event says Leading, and only in that view.
 func ExampleOpen() {
 	type leader struct {
 		replica *vr.Replica

@@ -11,22 +11,22 @@ import (
 	"github.com/viewline/viewline/replication/vr/vrtest"
 )
 
-// shown is a counter that others may read while it counts.
-type shown struct {
+// sharedCounter is a counter that may be read concurrently with Apply.
+type sharedCounter struct {
 	counter
 	last atomic.Uint64
 }
 
-func (s *shown) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+func (s *sharedCounter) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	results := s.counter.Apply(first, operations)
 	s.last.Store(s.sum)
 	return results
 }
 
-// Reads at any replica, whose state may be 100 ms old, or not at all: then the read is linearizable.
+// Reads at any replica, with a state that is at most 100 ms old, or with a bound of 0 for a linearizable read.
 func ExampleReplica_ReadStale() {
 	ctx := context.Background()
-	group, err := vrtest.Start(3, func() replication.StateMachine { return &shown{} })
+	group, err := vrtest.Start(3, func() replication.StateMachine { return &sharedCounter{} })
 	if err != nil {
 		panic(err)
 	}
@@ -38,7 +38,7 @@ func ExampleReplica_ReadStale() {
 			if err != nil {
 				panic(err)
 			}
-			fmt.Println(machine.(*shown).last.Load(), staleness.Age <= atMost)
+			fmt.Println(machine.(*sharedCounter).last.Load(), staleness.Age <= atMost)
 		}
 	}
 	// Output:

@@ -18,21 +18,23 @@ func (c *counter) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	for i, operation := range operations {
 		if n, width := binary.Uvarint(operation); width > 0 {
 			c.sum += n
-		} // what makes no sense adds nothing, on every replica alike
+		} // an invalid operation adds nothing, on every replica
 		results[i] = binary.AppendUvarint(nil, c.sum)
 	}
 	return results
 }
 
-func (c *counter) Snapshot() (replication.Snapshot, error) { return frozen(c.sum), nil }
+func (c *counter) Snapshot() (replication.Snapshot, error) { return counterSnapshot(c.sum), nil }
 
 func (c *counter) Restore(r io.Reader) error { return binary.Read(r, binary.BigEndian, &c.sum) }
 
-// frozen is the counter's snapshot.
-type frozen uint64
+// counterSnapshot is the counter's snapshot.
+type counterSnapshot uint64
 
-func (f frozen) WriteTo(w io.Writer) (int64, error) { return 8, binary.Write(w, binary.BigEndian, f) }
-func (frozen) Release()                             {}
+func (f counterSnapshot) WriteTo(w io.Writer) (int64, error) {
+	return 8, binary.Write(w, binary.BigEndian, f)
+}
+func (counterSnapshot) Release() {}
 
 // A replicated counter: three replicas in one process, two of which are enough.
 func Example() {
@@ -58,7 +60,7 @@ func Example() {
 	// 42 <nil>
 }
 
-// A group grows from one replica to three, and then bears the loss of the one that it began with.
+// A group grows from one replica to three, and then survives the loss of the first.
 func Example_growing() {
 	ctx := context.Background()
 	group, err := vrtest.Start(1, func() replication.StateMachine { return &counter{} })
@@ -71,7 +73,7 @@ func Example_growing() {
 		id, err := group.Add(ctx) // in another process: vr.Open with Joining
 		fmt.Println("started:", id, err)
 	}
-	// A program calls Replica.Reconfigure at the primary, and again while the error is an ErrNewcomer.
+	// A program calls Replica.Reconfigure at the primary, and retries while the error is an ErrNewcomer.
 	report, err := group.Reconfigure(ctx, 1, 2, 3)
 	fmt.Println("epoch:", report.Epoch, err)
 	fmt.Println("1 dies:", group.Kill(1))

@@ -11,18 +11,15 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// executor runs the state machine concurrently with the owner, so that no Apply, Snapshot or Restore delays a heartbeat,
-// however long it takes.
+// executor runs the state machine concurrently with the event loop, so that a slow Apply, Snapshot or Restore never
+// delays a heartbeat.
 //
-// The owner gives it committed operations in order, and continues at once; the core treats them as applied from then
-// on. Whatever may be announced only after they really are applied waits in the same queue behind them: answers to
-// reads, the event that this replica leads, and the age of its state. So each of these is as correct as if the owner
-// applied the operations itself, only later:
-//   - A read that a lease or a round has verified sees everything that was committed when it was verified. Anything
-//     else that is applied before the read is answered is committed too, so the read sees a state that the group had
-//     after the call.
-//   - The core manages a primary's lease, by the clock. The lease decides which reads are verified, not when they are
-//     answered.
+// The event loop queues committed operations in order and continues, and the core treats them as applied from then on.
+// Anything that must wait until they really are applied goes into the same queue: read results, the Leading event, and
+// the age of the state. Each is therefore as correct as if the event loop applied the operations itself, only later:
+//   - A read confirmed by a lease or a round sees every operation committed at the time of confirmation. Anything else
+//     applied before the read completes is committed too, so the read sees a state that the group had after the call.
+//   - The core checks the lease against the clock. The lease decides which reads are confirmed, not when they complete.
 //   - When a caller learns that this replica leads, everything from earlier views is applied.
 type executor struct {
 	replica *Replica
@@ -32,18 +29,17 @@ type executor struct {
 	tasks []task
 	busy  bool
 	bytes int // of the waiting operations
-	// failure is that of a task, after which no other one runs. Only run changes it.
+	// failure is the error of the first failed task. No task runs after it. Only run changes it.
 	failure error
 }
 
 // task is one entry in the queue.
 type task struct {
-	what string // the method of the state machine that it calls
-	run  func() error
-	// drop, if set, is called in place of run when the task will not run, to answer its callers.
+	method string // the method of the state machine that it calls
+	run    func() error
+	// drop, if set, is called instead of run if the task will not run, to fail its callers.
 	drop func(err error)
-	// bytes is the size of the operations that it applies; superfluous: the task is not needed once the state is
-	// replaced.
+	// bytes is the size of the task's operations. superfluous means that a Restore makes the task unnecessary.
 	bytes       int
 	superfluous bool
 }
@@ -62,7 +58,7 @@ func (e *executor) run() {
 func (e *executor) try(next *task) {
 	err := e.failure
 	if err == nil {
-		guard(next.what, func() { err = next.run() }, func(gone error) { e.fail(next, gone) })
+		guard(next.method, func() { err = next.run() }, func(exited error) { e.fail(next, exited) })
 	}
 	if err != nil {
 		e.fail(next, err)
@@ -73,7 +69,7 @@ func (e *executor) fail(failed *task, err error) {
 	e.mu.Lock()
 	e.failure = err
 	e.mu.Unlock()
-	e.replica.mailbox.note(func(w *work) { w.failure = err })
+	e.replica.mailbox.post(func(w *work) { w.failure = err })
 	if failed.drop != nil {
 		failed.drop(err)
 	}
@@ -99,22 +95,22 @@ func (e *executor) signal() {
 	}
 }
 
-// give adds a task at the end of the queue. Only the owner calls it.
-func (e *executor) give(next task) {
+// enqueue adds a task at the end of the queue. Only the event loop calls it.
+func (e *executor) enqueue(next task) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.tasks, e.bytes = append(e.tasks, next), e.bytes+next.bytes
 	e.signal()
 }
 
-// after calls say once everything given so far is applied: at once if it already is. If the replica ends before, drop
-// is called instead, if set.
-func (e *executor) after(say func(), drop func(err error)) {
+// after calls notify once all queued tasks have run, or at once if the executor is idle. If the replica stops first,
+// drop is called instead, if set.
+func (e *executor) after(notify func(), drop func(err error)) {
 	if e.isIdle() {
-		say() // nothing can be added meanwhile, because this is the owner's goroutine
+		notify() // nothing can be queued meanwhile, because this is the event loop's goroutine
 		return
 	}
-	e.give(task{what: "a callback", run: func() error { say(); return nil }, drop: drop})
+	e.enqueue(task{method: "a callback", run: func() error { notify(); return nil }, drop: drop})
 }
 
 func (e *executor) isIdle() bool {
@@ -123,8 +119,8 @@ func (e *executor) isIdle() bool {
 	return len(e.tasks) == 0 && !e.busy && e.failure == nil
 }
 
-// executorBytesMax bounds the operations that wait for a state machine, since a backup's may be slower than the
-// others' for good. A primary has fewer, because its callers wait for them.
+// executorBytesMax bounds the operations queued for the state machine, because a backup's may be permanently slower
+// than the others'. A primary's queue is shorter, since its callers wait for their results.
 const executorBytesMax = 1 << 30
 
 // entryBytes is the approximate memory of an operation without its payload.
@@ -155,16 +151,15 @@ func (e *executor) replace(first task, err error) {
 	drop(dropped, err)
 }
 
-// endPatience is how long a closing replica continues to apply committed operations, so that their callers learn the
-// result.
-const endPatience = 100 * time.Millisecond
+// drainTimeout is how long a closing replica keeps applying committed operations, so that their callers get results.
+const drainTimeout = 100 * time.Millisecond
 
-// end empties the queue, after endPatience or at once. A running task is not interrupted.
+// end empties the queue, after drainTimeout or at once. It does not interrupt a running task.
 func (e *executor) end(atOnce bool, err error) {
 	if !atOnce {
 		done := make(chan struct{})
 		e.after(func() { close(done) }, func(error) { close(done) })
-		ctx, cancel := env.WithTimeout(context.Background(), e.replica.env, endPatience)
+		ctx, cancel := env.WithTimeout(context.Background(), e.replica.env, drainTimeout)
 		defer cancel()
 		env.Receive(ctx, e.replica.env, done)
 	}
@@ -184,8 +179,8 @@ func drop(tasks []task, err error) {
 	})
 }
 
-// each calls a function for each element, even if a call ends the goroutine (a test's FailNow does): the remaining
-// callers must get their answers all the same. After runtime.Goexit only deferred functions run, hence the defer.
+// each calls a function for each element, even if a call exits the goroutine, as a test's FailNow does. The remaining
+// callers must still get their results, and only deferred functions run after runtime.Goexit.
 func each[T any](all []T, call func(T)) {
 	defer func() {
 		if failure := recover(); failure != nil {
@@ -202,10 +197,9 @@ func each[T any](all []T, call func(T)) {
 	}
 }
 
-// guard runs a function of the embedding program, and calls gone if that function ends its goroutine, as a test's
-// FailNow does; otherwise everything that waits for the goroutine would wait for ever. A panic still ends the
-// process.
-func guard(what string, run func(), gone func(err error)) {
+// guard runs a function of the embedding program, and calls exited if that function exits its goroutine, as a test's
+// FailNow does. Otherwise everything that waits for the goroutine would block forever. A panic still ends the process.
+func guard(method string, run func(), exited func(err error)) {
 	returned := false
 	defer func() {
 		if returned {
@@ -214,18 +208,18 @@ func guard(what string, run func(), gone func(err error)) {
 		if failure := recover(); failure != nil {
 			panic(failure)
 		}
-		gone(fmt.Errorf("%w: %s ended its goroutine, as runtime.Goexit does, FailNow of a test and what calls it", errStateMachine, what))
+		exited(fmt.Errorf("%w: %s ended its goroutine, for example by runtime.Goexit or a test's FailNow", errStateMachine, method))
 	}()
 	run()
 	returned = true
 }
 
-// applyMax bounds the operations of one Apply. So the first ones are answered while the others wait, and a closing
-// replica waits for no more than that.
+// applyMax bounds the operations of one Apply, so that the first results are not delayed by a long backlog and Close
+// waits for at most that many.
 const applyMax = 256
 
-// applying is a batch of committed entries, with the callers that proposed them here.
-type applying struct {
+// applyBatch is a batch of committed entries, with the local callers that proposed them.
+type applyBatch struct {
 	*Replica
 	entries []core.Entry
 	callers []caller // in the order of the entries
@@ -239,7 +233,7 @@ type caller struct {
 }
 
 // run executes the operations and answers their callers.
-func (a *applying) run() error {
+func (a *applyBatch) run() error {
 	operations := make([][]byte, len(a.entries))
 	for i := range a.entries {
 		operations[i] = a.entries[i].Payload
@@ -259,15 +253,14 @@ func (a *applying) run() error {
 	return nil
 }
 
-// drop answers the callers of operations that are committed but not applied here; other replicas may apply them.
-func (a *applying) drop(err error) {
+// drop fails the callers of operations that are committed but not applied here. Other replicas may apply them.
+func (a *applyBatch) drop(err error) {
 	a.release()
 	each(a.callers, func(c caller) { c.done(unknown(err)) })
 }
 
-// release updates the counts of unanswered operations before any caller is answered, since an answered caller may
-// submit again at once.
-func (a *applying) release() {
+// release frees the operations' queue slots. It runs before any callback, because a callback may submit again at once.
+func (a *applyBatch) release() {
 	size := 0
 	for i := range a.callers {
 		size += a.callers[i].size

@@ -1,4 +1,4 @@
 package vr
 
-// BehindMax is how many batches a primary's disk may owe.
-const BehindMax = behindMax
+// DeferredBatchesMax is the limit of a primary's deferred writes.
+const DeferredBatchesMax = deferredBatchesMax

@@ -25,16 +25,16 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// answers collects what became of operations, and notices an answer that comes twice.
-type answers struct {
+// resultSet collects the results of operations, and detects a duplicate callback.
+type resultSet struct {
 	results chan replication.Result
 	calls   atomic.Int64
 }
 
-func newAnswers(n int) *answers { return &answers{results: make(chan replication.Result, 2*n)} }
+func newResultSet(n int) *resultSet { return &resultSet{results: make(chan replication.Result, 2*n)} }
 
 // submit submits an operation whose answer is expected once.
-func (a *answers) submit(r *vr.Replica, view replication.ViewNumber, operation []byte) {
+func (a *resultSet) submit(r *vr.Replica, view replication.ViewNumber, operation []byte) {
 	var once atomic.Bool
 	r.Submit(view, operation, func(result replication.Result) {
 		if once.Swap(true) {
@@ -46,14 +46,14 @@ func (a *answers) submit(r *vr.Replica, view replication.ViewNumber, operation [
 }
 
 // wait returns n answers.
-func (a *answers) wait(t *testing.T, n int) []replication.Result {
+func (a *resultSet) wait(t *testing.T, n int) []replication.Result {
 	t.Helper()
 	var results []replication.Result
 	for range n {
 		select {
 		case result := <-a.results:
 			results = append(results, result)
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			require.FailNow(t, "not everything was answered", "%d of %d", len(results), n)
 		}
 	}
@@ -72,7 +72,7 @@ func testOverload(t *testing.T) {
 	g.network.cut(core.ReplicaID(leader+1), true, true)
 	replica := g.replicas[leader]
 
-	waiting, refused := newAnswers(10), newAnswers(1)
+	waiting, refused := newResultSet(10), newResultSet(1)
 	refused.submit(replica, view, make([]byte, 501))
 	require.ErrorIs(t, refused.wait(t, 1)[0].Err, replication.ErrTooLarge)
 	waiting.submit(replica, view, make([]byte, 450))
@@ -102,7 +102,7 @@ func testOverload(t *testing.T) {
 		require.NoError(t, <-barriers)
 	}
 	waiting.submit(replica, view, make([]byte, 450))
-	require.NoError(t, waiting.wait(t, 1)[0].Err, "what was answered makes room")
+	require.NoError(t, waiting.wait(t, 1)[0].Err, "completed operations free their slots")
 }
 
 func TestWipedLogIsRefused(t *testing.T) { synctest.Test(t, testWipedLogIsRefused) }
@@ -143,8 +143,8 @@ func testDamagedEntryIsRefusedAtOpen(t *testing.T) {
 	g.mustCommit(11, 12)
 }
 
-// TestFailedWriteStopsTheReplica, whether what was written has reached the disk or not. Both backups may have had it sooner
-// on theirs: then it is committed.
+// A failed write stops the replica, whether or not the data reached the disk. The operation may still be committed, if
+// both backups stored it first.
 func TestFailedWriteStopsTheReplica(t *testing.T) {
 	t.Parallel()
 	for _, torn := range []bool{false, true} {
@@ -158,7 +158,7 @@ func TestFailedWriteStopsTheReplica(t *testing.T) {
 			leader, view := g.primary()
 			failing := storages[leader].(*storage.Failing)
 			failing.Fail(storage.Fault{Call: storage.CallWrite, Nth: 1, Torn: torn})
-			waiting := newAnswers(10)
+			waiting := newResultSet(10)
 			for range 10 {
 				waiting.submit(g.replicas[leader], view, []byte("into the void"))
 			}
@@ -190,7 +190,7 @@ func TestFailedWriteStopsTheReplica(t *testing.T) {
 	}
 }
 
-// TestDone: a backup that stops by itself tells its program, which would not notice it otherwise.
+// Done tells a program that its backup has stopped, which it would not notice otherwise.
 func TestDone(t *testing.T) { synctest.Test(t, testDone) }
 
 func testDone(t *testing.T) {
@@ -237,8 +237,7 @@ func testFailedCheckpointStopsTheReplica(t *testing.T) {
 	}
 }
 
-// TestNoSpaceForACheckpoint: the log continues without checkpoints, which are tried again only after a pause, or at
-// once when Checkpoint is called.
+// The log continues without checkpoints. They are retried after a backoff, or at once when Checkpoint is called.
 func TestNoSpaceForACheckpoint(t *testing.T) { synctest.Test(t, testNoSpaceForACheckpoint) }
 
 func testNoSpaceForACheckpoint(t *testing.T) {
@@ -254,14 +253,14 @@ func testNoSpaceForACheckpoint(t *testing.T) {
 		failing.Fail(full)
 		require.ErrorIs(t, g.replicas[0].Checkpoint(t.Context()), vr.ErrNoSpace)
 		g.mustCommit(6, 100)
-		require.Equal(t, 2, failing.Calls(storage.CallCreateCheckpoint), "none is tried while it rests")
+		require.Equal(t, 2, failing.Calls(storage.CallCreateCheckpoint), "no checkpoint is tried during the backoff")
 		require.NoError(t, g.replicas[0].Status().Failure)
 		require.NoError(t, g.replicas[0].Checkpoint(t.Context()))
 		require.EqualValues(t, 100, g.replicas[0].Status().Checkpoint)
 	}
 }
 
-// TestNoSpaceForAFetchedCheckpoint: the replica stays as it was, and asks again when it has rested.
+// The replica keeps its state, and retries the fetch after a backoff.
 func TestNoSpaceForAFetchedCheckpoint(t *testing.T) {
 	for _, call := range []storage.Call{storage.CallReceiveCheckpoint, storage.CallChunkWrite, storage.CallReceiverCommit} {
 		synctest.Test(t, func(t *testing.T) { testNoSpaceForAFetchedCheckpoint(t, call) })
@@ -312,13 +311,13 @@ func testFailuresOfOpen(t *testing.T) {
 	require.ErrorIs(t, err, vr.ErrOptions)
 }
 
-// TestFetchedCheckpointThatIsNotWhatWasAsked is not installed; the replica asks again.
-func TestFetchedCheckpointThatIsNotWhatWasAsked(t *testing.T) {
+// A checkpoint that does not match the request is not installed, and the fetch is retried.
+func TestWrongFetchedCheckpointIsNotInstalled(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testFetchedCheckpointThatIsNotWhatWasAsked)
+	synctest.Test(t, testWrongFetchedCheckpointIsNotInstalled)
 }
 
-func testFetchedCheckpointThatIsNotWhatWasAsked(t *testing.T) {
+func testWrongFetchedCheckpointIsNotInstalled(t *testing.T) {
 	g := newMemoryGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 10 })
 	g.mustCommit(1, 5)
 	leader, _ := g.primary()
@@ -342,7 +341,7 @@ func testFetchedCheckpointThatIsNotWhatWasAsked(t *testing.T) {
 		case 5:
 			read.Digest = read.GetDigest()[1:]
 		case 6:
-			read.Digest[3] ^= 1 // found out when all is here
+			read.Digest[3] ^= 1 // detected after the last chunk
 		case 7:
 			read.Bytes++
 		case 8:
@@ -357,13 +356,13 @@ func testFetchedCheckpointThatIsNotWhatWasAsked(t *testing.T) {
 	require.Greater(t, spoiled.Load(), int64(8))
 }
 
-// TestDamagedCheckpointIsWrittenAnew by the replica that serves it, from its state: nothing of the damaged one is
-// sent, and the next request gets the new one.
-func TestDamagedCheckpointIsWrittenAnew(t *testing.T) {
-	synctest.Test(t, testDamagedCheckpointIsWrittenAnew)
+// A replica that finds its checkpoint corrupt while serving it sends none of the corrupt data, and writes a new
+// checkpoint for the next request.
+func TestDamagedCheckpointIsRewritten(t *testing.T) {
+	synctest.Test(t, testDamagedCheckpointIsRewritten)
 }
 
-func testDamagedCheckpointIsWrittenAnew(t *testing.T) {
+func testDamagedCheckpointIsRewritten(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.mustCommit(1, 40)
 	leader, _ := g.primary()

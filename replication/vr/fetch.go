@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-var errStalled = errors.New("vr: the checkpoint stands still")
+var errStalled = errors.New("vr: the checkpoint fetch has stalled")
 
 // fetch executes the decisions of a transfer.Fetch.
 type fetch struct {
@@ -20,19 +20,19 @@ type fetch struct {
 	*transfer.Fetch
 	// receiver is nil until the sender has said which checkpoint it sends.
 	receiver CheckpointReceiver
-	resumes  bool // the next chunks continue those that were received before, in this fetch or an earlier one
+	resumes  bool // the next chunks continue a partial checkpoint, from this fetch or an earlier one
 }
 
-// fetchCheckpoint runs in a background job. It ends when the checkpoint is durable here, or keeps the received part
-// for the next attempt. others are the members that have a state and may have the checkpoint; above is the last
-// applied operation at the start.
-func (r *Replica) fetchCheckpoint(want *core.FetchCheckpoint, others []core.ReplicaID, above core.OpNumber) finishedJob {
+// fetchCheckpoint runs as a background job. It either makes the checkpoint durable or keeps the received part for the
+// next attempt. others are the active members that may have the checkpoint, and above is the last applied operation at
+// the start.
+func (r *Replica) fetchCheckpoint(want *core.FetchCheckpoint, others []core.ReplicaID, above core.OpNumber) jobResult {
 	f := &fetch{Replica: r, Fetch: transfer.NewFetch(*want, others, 0)}
-	job := finishedJob{fetched: true}
+	job := jobResult{fetched: true}
 	defer r.counters.fetchDone.Store(0)
 	defer r.counters.fetchTotal.Store(0)
-	if job.err = f.goOn(above); job.err == nil {
-		job.missed, job.err = f.run()
+	if job.err = f.resume(above); job.err == nil {
+		job.peerErr, job.err = f.run()
 	}
 	identity, _ := f.Identity()
 	job.meta, job.from = identity.Meta, f.From()
@@ -40,11 +40,11 @@ func (r *Replica) fetchCheckpoint(want *core.FetchCheckpoint, others []core.Repl
 	case f.receiver == nil:
 	case job.err != nil:
 		job.err = errors.Join(job.err, f.receiver.Abort())
-	case job.missed != nil:
+	case job.peerErr != nil:
 		job.err = f.receiver.Keep()
 	default:
 		if err := f.receiver.Commit(); errors.Is(err, ErrChunk) {
-			job.missed = err
+			job.peerErr = err
 		} else if err != nil {
 			job.err = err
 		}
@@ -55,29 +55,30 @@ func (r *Replica) fetchCheckpoint(want *core.FetchCheckpoint, others []core.Repl
 	return job
 }
 
-// goOn continues with the chunks of an earlier fetch, if they are still useful.
-func (f *fetch) goOn(above core.OpNumber) (err error) {
-	left, ok := f.options.Storage.Unfinished()
-	if !ok || !f.GoOn(left, above) {
+// resume continues with the chunks of an earlier fetch, if they are still useful.
+func (f *fetch) resume(above core.OpNumber) (err error) {
+	partial, ok := f.options.Storage.Unfinished()
+	if !ok || !f.GoOn(partial, above) {
 		return nil
 	}
-	f.receiver, err = f.options.Storage.ReceiveCheckpoint(left)
+	f.receiver, err = f.options.Storage.ReceiveCheckpoint(partial)
 	f.resumes = true
 	return err
 }
 
-// run asks until the checkpoint is complete. missed: the other replicas or the connections to them failed.
-func (f *fetch) run() (missed, err error) {
+// run retries until the checkpoint is complete or the fetch is abandoned. peerErr is a failure of a peer or a
+// connection.
+func (f *fetch) run() (peerErr, err error) {
 	for {
 		before := f.chunks()
-		if missed, err = f.attempt(); missed == nil || err != nil || f.background.Err() != nil {
-			return missed, err
+		if peerErr, err = f.attempt(); peerErr == nil || err != nil || f.background.Err() != nil {
+			return peerErr, err
 		}
-		f.options.Logger.Info("a checkpoint stopped on its way", "group", f.options.Group, "replica", f.options.Self, "from", f.From(),
-			"chunk", f.chunks(), "reason", missed)
-		switch f.Missed(errors.Is(missed, replication.ErrCheckpointGone), before, f.chunks()) {
+		f.options.Logger.Info("checkpoint fetch interrupted", "group", f.options.Group, "replica", f.options.Self, "from", f.From(),
+			"chunk", f.chunks(), "reason", peerErr)
+		switch f.Missed(errors.Is(peerErr, replication.ErrCheckpointGone), before, f.chunks()) {
 		case transfer.NextGiveUp:
-			return missed, nil
+			return peerErr, nil
 		case transfer.NextAgain:
 			if err := env.Sleep(f.background, f.env, f.options.ResendInterval); err != nil {
 				return err, nil
@@ -102,28 +103,28 @@ func (f *fetch) chunks() uint64 {
 	return f.receiver.Next()
 }
 
-// attempt asks one member for the missing chunks, and stores them.
-func (f *fetch) attempt() (missed, err error) {
+// attempt requests the missing chunks from one member, and stores them.
+func (f *fetch) attempt() (peerErr, err error) {
 	ctx, cancel := context.WithCancelCause(f.background)
 	defer cancel(nil)
 	idle := f.env.AfterFunc(f.options.FetchTimeout, func() { cancel(errStalled) })
 	defer idle.Stop()
-	header, chunks, missed := f.options.Transport.FetchCheckpoint(ctx, f.From(), f.request())
-	if missed != nil {
-		return errors.Join(missed, context.Cause(ctx)), nil
+	header, chunks, peerErr := f.options.Transport.FetchCheckpoint(ctx, f.From(), f.request())
+	if peerErr != nil {
+		return errors.Join(peerErr, context.Cause(ctx)), nil
 	}
 	defer func() { _ = chunks.Close() }() // it was only read, and the data is verified
-	bytes, missed, err := f.agree(header)
-	if missed != nil || err != nil {
-		return missed, err
+	bytes, peerErr, err := f.acceptHeader(header)
+	if peerErr != nil || err != nil {
+		return peerErr, err
 	}
 	f.counters.fetchDone.Store(f.receiver.Bytes())
 	f.counters.fetchTotal.Store(bytes)
-	missed, err = f.take(chunks, func() { idle.Reset(f.options.FetchTimeout) })
-	if missed != nil {
-		missed = errors.Join(missed, context.Cause(ctx))
+	peerErr, err = f.receiveChunks(chunks, func() { idle.Reset(f.options.FetchTimeout) })
+	if peerErr != nil {
+		peerErr = errors.Join(peerErr, context.Cause(ctx))
 	}
-	return missed, err
+	return peerErr, err
 }
 
 func (f *fetch) request() replication.CheckpointRequest {
@@ -134,17 +135,17 @@ func (f *fetch) request() replication.CheckpointRequest {
 	return replication.CheckpointRequest{Resume: encodeCheckpointHeader(request.Identity, 0), First: f.chunks()}
 }
 
-// agree checks the header of the offered checkpoint, and prepares a receiver for it.
-func (f *fetch) agree(header []byte) (bytes uint64, missed, err error) {
-	identity, bytes, missed := decodeCheckpointHeader(header)
-	if missed != nil {
-		return 0, missed, nil
+// acceptHeader checks the header of the offered checkpoint, and prepares a receiver for it.
+func (f *fetch) acceptHeader(header []byte) (bytes uint64, peerErr, err error) {
+	identity, bytes, peerErr := decodeCheckpointHeader(header)
+	if peerErr != nil {
+		return 0, peerErr, nil
 	}
-	begins, missed := f.Agree(identity, bytes)
+	isNew, peerErr := f.Agree(identity, bytes)
 	switch {
-	case missed != nil:
-		return 0, missed, nil
-	case begins:
+	case peerErr != nil:
+		return 0, peerErr, nil
+	case isNew:
 		f.receiver, err = f.options.Storage.ReceiveCheckpoint(identity)
 	case f.resumes:
 		f.counters.fetchResumes.Add(1)
@@ -152,19 +153,19 @@ func (f *fetch) agree(header []byte) (bytes uint64, missed, err error) {
 	return bytes, nil, err
 }
 
-// take stores chunks until the last one. Each is verified before it counts.
-func (f *fetch) take(chunks replication.ChunkReader, progress func()) (missed, err error) {
-	duty := duty{percent: f.options.FetchDutyPercent, restMax: f.options.FetchTimeout / 2}
+// receiveChunks verifies and stores chunks up to the last one.
+func (f *fetch) receiveChunks(chunks replication.ChunkReader, progress func()) (peerErr, err error) {
+	limit := throttle{percent: f.options.FetchDutyPercent, sleepMax: f.options.FetchTimeout / 2}
 	for {
-		chunk, missed := chunks.Next()
-		if missed == io.EOF { //nolint:errorlint // io.EOF itself marks the end; an error that wraps it does not
+		chunk, peerErr := chunks.Next()
+		if peerErr == io.EOF { //nolint:errorlint // io.EOF itself marks the end; an error that wraps it does not
 			return f.End(f.receiver.Bytes()), nil
 		}
-		if missed != nil {
-			return missed, nil
+		if peerErr != nil {
+			return peerErr, nil
 		}
-		if missed := f.More(f.receiver.Bytes()); missed != nil {
-			return missed, nil
+		if peerErr := f.More(f.receiver.Bytes()); peerErr != nil {
+			return peerErr, nil
 		}
 		began := f.env.Now()
 		if err := f.receiver.Write(chunk); errors.Is(err, ErrChunk) {
@@ -177,8 +178,8 @@ func (f *fetch) take(chunks replication.ChunkReader, progress func()) (missed, e
 		f.counters.fetchBytes.Add(uint64(len(chunk.Data)))
 		f.counters.fetchDone.Store(f.receiver.Bytes())
 		progress()
-		if missed := duty.rest(f.background, f.env, f.env.Now().Sub(began)); missed != nil {
-			return missed, nil
+		if peerErr := limit.sleep(f.background, f.env, f.env.Now().Sub(began)); peerErr != nil {
+			return peerErr, nil
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// patience is how long a test waits for what has to happen, on a machine that is busy with other things.
-const patience = 30 * time.Second
+// waitTimeout is how long a test waits for a condition. It allows for a busy machine.
+const waitTimeout = 30 * time.Second
 
 // group is a whole group in one process. Replica i has the id i+1.
 type group struct {
@@ -30,7 +30,7 @@ type group struct {
 	replicas    []*vr.Replica
 	change      func(*vr.Options)
 	first       int                             // the members of its first epoch; those above join
-	asked       map[int][]replication.ReplicaID // the replicas that joining ones were given
+	seeds       map[int][]replication.ReplicaID // the seed members of each learner
 	gaps        bool
 }
 
@@ -56,7 +56,7 @@ func newGroupOver(t *testing.T, storages []vr.Storage, change func(*vr.Options))
 	n := len(storages)
 	g := &group{
 		t: t, network: newNetwork(), directories: make([]string, n), storages: storages, machines: make([]*journal, n),
-		replicas: make([]*vr.Replica, n), change: change, first: n, asked: map[int][]replication.ReplicaID{},
+		replicas: make([]*vr.Replica, n), change: change, first: n, seeds: map[int][]replication.ReplicaID{},
 	}
 	for i := range n {
 		if storages[i] == nil {
@@ -85,7 +85,7 @@ func (g *group) options(i int) vr.Options {
 		options.Members = append(options.Members, replication.ReplicaID(member+1))
 	}
 	if i >= first {
-		options.Joining, options.Members = true, g.asked[i]
+		options.Joining, options.Members = true, g.seeds[i]
 	}
 	if g.change != nil {
 		g.change(&options)
@@ -133,13 +133,13 @@ func (g *group) closeAll() {
 
 func (g *group) eventually(what string, condition func() bool) {
 	g.t.Helper()
-	if !assert.Eventually(g.t, condition, patience, 2*time.Millisecond, what) {
+	if !assert.Eventually(g.t, condition, waitTimeout, 2*time.Millisecond, what) {
 		g.show()
 		g.t.FailNow()
 	}
 }
 
-// show tells where every replica is.
+// show logs the status of every replica.
 func (g *group) show() {
 	g.t.Helper()
 	for i, replica := range g.replicas {
@@ -151,8 +151,8 @@ func (g *group) show() {
 	}
 }
 
-// primary waits until one of the replicas leads and returns it with its view; the one with the latest view when
-// an older primary has not noticed yet.
+// primary waits until a replica leads, and returns it with its view. If an old primary has not stepped down yet, it
+// returns the one with the latest view.
 func (g *group) primary(except ...int) (int, replication.ViewNumber) {
 	g.t.Helper()
 	leader, view := -1, replication.ViewNumber(0)
@@ -174,7 +174,7 @@ func (g *group) primary(except ...int) (int, replication.ViewNumber) {
 // commit has an operation executed exactly once, wherever the primary is.
 func (g *group) commit(operation []byte, except ...int) replication.Result {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(g.t.Context(), waitTimeout)
 	defer cancel()
 	for {
 		leader, view := g.primary(except...)
@@ -231,7 +231,7 @@ func (g *group) converged(atLeast uint64) {
 	})
 }
 
-// backups are the replicas that run and are not the one.
+// backups returns the running replicas other than the primary.
 func (g *group) backups(primary int) []int {
 	var backups []int
 	for i, replica := range g.replicas {

@@ -11,15 +11,15 @@ import (
 )
 
 // errCancelled: the transfer was cancelled in time, because its caller's context had ended.
-var errCancelled = errors.New("vr: the transfer was given up")
+var errCancelled = errors.New("vr: the transfer was cancelled")
 
-// handover is a waiting call of TransferPrimary.
+// handover is a pending call of TransferPrimary.
 type handover struct {
 	to   core.ReplicaID
-	done chan error // has room for the answer
+	done chan error // buffered for the result
 }
 
-// handoverWork asks the owner to begin a handover, or to cancel it.
+// handoverWork asks the event loop to start or cancel a handover.
 type handoverWork struct {
 	*handover
 	cancel bool
@@ -30,7 +30,7 @@ const handoversMax = 64
 
 func (m *mailbox) putHandover(work handoverWork) error {
 	return m.put(func() error {
-		// A cancellation always has room: each caller sends at most one.
+		// A cancellation is exempt from the limit: each caller sends at most one.
 		if len(m.work.handovers) >= handoversMax && !work.cancel {
 			return replication.ErrOverloaded
 		}
@@ -41,50 +41,50 @@ func (m *mailbox) putHandover(work handoverWork) error {
 
 // TransferPrimary implements replication.PrimaryTransferer.
 func (r *Replica) TransferPrimary(ctx context.Context, to replication.ReplicaID) error {
-	asked := &handover{to: core.ReplicaID(to), done: make(chan error, 1)}
-	if err := r.mailbox.putHandover(handoverWork{handover: asked}); err != nil {
+	call := &handover{to: core.ReplicaID(to), done: make(chan error, 1)}
+	if err := r.mailbox.putHandover(handoverWork{handover: call}); err != nil {
 		return err
 	}
-	if err, ok := env.Receive(ctx, r.env, asked.done); ok {
+	if err, ok := env.Receive(ctx, r.env, call.done); ok {
 		return err
 	}
-	// If the mailbox is closed, there is no need to cancel: the owner answers every caller when it ends.
-	_ = r.mailbox.putHandover(handoverWork{handover: asked, cancel: true})
-	err, _ := env.Receive(context.Background(), r.env, asked.done)
+	// If the mailbox is closed, there is no need to cancel: the event loop fails every caller when it ends.
+	_ = r.mailbox.putHandover(handoverWork{handover: call, cancel: true})
+	err, _ := env.Receive(context.Background(), r.env, call.done)
 	if errors.Is(err, errCancelled) || errors.Is(err, replication.ErrOutcomeUnknown) {
 		return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 	}
 	return err
 }
 
-// handOver passes requests for handovers on to the core, which handles one at a time.
-func (o *owner) handOver(asked []handoverWork) {
-	for _, work := range asked {
+// handOver passes handover requests to the core, which handles one at a time.
+func (l *eventLoop) handOver(calls []handoverWork) {
+	for _, work := range calls {
 		switch {
-		case work.cancel && o.handing == work.handover:
-			o.core.CancelHandover()
-		case work.cancel: // it has been answered meanwhile
+		case work.cancel && l.pendingHandover == work.handover:
+			l.core.CancelHandover()
+		case work.cancel: // already completed
 		default:
-			o.beginHandover(work.handover)
+			l.beginHandover(work.handover)
 		}
 	}
 }
 
-func (o *owner) beginHandover(asked *handover) {
-	if err := o.core.HandOver(asked.to); err != nil {
-		o.counters.handovers[0].Add(1)
-		asked.done <- o.translate(err)
+func (l *eventLoop) beginHandover(call *handover) {
+	if err := l.core.HandOver(call.to); err != nil {
+		l.counters.handovers[0].Add(1)
+		call.done <- l.translate(err)
 		return
 	}
-	o.options.Logger.Info("handing over", "group", o.options.Group, "replica", o.options.Self, "to", asked.to)
-	o.handing = asked
+	l.options.Logger.Info("handing over", "group", l.options.Group, "replica", l.options.Self, "to", call.to)
+	l.pendingHandover = call
 }
 
-// answerHandover tells the caller the outcome.
-func (o *owner) answerHandover(ended *core.Handover) {
-	o.options.Logger.Info("handover", "group", o.options.Group, "replica", o.options.Self, "outcome", ended.Outcome.String(), "to", ended.To,
+// completeHandover reports the outcome to the caller.
+func (l *eventLoop) completeHandover(ended *core.Handover) {
+	l.options.Logger.Info("handover", "group", l.options.Group, "replica", l.options.Self, "outcome", ended.Outcome.String(), "to", ended.To,
 		"view", ended.View)
-	o.counters.handovers[ended.Outcome].Add(1)
+	l.counters.handovers[ended.Outcome].Add(1)
 	var err error
 	switch ended.Outcome {
 	case core.HandoverDone:
@@ -95,11 +95,11 @@ func (o *owner) answerHandover(ended *core.Handover) {
 	case core.HandoverUnknown:
 		err = replication.ErrOutcomeUnknown
 	case core.HandoverOvertaken:
-		err = o.notPrimary()
+		err = l.notPrimary()
 	}
-	asked := o.handing
-	o.handing = nil
-	asked.done <- err
+	call := l.pendingHandover
+	l.pendingHandover = nil
+	call.done <- err
 }
 
 // handoverLabel returns an outcome as a label.
@@ -110,11 +110,11 @@ func handoverLabel(outcome core.HandoverOutcome) string {
 	return outcome.String()
 }
 
-// refuseHandovers answers the waiting callers when the owner ends. A handover that has begun may still succeed.
-func (o *owner) refuseHandovers(rest []handoverWork, refusal error) {
-	if o.handing != nil {
-		o.handing.done <- fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, refusal)
-		o.handing = nil
+// refuseHandovers fails the pending callers when the event loop ends. A handover that has started may still succeed.
+func (l *eventLoop) refuseHandovers(rest []handoverWork, refusal error) {
+	if l.pendingHandover != nil {
+		l.pendingHandover.done <- fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, refusal)
+		l.pendingHandover = nil
 	}
 	for _, work := range rest {
 		if !work.cancel {

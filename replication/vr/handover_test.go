@@ -17,10 +17,10 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// transfer has the primary of the moment hand its role over, and returns who it was.
+// transfer makes the current primary hand over, and returns that replica.
 func (g *group) transfer(to replication.ReplicaID) (from int, view replication.ViewNumber, err error) {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(g.t.Context(), waitTimeout)
 	defer cancel()
 	from, view = g.primary()
 	return from, view, g.replicas[from].TransferPrimary(ctx, to)
@@ -41,7 +41,7 @@ func testTransferPrimaryToEachOther(t *testing.T) {
 				require.Greater(t, now, view)
 				var refused *replication.NotPrimaryError
 				require.ErrorAs(t, replication.Propose(t.Context(), g.replicas[from], view, []byte("late")).Err, &refused)
-				require.Equal(t, replication.ReplicaID(to+1), refused.Primary, "who asks is sent on")
+				require.Equal(t, replication.ReplicaID(to+1), refused.Primary, "callers are redirected")
 				require.NotZero(t, g.value(from, "view_changes.handover"))
 			}
 			require.NotZero(t, g.value(from, "handovers.done"))
@@ -62,7 +62,7 @@ func testTransferPrimaryIsRefused(t *testing.T) {
 	require.ErrorAs(t, err, &notPrimary)
 	require.Equal(t, replication.ReplicaID(leader+1), notPrimary.Primary)
 	require.ErrorIs(t, g.replicas[leader].TransferPrimary(t.Context(), 9), replication.ErrNoMember)
-	require.NoError(t, g.replicas[leader].TransferPrimary(t.Context(), replication.ReplicaID(leader+1)), "it has the role")
+	require.NoError(t, g.replicas[leader].TransferPrimary(t.Context(), replication.ReplicaID(leader+1)), "it is already the primary")
 	require.True(t, replication.DidNotHappen(replication.ErrBehind))
 	require.Equal(t, uint64(1), g.value(leader, "handovers.refused"))
 	_, now := g.primary()
@@ -76,8 +76,7 @@ func testTransferPrimaryIsRefused(t *testing.T) {
 	alone.replicas[0] = nil
 }
 
-// TestTransferPrimaryToADeadReplica is given up in a time that the options bound, and the primary has served all
-// the while.
+// The transfer times out within the configured bound, and the primary serves throughout.
 func TestTransferPrimaryToADeadReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, nil)
@@ -100,12 +99,12 @@ func TestTransferPrimaryToADeadReplica(t *testing.T) {
 		require.LessOrEqual(t, time.Since(began), 5*vr.ViewChangeTimeoutMaxDefault)
 		require.NoError(t, g.replicas[leader].TransferPrimary(t.Context(), 0))
 		now, _ := g.primary()
-		require.Equal(t, alive, now, "0 is who answers")
+		require.Equal(t, alive, now, "target 0 means any responsive backup")
 		g.closeAll()
 	})
 }
 
-// TestTransferPrimaryEndsWithItsContext: in time it is given up, and later its outcome is unknown, and says so.
+// An early cancellation aborts the transfer. A late one reports an unknown outcome.
 func TestTransferPrimaryEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, testTransferPrimaryEndsWithItsContext)
 }
@@ -136,7 +135,8 @@ func testTransferPrimaryEndsWithItsContext(t *testing.T) {
 	require.True(t, replication.DidNotHappen(err))
 	require.NoError(t, replication.Propose(t.Context(), g.replicas[leader], view, []byte("x")).Err)
 
-	// The backup that is left answers, and the primary is cut off when it leaves its view: it never hears the rest.
+	// The remaining backup responds, and the primary is partitioned as it leaves its view, so it never learns the
+	// outcome.
 	ctx, cancel = context.WithCancelCause(t.Context())
 	cutting.Store(true)
 	go func() { ended <- g.replicas[leader].TransferPrimary(ctx, 0) }()
@@ -147,7 +147,7 @@ func testTransferPrimaryEndsWithItsContext(t *testing.T) {
 	require.ErrorIs(t, err, replication.ErrOutcomeUnknown)
 }
 
-// TestCloseWhileHandingOver answers the caller.
+// Close fails a pending TransferPrimary.
 func TestCloseWhileHandingOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, nil)
@@ -165,7 +165,7 @@ func TestCloseWhileHandingOver(t *testing.T) {
 	})
 }
 
-// TestTransferTakesLittleTime: in a group whose disks and network take no time, the role is elsewhere within a tick.
+// With instant disks and network, a transfer completes within one tick.
 func TestTransferTakesLittleTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		storages := []vr.Storage{storage.NewMemory(), storage.NewMemory(), storage.NewMemory()}

@@ -14,10 +14,10 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// TestPendingsAgainstASlice holds the queue against an obvious one.
-func TestPendingsAgainstASlice(t *testing.T) {
+// The queue behaves like a plain slice.
+func TestProposalQueueAgainstASlice(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	var queue pendings
+	var queue proposalQueue
 	var model []pendingProposal
 	view, op := core.ViewNumber(1), core.OpNumber(0)
 	for step := range 20_000 {
@@ -52,23 +52,22 @@ func TestPendingsAgainstASlice(t *testing.T) {
 		}
 		require.Len(t, queue.queue[queue.head:], len(model))
 	}
-	require.Less(t, cap(queue.queue), 20_000, "memory is used again")
+	require.Less(t, cap(queue.queue), 20_000, "memory is reused")
 }
 
-// answering is a state machine with these results.
-type answering [][]byte
+// fixedResults is a state machine that returns these results.
+type fixedResults [][]byte
 
-func (a answering) Apply(replication.OpNumber, [][]byte) [][]byte { return a }
-func (answering) Snapshot() (replication.Snapshot, error)         { return nil, nil }
-func (answering) Restore(io.Reader) error                         { return nil }
+func (a fixedResults) Apply(replication.OpNumber, [][]byte) [][]byte { return a }
+func (fixedResults) Snapshot() (replication.Snapshot, error)         { return nil, nil }
+func (fixedResults) Restore(io.Reader) error                         { return nil }
 
-// TestOtherPrimarysEntryIsNoAnswer: an operation of another primary under the op-number of a proposal of this
-// one does not answer it.
-func TestOtherPrimarysEntryIsNoAnswer(t *testing.T) {
+// Another primary's operation at the op-number of a local proposal does not complete that proposal.
+func TestAnotherPrimarysEntryCompletesNoProposal(t *testing.T) {
 	values := [][]byte{{4}, {5}, {6}, {7}}
-	r := &Replica{options: Options{StateMachine: answering(values)}.withDefaults()}
+	r := &Replica{options: Options{StateMachine: fixedResults(values)}.withDefaults()}
 	r.mailbox = newMailbox(r.options)
-	o := &owner{Replica: r}
+	o := &eventLoop{Replica: r}
 	got := map[core.OpNumber]replication.Result{}
 	propose := func(view core.ViewNumber, op core.OpNumber) {
 		require.NoError(t, r.mailbox.putProposal(proposal{operation: []byte("1234")}))
@@ -80,8 +79,8 @@ func TestOtherPrimarysEntryIsNoAnswer(t *testing.T) {
 	for op := core.OpNumber(5); op <= 9; op++ {
 		propose(3, op)
 	}
-	run := applying{Replica: r, entries: []core.Entry{{Op: 4, View: 2}, {Op: 5, View: 3}, {Op: 6, View: 3}, {Op: 7, View: 4}}}
-	run.callers = o.callersOf(run.entries)
+	run := applyBatch{Replica: r, entries: []core.Entry{{Op: 4, View: 2}, {Op: 5, View: 3}, {Op: 6, View: 3}, {Op: 7, View: 4}}}
+	run.callers = o.takeCallers(run.entries)
 	require.NoError(t, run.run())
 	require.Equal(t, replication.Result{Op: 5, Value: []byte{5}}, got[5])
 	require.Equal(t, replication.Result{Op: 6, Value: []byte{6}}, got[6])
@@ -122,10 +121,9 @@ func TestMailboxBoundsCheckpoints(t *testing.T) {
 	require.ErrorIs(t, m.putCheckpoint(nil), replication.ErrOverloaded)
 }
 
-// TestLongPendingsAreSeldomMoved: a queue that stays long while one leaves for each that comes is moved now and
-// then, in memory that stays bounded.
-func TestLongPendingsAreSeldomMoved(t *testing.T) {
-	var queue pendings
+// A long queue with a steady flow is compacted only occasionally, and its memory stays bounded.
+func TestProposalQueueCompactionIsAmortized(t *testing.T) {
+	var queue proposalQueue
 	const length, turns = 1000, 100_000
 	for op := range core.OpNumber(length) {
 		queue.push(pendingProposal{op: op})
@@ -144,8 +142,8 @@ func TestLongPendingsAreSeldomMoved(t *testing.T) {
 	require.LessOrEqual(t, cap(queue.queue), 4*length)
 }
 
-// TestAReconfigurationIsTakenBackInTime: what the owner has not taken certainly never happens.
-func TestAReconfigurationIsTakenBackInTime(t *testing.T) {
+// A request that the event loop has not taken yet can be withdrawn, and never happens.
+func TestQueuedReconfigurationCanBeWithdrawn(t *testing.T) {
 	m := newMailbox(Options{}.withDefaults())
 	first, second := &reconfiguration{}, &reconfiguration{}
 	require.NoError(t, m.putReconfiguration(first))
@@ -162,40 +160,40 @@ func TestAReconfigurationIsTakenBackInTime(t *testing.T) {
 	require.ErrorIs(t, m.putReconfiguration(first), replication.ErrClosed)
 }
 
-// TestMembersThereAndBack: nothing of a member is lost between the contract's words and the core's.
-func TestMembersThereAndBack(t *testing.T) {
+// Converting a member to the core's type and back loses nothing.
+func TestMemberConversionRoundTrips(t *testing.T) {
 	members := []replication.Member{{ID: 1, Address: "a:1"}, {ID: 7, Incarnation: 3, Address: "b:2"}, {ID: 9, Witness: true}}
 	shuffled := []replication.Member{members[2], members[0], members[1]}
 	require.Equal(t, members, describeMembership(core.Membership{Members: coreMembers(shuffled)}).Members)
 }
 
-// TestWhatWaitsForAMachineIsBounded: a backup whose state machine is far behind accepts no more operations, but all
+// TestExecutorQueueIsBounded: a backup whose state machine is far behind accepts no more operations, but all
 // other messages.
-func TestWhatWaitsForAMachineIsBounded(t *testing.T) {
+func TestExecutorQueueIsBounded(t *testing.T) {
 	e := newExecutor(nil)
-	e.give(task{bytes: 60, superfluous: true})
+	e.enqueue(task{bytes: 60, superfluous: true})
 	require.False(t, e.isFull(100))
-	e.give(task{bytes: 40})
+	e.enqueue(task{bytes: 40})
 	require.True(t, e.isFull(100))
 	e.replace(task{}, nil)
-	require.False(t, e.isFull(100), "a state that is fetched takes the place of operations")
-	o := &owner{Replica: &Replica{}, executor: e, seen: core.ReplicaStatus{Status: core.StatusNormal}}
+	require.False(t, e.isFull(100), "a fetched checkpoint replaces the queued operations")
+	o := &eventLoop{Replica: &Replica{}, executor: e, observed: core.ReplicaStatus{Status: core.StatusNormal}}
 	require.NoError(t, o.apply([]core.Entry{{Op: 1}, {Op: 2}}))
-	require.True(t, e.isFull(200), "operations without a payload take room too")
-	require.True(t, o.isMore(&core.Message{Kind: core.KindPrepare}))
-	require.False(t, o.isMore(&core.Message{Kind: core.KindCommit}))
-	o.seen.Status = core.StatusViewChange
-	require.False(t, o.isMore(&core.Message{Kind: core.KindNewState}), "a view change needs its log")
+	require.True(t, e.isFull(200), "operations without a payload count too")
+	require.True(t, o.addsApplyWork(&core.Message{Kind: core.KindPrepare}))
+	require.False(t, o.addsApplyWork(&core.Message{Kind: core.KindCommit}))
+	o.observed.Status = core.StatusViewChange
+	require.False(t, o.addsApplyWork(&core.Message{Kind: core.KindNewState}), "a view change needs its log")
 }
 
-// TestNothingIsSaidAfterAFailure: what waits for an operation is not announced when a state machine could not execute it,
-// even if its owner has not heard of the failure yet.
-func TestNothingIsSaidAfterAFailure(t *testing.T) {
+// After the state machine has failed, queued notifications are dropped, even before the event loop learns of the
+// failure.
+func TestExecutorDropsNotificationsAfterAFailure(t *testing.T) {
 	r := &Replica{env: env.Machine(), mailbox: newMailbox(Options{}.withDefaults())}
 	e := newExecutor(r)
 	r.jobs.Go(r.env, e.run)
 	defer close(e.wake)
-	e.give(task{run: func() error { return errStateMachine }})
+	e.enqueue(task{run: func() error { return errStateMachine }})
 	<-r.mailbox.wake
 	dropped := make(chan error, 1)
 	e.after(func() { dropped <- nil }, func(err error) { dropped <- err })
@@ -203,9 +201,9 @@ func TestNothingIsSaidAfterAFailure(t *testing.T) {
 	require.ErrorIs(t, r.mailbox.take(work{}).failure, errStateMachine)
 }
 
-// TestWhatIsAppliedNeverGoesBack: a change of the members waits behind a slow Apply when a later state takes the place of both.
-func TestWhatIsAppliedNeverGoesBack(t *testing.T) {
-	o := &owner{Replica: &Replica{}, executor: newExecutor(&Replica{env: env.Machine()})}
+// A RECONFIGURATION queued behind a slow Apply must not lower the applied op-number after a Restore has replaced both.
+func TestAppliedOpNumberNeverDecreases(t *testing.T) {
+	o := &eventLoop{Replica: &Replica{}, executor: newExecutor(&Replica{env: env.Machine()})}
 	o.executor.busy = true // with an Apply
 	require.NoError(t, o.apply([]core.Entry{{Op: 1, Kind: core.EntryReconfiguration}}))
 	o.executor.replace(task{run: func() error { o.applied.Store(9); return nil }}, errDropped)

@@ -13,7 +13,7 @@ import (
 
 // journal is a state machine that remembers its operations in their order.
 type journal struct {
-	mu         sync.Mutex // tests look on; the rest comes from the replica's own goroutine
+	mu         sync.Mutex // for the test's reads; all other calls come from the executor
 	operations []string
 	padding    int                  // bytes that a checkpoint is longer
 	last       replication.OpNumber // that was applied; 0: not known
@@ -47,7 +47,7 @@ func (j *journal) state() (applied, hash uint64) {
 	return uint64(len(j.operations)), sum.Sum64()
 }
 
-// has reports where an operation was applied; 0: nowhere.
+// has returns the op-number at which an operation was applied, or 0.
 func (j *journal) has(operation []byte) replication.OpNumber {
 	j.mu.Lock()
 	defer j.mu.Unlock()

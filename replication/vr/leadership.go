@@ -7,8 +7,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// leadership records what Events has reported. Leading is reported once everything from earlier views is applied. Its
-// end is reported at once, even if entries are still being applied.
+// leadership records what Events has reported. The start of leadership is reported once all operations of earlier views
+// are applied. Its end is reported at once, even while entries are being applied.
 type leadership struct {
 	mu      sync.Mutex // guards what follows
 	last    uint64     // the number of the last change that the core reported
@@ -29,8 +29,8 @@ func (l *leadership) isLeading() bool {
 	return l.leading
 }
 
-// report sends a change to Events, unless a later one has replaced it. The channel has room for one event: after
-// removing the old one, the new one fits.
+// report sends a change to Events, unless a later change has superseded it. The channel buffers one event, so the send
+// cannot block once the old event is removed.
 func (l *leadership) report(r *Replica, event replication.Event, number uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -45,41 +45,39 @@ func (l *leadership) report(r *Replica, event replication.Event, number uint64) 
 	r.events <- event
 }
 
-func (o *owner) reportLeadership(change core.Leadership) {
-	o.options.Logger.Info("leadership", "group", o.options.Group, "replica", o.options.Self, "leading", change.Leading, "view", change.View)
-	event, number := replication.Event{Leading: change.Leading, View: replication.ViewNumber(change.View)}, o.leadership.next()
+func (l *eventLoop) reportLeadership(change core.Leadership) {
+	l.options.Logger.Info("leadership", "group", l.options.Group, "replica", l.options.Self, "leading", change.Leading, "view", change.View)
+	event, number := replication.Event{Leading: change.Leading, View: replication.ViewNumber(change.View)}, l.leadership.next()
 	if change.Leading {
-		o.executor.after(func() { o.leadership.report(o.Replica, event, number) }, nil)
+		l.executor.after(func() { l.leadership.report(l.Replica, event, number) }, nil)
 	} else {
-		o.leadership.report(o.Replica, event, number)
+		l.leadership.report(l.Replica, event, number)
 	}
 }
 
-// lag measures for how long this replica has been its view's primary without having applied everything from earlier
-// views.
-type lag struct {
-	ticks, passedOn int
+// applyLag measures how long this replica has been primary without having applied the operations of earlier views.
+type applyLag struct {
+	ticks, yields int
 }
 
-// lagDoublingsMax bounds how often the patience is doubled.
+// lagDoublingsMax bounds the backoff of yieldIfLagging.
 const lagDoublingsMax = 5
 
-// passOn passes the primary's role to the next replica if this one will take long until it can lead, because it is
-// restoring a state or is far behind. If all replicas are, each next primary waits longer, and the first one that is
-// ready leads.
-func (o *owner) passOn() {
+// yieldIfLagging passes the primary's role to the next replica if this one is slow to start leading, because it is
+// restoring a checkpoint or is far behind. If all replicas are slow, the timeout backs off until one of them is ready.
+func (l *eventLoop) yieldIfLagging() {
 	switch {
-	case !o.core.Status().Leading || len(o.seen.Members) < 2:
-		o.lag.ticks = 0
-	case o.leadership.isLeading():
-		o.lag = lag{}
+	case !l.core.Status().Leading || len(l.observed.Members) < 2:
+		l.lag.ticks = 0
+	case l.leadership.isLeading():
+		l.lag = applyLag{}
 	default:
-		o.lag.ticks++
-		if wait := int(o.options.ViewChangeTimeoutMax / o.options.TickInterval); o.lag.ticks > wait<<min(o.lag.passedOn, lagDoublingsMax) {
-			o.lag.ticks = 0
-			o.lag.passedOn++
-			o.options.Logger.Info("passing the role of the primary on: the state is not here yet", "group", o.options.Group, "replica", o.options.Self)
-			o.core.YieldPrimary()
+		l.lag.ticks++
+		if wait := int(l.options.ViewChangeTimeoutMax / l.options.TickInterval); l.lag.ticks > wait<<min(l.lag.yields, lagDoublingsMax) {
+			l.lag.ticks = 0
+			l.lag.yields++
+			l.options.Logger.Info("yielding the primary's role: the state machine has not caught up", "group", l.options.Group, "replica", l.options.Self)
+			l.core.YieldPrimary()
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// leaseMarginPercentMax is below 100, so that something is left of a lease.
+// leaseMarginPercentMax is below 100, which would leave nothing of a lease.
 const leaseMarginPercentMax = 90
 
 // validateLeases checks the options about leases, after defaults have been filled in.

@@ -16,7 +16,7 @@ import (
 
 // The tests of this file run on virtual time.
 
-// TestReadsByALeaseTakeNoMessages, and those without a lease take a round.
+// A read under a lease sends no message. A read without one takes a round.
 func TestReadsByALeaseTakeNoMessages(t *testing.T) {
 	for _, lease := range []time.Duration{0, -1} {
 		synctest.Test(t, func(t *testing.T) {
@@ -47,8 +47,8 @@ func TestReadsByALeaseTakeNoMessages(t *testing.T) {
 	}
 }
 
-// TestPrimaryCutOffReadsUntilItsLeaseIsOver, and that is before another can lead.
-func TestPrimaryCutOffReadsUntilItsLeaseIsOver(t *testing.T) {
+// A partitioned primary serves reads until its lease expires, which is before another replica can lead.
+func TestPartitionedPrimaryReadsUntilItsLeaseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, nil)
 		g.mustCommit(1, 1)
@@ -82,7 +82,7 @@ func TestPrimaryCutOffReadsUntilItsLeaseIsOver(t *testing.T) {
 	})
 }
 
-// TestRestartOfThePrimaryWaitsForNoLease: the old primary's own word ends the leases that it was granted.
+// A view change that the restarted primary starts itself is not delayed by its leases.
 func TestRestartOfThePrimaryWaitsForNoLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, nil)

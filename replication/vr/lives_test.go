@@ -13,13 +13,13 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// A replica whose directory is gone comes back in a later life, from nothing, and what is left of the earlier one does not.
-func TestAWipedReplicaComesBackInALaterLife(t *testing.T) {
+// A replica that lost its directory rejoins as a new incarnation, and the old incarnation cannot return.
+func TestWipedDirectoryRejoinsAsANewIncarnation(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testAWipedReplicaComesBackInALaterLife)
+	synctest.Test(t, testWipedDirectoryRejoinsAsANewIncarnation)
 }
 
-func testAWipedReplicaComesBackInALaterLife(t *testing.T) {
+func testWipedDirectoryRejoinsAsANewIncarnation(t *testing.T) {
 	lost := -1
 	g := newGroup(t, 3, func(options *vr.Options) {
 		options.CheckpointEvery, options.StateMachine.(*journal).gaps = 20, true
@@ -50,10 +50,10 @@ func testAWipedReplicaComesBackInALaterLife(t *testing.T) {
 	require.Equal(t, "transitioning", g.replicas[lost].Status().Protocol)
 	next := members(0, 1, 2)
 	next[lost].Incarnation = 1
-	g.becomes(next...)
+	g.reconfigureTo(next...)
 	g.eventually("it is a member again", func() bool { return g.replicas[lost].Status().Protocol == "normal" })
 	require.Equal(t, next, g.replicas[lost].Membership().Members)
-	// It counts: with one of the others away it is needed.
+	// It counts in the quorum: with one other replica down, it is needed.
 	leader, _ = g.primary()
 	for _, i := range g.backups(leader) {
 		if i != lost {
@@ -67,10 +67,10 @@ func testAWipedReplicaComesBackInALaterLife(t *testing.T) {
 	g.mustCommit(71, 75)
 }
 
-// A group of three gets a witness in the place of a replica, and it is as good as one.
-func TestAWitnessTakesAPlace(t *testing.T) { synctest.Test(t, testAWitnessTakesAPlace) }
+// A witness replaces one replica of a group of three, and counts in its quorums.
+func TestWitnessReplacesAReplica(t *testing.T) { synctest.Test(t, testWitnessReplacesAReplica) }
 
-func testAWitnessTakesAPlace(t *testing.T) {
+func testWitnessReplacesAReplica(t *testing.T) {
 	g := newChangingGroup(t, 3, func(options *vr.Options) {
 		if options.CheckpointEvery = 20; options.Self == 4 {
 			options.Witness, options.StateMachine = 4, nil
@@ -83,12 +83,12 @@ func testAWitnessTakesAPlace(t *testing.T) {
 	_, err := g.replicas[leader].Reconfigure(t.Context(), replication.Change{Members: next, DryRun: true})
 	require.Error(t, err, "it has no state")
 	next[place].Witness = true
-	g.becomes(next...)
+	g.reconfigureTo(next...)
 	g.awaitEpoch(1, 0, 1, 2, place)
 	leader, _ = g.primary()
 	leaves := g.backups(leader)[0]
 	require.NotEqual(t, place, leaves)
-	g.becomes(append(next[:leaves], next[leaves+1:]...)...)
+	g.reconfigureTo(append(next[:leaves], next[leaves+1:]...)...)
 	g.left(leaves)
 	g.mustCommit(101, 150)
 	leader, _ = g.primary()

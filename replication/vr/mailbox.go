@@ -7,14 +7,14 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// proposal is an operation on its way to the core.
+// proposal is an operation queued for the core.
 type proposal struct {
 	view      core.ViewNumber
 	operation []byte
 	done      func(replication.Result)
 }
 
-// read is a read barrier on its way to the core.
+// read is a read barrier queued for the core.
 type read struct {
 	view core.ViewNumber
 	done func(error)
@@ -25,14 +25,14 @@ type work struct {
 	messages    []core.Message
 	proposals   []proposal
 	reads       []read
-	checkpoints []chan<- error // callers of Checkpoint; each has room for its answer
+	checkpoints []chan<- error // callers of Checkpoint; each channel is buffered
 	handovers   []handoverWork
 	stale       []staleWork
 	// reconfigurations are callers of Reconfigure.
 	reconfigurations []*reconfiguration
-	finished         *finishedJob // at most one job runs at a time
-	// ticked: a tick is due. damage is of a checkpoint. failure is that of the state machine, after which the replica
-	// must not continue.
+	finished         *jobResult // at most one job runs at a time
+	// ticked means that a tick is due. damage reports a corrupt checkpoint. failure is an error of the state machine,
+	// which stops the replica.
 	ticked          bool
 	damage, failure error
 }
@@ -53,10 +53,10 @@ func (w *work) clear() {
 	}
 }
 
-// mailbox collects input for the owner while it is busy: everything that arrives during one fsync becomes the next
+// mailbox collects input while the event loop is busy, so everything that arrives during one fsync forms the next
 // batch. Adding to it never blocks.
 type mailbox struct {
-	// wake has a token whenever the mailbox holds something that the owner has not taken.
+	// wake has a token whenever the mailbox holds input that the event loop has not taken.
 	wake chan struct{}
 
 	limits Options
@@ -65,8 +65,7 @@ type mailbox struct {
 	closed error
 	work   work
 	awake  bool
-	// Unanswered operations, their bytes, and unanswered reads: both those in work and those that the owner has
-	// taken.
+	// These count the pending requests, both in work and taken by the event loop.
 	operations, operationBytes, reads, stale int
 	messageBytes                             int
 }
@@ -75,7 +74,7 @@ func newMailbox(limits Options) *mailbox {
 	return &mailbox{wake: make(chan struct{}, 1), limits: limits}
 }
 
-// put runs change under the lock and wakes the owner if it succeeds.
+// put runs change under the lock, and wakes the event loop if it succeeds.
 func (m *mailbox) put(change func() error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -89,7 +88,7 @@ func (m *mailbox) put(change func() error) error {
 	return nil
 }
 
-// signal wakes the owner. The caller holds mu.
+// signal wakes the event loop. The caller holds mu.
 func (m *mailbox) signal() {
 	if !m.awake {
 		m.awake = true
@@ -133,7 +132,7 @@ func (m *mailbox) putRead(r read) error {
 	return nil
 }
 
-// putMessage adds a message of the given size, and reports whether there was room.
+// putMessage adds a message of the given size, and reports whether it fit.
 func (m *mailbox) putMessage(message core.Message, size int) bool {
 	return m.put(func() error {
 		if len(m.work.messages) >= m.limits.MessagesMax || m.messageBytes > 0 && m.messageBytes+size > m.limits.MessagesBytesMax {
@@ -158,10 +157,10 @@ func (m *mailbox) putCheckpoint(done chan<- error) error {
 	})
 }
 
-// note tells the owner what another goroutine has done. After close it is discarded.
-func (m *mailbox) note(news func(*work)) {
+// post passes another goroutine's result to the event loop. After close, the result is discarded.
+func (m *mailbox) post(update func(*work)) {
 	_ = m.put(func() error {
-		news(&m.work)
+		update(&m.work)
 		return nil
 	})
 }
@@ -175,7 +174,7 @@ func (m *mailbox) take(empty work) work {
 	return taken
 }
 
-// release subtracts answered operations and reads from the counts.
+// release subtracts completed operations and reads from the counts.
 func (m *mailbox) release(operations, bytes, reads int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

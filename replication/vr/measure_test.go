@@ -51,14 +51,14 @@ func testViewChangesByReason(t *testing.T) {
 		require.Equal(t, total, values["view_changes"])
 		require.GreaterOrEqual(t, g.replicas[i].Status().Counters["view_changes"], total)
 	}
-	require.NotZero(t, lost, "somebody lost the primary")
-	require.NotZero(t, heard, "and somebody else heard of that")
+	require.NotZero(t, lost, "one replica timed out")
+	require.NotZero(t, heard, "another followed it")
 
 	g.start(leader)
 	require.Equal(t, uint64(1), g.value(leader, "view_changes.restart"), "it was its view's primary")
 }
 
-// TestMeasures: what a replica that works, checkpoints and catches up has measured.
+// The measures of a replica that commits, checkpoints and catches up.
 func TestMeasures(t *testing.T) {
 	g := newGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 20 })
 	g.mustCommit(1, 10)
@@ -103,10 +103,10 @@ func TestMeasures(t *testing.T) {
 	require.NotZero(t, measures.Histograms["durable_write_seconds"].Sum)
 }
 
-// TestWhatWaitsIsMeasured at a primary whose backups do not reach it.
-func TestWhatWaitsIsMeasured(t *testing.T) { synctest.Test(t, testWhatWaitsIsMeasured) }
+// The queue lengths of a primary that receives nothing from its backups.
+func TestQueueLengthsAreMeasured(t *testing.T) { synctest.Test(t, testQueueLengthsAreMeasured) }
 
-func testWhatWaitsIsMeasured(t *testing.T) {
+func testQueueLengthsAreMeasured(t *testing.T) {
 	g := newMemoryGroup(t, 3, nil)
 	g.mustCommit(1, 5)
 	g.converged(5)

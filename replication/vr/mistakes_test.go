@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// mistake wraps a right replica and gets some of its methods wrong; nil: right.
+// mistake wraps a correct replica and replaces some of its methods with faulty ones. A nil field keeps the original.
 type mistake struct {
 	*vr.Replica
 	submit    func(r *vr.Replica, view replication.ViewNumber, operation []byte, done func(replication.Result))
@@ -65,8 +65,8 @@ func (m *mistake) ReadStale(ctx context.Context, atMost time.Duration) (replicat
 	return m.stale(m.Replica)
 }
 
-// making has a right backend make a mistake.
-func making(made mistake) func(replicationtest.Backend) replicationtest.Backend {
+// withMistake wraps the replicas of a correct backend in a mistake.
+func withMistake(made mistake) func(replicationtest.Backend) replicationtest.Backend {
 	return func(b replicationtest.Backend) replicationtest.Backend {
 		right := b.Open
 		b.Open = func(directory string, o replicationtest.Options) (replication.Replicator, func(), error) {
@@ -82,8 +82,8 @@ func making(made mistake) func(replicationtest.Backend) replicationtest.Backend 
 	}
 }
 
-// machines has a right backend's state machines get something wrong. lives counts those of a directory.
-func machines(wrong func(inner replication.StateMachine, self replication.ReplicaID, lives int) replication.StateMachine) func(replicationtest.Backend) replicationtest.Backend {
+// withFaultyMachines wraps the state machines of a correct backend. incarnations counts the starts in a directory.
+func withFaultyMachines(wrong func(inner replication.StateMachine, self replication.ReplicaID, lives int) replication.StateMachine) func(replicationtest.Backend) replicationtest.Backend {
 	return func(b replicationtest.Backend) replicationtest.Backend {
 		right, lives, mu := b.Open, map[string]int{}, sync.Mutex{}
 		b.Open = func(directory string, o replicationtest.Options) (replication.Replicator, func(), error) {
@@ -97,13 +97,13 @@ func machines(wrong func(inner replication.StateMachine, self replication.Replic
 	}
 }
 
-// twice applies the first operation of a later life twice.
-type twice struct {
+// doubleApplier applies the first operation after a restart twice.
+type doubleApplier struct {
 	replication.StateMachine
 	left int
 }
 
-func (m *twice) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+func (m *doubleApplier) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	if m.left > 0 {
 		m.left--
 		m.StateMachine.Apply(first, operations[:1])
@@ -111,13 +111,13 @@ func (m *twice) Apply(first replication.OpNumber, operations [][]byte) [][]byte 
 	return m.StateMachine.Apply(first, operations)
 }
 
-// elsewise applies something else than the first operation that comes to it.
-type elsewise struct {
+// wrongApplier replaces the first operation that it receives with another.
+type wrongApplier struct {
 	replication.StateMachine
 	left int
 }
 
-func (m *elsewise) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
+func (m *wrongApplier) Apply(first replication.OpNumber, operations [][]byte) [][]byte {
 	if m.left > 0 {
 		m.left--
 		m.StateMachine.Apply(first, append([][]byte{[]byte("something else")}, operations[1:]...))
@@ -126,7 +126,7 @@ func (m *elsewise) Apply(first replication.OpNumber, operations [][]byte) [][]by
 	return m.StateMachine.Apply(first, operations)
 }
 
-// forgetful has a crash take all that was stored, and the replica start from nothing.
+// forgetful makes a crash lose all stored data, so that the replica restarts empty.
 func forgetful(b replicationtest.Backend) replicationtest.Backend {
 	right := b.Open
 	crashed := sync.Map{}
@@ -151,17 +151,17 @@ func forgetful(b replicationtest.Backend) replicationtest.Backend {
 	return b
 }
 
-// seen is a mistake, and the cases that fail for it, with what they say, as regular expressions.
-type seen struct {
+// mistakeCase is a mistake, with the conformance cases that must fail and regular expressions for their messages.
+type mistakeCase struct {
 	mistake string
 	wrong   func(replicationtest.Backend) replicationtest.Backend
 	fails   map[string]string
 }
 
-// mistakesOfReplicas are in what callers are told.
-func mistakesOfReplicas() []seen {
-	return []seen{
-		{"it acknowledges before it has committed", making(mistake{
+// mistakesOfReplicas are wrong results for callers.
+func mistakesOfReplicas() []mistakeCase {
+	return []mistakeCase{
+		{"it acknowledges before it has committed", withMistake(mistake{
 			submit: func(r *vr.Replica, view replication.ViewNumber, operation []byte, done func(replication.Result)) {
 				r.Submit(view, operation, func(replication.Result) {})
 				done(replication.Result{Op: 1, Value: operation})
@@ -170,26 +170,26 @@ func mistakesOfReplicas() []seen {
 			"PartitionedPrimary": "nothing commits without a quorum",
 			"RequestsToBackups":  "not the primary",
 		}},
-		{"it answers a read barrier at once", making(mistake{
+		{"it answers a read barrier at once", withMistake(mistake{
 			barrier: func(_ *vr.Replica, _ replication.ViewNumber, done func(error)) { done(nil) },
 		}), map[string]string{
 			"SleepingPrimary":              "operations were acknowledged that it does not have",
 			"ReadBarriersDuringAPartition": "operations were acknowledged that it does not have",
 		}},
-		{"it forgets which view an operation is bound to", making(mistake{
+		{"it forgets which view an operation is bound to", withMistake(mistake{
 			submit: func(r *vr.Replica, _ replication.ViewNumber, operation []byte, done func(replication.Result)) {
 				r.Submit(r.Status().View, operation, done)
 			},
 		}), map[string]string{"OperationsAreBoundToTheirView": "not the primary"}},
-		{"it forgets which view a read barrier is bound to", making(mistake{
+		{"it forgets which view a read barrier is bound to", withMistake(mistake{
 			barrier: func(r *vr.Replica, _ replication.ViewNumber, done func(error)) { r.ReadBarrier(r.Status().View, done) },
 		}), map[string]string{"OperationsAreBoundToTheirView": "not the primary"}},
-		{"it has two outcomes for an operation", making(mistake{
+		{"it has two outcomes for an operation", withMistake(mistake{
 			submit: func(r *vr.Replica, view replication.ViewNumber, operation []byte, done func(replication.Result)) {
 				r.Submit(view, operation, func(result replication.Result) { done(result); done(result) })
 			},
 		}), map[string]string{"PartitionedPrimary": "two outcomes"}},
-		{"it calls certain what is unknown", making(mistake{
+		{"it calls certain what is unknown", withMistake(mistake{
 			submit: func(r *vr.Replica, view replication.ViewNumber, operation []byte, done func(replication.Result)) {
 				r.Submit(view, operation, func(result replication.Result) {
 					if result.Err == nil && len(operation)%2 == 0 {
@@ -202,27 +202,27 @@ func mistakesOfReplicas() []seen {
 	}
 }
 
-// mistakesOfStates are in what is applied, and stored, and said of the backend.
-func mistakesOfStates() []seen {
-	return []seen{
-		{"it applies an operation twice after a restart", machines(func(inner replication.StateMachine, _ replication.ReplicaID, lives int) replication.StateMachine {
-			return &twice{inner, min(lives-1, 1)}
+// mistakesOfStates are faults in applying, in storage and in the description of the backend.
+func mistakesOfStates() []mistakeCase {
+	return []mistakeCase{
+		{"it applies an operation twice after a restart", withFaultyMachines(func(inner replication.StateMachine, _ replication.ReplicaID, lives int) replication.StateMachine {
+			return &doubleApplier{inner, min(lives-1, 1)}
 		}), map[string]string{"FailedReplica/batched": "the state machine gets", "RestartOfAll": "the state machine gets"}},
-		{"one replica applies something else after a restart", machines(func(inner replication.StateMachine, self replication.ReplicaID, lives int) replication.StateMachine {
+		{"one replica applies something else after a restart", withFaultyMachines(func(inner replication.StateMachine, self replication.ReplicaID, lives int) replication.StateMachine {
 			if lives == 1 || self != 1 {
 				return inner
 			}
-			return &elsewise{inner, 1}
+			return &wrongApplier{inner, 1}
 		}), map[string]string{"RestartFromACheckpoint": "and not the same|operations in order", "RestartOfAll": "and not the same|operations in order"}},
 		{"a crash takes what it had synced", forgetful, map[string]string{"CrashOfAll": "was acknowledged|operations in order"}},
-		{"a dry run is none", making(mistake{change: func(c *replication.Change) { c.DryRun = false }}), map[string]string{"DryRun": "Not equal|did not come about"}},
-		{"it does not look which epoch is the next", making(mistake{change: func(c *replication.Change) { c.Epoch = 0 }}), map[string]string{
+		{"a dry run is none", withMistake(mistake{change: func(c *replication.Change) { c.DryRun = false }}), map[string]string{"DryRun": "Not equal|did not come about"}},
+		{"it does not look which epoch is the next", withMistake(mistake{change: func(c *replication.Change) { c.Epoch = 0 }}), map[string]string{
 			"MalformedChanges": "an epoch that is not the next",
 		}},
-		{"it says that it has handed over, and has not", making(mistake{transfers: func(*vr.Replica) error { return nil }}), map[string]string{
+		{"it says that it has handed over, and has not", withMistake(mistake{transfers: func(*vr.Replica) error { return nil }}), map[string]string{
 			"TransferPrimary": "is not greater than|what was taken is finished first",
 		}},
-		{"its stale reads are as old as they are", making(mistake{
+		{"its stale reads are as old as they are", withMistake(mistake{
 			stale: func(*vr.Replica) (replication.Staleness, error) { return replication.Staleness{}, nil },
 		}), map[string]string{"StaleReadsAreRefused": "expected"}},
 		{"it lacks what it has", func(b replicationtest.Backend) replicationtest.Backend {
@@ -232,8 +232,8 @@ func mistakesOfStates() []seen {
 	}
 }
 
-// TestTheSuiteSeesMistakes: for each mistake there is a case by name that fails, and says what is wrong.
-func TestTheSuiteSeesMistakes(t *testing.T) {
+// For each mistake, a named conformance case fails and says what is wrong.
+func TestConformanceSuiteDetectsMistakes(t *testing.T) {
 	for _, test := range append(mistakesOfReplicas(), mistakesOfStates()...) {
 		for name, says := range test.fails {
 			testutil.RunVirtualParallel(t, fmt.Sprintf("%s/%s", test.mistake, name), func(t *testing.T) {
@@ -243,11 +243,11 @@ func TestTheSuiteSeesMistakes(t *testing.T) {
 	}
 }
 
-// TestTheSuiteSeesNoMistakeWhereNoneIs: a wrapper that gets nothing wrong passes what the others fail.
-func TestTheSuiteSeesNoMistakeWhereNoneIs(t *testing.T) {
+// A wrapper without a mistake passes the same cases.
+func TestConformanceSuitePassesACorrectWrapper(t *testing.T) {
 	for _, name := range []string{"PartitionedPrimary", "OperationsAreBoundToTheirView", "FailedReplica/batched", "DryRun"} {
 		testutil.RunVirtualParallel(t, name, func(t *testing.T) {
-			require.Empty(t, replicationtest.Try(t, making(mistake{})(backends()[0]), name))
+			require.Empty(t, replicationtest.Try(t, withMistake(mistake{})(backends()[0]), name))
 		})
 	}
 }

@@ -16,26 +16,26 @@ var errCut = errors.New("network: no way there")
 // network joins the replicas of one group within a process. A message is delivered while it is sent, or lost.
 type network struct {
 	mu   sync.Mutex // guards what follows
-	ends map[core.ReplicaID]*end
+	ends map[core.ReplicaID]*endpoint
 	cuts map[[2]core.ReplicaID]bool
-	// tamper may change a checkpoint on its way; nil: it does not.
+	// tamper, if set, may modify a checkpoint in flight.
 	tamper func(header []byte, chunks replication.ChunkReader) ([]byte, replication.ChunkReader, error)
 }
 
 func newNetwork() *network {
-	return &network{ends: map[core.ReplicaID]*end{}, cuts: map[[2]core.ReplicaID]bool{}}
+	return &network{ends: map[core.ReplicaID]*endpoint{}, cuts: map[[2]core.ReplicaID]bool{}}
 }
 
-// join returns a replica's end, new each time: a replica that restarts has no old receiver.
-func (n *network) join(id core.ReplicaID) *end {
+// join returns a new endpoint for a replica, so that a restarted replica has no old receiver.
+func (n *network) join(id core.ReplicaID) *endpoint {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	e := &end{network: n, id: id}
+	e := &endpoint{network: n, id: id}
 	n.ends[id] = e
 	return e
 }
 
-// cut takes a replica off the network in one or both directions; heal brings everybody back.
+// cut partitions a replica in one or both directions. heal removes all partitions.
 func (n *network) cut(id core.ReplicaID, in, out bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -45,7 +45,7 @@ func (n *network) cut(id core.ReplicaID, in, out bool) {
 	}
 }
 
-// lose takes one direction between two replicas.
+// lose drops all messages in one direction between two replicas.
 func (n *network) lose(from, to core.ReplicaID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -58,8 +58,8 @@ func (n *network) heal() {
 	clear(n.cuts)
 }
 
-// way returns the end that is reached, or nil.
-func (n *network) way(from, to core.ReplicaID) *end {
+// route returns the receiving endpoint, or nil if it is unreachable.
+func (n *network) route(from, to core.ReplicaID) *endpoint {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.cuts[[2]core.ReplicaID{from, to}] {
@@ -68,9 +68,9 @@ func (n *network) way(from, to core.ReplicaID) *end {
 	return n.ends[to]
 }
 
-// end is one replica's vr.Transport. It sends only to replicas given to Reach, and to those that it has heard from
-// since, which may be strangers.
-type end struct {
+// endpoint is one replica's vr.Transport. It sends only to the replicas passed to Reach, and to those that have
+// contacted it since, which may be unknown peers.
+type endpoint struct {
 	network *network
 	id      core.ReplicaID
 
@@ -81,16 +81,16 @@ type end struct {
 	contacts map[core.ReplicaID]string // guarded by network.mu; the replicas that it reaches
 }
 
-var _ vr.Transport = (*end)(nil)
+var _ vr.Transport = (*endpoint)(nil)
 
-func (e *end) Send(to core.ReplicaID, payload []byte) {
-	if other := e.network.way(e.id, to); other != nil && e.network.meet(e, other) {
+func (e *endpoint) Send(to core.ReplicaID, payload []byte) {
+	if other := e.network.route(e.id, to); other != nil && e.network.meet(e, other) {
 		other.receive(e.id, payload)
 	}
 }
 
 // Reach replaces the set of replicas to be reached.
-func (e *end) Reach(members []core.Member) {
+func (e *endpoint) Reach(members []core.Member) {
 	e.network.mu.Lock()
 	defer e.network.mu.Unlock()
 	e.contacts = map[core.ReplicaID]string{}
@@ -106,8 +106,8 @@ func (n *network) contactsOf(id core.ReplicaID) map[core.ReplicaID]string {
 	return maps.Clone(n.ends[id].contacts)
 }
 
-// meet reports whether one end may write to another, which can answer then.
-func (n *network) meet(from, to *end) bool {
+// meet reports whether one endpoint may send to another, and then allows the reply.
+func (n *network) meet(from, to *endpoint) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if _, known := from.contacts[to.id]; !known {
@@ -119,7 +119,7 @@ func (n *network) meet(from, to *end) bool {
 	return true
 }
 
-func (e *end) receive(from core.ReplicaID, payload []byte) {
+func (e *endpoint) receive(from core.ReplicaID, payload []byte) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	if e.deliver != nil {
@@ -127,20 +127,20 @@ func (e *end) receive(from core.ReplicaID, payload []byte) {
 	}
 }
 
-func (e *end) Receive(deliver func(from core.ReplicaID, payload []byte)) {
+func (e *endpoint) Receive(deliver func(from core.ReplicaID, payload []byte)) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.deliver = deliver
 }
 
-func (e *end) ServeCheckpoints(open vr.OpenFunc) {
+func (e *endpoint) ServeCheckpoints(open vr.OpenFunc) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.open = open
 }
 
-func (e *end) FetchCheckpoint(_ context.Context, from core.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-	other := e.network.way(e.id, from)
+func (e *endpoint) FetchCheckpoint(_ context.Context, from core.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+	other := e.network.route(e.id, from)
 	if other == nil {
 		return nil, nil, errCut
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// A directory is replaced with an old copy while the only other replica with the newest write is away: no running
-// replica can know of the write, and the group continues without it. The replica that returns with the write has to
-// stop and report what was lost. It may have the last copy, and following the others would remove that.
+// A directory is replaced with an old copy while the only other replica with the newest write is down. No running
+// replica knows of the write, so the group continues without it. When the replica with the write returns, it must stop
+// and report the loss, because following the others would delete what may be the last copy.
 func TestTheReplicaWithTheNewerHistoryStops(t *testing.T) {
 	t.Parallel()
 	for name, more := range map[string]int{"the others have less": 0, "the others have other operations": 5} {
@@ -43,18 +43,18 @@ func TestTheReplicaWithTheNewerHistoryStops(t *testing.T) {
 			require.True(t, errors.As(failure, &lost))
 			t.Log(failure)
 			require.LessOrEqual(t, lost.First, lost.Last)
-			require.Zero(t, g.machines[1].has([]byte("operation 4")), "it applies nothing in the place of what it has")
+			require.Zero(t, g.machines[1].has([]byte("operation 4")), "it does not overwrite its committed operations")
 		})
 	}
 }
 
-// An old copy of a directory is put back while the others run: they remember what its replica has told them, and it stops with
-// the first that it hears, though it could catch up.
-func TestAnOldCopyStopsWhereTheOthersRun(t *testing.T) {
-	synctest.Test(t, testAnOldCopyStopsWhereTheOthersRun)
+// A directory is replaced with an old copy while the other replicas run. They remember its reported state, so it stops
+// at their first message, although it could catch up.
+func TestRunningMembersDetectAnOldCopy(t *testing.T) {
+	synctest.Test(t, testRunningMembersDetectAnOldCopy)
 }
 
-func testAnOldCopyStopsWhereTheOthersRun(t *testing.T) {
+func testRunningMembersDetectAnOldCopy(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.mustCommit(1, 3)
 	g.converged(3)

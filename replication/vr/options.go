@@ -35,11 +35,6 @@ const (
 // holdCheckpointsMax is the default of Options.HoldCheckpointsMax.
 const holdCheckpointsMax = 16
 
-// HoldCheckpointsMaxDefault keeps the value that it has had since the first release.
-//
-// Deprecated: the default of Options.HoldCheckpointsMax is 16.
-const HoldCheckpointsMaxDefault = 4
-
 // ServeBytesPerSecondMin is the lowest limit for serving checkpoints: one chunk per second.
 const ServeBytesPerSecondMin = 256 << 10
 
@@ -47,91 +42,90 @@ const ServeBytesPerSecondMin = 256 << 10
 type Options struct {
 	// Group is used in log messages only; the transport knows its group.
 	Group replication.GroupID
-	// Cluster distinguishes the storages of different clusters; all zero: they are not distinguished.
+	// Cluster distinguishes the storages of different clusters. All zero disables that check.
 	Cluster [16]byte
-	// Incarnation is 0 at first. A replica that has lost its storage, or has only an old copy of it, has forgotten
-	// what it promised. Open it with a larger Incarnation than its group knows; it takes part once the group has
-	// committed a membership that names this Incarnation.
+	// Incarnation is 0 at first. A replica that has lost its storage, or has only an old copy, has forgotten its
+	// promises. Open it with a larger Incarnation than its group knows. It participates once the group has committed a
+	// membership that names this Incarnation.
 	Incarnation uint64
-	// Witness is the one of Members that has no state machine; 0: none. It stores log entries and counts in every
-	// quorum, and needs one to three other members. All initial replicas of a group name the same witness; a replica
-	// that joins as a witness names itself.
+	// Witness is the member that has no state machine, or 0. It stores log entries, counts in every quorum, and needs
+	// one to three other members. All initial replicas of a group name the same witness; a replica that joins as a
+	// witness names itself.
 	Witness replication.ReplicaID
 	// Self is this replica, one of Members. All initial replicas of a group have the same Members, 1 to 63. If the
-	// storage knows a later epoch, the replica uses the members of that epoch; leave the options as they were.
+	// storage has a later epoch, its members take precedence; leave the options unchanged.
 	Self    replication.ReplicaID
 	Members []replication.ReplicaID
-	// Joining: the group exists, and this replica is to be added to it by Reconfigure. Self is larger than the id of
-	// any member ever. Members are the replicas to ask, from the present epoch or from an older one that can still be
-	// reached. Leave Joining set after the replica has become a member.
+	// Joining starts the replica as a learner of an existing group, to be added by Reconfigure. Self must be larger
+	// than any id that the group has used. Members are the replicas to fetch from: reachable members of the current or
+	// an earlier epoch. Leave Joining set after the replica has become a member.
 	Joining bool
 
 	// Transport carries messages to the other members. It may be nil in a group of one.
 	Transport Transport
-	// Storage is this replica's own. Close closes it; if Open fails, the caller has to.
+	// Storage belongs to this replica. Close closes it; if Open fails, the caller must.
 	Storage Storage
-	// Durability must match the storage's; zero: DurabilitySync.
+	// Durability must match the storage's. The default is DurabilitySync.
 	Durability Durability
-	// RefuseDamage makes Open fail if a part of the log or of the checkpoint is damaged, with an ErrDamaged that says
-	// what, and leaves the storage unchanged, so that an operator can look at it first. Otherwise the replica
-	// recovers from the other members and takes no part meanwhile; it then counts as one of the f that may fail.
+	// RefuseDamage makes Open fail with an ErrDamaged if part of the log or checkpoint is corrupt. The storage stays
+	// unchanged, so that an operator can inspect it. By default the replica recovers from the other members, and counts
+	// as one of the f failures meanwhile.
 	RefuseDamage bool
 	// StateMachine is the program that the group replicates, in its state before operation 1. Open restores it from
 	// the newest checkpoint. It is nil for a witness.
 	StateMachine replication.StateMachine
-	// Logger logs view changes, checkpoints and failures. nil: nothing is logged.
+	// Logger logs view changes, checkpoints and failures. If it is nil, nothing is logged.
 	Logger *slog.Logger
-	// Trace is called with every message and every change of the replica's state, in the order in which they happen.
-	// It runs on the replica's main goroutine, so it must return soon and must not call the replica. It is meant for
-	// the visualiser, tests and debugging. nil, the default, costs nothing.
+	// Trace is called with every message and every change of the replica's state, in order. It runs on the event loop,
+	// so it must return quickly and must not call the replica. It is meant for the visualizer, tests and debugging. The
+	// default, nil, costs nothing.
 	Trace func(TraceEvent)
 
 	// TickInterval is the unit of the intervals below; each is rounded up to a multiple of it.
 	TickInterval time.Duration
 	// HeartbeatInterval is how often an idle primary sends a heartbeat.
 	HeartbeatInterval time.Duration
-	// A backup considers the primary lost after a silence drawn at random between these two. The first must be longer
-	// than HeartbeatInterval.
+	// A backup suspects the primary after a random timeout between these two. The first must be longer than
+	// HeartbeatInterval.
 	ViewChangeTimeoutMin, ViewChangeTimeoutMax time.Duration
-	// LeaseDuration is how long a backup that has answered the primary supports no other primary. For that time, less
-	// a margin, the primary answers reads by itself. 0: two thirds of ViewChangeTimeoutMin; negative: no leases, so
-	// every read takes a round of messages. It must be less than ViewChangeTimeoutMin, so that leases do not delay
-	// the replacement of a lost primary, and more than HeartbeatInterval to be useful. It may differ among the
-	// replicas of a group; with leases on, ViewChangeTimeoutMin may not.
+	// LeaseDuration is how long a backup stays out of view changes after responding to the primary. For that time, less
+	// a margin, the primary serves reads alone. The default is two thirds of ViewChangeTimeoutMin. A negative value
+	// disables leases, so that every read takes a round of messages. It must be less than ViewChangeTimeoutMin, so that
+	// leases do not delay a failover, and is useful only above HeartbeatInterval. It may differ between replicas; with
+	// leases enabled, ViewChangeTimeoutMin may not.
 	LeaseDuration time.Duration
-	// LeaseMarginPercent is by how much the primary shortens a granted lease: no replica's clock may be slower than
-	// another's by more than that. The ages of stale reads use it too, with and without leases. 0: 10; at most 90.
+	// LeaseMarginPercent is the largest clock drift between replicas. The primary shortens each lease by this margin,
+	// and the ages of stale reads include it, with or without leases. The default is 10, the maximum 90.
 	LeaseMarginPercent int
-	// ResendInterval is how long to wait for an answer before the message is sent again.
+	// ResendInterval is how long to wait for a response before resending a message.
 	ResendInterval time.Duration
-	// FetchTimeout is how long a fetch of a checkpoint may make no progress before it is asked for again, from where
-	// it stopped.
+	// FetchTimeout is how long a checkpoint fetch may stall before it is retried from where it stopped.
 	FetchTimeout time.Duration
-	// FetchDutyPercent is the share of time in which a fetched checkpoint may keep this replica's disk busy. In the
-	// rest, the disk is free for fsyncs of the log and of other replicas on the same disk; a fast disk still gives a
-	// fast fetch. 0: 20; at most 100, which means full speed.
+	// FetchDutyPercent is the share of time in which a checkpoint fetch may keep this replica's disk busy. The rest is
+	// left for fsyncs of the log and of other replicas on the same disk, and a fast disk still gives a fast fetch. The
+	// default is 20; 100 disables the throttle.
 	FetchDutyPercent int
 	// A checkpoint that another replica is fetching is kept, with the log above it, even when newer ones exist: until
 	// it has not been read for HoldTimeout, or HoldCheckpointsMax newer ones have been written. With the defaults
 	// that is at most a gigabyte of log, in memory and on disk.
 	HoldTimeout        time.Duration
 	HoldCheckpointsMax int
-	// ServeBytesPerSecond bounds what all other replicas together read of this replica's checkpoints, so that its
-	// disk and theirs have time for the log. At least ServeBytesPerSecondMin; 0: no limit.
+	// ServeBytesPerSecond bounds the total rate at which this replica serves checkpoints, to leave disk time for the
+	// log on both sides. It must be at least ServeBytesPerSecondMin, or 0 for no limit.
 	ServeBytesPerSecond int
 
-	// A checkpoint is written after CheckpointEvery operations or CheckpointBytes bytes of operations, whichever
-	// comes first. The log is kept back to the checkpoint before the newest.
+	// A checkpoint is written after CheckpointEvery operations or CheckpointBytes bytes of operations, whichever comes
+	// first. The log is kept back to the second newest checkpoint.
 	CheckpointEvery uint64
 	CheckpointBytes int
-	// CheckpointEveryMax replaces CheckpointEvery while the operations since the last checkpoint have fewer bytes than that has. So a
-	// large state is not written again for a few changes. 0: CheckpointEvery for every size.
+	// CheckpointEveryMax replaces CheckpointEvery while the operations since the last checkpoint are smaller than that
+	// checkpoint, so that a large state is not rewritten for a few changes. With 0, CheckpointEvery always applies.
 	CheckpointEveryMax uint64
 
 	// OperationBytesMax is the largest operation; larger ones are refused with replication.ErrTooLarge.
 	OperationBytesMax int
-	// QueueMax and QueueBytesMax bound the operations that are submitted and not answered; more are refused with
-	// replication.ErrOverloaded. QueueBytesMax is at least OperationBytesMax.
+	// QueueMax and QueueBytesMax bound the pending operations; more are refused with replication.ErrOverloaded.
+	// QueueBytesMax is at least OperationBytesMax.
 	QueueMax, QueueBytesMax int
 	// ReadsMax bounds the waiting read barriers, and also the waiting stale reads.
 	ReadsMax int
@@ -140,17 +134,17 @@ type Options struct {
 	// BatchEntriesMax and BatchBytesMax bound the entries of one message, InFlightMax the PREPAREs that a backup has
 	// not acknowledged. 0: the core's defaults.
 	BatchEntriesMax, BatchBytesMax, InFlightMax int
-	// AllAtOnce makes this replica, as the primary, send every operation to all backups at once. Otherwise it sends to
-	// those that it needs for a quorum, and to the others with the next tick, which is less work for them. Set it where
-	// each replica has a machine of its own and latency matters most.
+	// AllAtOnce makes a primary send every operation to all backups immediately. By default it sends only to those
+	// needed for a quorum, and to the others at the next tick, which saves them work. Set it if each replica has its
+	// own machine and latency matters most.
 	AllAtOnce bool
 
-	// FirstView is the first view of a new group, at most 63, the same for all its replicas. Of n replicas with a
-	// state, number FirstView mod n is its primary, counted from 0 in ascending order of ids. Give groups on the same
-	// machines different values, so that one machine does not lead them all. 0: 1.
+	// FirstView is the first view of a new group, at most 63 and the same for all its replicas. Its primary is the
+	// active member at index FirstView mod n, in ascending order of id. Give groups on the same machines different
+	// values, so that one machine does not lead them all. The default is 1.
 	FirstView replication.ViewNumber
 
-	// Seed makes the random time-outs repeatable; 0: a random seed.
+	// Seed makes the random timeouts repeatable. With 0, a random seed is used.
 	Seed uint64
 }
 
@@ -198,8 +192,8 @@ func (o Options) Validate() error {
 	if o = o.withDefaults(); o.QueueBytesMax < o.OperationBytesMax {
 		return fmt.Errorf("%w: QueueBytesMax %d is less than OperationBytesMax %d", ErrOptions, o.QueueBytesMax, o.OperationBytesMax)
 	}
-	if pace := o.ServeBytesPerSecond; pace != 0 && pace < ServeBytesPerSecondMin {
-		return fmt.Errorf("%w: ServeBytesPerSecond %d is less than %d", ErrOptions, pace, ServeBytesPerSecondMin)
+	if rate := o.ServeBytesPerSecond; rate != 0 && rate < ServeBytesPerSecondMin {
+		return fmt.Errorf("%w: ServeBytesPerSecond %d is less than %d", ErrOptions, rate, ServeBytesPerSecondMin)
 	}
 	if o.FetchDutyPercent > 100 {
 		return fmt.Errorf("%w: FetchDutyPercent %d is more than 100", ErrOptions, o.FetchDutyPercent)
@@ -237,10 +231,10 @@ func (o Options) withDefaults() Options {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	if o.Transport == nil {
-		o.Transport = alone{}
+		o.Transport = noTransport{}
 	}
 	if o.isWitness() && o.StateMachine == nil {
-		o.StateMachine = nothing{}
+		o.StateMachine = emptyMachine{}
 	}
 	return o
 }
@@ -251,8 +245,8 @@ func setDefault[T int | uint64 | time.Duration](field *T, value T) {
 	}
 }
 
-// noteInterval: after this time without a write, a replica stores its commit-number.
-const noteInterval = time.Second
+// commitPersistInterval is the idle time after which a replica persists its commit-number.
+const commitPersistInterval = time.Second
 
 // core converts the options, after defaults have been filled in, to those of the core.
 func (o Options) core() core.Config {
@@ -280,9 +274,9 @@ func (o Options) core() core.Config {
 		BatchEntriesMax:    o.BatchEntriesMax,
 		BatchBytesMax:      o.BatchBytesMax,
 		ProposalsBytesMax:  o.QueueBytesMax,
-		DeferredMax:        behindMax,
+		DeferredMax:        deferredBatchesMax,
 		ReadsMax:           o.ReadsMax,
-		NoteTicks:          ticks(noteInterval),
+		NoteTicks:          ticks(commitPersistInterval),
 		Durability:         o.Durability,
 		LeaseDuration:      uint64(max(o.LeaseDuration, 0)),
 		LeaseMargin:        uint64(o.leaseMargin()),

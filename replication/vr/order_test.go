@@ -27,13 +27,13 @@ func (s *slowStorage) Write(batch Batch) error {
 	return nil
 }
 
-// A write that may not be deferred waits for those that were. Otherwise a new view could be durable before the entries
-// of the last one.
+// A write that cannot be deferred waits for the deferred ones. Otherwise a new view could become durable before the
+// entries of the previous view.
 func TestWritesKeepTheirOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slowStorage{}
-		o := &owner{Replica: &Replica{env: env.Machine(), options: Options{Storage: s}, mailbox: newMailbox(Options{})}}
-		o.writeBehind(Batch{Entries: []core.Entry{{Op: 1}}, Sync: true})
+		o := &eventLoop{Replica: &Replica{env: env.Machine(), options: Options{Storage: s}, mailbox: newMailbox(Options{})}}
+		o.writeDeferred(Batch{Entries: []core.Entry{{Op: 1}}, Sync: true})
 		require.NoError(t, o.persist(&core.Ready{HardState: &core.HardState{View: 2}, MustSync: true}))
 		time.Sleep(2 * time.Second)
 		require.Equal(t, []string{"entries", "hard state"}, s.ended)

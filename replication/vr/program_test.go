@@ -18,7 +18,7 @@ import (
 
 // program is a state machine whose methods a test replaces.
 type program struct {
-	sloth
+	slowMachine
 	onApply    func()
 	onSnapshot func() (replication.Snapshot, error)
 	onRestore  func(io.Reader) error
@@ -28,29 +28,29 @@ func (p *program) Apply(first replication.OpNumber, operations [][]byte) [][]byt
 	if p.onApply != nil {
 		p.onApply()
 	}
-	return p.sloth.Apply(first, operations)
+	return p.slowMachine.Apply(first, operations)
 }
 
 func (p *program) Snapshot() (replication.Snapshot, error) {
 	if p.onSnapshot != nil {
 		return p.onSnapshot()
 	}
-	return p.sloth.Snapshot()
+	return p.slowMachine.Snapshot()
 }
 
 func (p *program) Restore(from io.Reader) error {
 	if p.onRestore != nil {
 		return p.onRestore(from)
 	}
-	return p.sloth.Restore(from)
+	return p.slowMachine.Restore(from)
 }
 
-type leaving struct{ count }
+type exitingSnapshot struct{ count }
 
-func (leaving) WriteTo(io.Writer) (int64, error) { runtime.Goexit(); return 0, nil }
+func (exitingSnapshot) WriteTo(io.Writer) (int64, error) { runtime.Goexit(); return 0, nil }
 
-// TestAMachineThatBreaksItsContract stops its replica, with a failure that names the mistake, so that nothing waits
-// for a goroutine that has ended.
+// A state machine that breaks its contract stops the replica with an error that names the mistake. Nothing keeps
+// waiting for a goroutine that has exited.
 func TestAMachineThatBreaksItsContract(t *testing.T) {
 	for name, test := range map[string]struct {
 		program *program
@@ -61,7 +61,7 @@ func TestAMachineThatBreaksItsContract(t *testing.T) {
 			&program{onSnapshot: func() (replication.Snapshot, error) { runtime.Goexit(); return nil, nil }}, "Snapshot ended its goroutine",
 		},
 		"WriteTo ends its goroutine": {
-			&program{onSnapshot: func() (replication.Snapshot, error) { return leaving{}, nil }}, "WriteTo or Release of a snapshot ended its goroutine",
+			&program{onSnapshot: func() (replication.Snapshot, error) { return exitingSnapshot{}, nil }}, "WriteTo or Release of a snapshot ended its goroutine",
 		},
 		"Snapshot returns nothing": {
 			&program{onSnapshot: func() (replication.Snapshot, error) { return nil, nil }}, "snapshot at operation 1: it returned neither a snapshot nor an error",
@@ -88,9 +88,8 @@ func TestAMachineThatBreaksItsContract(t *testing.T) {
 	}
 }
 
-// TestWhatApplyMayCall: a handover, or a change of the members, from inside Apply ends with its context at the latest, and so
-// does Close afterwards.
-func TestWhatApplyMayCall(t *testing.T) {
+// A handover or reconfiguration called from Apply returns when its context ends at the latest, and Close still works.
+func TestCallsFromApplyEndWithTheirContext(t *testing.T) {
 	for name, call := range map[string]func(context.Context, *vr.Replica) error{
 		"TransferPrimary": func(ctx context.Context, r *vr.Replica) error { return r.TransferPrimary(ctx, 0) },
 		"Reconfigure": func(ctx context.Context, r *vr.Replica) error {
@@ -181,8 +180,7 @@ func (large) WriteTo(w io.Writer) (int64, error) {
 	return 1 << 20, binary.Write(w, binary.BigEndian, make([]byte, 1<<20))
 }
 
-// TestCallbacksThatEndTheirGoroutine: each caller is answered once when a replica closes, though the functions that it calls end
-// the goroutine, as a test's FailNow does.
+// Close calls each pending callback exactly once, even if the callbacks exit their goroutine, as a test's FailNow does.
 func TestCallbacksThatEndTheirGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, err := vrtest.Start(3, quick)

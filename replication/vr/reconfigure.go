@@ -12,16 +12,16 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// reconfiguration is a waiting call of Reconfigure.
+// reconfiguration is a pending call of Reconfigure.
 type reconfiguration struct {
 	change replication.Change
 	report replication.Report // the primary's report at the time of the proposal
-	// done gets the answer, and before that one that says that the change is proposed, if it is. It has room for both.
-	done chan reconfigured
+	// done receives the result, preceded by a notification if the change is proposed. It buffers both.
+	done chan reconfigurationResult
 }
 
-// reconfigured is the answer to a call of Reconfigure.
-type reconfigured struct {
+// reconfigurationResult is the result of a call of Reconfigure.
+type reconfigurationResult struct {
 	report   replication.Report
 	err      error
 	proposed bool
@@ -30,21 +30,21 @@ type reconfigured struct {
 // reconfigurationsMax bounds the requests in the mailbox.
 const reconfigurationsMax = 64
 
-func (m *mailbox) putReconfiguration(asked *reconfiguration) error {
+func (m *mailbox) putReconfiguration(call *reconfiguration) error {
 	return m.put(func() error {
 		if len(m.work.reconfigurations) >= reconfigurationsMax {
 			return replication.ErrOverloaded
 		}
-		m.work.reconfigurations = append(m.work.reconfigurations, asked)
+		m.work.reconfigurations = append(m.work.reconfigurations, call)
 		return nil
 	})
 }
 
-// withdraw removes a request that the owner has not taken yet, and reports whether it could.
-func (m *mailbox) withdraw(asked *reconfiguration) bool {
+// withdraw removes a request that the event loop has not taken yet, and reports whether it could.
+func (m *mailbox) withdraw(call *reconfiguration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	at := slices.Index(m.work.reconfigurations, asked)
+	at := slices.Index(m.work.reconfigurations, call)
 	if at >= 0 {
 		m.work.reconfigurations = slices.Delete(m.work.reconfigurations, at, at+1)
 	}
@@ -53,28 +53,28 @@ func (m *mailbox) withdraw(asked *reconfiguration) bool {
 
 // Reconfigure implements replication.Reconfigurer.
 func (r *Replica) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
-	asked := &reconfiguration{change: change, done: make(chan reconfigured, 2)}
-	asked.change.Members = slices.Clone(change.Members)
+	call := &reconfiguration{change: change, done: make(chan reconfigurationResult, 2)}
+	call.change.Members = slices.Clone(change.Members)
 	if err := context.Cause(ctx); err != nil {
 		return replication.Report{}, err
 	}
-	if err := r.mailbox.putReconfiguration(asked); err != nil {
+	if err := r.mailbox.putReconfiguration(call); err != nil {
 		return replication.Report{}, err
 	}
-	answer, ok := env.Receive(ctx, r.env, asked.done)
-	if !ok && r.mailbox.withdraw(asked) {
+	result, ok := env.Receive(ctx, r.env, call.done)
+	if !ok && r.mailbox.withdraw(call) {
 		return replication.Report{}, context.Cause(ctx)
 	}
 	if !ok {
-		// The owner has taken the request, and will soon report what it did with it.
-		answer, _ = env.Receive(context.Background(), r.env, asked.done)
+		// The event loop has taken the request, and will soon report whether it proposed the change.
+		result, _ = env.Receive(context.Background(), r.env, call.done)
 	}
-	if answer.proposed {
-		if answer, ok = env.Receive(ctx, r.env, asked.done); !ok {
+	if result.proposed {
+		if result, ok = env.Receive(ctx, r.env, call.done); !ok {
 			return replication.Report{}, fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, context.Cause(ctx))
 		}
 	}
-	return answer.report, answer.err
+	return result.report, result.err
 }
 
 // Membership implements replication.Reconfigurer.
@@ -87,53 +87,53 @@ func (r *Replica) Membership() replication.Membership {
 }
 
 // reconfigure passes requests on to the core, which handles one reconfiguration at a time.
-func (o *owner) reconfigure(asked []*reconfiguration) {
-	for _, work := range asked {
-		report, err := o.propound(&work.change)
+func (l *eventLoop) reconfigure(calls []*reconfiguration) {
+	for _, work := range calls {
+		report, err := l.proposeChange(&work.change)
 		work.report = report
 		switch {
 		case err != nil && !work.change.DryRun:
-			o.counters.reconfigurations[0].Add(1)
+			l.counters.reconfigurations[0].Add(1)
 			fallthrough
 		case work.change.DryRun:
-			work.done <- reconfigured{report: report, err: err}
+			work.done <- reconfigurationResult{report: report, err: err}
 		default:
-			o.options.Logger.Info("reconfiguring", "group", o.options.Group, "replica", o.options.Self, "epoch", report.Epoch,
+			l.options.Logger.Info("reconfiguring", "group", l.options.Group, "replica", l.options.Self, "epoch", report.Epoch,
 				"members", idsOf(work.change.Members))
-			o.changing = work
-			work.done <- reconfigured{proposed: true}
+			l.pendingReconfiguration = work
+			work.done <- reconfigurationResult{proposed: true}
 		}
 	}
 }
 
-// propound has the core check a change, and proposes it unless it is a dry run.
-func (o *owner) propound(change *replication.Change) (replication.Report, error) {
-	epoch := o.core.Membership().Epoch + 1
+// proposeChange has the core check a change, and propose it unless it is a dry run.
+func (l *eventLoop) proposeChange(change *replication.Change) (replication.Report, error) {
+	epoch := l.core.Membership().Epoch + 1
 	if change.Epoch != 0 {
-		if err := o.core.ExpectNext(core.EpochNumber(change.Epoch)); err != nil {
-			return replication.Report{}, o.translate(err)
+		if err := l.core.ExpectNext(core.EpochNumber(change.Epoch)); err != nil {
+			return replication.Report{}, l.translate(err)
 		}
 	}
 	members := coreMembers(change.Members)
-	last := o.core.Status().Op
-	found, err := o.core.Reconfigure(members, change.DryRun)
+	last := l.core.Status().Op
+	found, err := l.core.Reconfigure(members, change.DryRun)
 	report := replication.Report{Epoch: uint64(epoch)}
 	for i := range found {
-		report.Replicas = append(report.Replicas, o.describe(&found[i], members, last))
+		report.Replicas = append(report.Replicas, l.describe(&found[i], members, last))
 	}
 	if err != nil {
-		err = o.translate(err)
+		err = l.translate(err)
 	}
 	return report, err
 }
 
 // describe makes one row of a report. last is the end of the primary's log.
-func (o *owner) describe(found *core.MemberReport, next []core.Member, last core.OpNumber) replication.ReplicaReport {
+func (l *eventLoop) describe(found *core.MemberReport, next []core.Member, last core.OpNumber) replication.ReplicaReport {
 	row := replication.ReplicaReport{
 		Was: found.Was, Will: found.Will,
 		Heard: found.Heard, Op: replication.OpNumber(found.Op), Lag: uint64(last - min(found.Op, last)), Ready: found.Ready,
 	}
-	for _, member := range slices.Concat(o.core.Membership().Members, next) { // next, for a future member
+	for _, member := range slices.Concat(l.core.Membership().Members, next) { // next, for a future member
 		if member.ID == found.ID {
 			row.Member = describeMember(member)
 		}
@@ -141,29 +141,29 @@ func (o *owner) describe(found *core.MemberReport, next []core.Member, last core
 	return row
 }
 
-// answerReconfiguration tells the caller the outcome.
-func (o *owner) answerReconfiguration(ended *core.Reconfiguration) {
-	o.options.Logger.Info("reconfiguration", "group", o.options.Group, "replica", o.options.Self, "outcome", ended.Outcome.String(), "epoch", ended.Epoch)
-	o.counters.reconfigurations[ended.Outcome].Add(1)
+// completeReconfiguration reports the outcome to the caller.
+func (l *eventLoop) completeReconfiguration(ended *core.Reconfiguration) {
+	l.options.Logger.Info("reconfiguration", "group", l.options.Group, "replica", l.options.Self, "outcome", ended.Outcome.String(), "epoch", ended.Epoch)
+	l.counters.reconfigurations[ended.Outcome].Add(1)
 	var err error
 	switch ended.Outcome {
 	case core.ReconfigurationDone:
 	case core.ReconfigurationOvertaken:
-		err = o.notPrimary()
+		err = l.notPrimary()
 	case core.ReconfigurationUnknown:
-		err = fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, errors.Join(errDropped, o.core.Failure()))
+		err = fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, errors.Join(errDropped, l.core.Failure()))
 	}
-	asked := o.changing
-	o.changing = nil
-	asked.done <- reconfigured{report: asked.report, err: err}
+	call := l.pendingReconfiguration
+	l.pendingReconfiguration = nil
+	call.done <- reconfigurationResult{report: call.report, err: err}
 }
 
-// enter records that the replica has entered an epoch.
-func (o *owner) enter(membership *core.Membership) {
-	status := o.core.Status()
-	o.options.Logger.Info("epoch", "group", o.options.Group, "replica", o.options.Self, "epoch", membership.Epoch, "members", membership.IDs(),
+// recordEpoch logs and counts the start of an epoch.
+func (l *eventLoop) recordEpoch(membership *core.Membership) {
+	status := l.core.Status()
+	l.options.Logger.Info("epoch", "group", l.options.Group, "replica", l.options.Self, "epoch", membership.Epoch, "members", membership.IDs(),
 		"op", membership.Op, "status", status.Status.String())
-	o.counters.epochsEntered.Add(1)
+	l.counters.epochsEntered.Add(1)
 }
 
 // reconfigurationLabel returns an outcome as a label.
@@ -174,14 +174,14 @@ func reconfigurationLabel(outcome core.ReconfigurationOutcome) string {
 	return outcome.String()
 }
 
-// refuseReconfigurations answers the waiting callers when the owner ends. A proposed change may still happen.
-func (o *owner) refuseReconfigurations(rest []*reconfiguration, refusal error) {
-	if o.changing != nil {
-		o.changing.done <- reconfigured{report: o.changing.report, err: fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, refusal)}
-		o.changing = nil
+// refuseReconfigurations fails the pending callers when the event loop ends. A proposed change may still happen.
+func (l *eventLoop) refuseReconfigurations(rest []*reconfiguration, refusal error) {
+	if l.pendingReconfiguration != nil {
+		l.pendingReconfiguration.done <- reconfigurationResult{report: l.pendingReconfiguration.report, err: fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, refusal)}
+		l.pendingReconfiguration = nil
 	}
 	for _, work := range rest {
-		work.done <- reconfigured{err: refusal}
+		work.done <- reconfigurationResult{err: refusal}
 	}
 }
 
@@ -197,7 +197,7 @@ func coreMembers(members []replication.Member) []core.Member {
 	return translated
 }
 
-// describeMembership converts the core's type to the contract's.
+// describeMembership converts the core's membership to that of package replication.
 func describeMembership(membership core.Membership) replication.Membership {
 	described := replication.Membership{Epoch: uint64(membership.Epoch), LargestID: replication.ReplicaID(membership.LargestID)}
 	for _, member := range membership.Members {
@@ -220,7 +220,7 @@ func idsOf(members []replication.Member) []replication.ReplicaID {
 	return ids
 }
 
-// replicaIDs converts the core's ids to the contract's.
+// replicaIDs converts the core's ids to those of package replication.
 func replicaIDs(ids []core.ReplicaID) []replication.ReplicaID {
 	translated := make([]replication.ReplicaID, len(ids))
 	for i, id := range ids {

@@ -17,11 +17,12 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// TestAMemberThatWasAway for two epochs comes back with messages of its own, which count for nothing; it is told, and
-// enters the newest one.
-func TestAMemberThatWasAway(t *testing.T) { synctest.Test(t, testAMemberThatWasAway) }
+// A member that missed two epochs returns. Its messages are ignored, it is notified, and it enters the newest epoch.
+func TestMemberCatchesUpOverTwoEpochs(t *testing.T) {
+	synctest.Test(t, testMemberCatchesUpOverTwoEpochs)
+}
 
-func testAMemberThatWasAway(t *testing.T) {
+func testMemberCatchesUpOverTwoEpochs(t *testing.T) {
 	entered := make(chan core.EpochNumber, 8)
 	g := newChangingGroup(t, 3, func(o *vr.Options) {
 		o.Trace = func(event vr.TraceEvent) {
@@ -38,7 +39,7 @@ func testAMemberThatWasAway(t *testing.T) {
 	away := g.backups(leader)[0]
 	g.converged(10)
 	three := g.join()
-	g.network.cut(core.ReplicaID(away+1), true, true) // from all other replicas
+	g.network.cut(core.ReplicaID(away+1), true, true)
 	g.reconfigure(0, 1, 2, three)
 	four := g.join()
 	g.network.cut(core.ReplicaID(away+1), true, true)
@@ -61,7 +62,7 @@ func testAMemberThatWasAway(t *testing.T) {
 	g.sameLogs(0, 1, 2, three, four)
 }
 
-// TestRestartsFindTheNewestEpoch: with options as they were, all at once and each alone, newcomers and leavers too.
+// Replicas restart with their original options, together and one by one, added and removed members included.
 func TestRestartsFindTheNewestEpoch(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testRestartsFindTheNewestEpoch)
@@ -85,7 +86,7 @@ func testRestartsFindTheNewestEpoch(t *testing.T) {
 	g.mustCommit(21, 30)
 	membership := g.replicas[next[0]].Membership()
 	require.Equal(t, replication.Membership{Epoch: 1, Members: members(next...), LargestID: 6}, membership)
-	g.left(leader) // it says so each time anew
+	g.left(leader) // it reports that after each restart
 	for _, i := range next {
 		g.stop(i)
 		g.mustCommit(31+10*i, 40+10*i)
@@ -96,15 +97,15 @@ func testRestartsFindTheNewestEpoch(t *testing.T) {
 	g.sameLogs(next...)
 }
 
-// TestANewcomerFarBehind fetches a checkpoint in many chunks, from backups too, while the group continues.
-func TestANewcomerFarBehind(t *testing.T) { synctest.Test(t, testANewcomerFarBehind) }
+// A learner far behind fetches a checkpoint in many chunks, from backups too, while the group serves.
+func TestLearnerFarBehindCatchesUp(t *testing.T) { synctest.Test(t, testLearnerFarBehindCatchesUp) }
 
-func testANewcomerFarBehind(t *testing.T) {
+func testLearnerFarBehindCatchesUp(t *testing.T) {
 	g := newChangingGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 20 })
 	for _, machine := range g.machines {
 		machine.pad(3 << 20)
 	}
-	for first := 1; first < 100; first += 50 { // after the second no log reaches down to the beginning, whomever it asks
+	for first := 1; first < 100; first += 50 { // the second checkpoint compacts the start of every log
 		g.mustCommit(first, first+49)
 		g.converged(uint64(first + 49))
 		for _, replica := range g.replicas {
@@ -128,9 +129,9 @@ func testANewcomerFarBehind(t *testing.T) {
 	g.sameLogs(0, 1, 2, fresh)
 }
 
-// TestANewcomerThatIsNeverReady is refused each time, and the report says why. One that was heard once and is silent
-// since does not count.
-func TestANewcomerThatIsNeverReady(t *testing.T) {
+// Reconfigure refuses a learner that never catches up, and the report says why. A learner that has gone silent does not
+// count.
+func TestLearnerThatNeverCatchesUpIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newChangingGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 10 })
 		g.mustCommit(1, 15)
@@ -165,15 +166,15 @@ func TestANewcomerThatIsNeverReady(t *testing.T) {
 	})
 }
 
-// TestStrangersAreRefused: messages from a replica that is neither joining nor a member do not count.
-func TestStrangersAreRefused(t *testing.T) { synctest.Test(t, testStrangersAreRefused) }
+// Messages from a replica that is neither a learner nor a member are refused.
+func TestUnknownPeersAreRefused(t *testing.T) { synctest.Test(t, testUnknownPeersAreRefused) }
 
-func testStrangersAreRefused(t *testing.T) {
+func testUnknownPeersAreRefused(t *testing.T) {
 	g := newChangingGroup(t, 3, nil)
 	g.mustCommit(1, 5)
 	g.primary()
 	stranger := g.grow()
-	g.first, g.asked[stranger] = 4, nil // it takes itself for a member of four
+	g.first, g.seeds[stranger] = 4, nil // it believes that it is one of four members
 	g.start(stranger)
 	g.eventually("it is refused", func() bool {
 		return slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool { return g.measured(i, "messages_refused.stranger") > 0 })
@@ -205,7 +206,7 @@ func isolated(t *testing.T) (g *group, leader int, cancel context.CancelCauseFun
 	return g, leader, cancel, ended
 }
 
-// TestReconfigureEndsWithItsContext: what is proposed cannot be taken back, and what was not certainly never happens.
+// A proposed change cannot be cancelled, and a change that was cancelled before its proposal never happens.
 func TestReconfigureEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testReconfigureEndsWithItsContext)
@@ -224,7 +225,7 @@ func testReconfigureEndsWithItsContext(t *testing.T) {
 	_, err = g.replicas[leader].Reconfigure(gone, replication.Change{Members: members(0, 1)})
 	require.ErrorIs(t, err, cause)
 	require.True(t, replication.DidNotHappen(err))
-	// The others go on without it: how they do is the way to find out.
+	// The others continue without it, and their membership shows the outcome.
 	next, _ := g.primary(leader)
 	g.mustCommit(6, 10, leader)
 	require.Zero(t, g.replicas[next].Membership().Epoch)
@@ -233,7 +234,7 @@ func testReconfigureEndsWithItsContext(t *testing.T) {
 	require.Zero(t, g.replicas[leader].Status().Epoch)
 }
 
-// TestAReconfigurationThatIsOvertaken: another log has something else in its place, and that is certain.
+// If another entry replaces the RECONFIGURATION, the caller learns that the change never happens.
 func TestAReconfigurationThatIsOvertaken(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testAReconfigurationThatIsOvertaken)
@@ -254,7 +255,7 @@ func testAReconfigurationThatIsOvertaken(t *testing.T) {
 	g.sameLogs(0, 1, 2)
 }
 
-// TestAReconfigurationThatIsInherited: the primary dies, its successor finds the change in its log and completes it.
+// The primary dies, and its successor finds the change in its log and completes it.
 func TestAReconfigurationThatIsInherited(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testAReconfigurationThatIsInherited)
@@ -291,7 +292,7 @@ func testAReconfigurationThatIsInherited(t *testing.T) {
 	g.sameLogs(0, 1, 2)
 }
 
-// TestCloseWhileReconfiguring answers the caller.
+// Close fails a pending Reconfigure.
 func TestCloseWhileReconfiguring(t *testing.T) { synctest.Test(t, testCloseWhileReconfiguring) }
 
 func testCloseWhileReconfiguring(t *testing.T) {
@@ -302,8 +303,8 @@ func testCloseWhileReconfiguring(t *testing.T) {
 	require.ErrorIs(t, err, replication.ErrOutcomeUnknown)
 }
 
-// TestThoseWhoLeftAreDropped: once the epoch no longer has to be told to others, only members are kept as contacts.
-func TestThoseWhoLeftAreDropped(t *testing.T) {
+// Once the epoch no longer needs announcing, only members remain contacts.
+func TestRemovedMembersAreDroppedFromContacts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newChangingGroup(t, 3, nil)
 		g.mustCommit(1, 5)
@@ -320,12 +321,12 @@ func TestThoseWhoLeftAreDropped(t *testing.T) {
 		require.Contains(t, reached, core.ReplicaID(dead+1), "it may still leave")
 		require.Equal(t, "host-4:1", reached[core.ReplicaID(fresh+1)])
 		time.Sleep(10 * vr.ViewChangeTimeoutMaxDefault)
-		g.mustCommit(6, 6) // what an idle primary has to say tells its transport too
+		g.mustCommit(6, 6) // the next Ready passes the new contacts to the transport
 		for _, i := range next {
 			require.NotContains(t, g.network.contactsOf(core.ReplicaID(i+1)), core.ReplicaID(dead+1))
 			require.Len(t, g.network.contactsOf(core.ReplicaID(i+1)), 2)
 		}
-		// It comes back all the same: it is heard, and told.
+		// A removed replica can still make contact, and is notified.
 		g.start(dead)
 		g.left(dead)
 		g.converged(6)
@@ -333,13 +334,13 @@ func TestThoseWhoLeftAreDropped(t *testing.T) {
 	})
 }
 
-// TestAWipedReplicaComesBack in a later life of its id, once the group has committed that, and serves like any other.
-func TestAWipedReplicaComesBack(t *testing.T) {
+// A wiped replica rejoins under a new incarnation once the group has committed that, and then serves like any other.
+func TestWipedReplicaRejoins(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testAWipedReplicaComesBack)
+	synctest.Test(t, testWipedReplicaRejoins)
 }
 
-func testAWipedReplicaComesBack(t *testing.T) {
+func testWipedReplicaRejoins(t *testing.T) {
 	incarnations := map[replication.ReplicaID]uint64{}
 	g := newChangingGroup(t, 3, func(o *vr.Options) {
 		steady(o)
@@ -373,7 +374,7 @@ func testAWipedReplicaComesBack(t *testing.T) {
 	g.converged(40)
 }
 
-// TestGrowingOnDisks: newcomers have directories of their own, and all restart at once from what is in them.
+// Learners have their own directories, and all replicas restart from disk at once.
 func TestGrowingOnDisks(t *testing.T) {
 	t.Parallel()
 	for _, durability := range []vr.Durability{vr.DurabilitySync, vr.DurabilityAsync} {
@@ -417,13 +418,13 @@ func TestGrowingOnDisks(t *testing.T) {
 	}
 }
 
-// TestALeaverWithoutTheEndOfItsLog writes no checkpoint of an epoch that is over: who its members were it cannot tell. It
-// waits for what it has lost.
-func TestALeaverWithoutTheEndOfItsLog(t *testing.T) {
-	synctest.Test(t, testALeaverWithoutTheEndOfItsLog)
+// A leaving replica writes no checkpoint in a past epoch, whose members it does not know. It waits for the entries that
+// it has lost.
+func TestLeavingReplicaWithoutTheEndOfItsLog(t *testing.T) {
+	synctest.Test(t, testLeavingReplicaWithoutTheEndOfItsLog)
 }
 
-func testALeaverWithoutTheEndOfItsLog(t *testing.T) {
+func testLeavingReplicaWithoutTheEndOfItsLog(t *testing.T) {
 	next := core.Membership{
 		Epoch: 1, Op: 10, View: 2, Hash: 7, Members: []core.Member{{ID: 2}, {ID: 3}}, Previous: []core.ReplicaID{1, 2, 3}, LargestID: 3,
 	}
@@ -443,7 +444,7 @@ func testALeaverWithoutTheEndOfItsLog(t *testing.T) {
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, replica.Close()) }()
-	require.Eventually(t, func() bool { return replica.Status().Applied == 5 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return replica.Status().Applied == 5 }, waitTimeout, time.Millisecond)
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	require.ErrorIs(t, replica.Checkpoint(short), context.DeadlineExceeded)

@@ -31,17 +31,17 @@ func newChangingGroup(t *testing.T, n int, change func(*vr.Options)) *group {
 	return g
 }
 
-// steady uses long time-outs, for tests in which replicas are finally missed all the same.
+// steady sets long timeouts, for tests in which a failure is still detected eventually.
 func steady(o *vr.Options) { o.ViewChangeTimeoutMin = 2 * time.Second }
 
-// grow makes room for one more replica and returns its place.
+// grow adds a slot for one more replica and returns its index.
 func (g *group) grow() int {
 	g.storages = append(g.storages, storage.NewMemory())
 	g.directories, g.machines, g.replicas = append(g.directories, ""), append(g.machines, nil), append(g.replicas, nil)
 	return len(g.replicas) - 1
 }
 
-// join starts a newcomer, which is no member yet.
+// join starts a learner.
 func (g *group) join() int {
 	g.t.Helper()
 	i := g.grow()
@@ -49,11 +49,11 @@ func (g *group) join() int {
 	return i
 }
 
-// joinAt starts the newcomer of a place that is there.
+// joinAt starts a learner in an existing slot.
 func (g *group) joinAt(i int) {
 	g.t.Helper()
 	leader, _ := g.primary()
-	g.asked[i] = g.replicas[leader].Status().Members
+	g.seeds[i] = g.replicas[leader].Status().Members
 	g.start(i)
 }
 
@@ -66,16 +66,16 @@ func members(places ...int) []replication.Member {
 	return next
 }
 
-// reconfigure changes the members to those at these places.
+// reconfigure changes the members to the replicas with these indices.
 func (g *group) reconfigure(places ...int) replication.Report {
 	g.t.Helper()
-	return g.becomes(members(places...)...)
+	return g.reconfigureTo(members(places...)...)
 }
 
-// becomes changes the members, waiting for newcomers and for a primary, and returns the report of the primary that did it.
-func (g *group) becomes(next ...replication.Member) replication.Report {
+// reconfigureTo changes the members, retrying until the learners and a primary are ready, and returns the report.
+func (g *group) reconfigureTo(next ...replication.Member) replication.Report {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(g.t.Context(), waitTimeout)
 	defer cancel()
 	for last := error(nil); ; {
 		leader, _ := g.primary()
@@ -92,7 +92,7 @@ func (g *group) becomes(next ...replication.Member) replication.Report {
 		last = err
 		retry := errors.Is(err, replication.ErrNewcomer) || errors.Is(err, replication.ErrQuorum) || errors.Is(err, replication.ErrNotPrimary)
 		require.True(g.t, retry || errors.Is(err, replication.ErrReconfiguring), "%v", err)
-		time.Sleep(vr.TickIntervalDefault) // nothing is waited for but time itself: to be heard takes some
+		time.Sleep(vr.TickIntervalDefault) // the learner needs time to make contact
 	}
 }
 
@@ -126,7 +126,7 @@ func (g *group) left(place int) {
 	g.stop(place)
 }
 
-// sameLogs closes all replicas and compares what is left of their logs on the disks of those at these places.
+// sameLogs closes all replicas and compares the stored logs of those with these indices.
 func (g *group) sameLogs(places ...int) {
 	g.t.Helper()
 	g.closeAll()
@@ -145,7 +145,7 @@ func (g *group) sameLogs(places ...int) {
 	require.True(g.t, compared > 0 || len(places) == 1)
 }
 
-// measured is a value at this moment.
+// measured returns the current value of a measure.
 func (g *group) measured(place int, name string) uint64 {
 	g.t.Helper()
 	values := g.replicas[place].Measure().Values
@@ -158,7 +158,7 @@ func (g *group) operations(place int) uint64 {
 	return applied
 }
 
-// TestOneReconfigurationAtATime, and none during a transfer of the primary's role.
+// Reconfigure is refused during another reconfiguration or a handover.
 func TestOneReconfigurationAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newChangingGroup(t, 3, nil)
@@ -172,7 +172,7 @@ func TestOneReconfigurationAtATime(t *testing.T) {
 		require.ErrorIs(t, err, replication.ErrTransferUnderWay)
 		require.ErrorIs(t, <-ended, replication.ErrBehind)
 
-		// The other backup's answers are lost: the change stays where it is.
+		// The other backup's responses are lost, so the change stays uncommitted.
 		g.network.cut(core.ReplicaID(g.backups(leader)[0]+1), false, true)
 		go func() {
 			_, err := g.replicas[leader].Reconfigure(t.Context(), replication.Change{Members: members(leader)})

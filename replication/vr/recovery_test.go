@@ -18,37 +18,37 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// mortal is a storage whose replica may be killed: what ends in order otherwise does not.
-type mortal struct {
+// killableStorage can simulate a killed process, which skips the clean shutdown.
+type killableStorage struct {
 	vr.Storage
 	dead bool // read when its replica is closed
-	// volatile: what is written from now on does not reach the disk before the power fails.
+	// volatile makes later writes get lost, as in a power failure.
 	volatile atomic.Bool
 }
 
-func (m *mortal) Write(batch vr.Batch) error {
+func (m *killableStorage) Write(batch vr.Batch) error {
 	if m.volatile.Load() {
 		return nil
 	}
 	return m.Storage.Write(batch)
 }
 
-func (m *mortal) MarkClean() error {
+func (m *killableStorage) MarkClean() error {
 	if m.dead {
 		return nil
 	}
 	return m.Storage.MarkClean()
 }
 
-// lossyGroup is a group over directories in a durability in which a crash loses something.
+// lossyGroup is a group on disk, in a durability mode in which a crash loses data.
 type lossyGroup struct {
 	*group
-	mortals []*mortal
+	mortals []*killableStorage
 }
 
 func newLossyGroup(t *testing.T, n int, durability vr.Durability) *lossyGroup {
 	t.Helper()
-	g := &lossyGroup{mortals: make([]*mortal, n)}
+	g := &lossyGroup{mortals: make([]*killableStorage, n)}
 	directories := make([]string, n)
 	for i := range directories {
 		directories[i] = t.TempDir() // removed after the group is closed
@@ -68,12 +68,12 @@ func (g *lossyGroup) open(i int, durability vr.Durability) {
 	g.t.Helper()
 	disk, err := storage.Open(g.directories[i], storage.Options{Durability: durability})
 	require.NoError(g.t, err)
-	g.mortals[i] = &mortal{Storage: disk}
+	g.mortals[i] = &killableStorage{Storage: disk}
 	g.storages[i] = g.mortals[i]
 	g.start(i)
 }
 
-// kill ends a replica as if its process were killed: nothing that waits reaches the disk as a clean end.
+// kill stops a replica as if its process were killed, without a clean shutdown.
 func (g *lossyGroup) kill(i int) {
 	g.t.Helper()
 	g.mortals[i].dead = true
@@ -104,7 +104,7 @@ func TestCleanStopNeedsNoRecovery(t *testing.T) {
 	}
 }
 
-// More than f have lost something at once: the group stays stopped and says why.
+// If more than f replicas have lost data at once, the group stays unavailable and reports why.
 func TestTooManyRecovering(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testTooManyRecovering)
@@ -129,16 +129,18 @@ func testTooManyRecovering(t *testing.T) {
 		}
 		_ = env.Sleep(ctx, env.Machine(), 20*time.Millisecond)
 	}
-	// A clean stop of one that recovers is no clean end: it still has to.
+	// A replica that is closed during recovery must still recover after a restart.
 	g.stop(0)
 	g.open(0, vr.DurabilityMemory)
 	require.Equal(t, "recovering", g.protocol(0))
 }
 
-// TestStorageThatKeepsLess: a replica does not promise what its storage does not keep, and the mistake costs nothing.
-func TestStorageThatKeepsLess(t *testing.T) { synctest.Test(t, testStorageThatKeepsLess) }
+// Open refuses a storage with weaker durability than the replica's, and leaves the shutdown marker intact.
+func TestStorageWithWeakerDurabilityIsRefused(t *testing.T) {
+	synctest.Test(t, testStorageWithWeakerDurabilityIsRefused)
+}
 
-func testStorageThatKeepsLess(t *testing.T) {
+func testStorageWithWeakerDurabilityIsRefused(t *testing.T) {
 	for _, wrong := range []struct{ promised, kept vr.Durability }{
 		{vr.DurabilitySync, vr.DurabilityAsync}, {vr.DurabilitySync, vr.DurabilityMemory}, {vr.DurabilityAsync, vr.DurabilityMemory},
 	} {
@@ -151,7 +153,7 @@ func testStorageThatKeepsLess(t *testing.T) {
 			Self: 1, Members: []replication.ReplicaID{1}, Storage: kept, StateMachine: &journal{}, Durability: wrong.promised,
 		})
 		require.ErrorIs(t, err, vr.ErrOptions)
-		require.ErrorContains(t, err, fmt.Sprintf("%v, the Storage keeps %v", wrong.promised, wrong.kept))
+		require.ErrorContains(t, err, fmt.Sprintf("%v, but the Storage only provides %v", wrong.promised, wrong.kept))
 		require.NoError(t, kept.Close())
 		g.open(0, wrong.kept)
 		g.mustCommit(4, 4)
@@ -167,12 +169,12 @@ func TestParseDurability(t *testing.T) {
 	}
 	_, err := vr.ParseDurability("")
 	require.ErrorIs(t, err, vr.ErrOptions)
-	require.ErrorContains(t, err, "sync, async and memory")
+	require.ErrorContains(t, err, "sync, async or memory")
 	require.Equal(t, "durability 9", core.Durability(9).String())
 }
 
-// A power cut in async: what had not reached the disk is gone, though it was acknowledged, and comes back from the
-// others.
+// A power failure in async mode loses acknowledged entries that were not synced. They are recovered from the other
+// replicas.
 func TestRecoveryAfterAPowerCut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testRecoveryAfterAPowerCut)
@@ -180,11 +182,11 @@ func TestRecoveryAfterAPowerCut(t *testing.T) {
 
 func testRecoveryAfterAPowerCut(t *testing.T) {
 	memories := make([]*storage.Memory, 3)
-	mortals := make([]*mortal, 3)
+	mortals := make([]*killableStorage, 3)
 	storages := make([]vr.Storage, 3)
 	for i := range storages {
 		memories[i] = storage.NewMemory()
-		mortals[i] = &mortal{Storage: memories[i]}
+		mortals[i] = &killableStorage{Storage: memories[i]}
 		storages[i] = mortals[i]
 	}
 	g := newGroupOver(t, storages, func(options *vr.Options) { options.Durability = vr.DurabilityAsync })

@@ -14,7 +14,7 @@ type refusalReason uint8
 const (
 	refusedMalformed refusalReason = iota
 	refusedEpoch
-	refusedStranger
+	refusedUnknownPeer
 	refusedView
 	refusedIncarnation
 	refusedInvalid
@@ -24,19 +24,19 @@ const (
 // String returns the reason as a label.
 func (r refusalReason) String() string {
 	return [refusalReasons]string{
-		refusedMalformed: "malformed",
-		refusedEpoch:     "epoch",
-		refusedStranger:  "stranger",
-		refusedView:      "view",
+		refusedMalformed:   "malformed",
+		refusedEpoch:       "epoch",
+		refusedUnknownPeer: "stranger",
+		refusedView:        "view",
 
 		refusedIncarnation: "stale_incarnation",
 		refusedInvalid:     "invalid",
 	}[r]
 }
 
-func whyRefused(err error) refusalReason {
+func reasonForRefusal(err error) refusalReason {
 	for reason, target := range map[refusalReason]error{
-		refusedMalformed: errMalformed, refusedEpoch: errEpoch, refusedStranger: core.ErrUnknownPeer, refusedView: core.ErrViewNumber,
+		refusedMalformed: errMalformed, refusedEpoch: errEpoch, refusedUnknownPeer: core.ErrUnknownPeer, refusedView: core.ErrViewNumber,
 		refusedIncarnation: core.ErrIncarnation,
 	} {
 		if errors.Is(err, target) {
@@ -62,10 +62,10 @@ func (r *refusals) describe(values map[string]uint64) {
 	}
 }
 
-// refuse counts a refused message and logs a warning, once a minute for the same sender and reason. A wrong epoch is
-// no reason to warn: members enter an epoch one after the other, and a member that was away enters it later still.
+// refuse counts a refused message and logs a warning, at most once a minute per sender and reason. A wrong epoch causes
+// no warning, because members normally enter an epoch at different times.
 func (r *Replica) refuse(from core.ReplicaID, err error) {
-	reason := whyRefused(err)
+	reason := reasonForRefusal(err)
 	attributes := []any{"group", r.options.Group, "replica", r.options.Self, "from", from, "reason", reason.String(), "detail", err}
 	if reason == refusedEpoch {
 		r.options.Logger.Debug("message of another epoch", attributes...)

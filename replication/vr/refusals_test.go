@@ -39,18 +39,18 @@ func (w *warnings) count(text string) int {
 // Messages that no correct member sends are refused, counted by reason, and logged once a minute for each sender and
 // reason, so a flood of them makes one line. Messages of other epochs are not logged. The group continues, and no
 // replica follows an impossible view.
-func TestWhatIsRefusedIsCountedAndToldOnce(t *testing.T) {
-	synctest.Test(t, testWhatIsRefusedIsCountedAndToldOnce)
+func TestRefusedMessagesAreCountedAndLoggedOnce(t *testing.T) {
+	synctest.Test(t, testRefusedMessagesAreCountedAndLoggedOnce)
 }
 
-func testWhatIsRefusedIsCountedAndToldOnce(t *testing.T) {
+func testRefusedMessagesAreCountedAndLoggedOnce(t *testing.T) {
 	log := &warnings{}
 	g := newMemoryGroup(t, 3, func(o *vr.Options) {
 		o.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	})
 	g.mustCommit(1, 1)
 	leader, view := g.primary()
-	target := g.network.way(99, core.ReplicaID(leader+1))
+	target := g.network.route(99, core.ReplicaID(leader+1))
 	other := core.ReplicaID(g.backups(leader)[0] + 1)
 	message := func(m *pb.VRMessage) []byte {
 		data, err := proto.Marshal(m)
@@ -79,7 +79,7 @@ func testWhatIsRefusedIsCountedAndToldOnce(t *testing.T) {
 		})
 		told := 1
 		if c.reason == "epoch" {
-			told = 0 // the members of a group do not enter an epoch at one and the same time
+			told = 0 // members enter an epoch at different times, so there is no warning
 		}
 		require.Equal(t, told, log.count("reason="+c.reason), c.reason)
 	}

@@ -8,12 +8,12 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// judgeDamage logs what a storage has lost, and decides whether this replica may start anyway. It can recover from
-// the other members, except in a group of one.
-func (r *Replica) judgeDamage(loaded *Loaded) error {
+// checkDamage logs what a storage has lost, and decides whether the replica may start anyway. It can recover from the
+// other members, except in a group of one.
+func (r *Replica) checkDamage(loaded *Loaded) error {
 	r.counters.forced.Store(uint64(len(loaded.Forced)))
 	for _, line := range loaded.Forced {
-		r.options.Logger.Warn("this replica was forced to start from what it had", "group", r.options.Group, "replica", r.options.Self, "when", line)
+		r.options.Logger.Warn("this replica was forced to start with incomplete data", "group", r.options.Group, "replica", r.options.Self, "when", line)
 	}
 	if len(loaded.Damage) == 0 {
 		return nil
@@ -27,7 +27,7 @@ func (r *Replica) judgeDamage(loaded *Loaded) error {
 	}
 	switch {
 	case r.options.RefuseDamage:
-		return fmt.Errorf("vr: load: repair is refused: %w", found)
+		return fmt.Errorf("vr: load: automatic repair is disabled: %w", found)
 	case r.options.isAlone(loaded):
 		return fmt.Errorf("vr: load: there is no other member to repair it from: %w", found)
 	}
@@ -48,7 +48,7 @@ func (o Options) isAlone(loaded *Loaded) bool {
 // reasonToRecover returns the reason that Status gives while the replica recovers.
 func (o Options) reasonToRecover(loaded *Loaded) string {
 	if len(loaded.Damage) == 0 {
-		return fmt.Sprintf("it did not stop cleanly, and in %v may have lost what it acknowledged", o.Durability)
+		return fmt.Sprintf("it did not stop cleanly, and with durability %v may have lost acknowledged operations", o.Durability)
 	}
 	reason := ""
 	for i, damage := range loaded.Damage {
@@ -60,26 +60,26 @@ func (o Options) reasonToRecover(loaded *Loaded) string {
 	return reason
 }
 
-// repaired records that a recovering replica is complete again.
-func (o *owner) repaired(status *core.ReplicaStatus) {
-	o.options.Logger.Info("recovered", "group", o.options.Group, "replica", o.options.Self, "view", status.View, "op", status.Op, "reason", o.reason)
-	if o.damaged {
-		o.counters.repairs.Add(1)
-		o.damaged = false
+// recordRecovery logs and counts the end of a recovery.
+func (l *eventLoop) recordRecovery(status *core.ReplicaStatus) {
+	l.options.Logger.Info("recovered", "group", l.options.Group, "replica", l.options.Self, "view", status.View, "op", status.Op, "reason", l.reason)
+	if l.damaged {
+		l.counters.repairs.Add(1)
+		l.damaged = false
 	}
 }
 
-// checkpointDamaged handles a checkpoint that was found damaged when a peer fetched it: the state is still in memory,
-// so a new checkpoint replaces the damaged one. The peer asks again later.
-func (o *owner) checkpointDamaged(err error) {
-	o.counters.damages.Add(1)
-	o.options.Logger.Error("the checkpoint is damaged; a new one is written", "group", o.options.Group, "replica", o.options.Self, "error", err)
-	o.renewing = true
+// checkpointDamaged handles a checkpoint that was found corrupt while serving a peer. The state is still in memory, so
+// a new checkpoint replaces it, and the peer retries later.
+func (l *eventLoop) checkpointDamaged(err error) {
+	l.counters.damages.Add(1)
+	l.options.Logger.Error("the checkpoint is damaged; a new one is written", "group", l.options.Group, "replica", l.options.Self, "error", err)
+	l.rewriteCheckpoint = true
 }
 
-// reasonFor returns why this replica is recovering, or accepts no operations; empty if neither is so.
+// reasonFor returns why this replica is recovering or refuses operations, or "".
 func (r *Replica) reasonFor(described *replication.Status) string {
-	full := r.noRoom.Load()
+	full := r.diskFull.Load()
 	switch {
 	case described.Protocol == core.StatusRecovering.String():
 		return r.reason

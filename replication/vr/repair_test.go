@@ -21,8 +21,8 @@ import (
 // groupFlips: go test ./replication/vr -run TestSweepOverAGroup -v -group.flips 5000
 var groupFlips = flag.Int("group.flips", testutil.Size(50, 150), "how many bytes TestSweepOverAGroup flips")
 
-// spoilEntry changes operation 7 wherever it stands in a replica's log.
-func spoilEntry(t *testing.T, directory string) {
+// corruptEntry corrupts every copy of operation 7 in a replica's log.
+func corruptEntry(t *testing.T, directory string) {
 	t.Helper()
 	path := filepath.Join(directory, "replica.db")
 	data, err := os.ReadFile(path)
@@ -32,8 +32,8 @@ func spoilEntry(t *testing.T, directory string) {
 	require.NoError(t, os.WriteFile(path, spoiled, 0o600))
 }
 
-// spoilCheckpoint changes a byte in the middle of the newest checkpoint.
-func spoilCheckpoint(t *testing.T, directory string) {
+// corruptCheckpoint changes a byte in the middle of the newest checkpoint.
+func corruptCheckpoint(t *testing.T, directory string) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(directory, "checkpoint-*"))
 	require.NoError(t, err)
@@ -44,13 +44,13 @@ func spoilCheckpoint(t *testing.T, directory string) {
 	require.NoError(t, os.WriteFile(names[0], data, 0o600))
 }
 
-// In all three durabilities a replica whose entries, or whose checkpoint, or both are damaged repairs them from the
-// others, serves again, and is whole when it starts the next time.
+// In every durability mode, a replica repairs damaged entries, a damaged checkpoint or both from the others. It then
+// serves again, and is intact at its next start.
 func TestDamageIsRepaired(t *testing.T) {
 	t.Parallel()
 	for _, durability := range []vr.Durability{vr.DurabilitySync, vr.DurabilityAsync, vr.DurabilityMemory} {
 		for name, spoil := range map[string][]func(*testing.T, string){
-			"entry": {spoilEntry}, "checkpoint": {spoilCheckpoint}, "both": {spoilEntry, spoilCheckpoint},
+			"entry": {corruptEntry}, "checkpoint": {corruptCheckpoint}, "both": {corruptEntry, corruptCheckpoint},
 		} {
 			testutil.RunVirtualParallel(t, durability.String()+" "+name, func(t *testing.T) {
 				g := newLossyGroup(t, 3, durability)
@@ -82,7 +82,7 @@ func TestDamageIsRepaired(t *testing.T) {
 
 				g.stop(victim)
 				g.open(victim, durability)
-				require.Zero(t, g.replicas[victim].Status().Counters["damages"], "what was damaged is gone")
+				require.Zero(t, g.replicas[victim].Status().Counters["damages"], "the damage is repaired")
 				require.NotEqual(t, "recovering", g.protocol(victim))
 				g.converged(50)
 			})
@@ -90,7 +90,7 @@ func TestDamageIsRepaired(t *testing.T) {
 	}
 }
 
-// While too few others are there to repair from, the status says what is damaged, and a crash begins again.
+// While too few replicas are up to repair from, the status reports the damage, and a crash restarts the repair.
 func TestDamageWaitsForTheOthers(t *testing.T) { synctest.Test(t, testDamageWaitsForTheOthers) }
 
 func testDamageWaitsForTheOthers(t *testing.T) {
@@ -100,7 +100,7 @@ func testDamageWaitsForTheOthers(t *testing.T) {
 	for i := range 3 {
 		g.stop(i)
 	}
-	spoilEntry(t, g.directories[0])
+	corruptEntry(t, g.directories[0])
 	spoiled, err := os.ReadFile(filepath.Join(g.directories[0], "replica.db"))
 	require.NoError(t, err)
 	for range 3 {
@@ -111,7 +111,7 @@ func testDamageWaitsForTheOthers(t *testing.T) {
 		g.stop(0)
 		now, err := os.ReadFile(filepath.Join(g.directories[0], "replica.db"))
 		require.NoError(t, err)
-		require.True(t, bytes.Equal(spoiled, now), "nothing is changed before what replaces it is here")
+		require.True(t, bytes.Equal(spoiled, now), "nothing is changed before the replacement is complete")
 	}
 	for i := range 3 {
 		g.open(i, vr.DurabilitySync)
@@ -120,7 +120,7 @@ func testDamageWaitsForTheOthers(t *testing.T) {
 	g.converged(31)
 }
 
-// Damage on more replicas than the group can lose keeps it stopped, and each says why.
+// If more than f replicas are damaged, the group stays unavailable and each reports why.
 func TestDamageOfAMajorityStops(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testDamageOfAMajorityStops)
@@ -134,12 +134,12 @@ func testDamageOfAMajorityStops(t *testing.T) {
 		g.stop(i)
 	}
 	for i := range 2 {
-		spoilEntry(t, g.directories[i])
+		corruptEntry(t, g.directories[i])
 	}
 	for i := range 3 {
 		g.open(i, vr.DurabilitySync)
 	}
-	alone := g.replicas[2] // Never may ask once more when it has returned, and the test is over
+	alone := g.replicas[2] // Never may call its function once more after the test has ended
 	require.Never(t, func() bool { return alone.Status().Leading }, 1500*time.Millisecond, 20*time.Millisecond)
 	for i := range 2 {
 		require.Equal(t, "recovering", g.protocol(i))
@@ -169,10 +169,10 @@ func testDamageIsRefused(t *testing.T) {
 		}
 		replica, err := open(1)
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return replica.Status().Leading }, patience, 2*time.Millisecond)
+		require.Eventually(t, func() bool { return replica.Status().Leading }, waitTimeout, 2*time.Millisecond)
 		require.NoError(t, replication.Propose(t.Context(), replica, replica.Status().View, []byte("operation 7")).Err)
 		require.NoError(t, replica.Close())
-		spoilEntry(t, directory)
+		corruptEntry(t, directory)
 		before, err := os.ReadFile(filepath.Join(directory, "replica.db"))
 		require.NoError(t, err)
 		members := []replication.ReplicaID{1}
@@ -184,7 +184,7 @@ func testDamageIsRefused(t *testing.T) {
 			var damage *storage.DamageError
 			require.ErrorAs(t, err, &damage)
 			require.ErrorIs(t, err, vr.ErrDamaged)
-			require.ErrorContains(t, err, map[bool]string{true: "repair is refused", false: "no other member"}[refuse])
+			require.ErrorContains(t, err, map[bool]string{true: "automatic repair is disabled", false: "no other member"}[refuse])
 		}
 		after, err := os.ReadFile(filepath.Join(directory, "replica.db"))
 		require.NoError(t, err)
@@ -235,7 +235,7 @@ func testSweepOverAGroup(t *testing.T) {
 	require.Positive(t, refused)
 }
 
-// flipByte flips a byte that is not amid zeros, in any of the files, and returns what takes it back.
+// flipByte flips a byte outside any run of zeros, in any file, and returns a function that restores it.
 func flipByte(t *testing.T, directory string, random *rand.Rand) (restore func()) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(directory, "*"))

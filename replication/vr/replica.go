@@ -25,35 +25,35 @@ var (
 
 // Replica is one replica of a group. Its methods are safe for concurrent use.
 type Replica struct {
-	env      env.Env
-	options  Options
-	mailbox  *mailbox
-	counters counters
-	notices  *telemetry.Notices
-	serving  serving
-	opened   time.Time
-	events   chan replication.Event
+	env              env.Env
+	options          Options
+	mailbox          *mailbox
+	counters         counters
+	notices          *telemetry.Notices
+	checkpointServer checkpointServer
+	opened           time.Time
+	events           chan replication.Event
 
 	closing atomic.Bool   // Close was called
-	stopped chan struct{} // closed when the owner has ended
+	stopped chan struct{} // closed when the event loop has ended
 	closed  chan struct{} // closed when everything has ended
 	result  error         // of Close; written before closed is closed
 
-	// asOf is the time, by clock, that the state is as of; nil: not known.
+	// asOf is the clock reading that the state is as of, or nil if unknown.
 	asOf atomic.Pointer[uint64]
-	// noRoom is the reason why the disk has no room for operations; nil: it has room.
-	noRoom atomic.Pointer[string]
-	// applied is the last operation that the state machine has executed; restoring: a fetched state is being
-	// restored.
-	applied    atomic.Uint64
-	restoring  atomic.Bool
-	hurries    atomic.Bool // the writer of the present checkpoint; see hurry
-	leadership leadership
+	// diskFull is the reason why the disk has no space for operations, or nil.
+	diskFull atomic.Pointer[string]
+	// applied is the last operation that the state machine has executed. restoring means that a fetched checkpoint is
+	// being restored.
+	applied     atomic.Uint64
+	restoring   atomic.Bool
+	unthrottled atomic.Bool // the running checkpoint writer must not sleep; see unthrottleIfUrgent
+	leadership  leadership
 
 	reason string // why it is recovering, if it is; set by Open
 
-	// background ends with Close, or when the replica has failed; all that runs beside the owner ends soon after. writes
-	// is the entry writer.
+	// background is cancelled by Close or by a failure, which ends all goroutines besides the event loop. writes tracks
+	// the entry writer.
 	background   context.Context
 	cancel       context.CancelFunc
 	jobs, writes env.Group
@@ -84,11 +84,10 @@ func OpenIn(e env.Env, options Options) (*Replica, error) {
 	if r.options.Seed == 0 {
 		r.options.Seed = e.Uint64()
 	}
-	r.mailbox, r.notices, r.serving = newMailbox(r.options), telemetry.NoticesByClock(r.options.Logger, e.Now), newServing(e, r.options)
-	// Check this before Load, which removes the mark of a clean end: a mistake in the options must not cost that
-	// mark.
+	r.mailbox, r.notices, r.checkpointServer = newMailbox(r.options), telemetry.NoticesByClock(r.options.Logger, e.Now), newCheckpointServer(e, r.options)
+	// Check this before Load removes the clean-shutdown marker, so that invalid options do not force a recovery.
 	if kept := r.options.Storage.Durability(); kept > r.options.Durability {
-		return nil, fmt.Errorf("%w: Durability is %v, the Storage keeps %v only", ErrOptions, r.options.Durability, kept)
+		return nil, fmt.Errorf("%w: Durability is %v, but the Storage only provides %v", ErrOptions, r.options.Durability, kept)
 	}
 	if err := r.options.Storage.Claim(r.options.owner()); err != nil {
 		return nil, fmt.Errorf("vr: %w", err)
@@ -97,7 +96,7 @@ func OpenIn(e env.Env, options Options) (*Replica, error) {
 	if err != nil {
 		return nil, fmt.Errorf("vr: load: %w", err)
 	}
-	if err := r.judgeDamage(&loaded); err != nil {
+	if err := r.checkDamage(&loaded); err != nil {
 		return nil, err
 	}
 	r.background, r.cancel = context.WithCancel(context.Background())
@@ -117,15 +116,15 @@ func OpenIn(e env.Env, options Options) (*Replica, error) {
 		return nil, err
 	}
 	r.reason = r.options.reasonToRecover(&loaded)
-	o := newOwner(r, machine, loaded)
-	o.publish()
+	loop := newEventLoop(r, machine, loaded)
+	loop.publish()
 	r.options.Logger.Info("replica opened", "group", r.options.Group, "replica", r.options.Self,
 		"view", loaded.HardState.View, "checkpoint", loaded.Checkpoint.Op, "entries", len(loaded.Entries),
 		"durability", r.options.Durability.String(), "log", r.options.Storage.Log(), "status", machine.Status().Status.String())
 	r.options.Transport.Reach(machine.Contacts())
 	r.options.Transport.ServeCheckpoints(r.serveCheckpoint)
 	r.options.Transport.Receive(r.receive)
-	e.Go(o.run)
+	e.Go(loop.run)
 	return r, nil
 }
 
@@ -139,7 +138,7 @@ func (r *Replica) restore(want core.CheckpointMeta) (err error) {
 	if meta != want {
 		return fmt.Errorf("vr: the newest checkpoint is of operation %d, not %d", meta.Op, want.Op)
 	}
-	if err := r.options.StateMachine.Restore(endingReader{ctx: r.background, reader: body}); err != nil {
+	if err := r.options.StateMachine.Restore(cancellableReader{ctx: r.background, reader: body}); err != nil {
 		return fmt.Errorf("vr: restore the state at operation %d: %w", meta.Op, err)
 	}
 	// The checksums are verified only when the body has been read to its end.
@@ -151,13 +150,13 @@ func (r *Replica) restore(want core.CheckpointMeta) (err error) {
 	return nil
 }
 
-// endingReader aborts a long Restore when the replica closes.
-type endingReader struct {
+// cancellableReader aborts a long Restore when the replica closes.
+type cancellableReader struct {
 	ctx    context.Context
 	reader io.Reader
 }
 
-func (r endingReader) Read(data []byte) (int, error) {
+func (r cancellableReader) Read(data []byte) (int, error) {
 	if r.ctx.Err() != nil {
 		return 0, errClosing
 	}
@@ -254,20 +253,19 @@ func (r *Replica) Close() error {
 	return r.result
 }
 
-// markClean records in the storage that nothing is missing from it, after the owner and its jobs have ended. It does
-// not do so for a replica that failed, which cannot know that, or one that is still recovering. With sync nothing is
-// ever missing.
+// markClean writes the clean-shutdown marker, after the event loop and its jobs have ended. A replica that has failed
+// or is still recovering may lack entries, and gets no marker. With sync, none is needed.
 func (r *Replica) markClean() error {
-	if r.options.Durability == DurabilitySync || !r.isWhole() {
+	if r.options.Durability == DurabilitySync || !r.isHealthy() {
 		return nil
 	}
 	if err := r.options.Storage.MarkClean(); err != nil {
-		return fmt.Errorf("vr: clean end: %w", err)
+		return fmt.Errorf("vr: clean shutdown: %w", err)
 	}
 	return nil
 }
 
-func (r *Replica) isWhole() bool {
+func (r *Replica) isHealthy() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.failure == nil && r.status.Status != core.StatusRecovering
@@ -286,13 +284,13 @@ func (r *Replica) receive(from core.ReplicaID, payload []byte) {
 	}
 }
 
-// alone is the Transport of a group of one.
-type alone struct{}
+// noTransport is the Transport of a group of one.
+type noTransport struct{}
 
-func (alone) Send(core.ReplicaID, []byte)          {}
-func (alone) Reach([]core.Member)                  {}
-func (alone) Receive(func(core.ReplicaID, []byte)) {}
-func (alone) ServeCheckpoints(OpenFunc)            {}
-func (alone) FetchCheckpoint(context.Context, core.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+func (noTransport) Send(core.ReplicaID, []byte)          {}
+func (noTransport) Reach([]core.Member)                  {}
+func (noTransport) Receive(func(core.ReplicaID, []byte)) {}
+func (noTransport) ServeCheckpoints(OpenFunc)            {}
+func (noTransport) FetchCheckpoint(context.Context, core.ReplicaID, replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
 	return nil, nil, ErrNoCheckpoint
 }

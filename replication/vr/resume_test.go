@@ -16,15 +16,15 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// breaking gives so many chunks, and then an error.
-type breaking struct {
+// breakingReader returns a number of chunks and then an error.
+type breakingReader struct {
 	replication.ChunkReader
 	chunks int
 	then   error
 	taken  *atomic.Int64
 }
 
-func (b *breaking) Next() (replication.Chunk, error) {
+func (b *breakingReader) Next() (replication.Chunk, error) {
 	if b.chunks == 0 {
 		return replication.Chunk{}, b.then
 	}
@@ -36,13 +36,13 @@ func (b *breaking) Next() (replication.Chunk, error) {
 	return chunk, err
 }
 
-// altering changes a byte of each chunk with an index for which bad is true.
-type altering struct {
+// corruptingReader changes a byte of each chunk with an index for which bad is true.
+type corruptingReader struct {
 	replication.ChunkReader
 	bad func(index uint64) bool
 }
 
-func (a *altering) Next() (replication.Chunk, error) {
+func (a *corruptingReader) Next() (replication.Chunk, error) {
 	chunk, err := a.ChunkReader.Next()
 	if err == nil && a.bad(chunk.Index) {
 		chunk.Data = append([]byte(nil), chunk.Data...)
@@ -79,18 +79,18 @@ func (g *group) tamper(how func(header []byte, chunks replication.ChunkReader) (
 	g.network.tamper = how
 }
 
-// TestABrokenFetchGoesOn at the chunk where it stopped: no chunk travels twice.
-func TestABrokenFetchGoesOn(t *testing.T) {
+// A failed fetch resumes at the next missing chunk, so no chunk is sent twice.
+func TestInterruptedFetchResumes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testABrokenFetchGoesOn)
+	synctest.Test(t, testInterruptedFetchResumes)
 }
 
-func testABrokenFetchGoesOn(t *testing.T) {
+func testInterruptedFetchResumes(t *testing.T) {
 	g, late := lateGroup(t, nil)
 	var taken, streams atomic.Int64
 	g.tamper(func(header []byte, chunks replication.ChunkReader) ([]byte, replication.ChunkReader, error) {
 		streams.Add(1)
-		return header, &breaking{ChunkReader: chunks, chunks: 2, then: errCut, taken: &taken}, nil
+		return header, &breakingReader{ChunkReader: chunks, chunks: 2, then: errCut, taken: &taken}, nil
 	})
 	g.start(late)
 	g.converged(100)
@@ -102,26 +102,26 @@ func testABrokenFetchGoesOn(t *testing.T) {
 	require.Zero(t, values["checkpoint_fetches_failed"]+values["checkpoint_fetch_done_bytes"]+values["checkpoint_fetch_total_bytes"])
 }
 
-// TestAFetchGoesOnAfterARestart of the replica that fetches.
-func TestAFetchGoesOnAfterARestart(t *testing.T) {
+// A fetch resumes after the fetching replica restarts.
+func TestFetchResumesAfterARestart(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testAFetchGoesOnAfterARestart)
+	synctest.Test(t, testFetchResumesAfterARestart)
 }
 
-func testAFetchGoesOnAfterARestart(t *testing.T) {
+func testFetchResumesAfterARestart(t *testing.T) {
 	g, late := lateGroup(t, nil)
 	var taken atomic.Int64
 	g.tamper(func(header []byte, chunks replication.ChunkReader) ([]byte, replication.ChunkReader, error) {
 		if taken.Load() > 0 {
 			return nil, nil, errCut
 		}
-		return header, &breaking{ChunkReader: chunks, chunks: 5, then: errCut, taken: &taken}, nil
+		return header, &breakingReader{ChunkReader: chunks, chunks: 5, then: errCut, taken: &taken}, nil
 	})
 	g.start(late)
 	g.eventually("a part is here", func() bool { return taken.Load() == 5 })
 	g.stop(late)
 	g.tamper(func(header []byte, chunks replication.ChunkReader) ([]byte, replication.ChunkReader, error) {
-		return header, &breaking{ChunkReader: chunks, chunks: 100, taken: &taken}, nil
+		return header, &breakingReader{ChunkReader: chunks, chunks: 100, taken: &taken}, nil
 	})
 	g.start(late)
 	g.converged(100)
@@ -129,7 +129,7 @@ func testAFetchGoesOnAfterARestart(t *testing.T) {
 	require.EqualValues(t, 1, g.replicas[late].Measure().Values["checkpoint_fetch_resumes"])
 }
 
-// TestADamagedChunkIsFetchedAgain, and from another member when one member damages it each time.
+// A corrupt chunk is fetched again, from another member if the first always corrupts it.
 func TestADamagedChunkIsFetchedAgain(t *testing.T) {
 	t.Parallel()
 	for name, times := range map[string]int64{"once": 1, "as long as that member is asked": 4} {
@@ -137,7 +137,7 @@ func TestADamagedChunkIsFetchedAgain(t *testing.T) {
 			g, late := lateGroup(t, nil)
 			var damaged atomic.Int64
 			g.tamper(func(header []byte, chunks replication.ChunkReader) ([]byte, replication.ChunkReader, error) {
-				return header, &altering{ChunkReader: chunks, bad: func(index uint64) bool { return index == 3 && damaged.Add(1) <= times }}, nil
+				return header, &corruptingReader{ChunkReader: chunks, bad: func(index uint64) bool { return index == 3 && damaged.Add(1) <= times }}, nil
 			})
 			g.start(late)
 			g.converged(100)
@@ -148,12 +148,12 @@ func TestADamagedChunkIsFetchedAgain(t *testing.T) {
 	}
 }
 
-// fetchWhileNewerAreWritten breaks a late replica's fetch after four chunks, and lets it go on when the others have written
-// four newer checkpoints, of which each holds so many. It returns what that replica then measured, and how many chunks
-// were sent.
+// fetchWhileNewerAreWritten interrupts a lagging replica's fetch after four chunks, and resumes it after the others
+// have written four newer checkpoints. held is their HoldCheckpointsMax. It returns the replica's measures and the
+// number of chunks sent.
 func fetchWhileNewerAreWritten(t *testing.T, held int) (values map[string]uint64, chunks int64) {
 	t.Helper()
-	g, late := lateGroup(t, func(o *vr.Options) { o.HoldCheckpointsMax, o.FetchTimeout = held, patience })
+	g, late := lateGroup(t, func(o *vr.Options) { o.HoldCheckpointsMax, o.FetchTimeout = held, waitTimeout })
 	var taken atomic.Int64
 	var once sync.Once
 	reached, goOn := make(chan struct{}), make(chan struct{})
@@ -164,7 +164,7 @@ func fetchWhileNewerAreWritten(t *testing.T, held int) (values map[string]uint64
 				<-goOn
 			})
 		}
-		return header, &breaking{ChunkReader: chunks, chunks: 4, then: errCut, taken: &taken}, nil
+		return header, &breakingReader{ChunkReader: chunks, chunks: 4, then: errCut, taken: &taken}, nil
 	})
 	g.start(late)
 	<-reached
@@ -194,26 +194,26 @@ func testACheckpointIsHeldWhileItIsFetched(t *testing.T) {
 	require.NotZero(t, values["transfer_entries"])
 }
 
-// TestACheckpointIsNotHeldForEver: after so many newer ones it is gone, and the newest is fetched instead.
-func TestACheckpointIsNotHeldForEver(t *testing.T) {
+// After HoldCheckpointsMax newer checkpoints, a held one is released and the newest is fetched instead.
+func TestCheckpointIsNotHeldForever(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testACheckpointIsNotHeldForEver)
+	synctest.Test(t, testCheckpointIsNotHeldForever)
 }
 
-func testACheckpointIsNotHeldForEver(t *testing.T) {
+func testCheckpointIsNotHeldForever(t *testing.T) {
 	values, _ := fetchWhileNewerAreWritten(t, 1)
 	require.EqualValues(t, 1, values["checkpoint_fetches_replaced"])
 }
 
-// TestAHeldCheckpointIsLetGo when it has no readers any more.
-func TestAHeldCheckpointIsLetGo(t *testing.T) {
+// A held checkpoint is released when it has no more readers.
+func TestIdleHeldCheckpointIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery = 10 })
 		g.mustCommit(1, 10)
 		leader, _ := g.primary()
 		late := g.backups(leader)[0]
 		g.stop(late)
-		for _, last := range []int{30, 60} { // after the second the log does not reach down to what is missing
+		for _, last := range []int{30, 60} { // the second checkpoint compacts the missing entries
 			g.mustCommit(last-19, last, late)
 			for _, i := range g.backups(late) {
 				require.NoError(t, g.replicas[i].Checkpoint(t.Context()))
@@ -234,8 +234,8 @@ func TestAHeldCheckpointIsLetGo(t *testing.T) {
 	})
 }
 
-// TestThePaceOfServing: 9 chunks and not more than one in each quarter of a second.
-func TestThePaceOfServing(t *testing.T) {
+// The rate limit allows at most one of the 9 chunks every quarter of a second.
+func TestServingIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, func(o *vr.Options) { o.CheckpointEvery, o.ServeBytesPerSecond = 10, 4*vr.ServeBytesPerSecondMin })
 		g.mustCommit(1, 10)
@@ -256,11 +256,13 @@ func TestThePaceOfServing(t *testing.T) {
 	})
 }
 
-// TestCheckpointsAreServedToFew: a request for a third checkpoint, while two are being fetched, has to go to another
+// TestAtMostTwoCheckpointsAreServed: a request for a third checkpoint, while two are being fetched, has to go to another
 // replica.
-func TestCheckpointsAreServedToFew(t *testing.T) { synctest.Test(t, testCheckpointsAreServedToFew) }
+func TestAtMostTwoCheckpointsAreServed(t *testing.T) {
+	synctest.Test(t, testAtMostTwoCheckpointsAreServed)
+}
 
-func testCheckpointsAreServedToFew(t *testing.T) {
+func testAtMostTwoCheckpointsAreServed(t *testing.T) {
 	g := newMemoryGroup(t, 1, nil)
 	asking := g.network.join(99)
 	fetch := func() (replication.ChunkReader, error) {

@@ -15,9 +15,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/vrtest"
 )
 
-// The disk of one replica after the other fills up. A primary without room refuses operations, which certainly did not happen,
-// and hands over to one that has room; a backup without room lags. When all are full nothing is written, and what was is read.
-// When there is room again, all go on by themselves.
+// The disks fill up one by one. A full primary refuses operations and hands over to a replica with free space; a full
+// backup lags. When all are full, writes fail and reads work. When space is freed, all resume automatically.
 func TestDisksThatFillUp(t *testing.T) { synctest.Test(t, testDisksThatFillUp) }
 
 func testDisksThatFillUp(t *testing.T) {
@@ -49,7 +48,7 @@ func testDisksThatFillUp(t *testing.T) {
 		disk.Tighten(true)
 	}
 	g.eventually("operations are refused and reads go on", func() bool {
-		leader, view := g.primary() // the role may still be on its way to one that had room
+		leader, view := g.primary() // a handover may still be in progress
 		result = replication.Propose(t.Context(), g.replicas[leader], view, []byte("no room anywhere"))
 		require.True(t, replication.DidNotHappen(result.Err), "%v", result.Err)
 		return errors.Is(result.Err, vr.ErrDiskFull) && replication.AwaitReadBarrier(t.Context(), g.replicas[leader], view) == nil
@@ -65,8 +64,7 @@ func testDisksThatFillUp(t *testing.T) {
 	require.Zero(t, g.machines[0].has([]byte("no room anywhere")))
 }
 
-// TestMembersChangeThoughDisksAreFull: a replica with a larger disk takes the place of one whose disk is full, as all members' are.
-// Room for that is kept.
+// When all disks are full, the reserved space still allows replacing a member with one that has a larger disk.
 func TestMembersChangeThoughDisksAreFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := map[replication.ReplicaID]*storage.Failing{}
@@ -88,8 +86,8 @@ func TestMembersChangeThoughDisksAreFull(t *testing.T) {
 	})
 }
 
-// TestMostDisksAreFull: one replica has room, and leads, and nothing can be committed. Callers are told so at once, until there is
-// room again. Its status does not ask for room on its own disk.
+// Only the primary has free space, so nothing can be committed. Operations are refused at once until space is freed,
+// and the primary's status does not blame its own disk.
 func TestMostDisksAreFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := map[replication.ReplicaID]*storage.Failing{}

@@ -10,20 +10,19 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-// Transport carries a group's messages between its replicas. It may lose, repeat, reorder and delay messages, but
-// must not deliver changed ones.
+// Transport carries a group's messages between its replicas. It may lose, duplicate, reorder and delay messages, but
+// must not deliver corrupted ones.
 type Transport interface {
 	// Send queues a message and returns at once; it drops the message if the bounded queue is full. The payload must
 	// not be changed afterwards.
 	Send(to core.ReplicaID, payload []byte)
 
-	// Reach sets the replicas that messages can be sent to: the other members, and for a while those of the previous
-	// or the next epoch. Each call replaces the set of the call before. If a member's Address is empty, the transport
-	// uses its own configuration, or the address that the replica itself has given. Messages are received from every
-	// replica of the group, and a message to a replica outside the set is delivered if the transport has an address
-	// to answer to. This is needed because a new replica asks before it is a member, and a replica that was away
-	// hears of a new epoch from members that it does not know. Reach is called from one goroutine at a time and does
-	// not block.
+	// Reach sets the replicas to send to: the other members, and for a while those of the previous or the next epoch.
+	// Each call replaces the previous set. If a member's Address is empty, the transport uses its own configuration or
+	// the address that the member has announced. Messages are accepted from every replica of the group, and a message
+	// to a replica outside the set is delivered if the transport has a reply address. That is needed because a learner
+	// sends requests before it is a member, and a lagging replica hears of a new epoch from members that it does not
+	// know. Reach is called from one goroutine at a time and does not block.
 	Reach(members []core.Member)
 
 	// Receive sets the function that gets every message for this replica, possibly from many goroutines; it must not
@@ -43,7 +42,7 @@ type Transport interface {
 
 // AheadSender is a Transport that can also send a message ahead of its queue: on a slow link, a heartbeat behind an
 // operation of several megabytes would arrive too late. streams.Of returns one. With any other Transport, the
-// time-outs must be longer than the transmission of the largest operation.
+// timeouts must be longer than the transmission of the largest operation.
 type AheadSender interface {
 	// SendAhead is Send for a message of at most a few hundred bytes, which may overtake earlier messages.
 	SendAhead(to core.ReplicaID, payload []byte)
@@ -60,13 +59,13 @@ type Loaded struct {
 	Checkpoint core.CheckpointMeta
 	// Entries are all stored entries, without a gap; the first may be below the checkpoint.
 	Entries []core.Entry
-	// Fresh: nothing was ever written, so this replica has acknowledged nothing.
+	// Fresh means that nothing was ever written, so this replica has acknowledged nothing.
 	Fresh bool
-	// Clean: nothing that was written is missing, because the last user ended with MarkClean, or because every Write
-	// was durable when it returned. It is reported once: Load removes the mark from the disk.
+	// Clean means that no write is missing, because the last user called MarkClean or because every Write was synced.
+	// It is reported once: Load removes the shutdown marker.
 	Clean bool
-	// Damage lists the data that failed verification and that other replicas can supply; nil: none. The other fields
-	// hold the intact rest, and the disk is unchanged.
+	// Damage lists corrupt data that other replicas can supply. The other fields hold the intact rest, and the disk is
+	// unchanged.
 	Damage []Damage
 	// Forced has one line for each time that an operator forced this replica to start from the data that it had.
 	Forced []string
@@ -93,22 +92,22 @@ type Batch struct {
 	Sync          bool
 }
 
-// ErrNoSpace matches errors of a checkpoint when the disk is full. Only this checkpoint fails: it is dropped and may
-// be tried again, and the log continues.
+// ErrNoSpace matches the errors of a checkpoint on a full disk. Only that checkpoint fails: it is discarded and may be
+// retried, and the log continues.
 var ErrNoSpace = errors.New("vr: no space left for a checkpoint")
 
 // Storage stores one replica's log, hard state and checkpoints. Claim, Load and Write are called from one goroutine;
-// the checkpoint methods may be called concurrently with them. Every error is final and stops the replica, except an
-// ErrNoSpace of CreateCheckpoint, of ReceiveCheckpoint and of what they return, and an ErrChunk.
+// the checkpoint methods may be called concurrently with them. Every error stops the replica, except an ErrChunk, and
+// an ErrNoSpace from CreateCheckpoint, ReceiveCheckpoint or the objects that they return.
 type Storage interface {
 	// Claim is called first. It durably records the owner in a storage that has none yet, and otherwise checks the
 	// recorded one by Owner.Succeeds. After an *OwnerError nothing has changed.
 	Claim(owner Owner) error
 
-	// Load returns everything that is stored. It first makes it durable, because a killed process may have written
-	// data without syncing it, and the replica promises again what Load returns. It verifies everything, the
-	// checkpoint too. Damaged log entries and a damaged checkpoint are listed in Loaded, by every Load until a Batch
-	// with Replace is durable. Any other damage is an ErrDamaged that names the file.
+	// Load returns everything that is stored. It syncs the data first, because a killed process may have left unsynced
+	// writes and the replica will acknowledge whatever Load returns. It verifies all data, including the checkpoint.
+	// Every Load lists damaged entries and a damaged checkpoint in Loaded, until a Batch with Replace is durable. Any
+	// other damage is an ErrDamaged that names the file.
 	Load() (Loaded, error)
 
 	// Write stores a batch completely or not at all. When it returns, a batch with Sync, or with a new view-number or
@@ -127,15 +126,14 @@ type Storage interface {
 	// be read until it is closed, even when newer ones exist.
 	HoldCheckpoint() (HeldCheckpoint, error)
 
-	// Unfinished returns the checkpoint of another replica that is only partly received, perhaps before a restart;
-	// false: none.
+	// Unfinished returns the identity of a partly received checkpoint, possibly from before a restart, or false.
 	Unfinished() (CheckpointIdentity, bool)
 
 	// ReceiveCheckpoint prepares to receive a checkpoint of another replica. It verifies and keeps the chunks already
 	// received of the same checkpoint, and removes those of another one. Only one receiver may exist at a time.
 	ReceiveCheckpoint(identity CheckpointIdentity) (CheckpointReceiver, error)
 
-	// Durability is what its Writes guarantee. Open refuses a storage that guarantees less than the replica promises.
+	// Durability returns the guarantee of Write. Open refuses a storage with a weaker one than the replica's.
 	Durability() core.Durability
 
 	// Log names the kind of log in one word, for status and log messages.
@@ -144,12 +142,12 @@ type Storage interface {
 	// Syncs is the number of fsyncs and similar calls so far.
 	Syncs() uint64
 
-	// MarkClean makes everything that was written durable, and then a mark that nothing is missing: the next Load is
-	// Clean. Call it on the goroutine of Write, after the last Write and the last checkpoint. Do not call it for a
-	// replica that failed, or that is recovering because it lacks operations that it acknowledged.
+	// MarkClean syncs all writes and then writes the shutdown marker, so that the next Load is Clean. Call it on the
+	// goroutine of Write, after the last Write and the last checkpoint. Do not call it for a replica that has failed or
+	// is recovering.
 	MarkClean() error
 
-	// Close closes the files without making a mark. Closing twice is harmless.
+	// Close closes the files without writing the shutdown marker. Closing twice is harmless.
 	Close() error
 }
 

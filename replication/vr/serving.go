@@ -13,69 +13,69 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-// serving has the files of the checkpoints that others are fetching from here; a transfer.Holding decides which.
-type serving struct {
+// checkpointServer keeps open the checkpoints that other replicas are fetching. A transfer.HoldSet decides which.
+type checkpointServer struct {
 	env     env.Env
 	timeout time.Duration
-	pace    *pace
+	limiter *rateLimiter
 
-	mu      *sync.Mutex // guards what follows
-	holding *transfer.Holding
-	held    map[uint64]*held
+	mu    *sync.Mutex // guards what follows
+	holds *transfer.Holding
+	held  map[uint64]*openCheckpoint
 }
 
-func newServing(e env.Env, options Options) serving {
+func newCheckpointServer(e env.Env, options Options) checkpointServer {
 	holding := transfer.NewHolding(options.HoldCheckpointsMax, 0)
-	return serving{
-		env: e, timeout: options.HoldTimeout, pace: &pace{bytesPerSecond: options.ServeBytesPerSecond}, mu: &sync.Mutex{},
-		holding: &holding, held: map[uint64]*held{},
+	return checkpointServer{
+		env: e, timeout: options.HoldTimeout, limiter: &rateLimiter{bytesPerSecond: options.ServeBytesPerSecond}, mu: &sync.Mutex{},
+		holds: &holding, held: map[uint64]*openCheckpoint{},
 	}
 }
 
-// held is one checkpoint that others are fetching.
-type held struct {
+// openCheckpoint is one checkpoint that other replicas are fetching.
+type openCheckpoint struct {
 	number     uint64
 	header     []byte
 	checkpoint HeldCheckpoint
 	idle       env.Timer // runs while there are no readers
-	uses       int       // 1 while it is held, and 1 for each chunk that is being read; guarded by mu of serving
+	refs       int       // 1 while held, plus 1 for each read in progress; guarded by checkpointServer.mu
 }
 
 // chunk reads a chunk, unless the checkpoint has been released.
-func (s *serving) chunk(h *held, index uint64) (replication.Chunk, error) {
+func (s *checkpointServer) chunk(h *openCheckpoint, index uint64) (replication.Chunk, error) {
 	s.mu.Lock()
 	isHeld := s.held[h.number] != nil
 	if isHeld {
-		h.uses++
+		h.refs++
 	}
 	s.mu.Unlock()
 	if !isHeld {
 		return replication.Chunk{}, replication.ErrCheckpointGone
 	}
-	defer s.used(h)
+	defer s.unref(h)
 	return h.checkpoint.Chunk(index)
 }
 
-// used ends a use of a checkpoint, and closes it after the last one.
-func (s *serving) used(h *held) {
+// unref drops a reference to a checkpoint, and closes it after the last one.
+func (s *checkpointServer) unref(h *openCheckpoint) {
 	s.mu.Lock()
-	h.uses--
-	last := h.uses == 0
+	h.refs--
+	last := h.refs == 0
 	s.mu.Unlock()
 	if last {
 		_ = h.checkpoint.Close() // it was only read
 	}
 }
 
-// resumed returns the held checkpoint that a reader wants to resume; nil: it is not held.
-func (s *serving) resumed(wanted CheckpointIdentity) *held {
+// resume returns the held checkpoint that a reader wants to resume, or nil.
+func (s *checkpointServer) resume(wanted CheckpointIdentity) *openCheckpoint {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.read(s.holding.Resume(wanted))
+	return s.read(s.holds.Resume(wanted))
 }
 
 // read registers a reader of the checkpoint with this number, and returns the checkpoint. The caller holds mu.
-func (s *serving) read(number uint64) *held {
+func (s *checkpointServer) read(number uint64) *openCheckpoint {
 	h := s.held[number]
 	if h != nil {
 		h.idle.Stop()
@@ -84,12 +84,12 @@ func (s *serving) read(number uint64) *held {
 }
 
 // add holds a checkpoint for a reader. If the same one is held already, the new one is closed.
-func (s *serving) add(checkpoint HeldCheckpoint) (*held, error) {
+func (s *checkpointServer) add(checkpoint HeldCheckpoint) (*openCheckpoint, error) {
 	s.mu.Lock()
-	number, release, again, err := s.holding.Add(checkpoint.Identity())
+	number, release, again, err := s.holds.Add(checkpoint.Identity())
 	h := s.read(number)
 	if err == nil && !again {
-		h = &held{number: number, checkpoint: checkpoint, uses: 1}
+		h = &openCheckpoint{number: number, checkpoint: checkpoint, refs: 1}
 		h.header = encodeCheckpointHeader(checkpoint.Identity(), checkpoint.Bytes())
 		h.idle = s.env.AfterFunc(s.timeout, func() { s.expire(h) })
 		h.idle.Stop()
@@ -104,7 +104,7 @@ func (s *serving) add(checkpoint HeldCheckpoint) (*held, error) {
 }
 
 // release releases checkpoints that are no longer held; numbers that were released before are ignored.
-func (s *serving) release(numbers ...uint64) {
+func (s *checkpointServer) release(numbers ...uint64) {
 	for _, number := range numbers {
 		s.mu.Lock()
 		h := s.held[number]
@@ -112,24 +112,24 @@ func (s *serving) release(numbers ...uint64) {
 		s.mu.Unlock()
 		if h != nil {
 			h.idle.Stop()
-			s.used(h)
+			s.unref(h)
 		}
 	}
 }
 
 // leave unregisters a reader.
-func (s *serving) leave(h *held) {
+func (s *checkpointServer) leave(h *openCheckpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.holding.Leave(h.number) {
+	if s.holds.Leave(h.number) {
 		h.idle.Reset(s.timeout)
 	}
 }
 
 // expire releases a checkpoint that has not been read for a while.
-func (s *serving) expire(h *held) {
+func (s *checkpointServer) expire(h *openCheckpoint) {
 	s.mu.Lock()
-	expired := s.holding.Expire(h.number)
+	expired := s.holds.Expire(h.number)
 	s.mu.Unlock()
 	if expired {
 		s.release(h.number)
@@ -137,28 +137,28 @@ func (s *serving) expire(h *held) {
 }
 
 // drop releases a damaged checkpoint.
-func (s *serving) drop(h *held) {
+func (s *checkpointServer) drop(h *openCheckpoint) {
 	s.mu.Lock()
-	s.holding.Drop(h.number)
+	s.holds.Drop(h.number)
 	s.mu.Unlock()
 	s.release(h.number)
 }
 
-// replaced counts a newer checkpoint, and returns the op-number above which the log is kept for the held ones; 0:
-// none is held.
-func (s *serving) replaced(op core.OpNumber) core.OpNumber {
+// advance counts a newer checkpoint. It returns the op-number above which the log must be kept for the held
+// checkpoints, or 0 if none is held.
+func (s *checkpointServer) advance(op core.OpNumber) core.OpNumber {
 	s.mu.Lock()
-	least, released := s.holding.Replaced(op)
+	least, released := s.holds.Replaced(op)
 	s.mu.Unlock()
 	s.release(released...)
 	return least
 }
 
-// answers returns nil if the newest checkpoint is the requested one.
-func (s *serving) answers(request *transfer.Request, newest CheckpointIdentity) error {
+// checkRequest returns nil if the newest checkpoint satisfies the request.
+func (s *checkpointServer) checkRequest(request *transfer.Request, newest CheckpointIdentity) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.holding.Answers(request, &newest)
+	err := s.holds.Answers(request, &newest)
 	switch {
 	case errors.Is(err, transfer.ErrGone):
 		return replication.ErrCheckpointGone
@@ -169,16 +169,16 @@ func (s *serving) answers(request *transfer.Request, newest CheckpointIdentity) 
 	}
 }
 
-func (s *serving) count() int {
+func (s *checkpointServer) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.holding.Count()
+	return s.holds.Count()
 }
 
 // close releases everything and refuses new readers.
-func (s *serving) close() {
+func (s *checkpointServer) close() {
 	s.mu.Lock()
-	released := s.holding.Close()
+	released := s.holds.Close()
 	s.mu.Unlock()
 	s.release(released...)
 }
@@ -191,7 +191,7 @@ func (r *Replica) serveCheckpoint(_ core.ReplicaID, request replication.Checkpoi
 	}
 	h, err := r.holdFor(request)
 	if err != nil {
-		r.noteDamage(err)
+		r.reportDamage(err)
 		return nil, nil, err
 	}
 	r.counters.serves.Add(1)
@@ -200,14 +200,14 @@ func (r *Replica) serveCheckpoint(_ core.ReplicaID, request replication.Checkpoi
 	return h.header, served, nil
 }
 
-func (r *Replica) holdFor(request replication.CheckpointRequest) (*held, error) {
-	asked := transfer.Request{Resume: len(request.Resume) > 0, AtLeast: core.OpNumber(request.AtLeast)}
-	if asked.Resume {
+func (r *Replica) holdFor(request replication.CheckpointRequest) (*openCheckpoint, error) {
+	wanted := transfer.Request{Resume: len(request.Resume) > 0, AtLeast: core.OpNumber(request.AtLeast)}
+	if wanted.Resume {
 		var err error
-		if asked.Identity, _, err = decodeCheckpointHeader(request.Resume); err != nil {
+		if wanted.Identity, _, err = decodeCheckpointHeader(request.Resume); err != nil {
 			return nil, err
 		}
-		if h := r.serving.resumed(asked.Identity); h != nil {
+		if h := r.checkpointServer.resume(wanted.Identity); h != nil {
 			return h, nil
 		}
 	}
@@ -215,33 +215,33 @@ func (r *Replica) holdFor(request replication.CheckpointRequest) (*held, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := r.serving.answers(&asked, checkpoint.Identity()); err != nil {
+	if err := r.checkpointServer.checkRequest(&wanted, checkpoint.Identity()); err != nil {
 		return nil, errors.Join(err, checkpoint.Close())
 	}
-	return r.serving.add(checkpoint)
+	return r.checkpointServer.add(checkpoint)
 }
 
 // servedCheckpoint is a checkpoint that is being sent to a peer.
 type servedCheckpoint struct {
 	replica *Replica
-	held    *held
+	held    *openCheckpoint
 	next    uint64
 	once    sync.Once
 	reading context.Context // until Close, or the end of the replica
 	end     context.CancelFunc
 }
 
-// Next reads the next chunk when the pace allows it, and tells the owner if the checkpoint is damaged.
+// Next reads the next chunk, subject to the rate limit. It notifies the event loop if the checkpoint is damaged.
 func (c *servedCheckpoint) Next() (replication.Chunk, error) {
-	chunk, err := c.replica.serving.chunk(c.held, c.next)
+	chunk, err := c.replica.checkpointServer.chunk(c.held, c.next)
 	if err != nil {
 		if errors.Is(err, ErrDamaged) {
-			c.replica.serving.drop(c.held)
+			c.replica.checkpointServer.drop(c.held)
 		}
-		c.replica.noteDamage(err)
+		c.replica.reportDamage(err)
 		return replication.Chunk{}, err
 	}
-	if err := c.replica.serving.pace.wait(c.reading, c.replica.env, len(chunk.Data)); err != nil {
+	if err := c.replica.checkpointServer.limiter.wait(c.reading, c.replica.env, len(chunk.Data)); err != nil {
 		return replication.Chunk{}, err
 	}
 	c.next++
@@ -253,13 +253,13 @@ func (c *servedCheckpoint) Next() (replication.Chunk, error) {
 func (c *servedCheckpoint) Close() error {
 	c.once.Do(func() {
 		c.end()
-		c.replica.serving.leave(c.held)
+		c.replica.checkpointServer.leave(c.held)
 	})
 	return nil
 }
 
-// pace limits the number of bytes per second.
-type pace struct {
+// rateLimiter limits the number of bytes per second.
+type rateLimiter struct {
 	bytesPerSecond int // 0: no limit
 
 	mu   sync.Mutex
@@ -267,7 +267,7 @@ type pace struct {
 }
 
 // wait waits until that many bytes are allowed, or until ctx ends.
-func (p *pace) wait(ctx context.Context, e env.Env, bytes int) error {
+func (p *rateLimiter) wait(ctx context.Context, e env.Env, bytes int) error {
 	if p.bytesPerSecond == 0 {
 		return nil
 	}

@@ -17,13 +17,13 @@ import (
 	"github.com/viewline/viewline/replication/vr/vrtest"
 )
 
-// sloth is a state machine that takes its time. Its state is how many operations it has executed.
-type sloth struct {
+// slowMachine is a state machine with delays. Its state is the number of executed operations.
+type slowMachine struct {
 	apply, snapshot, restore time.Duration // for each operation; for each call
 	done                     atomic.Uint64
 }
 
-func (s *sloth) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
+func (s *slowMachine) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	if s.apply > 0 {
 		time.Sleep(time.Duration(len(operations)) * s.apply)
 	}
@@ -31,12 +31,12 @@ func (s *sloth) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	return make([][]byte, len(operations))
 }
 
-func (s *sloth) Snapshot() (replication.Snapshot, error) {
+func (s *slowMachine) Snapshot() (replication.Snapshot, error) {
 	time.Sleep(s.snapshot)
 	return count(s.done.Load()), nil
 }
 
-func (s *sloth) Restore(from io.Reader) error {
+func (s *slowMachine) Restore(from io.Reader) error {
 	time.Sleep(s.restore)
 	var done uint64
 	err := binary.Read(from, binary.BigEndian, &done)
@@ -73,7 +73,7 @@ func inVirtualTime(t *testing.T, link vrtest.Link, machine func() replication.St
 	})
 }
 
-// load has callers write operations of a size for a while, one after the other each, and returns how many were done.
+// load runs closed-loop callers with operations of one size for a duration, and returns the number completed.
 func (g slowGroup) load(callers, bytes int, lasts time.Duration) int {
 	ctx, cancel := context.WithTimeout(g.Context(), lasts)
 	defer cancel()
@@ -100,12 +100,11 @@ func (g slowGroup) sum(counter string) (total uint64) {
 	return total
 }
 
-func quick() replication.StateMachine { return &sloth{} }
+func quick() replication.StateMachine { return &slowMachine{} }
 
-func asTheyAre(*vr.Options) {}
+func defaultOptions(*vr.Options) {}
 
-// TestAFullLinkCarriesEachOperationOnce: callers who write more than a link carries get what it carries. What waits in the
-// link is not sent again behind itself.
+// A load above the link's capacity gets the link's full throughput, because queued messages are not resent.
 func TestAFullLinkCarriesEachOperationOnce(t *testing.T) {
 	const speed = 6_300_000
 	for name, load := range map[string]struct{ callers, bytes int }{
@@ -113,7 +112,7 @@ func TestAFullLinkCarriesEachOperationOnce(t *testing.T) {
 		"few large":  {4, 1 << 20},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inVirtualTime(t, vrtest.Link{Delay: time.Millisecond, BytesPerSecond: speed}, quick, asTheyAre, func(g slowGroup) {
+			inVirtualTime(t, vrtest.Link{Delay: time.Millisecond, BytesPerSecond: speed}, quick, defaultOptions, func(g slowGroup) {
 				sent := g.sum("bytes_sent")
 				done := g.load(load.callers, load.bytes, 10*time.Second)
 				g.Logf("%d operations, %d bytes sent", done, g.sum("bytes_sent")-sent)
@@ -128,17 +127,17 @@ func TestAFullLinkCarriesEachOperationOnce(t *testing.T) {
 // view stays.
 func TestASlowMachineKeepsThePrimary(t *testing.T) {
 	for name, test := range map[string]struct {
-		machine *sloth
+		machine *slowMachine
 		callers int
 		least   int
 	}{
-		"many callers, 1 ms each": {&sloth{apply: time.Millisecond}, 1000, 9000},
-		"2 s each":                {&sloth{apply: 2 * time.Second}, 1, 4},
-		"a snapshot of 1 s":       {&sloth{snapshot: time.Second}, 50, 1000},
+		"many callers, 1 ms each": {&slowMachine{apply: time.Millisecond}, 1000, 9000},
+		"2 s each":                {&slowMachine{apply: 2 * time.Second}, 1, 4},
+		"a snapshot of 1 s":       {&slowMachine{snapshot: time.Second}, 50, 1000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			machine := func() replication.StateMachine {
-				return &sloth{apply: test.machine.apply, snapshot: test.machine.snapshot}
+				return &slowMachine{apply: test.machine.apply, snapshot: test.machine.snapshot}
 			}
 			often := func(o *vr.Options) { o.CheckpointEvery = 300 }
 			inVirtualTime(t, vrtest.Link{Delay: time.Millisecond}, machine, often, func(g slowGroup) {
@@ -152,11 +151,11 @@ func TestASlowMachineKeepsThePrimary(t *testing.T) {
 	}
 }
 
-// TestLargeOperationsKeepThePrimary: over a link on which one operation takes longer than any time-out, operations are done, one
-// after the other, and the view stays: heartbeats go past them, and nothing is sent twice.
+// If one operation takes longer to transmit than any timeout, operations still complete and the view stays: heartbeats
+// overtake them, and nothing is sent twice.
 func TestLargeOperationsKeepThePrimary(t *testing.T) {
 	const bytes, speed = 8 << 20, 6_300_000
-	inVirtualTime(t, vrtest.Link{Delay: time.Millisecond, BytesPerSecond: speed}, quick, asTheyAre, func(g slowGroup) {
+	inVirtualTime(t, vrtest.Link{Delay: time.Millisecond, BytesPerSecond: speed}, quick, defaultOptions, func(g slowGroup) {
 		changes, sent := g.sum("view_changes"), g.sum("bytes_sent")
 		done := g.load(4, bytes, 30*time.Second)
 		require.GreaterOrEqual(g, done, 30*speed/bytes-4)
@@ -168,8 +167,7 @@ func TestLargeOperationsKeepThePrimary(t *testing.T) {
 // stallEvery is how often a disk stalls.
 const stallEvery = 3 * time.Second
 
-// slowDisk takes its time for each fsync, and stalls for a while again and again, as all disks of a busy machine do at the same
-// time.
+// slowDisk delays each fsync and stalls periodically. All disks stall at the same time, as on a busy machine.
 type slowDisk struct {
 	vr.Storage
 	sync, stall time.Duration
@@ -182,8 +180,8 @@ func (d slowDisk) Write(batch vr.Batch) error {
 	return d.Storage.Write(batch)
 }
 
-// TestSlowLinksAndDisksHaveAPrimary: with the default options a group chooses a primary, and keeps it, where a round trip or an
-// fsync takes longer than the shortest time-out, also if only some do.
+// With the default options, a group elects and keeps a primary even if some or all round trips or fsyncs exceed the
+// minimum timeout.
 func TestSlowLinksAndDisksHaveAPrimary(t *testing.T) {
 	for name, test := range map[string]struct {
 		trip, sync, stall time.Duration
@@ -206,21 +204,21 @@ func TestSlowLinksAndDisksHaveAPrimary(t *testing.T) {
 	}
 }
 
-// TestARestoreUnderLoadCatchesUp: a replica that was away fetches a state once, and goes on from there, though 4 MB a second
-// are written, a checkpoint of each 6 MB, and its Restore takes 14 s.
+// A lagging replica catches up with a single checkpoint fetch, although the group writes 4 MB/s, checkpoints every 6
+// MB, and Restore takes 14 s.
 func TestARestoreUnderLoadCatchesUp(t *testing.T) {
-	lazy := func() replication.StateMachine { return &sloth{restore: 14 * time.Second} }
+	lazy := func() replication.StateMachine { return &slowMachine{restore: 14 * time.Second} }
 	often := func(o *vr.Options) { o.CheckpointBytes = 6 << 20 }
 	inVirtualTime(t, vrtest.Link{Delay: time.Millisecond, BytesPerSecond: 20_000_000}, lazy, often, func(g slowGroup) {
 		primary, _, err := g.Primary(g.Context())
 		require.NoError(g, err)
 		behind := primary%3 + 1
 		require.NoError(g, g.Kill(behind))
-		g.steadily(4, 5*time.Second)
+		g.loadSteadily(4, 5*time.Second)
 		require.NoError(g, g.Restart(behind))
-		g.steadily(4, 10*time.Second)
+		g.loadSteadily(4, 10*time.Second)
 		require.Equal(g, "transferring", g.Replica(behind).Status().Protocol, "it says that it restores")
-		g.steadily(4, 15*time.Second)
+		g.loadSteadily(4, 15*time.Second)
 		status, present := g.Replica(behind).Status(), g.Replica(primary).Status()
 		require.Equal(g, "normal", status.Protocol)
 		require.EqualValues(g, 1, status.Counters["checkpoint_fetches"])
@@ -228,10 +226,10 @@ func TestARestoreUnderLoadCatchesUp(t *testing.T) {
 	})
 }
 
-// TestWhoRestoresPassesTheRoleOn: a replica that restores a state for a long time cannot serve. When it is the next view's primary
-// it gives the role to one that can, and the group serves again soon.
-func TestWhoRestoresPassesTheRoleOn(t *testing.T) {
-	lazy := func() replication.StateMachine { return &sloth{restore: time.Minute} }
+// A replica in a long Restore cannot serve. If it becomes primary, it yields to another replica, and the group soon
+// serves again.
+func TestRestoringPrimaryYields(t *testing.T) {
+	lazy := func() replication.StateMachine { return &slowMachine{restore: time.Minute} }
 	often := func(o *vr.Options) { o.CheckpointEvery = 20 }
 	inVirtualTime(t, vrtest.Link{Delay: time.Millisecond}, lazy, often, func(g slowGroup) {
 		primary, _, err := g.Primary(g.Context())
@@ -252,8 +250,8 @@ func TestWhoRestoresPassesTheRoleOn(t *testing.T) {
 	})
 }
 
-// steadily has callers write 1 MB a second each.
-func (g slowGroup) steadily(callers int, lasts time.Duration) {
+// loadSteadily runs callers that write 1 MB/s each.
+func (g slowGroup) loadSteadily(callers int, lasts time.Duration) {
 	var all sync.WaitGroup
 	for range callers {
 		all.Go(func() {
@@ -266,9 +264,9 @@ func (g slowGroup) steadily(callers int, lasts time.Duration) {
 	all.Wait()
 }
 
-// TestStaleReadsOfASlowMachineAreBounded: who gives up while the state machine is busy has a place in its queue until it goes on.
+// A read that is cancelled while the state machine is busy keeps its queue slot until the state machine continues.
 func TestStaleReadsOfASlowMachineAreBounded(t *testing.T) {
-	busy := func() replication.StateMachine { return &sloth{apply: 20 * time.Second} }
+	busy := func() replication.StateMachine { return &slowMachine{apply: 20 * time.Second} }
 	few := func(o *vr.Options) { o.ReadsMax = 2 }
 	inVirtualTime(t, vrtest.Link{Delay: time.Millisecond}, busy, few, func(g slowGroup) {
 		go g.Propose(g.Context(), nil)

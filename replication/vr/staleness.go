@@ -11,19 +11,19 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// staleRead is a waiting call of ReadStale.
+// staleRead is a pending call of ReadStale.
 type staleRead struct {
 	atMost time.Duration
-	token  uint64           // assigned by the owner
-	done   chan staleAnswer // has room for the answer
+	token  uint64           // assigned by the event loop
+	done   chan staleResult // buffered for the result
 }
 
-type staleAnswer struct {
+type staleResult struct {
 	staleness replication.Staleness
 	err       error
 }
 
-// staleWork asks the owner to begin a stale read, or to cancel it.
+// staleWork asks the event loop to start or cancel a stale read.
 type staleWork struct {
 	*staleRead
 	cancel bool
@@ -31,7 +31,7 @@ type staleWork struct {
 
 func (m *mailbox) putStale(work staleWork) error {
 	return m.put(func() error {
-		// A cancellation always has room: each caller sends at most one.
+		// A cancellation is exempt from the limit: each caller sends at most one.
 		if m.stale >= m.limits.ReadsMax && !work.cancel {
 			return replication.ErrOverloaded
 		}
@@ -84,78 +84,78 @@ func (r *Replica) ReadStale(ctx context.Context, atMost time.Duration) (replicat
 		r.counters.staleAtOnce.Add(1)
 		return replication.Staleness{Age: r.longest(elapsed)}, nil
 	}
-	asked := &staleRead{atMost: atMost, done: make(chan staleAnswer, 1)}
-	if err := r.mailbox.putStale(staleWork{staleRead: asked}); err != nil {
+	call := &staleRead{atMost: atMost, done: make(chan staleResult, 1)}
+	if err := r.mailbox.putStale(staleWork{staleRead: call}); err != nil {
 		r.countRefusal(err)
 		return replication.Staleness{}, err
 	}
-	if answer, ok := env.Receive(ctx, r.env, asked.done); ok {
-		if answer.err == nil {
+	if result, ok := env.Receive(ctx, r.env, call.done); ok {
+		if result.err == nil {
 			r.counters.staleWaited.Add(1)
 		}
-		return answer.staleness, answer.err
+		return result.staleness, result.err
 	}
-	// If the mailbox is closed, there is no need to cancel: the owner answers every caller when it ends.
-	_ = r.mailbox.putStale(staleWork{staleRead: asked, cancel: true})
+	// If the mailbox is closed, there is no need to cancel: the event loop fails every caller when it ends.
+	_ = r.mailbox.putStale(staleWork{staleRead: call, cancel: true})
 	r.counters.staleTooOld.Add(1)
 	age, _ := r.age()
 	return replication.Staleness{}, fmt.Errorf("%w: %w", &replication.TooStaleError{Age: age, Primary: r.Status().Primary}, context.Cause(ctx))
 }
 
-// askStale passes stale reads and cancellations on to the core.
-func (o *owner) askStale(asked []staleWork) {
-	for _, work := range asked {
+// startStaleReads passes stale reads and cancellations to the core.
+func (l *eventLoop) startStaleReads(calls []staleWork) {
+	for _, work := range calls {
 		if work.cancel {
-			o.core.CancelReadStale(work.token)
+			l.core.CancelReadStale(work.token)
 			continue
 		}
-		o.token++
-		work.token = o.token
-		if err := o.core.ReadStale(work.token, uint64(work.atMost)); err != nil {
-			refusal := o.translate(err)
-			o.countRefusal(refusal)
-			o.finishStale(work.staleRead, staleAnswer{err: refusal})
+		l.token++
+		work.token = l.token
+		if err := l.core.ReadStale(work.token, uint64(work.atMost)); err != nil {
+			refusal := l.translate(err)
+			l.countRefusal(refusal)
+			l.finishStale(work.staleRead, staleResult{err: refusal})
 			continue
 		}
-		o.stale[work.token] = work.staleRead
+		l.stale[work.token] = work.staleRead
 	}
 }
 
-// answerStale answers by token. Cancelled reads are skipped.
-func (o *owner) answerStale(answers []core.StaleRead) {
-	for _, answer := range answers {
-		asked := o.stale[answer.Token]
-		delete(o.stale, answer.Token)
-		if !answer.OK {
-			o.mailbox.releaseStale()
+// completeStaleReads delivers the core's results. Cancelled reads get none.
+func (l *eventLoop) completeStaleReads(results []core.StaleRead) {
+	for _, result := range results {
+		call := l.stale[result.Token]
+		delete(l.stale, result.Token)
+		if !result.OK {
+			l.mailbox.releaseStale()
 			continue
 		}
-		age := time.Duration(answer.Age)
-		o.executor.after(func() { o.finishStale(asked, staleAnswer{staleness: replication.Staleness{Age: age}}) },
-			func(err error) { o.finishStale(asked, staleAnswer{err: stoppedBy(err)}) })
+		age := time.Duration(result.Age)
+		l.executor.after(func() { l.finishStale(call, staleResult{staleness: replication.Staleness{Age: age}}) },
+			func(err error) { l.finishStale(call, staleResult{err: stoppedBy(err)}) })
 	}
 }
 
-// finishStale answers a stale read and subtracts it from the count. Until then it counts, even if its caller has
-// given up.
-func (r *Replica) finishStale(asked *staleRead, answer staleAnswer) {
+// finishStale completes a stale read and frees its queue slot. Until then the read counts, even if its caller has
+// cancelled.
+func (r *Replica) finishStale(call *staleRead, result staleResult) {
 	r.mailbox.releaseStale()
-	asked.done <- answer
+	call.done <- result
 }
 
 // publishAge publishes the age of the state once everything that the core treats as applied really is applied.
-func (o *owner) publishAge() {
-	if asOf, known := o.core.AsOf(); known && asOf != o.aged {
-		o.aged = asOf
-		o.executor.after(func() { o.asOf.Store(&asOf) }, nil)
+func (l *eventLoop) publishAge() {
+	if asOf, known := l.core.AsOf(); known && asOf != l.publishedAsOf {
+		l.publishedAsOf = asOf
+		l.executor.after(func() { l.asOf.Store(&asOf) }, nil)
 	}
 }
 
-// refuseStale answers the waiting callers when the owner ends.
-func (o *owner) refuseStale(rest []staleWork, refusal error) {
+// refuseStale fails the queued stale reads when the event loop ends.
+func (l *eventLoop) refuseStale(rest []staleWork, refusal error) {
 	for _, work := range rest {
 		if !work.cancel {
-			work.done <- staleAnswer{err: refusal}
+			work.done <- staleResult{err: refusal}
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The tests of this file but for one run on virtual time, with a heartbeat every 30 ms and messages that take none.
+// All tests of this file but one run in virtual time, with a heartbeat every 30 ms and no network latency.
 
 // leaseChoices are the options of a group with leases and of one without.
 func leaseChoices() map[string]func(*vr.Options) {
@@ -25,8 +25,8 @@ func leaseChoices() map[string]func(*vr.Options) {
 	}
 }
 
-// TestIdleReplicasKnowTheirAge: heartbeats alone keep it, at every replica, at two of them under leases and three
-// without. Reads within that take no message.
+// Heartbeats alone keep the age of every replica within two heartbeats with leases, and three without. Reads with such
+// a bound send no message.
 func TestIdleReplicasKnowTheirAge(t *testing.T) {
 	heartbeats := map[string]time.Duration{"leases": 2, "rounds": 3}
 	for name, change := range leaseChoices() {
@@ -34,7 +34,7 @@ func TestIdleReplicasKnowTheirAge(t *testing.T) {
 			g := newMemoryGroup(t, 3, change)
 			g.mustCommit(1, 1)
 			time.Sleep(time.Second)
-			// A tenth is for clocks that are slower than another, 10 ms for the tick of the heartbeat.
+			// Add a tenth for clock drift, and 10 ms for the heartbeat's tick.
 			bound := (heartbeats[name]*30*time.Millisecond + 10*time.Millisecond) * 10 / 9
 			begun := time.Now()
 			sent := g.replicas[0].Status().Counters["messages_sent"]
@@ -58,8 +58,8 @@ func TestIdleReplicasKnowTheirAge(t *testing.T) {
 	}
 }
 
-// TestBackupsReadWhatWasAcknowledged: with a bound of nothing a read at a backup is linearizable.
-func TestBackupsReadWhatWasAcknowledged(t *testing.T) {
+// With a bound of 0, a read at a backup is linearizable.
+func TestZeroBoundReadsAtBackupsAreLinearizable(t *testing.T) {
 	for name, change := range leaseChoices() {
 		synctest.Test(t, func(t *testing.T) {
 			g := newMemoryGroup(t, 3, change)
@@ -78,8 +78,9 @@ func TestBackupsReadWhatWasAcknowledged(t *testing.T) {
 	}
 }
 
-// TestCutOffBackupGrowsOld: it answers for as long as its state is new enough, waits, and says how old it is.
-func TestCutOffBackupGrowsOld(t *testing.T) {
+// A partitioned backup serves reads while its state is fresh enough. Later reads block, and their error reports the
+// age.
+func TestPartitionedBackupGrowsStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, nil)
 		g.mustCommit(1, 1)
@@ -131,7 +132,7 @@ func TestCutOffBackupGrowsOld(t *testing.T) {
 	})
 }
 
-// TestAgeIsNotKnownAfterARestart: the clock of the life before tells nothing.
+// The clock readings of the previous process are useless after a restart.
 func TestAgeIsNotKnownAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, nil)
@@ -157,7 +158,7 @@ func TestAgeIsNotKnownAfterARestart(t *testing.T) {
 	})
 }
 
-// TestStaleReadsAreBoundedAndEnd with their replica.
+// Waiting stale reads are bounded, and fail when the replica closes.
 func TestStaleReadsAreBoundedAndEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, func(o *vr.Options) { o.ReadsMax = 2 })
@@ -197,8 +198,8 @@ func TestStaleReadsAreBoundedAndEnd(t *testing.T) {
 	})
 }
 
-// TestStaleReadsGoOnOverAViewChange: those that wait are answered by the next primary.
-func TestStaleReadsGoOnOverAViewChange(t *testing.T) {
+// Waiting stale reads complete under the next primary.
+func TestStaleReadsSurviveAViewChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, nil)
 		g.mustCommit(1, 1)

@@ -80,9 +80,8 @@ func TestOneBackupWritesOncePerTick(t *testing.T) {
 	})
 }
 
-// TestNobodyWaitsForOneReplica: when the disk of any one replica stalls for a while, or a backup cannot be reached, an
-// operation waits for two ticks at most, and only the first ones do.
-func TestNobodyWaitsForOneReplica(t *testing.T) {
+// If any one disk stalls or a backup is unreachable, only the first operations are delayed, by at most two ticks.
+func TestOneStalledReplicaDoesNotDelayCommits(t *testing.T) {
 	longest := time.Duration(0)
 	for run := range 12 {
 		id, after := replication.ReplicaID(run%3+1), time.Duration(run/3)*3*time.Millisecond // at any time between two ticks

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The tests in this file run in virtual time: without disks and sockets, and nothing is slow.
+// The tests in this file run in virtual time, without disks or sockets.
 
 func TestIdleGroupKeepsItsPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestFailoverTakesOneTimeout(t *testing.T) {
 	})
 }
 
-// TestPrimaryAloneStopsLeading within the time after which another may lead, whether anyone asks it or not.
+// A partitioned primary steps down before another can lead, even without any request.
 func TestPrimaryAloneStopsLeading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newMemoryGroup(t, 3, nil)
@@ -68,14 +68,14 @@ func TestPrimaryAloneStopsLeading(t *testing.T) {
 	})
 }
 
-// stalling is a transport whose first checkpoint never comes to its end.
-type stalling struct {
-	*end
+// stallingTransport never completes its first checkpoint transfer.
+type stallingTransport struct {
+	*endpoint
 	fetches *atomic.Int64
 }
 
-func (s stalling) FetchCheckpoint(ctx context.Context, from core.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
-	header, chunks, err := s.end.FetchCheckpoint(ctx, from, request)
+func (s stallingTransport) FetchCheckpoint(ctx context.Context, from core.ReplicaID, request replication.CheckpointRequest) ([]byte, replication.ChunkReader, error) {
+	header, chunks, err := s.endpoint.FetchCheckpoint(ctx, from, request)
 	if err == nil && s.fetches.Add(1) == 1 {
 		return header, stalledChunks{ChunkReader: chunks, ctx: ctx}, nil
 	}
@@ -92,12 +92,12 @@ func (c stalledChunks) Next() (replication.Chunk, error) {
 	return replication.Chunk{}, c.ctx.Err()
 }
 
-func TestCheckpointThatStandsStillIsGivenUp(t *testing.T) {
+func TestStalledCheckpointFetchTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fetches atomic.Int64
 		g := newMemoryGroup(t, 3, func(o *vr.Options) {
 			o.CheckpointEvery = 10
-			o.Transport = stalling{end: o.Transport.(*end), fetches: &fetches}
+			o.Transport = stallingTransport{endpoint: o.Transport.(*endpoint), fetches: &fetches}
 		})
 		g.mustCommit(1, 5)
 		leader, _ := g.primary()
@@ -113,14 +113,14 @@ func TestCheckpointThatStandsStillIsGivenUp(t *testing.T) {
 	})
 }
 
-// TestCloseWhileACheckpointIsBeingFetched does not wait for the transfer.
+// Close does not wait for a checkpoint fetch.
 func TestCloseWhileACheckpointIsBeingFetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fetches atomic.Int64
 		g := newMemoryGroup(t, 3, func(o *vr.Options) {
 			o.CheckpointEvery = 10
 			o.FetchTimeout = time.Hour
-			o.Transport = stalling{end: o.Transport.(*end), fetches: &fetches}
+			o.Transport = stallingTransport{endpoint: o.Transport.(*endpoint), fetches: &fetches}
 		})
 		g.mustCommit(1, 5)
 		leader, _ := g.primary()

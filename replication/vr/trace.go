@@ -20,7 +20,7 @@ const (
 	TraceSent
 	// TraceDurable: the storage has everything up to Durable, and the view. A primary's log may extend beyond that.
 	TraceDurable
-	// TraceStatus: State.Status. The first one, after the start, is the status in which the replica takes part again.
+	// TraceStatus: State.Status. The first such event has the status in which the replica started.
 	TraceStatus
 	// TraceView: State.View and State.Primary.
 	TraceView
@@ -32,7 +32,7 @@ const (
 	TraceApplied
 	// TraceCheckpoint: State.Checkpoint, the newest durable one, written here or fetched.
 	TraceCheckpoint
-	// TraceTransfer: State.Transferring, whether a state transfer is under way.
+	// TraceTransfer: State.Transferring, whether a state transfer is in progress.
 	TraceTransfer
 	// TraceLeading: State.Leading.
 	TraceLeading
@@ -44,7 +44,7 @@ const (
 	TraceFetched
 	// TraceFetchFailed: the fetch failed; Err says why.
 	TraceFetchFailed
-	// TraceStopped: the replica has stopped for good; Err says why.
+	// TraceStopped: the replica has stopped permanently; Err says why.
 	TraceStopped
 )
 
@@ -80,47 +80,47 @@ type TraceEvent struct {
 
 // traceMessage reports an event about a message. It is on the hot path, and costs one comparison without a Trace
 // function.
-func (o *owner) traceMessage(kind TraceKind, m *core.Message, err error) {
-	if o.options.Trace != nil {
-		o.trace(TraceEvent{Kind: kind, Message: m, Err: err})
+func (l *eventLoop) traceMessage(kind TraceKind, m *core.Message, err error) {
+	if l.options.Trace != nil {
+		l.trace(TraceEvent{Kind: kind, Message: m, Err: err})
 	}
 }
 
 // trace reports an event, if there is a Trace function.
-func (o *owner) trace(event TraceEvent) {
-	if o.options.Trace != nil {
-		event.State = o.seen
-		o.options.Trace(event)
+func (l *eventLoop) trace(event TraceEvent) {
+	if l.options.Trace != nil {
+		event.State = l.observed
+		l.options.Trace(event)
 	}
 }
 
-// stepped counts and traces what a message did; before is the standing before it.
-func (o *owner) stepped(m *core.Message, before core.ProtocolState, err error) {
-	o.traceMessage(TraceReceived, m, nil)
+// stepped counts and traces the effects of a message. before is the protocol state before it.
+func (l *eventLoop) stepped(m *core.Message, before core.ProtocolState, err error) {
+	l.traceMessage(TraceReceived, m, nil)
 	switch {
 	case err != nil && !errors.Is(err, core.ErrStopped):
-		o.refuse(m.From, err)
-		o.traceMessage(TraceRefused, m, err)
+		l.refuse(m.From, err)
+		l.traceMessage(TraceRefused, m, err)
 	case err == nil && m.Kind < core.KindStartEpoch && m.Epoch != before.Epoch:
-		o.refuse(m.From, fmt.Errorf("%w: %d, this was %d", errEpoch, m.Epoch, before.Epoch)) // at most, the core asks for the newest epoch or tells the sender of it
+		l.refuse(m.From, fmt.Errorf("%w: %d, but this replica was in epoch %d", errEpoch, m.Epoch, before.Epoch)) // the core has at most exchanged epoch notifications
 	}
 	if err != nil {
 		return
 	}
-	if commit := uint64(m.Commit); commit > o.counters.commitHeard.Load() {
-		o.counters.commitHeard.Store(commit) // only the owner writes it
+	if commit := uint64(m.Commit); commit > l.counters.commitHeard.Load() {
+		l.counters.commitHeard.Store(commit) // only the event loop writes it
 	}
 	if m.Kind == core.KindNewState {
-		o.counters.transferEntries.Add(uint64(len(m.Entries)))
+		l.counters.transferEntries.Add(uint64(len(m.Entries)))
 	}
-	o.observe(whyStepped(m.Kind))
+	l.observe(reasonForMessage(m.Kind))
 }
 
 // observe counts and traces how the core's state has changed since the last call. why is the reason for a change of
 // view.
-func (o *owner) observe(why viewChangeReason) {
-	before, now := o.seen, o.core.Status()
-	o.seen = now
+func (l *eventLoop) observe(why viewChangeReason) {
+	before, now := l.observed, l.core.Status()
+	l.observed = now
 	if now.View != before.View {
 		switch {
 		case now.Epoch != before.Epoch:
@@ -130,19 +130,19 @@ func (o *owner) observe(why viewChangeReason) {
 		case now.Successor != 0 && before.Successor == 0:
 			why = handedOver
 		}
-		o.counters.viewChanges[why].Add(1)
+		l.counters.viewChanges[why].Add(1)
 	}
 	if now.Transferring && !before.Transferring {
-		o.counters.transfersBegun.Add(1)
+		l.counters.transfersBegun.Add(1)
 	} else if before.Transferring && !now.Transferring {
-		o.counters.transfersEnded.Add(1)
+		l.counters.transfersEnded.Add(1)
 	}
-	if o.options.Trace != nil {
-		o.traceChanges(&before, &now)
+	if l.options.Trace != nil {
+		l.traceChanges(&before, &now)
 	}
 }
 
-func (o *owner) traceChanges(before, now *core.ReplicaStatus) {
+func (l *eventLoop) traceChanges(before, now *core.ReplicaStatus) {
 	for _, part := range []struct {
 		kind    TraceKind
 		changed bool
@@ -158,7 +158,7 @@ func (o *owner) traceChanges(before, now *core.ReplicaStatus) {
 		{TraceLeading, now.Leading != before.Leading},
 	} {
 		if part.changed {
-			o.trace(TraceEvent{Kind: part.kind})
+			l.trace(TraceEvent{Kind: part.kind})
 		}
 	}
 }

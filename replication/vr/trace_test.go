@@ -17,8 +17,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// The way of one operation through a group of three, as its primary and one of its backups see it. What tells of
-// the beginning, of heartbeats and of the slower backup is left out here.
+// The trace of one operation in a group of three, at the primary and at one backup. Startup events, heartbeats and the
+// slower backup are omitted.
 func ExampleOptions_trace() {
 	network := newNetwork()
 	var traces []*trace
@@ -47,9 +47,9 @@ func ExampleOptions_trace() {
 		panic(result.Err)
 	}
 	fmt.Println("primary")
-	fmt.Print(story(traces[p].until(func(e vr.TraceEvent) bool { return e.Kind == vr.TraceApplied })))
+	fmt.Print(summarize(traces[p].until(func(e vr.TraceEvent) bool { return e.Kind == vr.TraceApplied })))
 	fmt.Println("backup")
-	fmt.Print(story(traces[(p+1)%3].until(func(e vr.TraceEvent) bool {
+	fmt.Print(summarize(traces[(p+1)%3].until(func(e vr.TraceEvent) bool {
 		return e.Kind == vr.TraceSent && e.Message.Kind == core.KindPrepareOK && e.Message.Op == 1
 	})))
 	// Output:
@@ -85,14 +85,14 @@ func (t *trace) add(event vr.TraceEvent) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if event.Message != nil {
-		message := *event.Message // it is the replica's own, afterwards
+		message := *event.Message // copy it: the replica reuses the message
 		event.Message = &message
 	}
 	t.events = append(t.events, event)
 	t.more.Broadcast()
 }
 
-// until waits until there is an event that has it, and returns all events up to that one.
+// until waits for a matching event, and returns all events up to it.
 func (t *trace) until(has func(vr.TraceEvent) bool) []vr.TraceEvent {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,9 +110,9 @@ func (t *trace) all() []vr.TraceEvent {
 	return slices.Clone(t.events)
 }
 
-// story writes how operation 1 came into a log, to others and back. At the primary that is over with the quorum, of
-// which its own disk is a part or a second backup; a backup hears of it sooner or later.
-func story(events []vr.TraceEvent) (story string) {
+// summarize describes how operation 1 was replicated. At the primary that ends with the quorum, which includes its own
+// disk or the second backup; a backup learns of the commit later.
+func summarize(events []vr.TraceEvent) (story string) {
 	backup, acknowledged := events[len(events)-1].Kind == vr.TraceSent, false
 	for _, event := range events {
 		switch m, state := event.Message, event.State; {
@@ -176,7 +176,7 @@ func testTraceMissesNothing(t *testing.T) {
 	}
 }
 
-// checkTrace holds every event against the state before it.
+// checkTrace checks every event against the previous state.
 func checkTrace(t *testing.T, events []vr.TraceEvent) {
 	t.Helper()
 	told := map[vr.TraceKind]int{}
@@ -185,7 +185,7 @@ func checkTrace(t *testing.T, events []vr.TraceEvent) {
 		told[event.Kind]++
 		changes := event.Kind >= vr.TraceStatus && event.Kind <= vr.TraceLeading
 		if !changes && told[vr.TraceView] > 0 {
-			require.Equal(t, state, event.State, "before event %d, %v, was a change that was not told", i, event.Kind)
+			require.Equal(t, state, event.State, "before event %d, %v, was an untraced change", i, event.Kind)
 		}
 		message := event.Kind == vr.TraceReceived || event.Kind == vr.TraceRefused || event.Kind == vr.TraceSent
 		require.Equal(t, message, event.Message != nil)
@@ -196,10 +196,10 @@ func checkTrace(t *testing.T, events []vr.TraceEvent) {
 	}
 }
 
-// TestTraceTellsRefusalAndStop: a member that sends what no correct one does, and a disk that fails.
-func TestTraceTellsRefusalAndStop(t *testing.T) { synctest.Test(t, testTraceTellsRefusalAndStop) }
+// The trace reports an invalid message and a failed disk.
+func TestTraceReportsRefusalAndStop(t *testing.T) { synctest.Test(t, testTraceReportsRefusalAndStop) }
 
-func testTraceTellsRefusalAndStop(t *testing.T) {
+func testTraceReportsRefusalAndStop(t *testing.T) {
 	told, broken := newTrace(), storage.NewFailing(storage.NewMemory())
 	g := newGroupOver(t, []vr.Storage{storage.NewMemory(), broken, storage.NewMemory()}, func(o *vr.Options) {
 		if o.Self == 2 {
@@ -208,7 +208,7 @@ func testTraceTellsRefusalAndStop(t *testing.T) {
 	})
 	g.mustCommit(1, 1)
 	ofView0 := []byte{8, byte(core.KindPrepareOK)}
-	g.network.way(99, 2).receive(1, ofView0)
+	g.network.route(99, 2).receive(1, ofView0)
 	events := told.until(func(event vr.TraceEvent) bool { return event.Kind == vr.TraceRefused })
 	last := events[len(events)-1]
 	require.ErrorIs(t, last.Err, core.ErrRefused)

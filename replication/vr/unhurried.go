@@ -10,54 +10,55 @@ import (
 )
 
 const (
-	// checkpointDutyPercent is the share of time in which the writer of a checkpoint is busy, as long as there is time. All replicas of
-	// a group reach the operation for the next one together, and where several share a machine, their writers would leave no
-	// processor to those who wait for answers.
+	// checkpointDutyPercent is the share of time in which a throttled checkpoint writer is busy. All replicas of a
+	// group checkpoint at about the same time, so on a shared machine unthrottled writers would leave no CPU for
+	// requests.
 	checkpointDutyPercent = 20
-	// checkpointRestMax is the longest rest at once, so that a writer soon notices that it has to hurry.
-	checkpointRestMax = 100 * time.Millisecond
-	// hurryPart: it has to hurry when 1/hurryPart of what makes the next checkpoint due is in the log. So the log stays short.
-	hurryPart = 2
+	// checkpointSleepMax is the longest single sleep, so that a writer soon notices that it is unthrottled.
+	checkpointSleepMax = 100 * time.Millisecond
+	// urgentFraction keeps the log short: the throttle is lifted at 1/urgentFraction of the way to the next checkpoint.
+	urgentFraction = 2
 )
 
-// hurry makes the writer of a checkpoint go on without rests, if others wait for it or the next one is due soon.
-func (o *owner) hurry() {
-	applied := uint64(o.given - o.writingAt)
-	if len(o.writing)+len(o.asking) > 0 || o.wanted != nil || applied >= o.checkpointEvery()/hurryPart || o.givenBytes >= o.options.CheckpointBytes/hurryPart {
-		o.hurries.Store(true)
+// unthrottleIfUrgent lifts the throttle of the checkpoint writer if anything waits for it or the next checkpoint is due
+// soon.
+func (l *eventLoop) unthrottleIfUrgent() {
+	applied := uint64(l.dispatched - l.snapshotOp)
+	if len(l.checkpointWaiters)+len(l.nextCheckpointWaiters) > 0 || l.pendingFetch != nil || applied >= l.checkpointEvery()/urgentFraction || l.dispatchedBytes >= l.options.CheckpointBytes/urgentFraction {
+		l.unthrottled.Store(true)
 	}
 }
 
-// unhurriedWriter writes the state of a checkpoint. It aborts a long write when the replica closes.
-type unhurriedWriter struct {
-	ctx     context.Context
-	env     env.Env
-	writer  io.Writer
-	written *atomic.Uint64
-	hurries *atomic.Bool
-	duty    duty
-	rested  time.Time // when it last went on
+// throttledWriter writes the state of a checkpoint. It aborts a long write when the replica closes.
+type throttledWriter struct {
+	ctx         context.Context
+	env         env.Env
+	writer      io.Writer
+	written     *atomic.Uint64
+	unthrottled *atomic.Bool
+	throttle    throttle
+	resumed     time.Time // the end of the last sleep
 }
 
-func (r *Replica) newUnhurriedWriter(to io.Writer) *unhurriedWriter {
-	return &unhurriedWriter{
-		ctx: r.background, env: r.env, writer: to, written: &r.counters.checkpointBytes, hurries: &r.hurries,
-		duty: duty{percent: checkpointDutyPercent, restMax: checkpointRestMax}, rested: r.env.Now(),
+func (r *Replica) newThrottledWriter(to io.Writer) *throttledWriter {
+	return &throttledWriter{
+		ctx: r.background, env: r.env, writer: to, written: &r.counters.checkpointBytes, unthrottled: &r.unthrottled,
+		throttle: throttle{percent: checkpointDutyPercent, sleepMax: checkpointSleepMax}, resumed: r.env.Now(),
 	}
 }
 
-func (w *unhurriedWriter) Write(data []byte) (int, error) {
+func (w *throttledWriter) Write(data []byte) (int, error) {
 	if err := w.ctx.Err(); err != nil {
 		return 0, err
 	}
 	w.written.Add(uint64(len(data)))
 	n, err := w.writer.Write(data)
-	if err != nil || w.hurries.Load() {
+	if err != nil || w.unthrottled.Load() {
 		return n, err
 	}
-	if err := w.duty.rest(w.ctx, w.env, w.env.Now().Sub(w.rested)); err != nil {
+	if err := w.throttle.sleep(w.ctx, w.env, w.env.Now().Sub(w.resumed)); err != nil {
 		return n, err
 	}
-	w.rested = w.env.Now()
+	w.resumed = w.env.Now()
 	return n, nil
 }

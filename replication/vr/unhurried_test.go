@@ -12,17 +12,17 @@ import (
 	"github.com/viewline/viewline/replication/vr"
 )
 
-// laborious is a state machine whose snapshots take a second of work to write.
-type laborious struct{ replication.StateMachine }
+// slowSnapshotMachine is a state machine whose snapshots take a second to write.
+type slowSnapshotMachine struct{ replication.StateMachine }
 
-type laboriousSnapshot struct{ replication.Snapshot }
+type slowSnapshot struct{ replication.Snapshot }
 
-func (l laborious) Snapshot() (replication.Snapshot, error) {
+func (l slowSnapshotMachine) Snapshot() (replication.Snapshot, error) {
 	snapshot, err := l.StateMachine.Snapshot()
-	return laboriousSnapshot{snapshot}, err
+	return slowSnapshot{snapshot}, err
 }
 
-func (s laboriousSnapshot) WriteTo(w io.Writer) (int64, error) {
+func (s slowSnapshot) WriteTo(w io.Writer) (int64, error) {
 	for range 100 {
 		time.Sleep(10 * time.Millisecond)
 		if _, err := w.Write(nil); err != nil {
@@ -32,8 +32,8 @@ func (s laboriousSnapshot) WriteTo(w io.Writer) (int64, error) {
 	return s.Snapshot.WriteTo(w)
 }
 
-// TestACheckpointLeavesTheProcessorToOthers: its writer rests, until others wait for it or the next checkpoint is due soon.
-func TestACheckpointLeavesTheProcessorToOthers(t *testing.T) {
+// The checkpoint writer is throttled until a caller waits for it or the next checkpoint is due soon.
+func TestCheckpointWriterIsThrottled(t *testing.T) {
 	const every = 100
 	for _, test := range []struct {
 		name          string
@@ -46,12 +46,12 @@ func TestACheckpointLeavesTheProcessorToOthers(t *testing.T) {
 		{"a caller waits", func(g *group) {
 			g.mustCommit(every+1, every+1)
 			require.NoError(g.t, g.replicas[0].Checkpoint(g.t.Context()))
-		}, 2 * time.Second, 2200 * time.Millisecond}, // the caller's is another one
+		}, 2 * time.Second, 2200 * time.Millisecond}, // the caller needs a second checkpoint
 		{"the replica closes", func(g *group) { g.stop(0) }, 0, 20 * time.Millisecond},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				g := newMemoryGroup(t, 1, func(o *vr.Options) { o.CheckpointEvery, o.StateMachine = every, laborious{o.StateMachine} })
+				g := newMemoryGroup(t, 1, func(o *vr.Options) { o.CheckpointEvery, o.StateMachine = every, slowSnapshotMachine{o.StateMachine} })
 				g.mustCommit(1, every)
 				began := time.Now()
 				test.meanwhile(g)

@@ -18,13 +18,13 @@ import (
 
 // datagrams is a Transport between virtual machines. Checkpoints arrive at once.
 type datagrams struct {
-	*end
+	*endpoint
 	process  *virtual.Process
 	machines []*virtual.Machine
 }
 
 func (d datagrams) Send(to core.ReplicaID, payload []byte) {
-	d.process.Post(d.machines[to-1], func() { d.end.Send(to, payload) })
+	d.process.Post(d.machines[to-1], func() { d.endpoint.Send(to, payload) })
 }
 
 // virtualGroup is a group of three on virtual machines.
@@ -63,8 +63,8 @@ func (g *virtualGroup) start(i int) {
 	})
 }
 
-// TestInVirtualTime: replicas work, crash, catch up and close in the simulator of clusters, where only one function runs at a time. The
-// same seed always goes the same way.
+// Replicas commit, crash, catch up and close in the cluster simulator, which runs one function at a time. The same seed
+// always gives the same run.
 func TestInVirtualTime(t *testing.T) {
 	first := simulate(t, 1)
 	require.Equal(t, first, simulate(t, 1))

@@ -53,8 +53,8 @@ const (
 
 const (
 	varintBytesMax = 10
-	// messageBytesMin is room for all fields of a message except its entries and memberships, entryBytesMin for all
-	// fields of an entry except its payload.
+	// messageBytesMin is the space for all fields of a message except its entries and memberships, and entryBytesMin
+	// the space for all fields of an entry except its payload.
 	messageBytesMin = 27 * (2 + varintBytesMax)
 	entryBytesMin   = 6 * (1 + varintBytesMax)
 	// checkpointVersion is the version of a checkpoint's header.
@@ -63,9 +63,9 @@ const (
 
 // encodeMessage encodes a message, without sender and receiver, which the transport knows.
 func encodeMessage(m *core.Message) []byte {
-	// Most messages are much shorter than room for all fields, so write these on the stack first.
-	var room [messageBytesMin]byte
-	fields := appendFieldsBefore(room[:0], m)
+	// Most messages are much shorter than messageBytesMin, so encode the fields on the stack first.
+	var buffer [messageBytesMin]byte
+	fields := appendFieldsBefore(buffer[:0], m)
 	before := len(fields)
 	fields = appendFieldsAfter(fields, m)
 	size := len(fields)

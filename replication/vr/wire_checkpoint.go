@@ -33,7 +33,7 @@ func decodeCheckpointHeader(data []byte) (identity CheckpointIdentity, bytes uin
 	case header.GetVersion() != checkpointVersion:
 		return CheckpointIdentity{}, 0, fmt.Errorf("%w: checkpoint of version %d", errMalformed, header.GetVersion())
 	case header.GetOp() == 0:
-		return CheckpointIdentity{}, 0, fmt.Errorf("%w: checkpoint of no operation", errMalformed)
+		return CheckpointIdentity{}, 0, fmt.Errorf("%w: checkpoint at op-number 0", errMalformed)
 	case len(header.GetDigest()) != len(identity.Digest):
 		return CheckpointIdentity{}, 0, fmt.Errorf("%w: checkpoint with a digest of %d bytes", errMalformed, len(header.GetDigest()))
 	}

@@ -33,7 +33,7 @@ func decodeMessage(from, to core.ReplicaID, data []byte) (core.Message, error) {
 	}
 	for i := range m.Entries {
 		if want := m.First + core.OpNumber(i); want < m.First || m.Entries[i].Op != want || want == 0 {
-			return core.Message{}, fmt.Errorf("%w: entry %d in the place of %d", errMalformed, m.Entries[i].Op, want)
+			return core.Message{}, fmt.Errorf("%w: entry %d where %d was expected", errMalformed, m.Entries[i].Op, want)
 		}
 	}
 	return *m, nil
@@ -78,7 +78,7 @@ func (d *messageDecoder) field(field protowire.Number, kind protowire.Type, data
 	case field == fieldEntries && kind == protowire.BytesType:
 		var value []byte
 		if value, n = protowire.ConsumeBytes(data); n >= 0 {
-			d.makeRoom(len(value), len(data))
+			d.preallocate(len(value), len(data))
 			err = d.entry(value)
 		}
 	case (field == fieldMembership || field == fieldCheckpointMembership) && kind == protowire.BytesType:
@@ -173,14 +173,14 @@ func (d *messageDecoder) hash(field protowire.Number, value core.Hash) {
 	}
 }
 
-// entriesRoomMax bounds the entries for which memory is allocated in advance.
-const entriesRoomMax = 1024
+// entriesPreallocMax bounds the entries for which memory is allocated in advance.
+const entriesPreallocMax = 1024
 
-// makeRoom allocates, at the first entry, memory for as many entries of that size as the rest of the message can
-// hold.
-func (d *messageDecoder) makeRoom(entry, rest int) {
+// preallocate runs at the first entry. It allocates space for as many entries of that size as the rest of the message
+// can hold.
+func (d *messageDecoder) preallocate(entry, rest int) {
 	if d.message.Entries == nil {
-		d.message.Entries = make([]core.Entry, 0, min(rest/(entry+2)+1, entriesRoomMax))
+		d.message.Entries = make([]core.Entry, 0, min(rest/(entry+2)+1, entriesPreallocMax))
 	}
 }
 

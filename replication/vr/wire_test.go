@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// generated is a message as the generated code has it.
+// generated converts a message to its generated protobuf type.
 func generated(m *core.Message) *pb.VRMessage {
 	wire := &pb.VRMessage{
 		Kind: pb.VRKind(m.Kind), View: uint64(m.View), Op: uint64(m.Op), Commit: uint64(m.Commit),
@@ -75,7 +75,7 @@ func randomMessage(random *rand.Rand) core.Message {
 	return m
 }
 
-// TestMessagesAreVRMessages: what is written by hand is what the generated code writes and reads.
+// The hand-written encoding matches the generated code in both directions.
 func TestMessagesAreVRMessages(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 3000 {
@@ -94,7 +94,7 @@ func TestMessagesAreVRMessages(t *testing.T) {
 	}
 }
 
-// TestWireFormat holds the bytes: replicas of two versions of this program have to understand each other.
+// TestWireFormat pins the bytes, because replicas of different versions must understand each other.
 func TestWireFormat(t *testing.T) {
 	m := core.Message{
 		Kind: core.KindPrepare, View: 7, Op: 300, Commit: 299, First: 300, PreviousHash: 0x0102030405060708,
@@ -111,8 +111,8 @@ func TestWireFormat(t *testing.T) {
 		hex.EncodeToString(encodeCheckpointHeader(identity, 5)))
 }
 
-// TestEveryFieldOfVRMessageTravels: a field that is added to the .proto is added here too.
-func TestEveryFieldOfVRMessageTravels(t *testing.T) {
+// A field that is added to the .proto file must be added to the hand-written encoding too.
+func TestEveryFieldOfVRMessageIsEncoded(t *testing.T) {
 	require.Equal(t, int(fieldFull), (&pb.VRMessage{}).ProtoReflect().Descriptor().Fields().Len())
 	require.Equal(t, int(entryFieldKind), (&pb.VREntry{}).ProtoReflect().Descriptor().Fields().Len())
 }
@@ -205,11 +205,11 @@ func TestCheckpointHeader(t *testing.T) {
 	require.Equal(t, of1, back)
 	of1.Meta.Membership = membershipOf(1, 6)
 	_, _, err = decodeCheckpointHeader(encodeCheckpointHeader(of1, 1))
-	require.ErrorIs(t, err, errMalformed, "it is of an epoch that begins above it")
+	require.ErrorIs(t, err, errMalformed, "its epoch starts after its op-number")
 }
 
-// FuzzDecodeMessage: what the decoder accepts, the generated code accepts and reads alike, and it is written and
-// read again the same.
+// FuzzDecodeMessage: the generated code decodes every accepted input in the same way, and re-encoding it is a round
+// trip.
 func FuzzDecodeMessage(f *testing.F) {
 	random := rand.New(rand.NewPCG(3, 3))
 	f.Add([]byte{})

@@ -25,22 +25,22 @@ func (o Options) validateState() error {
 	case o.StateMachine == nil && !o.isWitness():
 		return fmt.Errorf("%w: no StateMachine", ErrOptions)
 	case o.StateMachine != nil && o.isWitness():
-		return fmt.Errorf("%w: a StateMachine, of which a witness has none", ErrOptions)
+		return fmt.Errorf("%w: a witness must not have a StateMachine", ErrOptions)
 	}
 	return nil
 }
 
-// nothing is a witness's state machine. It has no state: a witness's checkpoints only mark positions in the log.
-type nothing struct{}
+// emptyMachine is a witness's state machine. It has no state: a witness's checkpoints only mark positions in the log.
+type emptyMachine struct{}
 
 // Apply is never called, since a witness is given no operations to apply.
-func (nothing) Apply(replication.OpNumber, [][]byte) [][]byte { return nil }
+func (emptyMachine) Apply(replication.OpNumber, [][]byte) [][]byte { return nil }
 
 // Snapshot returns an empty snapshot.
-func (nothing) Snapshot() (replication.Snapshot, error) { return nothing{}, nil }
+func (emptyMachine) Snapshot() (replication.Snapshot, error) { return emptyMachine{}, nil }
 
 // Restore accepts only an empty state.
-func (nothing) Restore(from io.Reader) error {
+func (emptyMachine) Restore(from io.Reader) error {
 	if read, err := io.Copy(io.Discard, from); err != nil {
 		return err
 	} else if read > 0 {
@@ -50,35 +50,35 @@ func (nothing) Restore(from io.Reader) error {
 }
 
 // WriteTo writes nothing.
-func (nothing) WriteTo(io.Writer) (int64, error) { return 0, nil }
+func (emptyMachine) WriteTo(io.Writer) (int64, error) { return 0, nil }
 
 // Release does nothing.
-func (nothing) Release() {}
+func (emptyMachine) Release() {}
 
-// passOver lets a witness skip committed entries, since it has nothing to apply.
-func (o *owner) passOver() {
-	if o.options.isWitness() {
-		o.given = o.core.Applied()
-		o.applied.Store(uint64(o.given))
+// skipApplying lets a witness skip committed entries, since it has nothing to apply.
+func (l *eventLoop) skipApplying() {
+	if l.options.isWitness() {
+		l.dispatched = l.core.Applied()
+		l.applied.Store(uint64(l.dispatched))
 	}
 }
 
-// checkpointTo returns the operation that a checkpoint taken now would have: the last one applied or, for a witness,
-// the last one for which all active members have a checkpoint. A witness's checkpoint costs nothing, so it takes
-// every one.
-func (o *owner) checkpointTo() core.OpNumber {
-	if !o.options.isWitness() {
-		return o.given
+// checkpointOp returns the op-number of a checkpoint taken now: the last dispatched operation or, for a witness, the
+// lowest checkpoint of the active members. A witness's checkpoints cost nothing, so it takes one whenever that
+// advances.
+func (l *eventLoop) checkpointOp() core.OpNumber {
+	if !l.options.isWitness() {
+		return l.dispatched
 	}
-	if meta, ok := o.core.WitnessBase(); ok {
+	if meta, ok := l.core.WitnessBase(); ok {
 		return meta.Op
 	}
-	return o.checkpointed
+	return l.checkpointed
 }
 
-// takePlace is a witness's fetch of a checkpoint: it needs only the position in the log.
-func (r *Replica) takePlace(wanted *core.FetchCheckpoint) finishedJob {
-	job := finishedJob{fetched: true, meta: wanted.Meta, from: wanted.From}
-	job.err = r.writeCheckpoint(wanted.Meta, nothing{})
+// adoptPosition is a witness's checkpoint fetch. It needs only the position in the log.
+func (r *Replica) adoptPosition(wanted *core.FetchCheckpoint) jobResult {
+	job := jobResult{fetched: true, meta: wanted.Meta, from: wanted.From}
+	job.err = r.writeCheckpoint(wanted.Meta, emptyMachine{})
 	return job
 }

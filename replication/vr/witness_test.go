@@ -33,9 +33,9 @@ func (g *group) applied(count uint64, replicas ...int) {
 	})
 }
 
-// Two states and a witness survive the loss of either state: what was committed while one was away, the witness has kept
-// for it.
-func TestAWitnessKeepsWhatAnActiveMemberLacks(t *testing.T) {
+// Two active replicas and a witness survive the loss of either active one. The witness keeps the entries that were
+// committed while it was down.
+func TestWitnessKeepsEntriesForADownMember(t *testing.T) {
 	t.Parallel()
 	for name, make := range map[string]func(t *testing.T) *group{
 		"disk":   func(t *testing.T) *group { return newGroup(t, 3, withWitness) },
@@ -77,13 +77,13 @@ func TestAWitnessKeepsWhatAnActiveMemberLacks(t *testing.T) {
 	}
 }
 
-// A witness that was away for long goes on from a checkpoint's place in the log, without the state.
-func TestAWitnessThatWasAwayGoesOn(t *testing.T) {
+// A witness that was down for long restarts its log at a checkpoint's position, without fetching the state.
+func TestLaggingWitnessCatchesUp(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testAWitnessThatWasAwayGoesOn)
+	synctest.Test(t, testLaggingWitnessCatchesUp)
 }
 
-func testAWitnessThatWasAwayGoesOn(t *testing.T) {
+func testLaggingWitnessCatchesUp(t *testing.T) {
 	g := newGroup(t, 3, withWitness)
 	g.mustCommit(1, 5)
 	g.stop(2)

@@ -29,8 +29,8 @@ const (
 )
 
 var (
-	_ vr.RoomKeeper = (*Disk)(nil)
-	_ vr.RoomKeeper = (*Failing)(nil)
+	_ vr.SpaceChecker = (*Disk)(nil)
+	_ vr.SpaceChecker = (*Failing)(nil)
 )
 
 // Room returns an ErrDiskFull if too little disk space would remain after this many bytes of operations. If the log
@@ -88,7 +88,7 @@ func (f *Failing) Room(bytes int) error {
 	if tight {
 		return fmt.Errorf("%w: %w", vr.ErrDiskFull, ErrInjected)
 	}
-	if inner, ok := f.inner.(vr.RoomKeeper); ok {
+	if inner, ok := f.inner.(vr.SpaceChecker); ok {
 		return inner.Room(bytes)
 	}
 	return nil
