@@ -1,6 +1,7 @@
 package vr
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -51,4 +52,14 @@ func BenchmarkObserve(b *testing.B) {
 	for b.Loop() {
 		o.observe(higherView)
 	}
+}
+
+// Each of the core's reasons has its own label.
+func TestReasonsOfRefusals(t *testing.T) {
+	for reason, err := range map[string]error{
+		"stranger": core.ErrUnknownPeer, "view": core.ErrViewNumber, "stale_incarnation": core.ErrIncarnation, "epoch": errEpoch, "malformed": errMalformed,
+	} {
+		require.Equal(t, reason, reasonForRefusal(fmt.Errorf("%w: %w: in words", core.ErrRefused, err)).String())
+	}
+	require.Equal(t, "invalid", reasonForRefusal(core.ErrRefused).String())
 }

@@ -284,3 +284,62 @@ func (o Options) core() core.Config {
 		ClockMargin:        o.clockMargin(),
 	}
 }
+
+// leaseMarginPercentMax is below 100, which would leave nothing of a lease.
+const leaseMarginPercentMax = 90
+
+// validateLeases checks the options about leases, after defaults have been filled in.
+func (o Options) validateLeases() error {
+	switch {
+	case o.LeaseMarginPercent > leaseMarginPercentMax:
+		return fmt.Errorf("%w: LeaseMarginPercent is %d, at most %d", ErrOptions, o.LeaseMarginPercent, leaseMarginPercentMax)
+	case o.LeaseDuration >= o.ViewChangeTimeoutMin:
+		return fmt.Errorf("%w: LeaseDuration %v is not less than ViewChangeTimeoutMin %v", ErrOptions, o.LeaseDuration, o.ViewChangeTimeoutMin)
+	default:
+		return nil
+	}
+}
+
+// leaseMargin returns the margin, rounded up.
+func (o Options) leaseMargin() time.Duration {
+	if o.LeaseDuration < 0 {
+		return 0
+	}
+	return (o.LeaseDuration*time.Duration(o.LeaseMarginPercent) + 99) / 100
+}
+
+// clock is the time that the core uses: nanoseconds since Open by CLOCK_MONOTONIC, which cannot be set and which
+// continues while the process is stopped.
+func (r *Replica) clock() uint64 { return uint64(r.env.Now().Sub(r.opened)) }
+
+// Durability says how much of a replica's log a crash may destroy. All replicas of a group use the same mode.
+//
+//	sync      an operation is acknowledged when f+1 replicas have it on disk: a power failure everywhere loses nothing
+//	async     when f+1 have it in memory; disks follow within 100 ms: up to f replicas may crash at a time
+//	memory    the same, but it reaches the disk only when the replica stops cleanly
+//
+// With async and memory, a replica that did not stop cleanly recovers from f+1 others before it participates (VRR 4.3).
+// If more than f replicas have lost data at once, the group stays unavailable.
+type Durability = core.Durability
+
+// The durability modes. The zero value is DurabilitySync.
+const (
+	DurabilitySync   = core.DurabilitySync
+	DurabilityAsync  = core.DurabilityAsync
+	DurabilityMemory = core.DurabilityMemory
+)
+
+// ParseDurability parses a name as Durability.String returns it. Its error is an ErrOptions.
+func ParseDurability(name string) (Durability, error) {
+	for durability := DurabilitySync; durability <= DurabilityMemory; durability++ {
+		if durability.String() == name {
+			return durability, nil
+		}
+	}
+	return 0, fmt.Errorf("%w: durability %q; use sync, async or memory", ErrOptions, name)
+}
+
+// mayLack reports whether the loaded log may lack operations that this replica acknowledged.
+func (o Options) mayLack(loaded *Loaded) bool {
+	return o.Durability != DurabilitySync && !loaded.Fresh && !loaded.Clean
+}

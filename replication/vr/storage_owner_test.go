@@ -34,8 +34,8 @@ func testAStorageHasAnOwner(t *testing.T) {
 	require.NoError(t, open(func(*vr.Options) {}))
 	require.NoError(t, open(func(*vr.Options) {}))
 	for name, change := range map[string]func(options *vr.Options){
-		"another cluster's": func(options *vr.Options) { options.Cluster = [16]byte{8} },
-		"another group's":   func(options *vr.Options) { options.Group = 5 },
+		"another cluster's":          func(options *vr.Options) { options.Cluster = [16]byte{8} },
+		"another group's":            func(options *vr.Options) { options.Group = 5 },
 		"belongs to another replica": func(options *vr.Options) { options.Self, options.Members = 3, []replication.ReplicaID{3} },
 	} {
 		err := open(change)
