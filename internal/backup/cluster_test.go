@@ -382,7 +382,7 @@ func testDamage(t *testing.T, directory, name string, into restoreTarget) {
 		{"missing", file, nil, ErrDamaged, "is missing"},
 		{"altered manifest", manifest, func(data []byte) []byte {
 			return []byte(strings.Replace(string(data), `"incremental": false`, `"incremental": true`, 1))
-		}, ErrDamaged, "not what was written"},
+		}, ErrDamaged, "checksum mismatch"},
 		{"truncated manifest", manifest, func(data []byte) []byte { return data[:len(data)/2] }, ErrDamaged, ManifestFile},
 		{"another program's manifest", manifest, func([]byte) []byte { return []byte(`{"name": "a web site"}`) }, ErrOther, directory},
 		{"newer format", manifest, func(data []byte) []byte {
