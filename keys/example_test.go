@@ -27,7 +27,7 @@ func Example() {
 	// [seat hall 100] <nil>
 }
 
-// All seats of the hall are in the range, and the hall itself and the balcony's are not.
+// The range contains all seats of the hall, but neither the hall itself nor the seats of the balcony.
 func ExampleRange() {
 	from, to, err := keys.Range("seat", "hall")
 	fmt.Println(err)

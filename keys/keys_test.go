@@ -13,8 +13,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestFormat: the keys are those of FoundationDB's tuples, byte for byte. If one changed, programs would no longer find
-// what they have stored.
+// TestFormat pins the encoding to FoundationDB's, byte for byte. A change would make stored keys unreachable.
 func TestFormat(t *testing.T) {
 	huge := new(big.Int).Lsh(big.NewInt(1), 64)
 	for _, c := range []struct {
@@ -55,7 +54,7 @@ func TestFormat(t *testing.T) {
 	}
 }
 
-func TestTuplesWithoutAKey(t *testing.T) {
+func TestPackRejectsInvalidTuples(t *testing.T) {
 	type named struct{}
 	itself := keys.Tuple{nil, nil}
 	itself[0], itself[1] = itself, itself
@@ -81,7 +80,7 @@ func TestTuplesWithoutAKey(t *testing.T) {
 	}
 }
 
-// nested returns tuples within each other.
+// nested returns a tuple of the given nesting depth.
 func nested(depth int) keys.Tuple {
 	tuple := keys.Tuple{}
 	for range depth - 1 {
@@ -90,7 +89,7 @@ func nested(depth int) keys.Tuple {
 	return tuple
 }
 
-func TestWideTuplesEndEarly(t *testing.T) {
+func TestPackStopsEarlyOnHugeTuples(t *testing.T) {
 	tuple := keys.Tuple{}
 	for range keys.DepthMax {
 		tuple = keys.Tuple{tuple, tuple, tuple, tuple} // 4 to the power of 32 elements
@@ -99,7 +98,7 @@ func TestWideTuplesEndEarly(t *testing.T) {
 	require.ErrorIs(t, err, txn.ErrLimit)
 }
 
-func TestUnpackRefuses(t *testing.T) {
+func TestUnpackRejectsInvalidKeys(t *testing.T) {
 	for name, c := range map[string]struct {
 		key string
 		is  error
@@ -154,7 +153,7 @@ func TestAppend(t *testing.T) {
 	require.ErrorIs(t, err, txn.ErrLimit)
 }
 
-// TestRangeOfALongKey: nothing can be below a key that is as long as a key may be.
+// A key of the maximum length cannot be extended, so it has no Range.
 func TestRangeOfALongKey(t *testing.T) {
 	text := strings.Repeat("x", txn.OIDBytesMax-2)
 	_, err := keys.Pack(text)

@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/keys"
 )
 
-// TestOrder: the keys of any two tuples are in the order of the tuples, the tuples come back, and a Range has exactly
-// the keys of the longer tuples.
+// TestOrder checks that keys sort like their tuples, that they round-trip, and that a Range contains exactly the longer
+// tuples.
 func TestOrder(t *testing.T) {
 	tuples := tuplesOf(2)
 	rapid.Check(t, func(t *rapid.T) {
@@ -42,7 +42,7 @@ func pack(t require.TestingT, tuple keys.Tuple) string {
 	return key
 }
 
-// tuplesOf draws tuples of elements that are often the same, or nearly.
+// tuplesOf generates tuples whose elements are often equal or nearly equal.
 func tuplesOf(depth int) *rapid.Generator[keys.Tuple] {
 	few := rapid.SampledFrom([]rune{0, 1, 'a', 0xff, 0xffff})
 	kinds := []*rapid.Generator[any]{
@@ -106,7 +106,7 @@ func compareElements(a, b any) int {
 	}
 }
 
-// rank is the place of an element's type in the order.
+// rank is the position of an element's type in the sort order.
 func rank(element any) int {
 	switch element := element.(type) {
 	case nil:
@@ -149,7 +149,7 @@ func compareFloats(a, b float64) int {
 	return cmp.Compare(a, b)
 }
 
-// FuzzUnpack: no key does harm, and each tuple has only one key.
+// FuzzUnpack checks that no key causes a panic, and that each tuple has exactly one key.
 func FuzzUnpack(f *testing.F) {
 	for _, seed := range []string{
 		"", "\x00\x01a\x00\xffb\x00\x02c\x00", "\x05\x00\xff\x05\x00\x00", "\x0c\x7f\xff\xff\xff\xff\xff\xff\xff\x14\x15\x05",

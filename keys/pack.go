@@ -14,10 +14,10 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Pack returns the key of a tuple. That of no elements is empty, and no object can have it.
+// Pack encodes a tuple as a key. The empty tuple encodes as "", which is not a valid key.
 func Pack(elements ...any) (string, error) { return Append("", elements...) }
 
-// Append returns the key of a longer tuple: that of key, and these elements after it.
+// Append extends a packed tuple with more elements.
 func Append(key string, elements ...any) (string, error) {
 	if err := checkLength(len(key)); err != nil {
 		return "", err
@@ -29,8 +29,8 @@ func Append(key string, elements ...any) (string, error) {
 	return string(packed), nil
 }
 
-// Range returns between which keys those of all longer tuples are that begin with these elements: each is at or after
-// from, and before to. The key of the elements themselves is before from.
+// Range returns the half-open interval [from, to) of the keys of all longer tuples that start with these elements. The
+// key of the elements themselves is not included.
 func Range(elements ...any) (from, to string, err error) {
 	key, err := Pack(elements...)
 	if err == nil {
@@ -53,7 +53,7 @@ func Prefix(elements ...any) (txn.Range, error) {
 	return txn.Range{From: key, To: key + "\xff"}, nil
 }
 
-// appendTuple stops as soon as the key is too long, so that a tuple that contains itself does no harm.
+// appendTuple stops as soon as the key is too long, which bounds the work for a cyclic tuple.
 func appendTuple(key []byte, elements Tuple, depth int) (_ []byte, err error) {
 	for _, element := range elements {
 		if key, err = appendElement(key, element, depth); err != nil {
@@ -69,7 +69,7 @@ func appendTuple(key []byte, elements Tuple, depth int) (_ []byte, err error) {
 func appendElement(key []byte, element any, depth int) ([]byte, error) {
 	switch element := element.(type) {
 	case nil:
-		if depth > 0 { // there, a zero byte alone ends the tuple
+		if depth > 0 { // in a nested tuple, a lone zero byte is the terminator
 			return append(key, codeNil, escape), nil
 		}
 		return append(key, codeNil), nil
@@ -168,9 +168,9 @@ func appendDigits(key []byte, negative bool, digits []byte) []byte {
 	}
 	switch {
 	case len(digits) > shortBytes && negative:
-		key = append(key, codeLeast, length^inverted)
+		key = append(key, codeBigNegative, length^inverted)
 	case len(digits) > shortBytes:
-		key = append(key, codeMost, length)
+		key = append(key, codeBigPositive, length)
 	case negative:
 		key = append(key, codeZero-length)
 	default:
@@ -182,8 +182,8 @@ func appendDigits(key []byte, negative bool, digits []byte) []byte {
 	return key
 }
 
-// flip32 makes the order of the bits that of the numbers: it inverts all bits of a negative number, and the sign of
-// the others.
+// flip32 makes the bits of a float sort like its value: it inverts all bits of a negative number, and only the sign bit
+// of other numbers.
 func flip32(bits uint32) uint32 {
 	if bits>>31 == 1 {
 		return ^bits

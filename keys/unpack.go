@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// Unpack returns the tuple of a key. Packing that makes the same key again. Integers are int64 if they fit, or else
-// uint64 if they fit, or else *big.Int.
+// Unpack decodes a key. Packing the result yields the same key. An integer is returned as an int64 if it fits,
+// otherwise as a uint64 if it fits, and otherwise as a *big.Int.
 func Unpack(key string) (Tuple, error) {
 	if err := checkLength(len(key)); err != nil {
 		return nil, err
@@ -18,16 +18,16 @@ func Unpack(key string) (Tuple, error) {
 	u := unpacker{key: key}
 	tuple, err := u.tuple(0)
 	if err != nil {
-		return nil, fmt.Errorf("%w, in the element at byte %d of the key", err, u.began)
+		return nil, fmt.Errorf("%w, in the element at byte %d of the key", err, u.elementStart)
 	}
 	return tuple, nil
 }
 
 // unpacker reads a key from left to right.
 type unpacker struct {
-	key   string
-	at    int // the next byte
-	began int // the first byte of the last element
+	key          string
+	at           int // the next byte
+	elementStart int // the first byte of the last element
 }
 
 func (u *unpacker) tuple(depth int) (Tuple, error) {
@@ -49,11 +49,11 @@ func (u *unpacker) tuple(depth int) (Tuple, error) {
 	return elements, nil
 }
 
-// escaped reports whether the zero byte there does not end its element.
+// escaped reports whether the zero byte at this index is escaped, and so does not end its element.
 func (u *unpacker) escaped(zero int) bool { return zero+1 < len(u.key) && u.key[zero+1] == escape }
 
 func (u *unpacker) element(depth int) (any, error) {
-	u.began = u.at
+	u.elementStart = u.at
 	code := u.key[u.at]
 	u.at++
 	switch code {
@@ -89,7 +89,7 @@ func (u *unpacker) element(depth int) (any, error) {
 	}
 }
 
-// take returns the next bytes.
+// take consumes the next count bytes.
 func (u *unpacker) take(count int) (string, error) {
 	if len(u.key)-u.at < count {
 		return "", ErrTruncated
@@ -116,7 +116,7 @@ func (u *unpacker) text() (string, error) {
 
 func (u *unpacker) number(code byte) (any, error) {
 	switch {
-	case code >= codeLeast && code <= codeMost:
+	case code >= codeBigNegative && code <= codeBigPositive:
 		return u.integer(code)
 	case code == codeFloat32:
 		bits, err := u.take(4)
@@ -141,13 +141,13 @@ func (u *unpacker) integer(code byte) (any, error) {
 	if negative {
 		length, inverted = -length, 0xff
 	}
-	least := length // the shortest number that is written so
-	if code == codeLeast || code == codeMost {
+	minLength := length // the shortest length that this type code may encode
+	if code == codeBigNegative || code == codeBigPositive {
 		long, err := u.take(1)
 		if err != nil {
 			return nil, err
 		}
-		length, least = int(long[0]^inverted), shortBytes+1
+		length, minLength = int(long[0]^inverted), shortBytes+1
 	}
 	text, err := u.take(length)
 	if err != nil {
@@ -157,7 +157,7 @@ func (u *unpacker) integer(code byte) (any, error) {
 	for i := range digits {
 		digits[i] ^= inverted
 	}
-	if length < least || length > 0 && digits[0] == 0 {
+	if length < minLength || length > 0 && digits[0] == 0 {
 		return nil, ErrOverlong
 	}
 	return integerOf(negative, digits), nil

@@ -44,7 +44,7 @@ import (
 func main() {
 	// Only the commands that run a node tune the runtime. This may re-execute the process, so it comes first.
 	if len(os.Args) > 1 && slices.Contains([]string{"start", "node", "coordinator", "shardserver"}, os.Args[1]) {
-		threads.Rest()
+		threads.RaiseTimerSlack()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second interrupt kills the process

@@ -1,5 +1,5 @@
-# Alerts for viewline, for `rule_files` of Prometheus. The job that scrapes the nodes' admin ports has to be called viewline. If it
-# scrapes several clusters, give the targets of each a label `cluster`. docs/OPERATING.md says what to do.
+# Prometheus alerting rules for viewline. The job that scrapes the nodes' admin ports must be named viewline. If it
+# scrapes several clusters, label the targets of each with `cluster`. See docs/OPERATING.md for the procedures.
 groups:
   - name: viewline
     rules:
@@ -8,18 +8,18 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.instance }} does not answer."
-          description: "Start it again, or replace its replicas if the machine is lost."
+          summary: "Node {{ $labels.instance }} is unreachable."
+          description: "Restart it, or replace its replicas if the machine is lost."
 
       - alert: ViewlineReplicaDown
         expr: viewline_ready == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Replica {{ $labels.replica }} of group {{ $labels.group }} neither serves nor follows."
-          description: "/readyz of {{ $labels.instance }} and `viewline status` say why."
+          summary: "Replica {{ $labels.replica }} of group {{ $labels.group }} is not ready."
+          description: "See /readyz of {{ $labels.instance }} and `viewline status` for the reason."
 
-      # A group of one or two never has a replica to spare.
+      # A group of one or two never tolerates a failure, so it is excluded.
       - alert: ViewlineNoneToSpare
         expr: |
           sum by (cluster, group) (viewline_ready) <= floor(max by (cluster, group) (viewline_replication_members) / 2) + 1
@@ -27,8 +27,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Group {{ $labels.group }} stops when it loses one more replica."
-          description: "`viewline status` says which replicas are missing."
+          summary: "Group {{ $labels.group }} loses its quorum if one more replica fails."
+          description: "`viewline status` shows which replicas are missing."
 
       # A group whose nodes are all down has no series, so the alert's own series keeps it firing. It resolves when the group serves
       # again, or when the cluster's targets are removed.
@@ -43,8 +43,8 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "Group {{ $labels.group }} has no primary: its part of the data cannot be reached."
-          description: "`viewline status` says which replicas it needs."
+          summary: "Group {{ $labels.group }} has no primary: its data is unavailable."
+          description: "`viewline status` shows which replicas it needs."
 
       - alert: ViewlineLag
         expr: viewline_replication_lag_operations > 5000
@@ -52,25 +52,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replica {{ $labels.replica }} of group {{ $labels.group }} is {{ $value }} operations behind."
-          description: "Its disk, its processor or its network is slower than those of the others."
+          description: "Its disk, CPU or network is slower than that of the other replicas."
 
       - alert: ViewlineDiskNearlyFull
         expr: viewline_disk_free_bytes < 0.1 * viewline_disk_size_bytes and viewline_disk_free_bytes < 10e9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left."
-          description: "A replica takes no writes when 32 MiB are left. Make room, or move the replica to a larger disk."
+          summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B free."
+          description: "A replica stops accepting writes at 32 MiB free. Free up space, or move the replica to a larger disk."
 
       - alert: ViewlineMemoryNearlyFull
         expr: viewline_shard_memory_bytes > 0.9 * viewline_shard_memory_max_bytes and viewline_shard_memory_max_bytes > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Shard {{ $labels.group }} uses {{ $value | humanize1024 }}B at {{ $labels.instance }}, nearly its limit."
-          description: "At the limit it refuses writes that make an object larger. Delete objects, or raise `memory`."
+          summary: "Shard {{ $labels.group }} uses {{ $value | humanize1024 }}B at {{ $labels.instance }}, close to its memory limit."
+          description: "At the limit, the shard rejects writes that add data. Delete keys, or raise `memory`."
 
-      # A sample has the time at which Prometheus asked, so that its own clock does not count.
+      # Each node's offset from the scrape time is compared with the median offset, so Prometheus's own clock cancels out.
       - alert: ViewlineClockOff
         expr: |
           abs(
@@ -80,8 +80,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} away from those of the others."
-          description: "Set it. The cluster goes by the majority of its coordinators meanwhile."
+          summary: "The clock of {{ $labels.instance }} differs from the other nodes by {{ $value | humanizeDuration }}."
+          description: "Synchronize the clock. Meanwhile, the cluster uses the time of the majority of its coordinator replicas."
 
       # In the last quarter of a certificate's lifetime, and for 30 days at most. Nodes of older releases do not export the lifetime.
       - alert: ViewlineCertificateEnds
@@ -91,8 +91,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
-          description: "Put a new one into its identity directory; the node needs no restart. `viewline cert show` says if it is the CA that expires."
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: "Renew it in the node's identity directory; no restart is needed. `viewline cert show` reports whether the CA is what expires."
 
       - alert: ViewlineInDoubt
         expr: max by (cluster, group) (viewline_oldest_prepared_seconds) > 60
@@ -100,7 +100,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.group }} has had a transaction in doubt for {{ $value | humanizeDuration }}."
-          description: "Another shard does not answer, and others wait for the objects. `viewline txns` names the shard: bring it back."
+          description: "Another participant is unreachable, and the transaction blocks its keys. `viewline txns` names that shard: restore it."
 
       # The metric comes from `viewline backup --metrics-file`, through the textfile collector of node_exporter: see docs/BACKUP.md.
       - alert: ViewlineBackupTooOld
@@ -109,4 +109,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last successful backup is {{ $value | humanizeDuration }} old."
-          description: "Read the output of the job that runs `viewline backup`."
+          description: "Check the output of the job that runs `viewline backup`."

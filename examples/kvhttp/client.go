@@ -19,17 +19,17 @@ import (
 )
 
 // attemptTimeout is how long to wait for one server. It is longer than the server's own time limit for a request.
-const attemptTimeout = patience + time.Second
+const attemptTimeout = requestTimeout + time.Second
 
-// client repeats a request until its result is known. The request is executed only once, however often it is sent.
-// Its methods are safe for concurrent use.
+// client retries a request until its outcome is known. A request is executed exactly once, however often it is sent.
+// The methods are safe for concurrent use.
 type client struct {
 	http     *http.Client
 	urls     []string
 	sessions *sessions.Client
 
 	mu     sync.Mutex
-	server string // the next server to ask
+	server string // the server for the next request
 }
 
 // newClient returns a client of the servers at these URLs.
@@ -43,12 +43,12 @@ func newClient(requests *http.Client, urls []string) (*client, error) {
 	return c, err
 }
 
-// put stores a value and reports whether the key had one. Errors are those of sessions.Client.Do.
+// put stores a value and reports whether the key existed. The errors are those of sessions.Client.Do.
 func (c *client) put(ctx context.Context, key string, value []byte) (bool, error) {
 	if len(key) == 0 || len(key) > keyBytesMax || len(value) > valueBytesMax {
 		return false, errBounds
 	}
-	return c.change(ctx, encodePut(key, value))
+	return c.mutate(ctx, encodePut(key, value))
 }
 
 // remove deletes a key and reports whether it existed.
@@ -56,10 +56,10 @@ func (c *client) remove(ctx context.Context, key string) (bool, error) {
 	if len(key) == 0 || len(key) > keyBytesMax {
 		return false, errBounds
 	}
-	return c.change(ctx, encodeDelete(key))
+	return c.mutate(ctx, encodeDelete(key))
 }
 
-func (c *client) change(ctx context.Context, operation []byte) (bool, error) {
+func (c *client) mutate(ctx context.Context, operation []byte) (bool, error) {
 	reply, err := c.sessions.Do(ctx, operation)
 	if err != nil {
 		return false, err
@@ -83,11 +83,10 @@ func existed(reply sessions.Reply) (bool, error) {
 	}
 }
 
-// get returns the newest value. It repeats the request until it succeeds or ctx ends, because reading twice is
-// harmless.
+// get returns the latest value. Reads are idempotent, so it retries until it succeeds or ctx ends.
 func (c *client) get(ctx context.Context, key string) (value []byte, found bool, err error) {
 	for {
-		status, value, err := c.ask(ctx, http.MethodGet, "/keys/"+url.PathEscape(key), nil)
+		status, value, err := c.send(ctx, http.MethodGet, "/keys/"+url.PathEscape(key), nil)
 		switch {
 		case err == nil && status == http.StatusOK:
 			return value, true, nil
@@ -106,7 +105,7 @@ func (c *client) get(ctx context.Context, key string) (value []byte, found bool,
 
 // propose is a sessions.Proposer: it makes one attempt and follows redirects.
 func (c *client) propose(ctx context.Context, operation []byte) replication.Result {
-	status, body, err := c.ask(ctx, http.MethodPost, "/operations", operation)
+	status, body, err := c.send(ctx, http.MethodPost, "/operations", operation)
 	var dial *net.OpError
 	switch {
 	case errors.As(err, &dial) && dial.Op == "dial":
@@ -129,9 +128,9 @@ func (c *client) propose(ctx context.Context, operation []byte) replication.Resu
 	}
 }
 
-// ask sends one request and follows redirects. It stays with the server that answered; after a failure it moves to
-// the next one.
-func (c *client) ask(ctx context.Context, method, path string, body []byte) (status int, answer []byte, err error) {
+// send sends one request and follows redirects. The client sticks to the server that responded, and moves to the next
+// one after a failure.
+func (c *client) send(ctx context.Context, method, path string, body []byte) (status int, reply []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	server := c.current()
@@ -141,17 +140,17 @@ func (c *client) ask(ctx context.Context, method, path string, body []byte) (sta
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
-		c.turn(server, c.after(server))
+		c.switchServer(server, c.after(server))
 		return 0, nil, err
 	}
-	answer, err = io.ReadAll(io.LimitReader(response.Body, operationBytesMax))
+	reply, err = io.ReadAll(io.LimitReader(response.Body, operationBytesMax))
 	err = errors.Join(err, response.Body.Close())
-	if answered := response.Request.URL; err == nil && response.StatusCode < http.StatusInternalServerError {
-		c.turn(server, answered.Scheme+"://"+answered.Host)
+	if responder := response.Request.URL; err == nil && response.StatusCode < http.StatusInternalServerError {
+		c.switchServer(server, responder.Scheme+"://"+responder.Host)
 	} else {
-		c.turn(server, c.after(server))
+		c.switchServer(server, c.after(server))
 	}
-	return response.StatusCode, answer, err
+	return response.StatusCode, reply, err
 }
 
 func (c *client) current() string {
@@ -160,8 +159,8 @@ func (c *client) current() string {
 	return c.server
 }
 
-// turn moves to another server, unless a concurrent call has already done so.
-func (c *client) turn(from, to string) {
+// switchServer moves to another server, unless a concurrent call has already done so.
+func (c *client) switchServer(from, to string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.server == from {
@@ -173,27 +172,27 @@ func (c *client) after(server string) string {
 	return c.urls[(slices.Index(c.urls, server)+1)%len(c.urls)]
 }
 
-// absentFor is how long all connections may be refused before the command gives up. During an election, connections
+// refusedTimeout is how long all connections may be refused before the command gives up. During an election, connections
 // are not refused.
-const absentFor = 3 * time.Second
+const refusedTimeout = 3 * time.Second
 
-// absence ends a command when no server is running. It is not safe for concurrent use.
-type absence struct {
+// failFastTransport cancels a command if no server is running. It is not safe for concurrent use.
+type failFastTransport struct {
 	http.RoundTripper
-	since  time.Time // the first refusal without anything else since; zero if there was none
-	giveUp context.CancelCauseFunc
+	since  time.Time // the start of the current series of refused connections; zero if there is none
+	cancel context.CancelCauseFunc
 }
 
 // RoundTrip passes a request on and checks whether the connection was refused.
-func (a *absence) RoundTrip(r *http.Request) (*http.Response, error) {
-	response, err := a.RoundTripper.RoundTrip(r)
+func (t *failFastTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := t.RoundTripper.RoundTrip(r)
 	switch {
 	case !errors.Is(err, syscall.ECONNREFUSED):
-		a.since = time.Time{}
-	case a.since.IsZero():
-		a.since = time.Now()
-	case time.Since(a.since) >= absentFor:
-		a.giveUp(fmt.Errorf("no server is there: %w", err))
+		t.since = time.Time{}
+	case t.since.IsZero():
+		t.since = time.Now()
+	case time.Since(t.since) >= refusedTimeout:
+		t.cancel(fmt.Errorf("no server is running: %w", err))
 	}
 	return response, err
 }

@@ -8,7 +8,7 @@
 //
 //	kvhttp -replica 1 -directory /var/lib/kv1 -create    # -create only at the first start
 //
-// The same program is also a client that repeats its requests safely:
+// The same program is also a client that retries its requests safely:
 //
 //	kvhttp put greeting hello
 //	kvhttp get greeting
@@ -55,7 +55,7 @@ type settings struct {
 	command    []string
 }
 
-const commands = "kvhttp [FLAGS] put KEY VALUE | get KEY | delete KEY  ask the servers"
+const commands = "kvhttp [FLAGS] put KEY VALUE | get KEY | delete KEY  send one request"
 
 func parse(arguments []string, out io.Writer) (s settings, err error) {
 	flags := flag.NewFlagSet("kvhttp", flag.ContinueOnError)
@@ -64,17 +64,17 @@ func parse(arguments []string, out io.Writer) (s settings, err error) {
 		fmt.Fprintf(out, "kvhttp [FLAGS]                                       serve, until interrupted\n%s\n\n", commands)
 		flags.PrintDefaults()
 	}
-	flags.UintVar(&s.replica, "replica", 0, "the replica of this process, from 1; 0: all of them")
-	flags.StringVar(&s.directory, "directory", "", "where the replica's data is (with -replica)")
-	flags.BoolVar(&s.create, "create", false, "make the replica's log: once in its life")
-	peers := flags.String("peers", "127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303", "where the replicas find each other, in order")
-	web := flags.String("http", "127.0.0.1:8101,127.0.0.1:8102,127.0.0.1:8103", "where clients find them, in order")
+	flags.UintVar(&s.replica, "replica", 0, "replica to run in this process, from 1 (0: all)")
+	flags.StringVar(&s.directory, "directory", "", "data directory of the replica (with -replica)")
+	flags.BoolVar(&s.create, "create", false, "create the replica's log; use only at its first start")
+	peers := flags.String("peers", "127.0.0.1:7301,127.0.0.1:7302,127.0.0.1:7303", "replication addresses of the replicas, in order")
+	web := flags.String("http", "127.0.0.1:8101,127.0.0.1:8102,127.0.0.1:8103", "HTTP addresses of the replicas, in order")
 	if err := flags.Parse(arguments); err != nil {
 		return s, err
 	}
 	s.peers, s.web, s.command = strings.Split(*peers, ","), strings.Split(*web, ","), flags.Args()
 	if len(s.peers) != len(s.web) || s.replica > uint(len(s.peers)) || s.replica != 0 && s.directory == "" {
-		return s, errors.New("-peers and -http name the same replicas, -replica is one of them, and it has a -directory")
+		return s, errors.New("-peers and -http must have the same length, and -replica must be within it and requires -directory")
 	}
 	return s, nil
 }
@@ -89,7 +89,7 @@ func run(ctx context.Context, arguments []string, out io.Writer) (err error) {
 		return err
 	}
 	if len(s.command) > 0 {
-		return ask(ctx, s, http.DefaultTransport, out)
+		return runClient(ctx, s, http.DefaultTransport, out)
 	}
 	if s.replica == 0 {
 		if s.directory, err = os.MkdirTemp("", "kvhttp"); err != nil {
@@ -98,7 +98,7 @@ func run(ctx context.Context, arguments []string, out io.Writer) (err error) {
 		defer func() { err = errors.Join(err, os.RemoveAll(s.directory)) }()
 	}
 	for i := range s.peers {
-		options := addressed(s.peers, s.web)
+		options := sharedOptions(s.peers, s.web)
 		options.self, options.directory = replication.ReplicaID(i+1), s.directory
 		if s.replica == 0 {
 			options.directory = filepath.Join(s.directory, strconv.Itoa(i+1))
@@ -116,17 +116,17 @@ func run(ctx context.Context, arguments []string, out io.Writer) (err error) {
 	return nil
 }
 
-// ask handles put KEY VALUE, get KEY and delete KEY.
-func ask(ctx context.Context, s settings, network http.RoundTripper, out io.Writer) error {
+// runClient handles put KEY VALUE, get KEY and delete KEY.
+func runClient(ctx context.Context, s settings, network http.RoundTripper, out io.Writer) error {
 	urls := make([]string, len(s.web))
 	for i, address := range s.web {
 		urls[i] = "http://" + address
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	ctx, giveUp := context.WithCancelCause(ctx)
-	defer giveUp(nil)
-	c, err := newClient(&http.Client{Transport: &absence{RoundTripper: network, giveUp: giveUp}}, urls)
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	c, err := newClient(&http.Client{Transport: &failFastTransport{RoundTripper: network, cancel: abort}}, urls)
 	if err != nil {
 		return err
 	}
@@ -145,13 +145,13 @@ func ask(ctx context.Context, s settings, network http.RoundTripper, out io.Writ
 		return errors.New("usage: kvhttp [FLAGS] put KEY VALUE | get KEY | delete KEY")
 	}
 	if err == nil && !existed {
-		err = fmt.Errorf("there is no key %q", s.command[1])
+		err = fmt.Errorf("key %q not found", s.command[1])
 	}
 	return err
 }
 
-// addressed returns the options that all nodes share.
-func addressed(peers, web []string) nodeOptions {
+// sharedOptions returns the options that all nodes share.
+func sharedOptions(peers, web []string) nodeOptions {
 	options := nodeOptions{peers: map[replication.ReplicaID]string{}, urls: map[replication.ReplicaID]string{}}
 	for i := range peers {
 		options.peers[replication.ReplicaID(i+1)] = peers[i]

@@ -16,30 +16,29 @@ import (
 	"go.uber.org/goleak"
 )
 
-// refusing is a network without a server.
-type refusing struct{}
+// refusingTransport is a network without a server.
+type refusingTransport struct{}
 
-func (refusing) RoundTrip(*http.Request) (*http.Response, error) {
+func (refusingTransport) RoundTrip(*http.Request) (*http.Response, error) {
 	return nil, &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 }
 
-// TestNobodyThere: if every address refuses connections, a command ends soon and gives the reason.
-func TestNobodyThere(t *testing.T) {
+func TestRefusedConnectionsFailFast(t *testing.T) {
 	for _, command := range []string{"get a", "put a 1", "delete a"} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			s := settings{web: []string{"a:1", "b:1", "c:1"}, command: strings.Fields(command)}
-			err := ask(t.Context(), s, refusing{}, &bytes.Buffer{})
-			require.ErrorContains(t, err, "no server is there", command)
+			err := runClient(t.Context(), s, refusingTransport{}, &bytes.Buffer{})
+			require.ErrorContains(t, err, "no server is running", command)
 			require.ErrorIs(t, err, syscall.ECONNREFUSED, command)
-			require.Less(t, time.Since(began), absentFor+2*time.Second, command)
+			require.Less(t, time.Since(began), refusedTimeout+2*time.Second, command)
 		})
 	}
 }
 
-// TestHelpIsNoFailure: asking for help is no error. The example also runs while the cluster of
+// TestHelpSucceeds: asking for help is no error. The example also runs while the cluster of
 // examples/cluster.toml is running.
-func TestHelpIsNoFailure(t *testing.T) {
+func TestHelpSucceeds(t *testing.T) {
 	var out bytes.Buffer
 	require.NoError(t, run(context.Background(), []string{"--help"}, &out))
 	require.Contains(t, out.String(), "-peers")

@@ -38,11 +38,11 @@ type nodeOptions struct {
 
 // node is one replica with its connections.
 type node struct {
-	options nodeOptions
-	store   *store
-	replica *vr.Replica
-	client  *sessions.Client                  // for requests without a session of their own
-	newest  atomic.Pointer[replication.Event] // the replica's last event, which has its role in the group
+	options   nodeOptions
+	store     *store
+	replica   *vr.Replica
+	client    *sessions.Client                  // for requests without a session of their own
+	lastEvent atomic.Pointer[replication.Event] // the replica's last event, which has its role in the group
 
 	streams *transport.Transport
 	group   *transport.Group
@@ -54,7 +54,7 @@ type node struct {
 // openNode starts a node on its listeners. If it fails, it closes them.
 func openNode(options nodeOptions) (_ *node, err error) {
 	n := &node{options: options, store: newStore()}
-	n.newest.Store(&replication.Event{})
+	n.lastEvent.Store(&replication.Event{})
 	n.grpc = grpc.NewServer(transport.Options{}.ServerOptions()...)
 	n.http = &http.Server{Handler: n.handler(), ReadHeaderTimeout: 5 * time.Second}
 	defer func() {
@@ -62,7 +62,7 @@ func openNode(options nodeOptions) (_ *node, err error) {
 			err = errors.Join(err, n.close(), options.peerListener.Close(), options.httpListener.Close())
 		}
 	}()
-	if n.client, err = sessions.NewClient(n.proposeHere, sessions.ClientOptions{}); err != nil {
+	if n.client, err = sessions.NewClient(n.proposeLocal, sessions.ClientOptions{}); err != nil {
 		return nil, err
 	}
 	if err = n.connect(); err != nil {
@@ -73,7 +73,7 @@ func openNode(options nodeOptions) (_ *node, err error) {
 	}
 	n.running.Go(func() {
 		for event := range n.replica.Events() {
-			n.newest.Store(&event)
+			n.lastEvent.Store(&event)
 		}
 	})
 	n.running.Go(func() { _ = n.grpc.Serve(options.peerListener) }) // until Stop
@@ -125,21 +125,21 @@ func (n *node) open() (*vr.Replica, error) {
 
 // propose makes one attempt, in the view in which this replica was last the primary.
 func (n *node) propose(ctx context.Context, operation []byte) replication.Result {
-	return replication.Propose(ctx, n.replica, n.newest.Load().View, operation)
+	return replication.Propose(ctx, n.replica, n.lastEvent.Load().View, operation)
 }
 
-// elsewhereError is a NotPrimaryError after which a sessions.Client does not try again, because the HTTP client
-// should ask the other server itself.
-type elsewhereError struct{ primary replication.ReplicaID }
+// redirectError replaces a NotPrimaryError so that sessions.Client does not retry. The HTTP client is redirected to the
+// primary instead.
+type redirectError struct{ primary replication.ReplicaID }
 
-func (elsewhereError) Error() string { return "kvhttp: another replica is the primary" }
+func (redirectError) Error() string { return "kvhttp: another replica is the primary" }
 
-// proposeHere is the sessions.Proposer of this server's own session.
-func (n *node) proposeHere(ctx context.Context, operation []byte) replication.Result {
+// proposeLocal is the sessions.Proposer of this server's own session.
+func (n *node) proposeLocal(ctx context.Context, operation []byte) replication.Result {
 	result := n.propose(ctx, operation)
 	var notPrimary *replication.NotPrimaryError
 	if errors.As(result.Err, &notPrimary) {
-		result.Err = elsewhereError{notPrimary.Primary}
+		result.Err = redirectError{notPrimary.Primary}
 	}
 	return result
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// patience is how long a server tries to complete one request.
-const patience = 5 * time.Second
+// requestTimeout is how long a server tries to complete one request.
+const requestTimeout = 5 * time.Second
 
-// stalePatience is how long a replica waits until its state is new enough before it redirects the client to the
+// staleReadTimeout is how long a replica waits for its state to be fresh enough, before it redirects the client to the
 // primary.
-const stalePatience = 500 * time.Millisecond
+const staleReadTimeout = 500 * time.Millisecond
 
 // operationBytesMax is the largest size of a put, including the numbers of its session.
 const operationBytesMax = valueBytesMax + keyBytesMax + 1024
@@ -29,8 +29,8 @@ const operationBytesMax = valueBytesMax + keyBytesMax + 1024
 //	DELETE /keys/KEY     204, or 404 when there was none
 //	POST   /operations   200 and the result of an operation of a sessions.Client
 //
-// 307 redirects to the primary. 503 and 429 mean that nothing happened and nothing will; 504 means that the outcome is
-// unknown. If a PUT or DELETE is repeated after a 504, it may be executed twice; an operation sent to /operations is not.
+// 307 redirects to the primary. 503 and 429 mean that the request was not executed; 504 means that the outcome is
+// unknown. If a PUT or DELETE is retried after a 504, it may be executed twice; an operation sent to /operations is not.
 func (n *node) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /keys/{key}", n.get)
@@ -40,22 +40,22 @@ func (n *node) handler() http.Handler {
 			http.Error(w, err.Error(), http.StatusRequestEntityTooLarge)
 			return
 		}
-		n.change(w, r, encodePut(r.PathValue("key"), value), http.StatusCreated, http.StatusNoContent)
+		n.mutate(w, r, encodePut(r.PathValue("key"), value), http.StatusCreated, http.StatusNoContent)
 	})
 	mux.HandleFunc("DELETE /keys/{key}", func(w http.ResponseWriter, r *http.Request) {
-		n.change(w, r, encodeDelete(r.PathValue("key")), http.StatusNotFound, http.StatusNoContent)
+		n.mutate(w, r, encodeDelete(r.PathValue("key")), http.StatusNotFound, http.StatusNoContent)
 	})
-	mux.HandleFunc("POST /operations", n.operate)
+	mux.HandleFunc("POST /operations", n.handleOperation)
 	return mux
 }
 
-// get returns the newest value at some moment after the request arrived. A primary that is cut off from its group
-// gives no answer.
+// get serves a linearizable read, unless the request allows a stale one. A primary that is partitioned from its group
+// does not serve it.
 func (n *node) get(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	if err := n.awaitFresh(ctx, r.URL.Query().Get("stale")); err != nil {
-		n.refuse(w, r, err)
+		n.writeError(w, r, err)
 		return
 	}
 	value, found := n.store.get(r.PathValue("key"))
@@ -64,31 +64,31 @@ func (n *node) get(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
-	_, _ = w.Write(value) // a client that has disconnected needs no answer
+	_, _ = w.Write(value) // a client that has disconnected needs no response
 }
 
 // awaitFresh waits until the local store is up to date, or no older than the request allows.
 func (n *node) awaitFresh(ctx context.Context, stale string) error {
 	if stale == "" {
-		return replication.AwaitReadBarrier(ctx, n.replica, n.newest.Load().View)
+		return replication.AwaitReadBarrier(ctx, n.replica, n.lastEvent.Load().View)
 	}
 	atMost, err := time.ParseDuration(stale)
 	if err != nil {
 		return fmt.Errorf("%w: stale: %w", errBounds, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, stalePatience)
+	ctx, cancel := context.WithTimeout(ctx, staleReadTimeout)
 	defer cancel()
 	_, err = n.replica.ReadStale(ctx, atMost)
 	return err
 }
 
-// change executes an operation in this server's own session.
-func (n *node) change(w http.ResponseWriter, r *http.Request, operation []byte, absent, present int) {
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+// mutate executes an operation in this server's own session.
+func (n *node) mutate(w http.ResponseWriter, r *http.Request, operation []byte, absent, present int) {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	reply, err := n.client.Do(ctx, operation)
 	if err != nil {
-		n.refuse(w, r, err)
+		n.writeError(w, r, err)
 		return
 	}
 	switch existed, err := existed(reply); {
@@ -101,28 +101,28 @@ func (n *node) change(w http.ResponseWriter, r *http.Request, operation []byte, 
 	}
 }
 
-// operate makes one attempt at an operation proposed by a client's own session.
-func (n *node) operate(w http.ResponseWriter, r *http.Request) {
+// handleOperation makes one attempt at an operation proposed by a client's own session.
+func (n *node) handleOperation(w http.ResponseWriter, r *http.Request) {
 	operation, err := io.ReadAll(http.MaxBytesReader(w, r.Body, operationBytesMax))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusRequestEntityTooLarge)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	result := n.propose(ctx, operation)
 	if result.Err != nil {
-		n.refuse(w, r, result.Err)
+		n.writeError(w, r, result.Err)
 		return
 	}
-	_, _ = w.Write(result.Value) // a client that has disconnected will ask again
+	_, _ = w.Write(result.Value) // a client that has disconnected will retry
 }
 
-// refuse converts an error to an HTTP status, and redirects to the primary if it is known.
-func (n *node) refuse(w http.ResponseWriter, r *http.Request, err error) {
+// writeError converts an error to an HTTP status, and redirects to the primary if it is known.
+func (n *node) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	var notPrimary *replication.NotPrimaryError
 	var tooStale *replication.TooStaleError
-	var elsewhere elsewhereError
+	var elsewhere redirectError
 	primary := replication.ReplicaID(0)
 	if errors.As(err, &notPrimary) {
 		primary = notPrimary.Primary

@@ -43,7 +43,7 @@ func startService(t *testing.T) *service {
 		peers[i], web[i] = listeners[i][0].Addr().String(), listeners[i][1].Addr().String()
 	}
 	for i := range replicas {
-		options := addressed(peers, web)
+		options := sharedOptions(peers, web)
 		options.self, options.directory = replication.ReplicaID(i+1), t.TempDir()
 		options.pass = func(_, from, to uint32) bool { cut := s.cut.Load(); return from != cut && to != cut }
 		s.options = append(s.options, options)
@@ -105,8 +105,8 @@ func (s *service) primary() (found int) {
 	require.Eventually(s.t, func() bool {
 		newest := replication.Event{}
 		for i, n := range s.nodes {
-			if n != nil && n.newest.Load().Leading && n.newest.Load().View > newest.View {
-				found, newest = i, *n.newest.Load()
+			if n != nil && n.lastEvent.Load().Leading && n.lastEvent.Load().View > newest.View {
+				found, newest = i, *n.lastEvent.Load()
 			}
 		}
 		return newest.Leading
@@ -134,7 +134,7 @@ func bounded(t *testing.T) context.Context {
 	return ctx
 }
 
-func TestByHand(t *testing.T) {
+func TestPlainHTTPRequests(t *testing.T) {
 	s := startService(t)
 	primary := s.primary()
 	for _, step := range []struct {
@@ -170,13 +170,13 @@ func TestByHand(t *testing.T) {
 	require.Equal(t, http.StatusOK, status, "the client-table says what it thinks of that")
 }
 
-// forgetful loses the answers to some requests after they were executed.
-type forgetful struct {
+// lossyTransport drops the responses to some requests after they were executed.
+type lossyTransport struct {
 	http.RoundTripper
 	asked, lost atomic.Uint64
 }
 
-func (f *forgetful) RoundTrip(r *http.Request) (*http.Response, error) {
+func (f *lossyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	response, err := f.RoundTripper.RoundTrip(r)
 	if err == nil && r.Method == http.MethodPost && f.asked.Add(1)%5 == 0 {
 		f.lost.Add(1)
@@ -185,12 +185,12 @@ func (f *forgetful) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-// TestEveryRequestIsExecutedOnce: answers are lost and one primary after another fails. If a put finds its key
+// TestEveryRequestIsExecutedOnce: responses are lost and one primary after another fails. If a put finds its key
 // already there, or a delete does not find it, a request was executed twice or not at all.
 func TestEveryRequestIsExecutedOnce(t *testing.T) {
 	s := startService(t)
 	ctx := bounded(t)
-	lossy := &forgetful{RoundTripper: s.http.Transport}
+	lossy := &lossyTransport{RoundTripper: s.http.Transport}
 	c := s.client(&http.Client{Transport: lossy})
 	const workers, rounds = 8, 60
 	var working sync.WaitGroup
@@ -229,9 +229,9 @@ func TestEveryRequestIsExecutedOnce(t *testing.T) {
 	t.Logf("%d requests to the primaries, %d answers lost, %d primaries killed", lossy.asked.Load(), lossy.lost.Load(), kills)
 }
 
-// TestAPrimaryThatIsCutOffReadsNothing: an isolated primary has the old value, while another primary has a newer
+// TestIsolatedPrimaryServesNoReads: an isolated primary has the old value, while another primary has a newer
 // one.
-func TestAPrimaryThatIsCutOffReadsNothing(t *testing.T) {
+func TestIsolatedPrimaryServesNoReads(t *testing.T) {
 	s := startService(t)
 	ctx := bounded(t)
 	c := s.client(s.http)
@@ -241,7 +241,7 @@ func TestAPrimaryThatIsCutOffReadsNothing(t *testing.T) {
 	s.cut.Store(uint32(s.options[old].self))
 	require.Eventually(t, func() bool {
 		for i, n := range s.nodes {
-			if i != old && n.newest.Load().Leading {
+			if i != old && n.lastEvent.Load().Leading {
 				return true
 			}
 		}
@@ -261,9 +261,9 @@ func TestAPrimaryThatIsCutOffReadsNothing(t *testing.T) {
 	require.Equal(t, "new", string(value))
 }
 
-// TestStaleReadsAnywhere: a replica answers reads that may be slightly outdated, and redirects to the primary if it
+// TestStaleReadsOnAnyReplica: a replica answers reads that may be slightly outdated, and redirects to the primary if it
 // cannot.
-func TestStaleReadsAnywhere(t *testing.T) {
+func TestStaleReadsOnAnyReplica(t *testing.T) {
 	s := startService(t)
 	ctx := bounded(t)
 	_, err := s.client(s.http).put(ctx, "a", []byte("1"))
@@ -292,8 +292,7 @@ func TestStaleReadsAnywhere(t *testing.T) {
 	require.Equal(t, "1", answer)
 }
 
-// TestEverythingStops: the service stops completely, and starts again from the directories.
-func TestEverythingStops(t *testing.T) {
+func TestRestartOfAllNodes(t *testing.T) {
 	s := startService(t)
 	ctx := bounded(t)
 	c := s.client(s.http)
@@ -347,8 +346,8 @@ func TestCommandLine(t *testing.T) {
 	require.NoError(t, ask("put", "greeting", "hello"))
 	require.NoError(t, ask("get", "greeting"))
 	require.NoError(t, ask("delete", "greeting"))
-	require.ErrorContains(t, ask("get", "greeting"), "there is no key")
-	require.ErrorContains(t, ask("delete", "greeting"), "there is no key")
+	require.ErrorContains(t, ask("get", "greeting"), "not found")
+	require.ErrorContains(t, ask("delete", "greeting"), "not found")
 	require.Equal(t, "hello\n", out.String())
 	stop()
 	require.NoError(t, <-served)

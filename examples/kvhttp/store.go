@@ -45,8 +45,8 @@ func encodePut(key string, value []byte) []byte {
 
 func encodeDelete(key string) []byte { return encode(operationDelete, key, 0) }
 
-func encode(kind byte, key string, room int) []byte {
-	operation := make([]byte, 0, 1+binary.MaxVarintLen64+len(key)+room)
+func encode(kind byte, key string, extra int) []byte {
+	operation := make([]byte, 0, 1+binary.MaxVarintLen64+len(key)+extra)
 	return append(binary.AppendUvarint(append(operation, kind), uint64(len(key))), key...)
 }
 
@@ -115,7 +115,7 @@ func (s *store) execute(operation []byte) byte {
 func (s *store) Snapshot() (replication.Snapshot, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return frozen(maps.Clone(s.values)), nil
+	return snapshot(maps.Clone(s.values)), nil
 }
 
 // Restore replaces the whole state. It reads the output of WriteTo to its end.
@@ -141,10 +141,10 @@ func (s *store) Restore(r io.Reader) error {
 	return nil
 }
 
-func readBytes(in *bufio.Reader, most uint64) ([]byte, error) {
+func readBytes(in *bufio.Reader, limit uint64) ([]byte, error) {
 	length, err := binary.ReadUvarint(in)
-	if err == nil && length > most {
-		err = fmt.Errorf("%d bytes where at most %d can be", length, most)
+	if err == nil && length > limit {
+		err = fmt.Errorf("length %d exceeds the limit of %d", length, limit)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errCheckpoint, err)
@@ -156,10 +156,11 @@ func readBytes(in *bufio.Reader, most uint64) ([]byte, error) {
 	return data, nil
 }
 
-// frozen is the snapshot: the number of keys, and then each key with its value, in order.
-type frozen map[string][]byte
+// snapshot is an immutable copy of the store. Its encoding is the number of keys, followed by each key and its value,
+// in key order.
+type snapshot map[string][]byte
 
-func (f frozen) WriteTo(w io.Writer) (written int64, err error) {
+func (f snapshot) WriteTo(w io.Writer) (written int64, err error) {
 	out := bufio.NewWriter(w)
 	put := func(data []byte) {
 		n, _ := out.Write(data) // Flush returns the error
@@ -174,4 +175,4 @@ func (f frozen) WriteTo(w io.Writer) (written int64, err error) {
 	return written, out.Flush()
 }
 
-func (frozen) Release() {}
+func (snapshot) Release() {}

@@ -33,14 +33,14 @@ func (c *Client) Set(ctx context.Context, key, value string) error {
 
 // Get returns a key's value.
 func (c *Client) Get(ctx context.Context, key string) (string, error) {
-	answer, err := c.do(ctx, request{Kind: "get", Key: key})
-	return answer.Value, err
+	res, err := c.do(ctx, request{Kind: "get", Key: key})
+	return res.Value, err
 }
 
 // List returns the names one level below a key, in order.
 func (c *Client) List(ctx context.Context, key string) ([]string, error) {
-	answer, err := c.do(ctx, request{Kind: "list", Key: key})
-	return answer.Children, err
+	res, err := c.do(ctx, request{Kind: "list", Key: key})
+	return res.Children, err
 }
 
 // Remove removes a key that has no children.
@@ -49,8 +49,8 @@ func (c *Client) Remove(ctx context.Context, key string) error {
 	return err
 }
 
-func (c *Client) do(ctx context.Context, asked request) (result, error) {
-	operation, err := json.Marshal(asked)
+func (c *Client) do(ctx context.Context, req request) (result, error) {
+	operation, err := json.Marshal(req)
 	if err != nil {
 		return result{}, fmt.Errorf("metadata: %w", err)
 	}
@@ -58,12 +58,12 @@ func (c *Client) do(ctx context.Context, asked request) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	var answer result
-	if err := json.Unmarshal(reply.Value, &answer); err != nil {
-		return result{}, fmt.Errorf("metadata: answer: %w", err)
+	var res result
+	if err := json.Unmarshal(reply.Value, &res); err != nil {
+		return result{}, fmt.Errorf("metadata: invalid response: %w", err)
 	}
-	if known := refusals(); answer.Refused > 0 && answer.Refused < len(known) {
-		return result{}, fmt.Errorf("%w: %s %s", known[answer.Refused], asked.Kind, asked.Key)
+	if known := errorCodes(); res.Refused > 0 && res.Refused < len(known) {
+		return result{}, fmt.Errorf("%w: %s %s", known[res.Refused], req.Kind, req.Key)
 	}
-	return answer, nil
+	return res, nil
 }

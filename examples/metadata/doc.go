@@ -1,8 +1,7 @@
-// Package metadata is a replicated tree of small values, like that of ZooKeeper. Keys are paths like those of Unix,
-// and a key can exist only below an existing key. It is an example of a state machine with its own rules on
-// replication/vr. It uses replication/sessions, so that a create whose answer was lost is not refused when it is
-// repeated.
+// Package metadata is a replicated tree of small values, like ZooKeeper's. Keys are Unix-like paths, and a key can
+// exist only below an existing parent. It is an example of a custom state machine on replication/vr. It uses
+// replication/sessions, so that retrying a create whose response was lost does not fail.
 //
-// Tree is the replicated state. Client sends Create, Set, Get, List and Remove requests to a group. The tests are
-// the scenarios of metaDR, an earlier such service, with their names, on a group of each backend.
+// Tree is the replicated state. Client sends Create, Set, Get, List and Remove requests to a group. The tests run the
+// scenarios of metaDR, an earlier service of this kind, under their original names, on both backends.
 package metadata

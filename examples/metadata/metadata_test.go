@@ -48,8 +48,8 @@ type service struct {
 	group group
 }
 
-// onBoth runs a test on a group of each backend.
-func onBoth(t *testing.T, test func(t *testing.T, s *service)) {
+// onBothBackends runs a test on a group of each backend.
+func onBothBackends(t *testing.T, test func(t *testing.T, s *service)) {
 	machine := func() replication.StateMachine {
 		machine, err := sessions.New(metadata.NewTree(), sessions.Options{})
 		require.NoError(t, err)
@@ -85,7 +85,7 @@ func (s *service) has(key, value string) {
 
 // create.tst: what may be created, and what not.
 func TestCreate(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		ctx := s.within()
 		require.NoError(t, s.Create(ctx, "/a", "1"))
 		require.NoError(t, s.Create(ctx, "/a/b", "2"))
@@ -103,7 +103,7 @@ func TestCreate(t *testing.T) {
 
 // set.tst
 func TestSet(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		ctx := s.within()
 		require.ErrorIs(t, s.Set(ctx, "/a", "1"), metadata.ErrNotPresent)
 		require.NoError(t, s.Create(ctx, "/a", "1"))
@@ -114,7 +114,7 @@ func TestSet(t *testing.T) {
 
 // get.tst
 func TestGet(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		_, err := s.Get(s.within(), "/a")
 		require.ErrorIs(t, err, metadata.ErrNotPresent)
 		s.has("/", "")
@@ -123,7 +123,7 @@ func TestGet(t *testing.T) {
 
 // list.tst: one level, in order.
 func TestList(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		ctx := s.within()
 		for _, key := range []string{"/b", "/a", "/a/2", "/a/1", "/a/1/x", "/ab"} {
 			require.NoError(t, s.Create(ctx, key, ""))
@@ -140,7 +140,7 @@ func TestList(t *testing.T) {
 
 // remove.tst
 func TestRemove(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		ctx := s.within()
 		require.NoError(t, s.Create(ctx, "/a", ""))
 		require.NoError(t, s.Create(ctx, "/a/b", ""))
@@ -154,7 +154,7 @@ func TestRemove(t *testing.T) {
 
 // basic.tst and all.tst: one after the other, and then the same on every replica.
 func TestBasicAndAll(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		ctx := s.within()
 		require.NoError(t, s.Create(ctx, "/dir", "directory"))
 		for i := range 20 {
@@ -190,7 +190,7 @@ func TestBasicAndAll(t *testing.T) {
 // Whenever the primary fails, a backup becomes primary after a view change, and nothing is lost. The client does
 // not notice.
 func TestPrimaryDies(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		ctx := s.within()
 		for life := range 4 {
 			key := fmt.Sprintf("/life-%d", life)
@@ -209,7 +209,7 @@ func TestPrimaryDies(t *testing.T) {
 
 // REPLICA_NOT_PRIMARY: a backup refuses, and names the primary.
 func TestBackupRefuses(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		primary, view, err := s.group.Primary(s.within())
 		require.NoError(t, err)
 		for id := range replication.ReplicaID(5) {
@@ -223,10 +223,10 @@ func TestBackupRefuses(t *testing.T) {
 	})
 }
 
-// QUORUM_NOT_REACHED: with three of five replicas stopped, nothing is answered. When one of them is back, the
+// QUORUM_NOT_REACHED: with three of five replicas stopped, no request completes. When one of them is back, the
 // waiting request is executed once.
 func TestQuorumIsNotReached(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		ctx := s.within()
 		require.NoError(t, s.Create(ctx, "/a", "1"))
 		primary, _, err := s.group.Primary(ctx)
@@ -252,7 +252,7 @@ func TestQuorumIsNotReached(t *testing.T) {
 
 // Many clients at a time: if all create the same key, only one succeeds.
 func TestManyClients(t *testing.T) {
-	onBoth(t, func(t *testing.T, s *service) {
+	onBothBackends(t, func(t *testing.T, s *service) {
 		ctx := s.within()
 		const clients, keys = 8, 20
 		won := make([]int, clients)

@@ -17,17 +17,17 @@ const KeyBytesMax = 512
 
 // The errors of a request that changed nothing.
 var (
-	ErrAlreadyPresent = errors.New("metadata: key is present already")
-	ErrNotPresent     = errors.New("metadata: key is not present")
+	ErrAlreadyPresent = errors.New("metadata: key already exists")
+	ErrNotPresent     = errors.New("metadata: key does not exist")
 	ErrNoParent       = errors.New("metadata: key has no parent")
 	ErrHasChildren    = errors.New("metadata: key has children")
-	ErrMalformed      = errors.New("metadata: key is no path of at most 512 bytes")
-	// ErrRequest: the request is invalid.
+	ErrMalformed      = errors.New("metadata: key is not a path of at most 512 bytes")
+	// ErrRequest means that the request is invalid.
 	ErrRequest = errors.New("metadata: malformed request")
 )
 
-// refusals numbers these errors, because a result contains only a number.
-func refusals() []error {
+// errorCodes maps the error code in a result to its error.
+func errorCodes() []error {
 	return []error{nil, ErrAlreadyPresent, ErrNotPresent, ErrNoParent, ErrHasChildren, ErrMalformed, ErrRequest}
 }
 
@@ -38,7 +38,7 @@ type request struct {
 	Value string `json:"value,omitempty"`
 }
 
-// result is the result of a request. Refused is an index in refusals.
+// result is the result of a request. Refused is an index into errorCodes.
 type result struct {
 	Refused  int      `json:"refused,omitempty"`
 	Value    string   `json:"value,omitempty"`
@@ -55,44 +55,44 @@ func NewTree() *Tree { return &Tree{values: map[string]string{"/": ""}} }
 func (t *Tree) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	results := make([][]byte, len(operations))
 	for i, operation := range operations {
-		answer, err := result{}, ErrRequest
-		var asked request
-		if json.Unmarshal(operation, &asked) == nil {
-			answer, err = t.execute(asked)
+		res, err := result{}, ErrRequest
+		var req request
+		if json.Unmarshal(operation, &req) == nil {
+			res, err = t.execute(req)
 		}
-		answer.Refused = slices.Index(refusals(), err)
-		results[i], _ = json.Marshal(answer) // strings and numbers: this cannot fail
+		res.Refused = slices.Index(errorCodes(), err)
+		results[i], _ = json.Marshal(res) // strings and numbers: this cannot fail
 	}
 	return results
 }
 
-func (t *Tree) execute(asked request) (result, error) {
-	parent, ok := parentOf(asked.Key)
+func (t *Tree) execute(req request) (result, error) {
+	parent, ok := parentOf(req.Key)
 	if !ok {
 		return result{}, ErrMalformed
 	}
-	value, present := t.values[asked.Key]
+	value, present := t.values[req.Key]
 	_, parentPresent := t.values[parent]
 	switch {
-	case asked.Kind == "create" && present:
+	case req.Kind == "create" && present:
 		return result{}, ErrAlreadyPresent
-	case asked.Kind == "create" && !parentPresent:
+	case req.Kind == "create" && !parentPresent:
 		return result{}, ErrNoParent
-	case asked.Kind != "create" && !present:
+	case req.Kind != "create" && !present:
 		return result{}, ErrNotPresent
 	}
-	switch asked.Kind {
+	switch req.Kind {
 	case "create", "set":
-		t.values[asked.Key] = asked.Value
+		t.values[req.Key] = req.Value
 	case "get":
 		return result{Value: value}, nil
 	case "list":
-		return result{Children: t.children(asked.Key)}, nil
+		return result{Children: t.children(req.Key)}, nil
 	case "remove":
-		if asked.Key == "/" || len(t.children(asked.Key)) > 0 {
+		if req.Key == "/" || len(t.children(req.Key)) > 0 {
 			return result{}, ErrHasChildren
 		}
-		delete(t.values, asked.Key)
+		delete(t.values, req.Key)
 	default:
 		return result{}, ErrRequest
 	}
@@ -129,7 +129,7 @@ func parentOf(key string) (parent string, ok bool) {
 }
 
 // Snapshot copies the map; the strings are shared.
-func (t *Tree) Snapshot() (replication.Snapshot, error) { return frozen(maps.Clone(t.values)), nil }
+func (t *Tree) Snapshot() (replication.Snapshot, error) { return snapshot(maps.Clone(t.values)), nil }
 
 // Restore replaces the tree by the output of WriteTo.
 func (t *Tree) Restore(r io.Reader) error {
@@ -137,14 +137,14 @@ func (t *Tree) Restore(r io.Reader) error {
 	if err := json.NewDecoder(r).Decode(&t.values); err != nil {
 		return fmt.Errorf("metadata: checkpoint: %w", err)
 	}
-	_, err := io.Copy(io.Discard, r) // the line's end
+	_, err := io.Copy(io.Discard, r) // the trailing newline
 	return err
 }
 
-// frozen is the snapshot: a JSON object, whose keys are in order.
-type frozen map[string]string
+// snapshot is the snapshot: a JSON object, whose keys are in order.
+type snapshot map[string]string
 
-func (f frozen) WriteTo(w io.Writer) (int64, error) {
+func (f snapshot) WriteTo(w io.Writer) (int64, error) {
 	text, err := json.Marshal(map[string]string(f))
 	if err != nil {
 		return 0, fmt.Errorf("metadata: checkpoint: %w", err)
@@ -153,4 +153,4 @@ func (f frozen) WriteTo(w io.Writer) (int64, error) {
 	return int64(n), err
 }
 
-func (frozen) Release() {}
+func (snapshot) Release() {}

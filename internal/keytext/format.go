@@ -1,9 +1,9 @@
-// Package keytext is the text form of keys, as `viewline --key-format text` prints and accepts it. Every byte string has exactly one
-// printed form, which is a single line of printable UTF-8:
+// Package keytext implements the key notation that `viewline --key-format text` prints and accepts. Every byte string
+// has exactly one printed form, which is a single line of printable UTF-8:
 //
 //	user/7              printable text
 //	"a b\x00"           any bytes, as a Go string literal
-//	("order",12)        a key of package keys
+//	("order",12)        a tuple packed by package keys
 //
 // The elements of a tuple are nil, true, false, "text", b"bytes", 12, 1.5, float32(1.5), uuid(...) and nested tuples.
 package keytext
@@ -38,7 +38,8 @@ func printable(text string) bool {
 	return utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) })
 }
 
-// Tuple returns the text form of a key if that is a tuple. Printable text is never one, although some, such as "&", can be unpacked.
+// Tuple formats a key as a tuple, if it is one. Printable text never counts as a tuple, although some of it, such as
+// "&", can be unpacked.
 func Tuple(key string) (text string, is bool) {
 	if printable(key) {
 		return "", false
@@ -79,7 +80,7 @@ func formatElement(element any) string {
 	}
 }
 
-// formatFloat never returns the text of an integer, which has a different key.
+// formatFloat always includes a decimal point or an exponent, because the equal integer packs to a different key.
 func formatFloat(number float64, bits int) string {
 	text := strconv.FormatFloat(number, 'g', -1, bits)
 	if isInteger(text) {
@@ -88,7 +89,7 @@ func formatFloat(number float64, bits int) string {
 	return text
 }
 
-// ShellQuote returns printable text as one word of a POSIX shell.
+// ShellQuote quotes printable text as one word for a POSIX shell.
 func ShellQuote(text string) string {
 	special := func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(":/._-@,+=", r))

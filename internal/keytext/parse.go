@@ -16,7 +16,7 @@ import (
 // ErrSyntax means that a text is not the text form of a key.
 var ErrSyntax = errors.New("invalid key")
 
-// atomBytesMax is longer than any number in a key. It bounds the time for converting one.
+// atomBytesMax exceeds the length of any number that fits in a key. It bounds the time to parse one.
 const atomBytesMax = 1024
 
 // Parse returns the key with this text form. Errors are ErrSyntax, or a *txn.LimitError for a tuple that is too large.
@@ -34,7 +34,7 @@ func Parse(text string) (string, error) {
 	return key, err
 }
 
-// ParsePrefix returns the keys that begin with a prefix.
+// ParsePrefix returns the range of the keys that start with a prefix. A tuple matches whole elements only.
 func ParsePrefix(text string) (txn.Range, error) {
 	key, err := Parse(text)
 	if strings.HasPrefix(text, "(") {

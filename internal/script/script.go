@@ -1,5 +1,5 @@
-// Package script parses the language of `viewline txn`. Each line has one step, such as `get OID` or `put OID VALUE`. Words with
-// special characters are written as Go string literals, and `#` begins a comment.
+// Package script parses the language of `viewline txn`. Each line is one step, such as `get KEY` or `put KEY VALUE`.
+// Words with special characters are written as Go string literals, and `#` starts a comment.
 //
 // It does no I/O of its own.
 package script
@@ -23,8 +23,7 @@ import (
 const (
 	// StepsMax is the largest number of steps in a script.
 	StepsMax = 10_000
-	// LineBytesMax is the longest line: a quoted value of 1 MiB in which every byte is escaped, and room for the
-	// rest.
+	// LineBytesMax is the maximum line length. It fits a quoted value of 1 MiB in which every byte is escaped.
 	LineBytesMax = 5 << 20
 )
 
@@ -58,7 +57,7 @@ const (
 	Delete Verb = "delete"
 )
 
-// arguments returns how many words follow a verb; 0: there is no such verb.
+// arguments returns the number of arguments of a verb, or 0 for an unknown verb.
 func (v Verb) arguments() int {
 	switch v {
 	case Get, Scan, Delete:
@@ -74,10 +73,10 @@ func (v Verb) arguments() int {
 type Step struct {
 	Line   int // from 1
 	Verb   Verb
-	OID    string // of a scan: the prefix
+	OID    string // the key, or the prefix of a scan
 	Tuple  bool   // OID was written as a tuple
-	Value  string // of a put or append
-	Number int64  // of an add
+	Value  string // for put and append
+	Number int64  // for add
 }
 
 // Range returns the keys that a scan reads.
@@ -88,14 +87,14 @@ func (s Step) Range() txn.Range {
 	return txn.Prefix(s.OID)
 }
 
-// Script is the result of Parse. Warnings are about words that are valid but were perhaps meant differently.
+// Script is the result of Parse. Warnings describe input that is valid but probably a mistake.
 type Script struct {
 	Steps    []Step
 	Warnings []string
 }
 
-// Parse parses a whole script, in UTF-8, or in UTF-16 with a byte-order mark. The error is a *SyntaxError or that
-// of the reader.
+// Parse parses a whole script, in UTF-8, or in UTF-16 with a byte-order mark. It returns a *SyntaxError or the reader's
+// error.
 func Parse(r io.Reader) (Script, error) { return parse(r, false) }
 
 // ParseTextKeys is Parse for a script whose keys are in the text form of package keytext.
@@ -133,10 +132,10 @@ func (s *Script) add(number int, line string, textKeys bool) error {
 	step.Line = number
 	s.Steps = append(s.Steps, step)
 	if !utf8.ValidString(line) {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("line %d is not UTF-8: its bytes are taken as they are", number))
+		s.Warnings = append(s.Warnings, fmt.Sprintf("line %d is not valid UTF-8: its bytes are used unchanged", number))
 	}
 	if at := slices.IndexFunc(words, word.wronglyQuoted); at >= 0 {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("line %d: the quotes of %.40s are part of it; only double quotes are taken off, as in Go", number, words[at].text))
+		s.Warnings = append(s.Warnings, fmt.Sprintf("line %d: the quotes in %.40s are part of the word; use double quotes, as in Go", number, words[at].text))
 	}
 	return nil
 }
@@ -161,7 +160,7 @@ func parseStep(words []word) (Step, error) {
 	case Add:
 		var err error
 		if step.Number, err = strconv.ParseInt(words[2].text, 10, 64); err != nil {
-			return Step{}, fmt.Errorf("%.40q is no whole number from -2^63 to 2^63-1", words[2].text)
+			return Step{}, fmt.Errorf("%.40q is not an integer from -2^63 to 2^63-1", words[2].text)
 		}
 	default:
 	}

@@ -24,8 +24,8 @@ func TestParse(t *testing.T) {
 	}}, s)
 }
 
-// TestParseWhatPeopleSave: the same script, as saved by editors, shells and spreadsheets on different systems.
-func TestParseWhatPeopleSave(t *testing.T) {
+// TestParseAcceptsCommonEncodings: the same script, as saved by editors, shells and spreadsheets on different systems.
+func TestParseAcceptsCommonEncodings(t *testing.T) {
 	const text = "put k \"größer 😀\"\nget k\n"
 	want := Script{Steps: []Step{{Line: 1, Verb: Put, OID: "k", Value: "größer 😀"}, {Line: 2, Verb: Get, OID: "k"}}}
 	wide := func(order binary.AppendByteOrder, text string) string {
@@ -55,32 +55,31 @@ func TestParseWhatPeopleSave(t *testing.T) {
 	}
 }
 
-// TestParseWarns: words that are valid but were perhaps meant differently cause warnings.
 func TestParseWarns(t *testing.T) {
 	s, err := Parse(strings.NewReader("put a 'x'\nput b “y”\nput c it's\nput d \"'z'\"\nput e M\xfcller\n"))
 	require.NoError(t, err)
 	require.Equal(t, []string{"'x'", "“y”", "it's", "'z'", "M\xfcller"}, []string{s.Steps[0].Value, s.Steps[1].Value, s.Steps[2].Value, s.Steps[3].Value, s.Steps[4].Value})
 	require.Equal(t, []string{
-		"line 1: the quotes of 'x' are part of it; only double quotes are taken off, as in Go",
-		"line 2: the quotes of “y” are part of it; only double quotes are taken off, as in Go",
-		"line 5 is not UTF-8: its bytes are taken as they are",
+		"line 1: the quotes in 'x' are part of the word; use double quotes, as in Go",
+		"line 2: the quotes in “y” are part of the word; use double quotes, as in Go",
+		"line 5 is not valid UTF-8: its bytes are used unchanged",
 	}, s.Warnings)
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejectsInvalidScripts(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
 		line       int
-		says       string
+		want       string
 	}{
 		{"an unknown verb", "get a\nfetch b", 2, `"fetch" is not get, scan, put, add, append or delete`},
-		{"no number", "add a 1.5", 1, `"1.5" is no whole number`},
+		{"no number", "add a 1.5", 1, `"1.5" is not an integer`},
 		{"too few arguments", "put a", 1, "put takes 2 arguments, not 1"},
 		{"too many arguments", "get a b", 1, "get takes 1 argument, not 2"},
-		{"single quotes around two words", "put a 'b c'", 1, "only double quotes hold words together"},
+		{"single quotes around two words", "put a 'b c'", 1, "use double quotes to group words"},
 		{"UTF-16 without its mark", "g\x00e\x00t\x00 \x00a\x00", 1, "save the script as UTF-8"},
-		{"an open quote", `put a "b`, 1, "bad quoted string"},
-		{"a bad escape", `put a "C:\q"`, 1, "a backslash is written twice"},
+		{"an open quote", `put a "b`, 1, "invalid quoted string"},
+		{"a bad escape", `put a "C:\q"`, 1, "a backslash must be doubled"},
 		{"no space after a quote", `put "a"b c`, 1, "no space after"},
 		{"too many steps", strings.Repeat("get a\n", StepsMax+1), StepsMax + 1, "more than 10000 steps"},
 		{"too long a line", "get a\nput a " + strings.Repeat("x", LineBytesMax), 2, "longer than"},
@@ -91,7 +90,7 @@ func TestParseRefuses(t *testing.T) {
 			var syntax *SyntaxError
 			require.ErrorAs(t, err, &syntax)
 			require.Equal(t, c.line, syntax.Line)
-			require.Contains(t, syntax.What, c.says)
+			require.Contains(t, syntax.What, c.want)
 		})
 	}
 }

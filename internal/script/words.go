@@ -32,7 +32,7 @@ func (w word) wronglyQuoted() bool {
 func quotingHint(words []word) string {
 	quoted := func(w word) bool { return w.bare && strings.ContainsAny(w.text, otherQuotes) }
 	if slices.ContainsFunc(words, quoted) {
-		return `; only double quotes hold words together, as in Go: "two words"`
+		return `; use double quotes to group words, as in Go: "two words"`
 	}
 	return ""
 }
@@ -84,9 +84,9 @@ func unquote(line string) (text, rest string, err error) {
 	}
 	switch {
 	case err != nil && strings.Contains(line, `\`):
-		return "", "", fmt.Errorf("bad quoted string at %.40q: within double quotes a backslash is written twice, as in Go", line)
+		return "", "", fmt.Errorf("invalid quoted string at %.40q: in double quotes, a backslash must be doubled, as in Go", line)
 	case err != nil:
-		return "", "", fmt.Errorf("bad quoted string at %.40q", line)
+		return "", "", fmt.Errorf("invalid quoted string at %.40q", line)
 	}
 	return text, line[len(quoted):], nil
 }

@@ -1,5 +1,5 @@
-// Package textfile decodes the text files that users write, however their editor saves them: in UTF-8 with or without a byte-order
-// mark, or in UTF-16 with one, and with LF, CRLF or CR at the ends of lines.
+// Package textfile decodes user-written text files in the encodings that common editors produce: UTF-8 with or without
+// a byte-order mark, or UTF-16 with one, and LF, CRLF or CR line endings.
 package textfile
 
 import (
@@ -52,7 +52,7 @@ func nextLine(data []byte, atEOF bool) (advance int, line []byte) {
 	}
 }
 
-// CheckLine returns an ErrEncoding if a line has zero bytes.
+// CheckLine returns an ErrEncoding if a line contains NUL bytes.
 func CheckLine(number int, line string) error {
 	if strings.ContainsRune(line, 0) {
 		return fmt.Errorf("line %d has zero bytes, as UTF-16 without a byte-order mark does: %w", number, ErrEncoding)
@@ -60,7 +60,8 @@ func CheckLine(number int, line string) error {
 	return nil
 }
 
-// Decode returns a whole file in UTF-8, with LF after each line. Invalid UTF-8 and zero bytes are an ErrEncoding.
+// Decode converts a whole file to UTF-8, with LF after each line. It returns an ErrEncoding for invalid UTF-8 and NUL
+// bytes.
 func Decode(data []byte) (string, error) {
 	lines := NewScanner(bytes.NewReader(data))
 	lines.Buffer(nil, 2*len(data)+utf8.UTFMax) // UTF-16 grows by half at most

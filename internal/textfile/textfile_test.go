@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/textfile"
 )
 
-func TestEveryWayToSave(t *testing.T) {
+func TestAllEncodingsAndLineEndings(t *testing.T) {
 	const text = "# größer 😀\n\na = 1\n"
 	for _, end := range []string{"\n", "\r\n", "\r"} {
 		for name, encode := range map[string]func(string) (string, error){
@@ -36,7 +36,7 @@ func TestEveryWayToSave(t *testing.T) {
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRejectsUnsupportedEncodings(t *testing.T) {
 	for text, message := range map[string]string{"a\nM\xfcller": "line 2 is not in UTF-8", "a\x00b\x00": "line 1 has zero bytes"} {
 		_, err := textfile.Decode([]byte(text))
 		require.ErrorIs(t, err, textfile.ErrEncoding)

@@ -1,8 +1,9 @@
-// Package threads adapts the number of threads that run Go code at once (GOMAXPROCS) to what a node needs.
+// Package threads tunes the Go runtime of a node's process: Adapt adjusts GOMAXPROCS to the load, and RaiseTimerSlack
+// reduces timer wake-ups.
 //
-// With a thread for each core, Go wakes further threads for every small burst of messages. Where several nodes share a
-// few cores, that costs a quarter of their CPU time. A node therefore begins with one thread and gets more as soon as it
-// keeps those busy that it has, or its goroutines wait long for one.
+// With one thread per core, Go wakes extra threads for every small burst of messages. When several nodes share a few
+// cores, that costs a quarter of their CPU time. A node therefore starts with one thread, and gets more as soon as its
+// threads are saturated or its goroutines wait long to be scheduled.
 package threads
 
 import (
@@ -16,10 +17,10 @@ import (
 )
 
 const (
-	// interval is how often the CPU time is looked at.
+	// interval is the time between two samples of CPU usage.
 	interval = 250 * time.Millisecond
-	// patience is how many times in a row fewer threads must be enough before there are fewer.
-	patience = 4
+	// idleSamplesMin is the number of consecutive samples with spare capacity after which one thread is removed.
+	idleSamplesMin = 4
 	// coresEvery is the number of intervals between two reads of the CPU limit. Each stops the world twice.
 	coresEvery = 40
 	// waitMax is the mean scheduler latency above which there are too few threads, however little CPU time a busy host grants them.
@@ -28,8 +29,8 @@ const (
 	waitMax = 2 * time.Millisecond
 )
 
-// Adapt sets the number of threads of this process until ctx ends. It does nothing if the environment variable
-// GOMAXPROCS has set it.
+// Adapt adjusts GOMAXPROCS until ctx ends, and then restores it. It does nothing if the environment variable GOMAXPROCS
+// is set.
 func Adapt(ctx context.Context) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return
@@ -37,20 +38,20 @@ func Adapt(ctx context.Context) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
-	n := need{threads: 1}
+	c := controller{threads: 1}
 	var queue runQueue
-	for looks, before, began := 0, used(), time.Now(); ; looks++ {
-		if looks%coresEvery == 0 {
-			n.limit(cores())
+	for samples, before, began := 0, cpuTime(), time.Now(); ; samples++ {
+		if samples%coresEvery == 0 {
+			c.setCores(cores())
 		}
-		runtime.GOMAXPROCS(n.threads)
+		runtime.GOMAXPROCS(c.threads)
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
 			return
 		}
-		now, ended := used(), time.Now()
-		n.look(float64(now-before)/float64(ended.Sub(began)), queue.meanWait())
+		now, ended := cpuTime(), time.Now()
+		c.observe(float64(now-before)/float64(ended.Sub(began)), queue.meanWait())
 		before, began = now, ended
 	}
 }
@@ -62,32 +63,33 @@ func cores() int {
 	return runtime.GOMAXPROCS(0)
 }
 
-// used returns the CPU time of this process.
-func used() time.Duration {
+// cpuTime returns the CPU time of this process.
+func cpuTime() time.Duration {
 	spent, _ := platform.CPUTime() // 0 if it is not known
 	return spent
 }
 
-// need decides how many threads there should be.
-type need struct {
+// controller decides the number of threads. It doubles them under load, and removes them one at a time.
+type controller struct {
 	cores, threads int
-	fewer          int // how many times in a row fewer threads were enough
+	idleSamples    int // consecutive samples for which fewer threads would have sufficed
 }
 
-// limit sets the number of cores.
-func (n *need) limit(cores int) { n.cores, n.threads = cores, min(n.threads, cores) }
+// setCores sets the number of cores.
+func (c *controller) setCores(cores int) { c.cores, c.threads = cores, min(c.threads, cores) }
 
-// look takes how many cores were busy lately, and how long runnable goroutines waited for a thread, both on average.
-func (n *need) look(busy float64, wait time.Duration) {
+// observe takes one sample: the mean number of busy cores, and the mean time that runnable goroutines waited for a
+// thread.
+func (c *controller) observe(busy float64, wait time.Duration) {
 	switch {
-	case busy > 0.85*float64(n.threads) || wait > waitMax:
-		n.threads, n.fewer = min(2*n.threads, n.cores), 0
-	case n.threads > 1 && busy < 0.6*float64(n.threads-1) && wait < waitMax/4:
-		if n.fewer++; n.fewer >= patience {
-			n.threads, n.fewer = n.threads-1, 0
+	case busy > 0.85*float64(c.threads) || wait > waitMax:
+		c.threads, c.idleSamples = min(2*c.threads, c.cores), 0
+	case c.threads > 1 && busy < 0.6*float64(c.threads-1) && wait < waitMax/4:
+		if c.idleSamples++; c.idleSamples >= idleSamplesMin {
+			c.threads, c.idleSamples = c.threads-1, 0
 		}
 	default:
-		n.fewer = 0
+		c.idleSamples = 0
 	}
 }
 

@@ -12,29 +12,28 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// More threads come at once, and go one by one when it is quiet.
+// Threads double at once under load, and are removed one at a time when idle.
 func TestThreadsFollowTheLoad(t *testing.T) {
-	n := need{cores: 6, threads: 1}
-	look := func(busy float64, times int) int {
+	n := controller{cores: 6, threads: 1}
+	observe := func(busy float64, times int) int {
 		for range times {
-			n.look(busy, 0)
+			n.observe(busy, 0)
 		}
 		return n.threads
 	}
-	require.Equal(t, 1, look(0.7, 1000))
-	require.Equal(t, 2, look(0.9, 1))
-	require.Equal(t, 2, look(1.5, 1000), "two are enough")
-	require.Equal(t, 4, look(1.9, 1))
-	require.Equal(t, 6, look(5, 2), "never more than cores")
-	require.Equal(t, 6, look(0.1, patience-1))
-	require.Equal(t, 6, look(4, 1), "busy again: the quiet time begins anew")
-	require.Equal(t, 5, look(0.1, patience))
-	require.Equal(t, 1, look(0.1, 4*patience))
-	require.Equal(t, 1, look(0, 1000))
+	require.Equal(t, 1, observe(0.7, 1000))
+	require.Equal(t, 2, observe(0.9, 1))
+	require.Equal(t, 2, observe(1.5, 1000), "two are enough")
+	require.Equal(t, 4, observe(1.9, 1))
+	require.Equal(t, 6, observe(5, 2), "never more than cores")
+	require.Equal(t, 6, observe(0.1, idleSamplesMin-1))
+	require.Equal(t, 6, observe(4, 1), "busy again: the idle count restarts")
+	require.Equal(t, 5, observe(0.1, idleSamplesMin))
+	require.Equal(t, 1, observe(0.1, 4*idleSamplesMin))
+	require.Equal(t, 1, observe(0, 1000))
 }
 
-// The process has its threads back at the end.
-func TestAdapt(t *testing.T) {
+func TestAdaptRestoresGOMAXPROCS(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
 	ctx, cancel := context.WithCancel(context.Background())
@@ -52,38 +51,38 @@ func TestAdapt(t *testing.T) {
 	<-ended
 	require.Equal(t, 4, runtime.GOMAXPROCS(0))
 	t.Setenv("GOMAXPROCS", "3")
-	Adapt(context.Background()) // returns: the user has decided
+	Adapt(context.Background()) // returns at once, because the variable is set
 }
 
-func TestAProcessOnABusyHostGetsMoreThreads(t *testing.T) {
-	n := need{cores: 4, threads: 1}
-	n.look(0.3, 2*waitMax)
+func TestSchedulerLatencyAddsThreads(t *testing.T) {
+	n := controller{cores: 4, threads: 1}
+	n.observe(0.3, 2*waitMax)
 	require.Equal(t, 2, n.threads)
-	for range 10 * patience {
-		n.look(0.3, waitMax/2)
+	for range 10 * idleSamplesMin {
+		n.observe(0.3, waitMax/2)
 	}
 	require.Equal(t, 2, n.threads, "goroutines still wait")
-	for range patience {
-		n.look(0.3, 0)
+	for range idleSamplesMin {
+		n.observe(0.3, 0)
 	}
 	require.Equal(t, 1, n.threads)
 }
 
 func TestThreadsFollowAResizedContainer(t *testing.T) {
-	n := need{cores: 1, threads: 1}
-	n.limit(8)
+	n := controller{cores: 1, threads: 1}
+	n.setCores(8)
 	for range 3 {
-		n.look(8, 0)
+		n.observe(8, 0)
 	}
 	require.Equal(t, 8, n.threads)
-	n.limit(3)
+	n.setCores(3)
 	require.Equal(t, 3, n.threads)
 
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 1))
 	require.LessOrEqual(t, cores(), runtime.NumCPU(), "it asks the system, not the current setting")
 }
 
-func TestMeanWaitIsThatOfTheLastInterval(t *testing.T) {
+func TestMeanWaitCoversOnlyTheLastInterval(t *testing.T) {
 	var q runQueue
 	after := func(counts ...uint64) float64 {
 		return float64(q.advance(&metrics.Float64Histogram{Counts: counts, Buckets: []float64{math.Inf(-1), 0.001, 0.008, math.Inf(1)}}))

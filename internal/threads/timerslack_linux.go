@@ -8,24 +8,25 @@ import (
 )
 
 const (
-	// slackNanos is by how much the kernel may put off a timer. Its default is 50 us.
+	// slackNanos is how long the kernel may delay a timer. The default is 50 µs.
 	slackNanos = 300_000
-	// restedVariable is set in the environment of the process that Rest starts.
-	restedVariable = "VIEWLINE_RESTED"
+	// reexecVariable marks the environment of the re-executed process.
+	reexecVariable = "VIEWLINE_RESTED"
 
 	setTimerSlack = 29 // PR_SET_TIMERSLACK
 	getTimerSlack = 30 // PR_GET_TIMERSLACK
 )
 
-// Rest lets the kernel put off the timers of this process a little, so that several need one wake-up. A thread of Go's
-// runtime looks every 20 us for others that are held up in a system call, which a node always has while it syncs its disk.
-// That takes 6 % of its CPU time otherwise, and more when it has little to do.
+// RaiseTimerSlack lets the kernel coalesce this process's timers into fewer wake-ups. The Go runtime's sysmon thread
+// polls every 20 µs while any thread is blocked in a system call, which is always the case while a node syncs its disk.
+// With the default slack, that takes 6% of a node's CPU time, and more under light load.
 //
-// A thread gets the setting only from the one that starts it. So the program begins anew, once, with the same process id
-// and files. Call Rest before anything else. It returns if the setting is there, or cannot be made.
-func Rest() {
-	if _, rested := os.LookupEnv(restedVariable); rested {
-		_ = os.Unsetenv(restedVariable) // the only error is for an empty name
+// A thread inherits its timer slack from the thread that creates it, so the program re-executes itself once, keeping
+// its process ID and files. Call RaiseTimerSlack before anything else. It returns once the slack is set, or if it
+// cannot be set.
+func RaiseTimerSlack() {
+	if _, reexecuted := os.LookupEnv(reexecVariable); reexecuted {
+		_ = os.Unsetenv(reexecVariable) // the only error is for an empty name
 		return
 	}
 	runtime.LockOSThread()
@@ -37,21 +38,21 @@ func Rest() {
 	if _, _, failed = syscall.RawSyscall(syscall.SYS_PRCTL, setTimerSlack, slackNanos, 0); failed != 0 {
 		return
 	}
-	// It returns only after an error. Then this process goes on as it is.
-	_ = syscall.Exec(program(), os.Args, append(os.Environ(), restedVariable+"=1"))
+	// Exec returns only on error. The process then continues unchanged.
+	_ = syscall.Exec(executablePath(), os.Args, append(os.Environ(), reexecVariable+"=1"))
 }
 
-// program returns the path of this program. Tools find the process by the last part of it, so it is the one by which it was
-// started, unless another program is there by now.
-func program() string {
+// executablePath returns the path to re-execute. It prefers the path by which the program was started, because tools
+// such as pgrep match its base name, unless that path now refers to another file.
+func executablePath() string {
 	const running = "/proc/self/exe"
 	path, err := exec.LookPath(os.Args[0])
 	if err != nil {
 		return running
 	}
-	there, errThere := os.Stat(path)
-	here, errHere := os.Stat(running)
-	if errThere != nil || errHere != nil || !os.SameFile(there, here) {
+	atPath, errPath := os.Stat(path)
+	self, errSelf := os.Stat(running)
+	if errPath != nil || errSelf != nil || !os.SameFile(atPath, self) {
 		return running
 	}
 	return path

@@ -11,21 +11,21 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const restingArgument = "rest"
+const childArgument = "rest"
 
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == restingArgument {
-		Rest()
+	if len(os.Args) > 1 && os.Args[1] == childArgument {
+		RaiseTimerSlack()
 		report()
 		return
 	}
 	os.Exit(m.Run())
 }
 
-// report prints the process id, the arguments, what Rest has left in the environment, the name by which tools find the process,
-// and the slack of each thread.
+// report prints the process ID, the arguments, whether reexecVariable is still set, the process name, and the slack of
+// each thread.
 func report() {
-	_, left := os.LookupEnv(restedVariable)
+	_, left := os.LookupEnv(reexecVariable)
 	name, _ := os.ReadFile("/proc/self/comm")
 	fmt.Println(os.Getpid(), os.Args[1:], left, strings.TrimSpace(string(name)))
 	threads, _ := filepath.Glob("/proc/self/task/*")
@@ -35,9 +35,9 @@ func report() {
 	}
 }
 
-// All threads of the new process have the slack, and it begins anew only once.
-func TestRest(t *testing.T) {
-	command := exec.Command(os.Args[0], restingArgument, "a b")
+// All threads of the re-executed process have the slack, and it is re-executed only once.
+func TestRaiseTimerSlack(t *testing.T) {
+	command := exec.Command(os.Args[0], childArgument, "a b")
 	output, err := command.Output()
 	require.NoError(t, err)
 	lines := strings.Split(strings.TrimSpace(string(output)), "\n")

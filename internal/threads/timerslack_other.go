@@ -2,5 +2,5 @@
 
 package threads
 
-// Rest does nothing on this system.
-func Rest() {}
+// RaiseTimerSlack does nothing on this system.
+func RaiseTimerSlack() {}

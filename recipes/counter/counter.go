@@ -1,5 +1,5 @@
-// Package counter has counters in viewline that many processes use at once: some add to one, and others take unique numbers
-// from one.
+// Package counter implements distributed counters on viewline. Many processes can concurrently add to a counter, or
+// allocate unique numbers from one.
 //
 //	visits, err := counter.New(c, "visits")
 //	...
@@ -7,9 +7,9 @@
 //
 //	orders, err := counter.New(c, "orders")
 //	...
-//	id, err := orders.Next(ctx) // 1, then 2, and so on, in all processes
+//	id, err := orders.Next(ctx) // 1, 2, 3, ..., unique across all processes
 //
-// A counter is one object with a number as text, and 0 if the object is not there.
+// A counter is one key whose value is a decimal integer. A missing key counts as 0.
 package counter
 
 import (
@@ -24,46 +24,47 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// BlockMax is the most numbers of one call of NextBlock.
+// BlockMax is the maximum size of a block in NextBlock.
 const BlockMax = 1 << 32
 
-// ErrBlock is the error of NextBlock for less than one number.
-var ErrBlock = errors.New("counter: a block has at least one number")
+// ErrBlock is returned by NextBlock for a size below 1.
+var ErrBlock = errors.New("counter: the block size must be at least 1")
 
-// Counter is safe for concurrent use. All callers of Next in a process should share one, because it takes numbers for all of
-// them at once.
+// Counter is a distributed counter. It is safe for concurrent use. All callers of Next in a process should share one
+// Counter, because it batches their requests into one transaction.
 type Counter struct {
 	clerk *clerk.Clerk
 	oid   string
 
-	taking  chan struct{} // full while a caller takes numbers for all that wait
-	mu      sync.Mutex
-	waiting []*block
+	allocating chan struct{} // a mutex, held by the caller that allocates for the whole batch
+	mu         sync.Mutex
+	waiting    []*blockRequest
 }
 
-// block is what one caller of NextBlock wants.
-type block struct {
+// blockRequest is one pending call of NextBlock.
+type blockRequest struct {
 	size  int64
 	first int64
-	taken chan struct{} // closed when first is known
+	done  chan struct{} // closed when first is known
 }
 
-// New returns the counter with a name, which is that of its object. A bad name is a *txn.LimitError.
+// New returns the counter that is stored at the key name. It returns a *txn.LimitError if name is not a valid key.
 func New(c *clerk.Clerk, name string) (*Counter, error) {
 	if err := txn.CheckOID(name); err != nil {
 		return nil, err
 	}
-	return &Counter{clerk: c, oid: name, taking: make(chan struct{}, 1)}, nil
+	return &Counter{clerk: c, oid: name, allocating: make(chan struct{}, 1)}, nil
 }
 
-// Add adds a number, which may be negative. Those who add at the same time do not wait for each other. If the sum would be
-// beyond 64 bits, or the object has other content, the error is a *clerk.UnfitError. The others are those of clerk.Clerk.Update.
+// Add atomically adds n, which may be negative. Concurrent calls neither conflict nor wait for each other. Add returns
+// a *clerk.UnfitError if the sum overflows 64 bits or the value is not an integer, and otherwise the errors of
+// clerk.Clerk.Update.
 func (c *Counter) Add(ctx context.Context, n int64) error { return c.clerk.Add(ctx, c.oid, n) }
 
-// AddIn is Add in a transaction of the caller, if that commits.
+// AddIn is Add as part of the caller's transaction.
 func (c *Counter) AddIn(tx *clerk.Txn, n int64) error { return tx.Add(c.oid, n) }
 
-// Value returns the number.
+// Value returns the current value.
 func (c *Counter) Value(ctx context.Context) (int64, error) {
 	value, err := c.clerk.Get(ctx, c.oid)
 	if errors.Is(err, clerk.ErrNotFound) {
@@ -72,26 +73,26 @@ func (c *Counter) Value(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return c.plus(value, 0)
+	return c.checkedSum(value, 0)
 }
 
-// plus returns the sum of the object's number and n.
-func (c *Counter) plus(value []byte, n int64) (int64, error) {
-	now, ok := txn.Number(value)
-	if !ok || now > math.MaxInt64-n {
+// checkedSum parses value and adds n, which must not be negative.
+func (c *Counter) checkedSum(value []byte, n int64) (int64, error) {
+	current, ok := txn.Number(value)
+	if !ok || current > math.MaxInt64-n {
 		change := txn.WriteEntry{OID: c.oid, Kind: txn.Add, Value: strconv.AppendInt(nil, n, 10)}
 		return 0, &clerk.UnfitError{OID: c.oid, Change: change, Found: value}
 	}
-	return now + n, nil
+	return current + n, nil
 }
 
-// Next adds 1 and returns the new value. So no other call gets the same number, and later ones get larger ones. Numbers may
-// be left out after an error.
+// Next increments the counter and returns the new value. The results are unique and increasing. An error may leave a
+// gap.
 //
-// Next reads the counter, which Add does not. So use one counter for Next and another one for Add.
+// Unlike Add, Next reads the counter, and so conflicts with concurrent writes. Use separate counters for Next and Add.
 func (c *Counter) Next(ctx context.Context) (int64, error) { return c.NextBlock(ctx, 1) }
 
-// NextBlock is Next for n successive numbers, up to BlockMax. It returns the first of them.
+// NextBlock is Next for a block of n consecutive numbers, up to BlockMax. It returns the first number.
 func (c *Counter) NextBlock(ctx context.Context, n int64) (first int64, err error) {
 	switch {
 	case n < 1:
@@ -99,60 +100,60 @@ func (c *Counter) NextBlock(ctx context.Context, n int64) (first int64, err erro
 	case n > BlockMax:
 		return 0, &txn.LimitError{Name: "numbers of a block", Limit: BlockMax, Actual: uint64(n)}
 	}
-	mine := &block{size: n, taken: make(chan struct{})}
+	own := &blockRequest{size: n, done: make(chan struct{})}
 	c.mu.Lock()
-	c.waiting = append(c.waiting, mine)
+	c.waiting = append(c.waiting, own)
 	c.mu.Unlock()
 	select {
-	case <-mine.taken:
-		return mine.first, nil
-	case c.taking <- struct{}{}:
-		defer func() { <-c.taking }()
-		return c.takeAll(ctx, mine)
+	case <-own.done:
+		return own.first, nil
+	case c.allocating <- struct{}{}:
+		defer func() { <-c.allocating }()
+		return c.allocateBatch(ctx, own)
 	case <-ctx.Done():
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.waiting = slices.DeleteFunc(c.waiting, func(b *block) bool { return b == mine })
+		c.waiting = slices.DeleteFunc(c.waiting, func(b *blockRequest) bool { return b == own })
 		return 0, context.Cause(ctx)
 	}
 }
 
-// takeAll takes the blocks of all who wait, in one transaction, and returns that of the caller. If that fails, the others wait for
-// the next one.
-func (c *Counter) takeAll(ctx context.Context, mine *block) (int64, error) {
+// allocateBatch allocates all pending blocks in one transaction, and returns the first number of the caller's own. If
+// the transaction fails, the other requests stay pending for the next batch.
+func (c *Counter) allocateBatch(ctx context.Context, own *blockRequest) (int64, error) {
 	c.mu.Lock()
 	blocks := c.waiting
 	c.waiting = nil
 	c.mu.Unlock()
-	if !slices.Contains(blocks, mine) { // another caller has taken it just before
-		c.giveBack(blocks)
-		return mine.first, nil
+	if !slices.Contains(blocks, own) { // the previous batch included it
+		c.requeue(blocks)
+		return own.first, nil
 	}
 	var size int64
 	for _, block := range blocks {
 		size += block.size
 	}
-	next, err := c.take(ctx, size)
+	next, err := c.allocate(ctx, size)
 	if err != nil {
-		c.giveBack(slices.DeleteFunc(blocks, func(b *block) bool { return b == mine }))
+		c.requeue(slices.DeleteFunc(blocks, func(b *blockRequest) bool { return b == own }))
 		return 0, err
 	}
 	for _, block := range blocks {
 		block.first = next
 		next += block.size
-		close(block.taken)
+		close(block.done)
 	}
-	return mine.first, nil
+	return own.first, nil
 }
 
-func (c *Counter) giveBack(blocks []*block) {
+func (c *Counter) requeue(blocks []*blockRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.waiting = append(blocks, c.waiting...)
 }
 
-// take adds n, and returns the first of these numbers.
-func (c *Counter) take(ctx context.Context, n int64) (int64, error) {
+// allocate adds n to the counter, and returns the first of the n numbers.
+func (c *Counter) allocate(ctx context.Context, n int64) (int64, error) {
 	return clerk.Do(ctx, c.clerk, func(tx *clerk.Txn) (int64, error) {
 		value, err := tx.Get(ctx, c.oid)
 		if errors.Is(err, clerk.ErrNotFound) {
@@ -161,7 +162,7 @@ func (c *Counter) take(ctx context.Context, n int64) (int64, error) {
 		if err != nil {
 			return 0, err
 		}
-		sum, err := c.plus(value, n)
+		sum, err := c.checkedSum(value, n)
 		if err != nil {
 			return 0, err
 		}

@@ -38,8 +38,7 @@ func onCluster(t *testing.T, test func(*testing.T, *cluster.Cluster)) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, test)
 }
 
-// TestAdd: what many add at once is all there.
-func TestAdd(t *testing.T) {
+func TestConcurrentAddsAreAllApplied(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx, connected := within(t), clustertest.Clerk(t, c)
 		visits := open(t, connected, "visits")
@@ -66,7 +65,7 @@ func TestNext(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) { testNext(t, c, func() {}) })
 }
 
-// testNext: callers in several processes get all numbers once, and each caller gets them ascending.
+// testNext checks that callers in several processes get each number exactly once, and each caller in increasing order.
 func testNext(t *testing.T, c *cluster.Cluster, fault func()) {
 	const processes, callers, calls = 3, 8, 30
 	ctx := within(t)
@@ -104,8 +103,8 @@ func testNext(t *testing.T, c *cluster.Cluster, fault func()) {
 	require.Equal(t, int64(len(seen)+1), next)
 }
 
-// TestNewPrimary: the replica that serves the counter is killed while many take numbers. None is taken twice, and none is missing.
-func TestNewPrimary(t *testing.T) {
+// The primary is killed during concurrent allocation. No number may be duplicated or skipped.
+func TestNextAcrossFailover(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1}, func(t *testing.T, c *cluster.Cluster) {
 		testNext(t, c, func() {
 			primary, err := c.Primary(t.Context(), 1)
@@ -145,8 +144,7 @@ func TestBadInput(t *testing.T) {
 	})
 }
 
-// TestEndedContext: a caller whose context ends does not stop the others.
-func TestEndedContext(t *testing.T) {
+func TestCanceledCallerDoesNotBlockOthers(t *testing.T) {
 	onCluster(t, func(t *testing.T, nodes *cluster.Cluster) {
 		c := clustertest.Clerk(t, nodes)
 		ids := open(t, c, "ended")

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/recipes/internal/example"
 )
 
-// Each order gets a number of its own.
+// Each order gets a unique number.
 func ExampleCounter_Next() {
 	ctx, c, end := example.Cluster()
 	defer end()
@@ -29,7 +29,7 @@ func ExampleCounter_Next() {
 	// 103 <nil>
 }
 
-// A sale counts if and only if it is written.
+// The counter is updated if and only if the sale is stored.
 func ExampleCounter_AddIn() {
 	ctx, c, end := example.Cluster()
 	defer end()

@@ -1,19 +1,20 @@
-// Package election lets processes agree on a leader through viewline. Each candidate campaigns, and one at a time leads:
+// Package election implements leader election on viewline. Candidates campaign, and at most one is the leader at any
+// time:
 //
 //	e, err := election.New(c, "scheduler", lease.Options{Owner: "host-7:8080"})
 //	...
-//	term, err := e.Campaign(ctx) // waits until it leads
+//	term, err := e.Campaign(ctx) // blocks until this process is the leader
 //	...
 //	defer term.Release(ctx) // resigns
 //
-// Candidates lead in the order of their arrival, and a leader that dies is replaced after lease.Options.Lasts.
-// Everybody can ask who leads, or observe it:
+// Candidates are elected in arrival order, and a leader that crashes is replaced after lease.Options.Lasts. Any process
+// can query or observe the leader:
 //
 //	for leader, err := range e.Observe(ctx) {
 //		...
 //	}
 //
-// The Term is that of package lease, which says how a leader makes sure that it still leads when it writes.
+// An election is a lease. See package lease for how a leader fences its writes with its Term.
 package election
 
 import (
@@ -24,11 +25,11 @@ import (
 	"github.com/viewline/viewline/recipes/lease"
 )
 
-// Election is safe for concurrent use.
+// Election is a named leader election. It is safe for concurrent use.
 type Election struct{ lease *lease.Lease }
 
-// New returns the election with a name, which is that of its object. The Owner of the options is what others learn about the
-// leader, such as its address. Errors are those of lease.New.
+// New returns the election that is stored at the key name. options.Owner identifies this candidate to others, for
+// example by its address. The errors are those of lease.New.
 func New(c *clerk.Clerk, name string, options lease.Options) (*Election, error) {
 	l, err := lease.New(c, name, options)
 	if err != nil {
@@ -37,13 +38,13 @@ func New(c *clerk.Clerk, name string, options lease.Options) (*Election, error) 
 	return &Election{lease: l}, nil
 }
 
-// Campaign waits until the caller leads, or ctx ends. It is lease.Lease.Acquire. To resign, release the Term. When it ends by
-// itself, another may lead; then campaign again.
+// Campaign blocks until the caller is the leader or ctx ends; see lease.Lease.Acquire. To resign, release the Term. If
+// the Term is lost, another candidate may be the leader, and the caller must campaign again.
 func (e *Election) Campaign(ctx context.Context) (*lease.Term, error) { return e.lease.Acquire(ctx) }
 
-// Leader returns the Owner of the leader's options, or lease.ErrFree if there is no leader.
+// Leader returns the leader's Options.Owner, or lease.ErrFree if there is no leader.
 func (e *Election) Leader(ctx context.Context) (string, error) { return e.lease.Owner(ctx) }
 
-// Observe returns who leads, at once and after each change, until ctx ends: the Owner of the leader's options, or "" when
-// there is none. It is lease.Lease.Observe.
+// Observe yields the current leader's Options.Owner and then every change, until ctx ends. "" means that there is no
+// leader. See lease.Lease.Observe.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[string, error] { return e.lease.Observe(ctx) }

@@ -18,7 +18,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestElection: candidates lead one after the other, also when a leader dies, and an observer learns about each of them.
+// TestElection checks that candidates lead one at a time, also after a leader crashes, and that an observer sees each
+// of them.
 func TestElection(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -27,10 +27,10 @@ func Example() {
 	fmt.Println(e.Leader(ctx))
 	// Output:
 	// host-7:8080 <nil>
-	//  lease: it is free
+	//  lease: not held
 }
 
-// A process that follows the leader, at once and after each change.
+// Observe yields the current leader, and then every change.
 func ExampleElection_Observe() {
 	ctx, c, end := example.Cluster()
 	defer end()
@@ -42,7 +42,7 @@ func ExampleElection_Observe() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer func() { _ = term.Release(ctx) }() // if it fails, another can lead after a while
+	defer func() { _ = term.Release(ctx) }() // if this fails, the lease expires
 	for leader, err := range e.Observe(ctx) {
 		fmt.Println(leader, err)
 		break

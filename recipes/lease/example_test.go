@@ -10,7 +10,8 @@ import (
 	"github.com/viewline/viewline/recipes/lease"
 )
 
-// The holder of the lease writes the report, and no other can, even if the holder has hung meanwhile.
+// Only the holder of the lease can write the report. A former holder cannot, even if it does not know that its term has
+// ended.
 func Example() {
 	ctx, c, end := example.Cluster()
 	defer end()
@@ -32,8 +33,8 @@ func Example() {
 	// true
 }
 
-// A process that does not wait for the lease, and one that only looks who has it. Its token grows with each term, for what the holder
-// changes elsewhere.
+// TryAcquire does not wait, and Owner reports the holder. The token increases with each term, and can fence writes to
+// other systems.
 func ExampleLease_TryAcquire() {
 	ctx, c, end := example.Cluster()
 	defer end()
@@ -77,7 +78,7 @@ func ExampleLease_Observe() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		defer func() { _ = term.Release(ctx) }() // if it fails, the lease ends by itself
+		defer func() { _ = term.Release(ctx) }() // if this fails, the lease expires
 	}
 	// Output:
 	// it is free

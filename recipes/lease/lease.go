@@ -1,14 +1,14 @@
-// Package lease has locks in viewline whose holder may die or hang: a lease belongs to one process at a time, and ends by itself if
-// its holder does not renew it.
+// Package lease implements distributed locks on viewline that tolerate a crashed or paused holder. A lease has at most
+// one holder at a time, and expires unless the holder renews it.
 //
 //	nightly, err := lease.New(c, "nightly", lease.Options{Owner: "host-7"})
 //	...
-//	term, err := nightly.Acquire(ctx) // waits until it is free
+//	term, err := nightly.Acquire(ctx) // blocks until the lease is free
 //	...
 //	defer term.Release(ctx)
 //
-// A holder that has hung, or was cut off, may go on without knowing that another has the lease by now. So let each of its
-// transactions depend on the lease. Then those that come too late certainly do not happen:
+// A paused or partitioned holder may keep running after another process has acquired the lease. To fence its writes,
+// guard each of its transactions; a guarded transaction cannot commit once the lease is lost:
 //
 //	err = c.Update(term.Context(), func(tx *clerk.Txn) error {
 //		if err := term.Guard(tx); err != nil {
@@ -17,13 +17,13 @@
 //		return tx.Put("report", report)
 //	})
 //
-// For what the holder changes elsewhere there is Term.Token, a number that grows with each term.
+// To fence writes to other systems, use Term.Token, which increases with each term.
 //
 // # Order
 //
-// Callers of Acquire get the lease in the order of their arrival. A waiter that dies delays the others by at most 5 s, however many
-// die. An outage of the shard that lasts as long may reorder the waiters. Clients of release 9fa2822 do not queue and may go first, but
-// there is never more than one holder.
+// Callers of Acquire get the lease in arrival order. Crashed waiters delay the others by at most 5 s in total. An
+// outage of the shard that lasts as long may reorder the waiters. Clients of release 9fa2822 do not queue and may go
+// first, but there is never more than one holder.
 //
 // While callers wait, the queue is stored in keys that begin with the lease's name and a zero byte, on the shard of the lease.
 package lease
@@ -43,38 +43,40 @@ import (
 const (
 	// DefaultLasts is the default of Options.Lasts.
 	DefaultLasts = 10 * time.Second
-	// LastsMin is the least value of Options.Lasts.
+	// LastsMin is the minimum of Options.Lasts.
 	LastsMin = 100 * time.Millisecond
-	// callersMax is how many callers of one Lease are in the stored queue. It bounds the polls and watches of a process.
+	// callersMax is the maximum number of callers of one Lease in the stored queue. It bounds the polls and watches of
+	// a process.
 	callersMax = 64
-	// lostMax is how often Acquire takes the lease without being able to keep it, before it gives up.
-	lostMax = 3
+	// lostRetriesMax is how many times Acquire may win the lease too slowly to keep it, before it gives up.
+	lostRetriesMax = 3
 )
 
 var (
-	// ErrHeld is the error of TryAcquire if the lease is held, or other callers are waiting for it.
-	ErrHeld = errors.New("lease: it is held")
-	// ErrFree is the error of Owner if the lease is free.
-	ErrFree = errors.New("lease: it is free")
-	// ErrLost is the cause of a Term's end if it was not released: it could not be renewed in time.
+	// ErrHeld is returned by TryAcquire if the lease is held, or other callers are waiting for it.
+	ErrHeld = errors.New("lease: already held")
+	// ErrFree is returned by Owner if the lease is not held.
+	ErrFree = errors.New("lease: not held")
+	// ErrLost is the cause of a Term's end if the lease could not be renewed in time.
 	ErrLost = errors.New("lease: lost")
 	// ErrReleased is the cause of a Term's end after Release.
 	ErrReleased = errors.New("lease: released")
-	// ErrOptions is the error of New for options that make no sense.
-	ErrOptions = errors.New("lease: bad options")
+	// ErrOptions is returned by New for invalid options.
+	ErrOptions = errors.New("lease: invalid options")
 )
 
 // Options configure a Lease. The zero value is valid.
 type Options struct {
-	// Owner is what others learn about the holder. By default it is the name of the host and the number of the process.
+	// Owner identifies the holder to other processes. The default is the host name and the process ID.
 	Owner string
-	// Lasts is how long others have to wait after the holder has died. The term of a holder that cannot reach the cluster ends a
-	// tenth earlier. It should be at least ten round trips to the cluster. Default 10 s.
+	// Lasts is the lease's time to live: how long others wait after the holder crashes. A holder that cannot reach the
+	// cluster ends its term 10% earlier. Lasts should be at least ten round trips to the cluster. The default is 10 s.
 	Lasts time.Duration
 }
 
-// Lease is safe for concurrent use, and its callers exclude each other as those of different processes do. If more than 64 of them
-// wait at once, the others join the queue as places become free.
+// Lease is a distributed lock. It is safe for concurrent use, and excludes callers in the same process like those in
+// different processes. At most 64 callers of one Lease are queued at a time; further ones join the queue as those leave
+// it.
 type Lease struct {
 	clerk   *clerk.Clerk
 	name    string
@@ -82,8 +84,8 @@ type Lease struct {
 	callers chan struct{} // a semaphore for the calls of Acquire
 }
 
-// New returns the lease with a name, which is that of its object. All who use it need the same name, and may have different
-// options. Errors are ErrOptions, and a *txn.LimitError for a bad name or an Owner that is too long.
+// New returns the lease that is stored at the key name. All contenders must use the same name, but may use different
+// options. It returns ErrOptions, or a *txn.LimitError for an invalid name or an Owner that is too long.
 func New(c *clerk.Clerk, name string, options Options) (*Lease, error) {
 	if err := txn.CheckOID(name); err != nil {
 		return nil, err
@@ -92,7 +94,7 @@ func New(c *clerk.Clerk, name string, options Options) (*Lease, error) {
 		options.Lasts = DefaultLasts
 	}
 	if options.Lasts < LastsMin {
-		return nil, fmt.Errorf("%w: Lasts is %v, the least is %v", ErrOptions, options.Lasts, LastsMin)
+		return nil, fmt.Errorf("%w: Lasts is %v, the minimum is %v", ErrOptions, options.Lasts, LastsMin)
 	}
 	if options.Owner == "" {
 		host, _ := os.Hostname() // empty if it is unknown
@@ -105,11 +107,11 @@ func New(c *clerk.Clerk, name string, options Options) (*Lease, error) {
 	return l, nil
 }
 
-// newValue returns the object's value for one term: the owner, and what no other term writes.
+// newValue returns the value of the lease's key for a new term: the owner and a unique nonce.
 func (l *Lease) newValue() []byte { return []byte(l.options.Owner + " " + rand.Text()) }
 
-// Acquire waits for the callers that came before it and for the lease to be free, and takes it. The Term has not ended when Acquire
-// returns, and is renewed in the background until it is released, also after ctx has ended. Acquire returns ErrLost if
+// Acquire blocks until the caller is first in the queue and the lease is free, and then takes the lease. The returned
+// Term is valid, and is renewed in the background until it is released, even after ctx ends. Acquire returns ErrLost if
 // the cluster repeatedly responds too slowly to keep a term of Options.Lasts.
 //
 // If ctx ends first, the error wraps its cause. Acquire then waits up to 100 ms to leave the queue; that, and the release of a lease
@@ -122,15 +124,15 @@ func (l *Lease) Acquire(ctx context.Context) (*Term, error) {
 		return nil, context.Cause(ctx)
 	}
 	w := l.newWaiter()
-	term, err := l.take(ctx, w.expectNobody)
+	term, err := l.startTerm(ctx, w.expectEmptyQueue)
 	for lost := 0; errors.Is(err, ErrHeld) || errors.Is(err, ErrLost); {
 		if errors.Is(err, ErrLost) {
-			if lost++; lost == lostMax {
+			if lost++; lost == lostRetriesMax {
 				break
 			}
 		}
-		if err = w.awaitTurn(ctx); err == nil {
-			term, err = l.take(ctx, w.dequeue)
+		if err = w.awaitHead(ctx); err == nil {
+			term, err = l.startTerm(ctx, w.dequeue)
 		}
 	}
 	if err != nil {
@@ -143,7 +145,7 @@ func (l *Lease) Acquire(ctx context.Context) (*Term, error) {
 // responds too slowly to keep a term of Options.Lasts.
 func (l *Lease) TryAcquire(ctx context.Context) (*Term, error) {
 	w := l.newWaiter()
-	term, err := l.take(ctx, w.expectNobody)
+	term, err := l.startTerm(ctx, w.expectEmptyQueue)
 	if !errors.Is(err, ErrHeld) {
 		return term, err
 	}
@@ -154,12 +156,12 @@ func (l *Lease) TryAcquire(ctx context.Context) (*Term, error) {
 	if state.held || state.ahead > 0 {
 		return nil, ErrHeld
 	}
-	return l.take(ctx, w.dequeue)
+	return l.startTerm(ctx, w.dequeue)
 }
 
-// take starts a term if the lease is free and isFirst succeeds in the same transaction. Mutual exclusion rests only on the
+// startTerm starts a term if the lease is free and isFirst succeeds in the same transaction. Mutual exclusion rests only on the
 // condition on the lease's key, which every release checks; the queue decides only the order.
-func (l *Lease) take(ctx context.Context, isFirst func(context.Context, *clerk.Txn) error) (*Term, error) {
+func (l *Lease) startTerm(ctx context.Context, isFirst func(context.Context, *clerk.Txn) error) (*Term, error) {
 	t := &Term{lease: l, value: l.newValue(), done: make(chan struct{})}
 	var began time.Time
 	taken, err := clerk.Do(ctx, l.clerk, func(tx *clerk.Txn) (*clerk.Txn, error) {

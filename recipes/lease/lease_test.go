@@ -38,8 +38,7 @@ func onCluster(t *testing.T, test func(*testing.T, *cluster.Cluster)) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, test)
 }
 
-// TestInTurn: among callers in several processes, one at a time has the lease, and the tokens grow.
-func TestInTurn(t *testing.T) {
+func TestMutualExclusionAndIncreasingTokens(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx := within(t)
 		var all sync.WaitGroup
@@ -66,8 +65,7 @@ func TestInTurn(t *testing.T) {
 	})
 }
 
-// TestRenewed: a holder keeps the lease for longer than it lasts without renewals.
-func TestRenewed(t *testing.T) {
+func TestRenewalOutlivesTheTTL(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx, connected := within(t), clustertest.Clerk(t, c)
 		mine := open(t, connected, "renewed", lease.Options{Owner: "me, here", Lasts: 300 * time.Millisecond})
@@ -99,8 +97,7 @@ func TestRenewed(t *testing.T) {
 	})
 }
 
-// TestLost: a holder learns that it has lost the lease, and can write no more.
-func TestLost(t *testing.T) {
+func TestLostLeaseFencesTheHolder(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx, connected := within(t), clustertest.Clerk(t, c)
 		l := open(t, connected, "lost", lease.Options{Lasts: 300 * time.Millisecond})
@@ -117,8 +114,8 @@ func TestLost(t *testing.T) {
 	})
 }
 
-// TestDeadHolder: others get the lease of a holder that does not renew it, and not before its time is over.
-func TestDeadHolder(t *testing.T) {
+// A lease that is not renewed becomes free after its TTL, and not before.
+func TestCrashedHolderExpires(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		const lasts = 500 * time.Millisecond
 		ctx, dies := within(t), clustertest.Clerk(t, c)
@@ -135,8 +132,8 @@ func TestDeadHolder(t *testing.T) {
 	})
 }
 
-// TestEndedContext: whoever stops waiting leaves nothing behind, and a term goes on without the context of Acquire.
-func TestEndedContext(t *testing.T) {
+// A canceled waiter leaves no keys behind, and a term outlives the context of Acquire.
+func TestCanceledContext(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		l, other := open(t, clustertest.Clerk(t, c), "ended", lease.Options{}), open(t, clustertest.Clerk(t, c), "ended", lease.Options{})
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -167,8 +164,8 @@ func TestBadInput(t *testing.T) {
 	})
 }
 
-// TestNewPrimary: a holder keeps the lease while another replica becomes the primary, and loses it when none can.
-func TestNewPrimary(t *testing.T) {
+// The holder keeps the lease during a failover, and loses it if no new primary can be elected.
+func TestLeaseAcrossFailover(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1}, func(t *testing.T, c *cluster.Cluster) {
 		ctx, connected := within(t), clustertest.Clerk(t, c)
 		term, err := open(t, connected, "primary", lease.Options{Lasts: 5 * time.Second}).Acquire(ctx)

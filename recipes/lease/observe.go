@@ -12,27 +12,27 @@ import (
 
 // Owner returns the Options.Owner of the holder, or ErrFree.
 func (l *Lease) Owner(ctx context.Context) (string, error) {
-	value, _, err := l.now(ctx)
+	value, _, err := l.readValue(ctx)
 	if err == nil && value == nil {
 		err = ErrFree
 	}
-	return ownerIn(value), err
+	return parseOwner(value), err
 }
 
-// Observe returns who has the lease, at once and after each change, until ctx ends: the Options.Owner of the holder, or "" when
-// it is free. It tells about 50 ms after the change. An error is the last thing that it returns: the cause of ctx's end, or
-// one of clerk.Clerk.Watch.
+// Observe yields the current holder's Options.Owner and then every change, until ctx ends. "" means that the lease is
+// free. A change is reported about 50 ms after it commits. An error ends the sequence; it is the cause of ctx's end, or
+// an error of clerk.Clerk.Watch.
 func (l *Lease) Observe(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for last := []byte("?"); ; { // no term has this value
 			err := l.observe(ctx, func(value []byte) bool {
-				if bytes.Equal(value, last) { // it was renewed
+				if bytes.Equal(value, last) { // a renewal
 					return true
 				}
 				last = value
-				return yield(ownerIn(value), nil)
+				return yield(parseOwner(value), nil)
 			})
-			if errors.Is(err, clerk.ErrSnapshotTooOld) { // the caller's loop has taken its time
+			if errors.Is(err, clerk.ErrSnapshotTooOld) { // the caller fell behind the retained history
 				continue
 			}
 			if err != nil {
@@ -43,40 +43,40 @@ func (l *Lease) Observe(ctx context.Context) iter.Seq2[string, error] {
 	}
 }
 
-// observe calls tell with the object's value now and after each change, until tell returns false. The value is nil if nobody has
-// the lease.
-func (l *Lease) observe(ctx context.Context, tell func(value []byte) bool) error {
-	value, at, err := l.now(ctx)
-	if err != nil || !tell(value) {
+// observe calls notify with the key's current value and after each change, until notify returns false. The value is nil
+// if the lease is free.
+func (l *Lease) observe(ctx context.Context, notify func(value []byte) bool) error {
+	value, at, err := l.readValue(ctx)
+	if err != nil || !notify(value) {
 		return err
 	}
 	for event, err := range l.clerk.Watch(ctx, at, clerk.WatchOptions{}, clerk.Key(l.name)) {
-		if err != nil || !tell(content(event.Value)) {
+		if err != nil || !notify(valueOrNil(event.Value)) {
 			return err
 		}
 	}
 	return nil
 }
 
-// now returns the object's value, or nil if nobody has the lease, and when that was.
-func (l *Lease) now(ctx context.Context) (value []byte, at txn.Timestamp, err error) {
+// readValue returns the key's value, or nil if the lease is free, and the timestamp of the read.
+func (l *Lease) readValue(ctx context.Context) (value []byte, at txn.Timestamp, err error) {
 	err = l.clerk.View(ctx, func(s *clerk.Snapshot) error {
 		values, err := s.GetMulti(ctx, l.name)
 		if err == nil {
-			value, at = content(values[0]), s.Timestamp()
+			value, at = valueOrNil(values[0]), s.Timestamp()
 		}
 		return err
 	})
 	return value, at, err
 }
 
-// content returns the bytes of a value, which are not nil if the object is there.
-func content(value clerk.Value) []byte {
+// valueOrNil returns the bytes of a value. The result is nil only if the key does not exist.
+func valueOrNil(value clerk.Value) []byte {
 	if !value.Present {
 		return nil
 	}
 	return append([]byte{}, value.Bytes...)
 }
 
-// ownerIn returns the owner in the value of the object: see newValue.
-func ownerIn(value []byte) string { return string(value[:max(0, bytes.LastIndexByte(value, ' '))]) }
+// parseOwner extracts the owner from a value made by newValue.
+func parseOwner(value []byte) string { return string(value[:max(0, bytes.LastIndexByte(value, ' '))]) }

@@ -34,7 +34,7 @@ func TestHolderProcess(t *testing.T) {
 	fmt.Println(holdUntilLost(strings.Split(coordinators, ",")))
 }
 
-// holdUntilLost writes all the time, without a look at the term's context.
+// holdUntilLost writes continuously, and ignores the term's context.
 func holdUntilLost(coordinators []string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -61,7 +61,7 @@ func holdUntilLost(coordinators []string) error {
 	return errors.Join(errors.New("lost"), c.Close())
 }
 
-// TestStoppedHolder: a holder whose process is stopped, and goes on when another has the lease, cannot write any more.
+// A holder whose process is paused until another has the lease cannot write after it resumes.
 func TestStoppedHolder(t *testing.T) {
 	c := clustertest.Start(t, cluster.Options{Coordinators: 1, Replicas: 1})
 	ctx, connected := within(t), clustertest.Clerk(t, c)

@@ -14,7 +14,7 @@ import (
 // renewals is how many times a key is renewed within its time to live.
 const renewals = 3
 
-// Term is the time for which a caller has a lease. It is safe for concurrent use.
+// Term is one period during which a caller holds a lease. It is safe for concurrent use.
 type Term struct {
 	lease *Lease
 	value []byte // of the lease's key during this term
@@ -52,12 +52,13 @@ func (c termContext) Err() error {
 // began the term. Other systems that the holder changes can refuse requests with a smaller token than the largest they have seen.
 func (t *Term) Token() txn.Timestamp { return t.token }
 
-// Guard lets a transaction commit only if the term has not ended then. Otherwise the error of Update or Commit is a
-// *clerk.ConditionError for the lease's object. The transaction takes no longer, and does not conflict with others of the holder.
+// Guard makes a transaction commit only if the lease still belongs to this term. Otherwise Update or Commit returns a
+// *clerk.ConditionError for the lease's key. The guard adds no latency, and does not conflict with the holder's other
+// transactions.
 func (t *Term) Guard(tx *clerk.Txn) error { return tx.Expect(t.lease.name, t.value) }
 
-// Release ends the term, and returns when others can have the lease. If the term was lost before that, the error is an ErrLost.
-// If ctx ends, the lease becomes free in the background.
+// Release ends the term, and returns once others can acquire the lease. It returns an ErrLost if the term was already
+// lost. If ctx ends first, the release continues in the background.
 func (t *Term) Release(ctx context.Context) error {
 	t.endIfOverdue()
 	t.end(ErrReleased)

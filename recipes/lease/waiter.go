@@ -25,13 +25,13 @@ const (
 	heartbeatBatchMin, heartbeatBatchMax = 4, 4096
 	// placementTries bounds the search for a key on the lease's shard.
 	placementTries = 1 << 14
-	// suffixMax is the most bytes that the keys of the queue add to the lease's name.
+	// suffixMax is the maximum number of bytes that the queue's keys add to the lease's name.
 	suffixMax = 32
 )
 
-// waiter is one caller's place in the queue for a lease. The queue is one key with the waiters' ids in arrival order, 8 bytes
-// each. Each waiter also renews a heartbeat key with a time to live; others remove the ids whose heartbeat is gone. All these keys
-// are on the shard of the lease, so that it depends on no other shard.
+// waiter is one caller's entry in the queue for a lease. The queue is one key with the waiters' IDs in arrival order, 8
+// bytes each. Each waiter also renews a heartbeat key with a TTL, and other waiters remove the IDs whose heartbeat has
+// expired. All these keys are on the lease's shard, so that the lease depends on no other shard.
 type waiter struct {
 	lease    *Lease
 	prefix   string // of the keys
@@ -39,8 +39,8 @@ type waiter struct {
 	id       uint64
 	ttl      time.Duration
 
-	beat time.Time       // when the heartbeat was last written; zero if never
-	dead map[uint64]bool // the waiters ahead that the last inspect found without a heartbeat
+	lastHeartbeat time.Time       // when the heartbeat was last written; zero if never
+	dead          map[uint64]bool // the waiters ahead that the last inspect found without a heartbeat
 }
 
 // queueState is what a waiter sees in one snapshot.
@@ -54,9 +54,9 @@ type queueState struct {
 
 func (l *Lease) newWaiter() *waiter {
 	w := &waiter{lease: l, prefix: l.name, ttl: min(max(l.options.Lasts, waiterTTLMin), waiterTTLMax)}
-	if room := txn.OIDBytesMax - suffixMax; len(l.name) > room {
+	if limit := txn.OIDBytesMax - suffixMax; len(l.name) > limit {
 		sum := sha256.Sum256([]byte(l.name))
-		w.prefix = l.name[:room-len(sum)] + string(sum[:])
+		w.prefix = l.name[:limit-len(sum)] + string(sum[:])
 	}
 	w.queueKey = w.key("queue", w.colocated("queue", 0))
 	w.id = w.colocated("waiter", rand.Uint64())
@@ -64,7 +64,7 @@ func (l *Lease) newWaiter() *waiter {
 }
 
 func (w *waiter) key(kind string, n uint64) string {
-	key, _ := keys.Append(w.prefix, nil, kind, n) // the prefix leaves room
+	key, _ := keys.Append(w.prefix, nil, kind, n) // the prefix leaves space for the suffix
 	return key
 }
 
@@ -82,8 +82,8 @@ func (w *waiter) colocated(kind string, start uint64) uint64 {
 	return start
 }
 
-// expectNobody lets a transaction commit only if the queue is empty. It costs no read.
-func (w *waiter) expectNobody(_ context.Context, tx *clerk.Txn) error {
+// expectEmptyQueue lets a transaction commit only if the queue is empty. It costs no read.
+func (w *waiter) expectEmptyQueue(_ context.Context, tx *clerk.Txn) error {
 	return tx.Expect(w.queueKey, nil)
 }
 
@@ -99,12 +99,12 @@ func (w *waiter) dequeue(ctx context.Context, tx *clerk.Txn) error {
 	return w.remove(tx, ids)
 }
 
-// awaitTurn joins the queue, and returns when the lease is free and no live waiter is ahead.
-func (w *waiter) awaitTurn(ctx context.Context) error {
+// awaitHead joins the queue, and returns when the lease is free and no live waiter is ahead.
+func (w *waiter) awaitHead(ctx context.Context) error {
 	var last queueState
 	var backoff time.Duration
 	for {
-		if err := w.stayQueued(ctx, last.queued); err != nil {
+		if err := w.refresh(ctx, last.queued); err != nil {
 			return err
 		}
 		state, err := w.inspect(ctx)
@@ -112,7 +112,7 @@ func (w *waiter) awaitTurn(ctx context.Context) error {
 			return err
 		}
 		if backoff = min(2*backoff, pollMax); state.ahead != last.ahead || backoff == 0 {
-			backoff = pollMin * time.Duration(1+state.ahead) // the queue moves; those at its front poll most often
+			backoff = pollMin * time.Duration(1+state.ahead) // the queue has advanced; waiters near its head poll most often
 		}
 		if last = state; backoff < pollMax {
 			err = sleep(ctx, backoff)
@@ -125,12 +125,12 @@ func (w *waiter) awaitTurn(ctx context.Context) error {
 	}
 }
 
-// stayQueued adds the waiter to the end of the queue unless it is queued, removes dead waiters, and renews the heartbeat when due.
-func (w *waiter) stayQueued(ctx context.Context, queued bool) error {
-	if queued && len(w.dead) == 0 && time.Since(w.beat) < w.ttl/renewals {
+// refresh adds the waiter to the end of the queue unless it is queued, removes dead waiters, and renews the heartbeat when due.
+func (w *waiter) refresh(ctx context.Context, queued bool) error {
+	if queued && len(w.dead) == 0 && time.Since(w.lastHeartbeat) < w.ttl/renewals {
 		return nil
 	}
-	w.beat = time.Now()
+	w.lastHeartbeat = time.Now()
 	return w.lease.clerk.Update(ctx, func(tx *clerk.Txn) error {
 		if err := tx.PutFor(w.heartbeatKey(w.id), nil, w.ttl); err != nil || queued && len(w.dead) == 0 {
 			return err
@@ -161,8 +161,8 @@ func (w *waiter) inspect(ctx context.Context) (state queueState, err error) {
 		}
 		state.at, state.held = s.Timestamp(), values[0].Present
 		ahead := decodeIDs(values[1].Bytes)
-		if place := slices.Index(ahead, w.id); place >= 0 {
-			state.queued, ahead = true, ahead[:place]
+		if index := slices.Index(ahead, w.id); index >= 0 {
+			state.queued, ahead = true, ahead[:index]
 		}
 		if ahead, err = w.skipDead(ctx, s, ahead, batch); len(ahead) > 0 {
 			state.ahead, state.first = len(ahead), ahead[0]
@@ -202,7 +202,7 @@ func (w *waiter) skipDead(ctx context.Context, s *clerk.Snapshot, ids []uint64, 
 
 // watch returns when the lease becomes free, the first waiter leaves, or the next heartbeat is due.
 func (w *waiter) watch(ctx context.Context, state queueState) error {
-	watching, cancel := context.WithDeadline(ctx, w.beat.Add(w.ttl/renewals))
+	watching, cancel := context.WithDeadline(ctx, w.lastHeartbeat.Add(w.ttl/renewals))
 	defer cancel()
 	ranges := []clerk.Range{clerk.Key(w.lease.name)}
 	if state.ahead > 0 {
@@ -221,7 +221,7 @@ func (w *waiter) watch(ctx context.Context, state queueState) error {
 
 // leave removes the waiter from the queue. If that fails, its heartbeat expires.
 func (w *waiter) leave(ctx context.Context) {
-	if w.beat.IsZero() {
+	if w.lastHeartbeat.IsZero() {
 		return
 	}
 	background, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.ttl)

@@ -88,7 +88,7 @@ func TestArrivalOrder(t *testing.T) {
 	}
 }
 
-// TestReleaserGoesLast: callers that acquire again right after their release take turns.
+// A caller that acquires again right after releasing goes to the end of the queue.
 func TestReleaserGoesLast(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		var holders exclusion
@@ -157,7 +157,7 @@ func TestDeadWaiters(t *testing.T) {
 	}
 }
 
-// TestStalledWaiter: a waiter that stalls for longer than its heartbeat lasts loses its place, and queues again.
+// A waiter that stalls beyond its heartbeat's TTL loses its position, and queues again.
 func TestStalledWaiter(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		var once sync.Once

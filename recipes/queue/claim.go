@@ -26,18 +26,19 @@ const (
 
 var (
 	// ErrOptions means that a timeout, a delay or an attempt limit is out of range.
-	ErrOptions = errors.New("queue: bad options")
-	// ErrClaimLost means that a Job no longer has its item: it was acknowledged, retried or released, or it timed out and another
-	// worker found it. Nothing happened.
+	ErrOptions = errors.New("queue: invalid options")
+	// ErrClaimLost means that a Job no longer owns its item: it was acknowledged, retried or released, or it timed out
+	// and another worker found it. The call had no effect.
 	ErrClaimLost = errors.New("queue: the claim is lost")
 )
 
 // ClaimOptions configure a claim. The zero value is valid.
 type ClaimOptions struct {
-	// Timeout is how long the item is hidden from other workers, unless the claim is extended. Default 30 s.
+	// Timeout is the visibility timeout: how long the item is hidden from other workers, unless the claim is extended.
+	// The default is 30 s.
 	Timeout time.Duration
-	// MaxAttempts is the attempt limit: if this attempt has that number or a higher one, and fails or times out, the item is dead.
-	// Default 10.
+	// MaxAttempts is the attempt limit. If this attempt has reached the limit and fails or times out, the item becomes
+	// dead. The default is 10.
 	MaxAttempts int
 }
 
@@ -70,7 +71,7 @@ func (q *Queue) Claim(ctx context.Context, options ClaimOptions) (*Job, error) {
 		return nil, err
 	}
 	if options.MaxAttempts < 0 {
-		return nil, fmt.Errorf("%w: MaxAttempts is %d, the least is 1", ErrOptions, options.MaxAttempts)
+		return nil, fmt.Errorf("%w: MaxAttempts is %d, the minimum is 1", ErrOptions, options.MaxAttempts)
 	}
 	for {
 		next, err := q.next(ctx)
@@ -97,21 +98,22 @@ func (q *Queue) Claim(ctx context.Context, options ClaimOptions) (*Job, error) {
 
 func checkTimeout(timeout time.Duration) error {
 	if timeout < TimeoutMin {
-		return fmt.Errorf("%w: the timeout is %v, the least is %v", ErrOptions, timeout, TimeoutMin)
+		return fmt.Errorf("%w: the timeout is %v, the minimum is %v", ErrOptions, timeout, TimeoutMin)
 	}
 	return nil
 }
 
-// claim claims an item, or returns nil if it is gone or reserved. With an error, the job is that of the last try to commit.
-func (q *Queue) claim(ctx context.Context, next item, options ClaimOptions) (job *Job, err error) {
-	var what outcome
+// claim claims a candidate, or returns nil if it is gone or reserved. With an error, job is that of the last commit
+// attempt.
+func (q *Queue) claim(ctx context.Context, next candidate, options ClaimOptions) (job *Job, err error) {
+	var result outcome
 	err = q.clerk.Update(ctx, func(tx *clerk.Txn) error {
-		job, what = nil, reserved
-		if values, err := tx.GetMulti(ctx, q.reservationKey(next.name), next.name); err != nil || values[0].Present {
+		job, result = nil, reserved
+		if values, err := tx.GetMulti(ctx, q.reservationKey(next.key), next.key); err != nil || values[0].Present {
 			return err
 		}
-		found, err := q.remove(ctx, tx, next.name)
-		if what = lost; err != nil || found == nil {
+		found, err := q.remove(ctx, tx, next.key)
+		if result = gone; err != nil || found == nil {
 			return err
 		}
 		r := found.record
@@ -123,13 +125,13 @@ func (q *Queue) claim(ctx context.Context, next item, options ClaimOptions) (job
 		}
 		r.Attempts++
 		r.Claim, r.Final = rand.Text(), r.Attempts >= options.MaxAttempts
-		job, what = &Job{ID: r.id, Item: found.item, Attempt: r.Attempts, LastError: r.Error, queue: q, claim: r.Claim}, taken
+		job, result = &Job{ID: r.id, Item: found.item, Attempt: r.Attempts, LastError: r.Error, queue: q, claim: r.Claim}, consumed
 		return q.save(ctx, tx, r, options.Timeout)
 	})
 	if err != nil {
-		what = left
+		result = returned
 	}
-	q.ahead.end(next, what)
+	q.buffer.finish(next, result)
 	return job, err
 }
 
@@ -159,7 +161,7 @@ func (j *Job) AckIn(ctx context.Context, tx *clerk.Txn) error {
 	return j.queue.erase(tx, r)
 }
 
-// Extend sets the claim's timeout anew, counted from now. A long job calls it periodically.
+// Extend resets the claim's timeout, counted from now. A long job calls it periodically.
 func (j *Job) Extend(ctx context.Context, timeout time.Duration) error {
 	if err := checkTimeout(timeout); err != nil {
 		return err
@@ -171,7 +173,7 @@ func (j *Job) Extend(ctx context.Context, timeout time.Duration) error {
 // cause, which may be nil, becomes the LastError of the next Job or of the DeadItem.
 func (j *Job) Retry(ctx context.Context, delay time.Duration, cause error) error {
 	if delay < 0 {
-		return fmt.Errorf("%w: the delay is %v, the least is 0", ErrOptions, delay)
+		return fmt.Errorf("%w: the delay is %v, the minimum is 0", ErrOptions, delay)
 	}
 	text := ""
 	if cause != nil {
@@ -186,7 +188,7 @@ func (j *Job) Retry(ctx context.Context, delay time.Duration, cause error) error
 	})
 }
 
-// Release gives the item back at once, and does not count the attempt. It is for a worker that shuts down.
+// Release returns the item to the queue immediately, without counting the attempt. Use it when a worker shuts down.
 func (j *Job) Release(ctx context.Context) error {
 	return j.reschedule(ctx, func(r *record) time.Duration {
 		r.Claim, r.Final = "", false

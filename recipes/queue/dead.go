@@ -16,19 +16,19 @@ const deadPage = 16
 // ErrNotDead means that no dead item has the given ID.
 var ErrNotDead = errors.New("queue: no such dead item")
 
-// DeadItem is an item whose last attempt has failed.
+// DeadItem is a dead letter: an item whose last allowed attempt failed.
 type DeadItem struct {
 	ID uint64
 	// Item must not be changed.
 	Item      []byte
 	Attempts  int
 	LastError string
-	// Since is when it died, by the cluster's clock.
+	// Since is when the item became dead, by the cluster's clock.
 	Since time.Time
 }
 
-// Dead returns the dead items, oldest first. The loop may call Requeue and Discard; items that die meanwhile are left out. An error,
-// one of View, is the last thing that it returns.
+// Dead yields the dead items, oldest first. The loop may call Requeue and Discard. Items that become dead during the
+// loop are omitted. An error, which is one of View, ends the sequence.
 //
 // An item whose last attempt timed out becomes dead when a worker finds it.
 func (q *Queue) Dead(ctx context.Context) iter.Seq2[DeadItem, error] {
@@ -59,11 +59,11 @@ func (q *Queue) Dead(ctx context.Context) iter.Seq2[DeadItem, error] {
 }
 
 func (q *Queue) readDead(ctx context.Context, s *clerk.Snapshot, within clerk.Range) (page []DeadItem, err error) {
-	for object, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: deadPage, KeysOnly: true}) {
+	for entry, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: deadPage, KeysOnly: true}) {
 		if err != nil {
 			return nil, err
 		}
-		at, id, err := q.parseIndexKey(object.OID)
+		at, id, err := q.parseIndexKey(entry.OID)
 		if err != nil {
 			return nil, err
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/recipes/queue"
 )
 
-// A worker takes jobs and writes what comes of them. Each job commits once, also with many workers.
+// A worker takes jobs and stores their results. Each job commits exactly once, even with many workers.
 func Example() {
 	ctx, c, end := example.Cluster()
 	defer end()
@@ -38,7 +38,7 @@ func Example() {
 	// Output: a small one <nil>
 }
 
-// A worker that wants the item itself.
+// Do returns a result, such as the item itself.
 func ExampleDo() {
 	ctx, c, end := example.Cluster()
 	defer end()
@@ -53,7 +53,7 @@ func ExampleDo() {
 	// Output: photo 7 <nil>
 }
 
-// A job that is added together with what it is about: both are there, or neither.
+// A job and the data that it refers to are added atomically.
 func ExampleQueue_AddIn() {
 	ctx, c, end := example.Cluster()
 	defer end()

@@ -20,7 +20,8 @@ import (
 	"github.com/viewline/viewline/recipes/queue"
 )
 
-// randomStep does one thing that a worker may do, with a context that may end at any point of it. Each success counts its item.
+// randomStep runs one random worker operation, with a context that may end at any point. Each success increments the
+// item's counter.
 func randomStep(ctx context.Context, random *rand.Rand, c *clerk.Clerk, q *queue.Queue) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(1<<random.IntN(11))*time.Millisecond)
 	defer cancel()
@@ -44,7 +45,7 @@ func randomStep(ctx context.Context, random *rand.Rand, c *clerk.Clerk, q *queue
 	_ = c.Update(ctx, func(tx *clerk.Txn) error { return errors.Join(job.AckIn(ctx, tx), tx.Add("done/"+string(job.Item), 1)) })
 }
 
-// TestRandomFaults: whatever workers do, and wherever they are cancelled or stalled, each item commits once or is dead.
+// Under random operations, cancellations and stalls, each item either commits exactly once or becomes dead.
 func TestRandomFaults(t *testing.T) {
 	for seed := range testutil.Size[uint64](1, 15) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

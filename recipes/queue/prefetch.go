@@ -15,215 +15,222 @@ import (
 )
 
 const (
-	// aheadMax is how many items are found at once. When few are left, one worker looks for more while the others go on.
-	aheadMax, aheadFew = 256, 64
-	// spreadMax takes the place of aheadMax for some time after an item was lost to another process.
-	spreadMax, spreadTime = 1024, 5 * time.Second
-	// skipTime is how long an item that another process has reserved is left alone.
-	skipTime = 500 * time.Millisecond
+	// prefetchMax is the number of items that one scan fetches. Below prefetchLow, one worker refills the buffer while
+	// the others continue.
+	prefetchMax, prefetchLow = 256, 64
+	// contendedPrefetchMax replaces prefetchMax for contentionWindow after another process has consumed a prefetched
+	// item.
+	contendedPrefetchMax, contentionWindow = 1024, 5 * time.Second
+	// skipReservedFor is how long an item that another process has reserved is skipped.
+	skipReservedFor = 500 * time.Millisecond
 )
 
-// ahead is what the workers of a process know about the front of the queue.
-type ahead struct {
-	mu    sync.Mutex
-	found []item // which no worker here has, ascending by name
-	place int    // of the next one
-	more  bool   // there are more behind them, or were
-	// held has the items that workers here have, and those that they have taken since the last look began, which it may find.
-	held map[string]outcome
-	// skipped has the items that other processes have reserved, and when to try them again.
-	skipped map[string]time.Time
-	from    string // where the next look begins, if there is nothing left
-	number  int    // of the last look
-	// returned is called when a worker here gives an item back. It may be nil.
-	returned func()
-	// spread is until when other processes are believed to take items too. Their workers and those here begin at
-	// random places then, so that they do not all want the same item.
-	spread time.Time
+// prefetchBuffer holds the keys at the head of the queue, and hands each to one worker of this process. Its contents
+// are only a hint: the worker's transaction checks that the item still exists.
+type prefetchBuffer struct {
+	mu     sync.Mutex
+	items  []candidate // not yet handed out, in key order
+	cursor int         // the index of the next item to hand out
+	more   bool        // the last scan did not reach the end of the queue
+	// handedOut has the items that local workers are processing, and those that they have consumed since the last scan
+	// began, which that scan may still return.
+	handedOut map[string]outcome
+	// skipped has the items that other processes have reserved, with the time to retry each.
+	skipped    map[string]time.Time
+	from       string // where the next scan starts if the buffer is empty
+	scanNumber int    // the number of the last scan
+	// onReturn is called when a local worker returns an item. It may be nil.
+	onReturn func()
+	// contendedUntil is the time until which other processes are assumed to consume items too. Until then each process
+	// starts at a random index, so that they do not all compete for the same item.
+	contendedUntil time.Time
 }
 
-type item struct {
-	name string
-	look int // the number of the look that has found it
+// candidate is the key of an item that a scan has found.
+type candidate struct {
+	key        string
+	scanNumber int // the scan that found it
 }
 
-// outcome is what has become of an item.
+// outcome is the result of a worker's attempt at a candidate.
 type outcome int
 
 const (
-	held     outcome = iota
-	left             // it is still in the queue, or may be
-	taken            // a worker here has taken it
-	lost             // it was gone
-	reserved         // another process works on it
+	inProgress outcome = iota
+	returned           // the item is, or may be, still in the queue
+	consumed           // a local worker has taken or claimed it
+	gone               // it no longer existed
+	reserved           // another process is working on it
 )
 
-// take returns the next item, if there is one, and whether there are enough others.
-func (a *ahead) take() (next item, ok, enough bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.found) == 0 {
-		return item{}, false, false
+// pop hands out the next candidate, if there is one. enough is false if the buffer should be refilled.
+func (b *prefetchBuffer) pop() (next candidate, ok, enough bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.items) == 0 {
+		return candidate{}, false, false
 	}
-	a.place %= len(a.found)
-	next = a.found[a.place]
-	a.found = slices.Delete(a.found, a.place, a.place+1)
-	a.held[next.name] = held
-	return next, true, !a.more || len(a.found) >= aheadFew
+	b.cursor %= len(b.items)
+	next = b.items[b.cursor]
+	b.items = slices.Delete(b.items, b.cursor, b.cursor+1)
+	b.handedOut[next.key] = inProgress
+	return next, true, !b.more || len(b.items) >= prefetchLow
 }
 
-// end notes what has become of an item that a worker had.
-func (a *ahead) end(had item, what outcome) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	delete(a.held, had.name)
+// finish records the outcome of a candidate that pop handed out.
+func (b *prefetchBuffer) finish(item candidate, result outcome) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.handedOut, item.key)
 	switch {
-	case what == taken:
-		a.held[had.name] = taken
-	case what == left:
-		place := a.before(had.name)
-		a.found = slices.Insert(a.found, place, had)
-		a.place = min(a.place, place)
-		if a.returned != nil {
-			a.returned()
+	case result == consumed:
+		b.handedOut[item.key] = consumed
+	case result == returned:
+		index := b.indexOf(item.key)
+		b.items = slices.Insert(b.items, index, item)
+		b.cursor = min(b.cursor, index)
+		if b.onReturn != nil {
+			b.onReturn()
 		}
-	case what == reserved:
-		a.skipped[had.name] = time.Now().Add(skipTime)
-	case had.look == a.number: // so others are gone too, probably
-		a.spread = time.Now().Add(spreadTime)
-		a.from, a.found, a.more = a.first(), nil, true
+	case result == reserved:
+		b.skipped[item.key] = time.Now().Add(skipReservedFor)
+	case item.scanNumber == b.scanNumber: // the other items of this scan are probably gone too
+		b.contendedUntil = time.Now().Add(contentionWindow)
+		b.from, b.items, b.more = b.scanStart(), nil, true
 	}
 }
 
-// before returns how many of the items found come before a name.
-func (a *ahead) before(name string) int {
-	place, _ := slices.BinarySearchFunc(a.found, name, func(i item, name string) int { return strings.Compare(i.name, name) })
-	return place
+// indexOf returns the number of buffered items that sort before a key.
+func (b *prefetchBuffer) indexOf(key string) int {
+	index, _ := slices.BinarySearchFunc(b.items, key, func(i candidate, key string) int { return strings.Compare(i.key, key) })
+	return index
 }
 
-// first returns where to look so that nothing that was found is missing.
-func (a *ahead) first() string {
-	if len(a.found) > 0 {
-		return min(a.from, a.found[0].name)
+// scanStart returns where a scan must start to include all buffered items.
+func (b *prefetchBuffer) scanStart() string {
+	if len(b.items) > 0 {
+		return min(b.from, b.items[0].key)
 	}
-	return a.from
+	return b.from
 }
 
-// some reports whether there are items that no worker here has.
-func (a *ahead) some() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return len(a.found) > 0
+// hasItems reports whether the buffer has items to hand out.
+func (b *prefetchBuffer) hasItems() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.items) > 0
 }
 
-// onReturn lets call be called when a worker here gives an item back. It returns false if there is one already.
-func (a *ahead) onReturn(call func()) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.returned = call
-	return len(a.found) == 0
+// notifyOnReturn registers a function to call when a local worker returns an item. It returns false if the buffer
+// already has one.
+func (b *prefetchBuffer) notifyOnReturn(call func()) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.onReturn = call
+	return len(b.items) == 0
 }
 
-// begin begins a look. It returns where, if there is no reason to begin earlier, and how many items to look for at most.
-// That includes those which fill leaves out, so that they cannot hide the items behind them.
-func (a *ahead) begin() (from string, most int) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for name, what := range a.held {
-		if what == taken {
-			delete(a.held, name)
+// beginScan returns the latest key at which the next scan may start, and the scan's limit. The limit includes the items
+// that endScan filters out, so that they cannot hide the items after them.
+func (b *prefetchBuffer) beginScan() (from string, limit int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for key, result := range b.handedOut {
+		if result == consumed {
+			delete(b.handedOut, key)
 		}
 	}
 	now := time.Now()
-	maps.DeleteFunc(a.skipped, func(_ string, until time.Time) bool { return now.After(until) })
-	if most = aheadMax; now.Before(a.spread) {
-		most = spreadMax
+	maps.DeleteFunc(b.skipped, func(_ string, until time.Time) bool { return now.After(until) })
+	if limit = prefetchMax; now.Before(b.contendedUntil) {
+		limit = contendedPrefetchMax
 	}
-	return a.first(), most + len(a.held) + len(a.skipped)
+	return b.scanStart(), limit + len(b.handedOut) + len(b.skipped)
 }
 
-// fill ends a look that began at a name. It has found these items, and maybe there are more behind them. What was handed back
-// before that name stays.
-func (a *ahead) fill(from string, names []string, more bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.number++
-	a.found, a.place = a.found[:a.before(from)], 0
-	for _, name := range names {
-		_, skipped := a.skipped[name]
-		if _, here := a.held[name]; !here && !skipped {
-			a.found = append(a.found, item{name: name, look: a.number})
+// endScan replaces the buffer from the key from on with the keys that a scan found. more says whether the scan reached
+// its limit. Returned items before from are kept.
+func (b *prefetchBuffer) endScan(from string, found []string, more bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.scanNumber++
+	b.items, b.cursor = b.items[:b.indexOf(from)], 0
+	for _, key := range found {
+		_, skipped := b.skipped[key]
+		if _, own := b.handedOut[key]; !own && !skipped {
+			b.items = append(b.items, candidate{key: key, scanNumber: b.scanNumber})
 		}
 	}
-	if a.more = more; len(names) > 0 {
-		a.from = names[len(names)-1]
+	if b.more = more; len(found) > 0 {
+		b.from = found[len(found)-1]
 	}
-	if time.Now().Before(a.spread) && len(a.found) > 0 {
-		a.place = rand.IntN(len(a.found))
+	if time.Now().Before(b.contendedUntil) && len(b.items) > 0 {
+		b.cursor = rand.IntN(len(b.items))
 	}
 }
 
 const (
-	// pauseMin is the first pause after a look that has found nothing. It doubles up to pauseMax; then a watch takes over, which hears of
-	// new items about 50 ms after they were added.
-	pauseMin, pauseMax = time.Millisecond, 32 * time.Millisecond
-	// late is how much later an item may appear than its name says, and be in its place in the order nevertheless.
-	late = 200 * time.Millisecond
-	// The interval between looks at the whole queue is wholeShare times the duration of the last one, within these bounds.
-	wholeShare, wholeIntervalMin, wholeIntervalMax = 20, time.Second, 5 * time.Second
+	// backoffMin and backoffMax bound the exponential backoff after an empty scan. At backoffMax a watch takes over,
+	// which sees new items about 50 ms after they were added.
+	backoffMin, backoffMax = time.Millisecond, 32 * time.Millisecond
+	// commitLagMax is how long after the time in its key an item may commit and still be delivered in order.
+	commitLagMax = 200 * time.Millisecond
+	// The interval between full scans is fullScanFactor times the duration of the last one, within these bounds.
+	fullScanFactor, fullScanIntervalMin, fullScanIntervalMax = 20, time.Second, 5 * time.Second
 )
 
-// looks says when to look, and where. A look has to pass all that was deleted in the last minutes where it looks. So most looks
-// begin behind what was taken. Only a look at the whole queue finds the rest: items that committed long after the time in their
-// names, claimed items that are due again, and items whose reservation has ended. It is repeated while any worker waits.
-type looks struct {
-	pause time.Duration // after the last look
-	ended time.Time     // when that was
-	at    txn.Timestamp // of the last look at the whole queue; a watch must begin there
-	whole time.Time     // when to look at the whole queue again
+// scanSchedule decides when and where to scan. A scan has to skip the tombstones of the last few minutes in its range,
+// so most scans start after the consumed items. Only a full scan finds the rest: items that committed long after the
+// time in their keys, claimed items that are due again, and items whose reservation has expired. Full scans are
+// repeated while any worker waits.
+type scanSchedule struct {
+	backoff      time.Duration // the wait after the last scan
+	lastScan     time.Time     // when the last scan ended
+	fullScanTS   txn.Timestamp // the timestamp of the last full scan, where a watch must start
+	nextFullScan time.Time     // when the next full scan is due
 }
 
-// next returns the next item for a worker, and waits for one until ctx ends.
-func (q *Queue) next(ctx context.Context) (item, error) {
+// next returns the next candidate for a worker, and waits for one until ctx ends.
+func (q *Queue) next(ctx context.Context) (candidate, error) {
 	for {
-		next, ok, enough := q.ahead.take()
+		next, ok, enough := q.buffer.pop()
 		if ok && enough {
 			return next, nil
 		}
 		if ok {
 			select {
-			case q.looking <- struct{}{}:
-				_ = q.look(ctx) // there are some left; the next look reports the error
-				<-q.looking
-			default: // another worker looks already
+			case q.scanLock <- struct{}{}:
+				_ = q.scan(ctx) // items remain, and the next scan reports a persistent error
+				<-q.scanLock
+			default: // another worker is already scanning
 			}
 			return next, nil
 		}
 		select {
-		case q.looking <- struct{}{}:
+		case q.scanLock <- struct{}{}:
 		case <-ctx.Done():
-			return item{}, context.Cause(ctx)
+			return candidate{}, context.Cause(ctx)
 		}
-		err := q.await(ctx)
-		<-q.looking
+		err := q.scanAfterBackoff(ctx)
+		<-q.scanLock
 		if err != nil {
-			return item{}, err
+			return candidate{}, err
 		}
 	}
 }
 
-// await looks after a pause, unless another worker has found something meanwhile.
-func (q *Queue) await(ctx context.Context) error {
-	if q.ahead.some() {
+// scanAfterBackoff waits for the backoff and scans, unless another worker has refilled the buffer.
+func (q *Queue) scanAfterBackoff(ctx context.Context) error {
+	if q.buffer.hasItems() {
 		return nil
 	}
-	if q.looks.pause == pauseMax {
+	if q.schedule.backoff == backoffMax {
 		q.watch(ctx)
 	}
-	if err := sleep(ctx, time.Until(q.looks.ended.Add(q.looks.pause))); err != nil {
+	if err := sleep(ctx, time.Until(q.schedule.lastScan.Add(q.schedule.backoff))); err != nil {
 		return err
 	}
-	if err := q.look(ctx); !errors.Is(err, clerk.ErrSnapshotTooOld) { // else a shard was unreachable for minutes
+	if err := q.scan(ctx); !errors.Is(err, clerk.ErrSnapshotTooOld) { // otherwise a shard was unreachable for minutes: retry
 		return err
 	}
 	return nil
@@ -241,15 +248,15 @@ func sleep(ctx context.Context, d time.Duration) error {
 	return context.Cause(ctx)
 }
 
-// watch waits until an item is added or scheduled, a worker here gives one back, or a look at the whole queue is due. If the watch
-// fails, those looks remain, and report errors that persist.
+// watch waits until an item is added or scheduled, a local worker returns one, or a full scan is due. If the watch
+// fails, the full scans continue, and report persistent errors.
 func (q *Queue) watch(ctx context.Context) {
-	watching, stop := context.WithDeadline(ctx, q.looks.whole)
+	watching, stop := context.WithDeadline(ctx, q.schedule.nextFullScan)
 	defer stop()
-	if watching.Err() != nil || !q.ahead.onReturn(stop) {
+	if watching.Err() != nil || !q.buffer.notifyOnReturn(stop) {
 		return
 	}
-	for event, err := range q.clerk.Watch(watching, q.looks.at, clerk.WatchOptions{KeysOnly: true}, q.live()) {
+	for event, err := range q.clerk.Watch(watching, q.schedule.fullScanTS, clerk.WatchOptions{KeysOnly: true}, q.live()) {
 		if err != nil {
 			if !errors.Is(err, clerk.ErrClosed) {
 				<-watching.Done()
@@ -257,76 +264,77 @@ func (q *Queue) watch(ctx context.Context) {
 			return
 		}
 		if event.Present {
-			q.looks.whole = time.Time{} // it may lie before where the next look would begin
+			q.schedule.nextFullScan = time.Time{} // the item may sort before the start of the next partial scan
 			return
 		}
 	}
 }
 
-// look reads the names of the next items.
-func (q *Queue) look(ctx context.Context) error {
+// scan refills the buffer with the keys of the next items.
+func (q *Queue) scan(ctx context.Context) error {
 	began := time.Now()
-	from, most := q.ahead.begin()
-	within, whole := q.all, !began.Before(q.looks.whole) || from < q.all.From
-	var due, names []string
+	from, limit := q.buffer.beginScan()
+	within, full := q.unclaimed, !began.Before(q.schedule.nextFullScan) || from < q.unclaimed.From
+	var due, found []string
 	var at txn.Timestamp
 	var nextDue time.Duration
 	err := q.clerk.View(ctx, func(s *clerk.Snapshot) (err error) {
 		at = s.Timestamp()
-		if whole {
-			if due, nextDue, err = q.scanDue(ctx, s, most); err != nil {
+		if full {
+			if due, nextDue, err = q.scanDue(ctx, s, limit); err != nil {
 				return err
 			}
 		} else {
 			now := time.UnixMilli(int64(at.Millis()))
-			within.From = max(within.From, min(from, q.since(now.Add(-late).UnixNano())))
+			within.From = max(within.From, min(from, q.keyAt(now.Add(-commitLagMax).UnixNano())))
 		}
-		for object, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: most, KeysOnly: true}) {
+		for entry, err := range s.Scan(ctx, within, clerk.ScanOptions{Limit: limit, KeysOnly: true}) {
 			if err != nil {
 				return err
 			}
-			names = append(names, object.OID)
+			found = append(found, entry.OID)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	q.firstLook.CompareAndSwap(0, uint64(at))
-	q.looks.ended = time.Now()
-	if whole {
-		took := q.looks.ended.Sub(began)
-		interval := min(max(wholeShare*took, wholeIntervalMin), wholeIntervalMax, max(nextDue, took))
-		q.looks.at, q.looks.whole, within = at, q.looks.ended.Add(interval), q.live()
+	q.firstScan.CompareAndSwap(0, uint64(at))
+	q.schedule.lastScan = time.Now()
+	if full {
+		took := q.schedule.lastScan.Sub(began)
+		interval := min(max(fullScanFactor*took, fullScanIntervalMin), fullScanIntervalMax, max(nextDue, took))
+		q.schedule.fullScanTS, q.schedule.nextFullScan, within = at, q.schedule.lastScan.Add(interval), q.live()
 	}
-	q.ahead.fill(within.From, append(due, names...), len(names) == most)
-	if q.ahead.some() {
-		q.looks.pause = 0
+	q.buffer.endScan(within.From, append(due, found...), len(found) == limit)
+	if q.buffer.hasItems() {
+		q.schedule.backoff = 0
 	} else {
-		q.looks.pause = min(max(pauseMin, 2*q.looks.pause), pauseMax)
+		q.schedule.backoff = min(max(backoffMin, 2*q.schedule.backoff), backoffMax)
 	}
 	return nil
 }
 
-// scanDue returns the schedule keys of the items whose claim or retry delay is over, and the time until the next one's is.
-func (q *Queue) scanDue(ctx context.Context, s *clerk.Snapshot, most int) (due []string, next time.Duration, err error) {
+// scanDue returns the schedule keys of the items whose claim or retry delay has expired, and the time until the next
+// one expires.
+func (q *Queue) scanDue(ctx context.Context, s *clerk.Snapshot, limit int) (due []string, next time.Duration, err error) {
 	now := s.Timestamp().Millis()
-	soon := clerk.Range{From: q.key(kindSchedule), To: q.key(kindSchedule, now+millis(wholeIntervalMax))}
-	for object, err := range s.Scan(ctx, soon, clerk.ScanOptions{Limit: most, KeysOnly: true}) {
+	soon := clerk.Range{From: q.key(kindSchedule), To: q.key(kindSchedule, now+millis(fullScanIntervalMax))}
+	for entry, err := range s.Scan(ctx, soon, clerk.ScanOptions{Limit: limit, KeysOnly: true}) {
 		if err != nil {
 			return nil, 0, err
 		}
-		at, _, err := q.parseIndexKey(object.OID)
+		at, _, err := q.parseIndexKey(entry.OID)
 		if err != nil {
 			return nil, 0, err
 		}
 		if at > now {
 			return due, time.Duration(at-now) * time.Millisecond, nil
 		}
-		due = append(due, object.OID)
+		due = append(due, entry.OID)
 	}
-	if len(due) == most {
+	if len(due) == limit {
 		return due, 0, nil
 	}
-	return due, wholeIntervalMax, nil
+	return due, fullScanIntervalMax, nil
 }

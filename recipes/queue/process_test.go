@@ -57,7 +57,7 @@ func workUntilKilled(coordinators []string) error {
 	return <-failed
 }
 
-// startWorker starts a process that works. The result kills it, and checks that nothing has failed there before.
+// startWorker starts a worker process. The returned function kills it, and checks that it had not failed.
 func startWorker(t *testing.T, c *cluster.Cluster) (kill func()) {
 	command := exec.Command(os.Args[0], "-test.run=^TestWorkerProcess$")
 	command.Env = append(os.Environ(), workerVariable+"="+strings.Join(c.Endpoints(), ","))
@@ -71,7 +71,7 @@ func startWorker(t *testing.T, c *cluster.Cluster) (kill func()) {
 	}
 }
 
-// TestFaults: workers are killed, and so are the replicas that serve the items, while others add some. Each item is worked on once.
+// Workers and primaries are killed while producers add items. Each item is processed exactly once.
 func TestFaults(t *testing.T) {
 	c := clustertest.Start(t, cluster.Options{Coordinators: 1})
 	ctx, connected := within(t), clustertest.Clerk(t, c)

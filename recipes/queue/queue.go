@@ -1,4 +1,4 @@
-// Package queue is a queue of items in viewline, for many producers and many workers in many processes.
+// Package queue implements a distributed work queue on viewline, for any number of producers and workers.
 //
 //	jobs, err := queue.New(c, "jobs/")
 //	...
@@ -8,8 +8,8 @@
 //
 // # Take: work inside the store
 //
-// Take removes an item in one transaction with all that the worker writes for it, so the work on each item commits exactly once. The
-// function may run more than once, and must have no side effects:
+// Take removes an item in the same transaction as the worker's writes, so each item is processed exactly once. The
+// function may be retried, and must have no side effects:
 //
 //	err = jobs.Take(ctx, func(tx *clerk.Txn, item []byte) error {
 //		return tx.Put("small/"+string(item), smaller(item))
@@ -51,69 +51,70 @@ import (
 	"github.com/viewline/viewline/keys"
 )
 
-// ErrPrefix is the error of New for an empty prefix.
+// ErrPrefix is returned by New for an empty prefix.
 var ErrPrefix = errors.New("queue: the prefix is empty")
 
-// Queue is safe for concurrent use. All workers of a process should share one, because it reads ahead for all of them.
+// Queue is a distributed work queue. It is safe for concurrent use. All workers of a process should share one Queue,
+// because it prefetches items for all of them.
 type Queue struct {
-	clerk    *clerk.Clerk
-	prefix   string
-	all      clerk.Range  // the items that were never claimed
-	producer uint64       // makes the names unique among all producers
-	newest   atomic.Int64 // the time in the newest name, which makes them unique here
+	clerk     *clerk.Clerk
+	prefix    string
+	unclaimed clerk.Range  // the items that were never claimed
+	producer  uint64       // makes item keys unique across producers
+	lastNanos atomic.Int64 // the time in the last item key; it increases strictly, to make this producer's keys unique
 
 	quickRuns atomic.Int64  // consecutive runs of Take's function that were shorter than quickRun
-	firstLook atomic.Uint64 // the timestamp of the first look
+	firstScan atomic.Uint64 // the timestamp of the first scan
 
-	ahead   ahead
-	looking chan struct{} // full while a worker looks for items
-	looks   looks         // belongs to that worker
+	buffer   prefetchBuffer
+	scanLock chan struct{} // a mutex, held by the worker that scans
+	schedule scanSchedule  // guarded by scanLock
 }
 
-// New returns the queue whose items have names that begin with a prefix, such as "jobs/". No other objects should have such
-// names. The queue needs no setup. An empty prefix is an ErrPrefix, and one that is too long a *txn.LimitError.
+// New returns the queue that is stored under a key prefix, such as "jobs/". No other keys should have that prefix. The
+// queue needs no setup. New returns ErrPrefix for an empty prefix, and a *txn.LimitError for one that is too long.
 func New(c *clerk.Clerk, prefix string) (*Queue, error) {
 	if prefix == "" {
 		return nil, ErrPrefix
 	}
-	q := &Queue{clerk: c, prefix: prefix, producer: rand.Uint64(), looking: make(chan struct{}, 1)}
-	q.ahead.held, q.ahead.skipped = map[string]outcome{}, map[string]time.Time{}
-	if _, err := keys.Append(prefix, int64(math.MaxInt64), uint64(math.MaxUint64)); err != nil { // no name is longer
+	q := &Queue{clerk: c, prefix: prefix, producer: rand.Uint64(), scanLock: make(chan struct{}, 1)}
+	q.buffer.handedOut, q.buffer.skipped = map[string]outcome{}, map[string]time.Time{}
+	if _, err := keys.Append(prefix, int64(math.MaxInt64), uint64(math.MaxUint64)); err != nil { // no key is longer
 		return nil, fmt.Errorf("queue: the prefix is too long: %w", err)
 	}
-	q.all = clerk.Range{From: q.since(0), To: q.since(math.MaxInt64)}
+	q.unclaimed = clerk.Range{From: q.keyAt(0), To: q.keyAt(math.MaxInt64)}
 	return q, nil
 }
 
-// since returns where the names of items begin that were added at a time or later, in nanoseconds.
-func (q *Queue) since(nanos int64) string {
-	name, _ := keys.Append(q.prefix, nanos) // New has checked the prefix
-	return name
+// keyAt returns the lower bound of the keys of the items that were added at or after a Unix time in nanoseconds.
+func (q *Queue) keyAt(nanos int64) string {
+	key, _ := keys.Append(q.prefix, nanos) // New has checked the prefix
+	return key
 }
 
-// Add adds an item, in a transaction of its own. Its errors are those of clerk.Clerk.Update, and a *txn.LimitError if the item
-// is larger than a value may be.
+// Add adds an item in its own transaction. It returns the errors of clerk.Clerk.Update, or a *txn.LimitError if the
+// item exceeds the maximum value size.
 func (q *Queue) Add(ctx context.Context, item []byte) error {
 	return q.clerk.Update(ctx, func(tx *clerk.Txn) error { return q.AddIn(tx, item) })
 }
 
-// AddIn adds an item in a transaction of the caller, if that commits. The item must not be changed afterwards. Adding never
-// conflicts with anything.
+// AddIn adds an item as part of the caller's transaction. The caller must not modify the item afterwards. Adding never
+// conflicts with other transactions.
 func (q *Queue) AddIn(tx *clerk.Txn, item []byte) error {
 	var last, now int64
-	for now == last || !q.newest.CompareAndSwap(last, now) {
-		last = q.newest.Load()
+	for now == last || !q.lastNanos.CompareAndSwap(last, now) {
+		last = q.lastNanos.Load()
 		now = max(time.Now().UnixNano(), last+1)
 	}
-	name, err := keys.Append(q.prefix, now, q.producer)
+	key, err := keys.Append(q.prefix, now, q.producer)
 	if err != nil {
 		return err
 	}
-	return tx.Put(name, item)
+	return tx.Put(key, item)
 }
 
-// Len returns how many items there are, including those that workers have and those that wait for a retry, but not the dead ones. It
-// reads the names of all of them.
+// Len returns the number of items, including those in progress and those waiting for a retry, but not dead ones. It
+// scans the keys of all of them.
 func (q *Queue) Len(ctx context.Context) (items int, err error) {
 	err = q.clerk.View(ctx, func(s *clerk.Snapshot) error {
 		for _, err := range s.Scan(ctx, q.live(), clerk.ScanOptions{KeysOnly: true}) {

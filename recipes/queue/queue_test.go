@@ -45,7 +45,7 @@ func onCluster(t *testing.T, test func(*testing.T, *cluster.Cluster)) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, test)
 }
 
-// TestOrder: one worker gets the items in their order, also when there are more than it reads at once and some come late.
+// A single worker gets the items in order, even if there are more than it prefetches and some commit late.
 func TestOrder(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx, connected := within(t), clustertest.Clerk(t, c)
@@ -74,8 +74,8 @@ func TestOrder(t *testing.T) {
 	})
 }
 
-// TestEachOnce: many producers and workers with queues of their own, as in many processes.
-func TestEachOnce(t *testing.T) {
+// Each producer and worker has its own Queue, as in separate processes.
+func TestEachItemIsProcessedOnce(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		const processes, callers, items = 3, 4, 100
 		ctx := within(t)
@@ -126,7 +126,7 @@ func requireDone(t *testing.T, c *clerk.Clerk, items int) {
 	require.Equal(t, items, done)
 }
 
-// TestFailingFunction: an item stays the next one until a function has returned nil, and nothing of the others is written.
+// An item stays at the head until the function returns nil, and the writes of failed calls are discarded.
 func TestFailingFunction(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx, connected, failure := within(t), clustertest.Clerk(t, c), errors.New("no")
@@ -147,8 +147,7 @@ func TestFailingFunction(t *testing.T) {
 	})
 }
 
-// TestGivenBack: a worker that waits gets the item at which another one fails.
-func TestGivenBack(t *testing.T) {
+func TestFailedItemWakesAWaitingWorker(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		ctx, q, failure := within(t), open(t, clustertest.Clerk(t, c), "back/"), errors.New("no")
 		require.NoError(t, q.Add(ctx, []byte("item")))
@@ -177,8 +176,7 @@ func TestGivenBack(t *testing.T) {
 	})
 }
 
-// TestEmpty: a worker waits until there is an item, or its context ends.
-func TestEmpty(t *testing.T) {
+func TestTakeBlocksOnAnEmptyQueue(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		q, other := open(t, clustertest.Clerk(t, c), "empty/"), open(t, clustertest.Clerk(t, c), "empty/")
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)

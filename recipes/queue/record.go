@@ -21,7 +21,7 @@ const (
 	kindDead        = -2 // (kind, time, id), empty: the item has been dead since then
 	kindRecord      = -3 // (kind, id): the record, as JSON
 	kindBody        = -4 // (kind, id): the item, apart from the record so that it is written only once
-	kindReservation = -5 // (kind, hash of an item's key or schedule key): who runs Take on it; it expires
+	kindReservation = -5 // (kind, hash of an item's key or schedule key): the process that runs Take on the item; has a TTL
 )
 
 // record is the state of an item from its first claim on. Each record has a body and one index key, of kindSchedule or kindDead.
@@ -47,10 +47,10 @@ func (q *Queue) key(elements ...any) string {
 }
 
 // live returns the range with one key for each item that is not dead: the schedule, and then the unclaimed items.
-func (q *Queue) live() clerk.Range { return clerk.Range{From: q.key(kindSchedule), To: q.all.To} }
+func (q *Queue) live() clerk.Range { return clerk.Range{From: q.key(kindSchedule), To: q.unclaimed.To} }
 
-func (q *Queue) reservationKey(name string) string {
-	sum := sha256.Sum256([]byte(name))
+func (q *Queue) reservationKey(key string) string {
+	sum := sha256.Sum256([]byte(key))
 	return q.key(kindReservation, binary.BigEndian.Uint64(sum[:]))
 }
 
@@ -122,17 +122,17 @@ func (q *Queue) erase(tx *clerk.Txn, r *record) error {
 	return errors.Join(tx.Delete(q.key(kindRecord, r.id)), tx.Delete(q.key(kindBody, r.id)))
 }
 
-// remove deletes a key that a look has found, and returns its item. It returns nil if the key is gone, or if the item's last attempt
-// has timed out, in which case the item is dead now.
-func (q *Queue) remove(ctx context.Context, tx *clerk.Txn, name string) (*delivery, error) {
-	values, err := tx.GetMulti(ctx, name)
+// remove deletes a key that a scan has found, and returns its item. It returns nil if the key is gone, or if the item's
+// last attempt has timed out, in which case it marks the item as dead.
+func (q *Queue) remove(ctx context.Context, tx *clerk.Txn, key string) (*delivery, error) {
+	values, err := tx.GetMulti(ctx, key)
 	if err != nil || !values[0].Present {
 		return nil, err
 	}
-	if err := tx.Delete(name); err != nil || q.all.Contains(name) {
+	if err := tx.Delete(key); err != nil || q.unclaimed.Contains(key) {
 		return &delivery{item: values[0].Bytes}, err
 	}
-	_, id, err := q.parseIndexKey(name)
+	_, id, err := q.parseIndexKey(key)
 	if err != nil {
 		return nil, err
 	}

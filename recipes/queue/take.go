@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// reservationTTL is how long Take keeps the workers of other processes away from an item.
+	// reservationTTL is how long a reservation by Take hides an item from other processes.
 	reservationTTL = 3 * time.Second
-	// Take stops reserving after quickRunsMin consecutive runs shorter than quickRun: to repeat such a run is cheaper.
+	// Take stops reserving after quickRunsMin consecutive runs shorter than quickRun, because repeating such a run is
+	// cheaper than a reservation.
 	quickRun, quickRunsMin = time.Millisecond, 8
 	// reservationPoll is the interval at which a worker checks a reservation that it waits for.
 	reservationPoll = 50 * time.Millisecond
@@ -21,31 +22,32 @@ const (
 	unreserveTimeout = 250 * time.Millisecond
 )
 
-// Take takes the next item, and waits for one until ctx ends. The function gets the item, which must not be changed, and the
-// transaction that removes it from the queue. What the function writes there happens if and only if the item is removed.
+// Take processes the next item, and waits for one until ctx ends. It calls work with the item, which must not be
+// modified, and the transaction that removes it from the queue. The writes of work commit if and only if the item is
+// removed.
 //
-// As in clerk.Clerk.Update, the function runs again after a conflict, and must have no other effects. If it returns an error,
-// so does Take, and the item stays in the queue, where it is the next one again. A function that gives up on an item
-// returns nil, after it has written the item somewhere else, such as into another queue with AddIn. For retries with a
-// delay, use Claim.
+// As in clerk.Clerk.Update, work is retried after a conflict, and must have no side effects. If it returns an error,
+// Take returns that error, and the item stays at the head of the queue. To give up on an item, write it elsewhere, such
+// as to another queue with AddIn, and return nil. For retries with a delay, use Claim.
 //
-// So that processes do not repeat each other's work, Take reserves the item for 3 s, unless the function has lately taken less than a
-// millisecond. If the worker dies, its item is delayed by about that time.
+// To keep processes from duplicating work, Take reserves the item for 3 s, unless recent calls of work took less than a
+// millisecond. If the worker crashes, its item is delayed by about that time.
 //
-// The errors are those of the function, of Update and of View. If it is clerk.ErrOutcomeUnknown, the item may have been removed.
+// Take returns the errors of work, Update and View. After clerk.ErrOutcomeUnknown, the item may have been removed.
 func (q *Queue) Take(ctx context.Context, work func(tx *clerk.Txn, item []byte) error) error {
 	for {
 		next, err := q.next(ctx)
 		if err != nil {
 			return err
 		}
-		if there, err := q.try(ctx, next, work); there {
+		if exists, err := q.takeItem(ctx, next, work); exists {
 			return err
 		}
 	}
 }
 
-// Do is Take for a function with a result. It returns the result of the run that committed; with an error, the zero value.
+// Do is Take for a function with a result. It returns the result of the attempt that committed, or the zero value with
+// an error.
 func Do[T any](ctx context.Context, q *Queue, work func(tx *clerk.Txn, item []byte) (T, error)) (T, error) {
 	var result, none T
 	err := q.Take(ctx, func(tx *clerk.Txn, item []byte) (err error) {
@@ -58,28 +60,29 @@ func Do[T any](ctx context.Context, q *Queue, work func(tx *clerk.Txn, item []by
 	return result, nil
 }
 
-// try works on an item, unless it is gone or reserved.
-func (q *Queue) try(ctx context.Context, next item, work func(*clerk.Txn, []byte) error) (there bool, err error) {
-	what := left
-	defer func() { q.ahead.end(next, what) }() // also if the function panics
+// takeItem runs work on a candidate. exists is false if the item is gone or reserved, and the caller should try the
+// next one.
+func (q *Queue) takeItem(ctx context.Context, next candidate, work func(*clerk.Txn, []byte) error) (exists bool, err error) {
+	result := returned
+	defer func() { q.buffer.finish(next, result) }() // also if the function panics
 	reserving := q.quickRuns.Load() < quickRunsMin
 	if reserving {
-		if !q.reserve(ctx, next.name) {
-			what = reserved
+		if !q.reserve(ctx, next.key) {
+			result = reserved
 			return false, nil
 		}
 		defer func() {
-			if what == left {
-				q.unreserve(ctx, next.name)
+			if result == returned {
+				q.unreserve(ctx, next.key)
 			}
 		}()
 	}
 	err = q.clerk.Update(ctx, func(tx *clerk.Txn) error {
-		found, err := q.remove(ctx, tx, next.name)
+		found, err := q.remove(ctx, tx, next.key)
 		if err == nil && reserving {
-			err = tx.Delete(q.reservationKey(next.name))
+			err = tx.Delete(q.reservationKey(next.key))
 		}
-		if there = found != nil; err != nil || !there {
+		if exists = found != nil; err != nil || !exists {
 			return err
 		}
 		if found.record != nil {
@@ -87,21 +90,21 @@ func (q *Queue) try(ctx context.Context, next item, work func(*clerk.Txn, []byte
 				return err
 			}
 		}
-		defer q.noteRun(time.Now())
+		defer q.recordRunTime(time.Now())
 		return work(tx, found.item)
 	})
 	switch {
 	case err != nil:
 		return true, err
-	case there:
-		what = taken
+	case exists:
+		result = consumed
 	default:
-		what = lost
+		result = gone
 	}
-	return there, nil
+	return exists, nil
 }
 
-func (q *Queue) noteRun(began time.Time) {
+func (q *Queue) recordRunTime(began time.Time) {
 	if time.Since(began) < quickRun {
 		q.quickRuns.Add(1)
 	} else {
@@ -112,10 +115,10 @@ func (q *Queue) noteRun(began time.Time) {
 // reserve reserves an item, and returns false if another process has it. A reservation only saves work, so errors are ignored: a
 // shard that is out of memory refuses it, and must still let the queue drain.
 //
-// A reservation from before this Queue's first look may belong to a crashed predecessor of the only worker. To keep the order
-// exact, reserve waits for its end.
-func (q *Queue) reserve(ctx context.Context, name string) bool {
-	key, owner := q.reservationKey(name), q.reservationOwner()
+// A reservation from before this Queue's first scan may belong to a crashed predecessor of the only worker. To keep the
+// order exact, reserve waits for it to expire.
+func (q *Queue) reserve(ctx context.Context, itemKey string) bool {
+	key, owner := q.reservationKey(itemKey), q.reservationOwner()
 	for {
 		err := q.clerk.Update(ctx, func(tx *clerk.Txn) error {
 			return errors.Join(tx.Expect(key, nil), tx.PutFor(key, owner, reservationTTL))
@@ -125,7 +128,7 @@ func (q *Queue) reserve(ctx context.Context, name string) bool {
 		}
 		found, err := clerk.DoView(ctx, q.clerk, func(s *clerk.Snapshot) (map[string]clerk.Object, error) { return s.Objects(ctx, key) })
 		other, ok := found[key]
-		if ok && uint64(other.Version) > q.firstLook.Load() {
+		if ok && uint64(other.Version) > q.firstScan.Load() {
 			return false
 		}
 		if err != nil || ok && sleep(ctx, reservationPoll) != nil {
@@ -134,11 +137,11 @@ func (q *Queue) reserve(ctx context.Context, name string) bool {
 	}
 }
 
-// unreserve lets other processes have an item at once. If it fails, the reservation expires.
-func (q *Queue) unreserve(ctx context.Context, name string) {
+// unreserve releases a reservation early. If it fails, the reservation expires.
+func (q *Queue) unreserve(ctx context.Context, itemKey string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unreserveTimeout)
 	defer cancel()
-	_ = q.clerk.CompareAndSet(ctx, q.reservationKey(name), q.reservationOwner(), nil)
+	_ = q.clerk.CompareAndSet(ctx, q.reservationKey(itemKey), q.reservationOwner(), nil)
 }
 
 func (q *Queue) reservationOwner() []byte { return binary.BigEndian.AppendUint64(nil, q.producer) }

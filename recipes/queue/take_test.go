@@ -60,7 +60,7 @@ func TestLateCommit(t *testing.T) {
 	})
 }
 
-// TestBusyWorkersHideNothing: more workers than a look has items are all busy at once.
+// More workers than one scan has items can all be busy at once.
 func TestBusyWorkersHideNothing(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		const workers = 300
@@ -128,7 +128,7 @@ func crashIn(t *testing.T, c *cluster.Cluster, prefix string) {
 	require.ErrorIs(t, open(t, dies, prefix).Take(within(t), func(*clerk.Txn, []byte) error { return dies.Close() }), clerk.ErrClosed)
 }
 
-// TestOrderAfterACrash: the successor of the only worker continues with the item at which that one died.
+// The successor of the only worker continues with the item that its predecessor was processing.
 func TestOrderAfterACrash(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		q := open(t, clustertest.Clerk(t, c), "q/")
@@ -139,7 +139,7 @@ func TestOrderAfterACrash(t *testing.T) {
 	})
 }
 
-// TestItemOfADeadWorker: a worker goes on with other items, and gets the reserved one later.
+// A worker skips an item that a crashed worker has reserved, and gets it later.
 func TestItemOfADeadWorker(t *testing.T) {
 	onCluster(t, func(t *testing.T, c *cluster.Cluster) {
 		q := open(t, clustertest.Clerk(t, c), "q/")

@@ -1,4 +1,4 @@
-// Package example has the cluster for the examples of the recipes. For tests, use cluster/clustertest.
+// Package example provides a cluster for the examples of the recipes. For tests, use cluster/clustertest.
 package example
 
 import (
