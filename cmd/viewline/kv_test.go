@@ -50,7 +50,7 @@ func testKeys(t *testing.T) {
 	require.Equal(t, cli.ExitRefused, execute(t, strings.Repeat("x", 2<<20), "put", "large", "-").code)
 }
 
-// testGetGivesBack: a value from standard input is returned unchanged. A newline is added only to text without one
+// testGetReturnsValueUnchanged: a value from standard input is returned unchanged. A newline is added only to text without one
 // at its end, such as a value given as an argument; with --raw, never.
 func testGetReturnsValueUnchanged(t *testing.T) {
 	for _, c := range []struct{ name, value, written string }{

@@ -58,8 +58,8 @@ func testVerifyAsJSON(t *testing.T) {
 	require.Equal(t, verified{&same, &different, []string{`"new" is not stored`}}, result)
 }
 
-// testTreesOfOneName: a directory's listing does not silently replace that of another directory, unless that was
-// requested.
+// testLoadWarnsBeforeReplacing checks that load warns before it replaces another directory's listing, unless --name was
+// given.
 func testLoadWarnsBeforeReplacing(t *testing.T) {
 	first, second := filepath.Join(t.TempDir(), "docs"), filepath.Join(t.TempDir(), "docs")
 	require.NoError(t, os.Mkdir(first, 0o755))

@@ -42,6 +42,7 @@ type result struct {
 	out, err string
 }
 
+// execute runs a command line in this process, with input as its standard input.
 func execute(t *testing.T, input string, arguments ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer

@@ -94,7 +94,7 @@ func (s *tlsService) setValidity(from, until time.Duration) {
 	require.NoError(s.t, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: data}), 0o600))
 }
 
-func TestANodeSurvivesSIGHUPAndTheLossOfItsLogReader(t *testing.T) {
+func TestNodeSurvivesSIGHUPAndAClosedLog(t *testing.T) {
 	s := newTLSService(t)
 	node, log, awaitLog := s.start()
 	awaitLog("msg=serving")
@@ -105,7 +105,7 @@ func TestANodeSurvivesSIGHUPAndTheLossOfItsLogReader(t *testing.T) {
 	require.NoError(t, node.Wait())
 }
 
-func TestANodeWithACertificateFromTheFutureCanBeRestarted(t *testing.T) {
+func TestNotYetValidCertificateIsATransientError(t *testing.T) {
 	s := newTLSService(t)
 	s.setValidity(time.Hour, 2*time.Hour)
 	got := execute(t, "", s.arguments()...)
@@ -114,7 +114,7 @@ func TestANodeWithACertificateFromTheFutureCanBeRestarted(t *testing.T) {
 	require.Equal(t, cli.ExitUsage, execute(t, "", "cert", "show", s.identity).code)
 }
 
-func TestANodeReportsItsExpiredCertificateUntilItIsRenewed(t *testing.T) {
+func TestNodeReportsAnExpiredCertificateUntilRenewal(t *testing.T) {
 	s := newTLSService(t)
 	_, _, awaitLog := s.start()
 	admin := awaitLog(`msg="admin port".* address=(\S+)`)[1]

@@ -112,7 +112,7 @@ func TestFullShardIsRefusedRatherThanAborted(t *testing.T) {
 	require.Contains(t, hint, "delete keys")
 }
 
-// The systemd unit does not restart a node after exitUsage.
+// The systemd unit does not restart a node after ExitUsage.
 func TestTransientStartErrorsAreNotUsageErrors(t *testing.T) {
 	lookup := &net.DNSError{Err: "no such host", Name: "db1", IsNotFound: true}
 	for err, want := range map[error]int{

@@ -161,7 +161,7 @@ type snapshotFlags struct {
 func addSnapshotFlags(command *cobra.Command) *snapshotFlags {
 	p := &snapshotFlags{command: command}
 	command.Flags().Uint64Var(&p.at, "at", 0, "read at this timestamp")
-	command.Flags().DurationVar(&p.age, "age", 0, "read the state of this long ago, from any replica")
+	command.Flags().DurationVar(&p.age, "age", 0, "read the state as of this long ago, from any replica (stale read)")
 	return p
 }
 

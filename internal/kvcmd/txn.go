@@ -26,10 +26,10 @@ func (a *app) txnCommand() *cobra.Command {
   append KEY VALUE
   delete KEY
 
-Quote a word that contains spaces as in Go: with double quotes and escapes ("two words", "a
-\"quote\"", "\x00"), or with back quotes, which have no escapes. Other quotes are part of the word.
-# starts a comment. The script is UTF-8, or UTF-16 as written by Windows. With --key-format text, a
-KEY or PREFIX may also be a tuple: get ("order", 12).
+Quote a word that contains spaces as in Go: "two words", "a \"quote\"", "\x00". Back quotes work too,
+and have no escapes. Other quotes are part of the word. # starts a comment. The script is UTF-8, or
+UTF-16 as written by Windows. With --key-format text, a KEY or PREFIX may also be a tuple, as in
+get ("order", 12).
 
 Reads see the script's earlier writes. On a conflict the whole script is retried. The results of the
 reads are printed only after the commit, as a table or, with -o json, with the fields of viewline

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/sim/group"
 )
 
-// errSimulation: a simulated group violated a guarantee, or too little happened for a result.
+// errSimulation means that a simulation violated a guarantee, or committed nothing that could be checked.
 var errSimulation = cli.NewError(cli.ExitVerification, "the simulation failed", "")
 
 // simFlags are the flags of `viewline sim vr`.
@@ -161,7 +161,7 @@ func (a *app) simMany(cmd *cobra.Command, options group.Options, f *simFlags) er
 	totals := group.Play{
 		Options: options, Start: f.start, Count: f.seeds, ProgressEvery: 500,
 		Progress: func(totals *group.Totals) {
-			watch.Show("%d of %d seeds, %.0f a second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
+			watch.Show("%d of %d seeds, %.0f per second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
 		},
 	}.Run(cmd.Context())
 	watch.Clear()
@@ -176,9 +176,9 @@ func (a *app) simMany(cmd *cobra.Command, options group.Options, f *simFlags) er
 	case len(result.Failures) > 0:
 		return fmt.Errorf("%w: %s", errSimulation, strings.Join(result.Failures, "\n  "))
 	case cmd.Context().Err() != nil:
-		return cli.Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds were played, without a failure", totals.Seeds, f.seeds))
+		return cli.Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds ran without a failure", totals.Seeds, f.seeds))
 	case totals.Committed == 0 && totals.Seeds > 0:
-		return fmt.Errorf("%w: nothing was committed, so that nothing was checked", errSimulation)
+		return fmt.Errorf("%w: nothing committed, so nothing was checked", errSimulation)
 	}
 	return nil
 }
@@ -190,7 +190,7 @@ func (f *simFlags) failures(options group.Options, totals *group.Totals) []strin
 		failures = append(failures, fmt.Sprintf("seed %d: %v\n  replay: %s --trace", report.Seed, report.Violation, f.replay(options)))
 	}
 	for _, seed := range totals.TwoWays {
-		failures = append(failures, fmt.Sprintf("seed %d goes two ways", seed))
+		failures = append(failures, fmt.Sprintf("seed %d is not deterministic", seed))
 	}
 	return failures
 }
@@ -202,7 +202,7 @@ func (a *app) writeSimulation(result *simResult, totals *group.Totals) error {
 	if err := totals.Coverage.WriteTable(a.Out, max(1, totals.Seeds)); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f a second): %d operations committed, %d view changes, %d failures\n", result.Seeds,
+	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f per second): %d operations committed, %d view changes, %d failures\n", result.Seeds,
 		result.Seconds, float64(result.Seeds)/result.Seconds, result.Committed, result.ViewChanges, len(result.Failures))
 	return err
 }
@@ -296,7 +296,7 @@ func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 	totals := cluster.Play{
 		Start: f.start, Count: f.seeds, ProgressEvery: 50,
 		Progress: func(totals *cluster.Totals) {
-			watch.Show("%d of %d seeds, %.0f a second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
+			watch.Show("%d of %d seeds, %.0f per second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
 		},
 	}.Run(cmd.Context())
 	watch.Clear()
@@ -308,7 +308,7 @@ func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 		result.Failures = append(result.Failures, clusterFailure(&totals.Failures[i]))
 	}
 	for _, seed := range totals.TwoWays {
-		result.Failures = append(result.Failures, fmt.Sprintf("seed %d goes two ways", seed))
+		result.Failures = append(result.Failures, fmt.Sprintf("seed %d is not deterministic", seed))
 	}
 	if err := a.writeClusters(&result); err != nil {
 		return err
@@ -317,9 +317,9 @@ func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 	case len(result.Failures) > 0:
 		return fmt.Errorf("%w: %s", errSimulation, strings.Join(result.Failures, "\n  "))
 	case cmd.Context().Err() != nil:
-		return cli.Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds were played, without a failure", totals.Seeds, f.seeds))
+		return cli.Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds ran without a failure", totals.Seeds, f.seeds))
 	case result.Committed == 0 && totals.Seeds > 0:
-		return fmt.Errorf("%w: nothing was committed, so that nothing was checked", errSimulation)
+		return fmt.Errorf("%w: nothing committed, so nothing was checked", errSimulation)
 	}
 	return nil
 }
@@ -331,7 +331,7 @@ func (a *app) writeClusters(result *simClustersResult) error {
 	if err := result.Coverage.WriteTable(a.Out, max(1, result.Seeds)); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f a second): %d updates committed, %d failures\n", result.Seeds,
+	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f per second): %d updates committed, %d failures\n", result.Seeds,
 		result.Seconds, float64(result.Seeds)/result.Seconds, result.Committed, len(result.Failures))
 	return err
 }
