@@ -17,9 +17,8 @@
 //  1. In one of the packages above, create NAME.go with a method `func (a *app) NAMECommand() *cobra.Command`, and add it
 //     to that package's Commands. GroupID selects the section of the help: "use" (data), "run" (cluster) or "try" (testing).
 //  2. Define flags on the command. Each one can then also be set with the environment variable VIEWLINE_FLAG_NAME.
-//  3. Connect with a.WithClerk for keys, or with a.Groups and a.DialOptions for package internal/operator. These apply
-//     --coordinators and the credentials. a.WithClerk also applies --timeout; otherwise use a.WithTimeout. Parse and print
-//     keys with a.KeyFormat.
+//  3. Connect with a.WithClerk to use keys or, in admincmd, with a.withGroups and a.DialOptions to use package
+//     internal/operator. Both apply --coordinators, the credentials and --timeout. Parse and print keys with a.KeyFormat.
 //  4. Print the result with a.WriteJSON if a.Output is "json", and otherwise with a.WriteTable or to a.Out. Warnings and
 //     progress go to a.Err. JSON keys, table columns, flags and exit codes must stay compatible across releases.
 //  5. Return errors instead of printing them. Use cli.Usagef for a bad command line, and cli.NewError for a failure with

@@ -34,12 +34,12 @@ func Commands(shared *cli.App) []*cobra.Command {
 	}
 }
 
-// withGroups fetches the groups from the coordinator and calls use. --timeout limits both.
-func (a *app) withGroups(cmd *cobra.Command, use func(context.Context, []operator.Group) error) (err error) {
+// withGroups calls use with the result of selectGroups. --timeout limits both.
+func (a *app) withGroups(cmd *cobra.Command, name string, use func(context.Context, []operator.Group) error) (err error) {
 	defer func() { err = cli.InterruptedRequest(cmd.Context(), err) }()
 	ctx, cancel := a.WithTimeout(cmd.Context())
 	defer cancel()
-	groups, err := a.Groups(ctx)
+	groups, err := a.selectGroups(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ Only a shard's primary keeps these counters, so they restart at zero after a fai
 The exit code is 2 if a shard cannot be queried. The other shards are still shown.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withGroups(cmd, func(ctx context.Context, groups []operator.Group) error {
+			return a.withGroups(cmd, "", func(ctx context.Context, groups []operator.Group) error {
 				keys, missing := operator.HotObjects(ctx, groups, a.DialOptions...)
 				return errors.Join(a.writeHot(keys[:min(len(keys), hotKeysMax)], missing), missingShardsError(missing))
 			})

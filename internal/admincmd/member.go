@@ -55,23 +55,18 @@ func (a *app) memberListCommand() *cobra.Command {
 	command := &cobra.Command{
 		Use: "list", Short: "List the members of one group or of all groups",
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			defer func() { err = cli.InterruptedRequest(cmd.Context(), err) }()
-			ctx, cancel := a.WithTimeout(cmd.Context())
-			defer cancel()
-			groups, err := a.selectGroups(ctx, name)
-			if err != nil {
-				return err
-			}
-			var rows []memberRow
-			for _, group := range groups {
-				found, err := operator.FindMembers(ctx, group, a.DialOptions...)
-				if err != nil {
-					return err
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withGroups(cmd, name, func(ctx context.Context, groups []operator.Group) error {
+				var rows []memberRow
+				for _, group := range groups {
+					found, err := operator.FindMembers(ctx, group, a.DialOptions...)
+					if err != nil {
+						return err
+					}
+					rows = append(rows, memberRows(&found)...)
 				}
-				rows = append(rows, memberRows(&found)...)
-			}
-			return a.writeMembers(rows)
+				return a.writeMembers(rows)
+			})
 		},
 	}
 	command.Flags().StringVar(&name, "group", "", "shard number or \"coordinator\" (default: all groups) (VIEWLINE_GROUP)")

@@ -1,8 +1,8 @@
 package admincmd
 
 import (
+	"context"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -21,42 +21,25 @@ The primary first completes the requests in flight and redirects later ones, so 
 the target lags too far behind, the transfer is refused and the primary keeps its role. A node does
 this automatically when it receives SIGTERM.`,
 		Args: cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, arguments []string) (err error) {
-			group, replica, err := parseTransfer(arguments)
-			if err != nil {
+		RunE: func(cmd *cobra.Command, arguments []string) error {
+			if _, err := cli.ParseGroup(arguments[0]); err != nil { // withGroups would take "" as all groups
 				return err
 			}
-			defer func() { err = cli.InterruptedRequest(cmd.Context(), err) }()
-			ctx, cancel := a.WithTimeout(cmd.Context())
-			defer cancel()
-			groups, err := a.Groups(ctx)
+			replica, err := strconv.ParseUint(arguments[1], 10, 32)
 			if err != nil {
+				return cli.Usagef("invalid replica %q: must be a replica number, or 0 for the most up-to-date one", arguments[1])
+			}
+			return a.withGroups(cmd, arguments[0], func(ctx context.Context, groups []operator.Group) error {
+				result, err := operator.Transfer(ctx, groups[0], uint32(replica), a.DialOptions...)
+				if err != nil {
+					return err
+				}
+				if a.Output == "json" {
+					return a.WriteJSON(result)
+				}
+				_, err = fmt.Fprintf(a.Out, "replica %d is the primary of view %d\n", result.Primary, result.View)
 				return err
-			}
-			at := slices.IndexFunc(groups, func(g operator.Group) bool { return g.ID == group })
-			if at < 0 {
-				return fmt.Errorf("%w: no group %d", operator.ErrNoReplica, group)
-			}
-			result, err := operator.Transfer(ctx, groups[at], replica, a.DialOptions...)
-			if err != nil {
-				return err
-			}
-			if a.Output == "json" {
-				return a.WriteJSON(result)
-			}
-			_, err = fmt.Fprintf(a.Out, "replica %d is the primary of view %d\n", result.Primary, result.View)
-			return err
+			})
 		},
 	}
-}
-
-func parseTransfer(arguments []string) (group, replica uint32, err error) {
-	if group, err = cli.ParseGroup(arguments[0]); err != nil {
-		return 0, 0, err
-	}
-	number, err := strconv.ParseUint(arguments[1], 10, 32)
-	if err != nil {
-		return 0, 0, cli.Usagef("invalid replica %q: must be a replica number, or 0 for the most up-to-date one", arguments[1])
-	}
-	return group, uint32(number), nil
 }

@@ -30,7 +30,7 @@ column; restore those shards. To get its outcome, run viewline resolve ID.
 The exit code is 2 if a shard cannot be queried. The other shards are still listed.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withGroups(cmd, func(ctx context.Context, groups []operator.Group) error {
+			return a.withGroups(cmd, "", func(ctx context.Context, groups []operator.Group) error {
 				txns, more, missing := operator.UndecidedTxns(ctx, groups, a.DialOptions...)
 				return errors.Join(a.writeTxns(txns, more, missing), missingShardsError(missing))
 			})
