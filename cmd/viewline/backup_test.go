@@ -173,7 +173,7 @@ func testRestoreIntoAStandaloneStore(t *testing.T) {
 	stop := startForRestore(t, directory, "127.0.0.1:9002")
 	want(cli.ExitUnavailable, "being restored", "get", "a", "--timeout", "1s")
 	refusal := want(cli.ExitNotFound, "the oldest one is from", "restore", location, "--at", "1999-01-01T00:00:00Z")
-	want(cli.ExitOK, "1 keys; the cluster is serving", "restore", location, "--at", regexp.MustCompile(`is of (\S+)`).FindStringSubmatch(refusal)[1])
+	want(cli.ExitOK, "1 keys; the cluster is serving", "restore", location, "--at", regexp.MustCompile(`is from (\S+)`).FindStringSubmatch(refusal)[1])
 	before := strconv.FormatUint(uint64(saved.Timestamp), 10)
 	for _, arguments := range [][]string{{"get", "a", "--at", before}, {"get", "a", "--age", "30s"}, {"watch", "a", "--from", before}} {
 		want(cli.ExitRefused, "a restore also discards all earlier history", arguments...)
