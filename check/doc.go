@@ -1,18 +1,14 @@
 // Package check tests whether a recorded history of committed transactions is strictly serializable.
 //
-// Serializable replays a history in timestamp order, which is the order that the store claims, and checks every
-// read against the state at that point. RealTime checks that this order agrees with the times at which the
-// transactions ran. Graph is an independent second check: it builds a dependency graph with real-time edges (Adya,
-// Liskov and O'Neil, ICDE 2000) and takes from the claimed order only the order of versions.
+// [Serializable] replays a history in timestamp order, which is the order that the store claims, and compares every
+// read with the state at that point. It evaluates atomic operations and TTLs during the replay. [RealTime] checks that
+// the order agrees with the times at which the transactions ran. [Strict] does both; start reading there.
 //
-// Writes may change the value below them, such as Add and Append, and objects may expire. Serializable then computes the values,
-// in the order of timestamps, and compares them with those that were read.
+// [Graph] is an independent second check. It builds a dependency graph with real-time edges (Adya, Liskov and O'Neil,
+// ICDE 2000), and uses the timestamps only to order the versions of each key. [Watches] compares the events that
+// watchers received with the history.
 //
-// Watches compares what watchers were told with the same history.
-//
-// The result is a *Counterexample or a *Cycle, which names transactions and objects, or an ErrWatch. Apart from sorting, all
-// functions take time linear in the size of the history. They do not change the history and are safe for concurrent
-// use on it.
-//
-// The simulators, the benchmark and the command import this package; it imports only txn.
+// A failure is a *Counterexample or a *Cycle, which names the transactions and keys, or an ErrWatch. Apart from
+// sorting, all functions take time linear in the size of the history. They do not modify it, and are safe for
+// concurrent use. The package shares no logic with the implementation that it checks.
 package check

@@ -56,7 +56,7 @@ func (c *Cycle) Error() string {
 	return text.String()
 }
 
-// arc is an Edge with numbers instead of pointers; the object is -1 for real time.
+// arc is an Edge with numbers instead of pointers. Its object is the key's number, or -1 for real time.
 type arc struct {
 	to     int32
 	object int32
@@ -71,8 +71,8 @@ type graph struct {
 	arcs    [][]arc
 }
 
-// Graph builds the dependency graph of a history, with the versions of each object ordered by timestamp, and
-// returns a *Cycle if it has one. A read of a version that no transaction wrote gives a *Counterexample.
+// Graph builds the dependency graph of a history, with the versions of each key ordered by timestamp, and returns a
+// *Cycle if it has one. A read of a version that no transaction wrote gives a *Counterexample.
 func Graph(history []Transaction) error {
 	g := &graph{history: history, objects: keyTable{numbers: make(map[string]int32)}, arcs: make([][]arc, len(history), 2*len(history))}
 	if err := g.addDependencies(g.versions()); err != nil {
@@ -85,8 +85,8 @@ func Graph(history []Transaction) error {
 	return nil
 }
 
-// version is one write of an object. A write that changes the value below it, or that expires, may leave the object present
-// as well as absent.
+// version is one write of a key. After an atomic operation or a write with a TTL, the key may be either present or
+// absent.
 type version struct {
 	ts              txn.Timestamp
 	writer          int32
@@ -101,7 +101,7 @@ func versionOf(ts txn.Timestamp, writer int32, write *Write) version {
 	return v
 }
 
-// versions returns every object's versions, oldest first.
+// versions returns every key's versions, oldest first.
 func (g *graph) versions() [][]version {
 	var all [][]version
 	for i := range g.history {
@@ -151,9 +151,9 @@ func (g *graph) addDependencies(all [][]version) error {
 	return nil
 }
 
-// find returns the index of the version that was read, or -1 for the absence before the first version. A read of
-// absence matches any period in which the object was absent before the reader; find chooses the newest, which is the
-// most favourable for the reader.
+// find returns the index of the version that was read, or -1 for the absence before the first version. A read of an
+// absent key matches any earlier period of absence; find chooses the newest, which is the most favorable for the
+// reader.
 func find(versions []version, read Read, reader *Transaction) (int, bool) {
 	if !read.Present {
 		bound := reader.TS

@@ -12,49 +12,49 @@ import (
 type Transaction struct {
 	// Name is used in error messages; if empty, the timestamp is used.
 	Name string
-	// TS is its place in the claimed order. Two transactions that write must not have the same.
+	// TS is the position in the order that the store claims. It must be unique among the transactions that write.
 	TS txn.Timestamp
 	// Snapshot means that the transaction only reads, as of TS; it comes after a transaction with the same
 	// timestamp. Several snapshots may have the same timestamp.
 	Snapshot bool
-	// Start and End are the times when it began and when its caller got the answer, on one monotonic clock. End is 0
-	// if the caller never got an answer.
+	// Start and End are the times of the call and its response, on one monotonic clock. End is 0 if the caller never
+	// got a response.
 	Start, End uint64
-	// Reads are its reads, except those of its own writes. A condition that it had is also one, with AnyVersion.
+	// Reads excludes reads of the transaction's own writes. A condition counts as a read with AnyVersion.
 	Reads []Read
-	// Ranges are the ranges that it has read: Reads has every object that was present there. Only Serializable looks at
+	// Ranges are the scanned ranges; Reads must include every key that was present in them. Only Serializable checks
 	// them.
 	Ranges []txn.Range
-	// Writes are its writes; at most one for each object.
+	// Writes has at most one element for each key.
 	Writes []Write
 }
 
-// Read is one read.
+// Read is the result of reading one key.
 type Read struct {
 	OID string
-	// Version is the timestamp of the write that was read. Of an absent object it does not count: a reader cannot see whether it was
-	// deleted once more.
+	// Version is the timestamp of the write that was read. It is ignored for an absent key, because a reader cannot see
+	// whether the key was deleted again.
 	Version txn.Timestamp
 	Present bool
 	// Value is a hash of the value, which is compared with that of the write; 0 skips the comparison.
 	Value uint64
-	// Bytes points to the value itself, which is compared with what all writes with an Entry have made; nil skips the comparison. It is a
-	// pointer because programs may compare a Read by ==.
+	// Bytes points to the value itself, which is compared with the result of replaying the writes that have an Entry;
+	// nil skips the comparison. It is a pointer so that Read stays comparable.
 	Bytes *[]byte
-	// AnyVersion: Version is not known, as after a scan for names. Only Serializable looks at such reads.
+	// AnyVersion means that Version is unknown, as after a scan of keys only. Only Serializable checks such reads.
 	AnyVersion bool
 }
 
-// Write is one write.
+// Write is a write of one key.
 type Write struct {
 	OID    string
 	Delete bool
 	Value  uint64 // a hash of the value, or 0
-	// Entry is the write itself, or nil. A write that changes the value below it, or that expires, needs it; see WritesOf.
+	// Entry is the write itself, or nil. It is required for an atomic operation or a write with a TTL; see WritesOf.
 	Entry *txn.WriteEntry
 }
 
-// WritesOf returns the writes of a transaction, as clerk.Committed has them, with their entries.
+// WritesOf converts a write set, such as that of clerk.Committed, and sets each Entry.
 func WritesOf(entries []txn.WriteEntry) []Write {
 	writes := make([]Write, len(entries))
 	for i := range entries {
@@ -120,7 +120,7 @@ func compareClaimed(a, b *Transaction) int {
 	return cmp.Compare(a.Start, b.Start)
 }
 
-// keyTable numbers the objects.
+// keyTable assigns numbers to keys.
 type keyTable struct {
 	numbers map[string]int32
 	oids    []string

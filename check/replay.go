@@ -11,15 +11,15 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// keyState is the state of an object so far.
+// keyState is the state of a key during the replay.
 type keyState struct {
 	writer  int32 // index in the history, -1: none
 	version txn.Timestamp
 	present bool
-	expires txn.Timestamp // from which on the object is absent; 0: none
+	expires txn.Timestamp // the first timestamp at which the key is absent, or 0
 	value   uint64
-	bytes   []byte // the value itself, if all writes that made it had an Entry; else nil
-	reader  int32  // index of the last transaction that has read it, plus 1
+	bytes   []byte // the value, if every write that produced it had an Entry; else nil
+	reader  int32  // 1 + the index of the last reader
 }
 
 // at returns the state for a reader at a timestamp.
@@ -38,12 +38,12 @@ func (n *keyState) write(w *Write, ts txn.Timestamp, writer int32) (fits bool) {
 	if e == nil {
 		return true
 	}
-	if before.present && e.Kind != txn.Put && e.Kind != txn.Delete { // it keeps the expiry
+	if before.present && e.Kind != txn.Put && e.Kind != txn.Delete { // an atomic operation keeps the expiry
 		n.expires = before.expires
 	} else {
 		n.expires = spec.Expiry(ts, e.Lasts)
 	}
-	if before.present && before.bytes == nil && e.Kind != txn.Put && e.Kind != txn.Delete { // of something unknown
+	if before.present && before.bytes == nil && e.Kind != txn.Put && e.Kind != txn.Delete { // the result is unknown too
 		n.present = true
 		return true
 	}
@@ -52,9 +52,9 @@ func (n *keyState) write(w *Write, ts txn.Timestamp, writer int32) (fits bool) {
 	return fits
 }
 
-// Serializable replays the history in timestamp order. It returns a *Counterexample for the first read that does
-// not match the writes before it, for an atomic operation that does not fit, or for the second of two transactions with
-// the same timestamp. The history need not be sorted. All objects must be absent at its beginning.
+// Serializable replays the history in timestamp order. It returns a *Counterexample for the first read that does not
+// match the preceding writes, for an atomic operation that does not fit, or for two transactions with the same
+// timestamp. The history need not be sorted. All keys must be absent at its start.
 func Serializable(history []Transaction) error {
 	objects := keyTable{numbers: make(map[string]int32)}
 	var state []keyState
@@ -143,8 +143,7 @@ func (n *keyState) counterexample(history []Transaction, t *Transaction, read Re
 	return found
 }
 
-// RealTime returns a *Counterexample if a transaction ended before another one began, but has the later place in
-// timestamp order.
+// RealTime returns a *Counterexample if a transaction ended before another began, but follows it in timestamp order.
 func RealTime(history []Transaction) error {
 	latest := int32(-1) // of the transactions before this one in the claimed order, the one that began last
 	for _, i := range inOrder(history) {
@@ -170,14 +169,14 @@ func Strict(history []Transaction) error {
 
 // Counterexample shows that a history is not strictly serializable.
 type Counterexample struct {
-	// Transaction is the one with the wrong read or the wrong place in the order.
+	// Transaction has the wrong read or the wrong position in the order.
 	Transaction Transaction
-	// Other is the transaction whose write it missed or wrongly saw, or with which it changed places; nil if there
-	// is none.
+	// Other is the transaction whose write was missed or wrongly seen, or that is ordered wrongly against Transaction.
+	// It may be nil.
 	Other *Transaction
-	// OID is the object concerned; empty for a contradiction of real time.
+	// OID is the key concerned. It is empty for a violation of real-time order.
 	OID string
-	// Read is what Transaction read from the object.
+	// Read is what Transaction read.
 	Read Read
 	// Want is what it should have read.
 	Want Read
@@ -197,8 +196,8 @@ func (c *Counterexample) Error() string {
 	return text
 }
 
-// keyIndex has the objects that are there, in the order of their names, also those that have expired meanwhile. It is nil if no
-// transaction has read a range.
+// keyIndex holds the present keys in order, including those that have expired since their last write. It is nil if no
+// transaction scans a range.
 type keyIndex struct{ objects *btree.BTreeG[indexedKey] }
 
 type indexedKey struct {
@@ -214,7 +213,7 @@ func newKeyIndex(history []Transaction) *keyIndex {
 	return &keyIndex{objects: btree.NewBTreeGOptions(byName, btree.Options{NoLocks: true})}
 }
 
-// setPresent notes whether an object is there from now on.
+// setPresent adds or removes a key.
 func (p *keyIndex) setPresent(object indexedKey, present bool) {
 	if present {
 		p.objects.Set(object)
@@ -223,7 +222,7 @@ func (p *keyIndex) setPresent(object indexedKey, present bool) {
 	}
 }
 
-// firstMissed returns the number of the first object in one of the ranges that was missed, or -1.
+// firstMissed returns the number of a key in the ranges for which wasMissed is true, or -1.
 func (p *keyIndex) firstMissed(ranges []txn.Range, wasMissed func(number int32) bool) int32 {
 	missed := int32(-1)
 	for _, within := range ranges {

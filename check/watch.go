@@ -10,13 +10,13 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// ErrWatch matches the error for a watcher that was told something else than what has happened.
+// ErrWatch matches the error for a watcher whose events differ from the history.
 var ErrWatch = errors.New("check: a watcher was told something wrong")
 
-// Event is a change of an object.
+// Event is a change of a key.
 type Event struct {
 	OID     string
-	TS      txn.Timestamp // of the transaction that has made it, or at which the object expired
+	TS      txn.Timestamp // of the write or the expiry
 	Present bool
 	Expired bool
 	Bytes   []byte // the value; nil skips the comparison
@@ -37,17 +37,17 @@ func (e Event) String() string {
 	}
 }
 
-// Watch is what a watcher was told about the objects in some ranges.
+// Watch is the events that one watcher received for some ranges.
 type Watch struct {
 	Name   string
 	Ranges []txn.Range
-	// After and UpTo: it has to have been told all changes above one timestamp and up to another.
+	// Events must include every change with a timestamp in (After, UpTo].
 	After, UpTo txn.Timestamp
-	Events      []Event // in the order in which they came
+	Events      []Event // in the order of receipt
 }
 
-// Watches compares what watchers were told with a history: every change once, in the order of timestamps; for one timestamp,
-// expiries before writes, each in the order of the names. The error is an ErrWatch.
+// Watches checks that each watcher received every change in the history exactly once and in order: by timestamp, then
+// expiries before writes, then by key. The error is an ErrWatch.
 func Watches(history []Transaction, watches ...Watch) error {
 	expected := events(history)
 	for i := range watches {
@@ -102,9 +102,9 @@ func (w *Watch) covers(e Event) bool {
 	return e.TS > w.After && e.TS <= w.UpTo && slices.ContainsFunc(w.Ranges, func(r txn.Range) bool { return r.Contains(e.OID) })
 }
 
-// compare goes through what has happened and what the watcher was told, side by side.
+// compare returns the first difference between the expected events and those that the watcher received.
 func (w *Watch) compare(expected []Event) error {
-	next := 0 // of those that it was told
+	next := 0 // index in w.Events
 	for _, want := range expected {
 		if !w.covers(want) {
 			continue
@@ -127,13 +127,13 @@ func (w *Watch) compare(expected []Event) error {
 	return nil
 }
 
-// matches reports whether a change that a watcher was told of is this one.
+// matches reports whether a received event has the expected content.
 func (e Event) matches(expected Event) bool {
 	return e.Present == expected.Present && e.Expired == expected.Expired &&
 		(e.Bytes == nil || expected.Bytes == nil || bytes.Equal(e.Bytes, expected.Bytes))
 }
 
-// explain says what is wrong with an event that came instead of another one, or of nothing.
+// explain describes why the event at an index arrived instead of want, which is zero if no event was expected.
 func (w *Watch) explain(expected []Event, at int, want Event) error {
 	got := w.Events[at]
 	same := func(e Event) bool { return compareEvents(e, got) == 0 }

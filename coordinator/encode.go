@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The versions of the format of operations and checkpoints: namesVersion is that of those which have a map with the technique
-// Names, usersVersion that of a log with users, and settingsVersion that of one with settings too.
+// The format versions of operations and checkpoints. namesVersion adds maps with the technique Names, usersVersion adds
+// users, and settingsVersion adds settings.
 const (
 	formatVersion   = 1
 	namesVersion    = 2
@@ -35,11 +35,11 @@ func versionFor(m *state.Map) uint32 {
 // checkpointBytesMax is larger than any checkpoint: the largest map has 1,024 shards with 63 members and 16 KiB of settings each.
 const checkpointBytesMax = 64 << 20
 
-// Errors of decoding. They never change the replicated state, because an invalid operation has no effect.
+// Decoding errors. Invalid data never changes the replicated state.
 var (
-	// ErrOperation: the data is not an operation of the coordinator.
+	// ErrOperation means that the data is not an operation of the coordinator.
 	ErrOperation = errors.New("coordinator: malformed operation")
-	// ErrCheckpoint: the data is not a checkpoint of the coordinator.
+	// ErrCheckpoint means that the data is not a checkpoint of the coordinator.
 	ErrCheckpoint = errors.New("coordinator: malformed checkpoint")
 )
 

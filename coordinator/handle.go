@@ -73,8 +73,8 @@ func (s *Server) commonTimestamp(w *waiter, request *pb.CommonTimestampRequest) 
 	s.enqueue(w)
 }
 
-// whoServes answers from this replica's copy of the map. Like every copy of the map it is only a hint, so no round
-// of the group is needed. It returns nil if this replica does not serve.
+// whoServes looks up keys in this replica's map. Any copy of the map is only a hint, so no read barrier is needed. It
+// returns nil if this replica is not the primary.
 func (s *Server) whoServes(oids [][]byte) *pb.Response {
 	if err := checkOIDs(oids); err != nil {
 		return limitResponse(err)
@@ -113,7 +113,7 @@ func checkOIDs(oids [][]byte) *txn.LimitError {
 	return nil
 }
 
-// respond sends the answers of requests after the turn. Those without an answer are referred to the primary.
+// respond sends the responses after the current step. A request without a response is redirected to the primary.
 func (s *Server) respond(requests ...*waiter) {
 	if len(requests) == 0 {
 		return
@@ -134,7 +134,7 @@ func (s *Server) respond(requests ...*waiter) {
 	})
 }
 
-// redirect names the primary, if it is another replica.
+// redirect returns the error of a replica that does not serve. It names the primary if that is another replica.
 func (s *Server) redirect(replicator replication.Replicator, layout *state.Map) *pb.Error {
 	refusal := &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "no primary of the coordinator serves here yet"}
 	if replicator == nil {
@@ -149,7 +149,7 @@ func (s *Server) redirect(replicator replication.Replicator, layout *state.Map) 
 	return refusal
 }
 
-// refusal answers a request that had no effect, for a cause that does not depend on the request.
+// refusal counts and returns an error that is due to the server's condition. The request had no effect.
 func (s *Server) refusal(code pb.Code, message string) *pb.Response {
 	s.counts.refused++
 	return errorResponse(&pb.Error{Code: code, Message: message})

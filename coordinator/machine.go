@@ -14,8 +14,8 @@ var (
 	noEffect   = []byte{0}
 )
 
-// machine implements the group's state machine. Its turns ask for nothing that happens after them, because the group
-// waits for it.
+// machine implements replication.StateMachine. The group waits for its methods, so their steps defer no work with
+// Runner.Then.
 type machine struct{ server *Server }
 
 // Apply executes operations. An invalid or outdated operation has no effect, and its result says so.
@@ -39,7 +39,7 @@ func (m machine) Apply(first replication.OpNumber, operations [][]byte) [][]byte
 	return results
 }
 
-// setState continues with a state, which has changed.
+// setState installs a new or modified state and notifies its dependents.
 func (s *Server) setState(changed *state.State, applied replication.OpNumber) {
 	s.state, s.applied = changed, applied
 	s.oracle.Applied(changed.Mark())

@@ -16,7 +16,7 @@ const reportsMax = 64
 type membership struct {
 	// group is nil while the members or some of their addresses are unknown.
 	group *state.Group
-	// stranger: this replica is not a member.
+	// removed is set if this replica is not a member.
 	removed bool
 }
 
@@ -27,7 +27,7 @@ func (s membership) equal(other membership) bool {
 	return s.removed == other.removed && s.group.Epoch == other.group.Epoch && slices.Equal(s.group.Members, other.group.Members)
 }
 
-// readMembership asks the group for its members. It must not be called within a turn.
+// readMembership asks the group for its members. It must not be called within a step.
 func (s *Server) readMembership(group replication.Replicator, layout *state.Map, self replication.ReplicaID) membership {
 	changes, can := group.(replication.Reconfigurer)
 	if !can {
@@ -50,9 +50,9 @@ func (s *Server) readMembership(group replication.Replicator, layout *state.Map,
 	return found
 }
 
-// reportPrimary accepts a primary's report about its shard. It is sent to the coordinator's primary, which watchers
-// ask first. A primary of a later epoch than the map's also reports its members; the report is answered when the
-// map contains them.
+// reportPrimary handles a shard primary's report about itself. Reports go to the coordinator's primary, which watchers
+// ask first. A report from a later epoch than the map's includes the members, and gets its response once the map
+// contains them.
 func (s *Server) reportPrimary(w *waiter, report *pb.ReportPrimaryRequest) {
 	w.primary = parsePrimary(report.GetPrimary())
 	var named *state.Group
@@ -81,8 +81,8 @@ func (s *Server) reportPrimary(w *waiter, report *pb.ReportPrimaryRequest) {
 	s.respond(w)
 }
 
-// changeMembers replicates a group's new members. There is only one such operation for each group at a time. Reports that
-// arrive meanwhile wait for it, and are checked again when it ends; the sender of a newer report tries again.
+// changeMembers replicates a group's new members, with at most one such operation in flight for each group. Reports
+// that arrive meanwhile wait for it and are then checked again; the sender of a newer report retries.
 func (s *Server) changeMembers(t *term, change *state.ChangeGroup, reports ...*waiter) {
 	group := change.Group.ID
 	waiting, inFlight := t.memberChanges[group]
@@ -94,7 +94,7 @@ func (s *Server) changeMembers(t *term, change *state.ChangeGroup, reports ...*w
 	s.options.Logger.Info("the members of a group change", "group", group, "epoch", change.Group.Epoch, "members", len(change.Group.Members))
 	s.propose(t, *change, func(bool) {
 		if s.term != t {
-			return // the reports were answered when the lead ended
+			return // stepDown has responded to the reports
 		}
 		reports := t.memberChanges[group]
 		delete(t.memberChanges, group)
@@ -105,7 +105,7 @@ func (s *Server) changeMembers(t *term, change *state.ChangeGroup, reports ...*w
 	})
 }
 
-// changeOwnMembers proposes the coordinator's own members, if the map lacks them.
+// changeOwnMembers proposes the coordinator's own members if the map has an older epoch.
 func (s *Server) changeOwnMembers(t *term) {
 	current, own := s.state.Map(), s.membership.group
 	if _, inFlight := t.memberChanges[0]; current != nil && own != nil && own.Epoch > current.Coordinator.Epoch && !inFlight {
@@ -131,7 +131,7 @@ func (s *Server) acceptReport(w *waiter) {
 	w.response = &pb.Response{Body: &pb.Response_ReportPrimary{ReportPrimary: &pb.ReportPrimaryResponse{}}}
 }
 
-// invalidReport returns the answer to an invalid or outdated report.
+// invalidReport returns the response to an invalid or outdated report.
 func invalidReport(w *waiter, why error) *pb.Response {
 	return invalid("replica %d at %.255q, primary of group %d in epoch %d: %v",
 		w.primary.Replica, w.primary.Address, w.primary.Group, w.primary.Epoch, why)

@@ -25,47 +25,48 @@ const (
 type Options struct {
 	// Cluster is the cluster's id; it must not be all zero. Watchers with another id are refused.
 	Cluster [16]byte
-	// Layout is the map that the first primary of an empty cluster proposes. If AddressOf is nil, it also gives the
-	// addresses of the coordinator's own members until there is a replicated map. nil, for a replica that joins an
+	// Layout is the map that the first primary of an empty cluster proposes. If AddressOf is nil, it also provides the
+	// addresses of the coordinator's members until there is a replicated map. It is nil for a replica that joins an
 	// existing cluster.
 	Layout *pb.ShardMap
-	// Format is that of the replica's data directory. The first primary of an empty cluster begins a log of that format:
-	// the directories of all members have the same.
+	// Format is the format of the replica's data directory, which is the same on all members. The first primary of an
+	// empty cluster starts the log in that format.
 	Format uint32
-	// Administered: somebody may administer the cluster who is not in the table of users, such as those whom the node's file names. Then
-	// the last administrator in the table may be removed.
+	// Administered reports that the cluster has an administrator outside the table of users, such as one named in the
+	// node's configuration file. The last administrator in the table may then be removed.
 	Administered bool
-	// AddressOf returns the address of a member of the coordinator's group, or "" if the replica is not a member or
-	// its address is unknown. It must not block. nil: the map has the addresses.
+	// AddressOf returns the address of a member of the coordinator's group, or "" if the replica is not a member or its
+	// address is unknown. It must not block. By default the addresses come from the map.
 	AddressOf func(replication.ReplicaID) string
 	// Logger receives messages for operators. By default they are discarded.
 	Logger *slog.Logger
-	// Leads is called whenever this replica has begun to serve as primary. By default nothing is.
+	// Leads, if set, is called whenever this replica becomes the primary.
 	Leads func(replication.ViewNumber)
-	// Env is what the server needs from its machine. The real one.
+	// Env provides time and scheduling. The default is the real environment.
 	Env env.Env
-	// Now returns the time of this machine's clock. That of Env.
+	// Now returns this machine's clock. The default is Env.Now.
 	Now func() time.Time
-	// Clocks returns the current readings of the other members' clocks, as far as known. Timestamps follow this
-	// machine's clock only as far as a majority agrees with it. Clocks is called at least every two seconds while
-	// this replica is the primary. It must not block or call the server. nil: not known.
+	// Clocks returns the current readings of the other members' clocks, as far as they are known; by default none are.
+	// Timestamps follow this machine's clock only while a majority agrees with it. Clocks is called at least every two
+	// seconds while this replica is the primary. It must not block or call the server.
 	Clocks func() []time.Time
-	// TickInterval is how often the deadlines of waiting requests are checked, how often a backup with watchers looks
-	// for another primary, and how long the primary waits before it repeats an operation that failed. 100 ms; at most
-	// one second.
+	// TickInterval is how often the deadlines of waiting requests are checked, how often a backup with watchers checks
+	// for a new primary, and how long the primary waits before it retries a failed operation. The default is 100 ms,
+	// and the maximum one second.
 	TickInterval time.Duration
-	// HeartbeatInterval is how often a watcher gets a heartbeat when there are no changes. 1 s.
+	// HeartbeatInterval is how often an idle watcher gets a heartbeat. The default is one second.
 	HeartbeatInterval time.Duration
-	// WaitingMax limits the requests that wait for a round; further ones are refused as overloaded. 65,536.
+	// WaitingMax limits the requests that wait for a read barrier; further ones are refused as overloaded. The default
+	// is 65,536.
 	WaitingMax int
-	// WatchersMax limits the watchers; further ones are refused. 16,384.
+	// WatchersMax limits the watchers; further ones are refused. The default is 16,384.
 	WatchersMax int
 }
 
 // ErrOptions matches every error of Validate.
 var ErrOptions = errors.New("coordinator: bad options")
 
-// tickIntervalMax bounds how long timestamps are unavailable after a failed attempt to raise the mark.
+// tickIntervalMax bounds how long timestamps are unavailable after a failure to raise the high-water mark.
 const tickIntervalMax = time.Second
 
 // Validate returns an error for the first invalid option, or nil.

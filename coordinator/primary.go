@@ -12,31 +12,30 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// term is one period of leading one view. Compare leads by pointer: a result from the group that belongs to another
-// lead comes too late.
+// term is the state of this replica while it is the primary of one view. Callbacks compare terms by pointer, to ignore
+// results that arrive after their term has ended.
 type term struct {
 	view replication.ViewNumber
-	// bootstrapping and raising: such an operation is in progress.
-	bootstrapping, raisingMark bool
-	// changingUser and recordingSettings: such an operation is in progress.
+	// Each of these is set while an operation of its kind is in flight.
+	bootstrapping, raisingMark      bool
 	changingUser, recordingSettings bool
-	// serving: there are a map and timestamps below the mark.
+	// serving is set if there is a map, and the high-water mark allows timestamps to be issued.
 	serving bool
-	// waiting are the requests that wait for a round; round are those that share the round in progress.
+	// waiting are the requests for the next read barrier; round are those that share the one in flight.
 	waiting       []*waiter
 	round         []*waiter
 	roundInFlight bool
-	// memberChanges holds the membership changes in progress, by group, each with the reports that wait for it.
+	// memberChanges has an entry for each group whose ChangeGroup is in flight, with the reports that wait for it.
 	memberChanges map[uint32][]*waiter
 }
 
-// onEvent begins and ends leading, as the group says.
+// onEvent starts or ends a term when the group reports a change of role or view.
 func (s *Server) onEvent(event replication.Event) {
 	leads := event.Leading && !s.closed
 	if s.term == nil || !leads || s.term.view != event.View {
 		s.stepDown()
 		if leads {
-			// Everything inherited is applied, so all timestamps issued by earlier primaries are at or below the mark.
+			// All inherited operations are applied, so earlier primaries issued nothing above this high-water mark.
 			mark := s.state.Mark()
 			s.oracle.Lead(mark)
 			s.common.Lead(mark)
@@ -51,7 +50,7 @@ func (s *Server) onEvent(event replication.Event) {
 	s.refresh()
 }
 
-// stepDown stops leading and refuses the waiting requests.
+// stepDown ends the term and redirects its waiting requests.
 func (s *Server) stepDown() {
 	ended := s.term
 	if ended == nil {
@@ -66,8 +65,8 @@ func (s *Server) stepDown() {
 	})
 }
 
-// refresh asks the group for its primary and its members, and then does what is due. It is called after each event of
-// the group, and when the time has come that tend has set.
+// refresh reads the group's primary and members, and then does the work that is due. It runs after each event of the
+// group, and when the timer of refreshWithin fires.
 func (s *Server) refresh() {
 	replicator, layout := s.run.Replicator(), s.mapOrLayout()
 	if replicator == nil {
@@ -76,7 +75,7 @@ func (s *Server) refresh() {
 	s.run.Then(func() {
 		status := replicator.Status()
 		own := state.Primary{Epoch: status.Epoch, View: uint64(status.View), Replica: uint32(status.Primary)}
-		if status.Primary != status.Replica || status.Leading { // otherwise it is not ready yet
+		if status.Primary != status.Replica || status.Leading { // this replica is announced only once it leads
 			own.Address = s.address(layout, status.Primary)
 		}
 		members := s.readMembership(replicator, layout, status.Replica)
@@ -92,14 +91,14 @@ func (s *Server) refresh() {
 	})
 }
 
-// maintain proposes the operations that the primary needs: the layout, a mark ahead of the clock, and its own group's
-// members. Each kind is proposed once at a time. It begins to serve as soon as there are a map and timestamps below
-// the mark, and sets the time for the next look.
+// maintain proposes the operations that the primary needs: the layout, a high-water mark ahead of the clock, and its
+// own group's members. It starts serving as soon as there is a map and timestamps can be issued, and schedules the next
+// refresh.
 func (s *Server) maintain() {
 	t := s.term
 	if t == nil {
 		if s.watchers > 0 {
-			s.refreshWithin(s.options.TickInterval) // a backup has no event when another replica becomes primary
+			s.refreshWithin(s.options.TickInterval) // a backup gets no event when the primary changes
 		}
 		return
 	}
@@ -117,14 +116,14 @@ func (s *Server) maintain() {
 	t.serving = t.serving || s.state.Map() != nil && s.oracle.Ready(now)
 	s.startRound(t)
 	if len(t.waiting)+len(t.round)+len(t.memberChanges) > 0 || s.primary.View != uint64(t.view) || s.primary.Address == "" {
-		s.refreshWithin(s.options.TickInterval) // the group's status may be a little older than its event
+		s.refreshWithin(s.options.TickInterval) // the group's status may lag behind its event
 	}
 	if !t.raisingMark {
 		s.refreshWithin(time.Duration(s.oracle.Rest(now)) * time.Millisecond)
 	}
 }
 
-// raiseMark proposes the next mark if one is needed.
+// raiseMark proposes the next high-water mark if one is needed.
 func (s *Server) raiseMark(t *term, nowMillis uint64) {
 	mark, need := s.oracle.NeedMark(nowMillis)
 	if !need || t.raisingMark {
@@ -134,8 +133,8 @@ func (s *Server) raiseMark(t *term, nowMillis uint64) {
 	proposed := s.run.Now()
 	s.propose(t, state.RaiseMark{Mark: mark}, func(applied bool) {
 		t.raisingMark = false
-		// This lead may use the mark only when the group confirms that its own operation took effect: a mark that
-		// was merely applied here may be that of a later primary.
+		// The oracle may use the mark only when the group confirms that this operation took effect. A mark that was
+		// merely applied here may be that of a later primary.
 		if applied && s.term == t {
 			s.oracle.Raised(mark)
 			s.oracle.Replicated(uint64(s.run.Now().Sub(proposed).Milliseconds()))
@@ -143,9 +142,9 @@ func (s *Server) raiseMark(t *term, nowMillis uint64) {
 	})
 }
 
-// PrepareHandover returns when the primary's role can move without an interruption of timestamps, or when ctx ends. A new
-// primary waits until its clock reaches the mark, so this one first lets the clock get close to it, and serves meanwhile. That
-// usually takes less than 600 ms. A replica that does not lead returns at once.
+// PrepareHandover returns when the primary's role can move without interrupting timestamps, or when ctx ends. A new
+// primary must wait until its clock reaches the high-water mark, so this one keeps serving until its clock is close to
+// the mark. That usually takes less than 600 ms. On a backup it returns at once.
 func (s *Server) PrepareHandover(ctx context.Context) {
 	var wait time.Duration
 	s.run.Step(func() {
@@ -153,14 +152,14 @@ func (s *Server) PrepareHandover(ctx context.Context) {
 			wait = time.Duration(s.oracle.BeginHandover(s.nowMillis())) * time.Millisecond
 		}
 	})
-	_ = env.Sleep(ctx, s.options.Env, wait) // the caller finds out itself that ctx has ended
+	_ = env.Sleep(ctx, s.options.Env, wait) // the caller checks ctx itself
 }
 
-// refreshWithin asks for a look after some time at the latest.
+// refreshWithin schedules a refresh after at most wait.
 func (s *Server) refreshWithin(wait time.Duration) { s.run.WakeAt(s.run.Now().Add(wait)) }
 
-// propose replicates an operation. over is called when it has ended, with whether it took effect. An operation that
-// failed is proposed again after TickInterval, or by another primary.
+// propose replicates an operation and then calls onResult with whether it took effect. After a failure, maintain runs
+// again within TickInterval and proposes what is still needed.
 func (s *Server) propose(t *term, operation state.Operation, onResult func(applied bool)) {
 	done := func(result replication.Result) {
 		onResult(result.Err == nil && bytes.Equal(result.Value, tookEffect))
@@ -182,14 +181,15 @@ func (s *Server) propose(t *term, operation state.Operation, onResult func(appli
 
 // Errors of Upgrade.
 var (
-	// ErrNotServing: the replica does not lead this view, or the group has not confirmed the operation. It may be asked again.
+	// ErrNotServing means that the replica is not the primary of this view, or that the group did not confirm the
+	// operation. The caller may retry.
 	ErrNotServing = errors.New("coordinator: not serving")
-	// ErrFormat: the coordinator's log cannot get this format.
+	// ErrFormat means that the coordinator's log cannot be upgraded to this format.
 	ErrFormat = errors.New("coordinator: impossible format")
 )
 
-// Upgrade gives the group's log a format, on the primary of this view, and calls done when the group has it. The caller has made sure that
-// all members can read it.
+// Upgrade raises the format of the group's log, and calls done when that is replicated. It must be called on the
+// primary of this view, after the caller has checked that all members can read the format.
 func (s *Server) Upgrade(view replication.ViewNumber, format uint32, done func(error)) {
 	s.run.Step(func() {
 		t := s.term

@@ -18,9 +18,8 @@ type Server struct {
 	run     *service.Runner
 	done    chan struct{} // closed when the server is closed and has no watchers
 
-	// Only a turn may use the fields below.
+	// Only steps of run may use the fields below.
 
-	// closed: the server no longer serves anything.
 	closed    bool
 	counts    counts
 	state     *state.State
@@ -30,12 +29,12 @@ type Server struct {
 	time      state.Time
 	clocks    clocks
 	primaries state.Primaries
-	// primary is the coordinator's primary, and standing its membership, as the group last reported them.
+	// primary and membership describe the coordinator's own group, as it last reported them.
 	primary    state.Primary
 	membership membership
-	// term is the view that this replica leads, or nil.
+	// term is nil unless this replica is the primary.
 	term *term
-	// watchers counts the watchers. changed is closed, and replaced, when there is a change for them.
+	// changed is closed and replaced whenever there is an update for the watchers.
 	watchers int
 	changed  chan struct{}
 }
@@ -63,9 +62,8 @@ func (s *Server) Attach(replicator replication.Replicator) {
 	s.run.Attach(replicator, s.onEvent, s.refresh)
 }
 
-// Close ends the service. Waiting requests are answered that this replica does not serve, the watchers' streams
-// end, and Close waits for that. A watcher that does not read delays Close until its connection is closed, so stop the
-// gRPC server first. Closing twice is harmless.
+// Close stops the server. It fails the waiting requests, ends the watchers' streams and waits for them. A watcher that
+// does not read delays Close until its connection is closed, so stop the gRPC server first. Close is idempotent.
 func (s *Server) Close() error {
 	s.run.Close(func() {
 		s.closed = true
@@ -86,7 +84,7 @@ func (s *Server) mapOrLayout() *state.Map {
 }
 
 // address returns the address of a member of the coordinator's group, or "" if it is unknown. It must not be called
-// within a turn, because AddressOf may ask the group.
+// within a step, because AddressOf may call the group.
 func (s *Server) address(layout *state.Map, replica replication.ReplicaID) string {
 	if s.options.AddressOf != nil {
 		return s.options.AddressOf(replica)

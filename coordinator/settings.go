@@ -5,8 +5,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// settingsResponse answers from the primary's state. That may be outdated for a moment, which its readers tolerate, so it
-// needs no round. It returns nil if this replica does not serve.
+// settingsResponse reads the primary's state without a read barrier, because its callers tolerate briefly stale
+// settings. It returns nil if this replica is not the primary.
 func (s *Server) settingsResponse(group uint32) *pb.Response {
 	if s.term == nil || s.state.Map() == nil {
 		return nil
@@ -17,12 +17,12 @@ func (s *Server) settingsResponse(group uint32) *pb.Response {
 	}}}
 }
 
-// recordSettings replicates the settings of a group. There is one such operation at a time.
+// recordSettings replicates a group's settings. Only one such operation is in flight at a time.
 func (s *Server) recordSettings(w *waiter, request *pb.GroupSettings) {
 	t, next := s.term, parseSettings(request)
 	switch err := s.state.CheckSettings(next); {
 	case t == nil || s.state.Map() == nil:
-	case err != nil: // in particular, members of an earlier format must not get the operation
+	case err != nil: // in particular, a log in an older format must not get the operation
 		w.response = invalid("%v", err)
 	case t.recordingSettings:
 		w.response = s.refusal(pb.Code_CODE_OVERLOADED, "other settings are being recorded")

@@ -12,17 +12,17 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// waiter is a request. One for timestamps, the bound or the users waits for proof that this replica leads, and the report of a
-// primary for a membership change.
+// waiter is a request in progress. A request for timestamps, the high-water mark or the users waits for a read barrier.
+// A primary's report may wait for a membership change.
 type waiter struct {
-	count       uint32        // number of timestamps; 0 asks for the bound, or for the users
-	common      txn.TxnID     // the transaction whose shards get the same timestamp; its Home is 0 if there is none
+	count       uint32        // of timestamps; 0 in a request for the high-water mark or the users
+	common      txn.TxnID     // the transaction that needs a shard-assigned timestamp; Home is 0 for none
 	placeholder txn.Timestamp // see state.Common
 	users       *pb.UsersRequest
 	primary     state.Primary // of a report
 	deadline    time.Time
 	respond     func(*pb.Response)
-	response    *pb.Response // nil: this replica does not serve
+	response    *pb.Response // nil: redirect to the primary
 }
 
 // updateWaiters replaces each list of waiting requests by what change returns, in a fixed order.
@@ -52,7 +52,7 @@ func (s *Server) expireWaiters() {
 	s.respond(late...)
 }
 
-// enqueue adds a request that needs a round.
+// enqueue adds a request to the next read barrier.
 func (s *Server) enqueue(w *waiter) {
 	t := s.term
 	switch {
@@ -68,9 +68,8 @@ func (s *Server) enqueue(w *waiter) {
 	}
 }
 
-// startRound starts a round for all waiting requests, unless one is in progress. They arrived before the round began,
-// so it proves to each of them that this replica led after its arrival. Requests that arrive during a round wait
-// for the next one.
+// startRound starts one read barrier for all waiting requests, unless one is in flight. The barrier proves that this
+// replica was still the primary after each of them arrived, so a request that arrives later must wait for the next one.
 func (s *Server) startRound(t *term) {
 	if !t.serving || t.roundInFlight || len(t.waiting) == 0 {
 		return
@@ -80,11 +79,11 @@ func (s *Server) startRound(t *term) {
 	s.run.ReadBarrier(t.view, func(err error) { s.finishRound(t, err) })
 }
 
-// finishRound answers the requests that shared a round. It issues the timestamps in the same turn in which it checks that
-// this replica still leads the view.
+// finishRound responds to the requests that shared a read barrier. It checks the term and issues the timestamps in the
+// same step.
 func (s *Server) finishRound(t *term, err error) {
 	if s.term != t {
-		return // they were answered when the lead ended
+		return // stepDown has responded to them
 	}
 	round := t.round
 	t.round, t.roundInFlight = nil, false
@@ -100,8 +99,8 @@ func (s *Server) finishRound(t *term, err error) {
 	s.startRound(t)
 }
 
-// allocate issues the requested timestamps, and returns the requests that have their answer. If the mark is too low,
-// the others wait until it is raised, and then for another round.
+// allocate issues the requested timestamps and returns the requests that have a response. If the high-water mark is too
+// low, the others wait until it is raised, and then for another read barrier.
 func (s *Server) allocate(t *term, round []*waiter) []*waiter {
 	now := s.nowMillis()
 	for i, w := range round {
@@ -144,11 +143,11 @@ func (s *Server) issue(now uint64, w *waiter) (*pb.TimestampsResponse, error) {
 	return &pb.TimestampsResponse{First: uint64(common), Count: 1}, err
 }
 
-// clocks is what this replica knows about the time.
+// clocks holds the last samples of the other members' clocks.
 type clocks struct {
-	// origin is the origin of the steady time; only its monotonic reading is used.
+	// origin is the zero point of monotonicMicros; only its monotonic reading is used.
 	origin time.Time
-	// others are the readings of the other members' clocks, relative to the steady time, in microseconds.
+	// others are the other members' clocks at the monotonic time sampledAt, in microseconds.
 	others    []int64
 	sampledAt int64
 }
@@ -179,12 +178,14 @@ func (s *Server) readClocks() state.Reading {
 	return state.Read(steady, s.options.Now().UnixMicro(), others, members)
 }
 
-// nowMillis returns the time that timestamps follow while this replica leads.
+// nowMillis returns the time that timestamps follow while this replica is the primary.
 func (s *Server) nowMillis() uint64 { return s.time.Millis(s.readClocks()) }
 
-// ResetHistory makes the primary issue only timestamps above floor, that of a backup which is being restored. If its time is behind, it
-// continues as if it had inherited a mark there. That is durable once such a timestamp was issued, because the mark is raised first.
-// start is always 0: the coordinator keeps no history. The only error is ErrNotServing.
+// ResetHistory makes the primary issue only timestamps above floor, the timestamp of a backup that is being restored.
+// If the primary's time is behind floor, it continues as if it had inherited a high-water mark there. The change is
+// durable once such a timestamp is issued, because the mark is raised first.
+//
+// start is always 0, because the coordinator keeps no history. The only error is ErrNotServing.
 func (s *Server) ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp, err error)) {
 	var err error
 	s.run.Step(func() {

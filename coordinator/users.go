@@ -10,8 +10,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// usersResponse answers with the users, unless the caller knows them. It is called after a round, so every change that was answered before the
-// request came is among them.
+// usersResponse returns the table of users, or only its version if the caller has it already. It follows a read
+// barrier, so it includes every change that was acknowledged before the request arrived.
 func (s *Server) usersResponse(request *pb.UsersRequest) *pb.Response {
 	answer := &pb.UsersResponse{Version: s.state.Users().Version()}
 	if request.Have == nil || request.GetHave() != answer.GetVersion() {
@@ -20,7 +20,7 @@ func (s *Server) usersResponse(request *pb.UsersRequest) *pb.Response {
 	return &pb.Response{Body: &pb.Response_Users{Users: answer}}
 }
 
-// changeUser replicates a change of the users. There is one at a time.
+// changeUser replicates a change of the users. Only one is in flight at a time.
 func (s *Server) changeUser(w *waiter, request *pb.ChangeUserRequest) {
 	t := s.term
 	switch {

@@ -16,7 +16,7 @@ import (
 // wireVersion is the version of the map service.
 const wireVersion = 1
 
-// markAheadMax is how far the replicated mark can be ahead of a correct clock, with a second for clock skew.
+// markAheadMax is how far the high-water mark can be ahead of a correct clock, including a second of clock skew.
 const markAheadMax = 4 * time.Second
 
 // RegisterMapService registers the service that sends the map to watchers.
@@ -30,8 +30,8 @@ type mapService struct {
 	server *Server
 }
 
-// WatchMap sends the whole state to a watcher, and from then on the changes. Nothing is queued: when the watcher is
-// ready, it gets the newest state.
+// WatchMap sends a watcher the whole state and then its changes. Nothing is queued: whenever the watcher is ready, it
+// gets the newest state.
 func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
 	s := m.server
 	if request.GetVersion() != wireVersion {
@@ -70,9 +70,9 @@ func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStr
 	}
 }
 
-// checkPlacementSupport refuses a watcher that may not know how this cluster places objects. A clerk of an older release would take the map
-// for damaged, and go on asking; this error ends that. A newer one asks again, and says that it knows. So watchers of other
-// clusters say nothing about it.
+// checkPlacementSupport refuses a watcher that has not declared support for placement by range, if this cluster uses
+// it. A clerk of an older release would treat the map as corrupt and retry forever; this error stops it. A newer clerk
+// retries and declares its support, so it need not declare it to other clusters.
 func (s *Server) checkPlacementSupport(request *pb.WatchMapRequest) error {
 	if request.GetPlacement() {
 		return nil
@@ -93,7 +93,7 @@ func (s *Server) checkPlacementSupport(request *pb.WatchMapRequest) error {
 	return refusal.Err()
 }
 
-// addWatcher adds a watcher, and waits until the group was asked for news.
+// addWatcher registers a watcher, and waits until the group's status has been refreshed.
 func (s *Server) addWatcher(ctx context.Context) (err error) {
 	refreshed := make(chan struct{})
 	s.run.Step(func() {
@@ -117,7 +117,7 @@ func (s *Server) removeWatcher() {
 	s.signalIfDone()
 }
 
-// signalIfDone lets Close return when the last watcher has gone.
+// signalIfDone lets Close return when the last watcher has left.
 func (s *Server) signalIfDone() {
 	if s.closed && s.watchers == 0 {
 		close(s.done)
@@ -139,8 +139,8 @@ type watcherState struct {
 	bound      uint64
 }
 
-// nextUpdate returns the changes since seen, or nil if there are none and no heartbeat is due, and a channel that is
-// closed at the next change. That is nil when the server is closed.
+// nextUpdate returns the changes since seen, or nil if there are none and no heartbeat is due. It also returns a
+// channel that is closed at the next change, or nil if the server is closed.
 func (s *Server) nextUpdate(seen *watcherState, heartbeat bool) (*pb.WatchMapResponse, <-chan struct{}) {
 	if s.closed {
 		return nil, nil

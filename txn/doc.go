@@ -1,6 +1,9 @@
-// Package txn defines the types that all parts of viewline's transactions share: timestamps, transaction and
-// attempt ids, read sets (ROS) and write sets (MOS), verdicts, and the table of limits.
+// Package txn defines the types that clerks, shards and the coordinator share: timestamps, transaction and attempt
+// ids, read and write sets (types.go), the shards' verdicts (verdict.go) and the limits (limits.go). An OID is a key.
 //
-// Every package may import it; it imports no other package of viewline. It only holds values, so concurrent use is
-// safe as long as shared values are not changed.
+// The protocol is in the subpackages: commit is the clerk's side of two-phase commit, history validates and stores
+// transactions on a shard, and terminate finishes the transactions of a failed clerk.
+//
+// This package imports no other package of viewline. Its types are plain values, which are safe for concurrent use as
+// long as they are not modified.
 package txn

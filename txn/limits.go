@@ -23,21 +23,21 @@ const (
 )
 
 // AttemptSpan is the largest distance between the timestamps of one transaction's attempts: five seconds. A slower
-// clerk begins a new transaction. Shards remember every decision for at least this long after nothing older can
-// prepare, so they still know about earlier attempts when a later one arrives.
+// clerk starts a new transaction. Shards keep each decision until it is this far below their threshold, so they still
+// know the earlier attempts when a later one arrives.
 const AttemptSpan = Timestamp(5_000 << CounterBits)
 
 // ErrLimit matches every LimitError.
 var ErrLimit = errors.New("txn: limit exceeded")
 
-// ShardMemory is the name of the limit of a shard's memory, which its operators set.
+// ShardMemory is the LimitError.Name of a shard's memory limit, which operators configure.
 const ShardMemory = "memory of the shard in bytes"
 
-// ErrMemory matches a LimitError of ShardMemory: the shard has no memory for larger objects. Nothing happened. Deletes
-// go on, and so do writes that make no object larger.
+// ErrMemory matches a LimitError for ShardMemory. The transaction had no effect. The shard still accepts deletes, and
+// writes that add no data.
 var ErrMemory = errors.New("txn: the shard's memory is full")
 
-// LimitError names the limit that a request breaks.
+// LimitError reports the limit that a request exceeds.
 type LimitError struct {
 	Name   string // of the limit, as the documentation calls it
 	Limit  uint64
@@ -52,12 +52,12 @@ func (e *LimitError) Error() string {
 	return fmt.Sprintf("txn: %s is %d, the limit is %d", e.Name, e.Actual, e.Limit)
 }
 
-// Is reports that every LimitError is an ErrLimit, and that of ShardMemory an ErrMemory.
+// Is matches ErrLimit, and also ErrMemory if the limit is ShardMemory.
 func (e *LimitError) Is(target error) bool {
 	return target == ErrLimit || target == ErrMemory && e.Name == ShardMemory
 }
 
-// CheckOID returns a *LimitError unless the oid has 1 to 4096 bytes.
+// CheckOID returns a *LimitError unless the key has 1 to 4096 bytes.
 func CheckOID(oid string) error {
 	if len(oid) < OIDBytesMin {
 		return &LimitError{Name: "oid in bytes", Limit: OIDBytesMin, Actual: uint64(len(oid))}

@@ -33,15 +33,15 @@ func (t Timestamp) Before(millis uint64) Timestamp {
 // OpNumber is a position in the log of one shard's group.
 type OpNumber uint64
 
-// ShardID is the number of the replica group that serves a shard. Zero is the coordinator's group, which is no
+// ShardID is the number of the replica group that serves a shard. Zero is the coordinator's group, which is not a
 // shard.
 type ShardID uint32
 
 // ClerkID is drawn at random by each clerk when it starts.
 type ClerkID [16]byte
 
-// TxnID identifies a transaction permanently. The home shard takes part in every attempt; its decision record
-// answers for the transaction.
+// TxnID identifies a transaction across its attempts. The home shard takes part in every attempt, so its record
+// determines the transaction's outcome.
 type TxnID struct {
 	Clerk    ClerkID
 	Sequence uint64
@@ -125,20 +125,20 @@ func ParseAttempt(text string) (Attempt, error) {
 	return attempt, nil
 }
 
-// ReadEntry is one element of a read set: the version that was read (0 if the object was absent: never written, or
-// its delete was dropped), the shard that answered, and its log position at that time.
+// ReadEntry is one element of a read set: the version that was read, the shard that served it, and that shard's log
+// position at the time. Version is 0 if the key was never written or its tombstone was compacted away.
 type ReadEntry struct {
 	OID     string
 	Version Timestamp
 	At      OpNumber
 	Shard   ShardID
-	// Print names all the writes that made the value, as viewline.v1.Value says; 0 for an absent object. If Printed is set, it
-	// decides whether the read still holds, in place of the other fields. Old clerks send none.
+	// Print is the fingerprint of the value (see WriteFingerprint), or 0 for an absent key. If Printed is set,
+	// validation uses it instead of the other fields. Old clerks send none.
 	Print   uint64
 	Printed bool
 }
 
-// Condition is what the value of an object must be when the primary decides about a transaction.
+// Condition is the value that a key must have when the primary validates the transaction.
 type Condition struct {
 	OID     string
 	Present bool
@@ -152,7 +152,8 @@ type WriteKind uint8
 const (
 	Put WriteKind = iota + 1
 	Delete
-	// The others make a new value of the one below them in the order of timestamps: see WriteEntry.Change.
+	// The remaining kinds are atomic operations, which compute a new value from the previous one in timestamp order.
+	// See WriteEntry.Apply.
 	Add
 	Max
 	Min
@@ -169,45 +170,45 @@ func (k WriteKind) String() string {
 	return fmt.Sprintf("write kind %d", uint8(k))
 }
 
-// WriteEntry is one element of a write set. Value is nil for a Delete. It must not be changed later.
+// WriteEntry is one element of a write set. Value is nil for a Delete, and must not be modified later.
 type WriteEntry struct {
 	OID   string
 	Kind  WriteKind
 	Value []byte
-	// Lasts is how many milliseconds after the transaction's timestamp the object expires, after a Put or SetIfAbsent; 0: never.
+	// Lasts is the TTL of a Put or SetIfAbsent, in milliseconds after the transaction's timestamp; 0 means none.
 	Lasts uint64
-	// Until is the timestamp at which the object expires, for a Put whose own timestamp is not known yet; 0: see Lasts. WritesAt
-	// replaces it, so a committed write never has one.
+	// Until is an absolute expiry, for a Put whose own timestamp is not known yet; 0 means that Lasts applies. WritesAt
+	// converts it, so a committed write never has one.
 	Until Timestamp
 }
 
-// Transaction is one participant's part of an attempt: its own reads and writes, and the names of all participants.
-// Participants are ascending and include the home shard. Reads and writes are ascending by OID, each OID at most
-// once in each. A Transaction must not be changed once it has been passed on.
+// Transaction is one participant's part of an attempt: that shard's reads and writes, and the list of all participants.
+// Participants ascend and include the home shard. Reads and Writes ascend strictly by key. A Transaction must not be
+// modified once it has been passed on.
 type Transaction struct {
 	Attempt
 	Participants []ShardID
 	Reads        []ReadEntry
 	Writes       []WriteEntry
 	MapVersion   uint64
-	// Ranges are those that it has scanned. Only the primary that decides about the transaction gets them.
+	// Ranges are the scanned ranges. Only the validating primary sees them; they are not logged.
 	Ranges []RangeEntry
-	// Conditions are ascending by OID. The primary turns them into reads.
+	// Conditions ascend by key. The primary treats them as reads.
 	Conditions []Condition
 }
 
 // OnePhase reports whether there is only one participant, which can validate and install in one operation.
 func (t *Transaction) OnePhase() bool { return len(t.Participants) == 1 }
 
-// ChangePosition is the place of a change in the order in which watches deliver changes.
+// ChangePosition is the position of a change in the order in which watches deliver changes.
 type ChangePosition struct {
 	TS      Timestamp
 	Expired bool
 	OID     string
 }
 
-// Compare orders by timestamp, then expiries before writes, then by name. An object can expire at the timestamp of an unrelated
-// transaction, whose writes must stay together.
+// Compare orders by timestamp, then expiries before writes, then by key. A key can expire at the timestamp of an
+// unrelated transaction, whose writes must stay together.
 func (p ChangePosition) Compare(other ChangePosition) int {
 	switch {
 	case p.TS != other.TS:

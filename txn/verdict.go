@@ -25,26 +25,26 @@ func (s Status) String() string {
 	return fmt.Sprintf("status %d", uint8(s))
 }
 
-// Reason names the rule by which an attempt was refused or aborted.
+// Reason says why an attempt was refused or aborted.
 type Reason uint8
 
-// The reasons. The numbers are those of the wire format.
+// The reasons. Their values are part of the wire format.
 const (
-	ReasonNone Reason = iota
-	TooOld
-	NeedsNewerTimestamp
-	StaleRead
-	ConflictWithPrepared
-	ReadByLater
-	Fenced
-	OtherLead
-	WrongShard
-	Forgotten
-	Limit
-	Superseded
-	Invariant
-	ConditionFailed
-	Unfit
+	ReasonNone           Reason = iota
+	TooOld                      // the timestamp is at or below the shard's threshold or floor
+	NeedsNewerTimestamp         // the attempt may pass with a later timestamp
+	StaleRead                   // a key or range that was read has changed
+	ConflictWithPrepared        // an earlier undecided transaction writes a key that was read
+	ReadByLater                 // a key to be written was read at a later timestamp
+	Fenced                      // a Fence or AbortTxn ended the attempt
+	OtherLead                   // the primary's term has changed, or it cannot admit the attempt right now
+	WrongShard                  // the shard does not serve one of the keys
+	Forgotten                   // the attempt is at or below the record horizon
+	Limit                       // the shard is at a limit; see Verdict.Detail and Verdict.Exceeded
+	Superseded                  // another attempt of the transaction has replaced this one
+	Invariant                   // the request is malformed or contradicts the log
+	ConditionFailed             // a Condition does not hold
+	Unfit                       // an atomic operation does not fit the key's value; see WriteEntry.Apply
 
 	ReasonMax = Unfit // the last one
 )
@@ -62,32 +62,32 @@ func (r Reason) String() string {
 	return fmt.Sprintf("reason %d", uint8(r))
 }
 
-// Retimeable reports whether the transaction's reads may still be valid, so that a new attempt with a new timestamp
-// is enough and the function need not run again.
+// Retimeable reports whether the transaction's reads may still be valid, so that the clerk can retry with a new
+// timestamp without running the transaction's function again.
 func (r Reason) Retimeable() bool {
 	return r == TooOld || r == NeedsNewerTimestamp || r == ReadByLater || r == OtherLead || r == Limit
 }
 
-// Verdict is a shard's answer about one attempt.
+// Verdict is a shard's response about one attempt.
 type Verdict struct {
 	Status Status
 	Reason Reason
-	// Attempt is the attempt that the verdict is about. In the answer to a fence by id, its timestamp may be new to
-	// the asker.
+	// Attempt is the attempt that the verdict concerns. In the response to a fence by id, it may have a timestamp that
+	// the sender did not know.
 	Attempt Attempt
-	// OIDs are all the objects concerned.
+	// OIDs are all keys to which Reason applies.
 	OIDs []string
 	// Other is the conflicting transaction, if there is one.
 	Other Attempt
 	Shard ShardID
 	View  uint64
-	// Op is the log position of the answer, or 0 if nothing was logged.
+	// Op is the log position of the verdict, or 0 if nothing was logged.
 	Op OpNumber
-	// Participants are set in the answer to a fence if the shard knows the attempt.
+	// Participants is set in the response to a fence if the shard knows the attempt.
 	Participants []ShardID
 	// Detail describes the limit and the cause when the primary refuses with Limit. Clerks get it as an error.
 	Detail string
-	// Exceeded is set instead of Detail when the limit holds for every other attempt too.
+	// Exceeded is set instead of Detail if a retry would exceed the limit too.
 	Exceeded *LimitError
 }
 

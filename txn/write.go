@@ -8,9 +8,12 @@ import (
 	"strconv"
 )
 
-// Apply returns what a write makes of the value below it, which is nil and not present if there is none, and whether it fits.
-// Arithmetic on a value that is not a number, a sum beyond 64 bits and a value that would be too long do not fit; the result is
-// then the unchanged value. Numbers are decimal text. The result may share the memory of the write and of a value with no spare capacity.
+// Apply returns the result of applying the write to a value, which is nil and not present for an absent key. Numbers
+// are decimal text.
+//
+// An atomic operation does not fit if it does arithmetic on a value that is not a number, overflows 64 bits, or makes
+// the value too long. The result is then the unchanged value. The result may share memory with the write, or with a
+// value that has no spare capacity.
 func (w *WriteEntry) Apply(value []byte, present bool) (result []byte, exists, fits bool) {
 	switch w.Kind {
 	case Put:
@@ -62,10 +65,10 @@ func Number(value []byte) (number int64, ok bool) {
 	return number, err == nil
 }
 
-// ErrWrite matches the error of a write that cannot be.
+// ErrWrite matches the error for a malformed write.
 var ErrWrite = errors.New("txn: malformed write")
 
-// Check returns an ErrWrite if its kind does not exist, or cannot have this value or expiry.
+// Check returns an ErrWrite if the write's kind is unknown, or does not allow its value or expiry.
 func (w *WriteEntry) Check() error {
 	if w.Until != 0 && (w.Kind != Put || w.Lasts != 0) {
 		return fmt.Errorf("%w: only a put without a duration can expire at a timestamp", ErrWrite)
@@ -91,9 +94,9 @@ func (w *WriteEntry) Check() error {
 	return nil
 }
 
-// Expires returns when an object expires that was written at a timestamp; 0: never.
+// Expires returns when the key expires if the write commits at ts, or 0 for never.
 func (w *WriteEntry) Expires(ts Timestamp) Timestamp {
-	if w.Lasts == 0 || w.Lasts > math.MaxUint64>>CounterBits-ts.Millis() { // that is beyond all time
+	if w.Lasts == 0 || w.Lasts > math.MaxUint64>>CounterBits-ts.Millis() { // beyond the largest timestamp
 		return 0
 	}
 	return ts + TimestampAt(w.Lasts)

@@ -9,12 +9,13 @@ import (
 
 // In microseconds, like all times in this file.
 const (
-	// skewToleranceMicros is a harmless difference. The primary's own clock is used if it is this close to the range that the
-	// other clocks allow. Timestamps that are ahead of the clock by this much stand still until it catches up.
+	// skewToleranceMicros is the clock skew that is harmless. The primary uses its own clock if that is this close to
+	// the range that the majority confirms. Timestamps that are at most this far ahead pause until the clock catches
+	// up.
 	skewToleranceMicros = 10_000_000
 	// stepMicrosMin is the smallest step of Time, so that rounding errors do not matter.
 	stepMicrosMin = 1000
-	// slower: Time runs slower by 1/slower while it is further ahead than nearby.
+	// Time runs slower by 1/slowdownRatio while it is further ahead than skewToleranceMicros.
 	slowdownRatio = 8
 )
 
@@ -29,7 +30,8 @@ type Reading struct {
 	Earliest, Latest int64
 }
 
-// Read returns a Reading. others are the known clocks of other members, in a group with this number of members.
+// Read returns the Reading for a group with this number of members. others are the other members' clocks, as far as
+// they are known.
 func Read(steady, own int64, others []int64, members int) Reading {
 	r := Reading{Steady: steady, Own: own, Earliest: math.MinInt64, Latest: math.MaxInt64}
 	clocks := append([]int64{own}, others...)
@@ -41,15 +43,15 @@ func Read(steady, own int64, others []int64, members int) Reading {
 	return r
 }
 
-// Time is the time that timestamps follow while a replica leads. It never goes back. The package comment has the
-// rules.
+// Time is the clock that timestamps follow while a replica is the primary. It never goes back. The package comment
+// describes how it follows the members' clocks.
 type Time struct {
 	now, steady int64
-	// markReachedAt is the steady time at which the clock reaches the inherited mark.
+	// markReachedAt is the monotonic time at which the clock reaches the inherited high-water mark.
 	markReachedAt int64
 }
 
-// Begin starts from the inherited mark, or from the clocks if there is no mark yet.
+// Begin starts from the inherited high-water mark, or from the clocks if there is none yet.
 func (t *Time) Begin(mark txn.Timestamp, r Reading) {
 	clock := max(min(max(r.Own, r.Earliest), r.Latest), 0)
 	t.now, t.steady = int64(mark.Millis())*1000, r.Steady
@@ -59,9 +61,9 @@ func (t *Time) Begin(mark txn.Timestamp, r Reading) {
 	t.markReachedAt = r.Steady + min(t.now-clock, headroomMillisMax*1000)
 }
 
-// Early returns for how many more microseconds the inherited mark is in the future. Until then the primary must not issue a
-// timestamp, which would expire keys early, nor raise the mark, which would lengthen the wait of its successor. A mark that is
-// further ahead than any primary sets it comes from a wrong clock, and is not waited for in full.
+// Early returns the microseconds until the clock reaches the inherited high-water mark. Until then the primary must
+// neither issue a timestamp, which would expire keys early, nor raise the mark, which would lengthen its successor's
+// wait. The wait is capped at the largest headroom: a mark further ahead comes from a wrong clock.
 func (t *Time) Early(r Reading) int64 { return max(t.markReachedAt-r.Steady, 0) }
 
 // Millis returns the time in milliseconds since the Unix epoch.

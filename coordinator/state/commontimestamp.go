@@ -2,30 +2,33 @@ package state
 
 import "github.com/viewline/viewline/txn"
 
-// commonTimestampsMax limits the transactions whose timestamp is known. Others get none.
+// commonTimestampsMax limits the transactions whose timestamps are cached. Further ones get no timestamp.
 const commonTimestampsMax = 1 << 16
 
-// Common gives all shards of a transaction the same timestamp, while its replica leads. Two of them must never get different ones, or the
-// halves of the transaction would commit at different times. So a timestamp is kept as long as anyone may ask for it.
+// Common issues shard-assigned timestamps for transactions with several participants. All participants must get the
+// same timestamp, or the transaction would commit at different points in the serial order. So the primary caches each
+// timestamp for as long as a participant may request it.
 //
-// A shard also tells a timestamp that was issued before, which the transaction's clerk knew. That says when the question may not be the
-// first one: a transaction with one of an earlier lead may have got its timestamp from that, and one with an old one may be forgotten here.
-// So the two are at most txn.AttemptSpan apart, and shards remember for so long what they have decided by the earlier one.
+// A request includes the transaction's placeholder: an earlier timestamp that its clerk knew. If the placeholder is
+// from an earlier term, or older than txn.AttemptSpan, the transaction may already have a timestamp that is not in the
+// cache, and it gets none. So timestamp and placeholder are at most txn.AttemptSpan apart, which is how long shards
+// keep the decisions that they recorded under a placeholder.
 type Common struct {
-	floor  txn.Timestamp // no earlier lead has issued one above it
+	floor  txn.Timestamp // no earlier term issued a timestamp above it
 	issued map[txn.TxnID]txn.Timestamp
-	order  []txn.TxnID // those in given, ascending by timestamp
+	order  []txn.TxnID // the keys of issued, ascending by timestamp
 }
 
-// NewCommon returns one that gives nothing before Lead.
+// NewCommon returns a Common. Call Lead before Of.
 func NewCommon(Options) *Common { return &Common{} }
 
-// Lead begins to lead. mark is as for Oracle.Lead.
+// Lead starts a term with an empty cache. The mark is the same as for Oracle.Lead.
 func (c *Common) Lead(mark txn.Timestamp) {
 	c.floor, c.issued, c.order = mark, map[txn.TxnID]txn.Timestamp{}, nil
 }
 
-// Of returns the timestamp of a transaction, or 0 if that gets none. next issues one if it is needed; its error is returned.
+// Of returns a transaction's timestamp, or 0 if it cannot get one. It calls next to issue a new timestamp, and returns
+// the error of next.
 func (c *Common) Of(id txn.TxnID, placeholder txn.Timestamp, next func() (txn.Timestamp, error)) (txn.Timestamp, error) {
 	if known, ok := c.issued[id]; ok {
 		return known, nil

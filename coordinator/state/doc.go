@@ -1,21 +1,27 @@
-// Package state holds the coordinator's state: the shard map, the mark (an upper bound for all timestamps), the
-// oracle that issues timestamps below the mark, and the time that the timestamps follow.
+// Package state is the coordinator's logic: the replicated shard map, users and settings (state.go), the timestamp
+// oracle (oracle.go; start reading there), and the clock that timestamps follow (clock.go).
 //
-// State is replicated: every replica applies the same operations in the same order. Oracle is volatile and used
-// only by the primary. It never issues a timestamp above the replicated mark, and a new primary starts above the
-// mark that it inherited. So timestamps increase across changes of primary, although no single timestamp is logged.
-// The new primary first waits until its clock reaches that mark, so with correct clocks no timestamp is ahead of real time.
+// # Timestamps
 //
-// Timestamps must follow real time, because shards use them to decide what to forget. Time advances from the
-// inherited mark with a monotonic clock, and stays between two bounds: a majority of the members' clocks has
+// [State] holds a replicated high-water mark. [Oracle] is volatile and runs only on the primary. It never issues a
+// timestamp above the mark, and a new primary starts above the mark that it inherited. So timestamps increase across
+// failovers although none is logged. The new primary first waits until its clock reaches the inherited mark, so with
+// correct clocks no timestamp is ahead of real time.
+//
+// # Clocks
+//
+// Timestamps must follow real time, because shards use them to decide what to garbage-collect. [Time] advances from
+// the inherited mark with a monotonic clock, and stays between two bounds: a majority of the members' clocks has
 // reached the lower one, and a majority has not passed the upper one. The primary's own clock is used only if it is
-// within ten seconds of these bounds. Therefore a single wrong clock, fast or slow, on the primary or elsewhere,
-// has no lasting effect. If the whole cluster was off for a week, timestamps are current again as soon as the
-// clocks of a majority are known. As long as too few are known, for example with members of older versions,
-// timestamps continue from where they were. A group with one member trusts its own clock. Timestamps that are ahead
-// of the real time by up to ten seconds wait for it; further ahead, they advance an eighth slower until the real
-// time catches up, so that shards never stop forgetting.
+// within ten seconds of these bounds. As a result:
 //
-// The package has no clock and no goroutine; the time is an argument. A State and an Oracle must be used by one
-// goroutine at a time; a validated Map is immutable. Only the coordinator imports this package.
+//   - A single wrong clock, fast or slow, on the primary or elsewhere, has no lasting effect.
+//   - After the whole cluster was down, timestamps are current again as soon as a majority's clocks are known.
+//   - While too few clocks are known, for example with members of older releases, timestamps continue from where they
+//     were. A group of one member trusts its own clock.
+//   - Timestamps that are up to ten seconds ahead of real time pause until it catches up. Further ahead, they advance
+//     an eighth slower than real time, so that garbage collection never stops.
+//
+// The package has no clock or goroutine; the time is an argument. A State and an Oracle must be used by one goroutine
+// at a time. A validated Map is immutable.
 package state

@@ -15,13 +15,13 @@ const (
 	AddressBytesMax = 255
 )
 
-// Technique is the way in which objects are assigned to shards.
+// Technique is the way in which keys are assigned to shards.
 type Technique uint8
 
 const (
-	// Hash assigns objects by the hash of their oid.
+	// Hash assigns keys by their hash.
 	Hash Technique = 1
-	// Names assigns them by the map's Plan. Older releases do not know it, and refuse the map.
+	// Names assigns keys by the map's Plan: by range, or pinned to a shard. Older releases refuse such a map.
 	Names Technique = 2
 )
 
@@ -55,11 +55,11 @@ type Map struct {
 	Coordinator Group
 	Shards      []Group // ascending by ID, from 1
 	Slots       [placement.SlotCount]uint32
-	// Plan decides the slots of objects. With Hash it is zero.
+	// Plan maps keys to slots. With Hash it is zero.
 	Plan placement.Plan
 }
 
-// Locate returns the shard that serves an object.
+// Locate returns the shard that serves a key.
 func (m *Map) Locate(oid string) uint32 { return m.Slots[m.Plan.Slot(oid)] }
 
 // Group returns a group by its number, or nil.
@@ -107,7 +107,7 @@ func (m *Map) Validate() error {
 	last = 0
 	for slot, shard := range m.Slots {
 		if shard == last && shard != 0 {
-			continue // most slots belong to the shard of the one before
+			continue // most slots belong to the same shard as the previous one
 		}
 		if shard == 0 || m.Group(shard) == nil {
 			return malformed("slot %d belongs to shard %d, which does not exist", slot, shard)

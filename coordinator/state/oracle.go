@@ -9,37 +9,38 @@ import (
 
 // Errors of Oracle.Allocate. In all cases no timestamp was issued.
 var (
-	// ErrNotLeading: the oracle does not lead.
+	// ErrNotLeading means that the replica is not the primary.
 	ErrNotLeading = errors.New("coordinator/state: not leading")
-	// ErrMark: the mark must be raised first; try again after that.
+	// ErrMark means that the high-water mark must be raised before the caller retries.
 	ErrMark = errors.New("coordinator/state: the mark is too low")
-	// ErrExhausted: there are no larger timestamps.
+	// ErrExhausted means that there are no larger timestamps.
 	ErrExhausted = errors.New("coordinator/state: timestamps are exhausted")
-	// ErrCount: the number of timestamps is zero or too large.
+	// ErrCount means that the number of timestamps is zero or too large.
 	ErrCount = errors.New("coordinator/state: a request is for 1 to 65536 timestamps")
 )
 
-// How far the mark is set ahead of the clock, in milliseconds. It is raised again when half of that is left, so that normally no
-// request waits for a replication round. The next primary waits until its clock reaches the mark, so the distance is short.
+// The headroom is how far the high-water mark is set ahead of the clock. The mark is raised again when half of it is
+// left, so that requests normally do not wait for replication. It is small because the next primary must wait until its
+// clock reaches the mark.
 const (
 	headroomMillisDefault = 600
 	// headroomMillisHandover applies for handoverMillis after BeginHandover.
 	headroomMillisHandover, handoverMillis = 20, 5000
-	// A slow group sets the mark aheadRounds replication rounds ahead, up to aheadMillisMax.
+	// In a slow group the headroom is headroomRounds replication rounds, up to headroomMillisMax.
 	headroomRounds, headroomMillisMax = 4, 3000
 )
 
 // millisMax is the last millisecond that a Timestamp can hold.
 const millisMax = math.MaxUint64 >> txn.CounterBits
 
-// Oracle issues timestamps while its replica leads. A replica that has lost its role may apply marks of its
-// successor before it hears of the change, so the oracle uses only marks that its own lead proposed.
+// Oracle issues timestamps up to the high-water mark while its replica is the primary. A deposed primary may apply its
+// successor's marks before it learns of the view change, so the oracle uses only marks that it proposed in its own
+// term.
 type Oracle struct {
 	leading bool
-	// mark is the inherited mark, or the newest one that this lead proposed and saw applied. Invariant: last <=
-	// mark.
+	// mark is the inherited high-water mark, or the newest one confirmed in this term. Invariant: last <= mark.
 	mark txn.Timestamp
-	// applied is the replicated mark, proposed by any lead.
+	// applied is the replicated high-water mark, from any term.
 	applied txn.Timestamp
 	// last is the largest timestamp that any primary may have issued.
 	last txn.Timestamp
@@ -47,40 +48,40 @@ type Oracle struct {
 	roundMillis, handoverUntil uint64
 }
 
-// NewOracle returns an oracle that does not lead.
+// NewOracle returns an oracle that issues nothing until Lead.
 func NewOracle(Options) *Oracle { return &Oracle{} }
 
-// Lead begins to lead. mark is the replicated mark after all inherited operations are applied: earlier primaries
-// may have issued every timestamp up to it, and none above it.
+// Lead starts a term. mark is the replicated high-water mark after all inherited operations are applied: earlier
+// primaries may have issued every timestamp up to it, and none above it.
 func (o *Oracle) Lead(mark txn.Timestamp) {
 	o.leading, o.mark, o.applied, o.handoverUntil = true, mark, mark, 0
 	o.last = max(o.last, mark) // rule: AboveInherited
 }
 
-// Unlead stops leading.
+// Unlead ends the term.
 func (o *Oracle) Unlead() { o.leading = false }
 
-// Applied records that the replicated mark has risen, whichever lead proposed it.
+// Applied records that the replicated high-water mark has risen, whichever primary proposed it.
 func (o *Oracle) Applied(mark txn.Timestamp) {
 	o.applied = max(o.applied, mark) // rule: OwnMark
 }
 
-// Raised records that a mark proposed by this lead took effect in its own view, so that a later lead starts above
-// it.
+// Raised records that a high-water mark proposed in this term took effect in the same view. Every later term starts
+// above it, so the oracle may use it.
 func (o *Oracle) Raised(mark txn.Timestamp) { o.mark = max(o.mark, mark) }
 
-// Replicated records how long the last mark took from its proposal to its result.
+// Replicated records how long the last high-water mark took to replicate.
 func (o *Oracle) Replicated(millis uint64) { o.roundMillis = millis }
 
-// BeginHandover keeps the mark close to the clock for a while, so that the next primary can serve at once. It returns after how
-// many milliseconds the present mark is that close.
+// BeginHandover reduces the headroom for a while, so that the next primary can serve at once. It returns the
+// milliseconds until the clock is that close to the current high-water mark.
 func (o *Oracle) BeginHandover(nowMillis uint64) (waitMillis uint64) {
 	o.handoverUntil = nowMillis + handoverMillis
 	left := o.millisToMark(nowMillis)
 	return min(left-min(left, o.headroomMillis(nowMillis)), headroomMillisMax)
 }
 
-// headroomMillis returns how far ahead of the clock the next mark is set.
+// headroomMillis returns how far ahead of the clock the next high-water mark is set.
 func (o *Oracle) headroomMillis(nowMillis uint64) uint64 {
 	least := uint64(headroomMillisDefault)
 	if nowMillis < o.handoverUntil {
@@ -89,7 +90,7 @@ func (o *Oracle) headroomMillis(nowMillis uint64) uint64 {
 	return min(max(least, headroomRounds*o.roundMillis), headroomMillisMax)
 }
 
-// millisToMark returns the milliseconds until the mark is reached.
+// millisToMark returns the milliseconds until timestamps reach the high-water mark.
 func (o *Oracle) millisToMark(nowMillis uint64) uint64 {
 	return (o.mark - min(o.mark, max(timestampAt(nowMillis), o.last))).Millis()
 }
@@ -126,7 +127,7 @@ func (o *Oracle) Ready(nowMillis uint64) bool {
 	return o.leading && (o.mark == math.MaxUint64 || largest >= o.last && largest <= o.mark)
 }
 
-// NeedMark returns the mark to propose next, if a new one is needed now. It is always above the replicated mark,
+// NeedMark returns the high-water mark to propose, if a new one is needed now. It is always above the replicated mark,
 // because a lower one would have no effect.
 func (o *Oracle) NeedMark(nowMillis uint64) (mark txn.Timestamp, need bool) {
 	if !o.leading {
@@ -141,12 +142,12 @@ func (o *Oracle) NeedMark(nowMillis uint64) (mark txn.Timestamp, need bool) {
 		mark = math.MaxUint64
 	}
 	if mark <= o.applied && o.applied < math.MaxUint64 {
-		mark = o.applied + 1 // the result of one of this lead's own operations was unknown
+		mark = o.applied + 1 // an earlier proposal of this term had an unknown outcome
 	}
 	return mark, mark > o.mark
 }
 
-// Rest returns after how many milliseconds a new mark is needed, if few timestamps are issued until then.
+// Rest returns the milliseconds until a new high-water mark is needed, assuming that few timestamps are issued.
 func (o *Oracle) Rest(nowMillis uint64) uint64 {
 	left := o.millisToMark(nowMillis)
 	return min(left-min(left, o.headroomMillis(nowMillis)/2)+1, headroomMillisDefault)

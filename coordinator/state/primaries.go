@@ -7,9 +7,9 @@ import (
 
 // Errors for a report that is rejected.
 var (
-	// ErrStranger: no member of the group that may be primary has this number and address.
+	// ErrStranger means that the reporter's number and address match no member of the group that can be primary.
 	ErrStranger = errors.New("coordinator/state: not a member of that group")
-	// ErrEpoch: the primary's epoch is not that of the map.
+	// ErrEpoch means that the reporter's epoch differs from the map's.
 	ErrEpoch = errors.New("coordinator/state: not the group's present epoch")
 )
 
@@ -30,8 +30,8 @@ func (p Primary) newer(other Primary) bool {
 	return p.View > other.View
 }
 
-// Primaries holds the reported primaries. They are never logged, are lost when the process ends, and are only hints
-// for readers. There is at most one for each group of the map. The zero value is ready to use.
+// Primaries holds the reported primaries, at most one for each group. They are only routing hints, so they are kept in
+// memory and never logged. The zero value is ready to use.
 type Primaries struct {
 	known []Primary // ascending by group
 }
@@ -39,7 +39,7 @@ type Primaries struct {
 // NewPrimaries returns an empty Primaries.
 func NewPrimaries(Options) Primaries { return Primaries{} }
 
-// Check validates a primary's report about itself and, unless named is nil, about its group's members. If the map
+// Check validates a primary's report about itself and, unless members is nil, about its group's members. If the map
 // must change before Report can accept the report, Check returns that change. Errors are ErrStranger, ErrEpoch and
 // ErrLayout.
 func (p *Primaries) Check(current *Map, primary Primary, members *Group) (*ChangeGroup, error) {
@@ -55,7 +55,7 @@ func (p *Primaries) Check(current *Map, primary Primary, members *Group) (*Chang
 	case primary.Epoch == known.Epoch:
 		return nil, p.checkReporter(known, primary)
 	case members == nil:
-		return nil, ErrEpoch // it may be valid, but there is no way to tell
+		return nil, ErrEpoch // a later epoch cannot be verified without its members
 	}
 	if members.ID != primary.Group || members.Epoch != primary.Epoch {
 		return nil, malformed("the primary of group %d in epoch %d names the members of group %d in epoch %d",
@@ -121,5 +121,5 @@ func (p *Primaries) Of(group uint32) (Primary, bool) {
 	return p.known[at], true
 }
 
-// Forget drops everything.
+// Forget drops all reports.
 func (p *Primaries) Forget() { p.known = nil }

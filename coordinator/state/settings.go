@@ -40,7 +40,7 @@ func (g GroupSettings) Validate() error {
 	return nil
 }
 
-// Settings returns those of all groups that have some, ascending by group. The slice must not be changed.
+// Settings returns the recorded settings, ascending by group. The slice must not be modified.
 func (s *State) Settings() []GroupSettings {
 	if s.settings == nil {
 		return nil

@@ -11,37 +11,38 @@ import (
 
 // The formats of the log. Those before FormatUsers differ only in the map.
 const (
-	// FormatUsers is the first that has users.
+	// FormatUsers adds users.
 	FormatUsers = 5
-	// FormatSettings is the first that has the settings of groups, and the newest.
+	// FormatSettings adds the settings of groups. It is the newest format.
 	FormatSettings = 6
 )
 
-// Options of a State or an Oracle. Production uses the zero value.
+// Options are used only by tests. Production passes the zero value.
 type Options struct {
-	// Omit disables rules, for tests only.
+	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set
 }
 
 // Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser or RecordSettings.
 type Operation interface{ operation() }
 
-// Bootstrap sets the cluster's layout, once. Format is that with which the new log begins: FormatUsers or later, or 0.
+// Bootstrap sets the cluster's layout, once. Format is the new log's format: FormatUsers or later, or 0.
 type Bootstrap struct {
 	Map    *Map
 	Format uint32
 }
 
-// RaiseMark raises the mark. Timestamps up to it may be issued when it is applied.
+// RaiseMark raises the high-water mark. Once it is applied, timestamps up to Mark may be issued.
 type RaiseMark struct{ Mark txn.Timestamp }
 
 // ChangeGroup replaces a group's members by those of a later epoch.
 type ChangeGroup struct{ Group Group }
 
-// RaiseFormat gives the log a format; 0 means FormatUsers. Every member has confirmed before that it can read it.
+// RaiseFormat raises the log's format; 0 means FormatUsers. Every member must have confirmed that it can read the
+// format.
 type RaiseFormat struct{ Format uint32 }
 
-// ChangeUser changes the users.
+// ChangeUser changes the table of users.
 type ChangeUser struct{ Change grants.Change }
 
 func (Bootstrap) operation()   {}
@@ -56,7 +57,7 @@ type State struct {
 	mark    txn.Timestamp
 	format  uint32 // FormatUsers or later, or 0 for an earlier one
 	users   *grants.Table
-	// settings ascend by group; nil: there are none. It is a pointer so that State stays comparable.
+	// settings ascend by group, or are nil. The pointer keeps State comparable.
 	settings *[]GroupSettings
 }
 
@@ -83,7 +84,7 @@ func RestoreUsers(options Options, mark txn.Timestamp, current *Map, users *gran
 	return s, nil
 }
 
-// Format returns the log's format from FormatUsers on, or 0. It never falls.
+// Format returns the log's format, or 0 for one before FormatUsers. It never decreases.
 func (s *State) Format() uint32 { return s.format }
 
 // Users returns the users of the cluster.
@@ -92,7 +93,7 @@ func (s *State) Users() *grants.Table { return s.users }
 // Map returns the layout, or nil before there is one.
 func (s *State) Map() *Map { return s.current }
 
-// Mark returns the mark. No timestamp above it was ever issued.
+// Mark returns the high-water mark. No timestamp above it was ever issued.
 func (s *State) Mark() txn.Timestamp { return s.mark }
 
 // Apply executes an operation. It returns the reason if the operation had no effect, and nil otherwise. It is
@@ -134,7 +135,7 @@ func (s *State) bootstrap(first Bootstrap) error {
 	return nil
 }
 
-// changeUser changes the users if nobody else has changed them since.
+// changeUser applies a change of the users, unless another change came first.
 func (s *State) changeUser(change grants.Change) error {
 	if s.format < FormatUsers {
 		return fmt.Errorf("coordinator/state: the log has no users yet")
@@ -147,8 +148,8 @@ func (s *State) changeUser(change grants.Change) error {
 	return nil
 }
 
-// raiseMark sets the mark. The operation of an earlier primary may be applied after a later primary has raised the mark
-// higher.
+// raiseMark sets the high-water mark unless it is higher already, which happens when an earlier primary's operation is
+// applied late.
 func (s *State) raiseMark(mark txn.Timestamp) error {
 	if mark <= s.mark { // rule: MarkRises
 		return fmt.Errorf("coordinator/state: the mark is at %d already", s.mark)

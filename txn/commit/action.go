@@ -38,14 +38,14 @@ type Send struct {
 	Attempt txn.Attempt
 	// Copy numbers the machine's sends, starting at 1.
 	Copy uint32
-	// Undated, for a PrepareTxn or CommitOnePhase: the shard gets the attempt's timestamp; see Timestamp.Earlier.
+	// Undated is set in a PrepareTxn or CommitOnePhase whose timestamp the shard assigns; see Timestamp.Earlier.
 	Undated bool
-	// Txn is the shard's part, in a PrepareTxn or CommitOnePhase only. It must not be changed.
+	// Txn is the shard's part of a PrepareTxn or CommitOnePhase. It must not be modified.
 	Txn *txn.Transaction
 }
 
-// WantTimestamp asks for a new timestamp. The driver must request it after this action, not earlier. Only for the first
-// attempt it may be one that was requested since the transaction began, if it is above all versions that were read.
+// WantTimestamp asks for a new timestamp, which the driver must request after this action. For the first attempt only,
+// the driver may use a timestamp prefetched since the transaction began, if it is above all versions that were read.
 type WantTimestamp struct{}
 
 // WantTimer asks for a Timer with the same token after some milliseconds. The driver may add a random delay.
@@ -59,7 +59,7 @@ type Answer struct{ Outcome Outcome }
 
 // Done says that the machine has finished.
 type Done struct {
-	// Contradiction says that a shard gave an impossible answer, such as aborted for a committed transaction. An
+	// Contradiction reports that a shard contradicted the decision, for example by aborting a committed transaction. An
 	// invariant is broken, and the driver must report it.
 	Contradiction bool
 }
@@ -75,11 +75,11 @@ type OutcomeKind uint8
 
 // The kinds of outcome.
 const (
-	// Committed: every participant has prepared or committed it, and all later reads see it.
+	// Committed means that every participant has prepared or committed the transaction. All later reads see it.
 	Committed OutcomeKind = iota + 1
-	// Aborted: its last attempt can never commit, and there will be no other.
+	// Aborted means that the last attempt can never commit, and that no other follows.
 	Aborted
-	// Unknown: it may have committed or not; package terminate finds out.
+	// Unknown means that the transaction may or may not have committed. terminate.NewOutcome finds out.
 	Unknown
 )
 
@@ -92,16 +92,16 @@ func (k OutcomeKind) String() string {
 	return fmt.Sprintf("outcome %d", uint8(k))
 }
 
-// Outcome is the answer to the caller.
+// Outcome is the result of the commit.
 type Outcome struct {
 	Kind OutcomeKind
-	// Attempt is the one that committed, or the last one that was sent. It is zero (Number 0) if none was.
+	// Attempt is the attempt that committed, or the last one sent. It is zero if none was sent.
 	Attempt txn.Attempt
-	// Verdict is the shard's answer that caused an Aborted, or zero if no shard gave one.
+	// Verdict is the shard's response that caused an abort, or zero if there was none.
 	Verdict txn.Verdict
-	// Rerun, for Aborted: the caller's function may run again, as a new transaction.
+	// Rerun is set for Aborted if the caller may retry its function as a new transaction.
 	Rerun bool
-	// Forgotten, for Unknown: a participant has forgotten the attempt, so the outcome may never be known.
+	// Forgotten is set for Unknown if a participant has forgotten the attempt, so the outcome may never be known.
 	Forgotten bool
 }
 
@@ -111,8 +111,8 @@ type Event interface{ event() }
 // Timestamp answers a WantTimestamp.
 type Timestamp struct {
 	TS txn.Timestamp
-	// Earlier, for the first attempt: its participants get its timestamp, and TS is any that was issued before. It stands for the other
-	// one until a participant has said what that is.
+	// Earlier asks for a shard-assigned timestamp; only the first attempt can have one. TS is then a placeholder: any
+	// timestamp that was issued before. It identifies the attempt until a participant reports the real timestamp.
 	Earlier bool
 }
 
@@ -125,11 +125,11 @@ type Reply struct {
 // Failed says that a Send got no verdict.
 type Failed struct {
 	Send Send
-	// Certain: this copy certainly had no effect and will have none.
+	// Certain means that this copy had no effect and never will.
 	Certain bool
-	// WrongShard: the shard refused it because it does not serve one of the objects. Implies Certain.
+	// WrongShard means that the shard does not serve one of the keys. It implies Certain.
 	WrongShard bool
-	// Hopeless: another attempt would fail in the same way (an invalid request). Implies Certain.
+	// Hopeless means that the request is invalid, so a retry would fail too. It implies Certain.
 	Hopeless bool
 }
 

@@ -5,8 +5,8 @@ import (
 	"github.com/viewline/viewline/txn/internal/delivery"
 )
 
-// decide decides from the votes: committed, dead, or which participants to fence. The first decisive vote ends the
-// attempt. A participant that contradicts it is noticed when the decision is sent to it.
+// decide commits or aborts as soon as the votes allow it, and otherwise fences the participants that need it. A later
+// vote that contradicts the decision is detected when the decision is delivered.
 func (m *Machine) decide() {
 	everyPrepared, anyCommitted, anyAborted, anyForgotten := true, false, false, false
 	for i := range m.participants {
@@ -30,7 +30,7 @@ func (m *Machine) decide() {
 		m.abort()
 		return
 	case anyForgotten: // rule: ForgottenUnknown
-		// The shard can never prepare the attempt again, but may have committed it before it forgot.
+		// The shard can never prepare the attempt again, but may have committed it before it dropped the record.
 		m.answerForgotten()
 	}
 	m.sendFences()
@@ -45,8 +45,8 @@ func (m *Machine) answerForgotten() {
 	}
 }
 
-// commit answers the caller and sends the decision to all participants in the background. With a single
-// participant, the operation that validated the transaction has also installed it, so there is nothing to send.
+// commit reports success to the caller, and delivers the decision in the background. A single participant has already
+// installed the transaction, so nothing needs to be sent.
 func (m *Machine) commit() {
 	m.phase = decided
 	m.answer(Outcome{Kind: Committed})
@@ -59,9 +59,9 @@ func (m *Machine) commit() {
 	}
 }
 
-// abort ends an attempt that one participant will never prepare. It sends an abort to every participant that may
-// have prepared the attempt; then it begins the next attempt or answers the caller. An abort has to name the attempt's
-// timestamp. If that is not known, the terminators of the participants find out.
+// abort ends an attempt that some participant will never prepare. It sends AbortTxn to every participant that may have
+// prepared it, and then starts the next attempt or answers the caller. AbortTxn needs the attempt's timestamp; if the
+// shards assigned one that is still unknown, their terminators abort the attempt instead.
 func (m *Machine) abort() {
 	verdict, newTimestamp, permanent := m.abortCause()
 	m.phase, m.lastAbort = decided, verdict
@@ -79,8 +79,8 @@ func (m *Machine) abort() {
 	}
 }
 
-// abortCause returns the verdict that explains why the attempt failed, and whether a new timestamp may help. A verdict
-// after which the function must run again takes precedence.
+// abortCause returns the verdict that explains the abort, whether a new timestamp is enough, and whether every retry
+// would fail. A verdict that requires retrying the caller's function takes precedence.
 func (m *Machine) abortCause() (verdict txn.Verdict, newTimestamp, permanent bool) {
 	newTimestamp = true
 	for i := range m.participants {
@@ -99,8 +99,8 @@ func (m *Machine) abortCause() (verdict txn.Verdict, newTimestamp, permanent boo
 	return verdict, newTimestamp, permanent
 }
 
-// nextAttempt asks for a new timestamp: at once if the old timestamp was the problem, otherwise after a pause,
-// which gives an overloaded or changing shard time.
+// nextAttempt requests a new timestamp: at once if the old one was the problem, and otherwise after a backoff, which
+// gives an overloaded shard or a new primary time.
 func (m *Machine) nextAttempt(verdict txn.Verdict) {
 	switch verdict.Reason {
 	case txn.TooOld, txn.NeedsNewerTimestamp, txn.ReadByLater, txn.Fenced:
@@ -136,8 +136,7 @@ func (m *Machine) onDecisionResult(send Send, status txn.Status) {
 	}
 }
 
-// end tells all participants that no one will ask them about this transaction again. If the message is lost, the
-// shards find out by themselves.
+// end sends EndTxn, which lets the participants drop the transaction's record. If it is lost, they redrive the commit.
 func (m *Machine) end() {
 	for _, part := range m.parts {
 		m.send(EndTxn, part.Shard, m.attempt, nil)

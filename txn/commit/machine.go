@@ -12,9 +12,9 @@ type phase uint8
 
 const (
 	waitingForTimestamp phase = iota + 1
-	backingOff                // before it asks for the timestamp of the next attempt
-	preparing                 // the attempt may still commit or die
-	decided                   // committed, or dead with no attempt to follow
+	backingOff                // before the next attempt
+	preparing                 // the attempt may still commit or abort
+	decided                   // committed, or aborted with no further attempt
 	finished                  // Done was returned
 )
 
@@ -29,12 +29,12 @@ type Machine struct {
 	phase phase
 	// attempt is the last attempt that was sent; its Number is 0 before the first.
 	attempt txn.Attempt
-	// undated: its shard gives it its timestamp.
+	// shardAssigned is set while attempt.TS is only a placeholder; see Timestamp.Earlier.
 	shardAssigned bool
-	// firstTS is the timestamp of the first attempt; died is the reason why the last one failed.
+	// firstTS is the timestamp of the first attempt; lastAbort is the reason why the previous attempt aborted.
 	firstTS   txn.Timestamp
 	lastAbort txn.Verdict
-	// participants are the participants' states in that attempt, in the order of parts.
+	// participants has the state of each part in the current attempt.
 	participants []participant
 
 	answered  bool
@@ -43,7 +43,7 @@ type Machine struct {
 	decisions delivery.Tracker
 	requests  delivery.Requests
 	tokens    uint64            // numbers the timers
-	timers    map[uint64]func() // what each timer does; at most one for each fence and errand, and the pause
+	timers    map[uint64]func() // at most one for each fence and decision, and one before the next attempt
 	out       []Action
 
 	firstOut [4]Action // saves most transactions an allocation
@@ -110,7 +110,7 @@ func (m *Machine) String() string {
 	return fmt.Sprintf("commit of %v over %v: phase %d, answered %t, open %v", m.attempt, m.shards, m.phase, m.answered, m.requests.InFlight())
 }
 
-// endStep ends a step. It adds Done when nothing is outstanding.
+// endStep returns the step's actions, followed by Done if nothing is outstanding.
 func (m *Machine) endStep() []Action {
 	if m.answered && m.phase != finished && len(m.requests.InFlight()) == 0 && len(m.timers) == 0 {
 		m.phase = finished
@@ -151,8 +151,8 @@ func (m *Machine) answer(outcome Outcome) {
 	m.out = append(m.out, Answer{Outcome: outcome})
 }
 
-// onCancelled tells the caller what is certain at this point. Requests in progress continue, because they may
-// release other transactions.
+// onCancelled tells the caller what is certain at this point. Requests in flight continue, because they may unblock
+// other transactions.
 func (m *Machine) onCancelled() {
 	if m.cancelled || m.answered {
 		return
@@ -160,7 +160,7 @@ func (m *Machine) onCancelled() {
 	m.cancelled = true
 	switch {
 	case m.phase != preparing:
-		// No attempt was sent, or the last one is dead: nothing of this transaction can take effect any more.
+		// No attempt was sent, or the last one has aborted, so the transaction can have no effect.
 		m.phase = decided
 		m.answer(Outcome{Kind: Aborted})
 	default: // rule: CancelledUnknown

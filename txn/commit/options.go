@@ -29,15 +29,14 @@ type Options struct {
 	// participant is fenced. With 2 copies, a transaction can survive a change of primary without a new timestamp. 0
 	// means 1; the maximum is 8.
 	CopiesMax int
-	// TriesMax limits the tries of each fence, CommitTxn and AbortTxn once the caller has its answer; the
-	// terminators finish the rest. Until then a fence is repeated until it is answered or the caller stops waiting.
-	// 0 means 20.
+	// TriesMax limits the tries of each CommitTxn and AbortTxn, and of each fence once the caller has its answer; the
+	// terminators finish the rest. Until then a fence is retried without limit. 0 means 20.
 	TriesMax int
-	// BackoffMillisMin and BackoffMillisMax limit the pause before the next try, which doubles each time. 0 means 10
-	// and 1000.
+	// BackoffMillisMin and BackoffMillisMax bound the backoff before a retry, which doubles each time. 0 means 10 and
+	// 1000.
 	BackoffMillisMin uint32
 	BackoffMillisMax uint32
-	// Omit disables rules, for tests only.
+	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set
 }
 
@@ -95,8 +94,8 @@ type Part struct {
 // ErrParts means that the participants are not valid for a transaction.
 var ErrParts = errors.New("commit: bad participants")
 
-// checkParts checks that the participants are ascending and include the home shard. The home shard's record answers
-// for the transaction, so it takes part in every attempt even if it has nothing to read or write.
+// checkParts checks that the participants ascend and include the home shard. The home shard's record determines the
+// transaction's outcome, so it takes part in every attempt even if it has nothing to read or write.
 func checkParts(home txn.ShardID, parts []Part) error {
 	if len(parts) == 0 || len(parts) > txn.ParticipantsMax {
 		return fmt.Errorf("%w: there are %d, 1 to %d are allowed", ErrParts, len(parts), txn.ParticipantsMax)

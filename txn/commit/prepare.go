@@ -27,23 +27,23 @@ type sentCopy struct {
 	state  copyState
 }
 
-// participant is one participant in the current attempt.
+// participant is the state of one shard in the current attempt.
 type participant struct {
 	vote vote
-	// verdict is the last one with a reason: why the attempt is dead, or why it was refused.
+	// verdict explains the vote, or the last refusal.
 	verdict txn.Verdict
 	copies  []sentCopy
-	first   [1]sentCopy // where copies begins: mostly there is one
-	// mustFence: only a fence can find out the vote. It stays set until the vote is known.
+	first   [1]sentCopy // backs copies, which usually has one element
+	// mustFence is set while only a fence can determine the vote.
 	mustFence bool
-	// fencing: a fence, or the timer before the next one, is outstanding.
+	// fencing is set while a fence is in flight or its backoff runs.
 	fencing    bool
 	fenceTries int
 	permanent  bool
 	wrongShard bool
 }
 
-// setCopyState records the state of a copy. A copy that is known to be harmless stays so.
+// setCopyState records the state of a copy. The state copyRefused is final.
 func (p *participant) setCopyState(number uint32, state copyState) {
 	for i := range p.copies {
 		if p.copies[i].number == number && p.copies[i].state != copyRefused {
@@ -76,8 +76,8 @@ func (p *participant) mayHavePrepared() bool {
 	return p.vote == votePrepared || p.vote != voteAborted && !p.allCopiesRefused()
 }
 
-// needsOnlyNewTimestamp reports whether a new timestamp is all that the participant needs. An attempt that was fenced (by this
-// clerk after a lost copy, or by a terminator because it was too slow) may be repeated as it is.
+// needsOnlyNewTimestamp reports whether the participant may accept the same reads and writes with a new timestamp. That
+// includes a fenced attempt: this clerk fences after a lost copy, and a terminator fences a slow attempt.
 func (p *participant) needsOnlyNewTimestamp() bool {
 	reason := p.verdict.Reason
 	return reason.Retimeable() || reason == txn.Fenced || reason == txn.ReasonNone
@@ -124,7 +124,8 @@ func (m *Machine) sendPrepare(i int) {
 	m.participants[i].copies = append(m.participants[i].copies, sentCopy{number: sent.Copy})
 }
 
-// participantOf returns the participant's state if the send belongs to the attempt that is being prepared. Its timestamp may have been learned since.
+// participantOf returns the index of a request's participant, if the request belongs to the attempt being prepared. It
+// compares attempt numbers, because the timestamp may have replaced a placeholder since.
 func (m *Machine) participantOf(send Send) (int, bool) {
 	if m.phase != preparing || send.Attempt.Number != m.attempt.Number {
 		return 0, false
@@ -150,7 +151,7 @@ func (m *Machine) onReply(event Reply) {
 	}
 }
 
-// onVerdict handles a participant's answer about the attempt, to a copy or to a fence.
+// onVerdict handles a participant's response to a PrepareTxn, CommitOnePhase or Fence.
 func (m *Machine) onVerdict(i int, send Send, verdict txn.Verdict) {
 	p := &m.participants[i]
 	fence := send.Kind == Fence
@@ -179,28 +180,28 @@ func (m *Machine) onVerdict(i int, send Send, verdict txn.Verdict) {
 	}
 }
 
-// learnTimestamp learns the timestamp that a shard was given for the attempt. All others get the same.
+// learnTimestamp replaces the placeholder with the shard-assigned timestamp, which is the same at all participants.
 func (m *Machine) learnTimestamp(attempt txn.Attempt) {
 	if m.shardAssigned && attempt.Number == m.attempt.Number && attempt.TS > m.attempt.TS {
 		m.attempt.TS, m.shardAssigned = attempt.TS, false
 	}
 }
 
-// recordVote stores a vote that came from the log. It is final, except that a prepared attempt may turn out to be
-// committed; or, if the attempt is dead because of another participant, aborted or forgotten.
+// recordVote stores a logged vote. It is final, except that a prepared attempt may later be reported as committed or,
+// if another participant voted to abort, as aborted or forgotten.
 func (m *Machine) recordVote(p *participant, vote vote, verdict txn.Verdict) {
 	if p.vote == voteUnknown || p.vote == votePrepared {
 		if vote == voteAborted && p.verdict.Status == txn.StatusRefused && verdict.Reason == txn.Fenced {
-			verdict = p.verdict // the reason for the refusal says more than the later fence
+			verdict = p.verdict // the reason for the refusal is more useful than Fenced
 		}
 		p.vote, p.verdict = vote, verdict
 	}
 	p.mustFence = false
 }
 
-// onRefused handles a refusal that was not logged: this copy had no effect. A participant that does not know the
-// attempt and calls it too old will never prepare it. Any other refusal proves that only if every other copy is
-// known to be harmless.
+// onRefused handles a refusal that was not logged, which shows only that this copy had no effect. It counts as a vote
+// to abort if the reason is TooOld, which applies to every copy, or if all other copies were refused too. Otherwise the
+// participant must be fenced.
 func (m *Machine) onRefused(p *participant, send Send, verdict txn.Verdict) {
 	p.setCopyState(send.Copy, copyRefused)
 	if p.vote != voteUnknown {
@@ -252,8 +253,8 @@ func (m *Machine) onFailed(event Failed) {
 	}
 }
 
-// onLost handles a copy whose fate is unknown. If the options allow it, another copy is sent; otherwise only a
-// fence can find out.
+// onLost handles a copy whose outcome is unknown. It sends another copy if the options allow that; otherwise the
+// participant must be fenced.
 func (m *Machine) onLost(i int, send Send) {
 	p := &m.participants[i]
 	if send.Kind == Fence {
@@ -270,8 +271,7 @@ func (m *Machine) onLost(i int, send Send) {
 	}
 }
 
-// sendFences sends a fence to every participant whose state cannot be found out in another way, one fence at a time
-// each.
+// sendFences fences every participant that needs it, with at most one fence in flight for each.
 func (m *Machine) sendFences() {
 	for i := range m.participants {
 		p := &m.participants[i]
@@ -283,7 +283,7 @@ func (m *Machine) sendFences() {
 	}
 }
 
-// retryFence repeats a fence after a pause: without limit while the caller waits, and TriesMax times after that.
+// retryFence retries a fence after a backoff: without limit while the caller waits, and then up to TriesMax tries.
 func (m *Machine) retryFence(i int) {
 	p := &m.participants[i]
 	if !p.mustFence {

@@ -2,33 +2,33 @@ package commit
 
 import "github.com/viewline/viewline/internal/omit"
 
-// The machine's rules, by number. A test disables a rule through Options.Omit to show that it is necessary.
+// The safety rules, for Options.Omit. Only the mutant build can disable them.
 const (
-	// RuleEveryPrepared: committed means that every participant has answered prepared, not some of them.
+	// RuleEveryPrepared: the clerk commits only when every participant has prepared.
 	RuleEveryPrepared omit.Rule = iota
-	// RuleLostCopyFenced: a copy without an answer may have been logged; only a fence tells.
+	// RuleLostCopyFenced: a request without a response may have been logged, so its participant is fenced.
 	RuleLostCopyFenced
-	// RuleEveryCopyRefused: a refusal that was not logged is valid for its own copy only. It proves the attempt dead
-	// only if every copy sent to that participant is known to be harmless.
+	// RuleEveryCopyRefused: a refusal that was not logged aborts the attempt only if every other copy sent to that
+	// participant was refused too.
 	RuleEveryCopyRefused
-	// RuleDeadBeforeNext: the next attempt begins only when the last one is dead.
+	// RuleDeadBeforeNext: the next attempt starts only when the previous one can never commit.
 	RuleDeadBeforeNext
-	// RuleWrongShardFenced: a shard that refused a copy because it does not serve the object is fenced before the
-	// transaction runs again at another shard.
+	// RuleWrongShardFenced: a shard that does not serve a key is fenced before the transaction is retried at another
+	// shard.
 	RuleWrongShardFenced
 	// RuleWholeList: every PrepareTxn names all participants, for the terminators.
 	RuleWholeList
 	// RuleForgottenUnknown: a forgotten attempt may have committed, so it is never reported as aborted.
 	RuleForgottenUnknown
-	// RuleCancelledUnknown: cancelling does not stop requests in progress, so the outcome is reported as aborted
-	// only if the attempt is dead.
+	// RuleCancelledUnknown: cancellation does not stop requests in flight, so it is reported as an abort only if the
+	// attempt can never commit.
 	RuleCancelledUnknown
-	// RuleCommittedEverywhere: if one participant answers committed, the transaction is committed at all of them.
+	// RuleCommittedEverywhere: if one participant reports a commit, the transaction is committed at all of them.
 	RuleCommittedEverywhere
-	// RuleEndWhenApplied: END only after every participant has applied the commit.
+	// RuleEndWhenApplied: EndTxn is sent only after every participant has applied the commit.
 	RuleEndWhenApplied
-	// RuleAttemptSpan: the timestamps of one transaction's attempts must be close together. After that span a shard
-	// may have forgotten that the transaction was fenced and reported as aborted.
+	// RuleAttemptSpan: all attempts of a transaction lie within the attempt span, after which a shard may forget that
+	// the transaction was fenced and reported as aborted.
 	RuleAttemptSpan
 
 	ruleCount

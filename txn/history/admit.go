@@ -6,12 +6,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Admit pre-validates an attempt. If the attempt passes, it enters the in-flight list in the same step and admitted
-// is true; the caller then proposes Operation, behind those of earlier attempts, and calls Leave exactly once.
-// Otherwise the verdict is the answer: Refused with Op zero if nothing is logged about the attempt (another copy may
-// still prepare), Forgotten, or the decision in the log.
+// Admit validates an attempt on the primary. If it passes, it joins the in-flight list in the same step and admitted is
+// true. The caller must then propose Operation, after the operations of earlier attempts, and call RemoveInFlight
+// exactly once.
 //
-// Several copies of one attempt may be in flight; the log answers each of them.
+// Otherwise the verdict is the response: the decision in the log, Forgotten, or Refused with Op zero. Refused means
+// that nothing is logged about the attempt, so another copy of the request may still prepare it.
+//
+// Several copies of one attempt may be in flight; Apply returns a verdict for each.
 func (p *Primary) Admit(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
 	return p.admit(t, onePhase, false)
 }
@@ -40,7 +42,7 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 	found := s.checkOwnership(t)
 	if found.reason == txn.ReasonNone && !p.isDuplicate(t) {
 		found = s.validate(t, p)
-		if prefetched && (found.reason == txn.ReasonNone || found.reason == txn.Unfit) { // it may fit the later value
+		if prefetched && (found.reason == txn.ReasonNone || found.reason == txn.Unfit) { // the operation may fit the later value
 			if later := p.checkPrefetched(t); later.reason != txn.ReasonNone {
 				found = later
 			}
@@ -60,7 +62,8 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 	return txn.Verdict{}, true
 }
 
-// isDuplicate reports whether the same is in flight already. From format 2 on, stamps of the first copy would refuse the second.
+// isDuplicate reports whether an identical copy of t is in flight. From format 2 on such a copy skips validation,
+// because it would conflict with the read timestamps that the first copy raised.
 func (p *Primary) isDuplicate(t *txn.Transaction) bool {
 	copies := p.copies[t.Attempt]
 	return len(copies) > 0 && p.state.primaryValidates() && slices.Equal(copies[0].txn.Participants, t.Participants) &&
@@ -84,8 +87,8 @@ func (p *Primary) addInFlight(t *txn.Transaction, onePhase bool) {
 	p.commits++
 }
 
-// newOperation returns the entry for a transaction that is admitted. From format 2 on no replica validates it after that. So the stamps
-// of what it has read rise now, and not when it commits.
+// newOperation returns the log entry for an admitted transaction. From format 2 on no replica validates it again, so
+// the read timestamps of its keys rise now instead of at its commit.
 func (p *Primary) newOperation(t *txn.Transaction) PrepareTxn {
 	if !p.state.primaryValidates() {
 		return PrepareTxn{Lead: p.term, Txn: t}
@@ -102,15 +105,14 @@ func (p *Primary) newOperation(t *txn.Transaction) PrepareTxn {
 	return PrepareTxn{Lead: p.term, Txn: withoutReads(t), Decided: true, After: p.commits}
 }
 
-// Operation returns the operation for the log of the attempt that was admitted last.
+// Operation returns the log entry for the attempt that was admitted last.
 func (p *Primary) Operation() Operation { return p.lastOperation }
 
-// RemoveInFlight removes one copy of an attempt from the in-flight list, when its operation was applied or certainly never
-// will be. As long as that is unknown, the copy must stay. A copy that was admitted under another Lead is no longer
-// on the list.
-func (p *Primary) RemoveInFlight(lead uint64, attempt txn.Attempt) {
+// RemoveInFlight removes one copy of an attempt from the in-flight list. Call it only when the copy's operation has
+// been applied or certainly never will be. It ignores a copy that was admitted in another term.
+func (p *Primary) RemoveInFlight(term uint64, attempt txn.Attempt) {
 	copies := p.copies[attempt]
-	if lead != p.term || len(copies) == 0 {
+	if term != p.term || len(copies) == 0 {
 		return
 	}
 	p.inFlight.remove(copies[0])
@@ -126,8 +128,9 @@ func (p *Primary) RemoveInFlight(lead uint64, attempt txn.Attempt) {
 	p.wakeWaiters(attempt)
 }
 
-// isDraining reports whether a CommitOnePhase is lost or had no effect, and others that were proposed after it are still on
-// their way. These have no effect either. When the last of them has left, the numbers go on from what has committed.
+// isDraining reports whether a CommitOnePhase was lost or had no effect, and operations that were proposed after it are
+// still in flight. Their After is too high, so they will have no effect either. When the last of them is gone, the
+// primary resumes counting from the commits that were applied.
 func (p *Primary) isDraining() bool {
 	if p.commitLost && p.inFlight.len() == 0 {
 		p.commitLost, p.commits = false, p.state.commits
@@ -135,11 +138,12 @@ func (p *Primary) isDraining() bool {
 	return p.commitLost
 }
 
-// AddPendingFence notes that a Fence or an AbortTxn of an attempt is proposed. A copy behind that would have no effect, nor would
-// the transactions that have read its writes. So from format 2 on none is admitted until Ended is called.
+// AddPendingFence records that a Fence or AbortTxn for an attempt has been proposed. A copy of the attempt after it in
+// the log would have no effect, nor would transactions that read the copy's writes. So from format 2 on, the attempt is
+// not admitted until RemovePendingFence.
 func (p *Primary) AddPendingFence(attempt txn.Attempt) { p.pendingFences[withoutTimestamp(attempt)]++ }
 
-// RemovePendingFence takes Ending back, when the operation was applied or may have been lost.
+// RemovePendingFence undoes AddPendingFence, when the operation has been applied or may have been lost.
 func (p *Primary) RemovePendingFence(attempt txn.Attempt) {
 	attempt = withoutTimestamp(attempt)
 	if p.pendingFences[attempt]--; p.pendingFences[attempt] <= 0 {
@@ -147,26 +151,26 @@ func (p *Primary) RemovePendingFence(attempt txn.Attempt) {
 	}
 }
 
-// withoutTimestamp returns an attempt without its timestamp: another one may stand for that. See AdmitNow.
+// withoutTimestamp returns a map key that matches an attempt whether it has its timestamp or a placeholder.
 func withoutTimestamp(attempt txn.Attempt) txn.Attempt {
 	attempt.TS = 0
 	return attempt
 }
 
-// CloseTimestamp notes that an Advance to a threshold is proposed. From now on nothing at or below it is admitted: it could have no
-// effect, and others may have read its writes by then.
+// CloseTimestamp records that an Advance to threshold has been proposed. From now on nothing at or below it is
+// admitted: Apply would reject such a transaction after others may have read its writes.
 func (p *Primary) CloseTimestamp(threshold txn.Timestamp) { p.closed = max(p.closed, threshold) }
 
-// Closed returns the timestamp at or below which nothing is admitted, apart from the floor.
+// Closed returns the highest proposed or applied threshold. The floor is a separate limit.
 func (p *Primary) Closed() txn.Timestamp { return max(p.closed, p.state.threshold) }
 
-// AdmitShardAssigned is Admit for the first attempt of a transaction that came without a timestamp. The caller has asked the coordinator for t's
-// timestamp since it came. before is an earlier one, which the clerk knew. It stands for the attempt's in other requests about it, until
-// the clerk knows better: a Fence may follow from one that has got no answer.
+// AdmitShardAssigned is Admit for a first attempt that arrived without a timestamp. The caller must have requested t.TS
+// from the coordinator after the attempt arrived. The placeholder is an earlier timestamp that the clerk knew. It
+// identifies the attempt until the clerk learns the real one, for example in the Fence that follows a lost response.
 //
-// A commit or a Fence of the attempt may be forgotten when the record horizon has reached before. This copy would then commit a second
-// time, or after its clerk was told that it did not. The horizon stays below the threshold. So before has to be above all that it can
-// reach with the thresholds that are on their way now: they are applied first.
+// Once the record horizon reaches the placeholder, a commit or Fence of the attempt may be forgotten. This copy could
+// then commit a second time, or after its clerk was told that the attempt aborted. So the placeholder must be above
+// every record horizon that the thresholds in flight allow, because those are applied first.
 func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timestamp, onePhase bool) (verdict txn.Verdict, admitted bool) {
 	s, alias := p.state, attemptOf(t)
 	alias.TS = placeholder
@@ -185,7 +189,7 @@ func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timesta
 	switch {
 	case placeholder <= s.recordHorizonMaxAt(max(s.threshold, p.closed)): // rule: YoungNow
 		return s.refuse(txn.NeedsNewerTimestamp, alias), false
-	// another copy has another timestamp
+	// Each copy gets a different timestamp, so a second one is not recognized as a duplicate.
 	case p.shardAssigned[alias]: // rule: OneCopyNow
 		return s.refuse(txn.OtherLead, alias), false
 	}
@@ -194,14 +198,14 @@ func (p *Primary) AdmitShardAssigned(t *txn.Transaction, placeholder txn.Timesta
 	case admitted && onePhase:
 		p.shardAssigned[alias] = true
 		p.copies[t.Attempt][0].placeholder = placeholder
-	// that says that no copy can prepare, and the next one gets a new timestamp
+	// TooOld would promise that no copy can prepare, but the next copy gets a newer timestamp.
 	case verdict.Reason == txn.TooOld: // rule: NeverTooOldNow
 		verdict.Reason = txn.NeedsNewerTimestamp
 	}
 	return verdict, admitted
 }
 
-// forgetPlaceholder is called for the last copy in flight of an attempt.
+// forgetPlaceholder is called when the last copy of an attempt leaves the in-flight list.
 func (p *Primary) forgetPlaceholder(m *pendingTxn) {
 	if m.placeholder != 0 {
 		alias := m.txn.Attempt
@@ -210,18 +214,18 @@ func (p *Primary) forgetPlaceholder(m *pendingTxn) {
 	}
 }
 
-// prefetchedMillisMax is the age that a prefetched timestamp is assumed to have at most. Clerks use one for 100 ms.
+// prefetchedMillisMax is the assumed maximum age of a prefetched timestamp. Clerks use one for at most 100 ms.
 const prefetchedMillisMax = 1000
 
-// AdmitPrefetched is Admit for an attempt whose timestamp was issued before its caller asked to commit. Transactions with later
-// timestamps may have finished in between. The attempt is refused if one of them writes a key that it reads or writes, so that it
-// has the same effect as with a timestamp issued at the commit.
+// AdmitPrefetched is Admit for an attempt whose timestamp was issued before the application asked to commit.
+// Transactions with later timestamps may have finished in between. If one of them writes a key that the attempt reads
+// or writes, the attempt is refused. It therefore has the same effect as with a timestamp issued at the commit.
 func (p *Primary) AdmitPrefetched(t *txn.Transaction, onePhase bool) (verdict txn.Verdict, admitted bool) {
 	return p.admit(t, onePhase, true)
 }
 
-// checkPrefetched finds the keys of a transaction that another one writes with a later timestamp, or that may have expired
-// since. An Add, Max or Min is not overtaken by operations of its own kind, because their order makes no difference.
+// checkPrefetched finds the keys of t that another transaction writes with a later timestamp, or that may have expired
+// since t's timestamp. An Add, Max or Min commutes with operations of the same kind, so those do not count.
 func (p *Primary) checkPrefetched(t *txn.Transaction) (found refusal) {
 	for i := range t.Reads {
 		if p.hasWriteAbove(t, t.Reads[i].OID, func(txn.WriteKind) bool { return true }) {
@@ -243,7 +247,7 @@ func (p *Primary) checkPrefetched(t *txn.Transaction) (found refusal) {
 	return found
 }
 
-// expiresSoon reports whether the value below t's write may have expired when its caller asked to commit.
+// expiresSoon reports whether the value below t's write may have expired by the time the application asked to commit.
 func (p *Primary) expiresSoon(t *txn.Transaction, oid string) bool {
 	below := p.proposedVersion(oid, t.TS, t.ID, false)
 	return below.expiry() > t.TS && below.expiry().Before(prefetchedMillisMax) <= t.TS

@@ -7,8 +7,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Apply executes one operation of the log. It accepts every operation: the result of an invalid one says so.
-// Op-numbers must ascend. Data that the operation points to must not be changed later.
+// Apply executes one log operation. It never fails: an invalid operation has no effect, and its result says so.
+// Op-numbers must ascend. The state keeps the data that the operation points to, so the caller must not modify it.
 func (s *State) Apply(op txn.OpNumber, o Operation) Result {
 	var result Result
 	if many, ok := o.(CommitMany); ok {
@@ -58,7 +58,7 @@ func (s *State) dispatch(op txn.OpNumber, o Operation) txn.Verdict {
 	return s.noVerdict(op)
 }
 
-// noVerdict returns the answer of an operation that is not about one attempt.
+// noVerdict returns the verdict of an operation that does not concern a single attempt.
 func (s *State) noVerdict(op txn.OpNumber) txn.Verdict {
 	return txn.Verdict{Shard: s.options.Shard, View: s.termView, Op: op}
 }
@@ -85,8 +85,8 @@ func (s *State) applyAssignSlots(o AssignSlots) {
 	case o.Shard != s.options.Shard || !validSlots(o.Slots) || !validPlan(&o.Plan, s.format):
 		s.invariantBreaks++
 	case s.hasSlots && (!slices.Equal(s.slots, o.Slots) || !s.plan.Equal(&o.Plan)):
-		// A newer map version with the same slots is no contradiction: the version also counts membership changes,
-		// which may happen between the proposals of two primaries.
+		// The map version is not compared. It also counts membership changes, which may happen between the proposals of
+		// two primaries.
 		s.invariantBreaks++
 	case !s.hasSlots:
 		s.changed = true
@@ -94,7 +94,7 @@ func (s *State) applyAssignSlots(o AssignSlots) {
 	}
 }
 
-// validPlan reports whether a log of this format may have a plan.
+// validPlan reports whether the plan is well formed and allowed in this log format.
 func validPlan(plan *placement.Plan, format uint32) bool {
 	return plan.ByHash() || format >= FormatPlan && plan.Validate() == nil
 }
@@ -126,7 +126,7 @@ func (s *State) applyAdvance(o Advance) {
 		s.changed, s.threshold = true, o.Threshold
 	}
 	versions, records := min(o.VersionHorizon, s.threshold), min(o.RecordHorizon, s.recordHorizonMax()) // rule: HorizonsBelowThreshold
-	compacts := o.VersionHorizon > 0                                                                    // otherwise it only raises the threshold, as a mark for watches
+	compacts := o.VersionHorizon > 0                                                                    // otherwise only the threshold rises, to resolve timestamps for watches
 	s.horizonBlocked = s.horizonBlocked && !compacts
 	if smallest, ok := s.line.minTimestamp(); ok && smallest <= versions { // rule: FoldBelowPrepared
 		versions, s.horizonBlocked = smallest-1, true
@@ -144,8 +144,8 @@ func (s *State) applyAdvance(o Advance) {
 	}
 }
 
-// recordHorizonMax returns how far the record horizon may rise. An attempt that can still prepare is above the
-// threshold, so the first attempt of its transaction is above this value.
+// recordHorizonMax returns the limit of the record horizon. An attempt that can still prepare is above the threshold,
+// so the first attempt of its transaction is above this limit.
 func (s *State) recordHorizonMax() txn.Timestamp { return s.recordHorizonMaxAt(s.threshold) }
 
 func (s *State) recordHorizonMaxAt(threshold txn.Timestamp) txn.Timestamp {
@@ -155,33 +155,36 @@ func (s *State) recordHorizonMaxAt(threshold txn.Timestamp) txn.Timestamp {
 	return threshold - min(threshold, s.options.AttemptSpan)
 }
 
-// verdict returns an answer about an attempt that is a decision of the log, made or recorded at op.
+// verdict returns a verdict that was logged at op.
 func (s *State) verdict(status txn.Status, reason txn.Reason, attempt txn.Attempt, op txn.OpNumber) txn.Verdict {
 	return txn.Verdict{
 		Status: status, Reason: reason, Attempt: attempt, Shard: s.options.Shard, View: s.termView, Op: op,
 	}
 }
 
-// refuse returns the answer that this copy had no effect.
+// refuse returns the verdict that this copy of a request had no effect.
 func (s *State) refuse(reason txn.Reason, attempt txn.Attempt) txn.Verdict {
 	return s.verdict(txn.StatusRefused, reason, attempt, 0)
 }
 
-// invariantViolation counts an operation that is impossible as long as all parts keep the rules.
+// invariantViolation counts and refuses an operation that a correct clerk or primary never sends.
 func (s *State) invariantViolation(attempt txn.Attempt) txn.Verdict {
 	s.invariantBreaks++
 	return s.refuse(txn.Invariant, attempt)
 }
 
-// setRecord replaces the record of a transaction; known is the present one, or nil.
+// setRecord replaces a transaction's current record, which may be nil, with next.
 func (s *State) setRecord(id txn.TxnID, record *txnRecord, next txnRecord) {
 	s.changed = true
 	s.records.set(id, record, next)
 }
 
-// applyPrepare applies a PrepareTxn or CommitOnePhase. The order of its steps matters. Known attempts are answered
-// first, because an answer has no effect. Then the Lead decides whether this copy may have an effect. Then an older
-// attempt is removed, because this attempt proves that it is dead. Only then do the rules check the attempt itself.
+// applyPrepare applies a PrepareTxn or CommitOnePhase. The order of its steps matters:
+//
+//  1. A known attempt gets its recorded verdict. That is safe in any term, because it has no effect.
+//  2. An operation from another term, or one that depends on a lost commit, is refused.
+//  3. An older attempt leaves the line: this attempt proves that it can never commit.
+//  4. The attempt is validated, unless the primary has done so.
 func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.Verdict {
 	t := o.Txn
 	if !s.wellFormedTxn(t) || onePhase && !t.OnePhase() || o.Decided && len(t.Reads) > 0 || len(t.Ranges)+len(t.Conditions) > 0 {
@@ -198,7 +201,7 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 		default:
 		}
 		if onePhase && o.Decided && verdict.Status == txn.StatusCommitted && s.mayTakeEffect(o) { // rule: OnlyCommitsCount
-			s.commits++ // who has read what this copy writes has read what the first one wrote
+			s.commits++ // a reader of this duplicate's writes saw those of the committed copy
 		}
 		return verdict
 	}
@@ -212,7 +215,7 @@ func (s *State) applyPrepare(op txn.OpNumber, o *PrepareTxn, onePhase bool) txn.
 		record = s.removePrepared(t.ID, record, *record)
 	}
 	var found refusal
-	if o.Decided { // by a primary for which the shard served its objects; slots never change
+	if o.Decided { // the primary has checked ownership too, and slots never change
 		if s.tooOld(t.TS) {
 			found.reason = txn.TooOld
 		}
@@ -242,8 +245,8 @@ func attemptOf(t *txn.Transaction) txn.Attempt {
 	return t.Attempt
 }
 
-// answerFromRecord answers an attempt that is already decided, in the same way in Apply and at the front. It returns false if
-// the attempt has to be validated.
+// answerFromRecord returns the verdict for an attempt that is already prepared, decided or forgotten. It returns false
+// if the attempt must be validated. Apply and Admit share it.
 func (s *State) answerFromRecord(record *txnRecord, t *txn.Transaction) (txn.Verdict, bool) {
 	status := statusOf(record, t.Attempt)
 	switch status {
@@ -268,8 +271,8 @@ func (s *State) answerFromRecord(record *txnRecord, t *txn.Transaction) (txn.Ver
 	return verdict, true
 }
 
-// reserveRecord makes sure that one more transaction can be recorded. If necessary it raises the record horizon, by as
-// little as possible and only as far as allowed. It returns false if there is no room.
+// reserveRecord reports whether the table has space for a transaction's record. If necessary it raises the record
+// horizon, as little as possible and at most to recordHorizonMax.
 func (s *State) reserveRecord(record *txnRecord) bool {
 	if record != nil {
 		return true
@@ -291,7 +294,7 @@ func (s *State) lineIsFull(record *txnRecord) bool {
 	return s.line.len() >= s.options.PreparedMax && (record == nil || record.prepared == nil)
 }
 
-// reject records that the attempt can never prepare here, and returns the reason.
+// reject records that the attempt can never prepare on this shard, and returns the verdict.
 func (s *State) reject(op txn.OpNumber, record *txnRecord, t *txn.Transaction, found refusal) txn.Verdict {
 	next := txnRecord{
 		number: t.Number, ts: t.TS, status: txn.StatusAborted, reason: found.reason, op: op,
@@ -306,8 +309,8 @@ func (s *State) reject(op txn.OpNumber, record *txnRecord, t *txn.Transaction, f
 	return verdict
 }
 
-// removePrepared removes the prepared attempt of a transaction from the line. What is left of its next record replaces the known
-// one and is returned; nil if there is nothing left.
+// removePrepared removes a transaction's prepared attempt from the line and replaces its record with next. It returns
+// the stored record, or nil if nothing had to be kept.
 func (s *State) removePrepared(id txn.TxnID, record *txnRecord, next txnRecord) *txnRecord {
 	s.removeFromLine(record.prepared)
 	next.prepared = nil
@@ -322,8 +325,8 @@ func (s *State) removeFromLine(m *pendingTxn) {
 	}
 }
 
-// install adds the transaction's writes as versions with its timestamp, raises the read stamps of its reads, and
-// records the commit; known is the present record, or nil.
+// install commits a transaction: it adds the writes as versions, raises the read timestamps and records the decision.
+// The current record may be nil.
 func (s *State) install(op txn.OpNumber, t *txn.Transaction, record *txnRecord) {
 	for i := range t.Writes {
 		w := &t.Writes[i]
@@ -338,7 +341,6 @@ func (s *State) install(op txn.OpNumber, t *txn.Transaction, record *txnRecord) 
 	})
 }
 
-// applyCommit applies a CommitTxn.
 func (s *State) applyCommit(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
 	if !wellFormed(attempt) {
 		return s.invariantViolation(attempt)
@@ -368,7 +370,7 @@ func (s *State) applyCommit(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
 	return s.invariantViolation(attempt)
 }
 
-// applyCommitMany applies a CommitMany. Releases that do not know it apply no log of this format.
+// applyCommitMany refuses a CommitMany in an older format, whose log may be applied by releases that lack it.
 func (s *State) applyCommitMany(op txn.OpNumber, o CommitMany) Result {
 	if s.format < FormatCommitMany || len(o.Attempts) > CommitManyMax {
 		s.invariantBreaks++
@@ -382,7 +384,6 @@ func (s *State) applyCommitMany(op txn.OpNumber, o CommitMany) Result {
 	return all
 }
 
-// applyAbort applies an AbortTxn.
 func (s *State) applyAbort(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
 	if !wellFormed(attempt) {
 		return s.invariantViolation(attempt)
@@ -404,8 +405,8 @@ func (s *State) applyAbort(op txn.OpNumber, attempt txn.Attempt) txn.Verdict {
 	return s.recordedVerdict(record, status, attempt)
 }
 
-// abortPrepared removes an attempt from the line and records it as aborted. If a later attempt is already decided,
-// that record answers for this attempt too.
+// abortPrepared removes an attempt from the line and records it as aborted. If a later attempt is already decided, its
+// record is kept and covers this attempt too.
 func (s *State) abortPrepared(op txn.OpNumber, record *txnRecord, attempt txn.Attempt) txn.Verdict {
 	participants := record.prepared.txn.Participants
 	next := *record
@@ -419,7 +420,7 @@ func (s *State) abortPrepared(op txn.OpNumber, record *txnRecord, attempt txn.At
 	return s.verdict(txn.StatusAborted, txn.Fenced, attempt, op)
 }
 
-// recordTombstone makes sure that an unknown attempt cannot prepare later.
+// recordTombstone records an unknown attempt as aborted, so that a delayed PrepareTxn cannot prepare it.
 func (s *State) recordTombstone(op txn.OpNumber, record *txnRecord, attempt txn.Attempt, everyLater bool) txn.Verdict {
 	if s.mayBeForgotten(attempt) {
 		return s.verdict(txn.StatusForgotten, txn.Forgotten, attempt, op)
@@ -437,7 +438,6 @@ func (s *State) recordTombstone(op txn.OpNumber, record *txnRecord, attempt txn.
 	return s.verdict(txn.StatusAborted, txn.Fenced, attempt, op)
 }
 
-// applyFence applies a Fence.
 func (s *State) applyFence(op txn.OpNumber, o Fence) txn.Verdict {
 	if !wellFormed(o.Attempt) {
 		return s.invariantViolation(o.Attempt)
@@ -452,7 +452,7 @@ func (s *State) applyFence(op txn.OpNumber, o Fence) txn.Verdict {
 	return s.recordTombstone(op, record, o.Attempt, o.EveryLater)
 }
 
-// fenceEveryLater closes a known transaction and answers for the relevant attempt; see Fence.
+// fenceEveryLater closes a known transaction to later attempts and returns the verdict described at Fence.
 func (s *State) fenceEveryLater(record *txnRecord, attempt txn.Attempt) txn.Verdict {
 	if !record.closed {
 		next := *record
@@ -472,8 +472,8 @@ func (s *State) fenceEveryLater(record *txnRecord, attempt txn.Attempt) txn.Verd
 	}
 }
 
-// applyEnd applies an EndTxn. It drops records only below the record horizon: above it, a late copy of a PrepareTxn or a
-// question about the outcome may still arrive.
+// applyEnd marks commits as applied everywhere. Their records are dropped only below the record horizon: above it, a
+// delayed PrepareTxn or a request for the outcome may still arrive.
 func (s *State) applyEnd(ids []txn.TxnID) {
 	for _, id := range ids {
 		record := s.records.get(id)

@@ -11,16 +11,16 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Limits of one Object record. An object with more versions takes several records in a row. A single version may be
-// larger than ObjectRecordBytesMax.
+// Limits of one Object record. A key with more versions takes several consecutive records. A single version may exceed
+// ObjectRecordBytesMax.
 const (
 	ObjectRecordVersionsMax = 256
 	ObjectRecordBytesMax    = 1 << 20
 )
 
-// Record is one element of a checkpoint. A checkpoint has one Header, then Objects ascending by OID, Prepareds
-// ascending by timestamp, Decisions ascending by TxnID (Compare) and ReadStamps ascending by OID. Data that a
-// record points to belongs to the state and must not be changed.
+// Record is one element of a checkpoint. A checkpoint has one Header, then Object records ascending by OID, Prepared
+// records ascending by timestamp, Decision records ascending by TxnID.Compare, and ReadStamp records ascending by OID.
+// The data that a record points to belongs to the state and must not be modified.
 type Record interface{ record() }
 
 // Header holds the fields of a state that are not collections.
@@ -39,27 +39,27 @@ type Header struct {
 	Slots           []uint16
 	Plan            placement.Plan
 	InvariantBreaks uint64
-	// Format is that of the log; 0 means 1. Commits are the decided CommitOnePhase under this Lead that have committed; in format 1
-	// there are none. From format 2 on there are no ReadStamps, and what is Prepared has no reads.
+	// Format is the log format; 0 means 1. From format 2 on, a checkpoint has no ReadStamp records and no reads in its
+	// Prepared records, and Commits counts the CommitOnePhase operations that have committed in the current term.
 	Format  uint32
 	Commits uint64
 }
 
-// Object holds some or all versions of one object, newest first.
+// Object holds some or all versions of one key, newest first.
 type Object struct {
 	OID      string
 	Versions []Version
 }
 
-// Version is one write of an object.
+// Version is one write of a key.
 type Version struct {
 	TS        txn.Timestamp
 	Installed txn.OpNumber
 	Kind      txn.WriteKind
 	Value     []byte
-	// Expires is when the value expires that a Put or SetIfAbsent sets; 0: never.
+	// Expires is the expiry that a Put or SetIfAbsent sets, or 0 for none.
 	Expires txn.Timestamp
-	// Print is that of a Put into which older writes were folded; 0: that of its timestamp alone.
+	// Print is the fingerprint of a Put into which older writes were compacted. Zero means the fingerprint of TS alone.
 	Print uint64
 }
 
@@ -77,13 +77,13 @@ type Decision struct {
 	Reason       txn.Reason
 	Op           txn.OpNumber
 	Participants []txn.ShardID
-	// Ended: every participant has applied the commit.
+	// Ended reports that every participant has applied the commit.
 	Ended bool
-	// Closed: no later attempt may prepare.
+	// Closed reports that no later attempt may prepare.
 	Closed bool
 }
 
-// ReadStamp is the timestamp of an object's largest committed reader.
+// ReadStamp is a key's read timestamp: the highest timestamp of a committed transaction that read it.
 type ReadStamp struct {
 	OID string
 	TS  txn.Timestamp
@@ -119,8 +119,8 @@ func (s *State) snapshotData() snapshotData {
 	}
 }
 
-// Snapshot captures the current state. This is cheap: pages and trees are shared, and a later Apply copies what it
-// changes. It must not be called concurrently with other methods.
+// Snapshot captures the current state. It is cheap, because pages and trees are copied on write. It must not be called
+// concurrently with other methods.
 func (s *State) Snapshot() *Snapshot {
 	c := s.snapshotData()
 	c.order, c.objects = c.order.Copy(), s.objects.pages.copy()
@@ -140,7 +140,7 @@ func (c *snapshotData) each(fn func(Record) error) error {
 		return err
 	}
 	var reads []ReadStamp
-	var versions []Version // the memory for those of all objects
+	var versions []Version // reused for all keys
 	var err error
 	c.order.Scan(func(n orderEntry) bool {
 		o := c.objects.at(n.number)
@@ -164,7 +164,7 @@ func (c *snapshotData) each(fn func(Record) error) error {
 	return nil
 }
 
-// eachRecord passes the versions to fn, in the memory behind room, which it returns. An object with many versions takes several records.
+// eachRecord passes a key's versions to fn as one or more records. It builds them in buffer and returns that for reuse.
 func (o *object) eachRecord(buffer []Version, fn func(Record) error) (used []Version, err error) {
 	next, size := Object{OID: o.oid, Versions: buffer}, 0
 	o.each(txn.Timestamp(^uint64(0)), func(v *version) bool {
@@ -203,8 +203,7 @@ func (c *snapshotData) eachTransaction(fn func(Record) error) error {
 	return nil
 }
 
-// decision returns what is remembered of a transaction in addition to its Prepared record, and false if there is
-// nothing more.
+// decision returns a transaction's Decision record, or false if its Prepared record says everything.
 func (r *recordEntry) decision(shard txn.ShardID) (Decision, bool) {
 	switch {
 	case r.number != 0:
@@ -254,7 +253,7 @@ type restorer struct {
 	count int
 	stage int // of the last record; the record types must come in order
 
-	lastObject  string        // the OID of the last Object
+	lastObject  string        // the key of the last Object
 	lastVersion txn.Timestamp // its last version
 	versions    []Version     // of that object, newest first
 	lastTS      txn.Timestamp // of the last Prepared
@@ -360,7 +359,7 @@ func (r *restorer) object(o Object) error {
 	return nil
 }
 
-// install adds the versions of the last object, the oldest first, as changes are made of what is below them.
+// install adds the versions of the last key, oldest first, because an atomic operation needs the value below it.
 func (r *restorer) install() {
 	for i := len(r.versions) - 1; i >= 0; i-- {
 		r.state.versions.install(r.lastObject, r.versions[i])
@@ -369,7 +368,7 @@ func (r *restorer) install() {
 	r.versions = r.versions[:0]
 }
 
-// wellFormedVersion reports whether the log can have a version of this kind.
+// wellFormedVersion reports whether a version is valid in the state's log format.
 func (s *State) wellFormedVersion(v *Version) bool {
 	write := txn.WriteEntry{Kind: v.Kind, Value: v.Value}
 	if v.Expires|txn.Timestamp(v.Print) == 0 && !isAtomicOp(v.Kind) {
@@ -379,8 +378,8 @@ func (s *State) wellFormedVersion(v *Version) bool {
 		(v.Print == 0 || v.Kind == txn.Put)
 }
 
-// violatesHorizon reports whether a version contradicts the version horizon: at or below it there are no tombstones, and
-// each object has at most one version.
+// violatesHorizon reports whether compaction would have removed a version: at or below the version horizon, a key has
+// at most one version, which is an unexpired Put.
 func (r *restorer) violatesHorizon(oid string, v Version) bool {
 	horizon := r.state.versions.horizon
 	if v.TS > horizon {

@@ -1,15 +1,37 @@
-// Package history is the state of one shard: the versions of its objects, the history line (the prepared
-// transactions in timestamp order), the decision records and the horizons. State is the replicated
-// part: a deterministic state machine that every replica of the shard's group runs over the same log. Front is the
-// volatile part, which only the primary has: operations in flight, read stamps, and waiting requests. The Front decides
-// what the log gets; in format 1 of the log (format.go), each State has read stamps too and decides again.
+// Package history is the transactional state of one shard. It validates commits, and stores the versions of keys, the
+// prepared transactions and the decisions.
 //
-// The rules are those of Adya, Gruber, Liskov and Maheshwari (SIGMOD 1995), with the full check against later
-// transactions, versions in timestamp order, and two-phase commit without a decision group: a transaction is
-// committed as soon as every participant has logged it as prepared. Every rule has a number in rules.go and a test
-// that shows what goes wrong without it.
+// Concurrency control is optimistic, after Adya, Gruber, Liskov and Maheshwari (SIGMOD 1995), with several versions
+// of each key. Timestamps define the serial order. An attempt prepares only if its reads are current at its timestamp
+// and no later reader would miss its writes. A transaction is committed as soon as every participant has logged it as
+// prepared; package terminate finishes it if its clerk fails.
 //
-// The shard server and the simulator may import this package. It has no goroutine, no clock and no I/O. A State and
-// its Front must be used by one goroutine at a time. The read-only methods of State may run concurrently with each
-// other, and a Snapshot may be read at any time.
+// # Where a commit is validated
+//
+// [State] is the replicated state machine, which every replica runs over the shard's log. [Primary] adds what only
+// the primary knows: the operations in flight, the read timestamps and the waiting requests. A commit takes this path:
+//
+//  1. [Primary.Admit] (admit.go) receives the shard's part of an attempt and checks the limits.
+//  2. validate.go checks its reads and writes for conflicts. Start reading there.
+//  3. The shard server replicates [Primary.Operation].
+//  4. [State.Apply] (apply.go) puts the attempt on the history line, or commits it if it has only this participant.
+//     Only in log format 1 (format.go) does Apply validate again.
+//  5. A [CommitTxn] installs the writes as versions (versions.go), or an [AbortTxn] discards them. Either leaves a
+//     transaction record (records.go), which answers duplicate requests and fences.
+//
+// # Terms
+//
+//   - history line: the prepared, undecided transactions in timestamp order (line.go).
+//   - read timestamp: the highest timestamp at which a key or range was read (readtimestamps.go).
+//   - proposed state: the applied state plus the commits in flight (proposed.go).
+//   - term, floor: the period in which one primary admits transactions, and the timestamp above which it does
+//     ([BeginTerm]).
+//   - threshold: no transaction may prepare at or below it.
+//   - version horizon, record horizon: older versions are compacted, and older records are dropped. Both stay at or
+//     below the threshold ([Advance]).
+//
+// rules.go lists the safety rules, each of which has a test that fails without it.
+//
+// The package has no goroutines, clock or I/O. A State and its Primary must be used by one goroutine at a time. The
+// read-only methods of State may run concurrently with each other, and a [Snapshot] may be read at any time.
 package history

@@ -2,36 +2,37 @@ package history
 
 import "github.com/viewline/viewline/txn"
 
-// FormatNewest is the newest format of a group's log. In format 1 every replica validates a transaction again when it
-// applies it. From format 2 on, the primary decides, and the others install what it has decided. So they need no reads and
-// no read stamps.
+// FormatNewest is the newest format of a shard's log.
 //
-// What the primary relied on must then be in the log. It has read only what is applied, what a CommitTxn is on its way for,
-// which is proof enough, and what a CommitOnePhase writes that is on its way. Therefore each entry says how many of those
-// were proposed before it under its Lead (After), and has no effect unless that many have committed.
+// In format 1 every replica validates a transaction again when it applies it. From format 2 on only the primary
+// validates, so the log contains no reads and the backups keep no read timestamps.
 //
-// From format 3 on, one entry can have many commits: see CommitMany. From format 4 on a shard answers scans, can get its slots
-// with a Plan (see Own), and has the changes of txn.WriteEntry.Change and objects that expire.
+// The log must then contain everything that the primary's validation relied on. The primary reads applied writes, the
+// writes of transactions whose CommitTxn is in flight, and the writes of CommitOnePhase operations in flight. Only the
+// last kind can fail to commit. So each entry records how many CommitOnePhase operations were proposed before it in its
+// term (After), and has no effect unless exactly that many have committed.
+//
+// Format 3 adds CommitMany. Format 4 adds scans, placement plans (AssignSlots), atomic operations and TTLs.
 const FormatNewest = 4
 
 const (
 	formatFirst = 1
 	// FormatCommitMany is the first format with CommitMany.
 	FormatCommitMany = 3
-	// FormatScans is the first format of a log whose shard may be scanned: every release that knows it knows scans. An older one
-	// would become primary and then neither answer them nor check what was scanned.
+	// FormatScans is the first format in which a shard serves scans. It keeps out older releases, which as primary
+	// would neither serve scans nor validate scanned ranges.
 	FormatScans = 4
-	// FormatPlan is the first format in which an Own may have a Plan.
+	// FormatPlan is the first format in which AssignSlots may have a Plan.
 	FormatPlan = 4
-	// FormatAtomicOps is the first format with all kinds of writes, with objects that expire, and with prints of what was read.
+	// FormatAtomicOps is the first format with atomic operations, TTLs, conditions and fingerprints of reads.
 	FormatAtomicOps = 4
 )
 
-// primaryValidates reports whether the primary decides.
+// primaryValidates reports whether validation happens only on the primary, and not again in Apply.
 func (s *State) primaryValidates() bool { return s.format > formatFirst }
 
-// raiseFormat begins another format. What was read up to now lies at or below the floor of the Lead that does this, so
-// no transaction can write below it any more.
+// raiseFormat switches to a newer format and drops the replicated reads. That is safe because all reads so far are at
+// or below the new term's floor, where no transaction can write.
 func (s *State) raiseFormat(format uint32) {
 	s.format = format
 	s.keyReads.clear()
@@ -61,8 +62,8 @@ func withoutReads(t *txn.Transaction) *txn.Transaction {
 	return &decided
 }
 
-// mayTakeEffect reports whether an entry may have an effect: it was admitted under the present Lead, in the format of that, and all
-// that it may have read has committed.
+// mayTakeEffect reports whether an entry's admission is still valid: it was admitted in the current term and format,
+// and every CommitOnePhase whose writes it may have read has committed.
 func (s *State) mayTakeEffect(o *PrepareTxn) bool {
 	if o.Lead != s.term { // rule: Lead
 		return false
@@ -73,7 +74,7 @@ func (s *State) mayTakeEffect(o *PrepareTxn) bool {
 	return !o.Decided || o.After == s.commits // rule: After (true)
 }
 
-// NeedsAtomicOps reports whether a transaction needs a log with FormatChanges.
+// NeedsAtomicOps reports whether a transaction needs a log with FormatAtomicOps.
 func NeedsAtomicOps(t *txn.Transaction) bool {
 	for i := range t.Writes {
 		if needsAtomicOps(&t.Writes[i]) {

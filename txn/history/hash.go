@@ -9,8 +9,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Hash covers the whole replicated state. It is equal on all replicas that have applied the same number of
-// operations. It reads everything; Snapshot().Hash() returns the same and may run concurrently with other methods.
+// Hash returns a hash of the whole replicated state. It is equal on all replicas that have applied the same operations.
+// It takes time linear in the state; Snapshot().Hash() returns the same and may run concurrently with other methods.
 func (s *State) Hash() [sha256.Size]byte {
 	c := s.snapshotData()
 	return c.hash()
@@ -105,7 +105,8 @@ func (d *digest) transaction(t *txn.Transaction) {
 	}
 }
 
-// kind hashes a kind of write, and what else there is if any of that is not 0.
+// kind hashes a write's kind. It includes the expiry and fingerprint only if one is set, so that plain writes hash as
+// in older releases.
 func (d *digest) kind(kind txn.WriteKind, expires, fingerprint uint64) {
 	if expires|fingerprint == 0 {
 		d.numbers(uint64(kind))

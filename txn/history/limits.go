@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	// unreachableTxnsMax limits the undecided transactions that need a shard that does not answer. It is enough to notice
-	// when the shard is back, and for its traffic from then on.
+	// unreachableTxnsMax limits the undecided transactions that involve one unreachable shard. It admits enough of them
+	// to notice when the shard returns, and to carry its first traffic.
 	unreachableTxnsMax = 1024
-	// entryBytes is the approximate cost of an entry in a read or write set, without its oid and value.
+	// entryBytes is the approximate memory of an entry in a read or write set, without its key and value.
 	entryBytes = 128
-	// fenceReserveRatio is the fraction of the decisions (one part in fencePart) that is reserved for fences and aborts, so
-	// that a transaction can always be ended.
+	// fenceReserveRatio reserves one in this many records for fences and aborts, so that a transaction can always be
+	// terminated.
 	fenceReserveRatio = 64
 )
 
@@ -34,7 +34,7 @@ func usageOf(t *txn.Transaction) usage {
 	return usage{txns: 1, bytes: bytes}
 }
 
-// updateUsage adds a transaction to the loads, or removes it.
+// updateUsage adds a transaction to the line's usage or subtracts it, depending on change.
 func (l *line) updateUsage(t *txn.Transaction, change func(usage, usage) usage) {
 	size := usageOf(t)
 	l.total = change(l.total, size)
@@ -46,14 +46,16 @@ func (l *line) updateUsage(t *txn.Transaction, change func(usage, usage) usage) 
 	}
 }
 
-// SetUnreachable sets the shards that do not answer at the moment. Only a few transactions that need one of them may
-// prepare, because they would stay undecided, and block their objects, until the shard is back.
+// SetUnreachable sets the shards that currently do not respond. Only a few transactions that involve such a shard may
+// prepare, because they stay undecided and block their keys until it returns.
 func (p *Primary) SetUnreachable(shards map[txn.ShardID]bool) { p.unreachable = shards }
 
-// checkLineCapacity reports whether the line has no room for another transaction, and why. It predicts the limit that Apply
-// would meet, as if everything in flight would prepare. The transactions that need one shard may take at most as
-// much as they leave free for others, in number and in bytes. So however long a shard is away, there is room for
-// transactions of the other shards. Only the primary applies this limit, so it may differ between replicas.
+// checkLineCapacity returns why the history line cannot take t, or "". It counts operations in flight as prepared, to
+// predict the limit in Apply.
+//
+// The transactions that involve one other shard may use at most as much capacity as they leave free, in number and in
+// bytes. So an outage of one shard never blocks transactions with the others. Only the primary enforces this limit, so
+// it may differ between replicas.
 func (p *Primary) checkLineCapacity(t *txn.Transaction) string {
 	s := p.state
 	total := s.line.total.plus(p.inFlight.total)
@@ -78,14 +80,13 @@ func (p *Primary) checkLineCapacity(t *txn.Transaction) string {
 	return ""
 }
 
-// checkCapacity reports whether there is no room for one more operation, and why. In the worst case the caller has to try
-// again.
+// checkCapacity returns why the primary cannot admit another operation now, or "". The clerk can retry later.
 func (p *Primary) checkCapacity(t *txn.Transaction, record *txnRecord, onePhase bool) string {
 	s, inFlight := p.state, p.inFlight.len()
 	if inFlight >= p.options.InFlightMax {
 		return fmt.Sprintf("%d operations are on their way into the log", inFlight)
 	}
-	if !onePhase && (record == nil || record.prepared == nil) { // an older attempt is replaced by this one
+	if !onePhase && (record == nil || record.prepared == nil) { // otherwise t replaces its older attempt
 		if why := p.checkLineCapacity(t); why != "" {
 			return why
 		}
@@ -104,36 +105,36 @@ func (p *Primary) checkCapacity(t *txn.Transaction, record *txnRecord, onePhase 
 	return ""
 }
 
-// The approximate memory for bookkeeping, without names and values. An object with one version has 256 bytes, as
-// BenchmarkSizes in shardserver measures.
+// The approximate memory overhead, without keys and values. A key with one version takes 256 bytes, as measured by
+// BenchmarkSizes in shardserver.
 const (
 	objectBytes      = 160
 	versionOnlyBytes = 96
 	decisionBytes    = 240
 )
 
-// bytes is the approximate memory of the objects without their versions.
+// bytes returns the approximate memory of the table, without versions.
 func (t *objectTable) bytes() int64 { return t.keyBytes + objectBytes*int64(len(t.numbers)) }
 
-// Bytes returns approximately how much memory the state needs for its objects, transactions and decisions.
+// Bytes returns the approximate memory of the state's keys, versions, prepared transactions and records.
 func (s *State) Bytes() int64 {
 	return s.objects.bytes() + s.versions.valueBytes + versionOnlyBytes*int64(s.versions.count) +
 		decisionBytes*int64(s.records.len()) + int64(s.line.total.bytes)
 }
 
-// Bytes returns State.Bytes and what the front needs for read stamps and for the transactions in flight.
+// Bytes returns State.Bytes plus the memory of the primary's read timestamps and transactions in flight.
 func (p *Primary) Bytes() int64 {
 	return p.state.Bytes() + p.keyReads.objects.bytes() + int64(p.inFlight.total.bytes)
 }
 
-// SetMemoryMax changes FrontOptions.MemoryMax.
+// SetMemoryMax changes PrimaryOptions.MemoryMax.
 func (p *Primary) SetMemoryMax(bytes int64) { p.options.MemoryMax = bytes }
 
-// checkMemory returns an error if there is no memory for a transaction. Only the primary applies this limit, so it may
-// differ between replicas. One that makes no object larger always passes: otherwise there would be no way to make room.
+// checkMemory returns an error if a transaction would exceed MemoryMax. A transaction that adds no data always passes,
+// so that users can free memory. Only the primary enforces this limit, so it may differ between replicas.
 func (p *Primary) checkMemory(t *txn.Transaction) *txn.LimitError {
 	limit := p.options.MemoryMax
-	if limit == 0 || len(t.Writes) == 0 || len(p.copies[t.Attempt]) > 0 { // a copy is counted already
+	if limit == 0 || len(t.Writes) == 0 || len(p.copies[t.Attempt]) > 0 { // a duplicate is already counted
 		return nil
 	}
 	bytes := p.Bytes() + int64(usageOf(t).bytes)
@@ -143,7 +144,7 @@ func (p *Primary) checkMemory(t *txn.Transaction) *txn.LimitError {
 	return &txn.LimitError{Name: txn.ShardMemory, Limit: uint64(limit), Actual: uint64(bytes)}
 }
 
-// growsData reports whether a transaction makes an object larger, or a new one.
+// growsData reports whether a transaction creates a key or makes a value longer.
 func (p *Primary) growsData(t *txn.Transaction) bool {
 	for i := range t.Writes {
 		w := &t.Writes[i]

@@ -9,35 +9,36 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// pendingTxn is a transaction on a line: prepared, or in flight at the primary.
+// pendingTxn is an undecided transaction: prepared, or in flight at the primary.
 type pendingTxn struct {
 	txn *txn.Transaction
-	op  txn.OpNumber // where it was prepared; 0 in flight
+	op  txn.OpNumber // the operation that prepared it; 0 while in flight
 	// sequence distinguishes copies of one attempt in flight; 0 for a prepared transaction.
 	sequence uint64
-	// commits: its operation in flight also commits it, or the front has proposed its CommitTxn. after: its operation is a
-	// decided one, and this is its After.
+	// committing is set if the transaction is in the proposed state: its operation in flight is a CommitOnePhase, or
+	// the primary has proposed its CommitTxn.
 	committing  bool
-	after       uint64
-	placeholder txn.Timestamp // the one that stood for its own until it was admitted; 0: none did. See AdmitNow
-	// access are the users of what it writes and then of what it reads, if its line has lists.
+	after       uint64        // its operation's PrepareTxn.After
+	placeholder txn.Timestamp // see AdmitShardAssigned; 0 if the clerk chose the timestamp
+	// access has an element for each written key and then each read key, while the line is indexed.
 	access []*keyAccess
 }
 
-// lineEntry is the position of a member in the order of timestamps.
+// lineEntry is an element of a line's timestamp index.
 type lineEntry struct {
 	ts      txn.Timestamp
 	pending *pendingTxn // nil only in a search key, which sorts before all entries with its timestamp
 }
 
-// line is a set of undecided transactions, indexed by timestamp, by written objects and by read objects.
+// line is a set of undecided transactions, indexed by timestamp and by key. There are two: the history line of State
+// holds the prepared transactions, and the in-flight list of Primary holds the admitted ones that are not yet applied.
 type line struct {
 	byTS *btree.BTreeG[lineEntry]
-	// objects has the users of each object. The line of a State shares it with that of its Front.
+	// objects holds the index by key. The two lines share it, so validation needs one lookup for each key.
 	objects  *objectTable
-	inFlight bool // it is that of a Front
-	indexed  bool // its members are in the lists of their objects; in format 2 only the primary asks for that
-	// total is the total load; needing is the load of the transactions that have each shard as a participant.
+	inFlight bool // this is the in-flight list
+	indexed  bool // the index by key is built; from format 2 on only the primary needs it
+	// total is the usage of all transactions, and byParticipant that of the transactions that involve each shard.
 	total         usage
 	byParticipant map[txn.ShardID]usage
 }
@@ -53,7 +54,7 @@ func entryLess(a, b lineEntry) bool {
 	return a.pending != b.pending && compareTied(a.pending, b.pending) < 0
 }
 
-// compareTied orders members with equal timestamps, which only copies and faulty clocks produce.
+// compareTied orders transactions with equal timestamps, which only duplicates and faulty clocks produce.
 func compareTied(a, b *pendingTxn) int {
 	if a == nil || b == nil {
 		return cmp.Compare(boolToInt(a != nil), boolToInt(b != nil))
@@ -89,7 +90,7 @@ func (l *line) remove(m *pendingTxn) {
 	}
 }
 
-// index adds a member to the lists of its objects.
+// index adds a transaction to the access lists of its keys.
 func (l *line) index(m *pendingTxn) {
 	m.access = make([]*keyAccess, 0, len(m.txn.Writes)+len(m.txn.Reads))
 	for i := range m.txn.Writes {
@@ -121,13 +122,13 @@ func (l *line) unindex(m *pendingTxn) {
 	m.access = nil
 }
 
-// useObjects lets the line use another table of objects from now on, and forgets what its front has proposed.
+// useObjects switches the line to another index by key, and forgets which commits the primary has proposed.
 func (l *line) useObjects(objects *objectTable) {
 	l.each(func(m *pendingTxn) { m.committing, m.access = false, nil })
 	l.objects, l.indexed = objects, false
 }
 
-// dropIndex is for a new Lead: probably another replica will need the lists.
+// dropIndex frees the index by key at the start of a term, when another replica is probably the primary.
 func (l *line) dropIndex() {
 	if l.indexed {
 		l.each(l.unindex)
@@ -135,7 +136,7 @@ func (l *line) dropIndex() {
 	}
 }
 
-// find returns the number of an object, to ask for its users.
+// find returns a key's number in the index, which it builds on first use.
 func (l *line) find(oid string) uint32 {
 	if !l.indexed {
 		l.indexed = true
@@ -144,7 +145,7 @@ func (l *line) find(oid string) uint32 {
 	return l.objects.find(oid)
 }
 
-// accessOf returns the users of an object.
+// accessOf returns the undecided transactions on both lines that access a key.
 func (l *line) accessOf(oid string) *keyAccess { return l.objects.accessOf(l.find(oid)) }
 
 func (l *line) each(fn func(*pendingTxn)) {
@@ -160,7 +161,7 @@ func (l *line) minTimestamp() (txn.Timestamp, bool) {
 	return first.ts, ok
 }
 
-// otherAt returns a member with exactly this timestamp that does not belong to the transaction self.
+// otherAt returns a transaction other than self with exactly this timestamp, or nil.
 func (l *line) otherAt(ts txn.Timestamp, self txn.TxnID) (found *pendingTxn) {
 	l.byTS.Ascend(lineEntry{ts: ts}, func(e lineEntry) bool {
 		if e.ts == ts && e.pending.txn.ID != self {
@@ -171,26 +172,26 @@ func (l *line) otherAt(ts txn.Timestamp, self txn.TxnID) (found *pendingTxn) {
 	return found
 }
 
-// spareAccessMax limits the lists that are kept for other objects.
+// spareAccessMax limits the keyAccess values that are pooled for reuse.
 const spareAccessMax = 1024
 
-// keyAccess are the undecided transactions that use one object, each list ascending by timestamp. Nearly always a list has at
-// most one.
+// keyAccess lists the undecided transactions that read or write one key, in timestamp order. A list rarely has more
+// than one element.
 type keyAccess struct {
-	number   uint32 // of the object
+	number   uint32 // of the key in its objectTable
 	prepared accessLists
 	inFlight accessLists
 	envelope *envelope // covers all writers; nil until a validation needs it
 }
 
-// accessLists are those on one line.
+// accessLists are a key's writers and readers on one line.
 type accessLists struct{ writers, readers []*pendingTxn }
 
 func (u *keyAccess) isEmpty() bool {
 	return len(u.prepared.writers)+len(u.prepared.readers)+len(u.inFlight.writers)+len(u.inFlight.readers) == 0
 }
 
-// writers returns the lists of both lines.
+// writers returns the writers on the history line and those in flight.
 func (u *keyAccess) writers() [2][]*pendingTxn {
 	return [2][]*pendingTxn{u.prepared.writers, u.inFlight.writers}
 }
@@ -204,7 +205,6 @@ func (u *keyAccess) eachWriterAbove(ts txn.Timestamp, fn func(*pendingTxn)) {
 	}
 }
 
-// listsOf returns those on the line in flight, or on that of what is prepared.
 func (u *keyAccess) listsOf(inFlight bool) *accessLists {
 	if inFlight {
 		return &u.inFlight
@@ -212,7 +212,7 @@ func (u *keyAccess) listsOf(inFlight bool) *accessLists {
 	return &u.prepared
 }
 
-// acquireAccess returns the users of an object, to which one is to be added at once.
+// acquireAccess returns a key's access lists, creating them if necessary. The caller must add a transaction at once.
 func (t *objectTable) acquireAccess(oid string) *keyAccess {
 	number, known := t.numbers[oid]
 	if !known {
@@ -228,7 +228,7 @@ func (t *objectTable) acquireAccess(oid string) *keyAccess {
 	return t.access[number]
 }
 
-// newAccess returns users of no object. Their lists keep their room, so that few have to grow.
+// newAccess returns empty access lists, from the pool if possible, to reuse their capacity.
 func (t *objectTable) newAccess() *keyAccess {
 	last := len(t.spareAccess) - 1
 	if last < 0 {
@@ -239,7 +239,7 @@ func (t *objectTable) newAccess() *keyAccess {
 	return u
 }
 
-// releaseAccess is called when a user has left an object.
+// releaseAccess returns a key's access lists to the pool if they are empty.
 func (t *objectTable) releaseAccess(u *keyAccess) {
 	if !u.isEmpty() || t.access[u.number] != u {
 		return
@@ -251,7 +251,7 @@ func (t *objectTable) releaseAccess(u *keyAccess) {
 	}
 }
 
-// accessOf returns the users of an object by its number, which may be nowhere.
+// accessOf returns the access lists for a key's number, which may be noObject.
 func (t *objectTable) accessOf(number uint32) *keyAccess {
 	if int(number) < len(t.access) && t.access[number] != nil {
 		return t.access[number]
@@ -285,7 +285,7 @@ func comparePending(a, b *pendingTxn) int {
 	return cmp.Or(cmp.Compare(a.txn.TS, b.txn.TS), compareTied(a, b))
 }
 
-// eachBetween calls fn for the members of a list with timestamps from..to, ascending, until it returns false.
+// eachBetween calls fn for the transactions in list with timestamps in [from, to], ascending, until fn returns false.
 func eachBetween(list []*pendingTxn, from, to txn.Timestamp, fn func(*pendingTxn) bool) {
 	pos, _ := slices.BinarySearchFunc(list, from, func(m *pendingTxn, ts txn.Timestamp) int { return cmp.Compare(m.txn.TS, ts) })
 	for _, m := range list[pos:] {
@@ -295,7 +295,7 @@ func eachBetween(list []*pendingTxn, from, to txn.Timestamp, fn func(*pendingTxn
 	}
 }
 
-// firstOther returns the first member of a list with a timestamp in from..to that does not belong to the transaction self.
+// firstOther returns the first transaction other than self with a timestamp in [from, to], or nil.
 func firstOther(list []*pendingTxn, from, to txn.Timestamp, self txn.TxnID) (found *pendingTxn) {
 	eachBetween(list, from, to, func(m *pendingTxn) bool {
 		if m.txn.ID != self {

@@ -8,34 +8,34 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// object is everything that the log says of one object. Its versions are in blocks, ascending by timestamp. Snapshots
-// share the blocks: a change replaces a block, unless it only appends to the newest one.
+// object holds the versions and the read timestamp of one key. The versions ascend by timestamp and are stored in
+// blocks. Snapshots share the blocks, so a block is copied before any modification other than an append to the newest.
 type object struct {
 	oid    string
 	newest []version     // the newest block
-	older  [][]version   // the other blocks, which few objects have
-	readTS txn.Timestamp // the largest reader; 0 if the object has no stamp of its own
+	older  [][]version   // the other blocks; few keys have any
+	readTS txn.Timestamp // the read timestamp; 0 if the key has none of its own
 }
 
-// objectTable has every object that has a version, a read stamp or users.
+// objectTable numbers and stores every key that has a version, a read timestamp or an undecided transaction.
 type objectTable struct {
 	numbers  map[string]uint32
 	pages    pages[object]
-	free     []uint32                  // numbers without an object
-	order    *btree.BTreeG[orderEntry] // nil: nobody asks for it
-	empty    object                    // what is known of all others
-	keyBytes int64                     // bytes of their names
+	free     []uint32                  // unused numbers
+	order    *btree.BTreeG[orderEntry] // the keys in order; nil in a table that is never scanned
+	empty    object                    // returned for unknown keys
+	keyBytes int64                     // the total length of the keys
 
-	// access has those of each object by its number; see line.objects.
+	// access holds the undecided transactions of each key, by number; see line.objects.
 	access      []*keyAccess
 	spareAccess []*keyAccess
-	noAccess    keyAccess // those of all other objects
+	noAccess    keyAccess // returned for keys without any
 }
 
-// noObject is the number of an object that is not in a table.
+// noObject is the number of a key that is not in the table.
 const noObject = ^uint32(0)
 
-// orderEntry is the number of an object, in the order of the names.
+// orderEntry is an element of the index of keys in byte order.
 type orderEntry struct {
 	oid    string
 	number uint32
@@ -45,12 +45,12 @@ func newObjectTable() *objectTable {
 	return &objectTable{numbers: map[string]uint32{}, order: newTree(func(a, b orderEntry) bool { return a.oid < b.oid })}
 }
 
-// newTree returns a tree that can be copied cheaply. Its items must not be changed.
+// newTree returns a copy-on-write B-tree. Its items must not be modified.
 func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// find returns the number of an object, or nowhere.
+// find returns a key's number, or noObject.
 func (t *objectTable) find(oid string) uint32 {
 	if number, ok := t.numbers[oid]; ok {
 		return number
@@ -58,7 +58,7 @@ func (t *objectTable) find(oid string) uint32 {
 	return noObject
 }
 
-// get returns an object that must not be changed. It is empty if nothing is known of it.
+// get returns a key's object for reading. The object of an unknown key is empty.
 func (t *objectTable) get(oid string) *object {
 	if number, ok := t.numbers[oid]; ok {
 		return t.pages.at(number)
@@ -66,7 +66,7 @@ func (t *objectTable) get(oid string) *object {
 	return &t.empty
 }
 
-// mutable returns an object to be changed at once, and its number.
+// mutable returns a key's object for immediate modification, and its number. It adds an unknown key.
 func (t *objectTable) mutable(oid string) (*object, uint32) {
 	number, ok := t.numbers[oid]
 	if !ok {
@@ -75,7 +75,7 @@ func (t *objectTable) mutable(oid string) (*object, uint32) {
 	return t.pages.mutable(number), number
 }
 
-// add gives a number to an object that has none. The object must then be changed.
+// add assigns a number to a new key. The caller must then give it a version, a read timestamp or a transaction.
 func (t *objectTable) add(oid string) uint32 {
 	number := allocateNumber(&t.free, len(t.numbers))
 	t.numbers[oid] = number
@@ -87,7 +87,7 @@ func (t *objectTable) add(oid string) uint32 {
 	return number
 }
 
-// removeIfUnused removes an object if nothing is left of it.
+// removeIfUnused removes a key that has no version, read timestamp or undecided transaction.
 func (t *objectTable) removeIfUnused(number uint32) {
 	o := t.pages.at(number)
 	if len(o.newest) > 0 || o.readTS != 0 || int(number) < len(t.access) && t.access[number] != nil {
@@ -102,14 +102,13 @@ func (t *objectTable) removeIfUnused(number uint32) {
 	t.free = append(t.free, number)
 }
 
-// pageItems is small, because a page is copied for the first change after a snapshot.
+// pageItems is small because the first write after a snapshot copies the page.
 const pageItems = 16
 
-// pages keeps items under numbers from 0. A copy is cheap: it shares the pages, and the original copies a page before
-// it changes it.
+// pages is a copy-on-write array. A copy shares all pages, and the original clones a page before it modifies it.
 type pages[T any] struct {
 	all []*page[T]
-	// generation is how many copies were made. A page that has a smaller number belongs to some of them too.
+	// generation counts the copies. A page of an older generation is shared with at least one of them.
 	generation uint64
 }
 
@@ -118,10 +117,10 @@ type page[T any] struct {
 	items      [pageItems]T
 }
 
-// at returns an item that must not be changed.
+// at returns an item for reading.
 func (p *pages[T]) at(number uint32) *T { return &p.all[number/pageItems].items[number%pageItems] }
 
-// mutable returns an item that may be changed until the next copy.
+// mutable returns an item that may be modified until the next copy.
 func (p *pages[T]) mutable(number uint32) *T {
 	for int(number/pageItems) >= len(p.all) {
 		p.all = append(p.all, &page[T]{generation: p.generation})
@@ -135,7 +134,7 @@ func (p *pages[T]) mutable(number uint32) *T {
 	return &(*pos).items[number%pageItems]
 }
 
-// allocateNumber returns a number that is free; used is how many are not.
+// allocateNumber takes a number from the free list, or else returns used, the count of numbers in use.
 func allocateNumber(free *[]uint32, used int) uint32 {
 	last := len(*free) - 1
 	if last < 0 {

@@ -10,30 +10,31 @@ import (
 // Operation is one entry of the shard's log: one of the types below.
 type Operation interface{ operation() }
 
-// BeginTerm starts the service of a new primary. Number must be one more than that of the last applied Lead; otherwise
-// the operation has no effect. Floor is a timestamp that was fetched after all inherited log entries were applied.
-// No new transaction may prepare at or below it, which protects all snapshot reads that earlier primaries served
-// from memory.
+// BeginTerm starts a term: the period in which one primary admits transactions. The wire format calls it Lead.
+//
+// Number must be one more than the current term; otherwise the operation has no effect. Floor is a timestamp that the
+// new primary fetched after it applied all inherited log entries. No transaction may prepare at or below it, which
+// protects the reads whose timestamps earlier primaries kept only in memory.
 type BeginTerm struct {
 	Number uint64
 	View   uint64
 	Floor  txn.Timestamp
-	// Format is that of the log from here on, if it is larger than the present one.
+	// Format becomes the log format if it is newer than the current one.
 	Format uint32
 }
 
-// PrepareTxn puts an attempt on the history line if the rules allow it. Lead is the number of the Lead under which
-// the primary pre-validated it.
+// PrepareTxn puts an attempt on the history line if it passes validation. Lead is the term in which it was admitted.
 type PrepareTxn struct {
 	Lead uint64
 	Txn  *txn.Transaction
-	// Decided: the log has format 2 or a later one, and the primary has decided that the transaction prepares. Txn has no reads.
+	// Decided is set from format 2 on: the primary has validated the transaction, and Txn has no reads.
 	Decided bool
-	// After is how many decided CommitOnePhase were proposed before this operation under its Lead.
+	// After is the number of CommitOnePhase operations with Decided that were proposed earlier in the same term.
 	After uint64
 }
 
-// CommitOnePhase does everything in one step, when this shard is the only participant. The fields are those of PrepareTxn.
+// CommitOnePhase prepares and commits in one step a transaction whose only participant is this shard. Its fields are
+// those of PrepareTxn.
 type CommitOnePhase struct {
 	Lead    uint64
 	Txn     *txn.Transaction
@@ -51,16 +52,15 @@ type CommitMany struct{ Attempts []txn.Attempt }
 // CommitManyMax is the largest number of attempts in a CommitMany.
 const CommitManyMax = 256
 
-// AbortTxn removes an attempt from the line and makes sure that it cannot prepare later. The sender must have proof
-// that the attempt is dead.
+// AbortTxn removes an attempt from the line and prevents it from preparing later. The sender must have proof that the
+// attempt can never commit.
 type AbortTxn struct{ Attempt txn.Attempt }
 
-// Fence asks for the state of an attempt and makes sure that it cannot prepare later.
+// Fence returns the status of an attempt and prevents it from preparing later, so the result is final.
 //
-// With EveryLater, no later attempt of the transaction can prepare either, and the answer is about the relevant
-// attempt, which may be another one: the committed attempt if there is one, else the prepared one, else the highest
-// attempt known to be aborted. The Verdict has that attempt with its timestamp, and its participants unless it was
-// aborted without ever having prepared.
+// With EveryLater, no later attempt of the transaction can prepare either. The verdict is then about the attempt that
+// determines the transaction's outcome: the committed one, else the prepared one, else the highest one known to be
+// aborted. It includes that attempt's timestamp, and its participants unless it was aborted without having prepared.
 type Fence struct {
 	Attempt    txn.Attempt
 	EveryLater bool
@@ -69,9 +69,8 @@ type Fence struct {
 // EndTxn says that every participant has applied the commit of these transactions.
 type EndTxn struct{ IDs []txn.TxnID }
 
-// Advance raises the threshold and the horizons, each as far as the rules allow: the horizons stay at or below the
-// threshold, and the version horizon stays below the smallest timestamp on the line. It has no effect under any
-// Lead but the current one.
+// Advance raises the threshold and the horizons. The horizons stay at or below the threshold, and the version horizon
+// stays below every prepared transaction. Advance has no effect unless Lead is the current term.
 type Advance struct {
 	Lead           uint64
 	Threshold      txn.Timestamp
@@ -79,12 +78,13 @@ type Advance struct {
 	RecordHorizon  txn.Timestamp
 }
 
-// AssignSlots assigns the shard its slots, once. Slots are ascending and below txn.SlotCount.
+// AssignSlots assigns the shard its slots, once. The wire format calls it Own. Slots ascend and are below
+// txn.SlotCount.
 type AssignSlots struct {
 	MapVersion uint64
 	Shard      txn.ShardID
 	Slots      []uint16
-	// Plan decides the slots of objects. Unless it is zero, which means Options.SlotOf, the log must have FormatPlan.
+	// Plan maps keys to slots. The zero Plan means Options.SlotOf; any other requires FormatPlan.
 	Plan placement.Plan
 }
 
@@ -101,38 +101,39 @@ func (AssignSlots) operation()    {}
 
 // Result is the result of applying an Operation.
 type Result struct {
-	// Verdict is about an attempt; for CommitMany, Lead, EndTxn, Advance and Own only its Shard, View and Op are set.
+	// Verdict is the status of the operation's attempt. For CommitMany, BeginTerm, EndTxn, Advance and AssignSlots only
+	// Shard, View and Op are set.
 	//
-	// Status Aborted with a non-zero Op is a decision of the log. Status Refused with Op zero means that this copy
-	// certainly had no effect, while another copy may still have one (reasons OtherLead, Limit, Invariant).
+	// Aborted with a non-zero Op is a logged decision. Refused with Op zero (reason OtherLead, Limit or Invariant)
+	// means that this copy had no effect, although another copy still may.
 	Verdict txn.Verdict
-	// TookEffect: the state has changed, apart from what it counts.
+	// TookEffect reports whether the state has changed, apart from its counters.
 	TookEffect bool
-	// Each has the results of a CommitMany, as single CommitTxn would have had them.
+	// Each has one result for each attempt of a CommitMany, as if it were a CommitTxn.
 	Each []Result
 }
 
 // Value is the result of a read.
 type Value struct {
 	Present bool
-	// Value belongs to the state and must not be changed; nil when absent.
+	// Value belongs to the state and must not be modified. It is nil for an absent key.
 	Value []byte
-	// Version is the timestamp of the write that was read. For an absent object it is that of the tombstone, or the one at which it
-	// expired, or 0.
+	// Version is the timestamp of the write that was read. For an absent key it is the timestamp of the tombstone or
+	// the expiry, or 0.
 	Version txn.Timestamp
-	// Print names all the writes that made the value; 0 if the object is absent. See txn.PrintOfWrite.
+	// Print is the fingerprint of the writes that produced the value, or 0 for an absent key. See txn.WriteFingerprint.
 	Print uint64
-	// Expires is the timestamp from which on the object is absent; 0: none.
+	// Expires is the first timestamp at which the key is absent, or 0 if it has no TTL.
 	Expires txn.Timestamp
-	// Composed: the newest write is a change, or the object expires some time. Then the timestamp of that write alone does not say
-	// whether the value is still the same.
+	// Composed is set if the newest write is an atomic operation or the key has a TTL. Version alone then does not show
+	// whether the value has changed.
 	Composed bool
 }
 
-// Unended is a committed transaction with several participants that has no END yet.
+// Unended is a committed transaction with several participants whose EndTxn has not been applied.
 type Unended struct {
 	Attempt      txn.Attempt
-	Participants []txn.ShardID // must not be changed
+	Participants []txn.ShardID // must not be modified
 }
 
 // Counters describe a State. All fields except InvariantBreaks are current sizes.
@@ -142,12 +143,12 @@ type Counters struct {
 	Decisions  int
 	Unended    int
 	ReadStamps int
-	// InvariantBreaks is the number of operations in the whole life of the group that were invalid or contradicted
-	// the records. It is zero unless something is wrong.
+	// InvariantBreaks counts the operations in the group's whole log that were invalid or contradicted the records. Any
+	// value but zero indicates a bug.
 	InvariantBreaks uint64
 }
 
-// wellFormed reports whether an attempt is valid at all.
+// wellFormed reports whether an attempt has a number, a timestamp and a home shard.
 func wellFormed(attempt txn.Attempt) bool {
 	return attempt.Number != 0 && attempt.TS != 0 && attempt.ID.Home != 0
 }
@@ -189,7 +190,7 @@ func (s *State) wellFormedTxn(t *txn.Transaction) bool {
 	return len(t.Conditions) == 0 || s.format >= FormatAtomicOps
 }
 
-// wellFormedWrite reports whether the log may have a write of this kind.
+// wellFormedWrite reports whether a write is valid in the state's log format.
 func (s *State) wellFormedWrite(w *txn.WriteEntry) bool {
 	return w.Until == 0 && (!needsAtomicOps(w) || s.format >= FormatAtomicOps && w.Check() == nil)
 }

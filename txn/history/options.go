@@ -33,13 +33,13 @@ var ErrOptions = errors.New("history: invalid options")
 type Options struct {
 	// Shard is the number of the shard; never 0.
 	Shard txn.ShardID
-	// SlotOf maps an object to its slot, below txn.SlotCount. The function must be the same everywhere and must
-	// never change. An Own with a Plan replaces it.
+	// SlotOf maps a key to its slot, below txn.SlotCount. It must be the same on all replicas and never change. An
+	// AssignSlots with a Plan replaces it.
 	SlotOf func(oid string) uint16
-	// ReadStampsMax limits the objects that have their own read stamp; 0 means ReadStampsMaxDefault.
+	// ReadStampsMax limits the keys with their own replicated read timestamp; 0 means ReadStampsMaxDefault.
 	ReadStampsMax int
-	// DecisionsMax limits the transactions that are remembered, including prepared ones. Each takes about 240 bytes.
-	// 0 means DecisionsMaxDefault.
+	// DecisionsMax limits the transaction records, including those of prepared transactions. Each takes about 240
+	// bytes. 0 means DecisionsMaxDefault.
 	DecisionsMax int
 	// PreparedMax limits the history line; 0 means PreparedMaxDefault.
 	PreparedMax int
@@ -47,7 +47,7 @@ type Options struct {
 	// stays this far below the threshold. No clerk may use a larger one (commit.Options.AttemptSpan). 0 means
 	// txn.AttemptSpan.
 	AttemptSpan txn.Timestamp
-	// Omit disables rules, in tests only; see rules.go.
+	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set
 }
 
@@ -75,13 +75,14 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// PrimaryOptions configure a Front. They concern only one primary and may differ between replicas.
+// PrimaryOptions configure a Primary. They may differ between replicas.
 type PrimaryOptions struct {
-	// InFlightMax limits the operations between pre-validation and Apply; 0 means InFlightMaxDefault.
+	// InFlightMax limits the operations between Admit and Apply; 0 means InFlightMaxDefault.
 	InFlightMax int
-	// SnapStampsMax limits the objects that have their own snapshot stamp; 0 means SnapStampsMaxDefault.
+	// SnapStampsMax limits the keys with their own read timestamp on the primary; 0 means SnapStampsMaxDefault.
 	SnapStampsMax int
-	// RangeStampsMax limits the names at which the stamps of ranges change; at least 3. 0 means RangeStampsMaxDefault.
+	// RangeStampsMax limits the spans of keys with distinct range read timestamps. It must be at least 3; 0 means
+	// RangeStampsMaxDefault.
 	RangeStampsMax int
 	// WaitsMax limits the requests that wait for a decision; 0 means WaitsMaxDefault.
 	WaitsMax int
@@ -91,10 +92,9 @@ type PrimaryOptions struct {
 	// HeldBackBytesMax limits the old versions that are kept only because a transaction is undecided. Above it the
 	// shard accepts no new writes, and only finishes prepared transactions. 0 means HeldBackBytesMaxDefault.
 	HeldBackBytesMax int64
-	// MemoryMax limits Front.Bytes. Above it the shard accepts no transaction that makes an object larger. 0 means no
-	// limit.
+	// MemoryMax limits Primary.Bytes. Above it the shard refuses transactions that add data. 0 means no limit.
 	MemoryMax int64
-	// Omit disables rules, in tests only; see rules.go.
+	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set
 }
 

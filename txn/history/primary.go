@@ -6,35 +6,34 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Primary is the state that only the primary has, in memory: the operations in flight, the timestamps of snapshot
-// reads, and the waiting requests. It must be used by the same goroutine as its State. A State has at most one
-// Front, the last one created.
+// Primary is the volatile state of a shard's primary: the operations in flight, the read timestamps and the waiting
+// requests. It must be used by the same goroutine as its State. A State has at most one Primary, the last one created.
 type Primary struct {
 	state   *State
 	options PrimaryOptions
 
-	term          uint64                        // the number of the Lead under which the front serves; 0 when it does not
-	inFlight      line                          // passed pre-validation, not yet applied
-	copies        map[txn.Attempt][]*pendingTxn // of what is in flight
-	admitted      uint64                        // the number of operations admitted so far; numbers the members of the list
-	proposedOp    txn.OpNumber                  // see Reached
+	term          uint64                        // the term in which it serves, or 0
+	inFlight      line                          // admitted, not yet applied
+	copies        map[txn.Attempt][]*pendingTxn // inFlight by attempt, in order of admission
+	admitted      uint64                        // the last pendingTxn.sequence
+	proposedOp    txn.OpNumber                  // see SetProposedOp
 	lastOperation Operation                     // see Operation
-	commits       uint64                        // the decided CommitOnePhase that were admitted under this Lead
-	commitLost    bool                          // see lacksOne
-	pendingFences map[txn.Attempt]int           // how many operations are on their way that end it; see Ending
-	closed        txn.Timestamp                 // see Close
-	shardAssigned map[txn.Attempt]bool          // what AdmitNow has admitted and is in flight, with the timestamp that stands for it
+	commits       uint64                        // the CommitOnePhase operations admitted in this term
+	commitLost    bool                          // see isDraining
+	pendingFences map[txn.Attempt]int           // see AddPendingFence
+	closed        txn.Timestamp                 // see CloseTimestamp
+	shardAssigned map[txn.Attempt]bool          // the attempts in flight from AdmitShardAssigned, by placeholder
 
-	// keyReads has the largest snapshot reader of each object, and in format 2 every reader.
+	// keyReads has the read timestamps of snapshots, and from format 2 on also those of transactions.
 	keyReads   keyReadTimestamps
-	rangeReads rangeReadTimestamps // the readers of ranges
+	rangeReads rangeReadTimestamps
 
 	waits       waitTable
-	unreachable map[txn.ShardID]bool // shards that do not answer
-	maxObserved txn.Timestamp        // see Met
+	unreachable map[txn.ShardID]bool // see SetUnreachable
+	maxObserved txn.Timestamp        // see MaxObserved
 }
 
-// NewPrimary returns the front of a state. It does not serve until Lead is called. The error is an ErrOptions.
+// NewPrimary returns the Primary of a state. It admits nothing until StartServing. The error is an ErrOptions.
 func NewPrimary(state *State, options PrimaryOptions) (*Primary, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
@@ -60,46 +59,45 @@ func (p *Primary) reset() {
 	p.keyReads, p.rangeReads = newKeyReadTimestamps(objects, p.options.SnapStampsMax), newRangeReadTimestamps(p.options.RangeStampsMax)
 }
 
-// StartServing starts service under the Lead operation with this number, which must be this primary's own and have just
-// been applied. If it is not the state's current Lead, the method changes nothing and returns false.
+// StartServing starts to serve in a term, whose BeginTerm must be this primary's own and have just been applied. If the
+// term is not the state's current one, StartServing changes nothing and returns false.
 //
-// The in-flight list and the snapshot stamps start empty: operations in flight under an earlier Lead no longer have
-// any effect, and the floor of this Lead covers earlier snapshot reads. This requires that the caller logged the
-// Lead in its current view, with a floor that it fetched in that view before it served anything. Requests that
-// still wait under an earlier Lead are released.
-func (p *Primary) StartServing(number uint64) bool {
-	if number == 0 || number != p.state.term {
+// The in-flight list and the read timestamps start empty: operations from earlier terms have no effect, and the new
+// floor covers earlier reads. For that, the caller must have logged the BeginTerm in its current view, with a floor
+// that it fetched in that view before serving any request. Requests that still wait from an earlier term are released.
+func (p *Primary) StartServing(term uint64) bool {
+	if term == 0 || term != p.state.term {
 		return false
 	}
 	p.StopServing()
-	p.term = number
+	p.term = term
 	return true
 }
 
-// StopServing ends service and releases all waiting requests.
+// StopServing stops admitting transactions and releases all waiting requests.
 func (p *Primary) StopServing() {
 	p.term = 0
 	p.reset()
 	p.waits.releaseAll()
 }
 
-// Serving reports whether the front serves and its Lead is still the state's.
+// Serving reports whether the primary serves, and its term is still the state's current one.
 func (p *Primary) Serving() bool { return p.term != 0 && p.term == p.state.term }
 
-// Term returns the number of the Lead under which the front serves, or 0 when it does not.
+// Term returns the term in which the primary serves, or 0.
 func (p *Primary) Term() uint64 { return p.term }
 
-// MaxObserved returns the largest timestamp that this primary has met. Objects that have expired at it are absent in the newest state. So
-// who was refused because of that sees it when it reads again.
+// MaxObserved returns the highest timestamp that this primary has seen. Reads of the newest version treat keys that
+// have expired by then as absent. So a transaction that was refused because of an expiry sees it when it retries.
 func (p *Primary) MaxObserved() txn.Timestamp {
 	return max(p.maxObserved, p.state.floor, p.state.threshold)
 }
 
-// Observe raises Met to a timestamp that the coordinator has issued.
+// Observe raises MaxObserved to a timestamp that the coordinator has issued.
 func (p *Primary) Observe(ts txn.Timestamp) { p.maxObserved = max(p.maxObserved, ts) }
 
-// RecordSnapshotRead records that the objects are read as of r. The order must be: RaiseSnapStamps, wait for writers,
-// read. In any other order a writer could get in between.
+// RecordSnapshotRead raises the keys' read timestamps to r. A snapshot read must call it, then wait for BlockersAt, and
+// then read. In any other order a writer could commit below r unseen.
 func (p *Primary) RecordSnapshotRead(oids []string, r txn.Timestamp) {
 	p.maxObserved = max(p.maxObserved, r)
 	for _, oid := range oids {
@@ -107,11 +105,11 @@ func (p *Primary) RecordSnapshotRead(oids []string, r txn.Timestamp) {
 	}
 }
 
-// ReadTimestampCount returns how many objects have a read stamp at the primary.
+// ReadTimestampCount returns the number of keys with their own read timestamp on the primary.
 func (p *Primary) ReadTimestampCount() int { return p.keyReads.byTS.len() }
 
-// BlockersAt returns the prepared and in-flight transactions that write one of the objects with a timestamp up to
-// r, in ascending timestamp order. A snapshot read at r must wait for them.
+// BlockersAt returns the prepared and in-flight transactions that write one of the keys at or below r, in timestamp
+// order. A snapshot read at r must wait for them.
 func (p *Primary) BlockersAt(oids []string, r txn.Timestamp) []txn.Attempt {
 	var blockers []txn.Attempt
 	note := func(m *pendingTxn) bool {

@@ -8,18 +8,18 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The proposed state is what the next transaction in the log will find, as far as it is not applied yet: the writes of
-// transactions that were admitted to commit in one operation, and of prepared ones whose CommitTxn is proposed. Their members
-// on the two lines say so.
+// The proposed state is the state that the next log entry will find. It consists of the applied versions, the writes of
+// CommitOnePhase operations in flight, and the writes of prepared transactions whose CommitTxn is in flight. Reading it
+// lets a transaction proceed without waiting for its predecessors to be replicated.
 //
-// The log may take another course, because an operation is lost or finds an obstacle. Then a transaction that has read
-// such a version has no effect either; see format.go.
+// If one of those CommitOnePhase operations is lost or has no effect, a transaction that read its writes has no effect
+// either; see FormatNewest.
 
 // latest is above all timestamps.
 const latest = ^txn.Timestamp(0)
 
-// eachProposed calls fn for the writers of an object in the proposed state, each line descending by timestamp, until it returns
-// false for one of that line.
+// eachProposed calls fn for a key's writers in the proposed state, one line after the other, newest first. If fn
+// returns false, the rest of that line is skipped.
 func (u *keyAccess) eachProposed(fn func(*pendingTxn) bool) {
 	for _, writers := range u.writers() {
 		for i := len(writers) - 1; i >= 0; i-- {
@@ -30,7 +30,7 @@ func (u *keyAccess) eachProposed(fn func(*pendingTxn) bool) {
 	}
 }
 
-// proposedBetween finds the newest writer above one timestamp and below another that does not belong to a transaction.
+// proposedBetween returns the newest proposed writer other than self with a timestamp in (above, below), or nil.
 func (u *keyAccess) proposedBetween(above, below txn.Timestamp, self txn.TxnID) (newest *pendingTxn) {
 	u.eachProposed(func(m *pendingTxn) bool {
 		if ts := m.txn.TS; ts > above && ts < below && m.txn.ID != self {
@@ -41,7 +41,7 @@ func (u *keyAccess) proposedBetween(above, below txn.Timestamp, self txn.TxnID) 
 	return newest
 }
 
-// hasProposedAt reports whether there is a writer with exactly this timestamp.
+// hasProposedAt reports whether a proposed writer has exactly this timestamp.
 func (u *keyAccess) hasProposedAt(ts txn.Timestamp) (found bool) {
 	u.eachProposed(func(m *pendingTxn) bool {
 		found = found || m.txn.TS == ts
@@ -50,7 +50,7 @@ func (u *keyAccess) hasProposedAt(ts txn.Timestamp) (found bool) {
 	return found
 }
 
-// writeOf returns what a member writes to an object.
+// writeOf returns the transaction's write to a key, which must be in its write set.
 func (m *pendingTxn) writeOf(oid string) Version {
 	writes := m.txn.Writes
 	i, _ := slices.BinarySearchFunc(writes, oid, func(w txn.WriteEntry, oid string) int { return strings.Compare(w.OID, oid) })
@@ -58,13 +58,13 @@ func (m *pendingTxn) writeOf(oid string) Version {
 	return Version{TS: m.txn.TS, Kind: w.Kind, Value: slices.Clip(w.Value), Expires: w.Expires(m.txn.TS)}
 }
 
-// proposedVersion returns the newest version of an object up to a timestamp in the proposed state, without what a transaction
-// writes. Without values, it makes none where changes are on their way; the rest is the same.
+// proposedVersion returns a key's newest version at or below at in the proposed state, ignoring the writes of self. If
+// values is false, the value may be incomplete, which avoids copying appends; the other fields are exact.
 func (p *Primary) proposedVersion(oid string, at txn.Timestamp, self txn.TxnID, values bool) version {
 	return p.proposedVersionOf(p.state.line.accessOf(oid), oid, at, self, values)
 }
 
-// proposedVersionOf is proposedVersion for an object with known users.
+// proposedVersionOf is proposedVersion for a caller that has already looked up the key's access lists.
 func (p *Primary) proposedVersionOf(access *keyAccess, oid string, at txn.Timestamp, self txn.TxnID, values bool) version {
 	applied := p.state.versions.at(oid, at)
 	if len(access.prepared.writers)+len(access.inFlight.writers) == 0 {
@@ -77,7 +77,7 @@ func (p *Primary) proposedVersionOf(access *keyAccess, oid string, at txn.Timest
 			return true
 		}
 		if m.txn.TS <= p.state.versions.horizon {
-			return false // at or below the horizon it is a copy of what was applied before
+			return false // a duplicate of a write that is already applied
 		}
 		writes = append(writes, m.writeOf(oid))
 		return isAtomicOp(writes[len(writes)-1].Kind)
@@ -88,7 +88,7 @@ func (p *Primary) proposedVersionOf(access *keyAccess, oid string, at txn.Timest
 	return p.mergeProposed(oid, at, applied, writes, values)
 }
 
-// mergeProposed puts writes on their way in the place of their timestamps among the applied versions.
+// mergeProposed merges proposed writes with a key's applied versions in timestamp order, and evaluates the result.
 func (p *Primary) mergeProposed(oid string, at txn.Timestamp, applied *version, writes []Version, values bool) version {
 	newestFirst := func(a, b Version) int { return cmp.Or(cmp.Compare(b.TS, a.TS), cmp.Compare(b.Installed, a.Installed)) }
 	slices.SortFunc(writes, newestFirst)
@@ -108,7 +108,7 @@ func (p *Primary) mergeProposed(oid string, at txn.Timestamp, applied *version, 
 		return v.isAtomicOp()
 	})
 	slices.SortFunc(writes, newestFirst)
-	// What is on its way may be applied already, as another copy.
+	// A proposed write may be a duplicate of an applied one.
 	writes = slices.CompactFunc(writes, func(a, b Version) bool { return a.TS == b.TS })
 	first := len(writes) - 1
 	if i := slices.IndexFunc(writes, func(w Version) bool { return !isAtomicOp(w.Kind) }); i >= 0 {
@@ -126,17 +126,17 @@ func (p *Primary) mergeProposed(oid string, at txn.Timestamp, applied *version, 
 	return composed
 }
 
-// Read returns the newest version of an object in the proposed state, for a transaction that will be in the log behind
-// everything proposed so far. The caller must first wait for the transactions of Undecided.
+// Read returns a key's newest version in the proposed state, for a transaction that will follow all proposed operations
+// in the log. The caller must first wait for the transactions that Undecided returns.
 func (p *Primary) Read(oid string) Value {
 	v := p.proposedVersion(oid, latest, txn.TxnID{}, true)
 	return v.read(p.MaxObserved())
 }
 
-// ReadApplied is Read without what is on its way into the log.
+// ReadApplied is like Read, but ignores the writes that are not yet applied.
 func (p *Primary) ReadApplied(oid string) Value { return p.state.read(oid, p.MaxObserved()) }
 
-// Undecided returns the transactions that write one of the objects and may still abort, in ascending timestamp order.
+// Undecided returns the transactions that write one of the keys and may still abort, in timestamp order.
 func (p *Primary) Undecided(oids []string) []txn.Attempt {
 	return slices.DeleteFunc(p.Blockers(oids), func(attempt txn.Attempt) bool {
 		if copies := p.copies[attempt]; len(copies) > 0 && copies[0].committing {
@@ -146,8 +146,8 @@ func (p *Primary) Undecided(oids []string) []txn.Attempt {
 	})
 }
 
-// AddPendingCommit notes that the CommitTxn of an attempt is proposed. From now on others may read what it wrote: whoever sends a
-// CommitTxn has proof that the transaction is committed.
+// AddPendingCommit records that an attempt's CommitTxn has been proposed, which adds its writes to the proposed state.
+// That is safe because the sender of a CommitTxn has proof that the transaction is committed.
 func (p *Primary) AddPendingCommit(attempt txn.Attempt) {
 	if m := p.state.findPrepared(attempt); m != nil && !m.committing && p.Serving() {
 		m.committing = true
@@ -155,7 +155,7 @@ func (p *Primary) AddPendingCommit(attempt txn.Attempt) {
 	}
 }
 
-// RemovePendingCommit takes Committing back, after the CommitTxn was applied, or may have been lost.
+// RemovePendingCommit undoes AddPendingCommit, when the CommitTxn has been applied or may have been lost.
 func (p *Primary) RemovePendingCommit(attempt txn.Attempt) {
 	if m := p.state.findPrepared(attempt); m != nil {
 		m.committing = false
@@ -167,9 +167,9 @@ func (p *Primary) isCommitting(attempt txn.Attempt) bool {
 	return m != nil && m.committing
 }
 
-// SetProposedOp sets the op-number that the last proposed operation will have, as far as that is known. A transaction that
-// read the proposed state names it as the place up to which it has seen everything.
+// SetProposedOp sets the expected op-number of the last proposed operation; see ProposedOp.
 func (p *Primary) SetProposedOp(op txn.OpNumber) { p.proposedOp = op }
 
-// ProposedOp returns the place in the log up to which a read of the proposed state has seen everything.
+// ProposedOp returns the log position that a read of the proposed state reflects. The clerk sends it back as
+// txn.ReadEntry.At.
 func (p *Primary) ProposedOp() txn.OpNumber { return max(p.proposedOp, p.state.applied) }

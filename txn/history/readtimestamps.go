@@ -7,14 +7,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// keyReadTimestamps keeps the timestamp of the latest reader of each object, for at most max objects. When there are more,
-// the smallest stamps are dropped and low rises to them: every object without its own stamp counts as read at low.
-// This may refuse a write unnecessarily, but never accepts a wrong one.
+// keyReadTimestamps holds the read timestamp of each key: the highest timestamp at which the key was read. Beyond max
+// keys it evicts the lowest timestamps and raises lowWater to them; a key without an entry counts as read at lowWater.
+// Eviction can refuse a write unnecessarily, but never admits a conflicting one.
 //
-// Invariant: byTS has exactly the objects with a stamp, all above low, and at most max.
+// Invariant: byTS has exactly the keys with an entry. There are at most max, all above lowWater.
 type keyReadTimestamps struct {
 	objects  *objectTable
-	byTS     timeIndex // of the numbers of the objects
+	byTS     timeIndex // of key numbers
 	lowWater txn.Timestamp
 	max      int
 }
@@ -23,7 +23,7 @@ func newKeyReadTimestamps(objects *objectTable, max int) keyReadTimestamps {
 	return keyReadTimestamps{objects: objects, max: max}
 }
 
-// get returns the timestamp of the object's latest reader, or low if that is larger.
+// get returns a key's read timestamp, which is at least lowWater.
 func (t *keyReadTimestamps) get(oid string) txn.Timestamp {
 	if t.byTS.len() == 0 {
 		return t.lowWater
@@ -31,7 +31,7 @@ func (t *keyReadTimestamps) get(oid string) txn.Timestamp {
 	return t.getByNumber(t.objects.find(oid))
 }
 
-// getByNumber is of for the number of an object, which may be nowhere.
+// getByNumber is get for a key's number, which may be noObject.
 func (t *keyReadTimestamps) getByNumber(number uint32) txn.Timestamp {
 	if number == noObject {
 		return t.lowWater
@@ -39,7 +39,7 @@ func (t *keyReadTimestamps) getByNumber(number uint32) txn.Timestamp {
 	return max(t.objects.pages.at(number).readTS, t.lowWater)
 }
 
-// raise records a reader at ts.
+// raise records a read of a key at ts.
 func (t *keyReadTimestamps) raise(oid string, ts txn.Timestamp) {
 	if ts <= t.lowWater {
 		return
@@ -62,7 +62,7 @@ func (t *keyReadTimestamps) raise(oid string, ts txn.Timestamp) {
 	}
 }
 
-// clear drops all stamps.
+// clear drops all entries and resets lowWater.
 func (t *keyReadTimestamps) clear() {
 	t.byTS.ascend(0, func(s timeEntry) bool {
 		t.objects.pages.mutable(s.number).readTS = 0
@@ -72,7 +72,7 @@ func (t *keyReadTimestamps) clear() {
 	*t = newKeyReadTimestamps(t.objects, t.max)
 }
 
-// evict drops all stamps with the smallest timestamp, and raises low to it.
+// evict drops all entries with the lowest timestamp, and raises lowWater to it.
 func (t *keyReadTimestamps) evict() {
 	smallest, _ := t.byTS.min()
 	t.lowWater = smallest.ts
@@ -83,11 +83,11 @@ func (t *keyReadTimestamps) evict() {
 	}
 }
 
-// rangeReadTimestamps keeps the timestamp of the latest reader of each name, also of names that no object has. All names from one
-// edge up to the next have the same. When there are too many edges, the older timestamps are replaced by the largest of them, for all
-// names. This may refuse a write unnecessarily, but never accepts a wrong one.
+// rangeReadTimestamps holds the read timestamps of scanned ranges, which also cover keys that do not exist. Each span
+// extends to the start of the next. Beyond max spans, the lower timestamps are raised to a common value and their spans
+// merge. That can refuse a write unnecessarily, but never admits a conflicting one.
 //
-// Invariant: the edges ascend, the first one is the empty name, and neighbours have different timestamps.
+// Invariant: the spans ascend, the first starts at the empty key, and neighbors have different timestamps.
 type rangeReadTimestamps struct {
 	spans []readSpan
 	max   int
@@ -102,7 +102,7 @@ func newRangeReadTimestamps(max int) rangeReadTimestamps {
 	return rangeReadTimestamps{spans: []readSpan{{}}, max: max}
 }
 
-// get returns the timestamp of the latest reader of a name.
+// get returns the highest timestamp at which a range containing the key was read.
 func (s *rangeReadTimestamps) get(oid string) txn.Timestamp {
 	if len(s.spans) == 1 { // no range was read
 		return s.spans[0].readTS
@@ -118,7 +118,7 @@ func (s *rangeReadTimestamps) find(name string) (pos int, found bool) {
 	return slices.BinarySearchFunc(s.spans, name, func(e readSpan, name string) int { return cmp.Compare(e.from, name) })
 }
 
-// raise records a reader of a range at ts.
+// raise records a read of a range at ts.
 func (s *rangeReadTimestamps) raise(r txn.Range, ts txn.Timestamp) {
 	first, last := s.splitAt(r.From), len(s.spans)
 	if r.To != "" {
@@ -133,7 +133,7 @@ func (s *rangeReadTimestamps) raise(r txn.Range, ts txn.Timestamp) {
 	}
 }
 
-// splitAt returns the place of the edge at a name, after making one if there is none.
+// splitAt returns the index of the span that starts at a key, splitting a span if necessary.
 func (s *rangeReadTimestamps) splitAt(name string) int {
 	pos, found := s.find(name)
 	if !found {
@@ -142,13 +142,13 @@ func (s *rangeReadTimestamps) splitAt(name string) int {
 	return pos
 }
 
-// mergeEqual removes, among some edges, those with the timestamp of the one before.
+// mergeEqual merges neighbors with equal timestamps in spans[first:last].
 func (s *rangeReadTimestamps) mergeEqual(first, last int) {
 	left := slices.CompactFunc(s.spans[first:last], func(a, b readSpan) bool { return a.readTS == b.readTS })
 	s.spans = slices.Delete(s.spans, first+len(left), last)
 }
 
-// shrink leaves about half of the edges: all names count as read at the timestamp that three quarters of the edges do not exceed.
+// shrink removes about half of the spans, by raising every timestamp to at least the 75th percentile.
 func (s *rangeReadTimestamps) shrink() {
 	timestamps := make([]txn.Timestamp, len(s.spans))
 	for i := range s.spans {

@@ -9,14 +9,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// txnRecord is the record of one transaction. Only decisionTable.set may change it once it is in a table. There may be
-// millions of records, so a record does not repeat the id, and omits the participants of a transaction that has only
-// this one.
+// txnRecord is what a shard remembers about one transaction. Once stored, only recordTable.set may modify it. There may
+// be millions, so a record holds neither its id nor a participant list that consists of this shard alone.
 //
-// Invariant: it has a decided attempt or a prepared one. If the decided attempt is committed, none is prepared.
+// Invariant: a record has a decided attempt, a prepared attempt or both. If the decided one committed, none is
+// prepared.
 type txnRecord struct {
 	closed bool // no later attempt may prepare
-	// What follows, down to participants, is about the highest decided attempt.
+	// The fields from ended to participants describe the highest decided attempt.
 	ended        bool       // every participant has applied the commit
 	status       txn.Status // Committed or Aborted
 	reason       txn.Reason
@@ -27,7 +27,7 @@ type txnRecord struct {
 	// prepared is the attempt on the line, or nil. Its number may be below that of the decided attempt, if a later
 	// attempt was fenced meanwhile; it is still undecided.
 	prepared *pendingTxn
-	slot     uint32 // the number of the record in its table
+	slot     uint32 // the record's index in recordTable.entries
 }
 
 func (r *txnRecord) committed() bool { return r.status == txn.StatusCommitted }
@@ -40,7 +40,8 @@ func (r *txnRecord) attempt(id txn.TxnID) txn.Attempt {
 // forgetDecision keeps only the prepared attempt and whether the transaction is closed.
 func (r *txnRecord) forgetDecision() { *r = txnRecord{closed: r.closed, prepared: r.prepared} }
 
-// awaitsEnd reports whether the decision must be kept although it is below the record horizon.
+// awaitsEnd reports whether the record must outlive the record horizon: another participant may still have the attempt
+// prepared, and needs this record to learn that it committed.
 func (r *txnRecord) awaitsEnd() bool {
 	return r.committed() && len(r.participants) > 1 && !r.ended
 }
@@ -53,28 +54,27 @@ func (r *txnRecord) highestAttempt() uint32 {
 	return max(r.number, r.prepared.txn.Number)
 }
 
-// recordEntry is a memory with its id.
+// recordEntry is a record with its transaction's id.
 type recordEntry struct {
 	id txn.TxnID
 	txnRecord
 }
 
-// exists reports whether there is a record, and not only the place of one.
+// exists reports whether the entry is in use.
 func (r *recordEntry) exists() bool { return r.number != 0 || r.prepared != nil }
 
 const (
-	// A table shrinks when this many records are gone, and at most one in shrinkPart of them has stayed.
+	// A table shrinks when it has shrinkMin free entries, and shrinkRatio of them for each one in use.
 	shrinkMin, shrinkRatio = 1 << 16, 256
 )
 
 // recordTable holds the records of all transactions.
 //
-// Invariant: byTS holds exactly the decisions above the horizon; unended holds exactly the commits that have
-// several participants and no END.
+// Invariant: byTS holds exactly the decisions above the horizon, and unended exactly the commits that await EndTxn.
 type recordTable struct {
 	numbers map[txn.TxnID]uint32
 	entries pages[recordEntry]
-	free    []uint32 // numbers without a record
+	free    []uint32 // unused entries
 	byTS    timeIndex
 	unended timeIndex
 	horizon txn.Timestamp // the record horizon
@@ -94,8 +94,8 @@ func (t *recordTable) get(id txn.TxnID) *txnRecord {
 	return nil
 }
 
-// set replaces the record of a transaction; known is the present one, or nil. A decision that need not be kept is dropped
-// at once; if nothing is prepared either, the whole record is dropped.
+// set replaces a transaction's current record, which may be nil, with next. A decision at or below the horizon is
+// dropped unless it awaits EndTxn. If no attempt is prepared either, the whole record is dropped.
 func (t *recordTable) set(id txn.TxnID, record *txnRecord, next txnRecord) {
 	if next.ts <= t.horizon && !next.awaitsEnd() { // rule: CommitUntilEnd
 		next.forgetDecision()
@@ -118,7 +118,7 @@ func (t *recordTable) set(id txn.TxnID, record *txnRecord, next txnRecord) {
 	}
 }
 
-// drop removes a record that is in none of the timelines.
+// drop removes a record that is in neither index.
 func (t *recordTable) drop(number uint32) {
 	pos := t.entries.mutable(number)
 	delete(t.numbers, pos.id)
@@ -126,7 +126,7 @@ func (t *recordTable) drop(number uint32) {
 	t.free = append(t.free, number)
 }
 
-// updateIndexes makes byTS and unended agree with a new record. There may be no previous one.
+// updateIndexes updates byTS and unended when next replaces previous, which may be nil.
 func (t *recordTable) updateIndexes(previous, next *txnRecord) {
 	was, wasRecent, wasUnended := t.indexEntryOf(previous)
 	is, isRecent, isUnended := t.indexEntryOf(next)
@@ -145,7 +145,7 @@ func (t *recordTable) updateIndexes(previous, next *txnRecord) {
 	}
 }
 
-// indexEntryOf returns where a record belongs in timestamp order, and in which of the timelines.
+// indexEntryOf returns a record's index entry, and whether it belongs in byTS and in unended.
 func (t *recordTable) indexEntryOf(r *txnRecord) (pos timeEntry, recent, unended bool) {
 	if r == nil || r.number == 0 {
 		return timeEntry{}, false, false
@@ -153,8 +153,8 @@ func (t *recordTable) indexEntryOf(r *txnRecord) (pos timeEntry, recent, unended
 	return timeEntry{ts: r.ts, number: r.slot}, r.ts > t.horizon, r.awaitsEnd()
 }
 
-// raiseHorizon moves the record horizon up and forgets the decisions that it passes. No record that get has returned may be used
-// afterwards.
+// raiseHorizon raises the record horizon and drops the decisions that it passes. It invalidates the pointers that get
+// has returned.
 func (t *recordTable) raiseHorizon(horizon txn.Timestamp) {
 	t.horizon = max(t.horizon, horizon)
 	for {
@@ -165,7 +165,7 @@ func (t *recordTable) raiseHorizon(horizon txn.Timestamp) {
 		}
 		t.byTS.popMin()
 		passed := t.entries.at(first.number)
-		if passed.prepared != nil || passed.awaitsEnd() { // few
+		if passed.prepared != nil || passed.awaitsEnd() { // rare
 			t.set(passed.id, &passed.txnRecord, passed.txnRecord)
 		} else {
 			t.drop(first.number)
@@ -173,7 +173,7 @@ func (t *recordTable) raiseHorizon(horizon txn.Timestamp) {
 	}
 }
 
-// shrink frees the memory of records that are gone, if few are left. Their numbers change.
+// shrink rebuilds a mostly empty table to free its memory. The records get new slots.
 func (t *recordTable) shrink() {
 	if len(t.free) < shrinkMin || len(t.numbers) > len(t.free)/shrinkRatio {
 		return
@@ -186,8 +186,8 @@ func (t *recordTable) shrink() {
 	*t = smaller
 }
 
-// committedAt returns the attempt that committed at ts, if it is still remembered. Only faulty clocks produce several;
-// of these it is the one with the smallest id.
+// committedAt returns the attempt that committed at ts, if it still has a record. If a faulty clock produced several,
+// it returns the one with the smallest id.
 func (t *recordTable) committedAt(ts txn.Timestamp) (txn.Attempt, bool) {
 	var found *recordEntry
 	t.byTS.ascend(ts, func(pos timeEntry) bool {
@@ -205,7 +205,7 @@ func (t *recordTable) committedAt(ts txn.Timestamp) (txn.Attempt, bool) {
 	return found.attempt(found.id), true
 }
 
-// unendedAfter returns at most limit of the unended commits behind a place in the order of timestamps and ids.
+// unendedAfter returns up to limit commits that await EndTxn and follow (ts, id) in the order of timestamps and ids.
 func (t *recordTable) unendedAfter(ts txn.Timestamp, id txn.TxnID, limit int) []*recordEntry {
 	var found []*recordEntry
 	t.unended.ascend(ts, func(pos timeEntry) bool {
@@ -222,14 +222,14 @@ func (t *recordTable) unendedAfter(ts txn.Timestamp, id txn.TxnID, limit int) []
 	return found[:min(len(found), max(limit, 0))]
 }
 
-// sortKey is the place of a record among those of its clerk.
+// sortKey orders the records of one clerk.
 type sortKey struct {
 	sequence uint64
 	home     txn.ShardID
 	number   uint32
 }
 
-// recordsByID returns the records ascending by id. Mostly there are many of each clerk.
+// recordsByID returns the records ascending by id. It groups them by clerk first, because a clerk usually has many.
 func recordsByID(records *pages[recordEntry]) iter.Seq[*recordEntry] {
 	return func(yield func(*recordEntry) bool) {
 		byClerk := map[txn.ClerkID][]sortKey{}
@@ -263,22 +263,22 @@ func recordsByID(records *pages[recordEntry]) iter.Seq[*recordEntry] {
 type attemptStatus uint8
 
 const (
-	// unknown: nothing is decided about this attempt; it may be the first one heard of.
+	// attemptUnknown: the attempt is neither prepared nor decided here.
 	attemptUnknown attemptStatus = iota
-	// prepared: it is on the line.
+	// attemptPrepared: the attempt is on the history line.
 	attemptPrepared
-	// committed, aborted: as recorded.
+	// attemptCommitted and attemptAborted: the record has this decision.
 	attemptCommitted
 	attemptAborted
-	// superseded: a higher attempt is known and this one is not on the line, so it never prepares.
+	// attemptSuperseded: a higher attempt is known and this one is not prepared, so it never will be.
 	attemptSuperseded
-	// shut: a fence has closed the transaction to this attempt.
+	// attemptFenced: a Fence with EveryLater has closed the transaction to this attempt.
 	attemptFenced
-	// otherCommitted: another attempt has committed, so this one never prepares.
+	// otherAttemptCommitted: another attempt has committed, so this one never prepares.
 	otherAttemptCommitted
 )
 
-// statusOf finds the standing of an attempt by its number. known is nil if there is no record of its transaction.
+// statusOf returns the status of an attempt, identified by its number. The record may be nil.
 func statusOf(record *txnRecord, attempt txn.Attempt) attemptStatus {
 	switch {
 	case record == nil:
@@ -300,13 +300,13 @@ func statusOf(record *txnRecord, attempt txn.Attempt) attemptStatus {
 	}
 }
 
-// mayBeForgotten reports whether an unknown attempt may have been decided and forgotten, which is so at or below the
-// record horizon. Above it, an unknown attempt was never prepared here.
+// mayBeForgotten reports whether an unknown attempt may have had a record that was dropped. Above the record horizon,
+// an unknown attempt was certainly never prepared here.
 func (s *State) mayBeForgotten(attempt txn.Attempt) bool {
 	return attempt.TS <= s.records.horizon // rule: Forgotten
 }
 
-// recordedVerdict returns the log's decision about a known attempt.
+// recordedVerdict returns the logged verdict of a known attempt.
 func (s *State) recordedVerdict(record *txnRecord, status attemptStatus, attempt txn.Attempt) txn.Verdict {
 	switch status {
 	case attemptPrepared:
@@ -329,7 +329,7 @@ func (s *State) recordedVerdict(record *txnRecord, status attemptStatus, attempt
 	}
 }
 
-// latestOp returns the op-number of the latest entry in the record, for answers that depend on all of it.
+// latestOp returns the op-number of the record's last update, for verdicts that depend on the whole record.
 func (r *txnRecord) latestOp() txn.OpNumber {
 	if r.prepared == nil {
 		return r.op
@@ -345,7 +345,7 @@ func (s *State) participantsOf(record *txnRecord) []txn.ShardID {
 	return []txn.ShardID{s.options.Shard}
 }
 
-// compactParticipants returns nil for a list of participants that contains only this shard.
+// compactParticipants returns nil instead of a list that contains only this shard.
 func compactParticipants(participants []txn.ShardID) []txn.ShardID {
 	if len(participants) <= 1 {
 		return nil

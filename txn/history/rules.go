@@ -2,56 +2,56 @@ package history
 
 import "github.com/viewline/viewline/internal/omit"
 
-// The rules, for Options.Omit and FrontOptions.Omit. Only tests disable them, to show what goes wrong without each.
+// The safety rules, for Options.Omit and PrimaryOptions.Omit. Only the mutant build can disable them. The numbers in
+// parentheses are those of the checks in validate.go.
 const (
-	// RuleThreshold: nothing at or below the threshold may prepare (step 2).
+	// RuleThreshold: no transaction prepares at or below the threshold (2).
 	RuleThreshold omit.Rule = iota
-	// RuleFloor: nothing at or below the floor of the last Lead may prepare (step 2).
+	// RuleFloor: no transaction prepares at or below the floor of the current term (2).
 	RuleFloor
 	// RuleNeedsNewer: a version that was read must be older than its reader (3a).
 	RuleNeedsNewer
-	// RuleStaleRead: no version between the one read and the reader (3b).
+	// RuleStaleRead: no version lies between the version that was read and its reader (3b).
 	RuleStaleRead
-	// RuleVersionGone: a version that was read must still exist exactly (3b over collection).
+	// RuleVersionGone: a version that was read must not have been compacted away (3b).
 	RuleVersionGone
-	// RuleInstalledAfter: no version from the one read up to the reader installed after the read (3b, `at`).
+	// RuleInstalledAfter: no version that contributes to the value was installed after the read (3b).
 	RuleInstalledAfter
-	// RuleReadHere: an `at` from another shard, or one that this shard has not reached yet, proves nothing (3b,
-	// `at`).
+	// RuleReadHere: a read is stale if its log position is from another shard or beyond the end of the log (3b).
 	RuleReadHere
-	// RuleAbsent: a key that was absent is validated like any other.
+	// RuleAbsent: a read of an absent key is validated like any other (3).
 	RuleAbsent
-	// RuleConflictWithPrepared: no earlier prepared writer of what was read (3c).
+	// RuleConflictWithPrepared: no earlier undecided transaction writes a key that was read (3c).
 	RuleConflictWithPrepared
-	// RuleReadStamp: no write below the largest committed reader (4a).
+	// RuleReadStamp: no transaction writes a key below a committed reader of it (4a).
 	RuleReadStamp
-	// RuleStampOfWrites: 4a checks the keys that are written. Without this rule it checks the keys that are read, as
-	// in the printed rules of an earlier report.
+	// RuleStampOfWrites: read timestamps are checked for the write set, not for the read set (4a).
 	RuleStampOfWrites
-	// RuleStampEqual: 4a also refuses an equal stamp, because a snapshot may be taken exactly at an issued
-	// timestamp.
+	// RuleStampEqual: a write at exactly the read timestamp is refused, because a snapshot can use any issued timestamp
+	// (4a).
 	RuleStampEqual
-	// RuleSnapStamp: no write below the largest snapshot reader (4a, pre-validation).
+	// RuleSnapStamp: no transaction writes a key below its read timestamp on the primary (4a).
 	RuleSnapStamp
-	// RulePreparedReader: no write below a later prepared reader (4b).
+	// RulePreparedReader: no transaction writes a key below an undecided reader of it (4b).
 	RulePreparedReader
-	// RuleUniqueTimestamp: two transactions with the same timestamp would have no order.
+	// RuleUniqueTimestamp: no two transactions prepare with the same timestamp, which would leave their order
+	// undefined.
 	RuleUniqueTimestamp
-	// RuleLead: an operation that was pre-validated under another Lead has no effect.
+	// RuleLead: an operation from another term has no effect.
 	RuleLead
-	// RuleLeadSuccession: the number of a Lead is one more than that of the last one.
+	// RuleLeadSuccession: a BeginTerm takes effect only if its number follows the current term.
 	RuleLeadSuccession
-	// RuleInFlight: the primary counts operations in flight, as prepared or as applied.
+	// RuleInFlight: the primary treats operations in flight as prepared or applied.
 	RuleInFlight
-	// RuleKnownAnswer: a known attempt gets the same answer as before.
+	// RuleKnownAnswer: a duplicate of a known attempt gets the recorded verdict.
 	RuleKnownAnswer
 	// RuleSuperseded: an attempt below the highest known one is refused.
 	RuleSuperseded
 	// RuleTakeOffOlder: a new attempt removes the older one from the line before it is validated.
 	RuleTakeOffOlder
-	// RuleOneCommit: no attempt prepares after another one committed.
+	// RuleOneCommit: no attempt prepares after another attempt of its transaction has committed.
 	RuleOneCommit
-	// RuleTombstone: a fence or abort of an unknown attempt is remembered.
+	// RuleTombstone: a fence or abort of an unknown attempt is recorded.
 	RuleTombstone
 	// RuleCloseLater: a fence with EveryLater refuses every later attempt.
 	RuleCloseLater
@@ -59,72 +59,73 @@ const (
 	RuleForgotten
 	// RuleRememberCommit: committed transactions are recorded.
 	RuleRememberCommit
-	// RuleEndKeepsCommit: END does not drop a record that is above the record horizon.
+	// RuleEndKeepsCommit: EndTxn does not drop a record above the record horizon.
 	RuleEndKeepsCommit
-	// RuleCommitUntilEnd: the commit of several participants is kept until END, even below the horizon.
+	// RuleCommitUntilEnd: a commit with several participants is kept until its EndTxn, even below the record horizon.
 	RuleCommitUntilEnd
 	// RuleSnapshotHorizon: a snapshot below the version horizon is refused.
 	RuleSnapshotHorizon
-	// RuleFoldBelowPrepared: the version horizon stays below the line.
+	// RuleFoldBelowPrepared: the version horizon stays below every prepared transaction.
 	RuleFoldBelowPrepared
-	// RuleFoldKeepsInstalled: when versions are merged, the largest install op-number is kept.
+	// RuleFoldKeepsInstalled: compaction keeps the highest op-number at which a merged version was installed.
 	RuleFoldKeepsInstalled
 	// RuleHorizonsBelowThreshold: the horizons stay at or below the threshold.
 	RuleHorizonsBelowThreshold
-	// RuleAttemptSpan: the record horizon stays an attempt span below the threshold. The record of a transaction,
-	// above all that a fence has closed it, is kept as long as a later attempt may still arrive.
+	// RuleAttemptSpan: the record horizon stays an attempt span below the threshold, so a fenced transaction keeps its
+	// record while a later attempt can still arrive.
 	RuleAttemptSpan
-	// RuleOwnSlots: a shard prepares only keys of slots that its own log says it serves.
+	// RuleOwnSlots: a shard prepares only keys in the slots that its log assigns to it.
 	RuleOwnSlots
-	// RuleStampsRaisedAtCommit: in format 1 a commit raises the read stamps of what it read.
+	// RuleStampsRaisedAtCommit: in format 1 a commit raises the read timestamps of the keys that it read.
 	RuleStampsRaisedAtCommit
-	// RuleStampsRaisedAtAdmission: from format 2 on the stamps of what a transaction reads rise when it is admitted.
+	// RuleStampsRaisedAtAdmission: from format 2 on, admitting a transaction raises the read timestamps of its reads.
 	RuleStampsRaisedAtAdmission
-	// RuleAfter: what the primary has decided has an effect only if every commit that was proposed before it under its
-	// Lead has committed.
+	// RuleAfter: an admitted operation takes effect only if every CommitOnePhase proposed earlier in its term has
+	// committed.
 	RuleAfter
-	// RuleOnlyCommitsCount: for that, a commit counts only if its transaction is committed.
+	// RuleOnlyCommitsCount: a CommitOnePhase of a known attempt counts toward After only if the attempt committed.
 	RuleOnlyCommitsCount
-	// RuleFormat: an operation has an effect only under a Lead of its own format.
+	// RuleFormat: an operation takes effect only in the log format for which it was admitted.
 	RuleFormat
-	// RuleWritersOfRange: a page of a scan waits for undecided writers, also of objects that do not exist yet.
+	// RuleWritersOfRange: a scan waits for undecided writers in its page, including those of keys that do not exist
+	// yet.
 	RuleWritersOfRange
-	// RuleRangeStamp: no write below the largest reader of a range around it, also of an object that does not exist yet (4a,
-	// pre-validation).
+	// RuleRangeStamp: no transaction writes or inserts a key below the read timestamp of a range that contains it (4a).
 	RuleRangeStamp
-	// RuleRangePrint: what a transaction has scanned is as it was, as of its timestamp (3b for ranges).
+	// RuleRangePrint: a scanned range has the same fingerprint at the transaction's timestamp (3b).
 	RuleRangePrint
-	// RuleResolved: a replica reads by itself only as of what it has resolved.
+	// RuleResolved: a replica serves reads without the primary only at or below its resolved timestamp.
 	RuleResolved
-	// RuleResolvedBelowPrepared: a prepared transaction and what comes after it are not resolved.
+	// RuleResolvedBelowPrepared: the resolved timestamp stays below every prepared transaction.
 	RuleResolvedBelowPrepared
-	// RuleClosed: nothing is admitted at or below a threshold that is proposed.
+	// RuleClosed: no transaction is admitted at or below a proposed threshold.
 	RuleClosed
-	// RuleWholeTransactions: a page of changes ends behind a transaction, and not within one.
+	// RuleWholeTransactions: a page of changes ends at a transaction boundary.
 	RuleWholeTransactions
-	// RulePrint: the print of what was read is the same as of the transaction's timestamp (3b with prints).
+	// RulePrint: a key that was read has the same fingerprint at the transaction's timestamp (3b).
 	RulePrint
-	// RulePrintOfAll: a print names all the writes that make a value, and not only the newest.
+	// RulePrintOfAll: a fingerprint covers all writes that produce a value, not only the newest.
 	RulePrintOfAll
-	// RuleFoldKeepsPrint: when versions are merged, the print stays as it was.
+	// RuleFoldKeepsPrint: compaction preserves a value's fingerprint.
 	RuleFoldKeepsPrint
-	// RuleExpiryOfReader: whether an object has expired is judged at the timestamp of its reader.
+	// RuleExpiryOfReader: a key's expiry is evaluated at the timestamp of its reader.
 	RuleExpiryOfReader
-	// RuleConditionIsRead: a transaction with a condition counts as a reader of its object (4a).
+	// RuleConditionIsRead: a condition raises the read timestamp of its key (4a).
 	RuleConditionIsRead
-	// RuleYoungNow: an attempt that came without a timestamp came so soon that nothing about it can be forgotten.
+	// RuleYoungNow: an attempt with a shard-assigned timestamp is admitted only while no record of it can have been
+	// dropped.
 	RuleYoungNow
-	// RuleOneCopyNow: of an attempt that came without a timestamp only one copy is in flight.
+	// RuleOneCopyNow: only one copy of an attempt with a shard-assigned timestamp is in flight.
 	RuleOneCopyNow
-	// RuleNeverTooOldNow: such an attempt is never too old, because its next copy has a newer timestamp.
+	// RuleNeverTooOldNow: an attempt with a shard-assigned timestamp is never refused as TooOld, because its next copy
+	// gets a newer timestamp.
 	RuleNeverTooOldNow
 
 	ruleCount
 )
 
-// RulesAsPrinted returns the rules to omit in order to get the rules printed in a report on an earlier system: no
-// check of the write set against later prepared readers, read stamps compared with the keys read, and no record of
-// committed transactions.
+// RulesAsPrinted returns the rules that a published report on an earlier system lacks. Its validation does not check
+// writes against later prepared readers, compares read timestamps with the read set, and keeps no record of commits.
 func RulesAsPrinted() []omit.Rule {
 	return []omit.Rule{RulePreparedReader, RuleStampOfWrites, RuleRememberCommit}
 }

@@ -7,42 +7,44 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// pageStepsMax limits the objects that a page looks at, absent ones too, because nothing else happens meanwhile.
+// pageStepsMax limits the keys that one page examines, including absent ones, because the shard does nothing else
+// meanwhile.
 const pageStepsMax = 4096
 
-// Scan asks for a page of a range as of a timestamp.
+// Scan is a request for one page of a range at a timestamp.
 type Scan struct {
 	Range     txn.Range
 	At        txn.Timestamp
-	Reverse   bool // from the end of the range to its beginning
+	Reverse   bool // in descending key order
 	NamesOnly bool
-	// ChangedSince leaves out the bytes of objects that have not changed since this timestamp: their Version is at or below it.
+	// ChangedSince omits the values of keys whose Version is at or below it.
 	ChangedSince txn.Timestamp
-	// Limit and Bytes are the most objects, and the most bytes of names and values, in a page. It has at least one object, if
-	// there is any. A Limit of 0 is none.
+	// Limit is the maximum number of keys in a page, or 0 for no limit. Bytes is the maximum size of its keys and
+	// values, which a page with a single key may exceed.
 	Limit, Bytes int
 }
 
-// Page is a part of a range.
+// Page is the result of a Scan.
 type Page struct {
-	// Covers is the part, from where the scan began to the last object in it, or to the end of the range.
+	// Covers is the range that was read: from the start of the scan to the last key examined, or to the end of the
+	// range.
 	Covers txn.Range
 	More   bool // the page ends before the range does
 	Found  []Found
 }
 
-// Found is an object that has a value.
+// Found is a key with its value.
 type Found struct {
 	OID string
 	Value
 }
 
-// Scan reads a page. It cannot be read yet while undecided transactions write into it at or below its timestamp, also objects
-// that do not exist yet. It returns these transactions then, and the caller tries again when they are decided. Otherwise
-// no transaction writes into the page any more up to that timestamp.
+// Scan reads a page at scan.At and raises the read timestamp of the range that the page covers. If undecided
+// transactions write or insert keys there at or below scan.At, Scan returns them instead, and the caller retries when
+// they are decided.
 //
-// All this is one step. If the stamp rose before the page is known, it would refuse writes that the page does not cover. If it
-// rose later, a writer could get in between.
+// Both happen in one step. Raising the read timestamp before the page is known would refuse writes outside the page;
+// raising it later would let a writer commit unseen.
 func (p *Primary) Scan(scan Scan) (Page, []txn.Attempt, error) {
 	if scan.At < p.state.versions.horizon { // rule: SnapshotHorizon
 		return Page{}, nil, ErrSnapshotTooOld
@@ -56,16 +58,17 @@ func (p *Primary) Scan(scan Scan) (Page, []txn.Attempt, error) {
 	return page, nil, nil
 }
 
-// ScanNewest reads a page of the proposed state, for a transaction that will name it as a txn.RangeEntry. It also returns the
-// transactions that write into the page and may still abort: with their writes, the page would be of more use. The scan's At
-// has no effect.
+// ScanNewest reads a page of the proposed state, for a transaction that will validate it as a txn.RangeEntry. It
+// ignores scan.At. It also returns the transactions that write into the page and may still abort; waiting for them
+// makes the page less likely to be stale.
 func (p *Primary) ScanNewest(scan Scan) (Page, []txn.Attempt) {
 	scan.At = ^txn.Timestamp(0)
 	page := p.readPage(scan, true)
 	return page, p.writersIn(page.Covers, scan.At, true)
 }
 
-// readPage reads what is applied, or the proposed state. It ends with the last object that the limit allows, so that others may still be added behind it.
+// readPage reads a page of the applied or the proposed state. A full page ends at its last key, so that inserts after
+// that key do not conflict with it.
 func (p *Primary) readPage(scan Scan, proposed bool) Page {
 	page, steps, size, last := Page{}, 0, 0, ""
 	p.eachObject(scan, proposed, func(v Found) bool {
@@ -96,14 +99,14 @@ func (p *Primary) readPage(scan Scan, proposed bool) Page {
 	return page
 }
 
-// eachObjectIn calls fn for the objects of a range in order, until it returns false.
+// eachObjectIn calls fn for the keys of a range in order, until fn returns false.
 func (s *State) eachObjectIn(r txn.Range, reverse bool, fn func(*object) bool) {
 	visit := func(n orderEntry) bool {
 		switch {
 		case r.Contains(n.oid):
 			return fn(s.objects.pages.at(n.number))
 		default:
-			return reverse && n.oid == r.To // where the way back begins, but not a part of the range
+			return reverse && n.oid == r.To // a reverse scan starts at r.To, which is exclusive
 		}
 	}
 	switch {
@@ -116,8 +119,8 @@ func (s *State) eachObjectIn(r txn.Range, reverse bool, fn func(*object) bool) {
 	}
 }
 
-// writersIn returns the transactions on both lines that write into a range with a timestamp up to at, ascending; or only those
-// that may still abort.
+// writersIn returns the prepared and in-flight transactions that write into a range at or below at, in timestamp order.
+// If undecided is set, it returns only those that may still abort.
 func (p *Primary) writersIn(within txn.Range, at txn.Timestamp, undecided bool) []txn.Attempt {
 	var writers []txn.Attempt
 	p.eachWriterIn(within, at, func(m *pendingTxn, _ int) {
@@ -132,11 +135,8 @@ func (p *Primary) writersIn(within txn.Range, at txn.Timestamp, undecided bool) 
 // PageAt reads a page as of a timestamp for which ReadableAt holds.
 func (p *Primary) PageAt(scan Scan) Page { return p.readPage(scan, false) }
 
-// What a transaction has scanned is as it was if the print of the range is the same as of the transaction's timestamp, in the
-// proposed state. This also finds what was inserted or deleted.
-
-// eachObject calls fn for the objects of a range in order, as of the timestamp of the scan, also for absent ones, until it returns
-// false. If proposed is set, that is in the proposed state, and the newest one is as it is at the largest timestamp met.
+// eachObject calls fn for the keys of a range at scan.At, including absent ones, in order, until fn returns false. If
+// proposed is set, it reads the proposed state. At latest, it evaluates expiry at MaxObserved.
 func (p *Primary) eachObject(scan Scan, proposed bool, fn func(Found) bool) {
 	var writes []string
 	if proposed {
@@ -176,7 +176,7 @@ func compareKeys(a, b string, reverse bool) int {
 	return strings.Compare(a, b)
 }
 
-// proposedKeysIn returns the objects in a range that are written on the way into the log up to a timestamp.
+// proposedKeysIn returns the keys in a range that have a proposed write at or below at, in scan order.
 func (p *Primary) proposedKeysIn(r txn.Range, at txn.Timestamp, reverse bool) []string {
 	var names []string
 	p.eachWriterIn(r, at, func(m *pendingTxn, first int) {
@@ -194,8 +194,8 @@ func (p *Primary) proposedKeysIn(r txn.Range, at txn.Timestamp, reverse bool) []
 	return slices.Compact(names)
 }
 
-// eachWriterIn calls fn for the transactions on both lines that write into a range with a timestamp up to at, with the place of
-// their first write there.
+// eachWriterIn calls fn for the prepared and in-flight transactions that write into a range at or below at, with the
+// index of their first write in the range.
 func (p *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(m *pendingTxn, first int)) {
 	visit := func(e lineEntry) bool {
 		if e.ts > at {
@@ -212,12 +212,13 @@ func (p *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(m *pending
 	p.inFlight.byTS.Scan(visit) // rule: InFlight
 }
 
-// inProposedState reports whether a transaction on a line is in the proposed state.
+// inProposedState reports whether a transaction's writes are part of the proposed state.
 func (p *Primary) inProposedState(m *pendingTxn) bool {
 	return m.committing || p.isCommitting(m.txn.Attempt)
 }
 
-// rangeFingerprint returns the print of a range up to a timestamp, and the object there that was written last.
+// rangeFingerprint returns a range's fingerprint in the proposed state at a timestamp, and its most recently written
+// key.
 func (p *Primary) rangeFingerprint(read *txn.RangeEntry, at txn.Timestamp) (fingerprint uint64, last string) {
 	newest, found := txn.Timestamp(0), 0
 	p.eachObject(Scan{Range: read.Range, At: at, NamesOnly: true}, true, func(v Found) bool {

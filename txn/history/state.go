@@ -9,9 +9,9 @@ import (
 
 // Errors of reads and of Restore.
 var (
-	// ErrSnapshotTooOld: the timestamp is below the version horizon, so the versions it needs may have been dropped.
+	// ErrSnapshotTooOld means that a read is below the version horizon, where its versions may have been dropped.
 	ErrSnapshotTooOld = errors.New("history: snapshot is older than the version horizon")
-	// ErrCheckpoint: the records are not a checkpoint of this shard's state.
+	// ErrCheckpoint means that the records are not a valid checkpoint of this shard.
 	ErrCheckpoint = errors.New("history: malformed checkpoint")
 )
 
@@ -25,34 +25,34 @@ type State struct {
 	termView  uint64
 	floor     txn.Timestamp
 	format    uint32
-	commits   uint64 // the decided CommitOnePhase under this Lead that have committed
+	commits   uint64 // the CommitOnePhase operations that have committed in this term; see FormatNewest
 	threshold txn.Timestamp
 
 	hasSlots   bool
 	mapVersion uint64
 	slots      []uint16
 	served     [txn.SlotCount]bool // same content as slots, for fast lookup
-	servesAll  bool                // it serves every slot
+	servesAll  bool
 	plan       placement.Plan
 
-	line     line // the history line: prepared, undecided
+	line     line // the history line
 	records  recordTable
 	objects  *objectTable
-	versions versionStore      // of the objects
-	keyReads keyReadTimestamps // of the objects, replicated
+	versions versionStore
+	keyReads keyReadTimestamps // used only in format 1
 
 	invariantBreaks uint64
 
 	// The following fields are derived. They are not part of the state and do not influence Apply.
 
-	// held: because of a prepared transaction, the last Advance could not drop all versions that it was meant to
-	// drop. usual is the size in bytes of the versions above the horizon when that last was not so.
+	// horizonBlocked is set if a prepared transaction kept the last Advance from compacting as far as requested.
+	// baselineBytes is versions.recentBytes after the last Advance that was not blocked. See HeldBack.
 	horizonBlocked bool
 	baselineBytes  int64
 
-	changed  bool          // by the operation being applied
-	primary  *Primary      // told which transactions leave the line; nil on a backup
-	leftLine []txn.Attempt // removed from the line by the operation being applied; kept only for a front
+	changed  bool          // the current operation has taken effect
+	primary  *Primary      // notified when transactions leave the line; nil on a backup
+	leftLine []txn.Attempt // the attempts that the current operation removed from the line, for primary
 }
 
 // New returns the empty state of a shard that owns no slots yet. The error is an ErrOptions.
@@ -69,16 +69,16 @@ func New(options Options) (*State, error) {
 	}, nil
 }
 
-// Read returns the newest committed version of an object, if it has not expired when nothing older can commit any more.
+// Read returns a key's newest committed version. The key is absent if it has expired by the timestamp Closed.
 func (s *State) Read(oid string) Value { return s.read(oid, max(s.floor, s.threshold)) }
 
-// read returns the newest version of an object, as it is at a timestamp.
+// read returns a key's newest version, with its expiry evaluated at now.
 func (s *State) read(oid string, now txn.Timestamp) Value {
 	return s.versions.at(oid, txn.Timestamp(^uint64(0))).read(now)
 }
 
-// ReadAt returns an object as of a timestamp, or ErrSnapshotTooOld. It sees committed versions only: the caller
-// must first wait for every transaction that may still commit at or below ts (Front.BlockersAt).
+// ReadAt returns a key's value at ts, or ErrSnapshotTooOld. It sees only committed versions: the caller must first wait
+// for every transaction that may still commit at or below ts (Primary.BlockersAt).
 func (s *State) ReadAt(oid string, ts txn.Timestamp) (Value, error) {
 	if ts < s.versions.horizon { // rule: SnapshotHorizon
 		return Value{}, ErrSnapshotTooOld
@@ -86,8 +86,8 @@ func (s *State) ReadAt(oid string, ts txn.Timestamp) (Value, error) {
 	return s.versions.at(oid, ts).read(ts), nil
 }
 
-// ReadableAt reports whether this replica can read as of a timestamp by itself, primary or not: nothing can commit at or
-// below it any more, and the versions are still there. No stamp has to rise for that.
+// ReadableAt reports whether this replica, primary or not, can serve a read at ts from its own state: no transaction
+// can still commit at or below ts, and the versions exist. Such a read need not raise a read timestamp.
 func (s *State) ReadableAt(ts txn.Timestamp) bool {
 	if ts > s.Resolved() { // rule: Resolved
 		return false
@@ -95,10 +95,10 @@ func (s *State) ReadableAt(ts txn.Timestamp) bool {
 	return ts >= s.versions.horizon // rule: SnapshotHorizon (true)
 }
 
-// Owns reports whether the shard serves the object's slot. The slots of a shard are part of its replicated log; the
-// coordinator's map is only a hint.
+// Owns reports whether the shard serves a key's slot. The shard's log decides that; the coordinator's map is only a
+// hint.
 func (s *State) Owns(oid string) bool {
-	if s.servesAll { // hashing takes time
+	if s.servesAll { // skip the hash
 		return true
 	}
 	if !s.plan.ByHash() {
@@ -114,26 +114,26 @@ func (s *State) Owned() (mapVersion uint64, owned bool) { return s.mapVersion, s
 // Applied returns the number of the last operation applied.
 func (s *State) Applied() txn.OpNumber { return s.applied }
 
-// Term returns the number of the last Lead that took effect, 0 before the first.
+// Term returns the number of the last BeginTerm that took effect, or 0.
 func (s *State) Term() uint64 { return s.term }
 
-// TermView returns the view of that Lead.
+// TermView returns the view of the current term.
 func (s *State) TermView() uint64 { return s.termView }
 
-// Format returns the format of the group's log, from 1 to FormatNewest. It never falls.
+// Format returns the format of the group's log, from 1 to FormatNewest. It never decreases.
 func (s *State) Format() uint32 { return s.format }
 
-// Floor returns the largest floor that a Lead has set.
+// Floor returns the highest floor of any term; see BeginTerm.
 func (s *State) Floor() txn.Timestamp { return s.floor }
 
 // Threshold returns the timestamp at or below which no transaction may prepare. The floor is a separate limit.
 func (s *State) Threshold() txn.Timestamp { return s.threshold }
 
-// Closed returns the timestamp at or below which no other transaction can prepare, as far as this replica has applied the log.
+// Closed returns the higher of the applied threshold and floor. No further transaction can prepare at or below it.
 func (s *State) Closed() txn.Timestamp { return max(s.threshold, s.floor) }
 
-// Resolved returns the largest timestamp at or below which no transaction can commit any more, as far as this replica has applied
-// the log. What lies between it and VersionHorizon can be read here, primary or not.
+// Resolved returns this replica's resolved timestamp: no further transaction can commit at or below it. The replica can
+// serve reads between VersionHorizon and Resolved even if it is not the primary.
 func (s *State) Resolved() txn.Timestamp {
 	resolved := s.Closed()
 	if smallest, ok := s.line.minTimestamp(); ok && smallest <= resolved { // rule: ResolvedBelowPrepared
@@ -156,7 +156,7 @@ func (s *State) Prepared(fn func(Prepared) bool) {
 // IsPrepared reports whether exactly this attempt is on the history line.
 func (s *State) IsPrepared(attempt txn.Attempt) bool { return s.findPrepared(attempt) != nil }
 
-// findPrepared returns the member of exactly this attempt, or nil.
+// findPrepared returns exactly this attempt from the history line, or nil.
 func (s *State) findPrepared(attempt txn.Attempt) *pendingTxn {
 	record := s.records.get(attempt.ID)
 	if record == nil || record.prepared == nil || record.prepared.txn.Attempt != attempt {
@@ -165,8 +165,8 @@ func (s *State) findPrepared(attempt txn.Attempt) *pendingTxn {
 	return record.prepared
 }
 
-// Unended returns at most limit commits that have several participants and no END, ascending by timestamp, starting
-// after the given attempt. That attempt need not be one of them; the zero Attempt starts at the beginning.
+// Unended returns up to limit commits that await EndTxn, in timestamp order, starting after the given attempt. That
+// attempt need not be one of them; the zero Attempt starts at the beginning.
 func (s *State) Unended(after txn.Attempt, limit int) []Unended {
 	var unended []Unended
 	for _, m := range s.records.unendedAfter(after.TS, after.ID, limit) {
@@ -185,7 +185,7 @@ func (s *State) NewestUnended() txn.Timestamp {
 // undecided for a long time.
 func (s *State) HeldBack() int64 {
 	if first, ok := s.line.minTimestamp(); !s.horizonBlocked || !ok || first-1 > s.versions.horizon {
-		return 0 // or the transaction was decided after the last Advance
+		return 0 // not blocked, or the transaction was decided after the last Advance
 	}
 	return max(0, s.versions.recentBytes-s.baselineBytes)
 }

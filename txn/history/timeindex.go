@@ -7,11 +7,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// timeBlockMax limits a block of a timeline. In blocks of this size the search for one, which reads the start of many, stays in
-// the cache of the processor.
+// timeBlockMax limits the entries in a block of a timeIndex. At this size the search for a block, which reads the first
+// entry of many, stays in the CPU cache.
 const timeBlockMax = 128
 
-// timeEntry is the number of something that has a timestamp.
+// timeEntry is the number of a key or record, with a timestamp.
 type timeEntry struct {
 	ts     txn.Timestamp
 	number uint32
@@ -24,10 +24,11 @@ func (t timeEntry) compare(other timeEntry) int {
 	return cmp.Compare(t.number, other.number)
 }
 
-// timeIndex keeps numbers in the order of their timestamps. It is made for those that come near the end and leave near the
-// beginning. The order of numbers with equal timestamps is the same everywhere only if the numbers are.
+// timeIndex is a sorted list of entries, optimized for inserts near the end and deletes near the start. Entries with
+// equal timestamps are ordered by number, which may differ between replicas.
 //
-// Invariant: the blocks ascend, and none is empty. Two neighbours that a delete has touched fill at least half a block.
+// Invariant: the blocks ascend, and none is empty. Two neighbors that a delete has touched together fill at least half
+// a block.
 type timeIndex struct {
 	blocks [][]timeEntry
 	count  int
@@ -117,7 +118,7 @@ func (l *timeIndex) delete(t timeEntry) {
 	}
 }
 
-// mergeWithNext moves the items of the next block to a block, if both are rather empty.
+// mergeWithNext merges blocks i and i+1 if together they fill less than half a block.
 func (l *timeIndex) mergeWithNext(i int) bool {
 	if i+1 == len(l.blocks) || len(l.blocks[i])+len(l.blocks[i+1]) >= timeBlockMax/2 {
 		return false
@@ -128,7 +129,7 @@ func (l *timeIndex) mergeWithNext(i int) bool {
 }
 
 func (l *timeIndex) drop(i int) {
-	if i == 0 { // the usual one, without moving the others
+	if i == 0 { // the common case needs no copying
 		l.blocks[0] = nil
 		l.blocks = l.blocks[1:]
 		return

@@ -7,14 +7,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// An Add, Max, Min or Append can fail on the value below it, and a replica cannot abort a transaction that it applies. So the
-// primary keeps this invariant when it admits a write:
+// An Add, Max, Min or Append can fail on the value below it: it then does not fit. A replica cannot abort a transaction
+// while it applies it, so the primary keeps this invariant when it admits a write:
 //
 //	Whichever undecided transactions commit, every atomic operation fits the value below it in timestamp order.
 //
-// A write can break the invariant for itself, or for an atomic operation with a later timestamp. An envelope proves that neither
-// happens in any order, and then the write conflicts with nothing. Without that proof the order matters, and the operation is
-// validated like a read of the key.
+// A write can break the invariant for itself, or for an atomic operation with a later timestamp. Usually bounds on the
+// key's possible values (an envelope) prove that neither happens in any order, and the write conflicts with nothing.
+// Otherwise the order matters, and the operation is validated like a read of the key.
 
 // checkFits refuses a write that could break the invariant.
 func (v *validator) checkFits(entry *txn.WriteEntry) {
@@ -79,8 +79,8 @@ type envelope struct {
 
 // valueBounds describes a set of values.
 type valueBounds struct {
-	min, max int64 // of the numbers; least > most if there are none
-	text     bool  // a value may not be a number
+	min, max int64 // of the numbers; min > max if there are none
+	text     bool  // some value may not be a number
 	length   int   // of the longest value
 }
 

@@ -7,33 +7,35 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// blockVersions limits a block, and with it what a change copies.
+// blockVersions limits the versions in a block, and so the cost of copying one.
 const blockVersions = 32
 
-// versionStore keeps the versions of all objects.
+// versionStore holds the versions of all keys. Each version stores both its write and the resulting value, so a read
+// needs only one version, even of a key with atomic operations. A write that commits out of timestamp order is inserted
+// at its position, and the atomic operations above it are evaluated again.
 //
-// Invariant: at or below the horizon every object has at most one version, which is a put that has not expired there; recent
-// has exactly the versions above the horizon, and expiries those with which an object expires some time.
+// Invariant: at or below the horizon a key has at most one version, a Put that has not expired there. recent has
+// exactly the versions above the horizon, and expiries has one entry for each version with an expiry.
 type versionStore struct {
 	objects     *objectTable
 	count       int
-	recent      [][]recentVersion // a list for each quarter of a second that has any; all ascend
-	loading     bool              // they ascend only later; see sort
+	recent      [][]recentVersion // in timestamp order, one list for each non-empty bucket
+	loading     bool              // recent is not sorted yet; see finishLoading
 	horizon     txn.Timestamp
-	recentBytes int64 // of the versions above horizon
-	valueBytes  int64 // bytes of all values
+	recentBytes int64 // of the versions above the horizon
+	valueBytes  int64 // of all values
 
-	expiries timeIndex // of the numbers of objects, by the timestamps at which they expire; one for each version
-	absent   version   // that of an object without any: a delete
+	expiries timeIndex // of key numbers, by the timestamp of the expiry
+	absent   version   // a delete, returned for a key without a version
 }
 
 type recentVersion struct {
 	ts     txn.Timestamp
-	number uint32 // of the object
-	bytes  uint32 // versionBytes
+	number uint32 // of the key
+	bytes  uint32 // see versionBytes
 }
 
-// bucket is the same for all timestamps of about a quarter of a second.
+// bucket groups timestamps into intervals of 256 ms.
 func (v recentVersion) bucket() txn.Timestamp { return v.ts >> (txn.CounterBits + 8) }
 
 func newVersionStore(objects *objectTable) versionStore {
@@ -48,8 +50,7 @@ func (o *object) block(i int) []version {
 	return o.older[i]
 }
 
-// find returns the position of the newest version at or below ts: its block, and its place in the block. The place is
-// -1 if there is none.
+// find returns the block and index of the newest version at or below ts. The index is -1 if there is none.
 func (o *object) find(ts txn.Timestamp) (block, pos int) {
 	block = len(o.older)
 	if block > 0 && o.newest[0].ts > ts {
@@ -88,10 +89,10 @@ func (o *object) each(ts txn.Timestamp, fn func(*version) bool) {
 	}
 }
 
-// at returns the newest version of an object at or below ts, or an empty one.
+// at returns a key's newest version at or below ts, or s.absent.
 func (s *versionStore) at(oid string, ts txn.Timestamp) *version { return s.of(s.objects.get(oid), ts) }
 
-// of is at for an object that is known already.
+// of is like at, for a key that the caller has already looked up.
 func (s *versionStore) of(o *object, ts txn.Timestamp) *version {
 	if i, pos := o.find(ts); pos >= 0 {
 		return &o.block(i)[pos]
@@ -99,7 +100,7 @@ func (s *versionStore) of(o *object, ts txn.Timestamp) *version {
 	return &s.absent
 }
 
-// between calls fn for the versions above one timestamp up to another, ascending, until it returns false.
+// between calls fn for the versions with timestamps in (after, upTo], ascending, until fn returns false.
 func (s *versionStore) between(after, upTo txn.Timestamp, fn func(recentVersion) bool) {
 	i, _ := slices.BinarySearchFunc(s.recent, recentVersion{ts: after}, compareBuckets)
 	for ; i < len(s.recent); i++ {
@@ -144,8 +145,8 @@ func (s *versionStore) install(oid string, w Version) {
 	}
 }
 
-// addRecent adds a version to the list of its time, which is nearly always the last one. If it is not a new one, it takes the place
-// of the one that it has replaced.
+// addRecent inserts a version into its bucket, which is nearly always the last one. Unless added is set, it replaces
+// the key's entry with the same timestamp.
 func (s *versionStore) addRecent(v recentVersion, added bool) {
 	i := len(s.recent) - 1
 	if i < 0 || s.recent[i][0].bucket() != v.bucket() {
@@ -165,13 +166,13 @@ func (s *versionStore) addRecent(v recentVersion, added bool) {
 		})
 	}
 	pos := len(s.recent[i])
-	for pos > 0 && s.recent[i][pos-1].ts > v.ts && !s.loading { // mostly it is the newest
+	for pos > 0 && s.recent[i][pos-1].ts > v.ts && !s.loading { // usually the newest
 		pos--
 	}
 	s.recent[i] = slices.Insert(s.recent[i], pos, v)
 }
 
-// finishLoading puts the lists in order after the versions of a checkpoint were installed, which come object by object.
+// finishLoading sorts the buckets after a restore, which installs versions in key order.
 func (s *versionStore) finishLoading() {
 	s.loading = false
 	for _, list := range s.recent {
@@ -179,8 +180,8 @@ func (s *versionStore) finishLoading() {
 	}
 }
 
-// install adds a version. If there is one with the same timestamp, which only a faulty clock produces, it replaces that
-// one, and returns it and false.
+// install adds a version. If one with the same timestamp exists, which only a faulty clock causes, install replaces it,
+// and returns it and false.
 func (o *object) install(v version) (replaced version, added bool) {
 	i, pos := o.find(v.ts)
 	block := o.block(i)
@@ -189,7 +190,7 @@ func (o *object) install(v version) (replaced version, added bool) {
 		o.replace(i, slices.Concat(block[:pos], []version{v}, block[pos+1:]))
 		return replaced, false
 	}
-	if i == len(o.older) && pos == len(block)-1 { // a snapshot does not see what is appended
+	if i == len(o.older) && pos == len(block)-1 { // snapshots do not see an append, so no copy is needed
 		if len(block) == blockVersions {
 			o.older, block = append(o.older, block), nil
 		}
@@ -205,7 +206,7 @@ func (o *object) install(v version) (replaced version, added bool) {
 	return replaced, true
 }
 
-// replace puts other blocks in the place of a block.
+// replace replaces block i with one or more blocks.
 func (o *object) replace(i int, blocks ...[]version) {
 	if i < len(o.older) {
 		o.older = slices.Concat(o.older[:i], blocks, o.older[i+1:])
@@ -218,9 +219,9 @@ func (o *object) replace(i int, blocks ...[]version) {
 // versionBytes is the approximate memory use of a version.
 func versionBytes(oid string, v *version) int64 { return int64(entryBytes+len(oid)) + v.size() }
 
-// compact raises the horizon and merges the versions at or below it. Of each object only the newest is kept, as a Put
-// with the largest install op-number of them all; a reader that read before that operation cannot tell which of
-// them it missed. A tombstone and what has expired are dropped completely, because an absent object reads the same.
+// compact raises the horizon and merges each key's versions at or below it into one Put. The Put keeps the highest
+// op-number at which any of them was installed, because a read from before that operation may have missed one. A
+// tombstone or an expired value is dropped entirely, because an absent key reads the same.
 func (s *versionStore) compact(horizon txn.Timestamp) {
 	s.horizon = horizon
 	s.compactExpired()
@@ -243,7 +244,7 @@ func (s *versionStore) compact(horizon txn.Timestamp) {
 	}
 }
 
-// compactObject merges the versions of an object, which may have been done already or even have removed it.
+// compactObject compacts one key. An earlier call may already have compacted or removed it.
 func (s *versionStore) compactObject(number uint32) {
 	o := s.objects.pages.at(number)
 	block, pos := o.find(s.horizon)
@@ -279,7 +280,7 @@ func (s *versionStore) compactObject(number uint32) {
 	s.objects.removeIfUnused(number)
 }
 
-// truncate puts others in the place of the versions of a block and drops those below.
+// truncate replaces a block with versions and drops all older blocks.
 func (o *object) truncate(block int, versions []version) {
 	switch {
 	case block == len(o.older):
@@ -291,32 +292,29 @@ func (o *object) truncate(block int, versions []version) {
 	}
 }
 
-// A version is one write of an object, and what the object has become by it. So a read needs one version only, also where writes
-// change what is below them. A change that comes late is put in its place, and those above it are made again.
-
-// version is one write of an object. What it points to never changes.
+// version is one write of a key and its result. The data that it points to is immutable.
 type version struct {
 	ts        txn.Timestamp
 	installed txn.OpNumber
-	value     []byte       // of the object
-	meta      *versionMeta // nil for a put that does not expire, so that most objects need little memory
+	value     []byte       // the key's value after the write
+	meta      *versionMeta // nil for a plain put, to save memory
 }
 
-// versionMeta is what there is to say of all other versions.
+// versionMeta holds the extra fields of deletes, atomic operations, writes with a TTL and compacted versions.
 type versionMeta struct {
-	argument    []byte        // of a change
-	ownExpiry   txn.Timestamp // when what this write sets expires; 0: never
-	fingerprint uint64        // of the object, as expires and present are
+	argument    []byte        // of an atomic operation
+	ownExpiry   txn.Timestamp // the expiry that this write specifies, or 0
+	fingerprint uint64        // like expires and present, it describes the key after the write
 	expires     txn.Timestamp
 	bytes       uint32 // see version.size
 	kind        txn.WriteKind
 	present     bool
 }
 
-// versionMetaBytes is the approximate memory for a made.
+// versionMetaBytes is the approximate memory of a versionMeta.
 const versionMetaBytes = 64
 
-// keyState is an object as of some timestamp.
+// keyState is the state of a key at some timestamp.
 type keyState struct {
 	value       []byte
 	present     bool
@@ -328,7 +326,7 @@ func isAtomicOp(kind txn.WriteKind) bool { return kind != txn.Put && kind != txn
 
 func (v *version) isAtomicOp() bool { return v.meta != nil && isAtomicOp(v.meta.kind) }
 
-// isPlainPut reports whether a version needs no made.
+// isPlainPut reports whether a write needs no versionMeta.
 func (w *Version) isPlainPut() bool { return w.Kind == txn.Put && w.Expires == 0 && w.Print == 0 }
 
 func (v *version) state() keyState {
@@ -338,7 +336,7 @@ func (v *version) state() keyState {
 	return keyState{value: v.value, present: v.meta.present, fingerprint: v.meta.fingerprint, expires: v.meta.expires}
 }
 
-// asOf returns what is left at a timestamp.
+// asOf returns the state at ts: absent if the key has expired by then.
 func (c keyState) asOf(ts txn.Timestamp) keyState {
 	if c.expires != 0 && ts >= c.expires {
 		return keyState{}
@@ -346,7 +344,7 @@ func (c keyState) asOf(ts txn.Timestamp) keyState {
 	return c
 }
 
-// expiry returns when the object expires, or 0.
+// expiry returns when the key expires, or 0.
 func (v *version) expiry() txn.Timestamp {
 	if v.meta == nil {
 		return 0
@@ -354,7 +352,8 @@ func (v *version) expiry() txn.Timestamp {
 	return v.meta.expires
 }
 
-// size is the approximate memory for the value. One of blockVersions appended values is in memory as a whole.
+// size returns the approximate memory of the value. Appends share memory within a block, so each is charged
+// 1/blockVersions of the whole value.
 func (v *version) size() int64 {
 	if v.meta == nil {
 		return int64(len(v.value))
@@ -362,7 +361,7 @@ func (v *version) size() int64 {
 	return int64(v.meta.bytes)
 }
 
-// write returns the write without what has become of the object.
+// write returns the original write, without its result.
 func (v *version) write() Version {
 	w := Version{TS: v.ts, Installed: v.installed, Kind: txn.Put, Value: slices.Clip(v.value)}
 	if v.meta == nil {
@@ -376,7 +375,7 @@ func (v *version) write() Version {
 	return w
 }
 
-// read returns the object at a timestamp that is not below that of the version.
+// read returns the key's value at a timestamp that is at or above the version's.
 func (v *version) read(at txn.Timestamp) Value {
 	if v.meta == nil {
 		return Value{Present: true, Value: v.value, Version: v.ts, Print: txn.WriteFingerprint(v.ts)}
@@ -394,10 +393,12 @@ func (v *version) read(at txn.Timestamp) Value {
 	}
 }
 
-// applyWrite returns what a write makes of what is below it. The memory behind both values must be free: what is appended goes there.
+// applyWrite returns the state of a key after a write. An Append extends below.value in place, so the spare capacity of
+// both values must be unused.
 //
-// An atomic operation that does not fit leaves the value unchanged. That lasts only until an earlier write that it relies on is
-// installed (see fits.go), except in logs of release 9fa2822, which must replay to the same state.
+// An atomic operation that does not fit leaves the value unchanged. That lasts only until an earlier write that it
+// depends on is installed (see validate_atomic.go), except in logs of release 9fa2822, which must replay to the same
+// state.
 func applyWrite(below keyState, w *Version) keyState {
 	fingerprint := txn.WriteFingerprint(w.TS)
 	switch w.Kind {
@@ -427,8 +428,8 @@ func applyWrite(below keyState, w *Version) keyState {
 	return c
 }
 
-// evaluate fills in a version that is not a plain put. If it is to be the newest one, what it appends goes behind the value
-// below in the same memory: readers of that know its length.
+// evaluate computes the value and metadata of a version that is not a plain put. If it will be the newest version, an
+// Append extends the previous value in place; readers of that value see only its old length.
 func (s *versionStore) evaluate(v *version, w *Version, o *object, newest bool) {
 	if w.Kind == txn.Delete {
 		v.value, v.meta = nil, s.absent.meta
@@ -457,7 +458,7 @@ func (m *versionMeta) setResult(c keyState) {
 	m.present, m.fingerprint, m.expires = c.present, c.fingerprint, c.expires
 }
 
-// nextIsAtomicOp reports whether the next version above a timestamp is a change.
+// nextIsAtomicOp reports whether the first version above ts is an atomic operation.
 func (o *object) nextIsAtomicOp(ts txn.Timestamp) bool {
 	i, pos := o.find(ts)
 	if pos++; pos < len(o.block(i)) {
@@ -466,8 +467,8 @@ func (o *object) nextIsAtomicOp(ts txn.Timestamp) bool {
 	return i < len(o.older) && o.block(i + 1)[0].isAtomicOp()
 }
 
-// reevaluate makes changes again, from the block of a timestamp on up to the next put or delete above it. It begins with the block
-// so that all appended values in there share their memory.
+// reevaluate recomputes a key's atomic operations, from the block that contains ts up to the first Put or Delete above
+// ts. It starts at the beginning of the block so that the appends in it keep sharing their memory.
 func (s *versionStore) reevaluate(o *object, number uint32, ts txn.Timestamp) {
 	i, _ := o.find(ts)
 	below, free := keyState{}, false
@@ -499,7 +500,7 @@ func (s *versionStore) reevaluate(o *object, number uint32, ts txn.Timestamp) {
 	}
 }
 
-// moveExpiry notes that a version of an object expires at another timestamp than before; 0 is none.
+// moveExpiry updates the expiry index when a version's expiry changes. Zero means no expiry.
 func (s *versionStore) moveExpiry(number uint32, before, now txn.Timestamp) {
 	if before == now {
 		return
@@ -512,12 +513,13 @@ func (s *versionStore) moveExpiry(number uint32, before, now txn.Timestamp) {
 	}
 }
 
-// isCompacted reports whether the only version at or below the horizon may stay as it is.
+// isCompacted reports whether a key's only version at or below the horizon needs no compaction.
 func (s *versionStore) isCompacted(v *version) bool {
 	return v.meta == nil || v.meta.kind == txn.Put && v.state().asOf(s.horizon).present
 }
 
-// compactVersion returns the put that takes the place of a version and all below it, and whether there is any need for it.
+// compactVersion returns the Put that replaces a version and all below it, or false if the key is absent at the
+// horizon.
 func (s *versionStore) compactVersion(v *version) (version, bool) {
 	c := v.state().asOf(s.horizon)
 	if !v.isAtomicOp() || !c.present {
@@ -532,7 +534,8 @@ func (s *versionStore) compactVersion(v *version) (version, bool) {
 	return compacted, true
 }
 
-// compactExpired drops the objects that have expired at or below the horizon, and have not changed since.
+// compactExpired compacts the keys with an expiry at or below the horizon. Those that were not written again are
+// dropped.
 func (s *versionStore) compactExpired() {
 	var numbers []uint32
 	s.expiries.ascend(0, func(t timeEntry) bool {

@@ -17,7 +17,8 @@ func (p *Primary) Wait(id uint64, blockers []txn.Attempt) bool {
 	return p.waits.add(id, blockers, false)
 }
 
-// WaitForNewest is Wait for a request that will use Read: a blocker whose CommitTxn is proposed no longer keeps it waiting.
+// WaitForNewest is Wait for a request that will use Read: it stops waiting for a blocker as soon as the blocker's
+// CommitTxn is proposed.
 func (p *Primary) WaitForNewest(id uint64, blockers []txn.Attempt) bool {
 	if p.Waiting() >= p.options.WaitsMax {
 		return false
@@ -25,23 +26,23 @@ func (p *Primary) WaitForNewest(id uint64, blockers []txn.Attempt) bool {
 	return p.waits.add(id, blockers, true)
 }
 
-// TakeReleased returns the ids that were released since the last call, in the order in which they began to wait. It
-// must be called after every Apply, Leave, Committing, Wait and Unlead.
+// TakeReleased returns the ids that were released since the last call, in the order in which they began to wait. Call
+// it after every Apply, RemoveInFlight, AddPendingCommit, Wait and StopServing.
 func (p *Primary) TakeReleased() []uint64 { return p.waits.takeReleased() }
 
-// DropWait removes an id that need not wait any more.
+// DropWait cancels the wait of an id.
 func (p *Primary) DropWait(id uint64) { p.waits.drop(id) }
 
 // Waiting returns the number of waiting ids, including released ones that were not taken yet.
 func (p *Primary) Waiting() int { return len(p.waits.byID) }
 
-// isBlocking reports whether an attempt keeps a request waiting. newest: see WaitForNewest.
+// isBlocking reports whether an attempt still blocks a request; for newest, see WaitForNewest.
 func (p *Primary) isBlocking(attempt txn.Attempt, newest bool) bool {
 	return p.IsUndecided(attempt) && !(newest && p.isCommitting(attempt))
 }
 
-// wakeWaiters is called when an attempt has left one of the two lines; it may still be on the other. Mostly nobody waits
-// for it.
+// wakeWaiters is called when an attempt leaves the history line or the in-flight list; it may still be on the other.
+// Usually no request waits for it.
 func (p *Primary) wakeWaiters(attempt txn.Attempt) {
 	if p.waits.byBlocker[attempt] != nil && !p.IsUndecided(attempt) {
 		p.waits.unblock(attempt)
@@ -65,7 +66,7 @@ type waitTable struct {
 	byID       map[uint64]*waiter
 	byBlocker  map[txn.Attempt]map[uint64]*waiter
 	released   []*waiter
-	sequence   uint64 // the number of requests so far
+	sequence   uint64 // the last waiter.sequence
 }
 
 func newWaitTable(undecided func(txn.Attempt, bool) bool) waitTable {
@@ -107,11 +108,11 @@ func (t *waitTable) release(w *waiter) {
 	t.released = append(t.released, w)
 }
 
-// unblock moves the requests that are listed under a blocker to their next one.
+// unblock moves the requests that wait for a blocker on to their next blocker, or releases them.
 func (t *waitTable) unblock(blocker txn.Attempt) {
 	listed := t.byBlocker[blocker]
 	delete(t.byBlocker, blocker)
-	for _, w := range listed { // any order: take sorts
+	for _, w := range listed { // any order: takeReleased sorts
 		t.park(w)
 	}
 }
@@ -134,7 +135,7 @@ func (t *waitTable) drop(id uint64) {
 }
 
 func (t *waitTable) releaseAll() {
-	for _, w := range t.byID { // any order: take sorts
+	for _, w := range t.byID { // any order: takeReleased sorts
 		if !w.released {
 			t.release(w)
 		}

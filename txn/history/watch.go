@@ -7,31 +7,32 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Watch asks for the changes in some ranges above a timestamp.
+// Watch is a request for the changes in some ranges after a timestamp.
 type Watch struct {
 	After     txn.Timestamp
 	Ranges    []txn.Range
 	NamesOnly bool
-	// Bytes limits the names and values in a page. A page has at least one change, if there is any; without Split, all changes
-	// of that timestamp.
+	// Bytes limits the size of the keys and values in a page. A page may exceed it to hold one change or, without
+	// Split, all changes of one timestamp.
 	Bytes int
-	// Split lets a page end among the changes of one timestamp, if these alone exceed Bytes. The next page begins behind Last.
+	// Split lets a page end within one timestamp, if the changes of that timestamp alone exceed Bytes. The next page
+	// then starts after Last.
 	Split bool
 	Last  txn.ChangePosition
 }
 
-// Changes are all changes above a Watch's After up to a mark. No other change in its ranges can commit at or below the mark. A
-// split page has the first changes of the timestamp Mark+1 instead.
+// Changes is a page with all changes in (Watch.After, Mark]. Mark is a resolved timestamp: no further change in the
+// watched ranges can commit at or below it. A split page instead has the first changes of the timestamp Mark+1.
 type Changes struct {
 	Mark  txn.Timestamp
-	More  bool     // there is another page already
+	More  bool     // another page is available now
 	Found []Change // ascending by position; Version is the timestamp of the change
-	Steps int      // how many changes and prepared transactions were looked at, in all ranges
-	// Undecided is the prepared transaction that holds Mark back, or zero.
+	Steps int      // the changes and prepared transactions examined, including those outside the ranges
+	// Undecided is the prepared transaction that limits Mark, or zero.
 	Undecided txn.Attempt
 }
 
-// Change is what an object has become.
+// Change is the state of a key after a write or an expiry.
 type Change struct {
 	Found
 	Expired bool
@@ -41,14 +42,15 @@ func (c *Change) position() txn.ChangePosition {
 	return txn.ChangePosition{TS: c.Version, Expired: c.Expired, OID: c.OID}
 }
 
-// changeCollector is a page that is being made.
+// changeCollector builds a page of changes.
 type changeCollector struct {
 	Changes
 	state *State
 	watch Watch
 }
 
-// Changes returns a page. It costs as much as was changed since, however many objects there are.
+// Changes returns the next page of a watch. Its cost depends on the number of changes after w.After, not on the number
+// of keys.
 func (s *State) Changes(w Watch) (Changes, error) {
 	if w.After < s.versions.horizon { // rule: SnapshotHorizon
 		return Changes{}, ErrSnapshotTooOld
@@ -69,14 +71,14 @@ func (c *changeCollector) watches(oid string) bool {
 	return slices.ContainsFunc(c.watch.Ranges, func(r txn.Range) bool { return r.Contains(oid) })
 }
 
-// endAt ends the page at a timestamp.
+// endAt ends the page early, at a timestamp. It returns false, to stop an iteration.
 func (c *changeCollector) endAt(at txn.Timestamp) bool {
 	c.More, c.Mark, c.Undecided = true, at, txn.Attempt{}
 	return false
 }
 
-// stopBelowPrepared keeps the mark below the first prepared transaction that writes in the ranges. Other prepared transactions
-// cannot change a watched object.
+// stopBelowPrepared lowers Mark below the first prepared transaction that writes in the watched ranges. Other prepared
+// transactions cannot affect the watch.
 func (c *changeCollector) stopBelowPrepared() {
 	c.state.preparedBetween(c.watch.After, c.Mark, func(t *txn.Transaction) bool {
 		c.Steps++
@@ -91,12 +93,13 @@ func (c *changeCollector) stopBelowPrepared() {
 	})
 }
 
-// preparedBetween calls fn for the prepared transactions above one timestamp up to another, ascending, until it returns false.
+// preparedBetween calls fn for the prepared transactions with timestamps in (after, upTo], ascending, until fn returns
+// false.
 func (s *State) preparedBetween(after, upTo txn.Timestamp, fn func(*txn.Transaction) bool) {
 	s.line.byTS.Ascend(lineEntry{ts: after + 1}, func(e lineEntry) bool { return e.ts <= upTo && fn(e.pending.txn) })
 }
 
-// addWritten adds what transactions have changed. If there are many, the page ends earlier.
+// addWritten adds the writes up to Mark. After pageStepsMax versions it ends the page early.
 func (c *changeCollector) addWritten() {
 	s, current, steps := c.state, c.watch.After, 0
 	s.versions.between(c.watch.After, c.Mark, func(v recentVersion) bool {
@@ -117,7 +120,7 @@ func (c *changeCollector) addWritten() {
 	c.Steps += steps
 }
 
-// addExpired adds the objects that have expired up to the mark. If there are many, the page ends earlier.
+// addExpired adds the expiries up to Mark. After pageStepsMax of them it ends the page early.
 func (c *changeCollector) addExpired() {
 	last, steps := timeEntry{ts: c.watch.After}, 0
 	c.state.versions.expiries.ascend(c.watch.After+1, func(t timeEntry) bool {
@@ -138,8 +141,8 @@ func (c *changeCollector) addExpired() {
 	c.Steps += steps
 }
 
-// cutToSize ends the page before the timestamp whose changes exceed the size limit. If that is the page's first timestamp, the
-// page is split or, without Split, ends behind that timestamp.
+// cutToSize ends the page before the timestamp whose changes exceed the size limit. If that is the page's first
+// timestamp, the page is split or, without Split, ends after that timestamp.
 func (c *changeCollector) cutToSize() {
 	size, first := 0, 0 // first is the first change with the timestamp of change i
 	for i := range c.Found {
@@ -163,8 +166,8 @@ func (c *changeCollector) cutToSize() {
 	}
 }
 
-// Touched returns the sorted names of all objects that have changed above a timestamp up to upTo, or that prepared transactions
-// may change there. upTo is Closed, or less if much has changed.
+// Touched returns the sorted keys that changed in (after, upTo], or that a prepared transaction in that interval may
+// change. upTo is Closed, or lower if there are many changes.
 func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp, err error) {
 	if after < s.versions.horizon {
 		return nil, s.Closed(), ErrSnapshotTooOld
@@ -185,8 +188,8 @@ func (s *State) Touched(after txn.Timestamp) (names []string, upTo txn.Timestamp
 	return names, c.Mark, nil
 }
 
-// Expired calls fn for the objects that have expired above one timestamp and up to another, ascending by the timestamps at which
-// they did, until it returns false. What has expired at or below the version horizon is forgotten.
+// Expired calls fn for the keys that expired in (after, upTo], in order of expiry, until fn returns false. Expiries at
+// or below the version horizon are forgotten.
 func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Timestamp) bool) {
 	last := timeEntry{}
 	s.versions.expiries.ascend(after+1, func(t timeEntry) bool {
@@ -201,14 +204,14 @@ func (s *State) Expired(after, upTo txn.Timestamp, fn func(oid string, at txn.Ti
 	})
 }
 
-// hasExpired reports whether an object expires at a timestamp at which one of its versions does: it was not written again before.
+// hasExpired reports whether an indexed expiry takes effect, which it does unless the key was overwritten first.
 func (s *versionStore) hasExpired(t timeEntry) bool {
 	o := s.objects.pages.at(t.number)
 	i, pos := o.find(t.ts)
 	return pos >= 0 && o.block(i)[pos].expiry() == t.ts
 }
 
-// FirstExpiry returns the first timestamp above another one at which an object may expire, or 0.
+// FirstExpiry returns the first timestamp above after at which a key may expire, or 0.
 func (s *State) FirstExpiry(after txn.Timestamp) (first txn.Timestamp) {
 	s.versions.expiries.ascend(after+1, func(t timeEntry) bool {
 		first = t.ts
@@ -217,7 +220,7 @@ func (s *State) FirstExpiry(after txn.Timestamp) (first txn.Timestamp) {
 	return first
 }
 
-// FirstChange returns the timestamp of the first change above another one, or 0.
+// FirstChange returns the timestamp of the first write above after, or 0.
 func (s *State) FirstChange(after txn.Timestamp) (first txn.Timestamp) {
 	s.versions.between(after, ^txn.Timestamp(0), func(v recentVersion) bool {
 		first = v.ts

@@ -47,13 +47,13 @@ type WantTimer struct {
 	Token  uint64
 }
 
-// Answer is the outcome. The decision may still have to be sent to the participants.
+// Answer reports the outcome. The decision may still have to be delivered to the participants.
 type Answer struct{ Outcome Outcome }
 
 // Done says that the machine has finished.
 type Done struct {
-	// Contradiction says that the shards gave impossible answers, such as committed and aborted. An invariant is
-	// broken, and the driver must report it.
+	// Contradiction reports that a shard contradicted the decision, for example by aborting a committed transaction. An
+	// invariant is broken, and the driver must report it.
 	Contradiction bool
 }
 
@@ -67,13 +67,13 @@ type OutcomeKind uint8
 
 // The kinds of outcome.
 const (
-	// Committed: every participant has prepared or committed it.
+	// Committed means that every participant has prepared or committed the attempt.
 	Committed OutcomeKind = iota + 1
-	// Aborted: one participant is known never to prepare it.
+	// Aborted means that some participant will never prepare the attempt.
 	Aborted
-	// Forgotten: it was decided so long ago that a participant no longer knows the decision.
+	// Forgotten means that the attempt was decided so long ago that a participant has dropped its record.
 	Forgotten
-	// Unknown: the participants did not answer in time; asking again may find out.
+	// Unknown means that the participants did not respond in time. A retry may find the outcome.
 	Unknown
 )
 
@@ -91,7 +91,7 @@ type Outcome struct {
 	Kind OutcomeKind
 	// Attempt is the attempt in question, or a later attempt of the same transaction that the home shard knows.
 	Attempt txn.Attempt
-	// Verdict is the shard's answer that caused an Aborted or a Forgotten.
+	// Verdict is the shard's response that caused Aborted or Forgotten.
 	Verdict txn.Verdict
 }
 

@@ -5,7 +5,7 @@ import (
 	"github.com/viewline/viewline/txn/internal/delivery"
 )
 
-// fence fences one participant.
+// fence sends a Fence to one participant, and returns the request's number.
 func (m *Machine) fence(p *participant) uint32 {
 	p.tries++
 	return m.send(Fence, p.shard)
@@ -21,8 +21,8 @@ func (m *Machine) retryFence(p *participant) {
 	m.startBackoff(p.shard, p.tries)
 }
 
-// fenceAll fences all participants that have not answered yet. A terminator fences its own shard too, because it
-// needs an answer from the log, and not what the primary believed when it started the machine.
+// fenceAll fences all participants that have not responded yet. A terminator fences its own shard too, because it needs
+// a logged verdict, not what the primary believed when it started the machine.
 func (m *Machine) fenceAll() {
 	for i := range m.participants {
 		if m.participants[i].status == txn.StatusUnknown {
@@ -35,7 +35,7 @@ func (m *Machine) onFenceReply(p *participant, event Reply) {
 	verdict := event.Verdict
 	switch verdict.Status {
 	case txn.StatusPrepared, txn.StatusCommitted, txn.StatusAborted, txn.StatusForgotten:
-	default: // not a decision in the log
+	default: // not a logged verdict
 		m.onFailed(event.Send)
 		return
 	}
@@ -53,11 +53,11 @@ func (m *Machine) onFenceReply(p *participant, event Reply) {
 	}
 }
 
-// onHomeReply handles the home shard's answer to an Outcome. The home shard takes part in every attempt: if it has
-// aborted the attempt, the attempt is dead, and if it has prepared it, it knows all participants. The answer may be
-// about another attempt than the one in question, namely the one that committed or the one that is prepared. No
-// later attempt can follow that one and no earlier one can have committed, so its outcome is the outcome of the
-// transaction.
+// onHomeReply handles the home shard's response in a machine from NewOutcome. The home shard takes part in every
+// attempt: if it has aborted the attempt, that is the outcome, and if it has prepared it, it knows all participants.
+//
+// The response may concern another attempt, namely the one that is committed or prepared. No later attempt can follow
+// that one and no earlier one can have committed, so its outcome is the transaction's.
 func (m *Machine) onHomeReply(p *participant, verdict txn.Verdict) {
 	if verdict.Attempt.ID == m.attempt.ID && verdict.Attempt.Number > 0 {
 		m.attempt = verdict.Attempt
@@ -71,8 +71,8 @@ func (m *Machine) onHomeReply(p *participant, verdict txn.Verdict) {
 	m.decide()
 }
 
-// recordStatus records a participant's answer. The first answer from the log is kept, except that a prepared attempt may
-// turn out to be decided.
+// recordStatus records a participant's logged verdict. The first one is final, except that a prepared attempt may later
+// be reported as decided.
 func (m *Machine) recordStatus(p *participant, verdict txn.Verdict) {
 	if p.status == txn.StatusUnknown || p.status == txn.StatusPrepared {
 		p.status = verdict.Status
@@ -85,8 +85,8 @@ func (m *Machine) recordStatus(p *participant, verdict txn.Verdict) {
 	}
 }
 
-// decide decides from the answers: any committed, all prepared, or any aborted. The first decisive answer ends the
-// search. A participant that contradicts it is noticed when the decision is sent to it.
+// decide commits if any participant has committed or all have prepared, and aborts if any has aborted. It does not wait
+// for further responses; one that contradicts the decision is detected when the decision is delivered.
 func (m *Machine) decide() {
 	var counts [txn.StatusForgotten + 1]int
 	for i := range m.participants {
@@ -104,10 +104,12 @@ func (m *Machine) decide() {
 	}
 }
 
-// onAnyForgotten is called when all have answered, none knows the decision and one has forgotten the attempt. That
-// participant can never prepare it, but may have committed it. A committed record is kept until all participants
-// have applied the commit. So if this shard's log still has the attempt prepared after the other one forgot it, the
-// attempt never committed. Only the machine's own shard can answer that, and only when asked now.
+// onAnyForgotten handles the case that all participants have responded, none knows the decision, and one has forgotten
+// the attempt. That one can never prepare it, but may have committed it.
+//
+// A commit record is kept until all participants have applied the commit. So if this shard still has the attempt
+// prepared after the other one forgot it, the attempt never committed. That takes a new fence of this shard, because
+// its earlier response may predate the other's. A clerk has no shard, and reports Forgotten.
 func (m *Machine) onAnyForgotten() {
 	if m.self == 0 {
 		m.giveUp(Outcome{Kind: Forgotten, Verdict: m.forgotten})
@@ -129,7 +131,7 @@ func (m *Machine) onSelfReply(self *participant, verdict txn.Verdict) {
 	case txn.StatusAborted:
 		m.deliver(AbortTxn)
 	case txn.StatusForgotten, txn.StatusUnknown, txn.StatusRefused:
-		m.giveUp(Outcome{Kind: Forgotten, Verdict: verdict}) // it was finished long ago
+		m.giveUp(Outcome{Kind: Forgotten, Verdict: verdict}) // the attempt was finished long ago
 	}
 }
 
@@ -138,7 +140,7 @@ func (m *Machine) giveUp(outcome Outcome) {
 	m.answer(outcome)
 }
 
-// deliver sends the decision to every participant that has not applied it yet.
+// deliver reports the outcome, and sends the decision to every participant that does not have it yet.
 func (m *Machine) deliver(decision Kind) {
 	m.phase, m.decision = delivering, decision
 	outcome := Outcome{Kind: Committed}

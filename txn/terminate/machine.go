@@ -12,11 +12,11 @@ import (
 type phase uint8
 
 const (
-	fencingHome phase = iota + 1 // an Outcome: the home shard names the participants
-	fencingAll                   // fencing all participants
-	fencingSelf                  // a participant has forgotten the attempt: does the own shard still have it prepared?
-	delivering                   // sending the decision to all participants
-	noDecision                   // answered, with no decision to send
+	fencingHome phase = iota + 1 // NewOutcome only: the home shard names the participants
+	fencingAll                   // collecting the status of every participant
+	fencingSelf                  // see onAnyForgotten
+	delivering                   // sending the decision
+	noDecision                   // the outcome is Unknown or Forgotten
 	finished                     // Done was returned
 )
 
@@ -29,11 +29,11 @@ type Machine struct {
 	participants []participant
 
 	phase phase
-	// decision is what is sent to the participants in the phase carrying.
+	// decision is CommitTxn or AbortTxn, from the phase delivering on.
 	decision  Kind
-	forgotten txn.Verdict // the first such answer
-	aborted   txn.Verdict // the first such answer
-	selfFence uint32      // the copy number of the last fence to the own shard
+	forgotten txn.Verdict // the first verdict with this status
+	aborted   txn.Verdict // the first verdict with this status
+	selfFence uint32      // in fencingSelf, the number of the fence whose response counts
 	answered  bool
 
 	decisions delivery.Tracker
@@ -43,10 +43,10 @@ type Machine struct {
 	out       []Action
 }
 
-// participant is one participant.
+// participant is the state of one shard of the attempt.
 type participant struct {
 	shard  txn.ShardID
-	status txn.Status // from its last answer; unknown before the first
+	status txn.Status // from its logged verdicts; StatusUnknown before the first
 	tries  int        // of its fence
 }
 
@@ -65,8 +65,8 @@ func New(options Options, self txn.ShardID, attempt txn.Attempt, participants []
 	return m, nil
 }
 
-// NewRedrive returns a machine for a commit that the shard self remembers without an END. It sends the commit to
-// all participants again, and then the END. Errors are ErrOptions and ErrParticipants.
+// NewRedrive returns a machine for a commit whose EndTxn the shard self has not received. It delivers the commit to all
+// participants again, and then sends EndTxn. Errors are ErrOptions and ErrParticipants.
 func NewRedrive(options Options, self txn.ShardID, attempt txn.Attempt, participants []txn.ShardID) (*Machine, error) {
 	m, err := New(options, self, attempt, participants)
 	if err != nil {
@@ -95,7 +95,7 @@ func newMachine(options Options, self txn.ShardID, attempt txn.Attempt) (*Machin
 	return &Machine{options: options.withDefaults(), self: self, attempt: attempt, timers: map[uint64]txn.ShardID{}}, nil
 }
 
-// addParticipants adds the participants that are not members yet, in ascending order.
+// addParticipants adds the shards that are not yet known, keeping the list sorted.
 func (m *Machine) addParticipants(participants []txn.ShardID) {
 	for _, shard := range participants {
 		i, found := slices.BinarySearchFunc(m.participants, shard, func(p participant, s txn.ShardID) int { return int(p.shard) - int(s) })
@@ -143,7 +143,7 @@ func (m *Machine) String() string {
 	return fmt.Sprintf("terminate by shard %d of %v: phase %d, answered %t, open %v", m.self, m.attempt, m.phase, m.answered, m.requests.InFlight())
 }
 
-// endStep ends a step. It adds Done when nothing is outstanding.
+// endStep returns the step's actions, followed by Done if nothing is outstanding.
 func (m *Machine) endStep() []Action {
 	if m.answered && m.phase != finished && len(m.requests.InFlight()) == 0 && len(m.timers) == 0 {
 		m.phase = finished
@@ -178,7 +178,7 @@ func (m *Machine) answer(outcome Outcome) {
 	}
 }
 
-// onCancelled answers Unknown. Requests in progress continue and may still decide the attempt.
+// onCancelled answers Unknown. Requests in flight continue and may still decide the attempt.
 func (m *Machine) onCancelled() {
 	m.answer(Outcome{Kind: Unknown})
 }

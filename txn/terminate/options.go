@@ -17,15 +17,15 @@ const (
 
 // Options tune a Machine. The zero value is valid.
 type Options struct {
-	// TriesMax limits the tries of each request. The next terminator continues as long as a shard has the attempt
-	// prepared or remembers a commit without an END. The fences of an Outcome are repeated until they are answered
-	// or the caller stops waiting. 0 means 10.
+	// TriesMax limits the tries of each request. Another terminator continues later, as long as a shard has the attempt
+	// prepared or lacks its EndTxn. The fences of NewOutcome are retried without limit while the caller waits. 0 means
+	// 10.
 	TriesMax int
-	// BackoffMillisMin and BackoffMillisMax limit the pause before the next try, which doubles each time. 0 means 20
-	// and 1000.
+	// BackoffMillisMin and BackoffMillisMax bound the backoff before a retry, which doubles each time. 0 means 20 and
+	// 1000.
 	BackoffMillisMin uint32
 	BackoffMillisMax uint32
-	// Omit disables rules, for tests only.
+	// Omit disables rules in the mutant build; see rules.go.
 	Omit omit.Set
 }
 
