@@ -77,9 +77,9 @@ func TestAnomalies(t *testing.T) {
 		), "it missed a write", true},
 		{"circular information flow", historyOf(
 			at(10).during(1, long).reads("y", 20).writes("x"), at(20).during(1, long).reads("x", 10).writes("y"),
-		), "it read from its future", true},
+		), "it read a version from its future", true},
 		{"aborted read", historyOf(at(10).writes("x"), at(20).reads("x", 15)), "it read a write that is not in the history", true},
-		{"read of another's delete as a value", historyOf(at(10).deletes("x"), at(20).reads("x", 10)), "it read what nobody wrote", true},
+		{"read of another's delete as a value", historyOf(at(10).deletes("x"), at(20).reads("x", 10)), "it read a value that no transaction wrote", true},
 		{"insert under an absent read", historyOf(
 			at(10).during(1, long).writes("x"), at(20).during(1, long).misses("x", 0).writes("y"),
 			at(30).during(1, long).reads("x", 10).misses("y", 0),
@@ -100,7 +100,7 @@ func TestAnomalies(t *testing.T) {
 		{"a serial order, but not that of the timestamps", historyOf(
 			at(10).during(1, long).writes("x"), at(20).during(1, long).misses("x", 0),
 		), "it missed a write", false},
-		{"one timestamp for two", historyOf(at(10).writes("x"), at(10).writes("y")), "two transactions have one timestamp", false},
+		{"one timestamp for two", historyOf(at(10).writes("x"), at(10).writes("y")), "two transactions have the same timestamp", false},
 		{"a snapshot writes", historyOf(at(10).snapshot().writes("x")), "a snapshot wrote", false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -155,7 +155,7 @@ func TestValuesAreCompared(t *testing.T) {
 		{Name: "R", TS: 20, Reads: []Read{{OID: "x", Version: 10, Present: true, Value: 8}}},
 	}
 	require.EqualError(t, Serializable(history),
-		`check: transaction R @20: it read what nobody wrote: read "x" @10, should have read "x" @10 (transaction W @10)`)
+		`check: transaction R @20: it read a value that no transaction wrote: read "x" @10, should have read "x" @10 (transaction W @10)`)
 	history[1].Reads[0].Value = 0
 	require.NoError(t, Serializable(history))
 }

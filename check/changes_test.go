@@ -63,28 +63,28 @@ func TestChanges(t *testing.T) {
 		{"not appended yet", text, at(25).finds("x", 20, "ab"), ""},
 		{
 			"an append below the newest is missed", text, at(40).finds("x", 30, "ac"),
-			`it read another value than the writes before it make: read "x" @30 = "ac", should have read "x" @30 = "abc" (transaction @30)`,
+			`it read a value that the preceding writes do not produce: read "x" @30 = "ac", should have read "x" @30 = "abc" (transaction @30)`,
 		},
-		{"appended in another order", text, at(40).finds("x", 30, "acb"), "another value"},
+		{"appended in another order", text, at(40).finds("x", 30, "acb"), "do not produce"},
 		{
 			"the newest append is missed", text, at(40).finds("x", 20, "ab"),
 			`it missed a write: read "x" @20 = "ab", should have read "x" @30 = "abc" (transaction @30)`,
 		},
 		{"numbers", number, at(50).finds("x", 40, "4"), ""},
-		{"a maximum is missed", number, at(50).finds("x", 40, "3"), "another value"},
-		{"added twice", number, at(50).finds("x", 40, "2"), "another value"},
+		{"a maximum is missed", number, at(50).finds("x", 40, "3"), "do not produce"},
+		{"added twice", number, at(50).finds("x", 40, "2"), "do not produce"},
 		{"set if absent", text, at(40).needs("y", false, "").does(txn.SetIfAbsent, "y", "1", 0), ""},
 
 		{"a condition holds", text, at(40).needs("x", true, "abc").needs("y", false, ""), ""},
 		{"a condition with an old value", text, at(40).needs("x", true, "ab"), `read "x" = "ab", should have read "x" @30 = "abc"`},
 		{"a condition of absence", text, at(40).needs("x", false, ""), `it missed a write: read "x" absent, should have read "x" @30`},
-		{"a condition on what nobody wrote", text, at(40).needs("y", true, "1"), "it read what nobody wrote"},
+		{"a condition on what nobody wrote", text, at(40).needs("y", true, "1"), "it read a value that no transaction wrote"},
 
 		{"held", lease, at(3*second-1).finds("x", 2*second, "2"), ""},
 		{"expired", lease, at(3*second).misses("x", 0), ""},
 		{"expired, with its version", lease, at(3*second).misses("x", 2*second), ""},
-		{"held after it has expired", lease, at(3*second).finds("x", 2*second, "2"), `it read what had expired: read "x" @524288000 = "2", should have read "x" absent`},
-		{"a condition holds after it has expired", lease, at(3*second).needs("x", true, "2"), "it read what had expired"},
+		{"held after it has expired", lease, at(3*second).finds("x", 2*second, "2"), `it read an expired value: read "x" @524288000 = "2", should have read "x" absent`},
+		{"a condition holds after it has expired", lease, at(3*second).needs("x", true, "2"), "it read an expired value"},
 		{"expired too early", lease, at(3*second-1).misses("x", 0), "it missed a write"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

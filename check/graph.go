@@ -138,7 +138,7 @@ func (g *graph) addDependencies(all [][]version) error {
 			}
 			at, ok := find(versions, read, &g.history[i])
 			if !ok {
-				return &Counterexample{Transaction: g.history[i], OID: read.OID, Read: read, Why: "it read what nobody wrote"}
+				return &Counterexample{Transaction: g.history[i], OID: read.OID, Read: read, Why: "it read a value that no transaction wrote"}
 			}
 			if at >= 0 {
 				g.add(versions[at].writer, arc{to: int32(i), object: object, kind: WriteRead})

@@ -70,7 +70,7 @@ func Serializable(history []Transaction) error {
 	for _, i := range inOrder(history) {
 		t := &history[i]
 		if last >= 0 && !t.Snapshot && history[last].TS == t.TS {
-			return &Counterexample{Transaction: *t, Other: &history[last], Why: "two transactions have one timestamp"}
+			return &Counterexample{Transaction: *t, Other: &history[last], Why: "two transactions have the same timestamp"}
 		}
 		if !t.Snapshot {
 			last = i
@@ -96,7 +96,7 @@ func Serializable(history []Transaction) error {
 			object := find(t.Writes[k].OID)
 			before := object.present
 			if !object.write(&t.Writes[k], t.TS, i) {
-				return &Counterexample{Transaction: *t, OID: t.Writes[k].OID, Why: "it committed a write that does not fit the value before it"}
+				return &Counterexample{Transaction: *t, OID: t.Writes[k].OID, Why: "it committed an atomic operation that does not fit the previous value"}
 			}
 			if index != nil && object.present != before {
 				index.setPresent(indexedKey{oid: t.Writes[k].OID, number: objects.number(t.Writes[k].OID)}, object.present)
@@ -128,13 +128,13 @@ func (n *keyState) counterexample(history []Transaction, t *Transaction, read Re
 	}
 	switch {
 	case read.Version > t.TS || read.Version == t.TS && !t.Snapshot:
-		found.Why = "it read from its future"
+		found.Why = "it read a version from its future"
 	case read.Present && !n.present && n.expires != 0 && (read.Version == n.version || read.AnyVersion):
-		found.Why = "it read what had expired"
+		found.Why = "it read an expired value"
 	case read.Present && n.present && (read.Version == n.version || read.AnyVersion) && read.Bytes != nil && n.bytes != nil:
-		found.Why = "it read another value than the writes before it make"
+		found.Why = "it read a value that the preceding writes do not produce"
 	case read.Version == n.version:
-		found.Why = "it read what nobody wrote"
+		found.Why = "it read a value that no transaction wrote"
 	case read.Version < n.version:
 		found.Why = "it missed a write"
 	default:

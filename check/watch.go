@@ -11,7 +11,7 @@ import (
 )
 
 // ErrWatch matches the error for a watcher whose events differ from the history.
-var ErrWatch = errors.New("check: a watcher was told something wrong")
+var ErrWatch = errors.New("check: a watcher's events differ from the history")
 
 // Event is a change of a key.
 type Event struct {
@@ -115,7 +115,7 @@ func (w *Watch) compare(expected []Event) error {
 		if got := w.Events[next]; got.TS != want.TS || got.OID != want.OID {
 			return w.explain(expected, next, want)
 		} else if !got.matches(want) {
-			return fmt.Errorf("it was told %v, and what happened is %v", got, want)
+			return fmt.Errorf("it received %v, but the history has %v", got, want)
 		}
 		next++
 	}
@@ -140,14 +140,14 @@ func (w *Watch) explain(expected []Event, at int, want Event) error {
 	_, known := slices.BinarySearchFunc(expected, got, compareEvents)
 	switch {
 	case !known:
-		return fmt.Errorf("it was told %v, which is not in the history", got)
+		return fmt.Errorf("it received %v, which is not in the history", got)
 	case slices.ContainsFunc(w.Events[:at], same):
-		return fmt.Errorf("it was told %v twice", got)
+		return fmt.Errorf("it received %v twice", got)
 	case want.TS == 0:
-		return fmt.Errorf("it was told %v, which does not concern it", got)
+		return fmt.Errorf("it received %v, which is outside the watch", got)
 	case slices.ContainsFunc(w.Events[at:], func(e Event) bool { return compareEvents(e, want) == 0 }):
-		return fmt.Errorf("it was told %v before %v", got, want)
+		return fmt.Errorf("it received %v before %v", got, want)
 	default:
-		return fmt.Errorf("it missed %v, and was told %v next", want, got)
+		return fmt.Errorf("it missed %v, and received %v next", want, got)
 	}
 }

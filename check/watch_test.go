@@ -35,18 +35,18 @@ func TestWatches(t *testing.T) {
 		why    string // empty: nothing
 	}{
 		{"all", func(e []Event) []Event { return e }, ""},
-		{"one is missing", func(e []Event) []Event { return slices.Delete(e, 1, 2) }, `it missed "b" @262144000 = "2", and was told "a" @524288000 = "5" next`},
+		{"one is missing", func(e []Event) []Event { return slices.Delete(e, 1, 2) }, `it missed "b" @262144000 = "2", and received "a" @524288000 = "5" next`},
 		{"the last is missing", func(e []Event) []Event { return e[:len(e)-1] }, `it missed "d" @4456448000 expired`},
 		{"an expiry is missing", func(e []Event) []Event { return slices.Delete(e, 4, 5) }, `it missed "c" @1048576000 expired`},
-		{"twice", func(e []Event) []Event { return slices.Insert(e, 3, e[2]) }, `it was told "a" @524288000 = "5" twice`},
-		{"twice, later", func(e []Event) []Event { return append(e, e[2]) }, `it was told "a" @524288000 = "5" twice`},
-		{"an expiry twice", func(e []Event) []Event { return slices.Insert(e, 5, e[4]) }, `it was told "c" @1048576000 expired twice`},
-		{"out of order", func(e []Event) []Event { e[2], e[3] = e[3], e[2]; return e }, `it was told "c" @786432000 = "x" before "a" @524288000 = "5"`},
+		{"twice", func(e []Event) []Event { return slices.Insert(e, 3, e[2]) }, `it received "a" @524288000 = "5" twice`},
+		{"twice, later", func(e []Event) []Event { return append(e, e[2]) }, `it received "a" @524288000 = "5" twice`},
+		{"an expiry twice", func(e []Event) []Event { return slices.Insert(e, 5, e[4]) }, `it received "c" @1048576000 expired twice`},
+		{"out of order", func(e []Event) []Event { e[2], e[3] = e[3], e[2]; return e }, `it received "c" @786432000 = "x" before "a" @524288000 = "5"`},
 		{"out of order in a transaction", func(e []Event) []Event { e[0], e[1] = e[1], e[0]; return e }, `before "a" @262144000 = "1"`},
 		{"a change that did not happen", func(e []Event) []Event { return slices.Insert(e, 2, Event{OID: "a", TS: second + 1}) }, "which is not in the history"},
-		{"another's change", func(e []Event) []Event { return append(e, Event{OID: "other", TS: second}) }, "which does not concern it"},
-		{"another value", func(e []Event) []Event { e[2].Bytes = []byte("4"); return e }, `it was told "a" @524288000 = "4", and what happened is "a" @524288000 = "5"`},
-		{"a delete as an expiry", func(e []Event) []Event { e[5].Expired = true; return e }, `"b" @1310720000 expired, and what happened is "b" @1310720000 deleted`},
+		{"another's change", func(e []Event) []Event { return append(e, Event{OID: "other", TS: second}) }, "which is outside the watch"},
+		{"another value", func(e []Event) []Event { e[2].Bytes = []byte("4"); return e }, `it received "a" @524288000 = "4", but the history has "a" @524288000 = "5"`},
+		{"a delete as an expiry", func(e []Event) []Event { e[5].Expired = true; return e }, `"b" @1310720000 expired, but the history has "b" @1310720000 deleted`},
 		{"further than it has to", func(e []Event) []Event { return append(e, Event{OID: "a", TS: 21 * second}) }, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {

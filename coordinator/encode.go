@@ -104,7 +104,7 @@ func parseOperation(message *pb.CoordinatorOperation) (state.Operation, uint32, 
 		change, err := wire.ParseChangeUser(body.ChangeUser)
 		return state.ChangeUser{Change: change}, usersVersion, err
 	default:
-		return nil, 0, fmt.Errorf("version %d, and it has no body that is known here", message.GetVersion())
+		return nil, 0, fmt.Errorf("version %d has an unknown body", message.GetVersion())
 	}
 }
 

@@ -51,7 +51,7 @@ func (s *Server) Handle(request *pb.Request, deadline time.Time, respond func(*p
 func (s *Server) timestamps(w *waiter, count uint32) {
 	switch {
 	case count == 0:
-		w.response = invalid("a request for no timestamp")
+		w.response = invalid("the request is for 0 timestamps")
 	case count > txn.TimestampsMax:
 		w.response = limitResponse(&txn.LimitError{Name: "most timestamps in a request", Limit: txn.TimestampsMax, Actual: uint64(count)})
 	default:
@@ -136,7 +136,7 @@ func (s *Server) respond(requests ...*waiter) {
 
 // redirect returns the error of a replica that does not serve. It names the primary if that is another replica.
 func (s *Server) redirect(replicator replication.Replicator, layout *state.Map) *pb.Error {
-	refusal := &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "no primary of the coordinator serves here yet"}
+	refusal := &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: "the coordinator has no primary yet"}
 	if replicator == nil {
 		return refusal
 	}
@@ -156,7 +156,7 @@ func (s *Server) refusal(code pb.Code, message string) *pb.Response {
 }
 
 func (s *Server) overloaded() *pb.Response {
-	return s.refusal(pb.Code_CODE_OVERLOADED, fmt.Sprintf("%d requests wait here already", s.options.WaitingMax))
+	return s.refusal(pb.Code_CODE_OVERLOADED, fmt.Sprintf("too many waiting requests: the limit of %d is reached", s.options.WaitingMax))
 }
 
 func errorResponse(e *pb.Error) *pb.Response {

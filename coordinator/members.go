@@ -63,7 +63,7 @@ func (s *Server) reportPrimary(w *waiter, report *pb.ReportPrimaryRequest) {
 	t, current := s.term, s.state.Map()
 	switch {
 	case w.primary.Group == 0:
-		w.response = invalid("a report of a primary that names no shard")
+		w.response = invalid("the primary's report names no shard")
 	case t != nil && current != nil:
 		change, err := s.primaries.Check(current, w.primary, named)
 		switch {

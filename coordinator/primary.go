@@ -185,7 +185,7 @@ var (
 	// operation. The caller may retry.
 	ErrNotServing = errors.New("coordinator: not serving")
 	// ErrFormat means that the coordinator's log cannot be upgraded to this format.
-	ErrFormat = errors.New("coordinator: impossible format")
+	ErrFormat = errors.New("coordinator: unsupported format")
 )
 
 // Upgrade raises the format of the group's log, and calls done when that is replicated. It must be called on the

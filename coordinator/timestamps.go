@@ -44,7 +44,7 @@ func (s *Server) expireWaiters() {
 			if w.deadline.IsZero() || s.run.Now().Before(w.deadline) {
 				return false
 			}
-			w.response = s.refusal(pb.Code_CODE_DEADLINE, "the time given was used up")
+			w.response = s.refusal(pb.Code_CODE_DEADLINE, "the deadline was exceeded")
 			late = append(late, w)
 			return true
 		})

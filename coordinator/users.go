@@ -26,7 +26,7 @@ func (s *Server) changeUser(w *waiter, request *pb.ChangeUserRequest) {
 	switch {
 	case t == nil || s.state.Map() == nil:
 	case t.changingUser:
-		w.response = s.refusal(pb.Code_CODE_OVERLOADED, "another change of the users is in progress")
+		w.response = s.refusal(pb.Code_CODE_OVERLOADED, "another user change is in flight; retry")
 	default:
 		change, refusal := s.checkUser(request)
 		if refusal == nil {
@@ -47,7 +47,7 @@ func (s *Server) changeUser(w *waiter, request *pb.ChangeUserRequest) {
 func (s *Server) checkUser(request *pb.ChangeUserRequest) (grants.Change, *pb.Error) {
 	if s.state.Format() < state.FormatUsers {
 		return grants.Change{}, &pb.Error{
-			Code: pb.Code_CODE_VERSION, Message: "the coordinator's log has a format without users",
+			Code: pb.Code_CODE_VERSION, Message: "the coordinator's log format does not support users",
 		}
 	}
 	change, err := wire.ParseChangeUser(request)
@@ -62,7 +62,7 @@ func (s *Server) checkUser(request *pb.ChangeUserRequest) (grants.Change, *pb.Er
 		return change, &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: err.Error()}
 	case s.state.Users().Administered() && !changed.Administered() && !s.options.Administered:
 		return change, &pb.Error{
-			Code: pb.Code_CODE_INVALID_ARGUMENT, Message: fmt.Sprintf("%s is the last user who administers: let another one do so first", change.User.Name),
+			Code: pb.Code_CODE_INVALID_ARGUMENT, Message: fmt.Sprintf("%s is the last administrator: make another user an administrator first", change.User.Name),
 		}
 	}
 	return change, nil
@@ -70,7 +70,7 @@ func (s *Server) checkUser(request *pb.ChangeUserRequest) (grants.Change, *pb.Er
 
 func (s *Server) changeUserResponse(applied bool) *pb.Response {
 	if !applied {
-		return errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the change of the users"})
+		return errorResponse(&pb.Error{Code: pb.Code_CODE_OUTCOME_UNKNOWN, Message: "the coordinator has not confirmed the user change"})
 	}
 	return &pb.Response{Body: &pb.Response_ChangeUser{ChangeUser: &pb.ChangeUserResponse{Version: s.state.Users().Version()}}}
 }

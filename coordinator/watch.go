@@ -35,7 +35,7 @@ type mapService struct {
 func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
 	s := m.server
 	if request.GetVersion() != wireVersion {
-		return status.Errorf(codes.Unimplemented, "version %d of the wire format is not spoken here, only %d", request.GetVersion(), wireVersion)
+		return status.Errorf(codes.Unimplemented, "wire format version %d is not supported, only %d", request.GetVersion(), wireVersion)
 	}
 	if cluster := request.GetCluster(); len(cluster) > 0 && string(cluster) != string(s.options.Cluster[:]) {
 		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", s.options.Cluster, cluster)
@@ -85,7 +85,7 @@ func (s *Server) checkPlacementSupport(request *pb.WatchMapRequest) error {
 	if !names {
 		return nil
 	}
-	const why = "this cluster places objects by range or pins them to shards, which this client does not know: use a newer release of it"
+	const why = "this cluster places keys by range or pins them to shards, which this client does not support: use a newer release of it"
 	refusal, err := status.New(codes.FailedPrecondition, why).WithDetails(&pb.Error{Code: pb.Code_CODE_VERSION, Message: why})
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
@@ -101,7 +101,7 @@ func (s *Server) addWatcher(ctx context.Context) (err error) {
 		case s.closed:
 			err = status.Error(codes.Unavailable, "this coordinator is closing")
 		case s.watchers >= s.options.WatchersMax:
-			err = status.Errorf(codes.ResourceExhausted, "%d watchers are here already", s.watchers)
+			err = status.Errorf(codes.ResourceExhausted, "too many watchers: the limit of %d is reached", s.watchers)
 		default:
 			s.watchers++
 			s.refresh()

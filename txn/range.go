@@ -26,7 +26,7 @@ func Prefix(prefix string) Range {
 func Successor(oid string) string { return oid + "\x00" }
 
 // ErrRange matches the error for an empty range.
-var ErrRange = errors.New("txn: no name can lie in the range")
+var ErrRange = errors.New("txn: the range is empty")
 
 // Check returns an ErrRange if the range is empty, or a *LimitError if one of its bounds is too long.
 func (r Range) Check() error {

@@ -71,7 +71,7 @@ var ErrWrite = errors.New("txn: malformed write")
 // Check returns an ErrWrite if the write's kind is unknown, or does not allow its value or expiry.
 func (w *WriteEntry) Check() error {
 	if w.Until != 0 && (w.Kind != Put || w.Lasts != 0) {
-		return fmt.Errorf("%w: only a put without a duration can expire at a timestamp", ErrWrite)
+		return fmt.Errorf("%w: an absolute expiry requires a put without a TTL", ErrWrite)
 	}
 	switch w.Kind {
 	case Put, SetIfAbsent:
@@ -86,10 +86,10 @@ func (w *WriteEntry) Check() error {
 			return fmt.Errorf("%w: %.100q is not a number from -2^63 to 2^63-1", ErrWrite, w.Value)
 		}
 	default:
-		return fmt.Errorf("%w: it has kind %d", ErrWrite, uint8(w.Kind))
+		return fmt.Errorf("%w: unknown kind %d", ErrWrite, uint8(w.Kind))
 	}
 	if w.Lasts != 0 {
-		return fmt.Errorf("%w: only a put or set if absent can say when an object expires", ErrWrite)
+		return fmt.Errorf("%w: only a put or set if absent can have a TTL", ErrWrite)
 	}
 	return nil
 }

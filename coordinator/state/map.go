@@ -144,7 +144,7 @@ func (g *Group) Validate() error {
 		}
 	}
 	if !serving {
-		return malformed("the members of group %d are witnesses, all of them", g.ID)
+		return malformed("all members of group %d are witnesses", g.ID)
 	}
 	return nil
 }

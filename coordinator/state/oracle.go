@@ -12,7 +12,7 @@ var (
 	// ErrNotLeading means that the replica is not the primary.
 	ErrNotLeading = errors.New("coordinator/state: not leading")
 	// ErrMark means that the high-water mark must be raised before the caller retries.
-	ErrMark = errors.New("coordinator/state: the mark is too low")
+	ErrMark = errors.New("coordinator/state: the high-water mark is too low")
 	// ErrExhausted means that there are no larger timestamps.
 	ErrExhausted = errors.New("coordinator/state: timestamps are exhausted")
 	// ErrCount means that the number of timestamps is zero or too large.

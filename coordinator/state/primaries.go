@@ -10,7 +10,7 @@ var (
 	// ErrStranger means that the reporter's number and address match no member of the group that can be primary.
 	ErrStranger = errors.New("coordinator/state: not a member of that group")
 	// ErrEpoch means that the reporter's epoch differs from the map's.
-	ErrEpoch = errors.New("coordinator/state: not the group's present epoch")
+	ErrEpoch = errors.New("coordinator/state: not the group's current epoch")
 )
 
 // Primary is a primary's report about itself.

@@ -126,7 +126,7 @@ func (s *State) bootstrap(first Bootstrap) error {
 		return fmt.Errorf("coordinator/state: there is a layout already")
 	}
 	if layout == nil {
-		return malformed("there is none")
+		return malformed("the map is missing")
 	}
 	if err := layout.Validate(); err != nil {
 		return err
@@ -152,7 +152,7 @@ func (s *State) changeUser(change grants.Change) error {
 // applied late.
 func (s *State) raiseMark(mark txn.Timestamp) error {
 	if mark <= s.mark { // rule: MarkRises
-		return fmt.Errorf("coordinator/state: the mark is at %d already", s.mark)
+		return fmt.Errorf("coordinator/state: the high-water mark is already %d", s.mark)
 	}
 	s.mark = mark
 	return nil
@@ -175,7 +175,7 @@ func (s *State) changeGroup(group Group) error {
 		return fmt.Errorf("coordinator/state: group %d is in epoch %d already", group.ID, known.Epoch)
 	}
 	if s.current.Version == math.MaxUint64 {
-		return malformed("there is no later version")
+		return malformed("the map version would overflow")
 	}
 	s.current = s.current.withGroup(group) // rule: ChangeIsNews
 	return nil

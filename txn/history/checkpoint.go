@@ -288,7 +288,7 @@ func (r *restorer) add(record Record) error {
 
 func (r *restorer) inStage(stage int, take func() error) error {
 	if stage < r.stage {
-		return checkpointError("record %d comes too late for its kind", r.count)
+		return checkpointError("record %d is out of order", r.count)
 	}
 	if stage > 1 {
 		r.install()
@@ -311,15 +311,15 @@ func (r *restorer) header(h Header) error {
 	h.Format = max(h.Format, formatFirst)
 	switch {
 	case h.Shard != s.options.Shard:
-		return checkpointError("it is shard %d's, not shard %d's", h.Shard, s.options.Shard)
+		return checkpointError("it belongs to shard %d, not shard %d", h.Shard, s.options.Shard)
 	case !validSlots(h.Slots) || !h.Owned && len(h.Slots) > 0:
-		return checkpointError("slots that a shard cannot own")
+		return checkpointError("invalid slots")
 	case !validPlan(&h.Plan, h.Format) || !h.Owned && !h.Plan.ByHash():
-		return checkpointError("a plan that there cannot be in format %d", h.Format)
+		return checkpointError("invalid placement plan for format %d", h.Format)
 	case h.Format > FormatNewest:
-		return checkpointError("format %d of the log, at most %d", h.Format, FormatNewest)
+		return checkpointError("log format %d is newer than %d", h.Format, FormatNewest)
 	case h.Format == formatFirst && h.Commits > 0 || h.Format > formatFirst && h.ReadStampLow > 0:
-		return checkpointError("%d commits counted, and read stamps above %d, in format %d", h.Commits, h.ReadStampLow, h.Format)
+		return checkpointError("commit count %d or read timestamp %d is invalid in format %d", h.Commits, h.ReadStampLow, h.Format)
 	case max(h.VersionHorizon, h.RecordHorizon) > h.Threshold:
 		return checkpointError("a horizon above the threshold %d: %d and %d", h.Threshold, h.VersionHorizon, h.RecordHorizon)
 	}
@@ -335,10 +335,10 @@ func (r *restorer) header(h Header) error {
 
 func (r *restorer) object(o Object) error {
 	if txn.CheckOID(o.OID) != nil || len(o.Versions) == 0 {
-		return checkpointError("an object without a name or without versions")
+		return checkpointError("an invalid key, or a key without versions")
 	}
 	if o.OID < r.lastObject {
-		return checkpointError("the objects are not in order at %q", o.OID)
+		return checkpointError("the keys are not in order at %q", o.OID)
 	}
 	if o.OID != r.lastObject {
 		r.install()
@@ -351,7 +351,7 @@ func (r *restorer) object(o Object) error {
 			return checkpointError("a version of %q @%d has kind %d and was installed at %d", o.OID, v.TS, v.Kind, v.Installed)
 		}
 		if r.violatesHorizon(o.OID, v) {
-			return checkpointError("a version of %q @%d that was folded away", o.OID, v.TS)
+			return checkpointError("a version of %q @%d that should have been compacted", o.OID, v.TS)
 		}
 		r.lastObject, r.lastVersion = o.OID, v.TS
 		r.versions = append(r.versions, v)
@@ -391,7 +391,7 @@ func (r *restorer) violatesHorizon(oid string, v Version) bool {
 func (r *restorer) prepared(p Prepared) error {
 	s := r.state
 	if !s.wellFormedTxn(p.Txn) || p.Op > s.applied || s.primaryValidates() && len(p.Txn.Reads) > 0 {
-		return checkpointError("a prepared transaction that cannot be")
+		return checkpointError("an invalid prepared transaction")
 	}
 	if p.Txn.TS <= s.versions.horizon {
 		return checkpointError("%v is prepared below the version horizon %d", p.Txn.Attempt, s.versions.horizon)
@@ -427,7 +427,7 @@ func (r *restorer) decision(d Decision) error {
 	case d.Status == txn.StatusAborted && (next.prepared == nil || next.prepared.txn.Number < d.Attempt.Number):
 	case d.Status == txn.StatusCommitted && next.prepared == nil:
 	default:
-		return checkpointError("a decision that cannot be: %v %v", d.Attempt, d.Status)
+		return checkpointError("an invalid decision: %v %v", d.Attempt, d.Status)
 	}
 	s.records.set(id, record, next)
 	if kept := s.records.get(id); kept == nil || kept.number != next.number {
@@ -439,7 +439,7 @@ func (r *restorer) decision(d Decision) error {
 func (r *restorer) readTimestamp(read ReadStamp) error {
 	table := &r.state.keyReads
 	if r.state.primaryValidates() || read.OID <= r.lastOID || read.TS <= table.lowWater || table.byTS.len() >= table.max {
-		return checkpointError("a read stamp out of order: %q at %d", read.OID, read.TS)
+		return checkpointError("an invalid or misplaced read timestamp: %q at %d", read.OID, read.TS)
 	}
 	r.lastOID = read.OID
 	table.raise(read.OID, read.TS)

@@ -61,18 +61,18 @@ func (p *Primary) checkLineCapacity(t *txn.Transaction) string {
 	total := s.line.total.plus(p.inFlight.total)
 	free := usage{txns: s.options.PreparedMax, bytes: p.options.PreparedBytesMax}.minus(total)
 	if free.txns <= 0 {
-		return fmt.Sprintf("%d transactions are prepared and not decided", total.txns)
+		return fmt.Sprintf("%d transactions are prepared and undecided", total.txns)
 	}
 	size := usageOf(t).bytes
 	if size > free.bytes && total.txns > 0 {
-		return fmt.Sprintf("%d bytes of transactions are prepared and not decided", total.bytes)
+		return fmt.Sprintf("%d bytes of transactions are prepared and undecided", total.bytes)
 	}
 	for _, shard := range t.Participants {
 		used := s.line.byParticipant[shard].plus(p.inFlight.byParticipant[shard])
 		switch {
 		case shard == s.options.Shard || used.txns == 0:
 		case p.unreachable[shard] && used.txns >= min(unreachableTxnsMax, max(s.options.PreparedMax/8, 1)):
-			return fmt.Sprintf("%d transactions wait for shard %d, which does not answer", used.txns, shard)
+			return fmt.Sprintf("%d transactions wait for shard %d, which is unreachable", used.txns, shard)
 		case used.txns > free.txns || used.bytes+size > free.bytes:
 			return fmt.Sprintf("%d transactions of %d bytes wait for shard %d", used.txns, used.bytes, shard)
 		}
@@ -84,7 +84,7 @@ func (p *Primary) checkLineCapacity(t *txn.Transaction) string {
 func (p *Primary) checkCapacity(t *txn.Transaction, record *txnRecord, onePhase bool) string {
 	s, inFlight := p.state, p.inFlight.len()
 	if inFlight >= p.options.InFlightMax {
-		return fmt.Sprintf("%d operations are on their way into the log", inFlight)
+		return fmt.Sprintf("%d operations are in flight", inFlight)
 	}
 	if !onePhase && (record == nil || record.prepared == nil) { // otherwise t replaces its older attempt
 		if why := p.checkLineCapacity(t); why != "" {
@@ -100,7 +100,7 @@ func (p *Primary) checkCapacity(t *txn.Transaction, record *txnRecord, onePhase 
 	canForget := ok && oldest.ts <= s.recordHorizonMax()
 	limit := s.options.DecisionsMax - s.options.DecisionsMax/fenceReserveRatio
 	if record == nil && s.records.len()+inFlight >= limit && !canForget {
-		return fmt.Sprintf("%d transactions are remembered, and none is old enough to be forgotten", s.records.len())
+		return fmt.Sprintf("%d transaction records are stored, and none is old enough to be dropped", s.records.len())
 	}
 	return ""
 }

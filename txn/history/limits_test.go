@@ -181,7 +181,7 @@ func TestFewPrepareThatNeedASilentShard(t *testing.T) {
 	passed, last := admitted(10, 2000, 1, 3)
 	require.Equal(t, unreachableTxnsMax, passed)
 	require.Equal(t, "refused: limit", describe(last))
-	require.Equal(t, "1024 transactions wait for shard 3, which does not answer", last.Detail)
+	require.Equal(t, "1024 transactions wait for shard 3, which is unreachable", last.Detail)
 	passed, _ = admitted(3000, 100, 1, 2)
 	require.Equal(t, 100, passed)
 	f.primary.SetUnreachable(nil)

@@ -104,7 +104,7 @@ func (o PrimaryOptions) Validate() error {
 		return fmt.Errorf("%w: a negative bound: MemoryMax %d", ErrOptions, o.MemoryMax)
 	}
 	if o.RangeStampsMax < 0 || o.RangeStampsMax > 0 && o.RangeStampsMax < 3 {
-		return fmt.Errorf("%w: RangeStampsMax %d", ErrOptions, o.RangeStampsMax)
+		return fmt.Errorf("%w: RangeStampsMax is %d, it must be 0 or at least 3", ErrOptions, o.RangeStampsMax)
 	}
 	if o.InFlightMax < 0 || o.SnapStampsMax < 0 || o.WaitsMax < 0 || o.PreparedBytesMax < 0 || o.HeldBackBytesMax < 0 {
 		return fmt.Errorf("%w: a negative bound: InFlightMax %d, SnapStampsMax %d, WaitsMax %d, PreparedBytesMax %d, HeldBackBytesMax %d",
