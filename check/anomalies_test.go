@@ -160,7 +160,7 @@ func TestValuesAreCompared(t *testing.T) {
 	require.NoError(t, Serializable(history))
 }
 
-func TestCycleTellsItsEdges(t *testing.T) {
+func TestCycleListsItsEdges(t *testing.T) {
 	err := Graph(historyOf(
 		at(10).writes("x", "y"),
 		at(20).during(11, 99).reads("x", 10).writes("y"),

@@ -68,7 +68,7 @@ func randomRead(random *rand.Rand, history []Transaction, reader int, oid string
 	return choices[random.IntN(len(choices))]
 }
 
-// valid checks in the simplest way whether the transactions in this order agree with real time, write every object
+// valid checks in the simplest way whether the transactions in this order agree with real time, write every key
 // in timestamp order, and read what the previous ones wrote.
 func valid(order []Transaction) bool {
 	state := map[string]Read{}
@@ -112,8 +112,9 @@ func anyOrder(history []Transaction, chosen int) bool {
 	return false
 }
 
-// TestAgainstBruteForce compares both checkers with simple slow ones on small histories. A read of absence is ambiguous if the
-// object was deleted. Graph then takes the timestamps for the order, so it is compared only where there is no such read.
+// TestAgainstBruteForce compares both checkers with simple slow ones on small histories. A read of absence is ambiguous
+// if the key was deleted. Graph then takes the timestamps for the order, so it is compared only where there is no such
+// read.
 func TestAgainstBruteForce(t *testing.T) {
 	const histories = 60_000
 	random := rand.New(rand.NewPCG(1, 2))
@@ -145,7 +146,7 @@ func TestAgainstBruteForce(t *testing.T) {
 	require.Less(t, graph, histories*9/10)
 }
 
-// misses reports whether a history has a read of absence of an object that a transaction deletes.
+// misses reports whether a history has a read of absence of a key that a transaction deletes.
 func misses(history []Transaction) bool {
 	deleted := map[string]bool{}
 	for i := range history {

@@ -45,11 +45,11 @@ func TestReadsAreComparable(t *testing.T) {
 	require.Equal(t, 1, slices.Index([]Write{{OID: "a"}, {OID: "b"}}, Write{OID: "b"}))
 }
 
-// second is the distance of two timestamps.
+// second is one second as a distance between timestamps.
 const second = txn.Timestamp(1000 << txn.CounterBits)
 
-// TestChanges: writes that change a value do so in the order of timestamps, and an object is absent once it has expired.
-func TestChanges(t *testing.T) {
+// TestAtomicOperationsAndTTLs: atomic operations apply in timestamp order, and a key is absent once it has expired.
+func TestAtomicOperationsAndTTLs(t *testing.T) {
 	text := historyOf(at(10).does(txn.Put, "x", "a", 0), at(20).does(txn.Append, "x", "b", 0), at(30).does(txn.Append, "x", "c", 0))
 	number := historyOf(at(10).does(txn.Add, "x", "5", 0), at(20).does(txn.Max, "x", "7", 0), at(30).does(txn.Min, "x", "6", 0), at(40).does(txn.Add, "x", "-2", 0))
 	lease := historyOf(at(second).does(txn.Put, "x", "1", 2000), at(2*second).does(txn.Add, "x", "1", 0))
@@ -57,7 +57,7 @@ func TestChanges(t *testing.T) {
 		name   string
 		before []Transaction
 		reader builder
-		wrong  string // empty: nothing
+		wrong  string // the expected error; empty for none
 	}{
 		{"appended in order", text, at(40).finds("x", 30, "abc"), ""},
 		{"not appended yet", text, at(25).finds("x", 20, "ab"), ""},
@@ -99,8 +99,8 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// TestChangesOfWhatExpired: what has expired is absent for a write, too, and for a scan.
-func TestChangesOfWhatExpired(t *testing.T) {
+// TestExpiredKeyIsAbsentForWritesAndScans: an expired key is also absent for writes and scans.
+func TestExpiredKeyIsAbsentForWritesAndScans(t *testing.T) {
 	writes := historyOf(
 		at(second).does(txn.SetIfAbsent, "x", "1", 1000), at(second+1).does(txn.SetIfAbsent, "x", "2", 5000),
 		at(2*second).does(txn.Append, "x", "3", 0), at(3*second).does(txn.Put, "y", "4", 0),
@@ -117,15 +117,16 @@ func TestChangesOfWhatExpired(t *testing.T) {
 	require.ErrorContains(t, Serializable(append(writes, scan(9*second).finds("y", 3*second, "4").Transaction)), `missed a write: read "x" absent`)
 }
 
-// TestChangesOfAnUnknownValue: where a value is known only by its hash, that of what was made of it is not compared.
-func TestChangesOfAnUnknownValue(t *testing.T) {
+// TestAtomicOperationOnAnUnknownValue: if only a value's hash is known, the results of atomic operations on it are not
+// compared.
+func TestAtomicOperationOnAnUnknownValue(t *testing.T) {
 	history := historyOf(at(10).writes("x"), at(20).does(txn.Append, "x", "b", 0), at(30).finds("x", 20, "ab"), at(40).does(txn.Put, "x", "c", 0))
 	require.NoError(t, Strict(history))
 	require.Error(t, Strict(append(history, at(50).finds("x", 40, "d").Transaction)))
 }
 
-// TestRandomChanges: histories that were made by a simple store are right, and with one wrong value they are not.
-func TestRandomChanges(t *testing.T) {
+// TestRandomAtomicOperations: histories from a simple store pass, and fail once a single value is wrong.
+func TestRandomAtomicOperations(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 8))
 	for range 3000 {
 		history, changed := storeHistory(random)
@@ -138,7 +139,7 @@ func TestRandomChanges(t *testing.T) {
 	}
 }
 
-// storeHistory lets a store with a map run transactions one after another. It returns one of the reads that found a value, too.
+// storeHistory runs transactions serially on a map. It also returns one of the reads that found a value.
 func storeHistory(random *rand.Rand) (history []Transaction, some *Read) {
 	type object struct {
 		value   []byte

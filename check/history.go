@@ -104,8 +104,8 @@ func inOrder(history []Transaction) []int32 {
 	return order
 }
 
-// compareClaimed compares two transactions in the claimed order: by timestamp, and a snapshot after a transaction with the
-// same timestamp. Snapshots with the same timestamp have no claimed order, so they are ordered by their start,
+// compareClaimed compares two transactions in the claimed order: by timestamp, and a snapshot after a transaction with
+// the same timestamp. Snapshots with the same timestamp have no claimed order, so they are ordered by their start,
 // which cannot contradict real time.
 func compareClaimed(a, b *Transaction) int {
 	if order := cmp.Compare(a.TS, b.TS); order != 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestAPhantomIsFound: a scan has to find what was inserted into its range before it, and nothing else.
+// TestAPhantomIsFound: a scan must find exactly the keys that were inserted into its range before it.
 func TestAPhantomIsFound(t *testing.T) {
 	scan := func(ts txn.Timestamp, reads ...string) builder {
 		b := at(ts).snapshot()

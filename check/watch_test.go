@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestWatches: a watcher has to be told each change in its ranges once, in order, with its value, and when an object expires.
+// TestWatches: a watcher must receive each write and expiry in its ranges once, in order, and with its value.
 func TestWatches(t *testing.T) {
 	history := historyOf(
 		at(5*second).deletes("b"), at(second).does(txn.Put, "a", "1", 0).does(txn.Put, "b", "2", 0).does(txn.Put, "other", "", 0),
@@ -32,7 +32,7 @@ func TestWatches(t *testing.T) {
 	for _, test := range []struct {
 		name   string
 		change func([]Event) []Event
-		why    string // empty: nothing
+		why    string // the expected error; empty for none
 	}{
 		{"all", func(e []Event) []Event { return e }, ""},
 		{"one is missing", func(e []Event) []Event { return slices.Delete(e, 1, 2) }, `it missed "b" @262144000 = "2", and received "a" @524288000 = "5" next`},

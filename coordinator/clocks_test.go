@@ -11,11 +11,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestOneClockThatIsOff: first a coordinator whose clock is eight hours behind becomes primary, and then one whose
-// clock is eight hours ahead. Timestamps advance at the pace of real time, so that shards forget old data at the
-// right time. This holds whether the members exchange their clock readings, or the others are of a version that
-// does not report its clock.
-func TestOneClockThatIsOff(t *testing.T) {
+// TestOneWrongClockDoesNotAffectTimestamps: first a coordinator whose clock is eight hours behind becomes primary, and
+// then one whose clock is eight hours ahead. Timestamps advance at the pace of real time, so that shards forget old
+// data at the right time. This holds whether the members exchange their clock readings, or the others are of a version
+// that does not report its clock.
+func TestOneWrongClockDoesNotAffectTimestamps(t *testing.T) {
 	for name, told := range map[string]bool{"clocks are compared": true, "the others tell no clock": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

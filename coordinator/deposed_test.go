@@ -10,11 +10,12 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// deposed simulates a primary whose process was stopped. A round of its view was verified while it led. When it
-// continues, the group has another primary, whose mark it applies first. Then it receives the answer that verifies
-// the round, and only after that does it learn that it has lost its role. Replication allows this order. deposed
-// returns the timestamps that the successor issued before, the old primary's answer, and what the successor issues
-// for a request that comes after that answer.
+// deposed simulates a primary whose process was paused after a read barrier of its view succeeded. When it resumes, it
+// first applies its successor's high-water mark, then gets the barrier's result, and only then learns that it is
+// deposed. Replication allows this order.
+//
+// deposed returns a timestamp that the successor issued before, the old primary's response, and a timestamp that the
+// successor issues after that response.
 func deposed(t *testing.T, g *group) (before uint64, answer *pb.Response, after uint64) {
 	old, next := g.members[0], g.members[1]
 	g.lead(old, false)
@@ -31,7 +32,7 @@ func deposed(t *testing.T, g *group) (before uint64, answer *pb.Response, after 
 	view := g.view
 	g.mu.Unlock()
 
-	time.Sleep(5 * time.Second) // more than the mark is ahead
+	time.Sleep(5 * time.Second) // longer than the headroom
 	g.lead(next, true)
 	before = (<-next.ask(timestamps(1), time.Time{})).GetTimestamps().GetFirst()
 
@@ -50,9 +51,9 @@ func deposed(t *testing.T, g *group) (before uint64, answer *pb.Response, after 
 	return before, answer, after
 }
 
-// TestDeposedPrimaryLeavesAnothersMark: a primary that has lost its role issues no timestamps below its successor's
-// mark: neither ones that the successor has issued too, nor ones above those that are issued later.
-func TestDeposedPrimaryLeavesAnothersMark(t *testing.T) {
+// TestDeposedPrimaryIgnoresItsSuccessorsMark: a primary that has lost its role issues no timestamps below its
+// successor's mark: neither ones that the successor has issued too, nor ones above those that are issued later.
+func TestDeposedPrimaryIgnoresItsSuccessorsMark(t *testing.T) {
 	for name, ahead := range map[string]time.Duration{"equal clocks": 0, "its clock is 2 s ahead": 2 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -72,8 +73,8 @@ func TestDeposedPrimaryLeavesAnothersMark(t *testing.T) {
 	}
 }
 
-// TestDeposedPrimaryServesWithinItsOwnMark: all timestamps that the old primary's own lead may issue are below
-// those of its successor. So a request whose round was verified is answered although the role is lost.
+// TestDeposedPrimaryServesWithinItsOwnMark: all timestamps that the old primary's term may issue are below those of its
+// successor. So a request whose read barrier succeeded gets its timestamps although the primary is deposed.
 func TestDeposedPrimaryServesWithinItsOwnMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := 0

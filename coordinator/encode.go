@@ -32,7 +32,8 @@ func versionFor(m *state.Map) uint32 {
 	return formatVersion
 }
 
-// checkpointBytesMax is larger than any checkpoint: the largest map has 1,024 shards with 63 members and 16 KiB of settings each.
+// checkpointBytesMax is larger than any checkpoint: the largest map has 1,024 shards with 63 members and 16 KiB of
+// settings each.
 const checkpointBytesMax = 64 << 20
 
 // Decoding errors. Invalid data never changes the replicated state.

@@ -17,7 +17,8 @@ func timestampTime(m *member) (issued time.Time, took time.Duration) {
 	return time.UnixMilli(int64(txn.Timestamp(first).Millis())), time.Since(began)
 }
 
-// TestTimestampsKeepRealTimeAcrossFailovers: with correct clocks they are neither ahead nor behind, however fast the primary changes.
+// TestTimestampsKeepRealTimeAcrossFailovers: with correct clocks they are neither ahead nor behind, however fast the
+// primary changes.
 func TestTimestampsKeepRealTimeAcrossFailovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3, nil)
@@ -74,7 +75,7 @@ func TestAClockFarBehindDelaysAFailoverBy3Seconds(t *testing.T) {
 	})
 }
 
-// TestASlowGroupSetsTheMarkFurtherAhead: replication takes longer than the mark is usually ahead.
+// TestASlowGroupSetsTheMarkFurtherAhead: replication takes longer than the default headroom.
 func TestASlowGroupSetsTheMarkFurtherAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)

@@ -58,12 +58,12 @@ type member struct {
 	events chan replication.Event
 
 	mu       sync.Mutex // guards the fields below; locked after the group's mutex
-	believes bool       // that it leads; only its events and status say so
+	believes bool       // that it is the primary; only its events and status say so
 	view     replication.ViewNumber
-	hold     bool // rounds are delayed
+	hold     bool // read barriers are delayed
 	holdOps  bool // operations are delayed
 	held     []func()
-	failures []error // of the next operations and rounds
+	failures []error // of the next operations and read barriers
 	rounds   int
 	submits  int
 	looks    int // calls of Status
@@ -98,7 +98,7 @@ func newGroup(t *testing.T, size int, change func(*Options)) *group {
 	return g
 }
 
-// lead makes a member primary of the next view. Former primaries hear of it unless they are deaf.
+// lead makes a member the primary of the next view. If deaf is set, former primaries are not notified.
 func (g *group) lead(m *member, deaf bool) {
 	g.mu.Lock()
 	before := g.primary
@@ -125,7 +125,7 @@ func (m *member) tell(leads bool, view replication.ViewNumber) {
 	m.events <- replication.Event{Leading: leads, View: view}
 }
 
-// fails makes the next operation or round fail.
+// fails makes the next operations or read barriers fail.
 func (m *member) fails(errs ...error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -215,7 +215,7 @@ func (m *member) ReadBarrier(view replication.ViewNumber, done func(error)) {
 	m.group.work <- work
 }
 
-// holds delays rounds from now on, or releases the delayed ones.
+// holds delays read barriers from now on, or releases the delayed ones.
 func (m *member) holds(hold bool) {
 	m.mu.Lock()
 	held := m.held
@@ -260,14 +260,14 @@ func (m *member) lowMarks() (count uint64) {
 	return count
 }
 
-// asked returns the number of rounds and operations that this member has requested.
+// asked returns the number of read barriers and operations that this member has requested.
 func (m *member) asked() (rounds, submits int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.rounds, m.submits
 }
 
-// ask sends a request to a member's server; the channel returns the answer.
+// ask sends a request to a member's server; the channel returns the response.
 func (m *member) ask(body *pb.Request, deadline time.Time) <-chan *pb.Response {
 	answers := make(chan *pb.Response, 2)
 	m.server.Handle(body, deadline, func(response *pb.Response) { answers <- response })

@@ -90,7 +90,7 @@ func TestCheckpoint(t *testing.T) {
 	}
 }
 
-func TestRestoreRefuses(t *testing.T) {
+func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
 	marshal := func(message *pb.CoordinatorCheckpoint) []byte {
 		encoded, err := proto.Marshal(message)
 		require.NoError(t, err)

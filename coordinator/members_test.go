@@ -97,9 +97,9 @@ func TestReportsShareAChange(t *testing.T) {
 	})
 }
 
-// TestAChangeThatFails: the result is unknown, so the sender of the report must try again, at this or another
-// replica.
-func TestAChangeThatFails(t *testing.T) {
+// TestFailedMembershipChangeMustBeRetried: the outcome is unknown, so the sender of the report must retry, at this or
+// another replica.
+func TestFailedMembershipChangeMustBeRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
 		m := g.members[0]

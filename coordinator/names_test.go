@@ -26,8 +26,8 @@ func namesMessage() *pb.ShardMap {
 	return message
 }
 
-// TestMapsByHashAreStoredAsEver: what releases without ranges have written, and read.
-func TestMapsByHashAreStoredAsEver(t *testing.T) {
+// TestHashMapEncodingIsUnchanged pins the bytes that releases without ranges write and read.
+func TestHashMapEncodingIsUnchanged(t *testing.T) {
 	digest := func(bytes []byte) string {
 		sum := sha256.Sum256(bytes)
 		return hex.EncodeToString(sum[:8])
@@ -41,8 +41,9 @@ func TestMapsByHashAreStoredAsEver(t *testing.T) {
 	require.Equal(t, "0f24b79d435dbae3", digest(hash[:]))
 }
 
-// TestMapsByNames: a map with splits and pins has a version of its own in the log and in checkpoints, and locates by them.
-func TestMapsByNames(t *testing.T) {
+// TestRangeMapEncoding: a map with splits and pins has its own format version in the log and in checkpoints, and
+// locates keys by them.
+func TestRangeMapEncoding(t *testing.T) {
 	layout, err := parseMap(namesMessage())
 	require.NoError(t, err)
 	encoded := operationBytes(t, state.Bootstrap{Map: layout})

@@ -59,9 +59,9 @@ func TestFirstPrimaryBootstraps(t *testing.T) {
 	})
 }
 
-// TestOneRoundForAllThatWait: all requests that arrive during a round share the next one, which begins after the
-// last of them has arrived.
-func TestOneRoundForAllThatWait(t *testing.T) {
+// TestWaitingRequestsShareAReadBarrier: all requests that arrive during a read barrier share the next one, which starts
+// after the last of them has arrived.
+func TestWaitingRequestsShareAReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]
@@ -79,7 +79,7 @@ func TestOneRoundForAllThatWait(t *testing.T) {
 		one := m.held[0]
 		m.held = nil
 		m.mu.Unlock()
-		g.work <- one // only the first round
+		g.work <- one // only the first read barrier
 		last := (<-first).GetTimestamps().GetFirst()
 		synctest.Wait()
 		require.Empty(t, rest[0], "their round began before they asked")
@@ -97,9 +97,9 @@ func TestOneRoundForAllThatWait(t *testing.T) {
 	})
 }
 
-// TestDeposedPrimaryHandsOutNothing: a former primary still believes that it leads, but no round succeeds. A round
-// that succeeded for a view that has ended issues no timestamps either.
-func TestDeposedPrimaryHandsOutNothing(t *testing.T) {
+// TestDeposedPrimaryIssuesNoTimestamps: a former primary still believes that it leads, but its read barriers fail. A
+// barrier that succeeded in a view that has ended yields no timestamps either.
+func TestDeposedPrimaryIssuesNoTimestamps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3, nil)
 		old, next := g.members[0], g.members[1]
@@ -173,9 +173,9 @@ func TestMarkIsRaisedInTheBackground(t *testing.T) {
 	})
 }
 
-// TestAnIdleCoordinatorRests: in an hour without requests, the primary wakes only to raise the mark, and a backup not at
-// all.
-func TestAnIdleCoordinatorRests(t *testing.T) {
+// TestIdleCoordinatorRarelyWakes: in an hour without requests, the primary wakes only to raise the mark, and a backup
+// not at all.
+func TestIdleCoordinatorRarelyWakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
 		g.lead(g.members[0], false)
@@ -193,8 +193,9 @@ func TestAnIdleCoordinatorRests(t *testing.T) {
 	})
 }
 
-// TestLowMark: if the mark cannot be raised in time, requests wait until it is, or until their deadline.
-func TestLowMark(t *testing.T) {
+// TestRequestsWaitForTheHighWaterMark: if the mark cannot be raised in time, requests wait until it is, or until their
+// deadline.
+func TestRequestsWaitForTheHighWaterMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		jump := time.Duration(0)
 		g := newGroup(t, 1, func(o *Options) {
@@ -208,7 +209,7 @@ func TestLowMark(t *testing.T) {
 		synctest.Wait()
 		jump = time.Minute
 		time.Sleep(10 * time.Millisecond)
-		m.fails(nil, replication.ErrOutcomeUnknown, replication.ErrOverloaded) // rounds work, raising the mark does not
+		m.fails(nil, replication.ErrOutcomeUnknown, replication.ErrOverloaded) // read barriers succeed, raising the mark fails
 		hurried := m.ask(timestamps(1), time.Now().Add(500*time.Millisecond))
 		patient := m.ask(timestamps(1), time.Time{})
 		require.Equal(t, pb.Code_CODE_DEADLINE, (<-hurried).GetError().GetCode())
@@ -217,8 +218,8 @@ func TestLowMark(t *testing.T) {
 	})
 }
 
-// TestRoundThatHangs: the group does not answer; requests do not wait beyond their deadline.
-func TestRoundThatHangs(t *testing.T) {
+// TestDeadlineEndsAStalledReadBarrier: requests do not wait beyond their deadline for a group that does not respond.
+func TestDeadlineEndsAStalledReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]
@@ -236,7 +237,7 @@ func TestRoundThatHangs(t *testing.T) {
 	})
 }
 
-func TestRequestsThatMakeNoSense(t *testing.T) {
+func TestInvalidRequestsAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, func(o *Options) { o.WaitingMax = 5 })
 		m := g.members[0]
@@ -304,7 +305,7 @@ func TestWhoServes(t *testing.T) {
 	})
 }
 
-func TestCloseAnswersWhoWaits(t *testing.T) {
+func TestCloseFailsWaitingRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]

@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// alone is the only replica of a group. It does everything at once.
+// alone is a group of one replica, which completes every request immediately.
 type alone struct {
 	replication.Replicator
 	machine replication.StateMachine

@@ -66,7 +66,8 @@ func usersSince(have ...uint64) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Users{Users: request}}
 }
 
-// TestUsers: they exist from format 5 on, only who has seen the newest ones changes them, and the last administrator stays.
+// TestUsers: users exist from format 5 on, a change must be based on their current version, and the last administrator
+// cannot be removed.
 func TestUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
@@ -104,8 +105,9 @@ func TestUsers(t *testing.T) {
 	})
 }
 
-// TestUsersNeedARound: a primary that was deposed tells nobody the users of before, on which a node would go on.
-func TestUsersNeedARound(t *testing.T) {
+// TestUsersNeedAReadBarrier: a deposed primary does not return its stale table of users, which a node would continue to
+// use.
+func TestUsersNeedAReadBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		m := g.members[0]

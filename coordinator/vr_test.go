@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/storage"
 )
 
-// wires connect the replicas of a group; one at a time may be cut off.
+// wires connect the replicas of a group; one at a time may be partitioned.
 type wires struct {
 	mu   sync.Mutex
 	ends map[core.ReplicaID]*cable
@@ -144,7 +144,7 @@ func TestOverViewstampedReplication(t *testing.T) {
 				}
 				require.Greater(t, first, last, "its lease is not over, and nobody else serves")
 				last = first + 9
-				time.Sleep(time.Millisecond) // an answer under a lease takes no time
+				time.Sleep(time.Millisecond) // a response under a lease takes no time
 			}
 			require.Greater(t, first, last)
 			last = first + 9

@@ -19,7 +19,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// network connects to the members of a group by their addresses. Each has a minimal session service in front of its
+// network connects to the members of a group by their addresses. Each has a minimal session service in primary of its
 // server.
 type network struct {
 	*memnet.Network
@@ -78,7 +78,7 @@ func (n *network) watch(t *testing.T, address string, request *pb.WatchMapReques
 	return news, end
 }
 
-// sessions is the session service, with one answer in each frame; the first frame is the handshake.
+// sessions is the session service, with one response in each frame; the first frame is the handshake.
 type sessions struct {
 	pb.UnimplementedSessionServiceServer
 	server *Server
@@ -151,8 +151,8 @@ func TestWatchMap(t *testing.T) {
 	})
 }
 
-// TestWatchersHearOfAnotherPrimary: watchers hear of a new primary immediately, even if nothing else has changed.
-func TestWatchersHearOfAnotherPrimary(t *testing.T) {
+// TestWatchersLearnOfANewPrimary: watchers hear of a new primary immediately, even if nothing else has changed.
+func TestWatchersLearnOfANewPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 2, nil)
 		n := newNetwork(t, g)
@@ -172,8 +172,8 @@ func TestWatchersHearOfAnotherPrimary(t *testing.T) {
 	})
 }
 
-// TestABackupNamesThePrimary: a backup has no event when another replica becomes primary, and does not look while it
-// has no watchers. The first one hears of the present primary all the same, and soon of the next one.
+// TestABackupNamesThePrimary: a backup gets no event when the primary changes, and polls only while it has watchers.
+// Its first watcher still learns the current primary at once, and the next one soon after a change.
 func TestABackupNamesThePrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 3, nil)
@@ -199,9 +199,9 @@ func TestABackupNamesThePrimary(t *testing.T) {
 	})
 }
 
-// TestAPrimaryWhoseStatusComesLate: the group's status shows the new primary only after the event. Watchers hear of it
-// soon all the same, although nobody asks for anything.
-func TestAPrimaryWhoseStatusComesLate(t *testing.T) {
+// TestWatchersLearnOfAPrimaryDespiteALateStatus: the group's status shows the new primary only after the event.
+// Watchers still learn of it soon, even without further requests.
+func TestWatchersLearnOfAPrimaryDespiteALateStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, 1, nil)
 		n, m := newNetwork(t, g), g.members[0]
@@ -225,9 +225,9 @@ func TestAPrimaryWhoseStatusComesLate(t *testing.T) {
 	})
 }
 
-// TestWatchersGetSignsOfLife: watchers get heartbeats while nothing changes, so that they can recognise a dead
+// TestWatchersGetHeartbeats: watchers get heartbeats while nothing changes, so that they can recognise a dead
 // coordinator.
-func TestWatchersGetSignsOfLife(t *testing.T) {
+func TestWatchersGetHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, newGroup(t, 1, nil)) // there is no primary, so nothing changes
 		news, _ := n.watch(t, "c1", &pb.WatchMapRequest{Version: 1})

@@ -76,7 +76,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-func TestEveryNameIsNamed(t *testing.T) {
+func TestEveryEnumValueHasAName(t *testing.T) {
 	for s := StatusUnknown; s <= StatusForgotten; s++ {
 		require.NotContains(t, s.String(), "status ")
 	}

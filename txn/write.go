@@ -102,8 +102,8 @@ func (w *WriteEntry) Expires(ts Timestamp) Timestamp {
 	return ts + TimestampAt(w.Lasts)
 }
 
-// WritesAt returns the writes of a transaction with timestamp ts. A write with Until gets the remaining milliseconds as Lasts, or
-// becomes a Delete if none remain. If there is no such write, the result is the argument itself.
+// WritesAt returns the writes of a transaction with timestamp ts. A write with Until gets the remaining milliseconds as
+// Lasts, or becomes a Delete if none remain. If there is no such write, the result is the argument itself.
 func WritesAt(writes []WriteEntry, ts Timestamp) []WriteEntry {
 	if !HasUntil(writes) {
 		return writes

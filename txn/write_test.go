@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func TestChangesOfAValue(t *testing.T) {
+func TestApplyWrite(t *testing.T) {
 	const absent, most, least = "absent", "9223372036854775807", "-9223372036854775808"
 	long := strings.Repeat("x", txn.ValueBytesMax)
 	for _, test := range []struct {

@@ -76,11 +76,11 @@ func (m *machines) pass(span int64) int64 {
 // ahead returns how far timestamps are ahead of real time.
 func (m *machines) ahead() int64 { return 1000*int64(m.last.Millis()) - m.real }
 
-// TestTimestampsGoOnWithRealTime: the clock of one machine is wrong, ahead or behind, by seconds to weeks, and
+// TestTimestampsAdvanceWithRealTime: the clock of one machine is wrong, ahead or behind, by seconds to weeks, and
 // later that of another one. Each may be the primary, and may or may not know the other clocks. Because shards use
 // timestamps to decide what to forget, these must advance roughly at the pace of real time: at least seven and at
 // most fourteen minutes in every ten.
-func TestTimestampsGoOnWithRealTime(t *testing.T) {
+func TestTimestampsAdvanceWithRealTime(t *testing.T) {
 	for seed := range testutil.Size[uint64](20, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, seed))
@@ -103,9 +103,9 @@ func TestTimestampsGoOnWithRealTime(t *testing.T) {
 	}
 }
 
-// TestClusterThatWasOffForAWeek: the cluster starts immediately and without an operator. Its timestamps are current
-// as soon as a majority of the clocks is known, even if one machine has lost its clock.
-func TestClusterThatWasOffForAWeek(t *testing.T) {
+// TestTimestampsCatchUpAfterAWeekOfDowntime: the cluster starts immediately and without an operator. Its timestamps are
+// current as soon as a majority of the clocks is known, even if one machine has lost its clock.
+func TestTimestampsCatchUpAfterAWeekOfDowntime(t *testing.T) {
 	for name, c := range map[string]struct {
 		off  []int64
 		mute []bool

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestCommon: all who ask about a transaction get the same timestamp, and what is remembered has a bound.
+// TestCommon: all participants of a transaction get the same timestamp, and the cache is bounded.
 func TestCommon(t *testing.T) {
 	c, last, failure := NewCommon(Options{}), txn.TimestampAt(1000), error(nil)
 	next := func() (txn.Timestamp, error) {

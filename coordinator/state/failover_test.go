@@ -16,7 +16,7 @@ type failovers struct {
 	clocks   [3]uint64
 	log      []RaiseMark // proposed, not yet applied
 	leader   int
-	last     txn.Timestamp // issued by a primary during its time
+	last     txn.Timestamp // issued by a primary during its term
 
 	// deposed has lost its role without hearing of it, or is -1. Its successor inherited a mark.
 	deposed              int
@@ -69,7 +69,7 @@ func (f *failovers) allocate(t *rapid.T) {
 	require.LessOrEqual(t, f.last, f.state.Mark())
 }
 
-// allocateLate lets the deposed primary answer a request for which it had proved its role.
+// allocateLate lets the deposed primary serve a request whose read barrier had succeeded.
 func (f *failovers) allocateLate(t *rapid.T) {
 	if f.deposed < 0 {
 		return

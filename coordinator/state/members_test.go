@@ -63,9 +63,9 @@ func TestChangeGroupIsTotal(t *testing.T) {
 	require.Same(t, last, s.Map())
 }
 
-// TestTheLastEpochCounts: in whatever order the reports of a group's primaries arrive, the final map has the
+// TestLatestEpochWins: in whatever order the reports of a group's primaries arrive, the final map has the
 // members of the latest epoch, and its version counts the changes.
-func TestTheLastEpochCounts(t *testing.T) {
+func TestLatestEpochWins(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := changed(Options{})
 		latest := map[uint32]uint64{0: 0, 1: 0, 2: 0}

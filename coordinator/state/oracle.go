@@ -44,7 +44,8 @@ type Oracle struct {
 	applied txn.Timestamp
 	// last is the largest timestamp that any primary may have issued.
 	last txn.Timestamp
-	// roundMillis is how long the last mark took to replicate. handoverUntil is when an announced handover counts as failed.
+	// roundMillis is how long the last mark took to replicate. handoverUntil is when an announced handover counts as
+	// failed.
 	roundMillis, handoverUntil uint64
 }
 
@@ -153,5 +154,6 @@ func (o *Oracle) Rest(nowMillis uint64) uint64 {
 	return min(left-min(left, o.headroomMillis(nowMillis)/2)+1, headroomMillisDefault)
 }
 
-// timestampAt returns the first timestamp of a millisecond, or of the last possible millisecond if the clock is beyond it.
+// timestampAt returns the first timestamp of a millisecond, or of the last possible millisecond if the clock is beyond
+// it.
 func timestampAt(millis uint64) txn.Timestamp { return txn.TimestampAt(min(millis, millisMax)) }

@@ -43,7 +43,7 @@ func TestPrimariesNewestWins(t *testing.T) {
 	}
 }
 
-func TestPrimariesBelieveMembersOnly(t *testing.T) {
+func TestPrimariesAcceptOnlyMembers(t *testing.T) {
 	var p Primaries
 	layout := func() *Map {
 		m := layout()

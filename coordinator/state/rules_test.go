@@ -275,7 +275,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 	},
 }
 
-func TestEveryRuleIsThereForSomething(t *testing.T) {
+func TestEachRuleIsNeeded(t *testing.T) {
 	require.Len(t, scenarios, int(ruleCount))
 	for rule := range ruleCount {
 		t.Run(fmt.Sprint(rule), func(t *testing.T) {

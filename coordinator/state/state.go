@@ -23,7 +23,8 @@ type Options struct {
 	Omit omit.Set
 }
 
-// Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser or RecordSettings.
+// Operation is a log entry of the coordinator's group: Bootstrap, RaiseMark, ChangeGroup, RaiseFormat, ChangeUser or
+// RecordSettings.
 type Operation interface{ operation() }
 
 // Bootstrap sets the cluster's layout, once. Format is the new log's format: FormatUsers or later, or 0.

@@ -6,7 +6,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// BenchmarkTwoShards is a transaction in which nothing goes wrong, with all its requests and answers.
+// BenchmarkTwoShards is a transaction in which nothing goes wrong, with all its requests and responses.
 func BenchmarkTwoShards(b *testing.B) {
 	parts := []Part{{Shard: 1}, {Shard: 2}}
 	b.ReportAllocs()

@@ -10,9 +10,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// hostile drives a machine with events chosen by the fuzzer: answers in any order, repeated, contradictory, or to
-// old requests. It keeps track of all outstanding requests and answers.
-type hostile struct {
+// fuzzDriver drives a machine with events chosen by the fuzzer: responses that are reordered, duplicated, contradictory
+// or late. It tracks all outstanding requests.
+type fuzzDriver struct {
 	t       *testing.T
 	machine *Machine
 	sends   []Send
@@ -24,7 +24,7 @@ type hostile struct {
 	done    bool
 }
 
-func (h *hostile) take(actions []Action) {
+func (h *fuzzDriver) take(actions []Action) {
 	require.False(h.t, h.done && len(actions) > 0, "an action after Done")
 	require.Less(h.t, len(actions), 20)
 	for _, action := range actions {
@@ -48,7 +48,7 @@ func (h *hostile) take(actions []Action) {
 	require.False(h.t, h.done && len(h.answers) == 0, "Done without an Answer")
 }
 
-func (h *hostile) step(what, which, how byte) {
+func (h *fuzzDriver) step(what, which, how byte) {
 	switch {
 	case what < 16:
 		h.stamp += txn.Timestamp(how)
@@ -71,12 +71,12 @@ func (h *hostile) step(what, which, how byte) {
 	}
 }
 
-func (h *hostile) close(send Send) {
+func (h *fuzzDriver) close(send Send) {
 	h.open = slices.DeleteFunc(h.open, func(other Send) bool { return other.Copy == send.Copy })
 }
 
 // finish cancels, and lets all requests fail and all timers fire: the machine must finish.
-func (h *hostile) finish() {
+func (h *fuzzDriver) finish() {
 	h.take(h.machine.Step(Cancelled{}))
 	for range 10_000 {
 		switch {
@@ -103,7 +103,7 @@ func playHostile(t *testing.T, data []byte) Outcome {
 	parts := []Part{{Shard: 1}, {Shard: 2}, {Shard: 3}}[:1+data[0]%3]
 	machine, err := New(Options{AttemptsMax: 1 + int(data[1]%4), CopiesMax: 1 + int(data[2]%3), TriesMax: 3}, txn.TxnID{Home: 1}, parts, 1)
 	require.NoError(t, err)
-	h := &hostile{t: t, machine: machine}
+	h := &fuzzDriver{t: t, machine: machine}
 	h.take(machine.Start())
 	for data = data[3:]; len(data) >= 3; data = data[3:] {
 		h.step(data[0], data[1], data[2])
@@ -118,7 +118,7 @@ func FuzzStep(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) { playHostile(t, data) })
 }
 
-func TestHostileEvents(t *testing.T) {
+func TestArbitraryEventsKeepTheContract(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 8))
 	ends := map[OutcomeKind]int{}
 	for range 8_000 {

@@ -24,7 +24,7 @@ type scriptTest struct {
 func both() []txn.ShardID { return []txn.ShardID{1, 2} }
 
 func TestMachine(t *testing.T) {
-	for _, tests := range [][]scriptTest{committing(), fencing(), copied(), dying(), cancelling(), undated()} {
+	for _, tests := range [][]scriptTest{committing(), fencing(), copied(), dying(), cancelling(), shardAssignedScripts()} {
 		for _, test := range tests {
 			t.Run(test.name, func(t *testing.T) { require.NoError(t, runScript(t, test.options, test.shards, test.script)) })
 		}
@@ -33,7 +33,7 @@ func TestMachine(t *testing.T) {
 
 func committing() []scriptTest {
 	return []scriptTest{
-		{"committed the moment all are prepared, END when all have applied it", Options{}, both(), script{
+		{"committed the moment all are prepared, EndTxn when all have applied it", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 2", ""},
 			{"prepared 1", commitBoth},
@@ -51,7 +51,7 @@ func committing() []scriptTest {
 			{"timer", "CommitTxn 1"},
 			{"committed 1", "EndTxn 1, EndTxn 2, Done"},
 		}},
-		{"CommitTxn is given up after so many tries, without END", Options{TriesMax: 2}, both(), script{
+		{"CommitTxn is given up after so many tries, without EndTxn", Options{TriesMax: 2}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"prepared 1", ""},
 			{"prepared 2", commitBoth},
@@ -135,7 +135,7 @@ func fencing() []scriptTest {
 
 func copied() []scriptTest {
 	return []scriptTest{
-		{"a second copy rides over a change of primary", Options{CopiesMax: 2}, []txn.ShardID{1}, script{
+		{"a second copy survives a change of primary", Options{CopiesMax: 2}, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "CommitOnePhase 1"},
 			{"committed 1", "Answer committed, Done"},
@@ -174,7 +174,7 @@ func copied() []scriptTest {
 
 func dying() []scriptTest {
 	return []scriptTest{
-		{"a stale read is run again, and all who may hold it are told", Options{}, both(), script{
+		{"a stale read is retried, and AbortTxn goes to all that may have prepared", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"refused:stale read 1", "AbortTxn 2, Answer aborted (stale read) rerun"},
 			{"aborted 2#3", ""},
@@ -245,7 +245,7 @@ func cancelling() []scriptTest {
 			{"committed 1", ""},
 			{"committed 2", "EndTxn 1, EndTxn 2, Done"},
 		}},
-		{"cancelled while preparing, dead: no other attempt", Options{}, both(), script{
+		{"cancelled while preparing, aborted: no other attempt", Options{}, both(), script{
 			{"timestamp 10", prepareBoth},
 			{"cancelled", "Answer unknown"},
 			{"refused:read by later 2", "AbortTxn 1"},
@@ -269,7 +269,7 @@ func TestPrepareTxnCarriesThePartAndTheWholeList(t *testing.T) {
 	require.EqualValues(t, 10, p.machine.Attempt().TS)
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsInvalidArguments(t *testing.T) {
 	id := txn.TxnID{Home: 1}
 	for _, test := range []struct {
 		name    string
@@ -294,8 +294,9 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-// undated are the transactions whose shards get the timestamp of the first attempt. The machine learns it from their answers.
-func undated() []scriptTest {
+// shardAssignedScripts returns the scripts with a shard-assigned timestamp, which the machine learns from the
+// responses.
+func shardAssignedScripts() []scriptTest {
 	const prepared = "PrepareTxn 1@10 undated, PrepareTxn 2@10 undated"
 	return []scriptTest{
 		{"the decision has the timestamp that the shards got", Options{}, both(), script{

@@ -82,7 +82,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Part is one participant's part of the transaction. Reads, writes and conditions are ascending by OID; each may be empty.
+// Part is one participant's part of the transaction. Reads, writes and conditions are ascending by OID; each may be
+// empty.
 type Part struct {
 	Shard      txn.ShardID
 	Reads      []txn.ReadEntry

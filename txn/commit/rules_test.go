@@ -19,7 +19,7 @@ type ruleTest struct {
 	script script
 }
 
-func TestEveryRuleIsMissed(t *testing.T) {
+func TestEachRuleIsNeeded(t *testing.T) {
 	covered := omit.Of(RuleWholeList) // below
 	for _, test := range ruleTests() {
 		covered |= omit.Of(test.rule)
@@ -61,13 +61,13 @@ func ruleTests() []ruleTest {
 			{"refused:read by later 2", "Fence 2"},
 			{"prepared 2", commitBoth},
 		}},
-		{"dead before next", RuleDeadBeforeNext, 2, []txn.ShardID{1}, script{
+		{"aborted before the next attempt", RuleDeadBeforeNext, 2, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "CommitOnePhase 1"},
 			{"refused:read by later 1", "Fence 1"},
 			{"committed 1", "Answer committed, Done"},
 		}},
-		// The first copy has not arrived yet when the shard says that it does not serve the object.
+		// The first copy has not arrived yet when the shard says that it does not serve the key.
 		{"wrong shard fenced", RuleWrongShardFenced, 2, []txn.ShardID{1}, script{
 			{"timestamp 10", "CommitOnePhase 1"},
 			{"lost 1", "CommitOnePhase 1"},

@@ -11,10 +11,10 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// A script is what the driver hands in and what the machine must answer, line by line:
+// A script is what the driver passes in and what the machine must answer, line by line:
 //
 //	timestamp 10      a Timestamp
-//	earlier 10        one that stands for that of the attempt
+//	earlier 10        one that is a placeholder for that of the attempt
 //	prepared 2        a Reply with this status to the last request sent to shard 2; refused:stale read 2 adds
 //	                  the reason, prepared 2#3 answers the send with copy number 3, and prepared@12 2 says that the
 //	                  attempt has timestamp 12
@@ -28,10 +28,10 @@ type line struct{ in, out string }
 
 // scriptRunner runs scripts against one machine.
 type scriptRunner struct {
-	machine *Machine
-	sends   []Send
-	dates   bool // it shows the timestamps of attempts
-	timers  []Timer
+	machine        *Machine
+	sends          []Send
+	showTimestamps bool // it shows the timestamps of attempts
+	timers         []Timer
 }
 
 func newScriptRunner(t *testing.T, options Options, shards ...txn.ShardID) *scriptRunner {
@@ -49,7 +49,7 @@ func newScriptRunner(t *testing.T, options Options, shards ...txn.ShardID) *scri
 func runScript(t *testing.T, options Options, shards []txn.ShardID, script script) error {
 	t.Helper()
 	p := newScriptRunner(t, options, shards...)
-	p.dates = strings.HasPrefix(script[0].in, "earlier")
+	p.showTimestamps = strings.HasPrefix(script[0].in, "earlier")
 	if got := p.show(p.machine.Start()); got != "WantTimestamp" {
 		return fmt.Errorf("start: %s", got)
 	}
@@ -75,7 +75,7 @@ func (p *scriptRunner) show(actions []Action) string {
 			if action.Attempt.Number > 1 {
 				text += fmt.Sprintf(" attempt %d", action.Attempt.Number)
 			}
-			if p.dates {
+			if p.showTimestamps {
 				text += fmt.Sprintf("@%d", action.Attempt.TS)
 			}
 			if action.Undated {

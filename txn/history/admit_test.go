@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// admitShardAssigned pre-validates a transaction without a timestamp, to which the primary has given its own.
+// admitShardAssigned admits a transaction whose timestamp the shard has assigned.
 func (f *shard) admitShardAssigned(b *txnBuilder, before txn.Timestamp) string {
 	verdict, admitted := f.primary.AdmitShardAssigned(b.Transaction, before, b.OnePhase())
 	if admitted {
@@ -44,8 +44,8 @@ func shardAssignedRules() []ruleTest {
 		},
 		with: "refused: needs newer timestamp, others read 1", without: "admitted, others read 2",
 	}, {
-		// A primary counts fences on their way only under its own Lead, and this one came before that.
-		rule: RuleYoungNow, name: "a fence is applied and forgotten while a copy is on its way",
+		// A primary counts only the pending fences of its own term, and this one is from an earlier term.
+		rule: RuleYoungNow, name: "a fence is applied and forgotten while a copy is in flight",
 		run: func(f *shard) string {
 			f.upgraded(0)
 			f.primary.CloseTimestamp(20)
@@ -71,8 +71,8 @@ func shardAssignedRules() []ruleTest {
 	}}
 }
 
-// TestAdmitNow: what is known of the attempt by the timestamp that stands for its own is the answer.
-func TestAdmitNow(t *testing.T) {
+// TestAdmitShardAssigned: a record of the attempt under its placeholder determines the verdict.
+func TestAdmitShardAssigned(t *testing.T) {
 	for name, test := range map[string]struct {
 		before func(*shard)
 		with   func(*txnBuilder) *txnBuilder
@@ -82,7 +82,7 @@ func TestAdmitNow(t *testing.T) {
 		"nothing is known":               {want: "admitted"},
 		"committed":                      {before: func(f *shard) { f.applyAdmitted(f.mustAdmit(f.txn(1, 12).put("x", "1"))) }, want: "committed"},
 		"fenced":                         {before: func(f *shard) { f.fence(f.txn(1, 10)) }, want: "aborted: fenced"},
-		"a fence is on its way":          {before: func(f *shard) { f.primary.AddPendingFence(f.txn(1, 10).Attempt) }, want: "refused: other lead"},
+		"a fence is in flight":           {before: func(f *shard) { f.primary.AddPendingFence(f.txn(1, 10).Attempt) }, want: "refused: other lead"},
 		"another primary":                {before: func(f *shard) { f.primary.StopServing() }, want: "refused: other lead"},
 		"not the first attempt":          {with: func(b *txnBuilder) *txnBuilder { return b.nextAttempt(15) }, want: "refused: invariant"},
 		"a timestamp that is not older":  {after: 15, want: "refused: invariant"},
@@ -108,8 +108,8 @@ func TestAdmitNow(t *testing.T) {
 	}
 }
 
-// TestNowIsForgotten: what is kept of copies on their way ends with them.
-func TestNowIsForgotten(t *testing.T) {
+// TestPlaceholderIsDroppedWithItsCopy: the primary keeps a placeholder only while its copy is in flight.
+func TestPlaceholderIsDroppedWithItsCopy(t *testing.T) {
 	f := newShard(t).upgraded(0)
 	for n := range 10 {
 		require.Equal(t, "admitted", f.admitShardAssigned(f.txn(n, txn.Timestamp(20+n)).put("x", "1"), 10))
@@ -120,7 +120,8 @@ func TestNowIsForgotten(t *testing.T) {
 	require.Empty(t, f.primary.shardAssigned)
 }
 
-// TestAPrefetchedTimestampIsRefusedBelowALaterWrite: with a timestamp that was issued at the commit, each of these is admitted.
+// TestAPrefetchedTimestampIsRefusedBelowALaterWrite: with a timestamp that was issued at the commit, each of these is
+// admitted.
 func TestAPrefetchedTimestampIsRefusedBelowALaterWrite(t *testing.T) {
 	for name, c := range map[string]struct {
 		later    txn.WriteKind
@@ -151,7 +152,8 @@ func TestAPrefetchedTimestampIsRefusedBelowALaterWrite(t *testing.T) {
 	}
 }
 
-// TestAPrefetchedOperationAppliesToTheValueAtTheCommit: the value below its timestamp has been replaced, or may have expired.
+// TestAPrefetchedOperationAppliesToTheValueAtTheCommit: the value below its timestamp has been replaced, or may have
+// expired.
 func TestAPrefetchedOperationAppliesToTheValueAtTheCommit(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	f.admitAndApply(f.txn(1, 5).put("replaced", "word").putWithTTL("expiring", "1", 50).putWithTTL("lasting", "1", 5000))

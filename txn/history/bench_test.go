@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// benchmarkShard is a shard with some objects, whose load resembles 5,000 transactions a second of 64 clerks.
+// benchmarkShard is a shard with some keys, whose load resembles 5,000 transactions a second of 64 clerks.
 type benchmarkShard struct {
 	*shard
 	oids   []string
@@ -23,14 +23,14 @@ type benchmarkShard struct {
 // perSecond is how many transactions there are in a second of timestamps.
 const perSecond = 5_000
 
-// forFormats runs a benchmark on shards of 100,000 and 1,000,000 objects, with logs of both formats.
+// forFormats runs a benchmark on shards of 100,000 and 1,000,000 keys, with logs of both formats.
 func forFormats(b *testing.B, run func(s *benchmarkShard, n int)) {
 	for format := uint32(formatFirst); format <= FormatNewest; format++ {
 		b.Run(fmt.Sprintf("format%d", format), func(b *testing.B) { forSizes(b, format, run) })
 	}
 }
 
-// forSizes reports the CPU time: unlike the time, it does not depend on what else the machine does.
+// forSizes reports CPU time, which unlike wall time does not depend on the machine's load.
 func forSizes(b *testing.B, format uint32, run func(s *benchmarkShard, n int)) {
 	for _, objects := range []int{100_000, 1_000_000} {
 		s := &benchmarkShard{shard: newShard(b), random: rand.New(rand.NewPCG(1, 2))}
@@ -76,7 +76,7 @@ func (s *benchmarkShard) next() *txnBuilder {
 	return t
 }
 
-// update reads and writes two objects.
+// update reads and writes two keys.
 func (s *benchmarkShard) update() *txn.Transaction {
 	t, value := s.next().Transaction, make([]byte, 64)
 	first := s.random.IntN(len(s.oids))
@@ -132,8 +132,8 @@ func BenchmarkApplyTwoPhase(b *testing.B) {
 	})
 }
 
-// BenchmarkTwoShards is the part of one replica in transactions of two shards, of which 32 are prepared at a time. Their ends
-// come 256 at a time.
+// BenchmarkTwoShards measures one replica's work for transactions on two shards, with 32 prepared at a time and 256 in
+// each EndTxn.
 func BenchmarkTwoShards(b *testing.B) {
 	b.Run("primary", func(b *testing.B) { forSizes(b, FormatNewest, (*benchmarkShard).twoShards) })
 	b.Run("backup", func(b *testing.B) {
@@ -167,7 +167,7 @@ func (s *benchmarkShard) twoShards(n int) {
 	}
 }
 
-// prepareDecided applies a PrepareTxn. The primary first decides, and refuses the few that want an object of another.
+// prepareDecided admits and applies a PrepareTxn. The primary refuses the few that conflict.
 func (s *benchmarkShard) prepareDecided(t *txn.Transaction) {
 	if s.State.primary == nil {
 		s.apply(s.entry(t))

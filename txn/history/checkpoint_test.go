@@ -23,7 +23,7 @@ func records(t testing.TB, snap *Snapshot) []Record {
 	return all
 }
 
-// cloneRecord returns a record that stays as it is.
+// cloneRecord returns a copy of a record that later calls do not modify.
 func cloneRecord(r Record) Record {
 	if object, ok := r.(Object); ok {
 		object.Versions = slices.Clone(object.Versions)
@@ -140,7 +140,7 @@ func TestHashCoversEverything(t *testing.T) {
 			r.Closed = !r.Closed
 			changed[i] = r
 		case ReadStamp:
-			kinds["read stamp"] = true
+			kinds["read timestamp"] = true
 			r.TS++
 			changed[i] = r
 		}
@@ -156,8 +156,8 @@ func requireOtherHash(t *testing.T, f *shard, base [32]byte, changed []Record) {
 	require.NotEqual(t, base, s.Hash())
 }
 
-// TestSnapshotStaysAsItWas: a snapshot can be read while the state changes, and does not change itself.
-func TestSnapshotStaysAsItWas(t *testing.T) {
+// TestSnapshotIsImmutable: a snapshot can be read while the state changes, and does not change itself.
+func TestSnapshotIsImmutable(t *testing.T) {
 	f := shardWithEveryRecord(t)
 	snap, hash := f.Snapshot(), f.Hash()
 	require.Equal(t, f.Applied(), snap.Applied())
@@ -208,8 +208,8 @@ func TestEachStopsAtAnError(t *testing.T) {
 	}
 }
 
-// TestAnObjectOfManyVersions: an object with many versions is split into records of limited size.
-func TestAnObjectOfManyVersions(t *testing.T) {
+// TestManyVersionsAreSplitIntoRecords: a key with many versions is split into records of limited size.
+func TestManyVersionsAreSplitIntoRecords(t *testing.T) {
 	f := newShard(t)
 	for i := range 600 {
 		f.commit(f.txn(i+1, txn.Timestamp(10+i)).put("hot", "x"))
@@ -228,7 +228,7 @@ func TestAnObjectOfManyVersions(t *testing.T) {
 	require.Equal(t, f.Hash(), restore(t, f.State).Hash())
 }
 
-func TestRestoreRefusesWhatIsNoCheckpoint(t *testing.T) {
+func TestRestoreRejectsMalformedCheckpoints(t *testing.T) {
 	f := shardWithEveryRecord(t)
 	all := records(t, f.Snapshot())
 	at := func(match func(Record) bool) int { return slices.IndexFunc(all, match) }
@@ -252,35 +252,35 @@ func TestRestoreRefusesWhatIsNoCheckpoint(t *testing.T) {
 		return d
 	}
 	for name, damaged := range map[string][]Record{
-		"nothing":                 nil,
-		"no header":               all[1:],
-		"two headers":             slices.Insert(slices.Clone(all), 1, all[0]),
-		"another shard's":         change(0, header(func(h *Header) { h.Shard = 2 })),
-		"slots out of order":      change(0, header(func(h *Header) { h.Slots = []uint16{3, 2} })),
-		"slots without an owner":  change(0, header(func(h *Header) { h.Owned = false })),
-		"a horizon too high":      change(0, header(func(h *Header) { h.RecordHorizon = h.Threshold + 1 })),
-		"a tombstone folded away": change(0, header(func(h *Header) { h.VersionHorizon = 7 })),
-		"two versions folded":     change(object, Object{OID: "A", Versions: []Version{{TS: 6, Kind: txn.Put}, {TS: 5, Kind: txn.Put}}}),
-		"a version before time":   change(object, Object{OID: "A", Versions: []Version{{TS: 0, Kind: txn.Put}}}),
-		"prepared below horizon":  change(prepared, Prepared{Txn: f.txn(50, 6, 1, 2).Transaction, Op: 3}),
-		"nil":                     change(object, nil),
-		"no versions":             change(object, Object{OID: "a"}),
-		"no oid":                  change(object, Object{Versions: all[object].(Object).Versions}),
-		"an object twice":         slices.Insert(slices.Clone(all), object, all[object]),
-		"a version of no kind":    change(object, Object{OID: "A", Versions: []Version{{TS: 5, Installed: 1}}}),
-		"a version to come":       change(object, Object{OID: "A", Versions: []Version{{TS: 5, Kind: txn.Put, Installed: 1 << 40}}}),
-		"an object too late":      append(slices.Clone(all), Object{OID: "z", Versions: []Version{{TS: 5, Kind: txn.Put}}}),
-		"prepared twice":          slices.Insert(slices.Clone(all), prepared, all[prepared]),
-		"prepared nothing":        change(prepared, Prepared{}),
-		"prepared out of order":   slices.Insert(slices.Clone(all), prepared+1, Record(Prepared{Txn: f.txn(50, 10, 1, 2).Transaction, Op: 3})),
-		"decided and prepared":    change(decision, decided(func(d *Decision) { d.Status = txn.StatusPrepared })),
-		"decided nothing":         change(decision, decided(func(d *Decision) { d.Status = txn.StatusUnknown })),
-		"decided by nobody":       change(decision, decided(func(d *Decision) { d.Attempt.Number = 0 })),
-		"decided twice":           slices.Insert(slices.Clone(all), decision, all[decision]),
-		"decided long ago":        change(decision, decided(func(d *Decision) { d.Attempt.TS = 1 })),
-		"decided in time to come": change(decision, decided(func(d *Decision) { d.Op = 1 << 40 })),
-		"a read stamp twice":      slices.Insert(slices.Clone(all), readStamp, all[readStamp]),
-		"a read stamp too low":    change(readStamp, ReadStamp{OID: "a", TS: 0}),
+		"nothing":                        nil,
+		"no header":                      all[1:],
+		"two headers":                    slices.Insert(slices.Clone(all), 1, all[0]),
+		"another shard's":                change(0, header(func(h *Header) { h.Shard = 2 })),
+		"slots out of order":             change(0, header(func(h *Header) { h.Slots = []uint16{3, 2} })),
+		"slots without an owner":         change(0, header(func(h *Header) { h.Owned = false })),
+		"a horizon too high":             change(0, header(func(h *Header) { h.RecordHorizon = h.Threshold + 1 })),
+		"a tombstone below the horizon":  change(0, header(func(h *Header) { h.VersionHorizon = 7 })),
+		"two versions below the horizon": change(object, Object{OID: "A", Versions: []Version{{TS: 6, Kind: txn.Put}, {TS: 5, Kind: txn.Put}}}),
+		"a version before time":          change(object, Object{OID: "A", Versions: []Version{{TS: 0, Kind: txn.Put}}}),
+		"prepared below horizon":         change(prepared, Prepared{Txn: f.txn(50, 6, 1, 2).Transaction, Op: 3}),
+		"nil":                            change(object, nil),
+		"no versions":                    change(object, Object{OID: "a"}),
+		"no oid":                         change(object, Object{Versions: all[object].(Object).Versions}),
+		"a key twice":                    slices.Insert(slices.Clone(all), object, all[object]),
+		"a version of no kind":           change(object, Object{OID: "A", Versions: []Version{{TS: 5, Installed: 1}}}),
+		"a version to come":              change(object, Object{OID: "A", Versions: []Version{{TS: 5, Kind: txn.Put, Installed: 1 << 40}}}),
+		"a key too late":                 append(slices.Clone(all), Object{OID: "z", Versions: []Version{{TS: 5, Kind: txn.Put}}}),
+		"prepared twice":                 slices.Insert(slices.Clone(all), prepared, all[prepared]),
+		"prepared nothing":               change(prepared, Prepared{}),
+		"prepared out of order":          slices.Insert(slices.Clone(all), prepared+1, Record(Prepared{Txn: f.txn(50, 10, 1, 2).Transaction, Op: 3})),
+		"decided and prepared":           change(decision, decided(func(d *Decision) { d.Status = txn.StatusPrepared })),
+		"decided nothing":                change(decision, decided(func(d *Decision) { d.Status = txn.StatusUnknown })),
+		"decided by nobody":              change(decision, decided(func(d *Decision) { d.Attempt.Number = 0 })),
+		"decided twice":                  slices.Insert(slices.Clone(all), decision, all[decision]),
+		"decided long ago":               change(decision, decided(func(d *Decision) { d.Attempt.TS = 1 })),
+		"decided in time to come":        change(decision, decided(func(d *Decision) { d.Op = 1 << 40 })),
+		"a read timestamp twice":         slices.Insert(slices.Clone(all), readStamp, all[readStamp]),
+		"a read timestamp too low":       change(readStamp, ReadStamp{OID: "a", TS: 0}),
 	} {
 		_, err := Restore(f.options, recordReader(damaged))
 		require.ErrorIs(t, err, ErrCheckpoint, name)

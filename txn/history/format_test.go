@@ -11,14 +11,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// upgraded begins the newest format with a Lead.
+// upgraded starts a term in the newest format.
 func (f *shard) upgraded(floor txn.Timestamp) *shard {
 	f.apply(BeginTerm{Number: f.Term() + 1, View: 7, Floor: floor, Format: FormatNewest})
 	f.primary.StartServing(f.Term())
 	return f
 }
 
-// mustAdmit lets the primary decide, which it must do in favour of the transaction, and returns the operation for the log.
+// mustAdmit admits a transaction or fails the test, and returns the operation for the log.
 func (f *shard) mustAdmit(b *txnBuilder) Operation {
 	f.t.Helper()
 	verdict, admitted := f.admit(b)
@@ -27,7 +27,7 @@ func (f *shard) mustAdmit(b *txnBuilder) Operation {
 	return f.primary.Operation()
 }
 
-// applyAdmitted applies an operation that was decided.
+// applyAdmitted applies an admitted operation and removes it from the in-flight list.
 func (f *shard) applyAdmitted(o Operation) txn.Verdict {
 	verdict := f.apply(o).Verdict
 	f.primary.RemoveInFlight(f.Term(), verdict.Attempt)
@@ -36,7 +36,7 @@ func (f *shard) applyAdmitted(o Operation) txn.Verdict {
 
 func formatRules() []ruleTest {
 	return []ruleTest{{
-		rule: RuleStampsRaisedAtAdmission, name: "4a, an admission that leaves no stamp",
+		rule: RuleStampsRaisedAtAdmission, name: "4a, an admission that raises no read timestamp",
 		run: func(f *shard) string {
 			f.upgraded(2)
 			f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("x", "1")))
@@ -71,7 +71,7 @@ func formatRules() []ruleTest {
 		},
 		with: "aborted: fenced, refused: other lead, x is -", without: "aborted: fenced, committed, x is S+T",
 	}, {
-		rule: RuleFormat, name: "an operation of format 1 under a Lead of format 2",
+		rule: RuleFormat, name: "an operation of format 1 in a term of format 2",
 		run: func(f *shard) string {
 			f.upgraded(2)
 			f.applyAdmitted(f.mustAdmit(f.txn(1, 20).read("x").put("y", "there was no x")))
@@ -82,8 +82,8 @@ func formatRules() []ruleTest {
 	}}
 }
 
-// Under a Lead of format 1 no primary decides alone, as the others have stamps that its primary does not look at.
-func TestADecisionUnderALeadOfFormat1(t *testing.T) {
+// In format 1 an operation with Decided has no effect: its primary has not checked the replicated read timestamps.
+func TestDecidedOperationHasNoEffectInFormat1(t *testing.T) {
 	f := newShard(t)
 	writer := f.txn(1, 10).put("x", "1")
 	require.Equal(t, "refused: other lead", describe(f.apply(CommitOnePhase{Lead: 1, Txn: writer.Transaction, Decided: true}).Verdict))
@@ -92,8 +92,8 @@ func TestADecisionUnderALeadOfFormat1(t *testing.T) {
 	require.Zero(t, f.Counters().InvariantBreaks)
 }
 
-// Nothing is admitted after a gap until everything in flight is out, and then it goes on.
-func TestAGapEndsWhenAllIsOut(t *testing.T) {
+// After a lost commit, admission resumes only when the in-flight list has drained.
+func TestAdmissionResumesAfterALostCommitDrains(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	f.applyAdmitted(f.mustAdmit(f.txn(1, 5).put("x", "1")))
 	lost, reader, several := f.txn(2, 10).put("x", "S"), f.txn(3, 20), f.txn(4, 21, 1, 2).put("z", "1")
@@ -114,8 +114,8 @@ func TestAGapEndsWhenAllIsOut(t *testing.T) {
 	checkPrimary(t, f.primary)
 }
 
-// Behind a fence, a copy would have no effect.
-func TestNoCopyBehindAFence(t *testing.T) {
+// A copy that follows a fence in the log would have no effect.
+func TestPendingFenceBlocksAdmission(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	s := f.txn(1, 10).put("x", "S")
 	f.primary.AddPendingFence(s.Attempt)
@@ -125,12 +125,12 @@ func TestNoCopyBehindAFence(t *testing.T) {
 	require.Equal(t, "refused: other lead", describe(verdict))
 	require.False(t, admitted)
 	f.primary.RemovePendingFence(s.Attempt)
-	f.primary.RemovePendingFence(s.Attempt) // that of a fence under an earlier Lead
+	f.primary.RemovePendingFence(s.Attempt) // for a fence of an earlier term
 	require.Empty(t, f.primary.pendingFences)
 	require.Equal(t, "committed", describe(f.applyAdmitted(f.mustAdmit(s))))
 }
 
-// A second copy of a commit is admitted in spite of the stamps of the first, and counts like it.
+// A duplicate commit is admitted despite the read timestamps of the first copy, and counts like it.
 func TestCopiesOfADecidedCommit(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	s := f.txn(1, 10).read("x").put("x", "S")
@@ -152,7 +152,7 @@ func TestCopiesOfADecidedCommit(t *testing.T) {
 	require.Equal(t, uint64(3), f.commits)
 }
 
-// The first Lead of another format drops all that is known of readers. Its floor protects what they have read.
+// The first term of a newer format drops all replicated reads. Its floor protects them instead.
 func TestUpgrade(t *testing.T) {
 	f := shardWithEveryRecord(t)
 	before := f.Hash()
@@ -236,7 +236,8 @@ func TestCommitMany(t *testing.T) {
 
 func first(v txn.Verdict, _ bool) txn.Verdict { return v }
 
-// TestEqualTimestampsCountOnce: if only a faulty clock can have produced the timestamps of a log, the later version counts.
+// TestEqualTimestampsCountOnce: of two versions with the same timestamp, which only a faulty clock produces, the one
+// installed later counts.
 func TestEqualTimestampsCountOnce(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	for i, value := range []string{"a long value", "short", "of medium size"} {
@@ -251,7 +252,7 @@ func TestEqualTimestampsCountOnce(t *testing.T) {
 	check(t, f.State)
 }
 
-// TestRestoreRefusesAnotherFormat: what a checkpoint of one format cannot have.
+// TestRestoreRefusesAnotherFormat: a checkpoint must not contain records that its format lacks.
 func TestRestoreRefusesAnotherFormat(t *testing.T) {
 	f := shardWithEveryRecord(t).upgraded(60)
 	all := records(t, f.Snapshot())
@@ -261,17 +262,17 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 		return append([]Record{h}, all[1:]...)
 	}
 	for name, damaged := range map[string][]Record{
-		"a format to come":    header(func(h *Header) { h.Format = FormatNewest + 1 }),
-		"commits in format 1": header(func(h *Header) { h.Format, h.Commits = 0, 1 }),
-		"read stamps":         append(all[:len(all):len(all)], ReadStamp{OID: "a", TS: 100}),
-		"a low-water mark":    header(func(h *Header) { h.ReadStampLow = 1 }),
-		"a change too early":  {header(func(h *Header) { h.Format, h.Commits = FormatAtomicOps-1, 0 })[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Add, Value: []byte("1")}}}},
-		"expired long ago":    {all[0], Object{OID: "a", Versions: []Version{{TS: 3, Kind: txn.Put, Expires: 4}}}},
-		"expired at once":     {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Put, Expires: 70}}}},
-		"a delete that lasts": {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Delete, Expires: 80}}}},
-		"a change folded":     {all[0], Object{OID: "a", Versions: []Version{{TS: 3, Kind: txn.Append}}}},
-		"a print of a change": {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Append, Print: 1}}}},
-		"reads":               {all[0], Prepared{Txn: f.txn(50, 70, 1, 2).read("a").Transaction, Op: 3}},
+		"a format to come":                       header(func(h *Header) { h.Format = FormatNewest + 1 }),
+		"commits in format 1":                    header(func(h *Header) { h.Format, h.Commits = 0, 1 }),
+		"read timestamps":                        append(all[:len(all):len(all)], ReadStamp{OID: "a", TS: 100}),
+		"a low-water mark":                       header(func(h *Header) { h.ReadStampLow = 1 }),
+		"an atomic operation in an older format": {header(func(h *Header) { h.Format, h.Commits = FormatAtomicOps-1, 0 })[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Add, Value: []byte("1")}}}},
+		"expired long ago":                       {all[0], Object{OID: "a", Versions: []Version{{TS: 3, Kind: txn.Put, Expires: 4}}}},
+		"expired at once":                        {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Put, Expires: 70}}}},
+		"a delete that lasts":                    {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Delete, Expires: 80}}}},
+		"an atomic operation below the horizon":  {all[0], Object{OID: "a", Versions: []Version{{TS: 3, Kind: txn.Append}}}},
+		"a fingerprint on an atomic operation":   {all[0], Object{OID: "a", Versions: []Version{{TS: 70, Kind: txn.Append, Print: 1}}}},
+		"reads":                                  {all[0], Prepared{Txn: f.txn(50, 70, 1, 2).read("a").Transaction, Op: 3}},
 	} {
 		_, err := Restore(f.options, recordReader(damaged))
 		require.ErrorIs(t, err, ErrCheckpoint, name)
@@ -281,7 +282,7 @@ func TestRestoreRefusesAnotherFormat(t *testing.T) {
 	require.NotEqual(t, f.Hash(), changed.Hash())
 }
 
-// newestFormatModel is a world in which the newest format begins at once, or with some change of primary.
+// newestFormatModel returns a model that switches to the newest format at once or at some change of primary.
 func newestFormatModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
 	w := newModel(t, seed, omitted...)
 	w.newest = true
@@ -318,11 +319,11 @@ func TestRandomHistoriesOfTheNewestFormat(t *testing.T) {
 	require.Greater(t, upgrades, seeds)
 }
 
-func TestRandomHistoriesOfTheNewestFormatMissTheRules(t *testing.T) {
+func TestRandomHistoriesOfTheNewestFormatCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string]omit.Rule{
 		"raised at admission": RuleStampsRaisedAtAdmission, "after": RuleAfter, "3c": RuleConflictWithPrepared,
-		"floor": RuleFloor, "Lead": RuleLead, "in flight": RuleInFlight,
+		"floor": RuleFloor, "term": RuleLead, "in flight": RuleInFlight,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(20_000) {

@@ -81,7 +81,7 @@ func (s *source) transaction() *txn.Transaction {
 		if w.Kind == txn.Put {
 			w.Value = []byte{byte(s.below(256))}
 		}
-		if kind := s.below(32); kind < 5 { // a change
+		if kind := s.below(32); kind < 5 { // an atomic operation
 			w.Kind, w.Value = txn.Add+txn.WriteKind(kind), []byte{'0' + byte(s.below(10))}
 		}
 		if w.Kind == txn.Put || w.Kind == txn.SetIfAbsent {
@@ -150,8 +150,8 @@ func (s *source) operation(lead uint64) Operation {
 	}
 }
 
-// plausibleOperation makes operations that fit the state more likely: decisions for prepared transactions, requests about
-// known ones, and reads of existing versions.
+// plausibleOperation makes operations that fit the state more likely: decisions for prepared transactions, requests
+// about known ones, and reads of existing versions.
 func (s *source) plausibleOperation(state *State) Operation {
 	var known []Prepared
 	state.Prepared(func(p Prepared) bool {
@@ -193,7 +193,7 @@ func (s *source) plausibleOperation(state *State) Operation {
 	return o
 }
 
-// decides makes most transactions decided ones, where the log has them.
+// decides sets Decided for most transactions, if the log format has it.
 func (s *source) decides(state *State, t *txn.Transaction) bool {
 	if !state.primaryValidates() || t == nil || s.below(8) == 7 {
 		return false

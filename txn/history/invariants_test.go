@@ -30,14 +30,14 @@ func checkLine(t testing.TB, s *State) {
 	s.line.each(func(m *pendingTxn) {
 		counted.updateUsage(m.txn, usage.plus)
 		require.True(t, s.IsPrepared(m.txn.Attempt), "%v is on the line and not remembered", m.txn.Attempt)
-		require.Greater(t, m.txn.TS, s.versions.horizon, "folded over a prepared transaction")
+		require.Greater(t, m.txn.TS, s.versions.horizon, "compacted over a prepared transaction")
 	})
 	require.Equal(t, counted.total, s.line.total)
 	require.Equal(t, counted.byParticipant, s.line.byParticipant)
 	checkAccessLists(t, &s.line)
 }
 
-// checkAccessLists checks that the lists of the objects have all members of a line, in order, and nothing else.
+// checkAccessLists checks that the index by key has exactly the transactions of a line, in order.
 func checkAccessLists(t testing.TB, l *line) {
 	t.Helper()
 	type list struct {
@@ -108,7 +108,7 @@ func checkVersions(t testing.TB, s *State) {
 				require.Equal(t, string(below.value), string(v.value), "%q @%d", o.oid, v.ts)
 				if v.ts > s.versions.horizon {
 					listed := recentVersion{ts: v.ts, number: n.number, bytes: uint32(versionBytes(o.oid, &v))}
-					require.True(t, recent[listed], "version %d of %q would never be folded", v.ts, o.oid)
+					require.True(t, recent[listed], "version %d of %q would never be compacted", v.ts, o.oid)
 					delete(recent, listed)
 					bytes += versionBytes(o.oid, &v)
 				} else {
@@ -192,7 +192,7 @@ func checkReadTimestamps(t testing.TB, table *keyReadTimestamps) {
 	require.LessOrEqual(t, stamps, table.max)
 }
 
-// checkPrimary checks the invariants of a front.
+// checkPrimary checks the invariants of a primary.
 func checkPrimary(t testing.TB, f *Primary) {
 	t.Helper()
 	checkReadTimestamps(t, &f.keyReads)

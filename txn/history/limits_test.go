@@ -12,8 +12,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The numbers in this file are those of docs/TRANSACTIONS.md and docs/FORMATS.md, as literals. Limits that would need gigabytes are
-// tested with a smaller option, and their defaults here.
+// The numbers in this file are those of docs/TRANSACTIONS.md and docs/FORMATS.md, as literals. Limits that would need
+// gigabytes are tested with a smaller option, and their defaults here.
 func TestDocumentedDefaults(t *testing.T) {
 	state, primary := Options{}.withDefaults(), PrimaryOptions{}.withDefaults()
 	require.Equal(t, 4_194_304, state.DecisionsMax)
@@ -23,7 +23,7 @@ func TestDocumentedDefaults(t *testing.T) {
 	require.Equal(t, 256, CommitManyMax)
 }
 
-// limitPrimary replaces the shard's front with one that has these options.
+// limitPrimary replaces the shard's primary with one that has these options.
 func (f *shard) limitPrimary(options PrimaryOptions) {
 	f.t.Helper()
 	var err error
@@ -32,7 +32,7 @@ func (f *shard) limitPrimary(options PrimaryOptions) {
 	require.True(f.t, f.primary.StartServing(f.Term()))
 }
 
-// Those that need one other shard may take about half: the last one that is admitted may exceed it.
+// Transactions that involve one other shard may take about half of the capacity; the last one admitted may exceed that.
 func TestLimitsOfPreparedTransactions(t *testing.T) {
 	const size = 128 + len("x") + len("1")
 	same, distinct := func(int) txn.ShardID { return 2 }, func(i int) txn.ShardID { return txn.ShardID(2 + i) }
@@ -112,7 +112,7 @@ func TestWritesAtTheLimitOfMemory(t *testing.T) {
 	}
 }
 
-func TestLimitOfObjectsInAPage(t *testing.T) {
+func TestLimitOfKeysInAPage(t *testing.T) {
 	f := newShard(t)
 	all := f.txn(1, 10)
 	for i := range 4096 {
@@ -162,9 +162,9 @@ func TestLimitOfBytesInAnObjectRecord(t *testing.T) {
 	}
 }
 
-// Only a few transactions may prepare if they need a shard that does not answer, because they would block their
-// objects until it is back. All others continue, and so do those of that shard when it answers again.
-func TestFewPrepareThatNeedASilentShard(t *testing.T) {
+// Only a few transactions may prepare if they involve an unreachable shard, because they block their keys until it
+// returns. Other transactions continue, and so do those of that shard when it is back.
+func TestUnreachableShardLimitsPrepares(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	admitted := func(from, count int, participants ...txn.ShardID) (passed int, last txn.Verdict) {
 		for i := range count {
@@ -189,9 +189,9 @@ func TestFewPrepareThatNeedASilentShard(t *testing.T) {
 	require.Equal(t, 100, passed)
 }
 
-// When the shard has reached its limit of decisions, there is still room for fences and aborts of unknown attempts.
-// Without them, other shards could not end their prepared transactions.
-func TestFencesHaveRoomWhenTransactionsHaveNone(t *testing.T) {
+// At the limit of records, space remains for fences and aborts of unknown attempts. Without them, other shards could
+// not terminate their prepared transactions.
+func TestRecordsAreReservedForFences(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 2 * fenceReserveRatio})
 	next := 1
 	for ; ; next++ {
@@ -208,7 +208,7 @@ func TestFencesHaveRoomWhenTransactionsHaveNone(t *testing.T) {
 
 // Old versions that a transaction has held back no longer count from the moment of its decision, even before they
 // are dropped.
-func TestNothingIsHeldBackByWhatIsDecided(t *testing.T) {
+func TestDecidedTransactionHoldsNothingBack(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	primary, err := NewPrimary(f.State, PrimaryOptions{HeldBackBytesMax: 1})
 	require.NoError(t, err)
@@ -236,8 +236,8 @@ func heapBytes() int64 {
 	return int64(memory.HeapAlloc)
 }
 
-// TestBytesAreThoseOfTheHeap compares the estimate with the memory that a state really needs.
-func TestBytesAreThoseOfTheHeap(t *testing.T) {
+// TestBytesMatchesTheHeap compares the estimate with the memory that a state really needs.
+func TestBytesMatchesTheHeap(t *testing.T) {
 	const objects = 50_000
 	for _, versions := range []int{1, 4} {
 		before := heapBytes()
@@ -253,15 +253,15 @@ func TestBytesAreThoseOfTheHeap(t *testing.T) {
 	}
 }
 
-// TestMemoryIsFlatWhileObjectsAreOverwritten: a week of transactions that write the same objects again and again needs no
+// TestMemoryIsFlatWhileKeysAreOverwritten: a week of transactions that write the same keys again and again needs no
 // more memory than its first day, because old versions and decisions are dropped. Without that, it would.
-func TestMemoryIsFlatWhileObjectsAreOverwritten(t *testing.T) {
+func TestMemoryIsFlatWhileKeysAreOverwritten(t *testing.T) {
 	firstDay, rest, heap := overwriteForAWeek(t, 2*60_000)
 	t.Logf("first day %d bytes, then %d, heap grew by %d", firstDay, rest, heap)
 	require.Less(t, rest, firstDay*11/10)
 	require.Less(t, heap, int64(1<<20))
 
-	firstDay, rest, heap = overwriteForAWeek(t, 8*24*60*60_000) // nothing is folded
+	firstDay, rest, heap = overwriteForAWeek(t, 8*24*60*60_000) // nothing is compacted
 	require.Greater(t, rest, 5*firstDay)
 	require.Greater(t, heap, int64(1<<20))
 }
@@ -299,9 +299,9 @@ func overwriteForAWeek(t *testing.T, keep uint64) (firstDay, rest, heap int64) {
 	return firstDay, rest, heap
 }
 
-// TestAFullShard: above its limit a shard admits what makes no object larger, and finishes what is prepared. Those that need
-// memory are refused with the numbers, until there is room.
-func TestAFullShard(t *testing.T) {
+// TestFullShardRefusesOnlyGrowth: above its memory limit a shard admits writes that add no data, and finishes prepared
+// transactions. It refuses other writes, reporting the limit and the usage, until memory is freed.
+func TestFullShardRefusesOnlyGrowth(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	f.commit(f.txn(1, 10).put("large", string(make([]byte, 10_000))).put("small", "12"))
 	prepared := f.prepared(f.txn(2, 11, 1, 2).put("more", string(make([]byte, 1000))))
@@ -337,8 +337,9 @@ func TestAFullShard(t *testing.T) {
 	check(t, f.State)
 }
 
-// TestACopyNeedsNoMemory: what is in flight counts, and a copy of it is not refused for that.
-func TestACopyNeedsNoMemory(t *testing.T) {
+// TestDuplicateNeedsNoMemory: transactions in flight count toward the limit, but their duplicates are not refused for
+// it.
+func TestDuplicateNeedsNoMemory(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf})
 	first := f.txn(1, 10).put("x", string(make([]byte, 1000)))
 	primary, err := NewPrimary(f.State, PrimaryOptions{MemoryMax: f.Bytes() + int64(usageOf(first.Transaction).bytes)})
@@ -355,11 +356,11 @@ func TestACopyNeedsNoMemory(t *testing.T) {
 
 func TestOptionsAreValidated(t *testing.T) {
 	for name, options := range map[string]Options{
-		"no shard":              {SlotOf: slotOf},
-		"no slots":              {Shard: 1},
-		"negative read stamps":  {Shard: 1, SlotOf: slotOf, ReadStampsMax: -1},
-		"negative decisions":    {Shard: 1, SlotOf: slotOf, DecisionsMax: -1},
-		"negative history line": {Shard: 1, SlotOf: slotOf, PreparedMax: -1},
+		"no shard":                 {SlotOf: slotOf},
+		"no slots":                 {Shard: 1},
+		"negative read timestamps": {Shard: 1, SlotOf: slotOf, ReadStampsMax: -1},
+		"negative decisions":       {Shard: 1, SlotOf: slotOf, DecisionsMax: -1},
+		"negative history line":    {Shard: 1, SlotOf: slotOf, PreparedMax: -1},
 	} {
 		_, err := New(options)
 		require.ErrorIs(t, err, ErrOptions, name)
@@ -401,8 +402,8 @@ func TestDecisionsAreBounded(t *testing.T) {
 	check(t, f.State)
 }
 
-// TestUnendedCommitsAreNotForgottenForRoom: commits without an END are kept even if there is no room.
-func TestUnendedCommitsAreNotForgottenForRoom(t *testing.T) {
+// TestFullTableKeepsUnendedCommits: commits that await EndTxn are kept even if the table is full.
+func TestFullTableKeepsUnendedCommits(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, DecisionsMax: 3})
 	for i := range 3 {
 		b := f.prepared(f.txn(i+1, txn.Timestamp(10+i), 1, 2).put("x", "1"))

@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// model is a small random model: two shards with three objects; a few transactions and views whose steps interleave
-// randomly; proposals that are delayed between pre-validation and the log; changes of primary; and moving horizons.
+// model is a small random model: two shards with three keys; a few transactions and views whose steps interleave
+// randomly; proposals that are delayed between admission and the log; changes of primary; and moving horizons.
 // In the end, the order of timestamps must explain all committed transactions.
 type model struct {
 	t      testing.TB
@@ -26,9 +26,11 @@ type model struct {
 	done   []*modelTxn
 	views  []*modelView
 	broken uint64
-	// newest: Leads begin the newest format. Then proposals may be lost, and transactions read the proposed state.
+	// newest makes new terms use the newest format. Proposals may then be lost, and transactions read the proposed
+	// state.
 	newest bool
-	// changes: transactions write in all ways, and name what they read by prints. Then each timestamp is a millisecond.
+	// atomicOps makes transactions use all kinds of writes, and validate reads by fingerprint. Timestamps are then a
+	// millisecond apart.
 	atomicOps bool
 }
 
@@ -41,7 +43,7 @@ type modelShard struct {
 	*shard
 	delayed  []modelOperation // admitted or otherwise in progress, not yet in the log
 	queue    []modelOperation // logged, not yet applied
-	nextTerm uint64           // number of the proposed Lead; 0 when there is none
+	nextTerm uint64           // of the proposed BeginTerm, or 0
 }
 
 type modelOperation struct {
@@ -87,7 +89,7 @@ func (w *model) ticks(n int) txn.Timestamp {
 
 func (w *model) chance(percent int) bool { return w.random.IntN(100) < percent }
 
-// someObjects returns one to three random objects, ascending.
+// someObjects returns one to three random keys, ascending.
 func (w *model) someObjects() []string {
 	for {
 		oids := slices.DeleteFunc(slices.Clone(modelObjects), func(string) bool { return w.chance(50) })
@@ -153,9 +155,9 @@ func (s *modelShard) step(w *model) {
 	}
 }
 
-// changePrimary makes another replica the primary. The stamps and the in-flight list are lost, and it has a new
-// floor. The floor is fetched before the Lead is logged, and the front serves after the Lead is applied. Until then
-// the old primary may not have noticed the change, and may continue to admit transactions.
+// changePrimary makes another replica the primary. The read timestamps and the in-flight list are lost. The new floor
+// is fetched before BeginTerm is logged, and the new primary serves once that is applied. Until then the old primary
+// may not have noticed the change, and may continue to admit transactions.
 func (s *modelShard) changePrimary(w *model) {
 	if w.chance(50) {
 		s.primary.StopServing()
@@ -171,11 +173,11 @@ func (s *modelShard) changePrimary(w *model) {
 	}})
 }
 
-// modelView reads objects as of one timestamp.
+// modelView reads keys as of one timestamp.
 type modelView struct {
 	oids   []string
 	at     txn.Timestamp
-	raised map[txn.ShardID]uint64 // the Lead under which the stamps were raised
+	raised map[txn.ShardID]uint64 // the term in which the read timestamps were raised
 	seen   map[string]txn.Timestamp
 	values map[string]string
 	failed bool
@@ -194,7 +196,7 @@ func (v *modelView) step(w *model) bool {
 		s := w.shards[shardOf(oid)]
 		lead, raised := v.raised[shardOf(oid)]
 		switch {
-		case !raised && s.primary.Serving() && s.nextTerm == 0: // as confirmed by a round of the group
+		case !raised && s.primary.Serving() && s.nextTerm == 0: // as confirmed by a read barrier
 			s.primary.RecordSnapshotRead(v.oids, v.at)
 			v.raised[shardOf(oid)] = s.primary.Term()
 		case raised && (!s.primary.Serving() || lead != s.primary.Term()):
@@ -273,19 +275,19 @@ func TestRandomHistoriesAreSerializable(t *testing.T) {
 	require.Greater(t, attempts, uint32(1))
 }
 
-func TestRandomHistoriesMissTheRules(t *testing.T) {
+func TestRandomHistoriesCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string][]omit.Rule{
 		"3b":                   {RuleStaleRead, RuleInstalledAfter},
 		"3c":                   {RuleConflictWithPrepared},
-		"4a, read stamps":      {RuleReadStamp},
+		"4a, read timestamps":  {RuleReadStamp},
 		"4a, raised at commit": {RuleStampsRaisedAtCommit},
-		"4a, snapshot stamps":  {RuleSnapStamp},
+		"4a, snapshot reads":   {RuleSnapStamp},
 		"4b":                   {RulePreparedReader},
 		"absent keys":          {RuleAbsent},
 		"in flight":            {RuleInFlight},
 		"as printed":           asPrinted(),
-		"Lead":                 {RuleLead},
+		"term":                 {RuleLead},
 		"floor":                {RuleFloor},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -302,7 +304,7 @@ func TestRandomHistoriesMissTheRules(t *testing.T) {
 }
 
 // modelTxn is an update transaction with its clerk. It reads, requests a timestamp, sends one copy of a prepare to
-// every participant, and commits or aborts. If a refusal is retimeable, it tries again with a new timestamp.
+// every participant, and commits or aborts. If a refusal is retimeable, it retries with a new timestamp.
 type modelTxn struct {
 	attempt    txn.Attempt
 	reads      []string
@@ -458,7 +460,7 @@ func (t *modelTxn) sendDecision(w *model, id txn.ShardID, o Operation) {
 	}
 }
 
-// abort sends an abort to all participants that may have prepared a dead attempt, or may still do so. The next
+// abort sends an abort to all participants that may have prepared an aborted attempt, or may still do so. The next
 // attempt need not wait for that.
 func (t *modelTxn) abort(w *model) bool {
 	retime := t.attempt.Number < 4
@@ -473,8 +475,7 @@ func (t *modelTxn) abort(w *model) bool {
 	return !retime
 }
 
-// atomicOpsModel is a newestWorld whose transactions write in all ways, let objects expire, and have conditions in place of some
-// reads.
+// atomicOpsModel is a newestFormatModel with atomic operations, TTLs, and conditions in place of some reads.
 func atomicOpsModel(t testing.TB, seed uint64, omitted ...omit.Rule) *model {
 	w := newModel(t, seed, omitted...)
 	w.newest, w.atomicOps = true, true
@@ -503,7 +504,7 @@ func (w *model) someWrite(t *modelTxn, oid string) txn.WriteEntry {
 	return write
 }
 
-// readOrAddCondition reads an object, or notes what it has to be, which the primary compares when it decides.
+// readOrAddCondition reads a key, or adds a condition on its value for the primary to validate.
 func (t *modelTxn) readOrAddCondition(w *model, oid string) bool {
 	s := w.shards[shardOf(oid)]
 	value := s.Read(oid)
@@ -520,7 +521,7 @@ func (t *modelTxn) readOrAddCondition(w *model, oid string) bool {
 	return false
 }
 
-// checkValues is judge for what the objects are, and not for the timestamps of their writes.
+// checkValues is like checkHistory, but compares values instead of version timestamps.
 func (w *model) checkValues() string {
 	type object struct {
 		text    string
@@ -579,7 +580,7 @@ func (w *model) checkValues() string {
 	return look(latest)
 }
 
-func TestRandomHistoriesWithChanges(t *testing.T) {
+func TestRandomHistoriesWithAtomicOps(t *testing.T) {
 	commits := 0
 	seeds := testutil.Size(600, 6_000)
 	for seed := range uint64(seeds) {
@@ -599,10 +600,10 @@ func TestRandomHistoriesWithChanges(t *testing.T) {
 	require.Greater(t, commits, seeds)
 }
 
-func TestRandomHistoriesWithChangesMissTheRules(t *testing.T) {
+func TestRandomHistoriesWithAtomicOpsCatchMutants(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, omitted := range map[string]omit.Rule{
-		"prints": RulePrint, "of all writes": RulePrintOfAll, "expiry": RuleExpiryOfReader, "conditions": RuleConditionIsRead,
+		"fingerprints": RulePrint, "of all writes": RulePrintOfAll, "expiry": RuleExpiryOfReader, "conditions": RuleConditionIsRead,
 		"3c": RuleConflictWithPrepared, "raised at admission": RuleStampsRaisedAtAdmission, "after": RuleAfter,
 	} {
 		t.Run(name, func(t *testing.T) {

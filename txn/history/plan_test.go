@@ -17,8 +17,8 @@ func planned(t *testing.T, format uint32) *State {
 	return s
 }
 
-// TestAShardOwnsNamesByThePlanInItsLog: the plan arrives with the slots, for good, and is part of the state.
-func TestAShardOwnsNamesByThePlanInItsLog(t *testing.T) {
+// TestShardOwnsKeysByItsLoggedPlan: the plan arrives with the slots, never changes, and is part of the state.
+func TestShardOwnsKeysByItsLoggedPlan(t *testing.T) {
 	plan := placement.Plan{Splits: []string{"g", "n"}, Pins: []placement.Pin{{OID: "b", Slot: 1}, {OID: "k", Slot: 2}}}
 	own := AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1}, Plan: plan}
 	s := planned(t, FormatNewest)
@@ -53,7 +53,7 @@ func TestAShardOwnsNamesByThePlanInItsLog(t *testing.T) {
 	require.NotEqual(t, byHash.Hash(), byPins.Hash())
 }
 
-// TestNoPlanInAnOldLog: replicas of older releases may read a log below FormatPlan, and would own other names.
+// TestNoPlanInAnOldLog: replicas of older releases may read a log below FormatPlan, and would own different keys.
 func TestNoPlanInAnOldLog(t *testing.T) {
 	own := AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1}, Plan: placement.Plan{Splits: []string{"g"}}}
 	s := planned(t, FormatPlan-1)
@@ -65,8 +65,9 @@ func TestNoPlanInAnOldLog(t *testing.T) {
 	require.False(t, planned(t, FormatPlan).Apply(2, own).TookEffect, "a bad plan")
 }
 
-// TestSlotsByHashAreHashedAsEver: replicas of releases without plans compare the hashes of their states with ours.
-func TestSlotsByHashAreHashedAsEver(t *testing.T) {
+// TestStateHashWithoutAPlanIsUnchanged: replicas of releases without plans compare the hashes of their states with
+// ours.
+func TestStateHashWithoutAPlanIsUnchanged(t *testing.T) {
 	for format, want := range map[uint32]string{1: "721a744814ce79cd", 3: "746b477aeae3b926"} {
 		s := planned(t, format)
 		s.Apply(2, AssignSlots{MapVersion: 1, Shard: 1, Slots: []uint16{1, 5}})

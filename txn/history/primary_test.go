@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func TestAFrontServesOnlyUnderItsLead(t *testing.T) {
+func TestPrimaryServesOnlyInItsTerm(t *testing.T) {
 	f := newShard(t)
 	require.True(t, f.primary.Serving())
 	require.Equal(t, uint64(1), f.primary.Term())
@@ -31,11 +31,11 @@ func TestAFrontServesOnlyUnderItsLead(t *testing.T) {
 	require.NoError(t, err)
 	primary, err := NewPrimary(empty, PrimaryOptions{})
 	require.NoError(t, err)
-	require.False(t, primary.StartServing(0), "there is no Lead yet")
+	require.False(t, primary.StartServing(0), "there is no term yet")
 	require.False(t, primary.Serving())
 }
 
-// TestCopiesInFlight: each admitted copy stays in flight until it leaves under its own Lead.
+// TestCopiesInFlight: each admitted copy stays in flight until it is removed with its own term.
 func TestCopiesInFlight(t *testing.T) {
 	f := newShard(t)
 	b := f.txn(1, 10, 1, 2).read("r").put("x", "1")
@@ -48,13 +48,13 @@ func TestCopiesInFlight(t *testing.T) {
 	f.prepared(b)
 	f.abortTxn(b)
 	f.primary.RemoveInFlight(1, b.Attempt)
-	require.Equal(t, []txn.Attempt{b.Attempt}, f.primary.Blockers([]string{"x"}), "a copy is still on its way")
+	require.Equal(t, []txn.Attempt{b.Attempt}, f.primary.Blockers([]string{"x"}), "a copy is still in flight")
 	f.primary.RemoveInFlight(1, b.Attempt)
 	require.Empty(t, f.primary.Blockers([]string{"x"}))
 	f.primary.RemoveInFlight(1, b.Attempt) // once too often
 	checkPrimary(t, f.primary)
 
-	// A copy from an earlier Lead does not remove anything from the current list.
+	// A copy from an earlier term does not remove anything from the current list.
 	again := b.nextAttempt(60)
 	_, passed := f.admit(again)
 	require.True(t, passed)
@@ -69,7 +69,7 @@ func TestCopiesInFlight(t *testing.T) {
 	checkPrimary(t, f.primary)
 }
 
-// TestInFlightCountsAsPrepared: pre-validation treats in-flight transactions as prepared.
+// TestInFlightCountsAsPrepared: admission treats in-flight transactions as prepared.
 func TestInFlightCountsAsPrepared(t *testing.T) {
 	f := newShard(t)
 	flying := f.txn(1, 20, 1, 2).read("r").put("w", "1")
@@ -108,7 +108,7 @@ func TestInFlightIsBounded(t *testing.T) {
 	require.True(t, passed)
 }
 
-func TestSnapStampsAreBounded(t *testing.T) {
+func TestPrimaryReadTimestampsAreBounded(t *testing.T) {
 	f := newShard(t)
 	primary, err := NewPrimary(f.State, PrimaryOptions{SnapStampsMax: 2})
 	require.NoError(t, err)
@@ -160,7 +160,7 @@ func TestWaits(t *testing.T) {
 	checkPrimary(t, f.primary)
 }
 
-func TestWaitsEndWithTheLeadOrWhenDropped(t *testing.T) {
+func TestWaitsEndWithTheTermOrWhenDropped(t *testing.T) {
 	f := newShard(t)
 	primary, err := NewPrimary(f.State, PrimaryOptions{WaitsMax: 3})
 	require.NoError(t, err)
@@ -190,9 +190,9 @@ func TestWaitsEndWithTheLeadOrWhenDropped(t *testing.T) {
 	require.Equal(t, []uint64{5}, primary.TakeReleased())
 }
 
-// TestPrevalidationAgreesWithApply: without in-flight transactions and snapshots, a transaction passes the front
-// exactly if it passes in the log, and otherwise fails for the same reason on the same objects.
-func TestPrevalidationAgreesWithApply(t *testing.T) {
+// TestAdmitAgreesWithApply: without in-flight transactions and snapshots, Admit accepts exactly the
+// transactions that Apply accepts, and refuses the others for the same reason and keys.
+func TestAdmitAgreesWithApply(t *testing.T) {
 	agreed := 0
 	for seed := range uint64(300) {
 		f := newShard(t)

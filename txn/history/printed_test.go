@@ -11,12 +11,12 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// TestPrintedRulesAreNotSerializable shows what comes of the validation rules that are printed in a report on an earlier
-// system: they check reads against later writers, and not writes against later readers; they compare read stamps with the
-// keys read; and they forget who committed.
+// TestPrintedRulesAreNotSerializable shows that the validation rules published for an earlier system admit a cycle.
+// They check reads against later writers but not writes against later readers, compare read timestamps with the read
+// set, and keep no record of commits.
 //
-// x lives at shard 1, y at shard 2, both written by I@1. S@20 reads x and writes y; T@10 reads y and writes x.
-// Shard 1 hears of S first, shard 2 of T first. Each misses the other's write.
+// x lives at shard 1, y at shard 2, both written by I@1. S@20 reads x and writes y; T@10 reads y and writes x. Shard 1
+// receives S first, and shard 2 receives T first. Each misses the other's write.
 func TestPrintedRulesAreNotSerializable(t *testing.T) {
 	written, err := runPrintedSchedule(t, 0)
 	require.Equal(t, txn.ReadByLater, err.Reason, "T writes x below its reader S")
@@ -34,7 +34,7 @@ func TestPrintedRulesAreNotSerializable(t *testing.T) {
 		`check: a cycle of dependencies: transaction S @20 -rw "x"-> transaction T @10 -rw "y"-> transaction S @20`)
 }
 
-// runPrintedSchedule plays the schedule and returns what committed, and what shard 1 answered to T.
+// runPrintedSchedule runs the schedule and returns the committed transactions and shard 1's verdict on T.
 func runPrintedSchedule(t *testing.T, without omit.Set) ([]check.Transaction, txn.Verdict) {
 	t.Helper()
 	shards := [2]*history.State{}

@@ -8,12 +8,12 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// readProposed adds a read of the newest version on its way into the log.
+// readProposed adds a read of the newest version in the proposed state.
 func (b *txnBuilder) readProposed(oid string) *txnBuilder {
 	return b.readAs(oid, b.shard.primary.Read(oid).Version, b.shard.primary.ProposedOp())
 }
 
-// T@20 reads what S@10 writes, while S is on its way into the log. T commits behind S, or is refused if S is lost.
+// T@20 reads the write of S@10 while S is in flight. T commits after S, or is refused if S is lost.
 func TestReadOfTheProposedState(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		f := newShard(t)
@@ -49,7 +49,7 @@ func TestReadOfTheProposedState(t *testing.T) {
 	}
 }
 
-// What a prepared transaction writes may be read from the moment when its CommitTxn is proposed: before that it may abort.
+// A prepared transaction's writes are readable once its CommitTxn is proposed; until then it may abort.
 func TestPreparedValuesAreReadableWhenCommitted(t *testing.T) {
 	f := newShard(t)
 	s := f.prepared(f.txn(1, 10, 1, 2).put("x", "S"))
@@ -83,7 +83,7 @@ func TestPreparedValuesAreReadableWhenCommitted(t *testing.T) {
 	require.True(t, f.line.accessOf("x").isEmpty())
 }
 
-// Versions are ordered by timestamp, and not by their way into the log.
+// Proposed versions are ordered by timestamp, not by their position in the log.
 func TestProposedVersionsAreOrderedByTimestamp(t *testing.T) {
 	f := newShard(t)
 	for i, ts := range []txn.Timestamp{30, 10, 20} {
@@ -95,5 +95,5 @@ func TestProposedVersionsAreOrderedByTimestamp(t *testing.T) {
 	require.False(t, passed)
 	require.Equal(t, txn.Timestamp(20), v.Other.TS)
 	f.beginTerm(2, 5)
-	require.Equal(t, "-", text(f.primary.Read("x")), "under another Lead they have no effect")
+	require.Equal(t, "-", text(f.primary.Read("x")), "in another term they have no effect")
 }

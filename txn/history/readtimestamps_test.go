@@ -12,9 +12,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestReadStampsAreBounded: when there are too many stamps, the smallest are dropped, and everything without its
-// own stamp counts as read at the largest dropped one.
-func TestReadStampsAreBounded(t *testing.T) {
+// TestReadTimestampsAreBounded: the lowest read timestamps are evicted, and a key without one counts as read at the
+// highest evicted timestamp.
+func TestReadTimestampsAreBounded(t *testing.T) {
 	f := newShardWith(t, Options{Shard: 1, SlotOf: slotOf, ReadStampsMax: 4})
 	for i := range 10 {
 		f.commit(f.txn(i+1, txn.Timestamp(10+2*i)).read(fmt.Sprintf("k%d", i)))
@@ -28,8 +28,9 @@ func TestReadStampsAreBounded(t *testing.T) {
 	check(t, f.State)
 }
 
-// TestStampTableAgainstAMap: a bounded table never returns less than an unbounded one, and the same above low.
-func TestStampTableAgainstAMap(t *testing.T) {
+// TestKeyReadTimestampsAgainstAMap: a bounded table never returns less than an unbounded one, and the same above
+// lowWater.
+func TestKeyReadTimestampsAgainstAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		table := newKeyReadTimestamps(newObjectTable(), rapid.IntRange(1, 6).Draw(t, "max"))
 		model := map[string]txn.Timestamp{}
@@ -50,7 +51,7 @@ func TestStampTableAgainstAMap(t *testing.T) {
 	})
 }
 
-// randomRange returns a range of names of one or two letters, with or without an end.
+// randomRange returns a range of keys of one or two letters, with or without an end.
 func randomRange(random *rand.Rand) txn.Range {
 	name := func() string {
 		return "abcdefgh"[random.IntN(8):][:1] + "\x00abcdefgh"[random.IntN(9):][:random.IntN(2)]
@@ -69,9 +70,9 @@ func randomRange(random *rand.Rand) txn.Range {
 	}
 }
 
-// TestRangeStampsAgainstAList compares the stamps with the list of all readers. With enough room they are exact. With little,
-// none is ever too small.
-func TestRangeStampsAgainstAList(t *testing.T) {
+// TestRangeReadTimestampsAgainstAList compares the read timestamps with a list of all reads. With enough spans they are
+// exact; with few, they are never too low.
+func TestRangeReadTimestampsAgainstAList(t *testing.T) {
 	type reader struct {
 		of txn.Range
 		ts txn.Timestamp
@@ -111,8 +112,8 @@ func TestRangeStampsAgainstAList(t *testing.T) {
 	}
 }
 
-// TestNewReadersKeepTheirStamps: with many readers of other names, a write to what is not read is refused only if it is old.
-func TestNewReadersKeepTheirStamps(t *testing.T) {
+// TestRecentRangeReadsStayExact: after many scans of other keys, a write to an unread key is refused only if it is old.
+func TestRecentRangeReadsStayExact(t *testing.T) {
 	stamps := newRangeReadTimestamps(100)
 	for ts := txn.Timestamp(1); ts < 1000; ts++ {
 		stamps.raise(txn.Prefix(fmt.Sprintf("%03d", ts*37%1000)), ts)

@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestDecisionTableAgainstAMap changes a table at random, with equal timestamps too. What was copied stays as it was.
-func TestDecisionTableAgainstAMap(t *testing.T) {
+// TestRecordTableAgainstAMap changes a table at random, also with equal timestamps. Earlier copies are unaffected.
+func TestRecordTableAgainstAMap(t *testing.T) {
 	for seed := range uint64(12) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		table, model := newRecordTable(), map[txn.TxnID]txnRecord{}
@@ -52,7 +52,7 @@ func idsInOrder(records *pages[recordEntry]) []txn.TxnID {
 	return ids
 }
 
-// checkAgainst compares a table with a map, above all near an attempt.
+// checkAgainst compares a table with a map, especially near an attempt.
 func checkAgainst(t *testing.T, table *recordTable, model map[txn.TxnID]txnRecord, near txn.Attempt) {
 	t.Helper()
 	require.Equal(t, len(model), table.len())
@@ -86,9 +86,9 @@ func checkAgainst(t *testing.T, table *recordTable, model map[txn.TxnID]txnRecor
 	}
 }
 
-// TestDecisionTableShrinks: after a time with many transactions, their memory is free again. What stays, and what was copied, is
-// the same as before.
-func TestDecisionTableShrinks(t *testing.T) {
+// TestRecordTableShrinks: the memory of a burst of transactions is freed. The remaining records and earlier copies
+// are unaffected.
+func TestRecordTableShrinks(t *testing.T) {
 	const many = 2 * shrinkMin
 	table, model := newRecordTable(), map[txn.TxnID]txnRecord{}
 	for i := range many {

@@ -17,16 +17,16 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// These are the sums of all that states and fronts have said about 8 random logs. releasedStates was made with release
-// 80e8a3a. It may never change: replicas of two releases apply one log, and a difference would go unseen until another
-// of them becomes the primary. sameFronts changes if a primary is meant to answer otherwise.
+// These are hashes of all outputs of State and Primary for 8 random logs. releasedStates comes from release 80e8a3a and
+// must never change: replicas of two releases apply the same log, and a divergence would go unnoticed until a failover.
+// primaryAnswers changes only if the primary's verdicts change on purpose.
 const (
 	releasedStates = "04343352c43522cea4af674878b8bb6c9c396998c14bb80d0c19e7e66ff4020f"
 	primaryAnswers = "35a5c84689c841e9f47e4fab1a615f421a74a66cb6e22dd7019401c99e9945fe"
 )
 
-// TestSameStatesAsTheRelease plays random logs and compares every verdict, read, state hash and checkpoint with those
-// of the release. With HISTORY_LOGS it plays that many and prints the sums of each, so that two trees can be compared.
+// TestSameStatesAsTheRelease applies random logs and compares every verdict, read, state hash and checkpoint with those
+// of the release. With HISTORY_LOGS set, it runs that many logs and prints the hashes of each, for comparing two trees.
 func TestSameStatesAsTheRelease(t *testing.T) {
 	if logs, _ := strconv.Atoi(os.Getenv("HISTORY_LOGS")); logs > 0 {
 		for seed := range uint64(logs) {
@@ -44,7 +44,7 @@ func TestSameStatesAsTheRelease(t *testing.T) {
 	require.Equal(t, primaryAnswers, hex.EncodeToString(primaries.Sum(nil)))
 }
 
-// logGenerator makes a random log that fits the state to which it is applied, and writes down all that the state says.
+// logGenerator generates a random log that is plausible for the state to which it is applied, and hashes all outputs.
 type logGenerator struct {
 	t         *testing.T
 	random    *rand.Rand
@@ -69,7 +69,7 @@ func runRandomLog(t *testing.T, seed uint64, states, primaries hash.Hash) {
 		t: t, random: random, states: states, primaries: primaries, clock: 1 << 40, objects: 1 + random.IntN(1+random.IntN(200)),
 		stride: 1 << random.IntN(28), lag: 1 + random.IntN(300), kept: map[*Snapshot][32]byte{},
 	}
-	if seed%4 == 0 { // objects with hundreds of versions
+	if seed%4 == 0 { // keys with hundreds of versions
 		p.objects, p.lag = 1+random.IntN(2), 300+random.IntN(1000)
 	}
 	options := Options{
@@ -89,7 +89,7 @@ func runRandomLog(t *testing.T, seed uint64, states, primaries hash.Hash) {
 	}
 }
 
-// serve goes on with this state.
+// serve continues with this state.
 func (p *logGenerator) serve(state *State) {
 	primary, err := NewPrimary(state, PrimaryOptions{SnapStampsMax: 1 + p.random.IntN(20), HeldBackBytesMax: 1 << 14})
 	require.NoError(p.t, err)
@@ -116,7 +116,7 @@ func writeVerdict(to hash.Hash, v txn.Verdict, effect bool) {
 	fmt.Fprintf(to, " %d %d %d %d %d\n", v.Other, v.Participants, v.Shard, v.View, v.Op)
 }
 
-// oid prefers some objects.
+// oid prefers some keys.
 func (p *logGenerator) oid() string {
 	return fmt.Sprintf("object %d", p.random.IntN(1+p.random.IntN(p.objects)))
 }
@@ -159,7 +159,7 @@ func (p *logGenerator) step() {
 	}
 }
 
-// transaction reads and writes a few objects. Its timestamp may be late, and what it has read may be outdated.
+// transaction reads and writes a few keys. Its timestamp may be late, and what it has read may be outdated.
 func (p *logGenerator) transaction() *txn.Transaction {
 	p.next++
 	t := &txn.Transaction{
@@ -194,7 +194,7 @@ func (p *logGenerator) begin(t *txn.Transaction) {
 	verdict, admitted := p.primary.Admit(t, onePhase)
 	writeVerdict(p.primaries, verdict, admitted)
 	if p.random.IntN(3) == 0 {
-		p.begin(p.transaction()) // which meets this one in flight
+		p.begin(p.transaction()) // validated while this one is in flight
 	}
 	if onePhase {
 		p.apply(CommitOnePhase{Lead: lead, Txn: t})
@@ -242,7 +242,7 @@ func (p *logGenerator) unknownAttempt() {
 	}[p.random.IntN(6)])
 }
 
-// view reads a few objects as of a timestamp.
+// view reads a few keys as of a timestamp.
 func (p *logGenerator) view() {
 	oids, at := []string{p.oid(), p.oid()}, p.near(2*p.lag)
 	if p.random.IntN(2) == 0 {

@@ -125,7 +125,7 @@ func writeRules() []ruleTest {
 	return []ruleTest{
 		{rule: RuleReadStamp, name: "4a, a committed later reader", run: laterReader, with: good, without: bad},
 		{rule: RuleStampOfWrites, name: "4a, compared with the reads", run: laterReader, with: good, without: bad},
-		{rule: RuleStampsRaisedAtCommit, name: "4a, a commit that leaves no read stamp", run: laterReader, with: good, without: bad},
+		{rule: RuleStampsRaisedAtCommit, name: "4a, a commit that leaves no read timestamp", run: laterReader, with: good, without: bad},
 		{
 			rule: RulePreparedReader, name: "4b, a prepared later reader",
 			run: func(f *shard) string {
@@ -151,7 +151,7 @@ func writeRules() []ruleTest {
 		{
 			rule: RuleOwnSlots, name: "a slot that is another shard's",
 			run: func(f *shard) string {
-				f.served, f.servesAll = [txn.SlotCount]bool{}, false // as if Own had assigned other slots
+				f.served, f.servesAll = [txn.SlotCount]bool{}, false // as if AssignSlots had assigned other slots
 				return describe(f.onePhase(f.txn(1, 10).put("x", "lost: nobody looks for it here")))
 			},
 			with: "aborted: wrong shard", without: "committed",
@@ -192,7 +192,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "the snapshot waits for 01000000000000000000000000000000-1-1.1@10", without: "at 20 x was - and is 1",
 	}, {
-		rule: RuleLead, name: "pre-validated under another Lead",
+		rule: RuleLead, name: "admitted in another term",
 		run: func(f *shard) string {
 			slow := f.txn(1, 70).put("x", "1")
 			_, passed := f.admit(slow)
@@ -205,7 +205,7 @@ func primaryRules() []ruleTest {
 		},
 		with: "refused: other lead, at 80 x was - and is -", without: "committed, at 80 x was - and is 1",
 	}, {
-		rule: RuleLeadSuccession, name: "a Lead that comes late",
+		rule: RuleLeadSuccession, name: "a late BeginTerm",
 		run: func(f *shard) string {
 			f.beginTerm(2, 50)
 			f.primary.RecordSnapshotRead([]string{"x"}, 80)
@@ -227,7 +227,7 @@ func primaryRules() []ruleTest {
 	}}
 }
 
-// snapshotAgainst pre-validates and applies a writer of x after a snapshot has read it.
+// snapshotAgainst admits and applies a writer of x after a snapshot has read it.
 func (f *shard) snapshotAgainst(writer *txnBuilder, before string, ts txn.Timestamp) string {
 	answer := "passed"
 	if v, passed := f.admit(writer); passed {
@@ -278,7 +278,7 @@ func attemptRules() []ruleTest {
 		},
 		with: "aborted: fenced, then aborted: fenced", without: "aborted: fenced, then prepared",
 	}, {
-		rule: RuleCloseLater, name: "a later attempt after its outcome was told",
+		rule: RuleCloseLater, name: "a later attempt after its outcome was reported",
 		run: func(f *shard) string {
 			first := f.txn(1, 10, 1, 2).put("x", "1")
 			v := f.apply(Fence{Attempt: first.Attempt, EveryLater: true}).Verdict
@@ -315,7 +315,7 @@ func recordRules() []ruleTest {
 		},
 		with: "committed, x is 1", without: "aborted: fenced, x is 1",
 	}, {
-		rule: RuleEndKeepsCommit, name: "a late copy after END",
+		rule: RuleEndKeepsCommit, name: "a late copy after EndTxn",
 		run: func(f *shard) string {
 			t := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
 			f.commitTxn(t)
@@ -345,7 +345,7 @@ func horizonRules() []ruleTest {
 		return between(writer) + ", x is " + f.value("x")
 	}
 	return []ruleTest{{
-		rule: RuleThreshold, name: "a writer below what was folded",
+		rule: RuleThreshold, name: "a writer below the version horizon",
 		run: func(f *shard) string {
 			return deleted(f, func(writer *txnBuilder) string {
 				f.advance(20, 20, 0)
@@ -356,7 +356,7 @@ func horizonRules() []ruleTest {
 		},
 		with: "aborted: too old, x is -", without: "prepared, x is back from the dead",
 	}, {
-		rule: RuleFoldBelowPrepared, name: "a fold over a prepared writer",
+		rule: RuleFoldBelowPrepared, name: "compaction over a prepared writer",
 		run: func(f *shard) string {
 			f.commit(f.txn(1, 5).put("x", "1"))
 			writer := f.prepared(f.txn(3, 10, 1, 2).put("x", "back from the dead"))
@@ -367,7 +367,7 @@ func horizonRules() []ruleTest {
 		},
 		with: "horizon 9, x is -", without: "horizon 20, x is back from the dead",
 	}, {
-		rule: RuleFoldKeepsInstalled, name: "a fold keeps the largest op-number",
+		rule: RuleFoldKeepsInstalled, name: "compaction keeps the largest op-number",
 		run: func(f *shard) string {
 			f.commit(f.txn(1, 8).put("x", "1"))
 			reader := f.txn(3, 30).read("x").put("y", "x was 1")

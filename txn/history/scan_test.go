@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// scanned returns the names of all objects as of a timestamp, or which transactions a scan waits for.
+// scanned returns all keys as of a timestamp, or which transactions a scan waits for.
 func (f *shard) scanned(ts txn.Timestamp) string {
 	page, writers, err := f.primary.Scan(Scan{At: ts, Limit: 100, Bytes: 1 << 20})
 	require.NoError(f.t, err)
@@ -52,7 +52,7 @@ func scanRules() []ruleTest {
 		},
 		with: "refused: read by later, a, then a", without: "passed, a, then ab",
 	}, {
-		// Schedule 7: the insert has a lower timestamp than the reader, and commits first.
+		// The insert has a lower timestamp than the reader, and commits first.
 		rule: RuleRangePrint, name: "an insert into what was scanned",
 		run: func(f *shard) string {
 			f.upgraded(0)
@@ -79,8 +79,8 @@ func (b *txnBuilder) scan(r txn.Range) *txnBuilder {
 	return b
 }
 
-// TestScansOfUpdates: T@20 has scanned a range. It is refused exactly if something there has changed as of 20, and others are
-// refused that would change that later.
+// TestScansOfUpdates: T@20 has scanned a range. It is refused exactly if the range has changed by 20, and afterwards
+// writers below 20 are refused.
 func TestScansOfUpdates(t *testing.T) {
 	within := txn.Range{From: "b", To: "e"}
 	for name, test := range map[string]struct {
@@ -125,7 +125,7 @@ func TestScansOfUpdates(t *testing.T) {
 	}
 }
 
-// TestAScanFromTheFuture: T@20 has scanned what was written at 25. It need not run again, but needs a newer timestamp.
+// TestAScanFromTheFuture: T@20 has scanned a write at 25. Its reads stay valid, but it needs a newer timestamp.
 func TestAScanFromTheFuture(t *testing.T) {
 	f := newShard(t).upgraded(0)
 	f.applyAdmitted(f.mustAdmit(f.txn(1, 25).put("a", "1")))
@@ -135,8 +135,8 @@ func TestAScanFromTheFuture(t *testing.T) {
 	require.Equal(t, []string{"a"}, verdict.OIDs)
 }
 
-// TestPagesAgainstAMap puts and deletes objects at random, and scans ranges in pages, both ways, as of timestamps in between.
-// Each page covers exactly what it says, and raises the stamps of that alone.
+// TestPagesAgainstAMap puts and deletes keys at random, and scans ranges in pages, in both directions and at various
+// timestamps. Each page returns exactly the keys in Covers, and raises only their read timestamps.
 func TestPagesAgainstAMap(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 2))
@@ -218,8 +218,8 @@ func scanAll(t *testing.T, f *shard, scan Scan) (all []string) {
 	}
 }
 
-// TestAPageOfDeletedObjectsEnds: a page looks at few objects, even if it finds none.
-func TestAPageOfDeletedObjectsEnds(t *testing.T) {
+// TestPageOfDeletedKeysIsBounded: a page examines a bounded number of keys, even if all are absent.
+func TestPageOfDeletedKeysIsBounded(t *testing.T) {
 	f := newShard(t)
 	for i := range 3 * pageStepsMax {
 		f.commit(f.txn(i+1, txn.Timestamp(i+1)).del(fmt.Sprintf("%06d", i)))
@@ -241,7 +241,7 @@ func TestAPageOfDeletedObjectsEnds(t *testing.T) {
 	}
 }
 
-// TestScanBelowTheHorizon has an error, found in the same step.
+// TestScanBelowTheHorizon: such a scan fails at once.
 func TestScanBelowTheHorizon(t *testing.T) {
 	f := newShard(t)
 	f.commit(f.txn(1, 10).put("a", "1"))
@@ -257,7 +257,7 @@ func TestScanBelowTheHorizon(t *testing.T) {
 	require.Empty(t, f.scanned(39))
 }
 
-// readableRules are those of reads that any replica answers. Each schedule reads x twice as of 10, where that is allowed.
+// readableRules are the rules for reads at any replica. Each schedule reads x twice at 10, if that is allowed.
 func readableRules() []ruleTest {
 	twice := func(f *shard, between func()) string {
 		read := func() string {
@@ -286,7 +286,7 @@ func readableRules() []ruleTest {
 		},
 		with: "not here, then 2", without: "1, then 2",
 	}, {
-		// Schedule 11: a replica knows that nothing up to 10 can be admitted any more, while T@8 is prepared, which commits later.
+		// A replica knows that nothing up to 10 can be admitted any more, while T@8 is prepared, which commits later.
 		rule: RuleResolvedBelowPrepared, name: "a read above a prepared transaction",
 		run: func(f *shard) string {
 			f.commit(f.txn(1, 5).put("x", "1"))

@@ -9,13 +9,13 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The tests in this file and the next run schedules that cause errors in a store without one of the rules. T@10 is
-// a transaction with timestamp 10, x@5 a version of x.
+// These tests run schedules that cause an anomaly in a store that lacks one of the rules. T@10 is a transaction with
+// timestamp 10, and x@5 is a version of x.
 
 // asPrinted are the rules printed in a report on an earlier system.
 func asPrinted() []omit.Rule { return RulesAsPrinted() }
 
-// Schedule 1: S@20 reads x and is prepared or committed; the slower T@10 writes x. At another shard, T comes before S, because
+// S@20 reads x and is prepared or committed; the slower T@10 writes x. At another shard, T comes before S, because
 // S read there what T wrote: a cycle.
 func TestScheduleLaterReaderEarlierWriter(t *testing.T) {
 	run := func(t *testing.T, committed bool, omitted ...omit.Rule) (atA, atB txn.Verdict) {
@@ -49,7 +49,7 @@ func TestScheduleLaterReaderEarlierWriter(t *testing.T) {
 	}
 }
 
-// Schedule 2: the primary pre-validates and proposes T@10, which writes x. A View at 20 finds no T on the line; T is applied
+// The primary admits and proposes T@10, which writes x. A View at 20 finds no T on the line; T is applied
 // after the View has read.
 func TestScheduleSnapshotAgainstProposed(t *testing.T) {
 	f := newShard(t)
@@ -68,7 +68,7 @@ func TestScheduleSnapshotAgainstProposed(t *testing.T) {
 	require.Equal(t, "1", f.valueAt("x", 20))
 }
 
-// Schedule 3: if a View waits for writers first and raises the stamps afterwards, S@15 can prepare in between.
+// If a View waits for writers first and raises the read timestamps afterwards, S@15 can prepare in between.
 func TestScheduleRaiseThenWait(t *testing.T) {
 	f := newShard(t)
 	between := f.txn(1, 15).put("x", "1")
@@ -92,8 +92,8 @@ func TestScheduleRaiseThenWait(t *testing.T) {
 	require.Equal(t, []string{"x"}, v.OIDs)
 }
 
-// Schedule 4: the timestamp of a snapshot may be one that was also issued to a writer, which then comes too late.
-func TestScheduleStampsAreGreaterOrEqual(t *testing.T) {
+// The timestamp of a snapshot may be one that was also issued to a writer, which then comes too late.
+func TestScheduleWriteAtTheReadTimestamp(t *testing.T) {
 	f := newShard(t)
 	f.primary.RecordSnapshotRead([]string{"x"}, 10)
 	v, passed := f.admit(f.txn(1, 10).put("x", "1"))
@@ -103,15 +103,15 @@ func TestScheduleStampsAreGreaterOrEqual(t *testing.T) {
 	require.True(t, passed)
 }
 
-// Schedule 5: P1 pre-validates T@10 and pauses. P2, with floor 50, serves a View at 60. Then P1 is primary again, and its old
+// P1 admits T@10 and pauses. P2, with floor 50, serves a View at 60. Then P1 is primary again, and its old
 // goroutine proposes T.
-func TestSchedulePrevalidatedInOneViewAppliedInAnother(t *testing.T) {
+func TestScheduleAdmittedInOneViewAppliedInAnother(t *testing.T) {
 	p1 := newShard(t)
 	slow := p1.txn(1, 10).put("x", "1")
 	_, passed := p1.admit(slow)
 	require.True(t, passed)
 	p1.primary.StopServing()
-	p1.apply(BeginTerm{Number: 2, View: 2, Floor: 50}) // by P2; the stamp of the View at 60 is only in P2's memory
+	p1.apply(BeginTerm{Number: 2, View: 2, Floor: 50}) // by P2; the read timestamp of the View at 60 is only in P2's memory
 	before := p1.valueAt("x", 60)
 	require.False(t, p1.primary.StartServing(1), "not the current one any more")
 	p1.apply(BeginTerm{Number: 3, View: 3, Floor: 70})
@@ -121,15 +121,15 @@ func TestSchedulePrevalidatedInOneViewAppliedInAnother(t *testing.T) {
 	require.False(t, r.TookEffect)
 	require.False(t, r.Verdict.Logged(), "it certainly had no effect; another copy may")
 	require.Equal(t, before, p1.valueAt("x", 60))
-	// Under the new Lead, it is below the floor.
+	// In the new term, it is below the floor.
 	require.Equal(t, "aborted: too old", describe(p1.onePhase(slow)))
 	require.Equal(t, "aborted: too old", describe(p1.onePhase(p1.txn(2, 70).put("x", "2"))), "at the floor, too")
 	require.Equal(t, "committed", describe(p1.onePhase(p1.txn(3, 71).put("x", "3"))))
 }
 
-// Schedule 9: T@20 writes x and z, slowly. U@30 writes only z, and its caller gets the answer. A Get of x does not see T. If
+// T@20 writes x and z, slowly. U@30 writes only z, and its caller gets the response. A Get of x does not see T. If
 // that Get had no timestamp, T could still commit, although the Get comes after U in real time, U after T because
-// of z, and T after the Get because of x. But a Get is a snapshot, and its stamp prevents T from committing.
+// of z, and T after the Get because of x. But a Get is a snapshot, and its read timestamp prevents T from committing.
 func TestScheduleGetWithoutTimestamp(t *testing.T) {
 	play := func(get func(a *shard)) (atA, atB string) {
 		a, b := newShardNamed(t, 1), newShardNamed(t, 2)
@@ -160,7 +160,7 @@ func TestScheduleGetWithoutTimestamp(t *testing.T) {
 	require.Equal(t, "refused: read by later, prepared", atA+", "+atB, "T dies at one shard")
 }
 
-// Schedule 8: T reads the absent x; S prepares an insert of x. Only one of them may commit.
+// T reads the absent x; S prepares an insert of x. Only one of them may commit.
 func TestScheduleAbsentKey(t *testing.T) {
 	f := newShard(t)
 	reader := f.txn(1, 20).read("x").put("y", "x is absent")
@@ -193,9 +193,9 @@ func TestScheduleReaderAbovePrepared(t *testing.T) {
 	require.Equal(t, "-", f.valueAt("x", 9))
 }
 
-// Schedule 12: a tombstone and the version before it are dropped. A transaction that read that version must fail, one that read
+// A tombstone and the version before it are dropped. A transaction that read that version must fail, one that read
 // the absence may commit, and reads below the horizon are refused.
-func TestScheduleCollection(t *testing.T) {
+func TestScheduleCompaction(t *testing.T) {
 	f := newShard(t)
 	absent := f.txn(9, 40).read("x").put("z", "x was absent")
 	f.commit(f.txn(1, 5).put("x", "1"))
@@ -214,10 +214,10 @@ func TestScheduleCollection(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Schedule 15, an invented timestamp: a View at 2^63 blocks the writers of its keys as long as the Lead lasts. Therefore the
-// server asks the coordinator for the highest issued timestamp before it raises a stamp. The front itself only
-// ensures that no other keys are blocked, and that the block ends with the Lead.
-func TestScheduleTimestampFromNowhere(t *testing.T) {
+// An invented timestamp: a View at 2^63 blocks the writers of its keys for the rest of the term. So the server checks a
+// timestamp with the coordinator before it raises a read timestamp. Primary itself only ensures that no other keys are
+// blocked, and that the block ends with the term.
+func TestScheduleTimestampThatWasNeverIssued(t *testing.T) {
 	f := newShard(t)
 	const nowhere = txn.Timestamp(1) << 63
 	f.primary.RecordSnapshotRead([]string{"x"}, nowhere)
@@ -227,13 +227,13 @@ func TestScheduleTimestampFromNowhere(t *testing.T) {
 	require.True(t, passed, "other keys are not concerned")
 	f.beginTerm(2, 150)
 	_, passed = f.admit(f.txn(1, 200).put("x", "1"))
-	require.True(t, passed, "stamps end with the Lead: they are nothing that is replicated")
+	require.True(t, passed, "read timestamps are not replicated, and end with the term")
 	f.advance(300, nowhere, nowhere)
 	require.Equal(t, txn.Timestamp(300), f.VersionHorizon())
 	require.Equal(t, txn.Timestamp(300), f.RecordHorizon())
 }
 
-// Schedule 17: two copies of a PrepareTxn reach B, and copy 2 is refused without a log entry. If the clerk aborted everywhere
+// Two copies of a PrepareTxn reach B, and copy 2 is refused without a log entry. If the clerk aborted everywhere
 // because of that refusal alone, copy 1 could pass: all participants would have been prepared, so that A's
 // terminator commits while B aborts. A fence makes B's answer final, whichever comes first.
 func TestScheduleCopiesOfAPrepareTxn(t *testing.T) {
@@ -250,8 +250,8 @@ func TestScheduleCopiesOfAPrepareTxn(t *testing.T) {
 	refusedCopy(b, copy1)
 	require.Equal(t, "aborted: fenced", describe(b.fence(copy1)))
 	require.Equal(t, "aborted: fenced", describe(b.prepare(copy1)))
-	// Copy 1 comes first, because it was proposed before the stamp was raised. The fence answers prepared, so the
-	// attempt must not be aborted.
+	// Copy 1 comes first, because it was proposed before the read timestamp was raised. The fence answers prepared, so
+	// the attempt must not be aborted.
 	b = newShardNamed(t, 2)
 	copy1 = b.txn(1, 10, 1, 2).put("y", "1")
 	_, passed := b.admit(copy1)
@@ -276,7 +276,7 @@ func TestScheduleCopiesOfAPrepareTxn(t *testing.T) {
 	require.Equal(t, "prepared", describe(b.prepare(copy1)))
 }
 
-// Schedule 18: attempt 2 begins after an unlogged refusal of attempt 1, while a terminator commits attempt 1. At the shard where
+// Attempt 2 begins after an unlogged refusal of attempt 1, while a terminator commits attempt 1. At the shard where
 // attempt 1 is committed, attempt 2 contradicts the record.
 func TestScheduleTwoAttemptsCommit(t *testing.T) {
 	run := func(t *testing.T, omitted ...omit.Rule) (*shard, txn.Verdict) {
@@ -290,7 +290,7 @@ func TestScheduleTwoAttemptsCommit(t *testing.T) {
 	require.Equal(t, uint64(1), a.Counters().InvariantBreaks)
 	require.Zero(t, a.Counters().Prepared)
 	_, passed := a.primary.Admit(a.txn(1, 10, 1, 2).nextAttempt(20).Transaction, false)
-	require.False(t, passed, "the front sees it too")
+	require.False(t, passed, "the primary sees it too")
 	if !omit.Enabled {
 		return
 	}
@@ -299,7 +299,7 @@ func TestScheduleTwoAttemptsCommit(t *testing.T) {
 	require.Equal(t, 1, a.Counters().Prepared)
 }
 
-// Schedule 19: attempt 2 of a transaction does not conflict with attempt 1, whether that is on the line or in flight.
+// Attempt 2 of a transaction does not conflict with attempt 1, whether that is on the line or in flight.
 func TestScheduleAttemptTwoAgainstAttemptOne(t *testing.T) {
 	f := newShard(t)
 	first := f.txn(1, 10, 1, 2).read("x").put("x", "1")
@@ -318,7 +318,7 @@ func TestScheduleAttemptTwoAgainstAttemptOne(t *testing.T) {
 	require.Equal(t, "aborted: superseded", describe(f.abortTxn(first)))
 	require.Equal(t, "refused: invariant", describe(f.commitTxn(first)))
 
-	// Attempt 1 is removed although attempt 2 is refused, because attempt 2 proves that attempt 1 is dead.
+	// Attempt 1 is removed although attempt 2 is refused, because attempt 2 proves that attempt 1 can never commit.
 	reader := f.prepared(f.txn(2, 40, 1, 2).read("y"))
 	first = f.prepared(f.txn(3, 25, 1, 2).put("z", "1"))
 	second = first.nextAttempt(30).put("y", "1")
@@ -328,7 +328,7 @@ func TestScheduleAttemptTwoAgainstAttemptOne(t *testing.T) {
 	f.commitTxn(reader)
 }
 
-// Schedule 20: a commit is dropped after END. With one shard, a repeated CommitOnePhase must get the same answer as the first
+// A commit is dropped after EndTxn. With one shard, a repeated CommitOnePhase must get the same response as the first
 // time. With two shards, a late PrepareTxn must not prepare again. And the outcome of a transaction that was
 // committed and forgotten is never 'aborted'.
 func TestScheduleCommitDroppedAtEnd(t *testing.T) {
@@ -364,7 +364,7 @@ func TestScheduleCommitDroppedAtEnd(t *testing.T) {
 	require.Zero(t, f.Counters().InvariantBreaks)
 }
 
-// Schedule 23: whether a fence or an in-flight PrepareTxn comes first is decided by the order in the log, not by what the
+// Whether a fence or an in-flight PrepareTxn comes first is decided by the order in the log, not by what the
 // primary knows.
 func TestScheduleFenceAgainstInFlight(t *testing.T) {
 	for _, fenceFirst := range []bool{true, false} {

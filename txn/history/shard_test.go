@@ -11,8 +11,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// shard is a state with its front and a log, for tests. It is shard 1, which serves every slot and leads under Lead
-// 1 unless a test changes that.
+// shard is a State with its Primary and a log. By default it is shard 1, owns every slot and serves in term 1.
 type shard struct {
 	*State
 	primary *Primary
@@ -20,7 +19,7 @@ type shard struct {
 	log     []Operation
 }
 
-// slotOf distributes names over the slots by their bytes.
+// slotOf distributes keys over the slots by their bytes.
 func slotOf(oid string) uint16 {
 	sum := uint32(2166136261)
 	for i := range len(oid) {
@@ -64,7 +63,7 @@ func (f *shard) apply(o Operation) Result {
 	return f.Apply(f.Applied()+1, o)
 }
 
-// beginTerm applies a Lead and begins to serve under it.
+// beginTerm applies a BeginTerm and starts serving in that term.
 func (f *shard) beginTerm(number uint64, floor txn.Timestamp) {
 	f.apply(BeginTerm{Number: number, View: 10 * number, Floor: floor})
 	f.primary.StartServing(f.Term())
@@ -104,7 +103,7 @@ func (f *shard) advance(threshold, versions, records txn.Timestamp) {
 	f.apply(Advance{Lead: f.Term(), Threshold: threshold, VersionHorizon: versions, RecordHorizon: records})
 }
 
-// admit pre-validates; passed says whether the transaction may be proposed.
+// admit admits; passed says whether the transaction may be proposed.
 func (f *shard) admit(b *txnBuilder) (verdict txn.Verdict, passed bool) {
 	return f.primary.Admit(b.Transaction, b.OnePhase())
 }

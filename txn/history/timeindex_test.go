@@ -10,11 +10,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestTimelineIsASortedList compares timelines with sorted lists, while they grow, stay as long and shrink.
-func TestTimelineIsASortedList(t *testing.T) {
+// TestTimeIndexIsASortedList compares a timeIndex with a sorted list while it grows, keeps its size and shrinks.
+func TestTimeIndexIsASortedList(t *testing.T) {
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		span := 1 + random.IntN(1<<random.IntN(12)) // how far from the end items come, and from the beginning they leave
+		span := 1 + random.IntN(1<<random.IntN(12)) // how far from the ends entries are inserted and deleted
 		var line timeIndex
 		list := []timeEntry{}
 		for step := range 6000 {
@@ -65,8 +65,8 @@ func checkTimeline(t *testing.T, line *timeIndex, list []timeEntry, from txn.Tim
 	}
 }
 
-// TestTimelineJoinsBlocks makes sure that those that stay for long do not hold a block each.
-func TestTimelineJoinsBlocks(t *testing.T) {
+// TestTimeIndexMergesBlocks: long-lived entries do not occupy a block each.
+func TestTimeIndexMergesBlocks(t *testing.T) {
 	const items = 100 * timeBlockMax
 	var line timeIndex
 	for i := range items {
@@ -81,8 +81,8 @@ func TestTimelineJoinsBlocks(t *testing.T) {
 	require.LessOrEqual(t, len(line.blocks), 8)
 }
 
-// TestTimelineFillsItsBlocks makes sure that those that come in descending order behind a full block do not take one each.
-func TestTimelineFillsItsBlocks(t *testing.T) {
+// TestTimeIndexFillsItsBlocks: entries inserted in descending order after a full block do not get a block each.
+func TestTimeIndexFillsItsBlocks(t *testing.T) {
 	var line timeIndex
 	for i := range timeBlockMax {
 		line.insert(timeEntry{ts: txn.Timestamp(i)})

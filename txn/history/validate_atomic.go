@@ -51,7 +51,8 @@ func (v *validator) checkFits(entry *txn.WriteEntry) {
 // canFail reports whether there are values that a write of this kind does not fit.
 func canFail(kind txn.WriteKind) bool { return isAtomicOp(kind) && kind != txn.SetIfAbsent }
 
-// hasWriteAbove reports whether another transaction writes a key above t's timestamp, applied or undecided, with a matching kind.
+// hasWriteAbove reports whether another transaction writes a key above t's timestamp, applied or undecided, with a
+// matching kind.
 func (p *Primary) hasWriteAbove(t *txn.Transaction, oid string, matches func(txn.WriteKind) bool) (found bool) {
 	p.state.objects.get(oid).each(latest, func(v *version) bool {
 		found = v.ts > t.TS && matches(v.write().Kind)
@@ -63,8 +64,8 @@ func (p *Primary) hasWriteAbove(t *txn.Transaction, oid string, matches func(txn
 	return found
 }
 
-// envelope bounds the values that a key can have above a timestamp, if any subset of its writes is applied in any order. A write
-// that aborts need not be removed: the bounds only become wider than necessary.
+// envelope bounds the values that a key can have above a timestamp, if any subset of its writes is applied in any
+// order. A write that aborts need not be removed: the bounds only become wider than necessary.
 type envelope struct {
 	from txn.Timestamp
 
@@ -170,7 +171,8 @@ func (e *envelope) includeArithmetic(kind txn.WriteKind, n int64) {
 	e.set.text = e.set.text || carry != 0 // no 64-bit number can hold such a sum
 }
 
-// fitsWith reports whether all atomic operations fit in any order, with one more write. It works on a copy of the envelope.
+// fitsWith reports whether all atomic operations fit in any order, with one more write. It works on a copy of the
+// envelope.
 func (e envelope) fitsWith(w *Version) bool {
 	e.include(w)
 	all := e.set
@@ -184,8 +186,8 @@ func (e envelope) fitsWith(w *Version) bool {
 	return !all.text && e.up <= math.MaxInt64-uint64(all.max) && e.down <= uint64(all.min)+1<<63
 }
 
-// widenEnvelopes adds the writes of an admitted transaction to the cached envelopes of their keys. The cache makes the check of a
-// hot key independent of the number of its undecided writers.
+// widenEnvelopes adds the writes of an admitted transaction to the cached envelopes of their keys. The cache makes the
+// check of a hot key independent of the number of its undecided writers.
 func (m *pendingTxn) widenEnvelopes() {
 	for i := range m.txn.Writes {
 		switch u := m.access[i]; {

@@ -97,8 +97,8 @@ func allFit(writes []*txnBuilder) bool {
 	return true
 }
 
-// TestEveryOperationFitsWhicheverTransactionsCommit admits random writes near the limits in random timestamp order. After each one,
-// it checks every outcome of the undecided transactions.
+// TestEveryOperationFitsWhicheverTransactionsCommit admits random writes near the limits in random timestamp order.
+// After each one, it checks every outcome of the undecided transactions.
 func TestEveryOperationFitsWhicheverTransactionsCommit(t *testing.T) {
 	numbers := []int64{0, 1, -1, 7, math.MaxInt64, math.MaxInt64 - 1, math.MinInt64, math.MinInt64 + 1, math.MaxInt64 / 2, math.MinInt64 / 2}
 	large := []byte(strings.Repeat("x", txn.ValueBytesMax/3+1))
@@ -165,7 +165,8 @@ func TestOperationsThatFitInAnyOrderNeverConflict(t *testing.T) {
 	}
 }
 
-// TestALoggedOperationThatDoesNotFitIsSkipped: release 9fa2822 logged such operations, and its logs replay to the same state.
+// TestALoggedOperationThatDoesNotFitIsSkipped: release 9fa2822 logged such operations, and its logs replay to the same
+// state.
 func TestALoggedOperationThatDoesNotFitIsSkipped(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	f.admitAndApply(f.txn(1, 10).put("bob", "closed"))

@@ -8,9 +8,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestVerdictsNameAllThatIsConcerned: a verdict has the rule, every object, the other transaction, shard, view and
+// TestVerdictDescribesTheWholeConflict: a verdict has the rule, every key, the other transaction, shard, view and
 // op-number.
-func TestVerdictsNameAllThatIsConcerned(t *testing.T) {
+func TestVerdictDescribesTheWholeConflict(t *testing.T) {
 	f := newShard(t)
 	writer := f.commit(f.txn(1, 5).put("a", "1").put("b", "1").put("c", "1"))
 	stale := f.txn(2, 30).read("a").read("b").read("d").put("z", "1")
@@ -50,9 +50,9 @@ func TestVerdictsNameAllThatIsConcerned(t *testing.T) {
 	require.Equal(t, []string{"b", "q"}, v.OIDs)
 }
 
-// TestTheWeightiestReasonIsNamed: a reason after which the function must run again takes precedence over one that a
-// new timestamp solves.
-func TestTheWeightiestReasonIsNamed(t *testing.T) {
+// TestReasonWithHighestPrecedenceIsReported: a reason that requires retrying the function takes precedence over one
+// that a new timestamp resolves.
+func TestReasonWithHighestPrecedenceIsReported(t *testing.T) {
 	f := newShard(t)
 	f.commit(f.txn(1, 5).put("stale", "1"))
 	b := f.txn(2, 20, 1, 2).read("stale").put("w", "1")
@@ -84,7 +84,7 @@ func TestTheWeightiestReasonIsNamed(t *testing.T) {
 	}
 }
 
-// TestACopyIsAnsweredFromTheRecord: a copy gets the recorded decision with its original op-number, under any Lead.
+// TestACopyIsAnsweredFromTheRecord: a copy gets the recorded decision with its original op-number, in any term.
 func TestACopyIsAnsweredFromTheRecord(t *testing.T) {
 	f := newShard(t)
 	b := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
@@ -156,7 +156,7 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 	require.Equal(t, "prepared", describe(f.fence(line)))
 	r := f.apply(AssignSlots{MapVersion: 1, Shard: 1, Slots: allSlots()})
 	require.False(t, r.TookEffect)
-	require.Equal(t, uint64(len(operations)), f.Counters().InvariantBreaks, "the same Own again is harmless")
+	require.Equal(t, uint64(len(operations)), f.Counters().InvariantBreaks, "the same AssignSlots again is harmless")
 	before := f.snapshotData()
 	r = f.apply(AssignSlots{MapVersion: 2, Shard: 1, Slots: allSlots()})
 	require.False(t, r.TookEffect)
@@ -167,8 +167,8 @@ func TestContradictionsAreCountedAndHaveNoEffect(t *testing.T) {
 	require.Equal(t, before.hash(), after.hash())
 }
 
-// TestAMangledFenceHarmsNobody: a caller may ask for the outcome of an attempt that never existed.
-func TestAMangledFenceHarmsNobody(t *testing.T) {
+// TestFenceOfANonexistentAttemptIsHarmless: a caller may ask for the outcome of an attempt that never existed.
+func TestFenceOfANonexistentAttemptIsHarmless(t *testing.T) {
 	f := newShard(t)
 	real := f.prepared(f.txn(1, 10, 1, 2).put("x", "1"))
 	mangled := real.nextAttempt(10_000)
@@ -187,7 +187,7 @@ func TestAMangledFenceHarmsNobody(t *testing.T) {
 	require.Zero(t, f.Counters().InvariantBreaks)
 }
 
-func TestLeadAndOwn(t *testing.T) {
+func TestBeginTermAndAssignSlots(t *testing.T) {
 	s, err := New(Options{Shard: 3, SlotOf: slotOf})
 	require.NoError(t, err)
 	require.False(t, s.Owns("x"))
@@ -210,7 +210,7 @@ func TestLeadAndOwn(t *testing.T) {
 	require.Equal(t, uint64(7), s.TermView())
 	require.Equal(t, txn.Timestamp(50), s.Floor(), "it only rises")
 	require.Equal(t, txn.OpNumber(5), s.Applied())
-	require.False(t, s.Apply(6, Advance{Lead: 1, Threshold: 60}).TookEffect, "another Lead's")
+	require.False(t, s.Apply(6, Advance{Lead: 1, Threshold: 60}).TookEffect, "from another term")
 	require.True(t, s.Apply(7, Advance{Lead: 2, Threshold: 60, VersionHorizon: 70, RecordHorizon: 55}).TookEffect)
 	require.False(t, s.Apply(8, Advance{Lead: 2, Threshold: 59, VersionHorizon: 30, RecordHorizon: 54}).TookEffect, "they only rise")
 	require.Equal(t, []txn.Timestamp{60, 60}, []txn.Timestamp{s.Threshold(), s.VersionHorizon()})
@@ -226,7 +226,7 @@ func TestThresholdMayPassAPreparedTransaction(t *testing.T) {
 	require.Equal(t, "prepared", describe(f.fence(b)))
 	require.Equal(t, "committed", describe(f.commitTxn(b)))
 	require.Equal(t, "1", f.valueAt("x", 10))
-	require.Equal(t, "committed", describe(f.fence(b)), "kept until END")
+	require.Equal(t, "committed", describe(f.fence(b)), "kept until EndTxn")
 	f.advance(100, 100, 100)
 	require.Equal(t, txn.Timestamp(100), f.VersionHorizon())
 	aborted := f.prepared(f.txn(2, 110, 1, 2).put("x", "2"))
@@ -236,7 +236,7 @@ func TestThresholdMayPassAPreparedTransaction(t *testing.T) {
 	check(t, f.State)
 }
 
-// TestARefusalNamesTheFirstKnownWriter: that of the first object may be forgotten already.
+// TestARefusalNamesTheFirstKnownWriter: the writer of the first key may be forgotten already.
 func TestARefusalNamesTheFirstKnownWriter(t *testing.T) {
 	writer := func(sequence uint64) txn.Attempt { return txn.Attempt{ID: txn.TxnID{Sequence: sequence}} }
 	var found refusal

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestVersionsAgainstAMap compares the versions with the whole history of every object, kept in a map.
+// TestVersionsAgainstAMap compares the versions with the whole history of every key, kept in a map.
 func TestVersionsAgainstAMap(t *testing.T) {
 	type model struct {
 		ts        txn.Timestamp
@@ -55,8 +55,8 @@ func TestVersionsAgainstAMap(t *testing.T) {
 	})
 }
 
-// TestManyVersionsInAnyOrder: an object with several blocks of versions takes new ones at any place, and drops them
-// from the oldest. Copies of the table keep what they had.
+// TestManyVersionsInAnyOrder: a key with several blocks of versions accepts new ones at any position, and compacts the
+// oldest. Copies of the table are unaffected.
 func TestManyVersionsInAnyOrder(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 3))
@@ -107,7 +107,7 @@ func indexAt(n int, holds func(int) bool) int {
 	return n
 }
 
-// readByFingerprint adds a read of the newest version in the proposed state, by its print.
+// readByFingerprint adds a read of the newest version in the proposed state, by its fingerprint.
 func (b *txnBuilder) readByFingerprint(oid string) *txnBuilder {
 	b.readProposed(oid)
 	for i := range b.Reads {
@@ -122,7 +122,7 @@ func (b *txnBuilder) atomicOp(kind txn.WriteKind, oid, value string) *txnBuilder
 	return b.write(txn.WriteEntry{OID: oid, Kind: kind, Value: []byte(value)})
 }
 
-// putWithTTL puts an object that expires after some milliseconds.
+// putWithTTL puts a key that expires after some milliseconds.
 func (b *txnBuilder) putWithTTL(oid, value string, lasts uint64) *txnBuilder {
 	return b.write(txn.WriteEntry{OID: oid, Kind: txn.Put, Value: []byte(value), Lasts: lasts})
 }
@@ -132,7 +132,7 @@ func (b *txnBuilder) condition(oid, value string) *txnBuilder {
 	return b
 }
 
-// admitAndApply lets the primary decide, and applies what it decides.
+// admitAndApply admits a transaction and, if it passes, applies it.
 func (f *shard) admitAndApply(b *txnBuilder) string {
 	verdict, admitted := f.admit(b)
 	if admitted {
@@ -142,7 +142,7 @@ func (f *shard) admitAndApply(b *txnBuilder) string {
 }
 
 func atomicOpRules() []ruleTest {
-	// Schedule 6: a change lands below the one that was read. The newest version is as before, and the value is not.
+	// An atomic operation commits below the one that was read. The newest version is unchanged, but the value differs.
 	below := func(f *shard) string {
 		f.upgraded(2)
 		f.admitAndApply(f.txn(1, 5).put("x", "a"))
@@ -154,7 +154,7 @@ func atomicOpRules() []ruleTest {
 	const good, bad = "refused: stale read, x is abc, y is -", "committed, x is abc, y is ac"
 	return []ruleTest{
 		{rule: RulePrint, name: "an append below the one that was read", run: below, with: good, without: bad},
-		{rule: RulePrintOfAll, name: "a print of the newest write alone", run: below, with: good, without: bad},
+		{rule: RulePrintOfAll, name: "a fingerprint of the newest write alone", run: below, with: good, without: bad},
 		{
 			rule: RuleFoldKeepsPrint, name: "a put and an append pass for the append alone",
 			run: func(f *shard) string {
@@ -168,7 +168,7 @@ func atomicOpRules() []ruleTest {
 			with: "refused: stale read, x is ab, y is -", without: "committed, x is ab, y is b",
 		},
 		{
-			// Schedule 14: the reader saw the lease, and its timestamp is the very one at which that has expired.
+			// The reader saw the lease, and has exactly the timestamp at which the lease expires.
 			rule: RuleExpiryOfReader, name: "a lease that has expired since it was read",
 			run: func(f *shard) string {
 				f.upgraded(2)
@@ -190,8 +190,8 @@ func atomicOpRules() []ruleTest {
 	}
 }
 
-// boundRules play schedule 13: x is 10 and must not fall below 0, so a transaction reads it before it takes something away. Two that have
-// read 10 do not both commit, in either order, and nothing is put below them.
+// boundRules: x is 10 and must not fall below 0, so a transaction reads x before it subtracts. Two transactions that
+// have read 10 do not both commit, in either order, and no write commits below them.
 func boundRules() []ruleTest {
 	play := func(first, second func(f *shard) *txnBuilder) func(f *shard) string {
 		return func(f *shard) string {
@@ -228,9 +228,9 @@ func boundRules() []ruleTest {
 	}}
 }
 
-// TestChangesAgainstAModel writes an object in all ways at timestamps in any order, folds now and then, and compares every version
-// with the writes in the order of their timestamps. Copies keep what they had.
-func TestChangesAgainstAModel(t *testing.T) {
+// TestAtomicOpsAgainstAModel applies all kinds of writes to a key in random timestamp order, with occasional
+// compactions, and compares every version with a replay in timestamp order. Copies are unaffected.
+func TestAtomicOpsAgainstAModel(t *testing.T) {
 	seeds := testutil.Size(40, 400)
 	for seed := range uint64(seeds) {
 		random := rand.New(rand.NewPCG(seed, 5))
@@ -299,7 +299,7 @@ func TestChangesAgainstAModel(t *testing.T) {
 	}
 }
 
-// TestManyAppends: a list of 10,000 appends needs memory and time for its length, and not for its length each time.
+// TestManyAppends: 10,000 appends take memory and time linear in the value's length, not quadratic.
 func TestManyAppends(t *testing.T) {
 	const appends, length = 10_000, 50
 	before := heapBytes()
@@ -335,9 +335,9 @@ func TestManyAppends(t *testing.T) {
 	}
 }
 
-// TestChangesOnTheirWay: a reader sees the changes in the proposed state in the order of their timestamps, those below an applied
-// one too, and each once.
-func TestChangesOnTheirWay(t *testing.T) {
+// TestReadSeesProposedAtomicOps: a reader sees each proposed atomic operation once and in timestamp order, including
+// those below an applied one.
+func TestReadSeesProposedAtomicOps(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	f.admitAndApply(f.txn(1, 5).put("x", "a"))
 	f.admitAndApply(f.txn(2, 20).atomicOp(txn.Append, "x", "d"))
@@ -350,7 +350,7 @@ func TestChangesOnTheirWay(t *testing.T) {
 	require.Equal(t, txn.Timestamp(30), value.Version)
 	require.Equal(t, "ad", f.value("x"))
 	f.apply(operation)
-	require.Equal(t, value, f.primary.Read("x"), "a copy of what is applied is still on its way")
+	require.Equal(t, value, f.primary.Read("x"), "a copy of what is applied is still in flight")
 	f.primary.RemoveInFlight(f.Term(), c.Attempt)
 	f.apply(again)
 	require.Equal(t, value, f.primary.Read("x"))
@@ -359,7 +359,7 @@ func TestChangesOnTheirWay(t *testing.T) {
 	require.Equal(t, "acd", f.value("x"))
 }
 
-// TestExpired lists what has expired, each once and at its timestamp, and not what was written again before.
+// TestExpired: each expiry is listed once at its timestamp, unless the key was overwritten first.
 func TestExpired(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	at := func(millis uint64) txn.Timestamp { return txn.TimestampAt(millis) }
@@ -391,7 +391,7 @@ func TestExpired(t *testing.T) {
 	}))
 }
 
-// TestConditions: what the value must be is compared as of the transaction's timestamp.
+// TestConditions: a condition is evaluated at the transaction's timestamp.
 func TestConditions(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	require.Equal(t, "committed", f.admitAndApply(f.txn(1, 10).condition("x", "-").put("x", "1")))
@@ -402,7 +402,7 @@ func TestConditions(t *testing.T) {
 	require.Equal(t, "refused: conflict with prepared", f.admitAndApply(f.txn(6, 31).condition("x", "2").put("y", "2")))
 }
 
-func TestChangesThatDoNotFit(t *testing.T) {
+func TestAtomicOpsThatDoNotFit(t *testing.T) {
 	f := newShard(t).upgraded(2)
 	full := strings.Repeat("y", txn.ValueBytesMax)
 	require.Equal(t, "committed", f.admitAndApply(f.txn(7, 39).atomicOp(txn.Add, "x", "1").atomicOp(txn.Append, "y", full)))
@@ -412,8 +412,8 @@ func TestChangesThatDoNotFit(t *testing.T) {
 	require.Equal(t, "refused: change does not fit [z]", describe(verdict)+" "+fmt.Sprint(verdict.OIDs))
 }
 
-// TestOlderFormatsHaveNoChanges: nor have they prints.
-func TestOlderFormatsHaveNoChanges(t *testing.T) {
+// TestOlderFormatsHaveNoAtomicOps: they have no fingerprints either.
+func TestOlderFormatsHaveNoAtomicOps(t *testing.T) {
 	f := newShard(t)
 	for _, b := range []*txnBuilder{f.txn(1, 10).atomicOp(txn.Add, "x", "1"), f.txn(2, 11).putWithTTL("x", "1", 1), f.txn(3, 12).condition("x", "-")} {
 		require.True(t, NeedsAtomicOps(b.Transaction))

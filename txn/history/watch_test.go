@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// watched returns the changes of all objects above a timestamp, and the mark.
+// watched returns the changes of all keys above a timestamp, and the resolved timestamp.
 func (f *shard) watched(after txn.Timestamp, bytes int) (changes string, mark txn.Timestamp) {
 	page, err := f.Changes(Watch{After: after, Ranges: []txn.Range{{}}, Bytes: bytes})
 	if err != nil {
@@ -25,7 +25,7 @@ func (f *shard) watched(after txn.Timestamp, bytes int) (changes string, mark tx
 }
 
 func watchRules() []ruleTest {
-	// goesOn watches, lets something happen, and watches on.
+	// resume reads a page, runs between, and reads the following pages.
 	resume := func(f *shard, bytes int, between func()) string {
 		first, mark := f.watched(1, bytes)
 		between()
@@ -56,7 +56,7 @@ func watchRules() []ruleTest {
 		},
 		with: "refused: needs newer timestamp", without: "others read 1, then it is aborted: too old",
 	}, {
-		// Schedule 25: the watcher hears of 20 and goes on from there, and then T@15 commits, which was prepared all the time.
+		// The watcher receives the change at 20 and resumes there. Then T@15, which was prepared all along, commits.
 		rule: RuleResolvedBelowPrepared, name: "a watcher passes a prepared transaction",
 		run: func(f *shard) string {
 			f.commit(f.txn(1, 10).put("a", "1"))
@@ -87,8 +87,8 @@ func watchRules() []ruleTest {
 	}}
 }
 
-// TestChanges: however the pages fall, and with commits meanwhile, a watcher gets every change once, whole transactions, in the
-// order of their timestamps.
+// TestChanges: for any page size, and with concurrent commits, a watcher gets every change once, in timestamp order and
+// in whole transactions.
 func TestChanges(t *testing.T) {
 	seeds := testutil.Size(30, 300)
 	for seed := range uint64(seeds) {
@@ -146,8 +146,8 @@ func TestChanges(t *testing.T) {
 	}
 }
 
-// TestExpiriesAreChanges: an object that expires has changed at that timestamp, unless it was written again before. What an object
-// has become by a change is its whole value.
+// TestExpiriesAreChanges: an expiry is a change at its timestamp, unless the key was overwritten first. The change for
+// an atomic operation has the whole resulting value.
 func TestExpiriesAreChanges(t *testing.T) {
 	const second = txn.Timestamp(1000 << txn.CounterBits)
 	f := newShard(t).upgraded(0)
@@ -176,8 +176,9 @@ func TestExpiriesAreChanges(t *testing.T) {
 	require.Greater(t, pages, 5)
 }
 
-// TestMarksLeaveTheHorizons: a mark moves only the threshold, and does not hide that a prepared transaction holds versions back.
-func TestMarksLeaveTheHorizons(t *testing.T) {
+// TestResolvingTimestampsLeavesTheHorizons: an Advance that only resolves timestamps moves only the threshold, and does
+// not reset HeldBack.
+func TestResolvingTimestampsLeavesTheHorizons(t *testing.T) {
 	f := newShard(t)
 	f.commit(f.txn(1, 10).put("a", "1"))
 	f.advance(11, 5, 5)
@@ -194,7 +195,8 @@ func TestMarksLeaveTheHorizons(t *testing.T) {
 	require.Equal(t, horizon, f.VersionHorizon())
 }
 
-// TestSplitPages: pages stay within their size, and together have every change once, with expiries first within a timestamp.
+// TestSplitPages: pages stay within their size, and together have every change once, with expiries first within a
+// timestamp.
 func TestSplitPages(t *testing.T) {
 	const milli = txn.Timestamp(1 << txn.CounterBits)
 	for seed := range uint64(100) {
@@ -229,7 +231,7 @@ func TestSplitPages(t *testing.T) {
 	}
 }
 
-// TestPreparedTransactionHoldsOnlyRangesThatItWrites, and Touched names its objects.
+// TestPreparedTransactionHoldsOnlyRangesThatItWrites, and Touched names its keys.
 func TestPreparedTransactionHoldsOnlyRangesThatItWrites(t *testing.T) {
 	f := newShard(t)
 	b := f.txn(1, 15, 1, 2).put("b", "1").put("d", "1")
@@ -253,8 +255,8 @@ func TestPreparedTransactionHoldsOnlyRangesThatItWrites(t *testing.T) {
 	require.Equal(t, txn.Timestamp(20), upTo)
 }
 
-// TestChangesAtTheHorizon: a watch from the horizon gets the next delete or expiry, also from a checkpoint, and one from just below
-// it gets an error.
+// TestChangesAtTheHorizon: a watch from the horizon gets the next delete or expiry, also from a checkpoint, and one
+// from just below it gets an error.
 func TestChangesAtTheHorizon(t *testing.T) {
 	const at = txn.Timestamp(10 + 1<<txn.CounterBits)
 	for _, expires := range []bool{false, true} {

@@ -10,9 +10,9 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// hostile drives a machine with events chosen by the fuzzer: answers in any order, repeated, contradictory, or to
-// old requests. It keeps track of all outstanding requests and answers.
-type hostile struct {
+// fuzzDriver drives a machine with events chosen by the fuzzer: responses that are reordered, duplicated, contradictory
+// or late. It tracks all outstanding requests.
+type fuzzDriver struct {
 	t       *testing.T
 	machine *Machine
 	sends   []Send
@@ -22,7 +22,7 @@ type hostile struct {
 	done    bool
 }
 
-func (h *hostile) take(actions []Action) {
+func (h *fuzzDriver) take(actions []Action) {
 	require.False(h.t, h.done && len(actions) > 0, "an action after Done")
 	require.Less(h.t, len(actions), 20)
 	for _, action := range actions {
@@ -44,7 +44,7 @@ func (h *hostile) take(actions []Action) {
 	require.False(h.t, h.done && len(h.answers) == 0, "Done without an Answer")
 }
 
-func (h *hostile) step(what, which, how byte) {
+func (h *fuzzDriver) step(what, which, how byte) {
 	send := h.sends[int(which)%len(h.sends)]
 	switch {
 	case what < 32:
@@ -65,12 +65,12 @@ func (h *hostile) step(what, which, how byte) {
 	}
 }
 
-func (h *hostile) close(send Send) {
+func (h *fuzzDriver) close(send Send) {
 	h.open = slices.DeleteFunc(h.open, func(other Send) bool { return other.Copy == send.Copy })
 }
 
 // finish cancels, and lets all requests fail and all timers fire: the machine must finish.
-func (h *hostile) finish() {
+func (h *fuzzDriver) finish() {
 	h.take(h.machine.Step(Cancelled{}))
 	for range 10_000 {
 		switch {
@@ -104,7 +104,7 @@ func playHostile(t *testing.T, data []byte) Outcome {
 		machine, err = NewOutcome(options, asked)
 	}
 	require.NoError(t, err)
-	h := &hostile{t: t, machine: machine}
+	h := &fuzzDriver{t: t, machine: machine}
 	h.take(machine.Start())
 	for data = data[2:]; len(data) >= 3; data = data[3:] {
 		h.step(data[0], data[1], data[2])
@@ -120,7 +120,7 @@ func FuzzStep(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) { playHostile(t, data) })
 }
 
-func TestHostileEvents(t *testing.T) {
+func TestArbitraryEventsKeepTheContract(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 8))
 	ends := map[OutcomeKind]int{}
 	for range 8_000 {

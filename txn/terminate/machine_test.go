@@ -35,7 +35,7 @@ func terminating() []scriptTest {
 			{"committed 1", ""},
 			{"committed 2", "EndTxn 1, EndTxn 2, Done"},
 		}},
-		{"any committed: committed, and only the others are told", terminator, Options{}, script{
+		{"any committed: committed, and only the others get CommitTxn", terminator, Options{}, script{
 			{"start", "Fence 1, Fence 2"},
 			{"committed 2", "Answer committed, CommitTxn 1"},
 			{"prepared 1#1", ""},
@@ -66,7 +66,7 @@ func terminating() []scriptTest {
 			{"timer", "Fence 2"},
 			{"lost 2", "Answer unknown, Done"},
 		}},
-		{"a commit without END is carried again", redrive, Options{}, script{
+		{"a commit without EndTxn is redriven", redrive, Options{}, script{
 			{"start", "Answer committed, CommitTxn 1, CommitTxn 2"},
 			{"committed 1", ""},
 			{"lost 2", "WantTimer 20"},
@@ -173,7 +173,7 @@ func outcomes() []scriptTest {
 	}
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsInvalidArguments(t *testing.T) {
 	for _, test := range []struct {
 		name         string
 		options      Options

@@ -14,12 +14,12 @@ import (
 	"github.com/viewline/viewline/txn/terminate"
 )
 
-// objectOf returns the object that a shard serves; its slot is the shard's index.
+// objectOf returns the key that a shard serves; its slot is the shard's index.
 func objectOf(shard int) string { return string(rune('a' + shard)) }
 
 func slotOf(oid string) uint16 { return uint16(oid[0] - 'a') }
 
-// choices enumerates all ways through a game that asks choose at every fork.
+// choices enumerates all paths through a scenario that calls choose at every branch.
 type choices struct{ taken, of []int }
 
 func (c *choices) next() bool {
@@ -33,7 +33,7 @@ func (c *choices) next() bool {
 	return false
 }
 
-// fork is one way through; at is how far it has come.
+// fork is one path; at is the current position on it.
 type fork struct {
 	*choices
 	at int
@@ -50,41 +50,41 @@ func (f *fork) choose(n int) int {
 // The possible fates of a clerk's request. Rounds are the replicated rounds of the terminators: round 1 begins at the
 // in-doubt age.
 const (
-	answered   = iota // it arrives at once, and the clerk learns the answer
-	unanswered        // it arrives at once; the answer is lost
-	slow              // it arrives at once, and the clerk learns the answer after round 1
-	late              // it arrives after round 1, and the clerk learns the answer
+	answered   = iota // it arrives at once, and the clerk learns the response
+	unanswered        // it arrives at once; the response is lost
+	slow              // it arrives at once, and the clerk learns the response after round 1
+	late              // it arrives after round 1, and the clerk learns the response
 	lost
-	unheard // it arrives at once, and the clerk is told at once that it is lost
-	astray  // it arrives after round 1, and the clerk is told at once that it is lost
+	unheard // it arrives at once, but the clerk sees an immediate failure
+	astray  // it arrives after round 1, and the clerk sees an immediate failure
 	fates
 )
 
 // scenario bounds what is enumerated.
 type scenario struct {
 	shards   int
-	refusing int // a mask of shards that refuse the first attempt, because another transaction has read the object later
+	refusing int // a mask of shards that refuse the first attempt, because another transaction has read the key later
 	attempts int
 	faults   int // requests that are not answered at once
-	failures int // of those, which the clerk is told are lost, and are not
+	failures int // how many of those the clerk sees as failed although they arrive
 }
 
-// dyingClerk is one commit of a clerk, alone with its shards and their terminators: no store but the shards'
-// states, no network but the fates.
+// dyingClerk simulates one commit whose clerk may crash. The shards are history.State values with their terminators,
+// and each request has one of the fates above.
 type dyingClerk struct {
 	*fork
 	t        testing.TB
 	states   []*history.State
 	machine  *commit.Machine
-	scenario // what is left of it
+	scenario // the remaining budget
 	ts       txn.Timestamp
 	alive    bool
 	outcome  commit.OutcomeKind
-	later    []commit.Send // late
+	later    []commit.Send // requests that arrive after round 1
 	heard    []commit.Reply
 
 	terminators []*terminator
-	rounds      int // the most that any of them needed to free its shard
+	rounds      int // the most that a terminator needed to unblock its shard
 	counts      *roundCounts
 }
 
@@ -224,7 +224,7 @@ func (d *dyingClerk) arrive(send commit.Send) txn.Verdict {
 	}
 }
 
-// inDoubt starts a terminator wherever something has come to the in-doubt age that has none yet.
+// inDoubt starts a terminator for each attempt that has reached the in-doubt age and has none yet.
 func (d *dyingClerk) inDoubt(without omit.Set) {
 	for i, state := range d.states {
 		state.Prepared(func(p history.Prepared) bool {
@@ -251,7 +251,7 @@ func (t *terminator) take(actions []terminate.Action) {
 	}
 }
 
-// round logs and applies all that the terminators have asked for, and brings them the answers.
+// round logs and applies all requests of the terminators, and delivers the responses.
 func (d *dyingClerk) round() (busy bool) {
 	type answer struct {
 		terminator *terminator
@@ -289,7 +289,7 @@ func (d *dyingClerk) carryOut(send terminate.Send) txn.Verdict {
 	}
 }
 
-// finish lets the terminators work, while what is late arrives and a clerk that lives goes on.
+// finish runs the terminators, while late requests arrive and a surviving clerk continues.
 func (d *dyingClerk) finish(without omit.Set) {
 	for again := true; again; {
 		d.inDoubt(without)
@@ -310,7 +310,7 @@ func (d *dyingClerk) finish(without omit.Set) {
 	}
 }
 
-// problem says what is wrong when all is over.
+// problem describes the violation at the end of a run, if any.
 func (d *dyingClerk) problem() string {
 	installed := 0
 	for i, state := range d.states {
@@ -344,7 +344,7 @@ func (d *dyingClerk) problem() string {
 	return ""
 }
 
-// exploreSchedules plays every way until one has a problem.
+// exploreSchedules runs every path until one has a violation.
 func exploreSchedules(t testing.TB, g scenario, clerk, shard omit.Set) (roundCounts, string) {
 	counts, all := roundCounts{}, choices{}
 	for more := true; more; more = all.next() {
@@ -387,12 +387,12 @@ func TestTwoRoundsAfterTheInDoubtAge(t *testing.T) {
 func TestAFailedClerkExposesEachMutant(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	for name, without := range map[string]struct{ clerk, shard omit.Set }{
-		"every prepared, clerk":      {clerk: omit.Of(commit.RuleEveryPrepared)},
-		"dead before next":           {clerk: omit.Of(commit.RuleDeadBeforeNext)},
-		"lost copy fenced":           {clerk: omit.Of(commit.RuleLostCopyFenced)},
-		"whole list":                 {clerk: omit.Of(commit.RuleWholeList)},
-		"every prepared, terminator": {shard: omit.Of(terminate.RuleEveryPrepared)},
-		"committed everywhere":       {shard: omit.Of(terminate.RuleCommittedEverywhere)},
+		"every prepared, clerk":           {clerk: omit.Of(commit.RuleEveryPrepared)},
+		"aborted before the next attempt": {clerk: omit.Of(commit.RuleDeadBeforeNext)},
+		"lost copy fenced":                {clerk: omit.Of(commit.RuleLostCopyFenced)},
+		"whole list":                      {clerk: omit.Of(commit.RuleWholeList)},
+		"every prepared, terminator":      {shard: omit.Of(terminate.RuleEveryPrepared)},
+		"committed everywhere":            {shard: omit.Of(terminate.RuleCommittedEverywhere)},
 	} {
 		_, problem := exploreSchedules(t, scenario{shards: 2, attempts: 2, faults: 3, failures: 1}, without.clerk, without.shard)
 		t.Logf("without %q: %s", name, problem)

@@ -8,8 +8,8 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 )
 
-// TestEveryRuleIsMissed runs, for each rule, a script that a machine follows only with the rule.
-func TestEveryRuleIsMissed(t *testing.T) {
+// TestEachRuleIsNeeded runs, for each rule, a script that a machine follows only with the rule.
+func TestEachRuleIsNeeded(t *testing.T) {
 	covered := omit.Set(0)
 	for _, test := range []struct {
 		name   string
