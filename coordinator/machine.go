@@ -43,7 +43,7 @@ func (m machine) Apply(first replication.OpNumber, operations [][]byte) [][]byte
 func (s *Server) setState(changed *state.State, applied replication.OpNumber) {
 	s.state, s.applied = changed, applied
 	s.oracle.Applied(changed.Mark())
-	s.primaries.Keep(changed.Map())
+	s.primaries.DropStale(changed.Map())
 	s.publish()
 }
 

@@ -57,7 +57,7 @@ func (s *Server) stepDown() {
 		return
 	}
 	s.term = nil
-	s.oracle.Unlead()
+	s.oracle.StepDown()
 	s.primaries.Forget()
 	ended.updateWaiters(func(waiting []*waiter) []*waiter {
 		s.respond(waiting...)
@@ -108,7 +108,7 @@ func (s *Server) maintain() {
 		s.propose(t, state.Bootstrap{Map: s.layout, Format: s.options.Format}, func(bool) { t.bootstrapping = false })
 	}
 	s.changeOwnMembers(t)
-	if early := time.Duration(s.time.Early(s.readClocks())) * time.Microsecond; early > 0 {
+	if early := time.Duration(s.time.MicrosToMark(s.readClocks())) * time.Microsecond; early > 0 {
 		s.refreshWithin(min(early, s.options.TickInterval))
 		return
 	}
@@ -119,7 +119,7 @@ func (s *Server) maintain() {
 		s.refreshWithin(s.options.TickInterval) // the group's status may lag behind its event
 	}
 	if !t.raisingMark {
-		s.refreshWithin(time.Duration(s.oracle.Rest(now)) * time.Millisecond)
+		s.refreshWithin(time.Duration(s.oracle.MillisToNextMark(now)) * time.Millisecond)
 	}
 }
 

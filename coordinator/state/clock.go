@@ -61,10 +61,10 @@ func (t *Time) Begin(mark txn.Timestamp, r Reading) {
 	t.markReachedAt = r.Steady + min(t.now-clock, headroomMillisMax*1000)
 }
 
-// Early returns the microseconds until the clock reaches the inherited high-water mark. Until then the primary must
+// MicrosToMark returns the microseconds until the clock reaches the inherited high-water mark. Until then the primary must
 // neither issue a timestamp, which would expire keys early, nor raise the mark, which would lengthen its successor's
 // wait. The wait is capped at the largest headroom: a mark further ahead comes from a wrong clock.
-func (t *Time) Early(r Reading) int64 { return max(t.markReachedAt-r.Steady, 0) }
+func (t *Time) MicrosToMark(r Reading) int64 { return max(t.markReachedAt-r.Steady, 0) }
 
 // Millis returns the time in milliseconds since the Unix epoch.
 func (t *Time) Millis(r Reading) uint64 {

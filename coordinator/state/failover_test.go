@@ -32,12 +32,12 @@ func (f *failovers) change(t *rapid.T) {
 	}
 	f.log = nil
 	if f.deposed >= 0 {
-		f.replicas[f.deposed].Unlead()
+		f.replicas[f.deposed].StepDown()
 	}
 	f.deposed, f.deposedLast, f.inherit = f.leader, f.last, f.state.Mark()
 	f.leader = rapid.IntRange(0, 2).Draw(t, "leader")
 	if f.deposed == f.leader || rapid.Bool().Draw(t, "hears of it") {
-		f.replicas[f.deposed].Unlead()
+		f.replicas[f.deposed].StepDown()
 		f.deposed = -1
 	}
 	f.replicas[f.leader].Lead(f.state.Mark())

@@ -59,8 +59,8 @@ func (o *Oracle) Lead(mark txn.Timestamp) {
 	o.last = max(o.last, mark) // rule: AboveInherited
 }
 
-// Unlead ends the term.
-func (o *Oracle) Unlead() { o.leading = false }
+// StepDown ends the term.
+func (o *Oracle) StepDown() { o.leading = false }
 
 // Applied records that the replicated high-water mark has risen, whichever primary proposed it.
 func (o *Oracle) Applied(mark txn.Timestamp) {
@@ -148,8 +148,8 @@ func (o *Oracle) NeedMark(nowMillis uint64) (mark txn.Timestamp, need bool) {
 	return mark, mark > o.mark
 }
 
-// Rest returns the milliseconds until a new high-water mark is needed, assuming that few timestamps are issued.
-func (o *Oracle) Rest(nowMillis uint64) uint64 {
+// MillisToNextMark returns the milliseconds until a new high-water mark is needed, assuming that few timestamps are issued.
+func (o *Oracle) MillisToNextMark(nowMillis uint64) uint64 {
 	left := o.millisToMark(nowMillis)
 	return min(left-min(left, o.headroomMillis(nowMillis)/2)+1, headroomMillisDefault)
 }

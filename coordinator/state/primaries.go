@@ -7,8 +7,8 @@ import (
 
 // Errors for a report that is rejected.
 var (
-	// ErrStranger means that the reporter's number and address match no member of the group that can be primary.
-	ErrStranger = errors.New("coordinator/state: not a member of that group")
+	// ErrNotMember means that the reporter's number and address match no member of the group that can be primary.
+	ErrNotMember = errors.New("coordinator/state: not a member of that group")
 	// ErrEpoch means that the reporter's epoch differs from the map's.
 	ErrEpoch = errors.New("coordinator/state: not the group's current epoch")
 )
@@ -40,16 +40,16 @@ type Primaries struct {
 func NewPrimaries(Options) Primaries { return Primaries{} }
 
 // Check validates a primary's report about itself and, unless members is nil, about its group's members. If the map
-// must change before Report can accept the report, Check returns that change. Errors are ErrStranger, ErrEpoch and
+// must change before Report can accept the report, Check returns that change. Errors are ErrNotMember, ErrEpoch and
 // ErrLayout.
 func (p *Primaries) Check(current *Map, primary Primary, members *Group) (*ChangeGroup, error) {
 	if current == nil {
-		return nil, ErrStranger
+		return nil, ErrNotMember
 	}
 	known := current.Group(primary.Group)
 	switch {
 	case known == nil:
-		return nil, ErrStranger
+		return nil, ErrNotMember
 	case primary.Epoch < known.Epoch:
 		return nil, ErrEpoch
 	case primary.Epoch == known.Epoch:
@@ -74,7 +74,7 @@ func (p *Primaries) Check(current *Map, primary Primary, members *Group) (*Chang
 func (p *Primaries) checkReporter(group *Group, primary Primary) error {
 	member, found := group.Member(primary.Replica)
 	if !found || member.Address != primary.Address || member.Witness { // rule: ReporterBelongs
-		return ErrStranger
+		return ErrNotMember
 	}
 	return nil
 }
@@ -97,8 +97,8 @@ func (p *Primaries) Report(current *Map, primary Primary) (isNew bool, err error
 	return true, nil
 }
 
-// Keep removes the primaries whose epoch is no longer that of the map.
-func (p *Primaries) Keep(current *Map) {
+// DropStale removes the primaries whose epoch is no longer that of the map.
+func (p *Primaries) DropStale(current *Map) {
 	if current == nil {
 		return
 	}

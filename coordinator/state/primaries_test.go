@@ -57,10 +57,10 @@ func TestPrimariesAcceptOnlyMembers(t *testing.T) {
 		"a witness":       {Group: 1, Replica: 4, Address: "d:1"},
 	} {
 		_, err := p.Report(layout(), stranger)
-		require.ErrorIs(t, err, ErrStranger, name)
+		require.ErrorIs(t, err, ErrNotMember, name)
 	}
 	_, err := p.Report(nil, Primary{Group: 1, Replica: 1, Address: "a:1"})
-	require.ErrorIs(t, err, ErrStranger)
+	require.ErrorIs(t, err, ErrNotMember)
 	require.Empty(t, p.All())
 	for _, group := range []uint32{2, 0, 1} {
 		_, err := p.Report(layout(), Primary{Group: group, Replica: 1, Address: "a:1"})

@@ -151,7 +151,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 	RuleOwnLead: func(options Options) error {
 		p := newPrimary(options, New(options))
 		p.raise(1000)
-		p.oracle.Unlead()
+		p.oracle.StepDown()
 		if _, err := p.oracle.Allocate(1000, 1); !errors.Is(err, ErrNotLeading) {
 			return errors.Join(errors.New("a replica that does not lead handed out a timestamp"), err)
 		}
@@ -206,7 +206,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		p, s := NewPrimaries(options), changed(options)
 		named := epoch(1, 1, 2, 3)
 		change, err := p.Check(s.Map(), Primary{Group: 1, Epoch: 1, View: 7, Replica: 9, Address: "nine:1"}, &named)
-		if !errors.Is(err, ErrStranger) || change != nil {
+		if !errors.Is(err, ErrNotMember) || change != nil {
 			return errors.Join(errors.New("a stranger changed the members of a group"), err)
 		}
 		return nil
@@ -216,7 +216,7 @@ var scenarios = map[omit.Rule]func(Options) error{
 		if _, err := p.Report(s.Map(), Primary{Group: 1, View: 7, Replica: 1, Address: "a:1"}); err != nil {
 			return err
 		}
-		p.Keep(changed(options, epoch(1, 1, 2, 3, 4)).Map())
+		p.DropStale(changed(options, epoch(1, 1, 2, 3, 4)).Map())
 		if known, found := p.Of(1); found {
 			return fmt.Errorf("clerks are told of the primary of epoch %d, which is over", known.Epoch)
 		}
