@@ -58,7 +58,7 @@ func (r *Replica) fetchCheckpoint(want *core.FetchCheckpoint, others []core.Repl
 // resume continues with the chunks of an earlier fetch, if they are still useful.
 func (f *fetch) resume(above core.OpNumber) (err error) {
 	partial, ok := f.options.Storage.Unfinished()
-	if !ok || !f.GoOn(partial, above) {
+	if !ok || !f.Resume(partial, above) {
 		return nil
 	}
 	f.receiver, err = f.options.Storage.ReceiveCheckpoint(partial)
@@ -76,15 +76,15 @@ func (f *fetch) run() (peerErr, err error) {
 		}
 		f.options.Logger.Info("checkpoint fetch interrupted", "group", f.options.Group, "replica", f.options.Self, "from", f.From(),
 			"chunk", f.chunks(), "reason", peerErr)
-		switch f.Missed(errors.Is(peerErr, replication.ErrCheckpointGone), before, f.chunks()) {
+		switch f.Failed(errors.Is(peerErr, replication.ErrCheckpointGone), before, f.chunks()) {
 		case transfer.NextGiveUp:
 			return peerErr, nil
-		case transfer.NextAgain:
+		case transfer.NextRetry:
 			if err := env.Sleep(f.background, f.env, f.options.ResendInterval); err != nil {
 				return err, nil
 			}
-		case transfer.NextElsewhere:
-		case transfer.NextAnew:
+		case transfer.NextOtherMember:
+		case transfer.NextRestart:
 			f.counters.fetchesReplaced.Add(1)
 			receiver := f.receiver
 			f.receiver, f.resumes = nil, false
@@ -141,7 +141,7 @@ func (f *fetch) acceptHeader(header []byte) (bytes uint64, peerErr, err error) {
 	if peerErr != nil {
 		return 0, peerErr, nil
 	}
-	isNew, peerErr := f.Agree(identity, bytes)
+	isNew, peerErr := f.CheckHeader(identity, bytes)
 	switch {
 	case peerErr != nil:
 		return 0, peerErr, nil
@@ -159,12 +159,12 @@ func (f *fetch) receiveChunks(chunks replication.ChunkReader, progress func()) (
 	for {
 		chunk, peerErr := chunks.Next()
 		if peerErr == io.EOF { //nolint:errorlint // io.EOF itself marks the end; an error that wraps it does not
-			return f.End(f.receiver.Bytes()), nil
+			return f.CheckEnd(f.receiver.Bytes()), nil
 		}
 		if peerErr != nil {
 			return peerErr, nil
 		}
-		if peerErr := f.More(f.receiver.Bytes()); peerErr != nil {
+		if peerErr := f.CheckMore(f.receiver.Bytes()); peerErr != nil {
 			return peerErr, nil
 		}
 		began := f.env.Now()

@@ -20,12 +20,12 @@ type checkpointServer struct {
 	limiter *rateLimiter
 
 	mu    *sync.Mutex // guards what follows
-	holds *transfer.Holding
+	holds *transfer.HoldSet
 	held  map[uint64]*openCheckpoint
 }
 
 func newCheckpointServer(e env.Env, options Options) checkpointServer {
-	holding := transfer.NewHolding(options.HoldCheckpointsMax, 0)
+	holding := transfer.NewHoldSet(options.HoldCheckpointsMax, 0)
 	return checkpointServer{
 		env: e, timeout: options.HoldTimeout, limiter: &rateLimiter{bytesPerSecond: options.ServeBytesPerSecond}, mu: &sync.Mutex{},
 		holds: &holding, held: map[uint64]*openCheckpoint{},
@@ -148,7 +148,7 @@ func (s *checkpointServer) drop(h *openCheckpoint) {
 // checkpoints, or 0 if none is held.
 func (s *checkpointServer) advance(op core.OpNumber) core.OpNumber {
 	s.mu.Lock()
-	least, released := s.holds.Replaced(op)
+	least, released := s.holds.Advance(op)
 	s.mu.Unlock()
 	s.release(released...)
 	return least
@@ -158,7 +158,7 @@ func (s *checkpointServer) advance(op core.OpNumber) core.OpNumber {
 func (s *checkpointServer) checkRequest(request *transfer.Request, newest CheckpointIdentity) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.holds.Answers(request, &newest)
+	err := s.holds.CheckRequest(request, &newest)
 	switch {
 	case errors.Is(err, transfer.ErrGone):
 		return replication.ErrCheckpointGone

@@ -17,7 +17,7 @@ func (s *simulation) forceGroup() bool {
 		return false
 	}
 	s.stopAll()
-	found, first := make([]force.Remains, len(s.hosts)), core.Membership{}
+	found, first := make([]force.DiskState, len(s.hosts)), core.Membership{}
 	for i, h := range s.hosts {
 		found[i] = s.examine(h)
 		first.Members = append(first.Members, core.Member{ID: h.id, Witness: h.witness})
@@ -51,9 +51,9 @@ func (s *simulation) stopAll() {
 }
 
 // examine examines the disk of a stopped replica.
-func (s *simulation) examine(h *host) force.Remains {
+func (s *simulation) examine(h *host) force.DiskState {
 	restored := h.disk.restored()
-	r := force.Remains{
+	r := force.DiskState{
 		Replica: h.id, Whole: !restored.Recover && !restored.Damaged, HardState: restored.HardState,
 	}
 	r.SetLog(restored.Checkpoint, restored.Entries)

@@ -54,7 +54,7 @@ type host struct {
 	fetch              *transfer.Fetch
 	attempt            int
 	// holding decides which checkpoints are held for others; held has them by number.
-	holding transfer.Holding
+	holding transfer.HoldSet
 	held    map[uint64]*parcel
 	// proposals are the accepted ones without an outcome, reads the unanswered ones, with what they have to see.
 	proposals map[core.OpNumber]operation
@@ -87,7 +87,7 @@ func newHost(s *simulation, number int) *host {
 		h.tickEvery = s.faultRandom.span(momentsPerTick-2, momentsPerTick+3)
 	}
 	h.clockRate, h.clockAhead = s.drawClock()
-	h.holding = transfer.NewHolding(s.mixture.chunks.behindMax, s.options.OmitTransfer)
+	h.holding = transfer.NewHoldSet(s.mixture.chunks.behindMax, s.options.OmitTransfer)
 	h.disk.durability = s.mixture.durability
 	h.disk.inspect = func(b *core.Batch) { s.checks.aboutToChange(h, b) }
 	h.in.Stepped = func(m *core.Message, before core.ProtocolState, err error) { s.stepped(h, m, before, err) }
@@ -273,7 +273,7 @@ func (s *simulation) goDown(h *host, restart bool) {
 		s.stopServing(&s.transfers[h.attempt])
 		h.fetch = nil
 	}
-	h.holding = transfer.NewHolding(s.mixture.chunks.behindMax, s.options.OmitTransfer)
+	h.holding = transfer.NewHoldSet(s.mixture.chunks.behindMax, s.options.OmitTransfer)
 	clear(h.held)
 	h.replica, h.calls, h.ready = nil, h.calls[:0], core.Ready{}
 	h.in.Messages, h.in.Ticked = h.in.Messages[:0], false

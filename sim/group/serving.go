@@ -24,7 +24,7 @@ func (s *simulation) serveCheckpoint(number int) {
 		}
 	}
 	newest := s.parcelOf(server, server.disk.checkpoint)
-	switch err := server.holding.Answers(&t.request, &newest.identity); {
+	switch err := server.holding.CheckRequest(&t.request, &newest.identity); {
 	case server.disk.checkpoint.meta.Op == 0 && t.request.Resume:
 		s.refuse(number, false)
 	case errors.Is(err, transfer.ErrGone):
@@ -126,7 +126,7 @@ func (s *simulation) expire(server *host, held uint64) {
 
 // created tells a replica that its own checkpoint is durable, and above which held checkpoint the log is kept.
 func (s *simulation) created(h *host, meta core.CheckpointMeta) {
-	least, released := h.holding.Replaced(meta.Op)
+	least, released := h.holding.Advance(meta.Op)
 	for _, number := range released {
 		s.covered.count(EventHeldReleased)
 		delete(h.held, number)

@@ -69,7 +69,7 @@ func (s *simulation) fetchCheckpoint(h *host, wanted *core.FetchCheckpoint) {
 	}
 	h.fetching = true
 	h.fetch = transfer.NewFetch(*wanted, h.replica.Sources(), s.options.OmitTransfer)
-	if part := &h.disk.part; part.here && h.fetch.GoOn(part.identity, h.machine.applied) {
+	if part := &h.disk.part; part.here && h.fetch.Resume(part.identity, h.machine.applied) {
 		s.verifyPart(h)
 		s.countIf(part.life != h.incarnation, EventTransferAfterRestart)
 		part.life = h.incarnation
@@ -118,12 +118,12 @@ func (s *simulation) missed(h *host, number int) {
 	if _, known := h.fetch.Identity(); known {
 		here = h.disk.part.received().Chunks
 	}
-	switch h.fetch.Missed(t.gone, t.before, here) {
-	case transfer.NextAgain:
+	switch h.fetch.Failed(t.gone, t.before, here) {
+	case transfer.NextRetry:
 		s.after(s.chunkRandom.span(1, momentsPerTick*instant(s.mixture.limits.config.ResendTicks)), eventFetchAgain, h, 0)
-	case transfer.NextElsewhere:
+	case transfer.NextOtherMember:
 		s.attempt(h)
-	case transfer.NextAnew:
+	case transfer.NextRestart:
 		s.covered.count(EventTransferAnew)
 		h.disk.part = part{}
 		s.attempt(h)
@@ -138,7 +138,7 @@ func (s *simulation) missed(h *host, number int) {
 func (s *simulation) chunkArrived(h *host, number int) {
 	t := &s.transfers[number]
 	if t.next == t.before {
-		begins, err := h.fetch.Agree(t.parcel.identity, t.parcel.bytes())
+		begins, err := h.fetch.CheckHeader(t.parcel.identity, t.parcel.bytes())
 		if err != nil {
 			s.trace(h, "refuses a checkpoint: %v", err)
 			s.missed(h, number)
@@ -168,7 +168,7 @@ func (s *simulation) chunkArrived(h *host, number int) {
 func (s *simulation) takeChunk(h *host, chunk transfer.Chunk) error {
 	p := &h.disk.part
 	received := p.received()
-	if err := errors.Join(h.fetch.More(received.Bytes), received.Check(chunk, s.options.OmitTransfer)); err != nil {
+	if err := errors.Join(h.fetch.CheckMore(received.Bytes), received.Check(chunk, s.options.OmitTransfer)); err != nil {
 		s.covered.count(EventChunkRefused)
 		return err
 	}
@@ -183,14 +183,14 @@ func (s *simulation) takeChunk(h *host, chunk transfer.Chunk) error {
 // lastChunk handles the end of the chunks, which may be complete or wrong.
 func (s *simulation) lastChunk(h *host, number int) {
 	t, p := &s.transfers[number], &h.disk.part
-	if err := h.fetch.End(p.received().Bytes); err != nil {
+	if err := h.fetch.CheckEnd(p.received().Bytes); err != nil {
 		s.missed(h, number)
 		return
 	}
 	s.stopServing(t)
 	from := h.fetch.From()
 	h.fetch = nil
-	if err := p.received().Whole(&p.identity, transfer.DigestOf(p.checksums()), s.options.OmitTransfer); err != nil {
+	if err := p.received().CheckDigest(&p.identity, transfer.DigestOf(p.checksums()), s.options.OmitTransfer); err != nil {
 		s.trace(h, "drops a checkpoint: %v", err)
 		h.disk.part = part{}
 		s.call(h, func() { s.fetchFailed(h) })

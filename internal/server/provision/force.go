@@ -84,7 +84,7 @@ type ForcedReplica struct {
 	// Forced lists the times at which it was forced before.
 	Forced []string `json:"forced,omitempty"`
 
-	remains force.Remains
+	remains force.DiskState
 	at      int // its index in the input of the plan
 }
 
@@ -153,7 +153,7 @@ func (f *Forcing) examine(cfg *config.NodeConfig) error {
 	}
 	r := ForcedReplica{Replica: cfg.Replica, Incarnation: identity.Incarnation, Directory: cfg.Data, Witness: config.IsWitness(cfg)}
 	// The first incarnation is 1 for a directory, but 0 in a membership.
-	r.remains = force.Nothing(cfg.Replica, identity.Incarnation-1)
+	r.remains = force.UnreadableDisk(cfg.Replica, identity.Incarnation-1)
 	if e, err := storage.Examine(cfg.Data); err != nil {
 		r.Error = err.Error()
 	} else {
@@ -173,7 +173,7 @@ func (f *Forcing) examine(cfg *config.NodeConfig) error {
 
 // choose sorts the replicas and marks f+1 of them.
 func (f *Forcing) choose() error {
-	found := make([]force.Remains, len(f.Replicas))
+	found := make([]force.DiskState, len(f.Replicas))
 	for i := range f.Replicas {
 		found[i] = f.Replicas[i].remains
 	}
@@ -196,7 +196,7 @@ func (f *Forcing) choose() error {
 	switch {
 	case plan.Usable < plan.Quorum():
 		return fmt.Errorf("%w: %d of the group's %d replicas are required, but only %d of the given ones are usable%s", ErrForce, plan.Quorum(), f.Members, plan.Usable, f.useless())
-	case plan.Hopeless():
+	case plan.Unrecoverable():
 		return fmt.Errorf("%w: the membership has changed, and none of the current members has any data left: create a new cluster", ErrForce)
 	case f.Needed:
 		f.Loss = f.losses()

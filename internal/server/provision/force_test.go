@@ -256,7 +256,7 @@ func TestForceGoesByTheNewestEpoch(t *testing.T) {
 			_, err := PlanForce(g.paths(1, 2, 3))
 			require.ErrorIs(t, err, ErrForce)
 			require.ErrorContains(t, err, "2 of the group's 3 replicas are required, but only 1 of the given ones")
-			require.ErrorContains(t, err, "replica 1 is no member of this epoch")
+			require.ErrorContains(t, err, "replica 1 is not a member of this epoch")
 			plan := forced(t, g.paths(1, 2, 3, 4, 5))
 			g.requireMembersForced(plan)
 			if durability == "async" {

@@ -1,10 +1,10 @@
-// Package force plans what an operator does with a group in which more than f replicas may lack operations that they
-// acknowledged, so that the group cannot start by itself. Of its 2f+1 replicas, f+1 start from what they have, and
-// choose the best log among themselves by an ordinary view change; the others recover from them. Operations that only
-// the others had, or that no replica has any more, are lost.
+// Package force plans the forced restart of a group that cannot start by itself, because more than f of its 2f+1
+// replicas may lack acknowledged operations. Exactly f+1 replicas start with the data that they have, and choose the
+// best log among themselves in an ordinary view change. The others recover from them. Operations that only the others
+// had, or that no replica has any more, are lost.
 //
-// The package has no side effects: `viewline force` carries out its plan, and so does the simulator. The paper does
-// not cover more than f failures (docs/DIVERGENCE.md).
+// The package has no side effects: `viewline force` and the simulator execute its plans. Start with NewPlan. The paper
+// does not cover more than f failures (docs/PAPER.md).
 package force
 
 import (
@@ -12,51 +12,51 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The rules of a force. Tests disable them to see that the loss is noticed.
+// The safety rules of a force. Mutation tests disable them (docs/MUTATIONS.md).
 const (
-	// RuleLogView: a log that may lack something counts with the view of its last operation, not with its last-normal view.
+	// RuleLogView: a possibly incomplete log is ranked by the view of its last operation, not by its last-normal view.
 	RuleLogView omit.Rule = iota
-	// RuleExactlyAQuorum: exactly f+1 replicas start from what they have, so that each view change includes all of
-	// them, and the best log.
+	// RuleExactlyAQuorum: exactly f+1 replicas start with their own data, so that every view change includes all of
+	// them and hence the best log.
 	RuleExactlyAQuorum
 	// RuleNewestEpoch: the members are those of the newest membership on any of the disks.
 	RuleNewestEpoch
 	// RuleMembersOnly: only a member of that epoch starts, with the incarnation that the epoch names.
 	RuleMembersOnly
-	// RuleBehind: a log that has not begun in that epoch counts with the view of its last operation.
+	// RuleBehind: the log of a member that has not entered that epoch is ranked by the view of its last operation.
 	RuleBehind
-	// RuleWitnessJoins: a witness starts with nothing if its log begins above all remaining states.
+	// RuleWitnessJoins: a witness starts with an empty log if its log begins after all surviving states.
 	RuleWitnessJoins
 )
 
-// Remains describes what is left on the disk of one replica.
-type Remains struct {
+// DiskState describes the surviving data of one replica.
+type DiskState struct {
 	Replica core.ReplicaID
-	// Incarnation is that of the disk, 0 the first.
+	// Incarnation is the one recorded on the disk.
 	Incarnation uint64
-	// Unusable: the disk cannot be read, and is not chosen.
+	// Unusable means that the disk cannot be read. It is never chosen.
 	Unusable bool
-	// Whole: nothing that it acknowledged can be missing.
+	// Whole means that no acknowledged operation can be missing.
 	Whole     bool
 	HardState core.HardState
-	// Checkpoint is the newest intact one. Op is the last intact operation, in the entries or the checkpoint, and
-	// LastView its view. Hashes are those of the operations from Base to Op.
+	// Checkpoint is the newest intact checkpoint. Op is the last intact operation, in the entries or the checkpoint,
+	// and LastView its view. Hashes are those of the operations from Base to Op.
 	Checkpoint core.CheckpointMeta
 	Op         core.OpNumber
 	LastView   core.ViewNumber
 	Base       core.OpNumber
 	Hashes     []core.Hash
-	// Known is the last operation that is known to have been there, or to have been committed.
+	// Known is the last operation known to have been stored or committed.
 	Known core.OpNumber
 }
 
-// Nothing returns the Remains of a replica whose disk cannot be read.
-func Nothing(replica uint32, incarnation uint64) Remains {
-	return Remains{Replica: core.ReplicaID(replica), Incarnation: incarnation, Unusable: true}
+// UnreadableDisk returns the DiskState of a replica whose disk cannot be read.
+func UnreadableDisk(replica uint32, incarnation uint64) DiskState {
+	return DiskState{Replica: core.ReplicaID(replica), Incarnation: incarnation, Unusable: true}
 }
 
 // SetLog records the intact part of the log, as a starting replica would load it.
-func (r *Remains) SetLog(checkpoint core.CheckpointMeta, entries []core.Entry) {
+func (r *DiskState) SetLog(checkpoint core.CheckpointMeta, entries []core.Entry) {
 	r.Checkpoint = checkpoint
 	r.Op, r.LastView, r.Base, r.Hashes = checkpoint.Op, checkpoint.View, checkpoint.Op, []core.Hash{checkpoint.Hash}
 	last := len(entries) - 1
@@ -72,17 +72,16 @@ func (r *Remains) SetLog(checkpoint core.CheckpointMeta, entries []core.Entry) {
 	}
 }
 
-// LogView returns the view that a log has when logs are compared, within the epoch of the disk.
-func (r *Remains) LogView(_ omit.Set) core.ViewNumber {
+// LogView returns the view by which the log is ranked within the disk's epoch. The parameter is for mutation tests.
+func (r *DiskState) LogView(_ omit.Set) core.ViewNumber {
 	if r.Whole { // rule: LogView
 		return r.HardState.LastNormalView
 	}
 	return r.LastView
 }
 
-// joins reports whether the remaining log of a replica with a state reaches up to the beginning of a witness's log,
-// and is the same there.
-func (r *Remains) joins(witness *Remains) bool {
+// reaches reports whether an active replica's surviving log reaches the start of a witness's log, and matches it there.
+func (r *DiskState) reaches(witness *DiskState) bool {
 	if r.Checkpoint.Op >= witness.Base {
 		return true
 	}
@@ -94,19 +93,20 @@ func (r *Remains) joins(witness *Remains) bool {
 
 // Plan is the plan of a force.
 type Plan struct {
-	// Needed: fewer than f+1 replicas can take part. Otherwise the group starts by itself, and none is chosen.
+	// Needed means that fewer than f+1 replicas can participate. Otherwise the group starts by itself, and no replica
+	// is chosen.
 	Needed bool
-	// Members are those of the newest epoch on any of the disks; Standings are the relations of the disks to it.
-	// Usable counts the disks of members that can be read: f+1 are needed.
+	// Members is the newest membership on any disk, and Standings has each disk's relation to it. Usable counts the
+	// readable disks of members; f+1 are needed.
 	Members   core.Membership
-	Standings []Standing
+	Standings []Relation
 	Usable    int
-	// Order has the indices of all remains, the best first; the first Chosen of them start from what they have.
+	// Order has the indices of all disks, best first. The first Chosen of them start with their own data.
 	Order  []int
 	Chosen int
 	// Best is the index of the log with which the group continues; -1: none.
 	Best int
-	// Discarded is the index of a witness that starts with nothing, because its log begins above all remaining
+	// Discarded is the index of a witness that starts with an empty log, because its log begins after all surviving
 	// states; -1: none.
 	Discarded int
 	// View is a view that no replica has been in; the chosen replicas start with a view change to it. Op is the last
@@ -115,28 +115,28 @@ type Plan struct {
 	Op    core.OpNumber
 	Known core.OpNumber
 
-	remains []Remains
+	disks []DiskState
 }
 
 // Quorum returns how many members must be usable, and are started.
 func (p *Plan) Quorum() int { return len(p.Members.Members)/2 + 1 }
 
-// Hopeless reports whether nothing is left although the epoch is not the first: then there is nothing to begin it
-// with.
-func (p *Plan) Hopeless() bool { return p.Op == 0 && p.Members.Epoch > 0 && p.Needed }
+// Unrecoverable reports whether no operation survives although the epoch is not the first. Such an epoch cannot be
+// started.
+func (p *Plan) Unrecoverable() bool { return p.Op == 0 && p.Members.Epoch > 0 && p.Needed }
 
-// Mark is what a force writes on a disk. Replicas that are started begin as if nothing were missing. The others
-// recover from the group, and their commit-number is lowered to the operation with which the group continues.
+// Mark is the change that a force writes to a disk. Chosen replicas start as if nothing were missing. The others
+// recover from the group, and their commit-number is lowered to the group's new last operation.
 type Mark struct {
 	HardState core.HardState
 	Starts    bool
-	// Nothing: the whole log is removed.
+	// Nothing means that the whole log is removed.
 	Nothing bool
 }
 
-// Mark returns what is written on a disk; not ok: the disk stays unchanged.
+// Mark returns the change for a disk, or false if the disk stays unchanged.
 func (p *Plan) Mark(i int) (Mark, bool) {
-	r := &p.remains[i]
+	r := &p.disks[i]
 	if !p.Needed || r.Unusable || !p.Standings[i].counts() { // rule: MembersOnly
 		return Mark{}, false
 	}

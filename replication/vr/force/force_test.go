@@ -15,14 +15,14 @@ func hashOf(op core.OpNumber, view core.ViewNumber) core.Hash {
 	return core.Hash(op)<<8 | core.Hash(view)
 }
 
-// left is what remains of a replica that was normal in a view, with a log up to an operation that was proposed in another.
-func left(replica core.ReplicaID, normal core.ViewNumber, op core.OpNumber, last core.ViewNumber) Remains {
-	r := Remains{Replica: replica, HardState: core.HardState{View: normal, LastNormalView: normal, Commit: op}, Known: op}
-	return above(r, 0, op, last)
+// disk is the DiskState of a replica with a last-normal view, and a log up to op whose entries are of the view last.
+func disk(replica core.ReplicaID, normal core.ViewNumber, op core.OpNumber, last core.ViewNumber) DiskState {
+	r := DiskState{Replica: replica, HardState: core.HardState{View: normal, LastNormalView: normal, Commit: op}, Known: op}
+	return withLog(r, 0, op, last)
 }
 
-// above is what remains where the log begins with a checkpoint of an operation.
-func above(r Remains, base, op core.OpNumber, view core.ViewNumber) Remains {
+// withLog gives a DiskState a checkpoint at base and entries up to op.
+func withLog(r DiskState, base, op core.OpNumber, view core.ViewNumber) DiskState {
 	var entries []core.Entry
 	for n := base + 1; n <= op; n++ {
 		entries = append(entries, core.Entry{Op: n, View: view, Hash: hashOf(n, view)})
@@ -35,7 +35,7 @@ func above(r Remains, base, op core.OpNumber, view core.ViewNumber) Remains {
 	return r
 }
 
-func whole(r Remains) Remains {
+func intact(r DiskState) DiskState {
 	r.Whole = true
 	return r
 }
@@ -53,13 +53,13 @@ func epoch(number core.EpochNumber, op core.OpNumber, ids ...core.ReplicaID) cor
 	return m
 }
 
-// in has the promises of a disk be of an epoch.
-func in(m core.Membership, r Remains) Remains {
+// in sets the epoch of a disk's hard state.
+func in(m core.Membership, r DiskState) DiskState {
 	r.HardState.Membership = m.Encode()
 	return r
 }
 
-func ordered(plan *Plan, found []Remains) (order []core.ReplicaID) {
+func ordered(plan *Plan, found []DiskState) (order []core.ReplicaID) {
 	for _, at := range plan.Order {
 		order = append(order, found[at].Replica)
 	}
@@ -69,21 +69,21 @@ func ordered(plan *Plan, found []Remains) (order []core.ReplicaID) {
 func TestPlan(t *testing.T) {
 	for _, test := range []struct {
 		name   string
-		found  []Remains
+		found  []DiskState
 		rule   []omit.Rule
 		order  []core.ReplicaID
 		chosen int
 		op     core.OpNumber
 	}{
-		{"the longest of one view", []Remains{left(1, 3, 5, 3), left(2, 3, 9, 3), left(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 3, 1}, 2, 9},
-		{"the latest before the longest", []Remains{left(1, 3, 9, 3), left(2, 4, 5, 4), left(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 1, 3}, 2, 5},
-		{"a log that was cut short does not win by its view", []Remains{left(1, 9, 4, 2), left(2, 3, 9, 3), left(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 3, 1}, 2, 9},
-		{"without that rule it does", []Remains{left(1, 9, 4, 2), left(2, 3, 9, 3), left(3, 3, 7, 3)}, []omit.Rule{RuleLogView}, []core.ReplicaID{1, 2, 3}, 2, 4},
-		{"who is whole comes first, and goes by its view", []Remains{left(1, 3, 9, 3), whole(left(2, 4, 6, 2)), left(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 1, 3}, 2, 6},
-		{"who is whole and old", []Remains{left(1, 3, 9, 3), whole(left(2, 2, 6, 2)), left(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 1, 3}, 2, 9},
-		{"what cannot be read is last", []Remains{Nothing(1, 0), left(2, 2, 6, 2), left(3, 3, 7, 3)}, nil, []core.ReplicaID{3, 2, 1}, 2, 7},
-		{"enough are whole", []Remains{whole(left(1, 3, 9, 3)), whole(left(2, 3, 9, 3)), left(3, 3, 7, 3)}, nil, []core.ReplicaID{1, 2, 3}, 0, 9},
-		{"all of them", []Remains{left(1, 3, 5, 3), left(2, 3, 9, 3), left(3, 3, 7, 3)}, []omit.Rule{RuleExactlyAQuorum}, []core.ReplicaID{2, 3, 1}, 3, 9},
+		{"the longest of one view", []DiskState{disk(1, 3, 5, 3), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 3, 1}, 2, 9},
+		{"the latest before the longest", []DiskState{disk(1, 3, 9, 3), disk(2, 4, 5, 4), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 1, 3}, 2, 5},
+		{"a log that was cut short does not win by its view", []DiskState{disk(1, 9, 4, 2), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 3, 1}, 2, 9},
+		{"without that rule it does", []DiskState{disk(1, 9, 4, 2), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, []omit.Rule{RuleLogView}, []core.ReplicaID{1, 2, 3}, 2, 4},
+		{"an intact replica comes first, ranked by its last-normal view", []DiskState{disk(1, 3, 9, 3), intact(disk(2, 4, 6, 2)), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 1, 3}, 2, 6},
+		{"an intact replica with an old log", []DiskState{disk(1, 3, 9, 3), intact(disk(2, 2, 6, 2)), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{2, 1, 3}, 2, 9},
+		{"an unreadable disk is last", []DiskState{UnreadableDisk(1, 0), disk(2, 2, 6, 2), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{3, 2, 1}, 2, 7},
+		{"a quorum is intact", []DiskState{intact(disk(1, 3, 9, 3)), intact(disk(2, 3, 9, 3)), disk(3, 3, 7, 3)}, nil, []core.ReplicaID{1, 2, 3}, 0, 9},
+		{"without the rule all replicas start", []DiskState{disk(1, 3, 5, 3), disk(2, 3, 9, 3), disk(3, 3, 7, 3)}, []omit.Rule{RuleExactlyAQuorum}, []core.ReplicaID{2, 3, 1}, 3, 9},
 	} {
 		if test.rule != nil && !omit.Enabled {
 			continue
@@ -101,18 +101,18 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// later is a plan of a group whose members have changed.
-type later struct {
+// epochCase is a test case for a group whose members have changed.
+type epochCase struct {
 	name      string
-	found     []Remains
+	found     []DiskState
 	rule      []omit.Rule
 	order     []int
 	chosen    int
 	op        core.OpNumber
-	standings []Standing
+	standings []Relation
 }
 
-func (test *later) try(t *testing.T) {
+func (test *epochCase) run(t *testing.T) {
 	t.Helper()
 	if test.rule != nil {
 		testutil.SkipUnlessMutants(t)
@@ -133,124 +133,124 @@ func (test *later) try(t *testing.T) {
 func TestPlanOfALaterEpoch(t *testing.T) {
 	first, second, third := epoch(0, 0, 1, 2, 3), epoch(1, 4, 1, 2, 3, 4, 5), epoch(2, 8, 3, 4, 5)
 	lives := epoch(2, 8, 1, 21, 3) // 2 in its second life
-	second2 := left(2, 5, 9, 3)
+	second2 := disk(2, 5, 9, 3)
 	second2.Incarnation = 1
-	for _, test := range []later{
+	for _, test := range []epochCase{
 		{
-			"of five members now, three",
-			[]Remains{in(second, left(1, 3, 9, 3)), in(second, left(4, 3, 7, 3)), in(second, left(5, 3, 8, 3))},
+			"three of five current members",
+			[]DiskState{in(second, disk(1, 3, 9, 3)), in(second, disk(4, 3, 7, 3)), in(second, disk(5, 3, 8, 3))},
 			nil,
 			[]int{0, 2, 1},
 			3, 9,
-			[]Standing{Member, Member, Member},
+			[]Relation{Member, Member, Member},
 		},
 		{
-			"counted as the configuration has it, two, and strangers",
-			[]Remains{in(second, left(1, 3, 9, 3)), in(second, left(4, 3, 7, 3)), in(second, left(5, 3, 8, 3))},
+			"without the rule the first membership counts",
+			[]DiskState{in(second, disk(1, 3, 9, 3)), in(second, disk(4, 3, 7, 3)), in(second, disk(5, 3, 8, 3))},
 			[]omit.Rule{RuleNewestEpoch},
 			[]int{0, 2, 1},
 			1, 9,
-			[]Standing{Member, Stranger, Stranger},
+			[]Relation{Member, NonMember, NonMember},
 		},
 		{
-			"who is a member no more is not chosen, however good",
-			[]Remains{whole(in(first, left(1, 9, 20, 3))), in(third, left(4, 3, 9, 3)), in(third, left(5, 3, 8, 3))},
+			"a removed member is not chosen, even with the best log",
+			[]DiskState{intact(in(first, disk(1, 9, 20, 3))), in(third, disk(4, 3, 9, 3)), in(third, disk(5, 3, 8, 3))},
 			nil,
 			[]int{1, 2, 0},
 			2, 9,
-			[]Standing{Stranger, Member, Member},
+			[]Relation{NonMember, Member, Member},
 		},
 		{
 			"without that rule it is",
-			[]Remains{whole(in(first, left(1, 9, 20, 3))), in(third, left(4, 3, 9, 3)), in(third, left(5, 3, 8, 3))},
+			[]DiskState{intact(in(first, disk(1, 9, 20, 3))), in(third, disk(4, 3, 9, 3)), in(third, disk(5, 3, 8, 3))},
 			[]omit.Rule{RuleMembersOnly},
 			[]int{0, 1, 2},
 			2, 20,
-			[]Standing{Stranger, Member, Member},
+			[]Relation{NonMember, Member, Member},
 		},
 		{
-			"an earlier life is not chosen, a later one is no member yet",
-			[]Remains{in(first, left(2, 4, 20, 3)), in(lives, left(1, 3, 9, 3)), in(lives, left(3, 3, 8, 3)), in(lives, second2)},
+			"a superseded incarnation is not chosen",
+			[]DiskState{in(first, disk(2, 4, 20, 3)), in(lives, disk(1, 3, 9, 3)), in(lives, disk(3, 3, 8, 3)), in(lives, second2)},
 			nil,
 			[]int{1, 3, 2, 0},
 			2, 9,
-			[]Standing{Over, Member, Member, Member},
+			[]Relation{Superseded, Member, Member, Member},
 		},
 	} {
-		t.Run(test.name, test.try)
+		t.Run(test.name, test.run)
 	}
 }
 
-// A member that has not begun in the newest epoch acknowledged nothing there.
-func TestPlanWithSomeBehind(t *testing.T) {
+// A member that has not entered the newest epoch has acknowledged nothing in it.
+func TestPlanWithLaggingMembers(t *testing.T) {
 	second, third := epoch(1, 4, 1, 2, 3, 4, 5), epoch(2, 8, 3, 4, 5)
-	behind := whole(in(second, left(3, 9, 8, 2)))
-	for _, test := range []later{
+	behind := intact(in(second, disk(3, 9, 8, 2)))
+	for _, test := range []epochCase{
 		{
-			"who has not begun in the epoch counts by its operations",
-			[]Remains{behind, in(third, left(4, 5, 10, 5)), Nothing(5, 0)},
+			"a member outside the epoch is ranked by its operations",
+			[]DiskState{behind, in(third, disk(4, 5, 10, 5)), UnreadableDisk(5, 0)},
 			nil,
 			[]int{1, 0, 2},
 			2, 10,
-			[]Standing{Behind, Member, Member},
+			[]Relation{Behind, Member, Member},
 		},
 		{
 			"by its views it would win",
-			[]Remains{behind, in(third, left(4, 5, 10, 5)), Nothing(5, 0)},
+			[]DiskState{behind, in(third, disk(4, 5, 10, 5)), UnreadableDisk(5, 0)},
 			[]omit.Rule{RuleBehind},
 			[]int{0, 1, 2},
 			2, 8,
-			[]Standing{Behind, Member, Member},
+			[]Relation{Behind, Member, Member},
 		},
 		{
-			"who has only learnt is not chosen",
-			[]Remains{in(second, left(3, 3, 9, 3)), left(4, 0, 9, 3), in(third, left(5, 3, 8, 3))},
+			"a learner is not chosen",
+			[]DiskState{in(second, disk(3, 3, 9, 3)), disk(4, 0, 9, 3), in(third, disk(5, 3, 8, 3))},
 			nil,
 			[]int{0, 2, 1},
 			2, 9,
-			[]Standing{Behind, Learning, Member},
+			[]Relation{Behind, Learning, Member},
 		},
 		{
-			"a checkpoint tells of an epoch too",
-			[]Remains{ofCheckpoint(third, in(second, left(3, 3, 9, 3))), in(second, left(4, 3, 10, 3))},
+			"a checkpoint names an epoch too",
+			[]DiskState{withCheckpointIn(third, in(second, disk(3, 3, 9, 3))), in(second, disk(4, 3, 10, 3))},
 			nil,
 			[]int{1, 0},
 			2, 10,
-			[]Standing{Behind, Behind},
+			[]Relation{Behind, Behind},
 		},
 		{
-			"one that is whole tells those that are behind",
-			[]Remains{whole(in(third, left(4, 3, 9, 3))), behind},
+			"an intact member brings lagging ones up to date",
+			[]DiskState{intact(in(third, disk(4, 3, 9, 3))), behind},
 			nil,
 			[]int{0, 1},
 			0, 9,
-			[]Standing{Member, Behind},
+			[]Relation{Member, Behind},
 		},
 		{
-			"the epoch before goes on by itself", []Remains{
-				in(third, left(5, 3, 9, 3)), whole(in(second, left(1, 3, 8, 3))), whole(in(second, left(2, 3, 8, 3))),
-				whole(in(second, left(3, 3, 8, 3))), in(second, left(4, 3, 8, 3)),
-			}, nil, []int{0, 3, 4, 1, 2}, 0, 9, []Standing{Member, Stranger, Stranger, Behind, Behind},
+			"the previous epoch has an intact quorum", []DiskState{
+				in(third, disk(5, 3, 9, 3)), intact(in(second, disk(1, 3, 8, 3))), intact(in(second, disk(2, 3, 8, 3))),
+				intact(in(second, disk(3, 3, 8, 3))), in(second, disk(4, 3, 8, 3)),
+			}, nil, []int{0, 3, 4, 1, 2}, 0, 9, []Relation{Member, NonMember, NonMember, Behind, Behind},
 		},
 	} {
-		t.Run(test.name, test.try)
+		t.Run(test.name, test.run)
 	}
 }
 
-// ofCheckpoint has the newest checkpoint of a disk be of an epoch.
-func ofCheckpoint(m core.Membership, r Remains) Remains {
+// withCheckpointIn sets the epoch of a disk's newest checkpoint.
+func withCheckpointIn(m core.Membership, r DiskState) DiskState {
 	r.Checkpoint.Membership = m.Encode()
 	return r
 }
 
-// The content written to each disk: the started replicas are in one view of one epoch, with the views of their logs;
-// the others know of no later operation; disks of other replicas are unchanged.
-func TestWhatIsMarked(t *testing.T) {
+// The chosen replicas are put into one view of one epoch, with the views of their logs. The other members'
+// commit-numbers are lowered. Disks of non-members are unchanged.
+func TestMarks(t *testing.T) {
 	first, second := epoch(0, 0, 1, 2, 3), epoch(1, 4, 1, 2, 3)
-	cut := left(1, 9, 6, 2)
+	cut := disk(1, 9, 6, 2)
 	cut.HardState.Commit = 8
-	plan := NewPlan(first, []Remains{in(second, cut), in(first, whole(left(2, 7, 3, 1))), in(second, left(3, 3, 5, 2)), in(second, left(4, 3, 9, 3))}, 0)
-	require.Equal(t, []Standing{Member, Behind, Member, Stranger}, plan.Standings)
+	plan := NewPlan(first, []DiskState{in(second, cut), in(first, intact(disk(2, 7, 3, 1))), in(second, disk(3, 3, 5, 2)), in(second, disk(4, 3, 9, 3))}, 0)
+	require.Equal(t, []Relation{Member, Behind, Member, NonMember}, plan.Standings)
 	mark := func(i int) Mark {
 		t.Helper()
 		mark, marked := plan.Mark(i)
@@ -260,82 +260,82 @@ func TestWhatIsMarked(t *testing.T) {
 	require.Equal(t, Mark{Starts: true, HardState: core.HardState{View: 10, LastNormalView: 2, Commit: 6, Membership: second.Encode()}}, mark(0))
 	require.Equal(t, Mark{Starts: true, HardState: core.HardState{View: 10, LastNormalView: 2, Commit: 5, Membership: second.Encode()}}, mark(2))
 	_, marked := plan.Mark(1)
-	require.False(t, marked, "it knows of nothing later, and hears of the epoch")
+	require.False(t, marked, "it has no later commit, and learns of the epoch normally")
 	_, marked = plan.Mark(3)
 	require.False(t, marked)
 
-	plan = NewPlan(first, []Remains{left(1, 9, 6, 2), Nothing(2, 0), left(3, 3, 8, 1), cut}, 0)
+	plan = NewPlan(first, []DiskState{disk(1, 9, 6, 2), UnreadableDisk(2, 0), disk(3, 3, 8, 1), cut}, 0)
 	require.Equal(t, core.HardState{View: 10, LastNormalView: 2, Commit: 6}, mark(0).HardState)
 	_, marked = plan.Mark(1)
 	require.False(t, marked)
 
-	known := left(3, 4, 2, 1)
+	known := disk(3, 4, 2, 1)
 	known.HardState.Commit, known.Known = 7, 8
-	plan = NewPlan(first, []Remains{left(1, 9, 6, 2), left(2, 3, 6, 2), known}, 0)
+	plan = NewPlan(first, []DiskState{disk(1, 9, 6, 2), disk(2, 3, 6, 2), known}, 0)
 	require.Equal(t, Mark{HardState: core.HardState{View: 4, LastNormalView: 4, Commit: 6}}, mark(2))
 	require.Equal(t, core.OpNumber(8), plan.Known)
-	plan = NewPlan(first, []Remains{whole(left(1, 9, 6, 2)), whole(left(2, 9, 6, 2)), known}, 0)
+	plan = NewPlan(first, []DiskState{intact(disk(1, 9, 6, 2)), intact(disk(2, 9, 6, 2)), known}, 0)
 	_, marked = plan.Mark(2)
 	require.False(t, marked, "nothing is needed")
 }
 
-// An epoch that began above all that is left begins anew where the group goes on from: in memory, the members had changed
-// since the last clean end.
-func TestAnEpochBeginsAnewBelow(t *testing.T) {
+// An epoch that started after the end of the surviving log is moved back. That happens with memory durability, if the
+// members changed after the last clean shutdown.
+func TestEpochStartMovesBack(t *testing.T) {
 	first, second := epoch(0, 0, 1, 2, 3), epoch(3, 500, 1, 2, 3)
-	found := []Remains{in(second, left(1, 9, 40, 2)), in(second, above(left(2, 9, 0, 0), 30, 42, 2)), in(second, left(3, 9, 20, 2))}
+	found := []DiskState{in(second, disk(1, 9, 40, 2)), in(second, withLog(disk(2, 9, 0, 0), 30, 42, 2)), in(second, disk(3, 9, 20, 2))}
 	plan := NewPlan(first, found, 0)
 	require.Equal(t, []core.OpNumber{42, 42}, []core.OpNumber{plan.Op, plan.Members.Op})
 	require.Equal(t, hashOf(42, 2), plan.Members.Hash)
 	for i := range found {
 		mark, marked := plan.Mark(i)
 		require.True(t, marked)
-		require.Equal(t, plan.Members.Encode(), mark.HardState.Membership, "those that recover go by it too")
+		require.Equal(t, plan.Members.Encode(), mark.HardState.Membership, "recovering members get it too")
 		found[i].HardState = mark.HardState
 	}
-	found = append(found, in(second, left(2, 9, 0, 0)))
-	require.Equal(t, plan.Members, newest(first, found), "it takes the place of the beginning that was")
+	found = append(found, in(second, disk(2, 9, 0, 0)))
+	require.Equal(t, plan.Members, newest(first, found), "the moved start wins")
 
-	plan = NewPlan(first, []Remains{in(second, left(1, 9, 0, 0)), in(second, left(2, 9, 0, 0))}, 0)
-	require.True(t, plan.Hopeless())
-	plan = NewPlan(first, []Remains{in(first, left(1, 9, 0, 0)), in(first, left(2, 9, 0, 0))}, 0)
-	require.False(t, plan.Hopeless(), "the first epoch begins with nothing")
+	plan = NewPlan(first, []DiskState{in(second, disk(1, 9, 0, 0)), in(second, disk(2, 9, 0, 0))}, 0)
+	require.True(t, plan.Unrecoverable())
+	plan = NewPlan(first, []DiskState{in(first, disk(1, 9, 0, 0)), in(first, disk(2, 9, 0, 0))}, 0)
+	require.False(t, plan.Unrecoverable(), "the first epoch begins with nothing")
 }
 
-// A witness's log counts if the log of a replica with a state reaches up to its beginning. Otherwise the witness
-// starts with nothing, because no other replica could continue from its log.
+// A witness's log counts if an active replica's log reaches its start. Otherwise the witness starts empty, because no
+// replica could continue from its log.
 func TestPlanWithAWitness(t *testing.T) {
 	m := epoch(0, 0, 1, 2, 10)
-	witness := func(base, op core.OpNumber, view core.ViewNumber) Remains {
-		r := above(left(10, view, 0, 0), base, op, view)
+	witness := func(base, op core.OpNumber, view core.ViewNumber) DiskState {
+		r := withLog(disk(10, view, 0, 0), base, op, view)
 		r.HardState.Commit = op
 		return r
 	}
 	for _, test := range []struct {
 		name      string
-		found     []Remains
+		found     []DiskState
 		rule      []omit.Rule
 		order     []int
 		op        core.OpNumber
 		discarded int
 		chosen    int
 	}{
-		{"its log is the best", []Remains{left(1, 3, 40, 3), left(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{2, 0, 1}, 50, -1, 2},
-		{"a state is the best", []Remains{left(1, 3, 60, 3), left(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{0, 2, 1}, 60, -1, 2},
-		{"it joins a checkpoint", []Remains{above(left(1, 3, 0, 0), 35, 40, 3), left(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{2, 0, 1}, 50, -1, 2},
-		{"it joins the one that is not the best", []Remains{left(1, 4, 20, 4), left(2, 3, 35, 3), whole(witness(30, 50, 3))}, nil, []int{2, 1, 0}, 50, -1, 2},
-		{"it begins above all that is left", []Remains{left(1, 3, 25, 3), left(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{2, 0, 1}, 25, 2, 2},
-		{"it is whole, and begins above", []Remains{left(1, 3, 20, 3), left(2, 3, 25, 3), whole(witness(30, 50, 3))}, nil, []int{2, 1, 0}, 25, 2, 2},
-		{"another branch", []Remains{left(1, 4, 40, 4), left(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{2, 0, 1}, 40, 2, 2},
+		{"its log is the best", []DiskState{disk(1, 3, 40, 3), disk(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{2, 0, 1}, 50, -1, 2},
+		{"a state is the best", []DiskState{disk(1, 3, 60, 3), disk(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{0, 2, 1}, 60, -1, 2},
+		{"it joins a checkpoint", []DiskState{withLog(disk(1, 3, 0, 0), 35, 40, 3), disk(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{2, 0, 1}, 50, -1, 2},
+		{"it joins the one that is not the best", []DiskState{disk(1, 4, 20, 4), disk(2, 3, 35, 3), intact(witness(30, 50, 3))}, nil, []int{2, 1, 0}, 50, -1, 2},
+		{"it begins after all surviving logs", []DiskState{disk(1, 3, 25, 3), disk(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{2, 0, 1}, 25, 2, 2},
+		{"it is intact, and begins after all other logs", []DiskState{disk(1, 3, 20, 3), disk(2, 3, 25, 3), intact(witness(30, 50, 3))}, nil, []int{2, 1, 0}, 25, 2, 2},
+		{"another branch", []DiskState{disk(1, 4, 40, 4), disk(2, 3, 20, 3), witness(30, 50, 3)}, nil, []int{2, 0, 1}, 40, 2, 2},
 		{
 			"without that rule its log is the best",
-			[]Remains{left(1, 3, 25, 3), left(2, 3, 20, 3), witness(30, 50, 3)},
+			[]DiskState{disk(1, 3, 25, 3), disk(2, 3, 20, 3), witness(30, 50, 3)},
 			[]omit.Rule{RuleWitnessJoins},
 			[]int{2, 0, 1},
 			50, -1, 2,
 		},
-		{"only one state is left", []Remains{left(1, 3, 40, 3), witness(30, 50, 3)}, nil, []int{1, 0}, 50, -1, 2},
-		{"a state and a witness are whole", []Remains{whole(left(1, 3, 40, 3)), Nothing(2, 0), whole(witness(30, 50, 3))}, nil, []int{2, 0, 1}, 50, -1, 0},
+		{"only one state is left", []DiskState{disk(1, 3, 40, 3), witness(30, 50, 3)}, nil, []int{1, 0}, 50, -1, 2},
+		{"an active replica and a witness are intact", []DiskState{intact(disk(1, 3, 40, 3)), UnreadableDisk(2, 0), intact(witness(30, 50, 3))}, nil, []int{2, 0, 1}, 50, -1, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if test.rule != nil {
@@ -353,12 +353,12 @@ func TestPlanWithAWitness(t *testing.T) {
 			}
 		})
 	}
-	plan := NewPlan(m, []Remains{whole(witness(30, 50, 3)), Nothing(1, 0)}, 0)
+	plan := NewPlan(m, []DiskState{intact(witness(30, 50, 3)), UnreadableDisk(1, 0)}, 0)
 	require.Less(t, plan.Usable, plan.Quorum(), "a witness alone is no group")
 }
 
-func TestStandingsAreSaid(t *testing.T) {
-	for standing := Member; standing <= Over; standing++ {
+func TestRelationsHaveNames(t *testing.T) {
+	for standing := Member; standing <= Superseded; standing++ {
 		require.NotEmpty(t, standing.String())
 	}
 }

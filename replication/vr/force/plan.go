@@ -8,13 +8,14 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// NewPlan makes a plan for the disks of a group. first are the group's first members according to its configuration,
-// for disks that do not name any. If fewer than Quorum disks are usable, the plan must not be carried out.
-func NewPlan(first core.Membership, found []Remains, _ omit.Set) Plan {
-	p := Plan{remains: found, Members: newest(first, found), Best: -1, Discarded: -1} // rule: NewestEpoch
+// NewPlan makes a plan for the disks of a group. first is the configured initial membership, which applies if no disk
+// has one. If fewer than Quorum disks are usable, the plan must not be executed. The last parameter is for mutation
+// tests.
+func NewPlan(first core.Membership, found []DiskState, _ omit.Set) Plan {
+	p := Plan{disks: found, Members: newest(first, found), Best: -1, Discarded: -1} // rule: NewestEpoch
 	for i := range found {
 		r := &found[i]
-		p.Standings = append(p.Standings, r.standing(&p.Members))
+		p.Standings = append(p.Standings, r.relationTo(&p.Members))
 		p.View = max(p.View, r.HardState.View+1)
 		p.Known = max(p.Known, r.HardState.Commit)
 		if p.Standings[i].counts() {
@@ -25,21 +26,21 @@ func NewPlan(first core.Membership, found []Remains, _ omit.Set) Plan {
 		}
 		p.Order = append(p.Order, i)
 	}
-	p.Needed = p.able() < p.Quorum()
+	p.Needed = p.countAble() < p.Quorum()
 	p.choose()
-	p.begin()
+	p.moveEpochStart()
 	if !p.Needed {
 		p.Chosen = 0
 	}
 	return p
 }
 
-// able counts the replicas that would take part by themselves if all were started. A member that has not begun in the
-// epoch does not count: it has to be told what is committed before.
-func (p *Plan) able() (able int) {
+// countAble counts the replicas that could participate without a force. A member that has not entered the epoch counts
+// only if another replica can give it the committed log.
+func (p *Plan) countAble() (able int) {
 	behind := 0
-	for i := range p.remains {
-		switch r := &p.remains[i]; {
+	for i := range p.disks {
+		switch r := &p.disks[i]; {
 		case r.Unusable:
 		case p.Standings[i] == Member && r.Whole:
 			able++
@@ -53,23 +54,22 @@ func (p *Plan) able() (able int) {
 	return able
 }
 
-// earlierEpochStarts reports whether a quorum of an earlier epoch is intact: then their logs have the end of that
-// epoch.
+// earlierEpochStarts reports whether a quorum of an earlier epoch is intact, and so has the end of that epoch's log.
 func (p *Plan) earlierEpochStarts() bool {
-	for i := range p.remains {
-		before, known := p.remains[i].promised()
+	for i := range p.disks {
+		before, known := p.disks[i].promised()
 		if !known || p.Standings[i] != Behind {
 			continue
 		}
-		whole := 0
-		for j := range p.remains {
-			r := &p.remains[j]
+		intact := 0
+		for j := range p.disks {
+			r := &p.disks[j]
 			own, _ := r.promised()
-			if r.Whole && !r.Unusable && own.Epoch == before.Epoch && r.standing(&before) == Member {
-				whole++
+			if r.Whole && !r.Unusable && own.Epoch == before.Epoch && r.relationTo(&before) == Member {
+				intact++
 			}
 		}
-		if whole > len(before.Members)/2 {
+		if intact > len(before.Members)/2 {
 			return true
 		}
 	}
@@ -79,7 +79,7 @@ func (p *Plan) earlierEpochStarts() bool {
 // choose sorts the disks, the best first, and selects f+1.
 func (p *Plan) choose() {
 	witness := p.witness()
-	if witness >= 0 && !p.joined(witness) { // rule: WitnessJoins
+	if witness >= 0 && !p.witnessUsable(witness) { // rule: WitnessJoins
 		p.Discarded = witness
 	}
 	slices.SortStableFunc(p.Order, func(i, j int) int { return p.compare(i, j, witness) })
@@ -97,24 +97,24 @@ func (p *Plan) choose() {
 // witness returns the index of a usable member that is a witness, or -1.
 func (p *Plan) witness() int {
 	return slices.IndexFunc(p.Order, func(i int) bool {
-		return p.Standings[i].counts() && !p.remains[i].Unusable && p.Members.IsWitness(p.remains[i].Replica)
+		return p.Standings[i].counts() && !p.disks[i].Unusable && p.Members.IsWitness(p.disks[i].Replica)
 	})
 }
 
-// joined reports whether the witness's log can be used: some replica with a state has the entries before it. That
-// need not be the best replica, since all take over the best log anyway.
-func (p *Plan) joined(witness int) bool {
+// witnessUsable reports whether some active replica has the entries before the witness's log. That need not be the best
+// replica, since all adopt the best log anyway.
+func (p *Plan) witnessUsable(witness int) bool {
 	return slices.ContainsFunc(p.Order, func(i int) bool {
-		return i != witness && p.Standings[i].counts() && !p.remains[i].Unusable && p.remains[i].joins(&p.remains[witness])
+		return i != witness && p.Standings[i].counts() && !p.disks[i].Unusable && p.disks[i].reaches(&p.disks[witness])
 	})
 }
 
-// compare puts the best disks first: those that are intact, and a witness that has to start with nothing, because
-// otherwise it would take part with its log; then those with the latest logs, and among these the ones that a
-// witness's log connects to.
+// compare orders the disks, best first. Intact members come first, along with a discarded witness, which would
+// otherwise participate with its old log. Next come the disks that reach the witness's log, and then the rest. Within a
+// rank, later logs come first.
 func (p *Plan) compare(i, j, witness int) int {
 	rank := func(i int) int {
-		r := &p.remains[i]
+		r := &p.disks[i]
 		switch {
 		case !p.Standings[i].counts(): // rule: MembersOnly
 			return 4
@@ -122,14 +122,14 @@ func (p *Plan) compare(i, j, witness int) int {
 			return 3
 		case r.Whole && p.Standings[i] == Member || i == p.Discarded:
 			return 0
-		case witness >= 0 && witness != i && witness != p.Discarded && !r.joins(&p.remains[witness]):
+		case witness >= 0 && witness != i && witness != p.Discarded && !r.reaches(&p.disks[witness]):
 			return 2
 		default:
 			return 1
 		}
 	}
 	return cmp.Or(cmp.Compare(rank(i), rank(j)), cmp.Compare(p.logView(j), p.logView(i)), cmp.Compare(p.end(j), p.end(i)),
-		cmp.Compare(p.remains[i].Replica, p.remains[j].Replica))
+		cmp.Compare(p.disks[i].Replica, p.disks[j].Replica))
 }
 
 // better reports whether a view change prefers one log to another.
@@ -137,33 +137,33 @@ func (p *Plan) better(i, j int) bool {
 	return p.logView(i) > p.logView(j) || p.logView(i) == p.logView(j) && p.end(i) > p.end(j)
 }
 
-// logView returns the view that a log has when logs are compared: a replica that has not begun in an epoch was not
-// normal in any of its views.
+// logView returns the view by which a log is ranked. A replica that has not entered the epoch was not normal in any of
+// its views.
 func (p *Plan) logView(i int) core.ViewNumber {
 	switch {
 	case i == p.Discarded:
 		return 0
 	case p.Standings[i] == Behind: // rule: Behind
-		return p.remains[i].LastView
+		return p.disks[i].LastView
 	default:
-		return p.remains[i].LogView(0)
+		return p.disks[i].LogView(0)
 	}
 }
 
-// end returns the last operation of a log that takes part.
+// end returns the last operation with which a replica participates.
 func (p *Plan) end(i int) core.OpNumber {
 	if i == p.Discarded {
 		return 0
 	}
-	return p.remains[i].Op
+	return p.disks[i].Op
 }
 
-// begin moves the beginning of the epoch to where the group continues, if that is earlier. Otherwise the epoch would
-// begin after the end of the log, and no replica could make a checkpoint or be told where to continue.
-func (p *Plan) begin() {
+// moveEpochStart moves the start of the epoch back to the end of the surviving log, if necessary. Otherwise the epoch
+// would start after the end of the log, and no replica could write a checkpoint or be told where to continue.
+func (p *Plan) moveEpochStart() {
 	if !p.Needed || p.Best < 0 || p.Op == 0 || p.Op >= p.Members.Op {
 		return
 	}
-	best := &p.remains[p.Best]
+	best := &p.disks[p.Best]
 	p.Members.Op, p.Members.Hash = p.Op, best.Hashes[p.Op-best.Base]
 }

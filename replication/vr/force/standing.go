@@ -4,42 +4,43 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// Standing is the relation of a disk to an epoch.
-type Standing uint8
+// Relation is the relation of a disk to an epoch.
+type Relation uint8
 
-// The standings.
+// The relations.
 const (
-	// Member: the replica is a member of the epoch, and has begun in it.
-	Member Standing = iota
-	// Behind: it is a member, and was one before, but has not begun in this epoch, so it acknowledged nothing there.
+	// Member: the replica is a member and has entered the epoch.
+	Member Relation = iota
+	// Behind: the replica was a member before and still is, but has not entered this epoch, so it has acknowledged
+	// nothing in it.
 	Behind
-	// Learning: it is to be a member with this incarnation, and was none before; it only has what others told it.
+	// Learning: the epoch names this incarnation, but the replica is still a learner and has only copied entries.
 	Learning
-	// Stranger: the epoch does not name it. It is not a member yet, or no longer.
-	Stranger
-	// Over: the disk belongs to an earlier incarnation of a member.
-	Over
+	// NonMember: the replica is not yet, or no longer, a member.
+	NonMember
+	// Superseded: the disk belongs to an earlier incarnation of a member.
+	Superseded
 )
 
-// counts reports whether it is one of the 2f+1.
-func (s Standing) counts() bool { return s <= Behind }
+// counts reports whether the replica is one of the 2f+1.
+func (s Relation) counts() bool { return s <= Behind }
 
-// String describes it, for a directory.
-func (s Standing) String() string {
+// String describes the relation for an operator.
+func (s Relation) String() string {
 	return [...]string{
-		"a member", "a member that has not begun in this epoch", "a newcomer that has not begun to take part", "no member of this epoch",
+		"a member", "a member that has not entered this epoch", "a learner that has not participated yet", "not a member of this epoch",
 		"an earlier incarnation of a member",
 	}[s]
 }
 
-// promised returns the membership of the epoch of a disk's promises; not ok: the replica never knew one.
-func (r *Remains) promised() (core.Membership, bool) {
+// promised returns the membership in the disk's hard state, or false if the replica never knew one.
+func (r *DiskState) promised() (core.Membership, bool) {
 	m, err := r.HardState.Membership.Decode()
 	return m, err == nil
 }
 
-// FirstMembers returns the members with which a group began. witness is the id of the witness, or 0. It is for disks
-// that do not name any members.
+// FirstMembers returns a group's initial membership, for disks that record none. witness is the id of the witness, or
+// 0.
 func FirstMembers(ids []uint32, witness uint32) (first core.Membership) {
 	for _, id := range ids {
 		first.Members = append(first.Members, core.Member{ID: core.ReplicaID(id), Witness: id == witness})
@@ -48,9 +49,9 @@ func FirstMembers(ids []uint32, witness uint32) (first core.Membership) {
 	return first
 }
 
-// newest returns the newest membership on any disk. If two disks have the same epoch with different beginnings, a
-// force has moved it to an earlier one.
-func newest(first core.Membership, found []Remains) core.Membership {
+// newest returns the newest membership on any disk. If two disks have different starts for the same epoch, an earlier
+// force has moved the start back, and the lower one wins.
+func newest(first core.Membership, found []DiskState) core.Membership {
 	best, known := first, false
 	for i := range found {
 		for _, record := range []core.EncodedMembership{found[i].HardState.Membership, found[i].Checkpoint.Membership} {
@@ -63,19 +64,19 @@ func newest(first core.Membership, found []Remains) core.Membership {
 	return best
 }
 
-// standing returns the relation of a disk to an epoch.
-func (r *Remains) standing(m *core.Membership) Standing {
+// relationTo returns the relation of a disk to an epoch.
+func (r *DiskState) relationTo(m *core.Membership) Relation {
 	member, found := m.Member(r.Replica)
-	promised, told := r.promised()
+	promised, known := r.promised()
 	before, was := promised.Member(r.Replica)
 	switch {
 	case !found || member.Incarnation < r.Incarnation:
-		return Stranger
+		return NonMember
 	case member.Incarnation > r.Incarnation:
-		return Over
-	case r.Unusable || m.Epoch == 0 || told && promised.Epoch == m.Epoch:
+		return Superseded
+	case r.Unusable || m.Epoch == 0 || known && promised.Epoch == m.Epoch:
 		return Member
-	case told && was && before.Incarnation == r.Incarnation:
+	case known && was && before.Incarnation == r.Incarnation:
 		return Behind
 	default:
 		return Learning

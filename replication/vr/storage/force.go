@@ -22,7 +22,7 @@ type Examination struct {
 	// Durability is the one with which it was last written.
 	Durability Durability
 	// Remains is the input of force.NewPlan; the caller fills in Replica and Incarnation.
-	Remains force.Remains
+	Remains force.DiskState
 	// View is the view that this log has when logs are compared, within its epoch (see force.Remains).
 	View core.ViewNumber
 	// Epoch is the epoch of the replica's promises.

@@ -107,7 +107,7 @@ func (r *memoryReceiver) Write(chunk replication.Chunk) error {
 }
 
 func (r *memoryReceiver) Commit() error {
-	if err := received(r.Next(), r.Bytes()).Whole(&r.identity, transfer.DigestOf(r.sums), 0); err != nil {
+	if err := received(r.Next(), r.Bytes()).CheckDigest(&r.identity, transfer.DigestOf(r.sums), 0); err != nil {
 		return errors.Join(err, r.Abort())
 	}
 	r.done = true

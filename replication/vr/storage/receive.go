@@ -209,7 +209,7 @@ func (r *receiverFile) Commit() error {
 	if r.done {
 		return fmt.Errorf("storage: checkpoint of operation %d: %w", r.meta.Op, os.ErrClosed)
 	}
-	if err := received(uint64(r.chunks), r.bytes).Whole(&r.identity, [sha256.Size]byte(r.digest.Sum(nil)), 0); err != nil {
+	if err := received(uint64(r.chunks), r.bytes).CheckDigest(&r.identity, [sha256.Size]byte(r.digest.Sum(nil)), 0); err != nil {
 		return errors.Join(err, r.Abort())
 	}
 	if r.end(); r.err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// ErrChunk means that a chunk is not the next one or fails its checksum, or the digest of all chunks is wrong. Only the sender
-// can be the cause.
+// ErrChunk means that a chunk is out of order or fails its checksum, or that the digest of all chunks is wrong. The
+// fault is always the sender's.
 var ErrChunk = errors.New("vr: not a chunk of this checkpoint")
 
 var errChecksum = errors.New("checksum mismatch")
@@ -43,8 +43,7 @@ func Checksum(index uint32, data []byte) uint32 {
 	return crc32.Update(crc32.Checksum(header[:], table), table, data)
 }
 
-// Received says how much of a checkpoint has been received, and how it is divided: each chunk but the last has
-// ChunkBytes.
+// Received describes the received part of a checkpoint. Every chunk but the last has ChunkBytes.
 type Received struct {
 	Chunks, Bytes         uint64
 	ChunkBytes, ChunksMax uint64
@@ -62,7 +61,7 @@ func (r Received) Check(chunk Chunk, _ omit.Set) error {
 	size := uint64(len(chunk.Data))
 	switch {
 	case chunk.Index != r.Chunks || r.Chunks > r.ChunksMax:
-		return fmt.Errorf("%w: chunk %d came, chunk %d is the next", ErrChunk, chunk.Index, r.Chunks)
+		return fmt.Errorf("%w: received chunk %d, but expected chunk %d", ErrChunk, chunk.Index, r.Chunks)
 	case size == 0 || size > r.ChunkBytes || r.Bytes%r.ChunkBytes != 0:
 		return fmt.Errorf("%w: chunk %d has %d bytes, after %d", ErrChunk, chunk.Index, size, r.Bytes)
 	case Checksum(uint32(chunk.Index), chunk.Data) != chunk.Checksum: // rule: ChunkChecksum
@@ -71,8 +70,8 @@ func (r Received) Check(chunk Chunk, _ omit.Set) error {
 	return nil
 }
 
-// Whole returns an ErrChunk unless the digest of the chunks is that of the checkpoint.
-func (r Received) Whole(identity *Identity, digest [sha256.Size]byte, _ omit.Set) error {
+// CheckDigest returns an ErrChunk unless the digest of the chunks is that of the checkpoint.
+func (r Received) CheckDigest(identity *Identity, digest [sha256.Size]byte, _ omit.Set) error {
 	if digest != identity.Digest { // rule: SameCheckpoint
 		return fmt.Errorf("%w: the digest of %d chunks is %x, not %x", ErrChunk, r.Chunks, digest, identity.Digest)
 	}

@@ -1,7 +1,8 @@
-// Package transfer decides how a checkpoint is transferred from one replica to another, chunk by chunk: which replica
-// to ask for it, and how to continue after an interruption (Fetch); which checkpoints a replica holds for others, and
-// for how long (Holding); and whether a chunk belongs to the checkpoint (Received).
+// Package transfer makes the decisions of a chunked checkpoint transfer. Fetch decides which replica to ask and how to
+// resume after a failure. HoldSet decides which checkpoints a replica keeps for others, and for how long. Received
+// verifies the chunks. The invariant is that all installed chunks belong to one checkpoint, whichever replicas sent
+// them.
 //
-// The package has no side effects: the driver and the simulator carry out its decisions. Nothing in it is safe for
-// concurrent use. The paper has a state transfer, but leaves these details open (VRR 5.2, 5.3; docs/DIVERGENCE.md).
+// The package has no side effects: the driver and the simulator execute its decisions. Nothing in it is safe for
+// concurrent use. The paper leaves these details of state transfer open (VRR 5.2, 5.3; docs/PAPER.md).
 package transfer

@@ -7,8 +7,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// AttemptsMax is the number of consecutive failed requests to continue a partly received checkpoint, before another
-// member is asked for the same one.
+// AttemptsMax is the number of consecutive attempts without progress after which a fetch gives up. The received part is
+// kept, so that the next fetch can resume it from another member.
 const AttemptsMax = 3
 
 // Fetch decides which replica to ask for a checkpoint, and for which part.
@@ -16,18 +16,18 @@ type Fetch struct {
 	want   core.FetchCheckpoint
 	others []core.ReplicaID // members that may have the same one
 
-	from   core.ReplicaID // the member that is asked now
-	asked  int            // how many of the others have been considered for continuing the partly received checkpoint
-	failed int            // consecutive attempts without progress
-	// identity is that of the partly received checkpoint; part: there is one.
+	from     core.ReplicaID // the member that is asked now
+	tried    int            // how many of the others have been considered for continuing the partly received checkpoint
+	failures int            // consecutive attempts without progress
+	// If partial is set, identity identifies the partly received checkpoint.
 	identity Identity
-	part     bool
-	// bytes is the length of its state, according to the sender.
+	partial  bool
+	// bytes is the size of the checkpoint's state, according to the sender.
 	bytes uint64
 }
 
-// NewFetch begins a fetch. If the member in want loses the checkpoint after sending a part of it, the others are
-// asked, in their order.
+// NewFetch starts a fetch. If the member in want loses the checkpoint after sending part of it, the others are tried in
+// order.
 func NewFetch(want core.FetchCheckpoint, others []core.ReplicaID, _ omit.Set) *Fetch {
 	return &Fetch{want: want, others: others, from: want.From}
 }
@@ -35,7 +35,8 @@ func NewFetch(want core.FetchCheckpoint, others []core.ReplicaID, _ omit.Set) *F
 // Request is a request for a checkpoint.
 type Request struct {
 	To core.ReplicaID
-	// Resume: only the checkpoint Identity is wanted. Otherwise the newest is wanted, of at least AtLeast.
+	// Resume requests exactly the checkpoint Identity. Otherwise the newest is requested, which must be at or above
+	// AtLeast.
 	Resume   bool
 	Identity Identity
 	AtLeast  core.OpNumber
@@ -43,53 +44,54 @@ type Request struct {
 
 // Request returns the next request.
 func (f *Fetch) Request() Request {
-	return Request{To: f.from, Resume: f.part, Identity: f.identity, AtLeast: f.want.Meta.Op}
+	return Request{To: f.from, Resume: f.partial, Identity: f.identity, AtLeast: f.want.Meta.Op}
 }
 
 // From returns the member to ask.
 func (f *Fetch) From() core.ReplicaID { return f.from }
 
 // Identity returns the identity of the checkpoint; false: not known yet.
-func (f *Fetch) Identity() (Identity, bool) { return f.identity, f.part }
+func (f *Fetch) Identity() (Identity, bool) { return f.identity, f.partial }
 
-// GoOn continues with the part that an earlier fetch has left, perhaps before a restart. It reports whether that part
-// is useful: the checkpoint must be above what is applied.
-func (f *Fetch) GoOn(left Identity, applied core.OpNumber) bool {
-	if left.Meta.Op <= applied {
+// Resume continues a partial checkpoint from an earlier fetch, possibly from before a restart. It returns false if that
+// checkpoint is useless because it is not above the applied op-number.
+func (f *Fetch) Resume(partial Identity, applied core.OpNumber) bool {
+	if partial.Meta.Op <= applied {
 		return false
 	}
-	f.identity, f.part = left, true
+	f.identity, f.partial = partial, true
 	return true
 }
 
-// Agree checks which checkpoint the member offers, and its size: it must be the partly received one, or one that this
-// replica can use. begins: nothing of it has been received yet. An error is the fault of the member.
-func (f *Fetch) Agree(found Identity, bytes uint64) (begins bool, err error) {
+// CheckHeader checks the checkpoint that the member offers, and records its size. It must be the partly received
+// checkpoint or, if there is none, one that satisfies the request. isNew means that nothing of it has been received
+// yet. An error is the member's fault.
+func (f *Fetch) CheckHeader(found Identity, bytes uint64) (isNew bool, err error) {
 	f.bytes = bytes
 	switch meta, want := found.Meta, f.want.Meta; {
-	case f.part && found != f.identity: // rule: SameCheckpoint
-		return false, fmt.Errorf("vr: checkpoint %+v came, %+v was to be gone on with", found, f.identity)
-	case f.part:
+	case f.partial && found != f.identity: // rule: SameCheckpoint
+		return false, fmt.Errorf("vr: received checkpoint %+v, but expected to resume %+v", found, f.identity)
+	case f.partial:
 		return false, nil
 	case meta.Op < want.Op || meta.Op == want.Op && meta != want:
-		return false, fmt.Errorf("vr: checkpoint %+v came, %+v was wanted", meta, want)
+		return false, fmt.Errorf("vr: received checkpoint %+v, but requested %+v", meta, want)
 	}
-	f.identity, f.part = found, true
+	f.identity, f.partial = found, true
 	return true, nil
 }
 
-// More returns an error if another chunk arrives although all bytes of the checkpoint are here.
-func (f *Fetch) More(here uint64) error {
-	if here >= f.bytes {
-		return fmt.Errorf("%w: it goes on after its %d bytes", ErrChunk, f.bytes)
+// CheckMore returns an error if another chunk arrives after all bytes of the checkpoint.
+func (f *Fetch) CheckMore(received uint64) error {
+	if received >= f.bytes {
+		return fmt.Errorf("%w: data continues after the checkpoint's %d bytes", ErrChunk, f.bytes)
 	}
 	return nil
 }
 
-// End returns an error if the chunks end before all bytes of the checkpoint are here.
-func (f *Fetch) End(here uint64) error {
-	if here != f.bytes {
-		return fmt.Errorf("%w: %d bytes came, it has %d", ErrChunk, here, f.bytes)
+// CheckEnd returns an error if the chunks end before all bytes of the checkpoint have arrived.
+func (f *Fetch) CheckEnd(received uint64) error {
+	if received != f.bytes {
+		return fmt.Errorf("%w: received %d bytes of %d", ErrChunk, received, f.bytes)
 	}
 	return nil
 }
@@ -98,43 +100,44 @@ func (f *Fetch) End(here uint64) error {
 type Next uint8
 
 const (
-	// NextGiveUp ends the fetch; the received part stays for the next one.
+	// NextGiveUp ends the fetch. The received part is kept for the next fetch.
 	NextGiveUp Next = iota
-	// NextAgain asks the same member again, after a pause.
-	NextAgain
-	// NextElsewhere asks another member at once; it may have the same checkpoint.
-	NextElsewhere
-	// NextAnew drops the received part, because no member has the checkpoint, and asks the first member at once for its newest checkpoint.
-	NextAnew
+	// NextRetry retries with the same member, after a delay.
+	NextRetry
+	// NextOtherMember retries at once with another member, which may have the same checkpoint.
+	NextOtherMember
+	// NextRestart discards the received part, because no member has that checkpoint, and at once requests the first
+	// member's newest checkpoint.
+	NextRestart
 )
 
-// Missed returns the next step after a failed attempt; before and chunks are the numbers of chunks before and after
-// it. gone: the member does not have the partly received checkpoint, or no longer.
-func (f *Fetch) Missed(gone bool, before, chunks uint64) Next {
-	got := chunks > before
+// Failed returns the next step after a failed attempt. before and chunks are the numbers of chunks received before and
+// after it. gone means that the member does not have the partly received checkpoint.
+func (f *Fetch) Failed(gone bool, before, chunks uint64) Next {
+	progressed := chunks > before
 	switch {
-	case f.part && (gone || f.from != f.want.From && !got):
-		return f.elsewhere()
-	case got:
-		f.failed = 0
+	case f.partial && (gone || f.from != f.want.From && !progressed):
+		return f.nextMember()
+	case progressed:
+		f.failures = 0
 	default:
-		f.failed++
+		f.failures++
 	}
-	if chunks == 0 || f.failed == AttemptsMax {
+	if chunks == 0 || f.failures == AttemptsMax {
 		return NextGiveUp
 	}
-	return NextAgain
+	return NextRetry
 }
 
-// elsewhere turns to the next member that may have the partly received checkpoint.
-func (f *Fetch) elsewhere() Next {
-	for f.asked < len(f.others) {
-		other := f.others[f.asked]
-		if f.asked++; other != f.want.From {
+// nextMember switches to the next member that may have the partly received checkpoint.
+func (f *Fetch) nextMember() Next {
+	for f.tried < len(f.others) {
+		other := f.others[f.tried]
+		if f.tried++; other != f.want.From {
 			f.from = other
-			return NextElsewhere
+			return NextOtherMember
 		}
 	}
-	f.from, f.part, f.identity = f.want.From, false, Identity{}
-	return NextAnew
+	f.from, f.partial, f.identity = f.want.From, false, Identity{}
+	return NextRestart
 }

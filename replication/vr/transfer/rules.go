@@ -2,12 +2,13 @@ package transfer
 
 import "github.com/viewline/viewline/internal/omit"
 
-// The rules that protect a transferred checkpoint. Tests disable them to see that the loss is noticed.
+// The safety rules of a checkpoint transfer. Mutation tests disable them (docs/MUTATIONS.md), through the omit.Set
+// parameters of this package, which have no effect in a normal build.
 const (
-	// RuleChunkChecksum: a chunk counts only with the checksum that was computed when the checkpoint was written.
+	// RuleChunkChecksum: a chunk must match the checksum that was computed when the checkpoint was written.
 	RuleChunkChecksum omit.Rule = iota
 	// RuleSameCheckpoint: all chunks belong to the same checkpoint, whichever replica sends them, and whenever.
 	RuleSameCheckpoint
-	// RuleHeldLog: the log above a checkpoint that others fetch is kept.
+	// RuleHeldLog: the log after a checkpoint is kept while other replicas fetch that checkpoint.
 	RuleHeldLog
 )

@@ -21,52 +21,53 @@ func fetchOf(op core.OpNumber) *Fetch {
 	return NewFetch(core.FetchCheckpoint{From: 2, Meta: meta(op)}, []core.ReplicaID{2, 3, 4}, 0)
 }
 
-// A fetch that has received nothing is given up at once: the core asks again, another replica.
-func TestNothingHasCome(t *testing.T) {
+// A fetch that has received nothing gives up at once; the core then retries with another replica.
+func TestFetchWithoutChunksGivesUp(t *testing.T) {
 	f := fetchOf(10)
 	require.Equal(t, Request{To: 2, AtLeast: 10}, f.Request())
-	require.Equal(t, NextGiveUp, f.Missed(false, 0, 0))
+	require.Equal(t, NextGiveUp, f.Failed(false, 0, 0))
 
 	f = fetchOf(10)
-	begins, err := f.Agree(identity(10), 30)
+	begins, err := f.CheckHeader(identity(10), 30)
 	require.NoError(t, err)
 	require.True(t, begins)
-	require.Equal(t, NextGiveUp, f.Missed(false, 0, 0), "a header is nothing")
+	require.Equal(t, NextGiveUp, f.Failed(false, 0, 0), "a header is no progress")
 }
 
 // A replica that fails to deliver three times in a row is not asked a fourth time.
-func TestAttemptsInVain(t *testing.T) {
+func TestFetchGivesUpWithoutProgress(t *testing.T) {
 	f := fetchOf(10)
-	_, err := f.Agree(identity(11), 30)
+	_, err := f.CheckHeader(identity(11), 30)
 	require.NoError(t, err)
-	require.Equal(t, NextAgain, f.Missed(false, 0, 1))
+	require.Equal(t, NextRetry, f.Failed(false, 0, 1))
 	require.Equal(t, Request{To: 2, Resume: true, Identity: identity(11), AtLeast: 10}, f.Request())
-	require.Equal(t, NextAgain, f.Missed(false, 1, 1))
-	require.Equal(t, NextAgain, f.Missed(false, 1, 1))
-	require.Equal(t, NextAgain, f.Missed(false, 1, 2), "it gave something")
-	require.Equal(t, NextAgain, f.Missed(false, 2, 2))
-	require.Equal(t, NextAgain, f.Missed(false, 2, 2))
-	require.Equal(t, NextGiveUp, f.Missed(false, 2, 2))
+	require.Equal(t, NextRetry, f.Failed(false, 1, 1))
+	require.Equal(t, NextRetry, f.Failed(false, 1, 1))
+	require.Equal(t, NextRetry, f.Failed(false, 1, 2), "the attempt made progress")
+	require.Equal(t, NextRetry, f.Failed(false, 2, 2))
+	require.Equal(t, NextRetry, f.Failed(false, 2, 2))
+	require.Equal(t, NextGiveUp, f.Failed(false, 2, 2))
 }
 
-// When the checkpoint is gone, each other one may have it; in the end the one that was named gives what it has.
+// If the checkpoint is gone, the other members are tried. If none has it, the fetch restarts with the first member's
+// newest.
 func TestGoneCheckpoint(t *testing.T) {
 	f := fetchOf(10)
-	require.False(t, f.GoOn(identity(9), 9), "it is not above what is applied")
-	require.True(t, f.GoOn(identity(9), 8))
-	require.Equal(t, NextElsewhere, f.Missed(true, 2, 2))
+	require.False(t, f.Resume(identity(9), 9), "it is not above what is applied")
+	require.True(t, f.Resume(identity(9), 8))
+	require.Equal(t, NextOtherMember, f.Failed(true, 2, 2))
 	require.Equal(t, core.ReplicaID(3), f.Request().To)
 	require.Equal(t, identity(9), f.Request().Identity)
-	require.Equal(t, NextAgain, f.Missed(false, 2, 3), "it gave something")
-	require.Equal(t, NextElsewhere, f.Missed(false, 3, 3), "it gives nothing more")
+	require.Equal(t, NextRetry, f.Failed(false, 2, 3), "the attempt made progress")
+	require.Equal(t, NextOtherMember, f.Failed(false, 3, 3), "the attempt made no progress")
 	require.Equal(t, core.ReplicaID(4), f.From())
-	require.Equal(t, NextAnew, f.Missed(true, 3, 3))
+	require.Equal(t, NextRestart, f.Failed(true, 3, 3))
 	require.Equal(t, Request{To: 2, AtLeast: 10}, f.Request())
 	_, known := f.Identity()
 	require.False(t, known)
 }
 
-func TestWhatIsAgreedTo(t *testing.T) {
+func TestCheckHeader(t *testing.T) {
 	other := identity(12)
 	other.Digest[0]++
 	contradicts := identity(10)
@@ -82,23 +83,23 @@ func TestWhatIsAgreedTo(t *testing.T) {
 		{"a newer one", false, identity(11), true, false},
 		{"an older one", false, identity(9), false, true},
 		{"another of the same operation", false, contradicts, false, true},
-		{"the one that is here", true, identity(12), false, false},
+		{"the partly received one", true, identity(12), false, false},
 		{"the same state in other bytes", true, other, false, true},
-		{"a newer one than that which is here", true, identity(13), false, true},
+		{"newer than the partly received one", true, identity(13), false, true},
 	} {
 		f := fetchOf(10)
-		require.True(t, !test.left || f.GoOn(identity(12), 5))
-		begins, err := f.Agree(test.found, 30)
+		require.True(t, !test.left || f.Resume(identity(12), 5))
+		begins, err := f.CheckHeader(test.found, 30)
 		require.Equal(t, test.fails, err != nil, test.name)
 		require.Equal(t, test.begins, begins, test.name)
 	}
 	f := fetchOf(10)
-	_, err := f.Agree(identity(10), 30)
+	_, err := f.CheckHeader(identity(10), 30)
 	require.NoError(t, err)
-	require.NoError(t, f.More(29))
-	require.ErrorIs(t, f.More(30), ErrChunk)
-	require.ErrorIs(t, f.End(29), ErrChunk)
-	require.NoError(t, f.End(30))
+	require.NoError(t, f.CheckMore(29))
+	require.ErrorIs(t, f.CheckMore(30), ErrChunk)
+	require.ErrorIs(t, f.CheckEnd(29), ErrChunk)
+	require.NoError(t, f.CheckEnd(30))
 }
 
 func TestChunks(t *testing.T) {
@@ -135,46 +136,46 @@ func TestChunks(t *testing.T) {
 		}
 	}
 	wanted := identity(5)
-	require.NoError(t, at(1, 4).Whole(&wanted, wanted.Digest, 0))
-	require.ErrorIs(t, at(1, 4).Whole(&wanted, DigestOf([]uint32{4}), 0), ErrChunk)
+	require.NoError(t, at(1, 4).CheckDigest(&wanted, wanted.Digest, 0))
+	require.ErrorIs(t, at(1, 4).CheckDigest(&wanted, DigestOf([]uint32{4}), 0), ErrChunk)
 	if omit.Enabled {
-		require.NoError(t, at(1, 4).Check(damaged, omit.Of(RuleChunkChecksum)), "that is what the rule is for")
-		require.NoError(t, at(1, 4).Whole(&wanted, DigestOf([]uint32{4}), omit.Of(RuleSameCheckpoint)))
+		require.NoError(t, at(1, 4).Check(damaged, omit.Of(RuleChunkChecksum)), "without the rule")
+		require.NoError(t, at(1, 4).CheckDigest(&wanted, DigestOf([]uint32{4}), omit.Of(RuleSameCheckpoint)))
 	}
 }
 
 // A checkpoint is kept for its readers while newer ones are written, up to the limit.
 func TestAHeldCheckpointIsKeptForAWhile(t *testing.T) {
-	h := NewHolding(2, 0)
+	h := NewHoldSet(2, 0)
 	number, release, again, err := h.Add(identity(10))
 	require.NoError(t, err)
 	require.False(t, again)
 	require.Zero(t, release)
-	least, released := h.Replaced(20)
+	least, released := h.Advance(20)
 	require.EqualValues(t, 10, least)
 	require.Empty(t, released)
 	require.Equal(t, number, h.Resume(identity(10)), "a second reader")
 	require.Zero(t, h.Resume(identity(20)))
-	least, _ = h.Replaced(30)
+	least, _ = h.Advance(30)
 	require.EqualValues(t, 10, least)
 	require.True(t, h.Holds(number))
-	least, released = h.Replaced(40)
+	least, released = h.Advance(40)
 	require.Zero(t, least)
 	require.Equal(t, []uint64{number}, released)
 	require.False(t, h.Holds(number))
-	require.False(t, h.Leave(number), "it is gone, and is not let go once more")
+	require.False(t, h.Leave(number), "it is not released twice")
 
 	if omit.Enabled {
-		h = NewHolding(2, omit.Of(RuleHeldLog))
+		h = NewHoldSet(2, omit.Of(RuleHeldLog))
 		_, _, _, err = h.Add(identity(10))
 		require.NoError(t, err)
-		least, _ = h.Replaced(20)
-		require.Zero(t, least, "that is what the rule is for")
+		least, _ = h.Advance(20)
+		require.Zero(t, least, "without the rule")
 	}
 }
 
-func TestPlacesToHold(t *testing.T) {
-	h := NewHolding(4, 0)
+func TestHoldSetIsBounded(t *testing.T) {
+	h := NewHoldSet(4, 0)
 	first, _, _, err := h.Add(identity(10))
 	require.NoError(t, err)
 	same, _, again, err := h.Add(identity(10))
@@ -209,10 +210,10 @@ func TestPlacesToHold(t *testing.T) {
 	require.ErrorIs(t, err, ErrBusy)
 }
 
-func TestAnswers(t *testing.T) {
-	h, newest := NewHolding(1, 0), identity(20)
-	require.NoError(t, h.Answers(&Request{AtLeast: 20}, &newest))
-	require.ErrorIs(t, h.Answers(&Request{AtLeast: 21}, &newest), ErrTooOld)
-	require.NoError(t, h.Answers(&Request{Resume: true, Identity: newest, AtLeast: 21}, &newest))
-	require.ErrorIs(t, h.Answers(&Request{Resume: true, Identity: identity(19)}, &newest), ErrGone)
+func TestCheckRequest(t *testing.T) {
+	h, newest := NewHoldSet(1, 0), identity(20)
+	require.NoError(t, h.CheckRequest(&Request{AtLeast: 20}, &newest))
+	require.ErrorIs(t, h.CheckRequest(&Request{AtLeast: 21}, &newest), ErrTooOld)
+	require.NoError(t, h.CheckRequest(&Request{Resume: true, Identity: newest, AtLeast: 21}, &newest))
+	require.ErrorIs(t, h.CheckRequest(&Request{Resume: true, Identity: identity(19)}, &newest), ErrGone)
 }

@@ -4,4 +4,4 @@ import "github.com/viewline/viewline/internal/omit"
 
 func (f *Fetch) omits(rule omit.Rule) bool { return f.omitted.Has(rule) }
 
-func (h *Holding) omits(rule omit.Rule) bool { return h.omitted.Has(rule) }
+func (h *HoldSet) omits(rule omit.Rule) bool { return h.omitted.Has(rule) }
