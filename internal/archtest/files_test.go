@@ -100,7 +100,7 @@ func TestFilesAndFunctionsAreShort(t *testing.T) {
 	var long []string
 	for _, file := range goFiles(t, true) {
 		if lines := strings.Count(file.text, "\n"); lines > fileLinesMax {
-			long = append(long, fmt.Sprintf("%s has %d lines: divide it by what it does", file.path, lines))
+			long = append(long, fmt.Sprintf("%s has %d lines: split it by subject", file.path, lines))
 		}
 		set := token.NewFileSet()
 		parsed, err := parser.ParseFile(set, file.path, file.text, 0)
@@ -160,7 +160,7 @@ func variables(declaration *ast.GenDecl) (names []string) {
 	return names
 }
 
-func TestEveryRoomSaysWhatItIs(t *testing.T) {
+func TestEveryPackageHasAComment(t *testing.T) {
 	documented := map[string]bool{}
 	for _, file := range sourceFiles(t) {
 		pkg := filepath.ToSlash(filepath.Dir(file.path))

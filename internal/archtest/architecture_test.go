@@ -13,12 +13,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// ARCHITECTURE.md shows the way of a read and of a commit through the code. Each function that it names is where it
-// says.
-func TestTheWayOfACommitIsAsDocumented(t *testing.T) {
+// TestArchitectureNamesExistingCode checks the files and functions that ARCHITECTURE.md refers to.
+func TestArchitectureNamesExistingCode(t *testing.T) {
 	text, err := os.ReadFile("../../ARCHITECTURE.md")
 	require.NoError(t, err)
-	places := regexp.MustCompile("`([a-z/]+\\.go)`: ((?:`\\w+`(?:, )?)+)").FindAllStringSubmatch(string(text), -1)
+	for _, file := range regexp.MustCompile("`([a-z_/]+\\.go)`").FindAllStringSubmatch(string(text), -1) {
+		require.FileExists(t, filepath.Join("../..", file[1]))
+	}
+	places := regexp.MustCompile("`([a-z_/]+\\.go)`: ((?:`\\w+`(?:, )?)+)").FindAllStringSubmatch(string(text), -1)
 	require.Greater(t, len(places), 15, "the table is gone")
 	for _, place := range places {
 		file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("../..", place[1]), nil, parser.SkipObjectResolution)
