@@ -41,7 +41,7 @@ func TestTheManualNamesWhatExists(t *testing.T) {
 }
 
 func namesOfCode(text string) []string {
-	text = regexp.MustCompile(`grpc\.\w+|\bMiB\b|\bKiB\b`).ReplaceAllString(text, "")
+	text = regexp.MustCompile(`grpc\.\w+|\b[KMG]iB\b`).ReplaceAllString(text, "")
 	return regexp.MustCompile(`\b(?:(?:replication|vr|core|storage|streams|vrtest|transport|sessions)\.[A-Z]\w*|[A-Z][a-z]+[A-Z]\w*)\b`).
 		FindAllString(text, -1)
 }
