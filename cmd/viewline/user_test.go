@@ -82,7 +82,7 @@ func TestUserUsageErrors(t *testing.T) {
 	requireUsageErrors(t, []usageCase{
 		{"user lisst", "did you mean list"},
 		{"user add a/b", "a name has letters, digits"},
-		{"user add bob reads:a", "they are read:PREFIX, write:PREFIX and administer"},
+		{"user add bob reads:a", "valid grants are read:PREFIX, write:PREFIX and administer"},
 		{"user grant bob", "wrong number of arguments (1); usage: viewline user grant NAME GRANT..."},
 		{"user token bob --for -1h", "must be greater than 0"},
 		{"user token bob --for 1h --revoke 00", "--for and --revoke cannot be used together"},
