@@ -90,23 +90,23 @@ type Kind uint8
 // The paper's messages, and these additions (docs/PAPER.md): COMMITOK, PROBE and PROBEOK, and GETCOMMITTED and
 // NEWCOMMITTED, by which a replica outside the epoch fetches committed entries.
 const (
-	KindPrepare Kind = iota + 1
-	KindPrepareOK
-	KindCommit
-	KindCommitOK
-	KindStartViewChange
-	KindDoViewChange
-	KindStartView
-	KindGetState
-	KindNewState
-	KindProbe
-	KindProbeOK
-	KindRecovery
-	KindRecoveryResponse
-	KindStartEpoch
-	KindEpochStarted
-	KindGetCommitted
-	KindNewCommitted
+	KindPrepare          Kind = iota + 1 // 4.1: the primary sends new entries
+	KindPrepareOK                        // 4.1: a backup's log is durable up to an op-number
+	KindCommit                           // 4.1: heartbeat; also starts a read round and requests a lease
+	KindCommitOK                         // not in the paper: acknowledges a round and grants the lease
+	KindStartViewChange                  // 4.2: the sender has left all earlier views
+	KindDoViewChange                     // 4.2: the sender's log, for the new primary
+	KindStartView                        // 4.2: the log with which the view begins
+	KindGetState                         // 5.2: requests missing entries
+	KindNewState                         // 5.2: the entries, or the checkpoint that contains them
+	KindProbe                            // not in the paper: asks whether the receiver has also lost the primary
+	KindProbeOK                          // the response
+	KindRecovery                         // 4.3: the sender may have lost acknowledged entries
+	KindRecoveryResponse                 // 4.3: the view and, from its primary, the end of the log
+	KindStartEpoch                       // 7.1: announces an epoch and its members
+	KindEpochStarted                     // 7.1: the sender has begun the epoch
+	KindGetCommitted                     // not in the paper: a learner or lagging replica requests committed entries
+	KindNewCommitted                     // the entries, or a checkpoint
 )
 
 // String returns the paper's name of the kind.
