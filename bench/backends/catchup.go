@@ -2,7 +2,6 @@ package backends
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -26,20 +25,8 @@ type Return struct {
 // Share returns the throughput while a replica caught up, relative to that with all replicas up.
 func (r *Return) Share() float64 { return r.While / r.Whole }
 
-// measureCatchup is one run.
-func measureCatchup(ctx context.Context, o Options, name string, cell Cell) (r *Return, err error) {
-	g, err := startGroup(ctx, o, name, cell.Durability, cell.Replicas, false)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			r, err = nil, errors.Join(err, g.abandon())
-		}
-	}()
-	if err := g.load(ctx, loadRequest{Proposers: cell.Proposers, ValueBytes: cell.ValueBytes}); err != nil {
-		return nil, err
-	}
+// measureCatchup kills a backup of a group under load, writes o.BehindBytes, and restarts the backup.
+func (g *group) measureCatchup(ctx context.Context, o Options, cell Cell) (r *Return, err error) {
 	if err := g.work(ctx, o.Warmup); err != nil {
 		return nil, err
 	}

@@ -117,19 +117,32 @@ func (c *comparison) agree(ctx context.Context, cell Cell) error {
 	return nil
 }
 
+// measure runs a record's scenario on a new group, and stores the result in the record.
 func (c *comparison) measure(ctx context.Context, record *Record) (err error) {
+	g, err := startGroup(ctx, c.options, record.Backend, record.Durability, record.Replicas, false)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, g.abandon())
+		}
+	}()
+	if err := g.load(ctx, loadRequest{Proposers: record.Proposers, ValueBytes: record.ValueBytes}); err != nil {
+		return err
+	}
 	switch record.Scenario {
 	case Failover:
-		record.Outage, err = measureFailover(ctx, c.options, record.Backend, record.Cell)
+		record.Outage, err = g.measureFailover(ctx, c.options)
 	case Catchup:
-		record.Return, err = measureCatchup(ctx, c.options, record.Backend, record.Cell)
+		record.Return, err = g.measureCatchup(ctx, c.options, record.Cell)
 	default:
 		profile := ""
 		if c.options.Profiles != "" {
 			profile = filepath.Join(c.options.Profiles, fmt.Sprintf("%s-%dr-%db-%dp-%s-run%d",
 				record.Durability, record.Replicas, record.ValueBytes, record.Proposers, strings.ReplaceAll(record.Backend, "/", "-"), record.Run))
 		}
-		record.Speed, err = measureThroughput(ctx, c.options, record.Backend, record.Cell, profile)
+		record.Speed, err = g.measureThroughput(ctx, c.options, profile)
 	}
 	return err
 }

@@ -2,7 +2,6 @@ package backends
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -18,21 +17,8 @@ type Outage struct {
 // afterwards is how many more operations must be acknowledged for a failover to count.
 const afterwards = 50
 
-// measureFailover kills the primary of a group under load. Every process has proposers; they propose when its replica
-// leads.
-func measureFailover(ctx context.Context, o Options, name string, cell Cell) (out *Outage, err error) {
-	g, err := startGroup(ctx, o, name, cell.Durability, cell.Replicas, false)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			out, err = nil, errors.Join(err, g.abandon())
-		}
-	}()
-	if err := g.load(ctx, loadRequest{Proposers: cell.Proposers, ValueBytes: cell.ValueBytes}); err != nil {
-		return nil, err
-	}
+// measureFailover kills the primary of a group under load. Every process has proposers, which propose while its replica is the primary.
+func (g *group) measureFailover(ctx context.Context, o Options) (*Outage, error) {
 	// Wait for a random moment between two heartbeats.
 	if err := g.work(ctx, o.Warmup+rand.N(2*o.Terms.Heartbeat)); err != nil {
 		return nil, err

@@ -2,7 +2,6 @@ package backends
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -35,20 +34,8 @@ type Speed struct {
 // leastOperations is how many operations must be acknowledged for a part of a run to count.
 const leastOperations = 20
 
-// measureThroughput is one run.
-func measureThroughput(ctx context.Context, o Options, name string, cell Cell, profile string) (s *Speed, err error) {
-	g, err := startGroup(ctx, o, name, cell.Durability, cell.Replicas, false)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			s, err = nil, errors.Join(err, g.abandon())
-		}
-	}()
-	if err := g.load(ctx, loadRequest{Proposers: cell.Proposers, ValueBytes: cell.ValueBytes}); err != nil {
-		return nil, err
-	}
+// measureThroughput measures a group under load. If profile is set, each process writes a CPU profile with that prefix.
+func (g *group) measureThroughput(ctx context.Context, o Options, profile string) (s *Speed, err error) {
 	if err := g.work(ctx, o.Warmup); err != nil {
 		return nil, err
 	}
