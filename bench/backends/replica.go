@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/viewline/viewline/internal/platform"
 	"github.com/viewline/viewline/replication"
 	"github.com/viewline/viewline/replication/transport"
 )
@@ -171,4 +172,10 @@ func (s *server) endProfile() error {
 	err := s.profile.Close()
 	s.profile = nil
 	return err
+}
+
+// cpuSeconds returns the CPU time of this process, in user and kernel mode.
+func cpuSeconds() (float64, error) {
+	used, err := platform.CPUTime()
+	return used.Seconds(), err
 }
