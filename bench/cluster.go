@@ -14,46 +14,46 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// ownReplicas is how many replicas each group has in a cluster that StartOwn starts.
-const ownReplicas = 3
+// groupSize is the number of replicas per group in a Cluster.
+const groupSize = 3
 
-// healTimeout bounds how long a cluster may take until it is whole again after the faults of a run.
+// healTimeout bounds the wait for a healthy cluster after the faults of a run.
 const healTimeout = time.Minute
 
-// OwnOptions describe the cluster that StartOwn starts.
-type OwnOptions struct {
+// ClusterOptions configure StartCluster.
+type ClusterOptions struct {
 	Shards int `json:"shards"`
 	// Backend replicates every group: vr (the default) or raft.
 	Backend string `json:"backend,omitempty"`
-	// Leases: the primaries use leases for reads, if the backend has them.
+	// Leases lets the primaries serve reads under a lease, if the backend supports it.
 	Leases bool `json:"leases"`
 	// Log is the kind of the replicas' logs, as in cluster.toml; empty: the default.
 	Log string `json:"log,omitempty"`
-	// Regions delays what replicas and clients send each other; nil: nothing is delayed.
+	// Regions adds latency between replicas and clients; nil: none.
 	Regions *Regions `json:"regions,omitempty"`
-	// Cuttable allows the faults that cut links.
+	// Cuttable routes the links through proxies, so that faults can cut them.
 	Cuttable bool `json:"cuttable,omitempty"`
-	// Together: three processes, each with a replica of every group, as on three machines; otherwise one process for each
-	// replica, so that faults and regions are those of a single one.
+	// Together runs three processes, each with a replica of every group, as on three machines. Otherwise each replica
+	// has its own process, so that a fault or a region can apply to a single replica.
 	Together bool `json:"together,omitempty"`
 	// TLS encrypts all connections.
 	TLS bool `json:"tls,omitempty"`
-	// Ranged: the objects are placed by range, and each shard has an equal part of so many names; 0: they are placed by their hash.
-	// Such a cluster is for one run with that many Options.Names, whose Prefix is RangedPrefix.
+	// Ranged places keys by range, and splits this many keys evenly among the shards; 0 places them by hash. A ranged
+	// cluster suits one run whose Options.Names equals Ranged and whose Prefix is RangedPrefix.
 	Ranged int `json:"ranged,omitempty"`
 }
 
-// RangedPrefix begins the names in a cluster that places them by range.
+// RangedPrefix is the key prefix in a cluster with range placement.
 const RangedPrefix = "bench/ranged"
 
-// Validate returns an error if there can be no such cluster.
-func (o OwnOptions) Validate() error {
+// Validate reports whether the options describe a valid cluster.
+func (o ClusterOptions) Validate() error {
 	_, err := o.layout("bench")
 	return err
 }
 
-func (o OwnOptions) layout(directory string) (*cluster.Layout, error) {
-	layout, err := cluster.LocalLayout(directory, ownReplicas, o.Shards, ownReplicas)
+func (o ClusterOptions) layout(directory string) (*cluster.Layout, error) {
+	layout, err := cluster.LocalLayout(directory, groupSize, o.Shards, groupSize)
 	if err != nil {
 		return nil, err
 	}
@@ -74,18 +74,18 @@ func (o OwnOptions) layout(directory string) (*cluster.Layout, error) {
 	return layout, layout.Validate()
 }
 
-// Own is a cluster of processes for measurements only, in a temporary directory.
-type Own struct {
+// Cluster is a temporary cluster of local processes for benchmarks.
+type Cluster struct {
 	Target
 	cluster   *process.Cluster
-	network   *network // nil: the links are left alone
+	network   *network // nil: no proxies
 	killed    []process.Node
 	directory string
 }
 
-// StartOwn starts three coordinators and a number of shards, with three replicas each, from a viewline binary. Close
-// ends them and removes the directory.
-func StartOwn(ctx context.Context, binary string, options OwnOptions) (*Own, error) {
+// StartCluster starts a coordinator and the shards, with three replicas each, from a viewline binary. Close stops them
+// and removes their temporary directory.
+func StartCluster(ctx context.Context, binary string, options ClusterOptions) (*Cluster, error) {
 	directory, err := os.MkdirTemp("", "viewline-bench-")
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
@@ -93,9 +93,9 @@ func StartOwn(ctx context.Context, binary string, options OwnOptions) (*Own, err
 	return startIn(ctx, binary, directory, options)
 }
 
-// StartOwnIn is StartOwn in a directory with this name. What it has is removed first: the rest of a process that was killed before
-// Close.
-func StartOwnIn(ctx context.Context, binary, directory string, options OwnOptions) (*Own, error) {
+// StartClusterIn is StartCluster in the given directory. It first removes the directory, which may be left over from a
+// process that was killed before Close.
+func StartClusterIn(ctx context.Context, binary, directory string, options ClusterOptions) (*Cluster, error) {
 	err := os.RemoveAll(directory)
 	if err == nil {
 		err = os.Mkdir(directory, 0o700)
@@ -106,58 +106,58 @@ func StartOwnIn(ctx context.Context, binary, directory string, options OwnOption
 	return startIn(ctx, binary, directory, options)
 }
 
-func startIn(ctx context.Context, binary, directory string, options OwnOptions) (*Own, error) {
-	own := &Own{directory: directory}
-	if err := own.start(ctx, binary, options); err != nil {
-		return nil, errors.Join(err, own.Close())
+func startIn(ctx context.Context, binary, directory string, options ClusterOptions) (*Cluster, error) {
+	c := &Cluster{directory: directory}
+	if err := c.start(ctx, binary, options); err != nil {
+		return nil, errors.Join(err, c.Close())
 	}
-	access := clerk.Options{Coordinators: own.cluster.Coordinators(), Identity: own.cluster.Identity()}
-	if own.network != nil {
-		access.DialOptions = own.network.dialOptions()
+	access := clerk.Options{Coordinators: c.cluster.Coordinators(), Identity: c.cluster.Identity()}
+	if c.network != nil {
+		access.DialOptions = c.network.dialOptions()
 	}
-	own.Target = TargetOf(access, nil)
-	own.Meter = func(ctx context.Context) (Cost, error) { return MeterOf(own.cluster.Survey(ctx)) }
-	own.Inflict, own.Repair = own.inflict, own.repair
-	return own, nil
+	c.Target = TargetOf(access, nil)
+	c.Meter = func(ctx context.Context) (Cost, error) { return MeterOf(c.cluster.Survey(ctx)) }
+	c.Inflict, c.Repair = c.inject, c.repair
+	return c, nil
 }
 
-func (o *Own) start(ctx context.Context, binary string, options OwnOptions) error {
-	layout, err := options.layout(o.directory)
+func (c *Cluster) start(ctx context.Context, binary string, options ClusterOptions) error {
+	layout, err := options.layout(c.directory)
 	if err != nil {
 		return err
 	}
 	processes := process.Options{Binary: binary, Layout: layout}
 	if options.Regions != nil || options.Cuttable {
-		if o.network, err = newNetwork(layout, options.Regions); err != nil {
+		if c.network, err = newNetwork(layout, options.Regions); err != nil {
 			return err
 		}
-		processes.Launch = o.network.launch
+		processes.Launch = c.network.launch
 	}
-	if o.cluster, err = process.Start(ctx, processes); err == nil && options.Regions != nil && options.Regions.Primaries != "" {
-		err = o.gatherPrimaries(ctx, options.Regions.leader())
+	if c.cluster, err = process.Start(ctx, processes); err == nil && options.Regions != nil && options.Regions.Primaries != "" {
+		err = c.movePrimaries(ctx, options.Regions.primaryReplica())
 	}
 	return err
 }
 
-// gatherPrimaries makes the same replica of every group its primary.
-func (o *Own) gatherPrimaries(ctx context.Context, replica uint32) error {
-	for _, group := range o.cluster.Groups() {
-		primary, err := o.cluster.Primary(ctx, group.ID)
+// movePrimaries makes the given replica the primary of every group.
+func (c *Cluster) movePrimaries(ctx context.Context, replica uint32) error {
+	for _, group := range c.cluster.Groups() {
+		primary, err := c.cluster.Primary(ctx, group.ID)
 		if err == nil && primary.Replica != replica {
-			_, err = operator.Transfer(ctx, group, replica, o.cluster.Dial()...)
+			_, err = operator.Transfer(ctx, group, replica, c.cluster.Dial()...)
 		}
 		if err != nil {
-			return fmt.Errorf("bench: to make replica %d of group %d its primary: %w", replica, group.ID, err)
+			return fmt.Errorf("bench: transfer the primary role to replica %d of group %d: %w", replica, group.ID, err)
 		}
 	}
 	return nil
 }
 
-// inflict executes a fault. It returns the fault with the replica that it met.
-func (o *Own) inflict(ctx context.Context, fault Fault) (Fault, error) {
+// inject injects a fault, and returns it with the number of the affected replica.
+func (c *Cluster) inject(ctx context.Context, fault Fault) (Fault, error) {
 	node := process.Node{Group: fault.Group, Replica: fault.Replica}
 	if needsReplica(fault.Action) && fault.Replica == 0 {
-		primary, err := o.cluster.Primary(ctx, fault.Group)
+		primary, err := c.cluster.Primary(ctx, fault.Group)
 		if err != nil {
 			return fault, err
 		}
@@ -165,75 +165,75 @@ func (o *Own) inflict(ctx context.Context, fault Fault) (Fault, error) {
 	}
 	switch fault.Action {
 	case kill:
-		if slices.Contains(o.killed, node) { // by an earlier fault, which may have met it as the primary
+		if slices.Contains(c.killed, node) { // an earlier fault killed it, perhaps as the primary
 			return fault, nil
 		}
-		o.killed = append(o.killed, node)
-		return fault, o.cluster.Kill(node)
+		c.killed = append(c.killed, node)
+		return fault, c.cluster.Kill(node)
 	case restart:
-		return fault, o.restart(func(node process.Node) bool { return node.Group == fault.Group })
+		return fault, c.restart(func(node process.Node) bool { return node.Group == fault.Group })
 	case cut:
-		if o.network == nil {
+		if c.network == nil {
 			return fault, fmt.Errorf("%w: links can only be cut in a cluster that was started Cuttable", ErrOptions)
 		}
-		o.network.isolate(node)
+		c.network.isolate(node)
 		return fault, nil
 	case heal:
-		if o.network != nil { // otherwise no link can have been cut
-			o.network.heal(fault.Group)
+		if c.network != nil { // otherwise no link can have been cut
+			c.network.heal(fault.Group)
 		}
 		return fault, nil
 	default:
-		return fault, o.transfer(ctx, fault.Group)
+		return fault, c.transfer(ctx, fault.Group)
 	}
 }
 
 // restart starts the killed replicas that match.
-func (o *Own) restart(matches func(process.Node) bool) (err error) {
-	o.killed = slices.DeleteFunc(o.killed, func(node process.Node) bool {
+func (c *Cluster) restart(matches func(process.Node) bool) (err error) {
+	c.killed = slices.DeleteFunc(c.killed, func(node process.Node) bool {
 		if !matches(node) {
 			return false
 		}
-		failure := o.cluster.Restart(node)
+		failure := c.cluster.Restart(node)
 		err = errors.Join(err, failure)
 		return failure == nil
 	})
 	return err
 }
 
-func (o *Own) transfer(ctx context.Context, group uint32) error {
-	for _, of := range o.cluster.Groups() {
+func (c *Cluster) transfer(ctx context.Context, group uint32) error {
+	for _, of := range c.cluster.Groups() {
 		if of.ID == group {
-			_, err := operator.Transfer(ctx, of, 0, o.cluster.Dial()...)
+			_, err := operator.Transfer(ctx, of, 0, c.cluster.Dial()...)
 			return err
 		}
 	}
 	return fmt.Errorf("%w: there is no group %d", ErrOptions, group)
 }
 
-// repair ends all faults, and waits until the cluster is whole.
-func (o *Own) repair(ctx context.Context) error {
-	if err := o.restart(func(process.Node) bool { return true }); err != nil {
+// repair undoes all faults, and waits until the cluster is healthy.
+func (c *Cluster) repair(ctx context.Context) error {
+	if err := c.restart(func(process.Node) bool { return true }); err != nil {
 		return err
 	}
-	if o.network != nil {
-		for _, group := range o.cluster.Groups() {
-			o.network.heal(group.ID)
+	if c.network != nil {
+		for _, group := range c.cluster.Groups() {
+			c.network.heal(group.ID)
 		}
 	}
 	limited, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()
-	return o.cluster.AwaitWhole(limited)
+	return c.cluster.AwaitWhole(limited)
 }
 
-// Close ends the processes and removes their directories.
-func (o *Own) Close() error {
+// Close stops the processes and removes their directories.
+func (c *Cluster) Close() error {
 	var err error
-	if o.cluster != nil {
-		err = o.cluster.Close()
+	if c.cluster != nil {
+		err = c.cluster.Close()
 	}
-	if o.network != nil {
-		err = errors.Join(err, o.network.Close())
+	if c.network != nil {
+		err = errors.Join(err, c.network.Close())
 	}
-	return errors.Join(err, os.RemoveAll(o.directory))
+	return errors.Join(err, os.RemoveAll(c.directory))
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/viewline/viewline/clerk"
 )
 
-// deletePatience bounds one transaction of Delete or Count: a working cluster needs much less.
-const deletePatience = 10 * time.Second
+// deleteTimeout bounds one transaction of Delete or Count.
+const deleteTimeout = 10 * time.Second
 
-// deletesMax bounds the objects in one such transaction.
+// deletesMax bounds the keys in one such transaction.
 const deletesMax = 1000
 
-// Delete removes everything that a Run with these options may have written; it needs their Prefix. It stops when the
-// cluster does not answer, and may be called again.
+// Delete removes all keys that a Run with these options may have written; Prefix must be set. If the cluster does not
+// respond, it fails and can be retried.
 func Delete(ctx context.Context, target Target, options Options) error {
-	return eachPart(ctx, target, options, func(ctx context.Context, c *clerk.Clerk, oids []string) error {
+	return eachBatch(ctx, target, options, func(ctx context.Context, c *clerk.Clerk, oids []string) error {
 		return c.Update(ctx, func(tx *clerk.Txn) error {
 			var err error
 			for _, oid := range oids {
@@ -29,9 +29,9 @@ func Delete(ctx context.Context, target Target, options Options) error {
 	})
 }
 
-// Count returns how many objects there are of those that a Run with these options may have written.
+// Count returns how many of the keys that a Run with these options may have written exist.
 func Count(ctx context.Context, target Target, options Options) (count int, err error) {
-	err = eachPart(ctx, target, options, func(ctx context.Context, c *clerk.Clerk, oids []string) error {
+	err = eachBatch(ctx, target, options, func(ctx context.Context, c *clerk.Clerk, oids []string) error {
 		values, err := c.GetMulti(ctx, oids...)
 		for _, value := range values {
 			if value.Present {
@@ -43,13 +43,13 @@ func Count(ctx context.Context, target Target, options Options) (count int, err 
 	return count, err
 }
 
-// eachPart calls a function with all objects of a run, some at a time.
-func eachPart(ctx context.Context, target Target, options Options, do func(context.Context, *clerk.Clerk, []string) error) (err error) {
+// eachBatch calls do with the keys of a run, in batches.
+func eachBatch(ctx context.Context, target Target, options Options, do func(context.Context, *clerk.Clerk, []string) error) (err error) {
 	if options.Prefix == "" {
-		return fmt.Errorf("%w: without the prefix it is not known what the run has written", ErrOptions)
+		return fmt.Errorf("%w: the run's key prefix is required", ErrOptions)
 	}
 	options = options.WithDefaults()
-	limited, cancel := context.WithTimeout(ctx, deletePatience)
+	limited, cancel := context.WithTimeout(ctx, deleteTimeout)
 	defer cancel()
 	c, err := target.Dial(limited, clerk.Hooks{})
 	if err != nil {
@@ -65,7 +65,7 @@ func eachPart(ctx context.Context, target Target, options Options, do func(conte
 		count, nameOf = len(items), func(number int) string { return items[number] }
 	}
 	part := func(first int) error {
-		ctx, cancel := context.WithTimeout(ctx, deletePatience)
+		ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
 		defer cancel()
 		var oids []string
 		for number := first; number < min(first+deletesMax, count); number++ {
@@ -81,7 +81,7 @@ func eachPart(ctx context.Context, target Target, options Options, do func(conte
 	return nil
 }
 
-// itemsOf returns the names of the items that are left in the queue of a run.
+// itemsOf returns the keys of the items left in a run's queue.
 func itemsOf(ctx context.Context, c *clerk.Clerk, prefix string) (names []string, err error) {
 	err = c.View(ctx, func(s *clerk.Snapshot) error {
 		for item, err := range s.Scan(ctx, clerk.Prefix(prefix+"/"), clerk.ScanOptions{KeysOnly: true}) {

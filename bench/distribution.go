@@ -76,7 +76,8 @@ func (d Distribution) length(random *rand.Rand, least, most int) int {
 	return least + random.IntN(most-least+1)
 }
 
-// recordChooser numbers the records of a YCSB workload, and chooses among those whose insert has ended. It is safe for concurrent use.
+// recordChooser numbers the records of a YCSB workload, and chooses among those that are fully inserted. It is safe for
+// concurrent use.
 type recordChooser struct {
 	workload YCSB
 	space    uint64 // Zipfian hashes onto this many records, so that inserts do not change which are hot

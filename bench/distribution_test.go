@@ -76,8 +76,8 @@ func TestRequestDistributions(t *testing.T) {
 	}
 }
 
-// TestOnlyEndedInsertsAreChosen: a record is not chosen before its insert and all earlier ones have ended.
-func TestOnlyEndedInsertsAreChosen(t *testing.T) {
+// TestOnlyCompletedInsertsAreChosen: a record is not chosen before its insert and all earlier ones have ended.
+func TestOnlyCompletedInsertsAreChosen(t *testing.T) {
 	for _, distribution := range []Distribution{Zipfian, Latest, Exponential} {
 		c := newRecordChooser(parsed(t, "recordcount=10\nupdateproportion=0\ninsertproportion=0.05\nrequestdistribution="+string(distribution)), 100)
 		first, second := c.beginInsert(), c.beginInsert()

@@ -1,7 +1,10 @@
-// Package bench measures transactions under contention, and checks the results: every run is recorded and replayed in
-// timestamp order, and its figures count only with the verdict SERIALIZABLE.
+// Package bench measures and verifies transactions under contention. Every run is recorded and replayed in timestamp
+// order, and its figures count only with the verdict SERIALIZABLE.
 //
-// Load is closed-loop: each caller sends its next request after the last one was answered. Keys follow a Zipf
-// distribution of any skew. `viewline bench` is the command for it; no other package imports this one. A Recorder is
-// safe for concurrent use.
+// By default the load is closed-loop: each caller starts its next operation when the previous one returns. Keys follow
+// a Zipf distribution of any skew.
+//
+// Start reading at Run, which measures a Target with the given Options. StartCluster starts a Target of local
+// processes. `viewline bench` is the command for this package; package sweep runs many settings, and package report
+// plots them.
 package bench

@@ -17,8 +17,8 @@ import (
 // echoMethod is the only method of the baseline service.
 const echoMethod = "/viewline.bench.Echo/Echo"
 
-// Echo measures plain unary gRPC calls over loopback, with both ends in this process. It shows what the machine can
-// do at that moment, as a baseline for a run's figures: no consistency, no disk, no second hop.
+// Echo measures unary gRPC calls over loopback, with both ends in this process. It is a baseline for the machine's
+// current speed, without replication, disk or a second hop.
 func Echo(ctx context.Context, callers, bytes int, duration time.Duration) (result *Result, err error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -11,14 +11,14 @@ import (
 
 // The actions of a Fault.
 const (
-	kill     = "kill"     // ends a replica's process, as kill -9 does
-	restart  = "restart"  // starts all killed replicas of the group
-	cut      = "cut"      // cuts the links between a replica and the rest of its group
-	heal     = "heal"     // restores all links of the group
-	handOver = "transfer" // makes another replica the primary
+	kill            = "kill"     // sends SIGKILL to a replica's process
+	restart         = "restart"  // starts all killed replicas of the group
+	cut             = "cut"      // cuts the links between a replica and the rest of its group
+	heal            = "heal"     // restores all links of the group
+	transferPrimary = "transfer" // makes another replica the primary
 )
 
-// Fault is something that happens to the cluster during the measured part.
+// Fault is a failure, or a repair, that is injected during the measurement.
 type Fault struct {
 	Action string `json:"action"`
 	// Replica is a number, or 0 for the primary.
@@ -28,7 +28,7 @@ type Fault struct {
 	At    time.Duration `json:"at_ns"`
 }
 
-// String returns the fault in the words of ParseFaults.
+// String formats the fault in the syntax of ParseFaults.
 func (f Fault) String() string {
 	words := []string{f.Action}
 	if needsReplica(f.Action) {
@@ -59,10 +59,10 @@ func needsReplica(action string) bool { return action == kill || action == cut }
 //	heal at 12s
 //	transfer of coordinator at 15s
 //
-// Without "of" they mean shard 1. Its errors are ErrOptions and name the line.
+// The default group is shard 1. Errors match ErrOptions and name the line.
 func ParseFaults(r io.Reader) ([]Fault, error) {
 	var faults []Fault
-	err := sentences(r, func(words []string) error {
+	err := eachStatement(r, func(words []string) error {
 		fault, err := parseFault(words)
 		faults = append(faults, fault)
 		return err
@@ -73,8 +73,8 @@ func ParseFaults(r io.Reader) ([]Fault, error) {
 
 func parseFault(words []string) (Fault, error) {
 	fault := Fault{Action: words[0], Group: 1}
-	if !slices.Contains([]string{kill, restart, cut, heal, handOver}, fault.Action) {
-		return fault, fmt.Errorf("%q is none of kill, restart, cut, heal, transfer", words[0])
+	if !slices.Contains([]string{kill, restart, cut, heal, transferPrimary}, fault.Action) {
+		return fault, fmt.Errorf("unknown action %q; use kill, restart, cut, heal or transfer", words[0])
 	}
 	said := map[string]bool{}
 	for words = words[1:]; len(words) > 0; {
@@ -82,19 +82,19 @@ func parseFault(words []string) (Fault, error) {
 		if err != nil {
 			return fault, err
 		}
-		part := strings.Replace(words[0], "primary", "replica", 1) // both say which replica
+		part := strings.Replace(words[0], "primary", "replica", 1) // both select the replica
 		if said[part] {
-			return fault, fmt.Errorf("%q is too much: one fault has one replica, one group and one time", strings.Join(words[:taken], " "))
+			return fault, fmt.Errorf("duplicate %q: a fault has one replica, one group and one time", strings.Join(words[:taken], " "))
 		}
 		said[part], words = true, words[taken:]
 	}
 	if !said["at"] {
-		return fault, fmt.Errorf("it lacks a time, such as: at 5s")
+		return fault, fmt.Errorf("missing time, such as: at 5s")
 	}
 	return fault, nil
 }
 
-// read reads the next part of a sentence, and returns how many words that was.
+// read parses the next clause of a fault, and returns the number of words consumed.
 func (f *Fault) read(words []string) (taken int, err error) {
 	next := func(i int) string {
 		if i < len(words) {
@@ -105,7 +105,7 @@ func (f *Fault) read(words []string) (taken int, err error) {
 	number := func(word, what string) uint32 {
 		n, failed := strconv.ParseUint(word, 10, 32)
 		if failed != nil || n == 0 {
-			err = fmt.Errorf("%q is no %s's number", word, what)
+			err = fmt.Errorf("%q is not a %s number", word, what)
 		}
 		return uint32(n)
 	}
@@ -113,8 +113,8 @@ func (f *Fault) read(words []string) (taken int, err error) {
 	case words[0] == "primary" && needsReplica(f.Action):
 		return 1, nil
 	case words[0] == "replica" && needsReplica(f.Action):
-		if f.Replica = number(next(1), "replica"); f.Replica > ownReplicas {
-			err = fmt.Errorf("there is no replica %d: they are 1 to %d", f.Replica, ownReplicas)
+		if f.Replica = number(next(1), "replica"); f.Replica > groupSize {
+			err = fmt.Errorf("there is no replica %d: they are 1 to %d", f.Replica, groupSize)
 		}
 		return 2, err
 	case words[0] == "of" && next(1) == "coordinator":
@@ -124,9 +124,9 @@ func (f *Fault) read(words []string) (taken int, err error) {
 		f.Group = number(next(2), "shard")
 		return 3, err
 	case words[0] == "at":
-		f.At, err = period(next(1))
+		f.At, err = parseDuration(next(1))
 		return 2, err
 	default:
-		return 0, fmt.Errorf("%q is not understood; it may be: %v at 5s", words[0], Fault{Action: f.Action, Group: 1})
+		return 0, fmt.Errorf("unexpected %q; a valid fault is: %v at 5s", words[0], Fault{Action: f.Action, Group: 1})
 	}
 }

@@ -9,24 +9,24 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Keyspace has the objects of one run, from the hottest one on, and the shard of each. It is safe for concurrent use.
+// Keyspace lists the keys of one run, hottest first, with the shard of each. It is safe for concurrent use.
 type Keyspace struct {
 	prefix string
-	names  int // those of the objects that a run inserts too
-	step   int // from the name of an object to that of the next one
+	names  int // the number of keys, including those reserved for inserts
+	step   int // the distance in key order between consecutive ranks
 	oids   []string
 	shards []txn.ShardID
 }
 
 func oidOf(prefix string, key int) string { return fmt.Sprintf("%s/%08d", prefix, key) }
 
-// NewKeyspace names this many objects, from PREFIX/00000000. shardOf returns the shard of each.
+// NewKeyspace creates count keys, from PREFIX/00000000. shardOf returns the shard of a key.
 func NewKeyspace(prefix string, count int, shardOf func(string) txn.ShardID) *Keyspace {
 	return newKeyspace(prefix, count, count, false, shardOf)
 }
 
-// newKeyspace is NewKeyspace with more names than objects, for those that are inserted. If ordered, the names ascend with the
-// objects' numbers.
+// newKeyspace is NewKeyspace with names-count further keys reserved for inserts. If ordered is set, the keys ascend
+// with their numbers.
 func newKeyspace(prefix string, count, names int, ordered bool, shardOf func(string) txn.ShardID) *Keyspace {
 	k := &Keyspace{prefix: prefix, names: names, oids: make([]string, count), shards: make([]txn.ShardID, count)}
 	for k.step = int(float64(names) * (math.Phi - 1)); commonDivisor(k.step, names) > 1; {
@@ -49,21 +49,21 @@ func commonDivisor(a, b int) int {
 	return a
 }
 
-// oid returns the name of an object by its number. Numbers that follow each other are far apart in the order of the names, so that
-// neither the hottest objects nor the inserted ones lie side by side, and on one shard.
+// oid returns the key with this number. Consecutive numbers are far apart in key order, so that neither the hottest
+// keys nor the inserted ones cluster on one shard.
 func (k *Keyspace) oid(number int) string { return oidOf(k.prefix, number*k.step%k.names) }
 
-// OIDs returns all objects. The slice must not be changed.
+// OIDs returns all keys. The caller must not modify the slice.
 func (k *Keyspace) OIDs() []string { return k.oids }
 
-// suits returns an ErrOptions if some operations of a run would not find enough objects on one shard, or none on a second one.
-func (k *Keyspace) suits(o Options) error {
-	objects, on := o.objects(), map[txn.ShardID]int{}
+// validate returns an ErrOptions if an operation could not find enough keys on one shard, or any on a second shard.
+func (k *Keyspace) validate(o Options) error {
+	objects, on := o.keysPerOperation(), map[txn.ShardID]int{}
 	for _, shard := range k.shards {
 		on[shard]++
 	}
 	if objects > 1 && o.Shards > len(on) {
-		return fmt.Errorf("%w: a transaction is to touch %d shards, and all keys are on %d", ErrOptions, o.Shards, len(on))
+		return fmt.Errorf("%w: a transaction must touch %d shards, but the keys are on only %d", ErrOptions, o.Shards, len(on))
 	}
 	for shard, keys := range on {
 		if keys < objects && (o.Shards == 1 || o.OneShard > 0) {
@@ -73,11 +73,11 @@ func (k *Keyspace) suits(o Options) error {
 	return nil
 }
 
-// drawsMax bounds the random draws for one object. After that the next suitable object is taken, which is needed for
-// a very skewed distribution over few keys.
+// drawsMax bounds the random draws for one key. After that, the next eligible key is taken, which a very skewed
+// distribution over few keys needs.
 const drawsMax = 64
 
-// Draw picks different objects, all on one shard, or on at least two.
+// Draw picks count distinct keys: all on one shard if shards is 1, otherwise on at least two.
 func (k *Keyspace) Draw(z *Zipf, random *rand.Rand, count, shards int) []string {
 	chosen := make([]int, 0, count)
 	for len(chosen) < count {
@@ -123,5 +123,5 @@ func (k *Keyspace) drawOne(z *Zipf, random *rand.Rand, chosen []int, shards int)
 			return key
 		}
 	}
-	return start // not after suits
+	return start // unreachable after validate
 }

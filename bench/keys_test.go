@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-func TestDrawKeepsToItsShards(t *testing.T) {
+func TestDrawRespectsTheSpread(t *testing.T) {
 	shardOf := func(oid string) txn.ShardID { return txn.ShardID(1 + oid[len(oid)-1]%2) }
 	for _, theta := range []float64{0, 0.99, 5} {
 		random := rand.New(rand.NewPCG(1, 1))
@@ -33,10 +33,10 @@ func TestDrawKeepsToItsShards(t *testing.T) {
 	}
 }
 
-// TestRangedShardsHaveEqualParts of the objects, of the hottest ones, and of those that are inserted.
+// Each shard gets an equal share of all keys, of the hottest ones, and of the inserted ones.
 func TestRangedShardsHaveEqualParts(t *testing.T) {
 	const names, shards = 2000, 3
-	layout, err := OwnOptions{Shards: shards, Ranged: names}.layout("d")
+	layout, err := ClusterOptions{Shards: shards, Ranged: names}.layout("d")
 	require.NoError(t, err)
 	require.Len(t, layout.Splits, shards-1)
 	k := newKeyspace(RangedPrefix, names/2, names, false, func(string) txn.ShardID { return 1 })
@@ -74,10 +74,10 @@ func TestShardsWithTooFewKeys(t *testing.T) {
 		{on(1, 1, 1, 2), Options{Kind: Transfer}, "4 keys are too few: shard 2 has 1 of them, and a transaction needs 2"},
 		{on(1, 1, 1, 2), Options{Kind: Transfer, Shards: 2}, ""},
 		{on(1, 1, 1, 2), Options{Kind: Transfer, Shards: 2, OneShard: 0.5}, "shard 2 has 1 of them"},
-		{on(1, 1, 1, 1), Options{Kind: Transfer, Shards: 2}, "a transaction is to touch 2 shards, and all keys are on 1"},
+		{on(1, 1, 1, 1), Options{Kind: Transfer, Shards: 2}, "a transaction must touch 2 shards, but the keys are on only 1"},
 		{on(1, 1, 1, 2), Options{Kind: Get, Shards: 2}, ""},
 	} {
-		err := c.keys.suits(c.options.WithDefaults())
+		err := c.keys.validate(c.options.WithDefaults())
 		if c.message == "" {
 			require.NoError(t, err)
 			continue
@@ -87,7 +87,7 @@ func TestShardsWithTooFewKeys(t *testing.T) {
 	}
 }
 
-func TestAPartOfTheTransactionsTouchesOneShard(t *testing.T) {
+func TestOneShardFraction(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for _, part := range []float64{0, 0.25, 1} {
 		one := 0

@@ -19,8 +19,8 @@ import (
 // link is a connection to a node, from another replica of its group or, if from is zero, from the clients.
 type link struct{ from, to process.Node }
 
-// network has a proxy on each link between the replicas of a group, and between the clients and each node. The links between groups
-// have none: no transaction waits for them.
+// network has a proxy on each link between the replicas of a group, and between the clients and each node. Links
+// between groups have none, because no transaction waits for them.
 type network struct {
 	regions *Regions
 	proxies map[link]*faultproxy.Proxy
@@ -66,7 +66,7 @@ func (n *network) add(l link, address string) error {
 	return nil
 }
 
-// conditions returns those of a link that is not cut.
+// conditions returns the delay of a healthy link.
 func (n *network) conditions(l link) faultproxy.Conditions {
 	if n.regions == nil {
 		return faultproxy.Conditions{}
@@ -109,7 +109,7 @@ func (n *network) launch(node process.Node, command *exec.Cmd) error {
 	return command.Start()
 }
 
-// dialOptions are the clients': they reach each node through its proxy.
+// dialOptions route a client's connections through the proxies.
 func (n *network) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 		if via := n.via[n.clients[address]]; via != "" {
@@ -119,7 +119,7 @@ func (n *network) dialOptions() []grpc.DialOption {
 	})}
 }
 
-// Close ends all proxies.
+// Close stops all proxies.
 func (n *network) Close() (err error) {
 	for _, proxy := range n.proxies {
 		err = errors.Join(err, proxy.Close())

@@ -17,13 +17,13 @@ type Kind string
 
 // The kinds.
 const (
-	// Transaction reads some objects and writes some of them, in one update transaction.
+	// Transaction reads some keys and writes some of them, in one read-write transaction.
 	Transaction Kind = "txn"
-	// Put writes one object, without reading it.
+	// Put writes one key without reading it.
 	Put Kind = "put"
-	// Get reads one object in a new snapshot.
+	// Get reads one key in a new snapshot.
 	Get Kind = "get"
-	// Counter adds 1 to an object, by default to one that all callers share.
+	// Counter increments a key. By default all callers share one.
 	Counter Kind = "counter"
 	// Transfer moves 1 from one account to another.
 	Transfer Kind = "transfer"
@@ -31,7 +31,7 @@ const (
 	Append Kind = "append"
 	// Queue adds an item to a queue and takes one.
 	Queue Kind = "queue"
-	// Retwis is the mixture of a small Twitter.
+	// Retwis is the Twitter-like mix from the TAPIR paper.
 	Retwis Kind = "retwis"
 	// RunYCSB is the core workload of YCSB that Options.YCSB describes.
 	RunYCSB Kind = "ycsb"
@@ -42,10 +42,10 @@ func Kinds() []Kind {
 	return []Kind{Transaction, Put, Get, Counter, Transfer, Append, Queue, Retwis, RunYCSB}
 }
 
-// retwisObjects is how many objects the largest transaction of Retwis has.
-const retwisObjects = 10
+// retwisKeysMax is the number of keys in the largest Retwis transaction.
+const retwisKeysMax = 10
 
-// The largest values of some options. What is larger needs more memory than there is, or changes nothing.
+// Upper bounds of Options. Larger values would exhaust memory or make no difference.
 const (
 	callersMax = 100_000
 	keysMax    = 100_000_000
@@ -59,44 +59,45 @@ var ErrOptions = errors.New("bench: bad options")
 // Options describe one run. The zero value is useful.
 type Options struct {
 	Kind Kind `json:"kind"`
-	// Reads and Writes are the numbers of objects in one Transaction; the written objects are the first ones of those
-	// that are read. Default 2 and 2.
+	// Reads and Writes are the numbers of keys in one Transaction. It writes the first of the keys that it reads.
+	// Default 2 and 2.
 	Reads  int `json:"reads"`
 	Writes int `json:"writes"`
 	// Shards is how many shards one transaction touches: 1 (default) or 2.
 	Shards int `json:"shards"`
-	// OneShard is the part of the transactions that touch one shard all the same, from 0 to 1.
+	// OneShard is the fraction of transactions that touch only one shard although Shards is 2.
 	OneShard float64 `json:"one_shard,omitempty"`
 	// Callers is the number of concurrent operations (default 64), divided among Clerks clerks (default 1).
 	Callers int `json:"callers"`
 	Clerks  int `json:"clerks"`
-	// Rate is the number of operations that begin in a second, at even intervals (an open loop). Latency is measured from the time at
-	// which an operation was due, even if no caller was free then. 0: a caller begins its next operation when the last one has ended.
+	// Rate is the number of operations started per second, at even intervals (an open loop). Latency is measured from
+	// the time an operation was due, even if no caller was free then. 0 means a closed loop.
 	Rate float64 `json:"rate,omitempty"`
-	// Theta is the skew of the keys, from 0 (uniform).
+	// Theta is the Zipf skew of the keys; 0 is uniform.
 	Theta float64 `json:"theta"`
-	// Keys is the number of objects (default 100,000; 1 for Counter; without effect for Queue), ValueBytes the size of each value (default 128).
+	// Keys is the number of keys (default 100,000; 1 for Counter; ignored for Queue). ValueBytes is the size of each
+	// value (default 128).
 	Keys       int `json:"keys"`
 	ValueBytes int `json:"value_bytes"`
 	// YCSB is the workload of RunYCSB, which has records, fields and a distribution instead of Keys, ValueBytes and Theta.
 	YCSB *YCSB `json:"ycsb,omitempty"`
-	// Prefix begins the names of the run's objects, PREFIX/00000000 and so on, which must not exist yet. They stay
-	// after the run, until Delete. Default: a random one.
+	// Prefix starts the run's keys, PREFIX/00000000 and so on, which must not exist yet. They remain until Delete.
+	// Default: random.
 	Prefix string `json:"prefix,omitempty"`
-	// WarmUp is how long the load runs before the measured part, Duration how long that takes; default 5 s.
+	// WarmUp is how long the load runs before the measurement, and Duration how long it is measured (default 5 s).
 	WarmUp   time.Duration `json:"warm_up,omitempty"`
 	Duration time.Duration `json:"duration"`
-	// Operations ends the measured part after this many operations, if Duration has not ended it before. 0: no limit.
+	// Operations ends the measurement after this many operations, unless Duration ends it first. 0: no limit.
 	Operations int `json:"operations,omitempty"`
-	// Faults happen during the measured part, in this order. They need a cluster that was started for the run. The costs of a
-	// commit are not measured then, because a process that ends takes its counters with it.
+	// Faults are injected during the measurement, in this order. They need a cluster that was started for the run. The
+	// cost per commit is then not measured, because a killed process loses its counters.
 	Faults []Fault `json:"faults,omitempty"`
-	// Seed determines everything random.
+	// Seed seeds all random choices.
 	Seed uint64 `json:"seed"`
-	// RecordMax ends the run early when this many transactions are recorded. One that has read many objects counts as one for each
-	// ten of them. Default 2,000,000.
+	// RecordMax ends the run early when this many transactions are recorded. A large transaction counts once per ten
+	// keys read. Default 2,000,000.
 	RecordMax int `json:"record_max"`
-	// Progress is called after each second of the measured part, from one goroutine.
+	// Progress is called after each second of the measurement, from one goroutine.
 	Progress func(Second) `json:"-"`
 }
 
@@ -131,22 +132,22 @@ func (o Options) WithDefaults() Options {
 	return o
 }
 
-// objects returns the largest number of objects in one operation.
-func (o Options) objects() int {
+// keysPerOperation returns the largest number of keys in one operation.
+func (o Options) keysPerOperation() int {
 	switch o.Kind {
 	case Transaction:
 		return max(o.Reads, o.Writes)
 	case Transfer:
 		return 2
 	case Retwis:
-		return retwisObjects
+		return retwisKeysMax
 	default:
 		return 1
 	}
 }
 
-// Names returns how many objects a run may write, including those that are loaded first: PREFIX/00000000 and so on. The items of
-// Queue have other names, of which nothing is left after the run.
+// Names returns how many keys a run may write, including the preloaded ones: PREFIX/00000000 and so on. It is 0 for
+// Queue, whose items have other keys and are all taken by the end of the run.
 func (o Options) Names() int {
 	if o.Kind == Queue {
 		return 0
@@ -155,25 +156,25 @@ func (o Options) Names() int {
 	return o.Keys + o.insertKeys()
 }
 
-// Validate returns an ErrOptions for the first mistake, or nil.
+// Validate returns an ErrOptions for the first invalid field, or nil.
 func (o Options) Validate() error {
 	o = o.WithDefaults()
-	objects := o.objects()
+	objects := o.keysPerOperation()
 	switch {
 	case !slices.Contains(Kinds(), o.Kind):
-		return fmt.Errorf("%w: kind %q is none of %v", ErrOptions, o.Kind, Kinds())
+		return fmt.Errorf("%w: unknown kind %q; the kinds are %v", ErrOptions, o.Kind, Kinds())
 	case (o.Kind == RunYCSB) != (o.YCSB != nil):
-		return fmt.Errorf("%w: kind %s and a workload of YCSB belong together", ErrOptions, RunYCSB)
+		return fmt.Errorf("%w: kind %s requires a YCSB workload, and no other kind accepts one", ErrOptions, RunYCSB)
 	case o.Reads < 0 || o.Writes < 0 || objects > txn.KeysMax:
 		return fmt.Errorf("%w: %d reads and %d writes, need 0 to %d of each", ErrOptions, o.Reads, o.Writes, txn.KeysMax)
 	case o.Shards < 1 || o.Shards > 2:
 		return fmt.Errorf("%w: a transaction touches 1 or 2 shards, not %d", ErrOptions, o.Shards)
 	case !(o.OneShard >= 0 && o.OneShard <= 1):
-		return fmt.Errorf("%w: %g of the transactions on one shard; it must be from 0 to 1", ErrOptions, o.OneShard)
+		return fmt.Errorf("%w: the fraction of single-shard transactions is %g; it must be from 0 to 1", ErrOptions, o.OneShard)
 	case o.OneShard > 0 && o.Shards == 1:
-		return fmt.Errorf("%w: a part of the transactions on one shard needs others that touch 2", ErrOptions)
+		return fmt.Errorf("%w: a fraction of single-shard transactions requires a spread of 2 shards", ErrOptions)
 	case o.Shards > objects && o.Kind != Put && o.Kind != Get:
-		return fmt.Errorf("%w: an operation of kind %s has too few objects for %d shards", ErrOptions, o.Kind, o.Shards)
+		return fmt.Errorf("%w: an operation of kind %s has too few keys for %d shards", ErrOptions, o.Kind, o.Shards)
 	case o.Keys > 0 && objects > 1 && o.Keys < 4*objects:
 		return fmt.Errorf("%w: %d keys are too few for %d in a transaction, need %d", ErrOptions, o.Keys, objects, 4*objects)
 	case txn.CheckOID(oidOf(o.Prefix, 0)) != nil:
@@ -190,7 +191,7 @@ func (o Options) Validate() error {
 	return o.validateFaults()
 }
 
-// validateNumbers checks those that have a smallest and a largest value. objects is how many an operation has.
+// validateNumbers checks the numeric ranges. objects is the number of keys per operation.
 func (o Options) validateNumbers(objects int) error {
 	rateMin := 0.0
 	if o.Rate != 0 {
@@ -211,14 +212,14 @@ func (o Options) validateNumbers(objects int) error {
 		{"operations", float64(o.Operations), 0, math.MaxInt},
 		{"recorded transactions", float64(o.RecordMax), 1, math.MaxInt32},
 	} {
-		if !(number.value >= number.least && number.value <= number.most) { // not a number is neither
+		if !(number.value >= number.least && number.value <= number.most) { // also rejects NaN
 			return fmt.Errorf("%w: %s: %s, need %s to %s", ErrOptions, number.name, plain(number.value), plain(number.least), plain(number.most))
 		}
 	}
 	return nil
 }
 
-// plain writes a number without an exponent, unless it is absurd.
+// plain formats a number without an exponent, unless it is huge.
 func plain(n float64) string {
 	if math.Abs(n) > 1e15 {
 		return fmt.Sprint(n)
@@ -232,7 +233,7 @@ func (o Options) validateFaults() error {
 	}
 	for _, fault := range o.Faults {
 		if fault.At >= o.Duration {
-			return fmt.Errorf("%w: %v is at %v, and the run lasts %v", ErrOptions, fault, fault.At, o.Duration)
+			return fmt.Errorf("%w: %v is at %v, but the run lasts only %v", ErrOptions, fault, fault.At, o.Duration)
 		}
 	}
 	return nil

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/internal/textfile"
 )
 
-// eachLine passes each line of a small text file. Its errors are ErrOptions and name the line.
+// eachLine calls take for each line of a small text file. Its errors match ErrOptions and name the line.
 func eachLine(r io.Reader, take func(line string) error) error {
 	lines := textfile.NewScanner(r)
 	number := 1
@@ -27,8 +27,8 @@ func eachLine(r io.Reader, take func(line string) error) error {
 	return nil
 }
 
-// sentences passes the words of each line, in lower case, without comments (#) and empty lines.
-func sentences(r io.Reader, take func(words []string) error) error {
+// eachStatement calls take with the lower-case words of each line. It skips comments (#) and blank lines.
+func eachStatement(r io.Reader, take func(words []string) error) error {
 	return eachLine(r, func(line string) error {
 		text, _, _ := strings.Cut(line, "#")
 		if words := strings.Fields(strings.ToLower(text)); len(words) > 0 {
@@ -38,11 +38,11 @@ func sentences(r io.Reader, take func(words []string) error) error {
 	})
 }
 
-// period reads a duration that is not negative.
-func period(word string) (time.Duration, error) {
+// parseDuration parses a non-negative duration.
+func parseDuration(word string) (time.Duration, error) {
 	duration, err := time.ParseDuration(word)
 	if err != nil || duration < 0 {
-		return 0, fmt.Errorf("%q is no time such as 5s or 80ms", word)
+		return 0, fmt.Errorf("%q is not a duration such as 5s or 80ms", word)
 	}
 	return duration, nil
 }

@@ -23,25 +23,25 @@ func TestParseRegions(t *testing.T) {
 	again, err := ParseRegions(strings.NewReader(strings.ReplaceAll(regions.String(), ", ", "\n")))
 	require.NoError(t, err)
 	require.Equal(t, regions, again)
-	require.Zero(t, regions.leader())
+	require.Zero(t, regions.primaryReplica())
 	regions, err = ParseRegions(strings.NewReader(threeRegions + "PRIMARIES in Asia"))
 	require.NoError(t, err)
-	require.Equal(t, uint32(3), regions.leader())
+	require.Equal(t, uint32(3), regions.primaryReplica())
 	whole := "replica 1 in a\nreplica 2 in a\nreplica 3 in b\nclients in b\n"
 	for text, message := range map[string]string{
 		"replica 9 in eu":                 `line 1: there is no replica "9": they are 1 to 3`,
-		"replica 1 in a\nreplica 1 in b":  "line 2: replica 1 is in a already",
-		"clients in a\nclients in a":      "line 2: the clients are in a already",
-		"a b 80":                          `line 1: "80" is no time such as 5s or 80ms`,
-		"a b -80ms":                       `"-80ms" is no time`,
-		"a b 501ms":                       "line 1: 501ms between a and b is too long: a group keeps no primary with more than 500ms",
-		"a b 1ms\nb a 1ms":                "line 2: b and a have a round trip already",
-		"\n\nthree regions":               "line 3: [\"three\" \"regions\"] is none of",
+		"replica 1 in a\nreplica 1 in b":  "line 2: replica 1 is already in a",
+		"clients in a\nclients in a":      "line 2: the clients are already in a",
+		"a b 80":                          `line 1: "80" is not a duration such as 5s or 80ms`,
+		"a b -80ms":                       `"-80ms" is not a duration`,
+		"a b 501ms":                       "line 1: 501ms between a and b is too long: a group cannot keep a primary with round trips above 500ms",
+		"a b 1ms\nb a 1ms":                "line 2: b and a already have a round-trip time",
+		"\n\nthree regions":               "line 3: unexpected [\"three\" \"regions\"]; use one of",
 		"":                                "the regions lack a line: clients in REGION",
 		"clients in a\nreplica 1 in a":    "the regions lack a line: replica 2 in REGION",
 		whole + "a b 1ms\nprimaries in c": "the primaries cannot be in c, which has no replica",
-		whole:                             "the regions lack the round trip of a b",
-		whole + "a b 1ms\nb mars 180ms\n": "the regions have a round trip of b mars, where nothing is",
+		whole:                             "the regions lack the round-trip time for a b",
+		whole + "a b 1ms\nb mars 180ms\n": "the round trip b mars names a region without replicas or clients",
 	} {
 		_, err := ParseRegions(strings.NewReader(text))
 		require.ErrorIs(t, err, ErrOptions, text)
@@ -51,7 +51,7 @@ func TestParseRegions(t *testing.T) {
 
 func TestParseFaults(t *testing.T) {
 	faults, err := ParseFaults(strings.NewReader("heal at 12s\nKill Primary at 5s\nat 5s restart # is no sentence\n"))
-	require.ErrorContains(t, err, `line 3: "at" is none of kill, restart, cut, heal, transfer`)
+	require.ErrorContains(t, err, `line 3: unknown action "at"; use kill, restart, cut, heal or transfer`)
 	require.Len(t, faults, 3)
 	faults, err = ParseFaults(strings.NewReader(
 		"heal of shard 2 at 12s\r\nKill Primary at 5s\r\ncut replica 2 of shard 2 at 10s\r\nrestart at 8s\r\ntransfer at 15s of coordinator\r\n"))
@@ -65,19 +65,19 @@ func TestParseFaults(t *testing.T) {
 		"transfer of coordinator at 15s",
 	}, said)
 	for text, message := range map[string]string{
-		"kill primary":                  "line 1: it lacks a time, such as: at 5s",
-		"kill primary at noon":          `"noon" is no time such as 5s or 80ms`,
-		"kill primary at":               `"" is no time`,
-		"kill replica one at 5s":        `"one" is no replica's number`,
-		"kill replica":                  `"" is no replica's number`,
+		"kill primary":                  "line 1: missing time, such as: at 5s",
+		"kill primary at noon":          `"noon" is not a duration such as 5s or 80ms`,
+		"kill primary at":               `"" is not a duration`,
+		"kill replica one at 5s":        `"one" is not a replica number`,
+		"kill replica":                  `"" is not a replica number`,
 		"kill replica 4 at 5s":          "there is no replica 4: they are 1 to 3",
-		"heal primary at 5s":            `"primary" is not understood; it may be: heal of shard 1 at 5s`,
-		"kill primary now at 5s":        `"now" is not understood; it may be: kill primary of shard 1 at 5s`,
-		"kill primary at 1s at 2s":      `"at 2s" is too much: one fault has one replica, one group and one time`,
-		"kill primary replica 2 at 1s":  `"replica 2" is too much`,
-		"cut primary of shard 0 at 1s":  `"0" is no shard's number`,
-		"kill primary of shard at 5s":   `"at" is no shard's number`,
-		"# a comment\ndestroy it at 1s": `line 2: "destroy" is none of kill`,
+		"heal primary at 5s":            `unexpected "primary"; a valid fault is: heal of shard 1 at 5s`,
+		"kill primary now at 5s":        `unexpected "now"; a valid fault is: kill primary of shard 1 at 5s`,
+		"kill primary at 1s at 2s":      `duplicate "at 2s": a fault has one replica, one group and one time`,
+		"kill primary replica 2 at 1s":  `duplicate "replica 2"`,
+		"cut primary of shard 0 at 1s":  `"0" is not a shard number`,
+		"kill primary of shard at 5s":   `"at" is not a shard number`,
+		"# a comment\ndestroy it at 1s": `line 2: unknown action "destroy"; use kill`,
 	} {
 		_, err := ParseFaults(strings.NewReader(text))
 		require.ErrorIs(t, err, ErrOptions, text)

@@ -41,7 +41,7 @@ func YCSBOf(letter string) (YCSB, error) {
 	case "f":
 		workload.Read, workload.ReadModifyWrite = 0.5, 0.5
 	default:
-		return YCSB{}, fmt.Errorf("%w: %q is no standard workload of YCSB, which are a to f", ErrOptions, letter)
+		return YCSB{}, fmt.Errorf("%w: %q is not a standard YCSB workload (a to f)", ErrOptions, letter)
 	}
 	return workload, nil
 }
@@ -67,7 +67,7 @@ func ParseYCSBFile(r io.Reader) (YCSBFile, error) {
 		}
 		for known := range setters {
 			if editDistance(known, strings.ToLower(key)) <= len(known)/5 {
-				return fmt.Errorf("it is no property of YCSB's core workload; did you mean %s?", known)
+				return fmt.Errorf("not a property of YCSB's core workload; did you mean %s?", known)
 			}
 		}
 		if !alwaysHolds(key, value) && !slices.Contains(p.Ignored, key) {
@@ -85,7 +85,7 @@ func ParseYCSBFile(r io.Reader) (YCSBFile, error) {
 	return p.YCSBFile, p.Workload.validate()
 }
 
-// alwaysHolds reports whether a property asks for what every run does.
+// alwaysHolds reports whether a property requests the behaviour that every run has.
 func alwaysHolds(key, value string) bool {
 	return slices.Contains([]string{"readallfields=true", "writeallfields=true", "insertstart=0"}, strings.ToLower(key+"="+value))
 }
@@ -182,7 +182,7 @@ func (y *YCSB) validate() error {
 func integer(into *int, least, most int) func(string) error {
 	return func(value string) (err error) {
 		if *into, err = strconv.Atoi(value); err != nil || *into < least || *into > most {
-			return fmt.Errorf("%q is no number from %d to %d", value, least, most)
+			return fmt.Errorf("%q is not a number from %d to %d", value, least, most)
 		}
 		return nil
 	}
@@ -191,7 +191,7 @@ func integer(into *int, least, most int) func(string) error {
 func fraction(into *float64, most float64) func(string) error {
 	return func(value string) (err error) {
 		if *into, err = strconv.ParseFloat(value, 64); err != nil || !(*into >= 0 && *into <= most) {
-			return fmt.Errorf("%q is no number from 0 to %s", value, plain(most))
+			return fmt.Errorf("%q is not a number from 0 to %s", value, plain(most))
 		}
 		return nil
 	}
@@ -200,7 +200,7 @@ func fraction(into *float64, most float64) func(string) error {
 func oneOf[Word ~string](into *Word, words ...Word) func(string) error {
 	return func(value string) error {
 		if *into = Word(strings.ToLower(value)); !slices.Contains(words, *into) {
-			return fmt.Errorf("%q is none of %v", value, words)
+			return fmt.Errorf("%q is not one of %v", value, words)
 		}
 		return nil
 	}

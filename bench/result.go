@@ -7,7 +7,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Cost is what all processes of a cluster together have used since they started.
+// Cost is the total resource usage of a cluster's processes since they started.
 type Cost struct {
 	Fsyncs     uint64  `json:"fsyncs"`
 	Frames     uint64  `json:"frames"`
@@ -17,25 +17,25 @@ type Cost struct {
 // Result is the result of a run.
 type Result struct {
 	Options Options `json:"options"`
-	// Commits are the successful operations that ended in the measured part: transactions, puts or gets.
+	// Commits counts the transactions, puts or gets that succeeded during the measurement.
 	Commits          uint64            `json:"commits"`
 	Seconds          float64           `json:"seconds"`
 	CommitsPerSecond float64           `json:"commits_per_second"`
-	Aborts           map[string]uint64 `json:"aborts"` // executions that had to be repeated, by reason
+	Aborts           map[string]uint64 `json:"aborts"` // aborted attempts, by reason
 	AbortsPerCommit  float64           `json:"aborts_per_commit"`
-	// MostRuns is how many times the function of one transaction ran, at most, the warm-up included.
+	// MostRuns is the largest number of attempts of one transaction, including the warm-up.
 	MostRuns        uint64        `json:"most_runs,omitempty"`
 	P50             time.Duration `json:"p50_ns"`
 	P99             time.Duration `json:"p99_ns"`
 	Max             time.Duration `json:"max_ns"`
-	Latency         []Share       `json:"latency,omitempty"`
+	Latency         []Quantile    `json:"latency,omitempty"`
 	Series          Series        `json:"series"`
 	Events          []Event       `json:"events,omitempty"`
 	FsyncsPerCommit float64       `json:"fsyncs_per_commit"`
 	FramesPerCommit float64       `json:"frames_per_commit"`
 	// CPUPerThousand is the CPU time of the cluster's processes per 1,000 commits, in seconds.
 	CPUPerThousand float64 `json:"cpu_seconds_per_1000"`
-	// Unmeasured says why fsyncs, frames and CPU time are not known: a replica did not answer at the end.
+	// Unmeasured explains why fsyncs, frames and CPU time are missing: a replica did not respond at the end.
 	Unmeasured string `json:"unmeasured,omitempty"`
 	Failures   uint64 `json:"failures"`
 	// Recorded is the number of recorded and checked transactions. RecordingPerThousand is the time that recording took
@@ -52,30 +52,30 @@ const (
 	Baseline     = "baseline" // of Echo, which has nothing to check
 )
 
-// Event is a fault that was caused during the measured part, or its end.
+// Event is a fault that was injected or healed during the measurement.
 type Event struct {
-	At   time.Duration `json:"at_ns"` // since the measured part began
+	At   time.Duration `json:"at_ns"` // since the start of the measurement
 	What string        `json:"what"`
 }
 
-// ErrVoid means that a run proves nothing.
+// ErrVoid means that a run's figures are invalid, for example because nothing committed or an operation failed.
 var ErrVoid = errors.New("bench: void run")
 
 // ErrNotSerializable matches the errors of Run for a wrong result: a *check.Counterexample, or a broken invariant.
 var ErrNotSerializable = errors.New("bench: not strictly serializable")
 
-// shares returns the latency distribution at the quantiles that a plot needs.
-func shares(latency *hdrhistogram.Histogram) []Share {
-	var curve []Share
+// quantiles returns the latency distribution at the points that a plot needs.
+func quantiles(latency *hdrhistogram.Histogram) []Quantile {
+	var curve []Quantile
 	for _, share := range []float64{
 		0, 0.01, 0.05, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.75, 0.8, 0.85, 0.9, 0.925, 0.95, 0.975, 0.99, 0.995, 0.999, 0.9995, 0.9999, 1,
 	} {
-		curve = append(curve, Share{Share: share, Took: quantile(latency, share)})
+		curve = append(curve, Quantile{Share: share, Took: quantile(latency, share)})
 	}
 	return curve
 }
 
-// quantile returns the time within which this share of the operations ended.
+// quantile returns the latency that this fraction of the operations did not exceed.
 func quantile(latency *hdrhistogram.Histogram, share float64) time.Duration {
 	return time.Duration(latency.ValueAtQuantile(100*share)) * time.Microsecond
 }

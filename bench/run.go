@@ -18,19 +18,18 @@ import (
 
 // Target is the cluster that a run measures.
 type Target struct {
-	// Dial makes another clerk with these hooks.
+	// Dial connects a new clerk with these hooks.
 	Dial func(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error)
-	// Meter reads what the cluster has used so far.
+	// Meter returns the cluster's resource usage so far.
 	Meter func(ctx context.Context) (Cost, error)
-	// Inflict executes a fault, and returns it with the replica that it met. Repair ends all faults and waits until the cluster is
-	// whole. Both are nil for clusters that were not started for the run.
+	// Inflict injects a fault, and returns it with the number of the affected replica. Repair undoes all faults and
+	// waits until the cluster is healthy. Both are nil unless the cluster was started for the run.
 	Inflict func(ctx context.Context, fault Fault) (Fault, error)
 	Repair  func(ctx context.Context) error
 }
 
-// patience bounds one transaction of the load, and the wait for the last ones at the end of a run: a working cluster
-// needs much less.
-const patience = 30 * time.Second
+// operationTimeout bounds a transaction that loads keys, and the wait for operations in flight at the end of a run.
+const operationTimeout = 30 * time.Second
 
 // run is the state of a run.
 type run struct {
@@ -39,26 +38,27 @@ type run struct {
 	workload kindWorkload
 	callers  []*caller     // by client ID; nil before the client's first step
 	stopped  chan struct{} // closed when the callers must stop
-	measured *Result       // what Check completes
+	measured *Result       // Check adds the verdict
 	clerks   []*clerk.Clerk
 	recorder *Recorder
 	timeline *timeline
 	pace     pace
 
-	// For Options.Operations: how many have begun and ended in the measured part. counted is closed when all have ended.
+	// For Options.Operations: the operations started and completed during the measurement. counted is closed when all
+	// are complete.
 	begun, ended atomic.Int64
 	counted      chan struct{}
 
 	failures atomic.Uint64
 	mu       sync.Mutex
 	failure  error  // the first; guarded by mu
-	mostRuns uint64 // of a transaction's function
+	mostRuns uint64 // the most attempts of one transaction
 	events   []Event
 }
 
-// Run measures and checks. It returns ErrVoid if nothing happened or an outcome remained unknown, and ErrNotSerializable if
-// the history is not strictly serializable (with a *check.Counterexample) or the workload's invariant does not hold; the
-// result is valid in all these cases.
+// Run measures a workload and verifies its history. It returns ErrVoid if nothing committed or an operation failed, and
+// ErrNotSerializable if the history is not strictly serializable (with a *check.Counterexample) or the workload's
+// invariant is violated. The result is valid with either error.
 func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
@@ -82,12 +82,12 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 		}
 		r.clerks = append(r.clerks, c)
 	}
-	// The run uses new objects, so that its history begins without values.
+	// The run uses new keys, so that its history starts empty.
 	ordered := options.YCSB != nil && options.YCSB.Ordered
 	r.keys = newKeyspace(r.options.Prefix, min(r.options.Keys, r.options.Names()), r.options.Names(), ordered, func(oid string) txn.ShardID {
 		return txn.ShardID(r.clerks[0].ShardOf(oid))
 	})
-	if err := r.keys.suits(r.options); err != nil {
+	if err := r.keys.validate(r.options); err != nil {
 		return nil, err
 	}
 	var err error
@@ -110,7 +110,7 @@ func Run(ctx context.Context, target Target, options Options) (*Result, error) {
 
 // measure starts the callers, and measures them after the warm-up.
 func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
-	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+patience)
+	limited, cancel := context.WithTimeout(ctx, r.options.WarmUp+r.options.Duration+operationTimeout)
 	defer cancel()
 	driver := workload.NewDriver(limited)
 	r.callers, r.stopped = make([]*caller, r.options.Callers), make(chan struct{})
@@ -140,7 +140,7 @@ func (r *run) measure(ctx context.Context, target Target) (*Result, error) {
 	r.timeline.end(ended)
 	after, err := r.readMeters(limited, target)
 	unmeasured := ""
-	if errors.Is(err, ErrUnmeasured) { // what was recorded can be checked all the same
+	if errors.Is(err, ErrUnmeasured) { // the history can still be verified
 		unmeasured = strings.TrimPrefix(err.Error(), ErrUnmeasured.Error()+": ")
 		before.cost, after.cost, err = Cost{}, Cost{}, nil
 	}
@@ -171,7 +171,7 @@ func (r *run) readMeters(ctx context.Context, target Target) (m meters, err erro
 	return m, err
 }
 
-// wait returns after the duration, when the recorder is full, or after the last operation. An error says why the run cannot go on.
+// wait returns after the duration, when the recorder is full, after the last operation, or when ctx is done.
 func (r *run) wait(ctx context.Context, duration time.Duration) error {
 	timer := time.NewTimer(duration)
 	defer timer.Stop()
@@ -187,14 +187,14 @@ func (r *run) wait(ctx context.Context, duration time.Duration) error {
 	}
 }
 
-// watch waits for the end of the measured part. Meanwhile it causes the faults, and reports each second.
+// watch injects the faults and reports progress until the measurement ends.
 func (r *run) watch(ctx context.Context, target Target, began time.Time) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var faults sync.WaitGroup
 	defer faults.Wait()
 	faults.Go(func() {
-		if err := r.causeFaults(ctx, target, began); err != nil {
+		if err := r.injectFaults(ctx, target, began); err != nil {
 			cancel(err)
 		}
 	})
@@ -216,8 +216,8 @@ func (r *run) watch(ctx context.Context, target Target, began time.Time) error {
 	}
 }
 
-// causeFaults causes each fault at its time, and records when it happened.
-func (r *run) causeFaults(ctx context.Context, target Target, began time.Time) error {
+// injectFaults injects each fault at its time, and records it as an event.
+func (r *run) injectFaults(ctx context.Context, target Target, began time.Time) error {
 	for _, fault := range r.options.Faults {
 		if err := r.wait(ctx, time.Until(began.Add(fault.At))); err != nil || r.recorder.isFull() {
 			return nil //nolint:nilerr // the run is over
@@ -238,7 +238,7 @@ func (r *run) result(elapsed time.Duration, before, after meters) *Result {
 	result := &Result{
 		Options: r.options, Commits: commits, Seconds: elapsed.Seconds(), CommitsPerSecond: float64(commits) / elapsed.Seconds(),
 		Aborts: map[string]uint64{}, P50: quantile(latency, 0.5), P99: quantile(latency, 0.99), Max: quantile(latency, 1),
-		Latency: shares(latency), Series: r.timeline.series(elapsed), Events: r.events,
+		Latency: quantiles(latency), Series: r.timeline.series(elapsed), Events: r.events,
 		FsyncsPerCommit:      float64(after.cost.Fsyncs-before.cost.Fsyncs) / each,
 		FramesPerCommit:      float64(after.cost.Frames-before.cost.Frames) / each,
 		CPUPerThousand:       (after.cost.CPUSeconds - before.cost.CPUSeconds) / each * 1000,
@@ -278,9 +278,9 @@ func (r *run) fail(err error) {
 	}
 }
 
-// judge returns the verdict on what was recorded. A transaction whose outcome is unknown may have committed without being recorded:
-// that others read its writes proves nothing.
-func (r *run) judge(result *Result) error {
+// verify checks the recorded history and sets the verdict. A transaction with an unknown outcome may have committed
+// without being recorded, so a read of its writes is not a violation.
+func (r *run) verify(result *Result) error {
 	history := r.recorder.history.History()
 	result.Recorded = len(history)
 	err := check.Strict(history)
@@ -297,7 +297,7 @@ func (r *run) judge(result *Result) error {
 	case result.Failures > 0:
 		err = fmt.Errorf("%w: %d operations failed, the first: %w", ErrVoid, result.Failures, r.failure)
 	case result.Commits == 0:
-		err = fmt.Errorf("%w: nothing committed within %v: a longer run may tell more", ErrVoid, r.options.Duration)
+		err = fmt.Errorf("%w: nothing committed within %v: try a longer run", ErrVoid, r.options.Duration)
 	}
 	result.Verdict = Serializable
 	if err != nil {

@@ -14,8 +14,7 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// TestRunsAreSerializable runs every kind of load on a real cluster, hot enough that transactions get in each
-// other's way, and holds the recorded histories against the verdict.
+// Every workload runs on a real cluster, with enough contention for conflicts, and its history is verified.
 func TestRunsAreSerializable(t *testing.T) {
 	clustertest.Run(t, cluster.Options{}, testRunsAreSerializable)
 }
@@ -83,8 +82,8 @@ func testRunsAreSerializable(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-// TestAReplicaIsAwayAtTheEnd: what a commit costs is not known then, and the verdict is.
-func TestAReplicaIsAwayAtTheEnd(t *testing.T) {
+// If a replica is unreachable at the end, the cost per commit is missing, but the history is still verified.
+func TestUnreachableReplicaLeavesTheCostUnmeasured(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3}, testAReplicaIsAwayAtTheEnd)
 }
 

@@ -11,11 +11,11 @@ import (
 type Series struct {
 	Interval time.Duration `json:"interval_ns"`
 	Commits  []uint64      `json:"commits"`
-	// Worst is the longest operation that ended in the interval.
+	// Worst is the highest latency of the operations that completed in each interval.
 	Worst []time.Duration `json:"worst_ns"`
 }
 
-// Second is one second of the measured part.
+// Second is one second of the measurement.
 type Second struct {
 	Number  int // from 1
 	Commits uint64
@@ -23,8 +23,8 @@ type Second struct {
 	Worst   time.Duration
 }
 
-// Share is one point of a latency distribution: this share of the operations took at most this long.
-type Share struct {
+// Quantile is one point of a latency distribution: the fraction Share of the operations took at most Took.
+type Quantile struct {
 	Share float64       `json:"share"`
 	Took  time.Duration `json:"took_ns"`
 }
@@ -32,13 +32,13 @@ type Share struct {
 // intervalsMax bounds the length of a Series. Intervals last a tenth of a second, or longer in a run of more than a minute.
 const intervalsMax = 600
 
-// timeline counts the operations of the measured part. Many callers use it at once.
+// timeline counts the operations of the measurement by interval. It is safe for concurrent use.
 type timeline struct {
 	interval time.Duration
 	commits  []atomic.Uint64
 	worst    []atomic.Int64
-	recent   atomic.Int64              // the longest operation since Progress was called last
-	began    atomic.Pointer[time.Time] // nil before the measured part
+	recent   atomic.Int64              // the highest latency since the last call of Progress
+	began    atomic.Pointer[time.Time] // nil before the measurement
 	ended    atomic.Pointer[time.Time] // nil until it is over
 
 	latency *hdrhistogram.Histogram // in microseconds; filled after the callers have stopped
@@ -50,19 +50,19 @@ func newHistogram() *hdrhistogram.Histogram {
 
 func newTimeline(duration time.Duration) *timeline {
 	interval := max(100*time.Millisecond, duration/intervalsMax)
-	intervals := max(1, int(duration/interval)) // the last one takes what is late
+	intervals := max(1, int(duration/interval)) // the last interval also counts late operations
 	return &timeline{
 		interval: interval, commits: make([]atomic.Uint64, intervals), worst: make([]atomic.Int64, intervals), latency: newHistogram(),
 	}
 }
 
-// begin and end set the limits of the measured part.
+// begin and end mark the start and the end of the measurement.
 func (t *timeline) begin(now time.Time) { t.began.Store(&now) }
 func (t *timeline) end(now time.Time)   { t.ended.Store(&now) }
 
-// done records an operation, which took the time since it was due. Its latency counts if it began in the measured part, even if it
-// ended later: otherwise a stall at the end of a run would not show. It may have been due before: callers who cannot keep up with an
-// open loop begin nothing else.
+// done records a completed operation, with its latency since it was due. The latency counts if the operation started
+// during the measurement, even if it completed later; otherwise a stall at the end of a run would be hidden. It may
+// have been due during the warm-up, because an overloaded open loop starts only overdue operations.
 func (t *timeline) done(latency *hdrhistogram.Histogram, due, begun, now time.Time) {
 	began, ended := t.began.Load(), t.ended.Load()
 	if began == nil || now.Before(*began) {
@@ -77,12 +77,12 @@ func (t *timeline) done(latency *hdrhistogram.Histogram, due, begun, now time.Ti
 	}
 	i := min(int(now.Sub(*began)/t.interval), len(t.commits)-1)
 	t.commits[i].Add(1)
-	raise(&t.worst[i], took)
-	raise(&t.recent, took)
+	storeMax(&t.worst[i], took)
+	storeMax(&t.recent, took)
 }
 
-// raise sets a maximum.
-func raise(longest *atomic.Int64, took time.Duration) {
+// storeMax atomically raises a maximum.
+func storeMax(longest *atomic.Int64, took time.Duration) {
 	for {
 		old := longest.Load()
 		if int64(took) <= old || longest.CompareAndSwap(old, int64(took)) {
@@ -96,7 +96,7 @@ func (t *timeline) add(latency *hdrhistogram.Histogram) {
 	t.latency.Merge(latency)
 }
 
-// total returns the number of operations that have ended in the measured part so far.
+// total returns the number of operations completed during the measurement so far.
 func (t *timeline) total() (commits uint64) {
 	for i := range t.commits {
 		commits += t.commits[i].Load()
@@ -104,7 +104,7 @@ func (t *timeline) total() (commits uint64) {
 	return commits
 }
 
-// series returns the intervals up to the end of the measured part.
+// series returns the intervals up to the end of the measurement.
 func (t *timeline) series(elapsed time.Duration) Series {
 	s := Series{Interval: t.interval}
 	for i := range min(len(t.commits), int((elapsed+t.interval-1)/t.interval)) {

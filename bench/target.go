@@ -11,8 +11,8 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// TargetOf returns a running cluster as a Target. The options have its coordinators, for the clerks; groups are all
-// its groups, for the meter, which adds dial to the options of its connections.
+// TargetOf returns a Target for a running cluster. options configure the clerks. The meter queries the replicas of
+// groups, and adds dial to its connection options.
 func TargetOf(options clerk.Options, groups []operator.Group, dial ...grpc.DialOption) Target {
 	return Target{
 		Dial: func(ctx context.Context, hooks clerk.Hooks) (*clerk.Clerk, error) {
@@ -24,10 +24,11 @@ func TargetOf(options clerk.Options, groups []operator.Group, dial ...grpc.DialO
 	}
 }
 
-// ErrUnmeasured means that a replica did not report what it has used.
-var ErrUnmeasured = errors.New("bench: every replica has to answer")
+// ErrUnmeasured means that a replica did not report its resource usage.
+var ErrUnmeasured = errors.New("bench: a replica did not report its resource usage")
 
-// MeterOf adds up what the replicas report. All of them must answer: a partial sum would look like a saving.
+// MeterOf sums the replicas' resource usage. All of them must have responded, because a partial sum would look like an
+// improvement.
 func MeterOf(replicas []operator.Replica) (Cost, error) {
 	var cost Cost
 	for _, r := range replicas {
@@ -41,7 +42,7 @@ func MeterOf(replicas []operator.Replica) (Cost, error) {
 		cost.CPUSeconds += r.CPUSeconds
 	}
 	if cost.Fsyncs == 0 || cost.Frames == 0 || cost.CPUSeconds == 0 {
-		return Cost{}, fmt.Errorf("%w: the meter stands still: %+v", ErrVoid, cost)
+		return Cost{}, fmt.Errorf("%w: the resource counters are zero: %+v", ErrVoid, cost)
 	}
 	return cost, nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// TestMeterOf: what a process reports counts once, although each of its replicas has it.
+// A process's counters count once, although each of its replicas reports them.
 func TestMeterOf(t *testing.T) {
 	replica := func(group uint32, address string, fsyncs, sent uint64, cpu float64) operator.Replica {
 		return operator.Replica{

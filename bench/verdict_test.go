@@ -31,7 +31,7 @@ func TestAnUnknownOutcomeProvesNothing(t *testing.T) {
 			r.recorder.history.Add(written)
 			r.recorder.history.Add(check.Transaction{TS: 30, Snapshot: true, Reads: []check.Read{read}})
 			result := &Result{Commits: 1, Failures: c.failures}
-			require.ErrorIs(t, r.judge(result), c.want)
+			require.ErrorIs(t, r.verify(result), c.want)
 			require.NotEqual(t, Serializable, result.Verdict)
 		})
 	}
@@ -40,12 +40,12 @@ func TestAnUnknownOutcomeProvesNothing(t *testing.T) {
 // TestFaultsWithoutAnEffect: a replica that is dead can be killed, and links that were not cut can be healed. A cluster whose links have no
 // proxies refuses to cut them.
 func TestFaultsWithoutAnEffect(t *testing.T) {
-	o := &Own{killed: []process.Node{{Group: 1, Replica: 2}}}
-	_, err := o.inflict(t.Context(), Fault{Action: kill, Replica: 2, Group: 1})
+	o := &Cluster{killed: []process.Node{{Group: 1, Replica: 2}}}
+	_, err := o.inject(t.Context(), Fault{Action: kill, Replica: 2, Group: 1})
 	require.NoError(t, err)
 	require.Len(t, o.killed, 1)
-	_, err = o.inflict(t.Context(), Fault{Action: heal, Group: 1})
+	_, err = o.inject(t.Context(), Fault{Action: heal, Group: 1})
 	require.NoError(t, err)
-	_, err = o.inflict(t.Context(), Fault{Action: cut, Replica: 1, Group: 1})
+	_, err = o.inject(t.Context(), Fault{Action: cut, Replica: 1, Group: 1})
 	require.ErrorIs(t, err, ErrOptions)
 }

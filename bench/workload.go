@@ -21,7 +21,7 @@ func (r *run) Setup(ctx context.Context, c *clerk.Clerk) error {
 	batch := r.keysPerBatch()
 	for first := 0; first < len(r.keys.oids); first += batch {
 		part := r.keys.oids[first:min(first+batch, len(r.keys.oids))]
-		limited, cancel := context.WithTimeout(ctx, patience)
+		limited, cancel := context.WithTimeout(ctx, operationTimeout)
 		err := c.Update(limited, func(tx *clerk.Txn) error {
 			var err error
 			for i, oid := range part {
@@ -78,7 +78,7 @@ func (r *run) Check(ctx context.Context, c *clerk.Clerk) error {
 		for key := first; key < min(first+batch, r.options.Names()); key++ {
 			oids = append(oids, oidOf(r.options.Prefix, key))
 		}
-		limited, cancel := context.WithTimeout(ctx, patience)
+		limited, cancel := context.WithTimeout(ctx, operationTimeout)
 		err := c.View(limited, func(s *clerk.Snapshot) error {
 			values, err := s.GetMulti(limited, oids...)
 			for i, value := range values {
@@ -91,7 +91,7 @@ func (r *run) Check(ctx context.Context, c *clerk.Clerk) error {
 			return fmt.Errorf("bench: reading the final values: %w", err)
 		}
 	}
-	return r.judge(r.measured)
+	return r.verify(r.measured)
 }
 
 // keysPerBatch returns the number of keys in each transaction of Setup and Check.

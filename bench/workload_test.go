@@ -151,22 +151,22 @@ func TestParseYCSB(t *testing.T) {
 		require.Equal(t, want, got, name)
 	}
 	for text, message := range map[string]string{
-		"\nreadproportoin=0.5":       `line 2: readproportoin: it is no property of YCSB's core workload`,
-		"readproportion=half":        `line 1: readproportion: "half" is no number from 0 to 1`,
-		"recordcount=0":              `line 1: recordcount: "0" is no number from 1 to 100000000`,
-		"requestdistribution=normal": `"normal" is none of [uniform zipfian latest hotspot exponential sequential]`,
+		"\nreadproportoin=0.5":       `line 2: readproportoin: not a property of YCSB's core workload`,
+		"readproportion=half":        `line 1: readproportion: "half" is not a number from 0 to 1`,
+		"recordcount=0":              `line 1: recordcount: "0" is not a number from 1 to 100000000`,
+		"requestdistribution=normal": `"normal" is not one of [uniform zipfian latest hotspot exponential sequential]`,
 		"":                           "the file is empty",
 		"clients in eu":              "has no property of a YCSB workload",
 		"r\x00e\x00":                 "line 1 has zero bytes",
 		"requestdistribution=exponential\nexponential.percentile=100":                "below 100",
 		"fieldlengthdistribution=uniform\nminfieldlength=101":                        "a field has 101 to 100 bytes",
 		"workload=site.ycsb.workloads.RestWorkload":                                  "is not YCSB's core workload",
-		"scanproportion=0.05\nreadproportion=0.9\nscanlengthdistribution=latest":     `scanlengthdistribution: "latest" is none of [uniform zipfian]`,
+		"scanproportion=0.05\nreadproportion=0.9\nscanlengthdistribution=latest":     `scanlengthdistribution: "latest" is not one of [uniform zipfian]`,
 		"scanproportion=0.05\nreadproportion=0.9\nmaxscanlength=9\nminscanlength=10": "a scan returns 10 to 9 records",
 		"readproportion=0.5\nupdateproportion=0.1":                                   "add up to 0.6, not 1",
 		"fieldlength=1000000\nfieldcount=10":                                         "exceeds 1048576 bytes",
 		"recordcount":                                                                `line 1: "recordcount" has no value`,
-		"fieldlengthdistribution=histogram":                                          `"histogram" is none of [constant uniform zipfian]`,
+		"fieldlengthdistribution=histogram":                                          `"histogram" is not one of [constant uniform zipfian]`,
 		"table=t\n" + strings.Repeat("x", 1<<17):                                     "line 2: bufio.Scanner: token too long",
 	} {
 		_, err := ParseYCSB(strings.NewReader(text))

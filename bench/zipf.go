@@ -13,14 +13,14 @@ type Zipf struct {
 	random *rand.Rand
 	n      uint64
 	theta  float64
-	// The area under the hat from 1/2 to n+1/2, and the width within which no rejection is needed.
+	// The area under the hat function from 1/2 to n+1/2, and the distance within which a sample is always accepted.
 	low, high, sure float64
 }
 
 // NewZipf makes a generator of ranks from 1 to n. Theta must be finite and at least 0, n at least 1.
 func NewZipf(random *rand.Rand, n uint64, theta float64) (*Zipf, error) {
 	if n == 0 || theta < 0 || math.IsNaN(theta) || math.IsInf(theta, 0) {
-		return nil, fmt.Errorf("bench: no Zipf distribution has n %d and theta %g", n, theta)
+		return nil, fmt.Errorf("bench: invalid Zipf parameters: n %d, theta %g", n, theta)
 	}
 	z := &Zipf{random: random, n: n, theta: theta}
 	z.low = z.area(1.5) - 1

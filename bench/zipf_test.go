@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestZipfFits holds the generator against the exact probabilities by Pearson's chi-square test. The seeds are
-// fixed, so that it passes always or never; the bound is that of a right generator at one in 100,000.
+// Pearson's chi-square test compares the generator with the exact probabilities. The seeds are fixed, so the test is
+// deterministic. A correct generator exceeds the bound with a probability of 1 in 100,000.
 func TestZipfFits(t *testing.T) {
 	const draws = 400_000
 	for _, theta := range []float64{0, 0.3, 0.6, 0.9, 0.99, 1, 1.0000001, 1.2, 2, 5} {
@@ -61,8 +61,8 @@ func chiSquare(counts, p []float64, draws float64) (statistic float64, cells int
 	return statistic, cells
 }
 
-// TestZipfTestSees: a generator with a slightly different theta does not pass the same test.
-func TestZipfTestSees(t *testing.T) {
+// A generator with a slightly different theta fails the same test.
+func TestZipfTestDetectsAWrongSkew(t *testing.T) {
 	z, err := NewZipf(rand.New(rand.NewPCG(1, 1)), 1000, 0.92)
 	require.NoError(t, err)
 	counts := make([]float64, 1000)
@@ -73,7 +73,7 @@ func TestZipfTestSees(t *testing.T) {
 	require.Greater(t, statistic, 1.5*float64(cells))
 }
 
-func TestZipfRefuses(t *testing.T) {
+func TestZipfRejectsInvalidParameters(t *testing.T) {
 	for _, c := range []struct {
 		n     uint64
 		theta float64

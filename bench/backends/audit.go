@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// errNoAudit: on this system the kernel cannot report this process's fsyncs.
-var errNoAudit = errors.New("backends: the kernel does not tell of fsyncs here")
+// errNoAudit means that the kernel cannot trace this process's fsyncs.
+var errNoAudit = errors.New("backends: the kernel cannot trace fsyncs on this system")
 
 // span is the time from the proposal of an operation to its acknowledgement, by the clock of monotonic.
 type span struct {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// notification is the kernel's struct seccomp_notif, and answer its struct seccomp_notif_resp.
+// notification is the kernel's struct seccomp_notif, and notificationResponse its struct seccomp_notif_resp.
 type notification struct {
 	id   uint64
 	_, _ uint32 // the process, flags
@@ -18,7 +18,7 @@ type notification struct {
 	_    [6]uint64
 }
 
-type answer struct {
+type notificationResponse struct {
 	id    uint64
 	_     int64 // what the call would return
 	_     int32 // its error
@@ -66,8 +66,8 @@ func listen() (uintptr, error) {
 // serve answers the kernel until the process ends.
 func (a *audit) serve(listener uintptr) {
 	for {
-		var asked notification
-		_, _, failed := unix.Syscall(unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&asked)))
+		var req notification
+		_, _, failed := unix.Syscall(unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&req)))
 		// A thread that receives a signal, as the runtime sends them, withdraws its notification and sends it again.
 		if errors.Is(failed, unix.EINTR) || errors.Is(failed, unix.ENOENT) {
 			continue
@@ -76,7 +76,7 @@ func (a *audit) serve(listener uintptr) {
 			panic(fmt.Sprintf("backends: audit: %v", failed)) // no fsync would ever return
 		}
 		moment := monotonic()
-		reply := answer{id: asked.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
+		reply := notificationResponse{id: req.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 		if _, _, failed = unix.Syscall(unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&reply))); failed == 0 {
 			a.add(moment)
 		}

@@ -9,27 +9,27 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// The durabilities that are compared. They mean the same for every backend: before an operation is acknowledged, it
-// is on the disks, or in the memories, of a majority.
+// The durability modes. For every backend, an acknowledged operation is on the disks (Sync) or in the memory (Memory)
+// of a majority.
 const (
 	Sync   = "sync"
 	Memory = "memory"
 )
 
-// backend is one way to replicate a group.
+// backend is a replication implementation under test.
 type backend struct {
 	name string
 	// wire is the backend's name in handshakes.
 	wire string
-	// alone: its kind of log is different from that of all other backends, so it has its own column.
-	alone        bool
+	// unpaired is set if no other backend has the same kind of log. The backend is then measured, but gets no ratios.
+	unpaired     bool
 	durabilities []string
 	create       func(directory, durability string) error
-	open         func(o opening) (replication.Replicator, error)
+	open         func(o openOptions) (replication.Replicator, error)
 }
 
-// opening has the arguments for opening a replica.
-type opening struct {
+// openOptions are the arguments for opening a replica.
+type openOptions struct {
 	self       replication.ReplicaID
 	members    []replication.ReplicaID
 	group      *transport.Group

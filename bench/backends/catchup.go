@@ -9,53 +9,54 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// Return is the result of a Catchup run.
-type Return struct {
+// CatchupResult is the result of a Catchup run.
+type CatchupResult struct {
 	// Took is the time from the start of the replica's process until it had applied everything that the primary had
 	// committed. Bytes is what it received until then, checkpoints included, and Fetched the part for checkpoints.
 	Took    time.Duration `json:"took_ns"`
 	Bytes   uint64        `json:"bytes"`
 	Fetched uint64        `json:"fetched"`
-	// Acknowledged operations per second while all replicas were up, while one was down, and while it caught up.
+	// Acknowledged operations per second while the group was healthy (Whole), while a replica was down (Down), and
+	// while it caught up (While).
 	Whole float64 `json:"whole_per_second"`
 	Down  float64 `json:"down_per_second"`
 	While float64 `json:"while_per_second"`
 }
 
 // Share returns the throughput while a replica caught up, relative to that with all replicas up.
-func (r *Return) Share() float64 { return r.While / r.Whole }
+func (r *CatchupResult) Share() float64 { return r.While / r.Whole }
 
 // measureCatchup kills a backup of a group under load, writes o.BehindBytes, and restarts the backup.
-func (g *group) measureCatchup(ctx context.Context, o Options, cell Cell) (r *Return, err error) {
-	if err := g.work(ctx, o.Warmup); err != nil {
+func (g *group) measureCatchup(ctx context.Context, o Options, cell Cell) (r *CatchupResult, err error) {
+	if err := g.runFor(ctx, o.Warmup); err != nil {
 		return nil, err
 	}
-	if _, err := ask[Lap](ctx, g, verbLap, nil); err != nil {
+	if _, err := broadcast[Lap](ctx, g, verbLap, nil); err != nil {
 		return nil, err
 	}
-	if err := g.work(ctx, o.Duration); err != nil {
+	if err := g.runFor(ctx, o.Duration); err != nil {
 		return nil, err
 	}
-	r = &Return{}
+	r = &CatchupResult{}
 	if r.Whole, err = g.rate(ctx); err != nil {
 		return nil, err
 	}
-	away, err := g.killBackup(ctx)
+	lagging, err := g.killBackup(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if r.Down, err = g.write(ctx, o.BehindBytes, cell.ValueBytes); err != nil {
 		return nil, err
 	}
-	if err := g.catchUp(ctx, away, r); err != nil {
+	if err := g.catchUp(ctx, lagging, r); err != nil {
 		return nil, err
 	}
-	return r, g.finishReturned(ctx)
+	return r, g.finishCatchup(ctx)
 }
 
 // rate ends a lap, and returns the acknowledged operations per second in it, over all replicas.
 func (g *group) rate(ctx context.Context) (float64, error) {
-	laps, err := ask[Lap](ctx, g, verbLap, nil)
+	laps, err := broadcast[Lap](ctx, g, verbLap, nil)
 	if err != nil {
 		return 0, err
 	}
@@ -65,7 +66,7 @@ func (g *group) rate(ctx context.Context) (float64, error) {
 	return rateOf(laps), nil
 }
 
-// rateOf may be 0 if nothing was committed, which is possible while a replica catches up.
+// rateOf returns the operations per second of a lap. It can be 0 while a replica catches up.
 func rateOf(laps []Lap) float64 {
 	sum, seconds := uint64(0), 0.0
 	for _, lap := range laps {
@@ -79,27 +80,27 @@ func rateOf(laps []Lap) float64 {
 
 // killBackup kills the replica whose id follows the primary's.
 func (g *group) killBackup(ctx context.Context) (*child, error) {
-	meters, err := ask[Meter](ctx, g, verbMeter, nil)
+	meters, err := broadcast[Meter](ctx, g, verbMeter, nil)
 	if err != nil {
 		return nil, err
 	}
 	for i, m := range meters {
 		if m.Leading {
-			away := g.children[(i+1)%len(g.children)]
-			away.kill()
-			return away, nil
+			lagging := g.children[(i+1)%len(g.children)]
+			lagging.kill()
+			return lagging, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: nobody leads", ErrVoid)
+	return nil, fmt.Errorf("%w: there is no primary", ErrVoid)
 }
 
 // write waits until this many more bytes of values have been acknowledged, and returns the rate.
 func (g *group) write(ctx context.Context, bytes int64, valueBytes int) (float64, error) {
 	first, want := uint64(0), uint64(bytes)/uint64(max(1, valueBytes))
-	limited, cancel := context.WithTimeoutCause(ctx, writePatience, fmt.Errorf("not within %v", writePatience))
+	limited, cancel := context.WithTimeoutCause(ctx, catchupTimeout, fmt.Errorf("not within %v", catchupTimeout))
 	defer cancel()
 	for began := true; ; began = false {
-		meters, err := ask[Meter](limited, g, verbMeter, nil)
+		meters, err := broadcast[Meter](limited, g, verbMeter, nil)
 		if err != nil {
 			return 0, err
 		}
@@ -110,25 +111,25 @@ func (g *group) write(ctx context.Context, bytes int64, valueBytes int) (float64
 		if sum.Acknowledged-first >= want {
 			return g.rate(ctx)
 		}
-		if err := env.Sleep(limited, env.Machine(), pollPause); err != nil {
+		if err := env.Sleep(limited, env.Machine(), pollInterval); err != nil {
 			return 0, fmt.Errorf("backends: %d of %d operations while a replica is down: %w", sum.Acknowledged-first, want, err)
 		}
 	}
 }
 
-// writePatience bounds the time for writing while a replica is down.
-const writePatience = 30 * time.Minute
+// catchupTimeout bounds the writes while a replica is down, and the catch-up itself.
+const catchupTimeout = 30 * time.Minute
 
 // catchUp restarts a replica, and waits until it has applied what the others have committed.
-func (g *group) catchUp(ctx context.Context, away *child, r *Return) error {
-	limited, cancel := context.WithTimeoutCause(ctx, writePatience, fmt.Errorf("not within %v", writePatience))
+func (g *group) catchUp(ctx context.Context, lagging *child, r *CatchupResult) error {
+	limited, cancel := context.WithTimeoutCause(ctx, catchupTimeout, fmt.Errorf("not within %v", catchupTimeout))
 	defer cancel()
 	others := g.alive()
 	began := time.Now()
-	if err := g.start(limited, away.id); err != nil {
+	if err := g.start(limited, lagging.id); err != nil {
 		return err
 	}
-	back := g.children[away.id-1]
+	back := g.children[lagging.id-1]
 	if err := g.open(limited, back, false); err != nil {
 		return err
 	}
@@ -145,11 +146,11 @@ func (g *group) catchUp(ctx context.Context, away *child, r *Return) error {
 			r.Took, r.Bytes, r.Fetched = time.Since(began), m.BytesReceived+m.BytesFetched, m.BytesFetched
 			break
 		}
-		if err := env.Sleep(limited, env.Machine(), pollPause); err != nil {
+		if err := env.Sleep(limited, env.Machine(), pollInterval); err != nil {
 			return fmt.Errorf("backends: replica %d has %d of %d operations: %w", back.id, m.Applied, committed, err)
 		}
 	}
-	laps, err := ask[Lap](ctx, g, verbLap, nil)
+	laps, err := broadcast[Lap](ctx, g, verbLap, nil)
 	r.While = rateOf(laps)
 	return err
 }
@@ -166,9 +167,9 @@ func (g *group) committed(ctx context.Context, these []*child) (most replication
 	return most, nil
 }
 
-// finishReturned ends the run, and checks that all replicas have everything that was acknowledged.
-func (g *group) finishReturned(ctx context.Context) error {
-	outcomes, err := g.rest(ctx)
+// finishCatchup ends the run, and checks that all replicas have every acknowledged operation.
+func (g *group) finishCatchup(ctx context.Context) error {
+	outcomes, err := g.stopLoad(ctx)
 	if err != nil {
 		return err
 	}

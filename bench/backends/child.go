@@ -19,7 +19,7 @@ const logTail = 2 << 10
 // ErrProcess matches every error of a replica's process.
 var ErrProcess = errors.New("backends: a replica's process failed")
 
-// commit reports the first acknowledged operation of a view at one replica, and when the report arrived.
+// commit is a replica's report of its first acknowledged operation in a view, with the time the report arrived.
 type commit struct {
 	by   *child
 	view replication.ViewNumber
@@ -33,9 +33,9 @@ type child struct {
 	commits chan<- commit
 	exited  chan struct{} // closed when the process has exited and its output has been read
 
-	calling sync.Mutex // held during a request
-	number  uint64
-	replies chan reply
+	calling   sync.Mutex // held during a request
+	number    uint64
+	responses chan response
 }
 
 // startChild starts a process. It sends the process's commits to the channel, and drops them if that is full.
@@ -46,33 +46,33 @@ func startChild(arguments []string, id replication.ReplicaID, log string, commit
 	if err != nil {
 		return nil, fmt.Errorf("backends: start replica %d: %w", id, err)
 	}
-	c := &child{id: id, process: process, commits: commits, exited: make(chan struct{}), replies: make(chan reply)}
+	c := &child{id: id, process: process, commits: commits, exited: make(chan struct{}), responses: make(chan response)}
 	go c.read()
 	return c, nil
 }
 
-// read handles all output of the process until it ends.
+// read dispatches the process's output until it exits.
 func (c *child) read() {
 	defer close(c.exited)
 	for decoder := json.NewDecoder(c.process.Stdout); ; {
-		var said reply
-		if err := decoder.Decode(&said); err != nil {
+		var message response
+		if err := decoder.Decode(&message); err != nil {
 			_ = c.process.Wait() // reported by call and end
 			return
 		}
-		if said.Number == 0 {
+		if message.Number == 0 {
 			select {
-			case c.commits <- commit{by: c, view: said.Committed, at: time.Now()}:
-			default: // no goroutine reads them
+			case c.commits <- commit{by: c, view: message.Committed, at: time.Now()}:
+			default: // nobody is waiting for a commit
 			}
 			continue
 		}
-		c.replies <- said
+		c.responses <- message
 	}
 }
 
-// call sends a request to the process, and decodes the answer into result, unless that is nil. If ctx ends first, the
-// process is killed, because it cannot be used for further requests.
+// call sends a request and decodes the response into result, unless that is nil. If ctx is done first, it kills the
+// process, whose stream is then out of step.
 func (c *child) call(ctx context.Context, verb string, body, result any) error {
 	c.calling.Lock()
 	defer c.calling.Unlock()
@@ -89,14 +89,14 @@ func (c *child) call(ctx context.Context, verb string, body, result any) error {
 		return c.failed(verb, err)
 	}
 	select {
-	case said := <-c.replies:
-		if said.Error != "" {
-			return fmt.Errorf("%w: replica %d: %s: %s", ErrProcess, c.id, verb, said.Error)
+	case message := <-c.responses:
+		if message.Error != "" {
+			return fmt.Errorf("%w: replica %d: %s: %s", ErrProcess, c.id, verb, message.Error)
 		}
 		if result == nil {
 			return nil
 		}
-		if err := json.Unmarshal(said.Body, result); err != nil {
+		if err := json.Unmarshal(message.Body, result); err != nil {
 			return fmt.Errorf("%w: replica %d: %s: %w", ErrProcess, c.id, verb, err)
 		}
 		return nil
@@ -104,7 +104,7 @@ func (c *child) call(ctx context.Context, verb string, body, result any) error {
 		return c.failed(verb, c.process.Wait())
 	case <-ctx.Done():
 		c.kill()
-		return fmt.Errorf("%w: replica %d does not answer %s: %w", ErrProcess, c.id, verb, context.Cause(ctx))
+		return fmt.Errorf("%w: replica %d did not respond to %s: %w", ErrProcess, c.id, verb, context.Cause(ctx))
 	}
 }
 
@@ -112,20 +112,20 @@ func (c *child) failed(verb string, err error) error {
 	return fmt.Errorf("%w: replica %d: %s: %w; its log ends with:\n%s", ErrProcess, c.id, verb, err, c.process.LogTail(logTail))
 }
 
-// kill kills the process and waits until it has ended.
+// kill kills the process and waits until it has exited.
 func (c *child) kill() {
 	_ = c.process.Close() // a child can always be killed
 	for {
 		select {
-		case <-c.replies: // no caller waits for it any more
+		case <-c.responses: // its caller has given up
 		case <-c.exited:
 			return
 		}
 	}
 }
 
-// end ends the process cleanly.
-func (c *child) end(ctx context.Context) error {
+// shutDown asks the process to exit, and waits for it.
+func (c *child) shutDown(ctx context.Context) error {
 	if err := c.call(ctx, verbEnd, nil, nil); err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (c *child) end(ctx context.Context) error {
 	case <-c.exited:
 	case <-ctx.Done():
 		c.kill()
-		return fmt.Errorf("%w: replica %d does not end: %w", ErrProcess, c.id, context.Cause(ctx))
+		return fmt.Errorf("%w: replica %d did not exit: %w", ErrProcess, c.id, context.Cause(ctx))
 	}
 	if err := c.process.Wait(); err != nil {
 		return fmt.Errorf("%w: replica %d: %w", ErrProcess, c.id, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// voidMax is how many consecutive runs may be void before the comparison is given up.
+// voidMax is the number of consecutive void runs that ends a comparison.
 const voidMax = 5
 
 // comparison is the state of one call of Compare.
@@ -27,9 +27,9 @@ type policyKey struct {
 	replicas            int
 }
 
-// Compare makes all runs that are missing in Options.Results, and returns all requested records in order. Errors are
-// ErrOptions, ErrResults, ErrPolicy, ErrVoid, ErrDiffers, ErrProcess and the context's error. With an error it
-// returns the records made so far, and leaves no process running.
+// Compare executes the runs that Options.Results lacks, and returns all requested records in order. Errors match
+// ErrOptions, ErrResults, ErrPolicy, ErrVoid, ErrDiffers, ErrProcess or the context's error. With an error it returns
+// the completed records, and leaves no process running.
 func Compare(ctx context.Context, o Options) (records []Record, err error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func Compare(ctx context.Context, o Options) (records []Record, err error) {
 	}
 	for _, cell := range o.cells() {
 		var group []candidate
-		for _, name := range o.having(cell.Durability) {
+		for _, name := range o.backendsWith(cell.Durability) {
 			group = append(group, candidate{cell, name})
 		}
 		job.Steps = append(job.Steps, runner.Schedule([][]candidate{group}, o.runs(cell), nil)...)
@@ -85,11 +85,11 @@ func (c *comparison) newRecord(s step) *Record {
 // run makes one attempt at a step.
 func (c *comparison) run(ctx context.Context, s step, number int) (Record, error) {
 	record := c.newRecord(s)
-	if err := c.agree(ctx, record.Cell); err != nil {
+	if err := c.checkPolicies(ctx, record.Cell); err != nil {
 		return Record{}, err
 	}
 	c.options.Progress(fmt.Sprintf("run %d of %d: %v, run %d", number, c.total, s.Setting, s.Round))
-	record.Policy, record.Place, record.Void = c.policies[policyKey{record.Backend, record.Durability, record.Replicas}], here(), c.void
+	record.Policy, record.Place, record.Void = c.policies[policyKey{record.Backend, record.Durability, record.Replicas}], currentEnvironment(), c.void
 	err := c.measure(ctx, record)
 	if c.void = 0; errors.Is(err, ErrVoid) {
 		c.void = record.Void + 1
@@ -98,15 +98,15 @@ func (c *comparison) run(ctx context.Context, s step, number int) (Record, error
 	return *record, err
 }
 
-// agree measures the policy of every backend, once for each durability and group size, and returns an error if one of
-// them differs from the others.
-func (c *comparison) agree(ctx context.Context, cell Cell) error {
-	for _, name := range c.options.having(cell.Durability) {
+// checkPolicies probes the policy of every backend, once per durability mode and group size. It fails if a backend does
+// not match its mode.
+func (c *comparison) checkPolicies(ctx context.Context, cell Cell) error {
+	for _, name := range c.options.backendsWith(cell.Durability) {
 		at := policyKey{name, cell.Durability, cell.Replicas}
 		if _, known := c.policies[at]; known {
 			continue
 		}
-		c.options.Progress(fmt.Sprintf("looking when %s syncs: %s, %d replicas", name, cell.Durability, cell.Replicas))
+		c.options.Progress(fmt.Sprintf("checking when %s syncs: %s, %d replicas", name, cell.Durability, cell.Replicas))
 		policy, err := probe(ctx, c.options, name, cell.Durability, cell.Replicas)
 		if err != nil {
 			return err
@@ -125,7 +125,7 @@ func (c *comparison) measure(ctx context.Context, record *Record) (err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, g.abandon())
+			err = errors.Join(err, g.abort())
 		}
 	}()
 	if err := g.load(ctx, loadRequest{Proposers: record.Proposers, ValueBytes: record.ValueBytes}); err != nil {

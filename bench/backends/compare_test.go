@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	// replicaArgument has the test binary be a replica's process.
+	// replicaArgument makes the test binary run a replica.
 	replicaArgument = "replica-of-a-test"
-	// parentArgument has it be one that starts such processes and waits to be killed.
+	// parentArgument makes it start replicas and wait to be killed.
 	parentArgument = "parent-of-a-test"
 )
 
-// TestMain makes this test binary what a test starts it as.
+// TestMain runs the role that the first argument selects.
 func TestMain(m *testing.M) {
 	switch {
 	case len(os.Args) > 1 && os.Args[1] == replicaArgument:
@@ -38,25 +38,25 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// testRegistry has the real backends, and some that do not keep to the terms.
+// testRegistry has the real backends, and two that violate their durability mode.
 func testRegistry() []backend {
-	return append(registry(), broken("careless", Sync, func(o *opening) { o.durability = Memory }),
-		broken("careful", Memory, func(o *opening) { o.durability = Sync }))
+	return append(registry(), broken("careless", Sync, func(o *openOptions) { o.durability = Memory }),
+		broken("careful", Memory, func(o *openOptions) { o.durability = Sync }))
 }
 
-// broken is a backend that says one durability and has another.
-func broken(name, says string, opens func(*opening)) backend {
+// broken returns a backend that claims one durability mode and uses another.
+func broken(name, says string, opens func(*openOptions)) backend {
 	b, _ := find(registry(), "vr")
 	b.name, b.durabilities = name, []string{says}
 	open := b.open
-	b.open = func(o opening) (replication.Replicator, error) {
+	b.open = func(o openOptions) (replication.Replicator, error) {
 		opens(&o)
 		return open(o)
 	}
 	return b
 }
 
-// short are the options of a test: time-outs that no busy machine reaches, and little work.
+// short returns options with little work, and timeouts that a busy machine does not reach.
 func short(t *testing.T) Options {
 	t.Helper()
 	o := shortIn(t.TempDir())
@@ -76,7 +76,7 @@ func shortIn(directory string) Options {
 	}
 }
 
-// TestThroughput measures, and takes what it has measured from the file the second time.
+// The second comparison takes its records from the result file.
 func TestThroughput(t *testing.T) {
 	t.Parallel()
 	o := short(t)

@@ -1,12 +1,12 @@
-// Package backends compares replication backends under equal conditions: the same state machine, transport,
-// time-outs, batches and durability, alternating runs, and a check that each backend keeps its promises.
+// Package backends compares replication backends under equal conditions: the same state machine, transport, timeouts,
+// batch limits and durability, in interleaved runs. `viewline bench replication` is its command. Start reading at
+// Compare. To add a backend, write a constructor like the one in raft.go and list it in registry.
 //
-// Each replica is a separate process: the program that calls Compare is started again for each of them, with
-// Options.Command as its arguments, and calls Serve. Such a process gets its requests over its standard input, and
-// ends when that is closed, so it never outlives its parent. The load runs within the primary's process, as in a
-// program that embeds the replication: proposers, each with one pending operation.
+// Each replica is a child process that Options.Command starts and that calls Serve. It reads requests from its standard
+// input and exits when that is closed, so it never outlives its parent. The load runs in the primary's process, as in a
+// program that embeds the replication library. Each proposer has one operation in flight.
 //
-// A run counts only if its replicas end in the same state, and that state has exactly the acknowledged operations.
-// Which disks have an operation when it is acknowledged is measured, by the kernel where that is possible (Policy);
-// backends that differ in it are not compared (ErrPolicy). `viewline bench replication` is the command for it.
+// A run counts only if all replicas end in the same state, with exactly the acknowledged operations. Before the runs, a
+// probe measures how many replicas sync an operation before it is acknowledged (Policy). A backend that does not match
+// its durability mode is rejected (ErrPolicy).
 package backends

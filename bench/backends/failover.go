@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// Outage is the result of a Failover run.
-type Outage struct {
+// FailoverResult is the result of a Failover run.
+type FailoverResult struct {
 	// Took is the time from killing the primary to the next commit, as measured by this process.
 	Took time.Duration `json:"took_ns"`
 }
 
-// afterwards is how many more operations must be acknowledged for a failover to count.
-const afterwards = 50
+// operationsAfterFailover is the number of operations that the new primary must acknowledge.
+const operationsAfterFailover = 50
 
 // measureFailover kills the primary of a group under load. Every process has proposers, which propose while its replica is the primary.
-func (g *group) measureFailover(ctx context.Context, o Options) (*Outage, error) {
+func (g *group) measureFailover(ctx context.Context, o Options) (*FailoverResult, error) {
 	// Wait for a random moment between two heartbeats.
-	if err := g.work(ctx, o.Warmup+rand.N(2*o.Terms.Heartbeat)); err != nil {
+	if err := g.runFor(ctx, o.Warmup+rand.N(2*o.Terms.Heartbeat)); err != nil {
 		return nil, err
 	}
-	meters, err := ask[Meter](ctx, g, verbMeter, nil)
+	meters, err := broadcast[Meter](ctx, g, verbMeter, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (g *group) measureFailover(ctx context.Context, o Options) (*Outage, error)
 	if err != nil {
 		return nil, err
 	}
-	return &Outage{Took: took}, g.recovered(ctx, before)
+	return &FailoverResult{Took: took}, g.finishFailover(ctx, before)
 }
 
 // primaryOf returns the primary, and how many operations were acknowledged there.
@@ -50,7 +50,7 @@ func primaryOf(running []*child, meters []Meter) (primary *child, acknowledged u
 
 // killAndAwait kills a replica, and waits until another one reports an acknowledged operation.
 func (g *group) killAndAwait(ctx context.Context, primary *child) (time.Duration, error) {
-	limited, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not within %v", patience))
+	limited, cancel := context.WithTimeoutCause(ctx, groupTimeout, fmt.Errorf("not within %v", groupTimeout))
 	defer cancel()
 	began := time.Now()
 	primary.kill()
@@ -66,20 +66,19 @@ func (g *group) killAndAwait(ctx context.Context, primary *child) (time.Duration
 	}
 }
 
-// recovered lets the remaining replicas continue for a little, and checks that they have everything that was
-// acknowledged.
-func (g *group) recovered(ctx context.Context, before uint64) error {
+// finishFailover lets the surviving replicas commit some more, and checks that they have every acknowledged operation.
+func (g *group) finishFailover(ctx context.Context, before uint64) error {
 	_, err := g.poll(ctx, "commits after a failover", func(meters []Meter) bool {
-		return outcomesOf(meters).Acknowledged >= afterwards
+		return outcomesOf(meters).Acknowledged >= operationsAfterFailover
 	})
 	if err != nil {
 		return err
 	}
-	outcomes, err := g.rest(ctx)
+	outcomes, err := g.stopLoad(ctx)
 	if err != nil {
 		return err
 	}
-	// How many more operations the killed process had acknowledged or proposed when it died is not known.
+	// The killed primary may have committed an unknown number of further operations.
 	if err := g.awaitOperations(ctx, before+outcomes.Acknowledged, math.MaxUint64); err != nil {
 		return err
 	}

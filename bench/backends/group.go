@@ -15,21 +15,20 @@ import (
 const (
 	// callTimeout bounds a simple request to a process, on a machine that may be very busy.
 	callTimeout = 30 * time.Second
-	// patience bounds what depends on time-outs and elections of a group.
-	patience = 2 * time.Minute
-	// pollPause is the time between two looks at a group.
-	pollPause = 5 * time.Millisecond
-	// commitsMax is how many reported commits may wait to be read.
+	// groupTimeout bounds waits that depend on a group's timeouts and elections.
+	groupTimeout = 2 * time.Minute
+	pollInterval = 5 * time.Millisecond
+	// commitsMax bounds the queue of reported commits.
 	commitsMax = 1024
 )
 
-// ErrVoid means that a run proves nothing, because nothing was committed, or the primary lost its role.
+// ErrVoid means that a run's figures are invalid, because nothing was committed or the primary changed.
 var ErrVoid = errors.New("backends: void run")
 
 // ErrDiffers means that replicas ended in different states, or in a state that does not match the acknowledged operations.
-var ErrDiffers = errors.New("backends: the states are not what was acknowledged")
+var ErrDiffers = errors.New("backends: the replicas' states do not match the acknowledged operations")
 
-// group has the processes of one group, and its own directory.
+// group is the processes and the directory of one replica group.
 type group struct {
 	backend    string
 	durability string
@@ -39,11 +38,11 @@ type group struct {
 	directory  string
 	commits    chan commit
 	members    map[replication.ReplicaID]string
-	children   []*child // by id - 1; a killed one stays in its place
-	loads      uint32   // so far
+	children   []*child // indexed by id - 1, including killed ones
+	loads      uint32   // the number of loads started
 }
 
-// startGroup starts replicas 1 to n, and waits until one leads and all are in its view.
+// startGroup starts replicas 1 to n, and waits until the group is healthy.
 func startGroup(ctx context.Context, o Options, backend, durability string, n int, audit bool) (*group, error) {
 	directory, err := os.MkdirTemp(o.Directory, "viewline-bench-")
 	if err != nil {
@@ -54,7 +53,7 @@ func startGroup(ctx context.Context, o Options, backend, durability string, n in
 		commits: make(chan commit, commitsMax), members: map[replication.ReplicaID]string{}, children: make([]*child, n),
 	}
 	for id := replication.ReplicaID(1); id <= replication.ReplicaID(n) && err == nil; id++ {
-		if err = os.Mkdir(g.place(id), 0o700); err == nil {
+		if err = os.Mkdir(g.directoryOf(id), 0o700); err == nil {
 			err = g.start(ctx, id)
 		}
 	}
@@ -62,15 +61,15 @@ func startGroup(ctx context.Context, o Options, backend, durability string, n in
 		err = g.each(func(c *child) error { return g.open(ctx, c, true) })
 	}
 	if err == nil {
-		err = g.awaitWhole(ctx)
+		err = g.awaitHealthy(ctx)
 	}
 	if err != nil {
-		return nil, errors.Join(err, g.abandon())
+		return nil, errors.Join(err, g.abort())
 	}
 	return g, nil
 }
 
-func (g *group) place(id replication.ReplicaID) string {
+func (g *group) directoryOf(id replication.ReplicaID) string {
 	return filepath.Join(g.directory, fmt.Sprint(id))
 }
 
@@ -91,7 +90,7 @@ func (g *group) start(ctx context.Context, id replication.ReplicaID) error {
 
 func (g *group) open(ctx context.Context, c *child, create bool) error {
 	return g.call(ctx, c, verbOpen, openRequest{
-		Backend: g.backend, Durability: g.durability, Self: c.id, Members: g.members, Directory: g.place(c.id), Create: create, Terms: g.terms,
+		Backend: g.backend, Durability: g.durability, Self: c.id, Members: g.members, Directory: g.directoryOf(c.id), Create: create, Terms: g.terms,
 	}, nil)
 }
 
@@ -116,7 +115,7 @@ func (g *group) alive() (running []*child) {
 	return running
 }
 
-// each does the same with all running replicas concurrently.
+// each calls do for all running replicas concurrently.
 func (g *group) each(do func(c *child) error) error {
 	running := g.alive()
 	failures := make([]error, len(running))
@@ -128,46 +127,46 @@ func (g *group) each(do func(c *child) error) error {
 	return errors.Join(failures...)
 }
 
-// ask sends the same request to all running replicas concurrently, and returns the answers in the order of alive.
-func ask[T any](ctx context.Context, g *group, verb string, body any) ([]T, error) {
+// broadcast sends a request to all running replicas concurrently, and returns the responses in the order of alive.
+func broadcast[T any](ctx context.Context, g *group, verb string, body any) ([]T, error) {
 	running := g.alive()
-	answers := make([]T, len(running))
+	responses := make([]T, len(running))
 	failures := make([]error, len(running))
 	var all sync.WaitGroup
 	for i, c := range running {
-		all.Go(func() { failures[i] = g.call(ctx, c, verb, body, &answers[i]) })
+		all.Go(func() { failures[i] = g.call(ctx, c, verb, body, &responses[i]) })
 	}
 	all.Wait()
-	return answers, errors.Join(failures...)
+	return responses, errors.Join(failures...)
 }
 
-// poll reads all meters until the condition is true, or until patience or ctx ends.
-func (g *group) poll(ctx context.Context, what string, so func(meters []Meter) bool) ([]Meter, error) {
-	limited, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not within %v", patience))
+// poll reads all meters until the condition holds, for at most groupTimeout.
+func (g *group) poll(ctx context.Context, what string, done func(meters []Meter) bool) ([]Meter, error) {
+	limited, cancel := context.WithTimeoutCause(ctx, groupTimeout, fmt.Errorf("not within %v", groupTimeout))
 	defer cancel()
 	for {
-		meters, err := ask[Meter](ctx, g, verbMeter, nil)
+		meters, err := broadcast[Meter](ctx, g, verbMeter, nil)
 		if err != nil {
 			return nil, err
 		}
-		if so(meters) {
+		if done(meters) {
 			return meters, nil
 		}
 		select {
-		case <-time.After(pollPause):
+		case <-time.After(pollInterval):
 		case <-limited.Done():
-			return nil, fmt.Errorf("backends: %s with %s: %w; last seen: %+v", what, g.backend, context.Cause(limited), meters)
+			return nil, fmt.Errorf("backends: waiting for %s with %s: %w; last status: %+v", what, g.backend, context.Cause(limited), meters)
 		}
 	}
 }
 
-// awaitWhole waits until one replica leads and all are in its view.
-func (g *group) awaitWhole(ctx context.Context) error {
-	_, err := g.poll(ctx, "a whole group", whole)
+// awaitHealthy waits until there is one primary and all replicas are in its view.
+func (g *group) awaitHealthy(ctx context.Context) error {
+	_, err := g.poll(ctx, "a healthy group", healthy)
 	return err
 }
 
-func whole(meters []Meter) bool {
+func healthy(meters []Meter) bool {
 	leading := 0
 	for _, m := range meters {
 		if m.Leading {
@@ -180,7 +179,7 @@ func whole(meters []Meter) bool {
 	return leading == 1
 }
 
-// load starts the proposers of every process; those of the primary propose.
+// load starts proposers in every process. Only the primary's propose.
 func (g *group) load(ctx context.Context, l loadRequest) error {
 	l.Registers = g.terms.Registers
 	first := g.loads * ProposersMax
@@ -192,9 +191,9 @@ func (g *group) load(ctx context.Context, l loadRequest) error {
 	})
 }
 
-// rest ends the load, and adds up the outcomes of all operations.
-func (g *group) rest(ctx context.Context) (total Outcomes, err error) {
-	all, err := ask[Outcomes](ctx, g, verbRest, nil)
+// stopLoad stops the load, and sums the outcomes of all operations.
+func (g *group) stopLoad(ctx context.Context) (total Outcomes, err error) {
+	all, err := broadcast[Outcomes](ctx, g, verbStopLoad, nil)
 	for _, o := range all {
 		total = total.plus(o)
 	}
@@ -218,8 +217,8 @@ func outcomesOf(meters []Meter) (total Outcomes) {
 	return total
 }
 
-// awaitOperations waits until all running replicas have the same number of operations. It checks that their states
-// are the same, and have the acknowledged operations: at least least and at most most of them.
+// awaitOperations waits until all running replicas have applied the same number of operations. It checks that their
+// states are equal, and that the number is between least and most.
 func (g *group) awaitOperations(ctx context.Context, least, most uint64) error {
 	meters, err := g.poll(ctx, "replicas with the same operations", func(meters []Meter) bool {
 		for _, m := range meters {
@@ -232,17 +231,17 @@ func (g *group) awaitOperations(ctx context.Context, least, most uint64) error {
 	if err != nil {
 		return err
 	}
-	return judge(meters, least, most)
+	return checkStates(meters, least, most)
 }
 
-// judge checks the states of replicas that have applied everything.
-func judge(meters []Meter, least, most uint64) error {
+// checkStates checks the states of replicas that have applied everything.
+func checkStates(meters []Meter, least, most uint64) error {
 	for _, m := range meters {
 		switch s := m.State; {
 		case s != meters[0].State:
 			return fmt.Errorf("%w: replicas ended with %+v and %+v", ErrDiffers, meters[0].State, s)
 		case s.Operations < least || s.Operations > most:
-			return fmt.Errorf("%w: %d operations were applied, between %d and %d were to be", ErrDiffers, s.Operations, least, most)
+			return fmt.Errorf("%w: %d operations were applied, expected %d to %d", ErrDiffers, s.Operations, least, most)
 		case s.Repeated > 0 || s.Malformed > 0:
 			return fmt.Errorf("%w: %d operations repeated, %d malformed", ErrDiffers, s.Repeated, s.Malformed)
 		}
@@ -250,16 +249,16 @@ func judge(meters []Meter, least, most uint64) error {
 	return nil
 }
 
-// close ends all processes cleanly and removes the directory.
+// close shuts all processes down and removes the directory.
 func (g *group) close(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err := g.each(func(c *child) error { return c.end(limited) })
-	return errors.Join(err, g.abandon())
+	err := g.each(func(c *child) error { return c.shutDown(limited) })
+	return errors.Join(err, g.abort())
 }
 
-// abandon kills the remaining processes, and removes the directory.
-func (g *group) abandon() error {
+// abort kills the remaining processes and removes the directory.
+func (g *group) abort() error {
 	for _, c := range g.children {
 		if c != nil {
 			c.kill()

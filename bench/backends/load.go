@@ -16,11 +16,10 @@ import (
 const (
 	// latencyMax is the longest latency that is distinguished, in microseconds.
 	latencyMax = int64(time.Minute / time.Microsecond)
-	// talliesMax bounds the tallies, for any number of proposers: few enough to be added up, and enough that
-	// proposers do not wait for one.
+	// talliesMax bounds the tallies: few enough to sum quickly, and enough to avoid lock contention.
 	talliesMax = 16
-	// refusedPause is how long a proposer waits after a refusal, if its replica's role does not change.
-	refusedPause = 5 * time.Millisecond
+	// retryBackoff is how long a proposer waits after a failure, unless its replica's role changes first.
+	retryBackoff = 5 * time.Millisecond
 )
 
 // loadRequest describes the proposers of one process.
@@ -30,22 +29,22 @@ type loadRequest struct {
 	Proposers  int    `json:"proposers"`
 	ValueBytes int    `json:"value_bytes"`
 	Registers  int    `json:"registers"`
-	// Operations is how many operations each of them proposes; 0: until it is told to stop.
+	// Operations is the number of operations per proposer; 0: until the load is stopped.
 	Operations int `json:"operations"`
-	// Spans: record when each operation was proposed and acknowledged.
+	// Spans records when each operation was proposed and acknowledged.
 	Spans bool `json:"spans"`
 }
 
-// tally counts the outcomes of several proposers. There is hardly any contention for its lock.
+// tally counts the outcomes of several proposers.
 type tally struct {
 	mu                             sync.Mutex
 	acknowledged, unknown, refused uint64
 	latency                        *hdrhistogram.Histogram // of the lap, in microseconds
 	spans                          []span
-	failure                        error // the first refusal or unknown outcome
+	failure                        error // the first rejection or unknown outcome
 }
 
-// load has the proposers of one process. They propose while its replica leads.
+// load is the proposers of one process. They propose while its replica is the primary.
 type load struct {
 	request loadRequest
 	replica replication.Replicator
@@ -93,19 +92,19 @@ func (l *load) propose(ctx context.Context, self uint32, tally *tally) {
 		l.replica.Submit(view, operation, done)
 		result := <-results
 		if tally.count(result.Err, time.Since(began), proposed); result.Err != nil {
-			l.pause(ctx)
+			l.backOff(ctx)
 		} else if l.announced.Load() != uint64(view) && l.announced.Swap(uint64(view)) != uint64(view) {
 			l.committed(view)
 		}
 	}
 }
 
-// pause waits until the replica's role changes, but only for a short time.
-func (l *load) pause(ctx context.Context) {
+// backOff waits for retryBackoff, or until the replica's role changes.
+func (l *load) backOff(ctx context.Context) {
 	_, changed := l.leads.now()
 	select {
 	case <-changed:
-	case <-time.After(refusedPause):
+	case <-time.After(retryBackoff):
 	case <-ctx.Done():
 	}
 }
@@ -132,13 +131,13 @@ func (t *tally) count(err error, took time.Duration, proposed uint64) {
 	}
 }
 
-// rest stops the proposers, after their present operations.
-func (l *load) rest() {
+// stop stops the proposers, and waits for their operations in flight.
+func (l *load) stop() {
 	l.cancel()
 	l.running.Wait()
 }
 
-// Outcomes are those of all operations that a process has proposed.
+// Outcomes counts the operations that a process has proposed.
 type Outcomes struct {
 	Acknowledged uint64 `json:"acknowledged"`
 	Unknown      uint64 `json:"unknown"`
@@ -200,7 +199,7 @@ func (l *load) spans() (all []span) {
 	return all
 }
 
-// leadership has the newest event of a replica.
+// leadership tracks a replica's latest role event.
 type leadership struct {
 	mu      sync.Mutex
 	event   replication.Event
@@ -226,7 +225,7 @@ func (l *leadership) now() (event replication.Event, changed <-chan struct{}) {
 	return l.event, l.changed
 }
 
-// await waits until this replica leads, and returns the view; false: ctx has ended.
+// await waits until this replica is the primary, and returns the view. It returns false when ctx is done.
 func (l *leadership) await(ctx context.Context) (replication.ViewNumber, bool) {
 	for ctx.Err() == nil {
 		event, changed := l.now()

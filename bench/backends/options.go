@@ -33,8 +33,8 @@ const (
 type Options struct {
 	// Command starts a replica's process: a program that calls Serve with its standard input and output.
 	Command []string
-	// Backends are compared: the first one with each of the others. A backend with a different kind of log is
-	// measured, but not compared. Default: vr alone.
+	// Backends are the backends to measure. The first is compared with each other one that has the same kind of log.
+	// Default: vr.
 	Backends  []string
 	Scenarios []string // default Throughput
 	// All combinations of these are run. Replicas are odd numbers from 3 to 7. Defaults: 3; 16; 128; Sync.
@@ -42,16 +42,16 @@ type Options struct {
 	Proposers    []int
 	ValueBytes   []int
 	Durabilities []string
-	// Runs is how often each combination is run with each backend, alternating between them (default 5); Kills is the
-	// same for Failover (default 20).
+	// Runs is the number of interleaved runs per combination and backend (default 5). Kills replaces it for Failover
+	// (default 20).
 	Runs, Kills int
 	// Duration is the measured part of a run (default 5 s), which follows Warmup (default 1 s).
 	Duration, Warmup time.Duration
 	// BehindBytes is how much is written while a replica is down (default 256 MiB).
 	BehindBytes int64
-	// Results is a file to which every run is added. Runs that it has already are not repeated. Empty: none.
+	// Results is a file to which every run is appended. Runs that it already has are skipped. Empty: none.
 	Results string
-	// Directory is where the replicas' directories are made; empty: the default for temporary files.
+	// Directory is the parent of the replicas' directories; empty: the temporary directory.
 	Directory string
 	// Profiles is a directory for CPU profiles of every process in Throughput runs; empty: none.
 	Profiles string
@@ -95,7 +95,7 @@ func (o Options) WithDefaults() Options {
 	return o
 }
 
-// Validate returns an ErrOptions for the first mistake, or nil.
+// Validate returns an ErrOptions for the first invalid field, or nil.
 func (o Options) Validate() error {
 	o = o.WithDefaults()
 	if len(o.Command) == 0 {
@@ -111,7 +111,7 @@ func (o Options) Validate() error {
 	}{
 		{"replicas", o.Replicas, 3, ReplicasMax},
 		{"proposers", o.Proposers, 1, ProposersMax},
-		{"bytes of a value", o.ValueBytes, 0, ValueBytesMax},
+		{"bytes per value", o.ValueBytes, 0, ValueBytesMax},
 		{"runs", []int{o.Runs}, 1, RunsMax},
 		{"kills", []int{o.Kills}, 1, RunsMax},
 	} {
@@ -130,10 +130,10 @@ func (o Options) Validate() error {
 		}
 	}
 	if o.Duration < 0 || o.Warmup < 0 || o.BehindBytes < 1<<20 {
-		return fmt.Errorf("%w: %v after %v, and %d bytes behind (at least 1 MiB)", ErrOptions, o.Duration, o.Warmup, o.BehindBytes)
+		return fmt.Errorf("%w: duration %v and warm-up %v must not be negative, and the lag of %d bytes must be at least 1 MiB", ErrOptions, o.Duration, o.Warmup, o.BehindBytes)
 	}
 	if o.Terms.ViewChangeTimeout < 2*o.Terms.Heartbeat {
-		return fmt.Errorf("%w: a primary is taken for lost after %v, need twice the heartbeat, %v", ErrOptions, o.Terms.ViewChangeTimeout, 2*o.Terms.Heartbeat)
+		return fmt.Errorf("%w: the view change timeout is %v, need at least twice the heartbeat interval, %v", ErrOptions, o.Terms.ViewChangeTimeout, 2*o.Terms.Heartbeat)
 	}
 	return o.validateDirectories()
 }
@@ -141,7 +141,7 @@ func (o Options) Validate() error {
 func (o Options) validateNames() error {
 	for i, name := range o.Backends {
 		if _, known := find(o.known, name); !known {
-			return fmt.Errorf("%w: no backend %q, there are %s", ErrOptions, name, namesOf(o.known))
+			return fmt.Errorf("%w: unknown backend %q; the choices are %s", ErrOptions, name, namesOf(o.known))
 		}
 		if slices.Contains(o.Backends[:i], name) {
 			return fmt.Errorf("%w: backend %s twice", ErrOptions, name)
@@ -156,7 +156,7 @@ func (o Options) validateNames() error {
 	} {
 		for i, given := range field.given {
 			if !slices.Contains(field.known, given) {
-				return fmt.Errorf("%w: no %s %q, there are %v", ErrOptions, field.name, given, field.known)
+				return fmt.Errorf("%w: unknown %s %q; the choices are %v", ErrOptions, field.name, given, field.known)
 			}
 			if slices.Contains(field.given[:i], given) {
 				return fmt.Errorf("%w: %s %s twice", ErrOptions, field.name, given)
@@ -186,7 +186,7 @@ func (o Options) validateDirectories() error {
 	return nil
 }
 
-// Cell is one combination.
+// Cell is one combination of the parameters.
 type Cell struct {
 	Scenario   string `json:"scenario"`
 	Durability string `json:"durability"`
@@ -224,8 +224,8 @@ func (o Options) runs(c Cell) int {
 	return o.Runs
 }
 
-// having returns the backends that have a durability.
-func (o Options) having(durability string) (names []string) {
+// backendsWith returns the backends that support a durability mode.
+func (o Options) backendsWith(durability string) (names []string) {
 	for _, name := range o.Backends {
 		if chosen, _ := find(o.known, name); slices.Contains(chosen.durabilities, durability) {
 			names = append(names, name)

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// beParent starts a group under load, says which processes it has, and does nothing more.
+// beParent starts a group under load, prints its process ids, and blocks.
 func beParent(directory string) {
 	ctx := context.Background()
 	o := shortIn(directory).WithDefaults()
@@ -74,7 +74,7 @@ func gone(pid int) bool {
 	return err == nil && state == "Z"
 }
 
-// TestServeEndsWithItsParent: a process whose parent has gone ends, whatever it is doing.
+// Serve returns when its input is closed, in any state.
 func TestServeEndsWithItsParent(t *testing.T) {
 	for _, said := range []string{"", `{"number":1,"verb":"listen","body":{}}`, `{"number":`} {
 		in, parent := io.Pipe()
@@ -87,14 +87,14 @@ func TestServeEndsWithItsParent(t *testing.T) {
 	}
 }
 
-// TestServeAnswersNonsense: requests that make no sense have an answer that says so, and the next is answered too.
-func TestServeAnswersNonsense(t *testing.T) {
+// An invalid request gets an error response, and later requests still work.
+func TestServeRejectsInvalidRequests(t *testing.T) {
 	in, parent := io.Pipe()
 	answers, out := io.Pipe()
 	ended := make(chan error, 1)
 	go func() { ended <- serve(in, out, registry()) }()
 	decoder := json.NewDecoder(answers)
-	ask := func(line string) (answer reply) {
+	ask := func(line string) (answer response) {
 		_, err := io.WriteString(parent, line)
 		require.NoError(t, err)
 		require.NoError(t, decoder.Decode(&answer))
@@ -113,7 +113,7 @@ func TestServeAnswersNonsense(t *testing.T) {
 		require.Contains(t, answer.Error, says, line)
 	}
 	require.Empty(t, ask(`{"number":2,"verb":"listen","body":{}}`).Error)
-	require.Contains(t, ask(`{"number":3,"verb":"open","body":{"backend":"paxos"}}`).Error, "no backend")
+	require.Contains(t, ask(`{"number":3,"verb":"open","body":{"backend":"paxos"}}`).Error, "unknown backend")
 	require.Empty(t, ask(`{"number":4,"verb":"end"}`).Error)
 	require.NoError(t, <-ended)
 }

@@ -8,9 +8,9 @@ import (
 )
 
 // ErrPolicy matches every PolicyError.
-var ErrPolicy = errors.New("backends: durability on different terms")
+var ErrPolicy = errors.New("backends: a backend does not match its durability mode")
 
-// Policy is what a backend was measured to do before it acknowledges an operation.
+// Policy is a backend's measured fsync behaviour before it acknowledges an operation.
 type Policy struct {
 	Backend    string `json:"backend"`
 	Durability string `json:"durability"`
@@ -20,23 +20,23 @@ type Policy struct {
 	// SyncedCopies is the number of replicas on which an fsync began between the proposal and the acknowledgement of
 	// an operation: the minimum over all operations.
 	SyncedCopies int `json:"synced_copies"`
-	// Fsyncs is the number on all replicas together for one operation, with a single proposer; Counted is the same
-	// according to the backend.
+	// Fsyncs is the number of fsyncs per operation on all replicas, with a single proposer. Counted is the same by the
+	// backend's own counter.
 	Fsyncs  float64 `json:"fsyncs"`
 	Counted float64 `json:"counted"`
-	// Audited: the kernel reported the fsyncs. Otherwise SyncedCopies counts the replicas whose backend counted an
+	// Audited is set if the kernel traced the fsyncs. Otherwise SyncedCopies is the number of replicas that counted an
 	// fsync for each operation.
 	Audited bool `json:"audited"`
 }
 
 // String describes the policy in a sentence, for reports.
 func (p Policy) String() string {
-	by := "by the kernel's word"
+	by := "as reported by the kernel"
 	if !p.Audited {
-		by = "by its own count"
+		by = "by the backend's own count"
 	}
 	return fmt.Sprintf("%s, %s, %d replicas: %d operations, each with an fsync on %d replicas or more before it was acknowledged, %.2f fsyncs for an "+
-		"operation alone, %s (%.2f counted)", p.Backend, p.Durability, p.Replicas, p.Operations, p.SyncedCopies, p.Fsyncs, by, p.Counted)
+		"unbatched operation, %s (%.2f counted)", p.Backend, p.Durability, p.Replicas, p.Operations, p.SyncedCopies, p.Fsyncs, by, p.Counted)
 }
 
 // PolicyError says why a backend is not compared with others.
@@ -54,9 +54,9 @@ func (e *PolicyError) Error() string {
 func (e *PolicyError) Is(target error) bool { return target == ErrPolicy }
 
 const (
-	// strayFsyncs is the number of fsyncs per operation that is accepted with Memory, and also the accepted
-	// difference between the backend's count and the kernel's: files grow, and views begin.
-	strayFsyncs = 0.1
+	// fsyncTolerance is the number of fsyncs per operation that Memory may have, and also the tolerated difference
+	// between the backend's count and the kernel's. Growing files and view changes cause a few extra fsyncs.
+	fsyncTolerance = 0.1
 	// A probe makes this many operations with one proposer, and the same number with several.
 	probeOperations = 100
 	probeProposers  = 10
@@ -68,37 +68,37 @@ func (p Policy) check() error {
 	majority := p.Replicas/2 + 1
 	switch {
 	case p.Durability == Sync && p.SyncedCopies < majority:
-		return &PolicyError{p, fmt.Sprintf("%s acknowledges with less than %d synced copies", p.Backend, majority)}
-	case p.Durability == Memory && p.Fsyncs > strayFsyncs:
+		return &PolicyError{p, fmt.Sprintf("%s acknowledges with fewer than %d synced copies", p.Backend, majority)}
+	case p.Durability == Memory && p.Fsyncs > fsyncTolerance:
 		return &PolicyError{p, fmt.Sprintf("%s syncs in memory", p.Backend)}
-	case p.Audited && (p.Counted > p.Fsyncs*(1+strayFsyncs)+strayFsyncs || p.Counted < p.Fsyncs*(1-strayFsyncs)-strayFsyncs):
-		return &PolicyError{p, fmt.Sprintf("%s does not count its fsyncs right", p.Backend)}
+	case p.Audited && (p.Counted > p.Fsyncs*(1+fsyncTolerance)+fsyncTolerance || p.Counted < p.Fsyncs*(1-fsyncTolerance)-fsyncTolerance):
+		return &PolicyError{p, fmt.Sprintf("%s miscounts its fsyncs", p.Backend)}
 	}
 	return nil
 }
 
-// probe measures what a backend does.
+// probe measures and checks a backend's policy.
 func probe(ctx context.Context, o Options, name, durability string, replicas int) (Policy, error) {
 	p := Policy{Backend: name, Durability: durability, Replicas: replicas, SyncedCopies: replicas}
-	if err := p.look(ctx, o); err != nil {
+	if err := p.measure(ctx, o); err != nil {
 		return Policy{}, fmt.Errorf("checking when %s syncs: %w", name, err)
 	}
 	return p, p.check()
 }
 
-// look runs one proposer and then several on a separate group.
-func (p *Policy) look(ctx context.Context, o Options) (err error) {
+// measure runs one proposer and then several on a new group.
+func (p *Policy) measure(ctx context.Context, o Options) (err error) {
 	g, err := startGroup(ctx, o, p.Backend, p.Durability, p.Replicas, true)
 	if err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, g.abandon())
+			err = errors.Join(err, g.abort())
 		}
 	}()
 	for i, proposers := range []int{1, probeProposers} {
-		before, trailsBefore, err := g.trails(ctx)
+		before, tracesBefore, err := g.traces(ctx)
 		if err != nil {
 			return err
 		}
@@ -113,44 +113,44 @@ func (p *Policy) look(ctx context.Context, o Options) (err error) {
 		if err != nil {
 			return err
 		}
-		after, trailsAfter, err := g.trails(ctx)
+		after, tracesAfter, err := g.traces(ctx)
 		if err != nil {
 			return err
 		}
-		p.see(before, after, trailsBefore, trailsAfter, proposers == 1)
+		p.add(before, after, tracesBefore, tracesAfter, proposers == 1)
 	}
 	return g.finish(ctx)
 }
 
-func (g *group) trails(ctx context.Context) ([]Meter, []trail, error) {
-	meters, err := ask[Meter](ctx, g, verbMeter, nil)
+func (g *group) traces(ctx context.Context) ([]Meter, []trace, error) {
+	meters, err := broadcast[Meter](ctx, g, verbMeter, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	trails, err := ask[trail](ctx, g, verbTrail, nil)
-	return meters, trails, err
+	traces, err := broadcast[trace](ctx, g, verbTrace, nil)
+	return meters, traces, err
 }
 
-// see adds the data from the processes. If there is only one proposer, each operation is its own batch.
-func (p *Policy) see(before, after []Meter, trailsBefore, trailsAfter []trail, alone bool) {
+// add adds the data of one load. With a single proposer (alone), each operation is its own batch.
+func (p *Policy) add(before, after []Meter, tracesBefore, tracesAfter []trace, alone bool) {
 	var spans []span
-	for _, t := range trailsAfter {
+	for _, t := range tracesAfter {
 		spans = append(spans, t.Spans...)
 	}
 	p.Operations += len(spans)
-	p.Audited = !slices.ContainsFunc(trailsAfter, func(t trail) bool { return !t.Audited })
+	p.Audited = !slices.ContainsFunc(tracesAfter, func(t trace) bool { return !t.Audited })
 	counted, audited, copies := 0.0, 0.0, 0
 	for i := range after {
 		fsyncs := float64(after[i].Fsyncs - before[i].Fsyncs)
 		counted += fsyncs / float64(len(spans))
-		audited += float64(len(trailsAfter[i].Fsyncs)-len(trailsBefore[i].Fsyncs)) / float64(len(spans))
+		audited += float64(len(tracesAfter[i].Fsyncs)-len(tracesBefore[i].Fsyncs)) / float64(len(spans))
 		if fsyncs >= float64(len(spans)) {
 			copies++
 		}
 	}
 	switch {
 	case p.Audited:
-		copies = syncedCopies(spans, trailsAfter)
+		copies = syncedCopies(spans, tracesAfter)
 	case !alone:
 		copies = p.SyncedCopies // shared fsyncs cannot be assigned to operations
 	}
@@ -166,11 +166,11 @@ func (p *Policy) see(before, after []Meter, trailsBefore, trailsAfter []trail, a
 
 // syncedCopies returns on how many replicas an fsync began within the span of an operation: the minimum over all
 // operations.
-func syncedCopies(spans []span, trails []trail) int {
-	least := len(trails)
+func syncedCopies(spans []span, traces []trace) int {
+	least := len(traces)
 	for _, s := range spans {
 		copies := 0
-		for _, t := range trails {
+		for _, t := range traces {
 			// Find the first fsync that did not begin before the span.
 			at, _ := slices.BinarySearch(t.Fsyncs, s.Began)
 			if at < len(t.Fsyncs) && t.Fsyncs[at] <= s.Ended {

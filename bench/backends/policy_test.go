@@ -7,25 +7,25 @@ import (
 )
 
 func TestSyncedCopies(t *testing.T) {
-	trails := func(fsyncs ...[]uint64) (all []trail) {
+	traces := func(fsyncs ...[]uint64) (all []trace) {
 		for _, of := range fsyncs {
-			all = append(all, trail{Audited: true, Fsyncs: of})
+			all = append(all, trace{Audited: true, Fsyncs: of})
 		}
 		return all
 	}
 	for name, c := range map[string]struct {
 		spans  []span
-		trails []trail
+		traces []trace
 		copies int
 	}{
-		"nobody":                    {[]span{{10, 20}}, trails(nil, nil, nil), 0},
-		"all":                       {[]span{{10, 20}}, trails([]uint64{10}, []uint64{15}, []uint64{20}), 3},
-		"before and after":          {[]span{{10, 20}}, trails([]uint64{9, 21}, []uint64{15}, []uint64{1, 2, 12, 30}), 2},
-		"the least of all counts":   {[]span{{10, 20}, {30, 40}}, trails([]uint64{15, 35}, []uint64{15, 35}, []uint64{15}), 2},
-		"one fsync serves two":      {[]span{{10, 30}, {12, 20}}, trails([]uint64{15}, []uint64{16}, nil), 2},
-		"none for one between them": {[]span{{10, 20}, {21, 29}, {30, 40}}, trails([]uint64{15, 35}, []uint64{15, 35}), 0},
+		"nobody":                    {[]span{{10, 20}}, traces(nil, nil, nil), 0},
+		"all":                       {[]span{{10, 20}}, traces([]uint64{10}, []uint64{15}, []uint64{20}), 3},
+		"before and after":          {[]span{{10, 20}}, traces([]uint64{9, 21}, []uint64{15}, []uint64{1, 2, 12, 30}), 2},
+		"the least of all counts":   {[]span{{10, 20}, {30, 40}}, traces([]uint64{15, 35}, []uint64{15, 35}, []uint64{15}), 2},
+		"one fsync serves two":      {[]span{{10, 30}, {12, 20}}, traces([]uint64{15}, []uint64{16}, nil), 2},
+		"none for one between them": {[]span{{10, 20}, {21, 29}, {30, 40}}, traces([]uint64{15, 35}, []uint64{15, 35}), 0},
 	} {
-		require.Equal(t, c.copies, syncedCopies(c.spans, c.trails), name)
+		require.Equal(t, c.copies, syncedCopies(c.spans, c.traces), name)
 	}
 }
 
@@ -36,11 +36,11 @@ func TestPolicyIsChecked(t *testing.T) {
 	}{
 		"sync on all":             {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 3, Fsyncs: 6.02, Counted: 6, Audited: true}, ""},
 		"sync on a majority":      {Policy{Durability: Sync, Replicas: 5, SyncedCopies: 3, Fsyncs: 5, Counted: 5, Audited: true}, ""},
-		"sync on less":            {Policy{Durability: Sync, Replicas: 5, SyncedCopies: 2, Fsyncs: 5, Counted: 5, Audited: true}, "less than 3 synced copies"},
+		"sync on less":            {Policy{Durability: Sync, Replicas: 5, SyncedCopies: 2, Fsyncs: 5, Counted: 5, Audited: true}, "fewer than 3 synced copies"},
 		"memory":                  {Policy{Durability: Memory, Replicas: 3, Audited: true}, ""},
 		"memory that syncs":       {Policy{Durability: Memory, Replicas: 3, Fsyncs: 1, Counted: 1, Audited: true}, "syncs in memory"},
-		"counts too much":         {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 3, Counted: 6, Audited: true}, "does not count its fsyncs right"},
-		"counts too little":       {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 0, Audited: true}, "does not count its fsyncs right"},
+		"counts too much":         {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 3, Counted: 6, Audited: true}, "miscounts its fsyncs"},
+		"counts too little":       {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 0, Audited: true}, "miscounts its fsyncs"},
 		"nobody else has counted": {Policy{Durability: Sync, Replicas: 3, SyncedCopies: 2, Fsyncs: 6, Counted: 6}, ""},
 	} {
 		err := c.policy.check()
@@ -53,18 +53,18 @@ func TestPolicyIsChecked(t *testing.T) {
 	}
 }
 
-// TestPolicyByCounters: where the kernel does not tell, the backends' own counts do, of an operation that is alone.
+// Without a kernel trace, the policy comes from the backend's counters under a single proposer.
 func TestPolicyByCounters(t *testing.T) {
 	spans := []span{{1, 2}, {3, 4}, {5, 6}, {7, 8}}
 	p := Policy{Durability: Sync, Replicas: 3, SyncedCopies: 3}
-	p.see([]Meter{{Fsyncs: 5}, {}, {}}, []Meter{{Fsyncs: 13}, {Fsyncs: 8}, {Fsyncs: 2}}, make([]trail, 3), []trail{{Spans: spans}, {}, {}}, true)
+	p.add([]Meter{{Fsyncs: 5}, {}, {}}, []Meter{{Fsyncs: 13}, {Fsyncs: 8}, {Fsyncs: 2}}, make([]trace, 3), []trace{{Spans: spans}, {}, {}}, true)
 	require.Equal(t, Policy{Durability: Sync, Replicas: 3, Operations: 4, SyncedCopies: 2, Fsyncs: 4.5, Counted: 4.5}, p)
-	p.see(make([]Meter, 3), []Meter{{Fsyncs: 1}, {Fsyncs: 1}, {}}, make([]trail, 3), []trail{{Spans: spans}, {}, {}}, false)
+	p.add(make([]Meter, 3), []Meter{{Fsyncs: 1}, {Fsyncs: 1}, {}}, make([]trace, 3), []trace{{Spans: spans}, {}, {}}, false)
 	require.Equal(t, 2, p.SyncedCopies, "fsyncs that several operations share do not tell")
 	require.NoError(t, p.check())
 }
 
-func TestJudge(t *testing.T) {
+func TestStatesAreChecked(t *testing.T) {
 	state := State{Operations: 7, Hash: 1}
 	for name, c := range map[string]struct {
 		states []State
@@ -83,7 +83,7 @@ func TestJudge(t *testing.T) {
 		for _, s := range c.states {
 			meters = append(meters, Meter{State: s})
 		}
-		err := judge(meters, c.least, c.least+1)
+		err := checkStates(meters, c.least, c.least+1)
 		if c.right {
 			require.NoError(t, err, name)
 		} else {
@@ -92,7 +92,7 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestWhole(t *testing.T) {
+func TestHealthy(t *testing.T) {
 	leads, follows := Meter{Leading: true, Protocol: "normal", View: 3}, Meter{Protocol: "normal", View: 3}
 	for name, c := range map[string]struct {
 		meters []Meter
@@ -104,6 +104,6 @@ func TestWhole(t *testing.T) {
 		"other view": {[]Meter{leads, {Protocol: "normal", View: 2}}, false},
 		"recovering": {[]Meter{leads, {Protocol: "recovering", View: 3}}, false},
 	} {
-		require.Equal(t, c.is, whole(c.meters), name)
+		require.Equal(t, c.is, healthy(c.meters), name)
 	}
 }

@@ -6,18 +6,18 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// The requests to a replica's process, which handles one at a time.
+// The requests to a replica's process, which handles one at a time. The comments name the bodies.
 const (
-	verbListen    = "listen"    // listenRequest: an address in return
+	verbListen    = "listen"    // listenRequest; returns the address
 	verbOpen      = "open"      // openRequest
 	verbMeter     = "meter"     // Meter
-	verbLoad      = "load"      // loadRequest; ends the previous load
+	verbLoad      = "load"      // loadRequest; stops the previous load
 	verbLap       = "lap"       // Lap
-	verbRest      = "rest"      // Outcomes of all loads so far, after every proposer has had its last answer
-	verbTrail     = "trail"     // trail
+	verbStopLoad  = "rest"      // stops the load; returns the Outcomes of all loads
+	verbTrace     = "trail"     // trace
 	verbProfile   = "profile"   // profileRequest
-	verbUnprofile = "unprofile" // ends the profile
-	verbEnd       = "end"       // closes the replica and ends the process
+	verbUnprofile = "unprofile" // stops the profile
+	verbEnd       = "end"       // closes the replica and exits
 )
 
 // request is sent to a replica's process.
@@ -27,8 +27,9 @@ type request struct {
 	Body   json.RawMessage `json:"body,omitempty"`
 }
 
-// reply is sent back. A reply with number 0 is not an answer, but reports the first committed operation of a view.
-type reply struct {
+// response answers the request with the same number. Number 0 is a notification of the first committed operation in a
+// view.
+type response struct {
 	Number    uint64                 `json:"number"`
 	Error     string                 `json:"error,omitempty"`
 	Body      json.RawMessage        `json:"body,omitempty"`
@@ -38,7 +39,7 @@ type reply struct {
 type listenRequest struct {
 	// Address is where the replica listened before its restart; empty: any port on loopback.
 	Address string `json:"address"`
-	// Audit: the kernel is asked to report fsyncs, if it can.
+	// Audit asks the kernel to trace fsyncs, if it can.
 	Audit bool `json:"audit"`
 }
 
@@ -48,7 +49,7 @@ type openRequest struct {
 	Self       replication.ReplicaID            `json:"self"`
 	Members    map[replication.ReplicaID]string `json:"members"`
 	Directory  string                           `json:"directory"`
-	// Create: this is the replica's first start.
+	// Create is set on the replica's first start.
 	Create bool  `json:"create"`
 	Terms  Terms `json:"terms"`
 }
@@ -57,21 +58,21 @@ type profileRequest struct {
 	File string `json:"file"`
 }
 
-// trail is one process's data about a backend's policy.
-type trail struct {
-	// Audited: the kernel reported the fsyncs. Fsyncs are the times when they began, and Spans the times of the
+// trace is the data from one process for a Policy.
+type trace struct {
+	// Audited is set if the kernel traced the fsyncs. Fsyncs are their start times, and Spans the times of the
 	// operations.
 	Audited bool     `json:"audited"`
 	Fsyncs  []uint64 `json:"fsyncs"`
 	Spans   []span   `json:"spans"`
 }
 
-// Meter is what a process has used so far, and the state of its replica.
+// Meter is a process's resource usage so far, and the state of its replica.
 type Meter struct {
 	CPUSeconds float64 `json:"cpu_seconds"`
-	// Fsyncs are those that the backend itself counts. Frames are the messages of the protocol, Bytes their payloads;
-	// Flushes count the writes that sent them, several at a time. BytesFetched are received bytes of checkpoints.
-	// Both numbers of bytes count what was received.
+	// Fsyncs is the backend's own count. Frames counts the protocol messages sent, Bytes their payloads, and Flushes
+	// the writes that sent them in batches. BytesReceived counts received payloads, and BytesFetched received
+	// checkpoints.
 	Fsyncs        uint64 `json:"fsyncs"`
 	Frames        uint64 `json:"frames"`
 	Flushes       uint64 `json:"flushes"`

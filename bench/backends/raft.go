@@ -8,8 +8,8 @@ import (
 	"github.com/viewline/viewline/replication/raft/streams"
 )
 
-// raftBoltDB is hashicorp/raft with raft-boltdb. The library sends heartbeats at random intervals of a tenth to a
-// fifth of its time-out.
+// raftBoltDB is hashicorp/raft with raft-boltdb. The library sends heartbeats at random intervals of a tenth to a fifth
+// of its timeout.
 func raftBoltDB() backend {
 	return backend{
 		name: "raft", wire: streams.Backend, durabilities: []string{Sync, Memory},
@@ -26,7 +26,7 @@ func raftDurability(name string) raft.Durability {
 }
 
 // openRaft opens a replica, which closes its storage itself.
-func openRaft(o opening) (replication.Replicator, error) {
+func openRaft(o openOptions) (replication.Replicator, error) {
 	durability := raftDurability(o.durability)
 	disk, err := raft.OpenStorage(o.directory, durability)
 	if err != nil {

@@ -90,8 +90,8 @@ func (r *registers) now() State {
 	return r.state
 }
 
-// captured is a snapshot of the registers.
-type captured struct {
+// registersSnapshot is a copy of the registers.
+type registersSnapshot struct {
 	state  State
 	last   map[uint32]uint64
 	values map[uint32][]byte
@@ -101,11 +101,11 @@ type captured struct {
 func (r *registers) Snapshot() (replication.Snapshot, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return &captured{state: r.state, last: maps.Clone(r.last), values: maps.Clone(r.values)}, nil
+	return &registersSnapshot{state: r.state, last: maps.Clone(r.last), values: maps.Clone(r.values)}, nil
 }
 
 // WriteTo writes the state; equal states give equal bytes.
-func (c *captured) WriteTo(w io.Writer) (int64, error) {
+func (c *registersSnapshot) WriteTo(w io.Writer) (int64, error) {
 	total := int64(0)
 	write := func(data []byte) error {
 		n, err := w.Write(data)
@@ -135,7 +135,7 @@ func (c *captured) WriteTo(w io.Writer) (int64, error) {
 }
 
 // Release does nothing.
-func (*captured) Release() {}
+func (*registersSnapshot) Release() {}
 
 // Restore replaces the state.
 func (r *registers) Restore(from io.Reader) error {

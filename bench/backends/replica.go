@@ -20,13 +20,12 @@ import (
 )
 
 const (
-	// Ports for replicas. They are below the range from which systems take ports for connections, so a restarted
-	// replica finds its port free.
+	// The replicas' ports are below the ephemeral range, so that a restarted replica finds its port free.
 	portMin, portMax = 10_000, 32_000
 	portTriesMax     = 200
-	// listenPatience is how long the port of a process that was just killed may stay in use.
-	listenPatience = 5 * time.Second
-	listenPause    = 10 * time.Millisecond
+	// listenTimeout is how long the port of a killed process may stay in use.
+	listenTimeout = 5 * time.Second
+	listenBackoff = 10 * time.Millisecond
 )
 
 // replica is a replica with its listener, server and transport.
@@ -63,9 +62,9 @@ func listenSomewhere() (listener net.Listener, err error) {
 }
 
 func listenAgain(address string) (net.Listener, error) {
-	for began := time.Now(); ; time.Sleep(listenPause) {
+	for began := time.Now(); ; time.Sleep(listenBackoff) {
 		listener, err := net.Listen("tcp", address)
-		if !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > listenPatience {
+		if !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > listenTimeout {
 			return listener, err
 		}
 	}
@@ -95,7 +94,7 @@ func (r *replica) open(chosen backend, o openRequest) error {
 		return err
 	}
 	r.serve()
-	r.replicator, err = chosen.open(opening{
+	r.replicator, err = chosen.open(openOptions{
 		self: o.Self, members: members, group: r.group, directory: o.Directory, durability: o.Durability, terms: o.Terms,
 		machine: r.machine, logger: logger,
 	})
@@ -150,7 +149,7 @@ func (r *replica) close() error {
 
 func (s *server) startProfile(r profileRequest) (none any, err error) {
 	if s.profile != nil {
-		return nil, errors.New("backends: a profile is being written already")
+		return nil, errors.New("backends: a profile is already running")
 	}
 	file, err := os.Create(r.File)
 	if err != nil {
@@ -163,7 +162,7 @@ func (s *server) startProfile(r profileRequest) (none any, err error) {
 	return nil, nil
 }
 
-// endProfile ends the present profile, if there is one.
+// endProfile stops the CPU profile, if one is running.
 func (s *server) endProfile() error {
 	if s.profile == nil {
 		return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// Report is a report about records.
+// Report presents records as text, CSV and plots.
 type Report struct {
 	// Markdown is the text. It refers to the plots by their names, in the directory plots.
 	Markdown string
@@ -29,11 +29,11 @@ func ReportOf(records []Record) (*Report, error) { return reportOf(records, regi
 
 func reportOf(records []Record, known []backend) (*Report, error) {
 	if len(records) == 0 {
-		return nil, fmt.Errorf("%w: there are none", ErrResults)
+		return nil, fmt.Errorf("%w: there are no runs", ErrResults)
 	}
 	for i := range records {
 		for j := range records[:i] {
-			if err := records[i].like(&records[j]); err != nil {
+			if err := records[i].checkTerms(&records[j]); err != nil {
 				return nil, err
 			}
 		}
@@ -67,7 +67,7 @@ func reportOf(records []Record, known []backend) (*Report, error) {
 
 // notesOf describes the conditions of the runs, and lists the time of every failover.
 func notesOf(records []Record, summaries []Summary) []string {
-	notes := append([]string{fmt.Sprintf("All backends: %v.", records[0].Terms), placesOf(records)}, policiesOf(records)...)
+	notes := append([]string{fmt.Sprintf("All backends: %v.", records[0].Terms), describeRuns(records)}, policiesOf(records)...)
 	for i, r := range records {
 		if i == 0 || r.Scenario != records[i-1].Scenario {
 			notes = append(notes, map[string]string{
@@ -121,8 +121,8 @@ func orderOf(r *Record, place func(string) int) []int {
 	return []int{scenario, durability, r.Replicas, r.ValueBytes, r.Proposers, place(r.Backend), r.Run}
 }
 
-// placesOf describes the machines and times of the runs.
-func placesOf(records []Record) string {
+// describeRuns describes the machines and times of the runs.
+func describeRuns(records []Record) string {
 	var places []string
 	var loads []float64
 	first, last, void := records[0].Place.At, records[0].Place.At, 0
@@ -139,14 +139,14 @@ func placesOf(records []Record) string {
 			last = r.Place.At
 		}
 	}
-	said := fmt.Sprintf("%d runs from %s to %s on %s", len(records), first.Format("2006-01-02 15:04"), last.Format("2006-01-02 15:04"), strings.Join(places, "; "))
+	text := fmt.Sprintf("%d runs from %s to %s on %s", len(records), first.Format("2006-01-02 15:04"), last.Format("2006-01-02 15:04"), strings.Join(places, "; "))
 	if len(loads) > 0 {
-		said += fmt.Sprintf(", at a load average of %.1f to %.1f before each", slices.Min(loads), slices.Max(loads))
+		text += fmt.Sprintf(", at a load average of %.1f to %.1f before each", slices.Min(loads), slices.Max(loads))
 	}
 	if void == 0 {
-		return said + "; none was void."
+		return text + "; none was void."
 	}
-	return fmt.Sprintf("%s; %d more were void, for their primary had lost its role, and made again.", said, void)
+	return fmt.Sprintf("%s; %d more were void, because the primary changed, and were retried.", text, void)
 }
 
 // policiesOf describes the measured policy of each backend.

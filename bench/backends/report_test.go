@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pair is a registry with raft and both kinds of vr.
-func pair() []backend {
-	return []backend{{name: "vr"}, {name: "raft"}, {name: "vr/wal", alone: true}}
+// testBackends is a registry with raft and both kinds of vr.
+func testBackends() []backend {
+	return []backend{{name: "vr"}, {name: "raft"}, {name: "vr/wal", unpaired: true}}
 }
 
 func somePairs() []Record {
@@ -24,17 +24,17 @@ func somePairs() []Record {
 }
 
 func TestSummaries(t *testing.T) {
-	summaries := summarize(somePairs(), pair())
+	summaries := summarize(somePairs(), testBackends())
 	require.Len(t, summaries, 3)
 	vr, raft, wal := summaries[0], summaries[1], summaries[2]
 	require.Equal(t, []string{"vr", "raft", "vr/wal"}, []string{vr.Backend, raft.Backend, wal.Backend})
 	require.Equal(t, []float64{300, 400, 500}, vr.Figures[0].Values)
 	require.Equal(t, Spread{Runs: 3, Median: 400, Low: 300, High: 500, Confidence: 0.75}, vr.Figures[0].Spread)
 	require.Equal(t, [2]string{"1.5", "1.5"}, vr.Load)
-	require.Empty(t, vr.Ratios, "the first is held against the others")
+	require.Empty(t, vr.Ratios, "the first backend is the baseline")
 	require.Empty(t, wal.Ratios, "another kind of log is no pair")
 	require.Len(t, raft.Ratios, 2)
-	require.Equal(t, []float64{3, 2}, raft.Ratios[0].Values, "runs that were made in turn")
+	require.Equal(t, []float64{3, 2}, raft.Ratios[0].Values, "paired by round")
 	require.Equal(t, "2.50 [2.00, 3.00]", raft.Ratios[0].ShownSpread())
 	require.Equal(t, []float64{0.25, 0.5}, raft.Ratios[1].Values)
 
@@ -50,14 +50,14 @@ func TestReport(t *testing.T) {
 	for run, took := range []time.Duration{500, 400, 700} {
 		records = append(records, Record{
 			Cell: Cell{Failover, Sync, 3, 128, 16}, Backend: "vr", Run: run + 1, Terms: StandardTerms(), Void: run,
-			Outage: &Outage{Took: took * time.Millisecond},
+			Outage: &FailoverResult{Took: took * time.Millisecond},
 		})
 	}
 	records = append(records, Record{
 		Cell: Cell{Catchup, Sync, 3, 4096, 16}, Backend: "vr", Run: 1, Terms: StandardTerms(), Behind: 64 << 20,
-		Return: &Return{Took: 2 * time.Second, Bytes: 3 << 20, Fetched: 1 << 20, Whole: 100, Down: 110, While: 75},
+		Return: &CatchupResult{Took: 2 * time.Second, Bytes: 3 << 20, Fetched: 1 << 20, Whole: 100, Down: 110, While: 75},
 	})
-	report, err := reportOf(records, pair())
+	report, err := reportOf(records, testBackends())
 	require.NoError(t, err)
 	for _, says := range []string{
 		"| scenario | durability | replicas | bytes | proposers | backend | ops/s | p50 ms |",
@@ -78,11 +78,11 @@ func TestReport(t *testing.T) {
 	require.Len(t, report.Plots, 1)
 	plot := report.Plots["throughput-sync-3-128.svg"]
 	requireXML(t, plot)
-	require.Equal(t, 1+3+3, strings.Count(plot, "<rect "), "the ground, a mark and a bar for each backend")
-	_, err = reportOf(nil, pair())
+	require.Equal(t, 1+3+3, strings.Count(plot, "<rect "), "the background, a legend entry and a bar for each backend")
+	_, err = reportOf(nil, testBackends())
 	require.ErrorIs(t, err, ErrResults)
 	records[0].Warmup++
-	_, err = reportOf(records, pair())
+	_, err = reportOf(records, testBackends())
 	require.ErrorIs(t, err, ErrResults, "different terms do not compare")
 }
 

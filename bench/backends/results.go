@@ -16,20 +16,20 @@ import (
 // ErrResults matches every error about a file of results.
 var ErrResults = errors.New("backends: results cannot be used")
 
-// Place is the machine, the program and the time of a run.
-type Place struct {
+// Environment is the machine, the build and the time of a run.
+type Environment struct {
 	At  time.Time `json:"at"`
 	Go  string    `json:"go"`
 	OS  string    `json:"os"`
 	CPU int       `json:"cpu"`
-	// Revision is the revision of the program's source, with a + if it was changed; empty if it was not built in.
+	// Revision is the source revision, with a + for local changes; empty if the binary does not record it.
 	Revision string `json:"revision,omitempty"`
-	// Load is the machine's load average before the run, caused by other programs; empty if not available.
+	// Load is the machine's load average before the run; empty if unavailable.
 	Load string `json:"load,omitempty"`
 }
 
 // String describes the machine and the program.
-func (p Place) String() string {
+func (p Environment) String() string {
 	text := fmt.Sprintf("%d cores, %s, %s", p.CPU, p.OS, p.Go)
 	if p.Revision != "" {
 		text += ", revision " + p.Revision
@@ -37,8 +37,8 @@ func (p Place) String() string {
 	return text
 }
 
-func here() Place {
-	return Place{
+func currentEnvironment() Environment {
+	return Environment{
 		At: time.Now().UTC().Truncate(time.Second), Go: runtime.Version(), OS: runtime.GOOS + "/" + runtime.GOARCH, CPU: runtime.NumCPU(),
 		Revision: revision(), Load: runner.LoadAverage(),
 	}
@@ -68,19 +68,19 @@ func revision() string {
 type Record struct {
 	Cell
 	Backend string `json:"backend"`
-	// Run counts from 1. The runs of different backends with the same number were made one after the other.
+	// Run is the round, from 1. The backends' runs of one round are consecutive.
 	Run int `json:"run"`
-	// Void is how many void runs were made before it.
-	Void     int           `json:"void"`
-	Duration time.Duration `json:"duration_ns"`
-	Warmup   time.Duration `json:"warmup_ns"`
-	Behind   int64         `json:"behind_bytes,omitempty"`
-	Terms    Terms         `json:"terms"`
-	Place    Place         `json:"place"`
-	Policy   Policy        `json:"policy"`
-	Speed    *Speed        `json:"speed,omitempty"`
-	Outage   *Outage       `json:"outage,omitempty"`
-	Return   *Return       `json:"return,omitempty"`
+	// Void is the number of void attempts before this run.
+	Void     int               `json:"void"`
+	Duration time.Duration     `json:"duration_ns"`
+	Warmup   time.Duration     `json:"warmup_ns"`
+	Behind   int64             `json:"behind_bytes,omitempty"`
+	Terms    Terms             `json:"terms"`
+	Place    Environment       `json:"place"`
+	Policy   Policy            `json:"policy"`
+	Speed    *ThroughputResult `json:"speed,omitempty"`
+	Outage   *FailoverResult   `json:"outage,omitempty"`
+	Return   *CatchupResult    `json:"return,omitempty"`
 }
 
 // terms are the conditions that must be the same for records to be compared.
@@ -126,7 +126,7 @@ func (r *results) decode(line []byte) error {
 func (r *results) find(want *Record) (found *Record, err error) {
 	for i := range *r {
 		have := &(*r)[i]
-		if err := have.like(want); err != nil {
+		if err := have.checkTerms(want); err != nil {
 			return nil, err
 		}
 		if have.Cell == want.Cell && have.Backend == want.Backend && have.Run == want.Run {
@@ -136,11 +136,11 @@ func (r *results) find(want *Record) (found *Record, err error) {
 	return found, nil
 }
 
-// like returns an ErrResults if two runs of one scenario were made under different terms.
-func (r *Record) like(other *Record) error {
+// checkTerms returns an ErrResults if two runs of one scenario have different terms.
+func (r *Record) checkTerms(other *Record) error {
 	if r.Scenario != other.Scenario || r.terms() == other.terms() {
 		return nil
 	}
-	return fmt.Errorf("%w: run %d of %s (%v) was made on other terms than run %d of %s (%v), %+v and %+v: use another file",
+	return fmt.Errorf("%w: run %d of %s (%v) has other settings than run %d of %s (%v), %+v and %+v: use another file",
 		ErrResults, r.Run, r.Backend, r.Cell, other.Run, other.Backend, other.Cell, r.terms(), other.terms())
 }

@@ -16,12 +16,12 @@ import (
 func recorded(backend string, run int, perSecond, cpu float64) Record {
 	return Record{
 		Cell: Cell{Throughput, Sync, 3, 128, 64}, Backend: backend, Run: run, Duration: time.Second, Terms: StandardTerms(),
-		Place: Place{CPU: 2, Go: "go", OS: "os", Load: "1.5"}, Policy: Policy{Backend: backend, Durability: Sync, Replicas: 3, Operations: 200, SyncedCopies: 2, Audited: true},
-		Speed: &Speed{Operations: 10, PerSecond: perSecond, CPUMicros: cpu},
+		Place: Environment{CPU: 2, Go: "go", OS: "os", Load: "1.5"}, Policy: Policy{Backend: backend, Durability: Sync, Replicas: 3, Operations: 200, SyncedCopies: 2, Audited: true},
+		Speed: &ThroughputResult{Operations: 10, PerSecond: perSecond, CPUMicros: cpu},
 	}
 }
 
-func TestResultsGoOn(t *testing.T) {
+func TestResultsResume(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "results")
 	one, two := recorded("vr", 1, 10, 1), recorded("vr", 2, 20, 2)
 	var stored results
@@ -32,7 +32,7 @@ func TestResultsGoOn(t *testing.T) {
 	first, err := os.ReadFile(path)
 	require.NoError(t, err)
 
-	// A run that was interrupted while it was written was not made.
+	// A truncated last line is not a run.
 	require.NoError(t, os.WriteFile(path, append(first, `{"scenario":"thr`...), 0o600))
 	kept, err = runner.Open(path, stored.decode)
 	require.NoError(t, err)
@@ -52,14 +52,14 @@ func TestResultsGoOn(t *testing.T) {
 	other.Terms.Heartbeat++
 	other.Run = 3
 	_, err = (*results)(&records).find(&other)
-	require.ErrorIs(t, err, ErrResults, "it would stand beside those in a table")
+	require.ErrorIs(t, err, ErrResults, "the runs would share a table")
 	other.Scenario = Failover
 	_, err = (*results)(&records).find(&other)
 	require.NoError(t, err)
 }
 
-// TestResultsThatWereEdited: a file that an editor saved has the same runs, and takes more.
-func TestResultsThatWereEdited(t *testing.T) {
+// A file that an editor saved has the same runs, and accepts more.
+func TestEditedResultsAreAccepted(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "results")
 	one, two, three := recorded("vr", 1, 10, 1), recorded("vr", 2, 20, 2), recorded("vr", 3, 30, 3)
 	var stored results
@@ -84,7 +84,7 @@ func TestResultsThatWereEdited(t *testing.T) {
 	require.Equal(t, []Record{one, two, three}, records)
 }
 
-func TestResultsThatAreNone(t *testing.T) {
+func TestInvalidResultsAreRejected(t *testing.T) {
 	for name, text := range map[string]string{
 		"not JSON": "perhaps\n", "no newline": "shopping list", "no run": "{}\n", "no figures": `{"backend":"vr","run":1}` + "\n",
 	} {
@@ -102,20 +102,20 @@ func TestResultsThatAreNone(t *testing.T) {
 	require.ErrorIs(t, err, ErrResults)
 }
 
-func TestSpeed(t *testing.T) {
+func TestThroughputOfALap(t *testing.T) {
 	before := []Meter{{CPUSeconds: 1, Fsyncs: 10, Frames: 5, Bytes: 100}, {CPUSeconds: 2}}
 	after := []Meter{{CPUSeconds: 1.5, Fsyncs: 40, Frames: 25, Bytes: 900, Log: "bbolt"}, {CPUSeconds: 2.5, Fsyncs: 10, Frames: 20, Flushes: 10, Bytes: 200}}
-	s, err := speedOf(before, after, []Lap{{Acknowledged: 20, Seconds: 2}, {Seconds: 2}})
+	s, err := throughputOf(before, after, []Lap{{Acknowledged: 20, Seconds: 2}, {Seconds: 2}})
 	require.NoError(t, err)
-	require.Equal(t, &Speed{
+	require.Equal(t, &ThroughputResult{
 		Operations: 20, Seconds: 2, PerSecond: 10, CPUSeconds: 1, CPUMicros: 50_000, Fsyncs: 2, Messages: 2, Flushes: 0.5, Bytes: 50, Log: "bbolt",
 	}, s)
 	for name, laps := range map[string][]Lap{"nothing": {{}, {}}, "two primaries": {{Acknowledged: 1, Seconds: 1}, {Acknowledged: 1, Seconds: 1}}} {
-		_, err := speedOf(before, after, laps)
+		_, err := throughputOf(before, after, laps)
 		require.ErrorIs(t, err, ErrVoid, name)
 	}
-	_, err = speedOf(before, before, []Lap{{Acknowledged: 20, Seconds: 2}, {Seconds: 2}})
-	require.ErrorIs(t, err, ErrVoid, "the meter stands still")
+	_, err = throughputOf(before, before, []Lap{{Acknowledged: 20, Seconds: 2}, {Seconds: 2}})
+	require.ErrorIs(t, err, ErrVoid, "the counters did not advance")
 }
 
 func TestOptionsAreChecked(t *testing.T) {

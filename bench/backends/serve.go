@@ -10,29 +10,29 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// ErrParent means that the parent of this process has ended.
-var ErrParent = errors.New("backends: the parent is gone")
+// ErrParent means that the parent process has exited.
+var ErrParent = errors.New("backends: the parent process has exited")
 
-// Serve runs a replica's process: it handles requests until one tells it to end. When there is no more input, it
-// returns ErrParent at once, whatever is under way; the process should then exit.
+// Serve runs a replica's process until a request tells it to exit. At the end of the input it returns ErrParent
+// immediately, even with a request in progress; the caller should then exit.
 func Serve(in io.Reader, out io.Writer) error { return serve(in, out, registry()) }
 
 func serve(in io.Reader, out io.Writer, known []backend) error {
 	requests, ended := make(chan request), make(chan error, 1)
 	s := &server{known: known, out: json.NewEncoder(out), leads: newLeadership()}
-	go func() { ended <- s.obey(requests) }()
+	go func() { ended <- s.handleAll(requests) }()
 	decoder := json.NewDecoder(in)
 	for {
-		var asked request
-		if err := decoder.Decode(&asked); err != nil {
+		var req request
+		if err := decoder.Decode(&req); err != nil {
 			return fmt.Errorf("%w: %w", ErrParent, err)
 		}
 		select {
-		case requests <- asked:
+		case requests <- req:
 		case err := <-ended:
 			return err
 		}
-		if asked.Verb == verbEnd {
+		if req.Verb == verbEnd {
 			return <-ended
 		}
 	}
@@ -48,78 +48,78 @@ type server struct {
 	replica *replica
 	leads   *leadership
 	load    *load
-	// rested are the outcomes of earlier loads.
-	rested  Outcomes
+	// earlier are the outcomes of previous loads.
+	earlier Outcomes
 	profile io.Closer
 }
 
-// obey answers requests in order. It ends with the request to end, or when answers can no longer be written.
-func (s *server) obey(requests <-chan request) error {
-	for asked := range requests {
-		body, err := s.do(asked)
-		answer := reply{Number: asked.Number}
+// handleAll handles requests in order, until verbEnd or a failed write.
+func (s *server) handleAll(requests <-chan request) error {
+	for req := range requests {
+		body, err := s.handle(req)
+		resp := response{Number: req.Number}
 		if err == nil {
-			answer.Body, err = json.Marshal(body)
+			resp.Body, err = json.Marshal(body)
 		}
 		if err != nil {
-			answer.Error = err.Error()
+			resp.Error = err.Error()
 		}
-		if failed := s.say(answer); failed != nil || asked.Verb == verbEnd {
+		if failed := s.send(resp); failed != nil || req.Verb == verbEnd {
 			return errors.Join(failed, err)
 		}
 	}
 	return nil
 }
 
-func (s *server) say(what reply) error {
+func (s *server) send(what response) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.out.Encode(what)
 }
 
-// committed reports that the first operation of a view was acknowledged here. If it cannot be written, the process
-// ends anyway.
-func (s *server) committed(view replication.ViewNumber) { _ = s.say(reply{Committed: view}) }
+// committed notifies the parent of the first acknowledged operation in a view. A failed write is ignored: the parent
+// has then exited.
+func (s *server) committed(view replication.ViewNumber) { _ = s.send(response{Committed: view}) }
 
-func (s *server) do(asked request) (any, error) {
-	switch asked.Verb {
+func (s *server) handle(req request) (any, error) {
+	switch req.Verb {
 	case verbListen:
-		return with(asked, s.listen)
+		return dispatch(req, s.listen)
 	case verbOpen:
-		return with(asked, s.open)
+		return dispatch(req, s.open)
 	case verbLoad:
-		return with(asked, s.startLoad)
+		return dispatch(req, s.startLoad)
 	case verbProfile:
-		return with(asked, s.startProfile)
+		return dispatch(req, s.startProfile)
 	case verbUnprofile:
 		return nil, s.endProfile()
 	case verbMeter:
 		return s.meter()
 	case verbLap:
 		return s.lap(), nil
-	case verbRest:
-		return s.rest(), nil
-	case verbTrail:
-		return s.trail(), nil
+	case verbStopLoad:
+		return s.stopLoad(), nil
+	case verbTrace:
+		return s.trace(), nil
 	case verbEnd:
 		return nil, s.end()
 	default:
-		return nil, fmt.Errorf("backends: unknown request %q", asked.Verb)
+		return nil, fmt.Errorf("backends: unknown request %q", req.Verb)
 	}
 }
 
-// with decodes a request's body for a function.
-func with[T, R any](asked request, do func(T) (R, error)) (any, error) {
+// dispatch decodes a request's body and passes it to a handler.
+func dispatch[T, R any](req request, do func(T) (R, error)) (any, error) {
 	var body T
-	if err := json.Unmarshal(asked.Body, &body); err != nil {
-		return nil, fmt.Errorf("backends: %s: %w", asked.Verb, err)
+	if err := json.Unmarshal(req.Body, &body); err != nil {
+		return nil, fmt.Errorf("backends: %s: %w", req.Verb, err)
 	}
 	return do(body)
 }
 
 func (s *server) listen(r listenRequest) (address string, err error) {
 	if r.Audit {
-		// If the kernel cannot report fsyncs, the backend's counters are used, and the trail says so.
+		// If the kernel cannot trace fsyncs, the backend's counters are used, and trace.Audited is false.
 		if s.audit, err = startAudit(); err != nil && !errors.Is(err, errNoAudit) {
 			return "", err
 		}
@@ -136,7 +136,7 @@ func (s *server) open(r openRequest) (none any, err error) {
 	}
 	chosen, ok := find(s.known, r.Backend)
 	if !ok {
-		return nil, fmt.Errorf("backends: no backend %q, there are %s", r.Backend, namesOf(s.known))
+		return nil, fmt.Errorf("backends: unknown backend %q; the choices are %s", r.Backend, namesOf(s.known))
 	}
 	if err := s.replica.open(chosen, r); err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (s *server) startLoad(r loadRequest) (none any, err error) {
 	if s.replica == nil || s.replica.replicator == nil {
 		return nil, errors.New("backends: load before open")
 	}
-	s.rested, s.load = s.rest(), nil
+	s.earlier, s.load = s.stopLoad(), nil
 	s.load = startLoad(r, s.replica.replicator, s.leads, s.committed)
 	return nil, nil
 }
@@ -165,7 +165,7 @@ func (s *server) meter() (m Meter, err error) {
 	return m, nil
 }
 
-// lap returns the lap of the present load; without a load nothing was proposed.
+// lap ends a lap of the current load, if there is one.
 func (s *server) lap() (l Lap) {
 	if s.load != nil {
 		l = s.load.lap()
@@ -173,24 +173,24 @@ func (s *server) lap() (l Lap) {
 	return l
 }
 
-// rest ends the load, if there is one.
-func (s *server) rest() Outcomes {
+// stopLoad stops the load, if there is one.
+func (s *server) stopLoad() Outcomes {
 	if s.load != nil {
-		s.load.rest()
+		s.load.stop()
 	}
 	return s.outcomes()
 }
 
-// outcomes returns those of all loads.
+// outcomes sums the outcomes of all loads.
 func (s *server) outcomes() Outcomes {
 	if s.load == nil {
-		return s.rested
+		return s.earlier
 	}
-	return s.rested.plus(s.load.outcomes())
+	return s.earlier.plus(s.load.outcomes())
 }
 
-func (s *server) trail() trail {
-	t := trail{Audited: s.audit != nil, Fsyncs: s.audit.all()}
+func (s *server) trace() trace {
+	t := trace{Audited: s.audit != nil, Fsyncs: s.audit.all()}
 	if s.load != nil {
 		t.Spans = s.load.spans()
 	}
@@ -199,7 +199,7 @@ func (s *server) trail() trail {
 
 func (s *server) end() error {
 	var err error
-	s.rest()
+	s.stopLoad()
 	if s.replica != nil {
 		err = s.replica.close()
 	}

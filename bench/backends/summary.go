@@ -33,32 +33,32 @@ type Summary struct {
 	Cell
 	Backend string   `json:"backend"`
 	Figures []Figure `json:"figures"`
-	// Ratios are those of the first backend's runs to this one's, run by run. There are none for the first backend
-	// itself, for one with a different kind of log, and where runs are missing.
+	// Ratios divide the first backend's runs by this backend's, round by round. They are empty for the first backend,
+	// for one with another kind of log, and without paired runs.
 	Ratios []Figure `json:"ratios,omitempty"`
 	// Void is the number of void runs, and Load the minimum and maximum load average of the machine before a run.
 	Void int       `json:"void"`
 	Load [2]string `json:"load"`
 }
 
-// measure reads one figure from a record.
-type measure struct {
+// metric extracts one figure from a record.
+type metric struct {
 	name   string
 	digits int
 	of     func(r *Record) float64
-	// compared: there is a ratio for this figure.
+	// compared is set if the figure has ratios.
 	compared bool
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// measures returns the figures of a scenario, the most important first.
-func measures(scenario string) []measure {
+// metricsOf returns the figures of a scenario, the most important first.
+func metricsOf(scenario string) []metric {
 	switch scenario {
 	case Failover:
-		return []measure{{"ms to the next commit", 0, func(r *Record) float64 { return milliseconds(r.Outage.Took) }, true}}
+		return []metric{{"ms to the next commit", 0, func(r *Record) float64 { return milliseconds(r.Outage.Took) }, true}}
 	case Catchup:
-		return []measure{
+		return []metric{
 			{"s to catch up", 2, func(r *Record) float64 { return r.Return.Took.Seconds() }, true},
 			{"MiB received", 1, func(r *Record) float64 { return float64(r.Return.Bytes) / (1 << 20) }, true},
 			{"of a checkpoint", 1, func(r *Record) float64 { return float64(r.Return.Fetched) / (1 << 20) }, false},
@@ -68,7 +68,7 @@ func measures(scenario string) []measure {
 			{"while/whole", 2, func(r *Record) float64 { return r.Return.Share() }, false},
 		}
 	default:
-		return []measure{
+		return []metric{
 			{"ops/s", 0, func(r *Record) float64 { return r.Speed.PerSecond }, true},
 			{"p50 ms", 2, func(r *Record) float64 { return milliseconds(r.Speed.P50) }, false},
 			{"p99 ms", 2, func(r *Record) float64 { return milliseconds(r.Speed.P99) }, false},
@@ -110,7 +110,7 @@ func summarize(records []Record, known []backend) (all []Summary) {
 		}
 		for i, name := range names {
 			s := summaryOf(of[name])
-			if chosen, _ := find(known, name); i > 0 && !chosen.alone {
+			if chosen, _ := find(known, name); i > 0 && !chosen.unpaired {
 				s.Ratios = ratiosOf(of[names[0]], of[name])
 			}
 			all = append(all, s)
@@ -123,7 +123,7 @@ func summarize(records []Record, known []backend) (all []Summary) {
 func summaryOf(records []*Record) Summary {
 	slices.SortStableFunc(records, func(a, b *Record) int { return a.Run - b.Run })
 	s := Summary{Cell: records[0].Cell, Backend: records[0].Backend}
-	for _, m := range measures(s.Scenario) {
+	for _, m := range metricsOf(s.Scenario) {
 		s.Figures = append(s.Figures, figureOf(m.name, m.digits, runner.Values(records, m.of)))
 	}
 	var loads []float64
@@ -140,7 +140,7 @@ func summaryOf(records []*Record) Summary {
 // ratiosOf returns the ratios between runs of the same round.
 func ratiosOf(first, second []*Record) (ratios []Figure) {
 	pairs := runner.Pairs(first, second, func(r *Record) int { return r.Run })
-	for _, m := range measures(first[0].Scenario) {
+	for _, m := range metricsOf(first[0].Scenario) {
 		if values := runner.PairedRatios(pairs, m.of); m.compared && len(values) > 0 {
 			ratios = append(ratios, figureOf(m.name, 2, values))
 		}

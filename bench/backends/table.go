@@ -48,10 +48,10 @@ func Tables(summaries []Summary) (tables []Table) {
 
 func tableOf(scenario string, summaries []Summary) Table {
 	t := Table{Header: []string{scenario, "replicas", "bytes", "proposers", "backend", "runs"}}
-	for _, m := range measures(scenario) {
+	for _, m := range metricsOf(scenario) {
 		t.Header = append(t.Header, m.name)
 	}
-	for _, m := range measures(scenario) {
+	for _, m := range metricsOf(scenario) {
 		if m.compared {
 			t.Header = append(t.Header, "ratio of "+m.name)
 		}
@@ -69,7 +69,7 @@ func rowOf(s Summary) []string {
 	for _, f := range s.Figures {
 		row = append(row, f.Shown())
 	}
-	for _, m := range measures(s.Scenario) {
+	for _, m := range metricsOf(s.Scenario) {
 		if !m.compared {
 			continue
 		}
@@ -82,5 +82,5 @@ func rowOf(s Summary) []string {
 	return row
 }
 
-// Markdown writes the table.
+// Markdown formats the table.
 func (t Table) Markdown() string { return runner.MarkdownTable(t.Header, t.Rows) }

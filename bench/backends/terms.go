@@ -10,11 +10,11 @@ type Terms struct {
 	// Heartbeat is how often an idle primary sends a heartbeat. Raft uses random intervals between 0.6 and 1.2 times
 	// this.
 	Heartbeat time.Duration `json:"heartbeat_ns"`
-	// ViewChangeTimeout is the shortest time after which a backup considers the primary lost; each time-out is
-	// random, up to twice as long.
+	// ViewChangeTimeout is the minimum time before a backup suspects the primary. Each timeout is random, up to twice
+	// as long.
 	ViewChangeTimeout time.Duration `json:"view_change_timeout_ns"`
-	// BatchEntriesMax and BatchBytesMax bound the entries of one message, InFlightMax the messages that a backup has
-	// not answered.
+	// BatchEntriesMax and BatchBytesMax bound the entries of one message, and InFlightMax the messages in flight to a
+	// backup.
 	BatchEntriesMax int `json:"batch_entries_max"`
 	BatchBytesMax   int `json:"batch_bytes_max"`
 	InFlightMax     int `json:"in_flight_max"`

@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/internal/env"
 )
 
-// Speed is the result of a Throughput run.
-type Speed struct {
+// ThroughputResult is the result of a Throughput run.
+type ThroughputResult struct {
 	// Operations is the number acknowledged in Seconds.
 	Operations uint64        `json:"operations"`
 	Seconds    float64       `json:"seconds"`
@@ -20,7 +20,7 @@ type Speed struct {
 	P99        time.Duration `json:"p99_ns"`
 	P999       time.Duration `json:"p999_ns"`
 	Max        time.Duration `json:"max_ns"`
-	// The following are totals of all replicas, per operation, except CPUSeconds, which are those of the whole run.
+	// The following are totals of all replicas per operation, except CPUSeconds, which covers the whole run.
 	CPUSeconds float64 `json:"cpu_seconds"`
 	CPUMicros  float64 `json:"cpu_micros"`
 	Fsyncs     float64 `json:"fsyncs"`
@@ -31,12 +31,12 @@ type Speed struct {
 	Log string `json:"log"`
 }
 
-// leastOperations is how many operations must be acknowledged for a part of a run to count.
-const leastOperations = 20
+// operationsMin is the number of acknowledged operations that each phase of a run needs.
+const operationsMin = 20
 
 // measureThroughput measures a group under load. If profile is set, each process writes a CPU profile with that prefix.
-func (g *group) measureThroughput(ctx context.Context, o Options, profile string) (s *Speed, err error) {
-	if err := g.work(ctx, o.Warmup); err != nil {
+func (g *group) measureThroughput(ctx context.Context, o Options, profile string) (s *ThroughputResult, err error) {
+	if err := g.runFor(ctx, o.Warmup); err != nil {
 		return nil, err
 	}
 	if err := g.profile(ctx, profile); err != nil {
@@ -46,7 +46,7 @@ func (g *group) measureThroughput(ctx context.Context, o Options, profile string
 	if err != nil {
 		return nil, err
 	}
-	if err := g.work(ctx, o.Duration); err != nil {
+	if err := g.runFor(ctx, o.Duration); err != nil {
 		return nil, err
 	}
 	after, laps, err := g.lap(ctx)
@@ -58,15 +58,15 @@ func (g *group) measureThroughput(ctx context.Context, o Options, profile string
 			return nil, err
 		}
 	}
-	if s, err = speedOf(before, after, laps); err != nil {
+	if s, err = throughputOf(before, after, laps); err != nil {
 		return nil, err
 	}
 	return s, g.finish(ctx)
 }
 
-// work lets the load run for a time, or longer if hardly any operation was acknowledged on a busy machine.
-func (g *group) work(ctx context.Context, d time.Duration) error {
-	meters, err := ask[Meter](ctx, g, verbMeter, nil)
+// runFor lets the load run for d, and on a busy machine until operationsMin operations are acknowledged.
+func (g *group) runFor(ctx context.Context, d time.Duration) error {
+	meters, err := broadcast[Meter](ctx, g, verbMeter, nil)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (g *group) work(ctx context.Context, d time.Duration) error {
 	if err := env.Sleep(ctx, env.Machine(), d); err != nil {
 		return err
 	}
-	_, err = g.poll(ctx, "some operations", func(meters []Meter) bool { return outcomesOf(meters).Acknowledged >= first+leastOperations })
+	_, err = g.poll(ctx, "some operations", func(meters []Meter) bool { return outcomesOf(meters).Acknowledged >= first+operationsMin })
 	return err
 }
 
@@ -94,22 +94,23 @@ func (g *group) profile(ctx context.Context, prefix string) error {
 
 // lap reads all meters and ends a lap.
 func (g *group) lap(ctx context.Context) ([]Meter, []Lap, error) {
-	meters, err := ask[Meter](ctx, g, verbMeter, nil)
+	meters, err := broadcast[Meter](ctx, g, verbMeter, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	laps, err := ask[Lap](ctx, g, verbLap, nil)
+	laps, err := broadcast[Lap](ctx, g, verbLap, nil)
 	return meters, laps, err
 }
 
-// finish ends a run without failures: every operation was acknowledged, and every replica has exactly those.
+// finish ends a run without faults. Every operation must have been acknowledged, and every replica must have applied
+// exactly those.
 func (g *group) finish(ctx context.Context) error {
-	outcomes, err := g.rest(ctx)
+	outcomes, err := g.stopLoad(ctx)
 	if err != nil {
 		return err
 	}
 	if outcomes.Unknown+outcomes.Refused > 0 {
-		return fmt.Errorf("%w: %d operations with unknown outcome and %d refused, the first: %s", ErrVoid, outcomes.Unknown, outcomes.Refused, outcomes.Failure)
+		return fmt.Errorf("%w: %d operations with unknown outcome and %d rejected, the first: %s", ErrVoid, outcomes.Unknown, outcomes.Refused, outcomes.Failure)
 	}
 	if err := g.awaitOperations(ctx, outcomes.Acknowledged, outcomes.Acknowledged); err != nil {
 		return err
@@ -117,8 +118,8 @@ func (g *group) finish(ctx context.Context) error {
 	return g.close(ctx)
 }
 
-// speedOf computes the difference between two laps, in which exactly one process has proposed.
-func speedOf(before, after []Meter, laps []Lap) (*Speed, error) {
+// throughputOf computes the result of a lap, in which exactly one process must have proposed.
+func throughputOf(before, after []Meter, laps []Lap) (*ThroughputResult, error) {
 	at := -1
 	for i, lap := range laps {
 		switch {
@@ -132,7 +133,7 @@ func speedOf(before, after []Meter, laps []Lap) (*Speed, error) {
 		return nil, fmt.Errorf("%w: nothing was committed", ErrVoid)
 	}
 	lap := laps[at]
-	s := &Speed{
+	s := &ThroughputResult{
 		Operations: lap.Acknowledged, Seconds: lap.Seconds, PerSecond: float64(lap.Acknowledged) / lap.Seconds,
 		P50: lap.P50, P99: lap.P99, P999: lap.P999, Max: lap.Max, Log: after[at].Log,
 	}
@@ -153,7 +154,7 @@ func speedOf(before, after []Meter, laps []Lap) (*Speed, error) {
 	}
 	s.CPUMicros = s.CPUSeconds / each * 1e6
 	if s.CPUSeconds <= 0 || s.Messages <= 0 || math.IsInf(s.PerSecond, 0) {
-		return nil, fmt.Errorf("%w: the meter stands still: %+v", ErrVoid, *s)
+		return nil, fmt.Errorf("%w: the resource counters did not advance: %+v", ErrVoid, *s)
 	}
 	return s, nil
 }

@@ -18,14 +18,14 @@ func viewstampedWAL() backend { return viewstampedOf("vr/wal", storage.LogWAL, S
 
 func viewstampedOf(name string, log storage.Log, durabilities ...string) backend {
 	return backend{
-		name: name, alone: log != storage.LogBolt, durabilities: durabilities,
+		name: name, unpaired: log != storage.LogBolt, durabilities: durabilities,
 		create: func(directory, _ string) error { return storage.CreateLog(directory, log) },
 		open:   openViewstamped,
 	}
 }
 
 // openViewstamped opens a replica, which closes its storage itself.
-func openViewstamped(o opening) (replication.Replicator, error) {
+func openViewstamped(o openOptions) (replication.Replicator, error) {
 	durability := storage.DurabilitySync
 	if o.durability == Memory {
 		durability = storage.DurabilityMemory

@@ -8,20 +8,20 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// meaning explains why an execution had to be repeated.
+// meaning explains an abort reason.
 func meaning(reason string) string {
 	return map[string]string{
-		"stale read":             "an object that it had read was written meanwhile",
-		"conflict with prepared": "another transaction that had prepared, but not ended, held one of its objects",
-		"read by later":          "a transaction with a later timestamp had read what it wanted to write",
+		"stale read":             "a key that the transaction had read was overwritten before it committed",
+		"conflict with prepared": "a prepared, undecided transaction held one of the keys",
+		"read by later":          "a transaction with a later timestamp had already read a key that this one writes",
 		"needs newer timestamp":  "a transaction with a later timestamp had committed first",
-		"too old":                "its timestamp was too old",
+		"too old":                "the transaction's timestamp was too old",
 		"other lead":             "the shard had a new primary",
 		"limit":                  "a shard was at one of its limits",
 	}[reason]
 }
 
-// aborts plots why executions had to be repeated.
+// aborts plots the retries by abort reason.
 func (d *data) aborts() (Plot, bool) {
 	across, ok := d.axis(knobTheta)
 	if !ok {
@@ -32,14 +32,14 @@ func (d *data) aborts() (Plot, bool) {
 		return Plot{}, false
 	}
 	v := d.asPanels(largePanelsMax, across.knob)
-	chart := Chart{Kind: "bars", X: label(across.knob), Y: "repeated executions for each commit", XNames: across.values, Series: reasons}
+	chart := Chart{Kind: "bars", X: label(across.knob), Y: "retries per commit", XNames: across.values, Series: reasons}
 	chart.Panels, _ = v.names()
 	t := newTable(d, "reason", "aborts_per_commit")
 	worst, share, where := 0.0, map[string]float64{}, sweep.Point{}
 	for _, point := range d.points {
 		all := 0.0
 		each := d.abortsOf(point, reasons)
-		panel, _, shown := v.place(point.Knobs)
+		panel, _, shown := v.locate(point.Knobs)
 		for i, reason := range reasons {
 			t.add(point.Knobs, reason, digits(each[reason]))
 			all += each[reason]
@@ -58,13 +58,13 @@ func (d *data) aborts() (Plot, bool) {
 			main = reason
 		}
 	}
-	answer := fmt.Sprintf("At worst (%s), %s executions are repeated for each commit, %.0f %% of them for “%s”",
+	answer := fmt.Sprintf("At worst (%s), there are %s retries per commit, %.0f %% of them for “%s”",
 		d.describe(where.Knobs), number(worst), 100*share[main]/worst, main)
 	if text := meaning(main); text != "" {
 		answer += ": " + text
 	}
 	return Plot{
-		ID: "aborts", Title: "Why are transactions repeated?", Answer: answer + ".", Chart: chart, Notes: append(explain(reasons, main), v.notes()...), CSV: t.String(),
+		ID: "aborts", Title: "Why are transactions retried?", Answer: answer + ".", Chart: chart, Notes: append(explain(reasons, main), v.notes()...), CSV: t.String(),
 	}, true
 }
 
@@ -92,7 +92,7 @@ func (d *data) reasons() (reasons []string) {
 	return reasons
 }
 
-// abortsOf returns the aborts for each commit in all runs of a setting, by reason.
+// abortsOf returns the aborts per commit over all runs of a setting, by reason.
 func (d *data) abortsOf(point sweep.Point, reasons []string) map[string]float64 {
 	commits, each := uint64(0), map[string]float64{}
 	for _, run := range d.runs {
@@ -113,7 +113,7 @@ func (d *data) abortsOf(point sweep.Point, reasons []string) map[string]float64 
 func (d *data) describe(knobs map[string]string) string {
 	var parts []string
 	for _, a := range d.axes {
-		parts = append(parts, say(a.knob, knobs[a.knob]))
+		parts = append(parts, describeValue(a.knob, knobs[a.knob]))
 	}
 	return list(parts)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// Plot is a question that the data answers.
+// Plot is a section of the page: a question, its answer, and the chart and data behind it.
 type Plot struct {
 	ID     string // also the name of its files
 	Title  string
@@ -20,7 +20,7 @@ type Plot struct {
 	Chart  Chart
 }
 
-// Chart is what page.js draws. Rows and events name panels and series by their places.
+// Chart is the input of page.js. Rows and events refer to panels and series by index.
 type Chart struct {
 	Kind   string    `json:"kind"` // lines, latency, time, bars, heat or ratios
 	X      string    `json:"x"`    // the label of the horizontal axis
@@ -30,7 +30,7 @@ type Chart struct {
 	Ticks  []float64 `json:"ticks,omitempty"`
 	Panels []string  `json:"panels"`
 	Series []string  `json:"series"`
-	// XNames and YNames name places on an axis that has no numbers.
+	// XNames and YNames label the positions of a categorical axis.
 	XNames []string `json:"xNames,omitempty"`
 	YNames []string `json:"yNames,omitempty"`
 	Rows   []Row    `json:"rows"`

@@ -15,7 +15,7 @@ import (
 // ComparisonName is the name of the page that compares a sweep with an older one, in its directory.
 const ComparisonName = "comparison.html"
 
-// ErrIncomparable means that differences between two sweeps would say nothing about viewline.
+// ErrIncomparable means that two sweeps differ in their machine or load, or have no setting in common.
 var ErrIncomparable = errors.New("report: the sweeps cannot be compared")
 
 // Sweep is one of two sweeps that are compared.
@@ -25,11 +25,12 @@ type Sweep struct {
 	Runs   []sweep.Run
 }
 
-// Compare makes a page about what is different in the second sweep. The versions may differ, and the settings of the cluster.
+// Compare makes a page about the changes from the first sweep to the second. The versions and the cluster's settings
+// may differ.
 func Compare(before, after Sweep) (Page, error) {
 	for _, s := range []Sweep{before, after} {
 		if len(s.Runs) == 0 {
-			return Page{}, fmt.Errorf("%w: %s: no run has ended yet", ErrNothing, s.Name)
+			return Page{}, fmt.Errorf("%w: %s: no run has completed yet", ErrNothing, s.Name)
 		}
 	}
 	if before.Name == after.Name {
@@ -51,12 +52,12 @@ func Compare(before, after Sweep) (Page, error) {
 		return Page{}, fmt.Errorf("%w: they have no setting in common", ErrIncomparable)
 	}
 	d := newData(runs)
-	d.rival = knobSweep
+	d.compared = knobSweep
 	if i := slices.IndexFunc(d.axes, func(a axis) bool { return a.knob == knobSweep }); i >= 0 {
 		d.axes[i].values = []string{after.Name, before.Name}
 	}
 	page := Page{Title: fmt.Sprintf("%s compared with %s", after.Name, before.Name), Checked: checked(d), Plots: d.plots()}
-	page.Facts = []Fact{machineFact(after.Header.Machine), about(before), about(after), d.noise(), {Name: "Different", Value: strings.Join(changed, ", ")}}
+	page.Facts = []Fact{machineFact(after.Header.Machine), describeSweep(before), describeSweep(after), d.noise(), {Name: "Different", Value: strings.Join(changed, ", ")}}
 	if left > 0 {
 		page.Facts = append(page.Facts, Fact{Name: "Left out", Value: fmt.Sprintf("%d runs whose setting only one of the sweeps has", left)})
 	}
@@ -95,7 +96,8 @@ func varied(before, after Sweep) (knobs []string) {
 	return knobs
 }
 
-// changes returns what is different in the second sweep, with the names of the flags, or an error if it is the load.
+// changes describes the differences between the sweeps and returns the names of their flags. It fails if the load
+// differs.
 func changes(before, after Sweep, axes []string) (changed, flags []string, err error) {
 	a, b := before.Header.Machine, after.Header.Machine
 	if a.Viewline != b.Viewline {

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// The knobs that plots are about, and the one that tells two sweeps apart on a page that compares them.
+// The knobs that have their own plots. knobSweep distinguishes the two sweeps of a comparison.
 const (
 	knobTheta   = "theta"
 	knobCallers = "callers"
@@ -17,14 +17,14 @@ const (
 	knobSweep   = "sweep"
 )
 
-// data is what a page is about.
+// data is the runs of a page, with their summaries.
 type data struct {
 	all    []sweep.Run // every run
-	runs   []sweep.Run // those that count: their history is serializable
+	runs   []sweep.Run // the serializable runs
 	points []sweep.Point
 	axes   []axis // knobs with at least two values
-	// rival is the knob whose values the page compares, side by side in each plot; none: empty.
-	rival string
+	// compared is the knob whose values appear side by side in each plot; empty: none.
+	compared string
 }
 
 // axis is a knob with those of its values that are shown, in order.
@@ -41,7 +41,7 @@ func newData(runs []sweep.Run) *data {
 		}
 	}
 	d.points = sweep.Summarise(d.runs)
-	seen := map[string]int{} // the place of a knob in d.axes
+	seen := map[string]int{} // the index of a knob in d.axes
 	for _, point := range d.points {
 		for knob, value := range point.Knobs {
 			i, known := seen[knob]
@@ -59,23 +59,23 @@ func newData(runs []sweep.Run) *data {
 		slices.SortFunc(a.values, runner.CompareValues)
 	}
 	slices.SortFunc(d.axes, func(a, b axis) int { return strings.Compare(a.knob, b.knob) })
-	d.chooseRival()
+	d.chooseCompared()
 	return d
 }
 
-// chooseRival takes the backend, or another flag of the cluster that is a choice between two things and not a number.
-func (d *data) chooseRival() {
+// chooseCompared selects the backend, or else a cluster flag with two non-numeric values.
+func (d *data) chooseCompared() {
 	choice := func(a axis) bool {
 		_, err := strconv.ParseFloat(a.values[0], 64)
 		return len(a.values) == 2 && err != nil && slices.Contains(clusterFlags(), a.knob)
 	}
 	if i := slices.IndexFunc(d.axes, func(a axis) bool { return slices.Contains(strings.Split(a.knob, "+"), knobBackend) }); i >= 0 {
-		d.rival = d.axes[i].knob
-		// VR comes first. Its values stay in order, so that the one on Raft's terms, bbolt without leases, is the very first.
+		d.compared = d.axes[i].knob
+		// VR comes first. The sort is stable, so bbolt without leases, which matches Raft's terms, is the very first.
 		raft := func(value string) int { return strings.Count(value, "raft") }
 		slices.SortStableFunc(d.axes[i].values, func(a, b string) int { return raft(a) - raft(b) })
 	} else if i := slices.IndexFunc(d.axes, choice); i >= 0 {
-		d.rival = d.axes[i].knob
+		d.compared = d.axes[i].knob
 		slices.Reverse(d.axes[i].values) // leases before none
 	}
 }
@@ -89,15 +89,15 @@ func (d *data) axis(knob string) (axis, bool) {
 	return d.axes[i], true
 }
 
-// view is how a plot shows many settings: one knob on the horizontal axis, one as its lines, and the others as panels.
+// view assigns knobs to a plot: one to the horizontal axis, one to the series, and the others to panels.
 type view struct {
-	series  axis // without values: there is only one
+	series  axis // no values: a single series
 	panels  []axis
 	shown   []map[string]string // the knobs of each panel; without panels, one empty map
 	partial bool                // some values are left out
 }
 
-// The largest number of lines that one can tell apart, and of panels that one looks at.
+// The most series and panels that remain readable.
 const (
 	seriesMax      = 5
 	panelsMax      = 6
@@ -109,7 +109,7 @@ func (d *data) view(used ...string) view {
 	rest := slices.Clone(d.axes)
 	rest = slices.DeleteFunc(rest, func(a axis) bool { return slices.Contains(used, a.knob) })
 	var v view
-	for _, knob := range []string{d.rival, knobCallers, knobTheta} {
+	for _, knob := range []string{d.compared, knobCallers, knobTheta} {
 		if i := slices.IndexFunc(rest, func(a axis) bool { return a.knob == knob }); i >= 0 {
 			v.series = rest[i]
 			rest = slices.Delete(rest, i, i+1)
@@ -127,7 +127,7 @@ func (d *data) view(used ...string) view {
 	return v
 }
 
-// asPanels returns a view without series: what would be one is among the panels.
+// asPanels returns a view that uses only panels, and no series.
 func (d *data) asPanels(most int, used ...string) view {
 	v := d.view(used...)
 	if v.series.knob != "" {
@@ -138,7 +138,7 @@ func (d *data) asPanels(most int, used ...string) view {
 	return v
 }
 
-// limit leaves out values, those in the middle first, until there are few enough panels, and then the panels without a run.
+// limit drops values, middle ones first, until there are few enough panels. It then drops the panels without runs.
 func (d *data) limit(v *view, most int) {
 	for v.count() > most {
 		longest := 0
@@ -201,7 +201,7 @@ func (v *view) names() (panels, series []string) {
 		panels = append(panels, v.name(knobs))
 	}
 	for _, value := range v.series.values {
-		series = append(series, say(v.series.knob, value))
+		series = append(series, describeValue(v.series.knob, value))
 	}
 	if len(series) == 0 {
 		series = []string{""}
@@ -212,13 +212,13 @@ func (v *view) names() (panels, series []string) {
 func (v *view) name(knobs map[string]string) string {
 	var parts []string
 	for _, a := range v.panels {
-		parts = append(parts, say(a.knob, knobs[a.knob]))
+		parts = append(parts, describeValue(a.knob, knobs[a.knob]))
 	}
 	return strings.Join(parts, ", ")
 }
 
-// place returns the panel and the series in which a setting is shown, or false if it is left out.
-func (v *view) place(knobs map[string]string) (panel, series int, shown bool) {
+// locate returns the panel and the series that show a setting, or false if it is omitted.
+func (v *view) locate(knobs map[string]string) (panel, series int, shown bool) {
 	panel = slices.IndexFunc(v.shown, func(of map[string]string) bool { return includes(knobs, of) })
 	if len(v.series.values) > 0 {
 		series = slices.Index(v.series.values, knobs[v.series.knob])

@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// serializable is the verdict of a run without faults.
+// serializable is the verdict of a verified run.
 const serializable = "SERIALIZABLE"
 
 // Fact is a line at the top of the page: a text, or flags.
@@ -30,7 +30,7 @@ func (d *data) facts(header *sweep.Header) []Fact {
 			axes, values = append(axes, a.Knob), append(values, "--vary "+quoted(a.Knob+"="+strings.Join(named(a.Values), ",")))
 		}
 	}
-	measured := about(Sweep{Name: "Measured", Header: header, Runs: d.all})
+	measured := describeSweep(Sweep{Name: "Measured", Header: header, Runs: d.all})
 	facts := []Fact{machineFact(header.Machine), measured, d.noise(), {Name: "Varied", Flags: values}}
 	return slices.Concat(facts, sharedBy(d.all, axes), d.backends())
 }
@@ -53,7 +53,7 @@ func (d *data) backends() (facts []Fact) {
 	return facts
 }
 
-// named returns values with a word for the empty one.
+// named replaces an empty value with sweep.None.
 func named(values []string) []string {
 	all := make([]string, len(values))
 	for i, value := range values {
@@ -66,8 +66,8 @@ func machineFact(m sweep.Machine) Fact {
 	return Fact{Name: "Machine", Value: fmt.Sprintf("%s, %d cores, %.0f GiB, %s", m.CPU, m.Cores, float64(m.MemoryBytes)/(1<<30), m.System)}
 }
 
-// about says when a sweep ran, with which versions, and how busy the machine was.
-func about(s Sweep) Fact {
+// describeSweep says when a sweep ran, with which versions, and how busy the machine was.
+func describeSweep(s Sweep) Fact {
 	last, busiest := s.Header.Began, 0.0
 	for _, run := range s.Runs {
 		if run.Began.After(last) {
@@ -81,10 +81,10 @@ func about(s Sweep) Fact {
 	if planned := s.Header.Plan.Runs(); len(s.Runs) < planned {
 		runs = fmt.Sprintf("%d of %s, as the others were void or have not run", len(s.Runs), count(fmt.Sprint(planned), "run"))
 	}
-	return Fact{Name: s.Name, Value: text + fmt.Sprintf("; %s, before which the load average was at most %.1f", runs, busiest)}
+	return Fact{Name: s.Name, Value: text + fmt.Sprintf("; %s, with a prior load average of at most %.1f", runs, busiest)}
 }
 
-// noisy is the difference between runs of one setting above which a page says that it hides a lot.
+// noisy is the relative spread between runs above which the page warns of noise.
 const noisy = 0.5
 
 // noise says how much the runs of one setting differ.
@@ -99,9 +99,9 @@ func (d *data) noise() Fact {
 		return Fact{}
 	}
 	middle := sweep.IntervalOf(widths).Median
-	text := fmt.Sprintf("the throughput of one setting differs by %s %% between its runs (median of the settings)", short(100*middle))
+	text := fmt.Sprintf("the throughput of one setting differs by %s %% between its runs (median of the settings)", formatPercent(100*middle))
 	if middle > noisy {
-		text += "; that hides all but large differences, and a machine without other work would show more"
+		text += "; this hides small differences, so measure on an idle machine"
 	}
 	return Fact{Name: "Noise", Value: text}
 }
@@ -110,7 +110,7 @@ func (d *data) noise() Fact {
 type Checked struct {
 	Good bool
 	Text string
-	Bad  []string // the runs that were not, with their verdicts
+	Bad  []string // the failed runs, with their verdicts
 }
 
 // badMax bounds the list of runs that failed.
@@ -130,17 +130,17 @@ func checked(d *data) Checked {
 	if !c.Good {
 		c.Text = fmt.Sprintf("%d of %d runs were not SERIALIZABLE, or void; the figures leave them out", len(d.all)-len(d.runs), len(d.all))
 	}
-	c.Text += fmt.Sprintf(": %s transactions were recorded in %s, and replayed in the order of their timestamps.", number(float64(recorded)), span(measured))
+	c.Text += fmt.Sprintf(": %s transactions were recorded in %s, and replayed in the order of their timestamps.", number(float64(recorded)), formatDuration(measured))
 	return c
 }
 
-// span writes a duration in words.
-func span(d time.Duration) string {
+// formatDuration formats a duration in seconds or minutes.
+func formatDuration(d time.Duration) string {
 	if d < 2*time.Minute {
 		return number(d.Seconds()) + " seconds"
 	}
 	return number(math.Round(d.Minutes())) + " minutes"
 }
 
-// upper makes the first letter a capital.
+// upper capitalizes the first letter.
 func upper(text string) string { return strings.ToUpper(text[:1]) + text[1:] }

@@ -34,7 +34,7 @@ func (g generated) sweep(t *testing.T) (*sweep.Header, []sweep.Run) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(1, g.seed))
 	base := sweep.Setting{
-		Cluster: bench.OwnOptions{Shards: 2, Leases: true},
+		Cluster: bench.ClusterOptions{Shards: 2, Leases: true},
 		Load:    bench.Options{WarmUp: time.Second, Duration: 10 * time.Second}.WithDefaults(),
 	}
 	header := &sweep.Header{
@@ -108,7 +108,7 @@ func (g generated) result(random *rand.Rand, s sweep.Setting) *bench.Result {
 	}
 	for _, share := range []float64{0, 0.01, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9999, 1} {
 		took := time.Duration(wait * (0.6 + 0.4*math.Pow(1/(1.0001-share), 0.3+0.1*theta)) * float64(time.Millisecond))
-		r.Latency = append(r.Latency, bench.Share{Share: share, Took: took})
+		r.Latency = append(r.Latency, bench.Quantile{Share: share, Took: took})
 		switch share {
 		case 0.5:
 			r.P50 = took

@@ -12,12 +12,12 @@ import (
 func (d *data) latency() (Plot, bool) {
 	v := d.view()
 	d.limit(&v, largePanelsMax)
-	chart := Chart{Kind: "latency", X: "share of the operations", Y: "took at most, in ms", XLog: true, YLog: true}
+	chart := Chart{Kind: "latency", X: "percentile", Y: "latency in ms", XLog: true, YLog: true}
 	chart.Panels, chart.Series = v.names()
 	t := newTable(d, "share", "milliseconds", "low", "high")
 	parts := map[int]string{}
 	for _, point := range d.points {
-		panel, series, shown := v.place(point.Knobs)
+		panel, series, shown := v.locate(point.Knobs)
 		for _, share := range d.quantiles(point) {
 			t.add(point.Knobs, share.share, share.took)
 			if shown && share.share < 1 {
@@ -25,22 +25,22 @@ func (d *data) latency() (Plot, bool) {
 			}
 		}
 		if shown && panel == len(chart.Panels)-1 {
-			parts[series] = fmt.Sprintf("%s ms%s (1 in 100: more than %s ms)", number(point.P50.Median), with(chart.Series[series]), number(point.P99.Median))
+			parts[series] = fmt.Sprintf("%s ms%s (p99: %s ms)", number(point.P50.Median), with(chart.Series[series]), number(point.P99.Median))
 		}
 	}
-	var spoken []string
-	for _, series := range v.spoken() {
+	var mentioned []string
+	for _, series := range v.highlighted() {
 		if part, ok := parts[series]; ok {
-			spoken = append(spoken, part)
+			mentioned = append(mentioned, part)
 		}
 	}
-	if len(chart.Rows) == 0 || len(spoken) == 0 {
+	if len(chart.Rows) == 0 || len(mentioned) == 0 {
 		return Plot{}, false
 	}
 	return Plot{
 		ID: "latency", Title: "How long does a caller wait?", Chart: chart, CSV: t.String(),
-		Answer: fmt.Sprintf("Half of the operations%s take at most %s.", with(chart.Panels[len(chart.Panels)-1]), list(spoken)),
-		Notes:  append([]string{"To the right are the slowest operations: at 99 %, one in 100 takes longer."}, v.notes()...),
+		Answer: fmt.Sprintf("The median latency%s is %s.", with(chart.Panels[len(chart.Panels)-1]), list(mentioned)),
+		Notes:  append([]string{"The tail is on the right: at 99 %, one operation in 100 takes longer."}, v.notes()...),
 	}, true
 }
 
@@ -49,8 +49,8 @@ type quantile struct {
 	took  sweep.Interval
 }
 
-// quantiles summarises the distributions of a setting's runs. It leaves out shares so close to 1 that they mean less than one
-// operation.
+// quantiles summarises the latency distributions of a setting's runs. It omits quantiles so high that less than one
+// operation lies above them.
 func (d *data) quantiles(point sweep.Point) (all []quantile) {
 	took := map[float64][]float64{}
 	var shares []float64

@@ -11,15 +11,15 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// ErrDocument means that a document has no place for the tables of a sweep.
-var ErrDocument = errors.New("report: the document has no place for a sweep")
+// ErrDocument means that a document lacks the markers for a sweep's tables.
+var ErrDocument = errors.New("report: the document has no markers for a sweep")
 
 // Insert writes the tables of sweeps into a Markdown document. The tables of a sweep replace what is between the lines
 // "<!-- begin NAME -->" and "<!-- end NAME -->", where NAME is the sweep's.
 func Insert(document []byte, sweeps []Sweep) ([]byte, error) {
 	for _, s := range sweeps {
 		if len(s.Runs) == 0 {
-			return nil, fmt.Errorf("%w: %s: no run has ended yet", ErrNothing, s.Name)
+			return nil, fmt.Errorf("%w: %s: no run has completed yet", ErrNothing, s.Name)
 		}
 		var err error
 		if document, err = InsertText(document, s.Name, resultsOf(s).Markdown()); err != nil {
@@ -29,7 +29,7 @@ func Insert(document []byte, sweeps []Sweep) ([]byte, error) {
 	return document, nil
 }
 
-// InsertText writes lines into a Markdown document, in place of those that Insert would replace for a sweep of this name.
+// InsertText is Insert for arbitrary text.
 func InsertText(document []byte, name, lines string) ([]byte, error) {
 	document, err := runner.ReplaceBlock(document, name, lines)
 	if err != nil {
@@ -41,7 +41,7 @@ func InsertText(document []byte, name, lines string) ([]byte, error) {
 // CSV returns the figures of Insert's tables, one per record, after comment lines (#) that describe the sweep.
 func CSV(s Sweep) (string, error) {
 	if len(s.Runs) == 0 {
-		return "", fmt.Errorf("%w: %s: no run has ended yet", ErrNothing, s.Name)
+		return "", fmt.Errorf("%w: %s: no run has completed yet", ErrNothing, s.Name)
 	}
 	return resultsOf(s).CSV(), nil
 }

@@ -1,4 +1,10 @@
 "use strict";
+/**
+ * Draws the charts of a report. The global `charts` maps each section's id to its Chart; chart.go defines the fields.
+ * @typedef {{panel: number, series: number, x: number, y: number, low: number, high: number}} Row
+ * @typedef {{kind: string, x: string, y: string, xLog?: boolean, yLog?: boolean, ticks?: number[], panels: string[], series: string[],
+ *   xNames?: string[], yNames?: string[], rows: Row[], events?: {panel: number, x: number, text: string}[]}} Chart
+ */
 (() => {
   // Okabe and Ito's colours, which colour-blind people can tell apart, in the order in which they suit each background.
   const palettes = {
@@ -13,11 +19,12 @@
   const palette = () => (dark.matches ? palettes.dark : palettes.light);
   const ink = (i) => (dark.matches ? palettes.dark[i] : d3.color(palettes.light[i]).darker(i < 2 ? 0.2 : 0.9).formatHex());
   const widthOf = (text) => 6.9 * text.length;
-  // brief cuts a name to a width; the data below the plot has all of it.
+  // brief truncates a name to a width. The data below the plot has the full name.
   const brief = (text, pixels) => (widthOf(text) <= pixels ? text : `${text.slice(0, Math.max(1, Math.floor(pixels / widthOf("x")) - 1))}…`);
   const comma = d3.format(",");
 
-  // layout puts the panels side by side where there is room, and otherwise below each other.
+  // layout puts the panels side by side if they fit, and otherwise in rows.
+  /** @type {(chart: Chart, width: number, narrowest: number, height: number, legend?: number) => object} */
   function layout(chart, width, narrowest, height, legend = 0) {
     const count = Math.max(1, chart.panels.length);
     let columns = Math.max(1, Math.min(count, Math.floor(width / narrowest)));
@@ -41,7 +48,8 @@
     };
   }
 
-  // keys places the names of the series above the panels, for marks that have no end at which a name could stand.
+  // keys lays out a legend above the panels, for charts without lines to label directly.
+  /** @type {(chart: Chart, width: number) => {all: object[], height: number}} */
   function keys(chart, width) {
     let x = 0, y = 14;
     const all = chart.series.map((name, i) => {
@@ -53,6 +61,7 @@
     });
     return { all, height: y + 8 };
   }
+  /** @type {(svg: SVGElement, legend: {all: object[]}, colour: (i: number) => string, shape: (i: number) => object) => SVGElement} */
   function withKeys(svg, { all }, colour, shape) {
     const key = d3.select(svg).append("g").selectAll("g").data(all).join("g").attr("transform", (d) => `translate(${d.x + 6},${d.y - 4})`);
     key.append("path").attr("d", (d) => d3.symbol(shape(d.i), 90)()).attr("fill", (d) => colour(d.i));
@@ -61,6 +70,7 @@
   }
 
   // ticksIn returns round numbers on a logarithmic axis.
+  /** @type {(range: [number, number], most: number) => number[] | undefined} */
   function ticksIn([low, high], most) {
     const steps = [[1, 1.1, 1.25, 1.5, 2, 3, 5, 7, 8, 9], [1, 1.5, 2, 3, 5, 7], [1, 2, 5], [1, 3], [1]];
     for (const step of steps) {
@@ -87,6 +97,7 @@
   }
 
   // spaced leaves out ticks whose labels would touch; the first and the last one stay.
+  /** @type {(ticks: number[], to: (v: number) => number, pixels: number) => number[]} */
   function spaced(ticks, to, pixels) {
     const [low, high] = d3.extent(ticks);
     const at = (v) => ((to(v) - to(low)) / (to(high) - to(low))) * pixels;
@@ -98,7 +109,8 @@
     return kept;
   }
 
-  // apart moves the labels of a panel up and down until none hides another one.
+  // apart shifts the labels of a panel vertically until none overlap.
+  /** @type {(options: object) => object} */
   function apart(options) {
     return Plot.initializer(options, (data, facets, { x: { value: X }, y: { value: Y } }, { x, y }, { marginTop, height, marginBottom }) => {
       const px = Float64Array.from(X, (v) => x(v) + (x.bandwidth ? x.bandwidth() : 0));
@@ -118,21 +130,24 @@
   }
 
   // ends writes the name of each series where its line ends.
+  /** @type {(chart: Chart, rows: Row[], at: object) => object[]} */
   function ends(chart, rows, at) {
     if (chart.series.length < 2) return [];
     const last = d3.rollups(rows, (some) => d3.greatest(some, (d) => d.x), (d) => d.panel, (d) => d.series).flatMap(([, s]) => s.map(([, row]) => row));
     return [Plot.text(last, apart({ ...at, x: "x", y: "y", text: (d) => brief(chart.series[d.series], nameMax), fill: (d) => ink(d.series), textAnchor: "start", dx: 8, fontWeight: 600, stroke: "var(--plot-background)", strokeWidth: 4 }))];
   }
   const nameMax = 150; // pixels, of a series' name at the end of its line
-  const room = (chart) => (chart.series.length < 2 ? 6 : 14 + Math.min(nameMax, widthOf(d3.greatest(chart.series, (s) => s.length))));
+  const labelMargin = (chart) => (chart.series.length < 2 ? 6 : 14 + Math.min(nameMax, widthOf(d3.greatest(chart.series, (s) => s.length))));
 
   // scaled returns an axis whose marks have places in the unit of `to`. Plot's own logarithmic axis hides some of the labels.
+  /** @type {(log: boolean, format: (v: number) => string) => object} */
   function scaled(log, format) {
     const to = log ? Math.log10 : (v) => v;
     const tickFormat = (v) => format(log ? +(10 ** v).toPrecision(9) : v);
     return { to, options: (ticks) => ({ ticks: Array.isArray(ticks) ? ticks.map(to) : ticks, tickFormat }) };
   }
 
+  /** @type {(chart: Chart, width: number, options: object) => SVGElement} */
   function lines(chart, width, { ticks, format = comma, dots = true }) {
     const { at, options, titles, label, columns } = layout(chart, width, 300, 230);
     const x = scaled(chart.xLog, format), y = scaled(chart.yLog, comma);
@@ -149,10 +164,10 @@
         ...(dots ? [Plot.dot(rows, { ...at, x: "x", y: "y", fill: stroke, symbol: symbols[i], r: 3.5 })] : []),
       ];
     });
-    const shown = spaced(ticks.filter((v) => v >= first && v <= last), x.to, (width - 56) / columns - room(chart) - 20);
+    const shown = spaced(ticks.filter((v) => v >= first && v <= last), x.to, (width - 56) / columns - labelMargin(chart) - 20);
     return Plot.plot({
       ...options, marginLeft: 56,
-      x: { label: chart.x, insetRight: room(chart), insetLeft: 6, labelAnchor: "center", ...x.options(shown) },
+      x: { label: chart.x, insetRight: labelMargin(chart), insetLeft: 6, labelAnchor: "center", ...x.options(shown) },
       y: { label: null, grid: true, ...(chart.yLog ? { domain: reach.map(y.to) } : { zero: true, nice: true }), ...y.options(chart.yLog ? ticksIn(reach, 7) : 5) },
       marks: [Plot.ruleY(chart.yLog ? [] : [0]), ...marks, ...ends(chart, all, at), ...titles, ...label],
     });
@@ -241,12 +256,14 @@
     },
   };
 
+  /** @type {(section: HTMLElement) => void} */
   function draw(section) {
     const holder = section.querySelector(".chart");
     holder.replaceChildren(kinds[charts[section.id].kind](charts[section.id], holder.clientWidth));
   }
 
-  // save hands the user a file.
+  // save downloads a file.
+  /** @type {(name: string, type: string, text: string) => void} */
   function save(name, type, text) {
     const link = document.createElement("a");
     link.href = URL.createObjectURL(new Blob([text], { type }));
@@ -255,7 +272,8 @@
     setTimeout(() => URL.revokeObjectURL(link.href), 1000);
   }
 
-  // svgOf returns the plot as a file of its own, with the colours that it has on the page.
+  // svgOf returns the plot as a standalone SVG file, with the colours that it has on the page.
+  /** @type {(section: HTMLElement) => string} */
   function svgOf(section) {
     const copy = section.querySelector(".chart svg").cloneNode(true);
     const style = getComputedStyle(document.body);

@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// metric is what two rivals are compared by.
+// metric is a figure by which two settings are compared.
 type metric struct {
 	name   string
 	column string
@@ -20,18 +20,18 @@ func metrics() []metric {
 	return []metric{
 		{"throughput", "throughput", false, func(r sweep.Ratio) sweep.Interval { return r.Throughput }},
 		{"p99 latency", "p99", true, func(r sweep.Ratio) sweep.Interval { return r.P99 }},
-		{"CPU time for a commit", "cpu", true, func(r sweep.Ratio) sweep.Interval { return r.CPU }},
+		{"CPU time per commit", "cpu", true, func(r sweep.Ratio) sweep.Interval { return r.CPU }},
 	}
 }
 
 // pairsMin is the number of pairs that a winner needs: with five, chance alone has all of them agree once in sixteen times.
 const pairsMin = 5
 
-// noWinner is the place of settings without a winner; 0 and 1 are the rivals.
+// noWinner is the series of the settings without a significant difference; 0 and 1 are the compared values.
 const noWinner = 2
 
-// contest is the result for one metric in one setting.
-type contest struct {
+// outcome is the result for one metric in one setting.
+type outcome struct {
 	where  string
 	ratio  sweep.Interval
 	winner int
@@ -41,13 +41,13 @@ type contest struct {
 // equalTermsFlag makes a sweep measure both backends on equal terms, and VR with its defaults.
 const equalTermsFlag = "--vary backend+log+leases=vr+bbolt+false,vr+wal+true,raft+bbolt+false"
 
-// rivals compares the values of the rival knob by ratios. Backends on equal terms come first.
-func (d *data) rivals() (plots []Plot) {
-	rival, ok := d.axis(d.rival)
+// ratioPlots plots the ratios between the values of the compared knob. Backends on equal terms come first.
+func (d *data) ratioPlots() (plots []Plot) {
+	compared, ok := d.axis(d.compared)
 	if !ok {
 		return nil
 	}
-	comparisons := sweep.Comparisons(d.runs, sweep.Axis{Knob: rival.knob, Values: rival.values})
+	comparisons := sweep.Comparisons(d.runs, sweep.Axis{Knob: compared.knob, Values: compared.values})
 	for _, c := range comparisons {
 		if !c.Backends() && comparisons[0].Backends() { // two settings of one backend
 			continue
@@ -80,23 +80,23 @@ func termsOf(c sweep.Comparison, answer string) (title, qualified string) {
 		fmt.Sprintf("%s runs with %v, and %s with %v: this compares configurations, not protocols. %s", a, c.Terms[0], b, c.Terms[1], answer)
 }
 
-func (d *data) ratioPlot(compared sweep.Comparison) (Plot, bool) {
-	rival := axis{knob: compared.Knob, values: compared.Values[:]}
-	names := []string{say(d.rival, rival.values[0]), say(d.rival, rival.values[1])}
+func (d *data) ratioPlot(comparison sweep.Comparison) (Plot, bool) {
+	compared := axis{knob: comparison.Knob, values: comparison.Values[:]}
+	names := []string{describeValue(d.compared, compared.values[0]), describeValue(d.compared, compared.values[1])}
 	title := fmt.Sprintf("%s or %s?", upper(names[0]), names[1])
-	if d.rival == knobSweep {
-		names, title = rival.values, "What has changed?"
+	if d.compared == knobSweep {
+		names, title = compared.values, "What has changed?"
 	}
 	chart := Chart{Kind: "ratios", X: names[0] + " : " + names[1], Series: []string{names[0] + " is better", names[1] + " is better", "may be noise"}}
 	t := newTable(d, "metric", "pairs", "ratio", "low", "high", "better")
-	results, few := make([][]contest, len(metrics())), true
-	for _, ratio := range d.ratios(rival) {
+	results, few := make([][]outcome, len(metrics())), true
+	for _, ratio := range d.ratios(compared) {
 		if ratio.Throughput.Median == 0 {
 			continue
 		}
 		where := d.describeWithout(ratio.Others)
 		for i, m := range metrics() {
-			c := contest{where: where, ratio: m.of(ratio), winner: winnerOf(m, ratio), few: tooFew(m, ratio)}
+			c := outcome{where: where, ratio: m.of(ratio), winner: winnerOf(m, ratio), few: tooFew(m, ratio)}
 			if c.ratio.Median == 0 {
 				continue // not measured
 			}
@@ -118,22 +118,22 @@ func (d *data) ratioPlot(compared sweep.Comparison) (Plot, bool) {
 	}
 	return Plot{
 		ID: "ratios", Title: title, Chart: chart, CSV: t.String(),
-		Answer: answerRivals(names, results), Notes: []string{noteRatios(d.rival)},
+		Answer: answerRatios(names, results), Notes: []string{noteRatios(d.compared)},
 	}, true
 }
 
-func (d *data) ratios(rival axis) []sweep.Ratio {
-	if rival.knob == knobSweep {
-		return d.unpaired(rival.values[0], rival.values[1])
+func (d *data) ratios(compared axis) []sweep.Ratio {
+	if compared.knob == knobSweep {
+		return d.unpaired(compared.values[0], compared.values[1])
 	}
-	return sweep.Ratios(d.runs, rival.knob, rival.values[0], rival.values[1])
+	return sweep.Ratios(d.runs, compared.knob, compared.values[0], compared.values[1])
 }
 
 func tooFew(m metric, r sweep.Ratio) bool {
 	return !m.of(r).Known && (r.Knob == knobSweep || r.Pairs < pairsMin)
 }
 
-// winnerOf returns which rival is better by more than the noise.
+// winnerOf returns which value is significantly better, or noWinner.
 func winnerOf(m metric, r sweep.Ratio) int {
 	ratio := m.of(r)
 	switch {
@@ -146,18 +146,18 @@ func winnerOf(m metric, r sweep.Ratio) int {
 }
 
 func (d *data) describeWithout(knobs map[string]string) string {
-	rest := &data{axes: slices.DeleteFunc(slices.Clone(d.axes), func(a axis) bool { return a.knob == d.rival })}
+	rest := &data{axes: slices.DeleteFunc(slices.Clone(d.axes), func(a axis) bool { return a.knob == d.compared })}
 	if len(rest.axes) == 0 {
 		return "all runs"
 	}
 	return rest.describe(knobs)
 }
 
-// answerRivals says for each metric who is better, by how much, and in how many settings.
-func answerRivals(names []string, results [][]contest) string {
+// answerRatios says for each metric which value is better, by how much, and in how many settings.
+func answerRatios(names []string, results [][]outcome) string {
 	var parts []string
 	settings := len(results[0])
-	few := !slices.ContainsFunc(results[0], func(c contest) bool { return !c.few })
+	few := !slices.ContainsFunc(results[0], func(c outcome) bool { return !c.few })
 	for i, m := range metrics() {
 		var wins [3]int
 		var ratios []float64
@@ -190,8 +190,8 @@ func answerRivals(names []string, results [][]contest) string {
 	return text
 }
 
-// largest names the setting with the largest difference in throughput that is no noise.
-func largest(names []string, results []contest) string {
+// largest names the setting with the largest significant difference in throughput.
+func largest(names []string, results []outcome) string {
 	text, most := "", 1.0
 	for _, c := range results {
 		ratio := c.ratio.Median
@@ -212,15 +212,15 @@ func difference(ratio float64) string {
 	case ratio >= 2:
 		return times(ratio) + " times the"
 	case ratio >= 1:
-		return short(100*(ratio-1)) + " % more"
+		return formatPercent(100*(ratio-1)) + " % more"
 	}
-	return short(100*(1-ratio)) + " % less"
+	return formatPercent(100*(1-ratio)) + " % less"
 }
 
-func noteRatios(rival string) string {
-	pairs := "Each run is compared with the one of the same turn. Dots are the medians of these ratios, and lines their 95 % confidence intervals (with fewer than " +
+func noteRatios(compared string) string {
+	pairs := "Each run is compared with its counterpart in the same round. Dots are the medians of these ratios, and lines their 95 % confidence intervals (with fewer than " +
 		fmt.Sprintf("six pairs: the smallest and the largest). A winner needs %d pairs, and a line that stays on one side of 1.", pairsMin)
-	if rival == knobSweep {
+	if compared == knobSweep {
 		pairs = "Every run of one sweep is compared with every run of the other. Dots are the medians of these ratios, and lines their 95 % confidence intervals. " +
 			"A difference needs four runs of a setting in each sweep, and a line that stays on one side of 1."
 	}

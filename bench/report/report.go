@@ -1,4 +1,6 @@
-// Package report makes a page of a sweep's results: plots with the answers that they give, in one HTML file that needs no network.
+// Package report presents a sweep's results: as a self-contained HTML page with plots and their conclusions (Of,
+// Compare), as Markdown tables (Insert), or as CSV. Start reading at Of. Go computes each Plot, and page.js draws it in
+// the browser.
 package report
 
 import (
@@ -14,13 +16,13 @@ import (
 // FileName is the page's name in the directory of its sweep.
 const FileName = "report.html"
 
-// ErrNothing means that a sweep has no run from which a page could be made.
+// ErrNothing means that a sweep has no completed run.
 var ErrNothing = errors.New("report: nothing to show")
 
 //go:embed page.html page.css page.js assets/d3.min.js assets/plot.umd.min.js assets/d3.LICENSE assets/plot.LICENSE
 var files embed.FS
 
-// Page is what the template shows.
+// Page is the data of the HTML template.
 type Page struct {
 	Title   string
 	Checked Checked
@@ -40,13 +42,13 @@ func (p Page) Charts() map[string]Chart {
 // Of makes the page of one sweep.
 func Of(header *sweep.Header, runs []sweep.Run) (Page, error) {
 	if len(runs) == 0 {
-		return Page{}, fmt.Errorf("%w: no run has ended yet", ErrNothing)
+		return Page{}, fmt.Errorf("%w: no run has completed yet", ErrNothing)
 	}
 	d := newData(runs)
-	return Page{Title: "What viewline does under contention", Checked: checked(d), Facts: d.facts(header), Plots: d.plots()}, nil
+	return Page{Title: "viewline under contention", Checked: checked(d), Facts: d.facts(header), Plots: d.plots()}, nil
 }
 
-// plots returns those for which there is data.
+// plots returns the plots for which there is data.
 func (d *data) plots() (plots []Plot) {
 	makers := []func() (Plot, bool){
 		func() (Plot, bool) { return d.throughputBy(knobTheta) }, func() (Plot, bool) { return d.throughputBy(knobCallers) },
@@ -55,7 +57,7 @@ func (d *data) plots() (plots []Plot) {
 	if len(d.runs) == 0 {
 		makers = makers[len(makers)-1:]
 	}
-	plots = d.rivals()
+	plots = d.ratioPlots()
 	for _, maker := range makers {
 		if plot, ok := maker(); ok {
 			plots = append(plots, plot)
@@ -64,7 +66,7 @@ func (d *data) plots() (plots []Plot) {
 	return plots
 }
 
-// Write writes the page. All text from the sweep stays text.
+// Write writes the page as HTML. All text from the sweep is escaped.
 func (p Page) Write(w io.Writer) error {
 	read := func(name string) (string, error) {
 		text, err := files.ReadFile(name)

@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// update: write what the tests find to testdata. With -keep, the pages are written to a directory, to look at them.
+// -update rewrites the golden files, and -keep writes the pages to a directory for inspection.
 var (
 	update = flag.Bool("update", false, "rewrite the golden files")
 	keep   = flag.String("keep", "", "write the pages to this directory")
@@ -81,8 +81,8 @@ func TestPages(t *testing.T) {
 	golden(t, "one.txt", page)
 }
 
-// TestNothing: without a run there is no page, and without a good one only the verdicts.
-func TestNothing(t *testing.T) {
+// Without runs there is no page, and without a serializable run the page has only the verdicts.
+func TestSweepWithoutValidRuns(t *testing.T) {
 	header, runs := whole().sweep(t)
 	_, err := Of(header, nil)
 	require.ErrorIs(t, err, ErrNothing)
@@ -94,7 +94,7 @@ func TestNothing(t *testing.T) {
 	require.Contains(t, text, "a counterexample")
 }
 
-// TestUnfinished: a sweep that is under way, or was interrupted, has a page after each run.
+// An unfinished sweep has a valid page after each run.
 func TestUnfinished(t *testing.T) {
 	header, runs := whole().sweep(t)
 	for n := 1; n < 50; n++ {
@@ -142,8 +142,8 @@ func TestWithAndWithoutAFault(t *testing.T) {
 	require.Regexp(t, `^After .* on VR \(wal\), throughput .* the longest operation takes 0.6 s.* After .* on Raft \(bbolt\), throughput`, joined.Plots[len(joined.Plots)-1].Answer)
 }
 
-// TestHostileTextStaysText: nothing in a sweep's file can become part of the page's code.
-func TestHostileTextStaysText(t *testing.T) {
+// No text in a sweep's file can inject markup or code into the page.
+func TestPageEscapesText(t *testing.T) {
 	const hostile = `</script><script>document.title="taken"</script><img src=x onerror=alert(1)>`
 	header, runs := whole().sweep(t)
 	header.Machine.CPU = hostile
@@ -205,15 +205,15 @@ func TestCompare(t *testing.T) {
 	require.ErrorIs(t, err, ErrNothing)
 }
 
-// TestQuotient: the interval's ends have the places that tables for the test of Mann and Whitney say.
-func TestQuotient(t *testing.T) {
+// The ranks match published tables for the Mann-Whitney test.
+func TestUnpairedRatio(t *testing.T) {
 	for sizes, place := range map[[2]int]int{{3, 3}: 0, {3, 4}: 0, {4, 4}: 1, {5, 5}: 3, {6, 6}: 6, {10, 10}: 24, {3, 8}: 3, {8, 3}: 3} {
-		require.Equal(t, place, outsiders(sizes[0], sizes[1]), sizes)
+		require.Equal(t, place, criticalRank(sizes[0], sizes[1]), sizes)
 	}
 	same := []float64{1, 2, 3, 4, 5, 6}
-	got := quotient(same, same)
+	got := estimateRatio(same, same)
 	require.Equal(t, 1.0, got.Median)
 	require.True(t, got.Known && got.Low < 1 && got.High > 1)
-	require.False(t, quotient(same[:3], same[:3]).Known)
-	require.Equal(t, sweep.Interval{}, quotient(nil, same))
+	require.False(t, estimateRatio(same[:3], same[:3]).Known)
+	require.Equal(t, sweep.Interval{}, estimateRatio(nil, same))
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// say returns a knob's value in words.
-func say(knob, value string) string {
+// describeValue formats a knob's value for a sentence or a legend.
+func describeValue(knob, value string) string {
 	if knobs, values := strings.Split(knob, "+"), strings.Split(value, "+"); len(knobs) > 1 && len(knobs) == len(values) { // they change together
 		if slices.Contains(knobs, knobBackend) {
-			return sayBackend(knobs, values)
+			return describeBackend(knobs, values)
 		}
 		for i := range knobs {
-			values[i] = say(knobs[i], values[i])
+			values[i] = describeValue(knobs[i], values[i])
 		}
 		return strings.Join(values, ", ")
 	}
@@ -34,15 +34,15 @@ func say(knob, value string) string {
 	case "one-shard":
 		return value + " of the transactions on one shard"
 	case "keys":
-		return count(value, "object")
+		return count(value, "key")
 	case "value-bytes":
 		return count(value, "byte")
 	case "rate":
-		return value + " operations due a second"
+		return value + " operations per second"
 	case "leases":
 		return map[string]string{"true": "leases", "false": "no leases"}[value]
 	case "together":
-		return map[string]string{"true": "a process for each machine", "false": "a process for each replica"}[value]
+		return map[string]string{"true": "one process per machine", "false": "one process per replica"}[value]
 	case "tls":
 		return map[string]string{"true": "TLS", "false": "plaintext"}[value]
 	case knobBackend:
@@ -56,15 +56,15 @@ func say(knob, value string) string {
 	return knob + " " + value
 }
 
-// sayBackend names a backend and the flags that change with it, briefly enough for a legend: VR (wal + leases).
-func sayBackend(knobs, values []string) string {
+// describeBackend names a backend and the flags that change with it, briefly enough for a legend: VR (wal + leases).
+func describeBackend(knobs, values []string) string {
 	var details []string
 	for i, knob := range knobs {
 		switch {
 		case knob == "log":
 			details = append(details, values[i])
 		case knob != knobBackend && (knob != "leases" || values[i] == "true"):
-			details = append(details, say(knob, values[i]))
+			details = append(details, describeValue(knob, values[i]))
 		}
 	}
 	name := backendName(values[slices.Index(knobs, knobBackend)])
@@ -93,7 +93,7 @@ func count(value, what string) string {
 
 func number(value float64) string { return runner.Number(value) }
 
-// times writes a ratio, with as many digits as one can remember.
+// times formats a ratio with about two significant digits.
 func times(ratio float64) string {
 	if ratio >= 10 {
 		return number(math.Round(ratio))
@@ -101,8 +101,8 @@ func times(ratio float64) string {
 	return fmt.Sprintf("%.2g", ratio)
 }
 
-// short writes a percentage in the same way.
-func short(percent float64) string {
+// formatPercent formats a percentage with about two significant digits.
+func formatPercent(percent float64) string {
 	if percent >= 9.95 {
 		return fmt.Sprintf("%.0f", percent)
 	}
@@ -117,7 +117,7 @@ func list(parts []string) string {
 	return strings.Join(parts[:len(parts)-1], ", ") + " and " + parts[len(parts)-1]
 }
 
-// with begins a condition, the name of a panel or a series, unless it is empty.
+// with prefixes the name of a panel or a series with a preposition, unless it is empty.
 func with(condition string) string {
 	condition = strings.ReplaceAll(condition, ", ", " and ")
 	switch {

@@ -19,13 +19,13 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 		return Plot{}, false
 	}
 	v := d.view(knob)
-	chart := Chart{Kind: "lines", X: label(knob), Y: "commits a second"}
+	chart := Chart{Kind: "lines", X: label(knob), Y: "commits per second"}
 	chart.Panels, chart.Series = v.names()
 	lines := map[[2]int][]sweep.Point{} // by panel and series
 	lowest, highest := math.Inf(1), 0.0
 	for _, point := range d.points {
 		x, err := strconv.ParseFloat(point.Knobs[knob], 64)
-		panel, series, shown := v.place(point.Knobs)
+		panel, series, shown := v.locate(point.Knobs)
 		if err != nil || !shown {
 			continue
 		}
@@ -57,7 +57,7 @@ func (d *data) throughputBy(knob string) (Plot, bool) {
 // yLogRatio is the ratio between the largest and the smallest value above which only a logarithmic axis shows both.
 const yLogRatio = 12
 
-// ends returns the first and the last place.
+// ends returns the first and the last index.
 func ends(length int) []int {
 	if length == 1 {
 		return []int{0}
@@ -65,8 +65,8 @@ func ends(length int) []int {
 	return []int{0, length - 1}
 }
 
-// spoken returns the places of the series that an answer mentions, the one with the heaviest load first.
-func (v *view) spoken() []int {
+// highlighted returns the indexes of the series that an answer mentions, the heaviest load first.
+func (v *view) highlighted() []int {
 	places := ends(max(1, len(v.series.values)))
 	if v.series.knob == knobCallers {
 		slices.Reverse(places)
@@ -79,7 +79,7 @@ func (d *data) answerTheta(across axis, v *view, lines map[[2]int][]sweep.Point)
 	panels, series := v.names()
 	last := len(panels) - 1
 	var parts []string
-	for _, i := range v.spoken() {
+	for _, i := range v.highlighted() {
 		if line := lines[[2]int{last, i}]; len(line) > 1 {
 			parts = append(parts, trend(line[0].Throughput, line[len(line)-1].Throughput)+with(series[i]))
 		}
@@ -97,13 +97,13 @@ func (d *data) answerCallers(v *view, lines map[[2]int][]sweep.Point) string {
 	text := ""
 	for _, panel := range ends(len(panels)) {
 		var parts []string
-		for _, i := range v.spoken() {
+		for _, i := range v.highlighted() {
 			line := lines[[2]int{panel, i}]
 			if len(line) < 2 {
 				continue
 			}
 			best := slices.MaxFunc(line, func(a, b sweep.Point) int { return cmp.Compare(a.Throughput.Median, b.Throughput.Median) })
-			part := fmt.Sprintf("%s commits/s%s with %s", number(best.Throughput.Median), with(series[i]), say(knobCallers, best.Knobs[knobCallers]))
+			part := fmt.Sprintf("%s commits/s%s with %s", number(best.Throughput.Median), with(series[i]), describeValue(knobCallers, best.Knobs[knobCallers]))
 			if first := line[0]; best.Knobs[knobCallers] != first.Knobs[knobCallers] && first.Throughput.Median > 0 {
 				part += fmt.Sprintf(" (%s times that of %s)", times(best.Throughput.Median/first.Throughput.Median), first.Knobs[knobCallers])
 			}
@@ -127,15 +127,15 @@ func (d *data) heat() (Plot, bool) {
 	chart := Chart{Kind: "heat", X: label(knobTheta), Y: "callers", XNames: thetas.values, YNames: callers.values}
 	chart.Panels, chart.Series = v.names()
 	for _, point := range d.points {
-		if panel, _, shown := v.place(point.Knobs); shown {
+		if panel, _, shown := v.locate(point.Knobs); shown {
 			row := rowOf(panel, 0, float64(slices.Index(thetas.values, point.Knobs[knobTheta])), point.Throughput)
-			row.Series = slices.Index(callers.values, point.Knobs[knobCallers]) // the vertical place
+			row.Series = slices.Index(callers.values, point.Knobs[knobCallers]) // the row
 			chart.Rows = append(chart.Rows, row)
 		}
 	}
 	return Plot{
-		ID: "throughput-by-skew-and-callers", Title: "Where does it pay to add callers?", Answer: d.answerHeat(&v, thetas), Chart: chart,
-		Notes: append([]string{"Each cell has the median number of commits a second."}, v.notes()...), CSV: d.throughputTable(),
+		ID: "throughput-by-skew-and-callers", Title: "When do more callers help?", Answer: d.answerHeat(&v, thetas), Chart: chart,
+		Notes: append([]string{"Each cell has the median number of commits per second."}, v.notes()...), CSV: d.throughputTable(),
 	}, true
 }
 
@@ -144,7 +144,7 @@ func (d *data) answerHeat(v *view, thetas axis) string {
 	panels, _ := v.names()
 	answers := make([]string, len(panels))
 	for i := range panels {
-		answers[i] = d.enoughCallers(v, i, thetas)
+		answers[i] = d.saturation(v, i, thetas)
 	}
 	text := ""
 	if len(slices.Compact(slices.Clone(answers))) == 1 {
@@ -160,17 +160,17 @@ func (d *data) answerHeat(v *view, thetas axis) string {
 // mostCallers says where the measurements end.
 func (d *data) mostCallers() string {
 	callers, _ := d.axis(knobCallers)
-	return fmt.Sprintf("No run had more than %s.", say(knobCallers, callers.values[len(callers.values)-1]))
+	return fmt.Sprintf("No run had more than %s.", describeValue(knobCallers, callers.values[len(callers.values)-1]))
 }
 
-// enoughCallers returns for each skew the smallest number of callers that no other one surpasses by more than the noise.
-func (d *data) enoughCallers(v *view, panel int, thetas axis) string {
+// saturation describes, for each skew, the fewest callers whose throughput is within the noise of the maximum.
+func (d *data) saturation(v *view, panel int, thetas axis) string {
 	var order []string
 	by := map[string][]string{} // the skews, by that number
 	for _, theta := range thetas.values {
 		var line []sweep.Point // in the order of the callers
 		for _, point := range d.points {
-			if at, _, shown := v.place(point.Knobs); shown && at == panel && point.Knobs[knobTheta] == theta {
+			if at, _, shown := v.locate(point.Knobs); shown && at == panel && point.Knobs[knobTheta] == theta {
 				line = append(line, point)
 			}
 		}
@@ -188,7 +188,7 @@ func (d *data) enoughCallers(v *view, panel int, thetas axis) string {
 	}
 	var parts []string
 	for _, callers := range order {
-		parts = append(parts, say(knobCallers, callers)+" at skew "+list(by[callers]))
+		parts = append(parts, describeValue(knobCallers, callers)+" at skew "+list(by[callers]))
 	}
 	return strings.Join(parts, ", and up to ")
 }
@@ -206,9 +206,9 @@ func (d *data) noteBands() []string {
 	fewest := slices.MinFunc(d.points, func(a, b sweep.Point) int { return a.Runs - b.Runs })
 	switch {
 	case fewest.Runs < 2:
-		return []string{"Some settings were measured once only, so nothing tells how much of a difference is noise."}
+		return []string{"Some settings were measured only once, so the noise is unknown."}
 	case !fewest.Throughput.Known:
-		return []string{"Points are medians. Bands reach from the smallest to the largest run; a confidence interval needs six runs of each setting."}
+		return []string{"Points are medians. Bands span the minimum and the maximum; a confidence interval needs six runs of each setting."}
 	}
 	return []string{"Points are medians, and bands their 95 % confidence intervals."}
 }
@@ -220,7 +220,7 @@ func (v *view) notes() []string {
 	return []string{"Not every setting is drawn; the data below has all."}
 }
 
-// noteHottest says what a skew means for the most popular object.
+// noteHottest gives the hottest key's share of the accesses at the highest skew.
 func (d *data) noteHottest(across axis) []string {
 	keys := d.points[0].Setting.Load.WithDefaults().Keys
 	theta, err := strconv.ParseFloat(across.values[len(across.values)-1], 64)
@@ -231,5 +231,5 @@ func (d *data) noteHottest(across axis) []string {
 	for rank := 1; rank <= keys; rank++ {
 		sum += math.Pow(float64(rank), -theta)
 	}
-	return []string{fmt.Sprintf("At skew %g, the hottest of %s objects gets %s %% of the accesses.", theta, number(float64(keys)), short(100/sum))}
+	return []string{fmt.Sprintf("At skew %g, the hottest of %s keys gets %s %% of the accesses.", theta, number(float64(keys)), formatPercent(100/sum))}
 }

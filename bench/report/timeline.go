@@ -10,15 +10,15 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// back is the part of the earlier throughput at which a cluster counts as recovered.
-const back = 0.8
+// recoveredShare is the fraction of its earlier throughput at which a cluster counts as recovered.
+const recoveredShare = 0.8
 
 // timeline plots throughput over time, with faults. Without faults it shows whether throughput was steady.
 func (d *data) timeline() (Plot, bool) {
 	runs := slices.DeleteFunc(slices.Clone(d.all), func(run sweep.Run) bool {
 		return run.Repeat > 1 || len(run.Result.Series.Commits) < 2 || run.Result.Series.Interval <= 0
 	})
-	if slices.ContainsFunc(runs, faulty) || d.rival == knobSweep {
+	if slices.ContainsFunc(runs, faulty) || d.compared == knobSweep {
 		runs = slices.DeleteFunc(runs, func(run sweep.Run) bool { return !faulty(run) })
 	}
 	if len(runs) == 0 {
@@ -28,11 +28,11 @@ func (d *data) timeline() (Plot, bool) {
 	v.shown = slices.DeleteFunc(v.shown, func(knobs map[string]string) bool { // those without a fault, if others have one
 		return !slices.ContainsFunc(runs, func(run sweep.Run) bool { return includes(run.Knobs, knobs) })
 	})
-	chart := Chart{Kind: "time", X: "seconds", Y: "commits a second"}
+	chart := Chart{Kind: "time", X: "seconds", Y: "commits per second"}
 	chart.Panels, chart.Series = v.names()
 	t := newTable(d, "seconds", "commits_per_second", "events")
 	for _, run := range runs {
-		panel, _, shown := v.place(run.Knobs)
+		panel, _, shown := v.locate(run.Knobs)
 		series, unit := run.Result.Series, 1.0
 		if !faulty(run) {
 			series = coarser(series)
@@ -63,7 +63,7 @@ func (d *data) timeline() (Plot, bool) {
 	return plot, len(chart.Rows) > 0
 }
 
-// coarser joins intervals until there are at most twice coarse, so that chance does not hide a trend.
+// coarser merges intervals until there are at most twice coarse, so that noise does not hide a trend.
 func coarser(series bench.Series) bench.Series {
 	join := max(1, len(series.Commits)/coarse)
 	joined := bench.Series{Interval: time.Duration(join) * series.Interval}
@@ -116,7 +116,7 @@ func steadiness(runs []sweep.Run) string {
 		return "Nothing was committed in the first half of the runs."
 	}
 	slices.Sort(ratios)
-	return fmt.Sprintf("No fault was caused. In the second half of a run, throughput was between %s and %s of that in the first half.",
+	return fmt.Sprintf("No fault was injected. In the second half of a run, throughput was between %s and %s of that in the first half.",
 		percent(ratios[0]), percent(ratios[len(ratios)-1]))
 }
 
@@ -133,23 +133,23 @@ func mean(values []float64) float64 {
 // answersMax bounds the sentences about faults.
 const answersMax = 4
 
-// fallout is what a fault did to the runs that it happened in, in seconds.
-type fallout struct {
+// impact is the effect of a fault in each run that had it, in seconds.
+type impact struct {
 	what                  string
-	silent, slow, longest []float64
+	outage, slow, longest []float64
 }
 
-// answerFaults says for each fault what it did to throughput and to those who waited: on VR and on Raft, for example.
+// answerFaults describes each fault's effect on throughput and latency.
 func (d *data) answerFaults() string {
 	var parts []string
-	for _, f := range d.fallouts() {
-		slow, silent, longest := sweep.IntervalOf(f.slow).Median, sweep.IntervalOf(f.silent).Median, sweep.IntervalOf(f.longest).Median
+	for _, f := range d.impacts() {
+		slow, outage, longest := sweep.IntervalOf(f.slow).Median, sweep.IntervalOf(f.outage).Median, sweep.IntervalOf(f.longest).Median
 		if slow == 0 || len(parts) == answersMax {
 			continue
 		}
-		effects := []string{fmt.Sprintf("throughput is back at %s after %s s", percent(back), number(slow))}
-		if silent > 0 {
-			effects = append(effects, fmt.Sprintf("nothing commits for %s s", number(silent)))
+		effects := []string{fmt.Sprintf("throughput is back at %s after %s s", percent(recoveredShare), number(slow))}
+		if outage > 0 {
+			effects = append(effects, fmt.Sprintf("nothing commits for %s s", number(outage)))
 		}
 		if longest > 0 {
 			effects = append(effects, fmt.Sprintf("the longest operation takes %s s", number(longest)))
@@ -157,13 +157,13 @@ func (d *data) answerFaults() string {
 		parts = append(parts, fmt.Sprintf("After %s, %s.", f.what, list(effects)))
 	}
 	if len(parts) == 0 {
-		return "After no fault did throughput fall by much."
+		return "No fault reduced throughput significantly."
 	}
 	return strings.Join(parts, " ")
 }
 
-// fallouts returns what each fault did, the first ones of all runs first.
-func (d *data) fallouts() (all []*fallout) {
+// impacts returns the impact of each fault, in the order of injection.
+func (d *data) impacts() (all []*impact) {
 	choices, most := d.choices(), 0
 	runs := slices.Clone(d.all)
 	slices.SortStableFunc(runs, func(a, b sweep.Run) int {
@@ -180,21 +180,21 @@ func (d *data) fallouts() (all []*fallout) {
 	for i := range most {
 		for _, run := range runs {
 			if i < len(run.Result.Events) {
-				all = addFallout(all, run, i, choices)
+				all = addImpact(all, run, i, choices)
 			}
 		}
 	}
 	return all
 }
 
-// addFallout adds what the i-th event of a run did.
-func addFallout(all []*fallout, run sweep.Run, i int, choices []axis) []*fallout {
+// addImpact adds the impact of a run's i-th event.
+func addImpact(all []*impact, run sweep.Run, i int, choices []axis) []*impact {
 	event, series := run.Result.Events[i], run.Result.Series
 	until := time.Duration(len(series.Commits)) * series.Interval
 	if i+1 < len(run.Result.Events) {
 		until = run.Result.Events[i+1].At
 	}
-	none, recovered, measured := aftermath(series, event.At, until)
+	none, recovered, measured := recovery(series, event.At, until)
 	if !measured {
 		return all
 	}
@@ -205,9 +205,9 @@ func addFallout(all []*fallout, run sweep.Run, i int, choices []axis) []*fallout
 	if len(choices) > 0 {
 		what += with((&data{axes: choices}).describe(run.Knobs))
 	}
-	at := slices.IndexFunc(all, func(f *fallout) bool { return f.what == what })
+	at := slices.IndexFunc(all, func(f *impact) bool { return f.what == what })
 	if at < 0 {
-		at, all = len(all), append(all, &fallout{what: what})
+		at, all = len(all), append(all, &impact{what: what})
 	}
 	longest := time.Duration(0)
 	for i, worst := range series.Worst {
@@ -216,18 +216,18 @@ func addFallout(all []*fallout, run sweep.Run, i int, choices []axis) []*fallout
 		}
 	}
 	f := all[at]
-	f.silent, f.slow, f.longest = append(f.silent, none.Seconds()), append(f.slow, recovered.Seconds()), append(f.longest, longest.Seconds())
+	f.outage, f.slow, f.longest = append(f.outage, none.Seconds()), append(f.slow, recovered.Seconds()), append(f.longest, longest.Seconds())
 	return all
 }
 
-// choices returns the axes whose values are words, such as vr and raft, apart from the faults themselves.
+// choices returns the non-numeric axes, such as the backend, except for the faults.
 func (d *data) choices() []axis {
 	return slices.DeleteFunc(slices.Clone(d.axes), func(a axis) bool { return a.knob == "fault" || sweep.Axis{Values: a.values}.Numbers() })
 }
 
-// aftermath returns the longest time without a commit after an event, and how long throughput needed to come back. It needs a
-// time before the event to compare with.
-func aftermath(series bench.Series, at, until time.Duration) (none, recovered time.Duration, measured bool) {
+// recovery returns the longest time without a commit after an event, and the time until throughput recovered. It needs
+// an interval before the event as a baseline.
+func recovery(series bench.Series, at, until time.Duration) (none, recovered time.Duration, measured bool) {
 	if series.Interval <= 0 || len(series.Commits) < 2 {
 		return 0, 0, false
 	}
@@ -237,14 +237,14 @@ func aftermath(series bench.Series, at, until time.Duration) (none, recovered ti
 	if first == 0 || end <= first || before[len(before)/2] == 0 {
 		return 0, 0, false
 	}
-	enough := back * before[len(before)/2]
-	silence := time.Duration(0)
+	enough := recoveredShare * before[len(before)/2]
+	gap := time.Duration(0)
 	for i := first; i < end; i++ {
-		if silence += series.Interval; all[i] > 0 {
-			silence = 0
+		if gap += series.Interval; all[i] > 0 {
+			gap = 0
 		}
-		none = max(none, silence)
-		if all[i] < enough/2 { // more than chance: a dip
+		none = max(none, gap)
+		if all[i] < enough/2 { // a dip beyond noise
 			recovered = time.Duration(i+1)*series.Interval - at
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/bench/sweep"
 )
 
-// unpaired compares two sweeps, whose runs were not made in turns.
+// unpaired compares two sweeps, whose runs were not interleaved.
 func (d *data) unpaired(first, second string) (ratios []sweep.Ratio) {
 	for _, point := range d.points {
 		if point.Knobs[knobSweep] != first {
@@ -18,7 +18,7 @@ func (d *data) unpaired(first, second string) (ratios []sweep.Ratio) {
 		delete(others, knobSweep)
 		a, b := d.runsOf(others, first), d.runsOf(others, second)
 		divided := func(of func(sweep.Run) float64) sweep.Interval {
-			return quotient(valuesOf(a, of), valuesOf(b, of))
+			return estimateRatio(valuesOf(a, of), valuesOf(b, of))
 		}
 		ratios = append(ratios, sweep.Ratio{
 			Knob: knobSweep, First: first, Second: second, Others: others, Pairs: len(a) * len(b),
@@ -49,9 +49,9 @@ func valuesOf(runs []sweep.Run, of func(sweep.Run) float64) (values []float64) {
 	return values
 }
 
-// quotient estimates by how much the values of a are larger than those of b: the median of all ratios between them (Hodges and
-// Lehmann), with the 95 % confidence interval that belongs to the test of Mann and Whitney.
-func quotient(a, b []float64) sweep.Interval {
+// estimateRatio estimates the ratio of a to b: the median of all pairwise ratios (Hodges-Lehmann), with the 95 %
+// confidence interval of the Mann-Whitney test.
+func estimateRatio(a, b []float64) sweep.Interval {
 	var ratios []float64
 	for _, x := range a {
 		for _, y := range b {
@@ -63,7 +63,7 @@ func quotient(a, b []float64) sweep.Interval {
 	}
 	slices.Sort(ratios)
 	n := len(ratios)
-	outside := outsiders(len(a), len(b))
+	outside := criticalRank(len(a), len(b))
 	interval := sweep.Interval{Median: (ratios[(n-1)/2] + ratios[n/2]) / 2, Low: ratios[0], High: ratios[n-1], Known: outside > 0}
 	if interval.Known {
 		interval.Low, interval.High = ratios[outside-1], ratios[n-outside]
@@ -71,15 +71,15 @@ func quotient(a, b []float64) sweep.Interval {
 	return interval
 }
 
-// samplesMax bounds what outsiders computes exactly: more runs than that add nothing.
+// samplesMax bounds the sample sizes for which criticalRank is computed exactly.
 const samplesMax = 40
 
-// outsiders returns the place, from 1, that the interval's lower end has among the sorted ratios of n values and m others; its upper end
-// has the same place from above. If both come from one distribution, fewer pairs than that are in the wrong order with a probability of
-// at most 2.5 %. 0: there are too few values.
-func outsiders(n, m int) int {
+// criticalRank returns the rank, from 1, of the interval's lower end among the sorted ratios of n and m values; the
+// upper end has the same rank from the top. If both samples have one distribution, the U statistic is below that rank
+// with a probability of at most 2.5 %. It returns 0 if there are too few values.
+func criticalRank(n, m int) int {
 	n, m = min(n, samplesMax), min(m, samplesMax)
-	// ways[i][j][u]: in how many orders i values of a and j of b have u pairs in the wrong order.
+	// ways[i][j][u] is the number of orderings of i values of a and j values of b with U = u.
 	ways := make([][][]float64, n+1)
 	for i := range ways {
 		ways[i] = make([][]float64, m+1)

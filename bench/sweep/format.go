@@ -1,6 +1,8 @@
-// Package sweep measures many settings, one after the other and several times each, and keeps the results in a directory.
+// Package sweep measures every combination of some benchmark settings in interleaved rounds, and stores the results in
+// a directory so that it can resume. A knob is a flag of `viewline bench`, and an axis is a knob with the values to
+// measure. Start reading at Measure.
 //
-// A directory has one file, sweep.jsonl: a Header, and then a Run in each line.
+// The directory has one file, sweep.jsonl: a Header on the first line, and a Run on each further line.
 package sweep
 
 import (
@@ -26,8 +28,8 @@ const Format = 1
 // ErrDirectory matches the errors for a directory that does not hold a sweep, or a damaged one.
 var ErrDirectory = errors.New("sweep: not a sweep's directory")
 
-// Header is the first line of a sweep's file. A directory can only be continued with the same plan on the same machine, because other
-// results cannot be compared with the ones that it has.
+// Header is the first line of a sweep's file. A sweep can resume only with the same plan on the same machine, because
+// other results would not be comparable.
 type Header struct {
 	Format  int       `json:"format"`
 	Began   time.Time `json:"began"`
@@ -35,7 +37,7 @@ type Header struct {
 	Plan    Plan      `json:"plan"`
 }
 
-// Machine is what a sweep ran on.
+// Machine describes the hardware and software of a sweep.
 type Machine struct {
 	CPU         string `json:"cpu"`
 	Cores       int    `json:"cores"`
@@ -47,8 +49,8 @@ type Machine struct {
 
 // Setting is what one run measures: a cluster and a load.
 type Setting struct {
-	Cluster bench.OwnOptions `json:"cluster"`
-	Load    bench.Options    `json:"load"`
+	Cluster bench.ClusterOptions `json:"cluster"`
+	Load    bench.Options        `json:"load"`
 }
 
 // Plan is every combination of the axes' values, each measured Repeats times.
@@ -58,7 +60,7 @@ type Plan struct {
 	Repeats int     `json:"repeats"`
 }
 
-// Axis is a knob of the settings and its values, as in the flags of `viewline bench`: "theta" and "0", "0.9".
+// Axis is a flag of `viewline bench` with its values, such as "theta" with "0" and "0.9".
 type Axis struct {
 	Knob   string   `json:"knob"`
 	Values []string `json:"values"`
@@ -69,19 +71,19 @@ type Run struct {
 	Setting
 	// Knobs has the value of each axis.
 	Knobs map[string]string `json:"knobs"`
-	// Repeat counts the runs of the same setting, from 1.
+	// Repeat is the round, from 1.
 	Repeat int       `json:"repeat"`
 	Began  time.Time `json:"began"`
-	// LoadAverage is the machine's before the run: a busy machine makes a run worthless.
+	// LoadAverage is the machine's load before the run. A busy machine distorts the result.
 	LoadAverage float64       `json:"load_average"`
 	Result      *bench.Result `json:"result"`
 }
 
-// Read returns what is in a sweep's directory. A last line that was cut off in the middle is ignored.
+// Read returns the header and the runs in a sweep's directory. It ignores a truncated last line.
 func Read(directory string) (*Header, []Run, error) {
 	file, err := os.Open(filepath.Join(directory, FileName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, fmt.Errorf("%w: %s has no %s; `viewline bench sweep %s` makes one", ErrDirectory, directory, FileName, directory)
+		return nil, nil, fmt.Errorf("%w: %s has no %s; `viewline bench sweep %s` creates one", ErrDirectory, directory, FileName, directory)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("sweep: %w", err)

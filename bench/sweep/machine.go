@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// Here returns this machine, with the version of viewline that is measured.
-func Here(viewline string) Machine {
+// CurrentMachine describes this machine. viewline is the version that is measured.
+func CurrentMachine(viewline string) Machine {
 	m := Machine{
 		CPU: runtime.GOARCH, Cores: runtime.NumCPU(), System: runtime.GOOS + "/" + runtime.GOARCH, Go: runtime.Version(), Viewline: viewline,
 	}
-	// Other systems have no /proc, and are described by less.
+	// Systems without /proc get a shorter description.
 	if text, err := os.ReadFile("/proc/cpuinfo"); err == nil {
 		if _, rest, found := strings.Cut(string(text), "model name"); found {
 			line, _, _ := strings.Cut(rest, "\n")

@@ -40,7 +40,7 @@ type step = runner.Step[variant]
 // None stands for an empty value of a knob, such as no fault.
 const None = "none"
 
-// KnobsOf returns the values of knobs in one line.
+// KnobsOf formats the values of knobs on one line, sorted by name.
 func KnobsOf(knobs map[string]string) string {
 	var parts []string
 	for name, value := range knobs {
@@ -69,7 +69,7 @@ func combinations(axes []Axis) []map[string]string {
 	return all
 }
 
-// newPlan checks the options, and returns the plan with its steps in the order in which they are made.
+// newPlan validates the options, and returns the plan and its steps in execution order.
 func newPlan(o Options) (*Plan, []step, error) {
 	if o.Repeats < 1 {
 		return nil, nil, fmt.Errorf("%w: %d repeats", bench.ErrOptions, o.Repeats)
@@ -77,13 +77,13 @@ func newPlan(o Options) (*Plan, []step, error) {
 	runs := o.Repeats
 	for i, axis := range o.Axes {
 		if runs *= len(axis.Values); runs < 1 || runs > runsMax {
-			return nil, nil, fmt.Errorf("%w: knob %s has %d values, and a sweep has 1 to %d runs", bench.ErrOptions, axis.Knob, len(axis.Values), runsMax)
+			return nil, nil, fmt.Errorf("%w: knob %s has %d values, but a sweep must have 1 to %d runs", bench.ErrOptions, axis.Knob, len(axis.Values), runsMax)
 		}
 		if slices.ContainsFunc(o.Axes[:i], func(other Axis) bool { return other.Knob == axis.Knob }) {
 			return nil, nil, fmt.Errorf("%w: knob %s is varied twice", bench.ErrOptions, axis.Knob)
 		}
 		if len(slices.Compact(slices.Sorted(slices.Values(axis.Values)))) < len(axis.Values) {
-			return nil, nil, fmt.Errorf("%w: knob %s has a value twice: %s", bench.ErrOptions, axis.Knob, strings.Join(axis.Values, ","))
+			return nil, nil, fmt.Errorf("%w: knob %s has a duplicate value: %s", bench.ErrOptions, axis.Knob, strings.Join(axis.Values, ","))
 		}
 	}
 	// Settings that share a cluster run back to back, so that each round starts the cluster once.
@@ -103,7 +103,7 @@ func newPlan(o Options) (*Plan, []step, error) {
 	return plan, runner.Schedule(groups, o.Repeats, rand.New(rand.NewPCG(plan.Base.Load.Seed, 0))), nil
 }
 
-// difference names the first thing in which two sweeps differ, so that their runs cannot be compared; empty if there is none.
+// difference describes the first difference that makes two sweeps incomparable, or returns "".
 func difference(have, want *Header) string {
 	differs := func(what string, have, want any) string {
 		x, _ := json.Marshal(have)
@@ -111,7 +111,7 @@ func difference(have, want *Header) string {
 		if string(x) == string(y) {
 			return ""
 		}
-		return fmt.Sprintf("%s: %s there, %s now", what, x, y)
+		return fmt.Sprintf("%s: %s stored, %s now", what, x, y)
 	}
 	a, b := have.Machine, want.Machine
 	// A kernel may reserve a little more or less of the same memory.
@@ -122,7 +122,7 @@ func difference(have, want *Header) string {
 		differs("version of viewline", a.Viewline, b.Viewline), differs("version of Go", a.Go, b.Go),
 		differs("processor", a.CPU, b.CPU), differs("cores", a.Cores, b.Cores), differs("memory in bytes", a.MemoryBytes, b.MemoryBytes),
 		differs("system", a.System, b.System),
-		differs("what is varied", axesOf(have.Plan), axesOf(want.Plan)), differs("repeats", have.Plan.Repeats, want.Plan.Repeats),
+		differs("varied flags", axesOf(have.Plan), axesOf(want.Plan)), differs("repeats", have.Plan.Repeats, want.Plan.Repeats),
 		settingDifference(have.Plan.Base, want.Plan.Base),
 	)
 }
@@ -142,7 +142,7 @@ func settingDifference(have, want Setting) string {
 	slices.Sort(names)
 	for _, name := range names {
 		if a[name] != b[name] {
-			return fmt.Sprintf("%s: %s there, %s now", name, cmp.Or(a[name], None), cmp.Or(b[name], None))
+			return fmt.Sprintf("%s: %s stored, %s now", name, cmp.Or(a[name], None), cmp.Or(b[name], None))
 		}
 	}
 	return ""
@@ -159,7 +159,7 @@ func fields(setting Setting) map[string]string {
 			all[part+"."+name] = string(value)
 		}
 	}
-	// As in the flags, not in nanoseconds.
+	// Show durations as in the flags, not in nanoseconds.
 	all["load.duration"], all["load.warm_up"] = setting.Load.Duration.String(), setting.Load.WarmUp.String()
 	return all
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// Ratio compares two values of a knob while the other knobs stay the same. Only runs of the same turn are divided by each other, so that
-// a machine that becomes slower changes both alike.
+// Ratio compares two values of a knob, with the other knobs fixed. It divides only runs of the same round, so that
+// drift in the machine's speed cancels out.
 type Ratio struct {
 	Knob   string `json:"knob"`
 	First  string `json:"first"`
@@ -24,7 +24,7 @@ type Ratio struct {
 	CPU        Interval `json:"cpu_per_commit"`
 }
 
-// Numbers says whether the values are numbers, and not a choice between words such as vr and raft.
+// Numbers reports whether all values are numeric, as opposed to names such as vr and raft.
 func (a Axis) Numbers() bool {
 	return !slices.ContainsFunc(a.Values, func(value string) bool {
 		_, err := strconv.ParseFloat(value, 64)

@@ -14,15 +14,15 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// voidInARowMax is the number of consecutive void runs that ends a sweep.
-const voidInARowMax = 3
+// consecutiveVoidMax is the number of consecutive void runs that ends a sweep.
+const consecutiveVoidMax = 3
 
 // Options describe a sweep.
 type Options struct {
 	Directory string
 	Axes      []Axis
 	Repeats   int
-	// Setting returns what is measured for a value of each axis, or an error if there is no such thing.
+	// Setting returns the setting for one value of each axis, or an error if the combination is invalid.
 	Setting func(knobs map[string]string) (Setting, error)
 	// Binary is the viewline program whose clusters are measured, and Viewline its version.
 	Binary   string
@@ -33,24 +33,24 @@ type Options struct {
 
 // Step is the progress of a sweep.
 type Step struct {
-	Number int // of the run that begins, from 1, with those that were there already
+	Number int // of the next run, from 1, counting stored runs
 	Of     int
 	Repeat int
 	Knobs  map[string]string
-	Left   time.Duration // about the time until the end
+	Left   time.Duration // the estimated remaining time
 }
 
-// subject is a cluster that is measured.
-type subject interface {
+// system is a cluster under test.
+type system interface {
 	run(ctx context.Context, load bench.Options) (*bench.Result, error)
 	Close() error
 }
 
-// own is a cluster that was started for the sweep.
-type own struct{ *bench.Own }
+// localCluster is a cluster that the sweep has started.
+type localCluster struct{ *bench.Cluster }
 
-// run measures once, and leaves no object behind: every run begins with the same state.
-func (o own) run(ctx context.Context, load bench.Options) (*bench.Result, error) {
+// run measures once and then deletes its keys, so that every run starts from the same state.
+func (o localCluster) run(ctx context.Context, load bench.Options) (*bench.Result, error) {
 	if load.Prefix == "" {
 		load.Prefix = bench.NewPrefix()
 	}
@@ -62,42 +62,42 @@ func (o own) run(ctx context.Context, load bench.Options) (*bench.Result, error)
 		return result, err
 	}
 	if err := bench.Delete(ctx, o.Target, load); err != nil {
-		return nil, fmt.Errorf("deleting what the run wrote: %w", err)
+		return nil, fmt.Errorf("deleting the run's keys: %w", err)
 	}
 	count, err := bench.Count(ctx, o.Target, load)
 	if err == nil && count > 0 {
-		err = fmt.Errorf("%w: %d objects are there after they were deleted", bench.ErrNotSerializable, count)
+		err = fmt.Errorf("%w: %d keys still exist after they were deleted", bench.ErrNotSerializable, count)
 	}
 	return result, err
 }
 
-// Measure makes the runs that are missing in the directory, and returns all of them. After an error or an interrupt, the complete runs
-// are in the directory, and another call goes on from there. A void run is not stored and does not end the sweep, unless several follow
-// one another; the error is then a bench.ErrVoid.
+// Measure executes the runs that the directory lacks, and returns all runs. After an error or an interrupt, the
+// completed runs are stored and another call resumes. A void run is skipped and not stored; three in a row end the
+// sweep. In both cases the error matches bench.ErrVoid.
 func Measure(ctx context.Context, options Options) (*Header, []Run, error) {
-	return measure(ctx, options, func(ctx context.Context, directory string, cluster bench.OwnOptions) (subject, error) {
-		started, err := bench.StartOwnIn(ctx, options.Binary, directory, cluster)
+	return measure(ctx, options, func(ctx context.Context, directory string, cluster bench.ClusterOptions) (system, error) {
+		started, err := bench.StartClusterIn(ctx, options.Binary, directory, cluster)
 		if err != nil {
 			return nil, err
 		}
-		return own{started}, nil
+		return localCluster{started}, nil
 	})
 }
 
 // starter starts a cluster in a directory.
-type starter func(ctx context.Context, directory string, options bench.OwnOptions) (subject, error)
+type starter func(ctx context.Context, directory string, options bench.ClusterOptions) (system, error)
 
-// host has the cluster that is measured, one at a time: an idle one would take CPU time from the other.
+// host runs one cluster at a time, because an idle cluster would take CPU time from the measured one.
 type host struct {
 	start     starter
 	directory string
-	running   subject // nil: none
-	options   bench.OwnOptions
+	running   system // nil: none
+	options   bench.ClusterOptions
 	spent     bool // the running cluster must not be measured again
 }
 
-// get returns a cluster with these options: the one that runs, if it has them.
-func (h *host) get(ctx context.Context, options bench.OwnOptions) (subject, error) {
+// get returns a cluster with these options, and reuses the running one if possible.
+func (h *host) get(ctx context.Context, options bench.ClusterOptions) (system, error) {
 	if h.running != nil && !h.spent && reflect.DeepEqual(h.options, options) {
 		return h.running, nil
 	}
@@ -140,12 +140,12 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 	if err != nil {
 		return nil, nil, err
 	}
-	header = &Header{Format: Format, Began: time.Now().UTC(), Machine: Here(options.Viewline), Plan: *plan}
+	header = &Header{Format: Format, Began: time.Now().UTC(), Machine: CurrentMachine(options.Viewline), Plan: *plan}
 	file, runs, err := open(options.Directory, header)
 	if err != nil {
 		return nil, nil, err
 	}
-	// The name is always the same for a sweep, so that the next call removes what a killed one has left.
+	// The name is fixed for a sweep, so that the next call removes what a killed one left behind.
 	clusters := &host{start: start, directory: filepath.Join(os.TempDir(), fmt.Sprintf("viewline-sweep-%x", header.Began.UnixNano()))}
 	stored := map[string]*Run{}
 	for _, run := range runs {
@@ -153,13 +153,13 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 	}
 	progress := estimate{began: time.Now()}
 	runs, err = runner.Run(ctx, runner.Job[variant, Run]{
-		Steps: steps, File: file, Void: bench.ErrVoid, VoidMax: voidInARowMax,
+		Steps: steps, File: file, Void: bench.ErrVoid, VoidMax: consecutiveVoidMax,
 		Stored: func(s step) (*Run, error) {
 			run := stored[s.String()]
 			if run == nil {
 				progress.planned += loadTime(s)
 			} else if different := settingDifference(run.Setting, s.Setting.Setting); different != "" { // a workload file has changed
-				return nil, fmt.Errorf("%w: the run with %v cannot be compared with these; %s", ErrOther, s, different)
+				return nil, fmt.Errorf("%w: the run with %v cannot be compared with these; %s", ErrIncompatible, s, different)
 			}
 			return run, nil
 		},
@@ -171,7 +171,7 @@ func measure(ctx context.Context, options Options, start starter) (header *Heade
 			return clusters.run(ctx, s)
 		},
 	})
-	if errors.Is(err, ErrOther) {
+	if errors.Is(err, ErrIncompatible) {
 		header = nil // the directory is not this sweep's
 	}
 	return header, runs, errors.Join(err, clusters.close(), file.Close())

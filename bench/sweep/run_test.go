@@ -14,14 +14,14 @@ import (
 	"github.com/viewline/viewline/bench"
 )
 
-// theta and backend are the knobs of the tests.
+// planned returns a sweep over backend and theta.
 func planned(directory string) Options {
 	return Options{
 		Directory: directory, Repeats: 3, Viewline: "v1",
 		Axes: []Axis{{Knob: "backend", Values: []string{"vr", "raft"}}, {Knob: "theta", Values: []string{"0", "0.5", "0.9"}}},
 		Setting: func(knobs map[string]string) (setting Setting, err error) {
 			// Another pointer to the same regions is no other cluster.
-			setting.Cluster = bench.OwnOptions{Shards: 1, Backend: knobs["backend"], Regions: &bench.Regions{Clients: "eu"}}
+			setting.Cluster = bench.ClusterOptions{Shards: 1, Backend: knobs["backend"], Regions: &bench.Regions{Clients: "eu"}}
 			_, err = fmt.Sscan(knobs["theta"], &setting.Load.Theta)
 			setting.Load = setting.Load.WithDefaults()
 			return setting, err
@@ -29,14 +29,14 @@ func planned(directory string) Options {
 	}
 }
 
-// fake stands in for clusters, and notes what is done with them.
+// fake replaces the clusters and logs the calls.
 type fake struct {
 	log  []string
 	fail func(made int) error // called before each run
 	made int
 }
 
-func (f *fake) start(_ context.Context, _ string, options bench.OwnOptions) (subject, error) {
+func (f *fake) start(_ context.Context, _ string, options bench.ClusterOptions) (system, error) {
 	f.log = append(f.log, "start "+options.Backend)
 	return f, nil
 }
@@ -57,9 +57,8 @@ func (f *fake) Close() error {
 	return nil
 }
 
-// TestTurns: every turn has each combination once, with one start for each cluster at most, and in an order that only the seed and
-// the turn determine.
-func TestTurns(t *testing.T) {
+// Every round has each combination once and starts each cluster at most once. The order depends only on the seed.
+func TestRoundsAreInterleaved(t *testing.T) {
 	f := &fake{}
 	header, runs, err := measure(t.Context(), planned(t.TempDir()), f.start)
 	require.NoError(t, err)
@@ -77,7 +76,7 @@ func TestTurns(t *testing.T) {
 		require.Len(t, seen, 6)
 		orders[order] = true
 	}
-	require.Greater(t, len(orders), 1, "all turns have the same order")
+	require.Greater(t, len(orders), 1, "all rounds have the same order")
 	said := strings.Join(f.log, " ")
 	require.LessOrEqual(t, strings.Count(said, "start"), 6)
 	require.Equal(t, strings.Count(said, "start"), strings.Count(said, "end"))
@@ -89,8 +88,8 @@ func TestTurns(t *testing.T) {
 	require.Equal(t, f.log, again.log)
 }
 
-// TestFaultsLeaveNoTrace: a cluster whose replicas were killed or moved is not measured again.
-func TestFaultsLeaveNoTrace(t *testing.T) {
+// A cluster whose replicas were killed or moved is not measured again.
+func TestClusterIsRestartedAfterFaults(t *testing.T) {
 	o, f := planned(t.TempDir()), &fake{}
 	changed(func(s *Setting) {
 		if s.Load.Theta == 0 {
@@ -103,8 +102,8 @@ func TestFaultsLeaveNoTrace(t *testing.T) {
 	require.Equal(t, 6, strings.Count(said, " 0 end"), said)
 }
 
-// TestGoesOn: after an error, or a kill in the middle of a line, only what is missing is measured.
-func TestGoesOn(t *testing.T) {
+// After an error, or a kill in the middle of a line, only the missing runs are measured.
+func TestSweepResumes(t *testing.T) {
 	directory := t.TempDir()
 	path := filepath.Join(directory, FileName)
 	broken := errors.New("the machine is on fire")
@@ -152,8 +151,8 @@ func TestGoesOn(t *testing.T) {
 	require.Empty(t, f.log, "nothing is missing")
 }
 
-// TestHeaderCutOff: a kill while the first line was written leaves nothing that could be lost.
-func TestHeaderCutOff(t *testing.T) {
+// A sweep that was killed while it wrote the header starts over.
+func TestTruncatedHeaderIsRewritten(t *testing.T) {
 	for _, left := range []string{"", `{"fo`, `{"format":1,"began":"20`} {
 		directory := t.TempDir()
 		require.NoError(t, os.WriteFile(filepath.Join(directory, FileName), []byte(left), 0o600))
@@ -165,7 +164,7 @@ func TestHeaderCutOff(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestIncompatibleSweepsAreRejected(t *testing.T) {
 	directory := t.TempDir()
 	_, _, err := measure(t.Context(), planned(directory), (&fake{}).start)
 	require.NoError(t, err)
@@ -176,21 +175,21 @@ func TestRefusals(t *testing.T) {
 		err     error
 		message string
 	}{
-		{func(o *Options) { o.Viewline = "v2" }, ErrOther, `version of viewline: "v1" there, "v2" now`},
-		{func(o *Options) { o.Repeats = 4 }, ErrOther, "repeats: 3 there, 4 now"},
-		{func(o *Options) { o.Axes = o.Axes[1:] }, ErrOther, `what is varied: "backend=vr,raft theta=0,0.5,0.9" there, "theta=0,0.5,0.9" now`},
-		{changed(func(s *Setting) { s.Load.Keys = 7 }), ErrOther, "load.keys: 100000 there, 7 now"},
-		{changed(func(s *Setting) { s.Load.Duration /= 2 }), ErrOther, "load.duration: 5s there, 2.5s now"},
-		{changed(func(s *Setting) { s.Load.Rate = 5 }), ErrOther, "load.rate: none there, 5 now"},
+		{func(o *Options) { o.Viewline = "v2" }, ErrIncompatible, `version of viewline: "v1" stored, "v2" now`},
+		{func(o *Options) { o.Repeats = 4 }, ErrIncompatible, "repeats: 3 stored, 4 now"},
+		{func(o *Options) { o.Axes = o.Axes[1:] }, ErrIncompatible, `varied flags: "backend=vr,raft theta=0,0.5,0.9" stored, "theta=0,0.5,0.9" now`},
+		{changed(func(s *Setting) { s.Load.Keys = 7 }), ErrIncompatible, "load.keys: 100000 stored, 7 now"},
+		{changed(func(s *Setting) { s.Load.Duration /= 2 }), ErrIncompatible, "load.duration: 5s stored, 2.5s now"},
+		{changed(func(s *Setting) { s.Load.Rate = 5 }), ErrIncompatible, "load.rate: none stored, 5 now"},
 		{changed(func(s *Setting) {
 			if s.Load.Theta == 0.9 {
 				s.Load.Reads = 3
 			}
-		}), ErrOther, "the run with backend="},
+		}), ErrIncompatible, "the run with backend="},
 		{func(o *Options) { o.Repeats = 0 }, bench.ErrOptions, "0 repeats"},
 		{func(o *Options) { o.Repeats = 50_000 }, bench.ErrOptions, "1 to 100000 runs"},
 		{func(o *Options) { o.Axes[0].Values = nil }, bench.ErrOptions, "backend has 0 values"},
-		{func(o *Options) { o.Axes[0].Values[1] = "vr" }, bench.ErrOptions, "backend has a value twice"},
+		{func(o *Options) { o.Axes[0].Values[1] = "vr" }, bench.ErrOptions, "backend has a duplicate value"},
 		{func(o *Options) { o.Axes[0].Knob = "theta" }, bench.ErrOptions, "theta is varied twice"},
 	} {
 		o, f := planned(directory), &fake{}
@@ -216,27 +215,27 @@ func changed(change func(*Setting)) func(*Options) {
 	}
 }
 
-// TestAnotherMachine: each part of a machine counts, but not a little memory that its kernel keeps for itself.
-func TestAnotherMachine(t *testing.T) {
+// Every property of a machine must match, except for small differences in the memory that the kernel reserves.
+func TestOtherMachineIsRejected(t *testing.T) {
 	machine := Machine{CPU: "x", Cores: 4, MemoryBytes: 8 << 30, System: "linux", Go: "go1", Viewline: "v1"}
 	for want, change := range map[string]func(*Machine){
-		"":                                    func(m *Machine) { m.MemoryBytes -= 1 << 20 },
-		"memory in bytes: 8589934592 there":   func(m *Machine) { m.MemoryBytes /= 2 },
-		`processor: "x" there, "y" now`:       func(m *Machine) { m.CPU = "y" },
-		"cores: 4 there, 5 now":               func(m *Machine) { m.Cores++ },
-		`system: "linux" there, "linux2" now`: func(m *Machine) { m.System += "2" },
-		`version of Go: "go1" there`:          func(m *Machine) { m.Go = "go2" },
+		"":                                     func(m *Machine) { m.MemoryBytes -= 1 << 20 },
+		"memory in bytes: 8589934592 stored":   func(m *Machine) { m.MemoryBytes /= 2 },
+		`processor: "x" stored, "y" now`:       func(m *Machine) { m.CPU = "y" },
+		"cores: 4 stored, 5 now":               func(m *Machine) { m.Cores++ },
+		`system: "linux" stored, "linux2" now`: func(m *Machine) { m.System += "2" },
+		`version of Go: "go1" stored`:          func(m *Machine) { m.Go = "go2" },
 	} {
 		other := machine
 		change(&other)
 		got := difference(&Header{Machine: machine}, &Header{Machine: other})
 		require.True(t, strings.HasPrefix(got, want) && (want == "") == (got == ""), "%q, want %q", got, want)
 	}
-	require.Positive(t, Here("v1").Cores)
+	require.Positive(t, CurrentMachine("v1").Cores)
 }
 
-// TestDirectoryOfSomethingElse is refused, and stays as it is.
-func TestDirectoryOfSomethingElse(t *testing.T) {
+// A directory with unrelated files is rejected and left unchanged.
+func TestUnrelatedDirectoryIsRejected(t *testing.T) {
 	directory := t.TempDir()
 	name := filepath.Join(directory, "thesis.tex")
 	require.NoError(t, os.WriteFile(name, []byte("x"), 0o600))
@@ -256,12 +255,12 @@ func TestDirectoryOfSomethingElse(t *testing.T) {
 	require.Equal(t, "shopping list", string(text))
 }
 
-// TestOneProcessAtATime: two sweeps in one directory would disturb each other.
-func TestOneProcessAtATime(t *testing.T) {
+// Two sweeps in one directory would distort each other's results.
+func TestDirectoryIsLocked(t *testing.T) {
 	directory := t.TempDir()
 	f := &fake{fail: func(int) error {
 		_, _, err := measure(t.Context(), planned(directory), (&fake{}).start)
-		require.ErrorIs(t, err, ErrOther)
+		require.ErrorIs(t, err, ErrIncompatible)
 		require.ErrorContains(t, err, "another process is measuring")
 		return nil
 	}}

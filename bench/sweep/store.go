@@ -11,8 +11,9 @@ import (
 	"github.com/viewline/viewline/internal/fsutil"
 )
 
-// ErrOther means that a directory has results that cannot be compared with those of this sweep, or that another process adds some.
-var ErrOther = errors.New("sweep: use another directory")
+// ErrIncompatible means that a directory has results that are not comparable with this sweep's, or that another process
+// is using it.
+var ErrIncompatible = errors.New("sweep: use another directory")
 
 // open locks the sweep's file in a directory, and creates both if necessary. If the file has comparable runs, open returns them and
 // replaces header with the stored one.
@@ -30,7 +31,7 @@ func open(directory string, header *Header) (*runner.File, []Run, error) {
 	file, err := runner.Open(path, stored.decode)
 	switch {
 	case errors.Is(err, fsutil.ErrLocked):
-		return nil, nil, fmt.Errorf("%w: another process is measuring in %s (%w)", ErrOther, directory, err)
+		return nil, nil, fmt.Errorf("%w: another process is measuring in %s (%w)", ErrIncompatible, directory, err)
 	case errors.As(err, new(*runner.LineError)):
 		return nil, nil, fmt.Errorf("%w: %s: %w", ErrDirectory, path, withAdvice(err))
 	case err != nil:
@@ -43,7 +44,7 @@ func open(directory string, header *Header) (*runner.File, []Run, error) {
 			return file, stored.runs, nil
 		}
 		if len(stored.runs) > 0 {
-			return nil, nil, errors.Join(fmt.Errorf("%w: the runs in %s cannot be compared with these; %s", ErrOther, directory, different), file.Close())
+			return nil, nil, errors.Join(fmt.Errorf("%w: the runs in %s cannot be compared with these; %s", ErrIncompatible, directory, different), file.Close())
 		}
 		header.Began = stored.header.Began // it names the cluster directory that a killed sweep left behind
 		file.Reset()
@@ -54,7 +55,7 @@ func open(directory string, header *Header) (*runner.File, []Run, error) {
 	return file, nil, nil
 }
 
-// requireEmpty protects a directory that was named by mistake.
+// requireEmpty guards against writing into a directory that was named by mistake.
 func requireEmpty(directory string) error {
 	entries, err := os.ReadDir(directory)
 	if err != nil {

@@ -11,12 +11,12 @@ import (
 // RepeatsForInterval is how many runs an interval needs.
 const RepeatsForInterval = 6
 
-// Interval is the median of several runs and its 95 % confidence interval, whatever the distribution.
+// Interval is the median of several runs, with a distribution-free 95 % confidence interval.
 type Interval struct {
 	Median float64 `json:"median"`
 	Low    float64 `json:"low"`
 	High   float64 `json:"high"`
-	// Known: there are RepeatsForInterval runs or more. Otherwise Low and High are the smallest and the largest value.
+	// Known is set with at least RepeatsForInterval runs. Otherwise Low and High are the minimum and the maximum.
 	Known bool `json:"known"`
 }
 
@@ -54,9 +54,9 @@ func p50(r Run) float64             { return float64(r.Result.P50) / float64(tim
 func p99(r Run) float64             { return float64(r.Result.P99) / float64(time.Millisecond) }
 func longest(r Run) float64         { return float64(r.Result.Max) / float64(time.Millisecond) }
 func abortsPerCommit(r Run) float64 { return r.Result.AbortsPerCommit }
-func cpu(r Run) float64             { return r.Result.CPUPerThousand } // seconds for 1,000 are milliseconds for one
+func cpu(r Run) float64             { return r.Result.CPUPerThousand } // seconds per 1,000 commits are milliseconds per commit
 
-// groups puts runs together that differ at most in one knob, and sorts the groups by the values of the others.
+// groups groups the runs that differ at most in one knob, and sorts the groups by the other knobs.
 func groups(runs []Run, except string) [][]Run {
 	others := func(run Run) map[string]string {
 		knobs := maps.Clone(run.Knobs)

@@ -59,7 +59,7 @@ func TestSummarise(t *testing.T) {
 	require.Equal(t, 2.0, last.CPU.Median)
 }
 
-// TestRatios: the machine halves its speed from turn to turn, and the ratio stays the same. A run without its partner does not count.
+// The ratio is stable although the machine halves its speed in each round. An unpaired run is ignored.
 func TestRatios(t *testing.T) {
 	var runs []Run
 	for turn := 1; turn <= 6; turn++ {

@@ -7,14 +7,15 @@ import (
 	"strings"
 )
 
-// Terms are the effective settings of a backend. The backends have different defaults, so equal flags do not mean equal terms.
+// Terms are the effective settings of a backend. The backends have different defaults, so equal flags do not imply
+// equal terms.
 type Terms struct {
 	Backend string
 	Log     string
 	Leases  bool
 }
 
-// Terms returns what the setting's cluster runs with: Raft has no leases, and each backend has its own default log.
+// Terms returns the cluster's effective settings: Raft has no leases, and each backend has its own default log.
 func (s Setting) Terms() Terms {
 	if s.Cluster.Backend == "raft" {
 		return Terms{Backend: "raft", Log: cmp.Or(s.Cluster.Log, "bbolt")}
@@ -54,7 +55,7 @@ func (c Comparison) EqualTerms() bool {
 	return true
 }
 
-// Caveat says on which terms two backends are compared. It is empty for one backend.
+// Caveat describes the terms on which two backends are compared. It is empty for one backend.
 func (c Comparison) Caveat() string {
 	switch {
 	case !c.Backends():

@@ -62,7 +62,7 @@ func testMembersChangeUnderLoad(t *testing.T, backend, durability string) {
 	require.NoError(t, r.AwaitWhole(within(t)))
 	requireAll(t, connected, w.acknowledged)
 	requireEqualStates(t, c)
-	t.Logf("%d objects are acknowledged and there; the groups are %v", len(w.acknowledged), r.Groups())
+	t.Logf("%d keys are acknowledged and stored; the groups are %v", len(w.acknowledged), r.Groups())
 }
 
 // room is a cluster of processes whose members change.

@@ -32,7 +32,7 @@ func (c *Cluster) Adopt(file string) (Node, error) {
 	child := newChild(c.options, processes[0])
 	node := child.nodes[0]
 	if _, err := c.find(node); err == nil {
-		return node, fmt.Errorf("process: there is a %v already", node)
+		return node, fmt.Errorf("process: %v already exists", node)
 	}
 	if err := child.start(); err != nil {
 		return node, err
@@ -43,8 +43,8 @@ func (c *Cluster) Adopt(file string) (Node, error) {
 	return node, nil
 }
 
-// Forget removes a node from the cluster, with all replicas that run in its process, and kills that, if there is one. The
-// directories remain.
+// Forget kills a node's process, if it is running, and removes all its replicas from the cluster. The directories
+// remain.
 func (c *Cluster) Forget(node Node) error {
 	found, err := c.find(node)
 	if err != nil {
@@ -59,7 +59,7 @@ func (c *Cluster) Forget(node Node) error {
 	return nil
 }
 
-// SetMembers sets the members of a group, in ascending order. Surveys ask these members, and AwaitWhole waits for
+// SetMembers sets the members of a group, in ascending order. Survey queries these members, and health checks wait for
 // them.
 func (c *Cluster) SetMembers(group uint32, members []cluster.GroupMember) {
 	c.mu.Lock()

@@ -36,7 +36,7 @@ func TestNodesJoinAndLeave(t *testing.T) {
 		require.Equal(t, process.Node{Group: group, Replica: 4}, newcomer)
 		_, err = c.Adopt(joined.Node)
 		require.Error(t, err, "it runs already")
-		require.Len(t, c.Nodes(group), 3, "it is no member yet")
+		require.Len(t, c.Nodes(group), 3, "it is not a member yet")
 		require.Equal(t, address, c.Address(newcomer))
 
 		var changed operator.Changed

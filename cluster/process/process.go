@@ -31,14 +31,14 @@ type Options struct {
 	Layout *cluster.Layout
 	// Arguments are added to every command line.
 	Arguments []string
-	// Launch starts a node's command, for example in another environment or with additional arguments. It is called
-	// for every start and restart, with the first of the process's replicas, and must start the command from the
-	// calling goroutine. nil means command.Start.
+	// Launch starts a node's command, for example in another network namespace or with extra arguments. It is called
+	// for every start and restart with the process's first replica, and must start the command from the calling
+	// goroutine. nil means command.Start.
 	Launch func(node Node, command *exec.Cmd) error
-	// Dial is added to the gRPC options of the connections that ask the nodes for their status.
+	// Dial is added to the gRPC options of status requests.
 	Dial []grpc.DialOption
-	// Environment is added to this process's environment. Variables for viewline are removed from the latter,
-	// because they are meant for one node or for a client.
+	// Environment is added to the environment that the nodes inherit. VIEWLINE_ variables are not inherited, because
+	// they are meant for one node or for a client.
 	Environment []string
 }
 
@@ -52,8 +52,8 @@ type Cluster struct {
 	groups   []cluster.Group // guarded by mu
 }
 
-// Start starts every node and waits until all groups serve completely or ctx ends. Replicas with the same address are
-// one node, and run in one process. If Start returns an error, no process is left running.
+// Start starts every node, and waits until all groups are healthy or ctx is done. Replicas with the same address run in
+// one process. If Start fails, no process is left running.
 func Start(ctx context.Context, options Options) (*Cluster, error) {
 	set, err := cluster.Initialise(options.Layout)
 	if err != nil {
@@ -126,7 +126,8 @@ func (c *Cluster) Coordinators() []string {
 	return addresses
 }
 
-// Identity returns the identity directory of a user who may do everything, for clerk.Options; "" unless Layout.TLS was set.
+// Identity returns the identity directory of a user with all permissions, for clerk.Options. It is "" unless Layout.TLS
+// is set.
 func (c *Cluster) Identity() string { return c.identity }
 
 // Dial returns the options for connections to the nodes.
@@ -163,7 +164,7 @@ func (c *Cluster) Nodes(group uint32) []Node {
 	return nodes
 }
 
-// Survey asks every node for its status.
+// Survey returns the status of every replica.
 func (c *Cluster) Survey(ctx context.Context) []cluster.Replica {
 	return operator.Ask(ctx, c.Groups(), c.options.Dial...)
 }
@@ -189,8 +190,7 @@ func (c *Cluster) AwaitWhole(ctx context.Context) error {
 	})
 }
 
-// Primary waits until a replica of the group serves as primary, and returns its id. It does not wait for replicas
-// that do not answer at once.
+// Primary waits until the group has a primary, and returns it. It does not wait for unresponsive replicas.
 func (c *Cluster) Primary(ctx context.Context, group uint32) (Node, error) {
 	groups := c.Groups()
 	at := slices.IndexFunc(groups, func(g cluster.Group) bool { return g.ID == group })
@@ -253,7 +253,7 @@ func (c *Cluster) find(node Node) (*child, error) {
 	return nil, fmt.Errorf("%w: no %v in this cluster", ErrNotRunning, node)
 }
 
-// Close kills all processes and waits until they have ended. The directories remain. Closing twice is harmless.
+// Close kills all processes and waits until they have exited. The directories remain. It can be called more than once.
 func (c *Cluster) Close() error {
 	var err error
 	for _, child := range c.all() {

@@ -21,7 +21,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// writers write new objects until they are stopped. acknowledged are the ones that must exist.
+// writers write new keys until they are stopped. The acknowledged keys must exist.
 type writers struct {
 	stop         context.CancelFunc
 	working      sync.WaitGroup
@@ -113,7 +113,7 @@ func TestKilledReplicasRecover(t *testing.T) {
 			}
 			require.NoError(t, c.AwaitWhole(within(t)))
 			requireAll(t, connected, w.acknowledged)
-			t.Logf("%d objects are acknowledged and there", len(w.acknowledged))
+			t.Logf("%d keys are acknowledged and stored", len(w.acknowledged))
 			killTooMany(t, c, connected)
 		})
 	}
@@ -156,7 +156,7 @@ func requireAll(t *testing.T, connected *clerk.Clerk, acknowledged []string) {
 		values, err := connected.GetMulti(within(t), oids...)
 		require.NoError(t, err)
 		for i, value := range values {
-			require.Equal(t, oids[i], string(value.Bytes), "an object that is not there has no bytes")
+			require.Equal(t, oids[i], string(value.Bytes), "a missing key has no bytes")
 		}
 	}
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/viewline/viewline/internal/server/provision"
 )
 
-// load adds 1 to some objects, again and again. Not one transaction may fail.
+// load increments some keys in a loop. No transaction may fail.
 type load struct {
 	added atomic.Int64
 	stop  context.CancelFunc

@@ -98,7 +98,7 @@ func TestTwoStatesAndAWitness(t *testing.T) {
 			require.Zero(t, sum, "no coin is made or lost")
 			require.Positive(t, prepared(t, c), "some of it went over two shards")
 			requireEqualWitnessed(t, c)
-			t.Logf("%d objects are acknowledged and there, %d payments", len(w.acknowledged), paid)
+			t.Logf("%d keys are acknowledged and stored, %d payments", len(w.acknowledged), paid)
 		})
 	}
 }

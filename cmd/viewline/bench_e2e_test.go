@@ -36,7 +36,7 @@ func TestBenchWithFaults(t *testing.T) {
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	var results []struct {
 		bench.Result
-		Cluster *bench.OwnOptions
+		Cluster *bench.ClusterOptions
 	}
 	require.NoError(t, json.Unmarshal([]byte(got.out), &results))
 	result := results[0]
@@ -118,7 +118,7 @@ func TestBenchOnAnExistingCluster(t *testing.T) {
 		require.NoError(t, c.Kill(2, 1))
 		got := execute(t, "", "bench", "--coordinators", address, "--keys", "50", "--callers", "2", "--duration", "1h")
 		require.Equal(t, cli.ExitUnavailable, got.code, got.err)
-		require.Contains(t, got.err, "every replica has to answer: replica 1 of group 2")
+		require.Contains(t, got.err, "a replica did not report its resource usage: replica 1 of group 2")
 		require.NotContains(t, got.err, "using the cluster at", "nothing was written")
 	})
 }
@@ -251,5 +251,5 @@ func TestSweepResumesAfterAKill(t *testing.T) {
 
 	got = execute(t, "", smallSweep(directory, "--theta", "0.9")...)
 	require.Equal(t, cli.ExitRefused, got.code, got.err)
-	require.Contains(t, got.err, "use another directory: the runs in "+directory+" cannot be compared with these; load.theta: 0 there, 0.9 now")
+	require.Contains(t, got.err, "use another directory: the runs in "+directory+" cannot be compared with these; load.theta: 0 stored, 0.9 now")
 }

@@ -19,9 +19,9 @@ func TestBenchUsageErrors(t *testing.T) {
 	require.NoError(t, os.WriteFile(config, []byte("colour = 1\n"), 0o600))
 	requireUsageErrors(t, []usageCase{
 		{"bench --theta -1", "theta: -1, need 0 to 100"},
-		{"bench replication --backends paxos", "there are vr"},
-		{"bench replication --scenario sleep", "there are [throughput failover catchup]"},
-		{"bench replication --durability async", "there are [sync memory]"},
+		{"bench replication --backends paxos", "the choices are vr"},
+		{"bench replication --scenario sleep", "the choices are [throughput failover catchup]"},
+		{"bench replication --durability async", "the choices are [sync memory]"},
 		{"bench replication --replicas 2", "need 3 to 7"},
 		{"bench replication --runs 0", "must be greater than 0"},
 		{"bench replication --warmup 0", "must be greater than 0"},
@@ -43,16 +43,16 @@ func TestBenchRejectsInvalidFlags(t *testing.T) {
 		arguments []string
 		message   string
 	}{
-		{[]string{"--kind", "scan"}, `kind "scan" is none of [txn put get counter transfer append queue retwis ycsb]`},
+		{[]string{"--kind", "scan"}, `unknown kind "scan"; the kinds are [txn put get counter transfer append queue retwis ycsb]`},
 		{[]string{"--kind", "ycsb"}, "--kind ycsb requires --ycsb"},
 		{[]string{"--kind", "put", "--ycsb", "a"}, "--ycsb requires --kind ycsb, not --kind put"},
-		{[]string{"--ycsb", "g"}, `"g" is no standard workload of YCSB, which are a to f`},
+		{[]string{"--ycsb", "g"}, `"g" is not a standard YCSB workload (a to f)`},
 		{[]string{"--ycsb", "workloadz"}, "--ycsb workloadz: no such file; the standard workloads are a to f"},
-		{[]string{"--ycsb", file}, "workload: bench: bad options: line 2: readproportoin: it is no property of YCSB's core workload"},
+		{[]string{"--ycsb", file}, "workload: bench: bad options: line 2: readproportoin: not a property of YCSB's core workload"},
 		{[]string{"--ycsb", "a", "--theta", "1"}, "--theta cannot be used with --ycsb"},
 		{[]string{"--kind", "queue", "--keys", "3"}, "--keys cannot be used with --kind queue"},
 		{[]string{"--kind", "counter", "--reads", "3"}, "--reads requires --kind txn, not --kind counter"},
-		{[]string{"--kind", "counter", "--spread", "2"}, "an operation of kind counter has too few objects for 2 shards"},
+		{[]string{"--kind", "counter", "--spread", "2"}, "an operation of kind counter has too few keys for 2 shards"},
 		{[]string{"--rate", "-1"}, "rate: -1, need 0.001 to 1000000"},
 		{[]string{"--value-bytes", "0"}, "--value-bytes 0: must be greater than 0"},
 		{[]string{"--callers", "0,4", "--keys", "0"}, "--callers 0: must be greater than 0\ninvalid --keys 0: must be greater than 0"},
@@ -62,16 +62,16 @@ func TestBenchRejectsInvalidFlags(t *testing.T) {
 		{[]string{"--shards", "0"}, "0 shards, need 1 to 1024\n  see: viewline bench --help"},
 		{[]string{"--format", "csv"}, `invalid --format "csv": must be jsonl or benchstat; for table or json, use --output`},
 		{[]string{"--format", "jsonl", "-o", "table"}, "--format jsonl and --output table cannot be used together"},
-		{[]string{"--fault", "kill it at 1s"}, `--fault: bench: bad options: line 1: "it" is not understood`},
-		{[]string{"--fault", "kill primary at 9s"}, "kill primary of shard 1 is at 9s, and the run lasts 5s"},
+		{[]string{"--fault", "kill it at 1s"}, `--fault: bench: bad options: line 1: unexpected "it"`},
+		{[]string{"--fault", "kill primary at 9s"}, "kill primary of shard 1 is at 9s, but the run lasts only 5s"},
 		{[]string{"--fault", "faults.txt"}, "--fault: faults.txt: no such file, and not a fault such as 'kill primary at 5s'"},
-		{[]string{"--fault", strings.Repeat("kill primary at 1s\n", 20) + "kill"}, "line 21: it lacks a time"},
+		{[]string{"--fault", strings.Repeat("kill primary at 1s\n", 20) + "kill"}, "line 21: missing time"},
 		{[]string{"--fault", "heal of shard 5 at 1s"}, "heal of shard 5: the cluster has only 2 shards"},
 		{[]string{"--fault", "heal at 1s", "--coordinators", "127.0.0.1:1"}, "require a temporary cluster"},
 		{[]string{"--placement", "rnage"}, `invalid --placement "rnage": must be hash or range`},
 		{[]string{"--placement", "range", "--callers", "1,2"}, "for several runs, use viewline bench sweep"},
 		{[]string{"--regions", "nowhere"}, "--regions: open nowhere"},
-		{[]string{"--regions", file}, "line 1: [\"recordcount=10\"] is none of"},
+		{[]string{"--regions", file}, "line 1: unexpected [\"recordcount=10\"]; use one of"},
 	} {
 		got := execute(t, "", append([]string{"bench"}, c.arguments...)...)
 		require.Equal(t, cli.ExitUsage, got.code, "%v: %s", c.arguments, got.err)
@@ -87,7 +87,7 @@ func TestSweepRejectsInvalidFlags(t *testing.T) {
 		"--vary colour=red":                              "unknown flag --colour",
 		"--vary theta=0,x":                               `invalid argument "x" for "--theta" flag`,
 		"--vary theta=":                                  `invalid argument ""`,
-		"--vary theta=0.9,0.90":                          "knob theta has a value twice",
+		"--vary theta=0.9,0.90":                          "knob theta has a duplicate value",
 		"--vary theta=0 --vary theta=1":                  "theta is varied twice",
 		"--vary backend+log=vr":                          `"vr" has 1 values for 2 flags`,
 		"--vary log=wal,bbolt --vary backend+log=vr+wal": "log is varied twice",
@@ -115,7 +115,7 @@ func TestSweepRejectsInvalidFlags(t *testing.T) {
 func TestBenchReplicaExitsWithoutParent(t *testing.T) {
 	got := execute(t, "", "bench", "replication", "replica")
 	require.Equal(t, cli.ExitServer, got.code)
-	require.Contains(t, got.err, "the parent is gone")
+	require.Contains(t, got.err, "the parent process has exited")
 }
 
 // writeSweep writes a sweep with one run.
@@ -141,7 +141,7 @@ func TestBenchReport(t *testing.T) {
 	header := sweep.Header{Format: sweep.Format}
 	got = execute(t, "", "bench", "report", writeSweep(t, header, sweep.Run{}))
 	require.Equal(t, cli.ExitUsage, got.code)
-	require.Contains(t, got.err, "no run has ended yet")
+	require.Contains(t, got.err, "no run has completed yet")
 
 	directory := writeSweep(t, header, sweep.Run{Repeat: 1, Result: &bench.Result{Commits: 7, Recorded: 9, Verdict: "SERIALIZABLE"}})
 	got = execute(t, "", "bench", "report", directory)

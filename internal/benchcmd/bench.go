@@ -236,7 +236,7 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, given func(flag st
 		return bench.Target{}, nil, err
 	}
 	f.temporary = true
-	temporary, err := bench.StartOwn(ctx, binary, f.cluster)
+	temporary, err := bench.StartCluster(ctx, binary, f.cluster)
 	if err != nil {
 		return bench.Target{}, nil, err
 	}

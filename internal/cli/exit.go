@@ -254,7 +254,7 @@ func refusedErrors() []errorClass {
 		},
 		{[]error{operator.ErrNoReplica}, ExitRefused, "list the replicas with: viewline member list"},
 		{
-			[]error{sweep.ErrOther, report.ErrIncomparable, clerk.ErrRefused, operator.ErrChange, provision.ErrJoin, datadir.ErrNotEmpty, datadir.ErrIdentity},
+			[]error{sweep.ErrIncompatible, report.ErrIncomparable, clerk.ErrRefused, operator.ErrChange, provision.ErrJoin, datadir.ErrNotEmpty, datadir.ErrIdentity},
 			ExitRefused, "",
 		},
 	}

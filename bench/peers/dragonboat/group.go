@@ -21,7 +21,7 @@ import (
 // leaderWait bounds the election of a leader.
 const leaderWait = 30 * time.Second
 
-// load tells a leader what to run. It is answered with a result.
+// load is a request to the leader. The response is a result.
 type load struct {
 	Proposers int           `json:"proposers"`
 	Bytes     int           `json:"bytes"`
@@ -86,9 +86,9 @@ func startChild(ctx context.Context, id int, addresses []string, directory strin
 	return &child{process, bufio.NewScanner(process.Stdout)}, nil
 }
 
-// ask sends a line and decodes the answer.
-func (c *child) ask(question, answer any) error {
-	data, err := json.Marshal(question)
+// call sends a request and decodes the response.
+func (c *child) call(request, response any) error {
+	data, err := json.Marshal(request)
 	if err != nil {
 		return err
 	}
@@ -96,17 +96,17 @@ func (c *child) ask(question, answer any) error {
 		return err
 	}
 	if !c.output.Scan() {
-		return errors.Join(errors.New("a replica has ended"), c.output.Err())
+		return errors.Join(errors.New("a replica has exited"), c.output.Err())
 	}
-	return json.Unmarshal(c.output.Bytes(), answer)
+	return json.Unmarshal(c.output.Bytes(), response)
 }
 
-// run runs a load at the present leader.
+// run runs a load on the current leader.
 func (g *group) run(wanted load) (result, error) {
 	for end := time.Now().Add(leaderWait); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		for _, c := range g.children {
 			var leads bool
-			if err := c.ask(load{}, &leads); err != nil {
+			if err := c.call(load{}, &leads); err != nil {
 				return result{}, err
 			}
 			if !leads {
@@ -117,7 +117,7 @@ func (g *group) run(wanted load) (result, error) {
 				return result{}, err
 			}
 			var r result
-			if err := c.ask(wanted, &r); err != nil {
+			if err := c.call(wanted, &r); err != nil {
 				return result{}, err
 			}
 			after, _, err := usage.Children()
@@ -128,7 +128,7 @@ func (g *group) run(wanted load) (result, error) {
 	return result{}, fmt.Errorf("no leader within %v", leaderWait)
 }
 
-// stop ends all processes and removes what they wrote.
+// stop stops all processes and removes their data.
 func (g *group) stop() (err error) {
 	for _, c := range g.children {
 		err = errors.Join(err, c.Stdin.Close())

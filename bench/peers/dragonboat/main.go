@@ -1,10 +1,10 @@
-// Command dragonboat measures one group of lni/dragonboat in the same way as `viewline bench replication` measures a
-// group of viewline: each replica is a separate process with a real directory, the load runs within the leader's
-// process, and each proposer waits for its answer before it proposes again.
+// Command dragonboat measures one lni/dragonboat group as `viewline bench replication` measures a viewline group. Each
+// replica is a process with its own directory, the load runs in the leader's process, and each proposer has one
+// operation in flight.
 //
 //	go run ./dragonboat --replicas 3 --proposers 1,16,64,256 --value-bytes 128 --duration 5s
 //
-// It writes a JSON line for each run. It is a separate module, so that it is not needed for building viewline.
+// It prints a line of JSON for each run. This is a separate module, so that viewline does not depend on dragonboat.
 package main
 
 import (
@@ -39,11 +39,11 @@ func main() {
 		exit(serve(os.Args[2:]))
 	}
 	var (
-		replicas  = flag.Int("replicas", 3, "of the group")
-		proposers = flag.String("proposers", "1,16,64,256", "operations under way at once, a run for each")
+		replicas  = flag.Int("replicas", 3, "group size")
+		proposers = flag.String("proposers", "1,16,64,256", "numbers of concurrent operations, one run each")
 		bytes     = flag.Int("value-bytes", 128, "size of an operation")
-		duration  = flag.Duration("duration", 5*time.Second, "of each run")
-		warmUp    = flag.Duration("warm-up", time.Second, "before each run")
+		duration  = flag.Duration("duration", 5*time.Second, "measured time of each run")
+		warmUp    = flag.Duration("warm-up", time.Second, "time to run the load before measuring")
 	)
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -72,7 +72,7 @@ func measure(ctx context.Context, replicas int, proposers string, wanted load) (
 	}()
 	for _, text := range strings.Split(proposers, ",") {
 		if wanted.Proposers, err = strconv.Atoi(text); err != nil || wanted.Proposers < 1 {
-			return fmt.Errorf("%q proposers", text)
+			return fmt.Errorf("invalid number of proposers %q", text)
 		}
 		done, err := g.run(wanted)
 		if err != nil {

@@ -31,7 +31,7 @@ const (
 	proposeTimeout  = 10 * time.Second
 )
 
-// counter is a state machine that counts, and answers with the count.
+// counter is a state machine that counts its entries.
 type counter struct{ count uint64 }
 
 func (c *counter) Update(entry statemachine.Entry) (statemachine.Result, error) {
@@ -80,11 +80,11 @@ func serve(arguments []string) error {
 	}); err != nil {
 		return err
 	}
-	return answer(host, id)
+	return handleRequests(host, id)
 }
 
-// answer reads loads and runs them; an empty load only asks whether this replica leads.
-func answer(host *dragonboat.NodeHost, id uint64) error {
+// handleRequests reads loads and runs them. An empty load asks whether this replica is the leader.
+func handleRequests(host *dragonboat.NodeHost, id uint64) error {
 	out := json.NewEncoder(os.Stdout)
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
 		var wanted load

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// system is one of the two that are compared.
+// system is viewline or etcd.
 type system string
 
 const (
@@ -19,7 +19,7 @@ const (
 	isEtcd     system = "etcd"
 )
 
-// pair is a run of each system, one directly after the other, with the same choice of keys.
+// pair is one run of each system, back to back and with the same seed.
 type pair struct {
 	First    system `json:"first"`
 	Viewline run    `json:"viewline"`
@@ -41,8 +41,8 @@ type figure struct {
 	// The medians of the runs.
 	Viewline float64 `json:"viewline"`
 	Etcd     float64 `json:"etcd"`
-	// Ratio is the median of the pairs' ratios viewline/etcd, and Interval the limits within which it lies with a
-	// probability of at least 95 %, whatever the distribution; none if there are too few pairs.
+	// Ratio is the median of the pairs' ratios viewline/etcd. Interval is its distribution-free 95 % confidence
+	// interval, or empty with fewer than six pairs.
 	Ratio    float64   `json:"ratio"`
 	Interval []float64 `json:"ratio_interval,omitempty"`
 
@@ -61,8 +61,8 @@ func (c candidate) String() string { return fmt.Sprintf("%s, %s", c.row.name, c.
 // measureFunc measures one system once. Equal seeds choose equal keys.
 type measureFunc func(ctx context.Context, s system, r row, seed uint64) (run, error)
 
-// takeTurns measures a pair of every row in each round. With an error, it returns the pairs that are complete.
-func takeTurns(ctx context.Context, chosen []row, pairs int, measureOnce measureFunc) (all []*comparison, err error) {
+// measurePairs measures a pair of every row in each round. With an error, it returns the complete pairs.
+func measurePairs(ctx context.Context, chosen []row, pairs int, measureOnce measureFunc) (all []*comparison, err error) {
 	var groups [][]candidate
 	byRow := map[*row]*comparison{}
 	for i, r := range chosen {
@@ -108,10 +108,10 @@ func figureOf(name string, pairs []pair, of func(run) float64) figure {
 	return f
 }
 
-// measureOnce starts a new cluster, writes all keys, runs the load and ends the cluster.
+// measureOnce starts a new cluster, writes all keys, runs the load and stops the cluster.
 func (s *settings) measureOnce(ctx context.Context, which system, r row, seed uint64) (_ run, err error) {
 	data := bench.NewKeyspace(bench.RangedPrefix, keys, shardsOf(r))
-	starting, cancel := context.WithTimeout(ctx, patience)
+	starting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var cluster store
 	if which == isViewline {
@@ -123,7 +123,7 @@ func (s *settings) measureOnce(ctx context.Context, which system, r row, seed ui
 		return run{}, err
 	}
 	defer func() { err = errors.Join(err, cluster.close()) }()
-	if r.objects > 0 {
+	if r.keys > 0 {
 		if err := fill(starting, cluster, data.OIDs()); err != nil {
 			return run{}, err
 		}

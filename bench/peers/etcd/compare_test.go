@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/bench/internal/runner"
 )
 
-// TestSystemsTakeTurns: each pair measures both systems with the same seed, and each system begins half of the pairs.
-func TestSystemsTakeTurns(t *testing.T) {
+// Each pair measures both systems with the same seed, and each system runs first in half of the pairs.
+func TestSystemsAreInterleaved(t *testing.T) {
 	type call struct {
 		system system
 		row    string
@@ -26,7 +26,7 @@ func TestSystemsTakeTurns(t *testing.T) {
 		return run{PerSecond: 100}, nil
 	}
 	const pairs = 6
-	results, err := takeTurns(t.Context(), allRows()[:2], pairs, fake)
+	results, err := measurePairs(t.Context(), allRows()[:2], pairs, fake)
 	require.NoError(t, err)
 	require.Len(t, calls, 2*2*pairs)
 	begins := map[call]int{}
@@ -35,7 +35,7 @@ func TestSystemsTakeTurns(t *testing.T) {
 		require.NotEqual(t, one.system, other.system)
 		require.Equal(t, one.row, other.row)
 		require.Equal(t, one.seed, other.seed)
-		require.EqualValues(t, 1+i/4, one.seed, "every row has its turn before the next pair")
+		require.EqualValues(t, 1+i/4, one.seed, "every row is measured before the next round")
 		begins[call{system: one.system, row: one.row}]++
 	}
 	require.Len(t, begins, 4)
@@ -49,10 +49,10 @@ func TestSystemsTakeTurns(t *testing.T) {
 	}
 }
 
-// TestHalfAPairDoesNotCount: after a failure, only the complete pairs are reported.
-func TestHalfAPairDoesNotCount(t *testing.T) {
+// After a failure, only the complete pairs are reported.
+func TestIncompletePairIsDropped(t *testing.T) {
 	failure, count := errors.New("interrupted"), 0
-	results, err := takeTurns(t.Context(), allRows()[:1], 6, func(context.Context, system, row, uint64) (run, error) {
+	results, err := measurePairs(t.Context(), allRows()[:1], 6, func(context.Context, system, row, uint64) (run, error) {
 		if count++; count == 4 {
 			return run{}, failure
 		}

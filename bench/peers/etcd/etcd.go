@@ -21,7 +21,7 @@ import (
 	"github.com/viewline/viewline/internal/proc"
 )
 
-// members is how many processes an etcd cluster has, as each group of viewline.
+// members is the size of the etcd cluster, the same as that of a viewline group.
 const members = 3
 
 // etcd is a store.
@@ -32,8 +32,8 @@ type etcd struct {
 	queue     *recipe.Queue
 }
 
-// startEtcd starts a cluster. Its client sends everything to the leader, as viewline's sends to the primaries, or to all
-// members in turn, which is the client's default: a follower passes most of the work on, and that costs more.
+// startEtcd starts a cluster. Its client sends all requests to the leader, as viewline's sends them to the primaries.
+// With toAll it uses round robin, the client's default, which costs more because followers forward most requests.
 func startEtcd(ctx context.Context, program string, toAll bool) (_ store, err error) {
 	e := &etcd{}
 	defer func() {
@@ -89,7 +89,7 @@ func freeURLs(count int) (urls []string, err error) {
 	return urls, nil
 }
 
-// startMember starts a process with default settings: variables for etcd in the environment do not count.
+// startMember starts a process with default settings, ignoring ETCD_ variables in the environment.
 func (e *etcd) startMember(program, name string, arguments ...string) error {
 	command := exec.Command(program, arguments...)
 	command.Env = proc.EnvironWithout("ETCD_")
@@ -156,8 +156,9 @@ func (e *etcd) scan(ctx context.Context, from string, limit int) error {
 	return err
 }
 
-// pass uses etcd's recipe. Dequeue has no context: if it waits for an item that is lost, it ends with the client.
-func (e *etcd) pass(ctx context.Context, item []byte) error {
+// enqueueDequeue uses etcd's recipe. Dequeue takes no context: if an item is lost, it blocks until the client is
+// closed.
+func (e *etcd) enqueueDequeue(ctx context.Context, item []byte) error {
 	if err := e.queue.Enqueue(string(item)); err != nil {
 		return err
 	}

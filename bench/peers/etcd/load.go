@@ -18,27 +18,27 @@ import (
 )
 
 const (
-	// patience bounds the start of a cluster with its data, and how long the last operations of a run may take.
-	patience = time.Minute
-	// Before a run, all keys are written by some callers in transactions of as many keys as etcd allows by default.
+	// timeout bounds starting and loading a cluster, and the operations in flight at the end of a run.
+	timeout = time.Minute
+	// Before a run, fillers goroutines write all keys, in transactions of etcd's default maximum size.
 	fillers   = 8
 	fillBatch = 128
 )
 
-// run is what was measured in one run.
+// run is the result of one run.
 type run struct {
 	PerSecond float64 `json:"per_second"`
 	P50       float64 `json:"p50_ms"`
 	P99       float64 `json:"p99_ms"`
-	// CPU time of all servers and of the client, in seconds for 1,000 operations.
+	// CPU time of all servers and of the client, in seconds per 1,000 operations.
 	ServerCPU float64 `json:"server_cpu_seconds_per_1000"`
 	ClientCPU float64 `json:"client_cpu_seconds_per_1000"`
-	// Failures are operations that returned an error; they count nowhere else.
+	// Failures counts the operations that returned an error. They are excluded from the other figures.
 	Failures     uint64 `json:"failures"`
 	FirstFailure string `json:"first_failure,omitempty"`
 }
 
-// load is a run under way.
+// load is a run in progress.
 type load struct {
 	row      row
 	store    store
@@ -52,7 +52,7 @@ type load struct {
 	failure error                   // the first; guarded by mu
 }
 
-// reading is what had been done and used at a moment.
+// reading is the counters at one moment.
 type reading struct {
 	at             time.Time
 	done           uint64
@@ -93,9 +93,9 @@ func valueOf(random *rand.Rand) []byte {
 	return value
 }
 
-// measure runs a load. Each caller begins its next operation when the last one has ended.
+// measure runs a closed-loop load.
 func measure(ctx context.Context, l *load, seed uint64, warmUp, duration time.Duration) (run, error) {
-	limited, cancel := context.WithTimeout(ctx, warmUp+duration+patience)
+	limited, cancel := context.WithTimeout(ctx, warmUp+duration+timeout)
 	defer cancel()
 	l.latency = newHistogram()
 	over := make(chan struct{})
@@ -147,7 +147,7 @@ func (l *load) call(ctx context.Context, over <-chan struct{}, random *rand.Rand
 			return
 		default:
 		}
-		oids, value := l.data.Draw(zipf, random, l.row.objects, l.row.shards), valueOf(random)
+		oids, value := l.data.Draw(zipf, random, l.row.keys, l.row.shards), valueOf(random)
 		counts, start := l.counting.Load(), time.Now()
 		err := l.row.do(ctx, l.store, oids, value)
 		took := time.Since(start)
@@ -179,15 +179,15 @@ func (l *load) read() (r reading, err error) {
 	return r, errors.Join(err, failed)
 }
 
-// result returns an error if the run proves nothing.
+// result computes the figures, or fails if the run is void.
 func (l *load) result(before, after reading) (run, error) {
 	done := float64(after.done - before.done)
 	server, client := after.server-before.server, after.client-before.client
 	switch {
 	case done == 0 || l.latency.TotalCount() == 0:
-		return run{}, errors.Join(fmt.Errorf("nothing was done, and %d operations failed", l.failures.Load()), l.failure)
+		return run{}, errors.Join(fmt.Errorf("no operation completed, and %d failed", l.failures.Load()), l.failure)
 	case before.processes != after.processes:
-		return run{}, fmt.Errorf("there were %d servers, and then %d", before.processes, after.processes)
+		return run{}, fmt.Errorf("the number of server processes changed from %d to %d", before.processes, after.processes)
 	case server <= 0 || client <= 0:
 		return run{}, errors.New("the run was too short to measure CPU time")
 	}
@@ -203,5 +203,5 @@ func (l *load) result(before, after reading) (run, error) {
 }
 
 func newHistogram() *hdrhistogram.Histogram {
-	return hdrhistogram.New(1, int64(2*patience/time.Microsecond), 3)
+	return hdrhistogram.New(1, int64(2*timeout/time.Microsecond), 3)
 }

@@ -1,10 +1,10 @@
-// Command etcd measures viewline beside etcd: the same load in turns, each time on a new cluster of real processes with
-// synced disks, and never both at once.
+// Command etcd compares viewline with etcd. It runs the same load on both in interleaved runs, never at the same time,
+// and each time on a new cluster of processes that sync their disks.
 //
 //	go run ./etcd --viewline ../../bin/viewline --rows txn1,put1 --pairs 6 --duration 5s
 //
-// A pair is one run of each. The ratios of the pairs give the interval, so that a machine that becomes slower in the
-// meantime does not matter. It is a separate module, so that it is not needed for building viewline.
+// A pair is one run of each system. The interval is that of the pairs' ratios, so drift in the machine's speed cancels
+// out. This is a separate module, so that viewline does not depend on etcd.
 package main
 
 import (
@@ -22,7 +22,7 @@ import (
 	"time"
 )
 
-// settings are what the flags say.
+// settings are the parsed flags.
 type settings struct {
 	rows     []row
 	pairs    int
@@ -67,13 +67,13 @@ func main() {
 func parse(arguments []string) (*settings, error) {
 	s := &settings{}
 	flags := flag.NewFlagSet("etcd", flag.ContinueOnError)
-	names := flags.String("rows", strings.Join(rowNames(), ","), "what to measure")
+	names := flags.String("rows", strings.Join(rowNames(), ","), "workloads to measure")
 	flags.IntVar(&s.pairs, "pairs", 6, "runs of each system for each row; fewer than 6 give no interval")
 	flags.DurationVar(&s.warmUp, "warm-up", 2*time.Second, "load before the measured part of each run")
 	flags.DurationVar(&s.duration, "duration", 5*time.Second, "measured part of each run")
-	flags.StringVar(&s.etcd, "etcd", "etcd", "etcd's program")
-	flags.BoolVar(&s.toAll, "etcd-all-members", false, "let etcd's client use all members in turn, as is its default, and not only the leader")
-	flags.StringVar(&s.viewline, "viewline", "viewline", "viewline's program")
+	flags.StringVar(&s.etcd, "etcd", "etcd", "path of the etcd binary")
+	flags.BoolVar(&s.toAll, "etcd-all-members", false, "let etcd's client use all members round robin (its default) instead of only the leader")
+	flags.StringVar(&s.viewline, "viewline", "viewline", "path of the viewline binary")
 	flags.StringVar(&s.json, "json", "", "also write everything to this file")
 	flags.StringVar(&s.csv, "csv", "", "also write the medians and ratios to this CSV file")
 	flags.StringVar(&s.into, "into", "", "also write a table into this Markdown document, between the lines <!-- begin etcd --> and <!-- end etcd -->")
@@ -81,7 +81,7 @@ func parse(arguments []string) (*settings, error) {
 		return nil, err
 	}
 	if flags.NArg() > 0 || s.pairs < 1 || s.warmUp < 0 || s.duration <= 0 {
-		return nil, fmt.Errorf("%d pairs of %v after %v, and %q", s.pairs, s.duration, s.warmUp, flags.Args())
+		return nil, fmt.Errorf("invalid arguments: %d pairs, duration %v, warm-up %v, extra arguments %q", s.pairs, s.duration, s.warmUp, flags.Args())
 	}
 	var err error
 	if s.rows, err = rowsOf(*names); err != nil {
@@ -91,13 +91,13 @@ func parse(arguments []string) (*settings, error) {
 		return nil, fmt.Errorf(howToGetEtcd, err)
 	}
 	if s.viewline, err = exec.LookPath(s.viewline); err != nil {
-		return nil, fmt.Errorf("%w\n`make build` makes bin/viewline; name it with --viewline", err)
+		return nil, fmt.Errorf("%w\n`make build` builds bin/viewline; pass it with --viewline", err)
 	}
 	return s, nil
 }
 
 const howToGetEtcd = `%w
-Name etcd's program with --etcd, or put it on the PATH. It is in
+Pass the etcd binary with --etcd, or put it on the PATH. You can get it from
 - its releases: https://github.com/etcd-io/etcd/releases
 - Debian's package etcd-server and conda-forge's package etcd, which may be much older
 - its Go module, in an empty directory:
@@ -117,7 +117,7 @@ func compareAll(ctx context.Context, s *settings) error {
 		return err
 	}
 	fmt.Printf("%s, %s, %d cores\n", r.Viewline, r.Etcd, r.Cores)
-	r.Rows, err = takeTurns(ctx, s.rows, s.pairs, s.measureOnce)
+	r.Rows, err = measurePairs(ctx, s.rows, s.pairs, s.measureOnce)
 	err = errors.Join(err, writeText(os.Stdout, r.summary()), writeJSON(s.json, r))
 	if err == nil && s.csv != "" {
 		err = os.WriteFile(s.csv, []byte(r.summary().CSV()), 0o644)
@@ -138,7 +138,7 @@ func version(ctx context.Context, program string, argument string) (string, erro
 	return line, nil
 }
 
-// checkDisk returns an error for a directory in memory, where syncing costs nothing.
+// checkDisk rejects a directory on tmpfs, where fsync is free.
 func checkDisk(directory string) error {
 	const tmpfs = 0x01021994
 	var system syscall.Statfs_t

@@ -25,9 +25,9 @@ type row struct {
 	// shards is how many shards viewline has; each transaction touches all of them.
 	shards int
 	theta  float64
-	// objects is how many keys one operation has. Without any, none are written before the run.
-	objects int
-	do      func(ctx context.Context, s store, oids []string, value []byte) error
+	// keys is the number of keys per operation. If it is 0, no keys are preloaded.
+	keys int
+	do   func(ctx context.Context, s store, oids []string, value []byte) error
 	// ranged: viewline places the keys by range.
 	ranged bool
 }
@@ -43,7 +43,7 @@ func allRows() []row {
 		{"get", "get", 256, 1, 0, 1, get, false},
 		{"put1", "put", 1, 1, 0, 1, put, false},
 		{"scan", "YCSB E: 95 % scans of 1 to 100 keys, 5 % inserts, Zipf 0.99", 64, 2, hot, 1, scanOrInsert, true},
-		{"queue", "queue: each caller adds an item and takes one", 32, 1, 0, 0, pass, false},
+		{"queue", "queue: each caller adds an item and takes one", 32, 1, 0, 0, enqueueDequeue, false},
 	}
 }
 
@@ -60,13 +60,15 @@ func get(ctx context.Context, s store, oids []string, _ []byte) error { return s
 // scanOrInsert is an operation of YCSB's workload E. The value is random, and decides which one.
 func scanOrInsert(ctx context.Context, s store, oids []string, value []byte) error {
 	drawn := binary.LittleEndian.Uint64(value)
-	if drawn%100 < 5 { // the new key lies behind the one that was drawn
+	if drawn%100 < 5 { // the new key follows the drawn one
 		return s.put(ctx, fmt.Sprintf("%s+%016x", oids[0], drawn), value)
 	}
 	return s.scan(ctx, oids[0], 1+int(drawn>>32%scanMax))
 }
 
-func pass(ctx context.Context, s store, _ []string, value []byte) error { return s.pass(ctx, value) }
+func enqueueDequeue(ctx context.Context, s store, _ []string, value []byte) error {
+	return s.enqueueDequeue(ctx, value)
+}
 
 func rowNames() []string {
 	var names []string
@@ -87,7 +89,7 @@ next:
 				continue next
 			}
 		}
-		return nil, fmt.Errorf("row %q is none of %s", name, strings.Join(rowNames(), ", "))
+		return nil, fmt.Errorf("unknown row %q; the rows are %s", name, strings.Join(rowNames(), ", "))
 	}
 	return chosen, nil
 }

@@ -14,30 +14,29 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// store is a running cluster of one of the systems, and one client of it with its default settings. The callers share
-// the client.
+// store is a running cluster of one system, with one client that has default settings and that all callers share.
 type store interface {
 	put(ctx context.Context, oid string, value []byte) error
 	// get is linearizable.
 	get(ctx context.Context, oid string) error
-	// pass adds an item to the cluster's queue and takes one.
-	pass(ctx context.Context, item []byte) error
+	// enqueueDequeue adds an item to the cluster's queue and takes one.
+	enqueueDequeue(ctx context.Context, item []byte) error
 	// update reads and writes in one transaction.
 	update(ctx context.Context, reads, writes []string, value []byte) error
-	// scan reads so many keys from one on, in their order, from a snapshot that has everything which was acknowledged before.
+	// scan reads up to limit keys in order, starting at from, in a snapshot that includes all acknowledged writes.
 	scan(ctx context.Context, from string, limit int) error
-	// close ends the cluster and removes its data.
+	// close stops the cluster and removes its data.
 	close() error
 }
 
-// queueName begins the names of the items in the queue.
+// queueName is the key prefix of the queue's items.
 const queueName = "queue/"
 
-var errMissing = errors.New("an object that was written is not there")
+var errMissing = errors.New("a key that was written is missing")
 
 // viewline is a store.
 type viewline struct {
-	cluster *bench.Own
+	cluster *bench.Cluster
 	clerk   *clerk.Clerk
 	queue   *queue.Queue
 }
@@ -49,11 +48,11 @@ func startViewline(ctx context.Context, program string, r row, data *bench.Keysp
 			err = errors.Join(err, v.close())
 		}
 	}()
-	options := bench.OwnOptions{Shards: r.shards, Leases: true, Together: true}
+	options := bench.ClusterOptions{Shards: r.shards, Leases: true, Together: true}
 	if r.ranged {
 		options.Ranged = keys
 	}
-	if v.cluster, err = bench.StartOwn(ctx, program, options); err != nil {
+	if v.cluster, err = bench.StartCluster(ctx, program, options); err != nil {
 		return nil, err
 	}
 	if v.clerk, err = v.cluster.Dial(ctx, clerk.Hooks{}); err != nil {
@@ -65,13 +64,13 @@ func startViewline(ctx context.Context, program string, r row, data *bench.Keysp
 	expected := shardsOf(r)
 	for _, oid := range data.OIDs() {
 		if shard := txn.ShardID(v.clerk.ShardOf(oid)); shard != expected(oid) {
-			return nil, fmt.Errorf("%s is on shard %d, and not %d: the load would not be what its name says", oid, shard, expected(oid))
+			return nil, fmt.Errorf("%s is on shard %d, and not %d: the workload would touch the wrong shards", oid, shard, expected(oid))
 		}
 	}
 	return v, nil
 }
 
-// shardsOf returns the shard of each object in a new cluster. Runs of etcd need it too, for the same choice of keys.
+// shardsOf returns the shard of each key in a new cluster. Runs of etcd need it too, to choose the same keys.
 func shardsOf(r row) func(oid string) txn.ShardID {
 	if r.ranged {
 		return func(oid string) txn.ShardID { return txn.ShardID(1 + numberIn(oid)*r.shards/keys) }
@@ -84,13 +83,14 @@ func shardsOf(r row) func(oid string) txn.ShardID {
 	return func(oid string) txn.ShardID { return txn.ShardID(slots[placement.Slot(oid)]) }
 }
 
-// numberIn returns the number at the end of a name.
+// numberIn returns the number at the end of a key.
 func numberIn(oid string) int {
 	number, _ := strconv.Atoi(oid[strings.LastIndexByte(oid, '/')+1:])
 	return number
 }
 
-// scanEnd returns a key behind all that a scan from one on can return. Without an end, etcd counts all keys that follow.
+// scanEnd returns a key after all that a scan starting at from can return. Without an end key, etcd counts all
+// following keys.
 func scanEnd(from string) string {
 	return fmt.Sprintf("%s/%08d", bench.RangedPrefix, numberIn(from)+scanMax)
 }
@@ -120,7 +120,7 @@ func (v *viewline) scan(ctx context.Context, from string, limit int) error {
 	})
 }
 
-func (v *viewline) pass(ctx context.Context, item []byte) error {
+func (v *viewline) enqueueDequeue(ctx context.Context, item []byte) error {
 	if err := v.queue.Add(ctx, item); err != nil {
 		return err
 	}
