@@ -256,8 +256,8 @@ func TestServingIsRateLimited(t *testing.T) {
 	})
 }
 
-// TestAtMostTwoCheckpointsAreServed: a request for a third checkpoint, while two are being fetched, has to go to another
-// replica.
+// TestAtMostTwoCheckpointsAreServed: a request for a third checkpoint, while two are being fetched, has to go to
+// another replica.
 func TestAtMostTwoCheckpointsAreServed(t *testing.T) {
 	synctest.Test(t, testAtMostTwoCheckpointsAreServed)
 }

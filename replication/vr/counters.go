@@ -40,7 +40,7 @@ type counters struct {
 	damages, repairs atomic.Uint64
 	// forced is how often an operator has forced this replica since its storage was created.
 	forced atomic.Uint64
-	// Reads answered by a lease and by a round of messages, and leases granted to primaries.
+	// Reads served under a lease and by a round of messages, and leases granted to primaries.
 	readsByLease, readsByRound, leasesGranted atomic.Uint64
 	// Stale reads that were served at once, served after waiting, and cancelled.
 	staleAtOnce, staleWaited, staleTooOld atomic.Uint64
@@ -159,7 +159,7 @@ func (c *counters) countGrant(m *core.Message) {
 	}
 }
 
-// describe adds the sizes of the queues. Operations and reads count until they are answered.
+// describe adds the sizes of the queues. Operations and reads count until they complete.
 func (m *mailbox) describe(values map[string]uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -111,7 +111,7 @@
 //     others follow it, whatever the primary does.
 //   - Grants are kept only in memory. A restarted backup therefore joins no view change for ViewChangeTimeoutMin,
 //     unless the primary does. A restarted primary does not wait.
-//   - A lease ends with the view, with a handover, and when the primary has not heard from a quorum for
+//   - A lease ends with the view, with a handover, and when the primary has had no contact with a quorum for
 //     ViewChangeTimeoutMin. A primary that does not lead yet has no lease. A group of one needs none.
 //
 // The clock is CLOCK_MONOTONIC. It cannot be set, and it keeps running while a process is paused (SIGSTOP, a debugger,

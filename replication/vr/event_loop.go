@@ -88,7 +88,7 @@ func (l *eventLoop) loop() {
 	err := l.step()
 	for err == nil {
 		env.Receive(l.background, l.env, l.mailbox.wake)
-		env.Yield(l.env) // callers that were just answered may submit again, into the same batch
+		env.Yield(l.env) // lets callers that just got a result submit again, into the same batch
 		l.input = l.mailbox.take(l.input)
 		if l.background.Err() != nil { // closing: ignore the failures that the cancellation has caused
 			l.core.PersistCommit()

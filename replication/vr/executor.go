@@ -232,7 +232,7 @@ type caller struct {
 	done func(replication.Result)
 }
 
-// run executes the operations and answers their callers.
+// run executes the operations and passes the results to their callers.
 func (a *applyBatch) run() error {
 	operations := make([][]byte, len(a.entries))
 	for i := range a.entries {

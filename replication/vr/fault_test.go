@@ -33,7 +33,7 @@ type resultSet struct {
 
 func newResultSet(n int) *resultSet { return &resultSet{results: make(chan replication.Result, 2*n)} }
 
-// submit submits an operation whose answer is expected once.
+// submit submits an operation whose callback must run once.
 func (a *resultSet) submit(r *vr.Replica, view replication.ViewNumber, operation []byte) {
 	var once atomic.Bool
 	r.Submit(view, operation, func(result replication.Result) {
@@ -45,7 +45,7 @@ func (a *resultSet) submit(r *vr.Replica, view replication.ViewNumber, operation
 	})
 }
 
-// wait returns n answers.
+// wait returns n results.
 func (a *resultSet) wait(t *testing.T, n int) []replication.Result {
 	t.Helper()
 	var results []replication.Result
@@ -337,7 +337,7 @@ func testWrongFetchedCheckpointIsNotInstalled(t *testing.T) {
 		case 3:
 			read.Epoch++
 		case 4:
-			read.Op = 1 // it was not asked for
+			read.Op = 1 // below the requested op-number
 		case 5:
 			read.Digest = read.GetDigest()[1:]
 		case 6:

@@ -121,7 +121,7 @@ func (m *wrongApplier) Apply(first replication.OpNumber, operations [][]byte) []
 	if m.left > 0 {
 		m.left--
 		m.StateMachine.Apply(first, append([][]byte{[]byte("something else")}, operations[1:]...))
-		return operations // the answers are right
+		return operations // the results are correct
 	}
 	return m.StateMachine.Apply(first, operations)
 }

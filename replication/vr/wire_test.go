@@ -250,7 +250,7 @@ func FuzzDecodeCheckpointHeader(f *testing.F) {
 	})
 }
 
-// BenchmarkMessages measures the messages of an operation: a Prepare with its entry, and the answer.
+// BenchmarkMessages measures the messages of an operation: a PREPARE with its entry, and the PREPAREOK.
 func BenchmarkMessages(b *testing.B) {
 	prepare := core.Message{
 		Kind: core.KindPrepare, Epoch: 1, View: 3, Op: 123_456, Commit: 123_455, First: 123_456, PreviousHash: 1 << 60, Lease: 1 << 40, Clock: 1 << 40,

@@ -382,7 +382,8 @@ func TestAReconfigurationEndsTheLease(t *testing.T) {
 	require.False(t, b.read())
 }
 
-// Schedule 31: a lease granted in one epoch does not keep a replica from views of the next epoch, which may have the same numbers.
+// Schedule 31: a lease granted in one epoch does not keep a replica from views of the next epoch, which may have the
+// same numbers.
 func TestGrantsEndWithTheirEpoch(t *testing.T) {
 	log, m := epochLog(membersOf(1, 3, 4), []ReplicaID{1, 2, 3}, 2)
 	b := leasedBackup(t)

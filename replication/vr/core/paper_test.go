@@ -8,7 +8,7 @@ import (
 
 // These tests cover the rules of the paper that no other file does. docs/PAPER.md lists all rules.
 
-// Round robin: the view-number alone says who is primary (VRR 4).
+// Round robin: the view-number alone determines the primary (VRR 4).
 func TestPrimaryOfAView(t *testing.T) {
 	b := newHarness(t, 1, Restored{})
 	for view, primary := range map[ViewNumber]ReplicaID{1: 2, 2: 3, 3: 1, 4: 2, 300: 1, 301: 2} {
@@ -44,7 +44,7 @@ func TestNormalMessagesOfAnotherView(t *testing.T) {
 	}
 }
 
-// Only a replica whose status is normal takes part in the processing of requests (VRR 4.1).
+// Only a replica whose status is normal processes requests (VRR 4.1).
 func TestOnlyNormalReplicasProcessRequests(t *testing.T) {
 	log := entries("a", 1, 1)
 	b := backup1(t, log[:1])

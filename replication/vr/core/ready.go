@@ -63,14 +63,14 @@ func (b Batch) Empty() bool {
 
 // Ready is the work that the driver must do, in this order:
 //
-//  1. tell the transport the Contacts; send the Messages (without Process: only those that have BeforePersist);
+//  1. pass the Contacts to the transport; send the Messages (without Process: only those that have BeforePersist);
 //  2. write the Batch. MustSync says whether it must reach the disk before step 3, together with all deferred
 //     writes, even if the Batch is empty;
 //  3. without Process: send the other Messages;
 //  4. if FetchCheckpoint is set, fetch that checkpoint from that replica in the background, make it durable
 //     and call CheckpointInstalled or CheckpointFailed;
 //  5. apply Committed, except that a RECONFIGURATION is not for the state machine;
-//  6. answer Reads, StaleReads and Dropped, and report Leadership, Handover, Reconfiguration and Membership;
+//  6. complete Reads, StaleReads and Dropped, and report Leadership, Handover, Reconfiguration and Membership;
 //  7. call Process, or Advance.
 //
 // The slices belong to the driver until then.
@@ -93,7 +93,7 @@ type Ready struct {
 	FetchCheckpoint *FetchCheckpoint
 	Committed       []Entry
 	Reads           []Read
-	// StaleReads do not depend on this Ready, and may be answered before step 1.
+	// StaleReads do not depend on this Ready, and may be completed before step 1.
 	StaleReads      []StaleRead
 	Dropped         []Dropped
 	Leadership      *Leadership

@@ -134,7 +134,7 @@ func TestRecoveryIsAtomic(t *testing.T) {
 	require.Equal(t, StatusNormal, b.Status().Status)
 }
 
-// A recovering replica answers nothing and joins nothing, with any messages and after any time.
+// A recovering replica sends no response and joins no view change, whatever it receives.
 func TestRecoveringReplicaDoesNotParticipate(t *testing.T) {
 	log := entries("a", 1, 1)
 	messages := []Message{

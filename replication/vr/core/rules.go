@@ -31,11 +31,11 @@ const (
 	RulePrepareView
 	// RuleWholeInherited: a replica becomes normal in a view only when it has the whole log that the view inherited.
 	RuleWholeInherited
-	// RuleReadRound: a read without a lease waits for a quorum to answer a round that started after the read arrived.
+	// RuleReadRound: a read without a lease waits for a quorum to confirm a round that started after the read arrived.
 	RuleReadRound
 	// RuleLeadInherited: a primary leads only after a quorum of its own view has acknowledged the inherited log.
 	RuleLeadInherited
-	// RuleCheckQuorum: a primary that does not hear from a quorum stops leading.
+	// RuleCheckQuorum: a primary that loses contact with a quorum stops leading.
 	RuleCheckQuorum
 	// RuleProbe: a timeout starts a view change only if a majority has lost contact with the primary.
 	RuleProbe

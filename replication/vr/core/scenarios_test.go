@@ -173,7 +173,7 @@ func TestRecoveryWithItsOwnLog(t *testing.T) {
 	require.Equal(t, s.replicas[1].log, s.replicas[0].log)
 }
 
-// At first there is no answer; then the primary is gone, and the replica recovers in the next view.
+// At first there is no response; then the primary is gone, and the replica recovers in the next view.
 func TestRecoveryRetries(t *testing.T) {
 	s := startedGroup(t, "5")
 	s.run("propose r2 a", "deliver", "tick 2 r2", "deliver", "crash r1 keeping 0", "cut r1", "start r1", "tick 40 r1", "deliver")
@@ -188,7 +188,7 @@ func TestRecoveryRetries(t *testing.T) {
 }
 
 // Schedule 30, async with one crash at a time: the primary and B1 acknowledge op 10; B1 is killed before its disk has
-// it; then the primary dies. B1 must not go on with B2, which has never heard of op 10.
+// it; then the primary dies. B1 must not form a view with B2, which never received op 10.
 func TestAsyncOneCrashAtATime(t *testing.T) {
 	for _, broken := range mutantModes() {
 		s := newScriptedGroup(t, []string{"3"})

@@ -132,7 +132,7 @@ func (test *epochCase) run(t *testing.T) {
 // The members are those of the newest epoch on any disk, whatever the group began with.
 func TestPlanOfALaterEpoch(t *testing.T) {
 	first, second, third := epoch(0, 0, 1, 2, 3), epoch(1, 4, 1, 2, 3, 4, 5), epoch(2, 8, 3, 4, 5)
-	lives := epoch(2, 8, 1, 21, 3) // 2 in its second life
+	lives := epoch(2, 8, 1, 21, 3) // replica 2 in incarnation 1
 	second2 := disk(2, 5, 9, 3)
 	second2.Incarnation = 1
 	for _, test := range []epochCase{
