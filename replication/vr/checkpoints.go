@@ -79,7 +79,8 @@ func (l *eventLoop) startJob() error {
 	}
 	to := l.checkpointOp()
 	since := uint64(to - l.checkpointed)
-	due := l.checkpointBackoff == 0 && (l.rewriteCheckpoint || l.options.isWitness() || since >= l.checkpointEvery() || l.dispatchedBytes >= l.options.CheckpointBytes)
+	due := l.checkpointBackoff == 0 && (l.rewriteCheckpoint || l.options.isWitness() ||
+		since >= l.checkpointEvery() || l.dispatchedBytes >= l.options.CheckpointBytes)
 	if since == 0 && !l.rewriteCheckpoint || len(l.nextCheckpointWaiters) == 0 && !due {
 		return nil
 	}
@@ -119,7 +120,8 @@ func (r *Replica) beginCheckpoint(meta core.CheckpointMeta) error {
 	}
 	r.jobs.Go(r.env, func() {
 		job, before := jobResult{meta: meta}, r.counters.checkpointBytes.Load()
-		guard("WriteTo or Release of a snapshot", func() { job.err = r.writeCheckpoint(meta, snapshot) }, func(err error) { r.finishJob(jobResult{meta: meta, err: err}) })
+		guard("WriteTo or Release of a snapshot", func() { job.err = r.writeCheckpoint(meta, snapshot) },
+			func(err error) { r.finishJob(jobResult{meta: meta, err: err}) })
 		job.size = r.counters.checkpointBytes.Load() - before
 		r.finishJob(job)
 	})

@@ -36,7 +36,7 @@ type eventLoop struct {
 	writer        entryWriter
 	written       uint64 // the entry writer's durable batches, as of the last pollWrites
 	executor      *executor
-	ahead         AheadSender // nil if the transport is no AheadSender
+	ahead         AheadSender // nil if the transport is not an AheadSender
 	lag           applyLag
 	publishedAsOf uint64 // the last value stored in Replica.asOf
 	space         diskSpace
@@ -63,8 +63,10 @@ type eventLoop struct {
 func newEventLoop(r *Replica, machine *core.Replica, loaded Loaded) *eventLoop {
 	ahead, _ := r.options.Transport.(AheadSender)
 	l := &eventLoop{
-		Replica: r, core: machine, ahead: ahead, executor: newExecutor(r), dispatched: loaded.Checkpoint.Op, checkpointed: loaded.Checkpoint.Op, loggedView: loaded.HardState.View,
-		damaged: len(loaded.Damage) > 0, reads: map[uint64][]read{}, stale: map[uint64]*staleRead{}, observed: core.ReplicaStatus{View: loaded.HardState.View},
+		Replica: r, core: machine, ahead: ahead, executor: newExecutor(r),
+		dispatched: loaded.Checkpoint.Op, checkpointed: loaded.Checkpoint.Op, loggedView: loaded.HardState.View,
+		damaged: len(loaded.Damage) > 0, reads: map[uint64][]read{}, stale: map[uint64]*staleRead{},
+		observed: core.ReplicaStatus{View: loaded.HardState.View},
 	}
 	l.calls, l.onStepped = func() { l.makeCalls(&l.input) }, l.stepped
 	return l

@@ -177,7 +177,8 @@ func reconfigurationLabel(outcome core.ReconfigurationOutcome) string {
 // refuseReconfigurations fails the pending callers when the event loop ends. A proposed change may still happen.
 func (l *eventLoop) refuseReconfigurations(rest []*reconfiguration, refusal error) {
 	if l.pendingReconfiguration != nil {
-		l.pendingReconfiguration.done <- reconfigurationResult{report: l.pendingReconfiguration.report, err: fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, refusal)}
+		err := fmt.Errorf("%w: %w", replication.ErrOutcomeUnknown, refusal)
+		l.pendingReconfiguration.done <- reconfigurationResult{report: l.pendingReconfiguration.report, err: err}
 		l.pendingReconfiguration = nil
 	}
 	for _, work := range rest {

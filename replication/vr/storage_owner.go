@@ -65,7 +65,8 @@ func (o Owner) Succeeds(have Owner) (Owner, error) {
 			wanted.Cluster = o.Cluster
 		}
 	}
-	same := wanted.Group == have.Group && wanted.Replica == have.Replica && wanted.Witness == have.Witness && (wanted.Cluster == have.Cluster || have.Cluster == [16]byte{})
+	same := wanted.Group == have.Group && wanted.Replica == have.Replica && wanted.Witness == have.Witness &&
+		(wanted.Cluster == have.Cluster || have.Cluster == [16]byte{})
 	if !same || wanted.Incarnation < have.Incarnation {
 		return Owner{}, &OwnerError{Have: have, Want: o}
 	}

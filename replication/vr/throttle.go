@@ -54,7 +54,8 @@ const (
 // soon.
 func (l *eventLoop) unthrottleIfUrgent() {
 	applied := uint64(l.dispatched - l.snapshotOp)
-	if len(l.checkpointWaiters)+len(l.nextCheckpointWaiters) > 0 || l.pendingFetch != nil || applied >= l.checkpointEvery()/urgentFraction || l.dispatchedBytes >= l.options.CheckpointBytes/urgentFraction {
+	awaited := len(l.checkpointWaiters)+len(l.nextCheckpointWaiters) > 0 || l.pendingFetch != nil
+	if awaited || applied >= l.checkpointEvery()/urgentFraction || l.dispatchedBytes >= l.options.CheckpointBytes/urgentFraction {
 		l.unthrottled.Store(true)
 	}
 }

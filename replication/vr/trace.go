@@ -102,7 +102,8 @@ func (l *eventLoop) stepped(m *core.Message, before core.ProtocolState, err erro
 		l.refuse(m.From, err)
 		l.traceMessage(TraceRefused, m, err)
 	case err == nil && m.Kind < core.KindStartEpoch && m.Epoch != before.Epoch:
-		l.refuse(m.From, fmt.Errorf("%w: %d, but this replica was in epoch %d", errEpoch, m.Epoch, before.Epoch)) // the core has at most exchanged epoch notifications
+		// The core has ignored the message, apart from exchanging epoch notifications.
+		l.refuse(m.From, fmt.Errorf("%w: %d, but this replica was in epoch %d", errEpoch, m.Epoch, before.Epoch))
 	}
 	if err != nil {
 		return

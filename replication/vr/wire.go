@@ -139,8 +139,10 @@ func sameContent(a, b *core.Message) bool {
 	if len(a.Entries) != len(b.Entries) || len(a.Entries) > 0 && &a.Entries[0] != &b.Entries[0] {
 		return false
 	}
-	return a.Kind == b.Kind && a.Incarnation == b.Incarnation && a.Kept == b.Kept && a.Past == b.Past && a.Full == b.Full && a.Epoch == b.Epoch && a.Membership == b.Membership && a.View == b.View && a.Op == b.Op && a.Commit == b.Commit &&
-		a.LastNormalView == b.LastNormalView && a.Nonce == b.Nonce && a.Round == b.Round && a.Lease == b.Lease && a.First == b.First && a.PreviousHash == b.PreviousHash &&
+	return a.Kind == b.Kind && a.Incarnation == b.Incarnation && a.Kept == b.Kept && a.Past == b.Past && a.Full == b.Full &&
+		a.Epoch == b.Epoch && a.Membership == b.Membership && a.View == b.View && a.Op == b.Op && a.Commit == b.Commit &&
+		a.LastNormalView == b.LastNormalView && a.Nonce == b.Nonce && a.Round == b.Round && a.Lease == b.Lease &&
+		a.First == b.First && a.PreviousHash == b.PreviousHash &&
 		a.Hash == b.Hash && a.Checkpoint == b.Checkpoint && a.Agree == b.Agree && a.Stamp == b.Stamp && a.Clock == b.Clock
 }
 

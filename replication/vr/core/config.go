@@ -165,7 +165,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: heartbeat of %d ticks, view-change timeout of %d to %d ticks: need 0 < heartbeat < minimum <= maximum", ErrConfig,
 			c.HeartbeatTicks, c.ViewChangeTicksMin, c.ViewChangeTicksMax)
 	}
-	if c.ResendTicks < 1 || c.InFlightMax < 1 || c.BatchEntriesMax < 1 || c.BatchBytesMax < 1 || c.ProposalsBytesMax < 1 || c.ReadsMax < 1 || c.RetainedBytesMax < 1 {
+	if c.ResendTicks < 1 || c.InFlightMax < 1 || c.BatchEntriesMax < 1 || c.BatchBytesMax < 1 ||
+		c.ProposalsBytesMax < 1 || c.ReadsMax < 1 || c.RetainedBytesMax < 1 {
 		return fmt.Errorf("%w: ResendTicks and all limits must be at least 1", ErrConfig)
 	}
 	if c.LeaseDuration > c.LeaseLongest || c.LeaseDuration > 0 && c.LeaseMargin >= c.LeaseDuration || c.LeaseLongest > leaseMax {

@@ -194,15 +194,16 @@ func (r *Replica) Process(in *In, out *Ready) bool {
 // splitReady moves everything that must wait for the Ready's write into a second Ready.
 func (r *Replica) splitReady(out *Ready) {
 	var early []Outgoing
-	r.secondReady, r.hasSecondReady = *out, true
-	r.secondReady.Messages = slices.DeleteFunc(out.Messages, func(m Outgoing) bool {
+	second := &r.secondReady
+	*second, r.hasSecondReady = *out, true
+	second.Messages = slices.DeleteFunc(out.Messages, func(m Outgoing) bool {
 		if m.BeforePersist {
 			early = append(early, m)
 		}
 		return m.BeforePersist
 	})
-	r.secondReady.HardState, r.secondReady.Truncate, r.secondReady.Entries, r.secondReady.TruncateBelow, r.secondReady.Replace, r.secondReady.MustSync = nil, false, nil, 0, nil, false
-	r.secondReady.Contacts, r.secondReady.StaleReads = nil, nil
+	second.HardState, second.Entries, second.Replace, second.MustSync = nil, nil, nil, false
+	second.Truncate, second.TruncateBelow, second.Contacts, second.StaleReads = false, 0, nil, nil
 	*out = Ready{
 		HardState: out.HardState, Truncate: out.Truncate, TruncateAbove: out.TruncateAbove, Entries: out.Entries, TruncateBelow: out.TruncateBelow,
 		Replace: out.Replace, MustSync: out.MustSync, Contacts: out.Contacts, StaleReads: out.StaleReads, Messages: early, More: true,
@@ -211,12 +212,13 @@ func (r *Replica) splitReady(out *Ready) {
 
 // HasReady reports whether Ready would return anything to do.
 func (r *Replica) HasReady() bool {
-	if r.failure != nil {
-		return len(r.reads) > 0 || len(r.staleness.results) > 0 || len(r.dropped) > 0 || r.leadership != nil || r.handoverResult != nil || r.reconfigurationResult != nil
+	hasResults := len(r.reads) > 0 || len(r.staleness.results) > 0 || len(r.dropped) > 0 || r.leadership != nil ||
+		r.handoverResult != nil || r.reconfigurationResult != nil
+	if hasResults || r.failure != nil {
+		return hasResults // a stopped replica only reports results
 	}
-	return len(r.out) > 0 || r.stateChanged() || r.logChanged() || r.commitHint.due ||
-		r.commit > r.applied || len(r.reads) > 0 || len(r.staleness.results) > 0 || len(r.dropped) > 0 || r.leadership != nil || r.fetch != nil ||
-		r.handoverResult != nil || r.reconfigurationResult != nil || r.enteredEpoch != nil ||
+	return len(r.out) > 0 || r.stateChanged() || r.logChanged() || r.commitHint.due || r.commit > r.applied ||
+		r.fetch != nil || r.enteredEpoch != nil ||
 		r.primary != nil && !r.primary.steppedDown && (r.primary.wantsRound() || r.hasPrepareToSend())
 }
 

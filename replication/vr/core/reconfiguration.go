@@ -202,7 +202,8 @@ func (r *Replica) checkReadiness(next *Membership, report []MemberReport) error 
 			return fmt.Errorf("%w: replica %d needs no new incarnation: its current one is still running", ErrNewcomer, m.ID)
 		}
 		if (!m.Was || m.Raised) && !m.Ready { // rule: NewcomersReady
-			return fmt.Errorf("%w: replica %d (reachable: %v) is at op-number %d, and must reach the checkpoint at %d", ErrNewcomer, m.ID, m.Heard, m.Op, r.checkpoint.Op)
+			return fmt.Errorf("%w: replica %d (reachable: %v) is at op-number %d, and must reach the checkpoint at %d",
+				ErrNewcomer, m.ID, m.Heard, m.Op, r.checkpoint.Op)
 		}
 		if m.Will && m.Ready {
 			ready++

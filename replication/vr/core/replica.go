@@ -21,6 +21,7 @@ type Replica struct {
 	activeSet
 
 	status Status
+	leads  bool // this replica is a primary that accepts proposals and reads
 	// view and lastNormalView are the paper's v and v'. Invariant: lastNormalView <= view.
 	view, lastNormalView ViewNumber
 	log                  log
@@ -75,28 +76,29 @@ type Replica struct {
 	deferred     []deferral
 	lastDeferral uint64
 
+	fetchInFlight bool       // the driver is fetching a checkpoint; only one fetch runs at a time
+	retainAbove   OpNumber   // see RetainAbove
+	offloadedView ViewNumber // one above the view in which offloadPrimary last switched source
+
 	// The content of the next Ready.
-	hardState      HardState // as last persisted
-	out            []Outgoing
-	reads          []Read
-	dropped        []Dropped
-	leadership     *Leadership
-	leads          bool
-	handoverResult *Handover
-	// reconfigurationResult and enteredEpoch become Ready.Reconfiguration and Ready.Membership.
+	hardState             HardState // as last persisted
+	truncateBelow         OpNumber  // the first op-number to keep, if it has risen
+	out                   []Outgoing
+	fetch                 *FetchCheckpoint
+	reads                 []Read
+	dropped               []Dropped
+	applyMax              OpNumber // if dropped is not empty: the last op-number that Committed may contain
+	leadership            *Leadership
+	handoverResult        *Handover
 	reconfigurationResult *Reconfiguration
 	enteredEpoch          *Membership
-	fetch                 *FetchCheckpoint
-	fetchInFlight         bool       // the driver is fetching a checkpoint; only one fetch runs at a time
-	truncateBelow         OpNumber   // the first op-number to keep, if it has risen
-	retainAbove           OpNumber   // see RetainAbove
-	offloadedView         ViewNumber // one above the view in which offloadPrimary last switched source
-	readyPending          bool       // the driver has a Ready and has not called Advance or Defer
-	readyCommit           OpNumber   // the last op-number in that Ready's Committed
-	readySyncs            bool       // that Ready's MustSync
-	secondReady           Ready      // the second part of a Ready that Process has split
-	hasSecondReady        bool
-	applyMax              OpNumber // if dropped is not empty: the last op-number that Committed may contain
+
+	// The Ready that the driver is handling.
+	readyPending   bool     // the driver has not called Advance or Defer yet
+	readyCommit    OpNumber // the last op-number in its Committed
+	readySyncs     bool     // its MustSync
+	secondReady    Ready    // its second part, if Process has split it
+	hasSecondReady bool
 }
 
 // New creates a replica from the content of its storage, or from the zero Restored the first time. Errors are ErrConfig
