@@ -1,17 +1,16 @@
 package group
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"math"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"text/tabwriter"
 
@@ -20,6 +19,7 @@ import (
 	"github.com/viewline/viewline/internal/omit"
 	"github.com/viewline/viewline/internal/testutil"
 	"github.com/viewline/viewline/replication/vr/core"
+	"github.com/viewline/viewline/sim/internal/seeds"
 )
 
 var mutantSeedsFlag = flag.Uint64("mutant-seeds", 0,
@@ -164,36 +164,23 @@ type sighting struct {
 
 // hunt plays so many seeds with a rule out, from that of the options on, to the last or to the first find.
 func hunt(options Options, count uint64, toTheLast bool) sighting {
-	var (
-		seen    sighting
-		mu      sync.Mutex // guards seen
-		next    atomic.Uint64
-		stop    atomic.Bool
-		workers sync.WaitGroup
-	)
-	next.Store(max(options.Seed, 1) - 1)
-	last := next.Load() + count
-	for range runtime.GOMAXPROCS(0) {
-		workers.Go(func() {
-			options := options
-			var player Player
-			for seed := next.Add(1); seed <= last && !stop.Load(); seed = next.Add(1) {
-				options.Seed = seed
-				report := player.Run(options)
-				mu.Lock()
-				seen.seeds++
-				if report.Violation != nil {
-					seen.found++
-					stop.Store(!toTheLast)
-					if seen.first == 0 || seed < seen.first {
-						seen.first, seen.claim = seed, report.Violation.Claim
-					}
-				}
-				mu.Unlock()
-			}
-		})
+	var seen sighting
+	failuresMax := 1
+	if toTheLast {
+		failuresMax = math.MaxInt
 	}
-	workers.Wait()
+	seeds.Range[Report]{
+		Start: max(options.Seed, 1), Count: count, RepeatEvery: math.MaxUint64, FailuresMax: failuresMax, NewWorker: options.newWorker,
+		Add: func(report *Report, _ bool) int {
+			if seen.seeds++; report.Violation != nil {
+				seen.found++
+				if seen.first == 0 || report.Seed < seen.first {
+					seen.first, seen.claim = report.Seed, report.Violation.Claim
+				}
+			}
+			return int(seen.found)
+		},
+	}.Run(context.Background())
 	return seen
 }
 

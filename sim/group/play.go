@@ -52,16 +52,7 @@ const repeatEvery = 100
 func (p Play) Run(ctx context.Context) *Totals {
 	var totals Totals
 	seeds.Range[Report]{
-		Start: p.Start, Count: p.Count, RepeatEvery: repeatEvery, FailuresMax: p.FailuresMax,
-		NewWorker: func() (func(uint64) (Report, uint64), func()) {
-			var player Player
-			return func(seed uint64) (Report, uint64) {
-				options := p.Options
-				options.Seed, options.Trace = seed, nil
-				report := player.Run(options)
-				return report, report.EventHash
-			}, func() {}
-		},
+		Start: p.Start, Count: p.Count, RepeatEvery: repeatEvery, FailuresMax: p.FailuresMax, NewWorker: p.Options.newWorker,
 		Add: func(report *Report, deterministic bool) int {
 			if totals.add(report); !deterministic {
 				totals.TwoWays = append(totals.TwoWays, report.Seed)
@@ -73,4 +64,14 @@ func (p Play) Run(ctx context.Context) *Totals {
 		},
 	}.Run(ctx)
 	return &totals
+}
+
+// newWorker returns a worker for seeds.Range that runs each seed with these options, without a trace.
+func (o Options) newWorker() (run func(uint64) (Report, uint64), release func()) {
+	var player Player
+	return func(seed uint64) (Report, uint64) {
+		o.Seed, o.Trace = seed, nil
+		report := player.Run(o)
+		return report, report.EventHash
+	}, func() {}
 }
