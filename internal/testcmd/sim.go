@@ -158,7 +158,7 @@ func (a *app) simMany(cmd *cobra.Command, options group.Options, f *simFlags) er
 	// A seed needs little memory, and the next one reuses most of it, so collecting garbage can wait.
 	defer debug.SetGCPercent(debug.SetGCPercent(simulationGCPercent))
 	watch, began := a.Progress(), time.Now()
-	totals := group.Play{
+	totals := group.Batch{
 		Options: options, Start: f.start, Count: f.seeds, ProgressEvery: 500,
 		Progress: func(totals *group.Totals) {
 			watch.Show("%d of %d seeds, %.0f per second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())

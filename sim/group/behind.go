@@ -1,16 +1,15 @@
 package group
 
-// behindMixture describes the writes of a primary's entries while it continues. It has its own random stream, so that
-// it does not change the runs of seeds without it.
-type behindMixture struct {
-	most    int     // writes at one time
-	longest instant // until such a write is durable
+// writeBehindProfile describes deferred writes, during which the primary continues. It has its own random stream, so
+// that it does not change the runs without them.
+type writeBehindProfile struct {
+	inFlightMax int     // writes in flight
+	latencyMax  instant // until such a write is durable
 }
 
-// drawBehind draws this mixture.
-func (m *mixture) drawBehind(seed uint64) {
+func (m *faultProfile) drawBehind(seed uint64) {
 	s := newStream(seed, streamBehind)
-	on, drawn := s.chance(600), behindMixture{most: s.between(1, 8), longest: s.span(1, 6*momentsPerTick)}
+	on, drawn := s.chance(600), writeBehindProfile{inFlightMax: s.between(1, 8), latencyMax: s.span(1, 6*momentsPerTick)}
 	if on {
 		m.behind = drawn
 	}
@@ -20,7 +19,7 @@ func (m *mixture) drawBehind(seed uint64) {
 func (s *simulation) writeBehind(h *host) {
 	s.covered.count(EventDeferred)
 	h.deferred++
-	s.after(s.behindRandom.span(1, s.mixture.behind.longest), eventWrittenBehind, h, int(h.deferred))
+	s.after(s.behindRandom.span(1, s.profile.behind.latencyMax), eventWrittenBehind, h, int(h.deferred))
 }
 
 // writtenBehind makes deferred entries durable, with all before them.
@@ -30,5 +29,5 @@ func (s *simulation) writtenBehind(h *host, number int) {
 		return
 	}
 	h.in.Written = max(h.in.Written, uint64(number))
-	s.arrived(h)
+	s.onInput(h)
 }

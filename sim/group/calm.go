@@ -6,9 +6,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// calm is the third phase, for some seeds: a working group, in which one backup may miss its primary, must stay in
-// its view. A single replica that cannot hear the primary must not interrupt the others.
-type calm struct {
+// stabilityPhase is the third phase of some seeds. A healthy group must stay in its view, even if one backup cannot
+// hear the primary.
+type stabilityPhase struct {
 	begun   bool
 	until   instant
 	primary *host
@@ -16,41 +16,41 @@ type calm struct {
 }
 
 const (
-	// calmPermille is how many of a thousand seeds have this phase.
-	calmPermille = 250
-	// calmTimeouts is its length in longest time-outs.
-	calmTimeouts = 4
+	// stabilityPermille is the share of seeds that have this phase.
+	stabilityPermille = 250
+	// stabilityTimeouts is the length of the phase, in multiples of the longest timeout.
+	stabilityTimeouts = 4
 )
 
-// beginCalm decides whether this seed has the phase.
-func (s *simulation) beginCalm() bool {
-	if !s.client.random.chance(calmPermille) || s.checks.violation != nil {
+// beginStabilityPhase starts the phase if this seed has it, and reports whether it did.
+func (s *simulation) beginStabilityPhase() bool {
+	if !s.client.random.chance(stabilityPermille) || s.checker.violation != nil {
 		return false
 	}
-	primary := s.unchallenged()
+	primary := s.stablePrimary()
 	if primary == nil {
 		return false
 	}
-	s.liveness.calm.primary = primary
+	s.liveness.stability.primary = primary
 	s.covered.count(EventCalm)
-	s.liveness.calm.begun, s.liveness.calm.view = true, primary.status.View
-	s.liveness.calm.until = s.now + instant(calmTimeouts*s.mixture.limits.config.ViewChangeTicksMax)*momentsPerTick
-	s.trace(nil, "everything is finished; now nothing may change")
-	if len(s.liveness.core) > s.checks.newest().quorum() && !s.oneIsSlow() {
-		s.disturb()
+	s.liveness.stability.begun, s.liveness.stability.view = true, primary.status.View
+	s.liveness.stability.until = s.now + instant(stabilityTimeouts*s.profile.limits.config.ViewChangeTicksMax)*momentsPerTick
+	s.trace(nil, "all work is finished; the view must now be stable")
+	if len(s.liveness.healed) > s.checker.newest().quorum() && !s.oneIsSlow() {
+		s.cutOneBackup()
 	}
 	return true
 }
 
-// unchallenged returns the primary of a working group, if nothing is left that could change the view: a message from
-// before the healing that names a later view; a replica that will follow such a message once a granted lease has
-// ended; or a replica that is still in a later view, whose majority is gone, since the group follows it once when it
-// is heard.
-func (s *simulation) unchallenged() (primary *host) {
+// stablePrimary returns the primary of a healthy group, or nil if something could still cause a view change: a message
+// from before the healing, which may name a later view; a replica that will follow such a message when a lease that it
+// granted expires; or a replica that is still in a later view without a majority, which the group follows once when it
+// hears from it.
+func (s *simulation) stablePrimary() (primary *host) {
 	if s.network.sentBefore(s.liveness.since) {
 		return nil
 	}
-	for _, h := range s.liveness.core {
+	for _, h := range s.liveness.healed {
 		if h.status.Awaited > h.status.View {
 			return nil
 		}
@@ -64,27 +64,27 @@ func (s *simulation) unchallenged() (primary *host) {
 	return primary
 }
 
-// disturb blocks the primary's messages to one of its backups; the others are a quorum without it.
-func (s *simulation) disturb() {
-	primary := s.liveness.calm.primary
+// cutOneBackup blocks the primary's messages to one backup. The other replicas still form a quorum.
+func (s *simulation) cutOneBackup() {
+	primary := s.liveness.stability.primary
 	backup := primary
 	for backup == primary {
-		backup = s.liveness.core[s.client.random.below(len(s.liveness.core))]
+		backup = s.liveness.healed[s.client.random.below(len(s.liveness.healed))]
 	}
 	s.covered.count(EventCalmDisturbed)
-	s.trace(backup, "hears r%d no more", primary.id)
+	s.trace(backup, "no longer receives messages from r%d", primary.id)
 	s.network.block(primary.number, backup.number)
 }
 
-// stayCalm checks that the view has not changed, and ends the run after long enough.
-func (s *simulation) stayCalm() {
-	primary := s.liveness.calm.primary
-	for _, h := range s.liveness.core {
-		if view := s.liveness.calm.view; h.status.View != view || !primary.status.Leading {
-			s.violated(claimCalm, "r%d is in view %d; r%d led view %d, and leads now: %v",
+// checkStability checks that the view has not changed, and ends the run when the phase is over.
+func (s *simulation) checkStability() {
+	primary := s.liveness.stability.primary
+	for _, h := range s.liveness.healed {
+		if view := s.liveness.stability.view; h.status.View != view || !primary.status.Leading {
+			s.violated(claimStable, "r%d is in view %d; r%d led view %d, and leads now: %v",
 				h.id, h.status.View, primary.id, view, primary.status.Leading)
 			return
 		}
 	}
-	s.liveness.done = s.now >= s.liveness.calm.until
+	s.liveness.done = s.now >= s.liveness.stability.until
 }

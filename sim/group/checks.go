@@ -6,41 +6,41 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The claims that are checked continuously.
+// The invariants. Their texts appear in Violation.Claim.
 const (
-	claimRuns         = "a replica starts and never stops by itself"
-	claimProgress     = "everything finishes once a quorum is healed"
-	claimCalm         = "a group that works stays in its view"
-	claimReady        = "a Ready makes sense"
-	claimRefused      = "no member refuses what another one sends"
-	claimDisk         = "what is written fits what is on the disk"
-	claimDurable      = "nothing durable is taken back"
-	claimPromise      = "a promise is durable before it is sent"
-	claimQuorum       = "what is committed is durable on a quorum"
-	claimKept         = "what is committed stays durable on a quorum"
-	claimPrimary      = "a view has one primary"
-	claimViewstamp    = "a viewstamp names one operation"
-	claimCommitted    = "what is committed never changes"
-	claimState        = "equal op-numbers have equal states"
-	claimOnce         = "an operation is applied once, and only if it was accepted"
-	claimOrder        = "operations are applied one after the other"
-	claimNumbers      = "view-number and commit-number never fall"
-	claimAcknowledged = "an acknowledgement is for the operation that was proposed"
-	claimReads        = "a read sees everything acknowledged before it was asked for"
-	claimStale        = "a stale read sees everything acknowledged more than its age before it was asked for"
-	claimNoPart       = "a recovering replica takes no part"
-	claimAnswered     = "a replica recovers by the answers of f+1 others to its last question"
-	claimStopped      = "a group that lost too much stays stopped"
-	claimLeads        = "who leads has applied everything inherited"
-	claimEpochs       = "epochs follow one another, each begun by the one before, and no id comes back"
-	claimLives        = "of all lives of a replica that one takes part which the epoch names"
-	claimHeld         = "the log above a checkpoint that is held for others is kept"
-	claimForce        = "a force loses nothing that is on a disk which starts from what it has"
-	claimWitness      = "a witness applies, answers and leads nothing, and leaves out of its log what others have"
-	claimHandover     = "a handover ends as it says, and a group that works loses no proposal by it"
+	claimRuns            = "a replica starts and never stops by itself"
+	claimProgress        = "all work finishes once a quorum is healed"
+	claimStable          = "a healthy group stays in its view"
+	claimReady           = "a Ready is well-formed"
+	claimRefused         = "no member rejects another member's message"
+	claimDisk            = "every write is consistent with the log on disk"
+	claimDurable         = "durable state never goes backward"
+	claimPromise         = "a promise is durable before it is sent"
+	claimQuorum          = "a committed entry is durable on a quorum"
+	claimKept            = "a committed entry stays durable on a quorum"
+	claimPrimary         = "a view has one primary"
+	claimViewstamp       = "a viewstamp names one operation"
+	claimCommitted       = "a committed entry never changes"
+	claimState           = "equal op-numbers have equal states"
+	claimOnce            = "an operation is applied once, and only if it was accepted"
+	claimOrder           = "operations are applied in order"
+	claimNumbers         = "view-number and commit-number never decrease"
+	claimAcknowledged    = "an acknowledgement is for the operation that was proposed"
+	claimReads           = "a read sees everything acknowledged before it was requested"
+	claimStale           = "a stale read sees everything acknowledged more than its age before it was requested"
+	claimNoParticipation = "a recovering replica does not participate"
+	claimRecoveryQuorum  = "recovery needs f+1 responses to the latest request"
+	claimStopped         = "a group that lost too much data stays unavailable"
+	claimLeads           = "a leading primary has applied all entries of earlier views"
+	claimEpochs          = "each epoch is started by its predecessor, and no replica ID is reused"
+	claimIncarnation     = "only the incarnation that the epoch names participates"
+	claimHeld            = "the log above a retained checkpoint is kept"
+	claimForce           = "a forced restart loses nothing that is on a chosen disk"
+	claimWitness         = "a witness never applies, serves or leads, and drops only entries that others have"
+	claimHandover        = "a handover reports its true outcome, and drops no proposal in a healthy group"
 )
 
-// commitRecord is what the first replica to apply an op-number applied there.
+// commitRecord describes the entry that was first applied at an op-number.
 type commitRecord struct {
 	hash      core.Hash
 	view      core.ViewNumber
@@ -48,8 +48,8 @@ type commitRecord struct {
 	state     uint64
 }
 
-// reign is a view of an epoch.
-type reign struct {
+// epochView is a view of an epoch.
+type epochView struct {
 	epoch core.EpochNumber
 	view  core.ViewNumber
 }
@@ -60,7 +60,7 @@ type leader struct {
 	id    core.ReplicaID
 }
 
-// operationRecord is what is certain about one proposed operation.
+// operationRecord is the known outcome of one proposed operation.
 type operationRecord struct {
 	appliedAt core.OpNumber
 	refused   bool
@@ -72,59 +72,59 @@ type viewstamp struct {
 	op   core.OpNumber
 }
 
-// checks is the global observer, which sees all disks and all messages at once.
-type checks struct {
+// checker verifies the invariants. It sees all disks and all messages at once.
+type checker struct {
 	s          *simulation
 	violation  *Violation
-	committed  []commitRecord // that of op-number 1 first
+	committed  []commitRecord // indexed by op-number - 1
 	operations []operationRecord
 	viewstamps map[viewstamp]core.Hash
-	primaries  map[reign]core.ReplicaID
+	primaries  map[epochView]core.ReplicaID
 	// The views of leaders increase over all epochs, so the view alone identifies a leader.
 	leaders map[core.ViewNumber]leader
-	epochs  []epochRecord // that of epoch 0 first
+	epochs  []epochRecord // indexed by epoch
 	pending []pendingEpoch
 	// visible is the last op-number that a client knows of, by an acknowledgement or a read.
-	visible core.OpNumber
-	reached []reachedVisible // the history of visible
+	visible        core.OpNumber
+	visibleHistory []visibleSince // the history of visible
 }
 
-// newChecks returns the checks for a simulation, reusing the memory of old ones.
-func newChecks(s *simulation, old *checks) checks {
+// newChecker returns the checker of a simulation, reusing the memory of an old one.
+func newChecker(s *simulation, old *checker) checker {
 	if old.leaders == nil {
-		old.viewstamps, old.primaries, old.leaders = map[viewstamp]core.Hash{}, map[reign]core.ReplicaID{}, map[core.ViewNumber]leader{}
+		old.viewstamps, old.primaries, old.leaders = map[viewstamp]core.Hash{}, map[epochView]core.ReplicaID{}, map[core.ViewNumber]leader{}
 	}
 	clear(old.viewstamps)
 	clear(old.primaries)
 	clear(old.leaders)
-	return checks{
+	return checker{
 		s: s, viewstamps: old.viewstamps, primaries: old.primaries, leaders: old.leaders, epochs: make([]epochRecord, 1),
 		committed: old.committed[:0], operations: old.operations[:0],
 	}
 }
 
 // newOperations returns numbers of operations that have not been proposed yet.
-func (c *checks) newOperations(count int) span {
+func (c *checker) newOperations(count int) operationRange {
 	first := operation(len(c.operations) + 1)
 	for range count {
 		c.operations = append(c.operations, operationRecord{})
 	}
-	return span{first: first, last: operation(len(c.operations))}
+	return operationRange{first: first, last: operation(len(c.operations))}
 }
 
 // viewChanges counts the views that got a leader, without the first.
-func (c *checks) viewChanges() int { return max(len(c.leaders)-1, 0) }
+func (c *checker) viewChanges() int { return max(len(c.leaders)-1, 0) }
 
-func (c *checks) primaryOf(epoch core.EpochNumber, view core.ViewNumber) core.ReplicaID {
-	return c.primaries[reign{epoch, view}]
+func (c *checker) primaryOf(epoch core.EpochNumber, view core.ViewNumber) core.ReplicaID {
+	return c.primaries[epochView{epoch, view}]
 }
 
 // hadPrimary reports whether a replica was the primary of a view, in any epoch.
-func (c *checks) hadPrimary(view core.ViewNumber, id core.ReplicaID) bool {
+func (c *checker) hadPrimary(view core.ViewNumber, id core.ReplicaID) bool {
 	return slices.ContainsFunc(c.epochs, func(e epochRecord) bool { return c.primaryOf(e.epoch, view) == id })
 }
 
-func (c *checks) stateHash() uint64 {
+func (c *checker) stateHash() uint64 {
 	hash := mix(uint64(len(c.committed)), uint64(len(c.operations)))
 	if len(c.committed) > 0 {
 		hash = mix(hash, c.committed[len(c.committed)-1].state)
@@ -133,7 +133,7 @@ func (c *checks) stateHash() uint64 {
 }
 
 // applies checks that an entry is the next one for this machine.
-func (c *checks) applies(h *host, entry *core.Entry) bool {
+func (c *checker) applies(h *host, entry *core.Entry) bool {
 	if h.witness {
 		c.s.violated(claimWitness, "r%d applies %d", h.id, entry.Op)
 		return false
@@ -145,8 +145,8 @@ func (c *checks) applies(h *host, entry *core.Entry) bool {
 	return true
 }
 
-// applied compares an applied entry with what any replica has applied at that op-number, before a restart too.
-func (c *checks) applied(h *host, entry *core.Entry) {
+// applied compares an applied entry with the entry that any replica has ever applied at that op-number.
+func (c *checker) applied(h *host, entry *core.Entry) {
 	now := commitRecord{hash: entry.Hash, view: entry.View, operation: operationID(entry.Payload), state: h.machine.state}
 	if int(entry.Op) <= len(c.committed) {
 		c.compare(h, entry.Op, now)
@@ -169,7 +169,7 @@ func (c *checks) applied(h *host, entry *core.Entry) {
 	}
 }
 
-func (c *checks) compare(h *host, op core.OpNumber, now commitRecord) {
+func (c *checker) compare(h *host, op core.OpNumber, now commitRecord) {
 	first := c.committed[op-1]
 	if first.hash != now.hash || first.view != now.view || first.operation != now.operation {
 		c.s.violated(claimCommitted, "r%d has operation %d of view %d at %d, where operation %d of view %d was applied before",
@@ -181,9 +181,9 @@ func (c *checks) compare(h *host, op core.OpNumber, now commitRecord) {
 	}
 }
 
-func (c *checks) firstApplied(h *host, op core.OpNumber, applied operation) {
+func (c *checker) firstApplied(h *host, op core.OpNumber, applied operation) {
 	if applied == 0 || int(applied) > len(c.operations) {
-		c.s.violated(claimOnce, "r%d applies at %d what nobody proposed (operation %d)", h.id, op, applied)
+		c.s.violated(claimOnce, "r%d applies an operation at %d that was never proposed (operation %d)", h.id, op, applied)
 		return
 	}
 	record := &c.operations[applied-1]
@@ -194,8 +194,8 @@ func (c *checks) firstApplied(h *host, op core.OpNumber, applied operation) {
 	record.appliedAt = op
 }
 
-// holders counts the replicas of a group that have an entry on disk, whether they run or not, without one of them.
-func (c *checks) holders(group *epochRecord, op core.OpNumber, hash core.Hash, but *host) int {
+// holders counts the members of a group, except one, that have an entry on disk, whether or not they are running.
+func (c *checker) holders(group *epochRecord, op core.OpNumber, hash core.Hash, but *host) int {
 	count := 0
 	for _, h := range c.s.hosts {
 		if h != but && group.holds(h, op, hash) {
@@ -205,8 +205,8 @@ func (c *checks) holders(group *epochRecord, op core.OpNumber, hash core.Hash, b
 	return count
 }
 
-// refused records that a replica has said that these operations certainly did not and will not happen.
-func (c *checks) refused(operations span) {
+// refused records that a replica has rejected these operations, so that they must never be applied.
+func (c *checker) refused(operations operationRange) {
 	for o := operations.first; o <= operations.last; o++ {
 		record := &c.operations[o-1]
 		record.refused = true
@@ -216,15 +216,15 @@ func (c *checks) refused(operations span) {
 	}
 }
 
-func (c *checks) acknowledged(h *host, proposed operation, entry *core.Entry) {
+func (c *checker) acknowledged(h *host, proposed operation, entry *core.Entry) {
 	c.s.covered.count(EventAcknowledged)
 	if applied := operationID(entry.Payload); applied != proposed {
 		c.s.violated(claimAcknowledged, "r%d acknowledges operation %d at %d, where operation %d is", h.id, proposed, entry.Op, applied)
 	}
-	c.see(entry.Op)
+	c.markVisible(entry.Op)
 }
 
-func (c *checks) answered(h *host, read core.Read, floor core.OpNumber) {
+func (c *checker) answered(h *host, read core.Read, floor core.OpNumber) {
 	if c.s.tracing() {
 		c.s.trace(h, "read %d: %v", read.Token, read.OK)
 	}
@@ -236,9 +236,9 @@ func (c *checks) answered(h *host, read core.Read, floor core.OpNumber) {
 	c.s.countIf(read.Lease, EventReadByLease)
 	c.s.countIf(!read.Lease, EventReadByRound)
 	if h.machine.applied < floor {
-		c.s.violated(claimReads, "r%d answers read %d at %d; %d was told before it was asked for", h.id, read.Token, h.machine.applied, floor)
+		c.s.violated(claimReads, "r%d serves read %d at %d, but %d was visible before the request", h.id, read.Token, h.machine.applied, floor)
 	}
-	c.see(h.machine.applied)
+	c.markVisible(h.machine.applied)
 	if c.s.liveness.begun {
 		c.s.liveness.readOK = true
 	}
@@ -246,7 +246,7 @@ func (c *checks) answered(h *host, read core.Read, floor core.OpNumber) {
 
 // leadership checks a replica's claim to lead: no other replica has ever led that view, and everything committed in
 // earlier views is applied.
-func (c *checks) leadership(h *host, now *core.Leadership) {
+func (c *checker) leadership(h *host, now *core.Leadership) {
 	was := h.leading
 	h.leading = now.Leading
 	if !now.Leading {
@@ -259,7 +259,7 @@ func (c *checks) leadership(h *host, now *core.Leadership) {
 		c.s.violated(claimWitness, "r%d leads view %d", h.id, now.View)
 	}
 	c.s.covered.count(EventLed)
-	h.led = now.View
+	h.lastLedView = now.View
 	own := leader{epoch: h.status.Epoch, id: h.id}
 	if h.running() {
 		own.epoch = h.replica.Status().Epoch
@@ -283,14 +283,14 @@ func (c *checks) leadership(h *host, now *core.Leadership) {
 	}
 }
 
-// finally makes the checks at the end of the liveness phase.
-func (c *checks) finally(quorum []*host) {
+// checkFinalStates runs at the end of the liveness phase.
+func (c *checker) checkFinalStates(quorum []*host) {
 	for _, h := range quorum {
 		if h.witness {
 			continue
 		}
 		if int(h.machine.applied) != len(c.committed) || h.machine.applied < c.visible {
-			c.s.violated(claimAcknowledged, "r%d has applied %d of %d, and %d were told", h.id, h.machine.applied, len(c.committed), c.visible)
+			c.s.violated(claimAcknowledged, "r%d has applied %d of %d, and %d are visible to clients", h.id, h.machine.applied, len(c.committed), c.visible)
 			return
 		}
 		last := h.machine

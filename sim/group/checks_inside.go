@@ -7,7 +7,7 @@ import (
 )
 
 // restarted checks that a replica starts from a checkpoint of committed operations.
-func (c *checks) restarted(h *host) {
+func (c *checker) restarted(h *host) {
 	if c.violation == nil {
 		c.installs(h, h.disk.checkpoint)
 		c.observe(h)
@@ -15,50 +15,50 @@ func (c *checks) restarted(h *host) {
 }
 
 // installs checks that a checkpoint has the committed state of its op-number.
-func (c *checks) installs(h *host, from checkpoint) {
+func (c *checker) installs(h *host, from checkpoint) {
 	op := from.meta.Op
 	if op == 0 {
 		return
 	}
 	if int(op) > len(c.committed) {
-		c.s.violated(claimCommitted, "r%d takes checkpoint %d; %d are committed", h.id, op, len(c.committed))
+		c.s.violated(claimCommitted, "r%d installs checkpoint %d; %d are committed", h.id, op, len(c.committed))
 		return
 	}
 	at := c.committed[op-1]
 	if at.state != from.state && !h.witness || at.hash != from.meta.Hash || at.view != from.meta.View {
-		c.s.violated(claimState, "r%d takes a checkpoint at %d of view %d and state %x; committed are view %d and state %x",
+		c.s.violated(claimState, "r%d installs a checkpoint at %d of view %d and state %x; committed are view %d and state %x",
 			h.id, op, from.meta.View, from.state, at.view, at.state)
 	}
 	if epoch := c.epochAt(op + 1); from.meta.Membership != epoch.record {
-		c.s.violated(claimState, "r%d takes a checkpoint at %d with the membership %x of epoch %d", h.id, op, from.meta.Membership, epoch.epoch)
+		c.s.violated(claimState, "r%d installs a checkpoint at %d with the membership %x of epoch %d", h.id, op, from.meta.Membership, epoch.epoch)
 	}
 }
 
-// observe compares a replica's status with its previous one since the start, and with its disk.
-func (c *checks) observe(h *host) {
+// observe compares a replica's status with its previous status in this process, and with its disk.
+func (c *checker) observe(h *host) {
 	before, now := h.status.Status, &h.status
-	was, commit := reign{now.Epoch, now.View}, now.Commit
+	was, commit := epochView{now.Epoch, now.View}, now.Commit
 	h.replica.Describe(now)
-	if failure := h.replica.Failure(); failure != nil && c.s.speaksUp(h, failure) {
+	if failure := h.replica.Failure(); failure != nil && c.s.detectsRollback(h, failure) {
 		return
 	} else if failure != nil {
 		c.s.violated(claimRuns, "r%d has stopped: %v", h.id, failure)
 		return
 	}
-	durable := reign{epochOf(h.disk.hardState.Membership), h.disk.hardState.View}
-	is := reign{now.Epoch, now.View}
+	durable := epochView{epochOf(h.disk.hardState.Membership), h.disk.hardState.View}
+	is := epochView{now.Epoch, now.View}
 	if is.before(was) || now.Commit < commit || is.before(durable) {
 		c.s.violated(claimNumbers, "r%d goes from view %v commit %d to view %v commit %d, with view %v on its disk",
 			h.id, was, commit, is, now.Commit, durable)
 		return
 	}
-	if h.claimed = h.claimed && is == was; now.Status < core.StatusStopped && !h.claimed {
+	if h.primaryChecked = h.primaryChecked && is == was; now.Status < core.StatusStopped && !h.primaryChecked {
 		if primary := c.primaries[is]; primary != 0 && primary != now.Primary {
-			c.s.violated(claimPrimary, "r%d takes r%d for the primary of view %v, another takes r%d", h.id, now.Primary, is, primary)
+			c.s.violated(claimPrimary, "r%d considers r%d the primary of view %v, but another replica considers it to be r%d", h.id, now.Primary, is, primary)
 			return
 		}
 		c.primaries[is] = now.Primary
-		h.claimed = now.Primary != 0
+		h.primaryChecked = now.Primary != 0
 	}
 	if now.Status == core.StatusNormal && (before != core.StatusNormal || was != is) {
 		c.s.covered.count(EventViewEntered)
@@ -71,18 +71,19 @@ func (c *checks) observe(h *host) {
 	c.s.countIf(left && slices.Contains(now.Members, h.id), EventOutlived)
 }
 
-func (r reign) before(other reign) bool {
+func (r epochView) before(other epochView) bool {
 	return r.epoch < other.epoch || r.epoch == other.epoch && r.view < other.view
 }
 
-// sent checks an outgoing message: only a view's primary speaks for the view, and what is promised is durable.
-func (c *checks) sent(h *host, m *core.Message) {
+// sent checks an outgoing message: only the primary of a view sends the primary's messages, and every promise is
+// durable.
+func (c *checker) sent(h *host, m *core.Message) {
 	if m.From != h.id || m.To == h.id || m.To < 1 || int(m.To) > len(c.s.hosts) {
 		c.s.violated(claimReady, "r%d sends %s", h.id, describe(m))
 		return
 	}
-	if h.running() && takesPart(m.Kind) && h.replica.ProtocolState().Status == core.StatusRecovering {
-		c.s.violated(claimNoPart, "r%d recovers, and sends %s", h.id, describe(m))
+	if h.running() && isParticipation(m.Kind) && h.replica.ProtocolState().Status == core.StatusRecovering {
+		c.s.violated(claimNoParticipation, "r%d recovers, and sends %s", h.id, describe(m))
 		return
 	}
 	switch m.Kind {
@@ -101,13 +102,13 @@ func (c *checks) sent(h *host, m *core.Message) {
 	}
 	if !c.s.options.OutcomesOnly {
 		c.promised(h, m)
-		c.speaks(h, m)
+		c.checkSenderIncarnation(h, m)
 	}
 }
 
-// takesPart reports whether messages of a kind are part of the protocol of an epoch, not just questions or facts that
-// hold in any epoch.
-func takesPart(kind core.Kind) bool {
+// isParticipation reports whether a kind of message takes part in the protocol of an epoch. The other kinds are
+// requests for state, or facts that hold in any epoch.
+func isParticipation(kind core.Kind) bool {
 	switch kind {
 	case core.KindRecovery, core.KindGetState, core.KindStartEpoch, core.KindGetCommitted:
 		return false
@@ -117,7 +118,7 @@ func takesPart(kind core.Kind) bool {
 }
 
 // promised compares a message that contains a promise with its sender's disk.
-func (c *checks) promised(h *host, m *core.Message) {
+func (c *checker) promised(h *host, m *core.Message) {
 	durable := h.disk.promised()
 	epoch := epochOf(durable.Membership)
 	switch {
@@ -133,8 +134,8 @@ func (c *checks) promised(h *host, m *core.Message) {
 	}
 }
 
-// aboutToChange checks a batch before it becomes durable.
-func (c *checks) aboutToChange(h *host, b *core.Batch) {
+// beforeWrite checks a batch before it becomes durable.
+func (c *checker) beforeWrite(h *host, b *core.Batch) {
 	if c.s.options.OutcomesOnly {
 		return
 	}
@@ -165,10 +166,10 @@ func (c *checks) aboutToChange(h *host, b *core.Batch) {
 	}
 }
 
-// truncates checks that a committed entry is still on a quorum when one log loses it. Such a log may exist: a replica
-// that had the entry uncommitted takes part in a view that began without it, while the next view, which got the entry
+// truncates checks that a committed entry remains on a quorum when one log drops it. A log may legally drop it: a
+// replica that had the entry uncommitted joins a view that began without it, while the next view, which got the entry
 // from another replica, has committed it.
-func (c *checks) truncates(h *host, b *core.Batch) {
+func (c *checker) truncates(h *host, b *core.Batch) {
 	last, any := h.disk.last()
 	if !any || last <= b.TruncateAbove {
 		return
@@ -191,9 +192,9 @@ func (c *checks) truncates(h *host, b *core.Batch) {
 	}
 }
 
-// kept reports whether a quorum of an entry's group has it without one replica, or a quorum of a later group, which
-// has taken over everything before it.
-func (c *checks) kept(group *epochRecord, op core.OpNumber, hash core.Hash, but *host) bool {
+// kept reports whether an entry is on a quorum of its group, not counting one replica, or on a quorum of a later group,
+// which has taken over all earlier entries.
+func (c *checker) kept(group *epochRecord, op core.OpNumber, hash core.Hash, but *host) bool {
 	for i := range c.epochs {
 		if e := &c.epochs[i]; e.epoch >= group.epoch && c.holders(e, op, hash, but) >= e.quorum() {
 			return true

@@ -8,13 +8,13 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// quiet is a group of three in which nothing happens by itself: the checks are shown hand-made events.
-func quiet(t *testing.T) *simulation {
+// idleGroup returns a group of three with no scheduled events, so that a test can feed events to the checker.
+func idleGroup(t *testing.T) *simulation {
 	t.Helper()
-	mixture := drawMixture(1)
-	mixture.members = 3
-	s := newSimulation(nil, Options{Seed: 1}, mixture)
-	s.checks.newOperations(9)
+	profile := drawProfile(1)
+	profile.members = 3
+	s := newSimulation(nil, Options{Seed: 1}, profile)
+	s.checker.newOperations(9)
 	return s
 }
 
@@ -23,7 +23,7 @@ func entry(op core.OpNumber, view core.ViewNumber, o operation) core.Entry {
 	return core.Entry{Op: op, View: view, Payload: o.payload(0), Hash: core.Hash(mix(mix(uint64(op), uint64(view)), uint64(o)))}
 }
 
-// store puts entries onto the disks of so many replicas.
+// store writes entries to the disks of the given number of replicas.
 func store(t *testing.T, s *simulation, replicas int, entries ...core.Entry) {
 	t.Helper()
 	for _, h := range s.hosts[:replicas] {
@@ -36,16 +36,16 @@ func applyAt(s *simulation, h *host, entries ...core.Entry) {
 	s.apply(h, entries)
 }
 
-// judgement is something that happens in a quiet group, and the claim that it breaks; "": none.
-type judgement struct {
+// checkerCase is a sequence of events in an idle group, and the invariant that it violates, or "".
+type checkerCase struct {
 	name  string
 	claim string
 	act   func(t *testing.T, s *simulation)
 }
 
-func TestChecksOfWhatIsApplied(t *testing.T) {
+func TestCheckerOnAppliedEntries(t *testing.T) {
 	one, two := entry(1, 1, 1), entry(2, 1, 2)
-	judge(t, []judgement{
+	runCheckerCases(t, []checkerCase{
 		{"nothing", "", func(t *testing.T, s *simulation) {
 			store(t, s, 2, one, two)
 			applyAt(s, s.hosts[0], one, two)
@@ -78,13 +78,13 @@ func TestChecksOfWhatIsApplied(t *testing.T) {
 		}},
 		{"an operation that was refused", claimOnce, func(t *testing.T, s *simulation) {
 			store(t, s, 2, one)
-			s.checks.refused(span{1, 1})
+			s.checker.refused(operationRange{1, 1})
 			applyAt(s, s.hosts[0], one)
 		}},
 		{"a refusal of what was applied", claimOnce, func(t *testing.T, s *simulation) {
 			store(t, s, 2, one)
 			applyAt(s, s.hosts[0], one)
-			s.checks.refused(span{1, 1})
+			s.checker.refused(operationRange{1, 1})
 		}},
 		{"an operation that nobody proposed", claimOnce, func(t *testing.T, s *simulation) {
 			invented := entry(1, 1, 77)
@@ -103,9 +103,9 @@ func TestChecksOfWhatIsApplied(t *testing.T) {
 	})
 }
 
-func TestChecksOfWhatIsTold(t *testing.T) {
+func TestCheckerOnClientResults(t *testing.T) {
 	one := entry(1, 1, 1)
-	judge(t, []judgement{
+	runCheckerCases(t, []checkerCase{
 		{"an acknowledgement for another operation", claimAcknowledged, func(t *testing.T, s *simulation) {
 			store(t, s, 2, one)
 			s.hosts[0].proposals = map[core.OpNumber]operation{1: 5}
@@ -114,69 +114,69 @@ func TestChecksOfWhatIsTold(t *testing.T) {
 		{"an acknowledged operation missing in the end", claimAcknowledged, func(t *testing.T, s *simulation) {
 			store(t, s, 2, one)
 			applyAt(s, s.hosts[0], one)
-			s.checks.finally(s.hosts[:2])
+			s.checker.checkFinalStates(s.hosts[:2])
 		}},
 		{"a stale read", claimReads, func(t *testing.T, s *simulation) {
-			s.checks.answered(s.hosts[0], core.Read{Token: 1, OK: true}, 1)
+			s.checker.answered(s.hosts[0], core.Read{Token: 1, OK: true}, 1)
 		}},
 		{"a failed read", "", func(t *testing.T, s *simulation) {
-			s.checks.answered(s.hosts[0], core.Read{Token: 1}, 1)
+			s.checker.answered(s.hosts[0], core.Read{Token: 1}, 1)
 		}},
 		{"a read after another one that saw more", claimReads, func(t *testing.T, s *simulation) {
 			store(t, s, 2, one)
 			applyAt(s, s.hosts[0], one)
-			s.checks.answered(s.hosts[0], core.Read{Token: 1, OK: true}, 0)
-			s.checks.answered(s.hosts[1], core.Read{Token: 2, OK: true}, s.checks.visible)
+			s.checker.answered(s.hosts[0], core.Read{Token: 1, OK: true}, 0)
+			s.checker.answered(s.hosts[1], core.Read{Token: 2, OK: true}, s.checker.visible)
 		}},
-		{"an answer to a read that nobody asked for", claimReads, func(t *testing.T, s *simulation) {
+		{"a result for a read that was never requested", claimReads, func(t *testing.T, s *simulation) {
 			s.hosts[0].ready.Reads = []core.Read{{Token: 3}}
-			s.answer(s.hosts[0])
+			s.reportResults(s.hosts[0])
 		}},
 	})
 }
 
-func TestChecksOfPrimariesAndCheckpoints(t *testing.T) {
+func TestCheckerOnPrimariesAndCheckpoints(t *testing.T) {
 	one := entry(1, 1, 1)
-	judge(t, []judgement{
+	runCheckerCases(t, []checkerCase{
 		{"two leaders of one view", claimPrimary, func(t *testing.T, s *simulation) {
-			s.checks.leadership(s.hosts[0], &core.Leadership{Leading: true, View: 3})
-			s.checks.leadership(s.hosts[1], &core.Leadership{Leading: true, View: 3})
+			s.checker.leadership(s.hosts[0], &core.Leadership{Leading: true, View: 3})
+			s.checker.leadership(s.hosts[1], &core.Leadership{Leading: true, View: 3})
 		}},
 		{"leaders of two views", "", func(t *testing.T, s *simulation) {
-			s.checks.leadership(s.hosts[0], &core.Leadership{Leading: true, View: 3})
-			s.checks.leadership(s.hosts[1], &core.Leadership{Leading: true, View: 4})
+			s.checker.leadership(s.hosts[0], &core.Leadership{Leading: true, View: 3})
+			s.checker.leadership(s.hosts[1], &core.Leadership{Leading: true, View: 4})
 		}},
 		{"leading without what is committed", claimLeads, func(t *testing.T, s *simulation) {
 			store(t, s, 2, one)
 			applyAt(s, s.hosts[0], one)
-			s.checks.leadership(s.hosts[1], &core.Leadership{Leading: true, View: 2})
+			s.checker.leadership(s.hosts[1], &core.Leadership{Leading: true, View: 2})
 		}},
 		{"a checkpoint of another state", claimState, func(t *testing.T, s *simulation) {
 			store(t, s, 2, one)
 			applyAt(s, s.hosts[0], one)
 			from := s.hosts[0].machine.checkpoint()
 			from.state++
-			s.checks.installs(s.hosts[1], from)
+			s.checker.installs(s.hosts[1], from)
 		}},
 		{"a checkpoint above what is committed", claimCommitted, func(t *testing.T, s *simulation) {
-			s.checks.installs(s.hosts[1], checkpoint{meta: core.CheckpointMeta{Op: 4}})
+			s.checker.installs(s.hosts[1], checkpoint{meta: core.CheckpointMeta{Op: 4}})
 		}},
 	})
 }
 
-// judge lets each thing happen in a quiet group and compares the claim found broken.
-func judge(t *testing.T, judgements []judgement) {
+// runCheckerCases runs each case in an idle group and compares the reported invariant.
+func runCheckerCases(t *testing.T, cases []checkerCase) {
 	t.Helper()
-	for _, test := range judgements {
+	for _, test := range cases {
 		t.Run(test.name, func(t *testing.T) {
-			s := quiet(t)
+			s := idleGroup(t)
 			test.act(t, s)
 			if test.claim == "" {
-				require.Nil(t, s.checks.violation)
+				require.Nil(t, s.checker.violation)
 				return
 			}
-			require.NotNil(t, s.checks.violation, "nothing was noticed")
-			require.Equal(t, test.claim, s.checks.violation.Claim, s.checks.violation.Detail)
+			require.NotNil(t, s.checker.violation, "no violation was reported")
+			require.Equal(t, test.claim, s.checker.violation.Claim, s.checker.violation.Detail)
 		})
 	}
 }
@@ -189,9 +189,9 @@ func writeAt(s *simulation, b core.Batch) {
 	}
 }
 
-func TestChecksOfDisks(t *testing.T) {
+func TestCheckerOnDiskWrites(t *testing.T) {
 	one, two := entry(1, 1, 1), entry(2, 1, 2)
-	judge(t, []judgement{
+	runCheckerCases(t, []checkerCase{
 		{"two operations at one viewstamp", claimViewstamp, func(t *testing.T, s *simulation) {
 			writeAt(s, core.Batch{Entries: []core.Entry{entry(1, 4, 1)}})
 			s.hosts[1].disk.write(core.Batch{Entries: []core.Entry{entry(1, 4, 2)}})
@@ -216,14 +216,14 @@ func TestChecksOfDisks(t *testing.T) {
 		{"a committed entry removed that a group after its own has", "", func(t *testing.T, s *simulation) {
 			store(t, s, 2, one, two)
 			applyAt(s, s.hosts[1], one, two)
-			alone, pair := epochRecord{epoch: 1, op: 2, members: []core.ReplicaID{2}, lives: []uint64{0}}, epochRecord{epoch: 2, op: 3, members: []core.ReplicaID{2, 3}, lives: []uint64{0, 0}}
-			s.checks.epochs = append(s.checks.epochs, alone, pair)
+			alone, pair := epochRecord{epoch: 1, op: 2, members: []core.ReplicaID{2}, incarnations: []uint64{0}}, epochRecord{epoch: 2, op: 3, members: []core.ReplicaID{2, 3}, incarnations: []uint64{0, 0}}
+			s.checker.epochs = append(s.checker.epochs, alone, pair)
 			writeAt(s, core.Batch{Truncate: true, TruncateAbove: 1})
 		}},
 		{"a committed entry removed that only one of the group after its own has", claimKept, func(t *testing.T, s *simulation) {
 			store(t, s, 2, one, two)
 			applyAt(s, s.hosts[1], one, two)
-			s.checks.epochs = append(s.checks.epochs, epochRecord{epoch: 1, op: 2, members: []core.ReplicaID{2, 3}, lives: []uint64{0, 0}})
+			s.checker.epochs = append(s.checker.epochs, epochRecord{epoch: 1, op: 2, members: []core.ReplicaID{2, 3}, incarnations: []uint64{0, 0}})
 			writeAt(s, core.Batch{Truncate: true, TruncateAbove: 1})
 		}},
 		{"a committed entry replaced by itself", "", func(t *testing.T, s *simulation) {
@@ -248,13 +248,13 @@ func TestChecksOfDisks(t *testing.T) {
 	})
 }
 
-func TestChecksOfMessages(t *testing.T) {
+func TestCheckerOnMessages(t *testing.T) {
 	one, two := entry(1, 1, 1), entry(2, 1, 2)
 	send := func(s *simulation, m core.Message) {
 		m.From, m.To = 1, 2
-		s.checks.sent(s.hosts[0], &m)
+		s.checker.sent(s.hosts[0], &m)
 	}
-	judge(t, []judgement{
+	runCheckerCases(t, []checkerCase{
 		{"a STARTVIEWCHANGE of a view that is not durable", claimPromise, func(_ *testing.T, s *simulation) {
 			send(s, core.Message{Kind: core.KindStartViewChange, View: 2})
 		}},
@@ -272,14 +272,14 @@ func TestChecksOfMessages(t *testing.T) {
 			send(s, core.Message{Kind: core.KindPrepareOK, View: 1, Op: 2})
 		}},
 		{"a PREPARE by a backup", claimPrimary, func(_ *testing.T, s *simulation) {
-			s.checks.primaries[reign{0, 2}] = 3
+			s.checker.primaries[epochView{0, 2}] = 3
 			send(s, core.Message{Kind: core.KindPrepare, View: 2})
 		}},
 		{"a message in another's name", claimReady, func(_ *testing.T, s *simulation) {
-			s.checks.sent(s.hosts[0], &core.Message{Kind: core.KindProbe, From: 2, To: 3})
+			s.checker.sent(s.hosts[0], &core.Message{Kind: core.KindProbe, From: 2, To: 3})
 		}},
 		{"a message to nobody", claimReady, func(_ *testing.T, s *simulation) {
-			s.checks.sent(s.hosts[0], &core.Message{Kind: core.KindProbe, From: 1, To: 4})
+			s.checker.sent(s.hosts[0], &core.Message{Kind: core.KindProbe, From: 1, To: 4})
 		}},
 		{"a message of no kind", claimReady, func(_ *testing.T, s *simulation) {
 			send(s, core.Message{})
@@ -287,14 +287,14 @@ func TestChecksOfMessages(t *testing.T) {
 	})
 }
 
-// lossyGroup is quiet in async, with a third replica that has lost something and recovers.
+// lossyGroup is like idleGroup, but with DurabilityAsync and a third replica that has lost data and is recovering.
 func lossyGroup(t *testing.T) (s *simulation, recovering *host) {
 	t.Helper()
-	drawn := drawMixture(1)
+	drawn := drawProfile(1)
 	drawn.drawDurability(1, ChoiceAsync)
 	drawn.members = 3
 	s = newSimulation(nil, Options{Seed: 1}, drawn)
-	s.checks.newOperations(9)
+	s.checker.newOperations(9)
 	recovering = s.hosts[2]
 	recovering.disk.write(core.Batch{HardState: &core.HardState{View: 1, LastNormalView: 1}})
 	require.NoError(t, recovering.disk.sync())
@@ -305,26 +305,26 @@ func lossyGroup(t *testing.T) (s *simulation, recovering *host) {
 	return s, recovering
 }
 
-func TestChecksOfRecovery(t *testing.T) {
+func TestCheckerOnRecovery(t *testing.T) {
 	one := entry(1, 1, 1)
 	for _, test := range []struct {
 		name, claim string
 		act         func(s *simulation, h *host)
 	}{
 		{"RECOVERY", "", func(s *simulation, h *host) {
-			s.checks.sent(h, &core.Message{Kind: core.KindRecovery, From: 3, To: 1, View: 1, First: 1})
+			s.checker.sent(h, &core.Message{Kind: core.KindRecovery, From: 3, To: 1, View: 1, First: 1})
 		}},
-		{"a PREPAREOK by who recovers", claimNoPart, func(s *simulation, h *host) {
-			s.checks.sent(h, &core.Message{Kind: core.KindPrepareOK, From: 3, To: 1, View: 1})
+		{"a PREPAREOK from a recovering replica", claimNoParticipation, func(s *simulation, h *host) {
+			s.checker.sent(h, &core.Message{Kind: core.KindPrepareOK, From: 3, To: 1, View: 1})
 		}},
-		{"a STARTVIEWCHANGE by who recovers", claimNoPart, func(s *simulation, h *host) {
-			s.checks.sent(h, &core.Message{Kind: core.KindStartViewChange, From: 3, To: 1, View: 1})
+		{"a STARTVIEWCHANGE from a recovering replica", claimNoParticipation, func(s *simulation, h *host) {
+			s.checker.sent(h, &core.Message{Kind: core.KindStartViewChange, From: 3, To: 1, View: 1})
 		}},
 		{"a RECOVERYRESPONSE of a view that may be lost", claimPromise, func(s *simulation, _ *host) {
 			s.hosts[0].disk.write(core.Batch{HardState: &core.HardState{View: 2, LastNormalView: 2}})
-			s.checks.sent(s.hosts[0], &core.Message{Kind: core.KindRecoveryResponse, From: 1, To: 3, View: 2, LastNormalView: 2})
+			s.checker.sent(s.hosts[0], &core.Message{Kind: core.KindRecoveryResponse, From: 1, To: 3, View: 2, LastNormalView: 2})
 		}},
-		{"recovered by one answer", claimAnswered, func(s *simulation, h *host) {
+		{"recovered with one response", claimRecoveryQuorum, func(s *simulation, h *host) {
 			s.coverSent(s.hosts[0], &core.Message{Kind: core.KindRecoveryResponse, To: 3, Nonce: h.lastNonce})
 			s.coverSent(s.hosts[1], &core.Message{Kind: core.KindRecoveryResponse, To: 3, Nonce: h.lastNonce + 1})
 			h.status.Status = core.StatusNormal
@@ -345,31 +345,31 @@ func TestChecksOfRecovery(t *testing.T) {
 		}},
 		{"a commit while too many recover", claimStopped, func(s *simulation, _ *host) {
 			s.hosts[1].lossy = true
-			s.liveness.doomed, s.liveness.atRest = true, 0
-			s.checks.committed = make([]commitRecord, 1)
-			s.stayStopped()
+			s.liveness.beyondF, s.liveness.atRest = true, 0
+			s.checker.committed = make([]commitRecord, 1)
+			s.checkStaysUnavailable()
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			s, h := lossyGroup(t)
-			require.Nil(t, s.checks.violation)
+			require.Nil(t, s.checker.violation)
 			test.act(s, h)
 			if test.claim == "" {
-				require.Nil(t, s.checks.violation)
+				require.Nil(t, s.checker.violation)
 				return
 			}
-			require.NotNil(t, s.checks.violation, "nothing was noticed")
-			require.Equal(t, test.claim, s.checks.violation.Claim, s.checks.violation.Detail)
+			require.NotNil(t, s.checker.violation, "no violation was reported")
+			require.Equal(t, test.claim, s.checker.violation.Claim, s.checker.violation.Detail)
 		})
 	}
 }
 
-// A crash that the durability does not survive is no crash: the process ends cleanly.
+// A crash that the durability mode does not tolerate becomes a clean shutdown.
 func TestCrashesAreKeptWithinF(t *testing.T) {
 	s, _ := lossyGroup(t)
 	second := s.hosts[0]
 	second.disk.write(core.Batch{HardState: &core.HardState{View: 1, LastNormalView: 1}, Entries: entriesOf(1)})
-	second.disk.end()
+	second.disk.shutDown()
 	s.boot(second)
 	require.Equal(t, core.StatusNormal, second.status.Status)
 	require.False(t, second.disk.clean)

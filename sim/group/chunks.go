@@ -8,8 +8,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-// chunkMixture describes how checkpoints are transferred. It has its own random stream.
-type chunkMixture struct {
+// chunkProfile describes how checkpoints are transferred. It has its own random stream.
+type chunkProfile struct {
 	// countMax is the maximum number of chunks of a checkpoint; 1: it is transferred in one step, and is not held.
 	countMax int
 	everyMax instant // between two chunks
@@ -17,27 +17,27 @@ type chunkMixture struct {
 	damage, rot int
 	// syncEvery is the number of chunks between syncs; 0: only at the end.
 	syncEvery int
-	// writings is the number of different encodings that replicas use for the same state.
-	writings int
+	// encodings is the number of different encodings that replicas use for the same state.
+	encodings int
 	// A checkpoint is held until it has not been read for holdTimeout, or until there are behindMax newer ones.
 	holdTimeout instant
 	behindMax   int
 }
 
-func drawChunks(seed uint64) chunkMixture {
+func drawChunks(seed uint64) chunkProfile {
 	s := newStream(seed, streamChunks)
-	drawn := chunkMixture{
+	drawn := chunkProfile{
 		countMax: s.between(2, 9), everyMax: s.span(1, 3*momentsPerTick), damage: sometimes(&s, 5, 100), rot: sometimes(&s, 50, 500),
-		syncEvery: s.between(0, 3), writings: s.between(1, 2), holdTimeout: s.span(1, 60) * momentsPerTick, behindMax: s.between(0, 4),
+		syncEvery: s.between(0, 3), encodings: s.between(1, 2), holdTimeout: s.span(1, 60) * momentsPerTick, behindMax: s.between(0, 4),
 	}
 	if !s.chance(600) {
-		return oneStep()
+		return unchunked()
 	}
 	return drawn
 }
 
-// oneStep returns the mixture for transfers without chunks.
-func oneStep() chunkMixture { return chunkMixture{countMax: 1, everyMax: 1, writings: 1} }
+// unchunked returns the profile for transfers without chunks.
+func unchunked() chunkProfile { return chunkProfile{countMax: 1, everyMax: 1, encodings: 1} }
 
 // The sizes of chunks, which are all equal here.
 const (
@@ -45,25 +45,25 @@ const (
 	chunksMax  = 64
 )
 
-// parcel is a checkpoint in chunks.
-type parcel struct {
+// chunkedCheckpoint is a checkpoint that is split into chunks.
+type chunkedCheckpoint struct {
 	identity transfer.Identity
 	chunks   []transfer.Chunk
-	// idle is the time since when it has not been read.
-	idle instant
+	// idleSince is the time of the last read.
+	idleSince instant
 }
 
-func (p *parcel) bytes() uint64 { return uint64(len(p.chunks)) * chunkBytes }
+func (p *chunkedCheckpoint) bytes() uint64 { return uint64(len(p.chunks)) * chunkBytes }
 
-// parcelOf encodes a checkpoint in one replica's way. The state is computed from all chunks, so no chunk fits another
-// checkpoint.
-func (s *simulation) parcelOf(h *host, c checkpoint) *parcel {
-	writing := mix(uint64(h.number%s.mixture.chunks.writings), c.state)
-	count := 1 + int(writing%uint64(s.mixture.chunks.countMax))
+// splitCheckpoint splits a checkpoint with one replica's encoding. The state is computed from all chunks, so no chunk
+// fits another checkpoint.
+func (s *simulation) splitCheckpoint(h *host, c checkpoint) *chunkedCheckpoint {
+	encoding := mix(uint64(h.number%s.profile.chunks.encodings), c.state)
+	count := 1 + int(encoding%uint64(s.profile.chunks.countMax))
 	rest, sums := c.state, make([]uint32, count)
-	p := &parcel{identity: transfer.Identity{Meta: c.meta}, chunks: make([]transfer.Chunk, count)}
+	p := &chunkedCheckpoint{identity: transfer.Identity{Meta: c.meta}, chunks: make([]transfer.Chunk, count)}
 	for i := range p.chunks {
-		value := mix(writing, uint64(i))
+		value := mix(encoding, uint64(i))
 		if i == count-1 {
 			value = rest
 		}
@@ -76,22 +76,22 @@ func (s *simulation) parcelOf(h *host, c checkpoint) *parcel {
 	return p
 }
 
-// part is a partly received checkpoint on disk.
-type part struct {
-	here     bool
-	identity transfer.Identity
-	chunks   []transfer.Chunk
-	synced   int    // chunks
-	life     uint32 // the incarnation that last continued with it
-	from     core.ReplicaID
+// partialCheckpoint is a partly received checkpoint on disk.
+type partialCheckpoint struct {
+	exists     bool
+	identity   transfer.Identity
+	chunks     []transfer.Chunk
+	synced     int    // chunks
+	generation uint32 // of the process that last wrote to it
+	from       core.ReplicaID
 }
 
-func (p *part) received() transfer.Received {
+func (p *partialCheckpoint) received() transfer.Received {
 	count := uint64(len(p.chunks))
 	return transfer.Received{Chunks: count, Bytes: count * chunkBytes, ChunkBytes: chunkBytes, ChunksMax: chunksMax}
 }
 
-func (p *part) checksums() []uint32 {
+func (p *partialCheckpoint) checksums() []uint32 {
 	sums := make([]uint32, len(p.chunks))
 	for i := range p.chunks {
 		sums[i] = p.chunks[i].Checksum
@@ -100,31 +100,31 @@ func (p *part) checksums() []uint32 {
 }
 
 // state computes the state from the chunks.
-func (p *part) state() (state uint64) {
+func (p *partialCheckpoint) state() (state uint64) {
 	for i := range p.chunks {
 		state ^= binary.LittleEndian.Uint64(p.chunks[i].Data)
 	}
 	return state
 }
 
-// losePart applies the end of a process, or a power cut, to a partly received checkpoint.
+// losePart applies the end of a process, or a power failure, to a partly received checkpoint.
 func (s *simulation) losePart(h *host, powerFails bool) {
 	p := &h.disk.part
-	if h.inMemory() || s.mixture.chunks.countMax == 1 {
-		h.disk.part = part{}
+	if h.inMemory() || s.profile.chunks.countMax == 1 {
+		h.disk.part = partialCheckpoint{}
 		return
 	}
-	if p.here && powerFails {
+	if p.exists && powerFails {
 		p.chunks = p.chunks[:p.synced+s.chunkRandom.below(len(p.chunks)-p.synced+1)]
 	}
 	p.synced = min(p.synced, len(p.chunks))
-	if len(p.chunks) > 0 && s.chunkRandom.chance(s.mixture.chunks.rot) {
+	if len(p.chunks) > 0 && s.chunkRandom.chance(s.profile.chunks.rot) {
 		at := s.chunkRandom.below(len(p.chunks))
 		p.chunks[at] = damagedChunk(p.chunks[at])
 	}
 }
 
-// verifyPart reads the received chunks one by one, and cuts off what is unusable.
+// verifyPart verifies the received chunks in order, and truncates at the first damaged one.
 func (s *simulation) verifyPart(h *host) {
 	p := &h.disk.part
 	found := p.chunks
@@ -139,9 +139,9 @@ func (s *simulation) verifyPart(h *host) {
 	p.synced = min(p.synced, len(p.chunks))
 }
 
-// onTheWay returns a chunk as it arrives.
-func (s *simulation) onTheWay(chunk transfer.Chunk) transfer.Chunk {
-	if s.mixture.chunks.damage > 0 && s.chunkRandom.chance(s.mixture.chunks.damage) {
+// maybeCorrupt returns a chunk as the network delivers it.
+func (s *simulation) maybeCorrupt(chunk transfer.Chunk) transfer.Chunk {
+	if s.profile.chunks.damage > 0 && s.chunkRandom.chance(s.profile.chunks.damage) {
 		return damagedChunk(chunk)
 	}
 	return chunk

@@ -19,7 +19,7 @@ func newClient(seed uint64) client { return client{random: newStream(seed, strea
 // request is one step of the client, in both phases.
 func (s *simulation) request() {
 	c := &s.client
-	every := s.mixture.client.everyTickMax
+	every := s.profile.client.everyTickMax
 	if s.liveness.begun {
 		every = 2
 	}
@@ -28,87 +28,87 @@ func (s *simulation) request() {
 		s.liveRequest()
 		return
 	}
-	if s.askOldPrimary() || s.askFormerPrimary() {
+	if s.readAtOldPrimary() || s.readAtFormerPrimary() {
 		return
 	}
 	h := s.target()
 	if h == nil {
 		return
 	}
-	if c.random.chance(s.mixture.client.reads) {
-		s.askRead(h, h.status.View)
+	if c.random.chance(s.profile.client.reads) {
+		s.sendRead(h, h.status.View)
 		return
 	}
-	s.askPropose(h, c.random.between(1, s.mixture.client.batchMax))
+	s.sendProposal(h, c.random.between(1, s.profile.client.batchMax))
 }
 
-// askOldPrimary reads at a replica that believes to be primary but does not have the newest view, if there is one:
-// only there could a read be stale.
-func (s *simulation) askOldPrimary() bool {
-	found := s.believers()
+// readAtOldPrimary sometimes reads at a primary of an old view, if there is one. Only such a replica could return a
+// stale result.
+func (s *simulation) readAtOldPrimary() bool {
+	found := s.primaries()
 	if len(found) < 2 || !s.client.random.chance(300) {
 		return false
 	}
 	slices.SortFunc(found, func(a, b *host) int { return cmp.Compare(a.status.View, b.status.View) })
 	s.covered.count(EventOldPrimaryAsked)
 	h := found[s.client.random.below(len(found)-1)]
-	s.askRead(h, h.status.View)
+	s.sendRead(h, h.status.View)
 	return true
 }
 
-// target returns a replica that believes to be primary, or sometimes any replica.
+// target returns a replica that considers itself primary, or sometimes any replica.
 func (s *simulation) target() *host {
 	c := &s.client
-	if c.random.chance(s.mixture.client.misdirected) {
+	if c.random.chance(s.profile.client.misdirected) {
 		if h := s.hosts[c.random.below(len(s.hosts))]; h.running() {
 			return h
 		}
 		return nil
 	}
-	found := s.believers()
+	found := s.primaries()
 	if len(found) == 0 {
 		return nil
 	}
 	return found[c.random.below(len(found))]
 }
 
-// askPropose sends new operations to a replica, for the view that it seems to lead.
-func (s *simulation) askPropose(h *host, count int) {
-	operations := s.checks.newOperations(count)
+// sendProposal sends new operations to a replica, for its current view.
+func (s *simulation) sendProposal(h *host, count int) {
+	operations := s.checker.newOperations(count)
 	filler := 0
-	if most := s.mixture.client.fillerMax; most > 0 {
+	if most := s.profile.client.fillerMax; most > 0 {
 		filler = s.client.random.between(0, most)
 	}
-	if !s.hasRoom(h) {
-		s.checks.refused(operations)
+	if !s.inboxHasSpace(h) {
+		s.checker.refused(operations)
 		return
 	}
 	view := h.status.View
 	s.call(h, func() { s.propose(h, view, operations, filler) })
 }
 
-func (s *simulation) askRead(h *host, view core.ViewNumber) {
+func (s *simulation) sendRead(h *host, view core.ViewNumber) {
 	s.client.lastToken++
-	token, floor := s.client.lastToken, s.checks.visible
+	token, floor := s.client.lastToken, s.checker.visible
 	s.call(h, func() { s.readBarrier(h, view, token, floor) })
 }
 
-// propose happens when the replica gets the request.
-func (s *simulation) propose(h *host, view core.ViewNumber, operations span, filler int) {
-	payloads := s.memory.payloads[:0]
+// propose runs when the replica receives the request.
+func (s *simulation) propose(h *host, view core.ViewNumber, operations operationRange, filler int) {
+	payloads := s.arena.payloads[:0]
 	for o := operations.first; o <= operations.last; o++ {
-		payload := s.memory.bytes.take(operationBytes + filler)
+		payload := s.arena.bytes.take(operationBytes + filler)
 		o.encode(payload)
 		payloads = append(payloads, payload)
 	}
-	s.memory.payloads = payloads
+	s.arena.payloads = payloads
 	first, err := h.replica.Propose(view, payloads)
 	if err != nil {
 		if s.tracing() {
-			s.trace(h, "refuses operations %d to %d: %v", operations.first, operations.last, err)
+			s.trace(h, "rejects operations %d to %d: %v", operations.first, operations.last, err)
 		}
 		s.coverRefusal(err)
-		s.checks.refused(operations)
+		s.checker.refused(operations)
 		return
 	}
 	if s.tracing() {
@@ -131,7 +131,7 @@ func (s *simulation) coverRefusal(err error) {
 	case errors.Is(err, core.ErrOverloaded):
 		s.covered.count(EventOverloadRefused)
 	default:
-		s.violated(claimRuns, "an error that is neither: %v", err)
+		s.violated(claimRuns, "unexpected error from Propose: %v", err)
 	}
 }
 

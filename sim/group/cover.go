@@ -6,13 +6,13 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// sentBefore is what a replica has sent to another one, to recognise repeated messages.
-type sentBefore struct {
+// lastSent records the latest messages from one replica to another, to detect retransmissions.
+type lastSent struct {
 	view    [core.KindNewCommitted + 1]core.ViewNumber
 	prepare core.OpNumber
 }
 
-// coverSent counts a message, and whether it is a repetition.
+// coverSent counts a message, and whether it is a retransmission.
 func (s *simulation) coverSent(h *host, m *core.Message) {
 	kinds := [...]Event{
 		core.KindPrepare: EventPrepareSent, core.KindPrepareOK: EventPrepareOKSent, core.KindCommit: EventCommitSent,
@@ -52,11 +52,11 @@ func (s *simulation) coverSent(h *host, m *core.Message) {
 	case core.KindRecovery:
 		s.countIf(h.lastNonce != 0 && h.lastNonce != m.Nonce, EventRecoveryAnew)
 		if h.lastNonce != m.Nonce {
-			h.lastNonce, h.answered = m.Nonce, 0
+			h.lastNonce, h.responders = m.Nonce, 0
 		}
 	case core.KindRecoveryResponse:
 		if asker := s.hosts[m.To-1]; asker.lastNonce == m.Nonce {
-			asker.answered |= 1 << h.number
+			asker.responders |= 1 << h.number
 		}
 	default:
 	}
@@ -66,7 +66,7 @@ func (s *simulation) coverGetState(h *host, m *core.Message) {
 	status := h.replica.ProtocolState()
 	switch {
 	case status.Status == core.StatusRecovering:
-		h.asked = true
+		h.requestedState = true
 		s.covered.count(EventStateWantedRecovering)
 	case status.Status == core.StatusViewChange:
 		s.countIf(s.hosts[m.To-1].witness, EventStateWantedOfWitness)
@@ -86,23 +86,23 @@ func (s *simulation) countIf(happened bool, e Event) {
 
 // coverRecovery counts how a replica starts again.
 func (s *simulation) coverRecovery(h *host) {
-	h.lastNonce, h.answered, h.asked, h.installed = 0, 0, false, false
+	h.lastNonce, h.responders, h.requestedState, h.installed = 0, 0, false, false
 	s.countIf(h.disk.clean, EventRestartClean)
 	s.countIf(h.replica.Status().Status == core.StatusRecovering, EventRecoveryBegun)
 }
 
-// recovered records how a replica has become complete again. It is called after a whole Ready, so that the disk is
-// complete too.
+// recovered checks and counts the end of a recovery. It is called after a whole Ready, so that the disk is complete
+// too.
 func (s *simulation) recovered(h *host) {
 	if !h.lossy || h.status.Status == core.StatusRecovering || h.lacksItsEpoch() {
 		return
 	}
 	h.lossy = false
 	s.trace(h, "has recovered")
-	// It needs no answers in an epoch in which it has made no promise.
+	// A replica needs no responses in an epoch in which it has made no promise.
 	entered := h.status.Epoch > h.lostIn
-	if answered := bits.OnesCount64(h.answered); answered <= (len(h.status.Members)-1)/2 && !entered && h.status.Status <= core.StatusStopped && !s.options.OutcomesOnly {
-		s.violated(claimAnswered, "r%d recovers in view %d; %d have answered", h.id, h.status.View, answered)
+	if answered := bits.OnesCount64(h.responders); answered <= (len(h.status.Members)-1)/2 && !entered && h.status.Status <= core.StatusStopped && !s.options.OutcomesOnly {
+		s.violated(claimRecoveryQuorum, "r%d recovers in view %d with %d responses", h.id, h.status.View, answered)
 	}
 	s.covered.count(EventRecovered)
 	switch {
@@ -110,7 +110,7 @@ func (s *simulation) recovered(h *host) {
 		s.covered.count(EventRecoveredByEpoch)
 	case h.installed:
 		s.covered.count(EventRecoveredByCheckpoint)
-	case h.asked:
+	case h.requestedState:
 		s.covered.count(EventRecoveredByEntries)
 	default:
 		s.covered.count(EventRecoveredByOwnLog)

@@ -7,16 +7,16 @@ import (
 	"text/tabwriter"
 )
 
-// Event is a fault or another event that a test should have met; Coverage counts each.
+// Event is a fault or a protocol event that the simulation is expected to reach. Coverage counts each one.
 type Event int
 
-// The faults, and then what the protocol made of them.
+// The faults, followed by the protocol events.
 const (
 	EventMessageLost Event = iota
 	EventMessageDuplicated
 	EventMessageLate
 	EventSlowLinks
-	EventSlowAnswer
+	EventSlowAnswer // a NEWSTATE over slow links
 	EventMessageBlocked
 	EventMessageClogged
 	EventClogOverflowed
@@ -56,18 +56,18 @@ const (
 	EventCrashAfterInstall
 	EventChunkTaken
 	EventChunkRefused
-	EventPartCut
-	EventTransferGoesOn
-	EventTransferElsewhere
+	EventPartCut           // a partial checkpoint is truncated at a damaged chunk
+	EventTransferGoesOn    // a transfer resumes with the same source
+	EventTransferElsewhere // a transfer resumes with another source
 	EventTransferAfterRestart
-	EventTransferAnew
+	EventTransferAnew // a transfer restarts from the first chunk
 	EventCheckpointGone
 	EventHoldingBusy
 	EventHeldReleased
 	EventHeldExpired
 	EventLogHeld
 	EventCleanStop
-	EventCrashSpared
+	EventCrashSpared // a clean shutdown replaces a crash that would exceed f
 	EventRestartClean
 	EventPrimaryFrozen
 	EventHandoverAsked
@@ -75,7 +75,7 @@ const (
 	EventHandoverDone
 	EventHandoverGivenUp
 	EventHandoverOvertaken
-	EventEntriesSpoiled
+	EventEntriesSpoiled // log entries are damaged on disk
 	EventCheckpointSpoiled
 	EventRestartBeforeRepair
 	EventRepaired
@@ -150,18 +150,18 @@ const (
 	EventHealed
 	EventLeftDead
 	EventLeftAlone
-	EventLeftDeaf
-	EventLeftMute
-	EventCalm
-	EventCalmDisturbed
+	EventLeftDeaf      // a replica permanently receives nothing
+	EventLeftMute      // a replica's messages are permanently dropped
+	EventCalm          // the stability phase
+	EventCalmDisturbed // the same, with a backup that cannot hear the primary
 	EventStayedStopped
 	EventForced
 	EventForcedWithWitness
 	EventForceDiscarded
 	EventForceLost
 	EventForceLostNothing
-	EventSmooth
-	EventNewcomer
+	EventSmooth   // the handover phase
+	EventNewcomer // a learner starts
 	EventReconfigurationDry
 	EventReconfigurationBusy
 	EventReconfigurationSenseless
@@ -194,11 +194,11 @@ const (
 	EventRecoveredByEpoch
 	EventDiskWiped
 	EventDiskRolledBack
-	EventLifeRaised
+	EventLifeRaised // a reconfiguration raises a member's incarnation
 	EventEnteredInLaterLife
-	EventStaleRefused
+	EventStaleRefused // a message of an earlier incarnation is rejected
 	EventEarlierLifeStarted
-	EventOutlived
+	EventOutlived // an earlier incarnation learns that it was replaced
 	EventGroupWithWitness
 	EventWitnessGoesOn
 	EventWitnessBegins
@@ -209,7 +209,7 @@ const (
 	eventCount
 )
 
-// String returns the event's name in the coverage table.
+// String returns the event's name in the coverage table. The names are also JSON keys, so they must not change.
 func (e Event) String() string {
 	if e >= 0 && e < eventCount {
 		return eventNames()[e]
@@ -270,7 +270,7 @@ type Coverage [eventCount]uint64
 
 func (c *Coverage) count(e Event) { c[e]++ }
 
-// Add sums up.
+// Add adds the counts of other.
 func (c *Coverage) Add(other *Coverage) {
 	for e := range c {
 		c[e] += other[e]
@@ -301,7 +301,7 @@ func (c *Coverage) MarshalJSON() ([]byte, error) {
 func (c *Coverage) WriteTable(w io.Writer, seeds uint64) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	for e := range c {
-		fmt.Fprintf(table, "%s\t%d\t%.1f a thousand seeds\t\n", Event(e), c[e], float64(c[e])*1000/float64(max(seeds, 1)))
+		fmt.Fprintf(table, "%s\t%d\t%.1f per 1000 seeds\t\n", Event(e), c[e], float64(c[e])*1000/float64(max(seeds, 1)))
 	}
 	return table.Flush()
 }

@@ -2,16 +2,16 @@ package group
 
 import "github.com/viewline/viewline/replication/vr/core"
 
-// damageMixture is how often a disk is damaged while its replica is down. It has its own random stream.
-type damageMixture struct {
+// damageProfile describes damage to a disk while its replica is down. It has its own random stream.
+type damageProfile struct {
 	restart    int // restarts that find damage, among those at which the group must survive it
 	checkpoint int // among these, with a damaged checkpoint
 	both       int // among these, with damaged entries too
 }
 
-func drawDamage(seed uint64) damageMixture {
+func drawDamage(seed uint64) damageProfile {
 	s := newStream(seed, streamDamage)
-	return damageMixture{restart: sometimes(&s, 50, 500), checkpoint: s.between(0, 600), both: s.between(0, 300)}
+	return damageProfile{restart: sometimes(&s, 50, 500), checkpoint: s.between(0, 600), both: s.between(0, 300)}
 }
 
 // damage is the damaged part of an image. It is found at each start, until the log is replaced.
@@ -22,11 +22,11 @@ type damage struct {
 	checkpointAt core.OpNumber
 }
 
-// spoil sometimes damages the disk of a replica that restarts, if the group must survive that: a damaged replica
-// counts as one that may have lost what it acknowledged, and there may be f of them at a time.
-func (s *simulation) spoil(h *host) {
+// maybeDamageDisk sometimes damages the disk of a restarting replica, if the group must survive that. A damaged replica
+// may have lost operations that it acknowledged, so it counts as one of the f failures.
+func (s *simulation) maybeDamageDisk(h *host) {
 	s.countIf(h.disk.damage != damage{}, EventRestartBeforeRepair)
-	rates, r := &s.mixture.damage, &s.damageRandom
+	rates, r := &s.profile.damage, &s.damageRandom
 	if !r.chance(rates.restart) || !s.mayDamage(h) {
 		return
 	}
@@ -43,17 +43,17 @@ func (s *simulation) spoil(h *host) {
 	if h.disk.damage == before {
 		return
 	}
-	if s.mixture.durability != core.DurabilitySync {
-		h.disk.left = h.disk.clone(h.disk.left.entries) // they are the same at a start
+	if s.profile.durability != core.DurabilitySync {
+		h.disk.afterCrash = h.disk.clone(h.disk.afterCrash.entries) // they are the same at a start
 	}
-	h.spoiled, h.bereft, h.lossy, h.lostIn = true, true, true, epochOf(h.disk.promised().Membership)
+	h.damaged, h.mayHaveLostCatchUp, h.lossy, h.lostIn = true, true, true, epochOf(h.disk.promised().Membership)
 	s.trace(h, "finds entry %d and checkpoint %d damaged", h.disk.entryFrom, h.disk.checkpointAt)
 }
 
 // mayDamage reports whether the group must survive damage of this replica's disk.
 func (s *simulation) mayDamage(h *host) bool {
-	beyond := s.options.BeyondF && len(s.hosts) > 1 && s.mixture.durability != core.DurabilitySync
-	for _, group := range s.checks.groups() {
+	beyond := s.options.BeyondF && len(s.hosts) > 1 && s.profile.durability != core.DurabilitySync
+	for _, group := range s.checker.groups() {
 		if group.has(h) && s.lossyOf(&group, h) >= (len(group.members)-1)/2 {
 			return beyond
 		}
@@ -69,9 +69,9 @@ func (d *image) install(c checkpoint) {
 	}
 }
 
-// sound returns what a start finds: the entries before the damage. After a damaged checkpoint there are none, because
-// there is no state for them.
-func (d *image) sound() (entries []core.Entry, damaged bool) {
+// readIntact returns the entries before the damage. If the checkpoint is damaged there are none, because there is no
+// state to apply them to.
+func (d *image) readIntact() (entries []core.Entry, damaged bool) {
 	damaged = d.damage != damage{}
 	if d.checkpointAt > 0 {
 		d.checkpoint = checkpoint{}

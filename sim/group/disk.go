@@ -19,32 +19,32 @@ type image struct {
 
 // disk is the storage of one replica.
 //
-// With DurabilitySync the image is what is durable. Batches that are written but not synced survive if only the
-// process dies; in a power cut, the last of them are lost.
+// With DurabilitySync the image is the durable state. Batches that are written but not synced survive if only the
+// process dies; a power failure loses a suffix of them.
 //
-// Both logs of replication/vr/storage behave within these limits: a batch is stored completely or not at all (as a
-// transaction of bbolt, or with one checksum in a segment), a crash destroys the last batches only, and what Load has
-// returned survives. In both, entries that a batch removes at the beginning of the log may still exist. A log in
-// segments may lose more in one case, which is not simulated: acknowledged batches that are damaged on disk before
-// its mark covers them (docs/FORMATS.md).
+// Both log stores of replication/vr/storage stay within this model: a batch is atomic (a bbolt transaction, or one
+// checksummed record in a segment), a crash loses only a suffix of the batches, and whatever Load has returned
+// survives. In both, entries that a batch removed from the start of the log may still exist. The segmented log may lose
+// more in one case, which is not simulated: acknowledged batches that are damaged on disk before its mark covers them
+// (docs/FORMATS.md).
 //
-// With DurabilityAsync and DurabilityMemory the image is what was written, and left is what remains after a crash:
-// with DurabilityAsync it includes the first batches written since; with DurabilityMemory it is the state of the last
-// clean end, but with the views that were promised since.
+// With DurabilityAsync and DurabilityMemory the image is the written state, and afterCrash is the state that survives a
+// crash. With DurabilityAsync a prefix of the later batches also survives. With DurabilityMemory it is the state at the
+// last clean shutdown, plus the views that were promised since.
 type disk struct {
 	image
 	durability core.Durability
-	left       image
+	afterCrash image
 	// part is a partly received checkpoint of another replica.
-	part part
+	part partialCheckpoint
 	// unsynced are written batches in their order.
 	unsynced []core.Batch
 	newest   core.Batch // in async and memory
-	// used: something was written. clean: the last end was clean, and the replica was not started since.
+	// used: the disk has been written to. clean: the last shutdown was clean, and the replica has not started since.
 	used, clean bool
 	// inspect, if set, is called with each batch before it changes the image.
 	inspect func(*core.Batch)
-	// failed is the error of the first batch that no storage could carry out.
+	// failed is the error of the first invalid batch.
 	failed error
 }
 
@@ -56,37 +56,37 @@ func (d *disk) write(b core.Batch) {
 	}
 	if d.durability != core.DurabilitySync {
 		d.newest = b
-		d.carryOut(&d.image, &d.newest, true)
+		d.applyTo(&d.image, &d.newest, true)
 	}
 }
 
-// sync makes everything written durable; in memory, the views.
+// sync makes all writes durable; with DurabilityMemory, only the views.
 func (d *disk) sync() error { return d.makeDurable(len(d.unsynced)) }
 
-// crash leaves what survives: the given number of unsynced batches, the oldest first.
+// crash discards the unsynced batches, except the oldest survivors.
 func (d *disk) crash(survivors int) error {
 	if d.durability != core.DurabilityMemory {
 		_ = d.makeDurable(survivors)
 	}
 	d.unsynced = d.unsynced[:0]
 	if d.durability != core.DurabilitySync {
-		d.image = d.left.clone(d.entries)
+		d.image = d.afterCrash.clone(d.entries)
 	}
 	return d.failed
 }
 
-// end is a clean end: everything becomes durable, and a mark records that.
-func (d *disk) end() {
+// shutDown makes everything durable and sets the shutdown marker.
+func (d *disk) shutDown() {
 	_ = d.makeDurable(len(d.unsynced))
-	d.left, d.clean = d.clone(d.left.entries), true
+	d.afterCrash, d.clean = d.clone(d.afterCrash.entries), true
 }
 
-// promised returns the hard state with the views, which no crash destroys.
+// promised returns the hard state whose views survive any crash.
 func (d *disk) promised() *core.HardState {
 	if d.durability == core.DurabilitySync {
 		return &d.hardState
 	}
-	return &d.left.hardState
+	return &d.afterCrash.hardState
 }
 
 // lossy reports whether a replica that starts from this disk has to recover.
@@ -98,36 +98,36 @@ func (d *disk) lossy() bool {
 // be durable while earlier batches are lost.
 func (d *disk) install(c checkpoint) {
 	d.image.install(c)
-	if d.part.here && d.part.identity.Meta.Op <= c.meta.Op {
-		d.part = part{}
+	if d.part.exists && d.part.identity.Meta.Op <= c.meta.Op {
+		d.part = partialCheckpoint{}
 	}
 	if d.durability == core.DurabilityAsync {
-		d.left.install(c)
+		d.afterCrash.install(c)
 	}
 }
 
 func (d *disk) makeDurable(count int) error {
 	if d.durability == core.DurabilityMemory {
-		d.left.hardState.View, d.left.hardState.LastNormalView = d.hardState.View, d.hardState.LastNormalView
-		d.left.hardState.Membership = d.hardState.Membership
+		d.afterCrash.hardState.View, d.afterCrash.hardState.LastNormalView = d.hardState.View, d.hardState.LastNormalView
+		d.afterCrash.hardState.Membership = d.hardState.Membership
 		return d.failed
 	}
 	for i := range count {
 		if d.durability == core.DurabilitySync {
-			d.carryOut(&d.image, &d.unsynced[i], true)
+			d.applyTo(&d.image, &d.unsynced[i], true)
 		} else {
-			d.carryOut(&d.left, &d.unsynced[i], false)
+			d.applyTo(&d.afterCrash, &d.unsynced[i], false)
 		}
 	}
 	d.unsynced = append(d.unsynced[:0], d.unsynced[count:]...)
 	return d.failed
 }
 
-func (d *disk) carryOut(on *image, b *core.Batch, inspected bool) {
+func (d *disk) applyTo(on *image, b *core.Batch, inspected bool) {
 	if inspected && d.inspect != nil {
 		d.inspect(b)
 	}
-	if err := on.change(b); err != nil && d.failed == nil {
+	if err := on.applyBatch(b); err != nil && d.failed == nil {
 		d.failed = err
 	}
 }
@@ -135,7 +135,7 @@ func (d *disk) carryOut(on *image, b *core.Batch, inspected bool) {
 // emptied returns a new disk that reuses this one's memory.
 func (d *disk) emptied() disk {
 	return disk{
-		image: image{entries: d.entries[:0]}, left: image{entries: d.left.entries[:0]}, unsynced: d.unsynced[:0],
+		image: image{entries: d.entries[:0]}, afterCrash: image{entries: d.afterCrash.entries[:0]}, unsynced: d.unsynced[:0],
 	}
 }
 
@@ -144,8 +144,8 @@ func (d *image) clone(into []core.Entry) image {
 	return image{hardState: d.hardState, checkpoint: d.checkpoint, entries: append(into[:0], d.entries...), end: d.end, damage: d.damage}
 }
 
-// change applies one batch. It returns an error for a batch that no storage could carry out.
-func (d *image) change(b *core.Batch) error {
+// applyBatch applies one batch. It returns an error for a batch that no log store could apply.
+func (d *image) applyBatch(b *core.Batch) error {
 	if b.HardState != nil {
 		d.hardState = *b.HardState
 	}
@@ -232,9 +232,9 @@ func (d *image) durableTo() core.OpNumber {
 	return d.checkpoint.meta.Op
 }
 
-// restored returns what a replica starts from.
+// restored returns the state that a replica starts from.
 func (d *disk) restored() core.Restored {
-	entries, damaged := d.sound()
+	entries, damaged := d.readIntact()
 	return core.Restored{
 		HardState:  d.hardState,
 		Checkpoint: d.checkpoint.meta,

@@ -87,8 +87,8 @@ func TestRestartSeesItsOwnCopyOfTheLog(t *testing.T) {
 	require.EqualValues(t, 20, d.entry(2).Hash)
 }
 
-// In async a crash leaves one of the states that the disk was in; in memory it leaves the last clean end. Neither takes
-// a promise of a view away, once it is synced.
+// With DurabilityAsync a crash leaves an earlier state of the disk; with DurabilityMemory, that of the last clean
+// shutdown. Neither loses a promised view once it is synced.
 func TestCrashInAsyncAndMemory(t *testing.T) {
 	for survivors := range 3 {
 		d := disk{durability: core.DurabilityAsync}
@@ -109,7 +109,7 @@ func TestCrashInAsyncAndMemory(t *testing.T) {
 	d.write(core.Batch{Entries: entriesOf(1, 2), HardState: &core.HardState{View: 1, LastNormalView: 1, Commit: 1}})
 	require.NoError(t, d.sync())
 	d.install(checkpoint{meta: core.CheckpointMeta{Op: 1}})
-	d.end()
+	d.shutDown()
 	require.False(t, d.restored().Recover)
 	d.clean = false
 	d.write(core.Batch{Entries: entriesOf(3), HardState: &core.HardState{View: 4, LastNormalView: 4, Commit: 3}, TruncateBelow: 2})

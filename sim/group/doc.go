@@ -1,13 +1,16 @@
-// Package group simulates one group of Viewstamped Replication: up to seven replicas of replication/vr/core, with a
-// network, disks and clocks that fail in every way that the protocol must survive. A simulation runs in one
-// goroutine, and one seed determines it.
+// Package group is a deterministic simulator of one Viewstamped Replication group: up to seven replicas of
+// replication/vr/core, with a network, disks and clocks that fail in every way that the protocol must survive. A
+// simulation runs in one goroutine, and the same seed gives the same run, event by event.
 //
-// Run plays one seed and checks it continuously. First comes the safety phase: each seed draws its own mixture of
-// faults and its own limits, replicas crash between any two steps of handling a Ready, and every claim of the
-// protocol is compared with what a global observer knows (checks.go lists the claims). Then comes the liveness phase:
-// a random quorum is healed, the other replicas stay dead, cut off, deaf or mute, and everything has to finish within
-// a bounded number of ticks. The same seed gives the same run, event by event.
+// A run has up to three phases. In the safety phase, the seed determines a fault profile and the replicas' limits,
+// replicas crash between any two steps of handling a Ready, and a checker with a global view verifies every invariant
+// after each event. In the liveness phase, a random quorum is healed while the other replicas stay down or partitioned,
+// and all work must finish within a bounded number of ticks. Some seeds then check that a healthy group keeps its view,
+// or that it can hand over the primary role without dropping a proposal.
 //
-// The unit of simulated time is the moment; an exact clock ticks every momentsPerTick. Nothing here is safe for
-// concurrent use, but runs share nothing, so many can run in parallel.
+// Start reading at Run. checker.go lists the invariants, and profile.go the faults. A change to the order of random
+// draws changes what every seed does, including the seeds that the tests record.
+//
+// The unit of simulated time is the moment; a clock without drift ticks every momentsPerTick moments. A run is not safe
+// for concurrent use, but runs share nothing, so many can run in parallel.
 package group

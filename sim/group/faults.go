@@ -2,24 +2,24 @@ package group
 
 import "github.com/viewline/viewline/replication/vr/core"
 
-// strike decides, once per tick of the safety phase, which faults begin.
-func (s *simulation) strike() {
-	if s.now >= instant(s.mixture.safetyTicks)*momentsPerTick {
+// injectFaults decides, once per tick of the safety phase, which faults begin.
+func (s *simulation) injectFaults() {
+	if s.now >= instant(s.profile.safetyTicks)*momentsPerTick {
 		s.heal()
 		return
 	}
 	s.events.push(event{at: s.now + momentsPerTick, kind: eventFaults})
-	s.strikeNetwork()
-	s.strikeProcesses()
-	s.strikeHandover()
-	s.strikeLeases()
-	s.strikeMembers()
-	s.strikeDisks()
-	s.copyDisk()
+	s.injectNetworkFaults()
+	s.injectProcessFaults()
+	s.injectHandover()
+	s.injectPrimaryFreeze()
+	s.injectMembershipChanges()
+	s.copyDiskForWipe()
+	s.copyDiskForRollback()
 }
 
-func (s *simulation) strikeNetwork() {
-	rates, r := &s.mixture.network, &s.faultRandom
+func (s *simulation) injectNetworkFaults() {
+	rates, r := &s.profile.network, &s.faultRandom
 	if r.chance(rates.partition) {
 		s.partition(EventPartitionSymmetric, r.below(1<<len(s.hosts)), false)
 	}
@@ -27,8 +27,8 @@ func (s *simulation) strikeNetwork() {
 		s.partition(EventPartitionOneWay, r.below(1<<len(s.hosts)), true)
 	}
 	if r.chance(rates.isolatePrimary) {
-		if primary := s.anyBeliever(); primary != nil {
-			s.partition(EventPrimaryIsolated, s.companyOf(primary), r.chance(300))
+		if primary := s.randomPrimary(); primary != nil {
+			s.partition(EventPrimaryIsolated, s.minorityWith(primary), r.chance(300))
 		}
 	}
 	if r.chance(rates.clog) {
@@ -37,9 +37,9 @@ func (s *simulation) strikeNetwork() {
 	}
 }
 
-// companyOf returns a set of replicas, as bits, with a primary: the primary alone, or with others but fewer than
-// half.
-func (s *simulation) companyOf(primary *host) int {
+// minorityWith returns a bit set of replicas that contains the primary, either alone or with others that make up at
+// most half of the group.
+func (s *simulation) minorityWith(primary *host) int {
 	set := 1 << primary.number
 	for range s.faultRandom.below((len(s.hosts) + 1) / 2) {
 		set |= 1 << s.faultRandom.below(len(s.hosts))
@@ -47,7 +47,7 @@ func (s *simulation) companyOf(primary *host) int {
 	return set
 }
 
-// partition cuts a set of replicas off for a while.
+// partition isolates a set of replicas for a random time.
 func (s *simulation) partition(kind Event, set int, oneWay bool) {
 	if set == 0 || set == 1<<len(s.hosts)-1 {
 		return
@@ -55,7 +55,7 @@ func (s *simulation) partition(kind Event, set int, oneWay bool) {
 	s.covered.count(kind)
 	number := s.network.cut(func(replica int) bool { return set&(1<<replica) != 0 }, oneWay)
 	s.trace(nil, "%s %d: replicas %07b", kind, number, set)
-	lasts := s.faultRandom.span(1, instant(s.mixture.network.partitionTickMax))
+	lasts := s.faultRandom.span(1, instant(s.profile.network.partitionTickMax))
 	s.events.push(event{at: s.now + lasts*momentsPerTick, kind: eventHealPartition, argument: number})
 }
 
@@ -67,8 +67,8 @@ func (s *simulation) healPartition(number int) {
 	s.network.heal(number)
 }
 
-func (s *simulation) strikeProcesses() {
-	rates, r := &s.mixture.fault, &s.faultRandom
+func (s *simulation) injectProcessFaults() {
+	rates, r := &s.profile.process, &s.faultRandom
 	if r.chance(rates.crash) {
 		if h := s.hosts[r.below(len(s.hosts))]; h.running() {
 			s.covered.count(EventCrash)
@@ -76,7 +76,7 @@ func (s *simulation) strikeProcesses() {
 		}
 	}
 	if r.chance(rates.crashPrimary) {
-		if primary := s.anyBeliever(); primary != nil {
+		if primary := s.randomPrimary(); primary != nil {
 			s.covered.count(EventCrashOfPrimary)
 			s.crash(primary, true)
 		}
@@ -84,7 +84,7 @@ func (s *simulation) strikeProcesses() {
 	if r.chance(rates.crashAll) {
 		s.crashMany()
 	}
-	if s.mixture.durability != core.DurabilitySync && r.chance(rates.stop) {
+	if s.profile.durability != core.DurabilitySync && r.chance(rates.stop) {
 		if h := s.hosts[r.below(len(s.hosts))]; h.running() && !h.busy && !h.paused && !h.replica.HasReady() {
 			s.stop(h, true)
 		}
@@ -94,7 +94,7 @@ func (s *simulation) strikeProcesses() {
 	}
 }
 
-// crashMany crashes all at once, or a random few.
+// crashMany crashes all replicas at once, or a random subset.
 func (s *simulation) crashMany() {
 	set := 1<<len(s.hosts) - 1
 	if s.faultRandom.chance(500) {
@@ -116,20 +116,20 @@ func (s *simulation) pause(h *host) {
 	s.covered.count(EventPause)
 	s.trace(h, "pause")
 	h.paused = true
-	s.after(s.faultRandom.span(1, instant(s.mixture.fault.pauseTickMax))*momentsPerTick, eventResume, h, 0)
+	s.after(s.faultRandom.span(1, instant(s.profile.process.pauseTickMax))*momentsPerTick, eventResume, h, 0)
 }
 
 func (s *simulation) resume(h *host) {
 	if !h.paused {
 		return
 	}
-	s.trace(h, "goes on")
+	s.trace(h, "resumes")
 	h.paused = false
 	s.pump(h)
 }
 
-func (s *simulation) anyBeliever() *host {
-	found := s.believers()
+func (s *simulation) randomPrimary() *host {
+	found := s.primaries()
 	if len(found) == 0 {
 		return nil
 	}

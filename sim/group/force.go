@@ -5,12 +5,12 @@ import (
 	"github.com/viewline/viewline/replication/vr/force"
 )
 
-// forcePermille is how many of a thousand groups that stay stopped are forced by an operator. It has its own random
-// stream.
+// forcePermille is the share of permanently unavailable groups that an operator forces to restart. The choice has its
+// own random stream.
 const forcePermille = 700
 
-// forceGroup is the operator's last resort for a group that stays stopped: all nodes are stopped, their disks are
-// examined, f+1 are marked to start from what they have, and all are started. It reports whether that was done.
+// forceGroup simulates the operator's last resort for an unavailable group: stop all nodes, examine their disks, mark
+// f+1 of them to start from their data, and start all nodes. It reports whether the group was forced.
 func (s *simulation) forceGroup() bool {
 	random := newStream(s.options.Seed, streamForce)
 	if !random.chance(forcePermille) {
@@ -25,13 +25,13 @@ func (s *simulation) forceGroup() bool {
 	plan := force.NewPlan(first, found, s.options.OmitForce)
 	s.trace(nil, "the operator forces: %+v", plan)
 	if !plan.Needed {
-		s.violated(claimStopped, "it stays stopped, and enough replicas are whole")
+		s.violated(claimStopped, "the group stays unavailable although enough replicas are intact")
 		return false
 	}
 	s.covered.count(EventForced)
 	s.countIf(s.firstWitness() != 0, EventForcedWithWitness)
 	s.countIf(plan.Discarded >= 0, EventForceDiscarded)
-	s.carryOut(&plan)
+	s.applyForcePlan(&plan)
 	s.startAll()
 	return true
 }
@@ -41,7 +41,7 @@ func (s *simulation) stopAll() {
 	for _, h := range s.hosts {
 		switch {
 		case !h.running():
-			h.incarnation++ // this cancels a scheduled restart
+			h.generation++ // this cancels a scheduled restart
 		case h.busy || h.paused:
 			s.crash(h, false)
 		default:
@@ -50,7 +50,7 @@ func (s *simulation) stopAll() {
 	}
 }
 
-// examine examines the disk of a stopped replica.
+// examine describes the disk of a stopped replica.
 func (s *simulation) examine(h *host) force.DiskState {
 	restored := h.disk.restored()
 	r := force.DiskState{
@@ -61,8 +61,8 @@ func (s *simulation) examine(h *host) force.DiskState {
 	return r
 }
 
-// carryOut writes the marks on the disks, and tells the checks what the force leaves.
-func (s *simulation) carryOut(plan *force.Plan) {
+// applyForcePlan writes the plan's marks to the disks and tells the checker which operations survive.
+func (s *simulation) applyForcePlan(plan *force.Plan) {
 	for i, h := range s.hosts {
 		mark, marked := plan.Mark(i)
 		if !marked {
@@ -70,11 +70,11 @@ func (s *simulation) carryOut(plan *force.Plan) {
 		}
 		if !mark.Starts {
 			h.disk.hardState = mark.HardState
-			h.disk.left = h.disk.clone(h.disk.left.entries)
+			h.disk.afterCrash = h.disk.clone(h.disk.afterCrash.entries)
 			continue
 		}
 		restored := h.disk.restored()
-		_, _ = h.disk.sound() // the damaged part is removed
+		_, _ = h.disk.readIntact() // the damaged part is removed
 		if mark.Nothing {
 			h.disk.checkpoint, restored.Entries = checkpoint{}, nil
 		}
@@ -83,16 +83,16 @@ func (s *simulation) carryOut(plan *force.Plan) {
 		if last, any := h.disk.last(); any {
 			h.disk.image.end = last
 		}
-		h.disk.left, h.disk.clean = h.disk.clone(h.disk.left.entries), true
+		h.disk.afterCrash, h.disk.clean = h.disk.clone(h.disk.afterCrash.entries), true
 		h.lossy, h.forced = false, true
 	}
-	s.checks.forced(plan, s.hosts[plan.Best])
+	s.checker.forced(plan, s.hosts[plan.Best])
 }
 
 // startAll heals everything, and starts every node again.
 func (s *simulation) startAll() {
 	s.network.healAll()
-	s.liveness = liveness{begun: true, since: s.now, core: s.hosts, committedAtStart: len(s.checks.committed), atRest: -1}
+	s.liveness = livenessPhase{begun: true, since: s.now, healed: s.hosts, committedAtStart: len(s.checker.committed), atRest: -1}
 	for _, h := range s.hosts {
 		if h.dead {
 			h.dead = false
@@ -102,10 +102,10 @@ func (s *simulation) startAll() {
 	}
 }
 
-// forced updates what the checks expect of a forced group: it continues from the best of the chosen logs. Committed
-// operations that are not in this log are lost, as the plan has announced. Nothing is lost that is on the disk of a
-// replica that starts from what it has.
-func (c *checks) forced(plan *force.Plan, best *host) {
+// forced updates the checker after a forced restart, in which the group continues from the best of the chosen logs.
+// Committed operations that are not in that log are lost, as the plan has announced. No operation may be lost that is
+// on the disk of a chosen replica.
+func (c *checker) forced(plan *force.Plan, best *host) {
 	kept := 0
 	for kept < len(c.committed) && best.disk.holds(core.OpNumber(kept+1), c.committed[kept].hash) {
 		kept++
@@ -116,7 +116,7 @@ func (c *checks) forced(plan *force.Plan, best *host) {
 		}
 		for op := len(c.committed); op > kept; op-- {
 			if h := c.s.hosts[at]; h.disk.holds(core.OpNumber(op), c.committed[op-1].hash) {
-				c.s.violated(claimForce, "r%d has %d, which was committed; the group goes on from r%d, with %d of what was committed", h.id, op, best.id, kept)
+				c.s.violated(claimForce, "r%d has %d, which was committed; the group continues from r%d with %d committed operations", h.id, op, best.id, kept)
 				return
 			}
 		}

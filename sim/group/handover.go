@@ -4,38 +4,38 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// handoverMixture is how often a primary is asked to hand its role over. It has its own random stream.
-type handoverMixture struct {
-	rate int // a tick
-	// Per thousand: anybody leave the choice to the primary (the others name a replica, which may be down or cut
-	// off), and cancelled are cancelled after up to cancelTickMax ticks.
-	anybody, cancelled int
-	cancelTickMax      int
-	// smooth is how many of a thousand seeds without the calm phase end with handovers in a working group.
-	smooth int
+// handoverProfile describes requests to hand over the primary role. It has its own random stream.
+type handoverProfile struct {
+	rate int // per tick
+	// Per thousand requests: anyTarget leave the choice to the primary (the others name a replica, which may be down or
+	// partitioned), and cancelled are cancelled after up to cancelTickMax ticks.
+	anyTarget, cancelled int
+	cancelTickMax        int
+	// finalPhase is the share, per thousand, of the seeds without a stability phase that end with a handoverPhase.
+	finalPhase int
 }
 
-func drawHandovers(seed uint64) handoverMixture {
+func drawHandovers(seed uint64) handoverProfile {
 	s := newStream(seed, streamHandover)
-	return handoverMixture{
-		rate: sometimes(&s, 3, 40), anybody: s.between(0, 600), cancelled: s.between(0, 200), cancelTickMax: s.between(1, 20),
-		smooth: 350,
+	return handoverProfile{
+		rate: sometimes(&s, 3, 40), anyTarget: s.between(0, 600), cancelled: s.between(0, 200), cancelTickMax: s.between(1, 20),
+		finalPhase: 350,
 	}
 }
 
-// strikeHandover sometimes asks a replica that believes to be primary for a handover.
-func (s *simulation) strikeHandover() {
-	rates, r := &s.mixture.handover, &s.handoverRandom
+// injectHandover sometimes asks a primary to hand over its role.
+func (s *simulation) injectHandover() {
+	rates, r := &s.profile.handover, &s.handoverRandom
 	if !r.chance(rates.rate) {
 		return
 	}
-	found := s.believers()
+	found := s.primaries()
 	if len(found) == 0 {
 		return
 	}
 	h := found[r.below(len(found))]
 	to := s.hosts[r.below(len(s.hosts))].id
-	if r.chance(rates.anybody) {
+	if r.chance(rates.anyTarget) {
 		to = 0
 	}
 	s.call(h, func() { s.handOver(h, to) })
@@ -44,10 +44,10 @@ func (s *simulation) strikeHandover() {
 	}
 }
 
-// handOver happens when the replica gets the request.
+// handOver runs when the replica receives the request.
 func (s *simulation) handOver(h *host, to core.ReplicaID) {
 	if err := h.replica.HandOver(to); err != nil {
-		s.trace(h, "refuses a handover to r%d: %v", to, err)
+		s.trace(h, "rejects a handover to r%d: %v", to, err)
 		s.covered.count(EventHandoverRefused)
 		return
 	}
@@ -56,7 +56,7 @@ func (s *simulation) handOver(h *host, to core.ReplicaID) {
 }
 
 // handoverEnded compares the result of a handover with the state of the replica.
-func (c *checks) handoverEnded(h *host, ended *core.Handover) {
+func (c *checker) handoverEnded(h *host, ended *core.Handover) {
 	c.s.trace(h, "ends its handover to r%d in view %d: %v", ended.To, ended.View, ended.Outcome)
 	switch ended.Outcome {
 	case core.HandoverDone:
@@ -75,9 +75,9 @@ func (c *checks) handoverEnded(h *host, ended *core.Handover) {
 	c.s.liveness.handover.ended(h, ended)
 }
 
-// smooth is the last phase, for some seeds: the role is handed over several times in a working group, while a client
-// proposes. Every proposal must get a definite outcome.
-type smooth struct {
+// handoverPhase is the last phase of some seeds. A healthy group hands over the primary role several times while a
+// client proposes operations. Every proposal must get a definite outcome.
+type handoverPhase struct {
 	begun bool
 	left  int // handovers
 	until instant
@@ -85,35 +85,35 @@ type smooth struct {
 }
 
 const (
-	smoothMax = 3
-	// smoothTimeouts bounds the duration of one handover, in longest time-outs, including failed attempts: with the
-	// smallest inboxes, even a healthy group loses messages.
-	smoothTimeouts = 30
+	handoversMax = 3
+	// handoverTimeouts bounds the duration of one handover, including failed attempts, in multiples of the longest
+	// timeout. With the smallest inboxes, even a healthy group loses messages.
+	handoverTimeouts = 30
 )
 
-// beginSmooth decides whether this seed has the phase. A quorum may have finished with a primary that is deaf and has
-// not noticed it yet: that is not a working group.
-func (s *simulation) beginSmooth() bool {
+// beginHandoverPhase starts the phase if this seed has it. It requires a stable primary: the liveness phase may have
+// ended with a primary that receives no messages and has not noticed it yet.
+func (s *simulation) beginHandoverPhase() bool {
 	if s.oneIsSlow() {
-		return false // it may be asked to become primary, and could not stay it
+		return false // the slow replica could be chosen as primary, and could not keep the role
 	}
-	if len(withState(s.liveness.core)) < 2 || s.unchallenged() == nil || !s.client.random.chance(s.mixture.handover.smooth) || s.checks.violation != nil {
+	if len(activeHosts(s.liveness.healed)) < 2 || s.stablePrimary() == nil || !s.client.random.chance(s.profile.handover.finalPhase) || s.checker.violation != nil {
 		return false
 	}
 	s.covered.count(EventSmooth)
-	s.liveness.handover = smooth{begun: true, left: s.client.random.between(1, smoothMax)}
-	s.trace(nil, "everything is finished; now the role goes round")
-	s.nextSmooth()
+	s.liveness.handover = handoverPhase{begun: true, left: s.client.random.between(1, handoversMax)}
+	s.trace(nil, "all work is finished; the handovers begin")
+	s.resetHandoverDeadline()
 	return true
 }
 
-func (s *simulation) nextSmooth() {
-	s.liveness.handover.until = s.now + instant(smoothTimeouts*s.mixture.limits.config.ViewChangeTicksMax)*momentsPerTick
+func (s *simulation) resetHandoverDeadline() {
+	s.liveness.handover.until = s.now + instant(handoverTimeouts*s.profile.limits.config.ViewChangeTicksMax)*momentsPerTick
 	s.liveness.handover.asked = nil
 }
 
-// ended handles the result of a handover in this phase. One that was given up is repeated.
-func (p *smooth) ended(h *host, ended *core.Handover) {
+// ended handles the result of a handover in this phase. An abandoned handover is retried.
+func (p *handoverPhase) ended(h *host, ended *core.Handover) {
 	if p.asked != h {
 		return
 	}
@@ -123,17 +123,17 @@ func (p *smooth) ended(h *host, ended *core.Handover) {
 	}
 }
 
-// goSmoothly requests the next handover once there is a primary, and ends the run after the last one.
-func (s *simulation) goSmoothly() {
+// continueHandovers requests the next handover once there is a primary, and ends the run after the last one.
+func (s *simulation) continueHandovers() {
 	p := &s.liveness.handover
 	if s.now > p.until {
-		s.violated(claimHandover, "not done in %d longest time-outs: %s", smoothTimeouts, s.situation())
+		s.violated(claimHandover, "not done in %d times the longest timeout: %s", handoverTimeouts, s.describeGroup())
 		return
 	}
 	if p.asked != nil {
 		return
 	}
-	for _, h := range s.liveness.core {
+	for _, h := range s.liveness.healed {
 		if !h.status.Leading || h.status.HandingOver {
 			continue
 		}
@@ -141,11 +141,11 @@ func (s *simulation) goSmoothly() {
 			s.liveness.done = len(h.proposals) == 0
 			return
 		}
-		to := s.liveness.core[s.client.random.below(len(s.liveness.core))].id
+		to := s.liveness.healed[s.client.random.below(len(s.liveness.healed))].id
 		if s.client.random.chance(300) || to == h.id || s.hosts[to-1].witness {
 			to = 0
 		}
-		s.nextSmooth()
+		s.resetHandoverDeadline()
 		p.asked = h
 		s.call(h, func() { s.handOver(h, to) })
 		return

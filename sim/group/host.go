@@ -7,7 +7,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-// host is one replica with its surroundings: driver, state machine, disk and clock. It makes no protocol decisions.
+// host is one replica with its environment: driver, state machine, disk and clock. It makes no protocol decisions.
 type host struct {
 	number int // from 0
 	id     core.ReplicaID
@@ -16,31 +16,33 @@ type host struct {
 	tickEvery instant
 	witness   bool // it has no state machine, in any incarnation
 
-	// lifeState belongs to the present incarnation, other to another one whose disk was not lost, and lives counts
-	// the incarnations after the first. copy is an old copy of its disk.
-	lifeState
-	other *lifeState
-	lives uint64
-	copy  *image
+	// The embedded state belongs to the current incarnation, and other to another one whose disk still exists.
+	// lastIncarnation is the highest incarnation so far. copy is an old copy of the disk.
+	incarnationState
+	other           *incarnationState
+	lastIncarnation uint64
+	copy            *image
 
-	// replica is nil while the process is down; dead: it stays down.
-	replica     *core.Replica
-	incarnation uint32
-	paused      bool
-	dead        bool
-	// gone: it has left, and was shut down.
-	gone bool
-	// forced: an operator made it start from what it had.
+	// replica is nil while the process is down, and dead means that it is never restarted. generation identifies the
+	// process; it increases whenever the process ends.
+	replica    *core.Replica
+	generation uint32
+	paused     bool
+	dead       bool
+	// decommissioned: the replica has left the group and was shut down.
+	decommissioned bool
+	// forced: an operator forced the replica to start from the data on its disk.
 	forced bool
-	// reconfigures is the index, from 1, of its own newest RECONFIGURATION among the pending ones.
-	reconfigures int
+	// pendingIndex is the 1-based index in checker.pending of this replica's latest RECONFIGURATION.
+	pendingIndex int
 	entered      core.EpochNumber // at the last call of coverEpoch
-	// For counting how it recovers: answered has a bit for each replica that answered its last question.
-	lastNonce        uint64
-	answered         uint64
-	asked, installed bool
-	machine          machine
-	// in has the messages that have arrived, and calls the calls that wait.
+	// The state of recovery, for coverage and checks. responders has a bit for each replica that responded to the
+	// latest RECOVERY.
+	lastNonce                 uint64
+	responders                uint64
+	requestedState, installed bool
+	machine                   machine
+	// in holds the messages that have arrived, and calls the queued method calls.
 	in    core.In
 	calls []func()
 	// busy: a Ready is being handled. crashStep is the step in it at which the process will die, or -1.
@@ -48,55 +50,56 @@ type host struct {
 	ready     core.Ready
 	crashStep Event
 	deferred  uint64 // Readies since the start
-	// creating and fetching: a checkpoint is being written or fetched. attempt is the shipment of the fetch's newest
-	// request.
+	// creating and fetching report that a checkpoint is being written or fetched. attempt is the index in
+	// simulation.transfers of the fetch's latest request.
 	creating, fetching bool
 	fetch              *transfer.Fetch
 	attempt            int
-	// holding decides which checkpoints are held for others; held has them by number.
+	// holding decides which checkpoints are retained for other replicas; held stores them by number.
 	holding transfer.HoldSet
-	held    map[uint64]*parcel
-	// proposals are the accepted ones without an outcome, reads the unanswered ones, with what they have to see.
+	held    map[uint64]*chunkedCheckpoint
+	// proposals are the accepted proposals without an outcome. reads maps each pending read to the op-number that it
+	// must observe.
 	proposals map[core.OpNumber]operation
 	reads     map[uint64]core.OpNumber
-	stale     map[uint64]staleAsked
+	stale     map[uint64]pendingStaleRead
 	// status is the last observed one; leading is what the replica last reported.
 	status  core.ReplicaStatus
 	leading bool
-	// claimed: its opinion about the primary of its view was compared with that of the others.
-	claimed bool
-	// led is the last view in which a client may believe this replica to be primary.
-	led core.ViewNumber
-	// clockRate is by how much its clock increases per moment, clockAhead what it showed in the first moment.
-	clockRate, clockAhead uint64
-	// clockStopped is what it showed at the last end of the process.
+	// primaryChecked: the primary that this replica assumes for its view has been compared with that of the others.
+	primaryChecked bool
+	// lastLedView is the last view in which this replica was the primary.
+	lastLedView core.ViewNumber
+	// clockRate is the increase of the host's clock per moment, and clockOffset its reading at moment 0.
+	clockRate, clockOffset uint64
+	// clockStopped is the reading of the clock when the process last ended.
 	clockStopped uint64
 	// sent is what this replica has sent to each other replica.
-	sent [hostsMax]sentBefore
+	sent [hostsMax]lastSent
 }
 
 func newHost(s *simulation, number int) *host {
 	random := streamReplica + uint64(number)
 	if number >= membersMax {
-		random = streamNewcomers + uint64(number)
+		random = streamLearners + uint64(number)
 	}
-	h := s.memory.newHost()
+	h := s.arena.newHost()
 	h.number, h.id, h.random = number, core.ReplicaID(number+1), newStream(s.options.Seed, random)
 	h.tickEvery, h.crashStep = momentsPerTick, -1
-	if s.mixture.fault.drift {
+	if s.profile.process.drift {
 		h.tickEvery = s.faultRandom.span(momentsPerTick-2, momentsPerTick+3)
 	}
-	h.clockRate, h.clockAhead = s.drawClock()
-	h.holding = transfer.NewHoldSet(s.mixture.chunks.behindMax, s.options.OmitTransfer)
-	h.disk.durability = s.mixture.durability
-	h.disk.inspect = func(b *core.Batch) { s.checks.aboutToChange(h, b) }
-	h.in.Stepped = func(m *core.Message, before core.ProtocolState, err error) { s.stepped(h, m, before, err) }
-	h.in.Calls = func() { s.takeCalls(h) }
+	h.clockRate, h.clockOffset = s.drawClock()
+	h.holding = transfer.NewHoldSet(s.profile.chunks.behindMax, s.options.OmitTransfer)
+	h.disk.durability = s.profile.durability
+	h.disk.inspect = func(b *core.Batch) { s.checker.beforeWrite(h, b) }
+	h.in.Stepped = func(m *core.Message, before core.ProtocolState, err error) { s.afterMessage(h, m, before, err) }
+	h.in.Calls = func() { s.runCalls(h) }
 	return h
 }
 
-// reached returns what this replica has applied or, without a state, what it knows to be committed.
-func (h *host) reached() core.OpNumber {
+// progress returns the last applied op-number or, for a witness, the commit-number.
+func (h *host) progress() core.OpNumber {
 	if h.witness {
 		return h.status.Commit
 	}
@@ -109,24 +112,24 @@ func (h *host) inMemory() bool { return h.disk.durability == core.DurabilityMemo
 
 // boot starts the process from its disk.
 func (s *simulation) boot(h *host) {
-	config := s.mixture.limits.config
+	config := s.profile.limits.config
 	config.Self, config.Rand, config.Omit = h.id, h.random.source.Uint64, s.options.Omit
-	config.Durability = s.mixture.durability
-	again := h.incarnation > 0
+	config.Durability = s.profile.durability
+	again := h.generation > 0
 	if again {
 		s.newClock(h)
 		s.wipe(h)
-		s.spoil(h)
-		s.putBack(h)
+		s.maybeDamageDisk(h)
+		s.maybeRollBack(h)
 	}
-	config.Incarnation, config.Witness, config.Forced = h.life, h.witness, h.forced
-	if config.DeferredMax = s.mixture.behind.most; config.DeferredMax == 0 {
+	config.Incarnation, config.Witness, config.Forced = h.incarnation, h.witness, h.forced
+	if config.DeferredMax = s.profile.behind.inFlightMax; config.DeferredMax == 0 {
 		config.DeferredMax = -1
 	}
 	s.leaseConfig(h, &config)
-	config.Members, config.Joining = h.told, h.joins
+	config.Members, config.Joining = h.initialMembers, h.joins
 	if !h.joins {
-		config.Members, config.FirstWitness = s.checks.epochs[0].members, s.firstWitness()
+		config.Members, config.FirstWitness = s.checker.epochs[0].members, s.firstWitness()
 	}
 	restored := h.disk.restored()
 	h.machine.restore(h.disk.checkpoint)
@@ -135,7 +138,7 @@ func (s *simulation) boot(h *host) {
 		s.violated(claimRuns, "r%d does not start: %v", h.id, err)
 		return
 	}
-	h.replica, h.status, h.claimed = replica, core.ReplicaStatus{}, false
+	h.replica, h.status, h.primaryChecked = replica, core.ReplicaStatus{}, false
 	h.deferred, h.in.Written = 0, 0
 	clear(h.proposals)
 	clear(h.reads)
@@ -145,8 +148,8 @@ func (s *simulation) boot(h *host) {
 	}
 	h.lossy = h.lossy && (h.replica.Status().Status == core.StatusRecovering || h.lacksItsEpoch())
 	h.disk.clean = false
-	s.trace(h, "started, incarnation %d", h.incarnation)
-	s.checks.restarted(h)
+	s.trace(h, "started, generation %d", h.generation)
+	s.checker.restarted(h)
 	s.pump(h)
 }
 
@@ -159,7 +162,7 @@ func (s *simulation) coverRestart(h *host) {
 		s.covered.count(EventRestartInViewChange)
 	}
 	s.coverRecovery(h)
-	if s.checks.primaryOf(epochOf(state.Membership), state.View) == h.id {
+	if s.checker.primaryOf(epochOf(state.Membership), state.View) == h.id {
 		s.covered.count(EventRestartOfPrimary)
 	}
 	if last, any := h.disk.last(); any && last < h.disk.checkpoint.meta.Op {
@@ -167,27 +170,27 @@ func (s *simulation) coverRestart(h *host) {
 	}
 }
 
-// mayLose reports whether the group must survive that a replica loses what a crash destroys: f replicas at a time. (A
-// group of one that has lost something can never start again.)
+// mayLose reports whether the group must survive this replica losing data in a crash, which at most f replicas may have
+// done at a time. A group of one that has lost data can never start again.
 func (s *simulation) mayLose(h *host) bool {
-	if s.mixture.durability == core.DurabilitySync || s.options.BeyondF && len(s.hosts) > 1 {
+	if s.profile.durability == core.DurabilitySync || s.options.BeyondF && len(s.hosts) > 1 {
 		return true
 	}
 	promised := h.disk.hardState.LastNormalView > 0
-	// A replica that has lost something has nothing more to lose until it enters another epoch. The entry into an
-	// epoch may be on its way to the disk, and survive a crash.
+	// A replica that has lost data has nothing more to lose until it enters another epoch. The write that enters the
+	// epoch may be in flight, and may survive a crash.
 	if epochOf(h.disk.hardState.Membership) <= h.lostIn && h.lossy {
 		return true
 	}
-	for _, group := range s.checks.groups() {
-		if group.has(h) && (promised || s.owes(&group, h)) && s.lossyOf(&group, h) >= (len(group.members)-1)/2 {
+	for _, group := range s.checker.groups() {
+		if group.has(h) && (promised || s.reliedOnAsLearner(&group, h)) && s.lossyOf(&group, h) >= (len(group.members)-1)/2 {
 			return false
 		}
 	}
 	return true
 }
 
-// lossyOf counts the replicas of a group, without one of them, that may lack operations that they acknowledged.
+// lossyOf counts the members of a group, except one, that may lack operations that they acknowledged.
 func (s *simulation) lossyOf(group *epochRecord, but *host) int {
 	count := 0
 	for _, h := range s.hosts {
@@ -198,26 +201,26 @@ func (s *simulation) lossyOf(group *epochRecord, but *host) int {
 	return count
 }
 
-// mayLack reports whether a replica is one of a group's f.
+// mayLack reports whether a replica counts as one of a group's f failures.
 func (s *simulation) mayLack(group *epochRecord, h *host) bool {
-	return (h.lossy || s.slowest(h)) && group.has(h) || group.lacks(h) || s.unbegun(group, h)
+	return (h.lossy || s.slowest(h)) && group.has(h) || group.lacks(h) || s.lostCatchUp(group, h)
 }
 
-// lossy counts those of the newest epoch.
-func (s *simulation) lossy() int { return s.lossyOf(s.checks.newest(), nil) }
+// lossy counts the members of the newest epoch that may lack operations that they acknowledged.
+func (s *simulation) lossy() int { return s.lossyOf(s.checker.newest(), nil) }
 
 // failuresMax is the paper's f for the newest epoch.
-func (s *simulation) failuresMax() int { return (len(s.checks.newest().members) - 1) / 2 }
+func (s *simulation) failuresMax() int { return (len(s.checker.newest().members) - 1) / 2 }
 
-// lacksItsEpoch reports whether this replica has left its group, and has lost the beginning of the epoch that removed
+// lacksItsEpoch reports whether this replica was removed from the group and has lost the RECONFIGURATION that removed
 // it.
 func (h *host) lacksItsEpoch() bool {
 	status := h.replica.Status()
 	return status.Status == core.StatusLeaving && status.Commit < h.replica.Membership().Op
 }
 
-// crash kills the process and, in a power cut, destroys everything that was not synced. It returns true if it did. If
-// the durability does not cover another crash, the process ends cleanly instead, if it can.
+// crash kills the process; a power failure also loses unsynced writes. If the durability mode does not tolerate another
+// crash, the process shuts down cleanly instead, if it can. crash reports whether the process has ended.
 func (s *simulation) crash(h *host, restart bool) bool {
 	if !s.mayLose(h) {
 		if h.busy || h.paused || h.replica.HasReady() {
@@ -229,7 +232,7 @@ func (s *simulation) crash(h *host, restart bool) bool {
 	}
 	unsynced := len(h.disk.unsynced)
 	survivors := unsynced
-	if s.mixture.disk.powerFails || s.mixture.durability != core.DurabilitySync {
+	if s.profile.disk.powerFails || s.profile.durability != core.DurabilitySync {
 		survivors = s.diskRandom.below(unsynced + 1)
 	}
 	if survivors < unsynced {
@@ -243,52 +246,53 @@ func (s *simulation) crash(h *host, restart bool) bool {
 	if h.disk.lossy() {
 		h.lossy, h.lostIn = true, epochOf(h.disk.hardState.Membership)
 	}
-	h.bereft = h.bereft || s.mixture.durability != core.DurabilitySync
+	h.mayHaveLostCatchUp = h.mayHaveLostCatchUp || s.profile.durability != core.DurabilitySync
 	if h.creating {
 		s.covered.count(EventCrashDuringCheckpoint)
 	}
 	if h.fetching {
 		s.covered.count(EventCrashDuringTransfer)
 	}
-	s.losePart(h, s.mixture.disk.powerFails || s.mixture.durability != core.DurabilitySync)
+	s.losePart(h, s.profile.disk.powerFails || s.profile.durability != core.DurabilitySync)
 	s.trace(h, "crash, %d of %d unsynced writes kept", survivors, unsynced)
-	s.goDown(h, restart)
+	s.endProcess(h, restart)
 	return true
 }
 
-// stop ends the process cleanly. A recovering replica lacks operations that it acknowledged, and sets no mark.
+// stop shuts the process down cleanly. A recovering replica lacks operations that it acknowledged, so it writes no
+// shutdown marker.
 func (s *simulation) stop(h *host, restart bool) {
 	s.covered.count(EventCleanStop)
 	s.trace(h, "stops cleanly")
 	if h.replica.Status().Status != core.StatusRecovering {
-		h.disk.end()
+		h.disk.shutDown()
 	}
 	s.losePart(h, false)
-	s.goDown(h, restart)
+	s.endProcess(h, restart)
 }
 
-// goDown is the common part of all ends of a process.
-func (s *simulation) goDown(h *host, restart bool) {
+// endProcess clears the volatile state of a host, and schedules a restart if requested.
+func (s *simulation) endProcess(h *host, restart bool) {
 	if h.fetch != nil {
 		s.stopServing(&s.transfers[h.attempt])
 		h.fetch = nil
 	}
-	h.holding = transfer.NewHoldSet(s.mixture.chunks.behindMax, s.options.OmitTransfer)
+	h.holding = transfer.NewHoldSet(s.profile.chunks.behindMax, s.options.OmitTransfer)
 	clear(h.held)
 	h.replica, h.calls, h.ready = nil, h.calls[:0], core.Ready{}
 	h.in.Messages, h.in.Ticked = h.in.Messages[:0], false
 	h.busy, h.paused, h.creating, h.fetching, h.leading = false, false, false, false, false
 	h.crashStep = -1
-	h.incarnation++
+	h.generation++
 	h.clockStopped = s.clock(h)
 	if restart {
-		down := s.faultRandom.span(0, instant(s.mixture.fault.downTickMax)*momentsPerTick)
+		down := s.faultRandom.span(0, instant(s.profile.process.downTickMax)*momentsPerTick)
 		s.after(down, eventRestart, h, 0)
 	}
 }
 
-// tick makes the host's clock tick. The clock does not wait for a busy or paused process; such a process finds one
-// tick when it continues, not all that it has missed.
+// tick advances the host's clock by a tick. A busy or paused process sees only one tick when it continues, however many
+// it has missed.
 func (s *simulation) tick(h *host) {
 	if !h.dead {
 		s.events.push(event{at: s.now + h.tickEvery, kind: eventTick, replica: h.number})
@@ -300,32 +304,32 @@ func (s *simulation) tick(h *host) {
 	s.pump(h)
 }
 
-// deliver delivers a message to its replica, if there is room.
+// deliver adds a message to its replica's inbox, unless that is full.
 func (s *simulation) deliver(slot int) {
 	arrived := s.network.take(slot)
 	h := s.hosts[arrived.message.To-1]
-	if h.running() && s.hasRoom(h) {
+	if h.running() && s.inboxHasSpace(h) {
 		h.in.Messages = append(h.in.Messages, arrived.message)
 	}
-	s.network.land(arrived)
-	s.arrived(h)
+	s.network.recycle(arrived)
+	s.onInput(h)
 }
 
-// call lets a host make a call of its replica's methods in its next turns.
+// call queues a method call for a later step of the replica's event loop.
 func (s *simulation) call(h *host, call func()) {
 	h.calls = append(h.calls, call)
-	s.arrived(h)
+	s.onInput(h)
 }
 
-func (s *simulation) hasRoom(h *host) bool {
-	full := len(h.in.Messages)+len(h.calls) >= s.mixture.limits.inboxMax
+func (s *simulation) inboxHasSpace(h *host) bool {
+	full := len(h.in.Messages)+len(h.calls) >= s.profile.limits.inboxMax
 	s.countIf(full, EventInboxOverflowed)
 	return !full
 }
 
-// arrived lets a host handle its inputs, or sometimes wait for more of them.
-func (s *simulation) arrived(h *host) {
-	if h.running() && !h.busy && s.faultRandom.chance(s.mixture.fault.gather) {
+// onInput lets a host process its inputs, or sometimes wait for more of them.
+func (s *simulation) onInput(h *host) {
+	if h.running() && !h.busy && s.faultRandom.chance(s.profile.process.gather) {
 		s.covered.count(EventInputsGathered)
 		return
 	}
@@ -338,28 +342,28 @@ const readiesMax = 1000
 // pump lets a host work until it waits for the disk or has nothing to do.
 func (s *simulation) pump(h *host) {
 	for range readiesMax {
-		if !h.running() || h.paused || h.busy || s.checks.violation != nil || !s.turn(h) {
+		if !h.running() || h.paused || h.busy || s.checker.violation != nil || !s.step(h) {
 			return
 		}
 	}
-	s.violated(claimProgress, "r%d: %d Readies without an end", h.id, readiesMax)
+	s.violated(claimProgress, "r%d: more than %d consecutive Readies", h.id, readiesMax)
 }
 
-// turn runs a turn of a replica, with some of the waiting messages, and begins to handle the Ready. It returns false
-// if there is nothing to do.
-func (s *simulation) turn(h *host) bool {
+// step runs one step of a replica's event loop with some of the queued inputs, and starts to handle the resulting
+// Ready. It returns false if there is nothing to do.
+func (s *simulation) step(h *host) bool {
 	in := core.In{Written: h.in.Written}
 	if !h.ready.More {
 		in, h.in.Ticked = h.in, false
-		in.Now, in.Messages = s.clock(h), in.Messages[:min(len(in.Messages), s.mixture.limits.inputsMax)]
+		in.Now, in.Messages = s.clock(h), in.Messages[:min(len(in.Messages), s.profile.limits.inputsMax)]
 	}
 	is := h.replica.Process(&in, &h.ready)
-	if !h.running() || s.checks.violation != nil {
+	if !h.running() || s.checker.violation != nil {
 		h.ready = core.Ready{}
-		return false // it died in between
+		return false // the process crashed during the step
 	}
 	h.in.Messages = h.in.Messages[:copy(h.in.Messages, h.in.Messages[len(in.Messages):])]
-	s.checks.observe(h)
+	s.checker.observe(h)
 	switch {
 	case is:
 		s.startReady(h)
@@ -369,19 +373,19 @@ func (s *simulation) turn(h *host) bool {
 	return is || h.in.Ticked || len(h.in.Messages)+len(h.calls) > 0
 }
 
-// takeCalls makes some of the waiting calls.
-func (s *simulation) takeCalls(h *host) {
-	count := min(len(h.calls), s.mixture.limits.inputsMax)
+// runCalls runs some of the queued calls.
+func (s *simulation) runCalls(h *host) {
+	count := min(len(h.calls), s.profile.limits.inputsMax)
 	for _, call := range h.calls[:count] {
-		if call(); !h.running() || s.checks.violation != nil {
+		if call(); !h.running() || s.checker.violation != nil {
 			return
 		}
 	}
 	h.calls = h.calls[:copy(h.calls, h.calls[count:])]
 }
 
-// stepped looks at what a message did; before is the replica's standing before it.
-func (s *simulation) stepped(h *host, m *core.Message, before core.ProtocolState, err error) {
+// afterMessage checks and counts the effect of a message. before is the replica's state before the message.
+func (s *simulation) afterMessage(h *host, m *core.Message, before core.ProtocolState, err error) {
 	s.hash = mix(s.hash, uint64(m.Kind)<<56^uint64(m.From)<<48^uint64(m.View)<<32^uint64(m.Op)<<16^uint64(m.Commit))
 	s.coverSlow(m)
 	now := h.replica.ProtocolState()
@@ -398,6 +402,6 @@ func (s *simulation) stepped(h *host, m *core.Message, before core.ProtocolState
 		return
 	}
 	if err != nil {
-		s.violated(claimRefused, "r%d refuses %s: %v", h.id, describe(m), err)
+		s.violated(claimRefused, "r%d rejects %s: %v", h.id, describe(m), err)
 	}
 }

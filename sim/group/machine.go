@@ -60,8 +60,8 @@ func (o operation) payload(filler int) []byte {
 	return payload
 }
 
-// span is a range of operations that are proposed together.
-type span struct{ first, last operation }
+// operationRange is a range of operations that are proposed together.
+type operationRange struct{ first, last operation }
 
 // operationID decodes a payload; 0 is not an operation.
 func operationID(payload []byte) operation {

@@ -2,18 +2,18 @@ package group
 
 import "github.com/viewline/viewline/replication/vr/core"
 
-// memory is what one run leaves to the next, to avoid new allocations for each seed.
-type memory struct {
+// arena holds the memory that one run passes to the next, to avoid allocations for each seed.
+type arena struct {
 	events    eventQueue
 	hosts     []*host
-	believers []*host
+	primaries []*host
 	payloads  [][]byte
 	bytes     slab[byte]
 	entries   slab[core.Entry] // of batches that are not synced
 }
 
 // reset takes back the memory of a run, and its hosts.
-func (m *memory) reset(hosts []*host) {
+func (m *arena) reset(hosts []*host) {
 	m.events.reset()
 	m.hosts = append(m.hosts, hosts...)
 	m.bytes.reset()
@@ -21,10 +21,10 @@ func (m *memory) reset(hosts []*host) {
 }
 
 // newHost returns an empty host, possibly one of an earlier run.
-func (m *memory) newHost() *host {
+func (m *arena) newHost() *host {
 	last := len(m.hosts) - 1
 	if last < 0 {
-		return &host{proposals: map[core.OpNumber]operation{}, reads: map[uint64]core.OpNumber{}, stale: map[uint64]staleAsked{}, held: map[uint64]*parcel{}}
+		return &host{proposals: map[core.OpNumber]operation{}, reads: map[uint64]core.OpNumber{}, stale: map[uint64]pendingStaleRead{}, held: map[uint64]*chunkedCheckpoint{}}
 	}
 	h := m.hosts[last]
 	m.hosts = m.hosts[:last]
@@ -32,27 +32,27 @@ func (m *memory) newHost() *host {
 	clear(h.reads)
 	clear(h.stale)
 	clear(h.held)
-	*h = host{proposals: h.proposals, reads: h.reads, stale: h.stale, held: h.held, calls: h.calls[:0], in: core.In{Messages: h.in.Messages[:0]}, lifeState: lifeState{disk: h.disk.emptied()}}
+	*h = host{proposals: h.proposals, reads: h.reads, stale: h.stale, held: h.held, calls: h.calls[:0], in: core.In{Messages: h.in.Messages[:0]}, incarnationState: incarnationState{disk: h.disk.emptied()}}
 	return h
 }
 
 // slab allocates slices that live as long as a run; the next run reuses the memory.
 type slab[T any] struct {
-	// room is the rest of the newest piece of memory; whole is that piece.
-	room, whole []T
+	// free is the unused part of block, the newest allocation.
+	free, block []T
 }
 
-// slabMin is the size of a slab's first piece.
+// slabMin is the size of a slab's first block.
 const slabMin = 1024
 
 // take returns a slice of this length with undefined content.
 func (s *slab[T]) take(count int) []T {
-	if count > len(s.room) {
-		s.whole = make([]T, max(slabMin, 2*len(s.whole), count))
-		s.room = s.whole
+	if count > len(s.free) {
+		s.block = make([]T, max(slabMin, 2*len(s.block), count))
+		s.free = s.block
 	}
-	taken := s.room[:count:count]
-	s.room = s.room[count:]
+	taken := s.free[:count:count]
+	s.free = s.free[count:]
 	return taken
 }
 
@@ -67,7 +67,7 @@ func (s *slab[T]) clone(values []T) []T {
 }
 
 // reset takes back all slices.
-func (s *slab[T]) reset() { s.room = s.whole }
+func (s *slab[T]) reset() { s.free = s.block }
 
 // cleared returns a slice of zero values, reusing another one's memory.
 func cleared[T any](old []T, count int) []T {

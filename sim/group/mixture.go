@@ -5,35 +5,34 @@ import "github.com/viewline/viewline/replication/vr/core"
 // membersMax is the largest group that is simulated.
 const membersMax = 7
 
-// mixture is what one seed has drawn: which faults are on, how often they happen, and how small the limits are. Rates
-// are per thousand; zero is off.
-type mixture struct {
-	members int
-	// durability is that of the replicas' disks.
+// faultProfile holds the parameters that a seed determines: which faults are enabled, how often they occur, and the
+// replicas' limits. Rates are per thousand; zero disables a fault.
+type faultProfile struct {
+	members    int
 	durability core.Durability
-	// safetyTicks is the duration of the faults.
+	// safetyTicks is the duration of the safety phase.
 	safetyTicks int
 
-	network  networkMixture
-	disk     diskMixture
-	fault    faultMixture
-	client   clientMixture
+	network  networkProfile
+	disk     diskProfile
+	process  processProfile
+	client   clientProfile
 	limits   limits
-	handover handoverMixture
-	damage   damageMixture
-	chunks   chunkMixture
-	slow     slowMixture
-	behind   behindMixture
-	leases   leaseMixture
-	stale    staleMixture
+	handover handoverProfile
+	damage   damageProfile
+	chunks   chunkProfile
+	slow     slowProfile
+	behind   writeBehindProfile
+	leases   leaseProfile
+	stale    staleProfile
 
-	reconfiguration reconfigurationMixture
-	wipes           wipeMixture
-	witnesses       witnessMixture
+	reconfiguration reconfigurationProfile
+	wipes           wipeProfile
+	witnesses       witnessProfile
 }
 
-// networkMixture describes faults of messages and links. Durations are in moments.
-type networkMixture struct {
+// networkProfile describes the faults of messages and links. Durations are in moments.
+type networkProfile struct {
 	loss, duplicate  int // of messages
 	delayMax         instant
 	tail             int // messages that take up to tailMax
@@ -41,8 +40,8 @@ type networkMixture struct {
 	clog             int // clogs that begin, per tick
 	partition        int // symmetric partitions that begin, per tick
 	oneWay           int // one-way partitions, per tick
-	isolatePrimary   int // partitions around a replica that believes to be primary, per tick
-	clogCapacity     int // messages that wait in a clogged link; more are lost
+	isolatePrimary   int // partitions that isolate a primary, per tick
+	clogCapacity     int // messages that a clogged link buffers; further ones are lost
 	partitionTickMax int
 	// starved are kinds of messages that are lost or delayed more often than all others.
 	starved     [core.KindNewCommitted + 1]bool
@@ -50,31 +49,31 @@ type networkMixture struct {
 	starvedLate int
 }
 
-// diskMixture describes the disk, and what a crash destroys.
-type diskMixture struct {
+// diskProfile describes disk latency and the effect of a crash.
+type diskProfile struct {
 	slow       int // writes that take up to slowMax
 	slowMax    instant
-	powerFails bool // a crash destroys what was not synced; otherwise only the process dies
+	powerFails bool // a crash loses unsynced writes; otherwise only the process dies
 	flush      int  // writes after which everything is synced in the background, with DurabilityAsync
 }
 
-// faultMixture describes faults of processes and clocks.
-type faultMixture struct {
+// processProfile describes the faults of processes and clocks.
+type processProfile struct {
 	crash        int // of a random replica, per tick
 	crashAll     int // of all at once, or of several, per tick
-	crashPrimary int // of a replica that believes to be primary, per tick
+	crashPrimary int // of a primary, per tick
 	crashAtStep  int // between two steps of a Ready, per Ready
 	downTickMax  int
 	pause        int // of a random replica, per tick
 	pauseTickMax int
 	drift        bool // clocks of different rates
-	stop         int  // clean ends of a random replica, per tick; not with DurabilitySync
-	gather       int  // inputs after which a replica takes more of them before it acts
+	stop         int  // clean shutdowns of a random replica, per tick; not with DurabilitySync
+	gather       int  // inputs after which a replica waits for more before it processes them
 	transferLoss int  // of checkpoint transfers
 }
 
-// clientMixture describes the client.
-type clientMixture struct {
+// clientProfile describes the client.
+type clientProfile struct {
 	everyTickMax int // between two requests
 	reads        int // requests that are reads
 	misdirected  int // requests to any replica, not to a primary
@@ -82,7 +81,7 @@ type clientMixture struct {
 	fillerMax    int // bytes that make an operation larger
 }
 
-// limits are the replicas' configuration: time-outs in ticks, and sizes.
+// limits are the replicas' timeouts, in ticks, and size limits.
 type limits struct {
 	config          core.Config
 	checkpointEvery core.OpNumber
@@ -90,23 +89,23 @@ type limits struct {
 	inputsMax       int // inputs that a replica takes before it handles a Ready
 }
 
-// groupSizes has each size as often as it should be drawn: three and five most often.
+// groupSizes lists the group sizes, repeated according to their weight.
 func groupSizes() []int {
 	return []int{1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7}
 }
 
-// drawMixture draws a seed's mixture. Each fault is on in about half of the seeds, so that faults that hide each
-// other also occur alone.
-func drawMixture(seed uint64) mixture {
-	s := newStream(seed, streamMixture)
+// drawProfile draws the fault profile of a seed. Each fault is enabled in about half of the seeds, so that faults that
+// mask each other also occur alone.
+func drawProfile(seed uint64) faultProfile {
+	s := newStream(seed, streamProfile)
 	sizes := groupSizes()
-	m := mixture{
+	m := faultProfile{
 		members:     sizes[s.below(len(sizes))],
 		safetyTicks: s.between(120, 420),
 		network:     drawNetwork(&s),
 		disk:        drawDisk(&s),
-		fault:       drawFaults(&s),
-		client: clientMixture{
+		process:     drawFaults(&s),
+		client: clientProfile{
 			everyTickMax: s.between(1, 12),
 			reads:        s.between(50, 400),
 			misdirected:  s.between(0, 100),
@@ -123,22 +122,22 @@ func drawMixture(seed uint64) mixture {
 	}
 	m.witnesses = drawWitnesses(seed, m.members)
 	drawStarved(&s, &m.network)
-	if stormy := s.chance(300); stormy {
-		m.storm(s.between(2, 4))
+	if intense := s.chance(300); intense {
+		m.intensify(s.between(2, 4))
 	}
 	return m
 }
 
-// drawStarved chooses, in half of the seeds, a few kinds of messages that rarely arrive. What a rule prevents often
-// happens only while some answer is missing.
-func drawStarved(s *stream, n *networkMixture) {
+// drawStarved chooses, in half of the seeds, a few kinds of messages that rarely arrive. Many bugs show only while some
+// response is missing.
+func drawStarved(s *stream, n *networkProfile) {
 	for range sometimes(s, 1, 3) {
 		n.starved[s.between(int(core.KindPrepare), int(core.KindProbeOK))] = true
 	}
 	n.starvedLoss, n.starvedLate = s.between(0, 900), s.between(0, 900)
 }
 
-// Choice is the durability of a run.
+// Choice selects the durability mode of a run.
 type Choice uint8
 
 // The choices. With ChoiceDrawn half of the seeds have DurabilitySync, a quarter DurabilityAsync and a quarter
@@ -152,9 +151,9 @@ const (
 	ChoiceLossy
 )
 
-// drawDurability draws the durability and everything about it. It has its own random stream, so that it does not
-// change the runs of seeds with DurabilitySync.
-func (m *mixture) drawDurability(seed uint64, choice Choice) {
+// drawDurability draws the durability mode and its faults. It has its own random stream, so that it does not change the
+// runs with DurabilitySync.
+func (m *faultProfile) drawDurability(seed uint64, choice Choice) {
 	s := newStream(seed, streamDurability)
 	drawn, which := s.chance(500), core.DurabilityAsync+core.Durability(s.below(2))
 	switch {
@@ -165,26 +164,26 @@ func (m *mixture) drawDurability(seed uint64, choice Choice) {
 	}
 	m.durability = which
 	m.disk.flush = s.between(0, 500)
-	m.fault.stop = sometimes(&s, 1, 10)
+	m.process.stop = sometimes(&s, 1, 10)
 	if s.chance(300) {
 		m.network.starved[s.between(int(core.KindRecovery), int(core.KindRecoveryResponse))] = true
 	}
 }
 
-// drawThrift makes the primaries of some seeds send everything to all backups at once.
-func (m *mixture) drawThrift(seed uint64) {
+// drawThrift disables thrifty replication in some seeds: their primaries send every entry to all backups at once.
+func (m *faultProfile) drawThrift(seed uint64) {
 	s := newStream(seed, streamThrift)
 	m.limits.config.AllAtOnce = s.chance(300)
 }
 
-// storm makes everything that leads to view changes more frequent, and shorter.
-func (m *mixture) storm(factor int) {
+// intensify makes the faults that cause view changes more frequent and shorter.
+func (m *faultProfile) intensify(factor int) {
 	for _, rate := range []*int{
-		&m.network.partition, &m.network.oneWay, &m.network.isolatePrimary, &m.fault.crash, &m.fault.crashPrimary, &m.fault.pause,
+		&m.network.partition, &m.network.oneWay, &m.network.isolatePrimary, &m.process.crash, &m.process.crashPrimary, &m.process.pause,
 	} {
 		*rate *= factor
 	}
-	for _, length := range []*int{&m.network.partitionTickMax, &m.fault.downTickMax, &m.fault.pauseTickMax} {
+	for _, length := range []*int{&m.network.partitionTickMax, &m.process.downTickMax, &m.process.pauseTickMax} {
 		*length = max(*length/factor, 2)
 	}
 }
@@ -198,8 +197,8 @@ func sometimes(s *stream, low, high int) int {
 	return rate
 }
 
-func drawNetwork(s *stream) networkMixture {
-	return networkMixture{
+func drawNetwork(s *stream) networkProfile {
+	return networkProfile{
 		loss:             sometimes(s, 1, 20) * s.between(1, 10),
 		duplicate:        sometimes(s, 10, 300),
 		delayMax:         momentsPerTick/2 + instant(sometimes(s, 1, 6*momentsPerTick)),
@@ -214,16 +213,16 @@ func drawNetwork(s *stream) networkMixture {
 	}
 }
 
-func drawDisk(s *stream) diskMixture {
-	return diskMixture{
+func drawDisk(s *stream) diskProfile {
+	return diskProfile{
 		slow:       sometimes(s, 10, 400),
 		slowMax:    s.span(1, 12) * momentsPerTick,
 		powerFails: s.chance(500),
 	}
 }
 
-func drawFaults(s *stream) faultMixture {
-	return faultMixture{
+func drawFaults(s *stream) processProfile {
+	return processProfile{
 		crash:        sometimes(s, 2, 30),
 		crashAll:     sometimes(s, 1, 6),
 		crashPrimary: sometimes(s, 1, 15),
@@ -239,7 +238,7 @@ func drawFaults(s *stream) faultMixture {
 
 func drawLimits(s *stream) limits {
 	heartbeat := s.between(1, 3)
-	// The slowest clock's heartbeat must come before the fastest clock's time-out.
+	// The slowest clock's heartbeat must come before the fastest clock's timeout.
 	shortest := 2*heartbeat + s.between(2, 8)
 	config := core.Config{
 		HeartbeatTicks:     heartbeat,

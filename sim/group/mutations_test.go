@@ -23,33 +23,32 @@ import (
 )
 
 var mutantSeedsFlag = flag.Uint64("mutant-seeds", 0,
-	"play so many seeds with each rule out, to the last one, instead of stopping at the first find")
+	"run this many seeds for each mutant, instead of stopping at the first violation")
 
-var mutantFlag = flag.String("mutant", "", "the beginning of the names of the rules to take out; all when empty")
+var mutantFlag = flag.String("mutant", "", "prefix of the names of the rules to disable; default all")
 
 // mutant is a core without one of its rules.
 type mutant struct {
 	name string
 	rule omit.Rule
-	// lossy: it is looked for in async and memory; the others in sync.
+	// lossy: search with DurabilityAsync and DurabilityMemory instead of DurabilitySync.
 	lossy bool
-	// leases: it is looked for in groups with leases; the others in those without.
+	// leases: search with leases, which are otherwise off.
 	leases bool
-	// stale: it is looked for in groups with stale reads, with leases or without; the others in those without.
+	// stale: search with stale reads, which are otherwise off, and with or without leases.
 	stale bool
-	// witness: it is looked for in groups of which some have a witness; the others in those without.
+	// witness: search with witnesses, which are otherwise off.
 	witness bool
-	// behind: it is looked for in groups whose primaries have their entries written behind them; the others in those without.
+	// behind: search with deferred writes, which are otherwise off.
 	behind bool
-	// directed names the test in the core that shows what the rule is for, where seeds do not reach it within
-	// the budget.
+	// directed names the core's test that detects the mutant, if random seeds do not within the budget.
 	directed string
-	// seed is where the ordinary run begins to look, for rules that few seeds miss: the first that noticed by outcomes alone
-	// when the table was last made. After most changes it still does.
+	// seed is where the default search starts, for mutants that few seeds detect. It was the first seed to detect the
+	// mutant by outcomes alone when the table was last updated, and after most changes it still is.
 	seed uint64
 }
 
-// mutants are all rules of the core, in its own order.
+// mutants lists all rules of the core, in the core's order.
 func mutants() []mutant {
 	return []mutant{
 		{name: "RulePrepareOKDurable", rule: core.RulePrepareOKDurable},
@@ -118,7 +117,6 @@ func mutants() []mutant {
 	}
 }
 
-// TestEveryRuleIsAMutant: a rule that is added to the core is added here.
 func TestEveryRuleIsAMutant(t *testing.T) {
 	parsed, err := parser.ParseFile(token.NewFileSet(), "../../replication/vr/core/rules.go", nil, 0)
 	require.NoError(t, err)
@@ -154,19 +152,19 @@ func testsOfTheCore(t *testing.T) string {
 	return text.String()
 }
 
-// sighting is what came of looking for a mutant.
-type sighting struct {
+// searchResult is the result of a search for a violation.
+type searchResult struct {
 	seeds, found uint64
-	// first is the lowest finding seed that was met, with the claim that it broke.
+	// first is the lowest failing seed that was run, and claim the invariant that it violated.
 	first uint64
 	claim string
 }
 
-// hunt plays so many seeds with a rule out, from that of the options on, to the last or to the first find.
-func hunt(options Options, count uint64, toTheLast bool) sighting {
-	var seen sighting
+// searchSeeds runs count seeds from options.Seed on. It stops at the first violation unless runAll is set.
+func searchSeeds(options Options, count uint64, runAll bool) searchResult {
+	var seen searchResult
 	failuresMax := 1
-	if toTheLast {
+	if runAll {
 		failuresMax = math.MaxInt
 	}
 	seeds.Range[Report]{
@@ -184,15 +182,15 @@ func hunt(options Options, count uint64, toTheLast bool) sighting {
 	return seen
 }
 
-// mutantSeedsMax is how many seeds a rule's absence may stay unnoticed in the ordinary run.
+// mutantSeedsMax is the number of seeds within which the default search must detect a mutant.
 const mutantSeedsMax = 3000
 
-// TestMutations takes each rule of the core out: seeds have to notice, both with every check and with those
-// alone that a user could make, or the table names the directed test that does.
+// TestMutations disables each rule of the core. Seeds must detect that, both with all checks and with only those that a
+// user could make, unless the table names a directed test.
 func TestMutations(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	count, toTheLast := uint64(mutantSeedsMax), *mutantSeedsFlag > 0
-	if toTheLast {
+	count, runAll := uint64(mutantSeedsMax), *mutantSeedsFlag > 0
+	if runAll {
 		count = *mutantSeedsFlag
 	}
 	var table strings.Builder
@@ -202,7 +200,7 @@ func TestMutations(t *testing.T) {
 		if !strings.HasPrefix(m.name, *mutantFlag) {
 			continue
 		}
-		if m.directed != "" && !toTheLast {
+		if m.directed != "" && !runAll {
 			fmt.Fprintf(rows, "%s\t\t\t\t\t%s\n", m.name, m.directed)
 			continue
 		}
@@ -222,22 +220,22 @@ func TestMutations(t *testing.T) {
 		if m.lossy {
 			options.Durability = ChoiceLossy
 		}
-		if !toTheLast {
+		if !runAll {
 			options.Seed = m.seed
 		}
-		whole := hunt(options, count, toTheLast)
+		allChecks := searchSeeds(options, count, runAll)
 		options.OutcomesOnly = true
-		outcome := hunt(options, count, toTheLast)
-		fmt.Fprintf(rows, "%s\t%s\t%s\t%s\t%s\t%s\n", m.name, whole, whole.claim, outcome, outcome.claim, m.directed)
-		if m.directed == "" && (whole.found == 0 || outcome.found == 0) {
-			t.Errorf("not noticed in %d seeds that %s is missing: every check %s, outcomes alone %s", count, m.name, whole, outcome)
+		outcome := searchSeeds(options, count, runAll)
+		fmt.Fprintf(rows, "%s\t%s\t%s\t%s\t%s\t%s\n", m.name, allChecks, allChecks.claim, outcome, outcome.claim, m.directed)
+		if m.directed == "" && (allChecks.found == 0 || outcome.found == 0) {
+			t.Errorf("%d seeds did not detect that %s is disabled: every check %s, outcomes alone %s", count, m.name, allChecks, outcome)
 		}
 	}
 	require.NoError(t, rows.Flush())
 	t.Log("\n" + table.String())
 }
 
-// without calms what other rules are about, so that the seeds of a rule stay what they were.
+// without disables the features that a rule does not concern, so that its recorded seed stays valid.
 func without(t *testing.T, names string) Calm {
 	t.Helper()
 	calm, err := ParseCalm(names)
@@ -245,8 +243,8 @@ func without(t *testing.T, names string) Calm {
 	return calm
 }
 
-// String tells how often, and where first.
-func (s sighting) String() string {
+// String reports how many seeds failed, and the first one.
+func (s searchResult) String() string {
 	if s.found == 0 {
 		return fmt.Sprintf("0 of %d", s.seeds)
 	}

@@ -6,77 +6,77 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// network carries messages between replicas, which are numbered from 0 here. It loses, repeats, delays and reorders
-// them, but never changes them.
+// network carries messages between replicas, which are numbered from 0 here. It drops, duplicates, delays and reorders
+// messages, but never corrupts them.
 type network struct {
-	mixture networkMixture
+	profile networkProfile
 	random  stream
 	members int
 	// blocked counts, for each link, the partitions that cut it: links[from*members+to].
 	blocked []int
 	// base is the minimum latency of each link; it is not a fault, and stays for the whole run.
 	base []instant
-	// clogged is the moment until which a link holds back its messages; waiting is how many it holds.
+	// clogged is the moment until which each link holds back its messages, and waiting the number that it holds.
 	clogged []instant
 	waiting []int
-	// messages are those in flight, each in a slot that its event names; free are reusable slots, landed reusable
-	// flights.
-	messages []*flight
+	// messages holds the messages in flight, each in the slot that its event names. free lists the unused slots, and
+	// spare the reusable envelopes.
+	messages []*envelope
 	free     []int
-	landed   []*flight
+	spare    []*envelope
 	entries  slab[core.Entry]
-	// partitions are the present ones; a healed one is empty, and its number may be reused.
+	// partitions lists the links of each active partition. A healed partition is nil, and its number may be reused.
 	partitions [][]int
 }
 
-// flight is one copy of a message in flight.
-type flight struct {
+// envelope is one copy of a message in flight.
+type envelope struct {
 	message core.Message
 	since   instant
 	held    bool // by a clogged link
 }
 
-// sent is one copy's arrival.
-type sent struct {
+// delivery is the scheduled arrival of an envelope.
+type delivery struct {
 	slot int
 	at   instant
 }
 
 // newNetwork makes a network, reusing the memory of an old one.
-func newNetwork(old *network, seed uint64, members int, mixture networkMixture) network {
+func newNetwork(old *network, seed uint64, members int, profile networkProfile) network {
 	links := members * members
 	for _, kept := range old.messages {
 		if kept != nil {
-			old.landed = append(old.landed, kept)
+			old.spare = append(old.spare, kept)
 		}
 	}
 	clear(old.messages)
 	old.entries.reset()
 	return network{
-		mixture: mixture, random: newStream(seed, streamNetwork), members: members,
+		profile: profile, random: newStream(seed, streamNetwork), members: members,
 		base: cleared(old.base, links), blocked: cleared(old.blocked, links), clogged: cleared(old.clogged, links), waiting: cleared(old.waiting, links),
-		messages: old.messages[:0], free: old.free[:0], landed: old.landed, entries: old.entries, partitions: old.partitions[:0],
+		messages: old.messages[:0], free: old.free[:0], spare: old.spare, entries: old.entries, partitions: old.partitions[:0],
 	}
 }
 
-// send decides the fate of a message: no arrival, one or two.
-func (n *network) send(now instant, from, to int, message *core.Message, covered *Coverage) (arrivals [2]sent, count int) {
+// send decides whether a message arrives never, once or twice, and when.
+func (n *network) send(now instant, from, to int, message *core.Message, covered *Coverage) (arrivals [2]delivery, count int) {
 	link := from*n.members + to
 	if n.blocked[link] > 0 {
 		covered.count(EventMessageBlocked)
 		return arrivals, 0
 	}
-	if n.random.chance(n.mixture.loss) {
+	if n.random.chance(n.profile.loss) {
 		covered.count(EventMessageLost)
 		return arrivals, 0
 	}
-	starved := n.mixture.starved[message.Kind]
-	if n.random.chance(n.mixture.starvedLoss) && starved {
+	starved := n.profile.starved[message.Kind]
+	if n.random.chance(n.profile.starvedLoss) && starved {
 		covered.count(EventMessageStarved)
 		return arrivals, 0
 	}
 	copies := 1
-	if n.random.chance(n.mixture.duplicate) {
+	if n.random.chance(n.profile.duplicate) {
 		covered.count(EventMessageDuplicated)
 		copies = 2
 	}
@@ -85,27 +85,27 @@ func (n *network) send(now instant, from, to int, message *core.Message, covered
 		if !ok {
 			continue
 		}
-		arrivals[count] = sent{slot: n.hold(message, now, held), at: at}
+		arrivals[count] = delivery{slot: n.hold(message, now, held), at: at}
 		count++
 	}
 	return arrivals, count
 }
 
-// arrival draws the arrival of one copy; not ok: it is lost in a clogged link.
+// arrival draws the arrival time of one copy. ok is false if a clogged link drops the copy.
 func (n *network) arrival(now instant, link int, starved bool, covered *Coverage) (at instant, held, ok bool) {
-	at = now + 1 + n.base[link] + n.random.span(0, n.mixture.delayMax)
-	late := n.mixture.tail
+	at = now + 1 + n.base[link] + n.random.span(0, n.profile.delayMax)
+	late := n.profile.tail
 	if starved {
-		late = max(late, n.mixture.starvedLate)
+		late = max(late, n.profile.starvedLate)
 	}
 	if n.random.chance(late) {
 		covered.count(EventMessageLate)
-		at += n.random.span(0, n.mixture.tailMax)
+		at += n.random.span(0, n.profile.tailMax)
 	}
 	if n.clogged[link] <= now {
 		return at, false, true
 	}
-	if n.waiting[link] >= n.mixture.clogCapacity {
+	if n.waiting[link] >= n.profile.clogCapacity {
 		covered.count(EventClogOverflowed)
 		return at, false, false
 	}
@@ -117,7 +117,7 @@ func (n *network) arrival(now instant, link int, starved bool, covered *Coverage
 // hold stores a copy that shares no slice with the sender, except payloads. Payloads must never be changed; the state
 // hashes would show it.
 func (n *network) hold(message *core.Message, now instant, held bool) int {
-	kept := n.newFlight()
+	kept := n.newEnvelope()
 	kept.message, kept.since, kept.held = *message, now, held
 	kept.message.Entries = n.entries.clone(message.Entries)
 	if last := len(n.free) - 1; last >= 0 {
@@ -130,18 +130,18 @@ func (n *network) hold(message *core.Message, now instant, held bool) int {
 	return len(n.messages) - 1
 }
 
-func (n *network) newFlight() *flight {
-	last := len(n.landed) - 1
+func (n *network) newEnvelope() *envelope {
+	last := len(n.spare) - 1
 	if last < 0 {
-		return new(flight)
+		return new(envelope)
 	}
-	kept := n.landed[last]
-	n.landed = n.landed[:last]
+	kept := n.spare[last]
+	n.spare = n.spare[:last]
 	return kept
 }
 
-// take removes a message that has arrived. The caller returns it with land afterwards.
-func (n *network) take(slot int) *flight {
+// take removes a message that has arrived. The caller must pass the envelope to recycle afterwards.
+func (n *network) take(slot int) *envelope {
 	kept := n.messages[slot]
 	if kept.held {
 		n.waiting[int(kept.message.From-1)*n.members+int(kept.message.To-1)]--
@@ -151,8 +151,8 @@ func (n *network) take(slot int) *flight {
 	return kept
 }
 
-// land takes back a flight whose message is no longer needed.
-func (n *network) land(f *flight) { n.landed = append(n.landed, f) }
+// recycle makes an envelope available for reuse.
+func (n *network) recycle(f *envelope) { n.spare = append(n.spare, f) }
 
 // clog holds back one link's messages until a moment.
 func (n *network) clog(from, to int, until instant) {
@@ -162,7 +162,7 @@ func (n *network) clog(from, to int, until instant) {
 
 // sentBefore reports whether a message sent before a moment is still in flight.
 func (n *network) sentBefore(moment instant) bool {
-	return slices.ContainsFunc(n.messages, func(f *flight) bool { return f != nil && f.since < moment })
+	return slices.ContainsFunc(n.messages, func(f *envelope) bool { return f != nil && f.since < moment })
 }
 
 func (n *network) isBlocked(from, to int) bool { return n.blocked[from*n.members+to] > 0 }
@@ -204,5 +204,5 @@ func (n *network) healAll() {
 	clear(n.blocked)
 	clear(n.clogged)
 	n.partitions = nil
-	n.mixture = networkMixture{delayMax: momentsPerTick / 2}
+	n.profile = networkProfile{delayMax: momentsPerTick / 2}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// play sends so many messages from the first replica to the second, one a moment, and returns when each copy
-// arrives, by its number.
-func play(n *network, covered *Coverage, count int) map[uint64][]instant {
+// sendMany sends count messages from the first replica to the second, one per moment. It returns the arrival times by
+// message number.
+func sendMany(n *network, covered *Coverage, count int) map[uint64][]instant {
 	arrived := map[uint64][]instant{}
 	for i := range count {
 		message := core.Message{Kind: core.KindPrepare, From: 1, To: 2, Nonce: uint64(i)}
@@ -25,9 +25,9 @@ func play(n *network, covered *Coverage, count int) map[uint64][]instant {
 }
 
 func TestNetworkWithoutFaultsDeliversEverythingOnce(t *testing.T) {
-	n := newNetwork(&network{}, 1, 3, networkMixture{delayMax: 4})
+	n := newNetwork(&network{}, 1, 3, networkProfile{delayMax: 4})
 	var covered Coverage
-	arrived := play(&n, &covered, 1000)
+	arrived := sendMany(&n, &covered, 1000)
 	require.Len(t, arrived, 1000)
 	for number, at := range arrived {
 		require.Len(t, at, 1)
@@ -38,9 +38,9 @@ func TestNetworkWithoutFaultsDeliversEverythingOnce(t *testing.T) {
 }
 
 func TestNetworkLosesDuplicatesDelaysAndReorders(t *testing.T) {
-	n := newNetwork(&network{}, 2, 3, networkMixture{loss: 200, duplicate: 300, delayMax: 20, tail: 50, tailMax: 500})
+	n := newNetwork(&network{}, 2, 3, networkProfile{loss: 200, duplicate: 300, delayMax: 20, tail: 50, tailMax: 500})
 	var covered Coverage
-	arrived := play(&n, &covered, 10_000)
+	arrived := sendMany(&n, &covered, 10_000)
 	copies, late, overtaken, latest := 0, 0, 0, instant(0)
 	for i := range uint64(10_000) {
 		copies += len(arrived[i])
@@ -62,7 +62,7 @@ func TestNetworkLosesDuplicatesDelaysAndReorders(t *testing.T) {
 }
 
 func TestPartitionsCutTheirLinksUntilAllAreHealed(t *testing.T) {
-	n := newNetwork(&network{}, 3, 3, networkMixture{delayMax: 1})
+	n := newNetwork(&network{}, 3, 3, networkProfile{delayMax: 1})
 	var covered Coverage
 	passes := func(from, to int) bool {
 		_, count := n.send(0, from, to, &core.Message{From: core.ReplicaID(from + 1), To: core.ReplicaID(to + 1)}, &covered)
@@ -84,7 +84,7 @@ func TestPartitionsCutTheirLinksUntilAllAreHealed(t *testing.T) {
 }
 
 func TestCloggedLinkHoldsAFewMessagesBack(t *testing.T) {
-	n := newNetwork(&network{}, 4, 2, networkMixture{delayMax: 1, clogCapacity: 3})
+	n := newNetwork(&network{}, 4, 2, networkProfile{delayMax: 1, clogCapacity: 3})
 	n.clog(0, 1, 100)
 	var covered Coverage
 	var slots []int
@@ -104,7 +104,7 @@ func TestCloggedLinkHoldsAFewMessagesBack(t *testing.T) {
 }
 
 func TestMessagesShareNoSliceWithTheirSender(t *testing.T) {
-	n := newNetwork(&network{}, 5, 2, networkMixture{duplicate: 1000})
+	n := newNetwork(&network{}, 5, 2, networkProfile{duplicate: 1000})
 	var covered Coverage
 	entries := []core.Entry{{Op: 1, Hash: 7}}
 	arrivals, count := n.send(0, 0, 1, &core.Message{From: 1, To: 2, Entries: entries}, &covered)

@@ -6,20 +6,21 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// oldCopies is a fault: once in a run, a replica's disk is replaced with an old copy, and no operator notices. Unlike
-// after wipe, the replica starts with its old incarnation. The protocol cannot survive that in the way it survives
-// crashes. The question is whether a replica reports it before something is lost.
-type oldCopies struct {
+// diskRollback is the fault of Options.OldCopies: once in a run, a replica's disk is replaced with an old copy. Unlike
+// after wipe, the replica keeps its incarnation. The protocol cannot mask this fault; the run shows whether a replica
+// detects it before data is lost.
+type diskRollback struct {
 	random stream
 	copies [hostsMax]*image
-	// victim is the replica that was given the copy; nil: none yet. stopped is the failure with which the run ended.
+	// victim is the replica whose disk was rolled back, if any. stopped is the error with which a replica detected
+	// that.
 	victim  *host
 	stopped error
 }
 
-// copyDisk sometimes copies the disk of a replica, once for each.
-func (s *simulation) copyDisk() {
-	o := &s.oldCopies
+// copyDiskForRollback sometimes copies the disk of a replica, once for each.
+func (s *simulation) copyDiskForRollback() {
+	o := &s.rollback
 	if !s.options.OldCopies || !o.random.chance(50) {
 		return
 	}
@@ -29,22 +30,23 @@ func (s *simulation) copyDisk() {
 	}
 }
 
-// putBack replaces the disk of a restarting replica with its old copy, if other replicas may remember more.
-func (s *simulation) putBack(h *host) {
-	o := &s.oldCopies
+// maybeRollBack replaces the disk of a restarting replica with its old copy, if the group is large enough for other
+// replicas to detect it.
+func (s *simulation) maybeRollBack(h *host) {
+	o := &s.rollback
 	if !s.options.OldCopies || len(s.hosts) < 3 || o.victim != nil || o.copies[h.number] == nil || !o.random.chance(500) {
 		return
 	}
 	o.victim = h
 	old := o.copies[h.number]
-	s.trace(h, "is given an old copy of its disk, with %d on it in place of %d", old.durableTo(), h.disk.durableTo())
+	s.trace(h, "has its disk rolled back to op-number %d from %d", old.durableTo(), h.disk.durableTo())
 	h.disk.image, h.disk.unsynced = old.clone(nil), nil
 }
 
-// speaksUp ends the run when a replica reports the fault. A replica without an old copy has forgotten nothing, and
-// must not stop.
-func (s *simulation) speaksUp(h *host, failure error) bool {
-	o := &s.oldCopies
+// detectsRollback reports whether a replica's failure is a detection of the rollback, and if so ends the run. Only the
+// victim may report that it has forgotten something.
+func (s *simulation) detectsRollback(h *host, failure error) bool {
+	o := &s.rollback
 	forgotten, replaced := errors.Is(failure, core.ErrForgotten), errors.Is(failure, core.ErrReplaced)
 	if o.victim == nil || !forgotten && !replaced || forgotten && h != o.victim {
 		return false
@@ -53,12 +55,12 @@ func (s *simulation) speaksUp(h *host, failure error) bool {
 	return true
 }
 
-// spokenUp reports whether the run is over because a replica has reported the fault, perhaps just now.
-func (s *simulation) spokenUp() bool {
+// rollbackDetected reports whether a replica has detected the rollback, possibly in the current step.
+func (s *simulation) rollbackDetected() bool {
 	for _, h := range s.hosts {
 		if s.options.OldCopies && h.running() && h.replica.Failure() != nil {
-			s.speaksUp(h, h.replica.Failure())
+			s.detectsRollback(h, h.replica.Failure())
 		}
 	}
-	return s.oldCopies.stopped != nil
+	return s.rollback.stopped != nil
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// Replicas' disks are replaced with old copies, and no operator notices. Members that remember what such a replica
-// told them keep it out. In a few groups no running member had been told, and something may be lost. No other replica
-// ever mistakes its own disk for an old copy. Without the rule every one of them takes part.
+// Disks are rolled back without a new incarnation. Members that remember the replica's acknowledgements keep it out. In
+// a few groups no running member has seen one, and data may be lost. No other replica ever reports its own disk as
+// rolled back. Without the rule, every rolled-back replica takes part.
 func TestOldCopiesOfDisks(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	play := func(omitted omit.Set) (forgotten, replaced, lost int) {
-		var player Player
+	run := func(omitted omit.Set) (forgotten, replaced, lost int) {
+		var runner Runner
 		for seed := range uint64(600) {
-			report := player.Run(Options{
+			report := runner.Run(Options{
 				Seed: seed + 1, Omit: omitted, OldCopies: true, OutcomesOnly: true, Durability: ChoiceSync, Leases: LeasesOff,
 				Calm: without(t, "damage,reconfiguration,stale,witnesses,behind"),
 			})
@@ -35,9 +35,9 @@ func TestOldCopiesOfDisks(t *testing.T) {
 		}
 		return forgotten, replaced, lost
 	}
-	forgotten, replaced, lost := play(0)
+	forgotten, replaced, lost := run(0)
 	t.Logf("%d were kept out, %d times the newer history stopped, %d lost something before that", forgotten, replaced, lost)
-	without, more, worse := play(omit.Of(core.RuleReminded))
+	without, more, worse := run(omit.Of(core.RuleReminded))
 	t.Logf("without the rule: %d, %d and %d", without, more, worse)
 	require.Zero(t, without)
 	require.Greater(t, forgotten, 10*(replaced+lost))

@@ -6,15 +6,15 @@ import (
 	"github.com/viewline/viewline/sim/internal/seeds"
 )
 
-// Play describes which seeds to run.
-type Play struct {
-	// Options are those of every seed, except Seed and Trace.
+// Batch describes a range of seeds to run.
+type Batch struct {
+	// Options apply to every seed. Their Seed and Trace are ignored.
 	Options Options
-	// Start is the first seed, Count how many.
+	// Start is the first seed, and Count the number of seeds.
 	Start, Count uint64
-	// FailuresMax ends the run after this many failed seeds; 0: 5.
+	// FailuresMax is the number of failed seeds after which the batch stops; default 5.
 	FailuresMax int
-	// Progress is called after every ProgressEvery seeds, from one goroutine at a time; nil: never.
+	// Progress, if not nil, is called after every ProgressEvery seeds, never concurrently.
 	Progress      func(totals *Totals)
 	ProgressEvery uint64
 }
@@ -24,8 +24,8 @@ type Totals struct {
 	Seeds, Committed, ViewChanges, Events uint64
 	HealTicksMax                          int
 	Coverage                              Coverage
-	// Failures are the reports of seeds with a violation. TwoWays lists the seeds whose second run differed from the
-	// first.
+	// Failures are the reports of the seeds with a violation. TwoWays lists the nondeterministic seeds, whose second
+	// run differed from the first.
 	Failures []Report
 	TwoWays  []uint64
 }
@@ -49,7 +49,7 @@ func (t *Totals) add(report *Report) {
 const repeatEvery = 100
 
 // Run runs the seeds on all cores until all are done, enough have failed, or the context ends.
-func (p Play) Run(ctx context.Context) *Totals {
+func (p Batch) Run(ctx context.Context) *Totals {
 	var totals Totals
 	seeds.Range[Report]{
 		Start: p.Start, Count: p.Count, RepeatEvery: repeatEvery, FailuresMax: p.FailuresMax, NewWorker: p.Options.newWorker,
@@ -68,10 +68,10 @@ func (p Play) Run(ctx context.Context) *Totals {
 
 // newWorker returns a worker for seeds.Range that runs each seed with these options, without a trace.
 func (o Options) newWorker() (run func(uint64) (Report, uint64), release func()) {
-	var player Player
+	var runner Runner
 	return func(seed uint64) (Report, uint64) {
 		o.Seed, o.Trace = seed, nil
-		report := player.Run(o)
+		report := runner.Run(o)
 		return report, report.EventHash
 	}, func() {}
 }

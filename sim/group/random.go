@@ -7,7 +7,7 @@ import (
 
 // The random streams of one seed. Replicas draw from streamReplica and the numbers after it.
 const (
-	streamMixture uint64 = iota + 1
+	streamProfile uint64 = iota + 1
 	streamNetwork
 	streamDisk
 	streamFaults
@@ -22,7 +22,7 @@ const (
 	streamLeases     uint64 = 1 << 34
 	// The streams of reconfigurations, and of the replicas beyond the largest first group.
 	streamReconfiguration uint64 = 1 << 35
-	streamNewcomers       uint64 = 1 << 36
+	streamLearners        uint64 = 1 << 36
 	streamWipes           uint64 = 1 << 37
 	streamWitnesses       uint64 = 1 << 38
 	streamChunks          uint64 = 1 << 38

@@ -11,18 +11,18 @@ import (
 func (s *simulation) startReady(h *host) {
 	h.busy = true
 	if h.ready.Empty() {
-		s.violated(claimReady, "r%d has a Ready that is empty", h.id)
+		s.violated(claimReady, "r%d has an empty Ready", h.id)
 	}
 	for i := range h.ready.StaleReads {
-		s.answerStale(h, &h.ready.StaleReads[i])
+		s.checkStaleRead(h, &h.ready.StaleReads[i])
 	}
 	h.crashStep = -1
-	rate := s.mixture.fault.crashAtStep
+	rate := s.profile.process.crashAtStep
 	if h.ready.FetchCheckpoint != nil {
 		rate *= 25 // these are rare
 	}
-	if h.ready.MustSync && s.mixture.durability != core.DurabilitySync {
-		rate *= 10 // a promise that no other replica has heard of, by a replica that has to recover
+	if h.ready.MustSync && s.profile.durability != core.DurabilitySync {
+		rate *= 10 // loses a promise that no other replica has seen, and the replica must then recover
 	}
 	if s.faultRandom.chance(rate) {
 		h.crashStep = Event(s.faultRandom.between(int(EventCrashBeforeReady), int(EventCrashBeforeAdvance)))
@@ -32,7 +32,7 @@ func (s *simulation) startReady(h *host) {
 		before, among = EventCrashBeforeLateSends, EventCrashAmongLateSends
 	}
 	switch {
-	case s.crashes(h, before), !s.sendAll(h, among), writes && s.crashes(h, EventCrashBeforeWrite):
+	case s.crashAt(h, before), !s.sendAll(h, among), writes && s.crashAt(h, EventCrashBeforeWrite):
 	case writes:
 		s.write(h, h.ready.Batch())
 	default:
@@ -40,11 +40,11 @@ func (s *simulation) startReady(h *host) {
 	}
 }
 
-// write gives the batch to the disk; finishReady continues when the disk is done.
+// write passes a batch to the disk. finishReady continues when the write completes.
 func (s *simulation) write(h *host, b core.Batch) {
-	b.Entries = s.memory.entries.clone(b.Entries)
+	b.Entries = s.arena.entries.clone(b.Entries)
 	h.disk.write(b)
-	if s.mixture.durability == core.DurabilityAsync && s.diskRandom.chance(s.mixture.disk.flush) {
+	if s.profile.durability == core.DurabilityAsync && s.diskRandom.chance(s.profile.disk.flush) {
 		_ = h.disk.sync() // in the background; finishReady reports a failure
 	}
 	if s.tracing() {
@@ -54,9 +54,9 @@ func (s *simulation) write(h *host, b core.Batch) {
 	if h.ready.MustSync && !h.ready.Deferrable {
 		latency = s.diskRandom.span(0, 2)
 	}
-	if !h.ready.Deferrable && s.diskRandom.chance(s.mixture.disk.slow) {
+	if !h.ready.Deferrable && s.diskRandom.chance(s.profile.disk.slow) {
 		s.covered.count(EventSlowWrite)
-		latency = s.diskRandom.span(1, s.mixture.disk.slowMax)
+		latency = s.diskRandom.span(1, s.profile.disk.slowMax)
 	}
 	if latency == 0 {
 		s.finishReady(h)
@@ -65,10 +65,10 @@ func (s *simulation) write(h *host, b core.Batch) {
 	s.after(latency, eventDiskDone, h, 0)
 }
 
-// finishReady handles the rest of a Ready, after the disk's answer.
+// finishReady handles the rest of a Ready after the write has completed.
 func (s *simulation) finishReady(h *host) {
 	if h.ready.MustSync && !h.ready.Deferrable {
-		if s.crashes(h, EventCrashBeforeSync) {
+		if s.crashAt(h, EventCrashBeforeSync) {
 			return
 		}
 		_ = h.disk.sync()
@@ -77,7 +77,7 @@ func (s *simulation) finishReady(h *host) {
 		s.violated(claimDisk, "r%d: %v", h.id, err)
 	}
 	if h.ready.FetchCheckpoint != nil {
-		if s.crashes(h, EventCrashBeforeFetch) {
+		if s.crashAt(h, EventCrashBeforeFetch) {
 			return
 		}
 		if h.witness {
@@ -87,16 +87,16 @@ func (s *simulation) finishReady(h *host) {
 		}
 	}
 	if len(h.ready.Committed) > 0 {
-		if s.crashes(h, EventCrashBeforeApply) {
+		if s.crashAt(h, EventCrashBeforeApply) {
 			return
 		}
 		s.apply(h, h.ready.Committed)
 	}
-	if s.crashes(h, EventCrashBeforeAnswer) {
+	if s.crashAt(h, EventCrashBeforeAnswer) {
 		return
 	}
-	s.answer(h)
-	if s.crashes(h, EventCrashBeforeAdvance) || s.checks.violation != nil {
+	s.reportResults(h)
+	if s.crashAt(h, EventCrashBeforeAdvance) || s.checker.violation != nil {
 		return
 	}
 	if h.ready.Deferrable {
@@ -106,8 +106,8 @@ func (s *simulation) finishReady(h *host) {
 	s.recovered(h)
 }
 
-// crashes kills the process at this step if that was drawn.
-func (s *simulation) crashes(h *host, step Event) bool {
+// crashAt crashes the process if this is the step that was drawn, and reports whether it did.
+func (s *simulation) crashAt(h *host, step Event) bool {
 	if h.crashStep != step || !s.mayLose(h) {
 		return false
 	}
@@ -127,13 +127,13 @@ func (s *simulation) sendAll(h *host, among Event) bool {
 	for i := range count {
 		s.send(h, &h.ready.Messages[i].Message)
 	}
-	return !dies || !s.crashes(h, among)
+	return !dies || !s.crashAt(h, among)
 }
 
 func (s *simulation) send(h *host, m *core.Message) {
-	s.checks.sent(h, m)
+	s.checker.sent(h, m)
 	s.coverSent(h, m)
-	if s.checks.violation != nil {
+	if s.checker.violation != nil {
 		return
 	}
 	arrivals, count := s.network.send(s.now, h.number, int(m.To-1), m, &s.covered)
@@ -154,11 +154,11 @@ func (s *simulation) send(h *host, m *core.Message) {
 func (s *simulation) apply(h *host, entries []core.Entry) {
 	for i := range entries {
 		entry := &entries[i]
-		if !s.checks.applies(h, entry) {
+		if !s.checker.applies(h, entry) {
 			return
 		}
 		h.machine.apply(entry)
-		s.checks.applied(h, entry)
+		s.checker.applied(h, entry)
 		if s.tracing() {
 			s.trace(h, "applies %d/v%d, operation %d", entry.Op, entry.View, operationID(entry.Payload))
 		}
@@ -169,8 +169,8 @@ func (s *simulation) apply(h *host, entries []core.Entry) {
 	s.createCheckpoint(h)
 }
 
-// acknowledge tells the client the result of its operation, if this replica proposed it and still follows it. A
-// dropped proposal is never reported as committed, so an entry at the op-number of a remaining proposal is that
+// acknowledge returns the result of an operation to the client, if this replica proposed it and has not dropped it. A
+// dropped proposal is never reported as committed, so the entry at the op-number of a remaining proposal must be that
 // proposal.
 func (s *simulation) acknowledge(h *host, entry *core.Entry) {
 	proposed, ours := h.proposals[entry.Op]
@@ -178,19 +178,19 @@ func (s *simulation) acknowledge(h *host, entry *core.Entry) {
 		return
 	}
 	delete(h.proposals, entry.Op)
-	s.checks.acknowledged(h, proposed, entry)
+	s.checker.acknowledged(h, proposed, entry)
 }
 
-// answer is the sixth step of a Ready.
-func (s *simulation) answer(h *host) {
+// reportResults handles the results in a Ready: reads, dropped proposals, and changes of role and membership.
+func (s *simulation) reportResults(h *host) {
 	for _, read := range h.ready.Reads {
 		floor, asked := h.reads[read.Token]
 		if !asked {
-			s.violated(claimReads, "r%d answers read %d, which does not wait", h.id, read.Token)
+			s.violated(claimReads, "r%d completes read %d, which is not pending", h.id, read.Token)
 			return
 		}
 		delete(h.reads, read.Token)
-		s.checks.answered(h, read, floor)
+		s.checker.answered(h, read, floor)
 	}
 	for _, dropped := range h.ready.Dropped {
 		for op := dropped.First; op <= dropped.Last; op++ {
@@ -199,21 +199,21 @@ func (s *simulation) answer(h *host) {
 				delete(h.proposals, op)
 			}
 		}
-		if s.liveness.handover.begun && slices.Contains(s.liveness.core, h) {
+		if s.liveness.handover.begun && slices.Contains(s.liveness.healed, h) {
 			s.violated(claimHandover, "r%d drops its proposals %d to %d", h.id, dropped.First, dropped.Last)
 		}
 	}
 	if leadership := h.ready.Leadership; leadership != nil {
 		s.trace(h, "leading %v in view %d", leadership.Leading, leadership.View)
-		s.checks.leadership(h, leadership)
+		s.checker.leadership(h, leadership)
 	}
 	if h.ready.Reconfiguration != nil {
-		s.checks.reconfigurationEnded(h, h.ready.Reconfiguration)
+		s.checker.reconfigurationEnded(h, h.ready.Reconfiguration)
 	}
 	if h.ready.Membership != nil {
 		s.coverEpoch(h, h.ready.Membership)
 	}
 	if h.ready.Handover != nil {
-		s.checks.handoverEnded(h, h.ready.Handover)
+		s.checker.handoverEnded(h, h.ready.Handover)
 	}
 }

@@ -11,32 +11,32 @@ import (
 // hostsMax is the maximum number of replicas in a run: the first members, and all that ever join.
 const hostsMax = 16
 
-// reconfigurationMixture is how often the members change. It has its own random stream.
-type reconfigurationMixture struct {
+// reconfigurationProfile describes membership changes. It has its own random stream.
+type reconfigurationProfile struct {
 	rate int // requested changes, per tick
 	join int // new replicas that start, per tick
-	// Per thousand: dry are dry runs, odd are random and usually invalid, removePrimary remove the replica that is
-	// asked.
-	dry, odd, removePrimary int
-	joiningMax              int // joining replicas at one time
-	leave                   int // per thousand, per tick: replicas that have left are shut down
+	// Per thousand requests: dry are dry runs, arbitrary have random and usually invalid members, and removePrimary
+	// remove the replica that receives the request.
+	dry, arbitrary, removePrimary int
+	joiningMax                    int // joining replicas at one time
+	leave                         int // per thousand, per tick: replicas that have left are shut down
 }
 
-func drawReconfigurations(seed uint64) reconfigurationMixture {
+func drawReconfigurations(seed uint64) reconfigurationProfile {
 	s := newStream(seed, streamReconfiguration)
-	m := reconfigurationMixture{
-		rate: sometimes(&s, 10, 120), join: s.between(10, 120), dry: s.between(0, 200), odd: s.between(0, 200),
+	m := reconfigurationProfile{
+		rate: sometimes(&s, 10, 120), join: s.between(10, 120), dry: s.between(0, 200), arbitrary: s.between(0, 200),
 		removePrimary: s.between(0, 500), joiningMax: s.between(1, 4), leave: s.between(20, 500),
 	}
 	if m.rate == 0 {
-		return reconfigurationMixture{}
+		return reconfigurationProfile{}
 	}
 	return m
 }
 
-// strikeMembers starts new replicas, requests changes of the members, and shuts down replicas that have left.
-func (s *simulation) strikeMembers() {
-	rates, r := &s.mixture.reconfiguration, &s.reconfigurationRandom
+// injectMembershipChanges starts new replicas, requests changes of the members, and shuts down replicas that have left.
+func (s *simulation) injectMembershipChanges() {
+	rates, r := &s.profile.reconfiguration, &s.reconfigurationRandom
 	if rates.rate == 0 {
 		return
 	}
@@ -45,26 +45,26 @@ func (s *simulation) strikeMembers() {
 			if h.busy {
 				continue // the change that removed it is not finished
 			}
-			if h.other != nil && s.checks.newest().lacks(h) {
+			if h.other != nil && s.checker.newest().lacks(h) {
 				s.stop(h, true) // the group needs another incarnation of it
 				continue
 			}
 			s.covered.count(EventLeftShutDown)
-			s.trace(h, "is shut down for good")
-			h.dead, h.gone = true, true
-			s.goDown(h, false)
+			s.trace(h, "is decommissioned")
+			h.dead, h.decommissioned = true, true
+			s.endProcess(h, false)
 		}
 	}
 	if r.chance(rates.join) {
-		s.joinOne()
+		s.startLearner()
 	}
 	if r.chance(rates.rate) {
-		s.askReconfiguration()
+		s.requestReconfiguration()
 	}
 }
 
-// joining returns the joining replicas that run.
-func (s *simulation) joining() []*host {
+// learners returns the running replicas that are not members yet.
+func (s *simulation) learners() []*host {
 	var found []*host
 	for _, h := range s.hosts {
 		if h.running() && h.status.Status == core.StatusTransitioning {
@@ -74,54 +74,54 @@ func (s *simulation) joining() []*host {
 	return found
 }
 
-// joinOne starts a new replica on an empty host, with the next id. It is given the members of some epoch.
-func (s *simulation) joinOne() {
+// startLearner starts a new replica with the next ID on an empty host. It is given the members of some epoch.
+func (s *simulation) startLearner() {
 	r := &s.reconfigurationRandom
-	if len(s.hosts) >= hostsMax || len(s.joining()) >= s.mixture.reconfiguration.joiningMax {
+	if len(s.hosts) >= hostsMax || len(s.learners()) >= s.profile.reconfiguration.joiningMax {
 		return
 	}
-	tells := s.hosts[r.below(len(s.hosts))]
-	if !tells.running() || tells.status.Status == core.StatusTransitioning {
+	source := s.hosts[r.below(len(s.hosts))]
+	if !source.running() || source.status.Status == core.StatusTransitioning {
 		return
 	}
 	h := newHost(s, len(s.hosts))
-	h.told, h.joins = slices.Clone(tells.status.Members), true
-	h.witness = s.witnessRandom.chance(s.mixture.witnesses.join)
+	h.initialMembers, h.joins = slices.Clone(source.status.Members), true
+	h.witness = s.witnessRandom.chance(s.profile.witnesses.join)
 	s.hosts = append(s.hosts, h)
 	s.covered.count(EventNewcomer)
 	s.boot(h)
 	s.events.push(event{at: s.now + r.span(1, h.tickEvery), kind: eventTick, replica: h.number})
 }
 
-// askReconfiguration asks a replica that believes to be primary for other members.
-func (s *simulation) askReconfiguration() {
-	rates, r := &s.mixture.reconfiguration, &s.reconfigurationRandom
-	found := s.believers()
+// requestReconfiguration sends a membership change to a primary.
+func (s *simulation) requestReconfiguration() {
+	rates, r := &s.profile.reconfiguration, &s.reconfigurationRandom
+	found := s.primaries()
 	if len(found) == 0 {
 		return
 	}
 	h := found[r.below(len(found))]
-	ids, come, odd := s.drawMembers(h)
+	ids, joining, arbitrary := s.drawMembers(h)
 	if len(ids) == 0 {
 		return
 	}
 	slices.Sort(ids)
-	if ids = slices.Compact(ids); !odd {
-		ids = s.trim(ids, come)
+	if ids = slices.Compact(ids); !arbitrary {
+		ids = s.trim(ids, joining)
 	}
 	if len(ids) == 0 {
 		return
 	}
-	members := s.livesOf(h, ids, come, odd)
+	members := s.withIncarnations(h, ids, joining, arbitrary)
 	dry := r.chance(rates.dry)
 	s.call(h, func() { s.reconfigure(h, members, dry) })
 }
 
 // drawMembers draws the next members: some leave, some join, some come back with a later incarnation, or sometimes
 // everything is random.
-func (s *simulation) drawMembers(h *host) (ids, newcomers []core.ReplicaID, odd bool) {
-	rates, r := &s.mixture.reconfiguration, &s.reconfigurationRandom
-	if r.chance(rates.odd) {
+func (s *simulation) drawMembers(h *host) (ids, learners []core.ReplicaID, arbitrary bool) {
+	rates, r := &s.profile.reconfiguration, &s.reconfigurationRandom
+	if r.chance(rates.arbitrary) {
 		for _, other := range s.hosts {
 			if r.chance(500) {
 				ids = append(ids, other.id)
@@ -129,16 +129,16 @@ func (s *simulation) drawMembers(h *host) (ids, newcomers []core.ReplicaID, odd 
 		}
 		return ids, nil, true
 	}
-	if back := s.comeBack(h); len(back) > 0 {
+	if back := s.returningMembers(h); len(back) > 0 {
 		return append(slices.Clone(h.status.Members), back...), back, false
 	}
 	before := h.status.Members
-	leave, come := r.below(len(before)+1), r.below(len(s.joining())+1)
+	leave, joining := r.below(len(before)+1), r.below(len(s.learners())+1)
 	switch r.below(4) {
 	case 0:
 		leave = 0
 	case 1:
-		come = 0
+		joining = 0
 	case 2:
 		leave = min(leave, 1)
 	}
@@ -150,17 +150,17 @@ func (s *simulation) drawMembers(h *host) (ids, newcomers []core.ReplicaID, odd 
 		}
 		ids = slices.Delete(ids, at, at+1)
 	}
-	for _, newcomer := range s.joining()[:come] {
-		if len(ids) < membersMax || slices.Contains(ids, newcomer.id) {
-			ids, newcomers = append(ids, newcomer.id), append(newcomers, newcomer.id)
+	for _, learner := range s.learners()[:joining] {
+		if len(ids) < membersMax || slices.Contains(ids, learner.id) {
+			ids, learners = append(ids, learner.id), append(learners, learner.id)
 		}
 	}
-	return ids, newcomers, false
+	return ids, learners, false
 }
 
-// reconfigure happens when the replica gets the request.
+// reconfigure runs when the replica receives the request.
 func (s *simulation) reconfigure(h *host, members []core.Member, dry bool) {
-	if s.liveness.begun || s.hopeless(members) {
+	if s.liveness.begun || s.lacksQuorum(members) {
 		return // the required replicas of a change are already determined
 	}
 	before := h.status.Members
@@ -177,26 +177,26 @@ func (s *simulation) reconfigure(h *host, members []core.Member, dry bool) {
 	case errors.Is(err, core.ErrQuorum):
 		s.covered.count(EventNextQuorumMissing)
 	case err != nil:
-		s.violated(claimRuns, "an error that no reconfiguration has: %v", err)
+		s.violated(claimRuns, "unexpected error from Reconfigure: %v", err)
 	case dry:
 		s.covered.count(EventReconfigurationDry)
 	default:
 		s.coverChange(h, before, members)
 		for i := range members {
 			if other := s.hosts[members[i].ID-1]; other.running() && other.status.Op >= h.status.Checkpoint.Op {
-				other.bereft = false // it is ready
+				other.mayHaveLostCatchUp = false // it is ready
 			}
 		}
 		op := h.replica.Status().Op
 		meta, _ := h.replica.MetaAt(op)
-		s.checks.pending = append(s.checks.pending, pendingEpoch{epoch: h.status.Epoch + 1, op: op, hash: meta.Hash, members: idsOf(members), lives: lives(members)})
-		h.reconfigures = len(s.checks.pending)
+		s.checker.pending = append(s.checker.pending, pendingEpoch{epoch: h.status.Epoch + 1, op: op, hash: meta.Hash, members: idsOf(members), incarnations: incarnationsOf(members)})
+		h.pendingIndex = len(s.checker.pending)
 	}
 }
 
 func errorOrNone(err error) string {
 	if err == nil {
-		return "taken"
+		return "accepted"
 	}
 	return err.Error()
 }
@@ -222,7 +222,7 @@ func (s *simulation) coverChange(h *host, before []core.ReplicaID, after []core.
 	came := len(after) - stays
 	s.countIf(left == 0 && came > 0, EventGrow)
 	s.countIf(came == 0 && left > 0, EventShrink)
-	s.countIf(s.checks.newest().raised(after) > 0, EventLifeRaised)
+	s.countIf(s.checker.newest().raised(after) > 0, EventLifeRaised)
 	s.countIf(came > 0 && left > 0, EventReplace)
 	s.countIf(stays == 0, EventReplaceAll)
 	s.countIf(removed, EventPrimaryRemoved)
@@ -231,24 +231,25 @@ func (s *simulation) coverChange(h *host, before []core.ReplicaID, after []core.
 
 // epochRecord is an epoch that has begun: a first replica has applied its RECONFIGURATION.
 type epochRecord struct {
-	epoch   core.EpochNumber
-	op      core.OpNumber
-	members []core.ReplicaID
-	lives   []uint64 // of the members, in order
-	record  core.EncodedMembership
+	epoch        core.EpochNumber
+	op           core.OpNumber
+	members      []core.ReplicaID
+	incarnations []uint64 // of the members, in order
+	record       core.EncodedMembership
 }
 
 func (e *epochRecord) quorum() int { return len(e.members)/2 + 1 }
 
-// pendingEpoch is a proposed RECONFIGURATION. over: it certainly never happens. done: it certainly has happened.
+// pendingEpoch is a proposed RECONFIGURATION. over means that it was reported as never happening, and done that it was
+// reported as committed.
 type pendingEpoch struct {
-	epoch   core.EpochNumber
-	op      core.OpNumber
-	hash    core.Hash
-	members []core.ReplicaID
-	lives   []uint64
-	over    bool
-	done    bool
+	epoch        core.EpochNumber
+	op           core.OpNumber
+	hash         core.Hash
+	members      []core.ReplicaID
+	incarnations []uint64
+	over         bool
+	done         bool
 }
 
 // recordOf returns the encoded membership that a RECONFIGURATION creates.
@@ -272,7 +273,7 @@ func epochOf(record core.EncodedMembership) core.EpochNumber {
 }
 
 // epochAt returns the epoch of an op-number; a RECONFIGURATION is the last entry of its own epoch.
-func (c *checks) epochAt(op core.OpNumber) *epochRecord {
+func (c *checker) epochAt(op core.OpNumber) *epochRecord {
 	at := len(c.epochs) - 1
 	for c.epochs[at].op >= op && at > 0 {
 		at--
@@ -281,10 +282,10 @@ func (c *checks) epochAt(op core.OpNumber) *epochRecord {
 }
 
 // newest returns the last epoch that has begun.
-func (c *checks) newest() *epochRecord { return &c.epochs[len(c.epochs)-1] }
+func (c *checker) newest() *epochRecord { return &c.epochs[len(c.epochs)-1] }
 
 // begins checks a RECONFIGURATION when it is first applied.
-func (c *checks) begins(h *host, entry *core.Entry) {
+func (c *checker) begins(h *host, entry *core.Entry) {
 	m, err := recordOf(entry).Decode()
 	before := c.newest()
 	if err != nil || m.Epoch != before.epoch+1 || entry.Op <= before.op || !slices.Equal(m.Previous, before.members) {
@@ -298,22 +299,22 @@ func (c *checks) begins(h *host, entry *core.Entry) {
 	}
 	for i := range c.pending {
 		if p := &c.pending[i]; p.op == entry.Op && (p.over && p.hash == entry.Hash || p.done && p.hash != entry.Hash) {
-			c.s.violated(claimEpochs, "epoch %d begins at %d, where one was said to be overtaken, or another done", m.Epoch, entry.Op)
+			c.s.violated(claimEpochs, "epoch %d begins at %d, but it was reported as superseded, or another one as done", m.Epoch, entry.Op)
 		}
 	}
 	for _, member := range m.Members {
-		if at := slices.Index(before.members, member.ID); at >= 0 && before.lives[at] > member.Incarnation || c.s.hosts[member.ID-1].lives < member.Incarnation {
-			c.s.violated(claimLives, "epoch %d has r%d in life %d, after %v in lives %v", m.Epoch, member.ID, member.Incarnation, before.members, before.lives)
+		if at := slices.Index(before.members, member.ID); at >= 0 && before.incarnations[at] > member.Incarnation || c.s.hosts[member.ID-1].lastIncarnation < member.Incarnation {
+			c.s.violated(claimIncarnation, "epoch %d has r%d in incarnation %d, after members %v with incarnations %v", m.Epoch, member.ID, member.Incarnation, before.members, before.incarnations)
 		}
 	}
 	c.s.covered.count(EventEpoch)
-	c.epochs = append(c.epochs, epochRecord{epoch: m.Epoch, op: entry.Op, members: m.IDs(), lives: lives(m.Members), record: recordOf(entry)})
+	c.epochs = append(c.epochs, epochRecord{epoch: m.Epoch, op: entry.Op, members: m.IDs(), incarnations: incarnationsOf(m.Members), record: recordOf(entry)})
 }
 
 // reconfigurationEnded checks what a replica reports about its own proposal.
-func (c *checks) reconfigurationEnded(h *host, ended *core.Reconfiguration) {
+func (c *checker) reconfigurationEnded(h *host, ended *core.Reconfiguration) {
 	c.s.trace(h, "its reconfiguration into epoch %d is %v", ended.Epoch, ended.Outcome)
-	p := &c.pending[h.reconfigures-1]
+	p := &c.pending[h.pendingIndex-1]
 	committed := int(p.op) <= len(c.committed) && c.committed[p.op-1].hash == p.hash
 	switch ended.Outcome {
 	case core.ReconfigurationDone:
@@ -333,7 +334,7 @@ func (c *checks) reconfigurationEnded(h *host, ended *core.Reconfiguration) {
 }
 
 // started reports whether a quorum of the newest epoch has entered it durably.
-func (c *checks) started() bool {
+func (c *checker) started() bool {
 	newest, count := c.newest(), 0
 	for _, h := range c.s.hosts {
 		if newest.has(h) && epochOf(h.disk.promised().Membership) >= newest.epoch {
@@ -345,14 +346,14 @@ func (c *checks) started() bool {
 
 // groups returns the memberships that need a quorum for the group to continue: the newest, the previous one while it
 // may be needed, and all that may still begin.
-func (c *checks) groups() []epochRecord {
+func (c *checker) groups() []epochRecord {
 	groups := []epochRecord{*c.newest()}
 	if len(c.epochs) > 1 && !c.started() {
 		groups = append(groups, c.epochs[len(c.epochs)-2])
 	}
 	for _, p := range c.pending {
 		if int(p.op) > len(c.committed) && !p.over && p.epoch > c.newest().epoch {
-			groups = append(groups, epochRecord{epoch: p.epoch, members: p.members, lives: p.lives})
+			groups = append(groups, epochRecord{epoch: p.epoch, members: p.members, incarnations: p.incarnations})
 		}
 	}
 	return groups
@@ -371,7 +372,7 @@ func (s *simulation) coverEntry(h *host, before, now core.ProtocolState, kind co
 		return
 	}
 	s.countIf(before.Status == core.StatusTransitioning && now.Status == core.StatusNormal, EventEnteredAsNewcomer)
-	s.countIf(before.Status == core.StatusTransitioning && now.Status == core.StatusNormal && h.life > 0, EventEnteredInLaterLife)
+	s.countIf(before.Status == core.StatusTransitioning && now.Status == core.StatusNormal && h.incarnation > 0, EventEnteredInLaterLife)
 	s.countIf(before.Status == core.StatusTransitioning && now.Status == core.StatusNormal && h.witness, EventEnteredAsWitness)
 	s.countIf(before.Status == core.StatusRecovering, EventEnteredRecovering)
 	switch kind {

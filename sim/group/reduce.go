@@ -8,75 +8,75 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// Calm is a set of troubles that a seed drew and that a run leaves out, to find out which of them a failure needs.
+// Calm is a set of faults to disable in a run, to find out which of them a failure depends on.
 type Calm uint64
 
-// calming is one element of the set.
-type calming struct {
+// faultSwitch disables one kind of fault. Its index is its bit in a Calm.
+type faultSwitch struct {
 	name  string
-	apply func(*mixture)
+	apply func(*faultProfile)
 }
 
-// calmings lists all elements; leaving out the first ones makes a schedule easiest to read.
-func calmings() []calming {
-	return []calming{
-		{"drift", func(m *mixture) { m.fault.drift = false }},
-		{"starved", func(m *mixture) { m.network.starved = [len(m.network.starved)]bool{} }},
-		{"tail", func(m *mixture) { m.network.tail = 0 }},
-		{"delay", func(m *mixture) { m.network.delayMax = momentsPerTick / 2 }},
-		{"duplicate", func(m *mixture) { m.network.duplicate = 0 }},
-		{"loss", func(m *mixture) { m.network.loss = 0 }},
-		{"clog", func(m *mixture) { m.network.clog = 0 }},
-		{"one-way", func(m *mixture) { m.network.oneWay = 0 }},
-		{"partition", func(m *mixture) { m.network.partition = 0 }},
-		{"isolate", func(m *mixture) { m.network.isolatePrimary = 0 }},
-		{"slow-disk", func(m *mixture) { m.disk.slow = 0 }},
-		{"power", func(m *mixture) { m.disk.powerFails = false }},
-		{"pause", func(m *mixture) { m.fault.pause = 0 }},
-		{"stop", func(m *mixture) { m.fault.stop = 0 }},
-		{"crash-all", func(m *mixture) { m.fault.crashAll = 0 }},
-		{"crash-primary", func(m *mixture) { m.fault.crashPrimary = 0 }},
-		{"crash-at-step", func(m *mixture) { m.fault.crashAtStep = 0 }},
-		{"crash", func(m *mixture) { m.fault.crash = 0 }},
-		{"handover", func(m *mixture) { m.handover = handoverMixture{} }},
-		{"freeze", func(m *mixture) { m.leases.frozen = 0 }},
-		{"stale", func(m *mixture) { m.stale = staleMixture{} }},
-		{"reconfiguration", func(m *mixture) { m.reconfiguration = reconfigurationMixture{} }},
-		{"wipes", func(m *mixture) { m.wipes = wipeMixture{} }},
-		{"witnesses", func(m *mixture) { m.witnesses = witnessMixture{} }},
-		{"damage", func(m *mixture) { m.damage = damageMixture{} }},
-		{"gather", func(m *mixture) { m.fault.gather = 0 }},
-		{"transfer-loss", func(m *mixture) { m.fault.transferLoss = 0 }},
-		{"slow", func(m *mixture) { m.slow = slowMixture{} }},
-		{"chunks", func(m *mixture) { m.chunks = oneStep() }},
-		{"reads", func(m *mixture) { m.client.reads = 0 }},
-		{"misdirected", func(m *mixture) { m.client.misdirected = 0 }},
-		{"filler", func(m *mixture) { m.client.fillerMax = 0 }},
-		{"batches", func(m *mixture) { m.client.batchMax = 1 }},
-		{"behind", func(m *mixture) { m.behind = behindMixture{} }},
-		{"thrift", func(m *mixture) { m.limits.config.AllAtOnce = true }},
-		{"checkpoints", func(m *mixture) { m.limits.checkpointEvery = core.OpNumber(1 << 40) }},
+// faultSwitches lists all switches. Disabling the first ones simplifies a trace the most.
+func faultSwitches() []faultSwitch {
+	return []faultSwitch{
+		{"drift", func(m *faultProfile) { m.process.drift = false }},
+		{"starved", func(m *faultProfile) { m.network.starved = [len(m.network.starved)]bool{} }},
+		{"tail", func(m *faultProfile) { m.network.tail = 0 }},
+		{"delay", func(m *faultProfile) { m.network.delayMax = momentsPerTick / 2 }},
+		{"duplicate", func(m *faultProfile) { m.network.duplicate = 0 }},
+		{"loss", func(m *faultProfile) { m.network.loss = 0 }},
+		{"clog", func(m *faultProfile) { m.network.clog = 0 }},
+		{"one-way", func(m *faultProfile) { m.network.oneWay = 0 }},
+		{"partition", func(m *faultProfile) { m.network.partition = 0 }},
+		{"isolate", func(m *faultProfile) { m.network.isolatePrimary = 0 }},
+		{"slow-disk", func(m *faultProfile) { m.disk.slow = 0 }},
+		{"power", func(m *faultProfile) { m.disk.powerFails = false }},
+		{"pause", func(m *faultProfile) { m.process.pause = 0 }},
+		{"stop", func(m *faultProfile) { m.process.stop = 0 }},
+		{"crash-all", func(m *faultProfile) { m.process.crashAll = 0 }},
+		{"crash-primary", func(m *faultProfile) { m.process.crashPrimary = 0 }},
+		{"crash-at-step", func(m *faultProfile) { m.process.crashAtStep = 0 }},
+		{"crash", func(m *faultProfile) { m.process.crash = 0 }},
+		{"handover", func(m *faultProfile) { m.handover = handoverProfile{} }},
+		{"freeze", func(m *faultProfile) { m.leases.frozen = 0 }},
+		{"stale", func(m *faultProfile) { m.stale = staleProfile{} }},
+		{"reconfiguration", func(m *faultProfile) { m.reconfiguration = reconfigurationProfile{} }},
+		{"wipes", func(m *faultProfile) { m.wipes = wipeProfile{} }},
+		{"witnesses", func(m *faultProfile) { m.witnesses = witnessProfile{} }},
+		{"damage", func(m *faultProfile) { m.damage = damageProfile{} }},
+		{"gather", func(m *faultProfile) { m.process.gather = 0 }},
+		{"transfer-loss", func(m *faultProfile) { m.process.transferLoss = 0 }},
+		{"slow", func(m *faultProfile) { m.slow = slowProfile{} }},
+		{"chunks", func(m *faultProfile) { m.chunks = unchunked() }},
+		{"reads", func(m *faultProfile) { m.client.reads = 0 }},
+		{"misdirected", func(m *faultProfile) { m.client.misdirected = 0 }},
+		{"filler", func(m *faultProfile) { m.client.fillerMax = 0 }},
+		{"batches", func(m *faultProfile) { m.client.batchMax = 1 }},
+		{"behind", func(m *faultProfile) { m.behind = writeBehindProfile{} }},
+		{"thrift", func(m *faultProfile) { m.limits.config.AllAtOnce = true }},
+		{"checkpoints", func(m *faultProfile) { m.limits.checkpointEvery = core.OpNumber(1 << 40) }},
 	}
 }
 
-// String returns the names of the elements, as ParseCalm reads them.
+// String returns the names of the faults in the format of ParseCalm.
 func (c Calm) String() string {
 	var names []string
-	for i, calming := range calmings() {
+	for i, fault := range faultSwitches() {
 		if c&(1<<i) != 0 {
-			names = append(names, calming.name)
+			names = append(names, fault.name)
 		}
 	}
 	return strings.Join(names, ",")
 }
 
-// ParseCalm parses names separated by commas. An error names an unknown one.
+// ParseCalm parses a comma-separated list of fault names.
 func ParseCalm(text string) (Calm, error) {
 	var c Calm
 	for name := range strings.SplitSeq(text, ",") {
-		i := slices.IndexFunc(calmings(), func(calming calming) bool { return calming.name == name })
+		i := slices.IndexFunc(faultSwitches(), func(fault faultSwitch) bool { return fault.name == name })
 		if i < 0 && name != "" {
-			return 0, fmt.Errorf("sim: nothing that could be calmed is called %q: %v", name, ^Calm(0))
+			return 0, fmt.Errorf("sim: unknown fault %q; the faults are %v", name, ^Calm(0))
 		} else if i >= 0 {
 			c |= 1 << i
 		}
@@ -84,17 +84,17 @@ func ParseCalm(text string) (Calm, error) {
 	return c, nil
 }
 
-func (c Calm) apply(m *mixture) {
-	for i, calming := range calmings() {
+func (c Calm) apply(m *faultProfile) {
+	for i, fault := range faultSwitches() {
 		if c&(1<<i) != 0 {
-			calming.apply(m)
+			fault.apply(m)
 		}
 	}
 }
 
-// Reduce looks for simpler options with which a seed still breaks the same claim: fewer kinds of trouble, for a
-// shorter time. It returns the options and the report of a run with them. It makes at most tries runs; the same
-// arguments give the same result.
+// Reduce minimizes a failing seed: it searches for fewer kinds of faults and a shorter safety phase that violate the
+// same invariant. It returns those options and the report of a run with them. It runs at most tries candidates, and is
+// deterministic.
 func Reduce(options Options, tries int) (Options, Report) {
 	options.Trace = nil
 	best := Run(options)
@@ -114,7 +114,7 @@ func Reduce(options Options, tries int) (Options, Report) {
 	}
 	for progress := true; progress && tries > 0; {
 		progress = false
-		for i := range calmings() {
+		for i := range faultSwitches() {
 			if candidate := options; candidate.Calm&(1<<i) == 0 {
 				candidate.Calm |= 1 << i
 				progress = try(candidate) || progress
@@ -125,7 +125,7 @@ func Reduce(options Options, tries int) (Options, Report) {
 	return options, best
 }
 
-// shorten tries to end the troubles earlier: just after the violation, and then earlier and earlier.
+// shorten tries to end the safety phase earlier: first at the violation, then earlier and earlier.
 func shorten(options Options, tick int, try func(Options) bool) (progress bool) {
 	for _, eighths := range []int{8, 7, 6, 4, 2} {
 		candidate := options

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// TestReduce: what is left of a failing seed is less, breaks the same claim, and is the same each time.
+// A reduced seed is smaller, violates the same invariant, and is the same each time.
 func TestReduce(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
 	reduced := 0
@@ -26,7 +26,7 @@ func TestReduce(t *testing.T) {
 		require.Equal(t, before.Violation.Claim, after.Violation.Claim)
 		require.Equal(t, after, Run(less))
 		require.LessOrEqual(t, after.Events, before.Events)
-		t.Logf("seed %d: from %d events to %d, %d ticks of trouble, without %v", options.Seed, before.Events, after.Events, less.TroubleTicks, less.Calm)
+		t.Logf("seed %d: from %d events to %d, %d ticks of faults, without %v", options.Seed, before.Events, after.Events, less.TroubleTicks, less.Calm)
 		if 2*after.Events <= before.Events || less.Calm != 0 {
 			reduced++
 		}
@@ -38,7 +38,7 @@ func TestReduce(t *testing.T) {
 }
 
 func TestCalmHasNames(t *testing.T) {
-	all := Calm(1)<<len(calmings()) - 1
+	all := Calm(1)<<len(faultSwitches()) - 1
 	for _, calm := range []Calm{0, 1, all, 1 << 3} {
 		read, err := ParseCalm(calm.String())
 		require.NoError(t, err)
@@ -46,7 +46,7 @@ func TestCalmHasNames(t *testing.T) {
 	}
 	_, err := ParseCalm("loss,nonsense")
 	require.ErrorContains(t, err, "nonsense")
-	// Without any trouble a group keeps its primary, until the liveness phase lets a minority die.
+	// Without faults a group keeps its primary, until the liveness phase breaks a minority.
 	for seed := range uint64(50) {
 		report := Run(Options{Seed: seed, Calm: all, Durability: ChoiceSync})
 		require.Nil(t, report.Violation)

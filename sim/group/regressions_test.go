@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// TestSeedsThatFoundBugs plays seeds that meet the mistake of their row when it is put back into the core. What a seed does
-// changes with the simulator and with the core: then put the mistakes back and look for the seeds that meet them now.
+// TestSeedsThatFoundBugs runs seeds that fail if the bug in their row is reintroduced. Changes to the simulator or the
+// core change what a seed does; then reintroduce the bugs and search for new seeds.
 func TestSeedsThatFoundBugs(t *testing.T) {
 	for _, test := range []struct {
 		shows string
@@ -30,8 +30,7 @@ func TestSeedsThatFoundBugs(t *testing.T) {
 	} {
 		t.Run(test.shows, func(t *testing.T) {
 			for _, seed := range test.seeds {
-				// They were found before disks were damaged, members changed, checkpoints had chunks, links were slow, primaries had
-				// leases, backups stale reads and groups a witness, and primaries wrote behind and were thrifty.
+				// These seeds predate the features that are disabled here, and leases.
 				calm, err := ParseCalm("damage,reconfiguration,chunks,slow,stale,witnesses,behind,thrift")
 				require.NoError(t, err)
 				options := Options{Seed: seed, Durability: ChoiceSync, Leases: LeasesOff, Calm: calm}
@@ -45,8 +44,8 @@ func TestSeedsThatFoundBugs(t *testing.T) {
 	}
 }
 
-// TestSeedsOverSlowLinks plays seeds in which a replica stays behind for ever when only an answer to its newest question, or to
-// its newest attempt to recover, counts: over a slow link each answer comes after the question was asked again.
+// In these seeds a replica would never catch up if it accepted only a response to its latest request or recovery
+// attempt: over a slow link, each response arrives after the request has been retried.
 func TestSeedsOverSlowLinks(t *testing.T) {
 	for _, seed := range []uint64{4, 14, 24, 35, 38, 127, 179, 226, 279, 289, 294, 340, 365, 397, 437} {
 		report := Run(Options{Seed: seed, Calm: without(t, "behind,thrift")})
@@ -55,9 +54,10 @@ func TestSeedsOverSlowLinks(t *testing.T) {
 	}
 }
 
-// TestSeedsWithAWitness: what only one member with a state would have left is kept by the witness.
+// A witness keeps the entries that would otherwise be left on only one active member.
 func TestSeedsWithAWitness(t *testing.T) {
-	// The primary makes checkpoints while a change of members is not committed, and the newcomer lacks what is below them.
+	// The primary takes checkpoints while a reconfiguration is uncommitted, and the learner lacks the entries below
+	// them.
 	require.Nil(t, Run(Options{Seed: 60095312, Calm: without(t, "behind,thrift")}).Violation)
 	// A witness that has lost something joins a group of two.
 	require.Nil(t, Run(Options{Seed: 70011053}).Violation)
@@ -65,37 +65,38 @@ func TestSeedsWithAWitness(t *testing.T) {
 	require.Nil(t, Run(Options{Seed: 100879566}).Violation)
 }
 
-// TestWhatIsNoViolation plays seeds that are right although they come close to breaking a claim of the simulator.
-func TestWhatIsNoViolation(t *testing.T) {
+// These seeds are correct, but come close to violating an invariant.
+func TestNearMissesAreNotViolations(t *testing.T) {
 	for shows, seeds := range map[string][]uint64{
 		"a witness drops what all members of the epoch before have":                {40030720, 40040449},
 		"a group follows a majority that wanted a later view before it was healed": {40185098},
-		"a newcomer that lost what it was ready with does not have it":             {60129130, 61157442, 62090119},
+		"a learner that lost its data after catching up counts as lacking it":      {60129130, 61157442, 62090119},
 		"a backup that waits for the end of a lease may change the view":           {61064407},
-		"a replica that is shut down for good may have another life":               {62020894},
+		"a replica that is decommissioned may have another incarnation":            {62020894},
 	} {
 		for _, seed := range seeds {
 			require.Nil(t, Run(Options{Seed: seed, Calm: without(t, "behind,thrift")}).Violation, "%s: seed %d", shows, seed)
 		}
 	}
-	// A newcomer that crashes counts as one of the f, and so does a later life of a replica that had left.
+	// A learner that crashes counts as one of the f failures, and so does a later incarnation of a replica that had
+	// left.
 	for _, seed := range []uint64{100611156, 100826909, 9003162} {
 		require.Nil(t, Run(Options{Seed: seed}).Violation, "seed %d", seed)
 	}
 }
 
-// TestClocksThatAreApart: a lease, and the age of a state, allow for clocks whose rates differ by the margin. Where they
-// differ by more, reads are older than they may be, and seeds see it.
-func TestClocksThatAreApart(t *testing.T) {
+// Leases and staleness bounds tolerate clock rates that differ by the margin. If the rates differ by more, reads become
+// too stale, and the checker detects it.
+func TestClockDriftBeyondTheMarginIsDetected(t *testing.T) {
 	if testing.Short() {
-		t.Skip("plays thousands of seeds")
+		t.Skip("runs thousands of seeds")
 	}
 	for claim, options := range map[string]Options{
-		// Few seeds see this one. That from which it begins did, when this was written.
+		// Few seeds detect this; the search starts at one that did.
 		claimReads: {Seed: 918, Leases: LeasesOn, Durability: ChoiceSync, ClocksApart: true, Calm: without(t, "stale,witnesses,behind")},
 		claimStale: {Leases: LeasesOff, Durability: ChoiceSync, ClocksApart: true, Calm: without(t, "behind")},
 	} {
-		seen := hunt(options, mutantSeedsMax, false)
+		seen := searchSeeds(options, mutantSeedsMax, false)
 		require.NotZero(t, seen.found, "%s: %s", claim, seen)
 		require.Equal(t, claim, seen.claim)
 		t.Logf("%s: %s", seen, seen.claim)
@@ -113,18 +114,17 @@ func TestSameSeedSameRun(t *testing.T) {
 	require.Len(t, hashes, 30, "two seeds have one event hash")
 }
 
-// TestSeedsLeaveNothingToOneAnother: a seed in the memory of others, also of such as failed, goes the way that it goes by
-// itself.
-func TestSeedsLeaveNothingToOneAnother(t *testing.T) {
+// A seed gives the same run in memory that other seeds have used, including failed ones.
+func TestReusedMemoryDoesNotAffectASeed(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	var player Player
+	var runner Runner
 	failed := 0
 	for seed := range uint64(60) {
 		options := Options{Seed: seed, Durability: Choice(seed % 5)}
 		if seed%3 == 0 {
 			options.Omit = omit.Of(core.RuleRecover, core.RuleLink)
 		}
-		alone, after := Run(options), player.Run(options)
+		alone, after := Run(options), runner.Run(options)
 		if alone.Violation != nil && alone.Violation.Claim == "panic" {
 			alone.Violation, after.Violation = nil, nil // the stacks differ
 		}
@@ -141,9 +141,9 @@ type discard struct{}
 
 func (discard) Write(p []byte) (int, error) { return len(p), nil }
 
-// TestTimeoutsThatNobodyMadeForTheLinks: where a round trip takes longer than the shortest time-out, a group that has been
-// through its seed's troubles chooses a primary all the same, and keeps it. Without what replicas learn it never does.
-func TestTimeoutsThatNobodyMadeForTheLinks(t *testing.T) {
+// If the round-trip time exceeds the shortest timeout, a group still elects and keeps a primary after the faults have
+// ended. Without adaptive timeouts it never does.
+func TestTimeoutsAdaptToSlowLinks(t *testing.T) {
 	for seed := range uint64(300) {
 		report := Run(Options{Seed: seed, Unprepared: true, Calm: without(t, "reconfiguration,witnesses")})
 		require.Nil(t, report.Violation, "seed %d", seed)

@@ -13,46 +13,46 @@ import (
 type Options struct {
 	// Seed determines the run.
 	Seed uint64
-	// Omit disables rules of the core, to see that the checks notice.
+	// Omit disables safety rules of the core, to test that the checker notices. The Omit options have an effect only in
+	// the mutant build; see docs/MUTATIONS.md.
 	Omit omit.Set
-	// OmitTransfer disables rules of the transfer of checkpoints.
+	// OmitTransfer disables rules of checkpoint transfer.
 	OmitTransfer omit.Set
-	// OmitForce disables rules of an operator's force.
+	// OmitForce disables rules of a forced restart.
 	OmitForce omit.Set
-	// OutcomesOnly leaves out the checks of messages and disks, and checks only what was applied, acknowledged and
-	// read.
+	// OutcomesOnly skips the checks of messages and disks, and checks only what was applied, acknowledged and read.
 	OutcomesOnly bool
-	// Durability is that of the replicas' disks; zero: drawn by the seed.
+	// Durability is the replicas' durability mode. By default the seed chooses it.
 	Durability Choice
-	// BeyondF allows more replicas to lose acknowledged operations than the durability covers. The group may then
-	// stop for good. It must do nothing wrong, and if it lost too much it must stay stopped.
+	// BeyondF lets more than f replicas lose acknowledged operations. The group may then become permanently
+	// unavailable. It must remain safe, and if it lost too much it must stay unavailable.
 	BeyondF bool
-	// OldCopies: once, a replica's disk is replaced with an old copy, without an operator noticing. The run ends when
-	// a replica reports it.
+	// OldCopies rolls one replica's disk back to an old copy, without a new incarnation. The run ends when a replica
+	// detects the rollback.
 	OldCopies bool
-	// Leases decides whether primaries have leases; zero: drawn by the seed. ClocksApart allows the hosts' clocks to
-	// differ by more than the leases allow for: then reads are not safe.
+	// Leases selects whether primaries use leases; by default the seed chooses. ClocksApart lets clock rates differ by
+	// more than the lease margin, which makes reads unsafe.
 	Leases      LeaseChoice
 	ClocksApart bool
-	// Unprepared makes round trips on all links longer than the shortest time-out, without adapting the
-	// configuration: the replicas have to adapt.
+	// Unprepared makes the round-trip time of all links longer than the shortest timeout, without changing the
+	// configuration. The replicas must adapt their timeouts.
 	Unprepared bool
-	// Calm is the set of the seed's troubles to leave out; TroubleTicks is the maximum duration of the others, zero:
-	// as drawn by the seed. Reduce finds both.
+	// Calm is the set of faults to disable. TroubleTicks limits the duration of the safety phase; 0 leaves it to the
+	// seed. Reduce searches for both.
 	Calm         Calm
 	TroubleTicks int
-	// Trace gets a table with one line per event; nil: no trace.
+	// Trace receives a table with one line per event; nil disables tracing.
 	Trace io.Writer
 }
 
 // Report is the result of one seed.
 type Report struct {
 	Seed uint64
-	// Violation is the first broken claim, or nil.
+	// Violation is the first violated invariant, or nil.
 	Violation *Violation
-	// Stopped is the failure with which a replica ended a run with OldCopies.
+	// Stopped is the error with which a replica detected the rollback of OldCopies.
 	Stopped error
-	// EventHash is over every event of the run: equal for equal Options.
+	// EventHash is a hash of all events of the run. Equal Options give equal hashes.
 	EventHash uint64
 	Coverage  Coverage
 	// Committed counts operations, ViewChanges the views with a primary after the first.
@@ -62,7 +62,7 @@ type Report struct {
 	Events    uint64
 }
 
-// Violation is a broken claim of the protocol.
+// Violation describes a violated invariant. Claim states the invariant.
 type Violation struct {
 	Claim  string
 	Detail string
@@ -74,61 +74,61 @@ func (v *Violation) Error() string {
 	return fmt.Sprintf("tick %d: %s: %s", v.Tick, v.Claim, v.Detail)
 }
 
-// simulation is one seed's run.
+// simulation is the state of one run.
 type simulation struct {
-	options   Options
-	mixture   mixture
-	memory    *memory
-	now       instant
-	events    *eventQueue
-	network   network
-	hosts     []*host
-	transfers []shipment
-	client    client
-	checks    checks
-	covered   Coverage
-	hash      uint64
-	happened  uint64
-	liveness  liveness
+	options       Options
+	profile       faultProfile
+	arena         *arena
+	now           instant
+	events        *eventQueue
+	network       network
+	hosts         []*host
+	transfers     []checkpointCopy
+	client        client
+	checker       checker
+	covered       Coverage
+	hash          uint64
+	eventsHandled uint64
+	liveness      livenessPhase
 
 	diskRandom, faultRandom, transferRandom, handoverRandom, damageRandom, leaseRandom, reconfigurationRandom, wipeRandom, witnessRandom, chunkRandom stream
 
 	staleRandom, behindRandom stream
-	oldCopies                 oldCopies
+	rollback                  diskRollback
 
 	staleToken uint64
 }
 
-// eventsMax ends a run that does not end by itself.
+// eventsMax aborts a run that does not terminate.
 const eventsMax = 2_000_000
 
-// Run runs one seed. A panic of the core is a violation like any other.
-func Run(options Options) Report { return new(Player).Run(options) }
+// Run runs one seed. A panic in the core is reported as a violation.
+func Run(options Options) Report { return new(Runner).Run(options) }
 
-// Player runs one seed after the other and reuses the memory. It is not safe for concurrent use.
-type Player struct{ last *simulation }
+// Runner runs seeds in sequence and reuses their memory. It is not safe for concurrent use.
+type Runner struct{ last *simulation }
 
 // Run runs one seed, like the function Run.
-func (p *Player) Run(options Options) Report {
-	drawn := drawMixture(options.Seed)
+func (p *Runner) Run(options Options) Report {
+	drawn := drawProfile(options.Seed)
 	drawn.drawDurability(options.Seed, options.Durability)
 	drawn.drawLeases(&options)
 	drawn.drawStale(&options)
 	if options.BeyondF {
-		drawn.reconfiguration = reconfigurationMixture{} // the simulation could not tell which replicas are needed
+		drawn.reconfiguration = reconfigurationProfile{} // the simulation could not tell which replicas are needed
 		drawn.witnesses.join = 0
 	}
 	drawn.drawSlow(options.Seed)
 	drawn.drawBehind(options.Seed)
 	drawn.drawThrift(options.Seed)
 	if options.BeyondF {
-		drawn.slow = slowMixture{} // the simulation could not tell how many other replicas may fail
+		drawn.slow = slowProfile{} // the simulation could not tell how many other replicas may fail
 	}
 	options.Calm.apply(&drawn)
 	if options.Unprepared {
 		drawn.slowerThanTimeouts()
 	} else {
-		drawn.allowForSlow()
+		drawn.adaptLimitsToSlowLinks()
 	}
 	if options.TroubleTicks > 0 {
 		drawn.safetyTicks = min(drawn.safetyTicks, options.TroubleTicks)
@@ -150,28 +150,28 @@ func (s *simulation) run() (report Report) {
 		report = s.report()
 	}()
 	s.start()
-	for s.checks.violation == nil && !s.liveness.done {
+	for s.checker.violation == nil && !s.liveness.done {
 		e, any := s.events.pop()
-		if !any || s.happened >= eventsMax {
-			s.violated(claimProgress, "after %d events: %s", s.happened, s.situation())
+		if !any || s.eventsHandled >= eventsMax {
+			s.violated(claimProgress, "after %d events: %s", s.eventsHandled, s.describeGroup())
 			break
 		}
-		s.happened++
+		s.eventsHandled++
 		s.now = e.at
-		s.happen(&e)
+		s.dispatch(&e)
 	}
 	return report
 }
 
-// newSimulation prepares a run, reusing the memory of an old one; nil: there is none.
-func newSimulation(last *simulation, options Options, mixture mixture) *simulation {
+// newSimulation prepares a run. It reuses the memory of last, which may be nil.
+func newSimulation(last *simulation, options Options, profile faultProfile) *simulation {
 	if last == nil {
-		last = &simulation{memory: &memory{}}
+		last = &simulation{arena: &arena{}}
 	}
 	seed, old := options.Seed, *last
 	s := last
 	*s = simulation{
-		options: options, mixture: mixture, hash: seed, memory: old.memory, events: &old.memory.events,
+		options: options, profile: profile, hash: seed, arena: old.arena, events: &old.arena.events,
 		transfers: old.transfers[:0], hosts: old.hosts[:0],
 		diskRandom: newStream(seed, streamDisk), faultRandom: newStream(seed, streamFaults),
 		transferRandom: newStream(seed, streamTransfer), handoverRandom: newStream(seed, streamHandover+1), damageRandom: newStream(seed, streamDamage+1),
@@ -182,43 +182,43 @@ func newSimulation(last *simulation, options Options, mixture mixture) *simulati
 		chunkRandom:           newStream(seed, streamChunks+1),
 		staleRandom:           newStream(seed, streamStaleness+1),
 		behindRandom:          newStream(seed, streamBehind+1),
-		oldCopies:             oldCopies{random: newStream(seed, streamOldCopies)},
+		rollback:              diskRollback{random: newStream(seed, streamOldCopies)},
 	}
-	room := s.mixture.members
-	if s.mixture.reconfiguration.rate > 0 {
-		room = hostsMax
+	capacity := s.profile.members
+	if s.profile.reconfiguration.rate > 0 {
+		capacity = hostsMax
 	}
-	s.memory.reset(old.hosts)
-	s.network = newNetwork(&old.network, seed, room, s.mixture.network)
-	s.slowDown(room)
+	s.arena.reset(old.hosts)
+	s.network = newNetwork(&old.network, seed, capacity, s.profile.network)
+	s.slowDown(capacity)
 	s.client = newClient(seed)
-	s.checks = newChecks(s, &old.checks)
-	for number := range s.mixture.members {
+	s.checker = newChecker(s, &old.checker)
+	for number := range s.profile.members {
 		h := newHost(s, number)
 		h.witness = h.id == s.firstWitness()
 		s.hosts = append(s.hosts, h)
-		s.checks.epochs[0].members = append(s.checks.epochs[0].members, h.id)
-		s.checks.epochs[0].lives = append(s.checks.epochs[0].lives, 0)
+		s.checker.epochs[0].members = append(s.checker.epochs[0].members, h.id)
+		s.checker.epochs[0].incarnations = append(s.checker.epochs[0].incarnations, 0)
 	}
 	return s
 }
 
 func (s *simulation) start() {
 	s.traceHeader()
-	switch s.mixture.members {
+	switch s.profile.members {
 	case 1:
 		s.covered.count(EventGroupOfOne)
 	case membersMax:
 		s.covered.count(EventGroupOfSeven)
 	}
-	switch s.mixture.durability {
+	switch s.profile.durability {
 	case core.DurabilityAsync:
 		s.covered.count(EventGroupInAsync)
 	case core.DurabilityMemory:
 		s.covered.count(EventGroupInMemory)
 	case core.DurabilitySync:
 	}
-	s.countIf(s.mixture.leases.duration > 0, EventGroupWithLeases)
+	s.countIf(s.profile.leases.duration > 0, EventGroupWithLeases)
 	s.countIf(s.firstWitness() != 0, EventGroupWithWitness)
 	for _, h := range s.hosts {
 		s.boot(h)
@@ -229,13 +229,13 @@ func (s *simulation) start() {
 	}
 	s.events.push(event{at: momentsPerTick, kind: eventFaults})
 	s.events.push(event{at: momentsPerTick, kind: eventClient})
-	if s.mixture.stale.everyTickMax > 0 {
+	if s.profile.stale.everyTickMax > 0 {
 		s.events.push(event{at: momentsPerTick, kind: eventStale})
 	}
 }
 
-// happen handles an event, unless its replica has restarted since.
-func (s *simulation) happen(e *event) {
+// dispatch handles an event, unless its replica has restarted since the event was scheduled.
+func (s *simulation) dispatch(e *event) {
 	s.hash = mix(s.hash, uint64(e.at)<<24^uint64(e.kind)<<16^uint64(e.replica)<<8^uint64(e.argument))
 	h := s.hosts[e.replica]
 	switch e.kind {
@@ -244,28 +244,28 @@ func (s *simulation) happen(e *event) {
 	case eventDeliver:
 		s.deliver(e.argument)
 	case eventFaults:
-		s.strike()
+		s.injectFaults()
 	case eventClient:
 		s.request()
 	case eventStale:
-		s.askStale()
+		s.requestStaleRead()
 	case eventHealPartition:
 		s.healPartition(e.argument)
 	case eventServeCheckpoint:
 		s.serveCheckpoint(e.argument)
 	case eventRestart:
-		if h.incarnation == e.incarnation && !h.dead {
+		if h.generation == e.generation && !h.dead {
 			s.boot(h)
 		}
 	default:
-		if h.incarnation == e.incarnation && h.running() {
-			s.happenTo(h, e)
+		if h.generation == e.generation && h.running() {
+			s.dispatchToProcess(h, e)
 		}
 	}
 }
 
-// happenTo handles an event that concerns only the present run of a replica's process.
-func (s *simulation) happenTo(h *host, e *event) {
+// dispatchToProcess handles an event that belongs to the current process of a replica.
+func (s *simulation) dispatchToProcess(h *host, e *event) {
 	switch e.kind {
 	case eventResume:
 		s.resume(h)
@@ -276,73 +276,73 @@ func (s *simulation) happenTo(h *host, e *event) {
 		s.call(h, func() { h.replica.CancelReadStale(token) })
 	case eventDiskDone:
 		if h.paused {
-			s.later(e, momentsPerTick)
+			s.postpone(e, momentsPerTick)
 			return
 		}
 		s.finishReady(h)
 		s.pump(h)
 	case eventWrittenBehind:
 		if h.paused {
-			s.later(e, momentsPerTick)
+			s.postpone(e, momentsPerTick)
 			return
 		}
 		s.writtenBehind(h, e.argument)
 	case eventCheckpointCreated:
 		if h.paused {
-			s.later(e, momentsPerTick)
+			s.postpone(e, momentsPerTick)
 			return
 		}
 		s.checkpointCreated(h, e.argument)
 	case eventCheckpointArrived:
 		s.chunkArrived(h, e.argument)
 	case eventCheckpointFailed:
-		s.missed(h, e.argument)
+		s.attemptFailed(h, e.argument)
 	case eventFetchAgain:
 		s.attempt(h)
 	case eventHoldExpires:
 		s.holdExpires(h, uint64(e.argument))
 	default:
-		panic(fmt.Sprintf("event of kind %d is nobody's", e.kind))
+		panic(fmt.Sprintf("unknown event kind %d", e.kind))
 	}
 }
 
-// later delays an event.
-func (s *simulation) later(e *event, delay instant) {
+// postpone schedules an event again.
+func (s *simulation) postpone(e *event, delay instant) {
 	e.at = s.now + delay
 	s.events.push(*e)
 }
 
-// after schedules an event for the present run of a replica's process.
+// after schedules an event for the current process of a replica.
 func (s *simulation) after(delay instant, kind eventKind, h *host, argument int) {
-	s.events.push(event{at: s.now + delay, kind: kind, replica: h.number, incarnation: h.incarnation, argument: argument})
+	s.events.push(event{at: s.now + delay, kind: kind, replica: h.number, generation: h.generation, argument: argument})
 }
 
 func (s *simulation) report() Report {
 	return Report{
-		Seed: s.options.Seed, Violation: s.checks.violation, Stopped: s.oldCopies.stopped, EventHash: mix(s.hash, s.checks.stateHash()),
-		Coverage: s.covered, Committed: len(s.checks.committed), ViewChanges: s.checks.viewChanges(),
-		HealTicks: s.liveness.took, Events: s.happened,
+		Seed: s.options.Seed, Violation: s.checker.violation, Stopped: s.rollback.stopped, EventHash: mix(s.hash, s.checker.stateHash()),
+		Coverage: s.covered, Committed: len(s.checker.committed), ViewChanges: s.checker.viewChanges(),
+		HealTicks: s.liveness.took, Events: s.eventsHandled,
 	}
 }
 
-// violated records the first broken claim.
+// violated records a violation, unless there is an earlier one.
 func (s *simulation) violated(claim, format string, arguments ...any) {
-	if s.checks.violation == nil && !s.spokenUp() {
-		s.checks.violation = &Violation{
+	if s.checker.violation == nil && !s.rollbackDetected() {
+		s.checker.violation = &Violation{
 			Claim: claim, Detail: fmt.Sprintf(format, arguments...), Tick: int(s.now / momentsPerTick),
 		}
 	}
 }
 
-// believers returns the replicas that believe to be primary, and run or are paused. The slice is valid until the next
+// primaries returns the running or paused replicas that consider themselves primary. The slice is valid until the next
 // call.
-func (s *simulation) believers() []*host {
-	found := s.memory.believers[:0]
+func (s *simulation) primaries() []*host {
+	found := s.arena.primaries[:0]
 	for _, h := range s.hosts {
 		if h.running() && h.status.Status == core.StatusNormal && h.status.Primary == h.id {
 			found = append(found, h)
 		}
 	}
-	s.memory.believers = found
+	s.arena.primaries = found
 	return found
 }

@@ -16,17 +16,17 @@ import (
 )
 
 var (
-	seedsFlag      = flag.Uint64("seeds", testutil.Size[uint64](500, 5_000), "how many seeds TestSeeds plays")
-	startFlag      = flag.Uint64("start", 1, "the first of them")
+	seedsFlag      = flag.Uint64("seeds", testutil.Size[uint64](500, 5_000), "number of seeds that TestSeeds runs")
+	startFlag      = flag.Uint64("start", 1, "first seed")
 	seedFlag       = flag.Uint64("seed", 0, "the seed that TestSeed replays, with a trace when -v is given")
 	durabilityFlag = flag.Uint("durability", 0, "0: as each seed draws it; 1 sync, 2 async, 3 memory, 4 async or memory")
 	beyondFlag     = flag.Bool("beyond", false, "let more than f lose what they acknowledged")
 	leasesFlag     = flag.Uint("leases", 0, "0: as each seed draws it; 1 without, 2 with")
 	apartFlag      = flag.Bool("clocks-apart", false, "let clocks differ by more than leases allow for")
-	omitFlag       = flag.Uint64("omit", 0, "the rules, as bits, that TestSeed takes out")
-	calmFlag       = flag.String("calm", "", "troubles that TestSeed does without; reduce finds them")
-	ticksFlag      = flag.Int("trouble-ticks", 0, "how long, at most, TestSeed lets the troubles go on")
-	reduceFlag     = flag.Int("reduce", 0, "TestSeed looks for a shorter way to the same failure, in so many runs")
+	omitFlag       = flag.Uint64("omit", 0, "the rules, as bits, that TestSeed disables")
+	calmFlag       = flag.String("calm", "", "faults that TestSeed disables; -reduce finds them")
+	ticksFlag      = flag.Int("trouble-ticks", 0, "maximum length of TestSeed's safety phase, in ticks")
+	reduceFlag     = flag.Int("reduce", 0, "number of runs in which TestSeed minimizes the failure")
 )
 
 // TestSeed replays one seed: go test ./sim/group -run 'TestSeed$' -seed=N -v.
@@ -56,12 +56,12 @@ func TestSeed(t *testing.T) {
 		report.Seed, report.Committed, report.ViewChanges, report.HealTicks, report.EventHash)
 }
 
-// progressEvery is after how many seeds a long run says how far it is, under -v.
+// progressEvery is the interval, in seeds, of the progress lines under -v.
 const progressEvery = 25_000
 
-// playSeeds plays seeds and returns what they come to, with a line for each failure.
-func playSeeds(t *testing.T, start, count uint64, options Options) (*Totals, []string) {
-	totals := Play{
+// runSeeds runs seeds and returns their totals, with a line for each failure.
+func runSeeds(t *testing.T, start, count uint64, options Options) (*Totals, []string) {
+	totals := Batch{
 		Options: options, Start: start, Count: count, ProgressEvery: progressEvery,
 		Progress: func(totals *Totals) { t.Logf("%d of %d seeds, %d failures", totals.Seeds, count, len(totals.Failures)) },
 	}.Run(t.Context())
@@ -71,7 +71,7 @@ func playSeeds(t *testing.T, start, count uint64, options Options) (*Totals, []s
 			report.Seed, report.Violation, report.Seed, flagsOf(options)))
 	}
 	for _, seed := range totals.TwoWays {
-		failures = append(failures, fmt.Sprintf("seed %d goes two ways", seed))
+		failures = append(failures, fmt.Sprintf("seed %d is not deterministic", seed))
 	}
 	return totals, failures
 }
@@ -79,7 +79,7 @@ func playSeeds(t *testing.T, start, count uint64, options Options) (*Totals, []s
 func TestSeeds(t *testing.T) {
 	count := *seedsFlag
 	began := time.Now()
-	totals, failures := playSeeds(t, *startFlag, count, Options{
+	totals, failures := runSeeds(t, *startFlag, count, Options{
 		Durability: Choice(*durabilityFlag), BeyondF: *beyondFlag, Leases: LeaseChoice(*leasesFlag), ClocksApart: *apartFlag,
 	})
 	took := time.Since(began)
@@ -100,7 +100,7 @@ func TestSeeds(t *testing.T) {
 	require.GreaterOrEqual(t, totals.ViewChanges, 2*totals.Seeds)
 }
 
-// flagsOf are the flags that replay a seed of a run that was not the ordinary one.
+// flagsOf returns the flags that replay a seed with non-default options.
 func flagsOf(options Options) string {
 	text := ""
 	if options.Durability != ChoiceDrawn {
@@ -121,12 +121,12 @@ func flagsOf(options Options) string {
 	return text
 }
 
-// TestBeyondWhatADurabilitySurvives: where more than f lose what they acknowledged at once, the group may stop for good.
-// It does nothing wrong, and it does not go on as if nothing were missing. Forced by an operator it does, and loses nothing
-// that is on a disk which starts from what it has.
-func TestBeyondWhatADurabilitySurvives(t *testing.T) {
+// If more than f replicas lose acknowledged operations at once, the group may become permanently unavailable. It stays
+// safe, and does not continue as if nothing were missing. After a forced restart it continues, and loses nothing that
+// is on the disk of a chosen replica.
+func TestGroupStaysSafeBeyondFFailures(t *testing.T) {
 	count := testutil.Size[uint64](200, 1000)
-	totals, failures := playSeeds(t, 1, count, Options{Durability: ChoiceLossy, BeyondF: true})
+	totals, failures := runSeeds(t, 1, count, Options{Durability: ChoiceLossy, BeyondF: true})
 	require.Empty(t, failures, strings.Join(failures, "\n"))
 	stopped := totals.Coverage[EventStayedStopped]
 	forced, lost := totals.Coverage[EventForced], totals.Coverage[EventForceLost]
@@ -142,9 +142,9 @@ func TestBeyondWhatADurabilitySurvives(t *testing.T) {
 
 func BenchmarkSeed(b *testing.B) {
 	b.ReportAllocs()
-	var player Player
+	var runner Runner
 	for i := range b.N {
-		if report := player.Run(Options{Seed: uint64(i + 1)}); report.Violation != nil {
+		if report := runner.Run(Options{Seed: uint64(i + 1)}); report.Violation != nil {
 			b.Fatal(report.Violation)
 		}
 	}

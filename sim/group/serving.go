@@ -7,8 +7,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-// serveCheckpoint happens when the other replica opens its checkpoint: the newest at that time, or the one to be
-// resumed.
+// serveCheckpoint runs when the source replica opens a checkpoint: its newest one, or the one to be resumed.
 func (s *simulation) serveCheckpoint(number int) {
 	t := &s.transfers[number]
 	server := s.hosts[t.from]
@@ -16,20 +15,20 @@ func (s *simulation) serveCheckpoint(number int) {
 		s.transferFails(number)
 		return
 	}
-	t.served = server.incarnation
+	t.fromGeneration = server.generation
 	if t.request.Resume {
 		if t.held = server.holding.Resume(t.request.Identity); t.held > 0 {
 			s.beginServing(server, number, server.held[t.held])
 			return
 		}
 	}
-	newest := s.parcelOf(server, server.disk.checkpoint)
+	newest := s.splitCheckpoint(server, server.disk.checkpoint)
 	switch err := server.holding.CheckRequest(&t.request, &newest.identity); {
 	case server.disk.checkpoint.meta.Op == 0 && t.request.Resume:
 		s.refuse(number, false)
 	case errors.Is(err, transfer.ErrGone):
 		s.refuse(number, true)
-	case err != nil && (server.inMemory() || server.spoiled || server.other != nil):
+	case err != nil && (server.inMemory() || server.damaged || server.other != nil):
 		s.transferFails(number) // it no longer has that checkpoint, or another incarnation of it had it
 	case err != nil:
 		s.violated(claimReady, "r%d is asked for checkpoint %d, which it named, and has %d",
@@ -39,8 +38,8 @@ func (s *simulation) serveCheckpoint(number int) {
 	}
 }
 
-// hold holds a checkpoint for the replica that fetches it.
-func (s *simulation) hold(server *host, number int, newest *parcel) {
+// hold retains a checkpoint for the replica that fetches it.
+func (s *simulation) hold(server *host, number int, newest *chunkedCheckpoint) {
 	held, release, again, err := server.holding.Add(newest.identity)
 	if release > 0 {
 		s.covered.count(EventHeldReleased)
@@ -61,34 +60,34 @@ func (s *simulation) hold(server *host, number int, newest *parcel) {
 }
 
 // beginServing sends the first chunk.
-func (s *simulation) beginServing(server *host, number int, p *parcel) {
+func (s *simulation) beginServing(server *host, number int, p *chunkedCheckpoint) {
 	t := &s.transfers[number]
-	t.parcel = p
+	t.chunked = p
 	s.trace(server, "gives chunk %d of checkpoint %d to r%d", t.next, p.identity.Meta.Op, t.to+1)
-	s.chunkLeaves(number, s.transferRandom.span(1, 6*momentsPerTick))
+	s.scheduleChunk(number, s.transferRandom.span(1, 6*momentsPerTick))
 }
 
 // sendChunk sends the next chunk, if the connection and the checkpoint still exist.
 func (s *simulation) sendChunk(number int) {
 	t := &s.transfers[number]
 	server := s.hosts[t.from]
-	lost := s.chunkRandom.chance(s.mixture.fault.transferLoss/4) || s.network.isBlocked(t.from, t.to)
+	lost := s.chunkRandom.chance(s.profile.process.transferLoss/4) || s.network.isBlocked(t.from, t.to)
 	switch {
-	case !server.running() || server.incarnation != t.served || server.paused || lost:
+	case !server.running() || server.generation != t.fromGeneration || server.paused || lost:
 		s.transferFails(number)
 	case !server.holding.Holds(t.held):
 		s.refuse(number, true)
 	default:
-		s.chunkLeaves(number, s.chunkRandom.span(1, s.mixture.chunks.everyMax))
+		s.scheduleChunk(number, s.chunkRandom.span(1, s.profile.chunks.everyMax))
 	}
 }
 
-func (s *simulation) chunkLeaves(number int, takes instant) {
+func (s *simulation) scheduleChunk(number int, takes instant) {
 	t := &s.transfers[number]
-	s.events.push(event{at: s.now + takes, kind: eventCheckpointArrived, replica: t.to, incarnation: t.life, argument: number})
+	s.events.push(event{at: s.now + takes, kind: eventCheckpointArrived, replica: t.to, generation: t.toGeneration, argument: number})
 }
 
-// refuse answers that the checkpoint does not exist, or that no more can be held.
+// refuse responds that the checkpoint no longer exists, or that no more checkpoints can be retained.
 func (s *simulation) refuse(number int, gone bool) {
 	s.countIf(gone, EventCheckpointGone)
 	s.transfers[number].gone = gone
@@ -96,30 +95,30 @@ func (s *simulation) refuse(number int, gone bool) {
 }
 
 // stopServing handles the end of an attempt on the serving side.
-func (s *simulation) stopServing(t *shipment) {
+func (s *simulation) stopServing(t *checkpointCopy) {
 	server, held := s.hosts[t.from], t.held
 	t.held = 0
-	if held == 0 || !server.running() || server.incarnation != t.served || !server.holding.Leave(held) {
+	if held == 0 || !server.running() || server.generation != t.fromGeneration || !server.holding.Leave(held) {
 		return
 	}
-	if s.mixture.chunks.holdTimeout == 0 {
+	if s.profile.chunks.holdTimeout == 0 {
 		s.expire(server, held)
 		return
 	}
-	server.held[held].idle = s.now
-	s.after(s.mixture.chunks.holdTimeout, eventHoldExpires, server, int(held))
+	server.held[held].idleSince = s.now
+	s.after(s.profile.chunks.holdTimeout, eventHoldExpires, server, int(held))
 }
 
 // holdExpires handles a checkpoint that has had no readers for a while.
 func (s *simulation) holdExpires(server *host, held uint64) {
-	if p := server.held[held]; p != nil && s.now-p.idle >= s.mixture.chunks.holdTimeout {
+	if p := server.held[held]; p != nil && s.now-p.idleSince >= s.profile.chunks.holdTimeout {
 		s.expire(server, held)
 	}
 }
 
 func (s *simulation) expire(server *host, held uint64) {
 	if server.holding.Expire(held) {
-		s.countIf(s.mixture.chunks.holdTimeout > 0, EventHeldExpired)
+		s.countIf(s.profile.chunks.holdTimeout > 0, EventHeldExpired)
 		delete(server.held, held)
 	}
 }
@@ -135,12 +134,12 @@ func (s *simulation) created(h *host, meta core.CheckpointMeta) {
 	kept := h.replica.Status().FirstRetained
 	h.replica.RetainAbove(least)
 	h.replica.CheckpointCreated(meta)
-	s.checks.keepsHeld(h, kept)
+	s.checker.keepsHeld(h, kept)
 }
 
 // keepsHeld checks that a replica's new checkpoint has not removed entries from the log that the readers of a held
 // one need.
-func (c *checks) keepsHeld(h *host, before core.OpNumber) {
+func (c *checker) keepsHeld(h *host, before core.OpNumber) {
 	first, lost := h.replica.Status().FirstRetained, core.OpNumber(0)
 	for _, p := range h.held {
 		if above := p.identity.Meta.Op; before <= above+1 && first > above+1 {
@@ -153,7 +152,7 @@ func (c *checks) keepsHeld(h *host, before core.OpNumber) {
 }
 
 // coverResumed counts an attempt that continues a partly received checkpoint.
-func (s *simulation) coverResumed(h *host, t *shipment) {
+func (s *simulation) coverResumed(h *host, t *checkpointCopy) {
 	if t.before == 0 {
 		return
 	}

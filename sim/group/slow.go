@@ -2,24 +2,24 @@ package group
 
 import "github.com/viewline/viewline/replication/vr/core"
 
-// slowMixture describes links on which a round trip takes longer than the wait before a message is repeated. They
-// stay slow when everything else is healed. It has its own random stream.
-type slowMixture struct {
+// slowProfile describes links whose round-trip time exceeds the retransmission interval. They stay slow when everything
+// else is healed. It has its own random stream.
+type slowProfile struct {
 	// oneWay is the maximum latency on a slow link without other faults; 0: no link is slow.
 	oneWay instant
-	// alone is the only replica with slow links, or -1: all links are slow, and the time-outs are adapted to that.
-	// The links of a single slow replica may be slower than any time-out: it counts as one of those that may fail.
+	// alone is the only replica with slow links, or -1 if all links are slow and the timeouts are adapted to that. The
+	// links of a single slow replica may be slower than any timeout, so it counts as one of the f failures.
 	alone  int
 	spread int // per thousand, by how much the fastest slow link is faster
 }
 
-func (s *slowMixture) on() bool { return s.oneWay > 0 }
+func (s *slowProfile) on() bool { return s.oneWay > 0 }
 
 // drawSlow draws links with a round trip of 1 to 4 times ResendTicks or, for a single replica, up to 20 times.
-func (m *mixture) drawSlow(seed uint64) {
+func (m *faultProfile) drawSlow(seed uint64) {
 	s := newStream(seed, streamSlow)
 	on, alone, resend := s.chance(150), s.chance(500), instant(m.limits.config.ResendTicks)*momentsPerTick
-	drawn := slowMixture{alone: s.below(m.members), spread: s.between(0, 500)}
+	drawn := slowProfile{alone: s.below(m.members), spread: s.between(0, 500)}
 	most := s.span(2*resend, min(10*resend, 30*momentsPerTick))
 	if !alone || m.members < 3 || m.reconfiguration.rate > 0 {
 		drawn.alone, most = -1, s.span(resend*2/3, 2*resend)
@@ -29,9 +29,9 @@ func (m *mixture) drawSlow(seed uint64) {
 	}
 }
 
-// allowForSlow sets the limits as an operator would for such links: time-outs above a round trip, if all links are
-// slow, and room for messages.
-func (m *mixture) allowForSlow() {
+// adaptLimitsToSlowLinks sets the limits as an operator would: large batches and, if all links are slow, timeouts above
+// the round-trip time.
+func (m *faultProfile) adaptLimitsToSlowLinks() {
 	if !m.slow.on() {
 		return
 	}
@@ -47,17 +47,17 @@ func (m *mixture) allowForSlow() {
 	config.ViewChangeTicksMax = config.ViewChangeTicksMin + spread
 }
 
-// slowerThanTimeouts makes round trips one and a half times as long as the shortest time-out. Messages have room, or a
-// replica would need a round trip for each entry.
-func (m *mixture) slowerThanTimeouts() {
+// slowerThanTimeouts makes the round-trip time one and a half times the shortest timeout. It allows large batches,
+// because a replica would otherwise need a round trip for each entry.
+func (m *faultProfile) slowerThanTimeouts() {
 	config := &m.limits.config
-	m.slow = slowMixture{alone: -1, oneWay: instant(config.ViewChangeTicksMin) * momentsPerTick * 3 / 4}
+	m.slow = slowProfile{alone: -1, oneWay: instant(config.ViewChangeTicksMin) * momentsPerTick * 3 / 4}
 	config.BatchEntriesMax, config.BatchBytesMax = max(config.BatchEntriesMax, 64), max(config.BatchBytesMax, 1<<16)
 }
 
 // slowDown makes the links slow, with small differences.
 func (s *simulation) slowDown(members int) {
-	m := &s.mixture.slow
+	m := &s.profile.slow
 	s.network.base = cleared(s.network.base, members*members)
 	if !m.on() {
 		return
@@ -74,16 +74,16 @@ func (s *simulation) slowDown(members int) {
 
 // oneIsSlow reports whether a single replica is behind slow links. It may have everything that is committed, without
 // the others knowing it yet.
-func (s *simulation) oneIsSlow() bool { return s.mixture.slow.on() && s.mixture.slow.alone >= 0 }
+func (s *simulation) oneIsSlow() bool { return s.profile.slow.on() && s.profile.slow.alone >= 0 }
 
 // slowest reports whether a replica is the one behind slow links.
 func (s *simulation) slowest(h *host) bool {
-	return s.mixture.slow.on() && s.mixture.slow.alone == h.number
+	return s.profile.slow.on() && s.profile.slow.alone == h.number
 }
 
-// coverSlow counts the answers of state transfers in a group with slow links.
+// coverSlow counts the NEWSTATE messages in a group with slow links.
 func (s *simulation) coverSlow(m *core.Message) {
-	if s.mixture.slow.on() && m.Kind == core.KindNewState {
+	if s.profile.slow.on() && m.Kind == core.KindNewState {
 		s.covered.count(EventSlowAnswer)
 	}
 }

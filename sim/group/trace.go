@@ -15,9 +15,9 @@ func (s *simulation) traceHeader() {
 	if !s.tracing() {
 		return
 	}
-	m := &s.mixture
+	m := &s.profile
 	fmt.Fprintf(s.options.Trace, "seed %d: %d replicas, %v, %d ticks of faults\nnetwork %+v\ndisk %+v\nfaults %+v\nlimits %+v\n",
-		s.options.Seed, m.members, m.durability, m.safetyTicks, m.network, m.disk, m.fault, m.limits)
+		s.options.Seed, m.members, m.durability, m.safetyTicks, m.network, m.disk, m.process, m.limits)
 	fmt.Fprintf(s.options.Trace, "%8s  %-3s %-8s %-12s %5s %7s %5s  %s\n",
 		"tick", "who", "role", "status", "view", "commit", "op", "event")
 }
@@ -48,7 +48,7 @@ func describe(m *core.Message) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "%s r%d->r%d v%d", m.Kind, m.From, m.To, m.View)
 	if m.Incarnation != 0 {
-		fmt.Fprintf(&text, " life %d", m.Incarnation)
+		fmt.Fprintf(&text, " incarnation %d", m.Incarnation)
 	}
 	if m.Op != 0 {
 		fmt.Fprintf(&text, " op %d", m.Op)
@@ -72,7 +72,7 @@ func describe(m *core.Message) string {
 		fmt.Fprintf(&text, " checkpoint %d", m.Checkpoint.Op)
 	}
 	if m.Stamp != 0 {
-		fmt.Fprintf(&text, " stamp %d of clock %d", m.Stamp, m.Clock)
+		fmt.Fprintf(&text, " reading %d of clock %d", m.Stamp, m.Clock)
 	}
 	if m.Agree {
 		text.WriteString(" agree")
@@ -115,10 +115,10 @@ func describeBatch(b *core.Batch) string {
 	return text.String()
 }
 
-// situation describes the state of every replica, for a violation of progress.
-func (s *simulation) situation() string {
+// describeGroup describes the state of every replica, for a liveness violation.
+func (s *simulation) describeGroup() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "committed %d, visible %d", len(s.checks.committed), s.checks.visible)
+	fmt.Fprintf(&text, "committed %d, visible %d", len(s.checker.committed), s.checker.visible)
 	for _, h := range s.hosts {
 		if !h.running() {
 			fmt.Fprintf(&text, "; r%d down", h.id)

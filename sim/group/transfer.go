@@ -7,37 +7,37 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-// shipment is a checkpoint in transfer: from a machine to its own disk in one piece, or chunk by chunk from one
-// replica to another, during one attempt to fetch it.
-type shipment struct {
+// checkpointCopy is a checkpoint in transit: from a state machine to its own disk in one piece, or chunk by chunk from
+// one replica to another during one fetch attempt.
+type checkpointCopy struct {
 	from, to   int
 	checkpoint checkpoint
 
-	// life is the incarnation of the replica that wants it, served that of the replica that sends it.
-	life, served uint32
-	request      transfer.Request
-	parcel       *parcel
+	// The generations of the fetching and the serving process.
+	toGeneration, fromGeneration uint32
+	request                      transfer.Request
+	chunked                      *chunkedCheckpoint
 	// before is the number of chunks present at the beginning of the attempt, next the index of the next one.
 	before, next uint64
-	held         uint64 // its number among the held ones; 0: none
+	held         uint64 // the checkpoint's key in the source's host.held; 0: none
 	gone         bool   // the other replica no longer has it
 }
 
-func (s *simulation) keep(t shipment) int {
+func (s *simulation) addCopy(t checkpointCopy) int {
 	s.transfers = append(s.transfers, t)
 	return len(s.transfers) - 1
 }
 
-// createCheckpoint starts to write a checkpoint of the machine's present state, concurrently with everything else.
+// createCheckpoint starts to write a checkpoint of the machine's current state, concurrently with everything else.
 func (s *simulation) createCheckpoint(h *host) {
-	if h.creating || h.machine.applied < h.disk.checkpoint.meta.Op+s.mixture.limits.checkpointEvery {
+	if h.creating || h.machine.applied < h.disk.checkpoint.meta.Op+s.profile.limits.checkpointEvery {
 		return
 	}
 	h.creating = true
-	number := s.keep(shipment{from: h.number, to: h.number, checkpoint: h.machine.checkpoint()})
+	number := s.addCopy(checkpointCopy{from: h.number, to: h.number, checkpoint: h.machine.checkpoint()})
 	delay := s.diskRandom.span(0, 2*momentsPerTick)
-	if s.diskRandom.chance(s.mixture.disk.slow) {
-		delay += s.diskRandom.span(0, 4*s.mixture.disk.slowMax)
+	if s.diskRandom.chance(s.profile.disk.slow) {
+		delay += s.diskRandom.span(0, 4*s.profile.disk.slowMax)
 	}
 	s.after(delay, eventCheckpointCreated, h, number)
 }
@@ -56,7 +56,7 @@ func (s *simulation) checkpointCreated(h *host, number int) {
 	s.call(h, func() { s.created(h, created.meta) })
 }
 
-// fetchTicksMax is the time after which an attempt without an answer is given up.
+// fetchTicksMax is the longest timeout of a fetch attempt.
 const fetchTicksMax = 20
 
 // fetchCheckpoint asks another replica for its newest checkpoint, or continues a partly received one.
@@ -69,24 +69,24 @@ func (s *simulation) fetchCheckpoint(h *host, wanted *core.FetchCheckpoint) {
 	}
 	h.fetching = true
 	h.fetch = transfer.NewFetch(*wanted, h.replica.Sources(), s.options.OmitTransfer)
-	if part := &h.disk.part; part.here && h.fetch.Resume(part.identity, h.machine.applied) {
+	if part := &h.disk.part; part.exists && h.fetch.Resume(part.identity, h.machine.applied) {
 		s.verifyPart(h)
-		s.countIf(part.life != h.incarnation, EventTransferAfterRestart)
-		part.life = h.incarnation
+		s.countIf(part.generation != h.generation, EventTransferAfterRestart)
+		part.generation = h.generation
 	}
 	s.attempt(h)
 }
 
-// attempt asks for the missing part.
+// attempt requests the missing chunks.
 func (s *simulation) attempt(h *host) {
 	request := h.fetch.Request()
-	t := shipment{from: int(request.To - 1), to: h.number, life: h.incarnation, request: request}
+	t := checkpointCopy{from: int(request.To - 1), to: h.number, toGeneration: h.generation, request: request}
 	if request.Resume {
 		t.before = h.disk.part.received().Chunks
 		t.next = t.before
-		s.trace(h, "goes on at chunk %d with r%d", t.next, request.To)
+		s.trace(h, "resumes at chunk %d with r%d", t.next, request.To)
 	}
-	h.attempt = s.keep(t)
+	h.attempt = s.addCopy(t)
 	if s.transferLost(h.number, t.from) {
 		s.transferFails(h.attempt)
 		return
@@ -95,7 +95,7 @@ func (s *simulation) attempt(h *host) {
 }
 
 func (s *simulation) transferLost(from, to int) bool {
-	lost := s.transferRandom.chance(s.mixture.fault.transferLoss)
+	lost := s.transferRandom.chance(s.profile.process.transferLoss)
 	return lost || s.network.isBlocked(from, to)
 }
 
@@ -107,11 +107,11 @@ func (s *simulation) transferFails(number int) {
 
 func (s *simulation) failAfter(number int, delay instant) {
 	t := &s.transfers[number]
-	s.events.push(event{at: s.now + delay, kind: eventCheckpointFailed, replica: t.to, incarnation: t.life, argument: number})
+	s.events.push(event{at: s.now + delay, kind: eventCheckpointFailed, replica: t.to, generation: t.toGeneration, argument: number})
 }
 
-// missed handles the end of an attempt; the transfer.Fetch decides what follows.
-func (s *simulation) missed(h *host, number int) {
+// attemptFailed handles a failed attempt. The transfer.Fetch decides what follows.
+func (s *simulation) attemptFailed(h *host, number int) {
 	t := &s.transfers[number]
 	s.stopServing(t)
 	here := uint64(0)
@@ -120,15 +120,15 @@ func (s *simulation) missed(h *host, number int) {
 	}
 	switch h.fetch.Failed(t.gone, t.before, here) {
 	case transfer.NextRetry:
-		s.after(s.chunkRandom.span(1, momentsPerTick*instant(s.mixture.limits.config.ResendTicks)), eventFetchAgain, h, 0)
+		s.after(s.chunkRandom.span(1, momentsPerTick*instant(s.profile.limits.config.ResendTicks)), eventFetchAgain, h, 0)
 	case transfer.NextOtherMember:
 		s.attempt(h)
 	case transfer.NextRestart:
 		s.covered.count(EventTransferAnew)
-		h.disk.part = part{}
+		h.disk.part = partialCheckpoint{}
 		s.attempt(h)
 	case transfer.NextGiveUp:
-		s.trace(h, "checkpoint does not come")
+		s.trace(h, "gives up fetching the checkpoint")
 		h.fetch = nil
 		s.call(h, func() { s.fetchFailed(h) })
 	}
@@ -138,26 +138,26 @@ func (s *simulation) missed(h *host, number int) {
 func (s *simulation) chunkArrived(h *host, number int) {
 	t := &s.transfers[number]
 	if t.next == t.before {
-		begins, err := h.fetch.CheckHeader(t.parcel.identity, t.parcel.bytes())
+		begins, err := h.fetch.CheckHeader(t.chunked.identity, t.chunked.bytes())
 		if err != nil {
-			s.trace(h, "refuses a checkpoint: %v", err)
-			s.missed(h, number)
+			s.trace(h, "rejects a checkpoint: %v", err)
+			s.attemptFailed(h, number)
 			return
 		}
 		if begins {
-			h.disk.part = part{here: true, identity: t.parcel.identity, life: h.incarnation, from: t.request.To}
+			h.disk.part = partialCheckpoint{exists: true, identity: t.chunked.identity, generation: h.generation, from: t.request.To}
 		}
 		s.coverResumed(h, t)
 	}
-	if t.next < uint64(len(t.parcel.chunks)) {
-		if err := s.takeChunk(h, s.onTheWay(t.parcel.chunks[t.next])); err != nil {
-			s.trace(h, "refuses chunk %d: %v", t.next, err)
-			s.missed(h, number)
+	if t.next < uint64(len(t.chunked.chunks)) {
+		if err := s.takeChunk(h, s.maybeCorrupt(t.chunked.chunks[t.next])); err != nil {
+			s.trace(h, "rejects chunk %d: %v", t.next, err)
+			s.attemptFailed(h, number)
 			return
 		}
 		t.next++
 	}
-	if t.next < uint64(len(t.parcel.chunks)) {
+	if t.next < uint64(len(t.chunked.chunks)) {
 		s.sendChunk(number)
 		return
 	}
@@ -174,7 +174,7 @@ func (s *simulation) takeChunk(h *host, chunk transfer.Chunk) error {
 	}
 	s.covered.count(EventChunkTaken)
 	p.chunks = append(p.chunks, chunk)
-	if s.mixture.chunks.syncEvery > 0 && len(p.chunks)%s.mixture.chunks.syncEvery == 0 {
+	if s.profile.chunks.syncEvery > 0 && len(p.chunks)%s.profile.chunks.syncEvery == 0 {
 		p.synced = len(p.chunks)
 	}
 	return nil
@@ -184,7 +184,7 @@ func (s *simulation) takeChunk(h *host, chunk transfer.Chunk) error {
 func (s *simulation) lastChunk(h *host, number int) {
 	t, p := &s.transfers[number], &h.disk.part
 	if err := h.fetch.CheckEnd(p.received().Bytes); err != nil {
-		s.missed(h, number)
+		s.attemptFailed(h, number)
 		return
 	}
 	s.stopServing(t)
@@ -192,7 +192,7 @@ func (s *simulation) lastChunk(h *host, number int) {
 	h.fetch = nil
 	if err := p.received().CheckDigest(&p.identity, transfer.DigestOf(p.checksums()), s.options.OmitTransfer); err != nil {
 		s.trace(h, "drops a checkpoint: %v", err)
-		h.disk.part = part{}
+		h.disk.part = partialCheckpoint{}
 		s.call(h, func() { s.fetchFailed(h) })
 		return
 	}
@@ -215,12 +215,12 @@ func (s *simulation) installCheckpoint(h *host, c checkpoint, from core.ReplicaI
 		h.replica.CheckpointFailed()
 		return
 	}
-	s.checks.installs(h, c)
+	s.checker.installs(h, c)
 	if h.witness {
-		s.checks.witnessed(h, c.meta.Op)
+		s.checker.checkWitnessBase(h, c.meta.Op)
 	}
 	h.disk.install(c)
-	if s.faultRandom.chance(4*s.mixture.fault.crashAtStep) && s.crash(h, true) {
+	if s.faultRandom.chance(4*s.profile.process.crashAtStep) && s.crash(h, true) {
 		s.covered.count(EventCrashAfterInstall)
 		return
 	}

@@ -14,12 +14,11 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-// TestTransferMutations takes each rule of the transfer of checkpoints out, and of an operator's force, as TestMutations does
-// with the core's.
+// TestTransferMutations is like TestMutations, for the rules of checkpoint transfer and of a forced restart.
 func TestTransferMutations(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	count, toTheLast := uint64(mutantSeedsMax), *mutantSeedsFlag > 0
-	if toTheLast {
+	count, runAll := uint64(mutantSeedsMax), *mutantSeedsFlag > 0
+	if runAll {
 		count = *mutantSeedsFlag
 	}
 	var table strings.Builder
@@ -28,9 +27,9 @@ func TestTransferMutations(t *testing.T) {
 	for _, m := range []struct {
 		name    string
 		options Options
-		// inside: a user would see nothing of it but more transfers, or a loss that may be.
+		// inside: a user would see only extra transfers, or a loss that is permitted.
 		inside bool
-		seed   uint64 // as that of a mutant
+		seed   uint64 // see mutant.seed
 	}{
 		{name: "RuleChunkChecksum", options: Options{OmitTransfer: omit.Of(transfer.RuleChunkChecksum)}, seed: 80},
 		{name: "RuleSameCheckpoint", options: Options{OmitTransfer: omit.Of(transfer.RuleSameCheckpoint)}},
@@ -43,18 +42,18 @@ func TestTransferMutations(t *testing.T) {
 			continue
 		}
 		options := m.options
-		if !toTheLast {
+		if !runAll {
 			options.Seed = m.seed
 		}
-		whole := hunt(options, count, toTheLast)
-		require.NotZero(t, whole.found, "not noticed in %d seeds that %s is missing", count, m.name)
-		outcome := sighting{}
-		if !m.inside || toTheLast {
+		allChecks := searchSeeds(options, count, runAll)
+		require.NotZero(t, allChecks.found, "%d seeds did not detect that %s is disabled", count, m.name)
+		outcome := searchResult{}
+		if !m.inside || runAll {
 			options.OutcomesOnly = true
-			outcome = hunt(options, count, toTheLast)
+			outcome = searchSeeds(options, count, runAll)
 		}
 		require.True(t, m.inside || outcome.found > 0, "outcomes alone do not show that %s is missing", m.name)
-		fmt.Fprintf(rows, "%s\t%s\t%s\t%s\t%s\n", m.name, whole, whole.claim, outcome, outcome.claim)
+		fmt.Fprintf(rows, "%s\t%s\t%s\t%s\t%s\n", m.name, allChecks, allChecks.claim, outcome, outcome.claim)
 	}
 	require.NoError(t, rows.Flush())
 	t.Log("\n" + table.String())

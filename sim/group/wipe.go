@@ -6,10 +6,10 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// wipeMixture is how often a replica loses its disk while it is down, or gets an old copy of it. It has its own
-// random stream. The simulated operator notices this, and brings the replica back with a larger incarnation, by a
-// reconfiguration.
-type wipeMixture struct {
+// wipeProfile describes how a replica's disk is lost, or rolled back to an old copy, while the replica is down. It has
+// its own random stream. The simulated operator notices, and brings the replica back with a higher incarnation through
+// a reconfiguration.
+type wipeProfile struct {
 	restart int // restarts with another disk, among those that the group must survive
 	old     int // among these, with an old copy of the disk; the others are empty
 	copies  int // disks that are copied, per tick
@@ -18,36 +18,36 @@ type wipeMixture struct {
 	kept, swap int
 }
 
-// lifeState belongs to one incarnation of a replica.
-type lifeState struct {
-	// life is the incarnation, as in memberships.
-	life uint64
-	disk disk
+// incarnationState is the state that belongs to one incarnation of a replica.
+type incarnationState struct {
+	// incarnation is the number that memberships use.
+	incarnation uint64
+	disk        disk
 	// lossy: it may lack operations that it acknowledged, until it has recovered; lostIn is its epoch at the time of
 	// the loss.
 	lossy  bool
 	lostIn core.EpochNumber
-	// spoiled: its disk was damaged or lost, in this incarnation or an earlier one.
-	spoiled bool
-	// bereft: since it was ready to become a member, it may have lost what it had learned.
-	bereft bool
-	// joins: it was started as a joining replica, and given these members.
-	joins bool
-	told  []core.ReplicaID
+	// damaged: the disk was damaged or lost, in this incarnation or an earlier one.
+	damaged bool
+	// mayHaveLostCatchUp: the replica may have lost data since it caught up as a learner.
+	mayHaveLostCatchUp bool
+	// joins: the replica was started as a learner, with initialMembers.
+	joins          bool
+	initialMembers []core.ReplicaID
 }
 
-func drawWipes(seed uint64) wipeMixture {
+func drawWipes(seed uint64) wipeProfile {
 	s := newStream(seed, streamWipes)
-	return wipeMixture{restart: sometimes(&s, 50, 600), old: s.between(0, 700), copies: s.between(20, 200), kept: s.between(0, 500), swap: s.between(100, 600)}
+	return wipeProfile{restart: sometimes(&s, 50, 600), old: s.between(0, 700), copies: s.between(20, 200), kept: s.between(0, 500), swap: s.between(100, 600)}
 }
 
-// strikeDisks sometimes copies a replica's disk.
-func (s *simulation) strikeDisks() {
-	if s.mixture.wipes.restart == 0 || s.mixture.reconfiguration.rate == 0 {
+// copyDiskForWipe sometimes saves a copy of a replica's disk, for wipe to roll back to.
+func (s *simulation) copyDiskForWipe() {
+	if s.profile.wipes.restart == 0 || s.profile.reconfiguration.rate == 0 {
 		return
 	}
 	r := &s.wipeRandom
-	if h := s.hosts[r.below(len(s.hosts))]; r.chance(s.mixture.wipes.copies) && h.disk.used {
+	if h := s.hosts[r.below(len(s.hosts))]; r.chance(s.profile.wipes.copies) && h.disk.used {
 		kept := h.disk.durable().clone(nil)
 		h.copy = &kept
 	}
@@ -58,49 +58,49 @@ func (d *disk) durable() *image {
 	if d.durability == core.DurabilitySync {
 		return &d.image
 	}
-	return &d.left
+	return &d.afterCrash
 }
 
 // wipe sometimes gives a restarting replica another disk, and a larger incarnation with it.
 func (s *simulation) wipe(h *host) {
-	rates, r := &s.mixture.wipes, &s.wipeRandom
-	if s.mixture.reconfiguration.rate == 0 || s.swapLives(h) || !r.chance(rates.restart) || !s.mayRun(h, h.lives+1, false) {
+	rates, r := &s.profile.wipes, &s.wipeRandom
+	if s.profile.reconfiguration.rate == 0 || s.swapIncarnations(h) || !r.chance(rates.restart) || !s.mayRun(h, h.lastIncarnation+1, false) {
 		return
 	}
-	disk, kept := disk{durability: h.disk.durability, inspect: h.disk.inspect}, h.lifeState
+	disk, kept := disk{durability: h.disk.durability, inspect: h.disk.inspect}, h.incarnationState
 	if h.other = nil; r.chance(rates.kept) {
 		h.other = &kept
 	}
 	if old := h.copy; old != nil && r.chance(rates.old) {
 		s.covered.count(EventDiskRolledBack)
-		disk.used, disk.image, disk.left = true, old.clone(nil), old.clone(nil)
+		disk.used, disk.image, disk.afterCrash = true, old.clone(nil), old.clone(nil)
 	} else {
 		s.covered.count(EventDiskWiped)
 	}
-	h.lives++
-	h.lifeState = lifeState{life: h.lives, disk: disk, spoiled: true, joins: true, told: s.someMembers(h)}
+	h.lastIncarnation++
+	h.incarnationState = incarnationState{incarnation: h.lastIncarnation, disk: disk, damaged: true, joins: true, initialMembers: s.someMembers(h)}
 	h.entered = 0
-	s.trace(h, "has lost its disk, and comes back as life %d with %d on it", h.life, h.disk.durableTo())
+	s.trace(h, "has lost its disk, and returns as incarnation %d with op-number %d", h.incarnation, h.disk.durableTo())
 }
 
-// swapLives sometimes starts the other incarnation of a replica that has two, and reports whether it did.
-func (s *simulation) swapLives(h *host) bool {
-	if h.other == nil || !s.wipeRandom.chance(s.mixture.wipes.swap) || !s.mayRun(h, h.other.life, h.other.lossy) {
+// swapIncarnations sometimes starts the other incarnation of a replica that has two, and reports whether it did.
+func (s *simulation) swapIncarnations(h *host) bool {
+	if h.other == nil || !s.wipeRandom.chance(s.profile.wipes.swap) || !s.mayRun(h, h.other.incarnation, h.other.lossy) {
 		return false
 	}
-	s.countIf(h.other.life < h.life, EventEarlierLifeStarted)
-	s.trace(h, "is started as life %d, in the place of life %d", h.other.life, h.life)
-	h.lifeState, *h.other = *h.other, h.lifeState
+	s.countIf(h.other.incarnation < h.incarnation, EventEarlierLifeStarted)
+	s.trace(h, "is started as incarnation %d instead of %d", h.other.incarnation, h.incarnation)
+	h.incarnationState, *h.other = *h.other, h.incarnationState
 	h.entered = 0
 	return true
 }
 
-// mayRun reports whether every group must survive that a replica runs with one incarnation, which may have lost
-// something, and not with another.
-func (s *simulation) mayRun(h *host, life uint64, lossy bool) bool {
-	for _, group := range s.checks.groups() {
+// mayRun reports whether every relevant membership must survive a replica running with the given incarnation, which may
+// have lost data, instead of another.
+func (s *simulation) mayRun(h *host, incarnation uint64, lossy bool) bool {
+	for _, group := range s.checker.groups() {
 		at := slices.Index(group.members, h.id)
-		if at >= 0 && (group.lives[at] != life || lossy) && s.lossyOf(&group, h) >= (len(group.members)-1)/2 {
+		if at >= 0 && (group.incarnations[at] != incarnation || lossy) && s.lossyOf(&group, h) >= (len(group.members)-1)/2 {
 			return false
 		}
 	}
@@ -109,20 +109,20 @@ func (s *simulation) mayRun(h *host, life uint64, lossy bool) bool {
 
 // someMembers returns the members of another replica's epoch, which a returning replica may ask.
 func (s *simulation) someMembers(h *host) []core.ReplicaID {
-	tells := s.hosts[s.wipeRandom.below(len(s.hosts))]
-	others := slices.Clone(tells.status.Members)
+	source := s.hosts[s.wipeRandom.below(len(s.hosts))]
+	others := slices.Clone(source.status.Members)
 	if others = slices.DeleteFunc(others, func(id core.ReplicaID) bool { return id == h.id }); len(others) > 0 {
 		return others
 	}
-	return slices.DeleteFunc(slices.Clone(s.checks.newest().members), func(id core.ReplicaID) bool { return id == h.id })
+	return slices.DeleteFunc(slices.Clone(s.checker.newest().members), func(id core.ReplicaID) bool { return id == h.id })
 }
 
-// comeBack returns the members that are learning with a later incarnation, if the next change is to concern only
-// them.
-func (s *simulation) comeBack(h *host) []core.ReplicaID {
+// returningMembers returns the members that are catching up with a higher incarnation, if the next change is to concern
+// only them.
+func (s *simulation) returningMembers(h *host) []core.ReplicaID {
 	var back []core.ReplicaID
-	for _, other := range s.joining() {
-		if other.life > 0 && slices.Contains(h.status.Members, other.id) {
+	for _, other := range s.learners() {
+		if other.incarnation > 0 && slices.Contains(h.status.Members, other.id) {
 			back = append(back, other.id)
 		}
 	}
@@ -132,35 +132,35 @@ func (s *simulation) comeBack(h *host) []core.ReplicaID {
 	return nil
 }
 
-// livesOf returns the next members with their incarnations: a joining one has its host's, and a remaining one keeps
-// its own. If the members are random, so are the incarnations.
-func (s *simulation) livesOf(h *host, ids, come []core.ReplicaID, odd bool) []core.Member {
+// withIncarnations returns the next members with their incarnations: a learner has its host's, and a remaining member
+// keeps its own. If the members are arbitrary, so are the incarnations.
+func (s *simulation) withIncarnations(h *host, ids, joining []core.ReplicaID, arbitrary bool) []core.Member {
 	own := h.replica.Membership()
 	members := make([]core.Member, len(ids))
 	for i, id := range ids {
 		is, found := own.Member(id)
 		members[i] = core.Member{ID: id, Incarnation: is.Incarnation, Witness: s.hosts[id-1].witness}
-		if !found || slices.Contains(come, id) || odd && s.hosts[id-1].life != is.Incarnation && s.wipeRandom.chance(500) {
-			members[i].Incarnation = s.hosts[id-1].life
+		if !found || slices.Contains(joining, id) || arbitrary && s.hosts[id-1].incarnation != is.Incarnation && s.wipeRandom.chance(500) {
+			members[i].Incarnation = s.hosts[id-1].incarnation
 		}
 	}
 	return members
 }
 
-// hopeless reports whether more of these members than a group survives are incarnations that do not run. No operator
-// would request that, but the core accepts it if the replicas were heard from just before.
-func (s *simulation) hopeless(members []core.Member) bool {
+// lacksQuorum reports whether more than f of these members are incarnations that do not run. No operator would request
+// that, but the core accepts it if it heard from those replicas just before.
+func (s *simulation) lacksQuorum(members []core.Member) bool {
 	over := 0
 	for _, member := range members {
-		if s.hosts[member.ID-1].life != member.Incarnation {
+		if s.hosts[member.ID-1].incarnation != member.Incarnation {
 			over++
 		}
 	}
 	return over > 0 && over > (len(members)-1)/2
 }
 
-// lives returns the members' incarnations.
-func lives(members []core.Member) []uint64 {
+// incarnationsOf returns the members' incarnations.
+func incarnationsOf(members []core.Member) []uint64 {
 	found := make([]uint64, len(members))
 	for i := range members {
 		found[i] = members[i].Incarnation
@@ -172,23 +172,23 @@ func lives(members []core.Member) []uint64 {
 func (e *epochRecord) raised(next []core.Member) int {
 	count := 0
 	for _, member := range next {
-		if at := slices.Index(e.members, member.ID); at >= 0 && e.lives[at] < member.Incarnation {
+		if at := slices.Index(e.members, member.ID); at >= 0 && e.incarnations[at] < member.Incarnation {
 			count++
 		}
 	}
 	return count
 }
 
-// has reports whether a replica is a member with its present incarnation.
+// has reports whether a replica is a member with its current incarnation.
 func (e *epochRecord) has(h *host) bool {
 	at := slices.Index(e.members, h.id)
-	return at >= 0 && e.lives[at] == h.life
+	return at >= 0 && e.incarnations[at] == h.incarnation
 }
 
-// lacks reports whether the member with this id is another incarnation of the replica than the present one.
+// lacks reports whether the member with this id is another incarnation of the replica than the current one.
 func (e *epochRecord) lacks(h *host) bool {
 	at := slices.Index(e.members, h.id)
-	return at >= 0 && e.lives[at] != h.life
+	return at >= 0 && e.incarnations[at] != h.incarnation
 }
 
 // holds reports whether the member with this id has an entry on its disk. A member that has lost data may have had
@@ -198,21 +198,21 @@ func (e *epochRecord) holds(h *host, op core.OpNumber, hash core.Hash) bool {
 	switch {
 	case at < 0:
 		return false
-	case e.lives[at] == h.life:
+	case e.incarnations[at] == h.incarnation:
 		return h.lossy || h.disk.holds(op, hash)
-	case h.other != nil && h.other.life == e.lives[at]:
+	case h.other != nil && h.other.incarnation == e.incarnations[at]:
 		return h.other.lossy || h.other.disk.holds(op, hash)
 	default:
 		return true
 	}
 }
 
-// speaks checks that a message with a promise comes from an incarnation that its epoch names.
-func (c *checks) speaks(h *host, m *core.Message) {
+// checkSenderIncarnation checks that a message with a promise comes from an incarnation that is a member of its epoch.
+func (c *checker) checkSenderIncarnation(h *host, m *core.Message) {
 	if int(m.Epoch) >= len(c.epochs) {
 		return // no replica has applied the epoch's beginning yet
 	}
-	if epoch := &c.epochs[m.Epoch]; m.Incarnation != h.life || !epoch.has(h) {
-		c.s.violated(claimLives, "r%d sends %s in life %d; epoch %d is of %v in lives %v", h.id, describe(m), h.life, m.Epoch, epoch.members, epoch.lives)
+	if epoch := &c.epochs[m.Epoch]; m.Incarnation != h.incarnation || !epoch.has(h) {
+		c.s.violated(claimIncarnation, "r%d sends %s in incarnation %d; epoch %d has members %v with incarnations %v", h.id, describe(m), h.incarnation, m.Epoch, epoch.members, epoch.incarnations)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// witnessMixture is how often a group has a witness. It has its own random stream.
-type witnessMixture struct {
+// witnessProfile describes which replicas are witnesses. It has its own random stream.
+type witnessProfile struct {
 	first bool // the last member of a first epoch of 2 to 4 is a witness
 	join  int  // joining replicas that are witnesses, per thousand
 }
@@ -15,9 +15,9 @@ type witnessMixture struct {
 // witnessedMax is the largest group with a witness.
 const witnessedMax = 4
 
-func drawWitnesses(seed uint64, members int) witnessMixture {
+func drawWitnesses(seed uint64, members int) witnessProfile {
 	s := newStream(seed, streamWitnesses)
-	m := witnessMixture{first: s.chance(350), join: sometimes(&s, 100, 600)}
+	m := witnessProfile{first: s.chance(350), join: sometimes(&s, 100, 600)}
 	m.first = m.first && members >= 2 && members <= witnessedMax
 	if !m.first && members > witnessedMax {
 		m.join = 0
@@ -27,23 +27,23 @@ func drawWitnesses(seed uint64, members int) witnessMixture {
 
 // firstWitness returns the witness of the first epoch; 0: none.
 func (s *simulation) firstWitness() core.ReplicaID {
-	if !s.mixture.witnesses.first {
+	if !s.profile.witnesses.first {
 		return 0
 	}
-	return core.ReplicaID(s.mixture.members)
+	return core.ReplicaID(s.profile.members)
 }
 
 // createBase lets a witness, which has no state to make a checkpoint of, continue from the lowest checkpoint of the
 // others.
 func (s *simulation) createBase(h *host) {
 	meta, ok := h.replica.WitnessBase()
-	if !ok || h.creating || meta.Op < h.disk.checkpoint.meta.Op+s.mixture.limits.checkpointEvery {
+	if !ok || h.creating || meta.Op < h.disk.checkpoint.meta.Op+s.profile.limits.checkpointEvery {
 		return
 	}
 	s.covered.count(EventWitnessGoesOn)
-	s.checks.witnessed(h, meta.Op)
+	s.checker.checkWitnessBase(h, meta.Op)
 	h.creating = true
-	number := s.keep(shipment{from: h.number, to: h.number, checkpoint: checkpoint{meta: meta}})
+	number := s.addCopy(checkpointCopy{from: h.number, to: h.number, checkpoint: checkpoint{meta: meta}})
 	s.after(s.diskRandom.span(0, momentsPerTick), eventCheckpointCreated, h, number)
 }
 
@@ -55,11 +55,11 @@ func (s *simulation) takeBase(h *host, wanted *core.FetchCheckpoint) {
 	s.call(h, func() { s.installCheckpoint(h, c, from) })
 }
 
-// witnessed checks what a witness omits from its log: enough active members of an epoch must have all of it in their
-// own storage that one of them is in every quorum. The witness may be behind, so this may hold for its own epoch or
-// any later one. It may also hold for the previous epoch, as long as the members that are leaving are still there:
-// they go when enough members of the new epoch have begun.
-func (c *checks) witnessed(h *host, op core.OpNumber) {
+// checkWitnessBase checks the entries that a witness drops from its log: enough active members of an epoch must store
+// them that every quorum contains one of those members. The witness may be behind, so this may hold for its own epoch
+// or any later one. It may also hold for the previous epoch, as long as the removed members are still there: they leave
+// when enough members of the new epoch have started.
+func (c *checker) checkWitnessBase(h *host, op core.OpNumber) {
 	if c.s.options.OutcomesOnly || h.replica.ProtocolState().Status == core.StatusTransitioning {
 		return // a joining witness has promised nothing yet
 	}
@@ -68,19 +68,19 @@ func (c *checks) witnessed(h *host, op core.OpNumber) {
 		return
 	}
 	for i := max(first-1, 0); i < len(c.epochs); i++ {
-		if group := &c.epochs[i]; c.below(group, op) > len(group.members)-group.quorum() {
+		if group := &c.epochs[i]; c.activeHolders(group, op) > len(group.members)-group.quorum() {
 			return
 		}
 	}
-	c.s.violated(claimWitness, "r%d goes on from %d, and too few active members have what is below", h.id, op)
+	c.s.violated(claimWitness, "r%d drops its log up to %d, but too few active members have those entries", h.id, op)
 }
 
-// below counts the active members of a group that have everything up to an op-number, or may have had it, and have
-// not gone.
-func (c *checks) below(group *epochRecord, op core.OpNumber) int {
+// activeHolders counts the active members of a group that have, or may have had, everything up to an op-number, and
+// have not left.
+func (c *checker) activeHolders(group *epochRecord, op core.OpNumber) int {
 	have := 0
 	for _, h := range c.s.hosts {
-		left := h.gone || h.status.Status == core.StatusLeft // with its present incarnation
+		left := h.decommissioned || h.status.Status == core.StatusLeft // with its current incarnation
 		if !h.witness && (!left && group.has(h) && (h.lossy || h.disk.durableTo() >= op) || group.lacks(h)) {
 			have++
 		}
@@ -88,9 +88,9 @@ func (c *checks) below(group *epochRecord, op core.OpNumber) int {
 	return have
 }
 
-// sensible reports whether these can be the members of a group, as far as witnesses are concerned. Other groups are
-// requested only in odd draws.
-func (s *simulation) sensible(members []core.Member) bool {
+// hasValidWitnesses reports whether a membership satisfies the limits on witnesses. Invalid ones are requested only in
+// arbitrary draws.
+func (s *simulation) hasValidWitnesses(members []core.Member) bool {
 	witnesses := 0
 	for _, member := range members {
 		if member.Witness {
@@ -101,7 +101,7 @@ func (s *simulation) sensible(members []core.Member) bool {
 }
 
 // trim removes members until the group is valid with regard to witnesses: joining ones first, then witnesses.
-func (s *simulation) trim(members, come []core.ReplicaID) []core.ReplicaID {
+func (s *simulation) trim(members, joining []core.ReplicaID) []core.ReplicaID {
 	leave := func(of []core.ReplicaID, which func(h *host) bool) int {
 		return slices.IndexFunc(of, func(id core.ReplicaID) bool { return which(s.hosts[id-1]) })
 	}
@@ -111,10 +111,10 @@ func (s *simulation) trim(members, come []core.ReplicaID) []core.ReplicaID {
 		for _, id := range kept {
 			asked = append(asked, core.Member{ID: id, Witness: s.hosts[id-1].witness})
 		}
-		if s.sensible(asked) {
+		if s.hasValidWitnesses(asked) {
 			return kept
 		}
-		at := leave(kept, func(h *host) bool { return slices.Contains(come, h.id) })
+		at := leave(kept, func(h *host) bool { return slices.Contains(joining, h.id) })
 		if at < 0 {
 			at = leave(kept, func(h *host) bool { return h.witness })
 		}
@@ -124,7 +124,7 @@ func (s *simulation) trim(members, come []core.ReplicaID) []core.ReplicaID {
 }
 
 // coverWitness counts operations that are committed on fewer active members than a quorum.
-func (c *checks) coverWitness(entry *core.Entry) {
+func (c *checker) coverWitness(entry *core.Entry) {
 	group, have, witness := c.epochAt(entry.Op), 0, false
 	for _, h := range c.s.hosts {
 		witness = witness || h.witness && group.has(h)
@@ -135,33 +135,36 @@ func (c *checks) coverWitness(entry *core.Entry) {
 	c.s.countIf(witness && have < group.quorum(), EventWitnessDecides)
 }
 
-// withState returns the hosts that are not witnesses.
-func withState(hosts []*host) []*host {
+// activeHosts returns the hosts that are not witnesses.
+func activeHosts(hosts []*host) []*host {
 	return slices.DeleteFunc(slices.Clone(hosts), func(h *host) bool { return h.witness })
 }
 
 // mayLeave reports whether enough active members of the newest epoch are healed for the old members to leave.
 func (s *simulation) mayLeave() bool {
-	newest, active := s.checks.newest(), 0
+	newest, active := s.checker.newest(), 0
 	for _, id := range newest.members {
 		if !s.hosts[id-1].witness {
 			active++
 		}
 	}
-	return len(withState(s.present())) >= min(newest.quorum(), active)
+	return len(activeHosts(s.healedMembers())) >= min(newest.quorum(), active)
 }
 
-// unbegun reports whether a crash or a damaged disk may have destroyed data that a joining replica learned and that
-// the group relies on.
-func (s *simulation) unbegun(group *epochRecord, h *host) bool { return h.bereft && s.owes(group, h) }
+// lostCatchUp reports whether a crash or a damaged disk may have destroyed data that a learner received and that the
+// group relies on.
+func (s *simulation) lostCatchUp(group *epochRecord, h *host) bool {
+	return h.mayHaveLostCatchUp && s.reliedOnAsLearner(group, h)
+}
 
-// owes reports whether a joining replica of a group with a witness has not entered its epoch yet. The witness has no
-// state, so it cannot supply the data again: the replica counts among the f if it loses what it has learned.
-func (s *simulation) owes(group *epochRecord, h *host) bool {
+// reliedOnAsLearner reports whether a new member of a group with a witness has not entered its epoch yet. The witness
+// has no state, so it cannot supply the data again: the replica counts as one of the f failures if it loses what it has
+// received.
+func (s *simulation) reliedOnAsLearner(group *epochRecord, h *host) bool {
 	if group.epoch == 0 || h.witness || !group.has(h) {
 		return false
 	}
 	witness := slices.ContainsFunc(group.members, func(id core.ReplicaID) bool { return s.hosts[id-1].witness })
-	before := s.checks.epochs[min(int(group.epoch), len(s.checks.epochs))-1]
+	before := s.checker.epochs[min(int(group.epoch), len(s.checker.epochs))-1]
 	return witness && !before.has(h) && epochOf(h.disk.promised().Membership) < group.epoch
 }

@@ -26,7 +26,7 @@ func TestEventsComeInOrder(t *testing.T) {
 	require.False(t, any)
 }
 
-func TestStreamsAreApart(t *testing.T) {
+func TestRandomStreamsAreIndependent(t *testing.T) {
 	one, same, other, seed := newStream(1, 2), newStream(1, 2), newStream(1, 3), newStream(2, 2)
 	equal := [2]int{}
 	for range 100 {
@@ -62,18 +62,18 @@ func TestDrawsStayInTheirRange(t *testing.T) {
 	require.InDelta(t, 2500, hits, 200)
 }
 
-func TestMixturesTurnEachFaultOnInAboutHalfOfTheSeeds(t *testing.T) {
+func TestEachFaultIsEnabledInHalfOfTheSeeds(t *testing.T) {
 	const seeds = 4000
 	on := map[string]int{}
 	sizes := map[int]int{}
 	for seed := range uint64(seeds) {
-		m := drawMixture(seed)
+		m := drawProfile(seed)
 		sizes[m.members]++
 		for name, rate := range map[string]int{
 			"loss": m.network.loss, "duplicate": m.network.duplicate, "tail": m.network.tail, "clog": m.network.clog,
 			"partition": m.network.partition, "one-way": m.network.oneWay, "isolate": m.network.isolatePrimary,
-			"slow": m.disk.slow, "crash": m.fault.crash, "all": m.fault.crashAll, "primary": m.fault.crashPrimary,
-			"step": m.fault.crashAtStep, "pause": m.fault.pause, "gather": m.fault.gather, "transfer": m.fault.transferLoss,
+			"slow": m.disk.slow, "crash": m.process.crash, "all": m.process.crashAll, "primary": m.process.crashPrimary,
+			"step": m.process.crashAtStep, "pause": m.process.pause, "gather": m.process.gather, "transfer": m.process.transferLoss,
 			"handover": m.handover.rate,
 		} {
 			if rate > 0 {
@@ -89,7 +89,7 @@ func TestMixturesTurnEachFaultOnInAboutHalfOfTheSeeds(t *testing.T) {
 	require.Greater(t, sizes[3]+sizes[5], seeds/2)
 }
 
-func TestStateHashTellsContentAndOrder(t *testing.T) {
+func TestStateHashDependsOnContentAndOrder(t *testing.T) {
 	run := func(operations ...operation) uint64 {
 		var m machine
 		for i, o := range operations {
