@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/viewline/viewline/replication/vr/core"
@@ -215,4 +216,147 @@ func (c *checker) checkSenderIncarnation(h *host, m *core.Message) {
 	if epoch := &c.epochs[m.Epoch]; m.Incarnation != h.incarnation || !epoch.has(h) {
 		c.s.violated(claimIncarnation, "r%d sends %s in incarnation %d; epoch %d has members %v with incarnations %v", h.id, describe(m), h.incarnation, m.Epoch, epoch.members, epoch.incarnations)
 	}
+}
+
+// damageProfile describes damage to a disk while its replica is down. It has its own random stream.
+type damageProfile struct {
+	restart    int // restarts that find damage, among those at which the group must survive it
+	checkpoint int // among these, with a damaged checkpoint
+	both       int // among these, with damaged entries too
+}
+
+func drawDamage(seed uint64) damageProfile {
+	s := newStream(seed, streamDamage)
+	return damageProfile{restart: sometimes(&s, 50, 500), checkpoint: s.between(0, 600), both: s.between(0, 300)}
+}
+
+// damage is the damaged part of an image. It is found at each start, until the log is replaced.
+type damage struct {
+	// entryFrom is the first damaged entry, 0: none. Later entries no longer connect to earlier ones.
+	entryFrom core.OpNumber
+	// checkpointAt is the op-number of the damaged checkpoint, 0: it is intact.
+	checkpointAt core.OpNumber
+}
+
+// maybeDamageDisk sometimes damages the disk of a restarting replica, if the group must survive that. A damaged replica
+// may have lost operations that it acknowledged, so it counts as one of the f failures.
+func (s *simulation) maybeDamageDisk(h *host) {
+	s.countIf(h.disk.damage != damage{}, EventRestartBeforeRepair)
+	rates, r := &s.profile.damage, &s.damageRandom
+	if !r.chance(rates.restart) || !s.mayDamage(h) {
+		return
+	}
+	before := h.disk.damage
+	checkpointToo := r.chance(rates.checkpoint)
+	if checkpointToo && h.disk.checkpoint.meta.Op > 0 {
+		h.disk.checkpointAt = max(h.disk.checkpointAt, h.disk.checkpoint.meta.Op)
+		s.covered.count(EventCheckpointSpoiled)
+	}
+	if entries := h.disk.entries; len(entries) > 0 && (!checkpointToo || r.chance(rates.both)) {
+		h.disk.entryFrom = entries[r.below(len(entries))].Op
+		s.covered.count(EventEntriesSpoiled)
+	}
+	if h.disk.damage == before {
+		return
+	}
+	if s.profile.durability != core.DurabilitySync {
+		h.disk.afterCrash = h.disk.clone(h.disk.afterCrash.entries) // they are the same at a start
+	}
+	h.damaged, h.mayHaveLostCatchUp, h.lossy, h.lostIn = true, true, true, epochOf(h.disk.promised().Membership)
+	s.trace(h, "finds entry %d and checkpoint %d damaged", h.disk.entryFrom, h.disk.checkpointAt)
+}
+
+// mayDamage reports whether the group must survive damage of this replica's disk.
+func (s *simulation) mayDamage(h *host) bool {
+	beyond := s.options.BeyondF && len(s.hosts) > 1 && s.profile.durability != core.DurabilitySync
+	for _, group := range s.checker.groups() {
+		if group.has(h) && s.lossyOf(&group, h) >= (len(group.members)-1)/2 {
+			return beyond
+		}
+	}
+	return true
+}
+
+// install makes a checkpoint the newest. A damaged one of a later operation stays too.
+func (d *image) install(c checkpoint) {
+	d.checkpoint = c
+	if c.meta.Op >= d.checkpointAt {
+		d.checkpointAt = 0
+	}
+}
+
+// readIntact returns the entries before the damage. If the checkpoint is damaged there are none, because there is no
+// state to apply them to.
+func (d *image) readIntact() (entries []core.Entry, damaged bool) {
+	damaged = d.damage != damage{}
+	if d.checkpointAt > 0 {
+		d.checkpoint = checkpoint{}
+	}
+	entries = d.entries
+	for d.entryFrom > 0 && len(entries) > 0 && entries[len(entries)-1].Op >= d.entryFrom {
+		entries = entries[:len(entries)-1]
+	}
+	if len(entries) > 0 && entries[0].Op > d.checkpoint.meta.Op+1 {
+		return nil, true
+	}
+	return entries, damaged
+}
+
+// diskRollback is the fault of Options.OldCopies: once in a run, a replica's disk is replaced with an old copy. Unlike
+// after wipe, the replica keeps its incarnation. The protocol cannot mask this fault; the run shows whether a replica
+// detects it before data is lost.
+type diskRollback struct {
+	random stream
+	copies [hostsMax]*image
+	// victim is the replica whose disk was rolled back, if any. stopped is the error with which a replica detected
+	// that.
+	victim  *host
+	stopped error
+}
+
+// copyDiskForRollback sometimes copies the disk of a replica, once for each.
+func (s *simulation) copyDiskForRollback() {
+	o := &s.rollback
+	if !s.options.OldCopies || !o.random.chance(50) {
+		return
+	}
+	if h := s.hosts[o.random.below(len(s.hosts))]; o.copies[h.number] == nil && h.disk.used {
+		kept := h.disk.durable().clone(nil)
+		o.copies[h.number] = &kept
+	}
+}
+
+// maybeRollBack replaces the disk of a restarting replica with its old copy, if the group is large enough for other
+// replicas to detect it.
+func (s *simulation) maybeRollBack(h *host) {
+	o := &s.rollback
+	if !s.options.OldCopies || len(s.hosts) < 3 || o.victim != nil || o.copies[h.number] == nil || !o.random.chance(500) {
+		return
+	}
+	o.victim = h
+	old := o.copies[h.number]
+	s.trace(h, "has its disk rolled back to op-number %d from %d", old.durableTo(), h.disk.durableTo())
+	h.disk.image, h.disk.unsynced = old.clone(nil), nil
+}
+
+// detectsRollback reports whether a replica's failure is a detection of the rollback, and if so ends the run. Only the
+// victim may report that it has forgotten something.
+func (s *simulation) detectsRollback(h *host, failure error) bool {
+	o := &s.rollback
+	forgotten, replaced := errors.Is(failure, core.ErrForgotten), errors.Is(failure, core.ErrReplaced)
+	if o.victim == nil || !forgotten && !replaced || forgotten && h != o.victim {
+		return false
+	}
+	o.stopped, s.liveness.done = failure, true
+	return true
+}
+
+// rollbackDetected reports whether a replica has detected the rollback, possibly in the current step.
+func (s *simulation) rollbackDetected() bool {
+	for _, h := range s.hosts {
+		if s.options.OldCopies && h.running() && h.replica.Failure() != nil {
+			s.detectsRollback(h, h.replica.Failure())
+		}
+	}
+	return s.rollback.stopped != nil
 }
