@@ -14,7 +14,7 @@ import (
 // The records are kept only in memory, so a rollback can go undetected. ReplacedError covers that case.
 
 // RejoinHint tells an operator, in error messages, how a replica that has lost its promises can rejoin its group.
-const RejoinHint = "viewline init --join GROUP --replica ID (when embedding the library: an empty storage, and vr.Options with Joining and a larger Incarnation)"
+const RejoinHint = "viewline init --join GROUP --replica ID (in a program of your own: an empty storage, and vr.Options with Joining and a larger Incarnation)"
 
 // ErrForgotten matches every ForgottenError.
 var ErrForgotten = errors.New("the storage is an old copy")
