@@ -1,6 +1,7 @@
 package testcmd
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"runtime/debug"
@@ -153,58 +154,89 @@ type simResult struct {
 // simulationGCPercent is the value of GOGC during a simulation; the heap stays below about 100 MB for each core.
 const simulationGCPercent = 2000
 
-// simMany runs many seeds.
-func (a *app) simMany(cmd *cobra.Command, options group.Options, f *simFlags) error {
-	// A seed needs little memory, and the next one reuses most of it, so collecting garbage can wait.
-	defer debug.SetGCPercent(debug.SetGCPercent(simulationGCPercent))
-	watch, began := a.Progress(), time.Now()
-	totals := group.Batch{
-		Options: options, Start: f.start, Count: f.seeds, ProgressEvery: 500,
-		Progress: func(totals *group.Totals) {
-			watch.Show("%d of %d seeds, %.0f per second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
-		},
-	}.Run(cmd.Context())
-	watch.Clear()
-	result := simResult{
-		Start: f.start, Seeds: totals.Seeds, Seconds: time.Since(began).Seconds(), Committed: totals.Committed, ViewChanges: totals.ViewChanges,
-		Events: totals.Events, Coverage: &totals.Coverage, Failures: f.failures(options, totals),
-	}
-	if err := a.writeSimulation(&result, totals); err != nil {
-		return err
+// seedBatch prints the progress and the result of a run with many seeds, for either simulator.
+type seedBatch struct {
+	app      *app
+	count    uint64 // of the requested seeds
+	began    time.Time
+	progress cli.Progress
+}
+
+// startBatch starts the clock of a batch. The caller must call restore when the batch has ended.
+func (a *app) startBatch(count uint64) (b *seedBatch, restore func()) {
+	// A seed needs little memory, and the next one reuses most of it, so garbage collection can wait.
+	before := debug.SetGCPercent(simulationGCPercent)
+	return &seedBatch{app: a, count: count, began: time.Now(), progress: a.Progress()}, func() { debug.SetGCPercent(before) }
+}
+
+func (b *seedBatch) seconds() float64 { return time.Since(b.began).Seconds() }
+
+func (b *seedBatch) showProgress(done uint64) {
+	b.progress.Show("%d of %d seeds, %.0f per second", done, b.count, float64(done)/b.seconds())
+}
+
+// batchOutcome is the result of a seedBatch.
+type batchOutcome struct {
+	json             any
+	seeds, committed uint64
+	writeCoverage    func(w io.Writer, seeds uint64) error
+	counts           string // the simulator's part of the summary line
+	failures         []string
+}
+
+// finish prints the outcome. It returns an error if a seed failed, ctx ended, or nothing committed.
+func (b *seedBatch) finish(ctx context.Context, o batchOutcome) (err error) {
+	b.progress.Clear()
+	if seconds := b.seconds(); b.app.Output == "json" {
+		err = b.app.WriteJSON(o.json)
+	} else if err = o.writeCoverage(b.app.Out, max(1, o.seeds)); err == nil {
+		_, err = fmt.Fprintf(b.app.Out, "%d seeds in %.1f s (%.0f per second): %s, %d failures\n",
+			o.seeds, seconds, float64(o.seeds)/seconds, o.counts, len(o.failures))
 	}
 	switch {
-	case len(result.Failures) > 0:
-		return fmt.Errorf("%w: %s", errSimulation, strings.Join(result.Failures, "\n  "))
-	case cmd.Context().Err() != nil:
-		return cli.Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds ran without a failure", totals.Seeds, f.seeds))
-	case totals.Committed == 0 && totals.Seeds > 0:
+	case err != nil:
+		return err
+	case len(o.failures) > 0:
+		return fmt.Errorf("%w: %s", errSimulation, strings.Join(o.failures, "\n  "))
+	case ctx.Err() != nil:
+		return cli.Interrupted(ctx, ctx.Err(), fmt.Sprintf("%d of %d seeds ran without a failure", o.seeds, b.count))
+	case o.committed == 0 && o.seeds > 0:
 		return fmt.Errorf("%w: nothing committed, so nothing was checked", errSimulation)
 	}
 	return nil
 }
 
-func (f *simFlags) failures(options group.Options, totals *group.Totals) []string {
+// describeFailures returns a line for each failed or nondeterministic seed. The result is never nil, so that JSON shows [].
+func describeFailures[R any](reports []R, describe func(*R) string, nondeterministic []uint64) []string {
 	failures := []string{}
-	for _, report := range totals.Failures {
-		options.Seed = report.Seed
-		failures = append(failures, fmt.Sprintf("seed %d: %v\n  replay: %s --trace", report.Seed, report.Violation, f.replay(options)))
+	for i := range reports {
+		failures = append(failures, describe(&reports[i]))
 	}
-	for _, seed := range totals.TwoWays {
+	for _, seed := range nondeterministic {
 		failures = append(failures, fmt.Sprintf("seed %d is not deterministic", seed))
 	}
 	return failures
 }
 
-func (a *app) writeSimulation(result *simResult, totals *group.Totals) error {
-	if a.Output == "json" {
-		return a.WriteJSON(result)
-	}
-	if err := totals.Coverage.WriteTable(a.Out, max(1, totals.Seeds)); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f per second): %d operations committed, %d view changes, %d failures\n", result.Seeds,
-		result.Seconds, float64(result.Seeds)/result.Seconds, result.Committed, result.ViewChanges, len(result.Failures))
-	return err
+// simMany runs many seeds.
+func (a *app) simMany(cmd *cobra.Command, options group.Options, f *simFlags) error {
+	b, restore := a.startBatch(f.seeds)
+	defer restore()
+	totals := group.Batch{
+		Options: options, Start: f.start, Count: f.seeds, ProgressEvery: 500, Progress: func(totals *group.Totals) { b.showProgress(totals.Seeds) },
+	}.Run(cmd.Context())
+	failures := describeFailures(totals.Failures, func(report *group.Report) string {
+		options.Seed = report.Seed
+		return fmt.Sprintf("seed %d: %v\n  replay: %s --trace", report.Seed, report.Violation, f.replay(options))
+	}, totals.TwoWays)
+	return b.finish(cmd.Context(), batchOutcome{
+		seeds: totals.Seeds, committed: totals.Committed, writeCoverage: totals.Coverage.WriteTable, failures: failures,
+		counts: fmt.Sprintf("%d operations committed, %d view changes", totals.Committed, totals.ViewChanges),
+		json: &simResult{
+			Start: f.start, Seeds: totals.Seeds, Seconds: b.seconds(), Committed: totals.Committed, ViewChanges: totals.ViewChanges,
+			Events: totals.Events, Coverage: &totals.Coverage, Failures: failures,
+		},
+	})
 }
 
 // simClusterFlags are the flags of `viewline sim cluster`.
@@ -291,47 +323,17 @@ type simClustersResult struct {
 
 // simClusters runs many seeds.
 func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
-	defer debug.SetGCPercent(debug.SetGCPercent(simulationGCPercent))
-	watch, began := a.Progress(), time.Now()
+	b, restore := a.startBatch(f.seeds)
+	defer restore()
 	totals := cluster.Play{
-		Start: f.start, Count: f.seeds, ProgressEvery: 50,
-		Progress: func(totals *cluster.Totals) {
-			watch.Show("%d of %d seeds, %.0f per second", totals.Seeds, f.seeds, float64(totals.Seeds)/time.Since(began).Seconds())
-		},
+		Start: f.start, Count: f.seeds, ProgressEvery: 50, Progress: func(totals *cluster.Totals) { b.showProgress(totals.Seeds) },
 	}.Run(cmd.Context())
-	watch.Clear()
-	result := simClustersResult{
-		Start: f.start, Seeds: totals.Seeds, Seconds: time.Since(began).Seconds(), Committed: totals.Coverage[cluster.EventCommitted],
-		Steps: totals.Steps, Coverage: &totals.Coverage, Failures: []string{},
-	}
-	for i := range totals.Failures {
-		result.Failures = append(result.Failures, clusterFailure(&totals.Failures[i]))
-	}
-	for _, seed := range totals.TwoWays {
-		result.Failures = append(result.Failures, fmt.Sprintf("seed %d is not deterministic", seed))
-	}
-	if err := a.writeClusters(&result); err != nil {
-		return err
-	}
-	switch {
-	case len(result.Failures) > 0:
-		return fmt.Errorf("%w: %s", errSimulation, strings.Join(result.Failures, "\n  "))
-	case cmd.Context().Err() != nil:
-		return cli.Interrupted(cmd.Context(), cmd.Context().Err(), fmt.Sprintf("%d of %d seeds ran without a failure", totals.Seeds, f.seeds))
-	case result.Committed == 0 && totals.Seeds > 0:
-		return fmt.Errorf("%w: nothing committed, so nothing was checked", errSimulation)
-	}
-	return nil
-}
-
-func (a *app) writeClusters(result *simClustersResult) error {
-	if a.Output == "json" {
-		return a.WriteJSON(result)
-	}
-	if err := result.Coverage.WriteTable(a.Out, max(1, result.Seeds)); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintf(a.Out, "%d seeds in %.1f s (%.0f per second): %d updates committed, %d failures\n", result.Seeds,
-		result.Seconds, float64(result.Seeds)/result.Seconds, result.Committed, len(result.Failures))
-	return err
+	committed, failures := totals.Coverage[cluster.EventCommitted], describeFailures(totals.Failures, clusterFailure, totals.TwoWays)
+	return b.finish(cmd.Context(), batchOutcome{
+		seeds: totals.Seeds, committed: committed, writeCoverage: totals.Coverage.WriteTable, failures: failures,
+		counts: fmt.Sprintf("%d updates committed", committed),
+		json: &simClustersResult{
+			Start: f.start, Seeds: totals.Seeds, Seconds: b.seconds(), Committed: committed, Steps: totals.Steps, Coverage: &totals.Coverage, Failures: failures,
+		},
+	})
 }
