@@ -1,4 +1,4 @@
-// Package sim is the room of the deterministic simulators; it has no code of its own. One seed decides
-// everything that happens in a run: sim/group simulates one group of Viewstamped Replication,
-// sim/cluster a whole cluster. Only tests and the command line may import what is below.
+// Package sim contains the deterministic simulators, in which one seed determines everything that happens in a run.
+// sim/group simulates one Viewstamped Replication group, and sim/cluster a whole cluster on the virtual machines of
+// sim/virtual. Only tests and the command line may import these packages.
 package sim

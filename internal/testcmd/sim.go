@@ -292,7 +292,7 @@ func (a *app) simOneCluster(f *simClusterFlags) error {
 	if f.trace {
 		trace = a.traceWriter()
 	}
-	report := cluster.Run(f.seed, cluster.Drawn(f.seed), trace)
+	report := cluster.Run(f.seed, cluster.DrawParams(f.seed), trace)
 	if a.Output == "json" {
 		report.Problems = append([]string{}, report.Problems...) // [] and not null
 		if err := a.WriteJSON(&report); err != nil {
@@ -325,7 +325,7 @@ type simClustersResult struct {
 func (a *app) simClusters(cmd *cobra.Command, f *simClusterFlags) error {
 	b, restore := a.startBatch(f.seeds)
 	defer restore()
-	totals := cluster.Play{
+	totals := cluster.Batch{
 		Start: f.start, Count: f.seeds, ProgressEvery: 50, Progress: func(totals *cluster.Totals) { b.showProgress(totals.Seeds) },
 	}.Run(cmd.Context())
 	committed, failures := totals.Coverage[cluster.EventCommitted], describeFailures(totals.Failures, clusterFailure, totals.TwoWays)

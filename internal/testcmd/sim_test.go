@@ -17,8 +17,8 @@ import (
 
 func TestFailingClusterSeedPrintsReplayCommand(t *testing.T) {
 	testutil.SkipUnlessMutants(t)
-	totals := cluster.Play{Start: 1, Count: 500, FailuresMax: 1, Params: func(seed uint64) cluster.Params {
-		params := cluster.Ordinary(seed)
+	totals := cluster.Batch{Start: 1, Count: 500, FailuresMax: 1, Params: func(seed uint64) cluster.Params {
+		params := cluster.DrawBaseParams(seed)
 		params.Omitted.Terminator = omit.Of(terminate.RuleCommittedEverywhere)
 		return params
 	}}.Run(t.Context())

@@ -13,71 +13,71 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// told is what a caller was told about an update.
-type told uint8
+// outcome is the result of an update, as reported to its caller.
+type outcome uint8
 
 const (
-	toldNothing told = iota // its process died
-	toldCommitted
-	toldAborted
-	toldUnknown
+	outcomeNone outcome = iota // the caller's process crashed
+	outcomeCommitted
+	outcomeAborted
+	outcomeUnknown
 )
 
-// call is one update, which may run its function several times.
+// call is one call of Update, which may run its function several times.
 type call struct {
-	runs []*run
-	told told
-	// attempt is set after toldUnknown.
+	runs     []*run
+	reported outcome
+	// attempt is set if the outcome is unknown.
 	attempt txn.Attempt
-	// decided: an Outcome has told more, namely whether it committed.
+	// decided reports that an Outcome call has resolved the update, and committed is its result.
 	decided, committed bool
 }
 
-// run is one run of an update's function. The values that it writes name it.
+// run is one execution of an update's function. The values that it writes contain its number.
 type run struct {
-	call       *call
-	number     int
-	start, end uint64 // by an exact clock; end is 0 if nobody was told
-	seen       []sight
-	scans      []scan
-	own        []string      // what it writes one by one
-	clears     []txn.Range   // what it deletes beside that
-	after      []sight       // of what it has written itself
-	beyond     sight         // the number to which it could not add within the bounds
-	ts         txn.Timestamp // as its caller was told; or 0
+	call          *call
+	number        int
+	start, end    uint64 // exact times; end is 0 if no commit was reported
+	seen          []observation
+	scans         []scan
+	own           []string      // the keys that it writes individually
+	deletedRanges []txn.Range   // the ranges that it deletes
+	after         []observation // reads of its own writes
+	outOfBounds   observation   // the value for which AddWithin exceeded its bounds
+	ts            txn.Timestamp // the commit timestamp reported to the caller, or 0
 }
 
-// ending is the end of a call, for the trace.
-func ending(err error, well string) string {
+// resultText describes the result of a call for the trace.
+func resultText(err error, success string) string {
 	if err == nil {
-		return well
+		return success
 	}
 	return err.Error()
 }
 
-// view is a snapshot that was read.
+// view is a completed snapshot read.
 type view struct {
 	timestamp  txn.Timestamp
 	start, end uint64
-	seen       []sight
+	seen       []observation
 	scans      []scan
 }
 
-// latest is a read of one newest value.
-type latest struct {
+// latestRead is a completed GetLatest call.
+type latestRead struct {
 	start, end uint64
-	seen       sight
+	seen       observation
 }
 
-// client is a machine with a clerk, in all its lives.
+// client is a client machine, across its restarts.
 type client struct {
 	cluster *cluster
 	machine *virtual.Machine
-	left    int      // calls that are not made yet
-	busy    int      // callers
-	other   bool     // it is of another make, and has no clerk
-	watcher *watcher // nil: it makes calls
-	// asked are the calls with an unknown outcome.
+	left    int      // calls not yet started
+	busy    int      // running callers
+	raw     bool     // a raw client, without a clerk
+	watcher *watcher // nil unless the client is a watcher
+	// unknown lists the calls with an unknown outcome.
 	unknown []*call
 }
 
@@ -96,8 +96,8 @@ func (c *client) start() {
 		return
 	}
 	c.busy++
-	if c.other {
-		p.Go(func() { c.runOther(p) })
+	if c.raw {
+		p.Go(func() { c.runRaw(p) })
 		return
 	}
 	p.Go(func() {
@@ -105,7 +105,7 @@ func (c *client) start() {
 		for range c.cluster.params.Callers {
 			c.busy++
 			p.Go(func() {
-				c.calls(p, k)
+				c.runCaller(p, k)
 				c.busy--
 			})
 		}
@@ -126,22 +126,22 @@ func (c *cluster) dial(p *virtual.Process) *clerk.Clerk {
 	return clerk.Over(router, options, c.params.Omitted.Commit, c.params.Omitted.Terminator)
 }
 
-// calls is one caller.
-func (c *client) calls(p *virtual.Process, k *clerk.Clerk) {
+// runCaller makes random calls until the client has none left.
+func (c *client) runCaller(p *virtual.Process, k *clerk.Clerk) {
 	random, params := c.cluster.random, &c.cluster.params
 	for c.left > 0 {
 		c.left--
 		_ = env.Sleep(context.Background(), p, random.Span(0, params.PauseMax))
-		patience := params.Patience
+		timeout := params.Patience
 		if random.Chance(params.Impatient) {
-			patience = random.Span(0, 20*time.Millisecond)
+			timeout = random.Span(0, 20*time.Millisecond)
 		}
-		ctx, cancel := env.WithTimeout(context.Background(), p, patience)
+		ctx, cancel := env.WithTimeout(context.Background(), p, timeout)
 		switch draw := random.Below(1000); {
 		case draw < params.Views:
 			c.cluster.view(ctx, p, k)
 		case draw < params.Views+params.Latest:
-			c.cluster.latest(ctx, k)
+			c.cluster.getLatest(ctx, k)
 		case draw < params.Views+params.Latest+params.Outcomes && len(c.unknown) > 0:
 			c.cluster.askOutcome(ctx, k, c.unknown[random.Below(len(c.unknown))])
 		case draw >= 1000-params.Inquiries:
@@ -153,120 +153,121 @@ func (c *client) calls(p *virtual.Process, k *clerk.Clerk) {
 	}
 }
 
-// some draws different objects.
-func (c *cluster) some(most int) (oids []string) {
+// randomKeys draws up to most distinct keys.
+func (c *cluster) randomKeys(most int) (oids []string) {
 	for range c.random.Between(1, most) {
-		if oid := c.objects[c.random.Below(len(c.objects))]; !slices.Contains(oids, oid) {
+		if oid := c.listKeys[c.random.Below(len(c.listKeys))]; !slices.Contains(oids, oid) {
 			oids = append(oids, oid)
 		}
 	}
 	return oids
 }
 
-// moment is the present time, never 0.
-func (c *cluster) moment() uint64 { return uint64(c.world.Now()) + 1 }
+// now returns the current exact time, which is never 0.
+func (c *cluster) now() uint64 { return uint64(c.world.Now()) + 1 }
 
-// momentAgo is the moment up to which a snapshot of that age must have everything. Clocks may be a little wrong. If they are, a
-// snapshot may be much older after a change of the coordinator's primary, so that then nothing is sure.
-func (c *cluster) momentAgo(age time.Duration) uint64 {
-	if c.groups[0].lives > 1 && (c.params.ClockOffset != 0 || c.params.ClockPPM != 0) {
+// staleReadStart returns the time up to which a snapshot of the given age must contain all writes, allowing for small
+// clock errors. With clock errors, a snapshot may be much older after the coordinator's primary has changed; the result
+// is then 0.
+func (c *cluster) staleReadStart(age time.Duration) uint64 {
+	if c.groups[0].starts > 1 && (c.params.ClockOffset != 0 || c.params.ClockPPM != 0) {
 		return 0
 	}
 	return uint64(max(0, c.world.Now()-age-age/16-time.Millisecond))
 }
 
 func (c *cluster) view(ctx context.Context, p *virtual.Process, k *clerk.Clerk) {
-	v := view{start: c.moment()}
-	oids, scans, age := c.someRead(c.params.ReadsMax+1), c.random.Chance(c.params.Scans), time.Duration(0)
+	v := view{start: c.now()}
+	oids, scans, age := c.randomReadKeys(c.params.ReadsMax+1), c.random.Chance(c.params.Scans), time.Duration(0)
 	if c.random.Chance(c.params.Ago) {
 		age = c.random.Span(time.Millisecond, 200*time.Millisecond)
-		v.start = c.momentAgo(age)
+		v.start = c.staleReadStart(age)
 	}
 	err := k.ViewAgo(ctx, age, func(s *clerk.Snapshot) error {
 		v.timestamp = s.Timestamp()
-		if pondering := c.random.Span(0, c.params.Pondering); pondering > 0 && !c.healing {
-			_ = env.Sleep(ctx, p, pondering)
+		if delay := c.random.Span(0, c.params.Pondering); delay > 0 && !c.healing {
+			_ = env.Sleep(ctx, p, delay)
 		}
 		if scans {
-			scanned, err := c.through(ctx, s.Scan, nil, false)
+			scanned, err := c.randomScan(ctx, s.Scan, nil, false)
 			if v.scans = append(v.scans, scanned); err != nil || c.random.Below(2) == 0 {
 				return err
 			}
 		}
 		values, err := s.GetMulti(ctx, oids...)
 		for i, value := range values {
-			v.seen = append(v.seen, sightOf(oids[i], value))
+			v.seen = append(v.seen, observe(oids[i], value))
 			c.lastSeen[c.random.Below(len(c.lastSeen))] = v.seen[i]
 		}
 		return err
 	})
 	if c.trace {
-		c.operator.Machine().Tracef("snapshot %d: read %v, scanned %v: %s", v.timestamp, v.seen, v.scans, ending(err, "done"))
+		c.operator.Machine().Tracef("snapshot %d: read %v, scanned %v: %s", v.timestamp, v.seen, v.scans, resultText(err, "done"))
 	}
 	if err == nil {
-		v.end = c.moment()
+		v.end = c.now()
 		c.views = append(c.views, v)
 		c.covered[EventView]++
 	}
 }
 
-func (c *cluster) latest(ctx context.Context, k *clerk.Clerk) {
-	l, oid := latest{start: c.moment()}, c.someRead(1)[0]
+func (c *cluster) getLatest(ctx context.Context, k *clerk.Clerk) {
+	l, oid := latestRead{start: c.now()}, c.randomReadKeys(1)[0]
 	value, err := k.GetLatest(ctx, oid)
 	if err != nil && !errors.Is(err, clerk.ErrNotFound) {
 		return
 	}
-	l.seen, l.end = sightOf(oid, clerk.Value{Present: err == nil, Bytes: value}), c.moment()
-	c.latests = append(c.latests, l)
+	l.seen, l.end = observe(oid, clerk.Value{Present: err == nil, Bytes: value}), c.now()
+	c.latestReads = append(c.latestReads, l)
 	c.covered[EventLatest]++
 }
 
-// update runs one update, perhaps several times.
+// update makes one call of Update with a random plan.
 func (c *client) update(ctx context.Context, k *clerk.Clerk) {
 	w := c.cluster
-	u, does := &call{}, w.someWork()
+	u, plan := &call{}, w.randomPlan()
 	w.calls = append(w.calls, u)
 	var last *clerk.Txn
 	err := k.Update(ctx, func(tx *clerk.Txn) error {
-		r := &run{call: u, number: len(w.runs) + 1, start: w.moment(), clears: does.clears}
-		for i := range does.writes {
-			r.own = append(r.own, does.writes[i].oid)
+		r := &run{call: u, number: len(w.runs) + 1, start: w.now(), deletedRanges: plan.deletedRanges}
+		for i := range plan.writes {
+			r.own = append(r.own, plan.writes[i].oid)
 		}
 		w.runs, u.runs, last = append(w.runs, r), append(u.runs, r), tx
-		return w.run(ctx, tx, r, &does)
+		return w.execute(ctx, tx, r, &plan)
 	})
 	if err == nil {
 		u.runs[len(u.runs)-1].ts = last.Timestamp()
 	}
-	if seen, found := u.refusal(err, &does); found {
-		w.latests = append(w.latests, latest{start: u.runs[len(u.runs)-1].start, end: w.moment(), seen: seen})
+	if seen, found := u.observedInError(err, &plan); found {
+		w.latestReads = append(w.latestReads, latestRead{start: u.runs[len(u.runs)-1].start, end: w.now(), seen: seen})
 		w.covered[EventRefusal]++
 	}
-	c.learn(u, err)
+	c.recordOutcome(u, err)
 }
 
-// learn records what a caller was told.
-func (c *client) learn(u *call, err error) {
+// recordOutcome records the result of an update.
+func (c *client) recordOutcome(u *call, err error) {
 	w := c.cluster
 	var unknown *clerk.UnknownError
 	if w.trace && len(u.runs) > 0 {
 		last := u.runs[len(u.runs)-1]
-		c.machine.Tracef("update, try %d, run %d: read %v, scanned %v: %s", len(u.runs), last.number, last.seen, last.scans, ending(err, "committed"))
+		c.machine.Tracef("update, try %d, run %d: read %v, scanned %v: %s", len(u.runs), last.number, last.seen, last.scans, resultText(err, "committed"))
 	}
 	switch {
 	case err == nil:
-		u.told = toldCommitted
-		u.runs[len(u.runs)-1].end = w.moment()
+		u.reported = outcomeCommitted
+		u.runs[len(u.runs)-1].end = w.now()
 		w.covered[EventCommitted]++
 	case errors.As(err, &unknown):
-		u.told, u.attempt = toldUnknown, unknown.Attempt
+		u.reported, u.attempt = outcomeUnknown, unknown.Attempt
 		c.unknown = append(c.unknown, u)
 		w.covered[EventUnknown]++
 	case errors.Is(err, clerk.ErrOutcomeForgotten):
-		u.told = toldUnknown
+		u.reported = outcomeUnknown
 		w.covered[EventForgotten]++
 	default:
-		u.told = toldAborted
+		u.reported = outcomeAborted
 		w.covered[EventAborted]++
 	}
 	if len(u.runs) > 1 {
@@ -274,7 +275,7 @@ func (c *client) learn(u *call, err error) {
 	}
 }
 
-// askOutcome finds out what became of an update. It returns false if there was no answer.
+// askOutcome looks up the outcome of an update. It returns false if the lookup failed.
 func (c *cluster) askOutcome(ctx context.Context, k *clerk.Clerk, u *call) bool {
 	outcome, err := k.Outcome(ctx, u.attempt)
 	if errors.Is(err, clerk.ErrOutcomeForgotten) {
@@ -285,24 +286,24 @@ func (c *cluster) askOutcome(ctx context.Context, k *clerk.Clerk, u *call) bool 
 		return false
 	}
 	if u.decided && u.committed != outcome.Committed {
-		c.problem("two Outcomes differ about %v", u.attempt)
+		c.problem("two Outcome calls disagree about %v", u.attempt)
 	}
 	u.decided, u.committed = true, outcome.Committed
 	c.operator.Machine().Tracef("Outcome of run %d: %+v", u.runs[len(u.runs)-1].number, outcome)
 	if last := u.runs[len(u.runs)-1]; outcome.Committed && last.end == 0 {
-		last.end = c.moment()
+		last.end = c.now()
 	}
 	c.covered[EventOutcome]++
 	return true
 }
 
-// inquiry is what an Outcome said about another caller's transaction.
+// inquiry is the result of an Outcome call for another caller's transaction.
 type inquiry struct {
 	attempt   txn.Attempt
 	committed bool
 }
 
-// inquire asks for the outcome of a transaction that a shard has logged, mostly lately.
+// inquire looks up the outcome of a transaction that a shard has logged, usually a recent one.
 func (c *cluster) inquire(ctx context.Context, k *clerk.Clerk) {
 	g := c.groups[c.random.Between(1, len(c.groups)-1)]
 	last := len(g.written) - 1
@@ -317,7 +318,7 @@ func (c *cluster) inquire(ctx context.Context, k *clerk.Clerk) {
 	if len(entries) == 0 {
 		return
 	}
-	prepare, ok := parsed(entries[0].Payload).(history.PrepareTxn)
+	prepare, ok := decodeOperation(entries[0].Payload).(history.PrepareTxn)
 	if !ok {
 		return
 	}

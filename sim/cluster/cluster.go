@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// The bounds of a seed. One that needs more is stuck.
+// A seed that exceeds these limits is considered stuck.
 const (
 	healingMax = 30 * time.Second // of virtual time
 	stepsMax   = 3_000_000
@@ -25,31 +25,31 @@ const (
 
 func clusterID() [16]byte { return [16]byte{7} }
 
-// cluster is one seed's cluster, and what its clients saw.
+// cluster is the state of one run: the machines, and everything that the clients observed.
 type cluster struct {
-	params   Params
-	world    *virtual.World
-	random   *virtual.Random
-	operator *virtual.Process // it never fails, and has no part in the cluster
-	machines []*virtual.Machine
-	layout   *pb.ShardMap
-	plan     placement.Plan
-	groups   []*group
-	clients  []*client
-	objects  []string // lists
-	numbers  []string
-	lastSeen [8]sight
-	healing  bool
-	trace    bool
-	ends     []func() // end the faults that have begun
+	params      Params
+	world       *virtual.World
+	random      *virtual.Random
+	operator    *virtual.Process // drives the test; it never fails and is not part of the cluster
+	machines    []*virtual.Machine
+	layout      *pb.ShardMap
+	plan        placement.Plan
+	groups      []*group
+	clients     []*client
+	listKeys    []string // keys whose values are lists of run numbers
+	numericKeys []string
+	lastSeen    [8]observation
+	healing     bool
+	trace       bool
+	healers     []func() // heal the faults that were injected
 
-	calls   []*call
-	runs    []*run // by number - 1
-	views   []view
-	latests []latest
-	// inquiries are the answers about others' transactions.
+	calls       []*call
+	runs        []*run // by number - 1
+	views       []view
+	latestReads []latestRead
+	// inquiries are the results of Outcome calls for other clients' transactions.
 	inquiries []inquiry
-	// The clerks' hooks were called with these.
+	// The arguments of the clerks' hooks.
 	hookCommitted map[txn.Attempt]clerk.Committed
 	hookViewed    map[txn.Timestamp]clerk.Viewed
 
@@ -57,12 +57,12 @@ type cluster struct {
 	problems []string
 }
 
-// Run plays a seed with the given parameters. trace: where to write what happens; nil: nowhere.
+// Run runs a seed with the given parameters. It writes a trace of the events to trace, unless that is nil.
 func Run(seed uint64, params Params, trace io.Writer) Report {
-	return playSeed(seed, params, trace, nil)
+	return runSeed(seed, params, trace, nil)
 }
 
-func playSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Report {
+func runSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) Report {
 	options := virtual.Options{Seed: seed, Pool: pool, Network: params.Network, Codec: codec{}, StepsMax: stepsMax}
 	if trace != nil {
 		options.Trace = func(at time.Duration, machine, what string) {
@@ -76,7 +76,7 @@ func playSeed(seed uint64, params Params, trace io.Writer, pool *virtual.Pool) R
 	defer c.world.Close()
 	c.build()
 	c.operator.Go(func() {
-		c.play()
+		c.drive()
 		c.world.Stop()
 	})
 	if err := c.world.Run(params.Trouble + 2*healingMax); err != nil {
@@ -114,16 +114,16 @@ func (c *cluster) build() {
 	}
 	c.place(ids)
 	if p.Changes > 0 {
-		c.numbers = []string{"number0", "number1"}
+		c.numericKeys = []string{"number0", "number1"}
 	}
 	for i := range c.lastSeen { // nothing yet
-		c.lastSeen[i].oid = c.objects[i%len(c.objects)]
+		c.lastSeen[i].oid = c.listKeys[i%len(c.listKeys)]
 	}
 	for i := range p.Clerks {
 		c.clients = append(c.clients, &client{cluster: c, machine: c.machine(fmt.Sprint("clerk", i+1)), left: p.Callers * p.Calls})
 	}
 	for i := range p.Others.Clients {
-		c.clients = append(c.clients, &client{cluster: c, machine: c.machine(fmt.Sprint("other", i+1)), left: p.Callers * p.Calls, other: true})
+		c.clients = append(c.clients, &client{cluster: c, machine: c.machine(fmt.Sprint("other", i+1)), left: p.Callers * p.Calls, raw: true})
 	}
 	c.startWatchers()
 	for _, g := range c.groups {
@@ -141,31 +141,31 @@ func (c *cluster) build() {
 	}
 }
 
-// place draws the objects, and gives each shard at least one of them.
+// place chooses the keys and their placement, so that each shard has at least one key.
 func (c *cluster) place(ids []uint32) {
 	p, slots := &c.params, placement.Even(ids)
 	c.layout.Slots = slots[:]
 	if !p.ByRange {
-		for i := 0; len(c.objects) < p.Objects; i++ {
-			// Every shard has one of the first objects.
+		for i := 0; len(c.listKeys) < p.Objects; i++ {
+			// The first keys go to the shards round-robin.
 			oid := fmt.Sprint("object", i)
-			if want := uint32(len(c.objects)%p.Shards) + 1; slots[placement.Slot(oid)] == want {
-				c.objects = append(c.objects, oid)
+			if want := uint32(len(c.listKeys)%p.Shards) + 1; slots[placement.Slot(oid)] == want {
+				c.listKeys = append(c.listKeys, oid)
 			}
 		}
 		return
 	}
 	for i := range p.Objects {
-		c.objects = append(c.objects, fmt.Sprint("object", i))
+		c.listKeys = append(c.listKeys, fmt.Sprint("object", i))
 	}
 	for i := range p.Shards - 1 {
-		c.plan.Splits = append(c.plan.Splits, c.objects[(i+1)*p.Objects/p.Shards])
+		c.plan.Splits = append(c.plan.Splits, c.listKeys[(i+1)*p.Objects/p.Shards])
 	}
 	for slot := range c.layout.Slots { // range i has slot i
 		c.layout.Slots[slot] = ids[min(slot, len(ids)-1)]
 	}
 	if c.random.Below(2) == 0 {
-		c.plan.Pins = []placement.Pin{{OID: c.objects[p.Objects/2], Slot: uint16(c.random.Below(p.Shards))}}
+		c.plan.Pins = []placement.Pin{{OID: c.listKeys[p.Objects/2], Slot: uint16(c.random.Below(p.Shards))}}
 	}
 	if !c.plan.ByHash() {
 		c.layout.Technique, c.layout.Placement = pb.Technique_TECHNIQUE_NAMES, wire.Placement(&c.plan)
@@ -173,7 +173,7 @@ func (c *cluster) place(ids []uint32) {
 	}
 }
 
-// upgrade gives a shard's log the newest format, however often that has to be tried.
+// upgrade upgrades a shard's log to the newest format, and retries until that succeeds.
 func (c *cluster) upgrade(g *group) {
 	done := false
 	var try func()
@@ -205,7 +205,7 @@ func (c *cluster) machine(name string) *virtual.Machine {
 	return m
 }
 
-// faulty is whether something goes wrong now.
+// faulty reports whether to inject a fault that has the given rate.
 func (c *cluster) faulty(permille int) bool { return !c.healing && c.random.Chance(permille) }
 
 func (c *cluster) problem(format string, arguments ...any) {
@@ -213,8 +213,8 @@ func (c *cluster) problem(format string, arguments ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, arguments...))
 }
 
-// quiet reports whether all callers are through.
-func (c *cluster) quiet() bool {
+// callersDone reports whether all callers have finished.
+func (c *cluster) callersDone() bool {
 	for _, client := range c.clients {
 		if client.left > 0 || client.busy > 0 {
 			return false
@@ -223,30 +223,31 @@ func (c *cluster) quiet() bool {
 	return true
 }
 
-// play is the operator.
-func (c *cluster) play() {
+// drive is the main function of a run: it injects faults, heals them, waits for all work to finish, and runs the
+// checker.
+func (c *cluster) drive() {
 	c.await("the cluster serves", func() bool { return c.groups[0].primary() != nil })
-	c.trouble()
+	c.injectFaults()
 	c.heal()
-	if !c.await("all callers are through", c.quiet) || !c.await("the watchers have heard of everything", c.watched) {
+	if !c.await("all callers have finished", c.callersDone) || !c.await("the watchers have caught up", c.watchersCaughtUp) {
 		return
 	}
 	if c.stopWatchers(); !c.finish() {
 		return
 	}
-	c.judge()
+	c.checkHistory()
 }
 
 // heal ends all faults.
 func (c *cluster) heal() {
 	c.healing = true
 	c.operator.Machine().Tracef("heals everything")
-	for _, end := range c.ends {
+	for _, end := range c.healers {
 		end()
 	}
-	calm := c.params.Network
-	calm.Tail, calm.Loss, calm.Repeat = 0, 0, 0
-	c.world.SetNetwork(calm)
+	healthy := c.params.Network
+	healthy.Tail, healthy.Loss, healthy.Repeat = 0, 0, 0
+	c.world.SetNetwork(healthy)
 	for _, m := range c.machines {
 		m.Stutter(0, 0)
 		m.Thaw()
@@ -256,27 +257,27 @@ func (c *cluster) heal() {
 	}
 }
 
-// finish finds out about all unknown outcomes, and waits until nothing is in doubt.
+// finish looks up all unknown outcomes, reads the final values, and waits until no transaction is in doubt.
 func (c *cluster) finish() bool {
 	k := c.dial(c.operator)
 	for _, u := range c.calls {
-		if u.told == toldUnknown && u.attempt.Number > 0 && !u.decided {
+		if u.reported == outcomeUnknown && u.attempt.Number > 0 && !u.decided {
 			ctx, cancel := env.WithTimeout(context.Background(), c.operator, healingMax)
 			if !c.askOutcome(ctx, k, u) {
-				c.problem("no Outcome of %v", u.attempt)
+				c.problem("the lookup of the outcome of %v failed", u.attempt)
 			}
 			cancel()
 		}
 	}
 	ctx, cancel := env.WithTimeout(context.Background(), c.operator, healingMax)
 	defer cancel()
-	c.params.ReadsMax = len(c.objects)
+	c.params.ReadsMax = len(c.listKeys)
 	c.view(ctx, c.operator, k)
-	_ = k.Close() // takes time, and the judge must see the servers as they are when all is settled
+	_ = k.Close() // before the wait, because Close takes time and the checker must see the settled servers
 	return c.await("nothing is in doubt, and all replicas are equal", c.settled)
 }
 
-// await waits for something that must happen.
+// await waits for a condition, and records a problem if it does not hold within healingMax.
 func (c *cluster) await(what string, happened func() bool) bool {
 	for end := c.world.Now() + healingMax; c.world.Now() < end; c.sleep(60 * time.Millisecond) {
 		if happened() {
@@ -284,6 +285,6 @@ func (c *cluster) await(what string, happened func() bool) bool {
 			return true
 		}
 	}
-	c.problem("it took more than %v until %s", healingMax, what)
+	c.problem("timed out after %v waiting until %s", healingMax, what)
 	return false
 }

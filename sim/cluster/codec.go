@@ -7,7 +7,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// codec turns messages into bytes and back as wire.Codec does.
+// codec encodes and decodes messages as wire.Codec does.
 type codec struct{}
 
 // Marshal implements virtual.Codec.

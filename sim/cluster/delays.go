@@ -13,27 +13,27 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Delays are what happens to requests on the way to a shard, and to its answers. Rates are per thousand.
+// Delays configures the delays of requests to a shard and of its responses. Rates are per thousand.
 type Delays struct {
-	Requests int // arrive later than others that were sent after them
-	Answers  int // arrive later: the request took effect, and its sender does not know
-	Copies   int // requests to prepare that arrive once more, after the log has decided about them
+	Requests int // delayed, so that later requests overtake them
+	Answers  int // delayed responses: the request took effect, but its sender does not know yet
+	Copies   int // prepare requests that arrive again after the log has decided them
 	Max      time.Duration
 }
 
-// delayed is a shard's server behind such a way.
-type delayed struct {
+// delayingHandler wraps a shard's handler and injects Delays.
+type delayingHandler struct {
 	rpc.Handler
 	node    *node
 	process *virtual.Process
 }
 
-// Handle implements nodes.Handler.
-func (d *delayed) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
+// Handle implements rpc.Handler.
+func (d *delayingHandler) Handle(request *pb.Request, deadline time.Time, respond func(*pb.Response)) {
 	c := d.node.cluster
 	handle := func() {
 		d.Handler.Handle(request, deadline, func(response *pb.Response) {
-			d.answered(request, response.GetVerdict())
+			d.onVerdict(request, response.GetVerdict())
 			if c.faulty(c.params.Delays.Answers) {
 				d.process.AfterFunc(d.wait(), func() { respond(response) })
 			} else {
@@ -47,17 +47,17 @@ func (d *delayed) Handle(request *pb.Request, deadline time.Time, respond func(*
 	}
 	wait := d.wait()
 	if !deadline.IsZero() {
-		deadline = deadline.Add(wait) // it counts from the arrival
+		deadline = deadline.Add(wait) // the timeout starts on arrival
 	}
 	d.process.AfterFunc(wait, handle)
 }
 
-func (d *delayed) wait() time.Duration {
+func (d *delayingHandler) wait() time.Duration {
 	return d.node.cluster.random.Span(0, d.node.cluster.params.Delays.Max)
 }
 
-// answered looks at a shard's answer about a transaction, and may let a copy of the request follow.
-func (d *delayed) answered(request *pb.Request, answer *pb.Verdict) {
+// onVerdict checks and counts a shard's verdict, and may schedule a duplicate of the request.
+func (d *delayingHandler) onVerdict(request *pb.Request, answer *pb.Verdict) {
 	c := d.node.cluster
 	transaction := cmp.Or(
 		request.GetPrepareTxn().GetTransaction(), request.GetPrepareNow().GetTransaction(),
@@ -78,7 +78,7 @@ func (d *delayed) answered(request *pb.Request, answer *pb.Verdict) {
 		c.covered[EventUndatedPrepared]++
 	}
 	if err == nil && verdict.Other.ID == sent.ID && verdict.Other != (txn.Attempt{}) {
-		c.problem("%v meets an older attempt of itself: %v", sent.Attempt, verdict.Reason)
+		c.problem("%v conflicts with an older attempt of itself: %v", sent.Attempt, verdict.Reason)
 	}
 	for i, reason := range refusals() {
 		if verdict.Reason == reason {
@@ -102,16 +102,16 @@ func (g *group) deliver(request *pb.Request, answered func(*pb.Response)) {
 	}
 }
 
-// readFuture reads an object as of a timestamp that was not issued yet. An answer could not stay true, and the judge is
-// told of it.
+// readFuture reads a key at a timestamp that has not been issued yet. No result could remain true, so any result goes
+// to the checker.
 func (c *cluster) readFuture() {
-	oid, future := c.some(1)[0], c.operator.Now().Add(time.Hour)
-	v := view{timestamp: txn.TimestampAt(uint64(future.UnixMilli())), start: c.moment()}
+	oid, future := c.randomKeys(1)[0], c.operator.Now().Add(time.Hour)
+	v := view{timestamp: txn.TimestampAt(uint64(future.UnixMilli())), start: c.now()}
 	request := &pb.SnapshotRequest{Timestamp: uint64(v.timestamp), Oids: [][]byte{[]byte(oid)}}
 	g := c.groups[c.layout.Slots[c.plan.Slot(oid)]]
 	g.deliver(&pb.Request{Body: &pb.Request_Snapshot{Snapshot: request}}, func(response *pb.Response) {
 		for _, value := range response.GetSnapshot().GetValues() {
-			v.seen, v.end = []sight{seenIn(oid, value)}, c.moment()
+			v.seen, v.end = []observation{observeProto(oid, value)}, c.now()
 			c.views = append(c.views, v)
 		}
 	})

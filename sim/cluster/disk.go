@@ -17,21 +17,21 @@ var _ vr.Storage = (*disk)(nil)
 
 var errDisk = errors.New("cluster: the disk fails")
 
-// disk is the disk of a replica, as one process sees it. What is on it survives the process.
+// disk is one process's handle to a replica's disk. The data survives the process.
 type disk struct {
 	*storage.Memory
 	node    *node
 	process *virtual.Process
 }
 
-// wait takes as long as the disk does. The machine may crash meanwhile, here or just after the data was written.
+// wait simulates the latency of a write. The machine may crash here, or just after the data was written.
 func (d *disk) wait() {
 	c := d.node.cluster
-	lasts := c.random.Span(d.node.diskMin, d.node.diskMax)
+	duration := c.random.Span(d.node.diskMin, d.node.diskMax)
 	if c.faulty(c.params.SlowDisk) {
-		lasts += c.random.Span(0, 100*time.Millisecond)
+		duration += c.random.Span(0, 100*time.Millisecond)
 	}
-	_ = env.Sleep(context.Background(), d.process, lasts)
+	_ = env.Sleep(context.Background(), d.process, duration)
 	if c.faulty(c.params.CrashInWrite) {
 		c.covered[EventCrashInWrite]++
 		d.node.restartIn(c.random.Span(0, c.params.AwayMax))
@@ -53,7 +53,7 @@ func (d *disk) Write(batch vr.Batch) error {
 	if err := d.Memory.Write(batch); err != nil {
 		return err
 	}
-	d.node.group.note(batch.Entries)
+	d.node.group.recordEntries(batch.Entries)
 	if batch.Sync && c.faulty(c.params.CrashInWrite) {
 		c.covered[EventCrashInWrite]++
 		d.node.restartIn(c.random.Span(0, c.params.AwayMax))
@@ -69,8 +69,8 @@ func (d *disk) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWriter, 
 	return d.Memory.CreateCheckpoint(meta)
 }
 
-// note keeps every entry that any replica of the group has written.
-func (g *group) note(entries []core.Entry) {
+// recordEntries records the entries that a replica of the group has written.
+func (g *group) recordEntries(entries []core.Entry) {
 	for i := range entries {
 		e := &entries[i]
 		for len(g.written) <= int(e.Op) {

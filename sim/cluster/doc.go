@@ -1,17 +1,19 @@
-// Package cluster simulates whole clusters: a coordinator, up to three shards, and clerks with several callers, in
-// virtual time (package sim/virtual). All of them run the code that ships. Only clock, network, disk and randomness are
-// replaced; a test makes sure of that.
+// Package cluster is a deterministic simulator of a whole cluster: a coordinator, up to three shards, and clerks with
+// several callers, in virtual time (package sim/virtual). All of them run production code. Only the clock, network,
+// disk and randomness are replaced, which a test enforces.
 //
-// Run plays one seed. It draws a mixture of faults: machines that crash between any two steps, stand still or have
-// wrong clocks, cut and slow links, disks that fail, clerks that die, callers that give up, and changes of primaries.
-// Then everything is healed, and has to finish. At the end, the logs of all shards are compared with what the callers
-// saw: the history must be strictly serializable in timestamp order (package check), every caller must have been told
-// the truth, the shards must agree about every transaction, and nothing may be in doubt.
+// Run runs one seed with a fault profile: machines that crash between any two steps, pause or have wrong clocks,
+// partitioned and slow links, failing disks, crashing clerks, callers that time out, and handovers. Then all faults are
+// healed, and all work must finish. Finally the checker compares the logs of all shards with what the callers saw: the
+// history must be strictly serializable in timestamp order (package check), every reported outcome must be true, the
+// shards must agree on every transaction, and no transaction may be in doubt. The checker builds the history from the
+// logs, and not with the clerk's hooks alone, so that it does not depend on the clerk being correct.
 //
-// Callers also scan ranges, and read as of a while ago from any replica. The objects are placed by hash or by range.
+// Callers also scan ranges, and do stale reads at any replica. Keys are placed by hash or by range.
 //
-// In some seeds there are also clients of another make (other.go). They speak the protocol of the clerks, but cache what
-// they read, ask for timestamps at other times, or use them twice. The shards have to refuse what would be wrong.
+// Some seeds also have raw clients (rawclient.go), a second implementation of the client protocol. They cache reads,
+// fetch timestamps at other times than a clerk, or use a timestamp twice. The shards must reject any such transaction
+// that would break serializability.
 //
-// The same seed always gives the same run.
+// The same seed always gives the same run. Start reading at cluster.drive.
 package cluster

@@ -9,7 +9,7 @@ import (
 	"github.com/viewline/viewline/sim/virtual"
 )
 
-// fault is a kind of trouble.
+// fault is a kind of fault.
 type fault uint8
 
 const (
@@ -18,25 +18,25 @@ const (
 	faultCrashAll
 	faultIsolate
 	faultOneWay
-	faultGroupAway
+	faultFreezeGroup
 	faultSever
 	faultFreeze
 	faultHandover
-	faultClerkDies
+	faultClerkCrash
 	faultClerkCut
 	faultCount
 )
 
-// trouble lets faults happen, one after another and at the same time.
-func (c *cluster) trouble() {
+// injectFaults injects random faults, which may overlap, until the fault phase is over.
+func (c *cluster) injectFaults() {
 	p, end := &c.params, c.world.Now()+c.params.Trouble
-	for c.world.Now() < end && !c.quiet() {
+	for c.world.Now() < end && !c.callersDone() {
 		c.sleep(c.random.Span(0, 2*p.FaultEvery))
 		sum := 0
 		for _, weight := range p.Faults {
 			sum += weight
 		}
-		if sum == 0 || c.quiet() {
+		if sum == 0 || c.callersDone() {
 			continue
 		}
 		draw, kind := c.random.Below(sum), fault(0)
@@ -44,7 +44,7 @@ func (c *cluster) trouble() {
 			draw -= p.Faults[kind]
 		}
 		c.covered[eventFault+Event(kind)]++
-		c.harm(kind, c.random.Span(p.AwayMax/10, p.AwayMax))
+		c.inject(kind, c.random.Span(p.AwayMax/10, p.AwayMax))
 		if c.random.Chance(p.Future) {
 			c.readFuture()
 		}
@@ -53,8 +53,8 @@ func (c *cluster) trouble() {
 
 func (c *cluster) sleep(wait time.Duration) { _ = env.Sleep(context.Background(), c.operator, wait) }
 
-// later ends a fault after a while, or when everything is healed.
-func (c *cluster) later(wait time.Duration, end func()) {
+// healAfter calls end after a delay, or earlier when all faults are healed.
+func (c *cluster) healAfter(wait time.Duration, end func()) {
 	ended := false
 	once := func() {
 		if !ended {
@@ -62,12 +62,12 @@ func (c *cluster) later(wait time.Duration, end func()) {
 			end()
 		}
 	}
-	c.ends = append(c.ends, once)
+	c.healers = append(c.healers, once)
 	c.operator.AfterFunc(wait, once)
 }
 
-// harm lets one fault begin, and end later by itself.
-func (c *cluster) harm(kind fault, lasts time.Duration) {
+// inject injects one fault, which heals by itself after duration.
+func (c *cluster) inject(kind fault, duration time.Duration) {
 	g := c.groups[c.random.Below(len(c.groups))]
 	if g.id == 0 && c.params.Steady {
 		g = c.groups[1]
@@ -77,55 +77,55 @@ func (c *cluster) harm(kind fault, lasts time.Duration) {
 		n = g.nodes[c.random.Below(len(g.nodes))]
 	}
 	client := c.clients[c.random.Below(len(c.clients))]
-	if kind == faultClerkDies || kind == faultClerkCut {
-		client.machine.Tracef("%v, for %v", eventFault+Event(kind), lasts)
+	if kind == faultClerkCrash || kind == faultClerkCut {
+		client.machine.Tracef("%v, for %v", eventFault+Event(kind), duration)
 	} else {
-		n.machine.Tracef("%v, for %v", eventFault+Event(kind), lasts)
+		n.machine.Tracef("%v, for %v", eventFault+Event(kind), duration)
 	}
 	switch kind {
 	case faultCrash:
 		n.crash()
-		n.restartIn(lasts)
+		n.restartIn(duration)
 	case faultCrashGroup:
-		g.crash(lasts)
+		g.crash(duration)
 	case faultCrashAll:
 		for _, g := range c.groups {
-			g.crash(lasts)
+			g.crash(duration)
 		}
 	case faultIsolate:
-		c.cut(n.machine, true, true, lasts)
+		c.cut(n.machine, true, true, duration)
 	case faultOneWay:
 		in := c.random.Below(2) == 0
-		c.cut(n.machine, in, !in, lasts)
-	case faultGroupAway:
+		c.cut(n.machine, in, !in, duration)
+	case faultFreezeGroup:
 		for _, n := range g.nodes {
-			n.machine.Freeze(lasts)
+			n.machine.Freeze(duration)
 		}
 	case faultSever:
 		c.world.Sever(n.machine, c.machines[c.random.Below(len(c.machines))])
 	case faultFreeze:
-		n.machine.Freeze(lasts)
+		n.machine.Freeze(duration)
 	case faultHandover:
 		c.handOver(n)
-	case faultClerkDies:
+	case faultClerkCrash:
 		client.machine.Crash()
-		c.later(lasts/2, client.start)
+		c.healAfter(duration/2, client.start)
 	case faultClerkCut:
-		c.cut(client.machine, true, true, lasts)
+		c.cut(client.machine, true, true, duration)
 	case faultCount:
 	}
 }
 
-// crash ends all replicas of a group almost at once.
-func (g *group) crash(lasts time.Duration) {
+// crash crashes all replicas of a group at once.
+func (g *group) crash(duration time.Duration) {
 	for _, n := range g.nodes {
 		n.crash()
-		n.restartIn(lasts)
+		n.restartIn(duration)
 	}
 }
 
 // cut separates a machine from all others for a while, in one or both directions.
-func (c *cluster) cut(m *virtual.Machine, in, out bool, lasts time.Duration) {
+func (c *cluster) cut(m *virtual.Machine, in, out bool, duration time.Duration) {
 	change := func(do func(from, to *virtual.Machine)) {
 		for _, other := range c.machines {
 			if other == m {
@@ -140,7 +140,7 @@ func (c *cluster) cut(m *virtual.Machine, in, out bool, lasts time.Duration) {
 		}
 	}
 	change(c.world.Block)
-	c.later(lasts, func() { change(c.world.Unblock) })
+	c.healAfter(duration, func() { change(c.world.Unblock) })
 }
 
 // handOver asks a primary to hand its role over.

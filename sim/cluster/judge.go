@@ -53,7 +53,7 @@ func (n *node) describe(stateHash bool) *pb.ReplicaStatus {
 	return status
 }
 
-// attempt is what the logs contain about one attempt. The masks have a bit for each shard.
+// attempt is the state of one attempt according to the logs. The masks have a bit for each shard.
 type attempt struct {
 	txn.Attempt
 	run          *run
@@ -66,24 +66,24 @@ type attempt struct {
 	writes       []check.Write
 }
 
-// record is what the logs of all shards say.
-type record struct {
+// checker reconstructs the history from the logs of all shards, and compares it with what the clients observed.
+type checker struct {
 	cluster  *cluster
 	attempts []*attempt
 	known    map[txn.Attempt]*attempt
-	// committed are the attempts by which runs committed.
+	// committed maps each committed run to its attempt.
 	committed map[*run]*attempt
 }
 
-// judge records what is wrong with the history.
-func (c *cluster) judge() {
-	r := &record{cluster: c, known: map[txn.Attempt]*attempt{}, committed: map[*run]*attempt{}}
+// checkHistory runs all final checks and records the problems that they find.
+func (c *cluster) checkHistory() {
+	r := &checker{cluster: c, known: map[txn.Attempt]*attempt{}, committed: map[*run]*attempt{}}
 	for _, g := range c.groups[1:] {
 		r.replay(g)
 	}
-	r.judgeAttempts()
-	r.judgeCalls()
-	r.judgeInquiries()
+	r.checkAttempts()
+	r.checkCalls()
+	r.checkInquiries()
 	c.checkTime()
 	recorded := r.history()
 	if err := check.Strict(recorded); err != nil {
@@ -94,16 +94,16 @@ func (c *cluster) judge() {
 			c.problem("%v", err)
 		}
 	}
-	r.judgeLatest(recorded)
-	r.judgeWatchers(recorded)
+	r.checkLatestReads(recorded)
+	r.checkWatchers(recorded)
 }
 
-// replay applies a shard's log to another state machine, and records the results.
-func (r *record) replay(g *group) {
+// replay applies a shard's log to a fresh state machine and records the results.
+func (r *checker) replay(g *group) {
 	c := r.cluster
 	var last core.OpNumber
 	var hash core.Hash
-	for _, n := range g.nodes { // one may still be writing the end, which the others have
+	for _, n := range g.nodes { // one replica may still be writing the last entries
 		loaded, err := n.memory.Load()
 		if err != nil {
 			c.problem("the disk of %s: %v", n.machine.Name(), err)
@@ -118,7 +118,7 @@ func (r *record) replay(g *group) {
 	}
 	log := g.log(last, hash)
 	if log == nil {
-		c.problem("the log of shard %d does not fit together", g.id)
+		c.problem("the log of shard %d has a broken hash chain", g.id)
 		return
 	}
 	state, err := history.New(history.Options{
@@ -139,7 +139,7 @@ func (r *record) replay(g *group) {
 			continue
 		}
 		r.applied(uint8(1)<<(g.id-1), operation, state.Apply(txn.OpNumber(e.Op), operation))
-		r.rises(g, &rising, state)
+		r.checkMonotonic(g, &rising, state)
 	}
 	if breaks := state.Counters().InvariantBreaks; breaks > 0 {
 		c.problem("shard %d counts %d broken invariants", g.id, breaks)
@@ -147,14 +147,15 @@ func (r *record) replay(g *group) {
 	r.compare(g, state)
 }
 
-// compare checks that the replicas, which may have begun with a checkpoint, have the state that the whole log leads to.
-func (r *record) compare(g *group, state *history.State) {
+// compare checks that each replica, which may have started from a checkpoint, has the state that the whole log
+// produces.
+func (r *checker) compare(g *group, state *history.State) {
 	c := r.cluster
 	hash := state.Hash()
 	for _, n := range g.nodes {
 		status := n.describe(true)
 		if status.GetApplied() != uint64(state.Applied()) || !bytes.Equal(status.GetStateHash(), hash[:]) {
-			c.problem("the state of %s is not that of its log", n.machine.Name())
+			c.problem("the state of %s does not match its log", n.machine.Name())
 		}
 		c.covered[EventWait] += status.GetCounters()["waits"]
 		c.covered[EventFull] += status.GetCounters()["overloaded"]
@@ -165,19 +166,19 @@ func (r *record) compare(g *group, state *history.State) {
 	}
 }
 
-// rises checks the values that never decrease.
-func (r *record) rises(g *group, last *[4]txn.Timestamp, state *history.State) {
+// checkMonotonic checks that the floor, the threshold and the horizons never decrease.
+func (r *checker) checkMonotonic(g *group, last *[4]txn.Timestamp, state *history.State) {
 	now := [...]txn.Timestamp{state.Floor(), state.Threshold(), state.VersionHorizon(), state.RecordHorizon()}
 	for i, name := range [...]string{"floor", "threshold", "version horizon", "record horizon"} {
 		if now[i] < last[i] {
-			r.cluster.problem("the %s of shard %d falls from %d to %d", name, g.id, last[i], now[i])
+			r.cluster.problem("the %s of shard %d decreases from %d to %d", name, g.id, last[i], now[i])
 		}
 	}
 	*last = now
 }
 
-// parsed returns an operation of a shard's log, or nil after an error.
-func parsed(encoded []byte) history.Operation {
+// decodeOperation decodes an entry of a shard's log, or returns nil.
+func decodeOperation(encoded []byte) history.Operation {
 	operation, err := shardserver.DecodeOperation(encoded)
 	if err != nil {
 		return nil
@@ -186,7 +187,7 @@ func parsed(encoded []byte) history.Operation {
 }
 
 // applied records the result of one operation.
-func (r *record) applied(shard uint8, operation history.Operation, result history.Result) {
+func (r *checker) applied(shard uint8, operation history.Operation, result history.Result) {
 	installs := false
 	switch o := operation.(type) {
 	case history.CommitMany:
@@ -229,7 +230,7 @@ func (r *record) applied(shard uint8, operation history.Operation, result histor
 }
 
 // sent records one participant's part of an attempt.
-func (r *record) sent(t *txn.Transaction) {
+func (r *checker) sent(t *txn.Transaction) {
 	a := r.known[t.Attempt]
 	if a == nil {
 		a = &attempt{Attempt: t.Attempt}
@@ -245,15 +246,15 @@ func (r *record) sent(t *txn.Transaction) {
 			continue
 		}
 		a.writes = append(a.writes, write)
-		written := sight{oid: write.OID, value: string(write.Entry.Value)}
+		written := observation{oid: write.OID, value: string(write.Entry.Value)}
 		if number := written.writer(); number > 0 {
 			a.run = r.cluster.runs[number-1]
 		}
 	}
 }
 
-func (r *record) judgeAttempts() {
-	c, reader := r.cluster, r.cluster.readers()
+func (r *checker) checkAttempts() {
+	c, reader := r.cluster, r.cluster.readOnlyRunFinder()
 	for _, a := range r.attempts {
 		switch {
 		case a.committed != 0 && a.aborted != 0:
@@ -282,13 +283,13 @@ func (r *record) judgeAttempts() {
 			c.covered[EventChange]++
 		}
 		if a.run == nil && len(a.writes) == 0 {
-			if a.run = reader(a.Attempt); a.run == nil { // nobody was told, or it was only to confirm reads
+			if a.run = reader(a.Attempt); a.run == nil { // no caller saw the outcome, or the attempt only validated reads
 				continue
 			}
 			c.covered[EventReadOnlyUpdate]++
 		}
 		if a.run == nil {
-			c.problem("%v is committed, and nobody has sent it", a)
+			c.problem("%v is committed, but no client sent it", a)
 		} else if other := r.committed[a.run]; other != nil {
 			c.problem("%v and %v of run %d both committed", other, a, a.run.number)
 		}
@@ -296,8 +297,9 @@ func (r *record) judgeAttempts() {
 	}
 }
 
-// readers returns what finds the run of an attempt without writes, which would name it.
-func (c *cluster) readers() func(txn.Attempt) *run {
+// readOnlyRunFinder returns a function that finds the run of an attempt without writes, which has no value to identify
+// it.
+func (c *cluster) readOnlyRunFinder() func(txn.Attempt) *run {
 	committed, unknown := map[txn.Timestamp]*run{}, map[txn.TxnID]*run{}
 	for _, u := range c.calls {
 		if len(u.runs) > 0 {
@@ -310,46 +312,46 @@ func (c *cluster) readers() func(txn.Attempt) *run {
 	return func(a txn.Attempt) *run { return cmp.Or(committed[a.TS], unknown[a.ID]) }
 }
 
-// judgeCalls checks that every caller was told the truth, and that no function took effect twice.
-func (r *record) judgeCalls() {
+// checkCalls checks that every reported outcome is true, and that no update took effect twice.
+func (r *checker) checkCalls() {
 	c := r.cluster
 	for i, u := range c.calls {
 		var last *attempt
 		for at, run := range u.runs {
 			a := r.committed[run]
 			if a != nil && at < len(u.runs)-1 {
-				c.problem("update %d ran again, but %v is committed", i, a)
+				c.problem("update %d was retried, but %v is committed", i, a)
 			}
 			last = a
 		}
 		switch {
-		case u.told == toldCommitted && last == nil:
-			c.problem("update %d was told committed, but is not", i)
-		case u.told == toldAborted && last != nil:
-			c.problem("update %d was told that nothing happened, but %v is committed", i, last)
+		case u.reported == outcomeCommitted && last == nil:
+			c.problem("update %d was reported as committed, but is not", i)
+		case u.reported == outcomeAborted && last != nil:
+			c.problem("update %d was reported as aborted, but %v is committed", i, last)
 		case u.decided && u.committed && last == nil:
-			c.problem("an Outcome said committed of update %d, but it is not", i)
+			c.problem("Outcome reported update %d as committed, but it is not", i)
 		case u.decided && !u.committed && last != nil:
-			c.problem("an Outcome said aborted of update %d, but %v is committed", i, last)
+			c.problem("Outcome reported update %d as aborted, but %v is committed", i, last)
 		}
 	}
 }
 
-// judgeInquiries checks what was said about others' transactions.
-func (r *record) judgeInquiries() {
+// checkInquiries checks the results of Outcome calls for other callers' transactions.
+func (r *checker) checkInquiries() {
 	committed := map[txn.TxnID]bool{}
 	for _, a := range r.attempts {
 		committed[a.ID] = committed[a.ID] || a.committed != 0
 	}
 	for _, i := range r.cluster.inquiries {
 		if committed[i.attempt.ID] != i.committed {
-			r.cluster.problem("an Outcome of %v said committed: %t, which is not so", i.attempt, i.committed)
+			r.cluster.problem("Outcome of %v wrongly reported committed: %t", i.attempt, i.committed)
 		}
 	}
 }
 
 // version returns the timestamp at which a run committed; 0 if it did not.
-func (r *record) version(writer int) txn.Timestamp {
+func (r *checker) version(writer int) txn.Timestamp {
 	if writer < 1 || writer > len(r.cluster.runs) {
 		return 0
 	}

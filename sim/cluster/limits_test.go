@@ -6,12 +6,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestLimitsAndExpiry runs the two fault profiles more often than Drawn does.
+// TestLimitsAndExpiry runs two fault profiles more often than DrawParams does.
 func TestLimitsAndExpiry(t *testing.T) {
-	for name, profile := range map[string]func(*Params){"limits": limits, "expiry": expiry} {
+	for name, profile := range map[string]func(*Params){"limits": overflows, "expiry": expiryInFailover} {
 		t.Run(name, func(t *testing.T) {
-			r := row{mix: profile}
-			totals := Play{Start: *start, Count: max(*seedCount/20, 10), Params: r.params}.Run(t.Context())
+			r := mutant{profile: profile}
+			totals := Batch{Start: *start, Count: max(*seedCount/20, 10), Params: r.params}.Run(t.Context())
 			for _, failure := range totals.Failures {
 				t.Errorf("seed %d: %.300q", failure.Seed, failure.Problems)
 			}

@@ -21,14 +21,14 @@ import (
 
 // group is a shard, or the coordinator.
 type group struct {
-	id    uint32
-	nodes []*node // by replica - 1
-	lives int     // processes that its replicas have had
-	// written are all entries that its replicas have ever written, by op-number.
+	id     uint32
+	nodes  []*node // by replica - 1
+	starts int     // the number of process starts of its replicas
+	// written holds every entry that any replica of the group has ever written, by op-number.
 	written [][]core.Entry
 }
 
-// node is one replica, in all its lives.
+// node is one replica, across its restarts.
 type node struct {
 	cluster          *cluster
 	group            *group
@@ -37,11 +37,11 @@ type node struct {
 	memory           *storage.Memory
 	diskMin, diskMax time.Duration
 	restarting       bool
-	counters         map[string]uint64 // memory that describe uses again
+	counters         map[string]uint64 // reused by describe
 
-	// Those of the present process.
+	// The state of the current process.
 	transport *transport
-	replica   *vr.Replica // nil: it does not run yet
+	replica   *vr.Replica // nil until the replica is open
 	shard     *shardserver.Server
 }
 
@@ -52,7 +52,7 @@ func (n *node) start() {
 	if n.machine.Process() != nil {
 		return
 	}
-	n.group.lives++
+	n.group.starts++
 	p := n.machine.Start()
 	n.transport, n.replica, n.shard = &transport{node: n, process: p}, nil, nil
 	p.Go(func() {
@@ -62,7 +62,7 @@ func (n *node) start() {
 	})
 }
 
-// crash ends the process, perhaps with what was not durable yet.
+// crash kills the process. Half of the crashes also lose unsynced writes.
 func (n *node) crash() {
 	c := n.cluster
 	if c.random.Below(2) == 0 {
@@ -71,13 +71,13 @@ func (n *node) crash() {
 	n.machine.Crash()
 }
 
-// restartIn ends the process, if it has not ended by then, and starts another one.
+// restartIn restarts the node after a delay, and kills its process first if that is still running.
 func (n *node) restartIn(wait time.Duration) {
 	if n.restarting {
 		return
 	}
 	n.restarting = true
-	n.cluster.later(wait, func() {
+	n.cluster.healAfter(wait, func() {
 		n.restarting = false
 		n.crash()
 		n.start()
@@ -128,7 +128,7 @@ func (n *node) runShard(p *virtual.Process) error {
 	}
 	n.shard = s
 	s.Attach(replica)
-	return n.serve(p, replica, &delayed{Handler: s, node: n, process: p})
+	return n.serve(p, replica, &delayingHandler{Handler: s, node: n, process: p})
 }
 
 // serve lets clients reach the replica.
@@ -169,7 +169,7 @@ func (n *node) open(p *virtual.Process, machine replication.StateMachine) (*vr.R
 	})
 }
 
-// connect opens a Router, however long that takes.
+// connect opens a Router, and retries until that succeeds.
 func (c *cluster) connect(p *virtual.Process) *route.Router {
 	for {
 		router, err := route.Open(context.Background(), c.routeOptions(p))
@@ -190,7 +190,7 @@ func (c *cluster) routeOptions(p *virtual.Process) route.Options {
 	return options
 }
 
-// primary returns the node that says it leads the latest view; nil: none does.
+// primary returns the node that reports leading the highest view, or nil.
 func (g *group) primary() (best *node) {
 	view := replication.ViewNumber(0)
 	for _, n := range g.nodes {

@@ -17,64 +17,64 @@ import (
 	"github.com/viewline/viewline/txn/commit"
 )
 
-// Others describes clients of another make than package clerk. They speak the same protocol, but take liberties that a clerk
-// does not. The shards have to find out whether their transactions may commit. Rates are per thousand.
+// Others configures the raw clients. They speak the same protocol as package clerk, but take shortcuts that a clerk
+// does not, so the shards must decide whether their transactions may commit. Rates are per thousand.
 type Others struct {
-	// Clients is how many there are. They have as many callers and calls as the clerks.
+	// Clients is the number of raw clients. Each has as many callers and calls as a clerk.
 	Clients int
-	// Cached: objects that are not read again, if that was done at most CacheAge ago.
+	// Cached: reads that are served from a cache entry no older than CacheAge.
 	Cached   int
 	CacheAge time.Duration
-	// LatestAt: reads from the cache that name the last log position that the shard told, not that of the read.
+	// LatestAt: cached reads that claim the shard's latest known log position instead of that of the read.
 	LatestAt int
-	// ForeignAt: reads that name another shard, and its log position.
+	// ForeignAt: reads that claim another shard and its log position.
 	ForeignAt int
-	// Hasty: transactions whose first timestamp is older than their reads.
+	// Hasty: transactions that fetch their first timestamp before they read.
 	Hasty int
 	// Slow: transactions that wait, for up to SlowMax, between their timestamp and the commit.
 	Slow    int
 	SlowMax time.Duration
-	// Peeks: transactions that first read a snapshot of what they write, at their own timestamp.
+	// Peeks: transactions that first read the keys that they write in a snapshot at their own timestamp.
 	Peeks int
 	// Pairs: transactions that are sent together with another one, at the same timestamp.
 	Pairs int
-	// Copies limits the copies of a request to prepare; 0: one.
+	// Copies limits how often a prepare request is sent; default 1.
 	Copies int
-	// Undated: transactions that leave their timestamp to the shards.
+	// Undated: transactions with a shard-assigned timestamp.
 	Undated int
-	// Misled: transactions that are written to another shard, as by a map of another cluster.
+	// Misled: transactions that send their writes to the wrong shard, as with the shard map of another cluster.
 	Misled int
 }
 
-// other is the process of such a client.
-type other struct {
+// rawClient is the state of a raw client's process.
+type rawClient struct {
 	*client
-	process  *virtual.Process
-	router   *route.Router
-	id       txn.ClerkID
-	sequence uint64
-	cache    map[string]kept
-	reached  map[txn.ShardID]txn.OpNumber // the last log position that each shard told
+	process        *virtual.Process
+	router         *route.Router
+	id             txn.ClerkID
+	sequence       uint64
+	cache          map[string]cacheEntry
+	latestPosition map[txn.ShardID]txn.OpNumber // the latest log position that each shard has reported
 }
 
-// kept is an object in the cache.
-type kept struct {
+// cacheEntry is a cached read.
+type cacheEntry struct {
 	entry txn.ReadEntry
-	seen  sight
+	seen  observation
 	since time.Duration
 }
 
-// intent is a transaction before its commit.
-type intent struct {
+// rawTxn is a transaction before its commit.
+type rawTxn struct {
 	call  *call
 	run   *run
 	parts []commit.Part
 }
 
-// runOther is the process of a client of another make.
-func (c *client) runOther(p *virtual.Process) {
-	o := &other{
-		client: c, process: p, router: c.cluster.connect(p), id: env.ID(p), cache: map[string]kept{}, reached: map[txn.ShardID]txn.OpNumber{},
+// runRaw is the main function of a raw client's process.
+func (c *client) runRaw(p *virtual.Process) {
+	o := &rawClient{
+		client: c, process: p, router: c.cluster.connect(p), id: env.ID(p), cache: map[string]cacheEntry{}, latestPosition: map[txn.ShardID]txn.OpNumber{},
 	}
 	callers := c.cluster.params.Callers
 	for range callers {
@@ -92,32 +92,32 @@ func (c *client) runOther(p *virtual.Process) {
 	c.busy--
 }
 
-func (o *other) pause(most time.Duration) {
+func (o *rawClient) pause(most time.Duration) {
 	_ = env.Sleep(context.Background(), o.process, o.cluster.random.Span(0, most))
 }
 
-func (o *other) patience() (context.Context, context.CancelFunc) {
+func (o *rawClient) withTimeout() (context.Context, context.CancelFunc) {
 	return env.WithTimeout(context.Background(), o.process, o.cluster.params.Patience)
 }
 
 // transact runs one transaction, or two at the same timestamp.
-func (o *other) transact() {
+func (o *rawClient) transact() {
 	c, params := o.cluster, &o.cluster.params.Others
-	ctx, cancel := o.patience()
+	ctx, cancel := o.withTimeout()
 	defer cancel()
 	var ts txn.Timestamp
 	var err error
-	hasty, count := c.random.Chance(params.Hasty), 1
-	if !hasty && c.random.Chance(params.Pairs) {
+	early, count := c.random.Chance(params.Hasty), 1
+	if !early && c.random.Chance(params.Pairs) {
 		count = 2
 	}
-	started := c.moment()
-	if hasty {
+	started := c.now()
+	if early {
 		if ts, err = o.router.Timestamp(ctx); err != nil {
 			return
 		}
 	}
-	var intents []*intent
+	var intents []*rawTxn
 	for range count {
 		t := o.begin(ctx, started)
 		if t == nil {
@@ -125,7 +125,7 @@ func (o *other) transact() {
 		}
 		intents = append(intents, t)
 	}
-	if !hasty {
+	if !early {
 		if ts, err = o.router.Timestamp(ctx); err != nil {
 			return
 		}
@@ -146,16 +146,16 @@ func (o *other) transact() {
 	o.process.Block(func() bool { return left == 0 })
 }
 
-// begin reads some objects, and decides what to write. It returns nil if it cannot read.
-func (o *other) begin(ctx context.Context, started uint64) *intent {
+// begin reads some keys and chooses the writes. It returns nil if a read fails.
+func (o *rawClient) begin(ctx context.Context, started uint64) *rawTxn {
 	c := o.cluster
 	u := &call{}
 	r := &run{call: u, number: len(c.runs) + 1, start: started}
 	u.runs = append(u.runs, r)
 	c.calls, c.runs = append(c.calls, u), append(c.runs, r)
-	t := &intent{call: u, run: r}
+	t := &rawTxn{call: u, run: r}
 	if !c.random.Chance(c.params.Blind) {
-		for _, oid := range sorted(c.some(c.params.ReadsMax)) {
+		for _, oid := range sorted(c.randomKeys(c.params.ReadsMax)) {
 			k, ok := o.read(ctx, oid)
 			if !ok {
 				return nil
@@ -165,12 +165,12 @@ func (o *other) begin(ctx context.Context, started uint64) *intent {
 			part.Reads = append(part.Reads, o.claim(k.entry))
 		}
 	}
-	writes, deletes, misled := sorted(c.some(c.params.WritesMax)), 0, txn.ShardID(0)
+	writes, deletes, misled := sorted(c.randomKeys(c.params.WritesMax)), 0, txn.ShardID(0)
 	if c.random.Chance(c.params.Others.Misled) {
 		misled = txn.ShardID(c.random.Between(1, c.params.Shards))
 	}
 	if c.random.Chance(c.params.Deletes) {
-		deletes = c.random.Below(len(writes)) // at least one value is written, which names the run
+		deletes = c.random.Below(len(writes)) // at least one value is written, which identifies the run
 	}
 	for i, oid := range writes {
 		write := txn.WriteEntry{OID: oid, Kind: txn.Put, Value: binary.BigEndian.AppendUint32(nil, uint32(r.number))}
@@ -189,7 +189,7 @@ func sorted(oids []string) []string {
 }
 
 // part returns a shard's part of the transaction.
-func (t *intent) part(shard txn.ShardID) *commit.Part {
+func (t *rawTxn) part(shard txn.ShardID) *commit.Part {
 	i, found := slices.BinarySearchFunc(t.parts, shard, func(p commit.Part, shard txn.ShardID) int { return int(p.Shard) - int(shard) })
 	if !found {
 		t.parts = slices.Insert(t.parts, i, commit.Part{Shard: shard})
@@ -197,12 +197,12 @@ func (t *intent) part(shard txn.ShardID) *commit.Part {
 	return &t.parts[i]
 }
 
-// read returns an object, from the cache or from its shard.
-func (o *other) read(ctx context.Context, oid string) (kept, bool) {
+// read reads a key from the cache or from its shard.
+func (o *rawClient) read(ctx context.Context, oid string) (cacheEntry, bool) {
 	c, params := o.cluster, &o.cluster.params.Others
 	if k, known := o.cache[oid]; known && c.random.Chance(params.Cached) && c.world.Now()-k.since <= params.CacheAge {
 		if c.random.Chance(params.LatestAt) {
-			k.entry.At = o.reached[k.entry.Shard]
+			k.entry.At = o.latestPosition[k.entry.Shard]
 		}
 		c.covered[EventCached]++
 		return k, true
@@ -212,33 +212,33 @@ func (o *other) read(ctx context.Context, oid string) (kept, bool) {
 		Body: &pb.Request_Read{Read: &pb.ReadRequest{Mode: pb.ReadMode_READ_MODE_UPDATE, Oids: [][]byte{[]byte(oid)}}},
 	}})
 	if err != nil || len(response.GetRead().GetValues()) != 1 {
-		return kept{}, false
+		return cacheEntry{}, false
 	}
 	value, at := response.GetRead().GetValues()[0], txn.OpNumber(response.GetRead().GetAt())
-	o.reached[shard] = max(o.reached[shard], at)
-	k := kept{
+	o.latestPosition[shard] = max(o.latestPosition[shard], at)
+	k := cacheEntry{
 		entry: txn.ReadEntry{OID: oid, Version: txn.Timestamp(value.GetVersion()), At: at, Shard: shard},
-		seen:  seenIn(oid, value), since: c.world.Now(),
+		seen:  observeProto(oid, value), since: c.world.Now(),
 	}
 	o.cache[oid] = k
 	return k, true
 }
 
-func seenIn(oid string, value *pb.Value) sight {
-	return sightOf(oid, clerk.Value{Present: value.GetPresent(), Bytes: value.GetValue()})
+func observeProto(oid string, value *pb.Value) observation {
+	return observe(oid, clerk.Value{Present: value.GetPresent(), Bytes: value.GetValue()})
 }
 
-// claim returns what the client tells about a read.
-func (o *other) claim(entry txn.ReadEntry) txn.ReadEntry {
+// claim returns the read entry that the client sends, which may name the wrong shard.
+func (o *rawClient) claim(entry txn.ReadEntry) txn.ReadEntry {
 	if o.cluster.random.Chance(o.cluster.params.Others.ForeignAt) {
 		entry.Shard = entry.Shard%txn.ShardID(o.cluster.params.Shards) + 1
-		entry.At = o.reached[entry.Shard]
+		entry.At = o.latestPosition[entry.Shard]
 	}
 	return entry
 }
 
-// peek reads a snapshot of what a transaction writes, at the transaction's own timestamp.
-func (o *other) peek(ctx context.Context, ts txn.Timestamp, t *intent) {
+// peek reads the keys that a transaction writes, in a snapshot at the transaction's own timestamp.
+func (o *rawClient) peek(ctx context.Context, ts txn.Timestamp, t *rawTxn) {
 	c := o.cluster
 	v := view{timestamp: ts, start: t.run.start}
 	for _, part := range t.parts {
@@ -249,16 +249,16 @@ func (o *other) peek(ctx context.Context, ts txn.Timestamp, t *intent) {
 			if err != nil || len(response.GetSnapshot().GetValues()) != 1 {
 				return
 			}
-			v.seen = append(v.seen, seenIn(write.OID, response.GetSnapshot().GetValues()[0]))
+			v.seen = append(v.seen, observeProto(write.OID, response.GetSnapshot().GetValues()[0]))
 		}
 	}
-	v.end = c.moment()
+	v.end = c.now()
 	c.views = append(c.views, v)
 }
 
 // commit commits a transaction, first at the given timestamp.
-func (o *other) commit(t *intent, ts txn.Timestamp) {
-	ctx, cancel := o.patience()
+func (o *rawClient) commit(t *rawTxn, ts txn.Timestamp) {
+	ctx, cancel := o.withTimeout()
 	defer cancel()
 	o.sequence++
 	id := txn.TxnID{Clerk: o.id, Sequence: o.sequence, Home: t.parts[0].Shard}
@@ -266,7 +266,7 @@ func (o *other) commit(t *intent, ts txn.Timestamp) {
 	if err != nil {
 		panic(err) // a bug of the simulator
 	}
-	d := &driver{other: o, intent: t, commit: machine, ts: ts, undated: o.cluster.random.Chance(o.cluster.params.Others.Undated)}
+	d := &driver{rawClient: o, rawTxn: t, commit: machine, ts: ts, shardAssigned: o.cluster.random.Chance(o.cluster.params.Others.Undated)}
 	d.perform(ctx, machine.Start())
 	for gaveUp := false; !d.done; {
 		o.process.Block(func() bool { return len(d.events) > 0 || !gaveUp && ctx.Err() != nil })
@@ -280,15 +280,15 @@ func (o *other) commit(t *intent, ts txn.Timestamp) {
 	}
 }
 
-// driver carries out what a commit's state machine asks for.
+// driver performs the actions of a commit's state machine.
 type driver struct {
-	*other
-	*intent
-	commit  *commit.Machine
-	ts      txn.Timestamp // for the first attempt
-	undated bool          // it only stands for that of the shard
-	events  []commit.Event
-	done    bool
+	*rawClient
+	*rawTxn
+	commit        *commit.Machine
+	ts            txn.Timestamp // for the first attempt
+	shardAssigned bool          // ts is a placeholder for a shard-assigned timestamp
+	events        []commit.Event
+	done          bool
 }
 
 func (d *driver) perform(ctx context.Context, actions []commit.Action) {
@@ -304,12 +304,12 @@ func (d *driver) perform(ctx context.Context, actions []commit.Action) {
 			if err != nil {
 				d.events = append(d.events, commit.Cancelled{})
 			} else {
-				d.events = append(d.events, commit.Timestamp{TS: ts, Earlier: d.undated && d.commit.Attempt().Number == 0})
+				d.events = append(d.events, commit.Timestamp{TS: ts, Earlier: d.shardAssigned && d.commit.Attempt().Number == 0})
 			}
 		case commit.WantTimer:
 			d.process.AfterFunc(time.Duration(action.Millis)*time.Millisecond, func() { d.events = append(d.events, commit.Timer{Token: action.Token}) })
 		case commit.Answer:
-			d.answer(action.Outcome)
+			d.recordOutcome(action.Outcome)
 		case commit.Done:
 			d.done = true
 		}
@@ -354,20 +354,20 @@ func requestOf(send commit.Send) *pb.Request {
 	}
 }
 
-// answer records what the caller is told. After a refusal the client reads everything again that it had read.
-func (d *driver) answer(outcome commit.Outcome) {
+// recordOutcome records the outcome. After an abort, the client evicts the keys that it read from its cache.
+func (d *driver) recordOutcome(outcome commit.Outcome) {
 	c, u := d.cluster, d.call
 	if c.trace {
-		d.machine.Tracef("run %d of another make: %v read %v: %v %v", d.run.number, outcome.Attempt, d.run.seen, outcome.Kind, outcome.Verdict.Reason)
+		d.machine.Tracef("run %d of a raw client: %v read %v: %v %v", d.run.number, outcome.Attempt, d.run.seen, outcome.Kind, outcome.Verdict.Reason)
 	}
 	switch outcome.Kind {
 	case commit.Committed:
-		u.told, d.run.end = toldCommitted, c.moment()
+		u.reported, d.run.end = outcomeCommitted, c.now()
 		c.covered[EventOtherCommitted]++
 	case commit.Unknown:
-		u.told, u.attempt = toldUnknown, outcome.Attempt
+		u.reported, u.attempt = outcomeUnknown, outcome.Attempt
 	default:
-		u.told = toldAborted
+		u.reported = outcomeAborted
 		for _, seen := range d.run.seen {
 			delete(d.cache, seen.oid)
 		}

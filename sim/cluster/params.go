@@ -8,32 +8,32 @@ import (
 	"github.com/viewline/viewline/txn/history"
 )
 
-// Params describe how one seed is played. Rates are per thousand.
+// Params are the workload and the fault profile of one seed. Rates are per thousand.
 type Params struct {
-	// Replicas are those of the coordinator and of each shard.
+	// Objects is the number of keys. Replicas holds the group sizes of the coordinator and of each shard.
 	Shards, Objects int
 	Replicas        [4]int
-	// Clerks have Callers each, which make Calls each.
+	// Each of the Clerks has Callers concurrent callers, and each caller makes Calls calls.
 	Clerks, Callers, Calls int
 	PauseMax               time.Duration // between two calls
 
-	// The kinds of calls; the others are updates.
+	// The rates of View, GetLatest and Outcome calls. The remaining calls are updates.
 	Views, Latest, Outcomes int
-	Inquiries               int // Outcomes of transactions that somebody else may still be working on
+	Inquiries               int // Outcome calls for transactions that another client may still be committing
 	ReadsMax, WritesMax     int
 	Deletes, Blind          int
 	Scans                   int // Views and updates that scan a range
 	Watchers                int // machines that watch some ranges
-	Ago                     int // Views of a while ago, which any replica may answer
+	Ago                     int // ViewAgo calls, which any replica may serve
 	ReadOnly                int // updates that write nothing
-	// Changes are writes that change a value or that expire; and, of updates, those that change numbers. Fewer have conditions,
-	// delete ranges, or read what they have written.
+	// Changes is the rate of writes that are atomic operations or have a TTL, and of updates that write numbers.
+	// Smaller shares of updates have conditions, delete ranges, or read their own writes.
 	Changes int
-	// Within are the additions to numbers that must leave them within bounds.
+	// Within is the rate of additions that use AddWithin.
 	Within int
-	// Limits are the writes of numbers that come near the limits of 64 bits and of a value's size.
+	// Limits is the rate of numeric writes that approach the 64-bit range or the size limit of a value.
 	Limits int
-	// Patience is the longest time that a caller waits. Impatient is how many have much less.
+	// Patience is the timeout of a call. Impatient is the rate of calls with a much shorter one.
 	Patience  time.Duration
 	Impatient int
 	// CacheBytes is the size of each clerk's cache.
@@ -41,15 +41,16 @@ type Params struct {
 	// Pondering is the longest time that a caller holds a snapshot before it reads.
 	Pondering time.Duration
 
-	// Future are the faults after which a read comes that is as of a timestamp never issued.
+	// Future is the rate of faults that are followed by a read at a timestamp that has not been issued.
 	Future int
 
-	// Others are clients of another make.
+	// Others configures the raw clients.
 	Others Others
 
-	// Steady: the coordinator has no faults.
+	// Steady exempts the coordinator from faults that target one group.
 	Steady bool
-	// Trouble lasts so long, with a fault every FaultEvery.
+	// Trouble is the duration of the fault phase, FaultEvery the mean interval between faults, and AwayMax the longest
+	// duration of a fault.
 	Trouble, FaultEvery, AwayMax time.Duration
 	Faults                       [faultCount]int // the weight of each kind
 
@@ -61,12 +62,13 @@ type Params struct {
 
 	SlowDisk, CrashInWrite, FailingWrite int
 
-	// Format is that of the shards' logs when they begin. Upgrade is when they get the newest one; 0: never.
+	// Format is the initial format of the shards' logs. Upgrade is the time at which they are upgraded to the newest
+	// format; 0 means never.
 	Format  uint32
 	Upgrade time.Duration
-	// ByRange: the objects are placed by range. The formats must allow that.
+	// ByRange selects range placement, which the format must support.
 	ByRange bool
-	// QueueMax is how many operations a shard's log takes at a time; 0: 1,024.
+	// QueueMax limits the proposals in flight at a shard; default 1,024.
 	QueueMax int
 
 	// The services' options.
@@ -83,17 +85,18 @@ type Params struct {
 	Omitted Omitted
 }
 
-// Omitted are rules that a test leaves out.
+// Omitted are the safety rules that a test disables. They have an effect only in the mutant build; see
+// docs/MUTATIONS.md.
 type Omitted struct {
 	History, Commit, Terminator, Shard omit.Set
 }
 
-// boundAhead is a little more than the coordinator's bound usually runs ahead of its timestamps. With a much smaller lag of the
-// threshold, the shards refuse every transaction as too old.
+// boundAhead is a little more than the coordinator's high-water mark usually runs ahead of its timestamps. With a much
+// smaller threshold lag, the shards would reject every transaction as too old.
 const boundAhead = time.Second
 
-// Ordinary draws the parameters of a seed: each kind of fault is on in about half of them.
-func Ordinary(seed uint64) Params {
+// DrawBaseParams draws the base parameters of a seed. Each kind of fault is enabled in about half of the seeds.
+func DrawBaseParams(seed uint64) Params {
 	r := virtual.NewRandom(seed, 100)
 	sometimes := func(most int) int {
 		if r.Below(2) == 0 {
@@ -142,7 +145,7 @@ func Ordinary(seed uint64) Params {
 	}
 	if p.Format > 0 {
 		p.Scans, p.Ago, p.Changes = sometimes(500), sometimes(400), sometimes(500)
-		p.Watchers = r.Below(16) / 15 // they take time
+		p.Watchers = r.Below(16) / 15 // watchers are expensive to simulate
 	}
 	p.ReadOnly, p.PageBytesMax = sometimes(300), r.Below(2)*r.Between(1, 30)
 	return p

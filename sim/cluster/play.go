@@ -7,15 +7,15 @@ import (
 	"github.com/viewline/viewline/sim/virtual"
 )
 
-// Play describes which seeds to run.
-type Play struct {
-	// Start is the first seed, Count how many.
+// Batch describes a range of seeds to run.
+type Batch struct {
+	// Start is the first seed, and Count the number of seeds.
 	Start, Count uint64
-	// Params returns the parameters of a seed; nil: Drawn.
+	// Params returns the parameters of a seed; default DrawParams.
 	Params func(seed uint64) Params
-	// FailuresMax ends the run after this many failed seeds; 0: 5.
+	// FailuresMax is the number of failed seeds after which the batch stops; default 5.
 	FailuresMax int
-	// Progress is called after every ProgressEvery seeds, from one goroutine at a time; nil: never.
+	// Progress, if not nil, is called after every ProgressEvery seeds, never concurrently.
 	Progress      func(totals *Totals)
 	ProgressEvery uint64
 }
@@ -24,8 +24,8 @@ type Play struct {
 type Totals struct {
 	Seeds, Steps uint64
 	Coverage     Coverage
-	// Failures are the reports of seeds with a problem. TwoWays lists the seeds whose second run differed from the
-	// first.
+	// Failures are the reports of the seeds with a problem. TwoWays lists the nondeterministic seeds, whose second run
+	// differed from the first.
 	Failures []Report
 	TwoWays  []uint64
 }
@@ -34,9 +34,9 @@ type Totals struct {
 const repeatEvery = 50
 
 // Run runs the seeds on all cores until all are done, enough have failed, or the context ends.
-func (p Play) Run(ctx context.Context) *Totals {
+func (p Batch) Run(ctx context.Context) *Totals {
 	if p.Params == nil {
-		p.Params = Drawn
+		p.Params = DrawParams
 	}
 	var totals Totals
 	seeds.Range[Report]{
@@ -44,7 +44,7 @@ func (p Play) Run(ctx context.Context) *Totals {
 		NewWorker: func() (func(uint64) (Report, uint64), func()) {
 			var pool virtual.Pool
 			return func(seed uint64) (Report, uint64) {
-				report := playSeed(seed, p.Params(seed), nil, &pool)
+				report := runSeed(seed, p.Params(seed), nil, &pool)
 				return report, report.Hash
 			}, pool.Close
 		},

@@ -12,13 +12,14 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// reads returns what was seen. Where values are changed, only the value is sure to tell what was read, and not its last writer.
-func (r *record) reads(seen []sight) []check.Read {
+// reads converts observations to reads. With atomic operations only the value identifies what was read, not its last
+// writer.
+func (r *checker) reads(seen []observation) []check.Read {
 	reads := make([]check.Read, len(seen))
 	for i := range seen {
 		s := &seen[i]
 		reads[i] = check.Read{OID: s.oid, Present: s.present, AnyVersion: true}
-		if s.present && !s.nameOnly {
+		if s.present && !s.keyOnly {
 			reads[i].Bytes = new(s.bytes())
 			if r.cluster.params.Changes == 0 {
 				reads[i].Version, reads[i].AnyVersion = r.version(s.writer()), false
@@ -28,8 +29,9 @@ func (r *record) reads(seen []sight) []check.Read {
 	return reads
 }
 
-// history collects what was committed, and what was seen by the callers and told to the hooks.
-func (r *record) history() (recorded []check.Transaction) {
+// history returns the committed transactions from the logs, with the reads that the callers observed and that the hooks
+// reported.
+func (r *checker) history() (recorded []check.Transaction) {
 	c := r.cluster
 	for _, a := range r.attempts {
 		if a.committed == 0 || a.run == nil {
@@ -38,45 +40,46 @@ func (r *record) history() (recorded []check.Transaction) {
 		t := check.Transaction{
 			Name: fmt.Sprintf("run %d", a.run.number), TS: a.TS, Start: a.run.start, End: a.run.end, Reads: r.reads(a.run.seen), Writes: a.writes,
 		}
-		r.scanned(&t, a.run.scans, false)
-		r.cleared(&t, a)
+		r.addScans(&t, a.run.scans, false)
+		r.addDeletedRanges(&t, a)
 		hook, known := c.hookCommitted[a.Attempt]
-		hookTold(&t, hook.Reads, hook.Ranges)
+		addHookReads(&t, hook.Reads, hook.Ranges)
 		if known && !a.wrote(hook.Writes) {
-			c.problem("a hook was told that %v has written %v", a, hook.Writes)
+			c.problem("a hook wrongly reported that %v wrote %v", a, hook.Writes)
 		}
 		for _, condition := range hook.Conditions {
-			t.Reads = append(t.Reads, r.reads([]sight{{oid: condition.OID, present: condition.Present, value: string(condition.Value)}})...)
+			t.Reads = append(t.Reads, r.reads([]observation{{oid: condition.OID, present: condition.Present, value: string(condition.Value)}})...)
 		}
 		recorded = append(recorded, t)
-		// What it saw of its own writes is what others see right after it.
+		// A transaction's reads of its own writes must equal a snapshot right after it.
 		after := check.Transaction{Name: fmt.Sprintf("after run %d", a.run.number), TS: a.TS, Snapshot: true, Reads: r.reads(a.run.after)}
-		if r.scanned(&after, a.run.scans, true); len(after.Reads)+len(after.Ranges) > 0 {
+		if r.addScans(&after, a.run.scans, true); len(after.Reads)+len(after.Ranges) > 0 {
 			recorded = append(recorded, after)
 		}
 	}
 	for i := range c.views {
 		v := &c.views[i]
 		t := check.Transaction{TS: v.timestamp, Snapshot: true, Start: v.start, End: v.end, Reads: r.reads(v.seen)}
-		r.scanned(&t, v.scans, false)
+		r.addScans(&t, v.scans, false)
 		hook := c.hookViewed[v.timestamp]
-		hookTold(&t, hook.Reads, hook.Ranges)
+		addHookReads(&t, hook.Reads, hook.Ranges)
 		recorded = append(recorded, t)
 	}
 	return recorded
 }
 
-// wrote reports whether these are the attempt's writes, in the order of their names.
+// wrote reports whether these are the attempt's writes, in key order.
 func (a *attempt) wrote(writes []txn.WriteEntry) bool {
 	slices.SortFunc(a.writes, func(a, b check.Write) int { return strings.Compare(a.OID, b.OID) })
-	return slices.EqualFunc(a.writes, writes, func(logged check.Write, told txn.WriteEntry) bool {
-		return logged.OID == told.OID && logged.Entry.Kind == told.Kind && logged.Entry.Lasts == told.Lasts && string(logged.Entry.Value) == string(told.Value)
+	return slices.EqualFunc(a.writes, writes, func(logged check.Write, reported txn.WriteEntry) bool {
+		return logged.OID == reported.OID && logged.Entry.Kind == reported.Kind && logged.Entry.Lasts == reported.Lasts && string(logged.Entry.Value) == string(reported.Value)
 	})
 }
 
-// cleared adds the ranges that a run has deleted: it has seen all that was there, and nothing else.
-func (r *record) cleared(t *check.Transaction, a *attempt) {
-	for _, within := range a.run.clears {
+// addDeletedRanges adds the ranges that a run deleted as reads: the run must have deleted exactly the keys that were
+// present.
+func (r *checker) addDeletedRanges(t *check.Transaction, a *attempt) {
+	for _, within := range a.run.deletedRanges {
 		var others []string
 		for _, w := range a.writes {
 			switch {
@@ -86,22 +89,22 @@ func (r *record) cleared(t *check.Transaction, a *attempt) {
 				t.Reads = append(t.Reads, check.Read{OID: w.OID, Present: true, AnyVersion: true})
 			}
 		}
-		t.Ranges = append(t.Ranges, leaveOut(within, others)...)
+		t.Ranges = append(t.Ranges, subtractKeys(within, others)...)
 	}
 }
 
-// become is what an object was from a timestamp on.
-type become struct {
-	from, expires txn.Timestamp // expires is the largest timestamp if it is for ever
+// keyVersion is the state of a key from a timestamp on.
+type keyVersion struct {
+	from, expires txn.Timestamp // expires is forever without a TTL
 	present       bool
 	value         string
-	writer        *check.Transaction // nil: at the beginning
+	writer        *check.Transaction // nil for the initial state
 }
 
 const forever = ^txn.Timestamp(0)
 
-// lives returns what each object has become, in the order of timestamps.
-func lives(recorded []check.Transaction) map[string][]become {
+// versionsByKey returns the versions of each key in timestamp order.
+func versionsByKey(recorded []check.Transaction) map[string][]keyVersion {
 	var writers []*check.Transaction
 	for i := range recorded {
 		if len(recorded[i].Writes) > 0 {
@@ -109,18 +112,18 @@ func lives(recorded []check.Transaction) map[string][]become {
 		}
 	}
 	slices.SortFunc(writers, func(a, b *check.Transaction) int { return cmp.Compare(a.TS, b.TS) })
-	all := map[string][]become{}
+	all := map[string][]keyVersion{}
 	for _, t := range writers {
 		for _, w := range t.Writes {
 			if len(all[w.OID]) == 0 {
-				all[w.OID] = []become{{expires: forever}}
+				all[w.OID] = []keyVersion{{expires: forever}}
 			}
 			before := all[w.OID][len(all[w.OID])-1]
 			if before.expires <= t.TS {
 				before.present, before.value = false, ""
 			}
-			below := sight{present: before.present, value: before.value}
-			next := become{from: t.TS, expires: before.expires, writer: t}
+			below := observation{present: before.present, value: before.value}
+			next := keyVersion{from: t.TS, expires: before.expires, writer: t}
 			if !before.present || w.Entry.Kind == txn.Put {
 				next.expires = cmp.Or(spec.Expiry(t.TS, w.Entry.Lasts), forever)
 			}
@@ -134,27 +137,27 @@ func lives(recorded []check.Transaction) map[string][]become {
 	return all
 }
 
-// judgeLatest checks that each read of a newest value found what the object was at some moment during the read: not before
-// anything that was acknowledged earlier.
-func (r *record) judgeLatest(recorded []check.Transaction) {
-	if len(r.cluster.latests) == 0 {
+// checkLatestReads checks that each GetLatest returned a state that the key had during the call, and that is no older
+// than any transaction acknowledged before the call.
+func (r *checker) checkLatestReads(recorded []check.Transaction) {
+	if len(r.cluster.latestReads) == 0 {
 		return
 	}
-	all := lives(recorded)
-	for i := range r.cluster.latests {
-		l, low := &r.cluster.latests[i], txn.Timestamp(0)
+	all := versionsByKey(recorded)
+	for i := range r.cluster.latestReads {
+		l, low := &r.cluster.latestReads[i], txn.Timestamp(0)
 		var last *check.Transaction
 		for k := range recorded {
 			if t := &recorded[k]; t.End != 0 && t.End < l.start && t.TS >= low && concerns(t, l.seen.oid) {
 				low, last = t.TS, t
 			}
 		}
-		life := all[l.seen.oid]
-		if len(life) == 0 {
-			life = []become{{expires: forever}}
+		versions := all[l.seen.oid]
+		if len(versions) == 0 {
+			versions = []keyVersion{{expires: forever}}
 		}
-		if earliest, latest := r.cluster.timestampsBetween(l.start, l.end); !l.fits(life, low, earliest, latest) {
-			r.cluster.problem("a read of the latest %s found %v, which it was not after %v", l.seen.oid, l.seen, last)
+		if earliest, latest := r.cluster.timestampsBetween(l.start, l.end); !l.fits(versions, low, earliest, latest) {
+			r.cluster.problem("GetLatest of %s returned %v, which the key did not hold after %v", l.seen.oid, l.seen, last)
 		}
 	}
 }
@@ -164,13 +167,14 @@ func concerns(t *check.Transaction, oid string) bool {
 		slices.ContainsFunc(t.Reads, func(r check.Read) bool { return r.OID == oid })
 }
 
-// fits reports whether the object was like this at some timestamp from low on, by writes that had begun when the read ended. The
-// time of the read is between two timestamps: what expires before them is gone, and what expires after them is not.
-func (l *latest) fits(life []become, low, earliest, latest txn.Timestamp) bool {
-	for i, b := range life {
+// fits reports whether the key had the observed state at some timestamp from low on, given the writes that had begun
+// when the read ended. The read happened between the timestamps earliest and latest: a key that expires before earliest
+// must be absent, and one that expires after latest must not have expired.
+func (l *latestRead) fits(versions []keyVersion, low, earliest, latest txn.Timestamp) bool {
+	for i, b := range versions {
 		until := forever
-		if i+1 < len(life) {
-			until = life[i+1].from
+		if i+1 < len(versions) {
+			until = versions[i+1].from
 		}
 		switch {
 		case b.writer != nil && b.writer.Start > l.end:
@@ -201,7 +205,7 @@ func (c *cluster) checkTime() {
 			continue
 		}
 		if earliest, latest := c.timestampsBetween(r.call.runs[0].start, r.end); r.ts < earliest || r.ts > latest {
-			c.problem("run %d has timestamp %d ms, and its call lasted from %d to %d", r.number, r.ts.Millis(), earliest.Millis(), latest.Millis())
+			c.problem("run %d has timestamp %d ms, but its call lasted from %d to %d", r.number, r.ts.Millis(), earliest.Millis(), latest.Millis())
 		}
 	}
 }

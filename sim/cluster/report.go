@@ -20,10 +20,10 @@ type Report struct {
 	Problems []string      `json:"problems"`
 }
 
-// Event is something that must happen in a run of many seeds.
+// Event is a fault or a protocol event that a batch of many seeds is expected to reach.
 type Event uint8
 
-// The events; those of refusals and faults are in the order of these.
+// The events. They are followed by one for each reason in refusals, and one for each kind of fault.
 const (
 	EventCommitted Event = iota
 	EventSeveralShards
@@ -71,15 +71,15 @@ const (
 
 const refusalCount = 7
 
-// refusals are the reasons for which shards refuse to prepare. Nothing comes to the log under another Lead, since a group
-// takes a proposal only in the view for which it was made.
+// refusals returns the reasons for which a shard rejects a prepare. A change of term is not among them, because a group
+// accepts a proposal only in the view for which it was made.
 func refusals() [refusalCount]txn.Reason {
 	return [...]txn.Reason{
 		txn.TooOld, txn.NeedsNewerTimestamp, txn.StaleRead, txn.ConflictWithPrepared, txn.ReadByLater, txn.Fenced, txn.Superseded,
 	}
 }
 
-// String describes the event.
+// String describes the event. The descriptions are also JSON keys, so they must not change.
 func (e Event) String() string {
 	return [eventCount]string{
 		"update committed", "committed over several shards", "caller told that nothing happened", "caller told that the outcome is unknown",
@@ -104,7 +104,7 @@ func (e Event) String() string {
 // Coverage counts the events.
 type Coverage [eventCount]uint64
 
-// Add adds another's counts.
+// Add adds the counts of other.
 func (c *Coverage) Add(other *Coverage) {
 	for i := range c {
 		c[i] += other[i]
@@ -124,7 +124,7 @@ func (c *Coverage) MarshalJSON() ([]byte, error) {
 func (c *Coverage) WriteTable(w io.Writer, seeds uint64) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
 	for e := range c {
-		fmt.Fprintf(table, "%s\t%d\t%.1f a thousand seeds\t\n", Event(e), c[e], float64(c[e])*1000/float64(max(seeds, 1)))
+		fmt.Fprintf(table, "%s\t%d\t%.1f per 1000 seeds\t\n", Event(e), c[e], float64(c[e])*1000/float64(max(seeds, 1)))
 	}
 	return table.Flush()
 }

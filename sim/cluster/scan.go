@@ -10,19 +10,19 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// scan is a part of the names that a caller has read.
+// scan is the part of the key space that a caller has scanned.
 type scan struct {
-	covers []txn.Range // up to the last object that it was given
-	seen   []sight
-	after  bool // the transaction had made all its writes, and saw them
+	covers []txn.Range // up to the last key returned
+	seen   []observation
+	after  bool // the scan followed all writes of the transaction, and saw them
 }
 
 // scanner is the method Scan of a snapshot or a transaction.
 type scanner func(context.Context, clerk.Range, clerk.ScanOptions) iter.Seq2[clerk.Object, error]
 
-// someRange draws a range of names: mostly from one object to another.
-func (c *cluster) someRange() txn.Range {
-	first, last := c.some(1)[0], c.some(1)[0]
+// randomRange draws a key range, usually from one key to another.
+func (c *cluster) randomRange() txn.Range {
+	first, last := c.randomKeys(1)[0], c.randomKeys(1)[0]
 	switch {
 	case c.random.Below(4) == 0:
 		return txn.Range{}
@@ -35,12 +35,13 @@ func (c *cluster) someRange() txn.Range {
 	}
 }
 
-// through scans a range, or only its beginning. It leaves out what the transaction itself has written, unless it has written all.
-func (c *cluster) through(ctx context.Context, scanner scanner, own []string, all bool) (s scan, err error) {
+// randomScan scans a random range, or a prefix of it. It excludes the transaction's own keys, unless all of its writes
+// precede the scan.
+func (c *cluster) randomScan(ctx context.Context, scanner scanner, own []string, all bool) (s scan, err error) {
 	if s.after = all; all {
 		own = nil
 	}
-	within := c.someRange()
+	within := c.randomRange()
 	options := clerk.ScanOptions{Limit: c.random.Below(4), Reverse: c.random.Below(2) == 0, KeysOnly: c.random.Below(4) == 0}
 	stop, covers, count := c.random.Between(1, 8), within, 0
 	for object, err := range scanner(ctx, within, options) {
@@ -48,7 +49,7 @@ func (c *cluster) through(ctx context.Context, scanner scanner, own []string, al
 			return scan{}, err
 		}
 		if !slices.Contains(own, object.OID) {
-			s.seen = append(s.seen, found(object, options.KeysOnly))
+			s.seen = append(s.seen, observeScanned(object, options.KeysOnly))
 		}
 		if count++; count != options.Limit && count != stop {
 			continue
@@ -60,20 +61,20 @@ func (c *cluster) through(ctx context.Context, scanner scanner, own []string, al
 		}
 		break
 	}
-	s.covers = leaveOut(covers, own)
+	s.covers = subtractKeys(covers, own)
 	c.covered[EventScan]++
 	return s, nil
 }
 
-func found(object clerk.Object, nameOnly bool) sight {
-	if nameOnly {
-		return sight{oid: object.OID, present: true, nameOnly: true}
+func observeScanned(object clerk.Object, keyOnly bool) observation {
+	if keyOnly {
+		return observation{oid: object.OID, present: true, keyOnly: true}
 	}
-	return sightOf(object.OID, clerk.Value{Present: true, Bytes: object.Value})
+	return observe(object.OID, clerk.Value{Present: true, Bytes: object.Value})
 }
 
-// leaveOut returns what is left of a range without some names.
-func leaveOut(r txn.Range, oids []string) (left []txn.Range) {
+// subtractKeys returns the parts of a range that remain without the given keys.
+func subtractKeys(r txn.Range, oids []string) (left []txn.Range) {
 	for _, oid := range slices.Sorted(slices.Values(oids)) {
 		if !r.Contains(oid) {
 			continue
@@ -88,8 +89,8 @@ func leaveOut(r txn.Range, oids []string) (left []txn.Range) {
 	return append(left, r)
 }
 
-// scanned adds scans to what a transaction has read.
-func (r *record) scanned(t *check.Transaction, scans []scan, after bool) {
+// addScans adds scans to the reads of a transaction.
+func (r *checker) addScans(t *check.Transaction, scans []scan, after bool) {
 	for i := range scans {
 		if scans[i].after == after {
 			t.Reads = append(t.Reads, r.reads(scans[i].seen)...)
@@ -98,10 +99,10 @@ func (r *record) scanned(t *check.Transaction, scans []scan, after bool) {
 	}
 }
 
-// hookTold adds what a hook was told about a transaction, which must be true, too.
-func hookTold(t *check.Transaction, reads []clerk.Read, ranges []txn.Range) {
+// addHookReads adds the reads that a hook reported for a transaction, so that they are checked too.
+func addHookReads(t *check.Transaction, reads []clerk.Read, ranges []txn.Range) {
 	for i := range reads {
-		seen := sightOf(reads[i].OID, reads[i].Value)
+		seen := observe(reads[i].OID, reads[i].Value)
 		t.Reads = append(t.Reads, check.Read{OID: seen.oid, Present: seen.present, Version: reads[i].Version, Bytes: new(seen.bytes())})
 	}
 	t.Ranges = append(t.Ranges, ranges...)

@@ -12,18 +12,18 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// The flags play other seeds than those of an ordinary test run.
+// The flags select other seeds than the default ones.
 var (
-	seedCount = flag.Uint64("seeds", testutil.Size[uint64](60, 300), "how many seeds TestSeeds plays")
-	start     = flag.Uint64("start", 1, "the first of them")
-	seed      = flag.Uint64("seed", 1, "the seed that TestReplay plays, with what happens in it under -v")
+	seedCount = flag.Uint64("seeds", testutil.Size[uint64](60, 300), "number of seeds that TestSeeds runs")
+	start     = flag.Uint64("start", 1, "first seed")
+	seed      = flag.Uint64("seed", 1, "the seed that TestReplay runs; -v prints its trace")
 )
 
-// TestReplay plays one seed twice: the second run is the same as the first.
+// TestReplay runs one seed twice and requires identical results.
 func TestReplay(t *testing.T) {
-	params := Drawn(*seed)
+	params := DrawParams(*seed)
 	if *without != "" {
-		r := findRow(*without)
+		r := findMutant(*without)
 		require.NotEmpty(t, r.name, "there is no rule %s", *without)
 		params = r.params(*seed)
 	}
@@ -37,15 +37,15 @@ func TestReplay(t *testing.T) {
 }
 
 func TestSeeds(t *testing.T) {
-	totals := Play{Start: *start, Count: *seedCount}.Run(t.Context())
-	require.Empty(t, totals.TwoWays, "these go two ways")
+	totals := Batch{Start: *start, Count: *seedCount}.Run(t.Context())
+	require.Empty(t, totals.TwoWays, "these seeds are not deterministic")
 	for _, failure := range totals.Failures {
 		t.Errorf("seed %d: %q", failure.Seed, failure.Problems)
 	}
 	// Some events happen in few seeds.
 	for next := *start + *seedCount; totals.Seeds >= 200 && slices.Contains(totals.Coverage[:], 0); next += *seedCount {
-		require.Less(t, next, *start+4000, "something has not happened once: %v", totals.Coverage)
-		more := Play{Start: next, Count: *seedCount}.Run(t.Context())
+		require.Less(t, next, *start+4000, "an event never occurred: %v", totals.Coverage)
+		more := Batch{Start: next, Count: *seedCount}.Run(t.Context())
 		require.Empty(t, more.Failures)
 		for event, count := range more.Coverage {
 			totals.Coverage[event] += count

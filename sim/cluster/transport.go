@@ -17,7 +17,7 @@ var (
 	_ vr.AheadSender = (*transport)(nil)
 )
 
-var errNoAnswer = errors.New("cluster: nobody answered")
+var errNoResponse = errors.New("cluster: no response")
 
 // transport carries the messages of one replica's process, as datagrams.
 type transport struct {
@@ -63,9 +63,9 @@ func (t *transport) FetchCheckpoint(ctx context.Context, from core.ReplicaID, re
 		chunks replication.ChunkReader
 		err    error
 	}
-	a, err := ask(ctx, t.process, peer.machine, func() (a answer) {
+	a, err := remoteCall(ctx, t.process, peer.machine, func() (a answer) {
 		if p := peer.transport; p == nil || p.open == nil {
-			a.err = errNoAnswer
+			a.err = errNoResponse
 		} else {
 			a.header, a.chunks, a.err = p.open(self, request)
 		}
@@ -77,8 +77,8 @@ func (t *transport) FetchCheckpoint(ctx context.Context, from core.ReplicaID, re
 	return a.header, &chunks{ctx: ctx, process: t.process, peer: peer.machine, from: a.chunks}, nil
 }
 
-// ask calls a function on another machine, and returns its result.
-func ask[T any](ctx context.Context, p *virtual.Process, peer *virtual.Machine, do func() T) (result T, err error) {
+// remoteCall calls a function on another machine and returns its result.
+func remoteCall[T any](ctx context.Context, p *virtual.Process, peer *virtual.Machine, do func() T) (result T, err error) {
 	answered := false
 	p.Post(peer, func() {
 		answer := do()
@@ -89,7 +89,7 @@ func ask[T any](ctx context.Context, p *virtual.Process, peer *virtual.Machine, 
 	p.Block(func() bool { return answered || ctx.Err() != nil })
 	if !answered {
 		var none T
-		return none, errors.Join(errNoAnswer, context.Cause(ctx))
+		return none, errors.Join(errNoResponse, context.Cause(ctx))
 	}
 	return result, nil
 }
@@ -108,7 +108,7 @@ func (c *chunks) Next() (replication.Chunk, error) {
 		chunk replication.Chunk
 		err   error
 	}
-	a, err := ask(c.ctx, c.process, c.peer, func() (a answer) {
+	a, err := remoteCall(c.ctx, c.process, c.peer, func() (a answer) {
 		a.chunk, a.err = c.from.Next()
 		a.chunk.Data = slices.Clone(a.chunk.Data)
 		return a

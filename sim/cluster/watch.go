@@ -13,16 +13,16 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// watcher hears of the changes in some ranges. What it has got survives its process.
+// watcher watches some ranges. The events that it has received survive a crash of its process.
 type watcher struct {
-	cluster   *cluster
-	ranges    []txn.Range
-	namesOnly bool
-	pieces    []piece
+	cluster  *cluster
+	ranges   []txn.Range
+	keysOnly bool
+	segments []watchSegment
 }
 
-// piece is what a watcher has heard without a gap: all changes above one timestamp up to another.
-type piece struct {
+// watchSegment is a gapless sequence of events: all changes above after, up to mark.
+type watchSegment struct {
 	after, mark txn.Timestamp
 	events      []clerk.Event
 }
@@ -30,42 +30,42 @@ type piece struct {
 // startWatchers adds machines that watch.
 func (c *cluster) startWatchers() {
 	for range c.params.Watchers {
-		w := &watcher{cluster: c, namesOnly: c.random.Below(4) == 0}
+		w := &watcher{cluster: c, keysOnly: c.random.Below(4) == 0}
 		for range c.random.Between(1, 2) {
-			w.ranges = append(w.ranges, c.someRange())
+			w.ranges = append(w.ranges, c.randomRange())
 		}
 		client := &client{cluster: c, machine: c.machine("watcher"), watcher: w}
 		c.clients = append(c.clients, client)
 	}
 }
 
-// watch goes on watching as long as the process lives.
+// watch keeps watching until the process ends.
 func (w *watcher) watch(p *virtual.Process) {
 	c, k := w.cluster, w.cluster.dial(p)
 	for ctx := context.Background(); ; {
-		err := w.goOn(ctx, k)
+		err := w.resume(ctx, k)
 		switch {
 		case errors.Is(err, clerk.ErrSnapshotTooOld):
-			w.pieces = append(w.pieces, piece{})
+			w.segments = append(w.segments, watchSegment{})
 			c.covered[EventWatchTooOld]++
 		case err != nil && !errors.Is(err, clerk.ErrUpgrade) && !errors.Is(err, clerk.ErrUnavailable):
-			c.problem("a watch ends: %v", err)
+			c.problem("a watch failed: %v", err)
 			return
 		}
 		_ = env.Sleep(ctx, p, c.random.Span(0, 100*time.Millisecond))
 	}
 }
 
-// goOn watches from where the last watch has ended.
-func (w *watcher) goOn(ctx context.Context, k *clerk.Clerk) error {
+// resume watches from where the last watch ended.
+func (w *watcher) resume(ctx context.Context, k *clerk.Clerk) error {
 	c := w.cluster
-	if len(w.pieces) == 0 {
-		w.pieces = append(w.pieces, piece{})
+	if len(w.segments) == 0 {
+		w.segments = append(w.segments, watchSegment{})
 	}
-	now := &w.pieces[len(w.pieces)-1]
-	now.events = slices.DeleteFunc(now.events, func(e clerk.Event) bool { return e.Timestamp > now.mark }) // they come again
+	now := &w.segments[len(w.segments)-1]
+	now.events = slices.DeleteFunc(now.events, func(e clerk.Event) bool { return e.Timestamp > now.mark }) // these are delivered again
 	stop := c.random.Between(5, 50)
-	for event, err := range k.Watch(ctx, now.mark, clerk.WatchOptions{KeysOnly: w.namesOnly, Marks: true}, w.ranges...) {
+	for event, err := range k.Watch(ctx, now.mark, clerk.WatchOptions{KeysOnly: w.keysOnly, Marks: true}, w.ranges...) {
 		switch {
 		case err != nil:
 			return err
@@ -83,15 +83,15 @@ func (w *watcher) goOn(ctx context.Context, k *clerk.Clerk) error {
 	return nil
 }
 
-// watched reports whether all watchers have heard of everything that callers were told is committed.
-func (c *cluster) watched() bool {
+// watchersCaughtUp reports whether all watchers have received every acknowledged commit.
+func (c *cluster) watchersCaughtUp() bool {
 	for _, client := range c.clients {
 		w := client.watcher
-		if w == nil || len(w.pieces) == 0 {
+		if w == nil || len(w.segments) == 0 {
 			continue
 		}
 		for attempt, t := range c.hookCommitted {
-			if attempt.TS > w.pieces[len(w.pieces)-1].mark && slices.ContainsFunc(t.Writes, func(e txn.WriteEntry) bool { return w.concerns(e.OID) }) {
+			if attempt.TS > w.segments[len(w.segments)-1].mark && slices.ContainsFunc(t.Writes, func(e txn.WriteEntry) bool { return w.concerns(e.OID) }) {
 				return false
 			}
 		}
@@ -103,7 +103,7 @@ func (w *watcher) concerns(oid string) bool {
 	return slices.ContainsFunc(w.ranges, func(r txn.Range) bool { return r.Contains(oid) })
 }
 
-// stopWatchers ends the watchers for good.
+// stopWatchers stops the watchers permanently.
 func (c *cluster) stopWatchers() {
 	for _, client := range c.clients {
 		if client.watcher != nil {
@@ -112,30 +112,30 @@ func (c *cluster) stopWatchers() {
 	}
 }
 
-// judgeWatchers compares what the watchers have heard with what has happened.
-func (r *record) judgeWatchers(recorded []check.Transaction) {
-	var heard []check.Watch
+// checkWatchers compares the watchers' events with the history.
+func (r *checker) checkWatchers(recorded []check.Transaction) {
+	var watches []check.Watch
 	for _, client := range r.cluster.clients {
 		if client.watcher == nil {
 			continue
 		}
-		for _, p := range client.watcher.pieces {
+		for _, p := range client.watcher.segments {
 			watch := check.Watch{Name: client.machine.Name(), Ranges: client.watcher.ranges, After: p.after, UpTo: p.mark}
 			for _, e := range p.events {
-				seen := sightOf(e.OID, e.Value)
+				seen := observe(e.OID, e.Value)
 				event := check.Event{OID: e.OID, TS: e.Timestamp, Present: e.Present, Expired: e.Expired, Bytes: seen.bytes()}
-				if client.watcher.namesOnly {
+				if client.watcher.keysOnly {
 					event.Bytes = nil
 				}
 				watch.Events = append(watch.Events, event)
 			}
-			heard = append(heard, watch)
+			watches = append(watches, watch)
 		}
 	}
-	if len(heard) == 0 {
+	if len(watches) == 0 {
 		return
 	}
-	if err := check.Watches(recorded, heard...); err != nil {
+	if err := check.Watches(recorded, watches...); err != nil {
 		r.cluster.problem("%v", err)
 	}
 }

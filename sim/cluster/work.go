@@ -16,20 +16,20 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Most objects have lists of runs: what a run writes or appends is its number, in four bytes. So the values tell which runs made
-// them. The others have numbers as text. A run that writes one of these also writes a list.
+// Most keys hold lists of runs: a run writes or appends its number, in four bytes, so a value identifies the runs that
+// produced it. The other keys hold decimal numbers. A run that writes a number also writes a list.
 
 func isNumber(oid string) bool { return strings.HasPrefix(oid, "number") }
 
-// work is what an update does.
-type work struct {
-	reads   []string
-	expects []sight
-	clears  []txn.Range // that it deletes before it writes
-	writes  []write
-	// scans is how many of the writes come before a scan; -1: there is none.
+// updatePlan describes the operations of an update.
+type updatePlan struct {
+	reads         []string
+	expects       []observation
+	deletedRanges []txn.Range // deleted before the writes
+	writes        []write
+	// scans is the number of writes that precede a scan, or -1 for no scan.
 	scans int
-	// after: it reads again what it has written.
+	// after means that the update reads its own writes at the end.
 	after bool
 }
 
@@ -38,17 +38,17 @@ type write struct {
 	kind   txn.WriteKind
 	oid    string
 	number int64
-	lasts  time.Duration // 0: for ever
-	large  bool          // the value is a third of the largest one, and not the number
-	within bool          // the sum must be from -boundMost to boundMost
+	ttl    time.Duration // the TTL; 0: none
+	large  bool          // the value is a third of the size limit instead of the number
+	within bool          // AddWithin, with bounds of plus and minus boundMost
 }
 
 const boundMost = 25
 
-func (c *cluster) someWork() work {
-	p, w := &c.params, work{scans: -1}
+func (c *cluster) randomPlan() updatePlan {
+	p, w := &c.params, updatePlan{scans: -1}
 	if !c.random.Chance(p.Blind) {
-		w.reads = c.someRead(p.ReadsMax)
+		w.reads = c.randomReadKeys(p.ReadsMax)
 	}
 	scans := c.random.Chance(p.Scans)
 	if (scans || len(w.reads) > 0) && c.random.Chance(p.ReadOnly) {
@@ -57,127 +57,128 @@ func (c *cluster) someWork() work {
 		}
 		return w
 	}
-	deletes, lists := 0, c.some(p.WritesMax)
+	deletes, lists := 0, c.randomKeys(p.WritesMax)
 	if c.random.Chance(p.Deletes) {
-		deletes = c.random.Below(len(lists)) // at least one value is written, which names the run
+		deletes = c.random.Below(len(lists)) // at least one value is written, which identifies the run
 	}
 	for i, oid := range lists {
-		does := write{kind: txn.Put, oid: oid}
+		next := write{kind: txn.Put, oid: oid}
 		if i < deletes {
-			does.kind = txn.Delete
+			next.kind = txn.Delete
 		} else if c.random.Chance(p.Changes) {
-			does.kind = []txn.WriteKind{txn.Put, txn.SetIfAbsent, txn.Append, txn.Append}[c.random.Below(4)]
-			does.lasts = c.someTime(does.kind)
+			next.kind = []txn.WriteKind{txn.Put, txn.SetIfAbsent, txn.Append, txn.Append}[c.random.Below(4)]
+			next.ttl = c.randomTTL(next.kind)
 		}
-		w.writes = append(w.writes, does)
+		w.writes = append(w.writes, next)
 	}
 	if c.random.Chance(p.Changes) {
-		w.writes = append(w.writes, c.someNumbers()...)
+		w.writes = append(w.writes, c.randomNumericWrites()...)
 	}
 	if c.random.Chance(p.Changes / 4) {
 		w.expects = append(w.expects, c.lastSeen[c.random.Below(len(c.lastSeen))])
 	}
 	if c.random.Chance(p.Changes / 8) {
-		w.clears = append(w.clears, c.someRange())
+		w.deletedRanges = append(w.deletedRanges, c.randomRange())
 	}
 	if scans {
 		w.scans = c.random.Between(0, len(w.writes))
 	}
-	if scans && len(w.clears) > 0 { // it would not see what it has deleted
+	if scans && len(w.deletedRanges) > 0 { // a scan would not see the keys that were deleted
 		w.scans = len(w.writes)
 	}
 	w.after = c.random.Chance(p.Changes / 4)
 	return w
 }
 
-// someRead draws objects, also numbers.
-func (c *cluster) someRead(most int) []string {
-	oids := c.some(most)
-	if len(c.numbers) > 0 && c.random.Below(3) == 0 {
-		oids = append(oids, c.numbers[c.random.Below(len(c.numbers))])
+// randomReadKeys draws keys to read, sometimes including a numeric one.
+func (c *cluster) randomReadKeys(most int) []string {
+	oids := c.randomKeys(most)
+	if len(c.numericKeys) > 0 && c.random.Below(3) == 0 {
+		oids = append(oids, c.numericKeys[c.random.Below(len(c.numericKeys))])
 	}
 	return oids
 }
 
-// someTime draws how long a put or a SetIfAbsent lasts.
-func (c *cluster) someTime(kind txn.WriteKind) time.Duration {
+// randomTTL draws the TTL of a Put or SetIfAbsent.
+func (c *cluster) randomTTL(kind txn.WriteKind) time.Duration {
 	if kind != txn.Put && kind != txn.SetIfAbsent || c.random.Below(2) == 0 {
 		return 0
 	}
 	return c.random.Span(time.Millisecond, 300*time.Millisecond)
 }
 
-// someNumbers draws one or two writes of one number. Few do not fit.
-func (c *cluster) someNumbers() (writes []write) {
-	oid := c.numbers[c.random.Below(len(c.numbers))]
+// randomNumericWrites draws one or two writes of one numeric key. A few of them are invalid for its value.
+func (c *cluster) randomNumericWrites() (writes []write) {
+	oid := c.numericKeys[c.random.Below(len(c.numericKeys))]
 	for range c.random.Between(1, 5)/4 + 1 {
-		does := write{oid: oid, number: int64(c.random.Between(-20, 20))}
+		next := write{oid: oid, number: int64(c.random.Between(-20, 20))}
 		switch draw := c.random.Below(24); {
 		case draw < 4:
-			does.kind = txn.Put
+			next.kind = txn.Put
 		case draw == 4:
-			does.kind = txn.Delete
+			next.kind = txn.Delete
 		case draw == 5:
-			does.kind = txn.Append // "3-5" is no number
+			next.kind = txn.Append // "3-5" is no number
 		case draw < 9:
-			does.kind = txn.SetIfAbsent
+			next.kind = txn.SetIfAbsent
 		default:
-			does.kind = []txn.WriteKind{txn.Add, txn.Max, txn.Min}[draw%3]
+			next.kind = []txn.WriteKind{txn.Add, txn.Max, txn.Min}[draw%3]
 		}
-		does.lasts = c.someTime(does.kind)
-		does.within = does.kind == txn.Add && c.random.Chance(c.params.Within)
+		next.ttl = c.randomTTL(next.kind)
+		next.within = next.kind == txn.Add && c.random.Chance(c.params.Within)
 		if c.params.Limits > 0 && c.random.Chance(c.params.Limits) {
-			c.nearLimit(&does)
+			c.nearLimit(&next)
 		}
-		writes = append(writes, does)
+		writes = append(writes, next)
 	}
 	return writes
 }
 
-// nearLimit turns a write into one of which few fit together. The first number overflows, and the second becomes too long.
+// nearLimit changes a write so that only a few such writes fit together: the first numeric key overflows, and the
+// second becomes too long.
 func (c *cluster) nearLimit(w *write) {
 	w.within = false
-	if w.oid == c.numbers[0] {
+	if w.oid == c.numericKeys[0] {
 		w.number = []int64{math.MaxInt64, math.MinInt64}[c.random.Below(2)] / int64(c.random.Between(1, 3))
 	} else if w.kind > txn.Delete && w.kind != txn.SetIfAbsent {
 		w.kind, w.large = txn.Append, true
 	}
 }
 
-// run does the work of an update once.
-func (c *cluster) run(ctx context.Context, tx *clerk.Txn, r *run, does *work) (err error) {
-	if len(does.reads) > 0 {
-		if r.seen, err = c.readIn(ctx, tx, does.reads); err != nil {
+// execute runs the plan of an update once.
+func (c *cluster) execute(ctx context.Context, tx *clerk.Txn, r *run, plan *updatePlan) (err error) {
+	if len(plan.reads) > 0 {
+		if r.seen, err = c.readIn(ctx, tx, plan.reads); err != nil {
 			return err
 		}
 	}
-	for _, seen := range does.expects {
+	for _, seen := range plan.expects {
 		if err := tx.Expect(seen.oid, seen.bytes()); err != nil {
 			return err
 		}
 	}
-	for _, within := range does.clears {
+	for _, within := range plan.deletedRanges {
 		if _, err := tx.DeleteRange(ctx, within); err != nil {
 			return err
 		}
 	}
 	var own []string
-	for i := 0; i <= len(does.writes); i++ {
-		if i == does.scans {
-			scanned, err := c.through(ctx, tx.Scan, own, i == len(does.writes))
+	for i := 0; i <= len(plan.writes); i++ {
+		if i == plan.scans {
+			scanned, err := c.randomScan(ctx, tx.Scan, own, i == len(plan.writes))
 			if err != nil {
 				return err
 			}
 			r.scans = append(r.scans, scanned)
 		}
-		if i < len(does.writes) {
-			own = append(own, does.writes[i].oid)
-			if err := c.write(ctx, tx, r, does, &does.writes[i]); err != nil {
+		if i < len(plan.writes) {
+			own = append(own, plan.writes[i].oid)
+			if err := c.write(ctx, tx, r, plan, &plan.writes[i]); err != nil {
 				return err
 			}
 		}
 	}
-	if does.after && len(own) > 0 {
+	if plan.after && len(own) > 0 {
 		after, err := c.readIn(ctx, tx, own)
 		r.after = append(r.after, after...)
 		return err
@@ -186,50 +187,50 @@ func (c *cluster) run(ctx context.Context, tx *clerk.Txn, r *run, does *work) (e
 }
 
 // write does one write of an update.
-func (c *cluster) write(ctx context.Context, tx *clerk.Txn, r *run, does *work, w *write) error {
+func (c *cluster) write(ctx context.Context, tx *clerk.Txn, r *run, plan *updatePlan, w *write) error {
 	if !w.within {
 		return w.do(tx, r.number)
 	}
 	sum, err := tx.AddWithin(ctx, w.oid, w.number, -boundMost, boundMost)
-	if !does.isOnly(w.oid) {
+	if !plan.writesOnce(w.oid) {
 		return err
 	}
 	switch {
 	case err == nil:
-		r.after = append(r.after, sight{oid: w.oid, present: true, value: strconv.FormatInt(sum, 10)})
+		r.after = append(r.after, observation{oid: w.oid, present: true, value: strconv.FormatInt(sum, 10)})
 		if max(sum, -sum) > boundMost {
-			c.problem("AddWithin made %d of %s", sum, w.oid)
+			c.problem("AddWithin returned %d for %s, which is out of bounds", sum, w.oid)
 		}
 	case errors.Is(err, clerk.ErrBounds):
 		seen, again := c.readIn(ctx, tx, []string{w.oid})
 		if again != nil {
 			return again
 		}
-		r.beyond = seen[0]
+		r.outOfBounds = seen[0]
 		before, _ := txn.Number(seen[0].bytes())
 		if sum = before + w.number; sum >= -boundMost && sum <= boundMost {
-			c.problem("AddWithin refused to make %d of %s: %v", sum, w.oid, err)
+			c.problem("AddWithin rejected the valid sum %d for %s: %v", sum, w.oid, err)
 		}
 		c.covered[EventBeyond]++
 	}
 	return err
 }
 
-// isOnly reports whether an update has one write of an object and does not delete it before.
-func (w *work) isOnly(oid string) bool {
+// writesOnce reports whether the plan writes a key exactly once and does not delete it before.
+func (w *updatePlan) writesOnce(oid string) bool {
 	count := 0
 	for i := range w.writes {
 		if w.writes[i].oid == oid {
 			count++
 		}
 	}
-	return count == 1 && !slices.ContainsFunc(w.clears, func(r txn.Range) bool { return r.Contains(oid) })
+	return count == 1 && !slices.ContainsFunc(w.deletedRanges, func(r txn.Range) bool { return r.Contains(oid) })
 }
 
-func (c *cluster) readIn(ctx context.Context, tx *clerk.Txn, oids []string) (seen []sight, err error) {
+func (c *cluster) readIn(ctx context.Context, tx *clerk.Txn, oids []string) (seen []observation, err error) {
 	values, err := tx.GetMulti(ctx, oids...)
 	for i, value := range values {
-		seen = append(seen, sightOf(oids[i], value))
+		seen = append(seen, observe(oids[i], value))
 	}
 	return seen, err
 }
@@ -245,12 +246,12 @@ func (w *write) do(tx *clerk.Txn, run int) error {
 	switch {
 	case w.kind == txn.Delete:
 		return tx.Delete(w.oid)
-	case w.kind == txn.Put && w.lasts > 0:
-		return tx.PutFor(w.oid, value, w.lasts)
+	case w.kind == txn.Put && w.ttl > 0:
+		return tx.PutFor(w.oid, value, w.ttl)
 	case w.kind == txn.Put:
 		return tx.Put(w.oid, value)
-	case w.kind == txn.SetIfAbsent && w.lasts > 0:
-		return tx.SetIfAbsentFor(w.oid, value, w.lasts)
+	case w.kind == txn.SetIfAbsent && w.ttl > 0:
+		return tx.SetIfAbsentFor(w.oid, value, w.ttl)
 	case w.kind == txn.SetIfAbsent:
 		return tx.SetIfAbsent(w.oid, value)
 	case w.kind == txn.Append:
@@ -264,39 +265,40 @@ func (w *write) do(tx *clerk.Txn, run int) error {
 	}
 }
 
-// refusal returns what the error of an update says about an object, which is true of some moment during its last run.
-func (u *call) refusal(err error, does *work) (seen sight, found bool) {
+// observedInError returns the value that an update's error reports for a key. The key must have had that value at some
+// time during the last run.
+func (u *call) observedInError(err error, plan *updatePlan) (seen observation, found bool) {
 	var condition *clerk.ConditionError
 	var unfit *clerk.UnfitError
 	switch {
 	case errors.As(err, &condition):
-		return sightOf(condition.OID, condition.Found), true
+		return observe(condition.OID, condition.Found), true
 	case errors.As(err, &unfit):
-		// Otherwise it was found in the transaction's own writes.
-		return sightOf(unfit.OID, clerk.Value{Present: true, Bytes: unfit.Found}), does.isOnly(unfit.OID)
+		// With several writes, the value may come from the transaction's own writes.
+		return observe(unfit.OID, clerk.Value{Present: true, Bytes: unfit.Found}), plan.writesOnce(unfit.OID)
 	case errors.Is(err, clerk.ErrBounds):
-		seen = u.runs[len(u.runs)-1].beyond
+		seen = u.runs[len(u.runs)-1].outOfBounds
 		return seen, seen.oid != ""
 	default:
-		return sight{}, false
+		return observation{}, false
 	}
 }
 
-// sight is a value that was read.
-type sight struct {
+// observation is a value that was read.
+type observation struct {
 	oid     string
 	present bool
 	value   string
-	// nameOnly: only the name was read.
-	nameOnly bool
+	// keyOnly means that the value was not read.
+	keyOnly bool
 }
 
-func sightOf(oid string, value clerk.Value) sight {
-	return sight{oid: oid, present: value.Present, value: string(value.Bytes)}
+func observe(oid string, value clerk.Value) observation {
+	return observation{oid: oid, present: value.Present, value: string(value.Bytes)}
 }
 
-// bytes returns the value, which is nil only if the object is absent.
-func (s *sight) bytes() []byte {
+// bytes returns the value, which is nil only if the key is absent.
+func (s *observation) bytes() []byte {
 	if !s.present {
 		return nil
 	}
@@ -304,7 +306,7 @@ func (s *sight) bytes() []byte {
 }
 
 // writer returns the number of the last run that has written or appended a value; 0 if there is none.
-func (s *sight) writer() int {
+func (s *observation) writer() int {
 	if isNumber(s.oid) || len(s.value) < 4 {
 		return 0
 	}
@@ -312,11 +314,11 @@ func (s *sight) writer() int {
 }
 
 // String is for the trace.
-func (s sight) String() string {
+func (s observation) String() string {
 	switch {
 	case !s.present:
 		return s.oid + ":absent"
-	case s.nameOnly:
+	case s.keyOnly:
 		return s.oid
 	case isNumber(s.oid):
 		return fmt.Sprintf("%s:%.40s", s.oid, s.value)

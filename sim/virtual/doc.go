@@ -1,11 +1,10 @@
-// Package virtual runs several machines in one process, which share one virtual time. A World is one simulation, and a
-// Process one life of a machine in it, from its start to its crash. The machine's code gets its time, goroutines, waiting
-// and random numbers from the Process, which is an env.Env, and its connections too: what runs here is the same code as
-// in production.
+// Package virtual runs several machines in one process, in virtual time. A World is one simulation, and a Process is
+// one run of a machine, from its start to its crash. A Process is an env.Env: production code gets its clock,
+// goroutines, blocking, random numbers and gRPC connections from it, and runs unchanged.
 //
-// One seed determines everything. Only one function runs at a time. A function that waits is suspended, and what
-// runs next is drawn from the seed; the time goes on when nobody can run. So a simulation of seconds takes
-// milliseconds, and the same seed always goes the same way.
+// A World is deterministic. Only one goroutine runs at a time; when it blocks, the seed chooses the next one, and time
+// advances when none is runnable. So seconds of virtual time take milliseconds, and the same seed always gives the same
+// run. Code must block only through its Env. Start reading at World.Run.
 //
 // Nothing here is safe for concurrent use, but two Worlds share nothing, so many can run in parallel.
 package virtual

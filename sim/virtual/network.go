@@ -5,22 +5,23 @@ import (
 	"time"
 )
 
-// Network is what happens to messages. Connections only get slower by it, and keep their order; datagrams are lost,
-// repeated and overtake each other. Rates are per thousand.
+// Network configures latency and message faults. Connections are only delayed, and keep their order; datagrams are also
+// lost, duplicated and reordered. Rates are per thousand.
 type Network struct {
-	// LatencyMin and LatencyMax are those of most messages, and TailMax that of the Tail.
+	// Most messages have a latency between LatencyMin and LatencyMax. Tail is the rate of those that take up to
+	// TailMax.
 	LatencyMin, LatencyMax, TailMax time.Duration
 	Tail                            int
 	Loss, Repeat                    int
 }
 
-// link is the way from one machine to another.
+// link is one direction between two machines.
 type link struct {
 	blocked int
 	stuck   []*pipe // connections with messages that wait for the link
 }
 
-// link returns the way from one machine to another.
+// link returns the link from m to another machine.
 func (m *Machine) link(to *Machine) *link {
 	for len(m.links) <= to.number {
 		m.links = append(m.links, link{})
@@ -28,10 +29,11 @@ func (m *Machine) link(to *Machine) *link {
 	return &m.links[to.number]
 }
 
-// Block cuts the way from one machine to another, until Unblock is called as often. What connections carry waits.
+// Block cuts the link from one machine to another, until Unblock has been called as often. Data on connections is held
+// back meanwhile.
 func (w *World) Block(from, to *Machine) { from.link(to).blocked++ }
 
-// Unblock is the opposite of Block.
+// Unblock undoes one call of Block.
 func (w *World) Unblock(from, to *Machine) {
 	l := from.link(to)
 	if l.blocked--; l.blocked > 0 {
@@ -45,7 +47,7 @@ func (w *World) Unblock(from, to *Machine) {
 	}
 }
 
-// Blocked reports whether the way from one machine to another is cut.
+// Blocked reports whether the link from one machine to another is cut.
 func (w *World) Blocked(from, to *Machine) bool { return from.link(to).blocked > 0 }
 
 func (w *World) latency() time.Duration {
@@ -56,7 +58,8 @@ func (w *World) latency() time.Duration {
 	return w.network.Span(n.LatencyMin, n.LatencyMax)
 }
 
-// Post sends a datagram: arrive is called in the process that the other machine has then, once, twice or not at all.
+// Post sends a datagram. arrive is called zero, one or two times, in the process that runs on the other machine at the
+// time of arrival.
 func (p *Process) Post(to *Machine, arrive func()) {
 	w, copies := p.world, 1
 	if p.dead {
@@ -73,7 +76,7 @@ func (p *Process) Post(to *Machine, arrive func()) {
 			if target := to.process; target != nil && !w.Blocked(p.machine, to) {
 				w.Fold(uint64(to.number))
 				target.begin(arrive)
-				target.settle()
+				target.runUntilBlocked()
 			}
 		})
 	}
@@ -81,16 +84,16 @@ func (p *Process) Post(to *Machine, arrive func()) {
 
 // pipe carries one direction of a connection, in order.
 type pipe struct {
-	world    *World
-	from, to *Machine
-	parcels  []parcel
-	stuck    bool // behind a blocked link
-	due      bool // there is an event for the first parcel
-	timer    timer
+	world      *World
+	from, to   *Machine
+	deliveries []delivery
+	stuck      bool // behind a blocked link
+	due        bool // an event is scheduled for the first delivery
+	timer      timer
 }
 
-// parcel is something that happens at the other end.
-type parcel struct {
+// delivery is a callback that runs at the receiving end of a pipe.
+type delivery struct {
 	at     int64
 	arrive func()
 }
@@ -103,19 +106,19 @@ func (w *World) pipe(from, to *Machine) *pipe {
 
 func (p *pipe) send(arrive func()) {
 	at := p.world.now + int64(p.world.latency())
-	if last := len(p.parcels) - 1; last >= 0 {
-		at = max(at, p.parcels[last].at)
+	if last := len(p.deliveries) - 1; last >= 0 {
+		at = max(at, p.deliveries[last].at)
 	}
-	p.parcels = append(p.parcels, parcel{at: at, arrive: arrive})
+	p.deliveries = append(p.deliveries, delivery{at: at, arrive: arrive})
 	p.schedule()
 }
 
 func (p *pipe) schedule() {
-	if p.due || p.stuck || len(p.parcels) == 0 {
+	if p.due || p.stuck || len(p.deliveries) == 0 {
 		return
 	}
 	p.due = true
-	p.timer.set(time.Duration(p.parcels[0].at - p.world.now))
+	p.timer.set(time.Duration(p.deliveries[0].at - p.world.now))
 }
 
 // arrived delivers everything that is due.
@@ -126,14 +129,14 @@ func (p *pipe) arrived() {
 		l.stuck = append(l.stuck, p)
 		return
 	}
-	for len(p.parcels) > 0 && p.parcels[0].at <= p.world.now {
-		arrive := p.parcels[0].arrive
-		p.parcels = slices.Delete(p.parcels, 0, 1) // there are few, and the next ones use the memory again
+	for len(p.deliveries) > 0 && p.deliveries[0].at <= p.world.now {
+		arrive := p.deliveries[0].arrive
+		p.deliveries = slices.Delete(p.deliveries, 0, 1) // there are few, and the next ones use the memory again
 		arrive()
 	}
 	p.schedule()
 	if target := p.to.process; target != nil {
 		p.world.Fold(uint64(p.to.number))
-		target.settle()
+		target.runUntilBlocked()
 	}
 }

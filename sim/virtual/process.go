@@ -12,26 +12,26 @@ var _ env.Simulator = (*Process)(nil)
 // epoch is the time at which all simulations begin.
 const epoch = 1_800_000_000
 
-// Clock is how a machine's clock differs from an exact one.
+// Clock describes the error of a machine's clock.
 type Clock struct {
 	Offset time.Duration
-	// PPM is by how many millionths it is too fast.
+	// PPM is the drift in parts per million; a positive value means a fast clock.
 	PPM int64
 }
 
-// Machine is a place for processes, with an address.
+// Machine is a host with an address. It runs at most one process at a time.
 type Machine struct {
 	world  *World
 	number int
 	name   string
 	clock  Clock
-	// frozen is until when nothing runs here, though messages arrive.
+	// frozen is the time until which nothing runs here. Messages still arrive.
 	frozen int64
-	// stutter is how many of a thousand steps are followed by a pause, and stutterMax how long one is at the most.
+	// stutter is the rate, per thousand steps, of pauses of up to stutterMax.
 	stutter    int
 	stutterMax time.Duration
 	process    *Process
-	lives      uint64
+	starts     uint64
 	links      []link // to each machine, by its number
 }
 
@@ -45,13 +45,13 @@ func (w *World) Machine(name string, clock Clock) *Machine {
 // Name returns the machine's name, which is its address.
 func (m *Machine) Name() string { return m.name }
 
-// Process returns the present process, nil if there is none.
+// Process returns the current process, or nil.
 func (m *Machine) Process() *Process { return m.process }
 
-// Stutter makes the machine pause after so many of a thousand steps.
+// Stutter makes the machine pause for up to most after permille of every thousand steps.
 func (m *Machine) Stutter(permille int, most time.Duration) { m.stutter, m.stutterMax = permille, most }
 
-// Freeze stops everything on the machine for a while, as if its process got no processor.
+// Freeze pauses the machine for a duration, as if its process were not scheduled.
 func (m *Machine) Freeze(lasts time.Duration) {
 	m.frozen = max(m.frozen, m.world.now+int64(lasts))
 	if p := m.process; p != nil {
@@ -59,7 +59,7 @@ func (m *Machine) Freeze(lasts time.Duration) {
 	}
 }
 
-// Thaw ends the present pause.
+// Thaw ends the current pause.
 func (m *Machine) Thaw() {
 	m.frozen = 0
 	if p := m.process; p != nil {
@@ -67,19 +67,19 @@ func (m *Machine) Thaw() {
 	}
 }
 
-// Start starts a process. There must be none.
+// Start starts a process. It panics if one is running.
 func (m *Machine) Start() *Process {
 	if m.process != nil {
-		panic("virtual: " + m.name + " runs already")
+		panic("virtual: " + m.name + " is already running")
 	}
-	m.lives++
-	m.process = &Process{world: m.world, machine: m, random: *NewRandom(m.world.options.Seed, m.lives<<32|uint64(m.number)<<8|3)}
+	m.starts++
+	m.process = &Process{world: m.world, machine: m, random: *NewRandom(m.world.options.Seed, m.starts<<32|uint64(m.number)<<8|3)}
 	m.Tracef("starts")
 	return m.process
 }
 
-// Crash ends the process, between any two steps. Its functions run no further, and nothing that they still do in
-// their deferred calls has an effect. If the caller belongs to the process, Crash does not return.
+// Crash kills the process between two steps. Its goroutines do not continue, and their deferred calls have no effect on
+// the World. If the caller belongs to the process, Crash does not return.
 func (m *Machine) Crash() {
 	p, w := m.process, m.world
 	if p == nil {
@@ -94,32 +94,32 @@ func (m *Machine) Crash() {
 	}
 	for _, waiting := range waiting {
 		if t := waiting.task; waiting.until == nil {
-			t.run, t.process = nil, nil // it has not begun
+			t.run, t.process = nil, nil // the task has not started
 			w.pool.idle = append(w.pool.idle, t)
 		} else {
-			w.carryOn(t)
+			w.resume(t)
 		}
 	}
 	if w.running != nil && w.running.process == p {
-		panic(unwinding{})
+		panic(processKilled{})
 	}
 }
 
-// Process is one life of a machine. It implements env.Simulator and grpc.ServiceRegistrar.
+// Process is one run of a machine, from Start to Crash. It implements env.Simulator and grpc.ServiceRegistrar.
 type Process struct {
 	world   *World
 	machine *Machine
 	dead    bool
 	random  Random
-	// waiting are the suspended tasks, in no order that matters.
+	// waiting holds the suspended tasks.
 	waiting  []waiter
 	sessions []*session
 	calls    []*clientStream // whose contexts may end
 	services map[string]service
 }
 
-// waiter is a suspended task and what it waits for; nil: it has not begun. The condition is here, and not in the task,
-// because ready looks at it again and again.
+// waiter is a suspended task and its wake-up condition, which is nil if the task has not started. The condition is
+// stored here and not in the task, because takeRunnable polls it often.
 type waiter struct {
 	until func() bool
 	task  *task
@@ -145,13 +145,13 @@ func (p *Process) AfterFunc(wait time.Duration, run func()) env.Timer {
 	return (*clockTimer)(t)
 }
 
-// clockTimer is a timer by the clock of its machine.
+// clockTimer is a timer that follows its machine's clock.
 type clockTimer timer
 
 // Stop implements env.Timer.
 func (c *clockTimer) Stop() bool {
 	was := c.waiting
-	c.turn++
+	c.generation++
 	c.waiting = false
 	return was
 }
@@ -185,38 +185,38 @@ func (p *Process) Uint64() uint64 { return p.random.Uint64() }
 func (p *Process) Block(ready func() bool) {
 	w := p.world
 	if p.dead {
-		panic(unwinding{})
+		panic(processKilled{})
 	}
 	t := w.running
 	if t == nil || t.process != p {
 		panic("virtual: a function of " + p.machine.name + " waits on another machine, or outside of the simulation")
 	}
-	// Sometimes others run first, as they do on a busy machine.
+	// Sometimes yield although the condition holds, as on a busy machine.
 	if w.order.Below(16) > 0 && ready() {
 		return
 	}
 	p.waiting = append(p.waiting, waiter{until: ready, task: t})
 	t.yield(struct{}{})
 	if p.dead {
-		panic(unwinding{})
+		panic(processKilled{})
 	}
 }
 
-// begin runs a function, now if the machine is not frozen.
+// begin runs a function in a new task: immediately, unless the machine is frozen.
 func (p *Process) begin(run func()) {
 	t := p.world.task(p, run)
 	if p.machine.frozen > p.world.now {
 		p.waiting = append(p.waiting, waiter{task: t})
 		return
 	}
-	p.world.carryOn(t)
+	p.world.resume(t)
 }
 
-// settle runs what can run until everything waits.
-func (p *Process) settle() {
+// runUntilBlocked runs tasks until all of them are blocked.
+func (p *Process) runUntilBlocked() {
 	w, m := p.world, p.machine
 	for !p.dead && w.failure == nil && m.frozen <= w.now {
-		t := p.ready()
+		t := p.takeRunnable()
 		if t == nil {
 			if p.endCalls() {
 				continue
@@ -224,15 +224,15 @@ func (p *Process) settle() {
 			return
 		}
 		w.steps.Add(1)
-		w.carryOn(t)
+		w.resume(t)
 		if w.order.Chance(m.stutter) {
 			m.Freeze(w.order.Span(0, m.stutterMax))
 		}
 	}
 }
 
-// ready removes a task that can run. Each has a chance to be first.
-func (p *Process) ready() *task {
+// takeRunnable removes and returns a random runnable task, or nil.
+func (p *Process) takeRunnable() *task {
 	count := len(p.waiting)
 	if count == 0 {
 		return nil
@@ -250,14 +250,14 @@ func (p *Process) ready() *task {
 			p.waiting[i] = p.waiting[count-1]
 			p.waiting[count-1] = waiter{}
 			p.waiting = p.waiting[:count-1]
-			p.world.Fold(uint64(i)) // who runs
+			p.world.Fold(uint64(i)) // the hash covers the scheduling order
 			return t
 		}
 	}
 	return nil
 }
 
-// endCalls tells servers of the calls whose contexts have ended.
+// endCalls notifies servers of the calls whose contexts have ended, and reports whether it removed any call.
 func (p *Process) endCalls() bool {
 	before := len(p.calls)
 	p.calls = slices.DeleteFunc(p.calls, (*clientStream).over)

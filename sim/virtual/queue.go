@@ -2,29 +2,29 @@ package virtual
 
 import "time"
 
-// timer calls a function at some time. It implements env.Timer.
+// timer calls a function at a virtual time. clockTimer adapts it to env.Timer.
 type timer struct {
-	world   *World
-	process *Process // nil: of no machine
-	direct  bool     // run is not a task
-	run     func()
-	turn    uint32 // an event of another turn is over
-	waiting bool
+	world      *World
+	process    *Process // nil if the timer belongs to no machine
+	direct     bool     // run is called directly, not as a task
+	run        func()
+	generation uint32 // events of earlier generations are canceled
+	waiting    bool
 }
 
-// set makes the timer run out after a wait in exact time.
+// set schedules the timer after a duration of exact time.
 func (t *timer) set(wait time.Duration) {
-	t.turn++
+	t.generation++
 	w := t.world
-	w.events.add(event{at: w.now + max(0, int64(wait)), order: w.order.Uint64(), timer: t, turn: t.turn})
+	w.events.add(event{at: w.now + max(0, int64(wait)), order: w.order.Uint64(), timer: t, generation: t.generation})
 }
 
-// event is when a timer runs out.
+// event is the expiry of a timer.
 type event struct {
-	at    int64
-	order uint64 // among those of the same time; random
-	timer *timer
-	turn  uint32
+	at         int64
+	order      uint64 // random tie-breaker
+	timer      *timer
+	generation uint32
 }
 
 func (e *event) before(other *event) bool {

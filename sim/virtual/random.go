@@ -27,7 +27,7 @@ func (r *Random) Below(n int) int { return int(r.Uint64() >> 33 % uint64(n)) }
 // Between returns a number from least to most.
 func (r *Random) Between(least, most int) int { return least + r.Below(most-least+1) }
 
-// Chance is true in so many of a thousand cases.
+// Chance returns true with a probability of permille/1000.
 func (r *Random) Chance(permille int) bool { return permille > 0 && r.Below(1000) < permille }
 
 // Span returns a duration from least to most.

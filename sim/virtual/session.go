@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Codec turns messages into bytes and back. The bytes belong to the receiver.
+// Codec encodes and decodes messages. The receiver owns the encoded bytes.
 type Codec interface {
 	Marshal(message any) ([]byte, error)
 	Unmarshal(data []byte, message any) error
@@ -51,18 +51,18 @@ func (c *Connection) Close() error {
 	return nil
 }
 
-// state is that of a session, as its client sees it.
-type state uint8
+// sessionState is the state of a session as its client sees it.
+type sessionState uint8
 
 const (
-	dialing state = iota
+	dialing sessionState = iota
 	open
 	broken
 )
 
-// session is what a TCP connection is. Each side learns later what the other one does.
+// session models a TCP connection. Each side learns of the other's actions after a delay.
 type session struct {
-	state          state
+	state          sessionState
 	reason         error // of broken
 	client, server *Process
 	up, down       *pipe
@@ -120,7 +120,7 @@ func (s *session) connect(to *Machine) {
 	})
 }
 
-// lost is called when one side closes the connection or ends. The other side gets to know.
+// lost is called when one side closes the connection or crashes. The other side is notified after a delay.
 func (s *session) lost(side *Process) {
 	if side == s.client {
 		s.fail()
@@ -152,13 +152,13 @@ func (s *session) hangUp() {
 		return
 	}
 	for _, served := range s.served {
-		served.gone()
+		served.cancelByClient()
 	}
 	s.served = nil
 	s.server.sessions = slices.DeleteFunc(s.server.sessions, func(other *session) bool { return other == s })
 }
 
-// Sever breaks all connections between two machines. Both sides notice it, one earlier than the other.
+// Sever breaks all connections between two machines. The two sides notice at different times.
 func (w *World) Sever(a, b *Machine) {
 	for _, from := range []*Machine{a, b} {
 		if from.process == nil {
@@ -176,7 +176,7 @@ func (w *World) Sever(a, b *Machine) {
 	}
 }
 
-// service is one that a process offers.
+// service is a gRPC service that a process has registered.
 type service struct {
 	description *grpc.ServiceDesc
 	server      any
@@ -192,7 +192,7 @@ func (p *Process) RegisterService(description *grpc.ServiceDesc, server any) {
 	p.services[description.ServiceName] = service{description, server}
 }
 
-// serve calls the function of a method, and returns its result.
+// serve runs the handler of a method and returns its error.
 func (p *Process) serve(stream *serverStream, name, method string) error {
 	s, known := p.services[name]
 	if !known {
@@ -228,7 +228,7 @@ func (c *Connection) Invoke(ctx context.Context, method string, request, reply a
 	if err := stream.RecvMsg(reply); err != io.EOF { //nolint:errorlint // as documented
 		return err
 	}
-	return status.Error(codes.Internal, "the server gave no answer")
+	return status.Error(codes.Internal, "the server sent no response")
 }
 
 // NewStream implements grpc.ClientConnInterface.

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// windowBytes is how much may be under way or unread in one direction of a stream. A longer message fits if there is
-// any room.
+// windowBytes is the flow-control window: the bytes that may be in flight or unread in one direction of a stream. A
+// longer message is accepted if the window is not full.
 const windowBytes = 64 << 10
 
 // stream is one side of a call.
@@ -24,10 +24,10 @@ type stream struct {
 	inbox   [][]byte
 	ended   bool // the other side sends no more
 	unread  int  // bytes that this side has sent and the other one has not read
-	full    bool // this side waits for room
+	full    bool // this side is blocked by flow control
 }
 
-// take returns the next message. ready: there is one, or there will be none.
+// take decodes the next message, and reports whether there was one.
 func (s *stream) take(message any, from *stream) (ok bool, err error) {
 	if len(s.inbox) == 0 {
 		return false, nil
@@ -41,7 +41,7 @@ func (s *stream) take(message any, from *stream) (ok bool, err error) {
 	return true, s.process.world.options.Codec.Unmarshal(data, message)
 }
 
-// put sends a message when there is room for it. over: nobody will read it.
+// put sends a message once flow control allows it. over reports that the receiver is gone.
 func (s *stream) put(message any, to *stream, over func() bool) error {
 	data, err := s.process.world.options.Codec.Marshal(message)
 	if err != nil {
@@ -65,14 +65,14 @@ func (s *stream) put(message any, to *stream, over func() bool) error {
 // clientStream implements grpc.ClientStream.
 type clientStream struct {
 	stream
-	session  *session
-	server   *serverStream
-	result   error
-	finished bool
-	halfway  bool // CloseSend was called
+	session    *session
+	server     *serverStream
+	result     error
+	finished   bool
+	sendClosed bool // CloseSend was called
 }
 
-// Header implements grpc.ClientStream. Nobody sends any.
+// Header implements grpc.ClientStream. The simulated servers send no headers.
 func (c *clientStream) Header() (metadata.MD, error) { return metadata.MD{}, nil }
 
 // Trailer implements grpc.ClientStream.
@@ -83,8 +83,8 @@ func (c *clientStream) Context() context.Context { return c.ctx }
 
 // CloseSend implements grpc.ClientStream.
 func (c *clientStream) CloseSend() error {
-	if !c.halfway && !c.finished && !c.process.dead {
-		c.halfway = true
+	if !c.sendClosed && !c.finished && !c.process.dead {
+		c.sendClosed = true
 		c.out.send(func() { c.server.ended = true })
 	}
 	return nil
@@ -117,12 +117,12 @@ func (c *clientStream) finish(result error) {
 	}
 }
 
-// over reports whether the call needs no more care. It tells the server if the context has ended.
+// over reports whether the call has finished. If its context has ended, over finishes the call and notifies the server.
 func (c *clientStream) over() bool {
 	if !c.finished && c.ctx.Err() != nil {
 		c.finish(status.FromContextError(c.ctx.Err()).Err())
 		c.session.calls = slices.DeleteFunc(c.session.calls, func(other *clientStream) bool { return other == c })
-		c.out.send(c.server.gone)
+		c.out.send(c.server.cancelByClient)
 	}
 	return c.finished
 }
@@ -135,7 +135,7 @@ type serverStream struct {
 	left   bool // the client has gone
 }
 
-// begin runs the method's function.
+// begin starts the method's handler.
 func (s *serverStream) begin(sent metadata.MD, method string) {
 	session := s.client.session
 	if s.process.dead || s.left {
@@ -162,8 +162,8 @@ func (s *serverStream) begin(sent metadata.MD, method string) {
 	})
 }
 
-// gone is called when the client has given up the call, or has gone itself.
-func (s *serverStream) gone() {
+// cancelByClient is called when the client has canceled the call or disconnected.
+func (s *serverStream) cancelByClient() {
 	s.left = true
 	if s.cancel != nil {
 		s.cancel()

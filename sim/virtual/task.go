@@ -6,7 +6,7 @@ import (
 	"runtime/debug"
 )
 
-// task is a coroutine. It runs one function after another; so a function that does not wait needs no new goroutine.
+// task is a coroutine. It is reused for one function after another, so that a function needs no new goroutine.
 type task struct {
 	process *Process
 	run     func() // nil: it is idle
@@ -15,13 +15,13 @@ type task struct {
 	yield   func(struct{}) bool
 }
 
-// Pool keeps idle coroutines, and memory, between two Worlds that do not run at the same time.
+// Pool passes idle coroutines and memory from one World to the next. The Worlds must not run at the same time.
 type Pool struct {
 	idle   []*task
 	events queue
 }
 
-// Close releases them.
+// Close stops the idle coroutines.
 func (p *Pool) Close() {
 	for _, t := range p.idle {
 		t.stop()
@@ -29,10 +29,10 @@ func (p *Pool) Close() {
 	p.idle = nil
 }
 
-// unwinding is what a task panics with when its process has ended.
-type unwinding struct{}
+// processKilled is the panic value that unwinds a task whose process has crashed.
+type processKilled struct{}
 
-// task returns an idle task, with something to do.
+// task assigns a function to an idle or new task.
 func (w *World) task(process *Process, run func()) *task {
 	var t *task
 	if last := len(w.pool.idle) - 1; last >= 0 {
@@ -40,14 +40,14 @@ func (w *World) task(process *Process, run func()) *task {
 		w.pool.idle = w.pool.idle[:last]
 	} else {
 		t = &task{}
-		t.resume, t.stop = iter.Pull(t.live)
+		t.resume, t.stop = iter.Pull(t.loop)
 	}
 	t.process, t.run = process, run
 	return t
 }
 
-// live is the coroutine.
-func (t *task) live(yield func(struct{}) bool) {
+// loop is the body of the coroutine.
+func (t *task) loop(yield func(struct{}) bool) {
 	t.yield = yield
 	for {
 		t.perform()
@@ -61,15 +61,15 @@ func (t *task) live(yield func(struct{}) bool) {
 func (t *task) perform() {
 	defer func() {
 		failure := recover()
-		if _, ended := failure.(unwinding); failure != nil && !ended && t.process.world.failure == nil {
+		if _, ended := failure.(processKilled); failure != nil && !ended && t.process.world.failure == nil {
 			t.process.world.failure = fmt.Errorf("%w at %s: %v\n%s", ErrPanic, t.process.machine.name, failure, debug.Stack())
 		}
 	}()
 	t.run()
 }
 
-// carryOn lets a task run until it waits or has finished.
-func (w *World) carryOn(t *task) {
+// resume runs a task until it blocks or finishes.
+func (w *World) resume(t *task) {
 	before := w.running
 	w.running = t
 	t.resume()

@@ -18,11 +18,11 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-var calm = Network{LatencyMin: 100 * time.Microsecond, LatencyMax: time.Millisecond}
+var healthyNetwork = Network{LatencyMin: 100 * time.Microsecond, LatencyMax: time.Millisecond}
 
 func newWorld(t *testing.T, seed uint64) *World {
 	before := runtime.NumGoroutine()
-	w := New(Options{Seed: seed, Network: calm, StepsMax: 1_000_000})
+	w := New(Options{Seed: seed, Network: healthyNetwork, StepsMax: 1_000_000})
 	t.Cleanup(func() {
 		w.Close()
 		require.Eventually(t, func() bool { return runtime.NumGoroutine() <= before+1 }, time.Second, time.Millisecond, "a World leaves goroutines behind")
@@ -30,7 +30,7 @@ func newWorld(t *testing.T, seed uint64) *World {
 	return w
 }
 
-// talk lets three processes exchange values for a while, and returns what happened.
+// talk runs five goroutines that send values over a channel, and returns the order of arrival.
 func talk(t *testing.T, seed uint64) (said string, hash uint64) {
 	w := newWorld(t, seed)
 	channel := make(chan int, 100)
@@ -62,7 +62,7 @@ func talk(t *testing.T, seed uint64) (said string, hash uint64) {
 	return said, w.Hash()
 }
 
-func TestASeedGoesOneWay(t *testing.T) {
+func TestASeedIsDeterministic(t *testing.T) {
 	ways := map[string]bool{}
 	for seed := range uint64(20) {
 		said, hash := talk(t, seed)
@@ -138,7 +138,7 @@ func TestAPanicIsReported(t *testing.T) {
 	require.ErrorContains(t, err, "TestAPanicIsReported")
 }
 
-func TestAFrozenMachineStandsStill(t *testing.T) {
+func TestAFrozenMachineRunsNothing(t *testing.T) {
 	w := newWorld(t, 1)
 	m := w.Machine("one", Clock{})
 	at := time.Duration(0)
@@ -148,7 +148,7 @@ func TestAFrozenMachineStandsStill(t *testing.T) {
 	require.Equal(t, 5*time.Second, at)
 }
 
-// echo answers each frame with its number of requests, and NodeStatus with a version.
+// echo responds to each frame with its version plus one, and to NodeStatus with a fixed version.
 type echo struct {
 	pb.UnimplementedSessionServiceServer
 	pb.UnimplementedAdminServiceServer
@@ -175,7 +175,7 @@ func (e *echo) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.NodeStatu
 	return &pb.NodeStatusResponse{Version: "v"}, nil
 }
 
-// serve starts an echo, and a client that is through when the World has run.
+// serve starts an echo server and a client, and runs the World until the client has finished.
 func serve(t *testing.T, w *World, client func(p *Process, c *Connection)) *echo {
 	e, server := &echo{}, w.Machine("server", Clock{}).Start()
 	pb.RegisterSessionServiceServer(server, e)
@@ -235,7 +235,7 @@ func TestBrokenConnections(t *testing.T) {
 			return stream
 		}
 		stream := open()
-		w.Block(server, client) // the answer waits
+		w.Block(server, client) // holds back the response
 		began := w.Now()
 		w.after(time.Second, nil, true, func() { w.Unblock(server, client) })
 		_, err := stream.Recv()
@@ -261,8 +261,7 @@ func TestBrokenConnections(t *testing.T) {
 	require.Equal(t, 1, e.gone)
 }
 
-// TestAReaderThatIsSlow: a sender has to wait for a stream that is not read.
-func TestAReaderThatIsSlow(t *testing.T) {
+func TestFlowControlBlocksTheSender(t *testing.T) {
 	w := newWorld(t, 1)
 	serve(t, w, func(p *Process, c *Connection) {
 		ctx, cancel := env.WithTimeout(context.Background(), p, time.Second)
@@ -280,7 +279,7 @@ func TestAReaderThatIsSlow(t *testing.T) {
 
 func TestDatagrams(t *testing.T) {
 	w := newWorld(t, 1)
-	network := calm
+	network := healthyNetwork
 	network.Loss, network.Repeat = 300, 300
 	w.SetNetwork(network)
 	from, to := w.Machine("from", Clock{}).Start(), w.Machine("to", Clock{})
@@ -301,7 +300,7 @@ func TestDatagrams(t *testing.T) {
 	require.NotZero(t, count)
 }
 
-func TestWhatDoesNotEnd(t *testing.T) {
+func TestStepLimitStopsAnEndlessRun(t *testing.T) {
 	w := newWorld(t, 1)
 	w.options.StepsMax = 1000
 	p := w.Machine("one", Clock{}).Start()

@@ -10,28 +10,28 @@ import (
 
 // The errors of Run.
 var (
-	// ErrStuck: so many things happened that the simulation will never end.
-	ErrStuck = errors.New("virtual: it does not come to an end")
+	// ErrStuck: the simulation exceeded Options.StepsMax.
+	ErrStuck = errors.New("virtual: step limit exceeded")
 	// ErrPanic: a function of a machine panicked.
 	ErrPanic = errors.New("virtual: panic")
 )
 
-// stillMax is how long a World may stand still in real time. Then a function of it waits for something that is not
-// part of the simulation, such as a lock that a suspended one holds.
-const stillMax = 20 * time.Second
+// deadlockTimeout is how long a World may make no progress in real time. After that, some function is blocked outside
+// the simulation, for example on a lock that a suspended task holds.
+const deadlockTimeout = 20 * time.Second
 
 // Options configure a World.
 type Options struct {
 	Seed uint64
-	// Network is what connections and datagrams suffer.
+	// Network configures the latency and faults of connections and datagrams.
 	Network Network
-	// Codec turns the messages of connections into bytes and back. nil: that of protobuf.
+	// Codec encodes the messages of connections. The default is protobuf.
 	Codec Codec
-	// StepsMax limits what happens in all; 0: no limit.
+	// StepsMax limits the total number of steps; 0 means no limit.
 	StepsMax uint64
-	// Pool saves time when one World follows another. nil: its own.
+	// Pool, if not nil, lets successive Worlds reuse coroutines and memory.
 	Pool *Pool
-	// Trace is called with what happens. nil: nobody wants to know.
+	// Trace, if not nil, receives each traced event.
 	Trace func(at time.Duration, machine, what string)
 }
 
@@ -40,8 +40,8 @@ type World struct {
 	options  Options
 	now      int64 // nanoseconds since the beginning
 	events   queue
-	order    Random // who runs next
-	network  Random // what the network does
+	order    Random // for scheduling
+	network  Random // for latency and faults
 	machines []*Machine
 	pool     *Pool
 	running  *task
@@ -67,26 +67,27 @@ func New(options Options) *World {
 // Now returns the time since the beginning, by an exact clock.
 func (w *World) Now() time.Duration { return time.Duration(w.now) }
 
-// Steps is how many things happened so far.
+// Steps returns the number of steps so far.
 func (w *World) Steps() uint64 { return w.steps.Load() }
 
-// Hash depends on everything that happened, and in which order.
+// Hash returns a hash of all events so far and their order.
 func (w *World) Hash() uint64 { return w.hash }
 
-// Fold makes the Hash depend on a number.
+// Fold mixes a number into the Hash.
 func (w *World) Fold(number uint64) { w.hash = (w.hash ^ number) * 0x100000001b3 }
 
-// Stop ends Run after the present step.
+// Stop ends Run after the current step.
 func (w *World) Stop() { w.stopped = true }
 
-// SetNetwork changes what the network does to messages from now on.
+// SetNetwork changes the network's behavior for future messages.
 func (w *World) SetNetwork(network Network) { w.options.Network = network }
 
-// Run lets time pass until Stop, or for so long. It returns an ErrPanic or ErrStuck.
+// Run runs the simulation until Stop is called or most has passed in virtual time. The error is an ErrPanic or an
+// ErrStuck.
 func (w *World) Run(most time.Duration) error {
 	end := w.now + int64(most)
 	w.stopped = false
-	still := w.watch()
+	still := w.startWatchdog()
 	defer still.Store(true)
 	for !w.stopped && w.failure == nil {
 		e, ok := w.events.next(end)
@@ -95,7 +96,7 @@ func (w *World) Run(most time.Duration) error {
 			break
 		}
 		w.now = max(w.now, e.at)
-		w.happen(e)
+		w.handle(e)
 		if steps := w.steps.Load(); w.options.StepsMax > 0 && steps > w.options.StepsMax && w.failure == nil {
 			w.failure = fmt.Errorf("%w: %d steps in %v", ErrStuck, steps, w.Now())
 		}
@@ -103,8 +104,9 @@ func (w *World) Run(most time.Duration) error {
 	return w.failure
 }
 
-// watch prints the stacks of all goroutines if Run stands still, because it cannot do that itself. The result ends it.
-func (w *World) watch() *atomic.Bool {
+// startWatchdog panics with the stacks of all goroutines if Run makes no progress, which Run cannot detect itself.
+// Setting the result stops the watchdog.
+func (w *World) startWatchdog() *atomic.Bool {
 	over, last := new(atomic.Bool), w.steps.Load()
 	var look func()
 	look = func() {
@@ -113,24 +115,24 @@ func (w *World) watch() *atomic.Bool {
 		case over.Load():
 		case steps != last:
 			last = steps
-			time.AfterFunc(stillMax, look)
+			time.AfterFunc(deadlockTimeout, look)
 		default:
 			stacks := make([]byte, 1<<20)
 			stacks = stacks[:runtime.Stack(stacks, true)]
-			panic(fmt.Sprintf("virtual: seed %d stands still, because something waits without its Env:\n%s", w.options.Seed, stacks))
+			panic(fmt.Sprintf("virtual: seed %d is deadlocked, because a goroutine blocks outside its Env:\n%s", w.options.Seed, stacks))
 		}
 	}
-	time.AfterFunc(stillMax, look)
+	time.AfterFunc(deadlockTimeout, look)
 	return over
 }
 
-// happen carries out an event, and lets the machine's functions run that can run now.
-func (w *World) happen(e event) {
+// handle fires an event and runs the tasks that it has made runnable.
+func (w *World) handle(e event) {
 	t := e.timer
-	if t.turn != e.turn || t.process != nil && t.process.dead {
-		return // it was stopped
+	if t.generation != e.generation || t.process != nil && t.process.dead {
+		return // the timer was stopped
 	}
-	t.turn++
+	t.generation++
 	t.waiting = false
 	w.steps.Add(1)
 	w.Fold(uint64(e.at))
@@ -144,11 +146,11 @@ func (w *World) happen(e event) {
 	} else {
 		t.process.begin(t.run)
 	}
-	t.process.settle()
+	t.process.runUntilBlocked()
 }
 
-// after calls run later. process is whose functions may then be able to run; direct: run belongs to this package, and
-// does not wait.
+// after calls run after a delay, and then runs the runnable tasks of process. direct means that run belongs to this
+// package and does not block.
 func (w *World) after(wait time.Duration, process *Process, direct bool, run func()) {
 	t := &timer{world: w, process: process, direct: direct, run: run}
 	t.set(wait)
@@ -167,7 +169,7 @@ func (w *World) Close() {
 	*w = World{}
 }
 
-// Tracef passes something to Options.Trace.
+// Tracef formats an event of the machine and passes it to Options.Trace.
 func (m *Machine) Tracef(format string, arguments ...any) {
 	if w := m.world; w.options.Trace != nil {
 		w.options.Trace(w.Now(), m.name, fmt.Sprintf(format, arguments...))
