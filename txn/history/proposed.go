@@ -167,6 +167,11 @@ func (p *Primary) isCommitting(attempt txn.Attempt) bool {
 	return m != nil && m.committing
 }
 
+// inProposedState reports whether a transaction's writes are part of the proposed state.
+func (p *Primary) inProposedState(m *pendingTxn) bool {
+	return m.committing || p.isCommitting(m.txn.Attempt)
+}
+
 // SetProposedOp sets the expected op-number of the last proposed operation; see ProposedOp.
 func (p *Primary) SetProposedOp(op txn.OpNumber) { p.proposedOp = op }
 

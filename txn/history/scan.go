@@ -212,11 +212,6 @@ func (p *Primary) eachWriterIn(r txn.Range, at txn.Timestamp, fn func(m *pending
 	p.inFlight.byTS.Scan(visit) // rule: InFlight
 }
 
-// inProposedState reports whether a transaction's writes are part of the proposed state.
-func (p *Primary) inProposedState(m *pendingTxn) bool {
-	return m.committing || p.isCommitting(m.txn.Attempt)
-}
-
 // rangeFingerprint returns a range's fingerprint in the proposed state at a timestamp, and its most recently written
 // key.
 func (p *Primary) rangeFingerprint(read *txn.RangeEntry, at txn.Timestamp) (fingerprint uint64, last string) {

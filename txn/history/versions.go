@@ -7,9 +7,6 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// blockVersions limits the versions in a block, and so the cost of copying one.
-const blockVersions = 32
-
 // versionStore holds the versions of all keys. Each version stores both its write and the resulting value, so a read
 // needs only one version, even of a key with atomic operations. A write that commits out of timestamp order is inserted
 // at its position, and the atomic operations above it are evaluated again.
@@ -41,6 +38,39 @@ func (v recentVersion) bucket() txn.Timestamp { return v.ts >> (txn.CounterBits 
 func newVersionStore(objects *objectTable) versionStore {
 	return versionStore{objects: objects, absent: version{meta: &versionMeta{kind: txn.Delete}}}
 }
+
+// version is one write of a key and its result. The data that it points to is immutable.
+type version struct {
+	ts        txn.Timestamp
+	installed txn.OpNumber
+	value     []byte       // the key's value after the write
+	meta      *versionMeta // nil for a plain put, to save memory
+}
+
+// versionMeta holds the extra fields of deletes, atomic operations, writes with a TTL and compacted versions.
+type versionMeta struct {
+	argument    []byte        // of an atomic operation
+	ownExpiry   txn.Timestamp // the expiry that this write specifies, or 0
+	fingerprint uint64        // like expires and present, it describes the key after the write
+	expires     txn.Timestamp
+	bytes       uint32 // see version.size
+	kind        txn.WriteKind
+	present     bool
+}
+
+// versionMetaBytes is the approximate memory of a versionMeta.
+const versionMetaBytes = 64
+
+// keyState is the state of a key at some timestamp.
+type keyState struct {
+	value       []byte
+	present     bool
+	fingerprint uint64
+	expires     txn.Timestamp
+}
+
+// blockVersions limits the versions in a block, and so the cost of copying one.
+const blockVersions = 32
 
 // block returns a block by its position. The newest one is at len(o.older).
 func (o *object) block(i int) []version {
@@ -290,36 +320,6 @@ func (o *object) truncate(block int, versions []version) {
 	default:
 		o.older = slices.Concat([][]version{versions}, o.older[block+1:])
 	}
-}
-
-// version is one write of a key and its result. The data that it points to is immutable.
-type version struct {
-	ts        txn.Timestamp
-	installed txn.OpNumber
-	value     []byte       // the key's value after the write
-	meta      *versionMeta // nil for a plain put, to save memory
-}
-
-// versionMeta holds the extra fields of deletes, atomic operations, writes with a TTL and compacted versions.
-type versionMeta struct {
-	argument    []byte        // of an atomic operation
-	ownExpiry   txn.Timestamp // the expiry that this write specifies, or 0
-	fingerprint uint64        // like expires and present, it describes the key after the write
-	expires     txn.Timestamp
-	bytes       uint32 // see version.size
-	kind        txn.WriteKind
-	present     bool
-}
-
-// versionMetaBytes is the approximate memory of a versionMeta.
-const versionMetaBytes = 64
-
-// keyState is the state of a key at some timestamp.
-type keyState struct {
-	value       []byte
-	present     bool
-	fingerprint uint64
-	expires     txn.Timestamp
 }
 
 func isAtomicOp(kind txn.WriteKind) bool { return kind != txn.Put && kind != txn.Delete }

@@ -5,6 +5,16 @@ import (
 	"github.com/viewline/viewline/txn/internal/delivery"
 )
 
+// fenceAll fences all participants that have not responded yet. A terminator fences its own shard too, because it needs
+// a logged verdict, not what the primary believed when it started the machine.
+func (m *Machine) fenceAll() {
+	for i := range m.participants {
+		if m.participants[i].status == txn.StatusUnknown {
+			m.fence(&m.participants[i])
+		}
+	}
+}
+
 // fence sends a Fence to one participant, and returns the request's number.
 func (m *Machine) fence(p *participant) uint32 {
 	p.tries++
@@ -19,16 +29,6 @@ func (m *Machine) retryFence(p *participant) {
 		return
 	}
 	m.startBackoff(p.shard, p.tries)
-}
-
-// fenceAll fences all participants that have not responded yet. A terminator fences its own shard too, because it needs
-// a logged verdict, not what the primary believed when it started the machine.
-func (m *Machine) fenceAll() {
-	for i := range m.participants {
-		if m.participants[i].status == txn.StatusUnknown {
-			m.fence(&m.participants[i])
-		}
-	}
 }
 
 func (m *Machine) onFenceReply(p *participant, event Reply) {
