@@ -42,7 +42,8 @@ func (p *Primary) admit(t *txn.Transaction, onePhase, prefetched bool) (verdict 
 	found := s.checkOwnership(t)
 	if found.reason == txn.ReasonNone && !p.isDuplicate(t) {
 		found = s.validate(t, p)
-		if prefetched && (found.reason == txn.ReasonNone || found.reason == txn.Unfit) { // the operation may fit the later value
+		// An atomic operation that does not fit here may fit the value at a later timestamp.
+		if prefetched && (found.reason == txn.ReasonNone || found.reason == txn.Unfit) {
 			if later := p.checkPrefetched(t); later.reason != txn.ReasonNone {
 				found = later
 			}

@@ -125,8 +125,9 @@ func (s *State) applyAdvance(o Advance) {
 	if o.Threshold > s.threshold {
 		s.changed, s.threshold = true, o.Threshold
 	}
-	versions, records := min(o.VersionHorizon, s.threshold), min(o.RecordHorizon, s.recordHorizonMax()) // rule: HorizonsBelowThreshold
-	compacts := o.VersionHorizon > 0                                                                    // otherwise only the threshold rises, to resolve timestamps for watches
+	// rule: HorizonsBelowThreshold
+	versions, records := min(o.VersionHorizon, s.threshold), min(o.RecordHorizon, s.recordHorizonMax())
+	compacts := o.VersionHorizon > 0 // otherwise only the threshold rises, to resolve timestamps for watches
 	s.horizonBlocked = s.horizonBlocked && !compacts
 	if smallest, ok := s.line.minTimestamp(); ok && smallest <= versions { // rule: FoldBelowPrepared
 		versions, s.horizonBlocked = smallest-1, true

@@ -255,7 +255,7 @@ type restorer struct {
 
 	lastObject  string        // the key of the last Object
 	lastVersion txn.Timestamp // its last version
-	versions    []Version     // of that object, newest first
+	versions    []Version     // of that key, newest first
 	lastTS      txn.Timestamp // of the last Prepared
 	lastID      txn.TxnID     // of the last Decision
 	lastOID     string        // of the last ReadStamp

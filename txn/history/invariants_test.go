@@ -147,7 +147,7 @@ func checkDecisions(t testing.TB, s *State) {
 	require.Len(t, records, len(d.numbers))
 	for _, m := range records {
 		place := timeEntry{ts: m.ts, number: d.numbers[m.id]}
-		require.Equal(t, place.number, m.slot)
+		require.Equal(t, place.number, m.index)
 		require.True(t, m.number != 0 || m.prepared != nil, "nothing is remembered of %v", m.id)
 		require.False(t, m.committed() && m.prepared != nil)
 		if m.prepared != nil {

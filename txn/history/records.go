@@ -27,7 +27,7 @@ type txnRecord struct {
 	// prepared is the attempt on the line, or nil. Its number may be below that of the decided attempt, if a later
 	// attempt was fenced meanwhile; it is still undecided.
 	prepared *pendingTxn
-	slot     uint32 // the record's index in recordTable.entries
+	index    uint32 // in recordTable.entries
 }
 
 func (r *txnRecord) committed() bool { return r.status == txn.StatusCommitted }
@@ -103,18 +103,18 @@ func (t *recordTable) set(id txn.TxnID, record *txnRecord, next txnRecord) {
 	keep := next.number != 0 || next.prepared != nil
 	switch {
 	case record != nil:
-		next.slot = record.slot
+		next.index = record.index
 	case keep:
-		next.slot = allocateNumber(&t.free, len(t.numbers))
-		t.numbers[id] = next.slot
+		next.index = allocateNumber(&t.free, len(t.numbers))
+		t.numbers[id] = next.index
 	default:
 		return
 	}
 	t.updateIndexes(record, &next)
 	if keep {
-		*t.entries.mutable(next.slot) = recordEntry{id: id, txnRecord: next}
+		*t.entries.mutable(next.index) = recordEntry{id: id, txnRecord: next}
 	} else {
-		t.drop(next.slot)
+		t.drop(next.index)
 	}
 }
 
@@ -150,7 +150,7 @@ func (t *recordTable) indexEntryOf(r *txnRecord) (pos timeEntry, recent, unended
 	if r == nil || r.number == 0 {
 		return timeEntry{}, false, false
 	}
-	return timeEntry{ts: r.ts, number: r.slot}, r.ts > t.horizon, r.awaitsEnd()
+	return timeEntry{ts: r.ts, number: r.index}, r.ts > t.horizon, r.awaitsEnd()
 }
 
 // raiseHorizon raises the record horizon and drops the decisions that it passes. It invalidates the pointers that get
@@ -173,7 +173,7 @@ func (t *recordTable) raiseHorizon(horizon txn.Timestamp) {
 	}
 }
 
-// shrink rebuilds a mostly empty table to free its memory. The records get new slots.
+// shrink rebuilds a mostly empty table to free its memory. The records get new indexes.
 func (t *recordTable) shrink() {
 	if len(t.free) < shrinkMin || len(t.numbers) > len(t.free)/shrinkRatio {
 		return

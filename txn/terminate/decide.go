@@ -124,12 +124,10 @@ func (m *Machine) onAnyForgotten() {
 func (m *Machine) onSelfReply(self *participant, verdict txn.Verdict) {
 	self.status = verdict.Status
 	switch verdict.Status {
-	case txn.StatusPrepared:
+	case txn.StatusPrepared, txn.StatusAborted:
 		m.deliver(AbortTxn)
 	case txn.StatusCommitted:
 		m.deliver(CommitTxn)
-	case txn.StatusAborted:
-		m.deliver(AbortTxn)
 	case txn.StatusForgotten, txn.StatusUnknown, txn.StatusRefused:
 		m.giveUp(Outcome{Kind: Forgotten, Verdict: verdict}) // the attempt was finished long ago
 	}
