@@ -20,7 +20,7 @@ func TargetOf(options clerk.Options, groups []operator.Group, dial ...grpc.DialO
 			options.Hooks = hooks
 			return clerk.Dial(ctx, options)
 		},
-		Meter: func(ctx context.Context) (Cost, error) { return MeterOf(operator.Ask(ctx, groups, dial...)) },
+		Meter: func(ctx context.Context) (Cost, error) { return MeterOf(operator.Survey(ctx, groups, dial...)) },
 	}
 }
 
@@ -37,7 +37,7 @@ func MeterOf(replicas []operator.Replica) (Cost, error) {
 		}
 		cost.Fsyncs += r.Counters["fsyncs"]
 	}
-	for _, r := range operator.OfProcesses(replicas) {
+	for _, r := range operator.OnePerProcess(replicas) {
 		cost.Frames += r.NodeCounters["peers_frames_sent"] + r.NodeCounters["request_frames"] + r.NodeCounters["response_frames"]
 		cost.CPUSeconds += r.CPUSeconds
 	}

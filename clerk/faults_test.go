@@ -123,7 +123,7 @@ func testCountingWhilePrimariesChange(t *testing.T, c *cluster.Cluster) {
 		require.NoError(t, c.Kill(shard, primary))
 		require.Eventually(t, func() bool { return added.Load() > before+20 }, patience, time.Millisecond)
 		require.NoError(t, c.Restart(shard, primary))
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 	done.Store(true)
 	callers.Wait()

@@ -274,7 +274,7 @@ func membersChange(t *testing.T, c *cluster.Cluster) {
 	awaitMoved(t, c, "viewline_replication_learners")
 	leaver := primary%3 + 1
 	require.NoError(t, c.ChangeMembers(within(t), 2, []uint32{newcomer}, []uint32{leaver}))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 }
 
 // primariesFail kills and restarts primaries.
@@ -287,7 +287,7 @@ func primariesFail(t *testing.T, c *cluster.Cluster) {
 		require.NoError(t, c.Kill(group, primary))
 		put(t, connected, fmt.Sprint(group), "again")
 		require.NoError(t, c.Restart(group, primary))
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 }
 

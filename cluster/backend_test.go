@@ -59,8 +59,8 @@ func testABackendForEachGroup(t *testing.T) {
 		l.Backend, l.CoordinatorBackend, l.Shards[0].Backend = cluster.BackendVR, cluster.BackendRaft, cluster.BackendRaft
 	})
 	startNodes(t, cluster.NodeOptions{Network: network}, configs...)
-	require.NoError(t, operator.AwaitWhole(within(t), layout.Groups(), onNetwork...))
-	for _, r := range operator.Ask(within(t), layout.Groups(), onNetwork...) {
+	require.NoError(t, operator.AwaitHealthy(within(t), layout.Groups(), onNetwork...))
+	for _, r := range operator.Survey(within(t), layout.Groups(), onNetwork...) {
 		want := []string{"raft", "raft-boltdb"}
 		if r.Group == 2 {
 			want = []string{"vr", "wal"}
@@ -165,7 +165,7 @@ func testMixedBackendsDoNotHearEachOther(t *testing.T) {
 			requireValue(t, connected, "a", "1")
 			var replicas []operator.Replica
 			require.NoError(t, operator.Poll(within(t), func() error {
-				replicas = operator.Ask(within(t), layout.Groups(), onNetwork...)[1:]
+				replicas = operator.Survey(within(t), layout.Groups(), onNetwork...)[1:]
 				for i := range replicas {
 					if r := &replicas[i]; r.Error != "" || r.NodeCounters["peers_dropped_other_backend"] == 0 && r.Replica == 3 {
 						return errors.New("not all have met yet")
@@ -271,10 +271,10 @@ func testNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
 	config.Backend = cluster.BackendVR
 	id, err := config.ClusterID()
 	require.NoError(t, err)
-	require.NoError(t, datadir.FormatDirectory(config.Data, datadir.Identity{Cluster: id, Group: 1, Replica: 4, Incarnation: config.Incarnation}))
+	require.NoError(t, datadir.Create(config.Data, datadir.Identity{Cluster: id, Group: 1, Replica: 4, Incarnation: config.Incarnation}))
 	require.NoError(t, storage.Create(config.Data))
 	startNodes(t, cluster.NodeOptions{Network: network}, config)
-	_, err = operator.ChangeMembers(within(t), c.Groups()[1], operator.Changing{Add: []string{config.Address()}}, operator.ChangeOptions{Dial: onNetwork})
+	_, err = operator.ChangeMembers(within(t), c.Groups()[1], operator.Change{Add: []string{config.Address()}}, operator.ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, operator.ErrChange)
 	require.ErrorContains(t, err, "created with backend vr, but group 1 uses raft")
 	require.NoError(t, c.AwaitMembers(within(t), 1))

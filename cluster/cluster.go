@@ -140,7 +140,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 			}
 		}
 	}
-	if err := c.AwaitWhole(ctx); err != nil {
+	if err := c.AwaitHealthy(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
@@ -187,7 +187,7 @@ func (c *Cluster) listen(address string) (net.Listener, error) {
 
 // Kill stops a node at once. Requests in progress get no answer.
 func (c *Cluster) Kill(group, replica uint32) error {
-	node, err := c.take(group, replica)
+	node, err := c.removeNode(group, replica)
 	if err != nil {
 		return err
 	}
@@ -196,14 +196,14 @@ func (c *Cluster) Kill(group, replica uint32) error {
 
 // Drain shuts a node down gracefully. A paused node cannot finish its requests; it stops when ctx ends.
 func (c *Cluster) Drain(ctx context.Context, group, replica uint32) error {
-	node, err := c.take(group, replica)
+	node, err := c.removeNode(group, replica)
 	if err != nil {
 		return err
 	}
 	return node.Drain(ctx)
 }
 
-func (c *Cluster) take(group, replica uint32) (*localNode, error) {
+func (c *Cluster) removeNode(group, replica uint32) (*localNode, error) {
 	name := NodeName(group, replica)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -212,7 +212,7 @@ func (c *Cluster) take(group, replica uint32) (*localNode, error) {
 		return nil, fmt.Errorf("cluster: %s is not running", name)
 	}
 	delete(c.nodes, name)
-	c.faults.pause(end{group, replica}, false)
+	c.faults.pause(endpoint{group, replica}, false)
 	return node, nil
 }
 
@@ -297,17 +297,17 @@ func (c *Cluster) AdminAddrs() map[string]string {
 
 // Survey asks every node for its status. If a node does not answer within 2 s, its Replica.Error is set.
 func (c *Cluster) Survey(ctx context.Context) []Replica {
-	return operator.Ask(ctx, c.Groups(), c.dial...)
+	return operator.Survey(ctx, c.Groups(), c.dial...)
 }
 
 // SurveyStates is Survey with the hash of every replica's state.
 func (c *Cluster) SurveyStates(ctx context.Context) []Replica {
-	return operator.AskStates(ctx, c.Groups(), c.dial...)
+	return operator.SurveyStates(ctx, c.Groups(), c.dial...)
 }
 
-// AwaitWhole waits until all replicas of every group serve and have caught up.
-func (c *Cluster) AwaitWhole(ctx context.Context) error {
-	return operator.AwaitWhole(ctx, c.Groups(), c.dial...)
+// AwaitHealthy waits until all replicas of every group serve and have caught up.
+func (c *Cluster) AwaitHealthy(ctx context.Context) error {
+	return operator.AwaitHealthy(ctx, c.Groups(), c.dial...)
 }
 
 // Primary waits until a replica of the group serves as primary, and returns its id.

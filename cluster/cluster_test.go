@@ -138,7 +138,7 @@ func testPrimariesAreKilledAndComeBack(t *testing.T, backend string) {
 		require.NotEqual(t, primary, next)
 		require.NoError(t, c.Restart(group, primary))
 		require.Error(t, c.Restart(group, primary), "it runs already")
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 		requireValue(t, connected, oids[1], fmt.Sprint(n))
 	}
 }
@@ -157,7 +157,7 @@ func testIsolatedPrimaryIsReplacedAndHeals(t *testing.T, backend string) {
 	put(t, connected, "a", "2")
 	requireValue(t, connected, "a", "2")
 	c.Heal()
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	requireValue(t, connected, "a", "2")
 }
 
@@ -181,7 +181,7 @@ func testPausedPrimaryIsReplaced(t *testing.T, backend string) {
 		require.NotEqual(t, primary, next)
 		require.NoError(t, c.Resume(group, primary))
 		require.NoError(t, c.Resume(group, primary))
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 		requireValue(t, connected, before, "2")
 		put(t, connected, after, "3")
 	}
@@ -190,7 +190,7 @@ func testPausedPrimaryIsReplaced(t *testing.T, backend string) {
 	require.Error(t, c.Pause(1, 1), "it does not run")
 	require.Error(t, c.Resume(1, 1), "it does not run")
 	require.NoError(t, c.Restart(1, 1))
-	require.NoError(t, c.AwaitWhole(within(t)), "and is not paused when it comes back")
+	require.NoError(t, c.AwaitHealthy(within(t)), "and is not paused when it comes back")
 	require.NoError(t, c.Pause(1, 2), "what is paused is closed with the rest")
 }
 
@@ -232,7 +232,7 @@ func testPrimaryThatIsHeardButHearsNothing(t *testing.T, backend string) {
 	require.NoError(t, err)
 	require.NotEqual(t, primary, next)
 	c.Heal()
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	requireValue(t, connected, "a", "2")
 }
 

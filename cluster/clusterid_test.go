@@ -62,7 +62,7 @@ func TestDialRefusesAddressesOfTwoClusters(t *testing.T) {
 
 			groups := c.Groups()
 			groups[0].Cluster = fmt.Sprintf("%x", connected.Cluster())
-			require.Regexp(t, groups[0].Cluster+".*"+other, operator.Foreign(operator.Ask(aMinute(t), groups, c.DialOptions()...)))
+			require.Regexp(t, groups[0].Cluster+".*"+other, operator.ForeignClusterWarning(operator.Survey(aMinute(t), groups, c.DialOptions()...)))
 
 			require.NoError(t, connected.Put(aMinute(t), "k", nil), "a connected clerk stays with its cluster")
 			require.NoError(t, c.Kill(1, 1))

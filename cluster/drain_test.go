@@ -126,7 +126,7 @@ func testDrainedPrimaryCausesNoFailedRequest(t *testing.T) {
 		require.NoError(t, err)
 		require.NotEqual(t, primary, next)
 		require.NoError(t, c.Restart(group, primary))
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 	l.end()
 	require.Empty(t, l.failed, "every transaction was committed: none unknown, none unavailable, none refused")
@@ -160,7 +160,7 @@ func testDrainedLeaderCausesNoFailedRequest(t *testing.T) {
 		require.NoError(t, c.Drain(within(t), group, primary))
 		l.progress(t, 20)
 		require.NoError(t, c.Restart(group, primary))
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 	l.end()
 	require.Empty(t, l.failed, "every transaction was committed: none unknown, none unavailable, none refused")
@@ -190,5 +190,5 @@ func testDrainOfEverybody(t *testing.T, backend string) {
 			require.NoError(t, c.Restart(group, replica))
 		}
 	}
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 }

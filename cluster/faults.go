@@ -5,28 +5,28 @@ import "sync"
 // link is one direction of the connection between two replicas of a group.
 type link struct{ group, from, to uint32 }
 
-// end is a replica of a group, as an end of its links.
-type end struct{ group, replica uint32 }
+// endpoint is a replica of a group, as an end of its links.
+type endpoint struct{ group, replica uint32 }
 
 // faults holds the links on which no messages are delivered.
 type faults struct {
 	mu     sync.RWMutex
 	cut    map[link]struct{}
-	paused map[end]struct{} // no messages from or to these replicas are delivered
+	paused map[endpoint]struct{} // no messages from or to these replicas are delivered
 }
 
-func newFaults() faults { return faults{cut: map[link]struct{}{}, paused: map[end]struct{}{}} }
+func newFaults() faults { return faults{cut: map[link]struct{}{}, paused: map[endpoint]struct{}{}} }
 
 func (f *faults) pass(group, from, to uint32) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	_, cut := f.cut[link{group, from, to}]
-	_, mute := f.paused[end{group, from}]
-	_, deaf := f.paused[end{group, to}]
+	_, mute := f.paused[endpoint{group, from}]
+	_, deaf := f.paused[endpoint{group, to}]
 	return !cut && !mute && !deaf
 }
 
-func (f *faults) pause(replica end, paused bool) {
+func (f *faults) pause(replica endpoint, paused bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if paused {

@@ -91,7 +91,7 @@ func (c *Cluster) ChangeMembers(ctx context.Context, group uint32, add, remove [
 	if err != nil {
 		return err
 	}
-	changing := operator.Changing{Remove: remove, Return: true}
+	changing := operator.Change{Remove: remove, AllowSameID: true}
 	for _, replica := range add {
 		config, err := ReadNodeConfig(c.nodeFile(group, replica))
 		if err != nil {

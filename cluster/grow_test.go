@@ -37,20 +37,20 @@ func testMembersChange(t *testing.T, backend string) {
 		write()
 	}
 	require.Len(t, c.Groups()[1].Members, 5)
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 
 	primary, err := c.Primary(within(t), 1)
 	require.NoError(t, err)
 	require.NoError(t, c.ChangeMembers(within(t), 1, nil, []uint32{primary}), "the primary itself goes")
 	require.NoError(t, c.Kill(1, primary))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	write()
 
 	lost := c.Groups()[1].Members[0].Replica
 	require.NoError(t, c.Kill(1, lost))
 	require.NoError(t, c.RenewNode(within(t), 1, lost))
 	require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{lost}, []uint32{lost}))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	write()
 	for n := range wrote {
 		requireValue(t, connected, fmt.Sprint("object/", n), fmt.Sprint(n))
@@ -89,7 +89,7 @@ func testChangesAtOnce(t *testing.T, backend string) {
 	var changing sync.WaitGroup
 	for i := range errs {
 		changing.Go(func() {
-			_, errs[i] = operator.ChangeMembers(within(t), group, operator.Changing{Remove: []uint32{uint32(i + 1)}}, operator.ChangeOptions{Dial: onNetwork})
+			_, errs[i] = operator.ChangeMembers(within(t), group, operator.Change{Remove: []uint32{uint32(i + 1)}}, operator.ChangeOptions{Dial: onNetwork})
 		})
 	}
 	changing.Wait()
@@ -99,7 +99,7 @@ func testChangesAtOnce(t *testing.T, backend string) {
 			happened++
 			continue
 		}
-		require.ErrorIs(t, err, operator.ErrMoved)
+		require.ErrorIs(t, err, operator.ErrConcurrentChange)
 		require.ErrorIs(t, err, operator.ErrNotChanged)
 	}
 	require.Positive(t, happened)

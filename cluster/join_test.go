@@ -124,5 +124,5 @@ func testJoinRefusesAnotherCluster(t *testing.T) {
 	mixed := one.Groups()
 	mixed[1].Members = append(mixed[1].Members, cluster.GroupMember{Replica: 2, Address: other.Groups()[1].Members[0].Address})
 	_, err = cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: mixed, Group: 1, Address: "127.0.0.1:9", Parent: t.TempDir()})
-	require.ErrorIs(t, err, operator.ErrClusters)
+	require.ErrorIs(t, err, operator.ErrClusterMismatch)
 }

@@ -27,7 +27,7 @@ func TestLargestGroup(t *testing.T) {
 					defer cancel()
 					return connected.Put(ctx, "key", nil)
 				}
-				require.NoError(t, c.AwaitWhole(t.Context()))
+				require.NoError(t, c.AwaitHealthy(t.Context()))
 				for range 3 {
 					require.NoError(t, putWithoutPrimary(time.Minute))
 				}

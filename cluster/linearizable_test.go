@@ -37,7 +37,7 @@ func testObjectsAreLinearizable(t *testing.T, backend string) {
 		goOn(t, h, 150)
 		mend()
 		goOn(t, h, 50)
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 	require.NoError(t, driver.Finish())
 	t.Logf("%+v", h.Counts())

@@ -51,7 +51,7 @@ func testMemberMoves(t *testing.T, backend string) {
 	require.NoError(t, c.Restart(1, 3))
 	require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{3}, []uint32{3}))
 	require.Equal(t, to, c.Groups()[1].Members[2].Address)
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	put(t, connected, "after", "3")
 	requireSameStates(t, c, 3)
 	for _, r := range c.Survey(within(t)) {
@@ -81,7 +81,7 @@ func testAllNodesMove(t *testing.T, backend string) {
 		}
 	}
 	for _, group := range c.Groups() { // as the cluster knows them, at addresses that are no longer used
-		done, err := operator.ChangeMembers(within(t), group, operator.Changing{Add: []string{moved[group.Members[0].Address]}, Remove: []uint32{1}, Return: true}, operator.ChangeOptions{Dial: onNetwork})
+		done, err := operator.ChangeMembers(within(t), group, operator.Change{Add: []string{moved[group.Members[0].Address]}, Remove: []uint32{1}, AllowSameID: true}, operator.ChangeOptions{Dial: onNetwork})
 		require.NoError(t, err)
 		for i, member := range group.Members {
 			require.Equal(t, moved[member.Address], done.Members[i].Address)
@@ -112,7 +112,7 @@ func testALostMemberComesBack(t *testing.T, backend string) {
 	require.NoError(t, c.Restart(1, 3))
 	require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{3}, []uint32{3}))
 	require.Equal(t, to, c.Groups()[1].Members[2].Address)
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	put(t, connected, "after", "2")
 	requireSameStates(t, c, 3)
 }

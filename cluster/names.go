@@ -82,15 +82,15 @@ type (
 	Tuning = server.Tuning
 	// RunningNode is one running node with its replicas. StartNode returns one; Drain or Close stops it.
 	RunningNode = server.RunningNode
-	// Initialised is the result of Initialise.
-	Initialised = provision.Initialised
+	// InitResult is the result of Initialise.
+	InitResult = provision.InitResult
 	// JoinOptions describe the new replica for which Join creates a directory. Groups, Group and Address are required.
 	JoinOptions = provision.JoinOptions
-	// Joined describes the directory of a new replica.
-	Joined = provision.Joined
-	// Forcing is the plan for restarting a group that has lost data on more than a minority of its replicas.
-	Forcing = provision.Forcing
-	// ForcedReplica describes the content of one directory of a Forcing.
+	// JoinResult describes the directory of a new replica.
+	JoinResult = provision.JoinResult
+	// ForcePlan is the plan for restarting a group that has lost data on more than a minority of its replicas.
+	ForcePlan = provision.ForcePlan
+	// ForcedReplica describes the content of one directory of a ForcePlan.
 	ForcedReplica = provision.ForcedReplica
 )
 
@@ -113,15 +113,15 @@ func FreeAddress() (string, error) { return config.FreeAddress() }
 
 // Initialise creates a cluster's id and one directory for each node. Running it again with the same layout changes nothing. If a run was
 // interrupted, the next run completes it.
-func Initialise(layout *Layout) (*Initialised, error) { return provision.Initialise(layout) }
+func Initialise(layout *Layout) (*InitResult, error) { return provision.Initialise(layout) }
 
 // Join asks a running cluster for the data that a new replica needs, and creates the directory of its node.
-func Join(ctx context.Context, options JoinOptions) (*Joined, error) {
+func Join(ctx context.Context, options JoinOptions) (*JoinResult, error) {
 	return provision.Join(ctx, options)
 }
 
 // PlanForce examines the directories of a group's nodes, given as directories or node files. All nodes must be stopped.
-func PlanForce(paths []string) (*Forcing, error) { return provision.PlanForce(paths) }
+func PlanForce(paths []string) (*ForcePlan, error) { return provision.PlanForce(paths) }
 
 // ReadNodeConfig reads and validates a node's configuration file. Unknown keys are errors.
 func ReadNodeConfig(path string) (*NodeConfig, error) { return config.ReadNodeConfig(path) }

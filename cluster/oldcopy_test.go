@@ -54,7 +54,7 @@ func testAnOldCopyOfADirectory(t *testing.T) {
 	copied := t.TempDir()
 	require.NoError(t, os.CopyFS(copied, os.DirFS(dataOf(t, c, 1, 3))))
 	require.NoError(t, c.Restart(1, 3))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	require.NoError(t, c.Drain(within(t), 1, 1))
 	put(t, connected, "k", "new")
 	require.NoError(t, c.Drain(within(t), 1, 3))

@@ -268,7 +268,7 @@ func (s *storeTest) grow(address string) error {
 		s.Cleanup(func() { require.NoError(s, running.Close()) })
 	}
 	for _, group := range groups {
-		if _, err := operator.ChangeMembers(s.ctx, group, operator.Changing{Add: added}, operator.ChangeOptions{Dial: dial}); err != nil {
+		if _, err := operator.ChangeMembers(s.ctx, group, operator.Change{Add: added}, operator.ChangeOptions{Dial: dial}); err != nil {
 			return err
 		}
 	}
@@ -309,7 +309,7 @@ func TestAStoreThatOtherMachinesReachIsNeverAMemberAmongOthers(t *testing.T) {
 		running, err := server.StartReplicas(processes[0].Configs, options.Node)
 		require.NoError(s, err)
 		group := cluster.Group{ID: 1, Members: []cluster.GroupMember{{Replica: 1, Address: address}}}
-		_, err = operator.ChangeMembers(s.ctx, group, operator.Changing{Add: []string{"192.0.2.1:9102", "192.0.2.1:9103"}},
+		_, err = operator.ChangeMembers(s.ctx, group, operator.Change{Add: []string{"192.0.2.1:9102", "192.0.2.1:9103"}},
 			operator.ChangeOptions{Dial: server.DialThrough(s.network, "")})
 		require.NoError(s, errors.Join(err, running.Close()))
 

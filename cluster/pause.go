@@ -28,7 +28,7 @@ func (c *Cluster) setPaused(group, replica uint32, paused bool) error {
 	if node == nil {
 		return fmt.Errorf("cluster: %s is not running", name)
 	}
-	c.faults.pause(end{group, replica}, paused)
+	c.faults.pause(endpoint{group, replica}, paused)
 	node.gate.set(paused)
 	return nil
 }
@@ -60,8 +60,8 @@ func (g *gate) set(shut bool) {
 	}
 }
 
-// pass waits until the gate is open or ended is closed.
-func (g *gate) pass(ended <-chan struct{}) error {
+// wait waits until the gate is open or ended is closed.
+func (g *gate) wait(ended <-chan struct{}) error {
 	g.mu.Lock()
 	open := g.open
 	g.mu.Unlock()
@@ -86,21 +86,21 @@ func (l *gatedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &gatedConn{Conn: connection, gate: l.gate, ended: make(chan struct{})}, nil
+	return &gatedConn{Conn: connection, gate: l.gate, closed: make(chan struct{})}, nil
 }
 
 // gatedConn is a connection behind a gate. Its deadlines are suspended while the gate is shut.
 type gatedConn struct {
 	net.Conn
-	gate  *gate
-	once  sync.Once
-	ended chan struct{} // closed by Close
+	gate   *gate
+	once   sync.Once
+	closed chan struct{} // closed by Close
 }
 
 // Read returns data that arrived while the gate was shut only after it opens.
 func (c *gatedConn) Read(into []byte) (int, error) {
 	n, err := c.Conn.Read(into)
-	if shut := c.gate.pass(c.ended); shut != nil {
+	if shut := c.gate.wait(c.closed); shut != nil {
 		return 0, shut
 	}
 	return n, err
@@ -108,7 +108,7 @@ func (c *gatedConn) Read(into []byte) (int, error) {
 
 // Write waits until the gate is open.
 func (c *gatedConn) Write(from []byte) (int, error) {
-	if err := c.gate.pass(c.ended); err != nil {
+	if err := c.gate.wait(c.closed); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(from)
@@ -116,6 +116,6 @@ func (c *gatedConn) Write(from []byte) (int, error) {
 
 // Close closes the connection and ends calls that wait at the gate.
 func (c *gatedConn) Close() error {
-	c.once.Do(func() { close(c.ended) })
+	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }

@@ -65,7 +65,7 @@ func testReleasedCluster(t *testing.T, directory string, objects map[string][]by
 	dial := []grpc.DialOption{own.DialOption("")}
 	for run := range 3 {
 		groups, coordinators, stop := startReleased(t, own, filepath.Join(directory, "data"))
-		require.NoError(t, operator.AwaitWhole(within(t), groups, dial...))
+		require.NoError(t, operator.AwaitHealthy(within(t), groups, dial...))
 		if run < 2 {
 			requireFormat(t, groups, identity.Format, dial)
 		}

@@ -22,7 +22,7 @@ func testTheFirstChangeIsAReturn(t *testing.T) {
 	require.NoError(t, c.Kill(1, lost))
 	require.NoError(t, c.RenewNode(within(t), 1, lost))
 	require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{lost}, []uint32{lost}))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	put(t, connected, "b", "2")
 	for n, oid := range []string{"a", "b"} {
 		requireValue(t, connected, oid, fmt.Sprint(n+1))

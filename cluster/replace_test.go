@@ -50,7 +50,7 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 		moreMoney(t, ledger, 20)
 	}
 	require.NoError(t, c.Kill(1, 3))
-	require.NoError(t, c.AwaitWhole(ctx))
+	require.NoError(t, c.AwaitHealthy(ctx))
 
 	newcomer, err := clerk.Dial(ctx, clerk.Options{DialOptions: onNetwork, Coordinators: first})
 	require.NoError(t, err)
@@ -66,7 +66,7 @@ func testEveryMemberIsReplaced(t *testing.T, backend string) {
 		require.NoError(t, c.Restart(2, replica))
 	}
 	moreMoney(t, ledger, 20)
-	require.NoError(t, c.AwaitWhole(ctx))
+	require.NoError(t, c.AwaitHealthy(ctx))
 	require.NoError(t, driver.Finish())
 	require.Empty(t, ledger.Failures())
 	require.Zero(t, ledger.Counts().Unknown)

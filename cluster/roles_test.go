@@ -158,7 +158,7 @@ func requireOperator(t *testing.T, c *cluster.Cluster, identity string, may bool
 	dial, err := provision.DialWith(identity)
 	require.NoError(t, err)
 	dial = append(dial, onNetwork...)
-	for _, replica := range operator.Ask(within(t), c.Groups(), dial...) {
+	for _, replica := range operator.Survey(within(t), c.Groups(), dial...) {
 		require.Empty(t, replica.Error, "everybody who is known may see the status")
 	}
 	_, err = operator.Transfer(within(t), c.Groups()[1], 0, dial...)

@@ -64,7 +64,7 @@ func testReplicaIsBack(t *testing.T, backend string) {
 		cancel()
 		require.NoError(t, <-ended)
 	}()
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 
 	filler := fill(t, disk)
 	stopped := func() bool {
@@ -82,7 +82,7 @@ func testReplicaIsBack(t *testing.T, backend string) {
 		require.NoError(t, connected.Put(within(t), fmt.Sprint("large/", n%4), value))
 	}
 	require.NoError(t, os.Remove(filler))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	put(t, connected, "after", "1")
 	requireSameStates(t, c, 3)
 }

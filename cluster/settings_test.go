@@ -27,7 +27,7 @@ func editAndRestart(t *testing.T, c *cluster.Cluster, old, new string, replicas 
 		require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(text), old, new, 1)), 0o600))
 		require.NoError(t, c.Drain(aMinute(t), 1, replica))
 		require.NoError(t, c.Restart(1, replica))
-		require.NoError(t, c.AwaitWhole(aMinute(t)))
+		require.NoError(t, c.AwaitHealthy(aMinute(t)))
 	}
 }
 
@@ -47,10 +47,10 @@ func joinShard(t *testing.T, c *cluster.Cluster) (*cluster.NodeConfig, string) {
 
 func TestARetiredAdministratorDoesNotReturnWithANewNode(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, TLS: true}, func(t *testing.T, c *cluster.Cluster) {
-		require.Empty(t, operator.DifferentSettings(c.Survey(aMinute(t))))
+		require.Empty(t, operator.SettingsWarning(c.Survey(aMinute(t))))
 		editAndRestart(t, c, `["admin"]`, `["ops", "admin"]`, 1, 2, 3)
 		editAndRestart(t, c, `["ops", "admin"]`, `["ops"]`, 1)
-		require.Contains(t, operator.DifferentSettings(c.Survey(aMinute(t))), `"ops" at `+c.Groups()[1].Members[0].Address)
+		require.Contains(t, operator.SettingsWarning(c.Survey(aMinute(t))), `"ops" at `+c.Groups()[1].Members[0].Address)
 		config, note := joinShard(t, c)
 		require.Equal(t, []string{"ops"}, config.TLS.Administrators)
 		require.Contains(t, note, "the members disagree on administrators")
@@ -80,7 +80,7 @@ func TestANewNodeGetsTheSettingsOfItsGroup(t *testing.T) {
 			_, err := c.Transfer(aMinute(t), 1, 1)
 			require.NoError(t, err)
 			time.Sleep(2 * time.Second)
-			require.Contains(t, operator.DifferentSettings(c.Survey(aMinute(t))), `Nodes disagree on memory: "1GiB" at `+c.Groups()[1].Members[2].Address)
+			require.Contains(t, operator.SettingsWarning(c.Survey(aMinute(t))), `Nodes disagree on memory: "1GiB" at `+c.Groups()[1].Members[2].Address)
 			config, note = joinShard(t, c)
 			require.Equal(t, cluster.Size(1<<30), config.Memory, "not that of the primary and the majority")
 			require.Contains(t, note, "that they agreed on")

@@ -27,11 +27,11 @@ func testReplicasHashTheSameStates(t *testing.T, backend string) {
 			require.NoError(t, c.Restart(1, 3))
 		}
 	}
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	require.NoError(t, operator.Poll(within(t), func() error {
 		put(t, connected, "one more", "operation")
 		replicas := c.Survey(within(t))
-		require.Empty(t, operator.Differing(replicas))
+		require.Empty(t, operator.DivergenceWarning(replicas))
 		at := map[uint64]int{}
 		for i := range replicas {
 			at[replicas[i].Counters["state_hash_at"]]++

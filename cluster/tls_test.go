@@ -260,7 +260,7 @@ func testMembersChangeWithTLS(t *testing.T) {
 	require.NoError(t, c.Kill(1, 2))
 	require.NoError(t, c.RenewNode(t.Context(), 1, 2))
 	require.NoError(t, c.ChangeMembers(t.Context(), 1, []uint32{2}, []uint32{2}))
-	require.NoError(t, c.AwaitWhole(t.Context()))
+	require.NoError(t, c.AwaitHealthy(t.Context()))
 	for _, replica := range c.Survey(t.Context()) {
 		require.WithinDuration(t, time.Now().AddDate(1, 0, 0), *replica.CertificateEnds, time.Hour)
 	}

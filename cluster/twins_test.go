@@ -19,7 +19,7 @@ func TestTwoNewcomers(t *testing.T) { inVirtualTime(t, testTwoNewcomers) }
 
 func testTwoNewcomers(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1})
-	join := func(parent string) (*cluster.Joined, string) {
+	join := func(parent string) (*cluster.JoinResult, string) {
 		address := freeAddress(t)
 		joined, err := cluster.Join(within(t), cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Address: address, Parent: parent})
 		require.NoError(t, err)
@@ -31,7 +31,7 @@ func testTwoNewcomers(t *testing.T) {
 	require.Equal(t, []uint32{4, 5}, []uint32{first.Replica, second.Replica})
 	twin, other := join(t.TempDir())
 	require.Equal(t, first.Replica, twin.Replica)
-	for _, joined := range []*cluster.Joined{first, twin} {
+	for _, joined := range []*cluster.JoinResult{first, twin} {
 		config, err := cluster.ReadNodeConfig(joined.Node)
 		require.NoError(t, err)
 		node, err := cluster.StartNode(config, cluster.NodeOptions{Network: network})
@@ -43,7 +43,7 @@ func testTwoNewcomers(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		for _, address := range []string{one, other} {
-			_, err := operator.ChangeMembers(ctx, c.Groups()[1], operator.Changing{Add: []string{address}}, operator.ChangeOptions{Dial: onNetwork, DryRun: true})
+			_, err := operator.ChangeMembers(ctx, c.Groups()[1], operator.Change{Add: []string{address}}, operator.ChangeOptions{Dial: onNetwork, DryRun: true})
 			if err != nil && contains(err, one, other, "were all created as replica 4") {
 				return true
 			}

@@ -26,7 +26,7 @@ func startOlder(t *testing.T, backend string, options cluster.Options) *cluster.
 	options.Directory = t.TempDir()
 	id := [16]byte{1, 2, 3}
 	require.NoError(t, os.WriteFile(filepath.Join(options.Directory, "cluster-id"), []byte(hex.EncodeToString(id[:])+"\n"), 0o600))
-	require.NoError(t, datadir.FormatDirectory(filepath.Join(options.Directory, "shard-1-2", "data"), datadir.Identity{Cluster: id, Group: 1, Replica: 2, Incarnation: 1}))
+	require.NoError(t, datadir.Create(filepath.Join(options.Directory, "shard-1-2", "data"), datadir.Identity{Cluster: id, Group: 1, Replica: 2, Incarnation: 1}))
 	return startOn(t, backend, options)
 }
 
@@ -67,7 +67,7 @@ func testUpgrade(t *testing.T, backend string) {
 		for replica := uint32(1); replica <= 3; replica++ {
 			require.NoError(t, c.Restart(1, replica))
 		}
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 	write(1)
 	older, err := c.AddNode(within(t), 1)
@@ -75,7 +75,7 @@ func testUpgrade(t *testing.T, backend string) {
 
 	require.NoError(t, c.Kill(1, 3))
 	_, err = operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
-	require.ErrorIs(t, err, operator.ErrHindered)
+	require.ErrorIs(t, err, operator.ErrUpgradeBlocked)
 	require.Equal(t, pb.Code_CODE_UNAVAILABLE, askForFormat(t, c), "two have confirmed by now")
 	write(1)
 	require.NoError(t, c.Restart(1, 3))
@@ -94,7 +94,7 @@ func testUpgrade(t *testing.T, backend string) {
 	require.NoError(t, err)
 	require.NoError(t, c.ChangeMembers(within(t), 1, []uint32{newer}, []uint32{1}))
 	require.NoError(t, c.Kill(1, 1))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	write(datadir.FormatNewest)
 	for n := range wrote {
 		requireValue(t, connected, fmt.Sprint("object/", n), fmt.Sprint(n))
@@ -137,7 +137,7 @@ func testUpgradeWithAWitness(t *testing.T) {
 	require.Equal(t, pb.Code_CODE_UNAVAILABLE, askForFormat(t, c))
 	requireFormat(t, c.Groups(), 1, onNetwork)
 	require.NoError(t, c.Restart(1, 3))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	_, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 	require.NoError(t, err)
 	requireFormat(t, c.Groups(), datadir.FormatNewest, onNetwork)
@@ -149,7 +149,7 @@ func testUpgradeWithAWitness(t *testing.T) {
 // requireFormat checks the format of the shards' logs.
 func requireFormat(t *testing.T, groups []cluster.Group, format uint32, dial []grpc.DialOption) {
 	t.Helper()
-	for _, group := range operator.Assess(operator.Ask(within(t), groups, dial...)).Groups {
+	for _, group := range operator.Assess(operator.Survey(within(t), groups, dial...)).Groups {
 		require.True(t, group.Group == cluster.CoordinatorGroup || group.Format == format, "shard %d has format %d", group.Group, group.Format)
 	}
 }

@@ -22,7 +22,7 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 	options := cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1, Directory: t.TempDir()}
 	id := [16]byte{1, 2, 3}
 	require.NoError(t, os.WriteFile(filepath.Join(options.Directory, "cluster-id"), []byte(hex.EncodeToString(id[:])+"\n"), 0o600))
-	require.NoError(t, datadir.FormatDirectory(filepath.Join(options.Directory, "coordinator-2", "data"), datadir.Identity{Cluster: id, Replica: 2, Incarnation: 1}))
+	require.NoError(t, datadir.Create(filepath.Join(options.Directory, "coordinator-2", "data"), datadir.Identity{Cluster: id, Replica: 2, Incarnation: 1}))
 	c := startOn(t, backend, options)
 	connected := clustertest.Clerk(t, c)
 	formats := func() (of []uint32) {
@@ -38,9 +38,9 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 
 	require.NoError(t, c.Kill(0, 3))
 	_, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
-	require.ErrorIs(t, err, operator.ErrHindered)
+	require.ErrorIs(t, err, operator.ErrUpgradeBlocked)
 	require.NoError(t, c.Restart(0, 3))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	for range 2 {
 		done, err := operator.Upgrade(within(t), c.Groups(), operator.UpgradeOptions{Dial: onNetwork})
 		require.NoError(t, err)
@@ -53,11 +53,11 @@ func testUpgradeOfTheCoordinator(t *testing.T, backend string) {
 	for replica := uint32(1); replica <= 3; replica++ {
 		require.NoError(t, c.Restart(0, replica))
 	}
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	for n := range 10 {
 		put(t, connected, fmt.Sprint("b", n), "2")
 	}
-	for _, replica := range operator.Ask(within(t), c.Groups()[:1], onNetwork...) {
+	for _, replica := range operator.Survey(within(t), c.Groups()[:1], onNetwork...) {
 		require.EqualValues(t, datadir.FormatSettings, replica.Format, "replica %d", replica.Replica)
 	}
 }

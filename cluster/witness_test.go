@@ -52,7 +52,7 @@ func testAStateAndAWitnessGoOn(t *testing.T) {
 		require.NoError(t, c.Kill(1, lost))
 		more()
 		require.NoError(t, c.Restart(1, lost))
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 	values, err := connected.GetMulti(within(t), "key/0", "key/1", "key/2", "key/3", "key/4", "key/5", "key/6", "key/7")
 	require.NoError(t, err)

@@ -62,7 +62,7 @@ export_api() { # export_api SOURCE PREFIX: writes PREFIX.module, and PREFIX.NAME
 exposed_types() { # exposed_types NAME: prints a pattern for the types of that package which programs reach through package cluster
   {
     sed -nE "s/^(type |\t)[A-Za-z]+ += $1\.([A-Za-z]+)$/\2/p" cluster/*.go
-    case $1 in config) echo TLS ;; provision) echo Identities ;; esac # only through fields
+    case $1 in config) echo TLS ;; provision) printf "%s\n" Identities Initialised Joined Forcing ;; esac # field types, and former names
   } | paste -sd'|'
 }
 

@@ -45,7 +45,7 @@ func testProgramThroughFaults(t *testing.T, c *cluster.Cluster) {
 		},
 	} {
 		t.Log(name)
-		require.NoError(t, c.AwaitWhole(ctx))
+		require.NoError(t, c.AwaitHealthy(ctx))
 		primary, err := c.Primary(ctx, shard)
 		require.NoError(t, err)
 		require.NoError(t, fault.begin(primary))

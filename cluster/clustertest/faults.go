@@ -24,13 +24,13 @@ import (
 // returns an error, with one that only checks what it has read. The test fails if a fault has met no commit at the end. If a
 // program commits from several goroutines, give the one under test a clerk of its own.
 type Faults struct {
-	t       testing.TB
-	cluster *cluster.Cluster
-	rival   *clerk.Clerk // commits the other transactions
+	t          testing.TB
+	cluster    *cluster.Cluster
+	otherClerk *clerk.Clerk // commits the other transactions
 
-	mu      sync.Mutex // guards all that follows, and the faults
-	waiting []*fault
-	met     map[txn.TxnID]*fault // the last fault of each transaction that has met one
+	mu       sync.Mutex // guards all that follows, and the faults
+	pending  []*fault
+	assigned map[txn.TxnID]*fault // the last fault of each transaction that has met one
 }
 
 // fault is what happens to one commit.
@@ -41,22 +41,22 @@ type fault struct {
 	committed bool
 	then      func()
 
-	// number is that of the last attempt concerned, and missing has its shards of which it is not yet certain what they do.
-	number  uint32
-	missing map[uint32]struct{}
-	over    bool // the transaction's messages pass again
+	// attempt is that of the last attempt concerned, and missing has its shards of which it is not yet certain what they do.
+	attempt   uint32
+	unsettled map[uint32]struct{}
+	finished  bool // the transaction's messages pass again
 }
 
 // NewFaults returns the faults for one program, without any yet. Make the program's clerk with the result of Options.
 func NewFaults(t testing.TB, c *cluster.Cluster) *Faults {
 	t.Helper()
-	f := &Faults{t: t, cluster: c, rival: Clerk(t, c), met: map[txn.TxnID]*fault{}}
+	f := &Faults{t: t, cluster: c, otherClerk: Clerk(t, c), assigned: map[txn.TxnID]*fault{}}
 	t.Cleanup(func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if len(f.waiting) > 0 && !t.Failed() {
+		if len(f.pending) > 0 && !t.Failed() {
 			t.Errorf("clustertest: %d faults were never injected; create the program's clerk with Faults.Options, "+
-				"and note that NextCommitConflicts needs a commit with at least one read", len(f.waiting))
+				"and note that NextCommitConflicts needs a commit with at least one read", len(f.pending))
 		}
 	})
 	return f
@@ -87,56 +87,58 @@ func (f *Faults) NextOutcomeUnknown(committed bool, then func()) {
 func (f *Faults) add(next *fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.waiting = append(f.waiting, next)
+	f.pending = append(f.pending, next)
 }
 
-// meet returns the fault for one shard's part of a commit, or nil. The caller holds the lock.
-func (f *Faults) meet(part *txn.Transaction) *fault {
-	met := f.met[part.ID]
+// faultFor returns the fault for one shard's part of a commit, or nil. The caller holds the lock.
+func (f *Faults) faultFor(part *txn.Transaction) *fault {
+	met := f.assigned[part.ID]
 	switch {
-	case met != nil && part.Number <= met.number:
+	case met != nil && part.Number <= met.attempt:
 		return met
-	case met != nil && !met.over: // the clerk tries again with a new timestamp
-	case len(f.waiting) == 0 || f.waiting[0].conflicts && len(part.Reads)+len(part.Ranges) == 0:
+	case met != nil && !met.finished: // the clerk tries again with a new timestamp
+	case len(f.pending) == 0 || f.pending[0].conflicts && len(part.Reads)+len(part.Ranges) == 0:
 		return nil
 	default:
-		met, f.waiting = f.waiting[0], f.waiting[1:]
+		met, f.pending = f.pending[0], f.pending[1:]
 	}
-	met.number, met.missing = part.Number, map[uint32]struct{}{}
+	met.attempt, met.unsettled = part.Number, map[uint32]struct{}{}
 	for _, shard := range part.Participants {
-		met.missing[uint32(shard)] = struct{}{}
+		met.unsettled[uint32(shard)] = struct{}{}
 	}
-	f.met[part.ID] = met
+	f.assigned[part.ID] = met
 	return met
 }
 
-// certain notes that it is certain what a shard does, and returns what to call then. The caller holds the lock.
-func (m *fault) certain(shard uint32) (then func()) {
-	_, news := m.missing[shard]
-	delete(m.missing, shard)
-	if !news || len(m.missing) > 0 || m.then == nil {
+// settle notes that it is certain what a shard does, and returns what to call then. The caller holds the lock.
+func (m *fault) settle(shard uint32) (then func()) {
+	_, news := m.unsettled[shard]
+	delete(m.unsettled, shard)
+	if !news || len(m.unsettled) > 0 || m.then == nil {
 		return func() {}
 	}
 	return m.then
 }
 
 // passes reports whether a transaction's messages pass. At the end of the test all do, so that the clerk can close.
-func (f *Faults) passes(met *fault) bool { return met == nil || met.over || f.t.Context().Err() != nil }
+func (f *Faults) passes(met *fault) bool {
+	return met == nil || met.finished || f.t.Context().Err() != nil
+}
 
-// conflict commits the other transaction.
-func (f *Faults) conflict(other func(*clerk.Txn) error) {
+// commitOther commits the other transaction.
+func (f *Faults) commitOther(other func(*clerk.Txn) error) {
 	if other == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(f.t.Context(), startTimeout)
 	defer cancel()
-	if err := f.rival.Update(ctx, other); err != nil {
+	if err := f.otherClerk.Update(ctx, other); err != nil {
 		f.t.Errorf("clustertest: the other transaction: %v", err)
 	}
 }
 
-// misread returns the request for a part that has read something else than there is.
-func misread(request *pb.Request, part *txn.Transaction) *pb.Request {
+// withStaleRead returns the request for a part that has read something else than there is.
+func withStaleRead(request *pb.Request, part *txn.Transaction) *pb.Request {
 	changed := *part
 	if len(part.Reads) > 0 {
 		changed.Reads = slices.Clone(part.Reads)
@@ -173,18 +175,18 @@ func (f *Faults) intercept(
 	if err != nil {
 		return nil, err
 	}
-	return &session{ClientStream: stream, faults: f, asked: map[uint64]asked{}}, nil
+	return &session{ClientStream: stream, faults: f, inFlight: map[uint64]inFlightRequest{}}, nil
 }
 
 // session is a stream of the program's clerk.
 type session struct {
 	grpc.ClientStream
-	faults *Faults
-	asked  map[uint64]asked // the requests whose answers may be lost, by id; guarded by the lock of faults
+	faults   *Faults
+	inFlight map[uint64]inFlightRequest // the requests whose answers may be lost, by id; guarded by the lock of faults
 }
 
-type asked struct {
-	met   *fault
+type inFlightRequest struct {
+	fault *fault
 	shard uint32
 }
 
@@ -196,7 +198,7 @@ func (s *session) SendMsg(message any) error {
 	}
 	var left []*pb.Request
 	for _, request := range frame.GetRequests() {
-		if request = s.request(request); request != nil {
+		if request = s.filterRequest(request); request != nil {
 			left = append(left, request)
 		}
 	}
@@ -206,63 +208,63 @@ func (s *session) SendMsg(message any) error {
 	return s.ClientStream.SendMsg(&pb.SessionRequest{Version: frame.GetVersion(), Cluster: frame.GetCluster(), Requests: left})
 }
 
-// request returns what to send for a request, or nil if it is lost.
-func (s *session) request(request *pb.Request) *pb.Request {
+// filterRequest returns what to send for a request, or nil if it is lost.
+func (s *session) filterRequest(request *pb.Request) *pb.Request {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_PrepareTxn:
-		return s.commit(request, body.PrepareTxn.GetTransaction())
+		return s.filterCommit(request, body.PrepareTxn.GetTransaction())
 	case *pb.Request_PrepareNow:
-		return s.commit(request, body.PrepareNow.GetTransaction())
+		return s.filterCommit(request, body.PrepareNow.GetTransaction())
 	case *pb.Request_CommitOnePhase:
-		return s.commit(request, body.CommitOnePhase.GetTransaction())
+		return s.filterCommit(request, body.CommitOnePhase.GetTransaction())
 	case *pb.Request_CommitNow:
-		return s.commit(request, body.CommitNow.GetTransaction())
+		return s.filterCommit(request, body.CommitNow.GetTransaction())
 	case *pb.Request_CommitTxn:
-		return s.about(request, body.CommitTxn.GetAttempt(), false)
+		return s.filterFollowUp(request, body.CommitTxn.GetAttempt(), false)
 	case *pb.Request_AbortTxn:
-		return s.about(request, body.AbortTxn.GetAttempt(), false)
+		return s.filterFollowUp(request, body.AbortTxn.GetAttempt(), false)
 	case *pb.Request_Fence:
-		return s.about(request, body.Fence.GetAttempt(), body.Fence.GetEveryLater())
+		return s.filterFollowUp(request, body.Fence.GetAttempt(), body.Fence.GetEveryLater())
 	default:
 		return request
 	}
 }
 
-// commit is request for one shard's part of a commit.
-func (s *session) commit(request *pb.Request, message *pb.Transaction) *pb.Request {
+// filterCommit is request for one shard's part of a commit.
+func (s *session) filterCommit(request *pb.Request, message *pb.Transaction) *pb.Request {
 	part, err := wire.ParseTransaction(message)
 	if err != nil {
 		return request // the shard says what is wrong
 	}
 	f, then := s.faults, func() {}
 	f.mu.Lock()
-	met := f.meet(part)
+	met := f.faultFor(part)
 	switch {
 	case f.passes(met):
 	case met.conflicts:
-		met.over, met.number = true, math.MaxUint32
-		then, request = func() { f.conflict(met.other) }, misread(request, part)
+		met.finished, met.attempt = true, math.MaxUint32
+		then, request = func() { f.commitOther(met.other) }, withStaleRead(request, part)
 	case met.committed:
-		s.asked[request.GetId()] = asked{met: met, shard: request.GetGroup()}
+		s.inFlight[request.GetId()] = inFlightRequest{fault: met, shard: request.GetGroup()}
 	default:
-		then, request = met.certain(request.GetGroup()), nil
+		then, request = met.settle(request.GetGroup()), nil
 	}
 	f.mu.Unlock()
 	then()
 	return request
 }
 
-// about is request for a message about a commit. Only Outcome fences every later attempt (last).
-func (s *session) about(request *pb.Request, message *pb.Attempt, last bool) *pb.Request {
+// filterFollowUp is request for a message about a commit. Only Outcome fences every later attempt (last).
+func (s *session) filterFollowUp(request *pb.Request, message *pb.Attempt, last bool) *pb.Request {
 	attempt, err := wire.ParseAttempt(message)
 	if err != nil {
 		return request
 	}
 	s.faults.mu.Lock()
 	defer s.faults.mu.Unlock()
-	met := s.faults.met[attempt.ID]
+	met := s.faults.assigned[attempt.ID]
 	if last && met != nil {
-		met.over = true
+		met.finished = true
 	}
 	if !s.faults.passes(met) {
 		return nil
@@ -274,30 +276,30 @@ func (s *session) about(request *pb.Request, message *pb.Attempt, last bool) *pb
 func (s *session) RecvMsg(message any) error {
 	err := s.ClientStream.RecvMsg(message)
 	if frame, responses := message.(*pb.SessionResponse); responses && err == nil {
-		frame.Responses = slices.DeleteFunc(frame.GetResponses(), s.loses)
+		frame.Responses = slices.DeleteFunc(frame.GetResponses(), s.dropsResponse)
 	}
 	return err
 }
 
-// loses reports whether an answer is lost: the consent of a shard to a commit whose outcome shall be unknown. If a shard
+// dropsResponse reports whether an answer is lost: the consent of a shard to a commit whose outcome shall be unknown. If a shard
 // refuses the commit, the fault is for the next one.
-func (s *session) loses(response *pb.Response) bool {
+func (s *session) dropsResponse(response *pb.Response) bool {
 	f, then := s.faults, func() {}
 	defer func() { then() }()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	asked := s.asked[response.GetId()]
-	delete(s.asked, response.GetId())
-	if f.passes(asked.met) || response.GetVerdict() == nil {
+	asked := s.inFlight[response.GetId()]
+	delete(s.inFlight, response.GetId())
+	if f.passes(asked.fault) || response.GetVerdict() == nil {
 		return false
 	}
 	switch response.GetVerdict().GetStatus() {
 	case pb.Status_STATUS_PREPARED, pb.Status_STATUS_COMMITTED:
-		then = asked.met.certain(asked.shard)
+		then = asked.fault.settle(asked.shard)
 		return true
 	default:
-		asked.met.over = true
-		f.waiting = slices.Insert(f.waiting, 0, &fault{committed: true, then: asked.met.then})
+		asked.fault.finished = true
+		f.pending = slices.Insert(f.pending, 0, &fault{committed: true, then: asked.fault.then})
 		return false
 	}
 }

@@ -112,7 +112,7 @@ func force(t *testing.T, paths []string, durability string) {
 }
 
 // planForce plans until no file is open elsewhere: while another test starts a process, that has for a moment what is open in this one.
-func planForce(t *testing.T, paths []string) (plan *cluster.Forcing) {
+func planForce(t *testing.T, paths []string) (plan *cluster.ForcePlan) {
 	t.Helper()
 	require.NoError(t, operator.Poll(within(t), func() (err error) {
 		plan, err = cluster.PlanForce(paths)
@@ -208,9 +208,9 @@ func replace(t *testing.T, c *process.Cluster, layout *cluster.Layout, leaver pr
 	require.NoError(t, err)
 	newcomer, err := c.Adopt(joined.Node)
 	require.NoError(t, err)
-	var changed operator.Changed
+	var changed operator.ChangeResult
 	require.NoError(t, operator.Poll(within(t), func() (err error) { // it takes a moment until the node listens
-		changing := operator.Changing{Add: []string{address}, Remove: []uint32{leaver.Replica}}
+		changing := operator.Change{Add: []string{address}, Remove: []uint32{leaver.Replica}}
 		changed, err = operator.ChangeMembers(t.Context(), c.Groups()[leaver.Group], changing, operator.ChangeOptions{})
 		return err
 	}))

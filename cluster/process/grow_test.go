@@ -95,7 +95,7 @@ func (r *room) add(t *testing.T, node process.Node) process.Node {
 // change changes the members of a group.
 func (r *room) change(t *testing.T, group uint32, add, remove []process.Node) error {
 	t.Helper()
-	changing := operator.Changing{Return: true}
+	changing := operator.Change{AllowSameID: true}
 	for _, node := range add {
 		changing.Add = append(changing.Add, r.Address(node))
 	}

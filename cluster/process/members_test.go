@@ -39,9 +39,9 @@ func TestNodesJoinAndLeave(t *testing.T) {
 		require.Len(t, c.Nodes(group), 3, "it is not a member yet")
 		require.Equal(t, address, c.Address(newcomer))
 
-		var changed operator.Changed
+		var changed operator.ChangeResult
 		require.NoError(t, operator.Poll(within(t), func() (err error) { // it takes a moment until the node listens
-			changing := operator.Changing{Add: []string{address}, Remove: []uint32{1}}
+			changing := operator.Change{Add: []string{address}, Remove: []uint32{1}}
 			changed, err = operator.ChangeMembers(t.Context(), c.Groups()[group], changing, operator.ChangeOptions{})
 			return err
 		}))

@@ -166,12 +166,12 @@ func (c *Cluster) Nodes(group uint32) []Node {
 
 // Survey returns the status of every replica.
 func (c *Cluster) Survey(ctx context.Context) []cluster.Replica {
-	return operator.Ask(ctx, c.Groups(), c.options.Dial...)
+	return operator.Survey(ctx, c.Groups(), c.options.Dial...)
 }
 
 // SurveyStates is Survey with the hash of every replica's state.
 func (c *Cluster) SurveyStates(ctx context.Context) []cluster.Replica {
-	return operator.AskStates(ctx, c.Groups(), c.options.Dial...)
+	return operator.SurveyStates(ctx, c.Groups(), c.options.Dial...)
 }
 
 // AwaitWhole waits until all replicas of every group serve and have caught up. If a process has ended unexpectedly,
@@ -183,7 +183,7 @@ func (c *Cluster) AwaitWhole(ctx context.Context) error {
 				return operator.Final{Err: err}
 			}
 		}
-		if assessment := operator.Assess(c.Survey(ctx)); assessment.Health != operator.Whole {
+		if assessment := operator.Assess(c.Survey(ctx)); assessment.Health != operator.Healthy {
 			return errors.New(assessment.Sentence)
 		}
 		return nil

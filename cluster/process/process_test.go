@@ -98,7 +98,7 @@ func TestProcesses(t *testing.T) { testProcesses(t, cluster.BackendVR, "wal", "w
 func testProcesses(t *testing.T, backend, log, kept string) {
 	t.Parallel()
 	c, layout := startOn(t, backend, "sync", log, 1)
-	for _, r := range operator.Ask(within(t), layout.Groups()) {
+	for _, r := range operator.Survey(within(t), layout.Groups()) {
 		require.Equal(t, []string{backend, kept}, []string{r.Backend, r.Log})
 	}
 	connected, err := clerk.Dial(within(t), clerk.Options{Coordinators: c.Coordinators()})
@@ -130,7 +130,7 @@ func testProcesses(t *testing.T, backend, log, kept string) {
 	require.NoError(t, c.Close(), "a stopped process dies too")
 	require.ErrorIs(t, c.Kill(process.Node{Group: 1, Replica: 2}), process.ErrNotRunning)
 	require.ErrorIs(t, c.Kill(process.Node{Group: 7, Replica: 2}), process.ErrNotRunning)
-	for _, r := range operator.Ask(within(t), layout.Groups()) {
+	for _, r := range operator.Survey(within(t), layout.Groups()) {
 		require.NotEmpty(t, r.Error)
 	}
 }

@@ -142,7 +142,7 @@ func rewrite(t *testing.T, c *process.Cluster, layout *cluster.Layout, dial []gr
 		}
 		require.NoError(t, c.Terminate(within(t), first))
 		require.NoError(t, c.Restart(first))
-		require.NoError(t, operator.AwaitWhole(within(t), c.Groups(), dial...))
+		require.NoError(t, operator.AwaitHealthy(within(t), c.Groups(), dial...))
 		during.advances(t)
 	}
 }

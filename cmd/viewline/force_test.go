@@ -84,7 +84,7 @@ func TestForceCommand(t *testing.T) {
 	require.Zero(t, forced())
 
 	var output struct {
-		Plan    cluster.Forcing `json:"plan"`
+		Plan    cluster.ForcePlan `json:"plan"`
 		Changed bool            `json:"changed"`
 	}
 	got = force(append(directories, "--accept-loss", "-o", "json")...)

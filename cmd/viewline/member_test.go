@@ -96,7 +96,7 @@ func joinByCommand(t *testing.T, c *cluster.Cluster) (address string) {
 	got = execute(t, "", line...)
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.Contains(t, got.out, "already exists; nothing was changed")
-	var done cluster.Joined
+	var done cluster.JoinResult
 	got = execute(t, "", append(line, "-o", "json")...)
 	require.NoError(t, json.Unmarshal([]byte(got.out), &done))
 	require.Equal(t, []any{uint32(4), false, false}, []any{done.Replica, done.Changed, done.Member})

@@ -70,7 +70,7 @@ func TestReplicasInOneProcess(t *testing.T) {
 	t.Setenv("VIEWLINE_COORDINATORS", first)
 	startCommand(t, commandIn(t, got.out)...)
 	stop := startCommand(t, "shardserver", "--config", file("shard-2-1"))
-	require.NoError(t, operator.AwaitWhole(t.Context(), layout.Groups()))
+	require.NoError(t, operator.AwaitHealthy(t.Context(), layout.Groups()))
 	for _, oid := range []string{"a", "b", "c"} {
 		require.Equal(t, result{}, execute(t, "", "put", oid, "1"))
 	}
@@ -146,7 +146,7 @@ func TestRangePlacement(t *testing.T) {
 	startCommand(t, "coordinator", "--config", file("coordinator-1"))
 	startCommand(t, "shardserver", "--config", file("shard-1-1"))
 	startCommand(t, "shardserver", "--config", file("shard-2-1"))
-	require.NoError(t, operator.AwaitWhole(t.Context(), layout.Groups()))
+	require.NoError(t, operator.AwaitHealthy(t.Context(), layout.Groups()))
 	for oid, where := range map[string]string{
 		"Lea": "Lea is in slot 0 (keys below M), which shard 1 serves", "Max": "Max is in slot 1 (keys from M), which shard 2 serves",
 		"Zoe": "Zoe is pinned to slot 0, which shard 1 serves",

@@ -76,7 +76,7 @@ func TestUserListAndStatusShowTheAdministratorsOfTheNodes(t *testing.T) {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(file, []byte(strings.Replace(string(text), `["admin"]`, `["ops", "admin"]`, 1)), 0o600))
-		require.NoError(t, errors.Join(c.Kill(1, 1), c.Restart(1, 1), c.AwaitWhole(t.Context())))
+		require.NoError(t, errors.Join(c.Kill(1, 1), c.Restart(1, 1), c.AwaitHealthy(t.Context())))
 		t.Setenv("VIEWLINE_COORDINATORS", c.Endpoints()[0])
 		t.Setenv("VIEWLINE_IDENTITY", c.Identity())
 		shard := c.Groups()[1].Members[0].Address

@@ -26,7 +26,7 @@ func testTransferCommand(t *testing.T) {
 			require.Contains(t, got.out, fmt.Sprintf("replica %d is the primary of view ", replica))
 		}
 	}
-	var done operator.Transferred
+	var done operator.TransferResult
 	got := execute(t, "", "transfer", "1", "0", "-o", "json")
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	require.NoError(t, json.Unmarshal([]byte(got.out), &done))

@@ -21,7 +21,7 @@ func TestUpgradeCommand(t *testing.T) { synctest.Test(t, testUpgradeCommand) }
 func testUpgradeCommand(t *testing.T) {
 	directory := t.TempDir() // as left by an interrupted init of an older release
 	require.NoError(t, os.WriteFile(filepath.Join(directory, "cluster-id"), []byte("01"+strings.Repeat("0", 30)+"\n"), 0o600))
-	require.NoError(t, datadir.FormatDirectory(filepath.Join(directory, "shard-1-1", "data"), datadir.Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1}))
+	require.NoError(t, datadir.Create(filepath.Join(directory, "shard-1-1", "data"), datadir.Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1}))
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 2, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 
@@ -32,14 +32,14 @@ func testUpgradeCommand(t *testing.T) {
 	require.Equal(t, cli.ExitUnavailable, got.code)
 	require.Empty(t, got.out)
 	require.Contains(t, got.err, "replica 1 of shard 2 at "+c.Groups()[2].Members[0].Address+" is unreachable\n  nothing was changed")
-	var done operator.Upgraded
+	var done operator.UpgradeResult
 	got = execute(t, "", "upgrade", "-o", "json")
 	require.Equal(t, cli.ExitUnavailable, got.code)
 	require.NoError(t, json.Unmarshal([]byte(got.out), &done))
-	require.Len(t, done.Hindrances, 1)
+	require.Len(t, done.Blockers, 1)
 
 	require.NoError(t, c.Restart(2, 1))
-	require.NoError(t, c.AwaitWhole(t.Context()))
+	require.NoError(t, c.AwaitHealthy(t.Context()))
 	require.Equal(t, result{out: "shard 1 has format 4 now\nshard 2 has format 4 now\n"}, execute(t, "", "upgrade"))
 	require.Equal(t, result{out: "nothing to do: all shards have format 4, the newest that their nodes support\n"}, execute(t, "", "upgrade"))
 	require.NotContains(t, execute(t, "", "status").out, "format")

@@ -24,7 +24,7 @@ func TestUserCommands(t *testing.T) { synctest.Test(t, testUserCommands) }
 func testUserCommands(t *testing.T) {
 	directory := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(directory, "cluster-id"), []byte("01"+strings.Repeat("0", 30)+"\n"), 0o600))
-	require.NoError(t, datadir.FormatDirectory(filepath.Join(directory, "coordinator-1", "data"), datadir.Identity{Cluster: [16]byte{1}, Replica: 1, Incarnation: 1}))
+	require.NoError(t, datadir.Create(filepath.Join(directory, "coordinator-1", "data"), datadir.Identity{Cluster: [16]byte{1}, Replica: 1, Incarnation: 1}))
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1})
 	t.Setenv("VIEWLINE_COORDINATORS", strings.Join(c.Endpoints(), ","))
 	user := func(words ...string) result { return execute(t, "", append([]string{"user"}, words...)...) }

@@ -145,20 +145,20 @@ func (a *app) showIdentity(directory string) error {
 		if len(identity.Addresses) > 0 {
 			result["addresses"] = identity.Addresses
 		}
-		if !identity.Ends.IsZero() {
-			result["ends"] = identity.Ends.UTC().Format(time.RFC3339)
+		if !identity.Expires.IsZero() {
+			result["ends"] = identity.Expires.UTC().Format(time.RFC3339)
 		}
-		if identity.EndsWithCA {
+		if identity.ExpiresWithCA {
 			result["ends_with_ca"] = true
 		}
 		return a.WriteJSON(result)
 	}
-	if identity.Ends.IsZero() {
+	if identity.Expires.IsZero() {
 		_, err = fmt.Fprintf(a.Out, "%s has CA certificates and no tls.crt, which is enough for a client with a token\n", directory)
 		return err
 	}
-	expiry := identity.Ends.UTC().Format(time.DateOnly)
-	if identity.EndsWithCA {
+	expiry := identity.Expires.UTC().Format(time.DateOnly)
+	if identity.ExpiresWithCA {
 		expiry += ", when its CA expires"
 	}
 	_, err = fmt.Fprintf(a.Out, "%s: %v of cluster %s, valid until %s\n", directory, identity.Names, identity.Cluster, expiry)

@@ -40,7 +40,7 @@ type hotRow struct {
 	Waits    float64 `json:"waits_per_second"`
 }
 
-func (a *app) writeHot(keys []operator.HotObject, missing []operator.Unseen) error {
+func (a *app) writeHot(keys []operator.HotObject, missing []operator.ShardError) error {
 	if a.Output == "json" {
 		entries := make([]hotRow, len(keys))
 		for i, o := range keys {

@@ -89,7 +89,7 @@ func memberRows(found *operator.Members) []memberRow {
 	for i, member := range found.Members {
 		r := found.Replicas[i]
 		rows[i] = memberRow{found.Group, found.Epoch, member, r.Role, r.Status, r.Op, r.Lag}
-		incarnation, responded := found.Lives[member.Replica]
+		incarnation, responded := found.Incarnations[member.Replica]
 		switch {
 		case r.Error != "":
 			rows[i].Status = "no answer"
@@ -121,7 +121,7 @@ func (a *app) writeMembers(members []memberRow) error {
 
 // memberChangeCommand returns a subcommand that changes a group's membership. read parses the change from the
 // arguments.
-func (a *app) memberChangeCommand(use, short string, args cobra.PositionalArgs, read func([]string) (operator.Changing, error)) *cobra.Command {
+func (a *app) memberChangeCommand(use, short string, args cobra.PositionalArgs, read func([]string) (operator.Change, error)) *cobra.Command {
 	var group string
 	var dryRun bool
 	command := &cobra.Command{
@@ -144,23 +144,23 @@ func (a *app) memberChangeCommand(use, short string, args cobra.PositionalArgs, 
 
 func (a *app) memberAddCommand() *cobra.Command {
 	return a.memberChangeCommand("add --group GROUP ADDRESS...", "Add the replicas at these addresses to a group", cobra.MinimumNArgs(1),
-		func(arguments []string) (operator.Changing, error) {
-			return operator.Changing{Add: arguments}, checkAddresses(arguments)
+		func(arguments []string) (operator.Change, error) {
+			return operator.Change{Add: arguments}, checkAddresses(arguments)
 		})
 }
 
 func (a *app) memberRemoveCommand() *cobra.Command {
 	return a.memberChangeCommand("remove --group GROUP REPLICA...", "Remove replicas from a group", cobra.MinimumNArgs(1),
-		func(arguments []string) (operator.Changing, error) {
+		func(arguments []string) (operator.Change, error) {
 			replicas, err := parseReplicas(arguments)
-			return operator.Changing{Remove: replicas}, err
+			return operator.Change{Remove: replicas}, err
 		})
 }
 
 func (a *app) memberReplaceCommand() *cobra.Command {
 	return a.memberChangeCommand("replace --group GROUP REPLICA ADDRESS [REPLICA ADDRESS]...",
 		"Replace a replica with a new one, or with itself after a disk or address change", requirePairs,
-		func(arguments []string) (operator.Changing, error) {
+		func(arguments []string) (operator.Change, error) {
 			var names, addresses []string
 			for pair := range slices.Chunk(arguments, 2) {
 				names, addresses = append(names, pair[0]), append(addresses, pair[1])
@@ -169,7 +169,7 @@ func (a *app) memberReplaceCommand() *cobra.Command {
 			if err == nil {
 				err = checkAddresses(addresses)
 			}
-			return operator.Changing{Add: addresses, Remove: replicas, Return: true}, err
+			return operator.Change{Add: addresses, Remove: replicas, AllowSameID: true}, err
 		})
 }
 
@@ -207,7 +207,7 @@ func parseReplicas(arguments []string) ([]uint32, error) {
 	return replicas, nil
 }
 
-func (a *app) changeMembers(ctx context.Context, name string, change operator.Changing, dryRun bool) (err error) {
+func (a *app) changeMembers(ctx context.Context, name string, change operator.Change, dryRun bool) (err error) {
 	defer func() {
 		if !errors.Is(err, operator.ErrChangeUnknown) {
 			err = cli.Interrupted(ctx, err, "nothing was changed")
@@ -258,7 +258,7 @@ func describeWait(report []operator.ReplicaReport, reason error) string {
 	return "waiting: " + strings.Join(parts, ", ")
 }
 
-func (a *app) writeChanged(result *operator.Changed, refusal error) error {
+func (a *app) writeChanged(result *operator.ChangeResult, refusal error) error {
 	if a.Output == "json" {
 		return a.WriteJSON(result)
 	}
@@ -285,7 +285,7 @@ func (a *app) writeChanged(result *operator.Changed, refusal error) error {
 }
 
 // writeDryRun prints the result of a dry run.
-func (a *app) writeDryRun(result *operator.Changed, refusal error) error {
+func (a *app) writeDryRun(result *operator.ChangeResult, refusal error) error {
 	rows := make([][]any, len(result.Report))
 	for i, r := range result.Report {
 		part := "stays"

@@ -18,8 +18,8 @@ func TestMemberList(t *testing.T) {
 		return operator.EpochMember{Replica: replica, Address: fmt.Sprint("h:", replica), Incarnation: incarnation}
 	}
 	found := operator.Members{
-		Membership: operator.Membership{Group: 2, Epoch: 5, Members: []operator.EpochMember{member(1, 1), member(2, 7), member(3, 1), member(6, 9)}},
-		Lives:      map[uint32]uint64{1: 1, 2: 1, 6: 9},
+		Membership:   operator.Membership{Group: 2, Epoch: 5, Members: []operator.EpochMember{member(1, 1), member(2, 7), member(3, 1), member(6, 9)}},
+		Incarnations: map[uint32]uint64{1: 1, 2: 1, 6: 9},
 		Replicas: []operator.Replica{
 			{Role: "primary", Status: "normal", Serving: true, Op: 10},
 			{Role: "backup", Status: "left", Op: 3, Lag: 7},
@@ -41,7 +41,7 @@ func TestMembershipChangeOutput(t *testing.T) {
 	a, out := &app{&cli.App{Output: "table"}}, &strings.Builder{}
 	a.Out = out
 	members := []operator.EpochMember{{Replica: 1}, {Replica: 4}}
-	require.NoError(t, a.writeChanged(&operator.Changed{Epoch: 3, Members: members, Primary: 4, Left: []uint32{2}, Silent: []uint32{3}}, nil))
+	require.NoError(t, a.writeChanged(&operator.ChangeResult{Epoch: 3, Members: members, Primary: 4, Left: []uint32{2}, Silent: []uint32{3}}, nil))
 	require.Equal(t, `epoch 3 of coordinator has started with members 1, 4; replica 4 is serving
 replica 2 has left: you can stop its node and delete its directory
 replica 3 is unreachable and no longer needed: you can delete its directory
@@ -52,7 +52,7 @@ replica 3 is unreachable and no longer needed: you can delete its directory
 		{EpochMember: operator.EpochMember{Replica: 2, Address: "h:2"}, Was: true},
 		{EpochMember: operator.EpochMember{Replica: 4, Address: "h:4"}, Will: true, Heard: true, Lag: 9},
 	}
-	require.NoError(t, a.writeChanged(&operator.Changed{DryRun: true, Epoch: 3, Report: report}, operator.ErrNotChanged))
+	require.NoError(t, a.writeChanged(&operator.ChangeResult{DryRun: true, Epoch: 3, Report: report}, operator.ErrNotChanged))
 	require.Equal(t, `REPLICA  ADDRESS  PART    HEARD  OP  LAG  READY
       1  h:1      stays   yes     9    0  yes
       2  h:2      leaves  no      0    0  no

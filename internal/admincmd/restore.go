@@ -90,7 +90,7 @@ func (a *app) restore(ctx context.Context, store backup.Store, at txn.Timestamp)
 	if err != nil {
 		return err
 	}
-	pending, err := operator.Restoring(operator.Ask(bounded, groups, a.DialOptions...))
+	pending, err := operator.Restoring(operator.Survey(bounded, groups, a.DialOptions...))
 	if err != nil {
 		return err
 	}

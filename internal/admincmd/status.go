@@ -35,7 +35,7 @@ is not serving.`,
 			if err != nil {
 				return err
 			}
-			replicas := operator.Ask(ctx, groups, a.DialOptions...)
+			replicas := operator.Survey(ctx, groups, a.DialOptions...)
 			assessment := operator.Assess(replicas)
 			if err := a.writeStatus(replicas, assessment, placement); err != nil {
 				return err
@@ -79,7 +79,7 @@ func (a *app) writeStatus(replicas []operator.Replica, assessment operator.Asses
 		return err
 	}
 	text := assessment.Sentence
-	for _, line := range []string{operator.Leaders(operator.Machines(replicas)), operator.Crowded(replicas), operator.History(replicas), operator.HeldBack(replicas), operator.Memory(replicas), operator.Certificates(replicas, time.Now()), operator.Upgradable(assessment.Groups), operator.Differing(replicas), operator.Foreign(replicas), operator.DifferentSettings(replicas), operator.BeingRestored(replicas)} {
+	for _, line := range []string{operator.PrimariesNote(operator.Machines(replicas)), operator.SessionLimitWarning(replicas), operator.HistoryNote(replicas), operator.RetainedVersionsWarning(replicas), operator.MemoryWarning(replicas), operator.CertificatesWarning(replicas, time.Now()), operator.UpgradeNote(assessment.Groups), operator.DivergenceWarning(replicas), operator.ForeignClusterWarning(replicas), operator.SettingsWarning(replicas), operator.RestoreNote(replicas)} {
 		if line != "" {
 			text = line + "\n" + text
 		}

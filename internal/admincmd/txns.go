@@ -38,7 +38,7 @@ The exit code is 2 if a shard cannot be queried. The other shards are still list
 	}
 }
 
-func missingShardsError(missing []operator.Unseen) error {
+func missingShardsError(missing []operator.ShardError) error {
 	if len(missing) == 0 {
 		return nil
 	}
@@ -46,7 +46,7 @@ func missingShardsError(missing []operator.Unseen) error {
 	for i, shard := range missing {
 		reasons[i] = fmt.Sprintf("shard %d: %s", shard.Shard, shard.Why)
 	}
-	if !slices.ContainsFunc(missing, func(shard operator.Unseen) bool { return !shard.Denied }) {
+	if !slices.ContainsFunc(missing, func(shard operator.ShardError) bool { return !shard.Denied }) {
 		return fmt.Errorf("%w%s", operator.ErrDenied, strings.TrimPrefix(missing[0].Why, operator.ErrDenied.Error())) // all shards give the same reason
 	}
 	return fmt.Errorf("%w: %s", errShardsMissing, strings.Join(reasons, "; "))
@@ -64,7 +64,7 @@ type txnRow struct {
 	WaitsFor     []uint32      `json:"waits_for"`
 }
 
-func (a *app) writeTxns(txns []operator.UndecidedTxn, more []operator.More, missing []operator.Unseen) error {
+func (a *app) writeTxns(txns []operator.UndecidedTxn, more []operator.OmittedTxns, missing []operator.ShardError) error {
 	if a.Output == "json" {
 		entries := make([]txnRow, len(txns))
 		for i, t := range txns {
@@ -107,7 +107,7 @@ func joinShards(shards []uint32) string {
 }
 
 // writeEmpty prints the text for an empty result, unless a shard is missing from it.
-func (a *app) writeEmpty(text string, missing []operator.Unseen) error {
+func (a *app) writeEmpty(text string, missing []operator.ShardError) error {
 	if len(missing) > 0 {
 		return nil
 	}

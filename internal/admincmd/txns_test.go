@@ -30,7 +30,7 @@ func TestWriteTxns(t *testing.T) {
 		{ID: "0b-1-2.1@100", Attempt: 1, Age: 3 * time.Millisecond, Shard: 2, Participants: []uint32{1, 2}, OIDs: []string{}, WaitsFor: []uint32{}},
 	}
 	table, text := renderBoth(t, func(a *app) error {
-		return a.writeTxns(txns, []operator.More{{Shard: 1, Count: 17}}, []operator.Unseen{{Shard: 3, Why: "because"}})
+		return a.writeTxns(txns, []operator.OmittedTxns{{Shard: 1, Count: 17}}, []operator.ShardError{{Shard: 3, Why: "because"}})
 	})
 	require.Equal(t, `ID            ATTEMPT  AGE     SHARD  PARTICIPANTS  WRITES  OBJECTS                  WAITS FOR
 0a-7-1.2@99         2  1m1.5s      1  1,2,3              5  alice "b c" "d\xfe\x1b"  shard 2,3
@@ -48,13 +48,13 @@ and 17 more at shard 1
 	}`, text)
 	table, _ = renderBoth(t, func(a *app) error { return a.writeTxns(nil, nil, nil) })
 	require.Equal(t, "no undecided transactions\n", table)
-	table, _ = renderBoth(t, func(a *app) error { return a.writeTxns(nil, nil, []operator.Unseen{{}}) })
+	table, _ = renderBoth(t, func(a *app) error { return a.writeTxns(nil, nil, []operator.ShardError{{}}) })
 	require.Empty(t, table, "the missing shard may have some")
 }
 
 func TestWriteHot(t *testing.T) {
 	table, text := renderBoth(t, func(a *app) error {
-		return a.writeHot([]operator.HotObject{{OID: "counter", Shard: 2, Refusals: 12.34, Waits: 1000}, {OID: "\xfe", Shard: 1, Waits: 0.04}}, []operator.Unseen{})
+		return a.writeHot([]operator.HotObject{{OID: "counter", Shard: 2, Refusals: 12.34, Waits: 1000}, {OID: "\xfe", Shard: 1, Waits: 0.04}}, []operator.ShardError{})
 	})
 	require.Equal(t, `OID      SHARD  REFUSALS/S  WAITS/S
 counter      2        12.3   1000.0
@@ -69,10 +69,10 @@ counter      2        12.3   1000.0
 }
 
 func TestDeniedOnAllShardsIsNotReportedAsUnavailable(t *testing.T) {
-	denied, silent := operator.Unseen{Shard: 1, Why: "denied", Denied: true}, operator.Unseen{Shard: 2, Why: "no answer"}
+	denied, silent := operator.ShardError{Shard: 1, Why: "denied", Denied: true}, operator.ShardError{Shard: 2, Why: "no answer"}
 	require.NoError(t, missingShardsError(nil))
-	require.ErrorIs(t, missingShardsError([]operator.Unseen{denied, denied}), operator.ErrDenied)
-	require.ErrorIs(t, missingShardsError([]operator.Unseen{denied, silent}), errShardsMissing)
+	require.ErrorIs(t, missingShardsError([]operator.ShardError{denied, denied}), operator.ErrDenied)
+	require.ErrorIs(t, missingShardsError([]operator.ShardError{denied, silent}), errShardsMissing)
 }
 
 func TestReportsPrintKeysInTextForm(t *testing.T) {

@@ -59,11 +59,11 @@ func describeUpgrade(group operator.GroupFormat, reason error) string {
 
 // writeUpgraded prints the formats that changed, or would change in a dry run. The caller's error reports what blocked
 // the rest.
-func (a *app) writeUpgraded(result *operator.Upgraded) error {
+func (a *app) writeUpgraded(result *operator.UpgradeResult) error {
 	if a.Output == "json" {
 		return a.WriteJSON(result)
 	}
-	text, unblocked := "", len(result.Hindrances) == 0
+	text, unblocked := "", len(result.Blockers) == 0
 	for _, group := range result.Groups {
 		switch {
 		case group.Format > group.Before:

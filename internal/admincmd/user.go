@@ -338,7 +338,7 @@ func (a *app) writeAdministrators(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	nodes := operator.SettingValues(operator.Ask(ctx, groups, a.DialOptions...), operator.SettingAdministrators)
+	nodes := operator.SettingValues(operator.Survey(ctx, groups, a.DialOptions...), operator.SettingAdministrators)
 	text := ""
 	for _, names := range slices.Sorted(maps.Keys(nodes)) {
 		if names != "" {

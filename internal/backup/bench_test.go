@@ -93,7 +93,7 @@ func viewline(b *testing.B, binary string, coordinators []string, arguments ...s
 // cpuSeconds returns the CPU time that the nodes, the callers and the commands have used.
 func cpuSeconds(b *testing.B, c *process.Cluster) (seconds float64) {
 	b.Helper()
-	for _, replica := range operator.OfProcesses(c.Survey(b.Context())) {
+	for _, replica := range operator.OnePerProcess(c.Survey(b.Context())) {
 		require.Empty(b, replica.Error)
 		seconds += replica.CPUSeconds
 	}

@@ -216,7 +216,7 @@ func testMark(t *testing.T, c restoreTarget) {
 	shard := other.ShardOf(account(0))
 	require.NoError(t, c.Kill(shard, 1))
 	require.NoError(t, c.Restart(shard, 1))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	refused()
 	may, err := operator.Restoring(c.Survey(within(t)))
 	require.NoError(t, err)

@@ -25,7 +25,7 @@ func limitMemory(t *testing.T, c *cluster.Cluster, directory, limit string) {
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(path, fmt.Appendf(nil, "memory = %q\n%s", limit, text), 0o600))
-	require.NoError(t, errors.Join(c.Kill(1, 1), c.Restart(1, 1), c.AwaitWhole(within(t))))
+	require.NoError(t, errors.Join(c.Kill(1, 1), c.Restart(1, 1), c.AwaitHealthy(within(t))))
 }
 
 func limitedTarget(t *testing.T, limit string) restoreTarget {

@@ -233,7 +233,7 @@ func testHistoryBegins(t *testing.T, into restoreTarget, saved txn.Timestamp) {
 			}
 		}
 	}
-	require.NoError(t, into.AwaitWhole(within(t)))
+	require.NoError(t, into.AwaitHealthy(within(t)))
 	check("after a restart")
 }
 

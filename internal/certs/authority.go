@@ -26,8 +26,8 @@ import (
 const (
 	authorityYears = 10
 	leafYears      = 1
-	// early is how long before now a certificate begins, for machines whose clocks are behind.
-	early = time.Hour
+	// backdate is how long before now a certificate begins, for machines whose clocks are behind.
+	backdate = time.Hour
 )
 
 // ErrExists means that there is a certificate already, and it was not asked to replace it.
@@ -38,9 +38,9 @@ type Authority struct {
 	// Cluster is the id of the cluster for which the authority was made; empty: it does not say.
 	Cluster string
 
-	own  *x509.Certificate
-	key  crypto.Signer
-	file []byte // the content of ca.crt
+	certificate *x509.Certificate
+	key         crypto.Signer
+	bundle      []byte // the content of ca.crt
 }
 
 // NewAuthority makes an authority for a cluster.
@@ -59,11 +59,11 @@ func NewAuthority(cluster string) (*Authority, error) {
 	template.IsCA, template.MaxPathLenZero = true, true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature
 	template.URIs = []*url.URL{{Scheme: scheme, Host: cluster, Path: "/authority"}}
-	a := &Authority{Cluster: cluster, own: template, key: key}
-	if a.own, err = a.sign(template, key.Public()); err != nil {
+	a := &Authority{Cluster: cluster, certificate: template, key: key}
+	if a.certificate, err = a.sign(template, key.Public()); err != nil {
 		return nil, err
 	}
-	a.file = encode("CERTIFICATE", a.own.Raw)
+	a.bundle = encode("CERTIFICATE", a.certificate.Raw)
 	return a, nil
 }
 
@@ -72,36 +72,36 @@ func ReadAuthority(directory string) (*Authority, error) {
 	certificates, key := filepath.Join(directory, AuthoritiesFile), filepath.Join(directory, AuthorityKeyFile)
 	a := &Authority{}
 	var err error
-	if a.file, err = readFile(certificates); err != nil {
+	if a.bundle, err = readFile(certificates); err != nil {
 		return nil, err
 	}
 	secret, err := readFile(key)
 	switch {
 	case err != nil:
 		return nil, err
-	case a.file == nil:
-		return nil, wrong(certificates, "no such file; a CA directory contains ca.crt and ca.key")
+	case a.bundle == nil:
+		return nil, fileErrorf(certificates, "no such file; a CA directory contains ca.crt and ca.key")
 	case secret == nil:
-		return nil, wrong(key, "no such file; signing requires the CA's private key")
+		return nil, fileErrorf(key, "no such file; signing requires the CA's private key")
 	}
 	if a.key, err = parseKey(key, secret); err != nil {
 		return nil, err
 	}
-	found, err := parseCertificates(certificates, a.file)
+	found, err := parseCertificates(certificates, a.bundle)
 	if err != nil {
 		return nil, err
 	}
-	at := slices.IndexFunc(found, func(c *x509.Certificate) bool { return belongs(a.key, c) })
+	at := slices.IndexFunc(found, func(c *x509.Certificate) bool { return keyMatches(a.key, c) })
 	if at < 0 {
-		return nil, wrong(key, "the key matches no certificate in %s", AuthoritiesFile)
+		return nil, fileErrorf(key, "the key matches no certificate in %s", AuthoritiesFile)
 	}
-	if a.own = found[at]; !a.own.IsCA {
-		return nil, wrong(certificates, "the certificate that matches the key is not a CA")
+	if a.certificate = found[at]; !a.certificate.IsCA {
+		return nil, fileErrorf(certificates, "the certificate that matches the key is not a CA")
 	}
-	if err := inForce(a.own, time.Now()); err != nil {
+	if err := checkValidityPeriod(a.certificate, time.Now()); err != nil {
 		return nil, &FileError{File: certificates, Cause: err}
 	}
-	for _, uri := range a.own.URIs {
+	for _, uri := range a.certificate.URIs {
 		if uri.Scheme == scheme && checkCluster(uri.Host) == nil {
 			a.Cluster = uri.Host
 		}
@@ -128,7 +128,7 @@ func (a *Authority) Write(directory string) error {
 	if err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
-	err = errors.Join(writeFile(filepath.Join(whole, AuthorityKeyFile), secret), writeFile(filepath.Join(whole, AuthoritiesFile), a.file))
+	err = errors.Join(writeFile(filepath.Join(whole, AuthorityKeyFile), secret), writeFile(filepath.Join(whole, AuthoritiesFile), a.bundle))
 	if err == nil {
 		_ = os.Remove(directory) // if it is empty; otherwise the next step fails
 		err = fsutil.Rename(whole, directory)
@@ -157,7 +157,7 @@ func (a *Authority) Issue(directory string, names Names, renew bool) error {
 	if err := checkOwner(certificate, there, names); err != nil {
 		return err
 	}
-	if err := a.shareAuthorities(filepath.Join(directory, AuthoritiesFile)); err != nil {
+	if err := a.ensureTrusted(filepath.Join(directory, AuthoritiesFile)); err != nil {
 		return err
 	}
 	old, _ := parseCertificates(certificate, there) // a missing or damaged file has none
@@ -166,10 +166,12 @@ func (a *Authority) Issue(directory string, names Names, renew bool) error {
 		return err
 	}
 	// A first certificate may be for a key that its owner has made. A renewal keeps only a key that this CA has certified.
-	if key == nil || renew && !slices.ContainsFunc(old, func(c *x509.Certificate) bool { return belongs(key, c) && c.CheckSignatureFrom(a.own) == nil }) {
+	if key == nil || renew && !slices.ContainsFunc(old, func(c *x509.Certificate) bool {
+		return keyMatches(key, c) && c.CheckSignatureFrom(a.certificate) == nil
+	}) {
 		return a.issueWithNewKey(directory, names, old)
 	}
-	signed, err := a.leaf(names, key.Public())
+	signed, err := a.signLeaf(names, key.Public())
 	if err != nil {
 		return err
 	}
@@ -196,11 +198,11 @@ func (a *Authority) issueWithNewKey(directory string, names Names, old []*x509.C
 	if err != nil {
 		return err
 	}
-	signed, err := a.leaf(names, key.Public())
+	signed, err := a.signLeaf(names, key.Public())
 	if err != nil {
 		return err
 	}
-	for _, write := range keyChange(old, signed, secret) {
+	for _, write := range keyRotationWrites(old, signed, secret) {
 		if err := writeFile(filepath.Join(directory, write.name), write.data); err != nil {
 			return err
 		}
@@ -213,8 +215,8 @@ type fileWrite struct {
 	data []byte
 }
 
-// keyChange returns the writes of issueWithNewKey, in order.
-func keyChange(old []*x509.Certificate, certificate, key []byte) (writes []fileWrite) {
+// keyRotationWrites returns the writes of issueWithNewKey, in order.
+func keyRotationWrites(old []*x509.Certificate, certificate, key []byte) (writes []fileWrite) {
 	if len(old) > 0 {
 		both := bytes.Clone(certificate)
 		for _, c := range old {
@@ -225,8 +227,8 @@ func keyChange(old []*x509.Certificate, certificate, key []byte) (writes []fileW
 	return append(writes, fileWrite{KeyFile, key}, fileWrite{CertificateFile, certificate})
 }
 
-// leaf returns the certificate of a node or a user, in PEM.
-func (a *Authority) leaf(names Names, public crypto.PublicKey) ([]byte, error) {
+// signLeaf returns the certificate of a node or a user, in PEM.
+func (a *Authority) signLeaf(names Names, public crypto.PublicKey) ([]byte, error) {
 	template, err := newTemplate(names.String(), leafYears)
 	if err != nil {
 		return nil, err
@@ -237,8 +239,8 @@ func (a *Authority) leaf(names Names, public crypto.PublicKey) ([]byte, error) {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 		addHosts(template, names.Addresses)
 	}
-	if template.NotAfter.After(a.own.NotAfter) {
-		template.NotAfter = a.own.NotAfter
+	if template.NotAfter.After(a.certificate.NotAfter) {
+		template.NotAfter = a.certificate.NotAfter
 	}
 	signed, err := a.sign(template, public)
 	if err != nil {
@@ -255,32 +257,32 @@ func checkOwner(path string, there []byte, names Names) error {
 		return nil //nolint:nilerr // it is replaced because it is damaged
 	}
 	if was, err := namesOf(found[0]); err == nil && was.User != names.User {
-		return wrong(path, "the certificate belongs to %v: choose another directory for %v", was, names)
+		return fileErrorf(path, "the certificate belongs to %v: choose another directory for %v", was, names)
 	}
 	return nil
 }
 
-// shareAuthorities writes ca.crt if there is none, or looks whether the one that is there has this authority.
-func (a *Authority) shareAuthorities(path string) error {
+// ensureTrusted writes ca.crt if there is none, or looks whether the one that is there has this authority.
+func (a *Authority) ensureTrusted(path string) error {
 	there, err := readFile(path)
 	if err != nil {
 		return err
 	}
 	if there == nil {
-		return writeFile(path, a.file)
+		return writeFile(path, a.bundle)
 	}
 	trusted, err := parseCertificates(path, there)
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(trusted, a.own.Equal) {
-		return wrong(path, "the signing CA is missing from this file: add it first, here and for all other nodes and users")
+	if !slices.ContainsFunc(trusted, a.certificate.Equal) {
+		return fileErrorf(path, "the signing CA is missing from this file: add it first, here and for all other nodes and users")
 	}
 	return nil
 }
 
 func (a *Authority) sign(template *x509.Certificate, public crypto.PublicKey) (*x509.Certificate, error) {
-	data, err := x509.CreateCertificate(rand.Reader, template, a.own, public, a.key)
+	data, err := x509.CreateCertificate(rand.Reader, template, a.certificate, public, a.key)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrName, err) // everything else in it is ours
 	}
@@ -301,7 +303,7 @@ func newTemplate(name string, years int) (*x509.Certificate, error) {
 	}
 	now := time.Now()
 	return &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-early), NotAfter: now.AddDate(years, 0, 0),
+		SerialNumber: serial, Subject: pkix.Name{CommonName: name}, NotBefore: now.Add(-backdate), NotAfter: now.AddDate(years, 0, 0),
 		BasicConstraintsValid: true,
 	}, nil
 }

@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// plainFor is how long a client that prefers TLS speaks plaintext to an address where TLS was not understood.
-	plainFor = 3 * time.Second
-	// plainMax bounds the addresses that are remembered for that.
-	plainMax = 8192
+	// plaintextFallback is how long a client that prefers TLS speaks plaintext to an address where TLS was not understood.
+	plaintextFallback = 3 * time.Second
+	// plaintextAddressesMax bounds the addresses that are remembered for that.
+	plaintextAddressesMax = 8192
 )
 
 // ErrPeer means that the other end of a connection has no valid certificate for its address.
@@ -48,13 +48,13 @@ type client struct {
 	source  *Source
 	options ClientOptions
 
-	mu    sync.Mutex           // guards plain
-	plain map[string]time.Time // until when an address is spoken to in plaintext
+	mu             sync.Mutex           // guards plain
+	plaintextUntil map[string]time.Time // until when an address is spoken to in plaintext
 }
 
 // Client returns the credentials of a gRPC client. They may be used for any number of connections and addresses.
 func (s *Source) Client(options ClientOptions) credentials.TransportCredentials {
-	return &client{source: s, options: options, plain: map[string]time.Time{}}
+	return &client{source: s, options: options, plaintextUntil: map[string]time.Time{}}
 }
 
 // DialNodes returns the option for a node's connections to the other nodes of its cluster.
@@ -64,7 +64,7 @@ func (s *Source) DialNodes(cluster [16]byte, prefer bool) grpc.DialOption {
 
 // ClientHandshake ends with its context. It closes the connection if it fails.
 func (c *client) ClientHandshake(ctx context.Context, address string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if c.options.Prefer && c.isPlain(address) {
+	if c.options.Prefer && c.usesPlaintext(address) {
 		return raw, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, access.Identity{}, nil}, nil
 	}
 	connection := tls.Client(raw, c.source.Identity().clientConfig(address, &c.options, protocol))
@@ -76,25 +76,25 @@ func (c *client) ClientHandshake(ctx context.Context, address string, raw net.Co
 		return connection, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, access.Identity{Kind: access.Node}, nil}, nil
 	}
 	if plaintext := (tls.RecordHeaderError{}); errors.As(err, &plaintext) {
-		c.setPlain(address)
+		c.fallBackToPlaintext(address)
 		err = fmt.Errorf("%w: %s does not use TLS", ErrPeer, address)
 	}
 	return nil, nil, errors.Join(err, connection.Close())
 }
 
-func (c *client) isPlain(address string) bool {
+func (c *client) usesPlaintext(address string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return time.Now().Before(c.plain[address])
+	return time.Now().Before(c.plaintextUntil[address])
 }
 
-func (c *client) setPlain(address string) {
+func (c *client) fallBackToPlaintext(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.plain) >= plainMax {
-		clear(c.plain) // the next attempt at each finds out again
+	if len(c.plaintextUntil) >= plaintextAddressesMax {
+		clear(c.plaintextUntil) // the next attempt at each finds out again
 	}
-	c.plain[address] = time.Now().Add(plainFor)
+	c.plaintextUntil[address] = time.Now().Add(plaintextFallback)
 }
 
 // clientConfig checks a server's certificate by itself, because the standard check would want its host as a name.
@@ -133,7 +133,7 @@ func (i *Identity) checkServer(chain []*x509.Certificate, address, host string, 
 		return fmt.Errorf("%w: %s presents the certificate of user %s", ErrPeer, address, names.User)
 	case cluster != "" && names.Cluster != cluster:
 		return fmt.Errorf("%w: %s belongs to cluster %s, not %s", ErrPeer, address, names.Cluster, cluster)
-	case names.For(address), !options.Exact && chain[0].VerifyHostname(host) == nil:
+	case names.HasAddress(address), !options.Exact && chain[0].VerifyHostname(host) == nil:
 		return nil
 	}
 	return fmt.Errorf("%w: %s presents the certificate of %v", ErrPeer, address, names)
@@ -141,7 +141,7 @@ func (i *Identity) checkServer(chain []*x509.Certificate, address, host string, 
 
 // ServerHandshake is for servers.
 func (c *client) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errEnd
+	return nil, nil, errWrongSide
 }
 
 // Info describes the credentials to gRPC.
@@ -153,4 +153,4 @@ func (c *client) Info() credentials.ProtocolInfo {
 func (c *client) Clone() credentials.TransportCredentials { return c }
 
 // OverrideServerName is not needed: a name is an address.
-func (c *client) OverrideServerName(string) error { return errEnd }
+func (c *client) OverrideServerName(string) error { return errWrongSide }

@@ -41,7 +41,7 @@ func (e *FileError) Error() string { return fmt.Sprintf("certs: %s: %v", e.File,
 // Unwrap returns the cause.
 func (e *FileError) Unwrap() error { return e.Cause }
 
-func wrong(file, format string, arguments ...any) error {
+func fileErrorf(file, format string, arguments ...any) error {
 	return &FileError{File: file, Cause: fmt.Errorf(format, arguments...)}
 }
 
@@ -60,7 +60,7 @@ func readFile(path string) ([]byte, error) {
 		return nil, &FileError{File: path, Cause: withoutPath(err)}
 	}
 	if len(data) > fileBytesMax {
-		return nil, wrong(path, "the file is larger than %d bytes", fileBytesMax)
+		return nil, fileErrorf(path, "the file is larger than %d bytes", fileBytesMax)
 	}
 	if data == nil {
 		data = []byte{} // it is there
@@ -76,8 +76,8 @@ func withoutPath(err error) error {
 	return err
 }
 
-// plain removes a byte-order mark, and returns UTF-16, which some editors write, as UTF-8.
-func plain(data []byte) []byte {
+// toUTF8 removes a byte-order mark, and returns UTF-16, which some editors write, as UTF-8.
+func toUTF8(data []byte) []byte {
 	big := bytes.HasPrefix(data, []byte{0xfe, 0xff})
 	if !big && !bytes.HasPrefix(data, []byte{0xff, 0xfe}) {
 		return bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))
@@ -93,11 +93,11 @@ func plain(data []byte) []byte {
 	return []byte(string(utf16.Decode(units)))
 }
 
-// blocks returns the PEM blocks of a file, or an error that says what the file is instead.
-func blocks(path string, data []byte) ([]*pem.Block, error) {
+// pemBlocks returns the PEM blocks of a file, or an error that says what the file is instead.
+func pemBlocks(path string, data []byte) ([]*pem.Block, error) {
 	var found []*pem.Block
 	// `cat` joins two blocks on one line if the first file has no final newline.
-	for rest := bytes.ReplaceAll(plain(data), []byte("----------BEGIN"), []byte("-----\n-----BEGIN")); ; {
+	for rest := bytes.ReplaceAll(toUTF8(data), []byte("----------BEGIN"), []byte("-----\n-----BEGIN")); ; {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
 			break
@@ -109,24 +109,24 @@ func blocks(path string, data []byte) ([]*pem.Block, error) {
 	case len(found) > 0:
 		return found, nil
 	case len(bytes.TrimSpace(data)) == 0:
-		return nil, wrong(path, "the file is empty")
+		return nil, fileErrorf(path, "the file is empty")
 	case bytes.Contains(data, []byte("-----BEGIN")):
-		return nil, wrong(path, "the file is damaged: it has no complete block from -----BEGIN to -----END")
+		return nil, fileErrorf(path, "the file is damaged: it has no complete block from -----BEGIN to -----END")
 	case isPKCS12(data):
-		return nil, wrong(path, "the file is PKCS#12, not PEM; to convert it: openssl pkcs12 -in %s -nodes -out ALL.pem", name)
+		return nil, fileErrorf(path, "the file is PKCS#12, not PEM; to convert it: openssl pkcs12 -in %s -nodes -out ALL.pem", name)
 	case data[0] == 0x30 && strings.HasSuffix(name, ".key"):
-		return nil, wrong(path, "the file is DER, not PEM; to convert it: openssl pkey -inform der -in %s -out KEY.pem", name)
+		return nil, fileErrorf(path, "the file is DER, not PEM; to convert it: openssl pkey -inform der -in %s -out KEY.pem", name)
 	case data[0] == 0x30:
-		return nil, wrong(path, "the file is DER, not PEM; to convert it: openssl x509 -inform der -in %s -out CERTIFICATE.pem", name)
+		return nil, fileErrorf(path, "the file is DER, not PEM; to convert it: openssl x509 -inform der -in %s -out CERTIFICATE.pem", name)
 	}
-	return nil, wrong(path, "the file is not PEM: no line starts with -----BEGIN")
+	return nil, fileErrorf(path, "the file is not PEM: no line starts with -----BEGIN")
 }
 
-// skippedBlocks returns an error if a file has damaged PEM blocks beside usable ones. The decoder skips them silently.
-func skippedBlocks(path string, data []byte) error {
-	found, _ := blocks(path, data)
-	if begun := bytes.Count(plain(data), []byte("-----BEGIN")); begun > len(found) {
-		return wrong(path, "%d of its %d PEM blocks are damaged, and are ignored", begun-len(found), begun)
+// checkSkippedBlocks returns an error if a file has damaged PEM blocks beside usable ones. The decoder skips them silently.
+func checkSkippedBlocks(path string, data []byte) error {
+	found, _ := pemBlocks(path, data)
+	if begun := bytes.Count(toUTF8(data), []byte("-----BEGIN")); begun > len(found) {
+		return fileErrorf(path, "%d of its %d PEM blocks are damaged, and are ignored", begun-len(found), begun)
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func isPKCS12(data []byte) bool {
 
 // parseCertificates returns the certificates of a file; there is at least one.
 func parseCertificates(path string, data []byte) ([]*x509.Certificate, error) {
-	found, err := blocks(path, data)
+	found, err := pemBlocks(path, data)
 	if err != nil {
 		return nil, err
 	}
@@ -156,23 +156,23 @@ func parseCertificates(path string, data []byte) ([]*x509.Certificate, error) {
 		}
 		certificate, err := x509.ParseCertificate(block.Bytes)
 		if err != nil && block.Type == "TRUSTED CERTIFICATE" {
-			return nil, wrong(path, "the file contains a TRUSTED CERTIFICATE, whose OpenSSL trust settings are not supported; "+
+			return nil, fileErrorf(path, "the file contains a TRUSTED CERTIFICATE, whose OpenSSL trust settings are not supported; "+
 				"to convert each such certificate: openssl x509 -in %s -out CERTIFICATE.pem", filepath.Base(path))
 		}
 		if err != nil {
-			return nil, wrong(path, "a certificate is damaged: %w", err)
+			return nil, fileErrorf(path, "a certificate is damaged: %w", err)
 		}
 		certificates = append(certificates, certificate)
 	}
 	if len(certificates) == 0 {
-		return nil, wrong(path, "expected a certificate, found %s", strings.ToLower(found[0].Type))
+		return nil, fileErrorf(path, "expected a certificate, found %s", strings.ToLower(found[0].Type))
 	}
 	return certificates, nil
 }
 
 // parseKey returns the private key of a file.
 func parseKey(path string, data []byte) (crypto.Signer, error) {
-	found, err := blocks(path, data)
+	found, err := pemBlocks(path, data)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func parseKey(path string, data []byte) (crypto.Signer, error) {
 		var key any
 		switch {
 		case block.Type == "ENCRYPTED PRIVATE KEY", strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED"):
-			return nil, wrong(path, "the key is encrypted with a password; to decrypt it: openssl pkey -in %s -out KEY.pem", filepath.Base(path))
+			return nil, fileErrorf(path, "the key is encrypted with a password; to decrypt it: openssl pkey -in %s -out KEY.pem", filepath.Base(path))
 		case block.Type == "PRIVATE KEY":
 			key, err = x509.ParsePKCS8PrivateKey(block.Bytes)
 		case block.Type == "EC PRIVATE KEY":
@@ -191,14 +191,14 @@ func parseKey(path string, data []byte) (crypto.Signer, error) {
 			continue
 		}
 		if err != nil {
-			return nil, wrong(path, "the key is damaged: %w", err)
+			return nil, fileErrorf(path, "the key is damaged: %w", err)
 		}
 		if signer, ok := key.(crypto.Signer); ok {
 			return signer, nil
 		}
-		return nil, wrong(path, "key type %T is not supported by TLS", key)
+		return nil, fileErrorf(path, "key type %T is not supported by TLS", key)
 	}
-	return nil, wrong(path, "expected a private key, found %s", strings.ToLower(found[0].Type))
+	return nil, fileErrorf(path, "expected a private key, found %s", strings.ToLower(found[0].Type))
 }
 
 // publicKey is what the public keys of all kinds have in common.
@@ -206,7 +206,7 @@ type publicKey interface {
 	Equal(other crypto.PublicKey) bool
 }
 
-func belongs(key crypto.Signer, certificate *x509.Certificate) bool {
+func keyMatches(key crypto.Signer, certificate *x509.Certificate) bool {
 	public, ok := key.Public().(publicKey)
 	return ok && public.Equal(certificate.PublicKey)
 }

@@ -92,13 +92,13 @@ func TestServerJudgesItsCallers(t *testing.T) {
 	server := serve(t, listener, grpc.Creds(node.Server(ServerOptions{Cluster: idOf(t, ours)})))
 	// The strangers trust this server, so that it is the one to refuse.
 	trusting := func(directory string) *Source {
-		require.NoError(t, os.WriteFile(filepath.Join(directory, AuthoritiesFile), append(bytes.Clone(a.file), b.file...), 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(directory, AuthoritiesFile), append(bytes.Clone(a.bundle), b.bundle...), 0o600))
 		return open(t, directory)
 	}
 	alone := t.TempDir()
 	expired := open(t, issue(t, a, Names{User: "ann"}))
 	old, err := a.sign(&x509.Certificate{
-		SerialNumber: a.own.SerialNumber, URIs: Names{Cluster: ours, User: "ann"}.uris(), NotBefore: date(2000), NotAfter: date(2001),
+		SerialNumber: a.certificate.SerialNumber, URIs: Names{Cluster: ours, User: "ann"}.uris(), NotBefore: date(2000), NotAfter: date(2001),
 	}, expired.current.certificate.Leaf.PublicKey)
 	require.NoError(t, err)
 	expired.current.certificate.Certificate[0] = old.Raw
@@ -134,7 +134,7 @@ func TestAuthorityOfSeveralClusters(t *testing.T) {
 	a := newAuthority(t, ours)
 	directory := t.TempDir()
 	require.NoError(t, a.Issue(directory, Names{Cluster: theirs, User: "ann"}, false))
-	who, _ := open(t, issue(t, a, Names{Addresses: []string{"x:1"}})).Identity().judge([]*x509.Certificate{open(t, directory).current.certificate.Leaf}, idOf(t, ours))
+	who, _ := open(t, issue(t, a, Names{Addresses: []string{"x:1"}})).Identity().authenticate([]*x509.Certificate{open(t, directory).current.certificate.Leaf}, idOf(t, ours))
 	require.Equal(t, access.Stranger, who.Kind)
 	require.Contains(t, who.Refusal, "is for cluster "+theirs)
 }
@@ -200,7 +200,7 @@ func TestNewFilesAreUsedWhenTheyAreWhole(t *testing.T) {
 	source, err := Open(directory, slog.New(slog.NewTextHandler(&log, nil)))
 	require.NoError(t, err)
 	look := func() *Identity {
-		source.looked = time.Time{}
+		source.checkedAt = time.Time{}
 		return source.Identity()
 	}
 	first := source.Identity()
@@ -229,7 +229,7 @@ func TestTheCertificateOfAnotherNodeIsNotTaken(t *testing.T) {
 		for _, name := range []string{CertificateFile, KeyFile} {
 			require.NoError(t, os.WriteFile(filepath.Join(directory, name), content(t, from, name), 0o600))
 		}
-		source.looked = time.Time{}
+		source.checkedAt = time.Time{}
 		return source.Identity().Addresses
 	}
 	require.Equal(t, []string{"a:1"}, take(other))
@@ -253,7 +253,7 @@ func TestAUsersConnectionEndsWithItsCertificate(t *testing.T) {
 				if err == nil {
 					_, err = connection.Write([]byte("1"))
 				}
-				time.Sleep(time.Until(client.Identity().Ends.Add(time.Second)))
+				time.Sleep(time.Until(client.Identity().Expires.Add(time.Second)))
 				if err == nil {
 					_, _ = connection.Write([]byte("2"))
 				}

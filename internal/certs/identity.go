@@ -20,15 +20,15 @@ type Identity struct {
 	Warning error
 
 	certificate *tls.Certificate // nil: there is none
-	authorities *x509.CertPool
+	roots       *x509.CertPool
 }
 
 // Validity says how long a certificate can be used. It is zero if there is none.
 type Validity struct {
-	// Ends is the earliest expiry of the certificate and the CAs above it.
-	Ends time.Time
+	// Expires is the earliest expiry of the certificate and the CAs above it.
+	Expires time.Time
 	// EndsWithCA: a CA expires then, so renewing the certificate alone does not help.
-	EndsWithCA bool
+	ExpiresWithCA bool
 	// Lifetime is the validity period of the certificate, or that of the expiring CA if it is longer.
 	Lifetime time.Duration
 }
@@ -37,13 +37,13 @@ type Validity struct {
 func validityOf(chains [][]*x509.Certificate) (best Validity) {
 	lifetime := func(c *x509.Certificate) time.Duration { return c.NotAfter.Sub(c.NotBefore) }
 	for _, chain := range chains {
-		v := Validity{Ends: chain[0].NotAfter, Lifetime: lifetime(chain[0])}
+		v := Validity{Expires: chain[0].NotAfter, Lifetime: lifetime(chain[0])}
 		for _, ca := range chain[1:] {
-			if !ca.NotAfter.After(v.Ends) {
-				v = Validity{Ends: ca.NotAfter, EndsWithCA: true, Lifetime: max(lifetime(chain[0]), lifetime(ca))}
+			if !ca.NotAfter.After(v.Expires) {
+				v = Validity{Expires: ca.NotAfter, ExpiresWithCA: true, Lifetime: max(lifetime(chain[0]), lifetime(ca))}
 			}
 		}
-		if v.Ends.After(best.Ends) {
+		if v.Expires.After(best.Expires) {
 			best = v
 		}
 	}
@@ -52,7 +52,7 @@ func validityOf(chains [][]*x509.Certificate) (best Validity) {
 
 // Remedy says how to get an identity that lasts longer.
 func (v Validity) Remedy() string {
-	if v.EndsWithCA {
+	if v.ExpiresWithCA {
 		return "the CA is what expires: replace it (docs/SECURITY.md)"
 	}
 	return "renew it with: viewline cert ... --renew"
@@ -64,17 +64,17 @@ var (
 	ErrNotYetValid = errors.New("the certificate is not valid yet")
 )
 
-func inForce(certificate *x509.Certificate, now time.Time) error {
+func checkValidityPeriod(certificate *x509.Certificate, now time.Time) error {
 	switch { // with the time here, because others read it too, and either clock may be wrong
 	case now.After(certificate.NotAfter):
-		return fmt.Errorf("%w (valid until %s; the local time is %s)", ErrExpired, moment(certificate.NotAfter), moment(now))
+		return fmt.Errorf("%w (valid until %s; the local time is %s)", ErrExpired, formatTime(certificate.NotAfter), formatTime(now))
 	case now.Before(certificate.NotBefore):
-		return fmt.Errorf("%w (valid from %s; the local time is %s)", ErrNotYetValid, moment(certificate.NotBefore), moment(now))
+		return fmt.Errorf("%w (valid from %s; the local time is %s)", ErrNotYetValid, formatTime(certificate.NotBefore), formatTime(now))
 	}
 	return nil
 }
 
-func moment(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
 
 // Read reads an identity directory. Errors are *FileError.
 func Read(directory string) (*Identity, error) {
@@ -85,38 +85,38 @@ func Read(directory string) (*Identity, error) {
 	return parse(directory, files, time.Now())
 }
 
-// files are the contents of an identity directory: ca.crt, tls.crt and tls.key. nil: there is no such file.
-type files [3][]byte
+// identityFiles are the contents of an identity directory: ca.crt, tls.crt and tls.key. nil: there is no such file.
+type identityFiles [3][]byte
 
-func readFiles(directory string) (read files, err error) {
+func readFiles(directory string) (read identityFiles, err error) {
 	for i, name := range []string{AuthoritiesFile, CertificateFile, KeyFile} {
 		if read[i], err = readFile(filepath.Join(directory, name)); err != nil {
-			return files{}, err
+			return identityFiles{}, err
 		}
 	}
 	return read, nil
 }
 
-func parse(directory string, read files, now time.Time) (*Identity, error) {
+func parse(directory string, read identityFiles, now time.Time) (*Identity, error) {
 	authoritiesPath, certificatePath, keyPath := filepath.Join(directory, AuthoritiesFile), filepath.Join(directory, CertificateFile), filepath.Join(directory, KeyFile)
 	switch {
 	case read[0] == nil:
-		return nil, wrong(authoritiesPath, "no such file; an identity directory contains ca.crt, tls.crt and tls.key")
+		return nil, fileErrorf(authoritiesPath, "no such file; an identity directory contains ca.crt, tls.crt and tls.key")
 	case read[1] == nil && read[2] != nil:
-		return nil, wrong(certificatePath, "no such file, although tls.key exists")
+		return nil, fileErrorf(certificatePath, "no such file, although tls.key exists")
 	case read[1] != nil && read[2] == nil:
-		return nil, wrong(keyPath, "no such file; a certificate requires its private key")
+		return nil, fileErrorf(keyPath, "no such file; a certificate requires its private key")
 	}
 	authorities, err := parseCertificates(authoritiesPath, read[0])
 	if err != nil {
 		return nil, err
 	}
-	i := &Identity{authorities: x509.NewCertPool(), Warning: skippedBlocks(authoritiesPath, read[0])}
+	i := &Identity{roots: x509.NewCertPool(), Warning: checkSkippedBlocks(authoritiesPath, read[0])}
 	for _, authority := range authorities {
 		if !authority.IsCA {
-			return nil, wrong(authoritiesPath, "%q is not a CA", authority.Subject)
+			return nil, fileErrorf(authoritiesPath, "%q is not a CA", authority.Subject)
 		}
-		i.authorities.AddCert(authority)
+		i.roots.AddCert(authority)
 	}
 	if read[1] == nil {
 		return i, nil
@@ -129,12 +129,12 @@ func parse(directory string, read files, now time.Time) (*Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return belongs(key, c) })
+	own := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return keyMatches(key, c) })
 	if own < 0 {
-		return nil, wrong(keyPath, "the key does not match the certificate in %s", CertificateFile)
+		return nil, fileErrorf(keyPath, "the key does not match the certificate in %s", CertificateFile)
 	}
 	chain[0], chain[own] = chain[own], chain[0] // the order of the others does not matter to those who verify them
-	if err := i.own(chain, now); err != nil {
+	if err := i.verifyOwn(chain, now); err != nil {
 		return nil, &FileError{File: certificatePath, Cause: err}
 	}
 	i.certificate = &tls.Certificate{PrivateKey: key, Leaf: chain[0]}
@@ -150,13 +150,13 @@ func (s *Source) CheckNode(cluster [16]byte, address string) error {
 	i, file := s.Identity(), filepath.Join(s.directory, CertificateFile)
 	switch id := hex.EncodeToString(cluster[:]); {
 	case i.certificate == nil:
-		return wrong(file, "no such file; a node needs a certificate")
+		return fileErrorf(file, "no such file; a node needs a certificate")
 	case i.User != "":
-		return wrong(file, "the certificate belongs to user %s; a node needs a node certificate", i.User)
+		return fileErrorf(file, "the certificate belongs to user %s; a node needs a node certificate", i.User)
 	case i.Cluster != id:
-		return wrong(file, "the certificate is for cluster %s, but this node belongs to cluster %s", i.Cluster, id)
-	case !i.For(address):
-		return wrongNode(s.directory, i, address)
+		return fileErrorf(file, "the certificate is for cluster %s, but this node belongs to cluster %s", i.Cluster, id)
+	case !i.HasAddress(address):
+		return wrongNodeError(s.directory, i, address)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -164,12 +164,12 @@ func (s *Source) CheckNode(cluster [16]byte, address string) error {
 	return nil
 }
 
-func wrongNode(directory string, found *Identity, address string) error {
-	return wrong(filepath.Join(directory, CertificateFile), "the certificate belongs to %v, but this node's address is %s", found.Names, address)
+func wrongNodeError(directory string, found *Identity, address string) error {
+	return fileErrorf(filepath.Join(directory, CertificateFile), "the certificate belongs to %v, but this node's address is %s", found.Names, address)
 }
 
-// own checks the certificate as others will, and takes its names.
-func (i *Identity) own(chain []*x509.Certificate, now time.Time) (err error) {
+// verifyOwn checks the certificate as others will, and takes its names.
+func (i *Identity) verifyOwn(chain []*x509.Certificate, now time.Time) (err error) {
 	if i.Names, i.Validity, err = i.verify(chain, x509.ExtKeyUsageClientAuth, now); err != nil {
 		return err
 	}
@@ -182,14 +182,14 @@ func (i *Identity) own(chain []*x509.Certificate, now time.Time) (err error) {
 // verify checks a chain of certificates, the first of which is that of its owner, and returns whose it is. Whoever shows a
 // certificate has to know why it does not count, so the likely causes come first.
 func (i *Identity) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (Names, Validity, error) {
-	if err := inForce(chain[0], now); err != nil {
+	if err := checkValidityPeriod(chain[0], now); err != nil {
 		return Names{}, Validity{}, err
 	}
 	names, err := namesOf(chain[0])
 	if err != nil {
 		return Names{}, Validity{}, err
 	}
-	options := x509.VerifyOptions{Roots: i.authorities, Intermediates: x509.NewCertPool(), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}}
+	options := x509.VerifyOptions{Roots: i.roots, Intermediates: x509.NewCertPool(), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}}
 	for _, between := range chain[1:] {
 		options.Intermediates.AddCert(between)
 	}
@@ -202,7 +202,7 @@ func (i *Identity) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now
 	case errors.As(err, &unknown):
 		return Names{}, Validity{}, fmt.Errorf("the certificate of %v, cluster %s, was not signed by a CA in %s", names, names.Cluster, AuthoritiesFile)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return Names{}, Validity{}, fmt.Errorf("the CA %q: %w", invalid.Cert.Subject, inForce(invalid.Cert, now))
+		return Names{}, Validity{}, fmt.Errorf("the CA %q: %w", invalid.Cert.Subject, checkValidityPeriod(invalid.Cert, now))
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
 		return Names{}, Validity{}, fmt.Errorf("the certificate of %v has the wrong extended key usage: a user needs clientAuth, a node clientAuth and serverAuth", names)
 	default:

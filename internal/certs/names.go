@@ -67,8 +67,8 @@ func (n Names) String() string {
 	return "node " + strings.Join(n.Addresses, ", ")
 }
 
-// For reports whether they are those of a node that is reached at an address.
-func (n Names) For(address string) bool {
+// HasAddress reports whether they are those of a node that is reached at an address.
+func (n Names) HasAddress(address string) bool {
 	return slices.ContainsFunc(n.Addresses, func(own string) bool { return strings.EqualFold(own, address) })
 }
 

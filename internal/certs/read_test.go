@@ -42,7 +42,7 @@ func TestReadsWhatItWrote(t *testing.T) {
 	user, err := Read(issue(t, a, Names{User: "ann@example.org"}))
 	require.NoError(t, err)
 	require.Equal(t, Names{Cluster: ours, User: "ann@example.org"}, user.Names)
-	require.WithinDuration(t, time.Now().AddDate(1, 0, 0), user.Ends, time.Minute)
+	require.WithinDuration(t, time.Now().AddDate(1, 0, 0), user.Expires, time.Minute)
 
 	addresses := []string{"db-1.example.org:7001", "[::1]:7001", "10.0.0.1:7001"}
 	directory := issue(t, a, Names{Addresses: addresses})
@@ -67,7 +67,7 @@ func TestAuthorityIsNeverReplaced(t *testing.T) {
 	read, err := ReadAuthority(directory)
 	require.NoError(t, err)
 	require.Equal(t, ours, read.Cluster)
-	require.True(t, read.own.Equal(a.own))
+	require.True(t, read.certificate.Equal(a.certificate))
 }
 
 func TestRenewingKeepsTheKey(t *testing.T) {
@@ -118,7 +118,7 @@ func TestBadFilesSayWhatIsWrong(t *testing.T) {
 		{"byte-order mark", CertificateFile, func(d []byte) []byte { return append([]byte("\xef\xbb\xbf"), d...) }, ""},
 		{"line ends of Windows", KeyFile, func(d []byte) []byte { return bytes.ReplaceAll(d, []byte("\n"), []byte("\r\n")) }, ""},
 		{"UTF-16", AuthoritiesFile, utf16le, ""},
-		{"wrong order", CertificateFile, func(d []byte) []byte { return append(bytes.Clone(a.file), d...) }, ""},
+		{"wrong order", CertificateFile, func(d []byte) []byte { return append(bytes.Clone(a.bundle), d...) }, ""},
 		{"text around it", CertificateFile, func(d []byte) []byte { return append([]byte("subject: ann\n"), d...) }, ""},
 		{"no authority", AuthoritiesFile, nil, "ca.crt: no such file"},
 		{"no key", KeyFile, nil, "tls.key: no such file; a certificate requires its private key"},
@@ -132,7 +132,7 @@ func TestBadFilesSayWhatIsWrong(t *testing.T) {
 		{"exchanged", CertificateFile, set(content(t, other, KeyFile)), "tls.crt: expected a certificate, found private key"},
 		{"cut short", CertificateFile, func(d []byte) []byte { return d[:len(d)/2] }, "tls.crt: the file is damaged"},
 		{"no PEM", CertificateFile, set([]byte("hello")), "tls.crt: the file is not PEM"},
-		{"another authority", AuthoritiesFile, set(newAuthority(t, theirs).file), "not signed by a CA in ca.crt"},
+		{"another authority", AuthoritiesFile, set(newAuthority(t, theirs).bundle), "not signed by a CA in ca.crt"},
 		{"no authority but a user", AuthoritiesFile, set(content(t, other, CertificateFile)), "is not a CA"},
 		{"larger than any", AuthoritiesFile, set(make([]byte, fileBytesMax+1)), "ca.crt: the file is larger than"},
 	} {
@@ -160,13 +160,13 @@ func TestNamesAndTimesOfACertificate(t *testing.T) {
 	a := newAuthority(t, ours)
 	node, user := Names{Cluster: ours, Addresses: []string{"a:1"}}, Names{Cluster: ours, User: "ann"}
 	for want, change := range map[string]func(*x509.Certificate){
-		"has no URI name":        func(c *x509.Certificate) { c.URIs = nil },
+		"has no URI name":                 func(c *x509.Certificate) { c.URIs = nil },
 		"cannot be for a node and a user": func(c *x509.Certificate) { c.URIs = append(node.uris(), user.uris()...) },
 		"is for two users":                func(c *x509.Certificate) { c.URIs = append(user.uris(), Names{Cluster: ours, User: "bob"}.uris()...) },
 		"is for two clusters":             func(c *x509.Certificate) { c.URIs = append(user.uris(), Names{Cluster: theirs, User: "ann"}.uris()...) },
 		"the certificate has expired (valid until 2001-01-01 00:00 UTC; the local time is ": func(c *x509.Certificate) { c.NotBefore, c.NotAfter = date(2000), date(2001) },
-		"not valid yet (valid from 2998-01-01 00:00 UTC; the local time is ":       func(c *x509.Certificate) { c.NotBefore, c.NotAfter = date(2998), date(2999) },
-		"wrong extended key usage":                  func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning} },
+		"not valid yet (valid from 2998-01-01 00:00 UTC; the local time is ":                func(c *x509.Certificate) { c.NotBefore, c.NotAfter = date(2998), date(2999) },
+		"wrong extended key usage":               func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning} },
 		"is not 32 hexadecimal digits":           func(c *x509.Certificate) { c.URIs = Names{Cluster: "ab", User: "ann"}.uris() },
 		"need viewline://CLUSTER/node/HOST:PORT": func(c *x509.Certificate) { c.URIs = user.uris(); c.URIs[0].Path = "/admin/ann" },
 	} {
@@ -193,7 +193,7 @@ func special(t *testing.T, a *Authority, change func(*x509.Certificate)) string 
 	secret, err := encodeKey(key)
 	require.NoError(t, err)
 	directory := t.TempDir()
-	for name, data := range map[string][]byte{AuthoritiesFile: a.file, CertificateFile: encode("CERTIFICATE", signed.Raw), KeyFile: secret} {
+	for name, data := range map[string][]byte{AuthoritiesFile: a.bundle, CertificateFile: encode("CERTIFICATE", signed.Raw), KeyFile: secret} {
 		require.NoError(t, os.WriteFile(filepath.Join(directory, name), data, 0o600))
 	}
 	return directory
@@ -229,7 +229,7 @@ func FuzzRead(f *testing.F) {
 	f.Add(whole[0], whole[1], whole[2])
 	f.Add(utf16le(whole[0]), whole[1][:50], []byte{0x30, 0x82})
 	f.Fuzz(func(t *testing.T, authorities, certificate, key []byte) {
-		identity, err := parse(directory, files{authorities, certificate, key}, time.Now())
+		identity, err := parse(directory, identityFiles{authorities, certificate, key}, time.Now())
 		if err != nil {
 			var file *FileError
 			require.ErrorAs(t, err, &file)

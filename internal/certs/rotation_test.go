@@ -34,12 +34,12 @@ func TestANewCANeverCertifiesAnOldKey(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			directory := issue(t, old, names)
 			leaked := content(t, directory, KeyFile)
-			overwrite(t, directory, AuthoritiesFile, old.file, next.file)
+			overwrite(t, directory, AuthoritiesFile, old.bundle, next.bundle)
 			prepare(t, directory)
 			require.NoError(t, next.Issue(directory, names, true))
 			require.NotEqual(t, leaked, content(t, directory, KeyFile))
 
-			overwrite(t, directory, AuthoritiesFile, next.file)
+			overwrite(t, directory, AuthoritiesFile, next.bundle)
 			identity, err := Read(directory)
 			require.NoError(t, err)
 			require.Len(t, identity.certificate.Certificate, 1)
@@ -59,9 +59,9 @@ func TestAFirstCertificateIsForTheOwnersKey(t *testing.T) {
 func TestTheDirectoryIsUsableAtEachStepOfAKeyChange(t *testing.T) {
 	old, next := newAuthority(t, ours), newAuthority(t, ours)
 	directory, wanted := issue(t, old, Names{User: "ann"}), issue(t, next, Names{User: "ann"})
-	overwrite(t, directory, AuthoritiesFile, old.file, next.file)
+	overwrite(t, directory, AuthoritiesFile, old.bundle, next.bundle)
 	before := []*x509.Certificate{open(t, directory).current.certificate.Leaf}
-	for _, write := range keyChange(before, content(t, wanted, CertificateFile), content(t, wanted, KeyFile)) {
+	for _, write := range keyRotationWrites(before, content(t, wanted, CertificateFile), content(t, wanted, KeyFile)) {
 		overwrite(t, directory, write.name, write.data)
 		_, err := Read(directory)
 		require.NoError(t, err, "after writing %s", write.name)
@@ -72,7 +72,7 @@ func TestTheDirectoryIsUsableAtEachStepOfAKeyChange(t *testing.T) {
 // shortened returns the CA's certificate, signed again with a shorter lifetime.
 func shortened(t *testing.T, a *Authority, lasts time.Duration) []byte {
 	t.Helper()
-	template := *a.own
+	template := *a.certificate
 	template.NotAfter = time.Now().Add(lasts)
 	signed, err := a.sign(&template, a.key.Public())
 	require.NoError(t, err)
@@ -85,14 +85,14 @@ func TestAnIdentityEndsWithItsCA(t *testing.T) {
 		directory, short := issue(t, a, Names{User: "ann"}), shortened(t, a, 48*time.Hour)
 		overwrite(t, directory, AuthoritiesFile, short)
 		identity := open(t, directory).Identity()
-		require.WithinDuration(t, time.Now().Add(48*time.Hour), identity.Ends, 0)
-		require.True(t, identity.EndsWithCA)
+		require.WithinDuration(t, time.Now().Add(48*time.Hour), identity.Expires, 0)
+		require.True(t, identity.ExpiresWithCA)
 		require.Contains(t, identity.Remedy(), "the CA is what expires")
 
-		overwrite(t, directory, AuthoritiesFile, short, a.file)
+		overwrite(t, directory, AuthoritiesFile, short, a.bundle)
 		identity = open(t, directory).Identity()
-		require.WithinDuration(t, time.Now().AddDate(1, 0, 0), identity.Ends, 0, "the renewed CA counts")
-		require.False(t, identity.EndsWithCA)
+		require.WithinDuration(t, time.Now().AddDate(1, 0, 0), identity.Expires, 0, "the renewed CA counts")
+		require.False(t, identity.ExpiresWithCA)
 
 		overwrite(t, directory, AuthoritiesFile, short)
 		time.Sleep(49 * time.Hour)
@@ -111,7 +111,7 @@ func TestExpiryIsReportedUntilRenewal(t *testing.T) {
 		require.NoError(t, err)
 		identity := source.Identity()
 		logged := func(at time.Duration, text string) int {
-			time.Sleep(time.Until(identity.Ends.Add(at)))
+			time.Sleep(time.Until(identity.Expires.Add(at)))
 			source.LogExpiry()
 			return strings.Count(log.String(), text)
 		}
@@ -148,11 +148,11 @@ func TestOpenSSLTrustSettingsGetAConversionCommand(t *testing.T) {
 	a := newAuthority(t, ours)
 	directory := issue(t, a, Names{User: "ann"})
 	serverAuth := []byte{0x30, 0x0c, 0x30, 0x0a, 0x06, 0x08, 0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01}
-	overwrite(t, directory, AuthoritiesFile, encode("TRUSTED CERTIFICATE", slices.Concat(a.own.Raw, serverAuth)))
+	overwrite(t, directory, AuthoritiesFile, encode("TRUSTED CERTIFICATE", slices.Concat(a.certificate.Raw, serverAuth)))
 	_, err := Read(directory)
 	require.ErrorContains(t, err, "openssl x509 -in ca.crt -out")
 
-	overwrite(t, directory, AuthoritiesFile, encode("TRUSTED CERTIFICATE", a.own.Raw))
+	overwrite(t, directory, AuthoritiesFile, encode("TRUSTED CERTIFICATE", a.certificate.Raw))
 	_, err = Read(directory)
 	require.NoError(t, err, "without trust settings it is an ordinary certificate")
 }
@@ -161,14 +161,14 @@ func TestEveryCAOfABundleIsTrustedOrReported(t *testing.T) {
 	old, next := newAuthority(t, ours), newAuthority(t, ours) // with the same subject
 	directory := issue(t, old, Names{Addresses: []string{"a:1"}})
 	caller := []*x509.Certificate{open(t, issue(t, next, Names{User: "ann"})).current.certificate.Leaf}
-	for _, parts := range [][][]byte{{old.file, next.file}, {next.file, old.file}, {bytes.TrimSpace(old.file), next.file}} {
+	for _, parts := range [][][]byte{{old.bundle, next.bundle}, {next.bundle, old.bundle}, {bytes.TrimSpace(old.bundle), next.bundle}} {
 		overwrite(t, directory, AuthoritiesFile, parts...)
 		identity := open(t, directory).Identity()
 		require.NoError(t, identity.Warning)
-		who, _ := identity.judge(caller, idOf(t, ours))
+		who, _ := identity.authenticate(caller, idOf(t, ours))
 		require.Equal(t, "ann", who.Name, who.Refusal)
 	}
-	overwrite(t, directory, AuthoritiesFile, old.file, next.file[:len(next.file)/2])
+	overwrite(t, directory, AuthoritiesFile, old.bundle, next.bundle[:len(next.bundle)/2])
 	var log bytes.Buffer
 	_, err := Open(directory, slog.New(slog.NewTextHandler(&log, nil)))
 	require.NoError(t, err)
@@ -191,8 +191,8 @@ func TestLifetimes(t *testing.T) {
 
 		time.Sleep(time.Until(began.AddDate(9, 6, 0)))
 		late := open(t, issue(t, a, Names{User: "ann"})).Identity()
-		require.WithinDuration(t, began.AddDate(10, 0, 0), late.Ends, 0)
-		require.True(t, late.EndsWithCA)
+		require.WithinDuration(t, began.AddDate(10, 0, 0), late.Expires, 0)
+		require.True(t, late.ExpiresWithCA)
 		requireExpiry(began.AddDate(10, 0, 0), func() error { _, err := ReadAuthority(ca); return err })
 	})
 }

@@ -23,14 +23,14 @@ const protocol = "h2"
 // tlsHandshake is the first byte that a TLS client sends. One that speaks HTTP/2 in plaintext begins with the letter P.
 const tlsHandshake = 22
 
-// errEnd means that credentials were used at the wrong end of a connection.
-var errEnd = errors.New("certs: these credentials are for the other end of a connection")
+// errWrongSide means that credentials were used at the wrong end of a connection.
+var errWrongSide = errors.New("certs: these credentials are for the other end of a connection")
 
 // Caller is what credentials say about the other end of a connection.
 type Caller struct {
 	credentials.CommonAuthInfo
 	identity   access.Identity
-	connection *endingConn // nil unless a server has accepted it with TLS
+	connection *expiringConn // nil unless a server has accepted it with TLS
 }
 
 // AuthType returns "tls" or "plaintext".
@@ -86,19 +86,19 @@ func (u *unusable) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, er
 // Clone returns the credentials, which never change.
 func (u *unusable) Clone() credentials.TransportCredentials { return u }
 
-// plaintextRefusal is what a caller without TLS is told.
-const plaintextRefusal = "this node requires TLS: give the client an identity directory (viewline --identity, clerk.Options.Identity)"
+// tlsRequiredMessage is what a caller without TLS is told.
+const tlsRequiredMessage = "this node requires TLS: give the client an identity directory (viewline --identity, clerk.Options.Identity)"
 
 // ServerHandshake finds out who is calling. gRPC has set a deadline on the connection.
 func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	begun, err := begin(raw)
+	begun, err := peek(raw)
 	if err != nil {
 		return nil, nil, err
 	}
 	if begun.first[0] != tlsHandshake {
 		who := access.Identity{Kind: access.Unchecked}
 		if !s.options.Prefer {
-			who = access.Identity{Kind: access.Stranger, Refusal: plaintextRefusal}
+			who = access.Identity{Kind: access.Stranger, Refusal: tlsRequiredMessage}
 		}
 		return begun, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, who, nil}, nil
 	}
@@ -111,11 +111,11 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 	if state.NegotiatedProtocol != protocol {
 		return nil, nil, errors.Join(errors.New("certs: the client does not support HTTP/2"), connection.Close())
 	}
-	who, validity := identity.judge(state.PeerCertificates, s.options.Cluster)
-	ending := &endingConn{Conn: connection}
+	who, validity := identity.authenticate(state.PeerCertificates, s.options.Cluster)
+	ending := &expiringConn{Conn: connection}
 	switch {
 	case who.Kind == access.User:
-		ending.ends.Store(&validity.Ends)
+		ending.expiry.Store(&validity.Expires)
 	case who.Kind == access.Stranger && len(state.PeerCertificates) > 0:
 		ending.reject()
 	}
@@ -128,23 +128,23 @@ const rejectionGrace = 3 * time.Second
 // errReconnect ends a connection whose certificate has expired or was rejected.
 var errReconnect = errors.New("certs: the client's certificate must be verified again")
 
-// endingConn is a connection that may have an end, after which the client reconnects with its current certificate. Certificates are
+// expiringConn is a connection that may have an end, after which the client reconnects with its current certificate. Certificates are
 // verified once per connection, so a user's connection ends when its certificate expires, and a rejected one ends soon: the files
 // on either side may have been corrected. An accepted node's connection has no end, so that replication survives a missed renewal.
-type endingConn struct {
+type expiringConn struct {
 	net.Conn
-	ends atomic.Pointer[time.Time] // nil: never
+	expiry atomic.Pointer[time.Time] // nil: never
 }
 
-func (c *endingConn) reject() {
+func (c *expiringConn) reject() {
 	ends := time.Now().Add(rejectionGrace)
-	c.ends.CompareAndSwap(nil, &ends)
+	c.expiry.CompareAndSwap(nil, &ends)
 }
 
 // Read fails after the connection's end. Even an idle client answers a ping every few seconds.
-func (c *endingConn) Read(p []byte) (int, error) {
+func (c *expiringConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if ends := c.ends.Load(); ends != nil && time.Now().After(*ends) {
+	if ends := c.expiry.Load(); ends != nil && time.Now().After(*ends) {
 		return 0, errReconnect
 	}
 	return n, err
@@ -165,14 +165,14 @@ func (s *Source) HTTP() *tls.Config {
 	}}
 }
 
-// Judge says who is at the other end of an HTTPS connection to a node of a cluster.
-func (s *Source) Judge(state *tls.ConnectionState, cluster [16]byte) access.Identity {
-	who, _ := s.Identity().judge(state.PeerCertificates, cluster)
+// Authenticate says who is at the other end of an HTTPS connection to a node of a cluster.
+func (s *Source) Authenticate(state *tls.ConnectionState, cluster [16]byte) access.Identity {
+	who, _ := s.Identity().authenticate(state.PeerCertificates, cluster)
 	return who
 }
 
-// judge says whom a client's certificates make it. TLS has checked that it has the key of the first.
-func (i *Identity) judge(chain []*x509.Certificate, cluster [16]byte) (access.Identity, Validity) {
+// authenticate says whom a client's certificates make it. TLS has checked that it has the key of the first.
+func (i *Identity) authenticate(chain []*x509.Certificate, cluster [16]byte) (access.Identity, Validity) {
 	if len(chain) == 0 {
 		return access.Identity{Kind: access.Stranger, Refusal: "the client presented no certificate"}, Validity{}
 	}
@@ -192,7 +192,7 @@ func (i *Identity) judge(chain []*x509.Certificate, cluster [16]byte) (access.Id
 
 // ClientHandshake is for clients.
 func (s *server) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errEnd
+	return nil, nil, errWrongSide
 }
 
 // Info describes the credentials to gRPC.
@@ -204,17 +204,17 @@ func (s *server) Info() credentials.ProtocolInfo {
 func (s *server) Clone() credentials.TransportCredentials { return s }
 
 // OverrideServerName is for clients.
-func (s *server) OverrideServerName(string) error { return errEnd }
+func (s *server) OverrideServerName(string) error { return errWrongSide }
 
-// begunConn is a connection whose first byte has been read.
-type begunConn struct {
+// peekedConn is a connection whose first byte has been read.
+type peekedConn struct {
 	net.Conn
-	first  [1]byte
-	passed bool // the first byte was passed on
+	first    [1]byte
+	consumed bool // the first byte was passed on
 }
 
-func begin(raw net.Conn) (*begunConn, error) {
-	c := &begunConn{Conn: raw}
+func peek(raw net.Conn) (*peekedConn, error) {
+	c := &peekedConn{Conn: raw}
 	if _, err := io.ReadFull(raw, c.first[:]); err != nil {
 		return nil, err // io.EOF itself, which gRPC does not log: something has looked whether the port is open
 	}
@@ -222,10 +222,10 @@ func begin(raw net.Conn) (*begunConn, error) {
 }
 
 // Read returns the first byte, and then what follows.
-func (c *begunConn) Read(p []byte) (int, error) {
-	if c.passed || len(p) == 0 {
+func (c *peekedConn) Read(p []byte) (int, error) {
+	if c.consumed || len(p) == 0 {
 		return c.Conn.Read(p)
 	}
-	c.passed = true
+	c.consumed = true
 	return copy(p, c.first[:]), nil
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// lookEvery is how long a Source trusts its last look at the files.
-const lookEvery = time.Second
+// reloadInterval is how long a Source trusts its last look at the files.
+const reloadInterval = time.Second
 
 // Source is an identity directory whose files may be replaced at any time.
 type Source struct {
@@ -19,10 +19,10 @@ type Source struct {
 
 	mu            sync.Mutex // guards what follows
 	current       *Identity
-	looked        time.Time
-	seen          [sha256.Size]byte // of the files at the last look
-	useless       bool              // what was there then
-	logged        time.Time         // when LogExpiry last logged
+	checkedAt     time.Time
+	digest        [sha256.Size]byte // of the files at the last look
+	invalid       bool              // what was there then
+	loggedAt      time.Time         // when LogExpiry last logged
 	loggedExpired bool              // that the identity had expired
 	address       string            // at which this node is reached, as CheckNode was told; "": it is no node
 }
@@ -32,12 +32,12 @@ func Open(directory string, logger *slog.Logger) (*Source, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Source{directory: directory, logger: logger, looked: time.Now()}
+	s := &Source{directory: directory, logger: logger, checkedAt: time.Now()}
 	read, err := readFiles(directory)
 	if err != nil {
 		return nil, err
 	}
-	s.seen = read.sum()
+	s.digest = read.sum()
 	s.current, err = parse(directory, read, time.Now())
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func (s *Source) logWarning() {
 	}
 }
 
-func (f *files) sum() [sha256.Size]byte {
+func (f *identityFiles) sum() [sha256.Size]byte {
 	sum := sha256.New()
 	for _, data := range f {
 		of := sha256.Sum256(data)
@@ -67,43 +67,43 @@ func (s *Source) Identity() *Identity {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if since := now.Sub(s.looked); since >= 0 && since < lookEvery {
+	if since := now.Sub(s.checkedAt); since >= 0 && since < reloadInterval {
 		return s.current
 	}
-	s.looked = now
+	s.checkedAt = now
 	read, err := readFiles(s.directory)
 	seen := read.sum()
-	changed := seen != s.seen
-	if !changed && !s.useless { // a certificate that begins later may be of use by now
+	changed := seen != s.digest
+	if !changed && !s.invalid { // a certificate that begins later may be of use by now
 		return s.current
 	}
-	s.seen = seen
+	s.digest = seen
 	var found *Identity
 	if err == nil {
-		found, err = s.replacement(read, now)
+		found, err = s.parseReplacement(read, now)
 	}
-	if s.useless = err != nil; s.useless {
+	if s.invalid = err != nil; s.invalid {
 		if changed {
 			s.logger.Warn("the new certificates are invalid; keeping the old ones", "directory", s.directory, "error", err)
 		}
 		return s.current
 	}
-	s.logger.Info("loaded new certificates", "of", found.String(), "ends", found.Ends)
+	s.logger.Info("loaded new certificates", "of", found.String(), "ends", found.Expires)
 	s.current = found
 	s.logWarning()
 	return found
 }
 
-// replacement reads what has taken the place of the current files. It has to be for the same owner, who is known to others.
-func (s *Source) replacement(read files, now time.Time) (*Identity, error) {
+// parseReplacement reads what has taken the place of the current files. It has to be for the same owner, who is known to others.
+func (s *Source) parseReplacement(read identityFiles, now time.Time) (*Identity, error) {
 	found, err := parse(s.directory, read, now)
 	switch {
 	case err != nil:
 	case found.Cluster != s.current.Cluster || found.User != s.current.User:
-		err = wrong(filepath.Join(s.directory, CertificateFile), "the certificate belongs to %v of cluster %s, but the previous one to %v of cluster %s",
+		err = fileErrorf(filepath.Join(s.directory, CertificateFile), "the certificate belongs to %v of cluster %s, but the previous one to %v of cluster %s",
 			found.Names, found.Cluster, s.current.Names, s.current.Cluster)
-	case s.address != "" && !found.For(s.address):
-		err = wrongNode(s.directory, found, s.address)
+	case s.address != "" && !found.HasAddress(s.address):
+		err = wrongNodeError(s.directory, found, s.address)
 	}
 	return found, err
 }
@@ -111,28 +111,28 @@ func (s *Source) replacement(read files, now time.Time) (*Identity, error) {
 // Expired returns an ErrExpired if new connections fail because the certificate, or a CA above it, has expired.
 func (s *Source) Expired() error {
 	i := s.Identity()
-	if i.Ends.IsZero() || !time.Now().After(i.Ends) {
+	if i.Expires.IsZero() || !time.Now().After(i.Expires) {
 		return nil
 	}
-	return fmt.Errorf("%w (valid until %s), so new connections fail; %s", ErrExpired, moment(i.Ends), i.Remedy())
+	return fmt.Errorf("%w (valid until %s), so new connections fail; %s", ErrExpired, formatTime(i.Expires), i.Remedy())
 }
 
 // LogExpiry logs an error once the identity has expired, and a warning before: in the last quarter of its lifetime, for 30 days at
 // most. It may be called often, and repeats each message once an hour.
 func (s *Source) LogExpiry() {
 	i, expired := s.Identity(), s.Expired()
-	if i.Ends.IsZero() || time.Until(i.Ends) > min(30*24*time.Hour, i.Lifetime/4) {
+	if i.Expires.IsZero() || time.Until(i.Expires) > min(30*24*time.Hour, i.Lifetime/4) {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.logged) < time.Hour && s.loggedExpired == (expired != nil) {
+	if time.Since(s.loggedAt) < time.Hour && s.loggedExpired == (expired != nil) {
 		return
 	}
-	s.logged, s.loggedExpired = time.Now(), expired != nil
+	s.loggedAt, s.loggedExpired = time.Now(), expired != nil
 	if expired != nil {
 		s.logger.Error("the certificate has expired", "directory", s.directory, "error", expired)
 		return
 	}
-	s.logger.Warn("the certificate expires soon", "directory", s.directory, "expires", i.Ends, "remedy", i.Remedy())
+	s.logger.Warn("the certificate expires soon", "directory", s.directory, "expires", i.Expires, "remedy", i.Remedy())
 }

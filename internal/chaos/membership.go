@@ -342,7 +342,7 @@ func (r *run) awaitStatus(ctx context.Context) error {
 		for _, group := range r.cluster.Groups() {
 			present = append(present, r.cluster.Nodes(group.ID)...)
 		}
-		if !slices.Equal(seen, present) || status.Assessment.Health != operator.Whole {
+		if !slices.Equal(seen, present) || status.Assessment.Health != operator.Healthy {
 			return fmt.Errorf("%w: the status lists %v, want %v: %s", ErrMembers, seen, present, status.Assessment.Sentence)
 		}
 		return nil

@@ -116,7 +116,7 @@ func (a *App) checkToken() error {
 }
 
 // authenticate loads the identity directory, if there is one, at most once. It warns if the certificate expires soon.
-func (a *App) authenticate() error { return a.loadIdentity(operator.CertificateWarning) }
+func (a *App) authenticate() error { return a.loadIdentity(operator.CertificateWarningPeriod) }
 
 func (a *App) loadIdentity(warnWithin time.Duration) error {
 	if a.authenticated {
@@ -135,9 +135,9 @@ func (a *App) loadIdentity(warnWithin time.Duration) error {
 		a.DialOptions = append(a.DialOptions, grpc.WithPerRPCCredentials(access.Bearer(a.token)))
 	}
 	identity := source.Identity()
-	if left := time.Until(identity.Ends); !identity.Ends.IsZero() && left < warnWithin {
+	if left := time.Until(identity.Expires); !identity.Expires.IsZero() && left < warnWithin {
 		fmt.Fprintf(a.Err, "viewline: the certificate in %s expires at %s; %s\n",
-			a.Identity, identity.Ends.UTC().Format("2006-01-02 15:04 MST"), identity.Remedy())
+			a.Identity, identity.Expires.UTC().Format("2006-01-02 15:04 MST"), identity.Remedy())
 	}
 	return nil
 }

@@ -153,9 +153,9 @@ func resultErrors() []errorClass {
 		{[]error{operator.ErrNoPrimary}, ExitUnavailable, "check the group with: viewline status"},
 		{[]error{operator.ErrTransferUnknown}, ExitUnknown, "check which replica is the primary with: viewline status"},
 		{[]error{operator.ErrChangeUnknown}, ExitUnknown, "check the membership with: viewline member list"},
-		{[]error{operator.ErrMoved}, ExitRefused, "check the current membership with: viewline member list; then retry if the change is still needed"},
+		{[]error{operator.ErrConcurrentChange}, ExitRefused, "check the current membership with: viewline member list; then retry if the change is still needed"},
 		{[]error{operator.ErrNotChanged}, ExitUnavailable, "nothing was changed; increase --timeout, or check the group with: viewline member list"},
-		{[]error{operator.ErrHindered}, ExitUnavailable, "nothing was changed; start those nodes, or upgrade them to the new release, and retry"},
+		{[]error{operator.ErrUpgradeBlocked}, ExitUnavailable, "nothing was changed; start those nodes, or upgrade them to the new release, and retry"},
 		{[]error{operator.ErrNotUpgraded}, ExitUnavailable, "retry to resume; check the group with: viewline status"},
 		{[]error{operator.ErrNotTransferred}, ExitUnavailable, "check replication lag with: viewline status"},
 	}
@@ -197,7 +197,7 @@ func unavailableErrors() []errorClass {
 func refusedErrors() []errorClass {
 	return []errorClass{
 		{
-			[]error{provision.ErrDataMissing, datadir.ErrNotFormatted},
+			[]error{provision.ErrDataMissing, datadir.ErrNotInitialized},
 			ExitRefused,
 			"create a new cluster with: viewline init CLUSTER.toml; a replica that has lost its data must rejoin with: viewline init --join GROUP --replica N, never from an old copy",
 		},
@@ -248,7 +248,7 @@ func refusedErrors() []errorClass {
 			"change the members of an existing cluster with: viewline member; or use the original layout, or another directory",
 		},
 		{
-			[]error{operator.ErrClusters},
+			[]error{operator.ErrClusterMismatch},
 			ExitRefused,
 			"stop the node that belongs to another cluster, and start the correct replica at its address",
 		},

@@ -88,7 +88,7 @@ type Admin struct {
 	server   *http.Server
 	logger   *slog.Logger
 	cancel   context.CancelFunc // cancels every request
-	places   chan struct{}      // has one entry for each current request
+	slots    chan struct{}      // has one entry for each current request
 	serving  sync.WaitGroup
 	open     sync.WaitGroup // connections
 	once     sync.Once
@@ -119,11 +119,11 @@ func Open(options Options) (*Admin, error) {
 		listener = tls.NewListener(listener, options.TLS)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	a := &Admin{listener: listener, logger: options.Logger, cancel: cancel, places: make(chan struct{}, requestsMax)}
+	a := &Admin{listener: listener, logger: options.Logger, cancel: cancel, slots: make(chan struct{}, requestsMax)}
 	a.server = &http.Server{
-		Handler: a.bounded(handler(options)), BaseContext: func(net.Listener) context.Context { return ctx },
+		Handler: a.limitConcurrency(handler(options)), BaseContext: func(net.Listener) context.Context { return ctx },
 		ReadHeaderTimeout: readHeaderTimeout, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
-		MaxHeaderBytes: headerBytesMax, ConnState: a.count, ErrorLog: slog.NewLogLogger(options.Logger.Handler(), slog.LevelDebug),
+		MaxHeaderBytes: headerBytesMax, ConnState: a.trackConnection, ErrorLog: slog.NewLogLogger(options.Logger.Handler(), slog.LevelDebug),
 	}
 	a.serving.Go(a.serve)
 	a.logger.Info("admin port", "address", a.Addr())
@@ -142,9 +142,9 @@ func Resolve(listen string, insecure bool) (*net.TCPAddr, error) {
 	return address, nil
 }
 
-// count tracks the open connections, because the server's own Close does not wait for refused connections, which
+// trackConnection tracks the open connections, because the server's own Close does not wait for refused connections, which
 // stay open for half a second.
-func (a *Admin) count(_ net.Conn, state http.ConnState) {
+func (a *Admin) trackConnection(_ net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		a.open.Add(1)
@@ -165,24 +165,24 @@ func handler(options Options) http.Handler {
 	registry.MustRegister(newCollector(options.Node, options.Replicas), collectors.NewGoCollector(), collectors.NewBuildInfoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", options.only(options.MayRead, promhttp.HandlerFor(registry, promhttp.HandlerOpts{
+	mux.Handle("GET /metrics", options.authorize(options.MayRead, promhttp.HandlerFor(registry, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(options.Logger.Handler(), slog.LevelWarn), Registry: nil,
 	})))
-	mux.HandleFunc("GET /healthz", probe(options.Replicas, (*report).failed, nil))
-	mux.HandleFunc("GET /readyz", probe(options.Replicas, (*report).unready, options.unready))
+	mux.HandleFunc("GET /healthz", probe(options.Replicas, (*replicaReport).failure, nil))
+	mux.HandleFunc("GET /readyz", probe(options.Replicas, (*replicaReport).unreadyReason, options.unreadyReasons))
 	for path, profile := range map[string]http.HandlerFunc{
 		"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 	} {
-		mux.Handle("/debug/pprof/"+path, options.only(options.MayProfile, profile))
+		mux.Handle("/debug/pprof/"+path, options.authorize(options.MayProfile, profile))
 	}
 	if options.Insecure || options.TLS != nil { // a web site cannot make a browser show a certificate
 		return mux
 	}
-	return byAddress(mux)
+	return requireLocalHost(mux)
 }
 
-// only refuses those who may not use a part of an HTTPS port.
-func (o *Options) only(may func(*tls.ConnectionState) error, next http.Handler) http.Handler {
+// authorize refuses those who may not use a part of an HTTPS port.
+func (o *Options) authorize(may func(*tls.ConnectionState) error, next http.Handler) http.Handler {
 	if o.TLS == nil {
 		return next
 	}
@@ -195,9 +195,9 @@ func (o *Options) only(may func(*tls.ConnectionState) error, next http.Handler) 
 	})
 }
 
-// byAddress refuses requests for a host name other than localhost. Otherwise a web site whose name resolves to this
+// requireLocalHost refuses requests for a host name other than localhost. Otherwise a web site whose name resolves to this
 // address could make a browser on this machine read the port.
-func byAddress(next http.Handler) http.Handler {
+func requireLocalHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, err := net.SplitHostPort(r.Host)
 		if err != nil {
@@ -211,16 +211,16 @@ func byAddress(next http.Handler) http.Handler {
 	})
 }
 
-// bounded limits the number of concurrent requests.
-func (a *Admin) bounded(next http.Handler) http.Handler {
+// limitConcurrency limits the number of concurrent requests.
+func (a *Admin) limitConcurrency(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case a.places <- struct{}{}:
+		case a.slots <- struct{}{}:
 		default:
 			http.Error(w, "too many concurrent requests", http.StatusServiceUnavailable)
 			return
 		}
-		defer func() { <-a.places }()
+		defer func() { <-a.slots }()
 		next.ServeHTTP(w, r)
 	})
 }
@@ -237,7 +237,7 @@ func (a *Admin) Close() error {
 		a.serving.Wait() // no new connections arrive any more
 		a.open.Wait()
 		for range requestsMax {
-			a.places <- struct{}{} // succeeds when the request is over; the place is not released again
+			a.slots <- struct{}{} // succeeds when the request is over; the place is not released again
 		}
 	})
 	return a.err

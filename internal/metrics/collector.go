@@ -29,39 +29,39 @@ type Replica struct {
 
 // collector creates the metrics of a node for each request of Prometheus.
 type collector struct {
-	node                                   func() map[string]uint64
-	replicas                               func() []Replica
-	ofNodes, ofReplicas, ofShards, ofCoord []described
+	node                                              func() map[string]uint64
+	replicas                                          func() []Replica
+	nodeRows, replicaRows, shardRows, coordinatorRows []describedMetric
 }
 
-// described is a metric with its Prometheus description.
-type described struct {
+// describedMetric is a metric with its Prometheus description.
+type describedMetric struct {
 	metric
 	description *prometheus.Desc
 }
 
 func newCollector(node func() map[string]uint64, replicas func() []Replica) *collector {
 	return &collector{
-		node: node, replicas: replicas, ofNodes: describe(ofNodes()), ofReplicas: describe(ofReplicas(), "group", "replica"),
-		ofShards: describe(ofShards(), "group", "replica"), ofCoord: describe(ofCoordinators(), "group", "replica"),
+		node: node, replicas: replicas, nodeRows: describe(nodeMetrics()), replicaRows: describe(replicaMetrics(), "group", "replica"),
+		shardRows: describe(shardMetrics(), "group", "replica"), coordinatorRows: describe(coordinatorMetrics(), "group", "replica"),
 	}
 }
 
-func describe(rows []metric, labels ...string) []described {
-	result := make([]described, len(rows))
+func describe(rows []metric, labels ...string) []describedMetric {
+	result := make([]describedMetric, len(rows))
 	for i, row := range rows {
 		all := labels
 		if row.label != "" {
 			all = append(slices.Clone(labels), row.label)
 		}
-		result[i] = described{row, prometheus.NewDesc(row.name, row.help, all, nil)}
+		result[i] = describedMetric{row, prometheus.NewDesc(row.name, row.help, all, nil)}
 	}
 	return result
 }
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(to chan<- *prometheus.Desc) {
-	for _, rows := range [][]described{c.ofNodes, c.ofReplicas, c.ofShards, c.ofCoord} {
+	for _, rows := range [][]describedMetric{c.nodeRows, c.replicaRows, c.shardRows, c.coordinatorRows} {
 		for _, row := range rows {
 			to <- row.description
 		}
@@ -72,7 +72,7 @@ func (c *collector) Describe(to chan<- *prometheus.Desc) {
 func (c *collector) Collect(to chan<- prometheus.Metric) {
 	values := map[string]uint64{"clock_microseconds": uint64(time.Now().UnixMicro())}
 	maps.Copy(values, c.node())
-	for _, row := range c.ofNodes {
+	for _, row := range c.nodeRows {
 		row.collect(to, replication.Measures{Values: values}, nil)
 	}
 	if c.replicas == nil {
@@ -81,12 +81,12 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	for _, r := range c.replicas() {
 		labels := []string{strconv.FormatUint(uint64(r.Group), 10), strconv.FormatUint(uint64(r.Replica), 10)}
 		replicated, served := r.measure()
-		for _, row := range c.ofReplicas {
+		for _, row := range c.replicaRows {
 			row.collect(to, replicated, labels)
 		}
-		rows := c.ofShards
+		rows := c.shardRows
 		if r.Group == coordinatorGroup {
-			rows = c.ofCoord
+			rows = c.coordinatorRows
 		}
 		for _, row := range rows {
 			row.collect(to, served, labels)
@@ -95,17 +95,17 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 }
 
 // report asks the replicator and its server.
-func (r *Replica) report() *report {
-	asked := &report{status: r.Replicator.Status(), served: &pb.ReplicaStatus{Counters: map[string]uint64{}}}
+func (r *Replica) report() *replicaReport {
+	asked := &replicaReport{status: r.Replicator.Status(), server: &pb.ReplicaStatus{Counters: map[string]uint64{}}}
 	if measurer, ok := r.Replicator.(replication.Measurer); ok {
-		asked.replicated = measurer.Measure()
+		asked.measures = measurer.Measure()
 	} else {
-		asked.replicated.Values = maps.Clone(asked.status.Counters)
+		asked.measures.Values = maps.Clone(asked.status.Counters)
 	}
-	if asked.replicated.Values == nil {
-		asked.replicated.Values = map[string]uint64{}
+	if asked.measures.Values == nil {
+		asked.measures.Values = map[string]uint64{}
 	}
-	r.Describe(asked.served, false)
+	r.Describe(asked.server, false)
 	return asked
 }
 
@@ -115,18 +115,18 @@ func (r *Replica) measure() (replicated, served replication.Measures) {
 	status := &asked.status
 	for name, value := range map[string]uint64{
 		"view": uint64(status.View), "op": uint64(status.Op), "commit": uint64(status.Commit), "applied": uint64(status.Applied),
-		"checkpoint": uint64(status.Checkpoint), "leading": number(status.Leading), "failed": number(status.Failure != nil),
-		"serving": number(asked.served.GetServing()), "ready": number(asked.unready() == ""), "members": uint64(len(status.Members)),
+		"checkpoint": uint64(status.Checkpoint), "leading": boolValue(status.Leading), "failed": boolValue(status.Failure != nil),
+		"serving": boolValue(asked.server.GetServing()), "ready": boolValue(asked.unreadyReason() == ""), "members": uint64(len(status.Members)),
 	} {
-		asked.replicated.Values[name] = value
+		asked.measures.Values[name] = value
 	}
-	if free, total, known := spaceOf(r.Data); known {
-		asked.replicated.Values["disk_free"], asked.replicated.Values["disk_size"] = free, total
+	if free, total, known := diskSpace(r.Data); known {
+		asked.measures.Values["disk_free"], asked.measures.Values["disk_size"] = free, total
 	}
-	return asked.replicated, replication.Measures{Values: asked.served.GetCounters()}
+	return asked.measures, replication.Measures{Values: asked.server.GetCounters()}
 }
 
-func number(is bool) uint64 {
+func boolValue(is bool) uint64 {
 	if is {
 		return 1
 	}
@@ -134,7 +134,7 @@ func number(is bool) uint64 {
 }
 
 // collect creates the metrics of a row. Missing values are skipped, because not every backend has all of them.
-func (d *described) collect(to chan<- prometheus.Metric, from replication.Measures, labels []string) {
+func (d *describedMetric) collect(to chan<- prometheus.Metric, from replication.Measures, labels []string) {
 	switch {
 	case d.histogram:
 		if h, ok := from.Histograms[d.source]; ok {
@@ -153,7 +153,7 @@ func (d *described) collect(to chan<- prometheus.Metric, from replication.Measur
 	}
 }
 
-func (d *described) value(value uint64, labels []string) prometheus.Metric {
+func (d *describedMetric) value(value uint64, labels []string) prometheus.Metric {
 	unit := d.unit
 	if unit == 0 {
 		unit = 1

@@ -12,53 +12,53 @@ import (
 // lagMax is how many operations a replica may be behind and still be ready: a group under load commits thousands in a second.
 const lagMax = 10_000
 
-// silenceMax is how old the state of a backup may be, in milliseconds: its primary tells it several times a second how old it is. A
+// stalenessMaxMillis is how old the state of a backup may be, in milliseconds: its primary tells it several times a second how old it is. A
 // backup that is cut off from all others stays in its view, and hears nothing.
-const silenceMax = 10_000
+const stalenessMaxMillis = 10_000
 
-// report is what a replica and its server say about themselves at one moment.
-type report struct {
-	status     replication.Status
-	replicated replication.Measures
-	served     *pb.ReplicaStatus
+// replicaReport is what a replica and its server say about themselves at one moment.
+type replicaReport struct {
+	status   replication.Status
+	measures replication.Measures
+	server   *pb.ReplicaStatus
 }
 
-// failed says why the replica has stopped for good, or returns "".
-func (r *report) failed() string {
+// failure says why the replica has stopped for good, or returns "".
+func (r *replicaReport) failure() string {
 	if r.status.Failure == nil {
 		return ""
 	}
 	return "has stopped: " + r.status.Failure.Error()
 }
 
-// unready says why the replica neither serves nor follows closely, or returns "".
-func (r *report) unready() string {
-	lag := r.replicated.Values["lag"]
-	age, ageKnown := r.replicated.Values["state_age_milliseconds"] // Raft has no age, and elects at once
+// unreadyReason says why the replica neither serves nor follows closely, or returns "".
+func (r *replicaReport) unreadyReason() string {
+	lag := r.measures.Values["lag"]
+	age, ageKnown := r.measures.Values["state_age_milliseconds"] // Raft has no age, and elects at once
 	switch {
 	case r.status.Failure != nil:
-		return r.failed()
+		return r.failure()
 	case r.status.Protocol != "normal" && r.status.Reason != "":
 		return "is " + r.status.Protocol + ": " + r.status.Reason
 	case r.status.Protocol != "normal":
 		return "is in state " + r.status.Protocol
 	case r.status.Reason != "":
 		return "is rejecting operations: " + r.status.Reason
-	case r.status.Role == replication.RolePrimary && !r.served.GetServing():
+	case r.status.Role == replication.RolePrimary && !r.server.GetServing():
 		return "is the primary, but is not serving: it is waiting for a majority or for the coordinator"
 	case lag > lagMax:
 		return fmt.Sprintf("lags by %d operations", lag)
 	case r.status.Role == replication.RoleBackup && r.status.Backend == "vr" && !ageKnown:
 		return "has not caught up with a primary since it started"
-	case r.status.Role == replication.RoleBackup && age > silenceMax:
+	case r.status.Role == replication.RoleBackup && age > stalenessMaxMillis:
 		return fmt.Sprintf("has not heard from its primary for %d s", age/1000)
 	default:
 		return ""
 	}
 }
 
-// unready returns why the node refuses clients although its replicas may be ready. It does not affect viewline_ready and its alerts.
-func (o *Options) unready() (lines []string) {
+// unreadyReasons returns why the node refuses clients although its replicas may be ready. It does not affect viewline_ready and its alerts.
+func (o *Options) unreadyReasons() (lines []string) {
 	if o.Restoring != nil && o.Restoring() {
 		lines = append(lines, "the cluster is being restored, and serves no requests until viewline restore has finished")
 	}
@@ -71,7 +71,7 @@ func (o *Options) unready() (lines []string) {
 }
 
 // probe answers 200 if neither a replica nor the node has a problem, and otherwise 503 with a line for each.
-func probe(replicas func() []Replica, trouble func(*report) string, ofNode func() []string) http.HandlerFunc {
+func probe(replicas func() []Replica, trouble func(*replicaReport) string, ofNode func() []string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		var lines []string
 		if replicas != nil {

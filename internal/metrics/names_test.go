@@ -11,7 +11,7 @@ import (
 // Apart from the aliases for released names, points in time end in _timestamp_seconds, and no two metrics are one OpenMetrics family.
 func TestNamesFollowTheConventions(t *testing.T) {
 	families := map[string]string{}
-	for _, m := range slices.Concat(ofNodes(), ofReplicas(), ofShards(), ofCoordinators()) {
+	for _, m := range slices.Concat(nodeMetrics(), replicaMetrics(), shardMetrics(), coordinatorMetrics()) {
 		if strings.HasPrefix(m.help, "Older name of ") {
 			continue
 		}

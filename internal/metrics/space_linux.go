@@ -2,8 +2,8 @@ package metrics
 
 import "syscall"
 
-// spaceOf returns the free and the total bytes of a directory's file system, as `df` shows them.
-func spaceOf(directory string) (free, total uint64, known bool) {
+// diskSpace returns the free and the total bytes of a directory's file system, as `df` shows them.
+func diskSpace(directory string) (free, total uint64, known bool) {
 	var status syscall.Statfs_t
 	if err := syscall.Statfs(directory, &status); err != nil {
 		return 0, 0, false

@@ -38,8 +38,8 @@ func (m metric) alias(name string) metric {
 	return m
 }
 
-// conditions are the metrics of every replica that say whether it works.
-func conditions() []metric {
+// healthMetrics are the metrics of every replica that say whether it works.
+func healthMetrics() []metric {
 	return []metric{
 		gauge("serving", "serving", "1 while this replica is the primary and is serving requests."),
 		gauge("ready", "ready", "1 while this replica is serving, or is up to date with its primary; the check behind /readyz."),
@@ -50,12 +50,12 @@ func conditions() []metric {
 	}
 }
 
-// ofReplicas are the metrics of every replica, with any backend. Their sources are in replicaValues and in the
+// replicaMetrics are the metrics of every replica, with any backend. Their sources are in replicaValues and in the
 // Measures of its Replicator.
-func ofReplicas() []metric {
+func replicaMetrics() []metric {
 	age := gauge("replication_state_age_seconds", "state_age_milliseconds", "Upper bound on the staleness of this replica's state; absent while unknown.")
 	age.unit = 1e-3
-	return append(conditions(), []metric{
+	return append(healthMetrics(), []metric{
 		gauge("replication_leading", "leading", "1 while this replica is the primary of its group."),
 		gauge("replication_view", "view", "Current view number."),
 		gauge("replication_op_number", "op", "Op-number of the last log entry."),
@@ -120,8 +120,8 @@ func ofReplicas() []metric {
 	}...)
 }
 
-// ofShards are the metrics of a shard's replica. Their sources are the counters of shardserver.
-func ofShards() []metric {
+// shardMetrics are the metrics of a shard's replica. Their sources are the counters of shardserver.
+func shardMetrics() []metric {
 	oldest := gauge("oldest_prepared_seconds", "oldest_prepared_milliseconds", "Age of the oldest prepared, undecided transaction; 0 if there is none.")
 	oldest.unit = 1e-3
 	return []metric{
@@ -161,8 +161,8 @@ func ofShards() []metric {
 	}
 }
 
-// ofCoordinators are the metrics of the coordinator's replicas.
-func ofCoordinators() []metric {
+// coordinatorMetrics are the metrics of the coordinator's replicas.
+func coordinatorMetrics() []metric {
 	return []metric{
 		counter("coordinator_timestamps_total", "timestamps", "Timestamps issued."),
 		counter("coordinator_requests_total", "requests", "Requests for timestamps or for their upper bound."),
@@ -179,8 +179,8 @@ func ofCoordinators() []metric {
 	}
 }
 
-// ofNodes are the metrics of the process: its listener, its sessions and its connections to other nodes.
-func ofNodes() []metric {
+// nodeMetrics are the metrics of the process: its listener, its sessions and its connections to other nodes.
+func nodeMetrics() []metric {
 	clones := gauge("peers_clones", "peers_clones.", "1 for each replica (GROUP.REPLICA) that runs in two processes because a copy of its directory was started.")
 	clones.label = "replica"
 	clock := gauge("node_clock_timestamp_seconds", "clock_microseconds", "The machine's clock, as Unix time.")

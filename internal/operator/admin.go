@@ -15,8 +15,8 @@ import (
 // ErrDenied means that the node does not let this caller do that. Nothing has happened.
 var ErrDenied = errors.New("operator: denied")
 
-// askAdmin makes one request to the node at an address, over a new connection.
-func askAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminServiceClient) (T, error)) (answer T, err error) {
+// callAdmin makes one request to the node at an address, over a new connection.
+func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminServiceClient) (T, error)) (answer T, err error) {
 	// The proxy in the environment is for web traffic and cannot reach the nodes.
 	options := append([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()}, dial...)
 	connection, err := grpc.NewClient("passthrough:///"+address, options...)

@@ -15,12 +15,12 @@ import (
 // askTimeout limits how long to wait for a node, and statesTimeout how long if it also computes the hashes of its
 // states.
 const (
-	askTimeout    = 2 * time.Second
-	statesTimeout = 30 * time.Second
+	requestTimeout = 2 * time.Second
+	statesTimeout  = 30 * time.Second
 )
 
-// asksMax limits the number of nodes that are asked at the same time.
-const asksMax = 64
+// concurrentRequestsMax limits the number of nodes that are asked at the same time.
+const concurrentRequestsMax = 64
 
 // roleWitness is the role that a witness's node reports.
 const roleWitness = "witness"
@@ -96,24 +96,24 @@ type Replica struct {
 	// than 2 s.
 	ClockAheadSeconds float64 `json:"clock_ahead_seconds,omitempty"`
 
-	clock reading
-	// stranger is the cluster of the node that answers at the address, if it is another one.
-	stranger string
+	clock clockOffset
+	// foreignCluster is the cluster of the node that answers at the address, if it is another one.
+	foreignCluster string
 }
 
-// Ask asks all nodes in parallel and returns one element for each member, in the order of the groups. If a node
+// Survey asks all nodes in parallel and returns one element for each member, in the order of the groups. If a node
 // does not answer before ctx ends or within 2 s, Replica.Error says so.
-func Ask(ctx context.Context, groups []Group, dial ...grpc.DialOption) []Replica {
-	return askAll(ctx, groups, false, dial)
+func Survey(ctx context.Context, groups []Group, dial ...grpc.DialOption) []Replica {
+	return survey(ctx, groups, false, dial)
 }
 
-// AskStates is Ask with the hash of every replica's state. For that each node must read its whole state, so
+// SurveyStates is Ask with the hash of every replica's state. For that each node must read its whole state, so
 // AskStates waits up to 30 s.
-func AskStates(ctx context.Context, groups []Group, dial ...grpc.DialOption) []Replica {
-	return askAll(ctx, groups, true, dial)
+func SurveyStates(ctx context.Context, groups []Group, dial ...grpc.DialOption) []Replica {
+	return survey(ctx, groups, true, dial)
 }
 
-func askAll(ctx context.Context, groups []Group, states bool, dial []grpc.DialOption) []Replica {
+func survey(ctx context.Context, groups []Group, states bool, dial []grpc.DialOption) []Replica {
 	var replicas []Replica
 	nodes := map[string][]int{} // the indexes of each node's replicas
 	clusters := map[uint32]string{}
@@ -125,17 +125,17 @@ func askAll(ctx context.Context, groups []Group, states bool, dial []grpc.DialOp
 		}
 	}
 	var asks sync.WaitGroup
-	room := make(chan struct{}, asksMax)
+	room := make(chan struct{}, concurrentRequestsMax)
 	for address, hosted := range nodes {
 		room <- struct{}{}
 		asks.Go(func() {
 			defer func() { <-room }()
 			asked := time.Now()
-			response, err := askNode(ctx, address, states, dial)
+			response, err := nodeStatus(ctx, address, states, dial)
 			clock := readClock(response, asked, time.Now())
 			for _, i := range hosted {
 				replicas[i].clock = clock
-				replicas[i].read(response, clusters[replicas[i].Group], err)
+				replicas[i].setStatus(response, clusters[replicas[i].Group], err)
 			}
 		})
 	}
@@ -153,14 +153,14 @@ func askAll(ctx context.Context, groups []Group, states bool, dial []grpc.DialOp
 	return replicas
 }
 
-// read takes the replica's status from the answer of its node, or the error. cluster is that of its group, if known.
-func (r *Replica) read(response *pb.NodeStatusResponse, cluster string, err error) {
+// setStatus takes the replica's status from the answer of its node, or the error. cluster is that of its group, if known.
+func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err error) {
 	if err != nil {
 		r.Error = err.Error()
 		return
 	}
 	if of := hex.EncodeToString(response.GetCluster()); cluster != "" && of != cluster {
-		r.stranger, r.Error, r.clock = of, "the node at this address belongs to another cluster: "+of, reading{}
+		r.foreignCluster, r.Error, r.clock = of, "the node at this address belongs to another cluster: "+of, clockOffset{}
 		return
 	}
 	at := slices.IndexFunc(response.GetReplicas(), func(s *pb.ReplicaStatus) bool {
@@ -190,8 +190,8 @@ func (r *Replica) read(response *pb.NodeStatusResponse, cluster string, err erro
 	r.Restoring, r.Restored = response.GetRestoring(), response.GetRestored()
 }
 
-// OfProcesses returns one replica of each process, with which what the processes report can be added up.
-func OfProcesses(replicas []Replica) []Replica {
+// OnePerProcess returns one replica of each process, with which what the processes report can be added up.
+func OnePerProcess(replicas []Replica) []Replica {
 	var processes []Replica
 	seen := map[string]bool{}
 	for i := range replicas {
@@ -203,20 +203,20 @@ func OfProcesses(replicas []Replica) []Replica {
 	return processes
 }
 
-// AskNode asks one node for the status of all its replicas. It waits until the node can be reached, but at most
+// NodeStatus asks one node for the status of all its replicas. It waits until the node can be reached, but at most
 // until ctx ends or for 2 s.
-func AskNode(ctx context.Context, address string, dial ...grpc.DialOption) (*pb.NodeStatusResponse, error) {
-	return askNode(ctx, address, false, dial)
+func NodeStatus(ctx context.Context, address string, dial ...grpc.DialOption) (*pb.NodeStatusResponse, error) {
+	return nodeStatus(ctx, address, false, dial)
 }
 
-func askNode(ctx context.Context, address string, states bool, dial []grpc.DialOption) (*pb.NodeStatusResponse, error) {
-	timeout := askTimeout
+func nodeStatus(ctx context.Context, address string, states bool, dial []grpc.DialOption) (*pb.NodeStatusResponse, error) {
+	timeout := requestTimeout
 	if states {
 		timeout = statesTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return askAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.NodeStatusResponse, error) {
+	return callAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.NodeStatusResponse, error) {
 		return client.NodeStatus(ctx, &pb.NodeStatusRequest{StateHash: states})
 	})
 }

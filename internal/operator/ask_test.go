@@ -72,7 +72,7 @@ func testAsk(t *testing.T) {
 	second := serve(t, &pb.ReplicaStatus{Group: 1, Replica: 2, Role: "backup", Status: "normal", View: 3, Op: 11, Commit: 4, Applied: 4})
 	nobody := unused(t)
 
-	replicas := Ask(t.Context(), []Group{{ID: 1, Members: []Member{{Replica: 1, Address: first}, {Replica: 2, Address: second}, {Replica: 3, Address: nobody}, {Replica: 4, Address: second}}}}, onNetwork...)
+	replicas := Survey(t.Context(), []Group{{ID: 1, Members: []Member{{Replica: 1, Address: first}, {Replica: 2, Address: second}, {Replica: 3, Address: nobody}, {Replica: 4, Address: second}}}}, onNetwork...)
 	require.Equal(t, Replica{
 		Group: 1, Replica: 1, Address: first, Cluster: "ab01", Version: "1.2", Role: "primary", Status: "normal", Serving: true,
 		View: 3, Op: 12, Commit: 11, Applied: 10, StateHash: "01", Counters: map[string]uint64{"fsyncs": 4}, CPUSeconds: 3,
@@ -91,9 +91,9 @@ func TestANodeOfAnotherClusterIsNoMember(t *testing.T) {
 func testANodeOfAnotherClusterIsNoMember(t *testing.T) {
 	address := serve(t, &pb.ReplicaStatus{Group: 1, Replica: 1, Role: "primary", Status: "normal", Serving: true})
 	group := Group{ID: 1, Members: []Member{{Replica: 1, Address: address}}, Cluster: "ab01"}
-	require.Equal(t, Whole, Assess(Ask(t.Context(), []Group{group}, onNetwork...)).Health)
+	require.Equal(t, Healthy, Assess(Survey(t.Context(), []Group{group}, onNetwork...)).Health)
 	group.Cluster = "cd02"
-	assessment := Assess(Ask(t.Context(), []Group{group}, onNetwork...))
+	assessment := Assess(Survey(t.Context(), []Group{group}, onNetwork...))
 	require.Equal(t, Down, assessment.Health)
 	require.Contains(t, assessment.Sentence, "replica 1 is unreachable: a node of another cluster is using its address, stop that node")
 }

@@ -16,7 +16,7 @@ type Health string
 // The healths, best first.
 const (
 	// Whole: every replica works.
-	Whole Health = "whole"
+	Healthy Health = "whole"
 	// Reduced: the group serves, but with fewer replicas than it should have.
 	Reduced Health = "reduced"
 	// Waiting: enough replicas work, but no primary serves yet.
@@ -39,7 +39,7 @@ type GroupHealth struct {
 	// Backend is the replication backend; empty if no replica reports it.
 	Backend string `json:"backend,omitempty"`
 	Members int    `json:"members"`
-	Well    int    `json:"well"`
+	Healthy int    `json:"well"`
 	// Spare is the number of further replicas that may fail before the group stops.
 	Spare   int    `json:"spare"`
 	Primary uint32 `json:"primary"` // the serving primary, or 0
@@ -49,14 +49,14 @@ type GroupHealth struct {
 	Format       uint32 `json:"format"`
 	NewestFormat uint32 `json:"newest_format"`
 
-	troubles []string
-	unwell   []uint32 // must be started
+	problems []string
+	stopped  []uint32 // must be started
 	full     []uint32 // accept no operations because their disks are full
 	// recovering replicas may have lost data that they acknowledged, and are waiting for the others to restore it.
 	recovering []uint32
-	// keeper is the only working replica with a state, in a group that has a witness and several such replicas;
+	// soleCopy is the only working replica with a state, in a group that has a witness and several such replicas;
 	// otherwise 0.
-	keeper uint32
+	soleCopy uint32
 }
 
 // Assess evaluates the answers of all replicas of a cluster.
@@ -70,52 +70,52 @@ func Assess(replicas []Replica) Assessment {
 		groups = append(groups, assessGroup(replicas[start:end]))
 		start = end
 	}
-	result := Assessment{Health: Whole, Groups: groups}
+	result := Assessment{Health: Healthy, Groups: groups}
 	for _, health := range []Health{Reduced, Waiting, Down} {
 		if slices.ContainsFunc(groups, func(g GroupHealth) bool { return g.Health == health }) {
 			result.Health = health
 		}
 	}
-	result.Sentence = sentence(groups) + clocksOff(replicas) + clonesHeard(replicas)
+	result.Sentence = summarize(groups) + describeClockSkew(replicas) + describeClones(replicas)
 	return result
 }
 
 func assessGroup(replicas []Replica) GroupHealth {
 	g := GroupHealth{Group: replicas[0].Group, Members: len(replicas)}
-	newest := reached(replicas)
+	newest := newestView(replicas)
 	g.Backend = newest.backend
 	for _, r := range replicas {
-		if r.Error == "" && r.Serving && r.place() == newest {
+		if r.Error == "" && r.Serving && r.viewID() == newest {
 			g.Primary = r.Replica
 		}
-		trouble := r.trouble(newest)
+		trouble := r.problem(newest)
 		if trouble == "" {
-			g.Well++
+			g.Healthy++
 			continue
 		}
-		g.troubles = append(g.troubles, fmt.Sprintf("replica %d %s", r.Replica, trouble))
+		g.problems = append(g.problems, fmt.Sprintf("replica %d %s", r.Replica, trouble))
 		switch {
-		case r.recovers():
+		case r.isRecovering():
 			g.recovering = append(g.recovering, r.Replica)
 		case r.Error == "" && r.Failure == "" && r.Reason != "":
 			g.full = append(g.full, r.Replica)
-		case r.outside() == "" && !r.foreign(newest):
-			g.unwell = append(g.unwell, r.Replica)
+		case r.nonMemberState() == "" && !r.hasWrongBackend(newest):
+			g.stopped = append(g.stopped, r.Replica)
 		}
 	}
 	g.Format, g.NewestFormat = formatsOf(replicas)
-	g.keeper = keeper(replicas, newest)
+	g.soleCopy = soleCopy(replicas, newest)
 	quorum := g.Members/2 + 1
-	g.Spare = max(0, g.Well-quorum)
+	g.Spare = max(0, g.Healthy-quorum)
 	switch {
-	case g.Well < quorum:
+	case g.Healthy < quorum:
 		g.Health = Down
 	case g.Primary == 0:
 		g.Health = Waiting
-	case g.Well < g.Members:
+	case g.Healthy < g.Members:
 		g.Health = Reduced
 	default:
-		g.Health = Whole
+		g.Health = Healthy
 	}
 	return g
 }
@@ -138,15 +138,15 @@ func formatsOf(replicas []Replica) (format, newest uint32) {
 	return format, newest
 }
 
-// keeper finds the only working replica with a state, in a group with a witness that should have several. The
+// soleCopy finds the only working replica with a state, in a group with a witness that should have several. The
 // witness has the part of the log that the others lack, but no state.
-func keeper(replicas []Replica, newest place) (only uint32) {
+func soleCopy(replicas []Replica, newest viewID) (only uint32) {
 	witnesses, states, well := 0, 0, 0
 	for i := range replicas {
 		switch r := &replicas[i]; {
 		case r.Witness:
 			witnesses++
-		case r.trouble(newest) == "":
+		case r.problem(newest) == "":
 			well, only = well+1, r.Replica
 			fallthrough
 		default:
@@ -159,20 +159,20 @@ func keeper(replicas []Replica, newest place) (only uint32) {
 	return only
 }
 
-// place is a view in an epoch. View numbers can be compared only within an epoch, because an unfinished view change
+// viewID is a view in an epoch. View numbers can be compared only within an epoch, because an unfinished view change
 // in an earlier epoch may have a higher number, and only between replicas of the same backend.
-type place struct {
+type viewID struct {
 	backend     string
 	epoch, view uint64
 }
 
-func (r *Replica) place() place { return place{r.Backend, r.Epoch, r.View} }
+func (r *Replica) viewID() viewID { return viewID{r.Backend, r.Epoch, r.View} }
 
-// reached returns the newest place of any replica in a group.
-func reached(replicas []Replica) place {
-	newest := place{backend: backendOf(replicas)}
+// newestView returns the newest place of any replica in a group.
+func newestView(replicas []Replica) viewID {
+	newest := viewID{backend: backendOf(replicas)}
 	for i := range replicas {
-		p := replicas[i].place()
+		p := replicas[i].viewID()
 		if p.backend == newest.backend && (p.epoch > newest.epoch || p.epoch == newest.epoch && p.view > newest.view) {
 			newest = p
 		}
@@ -200,11 +200,13 @@ func backendOf(replicas []Replica) (backend string) {
 	return backend
 }
 
-// foreign reports whether a replica was created for a different backend than that of its group.
-func (r *Replica) foreign(newest place) bool { return r.Error == "" && r.Backend != newest.backend }
+// hasWrongBackend reports whether a replica was created for a different backend than that of its group.
+func (r *Replica) hasWrongBackend(newest viewID) bool {
+	return r.Error == "" && r.Backend != newest.backend
+}
 
-// outside says what a replica is waiting for that is not a member of its epoch. It returns "" for a member.
-func (r *Replica) outside() string {
+// nonMemberState says what a replica is waiting for that is not a member of its epoch. It returns "" for a member.
+func (r *Replica) nonMemberState() string {
 	switch {
 	case r.Error != "" || r.Failure != "":
 		return ""
@@ -219,27 +221,27 @@ func (r *Replica) outside() string {
 	}
 }
 
-func (r *Replica) recovers() bool {
+func (r *Replica) isRecovering() bool {
 	return r.Error == "" && r.Failure == "" && r.Status == "recovering"
 }
 
-// trouble says what is wrong with a replica, given the newest place of its group, or returns "".
-func (r *Replica) trouble(newest place) string {
+// problem says what is wrong with a replica, given the newest place of its group, or returns "".
+func (r *Replica) problem(newest viewID) string {
 	switch {
-	case r.stranger != "":
+	case r.foreignCluster != "":
 		return "is unreachable: a node of another cluster is using its address, stop that node"
 	case r.Error != "":
 		return "is unreachable"
-	case r.foreign(newest):
+	case r.hasWrongBackend(newest):
 		return fmt.Sprintf("was created with backend %s, but its group uses %s: it cannot participate, put back its original directory", r.Backend, newest.backend)
 	case r.Failure != "":
 		return "has stopped: " + r.Failure
-	case r.recovers() && r.Reason != "":
+	case r.isRecovering() && r.Reason != "":
 		return "is recovering from the others: " + r.Reason
-	case r.recovers():
+	case r.isRecovering():
 		return "is recovering from the others"
-	case r.outside() != "":
-		return r.outside()
+	case r.nonMemberState() != "":
+		return r.nonMemberState()
 	case r.Reason != "":
 		return "is rejecting operations: " + r.Reason
 	case r.Status != "normal":
@@ -262,32 +264,32 @@ func (g *GroupHealth) name() string {
 	return fmt.Sprintf("shard %d", g.Group)
 }
 
-// sentence describes the worst problem first, and ends with the failures that the healthy groups can survive.
-func sentence(groups []GroupHealth) string {
+// summarize describes the worst problem first, and ends with the failures that the healthy groups can survive.
+func summarize(groups []GroupHealth) string {
 	var parts []string
 	for _, health := range []Health{Down, Waiting, Reduced} {
-		parts = append(parts, troubled(groups, health)...)
+		parts = append(parts, describeGroups(groups, health)...)
 	}
 	other := ""
 	if len(parts) > 0 {
 		other = "other "
 	}
-	whole := slices.DeleteFunc(slices.Clone(groups), func(g GroupHealth) bool { return g.Health != Whole })
+	whole := slices.DeleteFunc(slices.Clone(groups), func(g GroupHealth) bool { return g.Health != Healthy })
 	if len(whole) > 0 {
 		least := slices.MinFunc(whole, func(a, b GroupHealth) int { return a.Spare - b.Spare }).Spare
 		if least == 0 {
 			parts = append(parts, fmt.Sprintf("no %sgroup can lose a replica", other))
 		} else {
-			parts = append(parts, fmt.Sprintf("every %sgroup can lose %s and go on", other, count(least, "")))
+			parts = append(parts, fmt.Sprintf("every %sgroup can lose %s and go on", other, countReplicas(least, "")))
 		}
 	}
 	text := strings.Join(parts, "; ")
 	return strings.ToUpper(text[:1]) + text[1:] + "."
 }
 
-// troubled says what is wrong with the groups of this health. What is the same for several is said once: when a process is down, all
+// describeGroups says what is wrong with the groups of this health. What is the same for several is said once: when a process is down, all
 // groups of which it has a replica miss the same one.
-func troubled(groups []GroupHealth, health Health) (parts []string) {
+func describeGroups(groups []GroupHealth, health Health) (parts []string) {
 	var texts []string
 	names, others := map[string]string{}, map[string][]uint32{}
 	for i := range groups {
@@ -295,7 +297,7 @@ func troubled(groups []GroupHealth, health Health) (parts []string) {
 		if g.Health != health {
 			continue
 		}
-		text := strings.TrimPrefix(g.sentence(), g.name())
+		text := strings.TrimPrefix(g.describe(), g.name())
 		if names[text] != "" {
 			others[text] = append(others[text], g.Group)
 			continue
@@ -312,47 +314,47 @@ func troubled(groups []GroupHealth, health Health) (parts []string) {
 	return parts
 }
 
-func (g *GroupHealth) sentence() string {
-	why := strings.Join(g.troubles, ", ")
-	if g.keeper != 0 {
-		why += fmt.Sprintf("; replica %d is the only healthy replica with the data", g.keeper)
+func (g *GroupHealth) describe() string {
+	why := strings.Join(g.problems, ", ")
+	if g.soleCopy != 0 {
+		why += fmt.Sprintf("; replica %d is the only healthy replica with the data", g.soleCopy)
 	}
 	if mayLose := (g.Members - 1) / 2; len(g.recovering) > mayLose {
 		return fmt.Sprintf("%s cannot restart: %s may have lost acknowledged writes, and it tolerates that on only %d of its %d replicas at a time (if the data is permanently lost%s)",
-			g.name(), list(g.recovering), mayLose, g.Members, g.wayOut())
+			g.name(), listReplicas(g.recovering), mayLose, g.Members, g.recoveryHint())
 	}
 	switch g.Health {
 	case Down:
-		if len(g.full) > 0 && len(g.unwell) == 0 {
+		if len(g.full) > 0 && len(g.stopped) == 0 {
 			return fmt.Sprintf("%s is rejecting operations: it needs %d of its %d replicas and has %d (%s); free up disk space on %s",
-				g.name(), g.Members/2+1, g.Members, g.Well, why, list(g.full))
+				g.name(), g.Members/2+1, g.Members, g.Healthy, why, listReplicas(g.full))
 		}
-		if len(g.unwell) == 0 {
+		if len(g.stopped) == 0 {
 			return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); retry in a second",
-				g.name(), g.Members/2+1, g.Members, g.Well, why)
+				g.name(), g.Members/2+1, g.Members, g.Healthy, why)
 		}
 		return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); start %s",
-			g.name(), g.Members/2+1, g.Members, g.Well, why, list(g.unwell))
+			g.name(), g.Members/2+1, g.Members, g.Healthy, why, listReplicas(g.stopped))
 	case Waiting:
 		text := g.name() + " has no serving primary yet: a view change is in progress, retry in a second"
 		if why != "" {
 			text += " (" + why + ")"
 		}
 		return text
-	case Reduced, Whole:
+	case Reduced, Healthy:
 	}
-	return fmt.Sprintf("%s can lose %s (%s)", g.name(), count(g.Spare, "more "), why)
+	return fmt.Sprintf("%s can lose %s (%s)", g.name(), countReplicas(g.Spare, "more "), why)
 }
 
-// wayOut says how a group can continue if acknowledged data is lost for good.
-func (g *GroupHealth) wayOut() string {
+// recoveryHint says how a group can continue if acknowledged data is lost for good.
+func (g *GroupHealth) recoveryHint() string {
 	if g.Backend == "raft" {
 		return ", so is the group: backend raft cannot be forced to restart"
 	}
 	return ": viewline force --help"
 }
 
-func count(replicas int, more string) string {
+func countReplicas(replicas int, more string) string {
 	switch replicas {
 	case 0:
 		return "no " + more + "replicas"
@@ -363,7 +365,7 @@ func count(replicas int, more string) string {
 	}
 }
 
-func list(replicas []uint32) string { return numbered("replica", replicas) }
+func listReplicas(replicas []uint32) string { return numbered("replica", replicas) }
 
 // numbered returns "shard 1", or "shards 1, 2 and 3".
 func numbered(noun string, numbers []uint32) string {

@@ -58,8 +58,8 @@ func TestAssess(t *testing.T) {
 		health   Health
 		sentence string
 	}{
-		{"all well", cluster(), Whole, "Every group can lose 1 replica and go on."},
-		{"one replica", cluster()[:1], Whole, "No group can lose a replica."},
+		{"all well", cluster(), Healthy, "Every group can lose 1 replica and go on."},
+		{"one replica", cluster()[:1], Healthy, "No group can lose a replica."},
 		{
 			"a backup lost", cluster(lost(5)), Reduced,
 			"Shard 1 can lose no more replicas (replica 3 is unreachable); every other group can lose 1 replica and go on.",
@@ -83,7 +83,7 @@ func TestAssess(t *testing.T) {
 			"The coordinator can lose no more replicas (replica 3 lags by 20100 operations); every other group can lose 1 replica and go on.",
 		},
 		{
-			"a little behind", cluster(change(2, func(r *Replica) { r.Lag = lagMax })), Whole,
+			"a little behind", cluster(change(2, func(r *Replica) { r.Lag = lagMax })), Healthy,
 			"Every group can lose 1 replica and go on.",
 		},
 		{
@@ -142,7 +142,7 @@ func TestAssessCountsPerGroup(t *testing.T) {
 	require.Len(t, assessment.Groups, 3)
 	shard := assessment.Groups[1]
 	require.Equal(t, []any{uint32(1), 3, 2, 0, uint32(1), Reduced},
-		[]any{shard.Group, shard.Members, shard.Well, shard.Spare, shard.Primary, shard.Health})
+		[]any{shard.Group, shard.Members, shard.Healthy, shard.Spare, shard.Primary, shard.Health})
 	require.Equal(t, 1, assessment.Groups[0].Spare)
 }
 
@@ -197,7 +197,7 @@ func TestAssessWitnesses(t *testing.T) {
 		health   Health
 		sentence string
 	}{
-		{"all well", cluster(withWitness), Whole, "Every group can lose 1 replica and go on."},
+		{"all well", cluster(withWitness), Healthy, "Every group can lose 1 replica and go on."},
 		{
 			"a witness lost", cluster(withWitness, lost(5), change(5, func(r *Replica) { r.Witness = true })), Reduced,
 			"Shard 1 can lose no more replicas (replica 3 is unreachable); every other group can lose 1 replica and go on.",
@@ -244,7 +244,7 @@ func TestAssessEpochs(t *testing.T) {
 		health   Health
 		sentence string
 	}{
-		{"all in a later epoch", cluster(later), Whole, "Every group can lose 1 replica and go on."},
+		{"all in a later epoch", cluster(later), Healthy, "Every group can lose 1 replica and go on."},
 		{
 			"one that has not heard, in a view of its own", cluster(later, change(1, func(r *Replica) { r.Epoch, r.View = 1, 30 })), Reduced,
 			"The coordinator can lose no more replicas (replica 2 is still in epoch 1 of 2)" + rest,
@@ -292,7 +292,7 @@ func TestAssessBackends(t *testing.T) {
 		health   Health
 		sentence string
 	}{
-		{"a backend for each group", cluster(backend("vr", 0, 1, 2, 6, 7, 8), backend("raft", 3, 4, 5)), Whole, "Every group can lose 1 replica and go on."},
+		{"a backend for each group", cluster(backend("vr", 0, 1, 2, 6, 7, 8), backend("raft", 3, 4, 5)), Healthy, "Every group can lose 1 replica and go on."},
 		{
 			"a stranger", cluster(backend("vr", all...), change(5, stranger)), Reduced,
 			"Shard 1 can lose no more replicas (replica 3 was created with backend raft, but its group uses vr: it cannot participate, " +

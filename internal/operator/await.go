@@ -16,14 +16,14 @@ const (
 	pollIntervalMax = 250 * time.Millisecond
 )
 
-// answerTimeout is how long AwaitPrimary waits for nodes that do not answer at once, such as stopped processes.
-const answerTimeout = 500 * time.Millisecond
+// probeTimeout is how long AwaitPrimary waits for nodes that do not answer at once, such as stopped processes.
+const probeTimeout = 500 * time.Millisecond
 
-// AwaitWhole waits until all replicas of every group serve and have caught up. If ctx ends first, the error says
+// AwaitHealthy waits until all replicas of every group serve and have caught up. If ctx ends first, the error says
 // what was missing.
-func AwaitWhole(ctx context.Context, groups []Group, dial ...grpc.DialOption) error {
+func AwaitHealthy(ctx context.Context, groups []Group, dial ...grpc.DialOption) error {
 	return Poll(ctx, func() error {
-		if assessment := Assess(Ask(ctx, groups, dial...)); assessment.Health != Whole {
+		if assessment := Assess(Survey(ctx, groups, dial...)); assessment.Health != Healthy {
 			return errors.New(assessment.Sentence)
 		}
 		return nil
@@ -33,9 +33,9 @@ func AwaitWhole(ctx context.Context, groups []Group, dial ...grpc.DialOption) er
 // AwaitPrimary waits until a replica of a group serves as primary, and returns it.
 func AwaitPrimary(ctx context.Context, group Group, dial ...grpc.DialOption) (replica uint32, err error) {
 	err = Poll(ctx, func() error {
-		limited, cancel := context.WithTimeout(ctx, answerTimeout)
+		limited, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
-		health := Assess(Ask(limited, []Group{group}, dial...)).Groups[0]
+		health := Assess(Survey(limited, []Group{group}, dial...)).Groups[0]
 		if replica = health.Primary; replica == 0 {
 			return fmt.Errorf("operator: %s has no serving primary", health.name())
 		}

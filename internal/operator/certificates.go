@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// CertificateWarning is how long before a certificate ends people are told.
-const CertificateWarning = 30 * 24 * time.Hour
+// CertificateWarningPeriod is how long before a certificate ends people are told.
+const CertificateWarningPeriod = 30 * 24 * time.Hour
 
-// Certificates returns a line about the nodes whose certificates end soon, or "".
-func Certificates(replicas []Replica, now time.Time) string {
+// CertificatesWarning returns a line about the nodes whose certificates end soon, or "".
+func CertificatesWarning(replicas []Replica, now time.Time) string {
 	var soon []string
 	first := time.Time{}
-	for _, r := range OfProcesses(replicas) {
-		if r.CertificateEnds == nil || r.CertificateEnds.Sub(now) > CertificateWarning {
+	for _, r := range OnePerProcess(replicas) {
+		if r.CertificateEnds == nil || r.CertificateEnds.Sub(now) > CertificateWarningPeriod {
 			continue
 		}
 		soon = append(soon, r.Address)

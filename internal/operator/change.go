@@ -10,26 +10,26 @@ import (
 // changed.
 var ErrChange = errors.New("operator: invalid membership change")
 
-// Changing describes a membership change.
-type Changing struct {
+// Change describes a membership change.
+type Change struct {
 	// Add lists the addresses of the nodes of new replicas, which must be running. Remove lists the members to
 	// remove.
 	Add    []string
 	Remove []uint32
-	// Return allows a replica to be in both lists: a new incarnation of a member, or the same one at another
+	// AllowSameID allows a replica to be in both lists: a new incarnation of a member, or the same one at another
 	// address.
-	Return bool
+	AllowSameID bool
 }
 
 // moves reports whether a node belongs to a member that keeps its data but has a new address.
-func (c *Changing) moves(self EpochMember) bool {
-	return c.Return && slices.Contains(c.Remove, self.Replica)
+func (c *Change) moves(self EpochMember) bool {
+	return c.AllowSameID && slices.Contains(c.Remove, self.Replica)
 }
 
 // plan returns the members of the next epoch: the current ones after the change, with the new replicas as their
 // nodes describe them, at their new addresses. known has the addresses that the cluster uses for the members. If
 // these differ from the group's own, even a change to the same members has an effect.
-func (c *Changing) plan(now *Membership, newcomers []Membership, known []Member) ([]EpochMember, error) {
+func (c *Change) plan(now *Membership, newcomers []Membership, known []Member) ([]EpochMember, error) {
 	next := slices.Clone(now.Members)
 	for _, replica := range c.Remove {
 		at := slices.IndexFunc(next, func(m EpochMember) bool { return m.Replica == replica })
@@ -40,7 +40,7 @@ func (c *Changing) plan(now *Membership, newcomers []Membership, known []Member)
 	}
 	for i := range newcomers {
 		self := newcomers[i].Self
-		if err := c.admits(now, &newcomers[i], c.Add[i]); err != nil {
+		if err := c.checkLearner(now, &newcomers[i], c.Add[i]); err != nil {
 			return nil, err
 		}
 		for _, other := range next {
@@ -76,8 +76,8 @@ func readdressed(members []EpochMember, known []Member) bool {
 	})
 }
 
-// admits returns an error if a replica cannot become a member, according to its own node.
-func (c *Changing) admits(now, newcomer *Membership, address string) error {
+// checkLearner returns an error if a replica cannot become a member, according to its own node.
+func (c *Change) checkLearner(now, newcomer *Membership, address string) error {
 	self := newcomer.Self
 	member, present := now.Member(self.Replica)
 	switch {
@@ -96,7 +96,7 @@ func (c *Changing) admits(now, newcomer *Membership, address string) error {
 	case present && self.Incarnation < member.Incarnation:
 		return fmt.Errorf("%w: the node at %s is an obsolete incarnation of replica %d: remove its directory, and create it again with viewline init --join",
 			ErrChange, address, self.Replica)
-	case present && !(c.Return && slices.Contains(c.Remove, self.Replica)):
+	case present && !(c.AllowSameID && slices.Contains(c.Remove, self.Replica)):
 		return fmt.Errorf("%w: the node at %s is a new incarnation of replica %d, which is a member: viewline member replace --group %s %d %s",
 			ErrChange, address, self.Replica, groupArgument(now.Group), self.Replica, address)
 	case !present && self.Replica <= now.Largest:
@@ -132,5 +132,5 @@ func idsOf(members []EpochMember) string {
 	for i := range members {
 		ids[i] = members[i].Replica
 	}
-	return list(ids)
+	return listReplicas(ids)
 }

@@ -55,7 +55,7 @@ func TestPlan(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before := append([]EpochMember(nil), now.Members...)
-			changing := Changing{Remove: c.remove, Return: c.returning}
+			changing := Change{Remove: c.remove, AllowSameID: c.returning}
 			for i := range c.add {
 				changing.Add = append(changing.Add, "at"+string(rune('0'+i)))
 			}
@@ -75,7 +75,7 @@ func TestPlan(t *testing.T) {
 // TestNoChange: if the cluster has the right addresses, a change to the same members changes nothing.
 func TestNoChange(t *testing.T) {
 	now := &Membership{Group: 2, Largest: 2, Members: []EpochMember{member(1, "a"), member(2, "b")}}
-	for _, changing := range []Changing{{}, {Add: []string{"b"}, Remove: []uint32{2}, Return: true}} {
+	for _, changing := range []Change{{}, {Add: []string{"b"}, Remove: []uint32{2}, AllowSameID: true}} {
 		_, err := changing.plan(now, []Membership{{Self: member(2, "b")}}[:len(changing.Add)], now.AsGroup().Members)
 		require.ErrorIs(t, err, ErrChange)
 		require.ErrorContains(t, err, "replicas 1 and 2 are already the members of group 2")
@@ -85,7 +85,7 @@ func TestNoChange(t *testing.T) {
 // TestHalfMoved: if a node listens at a new address but reports its old one, the error says what is missing.
 func TestHalfMoved(t *testing.T) {
 	now := &Membership{Group: 2, Largest: 2, Members: []EpochMember{member(1, "a"), member(2, "b")}}
-	changing := Changing{Add: []string{"c"}, Remove: []uint32{2}, Return: true}
+	changing := Change{Add: []string{"c"}, Remove: []uint32{2}, AllowSameID: true}
 	_, err := changing.plan(now, []Membership{{Self: member(2, "b")}}, now.AsGroup().Members)
 	require.ErrorIs(t, err, ErrChange)
 	require.ErrorContains(t, err, "the node at c still advertises b")

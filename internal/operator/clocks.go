@@ -10,28 +10,28 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// clockOffMin is the smallest reported difference between a clock and the others, not counting the uncertainty of
+// clockSkewMin is the smallest reported difference between a clock and the others, not counting the uncertainty of
 // the measurement.
-const clockOffMin = 2 * time.Second
+const clockSkewMin = 2 * time.Second
 
-// reading is the clock of a node's machine, relative to the local one.
-type reading struct {
-	known bool
-	ahead time.Duration
-	doubt time.Duration // uncertainty: the answer was made at some moment between request and response
+// clockOffset is the clock of a node's machine, relative to the local one.
+type clockOffset struct {
+	known       bool
+	ahead       time.Duration
+	uncertainty time.Duration // uncertainty: the answer was made at some moment between request and response
 }
 
-func readClock(response *pb.NodeStatusResponse, asked, answered time.Time) reading {
+func readClock(response *pb.NodeStatusResponse, asked, answered time.Time) clockOffset {
 	if response.GetClock() == 0 {
-		return reading{}
+		return clockOffset{}
 	}
 	doubt := answered.Sub(asked) / 2
-	return reading{known: true, ahead: time.UnixMicro(response.GetClock()).Sub(asked.Add(doubt)), doubt: doubt}
+	return clockOffset{known: true, ahead: time.UnixMicro(response.GetClock()).Sub(asked.Add(doubt)), uncertainty: doubt}
 }
 
 // compareClocks finds the clocks that differ from the median. The local clock does not count.
 func compareClocks(replicas []Replica) {
-	var all []reading
+	var all []clockOffset
 	for i := range replicas {
 		if clock := replicas[i].clock; clock.known {
 			all = append(all, clock)
@@ -40,20 +40,20 @@ func compareClocks(replicas []Replica) {
 	if len(all) == 0 {
 		return
 	}
-	slices.SortFunc(all, func(a, b reading) int { return cmp.Compare(a.ahead, b.ahead) })
+	slices.SortFunc(all, func(a, b clockOffset) int { return cmp.Compare(a.ahead, b.ahead) })
 	middle := all[(len(all)-1)/2]
 	for i := range replicas {
 		clock := replicas[i].clock
-		if off := clock.ahead - middle.ahead; clock.known && off.Abs() > clockOffMin+clock.doubt+middle.doubt {
+		if off := clock.ahead - middle.ahead; clock.known && off.Abs() > clockSkewMin+clock.uncertainty+middle.uncertainty {
 			replicas[i].ClockAheadSeconds = off.Seconds()
 		}
 	}
 }
 
-// clocksOff lists the clocks that are wrong, or returns "".
-func clocksOff(replicas []Replica) string {
+// describeClockSkew lists the clocks that are wrong, or returns "".
+func describeClockSkew(replicas []Replica) string {
 	var sentences []string
-	for _, r := range OfProcesses(replicas) {
+	for _, r := range OnePerProcess(replicas) {
 		off, direction := time.Duration(r.ClockAheadSeconds*float64(time.Second)), "ahead of"
 		if off == 0 {
 			continue
@@ -65,13 +65,13 @@ func clocksOff(replicas []Replica) string {
 		if r.Group != 0 {
 			name = fmt.Sprintf("replica %d of shard %d", r.Replica, r.Group)
 		}
-		sentences = append(sentences, fmt.Sprintf(" The clock of %s is %s %s the others: synchronize it.", name, brief(off), direction))
+		sentences = append(sentences, fmt.Sprintf(" The clock of %s is %s %s the others: synchronize it.", name, shortDuration(off), direction))
 	}
 	return strings.Join(sentences, "")
 }
 
-// brief formats a duration without irrelevant seconds: 8h0m, 42s.
-func brief(d time.Duration) string {
+// shortDuration formats a duration without irrelevant seconds: 8h0m, 42s.
+func shortDuration(d time.Duration) string {
 	if d < time.Minute {
 		return d.Round(time.Second).String()
 	}

@@ -47,7 +47,7 @@ func TestStatusNamesAClockThatIsOff(t *testing.T) {
 				status := &pb.ReplicaStatus{Replica: uint32(i + 1), Status: "normal", Serving: i == 0}
 				group.Members = append(group.Members, Member{Replica: status.Replica, Address: serveAdmin(t, &offClock{status: status, ahead: clock})})
 			}
-			require.Equal(t, "Every group can lose 1 replica and go on."+c.sentence, Assess(Ask(t.Context(), []Group{group}, onNetwork...)).Sentence)
+			require.Equal(t, "Every group can lose 1 replica and go on."+c.sentence, Assess(Survey(t.Context(), []Group{group}, onNetwork...)).Sentence)
 		})
 	}
 }
@@ -56,12 +56,12 @@ func TestStatusNamesAClockThatIsOff(t *testing.T) {
 // reading may be from any moment in between. This must not make its own clock or others appear wrong.
 func TestSlowAnswersAccuseNoClock(t *testing.T) {
 	replicas := cluster()[:3]
-	for i, clock := range []reading{{true, 0, 0}, {true, 9 * time.Second, 10 * time.Second}, {true, 10 * time.Second, 10 * time.Second}} {
+	for i, clock := range []clockOffset{{true, 0, 0}, {true, 9 * time.Second, 10 * time.Second}, {true, 10 * time.Second, 10 * time.Second}} {
 		replicas[i].clock = clock
 	}
 	compareClocks(replicas)
-	require.Empty(t, clocksOff(replicas))
+	require.Empty(t, describeClockSkew(replicas))
 	replicas[2].clock.ahead = time.Hour
 	compareClocks(replicas)
-	require.Contains(t, clocksOff(replicas), "coordinator 3 is 1h0m ahead")
+	require.Contains(t, describeClockSkew(replicas), "coordinator 3 is 1h0m ahead")
 }

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// clonesHeard lists the replicas that run in two processes, according to the counters of the nodes that hear from
+// describeClones lists the replicas that run in two processes, according to the counters of the nodes that hear from
 // both, or returns "".
-func clonesHeard(replicas []Replica) string {
+func describeClones(replicas []Replica) string {
 	var sentences []string
 	for i := range replicas {
 		for name := range replicas[i].NodeCounters {

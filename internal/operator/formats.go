@@ -17,7 +17,7 @@ import (
 const confirmTimeout = 5 * time.Second
 
 // errOlder: the node runs a release that has no formats.
-var errOlder = errors.New("its node runs an older release")
+var errOlderRelease = errors.New("its node runs an older release")
 
 // ConfirmFormat asks the node at an address to give a format to the data directory of a replica. It returns nil only when
 // that is durable. Only the primary of the group may ask.
@@ -27,12 +27,12 @@ func ConfirmFormat(ctx context.Context, address string, request *pb.ConfirmForma
 	if address == "" {
 		return errors.New("operator: its address is unknown")
 	}
-	response, err := askAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.ConfirmFormatResponse, error) {
+	response, err := callAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.ConfirmFormatResponse, error) {
 		return client.ConfirmFormat(ctx, request)
 	})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return errOlder
+		return errOlderRelease
 	case err != nil:
 		return err
 	case response.GetError() != nil:

@@ -39,17 +39,17 @@ func Machines(replicas []Replica) []Machine {
 	return machines
 }
 
-// full reports whether the replica's process accepts no more clients.
-func (r *Replica) full() bool {
+// atSessionLimit reports whether the replica's process accepts no more clients.
+func (r *Replica) atSessionLimit() bool {
 	most := r.NodeCounters["sessions_max"]
 	return most > 0 && r.NodeCounters["sessions_open"] >= most
 }
 
-// Crowded returns one line about the nodes that accept no more clients, with the numbers of their clients, or "".
-func Crowded(replicas []Replica) string {
+// SessionLimitWarning returns one line about the nodes that accept no more clients, with the numbers of their clients, or "".
+func SessionLimitWarning(replicas []Replica) string {
 	var nodes []string
-	for _, r := range OfProcesses(replicas) {
-		if r.full() {
+	for _, r := range OnePerProcess(replicas) {
+		if r.atSessionLimit() {
 			nodes = append(nodes, fmt.Sprintf("%s (%d clients)", r.Address, r.NodeCounters["sessions_open"]))
 		}
 	}
@@ -59,9 +59,9 @@ func Crowded(replicas []Replica) string {
 	return "At the session limit and refusing new clients: " + strings.Join(nodes, ", ") + ". To allow more, raise sessions_max in node.toml and restart."
 }
 
-// HeldBack returns one line about the shards that keep old versions because of an undecided transaction, in
+// RetainedVersionsWarning returns one line about the shards that keep old versions because of an undecided transaction, in
 // millions of bytes, or "".
-func HeldBack(replicas []Replica) string {
+func RetainedVersionsWarning(replicas []Replica) string {
 	shards := megabytes(replicas, "held_back_bytes")
 	if shards == "" {
 		return ""
@@ -69,8 +69,8 @@ func HeldBack(replicas []Replica) string {
 	return "Old versions are retained for a transaction that is waiting for another shard: " + shards + "."
 }
 
-// History returns one line about the memory that old versions take, in millions of bytes, or "".
-func History(replicas []Replica) string {
+// HistoryNote returns one line about the memory that old versions take, in millions of bytes, or "".
+func HistoryNote(replicas []Replica) string {
 	shards := megabytes(replicas, "history_bytes")
 	if shards == "" {
 		return ""
@@ -93,19 +93,19 @@ func megabytes(replicas []Replica, counter string) string {
 	return strings.Join(shards, ", ")
 }
 
-// memoryWarning is the share of its memory, in per cent, from which on a shard is named.
-const memoryWarning = 90
+// memoryWarningPercent is the share of its memory, in per cent, from which on a shard is named.
+const memoryWarningPercent = 90
 
-// Memory returns one line about the shards that have used most of their memory, or "". Of replicas with different limits, the
+// MemoryWarning returns one line about the shards that have used most of their memory, or "". Of replicas with different limits, the
 // fullest counts: it may be the next primary.
-func Memory(replicas []Replica) string {
+func MemoryWarning(replicas []Replica) string {
 	fullest := map[uint32]*Replica{}
 	percent := func(r *Replica) uint64 {
 		return r.Counters["memory_bytes"] * 100 / max(r.Counters["memory_max_bytes"], 1)
 	}
 	for i := range replicas {
 		r := &replicas[i]
-		if r.Counters["memory_max_bytes"] == 0 || percent(r) < memoryWarning {
+		if r.Counters["memory_max_bytes"] == 0 || percent(r) < memoryWarningPercent {
 			continue
 		}
 		if other := fullest[r.Group]; other == nil || percent(r) > percent(other) {
@@ -124,9 +124,9 @@ func Memory(replicas []Replica) string {
 		". Delete keys, or raise memory in node.toml and restart."
 }
 
-// Leaders returns one line with the number of primaries on each machine, or "" if there is only one machine or one
+// PrimariesNote returns one line with the number of primaries on each machine, or "" if there is only one machine or one
 // group.
-func Leaders(machines []Machine) string {
+func PrimariesNote(machines []Machine) string {
 	groups, most := 0, Machine{}
 	parts := make([]string, len(machines))
 	for i, m := range machines {

@@ -14,8 +14,8 @@ func TestCrowded(t *testing.T) {
 		{Address: "c:1", NodeCounters: map[string]uint64{"sessions_open": 6, "sessions_max": 6}},
 		{Group: 1, Address: "c:1", NodeCounters: map[string]uint64{"sessions_open": 6, "sessions_max": 6}},
 	}
-	require.Empty(t, Crowded(replicas[:2]))
-	require.Equal(t, "At the session limit and refusing new clients: c:1 (6 clients). To allow more, raise sessions_max in node.toml and restart.", Crowded(replicas))
+	require.Empty(t, SessionLimitWarning(replicas[:2]))
+	require.Equal(t, "At the session limit and refusing new clients: c:1 (6 clients). To allow more, raise sessions_max in node.toml and restart.", SessionLimitWarning(replicas))
 }
 
 // TestMachines: the status shows the number of primaries on each machine, and gives advice if one machine has all
@@ -29,11 +29,11 @@ func TestMachines(t *testing.T) {
 		{Group: 2, Replica: 1, Address: "a:3", Serving: true},
 	}
 	require.Equal(t, []Machine{{"a", 3, 2}, {"b", 2, 1}}, Machines(replicas))
-	require.Equal(t, "Primaries on each machine: a 2, b 1.", Leaders(Machines(replicas)))
+	require.Equal(t, "Primaries on each machine: a 2, b 1.", PrimariesNote(Machines(replicas)))
 	replicas[3].Serving, replicas[2].Serving = false, true
-	require.Equal(t, "Primaries on each machine: a 3, b 0. To spread them: viewline transfer GROUP REPLICA.", Leaders(Machines(replicas)))
-	require.Empty(t, Leaders(Machines(replicas[:2])), "one group has one primary")
-	require.Empty(t, Leaders(Machines([]Replica{replicas[0], replicas[2]})), "one machine")
+	require.Equal(t, "Primaries on each machine: a 3, b 0. To spread them: viewline transfer GROUP REPLICA.", PrimariesNote(Machines(replicas)))
+	require.Empty(t, PrimariesNote(Machines(replicas[:2])), "one group has one primary")
+	require.Empty(t, PrimariesNote(Machines([]Replica{replicas[0], replicas[2]})), "one machine")
 }
 
 // TestHeldBack: while one shard is unreachable, the memory of another may fill up with old versions. The status
@@ -42,9 +42,9 @@ func TestHeldBack(t *testing.T) {
 	held := func(group uint32, bytes uint64) Replica {
 		return Replica{Group: group, Counters: map[string]uint64{"held_back_bytes": bytes}}
 	}
-	require.Empty(t, HeldBack([]Replica{held(1, 0), held(2, 999_999), {Group: 3}}))
+	require.Empty(t, RetainedVersionsWarning([]Replica{held(1, 0), held(2, 999_999), {Group: 3}}))
 	require.Equal(t, "Old versions are retained for a transaction that is waiting for another shard: shard 1 (3200 MB), shard 2 (5 MB).",
-		HeldBack([]Replica{held(2, 5_000_000), held(1, 3_100_000_000), held(1, 3_200_000_000), held(3, 0)}))
+		RetainedVersionsWarning([]Replica{held(2, 5_000_000), held(1, 3_100_000_000), held(1, 3_200_000_000), held(3, 0)}))
 }
 
 // TestMemory: the status warns of a shard from nine tenths of its limit on, by the replica that is nearest to its own.
@@ -52,10 +52,10 @@ func TestMemory(t *testing.T) {
 	used := func(group uint32, bytes, most uint64) Replica {
 		return Replica{Group: group, Counters: map[string]uint64{"memory_bytes": bytes, "memory_max_bytes": most}}
 	}
-	require.Empty(t, Memory([]Replica{used(1, 899_999_999, 1e9), used(2, 5e9, 0), {Group: 3}}))
+	require.Empty(t, MemoryWarning([]Replica{used(1, 899_999_999, 1e9), used(2, 5e9, 0), {Group: 3}}))
 	require.Equal(t, "Memory is nearly full; at the limit, writes that add data are rejected: shard 1 (93 % of 2000 MB), shard 2 (100 % of 1000 MB). "+
 		"Delete keys, or raise memory in node.toml and restart.",
-		Memory([]Replica{used(2, 1e9, 1e9), used(1, 1_860_000_000, 2e9), used(1, 1_860_000_000, 4e9), used(3, 1, 1e9)}))
+		MemoryWarning([]Replica{used(2, 1e9, 1e9), used(1, 1_860_000_000, 2e9), used(1, 1_860_000_000, 4e9), used(3, 1, 1e9)}))
 }
 
 // TestHistory: the status says how much memory old versions take, by the replica of a shard that has the most.
@@ -63,7 +63,7 @@ func TestHistory(t *testing.T) {
 	kept := func(group uint32, bytes uint64) Replica {
 		return Replica{Group: group, Counters: map[string]uint64{"history_bytes": bytes}}
 	}
-	require.Empty(t, History([]Replica{kept(1, 999_999), {Group: 2}}))
+	require.Empty(t, HistoryNote([]Replica{kept(1, 999_999), {Group: 2}}))
 	require.Equal(t, "Memory used by old versions, for watches and historical reads: shard 1 (58 MB), shard 2 (690 MB). To change the retention, set history in node.toml.",
-		History([]Replica{kept(2, 690_000_000), kept(1, 57_000_000), kept(1, 58_000_000), kept(3, 5)}))
+		HistoryNote([]Replica{kept(2, 690_000_000), kept(1, 57_000_000), kept(1, 58_000_000), kept(3, 5)}))
 }

@@ -23,7 +23,7 @@ var (
 	// ErrUnchangeable: the group's backend does not support membership changes.
 	ErrUnchangeable = errors.New("operator: the members of this group cannot be changed")
 	// ErrClusters: the node at a member's address belongs to another cluster.
-	ErrClusters = errors.New("operator: the addresses belong to different clusters")
+	ErrClusterMismatch = errors.New("operator: the addresses belong to different clusters")
 )
 
 // roundsMax limits how often FindMembers continues with newly found members.
@@ -77,12 +77,12 @@ func (m *Membership) AsGroup() Group {
 	return group
 }
 
-// AskMembership asks the node at an address for the membership of a group, until ctx ends or for at most 2 s.
+// FetchMembership asks the node at an address for the membership of a group, until ctx ends or for at most 2 s.
 // ErrNoReplica: the node has no replica of the group.
-func AskMembership(ctx context.Context, group uint32, address string, dial ...grpc.DialOption) (Membership, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func FetchMembership(ctx context.Context, group uint32, address string, dial ...grpc.DialOption) (Membership, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	response, err := askAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.MembershipResponse, error) {
+	response, err := callAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.MembershipResponse, error) {
 		return client.Membership(ctx, &pb.MembershipRequest{Group: group})
 	})
 	switch {
@@ -116,8 +116,8 @@ func readMember(member *pb.GroupMember) EpochMember {
 type Members struct {
 	Membership
 	Replicas []Replica // ascending, as Ask describes them
-	// Lives maps the replicas that answered to their incarnations.
-	Lives map[uint32]uint64
+	// Incarnations maps the replicas that answered to their incarnations.
+	Incarnations map[uint32]uint64
 	// NewestFormat is the newest format of a member's data directory. That of a new replica must not be older.
 	NewestFormat uint32
 	// Primary is the serving primary, or 0.
@@ -128,14 +128,14 @@ type Members struct {
 // new ones appear, and returns the newest epoch. Only a primary knows for certain which epoch is current; without
 // one, the result may be outdated. It returns an error if no replica answered.
 func FindMembers(ctx context.Context, group Group, dial ...grpc.DialOption) (Members, error) {
-	return findMembers(ctx, group, askTimeout, dial)
+	return findMembers(ctx, group, requestTimeout, dial)
 }
 
 // findMembers is FindMembers with a timeout for each round of requests.
 func findMembers(ctx context.Context, group Group, patience time.Duration, dial []grpc.DialOption) (Members, error) {
-	found := finding{group: group, asked: map[string]Membership{}, failures: map[string]error{}}
+	found := memberSearch{group: group, responses: map[string]Membership{}, failures: map[string]error{}}
 	for range roundsMax {
-		if !found.askNew(ctx, patience, dial) {
+		if !found.queryNew(ctx, patience, dial) {
 			break
 		}
 	}
@@ -145,12 +145,12 @@ func findMembers(ctx context.Context, group Group, patience time.Duration, dial 
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	result := Members{Membership: newest, Lives: map[uint32]uint64{}}
-	result.Replicas = Ask(ctx, []Group{found.whereTheyAre(&newest)}, dial...)
+	result := Members{Membership: newest, Incarnations: map[uint32]uint64{}}
+	result.Replicas = Survey(ctx, []Group{found.reachableGroup(&newest)}, dial...)
 	result.Primary = Assess(result.Replicas).Groups[0].Primary
 	for _, r := range result.Replicas {
-		if m, answered := found.asked[r.Address]; answered && m.Self.Replica == r.Replica {
-			result.Lives[r.Replica] = m.Self.Incarnation
+		if m, answered := found.responses[r.Address]; answered && m.Self.Replica == r.Replica {
+			result.Incarnations[r.Replica] = m.Self.Incarnation
 			result.NewestFormat = max(result.NewestFormat, m.Format)
 		}
 	}
@@ -170,7 +170,7 @@ func (m *Members) primaryAddress() string {
 // AwaitMembers repeats FindMembers until a primary serves. If ctx ends first, the error is also an ErrNoPrimary.
 func AwaitMembers(ctx context.Context, group Group, dial ...grpc.DialOption) (found Members, err error) {
 	err = Poll(ctx, func() error {
-		if found, err = findMembers(ctx, group, answerTimeout, dial); errors.Is(err, ErrUnchangeable) || errors.Is(err, ErrClusters) || errors.Is(err, ErrNoReplica) {
+		if found, err = findMembers(ctx, group, probeTimeout, dial); errors.Is(err, ErrUnchangeable) || errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrNoReplica) {
 			return Final{err}
 		}
 		if err == nil && found.Primary == 0 {
@@ -184,28 +184,28 @@ func AwaitMembers(ctx context.Context, group Group, dial ...grpc.DialOption) (fo
 	return found, err
 }
 
-// finding is the search for the newest epoch of a group.
-type finding struct {
-	group    Group
-	asked    map[string]Membership // the answers, by address
-	failures map[string]error      // the failed requests, by address
+// memberSearch is the search for the newest epoch of a group.
+type memberSearch struct {
+	group     Group
+	responses map[string]Membership // the answers, by address
+	failures  map[string]error      // the failed requests, by address
 }
 
-// askNew asks all known members that were not asked yet, and reports whether there were any.
-func (f *finding) askNew(ctx context.Context, patience time.Duration, dial []grpc.DialOption) bool {
+// queryNew asks all known members that were not asked yet, and reports whether there were any.
+func (f *memberSearch) queryNew(ctx context.Context, patience time.Duration, dial []grpc.DialOption) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var addresses []string
 	add := func(address string) {
-		_, answered := f.asked[address]
-		if address != "" && !answered && f.failures[address] == nil && !slices.Contains(addresses, address) && len(addresses) < asksMax {
+		_, answered := f.responses[address]
+		if address != "" && !answered && f.failures[address] == nil && !slices.Contains(addresses, address) && len(addresses) < concurrentRequestsMax {
 			addresses = append(addresses, address)
 		}
 	}
 	for _, member := range f.group.Members {
 		add(member.Address)
 	}
-	for _, m := range f.asked {
+	for _, m := range f.responses {
 		for _, member := range m.Members {
 			add(member.Address)
 		}
@@ -213,12 +213,12 @@ func (f *finding) askNew(ctx context.Context, patience time.Duration, dial []grp
 	answers, failures := make([]Membership, len(addresses)), make([]error, len(addresses))
 	var asking sync.WaitGroup
 	for i, address := range addresses {
-		asking.Go(func() { answers[i], failures[i] = AskMembership(ctx, f.group.ID, address, dial...) })
+		asking.Go(func() { answers[i], failures[i] = FetchMembership(ctx, f.group.ID, address, dial...) })
 	}
 	asking.Wait()
 	for i, address := range addresses {
 		if failures[i] == nil {
-			f.asked[address] = answers[i]
+			f.responses[address] = answers[i]
 		} else {
 			f.failures[address] = failures[i]
 		}
@@ -228,17 +228,17 @@ func (f *finding) askNew(ctx context.Context, patience time.Duration, dial []grp
 
 // newest returns the newest epoch. Addresses that it lacks are taken from the replicas whose configuration has
 // them: the initial members of a group may know each other only through their configuration.
-func (f *finding) newest() (newest Membership, err error) {
-	for address, m := range f.asked {
+func (f *memberSearch) newest() (newest Membership, err error) {
+	for address, m := range f.responses {
 		if newest.Members != nil && m.Cluster != newest.Cluster {
-			return Membership{}, fmt.Errorf("%w: %s is in cluster %s, %s is in %s", ErrClusters, address, m.Cluster, newest.Self.Address, newest.Cluster)
+			return Membership{}, fmt.Errorf("%w: %s is in cluster %s, %s is in %s", ErrClusterMismatch, address, m.Cluster, newest.Self.Address, newest.Cluster)
 		}
 		if newest.Members == nil || m.newer(&newest) {
 			newest = m
 		}
 	}
 	if newest.Members == nil {
-		return Membership{}, f.nobody()
+		return Membership{}, f.noResponseError()
 	}
 	for i := range newest.Members {
 		if member := &newest.Members[i]; member.Address == "" {
@@ -252,18 +252,18 @@ func (f *finding) newest() (newest Membership, err error) {
 	return newest, nil
 }
 
-// whereTheyAre returns the members with their addresses in the group; or, for a member that has moved and does not
+// reachableGroup returns the members with their addresses in the group; or, for a member that has moved and does not
 // answer there, with the address at which it was found.
-func (f *finding) whereTheyAre(newest *Membership) Group {
+func (f *memberSearch) reachableGroup(newest *Membership) Group {
 	group := newest.AsGroup()
 	for i := range group.Members {
 		member := &group.Members[i]
 		life, _ := newest.Member(member.Replica)
-		if m, answered := f.asked[member.Address]; answered && m.Self.Replica == member.Replica {
+		if m, answered := f.responses[member.Address]; answered && m.Self.Replica == member.Replica {
 			continue
 		}
-		for _, address := range slices.Sorted(maps.Keys(f.asked)) {
-			if self := f.asked[address].Self; self.Replica == life.Replica && self.Incarnation == life.Incarnation {
+		for _, address := range slices.Sorted(maps.Keys(f.responses)) {
+			if self := f.responses[address].Self; self.Replica == life.Replica && self.Incarnation == life.Incarnation {
 				member.Address = address
 			}
 		}
@@ -291,8 +291,8 @@ func (m *Membership) fromMember() bool {
 	return present && member.Incarnation == m.Self.Incarnation
 }
 
-// nobody returns the error when no replica of the group answered.
-func (f *finding) nobody() error {
+// noResponseError returns the error when no replica of the group answered.
+func (f *memberSearch) noResponseError() error {
 	var reasons []string
 	others := 0
 	for _, address := range slices.Sorted(maps.Keys(f.failures)) {

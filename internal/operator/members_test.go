@@ -25,7 +25,7 @@ func TestWhoseMembershipIsBelieved(t *testing.T) {
 			require.True(t, c.believed.newer(&c.other))
 			require.False(t, c.other.newer(&c.believed))
 			for _, order := range [][]Membership{{c.believed, c.other}, {c.other, c.believed}} {
-				f := finding{asked: map[string]Membership{"a": order[0], "b": order[1]}}
+				f := memberSearch{responses: map[string]Membership{"a": order[0], "b": order[1]}}
 				newest, err := f.newest()
 				require.NoError(t, err)
 				require.Equal(t, c.believed, newest)

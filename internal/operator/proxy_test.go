@@ -22,7 +22,7 @@ func TestNodesAreAskedWithoutProxy(t *testing.T) {
 	require.NoError(t, err)
 	// Proxies are never used for loopback addresses. This address also belongs to the local machine, but is not one
 	// of those.
-	found := Ask(t.Context(), []Group{{ID: 1, Members: []Member{{Replica: 1, Address: "0.0.0.0:" + port}}}})
+	found := Survey(t.Context(), []Group{{ID: 1, Members: []Member{{Replica: 1, Address: "0.0.0.0:" + port}}}})
 	require.Empty(t, found[0].Error)
 	require.Equal(t, "primary", found[0].Role)
 }

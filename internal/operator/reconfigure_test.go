@@ -156,15 +156,15 @@ func TestChangeMembers(t *testing.T) {
 		{"by the second attempt", []step{dryOK, {broken: true}, {code: pb.Code_CODE_INTERNAL}, {code: pb.Code_CODE_INVALID_ARGUMENT}}, nil, 1},
 		{"never", []step{refused(pb.Code_CODE_INVALID_ARGUMENT)}, ErrChange, 0},
 		{"never, when it comes to it", []step{dryOK, {code: pb.Code_CODE_INVALID_ARGUMENT}}, ErrChange, 0},
-		{"since somebody was faster", []step{{dry: true, code: pb.Code_CODE_INVALID_ARGUMENT, before: (*group).others}}, ErrMoved, 1},
-		{"since somebody was faster in the end", []step{dryOK, {before: (*group).others, code: pb.Code_CODE_INVALID_ARGUMENT}}, ErrMoved, 1},
-		{"since somebody was faster, after an attempt", []step{dryOK, {before: (*group).others, broken: true}}, ErrMoved, 1},
+		{"since somebody was faster", []step{{dry: true, code: pb.Code_CODE_INVALID_ARGUMENT, before: (*group).others}}, ErrConcurrentChange, 1},
+		{"since somebody was faster in the end", []step{dryOK, {before: (*group).others, code: pb.Code_CODE_INVALID_ARGUMENT}}, ErrConcurrentChange, 1},
+		{"since somebody was faster, after an attempt", []step{dryOK, {before: (*group).others, broken: true}}, ErrConcurrentChange, 1},
 	} {
 		testutil.RunVirtual(t, c.name, func(t *testing.T) {
 			g, newcomer := serveGroup(t, c.script...)
 			g.leaving = 2
 			asked := 0
-			done, err := ChangeMembers(t.Context(), g.original, Changing{Add: []string{newcomer}, Remove: []uint32{3}}, ChangeOptions{
+			done, err := ChangeMembers(t.Context(), g.original, Change{Add: []string{newcomer}, Remove: []uint32{3}}, ChangeOptions{
 				Dial:     onNetwork,
 				Progress: func([]ReplicaReport, error) { asked++ },
 			})
@@ -189,7 +189,7 @@ func TestDryRun(t *testing.T) { synctest.Test(t, testDryRun) }
 
 func testDryRun(t *testing.T) {
 	g, newcomer := serveGroup(t)
-	changing := Changing{Add: []string{newcomer}}
+	changing := Change{Add: []string{newcomer}}
 	done, err := ChangeMembers(t.Context(), g.original, changing, ChangeOptions{Dial: onNetwork, DryRun: true})
 	require.NoError(t, err)
 	require.True(t, done.DryRun)
@@ -216,7 +216,7 @@ func testChangeThatNobodyTellsOf(t *testing.T) {
 		g.primary = 0
 	}
 	g, newcomer := serveGroup(t, step{dry: true}, step{before: silence, broken: true})
-	_, err := ChangeMembers(ctx, g.original, Changing{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
+	_, err := ChangeMembers(ctx, g.original, Change{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrChangeUnknown)
 	require.NotErrorIs(t, err, ErrNotChanged)
 
@@ -226,9 +226,9 @@ func testChangeThatNobodyTellsOf(t *testing.T) {
 		g.others(request)
 	}
 	g, newcomer = serveGroup(t, step{dry: true}, step{before: twice, broken: true})
-	_, err = ChangeMembers(t.Context(), g.original, Changing{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
+	_, err = ChangeMembers(t.Context(), g.original, Change{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrChangeUnknown)
-	require.ErrorIs(t, err, ErrMoved)
+	require.ErrorIs(t, err, ErrConcurrentChange)
 }
 
 func TestChangesThatAreNotAskedFor(t *testing.T) { synctest.Test(t, testChangesThatAreNotAskedFor) }
@@ -244,12 +244,12 @@ func testChangesThatAreNotAskedFor(t *testing.T) {
 		"of another cluster": {foreign}, "two with one id": {newcomer, twin.self.GetAddress()}, "a member": {g.members[0].GetAddress()},
 		"of other groups": {serve(t)},
 	} {
-		_, err := ChangeMembers(t.Context(), g.original, Changing{Add: add}, ChangeOptions{Dial: onNetwork})
+		_, err := ChangeMembers(t.Context(), g.original, Change{Add: add}, ChangeOptions{Dial: onNetwork})
 		require.ErrorIs(t, err, ErrChange, name)
 	}
 	for _, dryRun := range []bool{true, false} {
 		ctx, cancel := context.WithCancel(t.Context())
-		_, err := ChangeMembers(ctx, g.original, Changing{Add: []string{unused(t)}}, ChangeOptions{
+		_, err := ChangeMembers(ctx, g.original, Change{Add: []string{unused(t)}}, ChangeOptions{
 			Dial:   onNetwork,
 			DryRun: dryRun, Progress: func([]ReplicaReport, error) { cancel() }, // waits until the change is possible
 		})
@@ -257,7 +257,7 @@ func testChangesThatAreNotAskedFor(t *testing.T) {
 		require.ErrorIs(t, err, ErrNotChanged)
 		require.ErrorContains(t, err, "and be running")
 	}
-	_, err := ChangeMembers(t.Context(), Group{ID: 2, Members: g.original.Members}, Changing{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
+	_, err := ChangeMembers(t.Context(), Group{ID: 2, Members: g.original.Members}, Change{Add: []string{newcomer}}, ChangeOptions{Dial: onNetwork})
 	require.ErrorIs(t, err, ErrNoReplica)
 	require.Empty(t, g.asked)
 }
@@ -277,7 +277,7 @@ func testFindMembers(t *testing.T) {
 		{Replica: 2, Incarnation: 1, Address: g.original.Members[1].Address}, {Replica: 4, Incarnation: 9, Address: newcomer},
 	}, found.Members)
 	require.EqualValues(t, 2, found.Primary)
-	require.Equal(t, map[uint32]uint64{2: 1, 4: 9}, found.Lives)
+	require.Equal(t, map[uint32]uint64{2: 1, 4: 9}, found.Incarnations)
 	require.Len(t, found.Replicas, 2)
 
 	g.primary = 0

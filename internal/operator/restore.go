@@ -55,7 +55,7 @@ func Restoring(replicas []Replica) (bool, error) {
 func ResetHistory(ctx context.Context, groups []Group, floor uint64, dial ...grpc.DialOption) error {
 	starts := map[uint32]uint64{} // by shard
 	return Poll(ctx, func() error {
-		replicas := Ask(ctx, groups, dial...)
+		replicas := Survey(ctx, groups, dial...)
 		assessed := Assess(replicas).Groups // the coordinator is first; a new primary of it may need the floor again
 		for _, group := range assessed {
 			if starts[group.Group] != 0 {
@@ -84,7 +84,7 @@ func resetGroup(ctx context.Context, replicas []Replica, group *GroupHealth, flo
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 	defer cancel()
 	address := replicas[at].Address
-	response, err := askAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.ResetHistoryResponse, error) {
+	response, err := callAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.ResetHistoryResponse, error) {
 		return client.ResetHistory(ctx, &pb.ResetHistoryRequest{Group: group.Group, Floor: floor})
 	})
 	switch refusal := response.GetError(); {
@@ -116,13 +116,13 @@ func EndRestore(ctx context.Context, cluster string, groups []Group, dial ...grp
 	addresses = slices.Compact(addresses)
 	errs := make([]error, len(addresses))
 	var asks sync.WaitGroup
-	room := make(chan struct{}, asksMax)
+	room := make(chan struct{}, concurrentRequestsMax)
 	for i, address := range addresses {
 		room <- struct{}{}
 		asks.Go(func() {
 			defer func() { <-room }()
 			errs[i] = Poll(ctx, func() error {
-				_, err := askAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.EndRestoreResponse, error) {
+				_, err := callAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.EndRestoreResponse, error) {
 					return client.EndRestore(ctx, &pb.EndRestoreRequest{Cluster: id})
 				})
 				return err
@@ -136,8 +136,8 @@ func EndRestore(ctx context.Context, cluster string, groups []Group, dial ...grp
 	return nil
 }
 
-// BeingRestored returns one line about nodes that serve only a restore, or "".
-func BeingRestored(replicas []Replica) string {
+// RestoreNote returns one line about nodes that serve only a restore, or "".
+func RestoreNote(replicas []Replica) string {
 	if !slices.ContainsFunc(replicas, func(r Replica) bool { return r.Restoring }) {
 		return ""
 	}

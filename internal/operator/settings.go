@@ -23,9 +23,9 @@ func SettingValues(replicas []Replica, key string) map[string][]string {
 	return addresses
 }
 
-// DifferentSettings returns a line for each setting that differs among the members of a group, or "". Administrators are
+// SettingsWarning returns a line for each setting that differs among the members of a group, or "". Administrators are
 // compared among all nodes. Groups with the same difference share a line.
-func DifferentSettings(replicas []Replica) string {
+func SettingsWarning(replicas []Replica) string {
 	var lines []string
 	compare := func(replicas []Replica, key string) {
 		values := SettingValues(replicas, key)

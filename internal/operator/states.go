@@ -12,9 +12,9 @@ type stateHash struct {
 	at, hash uint64
 }
 
-// Differing says which replicas hold other data than the rest of their group, although they have executed the same operations; "" where
+// DivergenceWarning says which replicas hold other data than the rest of their group, although they have executed the same operations; "" where
 // all agree, as far as they can be compared.
-func Differing(replicas []Replica) string {
+func DivergenceWarning(replicas []Replica) string {
 	holders := map[stateHash][]uint32{}
 	var seen []stateHash
 	for i := range replicas {
@@ -33,7 +33,7 @@ func Differing(replicas []Replica) string {
 		for _, other := range seen[i+1:] {
 			if one.group == other.group && one.at == other.at {
 				sentences = append(sentences, fmt.Sprintf("Replicas of group %d hold different data after the same operations: %s and %s.",
-					one.group, naming(holders[one]), naming(holders[other])))
+					one.group, nameReplicas(holders[one]), nameReplicas(holders[other])))
 			}
 		}
 	}
@@ -43,8 +43,8 @@ func Differing(replicas []Replica) string {
 	return strings.Join(sentences, " ") + " Replace the replica that differs from the majority, as if its disk were lost."
 }
 
-// naming names replicas of one group: "replicas 1, 2".
-func naming(replicas []uint32) string {
+// nameReplicas names replicas of one group: "replicas 1, 2".
+func nameReplicas(replicas []uint32) string {
 	slices.Sort(replicas)
 	text := strings.Trim(strings.ReplaceAll(fmt.Sprint(replicas), " ", ", "), "[]")
 	if len(replicas) == 1 {

@@ -23,6 +23,6 @@ func TestDiffering(t *testing.T) {
 				" Replace the replica that differs from the majority, as if its disk were lost.",
 		},
 	} {
-		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, Differing(c.replicas)) })
+		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, DivergenceWarning(c.replicas)) })
 	}
 }

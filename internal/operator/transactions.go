@@ -16,8 +16,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// Unseen is a shard whose primary did not answer a question about its transactions.
-type Unseen struct {
+// ShardError is a shard whose primary did not answer a question about its transactions.
+type ShardError struct {
 	Shard uint32 `json:"shard"`
 	Why   string `json:"why"`
 	// Denied: the node does not let this caller know.
@@ -39,8 +39,8 @@ type UndecidedTxn struct {
 	timestamp uint64
 }
 
-// More is how many transactions of a shard an answer leaves out.
-type More struct {
+// OmittedTxns is how many transactions of a shard an answer leaves out.
+type OmittedTxns struct {
 	Shard uint32 `json:"shard"`
 	Count uint64 `json:"count"`
 }
@@ -54,21 +54,21 @@ type HotObject struct {
 }
 
 // UndecidedTxns asks the primary of every shard for its undecided transactions, and returns the oldest first. Each shard names 100 of them.
-func UndecidedTxns(ctx context.Context, groups []Group, dial ...grpc.DialOption) (txns []UndecidedTxn, more []More, unseen []Unseen) {
-	answers, unseen := askPrimaries(ctx, groups, dial, func(ctx context.Context, admin pb.AdminServiceClient, shard uint32) (*pb.UndecidedTxnsResponse, error) {
+func UndecidedTxns(ctx context.Context, groups []Group, dial ...grpc.DialOption) (txns []UndecidedTxn, more []OmittedTxns, unseen []ShardError) {
+	answers, unseen := callPrimaries(ctx, groups, dial, func(ctx context.Context, admin pb.AdminServiceClient, shard uint32) (*pb.UndecidedTxnsResponse, error) {
 		return admin.UndecidedTxns(ctx, &pb.UndecidedTxnsRequest{Group: shard})
 	})
-	more = []More{}
+	more = []OmittedTxns{}
 	for _, answer := range answers {
-		for _, t := range answer.of.GetTxns() {
+		for _, t := range answer.response.GetTxns() {
 			txns = append(txns, UndecidedTxn{
 				ID: t.GetId(), Attempt: t.GetAttempt(), Age: time.Duration(t.GetAgeMillis()) * time.Millisecond, Shard: answer.shard,
 				Participants: t.GetParticipants(), Writes: t.GetWrites(), OIDs: texts(t.GetOids()), WaitsFor: append([]uint32{}, t.GetWaitsFor()...),
 				timestamp: t.GetTimestamp(),
 			})
 		}
-		if shown := uint64(len(answer.of.GetTxns())); answer.of.GetCount() > shown {
-			more = append(more, More{answer.shard, answer.of.GetCount() - shown})
+		if shown := uint64(len(answer.response.GetTxns())); answer.response.GetCount() > shown {
+			more = append(more, OmittedTxns{answer.shard, answer.response.GetCount() - shown})
 		}
 	}
 	slices.SortStableFunc(txns, func(a, b UndecidedTxn) int { return cmp.Compare(a.timestamp, b.timestamp) })
@@ -77,13 +77,13 @@ func UndecidedTxns(ctx context.Context, groups []Group, dial ...grpc.DialOption)
 
 // HotObjects asks the primary of every shard for the objects that conflicted most in the last minute, and returns the hottest first. Each shard
 // names 20 of them.
-func HotObjects(ctx context.Context, groups []Group, dial ...grpc.DialOption) (objects []HotObject, unseen []Unseen) {
-	answers, unseen := askPrimaries(ctx, groups, dial, func(ctx context.Context, admin pb.AdminServiceClient, shard uint32) (*pb.HotObjectsResponse, error) {
+func HotObjects(ctx context.Context, groups []Group, dial ...grpc.DialOption) (objects []HotObject, unseen []ShardError) {
+	answers, unseen := callPrimaries(ctx, groups, dial, func(ctx context.Context, admin pb.AdminServiceClient, shard uint32) (*pb.HotObjectsResponse, error) {
 		return admin.HotObjects(ctx, &pb.HotObjectsRequest{Group: shard})
 	})
 	for _, answer := range answers {
-		seconds := max(float64(answer.of.GetMillis())/1000, 1)
-		for _, o := range answer.of.GetObjects() {
+		seconds := max(float64(answer.response.GetMillis())/1000, 1)
+		for _, o := range answer.response.GetObjects() {
 			objects = append(objects, HotObject{string(o.GetOid()), answer.shard, float64(o.GetRefusals()) / seconds, float64(o.GetWaits()) / seconds})
 		}
 	}
@@ -99,21 +99,21 @@ func texts(oids [][]byte) []string {
 	return converted
 }
 
-// answered is what the primary of a shard has answered.
-type answered[T any] struct {
-	shard uint32
-	of    T
+// shardResponse is what the primary of a shard has answered.
+type shardResponse[T any] struct {
+	shard    uint32
+	response T
 }
 
-// askPrimaries asks the serving primary of every shard, in parallel, for at most 2 s. Both results are in the order of the groups.
-func askPrimaries[T interface{ GetError() *pb.Error }](
+// callPrimaries asks the serving primary of every shard, in parallel, for at most 2 s. Both results are in the order of the groups.
+func callPrimaries[T interface{ GetError() *pb.Error }](
 	ctx context.Context, groups []Group, dial []grpc.DialOption, ask func(context.Context, pb.AdminServiceClient, uint32) (T, error),
-) (answers []answered[T], unseen []Unseen) {
-	replicas := Ask(ctx, groups, dial...)
+) (answers []shardResponse[T], unseen []ShardError) {
+	replicas := Survey(ctx, groups, dial...)
 	assessed := Assess(replicas).Groups
 	found, failures := make([]T, len(assessed)), make([]error, len(assessed))
 	var asks sync.WaitGroup
-	room := make(chan struct{}, asksMax)
+	room := make(chan struct{}, concurrentRequestsMax)
 	for i := range assessed {
 		if assessed[i].Group == coordinatorGroup {
 			continue
@@ -121,35 +121,35 @@ func askPrimaries[T interface{ GetError() *pb.Error }](
 		room <- struct{}{}
 		asks.Go(func() {
 			defer func() { <-room }()
-			found[i], failures[i] = askPrimary(ctx, replicas, &assessed[i], dial, ask)
+			found[i], failures[i] = callPrimary(ctx, replicas, &assessed[i], dial, ask)
 		})
 	}
 	asks.Wait()
-	unseen = []Unseen{}
+	unseen = []ShardError{}
 	for i, group := range assessed {
 		switch {
 		case group.Group == coordinatorGroup:
 		case failures[i] != nil:
-			unseen = append(unseen, Unseen{group.Group, failures[i].Error(), errors.Is(failures[i], ErrDenied)})
+			unseen = append(unseen, ShardError{group.Group, failures[i].Error(), errors.Is(failures[i], ErrDenied)})
 		default:
-			answers = append(answers, answered[T]{group.Group, found[i]})
+			answers = append(answers, shardResponse[T]{group.Group, found[i]})
 		}
 	}
 	return answers, unseen
 }
 
-// askPrimary asks the primary of one shard.
-func askPrimary[T interface{ GetError() *pb.Error }](
+// callPrimary asks the primary of one shard.
+func callPrimary[T interface{ GetError() *pb.Error }](
 	ctx context.Context, replicas []Replica, group *GroupHealth, dial []grpc.DialOption, ask func(context.Context, pb.AdminServiceClient, uint32) (T, error),
 ) (answer T, err error) {
 	at := slices.IndexFunc(replicas, func(r Replica) bool { return r.Group == group.Group && r.Replica == group.Primary })
 	if at < 0 {
 		return answer, errors.New("it has no serving primary")
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	address := replicas[at].Address
-	answer, err = askAdmin(address, dial, func(admin pb.AdminServiceClient) (T, error) { return ask(ctx, admin, group.Group) })
+	answer, err = callAdmin(address, dial, func(admin pb.AdminServiceClient) (T, error) { return ask(ctx, admin, group.Group) })
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return answer, fmt.Errorf("the node at %s runs an older release, which does not support this request", address)

@@ -60,7 +60,7 @@ func testTransactionsOfAllShards(t *testing.T) {
 	for id, address := range addresses {
 		groups = append(groups, Group{ID: uint32(id), Members: []Member{{Replica: 1, Address: address}}})
 	}
-	missing := []Unseen{
+	missing := []ShardError{
 		{3, "the node at " + old + " runs an older release, which does not support this request", false},
 		{4, "it has no serving primary", false},
 		{5, "the node at " + addresses[5] + ": it is a backup now", false},
@@ -68,7 +68,7 @@ func testTransactionsOfAllShards(t *testing.T) {
 
 	txns, more, unseen := UndecidedTxns(t.Context(), groups, onNetwork...)
 	require.Equal(t, missing, unseen)
-	require.Equal(t, []More{{1, 5}}, more)
+	require.Equal(t, []OmittedTxns{{1, 5}}, more)
 	require.Len(t, txns, 3)
 	require.Equal(t, []string{"first", "second", "last"}, []string{txns[0].ID, txns[1].ID, txns[2].ID})
 	require.Equal(t, UndecidedTxn{

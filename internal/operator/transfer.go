@@ -20,8 +20,8 @@ var (
 	ErrNoReplica = errors.New("operator: no such replica")
 )
 
-// Transferred is the result of a transfer.
-type Transferred struct {
+// TransferResult is the result of a transfer.
+type TransferResult struct {
 	Group   uint32 `json:"group"`
 	From    uint32 `json:"from"`
 	Primary uint32 `json:"primary"`
@@ -31,21 +31,21 @@ type Transferred struct {
 // Transfer waits until a replica of a group serves as primary, and asks it to hand over its role to another
 // replica, or, if to is 0, to the most up-to-date one. If the primary has changed meanwhile, Transfer asks the new
 // one, until ctx ends.
-func Transfer(ctx context.Context, group Group, to uint32, dial ...grpc.DialOption) (Transferred, error) {
+func Transfer(ctx context.Context, group Group, to uint32, dial ...grpc.DialOption) (TransferResult, error) {
 	addresses := map[uint32]string{}
 	for _, member := range group.Members {
 		addresses[member.Replica] = member.Address
 	}
 	if to != 0 && addresses[to] == "" {
-		return Transferred{}, fmt.Errorf("%w: group %d has no replica %d", ErrNoReplica, group.ID, to)
+		return TransferResult{}, fmt.Errorf("%w: group %d has no replica %d", ErrNoReplica, group.ID, to)
 	}
-	var done Transferred
+	var done TransferResult
 	err := Poll(ctx, func() error {
 		from, err := AwaitPrimary(ctx, group, dial...)
 		if err != nil {
 			return Final{err}
 		}
-		response, err := askAdmin(addresses[from], dial, func(client pb.AdminServiceClient) (*pb.TransferPrimaryResponse, error) {
+		response, err := callAdmin(addresses[from], dial, func(client pb.AdminServiceClient) (*pb.TransferPrimaryResponse, error) {
 			return client.TransferPrimary(ctx, &pb.TransferPrimaryRequest{Group: group.ID, To: to})
 		})
 		if errors.Is(err, ErrDenied) {
@@ -54,14 +54,14 @@ func Transfer(ctx context.Context, group Group, to uint32, dial ...grpc.DialOpti
 		if err != nil {
 			return Final{fmt.Errorf("%w: %w", ErrTransferUnknown, err)}
 		}
-		done = Transferred{Group: group.ID, From: from, Primary: response.GetPrimary(), View: response.GetView()}
-		return judge(response.GetError())
+		done = TransferResult{Group: group.ID, From: from, Primary: response.GetPrimary(), View: response.GetView()}
+		return transferError(response.GetError())
 	})
 	return done, err
 }
 
-// judge converts a node's answer to an error. Only if the node is no longer the primary is the error not final.
-func judge(refusal *pb.Error) error {
+// transferError converts a node's answer to an error. Only if the node is no longer the primary is the error not final.
+func transferError(refusal *pb.Error) error {
 	switch refusal.GetCode() {
 	case pb.Code_CODE_UNSPECIFIED:
 		return nil

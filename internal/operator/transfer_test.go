@@ -42,7 +42,7 @@ func testTransfer(t *testing.T) {
 	a.transfers <- &pb.TransferPrimaryResponse{View: 5}
 	done, err := Transfer(t.Context(), group, 2, onNetwork...)
 	require.NoError(t, err)
-	require.Equal(t, Transferred{Group: 1, From: 1, Primary: 2, View: 5}, done)
+	require.Equal(t, TransferResult{Group: 1, From: 1, Primary: 2, View: 5}, done)
 
 	for code, want := range map[pb.Code]error{
 		pb.Code_CODE_UNAVAILABLE: ErrNotTransferred, pb.Code_CODE_OVERLOADED: ErrNotTransferred, pb.Code_CODE_INVALID_ARGUMENT: ErrNotTransferred,

@@ -17,7 +17,7 @@ import (
 // Errors of Upgrade, in addition to those of the context.
 var (
 	// ErrHindered: a replica does not answer, or its program is of an older release. Nothing was changed.
-	ErrHindered = errors.New("operator: an upgrade needs every replica")
+	ErrUpgradeBlocked = errors.New("operator: an upgrade needs every replica")
 	// ErrNotUpgraded: a group has not got the format yet. Those before it have.
 	ErrNotUpgraded = errors.New("operator: some groups are not upgraded yet")
 )
@@ -36,16 +36,16 @@ type UpgradeOptions struct {
 	Dial     []grpc.DialOption
 }
 
-// Upgraded is the result of an upgrade.
-type Upgraded struct {
+// UpgradeResult is the result of an upgrade.
+type UpgradeResult struct {
 	// Format is the newest for shards that a node knows, and Coordinator that for the coordinator; 0: its nodes are of a release that
 	// cannot change it, and it is not among the Groups.
 	Format      uint32        `json:"format"`
 	Coordinator uint32        `json:"coordinator_format"`
 	DryRun      bool          `json:"dry_run"`
 	Groups      []GroupFormat `json:"groups"`
-	// Hindrances are the replicas that must answer, or get a newer program, before anything can be done.
-	Hindrances []Hindrance `json:"hindrances"`
+	// Blockers are the replicas that must answer, or get a newer program, before anything can be done.
+	Blockers []Blocker `json:"hindrances"`
 }
 
 // GroupFormat is the format of a group's log, before and after an upgrade.
@@ -55,8 +55,8 @@ type GroupFormat struct {
 	Format uint32 `json:"format"`
 }
 
-// Hindrance is a replica without which its group cannot get a newer format.
-type Hindrance struct {
+// Blocker is a replica without which its group cannot get a newer format.
+type Blocker struct {
 	Group   uint32 `json:"group"`
 	Replica uint32 `json:"replica"`
 	Address string `json:"address"`
@@ -64,7 +64,7 @@ type Hindrance struct {
 }
 
 // Newest returns the format that a group should have.
-func (u *Upgraded) Newest(group uint32) uint32 {
+func (u *UpgradeResult) Newest(group uint32) uint32 {
 	if group == coordinatorGroup {
 		return u.Coordinator
 	}
@@ -84,11 +84,11 @@ func groupTitle(group uint32) string {
 // Upgrade gives the logs of all groups the newest format that their nodes know, one after the other. Older releases cannot
 // read it. It first looks at all groups, and changes nothing as long as a replica is missing. Doing it again continues where
 // it ended, or changes nothing.
-func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (Upgraded, error) {
-	done := planUpgrade(Ask(ctx, groups, options.Dial...))
+func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (UpgradeResult, error) {
+	done := planUpgrade(Survey(ctx, groups, options.Dial...))
 	done.DryRun = options.DryRun
-	if len(done.Hindrances) > 0 {
-		return done, fmt.Errorf("%w: %s", ErrHindered, hindered(done.Hindrances))
+	if len(done.Blockers) > 0 {
+		return done, fmt.Errorf("%w: %s", ErrUpgradeBlocked, describeBlockers(done.Blockers))
 	}
 	if options.DryRun {
 		return done, nil
@@ -109,8 +109,8 @@ func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (Upgra
 }
 
 // planUpgrade finds out which groups have which format, and what prevents a newer one.
-func planUpgrade(replicas []Replica) Upgraded {
-	plan := Upgraded{Format: 1, Groups: []GroupFormat{}, Hindrances: []Hindrance{}}
+func planUpgrade(replicas []Replica) UpgradeResult {
+	plan := UpgradeResult{Format: 1, Groups: []GroupFormat{}, Blockers: []Blocker{}}
 	for i := range replicas {
 		newest := &plan.Format
 		if replicas[i].Group == coordinatorGroup {
@@ -130,15 +130,15 @@ func planUpgrade(replicas []Replica) Upgraded {
 		r := &replicas[i]
 		if newest := plan.Newest(r.Group); has[r.Group] >= newest {
 			continue
-		} else if why := r.hinders(newest); why != "" {
-			plan.Hindrances = append(plan.Hindrances, Hindrance{Group: r.Group, Replica: r.Replica, Address: r.Address, Why: why})
+		} else if why := r.upgradeBlocker(newest); why != "" {
+			plan.Blockers = append(plan.Blockers, Blocker{Group: r.Group, Replica: r.Replica, Address: r.Address, Why: why})
 		}
 	}
 	return plan
 }
 
-// hinders says why the replica's group cannot get a format, or returns "".
-func (r *Replica) hinders(format uint32) string {
+// upgradeBlocker says why the replica's group cannot get a format, or returns "".
+func (r *Replica) upgradeBlocker(format uint32) string {
 	switch {
 	case r.Error != "":
 		return "is unreachable"
@@ -154,7 +154,7 @@ func (r *Replica) hinders(format uint32) string {
 // namedMax is how many replicas an error names.
 const namedMax = 10
 
-func hindered(by []Hindrance) string {
+func describeBlockers(by []Blocker) string {
 	var parts []string
 	for _, h := range by[:min(len(by), namedMax)] {
 		parts = append(parts, fmt.Sprintf("replica %d of %s at %s %s", h.Replica, groupTitle(h.Group), h.Address, h.Why))
@@ -177,18 +177,18 @@ func raiseFormat(ctx context.Context, group Group, was GroupFormat, format uint3
 		if options.Progress != nil {
 			options.Progress(was, last)
 		}
-		last = askForFormat(ctx, group, format, options.Dial)
+		last = requestFormat(ctx, group, format, options.Dial)
 		return last
 	})
 }
 
-func askForFormat(ctx context.Context, group Group, format uint32, dial []grpc.DialOption) error {
+func requestFormat(ctx context.Context, group Group, format uint32, dial []grpc.DialOption) error {
 	primary, err := AwaitPrimary(ctx, group, dial...)
 	if err != nil {
 		return err
 	}
 	at := slices.IndexFunc(group.Members, func(m Member) bool { return m.Replica == primary })
-	response, err := askAdmin(group.Members[at].Address, dial, func(client pb.AdminServiceClient) (*pb.RaiseFormatResponse, error) {
+	response, err := callAdmin(group.Members[at].Address, dial, func(client pb.AdminServiceClient) (*pb.RaiseFormatResponse, error) {
 		return client.RaiseFormat(ctx, &pb.RaiseFormatRequest{Group: group.ID, Format: format})
 	})
 	if errors.Is(err, ErrDenied) {
@@ -207,10 +207,10 @@ func askForFormat(ctx context.Context, group Group, format uint32, dial []grpc.D
 	}
 }
 
-// Upgradable returns one line about the groups that could have a newer format, or "". It can be used when the nodes of all
+// UpgradeNote returns one line about the groups that could have a newer format, or "". It can be used when the nodes of all
 // groups know it. As long as a replica is missing, Upgrade would be refused, and a new shard has its format only when it serves.
-func Upgradable(groups []GroupHealth) string {
-	if slices.ContainsFunc(groups, func(g GroupHealth) bool { return g.Health != Whole }) {
+func UpgradeNote(groups []GroupHealth) string {
+	if slices.ContainsFunc(groups, func(g GroupHealth) bool { return g.Health != Healthy }) {
 		return ""
 	}
 	shards := slices.DeleteFunc(slices.Clone(groups), func(g GroupHealth) bool { return g.Group == coordinatorGroup })

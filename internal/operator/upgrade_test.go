@@ -65,9 +65,9 @@ func testUpgrade(t *testing.T) {
 	u.format[2] = 2
 	rehearsed, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork, DryRun: true})
 	require.NoError(t, err)
-	require.Equal(t, Upgraded{Format: 2, DryRun: true, Groups: []GroupFormat{{1, 1, 1}, {2, 2, 2}, {3, 1, 1}}, Hindrances: []Hindrance{}}, rehearsed)
+	require.Equal(t, UpgradeResult{Format: 2, DryRun: true, Groups: []GroupFormat{{1, 1, 1}, {2, 2, 2}, {3, 1, 1}}, Blockers: []Blocker{}}, rehearsed)
 	require.Equal(t, "2 shards have format 1, and all nodes support format 2, which older releases cannot read. To use it: viewline upgrade.",
-		Upgradable(Assess(Ask(t.Context(), u.groups, onNetwork...)).Groups))
+		UpgradeNote(Assess(Survey(t.Context(), u.groups, onNetwork...)).Groups))
 
 	u.refuse = []pb.Code{pb.Code_CODE_NOT_PRIMARY, pb.Code_CODE_UNAVAILABLE, pb.Code_CODE_OVERLOADED, pb.Code_CODE_OUTCOME_UNKNOWN}
 	var reasons []string
@@ -85,7 +85,7 @@ func testUpgrade(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []GroupFormat{{1, 2, 2}, {2, 2, 2}, {3, 2, 2}}, again.Groups)
 	require.Len(t, u.raised, 2)
-	require.Empty(t, Upgradable(Assess(Ask(t.Context(), u.groups, onNetwork...)).Groups))
+	require.Empty(t, UpgradeNote(Assess(Survey(t.Context(), u.groups, onNetwork...)).Groups))
 }
 
 // As long as one replica is missing, in whichever group, nothing is changed.
@@ -96,12 +96,12 @@ func testUpgradeNeedsEveryReplica(t *testing.T) {
 	u.knows[2] = 0
 	u.groups[3].Members = append(u.groups[3].Members, Member{Replica: 2, Address: unused(t)})
 	done, err := Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork})
-	require.ErrorIs(t, err, ErrHindered)
+	require.ErrorIs(t, err, ErrUpgradeBlocked)
 	require.ErrorContains(t, err, "replica 1 of shard 2 at "+u.groups[2].Members[0].Address+" runs an older program")
 	require.ErrorContains(t, err, "replica 2 of shard 3 at "+u.groups[3].Members[1].Address+" is unreachable")
-	require.Len(t, done.Hindrances, 2)
+	require.Len(t, done.Blockers, 2)
 	require.Empty(t, u.raised)
-	require.Empty(t, Upgradable(Assess(Ask(t.Context(), u.groups, onNetwork...)).Groups), "a node has to be replaced first")
+	require.Empty(t, UpgradeNote(Assess(Survey(t.Context(), u.groups, onNetwork...)).Groups), "a node has to be replaced first")
 
 	u.format[2], u.format[3] = 2, 2 // such groups need nobody
 	_, err = Upgrade(t.Context(), u.groups, UpgradeOptions{Dial: onNetwork})
@@ -114,11 +114,11 @@ func TestUpgradableWhenWhole(t *testing.T) { synctest.Test(t, testUpgradableWhen
 
 func testUpgradableWhenWhole(t *testing.T) {
 	of := func(health Health) []GroupHealth {
-		return []GroupHealth{{Health: Whole, Format: 1, NewestFormat: 1}, {Group: 1, Health: Whole, Format: 1, NewestFormat: 2}, {Group: 2, Health: health, Format: 1, NewestFormat: 2}}
+		return []GroupHealth{{Health: Healthy, Format: 1, NewestFormat: 1}, {Group: 1, Health: Healthy, Format: 1, NewestFormat: 2}, {Group: 2, Health: health, Format: 1, NewestFormat: 2}}
 	}
-	require.Contains(t, Upgradable(of(Whole)), "2 shards have format 1")
+	require.Contains(t, UpgradeNote(of(Healthy)), "2 shards have format 1")
 	for _, health := range []Health{Reduced, Waiting, Down} {
-		require.Empty(t, Upgradable(of(health)))
+		require.Empty(t, UpgradeNote(of(health)))
 	}
 }
 

@@ -19,7 +19,7 @@ func (n *RunningNode) checkAdmin() error {
 	if n.process.Admin == "" {
 		return nil
 	}
-	_, err := metrics.Resolve(n.process.Admin, n.options.Insecure || n.secureAdmin())
+	_, err := metrics.Resolve(n.process.Admin, n.options.Insecure || n.adminUsesTLS())
 	switch {
 	case errors.Is(err, metrics.ErrInsecure):
 		return fmt.Errorf("cluster: admin port: %w", &rpc.InsecureListenError{Address: n.process.Admin})
@@ -35,14 +35,14 @@ func (n *RunningNode) openAdmin() (err error) {
 		return nil
 	}
 	options := metrics.Options{
-		Listen: n.process.Admin, Insecure: n.options.Insecure, Logger: n.options.Logger, Node: n.counted, Replicas: n.measured,
-		Restoring: n.node.Restoring,
+		Listen: n.process.Admin, Insecure: n.options.Insecure, Logger: n.options.Logger, Node: n.counters, Replicas: n.metricsReplicas,
+		Restoring: n.rpc.Restoring,
 	}
 	if n.certificates != nil {
 		options.Expired = n.certificates.Expired
 	}
-	if n.secureAdmin() {
-		options.TLS, options.MayRead, options.MayProfile = n.certificates.HTTP(), n.mayRead, n.mayProfile
+	if n.adminUsesTLS() {
+		options.TLS, options.MayRead, options.MayProfile = n.certificates.HTTP(), n.authorizeMetrics, n.authorizeProfile
 	}
 	if n.options.Network != nil {
 		options.ListenFunc = n.options.Network.Listen
@@ -54,23 +54,23 @@ func (n *RunningNode) openAdmin() (err error) {
 	return nil
 }
 
-// counted returns the node's counters, and when its certificate ends.
-func (n *RunningNode) counted() map[string]uint64 {
-	counted := n.node.Counters()
+// counters returns the node's counters, and when its certificate ends.
+func (n *RunningNode) counters() map[string]uint64 {
+	counted := n.rpc.Counters()
 	if n.certificates != nil {
 		identity := n.certificates.Identity()
-		counted["certificate_ends"], counted["certificate_lifetime"] = uint64(identity.Ends.Unix()), uint64(identity.Lifetime.Seconds())
+		counted["certificate_ends"], counted["certificate_lifetime"] = uint64(identity.Expires.Unix()), uint64(identity.Lifetime.Seconds())
 	}
 	return counted
 }
 
-// secureAdmin reports whether the admin port speaks HTTPS. While a cluster is being switched over, it speaks HTTP as before.
-func (n *RunningNode) secureAdmin() bool {
+// adminUsesTLS reports whether the admin port speaks HTTPS. While a cluster is being switched over, it speaks HTTP as before.
+func (n *RunningNode) adminUsesTLS() bool {
 	return n.certificates != nil && !config.AllowsPlaintext(n.process.TLS)
 }
 
-// mayRead returns an error if a caller of the admin port may not read the metrics: it has to be a node or a user.
-func (n *RunningNode) mayRead(state *tls.ConnectionState) error {
+// authorizeMetrics returns an error if a caller of the admin port may not read the metrics: it has to be a node or a user.
+func (n *RunningNode) authorizeMetrics(state *tls.ConnectionState) error {
 	_, err := n.callerOf(state)
 	return err
 }
@@ -80,24 +80,24 @@ func (n *RunningNode) callerOf(state *tls.ConnectionState) (access.Identity, err
 	if err != nil {
 		return access.Identity{}, err
 	}
-	who := n.certificates.Judge(state, cluster)
+	who := n.certificates.Authenticate(state, cluster)
 	if who.Kind == access.Stranger {
 		return who, errors.New(who.Refusal)
 	}
 	return who, nil
 }
 
-// mayProfile returns an error if a caller may not make profiles: those show what is in memory.
-func (n *RunningNode) mayProfile(state *tls.ConnectionState) error {
+// authorizeProfile returns an error if a caller may not make profiles: those show what is in memory.
+func (n *RunningNode) authorizeProfile(state *tls.ConnectionState) error {
 	who, err := n.callerOf(state)
 	if err != nil {
 		return err
 	}
-	return n.guard.MayAdminister(who, "collect profiles")
+	return n.guard.AuthorizeAdmin(who, "collect profiles")
 }
 
-// measured returns what the admin port exports of each replica.
-func (n *RunningNode) measured() []metrics.Replica {
+// metricsReplicas returns what the admin port exports of each replica.
+func (n *RunningNode) metricsReplicas() []metrics.Replica {
 	replicas := make([]metrics.Replica, len(n.replicas))
 	for i, r := range n.replicas {
 		hosted := r.hosted.Load()

@@ -16,9 +16,9 @@ const auditBytesMax = 64 << 20
 
 // auditFile is a file of JSON lines that is turned over when it is full.
 type auditFile struct {
-	path   string
-	most   int64
-	logger *slog.Logger // for trouble with the file
+	path     string
+	maxBytes int64
+	logger   *slog.Logger // for trouble with the file
 
 	mu   sync.Mutex
 	file *os.File // nil after Close, or when it could not be opened again
@@ -26,7 +26,7 @@ type auditFile struct {
 }
 
 func openAudit(path string, most int64, logger *slog.Logger) (*auditFile, error) {
-	a := &auditFile{path: path, most: most, logger: logger}
+	a := &auditFile{path: path, maxBytes: most, logger: logger}
 	if err := a.open(); err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (a *auditFile) open() error {
 func (a *auditFile) Write(record []byte) (n int, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.file != nil && a.size > 0 && a.size+int64(len(record)) > a.most {
+	if a.file != nil && a.size > 0 && a.size+int64(len(record)) > a.maxBytes {
 		err = errors.Join(a.file.Close(), os.Rename(a.path, a.path+".1"))
 		a.file = nil
 	}

@@ -11,51 +11,51 @@ import (
 )
 
 const (
-	// clocksInterval is the pause between two requests, and clocksRetry the pause after a request without an answer.
-	clocksInterval = 5 * time.Second
-	clocksRetry    = time.Second
-	// clocksAge is how long an answer is valid.
-	clocksAge = 30 * time.Second
+	// clockPollInterval is the pause between two requests, and clocksRetry the pause after a request without an answer.
+	clockPollInterval  = 5 * time.Second
+	clockRetryInterval = time.Second
+	// clockReadingTTL is how long an answer is valid.
+	clockReadingTTL = 30 * time.Second
 )
 
-// clocks holds the clock readings of the machines of the coordinator's other members. Their nodes are asked
+// peerClocks holds the clock readings of the machines of the coordinator's other members. Their nodes are asked
 // regularly; nodes of older versions do not report a clock.
-type clocks struct {
-	asking sync.WaitGroup
+type peerClocks struct {
+	poller sync.WaitGroup
 	cancel context.CancelFunc
 	dial   []grpc.DialOption
 
-	mu    sync.Mutex
-	heard map[string]heardClock // by the node's address
+	mu       sync.Mutex
+	readings map[string]clockReading // by the node's address
 }
 
-// heardClock is the reading of a clock, with the local time at which it was received.
-type heardClock struct{ showed, at time.Time }
+// clockReading is the reading of a clock, with the local time at which it was received.
+type clockReading struct{ remote, local time.Time }
 
-// compareClocks asks the nodes at these addresses until close. The addresses are looked up again for each request.
-func compareClocks(others func() []string, dial ...grpc.DialOption) *clocks {
-	c := &clocks{dial: dial, heard: map[string]heardClock{}}
+// startPeerClocks asks the nodes at these addresses until close. The addresses are looked up again for each request.
+func startPeerClocks(others func() []string, dial ...grpc.DialOption) *peerClocks {
+	c := &peerClocks{dial: dial, readings: map[string]clockReading{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	c.cancel = cancel
-	c.asking.Go(func() {
+	c.poller.Go(func() {
 		for ctx.Err() == nil {
-			pause := clocksInterval
-			if !c.askAll(ctx, others()) {
-				pause = clocksRetry
+			pause := clockPollInterval
+			if !c.pollAll(ctx, others()) {
+				pause = clockRetryInterval
 			}
-			wait(ctx, pause)
+			sleep(ctx, pause)
 		}
 	})
 	return c
 }
 
-// askAll asks all nodes once and returns whether all have answered.
-func (c *clocks) askAll(ctx context.Context, addresses []string) bool {
+// pollAll asks all nodes once and returns whether all have answered.
+func (c *peerClocks) pollAll(ctx context.Context, addresses []string) bool {
 	var asks sync.WaitGroup
 	missing := make(chan string, len(addresses))
 	for _, address := range addresses {
 		asks.Go(func() {
-			if !c.ask(ctx, address) {
+			if !c.poll(ctx, address) {
 				missing <- address
 			}
 		})
@@ -64,38 +64,38 @@ func (c *clocks) askAll(ctx context.Context, addresses []string) bool {
 	return len(missing) == 0
 }
 
-func (c *clocks) ask(ctx context.Context, address string) bool {
+func (c *peerClocks) poll(ctx context.Context, address string) bool {
 	asked := time.Now()
-	status, err := operator.AskNode(ctx, address, c.dial...)
+	status, err := operator.NodeStatus(ctx, address, c.dial...)
 	if err != nil {
 		return false
 	}
 	if status.GetClock() != 0 {
 		c.mu.Lock()
-		c.heard[address] = heardClock{showed: time.UnixMicro(status.GetClock()), at: asked.Add(time.Since(asked) / 2)}
+		c.readings[address] = clockReading{remote: time.UnixMicro(status.GetClock()), local: asked.Add(time.Since(asked) / 2)}
 		c.mu.Unlock()
 	}
 	return true
 }
 
 // now returns the current time of each clock that has answered recently.
-func (c *clocks) now() []time.Time {
+func (c *peerClocks) now() []time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var shown []time.Time
-	for address, clock := range c.heard {
-		age := time.Since(clock.at)
-		if age > clocksAge {
-			delete(c.heard, address)
+	for address, clock := range c.readings {
+		age := time.Since(clock.local)
+		if age > clockReadingTTL {
+			delete(c.readings, address)
 			continue
 		}
-		shown = append(shown, clock.showed.Add(age))
+		shown = append(shown, clock.remote.Add(age))
 	}
 	return shown
 }
 
-func (c *clocks) close() error {
+func (c *peerClocks) close() error {
 	c.cancel()
-	c.asking.Wait()
+	c.poller.Wait()
 	return nil
 }

@@ -23,28 +23,28 @@ const (
 	coordinatorsBytesMax = 64 << 10
 )
 
-// coordinatorMemory remembers where a shard's node can find the coordinator after a restart: first at the last
+// coordinatorCache remembers where a shard's node can find the coordinator after a restart: first at the last
 // known addresses, then at those in its configuration file. Without it, a shard that restarts after all the
 // original coordinators were replaced would find none until its file is edited; or it would trust an original one
 // that was offline and does not know that it is no longer a member. The addresses are only hints: a wrong one costs
 // one connection attempt.
-type coordinatorMemory struct {
+type coordinatorCache struct {
 	path       string
 	configured []string
 	// epoch and known are the content of the file; zero and empty if there is none.
 	epoch  uint64
-	known  []string
+	saved  []string
 	logger *slog.Logger
 }
 
-func recallCoordinators(data string, configured []config.Member, logger *slog.Logger) *coordinatorMemory {
-	m := &coordinatorMemory{path: filepath.Join(data, coordinatorsFile), logger: logger}
+func loadCoordinatorCache(data string, configured []config.Member, logger *slog.Logger) *coordinatorCache {
+	m := &coordinatorCache{path: filepath.Join(data, coordinatorsFile), logger: logger}
 	for _, member := range configured {
 		m.configured = append(m.configured, member.Address)
 	}
 	text, err := config.ReadText(m.path)
 	if err == nil {
-		m.epoch, m.known, err = parseCoordinators(text)
+		m.epoch, m.saved, err = parseCoordinators(text)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		logger.Warn("ignoring the saved coordinator addresses; using those in node.toml", "file", m.path, "error", err)
@@ -87,8 +87,8 @@ func encodeCoordinators(epoch uint64, addresses []string) string {
 }
 
 // addresses returns the addresses to try first.
-func (m *coordinatorMemory) addresses() []string {
-	all := slices.Clone(m.known)
+func (m *coordinatorCache) addresses() []string {
+	all := slices.Clone(m.saved)
 	for _, address := range m.configured {
 		if !slices.Contains(all, address) {
 			all = append(all, address)
@@ -99,8 +99,8 @@ func (m *coordinatorMemory) addresses() []string {
 
 // latestCoordinators returns the newest epoch that the memories of several shards know, and all their addresses, those of
 // the newest epoch first.
-func latestCoordinators(memories []*coordinatorMemory) (epoch uint64, addresses []string) {
-	newest := slices.SortedStableFunc(slices.Values(memories), func(a, b *coordinatorMemory) int { return cmp.Compare(b.epoch, a.epoch) })
+func latestCoordinators(memories []*coordinatorCache) (epoch uint64, addresses []string) {
+	newest := slices.SortedStableFunc(slices.Values(memories), func(a, b *coordinatorCache) int { return cmp.Compare(b.epoch, a.epoch) })
 	for _, memory := range newest {
 		for _, address := range memory.addresses() {
 			if !slices.Contains(addresses, address) {
@@ -111,8 +111,8 @@ func latestCoordinators(memories []*coordinatorMemory) (epoch uint64, addresses 
 	return newest[0].epoch, addresses
 }
 
-// remember stores the coordinator's members if they are of a later epoch. It must not be called concurrently.
-func (m *coordinatorMemory) remember(epoch uint64, addresses []string) {
+// save stores the coordinator's members if they are of a later epoch. It must not be called concurrently.
+func (m *coordinatorCache) save(epoch uint64, addresses []string) {
 	if epoch <= m.epoch {
 		return
 	}
@@ -121,5 +121,5 @@ func (m *coordinatorMemory) remember(epoch uint64, addresses []string) {
 		return // the next change tries again
 	}
 	m.logger.Info("coordinator membership changed", "epoch", epoch, "coordinators", addresses)
-	m.epoch, m.known = epoch, slices.Clone(addresses)
+	m.epoch, m.saved = epoch, slices.Clone(addresses)
 }

@@ -15,20 +15,20 @@ import (
 func TestCoordinatorsAreRemembered(t *testing.T) {
 	data := t.TempDir()
 	configured := []config.Member{{Replica: 1, Address: "one:1"}, {Replica: 2, Address: "two:1"}}
-	recall := func() *coordinatorMemory { return recallCoordinators(data, configured, slog.New(slog.DiscardHandler)) }
+	recall := func() *coordinatorCache { return loadCoordinatorCache(data, configured, slog.New(slog.DiscardHandler)) }
 	m := recall()
 	require.Equal(t, []string{"one:1", "two:1"}, m.addresses())
-	m.remember(0, []string{"one:1", "two:1"})
+	m.save(0, []string{"one:1", "two:1"})
 	require.NoFileExists(t, filepath.Join(data, coordinatorsFile), "the node's file says so already")
 
-	m.remember(1, []string{"two:1", "three:1"})
+	m.save(1, []string{"two:1", "three:1"})
 	require.Equal(t, []string{"two:1", "three:1", "one:1"}, recall().addresses())
-	m.remember(3, []string{"three:1", "four:1"})
+	m.save(3, []string{"three:1", "four:1"})
 	require.Equal(t, []string{"three:1", "four:1", "one:1", "two:1"}, recall().addresses())
-	m.remember(2, []string{"two:1", "five:1"})
+	m.save(2, []string{"two:1", "five:1"})
 	again := recall()
 	require.EqualValues(t, 3, again.epoch)
-	again.remember(0, []string{"one:1", "two:1"})
+	again.save(0, []string{"one:1", "two:1"})
 	require.Equal(t, []string{"three:1", "four:1", "one:1", "two:1"}, recall().addresses(), "one that was away does not know better")
 
 	for name, text := range map[string]string{
@@ -51,14 +51,14 @@ func TestCoordinatorsThatPeopleEdited(t *testing.T) {
 	} {
 		data := t.TempDir()
 		require.NoError(t, os.WriteFile(filepath.Join(data, coordinatorsFile), []byte(text), 0o600))
-		m := recallCoordinators(data, nil, slog.New(slog.DiscardHandler))
+		m := loadCoordinatorCache(data, nil, slog.New(slog.DiscardHandler))
 		require.Equal(t, []string{"five:1"}, m.addresses(), name)
 		require.EqualValues(t, 4, m.epoch, name)
 	}
 	data := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(data, coordinatorsFile), []byte("five:1\n"), 0o600))
 	var log strings.Builder
-	require.Empty(t, recallCoordinators(data, nil, slog.New(slog.NewTextHandler(&log, nil))).addresses())
+	require.Empty(t, loadCoordinatorCache(data, nil, slog.New(slog.NewTextHandler(&log, nil))).addresses())
 	require.Contains(t, log.String(), "HOST:PORT on each line")
 }
 
@@ -68,12 +68,12 @@ func TestCoordinatorsThatCannotBeWrittenDown(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(data, nil, 0o600))
 	var log strings.Builder
-	m := recallCoordinators(data, []config.Member{{Replica: 1, Address: "one:1"}}, slog.New(slog.NewTextHandler(&log, nil)))
-	m.remember(1, []string{"two:1"})
+	m := loadCoordinatorCache(data, []config.Member{{Replica: 1, Address: "one:1"}}, slog.New(slog.NewTextHandler(&log, nil)))
+	m.save(1, []string{"two:1"})
 	require.Contains(t, log.String(), "cannot save")
 	require.NoError(t, os.Remove(data))
-	m.remember(1, []string{"two:1"})
-	require.Equal(t, []string{"two:1"}, recallCoordinators(data, nil, nil).known)
+	m.save(1, []string{"two:1"})
+	require.Equal(t, []string{"two:1"}, loadCoordinatorCache(data, nil, nil).saved)
 }
 
 // FuzzCoordinators: any bytes are either valid or refused, and valid ones are the same after encoding and decoding.
@@ -96,10 +96,10 @@ func FuzzCoordinators(f *testing.F) {
 
 // TestLatestCoordinators: the shards of a node look for the coordinator together, with what each of them knows.
 func TestLatestCoordinators(t *testing.T) {
-	first := &coordinatorMemory{configured: []string{"a:1", "b:1"}}
-	changed := &coordinatorMemory{configured: []string{"a:1", "b:1"}, epoch: 3, known: []string{"b:1", "c:1"}}
-	joined := &coordinatorMemory{configured: []string{"d:1"}}
-	epoch, addresses := latestCoordinators([]*coordinatorMemory{first, joined, changed})
+	first := &coordinatorCache{configured: []string{"a:1", "b:1"}}
+	changed := &coordinatorCache{configured: []string{"a:1", "b:1"}, epoch: 3, saved: []string{"b:1", "c:1"}}
+	joined := &coordinatorCache{configured: []string{"d:1"}}
+	epoch, addresses := latestCoordinators([]*coordinatorCache{first, joined, changed})
 	require.EqualValues(t, 3, epoch)
 	require.Equal(t, []string{"b:1", "c:1", "a:1", "d:1"}, addresses)
 }

@@ -20,45 +20,45 @@ import (
 	"github.com/viewline/viewline/shardserver"
 )
 
-// formats returns what changes the format of the replica's data.
-func (r *localReplica) formats(serving server) *formats {
+// newFormatUpgrader returns what changes the format of the replica's data.
+func (r *localReplica) newFormatUpgrader(serving replicaServer) *formatUpgrader {
 	detours := addressesOf(r.config.Peers)
-	f := &formats{
-		directory: r.directory, describe: serving.Describe, dial: r.of.dial,
-		addressOf: func(id replication.ReplicaID) string { return r.addresses.reach(uint32(id), detours) },
+	f := &formatUpgrader{
+		directory: r.directory, describe: serving.Describe, dial: r.node.dial,
+		addressOf: func(id replication.ReplicaID) string { return r.addresses.dialAddress(uint32(id), detours) },
 	}
-	if can, has := serving.(raiser); has {
+	if can, has := serving.(upgradableServer); has {
 		f.upgrade = can.Upgrade
 	}
 	return f
 }
 
-// raiser is the server of a shard or of the coordinator, but no witness.
-type raiser interface {
+// upgradableServer is the server of a shard or of the coordinator, but no witness.
+type upgradableServer interface {
 	Upgrade(view replication.ViewNumber, format uint32, done func(error))
 }
 
-// has returns an error if the log of the replica's group cannot have a format. The coordinator's can be raised only to those with users.
-func (f *formats) has(format uint32) error {
+// checkSupported returns an error if the log of the replica's group cannot have a format. The coordinator's can be raised only to those with users.
+func (f *formatUpgrader) checkSupported(format uint32) error {
 	if f.directory.Identity().Group == config.CoordinatorGroup && format != datadir.FormatUsers && format != datadir.FormatSettings {
 		return fmt.Errorf("%w: the coordinator can be upgraded to format %d or %d, not %d", rpc.ErrFormat, datadir.FormatUsers, datadir.FormatSettings, format)
 	}
 	return nil
 }
 
-// follow sets the replica, and reports whether its members can be asked.
-func (f *formats) follow(replica replication.Replicator) (can bool) {
+// attach sets the replica, and reports whether its members can be asked.
+func (f *formatUpgrader) attach(replica replication.Replicator) (can bool) {
 	f.replicator = replica
 	f.members, can = replica.(replication.Reconfigurer)
 	return can
 }
 
-// formats is the node.Formats of a replica.
+// formatUpgrader is the node.Formats of a replica.
 //
 // An entry of a newer format must never reach a member that cannot read it. So this replica first confirms the format
 // itself, and from then on takes no new member whose directory is older. Then it has all others confirm, and only then it
 // gives that format to the log, in the same view. A member of that epoch that becomes primary later has confirmed too.
-type formats struct {
+type formatUpgrader struct {
 	directory  *datadir.Directory
 	replicator replication.Replicator
 	members    replication.Reconfigurer
@@ -69,34 +69,36 @@ type formats struct {
 	addressOf func(replication.ReplicaID) string
 	dial      []grpc.DialOption // for connections to them
 
-	// changing is held by Raise, and shared by all calls of Reconfigure.
-	changing sync.RWMutex
-	// open is a change of members that may still happen although its call has ended, or nil.
-	open atomic.Pointer[openChange]
+	// changeMu is held by Raise, and shared by all calls of Reconfigure.
+	changeMu sync.RWMutex
+	// unresolved is a change of members that may still happen although its call has ended, or nil.
+	unresolved atomic.Pointer[unresolvedChange]
 }
 
-// openChange is a change of members with an unknown outcome. It is settled when the epoch has begun, or when this replica
+// unresolvedChange is a change of members with an unknown outcome. It is settled when the epoch has begun, or when this replica
 // leads in a later view: then everything from earlier views is applied, or will never be.
-type openChange struct {
+type unresolvedChange struct {
 	epoch uint64 // that it may begin
 	view  replication.ViewNumber
 }
 
 // Directory is node.Formats's.
-func (f *formats) Directory() uint32 { return max(f.directory.Identity().Format, datadir.FormatFirst) }
+func (f *formatUpgrader) Directory() uint32 {
+	return max(f.directory.Identity().Format, datadir.FormatFirst)
+}
 
 // Confirm is node.Formats's. A change of members that this replica has begun may have been checked by the older format, and
 // has to end before.
-func (f *formats) Confirm(format uint32) error {
-	if !f.changing.TryLock() {
+func (f *formatUpgrader) Confirm(format uint32) error {
+	if !f.changeMu.TryLock() {
 		return fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, replication.ErrReconfiguring)
 	}
-	defer f.changing.Unlock()
+	defer f.changeMu.Unlock()
 	return f.confirm(format)
 }
 
-func (f *formats) confirm(format uint32) error {
-	if err := f.has(format); err != nil {
+func (f *formatUpgrader) confirm(format uint32) error {
+	if err := f.checkSupported(format); err != nil {
 		return err
 	}
 	if err := f.directory.RaiseFormat(format); errors.Is(err, datadir.ErrIdentity) {
@@ -108,20 +110,20 @@ func (f *formats) confirm(format uint32) error {
 }
 
 // Raise is node.Formats's.
-func (f *formats) Raise(ctx context.Context, format uint32) error {
-	if err := f.has(format); err != nil {
+func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
+	if err := f.checkSupported(format); err != nil {
 		return err
 	}
-	if !f.changing.TryLock() {
+	if !f.changeMu.TryLock() {
 		return replication.ErrReconfiguring
 	}
-	defer f.changing.Unlock()
+	defer f.changeMu.Unlock()
 	at := f.replicator.Status()
-	has, err := f.leads(&at)
+	has, err := f.servingFormat(&at)
 	if err != nil || has >= format {
 		return err
 	}
-	if open := f.open.Load(); open != nil && at.Epoch < open.epoch && at.View <= open.view {
+	if open := f.unresolved.Load(); open != nil && at.Epoch < open.epoch && at.View <= open.view {
 		return fmt.Errorf("%w: its outcome is still unknown", replication.ErrReconfiguring)
 	}
 	// A former member of a Raft group that still votes gets the log too, and is not asked.
@@ -159,9 +161,9 @@ func upgradeError(err error) error {
 	}
 }
 
-// leads returns the format of the group's log if this replica serves as the primary. Only a group that has served may be
+// servingFormat returns the format of the group's log if this replica serves as the primary. Only a group that has served may be
 // upgraded: before that, its first primary would choose a format by its own directory, although others have not confirmed.
-func (f *formats) leads(status *replication.Status) (format uint32, err error) {
+func (f *formatUpgrader) servingFormat(status *replication.Status) (format uint32, err error) {
 	described := &pb.ReplicaStatus{Counters: map[string]uint64{}}
 	f.describe(described, false)
 	if f.upgrade == nil || !status.Leading || !described.GetServing() {
@@ -171,7 +173,7 @@ func (f *formats) leads(status *replication.Status) (format uint32, err error) {
 }
 
 // confirmOthers has the other members of an epoch confirm a format, all at once.
-func (f *formats) confirmOthers(ctx context.Context, at *replication.Status, format uint32) error {
+func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Status, format uint32) error {
 	membership := f.members.Membership()
 	if membership.Epoch != at.Epoch {
 		return replication.ErrReconfiguring
@@ -198,25 +200,25 @@ func (f *formats) confirmOthers(ctx context.Context, at *replication.Status, for
 }
 
 // Reconfigure is node.Formats's.
-func (f *formats) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
-	if !f.changing.TryRLock() {
+func (f *formatUpgrader) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
+	if !f.changeMu.TryRLock() {
 		return replication.Report{}, fmt.Errorf("%w: the group's format is being upgraded", replication.ErrReconfiguring)
 	}
-	defer f.changing.RUnlock()
-	if err := f.admit(ctx, change.Members); err != nil {
+	defer f.changeMu.RUnlock()
+	if err := f.checkNewMembers(ctx, change.Members); err != nil {
 		return replication.Report{}, err
 	}
 	epoch := max(change.Epoch, f.replicator.Status().Epoch+1)
 	report, err := f.members.Reconfigure(ctx, change)
 	if errors.Is(err, replication.ErrOutcomeUnknown) {
-		f.open.Store(&openChange{epoch: epoch, view: f.replicator.Status().View})
+		f.unresolved.Store(&unresolvedChange{epoch: epoch, view: f.replicator.Status().View})
 	}
 	return report, err
 }
 
-// admit refuses new members whose directories are older than this one. It asks their nodes, because the program that asks for
+// checkNewMembers refuses new members whose directories are older than this one. It asks their nodes, because the program that asks for
 // the change may be of an older release.
-func (f *formats) admit(ctx context.Context, members []replication.Member) error {
+func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replication.Member) error {
 	format, self := f.Directory(), f.directory.Identity()
 	if format == datadir.FormatFirst {
 		return nil
@@ -226,7 +228,7 @@ func (f *formats) admit(ctx context.Context, members []replication.Member) error
 		if slices.ContainsFunc(now, func(m replication.Member) bool { return m.ID == member.ID && m.Incarnation == member.Incarnation }) {
 			continue
 		}
-		newcomer, err := operator.AskMembership(ctx, self.Group, member.Address, f.dial...)
+		newcomer, err := operator.FetchMembership(ctx, self.Group, member.Address, f.dial...)
 		switch {
 		case err != nil:
 			return fmt.Errorf("%w: %v", replication.ErrNewcomer, err) //nolint:errorlint // its code is not the answer's

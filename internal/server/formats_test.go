@@ -62,7 +62,7 @@ func (a *agreeing) Reconfigure(context.Context, replication.Change) (replication
 type upgradable struct {
 	t       *testing.T
 	agreed  *agreeing
-	hosted  map[replication.ReplicaID]*formats
+	hosted  map[replication.ReplicaID]*formatUpgrader
 	nodes   map[replication.ReplicaID]*rpc.Node
 	serving bool
 	format  uint32 // of the group's log
@@ -73,7 +73,7 @@ type upgradable struct {
 
 func newUpgradable(t *testing.T, members int) *upgradable {
 	g := &upgradable{
-		t: t, agreed: &agreeing{}, hosted: map[replication.ReplicaID]*formats{}, nodes: map[replication.ReplicaID]*rpc.Node{}, serving: true, format: 1,
+		t: t, agreed: &agreeing{}, hosted: map[replication.ReplicaID]*formatUpgrader{}, nodes: map[replication.ReplicaID]*rpc.Node{}, serving: true, format: 1,
 	}
 	for id := 1; id <= members; id++ {
 		g.agreed.members.Members = append(g.agreed.members.Members, g.host(replication.ReplicaID(id), 1))
@@ -86,12 +86,12 @@ func newUpgradable(t *testing.T, members int) *upgradable {
 func (g *upgradable) host(id replication.ReplicaID, format uint32) replication.Member {
 	path := filepath.Join(g.t.TempDir(), "data")
 	identity := datadir.Identity{Format: format, Cluster: oneCluster, Group: 1, Replica: uint32(id), Incarnation: 1}
-	require.NoError(g.t, datadir.FormatDirectory(path, identity))
-	directory, err := datadir.OpenDirectory(path, identity)
+	require.NoError(g.t, datadir.Create(path, identity))
+	directory, err := datadir.Open(path, identity)
 	require.NoError(g.t, err)
 	n, err := rpc.Open(rpc.Options{Listen: "127.0.0.1:0", Cluster: oneCluster})
 	require.NoError(g.t, err)
-	f := &formats{
+	f := &formatUpgrader{
 		directory: directory, replicator: g.agreed, members: g.agreed,
 		describe: func(s *pb.ReplicaStatus, _ bool) { s.Serving, s.Format = g.serving, g.format },
 		upgrade: func(view replication.ViewNumber, format uint32, done func(error)) {
@@ -147,7 +147,7 @@ func TestRaiseFormatNeedsEveryMember(t *testing.T) {
 		"its disk is full": func(g *upgradable) {
 			require.NoError(t, os.Mkdir(filepath.Join(g.hosted[3].directory.Path(), "IDENTITY.new"), 0o700))
 		},
-		"it is changing members itself": func(g *upgradable) { g.hosted[3].changing.RLock() },
+		"it is changing members itself": func(g *upgradable) { g.hosted[3].changeMu.RLock() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newUpgradable(t, 3)

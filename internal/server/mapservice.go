@@ -14,13 +14,13 @@ import (
 // coordinator's replica may be opened later, or again: it registers its own service here.
 type mapService struct {
 	pb.UnimplementedMapServiceServer
-	present atomic.Pointer[mapServer] // nil until the replica is open
+	current atomic.Pointer[mapServer] // nil until the replica is open
 }
 
 // mapServer is the service of an open replica.
 type mapServer struct {
 	pb.MapServiceServer
-	over chan struct{} // closed when the replica is about to close
+	closing chan struct{} // closed when the replica is about to close
 }
 
 var _ grpc.ServiceRegistrar = (*mapService)(nil)
@@ -28,20 +28,20 @@ var _ grpc.ServiceRegistrar = (*mapService)(nil)
 // RegisterService sets the service of the coordinator's replica.
 func (m *mapService) RegisterService(_ *grpc.ServiceDesc, service any) {
 	if present, is := service.(pb.MapServiceServer); is {
-		m.present.Store(&mapServer{present, make(chan struct{})})
+		m.current.Store(&mapServer{present, make(chan struct{})})
 	}
 }
 
 // close ends the streams of all watchers, until another service is registered.
 func (m *mapService) close() {
-	if present := m.present.Swap(nil); present != nil {
-		close(present.over)
+	if present := m.current.Swap(nil); present != nil {
+		close(present.closing)
 	}
 }
 
 // WatchMap passes a watcher on to the coordinator's replica.
 func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
-	present := m.present.Load()
+	present := m.current.Load()
 	if present == nil {
 		return status.Error(codes.Unavailable, "this coordinator replica is starting")
 	}
@@ -51,7 +51,7 @@ func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStr
 	select {
 	case err := <-ended:
 		return err
-	case <-present.over:
+	case <-present.closing:
 		return status.Error(codes.Unavailable, "this coordinator replica is shutting down")
 	}
 }

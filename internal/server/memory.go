@@ -31,27 +31,27 @@ func (r *localReplica) configuredMemory() int64 {
 		return int64(r.config.Memory)
 	}
 	shards := int64(0)
-	for _, other := range r.of.replicas {
+	for _, other := range r.node.replicas {
 		if other.config.Group != config.CoordinatorGroup && !config.IsWitness(other.config) {
 			shards++
 		}
 	}
-	return memoryOf(os.DirFS("/")) / 2 / max(shards, 1)
+	return processMemoryLimit(os.DirFS("/")) / 2 / max(shards, 1)
 }
 
-// CollectInTime makes Go's collector work more when the process uses four fifths of its memory, instead of waiting until
+// SetGoMemoryLimit makes Go's collector work more when the process uses four fifths of its memory, instead of waiting until
 // the heap has doubled. It is for a process that has nothing but a node, and does so only if one of its replicas has a limit:
 // others may need more, and would only become slow. The environment variable GOMEMLIMIT goes before it.
-func CollectInTime(configs []*config.NodeConfig) {
+func SetGoMemoryLimit(configs []*config.NodeConfig) {
 	limited := slices.ContainsFunc(configs, func(c *config.NodeConfig) bool { return c.Memory != 0 })
-	if memory := memoryOf(os.DirFS("/")); limited && memory > 0 && os.Getenv("GOMEMLIMIT") == "" {
+	if memory := processMemoryLimit(os.DirFS("/")); limited && memory > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(memory / 5 * 4)
 	}
 }
 
-// memoryOf returns the bytes of memory that this process can have: those of the machine or, if that is less, of its
+// processMemoryLimit returns the bytes of memory that this process can have: those of the machine or, if that is less, of its
 // container or service. It is 0 where Linux does not say it.
-func memoryOf(root fs.FS) int64 {
+func processMemoryLimit(root fs.FS) int64 {
 	var kib int64
 	if text, err := fs.ReadFile(root, "proc/meminfo"); err == nil {
 		_, _ = fmt.Sscanf(string(text), "MemTotal: %d kB", &kib) // otherwise it stays 0
@@ -64,28 +64,28 @@ func memoryOf(root fs.FS) int64 {
 		case len(fields) < 3:
 		case fields[1] == "": // version 2
 			// Above memory.high (MemoryHigh= of systemd) the kernel throttles the process.
-			limit = smaller(limitOf(root, "sys/fs/cgroup", fields[2], "memory.max"), limitOf(root, "sys/fs/cgroup", fields[2], "memory.high"))
+			limit = minLimit(cgroupLimit(root, "sys/fs/cgroup", fields[2], "memory.max"), cgroupLimit(root, "sys/fs/cgroup", fields[2], "memory.high"))
 		case fields[1] == "memory":
-			limit = limitOf(root, "sys/fs/cgroup/memory", fields[2], "memory.limit_in_bytes")
+			limit = cgroupLimit(root, "sys/fs/cgroup/memory", fields[2], "memory.limit_in_bytes")
 		}
-		least = smaller(least, limit)
+		least = minLimit(least, limit)
 	}
 	return least
 }
 
-// limitOf returns the smallest limit of a control group and of those around it, or 0.
-func limitOf(root fs.FS, directory, group, file string) (least int64) {
+// cgroupLimit returns the smallest limit of a control group and of those around it, or 0.
+func cgroupLimit(root fs.FS, directory, group, file string) (least int64) {
 	for group = path.Clean("/" + group); ; group = path.Dir(group) {
 		text, _ := fs.ReadFile(root, path.Join(directory, group, file)) // in a container, only those at the top are there
 		limit, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-		if least = smaller(least, limit); group == "/" {
+		if least = minLimit(least, limit); group == "/" {
 			return least
 		}
 	}
 }
 
-// smaller returns the smaller limit; 0 is none.
-func smaller(a, b int64) int64 {
+// minLimit returns the smaller limit; 0 is none.
+func minLimit(a, b int64) int64 {
 	if a == 0 || b == 0 {
 		return max(a, b)
 	}

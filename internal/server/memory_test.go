@@ -15,10 +15,10 @@ import (
 func TestShardsShareHalfOfTheMemory(t *testing.T) {
 	node := &RunningNode{}
 	for group := range uint32(4) {
-		node.replicas = append(node.replicas, &localReplica{of: node, config: &config.NodeConfig{Group: group, Replica: 1}})
+		node.replicas = append(node.replicas, &localReplica{node: node, config: &config.NodeConfig{Group: group, Replica: 1}})
 	}
 	node.replicas[1].config.Memory, node.replicas[2].config.Memory = config.MemoryAuto, 5<<30
-	require.Equal(t, memoryOf(os.DirFS("/"))/6, node.replicas[1].memoryMax())
+	require.Equal(t, processMemoryLimit(os.DirFS("/"))/6, node.replicas[1].memoryMax())
 	require.Equal(t, int64(5<<30), node.replicas[2].memoryMax())
 	require.Zero(t, node.replicas[3].memoryMax())
 }
@@ -48,7 +48,7 @@ func TestMemoryOfAProcess(t *testing.T) {
 			"sys/fs/cgroup/memory/a/memory.limit_in_bytes": file("3221225472\n"), "sys/fs/cgroup/memory/memory.limit_in_bytes": file("9223372036854771712\n"),
 		}, 3 << 30},
 	} {
-		require.Equal(t, c.want, memoryOf(c.files), name)
+		require.Equal(t, c.want, processMemoryLimit(c.files), name)
 	}
 }
 
@@ -57,10 +57,10 @@ func TestOnlyNodesWithALimitCollectInTime(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
-	CollectInTime([]*config.NodeConfig{{}, {Group: 1}})
+	SetGoMemoryLimit([]*config.NodeConfig{{}, {Group: 1}})
 	require.Equal(t, before, debug.SetMemoryLimit(-1))
-	CollectInTime([]*config.NodeConfig{{}, {Group: 1, Memory: config.MemoryAuto}})
-	if memory := memoryOf(os.DirFS("/")); memory > 0 {
+	SetGoMemoryLimit([]*config.NodeConfig{{}, {Group: 1, Memory: config.MemoryAuto}})
+	if memory := processMemoryLimit(os.DirFS("/")); memory > 0 {
 		require.Equal(t, memory/5*4, debug.SetMemoryLimit(-1))
 	}
 }

@@ -71,9 +71,9 @@ type RunningNode struct {
 	process  *config.ProcessSettings
 	options  NodeOptions
 	replicas []*localReplica
-	node     *rpc.Node      // nil until it is open
+	rpc      *rpc.Node      // nil until it is open
 	maps     *mapService    // nil without a replica of the coordinator
-	router   *lateRouter    // nil without a shard
+	router   *lazyRouter    // nil without a shard
 	admin    *metrics.Admin // nil if none is configured
 	guard    *rpc.Guard
 	audit    *auditFile // nil if none is configured
@@ -86,11 +86,11 @@ type RunningNode struct {
 	recorders     sync.WaitGroup
 	stopRecorders context.CancelFunc
 	done          chan struct{} // closed when Serve has returned
-	serve         sync.Once
+	serveOnce     sync.Once
 	serving       bool  // Serve was called
-	served        error // the result of Serve; read it only after done is closed
-	once          sync.Once
-	err           error
+	serveErr      error // the result of Serve; read it only after done is closed
+	closeOnce     sync.Once
+	closeErr      error
 }
 
 // StartNode opens a node's data directory and serves. Errors are ErrBackend, ErrConfig, network errors, and those
@@ -140,10 +140,10 @@ func (n *RunningNode) start() error {
 	if err := n.checkAdmin(); err != nil {
 		return err
 	}
-	if err := n.forAll((*localReplica).openDisk); err != nil {
+	if err := n.forAll((*localReplica).openStorage); err != nil {
 		return err
 	}
-	if err := n.openNode(); err != nil {
+	if err := n.openRPC(); err != nil {
 		return err
 	}
 	if err := n.openRouter(); err != nil {
@@ -152,17 +152,17 @@ func (n *RunningNode) start() error {
 	err := n.forAll(func(r *localReplica) error {
 		hosted, err := r.open()
 		if err == nil {
-			err = n.node.AddReplica(*hosted)
+			err = n.rpc.AddReplica(*hosted)
 		}
 		if err != nil {
 			return err
 		}
 		// A replica that hears no other while the rest are still being opened would take its primary for lost.
-		n.serve.Do(func() {
+		n.serveOnce.Do(func() {
 			n.serving = true
 			go func() {
 				defer close(n.done)
-				n.served = n.node.Serve()
+				n.serveErr = n.rpc.Serve()
 			}()
 		})
 		return nil
@@ -189,7 +189,7 @@ func (n *RunningNode) forAll(do func(*localReplica) error) error {
 	return errors.Join(errs...)
 }
 
-func (n *RunningNode) openNode() (err error) {
+func (n *RunningNode) openRPC() (err error) {
 	cfg := n.replicas[0].config
 	id, err := cfg.ClusterID()
 	if err != nil {
@@ -201,7 +201,7 @@ func (n *RunningNode) openNode() (err error) {
 		Listener: n.options.Listener, Advertise: n.process.Address, Cluster: id, Logger: n.options.Logger, Insecure: n.options.Insecure,
 		Version: n.options.Version, SessionsMax: n.process.SessionsMax,
 		Transport:  transport.Options{Pass: n.options.Pass, Dial: DialThrough(n.options.Network, n.process.Address)},
-		EndRestore: n.restoring(), Restored: n.restored(),
+		EndRestore: n.endRestoreFunc(), Restored: n.restored(),
 		Certificates: n.certificates, PreferTLS: config.AllowsPlaintext(n.process.TLS),
 	}
 	if n.process.Audit != "" {
@@ -219,18 +219,18 @@ func (n *RunningNode) openNode() (err error) {
 			return fmt.Errorf("cluster: %w", err)
 		}
 	}
-	if n.node, err = rpc.Open(wanted); err != nil {
+	if n.rpc, err = rpc.Open(wanted); err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	if slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return r.config.Group == config.CoordinatorGroup }) {
 		n.maps = &mapService{}
-		pb.RegisterMapServiceServer(n.node.Registrar(), n.maps)
+		pb.RegisterMapServiceServer(n.rpc.Registrar(), n.maps)
 	}
 	return nil
 }
 
 // Addr returns the address on which the node listens.
-func (n *RunningNode) Addr() string { return n.node.Addr() }
+func (n *RunningNode) Addr() string { return n.rpc.Addr() }
 
 // Done returns a channel that is closed when the node no longer accepts connections, after Drain, Close or a
 // network failure.
@@ -239,37 +239,37 @@ func (n *RunningNode) Done() <-chan struct{} { return n.done }
 // Drain finishes requests in progress, refuses new ones, and closes the node. If ctx ends first, it closes the node
 // at once and returns the context's error.
 func (n *RunningNode) Drain(ctx context.Context) error {
-	return errors.Join(n.node.Drain(ctx), n.Close())
+	return errors.Join(n.rpc.Drain(ctx), n.Close())
 }
 
 // Close stops the node at once and waits until all its goroutines have ended. If serving had already failed, the
 // error includes the cause. Closing twice is harmless.
 func (n *RunningNode) Close() error {
-	n.once.Do(func() {
+	n.closeOnce.Do(func() {
 		if n.stopRecorders != nil {
 			n.stopRecorders()
 			n.recorders.Wait()
 		}
 		if n.admin != nil {
-			n.err = n.admin.Close()
+			n.closeErr = n.admin.Close()
 		}
 		// The node is closed before its replicas, so that no new requests arrive.
-		if n.node != nil {
-			n.err = errors.Join(n.err, n.node.Close())
+		if n.rpc != nil {
+			n.closeErr = errors.Join(n.closeErr, n.rpc.Close())
 		}
-		n.err = errors.Join(n.err, n.forAll((*localReplica).close))
+		n.closeErr = errors.Join(n.closeErr, n.forAll((*localReplica).close))
 		if n.router != nil {
-			n.err = errors.Join(n.err, n.router.close())
+			n.closeErr = errors.Join(n.closeErr, n.router.close())
 		}
 		if n.serving {
 			<-n.done
-			n.err = errors.Join(n.err, n.served)
+			n.closeErr = errors.Join(n.closeErr, n.serveErr)
 		}
 		if n.audit != nil {
-			n.err = errors.Join(n.err, n.audit.Close())
+			n.closeErr = errors.Join(n.closeErr, n.audit.Close())
 		}
 	})
-	return n.err
+	return n.closeErr
 }
 
 // openCertificates opens the node's identity directory, if its files name one.
@@ -296,8 +296,8 @@ func (n *RunningNode) restored() bool {
 	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return datadir.IsRestored(r.config.Data) })
 }
 
-// restoring returns the function that ends the restore for which the node was set up, or nil.
-func (n *RunningNode) restoring() (end func() error) {
+// endRestoreFunc returns the function that ends the restore for which the node was set up, or nil.
+func (n *RunningNode) endRestoreFunc() (end func() error) {
 	if !slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return datadir.IsRestoring(r.config.Data) }) {
 		return nil
 	}

@@ -94,7 +94,7 @@ func TestWipedDirectoryIsRefused(t *testing.T) {
 
 	require.NoError(t, os.RemoveAll(cfg.Data))
 	_, err = StartNode(cfg, NodeOptions{})
-	require.ErrorIs(t, err, datadir.ErrNotFormatted)
+	require.ErrorIs(t, err, datadir.ErrNotInitialized)
 	require.NoDirExists(t, cfg.Data)
 	_, err = provision.Initialise(layout)
 	require.ErrorIs(t, err, provision.ErrDataMissing)
@@ -200,7 +200,7 @@ func TestGroupsInOneProcess(t *testing.T) {
 		configs[1].Admin = "127.0.0.1:0"
 		shared, err := StartReplicas(configs, NodeOptions{})
 		require.NoError(t, err)
-		require.NoError(t, operator.AwaitWhole(t.Context(), layout.Groups()))
+		require.NoError(t, operator.AwaitHealthy(t.Context(), layout.Groups()))
 		connected, err := clerk.Dial(t.Context(), clerk.Options{Coordinators: []string{shared.Addr()}})
 		require.NoError(t, err)
 		for _, oid := range []string{"a", "b", "c", "d", "e"} {
@@ -297,16 +297,16 @@ func TestCopyingTheOutputOfInitAgainLosesNothing(t *testing.T) {
 func TestCopyingTheOutputOfInitAgainUndoesNoUpgradeOrRestore(t *testing.T) {
 	data, original := t.TempDir(), t.TempDir()
 	identity := datadir.Identity{Format: datadir.FormatFirst, Cluster: [16]byte{1}, Group: 1, Replica: 1, Incarnation: 1}
-	require.NoError(t, datadir.FormatDirectory(data, identity))
+	require.NoError(t, datadir.Create(data, identity))
 	require.NoError(t, datadir.MarkRestoring(data))
 	copyOver(t, data, original)
-	directory, err := datadir.OpenDirectory(data, identity)
+	directory, err := datadir.Open(data, identity)
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(directory.RaiseFormat(datadir.FormatNewest), directory.Close()))
 	require.NoError(t, datadir.MarkRestored(data))
 
 	copyOver(t, original, data)
-	directory, err = datadir.OpenDirectory(data, identity)
+	directory, err = datadir.Open(data, identity)
 	require.NoError(t, err)
 	require.NoError(t, directory.Close())
 	stored, err := datadir.ReadIdentity(data)

@@ -28,26 +28,26 @@ import (
 
 // localReplica is one of the replicas of a RunningNode.
 type localReplica struct {
-	of        *RunningNode
+	node      *RunningNode
 	config    *config.NodeConfig
 	options   NodeOptions // with the replica's own logger and timeouts
-	addresses addresses   // of the members of the replica's group
+	addresses addressBook // of the members of the replica's group
 	directory *datadir.Directory
-	disk      backend.Storage
+	storage   backend.Storage
 	hosted    atomic.Pointer[rpc.Replica] // nil until it is open
 	// closers stop its parts, in this order.
 	closers []func() error
 }
 
-// server is a coordinator or a shard server.
-type server interface {
+// replicaServer is a coordinator or a shard server.
+type replicaServer interface {
 	rpc.Handler
 	Attach(replicator replication.Replicator)
 	Close() error
 }
 
 func newLocalReplica(of *RunningNode, cfg *config.NodeConfig) *localReplica {
-	r := &localReplica{of: of, config: cfg, options: of.options}
+	r := &localReplica{node: of, config: cfg, options: of.options}
 	r.options.Tuning.VersionHorizonLag = cmp.Or(r.options.Tuning.VersionHorizonLag, cfg.History)
 	applyTimeouts(cfg.Timeouts, &r.options.Tuning)
 	r.options.Logger = of.options.Logger.With("node", config.NodeName(cfg.Group, cfg.Replica))
@@ -70,8 +70,8 @@ func (r *localReplica) close() error {
 	return err
 }
 
-// openDisk locks the data directory and opens the replica's storage.
-func (r *localReplica) openDisk() error {
+// openStorage locks the data directory and opens the replica's storage.
+func (r *localReplica) openStorage() error {
 	identity, err := config.Identity(r.config)
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (r *localReplica) openDisk() error {
 	if err != nil {
 		return err
 	}
-	if r.directory, err = datadir.OpenDirectory(r.config.Data, identity); err != nil {
+	if r.directory, err = datadir.Open(r.config.Data, identity); err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	r.onClose(r.directory.Close)
@@ -90,11 +90,11 @@ func (r *localReplica) openDisk() error {
 	if err := awaitLeases(r.config.Data, r.config.Timeouts.ViewChange, r.options.Logger); err != nil {
 		return err
 	}
-	r.disk, err = impl.OpenStorage(backend.StorageOptions{Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log})
+	r.storage, err = impl.OpenStorage(backend.StorageOptions{Directory: r.config.Data, Durability: r.config.Durability, Log: r.config.Log})
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	r.onClose(r.disk.Close)
+	r.onClose(r.storage.Close)
 	return nil
 }
 
@@ -112,7 +112,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 		Group: r.config.Group, Replica: r.config.Replica, Incarnation: identity.Incarnation, Detours: addressesOf(r.config.Peers),
 		Backend: impl.HandshakeName(),
 	}
-	group, err := r.of.node.Transport().Group(local, r.addresses.configured)
+	group, err := r.node.rpc.Transport().Group(local, r.addresses.configured)
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
@@ -125,22 +125,22 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	formats := r.formats(serving)
+	formats := r.newFormatUpgrader(serving)
 	transactions, _ := serving.(rpc.Transactions) // only a shard has them
 	history, _ := serving.(rpc.History)           // a witness has none
 	handover, _ := serving.(rpc.HandoverPreparer) // only the coordinator is one
 	if machine != nil {
 		hashed := statehash.New(machine, r.options.Tuning.StateHashEvery)
 		r.onClose(hashed.Close)
-		serving, machine = describingStates{serving, hashed}, hashed
+		serving, machine = hashReportingServer{serving, hashed}, hashed
 	}
 	endServing := func() error {
 		if r.config.Group == config.CoordinatorGroup {
-			r.of.maps.close()
+			r.node.maps.close()
 		}
 		return serving.Close()
 	}
-	replica, err := r.disk.OpenReplica(r.replicaOptions(identity, group, machine))
+	replica, err := r.storage.OpenReplica(r.replicaOptions(identity, group, machine))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("cluster: %w", err), endServing())
 	}
@@ -148,13 +148,13 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	// are answered after the server has closed.
 	r.onClose(replica.Close)
 	r.onClose(endServing)
-	r.addresses.follow(replica)
+	r.addresses.attach(replica)
 	serving.Attach(replica)
 	hosted := &rpc.Replica{
-		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.of, Handler: serving, Replicator: replica,
-		Common: r.common(), Transactions: transactions, History: history, Handover: handover,
+		Group: local.Group, Replica: local.Replica, Incarnation: local.Incarnation, AddressOf: r.addresses.lookup, Handler: serving, Replicator: replica,
+		Shared: r.groupSettings(), Transactions: transactions, History: history, Handover: handover,
 	}
-	if formats != nil && formats.follow(replica) {
+	if formats != nil && formats.attach(replica) {
 		hosted.Formats = formats
 	}
 	r.hosted.Store(hosted)
@@ -183,11 +183,11 @@ func (r *localReplica) describe() *pb.ReplicaStatus {
 
 // auditPrimary records that the replica has become primary, also after a failure.
 func (r *localReplica) auditPrimary(view replication.ViewNumber) {
-	r.of.node.AuditPrimary(r.config.Group, r.config.Replica, uint64(view))
+	r.node.rpc.AuditPrimary(r.config.Group, r.config.Replica, uint64(view))
 }
 
 // newServer returns the coordinator's or the shard's server for the replica; a witness has neither.
-func (r *localReplica) newServer(id [16]byte) (server, replication.StateMachine, error) {
+func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateMachine, error) {
 	if config.IsWitness(r.config) {
 		return r.newWitness(id), nil, nil
 	}
@@ -197,22 +197,22 @@ func (r *localReplica) newServer(id [16]byte) (server, replication.StateMachine,
 			return nil, nil, err
 		}
 		detours := addressesOf(r.config.Peers)
-		clocks := compareClocks(func() []string { return r.addresses.others(r.config.Replica, detours) }, r.of.dial...)
+		clocks := startPeerClocks(func() []string { return r.addresses.otherAddresses(r.config.Replica, detours) }, r.node.dial...)
 		r.onClose(clocks.close)
 		serving, err := coordinator.New(coordinator.Options{
-			Layout: layout, Cluster: id, AddressOf: r.addresses.of, Logger: r.options.Logger,
-			Clocks: clocks.now, Format: r.directory.Identity().Format, Administered: r.of.administered(),
+			Layout: layout, Cluster: id, AddressOf: r.addresses.lookup, Logger: r.options.Logger,
+			Clocks: clocks.now, Format: r.directory.Identity().Format, Administered: r.node.hasStaticAdministrator(),
 			Leads: r.auditPrimary,
 		})
 		if err != nil {
 			return nil, nil, fmt.Errorf("cluster: %w", err)
 		}
-		serving.RegisterMapService(r.of.maps)
+		serving.RegisterMapService(r.node.maps)
 		return serving, serving.StateMachine(), nil
 	}
 	tuning := &r.options.Tuning
 	serving, err := shardserver.New(shardserver.Options{
-		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.of, Router: r.of.router, Logger: r.options.Logger,
+		Shard: txn.ShardID(r.config.Group), Replica: replication.ReplicaID(r.config.Replica), AddressOf: r.addresses.lookup, Router: r.node.router, Logger: r.options.Logger,
 		Format: r.directory.Identity().Format, MemoryMax: r.memoryMax(), PeriodicMarks: true, Leads: r.auditPrimary,
 		InDoubtAge: tuning.InDoubtAge, ThresholdLag: tuning.ThresholdLag, VersionHorizonLag: tuning.VersionHorizonLag, RecordHorizonLag: tuning.RecordHorizonLag,
 	})
@@ -235,27 +235,27 @@ func applyTimeouts(t config.Timeouts, tuning *Tuning) {
 	}
 }
 
-// common returns the settings that a new node shares with this one.
-func (r *localReplica) common() rpc.Common {
+// groupSettings returns the settings that a new node shares with this one.
+func (r *localReplica) groupSettings() rpc.GroupSettings {
 	check := func(members []replication.Member) error {
-		if err := config.CheckMembers(r.config, members); err != nil || r.of.standalone == nil {
+		if err := config.CheckMembers(r.config, members); err != nil || r.node.standalone == nil {
 			return err
 		}
-		return r.of.standalone.checkMembers(r.config.Replica, members)
+		return r.node.standalone.checkMembers(r.config.Replica, members)
 	}
-	return rpc.Common{Placement: r.config.Placement, Leases: config.UsesLeases(r.config), Settings: r.settings(), Check: check}
+	return rpc.GroupSettings{Placement: r.config.Placement, Leases: config.UsesLeases(r.config), Settings: r.settings(), CheckMembers: check}
 }
 
-// describingStates is a server whose status has the newest hash of its replica's state.
-type describingStates struct {
-	server
-	states *statehash.Machine
+// hashReportingServer is a server whose status has the newest hash of its replica's state.
+type hashReportingServer struct {
+	replicaServer
+	hasher *statehash.Machine
 }
 
 // Describe is node.Handler's.
-func (d describingStates) Describe(status *pb.ReplicaStatus, stateHash bool) {
-	d.server.Describe(status, stateHash)
-	if at, hash := d.states.Newest(); at > 0 {
+func (d hashReportingServer) Describe(status *pb.ReplicaStatus, stateHash bool) {
+	d.replicaServer.Describe(status, stateHash)
+	if at, hash := d.hasher.Newest(); at > 0 {
 		status.Counters["state_hash_at"], status.Counters["state_hash"] = uint64(at), hash
 	}
 }

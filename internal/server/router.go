@@ -17,32 +17,32 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// routerRetry is the pause after the coordinator could not be reached at all.
-const routerRetry = time.Second
+// routerRetryInterval is the pause after the coordinator could not be reached at all.
+const routerRetryInterval = time.Second
 
 // errNoMap means that the coordinator has not been reached yet; nothing was sent.
 var errNoMap = errors.New("cluster: the coordinator has not been reached yet")
 
-// lateRouter connects the shards of a node to the coordinator and to the other shards. The connection is made in the background,
+// lazyRouter connects the shards of a node to the coordinator and to the other shards. The connection is made in the background,
 // because a node must start, vote and catch up even while the coordinator is unreachable.
-type lateRouter struct {
+type lazyRouter struct {
 	ready  chan struct{} // closed when router is set
 	router *route.Router // read only after ready is closed
 	cancel context.CancelFunc
 	opener sync.WaitGroup
 }
 
-var _ shardserver.Router = (*lateRouter)(nil)
+var _ shardserver.Router = (*lazyRouter)(nil)
 
 // openRouter connects the node to the coordinator, if it has shards, or has to know the users. Each shard has its own memory of the coordinators.
 func (n *RunningNode) openRouter() error {
-	var memories []*coordinatorMemory
+	var memories []*coordinatorCache
 	for _, r := range n.replicas {
-		if r.config.Group != config.CoordinatorGroup && (n.asksForUsers() || !config.IsWitness(r.config)) {
-			memories = append(memories, recallCoordinators(r.config.Data, r.config.Coordinators, r.options.Logger))
+		if r.config.Group != config.CoordinatorGroup && (n.needsUsers() || !config.IsWitness(r.config)) {
+			memories = append(memories, loadCoordinatorCache(r.config.Data, r.config.Coordinators, r.options.Logger))
 		}
 	}
-	if len(memories) == 0 && !n.asksForUsers() {
+	if len(memories) == 0 && !n.needsUsers() {
 		return nil
 	}
 	cluster, err := n.replicas[0].config.ClusterID()
@@ -50,34 +50,34 @@ func (n *RunningNode) openRouter() error {
 		return err
 	}
 	var guard *rpc.Guard
-	if n.asksForUsers() {
+	if n.needsUsers() {
 		guard = n.guard
 	}
 	epoch, addresses := uint64(0), []string{n.process.Address} // a coordinator knows the others itself
 	if len(memories) > 0 {
 		epoch, addresses = latestCoordinators(memories)
 	}
-	dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.AgentOfNodes)}, n.dial...)
+	dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.NodeUserAgent)}, n.dial...)
 	if n.standalone != nil {
 		dial = append(dial, n.dialSelf())
 	}
-	n.router = openLateRouter(route.Options{
+	n.router = openLazyRouter(route.Options{
 		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger, Dial: dial,
 		KeepCoordinators: func(epoch uint64, addresses []string) {
 			for _, memory := range memories {
-				memory.remember(epoch, addresses)
+				memory.save(epoch, addresses)
 			}
 		},
 	}, guard)
 	return nil
 }
 
-// openLateRouter also keeps a guard informed of the users, unless it is nil.
-func openLateRouter(options route.Options, guard *rpc.Guard) *lateRouter {
+// openLazyRouter also keeps a guard informed of the users, unless it is nil.
+func openLazyRouter(options route.Options, guard *rpc.Guard) *lazyRouter {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &lateRouter{ready: make(chan struct{}), cancel: cancel}
+	r := &lazyRouter{ready: make(chan struct{}), cancel: cancel}
 	if guard != nil {
-		r.opener.Go(func() { (&follower{guard: guard, logger: options.Logger, ask: r.askUsers}).run(ctx) })
+		r.opener.Go(func() { (&userPoller{guard: guard, logger: options.Logger, fetch: r.fetchUsers}).run(ctx) })
 	}
 	r.opener.Go(func() {
 		for ctx.Err() == nil {
@@ -88,24 +88,24 @@ func openLateRouter(options route.Options, guard *rpc.Guard) *lateRouter {
 				return
 			}
 			if ctx.Err() == nil {
-				options.Logger.Warn(unreached(err), "error", err)
-				wait(ctx, routerRetry)
+				options.Logger.Warn(unreachableMessage(err), "error", err)
+				sleep(ctx, routerRetryInterval)
 			}
 		}
 	})
 	return r
 }
 
-// unreached says what to do when the coordinator cannot be reached. A node of another cluster that has its address does no harm: each
+// unreachableMessage says what to do when the coordinator cannot be reached. A node of another cluster that has its address does no harm: each
 // side refuses the other's messages.
-func unreached(err error) string {
+func unreachableMessage(err error) string {
 	if errors.Is(err, route.ErrWrongCluster) {
 		return "another cluster is listening at the coordinator addresses: stop its nodes, or stop this node if its --config is for the wrong cluster; retrying"
 	}
 	return "the coordinator is unreachable; retrying"
 }
 
-func wait(ctx context.Context, pause time.Duration) {
+func sleep(ctx context.Context, pause time.Duration) {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	select {
@@ -114,7 +114,7 @@ func wait(ctx context.Context, pause time.Duration) {
 	}
 }
 
-func (r *lateRouter) connected() *route.Router {
+func (r *lazyRouter) connected() *route.Router {
 	select {
 	case <-r.ready:
 		return r.router
@@ -123,7 +123,7 @@ func (r *lateRouter) connected() *route.Router {
 	}
 }
 
-func (r *lateRouter) await(ctx context.Context) (*route.Router, error) {
+func (r *lazyRouter) await(ctx context.Context) (*route.Router, error) {
 	select {
 	case <-r.ready:
 		return r.router, nil
@@ -133,7 +133,7 @@ func (r *lateRouter) await(ctx context.Context) (*route.Router, error) {
 }
 
 // Timestamp returns a timestamp that was requested after the call.
-func (r *lateRouter) Timestamp(ctx context.Context) (txn.Timestamp, error) {
+func (r *lazyRouter) Timestamp(ctx context.Context) (txn.Timestamp, error) {
 	router, err := r.await(ctx)
 	if err != nil {
 		return 0, err
@@ -142,7 +142,7 @@ func (r *lateRouter) Timestamp(ctx context.Context) (txn.Timestamp, error) {
 }
 
 // Timestamps returns the first of several timestamps that were requested after the call.
-func (r *lateRouter) Timestamps(ctx context.Context, count int) (txn.Timestamp, error) {
+func (r *lazyRouter) Timestamps(ctx context.Context, count int) (txn.Timestamp, error) {
 	router, err := r.await(ctx)
 	if err != nil {
 		return 0, err
@@ -151,7 +151,7 @@ func (r *lateRouter) Timestamps(ctx context.Context, count int) (txn.Timestamp, 
 }
 
 // CommonTimestamp returns the timestamp that all shards of a transaction get.
-func (r *lateRouter) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.Timestamp) (txn.Timestamp, error) {
+func (r *lazyRouter) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier txn.Timestamp) (txn.Timestamp, error) {
 	router, err := r.await(ctx)
 	if err != nil {
 		return 0, err
@@ -160,7 +160,7 @@ func (r *lateRouter) CommonTimestamp(ctx context.Context, id txn.TxnID, earlier 
 }
 
 // Bound returns the newest known bound, or zero before the coordinator was reached.
-func (r *lateRouter) Bound() txn.Timestamp {
+func (r *lazyRouter) Bound() txn.Timestamp {
 	if router := r.connected(); router != nil {
 		return router.Bound()
 	}
@@ -168,7 +168,7 @@ func (r *lateRouter) Bound() txn.Timestamp {
 }
 
 // RefreshBound raises the bound and returns it.
-func (r *lateRouter) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
+func (r *lazyRouter) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 	router, err := r.await(ctx)
 	if err != nil {
 		return 0, err
@@ -177,7 +177,7 @@ func (r *lateRouter) RefreshBound(ctx context.Context) (txn.Timestamp, error) {
 }
 
 // SlotsOf returns a shard's slots according to the newest map, or none before the coordinator was reached.
-func (r *lateRouter) SlotsOf(shard txn.ShardID) (mapVersion uint64, slots []uint16, plan placement.Plan) {
+func (r *lazyRouter) SlotsOf(shard txn.ShardID) (mapVersion uint64, slots []uint16, plan placement.Plan) {
 	router := r.connected()
 	if router == nil {
 		return 0, nil, placement.Plan{}
@@ -186,7 +186,7 @@ func (r *lateRouter) SlotsOf(shard txn.ShardID) (mapVersion uint64, slots []uint
 }
 
 // ReportPrimary tells the coordinator the primary and the members of a group.
-func (r *lateRouter) ReportPrimary(ctx context.Context, primary route.Primary, members []route.Member) error {
+func (r *lazyRouter) ReportPrimary(ctx context.Context, primary route.Primary, members []route.Member) error {
 	router, err := r.await(ctx)
 	if err != nil {
 		return err
@@ -195,7 +195,7 @@ func (r *lateRouter) ReportPrimary(ctx context.Context, primary route.Primary, m
 }
 
 // Send sends a request to the primary of another shard.
-func (r *lateRouter) Send(shard txn.ShardID, request *pb.Request, deadline time.Time, done func(*pb.Response, error)) {
+func (r *lazyRouter) Send(shard txn.ShardID, request *pb.Request, deadline time.Time, done func(*pb.Response, error)) {
 	router := r.connected()
 	if router == nil {
 		done(nil, errNoMap)
@@ -205,7 +205,7 @@ func (r *lateRouter) Send(shard txn.ShardID, request *pb.Request, deadline time.
 }
 
 // close closes the connections; waiting requests are answered.
-func (r *lateRouter) close() error {
+func (r *lazyRouter) close() error {
 	r.cancel()
 	r.opener.Wait()
 	if router := r.connected(); router != nil {

@@ -12,6 +12,6 @@ import (
 
 // TestUnreached: if another cluster has the coordinator's addresses, the log says what to do.
 func TestUnreached(t *testing.T) {
-	require.Contains(t, unreached(fmt.Errorf("open: %w", route.ErrWrongCluster)), "stop its nodes")
-	require.NotContains(t, unreached(errors.New("refused")), "stop")
+	require.Contains(t, unreachableMessage(fmt.Errorf("open: %w", route.ErrWrongCluster)), "stop its nodes")
+	require.NotContains(t, unreachableMessage(errors.New("refused")), "stop")
 }

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// failureInterval is how often Run checks whether the replica has stopped.
-	failureInterval = time.Second
+	// failurePollInterval is how often Run checks whether the replica has stopped.
+	failurePollInterval = time.Second
 	// If a replica has stopped because its disk was full, it is reopened when there is space again. If that helps
 	// for less than the longest pause, the next attempt waits twice as long as the last one.
-	reopenPauseMin = time.Second
-	reopenPauseMax = time.Minute
-	// roomBytes is the free disk space needed for that.
-	roomBytes = 4 << 20
-	roomFile  = "ROOM.tmp"
+	reopenBackoffMin = time.Second
+	reopenBackoffMax = time.Minute
+	// probeBytes is the free disk space needed for that.
+	probeBytes = 4 << 20
+	probeFile  = "ROOM.tmp"
 )
 
 // errStopped: the node's listener has ended unexpectedly.
@@ -54,7 +54,7 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 	for _, r := range n.replicas {
 		r.options.Logger.Info("serving", "address", n.Addr())
 		watching.Go(func() {
-			if err := r.keepOpen(watch); err != nil {
+			if err := r.restartAfterFullDisk(watch); err != nil {
 				failed <- err
 			}
 		})
@@ -76,18 +76,18 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 	return n.Drain(limited)
 }
 
-// keepOpen reopens the replica, until ctx ends, whenever it has stopped because its disk was full and there is space
+// restartAfterFullDisk reopens the replica, until ctx ends, whenever it has stopped because its disk was full and there is space
 // again.
-func (r *localReplica) keepOpen(ctx context.Context) error {
-	pause := reopenPauseMin
+func (r *localReplica) restartAfterFullDisk(ctx context.Context) error {
+	pause := reopenBackoffMin
 	for {
 		began := time.Now()
-		full := r.awaitFull(ctx)
+		full := r.awaitFullDisk(ctx)
 		if full == nil {
 			return nil
 		}
-		if time.Since(began) > reopenPauseMax {
-			pause = reopenPauseMin
+		if time.Since(began) > reopenBackoffMax {
+			pause = reopenBackoffMin
 		}
 		r.options.Logger.Error("the disk is full and the replica has stopped; it restarts when there is free space", "data", r.config.Data, "error", full)
 		if err := r.reopen(ctx, &pause); err != nil {
@@ -96,17 +96,17 @@ func (r *localReplica) keepOpen(ctx context.Context) error {
 	}
 }
 
-// awaitFull waits until the replica has stopped because its disk is full, and returns the error, or until ctx ends, and
+// awaitFullDisk waits until the replica has stopped because its disk is full, and returns the error, or until ctx ends, and
 // returns nil.
-func (r *localReplica) awaitFull(ctx context.Context) error {
-	looks := time.NewTicker(failureInterval)
+func (r *localReplica) awaitFullDisk(ctx context.Context) error {
+	looks := time.NewTicker(failurePollInterval)
 	defer looks.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-looks.C:
-			if failure := r.hosted.Load().Replicator.Status().Failure; isFull(failure) {
+			if failure := r.hosted.Load().Replicator.Status().Failure; isDiskFull(failure) {
 				return failure
 			}
 		}
@@ -117,9 +117,9 @@ func (r *localReplica) awaitFull(ctx context.Context) error {
 // a full disk is returned only if there is no other replica that would end with this one.
 func (r *localReplica) reopen(ctx context.Context, pause *time.Duration) error {
 	logger := r.options.Logger.With("data", r.config.Data)
-	for wait(ctx, *pause); ctx.Err() == nil; wait(ctx, *pause) {
-		*pause = min(2**pause, reopenPauseMax)
-		if err := hasRoom(r.config.Data); err != nil {
+	for sleep(ctx, *pause); ctx.Err() == nil; sleep(ctx, *pause) {
+		*pause = min(2**pause, reopenBackoffMax)
+		if err := probeFreeSpace(r.config.Data); err != nil {
 			logger.Warn("the disk is still full", "error", err)
 			continue
 		}
@@ -131,7 +131,7 @@ func (r *localReplica) reopen(ctx context.Context, pause *time.Duration) error {
 			logger.Info("the replica has restarted")
 			return nil
 		}
-		if !isFull(err) && len(r.of.replicas) == 1 {
+		if !isDiskFull(err) && len(r.node.replicas) == 1 {
 			return err
 		}
 		logger.Error("cannot restart the replica; retrying", "error", errors.Join(err, r.close()))
@@ -141,26 +141,28 @@ func (r *localReplica) reopen(ctx context.Context, pause *time.Duration) error {
 
 // openAgain opens the replica after close. Until it is open, the node answers for it with the state in which it stopped.
 func (r *localReplica) openAgain() error {
-	if err := r.openDisk(); err != nil {
+	if err := r.openStorage(); err != nil {
 		return err
 	}
 	hosted, err := r.open()
 	if err != nil {
 		return err
 	}
-	return r.of.node.ReplaceReplica(*hosted)
+	return r.node.rpc.ReplaceReplica(*hosted)
 }
 
-// isFull reports whether an error was caused by a full disk or an exhausted quota.
-func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+// isDiskFull reports whether an error was caused by a full disk or an exhausted quota.
+func isDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
 
-// hasRoom tests the free space by writing a small file.
-func hasRoom(data string) error {
-	path := filepath.Join(data, roomFile)
+// probeFreeSpace tests the free space by writing a small file.
+func probeFreeSpace(data string) error {
+	path := filepath.Join(data, probeFile)
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	_, err = file.Write(make([]byte, roomBytes))
+	_, err = file.Write(make([]byte, probeBytes))
 	return errors.Join(err, file.Sync(), file.Close(), os.Remove(path))
 }

@@ -19,18 +19,18 @@ import (
 // gets what the members agree on now, and the record where they differ.
 
 const (
-	// settingsLook is how often a replica checks whether it has become primary, and settingsRetry how often a primary
+	// settingsPollInterval is how often a replica checks whether it has become primary, and settingsRetry how often a primary
 	// tries to record settings that differ from the record.
-	settingsLook  = time.Second
-	settingsRetry = 5 * time.Second
-	// settingsRecheck is how often a primary reads a record that was correct. That undoes a late write of its predecessor.
-	settingsRecheck = time.Minute
+	settingsPollInterval  = time.Second
+	settingsRetryInterval = 5 * time.Second
+	// settingsRecheckInterval is how often a primary reads a record that was correct. That undoes a late write of its predecessor.
+	settingsRecheckInterval = time.Minute
 )
 
 // settings returns the replica's effective settings: those of the process may be in the file of another replica.
 func (r *localReplica) settings() map[string]string {
 	effective := *r.config
-	effective.TLS, effective.SessionsMax = r.of.process.TLS, r.of.process.SessionsMax
+	effective.TLS, effective.SessionsMax = r.node.process.TLS, r.node.process.SessionsMax
 	return config.Settings(&effective)
 }
 
@@ -38,14 +38,14 @@ func (r *localReplica) settings() map[string]string {
 // until ctx ends.
 func (r *localReplica) keepSettingsRecorded(ctx context.Context) {
 	var due time.Time
-	for wait(ctx, settingsLook); ctx.Err() == nil; wait(ctx, settingsLook) {
+	for sleep(ctx, settingsPollInterval); ctx.Err() == nil; sleep(ctx, settingsPollInterval) {
 		if !r.hosted.Load().Replicator.Status().Leading {
 			due = time.Time{}
 		} else if !time.Now().Before(due) {
-			due = time.Now().Add(settingsRecheck)
+			due = time.Now().Add(settingsRecheckInterval)
 			if err := r.recordSettings(ctx); err != nil {
 				r.options.Logger.Debug("cannot record the group's settings", "reason", err)
-				due = time.Now().Add(settingsRetry)
+				due = time.Now().Add(settingsRetryInterval)
 			}
 		}
 	}
@@ -54,25 +54,25 @@ func (r *localReplica) keepSettingsRecorded(ctx context.Context) {
 // recordSettings returns nil if the coordinator has this replica's settings. It records them if a majority of the members
 // have them, and none that answers has others. Settings change only at a restart, so the members are rarely asked.
 func (r *localReplica) recordSettings(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settingsRetry)
+	ctx, cancel := context.WithTimeout(ctx, settingsRetryInterval)
 	defer cancel()
 	own := r.settings()
-	switch response, err := r.askCoordinator(ctx, config.SettingsRequest(r.config.Group)); {
+	switch response, err := r.callCoordinator(ctx, config.SettingsRequest(r.config.Group)); {
 	case err != nil:
 		return err
 	case !response.GetSettings().GetSupported():
 		return errors.New("the coordinator's log needs an upgrade")
-	case maps.Equal(config.RecordedIn(response), own):
+	case maps.Equal(config.RecordedSettings(response), own):
 		return nil
 	}
 	others, detours := config.Group{ID: r.config.Group, Cluster: r.config.Cluster}, addressesOf(r.config.Peers)
 	for _, member := range r.addresses.membership().Members {
 		if id := uint32(member.ID); id != r.config.Replica {
-			others.Members = append(others.Members, config.GroupMember{Replica: id, Address: r.addresses.reach(id, detours)})
+			others.Members = append(others.Members, config.GroupMember{Replica: id, Address: r.addresses.dialAddress(id, detours)})
 		}
 	}
 	agreeing := 1
-	for _, member := range operator.Ask(ctx, []config.Group{others}, r.of.dial...) {
+	for _, member := range operator.Survey(ctx, []config.Group{others}, r.node.dial...) {
 		if member.Error != "" {
 			continue
 		}
@@ -87,15 +87,15 @@ func (r *localReplica) recordSettings(ctx context.Context) error {
 	for _, key := range slices.Sorted(maps.Keys(own)) {
 		record.Settings = append(record.Settings, &pb.Setting{Key: key, Value: own[key]})
 	}
-	_, err := r.askCoordinator(ctx, &pb.Request{Body: &pb.Request_RecordSettings{RecordSettings: record}})
+	_, err := r.callCoordinator(ctx, &pb.Request{Body: &pb.Request_RecordSettings{RecordSettings: record}})
 	return err
 }
 
-// askCoordinator sends a request of a group's primary to the coordinator's. That may be this replica, whose node need not
+// callCoordinator sends a request of a group's primary to the coordinator's. That may be this replica, whose node need not
 // have a router.
-func (r *localReplica) askCoordinator(ctx context.Context, request *pb.Request) (*pb.Response, error) {
+func (r *localReplica) callCoordinator(ctx context.Context, request *pb.Request) (*pb.Response, error) {
 	if r.config.Group != config.CoordinatorGroup {
-		router, err := r.of.router.await(ctx)
+		router, err := r.node.router.await(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -80,14 +80,14 @@ func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone
 	}
 	for _, step := range append(steps, func() error { return s.open(ctx, &options) }) {
 		if err := step(); err != nil {
-			return nil, errors.Join(err, s.abandon())
+			return nil, errors.Join(err, s.release())
 		}
 	}
 	return s, nil
 }
 
-// abandon releases what a failed OpenStandalone has acquired.
-func (s *Standalone) abandon() (err error) {
+// release releases what a failed OpenStandalone has acquired.
+func (s *Standalone) release() (err error) {
 	if s.node != nil {
 		err = s.node.Close()
 	} else if s.listener != nil {
@@ -151,13 +151,13 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 	if o.Node.Logger != nil && slices.ContainsFunc(stored, func(address string) bool { return address != s.Address }) {
 		moved := new(atomic.Bool)
 		defer moved.Store(true)
-		o.Node.Logger = slog.New(moveLog{o.Node.Logger.Handler(), moved})
+		o.Node.Logger = slog.New(moveLogHandler{o.Node.Logger.Handler(), moved})
 	}
 	if s.node, err = startReplicas(configs, o.Node, s); err != nil {
 		return err
 	}
-	s.Restoring = s.node.node.Restoring()
-	if !s.node.alone() {
+	s.Restoring = s.node.rpc.Restoring()
+	if !s.node.isOnlyMember() {
 		return s.checkJoined(stored)
 	}
 	if err := s.awaitServing(ctx, stored); err != nil {
@@ -243,27 +243,27 @@ func (s *Standalone) move(ctx context.Context, r *localReplica, stored string) e
 	return err
 }
 
-// moveLog drops warnings until a move is complete: a shard warns of the retries that a move always causes.
-type moveLog struct {
+// moveLogHandler drops warnings until a move is complete: a shard warns of the retries that a move always causes.
+type moveLogHandler struct {
 	slog.Handler
 	moved *atomic.Bool
 }
 
 // Enabled implements slog.Handler.
-func (l moveLog) Enabled(ctx context.Context, level slog.Level) bool {
+func (l moveLogHandler) Enabled(ctx context.Context, level slog.Level) bool {
 	return (level != slog.LevelWarn || l.moved.Load()) && l.Handler.Enabled(ctx, level)
 }
 
 // WithAttrs implements slog.Handler.
-func (l moveLog) WithAttrs(attributes []slog.Attr) slog.Handler {
-	return moveLog{l.Handler.WithAttrs(attributes), l.moved}
+func (l moveLogHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
+	return moveLogHandler{l.Handler.WithAttrs(attributes), l.moved}
 }
 
 // dialSelf makes the node's router connect to the node itself while it is the only one. Until a move is complete, the
 // map has the former address, where another program may listen by now.
 func (n *RunningNode) dialSelf() grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-		if n.alone() {
+		if n.isOnlyMember() {
 			address = n.Addr()
 		}
 		if n.options.Network != nil {
@@ -273,8 +273,8 @@ func (n *RunningNode) dialSelf() grpc.DialOption {
 	})
 }
 
-// alone reports whether no open replica of the node knows another member.
-func (n *RunningNode) alone() bool {
+// isOnlyMember reports whether no open replica of the node knows another member.
+func (n *RunningNode) isOnlyMember() bool {
 	return !slices.ContainsFunc(n.replicas, func(r *localReplica) bool {
 		return slices.ContainsFunc(r.addresses.membership().Members, func(m replication.Member) bool { return uint32(m.ID) != r.config.Replica })
 	})

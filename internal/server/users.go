@@ -14,52 +14,52 @@ import (
 )
 
 const (
-	// askUsersEvery is how often a node asks the coordinator for the users, and how long it waits for an answer.
-	askUsersEvery = grants.AskMillis * time.Millisecond
-	// askUsersAgain is the pause after a question without an answer.
-	askUsersAgain = 200 * time.Millisecond
+	// usersPollInterval is how often a node asks the coordinator for the users, and how long it waits for an answer.
+	usersPollInterval = grants.AskMillis * time.Millisecond
+	// usersRetryInterval is the pause after a question without an answer.
+	usersRetryInterval = 200 * time.Millisecond
 )
 
-// asksForUsers reports whether the node has to know the users: it finds out who its callers are.
-func (n *RunningNode) asksForUsers() bool { return n.certificates != nil }
+// needsUsers reports whether the node has to know the users: it finds out who its callers are.
+func (n *RunningNode) needsUsers() bool { return n.certificates != nil }
 
-// administered reports whether somebody may administer the cluster who is not in the table of users.
-func (n *RunningNode) administered() bool {
+// hasStaticAdministrator reports whether somebody may administer the cluster who is not in the table of users.
+func (n *RunningNode) hasStaticAdministrator() bool {
 	return n.process.TLS == nil || config.AllowsPlaintext(n.process.TLS) || len(n.process.TLS.Administrators) > 0
 }
 
-// follower keeps a node's guard informed of the users.
-type follower struct {
+// userPoller keeps a node's guard informed of the users.
+type userPoller struct {
 	guard  *rpc.Guard
 	logger *slog.Logger
-	ask    func(context.Context, *pb.UsersRequest) (*pb.UsersResponse, error)
+	fetch  func(context.Context, *pb.UsersRequest) (*pb.UsersResponse, error)
 }
 
 // run asks until ctx ends.
-func (f *follower) run(ctx context.Context) {
+func (f *userPoller) run(ctx context.Context) {
 	for heard := false; ctx.Err() == nil; {
 		asked := time.Now()
-		err := f.renew(ctx, asked, heard)
+		err := f.refresh(ctx, asked, heard)
 		// After a failure it asks for everything: a coordinator that was started by force may have lost changes, and count them again.
 		if heard = err == nil; !heard {
 			f.logger.Debug("cannot fetch the users from the coordinator", "error", err)
-			wait(ctx, askUsersAgain)
+			sleep(ctx, usersRetryInterval)
 			continue
 		}
-		wait(ctx, askUsersEvery-time.Since(asked))
+		sleep(ctx, usersPollInterval-time.Since(asked))
 	}
 }
 
-// renew asks once. The answer has no users if they are still those that the guard knows.
-func (f *follower) renew(ctx context.Context, asked time.Time, heard bool) error {
-	ctx, cancel := context.WithTimeout(ctx, askUsersEvery)
+// refresh asks once. The answer has no users if they are still those that the guard knows.
+func (f *userPoller) refresh(ctx context.Context, asked time.Time, heard bool) error {
+	ctx, cancel := context.WithTimeout(ctx, usersPollInterval)
 	defer cancel()
 	table, request := f.guard.Users(), &pb.UsersRequest{}
 	if heard {
 		have := table.Version()
 		request.Have = &have
 	}
-	answer, err := f.ask(ctx, request)
+	answer, err := f.fetch(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -72,8 +72,8 @@ func (f *follower) renew(ctx context.Context, asked time.Time, heard bool) error
 	return nil
 }
 
-// askUsers asks the coordinator's primary.
-func (r *lateRouter) askUsers(ctx context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
+// fetchUsers asks the coordinator's primary.
+func (r *lazyRouter) fetchUsers(ctx context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
 	router, err := r.await(ctx)
 	if err != nil {
 		return nil, err

@@ -25,7 +25,7 @@ func TestUsersReachANode(t *testing.T) {
 		var mu sync.Mutex // guards what follows, and table
 		var away error
 		asked, whole := 0, 0
-		f := &follower{guard: rpc.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), ask: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
+		f := &userPoller{guard: rpc.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), fetch: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			asked++
@@ -46,7 +46,7 @@ func TestUsersReachANode(t *testing.T) {
 		}()
 		synctest.Wait()
 		require.NotNil(t, f.guard.Users().User("alice"))
-		time.Sleep(10*askUsersEvery + time.Millisecond)
+		time.Sleep(10*usersPollInterval + time.Millisecond)
 		synctest.Wait()
 		mu.Lock()
 		require.Equal(t, 11, asked)
@@ -55,12 +55,12 @@ func TestUsersReachANode(t *testing.T) {
 		require.NoError(t, err)
 		away = errors.New("away")
 		mu.Unlock()
-		time.Sleep(5 * askUsersEvery)
+		time.Sleep(5 * usersPollInterval)
 		require.Nil(t, f.guard.Users().User("bob"))
 		mu.Lock()
 		away = nil
 		mu.Unlock()
-		time.Sleep(askUsersAgain)
+		time.Sleep(usersRetryInterval)
 		synctest.Wait()
 		require.NotNil(t, f.guard.Users().User("bob"))
 		require.Equal(t, 2, whole)
@@ -73,7 +73,7 @@ func TestUsersReachANode(t *testing.T) {
 func TestUsersOfACoordinatorThatHasLostSome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := make(chan *grants.Table)
-		f := &follower{guard: rpc.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), ask: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
+		f := &userPoller{guard: rpc.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), fetch: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
 			table := <-answers
 			if table == nil {
 				return nil, errors.New("away")

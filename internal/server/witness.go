@@ -20,12 +20,12 @@ type witness struct {
 	replicator atomic.Pointer[replication.Replicator] // nil before Attach
 }
 
-var _ server = (*witness)(nil)
+var _ replicaServer = (*witness)(nil)
 
 func (r *localReplica) newWitness(id [16]byte) *witness {
 	w := &witness{cluster: id}
 	if r.config.Group == config.CoordinatorGroup {
-		pb.RegisterMapServiceServer(r.of.maps, w)
+		pb.RegisterMapServiceServer(r.node.maps, w)
 	}
 	return w
 }

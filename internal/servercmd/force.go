@@ -58,7 +58,7 @@ appears in the file FORCED, in the node's log and in viewline status. The comman
 	return command
 }
 
-func (a *app) writeForcePlan(plan *provision.Forcing, changed bool) error {
+func (a *app) writeForcePlan(plan *provision.ForcePlan, changed bool) error {
 	if a.Output == "json" {
 		return a.WriteJSON(map[string]any{"plan": plan, "changed": changed})
 	}
@@ -110,7 +110,7 @@ func describeData(r *provision.ForcedReplica) string {
 }
 
 // describeAction returns the THEN column: what the replica does after the group is forced.
-func describeAction(plan *provision.Forcing, r *provision.ForcedReplica) string {
+func describeAction(plan *provision.ForcePlan, r *provision.ForcedReplica) string {
 	switch {
 	case !r.Member:
 		return "is not changed"

@@ -97,7 +97,7 @@ func (a *app) initialise(file, backend string, useTLS, forRestore bool) error {
 	return a.writeInitialised(layout, result)
 }
 
-func (a *app) writeInitialised(layout *config.Layout, result *provision.Initialised) error {
+func (a *app) writeInitialised(layout *config.Layout, result *provision.InitResult) error {
 	if a.Output == "json" {
 		return a.WriteJSON(a.initialisedJSON(layout, result))
 	}
@@ -160,7 +160,7 @@ func (a *app) writeInitialised(layout *config.Layout, result *provision.Initiali
 	return err
 }
 
-func (a *app) initialisedJSON(layout *config.Layout, result *provision.Initialised) map[string]any {
+func (a *app) initialisedJSON(layout *config.Layout, result *provision.InitResult) map[string]any {
 	fields := map[string]any{"cluster": result.Cluster, "changed": result.Changed, "nodes": result.Nodes, "missing": result.Missing}
 	if len(result.Ignored) > 0 {
 		fields["ignored"] = result.Ignored
@@ -175,7 +175,7 @@ func (a *app) initialisedJSON(layout *config.Layout, result *provision.Initialis
 }
 
 // certificateAdvice tells the operator what to do with the certificates that init created.
-func certificateAdvice(result *provision.Initialised, useTLS bool) string {
+func certificateAdvice(result *provision.InitResult, useTLS bool) string {
 	created := result.TLS
 	switch {
 	case created == nil:
@@ -198,7 +198,7 @@ access. All connections are then encrypted and authenticated with the cluster's 
 // isNodeDirectory reports whether an identity directory has a node certificate for an address.
 func isNodeDirectory(directory, address string) bool {
 	found, err := certs.Read(directory)
-	return err == nil && found.For(address)
+	return err == nil && found.HasAddress(address)
 }
 
 const initJoinHelp = `
@@ -278,7 +278,7 @@ func (a *app) join(ctx context.Context, f *joinFlags, arguments []string) (err e
 	return a.writeJoined(result)
 }
 
-func (a *app) writeJoined(result *provision.Joined) error {
+func (a *app) writeJoined(result *provision.JoinResult) error {
 	if a.Output == "json" {
 		return a.WriteJSON(result)
 	}

@@ -129,7 +129,7 @@ func (a *app) runNode(ctx context.Context, f *nodeFlags, files []string, configs
 	adapting, stop := context.WithCancel(ctx)
 	defer stop()
 	go threads.Adapt(adapting) // a process-wide setting, so it belongs to the command and not to the server
-	server.CollectInTime(configs)
+	server.SetGoMemoryLimit(configs)
 	err = server.RunReplicas(ctx, configs, server.NodeOptions{
 		Logger: logger, Insecure: a.Insecure, Version: cli.BuildVersion().Version, RefuseDamage: f.refuseDamage,
 	}, f.drain)
@@ -201,7 +201,7 @@ func (f *nodeFlags) readAll() ([]*config.NodeConfig, error) {
 		f.override(cfg)
 		configs[i] = cfg
 	}
-	return configs, config.CheckTogether(f.configs, configs)
+	return configs, config.CheckSameProcess(f.configs, configs)
 }
 
 // override applies --listen and --admin to a configuration.

@@ -70,7 +70,7 @@ func (a *app) start(ctx context.Context, f *startFlags) error {
 	if err != nil {
 		return cli.Interrupted(ctx, a.addStartHint(f, err), "no data was lost; rerun the command")
 	}
-	server.CollectInTime(store.Configs())
+	server.SetGoMemoryLimit(store.Configs())
 	if err = a.writeStarted(f.directory, store); err != nil {
 		stop()
 	}
@@ -96,7 +96,7 @@ func (a *app) addStartHint(f *startFlags, err error) error {
 		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --admin HOST:PORT")
 	case errors.Is(err, syscall.EADDRINUSE):
 		return cli.WithHint(err, "another program is listening there: stop it, or pass another address with --listen HOST:PORT")
-	case errors.Is(err, provision.ErrDataMissing), errors.Is(err, datadir.ErrNotFormatted), errors.Is(err, datadir.ErrNotEmpty):
+	case errors.Is(err, provision.ErrDataMissing), errors.Is(err, datadir.ErrNotInitialized), errors.Is(err, datadir.ErrNotEmpty):
 		return cli.WithHint(err, "nothing was changed; for a new store, pass another --dir")
 	}
 	return err

@@ -99,7 +99,7 @@ func TestFaults(t *testing.T) {
 		kill()
 		kill = other
 		require.NoError(t, c.Restart(shard, primary))
-		require.NoError(t, c.AwaitWhole(ctx))
+		require.NoError(t, c.AwaitHealthy(ctx))
 	}
 	close(stop)
 	items := <-added

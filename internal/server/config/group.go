@@ -18,7 +18,7 @@ type groupConfig struct {
 	leases                   *bool
 	members                  []Member
 	// witness: a new replica is configured as a witness.
-	witness bool
+	joinsAsWitness bool
 }
 
 // validate returns an error for the first invalid field, or nil.
@@ -31,7 +31,7 @@ func (g *groupConfig) validate() error {
 		return err
 	}
 	err = impl.Validate(&backend.Group{
-		Name: g.name, Durability: g.durability, Log: g.log, Leases: g.leases, Members: ReplicationMembers(g.members), JoinsAsWitness: g.witness,
+		Name: g.name, Durability: g.durability, Log: g.log, Leases: g.leases, Members: ReplicationMembers(g.members), JoinsAsWitness: g.joinsAsWitness,
 	})
 	if err != nil {
 		return err

@@ -97,24 +97,24 @@ var ErrConfig = backend.ErrConfig
 // ReadLayout reads and validates a layout file. Unknown keys are errors.
 func ReadLayout(path string) (*Layout, error) {
 	layout := &Layout{Memory: MemoryAuto}
-	if err := readStrictly(path, layout); err != nil {
+	if err := decodeFile(path, layout); err != nil {
 		return nil, err
 	}
-	layout.plain()
+	layout.normalize()
 	SetDefaults(layout)
 	if !filepath.IsAbs(layout.Directory) {
 		layout.Directory = filepath.Join(filepath.Dir(path), layout.Directory)
 	}
-	return layout, inFile(path, layout.Validate())
+	return layout, withPath(path, layout.Validate())
 }
 
-// plain accepts keywords with different capitalisation or with surrounding spaces.
-func (l *Layout) plain() {
+// normalize accepts keywords with different capitalisation or with surrounding spaces.
+func (l *Layout) normalize() {
 	NormalizeKeywords(&l.Placement, &l.Backend, &l.CoordinatorBackend, &l.Durability, &l.Log)
-	plainAddresses(l.Coordinator)
+	trimAddresses(l.Coordinator)
 	for i := range l.Shards {
 		NormalizeKeywords(&l.Shards[i].Backend)
-		plainAddresses(l.Shards[i].Replicas)
+		trimAddresses(l.Shards[i].Replicas)
 	}
 }
 
@@ -137,7 +137,7 @@ func (l *Layout) Validate() error {
 	if _, err := backend.Lookup(l.Backend); err != nil {
 		return err
 	}
-	if err := validateNode(l.Timeouts, l.SessionsMax, l.Memory, l.History); err != nil {
+	if err := validateSettings(l.Timeouts, l.SessionsMax, l.Memory, l.History); err != nil {
 		return err
 	}
 	if len(l.Shards) == 0 || len(l.Shards) > ShardsMax {
@@ -154,7 +154,7 @@ func (l *Layout) Validate() error {
 			return err
 		}
 	}
-	_, _, err := planOf(l.Placement, l.Splits, l.Pins, l.Shards)
+	_, _, err := buildPlan(l.Placement, l.Splits, l.Pins, l.Shards)
 	return err
 }
 

@@ -17,8 +17,8 @@ const (
 	localPortMax = 32_000
 	// portReservation is how long other local clusters leave a port alone, whether or not a node listens on it.
 	portReservation = 5 * time.Minute
-	// portTriesMax limits how many occupied ports are skipped for each port that is needed.
-	portTriesMax = 200
+	// portAttemptsMax limits how many occupied ports are skipped for each port that is needed.
+	portAttemptsMax = 200
 )
 
 // Listener is the part of a test network that allocates ports.
@@ -87,7 +87,7 @@ func listenLocally(network Listener) (net.Listener, error) {
 		return network.Listen("127.0.0.1:0")
 	}
 	var last error
-	for range portTriesMax {
+	for range portAttemptsMax {
 		address := fmt.Sprintf("127.0.0.1:%d", localPortMin+rand.IntN(localPortMax-localPortMin))
 		// The UDP port of the same number is a lock between all processes that choose ports here. It does not hinder the node,
 		// and the system releases it if this process exits.

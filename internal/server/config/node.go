@@ -97,12 +97,12 @@ func ReadNodeConfig(path string) (*NodeConfig, error) {
 
 func readNodeConfig(path string) (*NodeConfig, error) {
 	cfg := &NodeConfig{}
-	if err := readStrictly(path, cfg); err != nil {
+	if err := decodeFile(path, cfg); err != nil {
 		return nil, err
 	}
 	NormalizeKeywords(&cfg.Cluster, &cfg.Placement, &cfg.Backend, &cfg.Durability, &cfg.Log)
 	for _, members := range [][]Member{cfg.Members, cfg.Peers, cfg.Coordinators} {
-		plainAddresses(members)
+		trimAddresses(members)
 	}
 	if !filepath.IsAbs(cfg.Data) {
 		cfg.Data = filepath.Join(filepath.Dir(path), cfg.Data)
@@ -110,8 +110,8 @@ func readNodeConfig(path string) (*NodeConfig, error) {
 	if cfg.Audit != "" && !filepath.IsAbs(cfg.Audit) {
 		cfg.Audit = filepath.Join(filepath.Dir(path), cfg.Audit)
 	}
-	cfg.TLS.relativeTo(filepath.Dir(path))
-	return cfg, inFile(path, cfg.Validate())
+	cfg.TLS.resolve(filepath.Dir(path))
+	return cfg, withPath(path, cfg.Validate())
 }
 
 // UsesLeases reports whether leases are enabled, which is the default.
@@ -131,13 +131,13 @@ func (c *NodeConfig) Validate() error {
 	if err := validateMembers("coordinator", c.Coordinators); err != nil {
 		return err
 	}
-	if err := c.validateOwn(); err != nil {
+	if err := c.validateSelf(); err != nil {
 		return err
 	}
 	if err := c.validatePeers(); err != nil {
 		return err
 	}
-	if err := validateNode(c.Timeouts, c.SessionsMax, c.Memory, c.History); err != nil {
+	if err := validateSettings(c.Timeouts, c.SessionsMax, c.Memory, c.History); err != nil {
 		return err
 	}
 	if err := c.TLS.validate(); err != nil {
@@ -152,7 +152,7 @@ func (c *NodeConfig) Validate() error {
 	if c.Group != CoordinatorGroup || c.Joining {
 		return nil
 	}
-	_, _, err := planOf(c.Placement, c.Splits, c.Pins, c.Shards)
+	_, _, err := buildPlan(c.Placement, c.Splits, c.Pins, c.Shards)
 	return err
 }
 
@@ -160,12 +160,12 @@ func (c *NodeConfig) Validate() error {
 func (c *NodeConfig) group(members []Member) *groupConfig {
 	return &groupConfig{
 		name: GroupName(c.Group), backend: c.Backend, durability: c.Durability, log: c.Log, leases: c.Leases, members: members,
-		witness: c.Witness,
+		joinsAsWitness: c.Witness,
 	}
 }
 
-// validateOwn checks the node's own address and, for a joining replica, the fields that identify it.
-func (c *NodeConfig) validateOwn() error {
+// validateSelf checks the node's own address and, for a joining replica, the fields that identify it.
+func (c *NodeConfig) validateSelf() error {
 	switch {
 	case c.Address() == "":
 		return fmt.Errorf("%w: replica %d is not among its group's members", ErrConfig, c.Replica)
@@ -282,8 +282,8 @@ type TLS struct {
 	Administrators []string `toml:"administrators,omitempty"`
 }
 
-// relativeTo finishes what was read from a file in a directory.
-func (t *TLS) relativeTo(directory string) {
+// resolve finishes what was read from a file in a directory.
+func (t *TLS) resolve(directory string) {
 	if t == nil {
 		return
 	}

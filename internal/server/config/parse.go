@@ -18,36 +18,36 @@ import (
 // fileBytesMax is larger than any layout file.
 const fileBytesMax = 16 << 20
 
-// readStrictly reads a configuration file. Unknown and duplicate keys are errors. Keys may be in capitals.
-func readStrictly(path string, into any) error {
+// decodeFile reads a configuration file. Unknown and duplicate keys are errors. Keys may be in capitals.
+func decodeFile(path string, into any) error {
 	text, err := ReadText(path)
 	if err != nil {
-		return inFile(path, fmt.Errorf("%w: %w", ErrConfig, err))
+		return withPath(path, fmt.Errorf("%w: %w", ErrConfig, err))
 	}
 	if strings.TrimSpace(text) == "" {
-		return inFile(path, fmt.Errorf("%w: the file is empty", ErrConfig))
+		return withPath(path, fmt.Errorf("%w: the file is empty", ErrConfig))
 	}
-	if text, err = smallKeys(plainDurations(text)); err != nil {
-		return inFile(path, fmt.Errorf("%w: %w", ErrConfig, err))
+	if text, err = lowercaseKeys(trimDurations(text)); err != nil {
+		return withPath(path, fmt.Errorf("%w: %w", ErrConfig, err))
 	}
 	meta, err := toml.Decode(text, into)
 	if err != nil {
-		return inFile(path, fmt.Errorf("%w: %w", ErrConfig, err))
+		return withPath(path, fmt.Errorf("%w: %w", ErrConfig, err))
 	}
 	if unknown := meta.Undecoded(); len(unknown) > 0 {
-		return inFile(path, fmt.Errorf("%w: unknown key %s%s", ErrConfig, unknown[0], misplaced(unknown[0], into)))
+		return withPath(path, fmt.Errorf("%w: unknown key %s%s", ErrConfig, unknown[0], misplacedKeyHint(unknown[0], into)))
 	}
 	// The TOML library ignores the case of keys; if two keys differ only in case, it uses either of them.
 	for _, key := range meta.Keys() {
 		if small := strings.ToLower(key.String()); small != key.String() {
-			return inFile(path, fmt.Errorf("%w: unknown key %s: write %s", ErrConfig, key, small))
+			return withPath(path, fmt.Errorf("%w: unknown key %s: write %s", ErrConfig, key, small))
 		}
 	}
 	return nil
 }
 
-// misplaced says where an unknown key belongs if it is one of the whole file: below the first table it is a key of that table.
-func misplaced(key toml.Key, into any) string {
+// misplacedKeyHint says where an unknown key belongs if it is one of the whole file: below the first table it is a key of that table.
+func misplacedKeyHint(key toml.Key, into any) string {
 	name := key[len(key)-1]
 	meta, err := toml.Decode(name+" = 0", reflect.New(reflect.TypeOf(into).Elem()).Interface())
 	if len(key) == 1 || err == nil && len(meta.Undecoded()) > 0 {
@@ -64,7 +64,7 @@ func ReadText(path string) (string, error) {
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	if info, err := file.Stat(); err == nil && info.IsDir() {
-		return "", errDirectory(path)
+		return "", directoryError(path)
 	}
 	data, err := io.ReadAll(io.LimitReader(file, fileBytesMax+1))
 	if err != nil {
@@ -76,8 +76,8 @@ func ReadText(path string) (string, error) {
 	return textfile.Decode(data)
 }
 
-// errDirectory names the file that was probably meant by a directory.
-func errDirectory(path string) error {
+// directoryError names the file that was probably meant by a directory.
+func directoryError(path string) error {
 	inside := filepath.Join(path, NodeFile)
 	if _, err := os.Stat(inside); err != nil {
 		return errors.New("it is a directory, not a file")
@@ -85,9 +85,9 @@ func errDirectory(path string) error {
 	return fmt.Errorf("it is a directory: give the file %s", inside)
 }
 
-// smallKeys converts keys to lower case, and returns an error for duplicate keys. It does not recognise every form,
+// lowercaseKeys converts keys to lower case, and returns an error for duplicate keys. It does not recognise every form,
 // such as quoted keys; the library and readStrictly check those.
-func smallKeys(text string) (string, error) {
+func lowercaseKeys(text string) (string, error) {
 	if strings.Contains(text, `"""`) || strings.Contains(text, `'''`) { // the lines may be values
 		return text, nil
 	}
@@ -118,9 +118,9 @@ func smallKeys(text string) (string, error) {
 	return strings.Join(lines, "\n"), nil
 }
 
-// plainDurations removes blanks and line ends within the quotes around durations, which the library does not take. They may also be in a table
+// trimDurations removes blanks and line ends within the quotes around durations, which the library does not take. They may also be in a table
 // within one line, and behind the name of a table and a point.
-func plainDurations(text string) string {
+func trimDurations(text string) string {
 	quoted := `\b(history|heartbeat|view_change|snapshot)(\s*=\s*)`
 	for _, quote := range []string{`"""`, `'''`, `"`, `'`} {
 		duration := regexp.MustCompile(`(?i)` + quoted + quote + `\s*([0-9][^\s"']*)\s*` + quote)
@@ -136,15 +136,15 @@ func NormalizeKeywords(words ...*string) {
 	}
 }
 
-// plainAddresses removes spaces around addresses.
-func plainAddresses(members []Member) {
+// trimAddresses removes spaces around addresses.
+func trimAddresses(members []Member) {
 	for i := range members {
 		members[i].Address = strings.TrimSpace(members[i].Address)
 	}
 }
 
-// inFile adds the file's name to an error about its content.
-func inFile(path string, err error) error {
+// withPath adds the file's name to an error about its content.
+func withPath(path string, err error) error {
 	if err == nil {
 		return nil
 	}

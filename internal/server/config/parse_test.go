@@ -125,7 +125,7 @@ func TestSizesInFiles(t *testing.T) {
 		var file struct {
 			Memory Size `toml:"memory"`
 		}
-		err := readStrictly(path, &file)
+		err := decodeFile(path, &file)
 		return file.Memory, err
 	}
 	for text, want := range map[string]Size{

@@ -32,9 +32,9 @@ func validatePlacement(method string) error {
 	return nil
 }
 
-// planOf returns the slots of the shards, and what decides the slots of objects. The order of splits and pins does not matter. Every
+// buildPlan returns the slots of the shards, and what decides the slots of objects. The order of splits and pins does not matter. Every
 // error is an ErrConfig.
-func planOf(method string, splits []string, pins []Pin, shards []ShardLayout) (slots [placement.SlotCount]uint32, plan placement.Plan, err error) {
+func buildPlan(method string, splits []string, pins []Pin, shards []ShardLayout) (slots [placement.SlotCount]uint32, plan placement.Plan, err error) {
 	if err := validatePlacement(method); err != nil {
 		return slots, plan, err
 	}
@@ -120,7 +120,7 @@ func InitialShardMap(c *NodeConfig, format uint32) (*pb.ShardMap, error) {
 	if c.Joining { // it has no splits
 		method = PlacementHash
 	}
-	slots, plan, err := planOf(method, c.Splits, c.Pins, c.Shards)
+	slots, plan, err := buildPlan(method, c.Splits, c.Pins, c.Shards)
 	if err != nil {
 		return nil, err
 	}

@@ -19,9 +19,9 @@ type ProcessSettings struct {
 	TLS                           *TLS // nil: it speaks plaintext
 }
 
-// CheckTogether returns an error if the replicas of these node files cannot run in one process. They must be of
+// CheckSameProcess returns an error if the replicas of these node files cannot run in one process. They must be of
 // different groups and have the same address. Settings of the process must be equal, or be set in one file only.
-func CheckTogether(files []string, configs []*NodeConfig) error {
+func CheckSameProcess(files []string, configs []*NodeConfig) error {
 	_, err := MergeProcessSettings(files, configs)
 	return err
 }
@@ -52,10 +52,10 @@ func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettin
 	}{
 		{"cluster", func(c *NodeConfig) string { return c.Cluster }, &cluster, "run each cluster in its own processes"},
 		{"address", (*NodeConfig).Address, &p.Address, "run replicas with different addresses in separate processes"},
-		{"listen", (*NodeConfig).listens, &p.Listen, "use the same value in both files, or set it in only one"},
+		{"listen", (*NodeConfig).explicitListen, &p.Listen, "use the same value in both files, or set it in only one"},
 		{"admin", func(c *NodeConfig) string { return c.Admin }, &p.Admin, "use the same value in both files, or set it in only one"},
 		{"audit", func(c *NodeConfig) string { return c.Audit }, &p.Audit, "set it in only one file"},
-		{"sessions_max", (*NodeConfig).sessions, &sessions, "use the same value in both files, or set it in only one"},
+		{"sessions_max", (*NodeConfig).explicitSessionsMax, &sessions, "use the same value in both files, or set it in only one"},
 		{"[tls]", func(c *NodeConfig) string { return c.TLS.String() }, &secured, "use the same value in both files, or set it in only one"},
 	} {
 		first := ""
@@ -77,15 +77,15 @@ func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettin
 	return &p, nil
 }
 
-// listens returns where the node listens if that is not the replica's address, which init writes into every file.
-func (c *NodeConfig) listens() string {
+// explicitListen returns where the node listens if that is not the replica's address, which init writes into every file.
+func (c *NodeConfig) explicitListen() string {
 	if c.Listen == c.Address() {
 		return ""
 	}
 	return c.Listen
 }
 
-func (c *NodeConfig) sessions() string {
+func (c *NodeConfig) explicitSessionsMax() string {
 	if c.SessionsMax == 0 {
 		return ""
 	}
@@ -137,13 +137,13 @@ func ProcessesIn(directory string) ([]*Process, error) {
 	}
 	processes, err := Processes(files...)
 	for _, p := range processes {
-		p.dropReplaced()
+		p.dropSuperseded()
 	}
 	return processes, err
 }
 
-// dropReplaced keeps the replica with the highest id of each group.
-func (p *Process) dropReplaced() {
+// dropSuperseded keeps the replica with the highest id of each group.
+func (p *Process) dropSuperseded() {
 	var kept Process
 	for i, cfg := range p.Configs {
 		if !slices.ContainsFunc(p.Configs, func(c *NodeConfig) bool {

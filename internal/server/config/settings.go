@@ -98,7 +98,7 @@ func SettingsRequest(group uint32) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Settings{Settings: &pb.SettingsRequest{Group: group}}}
 }
 
-func RecordedIn(response *pb.Response) map[string]string {
+func RecordedSettings(response *pb.Response) map[string]string {
 	values := map[string]string{}
 	for _, setting := range response.GetSettings().GetRecorded().GetSettings() {
 		values[setting.GetKey()] = setting.GetValue()
@@ -112,8 +112,8 @@ const sessionsMax = 1 << 20
 // historyMax is the longest History.
 const historyMax = 24 * time.Hour
 
-// validateNode checks the settings of a node that may be changed.
-func validateNode(timeouts Timeouts, sessions int, memory Size, history time.Duration) error {
+// validateSettings checks the settings of a node that may be changed.
+func validateSettings(timeouts Timeouts, sessions int, memory Size, history time.Duration) error {
 	switch {
 	case history != 0 && (history < shardserver.DefaultVersionHorizonLag || history > historyMax):
 		return fmt.Errorf("%w: history is %v, need %v to %v, with the unit: \"2h\"",

@@ -76,8 +76,8 @@ func formatPath(directory string, format uint32) string {
 	return filepath.Join(directory, formatPrefix+strconv.FormatUint(uint64(format), 10))
 }
 
-// restoreFormat raises the format again if the identity file was replaced by a copy from before RaiseFormat.
-func (d *Directory) restoreFormat() error {
+// recoverFormat raises the format again if the identity file was replaced by a copy from before RaiseFormat.
+func (d *Directory) recoverFormat() error {
 	for format := newestFormat(d.identity.Group); format > d.identity.Format; format-- {
 		if _, err := os.Stat(formatPath(d.path, format)); err == nil {
 			return d.RaiseFormat(format)
@@ -97,12 +97,12 @@ func (d *Directory) Close() error {
 	return d.lock.Close()
 }
 
-// FormatDirectory assigns a directory to a replica: it creates the directory if necessary, readable only by its
+// Create assigns a directory to a replica: it creates the directory if necessary, readable only by its
 // owner, and writes the replica's identity. Doing it again with the same identity changes nothing, and the directory
 // keeps its format. Errors are
 // *IdentityError if the directory belongs to another replica, ErrNotEmpty, ErrInUse, ErrIdentity, and those of the
 // file system.
-func FormatDirectory(path string, identity Identity) error {
+func Create(path string, identity Identity) error {
 	if err := identity.validate(); err != nil {
 		return err
 	}
@@ -111,21 +111,21 @@ func FormatDirectory(path string, identity Identity) error {
 	}
 	have, err := ReadIdentity(path)
 	if err == nil {
-		return have.differs(path, identity, true)
+		return have.checkMatches(path, identity, true)
 	}
-	if !errors.Is(err, ErrNotFormatted) {
+	if !errors.Is(err, ErrNotInitialized) {
 		return err
 	}
-	lock, err := acquire(path)
+	lock, err := lockDirectory(path)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = lock.Close() }() // the lock ends with the file descriptor, whatever Close returns
 	// Another process may have written it before this one got the lock.
 	if have, err = ReadIdentity(path); err == nil {
-		return have.differs(path, identity, true)
+		return have.checkMatches(path, identity, true)
 	}
-	if err := onlyOurs(path); err != nil {
+	if err := checkEmpty(path); err != nil {
 		return err
 	}
 	if err := os.Chmod(path, 0o700); err != nil { // it may have existed before
@@ -134,23 +134,23 @@ func FormatDirectory(path string, identity Identity) error {
 	return writeIdentity(path, identity)
 }
 
-// OpenDirectory locks a directory and checks that it belongs to the expected replica. An Incarnation of 0 in want
+// Open locks a directory and checks that it belongs to the expected replica. An Incarnation of 0 in want
 // accepts any. Errors are ErrNotFormatted, *IdentityError, ErrInUse, ErrIdentity, and those of the file system.
-func OpenDirectory(path string, want Identity) (*Directory, error) {
+func Open(path string, want Identity) (*Directory, error) {
 	if _, err := ReadIdentity(path); err != nil {
 		return nil, err
 	}
-	lock, err := acquire(path)
+	lock, err := lockDirectory(path)
 	if err != nil {
 		return nil, err
 	}
 	have, err := ReadIdentity(path)
 	if err == nil {
-		err = have.differs(path, want, want.Incarnation != 0)
+		err = have.checkMatches(path, want, want.Incarnation != 0)
 	}
 	directory := &Directory{path: path, identity: have, lock: lock}
 	if err == nil {
-		err = directory.restoreFormat()
+		err = directory.recoverFormat()
 	}
 	if err != nil {
 		_ = lock.Close() // the first error is the one that counts
@@ -159,8 +159,8 @@ func OpenDirectory(path string, want Identity) (*Directory, error) {
 	return directory, nil
 }
 
-// differs returns an *IdentityError for the first field that is not as expected.
-func (i Identity) differs(path string, want Identity, incarnationToo bool) error {
+// checkMatches returns an *IdentityError for the first field that is not as expected.
+func (i Identity) checkMatches(path string, want Identity, incarnationToo bool) error {
 	hexadecimal := func(cluster [16]byte) string { return hex.EncodeToString(cluster[:]) }
 	for _, field := range []struct{ name, want, have string }{
 		{"cluster", hexadecimal(want.Cluster), hexadecimal(i.Cluster)},
@@ -175,8 +175,8 @@ func (i Identity) differs(path string, want Identity, incarnationToo bool) error
 	return nil
 }
 
-// acquire locks the directory until the returned file is closed.
-func acquire(path string) (*os.File, error) {
+// lockDirectory locks the directory until the returned file is closed.
+func lockDirectory(path string) (*os.File, error) {
 	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("node: locking a data directory: %w", err)
@@ -197,7 +197,7 @@ func ReadIdentity(path string) (Identity, error) {
 	name := filepath.Join(path, identityFile)
 	file, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Identity{}, fmt.Errorf("%w: %s does not exist", ErrNotFormatted, name)
+		return Identity{}, fmt.Errorf("%w: %s does not exist", ErrNotInitialized, name)
 	}
 	if err != nil {
 		return Identity{}, fmt.Errorf("node: reading an identity: %w", err)
@@ -214,8 +214,8 @@ func ReadIdentity(path string) (Identity, error) {
 	return identity, nil
 }
 
-// onlyOurs returns ErrNotEmpty if a directory without an identity contains files that may be data.
-func onlyOurs(path string) error {
+// checkEmpty returns ErrNotEmpty if a directory without an identity contains files that may be data.
+func checkEmpty(path string) error {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return fmt.Errorf("node: reading a data directory: %w", err)
@@ -246,7 +246,7 @@ func writeIdentity(path string, identity Identity) error {
 var (
 	// ErrNotFormatted: the directory has no identity. Only an operator can set it up. A node must not do it by
 	// itself, because a replica that has lost its disk has forgotten its promises to the group.
-	ErrNotFormatted = errors.New("node: data directory is not initialized")
+	ErrNotInitialized = errors.New("node: data directory is not initialized")
 	// ErrNotEmpty: the directory has other files but no identity. It may belong to a replica whose identity file was
 	// lost.
 	ErrNotEmpty = errors.New("node: directory is not empty and has no IDENTITY file")

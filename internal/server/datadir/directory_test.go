@@ -14,18 +14,18 @@ import (
 func formatted(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")
-	require.NoError(t, FormatDirectory(path, someone()))
+	require.NoError(t, Create(path, someone()))
 	return path
 }
 
 func TestFormatAndOpenADirectory(t *testing.T) {
 	path := formatted(t)
-	require.NoError(t, FormatDirectory(path, someone()), "the same again")
-	d, err := OpenDirectory(path, someone())
+	require.NoError(t, Create(path, someone()), "the same again")
+	d, err := Open(path, someone())
 	require.NoError(t, err)
 	require.Equal(t, someone(), d.Identity())
 	require.Equal(t, path, d.Path())
-	require.NoError(t, FormatDirectory(path, someone()), "the same again, while it is in use")
+	require.NoError(t, Create(path, someone()), "the same again, while it is in use")
 	require.NoError(t, d.Close())
 	require.NoError(t, d.Close())
 	for name, mode := range map[string]os.FileMode{"": 0o700, identityFile: 0o600, lockFile: 0o600} {
@@ -39,7 +39,7 @@ func TestFormatAndOpenADirectory(t *testing.T) {
 func TestTheIncarnationIsWhatTheDirectorySays(t *testing.T) {
 	want := someone()
 	want.Incarnation = 0
-	d, err := OpenDirectory(formatted(t), want)
+	d, err := Open(formatted(t), want)
 	require.NoError(t, err)
 	require.EqualValues(t, 9, d.Identity().Incarnation)
 	require.NoError(t, d.Close())
@@ -61,24 +61,24 @@ func TestADirectoryOfSomebodyElse(t *testing.T) {
 			test.change(&other)
 			expected := &IdentityError{Directory: path, Field: test.field, Want: test.want, Have: test.have}
 			var refusal *IdentityError
-			_, err := OpenDirectory(path, other)
+			_, err := Open(path, other)
 			require.ErrorAs(t, err, &refusal)
 			require.Equal(t, expected, refusal)
-			require.ErrorAs(t, FormatDirectory(path, other), &refusal)
+			require.ErrorAs(t, Create(path, other), &refusal)
 			require.Equal(t, expected, refusal)
 		})
 	}
-	d, err := OpenDirectory(path, someone())
+	d, err := Open(path, someone())
 	require.NoError(t, err, "a refusal gives the lock back")
 	require.NoError(t, d.Close())
 }
 
 func TestADirectoryThatIsNotSetUp(t *testing.T) {
 	empty := t.TempDir()
-	_, err := OpenDirectory(empty, someone())
-	require.ErrorIs(t, err, ErrNotFormatted)
-	_, err = OpenDirectory(filepath.Join(empty, "none"), someone())
-	require.ErrorIs(t, err, ErrNotFormatted)
+	_, err := Open(empty, someone())
+	require.ErrorIs(t, err, ErrNotInitialized)
+	_, err = Open(filepath.Join(empty, "none"), someone())
+	require.ErrorIs(t, err, ErrNotInitialized)
 	entries, err := os.ReadDir(empty)
 	require.NoError(t, err)
 	require.Empty(t, entries, "opening leaves nothing behind")
@@ -87,17 +87,17 @@ func TestADirectoryThatIsNotSetUp(t *testing.T) {
 func TestFormatRefusesWhatMayBeSomebodysData(t *testing.T) {
 	path := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(path, "replica.db"), []byte("precious"), 0o600))
-	require.ErrorIs(t, FormatDirectory(path, someone()), ErrNotEmpty)
-	_, err := OpenDirectory(path, someone())
-	require.ErrorIs(t, err, ErrNotFormatted)
+	require.ErrorIs(t, Create(path, someone()), ErrNotEmpty)
+	_, err := Open(path, someone())
+	require.ErrorIs(t, err, ErrNotInitialized)
 }
 
 func TestFormatGoesOnWhereItWasInterrupted(t *testing.T) {
 	path := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(path, temporaryFile), []byte("viewline iden"), 0o600))
 	require.NoError(t, os.Mkdir(filepath.Join(path, lostAndFound), 0o700))
-	require.NoError(t, FormatDirectory(path, someone()))
-	d, err := OpenDirectory(path, someone())
+	require.NoError(t, Create(path, someone()))
+	d, err := Open(path, someone())
 	require.NoError(t, err)
 	require.NoError(t, d.Close())
 }
@@ -105,25 +105,25 @@ func TestFormatGoesOnWhereItWasInterrupted(t *testing.T) {
 func TestADamagedIdentityIsNeverReplaced(t *testing.T) {
 	path := formatted(t)
 	require.NoError(t, os.WriteFile(filepath.Join(path, identityFile), []byte("nonsense"), 0o600))
-	_, err := OpenDirectory(path, someone())
+	_, err := Open(path, someone())
 	require.ErrorIs(t, err, ErrIdentity)
 	require.ErrorContains(t, err, filepath.Join(path, identityFile))
-	require.ErrorIs(t, FormatDirectory(path, someone()), ErrIdentity)
+	require.ErrorIs(t, Create(path, someone()), ErrIdentity)
 }
 
 func TestFormatRefusesAnIdentityOfNobody(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
-	require.ErrorIs(t, FormatDirectory(path, Identity{}), ErrIdentity)
-	require.ErrorIs(t, FormatDirectory(path, Identity{Cluster: [16]byte{1}}), ErrIdentity)
-	require.ErrorIs(t, FormatDirectory(path, Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Format: FormatNewest + 1}), ErrIdentity)
+	require.ErrorIs(t, Create(path, Identity{}), ErrIdentity)
+	require.ErrorIs(t, Create(path, Identity{Cluster: [16]byte{1}}), ErrIdentity)
+	require.ErrorIs(t, Create(path, Identity{Cluster: [16]byte{1}, Group: 1, Replica: 1, Format: FormatNewest + 1}), ErrIdentity)
 	require.NoDirExists(t, path)
 }
 
 func TestADirectoryHasOneUser(t *testing.T) {
 	path := formatted(t)
-	d, err := OpenDirectory(path, someone())
+	d, err := Open(path, someone())
 	require.NoError(t, err)
-	_, err = OpenDirectory(path, someone())
+	_, err = Open(path, someone())
 	require.ErrorIs(t, err, ErrInUse)
 	// A child process does not inherit the lock.
 	child := exec.Command("cat")
@@ -131,7 +131,7 @@ func TestADirectoryHasOneUser(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, child.Start())
 	require.NoError(t, d.Close())
-	d, err = OpenDirectory(path, someone())
+	d, err = Open(path, someone())
 	require.NoError(t, err)
 	require.NoError(t, d.Close())
 	require.NoError(t, input.Close())
@@ -146,7 +146,7 @@ func TestManyFormatAtOnce(t *testing.T) {
 		all.Go(func() {
 			identity := someone()
 			identity.Replica = uint32(i + 1)
-			won[i] = FormatDirectory(path, identity)
+			won[i] = Create(path, identity)
 		})
 	}
 	all.Wait()
@@ -156,7 +156,7 @@ func TestManyFormatAtOnce(t *testing.T) {
 			winners++
 			identity := someone()
 			identity.Replica = uint32(i + 1)
-			d, err := OpenDirectory(path, identity)
+			d, err := Open(path, identity)
 			require.NoError(t, err)
 			require.NoError(t, d.Close())
 		}
@@ -167,7 +167,7 @@ func TestManyFormatAtOnce(t *testing.T) {
 // A directory gets a newer format for good, and before RaiseFormat returns. A closed one is not changed.
 func TestTheFormatOfADirectoryOnlyRises(t *testing.T) {
 	path := formatted(t)
-	d, err := OpenDirectory(path, someone())
+	d, err := Open(path, someone())
 	require.NoError(t, err)
 	formatOf := func() uint32 {
 		identity, err := ReadIdentity(path)
@@ -182,16 +182,16 @@ func TestTheFormatOfADirectoryOnlyRises(t *testing.T) {
 		require.EqualValues(t, 2, formatOf())
 	}
 	require.NoError(t, d.RaiseFormat(1))
-	require.NoError(t, FormatDirectory(path, someone()), "it keeps its format")
+	require.NoError(t, Create(path, someone()), "it keeps its format")
 	require.EqualValues(t, 2, formatOf())
 	require.NoError(t, d.Close())
-	d, err = OpenDirectory(path, someone())
+	d, err = Open(path, someone())
 	require.NoError(t, err)
 	require.EqualValues(t, 2, formatOf())
 	require.NoError(t, d.Close())
 
 	path = formatted(t)
-	d, err = OpenDirectory(path, someone())
+	d, err = Open(path, someone())
 	require.NoError(t, err)
 	require.NoError(t, os.Mkdir(filepath.Join(path, temporaryFile), 0o700)) // nothing can be written
 	require.Error(t, d.RaiseFormat(2))

@@ -9,8 +9,8 @@ import (
 	"github.com/viewline/viewline/internal/fsutil"
 )
 
-// restoreFile is in the data directory of a replica that was set up for a restore which has not ended.
-const restoreFile = "RESTORING"
+// restoringFile is in the data directory of a replica that was set up for a restore which has not ended.
+const restoringFile = "RESTORING"
 
 // restoredFile takes its place when the restore has ended.
 const restoredFile = "RESTORED"
@@ -19,19 +19,19 @@ const restoredFile = "RESTORED"
 // restoredFile takes precedence.
 func IsRestoring(data string) bool {
 	_, err := os.Stat(filepath.Join(data, restoredFile))
-	return err != nil && Exists(data, restoreFile)
+	return err != nil && Exists(data, restoringFile)
 }
 
 // IsRestored reports whether a restore into the directory has finished.
 func IsRestored(data string) bool { return Exists(data, restoredFile) }
 
 func MarkRestoring(data string) error {
-	return WriteFile(filepath.Join(data, restoreFile), []byte("viewline restore renames this file when everything is here\n"))
+	return WriteFile(filepath.Join(data, restoringFile), []byte("viewline restore renames this file when everything is here\n"))
 }
 
 // MarkRestored durably records that the restore has finished. It may be repeated.
 func MarkRestored(data string) error {
-	err := os.Rename(filepath.Join(data, restoreFile), filepath.Join(data, restoredFile))
+	err := os.Rename(filepath.Join(data, restoringFile), filepath.Join(data, restoredFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

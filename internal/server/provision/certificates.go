@@ -18,8 +18,8 @@ import (
 
 // The directories for certificates in that of a cluster.
 const (
-	authorityDirectory = "authority"
-	usersDirectory     = "users"
+	caDirectory    = "authority"
+	usersDirectory = "users"
 )
 
 // Identities are the directories of a cluster's certificates.
@@ -35,7 +35,7 @@ type Identities struct {
 // issueIdentities makes the certificates that are missing. The authority is only needed if there are some, so that it may have been moved away.
 func issueIdentities(layout *config.Layout, cluster string) (*Identities, error) {
 	made := &Identities{
-		Authority: filepath.Join(layout.Directory, authorityDirectory), User: filepath.Join(layout.Directory, usersDirectory, config.FirstUser),
+		Authority: filepath.Join(layout.Directory, caDirectory), User: filepath.Join(layout.Directory, usersDirectory, config.FirstUser),
 		Nodes: filepath.Join(layout.Directory, config.NodesDirectory),
 	}
 	wanted := map[string]certs.Names{made.User: {Cluster: cluster, User: config.FirstUser}}
@@ -53,7 +53,7 @@ func issueIdentities(layout *config.Layout, cluster string) (*Identities, error)
 	if len(missing) == 0 {
 		return made, nil
 	}
-	authority, err := authorityIn(made.Authority, cluster, len(missing) == len(wanted))
+	authority, err := loadOrCreateCA(made.Authority, cluster, len(missing) == len(wanted))
 	if err != nil {
 		return nil, fmt.Errorf("cluster: init: %w", err)
 	}
@@ -67,8 +67,8 @@ func issueIdentities(layout *config.Layout, cluster string) (*Identities, error)
 	return made, nil
 }
 
-// authorityIn returns the authority in a directory, or a new one if there is none and it has not signed anything yet.
-func authorityIn(directory, cluster string, first bool) (*certs.Authority, error) {
+// loadOrCreateCA returns the authority in a directory, or a new one if there is none and it has not signed anything yet.
+func loadOrCreateCA(directory, cluster string, first bool) (*certs.Authority, error) {
 	_, err := os.Stat(filepath.Join(directory, certs.AuthoritiesFile))
 	if !first || !errors.Is(err, fs.ErrNotExist) {
 		return certs.ReadAuthority(directory)
@@ -80,9 +80,9 @@ func authorityIn(directory, cluster string, first bool) (*certs.Authority, error
 	return authority, authority.Write(directory)
 }
 
-// tls returns what the file of a new replica says about its certificate. Its administrators are replaced by those that the
+// tlsConfig returns what the file of a new replica says about its certificate. Its administrators are replaced by those that the
 // members report.
-func (j *joining) tls() *config.TLS {
+func (j *joiner) tlsConfig() *config.TLS {
 	o := &j.options
 	switch {
 	case o.Authority != "": // where init puts those of the first nodes, so that replicas with one address share it
@@ -97,10 +97,10 @@ func (j *joining) tls() *config.TLS {
 	return nil
 }
 
-// checkAuthority returns an error unless the group's primary and a node with a certificate of the given authority trust each
+// checkCA returns an error unless the group's primary and a node with a certificate of the given authority trust each
 // other. It tries a temporary certificate, so that a CA which the cluster has replaced leaves nothing behind.
-func (j *joining) checkAuthority(ctx context.Context) (err error) {
-	at := slices.IndexFunc(j.found.Replicas, func(r operator.Replica) bool { return r.Replica == j.found.Primary && r.CertificateEnds != nil })
+func (j *joiner) checkCA(ctx context.Context) (err error) {
+	at := slices.IndexFunc(j.group.Replicas, func(r operator.Replica) bool { return r.Replica == j.group.Primary && r.CertificateEnds != nil })
 	if j.options.Authority == "" || at < 0 {
 		return nil
 	}
@@ -113,14 +113,14 @@ func (j *joining) checkAuthority(ctx context.Context) (err error) {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(directory)) }()
-	if err := authority.Issue(directory, certs.Names{Cluster: j.found.Cluster, Addresses: []string{j.options.Address}}, false); err != nil {
+	if err := authority.Issue(directory, certs.Names{Cluster: j.group.Cluster, Addresses: []string{j.options.Address}}, false); err != nil {
 		return fmt.Errorf("%w: %w", ErrJoin, err)
 	}
 	dial, err := DialWith(directory)
 	if err != nil {
 		return err
 	}
-	if _, err := operator.AskMembership(ctx, j.options.Group, j.found.Replicas[at].Address, slices.Concat(j.options.Dial, dial)...); err != nil {
+	if _, err := operator.FetchMembership(ctx, j.options.Group, j.group.Replicas[at].Address, slices.Concat(j.options.Dial, dial)...); err != nil {
 		// The cause is only text: it is not about the caller's identity.
 		return fmt.Errorf("%w: the cluster rejects certificates from the CA in %s; give its current CA: %s",
 			ErrJoin, j.options.Authority, err.Error())
@@ -128,8 +128,8 @@ func (j *joining) checkAuthority(ctx context.Context) (err error) {
 	return nil
 }
 
-// certify makes the certificate of a new node, unless its directory has one.
-func (j *joining) certify(cfg *config.NodeConfig) error {
+// issueCertificate makes the certificate of a new node, unless its directory has one.
+func (j *joiner) issueCertificate(cfg *config.NodeConfig) error {
 	if j.options.Authority == "" {
 		return nil
 	}
@@ -142,7 +142,7 @@ func (j *joining) certify(cfg *config.NodeConfig) error {
 	}
 	authority, err := certs.ReadAuthority(j.options.Authority)
 	if err == nil {
-		err = authority.Issue(directory, certs.Names{Cluster: j.found.Cluster, Addresses: []string{j.options.Address}}, false)
+		err = authority.Issue(directory, certs.Names{Cluster: j.group.Cluster, Addresses: []string{j.options.Address}}, false)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrJoin, err)

@@ -22,7 +22,7 @@ var ErrForce = errors.New("cluster: cannot force the group")
 // ErrForceBackend means that the group's backend cannot continue from the data of a minority.
 var ErrForceBackend = errors.New("cluster: only a group with backend vr can be forced")
 
-// Forcing is the plan for restarting a group that has lost data on more than a minority of its replicas. Such a
+// ForcePlan is the plan for restarting a group that has lost data on more than a minority of its replicas. Such a
 // group does not start by itself, because acknowledged writes may be missing; the operator has to accept their
 // loss. All replicas must be stopped.
 //
@@ -32,7 +32,7 @@ var ErrForceBackend = errors.New("cluster: only a group with backend vr can be f
 //
 // PlanForce creates a plan and holds the locks of the directories until Close. A Forcing is not safe for concurrent
 // use.
-type Forcing struct {
+type ForcePlan struct {
 	Cluster string `json:"cluster"`
 	Group   uint32 `json:"group"`
 	// Epoch is the newest epoch in any of the directories, and Members its number of members.
@@ -51,9 +51,9 @@ type Forcing struct {
 	Loss     []string        `json:"loss"`
 	Replicas []ForcedReplica `json:"replicas"` // the best first
 
-	first []config.Member // from the first node's file
-	plan  force.Plan
-	locks []*datadir.Directory
+	initialMembers []config.Member // from the first node's file
+	plan           force.Plan
+	locks          []*datadir.Directory
 }
 
 // ForcedReplica describes the content of one directory.
@@ -85,15 +85,15 @@ type ForcedReplica struct {
 	Forced []string `json:"forced,omitempty"`
 
 	remains force.DiskState
-	at      int // its index in the input of the plan
+	index   int // its index in the input of the plan
 }
 
 // PlanForce examines the directories of a group's nodes, given as directories or node files. All must belong to one
 // group, and all nodes must be stopped. Include every available directory: data that exists only in the others will
 // be lost. The members of the group are those of the newest epoch in any directory. Errors are ErrForce,
 // ErrForceBackend, ErrConfig and those of node.OpenDirectory.
-func PlanForce(paths []string) (*Forcing, error) {
-	f := &Forcing{}
+func PlanForce(paths []string) (*ForcePlan, error) {
+	f := &ForcePlan{}
 	err := f.open(paths)
 	if err == nil {
 		err = f.choose()
@@ -104,7 +104,7 @@ func PlanForce(paths []string) (*Forcing, error) {
 	return f, nil
 }
 
-func (f *Forcing) open(paths []string) error {
+func (f *ForcePlan) open(paths []string) error {
 	for n, path := range paths {
 		if info, err := os.Stat(path); err == nil && info.IsDir() {
 			path = filepath.Join(path, config.NodeFile)
@@ -114,7 +114,7 @@ func (f *Forcing) open(paths []string) error {
 			return err
 		}
 		if n == 0 {
-			f.Cluster, f.Group, f.Durability, f.first = cfg.Cluster, cfg.Group, cfg.Durability, cfg.Members
+			f.Cluster, f.Group, f.Durability, f.initialMembers = cfg.Cluster, cfg.Group, cfg.Durability, cfg.Members
 		}
 		if cfg.Cluster != f.Cluster || cfg.Group != f.Group || cfg.Durability != f.Durability {
 			return fmt.Errorf("%w: %s differs in cluster, group or durability from %s", ErrForce, path, paths[0])
@@ -133,7 +133,7 @@ func (f *Forcing) open(paths []string) error {
 	return nil
 }
 
-func (f *Forcing) examine(cfg *config.NodeConfig) error {
+func (f *ForcePlan) examine(cfg *config.NodeConfig) error {
 	identity, err := config.Identity(cfg)
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func (f *Forcing) examine(cfg *config.NodeConfig) error {
 	}) {
 		return fmt.Errorf("%w: replica %d is given twice", ErrForce, cfg.Replica)
 	}
-	lock, err := datadir.OpenDirectory(cfg.Data, identity)
+	lock, err := datadir.Open(cfg.Data, identity)
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
@@ -172,22 +172,22 @@ func (f *Forcing) examine(cfg *config.NodeConfig) error {
 }
 
 // choose sorts the replicas and marks f+1 of them.
-func (f *Forcing) choose() error {
+func (f *ForcePlan) choose() error {
 	found := make([]force.DiskState, len(f.Replicas))
 	for i := range f.Replicas {
 		found[i] = f.Replicas[i].remains
 	}
-	first := make([]uint32, len(f.first))
-	for i, member := range f.first {
+	first := make([]uint32, len(f.initialMembers))
+	for i, member := range f.initialMembers {
 		first[i] = member.Replica
 	}
-	plan := force.NewPlan(force.FirstMembers(first, config.WitnessOf(f.first)), found, 0)
+	plan := force.NewPlan(force.FirstMembers(first, config.WitnessOf(f.initialMembers)), found, 0)
 	f.plan, f.Epoch, f.Members = plan, uint64(plan.Members.Epoch), len(plan.Members.Members)
 	f.Needed, f.View, f.Op, f.Known = plan.Needed, uint64(plan.View), uint64(plan.Op), uint64(plan.Known)
 	ordered := make([]ForcedReplica, len(f.Replicas))
 	for place, at := range plan.Order {
 		r := f.Replicas[at]
-		r.at, r.Standing, r.Member = at, plan.Standings[at].String(), plan.Standings[at] <= force.Behind
+		r.index, r.Standing, r.Member = at, plan.Standings[at].String(), plan.Standings[at] <= force.Behind
 		r.Chosen, r.Nothing = place < plan.Chosen, plan.Needed && at == plan.Discarded
 		r.Witness = r.Witness || plan.Members.IsWitness(r.remains.Replica)
 		ordered[place] = r
@@ -195,17 +195,17 @@ func (f *Forcing) choose() error {
 	f.Replicas = ordered
 	switch {
 	case plan.Usable < plan.Quorum():
-		return fmt.Errorf("%w: %d of the group's %d replicas are required, but only %d of the given ones are usable%s", ErrForce, plan.Quorum(), f.Members, plan.Usable, f.useless())
+		return fmt.Errorf("%w: %d of the group's %d replicas are required, but only %d of the given ones are usable%s", ErrForce, plan.Quorum(), f.Members, plan.Usable, f.describeUnusable())
 	case plan.Unrecoverable():
 		return fmt.Errorf("%w: the membership has changed, and none of the current members has any data left: create a new cluster", ErrForce)
 	case f.Needed:
-		f.Loss = f.losses()
+		f.Loss = f.describeLoss()
 	}
 	return nil
 }
 
-// useless lists the directories that are not counted, with the reasons.
-func (f *Forcing) useless() (text string) {
+// describeUnusable lists the directories that are not counted, with the reasons.
+func (f *ForcePlan) describeUnusable() (text string) {
 	for i := range f.Replicas {
 		switch r := &f.Replicas[i]; {
 		case r.Error != "":
@@ -219,7 +219,7 @@ func (f *Forcing) useless() (text string) {
 	return text
 }
 
-func (f *Forcing) losses() []string {
+func (f *ForcePlan) describeLoss() []string {
 	var loss []string
 	if f.Known > f.Op {
 		loss = append(loss, fmt.Sprintf("Operations %d to %d are known to have existed, and are lost.", f.Op+1, f.Known))
@@ -255,7 +255,7 @@ func (f *Forcing) losses() []string {
 // Execute marks the chosen directories and records in each of them that it was forced, with the time. If a run was
 // interrupted, it may be repeated; after a complete run nothing is left to do. The directories of replicas that are
 // not members stay unchanged.
-func (f *Forcing) Execute(at time.Time) error {
+func (f *ForcePlan) Execute(at time.Time) error {
 	if !f.Needed {
 		return nil
 	}
@@ -269,7 +269,7 @@ func (f *Forcing) Execute(at time.Time) error {
 	// The others come first. If this is interrupted and one of them is chosen later, no harm is done.
 	for _, starts := range []bool{false, true} {
 		for i := range f.Replicas {
-			mark, marked := f.plan.Mark(f.Replicas[i].at)
+			mark, marked := f.plan.Mark(f.Replicas[i].index)
 			if !marked || mark.Starts != starts {
 				continue
 			}
@@ -282,7 +282,7 @@ func (f *Forcing) Execute(at time.Time) error {
 }
 
 // Close releases the directories.
-func (f *Forcing) Close() error {
+func (f *ForcePlan) Close() error {
 	var err error
 	for _, lock := range f.locks {
 		err = errors.Join(err, lock.Close())

@@ -141,7 +141,7 @@ func (g *storedGroup) join(clean bool, replica uint32) {
 	require.NoError(g.t, err)
 	cfg.Replica, cfg.Data, cfg.Listen = replica, config.DataDirectory, ""
 	cfg.Members = append(cfg.Members, config.Member{Replica: replica, Address: fmt.Sprintf("127.0.0.1:%d", replica+100)})
-	require.NoError(g.t, setUpNode(g.directory(replica), cfg, newFormat, false))
+	require.NoError(g.t, createNode(g.directory(replica), cfg, newShardFormat, false))
 	g.start(clean, replica)
 }
 
@@ -292,7 +292,7 @@ func TestForceGoesByTheNewestEpoch(t *testing.T) {
 }
 
 // requireMembersForced checks that exactly two of the three members are forced.
-func (g *storedGroup) requireMembersForced(plan *Forcing) {
+func (g *storedGroup) requireMembersForced(plan *ForcePlan) {
 	g.t.Helper()
 	require.EqualValues(g.t, 1, plan.Epoch)
 	require.Equal(g.t, 3, plan.Members)
@@ -310,7 +310,7 @@ func (g *storedGroup) requireMembersForced(plan *Forcing) {
 }
 
 // forced makes a plan, executes it, and checks that nothing more is needed.
-func forced(t *testing.T, paths []string) (first *Forcing) {
+func forced(t *testing.T, paths []string) (first *ForcePlan) {
 	t.Helper()
 	for n, needed := range []bool{true, false} {
 		plan, err := PlanForce(paths)

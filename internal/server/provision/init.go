@@ -30,7 +30,7 @@ const (
 
 // newFormat is the format of the shards' directories in a new cluster, and newCoordinatorFormat that of the coordinator's.
 const (
-	newFormat            = datadir.FormatNewest
+	newShardFormat       = datadir.FormatNewest
 	newCoordinatorFormat = datadir.FormatSettings
 )
 
@@ -40,8 +40,8 @@ var ErrLayoutChanged = errors.New("cluster: the directory contains a cluster wit
 // ErrDataMissing means that a replica's data directory is missing in a cluster that was set up before.
 var ErrDataMissing = errors.New("cluster: a replica's data directory is missing")
 
-// Initialised is the result of Initialise.
-type Initialised struct {
+// InitResult is the result of Initialise.
+type InitResult struct {
 	Cluster string
 	// Nodes are the configuration files of all nodes, coordinators first.
 	Nodes []string
@@ -58,7 +58,7 @@ type Initialised struct {
 
 // Initialise creates a cluster's id and one directory for each node. Running it again with the same layout changes
 // nothing. If a run was interrupted, the next run completes it.
-func Initialise(layout *config.Layout) (*Initialised, error) {
+func Initialise(layout *config.Layout) (*InitResult, error) {
 	if err := layout.Validate(); err != nil {
 		return nil, err
 	}
@@ -67,11 +67,11 @@ func Initialise(layout *config.Layout) (*Initialised, error) {
 	}
 	_, err := os.Stat(filepath.Join(layout.Directory, doneFile))
 	done := err == nil
-	id, err := mintID(filepath.Join(layout.Directory, idFile))
+	id, err := loadOrCreateID(filepath.Join(layout.Directory, idFile))
 	if err != nil {
 		return nil, err
 	}
-	result := &Initialised{Cluster: id, Changed: !done}
+	result := &InitResult{Cluster: id, Changed: !done}
 	var formats, coordinators uint32
 	if !done {
 		if formats, coordinators, err = initialFormats(layout, id); err != nil {
@@ -97,7 +97,7 @@ func Initialise(layout *config.Layout) (*Initialised, error) {
 		if cfg.Group == config.CoordinatorGroup {
 			own = coordinators
 		}
-		if err := setUpNode(directory, cfg, own, done); err != nil {
+		if err := createNode(directory, cfg, own, done); err != nil {
 			return nil, err
 		}
 		if forRestore {
@@ -122,7 +122,7 @@ func initialFormats(l *config.Layout, id string) (shards, coordinators uint32, e
 		data := filepath.Join(l.Directory, config.NodeName(cfg.Group, cfg.Replica), config.DataDirectory)
 		have, err := datadir.ReadIdentity(data)
 		switch {
-		case errors.Is(err, datadir.ErrNotFormatted):
+		case errors.Is(err, datadir.ErrNotInitialized):
 		case err != nil:
 			return 0, 0, fmt.Errorf("cluster: init: %w", err)
 		case have.Format < formatMin(l):
@@ -133,7 +133,7 @@ func initialFormats(l *config.Layout, id string) (shards, coordinators uint32, e
 			shards = cmp.Or(shards, have.Format)
 		}
 	}
-	return cmp.Or(shards, newFormat), cmp.Or(coordinators, newCoordinatorFormat), nil
+	return cmp.Or(shards, newShardFormat), cmp.Or(coordinators, newCoordinatorFormat), nil
 }
 
 // ignoredSettings describes each setting of the layout that an existing node file does not have.
@@ -174,7 +174,7 @@ func matchesLayout(c *config.NodeConfig, written *config.NodeConfig) bool {
 	return reflect.DeepEqual(c, &want)
 }
 
-func mintID(path string) (string, error) {
+func loadOrCreateID(path string) (string, error) {
 	text, err := config.ReadText(path)
 	if err == nil {
 		config.NormalizeKeywords(&text)
@@ -190,7 +190,7 @@ func mintID(path string) (string, error) {
 	return hex.EncodeToString(id[:]), datadir.WriteFile(path, []byte(hex.EncodeToString(id[:])+"\n"))
 }
 
-func setUpNode(directory string, cfg *config.NodeConfig, format uint32, done bool) error {
+func createNode(directory string, cfg *config.NodeConfig, format uint32, done bool) error {
 	var text bytes.Buffer
 	if err := toml.NewEncoder(&text).Encode(cfg); err != nil {
 		return fmt.Errorf("cluster: init: %w", err)
@@ -199,24 +199,24 @@ func setUpNode(directory string, cfg *config.NodeConfig, format uint32, done boo
 	stands, err := config.ReadNodeConfig(file)
 	switch {
 	case err == nil && !matchesLayout(stands, cfg):
-		return layoutChanged(file, cfg)
+		return layoutChangedError(file, cfg)
 	case err == nil:
 		// The node's file is written last, so the data directory has existed before.
-		return checkReplica(stands.Data, cfg)
+		return checkDataDirectory(stands.Data, cfg)
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	case done:
 		return fmt.Errorf("%w: %s does not exist: %w", ErrLayoutChanged, file, err)
 	}
-	if err := formatReplica(data, cfg, format); err != nil {
+	if err := createDataDirectory(data, cfg, format); err != nil {
 		return err
 	}
 	return datadir.WriteFile(file, text.Bytes())
 }
 
-// layoutChanged returns the error for a node's file that differs from the layout. It says so if the group would get
+// layoutChangedError returns the error for a node's file that differs from the layout. It says so if the group would get
 // a different backend.
-func layoutChanged(file string, cfg *config.NodeConfig) error {
+func layoutChangedError(file string, cfg *config.NodeConfig) error {
 	if stands, err := config.ReadNodeConfig(file); err == nil && stands.Backend != cfg.Backend {
 		return fmt.Errorf("%w: %s has backend %s, but the layout has %s: a group cannot change its backend",
 			ErrLayoutChanged, file, stands.Backend, cfg.Backend)

@@ -92,7 +92,7 @@ func TestInitialiseFinishesWhatWasInterrupted(t *testing.T) {
 	second, err := Initialise(layout)
 	require.NoError(t, err)
 	require.True(t, second.Changed)
-	require.Equal(t, first, &Initialised{Cluster: second.Cluster, Nodes: second.Nodes, Changed: true})
+	require.Equal(t, first, &InitResult{Cluster: second.Cluster, Nodes: second.Nodes, Changed: true})
 	require.FileExists(t, first.Nodes[3])
 }
 
@@ -111,10 +111,10 @@ func TestInitialiseGivesAllShardsOneFormat(t *testing.T) {
 	require.Equal(t, []uint32{6, 4, 4, 4}, formats(localLayout(t)))
 
 	interrupted := localLayout(t)
-	id, err := mintID(filepath.Join(interrupted.Directory, idFile))
+	id, err := loadOrCreateID(filepath.Join(interrupted.Directory, idFile))
 	require.NoError(t, err)
 	older := config.NodeConfigs(interrupted, id)[2]
-	require.NoError(t, formatReplica(filepath.Join(interrupted.Directory, "shard-1-2", config.DataDirectory), older, 1))
+	require.NoError(t, createDataDirectory(filepath.Join(interrupted.Directory, "shard-1-2", config.DataDirectory), older, 1))
 	for range 2 {
 		require.Equal(t, []uint32{6, 1, 1, 1}, formats(interrupted))
 	}
@@ -173,10 +173,10 @@ func TestDirectoriesOfAClusterByNames(t *testing.T) {
 	require.ErrorIs(t, err, ErrLayoutChanged)
 
 	interrupted := localLayout(t)
-	id, err := mintID(filepath.Join(interrupted.Directory, idFile))
+	id, err := loadOrCreateID(filepath.Join(interrupted.Directory, idFile))
 	require.NoError(t, err)
 	left := filepath.Join(interrupted.Directory, "coordinator-1", config.DataDirectory)
-	require.NoError(t, formatReplica(left, config.NodeConfigs(interrupted, id)[0], datadir.FormatFirst))
+	require.NoError(t, createDataDirectory(left, config.NodeConfigs(interrupted, id)[0], datadir.FormatFirst))
 	interrupted.Pins = []config.Pin{{OID: "a", Shard: 1}}
 	_, err = Initialise(interrupted)
 	require.ErrorIs(t, err, ErrLayoutChanged)

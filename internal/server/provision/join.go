@@ -51,8 +51,8 @@ type JoinOptions struct {
 	Dial []grpc.DialOption
 }
 
-// Joined describes the directory of a new replica.
-type Joined struct {
+// JoinResult describes the directory of a new replica.
+type JoinResult struct {
 	Cluster string `json:"cluster"`
 	Group   uint32 `json:"group"`
 	Replica uint32 `json:"replica"`
@@ -77,48 +77,48 @@ type Joined struct {
 // when the group has committed a membership that names exactly this directory. Running Join again changes nothing;
 // if a run was interrupted, the next run completes it. Errors are ErrJoin, ErrConfig, operator.ErrNoPrimary and
 // errors about the directory.
-func Join(ctx context.Context, options JoinOptions) (*Joined, error) {
-	j := joining{options: options}
-	if err := j.ask(ctx); err != nil {
+func Join(ctx context.Context, options JoinOptions) (*JoinResult, error) {
+	j := joiner{options: options}
+	if err := j.discover(ctx); err != nil {
 		return nil, err
 	}
-	if err := j.checkAuthority(ctx); err != nil {
+	if err := j.checkCA(ctx); err != nil {
 		return nil, err
 	}
 	if err := j.inspect(); err != nil {
 		return nil, err
 	}
-	incarnation, err := j.life(uint64(time.Now().UnixNano()))
+	incarnation, err := j.chooseIncarnation(uint64(time.Now().UnixNano()))
 	if err != nil {
 		return nil, err
 	}
-	return j.setUp(incarnation)
+	return j.create(incarnation)
 }
 
-// joining is the preparation of a new replica's directory.
-type joining struct {
+// joiner is the preparation of a new replica's directory.
+type joiner struct {
 	options      JoinOptions
 	coordinators []config.Member
-	found        operator.Members
+	group        operator.Members
 	// settings are those of the group, and notes say which of them are uncertain.
 	settings map[string]string
 	notes    []string
 	// shares: replicas of other groups have the same address.
-	shares bool
+	sharesAddress bool
 	// directory is the node's directory, and config the content of its file; nil if there is none.
 	directory string
 	config    *config.NodeConfig
-	// have is the incarnation of the existing data directory, or 0 if there is none. inUse: a process is using it.
-	have  uint64
-	inUse bool
-	// format is that of the existing data directory, if no process is using it.
-	format uint32
+	// diskIncarnation is the incarnation of the existing data directory, or 0 if there is none. inUse: a process is using it.
+	diskIncarnation uint64
+	inUse           bool
+	// diskFormat is that of the existing data directory, if no process is using it.
+	diskFormat uint32
 	// implied: no id was requested; the id is that of the member with the same address.
-	implied bool
+	impliedID bool
 }
 
-// ask collects what the cluster knows.
-func (j *joining) ask(ctx context.Context) (err error) {
+// discover collects what the cluster knows.
+func (j *joiner) discover(ctx context.Context) (err error) {
 	o := &j.options
 	if err := config.CheckAddress(o.Address); err != nil {
 		return err
@@ -127,12 +127,12 @@ func (j *joining) ask(ctx context.Context) (err error) {
 	if at < 0 {
 		return fmt.Errorf("%w: the cluster has no group %d", ErrJoin, o.Group)
 	}
-	if j.found, err = operator.AwaitMembers(ctx, o.Groups[at], o.Dial...); err != nil {
+	if j.group, err = operator.AwaitMembers(ctx, o.Groups[at], o.Dial...); err != nil {
 		return err
 	}
 	if o.Replica != 0 { // only repeated failures to answer count as a failed member
-		if found, err := operator.FindMembers(ctx, o.Groups[at], o.Dial...); err == nil && found.Epoch >= j.found.Epoch {
-			j.found = found
+		if found, err := operator.FindMembers(ctx, o.Groups[at], o.Dial...); err == nil && found.Epoch >= j.group.Epoch {
+			j.group = found
 		}
 	}
 	coordinators := o.Groups[0].Members
@@ -140,36 +140,36 @@ func (j *joining) ask(ctx context.Context) (err error) {
 		coordinators = newer.AsGroup().Members
 	}
 	j.coordinators = membersOf(coordinators)
-	j.settings, j.notes = groupSettings(j.found.Replicas, j.found.Primary, sync.OnceValue(func() map[string]string { return j.recordedSettings(ctx) }))
+	j.settings, j.notes = groupSettings(j.group.Replicas, j.group.Primary, sync.OnceValue(func() map[string]string { return j.recordedSettings(ctx) }))
 	if len(j.settings) == 0 {
 		j.notes = append(j.notes, "the members run an older release, which does not report its settings: copy administrators, memory, history, "+
 			"sessions_max and [timeouts] from their node.toml before you start the new node")
 	}
 	for _, group := range o.Groups {
 		for _, member := range group.Members {
-			j.shares = j.shares || member.Address == o.Address && group.ID != o.Group
+			j.sharesAddress = j.sharesAddress || member.Address == o.Address && group.ID != o.Group
 		}
 	}
 	return nil
 }
 
 // inspect determines the replica's id and examines its directory.
-func (j *joining) inspect() error {
+func (j *joiner) inspect() error {
 	o := &j.options
-	for _, member := range j.found.Members {
+	for _, member := range j.group.Members {
 		switch {
 		case member.Address != o.Address || member.Replica == o.Replica:
 		case o.Replica == 0:
-			o.Replica, j.implied = member.Replica, true // its own directory may be here
+			o.Replica, j.impliedID = member.Replica, true // its own directory may be here
 		default:
 			return fmt.Errorf("%w: %s is the address of replica %d", ErrJoin, o.Address, member.Replica)
 		}
 	}
 	if o.Replica == 0 && o.Directory == "" {
-		o.Replica = j.nextFree()
+		o.Replica = j.nextFreeID()
 	}
 	if j.directory = o.Directory; j.directory == "" {
-		j.directory = filepath.Join(o.Parent, config.NodeName(o.Group, j.replica()))
+		j.directory = filepath.Join(o.Parent, config.NodeName(o.Group, j.replicaID()))
 	}
 	cfg, err := config.ReadNodeConfig(filepath.Join(j.directory, config.NodeFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -180,36 +180,36 @@ func (j *joining) inspect() error {
 		if o.Replica == 0 {
 			o.Replica = cfg.Replica
 		}
-		if cfg.Cluster != j.found.Cluster || cfg.Group != o.Group || cfg.Replica != o.Replica || cfg.Own != "" && cfg.Own != o.Address {
+		if cfg.Cluster != j.group.Cluster || cfg.Group != o.Group || cfg.Replica != o.Replica || cfg.Own != "" && cfg.Own != o.Address {
 			return fmt.Errorf("%w: %s belongs to %s at %s in cluster %s: remove it, or choose another --directory; "+
 				"each additional new replica also needs its own id (--replica)", ErrJoin,
 				j.directory, config.NodeName(cfg.Group, cfg.Replica), cfg.Address(), cfg.Cluster)
 		}
 	}
-	o.Replica = j.replica()
+	o.Replica = j.replicaID()
 	return j.inspectData()
 }
 
-// nextFree returns the next id that is not used by another new replica with a directory in the same place.
-func (j *joining) nextFree() uint32 {
-	for next := j.found.Largest + 1; ; next++ {
+// nextFreeID returns the next id that is not used by another new replica with a directory in the same place.
+func (j *joiner) nextFreeID() uint32 {
+	for next := j.group.Largest + 1; ; next++ {
 		cfg, err := config.ReadNodeConfig(filepath.Join(j.options.Parent, config.NodeName(j.options.Group, next), config.NodeFile))
-		if err != nil || cfg.Cluster != j.found.Cluster || cfg.Group != j.options.Group || cfg.Address() == j.options.Address {
+		if err != nil || cfg.Cluster != j.group.Cluster || cfg.Group != j.options.Group || cfg.Address() == j.options.Address {
 			return next
 		}
 	}
 }
 
-// replica returns the requested id, or the next free one.
-func (j *joining) replica() uint32 {
+// replicaID returns the requested id, or the next free one.
+func (j *joiner) replicaID() uint32 {
 	if j.options.Replica != 0 {
 		return j.options.Replica
 	}
-	return j.found.Largest + 1
+	return j.group.Largest + 1
 }
 
-// data returns the data directory, which an existing configuration file may place elsewhere.
-func (j *joining) data() string {
+// dataDirectory returns the data directory, which an existing configuration file may place elsewhere.
+func (j *joiner) dataDirectory() string {
 	if j.config != nil {
 		return j.config.Data
 	}
@@ -217,71 +217,71 @@ func (j *joining) data() string {
 }
 
 // inspectData finds the incarnation of the data directory.
-func (j *joining) inspectData() error {
+func (j *joiner) inspectData() error {
 	identity, err := config.Identity(j.newConfig(0))
 	if err != nil {
 		return err
 	}
 	identity.Incarnation = 0 // accept any
-	directory, err := datadir.OpenDirectory(j.data(), identity)
+	directory, err := datadir.Open(j.dataDirectory(), identity)
 	switch {
-	case errors.Is(err, datadir.ErrNotFormatted):
+	case errors.Is(err, datadir.ErrNotInitialized):
 		return nil
 	case errors.Is(err, datadir.ErrInUse) && j.config != nil:
-		j.inUse, j.have = true, max(j.config.Incarnation, 1)
+		j.inUse, j.diskIncarnation = true, max(j.config.Incarnation, 1)
 		return nil
 	case err != nil:
 		return fmt.Errorf("cluster: init: %w", err)
 	}
-	j.have, j.format = directory.Identity().Incarnation, directory.Identity().Format
+	j.diskIncarnation, j.diskFormat = directory.Identity().Incarnation, directory.Identity().Format
 	return directory.Close()
 }
 
-// life returns the directory's incarnation, or a new one for a new directory. New incarnations come from a clock
+// chooseIncarnation returns the directory's incarnation, or a new one for a new directory. New incarnations come from a clock
 // with nanosecond resolution, so that no two directories have the same; the group accepts only the one that its
 // membership names.
-func (j *joining) life(now uint64) (uint64, error) {
+func (j *joiner) chooseIncarnation(now uint64) (uint64, error) {
 	o := &j.options
-	member, present := j.found.Member(o.Replica)
+	member, present := j.group.Member(o.Replica)
 	switch {
-	case !present && o.Replica <= j.found.Largest:
+	case !present && o.Replica <= j.group.Largest:
 		return 0, fmt.Errorf("%w: replica %d was removed from %s, and ids are never reused: omit --replica",
 			ErrJoin, o.Replica, config.GroupName(o.Group))
 	case present && o.Witness && !member.Witness:
 		return 0, fmt.Errorf("%w: replica %d stores data, and cannot be replaced by a witness with the same id", ErrJoin, o.Replica)
-	case j.have != 0 && j.have < member.Incarnation:
+	case j.diskIncarnation != 0 && j.diskIncarnation < member.Incarnation:
 		return 0, fmt.Errorf("%w: %s belongs to an obsolete incarnation of replica %d: remove it", ErrJoin, j.directory, o.Replica)
-	case j.have == 1 && j.config == nil:
+	case j.diskIncarnation == 1 && j.config == nil:
 		return 0, fmt.Errorf("%w: %s belongs to an initial member of its group, but its %s is missing: put the file back", ErrJoin, j.directory, config.NodeFile)
-	case j.have != 0 && j.have != member.Incarnation && j.format != 0 && j.format < j.found.NewestFormat:
-		return 0, fmt.Errorf("%w: %s has format %d, but the log of %s now requires %d: remove the directory", ErrJoin, j.directory, j.format,
-			config.GroupName(o.Group), j.found.NewestFormat)
-	case j.have != 0:
-		return j.have, nil
-	case j.implied:
+	case j.diskIncarnation != 0 && j.diskIncarnation != member.Incarnation && j.diskFormat != 0 && j.diskFormat < j.group.NewestFormat:
+		return 0, fmt.Errorf("%w: %s has format %d, but the log of %s now requires %d: remove the directory", ErrJoin, j.directory, j.diskFormat,
+			config.GroupName(o.Group), j.group.NewestFormat)
+	case j.diskIncarnation != 0:
+		return j.diskIncarnation, nil
+	case j.impliedID:
 		return 0, fmt.Errorf("%w: %s is the address of replica %d; if that replica has lost its data, add --replica %d", ErrJoin, o.Address, o.Replica, o.Replica)
-	case present && len(j.found.Members) == 1:
+	case present && len(j.group.Members) == 1:
 		return 0, fmt.Errorf("%w: replica %d is the only member of %s, so no other replica has its data", ErrJoin, o.Replica, config.GroupName(o.Group))
-	case present && j.isWell(member):
+	case present && j.isHealthy(member):
 		return 0, fmt.Errorf("%w: replica %d at %s is healthy and needs no new incarnation; to move it with its data, put the new "+
 			"address in its node.toml, start it there, and run: viewline member replace", ErrJoin, o.Replica, member.Address)
 	}
 	return max(now, member.Incarnation+1), nil
 }
 
-// isWell reports whether a member answers with its current incarnation and takes part in the group.
-func (j *joining) isWell(member operator.EpochMember) bool {
-	if j.found.Lives[member.Replica] != member.Incarnation {
+// isHealthy reports whether a member answers with its current incarnation and takes part in the group.
+func (j *joiner) isHealthy(member operator.EpochMember) bool {
+	if j.group.Incarnations[member.Replica] != member.Incarnation {
 		return false
 	}
-	return slices.ContainsFunc(j.found.Replicas, func(r operator.Replica) bool {
+	return slices.ContainsFunc(j.group.Replicas, func(r operator.Replica) bool {
 		return r.Replica == member.Replica && r.Error == "" && r.Failure == "" && r.Status == "normal"
 	})
 }
 
 // newConfig returns the configuration file for this incarnation.
-func (j *joining) newConfig(incarnation uint64) *config.NodeConfig {
-	o, m := &j.options, &j.found
+func (j *joiner) newConfig(incarnation uint64) *config.NodeConfig {
+	o, m := &j.options, &j.group
 	member, _ := m.Member(o.Replica)
 	cfg := &config.NodeConfig{
 		Cluster: m.Cluster, Group: o.Group, Replica: o.Replica, Joining: true, Witness: o.Witness || member.Witness, Own: o.Address, Incarnation: incarnation, Data: config.DataDirectory,
@@ -293,7 +293,7 @@ func (j *joining) newConfig(incarnation uint64) *config.NodeConfig {
 	if !m.Leases {
 		cfg.Leases = new(bool)
 	}
-	cfg.TLS = j.tls()
+	cfg.TLS = j.tlsConfig()
 	cfg.Members = membersOf(m.AsGroup().Members)
 	if o.Group != config.CoordinatorGroup {
 		return cfg
@@ -312,9 +312,9 @@ func membersOf(group []config.GroupMember) (members []config.Member) {
 	return members
 }
 
-// configure gives a new configuration the group's settings, and keeps what an operator has written into an existing file. The
+// applySettings gives a new configuration the group's settings, and keeps what an operator has written into an existing file. The
 // administrators are always the group's, because that file may be from before one was retired.
-func (j *joining) configure(cfg *config.NodeConfig) error {
+func (j *joiner) applySettings(cfg *config.NodeConfig) error {
 	if j.config != nil && j.config.TLS != nil {
 		kept := *j.config.TLS
 		cfg.TLS = &kept
@@ -340,28 +340,28 @@ func (j *joining) configure(cfg *config.NodeConfig) error {
 	return nil
 }
 
-// setUp creates what is missing. The node's file is written last.
-func (j *joining) setUp(incarnation uint64) (*Joined, error) {
-	member, present := j.found.Member(j.options.Replica)
-	done := &Joined{
-		Cluster: j.found.Cluster, Group: j.options.Group, Replica: j.options.Replica, Address: j.options.Address, Incarnation: incarnation,
+// create creates what is missing. The node's file is written last.
+func (j *joiner) create(incarnation uint64) (*JoinResult, error) {
+	member, present := j.group.Member(j.options.Replica)
+	done := &JoinResult{
+		Cluster: j.group.Cluster, Group: j.options.Group, Replica: j.options.Replica, Address: j.options.Address, Incarnation: incarnation,
 		Node: filepath.Join(j.directory, config.NodeFile), Member: present && member.Incarnation == incarnation,
-		Returns: present && member.Incarnation < incarnation, Shares: j.shares,
+		Returns: present && member.Incarnation < incarnation, Shares: j.sharesAddress,
 	}
-	if j.inUse || j.have == incarnation && j.config != nil && max(j.config.Incarnation, 1) == incarnation {
+	if j.inUse || j.diskIncarnation == incarnation && j.config != nil && max(j.config.Incarnation, 1) == incarnation {
 		return done, nil
 	}
 	cfg := j.newConfig(incarnation)
-	if err := j.configure(cfg); err != nil {
+	if err := j.applySettings(cfg); err != nil {
 		return nil, err
 	}
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	if err := j.certify(cfg); err != nil {
+	if err := j.issueCertificate(cfg); err != nil {
 		return nil, err
 	}
-	if err := formatReplica(j.data(), cfg, j.found.NewestFormat); err != nil {
+	if err := createDataDirectory(j.dataDirectory(), cfg, j.group.NewestFormat); err != nil {
 		return nil, err
 	}
 	var text bytes.Buffer
@@ -413,7 +413,7 @@ func resolveSetting(members []operator.Replica, primary uint32, key string, reco
 const recordedSettingsTimeout = 5 * time.Second
 
 // recordedSettings asks the coordinator for the settings of the group that is joined. It returns none if there is no record.
-func (j *joining) recordedSettings(ctx context.Context) map[string]string {
+func (j *joiner) recordedSettings(ctx context.Context) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, recordedSettingsTimeout)
 	defer cancel()
 	options := route.Options{Dial: j.options.Dial}
@@ -427,5 +427,5 @@ func (j *joining) recordedSettings(ctx context.Context) map[string]string {
 	defer router.Close() //nolint:errcheck // it never fails
 	// A coordinator of an older release refuses the request.
 	response, _ := router.Do(ctx, route.Call{Group: config.CoordinatorGroup, Request: config.SettingsRequest(j.options.Group), Resend: true})
-	return config.RecordedIn(response)
+	return config.RecordedSettings(response)
 }

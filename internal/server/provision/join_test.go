@@ -21,7 +21,7 @@ func TestSettingsWithoutARecord(t *testing.T) {
 		require.Len(t, notes, 2)
 		existing := &config.NodeConfig{TLS: &config.TLS{Directory: "kept", Administrators: []string{config.FirstUser}}, SessionsMax: 7}
 		cfg := &config.NodeConfig{Group: 1}
-		require.NoError(t, (&joining{settings: values, config: existing}).configure(cfg))
+		require.NoError(t, (&joiner{settings: values, config: existing}).applySettings(cfg))
 		require.Equal(t, memory, cfg.Memory)
 		require.Equal(t, 7, cfg.SessionsMax)
 		require.Equal(t, "kept", cfg.TLS.Directory)

@@ -47,7 +47,7 @@ func TestShareNodes(t *testing.T) {
 	var files [][]string
 	for _, process := range processes {
 		files = append(files, process.Files)
-		require.NoError(t, config.CheckTogether(process.Files, process.Configs))
+		require.NoError(t, config.CheckSameProcess(process.Files, process.Configs))
 		for _, file := range process.Files {
 			files, err := config.FilesOfProcess(file)
 			require.NoError(t, err)
@@ -99,5 +99,5 @@ func TestSettingsOfAProcess(t *testing.T) {
 	_, err = config.MergeProcessSettings(nil, nil)
 	require.ErrorIs(t, err, config.ErrConfig)
 	file := set.Nodes[0]
-	require.ErrorContains(t, config.CheckTogether([]string{file, filepath.Dir(file) + "/./" + config.NodeFile}, readAll(t, file, file)), "is given twice")
+	require.ErrorContains(t, config.CheckSameProcess([]string{file, filepath.Dir(file) + "/./" + config.NodeFile}, readAll(t, file, file)), "is given twice")
 }

@@ -26,8 +26,8 @@ const standaloneFile = "STANDALONE"
 
 // lockPatience is how long a directory may be locked at a start: a process that was just killed holds it for a moment.
 const (
-	lockPatience = time.Second
-	lockPause    = 10 * time.Millisecond
+	lockTimeout       = time.Second
+	lockRetryInterval = 10 * time.Millisecond
 )
 
 // InitDirectoryError means that a directory was made by init, so it is not opened as a standalone store.
@@ -56,10 +56,10 @@ func LockStandalone(ctx context.Context, directory string) (io.Closer, error) {
 	}
 	lock, err := fsutil.LockDir(directory)
 	for began := time.Now(); errors.Is(err, fsutil.ErrLocked); lock, err = fsutil.LockDir(directory) {
-		if time.Since(began) > lockPatience || ctx.Err() != nil {
+		if time.Since(began) > lockTimeout || ctx.Err() != nil {
 			return nil, fmt.Errorf("%w: %s", datadir.ErrInUse, directory)
 		}
-		time.Sleep(lockPause)
+		time.Sleep(lockRetryInterval)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cluster: %w", err)

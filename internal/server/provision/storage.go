@@ -15,39 +15,39 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// formatReplica creates a replica's data directory: its identity, with a format, and then unstartedFile. It keeps what an
+// createDataDirectory creates a replica's data directory: its identity, with a format, and then unstartedFile. It keeps what an
 // interrupted run has already created.
-func formatReplica(data string, cfg *config.NodeConfig, format uint32) error {
+func createDataDirectory(data string, cfg *config.NodeConfig, format uint32) error {
 	identity, err := config.Identity(cfg)
 	if err != nil {
 		return err
 	}
 	identity.Format = format
-	if err := datadir.FormatDirectory(data, identity); err != nil {
+	if err := datadir.Create(data, identity); err != nil {
 		return fmt.Errorf("cluster: init: %w", err)
 	}
 	impl, err := backend.Lookup(cfg.Backend)
 	if err != nil {
 		return err
 	}
-	if err := checkHolder(impl, data); err != nil {
+	if err := checkBackend(impl, data); err != nil {
 		return err
 	}
 	return markUnstarted(data, impl, cfg.Log)
 }
 
-// checkReplica returns an error if a data directory is missing or belongs to another replica. A directory that is
+// checkDataDirectory returns an error if a data directory is missing or belongs to another replica. A directory that is
 // in use is fine.
-func checkReplica(data string, cfg *config.NodeConfig) error {
+func checkDataDirectory(data string, cfg *config.NodeConfig) error {
 	identity, err := config.Identity(cfg)
 	if err != nil {
 		return err
 	}
-	directory, err := datadir.OpenDirectory(data, identity)
+	directory, err := datadir.Open(data, identity)
 	switch {
 	case errors.Is(err, datadir.ErrInUse):
 		return nil
-	case errors.Is(err, datadir.ErrNotFormatted):
+	case errors.Is(err, datadir.ErrNotInitialized):
 		return fmt.Errorf("%w: %s; a replica that has lost its log must not vote again under the same identity: "+
 			"put back the original directory, never an older copy", ErrDataMissing, data)
 	case err != nil:
@@ -88,7 +88,7 @@ func CreateStorage(cfg *config.NodeConfig) error {
 	if err != nil {
 		return err
 	}
-	if err := checkHolder(impl, cfg.Data); err != nil {
+	if err := checkBackend(impl, cfg.Data); err != nil {
 		return err
 	}
 	intended, log, err := readUnstarted(cfg.Data)
@@ -110,8 +110,8 @@ func CreateStorage(cfg *config.NodeConfig) error {
 // ErrBackend means that a data directory was created for a different backend than the one in its node's file.
 var ErrBackend = errors.New("cluster: the data directory belongs to a different backend")
 
-// checkHolder returns an error if a data directory was created for another backend.
-func checkHolder(own backend.Backend, data string) error {
+// checkBackend returns an error if a data directory was created for another backend.
+func checkBackend(own backend.Backend, data string) error {
 	intended, _, err := readUnstarted(data)
 	if err != nil {
 		return err

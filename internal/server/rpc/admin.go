@@ -36,7 +36,7 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 		Restored: !n.restoring.Load() && (n.options.Restored || n.options.EndRestore != nil),
 	}
 	if n.options.Certificates != nil {
-		response.CertificateEnds = n.options.Certificates.Identity().Ends.Unix()
+		response.CertificateEnds = n.options.Certificates.Identity().Expires.Unix()
 	}
 	replicas := *n.replicas.Load()
 	for _, group := range slices.Sorted(maps.Keys(replicas)) {
@@ -52,7 +52,7 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 		Group: r.Group, Replica: r.Replica, Role: s.Role.String(), Status: s.Protocol, Epoch: s.Epoch,
 		View: uint64(s.View), Op: uint64(s.Op), Commit: uint64(s.Commit), Applied: uint64(s.Applied),
 		Checkpoint: uint64(s.Checkpoint), Members: uint32(len(s.Members)), Backend: s.Backend, Durability: s.Durability, Log: s.Log, Reason: s.Reason,
-		Counters: map[string]uint64{}, DirectoryFormat: r.directoryFormat(), Settings: r.Common.Settings,
+		Counters: map[string]uint64{}, DirectoryFormat: r.directoryFormat(), Settings: r.Shared.Settings,
 	}
 	if s.Failure != nil {
 		described.Failure = s.Failure.Error()
@@ -73,16 +73,16 @@ const transferTimeout = 10 * time.Second
 func (a *adminServer) TransferPrimary(ctx context.Context, request *pb.TransferPrimaryRequest) (*pb.TransferPrimaryResponse, error) {
 	hosted := a.node.replica(request.GetGroup())
 	if hosted == nil {
-		return &pb.TransferPrimaryResponse{Error: refusalOf(fmt.Errorf("%w: group %d", errUnknownGroup, request.GetGroup()))}, nil
+		return &pb.TransferPrimaryResponse{Error: toWireError(fmt.Errorf("%w: group %d", errUnknownGroup, request.GetGroup()))}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	err := errNoTransfers
+	err := errTransferUnsupported
 	if primary, can := hosted.Replicator.(replication.PrimaryTransferer); can {
 		hosted.prepareHandover(ctx)
 		err = primary.TransferPrimary(ctx, replication.ReplicaID(request.GetTo()))
 	}
-	return hosted.transferred(err), nil
+	return hosted.transferResponse(err), nil
 }
 
 // HandoverPreparer is a service that has work to do before its replica hands over the primary's role.
@@ -99,14 +99,14 @@ func (r *Replica) prepareHandover(ctx context.Context) {
 }
 
 // errNoTransfers: the backend does not support it.
-var errNoTransfers = errors.New("node: this backend does not support primary transfer")
+var errTransferUnsupported = errors.New("node: this backend does not support primary transfer")
 
-// transferred returns the response for the result of a transfer.
-func (r *Replica) transferred(err error) *pb.TransferPrimaryResponse {
+// transferResponse returns the response for the result of a transfer.
+func (r *Replica) transferResponse(err error) *pb.TransferPrimaryResponse {
 	status := r.Replicator.Status()
 	response := &pb.TransferPrimaryResponse{Primary: uint32(status.Primary), View: uint64(status.View)}
 	if err != nil {
-		response.Error = r.redirect(refusalOf(err))
+		response.Error = r.redirect(toWireError(err))
 	}
 	return response
 }
@@ -122,7 +122,7 @@ var errNoTransactions = errors.New("node: this replica has no transactions")
 
 // UndecidedTxns describes the undecided transactions of a shard. Failures are reported in the response; the error is always nil.
 func (a *adminServer) UndecidedTxns(_ context.Context, request *pb.UndecidedTxnsRequest) (*pb.UndecidedTxnsResponse, error) {
-	response, refusal := askTransactions(a, request.GetGroup(), Transactions.UndecidedTxns)
+	response, refusal := queryTransactions(a, request.GetGroup(), Transactions.UndecidedTxns)
 	if refusal != nil {
 		return &pb.UndecidedTxnsResponse{Error: refusal}, nil
 	}
@@ -131,33 +131,33 @@ func (a *adminServer) UndecidedTxns(_ context.Context, request *pb.UndecidedTxns
 
 // HotObjects describes the objects of a shard that have the most conflicts. Failures are reported in the response; the error is always nil.
 func (a *adminServer) HotObjects(_ context.Context, request *pb.HotObjectsRequest) (*pb.HotObjectsResponse, error) {
-	response, refusal := askTransactions(a, request.GetGroup(), Transactions.HotObjects)
+	response, refusal := queryTransactions(a, request.GetGroup(), Transactions.HotObjects)
 	if refusal != nil {
 		return &pb.HotObjectsResponse{Error: refusal}, nil
 	}
 	return response, nil
 }
 
-// askTransactions asks the replica of a group, or says why not.
-func askTransactions[T any](a *adminServer, group uint32, ask func(Transactions) *T) (*T, *pb.Error) {
+// queryTransactions asks the replica of a group, or says why not.
+func queryTransactions[T any](a *adminServer, group uint32, ask func(Transactions) *T) (*T, *pb.Error) {
 	hosted := a.node.replica(group)
 	switch {
 	case hosted == nil:
-		return nil, refusalOf(fmt.Errorf("%w: group %d", errUnknownGroup, group))
+		return nil, toWireError(fmt.Errorf("%w: group %d", errUnknownGroup, group))
 	case hosted.Transactions == nil:
-		return nil, refusalOf(errNoTransactions)
+		return nil, toWireError(errNoTransactions)
 	}
 	if response := ask(hosted.Transactions); response != nil {
 		return response, nil
 	}
-	return nil, hosted.redirect(refusalOf(fmt.Errorf("%w: replica %d is not serving", replication.ErrNotPrimary, hosted.Replica)))
+	return nil, hosted.redirect(toWireError(fmt.Errorf("%w: replica %d is not serving", replication.ErrNotPrimary, hosted.Replica)))
 }
 
 // errUnknownGroup: the node has no replica of that group.
 var errUnknownGroup = errors.New("node: this node has no replica of the group")
 
-// refusalOf converts an error of a replicator, or of the node itself, to the wire format.
-func refusalOf(err error) *pb.Error { return &pb.Error{Code: codeOf(err), Message: err.Error()} }
+// toWireError converts an error of a replicator, or of the node itself, to the wire format.
+func toWireError(err error) *pb.Error { return &pb.Error{Code: codeOf(err), Message: err.Error()} }
 
 // codeOf returns the code for an error. For an unrecognised error it is CODE_INTERNAL, which means that the outcome
 // is unknown.
@@ -181,9 +181,9 @@ func codeOf(err error) pb.Code {
 		{context.Canceled, pb.Code_CODE_DEADLINE},
 		{ErrUnconfirmed, pb.Code_CODE_UNAVAILABLE},
 		{ErrFormat, pb.Code_CODE_INVALID_ARGUMENT},
-		{errMember, pb.Code_CODE_INVALID_ARGUMENT},
-		{errNoTransfers, pb.Code_CODE_INVALID_ARGUMENT},
-		{errNoReconfigurations, pb.Code_CODE_INVALID_ARGUMENT},
+		{errInvalidMember, pb.Code_CODE_INVALID_ARGUMENT},
+		{errTransferUnsupported, pb.Code_CODE_INVALID_ARGUMENT},
+		{errReconfigureUnsupported, pb.Code_CODE_INVALID_ARGUMENT},
 		{errNoTransactions, pb.Code_CODE_INVALID_ARGUMENT},
 		{errUnknownGroup, pb.Code_CODE_UNKNOWN_GROUP},
 	} {

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// deniedMax limits the records of denied changes in a minute, and deniedBytes what each says about one thing that was asked for. An
+	// denialsPerMinute limits the records of denied changes in a minute, and deniedBytes what each says about one thing that was asked for. An
 	// audit log keeps only the newest records, so otherwise whoever reaches the port could replace all that is in it.
-	deniedMax   = 20
-	deniedBytes = 200
+	denialsPerMinute    = 20
+	denialValueBytesMax = 200
 )
 
-// shortened returns names and values without the ends of long values.
-func shortened(attributes []any) []any {
+// truncateValues returns names and values without the ends of long values.
+func truncateValues(attributes []any) []any {
 	for i := 1; i < len(attributes); i += 2 {
-		if value := fmt.Sprint(attributes[i]); len(value) > deniedBytes {
-			attributes[i] = text(value[:deniedBytes]) + "..."
+		if value := fmt.Sprint(attributes[i]); len(value) > denialValueBytesMax {
+			attributes[i] = validUTF8(value[:denialValueBytesMax]) + "..."
 		}
 	}
 	return attributes
@@ -34,11 +34,11 @@ func shortened(attributes []any) []any {
 // audit writes a record of a change that somebody asked for to the log, and to the node's audit log if there is one.
 func (n *Sessions) audit(ctx context.Context, who *caller, what string, refusal *pb.Error, attributes ...any) {
 	if code := refusal.GetCode(); code == pb.Code_CODE_DENIED || code == pb.Code_CODE_UNAVAILABLE {
-		suppressed, ok := n.denials.Allow(n.options.Env.Now(), deniedMax)
+		suppressed, ok := n.denials.Allow(n.options.Env.Now(), denialsPerMinute)
 		if !ok {
 			return
 		}
-		if attributes = shortened(attributes); suppressed > 0 {
+		if attributes = truncateValues(attributes); suppressed > 0 {
 			attributes = append(attributes, "left_out", suppressed)
 		}
 	}
@@ -49,15 +49,15 @@ func (n *Sessions) audit(ctx context.Context, who *caller, what string, refusal 
 	if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
 		address = from.Addr.String()
 	}
-	n.record(ctx, append([]any{"audit", what, "who", who.String(), "from", address, "result", result}, attributes...))
+	n.writeAudit(ctx, append([]any{"audit", what, "who", who.String(), "from", address, "result", result}, attributes...))
 }
 
 // AuditPrimary records that a replica of this node has become its group's primary, also after a failure.
 func (n *Sessions) AuditPrimary(group, replica uint32, view uint64) {
-	n.record(context.Background(), []any{"audit", "primary", "group", group, "replica", replica, "view", view})
+	n.writeAudit(context.Background(), []any{"audit", "primary", "group", group, "replica", replica, "view", view})
 }
 
-func (n *Sessions) record(ctx context.Context, attributes []any) {
+func (n *Sessions) writeAudit(ctx context.Context, attributes []any) {
 	for _, logger := range []*slog.Logger{n.options.Logger, n.options.Audit} {
 		if logger != nil {
 			logger.InfoContext(ctx, "audit", attributes...)
@@ -72,7 +72,7 @@ func (n *Sessions) auditCall(ctx context.Context, who *caller, request, response
 	switch {
 	case err != nil:
 		refusal = &pb.Error{Code: pb.Code_CODE_INTERNAL, Message: err.Error()}
-		if denied := deniedIn(err); denied != nil {
+		if denied := denialFromStatus(err); denied != nil {
 			refusal = denied
 		}
 	case answered:
@@ -85,7 +85,7 @@ func (n *Sessions) auditCall(ctx context.Context, who *caller, request, response
 		if !asked.GetDryRun() || refusal.GetCode() == pb.Code_CODE_DENIED { // commands try a change first, and get no further
 			var members []string
 			for _, member := range asked.GetMembers() {
-				members = append(members, text(member.GetAddress()))
+				members = append(members, validUTF8(member.GetAddress()))
 			}
 			n.audit(ctx, who, "members", refusal, "group", asked.GetGroup(), "members", members)
 		}
@@ -97,7 +97,7 @@ func (n *Sessions) auditCall(ctx context.Context, who *caller, request, response
 // guardUnary lets callers in by their identity, and records what they change.
 func (n *Sessions) guardUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	who := n.options.Guard.callerOf(ctx)
-	if err := who.mayCall(info.FullMethod, request); err != nil {
+	if err := who.authorizeCall(info.FullMethod, request); err != nil {
 		err = deniedStatus(err)
 		n.auditCall(ctx, who, request, nil, err)
 		return nil, err
@@ -107,16 +107,16 @@ func (n *Sessions) guardUnary(ctx context.Context, request any, info *grpc.Unary
 	return response, err
 }
 
-// answerTo returns respond, or for some requests a function that does more: a change of the users is recorded, and what reads, which may
+// wrapRespond returns respond, or for some requests a function that does more: a change of the users is recorded, and what reads, which may
 // wait for long, is answered only if the caller may still see it.
-func (s *session) answerTo(request *pb.Request, respond func(*pb.Response)) func(*pb.Response) {
+func (s *session) wrapRespond(request *pb.Request, respond func(*pb.Response)) func(*pb.Response) {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch:
-		if s.who == nil || s.who.who.Kind == access.Node {
+		if s.caller == nil || s.caller.identity.Kind == access.Node {
 			return respond
 		}
 		return func(response *pb.Response) {
-			if refusal := s.who.refuse(request); refusal != nil {
+			if refusal := s.caller.authorizeRequest(request); refusal != nil {
 				response = &pb.Response{Body: &pb.Response_Error{Error: refusal}}
 			}
 			respond(response)
@@ -131,14 +131,14 @@ func (s *session) answerTo(request *pb.Request, respond func(*pb.Response)) func
 	}
 }
 
-// auditRefusal records that the caller may not change the users, and also that it may not see them: commands that change one look at it
+// auditDenial records that the caller may not change the users, and also that it may not see them: commands that change one look at it
 // first, and get no further.
-func (s *session) auditRefusal(request *pb.Request, refusal *pb.Error) {
+func (s *session) auditDenial(request *pb.Request, refusal *pb.Error) {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_ChangeUser:
 		s.auditUser(body.ChangeUser, refusal)
 	case *pb.Request_Users:
-		s.node.audit(s.stream.Context(), s.who, "see-users", refusal)
+		s.node.audit(s.stream.Context(), s.caller, "see-users", refusal)
 	}
 }
 
@@ -151,13 +151,13 @@ func (s *session) auditUser(asked *pb.ChangeUserRequest, refusal *pb.Error) {
 	if asked.GetRemove() {
 		what = "remove-user"
 	}
-	s.node.audit(s.stream.Context(), s.who, what, refusal, "user", text(user.Name), "grants", grantTexts(user.Grants), "tokens", len(user.Tokens))
+	s.node.audit(s.stream.Context(), s.caller, what, refusal, "user", validUTF8(user.Name), "grants", grantTexts(user.Grants), "tokens", len(user.Tokens))
 }
 
 func grantTexts(all []grants.Grant) []string {
 	texts := make([]string, len(all))
 	for i, grant := range all {
-		texts[i] = text(grant.String())
+		texts[i] = validUTF8(grant.String())
 	}
 	return texts
 }

@@ -30,7 +30,7 @@ func TestDeniedCallersDoNotFillTheAuditLog(t *testing.T) {
 			}
 		}
 		ask(1000)
-		require.Equal(t, deniedMax, strings.Count(audit.String(), "\n"))
+		require.Equal(t, denialsPerMinute, strings.Count(audit.String(), "\n"))
 		require.Less(t, audit.Len(), 20_000)
 		time.Sleep(time.Minute)
 		ask(1)

@@ -14,7 +14,7 @@ func fill(b *budget, sessions, piece int) []int {
 	for more := true; more; {
 		more = false
 		for i := range held {
-			if b.take(held[i], piece) {
+			if b.acquire(held[i], piece) {
 				held[i] += piece
 				more = true
 			}
@@ -33,10 +33,10 @@ func TestBudgetIsShared(t *testing.T) {
 		total := 0
 		for i, has := range held {
 			total += has
-			require.InDelta(t, most/(sessions+shares), has, 2*piece, "%d of %d", i, sessions)
+			require.InDelta(t, most/(sessions+shareDivisor), has, 2*piece, "%d of %d", i, sessions)
 		}
 		require.EqualValues(t, total, b.used.Load())
-		require.True(t, b.take(0, held[0]*shares/(shares+1)-piece), "a newcomer has nearly as much at once")
+		require.True(t, b.acquire(0, held[0]*shareDivisor/(shareDivisor+1)-piece), "a newcomer has nearly as much at once")
 	}
 }
 
@@ -47,26 +47,26 @@ func TestBudgetIsNotExhausted(t *testing.T) {
 	b := budget{max: most}
 	for before := range 200 {
 		has := fill(&b, 1, piece)[0]
-		fair := most / (shares + 1) * math.Pow(float64(shares)/(shares+1), float64(before))
-		require.InDelta(t, max(fair, sureBytes), has, 4*piece, "after %d", before)
+		fair := most / (shareDivisor + 1) * math.Pow(float64(shareDivisor)/(shareDivisor+1), float64(before))
+		require.InDelta(t, max(fair, guaranteedBytes), has, 4*piece, "after %d", before)
 	}
-	require.LessOrEqual(t, b.used.Load(), int64(most+200*sureBytes))
+	require.LessOrEqual(t, b.used.Load(), int64(most+200*guaranteedBytes))
 }
 
 func TestBudgetAtTheSameTime(t *testing.T) {
-	const most, piece = 4 << 20, sureBytes + 1
+	const most, piece = 4 << 20, guaranteedBytes + 1
 	b := budget{max: most}
 	var all sync.WaitGroup
 	taken := make([]int, 8)
 	for i := range taken {
 		all.Go(func() {
 			for range 10_000 {
-				if b.take(0, piece) {
+				if b.acquire(0, piece) {
 					taken[i]++
 					if used := b.used.Load(); used > most {
 						t.Errorf("%d are used", used)
 					}
-					b.give(piece)
+					b.release(piece)
 				}
 			}
 		})

@@ -42,7 +42,7 @@ var errNoFormats = fmt.Errorf("%w: this replica cannot be upgraded", ErrFormat)
 func (a *adminServer) RaiseFormat(ctx context.Context, request *pb.RaiseFormatRequest) (*pb.RaiseFormatResponse, error) {
 	hosted := a.node.replica(request.GetGroup())
 	if hosted == nil {
-		return &pb.RaiseFormatResponse{Error: refusalOf(fmt.Errorf("%w: group %d", errUnknownGroup, request.GetGroup()))}, nil
+		return &pb.RaiseFormatResponse{Error: toWireError(fmt.Errorf("%w: group %d", errUnknownGroup, request.GetGroup()))}, nil
 	}
 	err := errNoFormats
 	if hosted.Formats != nil {
@@ -51,7 +51,7 @@ func (a *adminServer) RaiseFormat(ctx context.Context, request *pb.RaiseFormatRe
 		err = hosted.Formats.Raise(ctx, request.GetFormat())
 	}
 	if err != nil {
-		return &pb.RaiseFormatResponse{Error: hosted.redirect(refusalOf(err))}, nil
+		return &pb.RaiseFormatResponse{Error: hosted.redirect(toWireError(err))}, nil
 	}
 	return &pb.RaiseFormatResponse{}, nil
 }
@@ -64,14 +64,14 @@ func (a *adminServer) ConfirmFormat(_ context.Context, request *pb.ConfirmFormat
 	case hosted == nil:
 		err = fmt.Errorf("%w: group %d", errUnknownGroup, request.GetGroup())
 	case string(a.node.options.Cluster[:]) != string(request.GetCluster()):
-		err = fmt.Errorf("%w: this node belongs to cluster %x", errMember, a.node.options.Cluster)
+		err = fmt.Errorf("%w: this node belongs to cluster %x", errInvalidMember, a.node.options.Cluster)
 	case hosted.Replica != request.GetReplica() || hosted.Incarnation != request.GetIncarnation():
-		err = fmt.Errorf("%w: this is replica %d of group %d in incarnation %d", errMember, hosted.Replica, hosted.Group, hosted.Incarnation)
+		err = fmt.Errorf("%w: this is replica %d of group %d in incarnation %d", errInvalidMember, hosted.Replica, hosted.Group, hosted.Incarnation)
 	case hosted.Formats != nil:
 		err = hosted.Formats.Confirm(request.GetFormat())
 	}
 	if err != nil {
-		return &pb.ConfirmFormatResponse{Error: refusalOf(err)}, nil
+		return &pb.ConfirmFormatResponse{Error: toWireError(err)}, nil
 	}
 	return &pb.ConfirmFormatResponse{}, nil
 }

@@ -75,17 +75,17 @@ func TestWhoMayCallWhat(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for i, method := range []string{health, session, reconfigure, exchange, "/other/Method"} {
-				err := g.callerOf(row.ctx).mayCall(method, nil)
+				err := g.callerOf(row.ctx).authorizeCall(method, nil)
 				require.Equal(t, row.allowed[i], err == nil, "%s: %v", method, err)
 				if err != nil {
 					require.Equal(t, row.code, status.Code(deniedStatus(err)), method)
-					require.Equal(t, pb.Code_CODE_DENIED, deniedIn(deniedStatus(err)).GetCode())
+					require.Equal(t, pb.Code_CODE_DENIED, denialFromStatus(deniedStatus(err)).GetCode())
 				}
 			}
 		})
 	}
 	refused := access.Identity{Kind: access.Stranger, Refusal: "its certificate ended on Monday"}
-	require.ErrorContains(t, g.callerOf(calls(refused, credentials.PrivacyAndIntegrity, "")).mayCall(session, nil), "its certificate ended on Monday")
+	require.ErrorContains(t, g.callerOf(calls(refused, credentials.PrivacyAndIntegrity, "")).authorizeCall(session, nil), "its certificate ended on Monday")
 }
 
 // TestTheHashOfAState: everybody may see a node's status, but only an administrator may make it read its whole state.
@@ -94,11 +94,11 @@ func TestTheHashOfAState(t *testing.T) {
 	g.Renew(tableOf(t, 1, grants.User{Name: "bob"}.Grant(grants.Grant{Right: grants.Write})), time.Now())
 	const method = pb.AdminService_NodeStatus_FullMethodName
 	for _, who := range []context.Context{context.Background(), as(access.Node, ""), as(access.User, "root")} {
-		require.NoError(t, g.callerOf(who).mayCall(method, &pb.NodeStatusRequest{StateHash: true}))
+		require.NoError(t, g.callerOf(who).authorizeCall(method, &pb.NodeStatusRequest{StateHash: true}))
 	}
 	bob := g.callerOf(as(access.User, "bob"))
-	require.NoError(t, bob.mayCall(method, &pb.NodeStatusRequest{}))
-	require.ErrorContains(t, bob.mayCall(method, &pb.NodeStatusRequest{StateHash: true}), "viewline user grant bob administer")
+	require.NoError(t, bob.authorizeCall(method, &pb.NodeStatusRequest{}))
+	require.ErrorContains(t, bob.authorizeCall(method, &pb.NodeStatusRequest{StateHash: true}), "viewline user grant bob administer")
 }
 
 // TestGrantsInASession: a user gets at its objects only, a change counts from the next request on, and without news for ten seconds nothing is
@@ -107,27 +107,27 @@ func TestGrantsInASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard([]string{"root"}, nil)
 		alice, root, node := g.callerOf(as(access.User, "alice")), g.callerOf(as(access.User, "root")), g.callerOf(as(access.Node, ""))
-		require.Equal(t, pb.Code_CODE_UNAVAILABLE, alice.refuse(readOf("a/1")).GetCode(), "the node has not heard of any user yet")
+		require.Equal(t, pb.Code_CODE_UNAVAILABLE, alice.authorizeRequest(readOf("a/1")).GetCode(), "the node has not heard of any user yet")
 
 		reader := grants.User{Name: "alice"}.Grant(grants.Grant{Right: grants.Read, Prefix: "a/"})
 		g.Renew(tableOf(t, 1, reader), time.Now())
-		require.Nil(t, alice.refuse(readOf("a/1")))
-		refusal := alice.refuse(readOf("b/1"))
+		require.Nil(t, alice.authorizeRequest(readOf("a/1")))
+		refusal := alice.authorizeRequest(readOf("b/1"))
 		require.Equal(t, pb.Code_CODE_DENIED, refusal.GetCode())
 		require.Equal(t, `user alice may not read "b/1" (viewline user grant alice read:b/)`, refusal.GetMessage())
 
 		g.Renew(tableOf(t, 2, reader.Revoke(reader.Grants...)), time.Now().Add(time.Millisecond))
-		require.Equal(t, pb.Code_CODE_DENIED, alice.refuse(readOf("a/1")).GetCode())
+		require.Equal(t, pb.Code_CODE_DENIED, alice.authorizeRequest(readOf("a/1")).GetCode())
 		g.Renew(tableOf(t, 3, reader), time.Now().Add(2*time.Millisecond))
 		time.Sleep(grants.ValidMillis * time.Millisecond)
-		require.Nil(t, alice.refuse(readOf("a/1")))
+		require.Nil(t, alice.authorizeRequest(readOf("a/1")))
 		time.Sleep(2 * time.Millisecond)
-		refusal = alice.refuse(readOf("a/1"))
+		refusal = alice.authorizeRequest(readOf("a/1"))
 		require.Equal(t, pb.Code_CODE_UNAVAILABLE, refusal.GetCode())
 		require.Contains(t, refusal.GetMessage(), "has not reached the coordinator for 10 s")
-		require.Nil(t, alice.refuse(&pb.Request{Body: &pb.Request_Timestamps{}}))
-		require.Nil(t, root.refuse(readOf("a/1")))
-		require.Nil(t, node.refuse(readOf("a/1")))
+		require.Nil(t, alice.authorizeRequest(&pb.Request{Body: &pb.Request_Timestamps{}}))
+		require.Nil(t, root.authorizeRequest(readOf("a/1")))
+		require.Nil(t, node.authorizeRequest(readOf("a/1")))
 	})
 }
 
@@ -140,7 +140,7 @@ func TestTooLargeForAUser(t *testing.T) {
 		Attempt: &pb.Attempt{Id: &pb.TxnID{Clerk: append(mark[:], mark[:]...), Sequence: 1, Home: 1}, Number: 1, Timestamp: 5}, Participants: []uint32{1},
 		Ranges: make([]*pb.RangeEntry, txn.RangesMax+1),
 	}
-	refusal := g.callerOf(as(access.User, "alice")).refuse(&pb.Request{Body: &pb.Request_CommitOnePhase{
+	refusal := g.callerOf(as(access.User, "alice")).authorizeRequest(&pb.Request{Body: &pb.Request_CommitOnePhase{
 		CommitOnePhase: &pb.CommitOnePhaseRequest{Transaction: transaction},
 	}})
 	require.Equal(t, pb.Code_CODE_LIMIT, refusal.GetCode())
@@ -158,22 +158,22 @@ func TestTokens(t *testing.T) {
 		g.Renew(tableOf(t, 1, alice), time.Now())
 		stranger := access.Identity{Kind: access.Stranger}
 		with := func(token string) *caller { return g.callerOf(calls(stranger, credentials.PrivacyAndIntegrity, token)) }
-		require.NoError(t, with(secret).mayCall(session, nil))
-		require.Nil(t, with(secret).refuse(readOf("a")))
+		require.NoError(t, with(secret).authorizeCall(session, nil))
+		require.Nil(t, with(secret).authorizeRequest(readOf("a")))
 		for _, wrong := range []string{"vl_alice_5ec4e8", "vl_bob_5ec4e7", "vl_alice_", "alice", "vl__x"} {
-			require.Equal(t, codes.Unauthenticated, status.Code(deniedStatus(with(wrong).mayCall(session, nil))), wrong)
+			require.Equal(t, codes.Unauthenticated, status.Code(deniedStatus(with(wrong).authorizeCall(session, nil))), wrong)
 		}
 		plain := g.callerOf(calls(stranger, credentials.NoSecurity, secret))
-		require.Error(t, plain.mayCall(session, nil), "a token that everybody could read on its way")
+		require.Error(t, plain.authorizeCall(session, nil), "a token that everybody could read on its way")
 
 		open := with(secret)
 		time.Sleep(5 * time.Second)
-		require.Equal(t, pb.Code_CODE_DENIED, open.refuse(readOf("a")).GetCode(), "it has ended")
+		require.Equal(t, pb.Code_CODE_DENIED, open.authorizeRequest(readOf("a")).GetCode(), "it has ended")
 		alice.Tokens[0].Ends = 0
 		g.Renew(tableOf(t, 2, alice), time.Now())
-		require.Nil(t, open.refuse(readOf("a")))
+		require.Nil(t, open.authorizeRequest(readOf("a")))
 		alice.Tokens = nil
 		g.Renew(tableOf(t, 3, alice), time.Now().Add(time.Millisecond))
-		require.Equal(t, pb.Code_CODE_DENIED, open.refuse(&pb.Request{Body: &pb.Request_Timestamps{}}).GetCode(), "it was revoked")
+		require.Equal(t, pb.Code_CODE_DENIED, open.authorizeRequest(&pb.Request{Body: &pb.Request_Timestamps{}}).GetCode(), "it was revoked")
 	})
 }

@@ -63,13 +63,13 @@ func (h *health) refresh() {
 	overall := taking
 	for group, replica := range *h.node.replicas.Load() {
 		status := replica.Replicator.Status()
-		h.SetServingStatus(HealthService(group), serving(taking && status.Leading && status.Failure == nil))
+		h.SetServingStatus(HealthService(group), servingStatus(taking && status.Leading && status.Failure == nil))
 		overall = overall && status.Failure == nil
 	}
-	h.SetServingStatus("", serving(overall))
+	h.SetServingStatus("", servingStatus(overall))
 }
 
-func serving(is bool) pb.HealthCheckResponse_ServingStatus {
+func servingStatus(is bool) pb.HealthCheckResponse_ServingStatus {
 	if is {
 		return pb.HealthCheckResponse_SERVING
 	}

@@ -211,7 +211,7 @@ func TestAClientThatDoesNotReadItsAnswers(t *testing.T) {
 }
 
 func testAClientThatDoesNotReadItsAnswers(t *testing.T) {
-	h := start(t, func(o *rpc.Options) { o.AnswerBytesMax = 24 << 20 })
+	h := start(t, func(o *rpc.Options) { o.ResponseBytesMax = 24 << 20 })
 	c, other := h.session(t), h.session(t)
 	for i := range uint64(100) {
 		c.send(bound(i))

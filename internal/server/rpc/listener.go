@@ -23,10 +23,10 @@ func (e *InsecureListenError) Error() string {
 }
 
 const (
-	// listenPatience is how long an address may be in use when a node starts: that of a process that was just killed is, for a moment, and
+	// listenTimeout is how long an address may be in use when a node starts: that of a process that was just killed is, for a moment, and
 	// one that was just closed while another process was started.
-	listenPatience = time.Second
-	listenPause    = 10 * time.Millisecond
+	listenTimeout       = time.Second
+	listenRetryInterval = 10 * time.Millisecond
 )
 
 // Listen opens a TCP address for Options.Listener, with the checks that Open makes for Options.Listen.
@@ -38,28 +38,28 @@ func Listen(address string, insecure bool) (net.Listener, error) {
 // reach, unless that is allowed.
 func listen(options Options) (net.Listener, error) {
 	if options.Listener != nil {
-		return options.Listener, allowed(options, options.Listener.Addr())
+		return options.Listener, checkListenAddress(options, options.Listener.Addr())
 	}
 	address, err := net.ResolveTCPAddr("tcp", options.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("%w: Listen: %w", ErrOptions, err)
 	}
-	if err := allowed(options, address); err != nil {
+	if err := checkListenAddress(options, address); err != nil {
 		return nil, err
 	}
-	for began := time.Now(); ; time.Sleep(listenPause) {
+	for began := time.Now(); ; time.Sleep(listenRetryInterval) {
 		listener, err := net.ListenTCP("tcp", address)
 		switch {
 		case err == nil:
 			return listener, nil
-		case !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > listenPatience:
+		case !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > listenTimeout:
 			return nil, fmt.Errorf("node: listening on %s: %w", options.Listen, err)
 		}
 	}
 }
 
-// allowed refuses plaintext at TCP addresses other than loopback; an empty host means every address of the machine.
-func allowed(options Options, address net.Addr) error {
+// checkListenAddress refuses plaintext at TCP addresses other than loopback; an empty host means every address of the machine.
+func checkListenAddress(options Options, address net.Addr) error {
 	tcp, ok := address.(*net.TCPAddr)
 	if !ok || tcp.IP.IsLoopback() || options.Insecure || options.Certificates != nil && !options.PreferTLS {
 		return nil
@@ -75,40 +75,40 @@ func connectionsMax(wanted int) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("node: reading the limit of open files: %w", err)
 	}
-	return within(wanted, files), nil
+	return capByFileLimit(wanted, files), nil
 }
 
-func within(wanted int, files uint64) int {
+func capByFileLimit(wanted int, files uint64) int {
 	if most := files - files/4; most < uint64(wanted) {
 		return int(most)
 	}
 	return wanted
 }
 
-// connections is a listener that limits the open connections and can close them all. gRPC itself would wait for a
+// limitListener is a listener that limits the open connections and can close them all. gRPC itself would wait for a
 // connection that was accepted but sends nothing.
-type connections struct {
+type limitListener struct {
 	net.Listener
 	max int
 
 	mu      sync.Mutex
-	open    map[*connection]struct{} // Invariant: len(open) <= max.
-	closed  bool                     // no more connections are accepted
-	refused uint64                   // because there were too many
+	open    map[*trackedConn]struct{} // Invariant: len(open) <= max.
+	closed  bool                      // no more connections are accepted
+	refused uint64                    // because there were too many
 }
 
-// connection removes itself from its listener when it is closed.
-type connection struct {
+// trackedConn removes itself from its listener when it is closed.
+type trackedConn struct {
 	net.Conn
-	owner *connections
+	owner *limitListener
 }
 
-func newConnections(listener net.Listener, most int) *connections {
-	return &connections{Listener: listener, max: most, open: map[*connection]struct{}{}}
+func newLimitListener(listener net.Listener, most int) *limitListener {
+	return &limitListener{Listener: listener, max: most, open: map[*trackedConn]struct{}{}}
 }
 
 // Accept returns the next connection within the limit, and closes those above it.
-func (c *connections) Accept() (net.Conn, error) {
+func (c *limitListener) Accept() (net.Conn, error) {
 	for {
 		raw, err := c.Listener.Accept()
 		if err != nil {
@@ -122,20 +122,20 @@ func (c *connections) Accept() (net.Conn, error) {
 	}
 }
 
-func (c *connections) add(raw net.Conn) *connection {
+func (c *limitListener) add(raw net.Conn) *trackedConn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed || len(c.open) >= c.max {
 		c.refused++
 		return nil
 	}
-	accepted := &connection{Conn: raw, owner: c}
+	accepted := &trackedConn{Conn: raw, owner: c}
 	c.open[accepted] = struct{}{}
 	return accepted
 }
 
 // Close closes the connection.
-func (c *connection) Close() error {
+func (c *trackedConn) Close() error {
 	c.owner.mu.Lock()
 	delete(c.owner.open, c)
 	c.owner.mu.Unlock()
@@ -143,11 +143,11 @@ func (c *connection) Close() error {
 }
 
 // closeAll closes every connection and accepts no more.
-func (c *connections) closeAll() {
+func (c *limitListener) closeAll() {
 	c.mu.Lock()
 	c.closed = true
 	open := c.open
-	c.open = map[*connection]struct{}{}
+	c.open = map[*trackedConn]struct{}{}
 	c.mu.Unlock()
 	for accepted := range open {
 		_ = accepted.Conn.Close() // the connection is closed in any case
@@ -155,7 +155,7 @@ func (c *connections) closeAll() {
 }
 
 // count returns the number of open and of refused connections.
-func (c *connections) count() (open, refused uint64) {
+func (c *limitListener) count() (open, refused uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return uint64(len(c.open)), c.refused

@@ -17,7 +17,7 @@ func TestAnAddressThatIsInUseForAMoment(t *testing.T) {
 	options := Options{Listen: other.Addr().String(), Cluster: [16]byte{1}}
 	_, err = Open(options)
 	require.ErrorIs(t, err, syscall.EADDRINUSE)
-	time.AfterFunc(listenPatience/4, func() { _ = other.Close() })
+	time.AfterFunc(listenTimeout/4, func() { _ = other.Close() })
 	n, err := Open(options)
 	require.NoError(t, err)
 	require.NoError(t, n.Close())
@@ -35,7 +35,7 @@ func TestConnectionsLeaveFilesForTheData(t *testing.T) {
 		{100, 100, 1024},
 		{16384, 0, 0},
 	} {
-		require.Equal(t, test.want, within(test.wanted, test.files), "%d of %d", test.wanted, test.files)
+		require.Equal(t, test.want, capByFileLimit(test.wanted, test.files), "%d of %d", test.wanted, test.files)
 	}
 	most, err := connectionsMax(math.MaxInt)
 	require.NoError(t, err)

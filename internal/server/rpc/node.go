@@ -25,19 +25,19 @@ const (
 	handshakeTimeout = 10 * time.Second
 	// A client that disappears without closing its connection is noticed after the sum of these times, another node
 	// a little sooner.
-	keepaliveTime    = 10 * time.Second
-	keepaliveTimeout = 5 * time.Second
-	nodeTimeout      = 3 * time.Second
-	streamsMax       = 4096 // for one connection
-	// farewell is how long Drain lets clients read their answers after all requests are answered.
-	farewell = 2 * time.Second
+	keepaliveTime        = 10 * time.Second
+	keepaliveTimeout     = 5 * time.Second
+	peerKeepaliveTimeout = 3 * time.Second
+	streamsMax           = 4096 // for one connection
+	// shutdownGrace is how long Drain lets clients read their answers after all requests are answered.
+	shutdownGrace = 2 * time.Second
 )
 
 // Node is one listener and the replicas behind it. Create it with Open, add replicas, and call Serve; end it with
 // Drain or Close. The node does not close replicators and handlers; their owner must do that afterwards.
 type Node struct {
 	*Sessions
-	listener  *connections
+	listener  *limitListener
 	server    *grpc.Server
 	transport *transport.Transport
 	health    *health
@@ -52,8 +52,8 @@ func Open(options Options) (*Node, error) {
 	}
 	options = options.withDefaults()
 	options.Transport.Dial = slices.Concat([]grpc.DialOption{
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: nodeTimeout}), // nodes allow it
-	}, options.dial(), options.Transport.Dial)
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: peerKeepaliveTimeout}), // nodes allow it
+	}, options.dialOptions(), options.Transport.Dial)
 	streams, err := transport.New(options.Transport)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrOptions, err)
@@ -69,7 +69,7 @@ func Open(options Options) (*Node, error) {
 	if connections < options.ConnectionsMax {
 		options.Logger.Info("lowering the connection limit to fit the limit on open files", "most", connections, "wanted", options.ConnectionsMax)
 	}
-	n := &Node{Sessions: newSessions(options), listener: newConnections(listener, connections), transport: streams}
+	n := &Node{Sessions: newSessions(options), listener: newLimitListener(listener, connections), transport: streams}
 	n.server = grpc.NewServer(n.serverOptions()...)
 	n.health = newHealth(n)
 	streams.RegisterServer(n.server)
@@ -84,7 +84,7 @@ func Open(options Options) (*Node, error) {
 func (n *Node) serverOptions() []grpc.ServerOption {
 	message := max(MessageBytesMax+FrameOverhead, transport.PayloadBytesMaxDefault+transport.MessageOverhead,
 		n.options.Transport.PayloadBytesMax+transport.MessageOverhead)
-	return append(append(n.options.Transport.ServerOptions(), n.options.credentials()...),
+	return append(append(n.options.Transport.ServerOptions(), n.options.serverCredentials()...),
 		grpc.ForceServerCodecV2(wire.NewCodec()),
 		grpc.MaxRecvMsgSize(message),
 		grpc.MaxSendMsgSize(message),
@@ -92,38 +92,38 @@ func (n *Node) serverOptions() []grpc.ServerOption {
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: n.options.IdleTimeout, Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.WaitForHandlers(true),
-		grpc.ChainUnaryInterceptor(n.guardUnary, answerInText),
+		grpc.ChainUnaryInterceptor(n.guardUnary, validUTF8Interceptor),
 		grpc.StreamInterceptor(func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 			who := n.options.Guard.callerOf(stream.Context())
-			if err := who.mayCall(info.FullMethod, nil); err != nil {
+			if err := who.authorizeCall(info.FullMethod, nil); err != nil {
 				return deniedStatus(err)
 			}
 			// Streams without an end of their own (WatchMap, health) end with the node.
 			ctx, cancel := context.WithCancel(stream.Context())
 			defer cancel()
 			defer context.AfterFunc(n.stopping, cancel)()
-			ending := &endingStream{ServerStream: stream, ctx: ctx}
+			ending := &guardedStream{ServerStream: stream, ctx: ctx}
 			if info.FullMethod != pb.SessionService_Session_FullMethodName { // there each request is judged
-				ending.who, ending.method = who, info.FullMethod
+				ending.caller, ending.method = who, info.FullMethod
 			}
 			return handle(service, ending)
 		}),
 	)
 }
 
-// endingStream is a stream whose context ends with the node. If it has a method, it also ends when the token of its caller does not count
+// guardedStream is a stream whose context ends with the node. If it has a method, it also ends when the token of its caller does not count
 // any more.
-type endingStream struct {
+type guardedStream struct {
 	grpc.ServerStream
 	ctx    context.Context
-	who    *caller
+	caller *caller
 	method string
 }
 
 // SendMsg sends a message to a caller who may still have it.
-func (s *endingStream) SendMsg(message any) error {
-	if s.who != nil && s.who.token != nil {
-		if err := s.who.mayCall(s.method, nil); errors.Is(err, errStranger) {
+func (s *guardedStream) SendMsg(message any) error {
+	if s.caller != nil && s.caller.token != nil {
+		if err := s.caller.authorizeCall(s.method, nil); errors.Is(err, errUnauthenticated) {
 			return deniedStatus(err)
 		}
 	}
@@ -131,7 +131,7 @@ func (s *endingStream) SendMsg(message any) error {
 }
 
 // Context returns the stream's context.
-func (s *endingStream) Context() context.Context { return s.ctx }
+func (s *guardedStream) Context() context.Context { return s.ctx }
 
 // Transport returns the transport to the other nodes. A replica's Group must be created there before its backend is
 // opened.
@@ -165,14 +165,14 @@ func (n *Node) Serve() error {
 // answers and closes the node. Replication continues until all this is done. If ctx ends first, Drain closes the
 // node at once, and returns the context's cause if a request was still unanswered.
 func (n *Node) Drain(ctx context.Context) error {
-	n.handOver(ctx)
+	n.transferPrimaries(ctx)
 	n.draining.Store(true)
 	n.health.refresh()
-	err := n.awaitAnswers(ctx)
+	err := n.awaitResponses(ctx)
 	n.checkpoint(ctx)
-	closing, cancel := context.WithTimeout(ctx, farewell)
+	closing, cancel := context.WithTimeout(ctx, shutdownGrace)
 	defer cancel()
-	n.shut(closing)
+	n.shutdown(closing)
 	return err
 }
 
@@ -182,18 +182,18 @@ func (n *Node) Close() error {
 	n.draining.Store(true)
 	over, cancel := context.WithCancel(context.Background())
 	cancel()
-	n.shut(over)
+	n.shutdown(over)
 	return nil
 }
 
-// awaitAnswers waits until the requests of every session are answered.
-func (n *Node) awaitAnswers(ctx context.Context) error {
+// awaitResponses waits until the requests of every session are answered.
+func (n *Node) awaitResponses(ctx context.Context) error {
 	n.mu.Lock()
 	sessions := slices.Collect(maps.Keys(n.sessions))
 	n.mu.Unlock()
 	for _, s := range sessions {
 		select {
-		case <-s.allAnswered():
+		case <-s.idleSignal():
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -201,8 +201,8 @@ func (n *Node) awaitAnswers(ctx context.Context) error {
 	return nil
 }
 
-// shut ends every stream gracefully, or by force when graceful ends first. A second caller waits for the first.
-func (n *Node) shut(graceful context.Context) {
+// shutdown ends every stream gracefully, or by force when graceful ends first. A second caller waits for the first.
+func (n *Node) shutdown(graceful context.Context) {
 	n.stopOnce.Do(func() {
 		began := time.Now()
 		n.end()
@@ -238,9 +238,9 @@ func (n *Node) stopServer(graceful context.Context) {
 	_ = n.listener.Close()
 }
 
-// checkpointAbove is the number of operations that a replica may have to execute again at its next start. If there
+// shutdownCheckpointOpsMin is the number of operations that a replica may have to execute again at its next start. If there
 // are more, Drain writes a checkpoint first. Executing this many takes a few milliseconds.
-const checkpointAbove = 1000
+const shutdownCheckpointOpsMin = 1000
 
 // checkpoint lets every replica of this node write a checkpoint, so that its next start is fast. This is optional:
 // operations that are not in a checkpoint are in the log. A witness executes nothing.
@@ -249,7 +249,7 @@ func (n *Node) checkpoint(ctx context.Context) {
 	defer writing.Wait()
 	for group, hosted := range *n.replicas.Load() {
 		status := hosted.Replicator.Status()
-		if status.Failure != nil || status.Role == replication.RoleWitness || status.Applied <= status.Checkpoint+checkpointAbove {
+		if status.Failure != nil || status.Role == replication.RoleWitness || status.Applied <= status.Checkpoint+shutdownCheckpointOpsMin {
 			continue
 		}
 		writing.Go(func() {
@@ -267,8 +267,8 @@ func (n *Node) checkpoint(ctx context.Context) {
 // Without the handover, clients would have to wait until the groups notice that their primaries are gone.
 const handoverTimeout = time.Second
 
-// handOver makes all replicas of this node that are primaries hand over that role, in parallel.
-func (n *Node) handOver(ctx context.Context) {
+// transferPrimaries makes all replicas of this node that are primaries hand over that role, in parallel.
+func (n *Node) transferPrimaries(ctx context.Context) {
 	var handing sync.WaitGroup
 	defer handing.Wait()
 	for group, hosted := range *n.replicas.Load() {
@@ -301,16 +301,16 @@ func (n *Node) Counters() map[string]uint64 {
 	return counted
 }
 
-// credentials returns the option that makes the server speak TLS, if it has certificates.
-func (o *Options) credentials() []grpc.ServerOption {
+// serverCredentials returns the option that makes the server speak TLS, if it has certificates.
+func (o *Options) serverCredentials() []grpc.ServerOption {
 	if o.Certificates == nil {
 		return nil
 	}
 	return []grpc.ServerOption{grpc.Creds(o.Certificates.Server(certs.ServerOptions{Cluster: o.Cluster, Prefer: o.PreferTLS}))}
 }
 
-// dial returns the option for connections to other nodes, if this one has certificates.
-func (o *Options) dial() []grpc.DialOption {
+// dialOptions returns the option for connections to other nodes, if this one has certificates.
+func (o *Options) dialOptions() []grpc.DialOption {
 	if o.Certificates == nil {
 		return nil
 	}

@@ -56,7 +56,7 @@ func TestOpenRefusesWhatMakesNoSense(t *testing.T) {
 		{Cluster: clusterOne, Listen: "127.0.0.1:0", Listener: listener},
 		{Cluster: clusterOne, Listen: "nonsense"},
 		{Cluster: clusterOne, Listen: "127.0.0.1:0", RequestsMax: -1},
-		{Cluster: clusterOne, Listen: "127.0.0.1:0", AnswerBytesMax: 1000},
+		{Cluster: clusterOne, Listen: "127.0.0.1:0", ResponseBytesMax: 1000},
 		{Cluster: clusterOne, Listen: "127.0.0.1:0", Transport: transport.Options{StreamsMax: -1}},
 	} {
 		_, err := rpc.Open(options)

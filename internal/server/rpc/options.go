@@ -26,9 +26,9 @@ var (
 // SessionVersion is the version of the session format that this package speaks.
 const SessionVersion = 1
 
-// AgentOfNodes is the beginning of the gRPC user agent of a node that connects to another one. Nodes have their own
+// NodeUserAgent is the beginning of the gRPC user agent of a node that connects to another one. Nodes have their own
 // session limit, so that clients cannot shut them out: nodes finish transactions that clients have abandoned.
-const AgentOfNodes = "viewline-node"
+const NodeUserAgent = "viewline-node"
 
 // nodeSessionsMax limits the sessions of other nodes: the number of replicas in the largest cluster.
 const nodeSessionsMax = 1024 * 7
@@ -41,14 +41,14 @@ const (
 
 // The defaults of Options.
 const (
-	RequestsMaxDefault      = 256
-	AnswerBytesMaxDefault   = 64 << 20
-	AnswerBytesTotalDefault = 512 << 20
-	AnswerTimeoutDefault    = 30 * time.Second
-	HandshakeTimeoutDefault = 10 * time.Second
-	IdleTimeoutDefault      = 5 * time.Minute
-	SessionsMaxDefault      = 4096
-	ConnectionsMaxDefault   = 16384
+	RequestsMaxDefault        = 256
+	ResponseBytesMaxDefault   = 64 << 20
+	ResponseBytesTotalDefault = 512 << 20
+	ResponseTimeoutDefault    = 30 * time.Second
+	HandshakeTimeoutDefault   = 10 * time.Second
+	IdleTimeoutDefault        = 5 * time.Minute
+	SessionsMaxDefault        = 4096
+	ConnectionsMaxDefault     = 16384
 )
 
 // Options configure a Node. Cluster and either Listen or Listener are required.
@@ -82,17 +82,17 @@ type Options struct {
 	Transport transport.Options
 	// RequestsMax limits the unanswered requests of one session; more are refused with CODE_OVERLOADED.
 	RequestsMax int
-	// AnswerBytesMax limits the size of the answers in one session that wait for a slow client, and AnswerBytesTotal
+	// ResponseBytesMax limits the size of the answers in one session that wait for a slow client, and AnswerBytesTotal
 	// that of all sessions. Half of the total is for values and half for all other answers; a session may always use
 	// 64 KiB of each half, and beyond that an eighth of what is free. Reads above these limits are refused with
 	// CODE_OVERLOADED. If there is no room for another answer, the session ends. Each answer is counted once,
 	// although a frame that is being sent exists a second time in marshalled form, and gRPC buffers up to 128 KiB
 	// more for each session.
-	AnswerBytesMax   int
-	AnswerBytesTotal int
-	// AnswerTimeout is how long a client may take to read one frame of answers, plus the same time for each MiB of
+	ResponseBytesMax   int
+	ResponseBytesTotal int
+	// ResponseTimeout is how long a client may take to read one frame of answers, plus the same time for each MiB of
 	// it. After that its session ends.
-	AnswerTimeout time.Duration
+	ResponseTimeout time.Duration
 	// HandshakeTimeout is how long a session may be open before its first frame arrives.
 	HandshakeTimeout time.Duration
 	// IdleTimeout is how long a connection may have no streams. The connections of clients and nodes always have
@@ -133,9 +133,9 @@ func (o Options) validateSessions() error {
 		value int
 	}{
 		{"RequestsMax", o.RequestsMax},
-		{"AnswerBytesMax", o.AnswerBytesMax},
-		{"AnswerBytesTotal", o.AnswerBytesTotal},
-		{"AnswerTimeout", int(o.AnswerTimeout)},
+		{"AnswerBytesMax", o.ResponseBytesMax},
+		{"AnswerBytesTotal", o.ResponseBytesTotal},
+		{"AnswerTimeout", int(o.ResponseTimeout)},
 		{"HandshakeTimeout", int(o.HandshakeTimeout)},
 		{"IdleTimeout", int(o.IdleTimeout)},
 		{"SessionsMax", o.SessionsMax},
@@ -146,21 +146,21 @@ func (o Options) validateSessions() error {
 		}
 	}
 	o = o.withDefaults()
-	if least := MessageBytesMax + o.verdictsBytes(); o.AnswerBytesMax < least {
-		return fmt.Errorf("%w: AnswerBytesMax is %d; the largest response and the reserve for small ones need %d", ErrOptions, o.AnswerBytesMax, least)
+	if least := MessageBytesMax + o.controlReserveBytes(); o.ResponseBytesMax < least {
+		return fmt.Errorf("%w: AnswerBytesMax is %d; the largest response and the reserve for small ones need %d", ErrOptions, o.ResponseBytesMax, least)
 	}
-	if least := int(kinds) * (shares + 1) * MessageBytesMax; o.AnswerBytesTotal < least {
-		return fmt.Errorf("%w: AnswerBytesTotal is %d; a session's share fits the largest response only from %d", ErrOptions, o.AnswerBytesTotal, least)
+	if least := int(classCount) * (shareDivisor + 1) * MessageBytesMax; o.ResponseBytesTotal < least {
+		return fmt.Errorf("%w: AnswerBytesTotal is %d; a session's share fits the largest response only from %d", ErrOptions, o.ResponseBytesTotal, least)
 	}
 	return nil
 }
 
-// answersMax limits the waiting answers of a session: one for each pending request, and the same number of
+// responsesMax limits the waiting answers of a session: one for each pending request, and the same number of
 // refusals.
-func (o Options) answersMax() int { return 2 * o.RequestsMax }
+func (o Options) responsesMax() int { return 2 * o.RequestsMax }
 
-// verdictsBytes is the part of AnswerBytesMax that values cannot use.
-func (o Options) verdictsBytes() int { return o.answersMax() * verdictBytes }
+// controlReserveBytes is the part of AnswerBytesMax that values cannot use.
+func (o Options) controlReserveBytes() int { return o.responsesMax() * controlResponseBytes }
 
 func (o Options) withDefaults() Options {
 	for _, field := range []struct {
@@ -168,8 +168,8 @@ func (o Options) withDefaults() Options {
 		standard int
 	}{
 		{&o.RequestsMax, RequestsMaxDefault},
-		{&o.AnswerBytesMax, AnswerBytesMaxDefault},
-		{&o.AnswerBytesTotal, AnswerBytesTotalDefault},
+		{&o.ResponseBytesMax, ResponseBytesMaxDefault},
+		{&o.ResponseBytesTotal, ResponseBytesTotalDefault},
 		{&o.SessionsMax, SessionsMaxDefault},
 		{&o.ConnectionsMax, max(ConnectionsMaxDefault, o.SessionsMax+ConnectionsMaxDefault-SessionsMaxDefault)},
 	} {
@@ -181,7 +181,7 @@ func (o Options) withDefaults() Options {
 		value    *time.Duration
 		standard time.Duration
 	}{
-		{&o.AnswerTimeout, AnswerTimeoutDefault},
+		{&o.ResponseTimeout, ResponseTimeoutDefault},
 		{&o.HandshakeTimeout, HandshakeTimeoutDefault},
 		{&o.IdleTimeout, IdleTimeoutDefault},
 	} {
@@ -236,20 +236,20 @@ type Replica struct {
 	History History
 	// Handover prepares a transfer of the primary's role. nil: there is nothing to prepare.
 	Handover HandoverPreparer
-	// Common is the configuration that the nodes of all members share.
-	Common Common
+	// Shared is the configuration that the nodes of all members share.
+	Shared GroupSettings
 }
 
-// Common is the configuration that the nodes of a group's members share, in addition to the Replicator's status.
+// GroupSettings is the configuration that the nodes of a group's members share, in addition to the Replicator's status.
 // The nodes of new replicas get it too.
-type Common struct {
+type GroupSettings struct {
 	Placement string // of the cluster
 	Leases    bool   // the primary answers reads under a lease
 	// Settings are the effective values of the keys of the node's file that members should share. The map must not be changed.
 	Settings map[string]string
-	// Check returns an error if the members are not valid by the rules of the cluster. nil: only the Replicator
+	// CheckMembers returns an error if the members are not valid by the rules of the cluster. nil: only the Replicator
 	// checks them.
-	Check func([]replication.Member) error
+	CheckMembers func([]replication.Member) error
 }
 
 func (r Replica) validate() error {

@@ -29,7 +29,7 @@ func TestClientsThatReadNothing(t *testing.T) { synctest.Test(t, testClientsThat
 
 func testClientsThatReadNothing(t *testing.T) {
 	const hogs, requests, size, most = 32, 60, 1 << 20, 360 << 20
-	h := start(t, func(o *rpc.Options) { o.AnswerBytesTotal = most })
+	h := start(t, func(o *rpc.Options) { o.ResponseBytesTotal = most })
 	var highest atomic.Uint64 // written by one handler at a time
 	h.handler.answer(func(*pb.Request) *pb.Response {
 		highest.Store(max(highest.Load(), h.counter("answer_bytes_waiting")))
@@ -88,7 +88,7 @@ func TestAClientThatNeverTakesAnAnswer(t *testing.T) {
 
 func testAClientThatNeverTakesAnAnswer(t *testing.T) {
 	for _, last := range []bool{false, true} {
-		h := start(t, func(o *rpc.Options) { o.AnswerTimeout = 50 * time.Millisecond })
+		h := start(t, func(o *rpc.Options) { o.ResponseTimeout = 50 * time.Millisecond })
 		h.handler.answer(func(*pb.Request) *pb.Response { return reading(1 << 20) })
 		c := h.session(t)
 		for i := range uint64(20) {
@@ -116,7 +116,7 @@ func TestAClientThatTakesItsAnswersSlowly(t *testing.T) {
 
 func testAClientThatTakesItsAnswersSlowly(t *testing.T) {
 	const pause, answers = 10 * time.Millisecond, 200
-	h := start(t, func(o *rpc.Options) { o.AnswerTimeout = answers * pause / 2 })
+	h := start(t, func(o *rpc.Options) { o.ResponseTimeout = answers * pause / 2 })
 	h.handler.answer(func(*pb.Request) *pb.Response { return reading(100 << 10) })
 	c := h.session(t)
 	for i := range uint64(answers) {

@@ -19,9 +19,9 @@ const membersMax = 64
 
 var (
 	// errNoReconfigurations: the backend does not support it.
-	errNoReconfigurations = errors.New("node: this backend does not support membership changes")
+	errReconfigureUnsupported = errors.New("node: this backend does not support membership changes")
 	// errMember: a request describes an invalid member.
-	errMember = errors.New("node: invalid member")
+	errInvalidMember = errors.New("node: invalid member")
 )
 
 // Membership returns the members of a group, as far as the local replica knows them. Failures are reported in the
@@ -29,12 +29,12 @@ var (
 func (a *adminServer) Membership(_ context.Context, request *pb.MembershipRequest) (*pb.MembershipResponse, error) {
 	hosted, changing, err := a.reconfigurer(request.GetGroup())
 	if err != nil {
-		return &pb.MembershipResponse{Error: refusalOf(err)}, nil
+		return &pb.MembershipResponse{Error: toWireError(err)}, nil
 	}
 	membership, status := changing.Membership(), hosted.Replicator.Status()
 	response := &pb.MembershipResponse{
-		Epoch: membership.Epoch, LargestReplica: uint32(membership.LargestID), Cluster: a.node.options.Cluster[:], Placement: hosted.Common.Placement,
-		Backend: status.Backend, Durability: status.Durability, Log: status.Log, Leases: hosted.Common.Leases, DirectoryFormat: hosted.directoryFormat(),
+		Epoch: membership.Epoch, LargestReplica: uint32(membership.LargestID), Cluster: a.node.options.Cluster[:], Placement: hosted.Shared.Placement,
+		Backend: status.Backend, Durability: status.Durability, Log: status.Log, Leases: hosted.Shared.Leases, DirectoryFormat: hosted.directoryFormat(),
 		Self: &pb.GroupMember{
 			Replica: hosted.Replica, Address: a.node.Advertise(), Incarnation: hosted.Incarnation, Witness: status.Role == replication.RoleWitness,
 		},
@@ -52,11 +52,11 @@ func (a *adminServer) Reconfigure(ctx context.Context, request *pb.ReconfigureRe
 	}
 	hosted, changing, err := a.reconfigurer(request.GetGroup())
 	if err != nil {
-		return &pb.ReconfigureResponse{Error: refusalOf(err)}, nil
+		return &pb.ReconfigureResponse{Error: toWireError(err)}, nil
 	}
 	change := replication.Change{Epoch: request.GetEpoch(), DryRun: request.GetDryRun()}
-	if change.Members, err = readMembers(request.GetMembers()); err == nil && hosted.Common.Check != nil {
-		err = hosted.Common.Check(change.Members)
+	if change.Members, err = parseMembers(request.GetMembers()); err == nil && hosted.Shared.CheckMembers != nil {
+		err = hosted.Shared.CheckMembers(change.Members)
 	}
 	if err != nil {
 		return &pb.ReconfigureResponse{Error: &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: err.Error()}}, nil
@@ -73,17 +73,17 @@ func (a *adminServer) Reconfigure(ctx context.Context, request *pb.ReconfigureRe
 		response.Replicas = append(response.Replicas, hosted.describeReport(&report.Replicas[i]))
 	}
 	if err != nil {
-		response.Error = hosted.redirect(refusalOf(err))
+		response.Error = hosted.redirect(toWireError(err))
 	}
-	if twin := a.twinOf(request.GetGroup(), &report); twin != "" && errors.Is(err, replication.ErrNewcomer) {
+	if twin := a.duplicateLearnerError(request.GetGroup(), &report); twin != "" && errors.Is(err, replication.ErrNewcomer) {
 		response.Error = &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: twin}
 	}
 	return response, nil
 }
 
-// twinOf returns a message if several nodes were set up with the id of one new replica, because one of them would
+// duplicateLearnerError returns a message if several nodes were set up with the id of one new replica, because one of them would
 // hide the other. Otherwise it returns "".
-func (a *adminServer) twinOf(group uint32, report *replication.Report) string {
+func (a *adminServer) duplicateLearnerError(group uint32, report *replication.Report) string {
 	for i := range report.Replicas {
 		row := &report.Replicas[i]
 		if speakers := a.node.transport.SpeakersOf(group, uint32(row.ID)); row.Will && !row.Ready && len(speakers) > 1 {
@@ -102,20 +102,20 @@ func (a *adminServer) reconfigurer(group uint32) (*Replica, replication.Reconfig
 	}
 	changing, can := hosted.Replicator.(replication.Reconfigurer)
 	if !can {
-		return nil, nil, errNoReconfigurations
+		return nil, nil, errReconfigureUnsupported
 	}
 	return hosted, changing, nil
 }
 
-// readMembers converts members from the wire format, in which the first incarnation is 1.
-func readMembers(asked []*pb.GroupMember) ([]replication.Member, error) {
+// parseMembers converts members from the wire format, in which the first incarnation is 1.
+func parseMembers(asked []*pb.GroupMember) ([]replication.Member, error) {
 	if len(asked) > membersMax {
-		return nil, fmt.Errorf("%w: too many members (%d)", errMember, len(asked))
+		return nil, fmt.Errorf("%w: too many members (%d)", errInvalidMember, len(asked))
 	}
 	var members []replication.Member
 	for _, member := range asked {
 		if member.GetReplica() == 0 || member.GetIncarnation() == 0 {
-			return nil, fmt.Errorf("%w: replica %d, incarnation %d: both must be at least 1", errMember, member.GetReplica(), member.GetIncarnation())
+			return nil, fmt.Errorf("%w: replica %d, incarnation %d: both must be at least 1", errInvalidMember, member.GetReplica(), member.GetIncarnation())
 		}
 		members = append(members, replication.Member{
 			ID: replication.ReplicaID(member.GetReplica()), Incarnation: member.GetIncarnation() - 1, Witness: member.GetWitness(), Address: member.GetAddress(),

@@ -51,7 +51,7 @@ func changing(t *testing.T) (pb.AdminServiceClient, *changer, *host) {
 	}
 	require.NoError(t, h.AddReplica(rpc.Replica{
 		Group: 6, Replica: 1, Incarnation: 3, Handler: h.handler, Replicator: r, AddressOf: known(map[replication.ReplicaID]string{1: h.Addr(), 2: "two:1", 7: "elsewhere:1"}),
-		Common: rpc.Common{Placement: "hash", Leases: true, Check: func(members []replication.Member) error {
+		Shared: rpc.GroupSettings{Placement: "hash", Leases: true, CheckMembers: func(members []replication.Member) error {
 			if len(members) > 3 {
 				return errTooMany
 			}

@@ -13,17 +13,17 @@ import (
 
 // call is one request that a handler is working on.
 type call struct {
-	session  *session
-	host     *Replica
-	id       uint64
-	watch    bool
-	answered atomic.Bool
+	session   *session
+	replica   *Replica
+	id        uint64
+	watch     bool
+	responded atomic.Bool
 }
 
 // respond accepts the handler's answer. Only the first call counts.
 func (c *call) respond(response *pb.Response) {
-	if !c.answered.CompareAndSwap(false, true) {
-		c.session.node.counters.repeatedAnswers.Add(1)
+	if !c.responded.CompareAndSwap(false, true) {
+		c.session.node.counters.duplicateResponses.Add(1)
 		return
 	}
 	s := c.session
@@ -32,10 +32,10 @@ func (c *call) respond(response *pb.Response) {
 			Code: pb.Code_CODE_INTERNAL, Message: "the handler returned an empty response",
 		}}}
 	}
-	c.host.addPrimary(response)
-	refuseInText(response)
+	c.replica.addPrimary(response)
+	sanitizeError(response)
 	response.Id = c.id
-	response = limited(response)
+	response = limitSize(response)
 	// Remove the request and queue the answer in one step. A caller that finds nothing pending then knows that every
 	// answer is in the writer's queue, and a client that has an answer may use its id again.
 	s.mu.Lock()
@@ -44,55 +44,55 @@ func (c *call) respond(response *pb.Response) {
 	if c.watch {
 		s.watches--
 	}
-	s.put(response)
+	s.enqueue(response)
 	s.signalIdle()
 }
 
-// put queues an answer. If there is no room for it and the request had no effect, it is replaced by a refusal.
+// enqueue queues an answer. If there is no room for it and the request had no effect, it is replaced by a refusal.
 // Otherwise the session is ended, because the client must not believe that nothing happened. The caller holds the
 // lock.
-func (s *session) put(response *pb.Response) {
-	if s.queue(response) {
+func (s *session) enqueue(response *pb.Response) {
+	if s.tryEnqueue(response) {
 		return
 	}
-	if s.over.Err() != nil {
-		s.node.counters.lostAnswers.Add(1)
+	if s.ended.Err() != nil {
+		s.node.counters.droppedResponses.Add(1)
 		return
 	}
-	if withoutEffect(response) && s.queue(overloaded(response)) {
-		s.node.counters.refuse(pb.Code_CODE_OVERLOADED)
+	if isSideEffectFree(response) && s.tryEnqueue(overloadedResponse(response)) {
+		s.node.counters.countRejection(pb.Code_CODE_OVERLOADED)
 		return
 	}
-	s.node.counters.lostAnswers.Add(1)
-	s.cutOff()
+	s.node.counters.droppedResponses.Add(1)
+	s.abort()
 }
 
-// queue passes an answer to the writer if the limits of the session and the node allow it. The caller holds the
+// tryEnqueue passes an answer to the writer if the limits of the session and the node allow it. The caller holds the
 // lock.
-func (s *session) queue(response *pb.Response) bool {
-	k, size, most := kindOf(response), responseBytes(response), s.node.options.AnswerBytesMax
-	if k == values {
-		most -= s.node.options.verdictsBytes()
+func (s *session) tryEnqueue(response *pb.Response) bool {
+	k, size, most := classOf(response), responseBytes(response), s.node.options.ResponseBytesMax
+	if k == readClass {
+		most -= s.node.options.controlReserveBytes()
 	}
-	if s.held[values]+s.held[verdicts]+size > most || !s.node.answers[k].take(s.held[k], size) {
+	if s.queuedBytes[readClass]+s.queuedBytes[controlClass]+size > most || !s.node.budgets[k].acquire(s.queuedBytes[k], size) {
 		return false
 	}
 	if !s.writer.Put(response) {
-		s.node.answers[k].give(size)
+		s.node.budgets[k].release(size)
 		return false
 	}
-	s.held[k] += size
+	s.queuedBytes[k] += size
 	return true
 }
 
-// cutOff ends the session of a client that does not read its answers.
-func (s *session) cutOff() {
+// abort ends the session of a client that does not read its answers.
+func (s *session) abort() {
 	s.end(status.Error(codes.ResourceExhausted, "the client is not reading its responses"))
-	s.cutNow()
+	s.cancelWrites()
 }
 
-// withoutEffect reports whether the answered request changed nothing, so that a refusal would be correct.
-func withoutEffect(response *pb.Response) bool {
+// isSideEffectFree reports whether the answered request changed nothing, so that a refusal would be correct.
+func isSideEffectFree(response *pb.Response) bool {
 	switch body := response.GetBody().(type) {
 	case *pb.Response_Read, *pb.Response_Snapshot, *pb.Response_Scan, *pb.Response_Watch, *pb.Response_WhoServes:
 		return true
@@ -103,14 +103,14 @@ func withoutEffect(response *pb.Response) bool {
 	}
 }
 
-func overloaded(response *pb.Response) *pb.Response {
+func overloadedResponse(response *pb.Response) *pb.Response {
 	return &pb.Response{Id: response.GetId(), Body: &pb.Response_Error{Error: &pb.Error{
 		Code: pb.Code_CODE_OVERLOADED, Message: "too many responses are waiting to be read",
 	}}}
 }
 
-// limited replaces an answer that exceeds the message limit.
-func limited(response *pb.Response) *pb.Response {
+// limitSize replaces an answer that exceeds the message limit.
+func limitSize(response *pb.Response) *pb.Response {
 	if responseBytes(response) <= MessageBytesMax {
 		return response
 	}
@@ -122,7 +122,7 @@ func limited(response *pb.Response) *pb.Response {
 		Code: pb.Code_CODE_INTERNAL, Message: fmt.Sprintf("the response has %d bytes; the limit is %d", size, MessageBytesMax),
 		LimitName: "answer_bytes", Limit: MessageBytesMax, Actual: uint64(size),
 	}
-	if withoutEffect(response) {
+	if isSideEffectFree(response) {
 		refusal.Code = pb.Code_CODE_LIMIT
 	}
 	return &pb.Response{Id: response.GetId(), Body: &pb.Response_Error{Error: refusal}}
@@ -185,41 +185,41 @@ func valuesBytes(values []*pb.Value) (size int) {
 	return size
 }
 
-// kind separates answers by what can be done if there is no room for one.
-type kind uint8
+// responseClass separates answers by what can be done if there is no room for one.
+type responseClass uint8
 
 const (
-	// values can be large, and can be requested again, so they can be replaced by a refusal.
-	values kind = iota
-	// verdicts are all other answers: refusals, and answers of requests that may have had an effect. If there is no
+	// readClass can be large, and can be requested again, so they can be replaced by a refusal.
+	readClass responseClass = iota
+	// controlClass are all other answers: refusals, and answers of requests that may have had an effect. If there is no
 	// room for one, the session ends; therefore they have room that values cannot use.
-	verdicts
-	kinds
+	controlClass
+	classCount
 )
 
-func kindOf(response *pb.Response) kind {
+func classOf(response *pb.Response) responseClass {
 	switch response.GetBody().(type) {
 	case *pb.Response_Read, *pb.Response_Snapshot, *pb.Response_Scan, *pb.Response_Watch:
-		return values
+		return readClass
 	default:
-		return verdicts
+		return controlClass
 	}
 }
 
 const (
-	// verdictBytes is the size reserved in a session's limit for each answer of the kind verdicts.
-	verdictBytes = 1 << 10
-	// sureBytes is the size that every session may use for each kind, regardless of other sessions.
-	sureBytes = 64 << 10
+	// controlResponseBytes is the size reserved in a session's limit for each answer of the kind verdicts.
+	controlResponseBytes = 1 << 10
+	// guaranteedBytes is the size that every session may use for each kind, regardless of other sessions.
+	guaranteedBytes = 64 << 10
 	// shares: a session may use at most 1/shares of the free size.
-	shares = 8
+	shareDivisor = 8
 )
 
 // newBudgets divides a node's total size between the kinds.
-func newBudgets(total int) *[kinds]budget {
-	b := &[kinds]budget{}
+func newBudgets(total int) *[classCount]budget {
+	b := &[classCount]budget{}
 	for k := range b {
-		b[k].max = int64(total / int(kinds))
+		b[k].max = int64(total / int(classCount))
 	}
 	return b
 }
@@ -234,11 +234,11 @@ type budget struct {
 	used atomic.Int64 // Invariant: at most max, and sureBytes for each session.
 }
 
-// take reports whether a session that already uses held bytes may use more, and counts them if so.
-func (b *budget) take(held, more int) bool {
+// acquire reports whether a session that already uses held bytes may use more, and counts them if so.
+func (b *budget) acquire(held, more int) bool {
 	for {
 		used := b.used.Load()
-		if held+more > sureBytes && shares*int64(held+more) > b.max-used-int64(more) {
+		if held+more > guaranteedBytes && shareDivisor*int64(held+more) > b.max-used-int64(more) {
 			return false
 		}
 		if b.used.CompareAndSwap(used, used+int64(more)) {
@@ -247,5 +247,5 @@ func (b *budget) take(held, more int) bool {
 	}
 }
 
-// give releases bytes that no longer wait.
-func (b *budget) give(bytes int) { b.used.Add(-int64(bytes)) }
+// release releases bytes that no longer wait.
+func (b *budget) release(bytes int) { b.used.Add(-int64(bytes)) }

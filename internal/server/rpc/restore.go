@@ -29,10 +29,10 @@ func isRestore(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, restoreKey)) > 0
 }
 
-// outside returns the reason to refuse a request because of a restore, or nil. Requests among nodes are never refused.
-func (s *session) outside(request *pb.Request) *pb.Error {
+// checkRestore returns the reason to refuse a request because of a restore, or nil. Requests among nodes are never refused.
+func (s *session) checkRestore(request *pb.Request) *pb.Error {
 	restoring := s.node.restoring.Load()
-	if restoring == s.restores {
+	if restoring == s.isRestore {
 		return nil
 	}
 	switch request.GetBody().(type) {

@@ -46,28 +46,28 @@ type session struct {
 	node   *Sessions
 	stream pb.SessionService_SessionServer
 	writer *frame.Writer[*pb.Response]
-	who    *caller
+	caller *caller
 	// restores: the client is a restore.
-	restores bool
-	place    *int // the counter in the node's places that includes this session; guarded by the node's mu
-	// over ends with the session, and when the node closes. Its cause is the status for the client, or errFinished. end
+	isRestore bool
+	openCount *int // the counter in the node's places that includes this session; guarded by the node's mu
+	// ended ends with the session, and when the node closes. Its cause is the status for the client, or errFinished. end
 	// ends it.
-	over context.Context
-	end  context.CancelCauseFunc
-	// cut ends when answers exceed the limits or are not read for too long (cutOff).
-	cut    context.Context
-	cutNow context.CancelFunc
-	// mute ends the session if there is no first frame, and late if a frame takes too long; late runs while a frame is
+	ended context.Context
+	end   context.CancelCauseFunc
+	// aborted ends when answers exceed the limits or are not read for too long (cutOff).
+	aborted      context.Context
+	cancelWrites context.CancelFunc
+	// handshakeTimer ends the session if there is no first frame, and late if a frame takes too long; late runs while a frame is
 	// being sent.
-	mute, late env.Timer
+	handshakeTimer, writeTimer env.Timer
 
-	mu      sync.Mutex
-	pending map[uint64]struct{} // ids of unanswered requests; guarded by mu. Invariant: at most RequestsMax that are no watches.
-	watches int                 // how many of them are watches; guarded by mu. Invariant: at most sessionWatchesMax.
-	owed    int                 // requests whose answers are not on the stream yet; guarded by mu. Invariant: at most answersMax+sessionWatchesMax.
-	held    [kinds]int          // size of these answers by kind; guarded by mu. Invariant: at most AnswerBytesMax in total.
-	room    chan struct{}       // closed when owed falls; nil when nothing waits for that; guarded by mu
-	idle    chan struct{}       // closed when pending becomes empty; nil when nothing waits for that; guarded by mu
+	mu          sync.Mutex
+	pending     map[uint64]struct{} // ids of unanswered requests; guarded by mu. Invariant: at most RequestsMax that are no watches.
+	watches     int                 // how many of them are watches; guarded by mu. Invariant: at most sessionWatchesMax.
+	unsent      int                 // requests whose answers are not on the stream yet; guarded by mu. Invariant: at most answersMax+sessionWatchesMax.
+	queuedBytes [classCount]int     // size of these answers by kind; guarded by mu. Invariant: at most AnswerBytesMax in total.
+	drained     chan struct{}       // closed when owed falls; nil when nothing waits for that; guarded by mu
+	idle        chan struct{}       // closed when pending becomes empty; nil when nothing waits for that; guarded by mu
 }
 
 // errFinished: the client has sent its last request, and everything is answered.
@@ -79,17 +79,17 @@ func (s *sessionServer) Session(stream pb.SessionService_SessionServer) error {
 	if err != nil {
 		return err
 	}
-	env.Receive(context.Background(), s.sessions.options.Env, c.over.Done())
+	env.Receive(context.Background(), s.sessions.options.Env, c.ended.Done())
 	s.sessions.closeSession(c)
-	if err := context.Cause(c.over); !errors.Is(err, errFinished) {
+	if err := context.Cause(c.ended); !errors.Is(err, errFinished) {
 		return err
 	}
 	return nil
 }
 
-// errFull refuses a client because the node has no room. The status has a *pb.Error in its details, so that the
+// sessionLimitError refuses a client because the node has no room. The status has a *pb.Error in its details, so that the
 // client can try another node and report the reason.
-func errFull(sessions int) error {
+func sessionLimitError(sessions int) error {
 	message := fmt.Sprintf("this node has reached its limit of %d client sessions (sessions_max in its node.toml)", sessions)
 	full, err := status.New(codes.ResourceExhausted, message).WithDetails(&pb.Error{
 		Code: pb.Code_CODE_OVERLOADED, Message: message, LimitName: "sessions", Limit: uint64(sessions), Actual: uint64(sessions) + 1,
@@ -100,15 +100,15 @@ func errFull(sessions int) error {
 	return full.Err()
 }
 
-func errClosing() error { return status.Error(codes.Unavailable, "the node is shutting down") }
+func shutdownError() error { return status.Error(codes.Unavailable, "the node is shutting down") }
 
 // fromNode reports whether another node of the cluster opened the stream. Nodes of older versions count as clients.
 func fromNode(ctx context.Context, who *caller) bool {
-	if who != nil && who.who.Kind != access.Node { // whatever it says of itself
+	if who != nil && who.identity.Kind != access.Node { // whatever it says of itself
 		return false
 	}
 	return slices.ContainsFunc(metadata.ValueFromIncomingContext(ctx, "user-agent"), func(agent string) bool {
-		return strings.HasPrefix(agent, AgentOfNodes)
+		return strings.HasPrefix(agent, NodeUserAgent)
 	})
 }
 
@@ -117,34 +117,34 @@ func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
-		return nil, errClosing()
+		return nil, shutdownError()
 	}
 	who := n.options.Guard.callerOf(stream.Context())
-	taken, most := &n.places.clients, n.options.SessionsMax
+	taken, most := &n.openCounts.clients, n.options.SessionsMax
 	if fromNode(stream.Context(), who) {
-		taken, most = &n.places.nodes, nodeSessionsMax
+		taken, most = &n.openCounts.nodes, nodeSessionsMax
 	}
 	if *taken >= most {
-		n.counters.sessionsRefused.Add(1)
-		return nil, errFull(*taken)
+		n.counters.sessionsRejected.Add(1)
+		return nil, sessionLimitError(*taken)
 	}
 	*taken++
 	n.counters.sessions.Add(1)
 	s := &session{
-		node: n, stream: stream, who: who, restores: isRestore(stream.Context()), place: taken,
+		node: n, stream: stream, caller: who, isRestore: isRestore(stream.Context()), openCount: taken,
 		pending: map[uint64]struct{}{},
 	}
 	n.sessions[s] = struct{}{}
-	s.over, s.end = context.WithCancelCause(n.stopping)
-	s.cut, s.cutNow = context.WithCancel(context.Background())
+	s.ended, s.end = context.WithCancelCause(n.stopping)
+	s.aborted, s.cancelWrites = context.WithCancel(context.Background())
 	// A client that opens sessions without sending anything must not use up the places of others.
-	s.mute = n.options.Env.AfterFunc(n.options.HandshakeTimeout, func() {
+	s.handshakeTimer = n.options.Env.AfterFunc(n.options.HandshakeTimeout, func() {
 		s.end(status.Error(codes.DeadlineExceeded, "timed out waiting for the first frame"))
 	})
-	s.late = n.options.Env.AfterFunc(n.options.AnswerTimeout, s.cutOff)
-	s.late.Stop()
+	s.writeTimer = n.options.Env.AfterFunc(n.options.ResponseTimeout, s.abort)
+	s.writeTimer.Stop()
 	s.writer = frame.NewWriter(frame.Options[*pb.Response]{
-		Env: n.options.Env, ItemsMax: n.options.answersMax() + sessionWatchesMax, BytesMax: n.options.AnswerBytesMax,
+		Env: n.options.Env, ItemsMax: n.options.responsesMax() + sessionWatchesMax, BytesMax: n.options.ResponseBytesMax,
 		FlushBytesMax: flushBytesMax, Size: responseBytes,
 	}, s.flush)
 	// Recv returns only when the stream ends, and the stream ends only when its handler returns. Reading therefore has
@@ -157,29 +157,29 @@ func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session
 // was cut, its writer is blocked in a stream that is not read, until the handler, which is the caller, has
 // returned; so another goroutine waits for it.
 func (n *Sessions) closeSession(s *session) {
-	s.mute.Stop()
+	s.handshakeTimer.Stop()
 	n.running.Go(n.options.Env, s.release)
-	env.Receive(s.cut, n.options.Env, s.writer.Done())
+	env.Receive(s.aborted, n.options.Env, s.writer.Done())
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	*s.place--
+	*s.openCount--
 	delete(n.sessions, s)
 }
 
 // release gives the session's resources back when nothing is written any more.
 func (s *session) release() {
 	s.writer.Close()
-	s.cutNow()
+	s.cancelWrites()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for k, bytes := range s.held {
-		s.node.answers[k].give(bytes)
+	for k, bytes := range s.queuedBytes {
+		s.node.budgets[k].release(bytes)
 	}
-	s.held = [kinds]int{}
+	s.queuedBytes = [classCount]int{}
 }
 
-// allAnswered returns a channel that is closed when there are no unanswered requests.
-func (s *session) allAnswered() <-chan struct{} {
+// idleSignal returns a channel that is closed when there are no unanswered requests.
+func (s *session) idleSignal() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.idle == nil {
@@ -203,7 +203,7 @@ func (s *session) receive() error {
 	for first := true; ; first = false {
 		message, err := s.stream.Recv()
 		if errors.Is(err, io.EOF) {
-			env.Receive(s.over, s.node.options.Env, s.allAnswered())
+			env.Receive(s.ended, s.node.options.Env, s.idleSignal())
 			return errFinished
 		}
 		if err != nil {
@@ -211,8 +211,8 @@ func (s *session) receive() error {
 		}
 		s.node.counters.frames.Add(1)
 		if first {
-			s.mute.Stop()
-			if err := s.greet(message); err != nil {
+			s.handshakeTimer.Stop()
+			if err := s.handshake(message); err != nil {
 				return err
 			}
 		}
@@ -220,9 +220,9 @@ func (s *session) receive() error {
 	}
 }
 
-// greet sends the server's handshake before anything else, and refuses a client that meant to reach another
+// handshake sends the server's handshake before anything else, and refuses a client that meant to reach another
 // cluster.
-func (s *session) greet(first *pb.SessionRequest) error {
+func (s *session) handshake(first *pb.SessionRequest) error {
 	greeting := &pb.SessionResponse{Version: SessionVersion, Cluster: s.node.options.Cluster[:], WatchesMax: sessionWatchesMax}
 	if err := s.stream.Send(greeting); err != nil {
 		return err
@@ -232,7 +232,7 @@ func (s *session) greet(first *pb.SessionRequest) error {
 		return nil
 	}
 	for _, request := range first.GetRequests() {
-		s.refuse(request.GetId(), bad)
+		s.reject(request.GetId(), bad)
 	}
 	return status.Error(codes.FailedPrecondition, bad.GetMessage())
 }
@@ -260,9 +260,9 @@ func (s *session) handle(requests []*pb.Request) {
 	// One allocation for all calls of a frame. The slice never grows, because there are pointers to its elements.
 	calls := make([]call, 0, min(len(requests), s.node.options.RequestsMax))
 	for _, request := range requests {
-		if refusal := s.who.refuse(request); refusal != nil {
-			s.auditRefusal(request, refusal)
-			s.refuse(request.GetId(), refusal)
+		if refusal := s.caller.authorizeRequest(request); refusal != nil {
+			s.auditDenial(request, refusal)
+			s.reject(request.GetId(), refusal)
 			continue
 		}
 		host := s.admit(request)
@@ -272,24 +272,24 @@ func (s *session) handle(requests []*pb.Request) {
 		if len(calls) == cap(calls) {
 			calls = make([]call, 0, s.node.options.RequestsMax)
 		}
-		calls = append(calls, call{session: s, host: host, id: request.GetId(), watch: request.GetWatch() != nil})
+		calls = append(calls, call{session: s, replica: host, id: request.GetId(), watch: request.GetWatch() != nil})
 		var deadline time.Time
 		if millis := request.GetRemainingMillis(); millis > 0 {
 			deadline = now.Add(time.Duration(millis) * time.Millisecond)
 		}
 		s.node.counters.requests.Add(1)
-		host.Handler.Handle(request, deadline, s.answerTo(request, calls[len(calls)-1].respond))
+		host.Handler.Handle(request, deadline, s.wrapRespond(request, calls[len(calls)-1].respond))
 	}
 }
 
 // admit adds a request to the pending ones and returns its handler, or refuses it and returns nil.
 func (s *session) admit(request *pb.Request) *Replica {
 	host := s.node.replica(request.GetGroup())
-	s.lockWithRoom()
+	s.lockWithCapacity()
 	defer s.mu.Unlock()
-	s.owed++
-	if why := s.fault(request, host); why != nil {
-		s.putRefusal(request.GetId(), why)
+	s.unsent++
+	if why := s.checkRequest(request, host); why != nil {
+		s.enqueueRejection(request.GetId(), why)
 		return nil
 	}
 	s.pending[request.GetId()] = struct{}{}
@@ -299,8 +299,8 @@ func (s *session) admit(request *pb.Request) *Replica {
 	return host
 }
 
-// fault returns the reason to refuse a request, or nil. The caller holds the lock.
-func (s *session) fault(request *pb.Request, host *Replica) *pb.Error {
+// checkRequest returns the reason to refuse a request, or nil. The caller holds the lock.
+func (s *session) checkRequest(request *pb.Request, host *Replica) *pb.Error {
 	_, repeated := s.pending[request.GetId()]
 	limit, pending, most := "requests_in_flight", len(s.pending)-s.watches, s.node.options.RequestsMax
 	if request.GetWatch() != nil {
@@ -321,48 +321,48 @@ func (s *session) fault(request *pb.Request, host *Replica) *pb.Error {
 			LimitName: limit, Limit: uint64(most), Actual: uint64(pending) + 1,
 		}
 	}
-	return s.outside(request)
+	return s.checkRestore(request)
 }
 
-// lockWithRoom takes the lock when there is room for another answer. It thereby stops reading from a client that
+// lockWithCapacity takes the lock when there is room for another answer. It thereby stops reading from a client that
 // sends requests but does not read answers. When the session is over, it takes the lock at once.
-func (s *session) lockWithRoom() {
+func (s *session) lockWithCapacity() {
 	s.mu.Lock()
-	for s.owed-s.watches >= s.node.options.answersMax() && s.over.Err() == nil {
-		if s.room == nil {
-			s.room = make(chan struct{})
+	for s.unsent-s.watches >= s.node.options.responsesMax() && s.ended.Err() == nil {
+		if s.drained == nil {
+			s.drained = make(chan struct{})
 		}
-		room := s.room
+		room := s.drained
 		s.mu.Unlock()
-		env.Receive(s.over, s.node.options.Env, room)
+		env.Receive(s.ended, s.node.options.Env, room)
 		s.mu.Lock()
 	}
 }
 
-// refuse answers a request without passing it on.
-func (s *session) refuse(id uint64, why *pb.Error) {
-	s.lockWithRoom()
+// reject answers a request without passing it on.
+func (s *session) reject(id uint64, why *pb.Error) {
+	s.lockWithCapacity()
 	defer s.mu.Unlock()
-	s.owed++
-	s.putRefusal(id, why)
+	s.unsent++
+	s.enqueueRejection(id, why)
 }
 
-// putRefusal queues a refusal. The caller holds the lock and has counted the refusal as owed.
-func (s *session) putRefusal(id uint64, why *pb.Error) {
-	s.node.counters.refuse(why.GetCode())
-	s.put(&pb.Response{Id: id, Body: &pb.Response_Error{Error: why}})
+// enqueueRejection queues a refusal. The caller holds the lock and has counted the refusal as owed.
+func (s *session) enqueueRejection(id uint64, why *pb.Error) {
+	s.node.counters.countRejection(why.GetCode())
+	s.enqueue(&pb.Response{Id: id, Body: &pb.Response_Error{Error: why}})
 }
 
 // flush writes answers as one frame and returns when they have been sent, so that the counts in held are complete.
 // It does so by sending a second, empty frame, which gRPC accepts only when nearly all of the first has left.
 func (s *session) flush(responses []*pb.Response) error {
-	var sent [kinds]int
+	var sent [classCount]int
 	for _, response := range responses {
-		sent[kindOf(response)] += responseBytes(response)
+		sent[classOf(response)] += responseBytes(response)
 	}
-	bytes := sent[values] + sent[verdicts]
-	s.late.Reset(s.node.options.AnswerTimeout * time.Duration(1+bytes>>20))
-	defer s.late.Stop()
+	bytes := sent[readClass] + sent[controlClass]
+	s.writeTimer.Reset(s.node.options.ResponseTimeout * time.Duration(1+bytes>>20))
+	defer s.writeTimer.Stop()
 	err := s.stream.Send(&pb.SessionResponse{Responses: responses})
 	if err == nil && bytes > creditBytes {
 		err = s.stream.Send(&pb.SessionResponse{})
@@ -375,13 +375,13 @@ func (s *session) flush(responses []*pb.Response) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k, bytes := range sent {
-		s.node.answers[k].give(bytes)
-		s.held[k] -= bytes
+		s.node.budgets[k].release(bytes)
+		s.queuedBytes[k] -= bytes
 	}
-	s.owed -= len(responses)
-	if s.room != nil {
-		close(s.room)
-		s.room = nil
+	s.unsent -= len(responses)
+	if s.drained != nil {
+		close(s.drained)
+		s.drained = nil
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ import (
 type Sessions struct {
 	options  Options
 	counters counters
-	answers  *[kinds]budget
+	budgets  *[classCount]budget
 	denials  lograte.Limiter
 	replicas atomic.Pointer[map[uint32]*Replica] // by group; the map is immutable and is replaced as a whole
 	draining atomic.Bool                         // new requests are refused
@@ -37,8 +37,8 @@ type Sessions struct {
 	closed bool // guarded by mu; once it is set, no sessions are added
 	// sessions are the open sessions. places counts those of clients and of nodes, at most SessionsMax and
 	// nodeSessionsMax. Guarded by mu.
-	sessions map[*session]struct{}
-	places   struct{ clients, nodes int }
+	sessions   map[*session]struct{}
+	openCounts struct{ clients, nodes int }
 }
 
 // NewSessions returns Sessions without replicas. Options for listeners, connections and the transport have no effect.
@@ -51,7 +51,7 @@ func NewSessions(options Options) (*Sessions, error) {
 }
 
 func newSessions(options Options) *Sessions {
-	s := &Sessions{options: options, sessions: map[*session]struct{}{}, answers: newBudgets(options.AnswerBytesTotal)}
+	s := &Sessions{options: options, sessions: map[*session]struct{}{}, budgets: newBudgets(options.ResponseBytesTotal)}
 	s.stopping, s.stop = context.WithCancelCause(context.Background())
 	s.replicas.Store(&map[uint32]*Replica{})
 	s.restoring.Store(options.EndRestore != nil)
@@ -64,13 +64,13 @@ func (n *Sessions) RegisterSessionService(registrar grpc.ServiceRegistrar) {
 }
 
 // AddReplica adds a replica. Errors are ErrOptions and ErrDuplicate.
-func (n *Sessions) AddReplica(r Replica) error { return n.put(r, false) }
+func (n *Sessions) AddReplica(r Replica) error { return n.setReplica(r, false) }
 
 // ReplaceReplica puts a replica that was opened again in the place of the one that the node has of its group. Requests
 // from then on go to the new one. The only error is an ErrOptions.
-func (n *Sessions) ReplaceReplica(r Replica) error { return n.put(r, true) }
+func (n *Sessions) ReplaceReplica(r Replica) error { return n.setReplica(r, true) }
 
-func (n *Sessions) put(r Replica, again bool) error {
+func (n *Sessions) setReplica(r Replica, again bool) error {
 	if err := r.validate(); err != nil {
 		return err
 	}
@@ -105,48 +105,48 @@ func (n *Sessions) end() {
 	n.mu.Lock()
 	n.closed = true
 	n.mu.Unlock()
-	n.stop(errClosing())
+	n.stop(shutdownError())
 }
 
 // counters are totals since the start.
 type counters struct {
-	sessions                     atomic.Uint64 // opened
-	sessionsRefused              atomic.Uint64 // because there were too many
-	requests, frames, framesSent atomic.Uint64
-	repeatedAnswers, lostAnswers atomic.Uint64
-	// refused counts the node's own refusals by code. Unrecognised codes count as the first one.
-	refused [codesMax]atomic.Uint64
+	sessions                             atomic.Uint64 // opened
+	sessionsRejected                     atomic.Uint64 // because there were too many
+	requests, frames, framesSent         atomic.Uint64
+	duplicateResponses, droppedResponses atomic.Uint64
+	// rejected counts the node's own refusals by code. Unrecognised codes count as the first one.
+	rejected [codesMax]atomic.Uint64
 }
 
 const codesMax = 32
 
-func (c *counters) refuse(code pb.Code) {
+func (c *counters) countRejection(code pb.Code) {
 	if code < 0 || code >= codesMax {
 		code = 0
 	}
-	c.refused[code].Add(1)
+	c.rejected[code].Add(1)
 }
 
 // Counters returns the totals since the start, and the number of open sessions, by name.
 func (n *Sessions) Counters() map[string]uint64 {
 	c := &n.counters
 	n.mu.Lock()
-	open := uint64(n.places.clients)
+	open := uint64(n.openCounts.clients)
 	n.mu.Unlock()
 	counted := map[string]uint64{
 		"sessions_open":        open,
 		"sessions":             c.sessions.Load(),
 		"sessions_max":         uint64(n.options.SessionsMax),
-		"sessions_refused":     c.sessionsRefused.Load(),
+		"sessions_refused":     c.sessionsRejected.Load(),
 		"requests":             c.requests.Load(),
 		"request_frames":       c.frames.Load(),
 		"response_frames":      c.framesSent.Load(),
-		"answers_repeated":     c.repeatedAnswers.Load(),
-		"answers_lost":         c.lostAnswers.Load(),
-		"answer_bytes_waiting": uint64(n.answers[values].used.Load() + n.answers[verdicts].used.Load()),
+		"answers_repeated":     c.duplicateResponses.Load(),
+		"answers_lost":         c.droppedResponses.Load(),
+		"answer_bytes_waiting": uint64(n.budgets[readClass].used.Load() + n.budgets[controlClass].used.Load()),
 	}
-	for code := range c.refused {
-		if count, known := c.refused[code].Load(), pb.Code_name[int32(code)]; count > 0 || known != "" {
+	for code := range c.rejected {
+		if count, known := c.rejected[code].Load(), pb.Code_name[int32(code)]; count > 0 || known != "" {
 			name := strings.TrimPrefix(pb.Code(code).String(), "CODE_")
 			counted["refused_"+strings.ToLower(name)] = count
 		}

@@ -51,7 +51,7 @@ func simulate(t *testing.T, seed uint64) (hash uint64) {
 	})
 	clients.Go(p, func() {
 		c := open(greeting)
-		require.NoError(t, env.Sleep(t.Context(), p, 3*rpc.AnswerTimeoutDefault))
+		require.NoError(t, env.Sleep(t.Context(), p, 3*rpc.ResponseTimeoutDefault))
 		require.Equal(t, codes.ResourceExhausted, status.Code(c.ended()))
 	})
 	p.Go(func() {

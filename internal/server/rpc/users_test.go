@@ -184,7 +184,7 @@ func testUsersTakeNoPlacesOfNodes(t *testing.T) {
 	h := startTLS(t, authority, func(o *rpc.Options) { o.SessionsMax = 1 })
 	with := identity(t, authority, certs.Names{User: "alice"}).Client(certs.ClientOptions{})
 	connection, err := grpc.NewClient("passthrough:///"+h.Addr(), network.DialOption(), grpc.WithTransportCredentials(with), grpc.WithNoProxy(),
-		grpc.WithUserAgent(rpc.AgentOfNodes))
+		grpc.WithUserAgent(rpc.NodeUserAgent))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, connection.Close()) }()
 	open := func() error {

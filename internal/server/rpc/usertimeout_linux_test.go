@@ -15,11 +15,11 @@ func TestAcceptedConnectionsHaveAUserTimeout(t *testing.T) {
 	client, err := net.Dial("tcp", listener.Addr().String())
 	require.NoError(t, err)
 	defer client.Close()
-	accepted, err := newConnections(listener, 1).Accept()
+	accepted, err := newLimitListener(listener, 1).Accept()
 	require.NoError(t, err)
 	defer accepted.Close()
 
-	raw, err := accepted.(*connection).Conn.(*net.TCPConn).SyscallConn()
+	raw, err := accepted.(*trackedConn).Conn.(*net.TCPConn).SyscallConn()
 	require.NoError(t, err)
 	var millis int
 	require.NoError(t, raw.Control(func(fd uintptr) { millis, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) }))

@@ -16,46 +16,46 @@ import (
 // Strings in a protobuf message must be valid UTF-8, otherwise the whole message cannot be sent. File names need
 // not be, and errors contain them.
 
-// answerInText makes the strings of every unary response valid UTF-8.
-func answerInText(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+// validUTF8Interceptor makes the strings of every unary response valid UTF-8.
+func validUTF8Interceptor(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	response, err := handle(ctx, request)
 	if message, ok := response.(proto.Message); ok && err == nil {
-		makeText(message.ProtoReflect())
+		sanitizeMessage(message.ProtoReflect())
 	}
 	return response, err
 }
 
-// makeText makes every string of a message valid UTF-8, including those in nested messages.
-func makeText(message protoreflect.Message) {
+// sanitizeMessage makes every string of a message valid UTF-8, including those in nested messages.
+func sanitizeMessage(message protoreflect.Message) {
 	message.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		switch {
 		case field.IsMap(): // counters, whose names are constants
 		case field.IsList() && field.Message() != nil:
 			for i := range value.List().Len() {
-				makeText(value.List().Get(i).Message())
+				sanitizeMessage(value.List().Get(i).Message())
 			}
 		case field.IsList():
 		case field.Message() != nil:
-			makeText(value.Message())
+			sanitizeMessage(value.Message())
 		case field.Kind() == protoreflect.StringKind && !utf8.ValidString(value.String()):
-			message.Set(field, protoreflect.ValueOfString(text(value.String())))
+			message.Set(field, protoreflect.ValueOfString(validUTF8(value.String())))
 		}
 		return true
 	})
 }
 
-// refuseInText makes the text of a refusal valid UTF-8. It copies the refusal, because the handler may use it
+// sanitizeError makes the text of a refusal valid UTF-8. It copies the refusal, because the handler may use it
 // again.
-func refuseInText(response *pb.Response) {
+func sanitizeError(response *pb.Response) {
 	if refusal := response.GetError(); !utf8.ValidString(refusal.GetMessage()) {
 		refusal = proto.Clone(refusal).(*pb.Error)
-		refusal.Message = text(refusal.GetMessage())
+		refusal.Message = validUTF8(refusal.GetMessage())
 		response.Body = &pb.Response_Error{Error: refusal}
 	}
 }
 
-// text shows invalid bytes in Go's notation: \xfc.
-func text(raw string) string {
+// validUTF8 shows invalid bytes in Go's notation: \xfc.
+func validUTF8(raw string) string {
 	if utf8.ValidString(raw) {
 		return raw
 	}
