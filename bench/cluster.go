@@ -20,8 +20,8 @@ const groupSize = 3
 // healTimeout bounds the wait for a healthy cluster after the faults of a run.
 const healTimeout = time.Minute
 
-// ClusterOptions configure StartCluster.
-type ClusterOptions struct {
+// OwnOptions configure the temporary cluster that StartCluster starts.
+type OwnOptions struct {
 	Shards int `json:"shards"`
 	// Backend replicates every group: vr (the default) or raft.
 	Backend string `json:"backend,omitempty"`
@@ -47,12 +47,12 @@ type ClusterOptions struct {
 const RangedPrefix = "bench/ranged"
 
 // Validate reports whether the options describe a valid cluster.
-func (o ClusterOptions) Validate() error {
+func (o OwnOptions) Validate() error {
 	_, err := o.layout("bench")
 	return err
 }
 
-func (o ClusterOptions) layout(directory string) (*cluster.Layout, error) {
+func (o OwnOptions) layout(directory string) (*cluster.Layout, error) {
 	layout, err := cluster.LocalLayout(directory, groupSize, o.Shards, groupSize)
 	if err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ type Cluster struct {
 
 // StartCluster starts a coordinator and the shards, with three replicas each, from a viewline binary. Close stops them
 // and removes their temporary directory.
-func StartCluster(ctx context.Context, binary string, options ClusterOptions) (*Cluster, error) {
+func StartCluster(ctx context.Context, binary string, options OwnOptions) (*Cluster, error) {
 	directory, err := os.MkdirTemp("", "viewline-bench-")
 	if err != nil {
 		return nil, fmt.Errorf("bench: %w", err)
@@ -95,7 +95,7 @@ func StartCluster(ctx context.Context, binary string, options ClusterOptions) (*
 
 // StartClusterIn is StartCluster in the given directory. It first removes the directory, which may be left over from a
 // process that was killed before Close.
-func StartClusterIn(ctx context.Context, binary, directory string, options ClusterOptions) (*Cluster, error) {
+func StartClusterIn(ctx context.Context, binary, directory string, options OwnOptions) (*Cluster, error) {
 	err := os.RemoveAll(directory)
 	if err == nil {
 		err = os.Mkdir(directory, 0o700)
@@ -106,7 +106,7 @@ func StartClusterIn(ctx context.Context, binary, directory string, options Clust
 	return startIn(ctx, binary, directory, options)
 }
 
-func startIn(ctx context.Context, binary, directory string, options ClusterOptions) (*Cluster, error) {
+func startIn(ctx context.Context, binary, directory string, options OwnOptions) (*Cluster, error) {
 	c := &Cluster{directory: directory}
 	if err := c.start(ctx, binary, options); err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -121,7 +121,7 @@ func startIn(ctx context.Context, binary, directory string, options ClusterOptio
 	return c, nil
 }
 
-func (c *Cluster) start(ctx context.Context, binary string, options ClusterOptions) error {
+func (c *Cluster) start(ctx context.Context, binary string, options OwnOptions) error {
 	layout, err := options.layout(c.directory)
 	if err != nil {
 		return err

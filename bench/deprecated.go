@@ -7,11 +7,6 @@ import "context"
 // Deprecated: Use Cluster.
 type Own = Cluster
 
-// OwnOptions is the former name of ClusterOptions.
-//
-// Deprecated: Use ClusterOptions.
-type OwnOptions = ClusterOptions
-
 // Share is the former name of Quantile.
 //
 // Deprecated: Use Quantile.
@@ -20,13 +15,13 @@ type Share = Quantile
 // StartOwn is the former name of StartCluster.
 //
 // Deprecated: Use StartCluster.
-func StartOwn(ctx context.Context, binary string, options ClusterOptions) (*Cluster, error) {
+func StartOwn(ctx context.Context, binary string, options OwnOptions) (*Cluster, error) {
 	return StartCluster(ctx, binary, options)
 }
 
 // StartOwnIn is the former name of StartClusterIn.
 //
 // Deprecated: Use StartClusterIn.
-func StartOwnIn(ctx context.Context, binary, directory string, options ClusterOptions) (*Cluster, error) {
+func StartOwnIn(ctx context.Context, binary, directory string, options OwnOptions) (*Cluster, error) {
 	return StartClusterIn(ctx, binary, directory, options)
 }

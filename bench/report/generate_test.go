@@ -34,7 +34,7 @@ func (g generated) sweep(t *testing.T) (*sweep.Header, []sweep.Run) {
 	t.Helper()
 	random := rand.New(rand.NewPCG(1, g.seed))
 	base := sweep.Setting{
-		Cluster: bench.ClusterOptions{Shards: 2, Leases: true},
+		Cluster: bench.OwnOptions{Shards: 2, Leases: true},
 		Load:    bench.Options{WarmUp: time.Second, Duration: 10 * time.Second}.WithDefaults(),
 	}
 	header := &sweep.Header{

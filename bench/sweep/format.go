@@ -49,8 +49,8 @@ type Machine struct {
 
 // Setting is what one run measures: a cluster and a load.
 type Setting struct {
-	Cluster bench.ClusterOptions `json:"cluster"`
-	Load    bench.Options        `json:"load"`
+	Cluster bench.OwnOptions `json:"cluster"`
+	Load    bench.Options    `json:"load"`
 }
 
 // Plan is every combination of the axes' values, each measured Repeats times.

@@ -75,7 +75,7 @@ func (o localCluster) run(ctx context.Context, load bench.Options) (*bench.Resul
 // completed runs are stored and another call resumes. A void run is skipped and not stored; three in a row end the
 // sweep. In both cases the error matches bench.ErrVoid.
 func Measure(ctx context.Context, options Options) (*Header, []Run, error) {
-	return measure(ctx, options, func(ctx context.Context, directory string, cluster bench.ClusterOptions) (system, error) {
+	return measure(ctx, options, func(ctx context.Context, directory string, cluster bench.OwnOptions) (system, error) {
 		started, err := bench.StartClusterIn(ctx, options.Binary, directory, cluster)
 		if err != nil {
 			return nil, err
@@ -85,19 +85,19 @@ func Measure(ctx context.Context, options Options) (*Header, []Run, error) {
 }
 
 // starter starts a cluster in a directory.
-type starter func(ctx context.Context, directory string, options bench.ClusterOptions) (system, error)
+type starter func(ctx context.Context, directory string, options bench.OwnOptions) (system, error)
 
 // host runs one cluster at a time, because an idle cluster would take CPU time from the measured one.
 type host struct {
 	start     starter
 	directory string
 	running   system // nil: none
-	options   bench.ClusterOptions
+	options   bench.OwnOptions
 	spent     bool // the running cluster must not be measured again
 }
 
 // get returns a cluster with these options, and reuses the running one if possible.
-func (h *host) get(ctx context.Context, options bench.ClusterOptions) (system, error) {
+func (h *host) get(ctx context.Context, options bench.OwnOptions) (system, error) {
 	if h.running != nil && !h.spent && reflect.DeepEqual(h.options, options) {
 		return h.running, nil
 	}

@@ -21,7 +21,7 @@ func planned(directory string) Options {
 		Axes: []Axis{{Knob: "backend", Values: []string{"vr", "raft"}}, {Knob: "theta", Values: []string{"0", "0.5", "0.9"}}},
 		Setting: func(knobs map[string]string) (setting Setting, err error) {
 			// Another pointer to the same regions is no other cluster.
-			setting.Cluster = bench.ClusterOptions{Shards: 1, Backend: knobs["backend"], Regions: &bench.Regions{Clients: "eu"}}
+			setting.Cluster = bench.OwnOptions{Shards: 1, Backend: knobs["backend"], Regions: &bench.Regions{Clients: "eu"}}
 			_, err = fmt.Sscan(knobs["theta"], &setting.Load.Theta)
 			setting.Load = setting.Load.WithDefaults()
 			return setting, err
@@ -36,7 +36,7 @@ type fake struct {
 	made int
 }
 
-func (f *fake) start(_ context.Context, _ string, options bench.ClusterOptions) (system, error) {
+func (f *fake) start(_ context.Context, _ string, options bench.OwnOptions) (system, error) {
 	f.log = append(f.log, "start "+options.Backend)
 	return f, nil
 }

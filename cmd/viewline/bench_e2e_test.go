@@ -36,7 +36,7 @@ func TestBenchWithFaults(t *testing.T) {
 	require.Equal(t, cli.ExitOK, got.code, got.err)
 	var results []struct {
 		bench.Result
-		Cluster *bench.ClusterOptions
+		Cluster *bench.OwnOptions
 	}
 	require.NoError(t, json.Unmarshal([]byte(got.out), &results))
 	result := results[0]

@@ -42,7 +42,7 @@ type benchFlags struct {
 	regions   string
 	callers   []int
 	thetas    []float64
-	cluster   bench.ClusterOptions
+	cluster   bench.OwnOptions
 	placement string // hash or range
 	temporary bool   // the command started the cluster
 	echo      bool

@@ -50,7 +50,7 @@ func (a *app) writeRun(f *benchFlags, result *bench.Result) error {
 // VR run.
 type jsonRun struct {
 	*bench.Result
-	Cluster *bench.ClusterOptions `json:"cluster,omitempty"`
+	Cluster *bench.OwnOptions `json:"cluster,omitempty"`
 }
 
 func (f *benchFlags) withCluster(result *bench.Result) jsonRun {

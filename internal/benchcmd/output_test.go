@@ -14,7 +14,7 @@ import (
 )
 
 func TestBenchstatParsesTheOutput(t *testing.T) {
-	f := &benchFlags{temporary: true, cluster: bench.ClusterOptions{Shards: 2, Backend: cluster.BackendRaft, Log: "wal"}, ycsb: "/tmp/my load/a"}
+	f := &benchFlags{temporary: true, cluster: bench.OwnOptions{Shards: 2, Backend: cluster.BackendRaft, Log: "wal"}, ycsb: "/tmp/my load/a"}
 	run := &bench.Result{
 		Options: bench.Options{Theta: 1e-7, Callers: 16}.WithDefaults(), Commits: 2000, Seconds: 2, CommitsPerSecond: 1000,
 		P99: 3 * time.Millisecond, AbortsPerCommit: 0.25, CPUPerThousand: 0.5, Verdict: bench.Serializable,

@@ -48,7 +48,7 @@ func startViewline(ctx context.Context, program string, r row, data *bench.Keysp
 			err = errors.Join(err, v.close())
 		}
 	}()
-	options := bench.ClusterOptions{Shards: r.shards, Leases: true, Together: true}
+	options := bench.OwnOptions{Shards: r.shards, Leases: true, Together: true}
 	if r.ranged {
 		options.Ranged = keys
 	}
