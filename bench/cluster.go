@@ -223,7 +223,7 @@ func (c *Cluster) repair(ctx context.Context) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, healTimeout)
 	defer cancel()
-	return c.cluster.AwaitWhole(limited)
+	return c.cluster.AwaitHealthy(limited)
 }
 
 // Close stops the processes and removes their directories.

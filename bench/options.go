@@ -159,13 +159,13 @@ func (o Options) Names() int {
 // Validate returns an ErrOptions for the first invalid field, or nil.
 func (o Options) Validate() error {
 	o = o.WithDefaults()
-	objects := o.keysPerOperation()
+	keys := o.keysPerOperation()
 	switch {
 	case !slices.Contains(Kinds(), o.Kind):
 		return fmt.Errorf("%w: unknown kind %q; the kinds are %v", ErrOptions, o.Kind, Kinds())
 	case (o.Kind == RunYCSB) != (o.YCSB != nil):
 		return fmt.Errorf("%w: kind %s requires a YCSB workload, and no other kind accepts one", ErrOptions, RunYCSB)
-	case o.Reads < 0 || o.Writes < 0 || objects > txn.KeysMax:
+	case o.Reads < 0 || o.Writes < 0 || keys > txn.KeysMax:
 		return fmt.Errorf("%w: %d reads and %d writes, need 0 to %d of each", ErrOptions, o.Reads, o.Writes, txn.KeysMax)
 	case o.Shards < 1 || o.Shards > 2:
 		return fmt.Errorf("%w: a transaction touches 1 or 2 shards, not %d", ErrOptions, o.Shards)
@@ -173,14 +173,14 @@ func (o Options) Validate() error {
 		return fmt.Errorf("%w: the fraction of single-shard transactions is %g; it must be from 0 to 1", ErrOptions, o.OneShard)
 	case o.OneShard > 0 && o.Shards == 1:
 		return fmt.Errorf("%w: a fraction of single-shard transactions requires a spread of 2 shards", ErrOptions)
-	case o.Shards > objects && o.Kind != Put && o.Kind != Get:
+	case o.Shards > keys && o.Kind != Put && o.Kind != Get:
 		return fmt.Errorf("%w: an operation of kind %s has too few keys for %d shards", ErrOptions, o.Kind, o.Shards)
-	case o.Keys > 0 && objects > 1 && o.Keys < 4*objects:
-		return fmt.Errorf("%w: %d keys are too few for %d in a transaction, need %d", ErrOptions, o.Keys, objects, 4*objects)
+	case o.Keys > 0 && keys > 1 && o.Keys < 4*keys:
+		return fmt.Errorf("%w: %d keys are too few for %d in a transaction, need %d", ErrOptions, o.Keys, keys, 4*keys)
 	case txn.CheckOID(oidOf(o.Prefix, 0)) != nil:
 		return fmt.Errorf("%w: prefix: %w", ErrOptions, txn.CheckOID(oidOf(o.Prefix, 0)))
 	}
-	if err := o.validateNumbers(objects); err != nil {
+	if err := o.validateNumbers(keys); err != nil {
 		return err
 	}
 	if o.YCSB != nil {
@@ -191,8 +191,8 @@ func (o Options) Validate() error {
 	return o.validateFaults()
 }
 
-// validateNumbers checks the numeric ranges. objects is the number of keys per operation.
-func (o Options) validateNumbers(objects int) error {
+// validateNumbers checks the numeric ranges. keys is the number of keys per operation.
+func (o Options) validateNumbers(keys int) error {
 	rateMin := 0.0
 	if o.Rate != 0 {
 		rateMin = 0.001
@@ -204,7 +204,7 @@ func (o Options) validateNumbers(objects int) error {
 		{"callers", float64(o.Callers), 1, callersMax},
 		{"clerks", float64(o.Clerks), 1, float64(o.Callers)},
 		{"keys", float64(o.Keys), 1, keysMax},
-		{"value bytes", float64(o.ValueBytes), 0, float64(min(txn.ValueBytesMax, txn.TxnBytesMax/2/max(objects, 1)))},
+		{"value bytes", float64(o.ValueBytes), 0, float64(min(txn.ValueBytesMax, txn.TxnBytesMax/2/max(keys, 1)))},
 		{"theta", o.Theta, 0, thetaMax},
 		{"rate", o.Rate, rateMin, rateMax},
 		{"seconds of warm-up", o.WarmUp.Seconds(), 0, math.MaxInt32},

@@ -19,7 +19,7 @@
 // These and all other faults are methods of cluster.Cluster. Primary names the replica that serves a group: group 0 is the
 // coordinator, and a shard's group has the shard's number. Transfer makes another replica the primary. Kill and Drain end a
 // node, and Restart starts it again. Pause and Resume make it hang. Cut, Partition, Isolate and Heal are for the network
-// between replicas. AddNode, RenewNode and ChangeMembers change the members of a group. AwaitWhole waits until all replicas
+// between replicas. AddNode, RenewNode and ChangeMembers change the members of a group. AwaitHealthy waits until all replicas
 // have caught up. The file example_test.go of this package has a test that goes through faults.
 //
 // Faults are for what else a program has to cope with: a commit that conflicts with another transaction, or whose outcome is

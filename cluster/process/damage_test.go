@@ -32,7 +32,7 @@ func testDamagedReplicaIsRepaired(t *testing.T, log string) {
 	t.Cleanup(func() { require.NoError(t, connected.Close()) })
 	w := write(t, connected)
 	for range 3 { // a replica that gets all at once has a single write, and damage there looks like one that was not finished
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 		w.more(t)
 	}
 	primary, err := c.Primary(within(t), 1)
@@ -55,7 +55,7 @@ func testDamagedReplicaIsRepaired(t *testing.T, log string) {
 		}))
 		require.Positive(t, spoiled)
 		require.NoError(t, c.Restart(node))
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 		w.more(t)
 		log, err := os.ReadFile(filepath.Join(directory, "log"))
 		require.NoError(t, err)

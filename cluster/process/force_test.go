@@ -39,7 +39,7 @@ func TestForceBringsAGroupBack(t *testing.T) {
 			kept := slices.Clone(w.acknowledged)
 			all(t, c, func(node process.Node) error { return c.Terminate(within(t), node) })
 			all(t, c, c.Restart)
-			require.NoError(t, c.AwaitWhole(within(t)))
+			require.NoError(t, c.AwaitHealthy(within(t)))
 			var since []string
 			for n, begun := 0, time.Now(); time.Since(begun) < 500*time.Millisecond; n++ {
 				since = append(since, fmt.Sprintf("since/%d", n))
@@ -61,7 +61,7 @@ func TestForceBringsAGroupBack(t *testing.T) {
 			force(t, paths, durability)
 
 			all(t, c, c.Restart)
-			require.NoError(t, c.AwaitWhole(within(t)))
+			require.NoError(t, c.AwaitHealthy(within(t)))
 			for _, oid := range kept {
 				value, err := connected.Get(within(t), oid)
 				require.NoError(t, err, oid)
@@ -170,7 +170,7 @@ func TestForceAfterTheMembersHaveChanged(t *testing.T) {
 	w.end()
 	all(t, c, func(node process.Node) error { return c.Terminate(within(t), node) })
 	all(t, c, c.Restart)
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	since := []string{"since/0"}
 	require.NoError(t, connected.Put(within(t), since[0], []byte(since[0])))
 	all(t, c, c.Kill)
@@ -188,7 +188,7 @@ func TestForceAfterTheMembersHaveChanged(t *testing.T) {
 		require.NoError(t, errors.Join(plan.Execute(time.Now()), plan.Close()))
 	}
 	all(t, c, c.Restart)
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	requireAll(t, connected, w.acknowledged)
 	t.Logf("%d of the last moments are lost", countLost(t, connected, since))
 	require.NoError(t, connected.Put(within(t), "late", []byte("late")))
@@ -219,6 +219,6 @@ func replace(t *testing.T, c *process.Cluster, layout *cluster.Layout, leaver pr
 		members = append(members, cluster.GroupMember{Replica: m.Replica, Address: m.Address, Witness: m.Witness})
 	}
 	c.SetMembers(leaver.Group, members)
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	return newcomer
 }

@@ -59,7 +59,7 @@ func testMembersChangeUnderLoad(t *testing.T, backend, durability string) {
 	}
 	w.more(t)
 	w.end()
-	require.NoError(t, r.AwaitWhole(within(t)))
+	require.NoError(t, r.AwaitHealthy(within(t)))
 	requireAll(t, connected, w.acknowledged)
 	requireEqualStates(t, c)
 	t.Logf("%d keys are acknowledged and stored; the groups are %v", len(w.acknowledged), r.Groups())
@@ -129,7 +129,7 @@ func (r *room) grow(t *testing.T, w *writers) {
 	require.Len(t, r.Nodes(1), 5)
 	w.more(t)
 	require.NoError(t, r.Restart(dead))
-	require.NoError(t, r.AwaitWhole(within(t)))
+	require.NoError(t, r.AwaitHealthy(within(t)))
 	w.more(t)
 }
 
@@ -141,7 +141,7 @@ func (r *room) replacePrimary(t *testing.T, w *writers, group uint32) {
 	require.NoError(t, err)
 	require.NoError(t, r.change(t, group, []process.Node{newcomer}, []process.Node{primary}))
 	w.more(t)
-	require.NoError(t, r.AwaitWhole(within(t)))
+	require.NoError(t, r.AwaitHealthy(within(t)))
 }
 
 // loseDisk deletes the data of shard 1's primary and restores the replica.
@@ -156,6 +156,6 @@ func (r *room) loseDisk(t *testing.T, w *writers) {
 	require.Equal(t, primary, r.join(t, primary, address))
 	w.more(t)
 	require.NoError(t, r.change(t, 1, []process.Node{primary}, []process.Node{primary}))
-	require.NoError(t, r.AwaitWhole(within(t)))
+	require.NoError(t, r.AwaitHealthy(within(t)))
 	w.more(t)
 }

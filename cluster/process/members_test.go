@@ -52,7 +52,7 @@ func TestNodesJoinAndLeave(t *testing.T) {
 		c.SetMembers(group, members)
 		require.NotContains(t, c.Nodes(group), process.Node{Group: group, Replica: 1})
 		require.Contains(t, c.Nodes(group), newcomer)
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 
 		leaver := process.Node{Group: group, Replica: 1}
 		require.NoError(t, c.Terminate(within(t), leaver))

@@ -80,7 +80,7 @@ func Start(ctx context.Context, options Options) (*Cluster, error) {
 			return nil, errors.Join(err, c.Close())
 		}
 	}
-	if err := c.AwaitWhole(ctx); err != nil {
+	if err := c.AwaitHealthy(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
@@ -174,9 +174,9 @@ func (c *Cluster) SurveyStates(ctx context.Context) []cluster.Replica {
 	return operator.SurveyStates(ctx, c.Groups(), c.options.Dial...)
 }
 
-// AwaitWhole waits until all replicas of every group serve and have caught up. If a process has ended unexpectedly,
-// it returns an error with the end of that process's log.
-func (c *Cluster) AwaitWhole(ctx context.Context) error {
+// AwaitHealthy waits until all replicas of every group are serving and have caught up. If a process has exited
+// unexpectedly, it returns an error with the end of that process's log.
+func (c *Cluster) AwaitHealthy(ctx context.Context) error {
 	return operator.Poll(ctx, func() error {
 		for _, child := range c.all() {
 			if err := child.crashed(); err != nil {

@@ -120,7 +120,7 @@ func testProcesses(t *testing.T, backend, log, kept string) {
 		require.NoError(t, err)
 		require.NotEqual(t, primary, next)
 		require.NoError(t, hurt.undo(primary))
-		require.NoError(t, c.AwaitWhole(within(t)))
+		require.NoError(t, c.AwaitHealthy(within(t)))
 	}
 	value, err := connected.Get(within(t), "a")
 	require.NoError(t, err)

@@ -111,7 +111,7 @@ func TestKilledReplicasRecover(t *testing.T) {
 			for _, node := range c.Nodes(1) {
 				require.NoError(t, c.Restart(node))
 			}
-			require.NoError(t, c.AwaitWhole(within(t)))
+			require.NoError(t, c.AwaitHealthy(within(t)))
 			requireAll(t, connected, w.acknowledged)
 			t.Logf("%d keys are acknowledged and stored", len(w.acknowledged))
 			killTooMany(t, c, connected)
@@ -124,7 +124,7 @@ func killUnderLoad(t *testing.T, c *process.Cluster, w *writers, node process.No
 	require.NoError(t, c.Kill(node))
 	w.more(t)
 	require.NoError(t, c.Restart(node))
-	require.NoError(t, c.AwaitWhole(within(t)))
+	require.NoError(t, c.AwaitHealthy(within(t)))
 	w.more(t)
 }
 

@@ -155,7 +155,7 @@ func (r *run) awaitMinimumActivity(ctx context.Context) error {
 func (r *run) check(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
-	if err := r.cluster.AwaitWhole(limited); err != nil {
+	if err := r.cluster.AwaitHealthy(limited); err != nil {
 		return err
 	}
 	for _, j := range r.jobs {

@@ -121,7 +121,7 @@ func (r *run) injectAndHeal(ctx context.Context, f fault) error {
 	}
 	limited, cancel = context.WithTimeout(ctx, healthyTimeout)
 	defer cancel()
-	if err := r.cluster.AwaitWhole(limited); err != nil {
+	if err := r.cluster.AwaitHealthy(limited); err != nil {
 		return fmt.Errorf("chaos: after %s: %w", f.name, err)
 	}
 	err = operator.Poll(limited, func() error {

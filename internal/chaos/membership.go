@@ -312,7 +312,7 @@ func (r *run) verify(ctx context.Context) error {
 	return r.withoutLoad(ctx, func() error {
 		limited, cancel := context.WithTimeout(ctx, changeTimeout)
 		defer cancel()
-		if err := r.cluster.AwaitWhole(limited); err != nil {
+		if err := r.cluster.AwaitHealthy(limited); err != nil {
 			return err
 		}
 		if err := r.awaitStatus(limited); err != nil {

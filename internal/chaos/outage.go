@@ -266,5 +266,5 @@ func checkThroughput(with, without phase) (kept float64, err error) {
 func (r *run) awaitHealthy(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, healthyTimeout)
 	defer cancel()
-	return r.cluster.AwaitWhole(limited)
+	return r.cluster.AwaitHealthy(limited)
 }

@@ -257,7 +257,7 @@ func (d *demo) killPrimaries(ctx context.Context) error {
 			return err
 		}
 		limited, cancel = context.WithTimeout(ctx, healthyTimeout)
-		err = d.cluster.AwaitWhole(limited)
+		err = d.cluster.AwaitHealthy(limited)
 		cancel()
 		if err != nil {
 			return err
