@@ -207,7 +207,7 @@ func TestInvalidAtomicOperations(t *testing.T) {
 		want error
 		text string
 	}{
-		"add, no name":             {func(tx *Txn) error { return tx.Add("", 1) }, txn.ErrLimit, "oid in bytes is 0, the least is 1"},
+		"add, no name":             {func(tx *Txn) error { return tx.Add("", 1) }, txn.ErrLimit, "oid in bytes is 0, the minimum is 1"},
 		"max, long name":           {func(tx *Txn) error { return tx.Max(long, 1) }, txn.ErrLimit, "oid in bytes is 4097, the limit is 4096"},
 		"min, long name":           {func(tx *Txn) error { return tx.Min(long, 1) }, txn.ErrLimit, "oid in bytes is 4097, the limit is 4096"},
 		"append, large":            {func(tx *Txn) error { return tx.Append("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
@@ -216,7 +216,7 @@ func TestInvalidAtomicOperations(t *testing.T) {
 		"put for less":             {func(tx *Txn) error { return tx.PutFor("a", nil, -time.Second) }, ErrExpiry, `"a" has a time to live of -1s; it must be positive`},
 		"set if absent for less":   {func(tx *Txn) error { return tx.SetIfAbsentFor("a", nil, -1) }, ErrExpiry, `"a" has a time to live of -1ns; it must be positive`},
 		"put for a while, large":   {func(tx *Txn) error { return tx.PutFor("a", large, 1) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
-		"expect, no name":          {func(tx *Txn) error { return tx.Expect("", nil) }, txn.ErrLimit, "oid in bytes is 0, the least is 1"},
+		"expect, no name":          {func(tx *Txn) error { return tx.Expect("", nil) }, txn.ErrLimit, "oid in bytes is 0, the minimum is 1"},
 		"expect, large":            {func(tx *Txn) error { return tx.Expect("a", large) }, txn.ErrLimit, "value in bytes is 1048577, the limit is 1048576"},
 		"expect two values":        {func(tx *Txn) error { return errors.Join(tx.Expect("a", nil), tx.Expect("a", large[:0])) }, ErrCondition, `"a" is expected to have two different values`},
 		"delete an inverted range": {func(tx *Txn) error { _, err := tx.DeleteRange(t.Context(), Range{From: "b", To: "a"}); return err }, ErrScan, `begins at "b" and ends before "a"`},

@@ -47,7 +47,7 @@ type LimitError struct {
 // Error includes the name, the limit and the actual value.
 func (e *LimitError) Error() string {
 	if e.Actual < e.Limit {
-		return fmt.Sprintf("txn: %s is %d, the least is %d", e.Name, e.Actual, e.Limit)
+		return fmt.Sprintf("txn: %s is %d, the minimum is %d", e.Name, e.Actual, e.Limit)
 	}
 	return fmt.Sprintf("txn: %s is %d, the limit is %d", e.Name, e.Actual, e.Limit)
 }
