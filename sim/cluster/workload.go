@@ -120,7 +120,7 @@ func (c *cluster) randomNumericWrites() (writes []write) {
 		case draw == 4:
 			next.kind = txn.Delete
 		case draw == 5:
-			next.kind = txn.Append // "3-5" is no number
+			next.kind = txn.Append // can produce a value such as "3-5", which is not a number
 		case draw < 9:
 			next.kind = txn.SetIfAbsent
 		default:
@@ -315,7 +315,7 @@ func (s *observation) writer() int {
 	return int(binary.BigEndian.Uint32([]byte(s.value[len(s.value)-4:])))
 }
 
-// String is for the trace.
+// String formats the observation for the trace.
 func (s observation) String() string {
 	switch {
 	case !s.present:

@@ -24,7 +24,10 @@ func (m *arena) reset(hosts []*host) {
 func (m *arena) newHost() *host {
 	last := len(m.hosts) - 1
 	if last < 0 {
-		return &host{proposals: map[core.OpNumber]operation{}, reads: map[uint64]core.OpNumber{}, stale: map[uint64]pendingStaleRead{}, held: map[uint64]*chunkedCheckpoint{}}
+		return &host{
+			proposals: map[core.OpNumber]operation{}, reads: map[uint64]core.OpNumber{},
+			stale: map[uint64]pendingStaleRead{}, held: map[uint64]*chunkedCheckpoint{},
+		}
 	}
 	h := m.hosts[last]
 	m.hosts = m.hosts[:last]
@@ -32,7 +35,10 @@ func (m *arena) newHost() *host {
 	clear(h.reads)
 	clear(h.stale)
 	clear(h.held)
-	*h = host{proposals: h.proposals, reads: h.reads, stale: h.stale, held: h.held, calls: h.calls[:0], in: core.In{Messages: h.in.Messages[:0]}, incarnationState: incarnationState{disk: h.disk.emptied()}}
+	*h = host{
+		proposals: h.proposals, reads: h.reads, stale: h.stale, held: h.held, calls: h.calls[:0],
+		in: core.In{Messages: h.in.Messages[:0]}, incarnationState: incarnationState{disk: h.disk.emptied()},
+	}
 	return h
 }
 

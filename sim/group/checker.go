@@ -66,7 +66,7 @@ type operationRecord struct {
 	refused   bool
 }
 
-// viewstamp is the paper's: the view in which an operation was proposed, and its op-number.
+// viewstamp identifies an operation by the view in which it was proposed and its op-number, as in the paper.
 type viewstamp struct {
 	view core.ViewNumber
 	op   core.OpNumber

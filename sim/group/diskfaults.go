@@ -14,8 +14,8 @@ type wipeProfile struct {
 	restart int // restarts with another disk, among those that the group must survive
 	old     int // among these, with an old copy of the disk; the others are empty
 	copies  int // disks that are copied, per tick
-	// Per thousand: kept are disks that were not lost after all; swap are restarts at which that old incarnation of
-	// the replica is started again at its address, or the new one again.
+	// Per thousand: kept is the share of wipes after which the old disk still exists. swap is the share of restarts at
+	// which the other of the two incarnations is then started at the replica's address.
 	kept, swap int
 }
 
@@ -214,7 +214,8 @@ func (c *checker) checkSenderIncarnation(h *host, m *core.Message) {
 		return // no replica has applied the epoch's beginning yet
 	}
 	if epoch := &c.epochs[m.Epoch]; m.Incarnation != h.incarnation || !epoch.has(h) {
-		c.s.violated(claimIncarnation, "r%d sends %s in incarnation %d; epoch %d has members %v with incarnations %v", h.id, describe(m), h.incarnation, m.Epoch, epoch.members, epoch.incarnations)
+		c.s.violated(claimIncarnation, "r%d sends %s in incarnation %d; epoch %d has members %v with incarnations %v",
+			h.id, describe(m), h.incarnation, m.Epoch, epoch.members, epoch.incarnations)
 	}
 }
 

@@ -215,7 +215,7 @@ type slowProfile struct {
 	// alone is the only replica with slow links, or -1 if all links are slow and the timeouts are adapted to that. The
 	// links of a single slow replica may be slower than any timeout, so it counts as one of the f failures.
 	alone  int
-	spread int // per thousand, by how much the fastest slow link is faster
+	spread int // how much faster the fastest slow link is, per thousand
 }
 
 func (s *slowProfile) on() bool { return s.oneWay > 0 }

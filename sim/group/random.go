@@ -55,5 +55,5 @@ func (s *stream) between(low, high int) int { return low + s.below(high-low+1) }
 // following draws.
 func (s *stream) chance(permille int) bool { return s.below(1000) < permille }
 
-// span is between, for lengths of time.
+// span draws a duration from low to high, both included.
 func (s *stream) span(low, high instant) instant { return instant(s.between(int(low), int(high))) }

@@ -184,7 +184,7 @@ func (s *simulation) reconfigure(h *host, members []core.Member, dry bool) {
 		s.coverChange(h, before, members)
 		for i := range members {
 			if other := s.hosts[members[i].ID-1]; other.running() && other.status.Op >= h.status.Checkpoint.Op {
-				other.mayHaveLostCatchUp = false // it is ready
+				other.mayHaveLostCatchUp = false // the replica has caught up
 			}
 		}
 		op := h.replica.Status().Op
@@ -304,7 +304,8 @@ func (c *checker) begins(h *host, entry *core.Entry) {
 	}
 	for _, member := range m.Members {
 		if at := slices.Index(before.members, member.ID); at >= 0 && before.incarnations[at] > member.Incarnation || c.s.hosts[member.ID-1].lastIncarnation < member.Incarnation {
-			c.s.violated(claimIncarnation, "epoch %d has r%d in incarnation %d, after members %v with incarnations %v", m.Epoch, member.ID, member.Incarnation, before.members, before.incarnations)
+			c.s.violated(claimIncarnation, "epoch %d has r%d in incarnation %d, after members %v with incarnations %v",
+				m.Epoch, member.ID, member.Incarnation, before.members, before.incarnations)
 		}
 	}
 	c.s.covered.count(EventEpoch)

@@ -10,8 +10,8 @@ import (
 // change the runs without such reads.
 type staleProfile struct {
 	everyTickMax int // between two reads; 0: no reads
-	// boundTickMax is the largest bound; exact of a thousand reads have a bound of zero: they must see everything
-	// acknowledged before the call.
+	// boundTickMax is the largest staleness bound. exact is the share of reads, per thousand, with a bound of zero,
+	// which must see everything acknowledged before the call.
 	boundTickMax, exact int
 	// behind is how many of a thousand reads go to the replica with the earliest view.
 	behind int

@@ -93,7 +93,9 @@ func await(t *testing.T, g *rafttest.Group, id replication.ReplicaID, sum uint64
 	require.Eventually(t, func() bool { return g.StateMachine(id).(*ledger).read() >= sum }, 30*time.Second, time.Millisecond, "replica %d", id)
 }
 
-func TestAcknowledgedOperationsSurviveFailovers(t *testing.T) { synctest.Test(t, testAcknowledgedOperationsSurviveFailovers) }
+func TestAcknowledgedOperationsSurviveFailovers(t *testing.T) {
+	synctest.Test(t, testAcknowledgedOperationsSurviveFailovers)
+}
 
 func testAcknowledgedOperationsSurviveFailovers(t *testing.T) {
 	g, ctx := start(t, 3)

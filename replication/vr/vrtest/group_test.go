@@ -80,7 +80,9 @@ func await(t *testing.T, g *vrtest.Group, id replication.ReplicaID, sum uint64) 
 	require.Eventually(t, func() bool { return g.StateMachine(id).(*ledger).read() == sum }, 30*time.Second, time.Millisecond, "replica %d", id)
 }
 
-func TestAcknowledgedOperationsSurviveFailovers(t *testing.T) { synctest.Test(t, testAcknowledgedOperationsSurviveFailovers) }
+func TestAcknowledgedOperationsSurviveFailovers(t *testing.T) {
+	synctest.Test(t, testAcknowledgedOperationsSurviveFailovers)
+}
 
 func testAcknowledgedOperationsSurviveFailovers(t *testing.T) {
 	g, ctx := start(t, 3)
@@ -156,7 +158,9 @@ func testClosedGroupReturnsErrClosed(t *testing.T) {
 	require.ErrorIs(t, g.Restart(1), vrtest.ErrClosed)
 }
 
-func TestProposeTimesOutWithoutQuorum(t *testing.T) { synctest.Test(t, testProposeTimesOutWithoutQuorum) }
+func TestProposeTimesOutWithoutQuorum(t *testing.T) {
+	synctest.Test(t, testProposeTimesOutWithoutQuorum)
+}
 
 func testProposeTimesOutWithoutQuorum(t *testing.T) {
 	g, ctx := start(t, 3)
