@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"encoding/binary"
 	"os"
 	"path/filepath"
 	"testing"
@@ -133,4 +134,157 @@ func TestReplaceNeedsItsCheckpoint(t *testing.T) {
 		require.ErrorIs(t, storage.Write(vr.Batch{Replace: &core.CheckpointMeta{Op: 3}, Sync: true}), ErrGap)
 		require.NoError(t, storage.Write(vr.Batch{Replace: &core.CheckpointMeta{}, Sync: true}))
 	}
+}
+
+// replica.db goes bad while it is open: pages say that they are others, or the file is cut short, so that reading it is a
+// signal. The write that meets it fails as damage, which stops the replica; the process and its other replicas go on.
+func TestADatabaseThatGoesBadWhileItIsOpen(t *testing.T) {
+	eachLog(t, func(t *testing.T, log Log) {
+		for name, spoil := range map[string]func(t *testing.T, path string){"pages": spoilPages, "cut short": cutShort} {
+			t.Run(name, func(t *testing.T) {
+				directory := t.TempDir()
+				require.NoError(t, CreateLog(directory, log))
+				disk, err := openDisk(directory, Options{})
+				require.NoError(t, err)
+				loaded(t, disk)
+				require.NoError(t, disk.Write(vr.Batch{Entries: chain(0, 1, 12, 1, 2700), Sync: true}))
+				spoil(t, filepath.Join(directory, databaseName))
+				err = disk.Write(vr.Batch{HardState: &core.HardState{View: 2}, Truncate: true, TruncateAbove: 3, Sync: true})
+				require.ErrorIs(t, err, vr.ErrDamaged)
+				require.ErrorIs(t, disk.Write(vr.Batch{Sync: true}), ErrFailed)
+				require.NoError(t, disk.Close())
+				_, err = openDisk(directory, Options{})
+				require.ErrorIs(t, err, vr.ErrDamaged)
+			})
+		}
+	})
+}
+
+// spoilPages changes one bit of the number that each page of a tree has for its own.
+func spoilPages(t *testing.T, path string) {
+	data, err := os.ReadFile(path)
+	require.NoError(t, err)
+	file, err := os.OpenFile(path, os.O_RDWR, 0)
+	require.NoError(t, err)
+	page := os.Getpagesize()
+	for n := 2; n < len(data)/page; n++ {
+		if binary.NativeEndian.Uint64(data[n*page:]) == uint64(n) {
+			_, err = file.WriteAt([]byte{data[n*page] ^ 0x40}, int64(n*page))
+			require.NoError(t, err)
+		}
+	}
+	require.NoError(t, file.Close())
+}
+
+func cutShort(t *testing.T, path string) {
+	require.NoError(t, os.Truncate(path, int64(2*os.Getpagesize())))
+}
+
+// A replica whose log is gone or damaged comes back under its own id. The advice names the command, and no other way.
+func TestAdviceForAReplicaThatLostItsLog(t *testing.T) {
+	_, gone := Open(t.TempDir(), Options{})
+	require.ErrorIs(t, gone, ErrNotFormatted)
+	require.ErrorContains(t, gone, "for the first start of a new replica storage.Create makes one")
+	directory := t.TempDir()
+	require.NoError(t, Create(directory))
+	cutShort(t, filepath.Join(directory, databaseName))
+	_, bad := Open(directory, Options{})
+	require.ErrorIs(t, bad, ErrDamaged)
+	for _, err := range []error{gone, bad} {
+		require.ErrorContains(t, err, "under its own id from a new directory: viewline init --join GROUP --replica ID")
+		require.NotContains(t, err.Error(), "new id")
+	}
+}
+
+// commitBatches opens a directory, appends one committed entry in each of several batches, and closes it.
+func commitBatches(t *testing.T, directory string, batches int) {
+	t.Helper()
+	disk, err := Open(directory, Options{})
+	require.NoError(t, err)
+	var last core.Entry
+	if entries := loaded(t, disk).Entries; len(entries) > 0 {
+		last = entries[len(entries)-1]
+	}
+	for _, entry := range chain(last.Hash, last.Op+1, last.Op+core.OpNumber(batches), 1, 10) {
+		state := core.HardState{View: 1, LastNormalView: 1, Commit: entry.Op}
+		require.NoError(t, disk.Write(vr.Batch{Entries: []core.Entry{entry}, HardState: &state, Sync: true}))
+	}
+	require.NoError(t, disk.Close())
+}
+
+// overwrite copies files into a directory as cp -r does: it removes none.
+func overwrite(t *testing.T, directory string, files map[string]string) {
+	t.Helper()
+	for name, content := range files {
+		require.NoError(t, os.WriteFile(filepath.Join(directory, name), []byte(content), 0o600))
+	}
+}
+
+// removeGenerations makes a directory look like one of a release that records none.
+func removeGenerations(t *testing.T, directory string) {
+	t.Helper()
+	generations, err := filepath.Glob(filepath.Join(directory, "GENERATION-*"))
+	require.NoError(t, err)
+	for _, path := range generations {
+		require.NoError(t, os.Remove(path))
+	}
+}
+
+// requireRefusedAndKept checks that a directory cannot be loaded, and that trying changes no file.
+func requireRefusedAndKept(t *testing.T, directory string) {
+	t.Helper()
+	before := readFiles(t, directory)
+	disk, err := Open(directory, Options{})
+	if err == nil {
+		_, err = disk.Load()
+		require.NoError(t, disk.Close())
+	}
+	require.ErrorIs(t, err, ErrDamaged)
+	require.Equal(t, before, readFiles(t, directory))
+}
+
+func TestOlderFilesCopiedOverADirectoryAreRefused(t *testing.T) {
+	eachLog(t, func(t *testing.T, log Log) {
+		for _, earlier := range []int{0, 2} {
+			for _, later := range []int{1, 3} {
+				directory := created(t, log)
+				if earlier > 0 {
+					commitBatches(t, directory, earlier)
+				}
+				old := readFiles(t, directory)
+				commitBatches(t, directory, later)
+				overwrite(t, directory, old)
+				requireRefusedAndKept(t, directory)
+			}
+		}
+	})
+}
+
+// TestACopyFromTheLastRunIsRefused: the replica has promised a view or logged an entry since the copy, and then stopped.
+func TestACopyFromTheLastRunIsRefused(t *testing.T) {
+	for log, batch := range map[Log]vr.Batch{
+		LogWAL:  {HardState: &core.HardState{View: 2, LastNormalView: 2}, Sync: true},
+		LogBolt: {Entries: chain(0, 1, 1, 1, 10), Sync: true},
+	} {
+		directory := created(t, log)
+		disk, err := Open(directory, Options{})
+		require.NoError(t, err)
+		loaded(t, disk)
+		require.NoError(t, disk.Write(vr.Batch{HardState: &core.HardState{View: 1, LastNormalView: 1}, Sync: true}))
+		old := readFiles(t, directory)
+		require.NoError(t, disk.Write(batch))
+		require.NoError(t, disk.Close())
+		overwrite(t, directory, old)
+		requireRefusedAndKept(t, directory)
+	}
+}
+
+// Releases up to 9fa2822 record no generation, so only the segment shows that replica.db is older.
+func TestAnUnlistedSegmentThatWasAppendedToIsKept(t *testing.T) {
+	directory := created(t, LogWAL)
+	old := readFiles(t, directory)
+	commitBatches(t, directory, 2)
+	removeGenerations(t, directory)
+	overwrite(t, directory, old)
+	requireRefusedAndKept(t, directory)
 }

@@ -302,3 +302,24 @@ func (r *failingReceiver) Write(chunk replication.Chunk) error {
 func (r *failingReceiver) Commit() error {
 	return r.failing.perform(CallReceiverCommit, r.CheckpointReceiver.Commit)
 }
+
+// Room asks the inner storage, unless Tighten was called.
+func (f *Failing) Room(bytes int) error {
+	f.mu.Lock()
+	tight := f.tight
+	f.mu.Unlock()
+	if tight {
+		return fmt.Errorf("%w: %w", vr.ErrDiskFull, ErrInjected)
+	}
+	if inner, ok := f.inner.(vr.SpaceChecker); ok {
+		return inner.Room(bytes)
+	}
+	return nil
+}
+
+// Tighten makes Room report a full disk, until it is called again with false. Writes still succeed.
+func (f *Failing) Tighten(tight bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.tight = tight
+}

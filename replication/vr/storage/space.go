@@ -79,24 +79,3 @@ func (s *space) age() time.Duration {
 }
 
 func (s *space) reserved(part uint64) uint64 { return min(reservedMax, s.total/reservedShare) / part }
-
-// Room asks the inner storage, unless Tighten was called.
-func (f *Failing) Room(bytes int) error {
-	f.mu.Lock()
-	tight := f.tight
-	f.mu.Unlock()
-	if tight {
-		return fmt.Errorf("%w: %w", vr.ErrDiskFull, ErrInjected)
-	}
-	if inner, ok := f.inner.(vr.SpaceChecker); ok {
-		return inner.Room(bytes)
-	}
-	return nil
-}
-
-// Tighten makes Room report a full disk, until it is called again with false. Writes still succeed.
-func (f *Failing) Tighten(tight bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.tight = tight
-}
