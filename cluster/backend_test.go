@@ -127,9 +127,9 @@ func TestStoragesKnowEachOther(t *testing.T) {
 	require.ErrorIs(t, storage.Create(other), storage.ErrFormatted)
 	_, err = storage.Open(other, storage.Options{})
 	require.ErrorIs(t, err, storage.ErrNotFormatted)
-	require.ErrorContains(t, err, "a replica of Raft")
+	require.ErrorContains(t, err, "belongs to a Raft replica")
 	for directory, want := range map[string][]bool{one: {true, false}, other: {false, true}} {
-		vr, err := storage.Holds(directory)
+		vr, err := storage.Exists(directory)
 		require.NoError(t, err)
 		raft, err := raft.Holds(directory)
 		require.NoError(t, err)

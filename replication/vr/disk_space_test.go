@@ -31,7 +31,7 @@ func testDisksThatFillUp(t *testing.T) {
 	g.converged(5)
 
 	full, view := g.primary()
-	disks[full].Tighten(true)
+	disks[full].SetLowSpace(true)
 	result := replication.Propose(t.Context(), g.replicas[full], view, []byte("no room"))
 	if result.Err != nil { // it may have handed over already, and know the new primary
 		require.True(t, replication.DidNotHappen(result.Err), "%v", result.Err)
@@ -45,7 +45,7 @@ func testDisksThatFillUp(t *testing.T) {
 	require.Less(t, g.replicas[full].Status().Op, g.replicas[(full+1)%3].Status().Op, "it writes nothing")
 
 	for _, disk := range disks {
-		disk.Tighten(true)
+		disk.SetLowSpace(true)
 	}
 	g.eventually("operations are refused and reads go on", func() bool {
 		leader, view := g.primary() // a handover may still be in progress
@@ -57,7 +57,7 @@ func testDisksThatFillUp(t *testing.T) {
 
 	for i, disk := range disks {
 		require.NoError(t, g.replicas[i].Status().Failure)
-		disk.Tighten(false)
+		disk.SetLowSpace(false)
 	}
 	g.mustCommit(11, 15)
 	g.converged(15)
@@ -77,7 +77,7 @@ func TestMembersChangeThoughDisksAreFull(t *testing.T) {
 		defer cancel()
 		require.NoError(t, g.Propose(ctx, nil).Err)
 		for _, disk := range disks {
-			disk.Tighten(true)
+			disk.SetLowSpace(true)
 		}
 		time.Sleep(time.Second)
 		_, err = g.Replace(ctx, 1)
@@ -98,8 +98,8 @@ func TestMostDisksAreFull(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, g.Close()) }()
 		require.NoError(t, g.Propose(t.Context(), nil).Err)
-		disks[1].Tighten(true)
-		disks[2].Tighten(true)
+		disks[1].SetLowSpace(true)
+		disks[2].SetLowSpace(true)
 		time.Sleep(30 * time.Second)
 		primary, view, err := g.Primary(t.Context())
 		require.NoError(t, err)
@@ -111,7 +111,7 @@ func TestMostDisksAreFull(t *testing.T) {
 		require.ErrorIs(t, result.Err, replication.ErrOverloaded)
 		require.True(t, replication.DidNotHappen(result.Err))
 		require.Empty(t, g.Replica(3).Status().Reason)
-		disks[1].Tighten(false)
+		disks[1].SetLowSpace(false)
 		time.Sleep(time.Second)
 		require.NoError(t, replication.Propose(t.Context(), g.Replica(3), view, nil).Err)
 	})

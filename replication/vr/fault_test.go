@@ -249,7 +249,7 @@ func testNoSpaceForACheckpoint(t *testing.T) {
 		g.storages[0] = failing
 		g.start(0)
 		g.mustCommit(1, 5)
-		g.eventually("a checkpoint is tried", func() bool { return failing.Struck() == 1 })
+		g.eventually("a checkpoint is tried", func() bool { return failing.Injected() == 1 })
 		failing.Fail(full)
 		require.ErrorIs(t, g.replicas[0].Checkpoint(t.Context()), vr.ErrNoSpace)
 		g.mustCommit(6, 100)
@@ -284,7 +284,7 @@ func testNoSpaceForAFetchedCheckpoint(t *testing.T, call storage.Call) {
 	began := time.Now()
 	g.start(late)
 	g.converged(100)
-	require.Equal(t, 1, failing.Struck())
+	require.Equal(t, 1, failing.Injected())
 	require.GreaterOrEqual(t, time.Since(began), 10*time.Second)
 	g.closeAll()
 }

@@ -28,7 +28,7 @@ func (vrBackend) CanForce() bool                 { return true }
 func (vrBackend) DefaultLog() string             { return storage.LogWAL.String() }
 func (vrBackend) JoinLog(reported string) string { return reported }
 
-func (vrBackend) HasStorage(directory string) (bool, error) { return storage.Holds(directory) }
+func (vrBackend) HasStorage(directory string) (bool, error) { return storage.Exists(directory) }
 
 func (vrBackend) Validate(group *Group) error {
 	_, err := vr.ParseDurability(group.Durability)

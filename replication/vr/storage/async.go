@@ -11,88 +11,88 @@ import (
 )
 
 const (
-	// Waiting batches are written in the background after flushInterval, or once they reach flushBytes.
+	// Queued batches are flushed in the background after flushInterval, or once they reach flushBytes.
 	flushInterval = 100 * time.Millisecond
 	flushBytes    = 4 << 20
-	// delayedBytesMax bounds the waiting bytes: a Write that finds more helps to write them.
-	delayedBytesMax = 4 * flushBytes
-	// The memory counted for a batch and for an entry, in addition to payloads.
+	// queuedBytesMax bounds the queue: a Write that reaches the limit flushes synchronously.
+	queuedBytesMax = 4 * flushBytes
+	// The memory overhead of a batch and of an entry, excluding payloads.
 	batchBytes = 128
 	entryBytes = 48
 )
 
-var _ vr.Storage = (*delayed)(nil)
+var _ vr.Storage = (*asyncDisk)(nil)
 
-// delayed is a Disk whose batches wait in memory and are written together. They are written in order, each completely
-// and synced, so the disk always has one of the states that the storage was in: never a hard state without the log
-// that belongs to it. (The alternative, leaving out bbolt's fsync and keeping hard state and mark in a separate file,
-// is worse: a power cut could destroy the tree, and every combination of a hard state with an older log would have to
-// be considered.)
-type delayed struct {
+// asyncDisk implements DurabilityAsync: it queues batches in memory and flushes them together. Each batch is written
+// atomically, synced, and in order, so the disk always holds an earlier state of the storage, and never a hard state
+// without its log.
+//
+// Disabling bbolt's fsync and keeping the hard state and shutdown marker in a separate file would be worse: a power
+// loss could corrupt the tree, and recovery would have to handle every combination of a hard state with an older log.
+type asyncDisk struct {
 	*Disk
 
 	// Used by Write only.
-	promised core.HardState // the last one
-	begun    bool           // the disk records that the log is in use
+	lastHardState core.HardState // of the last Write
+	markedRunning bool           // the shutdown marker on disk says that the log is in use
 
-	writing sync.Mutex // held while writing to the disk
+	writeMu sync.Mutex // held while writing to the disk
 
-	mu      sync.Mutex // guards what follows; lock writing first
-	batches []delayedBatch
+	mu      sync.Mutex // guards the fields below; lock writeMu first
+	batches []queuedBatch
 	bytes   int
 	timer   *time.Timer
 }
 
-// delayedBatch is one or more batches, and the checkpoint that was the newest at the time.
-type delayedBatch struct {
+// queuedBatch is one or more merged batches, with the newest checkpoint at the time of their Write.
+type queuedBatch struct {
 	vr.Batch
 	checkpoint core.CheckpointMeta
 }
 
-func newDelayed(disk *Disk) *delayed {
-	d := &delayed{Disk: disk}
-	// The timer is started when something waits, and not before, so that it cannot fire before d.timer is assigned.
-	// If the flush fails, the next Write returns the error.
+func newAsyncDisk(disk *Disk) *asyncDisk {
+	d := &asyncDisk{Disk: disk}
+	// The first queued batch starts the timer, so it cannot fire before d.timer is assigned. If the flush fails, the
+	// next Write returns the error.
 	d.timer = time.AfterFunc(math.MaxInt64, func() { _ = d.flush() })
 	return d
 }
 
-// Load writes what waits, and then loads from the disk.
-func (d *delayed) Load() (vr.Loaded, error) {
+// Load flushes the queue, and then loads from the disk.
+func (d *asyncDisk) Load() (vr.Loaded, error) {
 	if err := d.flush(); err != nil {
 		return vr.Loaded{}, err
 	}
-	d.writing.Lock()
-	defer d.writing.Unlock()
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
 	loaded, err := d.Disk.Load()
-	d.promised, d.begun = loaded.HardState, d.mark.life == lifeRunning
+	d.lastHardState, d.markedRunning = loaded.HardState, d.marker.status == statusRunning
 	return loaded, err
 }
 
-// Write keeps a batch in memory. If the batch contains a promise, it and all waiting batches are written. The first
-// batch of a log that is fresh or was closed cleanly is written at once, because the disk must no longer say that the
-// log is clean.
-func (d *delayed) Write(batch vr.Batch) error {
-	if err := d.usable(); err != nil {
+// Write queues a batch, and flushes the queue if the batch has Sync or contains a promise. The first batch after Create
+// or a clean shutdown is also flushed at once, to clear the shutdown marker.
+func (d *asyncDisk) Write(batch vr.Batch) error {
+	if err := d.checkWritable(); err != nil {
 		return err
 	}
-	promise := batch.Sync || !d.begun
+	promise := batch.Sync || !d.markedRunning
 	if state := batch.HardState; state != nil {
-		promise = promise || !samePromises(state, &d.promised)
-		d.promised = *state
+		promise = promise || !samePromises(state, &d.lastHardState)
+		d.lastHardState = *state
 	}
 	batch.Sync = promise
-	if waiting := d.enqueue(&batch); !promise && waiting < delayedBytesMax {
+	if queued := d.enqueue(&batch); !promise && queued < queuedBytesMax {
 		return nil
 	}
 	err := d.flush()
-	d.begun = err == nil
+	d.markedRunning = err == nil
 	return err
 }
 
-// enqueue adds a batch to those that wait, and returns how many bytes wait.
-func (d *delayed) enqueue(batch *vr.Batch) int {
-	newest := d.newest()
+// enqueue queues a batch, and returns the size of the queue in bytes.
+func (d *asyncDisk) enqueue(batch *vr.Batch) int {
+	newest := d.checkpointMeta()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.bytes == 0 {
@@ -106,17 +106,17 @@ func (d *delayed) enqueue(batch *vr.Batch) int {
 	if before < flushBytes && d.bytes >= flushBytes {
 		d.timer.Reset(0)
 	}
-	if last := len(d.batches) - 1; last < 0 || !d.batches[last].takes(batch, newest) {
+	if last := len(d.batches) - 1; last < 0 || !d.batches[last].tryMerge(batch, newest) {
 		batch.Entries = slices.Clone(batch.Entries) // the caller may reuse the slice after Write has returned
-		d.batches = append(d.batches, delayedBatch{Batch: *batch, checkpoint: newest})
+		d.batches = append(d.batches, queuedBatch{Batch: *batch, checkpoint: newest})
 	}
 	return d.bytes
 }
 
-// takes merges another batch into this one if a single step has the same effect as both. It does not merge a batch
-// that cuts the end of the log. Nor does it merge one that removes more of the beginning than this one is known to
-// have, because that may be a continuation from a checkpoint.
-func (b *delayedBatch) takes(other *vr.Batch, newest core.CheckpointMeta) bool {
+// tryMerge merges other into b if one write has the same effect as both, and reports whether it did. It does not merge
+// a batch that truncates the end of the log. Nor does it merge one that truncates the head beyond b's last entry,
+// because that batch may restart the log at a checkpoint.
+func (b *queuedBatch) tryMerge(other *vr.Batch, newest core.CheckpointMeta) bool {
 	last := core.OpNumber(0)
 	if len(b.Entries) > 0 {
 		last = b.Entries[len(b.Entries)-1].Op
@@ -134,11 +134,11 @@ func (b *delayedBatch) takes(other *vr.Batch, newest core.CheckpointMeta) bool {
 	return true
 }
 
-// flush writes what waits. Every error is final, because the batches were accepted already.
-func (d *delayed) flush() error {
-	d.writing.Lock()
-	defer d.writing.Unlock()
-	if err := d.usable(); err != nil {
+// flush writes the queued batches. Any error is permanent, because Write has already accepted them.
+func (d *asyncDisk) flush() error {
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
+	if err := d.checkWritable(); err != nil {
 		return err
 	}
 	d.mu.Lock()
@@ -154,25 +154,25 @@ func (d *delayed) flush() error {
 	return nil
 }
 
-// MarkClean writes what waits, and then the mark.
-func (d *delayed) MarkClean() error {
+// MarkClean flushes the queue, and then writes the shutdown marker.
+func (d *asyncDisk) MarkClean() error {
 	if err := d.flush(); err != nil {
 		return err
 	}
-	d.writing.Lock()
-	defer d.writing.Unlock()
-	d.begun = false
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
+	d.markedRunning = false
 	return d.Disk.MarkClean()
 }
 
-// Close writes what waits, unless a write has failed, and closes the files.
-func (d *delayed) Close() error {
+// Close flushes the queue, unless a write has failed, and closes the files.
+func (d *asyncDisk) Close() error {
 	var err error
-	if d.usable() == nil {
+	if d.checkWritable() == nil {
 		err = d.flush()
 	}
-	d.writing.Lock()
-	defer d.writing.Unlock()
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
 	d.timer.Stop()
 	if closing := d.Disk.Close(); err == nil {
 		err = closing

@@ -12,23 +12,24 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// neverByItself is a delayed storage without its background.
-func neverByItself(t *testing.T, directory string) *delayed {
+// openWithoutTimer opens an asyncDisk that never flushes in the background.
+func openWithoutTimer(t *testing.T, directory string) *asyncDisk {
 	t.Helper()
-	storage := openedIn(t, directory, DurabilityAsync).(*delayed)
+	storage := openedIn(t, directory, DurabilityAsync).(*asyncDisk)
 	storage.timer = time.AfterFunc(time.Hour, func() {})
 	loaded(t, storage)
 	return storage
 }
 
-// TestAKillLeavesAnEarlierState: after any writes to an async log, a kill leaves exactly one of its earlier states,
-// none older than the last promise.
-func TestAKillLeavesAnEarlierState(t *testing.T) { eachLog(t, testAKillLeavesAnEarlierState) }
+// After any writes, a crash leaves an earlier state of an async log, no older than the last promise.
+func TestAsyncCrashLeavesAnEarlierState(t *testing.T) {
+	forEachLog(t, testAsyncCrashLeavesAnEarlierState)
+}
 
-func testAKillLeavesAnEarlierState(t *testing.T, log Log) {
+func testAsyncCrashLeavesAnEarlierState(t *testing.T, log Log) {
 	random := rand.New(rand.NewPCG(21, 22))
 	directory := created(t, log)
-	storage, twin := neverByItself(t, directory), NewMemory()
+	storage, twin := openWithoutTimer(t, directory), NewMemory()
 	states := []vr.Loaded{loaded(t, twin)}
 	promised, lost, kept := 0, 0, 0
 	var commit core.OpNumber
@@ -52,7 +53,7 @@ func testAKillLeavesAnEarlierState(t *testing.T, log Log) {
 			require.NoError(t, storage.flush())
 			promised = step
 		}
-		got := normal(killed(t, directory, DurabilityAsync))
+		got := withoutFlags(loadAfterCrash(t, directory, DurabilityAsync))
 		found := latestOf(states, got)
 		require.GreaterOrEqual(t, found, promised, "step %d", step)
 		if found < step {
@@ -66,9 +67,9 @@ func testAKillLeavesAnEarlierState(t *testing.T, log Log) {
 	require.Greater(t, kept, 50)
 	require.NoError(t, storage.MarkClean())
 	require.NoError(t, storage.Close())
-	got := killed(t, directory, DurabilityAsync)
+	got := loadAfterCrash(t, directory, DurabilityAsync)
 	require.True(t, got.Clean)
-	require.Equal(t, len(states)-1, latestOf(states, normal(got)), "a clean end loses nothing")
+	require.Equal(t, len(states)-1, latestOf(states, withoutFlags(got)), "a clean shutdown loses nothing")
 }
 
 // latestOf returns the last state that equals got, or -1. Checkpoints are durable separately from the log, and the
@@ -97,17 +98,17 @@ func sameSuffix(want, got []core.Entry) bool {
 }
 
 func hashAt(memory *Memory, op core.OpNumber) core.Hash {
-	held := memory.held()
+	held := memory.getContents()
 	if op == held.extent.base {
 		return held.extent.baseHash
 	}
 	return held.entries[op-held.extent.base-1].Hash
 }
 
-// randomBatch is one that joins what the twin holds, with a new view now and then. When it removes old entries there
-// must be a checkpoint at commit before it.
+// randomBatch returns a batch that is contiguous with twin, sometimes with a new view. If it truncates the head of the
+// log, the caller must first write a checkpoint at commit.
 func randomBatch(random *rand.Rand, twin *Memory, step int, commit *core.OpNumber) vr.Batch {
-	held := twin.held()
+	held := twin.getContents()
 	batch, last := vr.Batch{}, held.extent.last
 	if random.IntN(4) == 0 && last > held.extent.base {
 		batch.Truncate = true
@@ -133,10 +134,10 @@ func randomBatch(random *rand.Rand, twin *Memory, step int, commit *core.OpNumbe
 	return batch
 }
 
-// TestWhatWaitsIsWrittenInTime: within flushInterval, though nothing else is written.
-func TestWhatWaitsIsWrittenInTime(t *testing.T) { eachLog(t, testWhatWaitsIsWrittenInTime) }
+// A queued batch is flushed within flushInterval, even if no other write follows.
+func TestAsyncFlushesWithinInterval(t *testing.T) { forEachLog(t, testAsyncFlushesWithinInterval) }
 
-func testWhatWaitsIsWrittenInTime(t *testing.T, log Log) {
+func testAsyncFlushesWithinInterval(t *testing.T, log Log) {
 	directory := created(t, log)
 	synctest.Test(t, func(t *testing.T) {
 		storage := openedIn(t, directory, DurabilityAsync)
@@ -150,29 +151,29 @@ func testWhatWaitsIsWrittenInTime(t *testing.T, log Log) {
 		time.Sleep(flushInterval - time.Millisecond)
 		synctest.Wait()
 		require.Equal(t, before, storage.Syncs())
-		require.Empty(t, killed(t, directory, DurabilityAsync).Entries)
+		require.Empty(t, loadAfterCrash(t, directory, DurabilityAsync).Entries)
 		time.Sleep(2 * time.Millisecond)
 		synctest.Wait()
-		before += oneStep(log)
-		require.Equal(t, before, storage.Syncs(), "twenty batches are one step")
-		require.Equal(t, entries, killed(t, directory, DurabilityAsync).Entries)
+		before += firstWriteSyncs(log)
+		require.Equal(t, before, storage.Syncs(), "twenty batches are one write")
+		require.Equal(t, entries, loadAfterCrash(t, directory, DurabilityAsync).Entries)
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		require.Equal(t, before, storage.Syncs(), "nothing waits, nothing is written")
+		require.Equal(t, before, storage.Syncs(), "no pending hints, so no write")
 		hint := core.HardState{View: 1, Commit: 9}
 		require.NoError(t, storage.Write(vr.Batch{HardState: &hint}))
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		require.Equal(t, before, storage.Syncs(), "a hint alone is not worth an fsync")
 		require.NoError(t, storage.Close())
-		require.Equal(t, hint, killed(t, directory, DurabilityAsync).HardState)
+		require.Equal(t, hint, loadAfterCrash(t, directory, DurabilityAsync).HardState)
 	})
 }
 
-// TestWhatWaitsIsBounded: much of it is written at once in the background, and when that does not keep up, by Write.
-func TestWhatWaitsIsBounded(t *testing.T) { eachLog(t, testWhatWaitsIsBounded) }
+// A large queue is flushed in the background at once, and by Write if the background flush falls behind.
+func TestAsyncQueueIsBounded(t *testing.T) { forEachLog(t, testAsyncQueueIsBounded) }
 
-func testWhatWaitsIsBounded(t *testing.T, log Log) {
+func testAsyncQueueIsBounded(t *testing.T, log Log) {
 	large := chain(0, 1, 30, 1, 1<<20)
 	synctest.Test(t, func(t *testing.T) {
 		storage := openedIn(t, created(t, log), DurabilityAsync)
@@ -181,53 +182,53 @@ func testWhatWaitsIsBounded(t *testing.T, log Log) {
 		before := storage.Syncs()
 		require.NoError(t, storage.Write(vr.Batch{Entries: large[:4]}))
 		synctest.Wait()
-		require.Equal(t, before+oneStep(log), storage.Syncs(), "without time passing")
+		require.Equal(t, before+firstWriteSyncs(log), storage.Syncs(), "without time passing")
 		require.NoError(t, storage.Close())
 	})
-	storage := neverByItself(t, created(t, log))
+	storage := openWithoutTimer(t, created(t, log))
 	require.NoError(t, storage.Write(vr.Batch{HardState: &core.HardState{View: 1}, Sync: true}))
 	before := storage.Syncs()
 	for i := range large {
 		require.NoError(t, storage.Write(vr.Batch{Entries: large[i : i+1]}))
-		require.Less(t, storage.bytes, delayedBytesMax)
+		require.Less(t, storage.bytes, queuedBytesMax)
 		if i < 15 {
 			require.Equal(t, before, storage.Syncs())
 		}
 	}
-	require.Equal(t, before+oneStep(log), storage.Syncs())
+	require.Equal(t, before+firstWriteSyncs(log), storage.Syncs())
 }
 
-// oneStep is how many fsyncs the first entries cost: a transaction, and with LogWAL a segment.
-func oneStep(log Log) uint64 { return map[Log]uint64{LogBolt: 2, LogWAL: 4}[log] }
+// firstWriteSyncs returns the fsyncs for the first entries: a transaction, and with LogWAL a new segment.
+func firstWriteSyncs(log Log) uint64 { return map[Log]uint64{LogBolt: 2, LogWAL: 4}[log] }
 
-// TestABackgroundFailureIsTold by the next call, and no mark is left.
-func TestABackgroundFailureIsTold(t *testing.T) { eachLog(t, testABackgroundFailureIsTold) }
+// The next call returns the error of a background flush, and no shutdown marker is written.
+func TestAsyncFlushErrorIsReported(t *testing.T) { forEachLog(t, testAsyncFlushErrorIsReported) }
 
-func testABackgroundFailureIsTold(t *testing.T, log Log) {
+func testAsyncFlushErrorIsReported(t *testing.T, log Log) {
 	directory := created(t, log)
-	storage, err := Open(directory, Options{Durability: DurabilityAsync, segments: small()})
+	storage, err := Open(directory, Options{Durability: DurabilityAsync, segments: smallSegments()})
 	require.NoError(t, err)
 	loaded(t, storage)
 	entries := chain(0, 1, 2, 1, 10)
 	require.NoError(t, storage.Write(vr.Batch{Entries: entries[:1], Sync: true}))
 	require.NoError(t, storage.Write(vr.Batch{Entries: entries[1:]}))
-	goAway(t, storage.(*delayed).Disk)
-	require.Error(t, storage.(*delayed).flush())
+	breakFiles(t, storage.(*asyncDisk).Disk)
+	require.Error(t, storage.(*asyncDisk).flush())
 	require.ErrorIs(t, storage.Write(vr.Batch{}), ErrFailed)
 	require.ErrorIs(t, storage.MarkClean(), ErrFailed)
 	require.NoError(t, storage.Close())
 	require.NoError(t, storage.Close())
 	require.ErrorIs(t, storage.Write(vr.Batch{}), ErrClosed)
-	got := killed(t, directory, DurabilityAsync)
+	got := loadAfterCrash(t, directory, DurabilityAsync)
 	require.False(t, got.Clean)
 	require.Equal(t, entries[:1], got.Entries)
 }
 
-// TestAGapThatWaitedIsFinal: its caller was told that it was kept.
-func TestAGapThatWaitedIsFinal(t *testing.T) { eachLog(t, testAGapThatWaitedIsFinal) }
+// ErrGap in a queued batch fails the storage, because Write has already accepted the batch.
+func TestAsyncGapFailsTheStorage(t *testing.T) { forEachLog(t, testAsyncGapFailsTheStorage) }
 
-func testAGapThatWaitedIsFinal(t *testing.T, log Log) {
-	storage := neverByItself(t, created(t, log))
+func testAsyncGapFailsTheStorage(t *testing.T, log Log) {
+	storage := openWithoutTimer(t, created(t, log))
 	entries := chain(0, 1, 9, 1, 10)
 	require.NoError(t, storage.Write(vr.Batch{Entries: entries[:1], Sync: true}))
 	require.NoError(t, storage.Write(vr.Batch{Entries: entries[5:]}))
@@ -235,15 +236,14 @@ func testAGapThatWaitedIsFinal(t *testing.T, log Log) {
 	require.ErrorIs(t, storage.Write(vr.Batch{}), ErrFailed)
 }
 
-// TestWhatWaitsRefersToItsOwnCheckpoint: the log goes on from a fetched checkpoint while hints wait, and before that
-// is written there is a newer one.
-func TestWhatWaitsRefersToItsOwnCheckpoint(t *testing.T) {
-	eachLog(t, testWhatWaitsRefersToItsOwnCheckpoint)
+// A queued batch restarts the log at a fetched checkpoint, and a newer checkpoint is written before the flush.
+func TestQueuedBatchKeepsItsCheckpoint(t *testing.T) {
+	forEachLog(t, testQueuedBatchKeepsItsCheckpoint)
 }
 
-func testWhatWaitsRefersToItsOwnCheckpoint(t *testing.T, log Log) {
+func testQueuedBatchKeepsItsCheckpoint(t *testing.T, log Log) {
 	directory := created(t, log)
-	storage := neverByItself(t, directory)
+	storage := openWithoutTimer(t, directory)
 	require.NoError(t, storage.Write(vr.Batch{HardState: &core.HardState{View: 4}, Entries: chain(0, 1, 10, 1, 10), Sync: true}))
 	require.NoError(t, storage.Write(vr.Batch{HardState: &core.HardState{View: 4, Commit: 7}}))
 	writeCheckpoint(t, storage, core.CheckpointMeta{Op: 1000, View: 4, Hash: 77}, []byte("of another"))
@@ -252,7 +252,7 @@ func testWhatWaitsRefersToItsOwnCheckpoint(t *testing.T, log Log) {
 	require.NoError(t, storage.Write(vr.Batch{Entries: after}))
 	writeCheckpoint(t, storage, core.CheckpointMeta{Op: 1003, View: 4, Hash: after[2].Hash}, []byte("its own"))
 	require.NoError(t, storage.flush())
-	got := killed(t, directory, DurabilityAsync)
+	got := loadAfterCrash(t, directory, DurabilityAsync)
 	require.Equal(t, after, got.Entries)
 	require.Equal(t, core.OpNumber(1000), got.HardState.Commit)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// appender writes batches of entries of 192 bytes, removing old ones now and then.
+// appender writes batches of 192-byte entries, and periodically truncates old ones.
 type appender struct {
 	storage vr.Storage
 	next    core.OpNumber
@@ -47,7 +47,7 @@ func (a *appender) write(b *testing.B, size int, sync bool) {
 	require.NoError(b, a.storage.Write(batch))
 }
 
-// BenchmarkWrite writes as the core asks for it in each durability.
+// BenchmarkWrite measures the core's write pattern in each durability mode.
 func BenchmarkWrite(b *testing.B) {
 	for _, log := range allLogs {
 		for _, durability := range allDurabilities {
@@ -69,8 +69,8 @@ func benchmarkWrite(b *testing.B, log Log, durability Durability, size int) {
 	b.ReportMetric(float64(a.storage.Syncs()-before)/float64(b.N), "fsyncs/op")
 }
 
-// BenchmarkAgainstTheDisk takes turns between a raw write of 4 KiB with fdatasync, into a file that is there already,
-// and Write of 1 and of 64 entries to each kind of log, so that all meet the same disk. The figures are medians.
+// BenchmarkAgainstTheDisk compares a raw 4 KiB write and fdatasync into a preallocated file with Writes of 1 and 64
+// entries to each kind of log. It interleaves them, so that all see the same disk conditions, and reports medians.
 func BenchmarkAgainstTheDisk(b *testing.B) {
 	const blocks = 4096
 	path := filepath.Join(b.TempDir(), "raw")

@@ -13,20 +13,19 @@ import (
 )
 
 const (
-	// runBytes is the size at which a run of entries is full. bbolt stores entries in runs, because a key for each
-	// small entry would take more space than the entry. Runs are short, because each batch writes the last page
-	// again.
+	// runBytes is the target size of a run, a sequence of entries under one bbolt key. A key for each small entry would
+	// take more space than the entry. Runs are short, because each batch rewrites the last page.
 	runBytes = 4 << 10
-	// fillPercent fills pages almost completely, since runs are only added at the end.
+	// fillPercent fills pages almost completely, since runs are only appended.
 	fillPercent = 0.95
 )
 
 var _ entryLog = (*boltLog)(nil)
 
-// boltLog keeps entries in replica.db itself: every change is one transaction, with two fsyncs.
+// boltLog stores entries in replica.db. Every change is one transaction, with two fsyncs.
 type boltLog struct {
-	base   *database
-	is     extent // as stored in the file
+	db     *database
+	bounds extent // as stored in the file
 	buffer []byte
 }
 
@@ -34,19 +33,19 @@ func (l *boltLog) kind() Log { return LogBolt }
 
 func (l *boltLog) version() uint32 { return boltLogVersion }
 
-func (l *boltLog) extent() extent { return l.is }
+func (l *boltLog) extent() extent { return l.bounds }
 
 func (l *boltLog) read(state *bbolt.Bucket) (err error) {
-	if l.is, err = decodeExtent(state.Get([]byte(keyExtent))); err != nil {
-		return damagedRecord(l.base.path, keyExtent, err)
+	if l.bounds, err = decodeExtent(state.Get([]byte(keyExtent))); err != nil {
+		return damagedRecord(l.db.path, keyExtent, err)
 	}
 	return nil
 }
 
-// load verifies the checksum of each entry, the numbering, the chain of hashes and both ends of the log.
+// load verifies each entry's checksum, the op-numbers, the hash chain and the log's bounds.
 func (l *boltLog) load() (entries []core.Entry, damage []*DamageError, commit core.OpNumber, err error) {
-	err = l.base.view(func(tx *bbolt.Tx) error {
-		entries, damage = readLog(l.base.path, l.is, runsOf(tx.Bucket([]byte(bucketLog))))
+	err = l.db.view(func(tx *bbolt.Tx) error {
+		entries, damage = readLog(l.db.path, l.bounds, runsOf(tx.Bucket([]byte(bucketLog))))
 		return nil
 	})
 	return entries, damage, 0, err
@@ -54,20 +53,20 @@ func (l *boltLog) load() (entries []core.Entry, damage []*DamageError, commit co
 
 // write applies a change in one transaction.
 func (l *boltLog) write(c *change, put func(state *bbolt.Bucket) error) error {
-	next := l.is
-	err := l.base.update(func(tx *bbolt.Tx) error {
-		edit := logEdit{tx: tx, log: tx.Bucket([]byte(bucketLog)), extent: l.is, checkpoint: c.checkpoint, buffer: l.buffer[:0]}
-		if c.anew != nil {
+	next := l.bounds
+	err := l.db.update(func(tx *bbolt.Tx) error {
+		edit := logEdit{tx: tx, log: tx.Bucket([]byte(bucketLog)), extent: l.bounds, checkpoint: c.checkpoint, buffer: l.buffer[:0]}
+		if c.newBounds != nil {
 			if err := edit.clear(); err != nil {
 				return err
 			}
-			edit.extent = *c.anew
+			edit.extent = *c.newBounds
 		}
 		if err := edit.apply(&c.batch); err != nil {
 			return err
 		}
 		state := tx.Bucket([]byte(bucketState))
-		if edit.extent != l.is {
+		if edit.extent != l.bounds {
 			if err := state.Put([]byte(keyExtent), encodeExtent(edit.extent)); err != nil {
 				return err
 			}
@@ -79,7 +78,7 @@ func (l *boltLog) write(c *change, put func(state *bbolt.Bucket) error) error {
 		return put(state)
 	})
 	if err == nil {
-		l.is = next
+		l.bounds = next
 	}
 	return err
 }
@@ -87,7 +86,7 @@ func (l *boltLog) write(c *change, put func(state *bbolt.Bucket) error) error {
 func (l *boltLog) close(bool) error { return nil }
 
 func (l *boltLog) spare() uint64 {
-	stats := l.base.Stats()
+	stats := l.db.Stats()
 	return uint64(stats.FreePageN+stats.PendingPageN) * uint64(os.Getpagesize())
 }
 
@@ -107,7 +106,7 @@ type logEdit struct {
 	log        *bbolt.Bucket
 	extent     extent
 	checkpoint core.CheckpointMeta
-	buffer     []byte // the bytes of the runs, which bbolt refers to until the transaction ends
+	buffer     []byte // backs the encoded runs, which bbolt references until the transaction ends
 }
 
 func (e *logEdit) apply(batch *vr.Batch) error {
@@ -116,7 +115,7 @@ func (e *logEdit) apply(batch *vr.Batch) error {
 			return err
 		}
 	}
-	// A batch that removes the whole log need not connect to it: a replica continues like that from another replica's
+	// A batch that removes the whole log need not be contiguous with it. This is how a replica continues from a fetched
 	// checkpoint.
 	if batch.TruncateBelow > e.extent.last+1 && (len(batch.Entries) == 0 || batch.Entries[0].Op != e.extent.last+1) {
 		if err := e.restart(batch.TruncateBelow - 1); err != nil {
@@ -131,19 +130,19 @@ func (e *logEdit) apply(batch *vr.Batch) error {
 			return err
 		}
 	}
-	e.extent.join(e.checkpoint)
+	e.extent.alignWith(e.checkpoint)
 	return nil
 }
 
-// restart empties the log and lets it begin after base, which must be the operation of the newest checkpoint.
+// restart replaces the log with an empty one that starts after base, which must be the newest checkpoint's op-number.
 func (e *logEdit) restart(base core.OpNumber) error {
 	if e.checkpoint.Op != base {
-		return fmt.Errorf("%w: the log would begin after operation %d, the newest checkpoint is of %d", ErrGap, base, e.checkpoint.Op)
+		return fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, base, e.checkpoint.Op)
 	}
 	if err := e.clear(); err != nil {
 		return err
 	}
-	e.extent = beginning(e.checkpoint)
+	e.extent = emptyExtent(e.checkpoint)
 	return nil
 }
 
@@ -161,7 +160,7 @@ func (e *logEdit) truncateAbove(keep core.OpNumber) error {
 		return nil
 	}
 	if keep < e.extent.base {
-		return fmt.Errorf("%w: the log begins after operation %d, it cannot end at %d", ErrGap, e.extent.base, keep)
+		return fmt.Errorf("%w: the log starts after operation %d, so it cannot end at %d", ErrGap, e.extent.base, keep)
 	}
 	if keep == e.extent.base {
 		e.extent.last, e.extent.lastHash = e.extent.base, e.extent.baseHash
@@ -198,7 +197,7 @@ func (e *logEdit) append(entries []core.Entry) error {
 	size := 0
 	for i := range entries {
 		if want := e.extent.last + 1 + core.OpNumber(i); entries[i].Op != want {
-			return fmt.Errorf("%w: operation %d where %d belongs", ErrGap, entries[i].Op, want)
+			return fmt.Errorf("%w: got operation %d, want %d", ErrGap, entries[i].Op, want)
 		}
 		size += entryHeaderBytes + len(entries[i].Payload)
 	}
@@ -227,23 +226,23 @@ func (e *logEdit) truncateBelow(keep core.OpNumber) error {
 	if keep > e.extent.last {
 		// The whole log is removed; the next entry must follow its last one.
 		if keep != e.extent.last+1 {
-			return fmt.Errorf("%w: the log ends at operation %d, it cannot begin at %d", ErrGap, e.extent.last, keep)
+			return fmt.Errorf("%w: the log ends at operation %d, so it cannot start at %d", ErrGap, e.extent.last, keep)
 		}
 		e.extent.base, e.extent.baseHash = e.extent.last, e.extent.lastHash
 		return e.clear()
 	}
-	doomed := e.keysBelow(keep)
-	if len(doomed) == 0 {
+	obsolete := e.keysBelow(keep)
+	if len(obsolete) == 0 {
 		return nil
 	}
-	key := doomed[len(doomed)-1]
+	key := obsolete[len(obsolete)-1]
 	run, err := decodeRun(key, e.log.Get(key), nil)
 	if err != nil {
 		return e.damagedRun(keep, err)
 	}
 	last := &run[len(run)-1]
 	e.extent.base, e.extent.baseHash = last.Op, last.Hash
-	return e.remove(doomed)
+	return e.remove(obsolete)
 }
 
 // keysFrom returns the keys of the runs that begin at op or later.
@@ -270,7 +269,7 @@ func (e *logEdit) keysBelow(op core.OpNumber) [][]byte {
 	return keys
 }
 
-// remove deletes keys. They are collected before, because bbolt's cursor may skip a key after a deletion.
+// remove deletes keys. Callers collect them first, because bbolt's cursor may skip a key after a deletion.
 func (e *logEdit) remove(keys [][]byte) error {
 	for _, key := range keys {
 		if err := e.log.Delete(key); err != nil {

@@ -53,7 +53,7 @@ func checkpointOp(name string) (core.OpNumber, bool) {
 // newestCheckpoint reads the header of the newest checkpoint, and removes the temporary files of an interrupted
 // writer. Older checkpoints stay until the next Commit. It returns a *DamageError if the newest file is damaged.
 func newestCheckpoint(directory string) (core.CheckpointMeta, error) {
-	leftovers, err := filepath.Glob(filepath.Join(directory, checkpointPrefix+"*"+temporaryName))
+	leftovers, err := filepath.Glob(filepath.Join(directory, checkpointPrefix+"*"+temporarySuffix))
 	if err != nil {
 		return core.CheckpointMeta{}, fmt.Errorf("storage: %w", err)
 	}
@@ -78,8 +78,8 @@ func newestCheckpoint(directory string) (core.CheckpointMeta, error) {
 	return reader.meta, reader.Close()
 }
 
-// OpenCheckpoint opens the newest checkpoint. Read returns data whose chunk is verified; only io.EOF says that the
-// whole file is verified. A checkpoint that is replaced meanwhile can still be read to its end.
+// OpenCheckpoint opens the newest checkpoint. Read returns only data from verified chunks, but the file as a whole is
+// verified only when Read returns io.EOF. The reader stays valid if a newer checkpoint replaces this one.
 func (d *Disk) OpenCheckpoint() (core.CheckpointMeta, io.ReadCloser, error) {
 	reader, err := d.openNewest()
 	if err != nil {
@@ -104,10 +104,10 @@ func (d *Disk) openNewest() (*checkpointReader, error) {
 	}
 	if reader.meta != d.checkpoint {
 		return nil, errors.Join(
-			damaged(path, d.checkpoint.Op, "its header says %+v, it was written as %+v", reader.meta, d.checkpoint), reader.Close())
+			damaged(path, d.checkpoint.Op, "the header has %+v, want %+v", reader.meta, d.checkpoint), reader.Close())
 	}
-	d.reading(path)
-	reader.ended = sync.OnceFunc(func() { d.read(path) })
+	d.addReader(path)
+	reader.onClose = sync.OnceFunc(func() { d.releaseReader(path) })
 	return reader, nil
 }
 
@@ -119,10 +119,10 @@ func openCheckpoint(path string, op core.OpNumber) (*checkpointReader, error) {
 	}
 	reader := &checkpointReader{decoder: checkpointDecoder{source: bufio.NewReaderSize(file, chunkBytesMax)}, path: path, file: file, source: file}
 	if reader.meta, err = reader.decoder.header(); err == nil && reader.meta.Op != op {
-		err = fmt.Errorf("its header says operation %d", reader.meta.Op)
+		err = fmt.Errorf("the header has operation %d", reader.meta.Op)
 	}
 	if err != nil {
-		return nil, errors.Join(reader.explain(op, err), file.Close())
+		return nil, errors.Join(reader.wrapError(op, err), file.Close())
 	}
 	return reader, nil
 }
@@ -134,27 +134,27 @@ type checkpointReader struct {
 	path    string
 	file    io.Closer
 	source  *os.File // the open file, unless the data is in memory
-	ended   func()   // called by Close; may be nil
+	onClose func()   // called by Close; may be nil
 }
 
 // Read returns verified bytes.
 func (r *checkpointReader) Read(data []byte) (int, error) {
 	n, err := r.decoder.Read(data)
 	if err != nil && err != io.EOF { //nolint:errorlint // io.Reader requires io.EOF itself, not an error that wraps it
-		err = r.explain(r.meta.Op, err)
+		err = r.wrapError(r.meta.Op, err)
 	}
 	return n, err
 }
 
 // Close closes the file.
 func (r *checkpointReader) Close() error {
-	if r.ended != nil {
-		r.ended()
+	if r.onClose != nil {
+		r.onClose()
 	}
 	return r.file.Close()
 }
 
-func (r *checkpointReader) explain(op core.OpNumber, err error) error {
+func (r *checkpointReader) wrapError(op core.OpNumber, err error) error {
 	var format *FormatError
 	var path *os.PathError
 	switch {
@@ -173,24 +173,24 @@ func (r *checkpointReader) explain(op core.OpNumber, err error) error {
 type checkpointDecoder struct {
 	source  *bufio.Reader
 	version uint32
-	whole   uint32
+	fileSum uint32
 	chunks  uint32
 	bytes   uint64
 	sum     uint32 // of the last chunk
 	chunk   []byte
-	left    []byte // verified bytes of chunk that are not returned yet
+	unread  []byte // verified bytes of chunk that Read has not returned yet
 	err     error
 }
 
 func (d *checkpointDecoder) header() (core.CheckpointMeta, error) {
 	data := make([]byte, checkpointHeaderBytes)
-	if err := d.take(data); err != nil {
+	if err := d.readFull(data); err != nil {
 		return core.CheckpointMeta{}, err
 	}
 	if string(data[:len(checkpointMagic)]) != checkpointMagic {
 		return core.CheckpointMeta{}, errMagic
 	}
-	if err := checkSum(data, checkpointHeaderBytes); err != nil {
+	if err := verifyRecord(data, checkpointHeaderBytes); err != nil {
 		return core.CheckpointMeta{}, err
 	}
 	d.version = binary.LittleEndian.Uint32(data[8:])
@@ -216,18 +216,18 @@ const membershipBytesMax = 1 << 16
 // membership reads the membership that follows the header in version 2.
 func (d *checkpointDecoder) membership() (core.EncodedMembership, error) {
 	length := make([]byte, 4)
-	if err := d.take(length); err != nil {
+	if err := d.readFull(length); err != nil {
 		return "", err
 	}
 	size := binary.LittleEndian.Uint32(length)
 	if size == 0 || size > membershipBytesMax {
-		return "", fmt.Errorf("a membership of %d bytes", size)
+		return "", fmt.Errorf("invalid membership length %d", size)
 	}
 	data := append(length, make([]byte, size+4)...)
-	if err := d.take(data[4:]); err != nil {
+	if err := d.readFull(data[4:]); err != nil {
 		return "", err
 	}
-	if err := checkSum(data, len(data)); err != nil {
+	if err := verifyRecord(data, len(data)); err != nil {
 		return "", err
 	}
 	membership := core.EncodedMembership(data[4 : 4+size])
@@ -240,30 +240,30 @@ func (d *checkpointDecoder) Read(data []byte) (int, error) {
 	if len(data) == 0 {
 		return 0, nil
 	}
-	for len(d.left) == 0 && d.err == nil {
+	for len(d.unread) == 0 && d.err == nil {
 		d.err = d.next()
 	}
-	if len(d.left) == 0 {
+	if len(d.unread) == 0 {
 		return 0, d.err
 	}
-	n := copy(data, d.left)
-	d.left = d.left[n:]
+	n := copy(data, d.unread)
+	d.unread = d.unread[n:]
 	return n, nil
 }
 
 // next reads one chunk, or the end record, for which it returns io.EOF.
 func (d *checkpointDecoder) next() error {
-	before := d.whole
+	before := d.fileSum
 	header := make([]byte, chunkHeaderBytes)
-	if err := d.take(header); err != nil {
+	if err := d.readFull(header); err != nil {
 		return err
 	}
 	length, index := binary.LittleEndian.Uint32(header), binary.LittleEndian.Uint32(header[4:])
 	if index != d.chunks {
-		return fmt.Errorf("chunk %d where chunk %d belongs", index, d.chunks)
+		return fmt.Errorf("got chunk %d, want %d", index, d.chunks)
 	}
 	if length == 0 {
-		return d.end(header, before)
+		return d.readEnd(header, before)
 	}
 	if length > chunkBytesMax {
 		return fmt.Errorf("chunk %d has %d bytes", index, length)
@@ -272,7 +272,7 @@ func (d *checkpointDecoder) next() error {
 		d.chunk = make([]byte, chunkBytesMax)
 	}
 	data := d.chunk[:length]
-	if err := d.take(data); err != nil {
+	if err := d.readFull(data); err != nil {
 		return err
 	}
 	if d.sum = binary.LittleEndian.Uint32(header[8:]); d.sum != chunkSum(index, data) {
@@ -280,39 +280,40 @@ func (d *checkpointDecoder) next() error {
 	}
 	d.chunks++
 	d.bytes += uint64(length)
-	d.left = data
+	d.unread = data
 	return nil
 }
 
-// end verifies the last record, whose beginning is start, and that nothing follows it.
-func (d *checkpointDecoder) end(start []byte, whole uint32) error {
+// readEnd reads the rest of the end record, whose first bytes are start. It verifies the record, and that the file ends
+// there.
+func (d *checkpointDecoder) readEnd(start []byte, fileSum uint32) error {
 	data := append(make([]byte, 0, checkpointEndBytes), start...)[:checkpointEndBytes]
-	if err := d.take(data[len(start):]); err != nil {
+	if err := d.readFull(data[len(start):]); err != nil {
 		return err
 	}
-	if err := checkSum(data, checkpointEndBytes); err != nil {
+	if err := verifyRecord(data, checkpointEndBytes); err != nil {
 		return err
 	}
-	if binary.LittleEndian.Uint64(data[8:]) != d.bytes || binary.LittleEndian.Uint32(data[16:]) != whole ||
+	if binary.LittleEndian.Uint64(data[8:]) != d.bytes || binary.LittleEndian.Uint32(data[16:]) != fileSum ||
 		binary.LittleEndian.Uint32(data[20:]) != d.version {
 		return errChecksum
 	}
 	if _, err := d.source.ReadByte(); err == nil {
-		return errors.New("bytes after its end")
+		return errors.New("trailing data after the end record")
 	} else if !errors.Is(err, io.EOF) {
 		return err
 	}
 	return io.EOF
 }
 
-// take fills data and includes it in the checksum of the whole file.
-func (d *checkpointDecoder) take(data []byte) error {
+// readFull fills data and adds it to the file's checksum.
+func (d *checkpointDecoder) readFull(data []byte) error {
 	if _, err := io.ReadFull(d.source, data); err != nil {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return errShort
 		}
 		return err
 	}
-	d.whole = crc32.Update(d.whole, castagnoli, data)
+	d.fileSum = crc32.Update(d.fileSum, castagnoli, data)
 	return nil
 }

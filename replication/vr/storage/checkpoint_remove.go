@@ -11,29 +11,29 @@ import (
 )
 
 const (
-	// A removed file is truncated step by step: cutBytes at a time, with a pause of cutPause for others. A file
-	// system frees a large file in one step otherwise, and no fsync of the log can proceed meanwhile.
-	cutBytes = 4 << 20
-	cutPause = 2 * time.Millisecond
+	// A removed file is truncated by truncateStepBytes every truncateInterval. Otherwise the file system frees a large
+	// file in one step, which blocks the log's fsyncs.
+	truncateStepBytes = 4 << 20
+	truncateInterval  = 2 * time.Millisecond
 )
 
-// readFile is a checkpoint file that is being read.
-type readFile struct {
+// fileRefs counts the readers of a checkpoint file.
+type fileRefs struct {
 	readers int
-	// removed is the open file, to be truncated later, if its name has been removed already.
+	// removed is set once the file is unlinked. It is truncated when the last reader closes.
 	removed *os.File
 }
 
-// reading registers a reader of a file, so that the file is not truncated meanwhile. The caller holds mu.
-func (d *Disk) reading(path string) {
+// addReader registers a reader of a file, which prevents its truncation. The caller holds mu.
+func (d *Disk) addReader(path string) {
 	if d.files[path] == nil {
-		d.files[path] = &readFile{}
+		d.files[path] = &fileRefs{}
 	}
 	d.files[path].readers++
 }
 
-// read unregisters a reader.
-func (d *Disk) read(path string) {
+// releaseReader unregisters a reader.
+func (d *Disk) releaseReader(path string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	file := d.files[path]
@@ -42,12 +42,12 @@ func (d *Disk) read(path string) {
 	}
 	delete(d.files, path)
 	if file.removed != nil {
-		d.cutLater(file.removed)
+		d.startTruncation(file.removed)
 	}
 }
 
-// remove removes a file's name at once, and frees its space step by step once it has no readers. After a crash in
-// between, the file system frees all of it.
+// remove unlinks a file at once, and frees its space gradually once it has no readers. After a crash, the file system
+// frees the rest.
 func (d *Disk) remove(path string) error {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
@@ -60,44 +60,45 @@ func (d *Disk) remove(path string) error {
 	defer d.mu.Unlock()
 	if read := d.files[path]; read != nil {
 		if read.removed != nil {
-			_ = read.removed.Close() // its readers have two files with this name open; the older one is freed at once
+			_ = read.removed.Close() // readers have two files of this name open; free the older one at once
 		}
 		read.removed = file
 		return nil
 	}
-	d.cutLater(file)
+	d.startTruncation(file)
 	return nil
 }
 
-// cutLater starts truncating a file. The caller holds mu. If anything fails, the file system frees the file at once.
-func (d *Disk) cutLater(file *os.File) {
+// startTruncation truncates a file in the background. After any error it closes the file, which frees its space at
+// once. The caller holds mu.
+func (d *Disk) startTruncation(file *os.File) {
 	status, err := file.Stat()
-	if err != nil || status.Size() <= cutBytes || d.closed {
+	if err != nil || status.Size() <= truncateStepBytes || d.closed {
 		_ = file.Close()
 		return
 	}
-	d.cutting.Go(func() { d.cut(file, status.Size()) })
+	d.truncators.Go(func() { d.truncateGradually(file, status.Size()) })
 }
 
-// cut runs on its own goroutine.
-func (d *Disk) cut(file *os.File, size int64) {
+// truncateGradually runs on its own goroutine, until the file is small or the Disk closes.
+func (d *Disk) truncateGradually(file *os.File, size int64) {
 	defer func() { _ = file.Close() }()
-	pause := time.NewTicker(cutPause)
-	defer pause.Stop()
-	for size > cutBytes {
-		size -= cutBytes
+	ticker := time.NewTicker(truncateInterval)
+	defer ticker.Stop()
+	for size > truncateStepBytes {
+		size -= truncateStepBytes
 		if file.Truncate(size) != nil {
 			return
 		}
 		select {
-		case <-pause.C:
+		case <-ticker.C:
 		case <-d.closing:
 			return
 		}
 	}
 }
 
-// removeOlder removes the older checkpoints, and partly received ones that are older.
+// removeOlder removes the checkpoints older than op, and a partial one that is not newer.
 func (d *Disk) removeOlder(op core.OpNumber) error {
 	names, err := checkpointNames(d.directory)
 	if err != nil {
@@ -111,5 +112,5 @@ func (d *Disk) removeOlder(op core.OpNumber) error {
 			return fmt.Errorf("storage: %w", err)
 		}
 	}
-	return d.keepPartial(op)
+	return d.removePartial(op)
 }

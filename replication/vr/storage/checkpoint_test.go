@@ -27,7 +27,7 @@ func randomBytes(n int) []byte {
 
 func TestCheckpointRoundTrip(t *testing.T) {
 	for _, size := range []int{0, 1, 1000, chunkBytesMax - 1, chunkBytesMax, chunkBytesMax + 1, 3*chunkBytesMax + 17} {
-		twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+		forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
 			_, _, err := storage.OpenCheckpoint()
 			require.ErrorIs(t, err, vr.ErrNoCheckpoint)
 			state, meta := randomBytes(size), core.CheckpointMeta{Op: 9, View: 3, Hash: 12345}
@@ -54,14 +54,14 @@ func TestCheckpointRoundTrip(t *testing.T) {
 }
 
 func TestNewerCheckpointReplacesOlder(t *testing.T) {
-	twins(t, func(t *testing.T, storage vr.Storage, _ func(vr.Storage) vr.Storage) {
+	forEachStorage(t, func(t *testing.T, storage vr.Storage, _ func(vr.Storage) vr.Storage) {
 		writeCheckpoint(t, storage, core.CheckpointMeta{Op: 5}, randomBytes(2*chunkBytesMax))
 		_, body, err := storage.OpenCheckpoint()
 		require.NoError(t, err)
 		slow, err := storage.CreateCheckpoint(core.CheckpointMeta{Op: 6})
 		require.NoError(t, err)
 		writeCheckpoint(t, storage, core.CheckpointMeta{Op: 7}, []byte("seven"))
-		require.ErrorIs(t, slow.Commit(), ErrGap, "an older one that is finished later does not come back")
+		require.ErrorIs(t, slow.Commit(), ErrGap, "an older checkpoint that finishes later is rejected")
 		_, err = storage.CreateCheckpoint(core.CheckpointMeta{Op: 6})
 		require.ErrorIs(t, err, ErrGap)
 		_, err = storage.CreateCheckpoint(core.CheckpointMeta{})
@@ -69,7 +69,7 @@ func TestNewerCheckpointReplacesOlder(t *testing.T) {
 		writeCheckpoint(t, storage, core.CheckpointMeta{Op: 7}, []byte("seven again"))
 
 		old, err := io.ReadAll(body)
-		require.NoError(t, err, "a reader of the one before it reads on")
+		require.NoError(t, err, "a reader of the previous checkpoint stays valid")
 		require.Len(t, old, 2*chunkBytesMax)
 		require.NoError(t, body.Close())
 		meta, state := readCheckpoint(t, storage)
@@ -108,7 +108,7 @@ func TestDamagedCheckpointIsNotReplacedByAnOlderOne(t *testing.T) {
 	require.Equal(t, core.OpNumber(2), got.Damage[0].Last)
 }
 
-func TestCheckpointThatChangedUnderneathIsDamage(t *testing.T) {
+func TestCheckpointReplacedOnDiskIsDamage(t *testing.T) {
 	directory := created(t, LogDefault)
 	disk := opened(t, directory)
 	writeCheckpoint(t, disk, core.CheckpointMeta{Op: 2, View: 1}, []byte("two"))
@@ -120,7 +120,7 @@ func TestCheckpointThatChangedUnderneathIsDamage(t *testing.T) {
 	require.ErrorIs(t, err, ErrDamaged)
 }
 
-func TestClosedStorageRefuses(t *testing.T) { eachLog(t, testClosedStorageRefuses) }
+func TestClosedStorageRefuses(t *testing.T) { forEachLog(t, testClosedStorageRefuses) }
 
 func testClosedStorageRefuses(t *testing.T, log Log) {
 	disk := opened(t, created(t, log))
@@ -138,9 +138,8 @@ func testClosedStorageRefuses(t *testing.T, log Log) {
 	require.ErrorIs(t, writer.Commit(), ErrClosed)
 }
 
-// TestALargeCheckpointIsSyncedAsItGrows: the fsync at its end has little left to do, so that the log's own does not
-// wait behind it.
-func TestALargeCheckpointIsSyncedAsItGrows(t *testing.T) {
+// A large checkpoint is synced incrementally, so that its final fsync does not delay the log's.
+func TestLargeCheckpointIsSyncedIncrementally(t *testing.T) {
 	disk := opened(t, created(t, LogDefault))
 	writer, err := disk.CreateCheckpoint(core.CheckpointMeta{Op: 1, View: 1, Hash: 1})
 	require.NoError(t, err)
@@ -159,10 +158,9 @@ func TestALargeCheckpointIsSyncedAsItGrows(t *testing.T) {
 	require.Len(t, got, 3*len(state))
 }
 
-// TestTheLogDoesNotWaitForACheckpoint: while one takes the place of another, batches are written and the one that
-// still stands is read.
+// While a checkpoint is being published, batches can be written and the previous checkpoint can be read.
 func TestTheLogDoesNotWaitForACheckpoint(t *testing.T) {
-	eachLog(t, testTheLogDoesNotWaitForACheckpoint)
+	forEachLog(t, testTheLogDoesNotWaitForACheckpoint)
 }
 
 func testTheLogDoesNotWaitForACheckpoint(t *testing.T, log Log) {
@@ -170,8 +168,8 @@ func testTheLogDoesNotWaitForACheckpoint(t *testing.T, log Log) {
 	entries := chain(0, 1, 2, 1, 10)
 	require.NoError(t, disk.Write(vr.Batch{Entries: entries[:1], Sync: true}))
 	writeCheckpoint(t, disk, core.CheckpointMeta{Op: 1, View: 1, Hash: entries[0].Hash}, []byte("state"))
-	disk.publishing.Lock()
-	defer disk.publishing.Unlock()
+	disk.publishMu.Lock()
+	defer disk.publishMu.Unlock()
 	require.NoError(t, disk.Write(vr.Batch{Entries: entries[1:], Sync: true}))
 	_, state := readCheckpoint(t, disk)
 	require.Equal(t, "state", string(state))

@@ -20,22 +20,22 @@ import (
 	"github.com/viewline/viewline/replication/vr/transfer"
 )
 
-const partialName = ".partial"
+const partialSuffix = ".partial"
 
-// partial is a partly received checkpoint of another replica. Its file name has the op-number and the digest; its
-// content is the beginning of the finished checkpoint file.
-type partial struct {
+// partialCheckpoint is a partly received checkpoint. Its file name contains the op-number and the digest, and its
+// content is a prefix of the finished file.
+type partialCheckpoint struct {
 	identity vr.CheckpointIdentity
 	path     string
 }
 
 func (d *Disk) partialPath(identity vr.CheckpointIdentity) string {
-	return filepath.Join(d.directory, checkpointName(identity.Meta.Op)+"."+hex.EncodeToString(identity.Digest[:])+partialName)
+	return filepath.Join(d.directory, checkpointName(identity.Meta.Op)+"."+hex.EncodeToString(identity.Digest[:])+partialSuffix)
 }
 
-// parsePartial parses such a file name.
+// parsePartial parses the file name of a partial checkpoint.
 func parsePartial(name string) (op core.OpNumber, digest []byte, ok bool) {
-	name, ok = strings.CutSuffix(name, partialName)
+	name, ok = strings.CutSuffix(name, partialSuffix)
 	if !ok {
 		return 0, nil, false
 	}
@@ -48,10 +48,10 @@ func parsePartial(name string) (op core.OpNumber, digest []byte, ok bool) {
 	return op, digest, ok && err == nil && len(digest) == len(vr.CheckpointIdentity{}.Digest)
 }
 
-// findPartial looks for a partial checkpoint that an earlier process has left. It keeps the newest one if it is newer
-// than the newest checkpoint, and removes all others.
+// findPartial looks for partial checkpoints from before a restart. It keeps the newest one if that is newer than the
+// newest complete checkpoint, and removes all others.
 func (d *Disk) findPartial() error {
-	names, err := filepath.Glob(filepath.Join(d.directory, checkpointPrefix+"*"+partialName))
+	names, err := filepath.Glob(filepath.Join(d.directory, checkpointPrefix+"*"+partialSuffix))
 	if err != nil {
 		return fmt.Errorf("storage: %w", err)
 	}
@@ -64,7 +64,7 @@ func (d *Disk) findPartial() error {
 			continue
 		}
 		if path == d.partial.path {
-			d.partial = partial{}
+			d.partial = partialCheckpoint{}
 		}
 		if err = d.remove(path); err != nil {
 			return fmt.Errorf("storage: %w", err)
@@ -73,21 +73,22 @@ func (d *Disk) findPartial() error {
 	return nil
 }
 
-// readPartial reads the identity of a partial checkpoint from its file; the zero value if it cannot be determined.
-func readPartial(path string) (partial, error) {
+// readPartial reads the identity of a partial checkpoint. It returns the zero value if the file's name or header is
+// invalid.
+func readPartial(path string) (partialCheckpoint, error) {
 	op, digest, ok := parsePartial(filepath.Base(path))
 	if !ok {
-		return partial{}, nil
+		return partialCheckpoint{}, nil
 	}
 	reader, err := openCheckpoint(path, op)
 	var damage *DamageError
 	var format *FormatError
 	if errors.As(err, &damage) || errors.As(err, &format) {
-		return partial{}, nil
+		return partialCheckpoint{}, nil
 	} else if err != nil {
-		return partial{}, err
+		return partialCheckpoint{}, err
 	}
-	found := partial{identity: vr.CheckpointIdentity{Meta: reader.meta}, path: path}
+	found := partialCheckpoint{identity: vr.CheckpointIdentity{Meta: reader.meta}, path: path}
 	copy(found.identity.Digest[:], digest)
 	return found, reader.Close()
 }
@@ -99,15 +100,15 @@ func (d *Disk) Unfinished() (vr.CheckpointIdentity, bool) {
 	return d.partial.identity, d.partial.path != ""
 }
 
-// keepPartial removes the partial checkpoint if it is not newer than op.
-func (d *Disk) keepPartial(op core.OpNumber) error {
+// removePartial removes the partial checkpoint if it is not newer than op.
+func (d *Disk) removePartial(op core.OpNumber) error {
 	d.mu.Lock()
 	old := d.partial
 	if old.path == "" || old.identity.Meta.Op > op {
 		d.mu.Unlock()
 		return nil
 	}
-	d.partial = partial{}
+	d.partial = partialCheckpoint{}
 	d.mu.Unlock()
 	if err := d.remove(old.path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("storage: %w", err)
@@ -115,14 +116,14 @@ func (d *Disk) keepPartial(op core.OpNumber) error {
 	return nil
 }
 
-// ReceiveCheckpoint starts or continues receiving a checkpoint of another replica. It verifies everything received so
-// far.
+// ReceiveCheckpoint starts or resumes receiving a checkpoint from another replica. It first verifies the chunks that
+// were already received.
 func (d *Disk) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.CheckpointReceiver, error) {
-	if err := d.joins(identity.Meta); err != nil {
+	if err := d.checkNewCheckpoint(identity.Meta); err != nil {
 		return nil, err
 	}
 	if found, ok := d.Unfinished(); ok && found != identity {
-		if err := d.keepPartial(found.Meta.Op); err != nil {
+		if err := d.removePartial(found.Meta.Op); err != nil {
 			return nil, d.fail(err)
 		}
 	}
@@ -132,9 +133,9 @@ func (d *Disk) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.CheckpointR
 		return nil, d.failCheckpoint(err)
 	}
 	d.mu.Lock()
-	d.partial = partial{identity: identity, path: path}
+	d.partial = partialCheckpoint{identity: identity, path: path}
 	d.mu.Unlock()
-	r := &receiverFile{chunkFile: newChunkFile(d, identity.Meta, file), identity: identity}
+	r := &fileReceiver{chunkFile: newChunkFile(d, identity.Meta, file), identity: identity}
 	if err := r.verify(); err != nil {
 		return nil, errors.Join(d.failCheckpoint(err), r.Abort())
 	}
@@ -144,23 +145,23 @@ func (d *Disk) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.CheckpointR
 	return r, nil
 }
 
-// receiverFile writes a received checkpoint.
-type receiverFile struct {
+// fileReceiver writes a received checkpoint.
+type fileReceiver struct {
 	chunkFile
 	identity vr.CheckpointIdentity
 	done     bool
 }
 
-// verify reads the received part chunk by chunk, and cuts off what is unusable: after a power cut, data that was not
-// synced may be anything.
-func (r *receiverFile) verify() error {
+// verify reads the received chunks, and truncates the file after the last valid one. After a power loss, unsynced data
+// may contain anything.
+func (r *fileReceiver) verify() error {
 	decoder, end := checkpointDecoder{source: bufio.NewReaderSize(r.file, chunkBytesMax)}, int64(0)
 	if meta, err := decoder.header(); err == nil && meta == r.meta {
-		r.whole, end = decoder.whole, headerBytes(meta)
+		r.fileSum, end = decoder.fileSum, headerBytes(meta)
 		for decoder.bytes%chunkBytesMax == 0 && decoder.next() == nil {
-			r.whole, r.chunks, r.bytes = decoder.whole, decoder.chunks, decoder.bytes
+			r.fileSum, r.chunks, r.bytes = decoder.fileSum, decoder.chunks, decoder.bytes
 			_, _ = r.digest.Write(binary.LittleEndian.AppendUint32(nil, decoder.sum)) // a hash never fails
-			end += chunkHeaderBytes + int64(len(decoder.left))
+			end += chunkHeaderBytes + int64(len(decoder.unread))
 		}
 	}
 	if err := r.file.Truncate(end); err != nil {
@@ -176,13 +177,13 @@ func (r *receiverFile) verify() error {
 }
 
 // Next is the index of the next chunk.
-func (r *receiverFile) Next() uint64 { return uint64(r.chunks) }
+func (r *fileReceiver) Next() uint64 { return uint64(r.chunks) }
 
 // Bytes is the length of the received part of the state.
-func (r *receiverFile) Bytes() uint64 { return r.bytes }
+func (r *fileReceiver) Bytes() uint64 { return r.bytes }
 
 // Write verifies a chunk and writes it.
-func (r *receiverFile) Write(chunk replication.Chunk) error {
+func (r *fileReceiver) Write(chunk replication.Chunk) error {
 	if r.done {
 		return fmt.Errorf("storage: checkpoint of operation %d: %w", r.meta.Op, os.ErrClosed)
 	}
@@ -205,8 +206,8 @@ func received(chunks, bytes uint64) transfer.Received {
 	return transfer.Received{Chunks: chunks, Bytes: bytes, ChunkBytes: chunkBytesMax, ChunksMax: chunksMax}
 }
 
-// Commit makes the checkpoint durable under its final name, like one that was written here.
-func (r *receiverFile) Commit() error {
+// Commit verifies the digest, and makes the checkpoint durable under its final name.
+func (r *fileReceiver) Commit() error {
 	if r.done {
 		return fmt.Errorf("storage: checkpoint of operation %d: %w", r.meta.Op, os.ErrClosed)
 	}
@@ -221,15 +222,15 @@ func (r *receiverFile) Commit() error {
 }
 
 // finish records that there is no partial checkpoint any more.
-func (r *receiverFile) finish() {
+func (r *fileReceiver) finish() {
 	r.done = true
 	r.disk.mu.Lock()
 	defer r.disk.mu.Unlock()
-	r.disk.partial = partial{}
+	r.disk.partial = partialCheckpoint{}
 }
 
-// Keep leaves the received part. Data that is not synced may be lost; verify detects that.
-func (r *receiverFile) Keep() error {
+// Keep closes the file and keeps it, so that the transfer can resume. Unsynced data may be lost, which verify detects.
+func (r *fileReceiver) Keep() error {
 	if r.done {
 		return nil
 	}
@@ -241,18 +242,18 @@ func (r *receiverFile) Keep() error {
 }
 
 // Abort removes the received part.
-func (r *receiverFile) Abort() error {
+func (r *fileReceiver) Abort() error {
 	if r.done {
 		return nil
 	}
 	r.finish()
-	return r.drop()
+	return r.discard()
 }
 
 // fullChunkBytes is the size in the file of every chunk but the last.
 const fullChunkBytes = chunkHeaderBytes + chunkBytesMax
 
-var errNotFull = errors.New("a chunk that is not full, and not the last")
+var errShortChunk = errors.New("a chunk other than the last is short")
 
 // HoldCheckpoint opens the newest checkpoint for other replicas, and computes its identity.
 func (d *Disk) HoldCheckpoint() (vr.HeldCheckpoint, error) {
@@ -260,15 +261,15 @@ func (d *Disk) HoldCheckpoint() (vr.HeldCheckpoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &heldFile{reader: reader, file: reader.source, identity: vr.CheckpointIdentity{Meta: reader.meta}}
-	if err := h.examine(); err != nil {
-		return nil, errors.Join(reader.explain(reader.meta.Op, err), reader.Close())
+	h := &servedFile{reader: reader, file: reader.source, identity: vr.CheckpointIdentity{Meta: reader.meta}}
+	if err := h.computeDigest(); err != nil {
+		return nil, errors.Join(reader.wrapError(reader.meta.Op, err), reader.Close())
 	}
 	return h, nil
 }
 
-// heldFile is a checkpoint file that other replicas are reading.
-type heldFile struct {
+// servedFile is a checkpoint file that other replicas are fetching.
+type servedFile struct {
 	reader   *checkpointReader
 	file     *os.File
 	identity vr.CheckpointIdentity
@@ -277,8 +278,8 @@ type heldFile struct {
 	close    sync.Once
 }
 
-// examine counts the chunks and computes their digest.
-func (h *heldFile) examine() error {
+// computeDigest counts the chunks and computes their digest.
+func (h *servedFile) computeDigest() error {
 	status, err := h.file.Stat()
 	if err != nil {
 		return err
@@ -298,7 +299,7 @@ func (h *heldFile) examine() error {
 			return err
 		}
 		if binary.LittleEndian.Uint32(header) != h.length(index) || uint64(binary.LittleEndian.Uint32(header[4:])) != index {
-			return fmt.Errorf("chunk %d: %w", index, errNotFull)
+			return fmt.Errorf("chunk %d: %w", index, errShortChunk)
 		}
 		_, _ = sums.Write(header[8:]) // a hash never fails
 	}
@@ -306,27 +307,27 @@ func (h *heldFile) examine() error {
 	return nil
 }
 
-// checkEnd reads the number of chunks and bytes from the end record.
-func (h *heldFile) checkEnd(size int64) error {
+// checkEnd verifies the end record, and compares its chunk and byte counts with the file's size.
+func (h *servedFile) checkEnd(size int64) error {
 	end := make([]byte, checkpointEndBytes)
 	if _, err := h.file.ReadAt(end, size-checkpointEndBytes); err != nil {
 		return err
 	}
-	if err := checkSum(end, checkpointEndBytes); err != nil {
+	if err := verifyRecord(end, checkpointEndBytes); err != nil {
 		return err
 	}
 	if uint64(binary.LittleEndian.Uint32(end[4:])) != h.chunks || binary.LittleEndian.Uint64(end[8:]) != h.bytes {
-		return fmt.Errorf("its end says %d chunks and %d bytes: %w", binary.LittleEndian.Uint32(end[4:]), binary.LittleEndian.Uint64(end[8:]), errNotFull)
+		return fmt.Errorf("the end record has %d chunks and %d bytes: %w", binary.LittleEndian.Uint32(end[4:]), binary.LittleEndian.Uint64(end[8:]), errShortChunk)
 	}
 	return nil
 }
 
 // length returns the length of a chunk, computed from the size of the file.
-func (h *heldFile) length(index uint64) uint32 {
+func (h *servedFile) length(index uint64) uint32 {
 	return uint32(min(h.bytes-index*chunkBytesMax, chunkBytesMax))
 }
 
-func (h *heldFile) readAt(data []byte, index uint64) error {
+func (h *servedFile) readAt(data []byte, index uint64) error {
 	_, err := h.file.ReadAt(data, headerBytes(h.identity.Meta)+int64(index)*fullChunkBytes)
 	if errors.Is(err, io.EOF) {
 		return errShort
@@ -335,30 +336,30 @@ func (h *heldFile) readAt(data []byte, index uint64) error {
 }
 
 // Identity returns the checkpoint's identity.
-func (h *heldFile) Identity() vr.CheckpointIdentity { return h.identity }
+func (h *servedFile) Identity() vr.CheckpointIdentity { return h.identity }
 
 // Bytes is the length of the state.
-func (h *heldFile) Bytes() uint64 { return h.bytes }
+func (h *servedFile) Bytes() uint64 { return h.bytes }
 
 // Chunk reads and verifies a chunk.
-func (h *heldFile) Chunk(index uint64) (replication.Chunk, error) {
+func (h *servedFile) Chunk(index uint64) (replication.Chunk, error) {
 	if index >= h.chunks {
 		return replication.Chunk{}, io.EOF
 	}
 	data := make([]byte, chunkHeaderBytes+h.length(index))
 	if err := h.readAt(data, index); err != nil {
-		return replication.Chunk{}, h.reader.explain(h.identity.Meta.Op, err)
+		return replication.Chunk{}, h.reader.wrapError(h.identity.Meta.Op, err)
 	}
 	chunk := replication.Chunk{Index: index, Checksum: binary.LittleEndian.Uint32(data[8:]), Data: data[chunkHeaderBytes:]}
 	if binary.LittleEndian.Uint32(data) != h.length(index) || uint64(binary.LittleEndian.Uint32(data[4:])) != index ||
 		chunk.Checksum != chunkSum(uint32(index), chunk.Data) {
-		return replication.Chunk{}, h.reader.explain(h.identity.Meta.Op, fmt.Errorf("chunk %d: %w", index, errChecksum))
+		return replication.Chunk{}, h.reader.wrapError(h.identity.Meta.Op, fmt.Errorf("chunk %d: %w", index, errChecksum))
 	}
 	return chunk, nil
 }
 
 // Close closes the file.
-func (h *heldFile) Close() (err error) {
+func (h *servedFile) Close() (err error) {
 	h.close.Do(func() { err = h.reader.Close() })
 	return err
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// made is a checkpoint as another replica gives it.
-func made(meta core.CheckpointMeta, state []byte) (vr.CheckpointIdentity, []replication.Chunk) {
+// chunked returns a checkpoint's identity and chunks, as a peer sends them.
+func chunked(meta core.CheckpointMeta, state []byte) (vr.CheckpointIdentity, []replication.Chunk) {
 	memory := NewMemory()
 	writer, err := memory.CreateCheckpoint(meta)
 	if err == nil {
@@ -48,12 +48,12 @@ func receiver(t *testing.T, storage vr.Storage, identity vr.CheckpointIdentity) 
 	return r
 }
 
-// TestEveryStorageGivesTheSameChunks: identity, chunks and length are those of the bytes, wherever they lie.
-func TestEveryStorageGivesTheSameChunks(t *testing.T) {
+// A checkpoint's identity, chunks and length depend only on its bytes, not on the kind of storage.
+func TestAllStoragesServeTheSameChunks(t *testing.T) {
 	for _, size := range []int{0, 1, chunkBytesMax - 1, chunkBytesMax, chunkBytesMax + 1, 3*chunkBytesMax + 17} {
 		meta := core.CheckpointMeta{Op: 9, View: 3, Hash: 12345}
-		identity, chunks := made(meta, randomBytes(size))
-		twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+		identity, chunks := chunked(meta, randomBytes(size))
+		forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
 			_, err := storage.HoldCheckpoint()
 			require.ErrorIs(t, err, vr.ErrNoCheckpoint)
 			writeCheckpoint(t, storage, meta, randomBytes(size))
@@ -77,11 +77,11 @@ func TestEveryStorageGivesTheSameChunks(t *testing.T) {
 	}
 }
 
-// TestACheckpointIsReceivedInParts, over restarts, and is then what it was on the other side.
-func TestACheckpointIsReceivedInParts(t *testing.T) {
+// A transfer resumes across restarts, and yields the sender's checkpoint.
+func TestCheckpointTransferResumes(t *testing.T) {
 	state, meta := randomBytes(3*chunkBytesMax+17), core.CheckpointMeta{Op: 9, View: 3, Hash: 12345}
-	identity, chunks := made(meta, state)
-	twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+	identity, chunks := chunked(meta, state)
+	forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
 		writeCheckpoint(t, storage, core.CheckpointMeta{Op: 1}, []byte("one"))
 		_, ok := storage.Unfinished()
 		require.False(t, ok)
@@ -91,15 +91,15 @@ func TestACheckpointIsReceivedInParts(t *testing.T) {
 			require.EqualValues(t, i*chunkBytesMax, r.Bytes())
 			require.NoError(t, r.Write(chunk))
 			require.NoError(t, r.Keep())
-			require.NoError(t, r.Abort(), "and this does nothing any more")
-			if storage.Durability() != DurabilityMemory { // where a part is in memory, too
+			require.NoError(t, r.Abort(), "this call now has no effect")
+			if storage.Durability() != DurabilityMemory { // that mode loses a partial checkpoint on restart
 				storage = reopen(storage)
 			}
 			found, ok := storage.Unfinished()
 			require.True(t, ok)
 			require.Equal(t, identity, found)
 			newest, _ := readCheckpoint(t, storage)
-			require.EqualValues(t, 1, newest.Op, "a part is no checkpoint")
+			require.EqualValues(t, 1, newest.Op, "a partial checkpoint is not loaded")
 		}
 		r := receiver(t, storage, identity)
 		require.EqualValues(t, len(chunks), r.Next())
@@ -115,12 +115,12 @@ func TestACheckpointIsReceivedInParts(t *testing.T) {
 	})
 }
 
-// TestWhatIsNoChunkIsRefused, and costs nothing of what is here.
-func TestWhatIsNoChunkIsRefused(t *testing.T) {
-	identity, chunks := made(core.CheckpointMeta{Op: 9}, randomBytes(2*chunkBytesMax+5))
+// An invalid chunk is rejected without losing the chunks already received.
+func TestInvalidChunkIsRejected(t *testing.T) {
+	identity, chunks := chunked(core.CheckpointMeta{Op: 9}, randomBytes(2*chunkBytesMax+5))
 	spoilt := bytes.Clone(chunks[1].Data)
 	spoilt[1000] ^= 4
-	twins(t, func(t *testing.T, storage vr.Storage, _ func(vr.Storage) vr.Storage) {
+	forEachStorage(t, func(t *testing.T, storage vr.Storage, _ func(vr.Storage) vr.Storage) {
 		r := receiver(t, storage, identity)
 		require.NoError(t, r.Write(chunks[0]))
 		for _, bad := range []replication.Chunk{
@@ -142,9 +142,9 @@ func TestWhatIsNoChunkIsRefused(t *testing.T) {
 		require.ErrorIs(t, r.Write(replication.Chunk{Index: 3, Checksum: chunkSum(3, []byte("x")), Data: []byte("x")}), vr.ErrChunk, "after one that is not full")
 		require.NoError(t, r.Commit())
 
-		// Chunks that are right each for itself, and are together another checkpoint.
-		other, _ := made(core.CheckpointMeta{Op: 10}, randomBytes(17))
-		_, chunks := made(core.CheckpointMeta{Op: 10}, randomBytes(18))
+		// Each chunk is valid, but together they form a different checkpoint.
+		other, _ := chunked(core.CheckpointMeta{Op: 10}, randomBytes(17))
+		_, chunks := chunked(core.CheckpointMeta{Op: 10}, randomBytes(18))
 		r = receiver(t, storage, other)
 		require.NoError(t, r.Write(chunks[0]))
 		require.ErrorIs(t, r.Commit(), vr.ErrChunk)
@@ -156,14 +156,14 @@ func TestWhatIsNoChunkIsRefused(t *testing.T) {
 	})
 }
 
-// TestPartsThatNobodyWantsAreRemoved: for another checkpoint, for a newer one of one's own, and at Open.
-func TestPartsThatNobodyWantsAreRemoved(t *testing.T) {
-	first, chunks := made(core.CheckpointMeta{Op: 5}, randomBytes(2*chunkBytesMax))
-	second, others := made(core.CheckpointMeta{Op: 5}, randomBytes(2*chunkBytesMax+1))
+// A partial checkpoint is removed when another transfer starts, when a newer local checkpoint exists, and by Open.
+func TestObsoletePartialCheckpointsAreRemoved(t *testing.T) {
+	first, chunks := chunked(core.CheckpointMeta{Op: 5}, randomBytes(2*chunkBytesMax))
+	second, others := chunked(core.CheckpointMeta{Op: 5}, randomBytes(2*chunkBytesMax+1))
 	directory := created(t, LogDefault)
 	disk := opened(t, directory)
 	parts := func() []string {
-		names, err := filepath.Glob(filepath.Join(directory, "*"+partialName))
+		names, err := filepath.Glob(filepath.Join(directory, "*"+partialSuffix))
 		require.NoError(t, err)
 		return names
 	}
@@ -185,13 +185,13 @@ func TestPartsThatNobodyWantsAreRemoved(t *testing.T) {
 	writeCheckpoint(t, disk, core.CheckpointMeta{Op: 5}, []byte("as new"))
 	require.Empty(t, parts())
 
-	third, chunks := made(core.CheckpointMeta{Op: 7}, randomBytes(2*chunkBytesMax))
+	third, chunks := chunked(core.CheckpointMeta{Op: 7}, randomBytes(2*chunkBytesMax))
 	keep(third, chunks[0])
 	kept, err := os.ReadFile(parts()[0])
 	require.NoError(t, err)
 	require.NoError(t, disk.Close())
 	for _, name := range []string{
-		"checkpoint-00000000000000000006.00" + partialName, "checkpoint-x" + partialName, "checkpoint-00000000000000000005" + partialName,
+		"checkpoint-00000000000000000006.00" + partialSuffix, "checkpoint-x" + partialSuffix, "checkpoint-00000000000000000005" + partialSuffix,
 		filepath.Base(disk.partialPath(vr.CheckpointIdentity{Meta: core.CheckpointMeta{Op: 5}})),
 		filepath.Base(disk.partialPath(vr.CheckpointIdentity{Meta: core.CheckpointMeta{Op: 8}})),
 	} {
@@ -204,11 +204,11 @@ func TestPartsThatNobodyWantsAreRemoved(t *testing.T) {
 	require.Equal(t, third, found)
 }
 
-// TestAPartIsVerifiedWhenItIsGoneOnWith: if any of it is cut off or changed, only a correct beginning of the
-// checkpoint is used, and the finished checkpoint is intact.
-func TestAPartIsVerifiedWhenItIsGoneOnWith(t *testing.T) {
+// If a partial checkpoint is truncated or corrupted, only its valid prefix is used, and the finished checkpoint is
+// intact.
+func TestPartialCheckpointIsVerifiedOnResume(t *testing.T) {
 	state := randomBytes(3*chunkBytesMax + 17)
-	identity, chunks := made(core.CheckpointMeta{Op: 9, View: 1, Hash: 5}, state)
+	identity, chunks := chunked(core.CheckpointMeta{Op: 9, View: 1, Hash: 5}, state)
 	directory := created(t, LogDefault)
 	disk := opened(t, directory)
 	r := receiver(t, disk, identity)
@@ -263,12 +263,12 @@ func flipped(data []byte, at int) []byte {
 	return data
 }
 
-// TestKillDuringAReceivedCheckpoint tries the directory after each step of a fetch.
+// The directory is usable after a crash at each step of a fetch.
 func TestKillDuringAReceivedCheckpoint(t *testing.T) {
 	state := randomBytes(2*chunkBytesMax + 17)
 	entries := chain(0, 1, 20, 1, 100)
 	meta := core.CheckpointMeta{Op: 20, View: 1, Hash: entries[19].Hash}
-	identity, chunks := made(meta, state)
+	identity, chunks := chunked(meta, state)
 	directory := created(t, LogDefault)
 	disk := opened(t, directory)
 	require.NoError(t, disk.Write(vr.Batch{Entries: entries, Sync: true}))
@@ -277,10 +277,10 @@ func TestKillDuringAReceivedCheckpoint(t *testing.T) {
 	// check continues with what remains if the process is killed now.
 	check := func(next int) {
 		t.Helper()
-		directory := image(t, directory)
+		directory := crashImage(t, directory)
 		all, err := readAll(directory)
 		require.NoError(t, err)
-		require.Equal(t, everything{loaded: vr.Loaded{Checkpoint: first, Entries: entries}, meta: first, state: "first"}, all)
+		require.Equal(t, storedState{loaded: vr.Loaded{Checkpoint: first, Entries: entries}, meta: first, state: "first"}, all)
 		disk := opened(t, directory)
 		r := receiver(t, disk, identity)
 		require.EqualValues(t, next, r.Next())
@@ -299,17 +299,17 @@ func TestKillDuringAReceivedCheckpoint(t *testing.T) {
 		require.NoError(t, r.Write(chunk))
 		check(i + 1)
 	}
-	r.(*receiverFile).end()
+	r.(*fileReceiver).end()
 	check(3)
-	require.NoError(t, r.(*receiverFile).publish())
-	all, err := readAll(image(t, directory))
+	require.NoError(t, r.(*fileReceiver).publish())
+	all, err := readAll(crashImage(t, directory))
 	require.NoError(t, err)
 	require.Equal(t, meta, all.meta)
 	require.Equal(t, string(state), all.state)
 }
 
-// TestAHeldCheckpointOutlivesTheNext, whose file is cut only then.
-func TestAHeldCheckpointOutlivesTheNext(t *testing.T) {
+// A checkpoint that is being served stays readable after a newer one replaces it. Its file is truncated afterwards.
+func TestServedCheckpointSurvivesReplacement(t *testing.T) {
 	directory := created(t, LogDefault)
 	storage := opened(t, directory)
 	disk := storage
@@ -322,27 +322,27 @@ func TestAHeldCheckpointOutlivesTheNext(t *testing.T) {
 	writeCheckpoint(t, disk, core.CheckpointMeta{Op: 6}, []byte("six"))
 	writeCheckpoint(t, disk, core.CheckpointMeta{Op: 7}, []byte("seven"))
 	require.NoError(t, again.Close())
-	disk.cutting.Wait()
+	disk.truncators.Wait()
 	for index := range uint64(40) {
 		chunk, err := held.Chunk(index)
 		require.NoError(t, err)
 		require.True(t, bytes.Equal(state[index*chunkBytesMax:][:chunkBytesMax], chunk.Data))
 	}
-	file := held.(*heldFile).file
+	file := held.(*servedFile).file
 	watched, err := os.Open(fmt.Sprint("/proc/self/fd/", file.Fd()))
 	require.NoError(t, err)
 	defer watched.Close()
 	require.NoError(t, held.Close())
 	require.NoError(t, held.Close())
-	disk.cutting.Wait()
+	disk.truncators.Wait()
 	status, err := watched.Stat()
 	require.NoError(t, err)
-	require.LessOrEqual(t, status.Size(), int64(cutBytes), "it was given back in steps")
+	require.LessOrEqual(t, status.Size(), int64(truncateStepBytes), "the file was truncated gradually")
 	require.Empty(t, disk.files)
 }
 
-// TestADamagedCheckpointIsNotHeld, or its chunk not given.
-func TestADamagedCheckpointIsNotHeld(t *testing.T) {
+// Damage fails either HoldCheckpoint or the read of the affected chunk.
+func TestDamagedCheckpointIsNotServed(t *testing.T) {
 	directory := created(t, LogDefault)
 	disk := opened(t, directory)
 	writeCheckpoint(t, disk, core.CheckpointMeta{Op: 5}, randomBytes(2*chunkBytesMax+9))
@@ -351,18 +351,18 @@ func TestADamagedCheckpointIsNotHeld(t *testing.T) {
 	require.NoError(t, err)
 	for at := 0; at < len(whole); at += 1 + at/9*2 {
 		require.NoError(t, os.WriteFile(path, flipped(whole, at), 0o600))
-		err := readHeld(disk)
+		err := readServed(disk)
 		require.ErrorIs(t, err, ErrDamaged, "byte %d", at)
 	}
 	for _, cut := range []int{0, 39, 40, 68, 100, len(whole) - fullChunkBytes, len(whole) - 1} {
 		require.NoError(t, os.WriteFile(path, whole[:cut], 0o600))
-		require.ErrorIs(t, readHeld(disk), ErrDamaged, "%d bytes", cut)
+		require.ErrorIs(t, readServed(disk), ErrDamaged, "%d bytes", cut)
 	}
 	require.NoError(t, os.WriteFile(path, whole, 0o600))
-	require.NoError(t, readHeld(disk))
+	require.NoError(t, readServed(disk))
 }
 
-func readHeld(storage vr.Storage) error {
+func readServed(storage vr.Storage) error {
 	held, err := storage.HoldCheckpoint()
 	if err != nil {
 		return err
@@ -381,7 +381,7 @@ func readHeld(storage vr.Storage) error {
 // checkpoint is intact.
 func FuzzPartial(f *testing.F) {
 	state, meta := randomBytes(600), core.CheckpointMeta{Op: 9, View: 1, Hash: 5}
-	identity, chunks := made(meta, state)
+	identity, chunks := chunked(meta, state)
 	file := encodeCheckpoint(meta, [][]byte{state})
 	f.Add(file)
 	f.Add(file[:len(file)-checkpointEndBytes])
@@ -406,7 +406,7 @@ func FuzzPartial(f *testing.F) {
 		if err == nil {
 			err = r.Commit()
 		}
-		if err != nil { // what was there is made of valid chunks of another checkpoint
+		if err != nil { // the file had valid chunks of another checkpoint
 			require.ErrorIs(t, err, vr.ErrChunk)
 			return
 		}

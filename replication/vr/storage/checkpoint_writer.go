@@ -23,7 +23,7 @@ const (
 	checkpointEndBytes    = 28
 	// chunkBytesMax is the size of a chunk, which has one checksum and is buffered in memory.
 	chunkBytesMax = 256 << 10
-	// chunksMax is more than any checkpoint has, and fits the type of the index.
+	// chunksMax exceeds the chunk count of any checkpoint, and fits a chunk index.
 	chunksMax = 1 << 31
 )
 
@@ -43,8 +43,8 @@ func headerBytes(meta core.CheckpointMeta) int64 {
 	return checkpointHeaderBytes + 4 + int64(len(meta.Membership)) + 4
 }
 
-// encodeCheckpointHeader: magic, version, op, view, hash, checksum; in version 2 the membership follows: length,
-// bytes, checksum over both.
+// encodeCheckpointHeader encodes magic, version, op-number, view, hash and checksum. Version 2 adds the membership: its
+// length, its bytes, and a checksum of both.
 func encodeCheckpointHeader(meta core.CheckpointMeta) []byte {
 	data := append(make([]byte, 0, checkpointHeaderBytes), checkpointMagic...)
 	data = binary.LittleEndian.AppendUint32(data, versionOf(meta))
@@ -59,7 +59,7 @@ func encodeCheckpointHeader(meta core.CheckpointMeta) []byte {
 	return append(data, appendSum(append(membership, meta.Membership...))...)
 }
 
-// encodeChunkHeader: length, index, checksum over both and the bytes.
+// encodeChunkHeader encodes a chunk's length, index and checksum.
 func encodeChunkHeader(index uint32, data []byte) []byte {
 	header := binary.LittleEndian.AppendUint32(make([]byte, 0, chunkHeaderBytes), uint32(len(data)))
 	header = binary.LittleEndian.AppendUint32(header, index)
@@ -69,13 +69,13 @@ func encodeChunkHeader(index uint32, data []byte) []byte {
 // chunkSum is the checksum of a chunk: over its length, its index and its bytes.
 func chunkSum(index uint32, data []byte) uint32 { return transfer.Checksum(index, data) }
 
-// encodeCheckpointEnd: length 0, number of chunks, bytes of state, checksum over the file so far, checksum of
-// this record.
-func encodeCheckpointEnd(version, chunks uint32, bytes uint64, whole uint32) []byte {
+// encodeCheckpointEnd encodes the end record: a zero length, the chunk count, the state's size, the checksum of the
+// file so far, the version, and the record's own checksum.
+func encodeCheckpointEnd(version, chunks uint32, bytes uint64, fileSum uint32) []byte {
 	data := binary.LittleEndian.AppendUint32(make([]byte, 0, checkpointEndBytes), 0)
 	data = binary.LittleEndian.AppendUint32(data, chunks)
 	data = binary.LittleEndian.AppendUint64(data, bytes)
-	data = binary.LittleEndian.AppendUint32(data, whole)
+	data = binary.LittleEndian.AppendUint32(data, fileSum)
 	data = binary.LittleEndian.AppendUint32(data, version)
 	return appendSum(data)
 }
@@ -99,10 +99,10 @@ type checkpointWriter struct {
 
 // CreateCheckpoint starts a checkpoint file. It returns ErrGap if a checkpoint of a later operation exists.
 func (d *Disk) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWriter, error) {
-	if err := d.joins(meta); err != nil {
+	if err := d.checkNewCheckpoint(meta); err != nil {
 		return nil, err
 	}
-	file, err := os.CreateTemp(d.directory, checkpointName(meta.Op)+".*"+temporaryName)
+	file, err := os.CreateTemp(d.directory, checkpointName(meta.Op)+".*"+temporarySuffix)
 	if err != nil {
 		return nil, d.failCheckpoint(err)
 	}
@@ -113,13 +113,13 @@ func (d *Disk) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWriter, 
 	return w, nil
 }
 
-// joins returns an error if a checkpoint must not become the newest.
-func (d *Disk) joins(meta core.CheckpointMeta) error {
-	if err := d.usable(); err != nil {
+// checkNewCheckpoint returns an error if a checkpoint with this metadata may not replace the newest one.
+func (d *Disk) checkNewCheckpoint(meta core.CheckpointMeta) error {
+	if err := d.checkWritable(); err != nil {
 		return err
 	}
-	if newest := d.newest(); meta.Op < newest.Op || meta.Op == 0 {
-		return fmt.Errorf("%w: a checkpoint of operation %d after one of %d", ErrGap, meta.Op, newest.Op)
+	if newest := d.checkpointMeta(); meta.Op < newest.Op || meta.Op == 0 {
+		return fmt.Errorf("%w: invalid checkpoint at operation %d; the newest is at %d", ErrGap, meta.Op, newest.Op)
 	}
 	return nil
 }
@@ -127,15 +127,15 @@ func (d *Disk) joins(meta core.CheckpointMeta) error {
 // failCheckpoint classifies an error that occurred before the checkpoint file had its final name. A full disk fails
 // only this checkpoint, since nothing refers to its file yet; after any other error the disk cannot be trusted.
 func (d *Disk) failCheckpoint(err error) error {
-	err = fmt.Errorf("storage: checkpoint: %w", noSpace(err))
+	err = fmt.Errorf("storage: checkpoint: %w", wrapNoSpace(err))
 	if errors.Is(err, vr.ErrNoSpace) {
 		return err
 	}
 	return d.fail(err)
 }
 
-// Write buffers and writes bytes of the state. An error is final for the checkpoint and, unless it is an ErrNoSpace,
-// for the storage too.
+// Write buffers and writes bytes of the state. An error fails the checkpoint and, unless it is an ErrNoSpace, the
+// storage too.
 func (w *checkpointWriter) Write(data []byte) (int, error) {
 	written := 0
 	for len(data) > 0 && w.err == nil {
@@ -175,24 +175,24 @@ func (w *checkpointWriter) Abort() error {
 		return nil
 	}
 	w.done = true
-	return w.drop()
+	return w.discard()
 }
 
-// syncBytes is how much of a checkpoint may be written before it is synced. The log's fsyncs have to wait while a
-// checkpoint is synced. Syncing a large file in one go would take longer than backups wait for their primary.
+// syncBytes is the most unsynced data of a checkpoint. The log's fsyncs wait while a checkpoint is synced, and syncing
+// a large file at once could outlast the view-change timeout.
 const syncBytes = 1 << 20
 
 // chunkFile writes the file of a checkpoint chunk by chunk.
 type chunkFile struct {
-	disk   *Disk
-	meta   core.CheckpointMeta
-	file   *os.File
-	chunks uint32
-	bytes  uint64    // of the state
-	synced uint64    // part of bytes that is synced
-	whole  uint32    // checksum of everything so far
-	digest hash.Hash // of the chunks' checksums
-	err    error     // the first error, which all later calls return
+	disk    *Disk
+	meta    core.CheckpointMeta
+	file    *os.File
+	chunks  uint32
+	bytes   uint64    // of the state
+	synced  uint64    // part of bytes that is synced
+	fileSum uint32    // checksum of all bytes written so far
+	digest  hash.Hash // of the chunks' checksums
+	err     error     // the first error, which all later calls return
 }
 
 func newChunkFile(d *Disk, meta core.CheckpointMeta, file *os.File) chunkFile {
@@ -216,7 +216,7 @@ func (f *chunkFile) add(header, data []byte) {
 
 // end writes the end record and makes the file durable.
 func (f *chunkFile) end() {
-	f.put(encodeCheckpointEnd(versionOf(f.meta), f.chunks, f.bytes, f.whole))
+	f.put(encodeCheckpointEnd(versionOf(f.meta), f.chunks, f.bytes, f.fileSum))
 	f.sync()
 }
 
@@ -235,8 +235,8 @@ func (f *chunkFile) put(data []byte) {
 	if f.err != nil {
 		return
 	}
-	f.whole = crc32.Update(f.whole, castagnoli, data)
-	if full := f.disk.roomAbove(checkpointPart, uint64(len(data))); full != nil {
+	f.fileSum = crc32.Update(f.fileSum, castagnoli, data)
+	if full := f.disk.checkSpace(checkpointReserveDivisor, uint64(len(data))); full != nil {
 		f.err = fmt.Errorf("%w: %w: %w", vr.ErrNoSpace, syscall.ENOSPC, full) // the remaining space is reserved for the log
 		return
 	}
@@ -251,13 +251,13 @@ func (f *chunkFile) publish() error {
 	if err := f.file.Close(); err != nil {
 		return errors.Join(d.failCheckpoint(err), os.Remove(before))
 	}
-	d.publishing.Lock()
-	defer d.publishing.Unlock()
-	if err := d.usable(); err != nil {
+	d.publishMu.Lock()
+	defer d.publishMu.Unlock()
+	if err := d.checkWritable(); err != nil {
 		return errors.Join(err, os.Remove(before))
 	}
-	if newest := d.newest(); f.meta.Op < newest.Op {
-		return errors.Join(fmt.Errorf("%w: a checkpoint of operation %d after one of %d", ErrGap, f.meta.Op, newest.Op),
+	if newest := d.checkpointMeta(); f.meta.Op < newest.Op {
+		return errors.Join(fmt.Errorf("%w: invalid checkpoint at operation %d; the newest is at %d", ErrGap, f.meta.Op, newest.Op),
 			os.Remove(before))
 	}
 	if err := os.Rename(before, filepath.Join(d.directory, checkpointName(f.meta.Op))); err != nil {
@@ -276,8 +276,8 @@ func (f *chunkFile) publish() error {
 	return nil
 }
 
-// drop removes the file. When the disk is full, the log needs the space at once.
-func (f *chunkFile) drop() error {
+// discard removes the file. On a full disk it frees the space at once, because the log needs it.
+func (f *chunkFile) discard() error {
 	remove := f.disk.remove
 	if errors.Is(f.err, vr.ErrNoSpace) {
 		remove = os.Remove

@@ -13,16 +13,16 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// everything is all that a directory holds.
-type everything struct {
+// storedState is the complete content of a directory.
+type storedState struct {
 	loaded vr.Loaded
 	meta   core.CheckpointMeta
 	state  string
 }
 
 // readAll opens a directory, reads everything in it, and closes it.
-func readAll(directory string) (all everything, err error) {
-	disk, err := openDisk(directory, Options{segments: small()})
+func readAll(directory string) (all storedState, err error) {
+	disk, err := openDisk(directory, Options{segments: smallSegments()})
 	if err != nil {
 		return all, err
 	}
@@ -34,7 +34,7 @@ func readAll(directory string) (all everything, err error) {
 	if all.loaded, err = disk.Load(); err != nil {
 		return all, err
 	}
-	all.loaded = normal(all.loaded)
+	all.loaded = withoutFlags(all.loaded)
 	meta, body, err := disk.OpenCheckpoint()
 	if all.loaded.Checkpoint.Op == 0 && err != nil {
 		return all, nil
@@ -47,7 +47,7 @@ func readAll(directory string) (all everything, err error) {
 	return all, err
 }
 
-// scenario writes a log with everything in it: sixteen views, removals above and below, two checkpoints. It calls after
+// scenario writes sixteen views, truncations of both ends of the log, and two checkpoints. It calls after following
 // each change.
 func scenario(t *testing.T, disk vr.Storage, after func()) {
 	t.Helper()
@@ -83,19 +83,19 @@ func TestPowerCutDuringAWrite(t *testing.T) {
 	path := filepath.Join(directory, databaseName)
 	before, err := os.ReadFile(path)
 	require.NoError(t, err)
-	want, err := readAll(image(t, directory))
+	want, err := readAll(crashImage(t, directory))
 	require.NoError(t, err)
 	torn := 0
 	scenario(t, disk, func() {
 		after, err := os.ReadFile(path)
 		require.NoError(t, err)
-		got, err := readAll(image(t, directory))
+		got, err := readAll(crashImage(t, directory))
 		require.NoError(t, err)
 		if got.loaded.Checkpoint == want.loaded.Checkpoint {
 			for _, sector := range []int{512, 4096, 4096} {
 				cut := t.TempDir()
 				copyDirectory(t, directory, cut)
-				require.NoError(t, os.WriteFile(filepath.Join(cut, databaseName), mix(random, before, after, sector), 0o600))
+				require.NoError(t, os.WriteFile(filepath.Join(cut, databaseName), mixSectors(random, before, after, sector), 0o600))
 				found, err := readAll(cut)
 				require.NoError(t, err)
 				require.Equal(t, want, found)
@@ -107,8 +107,8 @@ func TestPowerCutDuringAWrite(t *testing.T) {
 	require.Greater(t, torn, 20)
 }
 
-// mix is before, with some sectors of after above the two meta pages.
-func mix(random *rand.Rand, before, after []byte, sector int) []byte {
+// mixSectors returns before, with random sectors beyond the two meta pages taken from after.
+func mixSectors(random *rand.Rand, before, after []byte, sector int) []byte {
 	mixed := make([]byte, max(len(before), len(after)))
 	copy(mixed, before)
 	for at := 2 * os.Getpagesize(); at+sector <= len(after); at += sector {
@@ -119,8 +119,8 @@ func mix(random *rand.Rand, before, after []byte, sector int) []byte {
 	return mixed
 }
 
-// TestPowerCutDuringACheckpoint tries the directory after each step of a checkpoint.
-func TestPowerCutDuringACheckpoint(t *testing.T) { eachLog(t, testPowerCutDuringACheckpoint) }
+// The directory is usable after a power loss at each step of a checkpoint.
+func TestPowerCutDuringACheckpoint(t *testing.T) { forEachLog(t, testPowerCutDuringACheckpoint) }
 
 func testPowerCutDuringACheckpoint(t *testing.T, log Log) {
 	directory := created(t, log)
@@ -134,26 +134,26 @@ func testPowerCutDuringACheckpoint(t *testing.T, log Log) {
 		t.Helper()
 		all, err := readAll(directory)
 		require.NoError(t, err)
-		require.Equal(t, everything{loaded: vr.Loaded{Checkpoint: meta, Entries: entries}, meta: meta, state: state}, all)
-		names, err := filepath.Glob(filepath.Join(directory, "*"+temporaryName))
+		require.Equal(t, storedState{loaded: vr.Loaded{Checkpoint: meta, Entries: entries}, meta: meta, state: state}, all)
+		names, err := filepath.Glob(filepath.Join(directory, "*"+temporarySuffix))
 		require.NoError(t, err)
-		require.Empty(t, names, "Open sweeps up")
+		require.Empty(t, names, "Open removes leftover files")
 	}
 	old, err := os.ReadFile(filepath.Join(directory, checkpointName(10)))
 	require.NoError(t, err)
 
 	writer, err := disk.CreateCheckpoint(second)
 	require.NoError(t, err)
-	check(image(t, directory), first, "first")
+	check(crashImage(t, directory), first, "first")
 	_, err = writer.Write(make([]byte, chunkBytesMax+1))
 	require.NoError(t, err)
-	check(image(t, directory), first, "first")
+	check(crashImage(t, directory), first, "first")
 	require.NoError(t, writer.Abort())
-	check(image(t, directory), first, "first")
+	check(crashImage(t, directory), first, "first")
 
 	writeCheckpoint(t, disk, second, []byte("second"))
-	check(image(t, directory), second, "second")
-	both := image(t, directory)
+	check(crashImage(t, directory), second, "second")
+	both := crashImage(t, directory)
 	require.NoError(t, os.WriteFile(filepath.Join(both, checkpointName(10)), old, 0o600))
 	check(both, second, "second")
 }

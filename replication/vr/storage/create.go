@@ -13,9 +13,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// Create makes an empty log of kind LogDefault in an existing directory. This is the only way for a replica to start
-// from nothing. Call it when the replica gets its identity, and never again. After a crash before Create returns, the
-// directory has no log. It returns ErrFormatted if there is a log or a remainder of one, of another backend too.
+// Create initializes an empty log of kind LogDefault in an existing directory. It is the only way to start a replica
+// without data: call it once, when the replica is assigned its identity. If a crash interrupts Create, the directory
+// has no log. Create returns ErrFormatted if the directory contains a log of either backend, or files left from one.
 func Create(directory string) error { return CreateLog(directory, LogDefault) }
 
 // CreateLog is like Create, for a log of the given kind; zero is LogDefault.
@@ -23,25 +23,25 @@ func CreateLog(directory string, log Log) error {
 	if log == 0 {
 		log = LogDefault
 	}
-	if log >= logs {
-		return fmt.Errorf("storage: there is no %v", log)
+	if log >= logKindCount {
+		return fmt.Errorf("storage: unknown %v", log)
 	}
 	path := filepath.Join(directory, databaseName)
 	if _, err := os.Stat(path); err == nil {
-		return fmt.Errorf("%w: it has %s, which a restart opens without Create", ErrFormatted, path)
+		return fmt.Errorf("%w: %s exists; a restart needs only Open", ErrFormatted, path)
 	} else if !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("storage: create: %w", err)
 	}
-	if err := refuseOther(directory, ErrFormatted); err != nil {
+	if err := rejectRaftDirectory(directory, ErrFormatted); err != nil {
 		return err
 	}
 	if owner, err := readOwner(directory); err != nil {
 		return err
 	} else if owner != (vr.Owner{}) {
-		return fmt.Errorf("%w: its log is gone, but it was that of %v: %s", ErrFormatted, owner, remedyLost)
+		return fmt.Errorf("%w: it belongs to %v, but its log is missing: %s", ErrFormatted, owner, remedyLost)
 	}
-	for _, left := range []func(string) ([]string, error){checkpointNames, segmentNames} {
-		names, err := left(directory)
+	for _, list := range []func(string) ([]string, error){checkpointNames, segmentNames} {
+		names, err := list(directory)
 		if err != nil {
 			return fmt.Errorf("storage: create: %w", err)
 		}
@@ -49,13 +49,13 @@ func CreateLog(directory string, log Log) error {
 			return fmt.Errorf("%w: %s", ErrFormatted, filepath.Join(directory, names[0]))
 		}
 	}
-	if err := os.Remove(path + temporaryName); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(path + temporarySuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("storage: create: %w", err)
 	}
-	if err := createDatabase(path+temporaryName, log); err != nil {
+	if err := createDatabase(path+temporarySuffix, log); err != nil {
 		return fmt.Errorf("storage: create: %w", err)
 	}
-	if err := fsutil.Rename(path+temporaryName, path); err != nil {
+	if err := fsutil.Rename(path+temporarySuffix, path); err != nil {
 		return fmt.Errorf("storage: create: %w", err)
 	}
 	return nil
@@ -83,38 +83,38 @@ func createDatabase(path string, log Log) (err error) {
 		return errors.Join(err,
 			state.Put([]byte(keyFormat), encodeFormat(version)),
 			state.Put([]byte(keyHardState), encodeHardState(core.HardState{})),
-			state.Put([]byte(keyMark), encodeMark(mark{})))
+			state.Put([]byte(keyMarker), encodeMarker(shutdownMarker{})))
 	})
 }
 
-// otherBackendNames are files that only a directory of the Raft backend has.
-func otherBackendNames() []string { return []string{"RAFT", "raft.db"} }
+// raftFileNames returns the files that identify a directory of the Raft backend.
+func raftFileNames() []string { return []string{"RAFT", "raft.db"} }
 
-// Holds reports whether Create of this package has been used on the directory, even if the log itself is gone.
-func Holds(directory string) (bool, error) {
+// Exists reports whether Create has initialized the directory, even if the log has since been lost.
+func Exists(directory string) (bool, error) {
 	for _, name := range []string{databaseName, ownerName} {
-		if there, err := exists(filepath.Join(directory, name)); there || err != nil {
-			return there, err
+		if found, err := fileExists(filepath.Join(directory, name)); found || err != nil {
+			return found, err
 		}
 	}
 	return false, nil
 }
 
-// refuseOther returns an error of the given kind if the directory belongs to a replica of another backend.
-func refuseOther(directory string, kind error) error {
-	for _, name := range otherBackendNames() {
-		there, err := exists(filepath.Join(directory, name))
+// rejectRaftDirectory returns an error that wraps kind if the directory belongs to a Raft replica.
+func rejectRaftDirectory(directory string, kind error) error {
+	for _, name := range raftFileNames() {
+		found, err := fileExists(filepath.Join(directory, name))
 		switch {
 		case err != nil:
 			return err
-		case there:
-			return fmt.Errorf("%w: %s is the directory of a replica of Raft (%s): a group keeps the backend it began with", kind, directory, name)
+		case found:
+			return fmt.Errorf("%w: %s belongs to a Raft replica (found %s); a group cannot change its backend", kind, directory, name)
 		}
 	}
 	return nil
 }
 
-func exists(path string) (bool, error) {
+func fileExists(path string) (bool, error) {
 	_, err := os.Stat(path)
 	switch {
 	case err == nil:

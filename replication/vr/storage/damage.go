@@ -11,99 +11,97 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The group repairs damaged log entries and a damaged checkpoint (VRR 4.3). That is possible because two intact
-// records remain: the extent tells which operations are affected, and the hard state what this replica promised. So
-// Load returns what is intact, and does not change the disk: after a crash before the repair is durable, the next
-// Load finds the same damage.
+// The group can repair damaged log entries and a damaged checkpoint (VRR 4.3), because two records remain intact: the
+// extent identifies the affected operations, and the hard state has the replica's promises. Load therefore returns the
+// intact data and does not modify the disk. After a crash during the repair, the next Load finds the same damage.
 
-// beginning returns the extent of an empty log that begins after base.
-func beginning(base core.CheckpointMeta) extent {
+// emptyExtent returns the extent of an empty log that starts after base.
+func emptyExtent(base core.CheckpointMeta) extent {
 	return extent{base: base.Op, baseHash: base.Hash, last: base.Op, lastHash: base.Hash}
 }
 
-// damagedLog returns the consequence of damage in one place: the entries above it are lost too, because they no
-// longer connect to the rest.
+// damagedLog extends damage to the end of the log, because later entries are no longer contiguous with the intact ones.
 func damagedLog(e extent, damage *DamageError) []*DamageError {
 	damage.Last, damage.Remedy = max(e.last, damage.Op), remedyRepair
 	return []*DamageError{damage}
 }
 
-// damagedCheckpoint returns the consequence of damage in a checkpoint's file: all operations that made its state are
-// affected.
+// damagedCheckpoint extends damage to all operations that the checkpoint covers.
 func damagedCheckpoint(damage *DamageError) *DamageError {
 	damage.Op, damage.Last, damage.Remedy = 1, max(damage.Op, damage.Last), remedyRepair
 	return damage
 }
 
-// verifyCheckpoint reads the newest checkpoint to its end. If it is damaged, the result lists the damage, and the
-// checkpoint counts as missing; other errors come from the disk.
+// verifyCheckpoint reads the whole newest checkpoint. A damaged checkpoint is reported in the first result and then
+// treated as missing. The error is for I/O failures.
 func (d *Disk) verifyCheckpoint() ([]*DamageError, error) {
-	if d.newest().Op > 0 {
+	if d.checkpointMeta().Op > 0 {
 		_, body, err := d.OpenCheckpoint()
 		if err == nil {
 			_, err = io.Copy(io.Discard, body)
 			err = errors.Join(err, body.Close())
 		}
-		if err != nil && !errors.As(err, &d.spoiled) {
+		if err != nil && !errors.As(err, &d.checkpointDamage) {
 			return nil, err
 		}
 	}
-	if d.spoiled == nil {
+	if d.checkpointDamage == nil {
 		return nil, nil
 	}
 	d.mu.Lock()
 	d.checkpoint = core.CheckpointMeta{}
 	d.mu.Unlock()
-	return []*DamageError{damagedCheckpoint(d.spoiled)}, nil
+	return []*DamageError{damagedCheckpoint(d.checkpointDamage)}, nil
 }
 
-// salvage keeps only the part of the loaded data that is usable: entries above a missing checkpoint have no state to
-// be applied to.
+// salvage drops the loaded entries if the checkpoint that precedes them is missing, since there is no state to apply
+// them to. It returns findings, with the missing checkpoint added if there was no other damage.
 func salvage(directory string, e extent, loaded *vr.Loaded, findings []*DamageError) []*DamageError {
 	if loaded.Checkpoint.Op >= e.base {
 		return findings
 	}
 	loaded.Entries = nil
 	if len(findings) == 0 {
-		damage := damaged(directory, loaded.Checkpoint.Op+1, "no checkpoint covers the operations up to %d, which the log no longer has", e.base)
+		damage := damaged(directory, loaded.Checkpoint.Op+1, "no checkpoint covers the truncated operations up to %d", e.base)
 		damage.Last, damage.Remedy = e.base, remedyRepair
 		findings = append(findings, damage)
 	}
 	return findings
 }
 
-// describe converts damage to the type of package vr.
-func describe(findings []*DamageError) []vr.Damage {
-	var described []vr.Damage
+// toVRDamage converts findings to the type of package vr.
+func toVRDamage(findings []*DamageError) []vr.Damage {
+	var converted []vr.Damage
 	for _, damage := range findings {
-		described = append(described, vr.Damage{File: damage.File, First: damage.Op, Last: damage.Last, Err: damage})
+		converted = append(converted, vr.Damage{File: damage.File, First: damage.Op, Last: damage.Last, Err: damage})
 	}
-	return described
+	return converted
 }
 
-// replace makes a new log durable in the place of the stored one, and then removes the checkpoints that it does not
-// need, including a damaged one.
+// replace durably replaces the log, and then removes the checkpoints that the new log does not need, including a
+// damaged one.
 func (d *Disk) replace(c *change) error {
 	base := *c.batch.Replace
 	if base.Op > c.checkpoint.Op {
-		return fmt.Errorf("%w: the log would begin after operation %d, the newest checkpoint is of %d", ErrGap, base.Op, c.checkpoint.Op)
+		return fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, base.Op, c.checkpoint.Op)
 	}
-	anew := beginning(base)
-	d.waiting.truncateBelow, c.anew = 0, &anew
+	bounds := emptyExtent(base)
+	d.hints.truncateBelow, c.newBounds = 0, &bounds
 	if err := d.write(c); err != nil {
 		return err
 	}
-	d.publishing.Lock()
-	defer d.publishing.Unlock()
-	if err := removeOthers(d.directory, d.newest().Op); err != nil {
+	d.publishMu.Lock()
+	defer d.publishMu.Unlock()
+	if err := removeCheckpointsExcept(d.directory, d.checkpointMeta().Op); err != nil {
 		return d.fail(err)
 	}
-	d.spoiled = nil
+	d.checkpointDamage = nil
 	return nil
 }
 
-// removeOthers durably removes all checkpoints but one: a damaged one must not reappear.
-func removeOthers(directory string, op core.OpNumber) error {
+// removeCheckpointsExcept removes all checkpoints but that of op. It syncs the directory, so that a damaged one cannot
+// reappear.
+func removeCheckpointsExcept(directory string, op core.OpNumber) error {
 	names, err := checkpointNames(directory)
 	if err != nil {
 		return fmt.Errorf("storage: %w", err)

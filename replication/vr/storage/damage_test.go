@@ -13,9 +13,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// spoiledDirectory has a log that begins above operation 20 and ends at 50, and a checkpoint at 40; one of the two is
-// damaged, or both.
-func spoiledDirectory(t *testing.T, log Log, durability Durability, entry, checkpoint bool) (string, []core.Entry) {
+// damagedDirectory returns a directory with a log of operations 21 to 50 and a checkpoint at 40, of which one or both
+// are damaged.
+func damagedDirectory(t *testing.T, log Log, durability Durability, entry, checkpoint bool) (string, []core.Entry) {
 	t.Helper()
 	directory := created(t, log)
 	disk := openedIn(t, directory, durability)
@@ -33,7 +33,7 @@ func spoiledDirectory(t *testing.T, log Log, durability Durability, entry, check
 	require.NoError(t, disk.MarkClean())
 	require.NoError(t, disk.Close())
 	if value := appendEntry(nil, &entries[44]); entry && log == LogWAL {
-		spoilSegment(t, directory, value)
+		corruptSegment(t, directory, value)
 	} else if entry {
 		value[60] ^= 1
 		rewrite(t, directory, bucketLog, string(runKey(45)), value)
@@ -48,8 +48,8 @@ func spoiledDirectory(t *testing.T, log Log, durability Durability, entry, check
 	return directory, entries
 }
 
-// spoilSegment flips a bit of what is written somewhere in a segment.
-func spoilSegment(t *testing.T, directory string, written []byte) {
+// corruptSegment finds the given bytes in a segment, and flips one of their bits.
+func corruptSegment(t *testing.T, directory string, written []byte) {
 	t.Helper()
 	names, err := segmentNames(directory)
 	require.NoError(t, err)
@@ -68,13 +68,13 @@ func spoilSegment(t *testing.T, directory string, written []byte) {
 
 // TestDamageStaysUntilItIsReplaced: a start that fails changes nothing, a fetched checkpoint is kept in addition to
 // the damaged data, and replacing the log removes the damage; with every durability.
-func TestDamageStaysUntilItIsReplaced(t *testing.T) { eachLog(t, testDamageStaysUntilItIsReplaced) }
+func TestDamageStaysUntilItIsReplaced(t *testing.T) { forEachLog(t, testDamageStaysUntilItIsReplaced) }
 
 func testDamageStaysUntilItIsReplaced(t *testing.T, log Log) {
 	for _, durability := range allDurabilities {
 		for name, which := range map[string][2]bool{"entry": {true, false}, "checkpoint": {false, true}, "both": {true, true}} {
 			t.Run(durability.String()+" "+name, func(t *testing.T) {
-				directory, entries := spoiledDirectory(t, log, durability, which[0], which[1])
+				directory, entries := damagedDirectory(t, log, durability, which[0], which[1])
 				found := readFiles(t, directory)
 				count := 1
 				if which[0] && which[1] {
@@ -84,13 +84,14 @@ func testDamageStaysUntilItIsReplaced(t *testing.T, log Log) {
 					disk := openedIn(t, directory, durability)
 					got := loaded(t, disk)
 					require.Len(t, got.Damage, count)
-					require.True(t, got.Clean, "the mark is still there")
+					require.True(t, got.Clean, "the shutdown marker is unchanged")
 					require.Equal(t, core.HardState{View: 3, LastNormalView: 2, Commit: 45}, got.HardState)
 					if which[1] {
 						require.Zero(t, got.Checkpoint)
 						require.Empty(t, got.Entries)
 					} else {
-						// In segments more are kept below, and a batch is damaged as a whole: in memory all of it is one.
+						// Segments retain more old entries, and damage affects a whole batch. DurabilityMemory writes
+						// the log as one batch.
 						if log == LogBolt || durability != DurabilityMemory {
 							require.GreaterOrEqual(t, len(got.Entries), 24)
 						}
@@ -103,10 +104,10 @@ func testDamageStaysUntilItIsReplaced(t *testing.T, log Log) {
 				loaded(t, disk)
 				fetched := core.CheckpointMeta{Op: 42, View: 1, Hash: entries[41].Hash}
 				if which[1] {
-					fetched = core.CheckpointMeta{Op: 30, View: 1, Hash: entries[29].Hash} // that of a peer, which is older
+					fetched = core.CheckpointMeta{Op: 30, View: 1, Hash: entries[29].Hash} // a peer's older checkpoint
 				}
 				writeCheckpoint(t, disk, fetched, []byte("fetched"))
-				require.Len(t, loaded(t, openedIn(t, image(t, directory), durability)).Damage, count, "a crash now begins again")
+				require.Len(t, loaded(t, openedIn(t, crashImage(t, directory), durability)).Damage, count, "a crash now restarts the repair")
 				require.NoError(t, disk.Write(vr.Batch{
 					Replace: &fetched, Entries: entries[fetched.Op:], HardState: &core.HardState{View: 4, LastNormalView: 4}, Sync: true,
 				}))
@@ -127,7 +128,7 @@ func testDamageStaysUntilItIsReplaced(t *testing.T, log Log) {
 	}
 }
 
-// TestReplaceNeedsItsCheckpoint: a log does not begin above what no checkpoint has.
+// A replacement log must not start after the newest checkpoint.
 func TestReplaceNeedsItsCheckpoint(t *testing.T) {
 	for _, storage := range []vr.Storage{opened(t, created(t, LogBolt)), opened(t, created(t, LogWAL)), NewMemory()} {
 		loaded(t, storage)
@@ -136,11 +137,11 @@ func TestReplaceNeedsItsCheckpoint(t *testing.T) {
 	}
 }
 
-// replica.db goes bad while it is open: pages say that they are others, or the file is cut short, so that reading it is a
-// signal. The write that meets it fails as damage, which stops the replica; the process and its other replicas go on.
-func TestADatabaseThatGoesBadWhileItIsOpen(t *testing.T) {
-	eachLog(t, func(t *testing.T, log Log) {
-		for name, spoil := range map[string]func(t *testing.T, path string){"pages": spoilPages, "cut short": cutShort} {
+// replica.db is damaged while it is open: pages get wrong ids, or the file is truncated, so that reading it faults. The
+// next write fails with ErrDamaged, which stops the replica but not the process.
+func TestDamageWhileOpen(t *testing.T) {
+	forEachLog(t, func(t *testing.T, log Log) {
+		for name, spoil := range map[string]func(t *testing.T, path string){"pages": corruptPageIDs, "cut short": truncateDatabase} {
 			t.Run(name, func(t *testing.T) {
 				directory := t.TempDir()
 				require.NoError(t, CreateLog(directory, log))
@@ -160,8 +161,8 @@ func TestADatabaseThatGoesBadWhileItIsOpen(t *testing.T) {
 	})
 }
 
-// spoilPages changes one bit of the number that each page of a tree has for its own.
-func spoilPages(t *testing.T, path string) {
+// corruptPageIDs flips one bit in the id of each page of the tree.
+func corruptPageIDs(t *testing.T, path string) {
 	data, err := os.ReadFile(path)
 	require.NoError(t, err)
 	file, err := os.OpenFile(path, os.O_RDWR, 0)
@@ -176,22 +177,22 @@ func spoilPages(t *testing.T, path string) {
 	require.NoError(t, file.Close())
 }
 
-func cutShort(t *testing.T, path string) {
+func truncateDatabase(t *testing.T, path string) {
 	require.NoError(t, os.Truncate(path, int64(2*os.Getpagesize())))
 }
 
-// A replica whose log is gone or damaged comes back under its own id. The advice names the command, and no other way.
+// A replica whose log is missing or damaged rejoins with the same id. The error names that command and no alternative.
 func TestAdviceForAReplicaThatLostItsLog(t *testing.T) {
 	_, gone := Open(t.TempDir(), Options{})
 	require.ErrorIs(t, gone, ErrNotFormatted)
-	require.ErrorContains(t, gone, "for the first start of a new replica storage.Create makes one")
+	require.ErrorContains(t, gone, "for a new replica, call storage.Create")
 	directory := t.TempDir()
 	require.NoError(t, Create(directory))
-	cutShort(t, filepath.Join(directory, databaseName))
+	truncateDatabase(t, filepath.Join(directory, databaseName))
 	_, bad := Open(directory, Options{})
 	require.ErrorIs(t, bad, ErrDamaged)
 	for _, err := range []error{gone, bad} {
-		require.ErrorContains(t, err, "under its own id from a new directory: viewline init --join GROUP --replica ID")
+		require.ErrorContains(t, err, "with the same id from a new directory: viewline init --join GROUP --replica ID")
 		require.NotContains(t, err.Error(), "new id")
 	}
 }
@@ -244,7 +245,7 @@ func requireRefusedAndKept(t *testing.T, directory string) {
 }
 
 func TestOlderFilesCopiedOverADirectoryAreRefused(t *testing.T) {
-	eachLog(t, func(t *testing.T, log Log) {
+	forEachLog(t, func(t *testing.T, log Log) {
 		for _, earlier := range []int{0, 2} {
 			for _, later := range []int{1, 3} {
 				directory := created(t, log)

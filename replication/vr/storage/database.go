@@ -24,7 +24,7 @@ const (
 	keyFormat    = "format"
 	keyHardState = "hard-state"
 	keyExtent    = "extent"
-	keyMark      = "mark"
+	keyMarker    = "mark"
 	keySegments  = "segments"
 	// keyMembership exists once the replica knows a membership.
 	keyMembership = "membership"
@@ -39,41 +39,41 @@ type database struct {
 
 func openDatabase(path string, options Options, syncs *atomic.Uint64) (*database, error) {
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
-		if there, err := exists(filepath.Dir(path)); err == nil && !there {
-			return nil, fmt.Errorf("%w: there is no directory %s: is its disk mounted? (A new replica's first start needs a directory and storage.Create.)",
+		if found, err := fileExists(filepath.Dir(path)); err == nil && !found {
+			return nil, fmt.Errorf("%w: directory %s does not exist: is its disk mounted? (For a new replica, create the directory and call storage.Create.)",
 				ErrNotFormatted, filepath.Dir(path))
 		}
-		if err := refuseOther(filepath.Dir(path), ErrNotFormatted); err != nil {
+		if err := rejectRaftDirectory(filepath.Dir(path), ErrNotFormatted); err != nil {
 			return nil, err
 		}
-		return nil, fmt.Errorf("%w: %s; for the first start of a new replica storage.Create makes one; if it had one: %s", ErrNotFormatted, path, remedyLost)
+		return nil, fmt.Errorf("%w: %s; for a new replica, call storage.Create; otherwise, %s", ErrNotFormatted, path, remedyLost)
 	} else if err != nil {
-		return nil, cannotOpen(err)
+		return nil, openError(err)
 	}
-	if err := examine(path, options); err != nil {
+	if err := checkStructure(path, options); err != nil {
 		return nil, err
 	}
 	if err := boltfile.CheckGeneration(path); errors.Is(err, boltfile.ErrOldCopy) {
-		damage := damaged(path, 0, "it was overwritten")
+		damage := damaged(path, 0, "the file was overwritten")
 		damage.Err = err
 		return nil, damage
 	} else if err != nil {
-		return nil, cannotOpen(err)
+		return nil, openError(err)
 	}
 	bolt, err := bbolt.Open(path, 0o600, boltOptions(options))
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, fmt.Errorf("%w: %s", ErrInUse, path)
 	} else if err != nil {
-		return nil, cannotOpen(err)
+		return nil, openError(err)
 	}
 	return &database{DB: bolt, path: path, syncs: syncs}, nil
 }
 
-// update runs a transaction. It does not use bbolt's Update: when that finds a bad page, it walks all pages again on
-// another goroutine, where a panic cannot be recovered. (A commit whose write fails does that too. So if a file is
-// damaged and cannot be written either, the process ends.)
+// update runs a write transaction. It avoids bbolt's Update, which reacts to a bad page by walking all pages on another
+// goroutine, where a panic cannot be recovered. A commit whose write fails does the same, so the process crashes if the
+// file is both damaged and unwritable.
 func (d *database) update(change func(tx *bbolt.Tx) error) error {
-	return d.guarded(func() error {
+	return d.recoverDamage(func() error {
 		tx, err := d.Begin(true)
 		if err != nil {
 			return err
@@ -87,51 +87,51 @@ func (d *database) update(change func(tx *bbolt.Tx) error) error {
 	})
 }
 
-// recordGeneration makes Open refuse every earlier state of the file. No transaction may be in progress.
+// recordGeneration makes Open reject any older copy of the file. No transaction may be in progress.
 func (d *database) recordGeneration() { boltfile.RecordGeneration(d.path) }
 
 // view runs a read-only transaction.
 func (d *database) view(read func(tx *bbolt.Tx) error) error {
-	return d.guarded(func() error { return d.View(read) })
+	return d.recoverDamage(func() error { return d.View(read) })
 }
 
-// guarded turns two kinds of failure into damage errors: a panic of bbolt because of a bad page, and the signal when
-// a mapped file has been truncated.
-func (d *database) guarded(run func() error) (err error) {
+// recoverDamage calls run, and converts two kinds of panic to a *DamageError: bbolt's on a bad page, and the memory
+// fault on a mapped file that was truncated.
+func (d *database) recoverDamage(run func() error) (err error) {
 	before := debug.SetPanicOnFault(true)
 	defer debug.SetPanicOnFault(before)
 	defer func() {
-		if met := recover(); met != nil {
-			damage := damaged(d.path, 0, "its structure is broken")
-			damage.Err, err = fmt.Errorf("%v", met), damage
+		if cause := recover(); cause != nil {
+			damage := damaged(d.path, 0, "corrupt bbolt structure")
+			damage.Err, err = fmt.Errorf("%v", cause), damage
 		}
 	}()
 	return run()
 }
 
-// examine verifies the file before bbolt opens it.
-func examine(path string, options Options) error {
+// checkStructure verifies the file before bbolt opens it.
+func checkStructure(path string, options Options) error {
 	broken, err := boltfile.CheckFile(path, options.LockTimeout)
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):
 		return fmt.Errorf("%w: %s", ErrInUse, path)
 	case broken != nil:
-		damage := damaged(path, 0, "its structure is broken")
+		damage := damaged(path, 0, "corrupt bbolt structure")
 		damage.Err = broken
 		return damage
 	case err != nil:
-		return cannotOpen(err)
+		return openError(err)
 	}
 	return nil
 }
 
-// cannotOpen explains what to change when a file exists but cannot be used.
-func cannotOpen(err error) error {
+// openError adds a remedy to the error for a file that exists but cannot be opened.
+func openError(err error) error {
 	switch {
 	case errors.Is(err, os.ErrPermission):
-		return fmt.Errorf("storage: %w: the directory and all that is in it have to belong to the user that runs this replica", err)
+		return fmt.Errorf("storage: %w: the directory and its files must be owned by the user that runs this replica", err)
 	case errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("storage: %w: a replica writes from its start on; mount it for writing", err)
+		return fmt.Errorf("storage: %w: a replica needs write access; mount the file system read-write", err)
 	default:
 		return fmt.Errorf("storage: %w", err)
 	}
@@ -140,7 +140,7 @@ func cannotOpen(err error) error {
 func boltOptions(options Options) *bbolt.Options {
 	timeout := options.LockTimeout
 	if timeout == 0 {
-		timeout = 1 // for bbolt, 0 means to wait for ever
+		timeout = 1 // bbolt treats 0 as no timeout
 	}
 	return &bbolt.Options{
 		Timeout: timeout, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, InitialMmapSize: options.InitialMapBytes,

@@ -13,37 +13,37 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-const temporaryName = ".tmp"
+const temporarySuffix = ".tmp"
 
 var _ vr.Storage = (*Disk)(nil)
 
 // Options are the options of Open. The zero value is useful.
 type Options struct {
-	// Durability says what a crash may destroy. It may differ from the previous one; Open only refuses, with a
-	// DurabilityError, to open a log with DurabilitySync that a crash may have shortened.
+	// Durability is the durability mode. It may change between runs, except that DurabilitySync fails with a
+	// *DurabilityError if the log may have lost entries in a crash.
 	Durability Durability
-	// Log is the kind of log; zero: whatever kind the directory has. Open refuses a directory with another kind with
-	// a LogError.
+	// Log is the expected kind of log; zero accepts either. If the directory has the other kind, Open returns a
+	// *LogError.
 	Log Log
-	// LockTimeout is how long Open waits if the files are in use elsewhere; 0: it does not wait.
+	// LockTimeout is how long Open waits for the file lock. With 0 it does not wait.
 	LockTimeout time.Duration
-	// InitialMapBytes is how much of replica.db is mapped into memory at first. A log that stays below it is never
-	// mapped again. 0: the size of the file.
+	// InitialMapBytes is the initial size of the memory map of replica.db. A file that stays below it is never
+	// remapped. The default is the file's size.
 	InitialMapBytes int
 
 	segments segmentOptions // tests may change the defaults
 }
 
-// Validate returns an error for options with unknown values.
+// Validate returns an error if an option is out of range.
 func (o Options) Validate() error {
 	if o.LockTimeout < 0 || o.InitialMapBytes < 0 {
-		return errors.New("storage: options may not be negative")
+		return errors.New("storage: LockTimeout and InitialMapBytes must not be negative")
 	}
-	if o.Durability >= durabilities {
-		return fmt.Errorf("storage: there is no %v", o.Durability)
+	if o.Durability >= durabilityCount {
+		return fmt.Errorf("storage: unknown %v", o.Durability)
 	}
-	if o.Log >= logs {
-		return fmt.Errorf("storage: there is no %v", o.Log)
+	if o.Log >= logKindCount {
+		return fmt.Errorf("storage: unknown %v", o.Log)
 	}
 	return nil
 }
@@ -57,41 +57,40 @@ type Disk struct {
 	syncs      atomic.Uint64
 
 	// Used by Load and Write.
-	written   bool   // since Open; a directory that was only read stays unchanged
-	version   uint32 // of the files on disk
-	mark      mark   // as stored in the file
-	hardState core.HardState
-	waiting   waiting
-	spoiled   *DamageError // damage of the newest checkpoint, whose file stays until the log is replaced; nil: none
+	written          bool           // since Open; a directory that was only read stays unchanged
+	version          uint32         // of the files on disk
+	marker           shutdownMarker // as stored in the file
+	hardState        core.HardState
+	hints            pendingHints
+	checkpointDamage *DamageError // set if the newest checkpoint is damaged; its file stays until the log is replaced
 
-	// publishing is held while a checkpoint replaces another. It is separate from mu because the log's Write needs
-	// mu, and must not wait for the fsync of the directory and the removal of a large file.
-	publishing sync.Mutex
+	// publishMu is held while a checkpoint replaces another. It is separate from mu, because Write needs mu and must
+	// not wait for a directory fsync or the removal of a large file.
+	publishMu sync.Mutex
 
-	space space
+	space spaceCache
 
-	// closing stops the goroutines that truncate removed files; cutting waits for them.
-	closing chan struct{}
-	cutting sync.WaitGroup
+	// closing stops the goroutines that truncate removed files, and truncators waits for them.
+	closing    chan struct{}
+	truncators sync.WaitGroup
 
-	mu         sync.Mutex // guards what follows; lock publishing first
+	mu         sync.Mutex // guards the fields below; lock publishMu first
 	checkpoint core.CheckpointMeta
-	partial    partial              // a partly received checkpoint of another replica; the zero value: none
-	files      map[string]*readFile // checkpoint files that are being read, by path
+	partial    partialCheckpoint    // the zero value if there is none
+	files      map[string]*fileRefs // checkpoint files that are being read, by path
 	failure    error
 	closed     bool
 }
 
-// waiting holds the hints that were given to Write without Sync and are not written yet. Losing them costs work, not
-// safety. They are written with the next batch, or by Close.
-type waiting struct {
+// pendingHints holds the hints of batches without Sync, until the next batch or Close writes them. Losing them does not
+// affect safety.
+type pendingHints struct {
 	hardState     *core.HardState
 	truncateBelow core.OpNumber
 }
 
-// Open opens a directory in which Create has made a log, with the durability that options ask for. It returns
-// ErrNotFormatted if there is no log, ErrInUse if the files are open elsewhere, and a *DamageError, *FormatError,
-// *LogError or *DurabilityError if the directory cannot be used.
+// Open opens a directory that Create has initialized. It returns ErrNotFormatted if there is no log, ErrInUse if the
+// files are locked, and a *DamageError, *FormatError, *LogError or *DurabilityError if the directory cannot be used.
 func Open(directory string, options Options) (vr.Storage, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
@@ -102,7 +101,7 @@ func Open(directory string, options Options) (vr.Storage, error) {
 	}
 	switch options.Durability {
 	case DurabilityAsync:
-		return newDelayed(disk), nil
+		return newAsyncDisk(disk), nil
 	case DurabilityMemory:
 		return newVolatile(disk), nil
 	default:
@@ -110,20 +109,20 @@ func Open(directory string, options Options) (vr.Storage, error) {
 	}
 }
 
-// openDisk opens a directory without regard to the durability.
+// openDisk opens a directory, without the wrapper for a weaker durability mode.
 func openDisk(directory string, options Options) (*Disk, error) {
-	d := &Disk{directory: directory, durability: options.Durability, closing: make(chan struct{}), files: map[string]*readFile{}}
+	d := &Disk{directory: directory, durability: options.Durability, closing: make(chan struct{}), files: map[string]*fileRefs{}}
 	var err error
 	if d.database, err = openDatabase(filepath.Join(directory, databaseName), options, &d.syncs); err != nil {
 		return nil, err
 	}
-	if err = d.readState(options); err == nil && options.Durability == DurabilitySync && !d.mark.whole() {
-		err = &DurabilityError{File: d.database.path, Found: d.mark.durability, Want: options.Durability}
+	if err = d.readState(options); err == nil && options.Durability == DurabilitySync && !d.marker.complete() {
+		err = &DurabilityError{File: d.database.path, Found: d.marker.durability, Want: options.Durability}
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.database.Close())
 	}
-	if d.checkpoint, err = newestCheckpoint(directory); err == nil || errors.As(err, &d.spoiled) {
+	if d.checkpoint, err = newestCheckpoint(directory); err == nil || errors.As(err, &d.checkpointDamage) {
 		err = d.findPartial()
 	}
 	if err != nil {
@@ -132,19 +131,19 @@ func openDisk(directory string, options Options) (*Disk, error) {
 	return d, nil
 }
 
-// Syncs counts fsyncs: two for each transaction of bbolt (one for the pages, one for the page that makes them valid),
-// two for each checkpoint (file and directory) and one more for each MiB of it, and three for Load (a transaction and
-// the directory). With LogBolt each batch is a transaction. With LogWAL a batch is one fsync; a new view, cutting the
-// log, and every 8 MiB of log cost a transaction and two fsyncs for the new segment.
+// Syncs returns the number of fsyncs. A bbolt transaction takes two (data pages and meta page). A checkpoint takes two
+// (file and directory), plus one per MiB. Load takes three (a transaction and the directory). With LogBolt each batch
+// is a transaction. With LogWAL a batch is one fsync, while a new view, a truncation and every 8 MiB of log take a
+// transaction plus two fsyncs for the new segment.
 func (d *Disk) Syncs() uint64 { return d.syncs.Load() }
 
-// Durability returns the durability that it was opened with.
+// Durability returns the mode that was passed to Open.
 func (d *Disk) Durability() Durability { return d.durability }
 
 // Log returns the name of the directory's kind of log.
 func (d *Disk) Log() string { return d.log.kind().String() }
 
-// fail records the first failure, which is final, and returns it.
+// fail makes the storage fail permanently, and returns err. Only the first failure is recorded.
 func (d *Disk) fail(err error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -154,8 +153,8 @@ func (d *Disk) fail(err error) error {
 	return err
 }
 
-// usable returns why nothing more may be written, or nil.
-func (d *Disk) usable() error {
+// checkWritable returns an error if the storage is closed or has failed.
+func (d *Disk) checkWritable() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
@@ -167,16 +166,16 @@ func (d *Disk) usable() error {
 	return nil
 }
 
-// Close writes waiting hints, unless a write has failed, and closes the files.
+// Close writes pending hints, unless a write has failed, and closes the files.
 func (d *Disk) Close() error {
 	var err error
-	whole := d.usable() == nil
-	if whole {
+	healthy := d.checkWritable() == nil
+	if healthy {
 		err = d.flush()
-		whole = err == nil
+		healthy = err == nil
 	}
-	d.publishing.Lock()
-	defer d.publishing.Unlock()
+	d.publishMu.Lock()
+	defer d.publishMu.Unlock()
 	d.mu.Lock()
 	closed := d.closed
 	d.closed = true
@@ -185,10 +184,10 @@ func (d *Disk) Close() error {
 		return nil
 	}
 	close(d.closing)
-	d.cutting.Wait()
-	if closing := errors.Join(d.log.close(whole), d.database.Close()); closing != nil {
+	d.truncators.Wait()
+	if closing := errors.Join(d.log.close(healthy), d.database.Close()); closing != nil {
 		err = errors.Join(err, fmt.Errorf("storage: close: %w", closing))
-	} else if whole && d.written {
+	} else if healthy && d.written {
 		d.database.recordGeneration()
 	}
 	return err

@@ -1,37 +1,52 @@
-// Package storage stores one replica's log, hard state and checkpoints: on disk (Open), in memory (Memory), and with
-// injected faults for tests (Failing). All of them implement vr.Storage.
+// Package storage stores one replica's log, hard state and checkpoints. It has three implementations of vr.Storage: on
+// disk (Open), in memory (Memory), and a wrapper that injects faults (Failing). The driver, replication/vr, uses only
+// that interface.
 //
-// On disk a replica consists of one bbolt file, replica.db, and one file for its newest checkpoint; docs/FORMATS.md
-// describes every byte. Damaged data is never dropped silently: whatever fails verification is reported as a
-// *DamageError that names the file and the op-number. Damaged log entries and a damaged checkpoint are listed in
-// Loaded.Damage, for the group to repair, and stay on disk until a Batch with Replace is durable. With any other
-// damage the replica cannot start. An empty directory never counts as an empty log: Create makes the log, once, and
-// Open refuses a directory without one. It also refuses an older replica.db that was copied into the directory,
-// and then removes nothing. It cannot detect an old copy of a whole directory; only the group can.
+// A replica's directory contains a bbolt file, replica.db, and a file for the newest checkpoint. With LogWAL, the log
+// entries are in separate segment files, and a batch costs one fsync instead of two. CreateLog chooses the kind of log,
+// which cannot be changed later. docs/FORMATS.md specifies all files.
 //
-// CreateLog with LogWAL makes a directory whose log is in separate files, called segments; the kind cannot be changed
-// later. A batch of entries costs one fsync there, and two in replica.db. There is one exception to the rule about
-// damage: for a moment, replica.db does not yet know of the last batches. If all of these are damaged, that looks
-// like a batch torn by a crash, and they are dropped.
+// # Durability
 //
-// Options.Durability says what a crash may destroy:
+// A write contains two kinds of metadata. Promises are the view-number, the last-normal view and the membership, on
+// which other replicas rely. Hints are the commit-number and the truncation of old entries, whose loss only causes extra
+// work. Options.Durability determines when a write is durable:
 //
-//	           Write with Sync          Write without           view-number, last-normal view   a crash leaves
-//	sync       durable on return        durable on return (*)   durable on return               everything
-//	async      durable on return        100 ms or 4 MiB later   durable on return               an earlier state
-//	memory     kept in memory           kept in memory          durable on return               the last clean end
+//	        Write with Sync    Write without Sync     promises           state after a crash
+//	sync    durable on return  durable on return (*)  durable on return  complete
+//	async   durable on return  100 ms or 4 MiB later  durable on return  an earlier state
+//	memory  kept in memory     kept in memory         durable on return  the log of the last clean shutdown
 //
-// (*) Except hints: a new commit-number or the removal of old entries is written with the next batch.
+// (*) A batch that has only hints is written with the next batch.
 //
-// Call MarkClean before Close. With all three durabilities it makes everything durable and records that, so that the
-// next Load has Loaded.Clean set. A log that a crash may have shortened is never Clean, and Open refuses it with a
-// *DurabilityError when DurabilitySync is asked for.
+// Call MarkClean before Close. In every mode it makes all data durable and writes a shutdown marker, so that the next
+// Load sets Loaded.Clean. A log that may have lost entries in a crash is never Clean, and opening it with DurabilitySync
+// fails with a *DurabilityError.
 //
-// A full disk only fails the checkpoint that is being written, with a vr.ErrNoSpace. Every other failed write is
-// final: its effect is not known, so nothing is written after it. A new Load then finds exactly what was durable
-// before.
+// A full disk during a checkpoint fails only that checkpoint, with a vr.ErrNoSpace. Any other write error is permanent:
+// the effect of the write is unknown, so all later writes fail. After the storage is reopened, Load returns exactly what
+// was durable.
 //
-// Load, Write and MarkClean must be called from one goroutine; the checkpoint methods may be called concurrently with
-// them and with each other. The driver (replication/vr) uses a storage through vr.Storage; only code that constructs
-// one imports this package.
+// # Damage
+//
+// Damaged data is never dropped silently. Data that fails verification is reported as a *DamageError, which names the
+// file and the op-number. Damaged log entries and a damaged checkpoint are listed in Loaded.Damage for the group to
+// repair, and stay on disk until a Batch with Replace is durable. Any other damage prevents the replica from starting.
+//
+// LogWAL has one exception. The end of the log is recorded in replica.db shortly after a batch is written. If all batches
+// beyond the recorded end are damaged, they are indistinguishable from a torn write, and are dropped.
+//
+// An empty directory is not an empty log: Create initializes the log once, and Open rejects a directory without one. Open
+// also rejects an older replica.db that was copied into the directory, and then removes nothing. Only the group can
+// detect an old copy of a whole directory.
+//
+// # Concurrency
+//
+// Load, Write and MarkClean must be called from one goroutine. The checkpoint methods may be called concurrently with
+// them and with each other.
+//
+// # Where to start reading
+//
+// disk.go, load.go and write.go implement Disk on top of an entryLog (log.go), which is either bolt_log.go or
+// segment_log.go. async.go and volatile.go wrap a Disk for the two weaker durability modes.
 package storage

@@ -2,50 +2,54 @@ package storage
 
 import "github.com/viewline/viewline/replication/vr/core"
 
-// Durability says what a crash may destroy. With all three, view-number and last-normal view are on disk before the
-// Write that contains them returns, and so is everything written before.
+// Durability determines what a crash may lose. In every mode, a change of the view-number or last-normal view is on
+// disk before its Write returns. Except with DurabilityMemory, so are all earlier writes.
 type Durability = core.Durability
 
 const (
-	// DurabilitySync means that a Write with Sync is on disk when it returns. A power cut of all replicas loses nothing.
+	// DurabilitySync means that a Write with Sync is on disk when it returns. A power loss on all replicas loses
+	// nothing.
 	DurabilitySync = core.DurabilitySync
-	// DurabilityAsync means that a Write without Sync is on disk at most 100 ms or 4 MiB later. A crash loses the newest ones;
-	// the remaining data is always one of the states that the storage was in.
+	// DurabilityAsync means that a Write without Sync is on disk at most 100 ms or 4 MiB later. A crash may lose the
+	// newest writes, and leaves an earlier state of the storage.
 	DurabilityAsync = core.DurabilityAsync
-	// DurabilityMemory means that log and checkpoint are in memory. MarkClean writes them to disk; a crash loses all of them.
+	// DurabilityMemory keeps the log and the checkpoint in memory until MarkClean writes them. A crash loses all
+	// changes to them since the last clean shutdown.
 	DurabilityMemory = core.DurabilityMemory
 
-	durabilities = DurabilityMemory + 1
+	durabilityCount = DurabilityMemory + 1
 )
 
-// life is the state in which a log was last left.
-type life uint8
+// logStatus says whether a log is new, in use, or was shut down cleanly. Its values are stored.
+type logStatus uint8
 
 const (
-	// lifeFresh: nothing was ever written to it.
-	lifeFresh life = iota
-	// lifeRunning: it is in use, or was not ended cleanly.
-	lifeRunning
-	// lifeClean: it ended with MarkClean.
-	lifeClean
+	// statusFresh means that the log has never been written.
+	statusFresh logStatus = iota
+	// statusRunning means that the log is in use, or that its process crashed.
+	statusRunning
+	// statusClean means that the last write was MarkClean.
+	statusClean
 
-	lives
+	statusCount
 )
 
-// mark records the durability with which a log was last written, and its life. It is a record of replica.db, written
-// in the same transaction as log and hard state, so it always matches them.
-type mark struct {
+// shutdownMarker records a log's status and the durability mode of its last write. It is stored in replica.db, in the
+// same transaction as the log and the hard state, so it always matches them.
+type shutdownMarker struct {
 	durability Durability
-	life       life
+	status     logStatus
 }
 
-// whole reports whether everything that was written is there.
-func (m mark) whole() bool { return m.durability == DurabilitySync || m.life != lifeRunning }
+// complete reports whether the log certainly contains every acknowledged write.
+func (m shutdownMarker) complete() bool {
+	return m.durability == DurabilitySync || m.status != statusRunning
+}
 
-// unmarked returns the mark for a log of version 1, which was always written with DurabilitySync.
-func unmarked(fresh bool) mark {
+// legacyMarker returns the marker for a log of format 1, which stores none and always used DurabilitySync.
+func legacyMarker(fresh bool) shutdownMarker {
 	if fresh {
-		return mark{durability: DurabilitySync, life: lifeFresh}
+		return shutdownMarker{durability: DurabilitySync, status: statusFresh}
 	}
-	return mark{durability: DurabilitySync, life: lifeRunning}
+	return shutdownMarker{durability: DurabilitySync, status: statusRunning}
 }

@@ -15,28 +15,28 @@ var allDurabilities = []Durability{DurabilitySync, DurabilityAsync, DurabilityMe
 
 func openedIn(t *testing.T, directory string, durability Durability) vr.Storage {
 	t.Helper()
-	storage, err := Open(directory, Options{Durability: durability, segments: small()})
+	storage, err := Open(directory, Options{Durability: durability, segments: smallSegments()})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, storage.Close()) })
 	return storage
 }
 
-// killed opens what kill -9 leaves at this moment of a directory, with the disk's word on whether it is whole.
-func killed(t *testing.T, directory string, durability Durability) vr.Loaded {
+// loadAfterCrash loads a copy of the directory, as kill -9 would leave it now.
+func loadAfterCrash(t *testing.T, directory string, durability Durability) vr.Loaded {
 	t.Helper()
-	return loaded(t, openedIn(t, image(t, directory), durability))
+	return loaded(t, openedIn(t, crashImage(t, directory), durability))
 }
 
-// TestTheMark follows a log through its lives, looking after each step at what a kill there leaves.
-func TestTheMark(t *testing.T) { eachLog(t, testTheMark) }
+// The test takes a log through each status, and checks after each step what a crash would leave.
+func TestShutdownMarker(t *testing.T) { forEachLog(t, testShutdownMarker) }
 
-func testTheMark(t *testing.T, log Log) {
+func testShutdownMarker(t *testing.T, log Log) {
 	for _, durability := range allDurabilities {
 		t.Run(durability.String(), func(t *testing.T) {
 			directory := created(t, log)
 			check := func(when string, fresh, clean bool) {
 				t.Helper()
-				got := killed(t, directory, durability)
+				got := loadAfterCrash(t, directory, durability)
 				require.Equal(t, fresh, got.Fresh, when)
 				require.Equal(t, clean, got.Clean, when)
 			}
@@ -57,7 +57,7 @@ func testTheMark(t *testing.T, log Log) {
 			check("entries", false, sync)
 			require.NoError(t, storage.MarkClean())
 			check("marked", false, true)
-			require.Len(t, killed(t, directory, durability).Entries, 5)
+			require.Len(t, loadAfterCrash(t, directory, durability).Entries, 5)
 
 			require.NoError(t, storage.Write(vr.Batch{Entries: entries[5:]}))
 			check("written after the mark", false, sync)
@@ -69,16 +69,16 @@ func testTheMark(t *testing.T, log Log) {
 			got := loaded(t, storage)
 			require.True(t, got.Clean)
 			require.Equal(t, entries, got.Entries)
-			check("loaded: the mark is gone", false, sync)
+			check("loaded: the shutdown marker is cleared", false, sync)
 			require.NoError(t, storage.Close())
 			check("an end without the mark", false, sync)
 		})
 	}
 }
 
-// TestPromisesAreDurableInEveryDurability: view-number and last-normal view are on the disk when Write returns.
+// The view-number and last-normal view are on disk when Write returns.
 func TestPromisesAreDurableInEveryDurability(t *testing.T) {
-	eachLog(t, testPromisesAreDurableInEveryDurability)
+	forEachLog(t, testPromisesAreDurableInEveryDurability)
 }
 
 func testPromisesAreDurableInEveryDurability(t *testing.T, log Log) {
@@ -92,23 +92,25 @@ func testPromisesAreDurableInEveryDurability(t *testing.T, log Log) {
 				entries := chain(hash, core.OpNumber(view), core.OpNumber(view), view, 100)
 				hash = entries[0].Hash
 				require.NoError(t, storage.Write(vr.Batch{Entries: entries, HardState: &core.HardState{View: view, LastNormalView: view - 1, Commit: core.OpNumber(view)}}))
-				require.Equal(t, view, killed(t, directory, durability).HardState.View)
+				require.Equal(t, view, loadAfterCrash(t, directory, durability).HardState.View)
 				require.NoError(t, storage.Write(vr.Batch{HardState: &core.HardState{View: view, LastNormalView: view, Commit: core.OpNumber(view)}}))
-				got := killed(t, directory, durability)
+				got := loadAfterCrash(t, directory, durability)
 				require.Equal(t, view, got.HardState.LastNormalView)
 				if durability != DurabilityMemory {
-					require.Len(t, got.Entries, int(view), "what was written before a promise is there with it")
+					require.Len(t, got.Entries, int(view), "writes before a promise are durable with it")
 				}
 			}
 		})
 	}
 }
 
-// TestMemoryIsWrittenOutByACleanEnd: everything, a checkpoint and a log that begins above an older one included.
-// After a kill there is what the last clean end left, with the newest promise.
-func TestMemoryIsWrittenOutByACleanEnd(t *testing.T) { eachLog(t, testMemoryIsWrittenOutByACleanEnd) }
+// A clean shutdown writes everything, including a checkpoint and a log that starts after an older checkpoint. A crash
+// leaves the state of the last clean shutdown, with the newest promises.
+func TestMemoryModeIsWrittenAtShutdown(t *testing.T) {
+	forEachLog(t, testMemoryModeIsWrittenAtShutdown)
+}
 
-func testMemoryIsWrittenOutByACleanEnd(t *testing.T, log Log) {
+func testMemoryModeIsWrittenAtShutdown(t *testing.T, log Log) {
 	directory := created(t, log)
 	storage := openedIn(t, directory, DurabilityMemory)
 	require.ErrorIs(t, storage.Write(vr.Batch{Sync: true}), errNotLoaded)
@@ -118,13 +120,13 @@ func testMemoryIsWrittenOutByACleanEnd(t *testing.T, log Log) {
 	meta := core.CheckpointMeta{Op: 40, View: 1, Hash: entries[39].Hash}
 	writeCheckpoint(t, storage, meta, randomBytes(3*chunkBytesMax))
 	require.NoError(t, storage.Write(vr.Batch{TruncateBelow: 31}))
-	lost := killed(t, directory, DurabilityMemory)
-	require.Equal(t, vr.Loaded{HardState: core.HardState{View: 1, LastNormalView: 1}, Entries: []core.Entry{}}, normal(lost))
+	lost := loadAfterCrash(t, directory, DurabilityMemory)
+	require.Equal(t, vr.Loaded{HardState: core.HardState{View: 1, LastNormalView: 1}, Entries: []core.Entry{}}, withoutFlags(lost))
 	require.NoError(t, storage.MarkClean())
 	require.NoError(t, storage.Close())
 
 	for _, durability := range allDurabilities {
-		directory := image(t, directory)
+		directory := crashImage(t, directory)
 		storage := openedIn(t, directory, durability)
 		got := loaded(t, storage)
 		require.Equal(t, vr.Loaded{
@@ -135,12 +137,12 @@ func testMemoryIsWrittenOutByACleanEnd(t *testing.T, log Log) {
 		require.NoError(t, storage.Write(vr.Batch{Entries: entries[50:], HardState: &core.HardState{View: 2, LastNormalView: 1, Commit: 55}, Sync: true}))
 		later := core.CheckpointMeta{Op: 55, View: 1, Hash: entries[54].Hash}
 		writeCheckpoint(t, storage, later, []byte("later"))
-		got = killed(t, directory, durability)
+		got = loadAfterCrash(t, directory, durability)
 		require.Equal(t, core.ViewNumber(2), got.HardState.View)
 		if durability == DurabilityMemory {
 			require.Equal(t, meta, got.Checkpoint)
 			require.Equal(t, entries[30:50], got.Entries)
-			require.Equal(t, core.OpNumber(40), got.HardState.Commit, "the commit-number is of the log that is there")
+			require.Equal(t, core.OpNumber(40), got.HardState.Commit, "the commit-number belongs to the stored log")
 		} else {
 			require.Equal(t, later, got.Checkpoint)
 			require.Equal(t, entries[30:], got.Entries)
@@ -148,9 +150,9 @@ func testMemoryIsWrittenOutByACleanEnd(t *testing.T, log Log) {
 	}
 }
 
-// TestChangeOfDurability: each to each, after a clean end and after a kill. A log that may lack something is never
-// taken for a whole one.
-func TestChangeOfDurability(t *testing.T) { eachLog(t, testChangeOfDurability) }
+// The test changes from each mode to each other, after a clean shutdown and after a crash. A log that may have lost
+// entries is never reported as complete.
+func TestChangeOfDurability(t *testing.T) { forEachLog(t, testChangeOfDurability) }
 
 func testChangeOfDurability(t *testing.T, log Log) {
 	refused := 0
@@ -165,14 +167,14 @@ func testChangeOfDurability(t *testing.T, log Log) {
 					require.NoError(t, storage.MarkClean())
 				}
 				require.NoError(t, storage.Close())
-				before := image(t, directory)
+				before := crashImage(t, directory)
 				if to == DurabilitySync && from != DurabilitySync && !clean {
 					_, err := Open(directory, Options{})
 					var refusal *DurabilityError
 					require.ErrorAs(t, err, &refusal)
 					require.ErrorIs(t, err, ErrDurability)
 					require.Equal(t, &DurabilityError{File: filepath.Join(directory, databaseName), Found: from, Want: to}, refusal)
-					require.ErrorContains(t, err, "start the replica in "+from.String())
+					require.ErrorContains(t, err, "start the replica with "+from.String())
 					requireSameFiles(t, before, directory)
 					refused++
 					continue
@@ -184,12 +186,12 @@ func testChangeOfDurability(t *testing.T, log Log) {
 				if clean || from != DurabilityMemory {
 					require.Len(t, got.Entries, 4)
 				}
-				require.Equal(t, to == DurabilitySync, killed(t, directory, to).Clean, "Load has written down the new one")
+				require.Equal(t, to == DurabilitySync, loadAfterCrash(t, directory, to).Clean, "Load records the new mode")
 			}
 		}
 	}
 	require.Equal(t, 2, refused)
-	_, err := Open(created(t, log), Options{Durability: durabilities})
+	_, err := Open(created(t, log), Options{Durability: durabilityCount})
 	require.ErrorContains(t, err, "durability 3")
 }
 
@@ -198,7 +200,7 @@ func requireSameFiles(t *testing.T, want, got string) {
 	require.Equal(t, readFiles(t, want), readFiles(t, got))
 }
 
-// TestAnOlderLogIsOpened: a log of version 1 has no mark; it was written in sync. Load makes version 2 of it.
+// A log of format 1 has no shutdown marker, and counts as written with DurabilitySync. Load upgrades its format.
 func TestAnOlderLogIsOpened(t *testing.T) {
 	entries := chain(0, 1, 9, 1, 100)
 	for _, written := range []bool{false, true} {
@@ -209,7 +211,7 @@ func TestAnOlderLogIsOpened(t *testing.T) {
 				require.NoError(t, storage.Write(vr.Batch{HardState: &core.HardState{View: 2}, Entries: entries, Sync: true}))
 				require.NoError(t, storage.Close())
 			}
-			rewrite(t, directory, bucketState, keyMark, nil)
+			rewrite(t, directory, bucketState, keyMarker, nil)
 			rewrite(t, directory, bucketState, keyFormat, encodeFormat(1))
 			storage := openedIn(t, directory, durability)
 			got := loaded(t, storage)
@@ -223,7 +225,7 @@ func TestAnOlderLogIsOpened(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, database.View(func(tx *bbolt.Tx) error {
 				require.Equal(t, encodeFormat(3), tx.Bucket([]byte(bucketState)).Get([]byte(keyFormat)))
-				require.NotNil(t, tx.Bucket([]byte(bucketState)).Get([]byte(keyMark)))
+				require.NotNil(t, tx.Bucket([]byte(bucketState)).Get([]byte(keyMarker)))
 				return nil
 			}))
 			require.NoError(t, database.Close())
@@ -231,19 +233,20 @@ func TestAnOlderLogIsOpened(t *testing.T) {
 	}
 }
 
-// TestMarksThatCannotBe are damage.
-func TestMarksThatCannotBe(t *testing.T) { eachLog(t, testMarksThatCannotBe) }
+func TestInvalidShutdownMarkerIsDamage(t *testing.T) {
+	forEachLog(t, testInvalidShutdownMarkerIsDamage)
+}
 
-func testMarksThatCannotBe(t *testing.T, log Log) {
+func testInvalidShutdownMarkerIsDamage(t *testing.T, log Log) {
 	for name, test := range map[string]struct {
 		key   string
 		value []byte
 	}{
-		"fresh, with a log":  {keyMark, encodeMark(mark{})},
-		"unknown durability": {keyMark, encodeMark(mark{durability: durabilities, life: lifeRunning})},
-		"unknown life":       {keyMark, encodeMark(mark{life: lives})},
-		"torn":               {keyMark, encodeMark(mark{life: lifeRunning})[:7]},
-		"gone":               {keyMark, nil},
+		"fresh, with a log":  {keyMarker, encodeMarker(shutdownMarker{})},
+		"unknown durability": {keyMarker, encodeMarker(shutdownMarker{durability: durabilityCount, status: statusRunning})},
+		"unknown life":       {keyMarker, encodeMarker(shutdownMarker{status: statusCount})},
+		"torn":               {keyMarker, encodeMarker(shutdownMarker{status: statusRunning})[:7]},
+		"gone":               {keyMarker, nil},
 		"of version 1":       {keyFormat, encodeFormat(1)},
 	} {
 		t.Run(name, func(t *testing.T) {

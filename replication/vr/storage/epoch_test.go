@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// membershipOf is that of an epoch; empty before the first reconfiguration, as in a replica that knows of none.
+// membershipOf returns an epoch's membership, which is empty before the first reconfiguration.
 func membershipOf(epoch int) core.EncodedMembership {
 	if epoch == 0 {
 		return ""
@@ -22,7 +22,7 @@ func membershipOf(epoch int) core.EncodedMembership {
 	return membership.Encode()
 }
 
-// reconfigured makes a RECONFIGURATION of the last entry; previous is the hash below the first.
+// reconfigured turns the last entry into a RECONFIGURATION. previous is the hash before the first entry.
 func reconfigured(previous core.Hash, entries []core.Entry) []core.Entry {
 	n := len(entries)
 	if n == 0 {
@@ -36,16 +36,16 @@ func reconfigured(previous core.Hash, entries []core.Entry) []core.Entry {
 	return append(entries[:n-1:n-1], last)
 }
 
-// TestEpochs: a RECONFIGURATION is one when it is read again, and a membership, once there is one, is in every hard state
-// that is found, the newest that was written, over batches that say nothing of it, a cut and a new log.
+// An entry's kind survives a reload. The newest membership survives batches without one, a truncation, and the
+// replacement of the log.
 func TestEpochs(t *testing.T) {
-	twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+	forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
 		entries := reconfigured(0, chain(0, 1, 6, 1, 100))
 		require.True(t, entries[5].Follows(entries[4].Hash))
 		state := core.HardState{View: 1, LastNormalView: 1, Commit: 6}
 		require.NoError(t, storage.Write(vr.Batch{HardState: &state, Entries: entries, Sync: true}))
 		storage = reopen(storage)
-		require.Equal(t, vr.Loaded{HardState: state, Entries: entries}, normal(loaded(t, storage)))
+		require.Equal(t, vr.Loaded{HardState: state, Entries: entries}, withoutFlags(loaded(t, storage)))
 		for epoch := 1; epoch < 4; epoch++ {
 			state.Membership = membershipOf(epoch)
 			require.NoError(t, storage.Write(vr.Batch{HardState: &state}))
@@ -55,33 +55,33 @@ func TestEpochs(t *testing.T) {
 			require.NoError(t, storage.Write(vr.Batch{Truncate: true, TruncateAbove: more[0].Op, Entries: more[1:], Sync: true}))
 			entries = append(entries, more...)
 			storage = reopen(storage)
-			require.Equal(t, vr.Loaded{HardState: state, Entries: entries}, normal(loaded(t, storage)))
+			require.Equal(t, vr.Loaded{HardState: state, Entries: entries}, withoutFlags(loaded(t, storage)))
 		}
 		meta := core.CheckpointMeta{Op: 900, View: 9, Hash: 77, Membership: membershipOf(7)}
 		writeCheckpoint(t, storage, meta, []byte("of another epoch"))
 		state.Membership, state.Commit = membershipOf(7), 900
 		require.NoError(t, storage.Write(vr.Batch{HardState: &state, Truncate: true, TruncateAbove: 10, TruncateBelow: 901, Sync: true}))
-		require.Equal(t, vr.Loaded{HardState: state, Entries: []core.Entry{}, Checkpoint: meta}, normal(loaded(t, reopen(storage))))
+		require.Equal(t, vr.Loaded{HardState: state, Entries: []core.Entry{}, Checkpoint: meta}, withoutFlags(loaded(t, reopen(storage))))
 	})
 }
 
-// TestAMembershipIsAPromise: it is on the disk when Write returns, in every durability, and a kill does not take it away.
+// In every durability mode, the membership is on disk when Write returns, and survives a crash.
 func TestAMembershipIsAPromise(t *testing.T) {
-	each(t, func(t *testing.T, log Log, durability Durability) {
+	forEachMode(t, func(t *testing.T, log Log, durability Durability) {
 		directory := created(t, log)
 		storage := openedIn(t, directory, durability)
 		loaded(t, storage)
 		for epoch := range 4 {
 			state := core.HardState{View: 1, LastNormalView: 1, Membership: membershipOf(epoch)}
 			require.NoError(t, storage.Write(vr.Batch{HardState: &state}))
-			require.Equal(t, state, killed(t, directory, durability).HardState)
+			require.Equal(t, state, loadAfterCrash(t, directory, durability).HardState)
 		}
 	})
 }
 
-// TestADamagedMembershipIsDamage that keeps the replica out, and so is one that is written to a log of before there were any.
+// A damaged membership prevents the replica from starting, and so does a membership in a format that has none.
 func TestADamagedMembershipIsDamage(t *testing.T) {
-	eachLog(t, func(t *testing.T, log Log) {
+	forEachLog(t, func(t *testing.T, log Log) {
 		for name, value := range map[string][]byte{
 			"torn": encodeMembership(membershipOf(1))[:20], "short": {1, 2}, "no membership": appendSum([]byte("nothing")), "empty": appendSum(nil),
 		} {
@@ -96,8 +96,8 @@ func TestADamagedMembershipIsDamage(t *testing.T) {
 		}
 	})
 	directory := created(t, LogBolt)
-	rewrite(t, directory, bucketState, keyFormat, encodeFormat(boltLogVersionMarked))
-	opened(t, image(t, directory))
+	rewrite(t, directory, bucketState, keyFormat, encodeFormat(boltLogVersionMarker))
+	opened(t, crashImage(t, directory))
 	rewrite(t, directory, bucketState, keyMembership, encodeMembership(membershipOf(1)))
 	_, err := Open(directory, Options{})
 	require.ErrorIs(t, err, ErrDamaged)

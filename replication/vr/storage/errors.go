@@ -9,60 +9,60 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// Errors of Create and Open; use errors.Is.
+// Errors of this package. Match them with errors.Is.
 var (
-	// ErrNotFormatted: the directory has no log. A replica that has an identity but no log has lost what it promised,
-	// and must not start.
+	// ErrNotFormatted means that the directory has no log. A replica that has an identity but no log has lost its
+	// promises, and must not start.
 	ErrNotFormatted = errors.New("storage: the directory has no log")
-	// ErrFormatted: Create found a log, or a remainder of one, and changed nothing.
-	ErrFormatted = errors.New("storage: the directory is not new")
-	// ErrInUse: the files are open in another process, or in another Disk of this one.
-	ErrInUse = errors.New("storage: the files are open elsewhere")
+	// ErrFormatted means that Create found a log, or files left from one, and changed nothing.
+	ErrFormatted = errors.New("storage: the directory is already initialized")
+	// ErrInUse means that another process, or another Disk in this process, has locked the files.
+	ErrInUse = errors.New("storage: the directory is in use")
 	// ErrDurability matches every DurabilityError.
-	ErrDurability = errors.New("storage: the log may lack what was acknowledged")
+	ErrDurability = errors.New("storage: the log may have lost acknowledged operations")
 	// ErrLog matches every LogError.
-	ErrLog = errors.New("storage: the directory keeps its log otherwise")
+	ErrLog = errors.New("storage: the directory has a different kind of log")
 	// ErrDamaged matches every DamageError.
 	ErrDamaged = vr.ErrDamaged
-	// ErrFailed: an earlier write failed. Its effect on the disk is not known, so nothing is written after it: close
-	// the storage and open it again.
+	// ErrFailed means that an earlier write failed. Its effect is unknown, so all writes fail until the storage is
+	// reopened.
 	ErrFailed = errors.New("storage: an earlier write failed")
-	// ErrGap: a batch or a checkpoint does not connect to what is stored. That is a mistake of the caller; nothing
-	// was written.
-	ErrGap = errors.New("storage: does not join what is stored")
-	// ErrClosed: the storage is closed.
+	// ErrGap means that a batch or checkpoint is not contiguous with the stored data, which is a bug in the caller.
+	// Nothing was written.
+	ErrGap = errors.New("storage: not contiguous with the stored data")
+	// ErrClosed means that the storage is closed.
 	ErrClosed = errors.New("storage: closed")
 )
 
 // remedyRepair is for damage that other replicas can repair.
-const remedyRepair = "a replica that starts with it recovers from the other members of its group, unless it is told to refuse; " +
-	"nothing is changed before what replaces it is here"
+const remedyRepair = "at startup the replica recovers from the other members of its group, unless repair is disabled; " +
+	"the damaged data is kept until its replacement is complete"
 
-// remedyJoin tells how a replica that has lost its promises can come back.
-const remedyJoin = "it comes back under its own id from a new directory: " + core.RejoinHint
+// remedyJoin explains how a replica that has lost its promises rejoins its group.
+const remedyJoin = "it can rejoin with the same id from a new directory: " + core.RejoinHint
 
-// remedy is for all other damage: what was promised according to these files can no longer be known.
-const remedy = "keep the directory for inspection and do not start this replica from it again; the group goes on " +
-	"with its other members, and " + remedyJoin
+// remedy is for all other damage, after which the replica's promises are unknown.
+const remedy = "keep the directory for inspection and do not restart this replica from it; the group continues " +
+	"without the replica, and " + remedyJoin
 
-// remedyLost is for a log that is gone.
-const remedyLost = "a replica whose log is gone has forgotten what it promised, and is not to begin with an empty one by itself; " + remedyJoin
+// remedyLost is for a missing log.
+const remedyLost = "a replica that has lost its log has also lost its votes, and must not restart with an empty log; " + remedyJoin
 
-// DamageError means that a file does not contain what was written to it. Nothing of it was used.
+// DamageError reports a corrupt or missing part of a file. The damaged data was not used.
 type DamageError struct {
 	// File is the path of the damaged file.
 	File string
 	// Op and Last are the first and the last affected operation; 0 if the damage does not concern operations.
 	Op, Last core.OpNumber
-	// What describes the finding.
+	// What describes the damage.
 	What string
-	// Remedy tells what an operator can do.
+	// Remedy is advice for the operator.
 	Remedy string
 	// Err is the underlying error, if there is one.
 	Err error
 }
 
-// Error names file, operation, finding and remedy.
+// Error names the file, the operations, the damage and the remedy.
 func (e *DamageError) Error() string {
 	where := e.File
 	switch {
@@ -88,22 +88,23 @@ func damaged(file string, op core.OpNumber, format string, arguments ...any) *Da
 	return &DamageError{File: file, Op: op, What: fmt.Sprintf(format, arguments...), Remedy: remedy}
 }
 
-// DurabilityError means that a log that a crash may have shortened was to be opened with DurabilitySync. Nothing was changed.
+// DurabilityError means that DurabilitySync was requested for a log that may have lost entries in a crash. Nothing was
+// changed.
 type DurabilityError struct {
 	File        string
 	Found, Want Durability
 }
 
-// Error names both durabilities and the remedy.
+// Error names both modes and the remedy.
 func (e *DurabilityError) Error() string {
-	return fmt.Sprintf("%v: %s was written in %v and did not stop cleanly, it cannot be opened in %v: start the replica in %v, "+
-		"let it recover from the others, stop it cleanly, and change the durability then", ErrDurability, e.File, e.Found, e.Want, e.Found)
+	return fmt.Sprintf("%v: %s was written with durability %v and not shut down cleanly, so it cannot be opened with %v: start the replica with %v, "+
+		"let it recover, stop it cleanly, and then change the durability", ErrDurability, e.File, e.Found, e.Want, e.Found)
 }
 
 // Is makes every DurabilityError match ErrDurability.
 func (e *DurabilityError) Is(target error) bool { return target == ErrDurability }
 
-// LogError means that the directory has another kind of log than the options ask for. Nothing was changed.
+// LogError means that the directory's kind of log differs from Options.Log. Nothing was changed.
 type LogError struct {
 	File        string
 	Found, Want Log
@@ -111,8 +112,8 @@ type LogError struct {
 
 // Error names both kinds and the remedy.
 func (e *LogError) Error() string {
-	return fmt.Sprintf("%v: %s was made with log %v, it cannot be opened with log %v: ask for %v, or give the replica's place "+
-		"to a new member with a new directory", ErrLog, e.File, e.Found, e.Want, e.Found)
+	return fmt.Sprintf("%v: %s was created with log %v and cannot be opened with log %v: use %v, or replace the replica "+
+		"with a new member in a new directory", ErrLog, e.File, e.Found, e.Want, e.Found)
 }
 
 // Is makes every LogError match ErrLog.
@@ -126,11 +127,11 @@ type FormatError struct {
 
 // Error names both versions.
 func (e *FormatError) Error() string {
-	return fmt.Sprintf("storage: %s has format %d, this program reads up to format %d", e.File, e.Found, e.Want)
+	return fmt.Sprintf("storage: %s has format %d, but this program reads up to format %d", e.File, e.Found, e.Want)
 }
 
-// noSpace turns the error of a full disk, or of an exhausted quota, into a vr.ErrNoSpace.
-func noSpace(err error) error {
+// wrapNoSpace wraps ENOSPC and EDQUOT in vr.ErrNoSpace, and returns other errors unchanged.
+func wrapNoSpace(err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return fmt.Errorf("%w: %w", vr.ErrNoSpace, err)
 	}

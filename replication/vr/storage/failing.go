@@ -20,7 +20,7 @@ var ErrInjected = errors.New("storage: injected fault")
 // Call is the kind of call that a Fault affects.
 type Call uint8
 
-// The calls.
+// The calls that can fail.
 const (
 	CallLoad Call = iota
 	CallWrite
@@ -49,8 +49,8 @@ func (c Call) needsSpace() bool {
 	}
 }
 
-// ofCheckpoint reports whether the call writes a checkpoint.
-func (c Call) ofCheckpoint() bool {
+// writesCheckpoint reports whether the call writes a checkpoint.
+func (c Call) writesCheckpoint() bool {
 	switch c {
 	case CallCreateCheckpoint, CallCheckpointWrite, CallCheckpointCommit, CallReceiveCheckpoint, CallChunkWrite, CallReceiverCommit:
 		return true
@@ -64,24 +64,23 @@ type Fault struct {
 	Call Call
 	// Nth selects the call: the Nth of its kind, counted from 1.
 	Nth int
-	// Torn: the call takes effect (when writing or reading a checkpoint, half of it) and returns an error
-	// nevertheless, like an fsync whose data has reached the disk.
+	// Torn makes the call take effect although it returns an error, like a failed fsync whose data reached the disk. A
+	// read or write of a checkpoint transfers half of its bytes.
 	Torn bool
-	// Err is the error that the disk returns, such as syscall.EIO; nil: none. Every injected error also matches
-	// ErrInjected.
+	// Err is an optional cause, such as syscall.EIO. Every injected error also matches ErrInjected.
 	Err error
 }
 
-// Failing adds faults to a storage. Calls without a fault go to the inner storage.
+// Failing injects faults into a storage. All other calls pass through to the inner storage.
 type Failing struct {
 	inner vr.Storage
 
-	mu     sync.Mutex // guards what follows
-	faults []Fault
-	counts [callKinds]int
-	full   bool
-	tight  bool
-	struck int
+	mu       sync.Mutex // guards the fields below
+	faults   []Fault
+	counts   [callKinds]int
+	full     bool
+	lowSpace bool
+	injected int
 }
 
 // NewFailing returns a storage with the given faults.
@@ -89,7 +88,7 @@ func NewFailing(inner vr.Storage, faults ...Fault) *Failing {
 	return &Failing{inner: inner, faults: append([]Fault(nil), faults...)}
 }
 
-// Fail adds a fault; its Nth counts from the calls made so far.
+// Fail adds a fault. Its Nth is counted from the next call.
 func (f *Failing) Fail(fault Fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -104,52 +103,52 @@ func (f *Failing) Calls(call Call) int {
 	return f.counts[call]
 }
 
-// Fill makes the disk full, or not full any more: while it is full, calls that need space fail with ENOSPC.
+// Fill simulates a full disk: while full is true, calls that need space fail with ENOSPC.
 func (f *Failing) Fill(full bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.full = full
 }
 
-// Struck returns how many calls have failed by a fault.
-func (f *Failing) Struck() int {
+// Injected returns the number of calls that failed because of an injected fault.
+func (f *Failing) Injected() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.struck
+	return f.injected
 }
 
-// strike counts a call and returns its error, and whether it takes effect nevertheless.
-func (f *Failing) strike(call Call) (failure error, torn bool) {
+// nextFault counts a call. It returns the error to inject, if any, and whether the call still takes effect.
+func (f *Failing) nextFault(call Call) (failure error, torn bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts[call]++
 	for _, fault := range f.faults {
 		if fault.Call == call && fault.Nth == f.counts[call] {
-			f.struck++
-			return injected(call, fault.Err), fault.Torn
+			f.injected++
+			return injectedError(call, fault.Err), fault.Torn
 		}
 	}
 	if f.full && call.needsSpace() {
-		f.struck++
-		return injected(call, syscall.ENOSPC), false
+		f.injected++
+		return injectedError(call, syscall.ENOSPC), false
 	}
 	return nil, false
 }
 
-// injected returns an ErrInjected that includes the error that a Disk would have returned.
-func injected(call Call, err error) error {
+// injectedError returns an ErrInjected that wraps the error that a Disk would return.
+func injectedError(call Call, err error) error {
 	switch {
 	case err == nil:
 		return ErrInjected
-	case call.ofCheckpoint():
-		err = noSpace(err)
+	case call.writesCheckpoint():
+		err = wrapNoSpace(err)
 	}
 	return fmt.Errorf("%w: %w", ErrInjected, err)
 }
 
-// perform makes a call with its fault, if it has one.
+// perform calls effect, unless a fault prevents it.
 func (f *Failing) perform(call Call, effect func() error) error {
-	failure, torn := f.strike(call)
+	failure, torn := f.nextFault(call)
 	if failure != nil && !torn {
 		return failure
 	}
@@ -173,7 +172,7 @@ func (f *Failing) Write(batch vr.Batch) error {
 
 // CreateCheckpoint calls the inner storage.
 func (f *Failing) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWriter, error) {
-	if failure, _ := f.strike(CallCreateCheckpoint); failure != nil {
+	if failure, _ := f.nextFault(CallCreateCheckpoint); failure != nil {
 		return nil, failure
 	}
 	writer, err := f.inner.CreateCheckpoint(meta)
@@ -185,7 +184,7 @@ func (f *Failing) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWrite
 
 // OpenCheckpoint calls the inner storage.
 func (f *Failing) OpenCheckpoint() (core.CheckpointMeta, io.ReadCloser, error) {
-	if failure, _ := f.strike(CallOpenCheckpoint); failure != nil {
+	if failure, _ := f.nextFault(CallOpenCheckpoint); failure != nil {
 		return core.CheckpointMeta{}, nil, failure
 	}
 	meta, body, err := f.inner.OpenCheckpoint()
@@ -197,7 +196,7 @@ func (f *Failing) OpenCheckpoint() (core.CheckpointMeta, io.ReadCloser, error) {
 
 // HoldCheckpoint calls the inner storage.
 func (f *Failing) HoldCheckpoint() (vr.HeldCheckpoint, error) {
-	if failure, _ := f.strike(CallHoldCheckpoint); failure != nil {
+	if failure, _ := f.nextFault(CallHoldCheckpoint); failure != nil {
 		return nil, failure
 	}
 	held, err := f.inner.HoldCheckpoint()
@@ -212,7 +211,7 @@ func (f *Failing) Unfinished() (vr.CheckpointIdentity, bool) { return f.inner.Un
 
 // ReceiveCheckpoint calls the inner storage.
 func (f *Failing) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.CheckpointReceiver, error) {
-	if failure, _ := f.strike(CallReceiveCheckpoint); failure != nil {
+	if failure, _ := f.nextFault(CallReceiveCheckpoint); failure != nil {
 		return nil, failure
 	}
 	receiver, err := f.inner.ReceiveCheckpoint(identity)
@@ -246,7 +245,7 @@ type failingWriter struct {
 }
 
 func (w *failingWriter) Write(data []byte) (int, error) {
-	failure, torn := w.failing.strike(CallCheckpointWrite)
+	failure, torn := w.failing.nextFault(CallCheckpointWrite)
 	switch {
 	case torn:
 		n, err := w.CheckpointWriter.Write(data[:len(data)/2])
@@ -267,7 +266,7 @@ type failingReader struct {
 }
 
 func (r *failingReader) Read(data []byte) (int, error) {
-	failure, torn := r.failing.strike(CallCheckpointRead)
+	failure, torn := r.failing.nextFault(CallCheckpointRead)
 	switch {
 	case torn:
 		n, err := r.ReadCloser.Read(data[:len(data)/2])
@@ -284,7 +283,7 @@ type failingHeld struct {
 }
 
 func (h *failingHeld) Chunk(index uint64) (replication.Chunk, error) {
-	if failure, _ := h.failing.strike(CallChunkRead); failure != nil {
+	if failure, _ := h.failing.nextFault(CallChunkRead); failure != nil {
 		return replication.Chunk{}, failure
 	}
 	return h.HeldCheckpoint.Chunk(index)
@@ -303,12 +302,12 @@ func (r *failingReceiver) Commit() error {
 	return r.failing.perform(CallReceiverCommit, r.CheckpointReceiver.Commit)
 }
 
-// Room asks the inner storage, unless Tighten was called.
+// Room checks the inner storage's free space, unless SetLowSpace is in effect.
 func (f *Failing) Room(bytes int) error {
 	f.mu.Lock()
-	tight := f.tight
+	low := f.lowSpace
 	f.mu.Unlock()
-	if tight {
+	if low {
 		return fmt.Errorf("%w: %w", vr.ErrDiskFull, ErrInjected)
 	}
 	if inner, ok := f.inner.(vr.SpaceChecker); ok {
@@ -317,9 +316,9 @@ func (f *Failing) Room(bytes int) error {
 	return nil
 }
 
-// Tighten makes Room report a full disk, until it is called again with false. Writes still succeed.
-func (f *Failing) Tighten(tight bool) {
+// SetLowSpace makes Room report a full disk while low is true. Writes still succeed.
+func (f *Failing) SetLowSpace(low bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.tight = tight
+	f.lowSpace = low
 }

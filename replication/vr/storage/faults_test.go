@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// TestFaultsSayWhatADiskSays: an error of each kind on each call, and which of them cost a checkpoint only.
-func TestFaultsSayWhatADiskSays(t *testing.T) {
+// The test injects each error into each call, and checks which ones fail only a checkpoint.
+func TestInjectedErrorsMatchDiskErrors(t *testing.T) {
 	entries := chain(0, 1, 2, 1, 10)
 	meta := core.CheckpointMeta{Op: 2}
 	calls := map[Call]func(storage vr.Storage) error{
@@ -62,8 +62,8 @@ func TestFaultsSayWhatADiskSays(t *testing.T) {
 			if kind != nil {
 				require.ErrorIs(t, err, kind)
 			}
-			require.Equal(t, kind == syscall.ENOSPC && call.ofCheckpoint(), errors.Is(err, vr.ErrNoSpace), "call %d, %v", call, kind) //nolint:errorlint // the very kind
-			require.Equal(t, 1, failing.Struck())
+			require.Equal(t, kind == syscall.ENOSPC && call.writesCheckpoint(), errors.Is(err, vr.ErrNoSpace), "call %d, %v", call, kind) //nolint:errorlint // the very kind
+			require.Equal(t, 1, failing.Injected())
 			require.NoError(t, perform(failing), "call %d: once", call)
 		}
 	}
@@ -82,7 +82,7 @@ func tryCheckpoint(storage vr.Storage, meta core.CheckpointMeta, state []byte) e
 
 // tryReceive receives a checkpoint of operation 3.
 func tryReceive(storage vr.Storage) error {
-	identity, chunks := made(core.CheckpointMeta{Op: 3}, []byte("received"))
+	identity, chunks := chunked(core.CheckpointMeta{Op: 3}, []byte("received"))
 	receiver, err := storage.ReceiveCheckpoint(identity)
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func tryReceive(storage vr.Storage) error {
 	return errors.Join(err, receiver.Abort())
 }
 
-// TestAFullDiskStaysFull until it is cleared: what needs space fails, what reads does not.
+// Until Fill(false), calls that need space fail, and reads succeed.
 func TestAFullDiskStaysFull(t *testing.T) {
 	entries := chain(0, 1, 2, 1, 10)
 	failing := NewFailing(NewMemory())
@@ -113,16 +113,18 @@ func TestAFullDiskStaysFull(t *testing.T) {
 		_, state := readCheckpoint(t, failing)
 		require.Equal(t, "one", string(state))
 	}
-	require.Equal(t, 15, failing.Struck())
+	require.Equal(t, 15, failing.Injected())
 	failing.Fill(false)
 	require.NoError(t, failing.Write(vr.Batch{Entries: entries[1:], Sync: true}))
 	require.NoError(t, tryCheckpoint(failing, core.CheckpointMeta{Op: 2}, []byte("two")))
 }
 
-// TestOnlyAFullDiskSparesTheLog: of the errors that a checkpoint's file can meet.
-func TestOnlyAFullDiskSparesTheLog(t *testing.T) { eachLog(t, testOnlyAFullDiskSparesTheLog) }
+// Any checkpoint error other than a full disk also fails the log.
+func TestOnlyNoSpaceLeavesTheLogWritable(t *testing.T) {
+	forEachLog(t, testOnlyNoSpaceLeavesTheLogWritable)
+}
 
-func testOnlyAFullDiskSparesTheLog(t *testing.T, log Log) {
+func testOnlyNoSpaceLeavesTheLogWritable(t *testing.T, log Log) {
 	for _, test := range []struct {
 		met    error
 		spared bool
@@ -136,20 +138,20 @@ func testOnlyAFullDiskSparesTheLog(t *testing.T, log Log) {
 	}
 }
 
-// TestPowerCutInMemory loses exactly what was not synced, for any order of batches and power cuts.
+// PowerCut loses exactly the unsynced writes, for any sequence of batches and power losses.
 func TestPowerCutInMemory(t *testing.T) {
 	random := rand.New(rand.NewPCG(31, 32))
 	memory := NewMemory()
 	var commit core.OpNumber
 	durable, lost := loaded(t, memory), 0
 	for step := 1; step < 600; step++ {
-		before := memory.held()
+		before := memory.getContents()
 		batch := randomBatch(random, memory, step, &commit)
 		batch.Sync = random.IntN(5) == 0
 		batch.TruncateBelow = 0
 		require.NoError(t, memory.Write(batch))
-		after := memory.held()
-		if batch.Sync || before.life != lifeRunning || !samePromises(&before.hardState, &after.hardState) {
+		after := memory.getContents()
+		if batch.Sync || before.status != statusRunning || !samePromises(&before.hardState, &after.hardState) {
 			durable = vr.Loaded{HardState: after.hardState, Entries: append([]core.Entry{}, after.entries...)}
 		}
 		if random.IntN(9) > 0 {
@@ -159,14 +161,14 @@ func TestPowerCutInMemory(t *testing.T) {
 			lost++
 		}
 		memory.PowerCut()
-		require.Equal(t, normal(durable), normal(loaded(t, memory)), "step %d", step)
+		require.Equal(t, withoutFlags(durable), withoutFlags(loaded(t, memory)), "step %d", step)
 		commit = durable.HardState.Commit
 	}
 	require.Greater(t, lost, 20)
 }
 
-// TestADiskThatLies loses what it said was durable, back to where it began to lie.
-func TestADiskThatLies(t *testing.T) {
+// After LoseSyncs, a power loss reverts to the last real sync.
+func TestLostSyncs(t *testing.T) {
 	entries := chain(0, 1, 9, 1, 10)
 	memory := NewMemory()
 	require.NoError(t, memory.Write(vr.Batch{Entries: entries[:3], HardState: &core.HardState{View: 1}, Sync: true}))
@@ -174,7 +176,7 @@ func TestADiskThatLies(t *testing.T) {
 	require.NoError(t, memory.Write(vr.Batch{Entries: entries[3:], HardState: &core.HardState{View: 2}, Sync: true}))
 	writeCheckpoint(t, memory, core.CheckpointMeta{Op: 9}, []byte("nine"))
 	require.NoError(t, memory.MarkClean())
-	require.EqualValues(t, 3, memory.Lies())
+	require.EqualValues(t, 3, memory.LostSyncs())
 	memory.PowerCut()
 	memory.LoseSyncs(false)
 	got := loaded(t, memory)
@@ -183,20 +185,20 @@ func TestADiskThatLies(t *testing.T) {
 	require.ErrorIs(t, err, vr.ErrNoCheckpoint)
 }
 
-// TestSpoiledRecordsAreDamage: every record torn at every length and with every bit flipped ends as damage that
-// names what it is in; a repaired one ends as it was.
-func TestSpoiledRecordsAreDamage(t *testing.T) {
+// Each record is truncated at every length and has every bit flipped. The result is damage that names the record. A
+// repaired record loads as before.
+func TestCorruptRecordsAreDamage(t *testing.T) {
 	entries := chain(0, 1, 6, 1, 20)
 	meta := core.CheckpointMeta{Op: 3, View: 1, Hash: entries[2].Hash}
 	build := func() *Memory {
 		memory := NewMemory()
 		require.NoError(t, memory.Write(vr.Batch{Entries: entries, HardState: &core.HardState{View: 1, LastNormalView: 1, Commit: 4}, Sync: true}))
 		writeCheckpoint(t, memory, meta, randomBytes(100))
-		require.False(t, memory.Spoil(RecordEntry, 7, Torn(0)), "there is none")
-		require.False(t, memory.Spoil(RecordEntry, 6, Torn(1000)), "nothing changed")
+		require.False(t, memory.Corrupt(RecordEntry, 7, Torn(0)), "there is none")
+		require.False(t, memory.Corrupt(RecordEntry, 6, Torn(1000)), "nothing changed")
 		return memory
 	}
-	lengths := map[Record]int{RecordHardState: hardStateBytes, RecordExtent: extentBytes, RecordMark: markBytes, RecordEntry: entryHeaderBytes + 20, RecordCheckpoint: 180}
+	lengths := map[Record]int{RecordHardState: hardStateBytes, RecordExtent: extentBytes, RecordShutdownMarker: markerBytes, RecordEntry: entryHeaderBytes + 20, RecordCheckpoint: 180}
 	met := 0
 	for record, length := range lengths {
 		for at := range 9 * length {
@@ -205,7 +207,7 @@ func TestSpoiledRecordsAreDamage(t *testing.T) {
 				change = Flipped(at - length)
 			}
 			memory := build()
-			require.True(t, memory.Spoil(record, 5, change), "record %d, %d", record, at)
+			require.True(t, memory.Corrupt(record, 5, change), "record %d, %d", record, at)
 			got, err := memory.Load()
 			if record == RecordEntry || record == RecordCheckpoint {
 				require.NoError(t, err)
@@ -231,24 +233,26 @@ func TestSpoiledRecordsAreDamage(t *testing.T) {
 	}
 	require.Greater(t, met, 2000)
 	memory := build()
-	require.True(t, memory.Spoil(RecordEntry, 2, Flipped(9)))
-	require.True(t, memory.Spoil(RecordEntry, 2, Flipped(9)))
+	require.True(t, memory.Corrupt(RecordEntry, 2, Flipped(9)))
+	require.True(t, memory.Corrupt(RecordEntry, 2, Flipped(9)))
 	require.Equal(t, entries, loaded(t, memory).Entries)
 	_, state := readCheckpoint(t, memory)
 	require.Equal(t, randomBytes(100), state)
-	require.True(t, memory.Spoil(RecordCheckpoint, 0, Flipped(900)))
-	require.True(t, memory.Spoil(RecordHardState, 0, Flipped(3)))
+	require.True(t, memory.Corrupt(RecordCheckpoint, 0, Flipped(900)))
+	require.True(t, memory.Corrupt(RecordHardState, 0, Flipped(3)))
 	_, err := memory.Load()
 	require.ErrorIs(t, err, ErrDamaged)
 	memory.PowerCut()
 	loaded(t, memory)
 }
 
-// TestAnOldCopyIsWhole: a directory that is rolled back as a whole looks like what it was. This is what docs/FORMATS.md
-// says that no storage can tell; if this test ever fails, the text is too modest.
-func TestAnOldCopyIsWhole(t *testing.T) { eachLog(t, testAnOldCopyIsWhole) }
+// A directory that is rolled back as a whole looks valid. docs/FORMATS.md documents this limit, and must be updated if
+// this test fails.
+func TestOldCopyOfDirectoryIsUndetectable(t *testing.T) {
+	forEachLog(t, testOldCopyOfDirectoryIsUndetectable)
+}
 
-func testAnOldCopyIsWhole(t *testing.T, log Log) {
+func testOldCopyOfDirectoryIsUndetectable(t *testing.T, log Log) {
 	for _, durability := range allDurabilities {
 		directory := created(t, log)
 		storage := openedIn(t, directory, durability)
@@ -256,7 +260,7 @@ func testAnOldCopyIsWhole(t *testing.T, log Log) {
 		entries := chain(0, 1, 9, 1, 10)
 		require.NoError(t, storage.Write(vr.Batch{Entries: entries[:4], HardState: &core.HardState{View: 1}, Sync: true}))
 		require.NoError(t, storage.MarkClean())
-		old := image(t, directory)
+		old := crashImage(t, directory)
 		require.NoError(t, storage.Write(vr.Batch{Entries: entries[4:], HardState: &core.HardState{View: 8}, Sync: true}))
 		require.NoError(t, storage.Close())
 		got := loaded(t, openedIn(t, old, durability))
@@ -272,11 +276,11 @@ func testAnOldCopyIsWhole(t *testing.T, log Log) {
 	require.Equal(t, core.ViewNumber(8), loaded(t, memory).HardState.View)
 }
 
-// TestFilesOfDifferentTimes: a log with an older checkpoint than it needs is damage; an older log with a newer
-// checkpoint is what a crash between the two leaves, unless there are segments that it does not know of.
-func TestFilesOfDifferentTimes(t *testing.T) { eachLog(t, testFilesOfDifferentTimes) }
+// A checkpoint that is too old for the log is damage. An older log with a newer checkpoint is valid, since a crash can
+// leave that, unless there are segments that the log does not list.
+func TestMismatchedLogAndCheckpoint(t *testing.T) { forEachLog(t, testMismatchedLogAndCheckpoint) }
 
-func testFilesOfDifferentTimes(t *testing.T, log Log) {
+func testMismatchedLogAndCheckpoint(t *testing.T, log Log) {
 	directory := created(t, log)
 	disk := opened(t, directory)
 	entries := chain(0, 1, 60, 1, 1000)
@@ -286,14 +290,14 @@ func testFilesOfDifferentTimes(t *testing.T, log Log) {
 	writeCheckpoint(t, disk, core.CheckpointMeta{Op: 50, View: 1, Hash: entries[49].Hash}, []byte("fifty"))
 	require.NoError(t, disk.Write(vr.Batch{TruncateBelow: 41, Sync: true}))
 
-	newer := image(t, directory)
+	newer := crashImage(t, directory)
 	require.NoError(t, os.Remove(filepath.Join(newer, checkpointName(50))))
 	require.NoError(t, os.WriteFile(filepath.Join(newer, checkpointName(10)), []byte(old[checkpointName(10)]), 0o600))
 	got := loaded(t, opened(t, newer))
 	require.Len(t, got.Damage, 1)
 	require.ErrorIs(t, got.Damage[0].Err, ErrDamaged)
 
-	older := image(t, directory)
+	older := crashImage(t, directory)
 	require.NoError(t, os.WriteFile(filepath.Join(older, databaseName), []byte(old[databaseName]), 0o600))
 	if log == LogWAL {
 		require.Equal(t, filepath.Join(older, segmentName(1)), damageOf(t, older).File, "it was removed since")
@@ -304,11 +308,10 @@ func testFilesOfDifferentTimes(t *testing.T, log Log) {
 	require.Len(t, got.Entries, 60)
 }
 
-// TestAFullFileLayer: an append that meets a full disk is whole or not at all, and after a restart with space
-// everything that was acknowledged is there.
-func TestAFullFileLayer(t *testing.T) { eachLog(t, testAFullFileLayer) }
+// An append to a full disk is atomic. After a restart with free space, all acknowledged entries exist.
+func TestAppendToFullDiskIsAtomic(t *testing.T) { forEachLog(t, testAppendToFullDiskIsAtomic) }
 
-func testAFullFileLayer(t *testing.T, log Log) {
+func testAppendToFullDiskIsAtomic(t *testing.T, log Log) {
 	for _, durability := range allDurabilities[:2] {
 		directory := created(t, log)
 		failing := NewFailing(openedIn(t, directory, durability))
@@ -325,6 +328,6 @@ func testAFullFileLayer(t *testing.T, log Log) {
 		}
 		require.Equal(t, 60, acknowledged)
 		require.NoError(t, failing.Close())
-		require.Equal(t, entries[:acknowledged], killed(t, directory, durability).Entries)
+		require.Equal(t, entries[:acknowledged], loadAfterCrash(t, directory, durability).Entries)
 	}
 }

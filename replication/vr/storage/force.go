@@ -14,16 +14,16 @@ import (
 	"github.com/viewline/viewline/replication/vr/force"
 )
 
-// forcedName is the file that records when and how a replica was forced, one line each time.
+// forcedName is the file that records each forced start of the replica, one per line.
 const forcedName = "FORCED"
 
 // Examination describes a directory for an operator who is about to force a group.
 type Examination struct {
-	// Durability is the one with which it was last written.
+	// Durability is the mode of the last write.
 	Durability Durability
 	// Remains is the input of force.NewPlan; the caller fills in Replica and Incarnation.
 	Remains force.DiskState
-	// View is the view that this log has when logs are compared, within its epoch (see force.Remains).
+	// View is the view by which this log is ranked within its epoch (see force.DiskState).
 	View core.ViewNumber
 	// Epoch is the epoch of the replica's promises.
 	Epoch  uint64
@@ -31,7 +31,7 @@ type Examination struct {
 	Forced []string
 }
 
-// Examine reads everything in a directory that no process uses, and changes nothing. Its errors are those of Open and
+// Examine reads and verifies a directory that is not in use, and changes nothing. It returns the errors of Open and
 // Load, except a *DurabilityError.
 func Examine(directory string) (e Examination, err error) {
 	disk, loaded, err := openToForce(directory)
@@ -54,7 +54,7 @@ func openToForce(directory string) (*Disk, vr.Loaded, error) {
 }
 
 func (d *Disk) examine(loaded *vr.Loaded) Examination {
-	e := Examination{Durability: d.mark.durability, Damage: loaded.Damage, Forced: loaded.Forced}
+	e := Examination{Durability: d.marker.durability, Damage: loaded.Damage, Forced: loaded.Forced}
 	r := &e.Remains
 	r.Whole, r.HardState = loaded.Clean && len(loaded.Damage) == 0, loaded.HardState
 	r.SetLog(loaded.Checkpoint, loaded.Entries)
@@ -72,13 +72,13 @@ func (d *Disk) examine(loaded *vr.Loaded) Examination {
 // Force applies a replica's part of a force plan to its directory. Operations that other replicas acknowledged may be
 // lost; only an operator may decide that.
 //
-// A replica that the plan starts will start as if nothing were missing: the damaged rest of its log is removed, and
-// it begins in a view change to a view that no replica has been in. In that view change its log counts with the view
-// of its last operation, so that a log that was cut short cannot win because of a view whose operations it has lost.
-// The force is recorded first, so that the replica reports it whatever happens next.
+// A replica that the plan starts behaves as if its data were complete. The damaged tail of its log is removed, and it
+// starts in a view change to an unused view. There its log is ranked by the view of its last entry, so that a truncated
+// log cannot win with a view whose entries it has lost. The FORCED file is written first, so that the replica reports
+// the forced start even after a crash.
 //
-// Any other replica will recover from the group. Its commit-number is lowered if necessary, because it would
-// contradict the group if it were above the operations that the group still has.
+// Any other replica recovers from the group. Its commit-number is lowered if it exceeds the operations that the group
+// still has, which would be a contradiction.
 func Force(directory string, plan force.Mark, at time.Time, note string) (err error) {
 	disk, loaded, err := openToForce(directory)
 	if err != nil {
@@ -88,22 +88,22 @@ func Force(directory string, plan force.Mark, at time.Time, note string) (err er
 	state := plan.HardState
 	if !plan.Starts {
 		return disk.write(&change{
-			batch: vr.Batch{HardState: &state, Sync: true}, checkpoint: disk.newest(), mark: disk.mark, settle: len(loaded.Damage) == 0,
+			batch: vr.Batch{HardState: &state, Sync: true}, checkpoint: disk.checkpointMeta(), marker: disk.marker, afterLoad: len(loaded.Damage) == 0,
 		})
 	}
 	if state.View <= loaded.HardState.View {
-		return fmt.Errorf("storage: force into view %d of a replica that has promised view %d", state.View, loaded.HardState.View)
+		return fmt.Errorf("storage: cannot force view %d: the replica has already promised view %d", state.View, loaded.HardState.View)
 	}
 	if plan.Nothing {
 		loaded = vr.Loaded{Forced: loaded.Forced}
-		disk.begin()
+		disk.forgetCheckpoint()
 	}
-	line := fmt.Sprintf("%s into view %d with operation %d of view %d: %s", at.UTC().Format(time.RFC3339), state.View, lastOf(&loaded), state.LastNormalView, note)
+	line := fmt.Sprintf("%s into view %d with operation %d of view %d: %s", at.UTC().Format(time.RFC3339), state.View, lastOp(&loaded), state.LastNormalView, note)
 	if err := appendForced(directory, loaded.Forced, line); err != nil {
 		return err
 	}
-	c := change{batch: vr.Batch{HardState: &state, Sync: true}, checkpoint: disk.newest(), mark: mark{durability: disk.mark.durability, life: lifeClean}}
-	if c.settle = len(loaded.Damage) == 0 && !plan.Nothing; c.settle {
+	c := change{batch: vr.Batch{HardState: &state, Sync: true}, checkpoint: disk.checkpointMeta(), marker: shutdownMarker{durability: disk.marker.durability, status: statusClean}}
+	if c.afterLoad = len(loaded.Damage) == 0 && !plan.Nothing; c.afterLoad {
 		return disk.write(&c)
 	}
 	base := loaded.Checkpoint
@@ -114,15 +114,15 @@ func Force(directory string, plan force.Mark, at time.Time, note string) (err er
 	return disk.replace(&c)
 }
 
-// begin makes the directory forget its checkpoint.
-func (d *Disk) begin() {
+// forgetCheckpoint makes the Disk treat its checkpoint as missing.
+func (d *Disk) forgetCheckpoint() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.checkpoint = core.CheckpointMeta{}
 }
 
-// lastOf returns the last loaded operation.
-func lastOf(loaded *vr.Loaded) core.OpNumber {
+// lastOp returns the highest loaded op-number.
+func lastOp(loaded *vr.Loaded) core.OpNumber {
 	if last := len(loaded.Entries) - 1; last >= 0 && loaded.Entries[last].Op > loaded.Checkpoint.Op {
 		return loaded.Entries[last].Op
 	}
@@ -139,11 +139,11 @@ func readForced(directory string) ([]string, error) {
 	return strings.Split(strings.TrimSuffix(string(data), "\n"), "\n"), nil
 }
 
-// appendForced durably adds a line, completely or not at all.
+// appendForced adds a line to the FORCED file, atomically and durably.
 func appendForced(directory string, lines []string, line string) error {
 	path := filepath.Join(directory, forcedName)
 	text := strings.Join(append(lines, strings.ReplaceAll(line, "\n", " ")), "\n") + "\n"
-	if err := fsutil.WriteFile(path, path+temporaryName, []byte(text), 0o600); err != nil {
+	if err := fsutil.WriteFile(path, path+temporarySuffix, []byte(text), 0o600); err != nil {
 		return fmt.Errorf("storage: %w", err)
 	}
 	return nil

@@ -13,20 +13,19 @@ import (
 	"github.com/viewline/viewline/replication/vr/force"
 )
 
-// TestForceStartsFromWhatIsThere: after any crash or damage, the next Load finds an intact and clean log, in a view
-// that no replica was in, with the view to which the remaining log really belongs; and the storage records that it
-// was forced.
-func TestForceStartsFromWhatIsThere(t *testing.T) { eachLog(t, testForceStartsFromWhatIsThere) }
+// After any crash or damage, Force leaves an intact and clean log in an unused view, whose last-normal view is that of
+// its remaining entries. The storage records the forced start.
+func TestForceStartsFromRemainingData(t *testing.T) { forEachLog(t, testForceStartsFromRemainingData) }
 
-func testForceStartsFromWhatIsThere(t *testing.T, log Log) {
+func testForceStartsFromRemainingData(t *testing.T, log Log) {
 	at := time.Date(2026, 11, 25, 20, 0, 0, 0, time.UTC)
 	for _, durability := range allDurabilities {
 		for name, which := range map[string][2]bool{"crash": {}, "entry": {true, false}, "checkpoint": {false, true}} {
 			t.Run(durability.String()+" "+name, func(t *testing.T) {
-				directory, entries := spoiledDirectory(t, log, durability, which[0], which[1])
+				directory, entries := damagedDirectory(t, log, durability, which[0], which[1])
 				if name == "crash" {
 					loaded(t, openedIn(t, directory, durability))
-					directory = image(t, directory) // nothing marks its end
+					directory = crashImage(t, directory) // no shutdown marker
 				}
 				before := readFiles(t, directory)
 				e, err := Examine(directory)
@@ -36,9 +35,9 @@ func testForceStartsFromWhatIsThere(t *testing.T, log Log) {
 				remains := e.Remains
 				require.Equal(t, name == "crash" && durability == DurabilitySync, remains.Whole)
 				require.EqualValues(t, 50, remains.Known)
-				require.Error(t, Force(directory, starting(t, directory, 3), at, "x"), "it has promised view 3")
+				require.Error(t, Force(directory, startPlan(t, directory, 3), at, "x"), "it has promised view 3")
 				for view := remains.HardState.View + 1; view <= remains.HardState.View+2; view++ {
-					mark := starting(t, directory, view)
+					mark := startPlan(t, directory, view)
 					require.NoError(t, Force(directory, mark, at, "because"))
 					require.Error(t, Force(directory, mark, at, "again"), "once is enough")
 				}
@@ -68,8 +67,8 @@ func testForceStartsFromWhatIsThere(t *testing.T, log Log) {
 	}
 }
 
-// starting is the mark that has a directory start from what it holds, in a view.
-func starting(t *testing.T, directory string, view core.ViewNumber) force.Mark {
+// startPlan returns the plan that starts a directory with its current data in the given view.
+func startPlan(t *testing.T, directory string, view core.ViewNumber) force.Mark {
 	t.Helper()
 	e, err := Examine(directory)
 	require.NoError(t, err)
@@ -77,12 +76,12 @@ func starting(t *testing.T, directory string, view core.ViewNumber) force.Mark {
 	return force.Mark{Starts: true, HardState: core.HardState{View: view, LastNormalView: r.LogView(0), Commit: min(r.HardState.Commit, r.Op)}}
 }
 
-// TestAWitnessStartsWithNothing: its log and its places in it go, and it is clean.
-func TestAWitnessStartsWithNothing(t *testing.T) { eachLog(t, testAWitnessStartsWithNothing) }
+// Forcing a witness to start empty discards its log and its positions in the log, and leaves it clean.
+func TestForcedWitnessStartsEmpty(t *testing.T) { forEachLog(t, testForcedWitnessStartsEmpty) }
 
-func testAWitnessStartsWithNothing(t *testing.T, log Log) {
+func testForcedWitnessStartsEmpty(t *testing.T, log Log) {
 	for _, which := range [][2]bool{{}, {true, false}, {false, true}} {
-		directory, _ := spoiledDirectory(t, log, DurabilityAsync, which[0], which[1])
+		directory, _ := damagedDirectory(t, log, DurabilityAsync, which[0], which[1])
 		mark := force.Mark{Starts: true, Nothing: true, HardState: core.HardState{View: 7}}
 		require.NoError(t, Force(directory, mark, time.Now(), "because"))
 		got := loaded(t, openedIn(t, directory, DurabilityAsync))
@@ -95,11 +94,13 @@ func testAWitnessStartsWithNothing(t *testing.T, log Log) {
 	}
 }
 
-// TestForgetLowersOnlyTheHint: one that recovers keeps its log, and its damage, until the recovered log replaces them.
-func TestForgetLowersOnlyTheHint(t *testing.T) { eachLog(t, testForgetLowersOnlyTheHint) }
+// A replica that will recover keeps its log and its damage, until the recovered log replaces them.
+func TestForcedRecoveryLowersOnlyCommitNumber(t *testing.T) {
+	forEachLog(t, testForcedRecoveryLowersOnlyCommitNumber)
+}
 
-func testForgetLowersOnlyTheHint(t *testing.T, log Log) {
-	directory, _ := spoiledDirectory(t, log, DurabilitySync, true, false)
+func testForcedRecoveryLowersOnlyCommitNumber(t *testing.T, log Log) {
+	directory, _ := damagedDirectory(t, log, DurabilitySync, true, false)
 	e, err := Examine(directory)
 	require.NoError(t, err)
 	e.Remains.HardState.Commit = 43
@@ -110,30 +111,30 @@ func testForgetLowersOnlyTheHint(t *testing.T, log Log) {
 	require.NoFileExists(t, filepath.Join(directory, forcedName))
 }
 
-// TestForceIsWrittenDownFirst: a directory whose log cannot be written says at least that it was tried.
-func TestForceIsWrittenDownFirst(t *testing.T) {
+// The attempt is recorded even if the log cannot be written.
+func TestForceIsRecordedFirst(t *testing.T) {
 	directory := created(t, LogDefault)
 	disk := opened(t, directory)
 	require.NoError(t, disk.Write(vr.Batch{HardState: &core.HardState{View: 1}, Sync: true}))
 	mark := force.Mark{Starts: true, HardState: core.HardState{View: 9}}
 	require.ErrorIs(t, Force(directory, mark, time.Now(), "x"), ErrInUse)
 	require.NoError(t, disk.Close())
-	require.NoError(t, os.Mkdir(filepath.Join(directory, forcedName+temporaryName), 0o700))
+	require.NoError(t, os.Mkdir(filepath.Join(directory, forcedName+temporarySuffix), 0o700))
 	require.Error(t, Force(directory, mark, time.Now(), "x"))
-	require.Equal(t, core.ViewNumber(1), loaded(t, opened(t, directory)).HardState.View, "and without that nothing is changed")
+	require.Equal(t, core.ViewNumber(1), loaded(t, opened(t, directory)).HardState.View, "nothing changes without the record")
 }
 
-// TestForceAndForgetSettleTheLog: the last batch of segments that a kill has left may be in the kernel's memory only, and
-// has a commit-number of its own. What an operator was told of is durable, and what was to be forgotten is.
-func TestForceAndForgetSettleTheLog(t *testing.T) {
-	directory, path, entries, starts := marked(t)
-	require.NoError(t, Force(directory, starting(t, directory, 1), time.Now(), "because"))
+// After a crash, the last batch of a segment may be only in the page cache, and has its own commit-number. Force makes
+// the examined entries durable, and a lowered commit-number stays lowered.
+func TestForceMakesTheLogDurable(t *testing.T) {
+	directory, path, entries, starts := halfRecordedLog(t)
+	require.NoError(t, Force(directory, startPlan(t, directory, 1), time.Now(), "because"))
 	changeFile(t, path, func(data []byte) []byte { return data[:min(starts[9], len(data))] }) // a power cut
 	got := loaded(t, opened(t, directory))
 	require.Empty(t, got.Damage)
 	require.Equal(t, entries, got.Entries)
 
-	directory, _, entries, _ = marked(t)
+	directory, _, entries, _ = halfRecordedLog(t)
 	require.NoError(t, Force(directory, force.Mark{HardState: core.HardState{Commit: 7}}, time.Now(), "x"))
 	got = loaded(t, opened(t, directory))
 	require.Equal(t, core.OpNumber(7), got.HardState.Commit)

@@ -52,7 +52,7 @@ func TestFormats(t *testing.T) {
 			encodeCheckpointHeader(core.CheckpointMeta{Op: 300, View: 7, Hash: 0x1122334455667788, Membership: membershipOf3.Encode()}),
 		},
 
-		"mark": {"01000000" + "02000000" + "2cec737a", encodeMark(mark{durability: DurabilityAsync, life: lifeClean})},
+		"mark": {"01000000" + "02000000" + "2cec737a", encodeMarker(shutdownMarker{durability: DurabilityAsync, status: statusClean})},
 		"checkpoint": {
 			"76696577636b7074" + "01000000" + "2c01000000000000" + "0700000000000000" + "8877665544332211" + "20af1097" +
 				"05000000" + "00000000" + "ff62686c" + "7374617465" +
@@ -67,7 +67,7 @@ func TestFormats(t *testing.T) {
 	require.Equal(t, core.Hash(0x35c48cab9d3769c5), core.Chained(0x1122334455667788, 300, 7, []byte("abc")).Hash)
 }
 
-// TestSegmentFormats does so for a log in segments.
+// TestSegmentFormats checks the formats of LogWAL byte for byte.
 func TestSegmentFormats(t *testing.T) {
 	require.EqualValues(t, 4, segmentLogVersion)
 	for name, test := range map[string]struct {
@@ -98,7 +98,7 @@ func TestSegmentFormats(t *testing.T) {
 
 func zeros(count int) string { return strings.Repeat("00", count) }
 
-// TestOldMembership: what was written before members had incarnations is read.
+// A membership that was written before incarnations existed is still readable.
 func TestOldMembership(t *testing.T) {
 	data, err := hex.DecodeString("000000000000012c" + "0000000000000008" + "1122334455667788" + "01" + "0000000000000001" + "00000004" +
 		"02" + "00000001" + "00" + "00000004" + "06" + "686f73743a31" + "03" + "00000001" + "00000002" + "00000003" + "5da20bb0")

@@ -18,23 +18,23 @@ const (
 	// LogWAL keeps the entries in separate append-only files. A batch costs one fsync.
 	LogWAL
 
-	logs
+	logKindCount
 
-	// LogDefault is the kind that Create makes.
+	// LogDefault is the kind that Create uses.
 	LogDefault = LogBolt
 )
 
-// ParseLog parses a name as Log.String returns it. An empty name is 0, which means the directory's own kind.
+// ParseLog is the inverse of Log.String. An empty name yields 0, which accepts the directory's kind.
 func ParseLog(name string) (Log, error) {
 	if name == "" {
 		return 0, nil
 	}
-	for log := LogBolt; log < logs; log++ {
+	for log := LogBolt; log < logKindCount; log++ {
 		if log.String() == name {
 			return log, nil
 		}
 	}
-	return 0, fmt.Errorf("storage: there is no log %q, there are %v and %v", name, LogBolt, LogWAL)
+	return 0, fmt.Errorf("storage: unknown log %q; use %v or %v", name, LogBolt, LogWAL)
 }
 
 // String returns the name used in configurations.
@@ -49,69 +49,68 @@ func (l Log) String() string {
 	}
 }
 
-// entryLog is the part of a Disk that stores the entries. The Disk stores hard state and mark.
+// entryLog stores the entries of a Disk. The Disk itself stores the hard state and the shutdown marker.
 type entryLog interface {
 	kind() Log
 	// version is the format version that write produces.
 	version() uint32
-	// read reads the log's small record when the files are opened.
+	// read reads the log's metadata record during Open.
 	read(state *bbolt.Bucket) error
-	// load verifies all entries, and returns those before the first damage, and that damage. The commit-number is the
-	// newest that was written without a transaction; 0 if there is none. A damaged log stays unchanged until a change
-	// replaces it.
+	// load verifies all entries, and returns those before the first damage, and that damage. It also returns the newest
+	// commit-number that was written outside a transaction, or 0. A damaged log stays unchanged until a change replaces
+	// it.
 	load() ([]core.Entry, []*DamageError, core.OpNumber, error)
-	// extent returns the beginning and the end of the log. Until load has returned, it is what read has found.
+	// extent returns the log's bounds. Before load, they are those of the metadata record.
 	extent() extent
-	// write makes a change durable, completely or not at all. If it uses a transaction, which it must for a change
-	// that contains a promise, put is called within it. After ErrGap nothing was written; after any other error the
-	// effect is unknown.
+	// write applies a change atomically and durably. If it uses a transaction, as it must with needsTxn, it calls put
+	// within it. After ErrGap nothing was written; after any other error the effect is unknown.
 	write(c *change, put func(state *bbolt.Bucket) error) error
-	// spare returns the unused bytes within its files, which are used up before the files grow.
+	// spare returns the free bytes within the log's files, which are reused before the files grow.
 	spare() uint64
-	// close closes the log's own files. whole: no write has failed.
-	close(whole bool) error
+	// close closes the log's own files. healthy means that no write has failed.
+	close(healthy bool) error
 }
 
-// newLog makes the entryLog for a directory; read and load come later.
+// newLog returns an entryLog on which read and load have yet to be called.
 func (d *Disk) newLog(log Log, options segmentOptions) entryLog {
 	if log == LogBolt {
-		return &boltLog{base: d.database}
+		return &boltLog{db: d.database}
 	}
 	return newSegmentLog(d, options)
 }
 
-// shape lists the contents of replica.db in one format version.
-type shape struct {
+// schema lists the contents of replica.db in one format version.
+type schema struct {
 	log     Log
 	buckets []string
 	records []string // of bucketState; keyMembership is optional
 }
 
-// shapeOf returns the shape of a version, with the buckets and records in bbolt's order.
-func shapeOf(version uint32) (shape, bool) {
+// schemaOf returns the schema of a version, with the buckets and records in key order.
+func schemaOf(version uint32) (schema, bool) {
 	switch version {
 	case boltLogVersionOldest:
-		return shape{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState}}, true
-	case boltLogVersionMarked:
-		return shape{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState, keyMark}}, true
+		return schema{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState}}, true
+	case boltLogVersionMarker:
+		return schema{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState, keyMarker}}, true
 	case boltLogVersion:
-		return shape{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState, keyMark, keyMembership}}, true
+		return schema{LogBolt, []string{bucketLog, bucketState}, []string{keyExtent, keyFormat, keyHardState, keyMarker, keyMembership}}, true
 	case segmentLogVersion:
-		return shape{LogWAL, []string{bucketState}, []string{keyFormat, keyHardState, keyMark, keyMembership, keySegments}}, true
+		return schema{LogWAL, []string{bucketState}, []string{keyFormat, keyHardState, keyMarker, keyMembership, keySegments}}, true
 	default:
-		return shape{}, false
+		return schema{}, false
 	}
 }
 
 // check returns an error unless the file has exactly the required buckets and records.
-func (s shape) check(tx *bbolt.Tx, path string) error {
+func (s schema) check(tx *bbolt.Tx, path string) error {
 	var buckets, records []string
 	err := tx.ForEach(func(name []byte, _ *bbolt.Bucket) error {
 		buckets = append(buckets, string(name))
 		return nil
 	})
 	if err != nil || !slices.Equal(s.buckets, buckets) {
-		return damaged(path, 0, "its buckets are %q", buckets)
+		return damaged(path, 0, "unexpected buckets %q", buckets)
 	}
 	state := tx.Bucket([]byte(bucketState))
 	err = state.ForEach(func(name, _ []byte) error {
@@ -122,12 +121,12 @@ func (s shape) check(tx *bbolt.Tx, path string) error {
 		return name == keyMembership && state.Get([]byte(name)) == nil
 	})
 	if err != nil || !slices.Equal(want, records) {
-		return damaged(path, 0, "the records of its state are %q", records)
+		return damaged(path, 0, "unexpected state records %q", records)
 	}
 	return nil
 }
 
-// hashChain verifies that entries follow each other, by their numbers and hashes.
+// hashChain verifies that entries have consecutive op-numbers and chained hashes.
 type hashChain struct {
 	file     string
 	previous core.Hash
@@ -139,7 +138,7 @@ func (c *hashChain) add(entry *core.Entry) *DamageError {
 		return damaged(c.file, c.next, "operation %d follows operation %d", entry.Op, c.next-1)
 	}
 	if !entry.Follows(c.previous) {
-		return damaged(c.file, entry.Op, "its hash does not continue the chain")
+		return damaged(c.file, entry.Op, "broken hash chain")
 	}
 	c.previous, c.next = entry.Hash, c.next+1
 	return nil

@@ -16,35 +16,34 @@ import (
 
 var _ vr.Storage = (*Memory)(nil)
 
-// Memory is a storage in memory, for tests and measurements only: it ends with its process. It keeps its data across
-// Close. So giving the same Memory to a new replica simulates a restart after kill -9, and with PowerCut, LoseSyncs,
-// Spoil and Copy a restart after worse failures.
+// Memory is an in-memory storage for tests and benchmarks. It keeps its data across Close, so passing the same Memory
+// to a new replica simulates a restart after kill -9. PowerCut, LoseSyncs, Corrupt and Copy simulate worse failures.
 type Memory struct {
-	mu      sync.Mutex // guards all fields below
-	current contents   // what a process reads
-	durable contents   // what remains after a power cut
-	syncs   uint64
-	lying   bool
-	lies    uint64
-	// partial is a partly received checkpoint of another replica, which is durable; nil: none.
+	mu          sync.Mutex // guards all fields below
+	current     contents   // what a running replica reads
+	durable     contents   // what survives PowerCut
+	syncs       uint64
+	losingSyncs bool
+	lostSyncs   uint64
+	// partial is a partly received checkpoint, or nil. It survives PowerCut.
 	partial *partialState
 	owner   vr.Owner
-	// spoiled is current as bytes, once a test has changed some of them.
-	spoiled *spoiled
+	// encoded is current in the disk's encoding. It is nil unless Corrupt was called.
+	encoded *encodedContents
 }
 
-// contents is everything that a storage holds. Copies share entries and state, which only grow beyond the ends of all
-// copies.
+// contents is the complete state of a storage. Copies share entries and state, which are only appended to beyond the
+// end of every copy.
 type contents struct {
 	hardState  core.HardState
 	extent     extent
 	entries    []core.Entry
 	checkpoint core.CheckpointMeta
 	state      []byte
-	life       life
+	status     logStatus
 }
 
-// NewMemory makes an empty storage. Create is not needed.
+// NewMemory returns an empty storage, which needs no Create.
 func NewMemory() *Memory { return &Memory{} }
 
 // Claim records the owner.
@@ -58,89 +57,88 @@ func (m *Memory) Claim(owner vr.Owner) error {
 	return err
 }
 
-// Load returns everything. Like that of a disk, it makes durable what it returns, and removes the mark of a clean
-// end.
+// Load returns the stored state. Like Disk.Load, it makes that state durable and clears the shutdown marker.
 func (m *Memory) Load() (vr.Loaded, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	loaded := vr.Loaded{
 		HardState: m.current.hardState, Checkpoint: m.current.checkpoint, Entries: slices.Clone(m.current.entries),
-		Fresh: m.current.life == lifeFresh && m.current.checkpoint.Op == 0, Clean: m.current.life != lifeRunning,
+		Fresh: m.current.status == statusFresh && m.current.checkpoint.Op == 0, Clean: m.current.status != statusRunning,
 	}
-	if err := m.readSpoiled(&loaded); err != nil {
+	if err := m.loadEncoded(&loaded); err != nil {
 		return vr.Loaded{}, err
 	}
 	if len(loaded.Damage) > 0 {
 		return loaded, nil
 	}
-	if m.current.life == lifeClean {
-		m.current.life = lifeRunning
+	if m.current.status == statusClean {
+		m.current.status = statusRunning
 	}
 	m.sync()
 	return loaded, nil
 }
 
-// Write stores a batch. It returns ErrGap, and stores nothing, if the batch does not connect to the log.
+// Write stores a batch. It returns ErrGap, and stores nothing, if the batch is not contiguous with the log.
 func (m *Memory) Write(batch vr.Batch) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next, err := m.current.after(&batch)
+	next, err := m.current.withBatch(&batch)
 	if err != nil {
 		return err
 	}
 	before := m.current
 	if m.current = next; batch.Replace != nil {
-		m.spoiled = nil
+		m.encoded = nil
 	}
-	if batch.Sync || before.life != lifeRunning || !samePromises(&next.hardState, &before.hardState) {
+	if batch.Sync || before.status != statusRunning || !samePromises(&next.hardState, &before.hardState) {
 		m.sync()
 	}
 	return nil
 }
 
-// sync makes everything written durable, or after LoseSyncs only pretends to.
+// sync makes all writes durable, unless LoseSyncs is in effect.
 func (m *Memory) sync() {
 	m.syncs++
-	if m.lying {
-		m.lies++
+	if m.losingSyncs {
+		m.lostSyncs++
 		return
 	}
 	m.durable = m.current
 	m.durable.entries = slices.Clip(m.durable.entries)
 }
 
-// after returns the contents with a batch added.
-func (i contents) after(batch *vr.Batch) (contents, error) {
+// withBatch returns the contents after a batch is applied.
+func (i contents) withBatch(batch *vr.Batch) (contents, error) {
 	if base := batch.Replace; base != nil {
 		if base.Op > i.checkpoint.Op {
-			return i, fmt.Errorf("%w: the log would begin after operation %d, the newest checkpoint is of %d", ErrGap, base.Op, i.checkpoint.Op)
+			return i, fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, base.Op, i.checkpoint.Op)
 		}
-		i.entries, i.extent = nil, beginning(*base)
+		i.entries, i.extent = nil, emptyExtent(*base)
 	}
 	if batch.Truncate && batch.TruncateAbove < i.extent.last {
 		if batch.TruncateAbove < i.extent.base {
-			return i, fmt.Errorf("%w: the log begins after operation %d, it cannot end at %d", ErrGap, i.extent.base, batch.TruncateAbove)
+			return i, fmt.Errorf("%w: the log starts after operation %d, so it cannot end at %d", ErrGap, i.extent.base, batch.TruncateAbove)
 		}
 		i.entries = slices.Clip(i.entries[:batch.TruncateAbove-i.extent.base])
-		i.extent.end(i.entries)
+		i.extent.setEnd(i.entries)
 	}
 	if batch.TruncateBelow > i.extent.last+1 && (len(batch.Entries) == 0 || batch.Entries[0].Op != i.extent.last+1) {
 		base := i.checkpoint
 		if batch.TruncateBelow-1 != base.Op {
-			return i, fmt.Errorf("%w: the log would begin after operation %d, the newest checkpoint is of %d", ErrGap, batch.TruncateBelow-1, base.Op)
+			return i, fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, batch.TruncateBelow-1, base.Op)
 		}
-		i.entries, i.extent = nil, beginning(base)
+		i.entries, i.extent = nil, emptyExtent(base)
 	}
 	for n := range batch.Entries {
 		if want := i.extent.last + 1 + core.OpNumber(n); batch.Entries[n].Op != want {
-			return i, fmt.Errorf("%w: operation %d where %d belongs", ErrGap, batch.Entries[n].Op, want)
+			return i, fmt.Errorf("%w: got operation %d, want %d", ErrGap, batch.Entries[n].Op, want)
 		}
 	}
 	i.entries = append(i.entries, batch.Entries...)
-	i.extent.end(i.entries)
+	i.extent.setEnd(i.entries)
 	if keep := batch.TruncateBelow; keep > i.extent.base+1 {
 		if keep > i.extent.last+1 {
-			return i, fmt.Errorf("%w: the log ends at operation %d, it cannot begin at %d", ErrGap, i.extent.last, keep)
+			return i, fmt.Errorf("%w: the log ends at operation %d, so it cannot start at %d", ErrGap, i.extent.last, keep)
 		}
 		dropped := int(keep - 1 - i.extent.base)
 		below := i.entries[dropped-1]
@@ -149,16 +147,16 @@ func (i contents) after(batch *vr.Batch) (contents, error) {
 		}
 		i.extent.base, i.extent.baseHash = below.Op, below.Hash
 	}
-	i.extent.join(i.checkpoint)
+	i.extent.alignWith(i.checkpoint)
 	if batch.HardState != nil {
 		i.hardState = *batch.HardState
 	}
-	i.life = lifeRunning
+	i.status = statusRunning
 	return i, nil
 }
 
-// end sets the end of the log from its entries.
-func (e *extent) end(entries []core.Entry) {
+// setEnd sets the end of the log from its entries.
+func (e *extent) setEnd(entries []core.Entry) {
 	e.last, e.lastHash = e.base, e.baseHash
 	if len(entries) > 0 {
 		e.last, e.lastHash = entries[len(entries)-1].Op, entries[len(entries)-1].Hash
@@ -170,7 +168,7 @@ func (m *Memory) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWriter
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if newest := m.current.checkpoint.Op; meta.Op < newest || meta.Op == 0 {
-		return nil, fmt.Errorf("%w: a checkpoint of operation %d after one of %d", ErrGap, meta.Op, newest)
+		return nil, fmt.Errorf("%w: invalid checkpoint at operation %d; the newest is at %d", ErrGap, meta.Op, newest)
 	}
 	// A state is usually about as large as the previous one, so allocate that much.
 	return &memoryWriter{memory: m, meta: meta, state: make([]byte, 0, len(m.current.state)+len(m.current.state)/8)}, nil
@@ -183,8 +181,8 @@ func (m *Memory) OpenCheckpoint() (core.CheckpointMeta, io.ReadCloser, error) {
 	if m.current.checkpoint.Op == 0 {
 		return core.CheckpointMeta{}, nil, vr.ErrNoCheckpoint
 	}
-	if m.spoiled != nil && m.spoiled.checkpoint != nil {
-		return m.spoiled.openCheckpoint(m.current.checkpoint)
+	if m.encoded != nil && m.encoded.checkpoint != nil {
+		return m.encoded.openCheckpoint(m.current.checkpoint)
 	}
 	return m.current.checkpoint, io.NopCloser(bytes.NewReader(m.current.state)), nil
 }
@@ -202,12 +200,12 @@ func (m *Memory) Syncs() uint64 {
 	return m.syncs
 }
 
-// MarkClean makes everything durable and sets the mark.
+// MarkClean makes all writes durable and sets the shutdown marker.
 func (m *Memory) MarkClean() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.current.life == lifeRunning {
-		m.current.life = lifeClean
+	if m.current.status == statusRunning {
+		m.current.status = statusClean
 	}
 	m.sync()
 	return nil
@@ -216,16 +214,16 @@ func (m *Memory) MarkClean() error {
 // Close does nothing.
 func (m *Memory) Close() error { return nil }
 
-// hold replaces the contents.
-func (m *Memory) hold(everything contents) {
+// setContents replaces the contents.
+func (m *Memory) setContents(data contents) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.current = everything
+	m.current = data
 	m.sync()
 }
 
-// held returns the contents.
-func (m *Memory) held() contents {
+// getContents returns the contents.
+func (m *Memory) getContents() contents {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.current
@@ -249,18 +247,18 @@ func (w *memoryWriter) Commit() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if newest := m.current.checkpoint.Op; w.done || w.meta.Op < newest {
-		return fmt.Errorf("%w: a checkpoint of operation %d after one of %d", ErrGap, w.meta.Op, newest)
+		return fmt.Errorf("%w: invalid checkpoint at operation %d; the newest is at %d", ErrGap, w.meta.Op, newest)
 	}
 	m.current.checkpoint, m.current.state, w.done = w.meta, w.state, true
-	if m.spoiled != nil && m.spoiled.damaged {
-		m.spoiled.checkpoint = nil // damage of the log remains
+	if m.encoded != nil && m.encoded.damaged {
+		m.encoded.checkpoint = nil // damage of the log remains
 	} else {
-		m.spoiled = nil
+		m.encoded = nil
 	}
 	m.dropPartial(w.meta.Op)
 	m.syncs++
-	if m.lying {
-		m.lies++
+	if m.losingSyncs {
+		m.lostSyncs++
 		return nil
 	}
 	m.durable.checkpoint, m.durable.state = w.meta, w.state
@@ -282,7 +280,7 @@ func (m *Memory) HoldCheckpoint() (vr.HeldCheckpoint, error) {
 	if err = errors.Join(err, body.Close()); err != nil {
 		return nil, err
 	}
-	h := &heldState{state: state, identity: vr.CheckpointIdentity{Meta: meta}}
+	h := &servedState{state: state, identity: vr.CheckpointIdentity{Meta: meta}}
 	for at := 0; at < len(state); at += chunkBytesMax {
 		h.sums = append(h.sums, chunkSum(uint32(len(h.sums)), state[at:min(at+chunkBytesMax, len(state))]))
 	}
@@ -290,18 +288,18 @@ func (m *Memory) HoldCheckpoint() (vr.HeldCheckpoint, error) {
 	return h, nil
 }
 
-// heldState is a state that other replicas are reading.
-type heldState struct {
+// servedState is an in-memory checkpoint that other replicas are fetching.
+type servedState struct {
 	state    []byte
 	sums     []uint32 // of its chunks
 	identity vr.CheckpointIdentity
 }
 
-func (h *heldState) Identity() vr.CheckpointIdentity { return h.identity }
+func (h *servedState) Identity() vr.CheckpointIdentity { return h.identity }
 
-func (h *heldState) Bytes() uint64 { return uint64(len(h.state)) }
+func (h *servedState) Bytes() uint64 { return uint64(len(h.state)) }
 
-func (h *heldState) Chunk(index uint64) (replication.Chunk, error) {
+func (h *servedState) Chunk(index uint64) (replication.Chunk, error) {
 	if index >= uint64(len(h.sums)) {
 		return replication.Chunk{}, io.EOF
 	}
@@ -309,7 +307,7 @@ func (h *heldState) Chunk(index uint64) (replication.Chunk, error) {
 	return replication.Chunk{Index: index, Checksum: h.sums[index], Data: data[:min(len(data), chunkBytesMax)]}, nil
 }
 
-func (h *heldState) Close() error { return nil }
+func (h *servedState) Close() error { return nil }
 
 // partialState is a partly received checkpoint of another replica.
 type partialState struct {
@@ -328,7 +326,7 @@ func (m *Memory) Unfinished() (vr.CheckpointIdentity, bool) {
 	return m.partial.identity, true
 }
 
-// ReceiveCheckpoint starts or continues receiving a checkpoint of another replica.
+// ReceiveCheckpoint starts or resumes receiving a checkpoint from another replica.
 func (m *Memory) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.CheckpointReceiver, error) {
 	writer, err := m.CreateCheckpoint(identity.Meta)
 	if err != nil {
@@ -379,11 +377,11 @@ func (r *memoryReceiver) Commit() error {
 	return r.writer.Commit()
 }
 
-func (r *memoryReceiver) Keep() error { return r.leave(&r.partialState) }
+func (r *memoryReceiver) Keep() error { return r.finish(&r.partialState) }
 
-func (r *memoryReceiver) Abort() error { return r.leave(nil) }
+func (r *memoryReceiver) Abort() error { return r.finish(nil) }
 
-func (r *memoryReceiver) leave(kept *partialState) error {
+func (r *memoryReceiver) finish(kept *partialState) error {
 	if r.done {
 		return nil
 	}

@@ -12,71 +12,69 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// Record is a part of a Memory's contents, in the encoding of a disk.
+// Record identifies a part of a Memory's contents, for Corrupt.
 type Record uint8
 
-// The records.
+// The records that can be corrupted.
 const (
 	RecordHardState Record = iota
 	RecordExtent
-	RecordMark
+	RecordShutdownMarker
 	RecordEntry
 	RecordCheckpoint
 )
 
-// memoryName takes the place of a file name in damage errors.
+// memoryName is the file name in a Memory's damage errors.
 const memoryName = "memory"
 
-// spoiled is contents as bytes, with one run for each entry.
-type spoiled struct {
-	loaded     bool                // everything has been read and is intact
-	damaged    bool                // everything has been read, and some of it stays damaged until it is replaced
-	small      [RecordEntry][]byte // hard state, extent, mark
+// encodedContents is a Memory's contents in the disk's encoding, with one run per entry.
+type encodedContents struct {
+	loaded     bool                // Load found no damage
+	damaged    bool                // Load found damage, which remains until the log is replaced
+	metadata   [RecordEntry][]byte // hard state, extent, shutdown marker
 	keys, runs [][]byte
 	membership core.EncodedMembership
 	checkpoint []byte
 }
 
-// PowerCut discards exactly what is not durable. With LoseSyncs before it, that includes what was falsely reported as
-// durable.
+// PowerCut simulates a power loss: it discards all data that is not durable, including syncs lost to LoseSyncs.
 func (m *Memory) PowerCut() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.current, m.spoiled = m.durable, nil
+	m.current, m.encoded = m.durable, nil
 }
 
-// LoseSyncs simulates a disk that lies: until it is called again with false, Write reports success, but nothing
-// becomes durable.
-func (m *Memory) LoseSyncs(lying bool) {
+// LoseSyncs simulates a disk that ignores fsync: while lose is true, writes succeed but do not become durable.
+func (m *Memory) LoseSyncs(lose bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.lying = lying
+	m.losingSyncs = lose
 }
 
-// Lies returns how often data was falsely reported as durable.
-func (m *Memory) Lies() uint64 {
+// LostSyncs returns the number of syncs that were ignored because of LoseSyncs.
+func (m *Memory) LostSyncs() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.lies
+	return m.lostSyncs
 }
 
-// Copy returns a copy of what is durable now: a backup, from which a test can restore an old state.
+// Copy returns a copy of the durable state, with which a test can simulate a restore from an old backup.
 func (m *Memory) Copy() *Memory {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return &Memory{current: m.durable, durable: m.durable}
 }
 
-// Spoil changes the bytes of one record (for an entry, of operation op), and reports whether the record exists and
-// has changed. The next Load, or the reader of the checkpoint, decodes them like a disk's. Use it between two
-// processes only: anything written before the next Load is lost.
-func (m *Memory) Spoil(record Record, op core.OpNumber, change func(data []byte) []byte) bool {
+// Corrupt modifies the bytes of one record, and reports whether the record exists and has changed. For RecordEntry, op
+// selects the entry. The next Load, or a reader of the checkpoint, decodes the bytes as a Disk would. Call it only
+// while no replica uses the storage, because writes before the next Load are lost.
+func (m *Memory) Corrupt(record Record, op core.OpNumber, change func(data []byte) []byte) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.spoiled == nil || m.spoiled.loaded {
-		m.spoiled = spoil(&m.current)
+	if m.encoded == nil || m.encoded.loaded {
+		m.encoded = encodeContents(&m.current)
 	}
-	data := m.spoiled.find(record, op)
+	data := m.encoded.find(record, op)
 	if data == nil || len(*data) == 0 {
 		return false
 	}
@@ -85,12 +83,12 @@ func (m *Memory) Spoil(record Record, op core.OpNumber, change func(data []byte)
 	return !bytes.Equal(before, *data)
 }
 
-// Torn keeps only the first bytes of a record. Use it with Spoil.
+// Torn returns a change for Corrupt that keeps only the first bytes of a record.
 func Torn(kept int) func([]byte) []byte {
 	return func(data []byte) []byte { return data[:min(kept, len(data))] }
 }
 
-// Flipped flips one bit of a record. Use it with Spoil.
+// Flipped returns a change for Corrupt that flips one bit of a record.
 func Flipped(bit int) func([]byte) []byte {
 	return func(data []byte) []byte {
 		data[bit/8%len(data)] ^= 1 << (bit % 8)
@@ -98,9 +96,9 @@ func Flipped(bit int) func([]byte) []byte {
 	}
 }
 
-func spoil(i *contents) *spoiled {
-	s := &spoiled{small: [RecordEntry][]byte{
-		RecordHardState: encodeHardState(i.hardState), RecordExtent: encodeExtent(i.extent), RecordMark: encodeMark(mark{life: i.life}),
+func encodeContents(i *contents) *encodedContents {
+	s := &encodedContents{metadata: [RecordEntry][]byte{
+		RecordHardState: encodeHardState(i.hardState), RecordExtent: encodeExtent(i.extent), RecordShutdownMarker: encodeMarker(shutdownMarker{status: i.status}),
 	}, membership: i.hardState.Membership}
 	for n := range i.entries {
 		s.keys = append(s.keys, runKey(i.entries[n].Op))
@@ -112,9 +110,9 @@ func spoil(i *contents) *spoiled {
 	return s
 }
 
-func (s *spoiled) find(record Record, op core.OpNumber) *[]byte {
+func (s *encodedContents) find(record Record, op core.OpNumber) *[]byte {
 	if record < RecordEntry {
-		return &s.small[record]
+		return &s.metadata[record]
 	}
 	if record == RecordCheckpoint {
 		return &s.checkpoint
@@ -126,9 +124,9 @@ func (s *spoiled) find(record Record, op core.OpNumber) *[]byte {
 	return &s.runs[n]
 }
 
-// readSpoiled decodes everything from the bytes, if some were changed, and finds the damage.
-func (m *Memory) readSpoiled(loaded *vr.Loaded) error {
-	s := m.spoiled
+// loadEncoded decodes the contents after Corrupt, and records any damage in loaded.
+func (m *Memory) loadEncoded(loaded *vr.Loaded) error {
+	s := m.encoded
 	if s == nil || s.loaded {
 		return nil
 	}
@@ -145,7 +143,7 @@ func (m *Memory) readSpoiled(loaded *vr.Loaded) error {
 	}
 	entries, damage := readLog(memoryName, read.extent, s.all())
 	loaded.Checkpoint, loaded.Entries = m.current.checkpoint, entries
-	loaded.Damage = describe(salvage(memoryName, read.extent, loaded, append(findings, damage...)))
+	loaded.Damage = toVRDamage(salvage(memoryName, read.extent, loaded, append(findings, damage...)))
 	if s.damaged = len(loaded.Damage) > 0; !s.damaged {
 		read.entries, read.checkpoint, read.state = entries, m.current.checkpoint, m.current.state
 		m.current, s.loaded = read, true
@@ -154,7 +152,7 @@ func (m *Memory) readSpoiled(loaded *vr.Loaded) error {
 }
 
 // verifyCheckpoint reads the whole checkpoint.
-func (s *spoiled) verifyCheckpoint(meta core.CheckpointMeta) []*DamageError {
+func (s *encodedContents) verifyCheckpoint(meta core.CheckpointMeta) []*DamageError {
 	_, body, err := s.openCheckpoint(meta)
 	if err == nil {
 		_, err = io.Copy(io.Discard, body)
@@ -166,23 +164,23 @@ func (s *spoiled) verifyCheckpoint(meta core.CheckpointMeta) []*DamageError {
 	return nil
 }
 
-func (s *spoiled) read() (i contents, err error) {
-	var m mark
-	if i.hardState, err = decodeHardState(s.small[RecordHardState]); err != nil {
+func (s *encodedContents) read() (i contents, err error) {
+	var m shutdownMarker
+	if i.hardState, err = decodeHardState(s.metadata[RecordHardState]); err != nil {
 		return i, damagedRecord(memoryName, keyHardState, err)
 	}
 	i.hardState.Membership = s.membership
-	if i.extent, err = decodeExtent(s.small[RecordExtent]); err != nil {
+	if i.extent, err = decodeExtent(s.metadata[RecordExtent]); err != nil {
 		return i, damagedRecord(memoryName, keyExtent, err)
 	}
-	if m, err = decodeMark(s.small[RecordMark]); err != nil {
-		return i, damagedRecord(memoryName, keyMark, err)
+	if m, err = decodeMarker(s.metadata[RecordShutdownMarker]); err != nil {
+		return i, damagedRecord(memoryName, keyMarker, err)
 	}
-	i.life = m.life
+	i.status = m.status
 	return i, nil
 }
 
-func (s *spoiled) all() iter.Seq2[[]byte, []byte] {
+func (s *encodedContents) all() iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		for n := range s.keys {
 			if !yield(s.keys[n], s.runs[n]) {
@@ -192,18 +190,18 @@ func (s *spoiled) all() iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// openCheckpoint reads the bytes like those of a file.
-func (s *spoiled) openCheckpoint(meta core.CheckpointMeta) (core.CheckpointMeta, io.ReadCloser, error) {
+// openCheckpoint decodes the checkpoint as if it were a file.
+func (s *encodedContents) openCheckpoint(meta core.CheckpointMeta) (core.CheckpointMeta, io.ReadCloser, error) {
 	reader := &checkpointReader{
 		decoder: checkpointDecoder{source: bufio.NewReader(bytes.NewReader(s.checkpoint))}, meta: meta, path: memoryName,
 		file: io.NopCloser(nil),
 	}
 	found, err := reader.decoder.header()
 	if err == nil && found != meta {
-		err = errors.New("its header is of another checkpoint")
+		err = errors.New("the header belongs to another checkpoint")
 	}
 	if err != nil {
-		return meta, nil, reader.explain(meta.Op, err)
+		return meta, nil, reader.wrapError(meta.Op, err)
 	}
 	return meta, reader, nil
 }

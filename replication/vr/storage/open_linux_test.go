@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A directory that is there and cannot be used is no damage and no loss: the error says what has to be otherwise.
+// An unusable directory is not reported as damaged or lost. The error says what to fix.
 func TestDirectoriesThatCannotBeUsed(t *testing.T) {
 	_, err := Open(filepath.Join(t.TempDir(), "not mounted"), Options{})
 	require.ErrorIs(t, err, ErrNotFormatted)
@@ -22,7 +22,7 @@ func TestDirectoriesThatCannotBeUsed(t *testing.T) {
 	require.NoError(t, syscall.Mount("viewline", directory, "tmpfs", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 	_, err = Open(directory, Options{})
 	require.ErrorIs(t, err, syscall.EROFS)
-	require.ErrorContains(t, err, "mount it for writing")
+	require.ErrorContains(t, err, "mount the file system read-write")
 	require.NoError(t, syscall.Mount("viewline", directory, "tmpfs", syscall.MS_REMOUNT, ""))
 
 	for _, mode := range []os.FileMode{0o600, 0o444} {
@@ -30,7 +30,7 @@ func TestDirectoriesThatCannotBeUsed(t *testing.T) {
 		require.NoError(t, os.Chmod(directory, 0o755))
 		asAnotherUser(t, func() { _, err = Open(directory, Options{}) })
 		require.ErrorIs(t, err, os.ErrPermission)
-		require.ErrorContains(t, err, "have to belong to the user that runs this replica")
+		require.ErrorContains(t, err, "must be owned by the user that runs this replica")
 	}
 	require.NoError(t, opened(t, directory).Close())
 }

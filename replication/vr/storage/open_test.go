@@ -14,7 +14,9 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-func TestUnformattedDirectoryIsRefused(t *testing.T) { eachLog(t, testUnformattedDirectoryIsRefused) }
+func TestUnformattedDirectoryIsRefused(t *testing.T) {
+	forEachLog(t, testUnformattedDirectoryIsRefused)
+}
 
 func testUnformattedDirectoryIsRefused(t *testing.T, log Log) {
 	directory := t.TempDir()
@@ -25,7 +27,7 @@ func testUnformattedDirectoryIsRefused(t *testing.T, log Log) {
 	require.Empty(t, names, "a refused Open leaves nothing behind")
 }
 
-func TestLostLogIsRefused(t *testing.T) { eachLog(t, testLostLogIsRefused) }
+func TestLostLogIsRefused(t *testing.T) { forEachLog(t, testLostLogIsRefused) }
 
 func testLostLogIsRefused(t *testing.T, log Log) {
 	directory := created(t, log)
@@ -35,10 +37,10 @@ func testLostLogIsRefused(t *testing.T, log Log) {
 	require.NoError(t, os.Remove(filepath.Join(directory, databaseName)))
 	_, err := Open(directory, Options{})
 	require.ErrorIs(t, err, ErrNotFormatted)
-	require.ErrorIs(t, CreateLog(directory, log), ErrFormatted, "what is left of a log is not overwritten")
+	require.ErrorIs(t, CreateLog(directory, log), ErrFormatted, "the remains of a log are not overwritten")
 }
 
-func TestCreateTwiceIsRefused(t *testing.T) { eachLog(t, testCreateTwiceIsRefused) }
+func TestCreateTwiceIsRefused(t *testing.T) { forEachLog(t, testCreateTwiceIsRefused) }
 
 func testCreateTwiceIsRefused(t *testing.T, log Log) {
 	directory := created(t, log)
@@ -46,7 +48,7 @@ func testCreateTwiceIsRefused(t *testing.T, log Log) {
 	require.Error(t, Create(filepath.Join(directory, "absent")))
 }
 
-func TestCrashDuringCreateLeavesNoLog(t *testing.T) { eachLog(t, testCrashDuringCreateLeavesNoLog) }
+func TestCrashDuringCreateLeavesNoLog(t *testing.T) { forEachLog(t, testCrashDuringCreateLeavesNoLog) }
 
 func testCrashDuringCreateLeavesNoLog(t *testing.T, log Log) {
 	directory := created(t, log)
@@ -56,7 +58,7 @@ func testCrashDuringCreateLeavesNoLog(t *testing.T, log Log) {
 	for _, length := range []int{0, 1, 5000, len(data)} {
 		directory = t.TempDir()
 		path = filepath.Join(directory, databaseName)
-		require.NoError(t, os.WriteFile(path+temporaryName, data[:length], 0o600))
+		require.NoError(t, os.WriteFile(path+temporarySuffix, data[:length], 0o600))
 		_, err = Open(directory, Options{})
 		require.ErrorIs(t, err, ErrNotFormatted)
 		require.NoError(t, CreateLog(directory, log))
@@ -64,7 +66,7 @@ func testCrashDuringCreateLeavesNoLog(t *testing.T, log Log) {
 	}
 }
 
-func TestDirectoryInUse(t *testing.T) { eachLog(t, testDirectoryInUse) }
+func TestDirectoryInUse(t *testing.T) { forEachLog(t, testDirectoryInUse) }
 
 func testDirectoryInUse(t *testing.T, log Log) {
 	directory := created(t, log)
@@ -75,7 +77,7 @@ func testDirectoryInUse(t *testing.T, log Log) {
 	opened(t, directory)
 }
 
-func TestOtherFormatIsRefused(t *testing.T) { eachLog(t, testOtherFormatIsRefused) }
+func TestOtherFormatIsRefused(t *testing.T) { forEachLog(t, testOtherFormatIsRefused) }
 
 func testOtherFormatIsRefused(t *testing.T, log Log) {
 	for _, version := range []uint32{0, 5} {
@@ -89,7 +91,9 @@ func testOtherFormatIsRefused(t *testing.T, log Log) {
 	}
 }
 
-func TestOtherCheckpointFormatIsRefused(t *testing.T) { eachLog(t, testOtherCheckpointFormatIsRefused) }
+func TestOtherCheckpointFormatIsRefused(t *testing.T) {
+	forEachLog(t, testOtherCheckpointFormatIsRefused)
+}
 
 func testOtherCheckpointFormatIsRefused(t *testing.T, log Log) {
 	directory := created(t, log)
@@ -113,8 +117,7 @@ func TestOptionsAreValidated(t *testing.T) {
 	require.ErrorContains(t, err, "negative")
 }
 
-// TestLogWithoutHeadOrTail: a log that lost its last runs, its first ones or one in between is well formed for
-// bbolt, and damaged all the same.
+// A log that lacks its first, last or middle runs is a valid bbolt file, but is reported as damaged.
 func TestLogWithoutHeadOrTail(t *testing.T) {
 	for name, key := range map[string]core.OpNumber{"head": 1, "middle": 10, "tail": 19} {
 		t.Run(name, func(t *testing.T) {
@@ -166,7 +169,7 @@ func TestEntryOfAnotherChainIsDamage(t *testing.T) {
 	require.Len(t, got.Entries, 9)
 }
 
-func TestMissingCheckpointIsDamage(t *testing.T) { eachLog(t, testMissingCheckpointIsDamage) }
+func TestMissingCheckpointIsDamage(t *testing.T) { forEachLog(t, testMissingCheckpointIsDamage) }
 
 func testMissingCheckpointIsDamage(t *testing.T, log Log) {
 	directory := created(t, log)
@@ -184,7 +187,7 @@ func testMissingCheckpointIsDamage(t *testing.T, log Log) {
 	require.Empty(t, got.Entries, "there is no state below them")
 }
 
-// rewrite changes one value behind the storage's back, or removes it when value is nil.
+// rewrite changes one value directly in replica.db, or removes it if value is nil.
 func rewrite(t *testing.T, directory, bucket, key string, value []byte) {
 	t.Helper()
 	database, err := bbolt.Open(filepath.Join(directory, databaseName), 0o600, boltOptions(Options{}))
@@ -199,16 +202,15 @@ func rewrite(t *testing.T, directory, bucket, key string, value []byte) {
 	require.NoError(t, database.Close())
 }
 
-// TestWhatLoadReturnsIsDurable: a process that was killed may have left a transaction that was written and not
-// synced. Load may return it only after a transaction of its own, whose fsync brings everything before it along,
-// and after the directory is synced.
-func TestWhatLoadReturnsIsDurable(t *testing.T) {
+// A killed process may leave a transaction that was written but not synced. Load must commit its own transaction, whose
+// fsync covers the earlier one, and sync the directory before it returns.
+func TestLoadedStateIsDurable(t *testing.T) {
 	directory := created(t, LogBolt)
 	disk := opened(t, directory)
 	entries := chain(0, 1, 9, 1, 100)
 	require.NoError(t, disk.Write(vr.Batch{HardState: &core.HardState{View: 1, LastNormalView: 1}, Entries: entries, Sync: true}))
 
-	killed := image(t, directory)
+	killed := crashImage(t, directory)
 	transaction := func() uint64 {
 		file, err := os.Open(filepath.Join(killed, databaseName))
 		require.NoError(t, err)
@@ -228,10 +230,10 @@ func TestWhatLoadReturnsIsDurable(t *testing.T) {
 	require.EqualValues(t, 3, again.Syncs())
 }
 
-// TestLoadThatCannotBeMadeDurable: without the fsync nothing is returned.
-func TestLoadThatCannotBeMadeDurable(t *testing.T) { eachLog(t, testLoadThatCannotBeMadeDurable) }
+// Load returns no data if its fsync fails.
+func TestLoadFailsIfSyncFails(t *testing.T) { forEachLog(t, testLoadFailsIfSyncFails) }
 
-func testLoadThatCannotBeMadeDurable(t *testing.T, log Log) {
+func testLoadFailsIfSyncFails(t *testing.T, log Log) {
 	directory := created(t, log)
 	disk := opened(t, directory)
 	disk.directory = filepath.Join(directory, "gone")
@@ -242,18 +244,18 @@ func testLoadThatCannotBeMadeDurable(t *testing.T, log Log) {
 	require.ErrorIs(t, err, ErrFailed)
 }
 
-// TestADirectoryOfAnotherBackendIsRefused: neither is a log made in it, nor is it taken for one that was lost.
+// Create rejects a Raft directory, and Open does not mistake it for a lost log.
 func TestADirectoryOfAnotherBackendIsRefused(t *testing.T) {
-	for _, name := range otherBackendNames() {
+	for _, name := range raftFileNames() {
 		directory := t.TempDir()
 		require.NoError(t, os.WriteFile(filepath.Join(directory, name), []byte("x"), 0o600))
 		err := Create(directory)
 		require.ErrorIs(t, err, ErrFormatted)
-		require.ErrorContains(t, err, "a replica of Raft")
+		require.ErrorContains(t, err, "belongs to a Raft replica")
 		_, err = Open(directory, Options{})
 		require.ErrorIs(t, err, ErrNotFormatted)
-		require.ErrorContains(t, err, "a replica of Raft")
-		holds, err := Holds(directory)
+		require.ErrorContains(t, err, "belongs to a Raft replica")
+		holds, err := Exists(directory)
 		require.NoError(t, err)
 		require.False(t, holds)
 		left, err := os.ReadDir(directory)
@@ -262,22 +264,22 @@ func TestADirectoryOfAnotherBackendIsRefused(t *testing.T) {
 	}
 }
 
-// TestHolds: a directory stays one of this package's when its log is gone.
-func TestHolds(t *testing.T) {
+// Exists stays true after the log is lost.
+func TestExists(t *testing.T) {
 	directory := t.TempDir()
-	holds, err := Holds(directory)
+	holds, err := Exists(directory)
 	require.NoError(t, err)
 	require.False(t, holds)
 	require.NoError(t, Create(directory))
-	holds, err = Holds(directory)
+	holds, err = Exists(directory)
 	require.NoError(t, err)
 	require.True(t, holds)
 	require.NoError(t, os.Rename(filepath.Join(directory, databaseName), filepath.Join(directory, ownerName)))
-	holds, err = Holds(directory)
+	holds, err = Exists(directory)
 	require.NoError(t, err)
 	require.True(t, holds)
 	file := filepath.Join(directory, "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
-	_, err = Holds(file)
-	require.Error(t, err, "what is no directory says nothing")
+	_, err = Exists(file)
+	require.Error(t, err, "the path is not a directory")
 }

@@ -21,7 +21,7 @@ const (
 
 // Claim durably records the owner in a directory that has none, or checks the recorded one; see vr.Storage.
 func (d *Disk) Claim(owner vr.Owner) error {
-	if err := d.usable(); err != nil {
+	if err := d.checkWritable(); err != nil {
 		return err
 	}
 	have, err := readOwner(d.directory)
@@ -37,7 +37,7 @@ func (d *Disk) Claim(owner vr.Owner) error {
 	}
 	d.syncs.Add(2)
 	path := filepath.Join(d.directory, ownerName)
-	if err := fsutil.WriteFile(path, path+temporaryName, encodeOwner(next), 0o600); err != nil {
+	if err := fsutil.WriteFile(path, path+temporarySuffix, encodeOwner(next), 0o600); err != nil {
 		return d.fail(fmt.Errorf("storage: claim: %w", err))
 	}
 	return nil
@@ -50,7 +50,7 @@ func encodeOwner(o vr.Owner) []byte {
 	return fmt.Appendf(nil, "%schecksum %08x\n", text, crc32.Checksum([]byte(text), castagnoli))
 }
 
-// readOwner returns the owner of a directory; the zero value: it has none yet.
+// readOwner returns the owner of a directory, or the zero value if it has none.
 func readOwner(directory string) (vr.Owner, error) {
 	path := filepath.Join(directory, ownerName)
 	data, err := os.ReadFile(path)

@@ -14,7 +14,7 @@ func goldenOwner() vr.Owner {
 	return vr.Owner{Cluster: [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}, Group: 3, Replica: 2}
 }
 
-// A directory is one replica's, over restarts; a later life of it may take it over, and no earlier one again.
+// A directory keeps its owner across restarts. A later incarnation may claim it, but an earlier one may not.
 func TestADirectoryHasAnOwner(t *testing.T) {
 	for _, durability := range []Durability{DurabilitySync, DurabilityAsync, DurabilityMemory} {
 		directory := t.TempDir()
@@ -27,8 +27,8 @@ func TestADirectoryHasAnOwner(t *testing.T) {
 		}
 		unnamed := vr.Owner{Group: 3, Replica: 2}
 		require.NoError(t, claim(unnamed))
-		require.NoError(t, claim(goldenOwner()), "now it is told the cluster")
-		require.NoError(t, claim(unnamed), "whoever was not told has nothing to say")
+		require.NoError(t, claim(goldenOwner()), "the cluster id is added")
+		require.NoError(t, claim(unnamed), "an owner without a cluster id is accepted")
 		for _, change := range []func(o *vr.Owner){
 			func(o *vr.Owner) { o.Cluster[0]++ },
 			func(o *vr.Owner) { o.Group++ },
@@ -46,7 +46,7 @@ func TestADirectoryHasAnOwner(t *testing.T) {
 		later := goldenOwner()
 		later.Incarnation = 1
 		require.NoError(t, claim(later))
-		require.ErrorIs(t, claim(goldenOwner()), vr.ErrOwner, "its first life is over")
+		require.ErrorIs(t, claim(goldenOwner()), vr.ErrOwner, "the first incarnation is rejected")
 	}
 	memory := NewMemory()
 	require.NoError(t, memory.Claim(goldenOwner()))
@@ -55,7 +55,7 @@ func TestADirectoryHasAnOwner(t *testing.T) {
 }
 
 // If a replica's log is gone but its owner file exists, Create does not make a new log.
-func TestALostLogIsNotMadeAnew(t *testing.T) {
+func TestLostLogIsNotRecreated(t *testing.T) {
 	directory := t.TempDir()
 	require.NoError(t, Create(directory))
 	storage, err := Open(directory, Options{})
@@ -71,7 +71,7 @@ func TestALostLogIsNotMadeAnew(t *testing.T) {
 	require.ErrorContains(t, err, "replica 2 of group 3")
 }
 
-// TestOwnerFormat holds the bytes that docs/FORMATS.md shows.
+// TestOwnerFormat checks the bytes that docs/FORMATS.md shows.
 func TestOwnerFormat(t *testing.T) {
 	data := encodeOwner(goldenOwner())
 	require.Equal(t, "viewline owner\nformat 1\ncluster 0102030405060708090a0b0c0d0e0f10\ngroup 3\nreplica 2\nincarnation 0\nwitness false\nchecksum ff70f96e\n", string(data))
@@ -97,7 +97,7 @@ func TestOwnerFormat(t *testing.T) {
 	require.NoError(t, storage.Close())
 }
 
-// FuzzOwner: what is read is written again the same.
+// Any input that decodes is encoded to the same bytes.
 func FuzzOwner(f *testing.F) {
 	f.Add(encodeOwner(goldenOwner()))
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -9,12 +9,12 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// The format versions that this package writes, and the oldest ones that it reads; see docs/FORMATS.md. For a log in
-// bbolt, version 1 has no mark, and versions before 3 have no membership and no RECONFIGURATION; version 4 is a log
-// in segments. A checkpoint without a membership has version 1.
+// The format versions that this package reads and writes; see docs/FORMATS.md. Version 1 of replica.db has no shutdown
+// marker, and versions before 3 have no membership and no RECONFIGURATION. Version 4 keeps the log in segments. A
+// checkpoint without a membership has version 1.
 const (
 	boltLogVersionOldest    = 1
-	boltLogVersionMarked    = 2
+	boltLogVersionMarker    = 2
 	boltLogVersion          = 3
 	segmentLogVersion       = 4
 	newestVersion           = segmentLogVersion
@@ -23,7 +23,7 @@ const (
 )
 
 const (
-	markBytes        = 12
+	markerBytes      = 12
 	entryHeaderBytes = 32
 	hardStateBytes   = 28
 	extentBytes      = 36
@@ -44,8 +44,8 @@ var (
 	errMagic    = errors.New("not a viewline file")
 )
 
-// extent is where the log begins and ends. It is stored separately from the entries. So a log that has lost its
-// beginning or end, but is well formed otherwise, is not taken for a shorter log.
+// extent is the bounds of a log. It is stored separately from the entries, so that a log that has lost its head or tail
+// is not mistaken for a shorter, valid log.
 type extent struct {
 	// base is the operation before the first stored one, with its hash; zero before operation 1.
 	base     core.OpNumber
@@ -55,10 +55,10 @@ type extent struct {
 	lastHash core.Hash
 }
 
-// join gives a log that begins right after a checkpoint the checkpoint's hash as its base. The removed entries may
-// have had another hash: they may have belonged to an abandoned branch of the log, while a checkpoint has only
-// committed operations.
-func (e *extent) join(checkpoint core.CheckpointMeta) {
+// alignWith adopts the checkpoint's hash as the base hash, if the log starts right after the checkpoint. The truncated
+// entries may have had another hash, because they may have been on an abandoned branch of the log, whereas a checkpoint
+// covers only committed operations.
+func (e *extent) alignWith(checkpoint core.CheckpointMeta) {
 	if e.base == 0 || e.base != checkpoint.Op {
 		return
 	}
@@ -136,7 +136,7 @@ func decodeEntries(data []byte, next core.OpNumber, entries []core.Entry) ([]cor
 			return entries, err
 		}
 		if entry.Op != next {
-			return entries, fmt.Errorf("operation %d where %d belongs", entry.Op, next)
+			return entries, fmt.Errorf("got operation %d, want %d", entry.Op, next)
 		}
 		entries, data = append(entries, entry), rest
 		next++
@@ -155,7 +155,7 @@ func encodeHardState(state core.HardState) []byte {
 }
 
 func decodeHardState(data []byte) (core.HardState, error) {
-	if err := checkSum(data, hardStateBytes); err != nil {
+	if err := verifyRecord(data, hardStateBytes); err != nil {
 		return core.HardState{}, err
 	}
 	return core.HardState{
@@ -165,14 +165,14 @@ func decodeHardState(data []byte) (core.HardState, error) {
 	}, nil
 }
 
-// encodeMembership: the core's own bytes, checksum.
+// encodeMembership appends a checksum to the core's encoding.
 func encodeMembership(membership core.EncodedMembership) []byte { return appendSum([]byte(membership)) }
 
 func decodeMembership(data []byte) (core.EncodedMembership, error) {
 	if len(data) < 4 {
 		return "", errShort
 	}
-	if err := checkSum(data, len(data)); err != nil {
+	if err := verifyRecord(data, len(data)); err != nil {
 		return "", err
 	}
 	membership := core.EncodedMembership(data[:len(data)-4])
@@ -189,7 +189,7 @@ func encodeExtent(e extent) []byte {
 }
 
 func decodeExtent(data []byte) (extent, error) {
-	if err := checkSum(data, extentBytes); err != nil {
+	if err := verifyRecord(data, extentBytes); err != nil {
 		return extent{}, err
 	}
 	e := extent{
@@ -199,25 +199,25 @@ func decodeExtent(data []byte) (extent, error) {
 		lastHash: core.Hash(binary.LittleEndian.Uint64(data[24:])),
 	}
 	if e.last < e.base {
-		return extent{}, errors.New("the log ends before it begins")
+		return extent{}, errors.New("the log's end precedes its start")
 	}
 	return e, nil
 }
 
-func encodeMark(m mark) []byte {
-	data := binary.LittleEndian.AppendUint32(make([]byte, 0, markBytes), uint32(m.durability))
-	return appendSum(binary.LittleEndian.AppendUint32(data, uint32(m.life)))
+func encodeMarker(m shutdownMarker) []byte {
+	data := binary.LittleEndian.AppendUint32(make([]byte, 0, markerBytes), uint32(m.durability))
+	return appendSum(binary.LittleEndian.AppendUint32(data, uint32(m.status)))
 }
 
-func decodeMark(data []byte) (mark, error) {
-	if err := checkSum(data, markBytes); err != nil {
-		return mark{}, err
+func decodeMarker(data []byte) (shutdownMarker, error) {
+	if err := verifyRecord(data, markerBytes); err != nil {
+		return shutdownMarker{}, err
 	}
-	durability, stage := binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint32(data[4:])
-	if durability >= uint32(durabilities) || stage >= uint32(lives) {
-		return mark{}, fmt.Errorf("durability %d, life %d", durability, stage)
+	durability, status := binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint32(data[4:])
+	if durability >= uint32(durabilityCount) || status >= uint32(statusCount) {
+		return shutdownMarker{}, fmt.Errorf("invalid durability %d or status %d", durability, status)
 	}
-	return mark{durability: Durability(durability), life: life(stage)}, nil
+	return shutdownMarker{durability: Durability(durability), status: logStatus(status)}, nil
 }
 
 func encodeFormat(version uint32) []byte {
@@ -227,7 +227,7 @@ func encodeFormat(version uint32) []byte {
 
 // decodeFormat returns the version. This record has the same layout in every version.
 func decodeFormat(data []byte) (uint32, error) {
-	if err := checkSum(data, formatBytes); err != nil {
+	if err := verifyRecord(data, formatBytes); err != nil {
 		return 0, err
 	}
 	if string(data[:len(formatMagic)]) != formatMagic {
@@ -240,8 +240,8 @@ func appendSum(data []byte) []byte {
 	return binary.LittleEndian.AppendUint32(data, crc32.Checksum(data, castagnoli))
 }
 
-// checkSum verifies the length of a record, and the checksum at its end.
-func checkSum(data []byte, length int) error {
+// verifyRecord verifies a record's length and its trailing checksum.
+func verifyRecord(data []byte, length int) error {
 	if len(data) != length {
 		return errLength
 	}

@@ -16,31 +16,32 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// mortalFiles are real files that know what a power cut would leave of them: of each sector that was written and not
-// synced the old bytes, the new ones or rubbish, of a file's length anything between, of a name that was made or removed
-// either. After a failed Sync what should have been synced never will be, though it can be read until the power is cut.
-type mortalFiles struct {
-	t      *testing.T
-	random *rand.Rand
-	disk   map[string][]byte // what is durable, by name
-	made   map[string]bool   // names that no Sync of the directory has followed
-	gone   map[string][]byte // the same of removed ones, with their bytes
-	dirty  map[string]bool
-	lost   map[string]bool // a Sync of them has failed
-	failIn int             // the how-manieth call from now fails; 0: none
-	err    error           // with what
-	after  func()          // is called after each call
-	calls  int
+// crashFS wraps real files, and models what a power loss would leave of them. An unsynced sector has its old bytes, its
+// new bytes or garbage. A file's length is anywhere between the old and the new one. An unsynced creation or removal
+// may or may not have happened. After a failed Sync, the data never becomes durable, but stays readable until the power
+// loss.
+type crashFS struct {
+	t       *testing.T
+	random  *rand.Rand
+	disk    map[string][]byte // durable contents, by name
+	created map[string]bool   // files created since the last directory sync
+	removed map[string][]byte // files removed since then, with their contents
+	dirty   map[string]bool
+	lost    map[string]bool // files whose Sync has failed
+	failIn  int             // the failIn-th call from now fails; 0: none
+	err     error           // the error of that call
+	after   func()          // is called after each call
+	calls   int
 }
 
-func newMortalFiles(t *testing.T, random *rand.Rand) *mortalFiles {
-	return &mortalFiles{
-		t: t, random: random, disk: map[string][]byte{}, made: map[string]bool{}, gone: map[string][]byte{}, dirty: map[string]bool{}, lost: map[string]bool{}, after: func() {},
+func newCrashFS(t *testing.T, random *rand.Rand) *crashFS {
+	return &crashFS{
+		t: t, random: random, disk: map[string][]byte{}, created: map[string]bool{}, removed: map[string][]byte{}, dirty: map[string]bool{}, lost: map[string]bool{}, after: func() {},
 	}
 }
 
-// call counts one, and says whether it fails.
-func (m *mortalFiles) call() error {
+// call counts a call, and returns its injected error, if any.
+func (m *crashFS) call() error {
 	m.calls++
 	if m.failIn--; m.failIn == 0 {
 		return m.err
@@ -48,68 +49,68 @@ func (m *mortalFiles) call() error {
 	return nil
 }
 
-func (m *mortalFiles) create(path string) (file, error) {
+func (m *crashFS) create(path string) (file, error) {
 	if err := m.call(); err != nil {
 		return nil, err
 	}
 	name := filepath.Base(path)
-	m.made[name], m.disk[name] = true, nil
+	m.created[name], m.disk[name] = true, nil
 	delete(m.lost, name) // another file
 	defer m.after()
-	return m.mortal(osFiles{}.create(path))
+	return m.wrap(osFileSystem{}.create(path))
 }
 
-func (m *mortalFiles) open(path string) (file, error) {
+func (m *crashFS) open(path string) (file, error) {
 	if err := m.call(); err != nil {
 		return nil, err
 	}
-	return m.mortal(osFiles{}.open(path))
+	return m.wrap(osFileSystem{}.open(path))
 }
 
-func (m *mortalFiles) mortal(real file, err error) (file, error) {
+func (m *crashFS) wrap(real file, err error) (file, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &mortalFile{file: real, all: m, name: filepath.Base(real.(dataFile).Name())}, nil
+	return &crashFile{file: real, all: m, name: filepath.Base(real.(dataFile).Name())}, nil
 }
 
-func (m *mortalFiles) remove(path string) error {
+func (m *crashFS) remove(path string) error {
 	if err := m.call(); err != nil {
 		return err
 	}
 	defer m.after()
 	name := filepath.Base(path)
-	m.gone[name] = m.disk[name]
+	m.removed[name] = m.disk[name]
 	delete(m.disk, name)
-	delete(m.made, name)
-	return osFiles{}.remove(path)
+	delete(m.created, name)
+	return osFileSystem{}.remove(path)
 }
 
-func (m *mortalFiles) truncate(path string, size int64) error {
+func (m *crashFS) truncate(path string, size int64) error {
 	if err := m.call(); err != nil {
 		return err
 	}
 	defer m.after()
 	m.dirty[filepath.Base(path)] = true
-	return osFiles{}.truncate(path, size)
+	return osFileSystem{}.truncate(path, size)
 }
 
-func (m *mortalFiles) syncDirectory(path string) error {
+func (m *crashFS) syncDirectory(path string) error {
 	if err := m.call(); err != nil {
 		return err
 	}
 	defer m.after()
-	m.made, m.gone = map[string]bool{}, map[string][]byte{}
-	return osFiles{}.syncDirectory(path)
+	m.created, m.removed = map[string]bool{}, map[string][]byte{}
+	return osFileSystem{}.syncDirectory(path)
 }
 
-type mortalFile struct {
+type crashFile struct {
 	file
-	all  *mortalFiles
+	all  *crashFS
 	name string
 }
 
-func (f *mortalFile) WriteAt(data []byte, at int64) (int, error) {
+func (f *crashFile) WriteAt(data []byte, at int64) (int, error) {
 	if err := f.all.call(); err != nil {
 		n := f.all.random.IntN(len(data))
 		_, _ = f.file.WriteAt(data[:n], at)
@@ -121,13 +122,13 @@ func (f *mortalFile) WriteAt(data []byte, at int64) (int, error) {
 	return f.file.WriteAt(data, at)
 }
 
-func (f *mortalFile) Sync() error {
+func (f *crashFile) Sync() error {
 	if err := f.all.call(); err != nil {
 		f.all.lost[f.name] = true
 		return err
 	}
 	defer f.all.after()
-	require.False(f.all.t, f.all.lost[f.name], "what was not synced when it should have been is never synced")
+	require.False(f.all.t, f.all.lost[f.name], "data never becomes durable after a failed sync")
 	if f.all.dirty[f.name] {
 		data, err := os.ReadFile(f.file.(dataFile).Name())
 		require.NoError(f.all.t, err)
@@ -137,30 +138,30 @@ func (f *mortalFile) Sync() error {
 	return nil
 }
 
-// powerCut is a directory as a power cut at this moment leaves it.
-func (m *mortalFiles) powerCut(directory string) string {
+// powerCut returns a copy of the directory as a power loss would leave it now.
+func (m *crashFS) powerCut(directory string) string {
 	cut := fastDirectory(m.t)
 	written := readFiles(m.t, directory)
 	for _, name := range slices.Sorted(maps.Keys(written)) {
 		data := written[name]
 		if _, is := segmentID(name); is {
-			if m.made[name] && m.random.IntN(3) == 0 {
+			if m.created[name] && m.random.IntN(3) == 0 {
 				continue
 			}
 			data = string(m.torn(m.disk[name], []byte(data)))
 		}
 		require.NoError(m.t, os.WriteFile(filepath.Join(cut, name), []byte(data), 0o600))
 	}
-	for _, name := range slices.Sorted(maps.Keys(m.gone)) {
+	for _, name := range slices.Sorted(maps.Keys(m.removed)) {
 		if m.random.IntN(2) == 0 {
-			require.NoError(m.t, os.WriteFile(filepath.Join(cut, name), m.gone[name], 0o600))
+			require.NoError(m.t, os.WriteFile(filepath.Join(cut, name), m.removed[name], 0o600))
 		}
 	}
 	return cut
 }
 
-// torn is what is left of a file on the way from old to new.
-func (m *mortalFiles) torn(old, new []byte) []byte {
+// torn returns a random intermediate state of a file between old and new.
+func (m *crashFS) torn(old, new []byte) []byte {
 	if slices.Equal(old, new) {
 		return new
 	}
@@ -188,10 +189,10 @@ func (m *mortalFiles) torn(old, new []byte) []byte {
 	return left
 }
 
-// TestEveryCrashOfTheWAL cuts the power, in the model above, after every single call to the files, under random batches
-// with new views, cuts and removals, with segments of a few batches. What is found is always all that was acknowledged,
-// and of the batch on its way everything or nothing. Now and then the replica goes on from what was found, and now and then
-// a call fails: then it goes on after a restart without a power cut, and what that Load returns outlives the next one.
+// TestEveryCrashOfTheWAL simulates a power loss after every file operation, during random batches with view changes and
+// truncations, in segments of a few batches. Load must return all acknowledged data, and all or none of the batch in
+// flight. Sometimes the run continues from the recovered state. Sometimes a call fails: the run then restarts without a
+// power loss, and what that Load returns must survive the next one.
 func TestEveryCrashOfTheWAL(t *testing.T) {
 	seeds := uint64(1)
 	if *sweepAll {
@@ -204,37 +205,37 @@ func TestEveryCrashOfTheWAL(t *testing.T) {
 	}
 	t.Logf("%+v", all)
 	require.Greater(t, all.Cuts, 300*int(seeds))
-	require.Greater(t, all.InFlight, 20*int(seeds), "the batch on its way was found")
+	require.Greater(t, all.InFlight, 20*int(seeds), "the batch in flight was found")
 	require.Greater(t, all.Before, 100*int(seeds), "it was not found")
 	require.Greater(t, all.Torn, 10*int(seeds))
 	require.Greater(t, all.Restarts, 5*int(seeds))
 	require.Greater(t, all.Failures, 3*int(seeds))
-	require.Greater(t, all.Unproven, int(seeds)/2, "a last batch had to be written again")
+	require.Greater(t, all.Unconfirmed, int(seeds)/2, "a last batch had to be written again")
 }
 
-type crashCounts struct{ Cuts, InFlight, Before, Torn, Restarts, Failures, Unproven int }
+type crashCounts struct{ Cuts, InFlight, Before, Torn, Restarts, Failures, Unconfirmed int }
 
 type crashRun struct {
 	t         *testing.T
 	random    *rand.Rand
 	counts    *crashCounts
 	directory string
-	files     *mortalFiles
+	files     *crashFS
 	disk      *Disk
-	twin      *Memory // what was acknowledged
-	next      *Memory // with the batch on its way
+	twin      *Memory // the acknowledged state
+	next      *Memory // twin, plus the batch in flight
 	commit    core.OpNumber
 }
 
-func (r *crashRun) options(files files) Options {
-	segments := small()
+func (r *crashRun) options(files fileSystem) Options {
+	segments := smallSegments()
 	segments.files, segments.bytes = files, 3<<10
 	return Options{segments: segments}
 }
 
 // open starts the replica in a directory whose files are all durable.
 func (r *crashRun) open(directory string) {
-	r.directory, r.files = directory, newMortalFiles(r.t, r.random)
+	r.directory, r.files = directory, newCrashFS(r.t, r.random)
 	for name, data := range readFiles(r.t, directory) {
 		r.files.disk[name] = []byte(data)
 	}
@@ -250,10 +251,10 @@ func (r *crashRun) reopen() {
 	r.adopt(got)
 }
 
-// cut looks at what a power cut leaves here.
+// cut checks the state after a power loss at this point.
 func (r *crashRun) cut() vr.Loaded {
 	directory := r.files.powerCut(r.directory)
-	disk, err := openDisk(directory, r.options(osFiles{}))
+	disk, err := openDisk(directory, r.options(osFileSystem{}))
 	require.NoError(r.t, err)
 	got, err := disk.Load()
 	require.NoError(r.t, err)
@@ -267,23 +268,23 @@ func (r *crashRun) cut() vr.Loaded {
 	return got
 }
 
-// check: everything that was acknowledged, or with it the batch on its way.
+// check requires the acknowledged state, with or without the batch in flight.
 func (r *crashRun) check(got vr.Loaded) {
 	if same(r.twin, got) {
 		r.counts.Before++
 		return
 	}
-	require.NotNil(r.t, r.next, "nothing was on its way")
-	require.True(r.t, same(r.next, got), "neither what was acknowledged nor with the batch on its way")
+	require.NotNil(r.t, r.next, "no batch was in flight")
+	require.True(r.t, same(r.next, got), "not the acknowledged state, with or without the batch in flight")
 	r.counts.InFlight++
 }
 
 func same(twin *Memory, got vr.Loaded) bool {
-	held := twin.held()
+	held := twin.getContents()
 	return held.hardState == got.HardState && sameSuffix(held.entries, got.Entries)
 }
 
-// adopt makes what was found what is acknowledged from now on.
+// adopt makes the recovered state the acknowledged one.
 func (r *crashRun) adopt(got vr.Loaded) {
 	r.check(got)
 	if !same(r.twin, got) {
@@ -306,7 +307,7 @@ func (r *crashRun) run(steps int) {
 			writeCheckpoint(r.t, r.disk, meta, nil)
 			writeCheckpoint(r.t, r.twin, meta, nil)
 		}
-		held := r.twin.held()
+		held := r.twin.getContents()
 		r.next = &Memory{current: held, durable: held}
 		require.NoError(r.t, r.next.Write(batch))
 		if r.random.IntN(6) == 0 {
@@ -329,7 +330,7 @@ func (r *crashRun) run(steps int) {
 			r.open(cut)
 		case r.random.IntN(8) == 0:
 			r.disk.log.(*segmentLog).mu.Lock()
-			require.NoError(r.t, r.disk.log.(*segmentLog).mark())
+			require.NoError(r.t, r.disk.log.(*segmentLog).recordEnd())
 			r.disk.log.(*segmentLog).mu.Unlock()
 		}
 	}
@@ -337,18 +338,18 @@ func (r *crashRun) run(steps int) {
 	require.NoError(r.t, r.disk.Close())
 }
 
-// fail restarts the process after a failed call: files are as they were written, and not durable.
+// fail restarts the process after a failed call. The files keep their unsynced data.
 func (r *crashRun) fail(err error) {
 	require.True(r.t, errors.Is(err, syscall.EIO) || errors.Is(err, syscall.ENOSPC), "%v", err)
-	require.ErrorIs(r.t, r.disk.Write(vr.Batch{Sync: true}), ErrFailed, "it is final")
+	require.ErrorIs(r.t, r.disk.Write(vr.Batch{Sync: true}), ErrFailed, "the failure is permanent")
 	syncs := r.disk.Syncs()
-	markNow(r.t, r.disk)
-	require.Equal(r.t, syncs, r.disk.Syncs(), "for the mark too")
+	recordEndNow(r.t, r.disk)
+	require.Equal(r.t, syncs, r.disk.Syncs(), "MarkClean fails too")
 	require.NoError(r.t, r.disk.Close())
 	r.counts.Failures++
 	r.cut()
 	if len(r.files.dirty) > 0 {
-		r.counts.Unproven++
+		r.counts.Unconfirmed++
 	}
 	r.reopen()
 	r.cut()

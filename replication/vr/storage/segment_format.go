@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// A segment is a file of a log of kind LogWAL. It has a header and batches, each of which begins at a new sector, so
-// that a torn write cannot damage anything that was acknowledged before.
+// A segment is one file of a LogWAL log. It has a header followed by batches. Each batch starts on a sector boundary,
+// so that a torn write cannot damage acknowledged data.
 const (
 	segmentPrefix      = "segment-"
 	segmentMagic       = "viewlog\x00"
@@ -27,21 +27,21 @@ const (
 )
 
 var (
-	errNoBatch = errors.New("no batch of this segment")
-	errPadding = errors.New("something is written behind its end")
+	errWrongSalt = errors.New("the batch's salt does not match the segment")
+	errPadding   = errors.New("nonzero padding")
 )
 
 // segmentHeader is the first sector of a segment.
 type segmentHeader struct {
 	id    uint64 // also in the file's name
-	salt  uint64 // of every batch in the segment; a random number, so that no payload can imitate a batch
+	salt  uint64 // repeated in every batch; random, so that no payload can imitate a batch
 	first core.OpNumber
 }
 
 // batchHeader precedes the entries of a batch.
 type batchHeader struct {
 	salt   uint64
-	first  core.OpNumber // of its entries; the next one if it has no entries
+	first  core.OpNumber // the first entry's op-number, or the next op-number if there are no entries
 	commit core.OpNumber // the commit-number at the time of writing
 	count  uint32
 	bytes  uint32 // of the entries
@@ -63,7 +63,7 @@ func segmentNames(directory string) ([]string, error) {
 	}
 	var names []string
 	for _, entry := range entries {
-		if _, is := segmentID(entry.Name()); is {
+		if _, ok := segmentID(entry.Name()); ok {
 			names = append(names, entry.Name())
 		}
 	}
@@ -88,17 +88,17 @@ func decodeSegmentHeader(data []byte) (h segmentHeader, err error) {
 	if len(data) < sectorBytes {
 		return h, errShort
 	}
-	if err := checkSum(data[:segmentHeaderBytes], segmentHeaderBytes); err != nil {
+	if err := verifyRecord(data[:segmentHeaderBytes], segmentHeaderBytes); err != nil {
 		return h, err
 	}
-	if !zero(data[segmentHeaderBytes:sectorBytes]) {
+	if !allZero(data[segmentHeaderBytes:sectorBytes]) {
 		return h, errPadding
 	}
 	if string(data[:len(segmentMagic)]) != segmentMagic {
 		return h, errMagic
 	}
 	if version := binary.LittleEndian.Uint32(data[8:]); version != segmentLogVersion {
-		return h, fmt.Errorf("of format %d", version)
+		return h, fmt.Errorf("unexpected format %d", version)
 	}
 	h.id, h.salt = binary.LittleEndian.Uint64(data[12:]), binary.LittleEndian.Uint64(data[20:])
 	h.first = core.OpNumber(binary.LittleEndian.Uint64(data[28:]))
@@ -136,7 +136,7 @@ func decodeBatch(data []byte, salt uint64) (h batchHeader, entries []core.Entry,
 		count:  binary.LittleEndian.Uint32(data[24:]), bytes: binary.LittleEndian.Uint32(data[28:]),
 	}
 	if h.salt != salt {
-		return h, nil, 0, errNoBatch
+		return h, nil, 0, errWrongSalt
 	}
 	end := batchHeaderBytes + int(h.bytes)
 	size = roundUp(end, sectorBytes)
@@ -147,18 +147,18 @@ func decodeBatch(data []byte, salt uint64) (h batchHeader, entries []core.Entry,
 	if crc32.Update(crc32.Checksum(data[:32], castagnoli), castagnoli, body) != binary.LittleEndian.Uint32(data[32:]) {
 		return h, nil, 0, errChecksum
 	}
-	if !zero(data[end:size]) {
+	if !allZero(data[end:size]) {
 		return h, nil, 0, errPadding
 	}
 	entries = make([]core.Entry, 0, min(h.count, h.bytes/entryHeaderBytes))
 	if entries, err = decodeEntries(body, h.first, entries); err == nil && len(entries) != int(h.count) {
-		err = fmt.Errorf("%d entries where %d belong", len(entries), h.count)
+		err = fmt.Errorf("got %d entries, want %d", len(entries), h.count)
 	}
 	return h, entries, size, err
 }
 
-// frames divides the entries of a batch. Only a batch larger than any message becomes more than one frame.
-func frames(entries []core.Entry) [][]core.Entry {
+// splitFrames splits the entries of a batch into frames. Only a batch larger than any message needs more than one.
+func splitFrames(entries []core.Entry) [][]core.Entry {
 	var divided [][]core.Entry
 	first, size := 0, 0
 	for i := range entries {
@@ -171,8 +171,8 @@ func frames(entries []core.Entry) [][]core.Entry {
 	return append(divided, entries[first:])
 }
 
-// zero reports whether data has only zeros, so nothing was written there.
-func zero(data []byte) bool { return len(bytes.Trim(data, "\x00")) == 0 }
+// allZero reports whether data has only zeros, as unwritten space does.
+func allZero(data []byte) bool { return len(bytes.Trim(data, "\x00")) == 0 }
 
 func roundUp(n, unit int) int { return (n + unit - 1) / unit * unit }
 
@@ -181,16 +181,16 @@ const (
 	segmentBytes     = 32
 )
 
-// segmentList is the record of replica.db that lists the files of the log, and how much of each one is valid.
-// Everything else is not part of the log: files that are not listed, and the rest of a listed file behind its end.
+// segmentList is the record in replica.db that lists the segments and the valid length of each. Unlisted files, and
+// bytes past the end of a closed segment, are not part of the log.
 type segmentList struct {
 	// base is the operation before the first stored one, with its hash.
 	base     core.OpNumber
 	baseHash core.Hash
 	// next is the id of the next new segment; ids are never reused.
 	next uint64
-	// open: the last segment is being appended to. It has at least what the list says, all of which is durable, and
-	// possibly more batches. All other segments have exactly what the list says.
+	// open means that the last segment is being appended to. It is durable up to its listed end, and may have more
+	// batches. All other segments end exactly as listed.
 	open     bool
 	segments []segment
 }
@@ -199,7 +199,7 @@ type segmentList struct {
 // write.
 type segment struct {
 	id       uint64
-	end      uint64 // the valid bytes of the file; a batch ends there
+	end      uint64 // the valid length of the file, which is a batch boundary
 	last     core.OpNumber
 	lastHash core.Hash
 }
@@ -221,7 +221,7 @@ func (l *segmentList) first(n int) core.OpNumber {
 	return l.segments[n-1].last + 1
 }
 
-// truncateBelow returns the list without the segments that have nothing from keep on. The open segment stays.
+// truncateBelow returns the list without the segments whose entries are all below keep. The open segment stays.
 func (l *segmentList) truncateBelow(keep core.OpNumber) segmentList {
 	kept, n := *l, 0
 	for n < len(l.segments) && l.segments[n].last < keep && (n+1 < len(l.segments) || !l.open) {
@@ -255,7 +255,7 @@ func decodeSegmentList(data []byte) (l segmentList, err error) {
 	if len(data) < segmentListBytes || (len(data)-segmentListBytes)%segmentBytes != 0 {
 		return l, errLength
 	}
-	if err := checkSum(data, len(data)); err != nil {
+	if err := verifyRecord(data, len(data)); err != nil {
 		return l, err
 	}
 	open := binary.LittleEndian.Uint32(data[24:])
@@ -271,7 +271,7 @@ func decodeSegmentList(data []byte) (l segmentList, err error) {
 		})
 	}
 	if open > 1 {
-		return l, errors.New("neither open nor closed")
+		return l, errors.New("invalid open flag")
 	}
 	return l, l.check()
 }
@@ -279,7 +279,7 @@ func decodeSegmentList(data []byte) (l segmentList, err error) {
 // check returns an error for a list that this package would not write.
 func (l *segmentList) check() error {
 	if l.open && len(l.segments) == 0 {
-		return errors.New("no segment is the one that is written to")
+		return errors.New("the list is open, but has no segments")
 	}
 	last, id := l.base, uint64(0)
 	for n, s := range l.segments {

@@ -10,14 +10,14 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// found is what load has learned about the last segment.
-type found struct {
-	// unproven is the last batch if replica.db does not know it: the previous process may have ended before the batch
-	// was durable. Earlier batches are durable, since each was made durable before the next one was begun.
-	unproven *batchAt
+// tailScan is the state in which load found the open segment.
+type tailScan struct {
+	// unconfirmed is the last batch, if it lies beyond the listed end. The previous process may have crashed before
+	// syncing it. Earlier batches are durable, because each is synced before the next is written.
+	unconfirmed *batchAt
 	// before is the extent of the log without that batch.
 	before extent
-	// torn: there is data behind the last batch that is not a batch.
+	// torn means that invalid data follows the last batch.
 	torn bool
 }
 
@@ -28,55 +28,52 @@ type batchAt struct {
 	entries []core.Entry
 }
 
-// load reads all segments and verifies everything that is valid: headers, checksums, numbering, the chain of hashes,
-// and that each segment ends where the list says. The open segment may continue after that. What follows its last
-// complete batch is
-//   - damage, if a later batch of this segment exists, which would not have been begun before the missing one was
-//     durable;
-//   - damage, if replica.db knows of more than there is;
-//   - torn otherwise: a batch that was being written during a crash. If that batch was acknowledged, and then damaged
-//     before replica.db knew of it, the two cases look the same.
+// load reads all segments and verifies their headers, checksums, op-numbers and hash chain, and that each segment ends
+// where the list says. The open segment may extend beyond its listed end. Invalid data after its last complete batch is
+//   - damage, if a valid batch follows it, because a batch is written only after the previous one is durable;
+//   - damage, if it lies before the listed end;
+//   - otherwise a torn write. An acknowledged batch that was damaged before replica.db recorded it looks the same.
 func (l *segmentLog) load() ([]core.Entry, []*DamageError, core.OpNumber, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.loaded {
-		// This is a second Load of the same storage: from now on, replica.db knows everything that was written.
-		if err := l.mark(); err != nil {
+		// On a second Load, first record the end of everything that was written.
+		if err := l.recordEnd(); err != nil {
 			return nil, nil, 0, err
 		}
 	}
 	if err := closeFile(l.tail); err != nil {
 		return nil, nil, 0, err
 	}
-	l.tail, l.loaded, l.settled, l.found, l.is = nil, false, false, found{}, l.list.extent()
-	if err := l.checkAge(); err != nil {
+	l.tail, l.loaded, l.durable, l.scan, l.bounds = nil, false, false, tailScan{}, l.list.extent()
+	if err := l.checkNotOldCopy(); err != nil {
 		return nil, nil, 0, err
 	}
 	entries, err := l.loadSegments()
 	var damage *DamageError
 	switch {
 	case errors.As(err, &damage):
-		l.loaded, l.found = true, found{}
-		return entries, damagedLog(l.is, damage), 0, nil
+		l.loaded, l.scan = true, tailScan{}
+		return entries, damagedLog(l.bounds, damage), 0, nil
 	case err != nil:
 		return nil, nil, 0, err
 	}
-	l.is.extend(entries)
+	l.bounds.extend(entries)
 	l.loaded = true
-	if l.found.unproven == nil {
+	if l.scan.unconfirmed == nil {
 		return entries, nil, 0, nil
 	}
-	return entries, nil, l.found.unproven.header.commit, nil
+	return entries, nil, l.scan.unconfirmed.header.commit, nil
 }
 
 // loadSegments returns the entries before the first damage, and that damage.
 func (l *segmentLog) loadSegments() (entries []core.Entry, err error) {
-	follow := hashChain{previous: l.list.baseHash, next: l.list.base + 1}
+	hashes := hashChain{previous: l.list.baseHash, next: l.list.base + 1}
 	for n := range l.list.segments {
 		if l.list.open && n == len(l.list.segments)-1 {
-			entries, err = l.loadLast(entries, &follow)
+			entries, err = l.loadLast(entries, &hashes)
 		} else {
-			entries, err = l.loadClosed(n, entries, &follow)
+			entries, err = l.loadClosed(n, entries, &hashes)
 		}
 		if err != nil {
 			return entries, err
@@ -89,23 +86,23 @@ func (l *segmentLog) loadSegments() (entries []core.Entry, err error) {
 func readSegment(path string, id uint64, first core.OpNumber) ([]byte, segmentHeader, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, segmentHeader{}, damaged(path, first, "the file is gone")
+		return nil, segmentHeader{}, damaged(path, first, "the file is missing")
 	} else if err != nil {
 		return nil, segmentHeader{}, fmt.Errorf("storage: load: %w", err)
 	}
 	header, err := decodeSegmentHeader(data)
 	if err == nil && (header.id != id || header.first != first) {
-		err = fmt.Errorf("it is of segment %d from operation %d", header.id, header.first)
+		err = fmt.Errorf("it identifies segment %d, starting at operation %d", header.id, header.first)
 	}
 	if err != nil {
-		damage := damaged(path, first, "its header")
+		damage := damaged(path, first, "segment header")
 		damage.Err = err
 		return nil, header, damage
 	}
 	return data, header, nil
 }
 
-// scanBatches decodes the batches of data, from the end of the header up to limit, and returns why it stopped before.
+// scanBatches decodes the batches between the segment header and limit. It returns an error if it stops before limit.
 func scanBatches(data []byte, salt uint64, limit int64) (batches []batchAt, end int64, err error) {
 	end = sectorBytes
 	for end < limit {
@@ -120,69 +117,69 @@ func scanBatches(data []byte, salt uint64, limit int64) (batches []batchAt, end 
 }
 
 // loadClosed reads a segment that must be exactly as the list says.
-func (l *segmentLog) loadClosed(n int, entries []core.Entry, follow *hashChain) ([]core.Entry, error) {
+func (l *segmentLog) loadClosed(n int, entries []core.Entry, hashes *hashChain) ([]core.Entry, error) {
 	s, before := &l.list.segments[n], len(entries)
-	follow.file = segmentPath(l.directory, s.id)
-	data, header, err := readSegment(follow.file, s.id, follow.next)
+	hashes.file = segmentPath(l.directory, s.id)
+	data, header, err := readSegment(hashes.file, s.id, hashes.next)
 	if err != nil {
 		return entries, err
 	}
 	batches, end, stopped := scanBatches(data, header.salt, min(int64(s.end), int64(len(data))))
 	for i := range batches {
-		if entries, err = follow.addBatch(entries, &batches[i], s.last); err != nil {
+		if entries, err = hashes.addBatch(entries, &batches[i], s.last); err != nil {
 			return entries, err
 		}
 	}
 	if stopped != nil || end != int64(s.end) {
-		return entries, damagedBatch(follow, end, stopped)
+		return entries, damagedBatch(hashes, end, stopped)
 	}
-	if follow.next-1 != s.last || follow.previous != s.lastHash {
-		return entries[:before], l.anotherSegment(n, follow)
+	if hashes.next-1 != s.last || hashes.previous != s.lastHash {
+		return entries[:before], l.mismatchedSegment(n, hashes)
 	}
 	return entries, nil
 }
 
 // loadLast reads the open segment.
-func (l *segmentLog) loadLast(entries []core.Entry, follow *hashChain) ([]core.Entry, error) {
+func (l *segmentLog) loadLast(entries []core.Entry, hashes *hashChain) ([]core.Entry, error) {
 	n, before := len(l.list.segments)-1, len(entries)
 	s := &l.list.segments[n]
-	follow.file = segmentPath(l.directory, s.id)
-	data, header, err := readSegment(follow.file, s.id, l.list.first(n))
+	hashes.file = segmentPath(l.directory, s.id)
+	data, header, err := readSegment(hashes.file, s.id, l.list.first(n))
 	if err != nil {
 		return entries, err
 	}
 	batches, end, stopped := scanBatches(data, header.salt, int64(len(data)))
 	rest := data[end:]
-	later, last := laterBatch(rest, header.salt)
-	l.is.last = max(l.is.last, last)
+	later, last := findLaterBatch(rest, header.salt)
+	l.bounds.last = max(l.bounds.last, last)
 	known := false
 	for i := range batches {
-		l.found.before = extent{last: follow.next - 1, lastHash: follow.previous}
-		if entries, err = follow.addBatch(entries, &batches[i], math.MaxUint64); err != nil {
+		l.scan.before = extent{last: hashes.next - 1, lastHash: hashes.previous}
+		if entries, err = hashes.addBatch(entries, &batches[i], math.MaxUint64); err != nil {
 			return entries, err
 		}
 		if batches[i].end == int64(s.end) {
-			known = follow.next-1 == s.last && follow.previous == s.lastHash
+			known = hashes.next-1 == s.last && hashes.previous == s.lastHash
 		}
 	}
 	switch {
 	case end >= int64(s.end) && !known:
-		return entries[:before], l.anotherSegment(n, follow)
+		return entries[:before], l.mismatchedSegment(n, hashes)
 	case !known || later:
-		return entries, damagedBatch(follow, end, stopped)
+		return entries, damagedBatch(hashes, end, stopped)
 	}
-	l.found.torn = !zero(rest)
+	l.scan.torn = !allZero(rest)
 	if end > int64(s.end) {
-		l.found.unproven = &batches[len(batches)-1]
+		l.scan.unconfirmed = &batches[len(batches)-1]
 	}
 	l.salt, l.end, l.size = header.salt, end, int64(len(data))
 	return entries, nil
 }
 
-// addBatch adds the entries of a batch up to last; later ones were cut off.
+// addBatch appends a batch's entries up to last. Later entries were truncated.
 func (c *hashChain) addBatch(entries []core.Entry, batch *batchAt, last core.OpNumber) ([]core.Entry, error) {
 	if batch.header.first != c.next && c.next <= last {
-		return entries, damaged(c.file, c.next, "a batch from operation %d follows", batch.header.first)
+		return entries, damaged(c.file, c.next, "the next batch starts at operation %d", batch.header.first)
 	}
 	for i := range batch.entries {
 		if c.next > last {
@@ -196,15 +193,14 @@ func (c *hashChain) addBatch(entries []core.Entry, batch *batchAt, last core.OpN
 	return entries, nil
 }
 
-// anotherSegment is the damage of a segment that is well formed, but is not what was written last: none of it can be
-// trusted.
-func (l *segmentLog) anotherSegment(n int, follow *hashChain) *DamageError {
-	return damaged(follow.file, l.list.first(n), "it has operation %d where operation %d was the last one written", follow.next-1, l.list.segments[n].last)
+// mismatchedSegment reports a well-formed segment that does not match the list. None of its entries can be trusted.
+func (l *segmentLog) mismatchedSegment(n int, hashes *hashChain) *DamageError {
+	return damaged(hashes.file, l.list.first(n), "the segment ends at operation %d, but its recorded end is %d", hashes.next-1, l.list.segments[n].last)
 }
 
-// laterBatch looks for a batch behind the first sector of data, which is not a valid batch, and returns the last
-// operation of all that it finds.
-func laterBatch(data []byte, salt uint64) (found bool, last core.OpNumber) {
+// findLaterBatch searches data, which starts with an invalid batch, for valid batches in later sectors. It returns the
+// last op-number that it finds.
+func findLaterBatch(data []byte, salt uint64) (found bool, last core.OpNumber) {
 	for at := sectorBytes; at < len(data); at += sectorBytes {
 		if header, entries, _, err := decodeBatch(data[at:], salt); err == nil {
 			found, last = true, header.first-1+core.OpNumber(len(entries))
@@ -213,17 +209,16 @@ func laterBatch(data []byte, salt uint64) (found bool, last core.OpNumber) {
 	return found, last
 }
 
-func damagedBatch(follow *hashChain, at int64, err error) *DamageError {
-	damage := damaged(follow.file, follow.next, "log entry (of the batch at byte %d)", at)
+func damagedBatch(hashes *hashChain, at int64, err error) *DamageError {
+	damage := damaged(hashes.file, hashes.next, "log entry (in the batch at byte %d)", at)
 	damage.Err = err
 	return damage
 }
 
-// continueAfterLoad prepares the log for writing after load. A last batch that may not be durable is written again,
-// to a new segment. A segment with a torn end is closed before that end. Only a segment that ends as replica.db says,
-// with nothing behind it, is appended to again.
-func (l *segmentLog) continueAfterLoad(next *successor) error {
-	if err := l.sweep(); err != nil {
+// continueAfterLoad prepares the log for writing. A last batch that may not be durable is rewritten to a new segment. A
+// segment with a torn tail is closed before that tail. A segment is reopened only if it ends exactly at its listed end.
+func (l *segmentLog) continueAfterLoad(next *plannedState) error {
+	if err := l.removeUnlisted(); err != nil {
 		return err
 	}
 	if !l.list.open {
@@ -232,11 +227,11 @@ func (l *segmentLog) continueAfterLoad(next *successor) error {
 	n := len(next.list.segments) - 1
 	last := &next.list.segments[n]
 	switch {
-	case l.found.unproven != nil:
-		last.end, last.last, last.lastHash = uint64(l.found.unproven.at), l.found.before.last, l.found.before.lastHash
-		next.entries = l.found.unproven.entries
+	case l.scan.unconfirmed != nil:
+		last.end, last.last, last.lastHash = uint64(l.scan.unconfirmed.at), l.scan.before.last, l.scan.before.lastHash
+		next.entries = l.scan.unconfirmed.entries
 		next.list.open = false
-	case l.found.torn:
+	case l.scan.torn:
 		next.list.open = false
 	default:
 		var err error
@@ -246,9 +241,9 @@ func (l *segmentLog) continueAfterLoad(next *successor) error {
 	return nil
 }
 
-// checkAge returns an error if a segment is newer than replica.db: then replica.db is an old copy, and lacks later
+// checkNotOldCopy returns an error if a segment is newer than replica.db, which is then an old copy that may lack later
 // promises.
-func (l *segmentLog) checkAge() error {
+func (l *segmentLog) checkNotOldCopy() error {
 	names, err := segmentNames(l.directory)
 	if err != nil {
 		return fmt.Errorf("storage: load: %w", err)
@@ -257,20 +252,20 @@ func (l *segmentLog) checkAge() error {
 		path := filepath.Join(l.directory, name)
 		id, _ := segmentID(name)
 		newer := id > l.list.next
-		if id == l.list.next { // a crash may have left it before it was listed
+		if id == l.list.next { // a crash may have occurred before the segment was listed
 			if newer, err = wasAppendedTo(path); err != nil {
 				return fmt.Errorf("storage: load: %w", err)
 			}
 		}
 		if newer {
-			return damaged(path, 0, "it is of a later time than %s, whose next segment would be %d", databaseName, l.list.next)
+			return damaged(path, 0, "the segment is newer than %s, whose next segment id is %d", databaseName, l.list.next)
 		}
 	}
 	return nil
 }
 
-// wasAppendedTo reports whether a segment has batches of more than one write, which proves that it was listed. One
-// write has several batches only if they do not fit into one frame.
+// wasAppendedTo reports whether a segment has batches from more than one write, which proves that it was listed. A
+// single write has several batches only if it exceeds one frame.
 func wasAppendedTo(path string) (bool, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -289,8 +284,8 @@ func wasAppendedTo(path string) (bool, error) {
 	return false, nil
 }
 
-// sweep removes what a crash has left: segments that were not added to the list yet, or had been removed from it.
-func (l *segmentLog) sweep() error {
+// removeUnlisted removes the segments that a crash left behind, before they were listed or after they were delisted.
+func (l *segmentLog) removeUnlisted() error {
 	names, err := segmentNames(l.directory)
 	if err != nil {
 		return err
@@ -307,8 +302,8 @@ func (l *segmentLog) sweep() error {
 	return err
 }
 
-// cut returns the part of a segment up to keep.
-func (l *segmentLog) cut(s *segment, first, keep core.OpNumber) (segment, error) {
+// segmentPrefixUpTo returns the list entry for the part of a segment up to operation keep.
+func (l *segmentLog) segmentPrefixUpTo(s *segment, first, keep core.OpNumber) (segment, error) {
 	path := segmentPath(l.directory, s.id)
 	data, header, err := readSegment(path, s.id, first)
 	if err != nil {

@@ -17,27 +17,28 @@ import (
 )
 
 const (
-	// segmentBytesMax is the size at which a new segment is begun. Old entries are removed in units of that size too.
+	// segmentBytesMax is the size at which a new segment is started. The head of the log is truncated in whole
+	// segments.
 	segmentBytesMax = 8 << 20
-	// growBytes is how much is filled with zeros ahead of the written part: an fsync within the existing length of a
-	// file takes about half as long as one that makes the file longer.
+	// growBytes is the step in which a segment is preallocated with zeros. An fsync takes about half as long if it does
+	// not extend the file.
 	growBytes = 256 << 10
-	// markIdle and markLatest say when replica.db records the end of the log: after markIdle without a batch, and at
-	// the latest after markLatest.
-	markIdle   = 20 * time.Millisecond
-	markLatest = time.Second
+	// The end of the log is recorded in replica.db after recordEndIdle without a batch, and under load every
+	// recordEndInterval.
+	recordEndIdle     = 20 * time.Millisecond
+	recordEndInterval = time.Second
 )
 
-// segmentOptions are parameters of a segmentLog; zero: the defaults above.
+// segmentOptions are the parameters of a segmentLog. Zero values select the defaults above.
 type segmentOptions struct {
-	files            files
-	bytes, grow      int64
-	idle, markLatest time.Duration
+	files          fileSystem
+	bytes, grow    int64
+	idle, interval time.Duration
 }
 
 func (o segmentOptions) orDefaults() segmentOptions {
 	if o.files == nil {
-		o.files = osFiles{}
+		o.files = osFileSystem{}
 	}
 	if o.bytes == 0 {
 		o.bytes = segmentBytesMax
@@ -46,10 +47,10 @@ func (o segmentOptions) orDefaults() segmentOptions {
 		o.grow = growBytes
 	}
 	if o.idle == 0 {
-		o.idle = markIdle
+		o.idle = recordEndIdle
 	}
-	if o.markLatest == 0 {
-		o.markLatest = markLatest
+	if o.interval == 0 {
+		o.interval = recordEndInterval
 	}
 	return o
 }
@@ -57,28 +58,28 @@ func (o segmentOptions) orDefaults() segmentOptions {
 var _ entryLog = (*segmentLog)(nil)
 
 // segmentLog stores entries in segments. A batch that only adds entries is appended to the last segment, with one
-// fsync. Every other change is one transaction of replica.db that changes the list of segments: entries that belong
-// to it are written to a new segment before, and files that it drops are removed afterwards. Written data is never
-// overwritten, so a crash can only tear data that was not acknowledged.
+// fsync. Any other change is a transaction in replica.db that updates the segment list. Its entries are first written
+// to a new segment, and the files that it drops are removed afterwards. Data is never overwritten, so a crash can tear
+// only an unacknowledged write.
 //
-// The list also says how much of the last segment certainly exists. That is recorded a moment later, and serves to
-// distinguish damage from data torn by a crash: see load.
+// The list also records how much of the last segment is known to be durable. A timer updates that shortly after a
+// write, and load uses it to distinguish damage from a torn write.
 type segmentLog struct {
 	directory string
-	base      *database
-	disk      *Disk // for usable and fail
+	db        *database
+	disk      *Disk // for checkWritable and fail
 	options   segmentOptions
 
-	mu        sync.Mutex // guards what follows: the mark is written concurrently with Write
+	mu        sync.Mutex // guards the fields below; the timer runs concurrently with Write
 	list      segmentList
-	is        extent
+	bounds    extent
 	hardState core.HardState // after the last change
-	keep      core.OpNumber  // the first operation to keep, as far as known
+	keep      core.OpNumber  // the lowest op-number that must be retained
 	buffer    []byte
-	found     found // the result of load, for the change that completes it
+	scan      tailScan // set by load, for continueAfterLoad
 	loaded    bool
-	settled   bool // what load found is durable; with damage, only once the log is replaced
-	broken    bool // a write failed
+	durable   bool // the loaded state is durable; after damage, only once the log is replaced
+	failed    bool // a write failed
 	closed    bool
 
 	// The last segment, if list.open.
@@ -87,14 +88,14 @@ type segmentLog struct {
 	end  int64 // the position of the next batch
 	size int64 // the length of the file
 
-	timer    *time.Timer
-	armed    bool
-	appended time.Time // the time of the last batch
-	marked   time.Time // the time of the last transaction
+	timer      *time.Timer
+	armed      bool
+	appendedAt time.Time // the time of the last batch
+	recordedAt time.Time // the time of the last transaction
 }
 
 func newSegmentLog(disk *Disk, options segmentOptions) *segmentLog {
-	return &segmentLog{directory: disk.directory, base: disk.database, disk: disk, options: options.orDefaults()}
+	return &segmentLog{directory: disk.directory, db: disk.database, disk: disk, options: options.orDefaults()}
 }
 
 func (l *segmentLog) kind() Log { return LogWAL }
@@ -103,16 +104,16 @@ func (l *segmentLog) version() uint32 { return segmentLogVersion }
 
 func (l *segmentLog) read(state *bbolt.Bucket) (err error) {
 	if l.list, err = decodeSegmentList(state.Get([]byte(keySegments))); err != nil {
-		return damagedRecord(l.base.path, keySegments, err)
+		return damagedRecord(l.db.path, keySegments, err)
 	}
-	l.is = l.list.extent()
+	l.bounds = l.list.extent()
 	return nil
 }
 
 func (l *segmentLog) extent() extent {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.is
+	return l.bounds
 }
 
 func (l *segmentLog) write(c *change, put func(state *bbolt.Bucket) error) error {
@@ -122,65 +123,65 @@ func (l *segmentLog) write(c *change, put func(state *bbolt.Bucket) error) error
 		return errNotLoaded
 	}
 	err := l.perform(c, put)
-	l.broken = l.broken || err != nil && !errors.Is(err, ErrGap)
+	l.failed = l.failed || err != nil && !errors.Is(err, ErrGap)
 	return err
 }
 
 func (l *segmentLog) perform(c *change, put func(state *bbolt.Bucket) error) error {
-	if l.plain(c) {
+	if l.canAppend(c) {
 		return l.append(c)
 	}
-	next, err := l.successor(c)
+	next, err := l.planChange(c)
 	if err != nil {
 		return err
 	}
 	if err := l.commit(&next, c.hardState, put); err != nil {
 		return err
 	}
-	l.settled = l.settled || c.settle || c.anew != nil
+	l.durable = l.durable || c.afterLoad || c.newBounds != nil
 	return nil
 }
 
-// successor returns the result of a change that is more than an append.
-func (l *segmentLog) successor(c *change) (successor, error) {
-	next := successor{list: l.list, is: l.is}
+// planChange returns the state that results from a change that is not a plain append.
+func (l *segmentLog) planChange(c *change) (plannedState, error) {
+	next := plannedState{list: l.list, bounds: l.bounds}
 	switch {
-	case c.settle:
+	case c.afterLoad:
 		next = l.current()
 		return next, l.continueAfterLoad(&next)
-	case l.settled:
+	case l.durable:
 		next = l.current()
 		return next, l.plan(&next, c)
-	case c.anew != nil:
-		return next, errors.Join(l.sweep(), l.plan(&next, c))
+	case c.newBounds != nil:
+		return next, errors.Join(l.removeUnlisted(), l.plan(&next, c))
 	case len(c.batch.Entries) > 0 || c.batch.Truncate:
-		return next, errUnsettled
+		return next, errNotRepaired
 	default:
-		return next, nil // damaged data stays unchanged, and so does the rest
+		return next, nil // leave a damaged log unchanged
 	}
 }
 
-// plain reports whether the batch can simply be appended: it adds entries or a commit-number, and removes nothing
-// that has to go at once.
-func (l *segmentLog) plain(c *change) bool {
-	cuts := c.batch.Truncate && c.batch.TruncateAbove < l.is.last
-	return !c.promise && c.anew == nil && !cuts && c.batch.TruncateBelow <= l.is.last && l.tail != nil &&
-		l.end < l.options.bytes && len(frames(c.batch.Entries)) == 1
+// canAppend reports whether a change can be appended to the open segment: it adds entries or a commit-number, and any
+// truncation can be deferred.
+func (l *segmentLog) canAppend(c *change) bool {
+	cuts := c.batch.Truncate && c.batch.TruncateAbove < l.bounds.last
+	return !c.needsTxn && c.newBounds == nil && !cuts && c.batch.TruncateBelow <= l.bounds.last && l.tail != nil &&
+		l.end < l.options.bytes && len(splitFrames(c.batch.Entries)) == 1
 }
 
 // append writes a batch at the end, and makes it durable.
 func (l *segmentLog) append(c *change) error {
 	entries := c.batch.Entries
-	if err := checkJoin(&l.is, entries); err != nil {
+	if err := checkContiguous(&l.bounds, entries); err != nil {
 		return err
 	}
 	l.keep = max(l.keep, c.batch.TruncateBelow)
 	if len(entries) == 0 && c.hardState == l.hardState {
 		return nil
 	}
-	header := batchHeader{salt: l.salt, first: l.is.last + 1, commit: c.hardState.Commit}
+	header := batchHeader{salt: l.salt, first: l.bounds.last + 1, commit: c.hardState.Commit}
 	l.buffer = appendBatch(l.buffer[:0], header, entries)
-	written, size, err := l.extend(l.tail, l.buffer, l.end, l.size)
+	written, size, err := l.writeAndSync(l.tail, l.buffer, l.end, l.size)
 	if err != nil {
 		return err
 	}
@@ -188,43 +189,43 @@ func (l *segmentLog) append(c *change) error {
 		l.buffer = nil
 	}
 	l.end, l.size = written, size
-	l.is.extend(entries)
+	l.bounds.extend(entries)
 	l.hardState = c.hardState
-	l.markLater()
+	l.scheduleRecordEnd()
 	return nil
 }
 
-// extend writes data at the end of a file and makes it durable. If the file is too short, it is filled with zeros
-// first, so that a full disk is noticed before anything is written that looks like a batch.
-func (l *segmentLog) extend(to file, data []byte, end, size int64) (newEnd, newSize int64, err error) {
+// writeAndSync writes data at offset end of a file and syncs it. It first extends a short file with zeros, so that a
+// full disk fails before any part of a batch is written.
+func (l *segmentLog) writeAndSync(to file, data []byte, end, size int64) (newEnd, newSize int64, err error) {
 	newEnd, newSize = end+int64(len(data)), size
 	if newEnd > size {
 		newSize = int64(roundUp(int(newEnd), int(l.options.grow)))
-		if _, err := to.WriteAt(blank(newSize-size), size); err != nil {
+		if _, err := to.WriteAt(zeroBytes(newSize-size), size); err != nil {
 			return end, size, err
 		}
 	}
 	if _, err := to.WriteAt(data, end); err != nil {
 		return end, size, err
 	}
-	l.base.syncs.Add(1)
+	l.db.syncs.Add(1)
 	return newEnd, newSize, to.Sync()
 }
 
-// noBytes are zeros, and are never changed.
-var noBytes [growBytes]byte
+// zeroBuffer is never modified.
+var zeroBuffer [growBytes]byte
 
-// blank returns so many of them, to be read only.
-func blank(count int64) []byte {
+// zeroBytes returns count zero bytes, which the caller must not modify.
+func zeroBytes(count int64) []byte {
 	if count <= growBytes {
-		return noBytes[:count]
+		return zeroBuffer[:count]
 	}
 	return make([]byte, count)
 }
 
-// commit makes a successor the present state: first the new segment, then the transaction, then the removal of files
-// that are no longer needed.
-func (l *segmentLog) commit(next *successor, state core.HardState, put func(state *bbolt.Bucket) error) error {
+// commit makes next the current state. It writes the new segment, then commits the transaction, and then removes
+// obsolete files.
+func (l *segmentLog) commit(next *plannedState, state core.HardState, put func(state *bbolt.Bucket) error) error {
 	var tail file
 	var salt uint64
 	var end, size int64
@@ -235,10 +236,10 @@ func (l *segmentLog) commit(next *successor, state core.HardState, put func(stat
 			return err
 		}
 		salt = header.salt
-		next.list.segments = append(next.list.segments, segment{id: header.id, end: uint64(end), last: next.is.last, lastHash: next.is.lastHash})
+		next.list.segments = append(next.list.segments, segment{id: header.id, end: uint64(end), last: next.bounds.last, lastHash: next.bounds.lastHash})
 		next.list.next, next.list.open = header.id+1, true
 	}
-	err := l.base.update(func(tx *bbolt.Tx) error {
+	err := l.db.update(func(tx *bbolt.Tx) error {
 		bucket := tx.Bucket([]byte(bucketState))
 		return errors.Join(put(bucket), bucket.Put([]byte(keySegments), encodeSegmentList(&next.list)))
 	})
@@ -246,7 +247,7 @@ func (l *segmentLog) commit(next *successor, state core.HardState, put func(stat
 		return errors.Join(err, closeFile(tail))
 	}
 	if tail != nil {
-		l.base.recordGeneration() // an earlier replica.db does not list the new segment, and would have it removed
+		l.db.recordGeneration() // an older replica.db does not list the new segment, so Load would remove it
 	}
 	before := l.list
 	if tail != nil || !next.list.open {
@@ -255,21 +256,21 @@ func (l *segmentLog) commit(next *successor, state core.HardState, put func(stat
 		}
 		l.tail, l.salt, l.end, l.size = tail, salt, end, size
 	}
-	l.list, l.is, l.hardState, l.found, l.marked = next.list, next.is, state, found{}, time.Now()
-	return l.clear(&before)
+	l.list, l.bounds, l.hardState, l.scan, l.recordedAt = next.list, next.bounds, state, tailScan{}, time.Now()
+	return l.removeObsolete(&before)
 }
 
 // create makes a segment with these entries; it is not in the list yet.
 func (l *segmentLog) create(header segmentHeader, commit core.OpNumber, entries []core.Entry) (to file, end, size int64, err error) {
 	data := encodeSegmentHeader(header)
-	for _, frame := range frames(entries) {
+	for _, frame := range splitFrames(entries) {
 		data = appendBatch(data, batchHeader{salt: header.salt, first: frame[0].Op, commit: commit}, frame)
 	}
 	if to, err = l.options.files.create(segmentPath(l.directory, header.id)); err != nil {
 		return nil, 0, 0, err
 	}
-	if end, size, err = l.extend(to, data, 0, 0); err == nil {
-		l.base.syncs.Add(1)
+	if end, size, err = l.writeAndSync(to, data, 0, 0); err == nil {
+		l.db.syncs.Add(1)
 		err = l.options.files.syncDirectory(l.directory)
 	}
 	if err != nil {
@@ -278,9 +279,9 @@ func (l *segmentLog) create(header segmentHeader, commit core.OpNumber, entries 
 	return to, end, size, nil
 }
 
-// clear removes the files that are no longer in the list, and truncates the others, except the open one, to their
-// valid length. A crash in between costs only space, until the next Load or for as long as the segment exists.
-func (l *segmentLog) clear(before *segmentList) error {
+// removeObsolete removes the segments that are no longer listed, and truncates closed segments to their valid length. A
+// crash before it finishes only wastes space, until the next Load or until the segment is removed.
+func (l *segmentLog) removeObsolete(before *segmentList) error {
 	ends := map[uint64]uint64{}
 	for _, s := range l.list.segments {
 		ends[s.id] = s.end
@@ -302,7 +303,7 @@ func (l *segmentLog) clear(before *segmentList) error {
 	if !removed {
 		return nil
 	}
-	l.base.syncs.Add(1)
+	l.db.syncs.Add(1)
 	return l.options.files.syncDirectory(l.directory)
 }
 
@@ -326,8 +327,8 @@ func newSalt() uint64 {
 
 func (l *segmentLog) spare() uint64 { return 0 }
 
-// close writes the mark, unless a write has failed, and closes the last segment.
-func (l *segmentLog) close(whole bool) error {
+// close records the end of the log, unless a write has failed, and closes the last segment.
+func (l *segmentLog) close(healthy bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -338,97 +339,97 @@ func (l *segmentLog) close(whole bool) error {
 		l.timer.Stop()
 	}
 	var err error
-	if whole {
-		err = l.mark()
+	if healthy {
+		err = l.recordEnd()
 	}
 	err = errors.Join(err, closeFile(l.tail))
 	l.tail = nil
 	return err
 }
 
-// successor is the state after a transaction.
-type successor struct {
-	list segmentList
-	is   extent
+// plannedState is the state of a segmentLog after a transaction.
+type plannedState struct {
+	list   segmentList
+	bounds extent
 	// entries are written to a new segment after those of the list.
 	entries []core.Entry
 }
 
-// current returns a successor that changes nothing.
-func (l *segmentLog) current() successor {
-	next := successor{list: l.list, is: l.is}
+// current returns a copy of the current state.
+func (l *segmentLog) current() plannedState {
+	next := plannedState{list: l.list, bounds: l.bounds}
 	next.list.segments = append([]segment(nil), l.list.segments...)
 	if n := len(next.list.segments); l.list.open {
 		tail := &next.list.segments[n-1]
-		tail.end, tail.last, tail.lastHash = uint64(l.end), l.is.last, l.is.lastHash
+		tail.end, tail.last, tail.lastHash = uint64(l.end), l.bounds.last, l.bounds.lastHash
 	}
 	return next
 }
 
 // restart drops all entries; the new log begins after base.
-func (s *successor) restart(base core.OpNumber, hash core.Hash) {
+func (s *plannedState) restart(base core.OpNumber, hash core.Hash) {
 	s.list.segments, s.list.open = nil, false
 	s.list.base, s.list.baseHash = base, hash
-	s.is = extent{base: base, baseHash: hash, last: base, lastHash: hash}
+	s.bounds = extent{base: base, baseHash: hash, last: base, lastHash: hash}
 }
 
 // plan computes the result of a change, like logEdit.apply.
-func (l *segmentLog) plan(next *successor, c *change) error {
+func (l *segmentLog) plan(next *plannedState, c *change) error {
 	batch := &c.batch
-	if c.anew != nil {
+	if c.newBounds != nil {
 		l.keep = 0
-		next.restart(c.anew.base, c.anew.baseHash)
+		next.restart(c.newBounds.base, c.newBounds.baseHash)
 	}
-	if batch.Truncate && batch.TruncateAbove < next.is.last {
+	if batch.Truncate && batch.TruncateAbove < next.bounds.last {
 		if err := l.truncateAbove(next, batch.TruncateAbove); err != nil {
 			return err
 		}
 	}
-	if batch.TruncateBelow > next.is.last+1 && (len(batch.Entries) == 0 || batch.Entries[0].Op != next.is.last+1) {
-		// A batch that removes the whole log need not connect to it.
+	if batch.TruncateBelow > next.bounds.last+1 && (len(batch.Entries) == 0 || batch.Entries[0].Op != next.bounds.last+1) {
+		// A batch that removes the whole log need not be contiguous with it.
 		if base := batch.TruncateBelow - 1; c.checkpoint.Op != base {
-			return fmt.Errorf("%w: the log would begin after operation %d, the newest checkpoint is of %d", ErrGap, base, c.checkpoint.Op)
+			return fmt.Errorf("%w: the log would start after operation %d, but the newest checkpoint is at %d", ErrGap, base, c.checkpoint.Op)
 		}
 		next.restart(c.checkpoint.Op, c.checkpoint.Hash)
 	}
-	if err := checkJoin(&next.is, batch.Entries); err != nil {
+	if err := checkContiguous(&next.bounds, batch.Entries); err != nil {
 		return err
 	}
 	next.entries = batch.Entries
-	if batch.TruncateBelow > next.is.last || len(next.entries) > 0 {
+	if batch.TruncateBelow > next.bounds.last || len(next.entries) > 0 {
 		next.list.open = false
 	}
-	next.is.extend(next.entries)
+	next.bounds.extend(next.entries)
 	if err := l.truncateBelow(next, batch.TruncateBelow); err != nil {
 		return err
 	}
-	next.is.join(c.checkpoint)
-	next.list.baseHash = next.is.baseHash
+	next.bounds.alignWith(c.checkpoint)
+	next.list.baseHash = next.bounds.baseHash
 	return nil
 }
 
-// truncateBelow drops the segments that have nothing to keep.
-func (l *segmentLog) truncateBelow(next *successor, keep core.OpNumber) error {
-	if keep > next.is.last+1 {
-		return fmt.Errorf("%w: the log ends at operation %d, it cannot begin at %d", ErrGap, next.is.last, keep)
+// truncateBelow drops the segments whose entries are all below keep.
+func (l *segmentLog) truncateBelow(next *plannedState, keep core.OpNumber) error {
+	if keep > next.bounds.last+1 {
+		return fmt.Errorf("%w: the log ends at operation %d, so it cannot start at %d", ErrGap, next.bounds.last, keep)
 	}
-	if keep == next.is.last+1 {
+	if keep == next.bounds.last+1 {
 		next.entries = nil
-		next.restart(next.is.last, next.is.lastHash)
+		next.restart(next.bounds.last, next.bounds.lastHash)
 		return nil
 	}
 	l.keep = max(l.keep, keep)
 	next.list = next.list.truncateBelow(l.keep)
-	next.is.base, next.is.baseHash = next.list.base, next.list.baseHash
+	next.bounds.base, next.bounds.baseHash = next.list.base, next.list.baseHash
 	return nil
 }
 
 // truncateAbove makes the log end at keep. Later segments are dropped, and the one that contains keep is valid only
 // up to there.
-func (l *segmentLog) truncateAbove(next *successor, keep core.OpNumber) error {
+func (l *segmentLog) truncateAbove(next *plannedState, keep core.OpNumber) error {
 	list := &next.list
 	if keep < list.base {
-		return fmt.Errorf("%w: the log begins after operation %d, it cannot end at %d", ErrGap, list.base, keep)
+		return fmt.Errorf("%w: the log starts after operation %d, so it cannot end at %d", ErrGap, list.base, keep)
 	}
 	l.keep = 0
 	n := 0
@@ -440,84 +441,84 @@ func (l *segmentLog) truncateAbove(next *successor, keep core.OpNumber) error {
 		next.restart(list.base, list.baseHash)
 		return nil
 	case list.segments[n].last > keep:
-		cut, err := l.cut(&list.segments[n], list.first(n), keep)
+		cut, err := l.segmentPrefixUpTo(&list.segments[n], list.first(n), keep)
 		if err != nil {
 			return err
 		}
 		list.segments[n] = cut
 	}
 	list.segments, list.open = list.segments[:n+1], false
-	next.is.last, next.is.lastHash = keep, list.segments[n].lastHash
+	next.bounds.last, next.bounds.lastHash = keep, list.segments[n].lastHash
 	return nil
 }
 
-// checkJoin returns an error if the entries do not follow the last one.
-func checkJoin(is *extent, entries []core.Entry) error {
+// checkContiguous returns an ErrGap unless the entries directly follow the end of the log.
+func checkContiguous(bounds *extent, entries []core.Entry) error {
 	for i := range entries {
-		if want := is.last + 1 + core.OpNumber(i); entries[i].Op != want {
-			return fmt.Errorf("%w: operation %d where %d belongs", ErrGap, entries[i].Op, want)
+		if want := bounds.last + 1 + core.OpNumber(i); entries[i].Op != want {
+			return fmt.Errorf("%w: got operation %d, want %d", ErrGap, entries[i].Op, want)
 		}
 	}
 	return nil
 }
 
-// markLater schedules the mark: for when no more batches come, or for a little later at the latest.
-func (l *segmentLog) markLater() {
-	l.appended = time.Now()
+// scheduleRecordEnd notes that a batch was appended, and starts the timer for recordEnd.
+func (l *segmentLog) scheduleRecordEnd() {
+	l.appendedAt = time.Now()
 	if l.armed {
 		return
 	}
 	l.armed = true
 	if l.timer == nil {
-		l.timer = time.AfterFunc(math.MaxInt64, l.markNow)
+		l.timer = time.AfterFunc(math.MaxInt64, l.onTimer)
 	}
 	l.timer.Reset(l.options.idle)
 }
 
-// markNow is called by the timer.
-func (l *segmentLog) markNow() {
+// onTimer calls recordEnd if the log is idle or the interval has passed, and otherwise restarts the timer.
+func (l *segmentLog) onTimer() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.armed = false
 	now := time.Now()
-	if wait := l.options.idle - now.Sub(l.appended); wait > 0 && now.Sub(l.marked) < l.options.markLatest && !l.closed {
+	if wait := l.options.idle - now.Sub(l.appendedAt); wait > 0 && now.Sub(l.recordedAt) < l.options.interval && !l.closed {
 		l.armed = true
 		l.timer.Reset(wait)
 		return
 	}
-	if l.closed || l.disk.usable() != nil {
+	if l.closed || l.disk.checkWritable() != nil {
 		return
 	}
-	if err := l.mark(); err != nil {
-		_ = l.disk.fail(fmt.Errorf("storage: mark in %s: %w", l.base.path, err)) // the next call returns the error
+	if err := l.recordEnd(); err != nil {
+		_ = l.disk.fail(fmt.Errorf("storage: record the end of the log in %s: %w", l.db.path, err)) // the next call returns the error
 	}
 }
 
-// mark records in replica.db how far the log goes, and drops segments that are no longer needed.
-func (l *segmentLog) mark() error {
-	if l.broken || !l.settled {
+// recordEnd records the end of the log in replica.db, and drops obsolete segments.
+func (l *segmentLog) recordEnd() error {
+	if l.failed || !l.durable {
 		return nil
 	}
 	next := l.current()
 	next.list = next.list.truncateBelow(l.keep)
-	next.is.base, next.is.baseHash = next.list.base, next.list.baseHash
-	if len(next.list.segments) == len(l.list.segments) && l.markedAll() {
+	next.bounds.base, next.bounds.baseHash = next.list.base, next.list.baseHash
+	if len(next.list.segments) == len(l.list.segments) && l.endRecorded() {
 		return nil
 	}
 	state := l.hardState
 	err := l.commit(&next, state, func(bucket *bbolt.Bucket) error { return bucket.Put([]byte(keyHardState), encodeHardState(state)) })
-	l.broken = err != nil
+	l.failed = err != nil
 	return err
 }
 
-// markedAll reports whether replica.db knows exactly how far the last segment goes.
-func (l *segmentLog) markedAll() bool {
+// endRecorded reports whether replica.db has the current end of the last segment.
+func (l *segmentLog) endRecorded() bool {
 	n := len(l.list.segments)
 	return !l.list.open || l.list.segments[n-1].end == uint64(l.end)
 }
 
-// files is the file system for segments: the real one, or one with faults in tests.
-type files interface {
+// fileSystem abstracts the file operations on segments, so that tests can inject faults.
+type fileSystem interface {
 	// create makes a new file.
 	create(path string) (file, error)
 	// open opens an existing file for writing.
@@ -535,20 +536,20 @@ type file interface {
 	Sync() error
 }
 
-// osFiles uses the real file system.
-type osFiles struct{}
+// osFileSystem is the real file system.
+type osFileSystem struct{}
 
-func (osFiles) create(path string) (file, error) {
+func (osFileSystem) create(path string) (file, error) {
 	return asFile(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600))
 }
 
-func (osFiles) open(path string) (file, error) { return asFile(os.OpenFile(path, os.O_WRONLY, 0)) }
+func (osFileSystem) open(path string) (file, error) { return asFile(os.OpenFile(path, os.O_WRONLY, 0)) }
 
-func (osFiles) remove(path string) error { return os.Remove(path) }
+func (osFileSystem) remove(path string) error { return os.Remove(path) }
 
-func (osFiles) truncate(path string, size int64) error { return os.Truncate(path, size) }
+func (osFileSystem) truncate(path string, size int64) error { return os.Truncate(path, size) }
 
-func (osFiles) syncDirectory(path string) error { return syncDirectory(path) }
+func (osFileSystem) syncDirectory(path string) error { return syncDirectory(path) }
 
 // asFile returns a nil interface for a nil handle.
 func asFile(handle *os.File, err error) (file, error) {

@@ -19,11 +19,11 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// marked is a log of one large segment with ten batches, the first five of which replica.db knows of.
-func marked(t *testing.T) (directory, path string, entries []core.Entry, starts []int) {
+// halfRecordedLog creates one large segment with ten batches, of which replica.db records the first five.
+func halfRecordedLog(t *testing.T) (directory, path string, entries []core.Entry, starts []int) {
 	t.Helper()
 	directory, entries = created(t, LogWAL), chain(0, 1, 10, 1, 600)
-	options := small()
+	options := smallSegments()
 	options.bytes = 1 << 20
 	disk, err := openDisk(directory, Options{segments: options})
 	require.NoError(t, err)
@@ -32,18 +32,18 @@ func marked(t *testing.T) (directory, path string, entries []core.Entry, starts 
 		starts = append(starts, max(sectorBytes, int(disk.log.(*segmentLog).end)))
 		require.NoError(t, disk.Write(vr.Batch{Entries: entries[i : i+1], HardState: &core.HardState{Commit: core.OpNumber(i)}, Sync: true}))
 		if i == 4 {
-			markNow(t, disk)
+			recordEndNow(t, disk)
 		}
 	}
-	image := image(t, directory)
+	image := crashImage(t, directory)
 	require.NoError(t, disk.Close())
 	return image, segmentPath(image, 1), entries, starts
 }
 
-// damageOf is what Load finds in a directory, whether or not the others can repair it.
+// damageOf returns the damage that Load finds, whether or not it is repairable.
 func damageOf(t *testing.T, directory string) *DamageError {
 	t.Helper()
-	disk, err := openDisk(directory, Options{segments: small()})
+	disk, err := openDisk(directory, Options{segments: smallSegments()})
 	require.NoError(t, err)
 	got, err := disk.Load()
 	if err == nil {
@@ -63,11 +63,11 @@ func changeFile(t *testing.T, path string, change func(data []byte) []byte) {
 	require.NoError(t, os.WriteFile(path, change(data), 0o600))
 }
 
-// TestTornOrDamaged flips a byte of each batch in turn. All but the last are damage: the later ones prove them. The last
-// one, of which replica.db does not know yet, is taken for a write that a crash came before the end of. This is the moment
-// that docs/FORMATS.md speaks of.
+// The test flips a byte in each batch in turn. In all but the last batch this is damage, as the later batches prove.
+// The last batch is not yet recorded in replica.db, and is treated as a torn write. docs/FORMATS.md documents this
+// window.
 func TestTornOrDamaged(t *testing.T) {
-	directory, _, entries, starts := marked(t)
+	directory, _, entries, starts := halfRecordedLog(t)
 	s := sweep{t: t, directory: fastDirectory(t), files: readFiles(t, directory)}
 	path := segmentPath(s.directory, 1)
 	for i := range 10 {
@@ -77,7 +77,7 @@ func TestTornOrDamaged(t *testing.T) {
 				data[starts[i]+at] ^= 4
 				return data
 			})
-			disk, err := openDisk(s.directory, Options{segments: small()})
+			disk, err := openDisk(s.directory, Options{segments: smallSegments()})
 			require.NoError(t, err)
 			got := loaded(t, disk)
 			require.Equal(t, entries[:i], append([]core.Entry{}, got.Entries...), "batch %d, byte %d", i, at)
@@ -94,10 +94,10 @@ func TestTornOrDamaged(t *testing.T) {
 	}
 }
 
-// TestABatchTornAtEveryByte: of the last batch only so many bytes have reached the file, which is as long as it was to be or
-// ends there. All before it is found, and the log goes on; from its last byte on, that is not zero, it is there.
+// Only a prefix of the last batch reaches the file, which either has its preallocated length or ends there. All earlier
+// batches are loaded, and the log is writable. The last batch is loaded once its last nonzero byte is present.
 func TestABatchTornAtEveryByte(t *testing.T) {
-	directory, path, entries, starts := marked(t)
+	directory, path, entries, starts := halfRecordedLog(t)
 	files, start := readFiles(t, directory), starts[9]
 	whole := files[filepath.Base(path)]
 	end := len(strings.TrimRight(whole, "\x00"))
@@ -114,7 +114,7 @@ func TestABatchTornAtEveryByte(t *testing.T) {
 		for _, behind := range []int{len(whole) - at, 0, 1} {
 			s.restore()
 			require.NoError(t, os.WriteFile(segmentPath(s.directory, 1), append([]byte(whole[:at]), make([]byte, behind)...), 0o600))
-			disk, err := openDisk(s.directory, Options{segments: small()})
+			disk, err := openDisk(s.directory, Options{segments: smallSegments()})
 			require.NoError(t, err)
 			want := 9
 			if at == end && behind > 1 {
@@ -129,8 +129,7 @@ func TestABatchTornAtEveryByte(t *testing.T) {
 	}
 }
 
-// TestForgedLengths: a header that passes every checksum and lies about what follows is damage, or no batch, and no reason
-// to reserve memory for it.
+// A header with valid checksums and false lengths is damage or an invalid batch, and causes no large allocation.
 func TestForgedLengths(t *testing.T) {
 	entry := chain(0, 1, 1, 1, 100)
 	sound := appendBatch(nil, batchHeader{salt: 7, first: 1}, entry)
@@ -151,9 +150,9 @@ func TestForgedLengths(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, entry, got)
 	_, _, _, err = decodeBatch(sound, 8)
-	require.ErrorIs(t, err, errNoBatch)
+	require.ErrorIs(t, err, errWrongSalt)
 
-	directory, _, _, _ := marked(t)
+	directory, _, _, _ := halfRecordedLog(t)
 	list := segmentList{next: 2, open: true, segments: []segment{{id: 1, last: 5}}}
 	for _, end := range []uint64{0, 511, 1 << 40, 1 << 62, 1 << 63, math.MaxUint64 &^ 511} {
 		for _, open := range []bool{true, false} {
@@ -174,10 +173,10 @@ func TestForgedLengths(t *testing.T) {
 	}
 }
 
-// TestWhatLooksLikeABatch: an operation may hold what looks like a batch, at the start of a sector too. In a batch that is
-// torn it proves nothing, since it does not have the salt of the segment.
-func TestWhatLooksLikeABatch(t *testing.T) {
-	directory, path, entries, starts := marked(t)
+// A payload may imitate a batch, even on a sector boundary. Within a torn batch it is ignored, because it lacks the
+// segment's salt.
+func TestPayloadCannotImitateABatch(t *testing.T) {
+	directory, path, entries, starts := halfRecordedLog(t)
 	changeFile(t, path, func(data []byte) []byte {
 		copy(data[starts[9]+sectorBytes:], appendBatch(nil, batchHeader{first: 11}, nil))
 		return data
@@ -187,15 +186,15 @@ func TestWhatLooksLikeABatch(t *testing.T) {
 	require.Equal(t, entries[:9], got.Entries)
 }
 
-// TestTheMarkEndsTheDoubt: with the mark written, a flip in the last batch, and a log that ends early, are damage.
-func TestTheMarkEndsTheDoubt(t *testing.T) {
+// Once the end is recorded, a flipped bit in the last batch and a truncated segment are both damage.
+func TestRecordedEndExposesDamage(t *testing.T) {
 	for _, i := range []int{4, 9} {
 		for name, spoil := range map[string]func(data []byte, start int) []byte{
 			"flip":  func(data []byte, start int) []byte { data[start+50] ^= 1; return data },
 			"cut":   func(data []byte, start int) []byte { return data[:start] },
 			"zeros": func(data []byte, start int) []byte { clear(data[start:]); return data },
 		} {
-			directory, path, _, starts := marked(t)
+			directory, path, _, starts := halfRecordedLog(t)
 			if i == 9 {
 				disk := opened(t, directory)
 				require.NoError(t, disk.Close(), "Load copies the last batch to segment 2")
@@ -209,9 +208,9 @@ func TestTheMarkEndsTheDoubt(t *testing.T) {
 	}
 }
 
-// TestTornRemainsDoNoHarm: what is left of a batch lies behind an end that is known, and never becomes a part of the log.
-func TestTornRemainsDoNoHarm(t *testing.T) {
-	directory, path, entries, starts := marked(t)
+// The remains of a torn batch lie beyond a recorded end, and never become part of the log.
+func TestTornTailIsIgnored(t *testing.T) {
+	directory, path, entries, starts := halfRecordedLog(t)
 	whole, err := os.ReadFile(path)
 	require.NoError(t, err)
 	changeFile(t, path, func(data []byte) []byte {
@@ -223,27 +222,27 @@ func TestTornRemainsDoNoHarm(t *testing.T) {
 	writeInParts(t, disk, other)
 	status, err := os.Stat(path)
 	require.NoError(t, err)
-	require.EqualValues(t, starts[8], status.Size(), "the last batch that is whole goes to another segment, and what is torn is cut off")
+	require.EqualValues(t, starts[8], status.Size(), "the last complete batch moves to a new segment, and the torn tail is truncated")
 	want := append(entries[:9:9], other...)
-	require.Equal(t, want, killed(t, directory, DurabilitySync).Entries)
+	require.Equal(t, want, loadAfterCrash(t, directory, DurabilitySync).Entries)
 	require.NoError(t, disk.Close())
-	// The old batch reappears, as a disk may do it: it is not read.
+	// A disk may make the old batch reappear. It is not read.
 	changeFile(t, path, func(data []byte) []byte { return append(data, whole[len(data):]...) })
-	require.Equal(t, want, killed(t, directory, DurabilitySync).Entries)
+	require.Equal(t, want, loadAfterCrash(t, directory, DurabilitySync).Entries)
 
-	// Torn right behind the mark: nothing is written over it either.
-	directory, path, entries, starts = marked(t)
+	// A batch torn directly after the recorded end is not overwritten either.
+	directory, path, entries, starts = halfRecordedLog(t)
 	changeFile(t, path, func(data []byte) []byte { return append(data[:starts[5]+600], make([]byte, 5000)...) })
 	disk = opened(t, directory)
 	status, err = os.Stat(path)
 	require.NoError(t, err)
 	require.EqualValues(t, starts[5], status.Size())
 	require.NoError(t, disk.Write(vr.Batch{Entries: entries[5:6], Sync: true}))
-	require.Equal(t, entries[:6], killed(t, directory, DurabilitySync).Entries)
+	require.Equal(t, entries[:6], loadAfterCrash(t, directory, DurabilitySync).Entries)
 }
 
-// TestFilesThatDoNotBelong: a segment that is gone, another one in its place, and one that replica.db is too old for.
-func TestFilesThatDoNotBelong(t *testing.T) {
+// The test covers a missing segment, a substituted one, and one that is newer than replica.db.
+func TestMissingAndForeignSegments(t *testing.T) {
 	directory := created(t, LogWAL)
 	disk := opened(t, directory)
 	old, err := os.ReadFile(filepath.Join(directory, databaseName))
@@ -259,13 +258,13 @@ func TestFilesThatDoNotBelong(t *testing.T) {
 		require.Equal(t, filepath.Join(directory, name), damageOf(t, directory).File)
 	}
 	for i, name := range names {
-		gone := image(t, directory)
+		gone := crashImage(t, directory)
 		require.NoError(t, os.Remove(filepath.Join(gone, name)))
 		refused(gone, name)
 		if i == len(names)-1 {
 			continue
 		}
-		swapped := image(t, directory)
+		swapped := crashImage(t, directory)
 		require.NoError(t, os.Rename(filepath.Join(swapped, names[i+1]), filepath.Join(swapped, name)))
 		refused(swapped, name)
 	}
@@ -273,16 +272,16 @@ func TestFilesThatDoNotBelong(t *testing.T) {
 	removeGenerations(t, directory)
 	_, err = notLoaded(t, directory).Load()
 	require.ErrorIs(t, err, ErrDamaged)
-	require.ErrorContains(t, err, "of a later time")
+	require.ErrorContains(t, err, "is newer than replica.db")
 }
 
-// TestAnotherSegmentInThePlaceOfTheLast: it is sound, has the right header and sizes, and entries of another view. None of
-// them is believed, whether it goes on behind the mark or ends there.
-func TestAnotherSegmentInThePlaceOfTheLast(t *testing.T) {
-	directory, path, entries, starts := marked(t)
+// The substituted segment is well formed, with the right header and sizes, but has entries of another view. None of
+// them is loaded, whether or not it extends beyond the recorded end.
+func TestSubstitutedLastSegmentIsDamage(t *testing.T) {
+	directory, path, entries, starts := halfRecordedLog(t)
 	other := chain(0, 1, 10, 2, 600)
 	for _, count := range []int{5, 10} {
-		changed := image(t, directory)
+		changed := crashImage(t, directory)
 		changeFile(t, segmentPath(changed, 1), func(data []byte) []byte {
 			header, err := decodeSegmentHeader(data)
 			require.NoError(t, err)
@@ -299,8 +298,8 @@ func TestAnotherSegmentInThePlaceOfTheLast(t *testing.T) {
 	require.Equal(t, entries, loaded(t, notLoaded(t, filepath.Dir(path))).Entries)
 }
 
-// TestTheMarkIsWrittenInTime: soon after the last batch, and now and then when there is always a next one.
-func TestTheMarkIsWrittenInTime(t *testing.T) {
+// The end is recorded soon after the last batch, and periodically under continuous load.
+func TestLogEndIsRecordedInTime(t *testing.T) {
 	directory := created(t, LogWAL)
 	synctest.Test(t, func(t *testing.T) {
 		disk, err := openDisk(directory, Options{})
@@ -318,7 +317,7 @@ func TestTheMarkIsWrittenInTime(t *testing.T) {
 		require.NoError(t, disk.Write(vr.Batch{Entries: entries[1:2], Sync: true}))
 		require.Equal(t, before+1, disk.Syncs(), "one fsync a batch")
 		require.Equal(t, core.OpNumber(1), known())
-		time.Sleep(markIdle + time.Millisecond)
+		time.Sleep(recordEndIdle + time.Millisecond)
 		synctest.Wait()
 		require.Equal(t, core.OpNumber(2), known())
 		require.Equal(t, before+3, disk.Syncs())
@@ -332,7 +331,7 @@ func TestTheMarkIsWrittenInTime(t *testing.T) {
 			lag = max(lag, entries[i].Op-known())
 		}
 		require.Greater(t, lag, core.OpNumber(80))
-		require.LessOrEqual(t, lag, core.OpNumber((markLatest+markIdle)/(10*time.Millisecond)))
+		require.LessOrEqual(t, lag, core.OpNumber((recordEndInterval+recordEndIdle)/(10*time.Millisecond)))
 		require.NoError(t, disk.Close())
 	})
 	again, err := openDisk(directory, Options{})
@@ -361,7 +360,7 @@ func TestOldSegmentsAreRemoved(t *testing.T) {
 	require.Less(t, most, 50, "of 120 and more that were made")
 	require.Greater(t, disk.log.(*segmentLog).list.next, uint64(100))
 	require.LessOrEqual(t, openFiles(t), before+1)
-	got := killed(t, directory, DurabilitySync)
+	got := loadAfterCrash(t, directory, DurabilitySync)
 	require.Less(t, len(got.Entries), 700)
 	require.Equal(t, entries[len(entries)-len(got.Entries):], got.Entries)
 }
@@ -375,7 +374,7 @@ func openFiles(t *testing.T) int {
 	return len(names)
 }
 
-// TestAnotherLogIsRefused, and without a wish the one that is there is opened.
+// Open rejects the wrong kind of log, and accepts either kind if Options.Log is zero.
 func TestAnotherLogIsRefused(t *testing.T) {
 	for _, log := range allLogs {
 		directory := created(t, log)
@@ -385,7 +384,7 @@ func TestAnotherLogIsRefused(t *testing.T) {
 		require.ErrorAs(t, err, &refusal)
 		require.ErrorIs(t, err, ErrLog)
 		require.Equal(t, &LogError{File: filepath.Join(directory, databaseName), Found: log, Want: other}, refusal)
-		require.ErrorContains(t, err, fmt.Sprintf("was made with log %v", log))
+		require.ErrorContains(t, err, fmt.Sprintf("was created with log %v", log))
 		for _, wish := range []Log{0, log} {
 			storage, err := Open(directory, Options{Log: wish})
 			require.NoError(t, err)
@@ -395,17 +394,17 @@ func TestAnotherLogIsRefused(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, log, found)
 	}
-	_, err := Open(t.TempDir(), Options{Log: logs})
+	_, err := Open(t.TempDir(), Options{Log: logKindCount})
 	require.ErrorContains(t, err, "log 3")
-	require.ErrorContains(t, CreateLog(t.TempDir(), logs), "log 3")
+	require.ErrorContains(t, CreateLog(t.TempDir(), logKindCount), "log 3")
 	none, err := ParseLog("")
 	require.NoError(t, err)
 	require.Zero(t, none)
 	_, err = ParseLog("paper")
-	require.ErrorContains(t, err, "bbolt and wal")
+	require.ErrorContains(t, err, "bbolt or wal")
 }
 
-// TestABatchOfManyFrames is whole or not at all, by the way of the transaction.
+// A batch of several frames is atomic, because it is written with a transaction.
 func TestABatchOfManyFrames(t *testing.T) {
 	directory := created(t, LogWAL)
 	disk := opened(t, directory)
@@ -416,17 +415,17 @@ func TestABatchOfManyFrames(t *testing.T) {
 		entry := core.Chained(hash, op, 1, []byte(payload))
 		large, hash = append(large, entry), entry.Hash
 	}
-	require.Len(t, frames(large), 3)
+	require.Len(t, splitFrames(large), 3)
 	before := disk.Syncs()
 	require.NoError(t, disk.Write(vr.Batch{Entries: large, Sync: true}))
 	require.Equal(t, before+4, disk.Syncs())
 	require.NoError(t, disk.Close())
-	got := killed(t, directory, DurabilitySync)
+	got := loadAfterCrash(t, directory, DurabilitySync)
 	require.Len(t, got.Entries, 6)
 	require.Equal(t, hash, got.Entries[5].Hash)
 }
 
-// TestRestartsLeaveNoFilesBehind: a replica that starts and ends again and again, with and without a batch between.
+// The replica restarts repeatedly, with and without a batch in between.
 func TestRestartsLeaveNoFilesBehind(t *testing.T) {
 	directory := created(t, LogWAL)
 	disk := opened(t, directory)
@@ -442,10 +441,10 @@ func TestRestartsLeaveNoFilesBehind(t *testing.T) {
 	for i := 1; i < len(entries); i++ {
 		disk := opened(t, directory)
 		require.NoError(t, disk.Write(vr.Batch{Entries: entries[i : i+1], Sync: true}))
-		directory = image(t, directory) // kill -9
+		directory = crashImage(t, directory) // kill -9
 		require.NoError(t, disk.Close())
 	}
-	require.Equal(t, entries, killed(t, directory, DurabilitySync).Entries)
+	require.Equal(t, entries, loadAfterCrash(t, directory, DurabilitySync).Entries)
 	names, err = segmentNames(directory)
 	require.NoError(t, err)
 	total := 0
@@ -453,5 +452,5 @@ func TestRestartsLeaveNoFilesBehind(t *testing.T) {
 		total += len(data)
 	}
 	require.LessOrEqual(t, len(names), len(entries))
-	require.Less(t, total, 200<<10, "those that are not written to any more are as short as what they hold")
+	require.Less(t, total, 200<<10, "closed segments are truncated to their data")
 }

@@ -9,23 +9,22 @@ import (
 )
 
 const (
-	// reservedMax is how much of a disk is reserved for views, votes and the maintenance of the log; on a small disk
-	// it is the reservedShare-th part.
+	// The reserve is the disk space kept free for view changes and log maintenance: 1/reservedShare of the disk, and at
+	// most reservedMax.
 	reservedMax   = 32 << 20
 	reservedShare = 16
-	// reservedMin is the smallest unused part of the log's own file that counts as room.
-	reservedMin = 1 << 20
-	// spaceAge is how long a measurement of free space is used, and plentyAge how long one of at least plentyBytes: it
-	// takes so long to fill that much.
-	spaceAge    = 20 * time.Millisecond
-	plentyAge   = 100 * time.Millisecond
-	plentyBytes = 1 << 30
-	// roomFactor is the disk space counted per byte of operations: pages are written to new places before the old
-	// ones are free.
-	roomFactor = 2
-	// checkpointPart: checkpoints may use the reserve except for this part of it, since they allow the log to be
-	// shortened.
-	checkpointPart = 4
+	// spareBytesMin is the least free space within the log's own file that counts as available.
+	spareBytesMin = 1 << 20
+	// A measurement of free space is cached for spaceTTL, or for ampleSpaceTTL if at least ampleSpaceBytes are free,
+	// which cannot fill up in that time.
+	spaceTTL        = 20 * time.Millisecond
+	ampleSpaceTTL   = 100 * time.Millisecond
+	ampleSpaceBytes = 1 << 30
+	// writeAmplification is the disk space needed per byte of operations: bbolt writes new pages before it frees the
+	// old ones.
+	writeAmplification = 2
+	// Checkpoints may use all but 1/checkpointReserveDivisor of the reserve, since they allow the log to be truncated.
+	checkpointReserveDivisor = 4
 )
 
 var (
@@ -33,49 +32,52 @@ var (
 	_ vr.SpaceChecker = (*Failing)(nil)
 )
 
-// Room returns an ErrDiskFull if too little disk space would remain after this many bytes of operations. If the log
-// has unused space within its own file, half of the reserve is enough, since that file will hardly grow.
+// Room returns an ErrDiskFull if writing this many bytes of operations would use reserved disk space. If the log has
+// enough free space within its own file, half of the reserve suffices, since that file will hardly grow.
 func (d *Disk) Room(bytes int) error {
-	needed := roomFactor * uint64(max(bytes, 0))
-	full := d.roomAbove(1, needed)
-	if full == nil || d.roomAbove(2, 0) == nil && d.log.spare() >= reservedMin+roomFactor*needed {
+	needed := writeAmplification * uint64(max(bytes, 0))
+	full := d.checkSpace(1, needed)
+	if full == nil || d.checkSpace(2, 0) == nil && d.log.spare() >= spareBytesMin+writeAmplification*needed {
 		return nil
 	}
 	return full
 }
 
-// roomAbove is like Room, but requires only one part-th of the reserve to remain.
-func (d *Disk) roomAbove(part, bytes uint64) error {
+// checkSpace returns an ErrDiskFull unless 1/divisor of the reserve stays free after bytes are written. Otherwise it
+// deducts bytes from the cached free space.
+func (d *Disk) checkSpace(divisor, bytes uint64) error {
 	s := &d.space
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if reserved := s.reserved(part); time.Since(s.at) > s.age() || s.free < reserved+bytes {
-		s.free, s.total, s.known = spaceOf(d.directory)
+	if reserved := s.reserved(divisor); time.Since(s.at) > s.ttl() || s.free < reserved+bytes {
+		s.free, s.total, s.known = diskSpace(d.directory)
 		s.at = time.Now()
 	}
-	reserved := s.reserved(part)
+	reserved := s.reserved(divisor)
 	if !s.known || s.free >= reserved+bytes {
 		s.free -= min(s.free, bytes)
 		return nil
 	}
-	return fmt.Errorf("%w: the file system of %s has %d bytes left, and %d are kept for what is not an operation", vr.ErrDiskFull, d.directory, s.free, reserved)
+	return fmt.Errorf("%w: the file system of %s has %d bytes free; %d are reserved", vr.ErrDiskFull, d.directory, s.free, reserved)
 }
 
-// space caches the free space of a file system, less what is to be written since the measurement: measuring each time
-// would cost more than handling many a message.
-type space struct {
-	mu          sync.Mutex // guards what follows
+// spaceCache caches the free space of a file system, less the writes admitted since the measurement. A statfs call for
+// each check would cost more than handling a typical message.
+type spaceCache struct {
+	mu          sync.Mutex // guards the fields below
 	at          time.Time
 	free, total uint64
 	known       bool
 }
 
-// age returns how long the measurement is used.
-func (s *space) age() time.Duration {
-	if s.free >= plentyBytes {
-		return plentyAge
+// ttl returns how long the measurement stays valid.
+func (s *spaceCache) ttl() time.Duration {
+	if s.free >= ampleSpaceBytes {
+		return ampleSpaceTTL
 	}
-	return spaceAge
+	return spaceTTL
 }
 
-func (s *space) reserved(part uint64) uint64 { return min(reservedMax, s.total/reservedShare) / part }
+func (s *spaceCache) reserved(divisor uint64) uint64 {
+	return min(reservedMax, s.total/reservedShare) / divisor
+}

@@ -13,18 +13,18 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// smallDisk is a file system of its own with room for so many bytes.
+// smallDisk mounts a file system of the given size.
 func smallDisk(t *testing.T, size string) string {
 	t.Helper()
 	directory := t.TempDir()
 	if err := syscall.Mount("viewline", directory, "tmpfs", 0, "size="+size); err != nil {
-		t.Skipf("a small tmpfs cannot be mounted (%v; it needs root): only TestAFullFileLayer shows what a full disk does", err)
+		t.Skipf("a small tmpfs cannot be mounted (%v; it needs root): only TestAppendToFullDiskIsAtomic shows what a full disk does", err)
 	}
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(directory, 0)) })
 	return directory
 }
 
-// fill takes all the space that is left, and returns what gives it back.
+// fill uses up the free space, and returns a function that releases it.
 func fill(t *testing.T, directory string) (free func()) {
 	t.Helper()
 	path := filepath.Join(directory, "ballast")
@@ -40,13 +40,13 @@ func fill(t *testing.T, directory string) (free func()) {
 	return func() { require.NoError(t, os.Remove(path)) }
 }
 
-// TestAFullDisk: on a real file system that fills up, a batch that does not fit is final, and nothing of it is kept.
-// What was acknowledged is there after a restart with space, and while the disk is full a restart fails or has it.
-func TestAFullDisk(t *testing.T) { eachLog(t, testAFullDisk) }
+// On a real full file system, a batch that does not fit fails the storage and leaves no trace. Acknowledged entries
+// survive a restart with free space. While the disk is full, a restart either fails or returns them.
+func TestAFullDisk(t *testing.T) { forEachLog(t, testAFullDisk) }
 
 func testAFullDisk(t *testing.T, log Log) {
 	for _, durability := range allDurabilities[:2] {
-		for _, size := range []int{100, 5000, 70_000} { // of an entry: where in a transaction it fails differs
+		for _, size := range []int{100, 5000, 70_000} { // entry sizes, to fail at different points of a transaction
 			directory := smallDisk(t, "3m")
 			require.NoError(t, CreateLog(directory, log))
 			storage, err := Open(directory, Options{Durability: durability})
@@ -68,7 +68,7 @@ func testAFullDisk(t *testing.T, log Log) {
 				err = write(5)
 			}
 			require.ErrorIs(t, err, syscall.ENOSPC)
-			require.NotErrorIs(t, err, vr.ErrNoSpace, "a log that is full is final")
+			require.NotErrorIs(t, err, vr.ErrNoSpace, "a full disk fails the log permanently")
 			require.ErrorIs(t, storage.Write(vr.Batch{Sync: true}), ErrFailed)
 			require.Error(t, storage.MarkClean())
 			require.NoError(t, storage.Close())
@@ -92,17 +92,19 @@ func testAFullDisk(t *testing.T, log Log) {
 			got := loaded(t, storage)
 			require.Equal(t, log, got.Entries)
 			require.Equal(t, core.ViewNumber(1), got.HardState.View)
-			require.NoError(t, write(5), "and it goes on")
+			require.NoError(t, write(5), "the storage stays usable")
 			require.NoError(t, storage.Close())
-			require.Equal(t, log, killed(t, directory, durability).Entries)
+			require.Equal(t, log, loadAfterCrash(t, directory, durability).Entries)
 		}
 	}
 }
 
-// TestAFullDiskCostsACheckpointOnly: the log goes on, nothing is left of the checkpoint, and it can be tried again.
-func TestAFullDiskCostsACheckpointOnly(t *testing.T) { eachLog(t, testAFullDiskCostsACheckpointOnly) }
+// The log stays writable, the checkpoint's file is removed, and the checkpoint can be retried.
+func TestFullDiskFailsOnlyTheCheckpoint(t *testing.T) {
+	forEachLog(t, testFullDiskFailsOnlyTheCheckpoint)
+}
 
-func testAFullDiskCostsACheckpointOnly(t *testing.T, log Log) {
+func testFullDiskFailsOnlyTheCheckpoint(t *testing.T, log Log) {
 	directory := smallDisk(t, "6m")
 	require.NoError(t, CreateLog(directory, log))
 	storage := openedIn(t, directory, DurabilitySync)
@@ -127,22 +129,22 @@ func testAFullDiskCostsACheckpointOnly(t *testing.T, log Log) {
 	require.ErrorIs(t, err, vr.ErrNoSpace)
 	free()
 	for i := 100; i < 200; i += 10 {
-		require.NoError(t, storage.Write(vr.Batch{Entries: entries[i : i+10], Sync: true}), "the log goes on")
+		require.NoError(t, storage.Write(vr.Batch{Entries: entries[i : i+10], Sync: true}), "the log stays writable")
 	}
 	found, state := readCheckpoint(t, storage)
 	require.Equal(t, old, found)
 	require.Equal(t, "old", string(state))
 	writeCheckpoint(t, storage, meta, []byte("new"))
 	require.NoError(t, storage.Close())
-	got := killed(t, directory, DurabilitySync)
+	got := loadAfterCrash(t, directory, DurabilitySync)
 	require.Equal(t, meta, got.Checkpoint)
 	require.Equal(t, entries, got.Entries)
 }
 
-// On a real disk that fills up there is a moment at which operations have no room and everything else has: a replica that asks
-// first never meets the end of the disk, and goes on when there is room again.
-func TestRoomIsKeptForWhatIsNoOperation(t *testing.T) {
-	eachLog(t, func(t *testing.T, log Log) {
+// As a real disk fills up, Room rejects operations while other writes still succeed. A replica that checks Room never
+// gets ENOSPC, and resumes when space is freed.
+func TestOperationsDoNotUseReservedSpace(t *testing.T) {
+	forEachLog(t, func(t *testing.T, log Log) {
 		directory := smallDisk(t, "12m")
 		require.NoError(t, CreateLog(directory, log))
 		disk, err := openDisk(directory, Options{})
@@ -161,8 +163,8 @@ func TestRoomIsKeptForWhatIsNoOperation(t *testing.T) {
 		}
 		writeCheckpoint(t, disk, core.CheckpointMeta{Op: next - 1, View: 1, Hash: hash}, make([]byte, 100_000))
 		require.ErrorIs(t, tryCheckpoint(disk, core.CheckpointMeta{Op: next - 1, View: 1, Hash: hash}, make([]byte, 4<<20)), vr.ErrNoSpace)
-		require.NoError(t, disk.Write(vr.Batch{TruncateBelow: next, Sync: true}), "there is room to make the log shorter")
-		require.NoError(t, disk.Room(70_000), "which makes room for operations")
+		require.NoError(t, disk.Write(vr.Batch{TruncateBelow: next, Sync: true}), "there is space to truncate the log")
+		require.NoError(t, disk.Room(70_000), "truncation frees space for operations")
 		require.NoError(t, syscall.Mount("viewline", directory, "tmpfs", syscall.MS_REMOUNT, "size=32m"))
 		require.NoError(t, disk.Room(70_000))
 		require.NoError(t, disk.Close())

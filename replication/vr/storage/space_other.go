@@ -2,5 +2,5 @@
 
 package storage
 
-// spaceOf reports that the free space is unknown: this system has no call for it here. A full disk is noticed when a write fails.
+// diskSpace reports that the free space is unknown on this platform. A full disk is detected when a write fails.
 func spaceOf(string) (free, total uint64, known bool) { return 0, 0, false }

@@ -19,7 +19,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-// chain makes entries first..last of a view that join previous, with payloads of about size bytes.
+// chain returns entries first to last of a view, chained to previous, with payloads of about size bytes.
 func chain(previous core.Hash, first, last core.OpNumber, view core.ViewNumber, size int) []core.Entry {
 	var entries []core.Entry
 	for op := first; op <= last; op++ {
@@ -32,8 +32,8 @@ func chain(previous core.Hash, first, last core.OpNumber, view core.ViewNumber, 
 
 var allLogs = []Log{LogBolt, LogWAL}
 
-// eachLog runs a test over a log of each kind.
-func eachLog(t *testing.T, test func(t *testing.T, log Log)) {
+// forEachLog runs a test over a log of each kind.
+func forEachLog(t *testing.T, test func(t *testing.T, log Log)) {
 	for _, log := range allLogs {
 		t.Run(log.String(), func(t *testing.T) { test(t, log) })
 	}
@@ -46,15 +46,15 @@ func created(t *testing.T, log Log) string {
 	return directory
 }
 
-// small segments, whose mark is written when the log is closed and not by itself.
-func small() segmentOptions {
-	return segmentOptions{bytes: 8 << 10, grow: 16 << 10, idle: time.Hour, markLatest: time.Hour}
+// smallSegments returns options for small segments, whose end is recorded only on Close.
+func smallSegments() segmentOptions {
+	return segmentOptions{bytes: 8 << 10, grow: 16 << 10, idle: time.Hour, interval: time.Hour}
 }
 
 // notLoaded opens a directory and loads nothing.
 func notLoaded(t *testing.T, directory string) *Disk {
 	t.Helper()
-	disk, err := openDisk(directory, Options{segments: small()})
+	disk, err := openDisk(directory, Options{segments: smallSegments()})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, disk.Close()) })
 	return disk
@@ -77,7 +77,7 @@ func loaded(t *testing.T, storage vr.Storage) vr.Loaded {
 	return everything
 }
 
-// copyDirectory is what a power cut leaves at this moment, when everything written has reached the disk.
+// copyDirectory copies a directory, as a power loss would leave it if all writes had reached the disk.
 func copyDirectory(t testing.TB, from, to string) {
 	t.Helper()
 	for name, data := range readFiles(t, from) {
@@ -85,7 +85,7 @@ func copyDirectory(t testing.TB, from, to string) {
 	}
 }
 
-func image(t *testing.T, directory string) string {
+func crashImage(t *testing.T, directory string) string {
 	t.Helper()
 	copied := fastDirectory(t)
 	copyDirectory(t, directory, copied)
@@ -120,9 +120,10 @@ func readCheckpoint(t testing.TB, storage vr.Storage) (core.CheckpointMeta, []by
 	return meta, state
 }
 
-// twins runs a test on the disk with each log and in every durability, and in memory. reopen is a restart after a clean end.
-func twins(t *testing.T, test func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage)) {
-	each(t, func(t *testing.T, log Log, durability Durability) {
+// forEachStorage runs a test on Memory, and on Disk with each log and durability mode. reopen restarts the storage
+// after a clean shutdown.
+func forEachStorage(t *testing.T, test func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage)) {
+	forEachMode(t, func(t *testing.T, log Log, durability Durability) {
 		directory := created(t, log)
 		storage := openedIn(t, directory, durability)
 		loaded(t, storage)
@@ -140,21 +141,21 @@ func twins(t *testing.T, test func(t *testing.T, storage vr.Storage, reopen func
 }
 
 func TestRoundTrip(t *testing.T) {
-	twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
-		require.Equal(t, vr.Loaded{Entries: []core.Entry{}}, normal(loaded(t, storage)))
+	forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+		require.Equal(t, vr.Loaded{Entries: []core.Entry{}}, withoutFlags(loaded(t, storage)))
 		state := core.HardState{View: 7, LastNormalView: 6, Commit: 5}
 		entries := chain(0, 1, 40, 7, 90)
 		require.NoError(t, storage.Write(vr.Batch{HardState: &state, Entries: entries, Sync: true}))
 		more := chain(entries[39].Hash, 41, 43, 8, 5000)
 		require.NoError(t, storage.Write(vr.Batch{Entries: more, Sync: true}))
 		storage = reopen(storage)
-		require.Equal(t, vr.Loaded{HardState: state, Entries: append(entries, more...)}, normal(loaded(t, storage)))
+		require.Equal(t, vr.Loaded{HardState: state, Entries: append(entries, more...)}, withoutFlags(loaded(t, storage)))
 		require.NotZero(t, func() uint64 { require.NoError(t, storage.Write(vr.Batch{Sync: true})); return storage.Syncs() }())
 	})
 }
 
-// normal is what was loaded without what is said of it.
-func normal(loaded vr.Loaded) vr.Loaded {
+// withoutFlags returns the loaded data without its status flags.
+func withoutFlags(loaded vr.Loaded) vr.Loaded {
 	loaded.Fresh, loaded.Clean = false, false
 	if loaded.Entries == nil {
 		loaded.Entries = []core.Entry{}
@@ -162,11 +163,11 @@ func normal(loaded vr.Loaded) vr.Loaded {
 	return loaded
 }
 
-func TestTruncateAboveCutsRuns(t *testing.T) {
+func TestTruncateAboveSplitsRuns(t *testing.T) {
 	entries := chain(0, 1, 50, 1, 900)
 	for _, keep := range []core.OpNumber{0, 1, 2, 7, 8, 9, 25, 49, 50, 60} {
 		t.Run(fmt.Sprint(keep), func(t *testing.T) {
-			twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+			forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
 				require.NoError(t, storage.Write(vr.Batch{Entries: entries, Sync: true}))
 				kept := entries[:min(int(keep), 50)]
 				var previous core.Hash
@@ -183,7 +184,7 @@ func TestTruncateAboveCutsRuns(t *testing.T) {
 }
 
 func TestTruncateBelowKeepsTheChain(t *testing.T) {
-	twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+	forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
 		entries := chain(0, 1, 50, 1, 900)
 		writeInParts(t, storage, entries)
 		writeCheckpoint(t, storage, core.CheckpointMeta{Op: 40, View: 1, Hash: entries[39].Hash}, []byte("state"))
@@ -199,8 +200,8 @@ func TestTruncateBelowKeepsTheChain(t *testing.T) {
 	})
 }
 
-func TestLogGoesOnFromAFetchedCheckpoint(t *testing.T) {
-	twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+func TestLogRestartsAtFetchedCheckpoint(t *testing.T) {
+	forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
 		require.NoError(t, storage.Write(vr.Batch{Entries: chain(0, 1, 10, 1, 10), Sync: true}))
 		meta := core.CheckpointMeta{Op: 1000, View: 4, Hash: 77}
 		after := chain(77, 1001, 1005, 4, 10)
@@ -218,8 +219,8 @@ func TestLogGoesOnFromAFetchedCheckpoint(t *testing.T) {
 	})
 }
 
-func TestLogGoesOnFromACheckpointInOneBatch(t *testing.T) {
-	twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+func TestLogRestartsAtCheckpointInOneBatch(t *testing.T) {
+	forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
 		require.NoError(t, storage.Write(vr.Batch{Entries: chain(0, 1, 10, 1, 10), Sync: true}))
 		writeCheckpoint(t, storage, core.CheckpointMeta{Op: 1000, View: 4, Hash: 77}, []byte("state of another"))
 		after := chain(77, 1001, 1005, 4, 10)
@@ -228,16 +229,16 @@ func TestLogGoesOnFromACheckpointInOneBatch(t *testing.T) {
 	})
 }
 
-// TestCheckpointShowsADeadBranch: what the log holds at the checkpoint's operation and above it is of another
-// branch. It goes, and the log begins anew above the checkpoint.
-func TestCheckpointShowsADeadBranch(t *testing.T) {
+// The log's entries at and above the checkpoint's op-number are on an abandoned branch. They are dropped, and the log
+// restarts after the checkpoint.
+func TestCheckpointReplacesAbandonedBranch(t *testing.T) {
 	for _, after := range [][]core.Entry{nil, chain(77, 21, 25, 4, 10)} {
-		twins(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
+		forEachStorage(t, func(t *testing.T, storage vr.Storage, reopen func(vr.Storage) vr.Storage) {
 			require.NoError(t, storage.Write(vr.Batch{Entries: chain(0, 1, 30, 1, 10), Sync: true}))
 			writeCheckpoint(t, storage, core.CheckpointMeta{Op: 20, View: 4, Hash: 77}, []byte("state of another"))
 			require.NoError(t, storage.Write(vr.Batch{Truncate: true, TruncateAbove: 20, Entries: after, TruncateBelow: 21, Sync: true}))
 			storage = reopen(storage)
-			require.Equal(t, normal(vr.Loaded{Entries: after}).Entries, normal(loaded(t, storage)).Entries)
+			require.Equal(t, withoutFlags(vr.Loaded{Entries: after}).Entries, withoutFlags(loaded(t, storage)).Entries)
 			next := chain(77, 21+core.OpNumber(len(after)), 40, 5, 10)
 			if len(after) > 0 {
 				next = chain(after[len(after)-1].Hash, 26, 40, 5, 10)
@@ -249,9 +250,9 @@ func TestCheckpointShowsADeadBranch(t *testing.T) {
 }
 
 func TestGapsAreRefused(t *testing.T) {
-	twins(t, func(t *testing.T, storage vr.Storage, _ func(vr.Storage) vr.Storage) {
-		if _, final := storage.(*delayed); final {
-			t.Skip("there it is final: TestAGapThatWaitedIsFinal")
+	forEachStorage(t, func(t *testing.T, storage vr.Storage, _ func(vr.Storage) vr.Storage) {
+		if _, final := storage.(*asyncDisk); final {
+			t.Skip("there it is final: TestAsyncGapFailsTheStorage")
 		}
 		entries := chain(0, 1, 10, 1, 10)
 		require.ErrorIs(t, storage.Write(vr.Batch{TruncateBelow: 1001, Entries: chain(0, 1001, 1002, 1, 10), Sync: true}), ErrGap)
@@ -265,17 +266,17 @@ func TestGapsAreRefused(t *testing.T) {
 	})
 }
 
-// each runs a test over a log of each kind, in each durability.
-func each(t *testing.T, test func(t *testing.T, log Log, durability Durability)) {
-	eachLog(t, func(t *testing.T, log Log) {
+// forEachMode runs a test with each kind of log and each durability mode.
+func forEachMode(t *testing.T, test func(t *testing.T, log Log, durability Durability)) {
+	forEachLog(t, func(t *testing.T, log Log) {
 		for _, durability := range allDurabilities {
 			t.Run(durability.String(), func(t *testing.T) { test(t, log, durability) })
 		}
 	})
 }
 
-// TestRandomBatches holds the disk against the twin in memory.
-func TestRandomBatches(t *testing.T) { eachLog(t, testRandomBatches) }
+// TestRandomBatches compares Disk with Memory.
+func TestRandomBatches(t *testing.T) { forEachLog(t, testRandomBatches) }
 
 func testRandomBatches(t *testing.T, log Log) {
 	random := rand.New(rand.NewPCG(1, 2))
@@ -316,16 +317,16 @@ func testRandomBatches(t *testing.T, log Log) {
 	require.Greater(t, memory.current.extent.base, core.OpNumber(100), "nothing was ever removed")
 }
 
-// sameState: the disk may keep a few more of the old entries, since it removes them by runs.
+// sameState compares two loaded states. The disk may retain a few more old entries, since it removes whole runs.
 func sameState(t *testing.T, want, got vr.Loaded) {
 	t.Helper()
 	require.GreaterOrEqual(t, len(got.Entries), len(want.Entries))
 	got.Entries = got.Entries[len(got.Entries)-len(want.Entries):]
-	require.Equal(t, normal(want), normal(got))
+	require.Equal(t, withoutFlags(want), withoutFlags(got))
 }
 
-// readFiles is every file of a directory by its name, as they are at one moment: they are read until nothing has changed
-// meanwhile, since replica.db is written in the background too.
+// readFiles returns a consistent snapshot of a directory's files, by name. It rereads them until nothing changes,
+// because replica.db is also written in the background.
 func readFiles(t testing.TB, directory string) map[string]string {
 	t.Helper()
 	var before map[string]string

@@ -22,17 +22,17 @@ import (
 // sweepAll: go test ./replication/vr/storage -run TestSweep -v -timeout 0 -sweep.all
 var sweepAll = flag.Bool("sweep.all", false, "flip every byte, and cut files at every length (some minutes)")
 
-// sweep changes the files of one small directory and looks at what is made of them.
+// sweep corrupts the files of one small directory, and checks how they load.
 type sweep struct {
 	t         *testing.T
 	directory string
-	want      everything
+	want      storedState
 	files     map[string]string
-	// Outcomes. Of those that are damaged the others can repair so many.
+	// Counts of outcomes. The repairable ones are a subset of the damaged ones.
 	exact, damaged, repairable int
 }
 
-// newSweep ends an async log cleanly, so that its mark says more than nothing.
+// newSweep shuts down an async log cleanly, so that its shutdown marker is not all zeros.
 func newSweep(t *testing.T, log Log) *sweep {
 	t.Helper()
 	s := &sweep{t: t, directory: fastDirectory(t)}
@@ -59,7 +59,7 @@ func newSweep(t *testing.T, log Log) *sweep {
 	return s
 }
 
-// fastDirectory is in memory, where there is such a place: what is opened there is durable soon enough.
+// fastDirectory returns a directory in memory if possible, where fsync is fast.
 func fastDirectory(t *testing.T) string {
 	t.Helper()
 	directory, err := os.MkdirTemp("/dev/shm", "sweep") //nolint:usetesting // t.TempDir is on a disk
@@ -70,9 +70,9 @@ func fastDirectory(t *testing.T) string {
 	return directory
 }
 
-// read reads everything that the directory holds, what is said of it included.
-func (s *sweep) read() (all everything, err error) {
-	storage, err := Open(s.directory, Options{Durability: DurabilityAsync, segments: small()})
+// read loads the directory's whole state, including its status flags.
+func (s *sweep) read() (all storedState, err error) {
+	storage, err := Open(s.directory, Options{Durability: DurabilityAsync, segments: smallSegments()})
 	if err != nil {
 		return all, err
 	}
@@ -92,7 +92,7 @@ func (s *sweep) read() (all everything, err error) {
 	return all, errors.Join(err, body.Close())
 }
 
-// restore writes those files that have changed as they were, and removes others.
+// restore rewrites the changed files, and removes new ones.
 func (s *sweep) restore() {
 	found := readFiles(s.t, s.directory)
 	for name := range found {
@@ -107,16 +107,16 @@ func (s *sweep) restore() {
 	}
 }
 
-// judge opens the directory with one file changed. There are three answers: everything as it was; damage that says which
-// file it is in and what was found; or that, and what is left is a beginning of what was there.
-func (s *sweep) judge(name, how string, at int) {
+// check opens the directory with one file changed. Three results are valid: the original state; an error that names the
+// file and the damage; or such damage together with a prefix of the original state.
+func (s *sweep) check(name, how string, at int) {
 	all, err := s.read()
 	if err == nil && len(all.loaded.Damage) > 0 {
-		s.judgeRest(name, how, at, &all)
+		s.checkRemainder(name, how, at, &all)
 		err = all.loaded.Damage[0].Err
 	}
 	if err == nil {
-		require.True(s.t, equalEverything(&s.want, &all), "a wrong answer: %s: %s %d", name, how, at)
+		require.True(s.t, equalStates(&s.want, &all), "wrong data: %s: %s %d", name, how, at)
 		s.exact++
 		s.restore() // Load has written to the log
 		return
@@ -128,9 +128,8 @@ func (s *sweep) judge(name, how string, at int) {
 	s.damaged++ // and nothing was written
 }
 
-// judgeRest checks the intact rest of a damaged storage, which other replicas will repair: it has nothing that was
-// not written, and all promises.
-func (s *sweep) judgeRest(name, how string, at int, all *everything) {
+// checkRemainder checks the intact part of a repairable storage: it has all promises, and only data that was written.
+func (s *sweep) checkRemainder(name, how string, at int, all *storedState) {
 	s.repairable++
 	got, want := &all.loaded, &s.want.loaded
 	require.Equal(s.t, want.HardState, got.HardState, "%s: %s %d", name, how, at)
@@ -147,7 +146,7 @@ func (s *sweep) judgeRest(name, how string, at int, all *everything) {
 	}
 }
 
-func equalEverything(want, got *everything) bool {
+func equalStates(want, got *storedState) bool {
 	a, b := want.loaded, got.loaded
 	if a.HardState != b.HardState || a.Checkpoint != b.Checkpoint || a.Fresh != b.Fresh || a.Clean != b.Clean ||
 		len(a.Entries) != len(b.Entries) || want.meta != got.meta || want.state != got.state {
@@ -162,9 +161,8 @@ func equalEverything(want, got *everything) bool {
 	return true
 }
 
-// TestSweepFlips flips bits of every byte in turn: with one bit wrong anywhere, a directory is refused as damaged, or
-// holds exactly what it held.
-func TestSweepFlips(t *testing.T) { eachLog(t, testSweepFlips) }
+// With any one bit flipped, a directory is either reported as damaged or loads unchanged.
+func TestSweepFlips(t *testing.T) { forEachLog(t, testSweepFlips) }
 
 func testSweepFlips(t *testing.T, log Log) {
 	s, begun := newSweep(t, log), time.Now()
@@ -175,7 +173,7 @@ func testSweepFlips(t *testing.T, log Log) {
 			for _, bit := range bitsToFlip(data, at, live) {
 				flip(t, path, at, data[at]^bit)
 				exact := s.exact
-				s.judge(name, "flip of byte", at)
+				s.check(name, "flip of byte", at)
 				if s.exact == exact {
 					flip(t, path, at, data[at])
 				}
@@ -195,7 +193,7 @@ func testSweepFlips(t *testing.T, log Log) {
 	require.Greater(t, s.exact, least/10)
 }
 
-// written is how much of a file was written to: all of a checkpoint, and a segment up to the zeros ahead of its end.
+// written returns the used length of a file: all of a checkpoint, and a segment without its preallocated zeros.
 func written(name, data string) int {
 	if _, is := segmentID(name); !is {
 		return len(data)
@@ -203,9 +201,9 @@ func written(name, data string) int {
 	return roundUp(len(strings.TrimRight(data, "\x00")), sectorBytes)
 }
 
-// bitsToFlip chooses all bits of a page's head, and one of any other byte. Unless every byte is wanted, it chooses one of
-// what follows a head, of every byte of a checkpoint and of the heads in a segment, of some bytes that hold something, and
-// of few that belong to nothing.
+// bitsToFlip returns the bits to flip in a byte: all bits in a page header, and one elsewhere. Without -sweep.all, it
+// samples the bytes: all that directly follow a page header, all of a checkpoint and of a segment's headers, some other
+// used bytes, and a few unused ones.
 func bitsToFlip(data string, at int, live map[uint64]bool) []byte {
 	all, page := []byte{1, 2, 4, 8, 16, 32, 64, 128}, uint64(at/os.Getpagesize())
 	nothing := len(bytes.Trim([]byte(data[max(at-16, 0):min(at+16, len(data))]), "\x00")) == 0
@@ -222,7 +220,7 @@ func bitsToFlip(data string, at int, live map[uint64]bool) []byte {
 		stride = 9
 	case nothing:
 		stride = 2003
-	case len(data) >= 2*sectorBytes && !inHead(data, at):
+	case len(data) >= 2*sectorBytes && !inHeader(data, at):
 		stride = 23
 	}
 	if at%stride != 0 {
@@ -231,13 +229,13 @@ func bitsToFlip(data string, at int, live map[uint64]bool) []byte {
 	return all[at%8 : at%8+1]
 }
 
-// inHead: the byte is of a segment's header, or of a batch's.
-func inHead(segment string, at int) bool {
+// inHeader reports whether a byte is in a segment header or a batch header.
+func inHeader(segment string, at int) bool {
 	sector, salt := at/sectorBytes*sectorBytes, segment[20:28]
 	return at < segmentHeaderBytes || segment[sector:sector+len(salt)] == salt && at-sector < batchHeaderBytes
 }
 
-// livePages returns the pages of a database that hold something; nil for another kind of file.
+// livePages returns the pages of a database that are in use, or nil for another kind of file.
 func livePages(t *testing.T, path string) map[uint64]bool {
 	t.Helper()
 	if filepath.Base(path) != databaseName {
@@ -260,10 +258,10 @@ func flip(t *testing.T, path string, at int, to byte) {
 	require.NoError(t, file.Close())
 }
 
-// TestSweepCuts cuts each file at many lengths, as a short read does: it is damage, or nothing that counts was cut.
-func TestSweepCuts(t *testing.T) { eachLog(t, testSweepCuts) }
+// The test truncates each file at many lengths. The result is damage, unless only unused bytes were lost.
+func TestSweepTruncations(t *testing.T) { forEachLog(t, testSweepTruncations) }
 
-func testSweepCuts(t *testing.T, log Log) {
+func testSweepTruncations(t *testing.T, log Log) {
 	s, begun := newSweep(t, log), time.Now()
 	for name, data := range s.files {
 		path, before := filepath.Join(s.directory, name), *s
@@ -278,7 +276,7 @@ func testSweepCuts(t *testing.T, log Log) {
 		}
 		for length := 0; length < len(data); length += step {
 			require.NoError(t, os.WriteFile(path, []byte(data[:length]), 0o600))
-			s.judge(name, "cut to", length)
+			s.check(name, "cut to", length)
 		}
 		s.restore()
 		t.Logf("%s, %d bytes: %d cuts are damage, %d harmless", name, len(data), s.damaged-before.damaged, s.exact-before.exact)

@@ -12,13 +12,13 @@ import (
 var (
 	_ vr.Storage = (*volatile)(nil)
 
-	errNotLoaded = errors.New("storage: Load comes first")
-	errUnsettled = errors.New("storage: what is damaged must be replaced first")
+	errNotLoaded   = errors.New("storage: Write called before Load")
+	errNotRepaired = errors.New("storage: the damaged log must be replaced first")
 )
 
-// volatile keeps log and checkpoint in memory, and view-number and last-normal view on disk. The disk's log and
-// checkpoint are those of the last clean end: an old committed part, which is useful to a recovering replica, with
-// the commit-number that belongs to it.
+// volatile implements DurabilityMemory. It keeps the log and the checkpoint in memory, and only the promises on disk.
+// The log, checkpoint and commit-number on disk are those of the last clean shutdown, whose committed prefix is useful
+// to a recovering replica.
 type volatile struct {
 	disk   *Disk
 	memory *Memory
@@ -36,14 +36,14 @@ func (v *volatile) Load() (vr.Loaded, error) {
 	if err != nil {
 		return vr.Loaded{}, err
 	}
-	held := contents{hardState: loaded.HardState, extent: v.disk.log.extent(), entries: loaded.Entries, checkpoint: loaded.Checkpoint, life: v.disk.mark.life}
-	held.extent.end(held.entries) // with damage it ends earlier
-	if held.checkpoint.Op > 0 {
-		if held.state, err = v.readState(); err != nil {
+	data := contents{hardState: loaded.HardState, extent: v.disk.log.extent(), entries: loaded.Entries, checkpoint: loaded.Checkpoint, status: v.disk.marker.status}
+	data.extent.setEnd(data.entries) // a damaged log ends earlier
+	if data.checkpoint.Op > 0 {
+		if data.state, err = v.readState(); err != nil {
 			return vr.Loaded{}, err
 		}
 	}
-	v.memory.hold(held)
+	v.memory.setContents(data)
 	v.loaded = true
 	return loaded, nil
 }
@@ -60,7 +60,7 @@ func (v *volatile) readState() ([]byte, error) {
 // Write keeps a batch in memory. Promises are written to disk before it returns, and the first Write also records
 // that the log is in use.
 func (v *volatile) Write(batch vr.Batch) error {
-	if err := v.disk.usable(); err != nil {
+	if err := v.disk.checkWritable(); err != nil {
 		return err
 	}
 	if !v.loaded {
@@ -76,11 +76,11 @@ func (v *volatile) Write(batch vr.Batch) error {
 		}
 	}
 	if batch.Replace != nil {
-		// The disk has only an old part of the log. If that is damaged, the intact checkpoint is enough.
-		newest := v.disk.newest()
+		// The log on disk is outdated anyway. If it is damaged, keep only the intact checkpoint.
+		newest := v.disk.checkpointMeta()
 		return v.disk.Write(vr.Batch{HardState: &state, Replace: &newest, Sync: true})
 	}
-	if state == v.disk.hardState && v.disk.mark.life == lifeRunning {
+	if state == v.disk.hardState && v.disk.marker.status == statusRunning {
 		return nil
 	}
 	return v.disk.Write(vr.Batch{HardState: &state, Sync: true})
@@ -88,7 +88,7 @@ func (v *volatile) Write(batch vr.Batch) error {
 
 // CreateCheckpoint starts a checkpoint in memory.
 func (v *volatile) CreateCheckpoint(meta core.CheckpointMeta) (vr.CheckpointWriter, error) {
-	if err := v.disk.usable(); err != nil {
+	if err := v.disk.checkWritable(); err != nil {
 		return nil, err
 	}
 	return v.memory.CreateCheckpoint(meta)
@@ -107,7 +107,7 @@ func (v *volatile) Unfinished() (vr.CheckpointIdentity, bool) { return v.memory.
 
 // ReceiveCheckpoint receives a checkpoint into memory.
 func (v *volatile) ReceiveCheckpoint(identity vr.CheckpointIdentity) (vr.CheckpointReceiver, error) {
-	if err := v.disk.usable(); err != nil {
+	if err := v.disk.checkWritable(); err != nil {
 		return nil, err
 	}
 	return v.memory.ReceiveCheckpoint(identity)
@@ -125,40 +125,40 @@ func (v *volatile) Log() string { return v.disk.Log() }
 // Syncs returns the fsyncs of the disk.
 func (v *volatile) Syncs() uint64 { return v.disk.Syncs() }
 
-// MarkClean writes the checkpoint, and then the log and the mark in one transaction.
+// MarkClean writes the checkpoint, and then the log and the shutdown marker in one transaction.
 func (v *volatile) MarkClean() error {
-	if err := v.disk.usable(); err != nil || !v.loaded {
+	if err := v.disk.checkWritable(); err != nil || !v.loaded {
 		return err // if nothing was loaded, the disk is unchanged
 	}
-	held := v.memory.held()
-	if held.life == lifeFresh && held.checkpoint.Op == 0 {
+	data := v.memory.getContents()
+	if data.status == statusFresh && data.checkpoint.Op == 0 {
 		return nil
 	}
-	if held.checkpoint != v.disk.newest() {
-		if err := v.writeState(&held); err != nil {
+	if data.checkpoint != v.disk.checkpointMeta() {
+		if err := v.writeState(&data); err != nil {
 			return err
 		}
 	}
-	base := extent{base: held.extent.base, baseHash: held.extent.baseHash, last: held.extent.base, lastHash: held.extent.baseHash}
+	base := extent{base: data.extent.base, baseHash: data.extent.baseHash, last: data.extent.base, lastHash: data.extent.baseHash}
 	return v.disk.write(&change{
-		batch: vr.Batch{HardState: &held.hardState, Entries: held.entries}, checkpoint: held.checkpoint, anew: &base,
-		mark: mark{durability: DurabilityMemory, life: lifeClean},
+		batch: vr.Batch{HardState: &data.hardState, Entries: data.entries}, checkpoint: data.checkpoint, newBounds: &base,
+		marker: shutdownMarker{durability: DurabilityMemory, status: statusClean},
 	})
 }
 
-func (v *volatile) writeState(held *contents) error {
-	writer, err := v.disk.CreateCheckpoint(held.checkpoint)
+func (v *volatile) writeState(data *contents) error {
+	writer, err := v.disk.CreateCheckpoint(data.checkpoint)
 	if err != nil {
 		return err
 	}
-	if _, err = writer.Write(held.state); err == nil {
+	if _, err = writer.Write(data.state); err == nil {
 		err = writer.Commit()
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("storage: write the state out: %w", err), writer.Abort())
+		return errors.Join(fmt.Errorf("storage: write the checkpoint at shutdown: %w", err), writer.Abort())
 	}
 	return nil
 }
 
-// Close closes the files. What is in memory is lost.
+// Close closes the files. Data that MarkClean has not written is lost.
 func (v *volatile) Close() error { return v.disk.Close() }

@@ -10,7 +10,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/core"
 )
 
-func TestHintsWaitForTheNextBatch(t *testing.T) { eachLog(t, testHintsWaitForTheNextBatch) }
+func TestHintsWaitForTheNextBatch(t *testing.T) { forEachLog(t, testHintsWaitForTheNextBatch) }
 
 func testHintsWaitForTheNextBatch(t *testing.T, log Log) {
 	directory := created(t, log)
@@ -26,15 +26,15 @@ func testHintsWaitForTheNextBatch(t *testing.T, log Log) {
 		require.NoError(t, disk.Write(vr.Batch{HardState: &hint, TruncateBelow: commit}))
 	}
 	require.Equal(t, before, disk.Syncs())
-	lost, err := readAll(image(t, directory))
+	lost, err := readAll(crashImage(t, directory))
 	require.NoError(t, err)
 	require.Equal(t, state, lost.loaded.HardState, "a power cut loses hints")
 	require.Len(t, lost.loaded.Entries, 20)
 
 	more := chain(entries[19].Hash, 21, 21, 3, 3000)
 	require.NoError(t, disk.Write(vr.Batch{Entries: more, Sync: true}))
-	markNow(t, disk)
-	kept, err := readAll(image(t, directory))
+	recordEndNow(t, disk)
+	kept, err := readAll(crashImage(t, directory))
 	require.NoError(t, err)
 	require.Equal(t, core.OpNumber(15), kept.loaded.HardState.Commit)
 	want := append(entries[14:], more...)
@@ -46,21 +46,21 @@ func testHintsWaitForTheNextBatch(t *testing.T, log Log) {
 	require.NoError(t, disk.Close())
 	closed, err := readAll(directory)
 	require.NoError(t, err)
-	require.Equal(t, hint, closed.loaded.HardState, "Close writes what waits")
+	require.Equal(t, hint, closed.loaded.HardState, "Close flushes the queue")
 }
 
-func TestPromiseWithoutSyncIsWritten(t *testing.T) { eachLog(t, testPromiseWithoutSyncIsWritten) }
+func TestPromiseWithoutSyncIsWritten(t *testing.T) { forEachLog(t, testPromiseWithoutSyncIsWritten) }
 
 func testPromiseWithoutSyncIsWritten(t *testing.T, log Log) {
 	directory := created(t, log)
 	disk := opened(t, directory)
 	require.NoError(t, disk.Write(vr.Batch{HardState: &core.HardState{View: 4}}))
-	kept, err := readAll(image(t, directory))
+	kept, err := readAll(crashImage(t, directory))
 	require.NoError(t, err)
 	require.Equal(t, core.ViewNumber(4), kept.loaded.HardState.View)
 }
 
-func TestLargeEntry(t *testing.T) { eachLog(t, testLargeEntry) }
+func TestLargeEntry(t *testing.T) { forEachLog(t, testLargeEntry) }
 
 func testLargeEntry(t *testing.T, log Log) {
 	directory := created(t, log)
@@ -72,48 +72,47 @@ func testLargeEntry(t *testing.T, log Log) {
 	kept := map[Log]func() int{
 		LogBolt: func() int { return cap(disk.log.(*boltLog).buffer) }, LogWAL: func() int { return cap(disk.log.(*segmentLog).buffer) },
 	}
-	require.LessOrEqual(t, kept[log](), bufferBytesMax, "a large batch's memory is given back")
-	all, err := readAll(image(t, directory))
+	require.LessOrEqual(t, kept[log](), bufferBytesMax, "a large batch's buffer is released")
+	all, err := readAll(crashImage(t, directory))
 	require.NoError(t, err)
 	require.Len(t, all.loaded.Entries, 6)
 	require.Len(t, all.loaded.Entries[3].Payload, len(large[0].Payload))
 }
 
-// markNow has a log's mark written, if it has one.
-func markNow(t *testing.T, disk *Disk) {
+// recordEndNow records the end of a segment log. It does nothing for LogBolt.
+func recordEndNow(t *testing.T, disk *Disk) {
 	t.Helper()
 	if log, is := disk.log.(*segmentLog); is {
 		log.mu.Lock()
 		defer log.mu.Unlock()
-		require.NoError(t, log.mark())
+		require.NoError(t, log.recordEnd())
 	}
 }
 
-// goAway takes the files away under a storage.
-func goAway(t *testing.T, disk *Disk) {
+// breakFiles makes all further writes to a storage's files fail.
+func breakFiles(t *testing.T, disk *Disk) {
 	t.Helper()
 	require.NoError(t, disk.database.Close())
 	if log, is := disk.log.(*segmentLog); is && log.tail != nil {
 		require.NoError(t, log.tail.Close())
-		log.tail = goneFile{}
+		log.tail = closedFile{}
 	}
 }
 
-// goneFile takes nothing any more.
-type goneFile struct{}
+// closedFile fails every write.
+type closedFile struct{}
 
-func (goneFile) WriteAt([]byte, int64) (int, error) { return 0, os.ErrClosed }
-func (goneFile) Sync() error                        { return os.ErrClosed }
-func (goneFile) Close() error                       { return nil }
+func (closedFile) WriteAt([]byte, int64) (int, error) { return 0, os.ErrClosed }
+func (closedFile) Sync() error                        { return os.ErrClosed }
+func (closedFile) Close() error                       { return nil }
 
-// TestFailedWriteIsFinal: when the disk refuses a write, nothing is written after it.
-func TestFailedWriteIsFinal(t *testing.T) { eachLog(t, testFailedWriteIsFinal) }
+func TestWriteErrorIsPermanent(t *testing.T) { forEachLog(t, testWriteErrorIsPermanent) }
 
-func testFailedWriteIsFinal(t *testing.T, log Log) {
+func testWriteErrorIsPermanent(t *testing.T, log Log) {
 	disk, err := openDisk(created(t, log), Options{})
 	require.NoError(t, err)
 	loaded(t, disk)
-	goAway(t, disk)
+	breakFiles(t, disk)
 	entries := chain(0, 1, 1, 1, 10)
 	require.Error(t, disk.Write(vr.Batch{Entries: entries, Sync: true}))
 	require.ErrorIs(t, disk.Write(vr.Batch{Entries: entries, Sync: true}), ErrFailed)
@@ -124,9 +123,9 @@ func testFailedWriteIsFinal(t *testing.T, log Log) {
 	require.NoError(t, disk.Close())
 }
 
-func TestFailedCheckpointIsFinal(t *testing.T) { eachLog(t, testFailedCheckpointIsFinal) }
+func TestCheckpointErrorIsPermanent(t *testing.T) { forEachLog(t, testCheckpointErrorIsPermanent) }
 
-func testFailedCheckpointIsFinal(t *testing.T, log Log) {
+func testCheckpointErrorIsPermanent(t *testing.T, log Log) {
 	directory := created(t, log)
 	disk := opened(t, directory)
 	writer, err := disk.CreateCheckpoint(core.CheckpointMeta{Op: 1})
@@ -193,16 +192,18 @@ func TestInjectedFaults(t *testing.T) {
 	require.NoError(t, failing.Close())
 }
 
-// TestGoingOnFromACheckpointIsNoHint: it is written at once, while the checkpoint that it refers to is the newest.
-func TestGoingOnFromACheckpointIsNoHint(t *testing.T) { eachLog(t, testGoingOnFromACheckpointIsNoHint) }
+// A batch that restarts the log at a checkpoint is written at once, while that checkpoint is still the newest.
+func TestRestartAtCheckpointIsNotDeferred(t *testing.T) {
+	forEachLog(t, testRestartAtCheckpointIsNotDeferred)
+}
 
-func testGoingOnFromACheckpointIsNoHint(t *testing.T, log Log) {
+func testRestartAtCheckpointIsNotDeferred(t *testing.T, log Log) {
 	directory := created(t, log)
 	disk := opened(t, directory)
 	require.NoError(t, disk.Write(vr.Batch{Entries: chain(0, 1, 10, 1, 10), Sync: true}))
 	writeCheckpoint(t, disk, core.CheckpointMeta{Op: 1000, View: 4, Hash: 77}, nil)
 	require.NoError(t, disk.Write(vr.Batch{TruncateBelow: 1001}))
-	all, err := readAll(image(t, directory))
+	all, err := readAll(crashImage(t, directory))
 	require.NoError(t, err)
 	require.Empty(t, all.loaded.Entries)
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/replication/vr/streams"
 )
 
-// tally counts the bytes that it was given.
+// tally is a state machine that counts the bytes of its operations.
 type tally struct{ sum uint64 }
 
 func (t *tally) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
@@ -42,7 +42,7 @@ func (c captured) WriteTo(w io.Writer) (int64, error) {
 
 func (captured) Release() {}
 
-// process is what one process of a group has. In production each is on a machine of its own, and connections have TLS
+// process holds the resources of one replica. In production each runs on its own machine, and connections use TLS
 // (transport.Options.Dial, and the server's credentials).
 type process struct {
 	node    *transport.Transport
@@ -50,14 +50,14 @@ type process struct {
 	replica *vr.Replica
 }
 
-// start opens a replica whose directory is new: storage.Create is for its first start, and no other.
+// start opens a replica in a new directory. Call storage.Create only before a replica's first start.
 func start(id uint32, listener net.Listener, addresses map[uint32]string, directory string) (*process, error) {
 	options := transport.Options{Cluster: [16]byte{1}, Address: addresses[id]}
 	node, err := transport.New(options)
 	if err != nil {
 		return nil, err
 	}
-	server := grpc.NewServer(options.ServerOptions()...) // takes messages as large as the transport sends
+	server := grpc.NewServer(options.ServerOptions()...) // accepts the transport's largest messages
 	node.RegisterServer(server)
 	go func() { _ = server.Serve(listener) }()
 	group, err := node.Group(transport.Local{Group: 1, Replica: id}, addresses)
@@ -121,7 +121,7 @@ func ExampleOf() {
 	for primary := range leads {
 		result := replication.Propose(context.Background(), primary.replica, primary.view, []byte("hello"))
 		if replication.DidNotHappen(result.Err) {
-			continue // another one leads by now
+			continue // the primary has changed
 		}
 		fmt.Println(string(result.Value), result.Err)
 		break

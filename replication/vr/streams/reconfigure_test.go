@@ -25,7 +25,7 @@ import (
 // network is in memory for the tests that run in virtual time.
 var network = memnet.NewHybrid()
 
-// machine is a node of its own, as far as gRPC can tell, with one replica.
+// machine is a node with its own gRPC server and one replica.
 type machine struct {
 	member  replication.Member
 	node    *transport.Transport
@@ -33,8 +33,8 @@ type machine struct {
 	sums    *sums
 }
 
-// sums is a state machine that counts: an operation is the next number, and does nothing when it comes again. Its state
-// is large, so that it is fetched in many chunks.
+// sums is a counting state machine: an operation is the next number, and a duplicate has no effect. Its state is large,
+// so that it is fetched in many chunks.
 type sums struct {
 	mu  sync.Mutex
 	sum uint64
@@ -81,7 +81,7 @@ func (h heavy) WriteTo(w io.Writer) (int64, error) {
 
 func (heavy) Release() {}
 
-// boot starts a machine that knows only the addresses of these others.
+// boot starts a machine that knows only the given addresses.
 func boot(t *testing.T, id replication.ReplicaID, joining bool, known ...replication.Member) *machine {
 	t.Helper()
 	listener, err := network.Listen("127.0.0.1:0")
@@ -115,7 +115,7 @@ func boot(t *testing.T, id replication.ReplicaID, joining bool, known ...replica
 	return m
 }
 
-// leader waits until one of them leads.
+// leader waits until one of the machines is the primary.
 func leader(t *testing.T, machines ...*machine) *machine {
 	t.Helper()
 	var found *machine
@@ -129,7 +129,7 @@ func leader(t *testing.T, machines ...*machine) *machine {
 	return found
 }
 
-// commit executes the operations up to a number, and repeats failed attempts.
+// commit executes the operations up to a number, and retries failed ones.
 func commit(ctx context.Context, t *testing.T, first, last uint64, machines ...*machine) {
 	t.Helper()
 	for number := first; number <= last; number++ {
@@ -147,8 +147,8 @@ func commit(ctx context.Context, t *testing.T, first, last uint64, machines ...*
 	}
 }
 
-// TestOverTheNetwork: machines whose addresses the group does not know join, fetch the state in chunks, and finally
-// replace the old members. Each machine first tells its own address; the reconfiguration then records it.
+// Machines whose addresses the group does not know join, fetch the state in chunks, and replace the old members. Each
+// machine announces its own address, which the reconfiguration then records.
 func TestOverTheNetwork(t *testing.T) { synctest.Test(t, testOverTheNetwork) }
 
 func testOverTheNetwork(t *testing.T) {
@@ -186,7 +186,7 @@ func testOverTheNetwork(t *testing.T) {
 	}
 	require.NotZero(t, two.node.Counters()["checkpoints_fetched"])
 	require.NotZero(t, four.node.Counters()["checkpoints_fetched"])
-	// A replica that has left is no longer contacted once nothing there is needed.
+	// A removed replica is no longer contacted once the group needs nothing from it.
 	require.Eventually(t, func() bool {
 		ways := map[uint64]int{}
 		for _, m := range rest {

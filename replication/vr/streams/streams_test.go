@@ -22,7 +22,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// pair is the ends of replicas 1 and 2, in a process each as far as gRPC can tell.
+// pair returns the transports of replicas 1 and 2, each with its own gRPC server.
 func pair(t *testing.T) (ends [2]vr.Transport, nodes [2]*transport.Transport) {
 	t.Helper()
 	listeners, addresses := [2]net.Listener{}, map[uint32]string{}
@@ -59,7 +59,7 @@ func TestMessages(t *testing.T) {
 		default:
 		}
 	})
-	// A message may be lost, above all before there is a stream: it is sent until something comes of it.
+	// A message may be lost, especially before the stream exists, so resend it until it arrives.
 	require.Eventually(t, func() bool {
 		ends[0].Send(2, []byte("PREPARE"))
 		return len(received) > 0
