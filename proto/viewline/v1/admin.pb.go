@@ -23,7 +23,7 @@ const (
 
 type EndRestoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // 16 bytes: the node must be of this cluster
+	Cluster       []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // 16 bytes; must be the node's cluster id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -266,16 +266,16 @@ type ReplicaStatus struct {
 	Failure         string                 `protobuf:"bytes,13,opt,name=failure,proto3" json:"failure,omitempty"` // why it stopped, if it did
 	Checkpoint      uint64                 `protobuf:"varint,14,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	Counters        map[string]uint64      `protobuf:"bytes,15,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // fsyncs, frames, bytes, commits, aborts by reason ...
-	Serving         bool                   `protobuf:"varint,16,opt,name=serving,proto3" json:"serving,omitempty"`                                                                             // a shard: its Lead is applied; the coordinator: it may issue timestamps
-	StateHash       []byte                 `protobuf:"bytes,17,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"`                                                         // of the state machine at `applied`, when the machine offers one
+	Serving         bool                   `protobuf:"varint,16,opt,name=serving,proto3" json:"serving,omitempty"`                                                                             // a shard has applied its LeadOperation, or the coordinator may issue timestamps
+	StateHash       []byte                 `protobuf:"bytes,17,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"`                                                         // of the state machine at `applied`, if it supports hashing
 	Reason          string                 `protobuf:"bytes,18,opt,name=reason,proto3" json:"reason,omitempty"`                                                                                // why it is recovering, if it is
 	Log             string                 `protobuf:"bytes,19,opt,name=log,proto3" json:"log,omitempty"`                                                                                      // kind of its log: bbolt, wal
-	Format          uint32                 `protobuf:"varint,20,opt,name=format,proto3" json:"format,omitempty"`                                                                               // of the operations in the group's log, as far as the replica has applied it; 0: a witness, or an older release
-	DirectoryFormat uint32                 `protobuf:"varint,21,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"`                                      // the newest format that its data directory may hold; 0: from an older release, which knows only 1
-	// The newest format of the coordinator's log that the program knows. 0: a shard, for which the node says it; or an older release, which
-	// cannot raise the coordinator's.
+	Format          uint32                 `protobuf:"varint,20,opt,name=format,proto3" json:"format,omitempty"`                                                                               // the log format that the replica has applied; 0: a witness, or an older release
+	DirectoryFormat uint32                 `protobuf:"varint,21,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"`                                      // the newest format that its data directory may contain; 0: an older release, which supports only 1
+	// The newest coordinator log format that the program supports. 0 for a shard (see NodeStatusResponse.newest_format),
+	// and from an older release, which cannot raise the coordinator's format.
 	NewestFormat  uint32            `protobuf:"varint,22,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`
-	Settings      map[string]string `protobuf:"bytes,23,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the effective values of the keys of node.toml that members should share; none from an older release
+	Settings      map[string]string `protobuf:"bytes,23,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // effective values of the node.toml settings that members should share; none from an older release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -476,13 +476,13 @@ type NodeStatusResponse struct {
 	Cluster         []byte                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Version         string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	Replicas        []*ReplicaStatus       `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	CpuSeconds      float64                `protobuf:"fixed64,4,opt,name=cpu_seconds,json=cpuSeconds,proto3" json:"cpu_seconds,omitempty"`                                                    // of the process so far
+	CpuSeconds      float64                `protobuf:"fixed64,4,opt,name=cpu_seconds,json=cpuSeconds,proto3" json:"cpu_seconds,omitempty"`                                                    // CPU time used by the process
 	Counters        map[string]uint64      `protobuf:"bytes,5,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // of the node: sessions, refusals, frames to and from peers, drops ...
 	Clock           int64                  `protobuf:"varint,6,opt,name=clock,proto3" json:"clock,omitempty"`                                                                                 // the machine's clock: microseconds since the Unix epoch; 0: not reported
-	NewestFormat    uint32                 `protobuf:"varint,7,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`                                               // the newest format of a shard's log that the program knows; 0: from an older release, which knows only 1
-	Restoring       bool                   `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`                                                                         // the node was set up for a restore that has not ended, and serves only that
-	CertificateEnds int64                  `protobuf:"varint,9,opt,name=certificate_ends,json=certificateEnds,proto3" json:"certificate_ends,omitempty"`                                      // when the node's certificate ends: seconds since the Unix epoch; 0: it speaks plaintext
-	Restored        bool                   `protobuf:"varint,10,opt,name=restored,proto3" json:"restored,omitempty"`                                                                          // it was set up for one, and that has ended
+	NewestFormat    uint32                 `protobuf:"varint,7,opt,name=newest_format,json=newestFormat,proto3" json:"newest_format,omitempty"`                                               // the newest shard log format that the program supports; 0: an older release, which supports only 1
+	Restoring       bool                   `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`                                                                         // the node is in restore mode, and serves only the restore
+	CertificateEnds int64                  `protobuf:"varint,9,opt,name=certificate_ends,json=certificateEnds,proto3" json:"certificate_ends,omitempty"`                                      // expiry of the node's certificate, in seconds since the Unix epoch; 0: no TLS
+	Restored        bool                   `protobuf:"varint,10,opt,name=restored,proto3" json:"restored,omitempty"`                                                                          // the node was in restore mode, and the restore has ended
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -639,9 +639,9 @@ func (x *TransferPrimaryRequest) GetTo() uint32 {
 	return 0
 }
 
-// TransferPrimaryResponse names the primary, as far as the asked replica knows. Without an error the role was
-// transferred. CODE_UNAVAILABLE: the target was not up to date in time. CODE_OVERLOADED: another transfer is in
-// progress. CODE_INVALID_ARGUMENT: there is no such member. CODE_OUTCOME_UNKNOWN: the time ended during the transfer.
+// TransferPrimaryResponse names the primary, as far as the local replica knows. Without an error, the role was
+// transferred. CODE_UNAVAILABLE: the target did not catch up in time. CODE_OVERLOADED: another transfer is in progress.
+// CODE_INVALID_ARGUMENT: there is no such member. CODE_OUTCOME_UNKNOWN: the request timed out during the transfer.
 type TransferPrimaryResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         *Error                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
@@ -708,7 +708,7 @@ type GroupMember struct {
 	Replica       uint32                 `protobuf:"varint,1,opt,name=replica,proto3" json:"replica,omitempty"`
 	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`          // of its node
 	Incarnation   uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // of its data directory; the first is 1
-	Witness       bool                   `protobuf:"varint,4,opt,name=witness,proto3" json:"witness,omitempty"`         // it holds log entries, counts in quorums, and has no state machine
+	Witness       bool                   `protobuf:"varint,4,opt,name=witness,proto3" json:"witness,omitempty"`         // it stores the log and counts in quorums, but has no state machine
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -830,8 +830,8 @@ type MembershipResponse struct {
 	Durability      string       `protobuf:"bytes,8,opt,name=durability,proto3" json:"durability,omitempty"`
 	Log             string       `protobuf:"bytes,9,opt,name=log,proto3" json:"log,omitempty"`
 	Leases          bool         `protobuf:"varint,10,opt,name=leases,proto3" json:"leases,omitempty"`
-	Self            *GroupMember `protobuf:"bytes,11,opt,name=self,proto3" json:"self,omitempty"`                                               // the answering replica, which may not be a member
-	DirectoryFormat uint32       `protobuf:"varint,12,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"` // that of the answering replica's data directory; 0: 1
+	Self            *GroupMember `protobuf:"bytes,11,opt,name=self,proto3" json:"self,omitempty"`                                               // the responding replica, which need not be a member
+	DirectoryFormat uint32       `protobuf:"varint,12,opt,name=directory_format,json=directoryFormat,proto3" json:"directory_format,omitempty"` // the format of the responding replica's data directory; 0 means 1
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -953,9 +953,9 @@ func (x *MembershipResponse) GetDirectoryFormat() uint32 {
 type ReconfigureRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
-	// The epoch that the change begins: one above that of the membership on which the change is based. 0: the next epoch.
+	// The epoch that the change starts: one above the epoch on which it is based. 0: the next epoch.
 	Epoch         uint64         `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Members       []*GroupMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`              // of the next epoch, all of them
+	Members       []*GroupMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`              // all members of the next epoch
 	DryRun        bool           `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // change nothing and return the expected response
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1019,11 +1019,11 @@ func (x *ReconfigureRequest) GetDryRun() bool {
 	return false
 }
 
-// ReconfigureResponse has no error if the change is committed or, in a dry run, would be proposed. CODE_NOT_PRIMARY: ask
-// primary_address. CODE_UNAVAILABLE: a new replica is not ready, or the next epoch would have no quorum; nothing was
-// changed, and the request may be repeated later. CODE_OVERLOADED: another change or a transfer is in progress.
-// CODE_INVALID_ARGUMENT: the members are not valid. CODE_OUTCOME_UNKNOWN: the time ended during the change; the
-// membership shows the result.
+// ReconfigureResponse has no error if the change is committed or, in a dry run, would be proposed. CODE_NOT_PRIMARY:
+// retry at primary_address. CODE_UNAVAILABLE: a new replica is not ready, or the next epoch would have no quorum;
+// nothing was changed, and the request may be retried. CODE_OVERLOADED: another change or a transfer is in progress.
+// CODE_INVALID_ARGUMENT: the members are invalid. CODE_OUTCOME_UNKNOWN: the request timed out during the change;
+// Membership shows the result.
 type ReconfigureResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         *Error                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
@@ -1229,9 +1229,10 @@ func (x *RaiseFormatRequest) GetFormat() uint32 {
 	return 0
 }
 
-// RaiseFormatResponse has no error if the group's log has the format, or a newer one. CODE_NOT_PRIMARY: ask primary_address.
-// CODE_UNAVAILABLE: a member has not confirmed; the message names it. CODE_OVERLOADED: a change of members or another RaiseFormat is in
-// progress. CODE_INVALID_ARGUMENT: the group cannot have the format. After every error the request may be repeated.
+// RaiseFormatResponse has no error if the group's log has this format or a newer one. CODE_NOT_PRIMARY: retry at
+// primary_address. CODE_UNAVAILABLE: a member has not confirmed, and the message names it. CODE_OVERLOADED: a
+// membership change or another RaiseFormat is in progress. CODE_INVALID_ARGUMENT: the group does not support the
+// format. The request may be retried after any error.
 type RaiseFormatResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         *Error                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
@@ -1352,7 +1353,7 @@ func (x *ConfirmFormatRequest) GetFormat() uint32 {
 	return 0
 }
 
-// ConfirmFormatResponse has no error if the directory has the format, or a newer one, durably.
+// ConfirmFormatResponse has no error if the directory durably has this format or a newer one.
 type ConfirmFormatResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         *Error                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
@@ -1441,13 +1442,13 @@ func (x *UndecidedTxnsRequest) GetGroup() uint32 {
 	return 0
 }
 
-// UndecidedTxnsResponse has the oldest transactions first, at most 100. CODE_NOT_PRIMARY: ask primary_address. CODE_INVALID_ARGUMENT: the
-// group is no shard, or the replica is a witness.
+// UndecidedTxnsResponse has at most 100 transactions, oldest first. CODE_NOT_PRIMARY: retry at primary_address.
+// CODE_INVALID_ARGUMENT: the group is not a shard, or the replica is a witness.
 type UndecidedTxnsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         *Error                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
 	Txns          []*UndecidedTxn        `protobuf:"bytes,2,rep,name=txns,proto3" json:"txns,omitempty"`
-	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // of all of them
+	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"` // the total, including those not listed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1506,14 +1507,14 @@ func (x *UndecidedTxnsResponse) GetCount() uint64 {
 // UndecidedTxn is a prepared transaction, as one of its shards sees it.
 type UndecidedTxn struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`            // as in the errors of clients
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`            // formatted as in client errors
 	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"` // from 1
 	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	AgeMillis     uint64                 `protobuf:"varint,4,opt,name=age_millis,json=ageMillis,proto3" json:"age_millis,omitempty"`     // since its timestamp
 	Participants  []uint32               `protobuf:"varint,5,rep,packed,name=participants,proto3" json:"participants,omitempty"`         // ascending
-	Writes        uint32                 `protobuf:"varint,6,opt,name=writes,proto3" json:"writes,omitempty"`                            // the objects of this shard that it writes
-	Oids          [][]byte               `protobuf:"bytes,7,rep,name=oids,proto3" json:"oids,omitempty"`                                 // the first of them
-	WaitsFor      []uint32               `protobuf:"varint,8,rep,packed,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // the shards that were asked what became of it, and have not answered; none: its client decides it
+	Writes        uint32                 `protobuf:"varint,6,opt,name=writes,proto3" json:"writes,omitempty"`                            // the number of keys that it writes in this shard
+	Oids          [][]byte               `protobuf:"bytes,7,rep,name=oids,proto3" json:"oids,omitempty"`                                 // the first of those keys
+	WaitsFor      []uint32               `protobuf:"varint,8,rep,packed,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"` // shards that have not responded to a fence; empty while the decision is left to its clerk
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1648,12 +1649,13 @@ func (x *HotObjectsRequest) GetGroup() uint32 {
 	return 0
 }
 
-// HotObjectsResponse has the objects with the most conflicts first, at most 20. The errors are those of UndecidedTxnsResponse.
+// HotObjectsResponse has at most 20 keys, those with the most conflicts first. The errors are those of
+// UndecidedTxnsResponse.
 type HotObjectsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Error         *Error                 `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
 	Objects       []*HotObject           `protobuf:"bytes,2,rep,name=objects,proto3" json:"objects,omitempty"`
-	Millis        uint64                 `protobuf:"varint,3,opt,name=millis,proto3" json:"millis,omitempty"` // the time in which the conflicts were counted
+	Millis        uint64                 `protobuf:"varint,3,opt,name=millis,proto3" json:"millis,omitempty"` // the interval over which conflicts were counted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1712,8 +1714,8 @@ func (x *HotObjectsResponse) GetMillis() uint64 {
 type HotObject struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Oid           []byte                 `protobuf:"bytes,1,opt,name=oid,proto3" json:"oid,omitempty"`
-	Refusals      uint64                 `protobuf:"varint,2,opt,name=refusals,proto3" json:"refusals,omitempty"` // of transactions
-	Waits         uint64                 `protobuf:"varint,3,opt,name=waits,proto3" json:"waits,omitempty"`       // of transactions and reads, for others
+	Refusals      uint64                 `protobuf:"varint,2,opt,name=refusals,proto3" json:"refusals,omitempty"` // rejected transactions
+	Waits         uint64                 `protobuf:"varint,3,opt,name=waits,proto3" json:"waits,omitempty"`       // transactions and reads that waited for another transaction
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -37,32 +37,31 @@ const (
 //
 // AdminService is for operators and their tools.
 type AdminServiceClient interface {
-	// NodeStatus describes every replica of the answering process.
+	// NodeStatus returns the status of every replica on this node.
 	NodeStatus(ctx context.Context, in *NodeStatusRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
-	// TransferPrimary makes the local replica of a group hand over the role of primary. It must be the primary.
+	// TransferPrimary hands over the role of primary. The local replica must be the group's primary.
 	TransferPrimary(ctx context.Context, in *TransferPrimaryRequest, opts ...grpc.CallOption) (*TransferPrimaryResponse, error)
-	// Membership returns the members of a group, as far as the local replica knows them, and the settings that the node of a
-	// new replica needs.
+	// Membership returns the local replica's view of a group's members, and the settings that a new replica's node needs.
 	Membership(ctx context.Context, in *MembershipRequest, opts ...grpc.CallOption) (*MembershipResponse, error)
-	// Reconfigure makes the local replica of a group begin a new epoch with other members, or predicts the result. The
-	// replica must be the primary.
+	// Reconfigure starts a new epoch with different members, or checks such a change in a dry run. The local replica must
+	// be the primary.
 	Reconfigure(ctx context.Context, in *ReconfigureRequest, opts ...grpc.CallOption) (*ReconfigureResponse, error)
-	// RaiseFormat makes the local replica of a group have all members confirm a format, and then gives it to the group's log. The
-	// replica must be the primary.
+	// RaiseFormat raises the format of a group's log, after all members have confirmed the new format. The local replica
+	// must be the primary.
 	RaiseFormat(ctx context.Context, in *RaiseFormatRequest, opts ...grpc.CallOption) (*RaiseFormatResponse, error)
-	// ConfirmFormat gives a format to the data directory of the local replica, which older releases refuse from then on. Only the
-	// group's primary asks for it.
+	// ConfirmFormat raises the format of the local replica's data directory, which older releases then refuse to open.
+	// Only the group's primary calls it.
 	ConfirmFormat(ctx context.Context, in *ConfirmFormatRequest, opts ...grpc.CallOption) (*ConfirmFormatResponse, error)
-	// UndecidedTxns returns the transactions that a shard has prepared and that are not decided yet. The local replica must be the shard's
-	// primary.
+	// UndecidedTxns returns a shard's prepared, undecided transactions. The local replica must be the shard's primary.
 	UndecidedTxns(ctx context.Context, in *UndecidedTxnsRequest, opts ...grpc.CallOption) (*UndecidedTxnsResponse, error)
-	// HotObjects returns the objects of a shard about which transactions conflicted most in the last minute. The local replica must be the
-	// shard's primary.
+	// HotObjects returns a shard's hot keys: those with the most conflicts in the last minute. The local replica must be
+	// the shard's primary.
 	HotObjects(ctx context.Context, in *HotObjectsRequest, opts ...grpc.CallOption) (*HotObjectsResponse, error)
-	// EndRestore makes a node that was set up for a restore serve everybody, for good. On any other node it changes nothing.
+	// EndRestore permanently ends a node's restore mode, so that it serves all clients. On any other node it has no
+	// effect.
 	EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error)
-	// ResetHistory makes the coordinator issue only timestamps above a floor, or a shard discard all old versions. The local replica must
-	// be the primary, and its node must be set up for a restore that has not ended.
+	// ResetHistory makes the coordinator issue only timestamps above a floor, or makes a shard discard all old versions.
+	// The local replica must be the primary, and its node must be in restore mode.
 	ResetHistory(ctx context.Context, in *ResetHistoryRequest, opts ...grpc.CallOption) (*ResetHistoryResponse, error)
 }
 
@@ -180,32 +179,31 @@ func (c *adminServiceClient) ResetHistory(ctx context.Context, in *ResetHistoryR
 //
 // AdminService is for operators and their tools.
 type AdminServiceServer interface {
-	// NodeStatus describes every replica of the answering process.
+	// NodeStatus returns the status of every replica on this node.
 	NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error)
-	// TransferPrimary makes the local replica of a group hand over the role of primary. It must be the primary.
+	// TransferPrimary hands over the role of primary. The local replica must be the group's primary.
 	TransferPrimary(context.Context, *TransferPrimaryRequest) (*TransferPrimaryResponse, error)
-	// Membership returns the members of a group, as far as the local replica knows them, and the settings that the node of a
-	// new replica needs.
+	// Membership returns the local replica's view of a group's members, and the settings that a new replica's node needs.
 	Membership(context.Context, *MembershipRequest) (*MembershipResponse, error)
-	// Reconfigure makes the local replica of a group begin a new epoch with other members, or predicts the result. The
-	// replica must be the primary.
+	// Reconfigure starts a new epoch with different members, or checks such a change in a dry run. The local replica must
+	// be the primary.
 	Reconfigure(context.Context, *ReconfigureRequest) (*ReconfigureResponse, error)
-	// RaiseFormat makes the local replica of a group have all members confirm a format, and then gives it to the group's log. The
-	// replica must be the primary.
+	// RaiseFormat raises the format of a group's log, after all members have confirmed the new format. The local replica
+	// must be the primary.
 	RaiseFormat(context.Context, *RaiseFormatRequest) (*RaiseFormatResponse, error)
-	// ConfirmFormat gives a format to the data directory of the local replica, which older releases refuse from then on. Only the
-	// group's primary asks for it.
+	// ConfirmFormat raises the format of the local replica's data directory, which older releases then refuse to open.
+	// Only the group's primary calls it.
 	ConfirmFormat(context.Context, *ConfirmFormatRequest) (*ConfirmFormatResponse, error)
-	// UndecidedTxns returns the transactions that a shard has prepared and that are not decided yet. The local replica must be the shard's
-	// primary.
+	// UndecidedTxns returns a shard's prepared, undecided transactions. The local replica must be the shard's primary.
 	UndecidedTxns(context.Context, *UndecidedTxnsRequest) (*UndecidedTxnsResponse, error)
-	// HotObjects returns the objects of a shard about which transactions conflicted most in the last minute. The local replica must be the
-	// shard's primary.
+	// HotObjects returns a shard's hot keys: those with the most conflicts in the last minute. The local replica must be
+	// the shard's primary.
 	HotObjects(context.Context, *HotObjectsRequest) (*HotObjectsResponse, error)
-	// EndRestore makes a node that was set up for a restore serve everybody, for good. On any other node it changes nothing.
+	// EndRestore permanently ends a node's restore mode, so that it serves all clients. On any other node it has no
+	// effect.
 	EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error)
-	// ResetHistory makes the coordinator issue only timestamps above a floor, or a shard discard all old versions. The local replica must
-	// be the primary, and its node must be set up for a restore that has not ended.
+	// ResetHistory makes the coordinator issue only timestamps above a floor, or makes a shard discard all old versions.
+	// The local replica must be the primary, and its node must be in restore mode.
 	ResetHistory(context.Context, *ResetHistoryRequest) (*ResetHistoryResponse, error)
 	mustEmbedUnimplementedAdminServiceServer()
 }

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: viewline/v1/backup.proto
 
-// What the files of a backup hold.
+// The contents of backup files.
 
 package viewlinev1
 
@@ -29,7 +29,7 @@ const (
 	BackupState_BACKUP_STATE_UNSPECIFIED BackupState = 0
 	BackupState_BACKUP_STATE_PRESENT     BackupState = 1
 	BackupState_BACKUP_STATE_ABSENT      BackupState = 2
-	BackupState_BACKUP_STATE_UNCHANGED   BackupState = 3 // as an earlier record says
+	BackupState_BACKUP_STATE_UNCHANGED   BackupState = 3 // unchanged since an earlier record
 )
 
 // Enum value maps for BackupState.
@@ -75,10 +75,11 @@ func (BackupState) EnumDescriptor() ([]byte, []int) {
 	return file_viewline_v1_backup_proto_rawDescGZIP(), []int{0}
 }
 
-// BackupPart is a record of a backup's file. Of each object the last record counts.
+// BackupPart is one record of a backup file. For each key, the last record wins.
 type BackupPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The part says all about the names from `from` on and before `to` (empty: to the end): others do not exist there.
+	// The part lists every key in [from, to), so any other key in that range is absent. An empty `to` means no upper
+	// bound.
 	Covers        bool            `protobuf:"varint,1,opt,name=covers,proto3" json:"covers,omitempty"`
 	From          []byte          `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	To            []byte          `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
@@ -149,8 +150,8 @@ type BackupObject struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Oid           []byte                 `protobuf:"bytes,1,opt,name=oid,proto3" json:"oid,omitempty"`
 	State         BackupState            `protobuf:"varint,2,opt,name=state,proto3,enum=viewline.v1.BackupState" json:"state,omitempty"`
-	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`      // only with BACKUP_STATE_PRESENT, as `expires`
-	Expires       uint64                 `protobuf:"varint,4,opt,name=expires,proto3" json:"expires,omitempty"` // the timestamp from which on the object is absent; 0: none
+	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`      // only with BACKUP_STATE_PRESENT, like `expires`
+	Expires       uint64                 `protobuf:"varint,4,opt,name=expires,proto3" json:"expires,omitempty"` // the expiry timestamp; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

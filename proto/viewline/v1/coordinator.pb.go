@@ -75,8 +75,8 @@ type UserRight int32
 const (
 	UserRight_USER_RIGHT_UNSPECIFIED UserRight = 0
 	UserRight_USER_RIGHT_READ        UserRight = 1
-	UserRight_USER_RIGHT_WRITE       UserRight = 2 // and read
-	UserRight_USER_RIGHT_ADMINISTER  UserRight = 3 // and everything else
+	UserRight_USER_RIGHT_WRITE       UserRight = 2 // includes read
+	UserRight_USER_RIGHT_ADMINISTER  UserRight = 3 // includes all other rights
 )
 
 // Enum value maps for UserRight.
@@ -126,7 +126,7 @@ type WatchMapRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`     // of the wire format; 1
 	Cluster       []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`      // 16 bytes, or empty if not known yet
-	Placement     bool                   `protobuf:"varint,3,opt,name=placement,proto3" json:"placement,omitempty"` // the watcher knows TECHNIQUE_NAMES; it says so after a refusal with CODE_VERSION
+	Placement     bool                   `protobuf:"varint,3,opt,name=placement,proto3" json:"placement,omitempty"` // the client supports TECHNIQUE_NAMES; it sets this after a CODE_VERSION error
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -188,13 +188,13 @@ type WatchMapResponse struct {
 	Map                *ShardMap              `protobuf:"bytes,2,opt,name=map,proto3" json:"map,omitempty"`                                                         // absent when it has not changed
 	Primaries          []*Primary             `protobuf:"bytes,3,rep,name=primaries,proto3" json:"primaries,omitempty"`                                             // the changed ones; in the first message, all of them
 	Bound              uint64                 `protobuf:"varint,4,opt,name=bound,proto3" json:"bound,omitempty"`                                                    // every timestamp issued so far is at or below it
-	CoordinatorPrimary string                 `protobuf:"bytes,5,opt,name=coordinator_primary,json=coordinatorPrimary,proto3" json:"coordinator_primary,omitempty"` // address, when the answering replica knows it
-	// The coordinator's group as the answering replica knows it, in the first message and after changes. It may be of a later
-	// epoch than the one in the map. Former members send it too, although they get no new maps.
+	CoordinatorPrimary string                 `protobuf:"bytes,5,opt,name=coordinator_primary,json=coordinatorPrimary,proto3" json:"coordinator_primary,omitempty"` // the primary's address, if the responding replica knows it
+	// The coordinator's members as the responding replica knows them, in the first message and after changes. Their epoch
+	// may be later than the one in the map. Former members send this too, although they receive no new maps.
 	Coordinator *Group `protobuf:"bytes,6,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
-	NotMember   bool   `protobuf:"varint,7,opt,name=not_member,json=notMember,proto3" json:"not_member,omitempty"` // the answering replica is not a member of that group; ask the members
-	// The answering replica's clock, in milliseconds since the Unix epoch, from which a client estimates the timestamp of a while
-	// ago when the coordinator has no primary. 0: an older server, or the timestamps are far ahead of this clock.
+	NotMember   bool   `protobuf:"varint,7,opt,name=not_member,json=notMember,proto3" json:"not_member,omitempty"` // the responding replica is not a member of that group; connect to a member
+	// The responding replica's clock, in milliseconds since the Unix epoch. A client uses it to estimate a past timestamp
+	// while the coordinator has no primary. 0: an older server, or timestamps are far ahead of this clock.
 	ClockMillis   uint64 `protobuf:"varint,8,opt,name=clock_millis,json=clockMillis,proto3" json:"clock_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -615,7 +615,7 @@ func (x *TimestampsRequest) GetCount() uint32 {
 type TimestampsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	First         uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"` // first, first+1 ... first+count-1 are reserved for the caller
-	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // of a common_timestamp: 1, or 0 if the transaction gets none
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // for common_timestamp: 1, or 0 if none is issued to the transaction
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -664,12 +664,12 @@ func (x *TimestampsResponse) GetCount() uint32 {
 	return 0
 }
 
-// CommonTimestampRequest is how each shard of a transaction gets the transaction's timestamp. All of them get the same one, which was
-// issued after the first has asked.
+// CommonTimestampRequest gets a shard-assigned timestamp for a multi-shard transaction. All participants receive the
+// same timestamp, which is issued after the first request arrives.
 type CommonTimestampRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            *TxnID                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Earlier       uint64                 `protobuf:"varint,2,opt,name=earlier,proto3" json:"earlier,omitempty"` // the one in its prepare_now: any that was issued before
+	Earlier       uint64                 `protobuf:"varint,2,opt,name=earlier,proto3" json:"earlier,omitempty"` // the provisional timestamp in prepare_now: any that was issued earlier
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -833,7 +833,7 @@ func (x *WhoServesResponse) GetPrimaries() []*Primary {
 type ReportPrimaryRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Primary *Primary               `protobuf:"bytes,1,opt,name=primary,proto3" json:"primary,omitempty"`
-	// The group as its primary knows it. If it is of a later epoch than the one in the map, it replaces that.
+	// The group's members according to its primary. They replace those in the map if their epoch is later.
 	Group         *Group `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -999,11 +999,11 @@ func (x *BoundResponse) GetBound() uint64 {
 	return 0
 }
 
-// UserGrant allows a user something.
+// UserGrant gives a user a right on a key prefix.
 type UserGrant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Right         UserRight              `protobuf:"varint,1,opt,name=right,proto3,enum=viewline.v1.UserRight" json:"right,omitempty"`
-	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"` // of the names of the objects; empty for USER_RIGHT_ADMINISTER
+	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"` // key prefix; empty for USER_RIGHT_ADMINISTER
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1055,7 +1055,7 @@ func (x *UserGrant) GetPrefix() []byte {
 type UserToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hash          []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`  // SHA-256 of its secret
-	Ends          uint64                 `protobuf:"varint,2,opt,name=ends,proto3" json:"ends,omitempty"` // milliseconds since the Unix epoch; 0: never
+	Ends          uint64                 `protobuf:"varint,2,opt,name=ends,proto3" json:"ends,omitempty"` // expiry, in milliseconds since the Unix epoch; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1164,7 +1164,7 @@ func (x *User) GetTokens() []*UserToken {
 	return nil
 }
 
-// UsersRequest asks for all users. Only nodes and administrators get them.
+// UsersRequest lists all users. Only nodes and administrators may send it.
 type UsersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Have          *uint64                `protobuf:"varint,1,opt,name=have,proto3,oneof" json:"have,omitempty"` // the version that the caller has
@@ -1261,12 +1261,12 @@ func (x *UsersResponse) GetUsers() []*User {
 	return nil
 }
 
-// ChangeUserRequest puts a user into the table, in place of the one with that name, or removes it. CODE_INVALID_ARGUMENT: the user is
-// not valid, or the last one that administers would go. CODE_STALE: the users have changed since `seen`. CODE_VERSION: the coordinator's log
-// has a format without users.
+// ChangeUserRequest creates, replaces or removes a user. CODE_INVALID_ARGUMENT: the user is invalid, or the change
+// would remove the last administrator. CODE_STALE: the users have changed since `seen`. CODE_VERSION: the coordinator's
+// log format does not support users.
 type ChangeUserRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Seen          uint64                 `protobuf:"varint,1,opt,name=seen,proto3" json:"seen,omitempty"` // the version from which the change was made
+	Seen          uint64                 `protobuf:"varint,1,opt,name=seen,proto3" json:"seen,omitempty"` // the version on which the change is based
 	User          *User                  `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	Remove        bool                   `protobuf:"varint,3,opt,name=remove,proto3" json:"remove,omitempty"` // user has only a name
 	unknownFields protoimpl.UnknownFields
@@ -1421,8 +1421,8 @@ func (x *Setting) GetValue() string {
 	return ""
 }
 
-// GroupSettings are the settings on which the members of a group last agreed. As a request, which only nodes may send, it records
-// them. CODE_INVALID_ARGUMENT: they are not valid, or the coordinator's log has a format before 6.
+// GroupSettings are the settings on which the members of a group last agreed. As a request, which only nodes may send,
+// it records them. CODE_INVALID_ARGUMENT: they are invalid, or the coordinator's log format is below 6.
 type GroupSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1575,7 +1575,7 @@ func (x *SettingsResponse) GetRecorded() *GroupSettings {
 // CoordinatorOperation is a log entry of the coordinator's group.
 type CoordinatorOperation struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format; 1, or 2 if it has a map with TECHNIQUE_NAMES; or 5 or 6, which need a log of that format, or begin it
+	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1; 2 for a map with TECHNIQUE_NAMES; 5 or 6 if it requires or introduces that log format
 	// Types that are valid to be assigned to Body:
 	//
 	//	*CoordinatorOperation_Bootstrap
@@ -1727,7 +1727,7 @@ func (*CoordinatorOperation_RaiseFormat) isCoordinatorOperation_Body() {}
 
 func (*CoordinatorOperation_RecordSettings) isCoordinatorOperation_Body() {}
 
-// RaiseLogFormat gives the coordinator's log the format that is the operation's version.
+// RaiseLogFormat raises the coordinator's log format to the operation's version.
 type RaiseLogFormat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1809,15 +1809,15 @@ func (x *RaiseMark) GetMark() uint64 {
 	return 0
 }
 
-// CoordinatorCheckpoint is the whole state of the coordinator's machine.
+// CoordinatorCheckpoint is the coordinator's whole replicated state.
 type CoordinatorCheckpoint struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format; 1, or 2 if it has a map with TECHNIQUE_NAMES; or the format of the log from 5 on
+	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1; 2 for a map with TECHNIQUE_NAMES; since log format 5, the log format
 	Mark          uint64                 `protobuf:"varint,2,opt,name=mark,proto3" json:"mark,omitempty"`
 	Map           *ShardMap              `protobuf:"bytes,3,opt,name=map,proto3" json:"map,omitempty"`
 	Applied       uint64                 `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`  // op-number of the last operation in it
-	Users         *UsersResponse         `protobuf:"bytes,5,opt,name=users,proto3" json:"users,omitempty"`       // from version 5 on
-	Settings      []*GroupSettings       `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"` // from version 6 on; ascending by group
+	Users         *UsersResponse         `protobuf:"bytes,5,opt,name=users,proto3" json:"users,omitempty"`       // since version 5
+	Settings      []*GroupSettings       `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"` // since version 6; ascending by group
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

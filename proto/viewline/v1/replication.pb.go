@@ -124,8 +124,8 @@ const (
 	RaftKind_RAFT_KIND_PRE_VOTE         RaftKind = 3
 	RaftKind_RAFT_KIND_INSTALL_SNAPSHOT RaftKind = 4
 	RaftKind_RAFT_KIND_TIMEOUT_NOW      RaftKind = 5
-	RaftKind_RAFT_KIND_ASK              RaftKind = 6 // asks for the members; from a replica that is not a member
-	RaftKind_RAFT_KIND_READ             RaftKind = 7 // asks a leader for the index that an up-to-date state must have reached
+	RaftKind_RAFT_KIND_ASK              RaftKind = 6 // requests the membership; sent by a non-member
+	RaftKind_RAFT_KIND_READ             RaftKind = 7 // requests the leader's read index
 )
 
 // Enum value maps for RaftKind.
@@ -281,11 +281,11 @@ type PeerHello struct {
 	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format; 1
 	Cluster  []byte                 `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Replicas []*PeerReplica         `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// The HOST:PORT at which they are reached by nodes without a configured address for them; empty: only configured
+	// The sender's advertised HOST:PORT, for nodes that have no configured address for it. If empty, only configured
 	// addresses are used.
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
-	// A random number of the sending process. Two numbers at a time for one replica mean that its directory was copied.
-	// 0: a node of a version without this field.
+	// A random id of the sending process. Two concurrent ids for one replica mean that its directory was copied. 0: an
+	// older release.
 	Process       uint64 `protobuf:"fixed64,5,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -706,7 +706,7 @@ type VREntry struct {
 	Op            uint64                 `protobuf:"varint,1,opt,name=op,proto3" json:"op,omitempty"`
 	View          uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"` // in which it was first proposed
 	Payload       []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
-	Hash          uint64                 `protobuf:"fixed64,4,opt,name=hash,proto3" json:"hash,omitempty"` // chained over the entry below
+	Hash          uint64                 `protobuf:"fixed64,4,opt,name=hash,proto3" json:"hash,omitempty"` // chained to the previous entry's hash
 	Kind          uint32                 `protobuf:"varint,5,opt,name=kind,proto3" json:"kind,omitempty"`  // 0: an operation; 1: a RECONFIGURATION, whose payload is the next epoch's membership
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -788,25 +788,25 @@ type VRMessage struct {
 	LastNormalView       uint64                 `protobuf:"varint,6,opt,name=last_normal_view,json=lastNormalView,proto3" json:"last_normal_view,omitempty"`
 	Nonce                uint64                 `protobuf:"varint,7,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	Round                uint64                 `protobuf:"varint,8,opt,name=round,proto3" json:"round,omitempty"`
-	PreviousHash         uint64                 `protobuf:"fixed64,9,opt,name=previous_hash,json=previousHash,proto3" json:"previous_hash,omitempty"` // of the entry below the first of entries
+	PreviousHash         uint64                 `protobuf:"fixed64,9,opt,name=previous_hash,json=previousHash,proto3" json:"previous_hash,omitempty"` // of the entry that precedes entries
 	Entries              []*VREntry             `protobuf:"bytes,10,rep,name=entries,proto3" json:"entries,omitempty"`
 	CheckpointOp         uint64                 `protobuf:"varint,11,opt,name=checkpoint_op,json=checkpointOp,proto3" json:"checkpoint_op,omitempty"`
 	CheckpointHash       uint64                 `protobuf:"fixed64,12,opt,name=checkpoint_hash,json=checkpointHash,proto3" json:"checkpoint_hash,omitempty"`
 	CheckpointView       uint64                 `protobuf:"varint,13,opt,name=checkpoint_view,json=checkpointView,proto3" json:"checkpoint_view,omitempty"`
-	First                uint64                 `protobuf:"varint,14,opt,name=first,proto3" json:"first,omitempty"` // the op-number of the first of entries, or the one asked from
+	First                uint64                 `protobuf:"varint,14,opt,name=first,proto3" json:"first,omitempty"` // the op-number of the first entry, sent or requested
 	Agree                bool                   `protobuf:"varint,15,opt,name=agree,proto3" json:"agree,omitempty"`
 	Hash                 uint64                 `protobuf:"fixed64,16,opt,name=hash,proto3" json:"hash,omitempty"`           // of the sender's log at op
 	Lease                uint64                 `protobuf:"varint,17,opt,name=lease,proto3" json:"lease,omitempty"`          // nanoseconds: the length of the lease that a COMMIT requests or a COMMITOK grants
 	Membership           []byte                 `protobuf:"bytes,18,opt,name=membership,proto3" json:"membership,omitempty"` // of the epoch in a STARTEPOCH
 	CheckpointMembership []byte                 `protobuf:"bytes,19,opt,name=checkpoint_membership,json=checkpointMembership,proto3" json:"checkpoint_membership,omitempty"`
-	// The sender's incarnation, as in memberships. The one in PeerFrame belongs to the process that has the stream; this one
-	// belongs to the replica's promises, however the message is sent.
+	// The sender's incarnation, as in memberships. The one in PeerFrame identifies the process that owns the stream. This
+	// one identifies the replica's durable state, independently of the transport.
 	Incarnation uint64 `protobuf:"varint,20,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Stamp       uint64 `protobuf:"varint,21,opt,name=stamp,proto3" json:"stamp,omitempty"` // nanoseconds: a backup's clock when it sent a COMMITOK; a COMMIT returns it
+	Stamp       uint64 `protobuf:"varint,21,opt,name=stamp,proto3" json:"stamp,omitempty"` // clock reading, in nanoseconds: a backup's when it sent a COMMITOK; a COMMIT echoes it
 	Clock       uint64 `protobuf:"varint,22,opt,name=clock,proto3" json:"clock,omitempty"` // identifies that clock; every process has its own
-	Kept        uint64 `protobuf:"varint,23,opt,name=kept,proto3" json:"kept,omitempty"`   // checkpoint of an active member; in a COMMIT the lowest of all members, where the log of a new replica begins
-	// What the receiver has reported about its disk: its latest view, the latest view in status normal, and the end of its log
-	// in that view. A receiver that has less was started from an old copy. Older versions ignore these fields.
+	Kept        uint64 `protobuf:"varint,23,opt,name=kept,proto3" json:"kept,omitempty"`   // an active member's checkpoint; in a COMMIT the lowest of all members, where a new replica's log starts
+	// The durable state that the receiver has reported earlier: its view, its last-normal view, and the end of its log in
+	// that view. A receiver whose state is older was started from an old copy. Older releases ignore these fields.
 	PastView      uint64 `protobuf:"varint,24,opt,name=past_view,json=pastView,proto3" json:"past_view,omitempty"`
 	PastNormal    uint64 `protobuf:"varint,25,opt,name=past_normal,json=pastNormal,proto3" json:"past_normal,omitempty"`
 	PastOp        uint64 `protobuf:"varint,26,opt,name=past_op,json=pastOp,proto3" json:"past_op,omitempty"`
@@ -1197,7 +1197,8 @@ func (x *RaftMember) GetAddress() string {
 	return ""
 }
 
-// RaftMembership lists the members of one epoch. It is used in the command that begins the epoch, in snapshots and in answers.
+// RaftMembership lists the members of one epoch. It appears in the command that starts the epoch, in snapshots and in
+// responses.
 type RaftMembership struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -1343,20 +1344,19 @@ func (x *RaftEntry) GetExtensions() []byte {
 	return nil
 }
 
-// RaftMessage is a call between two replicas of a Raft group, or the answer to one. The sender is identified only by the
-// PeerFrame.
+// RaftMessage is a request or response between two replicas of a Raft group. Only the PeerFrame identifies the sender.
 type RaftMessage struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Kind               RaftKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=viewline.v1.RaftKind" json:"kind,omitempty"`
 	Answer             bool                   `protobuf:"varint,2,opt,name=answer,proto3" json:"answer,omitempty"`
-	Call               uint64                 `protobuf:"varint,3,opt,name=call,proto3" json:"call,omitempty"`  // the number of the call, also in its answer; a caller counts from a random number
-	Error              string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"` // of an answer: why the call failed
+	Call               uint64                 `protobuf:"varint,3,opt,name=call,proto3" json:"call,omitempty"`  // request id, echoed in the response; a caller counts from a random number
+	Error              string                 `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"` // in a response: why the call failed
 	Term               uint64                 `protobuf:"varint,5,opt,name=term,proto3" json:"term,omitempty"`
 	Index              uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`                          // of the entry before entries; of the log's last entry; of the last entry in a snapshot
 	IndexTerm          uint64                 `protobuf:"varint,7,opt,name=index_term,json=indexTerm,proto3" json:"index_term,omitempty"` // of the entry at index
 	Entries            []*RaftEntry           `protobuf:"bytes,8,rep,name=entries,proto3" json:"entries,omitempty"`                       // starting at index + 1
 	Commit             uint64                 `protobuf:"varint,9,opt,name=commit,proto3" json:"commit,omitempty"`
-	Agree              bool                   `protobuf:"varint,10,opt,name=agree,proto3" json:"agree,omitempty"` // of an answer: appended, granted, installed
+	Agree              bool                   `protobuf:"varint,10,opt,name=agree,proto3" json:"agree,omitempty"` // in a response: appended, granted, installed
 	NoRetryBackoff     bool                   `protobuf:"varint,11,opt,name=no_retry_backoff,json=noRetryBackoff,proto3" json:"no_retry_backoff,omitempty"`
 	Transfer           bool                   `protobuf:"varint,12,opt,name=transfer,proto3" json:"transfer,omitempty"`          // of a REQUEST_VOTE: the leader has asked for this election
 	Configuration      []byte                 `protobuf:"bytes,13,opt,name=configuration,proto3" json:"configuration,omitempty"` // of a snapshot, as hashicorp/raft encodes it
@@ -1364,9 +1364,9 @@ type RaftMessage struct {
 	Size               uint64                 `protobuf:"varint,15,opt,name=size,proto3" json:"size,omitempty"`                                        // of a snapshot in bytes, which is transferred by FetchCheckpoint
 	Incarnation        uint64                 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                          // of the sender
 	ToIncarnation      uint64                 `protobuf:"varint,17,opt,name=to_incarnation,json=toIncarnation,proto3" json:"to_incarnation,omitempty"` // of the receiver; any for an ASK
-	Membership         *RaftMembership        `protobuf:"bytes,18,opt,name=membership,proto3" json:"membership,omitempty"`                             // of an answer to an ASK
+	Membership         *RaftMembership        `protobuf:"bytes,18,opt,name=membership,proto3" json:"membership,omitempty"`                             // in a response to an ASK
 	Epoch              uint64                 `protobuf:"varint,19,opt,name=epoch,proto3" json:"epoch,omitempty"`                                      // of the candidate in a vote request
-	Opened             uint64                 `protobuf:"fixed64,20,opt,name=opened,proto3" json:"opened,omitempty"`                                   // chosen by the sender each time it is opened; earlier calls to it get no answer
+	Opened             uint64                 `protobuf:"fixed64,20,opt,name=opened,proto3" json:"opened,omitempty"`                                   // chosen each time the sender is opened; requests sent to it before that get no response
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }

@@ -29,8 +29,8 @@ const (
 //
 // PeerService carries replication between nodes, for any backend.
 type PeerServiceClient interface {
-	// Exchange sends frames from the caller. The callee opens its own stream for the other direction, and answers on this
-	// one only to refuse it.
+	// Exchange sends frames from the caller. The callee opens its own stream for the other direction, and responds on
+	// this one only to reject it.
 	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ExchangeRequest, ExchangeResponse], error)
 	// FetchCheckpoint sends a checkpoint of a replica: the newest one, or one whose transfer was interrupted.
 	FetchCheckpoint(ctx context.Context, in *FetchCheckpointRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchCheckpointResponse], error)
@@ -82,8 +82,8 @@ type PeerService_FetchCheckpointClient = grpc.ServerStreamingClient[FetchCheckpo
 //
 // PeerService carries replication between nodes, for any backend.
 type PeerServiceServer interface {
-	// Exchange sends frames from the caller. The callee opens its own stream for the other direction, and answers on this
-	// one only to refuse it.
+	// Exchange sends frames from the caller. The callee opens its own stream for the other direction, and responds on
+	// this one only to reject it.
 	Exchange(grpc.BidiStreamingServer[ExchangeRequest, ExchangeResponse]) error
 	// FetchCheckpoint sends a checkpoint of a replica: the newest one, or one whose transfer was interrupted.
 	FetchCheckpoint(*FetchCheckpointRequest, grpc.ServerStreamingServer[FetchCheckpointResponse]) error

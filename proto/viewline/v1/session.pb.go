@@ -153,7 +153,7 @@ func (x *SessionResponse) GetWatchesMax() uint32 {
 
 type Request struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	Id              uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                                  // unique among the unanswered requests of the stream
+	Id              uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                                  // unique among the stream's requests in flight
 	Group           uint32                 `protobuf:"varint,2,opt,name=group,proto3" json:"group,omitempty"`                                            // 0: the coordinator
 	RemainingMillis uint32                 `protobuf:"varint,3,opt,name=remaining_millis,json=remainingMillis,proto3" json:"remaining_millis,omitempty"` // how much longer the caller will wait; 0: no limit
 	// Types that are valid to be assigned to Body:
@@ -476,13 +476,13 @@ type Request_Watch struct {
 }
 
 type Request_CommitNow struct {
-	// A commit_one_phase without a timestamp of its own: the shard gets one for it. That of its attempt is any earlier one that was
-	// issued, for all other requests about the attempt too.
+	// A commit_one_phase with a shard-assigned timestamp. Its attempt carries a provisional timestamp, which is any
+	// that was issued earlier. All other requests about the attempt use the provisional one too.
 	CommitNow *CommitOnePhaseRequest `protobuf:"bytes,20,opt,name=commit_now,json=commitNow,proto3,oneof"`
 }
 
 type Request_PrepareNow struct {
-	// A prepare_txn in the same way: the shard gets the transaction's common_timestamp.
+	// A prepare_txn with a shard-assigned timestamp, which the shard gets with common_timestamp.
 	PrepareNow *PrepareTxnRequest `protobuf:"bytes,21,opt,name=prepare_now,json=prepareNow,proto3,oneof"`
 }
 
@@ -511,7 +511,7 @@ type Request_ChangeUser struct {
 }
 
 type Request_CommonTimestamp struct {
-	CommonTimestamp *CommonTimestampRequest `protobuf:"bytes,36,opt,name=common_timestamp,json=commonTimestamp,proto3,oneof"` // the answer is timestamps
+	CommonTimestamp *CommonTimestampRequest `protobuf:"bytes,36,opt,name=common_timestamp,json=commonTimestamp,proto3,oneof"` // the response is timestamps
 }
 
 type Request_Settings struct {
@@ -519,7 +519,7 @@ type Request_Settings struct {
 }
 
 type Request_RecordSettings struct {
-	RecordSettings *GroupSettings `protobuf:"bytes,38,opt,name=record_settings,json=recordSettings,proto3,oneof"` // the answer is settings
+	RecordSettings *GroupSettings `protobuf:"bytes,38,opt,name=record_settings,json=recordSettings,proto3,oneof"` // the response is settings
 }
 
 func (*Request_Read) isRequest_Body() {}
@@ -567,7 +567,7 @@ func (*Request_RecordSettings) isRequest_Body() {}
 type Response struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Newest *ReadResponse          `protobuf:"bytes,3,opt,name=newest,proto3" json:"newest,omitempty"` // with the refusal of a transaction that has a claim: what it read, as it is now
+	Newest *ReadResponse          `protobuf:"bytes,3,opt,name=newest,proto3" json:"newest,omitempty"` // if a transaction with a claim is rejected: the current values of the keys that it read
 	// Types that are valid to be assigned to Body:
 	//
 	//	*Response_Error

@@ -26,8 +26,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SessionService carries the requests of clients: one long-lived stream for each pair of processes, with many requests in
-// a frame and answers in any order.
+// SessionService carries client requests on one long-lived stream for each pair of processes. A frame has many
+// requests, and responses arrive in any order.
 type SessionServiceClient interface {
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error)
 }
@@ -57,8 +57,8 @@ type SessionService_SessionClient = grpc.BidiStreamingClient[SessionRequest, Ses
 // All implementations must embed UnimplementedSessionServiceServer
 // for forward compatibility.
 //
-// SessionService carries the requests of clients: one long-lived stream for each pair of processes, with many requests in
-// a frame and answers in any order.
+// SessionService carries client requests on one long-lived stream for each pair of processes. A frame has many
+// requests, and responses arrive in any order.
 type SessionServiceServer interface {
 	Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error
 	mustEmbedUnimplementedSessionServiceServer()

@@ -74,10 +74,10 @@ type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Mode  ReadMode               `protobuf:"varint,1,opt,name=mode,proto3,enum=viewline.v1.ReadMode" json:"mode,omitempty"`
 	Oids  [][]byte               `protobuf:"bytes,2,rep,name=oids,proto3" json:"oids,omitempty"`
-	// In the update mode, a number for all reads and commits of one call, drawn at random by its clerk; 0: none. With it, the
-	// newest values on their way into the log are answered. A transaction that has read them is behind them in the log, and
-	// refused if they do not commit. If many want to change an object, its values are answered to one after the other, and
-	// commits of others wait until that one has committed, or should have.
+	// In the update mode, a random reservation id that the clerk uses for all reads and commits of one call; 0: none.
+	// With it, the read returns proposed values, which may still be in flight. The transaction then follows their writers
+	// in the log, and is rejected if they do not commit. Reads of a hot key are queued and served one at a time, and
+	// other commits wait until the reader has committed or its reservation expires.
 	Claim         uint64 `protobuf:"varint,3,opt,name=claim,proto3" json:"claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -138,11 +138,11 @@ type Value struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Present bool                   `protobuf:"varint,1,opt,name=present,proto3" json:"present,omitempty"`
 	Value   []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Version uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // of the version that was read; for an absent object that of the tombstone, or 0
-	// Names all the writes that made the value: the sum, modulo 2^64, of a hash of the timestamp of the newest put, if there is one, and of
-	// each change above it; 0 if the object is absent. Older servers send none.
+	Version uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // the version that was read; for an absent key, the tombstone's or 0
+	// The fingerprint of the writes that produced the value: the sum, modulo 2^64, of a hash of the timestamp of the
+	// newest put, if any, and of each later atomic operation. 0 if the key is absent. Older servers send none.
 	Print         *uint64 `protobuf:"fixed64,4,opt,name=print,proto3,oneof" json:"print,omitempty"`
-	Expires       uint64  `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"` // the timestamp from which on the object is absent; 0: none
+	Expires       uint64  `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"` // the expiry timestamp; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,7 +216,7 @@ type ReadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        []*Value               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"` // in the order of the request
 	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`
-	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // for the commit, if not 0: issued after the request arrived
+	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // a piggybacked commit timestamp, issued after the request arrived; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -272,13 +272,14 @@ func (x *ReadResponse) GetTimestamp() uint64 {
 	return 0
 }
 
-// SnapshotRequest reads objects as of a timestamp.
+// SnapshotRequest reads keys as of a timestamp.
 type SnapshotRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	Oids      [][]byte               `protobuf:"bytes,2,rep,name=oids,proto3" json:"oids,omitempty"`
-	Anywhere  bool                   `protobuf:"varint,3,opt,name=anywhere,proto3" json:"anywhere,omitempty"` // any replica may answer if nothing can commit up to the timestamp any more, as far as it has applied
-	// With `anywhere`: the timestamp comes from a clock and may not have been issued, so the primary too answers only in that case.
+	Anywhere  bool                   `protobuf:"varint,3,opt,name=anywhere,proto3" json:"anywhere,omitempty"` // any replica may serve the read if the timestamp is at or below its resolved timestamp
+	// With `anywhere`: the timestamp was estimated from a clock and may not have been issued, so even the primary serves
+	// the read only at or below its resolved timestamp.
 	Estimated     bool `protobuf:"varint,4,opt,name=estimated,proto3" json:"estimated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -386,18 +387,17 @@ func (x *SnapshotResponse) GetValues() []*Value {
 	return nil
 }
 
-// ScanRequest reads a page of the objects of a range, in the order of the bytes of their names. Only a shard whose log has
-// format 4 or a later one answers it.
+// ScanRequest reads one page of a key range, in byte order. It requires log format 4 or later.
 type ScanRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
-	Timestamp uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                  // as of which; 0: the newest state, for an update transaction, which is validated later
-	From      []byte                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`                             // the range begins with this name
-	To        []byte                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`                                 // and ends before this one; empty: it has no end
-	Reverse   bool                   `protobuf:"varint,4,opt,name=reverse,proto3" json:"reverse,omitempty"`                      // from the last name to the first
+	Timestamp uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                  // the snapshot; 0: the newest state, for an update transaction, which is validated later
+	From      []byte                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`                             // inclusive
+	To        []byte                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`                                 // exclusive; empty: no upper bound
+	Reverse   bool                   `protobuf:"varint,4,opt,name=reverse,proto3" json:"reverse,omitempty"`                      // in descending order
 	NamesOnly bool                   `protobuf:"varint,5,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"` // without the values
-	Limit     uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`                          // at most so many objects; 0: no limit but that of a page
+	Limit     uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`                          // the maximum number of keys; 0: only the page size limits it
 	Anywhere  bool                   `protobuf:"varint,7,opt,name=anywhere,proto3" json:"anywhere,omitempty"`                    // as in SnapshotRequest
-	// Objects whose version is at or below this timestamp are answered without their bytes. Older servers send all.
+	// Values whose version is at or below this timestamp are omitted. Older servers send all values.
 	ChangedSince  uint64 `protobuf:"varint,8,opt,name=changed_since,json=changedSince,proto3" json:"changed_since,omitempty"`
 	Estimated     bool   `protobuf:"varint,9,opt,name=estimated,proto3" json:"estimated,omitempty"` // as in SnapshotRequest
 	unknownFields protoimpl.UnknownFields
@@ -501,9 +501,9 @@ func (x *ScanRequest) GetEstimated() bool {
 type ScanResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Oids          [][]byte               `protobuf:"bytes,1,rep,name=oids,proto3" json:"oids,omitempty"`
-	Values        []*Value               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"` // of these objects; none if only names were asked for
+	Values        []*Value               `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"` // in the order of oids; empty with names_only
 	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`    // the page ends before the range does
-	Next          []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`     // where: the `from` of the next page, or in reverse its `to`
+	Next          []byte                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`     // the `from` of the next page, or in reverse its `to`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -566,18 +566,19 @@ func (x *ScanResponse) GetNext() []byte {
 	return nil
 }
 
-// WatchRequest asks for the changes above a timestamp up to a mark: a timestamp at or below which nothing can commit any more.
-// It is answered when there are changes, when the mark has reached `reach`, or after a while.
+// WatchRequest asks for the changes above `after`, up to the shard's resolved timestamp. The shard responds when there
+// are changes, when the resolved timestamp reaches `reach`, or after a timeout.
 type WatchRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	After     uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`
 	Ranges    []*NameRange           `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`                         // 1 to 64
 	NamesOnly bool                   `protobuf:"varint,3,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"` // without the values
-	// Another shard has changes up to this timestamp, which can only be passed on when this one has come as far. 0: none.
+	// Another shard has changes up to this timestamp, which the clerk cannot deliver until this shard has resolved it. 0:
+	// none.
 	Reach uint64 `protobuf:"varint,4,opt,name=reach,proto3" json:"reach,omitempty"`
 	// The response may end among the changes of one timestamp. Older servers ignore this and `last`.
 	Split bool `protobuf:"varint,5,opt,name=split,proto3" json:"split,omitempty"`
-	// The last change received, without its value, if it is above `after`. The response continues behind it.
+	// The last change received, without its value, if it is above `after`. The response resumes after it.
 	Last          *Change `protobuf:"bytes,6,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -655,14 +656,15 @@ func (x *WatchRequest) GetLast() *Change {
 	return nil
 }
 
-// WatchResponse has all changes above `after` up to the mark. The next request's `after` is the mark.
+// WatchResponse has all changes above `after`, up to the resolved timestamp `mark`, which is the next request's
+// `after`.
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Mark  uint64                 `protobuf:"varint,1,opt,name=mark,proto3" json:"mark,omitempty"`
 	// Ascending by timestamp; within one, expiries before writes, each by oid. Older servers sort by timestamp and oid only.
 	// With `split`, they may be the first changes of the timestamp mark + 1, of which more follow.
 	Changes       []*Change `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	Undecided     *Attempt  `protobuf:"bytes,3,opt,name=undecided,proto3" json:"undecided,omitempty"` // the prepared transaction that writes in the ranges and holds the mark back, if there is one
+	Undecided     *Attempt  `protobuf:"bytes,3,opt,name=undecided,proto3" json:"undecided,omitempty"` // the prepared writer in the ranges that holds back the resolved timestamp, if any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -718,10 +720,10 @@ func (x *WatchResponse) GetUndecided() *Attempt {
 	return nil
 }
 
-// Change is what an object has become.
+// Change is the new state of a key.
 type Change struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // of the transaction; or the one at which the object expired
+	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the transaction's timestamp, or the key's expiry
 	Oid           []byte                 `protobuf:"bytes,2,opt,name=oid,proto3" json:"oid,omitempty"`
 	Present       bool                   `protobuf:"varint,3,opt,name=present,proto3" json:"present,omitempty"`
 	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
@@ -798,8 +800,8 @@ func (x *Change) GetExpired() bool {
 type PrepareTxnRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Transaction *Transaction           `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
-	// How long other participants may need to prepare this attempt: the size of all parts together, and how long the clerk
-	// waits for the slowest part. Not logged. 0: unknown.
+	// Hints of how long other participants may need to prepare this attempt: the total size of all parts, and the clerk's
+	// timeout for the slowest part. Not logged. 0: unknown.
 	WholeBytes     uint64 `protobuf:"varint,2,opt,name=whole_bytes,json=wholeBytes,proto3" json:"whole_bytes,omitempty"`
 	PatienceMillis uint32 `protobuf:"varint,3,opt,name=patience_millis,json=patienceMillis,proto3" json:"patience_millis,omitempty"`
 	Claim          uint64 `protobuf:"varint,4,opt,name=claim,proto3" json:"claim,omitempty"`           // see CommitOnePhaseRequest
@@ -876,11 +878,11 @@ func (x *PrepareTxnRequest) GetPrefetched() bool {
 type CommitOnePhaseRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Transaction *Transaction           `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`
-	// As in ReadRequest. A transaction that is refused because of what it read gets the newest values with the refusal, and
-	// others that want its objects wait for its next run.
+	// The reservation id, as in ReadRequest. A transaction that is rejected for a stale read gets the newest values with
+	// the rejection, and reserves its keys for its retry.
 	Claim uint64 `protobuf:"varint,2,opt,name=claim,proto3" json:"claim,omitempty"`
-	// The timestamp was issued before the caller asked to commit. The shard refuses the attempt if another transaction writes one
-	// of its keys with a later timestamp. Not logged.
+	// The timestamp was issued before the caller asked to commit. The shard rejects the attempt if another transaction
+	// writes one of its keys with a later timestamp. Not logged.
 	Prefetched    bool `protobuf:"varint,3,opt,name=prefetched,proto3" json:"prefetched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1070,11 +1072,11 @@ func (x *AbortTxnRequest) GetAttempt() *Attempt {
 	return nil
 }
 
-// FenceRequest asks for the state of an attempt and makes sure that it cannot prepare later.
+// FenceRequest returns the status of an attempt, and prevents the attempt from preparing later.
 type FenceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       *Attempt               `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	EveryLater    bool                   `protobuf:"varint,2,opt,name=every_later,json=everyLater,proto3" json:"every_later,omitempty"` // at the home shard: refuse every later attempt too
+	EveryLater    bool                   `protobuf:"varint,2,opt,name=every_later,json=everyLater,proto3" json:"every_later,omitempty"` // at the home shard: also reject all later attempts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1204,18 +1206,20 @@ func (*EndTxnResponse) Descriptor() ([]byte, []int) {
 	return file_viewline_v1_shard_proto_rawDescGZIP(), []int{17}
 }
 
-// ShardOperation is a log entry of a shard's group: the request, encoded once, with the Lead under which it was
-// pre-validated.
+// ShardOperation is an entry of a shard's log: the request, encoded once, and the term in which the primary validated
+// it.
 //
-// Version 2 is a prepare_txn or commit_one_phase under a Lead of format 2 or a later one: the primary has decided, and the others install
-// what it has decided, without its reads. It has no effect unless all commits that were proposed before it have committed.
+// Version 2 is a prepare_txn or commit_one_phase in a term of log format 2 or later. The primary has validated it, and
+// the other replicas install its writes without its reads. It has no effect unless all commits that were proposed
+// before it have committed.
 //
-// Version 3 is a commit_many, and version 4 an own with a placement. Each exists from the format with its number on.
+// Version 3 is a commit_many, and version 4 an own with a placement. Each requires at least the log format of the same
+// number.
 type ShardOperation struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1 to 4
-	Lead    uint64                 `protobuf:"varint,2,opt,name=lead,proto3" json:"lead,omitempty"`       // number of the Lead; 0 if the operation does not depend on one
-	After   uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`     // in version 2: how many commit_one_phase of version 2 were proposed before this one under this Lead
+	Lead    uint64                 `protobuf:"varint,2,opt,name=lead,proto3" json:"lead,omitempty"`       // the term number; 0 if the operation does not depend on a term
+	After   uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`     // in version 2: the number of version 2 commit_one_phase operations proposed earlier in this term
 	// Types that are valid to be assigned to Body:
 	//
 	//	*ShardOperation_CommitMany
@@ -1445,13 +1449,13 @@ func (*ShardOperation_Advance) isShardOperation_Body() {}
 
 func (*ShardOperation_Own) isShardOperation_Body() {}
 
-// LeadOperation begins a primary's service. It has no effect unless number is that of the last applied one plus one.
+// LeadOperation begins a primary's term. It has no effect unless number is one above that of the last applied term.
 type LeadOperation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	View          uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`
 	Floor         uint64                 `protobuf:"varint,3,opt,name=floor,proto3" json:"floor,omitempty"`   // a new timestamp
-	Format        uint32                 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"` // of the log from here on, unless it has a later one; 0: 1
+	Format        uint32                 `protobuf:"varint,4,opt,name=format,proto3" json:"format,omitempty"` // the new log format, unless the log has a later one; 0 means 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1854,7 +1858,7 @@ func (*CheckpointRecord_End) isCheckpointRecord_Body() {}
 
 type CheckpointHeader struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	Version         uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1, or 2 from format 2 of the log on: then there are no read stamps, and what is prepared has no reads
+	Version         uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // 1, or 2 since log format 2, which stores no read timestamps and no reads of prepared transactions
 	Shard           uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
 	LeadNumber      uint64                 `protobuf:"varint,3,opt,name=lead_number,json=leadNumber,proto3" json:"lead_number,omitempty"`
 	LeadView        uint64                 `protobuf:"varint,4,opt,name=lead_view,json=leadView,proto3" json:"lead_view,omitempty"`
@@ -1869,8 +1873,8 @@ type CheckpointHeader struct {
 	Slots           []uint32               `protobuf:"varint,13,rep,packed,name=slots,proto3" json:"slots,omitempty"`
 	InvariantBreaks uint64                 `protobuf:"varint,14,opt,name=invariant_breaks,json=invariantBreaks,proto3" json:"invariant_breaks,omitempty"`
 	Format          uint32                 `protobuf:"varint,15,opt,name=format,proto3" json:"format,omitempty"`      // of the log; in version 2
-	Commits         uint64                 `protobuf:"varint,16,opt,name=commits,proto3" json:"commits,omitempty"`    // how many commit_one_phase of version 2 have committed under the last Lead; in version 2
-	Placement       *Placement             `protobuf:"bytes,17,opt,name=placement,proto3" json:"placement,omitempty"` // which came with the slots; from format 4 of the log on
+	Commits         uint64                 `protobuf:"varint,16,opt,name=commits,proto3" json:"commits,omitempty"`    // in version 2: the number of version 2 commit_one_phase operations committed in the last term
+	Placement       *Placement             `protobuf:"bytes,17,opt,name=placement,proto3" json:"placement,omitempty"` // from the OwnOperation; since log format 4
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2030,8 +2034,8 @@ type CheckpointVersion struct {
 	Installed     uint64                 `protobuf:"varint,2,opt,name=installed,proto3" json:"installed,omitempty"`
 	Kind          WriteKind              `protobuf:"varint,3,opt,name=kind,proto3,enum=viewline.v1.WriteKind" json:"kind,omitempty"`
 	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	Expires       uint64                 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"` // of a put or set_if_absent: the timestamp from which on the object is absent; 0: none
-	Print         uint64                 `protobuf:"fixed64,6,opt,name=print,proto3" json:"print,omitempty"`    // of a put that older writes were folded into: see Value; 0: that of its timestamp alone
+	Expires       uint64                 `protobuf:"varint,5,opt,name=expires,proto3" json:"expires,omitempty"` // of a put or set_if_absent: the expiry timestamp; 0: none
+	Print         uint64                 `protobuf:"fixed64,6,opt,name=print,proto3" json:"print,omitempty"`    // the fingerprint (see Value) of a put into which older writes were folded; 0: derived from its timestamp
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2219,7 +2223,7 @@ type CheckpointDecision struct {
 	Reason        Reason                 `protobuf:"varint,3,opt,name=reason,proto3,enum=viewline.v1.Reason" json:"reason,omitempty"`
 	Participants  []uint32               `protobuf:"varint,4,rep,packed,name=participants,proto3" json:"participants,omitempty"`
 	Ended         bool                   `protobuf:"varint,5,opt,name=ended,proto3" json:"ended,omitempty"`
-	Closed        bool                   `protobuf:"varint,6,opt,name=closed,proto3" json:"closed,omitempty"` // refuses every later attempt
+	Closed        bool                   `protobuf:"varint,6,opt,name=closed,proto3" json:"closed,omitempty"` // all later attempts are rejected
 	Op            uint64                 `protobuf:"varint,7,opt,name=op,proto3" json:"op,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

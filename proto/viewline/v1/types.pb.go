@@ -29,15 +29,16 @@ const (
 	WriteKind_WRITE_KIND_UNSPECIFIED WriteKind = 0
 	WriteKind_WRITE_KIND_PUT         WriteKind = 1
 	WriteKind_WRITE_KIND_DELETE      WriteKind = 2
-	// From format 4 of the log on there are changes, which make a new value of the one below them in the order of timestamps. The
-	// primary refuses a transaction with one that does not fit. Numbers are decimal text, from -2^63 to 2^63-1.
-	WriteKind_WRITE_KIND_ADD           WriteKind = 3 // value is the number to add; an absent object counts as 0
+	// Atomic operations, since log format 4. Each computes a new value from the previous one in timestamp order. The
+	// primary rejects a transaction whose operation cannot be applied. Numbers are decimal text, from -2^63 to 2^63-1.
+	WriteKind_WRITE_KIND_ADD           WriteKind = 3 // value is the number to add; an absent key counts as 0
 	WriteKind_WRITE_KIND_MAX           WriteKind = 4
 	WriteKind_WRITE_KIND_MIN           WriteKind = 5
 	WriteKind_WRITE_KIND_APPEND        WriteKind = 6
 	WriteKind_WRITE_KIND_SET_IF_ABSENT WriteKind = 7
-	// A put that expires at the timestamp in until. Only in commit_now and prepare_now, whose clerk cannot compute lasts_millis;
-	// never in the log. It is a kind of its own so that a node that does not know until refuses it.
+	// A put that expires at the timestamp in until. It occurs only in commit_now and prepare_now, where the clerk cannot
+	// compute lasts_millis, and is never logged. It is a separate kind so that a node that does not know until rejects
+	// it.
 	WriteKind_WRITE_KIND_PUT_UNTIL WriteKind = 8
 )
 
@@ -101,7 +102,7 @@ const (
 	Status_STATUS_PREPARED    Status = 1
 	Status_STATUS_COMMITTED   Status = 2
 	Status_STATUS_ABORTED     Status = 3 // logged: this attempt can never prepare here
-	Status_STATUS_REFUSED     Status = 4 // not logged: this copy had no effect
+	Status_STATUS_REFUSED     Status = 4 // not logged: this request had no effect, but a duplicate may have
 	Status_STATUS_FORGOTTEN   Status = 5 // at or below the record horizon and unknown
 )
 
@@ -161,15 +162,15 @@ const (
 	Reason_REASON_STALE_READ             Reason = 3
 	Reason_REASON_CONFLICT_WITH_PREPARED Reason = 4
 	Reason_REASON_READ_BY_LATER          Reason = 5
-	Reason_REASON_FENCED                 Reason = 6 // a fence or an AbortTxn came first
-	Reason_REASON_OTHER_LEAD             Reason = 7 // pre-validated under another Lead
+	Reason_REASON_FENCED                 Reason = 6 // a fence or an AbortTxn arrived first
+	Reason_REASON_OTHER_LEAD             Reason = 7 // validated in another term
 	Reason_REASON_WRONG_SHARD            Reason = 8 // a slot that this shard does not serve
 	Reason_REASON_FORGOTTEN              Reason = 9
-	Reason_REASON_LIMIT                  Reason = 10 // a limit of the shard; try again later
+	Reason_REASON_LIMIT                  Reason = 10 // the shard is at a limit; retry later
 	Reason_REASON_SUPERSEDED             Reason = 11 // a later attempt is known
 	Reason_REASON_INVARIANT              Reason = 12 // contradicts the records; reported, without effect
 	Reason_REASON_CONDITION              Reason = 13 // a condition does not hold, as far as the primary knows
-	Reason_REASON_UNFIT                  Reason = 14 // a change does not fit its value, as far as the primary knows
+	Reason_REASON_UNFIT                  Reason = 14 // an atomic operation cannot be applied to the value, as far as the primary knows
 )
 
 // Enum value maps for Reason.
@@ -251,12 +252,12 @@ const (
 	Code_CODE_INVALID_ARGUMENT Code = 8  // did not happen
 	Code_CODE_LIMIT            Code = 9  // did not happen; limit_name, limit, actual
 	Code_CODE_UNAVAILABLE      Code = 10 // did not happen; the group has no serving primary here yet
-	Code_CODE_DEADLINE         Code = 11 // did not happen; the remaining time had passed
+	Code_CODE_DEADLINE         Code = 11 // did not happen; the deadline had passed
 	Code_CODE_INTERNAL         Code = 12 // outcome unknown
 	Code_CODE_VERSION          Code = 13 // did not happen; unsupported wire version
 	Code_CODE_UNKNOWN_GROUP    Code = 14 // did not happen
-	Code_CODE_DENIED           Code = 15 // did not happen; who asked for it may not do it
-	Code_CODE_STALE            Code = 16 // did not happen; what the caller went by has changed
+	Code_CODE_DENIED           Code = 15 // did not happen; the caller lacks permission
+	Code_CODE_STALE            Code = 16 // did not happen; the request was based on an outdated version
 )
 
 // Enum value maps for Code.
@@ -328,7 +329,7 @@ func (Code) EnumDescriptor() ([]byte, []int) {
 	return file_viewline_v1_types_proto_rawDescGZIP(), []int{3}
 }
 
-// TxnID identifies a transaction. Home is the shard whose decision record answers for it.
+// TxnID identifies a transaction. Home is the shard whose decision record is authoritative for it.
 type TxnID struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Clerk         []byte                 `protobuf:"bytes,1,opt,name=clerk,proto3" json:"clerk,omitempty"` // exactly 16 random bytes
@@ -454,11 +455,11 @@ func (x *Attempt) GetTimestamp() uint64 {
 type ReadEntry struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Oid     []byte                 `protobuf:"bytes,1,opt,name=oid,proto3" json:"oid,omitempty"`
-	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // 0 when the object was absent
+	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // 0 if the key was absent
 	At      uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`           // the op-number that the serving replica had applied
 	Shard   uint32                 `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`     // the shard to which `at` belongs
-	// That of the value that was read (see Value), or 0 if there was none. From format 4 of the log on it decides whether the read
-	// still holds, in place of version, at and shard. Never in the log.
+	// The fingerprint of the value that was read (see Value), or 0 if the key was absent. Since log format 4, validation
+	// uses it instead of version, at and shard. Never logged.
 	Print         *uint64 `protobuf:"fixed64,5,opt,name=print,proto3,oneof" json:"print,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -529,7 +530,7 @@ func (x *ReadEntry) GetPrint() uint64 {
 	return 0
 }
 
-// Condition is what the value of an object must be. The primary looks when it decides about the transaction.
+// Condition is a required value of a key. The primary checks it during validation.
 type Condition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Oid           []byte                 `protobuf:"bytes,1,opt,name=oid,proto3" json:"oid,omitempty"`
@@ -590,13 +591,13 @@ func (x *Condition) GetValue() []byte {
 	return nil
 }
 
-// RangeEntry is a range of names that a transaction has scanned, as far as it has come.
+// RangeEntry is the part of a key range that a transaction has scanned.
 type RangeEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          []byte                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`                             // the range begins with this name
-	To            []byte                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`                                 // and ends before this one; empty: it has no end
-	Print         uint64                 `protobuf:"varint,3,opt,name=print,proto3" json:"print,omitempty"`                          // the sum of a hash of name and version, over the objects that it has found there in this shard
-	NamesOnly     bool                   `protobuf:"varint,4,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"` // only which objects exist counts: their versions are 0 in the print
+	From          []byte                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`                             // inclusive
+	To            []byte                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`                                 // exclusive; empty: no upper bound
+	Print         uint64                 `protobuf:"varint,3,opt,name=print,proto3" json:"print,omitempty"`                          // fingerprint: the sum of a hash of key and version, over the keys found in this shard
+	NamesOnly     bool                   `protobuf:"varint,4,opt,name=names_only,json=namesOnly,proto3" json:"names_only,omitempty"` // only the existence of keys is validated: the fingerprint uses version 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -665,7 +666,7 @@ type WriteEntry struct {
 	Oid   []byte                 `protobuf:"bytes,1,opt,name=oid,proto3" json:"oid,omitempty"`
 	Kind  WriteKind              `protobuf:"varint,2,opt,name=kind,proto3,enum=viewline.v1.WriteKind" json:"kind,omitempty"`
 	Value []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"` // empty for a delete
-	// Of a put or set_if_absent: how long after the transaction's timestamp the object expires; 0: never. From format 4 on.
+	// The TTL of a put or set_if_absent, counted from the transaction's timestamp; 0: none. Since log format 4.
 	LastsMillis   uint64 `protobuf:"varint,4,opt,name=lasts_millis,json=lastsMillis,proto3" json:"lasts_millis,omitempty"`
 	Until         uint64 `protobuf:"varint,5,opt,name=until,proto3" json:"until,omitempty"` // of a put_until
 	unknownFields protoimpl.UnknownFields
@@ -737,11 +738,11 @@ func (x *WriteEntry) GetUntil() uint64 {
 	return 0
 }
 
-// NameRange is a part of the names of all objects, in the order of their bytes.
+// NameRange is a range of keys, in byte order.
 type NameRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          []byte                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"` // it begins with this name
-	To            []byte                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`     // and ends before this one; empty: it has no end
+	From          []byte                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"` // inclusive
+	To            []byte                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`     // exclusive; empty: no upper bound
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -799,8 +800,8 @@ type Transaction struct {
 	Reads         []*ReadEntry           `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`
 	Writes        []*WriteEntry          `protobuf:"bytes,4,rep,name=writes,proto3" json:"writes,omitempty"`
 	MapVersion    uint64                 `protobuf:"varint,5,opt,name=map_version,json=mapVersion,proto3" json:"map_version,omitempty"` // the map with which the clerk split the transaction; only a hint
-	Ranges        []*RangeEntry          `protobuf:"bytes,6,rep,name=ranges,proto3" json:"ranges,omitempty"`                            // never in the log
-	Conditions    []*Condition           `protobuf:"bytes,7,rep,name=conditions,proto3" json:"conditions,omitempty"`                    // ascending by oid; never in the log
+	Ranges        []*RangeEntry          `protobuf:"bytes,6,rep,name=ranges,proto3" json:"ranges,omitempty"`                            // never logged
+	Conditions    []*Condition           `protobuf:"bytes,7,rep,name=conditions,proto3" json:"conditions,omitempty"`                    // ascending by oid; never logged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -884,18 +885,18 @@ func (x *Transaction) GetConditions() []*Condition {
 	return nil
 }
 
-// Verdict is a shard's answer about one attempt.
+// Verdict is a shard's response about one attempt.
 type Verdict struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Status        Status                 `protobuf:"varint,1,opt,name=status,proto3,enum=viewline.v1.Status" json:"status,omitempty"`
 	Reason        Reason                 `protobuf:"varint,2,opt,name=reason,proto3,enum=viewline.v1.Reason" json:"reason,omitempty"`
-	Oids          [][]byte               `protobuf:"bytes,3,rep,name=oids,proto3" json:"oids,omitempty"`   // all objects concerned
+	Oids          [][]byte               `protobuf:"bytes,3,rep,name=oids,proto3" json:"oids,omitempty"`   // all keys involved
 	Other         *Attempt               `protobuf:"bytes,4,opt,name=other,proto3" json:"other,omitempty"` // the conflicting transaction, if there is one
 	Shard         uint32                 `protobuf:"varint,5,opt,name=shard,proto3" json:"shard,omitempty"`
 	View          uint64                 `protobuf:"varint,6,opt,name=view,proto3" json:"view,omitempty"`
 	Op            uint64                 `protobuf:"varint,7,opt,name=op,proto3" json:"op,omitempty"`                            // 0 when nothing was logged
 	Timestamp     uint64                 `protobuf:"varint,8,opt,name=timestamp,proto3" json:"timestamp,omitempty"`              // of the attempt that the verdict is about
-	Participants  []uint32               `protobuf:"varint,9,rep,packed,name=participants,proto3" json:"participants,omitempty"` // in answers to a fence of a known attempt
+	Participants  []uint32               `protobuf:"varint,9,rep,packed,name=participants,proto3" json:"participants,omitempty"` // in the response to a fence of a known attempt
 	Attempt       uint32                 `protobuf:"varint,10,opt,name=attempt,proto3" json:"attempt,omitempty"`                 // the number of the attempt that the verdict is about
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1001,7 +1002,7 @@ func (x *Verdict) GetAttempt() uint32 {
 	return 0
 }
 
-// Error is the refusal of a request.
+// Error is the response to a failed request.
 type Error struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Code            Code                   `protobuf:"varint,1,opt,name=code,proto3,enum=viewline.v1.Code" json:"code,omitempty"`
@@ -1118,11 +1119,11 @@ func (x *Error) GetUnauthenticated() bool {
 	return false
 }
 
-// Placement decides the slot of every object, where the hash alone does not. It never changes.
+// Placement overrides the assignment of keys to slots by hash. It never changes.
 type Placement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Ascending. Names below the first split have slot 0, those from it on and below the next slot 1, and so on. None: the hash
-	// decides.
+	// Split keys, ascending. Keys below the first have slot 0, keys from the first up to the second have slot 1, and so
+	// on. Without splits, the hash decides.
 	Splits        [][]byte `protobuf:"bytes,1,rep,name=splits,proto3" json:"splits,omitempty"`
 	Pins          []*Pin   `protobuf:"bytes,2,rep,name=pins,proto3" json:"pins,omitempty"` // ascending by oid
 	unknownFields protoimpl.UnknownFields
@@ -1173,7 +1174,7 @@ func (x *Placement) GetPins() []*Pin {
 	return nil
 }
 
-// Pin gives a slot to one object, whatever its hash or range.
+// Pin assigns a slot to one key, regardless of its hash or range.
 type Pin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Oid           []byte                 `protobuf:"bytes,1,opt,name=oid,proto3" json:"oid,omitempty"`
