@@ -344,7 +344,7 @@ func (r *crashRun) fail(err error) {
 	require.ErrorIs(r.t, r.disk.Write(vr.Batch{Sync: true}), ErrFailed, "the failure is permanent")
 	syncs := r.disk.Syncs()
 	recordEndNow(r.t, r.disk)
-	require.Equal(r.t, syncs, r.disk.Syncs(), "MarkClean fails too")
+	require.Equal(r.t, syncs, r.disk.Syncs(), "recording the end does not sync either")
 	require.NoError(r.t, r.disk.Close())
 	r.counts.Failures++
 	r.cut()
