@@ -101,7 +101,7 @@ func unmoved() map[string]string {
 	return still
 }
 
-// untried are the metrics of features that no cluster uses, and of what stays as it is in the test.
+// untried lists the metrics of features that no cluster uses, and those that the test leaves unchanged.
 func untried() map[string]string {
 	unused := "no part of a cluster reads at backups; the replicas' own tests move it"
 	return map[string]string{
@@ -226,7 +226,7 @@ func testEveryMetricIsDocumentedAndMoves(t *testing.T) {
 }
 
 // work does typical operations: conflicting transactions on both shards, reads, a transaction that stays prepared,
-// and a replica that is away until it needs a checkpoint.
+// and a replica that is down until it needs a checkpoint.
 func work(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	connected := clustertest.Clerk(t, c)
@@ -291,7 +291,7 @@ func primariesFail(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-// increment reads and writes all the objects.
+// increment reads and writes all the keys.
 func increment(t *testing.T, c *clerk.Clerk, oids []string) error {
 	return c.Update(within(t), func(tx *clerk.Txn) error {
 		for _, oid := range oids {
@@ -392,7 +392,7 @@ func testAdminAddressIsGuarded(t *testing.T) {
 	require.NoError(t, off.Close())
 }
 
-// TestARestartedBackupIsReadyOnlyWithAPrimary: it stays in its view while it hears nobody, and does not know the age of its state.
+// An isolated backup stays in its view, and has no bound on its staleness.
 func TestARestartedBackupIsReadyOnlyWithAPrimary(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		c := startCluster(t, cluster.Options{Admin: true, Coordinators: 1, Shards: 1})

@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// TestReadsByAgeWithoutAPrimary: one of three replicas is left, which cannot be primary. Reads of stated age go on, scans too.
+// Only one of three replicas is left, so there is no primary. Reads and scans with a staleness bound still work.
 func TestReadsByAgeWithoutAPrimary(t *testing.T) { onBackends(t, testReadsByAgeWithoutAPrimary) }
 
 func testReadsByAgeWithoutAPrimary(t *testing.T, backend string) {

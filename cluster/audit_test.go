@@ -44,7 +44,7 @@ func (r *records) primaries(t *testing.T, group uint32) (replicas []uint32) {
 	return replicas
 }
 
-// TestANewPrimaryIsRecorded: the log for audits says who became primary, also when the one before has failed.
+// The audit log records each new primary, including after a failover.
 func TestANewPrimaryIsRecorded(t *testing.T) { onBackends(t, testANewPrimaryIsRecorded) }
 
 func testANewPrimaryIsRecorded(t *testing.T, backend string) {

@@ -78,11 +78,13 @@ func testABackendForEachGroup(t *testing.T) {
 	require.Equal(t, configs, again, "init changes nothing")
 }
 
-// TestADirectoryIsOfOneBackend: neither a node nor init accepts a data directory of the other backend, whatever the
+// TestDirectoryCannotChangeBackend: neither a node nor init accepts a data directory of the other backend, whatever the
 // configuration says, and nothing in the directory is changed.
-func TestADirectoryIsOfOneBackend(t *testing.T) { inVirtualTime(t, testADirectoryIsOfOneBackend) }
+func TestDirectoryCannotChangeBackend(t *testing.T) {
+	inVirtualTime(t, testDirectoryCannotChangeBackend)
+}
 
-func testADirectoryIsOfOneBackend(t *testing.T) {
+func testDirectoryCannotChangeBackend(t *testing.T) {
 	for made, other := range map[string]string{cluster.BackendVR: cluster.BackendRaft, cluster.BackendRaft: cluster.BackendVR} {
 		testutil.Step(t, made, func(t *testing.T) {
 			layout, configs := initialised(t, 1, func(l *cluster.Layout) { l.Backend = made })
@@ -115,8 +117,8 @@ func testADirectoryIsOfOneBackend(t *testing.T) {
 	}
 }
 
-// TestStoragesKnowEachOther: the storages report the same error to programs that do not use package node.
-func TestStoragesKnowEachOther(t *testing.T) {
+// The backends' storage packages detect this too, for programs that use them directly.
+func TestStorageRejectsOtherBackendsDirectory(t *testing.T) {
 	one, other := t.TempDir(), t.TempDir()
 	require.NoError(t, storage.Create(one))
 	require.NoError(t, raft.Create(other, raft.DurabilitySync))
@@ -137,14 +139,14 @@ func TestStoragesKnowEachOther(t *testing.T) {
 	}
 }
 
-// TestMixedBackendsDoNotHearEachOther: in a group of three, two replicas have one backend, and the third has the
+// TestMixedBackendsDoNotCommunicate: in a group of three, two replicas have one backend, and the third has the
 // other, for which its directory was created. The two continue to work, the third takes part in nothing, and the
 // log and the status describe the problem.
-func TestMixedBackendsDoNotHearEachOther(t *testing.T) {
-	inVirtualTime(t, testMixedBackendsDoNotHearEachOther)
+func TestMixedBackendsDoNotCommunicate(t *testing.T) {
+	inVirtualTime(t, testMixedBackendsDoNotCommunicate)
 }
 
-func testMixedBackendsDoNotHearEachOther(t *testing.T) {
+func testMixedBackendsDoNotCommunicate(t *testing.T) {
 	for most, odd := range map[string]string{cluster.BackendVR: cluster.BackendRaft, cluster.BackendRaft: cluster.BackendVR} {
 		testutil.Step(t, most, func(t *testing.T) {
 			layout, configs := initialised(t, 1, func(l *cluster.Layout) { l.Backend = most })
@@ -184,8 +186,8 @@ func testMixedBackendsDoNotHearEachOther(t *testing.T) {
 	}
 }
 
-// TestWhatRaftDoesNotHave: unsupported settings are refused before anything is created, with advice.
-func TestWhatRaftDoesNotHave(t *testing.T) {
+// TestRaftRejectsUnsupportedSettings: unsupported settings are refused before anything is created, with advice.
+func TestRaftRejectsUnsupportedSettings(t *testing.T) {
 	yes := true
 	for _, c := range []struct {
 		name   string
@@ -235,13 +237,13 @@ func TestRaftIsNotForced(t *testing.T) {
 	require.ErrorContains(t, err, "shard 1 uses backend raft")
 }
 
-// TestNewcomersHaveTheBackendOfTheirGroup: Join uses the backend of the group, and a replica that is configured
+// TestJoinUsesTheGroupsBackend: Join uses the backend of the group, and a replica that is configured
 // with another one takes part in nothing.
-func TestNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
-	inVirtualTime(t, testNewcomersHaveTheBackendOfTheirGroup)
+func TestJoinUsesTheGroupsBackend(t *testing.T) {
+	inVirtualTime(t, testJoinUsesTheGroupsBackend)
 }
 
-func testNewcomersHaveTheBackendOfTheirGroup(t *testing.T) {
+func testJoinUsesTheGroupsBackend(t *testing.T) {
 	c := startOn(t, cluster.BackendRaft, cluster.Options{Coordinators: 1, Shards: 1})
 	options := cluster.JoinOptions{Dial: onNetwork, Groups: c.Groups(), Group: 1, Address: "127.0.0.1:9", Parent: t.TempDir(), Witness: true}
 	_, err := cluster.Join(within(t), options)

@@ -9,13 +9,13 @@ import (
 	"github.com/viewline/viewline/cluster"
 )
 
-// TestCoordinatorsHearEachOthersClocks: each coordinator finds out the clock readings of the others' machines.
+// TestCoordinatorsCompareClocks: each coordinator finds out the clock readings of the others' machines.
 // Otherwise it could not know that its own clock is wrong.
-func TestCoordinatorsHearEachOthersClocks(t *testing.T) {
-	inVirtualTime(t, testCoordinatorsHearEachOthersClocks)
+func TestCoordinatorsCompareClocks(t *testing.T) {
+	inVirtualTime(t, testCoordinatorsCompareClocks)
 }
 
-func testCoordinatorsHearEachOthersClocks(t *testing.T) {
+func testCoordinatorsCompareClocks(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 3, Shards: 1, Replicas: 1})
 	require.Eventually(t, func() bool {
 		heard := 0

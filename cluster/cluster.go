@@ -35,11 +35,11 @@ type Options struct {
 	Logger *slog.Logger
 	// Tuning changes the timeouts of all nodes.
 	Tuning Tuning
-	// TLS makes certificates, and encrypts all connections. Clients then need Cluster.Identity.
+	// TLS creates certificates and encrypts all connections. Clients then need Cluster.Identity.
 	TLS bool
 	// Admin gives each node an admin port, on a free loopback port; see AdminAddrs.
 	Admin bool
-	// ForRestore: only `viewline restore` is served, until it has ended.
+	// ForRestore makes the cluster serve only `viewline restore` until a restore has finished.
 	ForRestore bool
 	// Network carries all connections of the cluster. The default is TCP on loopback; clustertest.Run sets an in-memory network.
 	// Clients must connect with Cluster.ClerkOptions or Cluster.DialOptions.
@@ -102,8 +102,8 @@ type localNode struct {
 	gate *gate
 }
 
-// Start sets up a new cluster and returns when all replicas of every group serve, or when ctx ends. It cannot reopen a
-// directory: for a store that keeps its data, use Open.
+// Start creates a new cluster, and returns when every replica is healthy or ctx ends. It cannot reopen a directory; for a
+// persistent store, use Open.
 func Start(ctx context.Context, options Options) (*Cluster, error) {
 	if err := options.Validate(); err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func (c *Cluster) listen(address string) (net.Listener, error) {
 	return net.Listen("tcp", address)
 }
 
-// Kill stops a node at once. Requests in progress get no answer.
+// Kill stops a node at once. Requests in flight get no response.
 func (c *Cluster) Kill(group, replica uint32) error {
 	node, err := c.removeNode(group, replica)
 	if err != nil {
@@ -256,7 +256,7 @@ func (c *Cluster) nodeFile(group, replica uint32) string {
 	return filepath.Join(c.NodeDirectory(group, replica), NodeFile)
 }
 
-// Identity returns the identity directory of a user who may do everything, for clerk.Options; "" without TLS.
+// Identity returns the identity directory of an administrator, for clerk.Options, or "" without TLS.
 func (c *Cluster) Identity() string { return c.identity }
 
 // Clerk connects a new clerk. The caller must close it.
@@ -277,11 +277,10 @@ func (c *Cluster) DialOptions() []grpc.DialOption { return slices.Clone(c.dial) 
 // Network returns Options.Network.
 func (c *Cluster) Network() Network { return c.options.Network }
 
-// Replica is the status of one replica. Group, Replica and Address identify it. Error says why its node did not
-// answer; if it is set, the other fields are empty. Serving, Role and Status describe the replica's state; View,
-// Op, Commit, Applied and Checkpoint its progress. Lag is the number of operations by which it is behind its group.
-// Failure says why it has stopped for good. StateHash is the hash of its state. Counters and NodeCounters are those
-// of the replica and of its process.
+// Replica is the status of one replica. Group, Replica and Address identify it. If its node did not respond, Error says why and
+// the other fields are empty. Serving, Role and Status describe its state, and View, Op, Commit, Applied and Checkpoint its
+// progress. Lag is the number of operations by which it trails its group. Failure is the fatal error with which it stopped.
+// StateHash is the hash of its state. Counters belong to the replica, and NodeCounters to its process.
 type Replica = operator.Replica
 
 // AdminAddrs returns the admin addresses of the running nodes, by NodeName.
@@ -295,7 +294,7 @@ func (c *Cluster) AdminAddrs() map[string]string {
 	return addresses
 }
 
-// Survey asks every node for its status. If a node does not answer within 2 s, its Replica.Error is set.
+// Survey returns the status of every replica. Replica.Error is set for a node that does not respond within 2 s.
 func (c *Cluster) Survey(ctx context.Context) []Replica {
 	return operator.Survey(ctx, c.Groups(), c.dial...)
 }
@@ -319,8 +318,8 @@ func (c *Cluster) Primary(ctx context.Context, group uint32) (uint32, error) {
 	return operator.AwaitPrimary(ctx, found, c.dial...)
 }
 
-// Transfer asks the primary of a group to hand over its role to another replica, or, if replica is 0, to the most
-// up-to-date one. It returns the new primary.
+// Transfer moves the primary role of a group to the replica to or, if to is 0, to the most up-to-date replica. It returns the
+// new primary.
 func (c *Cluster) Transfer(ctx context.Context, group, to uint32) (primary uint32, err error) {
 	found, err := c.group(group)
 	if err != nil {
@@ -339,15 +338,15 @@ func (c *Cluster) Close() error {
 	c.mu.Unlock()
 	var mu sync.Mutex
 	var err error
-	var closing sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, node := range nodes {
-		closing.Go(func() {
+		wg.Go(func() {
 			failed := node.Close()
 			mu.Lock()
 			defer mu.Unlock()
 			err = errors.Join(err, failed)
 		})
 	}
-	closing.Wait()
+	wg.Wait()
 	return err
 }

@@ -95,7 +95,7 @@ func onBackendsInFull(t *testing.T, test func(t *testing.T, backend string)) {
 	onBackends(t, test)
 }
 
-// onShard returns an oid that lies on a shard.
+// onShard returns a key that is on a shard.
 func onShard(c *clerk.Clerk, shard uint32, stem string) string {
 	for n := 0; ; n++ {
 		if oid := fmt.Sprintf("%s/%d", stem, n); c.ShardOf(oid) == shard {
@@ -194,11 +194,11 @@ func testPausedPrimaryIsReplaced(t *testing.T, backend string) {
 	require.NoError(t, c.Pause(1, 2), "what is paused is closed with the rest")
 }
 
-// TestPausedGroupAnswersNothing: while every replica of a shard is paused, reads get no answer; after Resume they
+// TestPausedGroupDoesNotRespond: while every replica of a shard is paused, reads get no response; after Resume they
 // work again.
-func TestPausedGroupAnswersNothing(t *testing.T) { inVirtualTime(t, testPausedGroupAnswersNothing) }
+func TestPausedGroupDoesNotRespond(t *testing.T) { inVirtualTime(t, testPausedGroupDoesNotRespond) }
 
-func testPausedGroupAnswersNothing(t *testing.T) {
+func testPausedGroupDoesNotRespond(t *testing.T) {
 	c := startCluster(t, cluster.Options{Shards: 1, Replicas: 1, Coordinators: 1})
 	connected := clustertest.Clerk(t, c)
 	put(t, connected, "a", "1")
@@ -212,13 +212,13 @@ func testPausedGroupAnswersNothing(t *testing.T) {
 	requireValue(t, connected, "a", "1")
 }
 
-// TestPrimaryThatIsHeardButHearsNothing cuts only one direction: the primary's messages arrive, but no answers
+// TestPrimaryWithOneWayPartition cuts only one direction: the primary's messages arrive, but no responses
 // reach it.
-func TestPrimaryThatIsHeardButHearsNothing(t *testing.T) {
-	onBackendsInFull(t, testPrimaryThatIsHeardButHearsNothing)
+func TestPrimaryWithOneWayPartition(t *testing.T) {
+	onBackendsInFull(t, testPrimaryWithOneWayPartition)
 }
 
-func testPrimaryThatIsHeardButHearsNothing(t *testing.T, backend string) {
+func testPrimaryWithOneWayPartition(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{Shards: 1, Coordinators: 1})
 	connected := clustertest.Clerk(t, c)
 	put(t, connected, "a", "1")
@@ -292,11 +292,11 @@ func testEverythingStopsAndStartsAgain(t *testing.T, backend string) {
 	}
 }
 
-func TestReplicaThatWasAwayCatchesUpByCheckpoint(t *testing.T) {
-	onBackends(t, testReplicaThatWasAwayCatchesUpByCheckpoint)
+func TestLaggingReplicaCatchesUpByCheckpoint(t *testing.T) {
+	onBackends(t, testLaggingReplicaCatchesUpByCheckpoint)
 }
 
-func testReplicaThatWasAwayCatchesUpByCheckpoint(t *testing.T, backend string) {
+func testLaggingReplicaCatchesUpByCheckpoint(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{Shards: 1, Coordinators: 1, Tuning: cluster.Tuning{CheckpointEvery: 10}})
 	connected := clustertest.Clerk(t, c)
 	primary, err := c.Primary(within(t), 1)
@@ -316,11 +316,11 @@ func testReplicaThatWasAwayCatchesUpByCheckpoint(t *testing.T, backend string) {
 	}))
 }
 
-func TestDrainFinishesWhatIsUnderWay(t *testing.T) {
-	onBackendsInFull(t, testDrainFinishesWhatIsUnderWay)
+func TestDrainCompletesRequestsInFlight(t *testing.T) {
+	onBackendsInFull(t, testDrainCompletesRequestsInFlight)
 }
 
-func testDrainFinishesWhatIsUnderWay(t *testing.T, backend string) {
+func testDrainCompletesRequestsInFlight(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{Shards: 1, Coordinators: 1})
 	connected := clustertest.Clerk(t, c)
 	primary, err := c.Primary(within(t), 1)

@@ -131,7 +131,7 @@ func TestWatchesAndCallsFailWhileAnotherClusterHasTheAddresses(t *testing.T) {
 	}
 }
 
-// A commit is on its way to a paused shard when another cluster takes over: it must not be reported as aborted.
+// A commit is in flight to a paused shard when another cluster takes over the addresses. It must not be reported as aborted.
 func TestATakeoverLeavesACommitInFlightUnknown(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {
 		connected, ctx := clustertest.Clerk(t, c), aMinute(t)

@@ -41,7 +41,7 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// TestAlerts: the rules say what their own cases demand.
+// The alerting rules pass their unit tests.
 func TestAlerts(t *testing.T) {
 	promtool := tool(t, "promtool")
 	output(t, promtool, "check", "rules", filepath.Join(contrib, "prometheus", "alerts.yml"))
@@ -66,8 +66,8 @@ func output(t *testing.T, name string, arguments ...string) string {
 	return string(text)
 }
 
-// TestAlertsOfARealCluster: with what real nodes export, no alert fires while all is well, and the right ones when a shard loses first
-// one and then two of its three replicas. /readyz agrees.
+// With the metrics of real nodes, no alert fires for a healthy cluster, and the right ones fire when a shard loses one and then
+// two of its three replicas. /readyz agrees.
 func TestAlertsOfARealCluster(t *testing.T) { onBackends(t, testAlerts) }
 
 func testAlerts(t *testing.T, backend string) {
@@ -112,7 +112,7 @@ func awaitReady(t *testing.T, address string, want int, why string) {
 	}, patience, 20*time.Millisecond, why)
 }
 
-// ask gets a page of an admin port. The code is 0 if there is no answer.
+// ask gets a page of an admin port. The code is 0 if there is no response.
 func ask(t *testing.T, address, path string) (code int, text string) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(within(t), http.MethodGet, "http://"+address+path, nil)
@@ -130,7 +130,8 @@ func ask(t *testing.T, address, path string) (code int, text string) {
 // sample matches a line of /metrics: name, labels and value.
 var sample = regexp.MustCompile(`(?m)^(viewline_\w+)(?:\{(.*)\})? (\S+)$`)
 
-// alertCase is a case for promtool: for ten minutes the nodes say what they say now. fire has the number of alerts by name.
+// alertCase is a promtool test in which the nodes export their current values for ten minutes. fire has the expected number of
+// alerts by name.
 func alertCase(t *testing.T, name string, nodes map[string]string, fire map[string]int) any {
 	t.Helper()
 	const unchanged = "+0x60"

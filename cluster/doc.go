@@ -1,11 +1,10 @@
-// Package cluster runs viewline inside a Go program. Open creates or reopens a persistent single-node store and gives the
-// program a clerk. Start runs a whole new cluster in one process, for tests. The other functions set up a cluster's directories
-// from a layout, and start one node from its configuration.
+// Package cluster runs viewline inside a Go program. [Open] creates or reopens a persistent single-node store, and returns it
+// with a clerk. [Start] runs a whole new cluster in one process, for tests. The other functions create a cluster's directories
+// from a [Layout], and start one node from its [NodeConfig].
 //
-// Tests of programs that use viewline usually need only package cluster/clustertest, but may import this package too. Within viewline,
-// only the benchmark and tests import it.
+// Tests usually need only package cluster/clustertest, which wraps Start. The methods of [Cluster] inject faults.
 //
-// What runs in production is in package internal/server, and has its names here too. The fields of those types are described there:
+// Many types here are aliases for types of internal packages, where their fields are documented:
 //
 //	go doc github.com/viewline/viewline/internal/server.Layout
 //

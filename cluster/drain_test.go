@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// load is a set of callers that commit one transaction after another, each on its own objects, with the results.
+// load is a set of callers that commit one transaction after another, each on its own keys, with the results.
 type load struct {
 	stop    context.CancelFunc
 	callers sync.WaitGroup
@@ -28,7 +28,7 @@ type load struct {
 	failed  []error
 }
 
-// startLoad starts this many callers; each reads and writes its own object on each shard.
+// startLoad starts this many callers; each reads and writes its own key on each shard.
 func startLoad(t *testing.T, connected *clerk.Clerk, callers int) *load {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
@@ -58,7 +58,7 @@ func startLoad(t *testing.T, connected *clerk.Clerk, callers int) *load {
 	return l
 }
 
-// advanceBoth changes two objects from n-1 to n. If the reported outcome of an attempt was wrong, they have another
+// advanceBoth changes two keys from n-1 to n. If the reported outcome of an attempt was wrong, they have another
 // value.
 func advanceBoth(ctx context.Context, connected *clerk.Clerk, oids []string, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
@@ -167,11 +167,11 @@ func testDrainedLeaderCausesNoFailedRequest(t *testing.T) {
 	t.Logf("%d transactions", l.commits.Load())
 }
 
-// TestDrainOfEverybody drains all nodes at the same time: no replica can take over, and the drain does not wait
+// TestDrainAllNodes drains all nodes at the same time: no replica can take over, and the drain does not wait
 // long for that.
-func TestDrainOfEverybody(t *testing.T) { onBackendsInFull(t, testDrainOfEverybody) }
+func TestDrainAllNodes(t *testing.T) { onBackendsInFull(t, testDrainAllNodes) }
 
-func testDrainOfEverybody(t *testing.T, backend string) {
+func testDrainAllNodes(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{})
 	ctx := within(t)
 	began := time.Now()

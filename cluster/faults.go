@@ -5,7 +5,7 @@ import "sync"
 // link is one direction of the connection between two replicas of a group.
 type link struct{ group, from, to uint32 }
 
-// endpoint is a replica of a group, as an end of its links.
+// endpoint identifies a replica of a group.
 type endpoint struct{ group, replica uint32 }
 
 // faults holds the links on which no messages are delivered.
@@ -21,9 +21,9 @@ func (f *faults) pass(group, from, to uint32) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	_, cut := f.cut[link{group, from, to}]
-	_, mute := f.paused[endpoint{group, from}]
-	_, deaf := f.paused[endpoint{group, to}]
-	return !cut && !mute && !deaf
+	_, fromPaused := f.paused[endpoint{group, from}]
+	_, toPaused := f.paused[endpoint{group, to}]
+	return !cut && !fromPaused && !toPaused
 }
 
 func (f *faults) pause(replica endpoint, paused bool) {
@@ -50,15 +50,15 @@ func (f *faults) heal() {
 	clear(f.cut)
 }
 
-// Cut blocks the messages between two replicas of a group in one direction. Clerks can still reach both.
+// Cut drops the messages from one replica of a group to another, in that direction only. Clerks can still reach both.
 func (c *Cluster) Cut(group, from, to uint32) { c.faults.add(link{group, from, to}) }
 
-// Partition blocks the messages between two replicas of a group in both directions.
+// Partition drops the messages between two replicas of a group, in both directions.
 func (c *Cluster) Partition(group, one, other uint32) {
 	c.faults.add(link{group, one, other}, link{group, other, one})
 }
 
-// Isolate blocks the messages between a replica and the rest of its group. Clerks can still reach it.
+// Isolate partitions a replica from the rest of its group. Clerks can still reach it.
 func (c *Cluster) Isolate(group, replica uint32) {
 	for _, other := range c.replicas(group) {
 		if other != replica {
@@ -67,5 +67,5 @@ func (c *Cluster) Isolate(group, replica uint32) {
 	}
 }
 
-// Heal removes all blocks, except those of paused nodes.
+// Heal undoes every Cut, Partition and Isolate. Paused nodes stay paused.
 func (c *Cluster) Heal() { c.faults.heal() }

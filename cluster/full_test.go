@@ -11,13 +11,13 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 )
 
-// TestNodesGetIntoAFullCoordinator: a shard cannot serve without the coordinator. So clients that use up all
+// TestNodesBypassClientSessionLimit: a shard cannot serve without the coordinator. So clients that use up all
 // sessions there must not keep the shard out.
-func TestNodesGetIntoAFullCoordinator(t *testing.T) {
-	inVirtualTime(t, testNodesGetIntoAFullCoordinator)
+func TestNodesBypassClientSessionLimit(t *testing.T) {
+	inVirtualTime(t, testNodesBypassClientSessionLimit)
 }
 
-func testNodesGetIntoAFullCoordinator(t *testing.T) {
+func testNodesBypassClientSessionLimit(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	require.NoError(t, c.Kill(1, 1))
 	require.NoError(t, c.Kill(cluster.CoordinatorGroup, 1))

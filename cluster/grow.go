@@ -27,9 +27,8 @@ func (c *Cluster) group(id uint32) (Group, error) {
 	return groups[at], nil
 }
 
-// AddNode sets up and starts a node with a new replica for a group, on a free loopback port, and returns the
-// replica's id. The replica catches up, and becomes a member through ChangeMembers. Several replicas may be added
-// at a time.
+// AddNode creates and starts a node with a new replica of a group, on a free loopback port, and returns the replica's id. The
+// replica catches up as a learner until ChangeMembers makes it a member. A group may have several learners at a time.
 func (c *Cluster) AddNode(ctx context.Context, group uint32) (replica uint32, err error) {
 	return c.addNode(ctx, JoinOptions{Group: group, Replica: c.nextReplica(group)})
 }
@@ -91,15 +90,15 @@ func (c *Cluster) ChangeMembers(ctx context.Context, group uint32, add, remove [
 	if err != nil {
 		return err
 	}
-	changing := operator.Change{Remove: remove, AllowSameID: true}
+	change := operator.Change{Remove: remove, AllowSameID: true}
 	for _, replica := range add {
 		config, err := ReadNodeConfig(c.nodeFile(group, replica))
 		if err != nil {
 			return err
 		}
-		changing.Add = append(changing.Add, config.Address())
+		change.Add = append(change.Add, config.Address())
 	}
-	if _, err := operator.ChangeMembers(ctx, found, changing, operator.ChangeOptions{Dial: c.dial}); err != nil {
+	if _, err := operator.ChangeMembers(ctx, found, change, operator.ChangeOptions{Dial: c.dial}); err != nil {
 		return err
 	}
 	return c.AwaitMembers(ctx, group)

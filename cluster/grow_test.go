@@ -80,9 +80,11 @@ func requireSameStates(t *testing.T, c *cluster.Cluster, replicas int) {
 }
 
 // If several changes start from the same members, one of them succeeds, and the others report that.
-func TestChangesAtOnce(t *testing.T) { onBackendsInFull(t, testChangesAtOnce) }
+func TestConcurrentMembershipChanges(t *testing.T) {
+	onBackendsInFull(t, testConcurrentMembershipChanges)
+}
 
-func testChangesAtOnce(t *testing.T, backend string) {
+func testConcurrentMembershipChanges(t *testing.T, backend string) {
 	c := startOn(t, backend, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 5})
 	group := c.Groups()[1]
 	errs := make([]error, 3)

@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/testutil"
 )
 
-// TestObjectsAreLinearizable reads single objects with Get and GetLatest while primaries are killed, cut off and
+// TestObjectsAreLinearizable reads single keys with Get and GetLatest while primaries are killed, cut off and
 // paused. Every value is written only once, so each read identifies its writer.
 func TestObjectsAreLinearizable(t *testing.T) { onBackendsInFull(t, testObjectsAreLinearizable) }
 

@@ -14,11 +14,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// TestAFullShardSaysSo: a client learns at once that a shard's memory is full, by its limit, and that nothing happened. It can still
-// read and delete. After a restart with a higher limit it can write.
-func TestAFullShardSaysSo(t *testing.T) { inVirtualTime(t, testAFullShardSaysSo) }
+// A write to a shard at its memory limit fails at once, names the limit, and has no effect. Reads and deletes still work. After
+// a restart with a higher limit, writes succeed.
+func TestFullShardRejectsWrites(t *testing.T) { inVirtualTime(t, testFullShardRejectsWrites) }
 
-func testAFullShardSaysSo(t *testing.T) {
+func testFullShardRejectsWrites(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1})
 	path := filepath.Join(c.NodeDirectory(1, 1), cluster.NodeFile)
 	text, err := os.ReadFile(path)

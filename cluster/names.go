@@ -20,13 +20,13 @@ const (
 
 // The values of Layout.Placement.
 const (
-	// PlacementHash gives every shard an equal part of all hashes. It is the default.
+	// PlacementHash distributes keys evenly by their hash. It is the default.
 	PlacementHash = config.PlacementHash
-	// PlacementRange gives every shard the names between two of Layout.Splits.
+	// PlacementRange assigns each shard the keys between two of Layout.Splits.
 	PlacementRange = config.PlacementRange
 )
 
-// MemoryAuto as Layout.Memory or NodeConfig.Memory: the shards of a process share half of its memory.
+// MemoryAuto, as Layout.Memory or NodeConfig.Memory, divides half of a process's memory among its shards.
 const MemoryAuto = config.MemoryAuto
 
 // Limits of a layout.
@@ -52,7 +52,7 @@ var (
 	ErrForce = provision.ErrForce
 	// ErrForceBackend means that the group's backend cannot continue from the data of a minority.
 	ErrForceBackend = provision.ErrForceBackend
-	// ErrJoin means that no directory was created for a new replica. The text says why, and what to do.
+	// ErrJoin means that Join created no directory. The message says why, and what to do.
 	ErrJoin = provision.ErrJoin
 	// ErrLayoutChanged means that the cluster already exists and was set up from a different layout.
 	ErrLayoutChanged = provision.ErrLayoutChanged
@@ -65,9 +65,9 @@ type (
 	ShardLayout = config.ShardLayout
 	// Member is one replica of a group in a Layout or NodeConfig: its id, its Address, and whether it is a Witness.
 	Member = config.Member
-	// Pin places one object of a Layout on a shard, whatever the placement of the others.
+	// Pin assigns one key to a shard, overriding the placement method of a Layout.
 	Pin = config.Pin
-	// Timeouts say how long the replicas of a group wait for each other.
+	// Timeouts control failure detection within a group.
 	Timeouts = config.Timeouts
 	// Size is a number of bytes. In a file it is a number with a unit, such as "2GiB", or 0; or "auto".
 	Size = config.Size
@@ -77,8 +77,8 @@ type (
 	NodeOptions = server.NodeOptions
 	// Network replaces TCP, for tests. It has the methods Listen(address) and Dial(ctx, from, to).
 	Network = server.Network
-	// Tuning holds the times and sizes that tests and experiments change, such as ViewChangeTimeoutMin, CheckpointEvery and
-	// InDoubtAge. Zero means the default.
+	// Tuning holds the timeouts and sizes that tests and experiments change, such as ViewChangeTimeoutMin, CheckpointEvery and
+	// InDoubtAge. A zero field selects the default.
 	Tuning = server.Tuning
 	// RunningNode is one running node with its replicas. StartNode returns one; Drain or Close stops it.
 	RunningNode = server.RunningNode
@@ -115,7 +115,7 @@ func FreeAddress() (string, error) { return config.FreeAddress() }
 // interrupted, the next run completes it.
 func Initialise(layout *Layout) (*InitResult, error) { return provision.Initialise(layout) }
 
-// Join asks a running cluster for the data that a new replica needs, and creates the directory of its node.
+// Join fetches a group's configuration from a running cluster, and creates the directory of a new replica.
 func Join(ctx context.Context, options JoinOptions) (*JoinResult, error) {
 	return provision.Join(ctx, options)
 }
@@ -129,13 +129,13 @@ func ReadNodeConfig(path string) (*NodeConfig, error) { return config.ReadNodeCo
 // NodeName returns the name of a replica's directory, such as coordinator-1 or shard-2-3.
 func NodeName(group, replica uint32) string { return config.NodeName(group, replica) }
 
-// StartNode opens a node's data directory and serves. The error says what is wrong with the configuration, the directory or the network.
+// StartNode opens a node's data directory and starts serving.
 func StartNode(config *NodeConfig, options NodeOptions) (*RunningNode, error) {
 	return server.StartNode(config, options)
 }
 
-// Run runs a node until ctx ends, and then drains it for at most the duration drain. While the disk is full the replica is stopped; it is
-// opened again when there is space.
+// Run runs a node until ctx ends, and then drains it for at most the duration drain. The replica stops when its disk is full,
+// and is reopened once there is free space.
 func Run(ctx context.Context, config *NodeConfig, options NodeOptions, drain time.Duration) error {
 	return server.Run(ctx, config, options, drain)
 }

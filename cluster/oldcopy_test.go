@@ -41,12 +41,14 @@ func awaitFailure(t *testing.T, c *cluster.Cluster, shard, replica uint32, why s
 	}, patience, 50*time.Millisecond)
 }
 
-// An old copy of a replica's directory is restored. While the other replicas are running, the replica is kept out.
-// While the only other replica with the newest write is away, the old copy cannot be detected: the group continues
-// without that write, until the replica with it returns. Then those stop, and say so, that were in the earlier view.
-func TestAnOldCopyOfADirectory(t *testing.T) { inVirtualTime(t, testAnOldCopyOfADirectory) }
+// An old copy of a replica's directory is restored. While the other replicas are running, they exclude it. While the only other
+// replica with the latest write is down, the old copy is undetectable, and the group continues without that write. When that
+// replica returns, the replicas from the earlier view stop with an error.
+func TestRestoredOldDirectoryIsDetected(t *testing.T) {
+	inVirtualTime(t, testRestoredOldDirectoryIsDetected)
+}
 
-func testAnOldCopyOfADirectory(t *testing.T) {
+func testRestoredOldDirectoryIsDetected(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 3})
 	connected := clustertest.Clerk(t, c)
 	put(t, connected, "k", "old")

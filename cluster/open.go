@@ -22,7 +22,7 @@ const closeTimeout = 10 * time.Second
 
 // OpenOptions configure Open. The zero value is valid.
 type OpenOptions struct {
-	// Listen is the loopback address on which the store serves. The default is a free port of 127.0.0.1, another one in
+	// Listen is the loopback address on which the store serves. The default is a free port of 127.0.0.1, which changes with
 	// each run. Connections are not authenticated: every user of the machine can connect.
 	Listen string
 	// Logger receives the log messages of the node and the clerk. By default they are discarded.
@@ -38,12 +38,13 @@ type Store struct {
 	close   func() error
 }
 
-// Open creates the store in a directory, or reopens it with its data, and returns when it serves. It is what `viewline start`
-// runs, and each can open the other's directory. An acknowledged write is on disk, so the program may end without Close.
+// Open creates a store in a directory, or reopens it, and returns when it is serving. It runs the same store as `viewline
+// start`, and each can open the other's directory. An acknowledged write is on disk, so the program may exit without calling
+// Close.
 //
-// ctx limits only Open. The directory must be new, empty, or that of a store; Open changes no other, nor one made by
-// `viewline init`. The error is an ErrInUse if the store is open elsewhere. Open also fails while a restore into the store,
-// begun with `viewline start --for-restore`, has not finished.
+// ctx limits only the call of Open. The directory must be missing, empty, or contain a store; Open leaves any other directory
+// unchanged, including one created by `viewline init`. The error is an ErrInUse if the store is open elsewhere. Open also fails
+// if the store was created with `viewline start --for-restore` and the restore has not finished.
 func Open(ctx context.Context, directory string, options OpenOptions) (*Store, error) {
 	standalone, err := server.OpenStandalone(ctx, server.StandaloneOptions{
 		Directory: directory, Listen: cmp.Or(options.Listen, "127.0.0.1:0"), Node: NodeOptions{Logger: options.Logger, Network: options.Network},

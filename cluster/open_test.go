@@ -288,7 +288,7 @@ func TestOtherNodesJoinAStoreOnLoopback(t *testing.T) {
 	})
 }
 
-func TestAStoreThatOtherMachinesReachIsNeverAMemberAmongOthers(t *testing.T) {
+func TestNonLoopbackStoreAcceptsNoOtherMembers(t *testing.T) {
 	withStores(t, func(s *storeTest) {
 		const address = "192.0.2.1:9101" // on the in-memory network only
 		_, err := s.tryOpen(address)

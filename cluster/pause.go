@@ -80,7 +80,7 @@ type gatedListener struct {
 	gate *gate
 }
 
-// Accept takes a connection.
+// Accept returns the next connection, wrapped in the gate.
 func (l *gatedListener) Accept() (net.Conn, error) {
 	connection, err := l.Listener.Accept()
 	if err != nil {

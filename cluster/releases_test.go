@@ -28,7 +28,7 @@ import (
 
 // TestReleasedDirectoriesOpen: clusters written by a released version can be opened completely. Each archive in
 // testdata/releases has the directories of some clusters (both backends, both log formats, checkpoints, a replaced
-// member, interrupted transactions). The file with the same name has all their objects, as read by that version.
+// member, interrupted transactions). The file with the same name has all their keys, as read by that version.
 func TestReleasedDirectoriesOpen(t *testing.T) {
 	t.Parallel()
 	archives, err := filepath.Glob(filepath.Join("testdata", "releases", "*.tar.gz"))

@@ -12,9 +12,9 @@ import (
 
 // The group's very first membership change is the return of a member that has lost its disk. Until then, its new
 // incarnation knows only which members of the first epoch to ask, and is not trusted about the membership.
-func TestTheFirstChangeIsAReturn(t *testing.T) { inVirtualTime(t, testTheFirstChangeIsAReturn) }
+func TestFirstChangeReplacesLostDisk(t *testing.T) { inVirtualTime(t, testFirstChangeReplacesLostDisk) }
 
-func testTheFirstChangeIsAReturn(t *testing.T) {
+func testFirstChangeReplacesLostDisk(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1})
 	connected := clustertest.Clerk(t, c)
 	put(t, connected, "a", "1")

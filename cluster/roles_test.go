@@ -54,7 +54,7 @@ func changeUsers(t *testing.T, c *cluster.Cluster, dial []grpc.DialOption, users
 	}
 }
 
-// TestRoles has each kind of user try what a lesser one may not do, on every shard, and against the nodes themselves.
+// TestRoles checks the permissions of each kind of user, on every shard and against the nodes directly.
 func TestRoles(t *testing.T) { onBackendsInFull(t, testRoles) }
 
 func testRoles(t *testing.T, backend string) {
@@ -85,7 +85,7 @@ func testRoles(t *testing.T, backend string) {
 	} {
 		testutil.Step(t, row.user, func(t *testing.T) {
 			options := clerk.Options{DialOptions: onNetwork, Coordinators: c.Endpoints(), Identity: t.TempDir()}
-			if row.user == "carol" { // she has only a token, and the authority's certificate
+			if row.user == "carol" { // she has only a token, and the CA's certificate
 				trusted, err := os.ReadFile(filepath.Join(directory, "authority", certs.AuthoritiesFile))
 				require.NoError(t, err)
 				require.NoError(t, os.WriteFile(filepath.Join(options.Identity, certs.AuthoritiesFile), trusted, 0o600))
@@ -138,7 +138,7 @@ func dialWhenKnown(t *testing.T, options clerk.Options) *clerk.Clerk {
 	return connected
 }
 
-// awaitReads waits until a clerk may read objects, which may be absent: the nodes have heard of its user.
+// awaitReads waits until a clerk may read keys, which may be absent: the nodes have heard of its user.
 func awaitReads(t *testing.T, c *clerk.Clerk, oids ...string) {
 	t.Helper()
 	for _, oid := range oids {
@@ -152,7 +152,7 @@ func awaitReads(t *testing.T, c *clerk.Clerk, oids ...string) {
 	}
 }
 
-// requireOperator tries what changes the cluster.
+// requireOperator checks the calls that change the cluster.
 func requireOperator(t *testing.T, c *cluster.Cluster, identity string, may bool) {
 	t.Helper()
 	dial, err := provision.DialWith(identity)
@@ -171,10 +171,10 @@ func requireOperator(t *testing.T, c *cluster.Cluster, identity string, may bool
 	require.ErrorContains(t, err, "may not choose the primary of a group")
 }
 
-// TestARevokedGrantEndsWhatWaits: ten seconds after a grant is gone, its user reads nothing more, and an open watch has ended.
-func TestARevokedGrantEndsWhatWaits(t *testing.T) { inVirtualTime(t, testARevokedGrantEndsWhatWaits) }
+// Ten seconds after a grant is revoked, its user can no longer read, and an open watch has ended.
+func TestRevokedGrantEndsWatches(t *testing.T) { inVirtualTime(t, testRevokedGrantEndsWatches) }
 
-func testARevokedGrantEndsWhatWaits(t *testing.T) {
+func testRevokedGrantEndsWatches(t *testing.T) {
 	directory := t.TempDir()
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 1, TLS: true})
 	dial := c.DialOptions()

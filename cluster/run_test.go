@@ -43,9 +43,9 @@ type endless struct{}
 
 func (endless) Read(into []byte) (int, error) { return len(into), nil }
 
-// TestReplicaIsBackWhenItsDiskHasRoom: a replica whose disk is full says so, and takes part again when there is
+// TestReplicaRestartsWhenDiskHasSpace: a replica whose disk is full says so, and takes part again when there is
 // space, without a restart of its process.
-func TestReplicaIsBackWhenItsDiskHasRoom(t *testing.T) { onBackends(t, testReplicaIsBack) }
+func TestReplicaRestartsWhenDiskHasSpace(t *testing.T) { onBackends(t, testReplicaIsBack) }
 
 func testReplicaIsBack(t *testing.T, backend string) {
 	disk := smallDisk(t, 96)

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/cluster/clustertest"
 )
 
-// BenchmarkScanBesideWrites scans a million objects in one View while another client writes to the same range, one object after
+// BenchmarkScanBesideWrites scans a million keys in one View while another client writes to the same range, one key after
 // the other. It reports the rate of these writes before and during the scan, the slowest of them, and how much the process, with
 // all nodes in it, has grown meanwhile.
 func BenchmarkScanBesideWrites(b *testing.B) {

@@ -88,7 +88,7 @@ func TestANewNodeGetsTheSettingsOfItsGroup(t *testing.T) {
 	}
 }
 
-func TestJoinRefusesAnAuthorityThatTheClusterDoesNotTrust(t *testing.T) {
+func TestJoinRejectsUntrustedCA(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1, TLS: true}, func(t *testing.T, c *cluster.Cluster) {
 		retired, err := certs.NewAuthority(c.Survey(aMinute(t))[0].Cluster)
 		require.NoError(t, err)

@@ -46,7 +46,7 @@ type visitor struct {
 	profile string // by the profiles of the admin port
 }
 
-// issued returns the identity directory of a certificate that an authority signs. It trusts the cluster's authority too, so that the
+// issued returns the identity directory of a certificate that a CA signs. It trusts the cluster's CA too, so that the
 // cluster is the one to refuse.
 func issued(t *testing.T, authority *certs.Authority, names certs.Names, trusted []byte) string {
 	t.Helper()
@@ -102,7 +102,7 @@ func visit(t *testing.T, who, directory string) visitor {
 	}
 }
 
-// visitors returns everybody who tries to get in. address is that of a node that is a replica of every group.
+// visitors returns the clients under test. address belongs to a node with a replica of every group.
 func visitors(t *testing.T, c *cluster.Cluster, directory, address string) []visitor {
 	authority, err := certs.ReadAuthority(filepath.Join(directory, "authority"))
 	require.NoError(t, err)
@@ -134,10 +134,12 @@ func visitors(t *testing.T, c *cluster.Cluster, directory, address string) []vis
 	return all
 }
 
-// TestWhoGetsNowhere tries every port of every node with every kind of certificate that does not count there.
-func TestWhoGetsNowhere(t *testing.T) { onBackends(t, testWhoGetsNowhere) }
+// Every port of every node is tried with every kind of invalid certificate.
+func TestInvalidCertificatesAreRejectedOnEveryPort(t *testing.T) {
+	onBackends(t, testInvalidCertificatesAreRejectedOnEveryPort)
+}
 
-func testWhoGetsNowhere(t *testing.T, backend string) {
+func testInvalidCertificatesAreRejectedOnEveryPort(t *testing.T, backend string) {
 	directory := t.TempDir()
 	c := startCluster(t, cluster.Options{Directory: directory, Coordinators: 1, Shards: 1, Replicas: 3, Backend: backend, Admin: true, TLS: true})
 	require.NoError(t, clustertest.Clerk(t, c).Put(t.Context(), "a", []byte("1")))
@@ -177,7 +179,7 @@ func (v *visitor) tryNode(t *testing.T, group, replica uint32, address string) {
 
 	session, err := pb.NewSessionServiceClient(connection).Session(ctx)
 	require.NoError(t, err)
-	_ = session.Send(&pb.SessionRequest{Version: 1, Cluster: id}) // the answer says why it failed
+	_ = session.Send(&pb.SessionRequest{Version: 1, Cluster: id}) // the response says why it failed
 	_, err = session.Recv()
 	v.requireAnswer(t, "session", v.refused, err)
 
@@ -202,7 +204,7 @@ func (v *visitor) tryNode(t *testing.T, group, replica uint32, address string) {
 	v.requireAnswer(t, "peer service", v.peer, err)
 }
 
-// tryAdmin reads the metrics, makes a profile, and asks for the health, which everybody may.
+// tryAdmin requests the metrics, a profile and the health check. Only the last is open to all.
 func (v *visitor) tryAdmin(t *testing.T, address string) {
 	t.Helper()
 	for path, want := range map[string]string{"/metrics": v.refused, "/debug/pprof/cmdline": v.profile, "/healthz": ""} {
@@ -249,7 +251,7 @@ func testClientsWithoutAnIdentity(t *testing.T) {
 	require.ErrorContains(t, err, "ca.crt: no such file")
 }
 
-// TestMembersChangeWithTLS: a new node gets its certificate from the authority, and one that lost its disk keeps its own.
+// TestMembersChangeWithTLS: a new node gets its certificate from the CA, and one that lost its disk keeps its own.
 func TestMembersChangeWithTLS(t *testing.T) { inVirtualTime(t, testMembersChangeWithTLS) }
 
 func testMembersChangeWithTLS(t *testing.T) {
@@ -267,7 +269,7 @@ func testMembersChangeWithTLS(t *testing.T) {
 	require.NoError(t, clustertest.Clerk(t, c).Put(t.Context(), "a", []byte("1")))
 }
 
-// TestAdminPortWithCertificates: supervisors need no certificate, and the metrics say when that of the node ends.
+// Health checks need no certificate, and the metrics show the expiry of the node's certificate.
 func TestAdminPortWithCertificates(t *testing.T) { inVirtualTime(t, testAdminPortWithCertificates) }
 
 func testAdminPortWithCertificates(t *testing.T) {

@@ -13,11 +13,11 @@ import (
 	"github.com/viewline/viewline/internal/operator"
 )
 
-// TestTwoNewcomers: two new replicas that are set up on one machine get different numbers. If two got the same
+// TestTwoLearners: two new replicas that are set up on one machine get different numbers. If two got the same
 // number on different machines, both are reported when one of them should become a member.
-func TestTwoNewcomers(t *testing.T) { inVirtualTime(t, testTwoNewcomers) }
+func TestTwoLearners(t *testing.T) { inVirtualTime(t, testTwoLearners) }
 
-func testTwoNewcomers(t *testing.T) {
+func testTwoLearners(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 1})
 	join := func(parent string) (*cluster.JoinResult, string) {
 		address := freeAddress(t)

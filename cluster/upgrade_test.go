@@ -102,7 +102,7 @@ func testUpgrade(t *testing.T, backend string) {
 	requireSameStates(t, c, 3)
 }
 
-// TestChangesNeedAnUpgrade: shards with an older format change nothing halfway, and the same clerk goes on after the upgrade.
+// Shards with an older format reject atomic operations without partial effects, and the same clerk works after the upgrade.
 func TestChangesNeedAnUpgrade(t *testing.T) { inVirtualTime(t, testChangesNeedAnUpgrade) }
 
 func testChangesNeedAnUpgrade(t *testing.T) {

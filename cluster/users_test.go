@@ -15,7 +15,8 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// TestUpgradeOfTheCoordinator: its log gets the format with users only with all members, while it serves, and keeps it over a restart.
+// The coordinator is upgraded to the format with users only if all members confirm. It keeps serving, and keeps the format
+// across a restart.
 func TestUpgradeOfTheCoordinator(t *testing.T) { onBackendsInFull(t, testUpgradeOfTheCoordinator) }
 
 func testUpgradeOfTheCoordinator(t *testing.T, backend string) {

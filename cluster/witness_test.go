@@ -24,11 +24,13 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// A shard with two states and a witness survives the loss of either state. The other one and the witness continue,
-// and the lost replica gets what was committed meanwhile when it returns.
-func TestAStateAndAWitnessGoOn(t *testing.T) { inVirtualTime(t, testAStateAndAWitnessGoOn) }
+// A shard with two data replicas and a witness survives the loss of either data replica. The lost one catches up when it
+// returns.
+func TestOneReplicaAndWitnessKeepServing(t *testing.T) {
+	inVirtualTime(t, testOneReplicaAndWitnessKeepServing)
+}
 
-func testAStateAndAWitnessGoOn(t *testing.T) {
+func testOneReplicaAndWitnessKeepServing(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 1, Shards: 2, Witnesses: true, Tuning: cluster.Tuning{CheckpointEvery: 20}})
 	connected := clustertest.Clerk(t, c)
 	committed := 0
@@ -151,9 +153,9 @@ func bytesOf(t *testing.T, directory string) (s stored) {
 }
 
 // A witness redirects clients to the primary, can never become primary itself, and reports its role.
-func TestAWitnessSendsOn(t *testing.T) { inVirtualTime(t, testAWitnessSendsOn) }
+func TestWitnessRedirectsClients(t *testing.T) { inVirtualTime(t, testWitnessRedirectsClients) }
 
-func testAWitnessSendsOn(t *testing.T) {
+func testWitnessRedirectsClients(t *testing.T) {
 	c := startCluster(t, cluster.Options{Coordinators: 3, Shards: 1, Witnesses: true, Admin: true})
 	for group := range uint32(2) {
 		primary, err := c.Primary(within(t), group)

@@ -1,5 +1,4 @@
-// Package clustertest starts a whole cluster for a test, in the test's own process and directory, and ends it with
-// the test.
+// Package clustertest runs a whole cluster inside a test's process and temporary directory, and stops it when the test ends.
 //
 //	clustertest.Run(t, cluster.Options{}, func(t *testing.T, c *cluster.Cluster) {
 //		connected := clustertest.Clerk(t, c)
@@ -16,23 +15,23 @@
 //	err = c.Kill(shard, primary)
 //	err = c.Restart(shard, primary)
 //
-// These and all other faults are methods of cluster.Cluster. Primary names the replica that serves a group: group 0 is the
-// coordinator, and a shard's group has the shard's number. Transfer makes another replica the primary. Kill and Drain end a
-// node, and Restart starts it again. Pause and Resume make it hang. Cut, Partition, Isolate and Heal are for the network
-// between replicas. AddNode, RenewNode and ChangeMembers change the members of a group. AwaitHealthy waits until all replicas
-// have caught up. The file example_test.go of this package has a test that goes through faults.
+// Node and network faults are methods of cluster.Cluster. Primary returns a group's serving primary; group 0 is the
+// coordinator, and a shard's group has the shard's id. Transfer moves the primary role. Kill and Drain stop a node, and Restart
+// starts it again. Pause and Resume make it hang. Cut, Partition, Isolate and Heal control the network between replicas.
+// AddNode, RenewNode and ChangeMembers change a group's membership. AwaitHealthy waits until all replicas have caught up. See
+// example_test.go.
 //
-// Faults are for what else a program has to cope with: a commit that conflicts with another transaction, or whose outcome is
-// unknown. The test says which commit meets them:
+// [Faults] injects the other failures that a program must handle: a commit that conflicts with another transaction, and a
+// commit whose outcome is unknown. The test chooses the commit:
 //
 //	faults := clustertest.NewFaults(t, c)
 //	program := clustertest.ClerkWith(t, c, faults.Options())
 //	faults.NextCommitConflicts(nil)
 //	err := reserve(ctx, program, "seat 1", "alice") // its function runs twice
 //
-// Unreachable makes a whole shard hang. The file faults_test.go has a test for each.
+// [Unreachable] makes a whole shard hang. faults_test.go has an example of each fault.
 //
-// Tests of any program that uses viewline may import it. Its functions must be called from the test's goroutine.
+// The functions of this package must be called from the test's goroutine.
 package clustertest
 
 import (

@@ -17,12 +17,13 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Faults makes chosen commits of a program meet a conflict or an unknown outcome. It stands between the program's clerk
-// and the cluster: it holds messages back, loses them, and lets another transaction go first. All answers are the cluster's.
+// Faults injects conflicts and unknown outcomes into chosen commits of a program. It intercepts the messages between the
+// program's clerk and the cluster: it delays, alters or drops them, and commits competing transactions. It never fabricates a
+// response.
 //
-// Each fault is for one commit, in the order of the calls, and each run of a function of Update ends with a commit: if it
-// returns an error, with one that only checks what it has read. The test fails if a fault has met no commit at the end. If a
-// program commits from several goroutines, give the one under test a clerk of its own.
+// Each fault applies to one commit, in the order in which the faults were added. Every run of an Update function ends with a
+// commit; if the function returns an error, that commit only validates its reads. The test fails if a fault was never injected.
+// If a program commits from several goroutines, give the one under test its own clerk.
 type Faults struct {
 	t          testing.TB
 	cluster    *cluster.Cluster
@@ -30,24 +31,25 @@ type Faults struct {
 
 	mu       sync.Mutex // guards all that follows, and the faults
 	pending  []*fault
-	assigned map[txn.TxnID]*fault // the last fault of each transaction that has met one
+	assigned map[txn.TxnID]*fault // the latest fault assigned to each transaction
 }
 
-// fault is what happens to one commit.
+// fault is an injected fault for one commit.
 type fault struct {
-	// conflicts: other commits first. Otherwise the outcome is unknown, and committed says what it is.
+	// If conflicts is set, other commits first. Otherwise the outcome is hidden from the clerk: committed is the true outcome,
+	// and then is called once that is certain.
 	conflicts bool
 	other     func(*clerk.Txn) error
 	committed bool
 	then      func()
 
-	// attempt is that of the last attempt concerned, and missing has its shards of which it is not yet certain what they do.
+	// attempt is the number of the latest affected attempt, and unsettled holds its shards whose outcome is not yet certain.
 	attempt   uint32
 	unsettled map[uint32]struct{}
-	finished  bool // the transaction's messages pass again
+	finished  bool // the transaction's messages are no longer intercepted
 }
 
-// NewFaults returns the faults for one program, without any yet. Make the program's clerk with the result of Options.
+// NewFaults returns a fault injector for one program. Create the program's clerk with the result of Options.
 func NewFaults(t testing.TB, c *cluster.Cluster) *Faults {
 	t.Helper()
 	f := &Faults{t: t, cluster: c, otherClerk: Clerk(t, c), assigned: map[txn.TxnID]*fault{}}
@@ -69,17 +71,17 @@ func (f *Faults) Options() clerk.Options {
 	return options
 }
 
-// NextCommitConflicts makes the next commit fail as if another transaction had written what it has read, so that Update runs the
-// function again. Before that it commits what other does, which may be nil. other must use only its Txn. Commits that have read
-// nothing have no conflicts, and do not count.
+// NextCommitConflicts makes the next commit abort as if another transaction had overwritten its reads, so that Update retries
+// the function. If other is not nil, it is committed first; it must use only its Txn. Commits without reads cannot conflict,
+// and are skipped.
 func (f *Faults) NextCommitConflicts(other func(*clerk.Txn) error) {
 	f.add(&fault{conflicts: true, other: other})
 }
 
-// NextOutcomeUnknown keeps the outcome of the next commit from the program's clerk until the program asks Outcome for it.
-// If committed, the commit happens and its answers are lost; otherwise its requests are lost. As soon as that is certain,
-// then is called, unless it is nil. Let it cancel the context of the commit, which returns clerk.ErrOutcomeUnknown when its
-// context ends, and not earlier.
+// NextOutcomeUnknown hides the outcome of the next commit from the program's clerk until the program calls Outcome. If
+// committed is set, the commit succeeds and its responses are dropped; otherwise its requests are dropped. Once the outcome is
+// certain, then is called, unless it is nil. Use it to cancel the commit's context: the commit returns clerk.ErrOutcomeUnknown
+// only when its context ends.
 func (f *Faults) NextOutcomeUnknown(committed bool, then func()) {
 	f.add(&fault{committed: committed, then: then})
 }
@@ -92,37 +94,37 @@ func (f *Faults) add(next *fault) {
 
 // faultFor returns the fault for one shard's part of a commit, or nil. The caller holds the lock.
 func (f *Faults) faultFor(part *txn.Transaction) *fault {
-	met := f.assigned[part.ID]
+	assigned := f.assigned[part.ID]
 	switch {
-	case met != nil && part.Number <= met.attempt:
-		return met
-	case met != nil && !met.finished: // the clerk tries again with a new timestamp
+	case assigned != nil && part.Number <= assigned.attempt:
+		return assigned
+	case assigned != nil && !assigned.finished: // the clerk retries with a new timestamp
 	case len(f.pending) == 0 || f.pending[0].conflicts && len(part.Reads)+len(part.Ranges) == 0:
 		return nil
 	default:
-		met, f.pending = f.pending[0], f.pending[1:]
+		assigned, f.pending = f.pending[0], f.pending[1:]
 	}
-	met.attempt, met.unsettled = part.Number, map[uint32]struct{}{}
+	assigned.attempt, assigned.unsettled = part.Number, map[uint32]struct{}{}
 	for _, shard := range part.Participants {
-		met.unsettled[uint32(shard)] = struct{}{}
+		assigned.unsettled[uint32(shard)] = struct{}{}
 	}
-	f.assigned[part.ID] = met
-	return met
+	f.assigned[part.ID] = assigned
+	return assigned
 }
 
-// settle notes that it is certain what a shard does, and returns what to call then. The caller holds the lock.
+// settle records that a shard's outcome is certain, and returns the callback to run after unlocking. The caller holds the lock.
 func (m *fault) settle(shard uint32) (then func()) {
-	_, news := m.unsettled[shard]
+	_, first := m.unsettled[shard]
 	delete(m.unsettled, shard)
-	if !news || len(m.unsettled) > 0 || m.then == nil {
+	if !first || len(m.unsettled) > 0 || m.then == nil {
 		return func() {}
 	}
 	return m.then
 }
 
-// passes reports whether a transaction's messages pass. At the end of the test all do, so that the clerk can close.
-func (f *Faults) passes(met *fault) bool {
-	return met == nil || met.finished || f.t.Context().Err() != nil
+// passes reports whether a transaction's messages are delivered. After the test all are, so that the clerk can close.
+func (f *Faults) passes(assigned *fault) bool {
+	return assigned == nil || assigned.finished || f.t.Context().Err() != nil
 }
 
 // commitOther commits the other transaction.
@@ -137,7 +139,7 @@ func (f *Faults) commitOther(other func(*clerk.Txn) error) {
 	}
 }
 
-// withStaleRead returns the request for a part that has read something else than there is.
+// withStaleRead returns a copy of a commit request with one wrong fingerprint, so that validation fails.
 func withStaleRead(request *pb.Request, part *txn.Transaction) *pb.Request {
 	changed := *part
 	if len(part.Reads) > 0 {
@@ -147,25 +149,25 @@ func withStaleRead(request *pb.Request, part *txn.Transaction) *pb.Request {
 		changed.Ranges = slices.Clone(part.Ranges)
 		changed.Ranges[0].Print++
 	}
-	wrong, message := &pb.Request{Id: request.GetId(), Group: request.GetGroup(), RemainingMillis: request.GetRemainingMillis()}, wire.EncodedTransaction(&changed)
+	stale, message := &pb.Request{Id: request.GetId(), Group: request.GetGroup(), RemainingMillis: request.GetRemainingMillis()}, wire.EncodedTransaction(&changed)
 	if part.OnePhase() {
 		if now := request.GetCommitNow(); now != nil {
-			wrong.Body = &pb.Request_CommitNow{CommitNow: &pb.CommitOnePhaseRequest{Transaction: message, Claim: now.GetClaim()}}
-			return wrong
+			stale.Body = &pb.Request_CommitNow{CommitNow: &pb.CommitOnePhaseRequest{Transaction: message, Claim: now.GetClaim()}}
+			return stale
 		}
-		wrong.Body = &pb.Request_CommitOnePhase{CommitOnePhase: &pb.CommitOnePhaseRequest{
+		stale.Body = &pb.Request_CommitOnePhase{CommitOnePhase: &pb.CommitOnePhaseRequest{
 			Transaction: message, Claim: request.GetCommitOnePhase().GetClaim(),
 		}}
-		return wrong
+		return stale
 	}
 	prepare := cmp.Or(request.GetPrepareTxn(), request.GetPrepareNow())
 	changedPrepare := &pb.PrepareTxnRequest{
 		Transaction: message, WholeBytes: prepare.GetWholeBytes(), PatienceMillis: prepare.GetPatienceMillis(), Claim: prepare.GetClaim(),
 	}
-	if wrong.Body = (&pb.Request_PrepareTxn{PrepareTxn: changedPrepare}); request.GetPrepareNow() != nil {
-		wrong.Body = &pb.Request_PrepareNow{PrepareNow: changedPrepare}
+	if stale.Body = (&pb.Request_PrepareTxn{PrepareTxn: changedPrepare}); request.GetPrepareNow() != nil {
+		stale.Body = &pb.Request_PrepareNow{PrepareNow: changedPrepare}
 	}
-	return wrong
+	return stale
 }
 
 func (f *Faults) intercept(
@@ -182,7 +184,7 @@ func (f *Faults) intercept(
 type session struct {
 	grpc.ClientStream
 	faults   *Faults
-	inFlight map[uint64]inFlightRequest // the requests whose answers may be lost, by id; guarded by the lock of faults
+	inFlight map[uint64]inFlightRequest // requests whose responses may be dropped, by id; guarded by faults.mu
 }
 
 type inFlightRequest struct {
@@ -190,7 +192,7 @@ type inFlightRequest struct {
 	shard uint32
 }
 
-// SendMsg sends the requests that are not lost.
+// SendMsg sends the requests that are not dropped.
 func (s *session) SendMsg(message any) error {
 	frame, requests := message.(*pb.SessionRequest)
 	if !requests || len(frame.GetRequests()) == 0 {
@@ -208,7 +210,7 @@ func (s *session) SendMsg(message any) error {
 	return s.ClientStream.SendMsg(&pb.SessionRequest{Version: frame.GetVersion(), Cluster: frame.GetCluster(), Requests: left})
 }
 
-// filterRequest returns what to send for a request, or nil if it is lost.
+// filterRequest returns the request to send in place of the given one, or nil to drop it.
 func (s *session) filterRequest(request *pb.Request) *pb.Request {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_PrepareTxn:
@@ -230,31 +232,32 @@ func (s *session) filterRequest(request *pb.Request) *pb.Request {
 	}
 }
 
-// filterCommit is request for one shard's part of a commit.
+// filterCommit is filterRequest for one shard's part of a commit.
 func (s *session) filterCommit(request *pb.Request, message *pb.Transaction) *pb.Request {
 	part, err := wire.ParseTransaction(message)
 	if err != nil {
-		return request // the shard says what is wrong
+		return request // let the shard report the error
 	}
 	f, then := s.faults, func() {}
 	f.mu.Lock()
-	met := f.faultFor(part)
+	assigned := f.faultFor(part)
 	switch {
-	case f.passes(met):
-	case met.conflicts:
-		met.finished, met.attempt = true, math.MaxUint32
-		then, request = func() { f.commitOther(met.other) }, withStaleRead(request, part)
-	case met.committed:
-		s.inFlight[request.GetId()] = inFlightRequest{fault: met, shard: request.GetGroup()}
+	case f.passes(assigned):
+	case assigned.conflicts:
+		assigned.finished, assigned.attempt = true, math.MaxUint32
+		then, request = func() { f.commitOther(assigned.other) }, withStaleRead(request, part)
+	case assigned.committed:
+		s.inFlight[request.GetId()] = inFlightRequest{fault: assigned, shard: request.GetGroup()}
 	default:
-		then, request = met.settle(request.GetGroup()), nil
+		then, request = assigned.settle(request.GetGroup()), nil
 	}
 	f.mu.Unlock()
 	then()
 	return request
 }
 
-// filterFollowUp is request for a message about a commit. Only Outcome fences every later attempt (last).
+// filterFollowUp is filterRequest for a decision or a fence. last is set for a fence of all later attempts, which only Outcome
+// sends.
 func (s *session) filterFollowUp(request *pb.Request, message *pb.Attempt, last bool) *pb.Request {
 	attempt, err := wire.ParseAttempt(message)
 	if err != nil {
@@ -262,17 +265,17 @@ func (s *session) filterFollowUp(request *pb.Request, message *pb.Attempt, last 
 	}
 	s.faults.mu.Lock()
 	defer s.faults.mu.Unlock()
-	met := s.faults.assigned[attempt.ID]
-	if last && met != nil {
-		met.finished = true
+	assigned := s.faults.assigned[attempt.ID]
+	if last && assigned != nil {
+		assigned.finished = true
 	}
-	if !s.faults.passes(met) {
+	if !s.faults.passes(assigned) {
 		return nil
 	}
 	return request
 }
 
-// RecvMsg receives the answers that are not lost.
+// RecvMsg receives the responses that are not dropped.
 func (s *session) RecvMsg(message any) error {
 	err := s.ClientStream.RecvMsg(message)
 	if frame, responses := message.(*pb.SessionResponse); responses && err == nil {
@@ -281,8 +284,8 @@ func (s *session) RecvMsg(message any) error {
 	return err
 }
 
-// dropsResponse reports whether an answer is lost: the consent of a shard to a commit whose outcome shall be unknown. If a shard
-// refuses the commit, the fault is for the next one.
+// dropsResponse reports whether to drop a response: a shard's yes vote for a commit whose outcome is to be unknown. If a shard
+// rejects the commit, the fault moves to the next commit.
 func (s *session) dropsResponse(response *pb.Response) bool {
 	f, then := s.faults, func() {}
 	defer func() { then() }()
@@ -304,8 +307,8 @@ func (s *session) dropsResponse(response *pb.Response) bool {
 	}
 }
 
-// Unreachable makes a shard answer no requests, until heal is called or the test ends: all its replicas hang. Requests that have
-// reached it by then are handled after that. Shard 0 is the coordinator. See cluster.Cluster.Pause.
+// Unreachable pauses all replicas of a shard until heal is called or the test ends. Requests that arrive in the meantime are
+// handled afterwards. Shard 0 is the coordinator. See cluster.Cluster.Pause.
 func Unreachable(t testing.TB, c *cluster.Cluster, shard uint32) (heal func()) {
 	t.Helper()
 	groups := c.Groups()
@@ -315,7 +318,7 @@ func Unreachable(t testing.TB, c *cluster.Cluster, shard uint32) (heal func()) {
 	}
 	heal = func() {
 		for _, member := range groups[i].Members {
-			_ = c.Resume(shard, member.Replica) // the only error is that it does not run
+			_ = c.Resume(shard, member.Replica) // fails only if the node is not running
 		}
 	}
 	t.Cleanup(heal)

@@ -18,7 +18,7 @@ import (
 
 var errTaken = errors.New("the seat is taken")
 
-// reserve is the program that these tests try: it gives a seat to a guest, and counts the seats that are taken.
+// reserve is the program under test: it gives a seat to a guest, and counts the taken seats.
 func reserve(ctx context.Context, c *clerk.Clerk, seat, guest string) error {
 	err := c.Update(ctx, func(tx *clerk.Txn) error {
 		values, err := tx.GetMulti(ctx, seat, "taken")
@@ -51,12 +51,12 @@ func get(t *testing.T, c *clerk.Clerk, oid string) string {
 	return string(value)
 }
 
-// TestProgramMeetsConflict: another program takes the seat between the program's reads and its commit.
-func TestProgramMeetsConflict(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testProgramMeetsConflict)
+// TestProgramHandlesConflict: another program takes the seat between the program's reads and its commit.
+func TestProgramHandlesConflict(t *testing.T) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testProgramHandlesConflict)
 }
 
-func testProgramMeetsConflict(t *testing.T, c *cluster.Cluster) {
+func testProgramHandlesConflict(t *testing.T, c *cluster.Cluster) {
 	faults := clustertest.NewFaults(t, c)
 	program := clustertest.ClerkWith(t, c, faults.Options())
 
@@ -65,13 +65,13 @@ func testProgramMeetsConflict(t *testing.T, c *cluster.Cluster) {
 	require.Equal(t, "bob", get(t, program, "seat 1"))
 }
 
-// TestProgramMeetsUnknownOutcome: the program loses the answer to its commit, or the commit itself. In both cases the
+// TestProgramHandlesUnknownOutcome: the program loses the response to its commit, or the commit itself. In both cases the
 // guest has the seat, and it was counted once.
-func TestProgramMeetsUnknownOutcome(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testProgramMeetsUnknownOutcome)
+func TestProgramHandlesUnknownOutcome(t *testing.T) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testProgramHandlesUnknownOutcome)
 }
 
-func testProgramMeetsUnknownOutcome(t *testing.T, c *cluster.Cluster) {
+func testProgramHandlesUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 	for name, committed := range map[string]bool{"committed": true, "not committed": false} {
 		testutil.Step(t, name, func(t *testing.T) {
 			faults := clustertest.NewFaults(t, c)
@@ -89,12 +89,12 @@ func testProgramMeetsUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-// TestProgramMeetsNewPrimary: another replica serves the seat's shard while the program works.
-func TestProgramMeetsNewPrimary(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1}, testProgramMeetsNewPrimary)
+// TestProgramHandlesFailover: another replica serves the seat's shard while the program works.
+func TestProgramHandlesFailover(t *testing.T) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1}, testProgramHandlesFailover)
 }
 
-func testProgramMeetsNewPrimary(t *testing.T, c *cluster.Cluster) {
+func testProgramHandlesFailover(t *testing.T, c *cluster.Cluster) {
 	program := clustertest.Clerk(t, c)
 	require.NoError(t, reserve(t.Context(), program, "seat 1", "alice"))
 
@@ -106,12 +106,12 @@ func testProgramMeetsNewPrimary(t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, reserve(t.Context(), program, "seat 2", "bob"))
 }
 
-// TestProgramMeetsSilentShard: the seat's shard does not answer, and later it does.
-func TestProgramMeetsSilentShard(t *testing.T) {
-	clustertest.Run(t, cluster.Options{Coordinators: 1}, testProgramMeetsSilentShard)
+// TestProgramHandlesUnreachableShard: the seat's shard does not answer, and later it does.
+func TestProgramHandlesUnreachableShard(t *testing.T) {
+	clustertest.Run(t, cluster.Options{Coordinators: 1}, testProgramHandlesUnreachableShard)
 }
 
-func testProgramMeetsSilentShard(t *testing.T, c *cluster.Cluster) {
+func testProgramHandlesUnreachableShard(t *testing.T, c *cluster.Cluster) {
 	program := clustertest.Clerk(t, c)
 
 	heal := clustertest.Unreachable(t, c, program.ShardOf("seat 1"))
@@ -122,7 +122,7 @@ func testProgramMeetsSilentShard(t *testing.T, c *cluster.Cluster) {
 	require.NoError(t, reserve(t.Context(), program, "seat 1", "alice"))
 }
 
-// onShards returns an object of each shard.
+// onShards returns a key of each shard.
 func onShards(c *clerk.Clerk) (one, two string) {
 	for i := 0; one == "" || two == ""; i++ {
 		if oid := strconv.Itoa(i); c.ShardOf(oid) == 1 {
@@ -134,8 +134,8 @@ func onShards(c *clerk.Clerk) (one, two string) {
 	return one, two
 }
 
-// TestConflicts: each fault makes the function run once more, because of what it has read, wherever the objects lie and
-// whether or not the transaction writes what it reads.
+// Each fault causes one retry, whichever shards hold the keys, and whether or not the transaction writes the keys that it
+// reads.
 func TestConflicts(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testConflicts)
 }
@@ -175,7 +175,7 @@ func testConflicts(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-// TestUnknownOutcomes: the error is that of the clerk, and Outcome has the final answer, for the program and for others.
+// The commit fails with the clerk's own error, and Outcome returns the true outcome, to the program and to other clerks.
 func TestUnknownOutcomes(t *testing.T) {
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Replicas: 1}, testUnknownOutcomes)
 }
@@ -216,7 +216,7 @@ func testUnknownOutcomes(t *testing.T, c *cluster.Cluster) {
 	}
 }
 
-// report keeps the errors of a test that shall fail.
+// report records the errors of a test that is expected to fail.
 type report struct {
 	testing.TB
 	errors int
@@ -224,7 +224,7 @@ type report struct {
 
 func (r *report) Errorf(string, ...any) { r.errors++ }
 
-// TestUnusedFaults: a test fails if its program has not met the faults.
+// A test fails if a fault was never injected.
 func TestUnusedFaults(t *testing.T) {
 	var failing *report
 	clustertest.Run(t, cluster.Options{Coordinators: 1, Shards: 1, Replicas: 1}, func(t *testing.T, c *cluster.Cluster) {

@@ -26,16 +26,16 @@ import (
 const (
 	authorityYears = 10
 	leafYears      = 1
-	// backdate is how long before now a certificate begins, for machines whose clocks are behind.
+	// backdate is subtracted from the start of a certificate's validity, for machines whose clocks are behind.
 	backdate = time.Hour
 )
 
-// ErrExists means that there is a certificate already, and it was not asked to replace it.
+// ErrExists means that a certificate already exists, and renewal was not requested.
 var ErrExists = errors.New("certs: a certificate already exists")
 
-// Authority signs certificates.
+// Authority is a CA with its private key.
 type Authority struct {
-	// Cluster is the id of the cluster for which the authority was made; empty: it does not say.
+	// Cluster is the id of the CA's cluster, or empty if its certificate names none.
 	Cluster string
 
 	certificate *x509.Certificate
@@ -43,7 +43,7 @@ type Authority struct {
 	bundle      []byte // the content of ca.crt
 }
 
-// NewAuthority makes an authority for a cluster.
+// NewAuthority creates a CA for a cluster.
 func NewAuthority(cluster string) (*Authority, error) {
 	if err := checkCluster(cluster); err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func NewAuthority(cluster string) (*Authority, error) {
 	return a, nil
 }
 
-// ReadAuthority reads ca.crt and ca.key. If ca.crt has several authorities, the one that has the key signs.
+// ReadAuthority reads ca.crt and ca.key. If ca.crt contains several CAs, the one that matches the key signs.
 func ReadAuthority(directory string) (*Authority, error) {
 	certificates, key := filepath.Join(directory, AuthoritiesFile), filepath.Join(directory, AuthorityKeyFile)
 	a := &Authority{}
@@ -109,10 +109,10 @@ func ReadAuthority(directory string) (*Authority, error) {
 	return a, nil
 }
 
-// Write makes a directory with ca.crt and ca.key. There must be none, or an empty one.
+// Write creates a directory with ca.crt and ca.key. The directory must be missing or empty.
 func (a *Authority) Write(directory string) error {
 	for _, name := range []string{AuthoritiesFile, AuthorityKeyFile} {
-		if there, err := readFile(filepath.Join(directory, name)); err != nil || there != nil {
+		if existing, err := readFile(filepath.Join(directory, name)); err != nil || existing != nil {
 			return errors.Join(err, fmt.Errorf("%w: %s", ErrExists, filepath.Join(directory, name)))
 		}
 	}
@@ -124,17 +124,17 @@ func (a *Authority) Write(directory string) error {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
-	whole, err := os.MkdirTemp(parent, ".authority-*") // so that there is never one file without the other
+	staging, err := os.MkdirTemp(parent, ".authority-*") // so that both files appear atomically
 	if err != nil {
 		return fmt.Errorf("certs: %w", err)
 	}
-	err = errors.Join(writeFile(filepath.Join(whole, AuthorityKeyFile), secret), writeFile(filepath.Join(whole, AuthoritiesFile), a.bundle))
+	err = errors.Join(writeFile(filepath.Join(staging, AuthorityKeyFile), secret), writeFile(filepath.Join(staging, AuthoritiesFile), a.bundle))
 	if err == nil {
 		_ = os.Remove(directory) // if it is empty; otherwise the next step fails
-		err = fsutil.Rename(whole, directory)
+		err = fsutil.Rename(staging, directory)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("certs: %w", err), os.RemoveAll(whole))
+		return errors.Join(fmt.Errorf("certs: %w", err), os.RemoveAll(staging))
 	}
 	return nil
 }
@@ -147,25 +147,26 @@ func (a *Authority) Issue(directory string, names Names, renew bool) error {
 		return err
 	}
 	certificate := filepath.Join(directory, CertificateFile)
-	there, err := readFile(certificate)
+	existing, err := readFile(certificate)
 	if err != nil {
 		return err
 	}
-	if there != nil && !renew {
+	if existing != nil && !renew {
 		return fmt.Errorf("%w: %s", ErrExists, certificate)
 	}
-	if err := checkOwner(certificate, there, names); err != nil {
+	if err := checkOwner(certificate, existing, names); err != nil {
 		return err
 	}
 	if err := a.ensureTrusted(filepath.Join(directory, AuthoritiesFile)); err != nil {
 		return err
 	}
-	old, _ := parseCertificates(certificate, there) // a missing or damaged file has none
+	old, _ := parseCertificates(certificate, existing) // a missing or damaged file has none
 	key, err := existingKey(filepath.Join(directory, KeyFile))
 	if err != nil {
 		return err
 	}
-	// A first certificate may be for a key that its owner has made. A renewal keeps only a key that this CA has certified.
+	// A first certificate may certify a key that its owner generated. A renewal keeps only a key that this CA has certified
+	// before.
 	if key == nil || renew && !slices.ContainsFunc(old, func(c *x509.Certificate) bool {
 		return keyMatches(key, c) && c.CheckSignatureFrom(a.certificate) == nil
 	}) {
@@ -180,11 +181,11 @@ func (a *Authority) Issue(directory string, names Names, renew bool) error {
 
 // existingKey returns the key in a file, or nil if there is no such file.
 func existingKey(path string) (crypto.Signer, error) {
-	there, err := readFile(path)
-	if err != nil || there == nil {
+	existing, err := readFile(path)
+	if err != nil || existing == nil {
 		return nil, err
 	}
-	return parseKey(path, there)
+	return parseKey(path, existing)
 }
 
 // issueWithNewKey replaces both the key and the certificate. Two files cannot be replaced atomically, so tls.crt holds the old and
@@ -249,11 +250,11 @@ func (a *Authority) signLeaf(names Names, public crypto.PublicKey) ([]byte, erro
 	return encode("CERTIFICATE", signed.Raw), nil
 }
 
-// checkOwner refuses to renew a certificate for another user, or that of a user for a node: a node may do everything. What cannot be read,
-// or is not there, is nobody's.
-func checkOwner(path string, there []byte, names Names) error {
-	found, err := parseCertificates(path, there)
-	if there == nil || err != nil {
+// checkOwner refuses to renew a user's certificate as another user's, or as a node's, which would have full access, and the
+// reverse. A missing or unreadable certificate has no owner.
+func checkOwner(path string, existing []byte, names Names) error {
+	found, err := parseCertificates(path, existing)
+	if existing == nil || err != nil {
 		return nil //nolint:nilerr // it is replaced because it is damaged
 	}
 	if was, err := namesOf(found[0]); err == nil && was.User != names.User {
@@ -262,16 +263,16 @@ func checkOwner(path string, there []byte, names Names) error {
 	return nil
 }
 
-// ensureTrusted writes ca.crt if there is none, or looks whether the one that is there has this authority.
+// ensureTrusted writes ca.crt if it is missing, and otherwise checks that it contains this CA.
 func (a *Authority) ensureTrusted(path string) error {
-	there, err := readFile(path)
+	existing, err := readFile(path)
 	if err != nil {
 		return err
 	}
-	if there == nil {
+	if existing == nil {
 		return writeFile(path, a.bundle)
 	}
-	trusted, err := parseCertificates(path, there)
+	trusted, err := parseCertificates(path, existing)
 	if err != nil {
 		return err
 	}
@@ -284,7 +285,7 @@ func (a *Authority) ensureTrusted(path string) error {
 func (a *Authority) sign(template *x509.Certificate, public crypto.PublicKey) (*x509.Certificate, error) {
 	data, err := x509.CreateCertificate(rand.Reader, template, a.certificate, public, a.key)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrName, err) // everything else in it is ours
+		return nil, fmt.Errorf("%w: %w", ErrName, err) // only the names come from the caller
 	}
 	signed, err := x509.ParseCertificate(data)
 	if err != nil {
@@ -298,7 +299,7 @@ func newTemplate(name string, years int) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("certs: %w", err)
 	}
-	if len(name) > 64 { // the longest common name; nothing reads it but people
+	if len(name) > 64 { // the limit for a common name, which is only informational
 		name = strings.ToValidUTF8(name[:61], "") + "..."
 	}
 	now := time.Now()
@@ -329,7 +330,7 @@ func addHosts(template *x509.Certificate, addresses []string) {
 
 func encode(kind string, data []byte) []byte {
 	var text bytes.Buffer
-	_ = pem.Encode(&text, &pem.Block{Type: kind, Bytes: data}) // a buffer takes everything
+	_ = pem.Encode(&text, &pem.Block{Type: kind, Bytes: data}) // writing to a buffer cannot fail
 	return text.Bytes()
 }
 

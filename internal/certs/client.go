@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// plaintextFallback is how long a client that prefers TLS speaks plaintext to an address where TLS was not understood.
+	// plaintextFallback is how long a client with Prefer uses plaintext for an address that did not respond with TLS.
 	plaintextFallback = 3 * time.Second
-	// plaintextAddressesMax bounds the addresses that are remembered for that.
+	// plaintextAddressesMax limits the number of such addresses.
 	plaintextAddressesMax = 8192
 )
 
@@ -30,26 +30,26 @@ var ErrPeer = errors.New("the node is not trusted")
 // ErrPeerExpired is an ErrPeer for a node whose certificate, or a CA above it, has expired.
 var ErrPeerExpired = errors.New("the node's certificate needs to be renewed")
 
-// ClientOptions say whom a client trusts.
+// ClientOptions control which servers a client trusts.
 type ClientOptions struct {
-	// Cluster is that of the nodes. If it is zero, it is the cluster of the client's own certificate; without one, any cluster
-	// whose certificates are signed by the right authority.
+	// Cluster is the cluster that the nodes must belong to. The default is the cluster of the client's certificate. Without a
+	// certificate, any cluster signed by a trusted CA is accepted.
 	Cluster [16]byte
-	// Exact: the certificate of a node has to name the very address that is dialled. Otherwise its host is enough.
+	// Exact requires the node's certificate to name the dialed HOST:PORT. Otherwise the host is enough.
 	Exact bool
-	// Prefer: if a node does not speak TLS, the next attempts are in plaintext. It is for a cluster that is being switched over.
+	// Prefer falls back to plaintext for the next attempts if a node does not use TLS. It is for migrating a cluster to TLS.
 	Prefer bool
-	// Anonymous: the client shows no certificate, because a token says who it is.
+	// Anonymous presents no certificate, for a client that authenticates with a token.
 	Anonymous bool
 }
 
-// client is the credentials of a client. The address is in gRPC's authority.
+// client implements the client side of credentials.TransportCredentials. gRPC passes the dialed address as the authority.
 type client struct {
 	source  *Source
 	options ClientOptions
 
 	mu             sync.Mutex           // guards plain
-	plaintextUntil map[string]time.Time // until when an address is spoken to in plaintext
+	plaintextUntil map[string]time.Time // when the plaintext fallback for an address ends
 }
 
 // Client returns the credentials of a gRPC client. They may be used for any number of connections and addresses.
@@ -62,7 +62,7 @@ func (s *Source) DialNodes(cluster [16]byte, prefer bool) grpc.DialOption {
 	return grpc.WithTransportCredentials(s.Client(ClientOptions{Cluster: cluster, Exact: true, Prefer: prefer}))
 }
 
-// ClientHandshake ends with its context. It closes the connection if it fails.
+// ClientHandshake runs the TLS handshake until ctx ends. It closes the connection on failure.
 func (c *client) ClientHandshake(ctx context.Context, address string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if c.options.Prefer && c.usesPlaintext(address) {
 		return raw, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, access.Identity{}, nil}, nil
@@ -92,12 +92,13 @@ func (c *client) fallBackToPlaintext(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.plaintextUntil) >= plaintextAddressesMax {
-		clear(c.plaintextUntil) // the next attempt at each finds out again
+		clear(c.plaintextUntil) // the next handshake detects each of them again
 	}
 	c.plaintextUntil[address] = time.Now().Add(plaintextFallback)
 }
 
-// clientConfig checks a server's certificate by itself, because the standard check would want its host as a name.
+// clientConfig replaces the standard verification of the server, which requires a host name, with checkServer, which uses the
+// URI names.
 func (i *Identity) clientConfig(address string, options *ClientOptions, protocols ...string) *tls.Config {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -110,7 +111,7 @@ func (i *Identity) clientConfig(address string, options *ClientOptions, protocol
 			return i.checkServer(state.PeerCertificates, address, host, options)
 		},
 	}
-	if i.certificate != nil && !options.Anonymous { // shown whatever authorities the server names: its answer says what is wrong
+	if i.certificate != nil && !options.Anonymous { // present it whichever CAs the server lists, so that the server can say what is wrong
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return i.certificate, nil }
 	}
 	return config
@@ -139,7 +140,7 @@ func (i *Identity) checkServer(chain []*x509.Certificate, address, host string, 
 	return fmt.Errorf("%w: %s presents the certificate of %v", ErrPeer, address, names)
 }
 
-// ServerHandshake is for servers.
+// ServerHandshake always fails.
 func (c *client) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errWrongSide
 }
@@ -149,8 +150,8 @@ func (c *client) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
-// Clone returns the same credentials: all connections share what is known about the addresses.
+// Clone returns c itself, so that all connections share the plaintext fallbacks.
 func (c *client) Clone() credentials.TransportCredentials { return c }
 
-// OverrideServerName is not needed: a name is an address.
+// OverrideServerName is not supported.
 func (c *client) OverrideServerName(string) error { return errWrongSide }

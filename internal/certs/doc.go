@@ -1,14 +1,15 @@
-// Package certs makes certificates for the nodes and users of a cluster, reads them from identity directories, and is the gRPC
-// credentials of both ends of a connection.
+// Package certs issues certificates for the nodes and users of a cluster, loads them from identity directories, and implements
+// the gRPC credentials of clients and servers. Start reading at [Source].
 //
-// An identity directory has ca.crt, the authorities that count; tls.crt, a certificate; and tls.key, its private key: in PEM, with
-// the names of a Kubernetes TLS secret. A caller that shows a token instead of a certificate needs ca.crt only. The files may be
-// replaced at any time: every new connection uses what is there.
+// An identity directory contains ca.crt (the trusted CAs), tls.crt (a certificate) and tls.key (its private key). The files are
+// PEM, and are named as in a Kubernetes TLS secret. A client that authenticates with a token needs only ca.crt. The files may
+// be replaced at any time; new connections use the new files.
 //
-// A certificate says whose it is by names that are URIs:
+// A certificate identifies its owner by URI subject alternative names:
 //
 //	viewline://CLUSTER/node/HOST:PORT   a node, with a name for each address at which it is reached
 //	viewline://CLUSTER/user/NAME        a user
 //
-// Certificates are judged after the handshake, not in it. So whoever is refused gets an answer that says why.
+// A server verifies client certificates after the TLS handshake, not during it, so that a rejected client gets an error that
+// says why.
 package certs

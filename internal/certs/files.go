@@ -18,7 +18,7 @@ import (
 	"github.com/viewline/viewline/internal/fsutil"
 )
 
-// The files of an identity directory, and the key of an authority.
+// The files of an identity directory, and the private key of a CA.
 const (
 	AuthoritiesFile  = "ca.crt"
 	CertificateFile  = "tls.crt"
@@ -29,7 +29,7 @@ const (
 // fileBytesMax is larger than any file with certificates.
 const fileBytesMax = 1 << 20
 
-// FileError means that a file of an identity directory or of an authority is of no use.
+// FileError means that a file in an identity directory or a CA directory is unusable.
 type FileError struct {
 	File  string
 	Cause error
@@ -45,7 +45,7 @@ func fileErrorf(file, format string, arguments ...any) error {
 	return &FileError{File: file, Cause: fmt.Errorf(format, arguments...)}
 }
 
-// readFile returns a file's content. A file that is not there has none.
+// readFile returns a file's content, or nil if the file does not exist.
 func readFile(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -63,12 +63,12 @@ func readFile(path string) ([]byte, error) {
 		return nil, fileErrorf(path, "the file is larger than %d bytes", fileBytesMax)
 	}
 	if data == nil {
-		data = []byte{} // it is there
+		data = []byte{} // distinguish an empty file from a missing one
 	}
 	return data, nil
 }
 
-// withoutPath returns an error without the path that it repeats.
+// withoutPath strips the path from an error, because FileError already has it.
 func withoutPath(err error) error {
 	if of := (*fs.PathError)(nil); errors.As(err, &of) {
 		return of.Err
@@ -76,7 +76,7 @@ func withoutPath(err error) error {
 	return err
 }
 
-// toUTF8 removes a byte-order mark, and returns UTF-16, which some editors write, as UTF-8.
+// toUTF8 removes a byte-order mark and converts UTF-16, which some editors write.
 func toUTF8(data []byte) []byte {
 	big := bytes.HasPrefix(data, []byte{0xfe, 0xff})
 	if !big && !bytes.HasPrefix(data, []byte{0xff, 0xfe}) {
@@ -125,8 +125,8 @@ func pemBlocks(path string, data []byte) ([]*pem.Block, error) {
 // checkSkippedBlocks returns an error if a file has damaged PEM blocks beside usable ones. The decoder skips them silently.
 func checkSkippedBlocks(path string, data []byte) error {
 	found, _ := pemBlocks(path, data)
-	if begun := bytes.Count(toUTF8(data), []byte("-----BEGIN")); begun > len(found) {
-		return fileErrorf(path, "%d of its %d PEM blocks are damaged, and are ignored", begun-len(found), begun)
+	if peeked := bytes.Count(toUTF8(data), []byte("-----BEGIN")); peeked > len(found) {
+		return fileErrorf(path, "%d of its %d PEM blocks are damaged, and are ignored", peeked-len(found), peeked)
 	}
 	return nil
 }
@@ -201,7 +201,7 @@ func parseKey(path string, data []byte) (crypto.Signer, error) {
 	return nil, fileErrorf(path, "expected a private key, found %s", strings.ToLower(found[0].Type))
 }
 
-// publicKey is what the public keys of all kinds have in common.
+// publicKey is implemented by the public keys of all algorithms.
 type publicKey interface {
 	Equal(other crypto.PublicKey) bool
 }

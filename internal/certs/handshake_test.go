@@ -41,7 +41,7 @@ func open(t *testing.T, directory string) *Source {
 	return source
 }
 
-// heard is a server that says who its last caller was.
+// heard is a server that records the identity of its last client.
 type heard struct {
 	address string
 	mu      sync.Mutex
@@ -85,12 +85,12 @@ func call(t *testing.T, address string, with credentials.TransportCredentials, o
 	return err
 }
 
-func TestServerJudgesItsCallers(t *testing.T) {
+func TestServerAuthenticatesClients(t *testing.T) {
 	a, b := newAuthority(t, ours), newAuthority(t, theirs)
 	listener := listen(t)
 	node := open(t, issue(t, a, Names{Addresses: []string{listener.Addr().String()}}))
 	server := serve(t, listener, grpc.Creds(node.Server(ServerOptions{Cluster: idOf(t, ours)})))
-	// The strangers trust this server, so that it is the one to refuse.
+	// The invalid clients trust this server, so that the rejection comes from the server.
 	trusting := func(directory string) *Source {
 		require.NoError(t, os.WriteFile(filepath.Join(directory, AuthoritiesFile), append(bytes.Clone(a.bundle), b.bundle...), 0o600))
 		return open(t, directory)
@@ -130,7 +130,7 @@ func TestServerJudgesItsCallers(t *testing.T) {
 	}
 }
 
-func TestAuthorityOfSeveralClusters(t *testing.T) {
+func TestCASharedByClusters(t *testing.T) {
 	a := newAuthority(t, ours)
 	directory := t.TempDir()
 	require.NoError(t, a.Issue(directory, Names{Cluster: theirs, User: "ann"}, false))
@@ -165,7 +165,7 @@ func TestClientTrustsOnlyTheRightNode(t *testing.T) {
 	}
 }
 
-func TestPreferTakesBoth(t *testing.T) {
+func TestPreferAcceptsTLSAndPlaintext(t *testing.T) {
 	a := newAuthority(t, ours)
 	client := open(t, issue(t, a, Names{Addresses: []string{"x:1"}}))
 	plain := serve(t, listen(t))
@@ -193,7 +193,7 @@ func TestHandshakeEndsWithItsContext(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-func TestNewFilesAreUsedWhenTheyAreWhole(t *testing.T) {
+func TestReloadWaitsForConsistentFiles(t *testing.T) {
 	a := newAuthority(t, ours)
 	directory, next := issue(t, a, Names{User: "ann"}), issue(t, a, Names{User: "ann"})
 	var log bytes.Buffer
@@ -219,8 +219,8 @@ func TestNewFilesAreUsedWhenTheyAreWhole(t *testing.T) {
 	require.Equal(t, "ann", look().User)
 }
 
-// TestTheCertificateOfAnotherNodeIsNotTaken: a node that shows it would be refused by all others.
-func TestTheCertificateOfAnotherNodeIsNotTaken(t *testing.T) {
+// All other nodes would reject a node that presented it.
+func TestReloadRejectsAnotherNodesCertificate(t *testing.T) {
 	a := newAuthority(t, ours)
 	directory, other := issue(t, a, Names{Addresses: []string{"a:1"}}), issue(t, a, Names{Addresses: []string{"b:1"}})
 	source := open(t, directory)
@@ -237,8 +237,8 @@ func TestTheCertificateOfAnotherNodeIsNotTaken(t *testing.T) {
 	require.Equal(t, moves, take(issue(t, a, Names{Addresses: moves})), "before the node changes its address")
 }
 
-// TestAUsersConnectionEndsWithItsCertificate: otherwise whoever keeps it open has the user's rights for as long as it likes.
-func TestAUsersConnectionEndsWithItsCertificate(t *testing.T) {
+// Otherwise a client could keep the user's rights indefinitely by keeping the connection open.
+func TestUserConnectionExpiresWithCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAuthority(t, ours)
 		for _, test := range []struct {

@@ -11,23 +11,23 @@ import (
 	"time"
 )
 
-// Identity is the content of an identity directory. It is never changed.
+// Identity is the parsed content of an identity directory. It is immutable.
 type Identity struct {
-	// Names say whose certificate it is. They are empty if there is none, but only ca.crt.
+	// Names identify the certificate's owner. They are empty if the directory has only ca.crt.
 	Names
 	Validity
 	// Warning describes damage in ca.crt that leaves this identity usable, but may reject others; nil if there is none.
 	Warning error
 
-	certificate *tls.Certificate // nil: there is none
+	certificate *tls.Certificate // nil if the directory has only ca.crt
 	roots       *x509.CertPool
 }
 
-// Validity says how long a certificate can be used. It is zero if there is none.
+// Validity is the period in which a certificate is usable. It is zero without a certificate.
 type Validity struct {
 	// Expires is the earliest expiry of the certificate and the CAs above it.
 	Expires time.Time
-	// EndsWithCA: a CA expires then, so renewing the certificate alone does not help.
+	// ExpiresWithCA is set if it is a CA that expires first, so that renewing the certificate does not help.
 	ExpiresWithCA bool
 	// Lifetime is the validity period of the certificate, or that of the expiring CA if it is longer.
 	Lifetime time.Duration
@@ -65,7 +65,7 @@ var (
 )
 
 func checkValidityPeriod(certificate *x509.Certificate, now time.Time) error {
-	switch { // with the time here, because others read it too, and either clock may be wrong
+	switch { // include the local time: the error may be sent to a peer, and either clock may be wrong
 	case now.After(certificate.NotAfter):
 		return fmt.Errorf("%w (valid until %s; the local time is %s)", ErrExpired, formatTime(certificate.NotAfter), formatTime(now))
 	case now.Before(certificate.NotBefore):
@@ -85,7 +85,7 @@ func Read(directory string) (*Identity, error) {
 	return parse(directory, files, time.Now())
 }
 
-// identityFiles are the contents of an identity directory: ca.crt, tls.crt and tls.key. nil: there is no such file.
+// identityFiles holds the contents of ca.crt, tls.crt and tls.key; nil for a missing file.
 type identityFiles [3][]byte
 
 func readFiles(directory string) (read identityFiles, err error) {
@@ -133,7 +133,7 @@ func parse(directory string, read identityFiles, now time.Time) (*Identity, erro
 	if own < 0 {
 		return nil, fileErrorf(keyPath, "the key does not match the certificate in %s", CertificateFile)
 	}
-	chain[0], chain[own] = chain[own], chain[0] // the order of the others does not matter to those who verify them
+	chain[0], chain[own] = chain[own], chain[0] // verification ignores the order of the rest
 	if err := i.verifyOwn(chain, now); err != nil {
 		return nil, &FileError{File: certificatePath, Cause: err}
 	}
@@ -144,8 +144,8 @@ func parse(directory string, read identityFiles, now time.Time) (*Identity, erro
 	return i, nil
 }
 
-// CheckNode returns an error if this is not the directory of a node that is reached at an address. Otherwise it stays so: the certificate of
-// another node is not taken later.
+// CheckNode returns an error unless the certificate belongs to the node at an address. On success it pins the address, so that
+// a later reload rejects the certificate of another node.
 func (s *Source) CheckNode(cluster [16]byte, address string) error {
 	i, file := s.Identity(), filepath.Join(s.directory, CertificateFile)
 	switch id := hex.EncodeToString(cluster[:]); {
@@ -168,7 +168,7 @@ func wrongNodeError(directory string, found *Identity, address string) error {
 	return fileErrorf(filepath.Join(directory, CertificateFile), "the certificate belongs to %v, but this node's address is %s", found.Names, address)
 }
 
-// verifyOwn checks the certificate as others will, and takes its names.
+// verifyOwn verifies the identity's certificate as a peer would, and sets Names and Validity.
 func (i *Identity) verifyOwn(chain []*x509.Certificate, now time.Time) (err error) {
 	if i.Names, i.Validity, err = i.verify(chain, x509.ExtKeyUsageClientAuth, now); err != nil {
 		return err
@@ -179,8 +179,8 @@ func (i *Identity) verifyOwn(chain []*x509.Certificate, now time.Time) (err erro
 	return err
 }
 
-// verify checks a chain of certificates, the first of which is that of its owner, and returns whose it is. Whoever shows a
-// certificate has to know why it does not count, so the likely causes come first.
+// verify verifies a chain that starts with the leaf, and returns the leaf's names. It checks for the common causes of failure
+// first, to give the owner a precise error.
 func (i *Identity) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (Names, Validity, error) {
 	if err := checkValidityPeriod(chain[0], now); err != nil {
 		return Names{}, Validity{}, err

@@ -15,17 +15,17 @@ import (
 
 const scheme = "viewline"
 
-// ErrName means that a name cannot be that of a node, a user or a cluster.
+// ErrName means that the name of a node, a user or a cluster is invalid.
 var ErrName = errors.New("certs: invalid name")
 
-// Names are what a certificate says about whose it is: either Addresses or User is set.
+// Names identify the owner of a certificate. Exactly one of Addresses and User is set.
 type Names struct {
 	Cluster   string   // its id, 32 hexadecimal digits
 	Addresses []string // those of a node, each HOST:PORT
 	User      string
 }
 
-// CheckUser returns an ErrName if nobody can have this name: it is one that may have grants.
+// CheckUser returns an ErrName if a user name is invalid.
 func CheckUser(name string) error {
 	if err := grants.CheckName(name); err != nil {
 		return fmt.Errorf("%w: %w", ErrName, err)
@@ -59,7 +59,7 @@ func (n Names) validate() error {
 	return nil
 }
 
-// String returns the names for people.
+// String describes the owner in messages.
 func (n Names) String() string {
 	if n.User != "" {
 		return "user " + n.User
@@ -67,7 +67,7 @@ func (n Names) String() string {
 	return "node " + strings.Join(n.Addresses, ", ")
 }
 
-// HasAddress reports whether they are those of a node that is reached at an address.
+// HasAddress reports whether the names belong to the node at an address.
 func (n Names) HasAddress(address string) bool {
 	return slices.ContainsFunc(n.Addresses, func(own string) bool { return strings.EqualFold(own, address) })
 }
@@ -83,7 +83,7 @@ func (n Names) uris() []*url.URL {
 	return uris
 }
 
-// namesOf returns whose a certificate is. Errors are ErrName.
+// namesOf returns the owner of a certificate. Every error is an ErrName.
 func namesOf(certificate *x509.Certificate) (Names, error) {
 	var n Names
 	for _, uri := range certificate.URIs {

@@ -37,7 +37,7 @@ func issue(t *testing.T, a *Authority, names Names) string {
 	return directory
 }
 
-func TestReadsWhatItWrote(t *testing.T) {
+func TestIssueAndRead(t *testing.T) {
 	a := newAuthority(t, ours)
 	user, err := Read(issue(t, a, Names{User: "ann@example.org"}))
 	require.NoError(t, err)
@@ -59,7 +59,7 @@ func TestReadsWhatItWrote(t *testing.T) {
 	}
 }
 
-func TestAuthorityIsNeverReplaced(t *testing.T) {
+func TestCAIsNeverOverwritten(t *testing.T) {
 	directory := t.TempDir()
 	a := newAuthority(t, ours)
 	require.NoError(t, a.Write(directory))
@@ -99,7 +99,7 @@ func utf16le(text []byte) []byte {
 	return data
 }
 
-func TestBadFilesSayWhatIsWrong(t *testing.T) {
+func TestInvalidFiles(t *testing.T) {
 	a := newAuthority(t, ours)
 	other := issue(t, a, Names{User: "bob"})
 	der := func(name string) func([]byte) []byte {
@@ -156,7 +156,7 @@ func TestBadFilesSayWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestNamesAndTimesOfACertificate(t *testing.T) {
+func TestInvalidNamesAndValidity(t *testing.T) {
 	a := newAuthority(t, ours)
 	node, user := Names{Cluster: ours, Addresses: []string{"a:1"}}, Names{Cluster: ours, User: "ann"}
 	for want, change := range map[string]func(*x509.Certificate){
@@ -179,7 +179,7 @@ func TestNamesAndTimesOfACertificate(t *testing.T) {
 
 func date(year int) time.Time { return time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC) }
 
-// special returns an identity directory whose certificate is that of a user with a change.
+// special returns an identity directory with a modified user certificate.
 func special(t *testing.T, a *Authority, change func(*x509.Certificate)) string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -199,7 +199,7 @@ func special(t *testing.T, a *Authority, change func(*x509.Certificate)) string 
 	return directory
 }
 
-func TestNamesThatNobodyCanHave(t *testing.T) {
+func TestIssueRejectsInvalidNames(t *testing.T) {
 	a := newAuthority(t, ours)
 	for _, names := range []Names{
 		{},

@@ -79,7 +79,7 @@ func shortened(t *testing.T, a *Authority, lasts time.Duration) []byte {
 	return encode("CERTIFICATE", signed.Raw)
 }
 
-func TestAnIdentityEndsWithItsCA(t *testing.T) {
+func TestIdentityExpiresWithItsCA(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAuthority(t, ours)
 		directory, short := issue(t, a, Names{User: "ann"}), shortened(t, a, 48*time.Hour)

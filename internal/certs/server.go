@@ -17,16 +17,16 @@ import (
 	"github.com/viewline/viewline/internal/access"
 )
 
-// protocol is what gRPC speaks over TLS.
+// protocol is the ALPN name of HTTP/2, which gRPC requires.
 const protocol = "h2"
 
-// tlsHandshake is the first byte that a TLS client sends. One that speaks HTTP/2 in plaintext begins with the letter P.
+// tlsHandshake is the first byte from a TLS client. A plaintext HTTP/2 client starts with the letter P.
 const tlsHandshake = 22
 
-// errWrongSide means that credentials were used at the wrong end of a connection.
+// errWrongSide means that client credentials were used by a server, or the reverse.
 var errWrongSide = errors.New("certs: these credentials are for the other end of a connection")
 
-// Caller is what credentials say about the other end of a connection.
+// Caller is the credentials.AuthInfo of a connection: the identity of its peer.
 type Caller struct {
 	credentials.CommonAuthInfo
 	identity   access.Identity
@@ -41,7 +41,7 @@ func (c Caller) AuthType() string {
 	return "plaintext"
 }
 
-// Identity returns who it is; see access.Of.
+// Identity returns the peer's identity; see access.Of.
 func (c Caller) Identity() access.Identity { return c.identity }
 
 // Reject ends the connection soon; see access.Reject.
@@ -51,27 +51,27 @@ func (c Caller) Reject() {
 	}
 }
 
-// ServerOptions say whom a server takes.
+// ServerOptions control which clients a server accepts.
 type ServerOptions struct {
 	Cluster [16]byte
-	// Prefer: plaintext is taken too, and its callers may do everything. It is for a cluster that is being switched over.
+	// Prefer also accepts plaintext clients, with full access. It is for migrating a cluster to TLS.
 	Prefer bool
 }
 
-// server is the credentials of a server.
+// server implements the server side of credentials.TransportCredentials.
 type server struct {
 	source  *Source
 	options ServerOptions
 }
 
-// Server returns the credentials of a gRPC server. It completes the handshake with every caller, so that a call that is refused
-// gets an answer; access.Of says who it is.
+// Server returns the credentials of a gRPC server. They complete the handshake with every client, so that a rejected call gets
+// an error message. access.Of returns the client's identity.
 func (s *Source) Server(options ServerOptions) credentials.TransportCredentials {
 	return &server{source: s, options: options}
 }
 
 // Unusable returns credentials with which every handshake of a server fails.
-func Unusable(why error) credentials.TransportCredentials { return &unusable{why: why} }
+func Unusable(reason error) credentials.TransportCredentials { return &unusable{why: reason} }
 
 type unusable struct {
 	server
@@ -86,24 +86,24 @@ func (u *unusable) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, er
 // Clone returns the credentials, which never change.
 func (u *unusable) Clone() credentials.TransportCredentials { return u }
 
-// tlsRequiredMessage is what a caller without TLS is told.
+// tlsRequiredMessage is the error for a plaintext client.
 const tlsRequiredMessage = "this node requires TLS: give the client an identity directory (viewline --identity, clerk.Options.Identity)"
 
-// ServerHandshake finds out who is calling. gRPC has set a deadline on the connection.
+// ServerHandshake authenticates the client. gRPC has set a deadline on the connection.
 func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	begun, err := peek(raw)
+	peeked, err := peek(raw)
 	if err != nil {
 		return nil, nil, err
 	}
-	if begun.first[0] != tlsHandshake {
+	if peeked.first[0] != tlsHandshake {
 		who := access.Identity{Kind: access.Unchecked}
 		if !s.options.Prefer {
 			who = access.Identity{Kind: access.Stranger, Refusal: tlsRequiredMessage}
 		}
-		return begun, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, who, nil}, nil
+		return peeked, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.NoSecurity}, who, nil}, nil
 	}
 	identity := s.source.Identity()
-	connection := tls.Server(begun, identity.serverConfig(protocol))
+	connection := tls.Server(peeked, identity.serverConfig(protocol))
 	if err := connection.Handshake(); err != nil {
 		return nil, nil, errors.Join(err, connection.Close())
 	}
@@ -112,14 +112,14 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 		return nil, nil, errors.Join(errors.New("certs: the client does not support HTTP/2"), connection.Close())
 	}
 	who, validity := identity.authenticate(state.PeerCertificates, s.options.Cluster)
-	ending := &expiringConn{Conn: connection}
+	guarded := &expiringConn{Conn: connection}
 	switch {
 	case who.Kind == access.User:
-		ending.expiry.Store(&validity.Expires)
+		guarded.expiry.Store(&validity.Expires)
 	case who.Kind == access.Stranger && len(state.PeerCertificates) > 0:
-		ending.reject()
+		guarded.reject()
 	}
-	return ending, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, who, ending}, nil
+	return guarded, Caller{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, who, guarded}, nil
 }
 
 // rejectionGrace is how long a connection with a rejected certificate stays open, so that its calls can be told the reason.
@@ -128,29 +128,30 @@ const rejectionGrace = 3 * time.Second
 // errReconnect ends a connection whose certificate has expired or was rejected.
 var errReconnect = errors.New("certs: the client's certificate must be verified again")
 
-// expiringConn is a connection that may have an end, after which the client reconnects with its current certificate. Certificates are
-// verified once per connection, so a user's connection ends when its certificate expires, and a rejected one ends soon: the files
-// on either side may have been corrected. An accepted node's connection has no end, so that replication survives a missed renewal.
+// expiringConn is a connection with an optional expiry, after which the client reconnects with its current certificate.
+// Certificates are verified once per connection, so a user's connection expires with its certificate, and a rejected connection
+// expires soon, in case the files on either side have been corrected. A node's connection never expires, so that replication
+// survives a missed renewal.
 type expiringConn struct {
 	net.Conn
 	expiry atomic.Pointer[time.Time] // nil: never
 }
 
 func (c *expiringConn) reject() {
-	ends := time.Now().Add(rejectionGrace)
-	c.expiry.CompareAndSwap(nil, &ends)
+	expiry := time.Now().Add(rejectionGrace)
+	c.expiry.CompareAndSwap(nil, &expiry)
 }
 
-// Read fails after the connection's end. Even an idle client answers a ping every few seconds.
+// Read fails after the expiry. It is called even for an idle client, which responds to a ping every few seconds.
 func (c *expiringConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if ends := c.expiry.Load(); ends != nil && time.Now().After(*ends) {
+	if expiry := c.expiry.Load(); expiry != nil && time.Now().After(*expiry) {
 		return 0, errReconnect
 	}
 	return n, err
 }
 
-// serverConfig lets everybody in who speaks TLS 1.3. A session is never resumed, so every connection shows its certificate.
+// serverConfig accepts any TLS 1.3 client. Session resumption is disabled, so every connection presents its certificate.
 func (i *Identity) serverConfig(protocols ...string) *tls.Config {
 	return &tls.Config{
 		Certificates: []tls.Certificate{*i.certificate}, MinVersion: tls.VersionTLS13, NextProtos: protocols,
@@ -158,20 +159,20 @@ func (i *Identity) serverConfig(protocols ...string) *tls.Config {
 	}
 }
 
-// HTTP returns the configuration of an HTTPS server that takes every caller; Judge says who it is.
+// HTTP returns the configuration of an HTTPS server that accepts every client. Use Authenticate to identify it.
 func (s *Source) HTTP() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		return s.Identity().serverConfig("http/1.1"), nil
 	}}
 }
 
-// Authenticate says who is at the other end of an HTTPS connection to a node of a cluster.
+// Authenticate returns the identity of an HTTPS client of a node in the given cluster.
 func (s *Source) Authenticate(state *tls.ConnectionState, cluster [16]byte) access.Identity {
 	who, _ := s.Identity().authenticate(state.PeerCertificates, cluster)
 	return who
 }
 
-// authenticate says whom a client's certificates make it. TLS has checked that it has the key of the first.
+// authenticate returns the identity that a client's chain proves. TLS has checked that the client holds the leaf's private key.
 func (i *Identity) authenticate(chain []*x509.Certificate, cluster [16]byte) (access.Identity, Validity) {
 	if len(chain) == 0 {
 		return access.Identity{Kind: access.Stranger, Refusal: "the client presented no certificate"}, Validity{}
@@ -190,7 +191,7 @@ func (i *Identity) authenticate(chain []*x509.Certificate, cluster [16]byte) (ac
 	}
 }
 
-// ClientHandshake is for clients.
+// ClientHandshake always fails.
 func (s *server) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errWrongSide
 }
@@ -203,20 +204,20 @@ func (s *server) Info() credentials.ProtocolInfo {
 // Clone returns the credentials, which never change.
 func (s *server) Clone() credentials.TransportCredentials { return s }
 
-// OverrideServerName is for clients.
+// OverrideServerName is not supported.
 func (s *server) OverrideServerName(string) error { return errWrongSide }
 
-// peekedConn is a connection whose first byte has been read.
+// peekedConn is a connection whose first byte has been read ahead.
 type peekedConn struct {
 	net.Conn
 	first    [1]byte
-	consumed bool // the first byte was passed on
+	consumed bool // Read has returned the first byte
 }
 
 func peek(raw net.Conn) (*peekedConn, error) {
 	c := &peekedConn{Conn: raw}
 	if _, err := io.ReadFull(raw, c.first[:]); err != nil {
-		return nil, err // io.EOF itself, which gRPC does not log: something has looked whether the port is open
+		return nil, err // unwrapped, because gRPC does not log io.EOF, which every TCP health probe causes
 	}
 	return c, nil
 }

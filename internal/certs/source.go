@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// reloadInterval is how long a Source trusts its last look at the files.
+// reloadInterval is how often a Source checks its files for changes, at most.
 const reloadInterval = time.Second
 
 // Source is an identity directory whose files may be replaced at any time.
@@ -20,14 +20,14 @@ type Source struct {
 	mu            sync.Mutex // guards what follows
 	current       *Identity
 	checkedAt     time.Time
-	digest        [sha256.Size]byte // of the files at the last look
-	invalid       bool              // what was there then
+	digest        [sha256.Size]byte // of the files at the last check
+	invalid       bool              // those files were invalid
 	loggedAt      time.Time         // when LogExpiry last logged
-	loggedExpired bool              // that the identity had expired
-	address       string            // at which this node is reached, as CheckNode was told; "": it is no node
+	loggedExpired bool              // that message reported an expired identity
+	address       string            // the address pinned by CheckNode, or ""
 }
 
-// Open reads an identity directory. Errors are *FileError. The logger, which may be nil, hears of later changes.
+// Open reads an identity directory. Errors are *FileError. logger, which may be nil, receives messages about reloads.
 func Open(directory string, logger *slog.Logger) (*Source, error) {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
@@ -61,8 +61,8 @@ func (f *identityFiles) sum() [sha256.Size]byte {
 	return [sha256.Size]byte(sum.Sum(nil))
 }
 
-// Identity returns what is in the directory. While that is of no use, perhaps because only one of two files was replaced so
-// far, it is what was there before.
+// Identity returns the current identity, reloading the files if they have changed. While they are invalid, for example because
+// only one of them has been replaced so far, it returns the previous identity.
 func (s *Source) Identity() *Identity {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,7 +74,7 @@ func (s *Source) Identity() *Identity {
 	read, err := readFiles(s.directory)
 	seen := read.sum()
 	changed := seen != s.digest
-	if !changed && !s.invalid { // a certificate that begins later may be of use by now
+	if !changed && !s.invalid { // parse invalid files again: a certificate may have become valid
 		return s.current
 	}
 	s.digest = seen
@@ -94,7 +94,7 @@ func (s *Source) Identity() *Identity {
 	return found
 }
 
-// parseReplacement reads what has taken the place of the current files. It has to be for the same owner, who is known to others.
+// parseReplacement parses changed files. They must have the same owner as the current ones.
 func (s *Source) parseReplacement(read identityFiles, now time.Time) (*Identity, error) {
 	found, err := parse(s.directory, read, now)
 	switch {

@@ -32,10 +32,9 @@ const (
 
 // Errors of Open.
 var (
-	// ErrOptions: the options are invalid.
+	// ErrOptions means that the options are invalid.
 	ErrOptions = errors.New("metrics: invalid options")
-	// ErrInsecure: the address is reachable from other machines, and the port has no encryption and no
-	// authentication.
+	// ErrInsecure means that other machines could reach a port without encryption and authentication.
 	ErrInsecure = errors.New("metrics: without TLS, the admin port must be on a loopback address unless insecure is set")
 )
 
@@ -47,8 +46,8 @@ type Options struct {
 	ListenFunc func(address string) (net.Listener, error)
 	// Insecure allows an address that other machines can reach.
 	Insecure bool
-	// TLS makes the port speak HTTPS, at any address. Then MayRead and MayProfile return an error that says why a caller may not
-	// read the metrics or make profiles; /healthz and /readyz are for everybody. nil: it speaks HTTP, and everybody may do all.
+	// TLS enables HTTPS, on any address. MayRead then authorizes /metrics and MayProfile the profiles; /healthz and /readyz are
+	// open to all. Without TLS the port serves HTTP and authorizes nothing.
 	TLS                 *tls.Config
 	MayRead, MayProfile func(*tls.ConnectionState) error
 	// Logger receives the address, and errors. nil: nothing is logged.
@@ -57,9 +56,9 @@ type Options struct {
 	Node func() map[string]uint64
 	// Replicas returns the replicas that the node hosts, for each request. nil: there are none.
 	Replicas func() []Replica
-	// Restoring reports whether the node refuses its clients until a restore has ended. nil: it does not.
+	// Restoring, if set, reports whether the node rejects clients until a restore has finished.
 	Restoring func() bool
-	// Expired returns an error while the node's certificate has expired. nil: the node has none.
+	// Expired, if set, returns an error while the node's certificate is expired.
 	Expired func() error
 }
 
@@ -88,7 +87,7 @@ type Admin struct {
 	server   *http.Server
 	logger   *slog.Logger
 	cancel   context.CancelFunc // cancels every request
-	slots    chan struct{}      // has one entry for each current request
+	slots    chan struct{}      // a semaphore for the requests in flight
 	serving  sync.WaitGroup
 	open     sync.WaitGroup // connections
 	once     sync.Once
@@ -142,8 +141,8 @@ func Resolve(listen string, insecure bool) (*net.TCPAddr, error) {
 	return address, nil
 }
 
-// trackConnection tracks the open connections, because the server's own Close does not wait for refused connections, which
-// stay open for half a second.
+// trackConnection counts open connections for Close. http.Server.Close does not wait for rejected connections, which linger for
+// half a second.
 func (a *Admin) trackConnection(_ net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
@@ -175,13 +174,13 @@ func handler(options Options) http.Handler {
 	} {
 		mux.Handle("/debug/pprof/"+path, options.authorize(options.MayProfile, profile))
 	}
-	if options.Insecure || options.TLS != nil { // a web site cannot make a browser show a certificate
+	if options.Insecure || options.TLS != nil { // DNS rebinding does not get past client certificates
 		return mux
 	}
 	return requireLocalHost(mux)
 }
 
-// authorize refuses those who may not use a part of an HTTPS port.
+// authorize wraps a handler of an HTTPS port with an authorization check.
 func (o *Options) authorize(may func(*tls.ConnectionState) error, next http.Handler) http.Handler {
 	if o.TLS == nil {
 		return next
@@ -195,8 +194,8 @@ func (o *Options) authorize(may func(*tls.ConnectionState) error, next http.Hand
 	})
 }
 
-// requireLocalHost refuses requests for a host name other than localhost. Otherwise a web site whose name resolves to this
-// address could make a browser on this machine read the port.
+// requireLocalHost rejects requests whose Host is not localhost or a loopback address. This prevents DNS rebinding, by which a
+// web site could make a local browser read the port.
 func requireLocalHost(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, err := net.SplitHostPort(r.Host)
@@ -237,7 +236,7 @@ func (a *Admin) Close() error {
 		a.serving.Wait() // no new connections arrive any more
 		a.open.Wait()
 		for range requestsMax {
-			a.slots <- struct{}{} // succeeds when the request is over; the place is not released again
+			a.slots <- struct{}{} // waits for a request to finish; the slot is never released
 		}
 	})
 	return a.err

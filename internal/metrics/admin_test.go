@@ -60,7 +60,7 @@ func get(t *testing.T, url string) (code int, body string) {
 	return response.StatusCode, string(text)
 }
 
-func TestMetricsAreMadeOfTheirValues(t *testing.T) {
+func TestExportedValues(t *testing.T) {
 	shard := metrics.Replica{
 		Group: 4, Replica: 2,
 		Replicator: measuring{
@@ -119,7 +119,7 @@ func TestMetricsAreMadeOfTheirValues(t *testing.T) {
 	require.Contains(t, text, "go_build_info")
 }
 
-func TestOptionsThatAreRefused(t *testing.T) {
+func TestInvalidOptions(t *testing.T) {
 	for name, test := range map[string]struct {
 		options metrics.Options
 		want    error
@@ -145,7 +145,7 @@ func TestOptionsThatAreRefused(t *testing.T) {
 	require.NoError(t, everywhere.Close())
 }
 
-func TestOnlyWhatIsServed(t *testing.T) {
+func TestUnknownPathsAreRejected(t *testing.T) {
 	admin := open(t, metrics.Options{})
 	for path, want := range map[string]int{
 		"/metrics": http.StatusOK, "/debug/pprof/": http.StatusOK, "/debug/pprof/goroutine?debug=1": http.StatusOK,
@@ -160,8 +160,8 @@ func TestOnlyWhatIsServed(t *testing.T) {
 	require.Equal(t, http.StatusMethodNotAllowed, response.StatusCode)
 }
 
-// TestOtherNamesAreRefused: a web page whose host name was made to resolve to this address gets no data.
-func TestOtherNamesAreRefused(t *testing.T) {
+// A web page whose host name resolves to this address gets no data.
+func TestDNSRebindingIsRejected(t *testing.T) {
 	admin := open(t, metrics.Options{})
 	_, port, err := net.SplitHostPort(admin.Addr())
 	require.NoError(t, err)
@@ -213,7 +213,6 @@ func TestCloseEndsAProfile(t *testing.T) {
 	require.Error(t, err)
 }
 
-// TestTooManyRequestsAreRefused: requests above the limit are refused.
 func TestTooManyRequestsAreRefused(t *testing.T) {
 	release, inside := make(chan struct{}), make(chan struct{}, 100)
 	admin, err := metrics.Open(metrics.Options{Listen: "127.0.0.1:0", Node: func() map[string]uint64 {

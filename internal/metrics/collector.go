@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// coordinatorGroup is the number of the only group that is not a shard.
+// coordinatorGroup is the id of the coordinator's group.
 const coordinatorGroup = 0
 
 // Replica is a replica whose metrics are exported.
@@ -21,13 +21,13 @@ type Replica struct {
 	Group, Replica uint32
 	// Replicator provides the Status, and the Measures if it is a replication.Measurer.
 	Replicator replication.Replicator
-	// Describe adds the status of the replica's server, like node.Handler.
+	// Describe adds the status of the replica's server, as in rpc.Handler.
 	Describe func(status *pb.ReplicaStatus, stateHash bool)
 	// Data is the replica's directory, whose free space is exported; "" for none.
 	Data string
 }
 
-// collector creates the metrics of a node for each request of Prometheus.
+// collector produces the metrics of a node for each scrape.
 type collector struct {
 	node                                              func() map[string]uint64
 	replicas                                          func() []Replica
@@ -94,7 +94,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// report asks the replicator and its server.
+// report takes a snapshot of the replica's status.
 func (r *Replica) report() *replicaReport {
 	asked := &replicaReport{status: r.Replicator.Status(), server: &pb.ReplicaStatus{Counters: map[string]uint64{}}}
 	if measurer, ok := r.Replicator.(replication.Measurer); ok {

@@ -3,9 +3,7 @@
 // nothing itself: for each request it reads the status, measurements and counters of the replicators, handlers and
 // the node.
 //
-// The list of metrics is in table.go. docs/METRICS.md has the same list, and a test compares both with a running
-// cluster.
+// table.go lists the metrics. docs/METRICS.md is generated from it, and a test compares that page with a running cluster.
 //
-// Only package cluster imports it, and it is the only package that imports Prometheus. An Admin is safe for
-// concurrent use.
+// This is the only package that imports Prometheus. An Admin is safe for concurrent use.
 package metrics

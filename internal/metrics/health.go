@@ -9,21 +9,21 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// lagMax is how many operations a replica may be behind and still be ready: a group under load commits thousands in a second.
+// lagMax is the largest lag, in operations, of a ready replica. A loaded group commits thousands per second.
 const lagMax = 10_000
 
-// stalenessMaxMillis is how old the state of a backup may be, in milliseconds: its primary tells it several times a second how old it is. A
-// backup that is cut off from all others stays in its view, and hears nothing.
+// stalenessMaxMillis is the largest staleness of a ready backup. Its primary refreshes the bound several times a second. The
+// check detects a backup that is isolated, which stays in its view and shows no lag.
 const stalenessMaxMillis = 10_000
 
-// replicaReport is what a replica and its server say about themselves at one moment.
+// replicaReport is a snapshot of the status of a replica and its server.
 type replicaReport struct {
 	status   replication.Status
 	measures replication.Measures
 	server   *pb.ReplicaStatus
 }
 
-// failure says why the replica has stopped for good, or returns "".
+// failure describes the replica's fatal error, or returns "".
 func (r *replicaReport) failure() string {
 	if r.status.Failure == nil {
 		return ""
@@ -31,10 +31,10 @@ func (r *replicaReport) failure() string {
 	return "has stopped: " + r.status.Failure.Error()
 }
 
-// unreadyReason says why the replica neither serves nor follows closely, or returns "".
+// unreadyReason returns "" if the replica is a serving primary or an up-to-date backup, and otherwise the reason.
 func (r *replicaReport) unreadyReason() string {
 	lag := r.measures.Values["lag"]
-	age, ageKnown := r.measures.Values["state_age_milliseconds"] // Raft has no age, and elects at once
+	age, ageKnown := r.measures.Values["state_age_milliseconds"] // Raft has no such bound, but an isolated follower starts an election
 	switch {
 	case r.status.Failure != nil:
 		return r.failure()
@@ -57,7 +57,7 @@ func (r *replicaReport) unreadyReason() string {
 	}
 }
 
-// unreadyReasons returns why the node refuses clients although its replicas may be ready. It does not affect viewline_ready and its alerts.
+// unreadyReasons returns the node-wide reasons for rejecting clients. They do not affect viewline_ready and its alerts.
 func (o *Options) unreadyReasons() (lines []string) {
 	if o.Restoring != nil && o.Restoring() {
 		lines = append(lines, "the cluster is being restored, and serves no requests until viewline restore has finished")
@@ -70,13 +70,13 @@ func (o *Options) unreadyReasons() (lines []string) {
 	return lines
 }
 
-// probe answers 200 if neither a replica nor the node has a problem, and otherwise 503 with a line for each.
-func probe(replicas func() []Replica, trouble func(*replicaReport) string, ofNode func() []string) http.HandlerFunc {
+// probe returns a handler that responds with 200, or with 503 and one line for each problem of a replica or the node.
+func probe(replicas func() []Replica, problem func(*replicaReport) string, ofNode func() []string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		var lines []string
 		if replicas != nil {
 			for _, r := range replicas() {
-				if text := trouble(r.report()); text != "" {
+				if text := problem(r.report()); text != "" {
 					lines = append(lines, r.name()+" "+text)
 				}
 			}
@@ -89,7 +89,7 @@ func probe(replicas func() []Replica, trouble func(*replicaReport) string, ofNod
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		_, _ = fmt.Fprintln(w, "ok") // who does not read the answer does not need it
+		_, _ = fmt.Fprintln(w, "ok") // the client has gone
 	}
 }
 

@@ -2,5 +2,5 @@
 
 package metrics
 
-// spaceOf reports that the free space is unknown: this system has no call for it here.
+// diskSpace is implemented only on Linux.
 func spaceOf(string) (free, total uint64, known bool) { return 0, 0, false }

@@ -14,7 +14,7 @@ type metric struct {
 	source, label string
 	// unit is a factor for the value; 0 means 1.
 	unit float64
-	// histogram: the value is one of the Histograms.
+	// histogram is set if source names one of Measures.Histograms.
 	histogram bool
 }
 
@@ -38,7 +38,7 @@ func (m metric) alias(name string) metric {
 	return m
 }
 
-// healthMetrics are the metrics of every replica that say whether it works.
+// healthMetrics are the replica metrics that show whether it is working.
 func healthMetrics() []metric {
 	return []metric{
 		gauge("serving", "serving", "1 while this replica is the primary and is serving requests."),
@@ -50,8 +50,8 @@ func healthMetrics() []metric {
 	}
 }
 
-// replicaMetrics are the metrics of every replica, with any backend. Their sources are in replicaValues and in the
-// Measures of its Replicator.
+// replicaMetrics are the metrics of every replica, with any backend. Their sources are Replica.measure and the Replicator's
+// Measures.
 func replicaMetrics() []metric {
 	age := gauge("replication_state_age_seconds", "state_age_milliseconds", "Upper bound on the staleness of this replica's state; absent while unknown.")
 	age.unit = 1e-3

@@ -12,24 +12,24 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// askTimeout limits how long to wait for a node, and statesTimeout how long if it also computes the hashes of its
-// states.
+// requestTimeout limits a status request, and statesTimeout one for which the node also hashes its replicas' states.
 const (
 	requestTimeout = 2 * time.Second
 	statesTimeout  = 30 * time.Second
 )
 
-// concurrentRequestsMax limits the number of nodes that are asked at the same time.
+// concurrentRequestsMax limits the number of nodes that are queried at a time.
 const concurrentRequestsMax = 64
 
 // roleWitness is the role that a witness's node reports.
 const roleWitness = "witness"
 
-// Group is a replica group to ask.
+// Group is a replica group and the addresses of its members.
 type Group struct {
 	ID      uint32
 	Members []Member // ascending by replica
-	// Cluster is the id of the group's cluster, as in Replica. A node of another one counts as no answer. If empty, any will do.
+	// Cluster is the id of the group's cluster, as in Replica. A node of another cluster counts as unreachable. If it is empty,
+	// any cluster matches.
 	Cluster string
 }
 
@@ -37,17 +37,17 @@ type Group struct {
 type Member struct {
 	Replica uint32
 	Address string
-	// Witness: it has no state, and is never primary.
+	// Witness is set for a replica that has no state machine and is never primary.
 	Witness bool
 }
 
-// Replica is the status of one replica. If its node did not answer, only the first fields are set.
+// Replica is the status of one replica. If its node did not respond, only the fields up to Error are set.
 type Replica struct {
 	Group   uint32 `json:"group"`
 	Replica uint32 `json:"replica"`
 	Address string `json:"address"`
-	Witness bool   `json:"witness,omitempty"` // it holds log entries and has no state
-	// Error says why the node did not answer for this replica, or is empty.
+	Witness bool   `json:"witness,omitempty"` // it stores log entries and has no state machine
+	// Error says why the status is unavailable, or is empty.
 	Error string `json:"error,omitempty"`
 
 	Cluster    string `json:"cluster,omitempty"`
@@ -56,7 +56,7 @@ type Replica struct {
 	Durability string `json:"durability,omitempty"` // durability of an acknowledged write: sync, async, memory
 	Log        string `json:"log,omitempty"`        // format of the log: bbolt, wal, raft-boltdb, memory
 	Role       string `json:"role,omitempty"`       // primary, backup, witness
-	Status     string `json:"status,omitempty"`     // what the protocol says: normal, view-change, recovering, transferring, stopped, transitioning, leaving, left
+	Status     string `json:"status,omitempty"`     // protocol state: normal, view-change, recovering, transferring, stopped, transitioning, leaving, left
 	Serving    bool   `json:"serving"`
 	// Epoch is the number of membership changes of its group, as far as the replica knows.
 	Epoch      uint64 `json:"epoch"`
@@ -73,42 +73,41 @@ type Replica struct {
 	// StateHash is the hash of the state machine at Applied, if available.
 	StateHash string            `json:"state_hash,omitempty"`
 	Counters  map[string]uint64 `json:"counters,omitempty"`
-	// NodeCounters are the counters of the replica's process: sessions, refusals, frames to and from other nodes. Replicas
-	// with the same Address are in one process, and have the same ones; see OfProcesses.
+	// NodeCounters are the counters of the replica's process: sessions, rejections, and frames to and from other nodes.
+	// Replicas with the same Address share a process and report the same counters.
 	NodeCounters map[string]uint64 `json:"node_counters,omitempty"`
 	// CPUSeconds is the CPU time that the replica's process has used so far.
 	CPUSeconds float64 `json:"cpu_seconds"`
-	// Format is that of the group's log, as far as the replica has applied it, and DirectoryFormat the newest that its data
-	// directory may hold. NewestFormat is the newest that its program knows. Nodes of older releases, which know only
-	// format 1, say 0, and a witness's Format is 0.
+	// Format is the format of the group's log, as far as the replica has applied it. DirectoryFormat is the newest format that
+	// its data directory may contain, and NewestFormat the newest that its release supports. Older releases, which support only
+	// format 1, report 0. So does a witness for Format.
 	Format          uint32 `json:"format"`
 	DirectoryFormat uint32 `json:"directory_format"`
 	NewestFormat    uint32 `json:"newest_format"`
-	// Settings are the effective values of the keys of node.toml that members should share; none for a node of an older release.
+	// Settings are the effective values of the node.toml keys that should be equal on all members. Older releases report none.
 	Settings map[string]string `json:"settings,omitempty"`
-	// Restoring: its node was set up for a restore that has not ended, and serves nobody else.
+	// Restoring is set if the node serves only a restore, which has not finished.
 	Restoring bool `json:"restoring,omitempty"`
-	// CertificateEnds is when the certificate of the node ends; nil: it speaks plaintext.
+	// CertificateEnds is the expiry of the node's certificate, or nil without TLS.
 	CertificateEnds *time.Time `json:"certificate_ends,omitempty"`
-	// Restored: it was set up for one, and that has ended.
+	// Restored is set if the node was created for a restore that has finished.
 	Restored bool `json:"restored,omitempty"`
 	// ClockAheadSeconds is how far its machine's clock is ahead of the others (negative: behind), if that is more
 	// than 2 s.
 	ClockAheadSeconds float64 `json:"clock_ahead_seconds,omitempty"`
 
 	clock clockOffset
-	// foreignCluster is the cluster of the node that answers at the address, if it is another one.
+	// foreignCluster is the cluster of the node at Address, if it is not the expected one.
 	foreignCluster string
 }
 
-// Survey asks all nodes in parallel and returns one element for each member, in the order of the groups. If a node
-// does not answer before ctx ends or within 2 s, Replica.Error says so.
+// Survey queries all nodes in parallel, and returns one element for each member, in the order of groups. Replica.Error is set
+// for a node that does not respond within 2 s or before ctx ends.
 func Survey(ctx context.Context, groups []Group, dial ...grpc.DialOption) []Replica {
 	return survey(ctx, groups, false, dial)
 }
 
-// SurveyStates is Ask with the hash of every replica's state. For that each node must read its whole state, so
-// AskStates waits up to 30 s.
+// SurveyStates is Survey with the hash of every replica's state. Each node must read its whole state, so the timeout is 30 s.
 func SurveyStates(ctx context.Context, groups []Group, dial ...grpc.DialOption) []Replica {
 	return survey(ctx, groups, true, dial)
 }
@@ -124,22 +123,22 @@ func survey(ctx context.Context, groups []Group, states bool, dial []grpc.DialOp
 			replicas = append(replicas, Replica{Group: group.ID, Replica: member.Replica, Address: member.Address, Witness: member.Witness})
 		}
 	}
-	var asks sync.WaitGroup
-	room := make(chan struct{}, concurrentRequestsMax)
-	for address, hosted := range nodes {
-		room <- struct{}{}
-		asks.Go(func() {
-			defer func() { <-room }()
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, concurrentRequestsMax)
+	for address, replica := range nodes {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
 			asked := time.Now()
 			response, err := nodeStatus(ctx, address, states, dial)
 			clock := readClock(response, asked, time.Now())
-			for _, i := range hosted {
+			for _, i := range replica {
 				replicas[i].clock = clock
 				replicas[i].setStatus(response, clusters[replicas[i].Group], err)
 			}
 		})
 	}
-	asks.Wait()
+	wg.Wait()
 	compareClocks(replicas)
 	newest := map[uint32]uint64{}
 	for _, r := range replicas {
@@ -153,7 +152,7 @@ func survey(ctx context.Context, groups []Group, states bool, dial []grpc.DialOp
 	return replicas
 }
 
-// setStatus takes the replica's status from the answer of its node, or the error. cluster is that of its group, if known.
+// setStatus fills in r from its node's response or error. cluster is the expected cluster, or "".
 func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err error) {
 	if err != nil {
 		r.Error = err.Error()
@@ -182,15 +181,15 @@ func (r *Replica) setStatus(response *pb.NodeStatusResponse, cluster string, err
 	if r.Group == coordinatorGroup {
 		r.NewestFormat = status.GetNewestFormat()
 	}
-	if ends := response.GetCertificateEnds(); ends != 0 {
-		at := time.Unix(ends, 0).UTC()
+	if expiry := response.GetCertificateEnds(); expiry != 0 {
+		at := time.Unix(expiry, 0).UTC()
 		r.CertificateEnds = &at
 	}
 	r.NodeCounters, r.CPUSeconds = response.GetCounters(), response.GetCpuSeconds()
 	r.Restoring, r.Restored = response.GetRestoring(), response.GetRestored()
 }
 
-// OnePerProcess returns one replica of each process, with which what the processes report can be added up.
+// OnePerProcess returns one replica of each process, for summing per-process values.
 func OnePerProcess(replicas []Replica) []Replica {
 	var processes []Replica
 	seen := map[string]bool{}
@@ -203,8 +202,7 @@ func OnePerProcess(replicas []Replica) []Replica {
 	return processes
 }
 
-// NodeStatus asks one node for the status of all its replicas. It waits until the node can be reached, but at most
-// until ctx ends or for 2 s.
+// NodeStatus fetches the status of all replicas of one node, with a timeout of 2 s.
 func NodeStatus(ctx context.Context, address string, dial ...grpc.DialOption) (*pb.NodeStatusResponse, error) {
 	return nodeStatus(ctx, address, false, dial)
 }

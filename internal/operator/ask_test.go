@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type admin struct {
 	pb.UnimplementedAdminServiceServer
 	replicas []*pb.ReplicaStatus
-	// transfers are the successive answers of TransferPrimary.
+	// transfers are the successive responses of TransferPrimary.
 	transfers chan *pb.TransferPrimaryResponse
 }
 
@@ -62,9 +62,9 @@ func serveAdmin(t *testing.T, a pb.AdminServiceServer) string {
 	return listener.Addr().String()
 }
 
-func TestAsk(t *testing.T) { synctest.Test(t, testAsk) }
+func TestSurvey(t *testing.T) { synctest.Test(t, testSurvey) }
 
-func testAsk(t *testing.T) {
+func testSurvey(t *testing.T) {
 	first := serve(t, &pb.ReplicaStatus{
 		Group: 1, Replica: 1, Role: "primary", Status: "normal", Serving: true, View: 3, Op: 12, Commit: 11, Applied: 10,
 		StateHash: []byte{1}, Counters: map[string]uint64{"fsyncs": 4},
@@ -83,12 +83,12 @@ func testAsk(t *testing.T) {
 	require.Equal(t, Down, Assess(append(replicas[:1:1], replicas[2:]...)).Health)
 }
 
-// TestANodeOfAnotherClusterIsNoMember: it does not count as the replica whose address it has.
-func TestANodeOfAnotherClusterIsNoMember(t *testing.T) {
-	synctest.Test(t, testANodeOfAnotherClusterIsNoMember)
+// TestSurveyRejectsNodeOfAnotherCluster: it does not count as the replica whose address it has.
+func TestSurveyRejectsNodeOfAnotherCluster(t *testing.T) {
+	synctest.Test(t, testSurveyRejectsNodeOfAnotherCluster)
 }
 
-func testANodeOfAnotherClusterIsNoMember(t *testing.T) {
+func testSurveyRejectsNodeOfAnotherCluster(t *testing.T) {
 	address := serve(t, &pb.ReplicaStatus{Group: 1, Replica: 1, Role: "primary", Status: "normal", Serving: true})
 	group := Group{ID: 1, Members: []Member{{Replica: 1, Address: address}}, Cluster: "ab01"}
 	require.Equal(t, Healthy, Assess(Survey(t.Context(), []Group{group}, onNetwork...)).Health)

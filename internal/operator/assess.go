@@ -6,22 +6,22 @@ import (
 	"strings"
 )
 
-// lagMax is how many operations a replica may be behind and still count as up to date. The nodes are not asked at
-// exactly the same time, and a group under load commits thousands of operations per second.
+// lagMax is the largest lag, in operations, of a healthy replica. The nodes are not queried at exactly the same time, and a
+// loaded group commits thousands of operations per second.
 const lagMax = 10_000
 
 // Health is the condition of a group or of a cluster.
 type Health string
 
-// The healths, best first.
+// The values of Health, best first.
 const (
-	// Whole: every replica works.
+	// Healthy means that every replica is working.
 	Healthy Health = "whole"
-	// Reduced: the group serves, but with fewer replicas than it should have.
+	// Reduced means that the group is serving, but some replicas are not working.
 	Reduced Health = "reduced"
-	// Waiting: enough replicas work, but no primary serves yet.
+	// Waiting means that a quorum is working, but there is no serving primary yet.
 	Waiting Health = "waiting"
-	// Down: too few replicas work.
+	// Down means that less than a quorum is working.
 	Down Health = "down"
 )
 
@@ -44,8 +44,8 @@ type GroupHealth struct {
 	Spare   int    `json:"spare"`
 	Primary uint32 `json:"primary"` // the serving primary, or 0
 	Health  Health `json:"health"`
-	// Format is that of the group's log; 0 if no replica that has read it answers. NewestFormat is the newest that all nodes know
-	// which answer.
+	// Format is the format of the group's log, or 0 if no replica with a state machine responded. NewestFormat is the newest
+	// format that all responding nodes support.
 	Format       uint32 `json:"format"`
 	NewestFormat uint32 `json:"newest_format"`
 
@@ -54,12 +54,12 @@ type GroupHealth struct {
 	full     []uint32 // accept no operations because their disks are full
 	// recovering replicas may have lost data that they acknowledged, and are waiting for the others to restore it.
 	recovering []uint32
-	// soleCopy is the only working replica with a state, in a group that has a witness and several such replicas;
+	// soleCopy is the only healthy replica with a state machine, in a group that has a witness and several such replicas;
 	// otherwise 0.
 	soleCopy uint32
 }
 
-// Assess evaluates the answers of all replicas of a cluster.
+// Assess evaluates the result of Survey. The replicas of a group must be adjacent.
 func Assess(replicas []Replica) Assessment {
 	var groups []GroupHealth
 	for start := 0; start < len(replicas); {
@@ -88,12 +88,12 @@ func assessGroup(replicas []Replica) GroupHealth {
 		if r.Error == "" && r.Serving && r.viewID() == newest {
 			g.Primary = r.Replica
 		}
-		trouble := r.problem(newest)
-		if trouble == "" {
+		problem := r.problem(newest)
+		if problem == "" {
 			g.Healthy++
 			continue
 		}
-		g.problems = append(g.problems, fmt.Sprintf("replica %d %s", r.Replica, trouble))
+		g.problems = append(g.problems, fmt.Sprintf("replica %d %s", r.Replica, problem))
 		switch {
 		case r.isRecovering():
 			g.recovering = append(g.recovering, r.Replica)
@@ -120,8 +120,8 @@ func assessGroup(replicas []Replica) GroupHealth {
 	return g
 }
 
-// formatsOf returns the format of a group's log, and the newest that all its nodes know. Those of older releases do not say
-// it, and know only the first.
+// formatsOf returns the format of a group's log, and the newest format that all its nodes support. Older releases report none,
+// and support only format 1.
 func formatsOf(replicas []Replica) (format, newest uint32) {
 	for i := range replicas {
 		r := &replicas[i]
@@ -138,8 +138,7 @@ func formatsOf(replicas []Replica) (format, newest uint32) {
 	return format, newest
 }
 
-// soleCopy finds the only working replica with a state, in a group with a witness that should have several. The
-// witness has the part of the log that the others lack, but no state.
+// soleCopy computes GroupHealth.soleCopy. A witness completes the quorum, but holds only log entries, not the state.
 func soleCopy(replicas []Replica, newest viewID) (only uint32) {
 	witnesses, states, well := 0, 0, 0
 	for i := range replicas {
@@ -159,8 +158,8 @@ func soleCopy(replicas []Replica, newest viewID) (only uint32) {
 	return only
 }
 
-// viewID is a view in an epoch. View numbers can be compared only within an epoch, because an unfinished view change
-// in an earlier epoch may have a higher number, and only between replicas of the same backend.
+// viewID identifies a view. View numbers are comparable only within one backend and one epoch: an unfinished view change in an
+// earlier epoch may have a higher number.
 type viewID struct {
 	backend     string
 	epoch, view uint64
@@ -168,7 +167,7 @@ type viewID struct {
 
 func (r *Replica) viewID() viewID { return viewID{r.Backend, r.Epoch, r.View} }
 
-// newestView returns the newest place of any replica in a group.
+// newestView returns the latest view of any replica of a group.
 func newestView(replicas []Replica) viewID {
 	newest := viewID{backend: backendOf(replicas)}
 	for i := range replicas {
@@ -180,8 +179,7 @@ func newestView(replicas []Replica) viewID {
 	return newest
 }
 
-// backendOf returns the backend of a group: that of most replicas which answered or, if equal, that of the one that
-// serves.
+// backendOf returns the backend that most responding replicas report. The serving replica breaks a tie.
 func backendOf(replicas []Replica) (backend string) {
 	votes := map[string]int{}
 	for i := range replicas {
@@ -205,7 +203,7 @@ func (r *Replica) hasWrongBackend(newest viewID) bool {
 	return r.Error == "" && r.Backend != newest.backend
 }
 
-// nonMemberState says what a replica is waiting for that is not a member of its epoch. It returns "" for a member.
+// nonMemberState describes a replica that is not a member of its epoch. It returns "" for a member.
 func (r *Replica) nonMemberState() string {
 	switch {
 	case r.Error != "" || r.Failure != "":
@@ -225,7 +223,7 @@ func (r *Replica) isRecovering() bool {
 	return r.Error == "" && r.Failure == "" && r.Status == "recovering"
 }
 
-// problem says what is wrong with a replica, given the newest place of its group, or returns "".
+// problem describes what is wrong with a replica, given the latest view of its group, or returns "".
 func (r *Replica) problem(newest viewID) string {
 	switch {
 	case r.foreignCluster != "":
@@ -274,21 +272,21 @@ func summarize(groups []GroupHealth) string {
 	if len(parts) > 0 {
 		other = "other "
 	}
-	whole := slices.DeleteFunc(slices.Clone(groups), func(g GroupHealth) bool { return g.Health != Healthy })
-	if len(whole) > 0 {
-		least := slices.MinFunc(whole, func(a, b GroupHealth) int { return a.Spare - b.Spare }).Spare
-		if least == 0 {
+	healthy := slices.DeleteFunc(slices.Clone(groups), func(g GroupHealth) bool { return g.Health != Healthy })
+	if len(healthy) > 0 {
+		minimum := slices.MinFunc(healthy, func(a, b GroupHealth) int { return a.Spare - b.Spare }).Spare
+		if minimum == 0 {
 			parts = append(parts, fmt.Sprintf("no %sgroup can lose a replica", other))
 		} else {
-			parts = append(parts, fmt.Sprintf("every %sgroup can lose %s and go on", other, countReplicas(least, "")))
+			parts = append(parts, fmt.Sprintf("every %sgroup can lose %s and go on", other, countReplicas(minimum, "")))
 		}
 	}
 	text := strings.Join(parts, "; ")
 	return strings.ToUpper(text[:1]) + text[1:] + "."
 }
 
-// describeGroups says what is wrong with the groups of this health. What is the same for several is said once: when a process is down, all
-// groups of which it has a replica miss the same one.
+// describeGroups describes the groups with the given health. It merges equal descriptions, which are common: when a process is
+// down, every group that it hosts lacks the same replica.
 func describeGroups(groups []GroupHealth, health Health) (parts []string) {
 	var texts []string
 	names, others := map[string]string{}, map[string][]uint32{}
@@ -315,9 +313,9 @@ func describeGroups(groups []GroupHealth, health Health) (parts []string) {
 }
 
 func (g *GroupHealth) describe() string {
-	why := strings.Join(g.problems, ", ")
+	reason := strings.Join(g.problems, ", ")
 	if g.soleCopy != 0 {
-		why += fmt.Sprintf("; replica %d is the only healthy replica with the data", g.soleCopy)
+		reason += fmt.Sprintf("; replica %d is the only healthy replica with the data", g.soleCopy)
 	}
 	if mayLose := (g.Members - 1) / 2; len(g.recovering) > mayLose {
 		return fmt.Sprintf("%s cannot restart: %s may have lost acknowledged writes, and it tolerates that on only %d of its %d replicas at a time (if the data is permanently lost%s)",
@@ -327,23 +325,23 @@ func (g *GroupHealth) describe() string {
 	case Down:
 		if len(g.full) > 0 && len(g.stopped) == 0 {
 			return fmt.Sprintf("%s is rejecting operations: it needs %d of its %d replicas and has %d (%s); free up disk space on %s",
-				g.name(), g.Members/2+1, g.Members, g.Healthy, why, listReplicas(g.full))
+				g.name(), g.Members/2+1, g.Members, g.Healthy, reason, listReplicas(g.full))
 		}
 		if len(g.stopped) == 0 {
 			return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); retry in a second",
-				g.name(), g.Members/2+1, g.Members, g.Healthy, why)
+				g.name(), g.Members/2+1, g.Members, g.Healthy, reason)
 		}
 		return fmt.Sprintf("%s is down: it needs %d of its %d replicas and has %d (%s); start %s",
-			g.name(), g.Members/2+1, g.Members, g.Healthy, why, listReplicas(g.stopped))
+			g.name(), g.Members/2+1, g.Members, g.Healthy, reason, listReplicas(g.stopped))
 	case Waiting:
 		text := g.name() + " has no serving primary yet: a view change is in progress, retry in a second"
-		if why != "" {
-			text += " (" + why + ")"
+		if reason != "" {
+			text += " (" + reason + ")"
 		}
 		return text
 	case Reduced, Healthy:
 	}
-	return fmt.Sprintf("%s can lose %s (%s)", g.name(), countReplicas(g.Spare, "more "), why)
+	return fmt.Sprintf("%s can lose %s (%s)", g.name(), countReplicas(g.Spare, "more "), reason)
 }
 
 // recoveryHint says how a group can continue if acknowledged data is lost for good.

@@ -16,7 +16,7 @@ const (
 	pollIntervalMax = 250 * time.Millisecond
 )
 
-// probeTimeout is how long AwaitPrimary waits for nodes that do not answer at once, such as stopped processes.
+// probeTimeout is the short timeout for each attempt of a polling loop, so that a paused process does not stall the loop.
 const probeTimeout = 500 * time.Millisecond
 
 // AwaitHealthy waits until all replicas of every group serve and have caught up. If ctx ends first, the error says
@@ -44,7 +44,7 @@ func AwaitPrimary(ctx context.Context, group Group, dial ...grpc.DialOption) (re
 	return replica, err
 }
 
-// Final is an error that ends a Poll.
+// Final wraps an error that Poll must not retry.
 type Final struct{ Err error }
 
 // Error returns the text of the wrapped error.
@@ -56,7 +56,7 @@ func (f Final) Unwrap() error { return f.Err }
 // Poll repeats a function, with backoff, until it succeeds, returns a Final, or ctx ends. In the last case it returns
 // the context's error and the last error that the context did not cause.
 func Poll(ctx context.Context, try func() error) error {
-	began := time.Now()
+	start := time.Now()
 	var last error
 	for {
 		err := try()
@@ -68,7 +68,7 @@ func Poll(ctx context.Context, try func() error) error {
 			last = err
 		}
 		select {
-		case <-time.After(min(max(time.Since(began)/5, pollInterval), pollIntervalMax)):
+		case <-time.After(min(max(time.Since(start)/5, pollInterval), pollIntervalMax)):
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", context.Cause(ctx), last)
 		}

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// CertificateWarningPeriod is how long before a certificate ends people are told.
+// CertificateWarningPeriod is how long before a certificate's expiry warnings start.
 const CertificateWarningPeriod = 30 * 24 * time.Hour
 
-// CertificatesWarning returns a line about the nodes whose certificates end soon, or "".
+// CertificatesWarning lists the nodes whose certificates expire soon, or returns "".
 func CertificatesWarning(replicas []Replica, now time.Time) string {
 	var soon []string
 	first := time.Time{}

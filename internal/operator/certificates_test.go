@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestCertificatesThatEndSoon(t *testing.T) {
+func TestCertificatesWarning(t *testing.T) {
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	in := func(days int) *time.Time {
 		at := now.AddDate(0, 0, days)
@@ -18,7 +18,7 @@ func TestCertificatesThatEndSoon(t *testing.T) {
 	require.Empty(t, CertificatesWarning(replicas[1:3], now))
 }
 
-func TestTheCertificateWarningBegins30DaysBefore(t *testing.T) {
+func TestCertificatesWarningStarts30DaysBeforeExpiry(t *testing.T) {
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	ends := now.AddDate(0, 0, 30)
 	replicas := []Replica{{Address: "a:1", CertificateEnds: &ends}}

@@ -6,8 +6,7 @@ import (
 	"slices"
 )
 
-// ErrChange means that this membership change is not possible. The text says why, and what to do. Nothing was
-// changed.
+// ErrChange means that a membership change is invalid. The message says why, and what to do. Nothing was changed.
 var ErrChange = errors.New("operator: invalid membership change")
 
 // Change describes a membership change.
@@ -16,8 +15,7 @@ type Change struct {
 	// remove.
 	Add    []string
 	Remove []uint32
-	// AllowSameID allows a replica to be in both lists: a new incarnation of a member, or the same one at another
-	// address.
+	// AllowSameID allows a replica to be both removed and added: as a new incarnation, or with its data at a new address.
 	AllowSameID bool
 }
 
@@ -26,10 +24,10 @@ func (c *Change) moves(self EpochMember) bool {
 	return c.AllowSameID && slices.Contains(c.Remove, self.Replica)
 }
 
-// plan returns the members of the next epoch: the current ones after the change, with the new replicas as their
-// nodes describe them, at their new addresses. known has the addresses that the cluster uses for the members. If
-// these differ from the group's own, even a change to the same members has an effect.
-func (c *Change) plan(now *Membership, newcomers []Membership, known []Member) ([]EpochMember, error) {
+// plan returns the members of the next epoch. learners are the added replicas, as their own nodes describe them. known has the
+// members' addresses as the rest of the cluster knows them; if these differ from the group's own, even a change to an identical
+// membership has an effect.
+func (c *Change) plan(now *Membership, learners []Membership, known []Member) ([]EpochMember, error) {
 	next := slices.Clone(now.Members)
 	for _, replica := range c.Remove {
 		at := slices.IndexFunc(next, func(m EpochMember) bool { return m.Replica == replica })
@@ -38,9 +36,9 @@ func (c *Change) plan(now *Membership, newcomers []Membership, known []Member) (
 		}
 		next = slices.Delete(next, at, at+1)
 	}
-	for i := range newcomers {
-		self := newcomers[i].Self
-		if err := c.checkLearner(now, &newcomers[i], c.Add[i]); err != nil {
+	for i := range learners {
+		self := learners[i].Self
+		if err := c.checkLearner(now, &learners[i], c.Add[i]); err != nil {
 			return nil, err
 		}
 		for _, other := range next {
@@ -59,9 +57,9 @@ func (c *Change) plan(now *Membership, newcomers []Membership, known []Member) (
 	case len(next) == 0:
 		return nil, fmt.Errorf("%w: group %d would have no members", ErrChange, now.Group)
 	case slices.Equal(next, now.Members) && !readdressed(next, known):
-		for i := range newcomers {
-			if told := newcomers[i].Self.Address; told != c.Add[i] {
-				return nil, fmt.Errorf("%w: the node at %s still advertises %s: replace the old address everywhere in its node.toml, and restart it", ErrChange, c.Add[i], told)
+		for i := range learners {
+			if advertised := learners[i].Self.Address; advertised != c.Add[i] {
+				return nil, fmt.Errorf("%w: the node at %s still advertises %s: replace the old address everywhere in its node.toml, and restart it", ErrChange, c.Add[i], advertised)
 			}
 		}
 		return nil, fmt.Errorf("%w: %s are already the members of group %d", ErrChange, idsOf(next), now.Group)
@@ -76,16 +74,16 @@ func readdressed(members []EpochMember, known []Member) bool {
 	})
 }
 
-// checkLearner returns an error if a replica cannot become a member, according to its own node.
-func (c *Change) checkLearner(now, newcomer *Membership, address string) error {
-	self := newcomer.Self
+// checkLearner returns an error if the replica at an address cannot become a member.
+func (c *Change) checkLearner(now, learner *Membership, address string) error {
+	self := learner.Self
 	member, present := now.Member(self.Replica)
 	switch {
-	case newcomer.Cluster != now.Cluster:
-		return fmt.Errorf("%w: the node at %s belongs to cluster %s, not %s: create it with viewline init --join", ErrChange, address, newcomer.Cluster, now.Cluster)
-	case newcomer.Backend != now.Backend:
+	case learner.Cluster != now.Cluster:
+		return fmt.Errorf("%w: the node at %s belongs to cluster %s, not %s: create it with viewline init --join", ErrChange, address, learner.Cluster, now.Cluster)
+	case learner.Backend != now.Backend:
 		return fmt.Errorf("%w: the node at %s was created with backend %s, but group %d uses %s: remove its directory, and create it again with viewline init --join",
-			ErrChange, address, newcomer.Backend, now.Group, now.Backend)
+			ErrChange, address, learner.Backend, now.Group, now.Backend)
 	case present && self.Incarnation == member.Incarnation && c.moves(self):
 		return nil
 	case present && self.Incarnation == member.Incarnation && self.Address != member.Address:

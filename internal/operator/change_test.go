@@ -82,8 +82,8 @@ func TestNoChange(t *testing.T) {
 	}
 }
 
-// TestHalfMoved: if a node listens at a new address but reports its old one, the error says what is missing.
-func TestHalfMoved(t *testing.T) {
+// TestPlanRejectsStaleAdvertisedAddress: if a node listens at a new address but reports its old one, the error says what is missing.
+func TestPlanRejectsStaleAdvertisedAddress(t *testing.T) {
 	now := &Membership{Group: 2, Largest: 2, Members: []EpochMember{member(1, "a"), member(2, "b")}}
 	changing := Change{Add: []string{"c"}, Remove: []uint32{2}, AllowSameID: true}
 	_, err := changing.plan(now, []Membership{{Self: member(2, "b")}}, now.AsGroup().Members)

@@ -14,18 +14,18 @@ import (
 // the measurement.
 const clockSkewMin = 2 * time.Second
 
-// clockOffset is the clock of a node's machine, relative to the local one.
+// clockOffset is the offset of a node's clock from the local clock.
 type clockOffset struct {
 	known       bool
 	ahead       time.Duration
-	uncertainty time.Duration // uncertainty: the answer was made at some moment between request and response
+	uncertainty time.Duration // half the round-trip time
 }
 
-func readClock(response *pb.NodeStatusResponse, asked, answered time.Time) clockOffset {
+func readClock(response *pb.NodeStatusResponse, asked, responded time.Time) clockOffset {
 	if response.GetClock() == 0 {
 		return clockOffset{}
 	}
-	doubt := answered.Sub(asked) / 2
+	doubt := responded.Sub(asked) / 2
 	return clockOffset{known: true, ahead: time.UnixMicro(response.GetClock()).Sub(asked.Add(doubt)), uncertainty: doubt}
 }
 
@@ -50,7 +50,7 @@ func compareClocks(replicas []Replica) {
 	}
 }
 
-// describeClockSkew lists the clocks that are wrong, or returns "".
+// describeClockSkew lists the skewed clocks, or returns "".
 func describeClockSkew(replicas []Replica) string {
 	var sentences []string
 	for _, r := range OnePerProcess(replicas) {

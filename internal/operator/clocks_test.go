@@ -26,9 +26,9 @@ func (o *offClock) NodeStatus(context.Context, *pb.NodeStatusRequest) (*pb.NodeS
 	return response, nil
 }
 
-// TestStatusNamesAClockThatIsOff: the status names the machine whose clock is wrong, whatever the local clock
+// TestAssessReportsClockSkew: the status names the machine whose clock is wrong, whatever the local clock
 // shows, and does not mention correct clocks or nodes that do not report theirs.
-func TestStatusNamesAClockThatIsOff(t *testing.T) {
+func TestAssessReportsClockSkew(t *testing.T) {
 	ahead := func(d time.Duration) *time.Duration { return &d }
 	for _, c := range []struct {
 		name     string
@@ -52,9 +52,9 @@ func TestStatusNamesAClockThatIsOff(t *testing.T) {
 	}
 }
 
-// TestSlowAnswersAccuseNoClock: a node that first reads its whole state answers after many seconds, and its clock
-// reading may be from any moment in between. This must not make its own clock or others appear wrong.
-func TestSlowAnswersAccuseNoClock(t *testing.T) {
+// A node that hashes its state responds after many seconds, and may have read its clock at any time in between. That must not
+// be reported as clock skew.
+func TestSlowResponseIsNotClockSkew(t *testing.T) {
 	replicas := cluster()[:3]
 	for i, clock := range []clockOffset{{true, 0, 0}, {true, 9 * time.Second, 10 * time.Second}, {true, 10 * time.Second, 10 * time.Second}} {
 		replicas[i].clock = clock

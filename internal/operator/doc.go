@@ -1,7 +1,8 @@
-// Package operator asks all nodes of a cluster for the status of their replicas, and says in one sentence which
-// failures the cluster can still survive.
+// Package operator is the client of the nodes' admin service. It implements the operator commands, and is also used by nodes
+// and test clusters.
 //
-// Ask sends the requests; Assess only evaluates the answers. Transfer, FindMembers and ChangeMembers are for
-// operators: they change the primary and the members of a group. The command line, the demo and packages that start
-// processes may import this package. All functions are safe for concurrent use.
+// [Survey] collects the status of all replicas, and [Assess], a pure function, derives the health of each group from it; start
+// reading there. The functions named ...Warning and ...Note produce the further lines of `viewline status`. [Transfer],
+// [ChangeMembers], [Upgrade] and [EndRestore] change a cluster, and retry with [Poll]. All functions are safe for concurrent
+// use.
 package operator

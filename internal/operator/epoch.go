@@ -8,7 +8,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// statusLeft is the status of a replica that is no longer a member and no longer needed by the new epoch.
+// statusLeft is the status of a removed replica that the new epoch no longer needs.
 const statusLeft = "left"
 
 // awaitEpoch waits until a primary serves in the new epoch and the former members are no longer needed.
@@ -30,8 +30,8 @@ func (c *reconfiguration) awaitEpoch(ctx context.Context) error {
 	return nil
 }
 
-// checkRemoved asks the former members whether they are still needed. It does not wait for nodes that do not answer,
-// because a primary already serves in the new epoch.
+// checkRemoved returns an error while a removed member is still needed. It does not wait for unreachable nodes, because the new
+// epoch already has a serving primary.
 func (c *reconfiguration) checkRemoved(ctx context.Context) error {
 	gone := Group{ID: c.result.Group}
 	stays := map[string]bool{}

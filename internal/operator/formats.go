@@ -16,11 +16,11 @@ import (
 // confirmTimeout limits how long a member may take to write its directory's format.
 const confirmTimeout = 5 * time.Second
 
-// errOlder: the node runs a release that has no formats.
+// errOlderRelease means that the node's release does not support format upgrades.
 var errOlderRelease = errors.New("its node runs an older release")
 
-// ConfirmFormat asks the node at an address to give a format to the data directory of a replica. It returns nil only when
-// that is durable. Only the primary of the group may ask.
+// ConfirmFormat makes the node at an address raise the format of a replica's data directory. It returns nil only once that is
+// durable. Only the group's primary may call it.
 func ConfirmFormat(ctx context.Context, address string, request *pb.ConfirmFormatRequest, dial ...grpc.DialOption) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()

@@ -7,7 +7,7 @@ import (
 )
 
 // A replica whose disk is full is running, so a restart does not help; the status gives the right advice.
-func TestAFullDiskIsNamed(t *testing.T) {
+func TestAssessReportsFullDisk(t *testing.T) {
 	well := Replica{Group: 1, Replica: 1, Status: "normal", Serving: true, View: 1}
 	full := Replica{Group: 1, Replica: 2, Status: "normal", View: 1, Reason: "the disk is full"}
 	other := full

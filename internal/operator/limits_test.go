@@ -9,7 +9,7 @@ import (
 
 // The numbers in this file are those of docs/OPERATING.md, as literals.
 
-func TestThresholdOfTheClockWarning(t *testing.T) {
+func TestClockSkewThreshold(t *testing.T) {
 	const limit = 2 * time.Second
 	for ahead, warned := range map[time.Duration]bool{limit: false, limit + 1: true, -limit: false, -limit - 1: true} {
 		replicas := []Replica{{clock: clockOffset{known: true, ahead: ahead}}, {clock: clockOffset{known: true}}, {clock: clockOffset{known: true}}}
@@ -18,7 +18,7 @@ func TestThresholdOfTheClockWarning(t *testing.T) {
 	}
 }
 
-func TestThresholdOfTheMemoryWarning(t *testing.T) {
+func TestMemoryWarningThreshold(t *testing.T) {
 	for bytes, warned := range map[uint64]bool{899_999_999: false, 900_000_000: true} {
 		warning := MemoryWarning([]Replica{{Group: 1, Counters: map[string]uint64{"memory_bytes": bytes, "memory_max_bytes": 1e9}}})
 		require.Equal(t, warned, warning != "", "%d bytes", bytes)

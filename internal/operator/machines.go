@@ -11,7 +11,7 @@ import (
 // Machine is a host that runs nodes of the cluster.
 type Machine struct {
 	Host string `json:"host"`
-	// Replicas is the number of replicas on it, and Leads lists the groups whose primary is one of them.
+	// Replicas is the number of replicas on the host, and Leads the number of primaries among them.
 	Replicas int `json:"replicas"`
 	Leads    int `json:"leads"`
 }
@@ -41,11 +41,11 @@ func Machines(replicas []Replica) []Machine {
 
 // atSessionLimit reports whether the replica's process accepts no more clients.
 func (r *Replica) atSessionLimit() bool {
-	most := r.NodeCounters["sessions_max"]
-	return most > 0 && r.NodeCounters["sessions_open"] >= most
+	limit := r.NodeCounters["sessions_max"]
+	return limit > 0 && r.NodeCounters["sessions_open"] >= limit
 }
 
-// SessionLimitWarning returns one line about the nodes that accept no more clients, with the numbers of their clients, or "".
+// SessionLimitWarning lists the nodes that are at their session limit, or returns "".
 func SessionLimitWarning(replicas []Replica) string {
 	var nodes []string
 	for _, r := range OnePerProcess(replicas) {
@@ -59,8 +59,7 @@ func SessionLimitWarning(replicas []Replica) string {
 	return "At the session limit and refusing new clients: " + strings.Join(nodes, ", ") + ". To allow more, raise sessions_max in node.toml and restart."
 }
 
-// RetainedVersionsWarning returns one line about the shards that keep old versions because of an undecided transaction, in
-// millions of bytes, or "".
+// RetainedVersionsWarning lists the shards that retain old versions because of an undecided transaction, or returns "".
 func RetainedVersionsWarning(replicas []Replica) string {
 	shards := megabytes(replicas, "held_back_bytes")
 	if shards == "" {
@@ -69,7 +68,7 @@ func RetainedVersionsWarning(replicas []Replica) string {
 	return "Old versions are retained for a transaction that is waiting for another shard: " + shards + "."
 }
 
-// HistoryNote returns one line about the memory that old versions take, in millions of bytes, or "".
+// HistoryNote reports the memory that old versions use, or returns "".
 func HistoryNote(replicas []Replica) string {
 	shards := megabytes(replicas, "history_bytes")
 	if shards == "" {
@@ -78,26 +77,26 @@ func HistoryNote(replicas []Replica) string {
 	return "Memory used by old versions, for watches and historical reads: " + shards + ". To change the retention, set history in node.toml."
 }
 
-// megabytes lists the shards whose counter is a million or more, each with the millions of the replica that has most.
+// megabytes lists the shards whose counter is at least 1 MB, each with the largest value among its replicas.
 func megabytes(replicas []Replica, counter string) string {
-	most := map[uint32]uint64{}
+	largest := map[uint32]uint64{}
 	for i := range replicas {
 		if bytes := replicas[i].Counters[counter] / 1_000_000; bytes > 0 {
-			most[replicas[i].Group] = max(most[replicas[i].Group], bytes)
+			largest[replicas[i].Group] = max(largest[replicas[i].Group], bytes)
 		}
 	}
 	var shards []string
-	for _, group := range slices.Sorted(maps.Keys(most)) {
-		shards = append(shards, fmt.Sprintf("shard %d (%d MB)", group, most[group]))
+	for _, group := range slices.Sorted(maps.Keys(largest)) {
+		shards = append(shards, fmt.Sprintf("shard %d (%d MB)", group, largest[group]))
 	}
 	return strings.Join(shards, ", ")
 }
 
-// memoryWarningPercent is the share of its memory, in per cent, from which on a shard is named.
+// memoryWarningPercent is the share of its memory limit at which MemoryWarning lists a shard.
 const memoryWarningPercent = 90
 
-// MemoryWarning returns one line about the shards that have used most of their memory, or "". Of replicas with different limits, the
-// fullest counts: it may be the next primary.
+// MemoryWarning lists the shards that are close to their memory limit, or returns "". If a shard's replicas have different
+// limits, the fullest counts, because it may be the next primary.
 func MemoryWarning(replicas []Replica) string {
 	fullest := map[uint32]*Replica{}
 	percent := func(r *Replica) uint64 {
@@ -127,12 +126,12 @@ func MemoryWarning(replicas []Replica) string {
 // PrimariesNote returns one line with the number of primaries on each machine, or "" if there is only one machine or one
 // group.
 func PrimariesNote(machines []Machine) string {
-	groups, most := 0, Machine{}
+	groups, busiest := 0, Machine{}
 	parts := make([]string, len(machines))
 	for i, m := range machines {
 		groups += m.Leads
-		if m.Leads > most.Leads {
-			most = m
+		if m.Leads > busiest.Leads {
+			busiest = m
 		}
 		parts[i] = fmt.Sprintf("%s %d", m.Host, m.Leads)
 	}
@@ -140,7 +139,7 @@ func PrimariesNote(machines []Machine) string {
 		return ""
 	}
 	text := "Primaries on each machine: " + strings.Join(parts, ", ") + "."
-	if most.Leads == groups {
+	if busiest.Leads == groups {
 		text += " To spread them: viewline transfer GROUP REPLICA."
 	}
 	return text

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestCrowded: a node that refuses clients is named, although it is healthy otherwise.
-func TestCrowded(t *testing.T) {
+// TestSessionLimitWarning: a node that refuses clients is named, although it is healthy otherwise.
+func TestSessionLimitWarning(t *testing.T) {
 	replicas := []Replica{
 		{Address: "a:1", NodeCounters: map[string]uint64{"sessions_open": 5, "sessions_max": 6}},
 		{Address: "b:1"},
@@ -36,9 +36,9 @@ func TestMachines(t *testing.T) {
 	require.Empty(t, PrimariesNote(Machines([]Replica{replicas[0], replicas[2]})), "one machine")
 }
 
-// TestHeldBack: while one shard is unreachable, the memory of another may fill up with old versions. The status
+// TestRetainedVersionsWarning: while one shard is unreachable, the memory of another may fill up with old versions. The status
 // shows which one, and how much.
-func TestHeldBack(t *testing.T) {
+func TestRetainedVersionsWarning(t *testing.T) {
 	held := func(group uint32, bytes uint64) Replica {
 		return Replica{Group: group, Counters: map[string]uint64{"held_back_bytes": bytes}}
 	}
@@ -47,8 +47,8 @@ func TestHeldBack(t *testing.T) {
 		RetainedVersionsWarning([]Replica{held(2, 5_000_000), held(1, 3_100_000_000), held(1, 3_200_000_000), held(3, 0)}))
 }
 
-// TestMemory: the status warns of a shard from nine tenths of its limit on, by the replica that is nearest to its own.
-func TestMemory(t *testing.T) {
+// The warning starts at 90 % of a shard's limit, and uses the fullest replica.
+func TestMemoryWarning(t *testing.T) {
 	used := func(group uint32, bytes, most uint64) Replica {
 		return Replica{Group: group, Counters: map[string]uint64{"memory_bytes": bytes, "memory_max_bytes": most}}
 	}
@@ -58,8 +58,8 @@ func TestMemory(t *testing.T) {
 		MemoryWarning([]Replica{used(2, 1e9, 1e9), used(1, 1_860_000_000, 2e9), used(1, 1_860_000_000, 4e9), used(3, 1, 1e9)}))
 }
 
-// TestHistory: the status says how much memory old versions take, by the replica of a shard that has the most.
-func TestHistory(t *testing.T) {
+// The note reports the largest value among a shard's replicas.
+func TestHistoryNote(t *testing.T) {
 	kept := func(group uint32, bytes uint64) Replica {
 		return Replica{Group: group, Counters: map[string]uint64{"history_bytes": bytes}}
 	}

@@ -16,13 +16,13 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// Errors of FindMembers and AskMembership, in addition to those of the context and the network.
+// Errors of FindMembers and FetchMembership, in addition to context and network errors.
 var (
-	// ErrNoPrimary: no replica of the group serves, or the serving one cannot be found.
+	// ErrNoPrimary means that no serving primary was found.
 	ErrNoPrimary = errors.New("operator: no serving primary")
-	// ErrUnchangeable: the group's backend does not support membership changes.
+	// ErrUnchangeable means that the group's backend does not support membership changes.
 	ErrUnchangeable = errors.New("operator: the members of this group cannot be changed")
-	// ErrClusters: the node at a member's address belongs to another cluster.
+	// ErrClusterMismatch means that the node at a member's address belongs to another cluster.
 	ErrClusterMismatch = errors.New("operator: the addresses belong to different clusters")
 )
 
@@ -33,9 +33,9 @@ const roundsMax = 8
 type EpochMember struct {
 	Replica uint32 `json:"replica"`
 	Address string `json:"address"`
-	// Incarnation is that of its data directory; 1 is the first.
+	// Incarnation is the incarnation of its data directory, starting at 1.
 	Incarnation uint64 `json:"incarnation"`
-	// Witness: it keeps log entries and counts in quorums, but has no state.
+	// Witness is set for a member that stores log entries and counts in quorums, but has no state machine.
 	Witness bool `json:"witness"`
 }
 
@@ -46,8 +46,7 @@ type Membership struct {
 	Members []EpochMember `json:"members"` // ascending
 	// Largest is the largest id that any member has ever had. New replicas get larger ones.
 	Largest uint32 `json:"largest"`
-	// Self is the replica that gave this answer, which may not be a member. The fields after it are settings that
-	// all nodes of the group share.
+	// Self is the responding replica, which may not be a member. The following fields are shared by all nodes of the group.
 	Self       EpochMember `json:"self"`
 	Cluster    string      `json:"cluster"`
 	Placement  string      `json:"placement"`
@@ -55,7 +54,7 @@ type Membership struct {
 	Durability string      `json:"durability"`
 	Log        string      `json:"log"`
 	Leases     bool        `json:"leases"`
-	// Format is that of the answering replica's data directory.
+	// Format is the format of the responding replica's data directory.
 	Format uint32 `json:"format"`
 }
 
@@ -68,7 +67,7 @@ func (m *Membership) Member(replica uint32) (EpochMember, bool) {
 	return m.Members[at], true
 }
 
-// AsGroup returns the members as a Group, so that they can be asked.
+// AsGroup converts the membership to a Group.
 func (m *Membership) AsGroup() Group {
 	group := Group{ID: m.Group}
 	for _, member := range m.Members {
@@ -77,8 +76,8 @@ func (m *Membership) AsGroup() Group {
 	return group
 }
 
-// FetchMembership asks the node at an address for the membership of a group, until ctx ends or for at most 2 s.
-// ErrNoReplica: the node has no replica of the group.
+// FetchMembership fetches a group's membership from the node at an address, with a timeout of 2 s. The error is an ErrNoReplica
+// if the node has no replica of the group.
 func FetchMembership(ctx context.Context, group uint32, address string, dial ...grpc.DialOption) (Membership, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -115,27 +114,27 @@ func readMember(member *pb.GroupMember) EpochMember {
 // Members are the members of the newest epoch that was found, with their status.
 type Members struct {
 	Membership
-	Replicas []Replica // ascending, as Ask describes them
-	// Incarnations maps the replicas that answered to their incarnations.
+	Replicas []Replica // ordered by id
+	// Incarnations holds the incarnation of each replica that responded.
 	Incarnations map[uint32]uint64
-	// NewestFormat is the newest format of a member's data directory. That of a new replica must not be older.
+	// NewestFormat is the newest format of any member's data directory, and the minimum for a new replica.
 	NewestFormat uint32
 	// Primary is the serving primary, or 0.
 	Primary uint32
 }
 
-// FindMembers finds the members of a group. It asks the known replicas, and the members that these name, until no
-// new ones appear, and returns the newest epoch. Only a primary knows for certain which epoch is current; without
-// one, the result may be outdated. It returns an error if no replica answered.
+// FindMembers discovers the members of a group. It queries the known replicas, then the members that they list, until no new
+// ones appear, and returns the newest epoch. Without a serving primary the result may be outdated. It is an error if no replica
+// responds.
 func FindMembers(ctx context.Context, group Group, dial ...grpc.DialOption) (Members, error) {
 	return findMembers(ctx, group, requestTimeout, dial)
 }
 
 // findMembers is FindMembers with a timeout for each round of requests.
-func findMembers(ctx context.Context, group Group, patience time.Duration, dial []grpc.DialOption) (Members, error) {
+func findMembers(ctx context.Context, group Group, timeout time.Duration, dial []grpc.DialOption) (Members, error) {
 	found := memberSearch{group: group, responses: map[string]Membership{}, failures: map[string]error{}}
 	for range roundsMax {
-		if !found.queryNew(ctx, patience, dial) {
+		if !found.queryNew(ctx, timeout, dial) {
 			break
 		}
 	}
@@ -143,13 +142,13 @@ func findMembers(ctx context.Context, group Group, patience time.Duration, dial 
 	if err != nil {
 		return Members{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	result := Members{Membership: newest, Incarnations: map[uint32]uint64{}}
 	result.Replicas = Survey(ctx, []Group{found.reachableGroup(&newest)}, dial...)
 	result.Primary = Assess(result.Replicas).Groups[0].Primary
 	for _, r := range result.Replicas {
-		if m, answered := found.responses[r.Address]; answered && m.Self.Replica == r.Replica {
+		if m, responded := found.responses[r.Address]; responded && m.Self.Replica == r.Replica {
 			result.Incarnations[r.Replica] = m.Self.Incarnation
 			result.NewestFormat = max(result.NewestFormat, m.Format)
 		}
@@ -157,7 +156,7 @@ func findMembers(ctx context.Context, group Group, patience time.Duration, dial 
 	return result, nil
 }
 
-// primaryAddress returns the address at which the primary answered, or "".
+// primaryAddress returns the address at which the primary responded, or "".
 func (m *Members) primaryAddress() string {
 	for i := range m.Replicas {
 		if r := &m.Replicas[i]; r.Replica == m.Primary {
@@ -187,18 +186,18 @@ func AwaitMembers(ctx context.Context, group Group, dial ...grpc.DialOption) (fo
 // memberSearch is the search for the newest epoch of a group.
 type memberSearch struct {
 	group     Group
-	responses map[string]Membership // the answers, by address
+	responses map[string]Membership // by address
 	failures  map[string]error      // the failed requests, by address
 }
 
-// queryNew asks all known members that were not asked yet, and reports whether there were any.
-func (f *memberSearch) queryNew(ctx context.Context, patience time.Duration, dial []grpc.DialOption) bool {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// queryNew queries the known members that were not queried yet, and reports whether there were any.
+func (f *memberSearch) queryNew(ctx context.Context, timeout time.Duration, dial []grpc.DialOption) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var addresses []string
 	add := func(address string) {
-		_, answered := f.responses[address]
-		if address != "" && !answered && f.failures[address] == nil && !slices.Contains(addresses, address) && len(addresses) < concurrentRequestsMax {
+		_, responded := f.responses[address]
+		if address != "" && !responded && f.failures[address] == nil && !slices.Contains(addresses, address) && len(addresses) < concurrentRequestsMax {
 			addresses = append(addresses, address)
 		}
 	}
@@ -210,15 +209,15 @@ func (f *memberSearch) queryNew(ctx context.Context, patience time.Duration, dia
 			add(member.Address)
 		}
 	}
-	answers, failures := make([]Membership, len(addresses)), make([]error, len(addresses))
-	var asking sync.WaitGroup
+	responses, failures := make([]Membership, len(addresses)), make([]error, len(addresses))
+	var wg sync.WaitGroup
 	for i, address := range addresses {
-		asking.Go(func() { answers[i], failures[i] = FetchMembership(ctx, f.group.ID, address, dial...) })
+		wg.Go(func() { responses[i], failures[i] = FetchMembership(ctx, f.group.ID, address, dial...) })
 	}
-	asking.Wait()
+	wg.Wait()
 	for i, address := range addresses {
 		if failures[i] == nil {
-			f.responses[address] = answers[i]
+			f.responses[address] = responses[i]
 		} else {
 			f.failures[address] = failures[i]
 		}
@@ -252,18 +251,18 @@ func (f *memberSearch) newest() (newest Membership, err error) {
 	return newest, nil
 }
 
-// reachableGroup returns the members with their addresses in the group; or, for a member that has moved and does not
-// answer there, with the address at which it was found.
+// reachableGroup returns the members at their recorded addresses. A member that has moved, and does not respond there, gets the
+// address at which it was found.
 func (f *memberSearch) reachableGroup(newest *Membership) Group {
 	group := newest.AsGroup()
 	for i := range group.Members {
 		member := &group.Members[i]
-		life, _ := newest.Member(member.Replica)
-		if m, answered := f.responses[member.Address]; answered && m.Self.Replica == member.Replica {
+		recorded, _ := newest.Member(member.Replica)
+		if m, responded := f.responses[member.Address]; responded && m.Self.Replica == member.Replica {
 			continue
 		}
 		for _, address := range slices.Sorted(maps.Keys(f.responses)) {
-			if self := f.responses[address].Self; self.Replica == life.Replica && self.Incarnation == life.Incarnation {
+			if self := f.responses[address].Self; self.Replica == recorded.Replica && self.Incarnation == recorded.Incarnation {
 				member.Address = address
 			}
 		}
@@ -271,9 +270,8 @@ func (f *memberSearch) reachableGroup(newest *Membership) Group {
 	return group
 }
 
-// newer reports whether one membership takes precedence over another. Within an epoch, the answer of a member
-// counts more: a replica that is still joining knows only the members that it was configured to ask, and an earlier
-// incarnation of itself is not among them.
+// newer reports whether one membership takes precedence over another. Within an epoch, a member's response wins over a
+// learner's: a learner knows only the members in its node.toml, which omit its own earlier incarnation.
 func (m *Membership) newer(other *Membership) bool {
 	switch {
 	case m.Epoch != other.Epoch:
@@ -285,13 +283,13 @@ func (m *Membership) newer(other *Membership) bool {
 	}
 }
 
-// fromMember reports whether the answer came from a current member, with its current incarnation.
+// fromMember reports whether the response came from a current member, with its current incarnation.
 func (m *Membership) fromMember() bool {
 	member, present := m.Member(m.Self.Replica)
 	return present && member.Incarnation == m.Self.Incarnation
 }
 
-// noResponseError returns the error when no replica of the group answered.
+// noResponseError returns the error when no replica of the group responded.
 func (f *memberSearch) noResponseError() error {
 	var reasons []string
 	others := 0

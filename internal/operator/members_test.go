@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWhoseMembershipIsBelieved(t *testing.T) {
+func TestMembershipPrecedence(t *testing.T) {
 	members := []EpochMember{{Replica: 1, Incarnation: 1}, {Replica: 2, Incarnation: 1}, {Replica: 3, Incarnation: 9}}
 	said := func(epoch uint64, replica uint32, incarnation uint64, members []EpochMember) Membership {
 		return Membership{Epoch: epoch, Members: members, Self: EpochMember{Replica: replica, Incarnation: incarnation}}

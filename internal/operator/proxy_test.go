@@ -9,9 +9,9 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestNodesAreAskedWithoutProxy: many companies set HTTPS_PROXY for web traffic. The nodes must still be asked
+// TestSurveyIgnoresProxy: many companies set HTTPS_PROXY for web traffic. The nodes must still be asked
 // directly: the proxy could not reach them, and a healthy cluster would appear to be down.
-func TestNodesAreAskedWithoutProxy(t *testing.T) {
+func TestSurveyIgnoresProxy(t *testing.T) {
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	require.NoError(t, proxy.Close()) // connections to it are refused

@@ -12,16 +12,16 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// Errors of ChangeMembers, in addition to ErrChange, ErrNoPrimary, ErrUnchangeable, ErrClusters, and errors of new
-// replicas that do not answer.
+// Errors of ChangeMembers, in addition to ErrChange, ErrNoPrimary, ErrUnchangeable and ErrClusterMismatch.
 var (
-	// ErrNotChanged: the members were certainly not changed; the text says why.
+	// ErrNotChanged means that the membership is certainly unchanged.
 	ErrNotChanged = errors.New("operator: the members were not changed")
-	// ErrConcurrentChange is an ErrNotChanged: the members were changed by another caller meanwhile.
+	// ErrConcurrentChange accompanies ErrNotChanged or ErrChangeUnknown if another caller changed the membership in the
+	// meantime.
 	ErrConcurrentChange = errors.New("the membership was changed concurrently")
-	// ErrChangeUnknown: the result of the change could not be found out; the group's membership will show it.
+	// ErrChangeUnknown means that the outcome is unknown. The group's membership will show it.
 	ErrChangeUnknown = errors.New("operator: the outcome of the membership change is unknown")
-	// ErrUnsettled: the members were changed, but waiting for the group afterwards timed out.
+	// ErrUnsettled means that the change committed, but waiting for the new epoch timed out.
 	ErrUnsettled = errors.New("operator: the members were changed, but")
 )
 
@@ -35,12 +35,12 @@ type ReplicaReport struct {
 	// Was and Will say whether it is a member before and after the change.
 	Was  bool `json:"was"`
 	Will bool `json:"will"`
-	// Heard: the primary received a message from it within the shortest timeout. Op is the end of its log at that
-	// time, and Lag the number of missing operations.
+	// Heard is set if the primary received a message from the replica within the shortest view change timeout. Op is the end of
+	// its log at that time, and Lag the number of operations that it lacks.
 	Heard bool   `json:"heard"`
 	Op    uint64 `json:"op"`
 	Lag   uint64 `json:"lag"`
-	// Ready: it was heard, and has at least everything up to the primary's newest checkpoint.
+	// Ready is set if the replica was heard, and has at least the primary's latest checkpoint.
 	Ready bool `json:"ready"`
 }
 
@@ -55,7 +55,7 @@ type ChangeResult struct {
 	// Advice is a hint for the operator, or empty.
 	Advice string `json:"advice,omitempty"`
 	// Primary serves in the new epoch. Left are the former members that are no longer needed: their nodes can be
-	// stopped and their directories deleted. Silent are the former members that do not answer.
+	// stopped and their directories deleted. Silent are the former members that are unreachable.
 	Primary uint32   `json:"primary,omitempty"`
 	Left    []uint32 `json:"left,omitempty"`
 	Silent  []uint32 `json:"silent,omitempty"`
@@ -65,7 +65,7 @@ type ChangeResult struct {
 type ChangeOptions struct {
 	// DryRun returns the expected result without changing anything or waiting.
 	DryRun bool
-	// Progress, if set, is called for each check whether the change is possible; why is the reason if it is not.
+	// Progress, if set, is called after each check of whether the change is possible. why is the obstacle, or nil.
 	Progress func(report []ReplicaReport, why error)
 	Dial     []grpc.DialOption
 }
@@ -74,9 +74,9 @@ type ChangeOptions struct {
 // ready, makes the change only if the epoch is still the one it started from, and then waits until a primary serves
 // in the new epoch and the removed replicas are no longer needed. There are three kinds of results: nil or
 // ErrUnsettled (changed), ErrChangeUnknown, and any other error (not changed).
-func ChangeMembers(ctx context.Context, group Group, changing Change, options ChangeOptions) (ChangeResult, error) {
+func ChangeMembers(ctx context.Context, group Group, change Change, options ChangeOptions) (ChangeResult, error) {
 	c := reconfiguration{options: options}
-	if err := c.plan(ctx, group, &changing); err != nil {
+	if err := c.plan(ctx, group, &change); err != nil {
 		return ChangeResult{}, err
 	}
 	if options.DryRun {
@@ -91,37 +91,37 @@ func ChangeMembers(ctx context.Context, group Group, changing Change, options Ch
 	return c.result, c.awaitEpoch(ctx)
 }
 
-// reconfiguration is a change in progress.
+// reconfiguration is the state of one call of ChangeMembers.
 type reconfiguration struct {
 	options ChangeOptions
 	before  Members
 	primary string // its last known address, or ""
-	// unknownOutcome says why the result of an earlier try is unknown; nil if it is known.
+	// unknownOutcome is the error of an earlier attempt that may have committed, or nil.
 	unknownOutcome error
 	result         ChangeResult
 }
 
-// retryAction says how to continue after a step without success.
+// retryAction says how to continue after a failed step.
 type retryAction int
 
 const (
 	noRetry        retryAction = iota
-	retryElsewhere             // ask another replica
-	retryLater                 // ask again later, perhaps the same replica
+	retryElsewhere             // retry at another replica
+	retryLater                 // retry later, possibly at the same replica
 )
 
 // plan determines the current and the future members.
-func (c *reconfiguration) plan(ctx context.Context, group Group, changing *Change) (err error) {
-	if c.before, err = AwaitMembers(ctx, c.withMoved(ctx, group, changing), c.options.Dial...); err != nil {
+func (c *reconfiguration) plan(ctx context.Context, group Group, change *Change) (err error) {
+	if c.before, err = AwaitMembers(ctx, c.withMoved(ctx, group, change), c.options.Dial...); err != nil {
 		return err
 	}
-	newcomers := make([]Membership, len(changing.Add))
-	for i, address := range changing.Add {
-		if newcomers[i], err = c.identifyLearner(ctx, group.ID, address); err != nil {
+	learners := make([]Membership, len(change.Add))
+	for i, address := range change.Add {
+		if learners[i], err = c.identifyLearner(ctx, group.ID, address); err != nil {
 			return err
 		}
 	}
-	next, err := changing.plan(&c.before.Membership, newcomers, group.Members)
+	next, err := change.plan(&c.before.Membership, learners, group.Members)
 	if err != nil {
 		return err
 	}
@@ -132,13 +132,13 @@ func (c *reconfiguration) plan(ctx context.Context, group Group, changing *Chang
 	return nil
 }
 
-// withMoved adds members that have moved, and the members that they know, to the replicas to ask. If all members
-// have moved, none answers at the addresses that the cluster has.
-func (c *reconfiguration) withMoved(ctx context.Context, group Group, changing *Change) Group {
+// withMoved adds the members that have moved, and those that they list, to the replicas to query. If all members have moved,
+// none responds at the addresses that the cluster knows.
+func (c *reconfiguration) withMoved(ctx context.Context, group Group, change *Change) Group {
 	group.Members = slices.Clone(group.Members)
-	for _, address := range changing.Add {
+	for _, address := range change.Add {
 		m, err := FetchMembership(ctx, group.ID, address, c.options.Dial...)
-		if err != nil || !changing.moves(m.Self) || !m.fromMember() {
+		if err != nil || !change.moves(m.Self) || !m.fromMember() {
 			continue // the search for new replicas reports the error
 		}
 		group.Members = append(group.Members, Member{Replica: m.Self.Replica, Address: address})
@@ -147,12 +147,12 @@ func (c *reconfiguration) withMoved(ctx context.Context, group Group, changing *
 	return group
 }
 
-// startupGrace is how long a node that was just started may answer before it has opened its replicas.
+// startupGrace is how long a node that has just started may respond before it has opened its replicas.
 const startupGrace = 3 * time.Second
 
-// identifyLearner asks a new replica's node for its identity. The node may only just have been started.
+// identifyLearner fetches a new replica's identity from its node, which may still be starting.
 func (c *reconfiguration) identifyLearner(ctx context.Context, group uint32, address string) (self Membership, err error) {
-	began := time.Now()
+	start := time.Now()
 	err = c.retry(ctx, retryLater, func(ctx context.Context) (retryAction, error) {
 		self, err = FetchMembership(ctx, group, address, c.options.Dial...)
 		switch {
@@ -160,7 +160,7 @@ func (c *reconfiguration) identifyLearner(ctx context.Context, group uint32, add
 			return noRetry, nil
 		case errors.Is(err, ErrNoReplica), errors.Is(err, ErrUnchangeable):
 			then := noRetry
-			if errors.Is(err, ErrNoReplica) && !c.options.DryRun && time.Since(began) < startupGrace {
+			if errors.Is(err, ErrNoReplica) && !c.options.DryRun && time.Since(start) < startupGrace {
 				then = retryLater
 			}
 			return then, fmt.Errorf("%w: %w: create its node with viewline init --join", ErrChange, err)
@@ -177,7 +177,7 @@ func (c *reconfiguration) identifyLearner(ctx context.Context, group uint32, add
 	return self, err
 }
 
-// retry repeats a step as long as its verdict is not worse than the given one.
+// retry repeats a step while it fails with an action up to worst, other than noRetry.
 func (c *reconfiguration) retry(ctx context.Context, worst retryAction, step func(context.Context) (retryAction, error)) error {
 	return Poll(ctx, func() error {
 		then, err := step(ctx)
@@ -188,8 +188,8 @@ func (c *reconfiguration) retry(ctx context.Context, worst retryAction, step fun
 	})
 }
 
-// dryRun asks whether the primary would make the change, and whether the new replicas have almost caught up, so
-// that the change is fast.
+// dryRun checks that the primary would accept the change, and that the learners have nearly caught up, so that the change is
+// fast.
 func (c *reconfiguration) dryRun(ctx context.Context) (retryAction, error) {
 	then, err := c.request(ctx, true)
 	for _, row := range c.result.Report {
@@ -208,7 +208,7 @@ func (c *reconfiguration) dryRun(ctx context.Context) (retryAction, error) {
 // only start this one epoch with these members.
 func (c *reconfiguration) commit(ctx context.Context) (retryAction, error) {
 	if c.unknownOutcome != nil {
-		c.primary = "" // so that the members are asked first
+		c.primary = "" // check the membership first
 	}
 	then, err := c.request(ctx, false)
 	if errors.Is(err, errEpochStarted) {
@@ -220,7 +220,7 @@ func (c *reconfiguration) commit(ctx context.Context) (retryAction, error) {
 	return then, err
 }
 
-// errBegun: the epoch of this change has begun, with its members.
+// errEpochStarted means that an earlier attempt with an unknown outcome has committed.
 var errEpochStarted = errors.New("operator: the epoch has begun")
 
 // request sends a request to the presumed primary.
@@ -244,14 +244,14 @@ func (c *reconfiguration) request(ctx context.Context, dryRun bool) (retryAction
 	if len(response.GetReplicas()) > 0 {
 		c.result.Report = readReport(response.GetReplicas())
 	}
-	refusal := response.GetError()
-	if refusal == nil {
+	rejection := response.GetError()
+	if rejection == nil {
 		return noRetry, nil
 	}
-	err = fmt.Errorf("%w: %s", ErrNotChanged, refusal.GetMessage())
-	switch refusal.GetCode() {
+	err = fmt.Errorf("%w: %s", ErrNotChanged, rejection.GetMessage())
+	switch rejection.GetCode() {
 	case pb.Code_CODE_NOT_PRIMARY:
-		if c.primary = refusal.GetPrimaryAddress(); c.primary == asked {
+		if c.primary = rejection.GetPrimaryAddress(); c.primary == asked {
 			c.primary = ""
 		}
 		return retryElsewhere, err
@@ -259,7 +259,7 @@ func (c *reconfiguration) request(ctx context.Context, dryRun bool) (retryAction
 		return retryLater, err
 	case pb.Code_CODE_OUTCOME_UNKNOWN, pb.Code_CODE_INTERNAL:
 		if c.primary = ""; !dryRun {
-			c.unknownOutcome = errors.New(refusal.GetMessage())
+			c.unknownOutcome = errors.New(rejection.GetMessage())
 		}
 		return retryElsewhere, err
 	default:
@@ -268,7 +268,7 @@ func (c *reconfiguration) request(ctx context.Context, dryRun bool) (retryAction
 			c.primary = ""
 			return then, missed
 		}
-		return noRetry, fmt.Errorf("%w: %s", ErrChange, refusal.GetMessage())
+		return noRetry, fmt.Errorf("%w: %s", ErrChange, rejection.GetMessage())
 	}
 }
 
@@ -286,7 +286,7 @@ func (c *reconfiguration) reconfigure(ctx context.Context, dryRun bool) (*pb.Rec
 	})
 }
 
-// findPrimary finds the current primary, and whether a new epoch has begun meanwhile.
+// findPrimary sets c.primary, or reports that a new epoch has started in the meantime.
 func (c *reconfiguration) findPrimary(ctx context.Context) (retryAction, error) {
 	found, err := findMembers(ctx, c.oldAndNewMembers(), probeTimeout, c.options.Dial)
 	switch {
@@ -314,7 +314,7 @@ func (c *reconfiguration) oldAndNewMembers() Group {
 	return group
 }
 
-// commitError returns the error of a commit without success.
+// commitError returns the error for a failed commit: ErrChangeUnknown if an attempt may have succeeded.
 func (c *reconfiguration) commitError(err error) error {
 	if c.unknownOutcome == nil || errors.Is(err, ErrConcurrentChange) {
 		return err

@@ -14,7 +14,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// group is a fake group of nodes for membership changes. Its answers to Reconfigure are scripted.
+// group is a fake group of nodes for membership changes. Its responses to Reconfigure are scripted.
 type group struct {
 	mu       sync.Mutex
 	epoch    uint64
@@ -32,7 +32,7 @@ type step struct {
 	dry    bool
 	code   pb.Code
 	before func(*group, *pb.ReconfigureRequest) // called first
-	broken bool                                 // the answer is lost
+	broken bool                                 // the response is lost
 	lag    uint64
 }
 
@@ -205,10 +205,10 @@ func testDryRun(t *testing.T) {
 	require.Zero(t, g.epoch)
 }
 
-// If there is no answer, and no replica can be asked afterwards, the outcome is unknown.
-func TestChangeThatNobodyTellsOf(t *testing.T) { synctest.Test(t, testChangeThatNobodyTellsOf) }
+// If there is no response, and no replica can be asked afterwards, the outcome is unknown.
+func TestChangeWithUnknownOutcome(t *testing.T) { synctest.Test(t, testChangeWithUnknownOutcome) }
 
-func testChangeThatNobodyTellsOf(t *testing.T) {
+func testChangeWithUnknownOutcome(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	silence := func(g *group, _ *pb.ReconfigureRequest) {
@@ -231,9 +231,9 @@ func testChangeThatNobodyTellsOf(t *testing.T) {
 	require.ErrorIs(t, err, ErrConcurrentChange)
 }
 
-func TestChangesThatAreNotAskedFor(t *testing.T) { synctest.Test(t, testChangesThatAreNotAskedFor) }
+func TestInvalidChangesAreNotSent(t *testing.T) { synctest.Test(t, testInvalidChangesAreNotSent) }
 
-func testChangesThatAreNotAskedFor(t *testing.T) {
+func testInvalidChangesAreNotSent(t *testing.T) {
 	g, newcomer := serveGroup(t)
 	other := &groupNode{group: g, self: &pb.GroupMember{Replica: 5, Incarnation: 9}, cluster: []byte{2}}
 	foreign := serveAdmin(t, other)
@@ -262,8 +262,8 @@ func testChangesThatAreNotAskedFor(t *testing.T) {
 	require.Empty(t, g.asked)
 }
 
-// The members are found through very old ones, as long as one of these answers. If only the caller knows an
-// address, it is added.
+// The members are found through former ones, as long as one of those responds. An address that only the caller knows is filled
+// in.
 func TestFindMembers(t *testing.T) { synctest.Test(t, testFindMembers) }
 
 func testFindMembers(t *testing.T) {

@@ -17,11 +17,11 @@ import (
 )
 
 var (
-	// ErrNotForRestore means that the cluster serves already, or was not set up for a restore.
+	// ErrNotForRestore means that the cluster is not waiting for a restore.
 	ErrNotForRestore = errors.New("the cluster is not waiting for a restore")
-	// ErrRestoreNotEnded means that everything was restored, but not all nodes know it yet.
+	// ErrRestoreNotEnded means that all data was restored, but EndRestore did not reach every node.
 	ErrRestoreNotEnded = errors.New("all data is restored, but some nodes have not been told to start serving")
-	// ErrRestoreBlocked means that a replica does not answer or is behind.
+	// ErrRestoreBlocked means that a replica is unreachable or lagging.
 	ErrRestoreBlocked = errors.New("a restore needs every replica")
 	// ErrNoReset means that a node runs a release without ResetHistory.
 	ErrNoReset = errors.New("an older release cannot reset its history")
@@ -30,8 +30,8 @@ var (
 // resetTimeout bounds one attempt to reset a group's history, which includes the coordinator's wait for its clock.
 const resetTimeout = 10 * time.Second
 
-// Restoring reports whether a restore may write. If it returns false without an error, some nodes know already that it has ended, and
-// the others have to be told: EndRestore. All nodes have to answer.
+// Restoring reports whether a restore may write to the cluster. It returns false without an error if only some nodes know that
+// the restore has finished; call EndRestore for the others. Every node must have responded.
 func Restoring(replicas []Replica) (bool, error) {
 	ended := 0
 	for i := range replicas {
@@ -87,20 +87,20 @@ func resetGroup(ctx context.Context, replicas []Replica, group *GroupHealth, flo
 	response, err := callAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.ResetHistoryResponse, error) {
 		return client.ResetHistory(ctx, &pb.ResetHistoryRequest{Group: group.Group, Floor: floor})
 	})
-	switch refusal := response.GetError(); {
+	switch rejection := response.GetError(); {
 	case status.Code(err) == codes.Unimplemented:
 		return 0, Final{fmt.Errorf("the node at %s: %w", address, ErrNoReset)}
 	case errors.Is(err, ErrDenied):
 		return 0, Final{err}
-	case refusal.GetCode() == pb.Code_CODE_INVALID_ARGUMENT:
-		return 0, Final{fmt.Errorf("%w: the node at %s: %s", ErrNotForRestore, address, refusal.GetMessage())}
-	case refusal != nil:
-		return 0, fmt.Errorf("%w: the node at %s: %s", ErrRestoreBlocked, address, refusal.GetMessage())
+	case rejection.GetCode() == pb.Code_CODE_INVALID_ARGUMENT:
+		return 0, Final{fmt.Errorf("%w: the node at %s: %s", ErrNotForRestore, address, rejection.GetMessage())}
+	case rejection != nil:
+		return 0, fmt.Errorf("%w: the node at %s: %s", ErrRestoreBlocked, address, rejection.GetMessage())
 	}
 	return response.GetStart(), err
 }
 
-// EndRestore makes all nodes of a cluster that was set up for a restore serve everybody. It may be repeated.
+// EndRestore tells all nodes that the restore has finished, so that they serve clients. It is idempotent.
 func EndRestore(ctx context.Context, cluster string, groups []Group, dial ...grpc.DialOption) error {
 	id, err := hex.DecodeString(cluster)
 	if err != nil {
@@ -115,12 +115,12 @@ func EndRestore(ctx context.Context, cluster string, groups []Group, dial ...grp
 	slices.Sort(addresses)
 	addresses = slices.Compact(addresses)
 	errs := make([]error, len(addresses))
-	var asks sync.WaitGroup
-	room := make(chan struct{}, concurrentRequestsMax)
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, concurrentRequestsMax)
 	for i, address := range addresses {
-		room <- struct{}{}
-		asks.Go(func() {
-			defer func() { <-room }()
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
 			errs[i] = Poll(ctx, func() error {
 				_, err := callAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.EndRestoreResponse, error) {
 					return client.EndRestore(ctx, &pb.EndRestoreRequest{Cluster: id})
@@ -129,14 +129,14 @@ func EndRestore(ctx context.Context, cluster string, groups []Group, dial ...grp
 			})
 		})
 	}
-	asks.Wait()
+	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("%w: %w", ErrRestoreNotEnded, err)
 	}
 	return nil
 }
 
-// RestoreNote returns one line about nodes that serve only a restore, or "".
+// RestoreNote reports that the cluster is waiting for a restore, or returns "".
 func RestoreNote(replicas []Replica) string {
 	if !slices.ContainsFunc(replicas, func(r Replica) bool { return r.Restoring }) {
 		return ""

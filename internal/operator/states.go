@@ -6,14 +6,13 @@ import (
 	"strings"
 )
 
-// stateHash is what a replica says of its state after an operation of its group's log.
+// stateHash is the hash of a replica's state after a given operation.
 type stateHash struct {
 	group    uint32
 	at, hash uint64
 }
 
-// DivergenceWarning says which replicas hold other data than the rest of their group, although they have executed the same operations; "" where
-// all agree, as far as they can be compared.
+// DivergenceWarning lists the replicas of a group whose state hashes differ after the same operation, or returns "".
 func DivergenceWarning(replicas []Replica) string {
 	holders := map[stateHash][]uint32{}
 	var seen []stateHash

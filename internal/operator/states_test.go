@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDiffering(t *testing.T) {
+func TestDivergenceWarning(t *testing.T) {
 	holds := func(group, replica uint32, at, hash uint64) Replica {
 		return Replica{Group: group, Replica: replica, Counters: map[string]uint64{"state_hash_at": at, "state_hash": hash}}
 	}

@@ -11,7 +11,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// conflicting is a node that knows the questions about transactions.
+// conflicting is a node that supports UndecidedTxns and HotObjects.
 type conflicting struct {
 	admin
 	undecided *pb.UndecidedTxnsResponse
@@ -26,7 +26,8 @@ func (c *conflicting) HotObjects(context.Context, *pb.HotObjectsRequest) (*pb.Ho
 	return c.hot, nil
 }
 
-// TestTransactionsOfAllShards: a node of an older release, a shard without a primary and a refusal are named, and the rest is returned.
+// An older release, a shard without a primary and an error response are each reported, and the other shards' results are
+// returned.
 func TestTransactionsOfAllShards(t *testing.T) { synctest.Test(t, testTransactionsOfAllShards) }
 
 func testTransactionsOfAllShards(t *testing.T) {

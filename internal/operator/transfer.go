@@ -12,11 +12,11 @@ import (
 
 // Errors of Transfer, in addition to those of the context.
 var (
-	// ErrNotTransferred: the role was certainly not transferred; the text says why.
+	// ErrNotTransferred means that the role was certainly not transferred.
 	ErrNotTransferred = errors.New("operator: the primary role was not transferred")
-	// ErrTransferUnknown: the result is unknown; the status of the replicas will show it.
+	// ErrTransferUnknown means that the outcome is unknown. The status of the replicas will show it.
 	ErrTransferUnknown = errors.New("operator: the outcome of the primary transfer is unknown")
-	// ErrNoReplica: the group has no such replica.
+	// ErrNoReplica means that the group has no such replica.
 	ErrNoReplica = errors.New("operator: no such replica")
 )
 
@@ -60,16 +60,16 @@ func Transfer(ctx context.Context, group Group, to uint32, dial ...grpc.DialOpti
 	return done, err
 }
 
-// transferError converts a node's answer to an error. Only if the node is no longer the primary is the error not final.
-func transferError(refusal *pb.Error) error {
-	switch refusal.GetCode() {
+// transferError converts the error in a response. Only CODE_NOT_PRIMARY is retried.
+func transferError(rejection *pb.Error) error {
+	switch rejection.GetCode() {
 	case pb.Code_CODE_UNSPECIFIED:
 		return nil
 	case pb.Code_CODE_NOT_PRIMARY:
-		return fmt.Errorf("%w: %s", ErrNotTransferred, refusal.GetMessage())
+		return fmt.Errorf("%w: %s", ErrNotTransferred, rejection.GetMessage())
 	case pb.Code_CODE_OUTCOME_UNKNOWN, pb.Code_CODE_INTERNAL:
-		return Final{fmt.Errorf("%w: %s", ErrTransferUnknown, refusal.GetMessage())}
+		return Final{fmt.Errorf("%w: %s", ErrTransferUnknown, rejection.GetMessage())}
 	default:
-		return Final{fmt.Errorf("%w: %s", ErrNotTransferred, refusal.GetMessage())}
+		return Final{fmt.Errorf("%w: %s", ErrNotTransferred, rejection.GetMessage())}
 	}
 }

@@ -37,7 +37,7 @@ func testTransfer(t *testing.T) {
 		return &pb.TransferPrimaryResponse{View: 4, Error: &pb.Error{Code: code, Message: "because"}}
 	}
 
-	// The primary had already changed when the first answer arrived.
+	// The primary had already changed when the first response arrived.
 	a.transfers <- refusal(pb.Code_CODE_NOT_PRIMARY)
 	a.transfers <- &pb.TransferPrimaryResponse{View: 5}
 	done, err := Transfer(t.Context(), group, 2, onNetwork...)

@@ -16,9 +16,9 @@ import (
 
 // Errors of Upgrade, in addition to those of the context.
 var (
-	// ErrHindered: a replica does not answer, or its program is of an older release. Nothing was changed.
+	// ErrUpgradeBlocked means that a replica is unreachable, has stopped, or runs an older release. Nothing was changed.
 	ErrUpgradeBlocked = errors.New("operator: an upgrade needs every replica")
-	// ErrNotUpgraded: a group has not got the format yet. Those before it have.
+	// ErrNotUpgraded means that the upgrade of a group failed. The groups before it are upgraded.
 	ErrNotUpgraded = errors.New("operator: some groups are not upgraded yet")
 )
 
@@ -29,22 +29,22 @@ const coordinatorGroup = 0
 type UpgradeOptions struct {
 	// DryRun changes nothing.
 	DryRun bool
-	// Timeout limits the upgrade of each group; 0: only the context does.
+	// Timeout, if not 0, limits the upgrade of each group.
 	Timeout time.Duration
-	// Progress, if set, is called before each attempt to upgrade a group; why is the reason why the last one failed.
+	// Progress, if set, is called before each attempt to upgrade a group. why is the error of the previous attempt.
 	Progress func(group GroupFormat, why error)
 	Dial     []grpc.DialOption
 }
 
 // UpgradeResult is the result of an upgrade.
 type UpgradeResult struct {
-	// Format is the newest for shards that a node knows, and Coordinator that for the coordinator; 0: its nodes are of a release that
-	// cannot change it, and it is not among the Groups.
+	// Format is the newest shard format that any node supports, and Coordinator the newest coordinator format. Coordinator is 0
+	// if the coordinator's release cannot be upgraded; its group is then not in Groups.
 	Format      uint32        `json:"format"`
 	Coordinator uint32        `json:"coordinator_format"`
 	DryRun      bool          `json:"dry_run"`
 	Groups      []GroupFormat `json:"groups"`
-	// Blockers are the replicas that must answer, or get a newer program, before anything can be done.
+	// Blockers are the replicas that must become reachable, or run a newer release, before the upgrade can start.
 	Blockers []Blocker `json:"hindrances"`
 }
 
@@ -55,7 +55,7 @@ type GroupFormat struct {
 	Format uint32 `json:"format"`
 }
 
-// Blocker is a replica without which its group cannot get a newer format.
+// Blocker is a replica that prevents the upgrade of its group.
 type Blocker struct {
 	Group   uint32 `json:"group"`
 	Replica uint32 `json:"replica"`
@@ -81,9 +81,9 @@ func groupTitle(group uint32) string {
 	return fmt.Sprintf("shard %d", group)
 }
 
-// Upgrade gives the logs of all groups the newest format that their nodes know, one after the other. Older releases cannot
-// read it. It first looks at all groups, and changes nothing as long as a replica is missing. Doing it again continues where
-// it ended, or changes nothing.
+// Upgrade raises the log of each group, one at a time, to the newest format that the nodes support. Older releases cannot read
+// that format. It checks all groups first, and changes nothing while a replica blocks the upgrade. It is idempotent, and
+// resumes an interrupted upgrade.
 func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (UpgradeResult, error) {
 	done := planUpgrade(Survey(ctx, groups, options.Dial...))
 	done.DryRun = options.DryRun
@@ -108,7 +108,7 @@ func Upgrade(ctx context.Context, groups []Group, options UpgradeOptions) (Upgra
 	return done, nil
 }
 
-// planUpgrade finds out which groups have which format, and what prevents a newer one.
+// planUpgrade determines the format of each group, and the replicas that block the upgrade.
 func planUpgrade(replicas []Replica) UpgradeResult {
 	plan := UpgradeResult{Format: 1, Groups: []GroupFormat{}, Blockers: []Blocker{}}
 	for i := range replicas {
@@ -130,14 +130,14 @@ func planUpgrade(replicas []Replica) UpgradeResult {
 		r := &replicas[i]
 		if newest := plan.Newest(r.Group); has[r.Group] >= newest {
 			continue
-		} else if why := r.upgradeBlocker(newest); why != "" {
-			plan.Blockers = append(plan.Blockers, Blocker{Group: r.Group, Replica: r.Replica, Address: r.Address, Why: why})
+		} else if reason := r.upgradeBlocker(newest); reason != "" {
+			plan.Blockers = append(plan.Blockers, Blocker{Group: r.Group, Replica: r.Replica, Address: r.Address, Why: reason})
 		}
 	}
 	return plan
 }
 
-// upgradeBlocker says why the replica's group cannot get a format, or returns "".
+// upgradeBlocker returns why the replica blocks an upgrade to a format, or "".
 func (r *Replica) upgradeBlocker(format uint32) string {
 	switch {
 	case r.Error != "":
@@ -165,7 +165,7 @@ func describeBlockers(by []Blocker) string {
 	return strings.Join(parts, ", ")
 }
 
-// raiseFormat asks the group's primary, and the next one if need be, until the group has the format.
+// raiseFormat retries the upgrade of a group, following changes of its primary.
 func raiseFormat(ctx context.Context, group Group, was GroupFormat, format uint32, options *UpgradeOptions) error {
 	if options.Timeout > 0 {
 		limited, cancel := context.WithTimeout(ctx, options.Timeout)
@@ -197,18 +197,18 @@ func requestFormat(ctx context.Context, group Group, format uint32, dial []grpc.
 	if err != nil {
 		return err
 	}
-	switch refusal := response.GetError(); refusal.GetCode() {
+	switch rejection := response.GetError(); rejection.GetCode() {
 	case pb.Code_CODE_UNSPECIFIED:
 		return nil
 	case pb.Code_CODE_INVALID_ARGUMENT, pb.Code_CODE_UNKNOWN_GROUP:
-		return Final{errors.New(refusal.GetMessage())}
-	default: // after every other error it may be asked again
-		return errors.New(refusal.GetMessage())
+		return Final{errors.New(rejection.GetMessage())}
+	default: // all other errors are retryable
+		return errors.New(rejection.GetMessage())
 	}
 }
 
-// UpgradeNote returns one line about the groups that could have a newer format, or "". It can be used when the nodes of all
-// groups know it. As long as a replica is missing, Upgrade would be refused, and a new shard has its format only when it serves.
+// UpgradeNote reports that an upgrade is available, or returns "". It requires that all nodes support the new format and that
+// all groups are healthy: Upgrade fails while a replica is missing, and a new shard has no format until it is serving.
 func UpgradeNote(groups []GroupHealth) string {
 	if slices.ContainsFunc(groups, func(g GroupHealth) bool { return g.Health != Healthy }) {
 		return ""

@@ -11,13 +11,13 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// upgrading is a cluster of three shards with one node each, and a coordinator, whose answers a test sets.
+// upgrading is a cluster of three shards with one node each, and a coordinator, whose responses a test sets.
 type upgrading struct {
 	mu     sync.Mutex
 	groups []Group
 	format map[uint32]uint32 // of each shard's log
 	knows  map[uint32]uint32 // what each shard's node knows
-	// refuse are the successive refusals of RaiseFormat.
+	// refuse holds the successive errors of RaiseFormat.
 	refuse []pb.Code
 	raised []uint32
 }
@@ -110,9 +110,11 @@ func testUpgradeNeedsEveryReplica(t *testing.T) {
 }
 
 // status offers an upgrade only when it would be accepted, and not for a new shard, which gets its format when it first serves.
-func TestUpgradableWhenWhole(t *testing.T) { synctest.Test(t, testUpgradableWhenWhole) }
+func TestUpgradeNoteRequiresHealthyCluster(t *testing.T) {
+	synctest.Test(t, testUpgradeNoteRequiresHealthyCluster)
+}
 
-func testUpgradableWhenWhole(t *testing.T) {
+func testUpgradeNoteRequiresHealthyCluster(t *testing.T) {
 	of := func(health Health) []GroupHealth {
 		return []GroupHealth{{Health: Healthy, Format: 1, NewestFormat: 1}, {Group: 1, Health: Healthy, Format: 1, NewestFormat: 2}, {Group: 2, Health: health, Format: 1, NewestFormat: 2}}
 	}
@@ -122,10 +124,10 @@ func testUpgradableWhenWhole(t *testing.T) {
 	}
 }
 
-// An upgrade that a group refuses for good, or that takes too long, leaves the groups before it upgraded.
-func TestUpgradeThatEndsEarly(t *testing.T) { synctest.Test(t, testUpgradeThatEndsEarly) }
+// If a group fails permanently or times out, the groups before it stay upgraded.
+func TestPartialUpgrade(t *testing.T) { synctest.Test(t, testPartialUpgrade) }
 
-func testUpgradeThatEndsEarly(t *testing.T) {
+func testPartialUpgrade(t *testing.T) {
 	for _, code := range []pb.Code{pb.Code_CODE_INVALID_ARGUMENT, pb.Code_CODE_UNAVAILABLE} {
 		u := newUpgrading(t)
 		ctx, cancel := context.WithCancel(t.Context())

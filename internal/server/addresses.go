@@ -9,15 +9,15 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// addressBook finds the addresses of the members of a node's group. The group's Membership lists the members with
-// their addresses. It has no addresses for the initial members; these are in the node's configuration.
+// addressBook resolves the members of a replica's group to addresses. The group's Membership has the addresses of members that
+// were added later; those of the initial members are only in node.toml.
 type addressBook struct {
-	// configured holds the addresses from the node's file. It is not changed after the node has begun to start.
+	// configured holds the addresses from node.toml. It is read-only.
 	configured map[uint32]string
 	group      atomic.Pointer[replication.Reconfigurer]
 }
 
-// attach uses the membership of the group from now on, if its backend supports membership changes.
+// attach makes lookups use the group's membership, if the backend supports membership changes.
 func (a *addressBook) attach(group replication.Replicator) {
 	if members, changes := group.(replication.Reconfigurer); changes {
 		a.group.Store(&members)
@@ -51,9 +51,8 @@ func (a *addressBook) lookup(replica replication.ReplicaID) string {
 	return ""
 }
 
-// otherAddresses returns the addresses at which this node reaches the members other than one, including those configured as
-// Peers.
-func (a *addressBook) otherAddresses(self uint32, detours map[uint32]string) []string {
+// otherAddresses returns the dialAddress of every member except self.
+func (a *addressBook) otherAddresses(self uint32, overrides map[uint32]string) []string {
 	members := slices.Collect(maps.Keys(a.configured))
 	if group := a.group.Load(); group != nil {
 		members = members[:0]
@@ -63,16 +62,16 @@ func (a *addressBook) otherAddresses(self uint32, detours map[uint32]string) []s
 	}
 	var addresses []string
 	for _, member := range members {
-		if address := a.dialAddress(member, detours); member != self && address != "" {
+		if address := a.dialAddress(member, overrides); member != self && address != "" {
 			addresses = append(addresses, address)
 		}
 	}
 	return addresses
 }
 
-// dialAddress returns the address at which this node reaches a member, or "".
-func (a *addressBook) dialAddress(member uint32, detours map[uint32]string) string {
-	if address, detour := detours[member]; detour {
+// dialAddress returns the address at which this node dials a member, or "". overrides are the [[peer]] entries of node.toml.
+func (a *addressBook) dialAddress(member uint32, overrides map[uint32]string) string {
+	if address, detour := overrides[member]; detour {
 		return address
 	}
 	return a.lookup(replication.ReplicaID(member))

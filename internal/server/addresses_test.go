@@ -8,7 +8,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// members is a fake group with the methods that addresses uses.
+// members is a fake group with the methods that addressBook uses.
 type members struct {
 	replication.Replicator
 	replication.Reconfigurer
@@ -17,7 +17,7 @@ type members struct {
 
 func (m *members) Membership() replication.Membership { return m.of }
 
-func TestAddressesAreThoseOfTheMembers(t *testing.T) {
+func TestAddressBookFollowsMembership(t *testing.T) {
 	a := addressBook{configured: map[uint32]string{1: "one", 2: "two", 3: "three"}}
 	require.Equal(t, "one", a.lookup(1), "before the group is open")
 	a.attach(struct{ replication.Replicator }{})

@@ -54,7 +54,7 @@ func (n *RunningNode) openAdmin() (err error) {
 	return nil
 }
 
-// counters returns the node's counters, and when its certificate ends.
+// counters returns the node's counters, and the expiry and lifetime of its certificate.
 func (n *RunningNode) counters() map[string]uint64 {
 	counted := n.rpc.Counters()
 	if n.certificates != nil {
@@ -64,12 +64,12 @@ func (n *RunningNode) counters() map[string]uint64 {
 	return counted
 }
 
-// adminUsesTLS reports whether the admin port speaks HTTPS. While a cluster is being switched over, it speaks HTTP as before.
+// adminUsesTLS reports whether the admin port serves HTTPS. During a migration to TLS it keeps serving HTTP.
 func (n *RunningNode) adminUsesTLS() bool {
 	return n.certificates != nil && !config.AllowsPlaintext(n.process.TLS)
 }
 
-// authorizeMetrics returns an error if a caller of the admin port may not read the metrics: it has to be a node or a user.
+// authorizeMetrics allows any authenticated node or user to read the metrics.
 func (n *RunningNode) authorizeMetrics(state *tls.ConnectionState) error {
 	_, err := n.callerOf(state)
 	return err
@@ -87,7 +87,7 @@ func (n *RunningNode) callerOf(state *tls.ConnectionState) (access.Identity, err
 	return who, nil
 }
 
-// authorizeProfile returns an error if a caller may not make profiles: those show what is in memory.
+// authorizeProfile allows only administrators to collect profiles, which expose the process's memory.
 func (n *RunningNode) authorizeProfile(state *tls.ConnectionState) error {
 	who, err := n.callerOf(state)
 	if err != nil {
@@ -96,13 +96,13 @@ func (n *RunningNode) authorizeProfile(state *tls.ConnectionState) error {
 	return n.guard.AuthorizeAdmin(who, "collect profiles")
 }
 
-// metricsReplicas returns what the admin port exports of each replica.
+// metricsReplicas returns the replicas whose metrics the admin port exports.
 func (n *RunningNode) metricsReplicas() []metrics.Replica {
 	replicas := make([]metrics.Replica, len(n.replicas))
 	for i, r := range n.replicas {
-		hosted := r.hosted.Load()
+		replica := r.hosted.Load()
 		replicas[i] = metrics.Replica{
-			Group: hosted.Group, Replica: hosted.Replica, Replicator: hosted.Replicator, Describe: hosted.Handler.Describe, Data: r.config.Data,
+			Group: replica.Group, Replica: replica.Replica, Replicator: replica.Replicator, Describe: replica.Handler.Describe, Data: r.config.Data,
 		}
 	}
 	return replicas

@@ -11,22 +11,22 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-// auditBytesMax is how long an audit file gets before it is turned over. One older file is kept, with the ending .1.
+// auditBytesMax is the size at which the audit file is rotated. One older file is kept, with the suffix .1.
 const auditBytesMax = 64 << 20
 
-// auditFile is a file of JSON lines that is turned over when it is full.
+// auditFile is a file of JSON lines with size-based rotation.
 type auditFile struct {
 	path     string
 	maxBytes int64
-	logger   *slog.Logger // for trouble with the file
+	logger   *slog.Logger // receives write errors
 
 	mu   sync.Mutex
-	file *os.File // nil after Close, or when it could not be opened again
+	file *os.File // nil if reopening after a rotation failed
 	size int64
 }
 
-func openAudit(path string, most int64, logger *slog.Logger) (*auditFile, error) {
-	a := &auditFile{path: path, maxBytes: most, logger: logger}
+func openAudit(path string, limit int64, logger *slog.Logger) (*auditFile, error) {
+	a := &auditFile{path: path, maxBytes: limit, logger: logger}
 	if err := a.open(); err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (a *auditFile) open() error {
 	return nil
 }
 
-// Write appends a record. A record that cannot be written is still in the node's log, which also gets the reason.
+// Write appends a record. If that fails, the node's log still has the record, and also gets the error.
 func (a *auditFile) Write(record []byte) (n int, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-// TestAuditFileIsTurnedOver: it has whole lines, also over a restart, and never takes more than twice its size.
-func TestAuditFileIsTurnedOver(t *testing.T) {
+// The file has only complete lines, also across a restart, and never uses more than twice its size limit.
+func TestAuditFileIsRotated(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.jsonl")
 	const most = 1000
 	for n := range 60 {
@@ -41,7 +41,7 @@ func TestAuditFileIsTurnedOver(t *testing.T) {
 	require.ErrorIs(t, err, config.ErrConfig)
 }
 
-func TestLimitOfTheAuditFile(t *testing.T) {
+func TestAuditFileSizeLimit(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.jsonl")
 	require.NoError(t, os.WriteFile(path, nil, 0o600))
 	require.NoError(t, os.Truncate(path, 64<<20-1)) // a sparse file

@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	// clockPollInterval is the pause between two requests, and clocksRetry the pause after a request without an answer.
+	// clockPollInterval is the interval between two polls, and clockRetryInterval the interval after a poll that failed.
 	clockPollInterval  = 5 * time.Second
 	clockRetryInterval = time.Second
-	// clockReadingTTL is how long an answer is valid.
+	// clockReadingTTL is how long a reading is used.
 	clockReadingTTL = 30 * time.Second
 )
 
-// peerClocks holds the clock readings of the machines of the coordinator's other members. Their nodes are asked
-// regularly; nodes of older versions do not report a clock.
+// peerClocks polls the clocks of the coordinator's other members, against which the coordinator checks its own. Nodes of older
+// releases report no clock.
 type peerClocks struct {
 	poller sync.WaitGroup
 	cancel context.CancelFunc
@@ -29,38 +29,38 @@ type peerClocks struct {
 	readings map[string]clockReading // by the node's address
 }
 
-// clockReading is the reading of a clock, with the local time at which it was received.
+// clockReading is a remote clock's time, and the estimated local time at the same moment.
 type clockReading struct{ remote, local time.Time }
 
-// startPeerClocks asks the nodes at these addresses until close. The addresses are looked up again for each request.
+// startPeerClocks polls the nodes that others returns, until close. It calls others for each poll.
 func startPeerClocks(others func() []string, dial ...grpc.DialOption) *peerClocks {
 	c := &peerClocks{dial: dial, readings: map[string]clockReading{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	c.cancel = cancel
 	c.poller.Go(func() {
 		for ctx.Err() == nil {
-			pause := clockPollInterval
+			delay := clockPollInterval
 			if !c.pollAll(ctx, others()) {
-				pause = clockRetryInterval
+				delay = clockRetryInterval
 			}
-			sleep(ctx, pause)
+			sleep(ctx, delay)
 		}
 	})
 	return c
 }
 
-// pollAll asks all nodes once and returns whether all have answered.
+// pollAll polls all nodes once, and reports whether all responded.
 func (c *peerClocks) pollAll(ctx context.Context, addresses []string) bool {
-	var asks sync.WaitGroup
+	var wg sync.WaitGroup
 	missing := make(chan string, len(addresses))
 	for _, address := range addresses {
-		asks.Go(func() {
+		wg.Go(func() {
 			if !c.poll(ctx, address) {
 				missing <- address
 			}
 		})
 	}
-	asks.Wait()
+	wg.Wait()
 	return len(missing) == 0
 }
 
@@ -78,7 +78,7 @@ func (c *peerClocks) poll(ctx context.Context, address string) bool {
 	return true
 }
 
-// now returns the current time of each clock that has answered recently.
+// now extrapolates the current time of each clock with a recent reading.
 func (c *peerClocks) now() []time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

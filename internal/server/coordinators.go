@@ -23,15 +23,14 @@ const (
 	coordinatorsBytesMax = 64 << 10
 )
 
-// coordinatorCache remembers where a shard's node can find the coordinator after a restart: first at the last
-// known addresses, then at those in its configuration file. Without it, a shard that restarts after all the
-// original coordinators were replaced would find none until its file is edited; or it would trust an original one
-// that was offline and does not know that it is no longer a member. The addresses are only hints: a wrong one costs
-// one connection attempt.
+// coordinatorCache persists the coordinator's addresses for a shard replica. After a restart the replica tries them first, and
+// then those in node.toml. Without the cache, a shard that restarts after all original coordinators were replaced would find
+// none until node.toml is edited, or would trust a former member that was offline and has not learned of its removal. The
+// addresses are only hints: a wrong one costs one connection attempt.
 type coordinatorCache struct {
 	path       string
 	configured []string
-	// epoch and known are the content of the file; zero and empty if there is none.
+	// epoch and saved are the content of the file, or zero if there is none.
 	epoch  uint64
 	saved  []string
 	logger *slog.Logger
@@ -86,7 +85,7 @@ func encodeCoordinators(epoch uint64, addresses []string) string {
 	return fmt.Sprintf("epoch %d\n%s\n", epoch, strings.Join(addresses, "\n"))
 }
 
-// addresses returns the addresses to try first.
+// addresses returns the saved addresses, followed by the configured ones.
 func (m *coordinatorCache) addresses() []string {
 	all := slices.Clone(m.saved)
 	for _, address := range m.configured {
@@ -97,10 +96,10 @@ func (m *coordinatorCache) addresses() []string {
 	return all
 }
 
-// latestCoordinators returns the newest epoch that the memories of several shards know, and all their addresses, those of
-// the newest epoch first.
-func latestCoordinators(memories []*coordinatorCache) (epoch uint64, addresses []string) {
-	newest := slices.SortedStableFunc(slices.Values(memories), func(a, b *coordinatorCache) int { return cmp.Compare(b.epoch, a.epoch) })
+// latestCoordinators merges the caches of several shards. It returns the latest epoch and all addresses, ordered from the
+// latest epoch to the oldest.
+func latestCoordinators(caches []*coordinatorCache) (epoch uint64, addresses []string) {
+	newest := slices.SortedStableFunc(slices.Values(caches), func(a, b *coordinatorCache) int { return cmp.Compare(b.epoch, a.epoch) })
 	for _, memory := range newest {
 		for _, address := range memory.addresses() {
 			if !slices.Contains(addresses, address) {
@@ -118,7 +117,7 @@ func (m *coordinatorCache) save(epoch uint64, addresses []string) {
 	}
 	if err := datadir.WriteFile(m.path, []byte(encodeCoordinators(epoch, addresses))); err != nil {
 		m.logger.Warn("cannot save the new coordinator addresses", "epoch", epoch, "coordinators", addresses, "error", err)
-		return // the next change tries again
+		return // the next call retries
 	}
 	m.logger.Info("coordinator membership changed", "epoch", epoch, "coordinators", addresses)
 	m.epoch, m.saved = epoch, slices.Clone(addresses)

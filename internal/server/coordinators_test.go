@@ -12,7 +12,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-func TestCoordinatorsAreRemembered(t *testing.T) {
+func TestCoordinatorCacheSurvivesRestart(t *testing.T) {
 	data := t.TempDir()
 	configured := []config.Member{{Replica: 1, Address: "one:1"}, {Replica: 2, Address: "two:1"}}
 	recall := func() *coordinatorCache { return loadCoordinatorCache(data, configured, slog.New(slog.DiscardHandler)) }
@@ -42,9 +42,9 @@ func TestCoordinatorsAreRemembered(t *testing.T) {
 	}
 }
 
-// TestCoordinatorsThatPeopleEdited: an operator who has moved the coordinators may write the addresses to the file
+// TestCoordinatorCacheAcceptsManualEdits: an operator who has moved the coordinators may write the addresses to the file
 // by hand, in any editor. If the file is invalid, the log describes the correct format.
-func TestCoordinatorsThatPeopleEdited(t *testing.T) {
+func TestCoordinatorCacheAcceptsManualEdits(t *testing.T) {
 	for name, text := range map[string]string{
 		"no last line end": "epoch 4\nfive:1", "blanks": " Epoch  4 \n\nfive:1 \n", "Notepad": "\xef\xbb\xbfepoch 4\r\nfive:1\r\n",
 		"UTF-16": "\xff\xfee\x00p\x00o\x00c\x00h\x00 \x004\x00\n\x00f\x00i\x00v\x00e\x00:\x001\x00",
@@ -62,9 +62,9 @@ func TestCoordinatorsThatPeopleEdited(t *testing.T) {
 	require.Contains(t, log.String(), "HOST:PORT on each line")
 }
 
-// TestCoordinatorsThatCannotBeWrittenDown: a failed write is logged and tried again at the next change; nothing
+// TestCoordinatorCacheRetriesFailedWrite: a failed write is logged and retried at the next change; nothing
 // else is affected.
-func TestCoordinatorsThatCannotBeWrittenDown(t *testing.T) {
+func TestCoordinatorCacheRetriesFailedWrite(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(data, nil, 0o600))
 	var log strings.Builder
@@ -94,7 +94,7 @@ func FuzzCoordinators(f *testing.F) {
 	})
 }
 
-// TestLatestCoordinators: the shards of a node look for the coordinator together, with what each of them knows.
+// The shards of a node share one router, which starts from the union of their caches.
 func TestLatestCoordinators(t *testing.T) {
 	first := &coordinatorCache{configured: []string{"a:1", "b:1"}}
 	changed := &coordinatorCache{configured: []string{"a:1", "b:1"}, epoch: 3, saved: []string{"b:1", "c:1"}}

@@ -20,12 +20,12 @@ import (
 	"github.com/viewline/viewline/shardserver"
 )
 
-// newFormatUpgrader returns what changes the format of the replica's data.
+// newFormatUpgrader returns the replica's formatUpgrader. The caller must attach the replicator.
 func (r *localReplica) newFormatUpgrader(serving replicaServer) *formatUpgrader {
-	detours := addressesOf(r.config.Peers)
+	overrides := addressesOf(r.config.Peers)
 	f := &formatUpgrader{
 		directory: r.directory, describe: serving.Describe, dial: r.node.dial,
-		addressOf: func(id replication.ReplicaID) string { return r.addresses.dialAddress(uint32(id), detours) },
+		addressOf: func(id replication.ReplicaID) string { return r.addresses.dialAddress(uint32(id), overrides) },
 	}
 	if can, has := serving.(upgradableServer); has {
 		f.upgrade = can.Upgrade
@@ -33,12 +33,13 @@ func (r *localReplica) newFormatUpgrader(serving replicaServer) *formatUpgrader 
 	return f
 }
 
-// upgradableServer is the server of a shard or of the coordinator, but no witness.
+// upgradableServer is implemented by the shard server and the coordinator, but not by a witness.
 type upgradableServer interface {
 	Upgrade(view replication.ViewNumber, format uint32, done func(error))
 }
 
-// checkSupported returns an error if the log of the replica's group cannot have a format. The coordinator's can be raised only to those with users.
+// checkSupported returns an error if the group cannot be upgraded to a format. The coordinator has only FormatUsers and
+// FormatSettings.
 func (f *formatUpgrader) checkSupported(format uint32) error {
 	if f.directory.Identity().Group == config.CoordinatorGroup && format != datadir.FormatUsers && format != datadir.FormatSettings {
 		return fmt.Errorf("%w: the coordinator can be upgraded to format %d or %d, not %d", rpc.ErrFormat, datadir.FormatUsers, datadir.FormatSettings, format)
@@ -46,18 +47,18 @@ func (f *formatUpgrader) checkSupported(format uint32) error {
 	return nil
 }
 
-// attach sets the replica, and reports whether its members can be asked.
+// attach sets the replicator, and reports whether it exposes its membership, which an upgrade requires.
 func (f *formatUpgrader) attach(replica replication.Replicator) (can bool) {
 	f.replicator = replica
 	f.members, can = replica.(replication.Reconfigurer)
 	return can
 }
 
-// formatUpgrader is the node.Formats of a replica.
+// formatUpgrader implements rpc.Formats.
 //
-// An entry of a newer format must never reach a member that cannot read it. So this replica first confirms the format
-// itself, and from then on takes no new member whose directory is older. Then it has all others confirm, and only then it
-// gives that format to the log, in the same view. A member of that epoch that becomes primary later has confirmed too.
+// A log entry in a new format must never reach a member that cannot read it. So the primary first confirms the format itself,
+// and from then on rejects new members with an older directory. It then makes all other members confirm, and only then upgrades
+// the log, in the same view. Any member of that epoch that later becomes primary has confirmed too, and applies the same rule.
 type formatUpgrader struct {
 	directory  *datadir.Directory
 	replicator replication.Replicator
@@ -67,28 +68,28 @@ type formatUpgrader struct {
 	upgrade  func(view replication.ViewNumber, format uint32, done func(error))
 	// addressOf returns the address at which this node reaches a member.
 	addressOf func(replication.ReplicaID) string
-	dial      []grpc.DialOption // for connections to them
+	dial      []grpc.DialOption // for connections to the members
 
-	// changeMu is held by Raise, and shared by all calls of Reconfigure.
+	// changeMu is held exclusively by Raise and Confirm, and shared by calls of Reconfigure.
 	changeMu sync.RWMutex
-	// unresolved is a change of members that may still happen although its call has ended, or nil.
+	// unresolved is a membership change that may still commit although its call has returned, or nil.
 	unresolved atomic.Pointer[unresolvedChange]
 }
 
-// unresolvedChange is a change of members with an unknown outcome. It is settled when the epoch has begun, or when this replica
-// leads in a later view: then everything from earlier views is applied, or will never be.
+// unresolvedChange is a membership change with an unknown outcome. It is resolved when its epoch has started, or when this
+// replica is primary in a later view: by then every operation from earlier views has been applied or discarded.
 type unresolvedChange struct {
-	epoch uint64 // that it may begin
+	epoch uint64 // the epoch that the change would start
 	view  replication.ViewNumber
 }
 
-// Directory is node.Formats's.
+// Directory implements rpc.Formats.
 func (f *formatUpgrader) Directory() uint32 {
 	return max(f.directory.Identity().Format, datadir.FormatFirst)
 }
 
-// Confirm is node.Formats's. A change of members that this replica has begun may have been checked by the older format, and
-// has to end before.
+// Confirm implements rpc.Formats. It fails while this replica runs a membership change, whose new members were checked against
+// the old format.
 func (f *formatUpgrader) Confirm(format uint32) error {
 	if !f.changeMu.TryLock() {
 		return fmt.Errorf("%w: %w", rpc.ErrUnconfirmed, replication.ErrReconfiguring)
@@ -109,7 +110,7 @@ func (f *formatUpgrader) confirm(format uint32) error {
 	return nil
 }
 
-// Raise is node.Formats's.
+// Raise implements rpc.Formats.
 func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 	if err := f.checkSupported(format); err != nil {
 		return err
@@ -126,7 +127,7 @@ func (f *formatUpgrader) Raise(ctx context.Context, format uint32) error {
 	if open := f.unresolved.Load(); open != nil && at.Epoch < open.epoch && at.View <= open.view {
 		return fmt.Errorf("%w: its outcome is still unknown", replication.ErrReconfiguring)
 	}
-	// A former member of a Raft group that still votes gets the log too, and is not asked.
+	// A former member of a Raft group that still votes also receives the log, but would not be asked to confirm.
 	if group, says := f.replicator.(interface{ Settled() bool }); says && !group.Settled() {
 		return fmt.Errorf("%w: former members still vote", replication.ErrReconfiguring)
 	}
@@ -161,8 +162,9 @@ func upgradeError(err error) error {
 	}
 }
 
-// servingFormat returns the format of the group's log if this replica serves as the primary. Only a group that has served may be
-// upgraded: before that, its first primary would choose a format by its own directory, although others have not confirmed.
+// servingFormat returns the format of the group's log, or an error if this replica is not the serving primary. A group must
+// have served before it is upgraded: otherwise its first primary would start the log in the format of its own directory, which
+// the other members have not confirmed.
 func (f *formatUpgrader) servingFormat(status *replication.Status) (format uint32, err error) {
 	described := &pb.ReplicaStatus{Counters: map[string]uint64{}}
 	f.describe(described, false)
@@ -172,7 +174,7 @@ func (f *formatUpgrader) servingFormat(status *replication.Status) (format uint3
 	return max(described.GetFormat(), datadir.FormatFirst), nil
 }
 
-// confirmOthers has the other members of an epoch confirm a format, all at once.
+// confirmOthers makes the other members of an epoch confirm a format, in parallel.
 func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Status, format uint32) error {
 	membership := f.members.Membership()
 	if membership.Epoch != at.Epoch {
@@ -180,26 +182,26 @@ func (f *formatUpgrader) confirmOthers(ctx context.Context, at *replication.Stat
 	}
 	self := f.directory.Identity()
 	errs := make([]error, len(membership.Members))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, member := range membership.Members {
 		if uint32(member.ID) == self.Replica {
 			continue
 		}
-		asking.Go(func() {
+		wg.Go(func() {
 			address := f.addressOf(member.ID)
 			err := operator.ConfirmFormat(ctx, address, &pb.ConfirmFormatRequest{
 				Cluster: self.Cluster[:], Group: self.Group, Replica: uint32(member.ID), Incarnation: member.Incarnation + 1, Format: format,
 			}, f.dial...)
 			if err != nil {
-				errs[i] = fmt.Errorf("%w: replica %d at %s: %v", rpc.ErrUnconfirmed, member.ID, address, err) //nolint:errorlint // its code is not the answer's
+				errs[i] = fmt.Errorf("%w: replica %d at %s: %v", rpc.ErrUnconfirmed, member.ID, address, err) //nolint:errorlint // the cause must not determine the response's code
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	return errors.Join(errs...)
 }
 
-// Reconfigure is node.Formats's.
+// Reconfigure implements rpc.Formats.
 func (f *formatUpgrader) Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error) {
 	if !f.changeMu.TryRLock() {
 		return replication.Report{}, fmt.Errorf("%w: the group's format is being upgraded", replication.ErrReconfiguring)
@@ -216,8 +218,8 @@ func (f *formatUpgrader) Reconfigure(ctx context.Context, change replication.Cha
 	return report, err
 }
 
-// checkNewMembers refuses new members whose directories are older than this one. It asks their nodes, because the program that asks for
-// the change may be of an older release.
+// checkNewMembers rejects new members whose directories have an older format than this one. It queries their nodes itself,
+// because the client that requests the change may be an older release.
 func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replication.Member) error {
 	format, self := f.Directory(), f.directory.Identity()
 	if format == datadir.FormatFirst {
@@ -228,16 +230,16 @@ func (f *formatUpgrader) checkNewMembers(ctx context.Context, members []replicat
 		if slices.ContainsFunc(now, func(m replication.Member) bool { return m.ID == member.ID && m.Incarnation == member.Incarnation }) {
 			continue
 		}
-		newcomer, err := operator.FetchMembership(ctx, self.Group, member.Address, f.dial...)
+		learner, err := operator.FetchMembership(ctx, self.Group, member.Address, f.dial...)
 		switch {
 		case err != nil:
-			return fmt.Errorf("%w: %v", replication.ErrNewcomer, err) //nolint:errorlint // its code is not the answer's
-		case newcomer.Self.Replica != uint32(member.ID) || newcomer.Self.Incarnation != member.Incarnation+1:
+			return fmt.Errorf("%w: %v", replication.ErrNewcomer, err) //nolint:errorlint // the cause must not determine the response's code
+		case learner.Self.Replica != uint32(member.ID) || learner.Self.Incarnation != member.Incarnation+1:
 			return fmt.Errorf("%w: the node at %s is replica %d in incarnation %d", replication.ErrMembership,
-				member.Address, newcomer.Self.Replica, newcomer.Self.Incarnation)
-		case newcomer.Format < format:
+				member.Address, learner.Self.Replica, learner.Self.Incarnation)
+		case learner.Format < format:
 			return fmt.Errorf("%w: the directory of replica %d has format %d, and the group requires %d: remove it, and create it again with "+
-				"viewline init --join of this release", replication.ErrMembership, member.ID, newcomer.Format, format)
+				"viewline init --join of this release", replication.ErrMembership, member.ID, learner.Format, format)
 		}
 	}
 	return nil

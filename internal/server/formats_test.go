@@ -18,7 +18,7 @@ import (
 
 var oneCluster = [16]byte{1, 15: 1}
 
-// agreeing is a replica whose status and members are set by a test, and whose changes of members end as the test says.
+// agreeing is a fake replica whose status, members and reconfiguration results are set by the test.
 type agreeing struct {
 	replication.Replicator
 	mu      sync.Mutex
@@ -127,7 +127,7 @@ func (g *upgradable) directories() (formats []uint32) {
 	return formats
 }
 
-// The log gets a format only when the directories of all members have it, and in the view in which they were asked.
+// The log is upgraded only after every member's directory has the format, and in the view in which they confirmed it.
 func TestRaiseFormat(t *testing.T) {
 	g := newUpgradable(t, 3)
 	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), datadir.FormatNewest+1), rpc.ErrFormat)
@@ -160,8 +160,8 @@ func TestRaiseFormatNeedsEveryMember(t *testing.T) {
 	}
 }
 
-// Only the primary of a group that has served raises its format, and only for the members and in the view that it asked in.
-func TestRaiseFormatIsForOneViewAndEpoch(t *testing.T) {
+// Only a serving primary upgrades its group, and only if the members and the view are unchanged since the confirmations.
+func TestRaiseFormatAbortsOnViewOrEpochChange(t *testing.T) {
 	g := newUpgradable(t, 3)
 	g.serving = false
 	require.ErrorIs(t, g.hosted[1].Raise(t.Context(), 2), replication.ErrNotPrimary)
@@ -183,8 +183,8 @@ func TestRaiseFormatIsForOneViewAndEpoch(t *testing.T) {
 	}
 }
 
-// From the moment when a primary has confirmed a format, it takes only new members whose directories have it.
-func TestNewMembersHaveTheFormat(t *testing.T) {
+// Once a primary has confirmed a format, it accepts only new members whose directories have it.
+func TestNewMembersMustHaveTheFormat(t *testing.T) {
 	g := newUpgradable(t, 2)
 	older, newer := g.host(3, 1), g.host(4, 2)
 	first := g.agreed.members.Members
@@ -211,8 +211,8 @@ func TestNewMembersHaveTheFormat(t *testing.T) {
 	require.NoError(t, err, "members have confirmed before")
 }
 
-// A change of members that was checked by the older format cannot be overtaken by the newer one.
-func TestFormatsAndMembersChangeOneAtATime(t *testing.T) {
+// An upgrade cannot overtake a membership change that was checked against the old format.
+func TestUpgradeAndReconfigurationExcludeEachOther(t *testing.T) {
 	g := newUpgradable(t, 2)
 	change := func(ends error) error {
 		g.agreed.change = func() error {

@@ -40,7 +40,7 @@ func (l *logText) count(part string) int {
 	return strings.Count(l.text.String(), part)
 }
 
-// fill takes all the space of a file system, and returns what gives it back.
+// fill fills a file system, and returns a function that frees the space.
 func fill(t *testing.T, directory string) (free func()) {
 	t.Helper()
 	path := filepath.Join(directory, "ballast")
@@ -56,15 +56,15 @@ func fill(t *testing.T, directory string) (free func()) {
 	return func() { require.NoError(t, os.Remove(path)) }
 }
 
-// TestAFullDiskOfOneGroup: a replica whose disk is full stops, and is opened again when there is room. The other replicas
-// of its process are never closed. Raft is used because it does not notice beforehand that the disk gets full.
-func TestAFullDiskOfOneGroup(t *testing.T) {
+// A replica stops on a full disk, and is reopened when there is free space. The other replicas of its process keep running. The
+// test uses Raft, which does not detect a full disk in advance.
+func TestFullDiskRestartsOnlyItsReplica(t *testing.T) {
 	for _, group := range []uint32{config.CoordinatorGroup, 1} {
-		testutil.RunVirtual(t, config.GroupName(group), func(t *testing.T) { testAFullDiskOfOneGroup(t, group) })
+		testutil.RunVirtual(t, config.GroupName(group), func(t *testing.T) { testFullDiskRestartsOnlyItsReplica(t, group) })
 	}
 }
 
-func testAFullDiskOfOneGroup(t *testing.T, group uint32) {
+func testFullDiskRestartsOnlyItsReplica(t *testing.T, group uint32) {
 	network := memnet.New()
 	layout, err := config.LayoutOn(network, t.TempDir(), 1, 2, 1)
 	require.NoError(t, err)

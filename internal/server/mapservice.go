@@ -10,8 +10,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// mapService is the node's service for the coordinator's map. gRPC takes services only before a node serves, and the
-// coordinator's replica may be opened later, or again: it registers its own service here.
+// mapService forwards the MapService to the coordinator's replica. gRPC accepts services only before it starts serving, but the
+// replica may be opened later or reopened, so the replica registers its service here instead.
 type mapService struct {
 	pb.UnimplementedMapServiceServer
 	current atomic.Pointer[mapServer] // nil until the replica is open
@@ -39,13 +39,14 @@ func (m *mapService) close() {
 	}
 }
 
-// WatchMap passes a watcher on to the coordinator's replica.
+// WatchMap forwards the stream to the coordinator's replica.
 func (m *mapService) WatchMap(request *pb.WatchMapRequest, stream grpc.ServerStreamingServer[pb.WatchMapResponse]) error {
 	present := m.current.Load()
 	if present == nil {
 		return status.Error(codes.Unavailable, "this coordinator replica is starting")
 	}
-	// While a watcher does not read, the replica's own service is blocked in its stream until this function returns.
+	// If the client does not read, the replica's service blocks on the stream until this handler returns. So it runs in its own
+	// goroutine.
 	ended := make(chan error, 1)
 	go func() { ended <- present.WatchMap(request, stream) }()
 	select {

@@ -23,8 +23,8 @@ func (s *stuckMaps) WatchMap(*pb.WatchMapRequest, grpc.ServerStreamingServer[pb.
 	return nil
 }
 
-// TestWatcherThatDoesNotRead: it cannot keep the coordinator's replica from being closed while the node goes on.
-func TestWatcherThatDoesNotRead(t *testing.T) {
+// A client that does not read its stream cannot prevent the coordinator's replica from closing while the node keeps running.
+func TestStalledMapWatcherDoesNotBlockClose(t *testing.T) {
 	var maps mapService
 	require.Equal(t, codes.Unavailable, status.Code(maps.WatchMap(nil, nil)), "nothing is open yet")
 	stuck := &stuckMaps{watched: make(chan struct{}), released: make(chan struct{})}

@@ -14,8 +14,8 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// memoryMax returns the shard's memory limit, with a margin during a restore. The limit is checked against an estimate before each
-// commit, so the shard that was backed up may have been slightly above it.
+// memoryMax returns the shard's memory limit, with a margin during a restore. The limit is checked against an estimate before
+// each commit, so the shard that was backed up may have exceeded it slightly.
 func (r *localReplica) memoryMax() int64 {
 	limit := r.configuredMemory()
 	if limit > 0 && datadir.IsRestoring(r.config.Data) {
@@ -24,8 +24,8 @@ func (r *localReplica) memoryMax() int64 {
 	return limit
 }
 
-// configuredMemory returns the limit for the replica's shard, or 0 for none. With MemoryAuto all shards of the process share half of
-// its memory: Go's collector needs room too, and so do the log, requests and checkpoints.
+// configuredMemory returns the shard's memory limit, or 0 for none. With MemoryAuto the shards of the process share half of its
+// memory; the other half is for the garbage collector, the log, requests and checkpoints.
 func (r *localReplica) configuredMemory() int64 {
 	if r.config.Memory != config.MemoryAuto {
 		return int64(r.config.Memory)
@@ -39,9 +39,9 @@ func (r *localReplica) configuredMemory() int64 {
 	return processMemoryLimit(os.DirFS("/")) / 2 / max(shards, 1)
 }
 
-// SetGoMemoryLimit makes Go's collector work more when the process uses four fifths of its memory, instead of waiting until
-// the heap has doubled. It is for a process that has nothing but a node, and does so only if one of its replicas has a limit:
-// others may need more, and would only become slow. The environment variable GOMEMLIMIT goes before it.
+// SetGoMemoryLimit sets the Go runtime's soft memory limit to 80 % of the process's memory, so that the collector does not wait
+// for the heap to double. It is for a process that runs only a node. It does nothing if GOMEMLIMIT is set, or if no replica has
+// a memory limit: such replicas may need more, and would only be slowed down.
 func SetGoMemoryLimit(configs []*config.NodeConfig) {
 	limited := slices.ContainsFunc(configs, func(c *config.NodeConfig) bool { return c.Memory != 0 })
 	if memory := processMemoryLimit(os.DirFS("/")); limited && memory > 0 && os.Getenv("GOMEMLIMIT") == "" {
@@ -49,15 +49,15 @@ func SetGoMemoryLimit(configs []*config.NodeConfig) {
 	}
 }
 
-// processMemoryLimit returns the bytes of memory that this process can have: those of the machine or, if that is less, of its
-// container or service. It is 0 where Linux does not say it.
+// processMemoryLimit returns the machine's memory or the process's cgroup limit, whichever is smaller. It returns 0 if neither
+// is known, as on systems other than Linux.
 func processMemoryLimit(root fs.FS) int64 {
 	var kib int64
 	if text, err := fs.ReadFile(root, "proc/meminfo"); err == nil {
 		_, _ = fmt.Sscanf(string(text), "MemTotal: %d kB", &kib) // otherwise it stays 0
 	}
-	least := kib << 10
-	text, _ := fs.ReadFile(root, "proc/self/cgroup") // without one there is no such limit
+	minimum := kib << 10
+	text, _ := fs.ReadFile(root, "proc/self/cgroup") // if it is missing, there is no cgroup limit
 	for line := range strings.Lines(string(text)) {
 		limit := int64(0)
 		switch fields := strings.SplitN(strings.TrimSpace(line), ":", 3); {
@@ -68,23 +68,23 @@ func processMemoryLimit(root fs.FS) int64 {
 		case fields[1] == "memory":
 			limit = cgroupLimit(root, "sys/fs/cgroup/memory", fields[2], "memory.limit_in_bytes")
 		}
-		least = minLimit(least, limit)
+		minimum = minLimit(minimum, limit)
 	}
-	return least
+	return minimum
 }
 
-// cgroupLimit returns the smallest limit of a control group and of those around it, or 0.
-func cgroupLimit(root fs.FS, directory, group, file string) (least int64) {
+// cgroupLimit returns the smallest limit of a cgroup and its ancestors, or 0.
+func cgroupLimit(root fs.FS, directory, group, file string) (minimum int64) {
 	for group = path.Clean("/" + group); ; group = path.Dir(group) {
-		text, _ := fs.ReadFile(root, path.Join(directory, group, file)) // in a container, only those at the top are there
+		text, _ := fs.ReadFile(root, path.Join(directory, group, file)) // a container has only the root's files
 		limit, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-		if least = minLimit(least, limit); group == "/" {
-			return least
+		if minimum = minLimit(minimum, limit); group == "/" {
+			return minimum
 		}
 	}
 }
 
-// minLimit returns the smaller limit; 0 is none.
+// minLimit returns the smaller of two limits, where 0 means unlimited.
 func minLimit(a, b int64) int64 {
 	if a == 0 || b == 0 {
 		return max(a, b)

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-// TestShardsShareHalfOfTheMemory, if their files say so. Without a limit in its file, a shard that holds more than that goes on.
+// MemoryAuto divides half of the memory among the shards. A shard without a configured limit has none.
 func TestShardsShareHalfOfTheMemory(t *testing.T) {
 	node := &RunningNode{}
 	for group := range uint32(4) {
@@ -23,7 +23,7 @@ func TestShardsShareHalfOfTheMemory(t *testing.T) {
 	require.Zero(t, node.replicas[3].memoryMax())
 }
 
-func TestMemoryOfAProcess(t *testing.T) {
+func TestProcessMemoryLimit(t *testing.T) {
 	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
 	machine := file("MemTotal:       8388608 kB\nMemFree:   1 kB\n")
 	for name, c := range map[string]struct {
@@ -52,8 +52,8 @@ func TestMemoryOfAProcess(t *testing.T) {
 	}
 }
 
-// TestOnlyNodesWithALimitCollectInTime: a node without one may need all of the machine's memory.
-func TestOnlyNodesWithALimitCollectInTime(t *testing.T) {
+// TestGoMemoryLimitRequiresShardLimit: a node without one may need all of the machine's memory.
+func TestGoMemoryLimitRequiresShardLimit(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)

@@ -32,7 +32,7 @@ type NodeOptions struct {
 	Listener net.Listener
 	// Network carries all connections of the node, those of its admin port included. The default is TCP.
 	Network Network
-	// RefuseDamage: a node with a damaged log or checkpoint does not start, instead of repairing it from the other
+	// RefuseDamage makes a node with a corrupt log or checkpoint fail to start, instead of repairing it from the other
 	// replicas.
 	RefuseDamage bool
 	// Version is the version of the program, for NodeStatus.
@@ -44,8 +44,7 @@ type NodeOptions struct {
 	Pass func(group, from, to uint32) bool
 }
 
-// Tuning holds the times and sizes that tests and experiments change. Zero means the default of the package that
-// uses the field.
+// Tuning holds the timeouts and sizes that tests and experiments change. A zero field selects the default.
 type Tuning struct {
 	// HeartbeatInterval, ViewChangeTimeoutMin and ViewChangeTimeoutMax are passed to the replication backend. In a
 	// Raft group an idle leader sends a heartbeat every tenth of ViewChangeTimeoutMin and every HeartbeatInterval,
@@ -55,8 +54,8 @@ type Tuning struct {
 	ViewChangeTimeoutMax time.Duration
 	// CheckpointEvery is the number of operations between two checkpoints.
 	CheckpointEvery uint64
-	// StateHashEvery is the number of operations between two hashes of a replica's state, by which `viewline status` finds replicas
-	// that differ. 2^20; the same on all nodes.
+	// StateHashEvery is the number of operations between two hashes of a replica's state, which `viewline status` compares to
+	// detect diverged replicas. The default is 2^20. It must be equal on all nodes.
 	StateHashEvery uint64
 	// InDoubtAge, ThresholdLag, VersionHorizonLag and RecordHorizonLag are options of the shards; see
 	// shardserver.Options.
@@ -79,10 +78,10 @@ type RunningNode struct {
 	audit    *auditFile // nil if none is configured
 	// standalone is the store that this node runs, or nil.
 	standalone *Standalone
-	// certificates are the node's own, or nil for plaintext. dial has the options for its connections to other nodes.
+	// certificates is nil without TLS. dial holds the options for connections to other nodes.
 	certificates *certs.Source
 	dial         []grpc.DialOption
-	// recorders keep the settings of the groups recorded, until stopRecorders is called; it is nil before they run.
+	// recorders run keepSettingsRecorded for each replica. stopRecorders stops them, and is nil until they are started.
 	recorders     sync.WaitGroup
 	stopRecorders context.CancelFunc
 	done          chan struct{} // closed when Serve has returned
@@ -93,19 +92,19 @@ type RunningNode struct {
 	closeErr      error
 }
 
-// StartNode opens a node's data directory and serves. Errors are ErrBackend, ErrConfig, network errors, and those
-// of node.OpenDirectory and of the backend's storage, which say what is wrong with the directory.
+// StartNode opens a replica's data directory and starts serving. Errors are provision.ErrBackend, config.ErrConfig, network
+// errors, and those of datadir.Open and of the backend's storage.
 func StartNode(cfg *config.NodeConfig, options NodeOptions) (*RunningNode, error) {
 	return StartReplicas([]*config.NodeConfig{cfg}, options)
 }
 
-// StartReplicas is StartNode for several replicas, which share the node's address and connections. CheckTogether says
-// which replicas can do so. Each serves as soon as it is open. If one cannot be opened, none is left running.
+// StartReplicas is StartNode for several replicas that share the node's address and connections; see config.CheckSameProcess.
+// Each replica serves as soon as it is open. If one cannot be opened, all are closed.
 func StartReplicas(configs []*config.NodeConfig, options NodeOptions) (*RunningNode, error) {
 	return startReplicas(configs, options, nil)
 }
 
-// startReplicas starts the node of a standalone store, or an ordinary one if that is nil.
+// startReplicas starts a node. standalone is nil unless the node runs a standalone store.
 func startReplicas(configs []*config.NodeConfig, options NodeOptions, standalone *Standalone) (*RunningNode, error) {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
@@ -150,14 +149,14 @@ func (n *RunningNode) start() error {
 		return err
 	}
 	err := n.forAll(func(r *localReplica) error {
-		hosted, err := r.open()
+		replica, err := r.open()
 		if err == nil {
-			err = n.rpc.AddReplica(*hosted)
+			err = n.rpc.AddReplica(*replica)
 		}
 		if err != nil {
 			return err
 		}
-		// A replica that hears no other while the rest are still being opened would take its primary for lost.
+		// Serve as soon as the first replica is open. If it had to wait for the rest, it would time out on its primary.
 		n.serveOnce.Do(func() {
 			n.serving = true
 			go func() {
@@ -181,11 +180,11 @@ func (n *RunningNode) start() error {
 // forAll calls do for all replicas at the same time, and returns their errors in the order of the replicas.
 func (n *RunningNode) forAll(do func(*localReplica) error) error {
 	errs := make([]error, len(n.replicas))
-	var doing sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, r := range n.replicas {
-		doing.Go(func() { errs[i] = do(r) })
+		wg.Go(func() { errs[i] = do(r) })
 	}
-	doing.Wait()
+	wg.Wait()
 	return errors.Join(errs...)
 }
 
@@ -236,8 +235,8 @@ func (n *RunningNode) Addr() string { return n.rpc.Addr() }
 // network failure.
 func (n *RunningNode) Done() <-chan struct{} { return n.done }
 
-// Drain finishes requests in progress, refuses new ones, and closes the node. If ctx ends first, it closes the node
-// at once and returns the context's error.
+// Drain completes the requests in flight, rejects new ones, and closes the node. If ctx ends first, it closes the node at once
+// and returns the context's error.
 func (n *RunningNode) Drain(ctx context.Context) error {
 	return errors.Join(n.rpc.Drain(ctx), n.Close())
 }
@@ -291,12 +290,12 @@ func (n *RunningNode) openCertificates() error {
 	return nil
 }
 
-// restored reports whether the restore has ended for which the node was set up.
+// restored reports whether the node was created for a restore that has finished.
 func (n *RunningNode) restored() bool {
 	return slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return datadir.IsRestored(r.config.Data) })
 }
 
-// endRestoreFunc returns the function that ends the restore for which the node was set up, or nil.
+// endRestoreFunc returns the function that marks the node's restore as finished, or nil if the node is not waiting for one.
 func (n *RunningNode) endRestoreFunc() (end func() error) {
 	if !slices.ContainsFunc(n.replicas, func(r *localReplica) bool { return datadir.IsRestoring(r.config.Data) }) {
 		return nil
@@ -306,8 +305,8 @@ func (n *RunningNode) endRestoreFunc() (end func() error) {
 			if err := datadir.MarkRestored(r.config.Data); err != nil {
 				return fmt.Errorf("cluster: %w", err)
 			}
-			if hosted := r.hosted.Load(); hosted != nil {
-				if shard, ok := hosted.History.(*shardserver.Server); ok {
+			if replica := r.hosted.Load(); replica != nil {
+				if shard, ok := replica.History.(*shardserver.Server); ok {
 					shard.SetMemoryMax(r.configuredMemory())
 				}
 			}

@@ -101,7 +101,7 @@ func TestWipedDirectoryIsRefused(t *testing.T) {
 	require.NoDirExists(t, cfg.Data)
 }
 
-func TestDirectoryOfAnotherIsRefused(t *testing.T) {
+func TestDirectoryOfAnotherReplicaIsRefused(t *testing.T) {
 	layout := localLayout(t)
 	done, err := provision.Initialise(layout)
 	require.NoError(t, err)
@@ -126,9 +126,9 @@ func TestDirectoryOfAnotherIsRefused(t *testing.T) {
 	}
 }
 
-// TestALogIsForGood: init creates the log in the format of the layout, and a node that is later configured with
+// TestLogFormatCannotChange: init creates the log in the format of the layout, and a node that is later configured with
 // another format does not start.
-func TestALogIsForGood(t *testing.T) {
+func TestLogFormatCannotChange(t *testing.T) {
 	for log, other := range map[string]string{"": "bbolt", "bbolt": "wal", "wal": "bbolt"} {
 		layout := localLayout(t)
 		layout.Log = log

@@ -35,7 +35,7 @@ type localReplica struct {
 	directory *datadir.Directory
 	storage   backend.Storage
 	hosted    atomic.Pointer[rpc.Replica] // nil until it is open
-	// closers stop its parts, in this order.
+	// closers stop the replica's components, in this order.
 	closers []func() error
 }
 
@@ -55,12 +55,12 @@ func newLocalReplica(of *RunningNode, cfg *config.NodeConfig) *localReplica {
 	return r
 }
 
-// onClose adds a function that stops a part before all parts added earlier.
+// onClose registers a function for close, which calls them in reverse order of registration.
 func (r *localReplica) onClose(end func() error) {
 	r.closers = append([]func() error{end}, r.closers...)
 }
 
-// close stops all parts.
+// close stops all components.
 func (r *localReplica) close() error {
 	var err error
 	for _, end := range r.closers {
@@ -98,7 +98,7 @@ func (r *localReplica) openStorage() error {
 	return nil
 }
 
-// open opens the replica on its disk, and its server.
+// open creates the replica's server, and starts the replica on its storage.
 func (r *localReplica) open() (*rpc.Replica, error) {
 	identity, err := config.Identity(r.config)
 	if err != nil {
@@ -120,7 +120,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 		group.Close()
 		return nil
 	})
-	r.addresses.group.Store(nil) // as yet only the file says who the members are
+	r.addresses.group.Store(nil) // use node.toml until the replica is open
 	serving, machine, err := r.newServer(identity.Cluster)
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	formats := r.newFormatUpgrader(serving)
 	transactions, _ := serving.(rpc.Transactions) // only a shard has them
 	history, _ := serving.(rpc.History)           // a witness has none
-	handover, _ := serving.(rpc.HandoverPreparer) // only the coordinator is one
+	handover, _ := serving.(rpc.HandoverPreparer) // only the coordinator has one
 	if machine != nil {
 		hashed := statehash.New(machine, r.options.Tuning.StateHashEvery)
 		r.onClose(hashed.Close)
@@ -144,8 +144,8 @@ func (r *localReplica) open() (*rpc.Replica, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("cluster: %w", err), endServing())
 	}
-	// The server needs the replica to answer requests, so it is closed first. Requests that the replica still has
-	// are answered after the server has closed.
+	// The server depends on the replica, so it is closed first. Operations still in the replica complete after the server has
+	// closed.
 	r.onClose(replica.Close)
 	r.onClose(endServing)
 	r.addresses.attach(replica)
@@ -174,7 +174,7 @@ func (r *localReplica) replicaOptions(identity datadir.Identity, group *transpor
 	}
 }
 
-// describe returns what the server of an open replica adds to its status.
+// describe returns the server's part of the status of an open replica.
 func (r *localReplica) describe() *pb.ReplicaStatus {
 	status := &pb.ReplicaStatus{Counters: map[string]uint64{}}
 	r.hosted.Load().Handler.Describe(status, false)
@@ -196,8 +196,8 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 		if err != nil {
 			return nil, nil, err
 		}
-		detours := addressesOf(r.config.Peers)
-		clocks := startPeerClocks(func() []string { return r.addresses.otherAddresses(r.config.Replica, detours) }, r.node.dial...)
+		overrides := addressesOf(r.config.Peers)
+		clocks := startPeerClocks(func() []string { return r.addresses.otherAddresses(r.config.Replica, overrides) }, r.node.dial...)
 		r.onClose(clocks.close)
 		serving, err := coordinator.New(coordinator.Options{
 			Layout: layout, Cluster: id, AddressOf: r.addresses.lookup, Logger: r.options.Logger,
@@ -222,7 +222,7 @@ func (r *localReplica) newServer(id [16]byte) (replicaServer, replication.StateM
 	return serving, serving.Machine(), nil
 }
 
-// applyTimeouts sets the node's timeouts, unless they are already set.
+// applyTimeouts copies the configured timeouts into the fields of tuning that are still zero.
 func applyTimeouts(t config.Timeouts, tuning *Tuning) {
 	if tuning.HeartbeatInterval == 0 {
 		tuning.HeartbeatInterval = t.Heartbeat
@@ -235,7 +235,7 @@ func applyTimeouts(t config.Timeouts, tuning *Tuning) {
 	}
 }
 
-// groupSettings returns the settings that a new node shares with this one.
+// groupSettings returns the configuration that a joining replica copies from this one.
 func (r *localReplica) groupSettings() rpc.GroupSettings {
 	check := func(members []replication.Member) error {
 		if err := config.CheckMembers(r.config, members); err != nil || r.node.standalone == nil {
@@ -246,13 +246,13 @@ func (r *localReplica) groupSettings() rpc.GroupSettings {
 	return rpc.GroupSettings{Placement: r.config.Placement, Leases: config.UsesLeases(r.config), Settings: r.settings(), CheckMembers: check}
 }
 
-// hashReportingServer is a server whose status has the newest hash of its replica's state.
+// hashReportingServer adds the latest periodic state hash to a server's status.
 type hashReportingServer struct {
 	replicaServer
 	hasher *statehash.Machine
 }
 
-// Describe is node.Handler's.
+// Describe implements rpc.Handler.
 func (d hashReportingServer) Describe(status *pb.ReplicaStatus, stateHash bool) {
 	d.replicaServer.Describe(status, stateHash)
 	if at, hash := d.hasher.Newest(); at > 0 {
@@ -260,12 +260,12 @@ func (d hashReportingServer) Describe(status *pb.ReplicaStatus, stateHash bool) 
 	}
 }
 
-// timeoutsFile is a file in the data directory of a replica that has run with its own ViewChange.
+// timeoutsFile records the view_change of a replica's last run. It exists once that has differed from the default.
 const timeoutsFile = "TIMEOUTS"
 
-// awaitLeases must be called before a replica is opened with a new ViewChange. If the value was longer in its last
-// run, the replica may have promised its primary not to elect another one for that longer time. After the start it
-// keeps the promise only for the new, shorter time, so awaitLeases waits for the old promise to expire.
+// awaitLeases must be called before a replica is opened. In its last run the replica may have granted a lease, a promise not to
+// elect another primary, whose length depends on view_change. After a restart it honors leases only for the length that the new
+// value gives, so if the value was reduced, awaitLeases waits until the old leases have expired.
 func awaitLeases(data string, next time.Duration, logger *slog.Logger) error {
 	path := filepath.Join(data, timeoutsFile)
 	next = config.WithDefaults(config.Timeouts{ViewChange: next}).ViewChange
@@ -277,7 +277,7 @@ func awaitLeases(data string, next time.Duration, logger *slog.Logger) error {
 	if err == nil {
 		before, err = time.ParseDuration(strings.TrimSpace(text))
 		if err != nil || before < config.TimeoutMin || before > config.TimeoutMax {
-			before = config.TimeoutMax // it was at most that
+			before = config.TimeoutMax // assume the worst case
 		}
 	}
 	if next == before {

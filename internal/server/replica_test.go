@@ -14,9 +14,9 @@ import (
 	"github.com/viewline/viewline/internal/server/provision"
 )
 
-// TestTimeoutsGoFromTheLayoutToEveryNode: the timeouts of a layout reach the replicas, and a file without them uses
+// TestLayoutTimeoutsReachEveryNode: the timeouts of a layout reach the replicas, and a file without them uses
 // the defaults.
-func TestTimeoutsGoFromTheLayoutToEveryNode(t *testing.T) {
+func TestLayoutTimeoutsReachEveryNode(t *testing.T) {
 	layout, err := config.ReadLayout(writeLayout(t, goodLayout+"[Timeouts]\nheartbeat = \"200ms\"\nview_change = \"2s\"\nsnapshot = \"10m\"\n"))
 	require.NoError(t, err)
 	layout.SessionsMax = 9
@@ -38,10 +38,10 @@ func TestTimeoutsGoFromTheLayoutToEveryNode(t *testing.T) {
 	require.Zero(t, tuning)
 }
 
-// TestLeasesOfTheLastRunAreOver: a replica that restarts with a shorter timeout first waits for the lease that it
+// TestRestartWaitsForOldLeases: a replica that restarts with a shorter timeout first waits for the lease that it
 // may have granted with the longer one. Otherwise it could help to elect another primary while the old one still
 // answers reads under the lease.
-func TestLeasesOfTheLastRunAreOver(t *testing.T) {
+func TestRestartWaitsForOldLeases(t *testing.T) {
 	data := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		open := func(viewChange time.Duration) time.Duration {
@@ -61,9 +61,9 @@ func TestLeasesOfTheLastRunAreOver(t *testing.T) {
 	})
 }
 
-// TestHistoryOfALayout: init writes it into the files of the shards, whose replicas keep their versions as long. Blanks around it do no
-// harm.
-func TestHistoryOfALayout(t *testing.T) {
+// init copies history into the shards' node files, and the replicas retain versions for that long. The value may have
+// surrounding spaces.
+func TestLayoutHistoryReachesShards(t *testing.T) {
 	layout, err := config.ReadLayout(writeLayout(t, "history = \" 2h \" # two hours\n"+goodLayout))
 	require.NoError(t, err)
 	set, err := provision.Initialise(layout)

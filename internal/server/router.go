@@ -17,7 +17,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// routerRetryInterval is the pause after the coordinator could not be reached at all.
+// routerRetryInterval is the delay between attempts to connect to the coordinator.
 const routerRetryInterval = time.Second
 
 // errNoMap means that the coordinator has not been reached yet; nothing was sent.
@@ -34,15 +34,16 @@ type lazyRouter struct {
 
 var _ shardserver.Router = (*lazyRouter)(nil)
 
-// openRouter connects the node to the coordinator, if it has shards, or has to know the users. Each shard has its own memory of the coordinators.
+// openRouter connects the node to the coordinator if it hosts shards or needs the user table. Each shard has its own
+// coordinatorCache.
 func (n *RunningNode) openRouter() error {
-	var memories []*coordinatorCache
+	var caches []*coordinatorCache
 	for _, r := range n.replicas {
 		if r.config.Group != config.CoordinatorGroup && (n.needsUsers() || !config.IsWitness(r.config)) {
-			memories = append(memories, loadCoordinatorCache(r.config.Data, r.config.Coordinators, r.options.Logger))
+			caches = append(caches, loadCoordinatorCache(r.config.Data, r.config.Coordinators, r.options.Logger))
 		}
 	}
-	if len(memories) == 0 && !n.needsUsers() {
+	if len(caches) == 0 && !n.needsUsers() {
 		return nil
 	}
 	cluster, err := n.replicas[0].config.ClusterID()
@@ -53,9 +54,9 @@ func (n *RunningNode) openRouter() error {
 	if n.needsUsers() {
 		guard = n.guard
 	}
-	epoch, addresses := uint64(0), []string{n.process.Address} // a coordinator knows the others itself
-	if len(memories) > 0 {
-		epoch, addresses = latestCoordinators(memories)
+	epoch, addresses := uint64(0), []string{n.process.Address} // a coordinator's node starts with its own replica
+	if len(caches) > 0 {
+		epoch, addresses = latestCoordinators(caches)
 	}
 	dial := append([]grpc.DialOption{grpc.WithUserAgent(rpc.NodeUserAgent)}, n.dial...)
 	if n.standalone != nil {
@@ -64,7 +65,7 @@ func (n *RunningNode) openRouter() error {
 	n.router = openLazyRouter(route.Options{
 		Coordinators: addresses, CoordinatorsEpoch: epoch, Cluster: cluster, Logger: n.options.Logger, Dial: dial,
 		KeepCoordinators: func(epoch uint64, addresses []string) {
-			for _, memory := range memories {
+			for _, memory := range caches {
 				memory.save(epoch, addresses)
 			}
 		},
@@ -72,7 +73,7 @@ func (n *RunningNode) openRouter() error {
 	return nil
 }
 
-// openLazyRouter also keeps a guard informed of the users, unless it is nil.
+// openLazyRouter starts connecting. If guard is not nil, it also keeps the guard's user table current.
 func openLazyRouter(options route.Options, guard *rpc.Guard) *lazyRouter {
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &lazyRouter{ready: make(chan struct{}), cancel: cancel}
@@ -96,8 +97,8 @@ func openLazyRouter(options route.Options, guard *rpc.Guard) *lazyRouter {
 	return r
 }
 
-// unreachableMessage says what to do when the coordinator cannot be reached. A node of another cluster that has its address does no harm: each
-// side refuses the other's messages.
+// unreachableMessage returns the log message for a failed connection to the coordinator. A node of another cluster at the
+// coordinator's address is harmless, because each side rejects the other's messages.
 func unreachableMessage(err error) string {
 	if errors.Is(err, route.ErrWrongCluster) {
 		return "another cluster is listening at the coordinator addresses: stop its nodes, or stop this node if its --config is for the wrong cluster; retrying"
@@ -105,8 +106,8 @@ func unreachableMessage(err error) string {
 	return "the coordinator is unreachable; retrying"
 }
 
-func sleep(ctx context.Context, pause time.Duration) {
-	timer := time.NewTimer(pause)
+func sleep(ctx context.Context, delay time.Duration) {
+	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -204,7 +205,7 @@ func (r *lazyRouter) Send(shard txn.ShardID, request *pb.Request, deadline time.
 	shardserver.OverRoute(router).Send(shard, request, deadline, done)
 }
 
-// close closes the connections; waiting requests are answered.
+// close closes the connections, which fails the requests in flight.
 func (r *lazyRouter) close() error {
 	r.cancel()
 	r.opener.Wait()

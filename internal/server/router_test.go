@@ -10,8 +10,8 @@ import (
 	"github.com/viewline/viewline/internal/route"
 )
 
-// TestUnreached: if another cluster has the coordinator's addresses, the log says what to do.
-func TestUnreached(t *testing.T) {
+// TestUnreachableMessage: if another cluster has the coordinator's addresses, the log says what to do.
+func TestUnreachableMessage(t *testing.T) {
 	require.Contains(t, unreachableMessage(fmt.Errorf("open: %w", route.ErrWrongCluster)), "stop its nodes")
 	require.NotContains(t, unreachableMessage(errors.New("refused")), "stop")
 }

@@ -16,27 +16,25 @@ import (
 const (
 	// failurePollInterval is how often Run checks whether the replica has stopped.
 	failurePollInterval = time.Second
-	// If a replica has stopped because its disk was full, it is reopened when there is space again. If that helps
-	// for less than the longest pause, the next attempt waits twice as long as the last one.
+	// A replica that stopped on a full disk is reopened with exponential backoff. The backoff is reset once the replica has run
+	// for longer than reopenBackoffMax.
 	reopenBackoffMin = time.Second
 	reopenBackoffMax = time.Minute
-	// probeBytes is the free disk space needed for that.
+	// probeBytes is the free space that reopening requires.
 	probeBytes = 4 << 20
 	probeFile  = "ROOM.tmp"
 )
 
-// errStopped: the node's listener has ended unexpectedly.
+// errStopped means that the node's listener failed.
 var errStopped = errors.New("the node stopped serving")
 
-// Run runs a node until ctx ends, and then drains it for at most the duration drain. If the disk is full, the
-// replica stops; the node then answers requests with that error until there is space again, and Run closes and
-// reopens it.
+// Run runs a node until ctx ends, and then drains it for at most the duration drain. A replica stops when its disk is full; the
+// node then rejects its requests with that error, and Run reopens the replica once there is free space.
 func Run(ctx context.Context, cfg *config.NodeConfig, options NodeOptions, drain time.Duration) error {
 	return RunReplicas(ctx, []*config.NodeConfig{cfg}, options, drain)
 }
 
-// RunReplicas is Run for several replicas in one process; see StartReplicas. While one is closed and reopened, the
-// others go on.
+// RunReplicas is Run for several replicas in one process; see StartReplicas. Reopening one replica does not affect the others.
 func RunReplicas(ctx context.Context, configs []*config.NodeConfig, options NodeOptions, drain time.Duration) error {
 	node, err := StartReplicas(configs, options)
 	if err != nil {
@@ -50,10 +48,10 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 	watch, stop := context.WithCancel(ctx)
 	defer stop()
 	failed := make(chan error, len(n.replicas))
-	var watching sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, r := range n.replicas {
 		r.options.Logger.Info("serving", "address", n.Addr())
-		watching.Go(func() {
+		wg.Go(func() {
 			if err := r.restartAfterFullDisk(watch); err != nil {
 				failed <- err
 			}
@@ -66,7 +64,7 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 	case <-ctx.Done():
 	}
 	stop()
-	watching.Wait()
+	wg.Wait()
 	if err != nil {
 		return errors.Join(err, n.Close())
 	}
@@ -76,21 +74,20 @@ func (n *RunningNode) run(ctx context.Context, drain time.Duration) (err error) 
 	return n.Drain(limited)
 }
 
-// restartAfterFullDisk reopens the replica, until ctx ends, whenever it has stopped because its disk was full and there is space
-// again.
+// restartAfterFullDisk reopens the replica each time it stops on a full disk, until ctx ends.
 func (r *localReplica) restartAfterFullDisk(ctx context.Context) error {
-	pause := reopenBackoffMin
+	delay := reopenBackoffMin
 	for {
-		began := time.Now()
+		start := time.Now()
 		full := r.awaitFullDisk(ctx)
 		if full == nil {
 			return nil
 		}
-		if time.Since(began) > reopenBackoffMax {
-			pause = reopenBackoffMin
+		if time.Since(start) > reopenBackoffMax {
+			delay = reopenBackoffMin
 		}
 		r.options.Logger.Error("the disk is full and the replica has stopped; it restarts when there is free space", "data", r.config.Data, "error", full)
-		if err := r.reopen(ctx, &pause); err != nil {
+		if err := r.reopen(ctx, &delay); err != nil {
 			return err
 		}
 	}
@@ -99,13 +96,13 @@ func (r *localReplica) restartAfterFullDisk(ctx context.Context) error {
 // awaitFullDisk waits until the replica has stopped because its disk is full, and returns the error, or until ctx ends, and
 // returns nil.
 func (r *localReplica) awaitFullDisk(ctx context.Context) error {
-	looks := time.NewTicker(failurePollInterval)
-	defer looks.Stop()
+	ticker := time.NewTicker(failurePollInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-looks.C:
+		case <-ticker.C:
 			if failure := r.hosted.Load().Replicator.Status().Failure; isDiskFull(failure) {
 				return failure
 			}
@@ -113,12 +110,12 @@ func (r *localReplica) awaitFullDisk(ctx context.Context) error {
 	}
 }
 
-// reopen closes the replica and opens it again when its disk has space, or returns when ctx ends. An error other than
-// a full disk is returned only if there is no other replica that would end with this one.
-func (r *localReplica) reopen(ctx context.Context, pause *time.Duration) error {
+// reopen waits for free space, and then closes and reopens the replica. It retries until ctx ends. An error other than a full
+// disk is returned only if this is the node's only replica, because it shuts the node down.
+func (r *localReplica) reopen(ctx context.Context, delay *time.Duration) error {
 	logger := r.options.Logger.With("data", r.config.Data)
-	for sleep(ctx, *pause); ctx.Err() == nil; sleep(ctx, *pause) {
-		*pause = min(2**pause, reopenBackoffMax)
+	for sleep(ctx, *delay); ctx.Err() == nil; sleep(ctx, *delay) {
+		*delay = min(2**delay, reopenBackoffMax)
 		if err := probeFreeSpace(r.config.Data); err != nil {
 			logger.Warn("the disk is still full", "error", err)
 			continue
@@ -139,16 +136,16 @@ func (r *localReplica) reopen(ctx context.Context, pause *time.Duration) error {
 	return nil
 }
 
-// openAgain opens the replica after close. Until it is open, the node answers for it with the state in which it stopped.
+// openAgain opens the replica after close. Until it succeeds, the node reports the state in which the replica stopped.
 func (r *localReplica) openAgain() error {
 	if err := r.openStorage(); err != nil {
 		return err
 	}
-	hosted, err := r.open()
+	replica, err := r.open()
 	if err != nil {
 		return err
 	}
-	return r.node.rpc.ReplaceReplica(*hosted)
+	return r.node.rpc.ReplaceReplica(*replica)
 }
 
 // isDiskFull reports whether an error was caused by a full disk or an exhausted quota.

@@ -22,8 +22,8 @@ func (l logLines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// TestRunLeavesTheProcessItsThreads: a program may do other work while it runs nodes.
-func TestRunLeavesTheProcessItsThreads(t *testing.T) {
+// TestRunKeepsGOMAXPROCS: a program may do other work while it runs nodes.
+func TestRunKeepsGOMAXPROCS(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
 	done, err := provision.Initialise(localLayout(t))
 	require.NoError(t, err)

@@ -14,20 +14,20 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// Each node takes its settings from its own files, so that an operator can change them even when nobody may administer
-// the cluster any more. The coordinator's log records those on which the members of each group last agreed. A new replica
-// gets what the members agree on now, and the record where they differ.
+// Each node takes its settings from its own files, so that an operator can change them even after locking out all
+// administrators. The coordinator's log records the last values on which the members of each group agreed. A joining replica
+// copies the members' current values, and uses the record where they disagree.
 
 const (
-	// settingsPollInterval is how often a replica checks whether it has become primary, and settingsRetry how often a primary
-	// tries to record settings that differ from the record.
+	// settingsPollInterval is how often a replica checks whether it has become primary, and settingsRetryInterval how often a
+	// primary retries a failed update of the record.
 	settingsPollInterval  = time.Second
 	settingsRetryInterval = 5 * time.Second
-	// settingsRecheckInterval is how often a primary reads a record that was correct. That undoes a late write of its predecessor.
+	// settingsRecheckInterval is how often a primary verifies a correct record, to undo a delayed write by a former primary.
 	settingsRecheckInterval = time.Minute
 )
 
-// settings returns the replica's effective settings: those of the process may be in the file of another replica.
+// settings returns the replica's effective settings. Process-wide ones may come from another replica's node.toml.
 func (r *localReplica) settings() map[string]string {
 	effective := *r.config
 	effective.TLS, effective.SessionsMax = r.node.process.TLS, r.node.process.SessionsMax
@@ -51,8 +51,9 @@ func (r *localReplica) keepSettingsRecorded(ctx context.Context) {
 	}
 }
 
-// recordSettings returns nil if the coordinator has this replica's settings. It records them if a majority of the members
-// have them, and none that answers has others. Settings change only at a restart, so the members are rarely asked.
+// recordSettings returns nil once the coordinator's record matches this replica's settings. It updates the record only if a
+// majority of the members have these settings and no reachable member has others. Settings change only at a restart, so it
+// rarely has to query the members.
 func (r *localReplica) recordSettings(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, settingsRetryInterval)
 	defer cancel()
@@ -65,10 +66,10 @@ func (r *localReplica) recordSettings(ctx context.Context) error {
 	case maps.Equal(config.RecordedSettings(response), own):
 		return nil
 	}
-	others, detours := config.Group{ID: r.config.Group, Cluster: r.config.Cluster}, addressesOf(r.config.Peers)
+	others, overrides := config.Group{ID: r.config.Group, Cluster: r.config.Cluster}, addressesOf(r.config.Peers)
 	for _, member := range r.addresses.membership().Members {
 		if id := uint32(member.ID); id != r.config.Replica {
-			others.Members = append(others.Members, config.GroupMember{Replica: id, Address: r.addresses.dialAddress(id, detours)})
+			others.Members = append(others.Members, config.GroupMember{Replica: id, Address: r.addresses.dialAddress(id, overrides)})
 		}
 	}
 	agreeing := 1
@@ -91,8 +92,8 @@ func (r *localReplica) recordSettings(ctx context.Context) error {
 	return err
 }
 
-// callCoordinator sends a request of a group's primary to the coordinator's. That may be this replica, whose node need not
-// have a router.
+// callCoordinator sends a request from a group's primary to the coordinator's primary. For the coordinator's group that is this
+// replica, which is called directly because its node may have no router.
 func (r *localReplica) callCoordinator(ctx context.Context, request *pb.Request) (*pb.Response, error) {
 	if r.config.Group != config.CoordinatorGroup {
 		router, err := r.node.router.await(ctx)
@@ -105,8 +106,8 @@ func (r *localReplica) callCoordinator(ctx context.Context, request *pb.Request)
 	r.hosted.Load().Handler.Handle(request, time.Time{}, func(response *pb.Response) { responses <- response })
 	select {
 	case response := <-responses:
-		if refusal := response.GetError(); refusal != nil {
-			return nil, errors.New(refusal.GetMessage())
+		if rejection := response.GetError(); rejection != nil {
+			return nil, errors.New(rejection.GetMessage())
 		}
 		return response, nil
 	case <-ctx.Done():

@@ -22,7 +22,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// ErrJoined means that other nodes have joined a standalone store, and that it cannot be opened as asked.
+// ErrJoined means that other nodes have joined a standalone store, so it cannot be opened with these options.
 var ErrJoined = errors.New("cluster: other nodes have joined this store")
 
 // StandaloneOptions configure OpenStandalone. Directory and Listen are required.
@@ -34,25 +34,25 @@ type StandaloneOptions struct {
 	Advertise string
 	// Admin replaces the admin address in the store's files, unless it is empty.
 	Admin string
-	// ForRestore creates a store that serves only a restore until that has ended. An existing store must still be waiting for one;
-	// otherwise the error is an operator.ErrNotForRestore.
+	// ForRestore creates a store that serves only `viewline restore` until that has finished. If the store exists and is not
+	// waiting for a restore, the error is operator.ErrNotForRestore.
 	ForRestore bool
 	// Node must have no Listener.
 	Node NodeOptions
 }
 
-// Standalone is a cluster of one node, with the coordinator and one shard, that OpenStandalone creates on demand. Its
-// directories are those that Initialise makes, so its groups can get more members later.
+// Standalone is a single-node cluster, with the coordinator and one shard, that OpenStandalone creates on demand. It has the
+// same directories as provision.Initialise creates, so its groups can gain members later.
 //
-// The same call founds a new cluster if the directory is lost. That must never happen to a node among others, which
-// would then serve an empty store at a member's address. So a standalone node that other machines can reach admits no
-// other member, and refuses a directory that has some.
+// OpenStandalone creates a new cluster if the directory is lost. For a member of a larger group that would be unsafe: it would
+// serve an empty store at the member's address. So a standalone node that other machines can reach accepts no other members,
+// and refuses a directory that has some.
 type Standalone struct {
 	// Cluster is the cluster's id, and Address is where clients reach it.
 	Cluster, Address string
-	// Created: the store did not exist before.
+	// Created is set if the store did not exist before.
 	Created bool
-	// Restoring: when it was opened, the store served only a restore.
+	// Restoring is set if the store was waiting for a restore when it was opened.
 	Restoring bool
 
 	lock     io.Closer
@@ -61,9 +61,9 @@ type Standalone struct {
 	node     *RunningNode
 }
 
-// OpenStandalone creates or reopens the store in a directory, and returns when it serves. ctx limits only this call;
-// the caller must call Run next. Errors are *InitDirectoryError, ErrJoined, ErrDataMissing, node.ErrInUse,
-// node.ErrNotEmpty, and those of StartReplicas.
+// OpenStandalone creates or reopens the store in a directory, and returns when it is serving. ctx limits only this call; the
+// caller must call Run next. Errors are *provision.InitDirectoryError, provision.ErrDataMissing, ErrJoined, datadir.ErrInUse,
+// datadir.ErrNotEmpty, and those of StartReplicas.
 func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone, error) {
 	if err := options.validate(); err != nil {
 		return nil, err
@@ -73,7 +73,8 @@ func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone
 		s.lock, err = provision.LockStandalone(ctx, options.Directory)
 		return err
 	}
-	// A second process on a store is told about the directory, not the address. A new directory is created only once the address is free.
+	// Lock an existing directory first, so that a second process reports the directory as in use, not the address. Create a new
+	// directory only after listening has succeeded.
 	steps := []func() error{lock, func() error { return s.listen(&options) }}
 	if !datadir.Exists(options.Directory, ".") {
 		slices.Reverse(steps)
@@ -86,7 +87,7 @@ func OpenStandalone(ctx context.Context, options StandaloneOptions) (*Standalone
 	return s, nil
 }
 
-// release releases what a failed OpenStandalone has acquired.
+// release frees the resources of a failed OpenStandalone.
 func (s *Standalone) release() (err error) {
 	if s.node != nil {
 		err = s.node.Close()
@@ -142,7 +143,7 @@ func (s *Standalone) open(ctx context.Context, o *StandaloneOptions) (err error)
 		if configs[i], err = config.ReadNodeConfig(file); err != nil {
 			return err
 		}
-		// The first map keeps the stored address even if it is created only now, so that the files say what it contains.
+		// The initial shard map has the stored address even if it is created only now, so that it always matches the files.
 		stored[i] = configs[i].Address()
 		configs[i].Members = []config.Member{{Replica: configs[i].Replica, Address: s.Address}}
 		configs[i].Listen, configs[i].Admin = "", cmp.Or(o.Admin, configs[i].Admin)
@@ -195,7 +196,7 @@ func (s *Standalone) checkJoined(stored []string) error {
 	return nil
 }
 
-// checkMembers returns an error for a change of members that a standalone node must not make.
+// checkMembers rejects a membership with other members, unless the node listens on loopback.
 func (s *Standalone) checkMembers(self uint32, members []replication.Member) error {
 	if s.loopback || !slices.ContainsFunc(members, func(m replication.Member) bool { return uint32(m.ID) != self }) {
 		return nil
@@ -204,8 +205,8 @@ func (s *Standalone) checkMembers(self uint32, members []replication.Member) err
 		"stop it, and from now on run it with: viewline node --insecure DIRECTORY")
 }
 
-// awaitServing moves each group to the node's address, and waits until all serve and the map has that address. stored
-// are the addresses in the replicas' files, which the first members of a group have.
+// awaitServing moves each group to the node's address, and waits until all groups are serving and the shard map has that
+// address. stored are the addresses in the node files, which apply to the initial members.
 func (s *Standalone) awaitServing(ctx context.Context, stored []string) error {
 	return operator.Poll(ctx, func() (err error) {
 		for i, r := range s.node.replicas {
@@ -224,10 +225,10 @@ func (s *Standalone) awaitServing(ctx context.Context, stored []string) error {
 	})
 }
 
-// move gives the only member of a group the node's address, unless it has it.
+// move reconfigures a single-member group to the node's address, unless it already has it.
 func (s *Standalone) move(ctx context.Context, r *localReplica, stored string) error {
-	hosted := r.hosted.Load()
-	if failure := hosted.Replicator.Status().Failure; failure != nil {
+	replica := r.hosted.Load()
+	if failure := replica.Replicator.Status().Failure; failure != nil {
 		return operator.Final{Err: fmt.Errorf("cluster: %s: %w", config.GroupName(r.config.Group), failure)}
 	}
 	membership := r.addresses.membership()
@@ -235,15 +236,15 @@ func (s *Standalone) move(ctx context.Context, r *localReplica, stored string) e
 	if cmp.Or(member.Address, stored) == s.Address {
 		return nil
 	}
-	if len(membership.Members) > 1 { // a change of members from before a crash has committed since the start
+	if len(membership.Members) > 1 { // a membership change from before a crash has committed since the start
 		return operator.Final{Err: fmt.Errorf("%w: it cannot move to %s automatically", ErrJoined, s.Address)}
 	}
 	member.Address = s.Address
-	_, err := hosted.Formats.Reconfigure(ctx, replication.Change{Members: []replication.Member{member}, Epoch: membership.Epoch + 1})
+	_, err := replica.Formats.Reconfigure(ctx, replication.Change{Members: []replication.Member{member}, Epoch: membership.Epoch + 1})
 	return err
 }
 
-// moveLogHandler drops warnings until a move is complete: a shard warns of the retries that a move always causes.
+// moveLogHandler drops warnings until the address change is complete, because the change always makes the shard log retries.
 type moveLogHandler struct {
 	slog.Handler
 	moved *atomic.Bool
@@ -259,8 +260,8 @@ func (l moveLogHandler) WithAttrs(attributes []slog.Attr) slog.Handler {
 	return moveLogHandler{l.Handler.WithAttrs(attributes), l.moved}
 }
 
-// dialSelf makes the node's router connect to the node itself while it is the only one. Until a move is complete, the
-// map has the former address, where another program may listen by now.
+// dialSelf makes the router dial the node itself while it is the only member. Until an address change is complete, the shard
+// map has the old address, where another program may be listening by now.
 func (n *RunningNode) dialSelf() grpc.DialOption {
 	return grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 		if n.isOnlyMember() {

@@ -14,34 +14,34 @@ import (
 )
 
 const (
-	// usersPollInterval is how often a node asks the coordinator for the users, and how long it waits for an answer.
+	// usersPollInterval is how often a node fetches the user table from the coordinator, and also the timeout of each request.
 	usersPollInterval = grants.AskMillis * time.Millisecond
-	// usersRetryInterval is the pause after a question without an answer.
+	// usersRetryInterval is the delay after a failed request.
 	usersRetryInterval = 200 * time.Millisecond
 )
 
-// needsUsers reports whether the node has to know the users: it finds out who its callers are.
+// needsUsers reports whether the node authenticates its callers, and therefore needs the user table.
 func (n *RunningNode) needsUsers() bool { return n.certificates != nil }
 
-// hasStaticAdministrator reports whether somebody may administer the cluster who is not in the table of users.
+// hasStaticAdministrator reports whether the cluster can be administered without any entry in the user table.
 func (n *RunningNode) hasStaticAdministrator() bool {
 	return n.process.TLS == nil || config.AllowsPlaintext(n.process.TLS) || len(n.process.TLS.Administrators) > 0
 }
 
-// userPoller keeps a node's guard informed of the users.
+// userPoller keeps the user table of a node's guard current.
 type userPoller struct {
 	guard  *rpc.Guard
 	logger *slog.Logger
 	fetch  func(context.Context, *pb.UsersRequest) (*pb.UsersResponse, error)
 }
 
-// run asks until ctx ends.
+// run polls until ctx ends.
 func (f *userPoller) run(ctx context.Context) {
-	for heard := false; ctx.Err() == nil; {
+	for synced := false; ctx.Err() == nil; {
 		asked := time.Now()
-		err := f.refresh(ctx, asked, heard)
-		// After a failure it asks for everything: a coordinator that was started by force may have lost changes, and count them again.
-		if heard = err == nil; !heard {
+		err := f.refresh(ctx, asked, synced)
+		// After a failure, fetch the whole table: a forced coordinator may have lost changes and reused their version numbers.
+		if synced = err == nil; !synced {
 			f.logger.Debug("cannot fetch the users from the coordinator", "error", err)
 			sleep(ctx, usersRetryInterval)
 			continue
@@ -50,21 +50,21 @@ func (f *userPoller) run(ctx context.Context) {
 	}
 }
 
-// refresh asks once. The answer has no users if they are still those that the guard knows.
-func (f *userPoller) refresh(ctx context.Context, asked time.Time, heard bool) error {
+// refresh fetches the table once. If synced is set, the response omits the users when the version is unchanged.
+func (f *userPoller) refresh(ctx context.Context, asked time.Time, synced bool) error {
 	ctx, cancel := context.WithTimeout(ctx, usersPollInterval)
 	defer cancel()
 	table, request := f.guard.Users(), &pb.UsersRequest{}
-	if heard {
+	if synced {
 		have := table.Version()
 		request.Have = &have
 	}
-	answer, err := f.fetch(ctx, request)
+	response, err := f.fetch(ctx, request)
 	if err != nil {
 		return err
 	}
-	if !heard || answer.GetVersion() != table.Version() {
-		if table, err = wire.ParseUsers(answer); err != nil {
+	if !synced || response.GetVersion() != table.Version() {
+		if table, err = wire.ParseUsers(response); err != nil {
 			return err
 		}
 	}
@@ -72,7 +72,7 @@ func (f *userPoller) refresh(ctx context.Context, asked time.Time, heard bool) e
 	return nil
 }
 
-// fetchUsers asks the coordinator's primary.
+// fetchUsers sends a request to the coordinator's primary.
 func (r *lazyRouter) fetchUsers(ctx context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {
 	router, err := r.await(ctx)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestUsersReachANode: a node knows a change after one question at most, is not sent what it knows, and goes on asking after errors.
-func TestUsersReachANode(t *testing.T) {
+// A node learns of a change within one poll, is not sent an unchanged table, and keeps polling after errors.
+func TestUserPollerFetchesChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table, err := (*grants.Table)(nil).Change(grants.Change{User: grants.User{Name: "alice"}})
 		require.NoError(t, err)
@@ -69,8 +69,8 @@ func TestUsersReachANode(t *testing.T) {
 	})
 }
 
-// TestUsersOfACoordinatorThatHasLostSome: it was started by force, without its last changes, and has had as many others since.
-func TestUsersOfACoordinatorThatHasLostSome(t *testing.T) {
+// A forced coordinator has lost its last changes, and has reached the same version number with different ones.
+func TestUserPollerResyncsAfterForcedCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answers := make(chan *grants.Table)
 		f := &userPoller{guard: rpc.NewGuard(nil, nil), logger: slog.New(slog.DiscardHandler), fetch: func(_ context.Context, request *pb.UsersRequest) (*pb.UsersResponse, error) {

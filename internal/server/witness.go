@@ -13,7 +13,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// witness takes the place of a server in a replica without a state. It redirects all requests to the primary.
+// witness is the server of a replica without a state machine. It redirects all requests to the primary.
 type witness struct {
 	pb.UnimplementedMapServiceServer
 	cluster    [16]byte
@@ -33,14 +33,14 @@ func (r *localReplica) newWitness(id [16]byte) *witness {
 // Attach sets the witness's replica.
 func (w *witness) Attach(replicator replication.Replicator) { w.replicator.Store(&replicator) }
 
-// Handle refuses a request; nothing has happened. The node adds the primary's address to the answer.
+// Handle rejects every request. The node adds the primary's address to the response.
 func (w *witness) Handle(_ *pb.Request, _ time.Time, respond func(*pb.Response)) {
-	refusal := &pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, Message: "this replica is a witness and serves no requests"}
+	rejection := &pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, Message: "this replica is a witness and serves no requests"}
 	if replicator := w.replicator.Load(); replicator != nil {
 		status := (*replicator).Status()
-		refusal.View, refusal.Epoch = uint64(status.View), status.Epoch
+		rejection.View, rejection.Epoch = uint64(status.View), status.Epoch
 	}
-	respond(&pb.Response{Body: &pb.Response_Error{Error: refusal}})
+	respond(&pb.Response{Body: &pb.Response_Error{Error: rejection}})
 }
 
 // Describe adds nothing, because there is no state.

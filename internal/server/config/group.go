@@ -17,7 +17,7 @@ type groupConfig struct {
 	backend, durability, log string
 	leases                   *bool
 	members                  []Member
-	// witness: a new replica is configured as a witness.
+	// joinsAsWitness is set if the replica being configured joins as a witness.
 	joinsAsWitness bool
 }
 
@@ -39,7 +39,7 @@ func (g *groupConfig) validate() error {
 	return g.validateDurability()
 }
 
-// validateDurability refuses a durability under which the crash of a single replica would stop the group for good.
+// validateDurability rejects a durability with which the crash of one replica would stop the group permanently.
 func (g *groupConfig) validateDurability() error {
 	if g.durability != "sync" && len(g.members) < 3 {
 		return fmt.Errorf("%w: %s has %d replicas; durability %s needs 3, so that a crashed replica can recover from the others",
@@ -57,7 +57,7 @@ func ReplicationMembers(members []Member) []replication.Member {
 	return converted
 }
 
-// validateMembers checks one group. Its replicas need different addresses, because a process runs one of them at most.
+// validateMembers checks the members of one group. They need distinct addresses, because a process hosts at most one of them.
 func validateMembers(group string, members []Member) error {
 	if len(members) == 0 || len(members) > ReplicasMax {
 		return fmt.Errorf("%w: %s has %d replicas, need 1 to %d", ErrConfig, group, len(members), ReplicasMax)
@@ -89,8 +89,8 @@ func CheckAddress(address string) error {
 	return nil
 }
 
-// CheckMembers checks a group's members by the rules of a layout. All of them need addresses, so that a replica
-// that has only heard of the change can reach the others.
+// CheckMembers checks a proposed membership by the rules for a layout. Every member needs an address, so that a replica which
+// learns of the change only through the log can reach the others.
 func CheckMembers(c *NodeConfig, members []replication.Member) error {
 	group := make([]Member, len(members))
 	for i, member := range members {

@@ -16,7 +16,7 @@ const (
 	ReplicasMax = 7
 	ShardsMax   = 1024
 
-	// addressBytesMax is the limit of the shard map and of both backends.
+	// addressBytesMax is the longest address that the shard map and both backends accept.
 	addressBytesMax = 255
 )
 
@@ -24,11 +24,11 @@ const (
 type Layout struct {
 	// Directory is where init creates one directory for each node, relative to the layout's file.
 	Directory string `toml:"directory"`
-	// Placement is the method that assigns an oid to a shard: PlacementHash (the default) or PlacementRange. It cannot be
-	// changed later, and neither can Splits and Pins.
+	// Placement selects how keys are assigned to shards: PlacementHash (the default) or PlacementRange. Placement, Splits and
+	// Pins cannot be changed later.
 	Placement string `toml:"placement,omitempty"`
-	// Splits divide the names, in the order of their bytes, into ranges, for PlacementRange: the first shard has the objects
-	// below the smallest split, the next one those from that on, and so on. There is one less than there are shards.
+	// Splits are the boundaries between the shards' key ranges, in byte order, for PlacementRange. The first shard has the keys
+	// below the smallest split, and each further shard starts at a split. N shards need N-1 splits.
 	Splits []string `toml:"splits,omitempty"`
 	// Backend is the replication backend of every group that does not name another: BackendVR (the default) or
 	// BackendRaft. It cannot be changed later.
@@ -39,41 +39,40 @@ type Layout struct {
 	// majority before it is acknowledged), async or memory; see vr.Durability. async and memory need groups of at
 	// least 3 replicas. Raft groups do not support async.
 	Durability string `toml:"durability,omitempty"`
-	// Leases allows a primary to answer reads without a round of messages, while a majority has promised not to
-	// elect another primary; see vr.Options. nil means true. With false, every read takes a round of messages. Raft
-	// groups have no leases.
+	// Leases lets a primary serve reads without a quorum round while a majority has promised not to elect another primary; see
+	// vr.Options. nil means true. Raft groups have no leases.
 	Leases *bool `toml:"leases,omitempty"`
 	// Log is the format of the replicas' logs: bbolt or wal; see storage.Log. init creates the directories with it, and it
 	// cannot be changed later. By default new groups have wal; Raft supports only bbolt.
 	Log string `toml:"log,omitempty"`
-	// SessionsMax limits the clients that are connected to a node at a time, each with one session; 0 means 4,096.
+	// SessionsMax limits the concurrent client sessions of a node; 0 means 4,096. Each client uses one session.
 	SessionsMax int `toml:"sessions_max,omitzero"`
-	// Memory limits the memory of each shard on each node; see NodeConfig. In a file that does not say it, it is MemoryAuto.
+	// Memory limits the memory of each shard replica; see NodeConfig. ReadLayout defaults it to MemoryAuto.
 	Memory Size `toml:"memory,omitzero"`
 	// History is how long shards keep old versions; see NodeConfig.
 	History  time.Duration `toml:"history,omitzero"`
 	Timeouts Timeouts      `toml:"timeouts,omitempty"`
 
-	// TLS makes the certificates of a new cluster. The file does not say it.
+	// TLS makes init create certificates for the cluster. It is not a key of the file.
 	TLS bool `toml:"-"`
 
 	Coordinator []Member      `toml:"coordinator"`
 	Shards      []ShardLayout `toml:"shard"`
-	// Pins are single objects that lie on another shard than Placement says; at most placement.PinsMax.
+	// Pins assign individual keys to shards, overriding Placement. The limit is placement.PinsMax.
 	Pins []Pin `toml:"pin,omitempty"`
-	// ForRestore: only a restore is served, until it has ended.
+	// ForRestore makes the cluster serve only `viewline restore` until a restore has finished. It is not a key of the file.
 	ForRestore bool `toml:"-"`
 }
 
 // Member is one replica of a group.
 type Member struct {
-	// Replica is the member's id in the group, starting at 1. It is never used again for another replica.
+	// Replica is the member's id in the group, starting at 1. Ids are never reused.
 	Replica uint32 `toml:"replica"`
-	// Address is the host and port on which the replica listens and at which it is reached. Replicas of different groups
-	// may have the same one: then one process runs them.
+	// Address is the HOST:PORT at which the replica listens and is reached. Replicas of different groups that share an address
+	// run in one process.
 	Address string `toml:"address"`
-	// Witness: the replica keeps the part of the log that the others need, but has no state and is never primary;
-	// see vr.Options. A group may have one witness, with one to three other replicas.
+	// Witness makes the replica a witness, which votes and stores the log entries that the others may need, but has no state
+	// machine and is never primary; see vr.Options. A group may have one witness, beside one to three other replicas.
 	Witness bool `toml:"witness,omitempty"`
 }
 
@@ -108,7 +107,7 @@ func ReadLayout(path string) (*Layout, error) {
 	return layout, withPath(path, layout.Validate())
 }
 
-// normalize accepts keywords with different capitalisation or with surrounding spaces.
+// normalize makes keywords case-insensitive, and trims keywords and addresses.
 func (l *Layout) normalize() {
 	NormalizeKeywords(&l.Placement, &l.Backend, &l.CoordinatorBackend, &l.Durability, &l.Log)
 	trimAddresses(l.Coordinator)
@@ -165,7 +164,7 @@ func (l *Layout) group(id uint32, backend string, members []Member) *groupConfig
 	}
 }
 
-// NodeConfigs returns the configuration of every node, coordinators first.
+// NodeConfigs returns the node.toml of every replica of a new cluster with the given id, the coordinator's first.
 func NodeConfigs(l *Layout, id string) []*NodeConfig {
 	var configs []*NodeConfig
 	add := func(group uint32, backend string, members []Member) {
@@ -194,7 +193,7 @@ func NodeConfigs(l *Layout, id string) []*NodeConfig {
 	return configs
 }
 
-// withoutBackends removes the backends from the shards, because other groups do not need to know them.
+// withoutBackends returns a copy of shards without their backends, which the coordinator does not need.
 func withoutBackends(shards []ShardLayout) []ShardLayout {
 	shards = slices.Clone(shards)
 	for i := range shards {
@@ -233,8 +232,8 @@ func (l *Layout) MarkWitnesses() {
 	}
 }
 
-// ShareNodes puts replica n of every group on one node, so that one process runs them all. The node's address is that
-// of the first group with a replica n, the coordinator's before the shards'.
+// ShareNodes places replica n of every group on one node, so that one process runs them all. The node takes its address from
+// the first group that has a replica n, starting with the coordinator.
 func (l *Layout) ShareNodes() {
 	nodes := map[uint32]string{}
 	share := func(members []Member) {
@@ -252,15 +251,15 @@ func (l *Layout) ShareNodes() {
 	}
 }
 
-// CertificateDirectory returns the name of the identity directory for an address.
+// CertificateDirectory returns the name of the identity directory of the node at an address.
 func CertificateDirectory(address string) string {
 	return strings.NewReplacer("[", "", "]", "", ":", "_").Replace(address)
 }
 
-// FirstUser is the first user of a cluster with certificates. It may do everything.
+// FirstUser is the administrator that init creates for a cluster with TLS.
 const FirstUser = "admin"
 
-// Names of the files that init writes.
+// Names of the entries that init creates in a node's directory.
 const (
 	// NodeFile is the name of the configuration file in each node's directory.
 	NodeFile      = "node.toml"

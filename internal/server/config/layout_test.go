@@ -153,7 +153,7 @@ func layoutOfSize(shards, replicas int) *Layout {
 	return l
 }
 
-func TestLimitsOfALayout(t *testing.T) {
+func TestLayoutLimits(t *testing.T) {
 	const second, milli = int(time.Second), int(time.Millisecond)
 	for _, c := range []struct {
 		name     string
@@ -216,7 +216,7 @@ func TestLimitsOfALayout(t *testing.T) {
 	}
 }
 
-func TestMembersThatAClusterRefuses(t *testing.T) {
+func TestCheckMembers(t *testing.T) {
 	member := func(id replication.ReplicaID, address string) replication.Member {
 		return replication.Member{ID: id, Address: address}
 	}
@@ -251,8 +251,8 @@ func TestMembersThatAClusterRefuses(t *testing.T) {
 	}
 }
 
-// TestTimeoutsThatDoNotFit: a primary that sends too few heartbeats would be replaced again and again.
-func TestTimeoutsThatDoNotFit(t *testing.T) {
+// TestInvalidTimeouts: a primary that sends too few heartbeats would be replaced again and again.
+func TestInvalidTimeouts(t *testing.T) {
 	for text, message := range map[string]string{
 		`heartbeat = "200ms"`:                      "view_change is 300ms, but a heartbeat of 200ms requires at least 600ms",
 		`view_change = "100ms"`:                    "view_change is 100ms, but a heartbeat of 50ms requires at least 150ms",

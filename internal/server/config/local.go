@@ -15,7 +15,7 @@ import (
 const (
 	localPortMin = 10_000
 	localPortMax = 32_000
-	// portReservation is how long other local clusters leave a port alone, whether or not a node listens on it.
+	// portReservation is how long other local clusters avoid a port, whether or not a node listens on it.
 	portReservation = 5 * time.Minute
 	// portAttemptsMax limits how many occupied ports are skipped for each port that is needed.
 	portAttemptsMax = 200
@@ -89,8 +89,8 @@ func listenLocally(network Listener) (net.Listener, error) {
 	var last error
 	for range portAttemptsMax {
 		address := fmt.Sprintf("127.0.0.1:%d", localPortMin+rand.IntN(localPortMax-localPortMin))
-		// The UDP port of the same number is a lock between all processes that choose ports here. It does not hinder the node,
-		// and the system releases it if this process exits.
+		// The UDP port with the same number serves as a lock among all processes that allocate ports here. It does not affect
+		// the node's TCP listener, and the OS releases it when this process exits.
 		lock, err := net.ListenPacket("udp", address)
 		if err != nil {
 			last = err

@@ -25,28 +25,29 @@ type NodeConfig struct {
 	// Group is 0 for a replica of the coordinator, otherwise the shard's number.
 	Group   uint32 `toml:"group"`
 	Replica uint32 `toml:"replica"`
-	// Joining: the replica was added to an existing group. Members are then the replicas that it contacts first, and
-	// Address is its own address. The field stays set after the replica has joined.
+	// Joining is set if the replica was added to an existing group, and stays set afterwards. Members are then the replicas
+	// that it contacts first, and Own is its address.
 	Joining bool `toml:"joining,omitempty"`
 	// Own is the address at which the group's members reach this replica. If empty, it is the replica's address in
 	// Members.
 	Own string `toml:"address,omitempty"`
-	// Incarnation distinguishes this data directory from all others that were made for the same replica. 0 means 1,
-	// the first incarnation, which only the initial members of a group have.
+	// Incarnation distinguishes this data directory from all others that were created for the same replica. 0 means 1, which
+	// only the initial members of a group have.
 	Incarnation uint64 `toml:"incarnation,omitempty"`
-	// Witness: the replica joins as a witness; see Member.Witness.
+	// Witness makes a joining replica a witness; see Member.Witness.
 	Witness bool `toml:"witness,omitempty"`
 	// Listen is the address on which the node listens. The default is the replica's own address in Members.
 	Listen string `toml:"listen,omitempty"`
-	// Admin is the loopback address on which the node serves /metrics and profiles over HTTP; port 0 means any free
-	// port. If empty, it serves none.
+	// Admin is the address of the HTTP port for metrics, health checks and profiles. Port 0 selects a free port, and ""
+	// disables it.
 	Admin string `toml:"admin,omitempty"`
-	// Audit is a file for records of who changed users, members, primaries and formats, relative to this file. If empty, only the log has them.
+	// Audit is the path, relative to this file, of the audit log, which records who changed users, members, primaries and
+	// formats. If it is empty, the records go only to the node's log.
 	Audit string `toml:"audit,omitempty"`
 	// Data is the replica's data directory, relative to this file.
 	Data      string `toml:"data"`
 	Placement string `toml:"placement"`
-	// Splits and Pins are as in Layout. They are set where Shards is, except for a replica that joins.
+	// Splits and Pins are as in Layout. Only the initial members of the coordinator have them.
 	Splits []string `toml:"splits,omitempty"`
 	// Backend is the group's replication backend: BackendVR or BackendRaft. It cannot be changed, and must be the
 	// same on all nodes of a group.
@@ -60,19 +61,19 @@ type NodeConfig struct {
 	// SessionsMax and Timeouts are as in Layout. They may be changed here and take effect at the next start.
 	SessionsMax int      `toml:"sessions_max,omitzero"`
 	Timeouts    Timeouts `toml:"timeouts,omitempty"`
-	// TLS says where the node's certificate is; nil: it speaks plaintext.
+	// TLS locates the node's certificate. nil disables TLS.
 	TLS *TLS `toml:"tls,omitempty"`
-	// Memory limits the memory for the shard's objects. While this replica is primary, it refuses writes above the limit that
-	// make an object larger. 0 means no limit, and MemoryAuto a share of the process's memory. A coordinator has none.
+	// Memory limits the memory for the shard's data. At the limit, the primary rejects writes that add data. 0 means no limit,
+	// and MemoryAuto a share of the process's memory. It does not apply to the coordinator.
 	Memory Size `toml:"memory,omitzero"`
-	// History is how long the shard keeps old versions, in memory, for watches and reads of the past; 0 means 2 minutes. A
-	// read-only transaction may last a few seconds less.
+	// History is how long the shard retains old versions in memory, for watches and historical reads; 0 means 2 minutes. A
+	// read-only transaction must finish a few seconds sooner.
 	History time.Duration `toml:"history,omitzero"`
 	// Members are the initial replicas of the group, including this one; or, for a joining replica, those that it
 	// contacts first. The group itself keeps track of later membership changes.
 	Members []Member `toml:"member"`
-	// Peers are other replicas of the group, current or future members, for which this node uses a different address
-	// than everyone else, such as that of a separate replication network or of a proxy.
+	// Peers override the addresses at which this node dials current or future members of the group, for example to use a
+	// separate replication network or a proxy.
 	Peers []Member `toml:"peer,omitempty"`
 	// Coordinators are the coordinator's replicas.
 	Coordinators []Member `toml:"coordinator"`
@@ -250,8 +251,8 @@ func NodeName(group, replica uint32) string {
 	return fmt.Sprintf("shard-%d-%d", group, replica)
 }
 
-// InitialWitness returns the witness that the replica must be configured with: the group's initial witness, or the replica
-// itself.
+// InitialWitness returns the witness that the backend is configured with: the group's initial witness, the replica itself if it
+// joins as a witness, or 0.
 func InitialWitness(c *NodeConfig) uint32 {
 	switch {
 	case !c.Joining:
@@ -271,18 +272,18 @@ const (
 	TLSPrefer  = "prefer"
 )
 
-// TLS is the part of a node's file about its certificate. Without it the node speaks plaintext.
+// TLS is the [tls] table of node.toml. Without it the node uses plaintext.
 type TLS struct {
-	// Directory has ca.crt, tls.crt and tls.key, and is relative to the node's file. Its files may be replaced while the node runs.
+	// Directory contains ca.crt, tls.crt and tls.key, which may be replaced while the node runs. It is relative to node.toml.
 	Directory string `toml:"directory"`
-	// Mode is TLSRequire (the default), or TLSPrefer for a running cluster that is being switched over: then the node also takes
-	// plaintext, and speaks it to nodes that do not understand TLS yet.
+	// Mode is TLSRequire (the default) or TLSPrefer, which is for migrating a running cluster to TLS: the node then also
+	// accepts plaintext, and falls back to it for nodes that do not use TLS yet.
 	Mode string `toml:"mode,omitempty"`
-	// Administrators are users who may always do everything, whatever the cluster knows about them.
+	// Administrators are users with full access, regardless of the cluster's user table.
 	Administrators []string `toml:"administrators,omitempty"`
 }
 
-// resolve finishes what was read from a file in a directory.
+// resolve normalizes the mode, and makes Directory relative to the directory of node.toml.
 func (t *TLS) resolve(directory string) {
 	if t == nil {
 		return
@@ -311,7 +312,7 @@ func (t *TLS) validate() error {
 	return nil
 }
 
-// String returns what two replicas of one process have to agree on.
+// String returns a canonical form, by which the settings of the replicas in one process are compared.
 func (t *TLS) String() string {
 	if t == nil {
 		return ""
@@ -323,7 +324,7 @@ func (t *TLS) String() string {
 	return strings.Join(append([]string{filepath.Clean(t.Directory), mode}, Administrators(t)...), " ")
 }
 
-// Administrators returns the names, sorted and without duplicates.
+// Administrators returns the names in t, sorted and without duplicates. t may be nil.
 func Administrators(t *TLS) []string {
 	if t == nil {
 		return nil

@@ -43,13 +43,13 @@ func TestNodeConfigRefuses(t *testing.T) {
 	}
 }
 
-// TestPeersOfLaterMembers: a peer may become a member long after the file was written.
-func TestPeersOfLaterMembers(t *testing.T) {
+// TestPeersNeedNotBeMembers: a peer may become a member long after the file was written.
+func TestPeersNeedNotBeMembers(t *testing.T) {
 	cfg := &NodeConfig{Members: []Member{{Replica: 1, Address: "127.0.0.1:1"}, {Replica: 2, Address: "127.0.0.1:2"}, {Replica: 3, Address: "127.0.0.1:3"}}, Replica: 2, Peers: []Member{{Replica: 3, Address: "127.0.0.1:9"}, {Replica: 7, Address: "127.0.0.1:8"}}}
 	require.NoError(t, cfg.validatePeers())
 }
 
-func TestNodeConfigNamesItsFile(t *testing.T) {
+func TestNodeConfigErrorNamesFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), NodeFile)
 	require.NoError(t, os.WriteFile(path, []byte("cluster = \"x\"\n"), 0o600))
 	_, err := ReadNodeConfig(path)

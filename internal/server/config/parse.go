@@ -18,7 +18,7 @@ import (
 // fileBytesMax is larger than any layout file.
 const fileBytesMax = 16 << 20
 
-// decodeFile reads a configuration file. Unknown and duplicate keys are errors. Keys may be in capitals.
+// decodeFile parses a configuration file. Keys are case-insensitive, and unknown or duplicate keys are errors.
 func decodeFile(path string, into any) error {
 	text, err := ReadText(path)
 	if err != nil {
@@ -39,14 +39,14 @@ func decodeFile(path string, into any) error {
 	}
 	// The TOML library ignores the case of keys; if two keys differ only in case, it uses either of them.
 	for _, key := range meta.Keys() {
-		if small := strings.ToLower(key.String()); small != key.String() {
-			return withPath(path, fmt.Errorf("%w: unknown key %s: write %s", ErrConfig, key, small))
+		if lower := strings.ToLower(key.String()); lower != key.String() {
+			return withPath(path, fmt.Errorf("%w: unknown key %s: write %s", ErrConfig, key, lower))
 		}
 	}
 	return nil
 }
 
-// misplacedKeyHint says where an unknown key belongs if it is one of the whole file: below the first table it is a key of that table.
+// misplacedKeyHint returns advice if an unknown key is a top-level key that was written below a table header, or "".
 func misplacedKeyHint(key toml.Key, into any) string {
 	name := key[len(key)-1]
 	meta, err := toml.Decode(name+" = 0", reflect.New(reflect.TypeOf(into).Elem()).Interface())
@@ -56,7 +56,7 @@ func misplacedKeyHint(key toml.Key, into any) string {
 	return fmt.Sprintf(": move %s above the first [table] header", name)
 }
 
-// ReadText reads a text file of a bounded size, in any form that package textfile decodes.
+// ReadText reads a text file of at most 16 MiB, in any encoding that package textfile supports.
 func ReadText(path string) (string, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -76,7 +76,7 @@ func ReadText(path string) (string, error) {
 	return textfile.Decode(data)
 }
 
-// directoryError names the file that was probably meant by a directory.
+// directoryError returns the error for a directory given instead of a file. It suggests the directory's node.toml.
 func directoryError(path string) error {
 	inside := filepath.Join(path, NodeFile)
 	if _, err := os.Stat(inside); err != nil {
@@ -85,41 +85,41 @@ func directoryError(path string) error {
 	return fmt.Errorf("it is a directory: give the file %s", inside)
 }
 
-// lowercaseKeys converts keys to lower case, and returns an error for duplicate keys. It does not recognise every form,
-// such as quoted keys; the library and readStrictly check those.
+// lowercaseKeys converts keys to lower case, and returns an error for duplicates. It skips unusual forms such as quoted keys,
+// which the TOML library and decodeFile check.
 func lowercaseKeys(text string) (string, error) {
-	if strings.Contains(text, `"""`) || strings.Contains(text, `'''`) { // the lines may be values
+	if strings.Contains(text, `"""`) || strings.Contains(text, `'''`) { // a line could be part of a multi-line string
 		return text, nil
 	}
 	key := regexp.MustCompile(`^\s*([A-Za-z0-9_-]+)\s*=`)
 	table := regexp.MustCompile(`^\s*\[\[?[A-Za-z0-9_.\s-]+\]`)
 	lines := strings.Split(text, "\n")
-	given := map[string]int{} // the keys of the current table, with their lines
+	seen := map[string]int{} // the keys of the current table, with their lines
 	for i, line := range lines {
-		if begins := table.FindString(line); begins != "" {
-			lines[i] = strings.ToLower(begins) + line[len(begins):]
-			clear(given)
+		if header := table.FindString(line); header != "" {
+			lines[i] = strings.ToLower(header) + line[len(header):]
+			clear(seen)
 			continue
 		}
-		if strings.ContainsAny(line, "{}") { // a table within one line or several
-			clear(given)
+		if strings.ContainsAny(line, "{}") { // an inline table
+			clear(seen)
 		}
 		found := key.FindStringSubmatch(line)
 		if found == nil {
 			continue
 		}
 		name := strings.ToLower(found[1])
-		if first := given[name]; first != 0 {
+		if first := seen[name]; first != 0 {
 			return "", fmt.Errorf("%s is given twice, on lines %d and %d: keep one", name, first, i+1)
 		}
-		given[name] = i + 1
+		seen[name] = i + 1
 		lines[i] = strings.ToLower(found[0]) + line[len(found[0]):]
 	}
 	return strings.Join(lines, "\n"), nil
 }
 
-// trimDurations removes blanks and line ends within the quotes around durations, which the library does not take. They may also be in a table
-// within one line, and behind the name of a table and a point.
+// trimDurations removes white space inside the quotes of duration values, which the TOML library rejects. It also handles
+// inline tables and dotted keys.
 func trimDurations(text string) string {
 	quoted := `\b(history|heartbeat|view_change|snapshot)(\s*=\s*)`
 	for _, quote := range []string{`"""`, `'''`, `"`, `'`} {
@@ -129,7 +129,7 @@ func trimDurations(text string) string {
 	return text
 }
 
-// NormalizeKeywords corrects the capitalisation of known keywords and removes surrounding spaces.
+// NormalizeKeywords trims each word and converts it to lower case, in place.
 func NormalizeKeywords(words ...*string) {
 	for _, word := range words {
 		*word = strings.ToLower(strings.TrimSpace(*word))

@@ -12,9 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestFilesAsPeopleSaveThem: a layout is read in the same way, by whichever editor it was saved, and regardless of
-// capitalisation.
-func TestFilesAsPeopleSaveThem(t *testing.T) {
+// The result does not depend on the encoding, the line endings or the case of keywords.
+func TestEncodingAndCaseAreNormalized(t *testing.T) {
 	const text = "# für München\nbackend = \"raft\"\n" + goodLayout
 	want, err := ReadLayout(writeLayout(t, text))
 	require.NoError(t, err)
@@ -64,9 +63,9 @@ func TestDirectoryAsFile(t *testing.T) {
 	require.ErrorContains(t, err, "it is a directory: give the file "+inside)
 }
 
-// TestFilesInOtherEncodings: text in an uncertain encoding is refused, with the line and with advice on how to save
+// TestUnsupportedEncodingIsRejected: text in an uncertain encoding is refused, with the line and with advice on how to save
 // the file.
-func TestFilesInOtherEncodings(t *testing.T) {
+func TestUnsupportedEncodingIsRejected(t *testing.T) {
 	for text, line := range map[string]string{
 		goodLayout + "# f\xfcr M\xfcnchen\n": "line 14 ", "#\x00 \x00\n" + goodLayout: "line 1 ",
 	} {
@@ -77,9 +76,9 @@ func TestFilesInOtherEncodings(t *testing.T) {
 	}
 }
 
-// TestKeyGivenTwice: if a key has two values, the file is refused, however the key is written, because settings
+// TestDuplicateKeyIsRejected: if a key has two values, the file is refused, however the key is written, because settings
 // such as the backend cannot be changed later.
-func TestKeyGivenTwice(t *testing.T) {
+func TestDuplicateKeyIsRejected(t *testing.T) {
 	for text, message := range map[string]string{
 		"backend = \"vr\"\nBackend = \"raft\"\n" + goodLayout:     "backend is given twice, on lines 1 and 2",
 		"backend = \"vr\"\n\nbackend = \"raft\"\n" + goodLayout:   "backend is given twice, on lines 1 and 3",
@@ -95,8 +94,8 @@ func TestKeyGivenTwice(t *testing.T) {
 	}
 }
 
-// TestKeyBelowATable: a key of the whole file that was added at its end belongs to the last table there, and the error says so.
-func TestKeyBelowATable(t *testing.T) {
+// A top-level key appended to the file belongs to the last table, and the error says so.
+func TestMisplacedKeyGetsHint(t *testing.T) {
 	for text, message := range map[string]string{
 		"placement = \"range\"\n":        "unknown key shard.replica.placement: move placement above the first [table] header",
 		"[[pin]]\nkey = \"a\"\n":         "unknown key pin.key",

@@ -13,13 +13,13 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// The methods that assign objects to shards.
+// The methods that assign keys to shards.
 const (
 	PlacementHash  = "hash"
 	PlacementRange = "range"
 )
 
-// Pin places one object on a given shard. The placement of the others does not count for it.
+// Pin assigns one key to a shard, overriding the placement method.
 type Pin struct {
 	OID   string `toml:"oid" json:"oid"`
 	Shard uint32 `toml:"shard" json:"shard"`
@@ -32,8 +32,8 @@ func validatePlacement(method string) error {
 	return nil
 }
 
-// buildPlan returns the slots of the shards, and what decides the slots of objects. The order of splits and pins does not matter. Every
-// error is an ErrConfig.
+// buildPlan returns the shard of each slot, and the plan that maps keys to slots. The order of splits and pins is irrelevant.
+// Every error is an ErrConfig.
 func buildPlan(method string, splits []string, pins []Pin, shards []ShardLayout) (slots [placement.SlotCount]uint32, plan placement.Plan, err error) {
 	if err := validatePlacement(method); err != nil {
 		return slots, plan, err
@@ -90,7 +90,7 @@ func validateSplits(method string, splits []string, shards int) error {
 	return nil
 }
 
-// validatePin checks a pin that follows others, in their order.
+// validatePin checks a pin, given the pins that sort before it and whether its shard exists.
 func validatePin(pin Pin, others []placement.Pin, known bool) error {
 	switch err := txn.CheckOID(pin.OID); {
 	case err != nil:
@@ -110,8 +110,8 @@ func sortedPins(pins []Pin) []Pin {
 	})
 }
 
-// InitialShardMap returns the initial map of a new cluster, for a coordinator whose directory has a format. It is nil for one that joins a
-// cluster which places objects by their names: the others have the map.
+// InitialShardMap returns the shard map of a new cluster, for a coordinator replica whose directory has the given format. It
+// returns nil for a joining replica with FormatPlacement or later, which receives the map from its group.
 func InitialShardMap(c *NodeConfig, format uint32) (*pb.ShardMap, error) {
 	if c.Joining && format >= datadir.FormatPlacement {
 		return nil, nil //nolint:nilnil // there is none

@@ -21,7 +21,7 @@ func threeShards(top string) string {
 	return text
 }
 
-// TestSplitsAndPins: in any order, they say where objects lie. Names keep their letter case.
+// Splits and pins may be in any order. Keys are case-sensitive.
 func TestSplitsAndPins(t *testing.T) {
 	const pins = "[[pin]]\noid = \"Z\"\nshard = 1\n[[pin]]\noid = \"B\"\nshard = 4\n"
 	layout, err := ReadLayout(writeLayout(t, threeShards("PLACEMENT = \"Range\"\nsplits = [\"n\", \"G\"]\n"+pins)))

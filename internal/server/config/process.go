@@ -12,21 +12,22 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// ProcessSettings holds what the replicas of one process share.
+// ProcessSettings are the settings that the replicas of one process share.
 type ProcessSettings struct {
 	Address, Listen, Admin, Audit string
 	SessionsMax                   int
-	TLS                           *TLS // nil: it speaks plaintext
+	TLS                           *TLS // nil disables TLS
 }
 
-// CheckSameProcess returns an error if the replicas of these node files cannot run in one process. They must be of
-// different groups and have the same address. Settings of the process must be equal, or be set in one file only.
+// CheckSameProcess returns an error if the replicas of these node files cannot run in one process. They must belong to
+// different groups and have the same address. Each process-wide setting must be equal in all files that set it.
 func CheckSameProcess(files []string, configs []*NodeConfig) error {
 	_, err := MergeProcessSettings(files, configs)
 	return err
 }
 
-// MergeProcessSettings returns the settings of a process with these replicas. names are used in errors.
+// MergeProcessSettings returns the settings of a process that runs these replicas, or the error of CheckSameProcess. names
+// identify the replicas in errors.
 func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettings, error) {
 	if len(configs) == 0 {
 		return nil, fmt.Errorf("%w: a node needs at least one replica", ErrConfig)
@@ -43,7 +44,7 @@ func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettin
 		groups[cfg.Group] = names[i]
 	}
 	var p ProcessSettings
-	var cluster, sessions, secured string
+	var cluster, sessions, tlsSettings string
 	for _, setting := range []struct {
 		key  string
 		of   func(*NodeConfig) string
@@ -56,7 +57,7 @@ func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettin
 		{"admin", func(c *NodeConfig) string { return c.Admin }, &p.Admin, "use the same value in both files, or set it in only one"},
 		{"audit", func(c *NodeConfig) string { return c.Audit }, &p.Audit, "set it in only one file"},
 		{"sessions_max", (*NodeConfig).explicitSessionsMax, &sessions, "use the same value in both files, or set it in only one"},
-		{"[tls]", func(c *NodeConfig) string { return c.TLS.String() }, &secured, "use the same value in both files, or set it in only one"},
+		{"[tls]", func(c *NodeConfig) string { return c.TLS.String() }, &tlsSettings, "use the same value in both files, or set it in only one"},
 	} {
 		first := ""
 		for i, cfg := range configs {
@@ -77,7 +78,7 @@ func MergeProcessSettings(names []string, configs []*NodeConfig) (*ProcessSettin
 	return &p, nil
 }
 
-// explicitListen returns where the node listens if that is not the replica's address, which init writes into every file.
+// explicitListen returns Listen, or "" if it equals the replica's address, which init writes into every file.
 func (c *NodeConfig) explicitListen() string {
 	if c.Listen == c.Address() {
 		return ""
@@ -92,13 +93,13 @@ func (c *NodeConfig) explicitSessionsMax() string {
 	return strconv.Itoa(c.SessionsMax)
 }
 
-// Process is a process to start: the files of its replicas, and what is in them.
+// Process lists the replicas that run in one process: their node files and the parsed contents.
 type Process struct {
 	Files   []string
 	Configs []*NodeConfig
 }
 
-// Processes groups node files by process: replicas with the same address run in one. The order stays.
+// Processes groups node files by address, preserving their order. Replicas with the same address run in one process.
 func Processes(files ...string) ([]*Process, error) {
 	var processes []*Process
 	at := map[string]*Process{}
@@ -118,8 +119,8 @@ func Processes(files ...string) ([]*Process, error) {
 	return processes, nil
 }
 
-// ProcessesIn returns the processes for a replica's directory, or for a directory that contains such directories; none
-// if there is no node file. If a group had several replicas at one address, only the last can be a member, and is returned.
+// ProcessesIn returns the processes for a replica's directory, or for a directory of such directories. If several replicas of a
+// group have the same address, it returns only the latest, because the others cannot be members any more.
 func ProcessesIn(directory string) ([]*Process, error) {
 	if datadir.Exists(directory, NodeFile) {
 		return Processes(filepath.Join(directory, NodeFile))
@@ -155,8 +156,8 @@ func (p *Process) dropSuperseded() {
 	*p = kept
 }
 
-// FilesOfProcess returns the files of all replicas that run in one process with that of the given node file, this one included,
-// ascending by group. It finds those whose directories are next to its own.
+// FilesOfProcess returns the given node file and those in sibling directories whose replicas run in the same process, ordered
+// by group.
 func FilesOfProcess(file string) ([]string, error) {
 	own, err := ReadNodeConfig(file)
 	if err != nil {
@@ -175,7 +176,7 @@ func FilesOfProcess(file string) ([]string, error) {
 		if err != nil || other.Cluster != own.Cluster || other.Address() != own.Address() || other.Group == own.Group {
 			continue
 		}
-		// If a group had one replica there after another, only the last can be a member.
+		// Of a group's successive replicas at this address, only the latest can be a member.
 		if before := found[other.Group]; before == nil || before.Replica < other.Replica {
 			found[other.Group], files[other.Group] = other, name
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// setting is a key of a node's file that an operator may change, and that all members of a group should share.
+// setting is a key of node.toml that an operator may change, and that should be equal on all members of a group.
 type setting struct {
 	key string
 	// get returns the effective value in a canonical form, defaults included. ok is false if the key does not apply to the replica.
@@ -81,7 +81,7 @@ func Settings(c *NodeConfig) map[string]string {
 	return values
 }
 
-// ApplySettings gives the configuration of a new replica the settings of its group. Defaults are not written out.
+// ApplySettings copies a group's settings into the configuration of a new replica. Values equal to the default stay unset.
 func ApplySettings(c *NodeConfig, values map[string]string) error {
 	for _, setting := range settingsTable() {
 		value, known := values[setting.key]
@@ -131,16 +131,15 @@ func validateSettings(timeouts Timeouts, sessions int, memory Size, history time
 	return timeouts.validate()
 }
 
-// Timeouts say how long the replicas of a group wait for each other. They are the table [timeouts] of a layout and
-// of a node's file. The defaults suit one data centre; distant sites need longer ones. All nodes of a group must
-// have the same timeouts. To change them, restart one node after another.
+// Timeouts control failure detection within a group. They are the [timeouts] table of both files. The defaults suit one data
+// center; distant sites need longer ones. All nodes of a group must have the same timeouts. Change them with a rolling restart.
 type Timeouts struct {
 	// Heartbeat is the interval of an idle primary's heartbeats; 0 means 50 ms.
 	Heartbeat time.Duration `toml:"heartbeat,omitzero"`
 	// ViewChange is the shortest time without a message from the primary after which a replica starts a view change;
 	// the longest is twice that. 0 means 300 ms.
 	ViewChange time.Duration `toml:"view_change,omitzero"`
-	// Snapshot is an older name of NodeConfig.History, up to 1 hour.
+	// Snapshot is the former name of NodeConfig.History. It allows at most 1 hour.
 	Snapshot time.Duration `toml:"snapshot,omitzero"`
 }
 
@@ -153,7 +152,7 @@ const (
 	snapshotMax   = time.Hour
 )
 
-// validate returns an error if the times do not fit together.
+// validate checks the range of each timeout, and their ratio.
 func (t Timeouts) validate() error {
 	full := WithDefaults(t)
 	for _, field := range []struct {
@@ -167,9 +166,9 @@ func (t Timeouts) validate() error {
 	if t.Snapshot != 0 && (t.Snapshot < shardserver.DefaultVersionHorizonLag || t.Snapshot > snapshotMax) {
 		return fmt.Errorf("%w: [timeouts] snapshot is %v, need %v to %v", ErrConfig, t.Snapshot, shardserver.DefaultVersionHorizonLag, snapshotMax)
 	}
-	if least := heartbeatsMin * full.Heartbeat; full.ViewChange < least {
+	if minimum := heartbeatsMin * full.Heartbeat; full.ViewChange < minimum {
 		return fmt.Errorf("%w: [timeouts] view_change is %v, but a heartbeat of %v requires at least %v; otherwise backups time out on a healthy primary",
-			ErrConfig, full.ViewChange, full.Heartbeat, least)
+			ErrConfig, full.ViewChange, full.Heartbeat, minimum)
 	}
 	return nil
 }
@@ -187,10 +186,10 @@ func WithDefaults(t Timeouts) Timeouts {
 // Size is a number of bytes. In a file it is a number with a unit, such as "2GiB" or "1.5 GB", or 0; or "auto".
 type Size int64
 
-// MemoryAuto is a limit that depends on the machine: see memoryMax.
+// MemoryAuto divides half of the process's memory evenly among its shards.
 const MemoryAuto Size = -1
 
-// memoryMin is the smallest limit of a shard's memory, so that there is room for any transaction.
+// memoryMin is the smallest memory limit. Any transaction fits into it.
 const memoryMin = 2 * txn.TxnBytesMax
 
 type unit struct {
@@ -198,7 +197,7 @@ type unit struct {
 	bytes float64
 }
 
-// units returns those of Size. For a multiple of several, the first is written.
+// units returns the units of a Size, in the order in which String prefers them.
 func units() []unit {
 	return []unit{
 		{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}, {"B", 1},

@@ -14,14 +14,14 @@ import (
 	"github.com/viewline/viewline/internal/fsutil"
 )
 
-// The files of this package in a data directory.
+// The entries of a data directory that this package manages.
 const (
 	identityFile = "IDENTITY"
 	lockFile     = "LOCK"
-	// temporaryFile is an identity file that was not completed.
+	// temporaryFile is the identity file while it is being written.
 	temporaryFile = "IDENTITY.new"
-	// formatPrefix and a number are the name of an empty file that records a raised format. It outlasts a copy of the
-	// original identity file over the directory.
+	// formatPrefix, followed by a number, names an empty file that records an upgrade. It survives when an operator copies the
+	// original IDENTITY over the directory.
 	formatPrefix = "FORMAT-"
 	// lostAndFound exists in the root directory of a file system.
 	lostAndFound = "lost+found"
@@ -39,15 +39,15 @@ type Directory struct {
 // Path returns the directory's path.
 func (d *Directory) Path() string { return d.path }
 
-// Identity says which replica the data belongs to.
+// Identity returns the replica that owns the directory, and the current format.
 func (d *Directory) Identity() Identity {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.identity
 }
 
-// RaiseFormat gives the directory a newer format, durably: from then on older releases refuse it. It never lowers the
-// format. Errors are ErrIdentity for an unknown format, fs.ErrClosed, and those of the file system.
+// RaiseFormat durably raises the directory's format, after which older releases refuse the directory. It never lowers the
+// format. Errors are ErrIdentity for an unknown format, fs.ErrClosed, and file system errors.
 func (d *Directory) RaiseFormat(format uint32) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -59,7 +59,7 @@ func (d *Directory) RaiseFormat(format uint32) error {
 	if format <= d.identity.Format {
 		return nil
 	}
-	if d.closed { // another process may have it by now
+	if d.closed { // another process may hold the lock by now
 		return fs.ErrClosed
 	}
 	if err := os.WriteFile(formatPath(d.path, format), nil, 0o600); err != nil { // writeIdentity syncs the directory
@@ -97,11 +97,9 @@ func (d *Directory) Close() error {
 	return d.lock.Close()
 }
 
-// Create assigns a directory to a replica: it creates the directory if necessary, readable only by its
-// owner, and writes the replica's identity. Doing it again with the same identity changes nothing, and the directory
-// keeps its format. Errors are
-// *IdentityError if the directory belongs to another replica, ErrNotEmpty, ErrInUse, ErrIdentity, and those of the
-// file system.
+// Create assigns a directory to a replica. It creates the directory if necessary, accessible only to its owner, and writes
+// IDENTITY. Repeating it with the same identity changes nothing, not even the format. Errors are *IdentityError if the
+// directory belongs to another replica, ErrNotEmpty, ErrInUse, ErrIdentity, and file system errors.
 func Create(path string, identity Identity) error {
 	if err := identity.validate(); err != nil {
 		return err
@@ -134,8 +132,8 @@ func Create(path string, identity Identity) error {
 	return writeIdentity(path, identity)
 }
 
-// Open locks a directory and checks that it belongs to the expected replica. An Incarnation of 0 in want
-// accepts any. Errors are ErrNotFormatted, *IdentityError, ErrInUse, ErrIdentity, and those of the file system.
+// Open locks a directory and checks that it belongs to the expected replica. An Incarnation of 0 in want matches any. Errors
+// are ErrNotInitialized, *IdentityError, ErrInUse, ErrIdentity, and file system errors.
 func Open(path string, want Identity) (*Directory, error) {
 	if _, err := ReadIdentity(path); err != nil {
 		return nil, err
@@ -153,7 +151,7 @@ func Open(path string, want Identity) (*Directory, error) {
 		err = directory.recoverFormat()
 	}
 	if err != nil {
-		_ = lock.Close() // the first error is the one that counts
+		_ = lock.Close() // report the first error
 		return nil, err
 	}
 	return directory, nil
@@ -192,7 +190,7 @@ func lockDirectory(path string) (*os.File, error) {
 	return nil, fmt.Errorf("node: locking %s: %w", path, err)
 }
 
-// ReadIdentity says which replica a directory belongs to, without locking it. Errors are as for OpenDirectory.
+// ReadIdentity returns a directory's identity without locking it. Errors are as for Open.
 func ReadIdentity(path string) (Identity, error) {
 	name := filepath.Join(path, identityFile)
 	file, err := os.Open(name)
@@ -242,15 +240,14 @@ func writeIdentity(path string, identity Identity) error {
 	return nil
 }
 
-// Errors of FormatDirectory and OpenDirectory.
+// Errors of Create and Open.
 var (
-	// ErrNotFormatted: the directory has no identity. Only an operator can set it up. A node must not do it by
-	// itself, because a replica that has lost its disk has forgotten its promises to the group.
+	// ErrNotInitialized means that the directory has no IDENTITY. Only an operator may initialize it: a node that did so itself
+	// after losing its disk would vote again without the log and the view that it had acknowledged.
 	ErrNotInitialized = errors.New("node: data directory is not initialized")
-	// ErrNotEmpty: the directory has other files but no identity. It may belong to a replica whose identity file was
-	// lost.
+	// ErrNotEmpty means that the directory has files but no IDENTITY. It may belong to a replica whose IDENTITY was lost.
 	ErrNotEmpty = errors.New("node: directory is not empty and has no IDENTITY file")
-	// ErrInUse: another process, or another part of this one, has locked the directory.
+	// ErrInUse means that another process, or another part of this one, has locked the directory.
 	ErrInUse = errors.New("node: directory is in use")
 	// ErrIdentity matches every error about the content of an identity file.
 	ErrIdentity = errors.New("node: invalid IDENTITY file")

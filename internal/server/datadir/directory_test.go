@@ -18,7 +18,7 @@ func formatted(t *testing.T) string {
 	return path
 }
 
-func TestFormatAndOpenADirectory(t *testing.T) {
+func TestCreateAndOpen(t *testing.T) {
 	path := formatted(t)
 	require.NoError(t, Create(path, someone()), "the same again")
 	d, err := Open(path, someone())
@@ -36,7 +36,7 @@ func TestFormatAndOpenADirectory(t *testing.T) {
 	require.NoFileExists(t, filepath.Join(path, temporaryFile))
 }
 
-func TestTheIncarnationIsWhatTheDirectorySays(t *testing.T) {
+func TestOpenReturnsStoredIncarnation(t *testing.T) {
 	want := someone()
 	want.Incarnation = 0
 	d, err := Open(formatted(t), want)
@@ -45,7 +45,7 @@ func TestTheIncarnationIsWhatTheDirectorySays(t *testing.T) {
 	require.NoError(t, d.Close())
 }
 
-func TestADirectoryOfSomebodyElse(t *testing.T) {
+func TestDirectoryOfAnotherReplica(t *testing.T) {
 	path := formatted(t)
 	for _, test := range []struct {
 		field, want, have string
@@ -73,7 +73,7 @@ func TestADirectoryOfSomebodyElse(t *testing.T) {
 	require.NoError(t, d.Close())
 }
 
-func TestADirectoryThatIsNotSetUp(t *testing.T) {
+func TestOpenRejectsUninitializedDirectory(t *testing.T) {
 	empty := t.TempDir()
 	_, err := Open(empty, someone())
 	require.ErrorIs(t, err, ErrNotInitialized)
@@ -84,7 +84,7 @@ func TestADirectoryThatIsNotSetUp(t *testing.T) {
 	require.Empty(t, entries, "opening leaves nothing behind")
 }
 
-func TestFormatRefusesWhatMayBeSomebodysData(t *testing.T) {
+func TestCreateRejectsNonEmptyDirectory(t *testing.T) {
 	path := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(path, "replica.db"), []byte("precious"), 0o600))
 	require.ErrorIs(t, Create(path, someone()), ErrNotEmpty)
@@ -92,7 +92,7 @@ func TestFormatRefusesWhatMayBeSomebodysData(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotInitialized)
 }
 
-func TestFormatGoesOnWhereItWasInterrupted(t *testing.T) {
+func TestCreateResumesAfterInterruption(t *testing.T) {
 	path := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(path, temporaryFile), []byte("viewline iden"), 0o600))
 	require.NoError(t, os.Mkdir(filepath.Join(path, lostAndFound), 0o700))
@@ -102,7 +102,7 @@ func TestFormatGoesOnWhereItWasInterrupted(t *testing.T) {
 	require.NoError(t, d.Close())
 }
 
-func TestADamagedIdentityIsNeverReplaced(t *testing.T) {
+func TestDamagedIdentityIsNeverReplaced(t *testing.T) {
 	path := formatted(t)
 	require.NoError(t, os.WriteFile(filepath.Join(path, identityFile), []byte("nonsense"), 0o600))
 	_, err := Open(path, someone())
@@ -111,7 +111,7 @@ func TestADamagedIdentityIsNeverReplaced(t *testing.T) {
 	require.ErrorIs(t, Create(path, someone()), ErrIdentity)
 }
 
-func TestFormatRefusesAnIdentityOfNobody(t *testing.T) {
+func TestCreateRejectsInvalidIdentity(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	require.ErrorIs(t, Create(path, Identity{}), ErrIdentity)
 	require.ErrorIs(t, Create(path, Identity{Cluster: [16]byte{1}}), ErrIdentity)
@@ -119,7 +119,7 @@ func TestFormatRefusesAnIdentityOfNobody(t *testing.T) {
 	require.NoDirExists(t, path)
 }
 
-func TestADirectoryHasOneUser(t *testing.T) {
+func TestLockIsExclusive(t *testing.T) {
 	path := formatted(t)
 	d, err := Open(path, someone())
 	require.NoError(t, err)
@@ -138,7 +138,7 @@ func TestADirectoryHasOneUser(t *testing.T) {
 	require.NoError(t, child.Wait())
 }
 
-func TestManyFormatAtOnce(t *testing.T) {
+func TestConcurrentCreate(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "data")
 	var all sync.WaitGroup
 	won := make([]error, 8)
@@ -164,8 +164,8 @@ func TestManyFormatAtOnce(t *testing.T) {
 	require.Equal(t, 1, winners)
 }
 
-// A directory gets a newer format for good, and before RaiseFormat returns. A closed one is not changed.
-func TestTheFormatOfADirectoryOnlyRises(t *testing.T) {
+// RaiseFormat is durable when it returns, never lowers the format, and does not change a closed directory.
+func TestFormatNeverDecreases(t *testing.T) {
 	path := formatted(t)
 	d, err := Open(path, someone())
 	require.NoError(t, err)

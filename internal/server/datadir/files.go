@@ -10,13 +10,14 @@ import (
 	"github.com/viewline/viewline/internal/fsutil"
 )
 
-// Exists reports whether a file exists. If in doubt it does, so that nobody takes a part of a cluster for the whole.
+// Exists reports whether a directory has an entry. It returns true on any error other than "not found", so that an unreadable
+// marker fails safe: a partly restored cluster is never mistaken for a complete one.
 func Exists(data, name string) bool {
 	_, err := os.Stat(filepath.Join(data, name))
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// WriteFile creates a file's directory if necessary, and writes the file atomically.
+// WriteFile atomically and durably writes a small file, creating its directory if necessary.
 func WriteFile(path string, text []byte) error {
 	err := os.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {

@@ -8,21 +8,21 @@ import (
 	"strings"
 )
 
-// The formats of a data directory. A release refuses a directory with a format that it does not know.
+// The formats of a data directory. A release refuses a directory whose format it does not support.
 const (
-	// FormatFirst is the one that all releases know.
+	// FormatFirst is supported by all releases.
 	FormatFirst = 1
-	// FormatPlacement is the first whose directories may hold a map that places objects by their names.
+	// FormatPlacement adds shard maps with splits or pins.
 	FormatPlacement = 4
-	// FormatNewest is the newest of a shard that this program knows: the directory may hold operations of a shard up to version 4.
+	// FormatNewest is the latest format of a shard's directory: it may contain shard operations up to version 4.
 	FormatNewest = 4
-	// FormatUsers is the first in which a coordinator's directory may hold the users of the cluster.
+	// FormatUsers adds the user table to the coordinator's directory.
 	FormatUsers = 5
-	// FormatSettings is the newest of a coordinator's directory: it may hold the settings of the groups.
+	// FormatSettings is the latest format of the coordinator's directory. It adds the settings of the groups.
 	FormatSettings = 6
 )
 
-// CoordinatorGroup is the coordinator's group.
+// CoordinatorGroup is the id of the coordinator's group.
 const CoordinatorGroup = 0
 
 // newestFormat returns the newest format of a group's directories that this program knows.
@@ -39,9 +39,9 @@ const identityBytesMax = 1024
 // castagnoli is the table of CRC-32C.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Identity says which replica a directory belongs to.
+// Identity is the content of IDENTITY: the replica that owns a directory, and the format of its data.
 type Identity struct {
-	// Format is that of the directory, which is never lowered; 0 means FormatFirst.
+	// Format never decreases. 0 means FormatFirst.
 	Format  uint32
 	Cluster [16]byte
 	Group   uint32

@@ -38,7 +38,7 @@ func signed(text string) []byte {
 	return fmt.Appendf(nil, "%schecksum %08x\n", text, crc32.Checksum([]byte(text), castagnoli))
 }
 
-func TestIdentityRefusesEveryDamage(t *testing.T) {
+func TestDecodeIdentityDetectsCorruption(t *testing.T) {
 	whole := someone().encode()
 	for at := range whole {
 		for bit := range 8 {
@@ -52,7 +52,7 @@ func TestIdentityRefusesEveryDamage(t *testing.T) {
 	}
 }
 
-func TestIdentityRefusesOtherTexts(t *testing.T) {
+func TestDecodeIdentityRejectsMalformedText(t *testing.T) {
 	text, _, _ := strings.Cut(string(someone().encode()), "checksum")
 	for _, test := range []struct{ name, old, new string }{
 		{"a later format", "format 1", "format 5"},

@@ -9,14 +9,14 @@ import (
 	"github.com/viewline/viewline/internal/fsutil"
 )
 
-// restoringFile is in the data directory of a replica that was set up for a restore which has not ended.
+// restoringFile marks a directory that was created for a restore which has not finished.
 const restoringFile = "RESTORING"
 
-// restoredFile takes its place when the restore has ended.
+// restoredFile replaces restoringFile when the restore has finished.
 const restoredFile = "RESTORED"
 
-// IsRestoring reports whether a replica waits for a restore. Copying init's output again brings restoreFile back, so
-// restoredFile takes precedence.
+// IsRestoring reports whether a replica is waiting for a restore to finish. RESTORED takes precedence, because copying the
+// output of init to the machine again recreates RESTORING.
 func IsRestoring(data string) bool {
 	_, err := os.Stat(filepath.Join(data, restoredFile))
 	return err != nil && Exists(data, restoringFile)

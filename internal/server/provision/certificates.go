@@ -16,7 +16,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-// The directories for certificates in that of a cluster.
+// Subdirectories of a cluster's directory.
 const (
 	caDirectory    = "authority"
 	usersDirectory = "users"
@@ -24,24 +24,24 @@ const (
 
 // Identities are the directories of a cluster's certificates.
 type Identities struct {
-	// Authority has the key that signs them all. It belongs on no machine of the cluster.
+	// Authority is the directory of the CA, with its private key. Keep it off the cluster's machines.
 	Authority string `json:"authority"`
-	User      string `json:"user"`  // that of FirstUser
-	Nodes     string `json:"nodes"` // has one for each address
-	// Changed: some of them are new.
+	User      string `json:"user"`  // the identity directory of config.FirstUser
+	Nodes     string `json:"nodes"` // contains an identity directory for each address
+	// Changed is set if any certificate was issued.
 	Changed bool `json:"changed"`
 }
 
-// issueIdentities makes the certificates that are missing. The authority is only needed if there are some, so that it may have been moved away.
+// issueIdentities issues the missing certificates. It reads the CA only if one is missing, so the CA may have been moved away.
 func issueIdentities(layout *config.Layout, cluster string) (*Identities, error) {
-	made := &Identities{
+	result := &Identities{
 		Authority: filepath.Join(layout.Directory, caDirectory), User: filepath.Join(layout.Directory, usersDirectory, config.FirstUser),
 		Nodes: filepath.Join(layout.Directory, config.NodesDirectory),
 	}
-	wanted := map[string]certs.Names{made.User: {Cluster: cluster, User: config.FirstUser}}
+	wanted := map[string]certs.Names{result.User: {Cluster: cluster, User: config.FirstUser}}
 	for _, group := range layout.Groups() {
 		for _, member := range group.Members {
-			wanted[filepath.Join(made.Nodes, config.CertificateDirectory(member.Address))] = certs.Names{Cluster: cluster, Addresses: []string{member.Address}}
+			wanted[filepath.Join(result.Nodes, config.CertificateDirectory(member.Address))] = certs.Names{Cluster: cluster, Addresses: []string{member.Address}}
 		}
 	}
 	var missing []string
@@ -51,9 +51,9 @@ func issueIdentities(layout *config.Layout, cluster string) (*Identities, error)
 		}
 	}
 	if len(missing) == 0 {
-		return made, nil
+		return result, nil
 	}
-	authority, err := loadOrCreateCA(made.Authority, cluster, len(missing) == len(wanted))
+	authority, err := loadOrCreateCA(result.Authority, cluster, len(missing) == len(wanted))
 	if err != nil {
 		return nil, fmt.Errorf("cluster: init: %w", err)
 	}
@@ -63,11 +63,12 @@ func issueIdentities(layout *config.Layout, cluster string) (*Identities, error)
 			return nil, fmt.Errorf("cluster: init: %w", err)
 		}
 	}
-	made.Changed = true
-	return made, nil
+	result.Changed = true
+	return result, nil
 }
 
-// loadOrCreateCA returns the authority in a directory, or a new one if there is none and it has not signed anything yet.
+// loadOrCreateCA reads the CA in a directory. It creates one only if there is none and first is set, meaning that no
+// certificate has been issued yet.
 func loadOrCreateCA(directory, cluster string, first bool) (*certs.Authority, error) {
 	_, err := os.Stat(filepath.Join(directory, certs.AuthoritiesFile))
 	if !first || !errors.Is(err, fs.ErrNotExist) {
@@ -80,12 +81,11 @@ func loadOrCreateCA(directory, cluster string, first bool) (*certs.Authority, er
 	return authority, authority.Write(directory)
 }
 
-// tlsConfig returns what the file of a new replica says about its certificate. Its administrators are replaced by those that the
-// members report.
+// tlsConfig returns the [tls] table of the new replica. applySettings replaces its administrators with those of the members.
 func (j *joiner) tlsConfig() *config.TLS {
 	o := &j.options
 	switch {
-	case o.Authority != "": // where init puts those of the first nodes, so that replicas with one address share it
+	case o.Authority != "": // the same location as init uses, so that replicas with one address share it
 		return &config.TLS{Directory: filepath.Join("..", config.NodesDirectory, config.CertificateDirectory(o.Address)), Administrators: []string{config.FirstUser}}
 	case o.Identity != "":
 		directory, err := filepath.Abs(o.Identity)
@@ -97,8 +97,8 @@ func (j *joiner) tlsConfig() *config.TLS {
 	return nil
 }
 
-// checkCA returns an error unless the group's primary and a node with a certificate of the given authority trust each
-// other. It tries a temporary certificate, so that a CA which the cluster has replaced leaves nothing behind.
+// checkCA returns an error unless the group's primary and a node certified by the given CA trust each other. It tests with a
+// temporary certificate, so that nothing is left behind if the cluster has replaced that CA.
 func (j *joiner) checkCA(ctx context.Context) (err error) {
 	at := slices.IndexFunc(j.group.Replicas, func(r operator.Replica) bool { return r.Replica == j.group.Primary && r.CertificateEnds != nil })
 	if j.options.Authority == "" || at < 0 {
@@ -121,14 +121,14 @@ func (j *joiner) checkCA(ctx context.Context) (err error) {
 		return err
 	}
 	if _, err := operator.FetchMembership(ctx, j.options.Group, j.group.Replicas[at].Address, slices.Concat(j.options.Dial, dial)...); err != nil {
-		// The cause is only text: it is not about the caller's identity.
+		// Do not wrap the cause: callers would take it for a problem with their own identity.
 		return fmt.Errorf("%w: the cluster rejects certificates from the CA in %s; give its current CA: %s",
 			ErrJoin, j.options.Authority, err.Error())
 	}
 	return nil
 }
 
-// issueCertificate makes the certificate of a new node, unless its directory has one.
+// issueCertificate issues the new node's certificate, unless it exists.
 func (j *joiner) issueCertificate(cfg *config.NodeConfig) error {
 	if j.options.Authority == "" {
 		return nil
@@ -150,7 +150,7 @@ func (j *joiner) issueCertificate(cfg *config.NodeConfig) error {
 	return nil
 }
 
-// DialWith returns the options for connections to the nodes of a cluster with the certificate in an identity directory.
+// DialWith returns the gRPC options for connecting to a cluster with the certificate in an identity directory.
 func DialWith(identity string) ([]grpc.DialOption, error) {
 	source, err := certs.Open(identity, nil)
 	if err != nil {

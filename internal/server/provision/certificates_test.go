@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/server/config"
 )
 
-func TestInitialiseMakesCertificatesOnce(t *testing.T) {
+func TestInitialiseIssuesCertificatesOnce(t *testing.T) {
 	layout := localLayout(t)
 	layout.ShareNodes()
 	layout.TLS = true
@@ -51,8 +51,8 @@ func TestInitialiseMakesCertificatesOnce(t *testing.T) {
 	require.ErrorContains(t, err, "ca.crt: no such file", "another authority would split the cluster")
 }
 
-// TestCertificatesForAClusterInPlaintext: they are made, and an operator decides when the nodes use them.
-func TestCertificatesForAClusterInPlaintext(t *testing.T) {
+// init issues the certificates, but leaves it to the operator to enable them.
+func TestInitialiseIssuesCertificatesForPlaintextCluster(t *testing.T) {
 	layout := localLayout(t)
 	plain, err := Initialise(layout)
 	require.NoError(t, err)
@@ -67,7 +67,7 @@ func TestCertificatesForAClusterInPlaintext(t *testing.T) {
 	require.Equal(t, string(text), string(after))
 }
 
-func TestTLSInANodesFile(t *testing.T) {
+func TestNodeConfigTLS(t *testing.T) {
 	layout := localLayout(t)
 	set, err := Initialise(layout)
 	require.NoError(t, err)

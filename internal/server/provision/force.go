@@ -30,7 +30,7 @@ var ErrForceBackend = errors.New("cluster: only a group with backend vr can be f
 // from the data that they have, and elect a primary by a normal view change in which all of them must take part.
 // The other replicas recover from them.
 //
-// PlanForce creates a plan and holds the locks of the directories until Close. A Forcing is not safe for concurrent
+// PlanForce creates a plan and holds the locks of the directories until Close. A ForcePlan is not safe for concurrent
 // use.
 type ForcePlan struct {
 	Cluster string `json:"cluster"`
@@ -42,14 +42,14 @@ type ForcePlan struct {
 	// Needed is true if fewer than f+1 of the directories are intact. Otherwise the group starts by itself, and
 	// Execute changes nothing.
 	Needed bool `json:"needed"`
-	// View is the view whose view change they start with. Op is the last operation that will remain, and Known the
-	// last one that is known to have existed.
+	// View is the view of the view change with which the replicas restart. Op is the last operation that survives, and Known
+	// the last one that is known to have existed.
 	View  uint64 `json:"view"`
 	Op    uint64 `json:"op"`
 	Known uint64 `json:"known"`
 	// Loss describes what may be lost.
 	Loss     []string        `json:"loss"`
-	Replicas []ForcedReplica `json:"replicas"` // the best first
+	Replicas []ForcedReplica `json:"replicas"` // best first
 
 	initialMembers []config.Member // from the first node's file
 	plan           force.Plan
@@ -59,7 +59,7 @@ type ForcePlan struct {
 // ForcedReplica describes the content of one directory.
 type ForcedReplica struct {
 	Replica uint32 `json:"replica"`
-	// Incarnation is that of the directory; 1 is the first. Standing is the replica's role in the newest epoch; only
+	// Incarnation is the directory's incarnation, starting at 1. Standing is the replica's role in the newest epoch; only
 	// members are counted and chosen.
 	Incarnation    uint64 `json:"incarnation"`
 	Standing       string `json:"standing"`
@@ -70,18 +70,18 @@ type ForcedReplica struct {
 	View           uint64 `json:"view"`
 	LastNormalView uint64 `json:"last_normal_view"`
 	Op             uint64 `json:"op"`      // the last intact operation
-	LogView        uint64 `json:"op_view"` // the criterion for choosing it
+	LogView        uint64 `json:"op_view"` // the view of the log, by which replicas are ranked
 	Commit         uint64 `json:"commit"`
 	Checkpoint     uint64 `json:"checkpoint"`
-	// Whole: no data that the replica acknowledged can be missing. Chosen: the replica will start from the data that
-	// it has. Nothing: it will start without data, because it is a witness whose log is unusable.
+	// Whole is set if the replica has all data that it acknowledged, Chosen if it will restart from its own data, and Nothing
+	// if it will restart empty because it is a witness with an unusable log.
 	Whole   bool     `json:"whole"`
 	Chosen  bool     `json:"chosen"`
 	Nothing bool     `json:"nothing,omitempty"`
 	Damage  []string `json:"damage,omitempty"`
 	// Error says why the replica cannot be chosen, for example because its views are damaged.
 	Error string `json:"error,omitempty"`
-	// Forced lists the times at which it was forced before.
+	// Forced lists the earlier occasions on which the directory was forced.
 	Forced []string `json:"forced,omitempty"`
 
 	remains force.DiskState
@@ -91,7 +91,7 @@ type ForcedReplica struct {
 // PlanForce examines the directories of a group's nodes, given as directories or node files. All must belong to one
 // group, and all nodes must be stopped. Include every available directory: data that exists only in the others will
 // be lost. The members of the group are those of the newest epoch in any directory. Errors are ErrForce,
-// ErrForceBackend, ErrConfig and those of node.OpenDirectory.
+// ErrForceBackend, config.ErrConfig and those of datadir.Open.
 func PlanForce(paths []string) (*ForcePlan, error) {
 	f := &ForcePlan{}
 	err := f.open(paths)
@@ -266,7 +266,7 @@ func (f *ForcePlan) Execute(at time.Time) error {
 		}
 	}
 	note := fmt.Sprintf("replicas %v start from what they have, up to operation %d; operations were known up to %d", chosen, f.Op, f.Known)
-	// The others come first. If this is interrupted and one of them is chosen later, no harm is done.
+	// Mark the replicas that are not chosen first. If the run is interrupted, a later run can still safely choose one of them.
 	for _, starts := range []bool{false, true} {
 		for i := range f.Replicas {
 			mark, marked := f.plan.Mark(f.Replicas[i].index)

@@ -29,7 +29,7 @@ type tally struct {
 	count uint64
 }
 
-// Apply counts.
+// Apply counts the operations.
 func (m *tally) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -37,10 +37,10 @@ func (m *tally) Apply(_ replication.OpNumber, operations [][]byte) [][]byte {
 	return make([][]byte, len(operations))
 }
 
-// Snapshot is of the count.
+// Snapshot captures the count.
 func (m *tally) Snapshot() (replication.Snapshot, error) { return tallied(m.applied()), nil }
 
-// Restore reads it.
+// Restore reads the count.
 func (m *tally) Restore(from io.Reader) error {
 	data, err := io.ReadAll(from)
 	if err != nil || len(data) != 8 {
@@ -60,7 +60,7 @@ func (m *tally) applied() uint64 {
 
 type tallied uint64
 
-// WriteTo writes it.
+// WriteTo writes the count.
 func (s tallied) WriteTo(to io.Writer) (int64, error) {
 	n, err := to.Write(binary.BigEndian.AppendUint64(nil, uint64(s)))
 	return int64(n), err
@@ -229,7 +229,7 @@ func (g *storedGroup) paths(replicas ...uint32) (paths []string) {
 // The members of a group have changed, and then all of them crash. The directories, and not the group's original
 // configuration, show who the members are. In durability memory, no disk has the change itself any more, only the
 // fact that it happened.
-func TestForceGoesByTheNewestEpoch(t *testing.T) {
+func TestForceUsesNewestEpoch(t *testing.T) {
 	for _, durability := range []string{"async", "memory"} {
 		testutil.RunVirtual(t, durability, func(t *testing.T) {
 			g := newStoredGroup(t, durability, false)

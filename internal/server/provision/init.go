@@ -21,14 +21,13 @@ import (
 )
 
 const (
-	// idFile holds the cluster's id. doneFile says that every directory was set up. If a replica's directory is
-	// missing after that, it is not created again, because the replica would have forgotten its promises to the
-	// group.
+	// idFile holds the cluster's id. doneFile records that every directory was created. A directory that is missing after that
+	// is not recreated, because its replica would vote again without the log that it had acknowledged.
 	idFile   = "cluster-id"
 	doneFile = "cluster-initialised"
 )
 
-// newFormat is the format of the shards' directories in a new cluster, and newCoordinatorFormat that of the coordinator's.
+// The formats of the directories of a new cluster.
 const (
 	newShardFormat       = datadir.FormatNewest
 	newCoordinatorFormat = datadir.FormatSettings
@@ -47,7 +46,7 @@ type InitResult struct {
 	Nodes []string
 	// Changed is false if everything existed already.
 	Changed bool
-	// TLS says which certificates there are; nil: Layout.TLS was not set.
+	// TLS locates the certificates. It is nil unless Layout.TLS is set.
 	TLS *Identities
 	// Missing lists nodes, by NodeName, whose directories existed before but are missing now: their members were
 	// removed or moved to another machine, or the directories were lost.
@@ -114,9 +113,10 @@ func Initialise(layout *config.Layout) (*InitResult, error) {
 	return result, datadir.WriteFile(filepath.Join(layout.Directory, doneFile), []byte(id+"\n"))
 }
 
-// initialFormats returns the format for the shards' directories, and that for the coordinator's. All of a new group have the same, because its first
-// primary goes by its own. So after an interrupted run, perhaps of an older release, it is that of the existing directories. A
-// directory that an interrupted run of another layout has left may have one that is too old for this layout.
+// initialFormats returns the formats for the directories of the shards and of the coordinator. All members of a new group need
+// the same format, because the first primary starts the log in the format of its own directory. So directories left by an
+// interrupted run, possibly of an older release, determine the result. It is an error if their format is too old for this
+// layout.
 func initialFormats(l *config.Layout, id string) (shards, coordinators uint32, err error) {
 	for _, cfg := range config.NodeConfigs(l, id) {
 		data := filepath.Join(l.Directory, config.NodeName(cfg.Group, cfg.Replica), config.DataDirectory)
@@ -136,7 +136,7 @@ func initialFormats(l *config.Layout, id string) (shards, coordinators uint32, e
 	return cmp.Or(shards, newShardFormat), cmp.Or(coordinators, newCoordinatorFormat), nil
 }
 
-// ignoredSettings describes each setting of the layout that an existing node file does not have.
+// ignoredSettings describes each setting of the layout that differs from an existing node.toml.
 func ignoredSettings(l *config.Layout, id string) (edits []string) {
 	seen := map[string]bool{}
 	for _, wanted := range config.NodeConfigs(l, id) {
@@ -160,12 +160,12 @@ func ignoredSettings(l *config.Layout, id string) (edits []string) {
 // hasMatchingCoordinator reports whether a coordinator node exists that was set up from this layout.
 func hasMatchingCoordinator(l *config.Layout, directory, id string) bool {
 	return slices.ContainsFunc(config.NodeConfigs(l, id), func(cfg *config.NodeConfig) bool {
-		stands, err := config.ReadNodeConfig(filepath.Join(directory, config.NodeName(cfg.Group, cfg.Replica), config.NodeFile))
-		return cfg.Group == config.CoordinatorGroup && err == nil && matchesLayout(stands, cfg)
+		existing, err := config.ReadNodeConfig(filepath.Join(directory, config.NodeName(cfg.Group, cfg.Replica), config.NodeFile))
+		return cfg.Group == config.CoordinatorGroup && err == nil && matchesLayout(existing, cfg)
 	})
 }
 
-// matchesLayout reports whether a node's file is what init would write, apart from the settings that an operator may
+// matchesLayout reports whether a node.toml equals the one that init would write, except for the settings that an operator may
 // change.
 func matchesLayout(c *config.NodeConfig, written *config.NodeConfig) bool {
 	want := *written
@@ -196,13 +196,13 @@ func createNode(directory string, cfg *config.NodeConfig, format uint32, done bo
 		return fmt.Errorf("cluster: init: %w", err)
 	}
 	file, data := filepath.Join(directory, config.NodeFile), filepath.Join(directory, config.DataDirectory)
-	stands, err := config.ReadNodeConfig(file)
+	existing, err := config.ReadNodeConfig(file)
 	switch {
-	case err == nil && !matchesLayout(stands, cfg):
+	case err == nil && !matchesLayout(existing, cfg):
 		return layoutChangedError(file, cfg)
 	case err == nil:
 		// The node's file is written last, so the data directory has existed before.
-		return checkDataDirectory(stands.Data, cfg)
+		return checkDataDirectory(existing.Data, cfg)
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	case done:
@@ -217,14 +217,14 @@ func createNode(directory string, cfg *config.NodeConfig, format uint32, done bo
 // layoutChangedError returns the error for a node's file that differs from the layout. It says so if the group would get
 // a different backend.
 func layoutChangedError(file string, cfg *config.NodeConfig) error {
-	if stands, err := config.ReadNodeConfig(file); err == nil && stands.Backend != cfg.Backend {
+	if existing, err := config.ReadNodeConfig(file); err == nil && existing.Backend != cfg.Backend {
 		return fmt.Errorf("%w: %s has backend %s, but the layout has %s: a group cannot change its backend",
-			ErrLayoutChanged, file, stands.Backend, cfg.Backend)
+			ErrLayoutChanged, file, existing.Backend, cfg.Backend)
 	}
 	return fmt.Errorf("%w: %s does not match the layout", ErrLayoutChanged, file)
 }
 
-// formatMin returns the oldest format that the cluster's directories may have.
+// formatMin returns the oldest directory format that supports the layout.
 func formatMin(l *config.Layout) uint32 {
 	if len(l.Splits)+len(l.Pins) > 0 {
 		return datadir.FormatPlacement
@@ -232,8 +232,8 @@ func formatMin(l *config.Layout) uint32 {
 	return datadir.FormatFirst
 }
 
-// isForRestore reports whether a cluster that is being set up is for a restore. After an interrupted run it is if the existing directories
-// are.
+// isForRestore reports whether the new cluster is for a restore: either the layout says so, or an interrupted run has already
+// marked a directory.
 func isForRestore(l *config.Layout, id string) bool {
 	return l.ForRestore || slices.ContainsFunc(config.NodeConfigs(l, id), func(cfg *config.NodeConfig) bool {
 		return datadir.IsRestoring(filepath.Join(l.Directory, config.NodeName(cfg.Group, cfg.Replica), config.DataDirectory))

@@ -82,7 +82,7 @@ func TestInitialiseTwiceChangesNothing(t *testing.T) {
 	}
 }
 
-func TestInitialiseFinishesWhatWasInterrupted(t *testing.T) {
+func TestInitialiseResumesInterruptedRun(t *testing.T) {
 	layout := localLayout(t)
 	first, err := Initialise(layout)
 	require.NoError(t, err)
@@ -153,9 +153,9 @@ func TestInitialiseAfterAMemberLeft(t *testing.T) {
 	require.NoDirExists(t, left)
 }
 
-// TestDirectoriesOfAClusterByNames: older releases refuse all directories. What an interrupted run without splits and pins has left
-// is not used.
-func TestDirectoriesOfAClusterByNames(t *testing.T) {
+// With pins, every directory gets a format that older releases refuse. Directories from an interrupted run without pins are
+// rejected.
+func TestPinsRequirePlacementFormat(t *testing.T) {
 	layout := localLayout(t)
 	layout.Pins = []config.Pin{{OID: "a", Shard: 1}}
 	done, err := Initialise(layout)
@@ -183,8 +183,8 @@ func TestDirectoriesOfAClusterByNames(t *testing.T) {
 	require.ErrorContains(t, err, left)
 }
 
-// TestLeasesGoFromTheLayoutToEveryNode: leases are on by default.
-func TestLeasesGoFromTheLayoutToEveryNode(t *testing.T) {
+// TestLayoutLeasesReachEveryNode: leases are on by default.
+func TestLayoutLeasesReachEveryNode(t *testing.T) {
 	off := false
 	for text, want := range map[string]*bool{"": nil, "leases = false\n": &off} {
 		layout, err := config.ReadLayout(writeLayout(t, text+goodLayout))
@@ -201,8 +201,8 @@ func TestLeasesGoFromTheLayoutToEveryNode(t *testing.T) {
 	}
 }
 
-// TestMemoryOfALayout: init writes the limit into the files of the shards, and reading them gives the same.
-func TestMemoryOfALayout(t *testing.T) {
+// TestLayoutMemoryReachesShards: init writes the limit into the files of the shards, and reading them gives the same.
+func TestLayoutMemoryReachesShards(t *testing.T) {
 	for text, want := range map[string]config.Size{"": config.MemoryAuto, "memory = \"1.5GiB\"\n": 3 << 29, "memory = 0\n": 0} {
 		layout, err := config.ReadLayout(writeLayout(t, text+goodLayout))
 		require.NoError(t, err)
@@ -222,7 +222,7 @@ func TestMemoryOfALayout(t *testing.T) {
 
 // A group may have one witness, in addition to one to three replicas with a state. init writes the witness to the
 // files of all nodes.
-func TestWitnessesOfALayout(t *testing.T) {
+func TestLayoutWitnesses(t *testing.T) {
 	for name, test := range map[string]struct {
 		replicas, witnesses int
 		refusal             string
@@ -268,8 +268,8 @@ func TestWitnessesOfALayout(t *testing.T) {
 	})
 }
 
-// TestNodeFileThatPeopleEdited: a file written by init can still be read after it was saved by an editor.
-func TestNodeFileThatPeopleEdited(t *testing.T) {
+// TestEditedNodeFileIsReadable: a file written by init can still be read after it was saved by an editor.
+func TestEditedNodeFileIsReadable(t *testing.T) {
 	layout, err := config.ReadLayout(writeLayout(t, goodLayout))
 	require.NoError(t, err)
 	set, err := Initialise(layout)

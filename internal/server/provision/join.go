@@ -24,28 +24,27 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// ErrJoin means that no directory was created for a new replica. The text says why, and what to do.
+// ErrJoin means that Join created no directory. The message says why, and what to do.
 var ErrJoin = errors.New("cluster: cannot create the new replica")
 
-// JoinOptions describe the new replica for which Join creates a directory. Groups, Group and Address are required.
+// JoinOptions describe the replica for which Join creates a directory. Groups, Group and Address are required.
 type JoinOptions struct {
-	// Groups are the known groups of the cluster, the coordinator's first. Not all members need to be listed; the
-	// listed ones know the others.
+	// Groups are the cluster's groups, the coordinator's first. The member lists may be incomplete; Join discovers the rest.
 	Groups []config.Group
 	// Group is the group to join; 0 is the coordinator's.
 	Group uint32
 	// Replica is the id of the new replica: either higher than the id of every past and present member, or that of a
 	// member which has lost its data and is replaced. 0 means the next free id.
 	Replica uint32
-	// Address is the host and port on which the new replica listens and at which it is reached. It may be that of a node
-	// with replicas of other groups, which then runs the new one too.
+	// Address is the HOST:PORT of the new replica. If replicas of other groups have the same address, their process runs the
+	// new replica too.
 	Address string
 	// Witness makes the new replica a witness; see Member.Witness. A replaced member keeps its kind.
 	Witness bool
 	// Directory is the node's directory. If empty, it is a directory in Parent with the node's name.
 	Directory, Parent string
-	// Identity is a directory with the new node's certificate. Or Authority is that of the cluster's authority, which makes one. If both
-	// are empty, the node speaks plaintext.
+	// Identity is a directory with the new node's certificate. Alternatively, Authority is the directory of the cluster's CA,
+	// with which Join issues one. If both are empty, the node uses plaintext.
 	Identity, Authority string
 	// Dial is added to the gRPC options of the connections to the members.
 	Dial []grpc.DialOption
@@ -62,21 +61,19 @@ type JoinResult struct {
 	// Node is the path of the node's file. Changed is false if the file existed already.
 	Node    string `json:"node"`
 	Changed bool   `json:"changed"`
-	// Shares: other groups have replicas at this address, which run in one process with this one; see Beside.
+	// Shares is set if replicas of other groups have this address, and must therefore run in the same process.
 	Shares bool `json:"shares"`
-	// Member: the group has committed this incarnation as a member. Returns: an earlier incarnation of the replica
-	// is a member.
+	// Member is set if this incarnation is already a member, and Returns if an earlier incarnation of the replica is.
 	Member  bool `json:"member"`
 	Returns bool `json:"returns"`
-	// Note says which settings in the new file the cluster could not provide with certainty, one on each line, or is empty.
+	// Note lists, one per line, the settings in the new file that could not be determined with certainty.
 	Note string `json:"note,omitempty"`
 }
 
-// Join asks a running cluster for the data that a new replica needs, and creates the replica's directory with
-// node.toml and an empty data directory. Then start the new node. It catches up, but takes part in the group only
-// when the group has committed a membership that names exactly this directory. Running Join again changes nothing;
-// if a run was interrupted, the next run completes it. Errors are ErrJoin, ErrConfig, operator.ErrNoPrimary and
-// errors about the directory.
+// Join fetches the configuration of a group from the running cluster, and creates the directory of a new replica, with
+// node.toml and an empty data directory. Once started, the replica catches up as a learner; it votes only after the group has
+// committed a membership with exactly this incarnation. Join is idempotent, and completes an interrupted run. Errors are
+// ErrJoin, config.ErrConfig, operator.ErrNoPrimary and those of package datadir.
 func Join(ctx context.Context, options JoinOptions) (*JoinResult, error) {
 	j := joiner{options: options}
 	if err := j.discover(ctx); err != nil {
@@ -95,29 +92,30 @@ func Join(ctx context.Context, options JoinOptions) (*JoinResult, error) {
 	return j.create(incarnation)
 }
 
-// joiner is the preparation of a new replica's directory.
+// joiner is the state of one call of Join.
 type joiner struct {
 	options      JoinOptions
 	coordinators []config.Member
 	group        operator.Members
-	// settings are those of the group, and notes say which of them are uncertain.
+	// settings are the group's settings, and notes describe the uncertain ones.
 	settings map[string]string
 	notes    []string
-	// shares: replicas of other groups have the same address.
+	// sharesAddress is set if replicas of other groups have the same address.
 	sharesAddress bool
-	// directory is the node's directory, and config the content of its file; nil if there is none.
+	// directory is the node's directory, and config its existing node.toml or nil.
 	directory string
 	config    *config.NodeConfig
-	// diskIncarnation is the incarnation of the existing data directory, or 0 if there is none. inUse: a process is using it.
+	// diskIncarnation is the incarnation of the existing data directory, or 0 if there is none. inUse is set if a process has
+	// locked it.
 	diskIncarnation uint64
 	inUse           bool
-	// diskFormat is that of the existing data directory, if no process is using it.
+	// diskFormat is the format of the existing data directory, or 0 if it is in use.
 	diskFormat uint32
-	// implied: no id was requested; the id is that of the member with the same address.
+	// impliedID is set if no id was given, and the id of the member with the same address was used.
 	impliedID bool
 }
 
-// discover collects what the cluster knows.
+// discover fetches the group's membership and settings, and the coordinator's members.
 func (j *joiner) discover(ctx context.Context) (err error) {
 	o := &j.options
 	if err := config.CheckAddress(o.Address); err != nil {
@@ -130,7 +128,7 @@ func (j *joiner) discover(ctx context.Context) (err error) {
 	if j.group, err = operator.AwaitMembers(ctx, o.Groups[at], o.Dial...); err != nil {
 		return err
 	}
-	if o.Replica != 0 { // only repeated failures to answer count as a failed member
+	if o.Replica != 0 { // query again: a member counts as failed only if it is unreachable twice
 		if found, err := operator.FindMembers(ctx, o.Groups[at], o.Dial...); err == nil && found.Epoch >= j.group.Epoch {
 			j.group = found
 		}
@@ -160,7 +158,7 @@ func (j *joiner) inspect() error {
 		switch {
 		case member.Address != o.Address || member.Replica == o.Replica:
 		case o.Replica == 0:
-			o.Replica, j.impliedID = member.Replica, true // its own directory may be here
+			o.Replica, j.impliedID = member.Replica, true // this may be a repeated run for that member
 		default:
 			return fmt.Errorf("%w: %s is the address of replica %d", ErrJoin, o.Address, member.Replica)
 		}
@@ -190,7 +188,7 @@ func (j *joiner) inspect() error {
 	return j.inspectData()
 }
 
-// nextFreeID returns the next id that is not used by another new replica with a directory in the same place.
+// nextFreeID returns the next id, skipping those of other new replicas whose directories have the same parent.
 func (j *joiner) nextFreeID() uint32 {
 	for next := j.group.Largest + 1; ; next++ {
 		cfg, err := config.ReadNodeConfig(filepath.Join(j.options.Parent, config.NodeName(j.options.Group, next), config.NodeFile))
@@ -269,7 +267,7 @@ func (j *joiner) chooseIncarnation(now uint64) (uint64, error) {
 	return max(now, member.Incarnation+1), nil
 }
 
-// isHealthy reports whether a member answers with its current incarnation and takes part in the group.
+// isHealthy reports whether a member responds with its current incarnation and takes part in the group.
 func (j *joiner) isHealthy(member operator.EpochMember) bool {
 	if j.group.Incarnations[member.Replica] != member.Incarnation {
 		return false
@@ -312,8 +310,8 @@ func membersOf(group []config.GroupMember) (members []config.Member) {
 	return members
 }
 
-// applySettings gives a new configuration the group's settings, and keeps what an operator has written into an existing file. The
-// administrators are always the group's, because that file may be from before one was retired.
+// applySettings copies the group's settings into a new configuration, keeping those that an operator has set in an existing
+// node.toml. The administrators always come from the group, because the existing file may list one who has since been removed.
 func (j *joiner) applySettings(cfg *config.NodeConfig) error {
 	if j.config != nil && j.config.TLS != nil {
 		kept := *j.config.TLS
@@ -329,7 +327,7 @@ func (j *joiner) applySettings(cfg *config.NodeConfig) error {
 	cfg.SessionsMax, cfg.Memory = cmp.Or(j.config.SessionsMax, cfg.SessionsMax), cmp.Or(j.config.Memory, cfg.Memory)
 	cfg.Timeouts = cmp.Or(j.config.Timeouts, cfg.Timeouts)
 	if cfg.History = cmp.Or(j.config.History, cfg.History); cfg.Timeouts.Snapshot != 0 {
-		cfg.History = 0 // the file uses the older name
+		cfg.History = 0 // the file uses the former key, snapshot
 	}
 	if j.config.Listen != j.config.Address() {
 		cfg.Listen = j.config.Listen
@@ -340,7 +338,7 @@ func (j *joiner) applySettings(cfg *config.NodeConfig) error {
 	return nil
 }
 
-// create creates what is missing. The node's file is written last.
+// create creates whatever is missing. It writes node.toml last.
 func (j *joiner) create(incarnation uint64) (*JoinResult, error) {
 	member, present := j.group.Member(j.options.Replica)
 	done := &JoinResult{
@@ -372,8 +370,8 @@ func (j *joiner) create(incarnation uint64) (*JoinResult, error) {
 	return done, datadir.WriteFile(done.Node, text.Bytes())
 }
 
-// groupSettings returns the settings for a new replica, and a note on each for which the members give no clear answer.
-// Members of older releases report none. recorded is called only if the members differ.
+// groupSettings returns the settings for a new replica, with a note for each one on which the members disagree. Members that
+// run an older release report none. recorded is called only in case of a disagreement.
 func groupSettings(members []operator.Replica, primary uint32, recorded func() map[string]string) (values map[string]string, notes []string) {
 	values = map[string]string{}
 	for _, key := range config.SettingKeys() {
@@ -382,7 +380,7 @@ func groupSettings(members []operator.Replica, primary uint32, recorded func() m
 			continue
 		}
 		value, source := reported[0], "the names that all members list"
-		if key == operator.SettingAdministrators { // a name that was removed anywhere must not come back
+		if key == operator.SettingAdministrators { // intersect: an administrator removed on any node must not return
 			value = strings.Join(slices.DeleteFunc(config.SplitNames(value), func(name string) bool {
 				return slices.ContainsFunc(reported, func(names string) bool { return !slices.Contains(config.SplitNames(names), name) })
 			}), ",")
@@ -412,7 +410,7 @@ func resolveSetting(members []operator.Replica, primary uint32, key string, reco
 // recordedSettingsTimeout limits how long Join waits for the recorded settings.
 const recordedSettingsTimeout = 5 * time.Second
 
-// recordedSettings asks the coordinator for the settings of the group that is joined. It returns none if there is no record.
+// recordedSettings fetches the group's settings as recorded at the coordinator. The result is empty if there is no record.
 func (j *joiner) recordedSettings(ctx context.Context) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, recordedSettingsTimeout)
 	defer cancel()
@@ -424,7 +422,7 @@ func (j *joiner) recordedSettings(ctx context.Context) map[string]string {
 	if err != nil {
 		return nil
 	}
-	defer router.Close() //nolint:errcheck // it never fails
+	defer router.Close() //nolint:errcheck // Close always returns nil
 	// A coordinator of an older release refuses the request.
 	response, _ := router.Do(ctx, route.Call{Group: config.CoordinatorGroup, Request: config.SettingsRequest(j.options.Group), Resend: true})
 	return config.RecordedSettings(response)

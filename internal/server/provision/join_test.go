@@ -10,7 +10,7 @@ import (
 )
 
 // Before the upgrade to format 6 there is no record, and members of older releases report nothing.
-func TestSettingsWithoutARecord(t *testing.T) {
+func TestJoinSettingsWithoutRecord(t *testing.T) {
 	members := []operator.Replica{
 		{Replica: 1, Settings: map[string]string{"memory": "1GiB", "administrators": "admin"}},
 		{Replica: 2, Settings: map[string]string{"memory": "2GiB", "administrators": "ops"}},

@@ -57,8 +57,8 @@ func TestShareNodes(t *testing.T) {
 	require.Equal(t, [][]string{{set.Nodes[0], set.Nodes[1], set.Nodes[4]}, {set.Nodes[2], set.Nodes[5]}, {set.Nodes[3], set.Nodes[6]}}, files)
 }
 
-// TestSettingsOfAProcess: the files of one process must agree about it, or one of them decides.
-func TestSettingsOfAProcess(t *testing.T) {
+// A process-wide setting must be equal in all files that set it.
+func TestMergeProcessSettings(t *testing.T) {
 	set, err := Initialise(sharedLayout(t))
 	require.NoError(t, err)
 	for name, test := range map[string]struct {

@@ -20,20 +20,20 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// standaloneFile marks the directory of a Standalone. It is written first, so that an interrupted creation is not taken
-// for a directory of init.
+// standaloneFile marks the directory of a standalone store. It is written first, so that an interrupted creation is not
+// mistaken for the output of init.
 const standaloneFile = "STANDALONE"
 
-// lockPatience is how long a directory may be locked at a start: a process that was just killed holds it for a moment.
+// lockTimeout is how long to wait for the directory's lock: a process that was just killed holds it for a moment.
 const (
 	lockTimeout       = time.Second
 	lockRetryInterval = 10 * time.Millisecond
 )
 
-// InitDirectoryError means that a directory was made by init, so it is not opened as a standalone store.
+// InitDirectoryError means that a directory was created by init, and cannot be opened as a standalone store.
 type InitDirectoryError struct {
 	Directory string
-	// Processes run the replicas in it.
+	// Processes are the processes that run the directory's replicas.
 	Processes []*config.Process
 }
 
@@ -55,8 +55,8 @@ func LockStandalone(ctx context.Context, directory string) (io.Closer, error) {
 		return nil, fmt.Errorf("cluster: %w", err)
 	}
 	lock, err := fsutil.LockDir(directory)
-	for began := time.Now(); errors.Is(err, fsutil.ErrLocked); lock, err = fsutil.LockDir(directory) {
-		if time.Since(began) > lockTimeout || ctx.Err() != nil {
+	for start := time.Now(); errors.Is(err, fsutil.ErrLocked); lock, err = fsutil.LockDir(directory) {
+		if time.Since(start) > lockTimeout || ctx.Err() != nil {
 			return nil, fmt.Errorf("%w: %s", datadir.ErrInUse, directory)
 		}
 		time.Sleep(lockRetryInterval)
@@ -93,8 +93,8 @@ func checkStandalone(directory string) error {
 	return nil
 }
 
-// CreateStandalone creates the store in a locked directory, or completes an interrupted creation. It changes nothing in
-// a store that has ever been started: what is missing there is lost, and must not be replaced by something empty.
+// CreateStandalone creates a store in a locked directory, or completes an interrupted creation. It never changes a store that
+// has been started before: a missing part of such a store is lost data, and must not be recreated empty.
 func CreateStandalone(directory, address string, forRestore bool) (created bool, err error) {
 	files := StandaloneFiles(directory)
 	impl, err := backend.Lookup(config.BackendVR)
@@ -122,8 +122,8 @@ func CreateStandalone(directory, address string, forRestore bool) (created bool,
 		}
 		return false, nil
 	}
-	if begun, err := config.ReadNodeConfig(files[0]); err == nil {
-		address = begun.Address()
+	if peeked, err := config.ReadNodeConfig(files[0]); err == nil {
+		address = peeked.Address()
 	}
 	if err := datadir.WriteFile(filepath.Join(directory, standaloneFile), []byte("viewline start and cluster.Open run this directory\n")); err != nil {
 		return false, err
@@ -136,7 +136,7 @@ func CreateStandalone(directory, address string, forRestore bool) (created bool,
 	return err == nil, err
 }
 
-// ReplaceAddress replaces an address in a node's file, and keeps everything else as the operator has written it.
+// ReplaceAddress replaces an address in a node.toml, preserving the rest of the text.
 func ReplaceAddress(file, old, next string) error {
 	if old == next {
 		return nil

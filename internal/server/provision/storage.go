@@ -15,7 +15,7 @@ import (
 	"github.com/viewline/viewline/internal/server/datadir"
 )
 
-// createDataDirectory creates a replica's data directory: its identity, with a format, and then unstartedFile. It keeps what an
+// createDataDirectory writes a replica's IDENTITY with the given format, and then unstartedFile. It keeps whatever an
 // interrupted run has already created.
 func createDataDirectory(data string, cfg *config.NodeConfig, format uint32) error {
 	identity, err := config.Identity(cfg)
@@ -56,14 +56,14 @@ func checkDataDirectory(data string, cfg *config.NodeConfig) error {
 	return directory.Close()
 }
 
-// unstartedFile is in a data directory from init until the replica's first start, which creates the storage. It has
-// the names of the backend and of the log.
+// unstartedFile exists from init until the replica's first start, which creates the storage. It names the backend and the log
+// format.
 //
 // init does not create the storage itself, because operators copy its output to the machines, and may do so again
 // later: an empty log in that copy would overwrite the real one. This file is harmless next to an existing storage.
 const unstartedFile = "UNSTARTED"
 
-// markUnstarted allows the first start of a replica to create its storage.
+// markUnstarted permits the replica's first start to create its storage.
 func markUnstarted(data string, impl backend.Backend, log string) error {
 	return datadir.WriteFile(filepath.Join(data, unstartedFile), []byte(strings.TrimSpace(impl.Name()+" "+cmp.Or(log, impl.DefaultLog()))+"\n"))
 }

@@ -45,7 +45,7 @@ func (a *adminServer) NodeStatus(_ context.Context, request *pb.NodeStatusReques
 	return response, nil
 }
 
-// describe combines the status that the replicator and the handler report for a replica.
+// describe combines the status of a replica's replicator and handler.
 func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	s := r.Replicator.Status()
 	described := &pb.ReplicaStatus{
@@ -65,40 +65,39 @@ func (r *Replica) describe(stateHash bool) *pb.ReplicaStatus {
 	return described
 }
 
-// transferTimeout limits a TransferPrimary whose caller sets no timeout.
+// transferTimeout limits a TransferPrimary call.
 const transferTimeout = 10 * time.Second
 
-// TransferPrimary makes a replica hand over the primary's role. The result is in the response; the error is always
+// TransferPrimary makes the local replica transfer its primary role. Failures are reported in the response; the error is always
 // nil.
 func (a *adminServer) TransferPrimary(ctx context.Context, request *pb.TransferPrimaryRequest) (*pb.TransferPrimaryResponse, error) {
-	hosted := a.node.replica(request.GetGroup())
-	if hosted == nil {
+	replica := a.node.replica(request.GetGroup())
+	if replica == nil {
 		return &pb.TransferPrimaryResponse{Error: toWireError(fmt.Errorf("%w: group %d", errUnknownGroup, request.GetGroup()))}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	err := errTransferUnsupported
-	if primary, can := hosted.Replicator.(replication.PrimaryTransferer); can {
-		hosted.prepareHandover(ctx)
+	if primary, can := replica.Replicator.(replication.PrimaryTransferer); can {
+		replica.prepareHandover(ctx)
 		err = primary.TransferPrimary(ctx, replication.ReplicaID(request.GetTo()))
 	}
-	return hosted.transferResponse(err), nil
+	return replica.transferResponse(err), nil
 }
 
-// HandoverPreparer is a service that has work to do before its replica hands over the primary's role.
+// HandoverPreparer is a server that has work to do before its replica transfers the primary role.
 type HandoverPreparer interface {
-	// PrepareHandover returns when that is done, or ctx has ended.
+	// PrepareHandover returns when that work is done or ctx has ended.
 	PrepareHandover(ctx context.Context)
 }
 
-// prepareHandover lets the replica's service get ready for another primary, if it needs that and the group has another member.
+// prepareHandover calls the replica's HandoverPreparer, if it has one and the group has another member.
 func (r *Replica) prepareHandover(ctx context.Context) {
 	if r.Handover != nil && len(r.Replicator.Status().Members) > 1 {
 		r.Handover.PrepareHandover(ctx)
 	}
 }
 
-// errNoTransfers: the backend does not support it.
 var errTransferUnsupported = errors.New("node: this backend does not support primary transfer")
 
 // transferResponse returns the response for the result of a transfer.
@@ -111,49 +110,48 @@ func (r *Replica) transferResponse(err error) *pb.TransferPrimaryResponse {
 	return response
 }
 
-// Transactions says what goes wrong with the transactions of a shard. Both methods return nil if this replica does not serve.
+// Transactions reports a shard's undecided transactions and hot keys. Both methods return nil if the replica is not serving.
 type Transactions interface {
 	UndecidedTxns() *pb.UndecidedTxnsResponse
 	HotObjects() *pb.HotObjectsResponse
 }
 
-// errNoTransactions: the replica was added without Transactions.
+// errNoTransactions is returned for a replica without Transactions.
 var errNoTransactions = errors.New("node: this replica has no transactions")
 
 // UndecidedTxns describes the undecided transactions of a shard. Failures are reported in the response; the error is always nil.
 func (a *adminServer) UndecidedTxns(_ context.Context, request *pb.UndecidedTxnsRequest) (*pb.UndecidedTxnsResponse, error) {
-	response, refusal := queryTransactions(a, request.GetGroup(), Transactions.UndecidedTxns)
-	if refusal != nil {
-		return &pb.UndecidedTxnsResponse{Error: refusal}, nil
+	response, rejection := queryTransactions(a, request.GetGroup(), Transactions.UndecidedTxns)
+	if rejection != nil {
+		return &pb.UndecidedTxnsResponse{Error: rejection}, nil
 	}
 	return response, nil
 }
 
-// HotObjects describes the objects of a shard that have the most conflicts. Failures are reported in the response; the error is always nil.
+// HotObjects lists the keys of a shard with the most conflicts. Failures are reported in the response; the error is always nil.
 func (a *adminServer) HotObjects(_ context.Context, request *pb.HotObjectsRequest) (*pb.HotObjectsResponse, error) {
-	response, refusal := queryTransactions(a, request.GetGroup(), Transactions.HotObjects)
-	if refusal != nil {
-		return &pb.HotObjectsResponse{Error: refusal}, nil
+	response, rejection := queryTransactions(a, request.GetGroup(), Transactions.HotObjects)
+	if rejection != nil {
+		return &pb.HotObjectsResponse{Error: rejection}, nil
 	}
 	return response, nil
 }
 
-// queryTransactions asks the replica of a group, or says why not.
+// queryTransactions calls a method of the Transactions of a group's replica.
 func queryTransactions[T any](a *adminServer, group uint32, ask func(Transactions) *T) (*T, *pb.Error) {
-	hosted := a.node.replica(group)
+	replica := a.node.replica(group)
 	switch {
-	case hosted == nil:
+	case replica == nil:
 		return nil, toWireError(fmt.Errorf("%w: group %d", errUnknownGroup, group))
-	case hosted.Transactions == nil:
+	case replica.Transactions == nil:
 		return nil, toWireError(errNoTransactions)
 	}
-	if response := ask(hosted.Transactions); response != nil {
+	if response := ask(replica.Transactions); response != nil {
 		return response, nil
 	}
-	return nil, hosted.redirect(toWireError(fmt.Errorf("%w: replica %d is not serving", replication.ErrNotPrimary, hosted.Replica)))
+	return nil, replica.redirect(toWireError(fmt.Errorf("%w: replica %d is not serving", replication.ErrNotPrimary, replica.Replica)))
 }
 
-// errUnknownGroup: the node has no replica of that group.
 var errUnknownGroup = errors.New("node: this node has no replica of the group")
 
 // toWireError converts an error of a replicator, or of the node itself, to the wire format.
@@ -194,12 +192,12 @@ func codeOf(err error) pb.Code {
 	return pb.Code_CODE_INTERNAL
 }
 
-// redirect adds the primary to the refusal of a replica that is not the primary.
-func (r *Replica) redirect(refusal *pb.Error) *pb.Error {
+// redirect adds the view to an error and, for CODE_NOT_PRIMARY, the primary's address.
+func (r *Replica) redirect(rejection *pb.Error) *pb.Error {
 	status := r.Replicator.Status()
-	refusal.View = uint64(status.View)
-	if refusal.GetCode() == pb.Code_CODE_NOT_PRIMARY && uint32(status.Primary) != r.Replica {
-		refusal.PrimaryAddress = r.AddressOf(status.Primary)
+	rejection.View = uint64(status.View)
+	if rejection.GetCode() == pb.Code_CODE_NOT_PRIMARY && uint32(status.Primary) != r.Replica {
+		rejection.PrimaryAddress = r.AddressOf(status.Primary)
 	}
-	return refusal
+	return rejection
 }

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// denialsPerMinute limits the records of denied changes in a minute, and deniedBytes what each says about one thing that was asked for. An
-	// audit log keeps only the newest records, so otherwise whoever reaches the port could replace all that is in it.
+	// denialsPerMinute limits the audit records of denied changes, and denialValueBytesMax the size of each of their values.
+	// The audit log is rotated, so without these limits anyone who can connect could push out all genuine records.
 	denialsPerMinute    = 20
 	denialValueBytesMax = 200
 )
 
-// truncateValues returns names and values without the ends of long values.
+// truncateValues shortens the long values in a list of log attributes, in place.
 func truncateValues(attributes []any) []any {
 	for i := 1; i < len(attributes); i += 2 {
 		if value := fmt.Sprint(attributes[i]); len(value) > denialValueBytesMax {
@@ -31,9 +31,9 @@ func truncateValues(attributes []any) []any {
 	return attributes
 }
 
-// audit writes a record of a change that somebody asked for to the log, and to the node's audit log if there is one.
-func (n *Sessions) audit(ctx context.Context, who *caller, what string, refusal *pb.Error, attributes ...any) {
-	if code := refusal.GetCode(); code == pb.Code_CODE_DENIED || code == pb.Code_CODE_UNAVAILABLE {
+// audit records a requested change and its result in the node's log and, if there is one, in the audit log.
+func (n *Sessions) audit(ctx context.Context, who *caller, what string, rejection *pb.Error, attributes ...any) {
+	if code := rejection.GetCode(); code == pb.Code_CODE_DENIED || code == pb.Code_CODE_UNAVAILABLE {
 		suppressed, ok := n.denials.Allow(n.options.Env.Now(), denialsPerMinute)
 		if !ok {
 			return
@@ -43,8 +43,8 @@ func (n *Sessions) audit(ctx context.Context, who *caller, what string, refusal 
 		}
 	}
 	result, address := "done", ""
-	if refusal != nil {
-		result = refusal.GetCode().String() + ": " + refusal.GetMessage()
+	if rejection != nil {
+		result = rejection.GetCode().String() + ": " + rejection.GetMessage()
 	}
 	if from, ok := peer.FromContext(ctx); ok && from.Addr != nil {
 		address = from.Addr.String()
@@ -65,36 +65,36 @@ func (n *Sessions) writeAudit(ctx context.Context, attributes []any) {
 	}
 }
 
-// auditCall records a method that changes something.
+// auditCall records a call of an admin method that changes the cluster.
 func (n *Sessions) auditCall(ctx context.Context, who *caller, request, response any, err error) {
-	var refusal *pb.Error
-	answer, answered := response.(interface{ GetError() *pb.Error })
+	var rejection *pb.Error
+	answer, responded := response.(interface{ GetError() *pb.Error })
 	switch {
 	case err != nil:
-		refusal = &pb.Error{Code: pb.Code_CODE_INTERNAL, Message: err.Error()}
+		rejection = &pb.Error{Code: pb.Code_CODE_INTERNAL, Message: err.Error()}
 		if denied := denialFromStatus(err); denied != nil {
-			refusal = denied
+			rejection = denied
 		}
-	case answered:
-		refusal = answer.GetError()
+	case responded:
+		rejection = answer.GetError()
 	}
-	switch asked := request.(type) {
+	switch body := request.(type) {
 	case *pb.TransferPrimaryRequest:
-		n.audit(ctx, who, "transfer-primary", refusal, "group", asked.GetGroup(), "to", asked.GetTo())
+		n.audit(ctx, who, "transfer-primary", rejection, "group", body.GetGroup(), "to", body.GetTo())
 	case *pb.ReconfigureRequest:
-		if !asked.GetDryRun() || refusal.GetCode() == pb.Code_CODE_DENIED { // commands try a change first, and get no further
+		if !body.GetDryRun() || rejection.GetCode() == pb.Code_CODE_DENIED { // commands start with a dry run, so a denial shows only there
 			var members []string
-			for _, member := range asked.GetMembers() {
+			for _, member := range body.GetMembers() {
 				members = append(members, validUTF8(member.GetAddress()))
 			}
-			n.audit(ctx, who, "members", refusal, "group", asked.GetGroup(), "members", members)
+			n.audit(ctx, who, "members", rejection, "group", body.GetGroup(), "members", members)
 		}
 	case *pb.RaiseFormatRequest:
-		n.audit(ctx, who, "format", refusal, "group", asked.GetGroup(), "format", asked.GetFormat())
+		n.audit(ctx, who, "format", rejection, "group", body.GetGroup(), "format", body.GetFormat())
 	}
 }
 
-// guardUnary lets callers in by their identity, and records what they change.
+// guardUnary is the interceptor that authorizes and audits unary calls.
 func (n *Sessions) guardUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	who := n.options.Guard.callerOf(ctx)
 	if err := who.authorizeCall(info.FullMethod, request); err != nil {
@@ -107,8 +107,8 @@ func (n *Sessions) guardUnary(ctx context.Context, request any, info *grpc.Unary
 	return response, err
 }
 
-// wrapRespond returns respond, or for some requests a function that does more: a change of the users is recorded, and what reads, which may
-// wait for long, is answered only if the caller may still see it.
+// wrapRespond adds the checks that run when a response is ready. A change of a user is audited. A read, which may have waited
+// for a long time, is authorized again.
 func (s *session) wrapRespond(request *pb.Request, respond func(*pb.Response)) func(*pb.Response) {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_Read, *pb.Request_Snapshot, *pb.Request_Scan, *pb.Request_Watch:
@@ -116,8 +116,8 @@ func (s *session) wrapRespond(request *pb.Request, respond func(*pb.Response)) f
 			return respond
 		}
 		return func(response *pb.Response) {
-			if refusal := s.caller.authorizeRequest(request); refusal != nil {
-				response = &pb.Response{Body: &pb.Response_Error{Error: refusal}}
+			if rejection := s.caller.authorizeRequest(request); rejection != nil {
+				response = &pb.Response{Body: &pb.Response_Error{Error: rejection}}
 			}
 			respond(response)
 		}
@@ -131,27 +131,27 @@ func (s *session) wrapRespond(request *pb.Request, respond func(*pb.Response)) f
 	}
 }
 
-// auditDenial records that the caller may not change the users, and also that it may not see them: commands that change one look at it
-// first, and get no further.
-func (s *session) auditDenial(request *pb.Request, refusal *pb.Error) {
+// auditDenial records a denied request to change or list users. Listing is included because commands read a user before they
+// change it, and stop at the first denial.
+func (s *session) auditDenial(request *pb.Request, rejection *pb.Error) {
 	switch body := request.GetBody().(type) {
 	case *pb.Request_ChangeUser:
-		s.auditUser(body.ChangeUser, refusal)
+		s.auditUser(body.ChangeUser, rejection)
 	case *pb.Request_Users:
-		s.node.audit(s.stream.Context(), s.caller, "see-users", refusal)
+		s.node.audit(s.stream.Context(), s.caller, "see-users", rejection)
 	}
 }
 
-func (s *session) auditUser(asked *pb.ChangeUserRequest, refusal *pb.Error) {
-	if refusal.GetCode() == pb.Code_CODE_NOT_PRIMARY {
+func (s *session) auditUser(body *pb.ChangeUserRequest, rejection *pb.Error) {
+	if rejection.GetCode() == pb.Code_CODE_NOT_PRIMARY {
 		return // the primary records it
 	}
-	user, _ := wire.ParseUser(asked.GetUser())
+	user, _ := wire.ParseUser(body.GetUser())
 	what := "user"
-	if asked.GetRemove() {
+	if body.GetRemove() {
 		what = "remove-user"
 	}
-	s.node.audit(s.stream.Context(), s.caller, what, refusal, "user", validUTF8(user.Name), "grants", grantTexts(user.Grants), "tokens", len(user.Tokens))
+	s.node.audit(s.stream.Context(), s.caller, what, rejection, "user", validUTF8(user.Name), "grants", grantTexts(user.Grants), "tokens", len(user.Tokens))
 }
 
 func grantTexts(all []grants.Grant) []string {

@@ -15,7 +15,7 @@ import (
 	pb "github.com/viewline/viewline/proto/viewline/v1"
 )
 
-// TestDeniedCallersDoNotFillTheAuditLog: they could replace the records of what has happened. What is left out is counted.
+// Denied calls must not push genuine records out of the log. Suppressed records are counted.
 func TestDeniedCallersDoNotFillTheAuditLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var audit bytes.Buffer

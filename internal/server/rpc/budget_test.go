@@ -53,7 +53,7 @@ func TestBudgetIsNotExhausted(t *testing.T) {
 	require.LessOrEqual(t, b.used.Load(), int64(most+200*guaranteedBytes))
 }
 
-func TestBudgetAtTheSameTime(t *testing.T) {
+func TestBudgetUnderConcurrency(t *testing.T) {
 	const most, piece = 4 << 20, guaranteedBytes + 1
 	b := budget{max: most}
 	var all sync.WaitGroup

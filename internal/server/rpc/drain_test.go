@@ -25,11 +25,11 @@ func insecureCredentials() grpc.DialOption {
 	return grpc.WithTransportCredentials(insecure.NewCredentials())
 }
 
-func TestDrainAnswersWhatIsUnderWayAndRefusesTheRest(t *testing.T) {
-	synctest.Test(t, testDrainAnswersWhatIsUnderWayAndRefusesTheRest)
+func TestDrainCompletesRequestsInFlightAndRejectsNewOnes(t *testing.T) {
+	synctest.Test(t, testDrainCompletesRequestsInFlightAndRejectsNewOnes)
 }
 
-func testDrainAnswersWhatIsUnderWayAndRefusesTheRest(t *testing.T) {
+func testDrainCompletesRequestsInFlightAndRejectsNewOnes(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1), bound(2))
@@ -54,12 +54,12 @@ func testDrainAnswersWhatIsUnderWayAndRefusesTheRest(t *testing.T) {
 	require.NoError(t, h.Close())
 }
 
-// TestDrainHandsTheLastAnswersToTheNetwork: many answers are given at the last moment, and none is lost.
-func TestDrainHandsTheLastAnswersToTheNetwork(t *testing.T) {
-	synctest.Test(t, testDrainHandsTheLastAnswersToTheNetwork)
+// TestDrainFlushesFinalResponses: many responses are given at the last moment, and none is lost.
+func TestDrainFlushesFinalResponses(t *testing.T) {
+	synctest.Test(t, testDrainFlushesFinalResponses)
 }
 
-func testDrainHandsTheLastAnswersToTheNetwork(t *testing.T) {
+func testDrainFlushesFinalResponses(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	for i := range uint64(200) {
@@ -93,18 +93,20 @@ func testDrainEndsWithItsContext(t *testing.T) {
 	request.respond(boundAnswer(1)) // late, but harmless
 }
 
-func TestDrainOfANodeWithNothingToDo(t *testing.T) { synctest.Test(t, testDrainOfANodeWithNothingToDo) }
+func TestDrainIdleNode(t *testing.T) { synctest.Test(t, testDrainIdleNode) }
 
-func testDrainOfANodeWithNothingToDo(t *testing.T) {
+func testDrainIdleNode(t *testing.T) {
 	h := start(t, nil)
 	h.session(t)
 	require.NoError(t, h.Drain(t.Context()))
 	require.NoError(t, h.Drain(t.Context()))
 }
 
-func TestCloseDoesNotWaitForAnswers(t *testing.T) { synctest.Test(t, testCloseDoesNotWaitForAnswers) }
+func TestCloseDoesNotWaitForResponses(t *testing.T) {
+	synctest.Test(t, testCloseDoesNotWaitForResponses)
+}
 
-func testCloseDoesNotWaitForAnswers(t *testing.T) {
+func testCloseDoesNotWaitForResponses(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1))

@@ -11,64 +11,65 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// raiseTimeout limits a RaiseFormat whose caller sets no timeout.
+// raiseTimeout limits a RaiseFormat call.
 const raiseTimeout = 10 * time.Second
 
 // Errors of Formats, in addition to those of the replicator.
 var (
-	// ErrFormat: the group or the directory cannot get this format.
+	// ErrFormat means that the group or the directory does not support the format.
 	ErrFormat = errors.New("node: unsupported format")
-	// ErrUnconfirmed: a member has not confirmed the format; the text names it.
+	// ErrUnconfirmed means that a member, which the message names, has not confirmed the format.
 	ErrUnconfirmed = errors.New("node: not every member has confirmed the format")
 )
 
-// Formats changes the format of a group's log and of the directories that hold it. No entry of a newer format may be in
-// the log before all members have confirmed it.
+// Formats upgrades the format of a group's log and of its members' directories. An entry in a new format may enter the log only
+// after every member has confirmed that format.
 type Formats interface {
 	// Directory returns the format of this replica's data directory.
 	Directory() uint32
-	// Confirm gives the directory a format, durably. It is never lowered.
+	// Confirm durably raises the directory's format. It never lowers it.
 	Confirm(format uint32) error
-	// Raise has all members confirm a format, and then gives it to the group's log. This replica must be the primary.
+	// Raise makes all members confirm a format, and then upgrades the log to it. This replica must be the primary.
 	Raise(ctx context.Context, format uint32) error
-	// Reconfigure is the Replicator's, and refuses new members whose directories are older than this one.
+	// Reconfigure wraps the Replicator's Reconfigure. It rejects new members whose directories have an older format than this
+	// one.
 	Reconfigure(ctx context.Context, change replication.Change) (replication.Report, error)
 }
 
-// errNoFormats: the replica was added without Formats.
+// errNoFormats is returned for a replica without Formats.
 var errNoFormats = fmt.Errorf("%w: this replica cannot be upgraded", ErrFormat)
 
-// RaiseFormat gives a group's log a newer format. The result is in the response; the error is always nil.
+// RaiseFormat upgrades the format of a group's log. Failures are reported in the response; the error is always nil.
 func (a *adminServer) RaiseFormat(ctx context.Context, request *pb.RaiseFormatRequest) (*pb.RaiseFormatResponse, error) {
-	hosted := a.node.replica(request.GetGroup())
-	if hosted == nil {
+	replica := a.node.replica(request.GetGroup())
+	if replica == nil {
 		return &pb.RaiseFormatResponse{Error: toWireError(fmt.Errorf("%w: group %d", errUnknownGroup, request.GetGroup()))}, nil
 	}
 	err := errNoFormats
-	if hosted.Formats != nil {
+	if replica.Formats != nil {
 		ctx, cancel := context.WithTimeout(ctx, raiseTimeout)
 		defer cancel()
-		err = hosted.Formats.Raise(ctx, request.GetFormat())
+		err = replica.Formats.Raise(ctx, request.GetFormat())
 	}
 	if err != nil {
-		return &pb.RaiseFormatResponse{Error: hosted.redirect(toWireError(err))}, nil
+		return &pb.RaiseFormatResponse{Error: replica.redirect(toWireError(err))}, nil
 	}
 	return &pb.RaiseFormatResponse{}, nil
 }
 
-// ConfirmFormat gives a format to the directory of the local replica. The result is in the response; the error is always
+// ConfirmFormat raises the format of the local replica's directory. Failures are reported in the response; the error is always
 // nil.
 func (a *adminServer) ConfirmFormat(_ context.Context, request *pb.ConfirmFormatRequest) (*pb.ConfirmFormatResponse, error) {
 	err := errNoFormats
-	switch hosted := a.node.replica(request.GetGroup()); {
-	case hosted == nil:
+	switch replica := a.node.replica(request.GetGroup()); {
+	case replica == nil:
 		err = fmt.Errorf("%w: group %d", errUnknownGroup, request.GetGroup())
 	case string(a.node.options.Cluster[:]) != string(request.GetCluster()):
 		err = fmt.Errorf("%w: this node belongs to cluster %x", errInvalidMember, a.node.options.Cluster)
-	case hosted.Replica != request.GetReplica() || hosted.Incarnation != request.GetIncarnation():
-		err = fmt.Errorf("%w: this is replica %d of group %d in incarnation %d", errInvalidMember, hosted.Replica, hosted.Group, hosted.Incarnation)
-	case hosted.Formats != nil:
-		err = hosted.Formats.Confirm(request.GetFormat())
+	case replica.Replica != request.GetReplica() || replica.Incarnation != request.GetIncarnation():
+		err = fmt.Errorf("%w: this is replica %d of group %d in incarnation %d", errInvalidMember, replica.Replica, replica.Group, replica.Incarnation)
+	case replica.Formats != nil:
+		err = replica.Formats.Confirm(request.GetFormat())
 	}
 	if err != nil {
 		return &pb.ConfirmFormatResponse{Error: toWireError(err)}, nil

@@ -35,9 +35,9 @@ func (r *raiser) Reconfigure(context.Context, replication.Change) (replication.R
 	return replication.Report{Epoch: 77}, r.err
 }
 
-func TestFormatAnswers(t *testing.T) { synctest.Test(t, testFormatAnswers) }
+func TestFormatResponses(t *testing.T) { synctest.Test(t, testFormatResponses) }
 
-func testFormatAnswers(t *testing.T) {
+func testFormatResponses(t *testing.T) {
 	h := start(t, nil)
 	formats, replica := &raiser{format: 1}, &changer{}
 	replica.set(replication.Status{View: 7, Primary: 2})

@@ -24,8 +24,8 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// Guard decides who may do what on a node, by the identity of each connection and by the node's copy of the users. Callers on
-// plaintext connections, which only a node without certificates takes, may do everything. It is safe for concurrent use.
+// Guard authorizes calls and requests, using the identity of the connection and the node's copy of the user table. Plaintext
+// connections, which a node that requires TLS does not serve, have full access. Guard is safe for concurrent use.
 type Guard struct {
 	administrators []string
 	env            env.Env
@@ -33,7 +33,7 @@ type Guard struct {
 	users          atomic.Pointer[grants.Copy]
 }
 
-// NewGuard returns a Guard that does not know the users yet. administrators may do everything, whatever the users' table says.
+// NewGuard returns a Guard without a user table. administrators have full access regardless of the table.
 func NewGuard(administrators []string, e env.Env) *Guard {
 	g := &Guard{administrators: administrators, env: env.Or(e)}
 	g.start = g.env.Now()
@@ -43,42 +43,42 @@ func NewGuard(administrators []string, e env.Env) *Guard {
 
 func (g *Guard) millis(at time.Time) int64 { return at.Sub(g.start).Milliseconds() }
 
-// Renew gives the guard the users as the coordinator has answered. asked is a time before the question was sent. It must not be called
-// concurrently.
+// Renew installs a user table from the coordinator. asked is a time before the request for it was sent. Renew must not be
+// called concurrently.
 func (g *Guard) Renew(table *grants.Table, asked time.Time) {
 	g.users.Store(g.users.Load().Renew(table, g.millis(asked)))
 }
 
-// Users returns the newest users that the guard has heard of.
+// Users returns the latest user table.
 func (g *Guard) Users() *grants.Table { return g.users.Load().Latest() }
 
-// Refusals of a guard.
+// Authorization errors.
 var (
-	// errStranger: the caller is nobody that this cluster knows.
+	// errUnauthenticated means that the caller has no valid certificate or token.
 	errUnauthenticated = errors.New("this node requires a certificate or a token of its cluster")
-	// errNobody: no role is stated for the method.
+	// errUnknownMethod means that package roles does not list the method.
 	errUnknownMethod = errors.New("unknown method")
-	// errNoNode: a user calls what only nodes do.
+	// errNotNode means that a user called a method reserved for nodes.
 	errNotNode = errors.New("only nodes may replicate")
-	// errSilent: the node cannot know whether the user's grants still hold.
+	// errUsersStale means that the node's user table is too old to be trusted.
 	errUsersStale = fmt.Errorf("this node cannot check permissions: it has not reached the coordinator for %d s", grants.ValidMillis/1000)
 )
 
-// caller is who opened a connection or a session. nil stands for one who may do everything.
+// caller is the client of a call or a session. A nil caller has full access.
 type caller struct {
 	guard    *Guard
 	identity access.Identity
-	token    *[sha256.Size]byte // the hash of the token's secret, if the caller is known by one
-	// cached is what the caller may do by one version of the users, so that it is looked up only once for each.
+	token    *[sha256.Size]byte // the hash of the token's secret, if the caller authenticated with a token
+	// cached holds the caller's permissions, so that they are looked up only once for each version of the user table.
 	cached atomic.Pointer[permissions]
 }
 
-// permissions is what a user may do by a table.
+// permissions are a user's rights according to one user table.
 type permissions struct {
 	table  *grants.Table
 	rights *grants.Rights
-	expiry time.Time // of the token; zero: never
-	err    error     // the table does not know the token
+	expiry time.Time // of the token; zero if it does not expire
+	err    error     // set if the token is not in the table
 }
 
 // callerOf returns the caller of a method.
@@ -94,7 +94,7 @@ func (g *Guard) callerOf(ctx context.Context) *caller {
 	return c
 }
 
-// readToken takes a token for an identity, if its connection is encrypted.
+// readToken sets the caller's identity from a bearer token, if the connection is encrypted.
 func (c *caller) readToken(ctx context.Context) {
 	from, _ := peer.FromContext(ctx)
 	values := metadata.ValueFromIncomingContext(ctx, "authorization")
@@ -110,7 +110,7 @@ func (c *caller) readToken(ctx context.Context) {
 	c.identity, c.token = access.Identity{Kind: access.User, Name: name}, &hash
 }
 
-// rights returns what a user may do now.
+// rights returns the user's current rights.
 func (c *caller) rights() (*grants.Rights, error) {
 	if c.token == nil && slices.Contains(c.guard.administrators, c.identity.Name) {
 		return administratorRights(), nil
@@ -146,8 +146,8 @@ func (c *caller) lookup(table *grants.Table) *permissions {
 			found.err = fmt.Errorf("%w: unknown token for user %s", errUnauthenticated, c.identity.Name)
 			return found
 		}
-		if ends := user.Tokens[at].Ends; ends != 0 {
-			found.expiry = time.UnixMilli(int64(min(ends, 1<<53)))
+		if expiry := user.Tokens[at].Ends; expiry != 0 {
+			found.expiry = time.UnixMilli(int64(min(expiry, 1<<53)))
 		}
 	}
 	if user != nil {
@@ -159,7 +159,7 @@ func (c *caller) lookup(table *grants.Table) *permissions {
 	return found
 }
 
-// authorizeCall returns why the caller may not call a method with a request, which is nil for a stream.
+// authorizeCall returns an error if the caller may not call a method. request is nil for a stream.
 func (c *caller) authorizeCall(method string, request any) error {
 	role := roles.OfCall(method, request)
 	switch {
@@ -187,7 +187,7 @@ func (c *caller) authorizeCall(method string, request any) error {
 	}
 }
 
-// authorizeRequest returns why the caller may not send a request, or nil.
+// authorizeRequest returns an error if the caller may not send a session request.
 func (c *caller) authorizeRequest(request *pb.Request) *pb.Error {
 	if c == nil || c.identity.Kind == access.Node || request.GetBody() == nil {
 		return nil
@@ -202,7 +202,7 @@ func (c *caller) authorizeRequest(request *pb.Request) *pb.Error {
 	return deniedError(err)
 }
 
-// deniedError converts a guard's refusal to the wire format.
+// deniedError converts an authorization error to the wire format.
 func deniedError(err error) *pb.Error {
 	var denied *roles.DeniedError
 	var limit *txn.LimitError
@@ -213,35 +213,35 @@ func deniedError(err error) *pb.Error {
 		return &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: err.Error()}
 	case errors.As(err, &denied), errors.Is(err, errUnauthenticated), errors.Is(err, errNotNode), errors.Is(err, errUnknownMethod):
 		return &pb.Error{Code: pb.Code_CODE_DENIED, Message: err.Error(), Unauthenticated: errors.Is(err, errUnauthenticated)}
-	case errors.As(err, &limit): // as the shard says it
+	case errors.As(err, &limit): // the same error as the shard would return
 		return &pb.Error{Code: pb.Code_CODE_LIMIT, Message: err.Error(), LimitName: limit.Name, Limit: limit.Limit, Actual: limit.Actual}
 	default:
 		return &pb.Error{Code: pb.Code_CODE_INVALID_ARGUMENT, Message: err.Error()}
 	}
 }
 
-// deniedStatus converts a guard's refusal to the status of a method.
+// deniedStatus converts an authorization error to a gRPC status.
 func deniedStatus(err error) error {
-	refusal := deniedError(err)
+	rejection := deniedError(err)
 	code := codes.PermissionDenied
 	switch {
-	case refusal.GetCode() == pb.Code_CODE_UNAVAILABLE:
+	case rejection.GetCode() == pb.Code_CODE_UNAVAILABLE:
 		code = codes.Unavailable
 	case errors.Is(err, errUnauthenticated):
 		code = codes.Unauthenticated
 	}
-	detailed, problem := status.New(code, refusal.GetMessage()).WithDetails(refusal)
+	detailed, problem := status.New(code, rejection.GetMessage()).WithDetails(rejection)
 	if problem != nil {
-		return status.Error(code, refusal.GetMessage())
+		return status.Error(code, rejection.GetMessage())
 	}
 	return detailed.Err()
 }
 
-// denialFromStatus returns the refusal that deniedStatus has put into a status, or nil.
+// denialFromStatus returns the error that deniedStatus attached to a status, or nil.
 func denialFromStatus(err error) *pb.Error {
 	for _, detail := range status.Convert(err).Details() {
-		if refusal, is := detail.(*pb.Error); is {
-			return refusal
+		if rejection, is := detail.(*pb.Error); is {
+			return rejection
 		}
 	}
 	return nil
@@ -263,7 +263,7 @@ func (c *caller) String() string {
 	}
 }
 
-// AuthorizeAdmin returns why the owner of a certificate is no administrator, or nil. what is what it wants to do.
+// AuthorizeAdmin returns an error unless the identity is an administrator. what names the attempted action in the error.
 func (g *Guard) AuthorizeAdmin(who access.Identity, what string) error {
 	if who.Kind != access.User {
 		return errors.New("only administrators may " + what)

@@ -20,7 +20,7 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// shown is what the credentials of a connection have found out.
+// shown is a credentials.AuthInfo with a given identity.
 type shown struct {
 	credentials.CommonAuthInfo
 	identity access.Identity
@@ -54,8 +54,8 @@ func readOf(oid string) *pb.Request {
 	return &pb.Request{Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{[]byte(oid)}}}}
 }
 
-// TestWhoMayCallWhat has each kind of caller call a method of each role.
-func TestWhoMayCallWhat(t *testing.T) {
+// TestAuthorizeCall has each kind of caller call a method of each role.
+func TestAuthorizeCall(t *testing.T) {
 	const health, session, reconfigure, exchange = "/grpc.health.v1.Health/Check", pb.SessionService_Session_FullMethodName,
 		pb.AdminService_Reconfigure_FullMethodName, pb.PeerService_Exchange_FullMethodName
 	g := NewGuard([]string{"root"}, nil)
@@ -88,8 +88,8 @@ func TestWhoMayCallWhat(t *testing.T) {
 	require.ErrorContains(t, g.callerOf(calls(refused, credentials.PrivacyAndIntegrity, "")).authorizeCall(session, nil), "its certificate ended on Monday")
 }
 
-// TestTheHashOfAState: everybody may see a node's status, but only an administrator may make it read its whole state.
-func TestTheHashOfAState(t *testing.T) {
+// Any user may read a node's status, but only an administrator may make it hash its whole state.
+func TestStateHashRequiresAdministrator(t *testing.T) {
 	g := NewGuard([]string{"root"}, nil)
 	g.Renew(tableOf(t, 1, grants.User{Name: "bob"}.Grant(grants.Grant{Right: grants.Write})), time.Now())
 	const method = pb.AdminService_NodeStatus_FullMethodName
@@ -101,8 +101,8 @@ func TestTheHashOfAState(t *testing.T) {
 	require.ErrorContains(t, bob.authorizeCall(method, &pb.NodeStatusRequest{StateHash: true}), "viewline user grant bob administer")
 }
 
-// TestGrantsInASession: a user gets at its objects only, a change counts from the next request on, and without news for ten seconds nothing is
-// answered but to nodes and to those whom the node's file names.
+// A user can access only the granted keys, and a change applies from the next request. After ten seconds without a fresh user
+// table, only nodes and the administrators in node.toml are served.
 func TestGrantsInASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard([]string{"root"}, nil)
@@ -131,8 +131,8 @@ func TestGrantsInASession(t *testing.T) {
 	})
 }
 
-// TestTooLargeForAUser: a user's program learns which limit it has exceeded, as that of an administrator does.
-func TestTooLargeForAUser(t *testing.T) {
+// A user gets the same limit errors as an administrator.
+func TestUserGetsLimitErrors(t *testing.T) {
 	g := NewGuard(nil, nil)
 	g.Renew(tableOf(t, 1, grants.User{Name: "alice"}.Grant(grants.Grant{Right: grants.Write})), time.Now())
 	mark := grants.Owner("alice")
@@ -147,7 +147,7 @@ func TestTooLargeForAUser(t *testing.T) {
 	require.EqualValues(t, txn.RangesMax, refusal.GetLimit())
 }
 
-// TestTokens: a token counts over an encrypted connection until it ends or is revoked.
+// A token is valid on an encrypted connection until it expires or is revoked.
 func TestTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard(nil, nil)

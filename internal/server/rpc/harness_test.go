@@ -71,7 +71,7 @@ type handed struct {
 	respond  func(*pb.Response)
 }
 
-// keeper is a handler that keeps the requests until the test answers them; with an echo, it answers immediately.
+// keeper is a handler that holds requests until the test responds. With an echo function, it responds immediately.
 type keeper struct {
 	mu      sync.Mutex
 	echo    func(*pb.Request) *pb.Response
@@ -209,7 +209,7 @@ func (c *client) send(requests ...*pb.Request) {
 	require.NoError(c.t, c.Send(&pb.SessionRequest{Requests: requests}))
 }
 
-// next returns the next answer.
+// next returns the next response.
 func (c *client) next() *pb.Response {
 	c.t.Helper()
 	for len(c.received) == 0 {
@@ -222,7 +222,7 @@ func (c *client) next() *pb.Response {
 	return response
 }
 
-// refused returns the error code of the next answer, which must be for the request with that id.
+// refused returns the error code of the next response, which must be for the request with that id.
 func (c *client) refused(id uint64) pb.Code {
 	c.t.Helper()
 	response := c.next()

@@ -59,11 +59,11 @@ func (h *health) run() {
 
 // refresh updates the state of every replica.
 func (h *health) refresh() {
-	taking := !h.node.draining.Load()
-	overall := taking
+	accepting := !h.node.draining.Load()
+	overall := accepting
 	for group, replica := range *h.node.replicas.Load() {
 		status := replica.Replicator.Status()
-		h.SetServingStatus(HealthService(group), servingStatus(taking && status.Leading && status.Failure == nil))
+		h.SetServingStatus(HealthService(group), servingStatus(accepting && status.Leading && status.Failure == nil))
 		overall = overall && status.Failure == nil
 	}
 	h.SetServingStatus("", servingStatus(overall))

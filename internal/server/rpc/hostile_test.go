@@ -157,9 +157,9 @@ func testMalformedMessages(t *testing.T) {
 	stillServes(t, h, c)
 }
 
-func TestAnOversizedMessage(t *testing.T) { synctest.Test(t, testAnOversizedMessage) }
+func TestOversizedMessage(t *testing.T) { synctest.Test(t, testOversizedMessage) }
 
-func testAnOversizedMessage(t *testing.T) {
+func testOversizedMessage(t *testing.T) {
 	h := start(t, nil)
 	c, big := h.session(t), h.session(t)
 	request := &pb.Request{Id: 1, Group: 5, Body: &pb.Request_Read{Read: &pb.ReadRequest{Oids: [][]byte{make([]byte, 21<<20)}}}}
@@ -169,9 +169,9 @@ func testAnOversizedMessage(t *testing.T) {
 	stillServes(t, h, c)
 }
 
-func TestALargestMessageIsTaken(t *testing.T) { synctest.Test(t, testALargestMessageIsTaken) }
+func TestLargestMessageIsAccepted(t *testing.T) { synctest.Test(t, testLargestMessageIsAccepted) }
 
-func testALargestMessageIsTaken(t *testing.T) {
+func testLargestMessageIsAccepted(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(r *pb.Request) *pb.Response {
 		values := []*pb.Value{{Present: true, Value: r.GetRead().GetOids()[0]}}
@@ -191,9 +191,9 @@ func verdict(size int) *pb.Response {
 	return &pb.Response{Body: &pb.Response_Verdict{Verdict: &pb.Verdict{Oids: [][]byte{make([]byte, size)}}}}
 }
 
-func TestAnAnswerThatIsTooLarge(t *testing.T) { synctest.Test(t, testAnAnswerThatIsTooLarge) }
+func TestOversizedResponse(t *testing.T) { synctest.Test(t, testOversizedResponse) }
 
-func testAnAnswerThatIsTooLarge(t *testing.T) {
+func testOversizedResponse(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1), bound(2))
@@ -204,13 +204,12 @@ func testAnAnswerThatIsTooLarge(t *testing.T) {
 	require.Equal(t, pb.Code_CODE_INTERNAL, c.refused(2), "it may have had an effect")
 }
 
-// TestAClientThatDoesNotReadItsAnswers: its reads are refused, and when there is no room for another verdict, the
-// session ends.
-func TestAClientThatDoesNotReadItsAnswers(t *testing.T) {
-	synctest.Test(t, testAClientThatDoesNotReadItsAnswers)
+// The client's reads are rejected first. The session ends when a control response no longer fits.
+func TestNonReadingClientIsRejectedThenAborted(t *testing.T) {
+	synctest.Test(t, testNonReadingClientIsRejectedThenAborted)
 }
 
-func testAClientThatDoesNotReadItsAnswers(t *testing.T) {
+func testNonReadingClientIsRejectedThenAborted(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.ResponseBytesMax = 24 << 20 })
 	c, other := h.session(t), h.session(t)
 	for i := range uint64(100) {

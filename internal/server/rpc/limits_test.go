@@ -15,7 +15,7 @@ import (
 // The numbers in this file are those of docs/TRANSACTIONS.md and docs/FORMATS.md, as literals.
 
 // TestTooManySessions tests this limit with a smaller option.
-func TestDefaultLimitOfSessions(t *testing.T) {
+func TestDefaultSessionLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		require.EqualValues(t, 4096, start(t, nil).counter("sessions_max"))
 	})
@@ -29,7 +29,7 @@ func ofSize[M proto.Message](t *testing.T, size int, build func(padding int) M) 
 	return message
 }
 
-func TestLimitOfAResponse(t *testing.T) {
+func TestResponseSizeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := start(t, nil)
 		c := h.session(t)
@@ -47,7 +47,7 @@ func TestLimitOfAResponse(t *testing.T) {
 }
 
 // A node has one limit for clients and replicas: 20 MiB and twice 64 KiB.
-func TestLimitOfAnIncomingMessage(t *testing.T) {
+func TestIncomingMessageSizeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := start(t, nil)
 		h.handler.answer(func(*pb.Request) *pb.Response { return reading(0) })

@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/internal/platform"
 )
 
-// InsecureListenError means that an address is reachable from other machines without any protection.
+// InsecureListenError means that a node would accept plaintext on an address that other machines can reach.
 type InsecureListenError struct {
 	Address string
 }
@@ -23,8 +23,8 @@ func (e *InsecureListenError) Error() string {
 }
 
 const (
-	// listenTimeout is how long an address may be in use when a node starts: that of a process that was just killed is, for a moment, and
-	// one that was just closed while another process was started.
+	// listenTimeout is how long to retry an address that is in use. A process that was just killed holds its port for a moment,
+	// and so does a child process between fork and exec if it inherited a listener that has just been closed.
 	listenTimeout       = time.Second
 	listenRetryInterval = 10 * time.Millisecond
 )
@@ -47,18 +47,18 @@ func listen(options Options) (net.Listener, error) {
 	if err := checkListenAddress(options, address); err != nil {
 		return nil, err
 	}
-	for began := time.Now(); ; time.Sleep(listenRetryInterval) {
+	for start := time.Now(); ; time.Sleep(listenRetryInterval) {
 		listener, err := net.ListenTCP("tcp", address)
 		switch {
 		case err == nil:
 			return listener, nil
-		case !errors.Is(err, syscall.EADDRINUSE) || time.Since(began) > listenTimeout:
+		case !errors.Is(err, syscall.EADDRINUSE) || time.Since(start) > listenTimeout:
 			return nil, fmt.Errorf("node: listening on %s: %w", options.Listen, err)
 		}
 	}
 }
 
-// checkListenAddress refuses plaintext at TCP addresses other than loopback; an empty host means every address of the machine.
+// checkListenAddress rejects plaintext on TCP addresses other than loopback, including the wildcard address.
 func checkListenAddress(options Options, address net.Addr) error {
 	tcp, ok := address.(*net.TCPAddr)
 	if !ok || tcp.IP.IsLoopback() || options.Insecure || options.Certificates != nil && !options.PreferTLS {
@@ -67,9 +67,8 @@ func checkListenAddress(options Options, address net.Addr) error {
 	return &InsecureListenError{Address: address.String()}
 }
 
-// connectionsMax returns how many of the wanted connections are possible: at most three quarters of the process's
-// file descriptors. The rest is reserved for data files: a replica that cannot open a file for its checkpoint
-// stops, and clients must not be able to cause that.
+// connectionsMax caps the connection limit at three quarters of the process's file descriptors. The rest is reserved for data
+// files: a replica stops if it cannot open its checkpoint, and clients must not be able to cause that.
 func connectionsMax(wanted int) (int, error) {
 	files, err := platform.OpenFilesMax()
 	if err != nil {
@@ -79,14 +78,14 @@ func connectionsMax(wanted int) (int, error) {
 }
 
 func capByFileLimit(wanted int, files uint64) int {
-	if most := files - files/4; most < uint64(wanted) {
-		return int(most)
+	if limit := files - files/4; limit < uint64(wanted) {
+		return int(limit)
 	}
 	return wanted
 }
 
-// limitListener is a listener that limits the open connections and can close them all. gRPC itself would wait for a
-// connection that was accepted but sends nothing.
+// limitListener limits the open connections, and can close them all. On its own, gRPC would wait at shutdown for a connection
+// that was accepted but sends nothing.
 type limitListener struct {
 	net.Listener
 	max int
@@ -94,7 +93,7 @@ type limitListener struct {
 	mu      sync.Mutex
 	open    map[*trackedConn]struct{} // Invariant: len(open) <= max.
 	closed  bool                      // no more connections are accepted
-	refused uint64                    // because there were too many
+	refused uint64                    // rejected at the limit
 }
 
 // trackedConn removes itself from its listener when it is closed.
@@ -103,8 +102,8 @@ type trackedConn struct {
 	owner *limitListener
 }
 
-func newLimitListener(listener net.Listener, most int) *limitListener {
-	return &limitListener{Listener: listener, max: most, open: map[*trackedConn]struct{}{}}
+func newLimitListener(listener net.Listener, limit int) *limitListener {
+	return &limitListener{Listener: listener, max: limit, open: map[*trackedConn]struct{}{}}
 }
 
 // Accept returns the next connection within the limit, and closes those above it.

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAnAddressThatIsInUseForAMoment: a node that is started again waits for it, but not for another program.
-func TestAnAddressThatIsInUseForAMoment(t *testing.T) {
+// A restarted node waits briefly for its address, but fails if another program keeps it.
+func TestListenRetriesAddressInUse(t *testing.T) {
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	options := Options{Listen: other.Addr().String(), Cluster: [16]byte{1}}
@@ -23,7 +23,7 @@ func TestAnAddressThatIsInUseForAMoment(t *testing.T) {
 	require.NoError(t, n.Close())
 }
 
-func TestConnectionsLeaveFilesForTheData(t *testing.T) {
+func TestConnectionLimitReservesFileDescriptors(t *testing.T) {
 	for _, test := range []struct {
 		wanted, want int
 		files        uint64

@@ -23,13 +23,13 @@ import (
 const (
 	// handshakeTimeout is how long a new connection may take for the HTTP/2 handshake.
 	handshakeTimeout = 10 * time.Second
-	// A client that disappears without closing its connection is noticed after the sum of these times, another node
-	// a little sooner.
+	// A client that vanishes without closing its connection is detected after keepaliveTime + keepaliveTimeout, and another
+	// node after keepaliveTime + peerKeepaliveTimeout.
 	keepaliveTime        = 10 * time.Second
 	keepaliveTimeout     = 5 * time.Second
 	peerKeepaliveTimeout = 3 * time.Second
 	streamsMax           = 4096 // for one connection
-	// shutdownGrace is how long Drain lets clients read their answers after all requests are answered.
+	// shutdownGrace is how long Drain lets clients read their responses after all requests have completed.
 	shutdownGrace = 2 * time.Second
 )
 
@@ -52,7 +52,7 @@ func Open(options Options) (*Node, error) {
 	}
 	options = options.withDefaults()
 	options.Transport.Dial = slices.Concat([]grpc.DialOption{
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: peerKeepaliveTimeout}), // nodes allow it
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: peerKeepaliveTimeout}), // the server's keepalive policy permits this rate
 	}, options.dialOptions(), options.Transport.Dial)
 	streams, err := transport.New(options.Transport)
 	if err != nil {
@@ -98,21 +98,21 @@ func (n *Node) serverOptions() []grpc.ServerOption {
 			if err := who.authorizeCall(info.FullMethod, nil); err != nil {
 				return deniedStatus(err)
 			}
-			// Streams without an end of their own (WatchMap, health) end with the node.
+			// Long-lived streams (WatchMap, health) end when the node stops.
 			ctx, cancel := context.WithCancel(stream.Context())
 			defer cancel()
 			defer context.AfterFunc(n.stopping, cancel)()
-			ending := &guardedStream{ServerStream: stream, ctx: ctx}
-			if info.FullMethod != pb.SessionService_Session_FullMethodName { // there each request is judged
-				ending.caller, ending.method = who, info.FullMethod
+			guarded := &guardedStream{ServerStream: stream, ctx: ctx}
+			if info.FullMethod != pb.SessionService_Session_FullMethodName { // a session authorizes each request instead
+				guarded.caller, guarded.method = who, info.FullMethod
 			}
-			return handle(service, ending)
+			return handle(service, guarded)
 		}),
 	)
 }
 
-// guardedStream is a stream whose context ends with the node. If it has a method, it also ends when the token of its caller does not count
-// any more.
+// guardedStream is a stream whose context is canceled when the node stops. If method is set, the stream also ends when its
+// caller's token expires or is revoked.
 type guardedStream struct {
 	grpc.ServerStream
 	ctx    context.Context
@@ -120,7 +120,7 @@ type guardedStream struct {
 	method string
 }
 
-// SendMsg sends a message to a caller who may still have it.
+// SendMsg sends a message if the caller's token is still valid.
 func (s *guardedStream) SendMsg(message any) error {
 	if s.caller != nil && s.caller.token != nil {
 		if err := s.caller.authorizeCall(s.method, nil); errors.Is(err, errUnauthenticated) {
@@ -159,25 +159,24 @@ func (n *Node) Serve() error {
 	return nil
 }
 
-// Drain shuts the node down gracefully. First it hands over the primary's role of every group that a replica of
-// this node leads, for at most 1 s. Then it refuses new requests with CODE_UNAVAILABLE, waits until the current
-// ones are answered, lets replicas with many operations above their checkpoint write one, sends the remaining
-// answers and closes the node. Replication continues until all this is done. If ctx ends first, Drain closes the
-// node at once, and returns the context's cause if a request was still unanswered.
+// Drain shuts the node down gracefully. It transfers the primary role of every group that this node leads, waiting at most 1 s.
+// It then rejects new requests with CODE_UNAVAILABLE, waits for those in flight, checkpoints replicas that would have a long
+// log to replay, sends the remaining responses, and closes the node. Replication continues throughout. If ctx ends first, Drain
+// closes the node at once, and returns the context's cause if a request was still in flight.
 func (n *Node) Drain(ctx context.Context) error {
 	n.transferPrimaries(ctx)
 	n.draining.Store(true)
 	n.health.refresh()
 	err := n.awaitResponses(ctx)
 	n.checkpoint(ctx)
-	closing, cancel := context.WithTimeout(ctx, shutdownGrace)
+	wg, cancel := context.WithTimeout(ctx, shutdownGrace)
 	defer cancel()
-	n.shutdown(closing)
+	n.shutdown(wg)
 	return err
 }
 
-// Close closes the node at once, without answering current requests. It returns when all goroutines of the node
-// have ended. Closing twice, or after Drain, is harmless.
+// Close closes the node at once, abandoning requests in flight, and waits for all its goroutines. It may be called repeatedly,
+// and after Drain.
 func (n *Node) Close() error {
 	n.draining.Store(true)
 	over, cancel := context.WithCancel(context.Background())
@@ -186,7 +185,7 @@ func (n *Node) Close() error {
 	return nil
 }
 
-// awaitResponses waits until the requests of every session are answered.
+// awaitResponses waits until no session has a request in flight.
 func (n *Node) awaitResponses(ctx context.Context) error {
 	n.mu.Lock()
 	sessions := slices.Collect(maps.Keys(n.sessions))
@@ -201,17 +200,17 @@ func (n *Node) awaitResponses(ctx context.Context) error {
 	return nil
 }
 
-// shutdown ends every stream gracefully, or by force when graceful ends first. A second caller waits for the first.
+// shutdown ends every stream gracefully until the context ends, and then by force. Concurrent calls wait for the first one.
 func (n *Node) shutdown(graceful context.Context) {
 	n.stopOnce.Do(func() {
-		began := time.Now()
+		start := time.Now()
 		n.end()
 		if err := n.transport.Close(); err != nil {
 			n.options.Logger.Warn("closing the transport", "error", err)
 		}
 		n.stopServer(graceful)
 		n.running.Wait(n.options.Env)
-		n.options.Logger.Info("node closed", "address", n.Addr(), "after", time.Since(began))
+		n.options.Logger.Info("node closed", "address", n.Addr(), "after", time.Since(start))
 	})
 }
 
@@ -238,52 +237,52 @@ func (n *Node) stopServer(graceful context.Context) {
 	_ = n.listener.Close()
 }
 
-// shutdownCheckpointOpsMin is the number of operations that a replica may have to execute again at its next start. If there
-// are more, Drain writes a checkpoint first. Executing this many takes a few milliseconds.
+// shutdownCheckpointOpsMin is the number of operations since the last checkpoint above which Drain writes a new one. Replaying
+// this many takes a few milliseconds.
 const shutdownCheckpointOpsMin = 1000
 
-// checkpoint lets every replica of this node write a checkpoint, so that its next start is fast. This is optional:
-// operations that are not in a checkpoint are in the log. A witness executes nothing.
+// checkpoint writes checkpoints to speed up the next start. A failure loses nothing, because the operations are also in the
+// log. Witnesses have no state to checkpoint.
 func (n *Node) checkpoint(ctx context.Context) {
-	var writing sync.WaitGroup
-	defer writing.Wait()
-	for group, hosted := range *n.replicas.Load() {
-		status := hosted.Replicator.Status()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for group, replica := range *n.replicas.Load() {
+		status := replica.Replicator.Status()
 		if status.Failure != nil || status.Role == replication.RoleWitness || status.Applied <= status.Checkpoint+shutdownCheckpointOpsMin {
 			continue
 		}
-		writing.Go(func() {
-			began := time.Now()
-			if err := hosted.Replicator.Checkpoint(ctx); err != nil {
+		wg.Go(func() {
+			start := time.Now()
+			if err := replica.Replicator.Checkpoint(ctx); err != nil {
 				n.options.Logger.Warn("cannot write a checkpoint at shutdown", "group", group, "error", err)
 				return
 			}
-			n.options.Logger.Info("wrote a checkpoint at shutdown", "group", group, "op", status.Applied, "after", time.Since(began))
+			n.options.Logger.Info("wrote a checkpoint at shutdown", "group", group, "op", status.Applied, "after", time.Since(start))
 		})
 	}
 }
 
-// handoverTimeout limits how long Drain waits for other nodes to take over the primary's roles of this one.
-// Without the handover, clients would have to wait until the groups notice that their primaries are gone.
+// handoverTimeout limits how long Drain waits for a primary transfer. Without the transfer, clients would have to wait until
+// the group detects that its primary is gone.
 const handoverTimeout = time.Second
 
-// transferPrimaries makes all replicas of this node that are primaries hand over that role, in parallel.
+// transferPrimaries transfers the primary role of every group that this node leads, in parallel.
 func (n *Node) transferPrimaries(ctx context.Context) {
-	var handing sync.WaitGroup
-	defer handing.Wait()
-	for group, hosted := range *n.replicas.Load() {
-		primary, can := hosted.Replicator.(replication.PrimaryTransferer)
-		if !can || !hosted.Replicator.Status().Leading {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for group, replica := range *n.replicas.Load() {
+		primary, can := replica.Replicator.(replication.PrimaryTransferer)
+		if !can || !replica.Replicator.Status().Leading {
 			continue
 		}
-		handing.Go(func() {
-			began := time.Now()
-			hosted.prepareHandover(ctx)
+		wg.Go(func() {
+			start := time.Now()
+			replica.prepareHandover(ctx)
 			ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 			defer cancel()
 			switch err := primary.TransferPrimary(ctx, 0); {
 			case err == nil:
-				n.options.Logger.Info("transferred the primary role", "group", group, "after", time.Since(began))
+				n.options.Logger.Info("transferred the primary role", "group", group, "after", time.Since(start))
 			case !errors.Is(err, replication.ErrNoMember): // a group with one member has no other replica
 				n.options.Logger.Warn("cannot transfer the primary role", "group", group, "error", err)
 			}
@@ -291,17 +290,17 @@ func (n *Node) transferPrimaries(ctx context.Context) {
 	}
 }
 
-// Counters adds the connections. Those of the transport begin with "peers_".
+// Counters returns the counters of Sessions, of the listener and, with the prefix "peers_", of the transport.
 func (n *Node) Counters() map[string]uint64 {
-	counted := n.Sessions.Counters()
-	counted["connections_open"], counted["connections_turned_away"] = n.listener.count()
+	counters := n.Sessions.Counters()
+	counters["connections_open"], counters["connections_turned_away"] = n.listener.count()
 	for name, count := range n.transport.Counters() {
-		counted["peers_"+name] = count
+		counters["peers_"+name] = count
 	}
-	return counted
+	return counters
 }
 
-// serverCredentials returns the option that makes the server speak TLS, if it has certificates.
+// serverCredentials returns the server's TLS option, or nil without certificates.
 func (o *Options) serverCredentials() []grpc.ServerOption {
 	if o.Certificates == nil {
 		return nil
@@ -309,7 +308,7 @@ func (o *Options) serverCredentials() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.Creds(o.Certificates.Server(certs.ServerOptions{Cluster: o.Cluster, Prefer: o.PreferTLS}))}
 }
 
-// dialOptions returns the option for connections to other nodes, if this one has certificates.
+// dialOptions returns the TLS option for connections to other nodes, or nil without certificates.
 func (o *Options) dialOptions() []grpc.DialOption {
 	if o.Certificates == nil {
 		return nil

@@ -22,7 +22,7 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-func TestNodesThatOthersReachHaveToBeAllowed(t *testing.T) {
+func TestNonLoopbackPlaintextRequiresInsecure(t *testing.T) {
 	for _, address := range []string{":0", "0.0.0.0:0", "[::]:0"} {
 		var refusal *rpc.InsecureListenError
 		_, err := rpc.Open(rpc.Options{Listen: address, Cluster: clusterOne})
@@ -47,7 +47,7 @@ func TestNodesThatOthersReachHaveToBeAllowed(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesWhatMakesNoSense(t *testing.T) {
+func TestOpenRejectsInvalidOptions(t *testing.T) {
 	listener := bufconn.Listen(1)
 	for _, options := range []rpc.Options{
 		{},
@@ -69,7 +69,7 @@ func TestOpenRefusesWhatMakesNoSense(t *testing.T) {
 	require.ErrorContains(t, err, "in use")
 }
 
-func TestAddReplicaRefusesWhatMakesNoSense(t *testing.T) {
+func TestAddReplicaRejectsInvalidReplica(t *testing.T) {
 	h := start(t, nil)
 	whole := rpc.Replica{Group: 6, Replica: 1, Handler: h.handler, Replicator: h.replicator}
 	for _, change := range []func(*rpc.Replica){
@@ -86,7 +86,7 @@ func TestAddReplicaRefusesWhatMakesNoSense(t *testing.T) {
 	require.ErrorIs(t, h.AddReplica(whole), rpc.ErrDuplicate)
 }
 
-func TestANodeOverAnotherListener(t *testing.T) {
+func TestCustomListener(t *testing.T) {
 	listener := bufconn.Listen(1 << 16)
 	h := start(t, func(o *rpc.Options) { o.Listen, o.Listener, o.Advertise = "", listener, "somewhere:1" })
 	require.Equal(t, "somewhere:1", h.Advertise())
@@ -182,10 +182,10 @@ func TestReflectionNamesTheServices(t *testing.T) {
 	}
 }
 
-// TestNodesTalk: the transport of one node reaches the replicas of another through its listener.
-func TestNodesTalk(t *testing.T) { synctest.Test(t, testNodesTalk) }
+// TestTransportBetweenNodes: the transport of one node reaches the replicas of another through its listener.
+func TestTransportBetweenNodes(t *testing.T) { synctest.Test(t, testTransportBetweenNodes) }
 
-func testNodesTalk(t *testing.T) {
+func testTransportBetweenNodes(t *testing.T) {
 	a, b := start(t, nil), start(t, nil)
 	peers := map[uint32]string{1: a.Addr(), 2: b.Addr()}
 	one, err := a.Transport().Group(transport.Local{Group: 5, Replica: 1}, peers)

@@ -15,25 +15,25 @@ import (
 	"github.com/viewline/viewline/replication/transport"
 )
 
-// Errors of Open, AddReplica, Serve and Drain.
+// Errors of Open and AddReplica.
 var (
-	// ErrOptions: Options or a Replica are invalid; the text says why.
+	// ErrOptions means that Options or a Replica are invalid.
 	ErrOptions = errors.New("node: invalid options")
-	// ErrDuplicate: the node already hosts a replica of that group.
+	// ErrDuplicate means that the node already hosts a replica of the group.
 	ErrDuplicate = errors.New("node: a replica of this group is already hosted")
 )
 
-// SessionVersion is the version of the session format that this package speaks.
+// SessionVersion is the version of the session protocol.
 const SessionVersion = 1
 
-// NodeUserAgent is the beginning of the gRPC user agent of a node that connects to another one. Nodes have their own
-// session limit, so that clients cannot shut them out: nodes finish transactions that clients have abandoned.
+// NodeUserAgent is the prefix of the gRPC user agent with which nodes connect to each other. Nodes have a separate session
+// limit, so that clients cannot lock them out: nodes must be able to finish transactions that clients have abandoned.
 const NodeUserAgent = "viewline-node"
 
 // nodeSessionsMax limits the sessions of other nodes: the number of replicas in the largest cluster.
 const nodeSessionsMax = 1024 * 7
 
-// MessageBytesMax is the largest answer, in bytes; a frame may be larger by FrameOverhead.
+// MessageBytesMax is the size limit of a response. A frame may exceed it by FrameOverhead.
 const (
 	MessageBytesMax = 20 << 20
 	FrameOverhead   = 128 << 10
@@ -65,33 +65,33 @@ type Options struct {
 	Logger *slog.Logger
 	// Insecure allows plaintext at an address that other machines can reach.
 	Insecure bool
-	// Certificates are those of this node, with which it speaks TLS to everybody. nil: it speaks plaintext.
+	// Certificates enable TLS on all connections. nil selects plaintext.
 	Certificates *certs.Source
-	// PreferTLS: with Certificates, plaintext is taken too, and spoken to nodes that do not understand TLS.
+	// PreferTLS makes a node with Certificates also accept plaintext, and fall back to it for nodes that do not use TLS.
 	PreferTLS bool
-	// Guard says who may do what. nil: one without administrators, which refuses users until it is told who they are.
+	// Guard authorizes calls and requests. The default has no administrators, and rejects users until it gets a user table.
 	Guard *Guard
-	// Audit gets a record of each change of users, members, primaries and formats, as the Logger does. nil: only the Logger.
+	// Audit, if set, receives the audit records in addition to Logger. They cover changes of users, members, primaries and
+	// formats.
 	Audit *slog.Logger
-	// Env is what sessions need from the machine. nil: the real one.
+	// Env provides time and goroutines to sessions. The default is the real environment.
 	Env env.Env
 	// Version is the version of the program, for NodeStatus.
 	Version string
 	// Transport configures the connections to other nodes. Its Cluster and Logger are set by the node, and so is its
 	// Address if it is empty.
 	Transport transport.Options
-	// RequestsMax limits the unanswered requests of one session; more are refused with CODE_OVERLOADED.
+	// RequestsMax limits the requests in flight on one session. Further requests get CODE_OVERLOADED.
 	RequestsMax int
-	// ResponseBytesMax limits the size of the answers in one session that wait for a slow client, and AnswerBytesTotal
-	// that of all sessions. Half of the total is for values and half for all other answers; a session may always use
-	// 64 KiB of each half, and beyond that an eighth of what is free. Reads above these limits are refused with
-	// CODE_OVERLOADED. If there is no room for another answer, the session ends. Each answer is counted once,
-	// although a frame that is being sent exists a second time in marshalled form, and gRPC buffers up to 128 KiB
-	// more for each session.
+	// ResponseBytesMax limits the size of the responses queued for one slow client, and ResponseBytesTotal the size for all
+	// sessions. Half of the total is for read results and half for all other responses. A session may always use 64 KiB of each
+	// half, and beyond that an eighth of what is free. A read over these limits gets CODE_OVERLOADED; if another response does
+	// not fit, the session ends. Actual memory use is higher: a frame that is being sent also exists in marshaled form, and
+	// gRPC buffers up to 128 KiB per session.
 	ResponseBytesMax   int
 	ResponseBytesTotal int
-	// ResponseTimeout is how long a client may take to read one frame of answers, plus the same time for each MiB of
-	// it. After that its session ends.
+	// ResponseTimeout is how long a client may take to read one frame of responses, plus the same time for each MiB of the
+	// frame. After that its session ends.
 	ResponseTimeout time.Duration
 	// HandshakeTimeout is how long a session may be open before its first frame arrives.
 	HandshakeTimeout time.Duration
@@ -103,10 +103,10 @@ type Options struct {
 	// session needs a connection.
 	SessionsMax    int
 	ConnectionsMax int
-	// EndRestore is set if the node was set up for a restore that has not ended. It makes sure that the node serves everybody from its
-	// next start on.
+	// EndRestore is set if the node is waiting for a restore to finish. It durably records that the restore has finished, so
+	// that the node also serves all clients after a restart.
 	EndRestore func() error
-	// Restored: the node was set up for a restore that has ended.
+	// Restored is set if the node was created for a restore that has finished.
 	Restored bool
 }
 
@@ -146,20 +146,19 @@ func (o Options) validateSessions() error {
 		}
 	}
 	o = o.withDefaults()
-	if least := MessageBytesMax + o.controlReserveBytes(); o.ResponseBytesMax < least {
-		return fmt.Errorf("%w: AnswerBytesMax is %d; the largest response and the reserve for small ones need %d", ErrOptions, o.ResponseBytesMax, least)
+	if minimum := MessageBytesMax + o.controlReserveBytes(); o.ResponseBytesMax < minimum {
+		return fmt.Errorf("%w: AnswerBytesMax is %d; the largest response and the reserve for small ones need %d", ErrOptions, o.ResponseBytesMax, minimum)
 	}
-	if least := int(classCount) * (shareDivisor + 1) * MessageBytesMax; o.ResponseBytesTotal < least {
-		return fmt.Errorf("%w: AnswerBytesTotal is %d; a session's share fits the largest response only from %d", ErrOptions, o.ResponseBytesTotal, least)
+	if minimum := int(classCount) * (shareDivisor + 1) * MessageBytesMax; o.ResponseBytesTotal < minimum {
+		return fmt.Errorf("%w: AnswerBytesTotal is %d; a session's share fits the largest response only from %d", ErrOptions, o.ResponseBytesTotal, minimum)
 	}
 	return nil
 }
 
-// responsesMax limits the waiting answers of a session: one for each pending request, and the same number of
-// refusals.
+// responsesMax limits the queued responses of a session: one for each request in flight, and as many rejections.
 func (o Options) responsesMax() int { return 2 * o.RequestsMax }
 
-// controlReserveBytes is the part of AnswerBytesMax that values cannot use.
+// controlReserveBytes is the part of ResponseBytesMax that read results cannot use.
 func (o Options) controlReserveBytes() int { return o.responsesMax() * controlResponseBytes }
 
 func (o Options) withDefaults() Options {
@@ -203,7 +202,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Handler answers the requests for one replica's group.
+// Handler serves the requests for one replica's group.
 type Handler interface {
 	// Handle handles a request and must not block. The requests of one session arrive in the order in which the
 	// client sent them; those of different sessions arrive concurrently. deadline is when the client stops waiting;
@@ -220,35 +219,34 @@ type Handler interface {
 type Replica struct {
 	Group   uint32
 	Replica uint32 // not 0
-	// Incarnation is that of the data directory; the transport checks that of the others.
+	// Incarnation is the incarnation of the replica's data directory.
 	Incarnation uint64
 	// AddressOf returns the address of a member of the group, or "" if the replica is not a member or its address is
-	// unknown. It is called concurrently and must not block. If a handler answers CODE_NOT_PRIMARY without an
+	// unknown. It is called concurrently and must not block. If a handler returns CODE_NOT_PRIMARY without an
 	// address, the node adds that of the primary which the Replicator names. nil: no address is known.
 	AddressOf  func(replication.ReplicaID) string
 	Handler    Handler
 	Replicator replication.Replicator
-	// Formats changes the format of the replica's data. nil: it has only the first.
+	// Formats upgrades the replica's format. If it is nil, the replica stays at datadir.FormatFirst.
 	Formats Formats
-	// Transactions describes those of a shard. nil: it is no shard, or a witness.
+	// Transactions reports on a shard's transactions. It is nil for the coordinator and for a witness.
 	Transactions Transactions
-	// History is what a restore resets. nil: it is a witness.
+	// History is reset at the end of a restore. It is nil for a witness.
 	History History
-	// Handover prepares a transfer of the primary's role. nil: there is nothing to prepare.
+	// Handover, if set, is called before a primary transfer.
 	Handover HandoverPreparer
-	// Shared is the configuration that the nodes of all members share.
+	// Shared is the configuration that all members of the group share.
 	Shared GroupSettings
 }
 
-// GroupSettings is the configuration that the nodes of a group's members share, in addition to the Replicator's status.
-// The nodes of new replicas get it too.
+// GroupSettings is the configuration that all members of a group share, beyond what the Replicator's status reports. A joining
+// replica copies it.
 type GroupSettings struct {
 	Placement string // of the cluster
-	Leases    bool   // the primary answers reads under a lease
-	// Settings are the effective values of the keys of the node's file that members should share. The map must not be changed.
+	Leases    bool   // the primary serves reads under a lease
+	// Settings are the effective values of the node.toml keys that should be equal on all members. The map is read-only.
 	Settings map[string]string
-	// CheckMembers returns an error if the members are not valid by the rules of the cluster. nil: only the Replicator
-	// checks them.
+	// CheckMembers, if set, validates a proposed membership before the Replicator does.
 	CheckMembers func([]replication.Member) error
 }
 

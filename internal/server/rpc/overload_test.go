@@ -23,11 +23,13 @@ func heap() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// TestClientsThatReadNothing request far more data than the node may hold for all clients. The node's memory stays
-// bounded, other clients are served, and a client that finally reads gets an answer to every request.
-func TestClientsThatReadNothing(t *testing.T) { synctest.Test(t, testClientsThatReadNothing) }
+// TestNonReadingClientsUseBoundedMemory request far more data than the node may hold for all clients. The node's memory stays
+// bounded, other clients are served, and a client that finally reads gets a response to every request.
+func TestNonReadingClientsUseBoundedMemory(t *testing.T) {
+	synctest.Test(t, testNonReadingClientsUseBoundedMemory)
+}
 
-func testClientsThatReadNothing(t *testing.T) {
+func testNonReadingClientsUseBoundedMemory(t *testing.T) {
 	const hogs, requests, size, most = 32, 60, 1 << 20, 360 << 20
 	h := start(t, func(o *rpc.Options) { o.ResponseBytesTotal = most })
 	var highest atomic.Uint64 // written by one handler at a time
@@ -46,7 +48,7 @@ func testClientsThatReadNothing(t *testing.T) {
 	}
 	require.Eventually(t, func() bool { return h.counter("requests") == hogs*requests }, patience, time.Millisecond)
 	grown := heap() - before
-	// In addition to the counted answers: frames that are being sent, a second time in marshalled form, and the
+	// In addition to the counted responses: frames that are being sent, a second time in marshalled form, and the
 	// clients' own memory.
 	require.Less(t, grown, int64(most/2+hogs*4*size), "%d bytes were asked for", hogs*requests*size)
 	require.LessOrEqual(t, highest.Load(), uint64(most/2+hogs<<17))
@@ -80,13 +82,13 @@ func testClientsThatReadNothing(t *testing.T) {
 	t.Logf("held at most %d bytes, heap grew by %d, %d reads answered, %d refused", highest.Load(), grown, read, refused)
 }
 
-// TestAClientThatNeverTakesAnAnswer: such a client loses its session, whether it continues to send requests or has
+// TestNonReadingClientTimesOut: such a client loses its session, whether it continues to send requests or has
 // finished.
-func TestAClientThatNeverTakesAnAnswer(t *testing.T) {
-	synctest.Test(t, testAClientThatNeverTakesAnAnswer)
+func TestNonReadingClientTimesOut(t *testing.T) {
+	synctest.Test(t, testNonReadingClientTimesOut)
 }
 
-func testAClientThatNeverTakesAnAnswer(t *testing.T) {
+func testNonReadingClientTimesOut(t *testing.T) {
 	for _, last := range []bool{false, true} {
 		h := start(t, func(o *rpc.Options) { o.ResponseTimeout = 50 * time.Millisecond })
 		h.handler.answer(func(*pb.Request) *pb.Response { return reading(1 << 20) })
@@ -109,12 +111,12 @@ func testAClientThatNeverTakesAnAnswer(t *testing.T) {
 	}
 }
 
-// TestAClientThatTakesItsAnswersSlowly: in total, the client needs many times the timeout of a single frame.
-func TestAClientThatTakesItsAnswersSlowly(t *testing.T) {
-	synctest.Test(t, testAClientThatTakesItsAnswersSlowly)
+// TestSlowReaderKeepsItsSession: in total, the client needs many times the timeout of a single frame.
+func TestSlowReaderKeepsItsSession(t *testing.T) {
+	synctest.Test(t, testSlowReaderKeepsItsSession)
 }
 
-func testAClientThatTakesItsAnswersSlowly(t *testing.T) {
+func testSlowReaderKeepsItsSession(t *testing.T) {
 	const pause, answers = 10 * time.Millisecond, 200
 	h := start(t, func(o *rpc.Options) { o.ResponseTimeout = answers * pause / 2 })
 	h.handler.answer(func(*pb.Request) *pb.Response { return reading(100 << 10) })

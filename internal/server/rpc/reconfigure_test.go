@@ -93,9 +93,9 @@ func testMembership(t *testing.T) {
 	}
 }
 
-func TestReconfigureAnswers(t *testing.T) { synctest.Test(t, testReconfigureAnswers) }
+func TestReconfigureResponses(t *testing.T) { synctest.Test(t, testReconfigureResponses) }
 
-func testReconfigureAnswers(t *testing.T) {
+func testReconfigureResponses(t *testing.T) {
 	admin, r, _ := changing(t)
 	notPrimary := replication.NotPrimaryError{View: 7, Primary: 7}
 	r.report = replication.Report{Epoch: 5, Replicas: []replication.ReplicaReport{
@@ -142,11 +142,11 @@ func testReconfigureAnswers(t *testing.T) {
 }
 
 // Invalid requests never reach the replica.
-func TestReconfigureRefusesWhatNobodyMeans(t *testing.T) {
-	synctest.Test(t, testReconfigureRefusesWhatNobodyMeans)
+func TestReconfigureRejectsInvalidRequests(t *testing.T) {
+	synctest.Test(t, testReconfigureRejectsInvalidRequests)
 }
 
-func testReconfigureRefusesWhatNobodyMeans(t *testing.T) {
+func testReconfigureRejectsInvalidRequests(t *testing.T) {
 	admin, r, _ := changing(t)
 	member := func(replica uint32) *pb.GroupMember { return &pb.GroupMember{Replica: replica, Incarnation: 1} }
 	crowd := make([]*pb.GroupMember, 100)
@@ -165,11 +165,11 @@ func testReconfigureRefusesWhatNobodyMeans(t *testing.T) {
 }
 
 // When a caller gives up, its call ends, and the replica is informed.
-func TestReconfigureEndsWithItsCaller(t *testing.T) {
-	synctest.Test(t, testReconfigureEndsWithItsCaller)
+func TestReconfigureIsCanceledWithItsCall(t *testing.T) {
+	synctest.Test(t, testReconfigureIsCanceledWithItsCall)
 }
 
-func testReconfigureEndsWithItsCaller(t *testing.T) {
+func testReconfigureIsCanceledWithItsCall(t *testing.T) {
 	admin, r, _ := changing(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	answered := make(chan error, 1)

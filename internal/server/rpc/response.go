@@ -20,7 +20,7 @@ type call struct {
 	responded atomic.Bool
 }
 
-// respond accepts the handler's answer. Only the first call counts.
+// respond queues the handler's response. Further calls are ignored.
 func (c *call) respond(response *pb.Response) {
 	if !c.responded.CompareAndSwap(false, true) {
 		c.session.node.counters.duplicateResponses.Add(1)
@@ -36,8 +36,8 @@ func (c *call) respond(response *pb.Response) {
 	sanitizeError(response)
 	response.Id = c.id
 	response = limitSize(response)
-	// Remove the request and queue the answer in one step. A caller that finds nothing pending then knows that every
-	// answer is in the writer's queue, and a client that has an answer may use its id again.
+	// Remove the request and queue the response atomically. Then an empty pending set implies that every response is queued,
+	// and a client that has received a response can reuse its id.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.pending, c.id)
@@ -48,9 +48,8 @@ func (c *call) respond(response *pb.Response) {
 	s.signalIdle()
 }
 
-// enqueue queues an answer. If there is no room for it and the request had no effect, it is replaced by a refusal.
-// Otherwise the session is ended, because the client must not believe that nothing happened. The caller holds the
-// lock.
+// enqueue queues a response. If it does not fit and the request had no side effects, the client gets CODE_OVERLOADED instead.
+// Otherwise the session is aborted, because the client must not conclude that nothing happened. The caller holds the lock.
 func (s *session) enqueue(response *pb.Response) {
 	if s.tryEnqueue(response) {
 		return
@@ -67,14 +66,13 @@ func (s *session) enqueue(response *pb.Response) {
 	s.abort()
 }
 
-// tryEnqueue passes an answer to the writer if the limits of the session and the node allow it. The caller holds the
-// lock.
+// tryEnqueue passes a response to the writer if it fits the limits of the session and the node. The caller holds the lock.
 func (s *session) tryEnqueue(response *pb.Response) bool {
-	k, size, most := classOf(response), responseBytes(response), s.node.options.ResponseBytesMax
+	k, size, limit := classOf(response), responseBytes(response), s.node.options.ResponseBytesMax
 	if k == readClass {
-		most -= s.node.options.controlReserveBytes()
+		limit -= s.node.options.controlReserveBytes()
 	}
-	if s.queuedBytes[readClass]+s.queuedBytes[controlClass]+size > most || !s.node.budgets[k].acquire(s.queuedBytes[k], size) {
+	if s.queuedBytes[readClass]+s.queuedBytes[controlClass]+size > limit || !s.node.budgets[k].acquire(s.queuedBytes[k], size) {
 		return false
 	}
 	if !s.writer.Put(response) {
@@ -85,13 +83,13 @@ func (s *session) tryEnqueue(response *pb.Response) bool {
 	return true
 }
 
-// abort ends the session of a client that does not read its answers.
+// abort ends the session of a client that does not read its responses.
 func (s *session) abort() {
 	s.end(status.Error(codes.ResourceExhausted, "the client is not reading its responses"))
 	s.cancelWrites()
 }
 
-// isSideEffectFree reports whether the answered request changed nothing, so that a refusal would be correct.
+// isSideEffectFree reports whether the request changed nothing, so that its response can be replaced by an error.
 func isSideEffectFree(response *pb.Response) bool {
 	switch body := response.GetBody().(type) {
 	case *pb.Response_Read, *pb.Response_Snapshot, *pb.Response_Scan, *pb.Response_Watch, *pb.Response_WhoServes:
@@ -109,7 +107,7 @@ func overloadedResponse(response *pb.Response) *pb.Response {
 	}}}
 }
 
-// limitSize replaces an answer that exceeds the message limit.
+// limitSize replaces a response that exceeds MessageBytesMax with an error.
 func limitSize(response *pb.Response) *pb.Response {
 	if responseBytes(response) <= MessageBytesMax {
 		return response
@@ -118,35 +116,34 @@ func limitSize(response *pb.Response) *pb.Response {
 	if size <= MessageBytesMax {
 		return response
 	}
-	refusal := &pb.Error{
+	rejection := &pb.Error{
 		Code: pb.Code_CODE_INTERNAL, Message: fmt.Sprintf("the response has %d bytes; the limit is %d", size, MessageBytesMax),
 		LimitName: "answer_bytes", Limit: MessageBytesMax, Actual: uint64(size),
 	}
 	if isSideEffectFree(response) {
-		refusal.Code = pb.Code_CODE_LIMIT
+		rejection.Code = pb.Code_CODE_LIMIT
 	}
-	return &pb.Response{Id: response.GetId(), Body: &pb.Response_Error{Error: refusal}}
+	return &pb.Response{Id: response.GetId(), Body: &pb.Response_Error{Error: rejection}}
 }
 
-// addPrimary adds the primary's address to a refusal without one, if the replicator knows the primary.
+// addPrimary adds the primary's address to a CODE_NOT_PRIMARY error that has none, if the replicator knows the primary.
 func (r *Replica) addPrimary(response *pb.Response) {
-	refusal := response.GetError()
-	if refusal.GetCode() != pb.Code_CODE_NOT_PRIMARY || refusal.GetPrimaryAddress() != "" {
+	rejection := response.GetError()
+	if rejection.GetCode() != pb.Code_CODE_NOT_PRIMARY || rejection.GetPrimaryAddress() != "" {
 		return
 	}
 	primary := r.Replicator.Status().Primary
 	if address := r.AddressOf(primary); address != "" && uint32(primary) != r.Replica {
 		// The handler may use the same error again.
-		refusal = proto.Clone(refusal).(*pb.Error)
-		refusal.PrimaryAddress = address
-		response.Body = &pb.Response_Error{Error: refusal}
+		rejection = proto.Clone(rejection).(*pb.Error)
+		rejection.PrimaryAddress = address
+		response.Body = &pb.Response_Error{Error: rejection}
 	}
 }
 
-// responseBytes returns an upper estimate of an answer's size on the wire, close to the real size. It avoids the
-// slow computation by reflection on the hot path.
+// responseBytes returns a tight upper bound on a response's wire size. It avoids proto.Size, which is slow, on the hot path.
 func responseBytes(response *pb.Response) int {
-	const fields = 128 // the answer, its body, and all numbers in them
+	const fields = 128 // the response, its body, and all their numeric fields
 	switch body := response.GetBody().(type) {
 	case *pb.Response_Read:
 		return fields + valuesBytes(body.Read.GetValues())
@@ -185,14 +182,14 @@ func valuesBytes(values []*pb.Value) (size int) {
 	return size
 }
 
-// responseClass separates answers by what can be done if there is no room for one.
+// responseClass groups responses by what happens when one does not fit into the budget.
 type responseClass uint8
 
 const (
-	// readClass can be large, and can be requested again, so they can be replaced by a refusal.
+	// readClass responses can be large, and the client can retry the request, so they can be replaced by an error.
 	readClass responseClass = iota
-	// controlClass are all other answers: refusals, and answers of requests that may have had an effect. If there is no
-	// room for one, the session ends; therefore they have room that values cannot use.
+	// controlClass is everything else: errors, and the results of requests that may have had side effects. If one does not fit,
+	// the session ends, so this class has capacity that reads cannot use.
 	controlClass
 	classCount
 )
@@ -207,15 +204,15 @@ func classOf(response *pb.Response) responseClass {
 }
 
 const (
-	// controlResponseBytes is the size reserved in a session's limit for each answer of the kind verdicts.
+	// controlResponseBytes is the size reserved in a session's limit for each response of controlClass.
 	controlResponseBytes = 1 << 10
-	// guaranteedBytes is the size that every session may use for each kind, regardless of other sessions.
+	// guaranteedBytes is the size that every session may use in each class, regardless of other sessions.
 	guaranteedBytes = 64 << 10
-	// shares: a session may use at most 1/shares of the free size.
+	// A session may use at most 1/shareDivisor of the free capacity.
 	shareDivisor = 8
 )
 
-// newBudgets divides a node's total size between the kinds.
+// newBudgets divides a node's total capacity evenly between the classes.
 func newBudgets(total int) *[classCount]budget {
 	b := &[classCount]budget{}
 	for k := range b {
@@ -224,17 +221,17 @@ func newBudgets(total int) *[classCount]budget {
 	return b
 }
 
-// budget limits the size of all answers of one kind that wait to be read by clients.
+// budget limits the size of the queued responses of one class, over all sessions.
 //
-// Above sureBytes, a session may use only a fraction of the free size (the dynamic threshold of Choudhury and
-// Hahne, "Dynamic queue length thresholds in a shared memory ATM switch", 1996). So a few clients that do not read
-// get far less than the total, and leave room for the others.
+// Above guaranteedBytes, a session may use only a fraction of the free capacity (the dynamic threshold of Choudhury and Hahne,
+// "Dynamic queue length thresholds in a shared memory ATM switch", 1996). A few clients that do not read therefore cannot
+// starve the others.
 type budget struct {
 	max  int64
-	used atomic.Int64 // Invariant: at most max, and sureBytes for each session.
+	used atomic.Int64 // at most max, plus guaranteedBytes for each session
 }
 
-// acquire reports whether a session that already uses held bytes may use more, and counts them if so.
+// acquire reserves more bytes for a session that already holds held bytes, and reports whether they fit.
 func (b *budget) acquire(held, more int) bool {
 	for {
 		used := b.used.Load()
@@ -247,5 +244,5 @@ func (b *budget) acquire(held, more int) bool {
 	}
 }
 
-// release releases bytes that no longer wait.
+// release returns bytes to the budget.
 func (b *budget) release(bytes int) { b.used.Add(-int64(bytes)) }

@@ -13,10 +13,11 @@ import (
 	"github.com/viewline/viewline/txn"
 )
 
-// restoreKey is in the metadata of the sessions of a restore.
+// restoreKey is the gRPC metadata key that marks the sessions of a restore.
 const restoreKey = "viewline-restore"
 
-// AsRestore makes the sessions of a clerk those of a restore. Only nodes that are set up for one serve them, and these serve no others.
+// AsRestore marks the sessions of a clerk as belonging to a restore. A node that is waiting for a restore serves only such
+// sessions, and any other node rejects them.
 func AsRestore() grpc.DialOption {
 	return grpc.WithChainStreamInterceptor(func(
 		ctx context.Context, of *grpc.StreamDesc, connection *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
@@ -29,7 +30,8 @@ func isRestore(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, restoreKey)) > 0
 }
 
-// checkRestore returns the reason to refuse a request because of a restore, or nil. Requests among nodes are never refused.
+// checkRestore rejects reads and commits unless the session and the node agree on whether a restore is in progress. The
+// requests that nodes send to each other always pass.
 func (s *session) checkRestore(request *pb.Request) *pb.Error {
 	restoring := s.node.restoring.Load()
 	if restoring == s.isRestore {
@@ -51,28 +53,28 @@ func (s *session) checkRestore(request *pb.Request) *pb.Error {
 // Restoring reports whether the node serves only a restore.
 func (n *Node) Restoring() bool { return n.restoring.Load() }
 
-// History is the server of the coordinator or of a shard, as a restore sees it.
+// History is the interface through which a restore resets the history of the coordinator or of a shard.
 type History interface {
-	// ResetHistory calls done, at most once, with the timestamp at which the group's history begins now.
+	// ResetHistory calls done, at most once, with the new start timestamp of the group's history.
 	ResetHistory(floor txn.Timestamp, done func(start txn.Timestamp, err error))
 }
 
-// ResetHistory resets the history of a group during a restore. Refusals are reported in the response.
+// ResetHistory resets the history of a group during a restore. Failures are reported in the response.
 func (a *adminServer) ResetHistory(ctx context.Context, request *pb.ResetHistoryRequest) (*pb.ResetHistoryResponse, error) {
-	refusal := func(code pb.Code, message string) *pb.ResetHistoryResponse {
+	rejection := func(code pb.Code, message string) *pb.ResetHistoryResponse {
 		return &pb.ResetHistoryResponse{Error: &pb.Error{Code: code, Message: message}}
 	}
-	hosted := a.node.replica(request.GetGroup())
+	replica := a.node.replica(request.GetGroup())
 	switch {
 	case !a.node.restoring.Load():
-		return refusal(pb.Code_CODE_INVALID_ARGUMENT, "this cluster is not being restored"), nil
-	case hosted == nil || hosted.History == nil:
-		return refusal(pb.Code_CODE_NOT_PRIMARY, "this node does not have the group's state"), nil
+		return rejection(pb.Code_CODE_INVALID_ARGUMENT, "this cluster is not being restored"), nil
+	case replica == nil || replica.History == nil:
+		return rejection(pb.Code_CODE_NOT_PRIMARY, "this node does not have the group's state"), nil
 	}
 	result := make(chan *pb.ResetHistoryResponse, 1)
-	hosted.History.ResetHistory(txn.Timestamp(request.GetFloor()), func(start txn.Timestamp, err error) {
+	replica.History.ResetHistory(txn.Timestamp(request.GetFloor()), func(start txn.Timestamp, err error) {
 		if err != nil {
-			result <- refusal(pb.Code_CODE_UNAVAILABLE, err.Error())
+			result <- rejection(pb.Code_CODE_UNAVAILABLE, err.Error())
 			return
 		}
 		result <- &pb.ResetHistoryResponse{Start: uint64(start)}
@@ -85,7 +87,7 @@ func (a *adminServer) ResetHistory(ctx context.Context, request *pb.ResetHistory
 	}
 }
 
-// EndRestore makes the node serve everybody.
+// EndRestore makes the node serve all clients.
 func (a *adminServer) EndRestore(_ context.Context, request *pb.EndRestoreRequest) (*pb.EndRestoreResponse, error) {
 	n := a.node
 	if string(request.GetCluster()) != string(n.options.Cluster[:]) {

@@ -39,7 +39,7 @@ func newAuthority(t *testing.T) *certs.Authority {
 	return authority
 }
 
-// startTLS starts a node that speaks TLS.
+// startTLS starts a node that uses TLS.
 func startTLS(t *testing.T, authority *certs.Authority, change func(*rpc.Options)) *host {
 	t.Helper()
 	listener, err := network.Listen("127.0.0.1:0")
@@ -51,11 +51,11 @@ func startTLS(t *testing.T, authority *certs.Authority, change func(*rpc.Options
 	})
 }
 
-func TestNothingButHealthChecksAnswersStrangers(t *testing.T) {
-	synctest.Test(t, testNothingButHealthChecksAnswersStrangers)
+func TestUnauthenticatedCallersGetOnlyHealthChecks(t *testing.T) {
+	synctest.Test(t, testUnauthenticatedCallersGetOnlyHealthChecks)
 }
 
-func testNothingButHealthChecksAnswersStrangers(t *testing.T) {
+func testUnauthenticatedCallersGetOnlyHealthChecks(t *testing.T) {
 	authority := newAuthority(t)
 	h := startTLS(t, authority, func(*rpc.Options) {})
 	for _, test := range []struct {
@@ -77,7 +77,7 @@ func testNothingButHealthChecksAnswersStrangers(t *testing.T) {
 			_, unary := pb.NewAdminServiceClient(connection).NodeStatus(ctx, &pb.NodeStatusRequest{})
 			stream, err := pb.NewSessionServiceClient(connection).Session(ctx)
 			require.NoError(t, err)
-			_ = stream.Send(&pb.SessionRequest{Version: rpc.SessionVersion}) // the answer says why it failed
+			_ = stream.Send(&pb.SessionRequest{Version: rpc.SessionVersion}) // the response says why it failed
 			_, streaming := stream.Recv()
 			for _, err := range []error{unary, streaming} {
 				if test.want == "" {
@@ -91,9 +91,9 @@ func testNothingButHealthChecksAnswersStrangers(t *testing.T) {
 	}
 }
 
-func TestANodeNeedsItsOwnCertificate(t *testing.T) { synctest.Test(t, testANodeNeedsItsOwnCertificate) }
+func TestNodeNeedsItsOwnCertificate(t *testing.T) { synctest.Test(t, testNodeNeedsItsOwnCertificate) }
 
-func testANodeNeedsItsOwnCertificate(t *testing.T) {
+func testNodeNeedsItsOwnCertificate(t *testing.T) {
 	authority := newAuthority(t)
 	for _, test := range []struct {
 		names certs.Names

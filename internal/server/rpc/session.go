@@ -23,14 +23,13 @@ import (
 )
 
 const (
-	// flushBytesMax limits the size of a frame, so that one large burst of answers does not delay later ones. A
-	// larger answer gets its own frame.
+	// flushBytesMax limits the size of a frame, so that a large burst of responses does not delay later ones. A larger response
+	// gets its own frame.
 	flushBytesMax = 1 << 20
-	// creditBytes is how much gRPC buffers for a stream before it has sent anything. It accepts a message as long as
-	// any of this is free, even a longer one.
+	// creditBytes is gRPC's write quota for a stream. gRPC accepts a message of any size while some of the quota is left.
 	creditBytes = 64 << 10
-	// sessionWatchesMax limits the unanswered watch requests of a session. They wait for seconds, so they do not count against
-	// RequestsMax. Each shard has a limit of its own.
+	// sessionWatchesMax limits the watch requests in flight on a session. They wait for seconds, so they do not count against
+	// RequestsMax. Each shard has its own limit too.
 	sessionWatchesMax = 1 << 16
 )
 
@@ -40,37 +39,36 @@ type sessionServer struct {
 	sessions *Sessions
 }
 
-// session is one client's stream. One goroutine reads it and passes requests on, the writer's goroutine writes the
-// answers, and gRPC's own goroutine waits for the end.
+// session is one client's stream. It uses three goroutines: the reader dispatches requests, the writer sends responses, and
+// gRPC's handler goroutine waits for the session to end.
 type session struct {
 	node   *Sessions
 	stream pb.SessionService_SessionServer
 	writer *frame.Writer[*pb.Response]
 	caller *caller
-	// restores: the client is a restore.
+	// isRestore is set if the client is `viewline restore`.
 	isRestore bool
-	openCount *int // the counter in the node's places that includes this session; guarded by the node's mu
-	// ended ends with the session, and when the node closes. Its cause is the status for the client, or errFinished. end
-	// ends it.
+	openCount *int // the field of node.openCounts that counts this session; guarded by node.mu
+	// ended is canceled by end, or when the node closes. Its cause is the status for the client, or errFinished.
 	ended context.Context
 	end   context.CancelCauseFunc
-	// aborted ends when answers exceed the limits or are not read for too long (cutOff).
+	// aborted is canceled when queued responses exceed the limits or are not read in time; see abort.
 	aborted      context.Context
 	cancelWrites context.CancelFunc
-	// handshakeTimer ends the session if there is no first frame, and late if a frame takes too long; late runs while a frame is
-	// being sent.
+	// handshakeTimer ends the session if no first frame arrives. writeTimer runs while a frame is being sent, and aborts the
+	// session if that takes too long.
 	handshakeTimer, writeTimer env.Timer
 
 	mu          sync.Mutex
-	pending     map[uint64]struct{} // ids of unanswered requests; guarded by mu. Invariant: at most RequestsMax that are no watches.
-	watches     int                 // how many of them are watches; guarded by mu. Invariant: at most sessionWatchesMax.
-	unsent      int                 // requests whose answers are not on the stream yet; guarded by mu. Invariant: at most answersMax+sessionWatchesMax.
-	queuedBytes [classCount]int     // size of these answers by kind; guarded by mu. Invariant: at most AnswerBytesMax in total.
-	drained     chan struct{}       // closed when owed falls; nil when nothing waits for that; guarded by mu
-	idle        chan struct{}       // closed when pending becomes empty; nil when nothing waits for that; guarded by mu
+	pending     map[uint64]struct{} // ids of the requests in flight; at most RequestsMax, not counting watches
+	watches     int                 // watches among them; at most sessionWatchesMax
+	unsent      int                 // requests whose responses are not sent yet; at most responsesMax+sessionWatchesMax
+	queuedBytes [classCount]int     // size of the queued responses by class; at most ResponseBytesMax in total
+	drained     chan struct{}       // closed when unsent decreases; nil if nothing waits for that
+	idle        chan struct{}       // closed when pending becomes empty; nil if nothing waits for that
 }
 
-// errFinished: the client has sent its last request, and everything is answered.
+// errFinished means that the client has closed its side of the stream, and all its requests have completed.
 var errFinished = errors.New("node: the session is finished")
 
 // Session serves one client's stream until either side ends it.
@@ -87,8 +85,8 @@ func (s *sessionServer) Session(stream pb.SessionService_SessionServer) error {
 	return nil
 }
 
-// sessionLimitError refuses a client because the node has no room. The status has a *pb.Error in its details, so that the
-// client can try another node and report the reason.
+// sessionLimitError rejects a client at the session limit. The status has a *pb.Error in its details, so that the client can
+// try another node and report the reason.
 func sessionLimitError(sessions int) error {
 	message := fmt.Sprintf("this node has reached its limit of %d client sessions (sessions_max in its node.toml)", sessions)
 	full, err := status.New(codes.ResourceExhausted, message).WithDetails(&pb.Error{
@@ -104,7 +102,7 @@ func shutdownError() error { return status.Error(codes.Unavailable, "the node is
 
 // fromNode reports whether another node of the cluster opened the stream. Nodes of older versions count as clients.
 func fromNode(ctx context.Context, who *caller) bool {
-	if who != nil && who.identity.Kind != access.Node { // whatever it says of itself
+	if who != nil && who.identity.Kind != access.Node { // the user agent is not authenticated
 		return false
 	}
 	return slices.ContainsFunc(metadata.ValueFromIncomingContext(ctx, "user-agent"), func(agent string) bool {
@@ -112,7 +110,7 @@ func fromNode(ctx context.Context, who *caller) bool {
 	})
 }
 
-// openSession adds a session, and begins to read it.
+// openSession registers a session and starts its reader.
 func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -120,11 +118,11 @@ func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session
 		return nil, shutdownError()
 	}
 	who := n.options.Guard.callerOf(stream.Context())
-	taken, most := &n.openCounts.clients, n.options.SessionsMax
+	taken, limit := &n.openCounts.clients, n.options.SessionsMax
 	if fromNode(stream.Context(), who) {
-		taken, most = &n.openCounts.nodes, nodeSessionsMax
+		taken, limit = &n.openCounts.nodes, nodeSessionsMax
 	}
-	if *taken >= most {
+	if *taken >= limit {
 		n.counters.sessionsRejected.Add(1)
 		return nil, sessionLimitError(*taken)
 	}
@@ -137,7 +135,7 @@ func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session
 	n.sessions[s] = struct{}{}
 	s.ended, s.end = context.WithCancelCause(n.stopping)
 	s.aborted, s.cancelWrites = context.WithCancel(context.Background())
-	// A client that opens sessions without sending anything must not use up the places of others.
+	// A client that opens sessions and sends nothing must not exhaust the session limit.
 	s.handshakeTimer = n.options.Env.AfterFunc(n.options.HandshakeTimeout, func() {
 		s.end(status.Error(codes.DeadlineExceeded, "timed out waiting for the first frame"))
 	})
@@ -153,9 +151,8 @@ func (n *Sessions) openSession(stream pb.SessionService_SessionServer) (*session
 	return s, nil
 }
 
-// closeSession lets the client read its remaining answers, and removes the session from the node. If the session
-// was cut, its writer is blocked in a stream that is not read, until the handler, which is the caller, has
-// returned; so another goroutine waits for it.
+// closeSession lets the client read its remaining responses, and removes the session. The writer of an aborted session is
+// blocked on the stream until the gRPC handler, which calls closeSession, returns; so another goroutine waits for the writer.
 func (n *Sessions) closeSession(s *session) {
 	s.handshakeTimer.Stop()
 	n.running.Go(n.options.Env, s.release)
@@ -166,7 +163,7 @@ func (n *Sessions) closeSession(s *session) {
 	delete(n.sessions, s)
 }
 
-// release gives the session's resources back when nothing is written any more.
+// release waits for the writer to stop, and returns the session's bytes to the node's budgets.
 func (s *session) release() {
 	s.writer.Close()
 	s.cancelWrites()
@@ -178,7 +175,7 @@ func (s *session) release() {
 	s.queuedBytes = [classCount]int{}
 }
 
-// idleSignal returns a channel that is closed when there are no unanswered requests.
+// idleSignal returns a channel that is closed once no request is in flight.
 func (s *session) idleSignal() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -220,8 +217,7 @@ func (s *session) receive() error {
 	}
 }
 
-// handshake sends the server's handshake before anything else, and refuses a client that meant to reach another
-// cluster.
+// handshake sends the server's first frame, and rejects a client with another protocol version or cluster id.
 func (s *session) handshake(first *pb.SessionRequest) error {
 	greeting := &pb.SessionResponse{Version: SessionVersion, Cluster: s.node.options.Cluster[:], WatchesMax: sessionWatchesMax}
 	if err := s.stream.Send(greeting); err != nil {
@@ -254,15 +250,15 @@ func (n *Sessions) checkHandshake(first *pb.SessionRequest) *pb.Error {
 	return nil
 }
 
-// handle passes the requests of a frame on, in order, or refuses them.
+// handle dispatches the requests of a frame to their handlers in order, or rejects them.
 func (s *session) handle(requests []*pb.Request) {
 	now := s.node.options.Env.Now()
 	// One allocation for all calls of a frame. The slice never grows, because there are pointers to its elements.
 	calls := make([]call, 0, min(len(requests), s.node.options.RequestsMax))
 	for _, request := range requests {
-		if refusal := s.caller.authorizeRequest(request); refusal != nil {
-			s.auditDenial(request, refusal)
-			s.reject(request.GetId(), refusal)
+		if rejection := s.caller.authorizeRequest(request); rejection != nil {
+			s.auditDenial(request, rejection)
+			s.reject(request.GetId(), rejection)
 			continue
 		}
 		host := s.admit(request)
@@ -282,14 +278,14 @@ func (s *session) handle(requests []*pb.Request) {
 	}
 }
 
-// admit adds a request to the pending ones and returns its handler, or refuses it and returns nil.
+// admit registers a request as in flight and returns its replica, or rejects it and returns nil.
 func (s *session) admit(request *pb.Request) *Replica {
 	host := s.node.replica(request.GetGroup())
 	s.lockWithCapacity()
 	defer s.mu.Unlock()
 	s.unsent++
-	if why := s.checkRequest(request, host); why != nil {
-		s.enqueueRejection(request.GetId(), why)
+	if reason := s.checkRequest(request, host); reason != nil {
+		s.enqueueRejection(request.GetId(), reason)
 		return nil
 	}
 	s.pending[request.GetId()] = struct{}{}
@@ -299,7 +295,7 @@ func (s *session) admit(request *pb.Request) *Replica {
 	return host
 }
 
-// checkRequest returns the reason to refuse a request, or nil. The caller holds the lock.
+// checkRequest returns the reason to reject a request, or nil. The caller holds the lock.
 func (s *session) checkRequest(request *pb.Request, host *Replica) *pb.Error {
 	_, repeated := s.pending[request.GetId()]
 	limit, pending, most := "requests_in_flight", len(s.pending)-s.watches, s.node.options.RequestsMax
@@ -324,37 +320,38 @@ func (s *session) checkRequest(request *pb.Request, host *Replica) *pb.Error {
 	return s.checkRestore(request)
 }
 
-// lockWithCapacity takes the lock when there is room for another answer. It thereby stops reading from a client that
-// sends requests but does not read answers. When the session is over, it takes the lock at once.
+// lockWithCapacity takes the lock once the session can queue another response, or has ended. This applies backpressure to a
+// client that sends requests but does not read responses.
 func (s *session) lockWithCapacity() {
 	s.mu.Lock()
 	for s.unsent-s.watches >= s.node.options.responsesMax() && s.ended.Err() == nil {
 		if s.drained == nil {
 			s.drained = make(chan struct{})
 		}
-		room := s.drained
+		slots := s.drained
 		s.mu.Unlock()
-		env.Receive(s.ended, s.node.options.Env, room)
+		env.Receive(s.ended, s.node.options.Env, slots)
 		s.mu.Lock()
 	}
 }
 
-// reject answers a request without passing it on.
-func (s *session) reject(id uint64, why *pb.Error) {
+// reject responds to a request with an error, without dispatching it.
+func (s *session) reject(id uint64, reason *pb.Error) {
 	s.lockWithCapacity()
 	defer s.mu.Unlock()
 	s.unsent++
-	s.enqueueRejection(id, why)
+	s.enqueueRejection(id, reason)
 }
 
-// enqueueRejection queues a refusal. The caller holds the lock and has counted the refusal as owed.
-func (s *session) enqueueRejection(id uint64, why *pb.Error) {
-	s.node.counters.countRejection(why.GetCode())
-	s.enqueue(&pb.Response{Id: id, Body: &pb.Response_Error{Error: why}})
+// enqueueRejection queues an error response. The caller holds the lock and has incremented unsent.
+func (s *session) enqueueRejection(id uint64, reason *pb.Error) {
+	s.node.counters.countRejection(reason.GetCode())
+	s.enqueue(&pb.Response{Id: id, Body: &pb.Response_Error{Error: reason}})
 }
 
-// flush writes answers as one frame and returns when they have been sent, so that the counts in held are complete.
-// It does so by sending a second, empty frame, which gRPC accepts only when nearly all of the first has left.
+// flush sends responses as one frame, and returns only when gRPC has released most of it, so that queuedBytes covers gRPC's
+// buffer too. To wait for that, it follows a large frame with an empty one, which gRPC accepts only when nearly all of the
+// first has been sent.
 func (s *session) flush(responses []*pb.Response) error {
 	var sent [classCount]int
 	for _, response := range responses {

@@ -14,7 +14,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// scripted is a session's stream that delivers given frames and records the answers. Its other methods are never
+// scripted is a session's stream that delivers given frames and records the responses. Its other methods are never
 // called.
 type scripted struct {
 	grpc.ServerStream
@@ -54,7 +54,7 @@ func (atOnce) Handle(r *pb.Request, _ time.Time, respond func(*pb.Response)) {
 }
 
 // FuzzSession uses any bytes as a client's first and second frame. There must be no panic and no hang, and every
-// request must get exactly one answer with its own id.
+// request must get exactly one response with its own id.
 func FuzzSession(f *testing.F) {
 	n, err := Open(Options{Listen: "127.0.0.1:0", Cluster: [16]byte{1}, RequestsMax: 4})
 	require.NoError(f, err)

@@ -19,11 +19,11 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-func TestRequestsComeInOrderAndAnswersInAny(t *testing.T) {
-	synctest.Test(t, testRequestsComeInOrderAndAnswersInAny)
+func TestRequestsAreOrderedAndResponsesAreNot(t *testing.T) {
+	synctest.Test(t, testRequestsAreOrderedAndResponsesAreNot)
 }
 
-func testRequestsComeInOrderAndAnswersInAny(t *testing.T) {
+func testRequestsAreOrderedAndResponsesAreNot(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(10), bound(11))
@@ -41,11 +41,11 @@ func testRequestsComeInOrderAndAnswersInAny(t *testing.T) {
 	}
 }
 
-// TestTheFirstFrameSaysWhoAnswers: the server's handshake is sent immediately, so that a client that waits for it
+// TestFirstFrameIsServerHandshake: the server's handshake is sent immediately, so that a client that waits for it
 // never sends requests to a wrong server. It is sent only once.
-func TestTheFirstFrameSaysWhoAnswers(t *testing.T) { synctest.Test(t, testTheFirstFrameSaysWhoAnswers) }
+func TestFirstFrameIsServerHandshake(t *testing.T) { synctest.Test(t, testFirstFrameIsServerHandshake) }
 
-func testTheFirstFrameSaysWhoAnswers(t *testing.T) {
+func testFirstFrameIsServerHandshake(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
 	c := h.session(t)
@@ -59,11 +59,11 @@ func testTheFirstFrameSaysWhoAnswers(t *testing.T) {
 	}
 }
 
-func TestTheRemainingTimeBecomesADeadline(t *testing.T) {
-	synctest.Test(t, testTheRemainingTimeBecomesADeadline)
+func TestRemainingTimeBecomesDeadline(t *testing.T) {
+	synctest.Test(t, testRemainingTimeBecomesDeadline)
 }
 
-func testTheRemainingTimeBecomesADeadline(t *testing.T) {
+func testRemainingTimeBecomesDeadline(t *testing.T) {
 	h := start(t, nil)
 	request := bound(1)
 	request.RemainingMillis = 60_000
@@ -74,11 +74,11 @@ func testTheRemainingTimeBecomesADeadline(t *testing.T) {
 	require.False(t, deadline.After(time.Now().Add(time.Minute)))
 }
 
-func TestAnIDMayBeUsedAgainOnceItIsAnswered(t *testing.T) {
-	synctest.Test(t, testAnIDMayBeUsedAgainOnceItIsAnswered)
+func TestRequestIDIsReusableAfterResponse(t *testing.T) {
+	synctest.Test(t, testRequestIDIsReusableAfterResponse)
 }
 
-func testAnIDMayBeUsedAgainOnceItIsAnswered(t *testing.T) {
+func testRequestIDIsReusableAfterResponse(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
 	c := h.session(t)
@@ -88,9 +88,9 @@ func testAnIDMayBeUsedAgainOnceItIsAnswered(t *testing.T) {
 	}
 }
 
-func TestRequestsThatAreRefused(t *testing.T) { synctest.Test(t, testRequestsThatAreRefused) }
+func TestInvalidRequestsAreRejected(t *testing.T) { synctest.Test(t, testInvalidRequestsAreRejected) }
 
-func testRequestsThatAreRefused(t *testing.T) {
+func testInvalidRequestsAreRejected(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(&pb.Request{Id: 1, Group: 5})
@@ -107,9 +107,9 @@ func testRequestsThatAreRefused(t *testing.T) {
 	require.EqualValues(t, 1, h.counter("refused_unknown_group"))
 }
 
-func TestTooManyUnansweredRequests(t *testing.T) { synctest.Test(t, testTooManyUnansweredRequests) }
+func TestTooManyRequestsInFlight(t *testing.T) { synctest.Test(t, testTooManyRequestsInFlight) }
 
-func testTooManyUnansweredRequests(t *testing.T) {
+func testTooManyRequestsInFlight(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.RequestsMax = 4 })
 	c := h.session(t)
 	for i := range uint64(6) {
@@ -124,11 +124,12 @@ func testTooManyUnansweredRequests(t *testing.T) {
 	require.EqualValues(t, 8, h.handler.take(1)[0].request.GetId(), "there is room again")
 }
 
-// TestAClientThatOnlySends: when too many answers wait, the node stops reading from the client, which does not
-// affect other clients.
-func TestAClientThatOnlySends(t *testing.T) { synctest.Test(t, testAClientThatOnlySends) }
+// When too many responses are queued, the node stops reading from that client only.
+func TestBackpressureOnNonReadingClient(t *testing.T) {
+	synctest.Test(t, testBackpressureOnNonReadingClient)
+}
 
-func testAClientThatOnlySends(t *testing.T) {
+func testBackpressureOnNonReadingClient(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.RequestsMax = 4 })
 	ctx, cancel := context.WithCancel(t.Context())
 	stream, err := pb.NewSessionServiceClient(connect(t, h.Addr())).Session(ctx)
@@ -167,9 +168,9 @@ func testAClientThatOnlySends(t *testing.T) {
 	<-stopped
 }
 
-func TestARespondCountsOnce(t *testing.T) { synctest.Test(t, testARespondCountsOnce) }
+func TestDuplicateResponseIsIgnored(t *testing.T) { synctest.Test(t, testDuplicateResponseIsIgnored) }
 
-func testARespondCountsOnce(t *testing.T) {
+func testDuplicateResponseIsIgnored(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1))
@@ -186,9 +187,9 @@ func testARespondCountsOnce(t *testing.T) {
 	require.EqualValues(t, 2, c.next().GetId(), "no second answer came")
 }
 
-func TestAHandlerWithoutAnAnswer(t *testing.T) { synctest.Test(t, testAHandlerWithoutAnAnswer) }
+func TestEmptyResponseBecomesError(t *testing.T) { synctest.Test(t, testEmptyResponseBecomesError) }
 
-func testAHandlerWithoutAnAnswer(t *testing.T) {
+func testEmptyResponseBecomesError(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	for i, response := range []*pb.Response{nil, {}} {
@@ -198,11 +199,11 @@ func testAHandlerWithoutAnAnswer(t *testing.T) {
 	}
 }
 
-func TestAnswersToADeadSessionAreDropped(t *testing.T) {
-	synctest.Test(t, testAnswersToADeadSessionAreDropped)
+func TestResponsesToEndedSessionAreDropped(t *testing.T) {
+	synctest.Test(t, testResponsesToEndedSessionAreDropped)
 }
 
-func testAnswersToADeadSessionAreDropped(t *testing.T) {
+func testResponsesToEndedSessionAreDropped(t *testing.T) {
 	h := start(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	stream, err := pb.NewSessionServiceClient(connect(t, h.Addr())).Session(ctx)
@@ -216,11 +217,11 @@ func testAnswersToADeadSessionAreDropped(t *testing.T) {
 	require.EqualValues(t, 2, h.counter("answers_lost"))
 }
 
-func TestAClientThatHasSentItsLastRequestStillGetsItsAnswers(t *testing.T) {
-	synctest.Test(t, testAClientThatHasSentItsLastRequestStillGetsItsAnswers)
+func TestHalfClosedSessionGetsItsResponses(t *testing.T) {
+	synctest.Test(t, testHalfClosedSessionGetsItsResponses)
 }
 
-func testAClientThatHasSentItsLastRequestStillGetsItsAnswers(t *testing.T) {
+func testHalfClosedSessionGetsItsResponses(t *testing.T) {
 	h := start(t, nil)
 	c := h.session(t)
 	c.send(bound(1))
@@ -231,9 +232,11 @@ func testAClientThatHasSentItsLastRequestStillGetsItsAnswers(t *testing.T) {
 	require.ErrorIs(t, err, io.EOF)
 }
 
-func TestSessionsOfOthersAreRefused(t *testing.T) { synctest.Test(t, testSessionsOfOthersAreRefused) }
+func TestHandshakeRejectsWrongClusterOrVersion(t *testing.T) {
+	synctest.Test(t, testHandshakeRejectsWrongClusterOrVersion)
+}
 
-func testSessionsOfOthersAreRefused(t *testing.T) {
+func testHandshakeRejectsWrongClusterOrVersion(t *testing.T) {
 	h := start(t, nil)
 	other := [16]byte{2}
 	for _, test := range []struct {
@@ -260,11 +263,11 @@ func testSessionsOfOthersAreRefused(t *testing.T) {
 	require.Empty(t, h.handler.kept, "nothing was handed on")
 }
 
-func TestAClientThatDoesNotKnowTheClusterYet(t *testing.T) {
-	synctest.Test(t, testAClientThatDoesNotKnowTheClusterYet)
+func TestHandshakeWithoutClusterID(t *testing.T) {
+	synctest.Test(t, testHandshakeWithoutClusterID)
 }
 
-func testAClientThatDoesNotKnowTheClusterYet(t *testing.T) {
+func testHandshakeWithoutClusterID(t *testing.T) {
 	h := start(t, nil)
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
 	c := h.bare(t)
@@ -273,10 +276,10 @@ func testAClientThatDoesNotKnowTheClusterYet(t *testing.T) {
 	require.EqualValues(t, 1, c.next().GetId())
 }
 
-// TestSessionsThatSayNothing: silent sessions do not use up the places of others.
-func TestSessionsThatSayNothing(t *testing.T) { synctest.Test(t, testSessionsThatSayNothing) }
+// Silent sessions do not exhaust the session limit.
+func TestSilentSessionsTimeOut(t *testing.T) { synctest.Test(t, testSilentSessionsTimeOut) }
 
-func testSessionsThatSayNothing(t *testing.T) {
+func testSilentSessionsTimeOut(t *testing.T) {
 	h := start(t, func(o *rpc.Options) { o.SessionsMax = 2; o.HandshakeTimeout = 50 * time.Millisecond })
 	h.handler.answer(func(*pb.Request) *pb.Response { return boundAnswer(1) })
 	c, mute := h.session(t), h.bare(t)
@@ -290,8 +293,7 @@ func testSessionsThatSayNothing(t *testing.T) {
 	}
 }
 
-// TestTooManySessions: if there is no room for a client, it is refused immediately, with a text and with details
-// that a program can read; and the node counts it.
+// A client over the limit is rejected at once, with a message and machine-readable details, and the node counts it.
 func TestTooManySessions(t *testing.T) { synctest.Test(t, testTooManySessions) }
 
 func testTooManySessions(t *testing.T) {
@@ -310,11 +312,11 @@ func testTooManySessions(t *testing.T) {
 	require.Equal(t, []uint64{1, 1, 1}, []uint64{h.counter("sessions_refused"), h.counter("sessions_open"), h.counter("sessions_max")})
 }
 
-func TestARefusalGetsThePrimarysAddress(t *testing.T) {
-	synctest.Test(t, testARefusalGetsThePrimarysAddress)
+func TestNotPrimaryErrorHasPrimaryAddress(t *testing.T) {
+	synctest.Test(t, testNotPrimaryErrorHasPrimaryAddress)
 }
 
-func testARefusalGetsThePrimarysAddress(t *testing.T) {
+func testNotPrimaryErrorHasPrimaryAddress(t *testing.T) {
 	h := start(t, nil)
 	refusal := &pb.Error{Code: pb.Code_CODE_NOT_PRIMARY, View: 3} // the handler uses it again
 	h.handler.answer(func(*pb.Request) *pb.Response { return &pb.Response{Body: &pb.Response_Error{Error: refusal}} })

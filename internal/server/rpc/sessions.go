@@ -16,8 +16,8 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// Sessions serves the sessions of clients, without a listener or a gRPC server of its own: the part of a Node that also
-// runs in the simulator. It is safe for concurrent use.
+// Sessions serves client sessions. It has no listener or gRPC server, so that it also runs in the simulator. It is safe for
+// concurrent use.
 type Sessions struct {
 	options  Options
 	counters counters
@@ -25,18 +25,18 @@ type Sessions struct {
 	denials  lograte.Limiter
 	replicas atomic.Pointer[map[uint32]*Replica] // by group; the map is immutable and is replaced as a whole
 	draining atomic.Bool                         // new requests are refused
-	// restoring: the node serves only a restore.
+	// restoring is set while the node serves only the sessions of a restore.
 	restoring atomic.Bool
 
-	// stopping ends when everything must end; its cause is the status for clients.
+	// stopping is canceled at shutdown. Its cause is the status that clients get.
 	stopping context.Context
 	stop     context.CancelCauseFunc
 	running  env.Group
 
 	mu     sync.Mutex
 	closed bool // guarded by mu; once it is set, no sessions are added
-	// sessions are the open sessions. places counts those of clients and of nodes, at most SessionsMax and
-	// nodeSessionsMax. Guarded by mu.
+	// sessions are the open sessions. openCounts counts those of clients (at most SessionsMax) and of nodes (at most
+	// nodeSessionsMax). Guarded by mu.
 	sessions   map[*session]struct{}
 	openCounts struct{ clients, nodes int }
 }
@@ -66,8 +66,7 @@ func (n *Sessions) RegisterSessionService(registrar grpc.ServiceRegistrar) {
 // AddReplica adds a replica. Errors are ErrOptions and ErrDuplicate.
 func (n *Sessions) AddReplica(r Replica) error { return n.setReplica(r, false) }
 
-// ReplaceReplica puts a replica that was opened again in the place of the one that the node has of its group. Requests
-// from then on go to the new one. The only error is an ErrOptions.
+// ReplaceReplica routes a group's further requests to a replica that was reopened. Every error is an ErrOptions.
 func (n *Sessions) ReplaceReplica(r Replica) error { return n.setReplica(r, true) }
 
 func (n *Sessions) setReplica(r Replica, again bool) error {
@@ -92,8 +91,7 @@ func (n *Sessions) setReplica(r Replica, again bool) error {
 // replica returns the hosted replica of a group, or nil.
 func (n *Sessions) replica(group uint32) *Replica { return (*n.replicas.Load())[group] }
 
-// Close ends all sessions, without answering current requests, and returns when their goroutines have ended. Closing
-// twice is harmless.
+// Close ends all sessions, abandoning requests in flight, and waits for their goroutines. It may be called repeatedly.
 func (n *Sessions) Close() error {
 	n.end()
 	n.running.Wait(n.options.Env)
@@ -111,10 +109,10 @@ func (n *Sessions) end() {
 // counters are totals since the start.
 type counters struct {
 	sessions                             atomic.Uint64 // opened
-	sessionsRejected                     atomic.Uint64 // because there were too many
+	sessionsRejected                     atomic.Uint64 // rejected at the limit
 	requests, frames, framesSent         atomic.Uint64
 	duplicateResponses, droppedResponses atomic.Uint64
-	// rejected counts the node's own refusals by code. Unrecognised codes count as the first one.
+	// rejected counts the requests that the node itself rejected, by code. Unknown codes count as code 0.
 	rejected [codesMax]atomic.Uint64
 }
 
@@ -133,7 +131,7 @@ func (n *Sessions) Counters() map[string]uint64 {
 	n.mu.Lock()
 	open := uint64(n.openCounts.clients)
 	n.mu.Unlock()
-	counted := map[string]uint64{
+	counters := map[string]uint64{
 		"sessions_open":        open,
 		"sessions":             c.sessions.Load(),
 		"sessions_max":         uint64(n.options.SessionsMax),
@@ -148,8 +146,8 @@ func (n *Sessions) Counters() map[string]uint64 {
 	for code := range c.rejected {
 		if count, known := c.rejected[code].Load(), pb.Code_name[int32(code)]; count > 0 || known != "" {
 			name := strings.TrimPrefix(pb.Code(code).String(), "CODE_")
-			counted["refused_"+strings.ToLower(name)] = count
+			counters["refused_"+strings.ToLower(name)] = count
 		}
 	}
-	return counted
+	return counters
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/viewline/viewline/sim/virtual"
 )
 
-// simulate runs three clients of Sessions in virtual time: one that behaves, one that says nothing, and one that reads
-// nothing. Then the Sessions close, while a fourth one waits.
+// simulate runs three clients of Sessions in virtual time: a normal one, one that sends nothing, and one that reads nothing.
+// Sessions then closes while a fourth client is waiting.
 func simulate(t *testing.T, seed uint64) (hash uint64) {
 	w := virtual.New(virtual.Options{Seed: seed, Network: virtual.Network{LatencyMin: time.Millisecond, LatencyMax: 3 * time.Millisecond}})
 	defer w.Close()

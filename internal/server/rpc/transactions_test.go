@@ -11,7 +11,7 @@ import (
 	"github.com/viewline/viewline/replication"
 )
 
-// conflicting are the transactions of a shard that serves or not.
+// conflicting is a fake Transactions of a shard that may or may not be serving.
 type conflicting struct{ serves bool }
 
 func (c conflicting) UndecidedTxns() *pb.UndecidedTxnsResponse {
@@ -28,9 +28,9 @@ func (c conflicting) HotObjects() *pb.HotObjectsResponse {
 	return &pb.HotObjectsResponse{Objects: []*pb.HotObject{{Oid: []byte{0xff}, Waits: 3}}}
 }
 
-func TestTransactionsOfAShard(t *testing.T) { synctest.Test(t, testTransactionsOfAShard) }
+func TestUndecidedTxnsAndHotObjects(t *testing.T) { synctest.Test(t, testUndecidedTxnsAndHotObjects) }
 
-func testTransactionsOfAShard(t *testing.T) {
+func testUndecidedTxnsAndHotObjects(t *testing.T) {
 	h := start(t, nil) // its group 5 has none
 	for group, serves := range map[uint32]bool{6: true, 7: false} {
 		backup := &replicator{}

@@ -46,9 +46,9 @@ func transferring(t *testing.T) (*host, *giver) {
 	return h, r
 }
 
-func TestTransferPrimaryAnswers(t *testing.T) { synctest.Test(t, testTransferPrimaryAnswers) }
+func TestTransferPrimaryResponses(t *testing.T) { synctest.Test(t, testTransferPrimaryResponses) }
 
-func testTransferPrimaryAnswers(t *testing.T) {
+func testTransferPrimaryResponses(t *testing.T) {
 	h, r := transferring(t)
 	admin := pb.NewAdminServiceClient(connect(t, h.Addr()))
 	for _, test := range []struct {
@@ -102,10 +102,12 @@ func testDrainHandsOverFirst(t *testing.T) {
 	require.NoError(t, <-drained)
 }
 
-// TestDrainGoesOnWithoutAHandover: Drain continues if the handover fails or takes longer than the drain's own time.
-func TestDrainGoesOnWithoutAHandover(t *testing.T) { synctest.Test(t, testDrainGoesOnWithoutAHandover) }
+// TestDrainContinuesIfHandoverFails: Drain continues if the handover fails or takes longer than the drain's own time.
+func TestDrainContinuesIfHandoverFails(t *testing.T) {
+	synctest.Test(t, testDrainContinuesIfHandoverFails)
+}
 
-func testDrainGoesOnWithoutAHandover(t *testing.T) {
+func testDrainContinuesIfHandoverFails(t *testing.T) {
 	h, r := transferring(t)
 	r.set(replication.Status{Leading: true})
 	r.ends <- replication.ErrBehind

@@ -44,10 +44,11 @@ func (r *records) String() string {
 	return r.text.String()
 }
 
-// TestAUserInASession: over TLS a user gets what its grants cover, what waits ends with its grant, and who wants to change the users is recorded.
-func TestAUserInASession(t *testing.T) { synctest.Test(t, testAUserInASession) }
+// Over TLS a user can access the granted keys, a waiting request fails when its grant is revoked, and attempts to change users
+// are audited.
+func TestUserSessionOverTLS(t *testing.T) { synctest.Test(t, testUserSessionOverTLS) }
 
-func testAUserInASession(t *testing.T) {
+func testUserSessionOverTLS(t *testing.T) {
 	authority := newAuthority(t)
 	guard := rpc.NewGuard(nil, nil)
 	alice := grants.User{Name: "alice"}.Grant(grants.Grant{Right: grants.Read, Prefix: "a/"})
@@ -108,10 +109,10 @@ func testAUserInASession(t *testing.T) {
 	require.Equal(t, pb.Code_CODE_DENIED, answer(5).GetError().GetCode())
 }
 
-// TestAdministrationIsRecorded: who asked for a change, from where, and what came of it, whether it was allowed or not.
-func TestAdministrationIsRecorded(t *testing.T) { synctest.Test(t, testAdministrationIsRecorded) }
+// The audit log has the caller, the source address and the result of each change, whether it was allowed or denied.
+func TestAdminCallsAreAudited(t *testing.T) { synctest.Test(t, testAdminCallsAreAudited) }
 
-func testAdministrationIsRecorded(t *testing.T) {
+func testAdminCallsAreAudited(t *testing.T) {
 	authority := newAuthority(t)
 	var audit records
 	guard := rpc.NewGuard([]string{"root"}, nil)
@@ -141,10 +142,10 @@ func testAdministrationIsRecorded(t *testing.T) {
 	}, got)
 }
 
-// TestAStreamEndsWithItsToken: news of the cluster, which a stream may bring for months, are for those only whose token still counts.
-func TestAStreamEndsWithItsToken(t *testing.T) { synctest.Test(t, testAStreamEndsWithItsToken) }
+// A stream may stay open for months, so it delivers updates only while its token is valid.
+func TestStreamEndsWithItsToken(t *testing.T) { synctest.Test(t, testStreamEndsWithItsToken) }
 
-func testAStreamEndsWithItsToken(t *testing.T) {
+func testStreamEndsWithItsToken(t *testing.T) {
 	authority := newAuthority(t)
 	guard := rpc.NewGuard(nil, nil)
 	alice := grants.User{Name: "alice", Tokens: []grants.Token{{Hash: sha256.Sum256([]byte("5ec4e7"))}}}
@@ -176,10 +177,12 @@ func testAStreamEndsWithItsToken(t *testing.T) {
 	require.Equal(t, codes.Unauthenticated, status.Code(ask()))
 }
 
-// TestUsersTakeNoPlacesOfNodes: a client that calls itself a node is still a client, and ends at their limit.
-func TestUsersTakeNoPlacesOfNodes(t *testing.T) { synctest.Test(t, testUsersTakeNoPlacesOfNodes) }
+// A client that sends the user agent of a node still counts against the client limit.
+func TestUsersCannotUseNodeSessionLimit(t *testing.T) {
+	synctest.Test(t, testUsersCannotUseNodeSessionLimit)
+}
 
-func testUsersTakeNoPlacesOfNodes(t *testing.T) {
+func testUsersCannotUseNodeSessionLimit(t *testing.T) {
 	authority := newAuthority(t)
 	h := startTLS(t, authority, func(o *rpc.Options) { o.SessionsMax = 1 })
 	with := identity(t, authority, certs.Names{User: "alice"}).Client(certs.ClientOptions{})

@@ -44,17 +44,16 @@ func sanitizeMessage(message protoreflect.Message) {
 	})
 }
 
-// sanitizeError makes the text of a refusal valid UTF-8. It copies the refusal, because the handler may use it
-// again.
+// sanitizeError makes the message of an error response valid UTF-8. It copies the error, because the handler may reuse it.
 func sanitizeError(response *pb.Response) {
-	if refusal := response.GetError(); !utf8.ValidString(refusal.GetMessage()) {
-		refusal = proto.Clone(refusal).(*pb.Error)
-		refusal.Message = validUTF8(refusal.GetMessage())
-		response.Body = &pb.Response_Error{Error: refusal}
+	if rejection := response.GetError(); !utf8.ValidString(rejection.GetMessage()) {
+		rejection = proto.Clone(rejection).(*pb.Error)
+		rejection.Message = validUTF8(rejection.GetMessage())
+		response.Body = &pb.Response_Error{Error: rejection}
 	}
 }
 
-// validUTF8 shows invalid bytes in Go's notation: \xfc.
+// validUTF8 escapes invalid bytes in Go's notation, such as \xfc.
 func validUTF8(raw string) string {
 	if utf8.ValidString(raw) {
 		return raw

@@ -14,11 +14,11 @@ import (
 // munich is a file name in Latin-1, from an old system. It is not valid UTF-8.
 const munich = "storage: damaged: /srv/m\xfcnchen/replica.db"
 
-// TestFailureWithForeignBytes: if a replica has stopped because of a file with such a name, its node still reports
+// TestStatusWithInvalidUTF8: if a replica has stopped because of a file with such a name, its node still reports
 // its status, including the name.
-func TestFailureWithForeignBytes(t *testing.T) { synctest.Test(t, testFailureWithForeignBytes) }
+func TestStatusWithInvalidUTF8(t *testing.T) { synctest.Test(t, testStatusWithInvalidUTF8) }
 
-func testFailureWithForeignBytes(t *testing.T) {
+func testStatusWithInvalidUTF8(t *testing.T) {
 	h := start(t, nil)
 	client := pb.NewAdminServiceClient(connect(t, h.Addr()))
 	h.replicator.set(replication.Status{Failure: errors.New(munich), Reason: "caf\xe9"})
@@ -28,11 +28,13 @@ func testFailureWithForeignBytes(t *testing.T) {
 	require.Equal(t, `caf\xe9`, response.GetReplicas()[0].GetReason())
 }
 
-// TestRefusalWithForeignBytes: if a request is refused because of such an error, the client gets the refusal and
+// TestErrorResponseWithInvalidUTF8: if a request is refused because of such an error, the client gets the refusal and
 // keeps its session.
-func TestRefusalWithForeignBytes(t *testing.T) { synctest.Test(t, testRefusalWithForeignBytes) }
+func TestErrorResponseWithInvalidUTF8(t *testing.T) {
+	synctest.Test(t, testErrorResponseWithInvalidUTF8)
+}
 
-func testRefusalWithForeignBytes(t *testing.T) {
+func testErrorResponseWithInvalidUTF8(t *testing.T) {
 	h := start(t, nil)
 	again := &pb.Error{Code: pb.Code_CODE_UNAVAILABLE, Message: munich}
 	h.handler.answer(func(*pb.Request) *pb.Response { return &pb.Response{Body: &pb.Response_Error{Error: again}} })
