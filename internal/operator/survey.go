@@ -3,6 +3,8 @@ package operator
 import (
 	"context"
 	"encoding/hex"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -217,4 +219,29 @@ func nodeStatus(ctx context.Context, address string, states bool, dial []grpc.Di
 	return callAdmin(address, dial, func(client pb.AdminServiceClient) (*pb.NodeStatusResponse, error) {
 		return client.NodeStatus(ctx, &pb.NodeStatusRequest{StateHash: states})
 	})
+}
+
+// AwaitHealthy waits until all replicas of every group serve and have caught up. If ctx ends first, the error says
+// what was missing.
+func AwaitHealthy(ctx context.Context, groups []Group, dial ...grpc.DialOption) error {
+	return Poll(ctx, func() error {
+		if assessment := Assess(Survey(ctx, groups, dial...)); assessment.Health != Healthy {
+			return errors.New(assessment.Sentence)
+		}
+		return nil
+	})
+}
+
+// AwaitPrimary waits until a replica of a group serves as primary, and returns it.
+func AwaitPrimary(ctx context.Context, group Group, dial ...grpc.DialOption) (replica uint32, err error) {
+	err = Poll(ctx, func() error {
+		limited, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
+		health := Assess(Survey(limited, []Group{group}, dial...)).Groups[0]
+		if replica = health.Primary; replica == 0 {
+			return fmt.Errorf("operator: %s has no serving primary", health.name())
+		}
+		return nil
+	})
+	return replica, err
 }

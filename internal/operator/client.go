@@ -1,8 +1,10 @@
 package operator
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -32,4 +34,45 @@ func callAdmin[T any](address string, dial []grpc.DialOption, ask func(pb.AdminS
 		return response, fmt.Errorf("operator: %s: %w", address, err)
 	}
 	return response, nil
+}
+
+// The interval between two attempts of Poll is a fifth of the time waited so far, within these bounds: every attempt connects to
+// the nodes again.
+const (
+	pollInterval    = 20 * time.Millisecond
+	pollIntervalMax = 250 * time.Millisecond
+)
+
+// probeTimeout is the short timeout for each attempt of a polling loop, so that a paused process does not stall the loop.
+const probeTimeout = 500 * time.Millisecond
+
+// Final wraps an error that Poll must not retry.
+type Final struct{ Err error }
+
+// Error returns the text of the wrapped error.
+func (f Final) Error() string { return f.Err.Error() }
+
+// Unwrap returns the wrapped error.
+func (f Final) Unwrap() error { return f.Err }
+
+// Poll repeats a function, with backoff, until it succeeds, returns a Final, or ctx ends. In the last case it returns
+// the context's error and the last error that the context did not cause.
+func Poll(ctx context.Context, try func() error) error {
+	start := time.Now()
+	var last error
+	for {
+		err := try()
+		var final Final
+		if err == nil || errors.As(err, &final) {
+			return err
+		}
+		if last == nil || ctx.Err() == nil {
+			last = err
+		}
+		select {
+		case <-time.After(min(max(time.Since(start)/5, pollInterval), pollIntervalMax)):
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", context.Cause(ctx), last)
+		}
+	}
 }

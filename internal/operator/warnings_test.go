@@ -2,6 +2,7 @@ package operator
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -66,4 +67,53 @@ func TestHistoryNote(t *testing.T) {
 	require.Empty(t, HistoryNote([]Replica{kept(1, 999_999), {Group: 2}}))
 	require.Equal(t, "Memory used by old versions, for watches and historical reads: shard 1 (58 MB), shard 2 (690 MB). To change the retention, set history in node.toml.",
 		HistoryNote([]Replica{kept(2, 690_000_000), kept(1, 57_000_000), kept(1, 58_000_000), kept(3, 5)}))
+}
+
+func TestCertificatesWarning(t *testing.T) {
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	in := func(days int) *time.Time {
+		at := now.AddDate(0, 0, days)
+		return &at
+	}
+	replicas := []Replica{{Address: "c:1", CertificateEnds: in(29)}, {Address: "a:1", CertificateEnds: in(31)}, {Address: "b:1"}, {Address: "c:1", CertificateEnds: in(29)}}
+	require.Equal(t, "Certificates expire soon, the first at 2030-01-30 00:00 UTC, on c:1. To renew them: viewline cert node HOST:PORT --renew", CertificatesWarning(replicas, now))
+	require.Empty(t, CertificatesWarning(replicas[1:3], now))
+}
+
+func TestCertificatesWarningStarts30DaysBeforeExpiry(t *testing.T) {
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	ends := now.AddDate(0, 0, 30)
+	replicas := []Replica{{Address: "a:1", CertificateEnds: &ends}}
+	require.NotEmpty(t, CertificatesWarning(replicas, now))
+	require.Empty(t, CertificatesWarning(replicas, now.Add(-time.Second)))
+}
+
+func TestDivergenceWarning(t *testing.T) {
+	holds := func(group, replica uint32, at, hash uint64) Replica {
+		return Replica{Group: group, Replica: replica, Counters: map[string]uint64{"state_hash_at": at, "state_hash": hash}}
+	}
+	for name, c := range map[string]struct {
+		replicas []Replica
+		want     string
+	}{
+		"nothing known": {[]Replica{{Group: 1, Replica: 1}, {Group: 1, Replica: 2}, holds(1, 3, 10, 5)}, ""},
+		"all agree":     {[]Replica{holds(1, 1, 10, 5), holds(1, 2, 10, 5), holds(2, 1, 10, 6)}, ""},
+		"one is behind": {[]Replica{holds(1, 1, 20, 7), holds(1, 2, 10, 5)}, ""},
+		"one differs": {
+			[]Replica{holds(1, 3, 10, 5), holds(1, 2, 10, 6), holds(1, 1, 10, 5), holds(2, 1, 10, 7)},
+			"Replicas of group 1 hold different data after the same operations: replicas 1, 3 and replica 2." +
+				" Replace the replica that differs from the majority, as if its disk were lost.",
+		},
+	} {
+		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, DivergenceWarning(c.replicas)) })
+	}
+}
+
+// The status reports each copied replica once, however many nodes receive its messages.
+func TestClonesAreReportedOnce(t *testing.T) {
+	hears := map[string]uint64{"peers_clones.1.3": 1, "peers_ways": 2}
+	said := Assess([]Replica{{Group: 1, Replica: 1, NodeCounters: hears}, {Group: 1, Replica: 2, NodeCounters: hears}}).Sentence
+	require.Contains(t, said, "Two processes run as replica 3 of group 1")
+	require.Equal(t, describeClones([]Replica{{NodeCounters: hears}}), describeClones([]Replica{{NodeCounters: hears}, {NodeCounters: hears}}))
+	require.Empty(t, describeClones([]Replica{{NodeCounters: map[string]uint64{"peers_ways": 2}}}))
 }
